@@ -59,11 +59,11 @@ export async function withSocket(
   // Other users can enter the folder and not list it: the peer may run as another user, and knows the name.
   const folder = await mkdtemp(join(tmpdir(), 'godwit-'))
   const path = join(folder, randomUUID())
-  let served: Promise<void> = Promise.resolve()
+  const served = Promise.withResolvers<void>()
   const server = createServer((socket) => {
     server.close()
     // The job tells why it has failed.
-    served = serve(socket).catch(() => void socket.destroy())
+    served.resolve(serve(socket).catch(() => void socket.destroy()))
   })
   try {
     server.listen(path)
@@ -71,7 +71,8 @@ export async function withSocket(
     await chmod(path, 0o666)
     await chmod(folder, 0o711)
     const exit = await run(pipePath(path))
-    await served
+    // A short job may be done before this process has accepted its connection.
+    if (exit === 0 || !server.listening) await served.promise
     return exit
   } finally {
     server.close()
