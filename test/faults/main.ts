@@ -1,8 +1,11 @@
 /**
  * `npm run faults -- migrate [--count N] [--seed S] [--mode live|cold] [--only TEXT] [--meshes N]`: moves a guest between real hosts, and strikes each
  * move at one of its steps (plan.ts). Prints one line for each, and a summary. `--only` repeats those whose line has this text;
- * `--meshes` strikes in several meshes at once, because most of the time is waiting. Exit
- * status: 0 all held, 1 one did not, 2 usage.
+ * `--meshes` strikes in several meshes at once, because most of the time is waiting.
+ *
+ * `npm run faults -- server [--count N] [--seed S]`: moves a Debian server that a client writes to (server/moves.ts).
+ *
+ * Exit status: 0 all held, 1 one did not, 2 usage.
  */
 import { execFileSync } from 'node:child_process'
 import { cpSync, mkdtempSync } from 'node:fs'
@@ -14,10 +17,12 @@ import type { Peer } from '../e2e/support.ts'
 import { inject, type Result } from './inject.ts'
 import { type Injection, type Mode, nameOf, plan, type Scope } from './plan.ts'
 import { openScene, type Scene } from './scene.ts'
+import { moveServer } from './server/moves.ts'
 
 const USAGE =
-  'npm run faults -- migrate [--count N] [--seed S] [--mode live|cold] [--only TEXT] [--meshes N]\n'
-const COUNT = 200
+  'npm run faults -- migrate [--count N] [--seed S] [--mode live|cold] [--only TEXT] [--meshes N]\n' +
+  'npm run faults -- server [--count N] [--seed S]\n'
+const COUNTS = { migrate: 200, server: 20 }
 /** Of moves that end before their fault can strike. */
 const TRIES_MAX = 3
 /** Each has three hosts, which take 400 MiB. */
@@ -29,10 +34,12 @@ async function main(args: readonly string[]): Promise<number> {
     process.stderr.write(USAGE)
     return 2
   }
-  const { seed, count, mode, only, meshes } = order
+  const { subject, seed, count, mode, only, meshes } = order
   // Earlier ones lose writes of a guest that moves without KVM.
   const qemu = execFileSync(join(import.meta.dirname, '../guest/qemu-10.sh'), { encoding: 'utf8' }).trim()
   process.env['PATH'] = `${qemu}:${process.env['PATH']}`
+  if (subject === 'server')
+    return (await moveServer(seed, count, (line) => process.stdout.write(`${line}\n`))) ? 0 : 1
   const dice = random(seed, 'destinations')
   const all = plan(seed, count, mode).map((injection, index) => ({
     injection,
@@ -120,6 +127,7 @@ function keep({ mesh }: Scene): string {
 }
 
 type Order = {
+  readonly subject: keyof typeof COUNTS
   readonly seed: number
   readonly count: number
   readonly mode: Mode | undefined
@@ -132,15 +140,17 @@ function parse(args: readonly string[]): Order | undefined {
     const text = { type: 'string' } as const
     const options = { count: text, seed: text, mode: text, only: text, meshes: text }
     const { positionals, values } = parseArgs({ args: [...args], options, allowPositionals: true })
-    const [seed, count, meshes] = [values.seed ?? 1, values.count ?? COUNT, values.meshes ?? 1].map(
+    const [subject, ...more] = positionals
+    if ((subject !== 'migrate' && subject !== 'server') || more.length > 0) return undefined
+    const [seed, count, meshes] = [values.seed ?? 1, values.count ?? COUNTS[subject], values.meshes ?? 1].map(
       Number,
     ) as [number, number, number]
     const mode = values.mode as Mode | undefined
     const isKnown = mode === undefined || mode === 'live' || mode === 'cold'
     const areNumbers =
       Number.isInteger(seed) && Number.isInteger(count) && count > 0 && meshes > 0 && meshes <= MESHES_MAX
-    if (positionals.length !== 1 || positionals[0] !== 'migrate' || !isKnown || !areNumbers) return undefined
-    return { seed, count, mode, only: values.only ?? '', meshes }
+    if (!isKnown || !areNumbers) return undefined
+    return { subject, seed, count, mode, only: values.only ?? '', meshes }
   } catch {
     return undefined
   }
