@@ -296,6 +296,7 @@ function contextOf(
     pull: images.pull,
     download: images.downloads.download,
     speeds: images.downloads.speeds,
+    listed: images.listed,
     powerCommands: new Map(),
     knownHoldings: new Map(),
     startedMs: ports.clock.nowMs(),

@@ -18,6 +18,7 @@ import { PROTOCOL as REACH, reachAnswer, reachAsk } from './reach/messages.ts'
 import { PROTOCOL as REMOVAL, removed } from './removal/messages.ts'
 import { copyAnswer, copyAsk, PROTOCOL as COPIES } from './roles/copy-messages.ts'
 import { PROTOCOL as ROLES, rolesAnswer, rolesAsk } from './roles/messages.ts'
+import { FILLER_BYTES, PROTOCOL as SPEED, speedAsk } from './speed/messages.ts'
 import { costAnswer, costAsk, PROTOCOL as COST } from './swarm/cost-messages.ts'
 import { holdingsAnswer, holdingsAsk, PROTOCOL as HOLDINGS } from './swarm/holdings-messages.ts'
 import { PROTOCOL as SWARM } from './swarm/messages.ts'
@@ -195,6 +196,16 @@ export const CONVERSATIONS: readonly Conversation[] = [
     what: "the guest's memory, and the blocks of its disks that have changed since their images",
     frames: [passageMessage],
     source: 'protocols/passage/messages.ts',
+  },
+  {
+    name: 'speed',
+    id: SPEED,
+    version: '1',
+    over: 'channel',
+    between: 'destination host → source host of a move that is predicted',
+    what: 'filler, by which the speed of the link is measured',
+    frames: [speedAsk, { name: 'filler', bytesMax: FILLER_BYTES }],
+    source: 'protocols/speed/messages.ts',
   },
   {
     name: 'swarm',

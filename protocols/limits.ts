@@ -274,6 +274,8 @@ export const NETWORK_CONFIG_LENGTH_MAX = 4_096
 assert(SPEC_BYTES_MAX * 2 < PROPOSAL_BYTES_MAX)
 /** How soon after a synced write an older copy of the data folder is detected. Costs two fsyncs each time. */
 export const BINDING_RAISE_MS = 1_000
+/** Moves that one command has started and that have not ended: it follows each of them. */
+export const MOVES_AHEAD_MAX = 16
 /** Checks after one move. A guest's agent runs one command after the other. */
 export const CHECKS_MAX = 8
 /** A short script. */
@@ -443,6 +445,10 @@ export const KNOWN_MEMORY_MS = 3_600_000
 export const PASSAGE_FLIGHT_BYTES_MAX = 32 * 1024 ** 2
 /** Less would stop and go on hosts that are busy: a tenth of a second at 5 Mbit/s. */
 export const PASSAGE_FLIGHT_BYTES_MIN = 64 * 1024
+/** A test of a link's speed ends after so many bytes, */
+export const SPEED_TEST_BYTES = 16 * 1024 ** 2
+/** or after this time: 6 MB at 20 Mbit/s. TCP needs half of it to fill a link with a round trip of 100 ms. */
+export const SPEED_TEST_MS = 2_500
 /** Between signs of life of a destination. */
 export const PASSAGE_BEAT_MS = 1_000
 /** Without one the source opens another channel: a link that is cut shows sooner than by TCP. */

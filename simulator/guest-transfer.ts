@@ -46,7 +46,10 @@ export function simGuestTransfer(
   transport.serve(PROTOCOL, { channel: (_, channel) => take(channel, hypervisor) })
   return {
     engine: () => engine,
-    knows: () => false,
+    weigh: (_, { memoryBytes }, done) =>
+      void world.after(0, () =>
+        done(ok({ used: MEMORY.memoryBytes / memoryBytes, onWire: MEMORY.wireBytes / memoryBytes })),
+      ),
     receive: (machine, { m }, done) => hypervisor.receive(machine, m, done),
     send(vm, { m, to }, progress, done) {
       const memoryMs = MEMORY_MS.min + random() * (MEMORY_MS.max - MEMORY_MS.min)

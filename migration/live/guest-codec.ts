@@ -4,7 +4,14 @@ import { BLOCK_BYTES, fingerprintsOf } from '../../storage/images/fingerprint.ts
 import type { DiskSize } from '../../storage/images/merkle.ts'
 import { BlockIndex, blockFinder } from '../ram/block-finder.ts'
 import { MemoryDecoder } from '../ram/decoder.ts'
-import { type BlockReference, MemoryEncoder, RECALLED } from '../ram/encoder.ts'
+import {
+  type BlockReference,
+  type FindBlocks,
+  MemoryEncoder,
+  type MemoryShares,
+  RECALLED,
+  sharesOf,
+} from '../ram/encoder.ts'
 import { type PackedVersions, Versions } from '../ram/versions.ts'
 import {
   DiskDecoder,
@@ -29,6 +36,7 @@ export class GuestEncoder {
   readonly #blocks: ImageBlocks
   readonly #index = new BlockIndex()
   readonly #versions: Versions
+  readonly #find: FindBlocks
   readonly #memory: MemoryEncoder
   readonly #disks: DiskEncoder
 
@@ -40,8 +48,8 @@ export class GuestEncoder {
       this.#index.add(RECALLED, slot, fingerprintsOf(part))
       slot += part.length / BLOCK_BYTES
     }
-    const find = blockFinder(this.#index, (references) => this.#read(references))
-    this.#memory = new MemoryEncoder(find, this.#versions)
+    this.#find = blockFinder(this.#index, (references) => this.#read(references))
+    this.#memory = new MemoryEncoder(this.#find, this.#versions)
     this.#disks = new DiskEncoder((references) => this.#blocks.read(references))
   }
 
@@ -68,6 +76,11 @@ export class GuestEncoder {
   /** A part of an image's block list, which begins with block `first`. */
   list(image: number, first: number, list: Uint8Array): void {
     this.#index.add(image, first, list)
+  }
+
+  /** What these pages would take. Nothing counts as sent. */
+  weigh(pages: Uint8Array): MemoryShares {
+    return sharesOf(pages, this.#find)
   }
 
   /** @returns frames that contain all of the piece, except for a part of a record */

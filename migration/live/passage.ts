@@ -1,6 +1,7 @@
 /** What carries the memory and the changed blocks of a running guest between two peers, while it moves. */
 import type { Failure } from '../../protocols/errors.ts'
 import type { ImageId, PeerId, VmId } from '../../protocols/ids.ts'
+import type { MemoryShares } from '../ram/encoder.ts'
 
 export type OutgoingPassage = {
   /** A piece of QEMU's migration stream. Resolves when more may be sent; rejects with GodwitError when the passage has failed. */
@@ -43,8 +44,8 @@ export type PassageOrder = {
 type ArrivalOrder = PassageOrder & { readonly bytesPerSecond?: number | undefined }
 
 export type Passages = {
-  /** Whether the last passage of this guest was between this peer and that one, and both may remember it. */
-  knows(vm: VmId, peer: PeerId): boolean
+  /** What these pages of the guest would take in a passage, by the images and by what both ends remember of an earlier one. */
+  weigh(order: Omit<PassageOrder, 'm'>, pages: Uint8Array): Promise<MemoryShares>
   open(order: PassageOrder): OutgoingPassage
   /** Accepts one passage of that move from that peer; a second one ends the first. `close` refuses it from then on. */
   expect(order: ArrivalOrder, incoming: IncomingPassage): { close(): void }

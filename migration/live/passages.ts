@@ -7,6 +7,7 @@
  */
 import type { Clock, Dice } from '../../protocols/clock.ts'
 import type { ImageId } from '../../protocols/ids.ts'
+import { PASSAGE_VERSIONS_BYTES_MAX } from '../../protocols/limits.ts'
 import { PassageReceiver } from '../../protocols/passage/receiver.ts'
 import type { Transport } from '../../protocols/transport.ts'
 import { LIST_PART_BLOCKS, nextListPart } from '../../storage/images/block-lists.ts'
@@ -82,7 +83,12 @@ export function openPassages(ports: PassagePorts, codecs: Codecs = THREADS): Pas
     finished: (codec) => memories.keep(order, codec),
   })
   return {
-    knows: (vm, peer) => memories.find(vm)?.peer === peer,
+    async weigh({ vm, peer, images }, pages) {
+      const known = memories.find(vm)
+      const versions = known?.peer === peer ? known.versions : undefined
+      const encoder = await openEncoder(images, PASSAGE_VERSIONS_BYTES_MAX, versions)
+      return encoder.weigh(pages).finally(() => encoder.close())
+    },
     open(order) {
       const open = openEncoder.bind(undefined, order.images)
       const passage = new Outgoing(ports, order, memories.find(order.vm), { open, ...endsOf(order) })

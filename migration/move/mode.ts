@@ -19,7 +19,14 @@ export function whyCold({ mode, engine, answered }: Known): string {
 
 /** Whether the operator allows no power-off. */
 type Asked = { readonly mode: Wishes['mode']; readonly pauseMsMax?: number | undefined }
-export const mustRun = ({ mode, pauseMsMax }: Asked): boolean => mode === 'live' || pauseMsMax !== undefined
+export const mustRun = ({ mode, pauseMsMax }: Asked): boolean =>
+  mode === 'live' || mode === 'warm' || pauseMsMax !== undefined
+
+/** How a guest moves that was asked to move in this mode. */
+export const modeOf = (
+  asked: Wishes['mode'] | undefined,
+  isCarried: boolean,
+): Exclude<Wishes['mode'], 'auto'> => (!isCarried ? 'cold' : asked === 'warm' ? 'warm' : 'live')
 
 export const refusedCold = (vm: string, why: string, to = ''): Failure => ({
   code: 'MOVE_REFUSED',

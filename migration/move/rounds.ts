@@ -6,6 +6,8 @@ import type { DiskImage, Source, SourceEffect } from './source.ts'
 
 /** About what an idle server writes in a few seconds. Another round would not leave less. */
 const SMALL_ROUND_BYTES = 1024 ** 2
+/** In this time it changes less than that, once what repeats is left out. */
+const QUIET_S = 60
 /** A round that sends more than this share of the one before shows that the guest writes about as fast as the link carries. */
 const SHRINKING = 0.75
 /** Each sends at most SHRINKING of the one before, so the twelfth has 4 % of the first. */
@@ -25,6 +27,12 @@ export function endRound(source: Source, round: number | undefined): boolean {
   source.receivedBytes = source.cost.wireBytes
   source.round = round ?? 0
   return round === undefined || source.wanted === 'stopped' || isLast || round >= ROUNDS_MAX
+}
+
+/** Before the move, for a guest that writes about as much as an idle server. @param bytes What it has written so far, on the wire. */
+export function expectedRounds(bytes: number, bytesPerSecond: number): number {
+  if (bytes <= SMALL_ROUND_BYTES) return 1
+  return bytes / bytesPerSecond <= QUIET_S ? 2 : 3
 }
 
 /** The images of a round are needed until there are newer ones: only what has changed since is read. */

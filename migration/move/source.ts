@@ -1,6 +1,6 @@
 /**
- * The source's half of a move m (DESIGN sections 3 and 8). A live and a cold one differ in what happens to the guest's memory:
- * it crosses while the guest runs (node/vm/guest-transfer.ts), or the guest is shut down.
+ * The source's half of a move m (DESIGN sections 3 and 8). The modes differ in what happens to the guest's memory: in a live or
+ * warm move it crosses while the guest runs (node/vm/guest-transfer.ts), in a cold one the guest is shut down.
  *
  * Invariant (simulator/checkers/one-owner.ts): a guest runs on at most one host. Once `promise` is synced the source
  * runs the guest again only on the committed cancel of m; the destination runs it only on the committed take. Both are
@@ -14,8 +14,8 @@
  *                                       updating ◀──────────────┴──────────┘   refused, deadline, operator: cancelling ─▶ cancelled
  *
  * Rounds of `updating` and `seeding` send what the running guest writes, so that little is left for its pause. After `copying` both
- * ends hold its memory, and it runs at neither until the log has decided. Outside of the operator's hours the move is `waiting` after
- * the rounds, and goes on with `updating`.
+ * ends hold its memory, and it runs at neither until the log has decided. Outside of the operator's hours, and before its turn among
+ * several, the move is `waiting` after the rounds, and goes on with `updating`.
  *
  * Messages get lost, so every tick repeats what the current phase waits for.
  */
@@ -64,8 +64,8 @@ export type Source = {
   readonly timeoutMs: number
   /** After a restart of this host only the destination knows it. */
   wishes?: Wishes | undefined
-  /** Whether the guest may change hosts now, by `wishes.window`; set by the driver before each event. */
-  isInWindow?: boolean | undefined
+  /** Whether the guest may change hosts now, by `wishes.window` and `wishes.after`; set by the driver before each event. */
+  mayTakeOff?: boolean | undefined
   /** Why the guest has to be off during the move; empty when it can run, undefined until the destination has answered. */
   whyCold: string | undefined
   /** Number of the newest attempt to carry the running guest. The first one is higher than any before a restart. */
@@ -295,7 +295,7 @@ export function stepSource(source: Source, event: SourceEvent): SourceEffect[] {
         if (source.nowMs - source.takenAtMs > waitMs) return endUnconfirmed(source)
       }
       // What the guest has written meanwhile is sent first.
-      if (source.phase === 'waiting') return source.isInWindow === false ? [] : enter(source, 'updating')
+      if (source.phase === 'waiting') return source.mayTakeOff === false ? [] : enter(source, 'updating')
       const patienceMs = source.phase === 'offering' && source.isCarried ? HELD_MS : source.timeoutMs
       if (source.nowMs - source.progressMs >= patienceMs && canCancel(source)) {
         const what = `the move of ${source.name}`
@@ -458,7 +458,7 @@ function learnMode(source: Source, { wishes, whyCold: answered }: Message & { ki
 
 /** The destination has the disks, but for what the guest has written in the last seconds. */
 function takeOff(source: Source): SourceEffect[] {
-  if (source.isInWindow === false) return enter(source, 'waiting')
+  if (source.mayTakeOff === false) return enter(source, 'waiting')
   return enter(source, source.whyCold === '' && source.wanted === 'running' ? 'readying' : 'stopping')
 }
 

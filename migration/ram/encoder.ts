@@ -42,6 +42,24 @@ export const FRAME_STREAM_BYTES_MAX = FRAME_STREAM_BYTES + BLOCK_BYTES + 512
 // Also when nothing can be compressed.
 assert(FRAME_STREAM_BYTES_MAX + 16 * 1024 < FRAME_BYTES_MAX)
 
+/** Of pages: the part of their bytes that is not zeros, and the part that crosses the link. */
+export type MemoryShares = { readonly used: number; readonly onWire: number }
+
+/** What sending these pages once would take. */
+export function sharesOf(pages: Uint8Array, find: FindBlocks): MemoryShares {
+  const zeros = new Uint8Array(BLOCK_BYTES)
+  const found = find(pages)
+  const all = found.map((_, at) => pages.subarray(at * BLOCK_BYTES, (at + 1) * BLOCK_BYTES))
+  const isUsed = all.map((page) => Buffer.compare(page, zeros) !== 0)
+  const sent = all.filter((_, at) => isUsed[at] === true && found[at] === undefined)
+  const none = new Uint8Array()
+  const frame = { isLast: true, checksum: 0, layout: none, sources: none, bytes: none, pages: sent }
+  return {
+    used: isUsed.filter(Boolean).length / all.length,
+    onWire: encodeFrame(frame, LEVEL).length / pages.length,
+  }
+}
+
 export class MemoryEncoder {
   readonly #find: FindBlocks
   readonly #stream: PageStream

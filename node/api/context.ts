@@ -55,6 +55,8 @@ export type Context = {
   /** Fetches one image from peers that are named. */
   readonly download: Downloads['download']
   readonly speeds: Downloads['speeds']
+  /** `done` when new images have their block lists, or that takes too long. */
+  readonly listed: (done: () => void) => void
   readonly publications: Publications
   readonly removal: Removal
   readonly succession: BackupGenerations

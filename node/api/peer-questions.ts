@@ -98,6 +98,7 @@ export const PEER_QUESTIONS: Readonly<Record<string, PeerQuestion>> = {
           }),
         )
         .max(DISKS_MAX),
+      memoryBytes: z.number().min(0).optional(),
     }),
     askers: 'home',
     run: answerCost,

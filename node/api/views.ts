@@ -312,10 +312,12 @@ export const moveForecast = z.object({
   bytesPerSecond: z
     .number()
     .nullable()
-    .describe('speed of the last move over this link; null before the first'),
+    .describe('measured speed of the link; null if there is too little to send, or the test failed'),
   seconds: z.number().nullable().describe('duration of the move'),
   downtimeSeconds: z.number().nullable().describe('of them, those without the guest'),
-  mode: z.enum(['live', 'cold']).optional().describe('live: the guest runs meanwhile'),
+  rounds: z.number().optional().describe('how often what the running guest writes to its disks is sent'),
+  atOnce: z.number().optional().describe('how many such moves fit side by side without being slower'),
+  mode: z.enum(['live', 'warm', 'cold']).optional().describe('live, warm: the guest runs meanwhile'),
   whyCold: z.string().optional().describe('why a running guest is powered off meanwhile'),
 })
 

@@ -47,19 +47,20 @@ export function forecastMove(context: Context, call: CallOf<'vm.forecast'>): voi
         return done(failed({ code: 'UNSUPPORTED', what: 'a forecast by an older peer' }))
       const isRunning = context.vms.runs(vm.id)
       const off = isRunning ? whyOff(context, params, answered) : ''
-      forecast(context, vm, { host, limit: params.bwlimit, isRunning, whyCold: off }, done)
+      forecast(context, vm, { host, limit: params.bwlimit, isRunning, mode: params.mode, whyCold: off }, done)
     }),
   )
 }
 
 const wishesOf = (
   vm: SiteVm,
-  { bridges, checks, ifBusy, ifCheckFails, mode, pauseMsMax, window }: Params<'vm.move'>,
+  { after, bridges, checks, ifBusy, ifCheckFails, mode, pauseMsMax, window }: Params<'vm.move'>,
 ): Wishes => ({
   mode,
   ...(checks && {
     checks: { list: checks, stays: ifCheckFails === 'stay', bridges: wayBack(vm, bridges) ?? {} },
   }),
+  ...(after && { after }),
   ...(window && { window }),
   ...(pauseMsMax !== undefined && { pauseMsMax }),
   ...(ifBusy && { ifBusy }),
@@ -70,13 +71,12 @@ const whyOff = ({ ports }: Context, { mode }: Params<'vm.move'>, answered: strin
 
 /** On the VM's host. */
 function check(context: Context, vm: SiteVm, params: Params<'vm.move'>, done: Done<Target>): void {
-  const { agreement, config } = context
+  const { agreement } = context
   const refusal = whyNotNow(context, vm)
   if (refusal !== undefined) return done(failed(refusal))
   const target = targetOf(context, vm, params.to)
   const spec = withBridges(vm, params.bridges)
-  const isSameSite = target.site === config.identity.site
-  if (spec !== vm.spec && isSameSite && agreement.site.level < CHANGED_SPECS)
+  if (spec !== vm.spec && agreement.site.level < CHANGED_SPECS)
     refuse({ code: 'UNSUPPORTED', what: '--map-bridge with an older peer in this site' })
   const decided: Done<Target> = (checked) =>
     checked.ok && params.checks !== undefined

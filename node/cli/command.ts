@@ -53,8 +53,8 @@ export type Command = {
   readonly examples: readonly (readonly [line: string, does: string])[]
   /** Prints a list, so it has LIST_OPTIONS. */
   readonly lists?: boolean
-  /** The order in which it runs for several names, if not the typed one. */
-  readonly order?: (session: Session, names: readonly string[]) => Promise<string[]>
+  /** Runs it for several names, if they depend on each other. */
+  readonly runSeveral?: (session: Session) => Promise<number>
   /** What it works on, if that is no peer that runs: then it cannot be sent to one with --peer. */
   readonly worksOn?: string
   /** Default of --timeout; absent if the command does not wait. */

@@ -20,17 +20,19 @@ const SECOND_MS = 2_000
 
 export const INTERRUPTED = 130
 
-type Terms = {
+export type FollowTerms = {
   /** The job reads or writes the streams of this command, so Ctrl-C cancels it. */
   readonly needsCommand?: boolean
   readonly timeoutMs?: number
+  /** Gets the job each time that it is looked at. */
+  readonly see?: ((job: Pick<JobView, 'id' | 'phase'>) => void) | undefined
 }
 
 /** @throws Refused if the job fails; GodwitError TIMEOUT while it continues. */
 export async function follow(
   session: Session,
   id: string,
-  { needsCommand = false, timeoutMs = session.timeoutMs }: Terms = {},
+  { needsCommand = false, timeoutMs = session.timeoutMs, see }: FollowTerms = {},
 ): Promise<{ job: JobView } | { exit: number }> {
   const { io } = session
   const drawing = progress(session, session.has('quiet'))
@@ -57,6 +59,7 @@ export async function follow(
           }
           return ended(job)
         }
+        if (interrupts === 0) see?.(job)
         if (interrupts === 0 || cancelling) drawing.show(job)
       }
       if (interrupts > 1 && !cancelling) {

@@ -5,6 +5,8 @@ import type { VmSpec } from '../vm/spec.ts'
 import type { Session } from './session.ts'
 
 type Movable = { readonly name: string; readonly dependsOn: readonly string[] }
+/** `typed`: its name as the operator wrote it. */
+export type MovingVm = Movable & { readonly typed: string }
 
 /** VMs that depend on each other keep their order. */
 export function inMoveOrder<T extends Movable>(vms: readonly T[]): T[] {
@@ -22,8 +24,8 @@ export function inMoveOrder<T extends Movable>(vms: readonly T[]): T[] {
 
 const ANSWER_MS = 10_000
 
-/** `typed`: names as the operator wrote them. One that is not found stays in the list: its move says so. */
-export async function sortedForMove(session: Session, typed: readonly string[]): Promise<string[]> {
+/** A VM that is not found stays in the list: its move says so. */
+export async function sortedForMove(session: Session, typed: readonly string[]): Promise<MovingVm[]> {
   const found = await Promise.all(
     typed.map(async (word) => {
       try {
@@ -36,5 +38,5 @@ export async function sortedForMove(session: Session, typed: readonly string[]):
       }
     }),
   )
-  return inMoveOrder(found).map((each) => each.typed)
+  return inMoveOrder(found)
 }

@@ -85,9 +85,9 @@ async function perform(session: Session, command: Command, program: Parser): Pro
     usage(`godwit ${command.name} works on ${command.worksOn}: type it there, without --peer and GODWIT_PEER`)
   if (command.name === 'help') return help(session, program)
   if (session.names.length > 1 && !takesRest(command)) {
+    if (command.runSeveral !== undefined) return command.runSeveral(session)
     const { runEach } = await import('./several.ts')
-    const names = await command.order?.(session, session.names)
-    return runEach(session, command.arguments?.at(-1), (each) => runOne(each, command), names)
+    return runEach(session, command.arguments?.at(-1), (each) => runOne(each, command))
   }
   return runOne(session, command)
 }

@@ -31,7 +31,7 @@ export class Downloads {
     this.#swarm = openSwarm(ports)
     this.#sources = sources
     this.#isSameSite = isSameSite
-    this.speeds = new LinkSpeeds((peer) => ports.siteOf?.(peer))
+    this.speeds = new LinkSpeeds(ports)
   }
 
   #start(request: DownloadRequest): { cancel(): void } {

@@ -1,24 +1,33 @@
 /**
  * What a move will send, and how long it and the downtime will take.
  *
- * The source captures the disks as they are, which the move needs to do anyway. The destination compares these images with what it
- * and its neighbours hold, and knows how fast the last moves came in. Only chunks and manifests are stored for it.
+ * The source captures the disks as they are, which the move needs to do anyway, and samples the guest's memory. The destination compares these images with what it
+ * and its neighbours hold, and measures the link. Only chunks and manifests are stored for it.
  */
-import type { Source } from '../../migration/move/source.ts'
+import { modeOf } from '../../migration/move/mode.ts'
+import { expectedRounds } from '../../migration/move/rounds.ts'
+import type { MemoryProgress, Source } from '../../migration/move/source.ts'
 import type { ImageId, PeerId } from '../../protocols/ids.ts'
+import type { Wishes } from '../../protocols/move/messages.ts'
 import { type Done, ok } from '../../protocols/outcome.ts'
 import { BLANK } from '../../storage/images/blank.ts'
 import type { Context } from '../api/context.ts'
 import type { Call } from '../api/forwarding.ts'
 import { nameOfPeer } from '../api/lookup.ts'
 import type { MoveForecast } from '../api/views.ts'
+import type { Carried } from '../images/link-speeds.ts'
 import { costOfImage } from '../images/pull-plan.ts'
 import type { SiteVm } from '../state/site.ts'
 import { specOf } from '../vm/stored-spec.ts'
 
 type Images = readonly { readonly image: ImageId; readonly bytes: number }[]
-/** `from`: the source, which has the images. */
-export type CostQuestion = { readonly vm: string; readonly from: PeerId; readonly images: Images }
+/** `from`: the source, which has the images. `memoryBytes`: what crosses besides them. */
+export type CostQuestion = {
+  readonly vm: string
+  readonly from: PeerId
+  readonly images: Images
+  readonly memoryBytes?: number | undefined
+}
 export type CostAnswer = { readonly wireBytes: number; readonly bytesPerSecond: number | null }
 
 /** The survey of a terabyte takes 20 s, and an operator waits. */
@@ -43,76 +52,107 @@ const QUICK_BYTES = 64 * 1024
 /** What is left for when the guest is off, unless it writes faster than the link carries. */
 const LAST_BYTES = 1024 ** 2
 
-/**
- * What crosses of a guest's memory, measured with Debian servers of 512 MiB and 1 GiB: much of it is a block of the disk, and what
- * remains hardly grows. `changed`: on the way back within the hour.
- */
-const MEMORY = { bytes: 30 * 1024 ** 2, share: 0.01, most: 0.07, changed: 15 * 1024 ** 2 }
-/** Of QEMU's memory, what is not the guest's. Without KVM it is more, which does not count for a guest that has used its own. */
-const QEMU_BYTES = 64 * 1024 ** 2
+/** What a Debian server changes while its memory crosses, as a part of what crosses first. It is sent again: in a warm move, during the pause. */
+const CHANGED_SHARE = 0.1
+/** It changes that much also when little crosses first, as on the way back. */
+const CHANGED_MIN = { shareOfUsed: 0.005, bytes: 2 * 1024 ** 2 }
+/** Pages that both ends read, look up and write in a second, until a move has shown it: with two cores for all of that and the guest. */
+const PAGE_BYTES_PER_S = 70 * 1024 ** 2
 /** A guest that moves while it runs is paused for its last pages and blocks, and until the take is committed. */
 const PAUSE_MS = 100
 const PAUSE_TRIPS = 3.5
+
+/** Moves send in bursts. Together they keep a link busy for at most this part of their time, so that bursts seldom meet. */
+const LINK_SHARE_MAX = 0.25
+/** That a move keeps busy: a live one the guest, QEMU's migration, the codec and the peer. */
+const CPUS = { live: 4, cold: 1 }
+/** Each also reads and writes disks. */
+const AT_ONCE_MAX = 4
 
 type Plan = {
   readonly host: PeerId
   readonly limit: number | undefined
   readonly isRunning: boolean
+  readonly mode: Wishes['mode']
   /** Why the guest is off meanwhile; empty when it is not. */
   readonly whyCold: string
 }
 
 /** At the source. */
-export function forecast(
-  context: Context,
+export function forecast(context: Context, vm: SiteVm, plan: Plan, done: Done<MoveForecast>): void {
+  const { asking, config } = context
+  capture(context, vm, (captured) => {
+    if (!captured.ok) return done(captured)
+    const images = captured.value
+    discardLater(context, images)
+    weighMemory(context, vm, plan, images, (memory) => {
+      if (!memory.ok) return done(memory)
+      const memoryBytes = memory.value?.wireBytes ?? 0
+      const question: CostQuestion = { vm: vm.id, from: config.identity.peer, images, memoryBytes }
+      const answered: Done<unknown> = (cost) =>
+        done(cost.ok ? ok(forecastOf(context, plan, cost.value as CostAnswer, memory.value)) : cost)
+      asking.there(plan.host, 'move.cost', question, answered, 0, COST_MS)
+    })
+  })
+}
+
+type Memory = Pick<MemoryProgress, 'memoryBytes' | 'wireBytes'>
+
+/** Undefined when it does not cross. */
+function weighMemory(
+  { listed, ports: { guestTransfer } }: Context,
   vm: SiteVm,
-  { host, limit, isRunning, whyCold }: Plan,
-  done: Done<MoveForecast>,
+  { host, isRunning, whyCold }: Plan,
+  images: Images,
+  done: Done<Memory | undefined>,
 ): void {
-  const { asking, config, ports, speeds } = context
-  const isLive = isRunning && whyCold === ''
-  estimateMemory(context, vm, host, isLive, (memory) =>
-    capture(context, vm, (images) => {
-      if (!images.ok) return done(images)
-      discardLater(context, images.value)
-      const question: CostQuestion = { vm: vm.id, from: config.identity.peer, images: images.value }
-      const answered: Done<unknown> = (outcome) => {
-        if (!outcome.ok) return done(outcome)
-        const { wireBytes: diskBytes, bytesPerSecond } = outcome.value as CostAnswer
-        const wireBytes = diskBytes + memory.wireBytes
-        const memorySpeed = limit === undefined && isLive ? speeds.memoryTo(host) : undefined
-        const times = timesOf({
-          wireBytes,
-          ...(memorySpeed && { wireBytes: diskBytes, memoryMs: (memory.bytes * 1_000) / memorySpeed }),
-          bytesPerSecond: Math.min(bytesPerSecond ?? Infinity, limit ?? Infinity),
-          rttMs: ports.transport.rttMs(host) ?? 0,
-          guest: isLive ? 'runs' : isRunning ? 'shut-down' : 'off',
-        })
-        const mode = isLive ? 'live' : 'cold'
-        done(ok({ host: nameOfPeer(context, host), wireBytes, ...times, mode, whyCold }))
-      }
-      asking.there(host, 'move.cost', question, answered, 0, COST_MS)
+  if (guestTransfer === undefined || !isRunning || whyCold !== '') return done(ok(undefined))
+  const memoryBytes = specOf(vm).memoryMiB * 1024 ** 2
+  const order = { to: host, images: images.map(({ image }) => image), memoryBytes }
+  listed(() =>
+    guestTransfer.weigh(vm.id, order, (shares) => {
+      if (!shares.ok) return done(shares)
+      const { used, onWire } = shares.value
+      const [usedBytes, firstBytes] = [used * memoryBytes, onWire * memoryBytes]
+      const least = Math.min(CHANGED_MIN.shareOfUsed * usedBytes, CHANGED_MIN.bytes)
+      const wireBytes = Math.round(firstBytes + Math.max(CHANGED_SHARE * firstBytes, least))
+      done(ok({ memoryBytes: usedBytes, wireBytes }))
     }),
   )
 }
 
-/** By what the guest has used so far: pages that it never touched do not cross. */
-function estimateMemory(
-  { ports }: Context,
-  vm: SiteVm,
-  host: PeerId,
-  isLive: boolean,
-  done: (memory: { readonly bytes: number; readonly wireBytes: number }) => void,
-): void {
-  if (!isLive) return done({ bytes: 0, wireBytes: 0 })
-  const size = specOf(vm).memoryMiB * 1024 ** 2
-  ports.hypervisor.usage((outcome) => {
-    const guest = outcome.ok ? outcome.value.find((each) => each.vm === vm.id) : undefined
-    const used = Math.min(size, Math.max(0, (guest?.memoryBytes ?? Infinity) - QEMU_BYTES))
-    const isKnown = ports.guestTransfer?.knows(vm.id, host) === true
-    const least = isKnown ? MEMORY.changed : MEMORY.bytes + MEMORY.share * used
-    done({ bytes: used, wireBytes: Math.round(Math.min(MEMORY.most * used, least)) })
+function forecastOf(
+  context: Context,
+  { host, limit, isRunning, mode: asked, whyCold }: Plan,
+  disks: CostAnswer,
+  memory: Memory | undefined,
+): MoveForecast {
+  const { config, ports, speeds } = context
+  const mode = modeOf(asked, memory !== undefined)
+  const bytesPerSecond = Math.min(disks.bytesPerSecond ?? Infinity, limit ?? Infinity)
+  const pagesSpeed = pageSpeedOf(speeds.lastCarried(host), disks.bytesPerSecond ?? Infinity)
+  const times = timesOf({
+    wireBytes: disks.wireBytes,
+    bytesPerSecond,
+    rttMs: ports.transport.rttMs(host) ?? 0,
+    guest: isRunning ? mode : 'off',
+    ...(memory && {
+      memory: { wireBytes: memory.wireBytes, workMs: (memory.memoryBytes * 1_000) / pagesSpeed },
+    }),
   })
+  const wireBytes = disks.wireBytes + (memory?.wireBytes ?? 0)
+  const rounds = isRunning ? expectedRounds(disks.wireBytes, bytesPerSecond) : 0
+  const atOnce = movesAtOnce({ ...times, wireBytes }, mode !== 'cold', config.capacity.cpus)
+  return { host: nameOfPeer(context, host), wireBytes, ...times, rounds, atOnce, mode, whyCold }
+}
+
+/** How fast the hosts were in the last move, without the time that the link took. */
+function pageSpeedOf(last: Carried | undefined, bytesPerSecond: number): number {
+  if (last === undefined) return PAGE_BYTES_PER_S
+  const linkMs = (last.wireBytes * 1_000) / bytesPerSecond
+  // When the link took nearly all the time, the rest is no measure.
+  const workMs = Math.sqrt(Math.max(last.ms ** 2 - linkMs ** 2, (last.ms / 4) ** 2))
+  return (last.memoryBytes * 1_000) / workMs
 }
 
 /** They save the move most of its work, if it follows. */
@@ -129,13 +169,14 @@ function capture({ ports }: Context, { id, disks }: SiteVm, done: Done<Images>):
 }
 
 type Terms = {
+  /** Of the disks. */
   readonly wireBytes: number
   /** Infinity when it is not known. */
   readonly bytesPerSecond: number
   readonly rttMs: number
-  readonly guest: 'off' | 'shut-down' | 'runs'
-  /** What the memory takes, when it is known and not part of `wireBytes`. */
-  readonly memoryMs?: number
+  readonly guest: 'off' | 'cold' | 'warm' | 'live'
+  /** `workMs`: what the hosts need for it, however fast the link is. */
+  readonly memory?: { readonly wireBytes: number; readonly workMs: number }
 }
 
 export function timesOf({
@@ -143,17 +184,21 @@ export function timesOf({
   bytesPerSecond,
   rttMs,
   guest,
-  memoryMs = 0,
+  memory = { wireBytes: 0, workMs: 0 },
 }: Terms): Pick<MoveForecast, 'bytesPerSecond' | 'seconds' | 'downtimeSeconds'> {
-  if (bytesPerSecond === Infinity && wireBytes > (memoryMs > 0 ? MEMORY.changed : QUICK_BYTES))
+  if (bytesPerSecond === Infinity && wireBytes + memory.wireBytes > QUICK_BYTES)
     return { bytesPerSecond: null, seconds: null, downtimeSeconds: null }
   const sendMs = (bytes: number): number => (bytes * 1_000) / bytesPerSecond
+  // Link and hosts work at once, but some parts of a memory keep only the link busy, and others only the hosts.
+  const memoryMs = Math.hypot(sendMs(memory.wireBytes), memory.workMs)
+  const pauseMs = PAUSE_MS + PAUSE_TRIPS * rttMs
   const offMs = {
     off: 0,
-    'shut-down': SHUTDOWN_MS + HANDOVER_MS + TRIPS.off * rttMs + sendMs(Math.min(wireBytes, LAST_BYTES)),
-    runs: PAUSE_MS + PAUSE_TRIPS * rttMs,
+    cold: SHUTDOWN_MS + HANDOVER_MS + TRIPS.off * rttMs + sendMs(Math.min(wireBytes, LAST_BYTES)),
+    warm: pauseMs + CHANGED_SHARE * memoryMs,
+    live: pauseMs,
   }[guest]
-  const handoverMs = guest === 'runs' ? ROUNDS_MS + offMs : Math.max(HANDOVER_MS, offMs)
+  const handoverMs = guest === 'live' || guest === 'warm' ? ROUNDS_MS + pauseMs : Math.max(HANDOVER_MS, offMs)
   const allMs = TRIPS.before * rttMs + sendMs(wireBytes) + memoryMs + handoverMs
   const rounded = (ms: number): number => Math.round(ms / 100) / 10
   return {
@@ -163,14 +208,26 @@ export function timesOf({
   }
 }
 
+/** How many such moves fit side by side, so that none is slower than alone. */
+export function movesAtOnce(
+  { bytesPerSecond, seconds, wireBytes }: Pick<MoveForecast, 'bytesPerSecond' | 'seconds' | 'wireBytes'>,
+  isLive: boolean,
+  cpus: number,
+): number {
+  if (seconds === null) return 1
+  const linkShare = wireBytes / (bytesPerSecond ?? Infinity) / seconds
+  const fitting = Math.min(LINK_SHARE_MAX / linkShare, cpus / (isLive ? CPUS.live : CPUS.cold), AT_ONCE_MAX)
+  return Math.max(1, Math.floor(fitting))
+}
+
 /** Of a move that runs, before the guest is off; null while it is not known whether the guest will be. */
 export function expectedDowntimeMs(
   { downtimeMs, wanted, whyCold }: Pick<Source, 'downtimeMs' | 'wanted' | 'whyCold'>,
   link: { readonly bytesPerSecond: number; readonly rttMs: number },
 ): number | null {
   if (whyCold === undefined || wanted === 'stopped' || downtimeMs > 0) return null
-  const guest = whyCold === '' ? 'runs' : 'shut-down'
-  const { downtimeSeconds } = timesOf({ ...link, wireBytes: guest === 'runs' ? 0 : LAST_BYTES, guest })
+  const guest = whyCold === '' ? 'live' : 'cold'
+  const { downtimeSeconds } = timesOf({ ...link, wireBytes: guest === 'live' ? 0 : LAST_BYTES, guest })
   return downtimeSeconds === null ? null : Math.round(downtimeSeconds * 1_000)
 }
 
@@ -181,9 +238,14 @@ export function answerCost(context: Context, { params, done }: Call<CostQuestion
   const id = peers[from]?.site ?? ''
   const site = sites[id]?.name ?? id
   const images = params.images.filter(({ image }) => image !== BLANK.image)
+  const measure = (wireBytes: number): void => {
+    if (wireBytes + (params.memoryBytes ?? 0) <= QUICK_BYTES)
+      return done(ok({ wireBytes, bytesPerSecond: null }))
+    context.speeds.from(from, (speed) => done(ok({ wireBytes, bytesPerSecond: speed ?? null })))
+  }
   const next = (at: number, wireBytes: number): void => {
     const each = images[at]
-    if (each === undefined) return done(ok({ wireBytes, bytesPerSecond: context.speeds.from(id) ?? null }))
+    if (each === undefined) return measure(wireBytes)
     costOfImage(context, { ...each, name: '', site, dataBytes: 0 }, from, (cost) => {
       if (!cost.ok) return done(cost)
       // Only a manifest that was fetched for the forecast is in nobody's use.

@@ -288,9 +288,7 @@ export class Moves {
     const resumed = { images, attempt, withdrawn }
     const promisedIn =
       isPromised || this.#around.doubt(vm.id) !== undefined ? (promise?.generation ?? 0) : undefined
-    const { [vm.id]: intent } = this.#around.agreement.mesh.state.moves
-    // The record of a cancelled move has an empty spec.
-    const spec = (intent?.m === to.m ? intent.spec : vm.move?.spec) || vm.spec
+    const spec = (vm.move?.m === to.m ? vm.move.spec : undefined) ?? vm.spec
     this.#begin(new Outbound(this.#around, to.m, { ...vm, spec }, to, { ...resumed, promisedIn }))
   }
 

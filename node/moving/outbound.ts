@@ -1,6 +1,7 @@
 /** A move from this host: performs the effects of migration/move/source.ts, and reports its progress as a job. */
 import { describeFailure, type Failure } from '../../protocols/errors.ts'
 import { attemptName } from '../../migration/move/attempt.ts'
+import { modeOf } from '../../migration/move/mode.ts'
 import type { PeerId } from '../../protocols/ids.ts'
 import { type Checks, message as moveMessage, PROTOCOL, type Wishes } from '../../protocols/move/messages.ts'
 import { type Done, failed } from '../../protocols/outcome.ts'
@@ -24,6 +25,7 @@ import type { CapturedDisk } from '../vm/disks.ts'
 import { peersOfSite } from '../state/mesh.ts'
 import { generationOf, onlyIn } from '../state/recovery.ts'
 import type { SiteVm } from '../state/site.ts'
+import type { PauseTerms } from '../vm/guest-transfer.ts'
 import { Checking } from './checking.ts'
 import { expectedDowntimeMs } from './forecast.ts'
 import { outcomeOf, raiseCommand, type Surroundings } from './outcome.ts'
@@ -128,7 +130,7 @@ export class Outbound {
     if (this.ended) return
     this.source.nowMs = this.#around.clock.nowMs()
     this.source.generation = this.#generation()
-    this.source.isInWindow = this.#isInWindow()
+    this.source.mayTakeOff = this.#isInWindow() && this.#hasTurn()
     const effects = stepSource(this.source, event)
     this.#report()
     for (const effect of effects) this.#perform(effect)
@@ -138,6 +140,16 @@ export class Outbound {
     const { clock, wallTime } = this.#around
     const window = this.source.wishes?.window
     return window === undefined || isActive(window, wallTime(clock.wallMs()))
+  }
+
+  /** The site's log has the mark of a move until its VM is taken, or stays. */
+  #hasTurn(): boolean {
+    const after = this.source.wishes?.after
+    if (after === undefined) return true
+    const { vms } = this.#around.agreement.site.state
+    return !Object.values(vms).some(
+      ({ move }) => move !== undefined && move.m !== this.source.m && after.includes(move.m),
+    )
   }
 
   /** Cancels the move though the destination may have taken the VM: an operator has confirmed that it never runs it again. */
@@ -281,7 +293,7 @@ export class Outbound {
           this.#carrier = vms.moving.send(vm, order, progress, (outcome) => {
             const { bytesPerSecond, memory } = this.source
             if (outcome.ok && bytesPerSecond === undefined)
-              speeds.noteMemory(this.#host, memory.memoryBytes, clock.nowMs() - startedMs)
+              speeds.noteCarried(this.#host, { ...memory, ms: clock.nowMs() - startedMs })
             done(outcome)
           })
         })
@@ -301,8 +313,8 @@ export class Outbound {
       return agreement.proposeMesh({ kind: 'move-intend', ...intent }, done)
     }
     if (step === 'mark') {
-      const isChanged = this.source.scope === 'site' && agreement.site.state.vms[vm]?.spec !== spec
-      const changed = isChanged && { spec }
+      // Also between sites: after a restart this host may not have the mesh's entry yet.
+      const changed = agreement.site.state.vms[vm]?.spec !== spec && { spec }
       const mark = { m, vm, to, host, epoch, wanted, ...supportsNamed(agreement.site), ...changed }
       return agreement.proposeSite({ kind: 'vm-move', ...mark }, done)
     }
@@ -438,7 +450,8 @@ export class Outbound {
           host,
           vm: source.vm,
           to: this.#nameOf(host),
-          mode: isCarried ? 'live' : 'cold',
+          mode: modeOf(source.wishes?.mode, isCarried),
+          rounds: String(source.round),
           ...(isSurprising && { whyCold }),
           ...more,
         },
@@ -476,7 +489,8 @@ export class Outbound {
   }
 }
 
-const limitsOf = ({ ifBusy, pauseMsMax }: Partial<Wishes> = {}): Pick<Wishes, 'ifBusy' | 'pauseMsMax'> => ({
+const limitsOf = ({ ifBusy, mode, pauseMsMax }: Partial<Wishes> = {}): PauseTerms => ({
+  isWarm: mode === 'warm',
   ...(ifBusy && { ifBusy }),
   ...(pauseMsMax !== undefined && { pauseMsMax }),
 })

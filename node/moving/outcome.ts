@@ -32,7 +32,7 @@ export type Surroundings = {
   readonly disks: Disks
   readonly userData: UserDataFiles
   readonly pull: Pull
-  readonly speeds: Pick<LinkSpeeds, 'noteMemory'>
+  readonly speeds: Pick<LinkSpeeds, 'noteCarried'>
   /** Deletes images that nothing on this host refers to. */
   readonly discard: (images: readonly ImageId[]) => void
   /** `done` when new images have their block lists, or that takes too long. */

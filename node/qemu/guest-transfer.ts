@@ -3,6 +3,7 @@
  * transfer/incoming.ts those of the destination; Passages carry the bytes between them.
  */
 import type { Passages } from '../../migration/live/passage.ts'
+import type { MemoryShares } from '../../migration/ram/encoder.ts'
 import type { Engine } from '../../protocols/move/messages.ts'
 import { GodwitError } from '../../protocols/errors.ts'
 import type { GuestTransfer } from '../vm/guest-transfer.ts'
@@ -10,6 +11,7 @@ import { answer } from './answer.ts'
 import type { QemuHypervisor } from './hypervisor.ts'
 import { runTool } from './tools.ts'
 import { receiveGuest } from './transfer/incoming.ts'
+import { sampleMemory } from './transfer/memory-sample.ts'
 import { sendGuest } from './transfer/outgoing.ts'
 
 const VERSION_MS = 10_000
@@ -19,7 +21,14 @@ export function openGuestTransfer(hypervisor: QemuHypervisor, passages: Passages
   void qemuVersion().then((found) => (version = found))
   return {
     engine: () => engineOf(hypervisor.driver, version),
-    knows: (vm, peer) => passages.knows(vm, peer),
+    weigh(vm, { to: peer, images, memoryBytes }, done) {
+      const weigh = async (): Promise<MemoryShares> => {
+        const access = await (await hypervisor.guestOf(vm))?.access()
+        if (access === undefined) throw notRunning(vm)
+        return passages.weigh({ vm, peer, images }, await sampleMemory(access.qmp, memoryBytes))
+      }
+      answer(weigh(), done)
+    },
     receive(machine, { m, from: peer, images, bytesPerSecond }, done) {
       const receive = async (): Promise<void> => {
         const { name } = machine
@@ -46,16 +55,14 @@ export function openGuestTransfer(hypervisor: QemuHypervisor, passages: Passages
       }
       answer(receive(), done)
     },
-    send(vm, { m, to: peer, images, pauseMsMax, ifBusy = 'throttle' }, progress, done) {
+    send(vm, { m, to: peer, images, ...pause }, progress, done) {
       const stopping = new AbortController()
       const send = async (): Promise<{ readonly pausedMs: number }> => {
         const guest = await hypervisor.guestOf(vm)
-        if (guest === undefined)
-          throw new GodwitError({ code: 'ILLEGAL_STATE', vm, state: 'stopped', wanted: 'moved' })
+        if (guest === undefined) throw notRunning(vm)
         const passage = passages.open({ m, vm, peer, images })
         const { name } = guest.record
-        const limits = { ifBusy, pauseMsMax }
-        return sendGuest(guest, { name, passage, images, progress, ...limits, stopping: stopping.signal })
+        return sendGuest(guest, { name, passage, images, progress, pause, stopping: stopping.signal })
       }
       answer(send(), done)
       return {
@@ -64,6 +71,9 @@ export function openGuestTransfer(hypervisor: QemuHypervisor, passages: Passages
     },
   }
 }
+
+const notRunning = (vm: string): GodwitError =>
+  new GodwitError({ code: 'ILLEGAL_STATE', vm, state: 'stopped', wanted: 'moved' })
 
 /** Whether two engines can move a running guest is decided with both known (node/moving/live-checks.ts). */
 const engineOf = (driver: string, version: string | undefined): Engine | undefined =>

@@ -9,6 +9,7 @@
  * move tells which of them lets its guest run on (node/reconcile/plan.ts). Every implementation passes test/contracts/guest-transfer.ts.
  */
 import type { MemoryProgress } from '../../migration/move/source.ts'
+import type { MemoryShares } from '../../migration/ram/encoder.ts'
 import type { ImageId, PeerId, VmId } from '../../protocols/ids.ts'
 import type { Engine, Wishes } from '../../protocols/move/messages.ts'
 import type { Done } from '../../protocols/outcome.ts'
@@ -21,13 +22,16 @@ import type { MachineConfig } from './hypervisor.ts'
 type Order = { readonly m: string; readonly images: readonly ImageId[] }
 /** `bytesPerSecond`: the most that this host receives. */
 type ReceiveOrder = Order & { readonly from: PeerId; readonly bytesPerSecond?: number | undefined }
-export type SendOrder = Order & { readonly to: PeerId } & Pick<Wishes, 'ifBusy' | 'pauseMsMax'>
+/** `isWarm`: the guest is paused once its memory has crossed once, however long the rest takes. */
+export type PauseTerms = Pick<Wishes, 'ifBusy' | 'pauseMsMax'> & { readonly isWarm?: boolean }
+export type SendOrder = Order & PauseTerms & { readonly to: PeerId }
+type WeighOrder = Omit<Order, 'm'> & { readonly to: PeerId; readonly memoryBytes: number }
 
 export type GuestTransfer = {
   /** What runs guests ('kvm' or 'tcg'), with its version, such as 10.0. Undefined when this host cannot carry running guests, or does not know yet. */
   engine(): Engine | undefined
-  /** Whether this host and that one know most of the guest's memory from an earlier move: little of it crosses again. */
-  knows(vm: VmId, peer: PeerId): boolean
+  /** What it takes to send the memory of a running guest once, by a sample of its pages. */
+  weigh(vm: VmId, order: WeighOrder, done: Done<MemoryShares>): void
   /**
    * Starts a machine that waits for the guest's memory. An earlier one of the same VM that was never woken is ended.
    * `done` when it waits; the event `changed` reports it as held once everything is here.

@@ -7,6 +7,7 @@ import {
   CHECKS_MAX,
   DISKS_MAX,
   IMAGE_BYTES_MAX,
+  MOVES_AHEAD_MAX,
   NICS_MAX,
   SPEC_BYTES_MAX,
 } from '../limits.ts'
@@ -89,14 +90,16 @@ const minute = integer(0, 24 * 60)
 /**
  * What the operator asked for. The destination remembers it, for a source that is restarted.
  *
- *   mode         `auto`: the guest runs meanwhile where both ends can do that
+ *   mode         `auto`: the guest runs meanwhile where both ends can do that. `warm`: it is paused once its memory has crossed once
+ *   after        moves from the same site whose guests change hosts first
  *   window       minutes of the day, by the source's wall clock, between which the guest changes hosts
  *   pauseMsMax   the longest pause of a guest that runs meanwhile
  *   ifBusy       for a guest that changes its memory faster than the link carries it: let it, slow it down, pause it, or give up
  *   checks       whether the VM does its work at the destination
  */
 const wishes = record({
-  mode: known('auto', 'live', 'cold'),
+  mode: known('auto', 'live', 'warm', 'cold'),
+  after: optional(list(ulid, MOVES_AHEAD_MAX)),
   window: optional(record({ from: minute, until: minute })),
   pauseMsMax: optional(integer(1, 3_600_000)),
   ifBusy: optional(known('wait', 'throttle', 'warm', 'abort')),

@@ -24,22 +24,28 @@ test.before('two sites of one host', async () => {
 test.after.always(() => mesh.close())
 
 /** Where it runs, what it printed there, and for how long it was paused on the way. */
-async function move(id: string, from: Peer, to: Peer): Promise<{ first: number; job: JobView }> {
+async function move(
+  id: string,
+  from: Peer,
+  to: Peer,
+  mode: string,
+): Promise<{ first: number; job: JobView }> {
   const last = await counted(from, id, 5)
   const { job } = await mesh.ask<{ job: string }>(from, 'vm.move', {
     name: 'till',
     to: to.name,
-    mode: 'live',
+    mode,
   })
   const view = await finished(mesh, from, job)
   await until('it counts there', () => newest(to, id) > last)
   return { first: printed(to, id).find(({ count }) => count > last)?.count ?? 0, job: view }
 }
 
-test('a guest moves there and back while it runs', async (t) => {
+test('a guest moves there live, and back warm', async (t) => {
   await importGuest(mesh, crane, 'tiny', { randomMiB: 8 })
   const { id } = await createGuest(mesh, crane, 'till', 'tiny')
-  const [there, back] = [await move(id, crane, mast), await move(id, mast, crane)]
+  const [there, back] = [await move(id, crane, mast, 'live'), await move(id, mast, crane, 'warm')]
+  t.deepEqual([there.job.result['mode'], back.job.result['mode']], ['live', 'warm'])
   for (const { job } of [there, back]) {
     t.is(job.state, 'done', job.error)
     t.log(`paused for ${job.standstillMs} ms, ${job.wireBytes} bytes sent`)

@@ -1,5 +1,6 @@
 /** Operations on VMs (operations.ts). */
 import { z } from 'zod'
+import { MOVES_AHEAD_MAX } from '../../../protocols/limits.ts'
 import { vmSpec } from '../../vm/spec.ts'
 import { interfaceName } from '../../vm/spec-devices.ts'
 import { listVms } from '../all-vms.ts'
@@ -17,7 +18,12 @@ const minuteOfDay = z
 
 const moveParams = named.extend({
   to: z.string().min(1).max(256).describe('a peer, a site, or auto'),
-  mode: z.enum(['auto', 'live', 'cold']).default('auto'),
+  mode: z.enum(['auto', 'live', 'warm', 'cold']).default('auto'),
+  after: z
+    .array(z.ulid())
+    .max(MOVES_AHEAD_MAX)
+    .optional()
+    .describe('jobs of moves from the same site whose guests change hosts first'),
   bwlimit,
   bridges: z
     .record(interfaceName, interfaceName)

@@ -141,6 +141,8 @@ export const VMS: Readonly<Record<string, View>> = {
     limit: number | null
     guest: string
     wireBytes: number | null
+    bytesPerSecond: number | null
+    rounds: number | null
     seconds: number | null
     downtimeSeconds: number | null
   }>({
@@ -164,6 +166,12 @@ export const VMS: Readonly<Record<string, View>> = {
       },
       { key: 'takes', value: (v) => v.seconds, text: (v) => spanOf(v.seconds) },
       { key: 'downtime', value: (v) => v.downtimeSeconds, text: (v) => spanOf(v.downtimeSeconds) },
+      { key: 'rounds', value: (v) => v.rounds },
+      {
+        key: 'link',
+        value: (v) => v.bytesPerSecond,
+        text: (v) => (v.bytesPerSecond === null ? '-' : `${humanBytes(v.bytesPerSecond)}/s`),
+      },
     ],
   }),
 }

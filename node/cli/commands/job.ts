@@ -3,7 +3,7 @@ import type { JobView } from '../../api/views.ts'
 import type { Command } from '../command.ts'
 import { confirmed, YES } from '../confirmation.ts'
 import { usage } from '../failures.ts'
-import { follow, summary } from '../job-wait.ts'
+import { follow, type FollowTerms, summary } from '../job-wait.ts'
 import type { Session } from '../session.ts'
 
 const JOB = {
@@ -102,12 +102,14 @@ export async function start(
   method: string,
   params: object,
   needs?: Needs,
+  terms: Pick<FollowTerms, 'see' | 'timeoutMs'> = {},
 ): Promise<number> {
   if (needs !== undefined && session.has('detach'))
     return usage('--detach: the job reads or writes through this command, which has to stay')
   const answered = await session.ask(method, params, Math.min(session.timeoutMs, START_MS))
   const { job } = answered.value as { job: string }
-  if (!session.has('detach')) return finish(session, job, needs)
+  terms.see?.({ id: job, phase: '' })
+  if (!session.has('detach')) return finish(session, job, needs, terms)
   if (session.output.format === 'table' || session.output.format === 'wide') session.io.out(`${job}\n`)
   else await session.show('job-started', answered)
   return 0
@@ -116,8 +118,8 @@ export async function start(
 /** Until the job exists. */
 const START_MS = 30_000
 
-async function finish(session: Session, id: string, needs?: Needs): Promise<number> {
-  const end = await follow(session, id, { needsCommand: needs !== undefined })
+async function finish(session: Session, id: string, needs?: Needs, terms?: FollowTerms): Promise<number> {
+  const end = await follow(session, id, { ...terms, needsCommand: needs !== undefined })
   if ('exit' in end) return end.exit
   if (needs === 'standard output') {
     session.note(summary(end.job).trimEnd())

@@ -61,11 +61,17 @@ export const PEER_COMMANDS: readonly Command[] = [
     arguments: [PEER_OR_SELF],
     options: [
       { flags: '--undo', summary: 'let it have votes and VMs again' },
-      { flags: '--move-vms', summary: 'move its VMs to other peers of its site' },
+      { flags: '--move-vms', summary: 'move its VMs away' },
+      {
+        flags: '--to <target>',
+        summary: 'with --move-vms: to this peer or site, not to other peers of its site',
+        complete: 'target',
+      },
       DRY_RUN,
     ],
     examples: [
-      ['peer drain crane --move-vms', 'empty crane, one VM after the other'],
+      ['peer drain crane --move-vms', 'empty crane, into other peers of its site'],
+      ['peer drain crane --move-vms --to hill', 'empty the only peer of a site'],
       ['peer drain crane', 'before you switch crane off for a while'],
       ['peer drain self --undo', 'when this peer is back'],
     ],
@@ -114,6 +120,8 @@ async function drain(session: Session): Promise<number> {
   const params = { name: session.word('peer'), undo: session.has('undo'), dryRun: session.has('dryRun') }
   const movesVms = session.has('moveVms')
   if (movesVms && params.undo) usage('--move-vms and --undo exclude each other')
+  const to = session.text('to')
+  if (to !== undefined && !movesVms) usage('--to needs --move-vms')
   const answered = await session.ask('peer.drain', params)
   const peer = answered.value as PeerView
   if (movesVms && !params.dryRun) return moveVmsAway(session, peer)
@@ -122,7 +130,7 @@ async function drain(session: Session): Promise<number> {
   if (params.undo) return 0
   if (params.dryRun) session.note(`${name} would get no new VMs, and lose its votes`)
   if (movesVms) {
-    session.note(`${vms === 1 ? '1 VM' : `${vms} VMs`} would be moved to other peers of its site`)
+    session.note(`${vms === 1 ? '1 VM' : `${vms} VMs`} would be moved to ${to ?? 'other peers of its site'}`)
   } else if (vms > 0) {
     const all = (await session.ask('vm.list', {})).value as VmView[]
     const here = all.filter(({ hostId }) => hostId === id).map((vm) => `${vm.site}/${vm.name}`)

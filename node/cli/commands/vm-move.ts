@@ -6,11 +6,11 @@ import { bwlimitFlag, bwlimitOf } from '../bwlimit.ts'
 import type { Command } from '../command.ts'
 import { DRY_RUN } from '../confirmation.ts'
 import { usage } from '../failures.ts'
-import { humanBytes, humanSeconds } from '../human.ts'
-import { sortedForMove } from '../move-order.ts'
+import { moveInTurns, type Turn } from '../move-batch.ts'
+import { forecast, startMove } from '../move-start.ts'
 import { parseTime } from '../../../protocols/rate/schedule.ts'
 import { durationOf, type Session } from '../session.ts'
-import { DETACH, JOB_TIMEOUT, start } from './job.ts'
+import { DETACH, JOB_TIMEOUT } from './job.ts'
 import { VM } from './vm-argument.ts'
 
 export const vmMove: Command = {
@@ -20,9 +20,8 @@ export const vmMove: Command = {
   about:
     'The guest runs meanwhile where both hosts can do that; else it is powered off, and starts at the destination. Only data that ' +
     'the destination site lacks is sent. If the move fails, the VM stays where it was.',
-  // One move fills the link: a second one would only make the downtime of both longer.
-  arguments: [{ ...VM, several: 'in turn' }],
-  order: sortedForMove,
+  arguments: [{ ...VM, several: 'at once' }],
+  runSeveral: (session) => moveInTurns(session, session.names, move),
   options: [
     {
       flags: '--to <target>',
@@ -31,8 +30,9 @@ export const vmMove: Command = {
     },
     {
       flags: '--mode <mode>',
-      summary: 'live keeps the guest running, cold powers it off; auto is live where both hosts can do that',
-      choices: ['auto', 'live', 'cold'],
+      summary:
+        'live keeps the guest running, warm pauses it after one pass over its memory, cold powers it off; auto is live where both hosts can do that',
+      choices: ['auto', 'live', 'warm', 'cold'],
       otherwise: 'auto',
     },
     {
@@ -70,7 +70,7 @@ export const vmMove: Command = {
   ],
   examples: [
     ['vm move web --to hill', 'to another site, showing progress'],
-    ['vm move web db --to hill', 'one after the other, each after those that it depends on'],
+    ['vm move web db --to hill', 'each after those that it depends on, side by side where the link has room'],
     ['vm move web --to heron --mode cold --detach', 'to a peer, returning the id of the job at once'],
     ['vm move web --to hill --bwlimit 40Mbit', 'leaving the rest of the link to others'],
     ['vm move db --to hill --check tcp:5432', 'and back again if PostgreSQL cannot be reached there'],
@@ -81,7 +81,7 @@ export const vmMove: Command = {
   run: move,
 }
 
-async function move(session: Session): Promise<number> {
+async function move(session: Session, turn?: Turn): Promise<number> {
   const to = session.text('to') ?? usage('--to is missing: a peer, a site, or auto', 'godwit peer list')
   const bwlimit = bwlimitOf(session)
   const bridges = bridgesOf(session)
@@ -89,13 +89,8 @@ async function move(session: Session): Promise<number> {
   const mode = session.text('mode') ?? 'auto'
   const params = { name: session.word('vm'), to, mode, bwlimit, ...mapped, ...wishesOf(session) }
   if (session.has('dryRun')) return plan(session, params)
-  // A person reads it before the move goes on. A script would only wait longer.
-  if (session.io.stderrTty && !session.has('quiet') && !session.has('detach')) {
-    const expected = await forecast(session, params, FORECAST_MS)
-    if (expected !== undefined) session.note(forecastLine(params.name, expected))
-  }
   try {
-    return await start(session, 'vm.move', params)
+    return await startMove(session, params, { name: params.name, turn })
   } catch (error) {
     const failure = failureOf(error)
     if ('checks' in params && failure.code === 'NOT_FOUND' && failure.what === 'job') session.note(UNWATCHED)
@@ -137,38 +132,8 @@ function windowOf(text: string): { from: number; until: number } {
   return { from, until }
 }
 
-/** The move begins then, without a forecast. */
-const FORECAST_MS = 10_000
 /** With --dry-run the forecast is all that is wanted: disks are read, and a terabyte is compared in 20 s. */
 const WHOLE_FORECAST_MS = 120_000
-
-/** Undefined if a peer is of an older version, or takes too long. @throws GodwitError why the VM cannot move. */
-async function forecast(
-  session: Session,
-  params: object,
-  timeoutMs: number,
-): Promise<MoveForecast | undefined> {
-  try {
-    return (await session.ask('vm.forecast', params, timeoutMs)).value as MoveForecast
-  } catch (error) {
-    const { code } = failureOf(error)
-    if (code === 'UNSUPPORTED' || code === 'TIMEOUT') return undefined
-    throw error
-  }
-}
-
-function forecastLine(name: string, expected: MoveForecast): string {
-  const { downtimeSeconds, host, mode, seconds, whyCold, wireBytes } = expected
-  const sent = `sends about ${humanBytes(wireBytes)} to ${host}`
-  if (seconds === null || downtimeSeconds === null) return `${sent}; the speed of the link is not known yet`
-  const state = mode === 'live' ? 'paused' : 'off'
-  const why = whyCold ? ` (${whyCold})` : ''
-  const off =
-    downtimeSeconds === 0
-      ? ''
-      : `, with ${name} ${state} for about ${humanSeconds(downtimeSeconds * 1_000)}${why}`
-  return `${sent} in ${humanSeconds(seconds * 1_000)}${off}`
-}
 
 function bridgesOf(session: Session): Record<string, string> {
   const pairs = session.list('mapBridge').map((text) => text.split('='))
@@ -180,6 +145,7 @@ function bridgesOf(session: Session): Record<string, string> {
 function whatHappens({ state }: VmView, { mode, whyCold = '' }: Partial<MoveForecast> = {}): string {
   if (state !== 'running') return `${state}; is not started there`
   if (mode === 'live') return 'runs on, with a short pause'
+  if (mode === 'warm') return 'runs on, with a pause for what it has changed meanwhile'
   return `powered off, then started there${whyCold === '' ? '' : `: ${whyCold}`}`
 }
 
@@ -202,7 +168,13 @@ async function plan(
     throw new GodwitError({ code: 'MOVE_REFUSED', vm: name, why: `it already runs on ${peer.name}` })
   }
   const expected = await forecast(session, params, WHOLE_FORECAST_MS)
-  const { wireBytes = null, seconds = null, downtimeSeconds = null } = expected ?? {}
+  const {
+    wireBytes = null,
+    bytesPerSecond = null,
+    rounds = null,
+    seconds = null,
+    downtimeSeconds = null,
+  } = expected ?? {}
   await session.showItem('move-plan', {
     vm: `${vm.site}/${vm.name}`,
     from: `${vm.site}/${vm.host}`,
@@ -212,6 +184,8 @@ async function plan(
     limit: bwlimit ?? null,
     guest: whatHappens(vm, expected),
     wireBytes,
+    bytesPerSecond,
+    rounds,
     seconds,
     downtimeSeconds,
   })

@@ -8,9 +8,12 @@
  *   throttle   QEMU slows the guest down more and more (`auto-converge`)
  *   warm       it is paused, however long the rest takes
  *   abort      the move ends, and the guest runs on here
+ *
+ * In a warm move the guest is paused as soon as its memory has crossed once.
  */
 import { GodwitError } from '../../../protocols/errors.ts'
 import type { Wishes } from '../../../protocols/move/messages.ts'
+import type { PauseTerms } from '../../vm/guest-transfer.ts'
 import type { Qmp } from '../qmp.ts'
 
 /** After the first pass only changes are left. A guest that is not paused this long after it writes about as fast as the link carries. */
@@ -45,15 +48,21 @@ const ACTIONS: { readonly [K in IfBusy]?: (qmp: Qmp, vm: string) => Promise<void
 export class BusyGuest {
   readonly #vm: string
   readonly #ifBusy: IfBusy
+  readonly #busyMs: number
   readonly #pauseMsMax: number
   #changesSince: number | undefined
   #pauseMs = PAUSES_MS.first
   #hasActed = false
 
-  constructor(vm: string, ifBusy: IfBusy, pauseMsMax = PAUSES_MS.last) {
+  constructor(vm: string, { ifBusy = 'throttle', isWarm = false, pauseMsMax = PAUSES_MS.last }: PauseTerms) {
     this.#vm = vm
-    this.#ifBusy = ifBusy
+    this.#ifBusy = isWarm ? 'warm' : ifBusy
+    this.#busyMs = isWarm ? 0 : BUSY_MS
     this.#pauseMsMax = Math.min(pauseMsMax, PAUSES_MS.last)
+  }
+
+  get isThrottled(): boolean {
+    return this.#ifBusy === 'throttle'
   }
 
   /** Before the migration begins. */
@@ -66,7 +75,7 @@ export class BusyGuest {
     if (passes < 2 || this.#hasActed) return
     this.#changesSince ??= nowMs
     const busyMs = nowMs - this.#changesSince
-    if (busyMs >= BUSY_MS) {
+    if (busyMs >= this.#busyMs) {
       this.#hasActed = true
       await ACTIONS[this.#ifBusy]?.(qmp, this.#vm)
       return

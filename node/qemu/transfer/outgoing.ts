@@ -11,7 +11,7 @@ import type { OutgoingPassage } from '../../../migration/live/passage.ts'
 import type { MemoryProgress } from '../../../migration/move/source.ts'
 import { GodwitError } from '../../../protocols/errors.ts'
 import type { ImageId } from '../../../protocols/ids.ts'
-import type { Wishes } from '../../../protocols/move/messages.ts'
+import type { PauseTerms } from '../../vm/guest-transfer.ts'
 import type { Guest } from '../guest.ts'
 import type { Qmp } from '../qmp.ts'
 import { announce } from './announcement.ts'
@@ -32,9 +32,8 @@ type Sending = {
   readonly passage: OutgoingPassage
   readonly images: readonly ImageId[]
   readonly progress: (now: MemoryProgress) => void
-  readonly ifBusy: NonNullable<Wishes['ifBusy']>
-  /** The guest runs on here when it has been paused for so long. */
-  readonly pauseMsMax: number | undefined
+  /** The guest runs on here when it has been paused for `pauseMsMax`. */
+  readonly pause: PauseTerms
   /** Its reason is a GodwitError. */
   readonly stopping: AbortSignal
 }
@@ -76,15 +75,15 @@ class Transfer {
   constructor(qmp: Qmp, sending: Sending) {
     this.#qmp = qmp
     this.#sending = sending
-    this.#busy = new BusyGuest(sending.name, sending.ifBusy, sending.pauseMsMax)
+    this.#busy = new BusyGuest(sending.name, sending.pause)
     this.#broken.promise.catch(() => {})
   }
 
   async run(memorySocket: string, diskSocket: string): Promise<{ readonly pausedMs: number }> {
-    const [qmp, { ifBusy, images, passage }] = [this.#qmp, this.#sending]
+    const [qmp, { images, passage }] = [this.#qmp, this.#sending]
     this.#watchForFailures()
     await setCapabilities(qmp, ['events', 'pause-before-switchover'])
-    await setCapabilities(qmp, ['auto-converge'], ifBusy === 'throttle')
+    await setCapabilities(qmp, ['auto-converge'], this.#busy.isThrottled)
     await qmp.execute('migrate-set-parameters', { 'max-bandwidth': 0 })
     await this.#busy.begin(qmp)
     let hasEnded = false
@@ -151,7 +150,8 @@ class Transfer {
 
   /** Ends a pause that gets longer than the operator allows, or in which nothing moves: the guest has not been offered yet. */
   #limitPause(pausedAt: number): void {
-    const { name, passage, pauseMsMax } = this.#sending
+    const { name, passage, pause } = this.#sending
+    const { pauseMsMax } = pause
     const end = (afterMs: number): void =>
       this.#broken.reject(new GodwitError({ code: 'TIMEOUT', what: `the pause of ${name}`, afterMs }))
     if (pauseMsMax !== undefined) {

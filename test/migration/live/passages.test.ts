@@ -1,6 +1,7 @@
 /** Passages on the simulator's network: what arrives is what was sent, whenever the link is cut. */
 import { setImmediate as turn } from 'node:timers/promises'
 import { zstdDecompressSync } from 'node:zlib'
+import { randomBytes } from 'node:crypto'
 import test from 'ava'
 import { GuestDecoder, GuestEncoder } from '../../../migration/live/guest-codec.ts'
 import { type ReadChunks, unpackChunk } from '../../../migration/live/image-blocks.ts'
@@ -34,6 +35,7 @@ const codecs: Codecs = {
     const encoder = new GuestEncoder(order, readChunks)
     return {
       list: async (...args) => encoder.list(...args),
+      weigh: async (...args) => encoder.weigh(...args),
       memory: async (...args) => encoder.memory(...args),
       blocks: async (...args) => encoder.blocks(...args),
       known: async () => encoder.known(),
@@ -112,6 +114,17 @@ test('carries memory and changed blocks, and little more than what differs', asy
   t.is(arrived.failure, undefined)
   t.log(`${stream.length} bytes crossed as ${passage.sentBytes()}`)
   t.true(passage.sentBytes() < stream.length / 4)
+})
+
+test('pages weigh what is neither zeros nor a block of the image', async (t) => {
+  const stage = new Stage(1)
+  const { passages } = stage.start('a')
+  const page = 4_096
+  const pages = Buffer.concat([Buffer.alloc(4 * page), disk.subarray(0, 3 * page), randomBytes(page)])
+  let shares = { used: 0, onWire: 0 }
+  await stage.settle(passages.weigh({ ...order, peer: 'b' }, pages).then((found) => void (shares = found)))
+  t.is(shares.used, 0.5)
+  t.is(Math.round(shares.onWire * 8), 1)
 })
 
 test('goes on after every cut', async (t) => {

@@ -31,7 +31,7 @@ const name = 'abcdefgh-01JQ0000000000000000000000'
 const newer: [what: string, protocol: string, frame: Uint8Array][] = [
   ['an operation that came later', ASK, asked('vm.teleport', { name: 'web' })],
   ['an option that came later', ASK, asked('vm.stop', { name, kill: false, afterMs: 9 })],
-  ['one more choice', ASK, asked('vm.move', { name, to: 'auto', mode: 'warm' })],
+  ['one more choice', ASK, asked('vm.move', { name, to: 'auto', mode: 'post-copy' })],
   ['a command that came later', PROPOSE, proposed({ kind: 'peer-rename', peer: 'x', name: 'y' })],
   ['another question about votes', ROLES, any.encode({ kind: 'weight', group: 'mesh' })],
 ]

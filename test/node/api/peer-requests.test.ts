@@ -58,7 +58,7 @@ test('options with their default value are not sent', (t) => {
 const unknown: [what: string, method: string, params: object][] = [
   ['a question', 'vm.pause', vm],
   ['an option', 'vm.stop', { ...vm, afterMs: 9 }],
-  ['one more choice', 'vm.move', { ...vm, to: 'hill', mode: 'warm' }],
+  ['one more choice', 'vm.move', { ...vm, to: 'hill', mode: 'post-copy' }],
   ['a key of a spec', 'vm.create', { spec: { ...spec, tpm: true } }],
 ]
 for (const [what, method, params] of unknown)

@@ -103,7 +103,7 @@ const slips: [argv: string[], said: RegExp][] = [
   [['peer', 'show', 'a', 'b'], /too many arguments/],
   [['vm', 'move', 'web'], /--to is missing/],
   [['vm', 'move', 'web', '--to', 'hill', '--check', 'tcp:0'], /write tcp:PORT, or a command/],
-  [['vm', 'move', 'web', '--to', 'hill', '--mode', 'fast'], /Allowed choices are auto, live, cold/],
+  [['vm', 'move', 'web', '--to', 'hill', '--mode', 'fast'], /Allowed choices are auto, live, warm, cold/],
   [['vm', 'delete', 'web'], /needs --yes when it is not typed on a terminal/],
   [['vm', 'logs', 'web', '-n', 'all'], /--lines all: write a number/],
   [['vm', 'create'], /a VM needs a name, or --file/],

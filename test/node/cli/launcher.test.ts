@@ -109,7 +109,7 @@ test('completion offers commands and current names, and nothing without them', a
   )
   t.deepEqual(await complete('vm', 'show', ''), ['web', 'hill/db'])
   t.deepEqual(await complete('vm', 'move', 'web', '--to', ''), ['hill', 'crane', 'auto'])
-  t.deepEqual(await complete('vm', 'move', 'web', '--mode', ''), ['auto', 'live', 'cold'])
+  t.deepEqual(await complete('vm', 'move', 'web', '--mode', ''), ['auto', 'live', 'warm', 'cold'])
   t.true((await complete('vm', 'list', '--s')).includes('--sort-by'))
   t.deepEqual(await complete('vm', 'create', '-f', `${folder}/na`), [namesFile(folder)])
   const times = [

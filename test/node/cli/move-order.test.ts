@@ -52,6 +52,13 @@ test.serial('vm move of several VMs goes on after a refusal, and says which it w
   t.like(failures, [{ code: 'MOVE_REFUSED', next: 'godwit x', details: { name: 'cache' } }])
 })
 
+test.serial('peer drain --move-vms --to empties a peer into another site', async (t) => {
+  moved.length = 0
+  await type(peer, ['peer', 'drain', 'crane', '--move-vms', '--to', 'hill'])
+  t.deepEqual(moved, ['db-id hill', 'cache-id hill', 'web-id hill'])
+  t.like(await type(peer, ['peer', 'drain', 'crane', '--to', 'hill']), { exit: 2 })
+})
+
 test.serial('peer drain --move-vms empties a peer, and says what stays and why', async (t) => {
   moved.length = 0
   const said = await type(peer, ['peer', 'drain', 'crane', '--move-vms'])

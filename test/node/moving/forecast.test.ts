@@ -1,6 +1,6 @@
 /** What a move will send is known before it begins. */
 import test from 'ava'
-import { expectedDowntimeMs, timesOf } from '../../../node/moving/forecast.ts'
+import { expectedDowntimeMs, movesAtOnce, timesOf } from '../../../node/moving/forecast.ts'
 import type { MoveForecast } from '../../../node/api/views.ts'
 import { Mesh } from '../mesh.ts'
 
@@ -39,7 +39,7 @@ test('times follow from the speed of the link and its round trips', (t) => {
   const link = { bytesPerSecond: 2_500_000, rttMs: 80 }
   const idle = { ...link, wireBytes: 25_000_000, guest: 'off' as const }
   t.like(timesOf(idle), { seconds: 12.6, downtimeSeconds: 0 })
-  const running = timesOf({ ...idle, guest: 'shut-down' as const })
+  const running = timesOf({ ...idle, guest: 'cold' as const })
   t.is(running.downtimeSeconds, 7.9)
   t.is(running.seconds, 18.5)
   const unknown = { ...idle, bytesPerSecond: Infinity }
@@ -60,4 +60,26 @@ test('a move that runs tells for how long the guest will be off, as soon as its 
   mesh.until('it is known', () => typeof mesh.job('aa-1', job)?.expectedStandstillMs === 'number')
   mesh.until('it has moved', () => mesh.job('aa-1', job)?.state === 'done')
   t.is(mesh.job('aa-1', job)?.expectedStandstillMs, null)
+})
+
+test('before the first move over a link, the forecast measures it', (t) => {
+  const mesh = new Mesh()
+  mesh.running('web', 'aa-1')
+  const rateMbit = 20
+  mesh.cluster.network.links.setUplink('aa', rateMbit)
+  const expected = mesh.value<MoveForecast>('aa-1', 'vm.forecast', { name: 'web', to: 'bb-1' })
+  const ratio = (expected.bytesPerSecond ?? 0) / (rateMbit * 125_000)
+  t.true(ratio > 0.9 && ratio <= 1, `${ratio} of the link's rate`)
+  t.like(expected, { rounds: 1 })
+  t.not(expected.seconds, null)
+})
+
+test('moves go side by side where link and CPUs have room', (t) => {
+  const move = { wireBytes: 40_000_000, seconds: 40 }
+  t.is(movesAtOnce({ ...move, bytesPerSecond: 2_500_000 }, true, 16), 1)
+  t.is(movesAtOnce({ ...move, bytesPerSecond: 12_500_000 }, true, 16), 3)
+  t.is(movesAtOnce({ ...move, bytesPerSecond: 125_000_000 }, true, 8), 2)
+  t.is(movesAtOnce({ ...move, bytesPerSecond: 125_000_000 }, true, 2), 1)
+  t.is(movesAtOnce({ ...move, bytesPerSecond: 125_000_000 }, false, 64), 4)
+  t.is(movesAtOnce({ ...move, bytesPerSecond: null, seconds: null }, false, 64), 1)
 })

@@ -62,6 +62,31 @@ test('the data is sent at once, and the guest changes hosts in the hours that we
   t.deepEqual(mesh.whereRuns(id), ['bb-1'])
 })
 
+test('a warm move carries the memory too, and says that it was warm', (t) => {
+  const mesh = new Mesh()
+  const id = mesh.running('web', 'aa-1')
+  const { job } = mesh.value<{ job: string }>('aa-1', 'vm.move', { name: 'web', to: 'bb-1', mode: 'warm' })
+  mesh.phaseIs('aa-1', job, 'copying')
+  mesh.until('it is done', () => mesh.job('aa-1', job)?.state === 'done')
+  t.deepEqual(mesh.whereRuns(id), ['bb-1'])
+  t.like(mesh.job('aa-1', job), { result: { mode: 'warm' } })
+})
+
+for (const ending of ['done', 'cancelled'] as const)
+  test(`a guest changes hosts only when the move before it is ${ending}, also one from another host`, (t) => {
+    const mesh = new Mesh()
+    const [db, web] = [mesh.running('db', 'aa-2'), mesh.running('web', 'aa-1')]
+    const first = mesh.move('aa-2', 'db', 'bb-1', { bwlimit: 8_000 })
+    mesh.phaseIs('aa-2', first, 'seeding')
+    const terms = { name: 'web', to: 'bb-1', mode: 'auto', after: [first] }
+    const { job } = mesh.value<{ job: string }>('aa-1', 'vm.move', terms)
+    mesh.phaseIs('aa-1', job, 'waiting')
+    if (ending === 'cancelled') mesh.ask('aa-2', 'job.cancel', { name: first, force: false })
+    mesh.until('web has moved', () => mesh.whereRuns(web)[0] === 'bb-1', 120_000)
+    t.is(mesh.job('aa-2', first)?.state, ending)
+    t.deepEqual(mesh.whereRuns(db), [ending === 'done' ? 'bb-1' : 'aa-2'])
+  })
+
 test('a machine that is ready only after the move was cancelled does not stay', (t) => {
   const mesh = new Mesh()
   const id = mesh.running('web', 'aa-1')

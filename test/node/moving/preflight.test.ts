@@ -80,7 +80,8 @@ for (const to of ['aa-2', 'bb-1']) {
     const { job } = mesh.value<{ job: string }>('aa-1', 'vm.move', terms)
     mesh.until('it is marked', () => mesh.vm('aa-1', id)?.move?.m === job)
     t.is(bridgeAt('aa-1'), 'br0')
-    // The source resumes the move from the logs, under the same spec.
+    // The source resumes the move from its site's log: its copy of the mesh's log may be behind then.
+    t.regex(mesh.vm('aa-1', id)?.move?.spec ?? '', /"lan"/)
     mesh.host('aa-1').kill()
     mesh.host('aa-1').start()
     mesh.until('it runs there', () => mesh.whereRuns(id).includes(to), 60_000)

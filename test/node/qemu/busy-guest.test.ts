@@ -13,7 +13,7 @@ function fake(): { qmp: Qmp; said: object[] } {
 test('its pause may get longer from second to second, up to what the operator allows', async (t) => {
   const limits = async (pauseMsMax?: number): Promise<unknown[]> => {
     const { qmp, said } = fake()
-    const guest = new BusyGuest('web', 'wait', pauseMsMax)
+    const guest = new BusyGuest('web', { ifBusy: 'wait', ...(pauseMsMax && { pauseMsMax }) })
     await guest.begin(qmp)
     for (let second = 0; second < 30; second++) await guest.check(qmp, 2, second * 1_000)
     return said.map((each) => (each as { 'downtime-limit': number })['downtime-limit'])
@@ -25,7 +25,7 @@ test('its pause may get longer from second to second, up to what the operator al
 
 test('warm: it is paused 20 s after the first pass, once', async (t) => {
   const { qmp, said } = fake()
-  const guest = new BusyGuest('web', 'warm')
+  const guest = new BusyGuest('web', { ifBusy: 'warm' })
   await guest.check(qmp, 1, 0)
   await guest.check(qmp, 1, 90_000)
   await guest.check(qmp, 2, 100_000)
@@ -38,11 +38,21 @@ test('warm: it is paused 20 s after the first pass, once', async (t) => {
 test('abort: the move is refused; wait and throttle: it goes on', async (t) => {
   const { qmp } = fake()
   const after20s = async (ifBusy: 'abort' | 'wait' | 'throttle'): Promise<void> => {
-    const guest = new BusyGuest('web', ifBusy)
+    const guest = new BusyGuest('web', { ifBusy })
     await guest.check(qmp, 2, 0)
     await guest.check(qmp, 3, 20_000)
   }
   await t.throwsAsync(after20s('abort'), { message: /faster than the link/ })
   await t.notThrowsAsync(after20s('wait'))
   await t.notThrowsAsync(after20s('throttle'))
+})
+
+test('a warm move pauses it right after the first pass, and never slows it down', async (t) => {
+  const { qmp, said } = fake()
+  const guest = new BusyGuest('web', { ifBusy: 'throttle', isWarm: true })
+  t.false(guest.isThrottled)
+  await guest.check(qmp, 1, 90_000)
+  t.deepEqual(said, [])
+  await guest.check(qmp, 2, 91_000)
+  t.deepEqual(said, [{ name: 'migrate-set-parameters', 'downtime-limit': 2_000_000 }])
 })

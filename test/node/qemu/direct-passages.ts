@@ -15,7 +15,8 @@ export class DirectPassages implements Passages {
     return { close: () => void (this.#expected.get(m) === incoming && this.#expected.delete(m)) }
   }
 
-  knows = (): boolean => false
+  /** Nothing is encoded. */
+  weigh: Passages['weigh'] = () => Promise.resolve({ used: 1, onWire: 1 })
 
   open({ m }: PassageOrder): ReturnType<Passages['open']> {
     let failure: GodwitError | undefined

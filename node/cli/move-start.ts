@@ -1,0 +1,82 @@
+/** Starts one move and follows it: alone, or in its turn among several (move-batch.ts). */
+import { failureOf } from '../../protocols/errors.ts'
+import type { MoveForecast } from '../api/views.ts'
+import { start } from './commands/job.ts'
+import { humanBytes, humanSeconds } from './human.ts'
+import { INTERRUPTED } from './job-wait.ts'
+import type { Turn } from './move-batch.ts'
+import type { Session } from './session.ts'
+
+/** The move begins then, without a forecast. */
+const FORECAST_MS = 15_000
+
+type Terms = {
+  /** Of the VM, as it is shown. */
+  readonly name: string
+  readonly turn?: Turn | undefined
+  readonly timeoutMs?: number
+}
+
+export async function startMove(
+  session: Session,
+  params: object,
+  { name, turn, ...terms }: Terms,
+): Promise<number> {
+  // A person reads it before the move goes on. A script would only wait longer.
+  const isRead = session.io.stderrTty && !session.has('quiet') && !session.has('detach')
+  const predict = async (): Promise<number> => {
+    const expected = await forecast(session, params, FORECAST_MS)
+    if (expected !== undefined && isRead) session.note(forecastLine(name, expected))
+    return expected?.atOnce ?? 1
+  }
+  if (turn === undefined) {
+    if (isRead) await predict()
+    return start(session, 'vm.move', params, undefined, terms)
+  }
+  const after = await turn.wait(predict)
+  if (after === undefined) return INTERRUPTED
+  const watched = { ...terms, see: turn.see.bind(turn) }
+  try {
+    return await start(
+      session,
+      'vm.move',
+      { ...params, ...(after.length > 0 && { after }) },
+      undefined,
+      watched,
+    )
+  } catch (error) {
+    // An older peer keeps no order. It makes no forecast either, so its moves overlap only with --detach.
+    const failure = failureOf(error)
+    if (failure.code !== 'UNSUPPORTED' || after.length === 0) throw error
+    return start(session, 'vm.move', params, undefined, watched)
+  }
+}
+
+/** Undefined if a peer is of an older version, or takes too long. @throws GodwitError why the VM cannot move. */
+export async function forecast(
+  session: Session,
+  params: object,
+  timeoutMs: number,
+): Promise<MoveForecast | undefined> {
+  try {
+    return (await session.ask('vm.forecast', params, timeoutMs)).value as MoveForecast
+  } catch (error) {
+    const { code } = failureOf(error)
+    if (code === 'UNSUPPORTED' || code === 'TIMEOUT') return undefined
+    throw error
+  }
+}
+
+function forecastLine(name: string, expected: MoveForecast): string {
+  const { downtimeSeconds, host, mode, rounds = 0, seconds, whyCold, wireBytes } = expected
+  const sent = `sends about ${humanBytes(wireBytes)} to ${host}`
+  if (seconds === null || downtimeSeconds === null) return `${sent}; the speed of the link is not known`
+  const state = mode === 'live' || mode === 'warm' ? 'paused' : 'off'
+  const why = whyCold ? ` (${whyCold})` : ''
+  const inRounds = rounds === 0 ? '' : ` and ${rounds} ${rounds === 1 ? 'round' : 'rounds'}`
+  const off =
+    downtimeSeconds === 0
+      ? ''
+      : `, with ${name} ${state} for about ${humanSeconds(downtimeSeconds * 1_000)}${why}`
+  return `${sent} in ${humanSeconds(seconds * 1_000)}${inRounds}${off}`
+}

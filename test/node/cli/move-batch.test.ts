@@ -1,0 +1,81 @@
+/** Moves of one command overlap where that slows down none of them. */
+import test, { type ExecutionContext } from 'ava'
+import { ok } from '../../../protocols/outcome.ts'
+import { fakeIo, jobView, served, spec, type, vmView } from './support.ts'
+
+const DEPENDS_ON: Readonly<Record<string, string[]>> = { web: ['db'] }
+const jobOf = (name: string): string => name.toUpperCase().padStart(26, '0')
+/** Each job is looked at so often before it is done. */
+const LOOKS = 30
+
+type Scene = {
+  readonly atOnce: number
+  readonly phase?: string
+  readonly flags?: readonly string[]
+  readonly interrupts?: true
+}
+
+/** @returns Each start, with the jobs that ran then and those that it was to wait for. */
+async function moved(t: ExecutionContext, { atOnce, phase = 'seeding', flags = [], interrupts }: Scene) {
+  const looks = new Map<string, number>()
+  const starts: string[] = []
+  const namesOf = (jobs: readonly string[]): string => jobs.join().replaceAll('0', '').toLowerCase()
+  const io = fakeIo()
+  const peer = await served({
+    'vm.show': ({ name }: { name: string }) =>
+      ok({ vm: { ...vmView, name }, spec: { ...spec, dependsOn: DEPENDS_ON[name] ?? [] } }),
+    'vm.forecast': { host: 'heron', wireBytes: 1, bytesPerSecond: 1, seconds: 1, downtimeSeconds: 1, atOnce },
+    'vm.move': ({ name, after = [] }: { name: string; after?: string[] }) => {
+      const running = [...looks].filter(([, count]) => count < LOOKS).map(([job]) => job)
+      starts.push(`${name} beside [${namesOf(running)}] after [${namesOf(after)}]`)
+      looks.set(jobOf(name), 0)
+      return ok({ job: jobOf(name) })
+    },
+    'job.show': ({ name: id }: { name: string }) => {
+      const count = (looks.get(id) ?? 0) + 1
+      looks.set(id, count)
+      if (interrupts && count === 3) io.interrupt()
+      return ok({ ...jobView, id, phase, state: count < LOOKS ? 'running' : 'done' })
+    },
+  })
+  t.teardown(() => peer.end())
+  return { starts, ...(await type(peer, ['vm', 'move', 'web', 'db', 'cache', '--to', 'hill', ...flags], io)) }
+}
+
+test('moves that fill the link go one after the other', async (t) => {
+  t.like(await moved(t, { atOnce: 1 }), {
+    exit: 0,
+    starts: ['db beside [] after []', 'web beside [] after []', 'cache beside [] after []'],
+  })
+})
+
+test('where there is room they go side by side, and a guest waits for those that it depends on', async (t) => {
+  t.like(await moved(t, { atOnce: 3 }), {
+    exit: 0,
+    starts: ['db beside [] after []', 'web beside [db] after [db]', 'cache beside [db,web] after []'],
+  })
+  const { starts } = await moved(t, { atOnce: 2 })
+  t.notRegex(starts[2] ?? '', /db,web/)
+})
+
+const IN_ORDER = [
+  'db beside [] after []',
+  'web beside [db] after [db]',
+  'cache beside [db,web] after [db,web]',
+]
+
+test('all send their data before the hours of the change, and then change hosts in order', async (t) => {
+  const flags = ['--cutover-window', '02:00-04:00']
+  t.like(await moved(t, { atOnce: 1, phase: 'waiting', flags }), { exit: 0, starts: IN_ORDER })
+})
+
+test('with --detach the peers keep the order', async (t) => {
+  t.like(await moved(t, { atOnce: 1, flags: ['--detach'] }), { exit: 0, starts: IN_ORDER })
+})
+
+test('after Ctrl-C no more moves start, and the command names them', async (t) => {
+  const { exit, starts, stderr } = await moved(t, { atOnce: 1, interrupts: true })
+  t.is(exit, 130)
+  t.is(starts.length, 1)
+  t.regex(stderr, /Not started: web cache/)
+})
