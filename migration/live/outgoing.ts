@@ -20,8 +20,8 @@ import type { OutgoingPassage, PassageOrder } from './passage.ts'
 
 /** What one frame takes (migration/ram/encoder.ts). */
 const PIECE_BYTES_MAX = 960 * 1024
-/** A read from QEMU's socket. */
-const PIECE_BYTES_MIN = 64 * 1024
+/** A few pages. Less than a read from QEMU's socket, so that on a slow link no second one waits. */
+const PIECE_BYTES_MIN = 16 * 1024
 /** Encoded at once: what the way takes in this time. As much again waits, and both are downtime at the end. */
 const PIECE_MS = 12
 /** While the link has room, or no pause is near: threads of a busy host take this long to answer each other. */
@@ -47,6 +47,7 @@ export class Outgoing implements OutgoingPassage {
   #wireShare = 1
   #isRunning = false
   #isPauseNear = false
+  #isPaused = false
   /** The last piece had to wait for the link. */
   #isLimited = false
   #failure: Failure | undefined
@@ -108,6 +109,12 @@ export class Outgoing implements OutgoingPassage {
   expectPause(): void {
     this.#isPauseNear = true
     this.#sender.shorten()
+  }
+
+  paused(): void {
+    this.#isPaused = true
+    this.#sender.hurry()
+    this.#changed()
   }
 
   sentBytes(): number {
@@ -211,6 +218,7 @@ export class Outgoing implements OutgoingPassage {
   }
 
   get #pieceBytesMax(): number {
+    if (this.#isPaused) return PIECE_BYTES_MAX
     const ms = this.#isLimited && this.#isPauseNear ? PIECE_MS : PIECE_MS_MAX
     const bytes = (this.#sender.bytesPerMs * ms) / this.#wireShare
     return Math.min(PIECE_BYTES_MAX, Math.max(PIECE_BYTES_MIN, bytes))

@@ -8,6 +8,8 @@ export type OutgoingPassage = {
   memory(piece: Uint8Array): Promise<void>
   /** The guest may be paused at any time: from now on as little as possible waits on the way. */
   expectPause(): void
+  /** The guest is paused: the rest is taken as fast as it comes. */
+  paused(): void
   /** QEMU's stream has ended. */
   memoryEnded(): Promise<void>
   /** Content of disk number `disk` from `position` on: what has changed since the images. */

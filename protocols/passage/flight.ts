@@ -4,7 +4,7 @@
  * either host works on pages that need nearly no bytes. The channel below may take a MiB at once and knows nothing of this.
  *
  * The throughput is measured as for bulk sockets (protocols/bulk/congestion-window.ts). It may be that of a busy source, so
- * twice as much is sent as long as acknowledgements show no queue.
+ * more is sent as long as acknowledgements show no queue.
  */
 import {
   acknowledge,
@@ -30,6 +30,10 @@ export const QUEUE_MS = {
   /** With less the link runs empty while a host is busy. */
   short: 20,
 }
+/** By which more is tried. What the link does not carry of it is queue, until acknowledgements show that. */
+const GAIN = { long: 2, short: 1.2 }
+/** While the guest is paused: all that most guests leave, so that it does not wait for a round trip after each part. */
+export const PAUSED_FLIGHT_BYTES = 2 * 1024 ** 2
 /** Acknowledgements vary with the work of the destination. */
 const SLACK = 1.1
 
@@ -40,15 +44,15 @@ export const newFlight = (): Flight => ({
 })
 
 /** Bytes a ms that may be sent. */
-export function speedOf({ throughput: { speeds }, quickestMs, tripMs }: Flight): number {
+export function speedOf({ throughput: { speeds }, quickestMs, tripMs }: Flight, queueMs: number): number {
   const hasQueue = tripMs > quickestMs + QUEUE_MS.short / 2
-  return Math.max(...speeds) * (hasQueue ? 1 : 2)
+  return Math.max(...speeds) * (hasQueue ? 1 : queueMs === QUEUE_MS.short ? GAIN.short : GAIN.long)
 }
 
 export function flightBytesMax(flight: Flight, queueMs: number): number {
   const { quickestMs } = flight
   const ms = quickestMs === Infinity ? FIRST_MS : quickestMs * SLACK + queueMs
-  return Math.min(PASSAGE_FLIGHT_BYTES_MAX, Math.max(PASSAGE_FLIGHT_BYTES_MIN, speedOf(flight) * ms))
+  return Math.min(PASSAGE_FLIGHT_BYTES_MAX, Math.max(PASSAGE_FLIGHT_BYTES_MIN, speedOf(flight, queueMs) * ms))
 }
 
 /** A frame is sent while nothing else is on its way. */

@@ -11,7 +11,16 @@ import { decodeFailure, encodeFailure } from '../failure.ts'
 import type { PeerId } from '../ids.ts'
 import { PASSAGE_AGAIN_MS_MAX, PASSAGE_AGAIN_MS_MIN, PASSAGE_BEAT_MS, PASSAGE_SILENCE_MS } from '../limits.ts'
 import type { Channel, Transport } from '../transport.ts'
-import { type Flight, flightBytesMax, land, newFlight, QUEUE_MS, speedOf, takeOff } from './flight.ts'
+import {
+  type Flight,
+  flightBytesMax,
+  land,
+  newFlight,
+  PAUSED_FLIGHT_BYTES,
+  QUEUE_MS,
+  speedOf,
+  takeOff,
+} from './flight.ts'
 import { type PassageFrame, type PassageMessage, passageMessage, PROTOCOL } from './messages.ts'
 
 type Ports = { readonly transport: Transport; readonly clock: Clock }
@@ -55,6 +64,7 @@ export class PassageSender {
   #isMet = false
   #flight: Flight = newFlight()
   #queueMs: number = QUEUE_MS.long
+  #flightBytesMin = 0
   #heardMs = 0
   #againMs = PASSAGE_AGAIN_MS_MIN
   #timer: Timer | undefined
@@ -70,7 +80,7 @@ export class PassageSender {
 
   /** Whether more may be sent. What is sent without room is kept as well. */
   get hasRoom(): boolean {
-    return this.#keptBytes < flightBytesMax(this.#flight, this.#queueMs)
+    return this.#keptBytes < Math.max(this.#flightBytesMin, flightBytesMax(this.#flight, this.#queueMs))
   }
 
   /** From now on as little as possible waits on the way. */
@@ -78,9 +88,14 @@ export class PassageSender {
     this.#queueMs = QUEUE_MS.short
   }
 
+  /** From now on nothing is gained by holding frames back. */
+  hurry(): void {
+    this.#flightBytesMin = PAUSED_FLIGHT_BYTES
+  }
+
   /** How fast frames may be sent. */
   get bytesPerMs(): number {
-    return speedOf(this.#flight)
+    return speedOf(this.#flight, this.#queueMs)
   }
 
   /** Everything that was sent is used. */

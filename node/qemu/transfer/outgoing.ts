@@ -107,6 +107,7 @@ class Transfer {
     const stopProgress = this.#repeat(PROGRESS_MS, () => this.#report())
     await this.#unbroken(paused)
     const pausedAt = await this.#unbroken(stopped)
+    passage.paused()
     this.#limitPause(pausedAt)
     stopRounds()
     stopProgress()

@@ -209,6 +209,7 @@ test('the end waits for little more than the link', async (t) => {
     t.is(await stage.settle(busy()), undefined)
     const pausedMs = stage.world.nowMs
     const end = async (): Promise<void> => {
+      passage.paused()
       await passage.blocks(0, 0, changed.subarray(0, 8_192))
       await passage.memoryEnded()
       await passage.finish()

@@ -48,6 +48,7 @@ export class DirectPassages implements Passages {
     return {
       memory: (piece) => pass('memory', piece.length, (incoming) => incoming.memory(piece)),
       expectPause: () => {},
+      paused: () => {},
       memoryEnded: () => pass('memoryEnded', 0, (incoming) => incoming.memoryEnded()),
       blocks: (disk, position, content) =>
         pass('blocks', content.length, (incoming) => incoming.blocks(disk, position, content)),
