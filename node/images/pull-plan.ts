@@ -36,20 +36,26 @@ export function planPull(context: Context, { params, done }: CallOf<'image.plan'
   })
 }
 
-/** Bytes over the network for an image that another host has, from there or from nearer peers; of them, those of its manifest. */
+/** Bytes over the network for an image that another host has, from there or from nearer peers; of them, those of its manifest. `comparedBytes`: of the chunks of which only new blocks are sent. */
 export function costOfImage(
   context: Context,
   found: FoundImage,
   holder: PeerId,
-  done: Done<{ readonly wireBytes: number; readonly manifestBytes: number }>,
+  done: Done<{ readonly wireBytes: number; readonly manifestBytes: number; readonly comparedBytes: number }>,
 ): void {
   candidatesOf(context, found, [], (others) =>
     candidatesOf(context, found, [holder], (first) => {
       const candidates = [...first, ...others.filter(({ peer }) => peer !== holder)]
       withCost(context, found, { candidates, only: [holder] }, (plan) => {
         if (!plan.ok) return done(plan)
-        const { cost, manifestBytes } = plan.value
-        done(ok({ wireBytes: manifestBytes + cost.wireBytes, manifestBytes }))
+        const { cost, manifest, manifestBytes } = plan.value
+        done(
+          ok({
+            wireBytes: manifestBytes + cost.wireBytes,
+            manifestBytes,
+            comparedBytes: cost.blockChunks * manifest.chunkBytes,
+          }),
+        )
       })
     }),
   )

@@ -10,6 +10,7 @@ import type { MemoryProgress, Source } from '../../migration/move/source.ts'
 import type { ImageId, PeerId } from '../../protocols/ids.ts'
 import type { Wishes } from '../../protocols/move/messages.ts'
 import { type Done, ok } from '../../protocols/outcome.ts'
+import { votersOf } from '../../protocols/raft/configuration.ts'
 import { BLANK } from '../../storage/images/blank.ts'
 import type { Context } from '../api/context.ts'
 import type { Call } from '../api/forwarding.ts'
@@ -28,7 +29,11 @@ export type CostQuestion = {
   readonly images: Images
   readonly memoryBytes?: number | undefined
 }
-export type CostAnswer = { readonly wireBytes: number; readonly bytesPerSecond: number | null }
+export type CostAnswer = {
+  readonly wireBytes: number
+  readonly comparedBytes: number
+  readonly bytesPerSecond: number | null
+}
 
 /** The survey of a terabyte takes 20 s, and an operator waits. */
 const COST_MS = 60_000
@@ -52,15 +57,19 @@ const QUICK_BYTES = 64 * 1024
 /** What is left for when the guest is off, unless it writes faster than the link carries. */
 const LAST_BYTES = 1024 ** 2
 
-/** What a Debian server changes while its memory crosses, as a part of what crosses first. It is sent again: in a warm move, during the pause. */
-const CHANGED_SHARE = 0.1
-/** It changes that much also when little crosses first, as on the way back. */
-const CHANGED_MIN = { shareOfUsed: 0.005, bytes: 2 * 1024 ** 2 }
+/** What a Debian server changes while its memory crosses, on the wire: it is sent again. */
+const CHANGED = { shareOfUsed: 0.005, bytesMax: 2 * 1024 ** 2 }
+/** Of the time that the memory takes, the part for what has changed meanwhile: the pause of a warm move. */
+const WARM_SHARE = 0.1
+/** Changed chunks that both ends compare with their earlier blocks in a second, with two cores for all of that and the guest. */
+const CHUNK_BYTES_PER_S = 12 * 1024 ** 2
 /** Pages that both ends read, look up and write in a second, until a move has shown it: with two cores for all of that and the guest. */
 const PAGE_BYTES_PER_S = 70 * 1024 ** 2
-/** A guest that moves while it runs is paused for its last pages and blocks, and until the take is committed. */
-const PAUSE_MS = 100
-const PAUSE_TRIPS = 3.5
+/** A guest that moves while it runs is paused for its last pages and blocks, their acknowledgement and the offer; then for the take. */
+const PAUSE_MS = 140
+const PAUSE_TRIPS = 2
+/** Of a take, where the group that decides is not known. */
+const TAKE_TRIPS = 1.5
 
 /** Moves send in bursts. Together they keep a link busy for at most this part of their time, so that bursts seldom meet. */
 const LINK_SHARE_MAX = 0.25
@@ -113,9 +122,9 @@ function weighMemory(
     guestTransfer.weigh(vm.id, order, (shares) => {
       if (!shares.ok) return done(shares)
       const { used, onWire } = shares.value
-      const [usedBytes, firstBytes] = [used * memoryBytes, onWire * memoryBytes]
-      const least = Math.min(CHANGED_MIN.shareOfUsed * usedBytes, CHANGED_MIN.bytes)
-      const wireBytes = Math.round(firstBytes + Math.max(CHANGED_SHARE * firstBytes, least))
+      const usedBytes = used * memoryBytes
+      const changedBytes = Math.min(CHANGED.shareOfUsed * usedBytes, CHANGED.bytesMax)
+      const wireBytes = Math.round(onWire * memoryBytes + changedBytes)
       done(ok({ memoryBytes: usedBytes, wireBytes }))
     }),
   )
@@ -133,8 +142,10 @@ function forecastOf(
   const pagesSpeed = pageSpeedOf(speeds.lastCarried(host), disks.bytesPerSecond ?? Infinity)
   const times = timesOf({
     wireBytes: disks.wireBytes,
+    workMs: (disks.comparedBytes * 1_000) / CHUNK_BYTES_PER_S,
     bytesPerSecond,
     rttMs: ports.transport.rttMs(host) ?? 0,
+    takeTrips: takeTripsOf(context.agreement.mesh, host),
     guest: isRunning ? mode : 'off',
     ...(memory && {
       memory: { wireBytes: memory.wireBytes, workMs: (memory.memoryBytes * 1_000) / pagesSpeed },
@@ -145,6 +156,10 @@ function forecastOf(
   const atOnce = movesAtOnce({ ...times, wireBytes }, mode !== 'cold', config.capacity.cpus)
   return { host: nameOfPeer(context, host), wireBytes, ...times, rounds, atOnce, mode, whyCold }
 }
+
+/** One to the leader, and one from there to the other voters. Inside a site round trips do not matter. */
+const takeTripsOf = (mesh: Context['agreement']['mesh'], host: PeerId): number =>
+  Number(mesh.leader !== host) + Number(votersOf(mesh.status().configuration).length > 1)
 
 /** How fast the hosts were in the last move, without the time that the link took. */
 function pageSpeedOf(last: Carried | undefined, bytesPerSecond: number): number {
@@ -169,42 +184,45 @@ function capture({ ports }: Context, { id, disks }: SiteVm, done: Done<Images>):
 }
 
 type Terms = {
-  /** Of the disks. */
+  /** Of the disks. `workMs`: what the hosts need for them, however fast the link is. */
   readonly wireBytes: number
+  readonly workMs?: number
   /** Infinity when it is not known. */
   readonly bytesPerSecond: number
   readonly rttMs: number
+  readonly takeTrips?: number
   readonly guest: 'off' | 'cold' | 'warm' | 'live'
-  /** `workMs`: what the hosts need for it, however fast the link is. */
   readonly memory?: { readonly wireBytes: number; readonly workMs: number }
 }
 
 export function timesOf({
   wireBytes,
+  workMs = 0,
   bytesPerSecond,
   rttMs,
+  takeTrips = TAKE_TRIPS,
   guest,
   memory = { wireBytes: 0, workMs: 0 },
 }: Terms): Pick<MoveForecast, 'bytesPerSecond' | 'seconds' | 'downtimeSeconds'> {
   if (bytesPerSecond === Infinity && wireBytes + memory.wireBytes > QUICK_BYTES)
     return { bytesPerSecond: null, seconds: null, downtimeSeconds: null }
   const sendMs = (bytes: number): number => (bytes * 1_000) / bytesPerSecond
-  // Link and hosts work at once, but some parts of a memory keep only the link busy, and others only the hosts.
+  // Link and hosts work at once, but some parts keep only the link busy, and others only the hosts.
   const memoryMs = Math.hypot(sendMs(memory.wireBytes), memory.workMs)
-  const pauseMs = PAUSE_MS + PAUSE_TRIPS * rttMs
+  const pauseMs = PAUSE_MS + (PAUSE_TRIPS + takeTrips) * rttMs
   const offMs = {
     off: 0,
     cold: SHUTDOWN_MS + HANDOVER_MS + TRIPS.off * rttMs + sendMs(Math.min(wireBytes, LAST_BYTES)),
-    warm: pauseMs + CHANGED_SHARE * memoryMs,
+    warm: pauseMs + WARM_SHARE * memoryMs,
     live: pauseMs,
   }[guest]
   const handoverMs = guest === 'live' || guest === 'warm' ? ROUNDS_MS + pauseMs : Math.max(HANDOVER_MS, offMs)
-  const allMs = TRIPS.before * rttMs + sendMs(wireBytes) + memoryMs + handoverMs
+  const allMs = TRIPS.before * rttMs + Math.hypot(sendMs(wireBytes), workMs) + memoryMs + handoverMs
   const rounded = (ms: number): number => Math.round(ms / 100) / 10
   return {
     bytesPerSecond: bytesPerSecond === Infinity ? null : Math.round(bytesPerSecond),
     seconds: rounded(allMs),
-    downtimeSeconds: rounded(offMs),
+    downtimeSeconds: offMs < 1_000 ? Math.round(offMs / 10) / 100 : rounded(offMs),
   }
 }
 
@@ -238,20 +256,23 @@ export function answerCost(context: Context, { params, done }: Call<CostQuestion
   const id = peers[from]?.site ?? ''
   const site = sites[id]?.name ?? id
   const images = params.images.filter(({ image }) => image !== BLANK.image)
-  const measure = (wireBytes: number): void => {
-    if (wireBytes + (params.memoryBytes ?? 0) <= QUICK_BYTES)
-      return done(ok({ wireBytes, bytesPerSecond: null }))
-    context.speeds.from(from, (speed) => done(ok({ wireBytes, bytesPerSecond: speed ?? null })))
+  const sum = { wireBytes: 0, comparedBytes: 0 }
+  const measure = (): void => {
+    const isQuick = sum.wireBytes + (params.memoryBytes ?? 0) <= QUICK_BYTES
+    if (isQuick) return done(ok({ ...sum, bytesPerSecond: null }))
+    context.speeds.from(from, (speed) => done(ok({ ...sum, bytesPerSecond: speed ?? null })))
   }
-  const next = (at: number, wireBytes: number): void => {
+  const next = (at: number): void => {
     const each = images[at]
-    if (each === undefined) return measure(wireBytes)
+    if (each === undefined) return measure()
     costOfImage(context, { ...each, name: '', site, dataBytes: 0 }, from, (cost) => {
       if (!cost.ok) return done(cost)
       // Only a manifest that was fetched for the forecast is in nobody's use.
       if (cost.value.manifestBytes > 0) discardLater(context, [each])
-      next(at + 1, wireBytes + cost.value.wireBytes)
+      sum.wireBytes += cost.value.wireBytes
+      sum.comparedBytes += cost.value.comparedBytes
+      next(at + 1)
     })
   }
-  next(0, 0)
+  next(0)
 }

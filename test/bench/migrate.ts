@@ -142,6 +142,7 @@ async function measure(
       const back = await ours.move(vm, [site, 'origin'])
       const about = caseOf(rate, subject)
       print(`${about}: godwit: ${described(there)}, back ${described(back)}`)
+      print(`${about}: godwit had predicted ${predicted(there)}, back ${predicted(back)}`)
       if (there.beats.hasBooted)
         result.notes.push(`${about}: godwit shut the guest down: ${there.job.result['powered off'] ?? ''}`)
       const isGoal = rate === GOAL_MBIT && guest.userData !== undefined
@@ -171,6 +172,9 @@ const described = ({ seconds, wireBytes, beats }: StockMove | OurMove): string =
   (beats === undefined
     ? 'stopped'
     : `downtime ${Math.round(beats.longestMs)} ms (the reader looked away for ${Math.round(beats.lookMs)} ms)`)
+
+const predicted = ({ forecast: { wireBytes, seconds, downtimeSeconds }, job }: OurMove): string =>
+  `${(wireBytes / MIB).toFixed(1)} of ${(job.wireBytes / MIB).toFixed(1)} MiB without headers, ${seconds} s, downtime ${downtimeSeconds} s`
 
 type Goal = { readonly must: number; readonly aim: number }
 
@@ -222,7 +226,7 @@ function alone(name: string, guest: Guest, { there, back, idleMs, isGoal }: Ends
   const { forecast, job } = there
   const off = (predicted: number | null, actual: number): { value: number | null; why?: string } =>
     predicted === null
-      ? { value: null, why: 'nothing was predicted: no move has measured the link yet' }
+      ? { value: null, why: 'nothing was predicted: the link could not be measured' }
       : { value: Math.abs(predicted / actual - 1) }
   return [
     row({ ...about, metric: 'mib', value: there.wireBytes / MIB, unit: 'MiB' }),
@@ -257,6 +261,7 @@ function alone(name: string, guest: Guest, { there, back, idleMs, isGoal }: Ends
       ...off(forecast.wireBytes, job.wireBytes),
       unit: 'ratio',
     }),
+    row({ ...about, metric: 'predicted_time_error', ...off(forecast.seconds, there.seconds), unit: 'ratio' }),
     row({
       ...about,
       metric: 'predicted_downtime_error',

@@ -67,6 +67,11 @@ export class Ours {
     await this.#ended(origin, 'image.import', { name, path: guest.image }, IMPORT_MS)
     for (const site of holders)
       await this.#ended(this.#peer(site), 'image.pull', { name: `origin/${name}` }, IMPORT_MS)
+    // They would remember how fast the image came.
+    for (const peer of holders.map((site) => this.#peer(site))) {
+      await mesh.end(peer, 'SIGTERM')
+      await mesh.up(peer)
+    }
     const flags = ['--image', name, '--memory', `${guest.memoryMiB}MiB`, '--detach', '-o', 'json']
     if (guest.userData !== undefined) {
       const path = join(mesh.folder, `${name}.user-data`)
