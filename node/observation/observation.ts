@@ -21,6 +21,8 @@ import {
   step as stepMembership,
   type Event as MembershipEvent,
 } from '../../protocols/membership/membership.ts'
+import { standingOf } from '../../protocols/membership/claim.ts'
+import { memberOf, rankOf } from '../../protocols/membership/members.ts'
 import { message as swimMessage, PROTOCOL as SWIM } from '../../protocols/membership/messages.ts'
 import { type Membership, newMembership } from '../../protocols/membership/state.ts'
 import type { Agreement } from '../agreement/agreement.ts'
@@ -211,7 +213,7 @@ export class Observation {
   }
 
   peerState(peer: PeerId): 'alive' | 'suspect' | 'unreachable' | 'lost' | 'unknown' {
-    return this.#membership.members.get(peer)?.state ?? 'unknown'
+    return standingOf(rankOf(this.#membership.members, peer))
   }
 
   /** The peers that do not answer, and since when. A suspect mostly turns out to be alive, and is not among them. */
@@ -226,7 +228,7 @@ export class Observation {
 
   /** A suspect peer counts as reachable. `forMs`: how long its state has been the same. */
   sight(peer: PeerId): { reachable: boolean; forMs: number } {
-    const member = this.#membership.members.get(peer)
+    const member = memberOf(this.#membership.members, peer)
     if (member === undefined) return { reachable: false, forMs: 0 }
     const { state, sinceMs } = member
     return {

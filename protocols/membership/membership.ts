@@ -12,19 +12,21 @@
 import type { Dice } from '../clock.ts'
 import type { PeerId } from '../ids.ts'
 import { LOOP_DELAY_MS, PING_MS, PROBES_FOR_OTHERS_MAX } from '../limits.ts'
-import { hashOf } from '../rendezvous.ts'
-import { compareClaims, type Member } from './member.ts'
-import type { Message, Update } from './messages.ts'
+import { type Claim, claimOf, compareClaim, RANK } from './claim.ts'
+import { memberSlot, newMembers } from './members.ts'
+import type { Message } from './messages.ts'
 import { unpack } from './packed-news.ts'
 import { handleNack, mayAnswer } from './probe.ts'
+import { lists, NO_SLOT, peerAt, rosterOf, type Slot, slotOf } from './roster.ts'
 import { tick } from './rounds.ts'
-import { forget as forgetRumour, spread } from './rumours.ts'
+import { movedRumours, spread } from './rumours.ts'
 import {
+  adjustHealth,
   become,
   dropped,
   type Effect,
-  adjustHealth,
-  hashesIn,
+  expectVerdict,
+  incarnationOf,
   type Membership,
   nextSeq,
   send,
@@ -58,7 +60,7 @@ export function step(m: Membership, event: Event, dice: Dice): Effect[] {
       connection(m, event.peer, event.up, out)
       break
     case 'message':
-      if (m.members.has(event.from)) handleMessage(m, event.from, event.message, out)
+      handleMessage(m, event.from, event.message, out)
       break
     case 'tick':
       tick(m, event.nowMs, dice, out)
@@ -70,37 +72,29 @@ export function step(m: Membership, event: Event, dice: Dice): Effect[] {
   return out
 }
 
-function admit(m: Membership, peers: readonly PeerId[], out: Effect[]): void {
-  const admitted = new Set(peers)
-  for (const peer of m.members.keys()) if (!admitted.has(peer)) forget(m, peer)
-  for (const peer of admitted) {
-    if (peer === m.self || m.members.has(peer)) continue
-    const member: Member = {
-      peer,
-      hash: hashOf(peer),
-      state: 'unknown',
-      incarnation: 0,
-      sinceMs: m.nowMs,
-      heardMs: undefined,
-      droppedMs: undefined,
-      suspicion: undefined,
-    }
-    m.members.set(peer, member)
-    if (!m.connected.has(peer)) continue
-    heardFrom(m, member, out)
+function admit(m: Membership, admitted: readonly PeerId[], out: Effect[]): void {
+  const peers = admitted.includes(m.self) ? admitted : [...admitted, m.self]
+  const before = m.members.roster
+  if (lists(before, peers)) return
+  const roster = rosterOf(peers)
+  const moved = (old: Slot): Slot => slotOf(roster, peerAt(before, old))
+  m.members = newMembers(roster, m.self, m.nowMs, m.members)
+  m.rumours = movedRumours(m.rumours, peers.length, moved)
+  const heard = [...m.heardMs]
+  m.heardMs.clear()
+  for (const [old, atMs] of heard) if (moved(old) !== NO_SLOT) m.heardMs.set(moved(old), atMs)
+  for (const peer of before.peers) if (!roster.slots.has(peer)) forget(m, peer)
+  for (const peer of m.connected) {
+    if (before.slots.has(peer) || !roster.slots.has(peer)) continue
+    heardFrom(m, slotOf(roster, peer), out)
     m.urgent.add(peer)
   }
   m.watched = undefined
-  m.hashes = undefined
 }
 
 function forget(m: Membership, peer: PeerId): void {
-  m.members.delete(peer)
-  m.doubtful.delete(peer)
-  m.unreachable.delete(peer)
-  m.lost.delete(peer)
+  m.droppedMs.delete(peer)
   m.urgent.delete(peer)
-  forgetRumour(m.rumours, peer)
   for (const [seq, probe] of m.probes) if (probe.target === peer) m.probes.delete(seq)
 }
 
@@ -112,27 +106,29 @@ function connection(m: Membership, peer: PeerId, up: boolean, out: Effect[]): vo
     m.connected.delete(peer)
     m.unpacks.delete(peer)
   }
-  const member = m.members.get(peer)
-  if (member === undefined) return
-  member.droppedMs = up ? undefined : m.nowMs
-  if (up) heardFrom(m, member, out)
+  const slot = memberSlot(m.members, peer)
+  if (slot === NO_SLOT) return
+  if (up) {
+    m.droppedMs.delete(peer)
+    heardFrom(m, slot, out)
+  } else m.droppedMs.set(peer, m.nowMs)
   // Connected: asks for the peer's incarnation, and tells it what is reported of it. Disconnected: it may have crashed,
   // so other peers are asked at once.
   m.urgent.add(peer)
 }
 
 function handleMessage(m: Membership, from: PeerId, message: Message, out: Effect[]): void {
-  const sender = m.members.get(from) as Member
+  const sender = memberSlot(m.members, from)
+  if (sender === NO_SLOT) return
+  const { roster } = m.members
+  const handle = (claim: Claim): void => handleClaim(m, sender, claim, out)
   heardFrom(m, sender, out)
-  for (const update of message.news) handleClaim(m, from, update, out)
-  if (message.kind === 'gossip' && message.packed !== undefined)
-    unpack(message.packed, hashesIn(m), (update) => handleClaim(m, from, update, out))
+  for (const update of message.news) handle(claimOf(roster, update))
+  if (message.kind === 'gossip' && message.packed !== undefined) unpack(message.packed, roster, handle)
 
   switch (message.kind) {
     case 'ping':
-      out.push(
-        send(m, from, { kind: 'ack', seq: message.seq, incarnation: m.incarnation, unpacks: true, news: [] }),
-      )
+      out.push(acknowledge(m, from, message.seq, incarnationOf(m)))
       return
 
     case 'ping-req':
@@ -140,21 +136,21 @@ function handleMessage(m: Membership, from: PeerId, message: Message, out: Effec
       return
 
     case 'ack': {
+      const { seq, incarnation } = message
+      const handleAlive = (peer: PeerId): void =>
+        handle(claimOf(roster, { peer, state: 'alive', incarnation }))
       if (m.connected.has(from)) m.unpacks.set(from, message.unpacks === true)
-      const errand = m.errands.get(message.seq)
+      const errand = m.errands.get(seq)
       if (errand?.target === from) {
-        m.errands.delete(message.seq)
-        handleClaim(m, from, { peer: from, state: 'alive', incarnation: message.incarnation }, out)
-        const { asker, seq } = errand
-        out.push(
-          send(m, asker, { kind: 'ack', seq, incarnation: message.incarnation, unpacks: true, news: [] }),
-        )
+        m.errands.delete(seq)
+        handleAlive(from)
+        out.push(acknowledge(m, errand.asker, errand.seq, incarnation))
       }
-      const probe = m.probes.get(message.seq)
+      const probe = m.probes.get(seq)
       if (probe === undefined || !mayAnswer(probe, from)) return
-      m.probes.delete(message.seq)
+      m.probes.delete(seq)
       adjustHealth(m, -1)
-      handleClaim(m, from, { peer: probe.target, state: 'alive', incarnation: message.incarnation }, out)
+      handleAlive(probe.target)
       return
     }
 
@@ -165,26 +161,31 @@ function handleMessage(m: Membership, from: PeerId, message: Message, out: Effec
   }
 }
 
+const acknowledge = (m: Membership, to: PeerId, seq: number, incarnation: number): Effect =>
+  send(m, to, { kind: 'ack', seq, incarnation, unpacks: true, news: [] })
+
 /** A frame from the member, or a new connection. That does not end a suspicion: only a new incarnation does. */
-function heardFrom(m: Membership, member: Member, out: Effect[]): void {
-  member.heardMs = m.nowMs
-  if (member.state === 'unknown') become(m, member, { state: 'alive', incarnation: 0 }, out)
+function heardFrom(m: Membership, slot: Slot, out: Effect[]): void {
+  m.heardMs.set(slot, m.nowMs)
+  if (m.members.ranks[slot] === RANK.unknown)
+    become(m, { slot, rank: RANK.alive, incarnation: 0, by: NO_SLOT }, out)
 }
 
 /** Handles one rumour, reported by `from`. */
-function handleClaim(m: Membership, from: PeerId, update: Update, out: Effect[]): void {
-  if (update.peer === m.self) return handleClaimAboutSelf(m, update)
-  const member = m.members.get(update.peer)
-  if (member === undefined) return
+function handleClaim(m: Membership, from: Slot, reported: Claim, out: Effect[]): void {
+  const { incarnations, ranks, self, suspicions } = m.members
+  const { slot } = reported
+  if (slot === NO_SLOT) return
+  if (slot === self) return handleClaimAboutSelf(m, reported)
 
-  const fresh = member.heardMs !== undefined && m.nowMs - member.heardMs < FRESH_MS
-  const gone = update.state === 'unreachable' || update.state === 'lost'
-  const claim: Update = gone && fresh ? { ...update, state: 'suspect', by: from } : update
-  const newer = compareClaims(claim, member)
-  if (newer > 0) become(m, member, claim, out)
-  else if (newer < 0) spread(m.rumours, member.peer, 'again')
-  else if (claim.state === 'suspect' && member.suspicion !== undefined) {
-    if (confirm(member.suspicion, claim.by ?? from)) spread(m.rumours, member.peer, 'new')
+  const isFresh = reported.rank >= RANK.unreachable && m.nowMs - (m.heardMs.get(slot) ?? -Infinity) < FRESH_MS
+  const claim = isFresh ? { ...reported, rank: RANK.suspect, by: from } : reported
+  const newer = compareClaim(claim, ranks[slot] as number, incarnations[slot] as number)
+  if (newer > 0) become(m, claim, out)
+  else if (newer < 0) spread(m.rumours, slot, 'again')
+  else if (claim.rank === RANK.suspect && confirm(suspicions, slot, claim.by === NO_SLOT ? from : claim.by)) {
+    expectVerdict(m, slot)
+    spread(m.rumours, slot, 'new')
   }
 }
 
@@ -192,33 +193,21 @@ function handleClaim(m: Membership, from: PeerId, update: Update, out: Effect[])
  * A report against this peer is refuted with a new incarnation. It also shows that this peer may be slow, so its local
  * health drops.
  */
-function handleClaimAboutSelf(m: Membership, { state, incarnation }: Update): void {
-  const older = incarnation < m.incarnation
-  if (state === 'alive') {
-    // From before a restart of this peer: its incarnation must be higher now.
-    if (incarnation > m.incarnation) refute(m, incarnation)
-    else if (older) spread(m.rumours, m.self, 'again')
-    return
-  }
-  if (older) return spread(m.rumours, m.self, 'again')
-  refute(m, incarnation)
-  adjustHealth(m, 1)
-}
-
-function refute(m: Membership, incarnation: number): void {
-  m.incarnation = incarnation + 1
-  spread(m.rumours, m.self, 'new')
+function handleClaimAboutSelf(m: Membership, { slot, rank, incarnation }: Claim): void {
+  if (incarnation < incarnationOf(m)) return spread(m.rumours, slot, 'again')
+  // A higher one is from before a restart of this peer.
+  if (rank === RANK.alive && incarnation === incarnationOf(m)) return
+  m.members.incarnations[slot] = incarnation + 1
+  spread(m.rumours, slot, 'new')
+  if (rank !== RANK.alive) adjustHealth(m, 1)
 }
 
 function probeFor(m: Membership, asker: PeerId, seq: number, target: PeerId, out: Effect[]): void {
-  if (target === m.self) {
-    out.push(send(m, asker, { kind: 'ack', seq, incarnation: m.incarnation, unpacks: true, news: [] }))
-  } else if (m.connected.has(target) && m.members.has(target) && m.errands.size < PROBES_FOR_OTHERS_MAX) {
+  const canPing = m.connected.has(target) && memberSlot(m.members, target) !== NO_SLOT
+  if (target === m.self) out.push(acknowledge(m, asker, seq, incarnationOf(m)))
+  else if (canPing && m.errands.size < PROBES_FOR_OTHERS_MAX) {
     const own = nextSeq(m)
     m.errands.set(own, { asker, seq, target, untilMs: m.nowMs + PING_MS * (m.health + 1) })
     out.push(send(m, target, { kind: 'ping', seq: own, news: [] }))
-  } else {
-    const tried = dropped(m, m.members.get(target))
-    out.push(send(m, asker, { kind: 'nack', seq, tried, news: [] }))
-  }
+  } else out.push(send(m, asker, { kind: 'nack', seq, tried: dropped(m, target), news: [] }))
 }

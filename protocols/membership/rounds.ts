@@ -1,25 +1,35 @@
 /** The periodic part of SWIM: one probe in each period, more when there is a reason, and the timeouts of members. */
 import type { Dice } from '../clock.ts'
 import type { PeerId } from '../ids.ts'
-import { LOST_MS, NEWS_MAX, PROBE_MS, PROBE_RELAYS, PROBES_MAX, RUMOUR_MS, RUMOUR_PEERS } from '../limits.ts'
-import type { Member } from './member.ts'
+import {
+  NEWS_MAX,
+  PACKED_NEWS_MAX,
+  PROBE_MS,
+  PROBE_RELAYS,
+  PROBES_MAX,
+  RUMOUR_MS,
+  RUMOUR_PEERS,
+} from '../limits.ts'
+import { RANK, updateOf } from './claim.ts'
+import { claimAt, memberSlot, rankOf } from './members.ts'
 import type { Message } from './messages.ts'
 import { pack } from './packed-news.ts'
 import { judge, newProbe, type Probe, settled } from './probe.ts'
-import { pressing, spread, takeMany } from './rumours.ts'
+import { NO_SLOT } from './roster.ts'
+import { pressing, spread, take } from './rumours.ts'
 import {
+  adjustHealth,
   become,
   dropped,
   type Effect,
-  adjustHealth,
-  hashesIn,
+  expectVerdict,
   type Membership,
   nextSeq,
   send,
-  stateOf,
+  verdictMsOf,
   watchedOf,
 } from './state.ts'
-import { confirm, remainingMs } from './suspicion.ts'
+import { confirm } from './suspicion.ts'
 
 /** One probe in this many goes to any member, so that a peer to which the hash gives no watcher is probed as well. */
 const EVERYBODY_EVERY = 4
@@ -45,12 +55,11 @@ export function tick(m: Membership, nowMs: number, dice: Dice, out: Effect[]): v
       askOthers(m, probe, dice, out)
     }
   }
-  for (const peer of m.doubtful) judgeSuspect(m, m.members.get(peer) as Member, out)
-  giveUpUnreachable(m, out)
+  if (nowMs >= m.verdictMs) giveVerdicts(m, out)
   probeUrgent(m, dice, out)
   if (nowMs >= m.nextRumourMs && pressing(m.rumours)) {
     m.nextRumourMs = nowMs + RUMOUR_MS
-    gossip(m, shuffle([...m.connected], dice).slice(0, RUMOUR_PEERS), out)
+    gossip(m, drawConnected(m, RUMOUR_PEERS, dice), out)
   }
   if (nowMs < m.nextRoundMs) return
   // Random, so that peers that started together do not probe in step.
@@ -65,13 +74,14 @@ export function tick(m: Membership, nowMs: number, dice: Dice, out: Effect[]): v
  */
 function gossip(m: Membership, to: readonly PeerId[], out: Effect[]): void {
   const { members, rumours, unpacks } = m
-  const packs = rumours.known.size > NEWS_MAX && !unpacks.values().some((reads) => !reads)
+  const packs = rumours.count > NEWS_MAX && !unpacks.values().some((reads) => !reads)
   const readers = packs ? to.filter((peer) => unpacks.has(peer)) : []
   for (const peer of to) if (!readers.includes(peer)) out.push(send(m, peer, { kind: 'gossip', news: [] }))
   if (readers.length === 0) return
-  const updates = takeMany(rumours, readers.length, members.size + 1, (peer) => stateOf(m, peer))
-  const { packed, others } = pack(updates, hashesIn(m))
-  const message: Message = { kind: 'gossip', news: others.slice(0, NEWS_MAX), packed }
+  const claims = take(rumours, PACKED_NEWS_MAX, readers.length, NO_SLOT).map((slot) => claimAt(members, slot))
+  const { packed, others } = pack(claims, members.roster)
+  const news = others.slice(0, NEWS_MAX).map((claim) => updateOf(members.roster, claim))
+  const message: Message = { kind: 'gossip', news, packed }
   for (const peer of readers) out.push({ kind: 'send', to: peer, message })
 }
 
@@ -82,22 +92,21 @@ function skipSuspendedTime(m: Membership, gapMs: number): void {
     probe.untilMs += gapMs
   }
   for (const errand of m.errands.values()) errand.untilMs += gapMs
-  for (const { suspicion } of m.members.values()) if (suspicion !== undefined) suspicion.startMs += gapMs
+  const { untilMs } = m.members.suspicions
+  untilMs.set(untilMs.map((ms) => ms + gapMs))
   adjustHealth(m, 1)
 }
 
-function judgeSuspect(m: Membership, member: Member, out: Effect[]): void {
-  const { incarnation, suspicion } = member
-  if (suspicion !== undefined && remainingMs(suspicion, m.nowMs) <= 0)
-    become(m, member, { state: 'unreachable', incarnation }, out)
-}
-
-function giveUpUnreachable(m: Membership, out: Effect[]): void {
-  for (const peer of m.unreachable) {
-    const member = m.members.get(peer) as Member
-    // The others are unreachable for a shorter time.
-    if (m.nowMs - member.sinceMs < LOST_MS) return
-    become(m, member, { state: 'lost', incarnation: member.incarnation }, out)
+/** Suspects whose time has run out become unreachable, and those that have long been unreachable are lost. */
+function giveVerdicts(m: Membership, out: Effect[]): void {
+  const { members } = m
+  m.verdictMs = Infinity
+  for (let slot = 0; slot < members.ranks.length; slot++) {
+    if (m.nowMs < verdictMsOf(members, slot)) expectVerdict(m, slot)
+    else {
+      const { rank, incarnation } = claimAt(members, slot)
+      become(m, { slot, rank: rank + 1, incarnation, by: NO_SLOT }, out)
+    }
   }
 }
 
@@ -105,12 +114,11 @@ function probeUrgent(m: Membership, dice: Dice, out: Effect[]): void {
   for (const peer of m.urgent) {
     if (m.probes.size >= PROBES_MAX) return
     m.urgent.delete(peer)
-    const member = m.members.get(peer)
-    if (member !== undefined && mayProbe(m, member)) probe(m, member, dice, out)
+    if (mayProbe(m, peer)) probe(m, peer, dice, out)
   }
 }
 
-function nextTarget(m: Membership, dice: Dice): Member | undefined {
+function nextTarget(m: Membership, dice: Dice): PeerId | undefined {
   if (m.probes.size >= PROBES_MAX) return undefined
   const everybody = m.round++ % EVERYBODY_EVERY === 0
   return (
@@ -119,33 +127,30 @@ function nextTarget(m: Membership, dice: Dice): Member | undefined {
 }
 
 /** The next in a round in which each has one turn, in a new random order for each round. */
-function turn(m: Membership, whose: keyof Membership['turns'], dice: Dice): Member | undefined {
+function turn(m: Membership, whose: keyof Membership['turns'], dice: Dice): PeerId | undefined {
   for (let refilled = false; ;) {
     const peer = m.turns[whose].pop()
     if (peer === undefined) {
       if (refilled) return undefined
       refilled = true
-      m.turns[whose] = shuffle(whose === 'watched' ? watchedOf(m) : [...m.members.keys()], dice)
-      continue
-    }
-    const member = m.members.get(peer)
-    if (member !== undefined && mayProbe(m, member)) return member
+      m.turns[whose] = shuffle([...(whose === 'watched' ? watchedOf(m) : m.members.roster.peers)], dice)
+    } else if (mayProbe(m, peer)) return peer
   }
 }
 
 /** A peer without a connection is probed through other peers, as long as it may be there. */
-function mayProbe(m: Membership, member: Member): boolean {
-  const { peer, state } = member
+function mayProbe(m: Membership, peer: PeerId): boolean {
+  const rank = m.members.ranks[memberSlot(m.members, peer)]
+  if (rank === undefined) return false
   for (const { target } of m.probes.values()) if (target === peer) return false
   if (m.connected.has(peer)) return true
-  return (m.connected.size > 0 || dropped(m, member)) && (state === 'alive' || state === 'suspect')
+  return (m.connected.size > 0 || dropped(m, peer)) && (rank === RANK.alive || rank === RANK.suspect)
 }
 
-function probe(m: Membership, member: Member, dice: Dice, out: Effect[]): void {
-  const { peer } = member
+function probe(m: Membership, peer: PeerId, dice: Dice, out: Effect[]): void {
   const seq = nextSeq(m)
   const connected = m.connected.has(peer)
-  const tried = connected || dropped(m, member)
+  const tried = connected || dropped(m, peer)
   const made = newProbe({ target: peer, seq, nowMs: m.nowMs, stretch: m.health + 1, connected, tried })
   m.probes.set(seq, made)
   if (connected) out.push(send(m, peer, { kind: 'ping', seq, news: [] }, anyMember(m, dice)))
@@ -154,8 +159,8 @@ function probe(m: Membership, member: Member, dice: Dice, out: Effect[]): void {
 
 function askOthers(m: Membership, probe: Probe, dice: Dice, out: Effect[]): void {
   const { seq, target } = probe
-  const others = [...m.connected].filter((peer) => peer !== target && m.members.get(peer)?.state === 'alive')
-  for (const relay of shuffle(others, dice).slice(0, PROBE_RELAYS)) {
+  const canRelay = (peer: PeerId): boolean => peer !== target && rankOf(m.members, peer) === RANK.alive
+  for (const relay of drawConnected(m, PROBE_RELAYS, dice, canRelay)) {
     probe.relays.set(relay, 'asked')
     out.push(send(m, relay, { kind: 'ping-req', seq, target, news: [] }, target))
   }
@@ -163,19 +168,38 @@ function askOthers(m: Membership, probe: Probe, dice: Dice, out: Effect[]): void
 
 function endProbe(m: Membership, probe: Probe, out: Effect[]): void {
   const { outcome, health } = judge(probe)
-  const member = m.members.get(probe.target)
+  const { members } = m
+  const slot = memberSlot(members, probe.target)
+  if (slot === NO_SLOT) return
+  const { rank, incarnation } = claimAt(members, slot)
   // A member that is known to be gone does not answer: that is no news about it, or about this peer.
-  if (member === undefined || member.state === 'unreachable' || member.state === 'lost') return
+  if (rank >= RANK.unreachable) return
   adjustHealth(m, health)
   if (outcome === 'unclear') return
-  const { state, incarnation } = member
-  if (state === 'alive') {
-    become(m, member, { state: 'suspect', incarnation, by: m.self }, out)
+  if (rank === RANK.alive) {
+    become(m, { slot, rank: RANK.suspect, incarnation, by: members.self }, out)
     // Lifeguard's buddy system: the next ping carries the suspicion, so that its answer can refute it.
-    m.urgent.add(member.peer)
-  } else if (member.suspicion !== undefined && confirm(member.suspicion, m.self)) {
-    spread(m.rumours, member.peer, 'new')
+    m.urgent.add(probe.target)
+  } else if (rank === RANK.suspect && confirm(members.suspicions, slot, members.self)) {
+    expectVerdict(m, slot)
+    spread(m.rumours, slot, 'new')
   }
+}
+
+/** Up to `count` of those that fit, at random. */
+function drawConnected(
+  m: Membership,
+  count: number,
+  dice: Dice,
+  fits = (_: PeerId): boolean => true,
+): PeerId[] {
+  const left = [...m.connected]
+  const drawn: PeerId[] = []
+  while (drawn.length < count && left.length > 0) {
+    const [peer] = left.splice(Math.floor(dice() * left.length), 1) as [PeerId]
+    if (fits(peer)) drawn.push(peer)
+  }
+  return drawn
 }
 
 /** A member whose state goes along with the next message, so that lost rumours are repaired in the end. */

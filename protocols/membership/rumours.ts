@@ -3,110 +3,101 @@
  * mesh's size, and then no more. One rumour for each member bounds the memory.
  *
  * After a cut or a power failure a large mesh has a rumour about every other member, and each message takes a few of them: so
- * they wait in queues by how often they were sent.
+ * they wait in queues by how often they were sent. Each queue is a ring of slots, linked both ways, with a head of its own.
  */
-import type { PeerId } from '../ids.ts'
-import { NEWS_MAX, PACKED_NEWS_MAX } from '../limits.ts'
-import type { Update } from './messages.ts'
+import { NO_SLOT, type Slot } from './roster.ts'
 
 export type Rumours = {
-  readonly known: Map<PeerId, Rumour>
-  /** By the number of times that they were sent, the longest waiting first. */
-  readonly queues: Set<PeerId>[]
+  /** By slot. */
+  readonly kinds: Uint8Array
+  readonly said: Uint8Array
+  /** By slot, and behind the slots for the head of each queue. The rumour that has waited longest follows the head. */
+  readonly next: Uint16Array
+  readonly previous: Uint16Array
+  /** How often a new rumour is sent. */
+  readonly enough: number
+  count: number
   /** Those that all members must hear. */
   urgent: number
 }
-type Rumour = { said: number; readonly until: 'enough' | 'twice' }
 
+const KIND = { none: 0, again: 1, new: 2 } as const
 /** memberlist's multiplier: all of 10,000 members hear a rumour even if one message in twenty is lost. */
 const TIMES = 4
 const AGAIN_TIMES = 2
 
-export const newRumours = (): Rumours => ({ known: new Map(), queues: [], urgent: 0 })
+/** @param peers With this one. */
+export function newRumours(peers: number): Rumours {
+  const enough = TIMES * Math.ceil(Math.log10(peers + 1))
+  const next = new Uint16Array(peers + enough)
+  for (let head = peers; head < next.length; head++) next[head] = head
+  const [kinds, said] = [new Uint8Array(peers), new Uint8Array(peers)]
+  return { kinds, said, next, previous: next.slice(), enough, count: 0, urgent: 0 }
+}
+
+/** For another roster. @param moved The new slots, by the old ones. */
+export function movedRumours(before: Rumours, peers: number, moved: (old: Slot) => Slot): Rumours {
+  const rumours = newRumours(peers)
+  for (const old of leastSaid(before, before.count, NO_SLOT)) {
+    const slot = moved(old)
+    if (slot !== NO_SLOT) put(rumours, slot, before.kinds[old] as number, before.said[old] as number)
+  }
+  return rumours
+}
 
 /**
  * `new`: all members must hear it. `again`: a member has missed it; a reminder, unless the rumour is still being sent.
  */
-export function spread(rumours: Rumours, peer: PeerId, how: 'new' | 'again'): void {
-  if (how === 'again' && rumours.known.has(peer)) return
-  forget(rumours, peer)
-  put(rumours, peer, { said: 0, until: how === 'new' ? 'enough' : 'twice' })
+export function spread(rumours: Rumours, slot: Slot, how: 'new' | 'again'): void {
+  if (how === 'again' && rumours.kinds[slot] !== KIND.none) return
+  forget(rumours, slot)
+  put(rumours, slot, how === 'new' ? KIND.new : KIND.again, 0)
 }
 
-export function forget(rumours: Rumours, peer: PeerId): void {
-  const rumour = rumours.known.get(peer)
-  if (rumour === undefined) return
-  rumours.known.delete(peer)
-  rumours.queues[rumour.said]?.delete(peer)
-  if (rumour.until === 'enough') rumours.urgent--
+export function forget(rumours: Rumours, slot: Slot): void {
+  const { kinds, next, previous } = rumours
+  if (kinds[slot] === KIND.none) return
+  rumours.count--
+  if (kinds[slot] === KIND.new) rumours.urgent--
+  kinds[slot] = KIND.none
+  next[previous[slot] as number] = next[slot] as number
+  previous[next[slot] as number] = previous[slot] as number
 }
 
-function put(rumours: Rumours, peer: PeerId, rumour: Rumour): void {
-  rumours.known.set(peer, rumour)
-  if (rumour.until === 'enough') rumours.urgent++
-  const { queues } = rumours
-  while (queues.length <= rumour.said) queues.push(new Set())
-  queues[rumour.said]?.add(peer)
+/** Unless it was sent often enough. */
+function put(rumours: Rumours, slot: Slot, kind: number, said: number): void {
+  const { kinds, next, previous } = rumours
+  if (said >= (kind === KIND.new ? rumours.enough : AGAIN_TIMES)) return
+  rumours.count++
+  if (kind === KIND.new) rumours.urgent++
+  kinds[slot] = kind
+  rumours.said[slot] = said
+  const head = kinds.length + said
+  const last = previous[head] as number
+  next[last] = previous[head] = slot
+  previous[slot] = last
+  next[slot] = head
 }
 
 /** Whether there is a new rumour. Reminders wait for a message that is sent anyway. */
 export const pressing = (rumours: Rumours): boolean => rumours.urgent > 0
 
-/**
- * The rumours that go along with a message to `to`: the states of `first` in any case, then the rumours that were sent
- * least often. `word` gives the present state of a peer.
- */
-export function take(
-  rumours: Rumours,
-  to: PeerId,
-  first: readonly PeerId[],
-  peers: number,
-  word: (peer: PeerId) => Update | undefined,
-): Update[] {
-  const news: Update[] = []
-  const add = (peer: PeerId): void => {
-    const update = news.length < NEWS_MAX && !news.some((each) => each.peer === peer) ? word(peer) : undefined
-    if (update !== undefined) news.push(update)
+/** Up to `count` rumours that were sent least often, for a message that goes to `receivers` peers. */
+export function take(rumours: Rumours, count: number, receivers: number, except: Slot): Slot[] {
+  const slots = leastSaid(rumours, count, except)
+  for (const slot of slots) {
+    const kind = rumours.kinds[slot] as number
+    forget(rumours, slot)
+    put(rumours, slot, kind, (rumours.said[slot] as number) + receivers)
   }
-  for (const peer of first) add(peer)
-  // No peer needs to hear that it is alive itself.
-  for (const peer of leastSaid(rumours, NEWS_MAX - news.length, to)) {
-    add(peer)
-    count(rumours, peer, 1, peers)
-  }
-  return news
+  return slots
 }
 
-/** Many rumours, for a message that goes to `receivers` peers. */
-export function takeMany(
-  rumours: Rumours,
-  receivers: number,
-  peers: number,
-  word: (peer: PeerId) => Update | undefined,
-): Update[] {
-  return leastSaid(rumours, PACKED_NEWS_MAX, '').flatMap((peer) => {
-    count(rumours, peer, receivers, peers)
-    return word(peer) ?? []
-  })
-}
-
-/** The rumour was sent so many times more. */
-function count(rumours: Rumours, peer: PeerId, times: number, peers: number): void {
-  const rumour = rumours.known.get(peer)
-  if (rumour === undefined) return
-  const { said, until } = rumour
-  const enough = until === 'twice' ? AGAIN_TIMES : TIMES * Math.ceil(Math.log10(peers + 1))
-  forget(rumours, peer)
-  if (said + times < enough) put(rumours, peer, { said: said + times, until })
-}
-
-function leastSaid({ queues }: Rumours, count: number, except: PeerId): PeerId[] {
-  const found: PeerId[] = []
-  for (const queue of queues) {
-    for (const peer of queue) {
-      if (found.length >= count) return found
-      if (peer !== except) found.push(peer)
-    }
-  }
+function leastSaid({ count: all, kinds, next }: Rumours, count: number, except: Slot): Slot[] {
+  const found: Slot[] = []
+  const most = Math.min(all, count)
+  for (let head = kinds.length; head < next.length && found.length < most; head++)
+    for (let slot = next[head] as Slot; slot !== head && found.length < most; slot = next[slot] as Slot)
+      if (slot !== except) found.push(slot)
   return found
 }

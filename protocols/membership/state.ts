@@ -4,36 +4,36 @@
  */
 import type { Dice } from '../clock.ts'
 import type { PeerId } from '../ids.ts'
-import { HEALTH_MAX, WATCHERS } from '../limits.ts'
-import { hashOf } from '../rendezvous.ts'
-import { type Member, type Standing, updateOf, watches } from './member.ts'
+import { HEALTH_MAX, LOST_MS, NEWS_MAX, WATCHERS } from '../limits.ts'
+import { type Claim, RANK, type Standing, standingOf, updateOf } from './claim.ts'
+import { claimAt, type Members, memberSlot, newMembers } from './members.ts'
 import type { Message, Update } from './messages.ts'
-import { type Hashes, hashesOf } from './packed-news.ts'
 import type { Probe } from './probe.ts'
+import { NO_SLOT, peerAt, rosterOf, type Slot, slotOf } from './roster.ts'
 import { newRumours, type Rumours, spread, take } from './rumours.ts'
-import { newSuspicion } from './suspicion.ts'
+import { suspect } from './suspicion.ts'
+import { watches } from './watchers.ts'
 
 export type Membership = {
   readonly self: PeerId
-  incarnation: number
   /** Lifeguard's local health, 0..HEALTH_MAX: how much this peer doubts its own observations. */
   health: number
   nowMs: number
-  readonly members: Map<PeerId, Member>
+  /** Both are replaced when peers are admitted or removed. */
+  members: Members
+  rumours: Rumours
+  /** No suspect becomes unreachable before this time, and no unreachable member lost. */
+  verdictMs: number
   readonly connected: Set<PeerId>
+  /** When this peer last heard from a member itself. */
+  readonly heardMs: Map<Slot, number>
+  /** When the connection to a member was lost; not of those that are connected, or never were. */
+  readonly droppedMs: Map<PeerId, number>
   /** Whether they read packed news, of those that have answered a ping. */
   readonly unpacks: Map<PeerId, boolean>
-  /** Made when packed news is written or read. */
-  hashes: Hashes | undefined
-  readonly rumours: Rumours
   readonly probes: Map<number, Probe>
   /** Probes on behalf of other peers, by the sequence number of this peer's ping. */
   readonly errands: Map<number, Errand>
-  /** Suspects, whose time runs out within seconds. */
-  readonly doubtful: Set<PeerId>
-  /** Half of a large mesh, when it is cut in two; the longest unreachable first. */
-  readonly unreachable: Set<PeerId>
-  readonly lost: Set<PeerId>
   /** Members to probe out of turn. */
   readonly urgent: Set<PeerId>
   /** The members that this peer watches; undefined when that must be computed again. */
@@ -59,28 +59,30 @@ const SEQ_END = 2 ** 32
 
 /** `incarnation`: 0, or higher than any that this peer is known to have used before a restart. */
 export function newMembership(
-  start: { self: PeerId; incarnation: number; nowMs: number },
+  { self, incarnation, nowMs }: { self: PeerId; incarnation: number; nowMs: number },
   dice: Dice,
 ): Membership {
+  const members = newMembers(rosterOf([self]), self, nowMs)
+  members.incarnations[members.self] = incarnation
   return {
-    ...start,
+    self,
     health: 0,
-    members: new Map(),
+    nowMs,
+    members,
+    rumours: newRumours(1),
+    verdictMs: Infinity,
     connected: new Set(),
+    heardMs: new Map(),
+    droppedMs: new Map(),
     unpacks: new Map(),
-    hashes: undefined,
-    rumours: newRumours(),
     probes: new Map(),
     errands: new Map(),
-    doubtful: new Set(),
-    unreachable: new Set(),
-    lost: new Set(),
     urgent: new Set(),
     watched: undefined,
     turns: { watched: [], everybody: [] },
     round: 0,
-    nextRoundMs: start.nowMs,
-    nextRumourMs: start.nowMs,
+    nextRoundMs: nowMs,
+    nextRumourMs: nowMs,
     // Random, so that an answer to a ping from before a restart does not match.
     seq: Math.floor(dice() * SEQ_END),
   }
@@ -88,70 +90,78 @@ export function newMembership(
 
 export const nextSeq = (m: Membership): number => (m.seq = (m.seq + 1) % SEQ_END)
 
+/** Of this peer. */
+export const incarnationOf = ({ members }: Membership): number => members.incarnations[members.self] as number
+
 /** Applies a claim that is newer than the known one. */
-export function become(m: Membership, member: Member, claim: Omit<Update, 'peer'>, out: Effect[]): void {
-  const changed = member.state !== claim.state
-  member.incarnation = claim.incarnation
-  member.suspicion =
-    claim.state === 'suspect' ? newSuspicion(claim.by ?? m.self, aliveCount(m), m.nowMs) : undefined
-  if (changed) {
-    member.state = claim.state
-    member.sinceMs = m.nowMs
-    out.push({ kind: 'change', peer: member.peer, state: claim.state, incarnation: claim.incarnation })
+export function become(m: Membership, { slot, rank, incarnation, by }: Claim, out: Effect[]): void {
+  const { members, nowMs } = m
+  const { roster, ranks, self } = members
+  const before = ranks[slot] as number
+  const peer = peerAt(roster, slot)
+  members.incarnations[slot] = incarnation
+  if (rank === RANK.suspect) {
+    suspect(members.suspicions, slot, by === NO_SLOT ? self : by, ranks.length - members.gone, nowMs)
+    // A watcher of a suspect probes it at once, and tells it: that gives a quick confirmation or a quick refutation.
+    if (m.connected.has(peer) && watchedOf(m).includes(peer)) m.urgent.add(peer)
   }
-  for (const [state, members] of [
-    ['suspect', m.doubtful],
-    ['unreachable', m.unreachable],
-    ['lost', m.lost],
-  ] as const)
-    if (claim.state === state) members.add(member.peer)
-    else members.delete(member.peer)
-  // A watcher of a suspect probes it at once, and tells it: that gives a quick confirmation or a quick refutation.
-  if (claim.state === 'suspect' && watchedOf(m).includes(member.peer)) m.urgent.add(member.peer)
+  if (rank !== before) {
+    ranks[slot] = rank
+    members.sinceMs[slot] = nowMs
+    members.gone += Number(rank >= RANK.unreachable) - Number(before >= RANK.unreachable)
+    out.push({ kind: 'change', peer, state: standingOf(rank), incarnation })
+  }
+  expectVerdict(m, slot)
   // Of a peer that has just connected the incarnation is not known yet: the answer to the first ping has it.
-  if (claim.state !== 'alive' || claim.incarnation > 0) spread(m.rumours, member.peer, 'new')
+  if (rank !== RANK.alive || incarnation > 0) spread(m.rumours, slot, 'new')
 }
 
-/** With this peer. */
-const aliveCount = (m: Membership): number => 1 + m.members.size - m.unreachable.size - m.lost.size
+/** When a suspect becomes unreachable, or an unreachable member lost. */
+export function verdictMsOf({ ranks, sinceMs, suspicions }: Members, slot: Slot): number {
+  if (ranks[slot] === RANK.suspect) return suspicions.untilMs[slot] as number
+  return ranks[slot] === RANK.unreachable ? (sinceMs[slot] as number) + LOST_MS : Infinity
+}
+
+export function expectVerdict(m: Membership, slot: Slot): void {
+  m.verdictMs = Math.min(m.verdictMs, verdictMsOf(m.members, slot))
+}
 
 /** The connected peers that the hash assigns to this peer. */
 export function watchedOf(m: Membership): PeerId[] {
   if (m.watched !== undefined) return m.watched
-  const near = [...m.connected].flatMap((peer) => m.members.get(peer) ?? [])
-  const hashes = near.map(({ hash }) => hash)
-  const self = hashOf(m.self)
-  m.watched = near.filter(({ hash }) => watches(self, hash, hashes, WATCHERS)).map(({ peer }) => peer)
+  const { roster, self } = m.members
+  const hashAt = (slot: Slot): number => roster.hashes[slot] as number
+  const near = [...m.connected].map((peer) => memberSlot(m.members, peer)).filter((slot) => slot !== NO_SLOT)
+  const hashes = near.map(hashAt)
+  m.watched = near
+    .filter((slot) => watches(hashAt(self), hashAt(slot), hashes, WATCHERS))
+    .map((slot) => peerAt(roster, slot))
   m.turns.watched = []
   return m.watched
 }
 
-export const hashesIn = (m: Membership): Hashes => (m.hashes ??= hashesOf([...m.members.keys(), m.self]))
-
 /** Whether this peer's own path to a member has just failed. */
-export const dropped = (m: Membership, member: Member | undefined): boolean =>
-  member?.droppedMs !== undefined && m.nowMs - member.droppedMs < DROPPED_MS
+export const dropped = (m: Membership, peer: PeerId): boolean =>
+  m.nowMs - (m.droppedMs.get(peer) ?? -Infinity) < DROPPED_MS
 
 /** Lifeguard's local health: worse after a fault of this peer, better after each answered probe. */
 export function adjustHealth(m: Membership, change: number): void {
   m.health = Math.max(0, Math.min(HEALTH_MAX, m.health + change))
 }
 
-/** As a rumour. */
-export function stateOf(m: Membership, peer: PeerId): Update | undefined {
-  if (peer === m.self) return { peer, state: 'alive', incarnation: m.incarnation }
-  const member = m.members.get(peer)
-  return member && updateOf(member)
-}
-
 /** Adds rumours to a message: about the receiver first, then about `about`, then those that were sent least often. */
 export function send(m: Membership, to: PeerId, message: Message, about?: PeerId): Effect {
-  const said = (peer: PeerId): Update | undefined => stateOf(m, peer)
-  const doubted = m.members.get(to)?.state !== 'alive'
-  const first = [...(doubted ? [to] : []), ...(about === undefined ? [] : [about])]
-  return {
-    kind: 'send',
-    to,
-    message: { ...message, news: take(m.rumours, to, first, m.members.size + 1, said) },
+  const { members } = m
+  const { ranks, roster } = members
+  const receiver = slotOf(roster, to)
+  const slots: Slot[] = []
+  const add = (slot: Slot): void => {
+    if (slot !== NO_SLOT && ranks[slot] !== RANK.unknown && !slots.includes(slot)) slots.push(slot)
   }
+  // No peer needs to hear that it is alive itself.
+  if (ranks[receiver] !== RANK.alive) add(receiver)
+  add(slotOf(roster, about))
+  for (const slot of take(m.rumours, NEWS_MAX - slots.length, 1, receiver)) add(slot)
+  const news = slots.map((slot): Update => updateOf(roster, claimAt(members, slot)))
+  return { kind: 'send', to, message: { ...message, news } }
 }

@@ -1,6 +1,7 @@
 /** Many membership cores on virtual time, over links that lose and delay frames; what goes over them is encoded. */
 import { type Effect, type Membership, newMembership } from '../../../protocols/membership/state.ts'
 import { type Event, step } from '../../../protocols/membership/membership.ts'
+import { memberOf } from '../../../protocols/membership/members.ts'
 import { message } from '../../../protocols/membership/messages.ts'
 import type { Random } from '../../../simulator/random.ts'
 import { World } from '../../../simulator/world.ts'
@@ -86,7 +87,8 @@ export class Cluster {
   }
 
   stateOf(peer: string, at: string): string | undefined {
-    return this.cores.get(at)?.members.get(peer)?.state
+    const core = this.cores.get(at)
+    return core && memberOf(core.members, peer)?.state
   }
 
   /** How many of the others that run hold `peer` in `state`. */

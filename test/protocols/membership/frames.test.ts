@@ -1,7 +1,9 @@
 import test from 'ava'
 import { PACKED_NEWS_MAX } from '../../../protocols/limits.ts'
 import { type Message, message } from '../../../protocols/membership/messages.ts'
-import { hashesOf, pack, PACKED_BYTES } from '../../../protocols/membership/packed-news.ts'
+import { claimOf } from '../../../protocols/membership/claim.ts'
+import { rosterOf } from '../../../protocols/membership/roster.ts'
+import { pack, PACKED_BYTES } from '../../../protocols/membership/packed-news.ts'
 import { isUnknown } from '../../../protocols/shape.ts'
 import { golden, sturdy } from '../golden.ts'
 
@@ -27,7 +29,10 @@ golden('membership-ack-unpacks', message, { kind: 'ack', seq: 7, incarnation: 12
 golden('membership-gossip-packed', message, {
   kind: 'gossip',
   news: [],
-  packed: pack(news, hashesOf([a, b])).packed,
+  packed: pack(
+    news.map((update) => claimOf(rosterOf([a, b]), update)),
+    rosterOf([a, b]),
+  ).packed,
 })
 sturdy('a ping', message, { kind: 'ping', seq: 7, news })
 

@@ -2,7 +2,14 @@ import test from 'ava'
 import { type Event, step } from '../../../protocols/membership/membership.ts'
 import type { Message, Update } from '../../../protocols/membership/messages.ts'
 import { forget } from '../../../protocols/membership/rumours.ts'
-import { type Effect, type Membership, newMembership } from '../../../protocols/membership/state.ts'
+import { RANK } from '../../../protocols/membership/claim.ts'
+import { memberOf } from '../../../protocols/membership/members.ts'
+import {
+  type Effect,
+  incarnationOf,
+  type Membership,
+  newMembership,
+} from '../../../protocols/membership/state.ts'
 
 const dice = (): number => 0.5
 const self = 'self'
@@ -19,7 +26,7 @@ function settledPeer(connected: string[] = ['a', 'b', 'c'], members = ['a', 'b',
 }
 
 function sayNothing({ rumours }: Membership): void {
-  for (const peer of rumours.known.keys()) forget(rumours, peer)
+  for (const slot of rumours.kinds.keys()) forget(rumours, slot)
 }
 
 const tick = (nowMs: number): Event => ({ kind: 'tick', nowMs })
@@ -66,8 +73,8 @@ function probe(m: Membership, peer: string): number {
 test('a member is unknown until a rumour arrives, and alive when it is connected', (t) => {
   const m = newMembership({ self, incarnation: 0, nowMs: 0 }, dice)
   t.deepEqual(step(m, { kind: 'members', peers: [self, 'a', 'b'] }, dice), [])
-  t.is(m.members.get('a')?.state, 'unknown')
-  t.false(m.members.has(self))
+  t.is(memberOf(m.members, 'a')?.state, 'unknown')
+  t.is(memberOf(m.members, self), undefined)
   t.deepEqual(changes(step(m, { kind: 'connection', peer: 'a', up: true }, dice)), ['a alive 0'])
   t.deepEqual(changes(step(m, told('a', alive('b', 4)), dice)), ['b alive 4'])
 })
@@ -82,8 +89,8 @@ test('messages from and rumours about strangers are ignored', (t) => {
   const m = settledPeer()
   t.deepEqual(step(m, heard('z', { kind: 'ping', seq: 1, news: [unreachable('a', 0)] }), dice), [])
   step(m, told('a', unreachable('z', 0)), dice)
-  t.false(m.members.has('z'))
-  t.is(m.rumours.known.size, 0)
+  t.is(memberOf(m.members, 'z'), undefined)
+  t.is(m.rumours.count, 0)
 })
 
 test('a removed member leaves no trace', (t) => {
@@ -91,11 +98,19 @@ test('a removed member leaves no trace', (t) => {
   probe(m, 'a')
   step(m, told('b', suspect('a', 0, 'b')), dice)
   step(m, { kind: 'members', peers: [self, 'b', 'c'] }, dice)
-  t.deepEqual(
-    [m.members.has('a'), m.probes.size, m.doubtful.size, m.rumours.known.has('a')],
-    [false, 0, 0, false],
-  )
+  t.deepEqual([memberOf(m.members, 'a'), m.probes.size, m.rumours.count], [undefined, 0, 0])
   t.deepEqual(changes(pass(m, 60_000)), [])
+})
+
+test('what is known of the others stays when members come and go', (t) => {
+  const [changed, unchanged] = [settledPeer(), settledPeer()]
+  for (const m of [changed, unchanged]) step(m, told('b', suspect('c', 3, 'a'), alive('b', 7)), dice)
+  step(changed, { kind: 'members', peers: ['z', 'c', 'b', 'a', self] }, dice)
+  for (const peer of ['a', 'b', 'c'])
+    t.deepEqual(memberOf(changed.members, peer), memberOf(unchanged.members, peer))
+  const ping = heard('a', { kind: 'ping', seq: 1, news: [] })
+  t.deepEqual(step(changed, ping, dice), step(unchanged, ping, dice))
+  t.is(changed.verdictMs, unchanged.verdictMs)
 })
 
 test('a ping is answered, and an answer in time improves the local health', (t) => {
@@ -107,7 +122,7 @@ test('a ping is answered, and an answer in time improves the local health', (t) 
   const seq = probe(m, 'a')
   step(m, heard('a', { kind: 'ack', seq, incarnation: 2, news: [] }), dice)
   t.is(m.health, 2)
-  t.is(m.members.get('a')?.incarnation, 2)
+  t.is(memberOf(m.members, 'a')?.incarnation, 2)
   t.deepEqual(changes(pass(m, 60_000)), [])
 })
 
@@ -208,9 +223,9 @@ const ofSelf: [what: string, update: Update, incarnation: number, health: number
 for (const [what, update, incarnation, health] of ofSelf) {
   test(`told ${what}, a peer answers with its newest incarnation`, (t) => {
     const m = settledPeer()
-    m.incarnation = 3
+    m.members.incarnations[m.members.self] = 3
     step(m, told('a', update), dice)
-    t.is(m.incarnation, incarnation)
+    t.is(incarnationOf(m), incarnation)
     t.is(m.health, health)
     const [answer] = sent(step(m, heard('b', { kind: 'ping', seq: 1, news: [] }), dice))
     t.like(answer?.[1], {
@@ -227,7 +242,7 @@ test('only a new incarnation makes a suspect alive again', (t) => {
   t.deepEqual(changes(step(m, heard('a', { kind: 'ping', seq: 1, news: [] }), dice)), [])
   t.deepEqual(changes(step(m, told('b', alive('a', 0)), dice)), [])
   t.deepEqual(changes(step(m, told('c', alive('a', 1)), dice)), ['a alive 1'])
-  t.is(m.doubtful.size, 0)
+  t.false(m.members.ranks.includes(RANK.suspect))
 })
 
 test('many accusers: two confirmations shorten the wait, the same one twice does not', (t) => {

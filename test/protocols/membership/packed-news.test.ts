@@ -2,7 +2,9 @@ import test from 'ava'
 import { NEWS_MAX, PACKED_NEWS_MAX } from '../../../protocols/limits.ts'
 import { step } from '../../../protocols/membership/membership.ts'
 import type { Message, Update } from '../../../protocols/membership/messages.ts'
-import { hashesOf, pack, PACKED_BYTES, unpack } from '../../../protocols/membership/packed-news.ts'
+import { claimOf, updateOf } from '../../../protocols/membership/claim.ts'
+import { rosterOf } from '../../../protocols/membership/roster.ts'
+import { pack, PACKED_BYTES, unpack } from '../../../protocols/membership/packed-news.ts'
 import { newMembership } from '../../../protocols/membership/state.ts'
 import { hashOf } from '../../../protocols/rendezvous.ts'
 import { random } from '../../../simulator/random.ts'
@@ -14,7 +16,7 @@ const TWINS = ['costarring', 'liquid']
 
 const unpacked = (packed: Uint8Array, members: readonly string[]): Update[] => {
   const updates: Update[] = []
-  unpack(packed, hashesOf(members), (update) => updates.push(update))
+  unpack(packed, rosterOf(members), (claim) => updates.push(updateOf(rosterOf(members), claim)))
   return updates
 }
 
@@ -28,8 +30,12 @@ test('packed rumours are read as they were; members with one hash are not packed
     { peer: 'b', state: 'lost', incarnation: 0 },
   ]
   const twin: Update = { peer: 'liquid', state: 'alive', incarnation: 1 }
-  const { packed, others } = pack([twin, ...updates], hashesOf(members))
-  t.deepEqual(others, [twin])
+  const roster = rosterOf(members)
+  const { packed, others } = pack(
+    [twin, ...updates].map((update) => claimOf(roster, update)),
+    roster,
+  )
+  t.deepEqual(others, [claimOf(roster, twin)])
   t.deepEqual(unpacked(packed, members), updates)
   // Strangers, states of a later version and cut rumours are left out.
   t.deepEqual(

@@ -1,10 +1,22 @@
 import { fc, testProp } from '@fast-check/ava'
 import test from 'ava'
-import { compareClaims, type Standing, watches } from '../../../protocols/membership/member.ts'
+import { compareClaim, RANK, type Standing } from '../../../protocols/membership/claim.ts'
+import { NO_SLOT } from '../../../protocols/membership/roster.ts'
+import { watches } from '../../../protocols/membership/watchers.ts'
 import { hashOf } from '../../../protocols/rendezvous.ts'
 import { handleNack, judge, newProbe, settled } from '../../../protocols/membership/probe.ts'
 import { newRumours, spread, take } from '../../../protocols/membership/rumours.ts'
-import { confirm, newSuspicion, remainingMs, timeoutMs } from '../../../protocols/membership/suspicion.ts'
+import {
+  boundsOf,
+  confirm,
+  newSuspicions,
+  suspect,
+  timeoutMs,
+} from '../../../protocols/membership/suspicion.ts'
+
+type Said = { state: Standing; incarnation: number }
+const compareClaims = (a: Said, b: Said): number =>
+  compareClaim({ rank: RANK[a.state], incarnation: a.incarnation }, RANK[b.state], b.incarnation)
 
 // Two rumours about one member: the row's verdict on the first.
 type Claim = [state: Standing, incarnation: number]
@@ -73,7 +85,7 @@ const times: [confirmations: number, confirmationsMax: number, elapsedMs: number
 
 for (const [confirmations, confirmationsMax, elapsedMs, remaining] of times) {
   test(`${confirmations} of ${confirmationsMax} confirmations after ${elapsedMs} ms leave ${remaining} ms`, (t) => {
-    t.is(timeoutMs({ confirmations, confirmationsMax, minMs: 2_000, maxMs: 30_000 }) - elapsedMs, remaining)
+    t.is(timeoutMs(confirmations, { confirmationsMax, minMs: 2_000, maxMs: 30_000 }) - elapsedMs, remaining)
   })
 }
 
@@ -88,20 +100,22 @@ const bounds: [peers: number, minMs: number, maxMs: number, confirmationsMax: nu
 
 for (const [peers, minMs, maxMs, confirmationsMax] of bounds) {
   test(`of ${peers} peers a suspect has ${minMs}..${maxMs} ms`, (t) => {
-    t.like(newSuspicion('a', peers, 0), { minMs, maxMs, confirmationsMax })
+    t.like(boundsOf(peers), { minMs, maxMs, confirmationsMax })
   })
 }
 
 test('only different accusers confirm, up to a bound', (t) => {
-  const suspicion = newSuspicion('a', 30, 1_000)
-  t.false(confirm(suspicion, 'a'))
-  const alone = remainingMs(suspicion, 1_000)
-  t.true(confirm(suspicion, 'b'))
-  t.false(confirm(suspicion, 'b'))
-  t.true(remainingMs(suspicion, 1_000) < alone)
-  t.true(confirm(suspicion, 'c'))
-  t.is(remainingMs(suspicion, 1_000), suspicion.minMs)
-  t.false(confirm(suspicion, 'd'))
+  const [a, b, c, d, slot] = [0, 1, 2, 3, 4]
+  const all = newSuspicions(30)
+  suspect(all, slot, a, 30, 1_000)
+  t.false(confirm(all, slot, a))
+  const alone = all.untilMs[slot] ?? 0
+  t.true(confirm(all, slot, b))
+  t.false(confirm(all, slot, b))
+  t.true((all.untilMs[slot] ?? Infinity) < alone)
+  t.true(confirm(all, slot, c))
+  t.is(all.untilMs[slot]?.toFixed(3), (1_000 + boundsOf(30).minMs).toFixed(3))
+  t.false(confirm(all, slot, d))
 })
 
 // What came of asking three others, and what it says of the target and of this peer.
@@ -135,19 +149,18 @@ for (const [what, tried, answers, outcome, health] of probes) {
 }
 
 test('a rumour is sent a bounded number of times, a reminder twice, and a newer rumour replaces it', (t) => {
-  const rumours = newRumours()
+  const rumours = newRumours(30)
   const said = (): number => {
     let times = 0
-    while (take(rumours, 'x', [], 30, (peer) => ({ peer, state: 'alive', incarnation: 0 })).length > 0)
-      times++
+    while (take(rumours, 8, 1, NO_SLOT).length > 0) times++
     return times
   }
-  spread(rumours, 'a', 'new')
-  spread(rumours, 'a', 'again')
+  spread(rumours, 7, 'new')
+  spread(rumours, 7, 'again')
   t.is(said(), 8)
-  spread(rumours, 'a', 'again')
+  spread(rumours, 7, 'again')
   t.is(said(), 2)
-  t.deepEqual([rumours.known.size, rumours.urgent], [0, 0])
+  t.deepEqual([rumours.count, rumours.urgent], [0, 0])
 })
 
 testProp(
@@ -161,3 +174,12 @@ testProp(
     }
   },
 )
+
+test('the rumours that were sent least often go first, and of those the oldest', (t) => {
+  const rumours = newRumours(30)
+  for (const slot of [5, 3, 9]) spread(rumours, slot, 'new')
+  t.deepEqual(take(rumours, 2, 1, NO_SLOT), [5, 3])
+  spread(rumours, 1, 'new')
+  t.deepEqual(take(rumours, 8, 1, 1), [9, 5, 3])
+  t.deepEqual(take(rumours, 8, 1, NO_SLOT), [1, 9, 5, 3])
+})

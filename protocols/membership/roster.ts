@@ -1,0 +1,45 @@
+/**
+ * The admitted peers, numbered. What membership knows of them is in arrays, by these numbers: after a cut a peer of a large mesh hears of a
+ * thousand members, each of them dozens of times. A roster never changes; other peers make a new one.
+ */
+import type { PeerId } from '../ids.ts'
+import { hashOf } from '../rendezvous.ts'
+
+/** The number of a peer in a roster. */
+export type Slot = number
+export const NO_SLOT = -1
+
+export type Roster = {
+  readonly peers: readonly PeerId[]
+  readonly slots: ReadonlyMap<PeerId, Slot>
+  /** Those of protocols/rendezvous.ts, the same on all peers; with a sign, so that they are small integers. */
+  readonly hashes: Int32Array
+  /** Without peers that share their hash. */
+  readonly byHash: ReadonlyMap<number, Slot>
+}
+
+/** A simulation has thousands of peers that all know the same members. */
+let newest: Roster | undefined
+
+export function rosterOf(peers: readonly PeerId[]): Roster {
+  if (newest !== undefined && lists(newest, peers)) return newest
+  const hashes = Int32Array.from(peers, hashOf)
+  const byHash = new Map<number, Slot>()
+  const shared: number[] = []
+  for (const [slot, hash] of hashes.entries()) {
+    if (byHash.has(hash)) shared.push(hash)
+    byHash.set(hash, slot)
+  }
+  for (const hash of shared) byHash.delete(hash)
+  newest = { peers: [...peers], slots: new Map(peers.map((peer, slot) => [peer, slot])), hashes, byHash }
+  return newest
+}
+
+/** Whether it has these peers, in this order. */
+export const lists = (roster: Roster, peers: readonly PeerId[]): boolean =>
+  roster.peers.length === peers.length && peers.every((peer, slot) => roster.peers[slot] === peer)
+
+export const slotOf = ({ slots }: Roster, peer: PeerId | undefined): Slot =>
+  peer === undefined ? NO_SLOT : (slots.get(peer) ?? NO_SLOT)
+
+export const peerAt = ({ peers }: Roster, slot: Slot): PeerId => peers[slot] as PeerId
