@@ -28,6 +28,7 @@ import type { Engine } from '../protocols/move/messages.ts'
 import { ok } from '../protocols/outcome.ts'
 import { withSum } from '../storage/checksums.ts'
 import { key } from '../storage/keyspace.ts'
+import { type Pair, withChanges } from '../storage/pairs.ts'
 import { recoverOwner } from '../storage/raft-log.ts'
 import { bindingIn, type Facts, type Identity, knownPeer, type Position } from '../storage/records.ts'
 import { decodeSnapshotFile } from '../storage/snapshot-file.ts'
@@ -66,13 +67,11 @@ export type HostTerms = {
 /** The records of known peers as `init` and `join` write them. */
 export const knownPeers = (
   peers: readonly { readonly id: string; readonly addresses: readonly string[] }[],
-): ReadonlyMap<string, Uint8Array> =>
-  new Map(
-    peers.map(({ id, addresses }) => {
-      const at = key('peer', id)
-      return [at, withSum(at, knownPeer.encode({ id, addresses: [...addresses] }))]
-    }),
-  )
+): readonly Pair[] =>
+  peers.map(({ id, addresses }) => {
+    const at = key('peer', id)
+    return [at, withSum(at, knownPeer.encode({ id, addresses: [...addresses] }))]
+  })
 
 export class SimHost {
   readonly terms: HostTerms
@@ -157,11 +156,11 @@ export class SimHost {
    * Writes what `init` and `join` write: the known peers of the mesh, and the `first` records of the groups that this
    * peer founds.
    */
-  remember(known: ReadonlyMap<string, Uint8Array>, first: readonly Op[]): void {
-    const found = new Map(known)
+  remember(known: readonly Pair[], first: readonly Op[]): void {
+    const found = new Map<string, Uint8Array>()
     for (const op of first)
       if (op.kind === 'put') found.set(op.key, sharedBytes(this.#world, op.key, op.value))
-    this.store = new SimStore(this.#world, this.terms.name, found)
+    this.store = new SimStore(this.#world, this.terms.name, withChanges(known, found))
   }
 
   /** kill -9 of the peer. Its guests continue under their keepers, and what was written stays. */

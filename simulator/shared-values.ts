@@ -4,13 +4,13 @@
  *
  *   bytes     the newest value of each key in any store of a world
  *   decoded   what is read from the same bytes: records of known peers, reports that are sent to all, the mesh's state.
- *             The state is changed in place, so each peer gets objects of its own, but their texts and lists of texts are
- *             the same. What is shared is frozen: a change would reach other peers, and throws.
+ *             The state is changed in place, so each peer gets objects of its own, except for its peers and sites.
+ *             What is shared is frozen: a change would reach other peers, and throws.
  */
 import { shareDecoded } from '../protocols/codec.ts'
 import { digest, sample } from '../protocols/telemetry/messages.ts'
 import { knownPeer } from '../storage/records.ts'
-import { meshState } from '../node/state/mesh.ts'
+import { type MeshState, meshState } from '../node/state/mesh.ts'
 import type { World } from './world.ts'
 
 type Pairs = Map<string, Uint8Array>
@@ -44,7 +44,10 @@ shareDecoded((name, frame, decode) => {
   const place = `${name} ${frame.byteOffset} ${frame.length}`
   if (!values.has(place)) values.set(place, changes ? decode() : frozen(decode()))
   const value = values.get(place) as ReturnType<typeof decode>
-  return changes ? (ownObjects(value) as typeof value) : value
+  if (!changes) return value
+  const { peers, sites, ...rest } = value as MeshState
+  const own = { ...(ownObjects(rest) as object), peers: frozen(peers), sites: frozen(sites) }
+  return own as typeof value
 })
 
 /** Copies objects and lists of objects, and shares everything else. */
@@ -60,6 +63,7 @@ function ownObjects(value: unknown): unknown {
 function frozen<T>(value: T): T {
   // The bytes in it are views, which cannot be frozen.
   if (typeof value !== 'object' || value === null || value instanceof Uint8Array) return value
+  if (Object.isFrozen(value)) return value
   for (const each of Object.values(value)) frozen(each)
   return Object.freeze(value)
 }

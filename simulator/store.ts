@@ -4,7 +4,7 @@
  */
 import { failed, ok, type Done } from '../protocols/outcome.ts'
 import type { Failure } from '../protocols/errors.ts'
-import { pastPrefix } from '../storage/keyspace.ts'
+import { byKey, type Pair, pairsBetween, pairsUnder, withChanges } from '../storage/pairs.ts'
 import { checkRecord, type CheckedRecord, Seal } from '../storage/seal.ts'
 import type { Damage, Op, Store } from '../storage/store.ts'
 import type { Random } from './random.ts'
@@ -12,7 +12,6 @@ import { sharedBytes } from './shared-values.ts'
 import type { World } from './world.ts'
 
 type Waiting = { readonly batch: readonly Op[]; readonly durable: boolean; readonly done: Done<void> }
-type Pairs = Map<string, Uint8Array>
 
 /** An fsync of a small SSD or an SD card. */
 const SYNC_MS = { min: 1, max: 6 }
@@ -29,8 +28,9 @@ export class SimStore implements Store {
   readonly #world: World
   readonly #name: string
   readonly #random: Random
-  /** The state that survives a power cut for certain. */
-  readonly #synced: Pairs
+  /** The records at the start, of which hosts share most, and the changes that survive a power cut for certain. */
+  readonly #found: readonly Pair[]
+  readonly #synced = new Map<string, Uint8Array | undefined>()
   /** Batches in progress or in the page cache, in order. */
   #unsynced: (readonly Op[])[] = []
   #waiting: Waiting[] = []
@@ -38,12 +38,12 @@ export class SimStore implements Store {
   #crashed = false
   readonly #seal: Seal
 
-  constructor(world: World, name: string, found: ReadonlyMap<string, Uint8Array> = new Map()) {
+  constructor(world: World, name: string, found: Iterable<Pair> = []) {
     this.#world = world
     this.#name = name
     this.#random = world.random(`store ${name} ${world.nowMs}`)
-    this.#synced = new Map(found)
-    this.#seal = new Seal([...found], checked)
+    this.#found = [...found].sort(byKey)
+    this.#seal = new Seal(this.#found, checked)
   }
 
   get damage(): readonly Damage[] {
@@ -51,8 +51,7 @@ export class SimStore implements Store {
   }
 
   recovered(prefix: string): readonly (readonly [string, Uint8Array])[] {
-    const end = pastPrefix(prefix)
-    return this.#seal.pairs.filter(([key]) => key >= prefix && key < end)
+    return pairsUnder(this.#seal.pairs, prefix)
   }
 
   write(batch: readonly Op[], durable: boolean, done: Done<void>): void {
@@ -69,22 +68,22 @@ export class SimStore implements Store {
     this.#crashed = true
     const kept = this.#random.below(this.#unsynced.length + 1)
     this.#world.record(`store ${this.#name} lost ${this.#unsynced.length - kept} of ${this.#unsynced.length}`)
-    for (const batch of this.#unsynced.slice(0, kept)) apply(this.#synced, batch)
+    for (const batch of this.#unsynced.slice(0, kept)) this.#apply(batch)
     this.#unsynced = []
     this.#waiting = []
   }
 
   /** The state that a power cut now would leave for certain. */
   whatACrashLeaves(): Pick<Store, 'recovered'> {
-    const pairs = [...this.#synced].sort(([a], [b]) => (a < b ? -1 : 1))
+    const pairs = withChanges(this.#found, this.#synced)
     return { recovered: (prefix) => pairs.filter(([key]) => key.startsWith(prefix)) }
   }
 
   /** The same disk in the next life of its host. Nothing is lost without a crash. */
   reopen(): SimStore {
-    for (const batch of this.#unsynced) apply(this.#synced, batch)
+    for (const batch of this.#unsynced) this.#apply(batch)
     this.#crashed = true
-    return new SimStore(this.#world, this.#name, this.#synced)
+    return new SimStore(this.#world, this.#name, withChanges(this.#found, this.#synced))
   }
 
   #flush(): void {
@@ -109,16 +108,28 @@ export class SimStore implements Store {
   #flushed(merged: readonly Waiting[], durable: boolean, failure: Failure | undefined): void {
     if (this.#crashed) return
     if (failure === undefined && durable) {
-      for (const batch of this.#unsynced) apply(this.#synced, batch)
+      for (const batch of this.#unsynced) this.#apply(batch)
       this.#unsynced = []
     }
     for (const batch of this.#unsynced.splice(0, Math.max(0, this.#unsynced.length - UNSYNCED_MAX)))
-      apply(this.#synced, batch)
+      this.#apply(batch)
     // Batches behind a failed one fail with it, as in storage/level/store.ts.
     const ended = failure === undefined ? merged : [...merged, ...this.#waiting.splice(0)]
     for (const { done } of ended) done(failure === undefined ? ok(undefined) : failed(failure))
     this.#busy = this.#waiting.length > 0
     if (this.#busy) this.#flush()
+  }
+
+  #apply(batch: readonly Op[]): void {
+    const synced = this.#synced
+    for (const op of batch) {
+      if (op.kind === 'put') synced.set(op.key, op.value)
+      else if (op.kind === 'del') synced.set(op.key, undefined)
+      else {
+        for (const key of synced.keys()) if (key >= op.gte && key < op.lt) synced.delete(key)
+        for (const [key] of pairsBetween(this.#found, op.gte, op.lt)) synced.set(key, undefined)
+      }
+    }
   }
 }
 
@@ -134,11 +145,3 @@ function checked(at: string, value: Uint8Array): CheckedRecord {
 
 /** A caller may reuse its buffer. */
 const copy = (op: Op): Op => (op.kind === 'put' ? { ...op, value: new Uint8Array(op.value) } : op)
-
-function apply(pairs: Pairs, batch: readonly Op[]): void {
-  for (const op of batch) {
-    if (op.kind === 'put') pairs.set(op.key, op.value)
-    else if (op.kind === 'del') pairs.delete(op.key)
-    else for (const key of pairs.keys()) if (key >= op.gte && key < op.lt) pairs.delete(key)
-  }
-}

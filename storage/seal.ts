@@ -23,11 +23,10 @@ import { hash } from 'node:crypto'
 import { codec } from '../protocols/codec.ts'
 import { bytes, dictionary, integer, list, type Of, optional, record, text } from '../protocols/shape.ts'
 import { key } from './keyspace.ts'
+import { type Pair, pairsBetween, valueAt, withChanges } from './pairs.ts'
 import { isPlainRecord } from './records.ts'
 import type { Damage, Op } from './store.ts'
 import { hasSum, isDigits, withSum } from './checksums.ts'
-
-type Pair = readonly [key: string, value: Uint8Array]
 
 const SEAL = key('meta', 'seal')
 const BOOTS = key('meta', 'boots')
@@ -74,7 +73,8 @@ export class Seal {
   readonly #changed: readonly Pair[]
   /** Sound records without a checksum, and restored ones: written with the next seal. */
   readonly #unsummed: Map<string, Uint8Array>
-  readonly #digests: Map<string, bigint>
+  /** Where they differ from those of `pairs`; undefined for a record that is not there. */
+  readonly #digests = new Map<string, bigint | undefined>()
   #tallies: ReadonlyMap<string, Tally>
   #boots: number
   #identity: Uint8Array | undefined
@@ -82,42 +82,50 @@ export class Seal {
 
   /** `found`: all records of the store. `check`: the simulator remembers the results for records that hosts share. */
   constructor(found: readonly Pair[], check: typeof checkRecord = checkRecord) {
-    const whole = new Map(found)
     const changed: Pair[] = []
+    const digests = new Map<string, bigint>()
     this.#unsummed = new Map()
-    this.#digests = new Map()
     for (const pair of found) {
       const [at, value] = pair
       if (!isSealed(at)) continue
       const { isSound, isSummed, digest } = check(at, value)
       if (!isSound) {
         changed.push(pair)
-        whole.delete(at)
         continue
       }
       if (value.length > 0 && !isSummed) this.#unsummed.set(at, value)
-      if (at !== BOOTS) this.#digests.set(at, digest)
+      if (at !== BOOTS) digests.set(at, digest)
     }
     this.#changed = changed
-    this.#tallies = updateTallies(new Map(), this.#digests, new Map())
+    this.#tallies = updateTallies(new Map(), digests, () => undefined)
+    const sound = withChanges(found, new Map(changed.map(([at]) => [at, undefined])))
 
     const seal = sealIn(found)
+    const boots = numberIn(valueAt(sound, BOOTS))
     this.damage = [
       ...this.#changed.filter(([at]) => at !== BOOTS).map(([at]) => ({ kind: 'changed', keys: at }) as const),
-      ...this.#compare(seal, numberIn(whole.get(BOOTS))),
+      ...this.#compare(seal, boots),
     ]
     this.#isBroken = this.damage.length > 0
 
     const known = seal === 'damaged' ? undefined : seal
-    const restore = (at: string, value: Uint8Array): void => {
-      whole.set(at, value)
+    const restored = new Map<string, Uint8Array>()
+    this.#boots = Math.max(boots, known?.boots ?? 0)
+    if (this.#boots > boots) restored.set(BOOTS, Buffer.from(String(this.#boots)))
+    this.#identity = valueAt(sound, IDENTITY) ?? known?.identity
+    if (!digests.has(IDENTITY) && this.#identity !== undefined) restored.set(IDENTITY, this.#identity)
+    for (const [at, value] of restored) {
       this.#unsummed.set(at, value)
+      this.#digests.set(at, undefined)
     }
-    this.#boots = Math.max(numberIn(whole.get(BOOTS)), known?.boots ?? 0)
-    if (this.#boots > numberIn(whole.get(BOOTS))) restore(BOOTS, Buffer.from(String(this.#boots)))
-    if (!whole.has(IDENTITY) && known?.identity !== undefined) restore(IDENTITY, known.identity)
-    this.#identity = whole.get(IDENTITY)
-    this.pairs = [...whole].sort(([a], [b]) => (a < b ? -1 : 1))
+    this.pairs = restored.size === 0 ? sound : withChanges(sound, restored)
+  }
+
+  /** Of a sealed record as it is on disk; undefined when there is none. */
+  #digestAt(at: string): bigint | undefined {
+    if (this.#digests.has(at)) return this.#digests.get(at)
+    const value = isSealed(at) && at !== BOOTS ? valueAt(this.pairs, at) : undefined
+    return value && digestOf(at, value)
   }
 
   cover(batch: readonly Op[]): CoveredBatch {
@@ -136,8 +144,10 @@ export class Seal {
       ops.push(op)
       if (op.kind === 'del' && isSealed(op.key)) after.set(op.key, undefined)
       if (op.kind !== 'clear') continue
-      for (const at of [...this.#digests.keys(), ...after.keys()])
-        if (at >= op.gte && at < op.lt) after.set(at, undefined)
+      const found = pairsBetween(this.pairs, op.gte, op.lt).map(([at]) => at)
+      for (const at of [...found, ...this.#digests.keys(), ...after.keys()])
+        if (at >= op.gte && at < op.lt && (after.has(at) || this.#digestAt(at) !== undefined))
+          after.set(at, undefined)
     }
     const isTaken = batch.some((op) => op.kind === 'del' && op.key === SEAL)
     const isDue = isTaken || (after.size > 0 && !this.#isBroken)
@@ -154,12 +164,12 @@ export class Seal {
     const identity = after.has(IDENTITY) ? after.get(IDENTITY) : this.#identity
     const digests = new Map<string, bigint | undefined>()
     for (const [at, value] of after) if (at !== BOOTS) digests.set(at, value && digestOf(at, value))
-    const tallies = updateTallies(this.#tallies, digests, this.#digests)
+    const tallies = updateTallies(this.#tallies, digests, (at) => this.#digestAt(at))
     if (isDue) ops.push(sealOp({ boots, ...(identity !== undefined && { identity }) }, tallies))
     const written = (): void => {
       for (const at of after.keys()) this.#unsummed.delete(at)
       for (const [at, digest] of digests)
-        if (digest === undefined) this.#digests.delete(at)
+        if (digest === undefined && valueAt(this.pairs, at) === undefined) this.#digests.delete(at)
         else this.#digests.set(at, digest)
       this.#tallies = tallies
       this.#boots = boots
@@ -249,17 +259,17 @@ const digestOf = (at: string, value: Uint8Array): bigint => {
 }
 
 /**
- * Updates `before` for records that changed: `now` has their new digests, undefined for deleted ones, `were` the old
- * ones.
+ * Updates `before` for records that changed: `now` has their new digests, undefined for deleted ones, `were` gives the
+ * old ones.
  */
 function updateTallies(
   before: ReadonlyMap<string, Tally>,
   now: ReadonlyMap<string, bigint | undefined>,
-  were: ReadonlyMap<string, bigint>,
+  were: (at: string) => bigint | undefined,
 ): ReadonlyMap<string, Tally> {
   const tallies = new Map(before)
   for (const [at, digest] of now) {
-    const old = were.get(at)
+    const old = were(at)
     const tally = tallies.get(kindOf(at)) ?? NONE
     const count = tally.count + Number(digest !== undefined) - Number(old !== undefined)
     if (count === 0) tallies.delete(kindOf(at))

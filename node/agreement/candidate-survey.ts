@@ -15,7 +15,7 @@ import { peerOf } from '../../protocols/raft/member.ts'
 import { PROTOCOL as ROLES, rolesAnswer, rolesAsk } from '../../protocols/roles/messages.ts'
 import type { Transport } from '../../protocols/transport.ts'
 import type { Group } from '../raft/group.ts'
-import type { Admitted } from './admitted-peers.ts'
+import type { Admitted } from '../state/mesh-index.ts'
 
 /** What this peer knows of other peers. */
 export type Knowledge = {

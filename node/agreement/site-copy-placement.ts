@@ -17,14 +17,16 @@ import { COPIES, keepersOf, type Offer } from '../../protocols/roles/copies.ts'
 import { copyAnswer, copyAsk, PROTOCOL as COPY } from '../../protocols/roles/copy-messages.ts'
 import type { Transport } from '../../protocols/transport.ts'
 import type { SiteCommand, SiteState } from '../state/site.ts'
-import type { Admitted } from './admitted-peers.ts'
+import { type Admitted, admittedById, admittedBySite } from '../state/mesh-index.ts'
+import type { MeshState } from '../state/mesh.ts'
 import type { Knowledge } from './candidate-survey.ts'
 import type { Group } from '../raft/group.ts'
 import { Timers } from '../timers.ts'
 
 type Surroundings = Pick<Knowledge, 'sight'> & {
-  /** Peers of other sites. */
-  others(): readonly Admitted[]
+  /** The id of this peer's site. */
+  readonly site: string
+  peers(): MeshState['peers']
   /** The uplink of this peer; empty for its site's own. */
   readonly uplink: string
   propose(command: SiteCommand, done: Done<unknown>): void
@@ -82,11 +84,11 @@ export class SiteCopyPlacement {
     }
     const nowMs = this.#clock.nowMs()
     const { copies = [] } = this.#group.state
-    const others = this.#surroundings.others()
-    const admitted = new Map(others.map((each) => [each.peer, each]))
-    const current = copies.filter((peer) => admitted.has(peer))
+    const { site } = this.#surroundings
+    const admitted = admittedById(this.#surroundings.peers())
+    const current = copies.filter((peer) => (admitted.get(peer)?.site ?? site) !== site)
     const reachable = current.filter((peer) => this.#surroundings.sight(peer).reachable)
-    const asked = reachable.length < COPIES ? this.#nearest(others) : []
+    const asked = reachable.length < COPIES ? this.#nearest() : []
     for (const peer of this.#answers.keys())
       if (!current.includes(peer) && !asked.includes(peer)) this.#answers.delete(peer)
     for (const peer of new Set([...reachable, ...asked])) this.#ask(peer, current.includes(peer), nowMs)
@@ -123,18 +125,22 @@ export class SiteCopyPlacement {
   }
 
   /** One reachable peer from each of COPIES_ASKED_MAX other sites. */
-  #nearest(others: readonly Admitted[]): PeerId[] {
-    const bySite = new Map<string, PeerId>()
-    const rank = (name: string): number => hashOf(`${this.#group.name} ${name}`)
-    for (const { peer, site, draining } of others) {
-      if (draining || !this.#surroundings.sight(peer).reachable) continue
-      const known = bySite.get(site)
-      if (known === undefined || rank(peer) < rank(known)) bySite.set(site, peer)
+  #nearest(): PeerId[] {
+    const ranked = <T>(all: readonly T[], nameOf: (each: T) => string): T[] =>
+      all
+        .map((each) => ({ each, rank: hashOf(`${this.#group.name} ${nameOf(each)}`) }))
+        .sort((a, b) => a.rank - b.rank)
+        .map(({ each }) => each)
+    const sites = [...admittedBySite(this.#surroundings.peers())]
+    const nearest: PeerId[] = []
+    for (const [site, peers] of ranked(sites, ([id]) => id)) {
+      if (nearest.length === COPIES_ASKED_MAX) break
+      if (site === this.#surroundings.site) continue
+      const able = peers.filter(({ peer, draining }) => !draining && this.#surroundings.sight(peer).reachable)
+      const [first] = ranked(able, ({ peer }) => peer)
+      if (first !== undefined) nearest.push(first.peer)
     }
-    return [...bySite]
-      .toSorted(([a], [b]) => rank(a) - rank(b))
-      .slice(0, COPIES_ASKED_MAX)
-      .map(([, peer]) => peer)
+    return nearest
   }
 
   #ask(peer: PeerId, keeps: boolean, nowMs: number): void {

@@ -27,6 +27,7 @@ const row = <P extends Readonly<Record<string, Value>>>(
 type Group = { group: string }
 type Vm = { vm: string; name: string }
 type Peer = { peer: string; name: string; site: string }
+type Many = Group & { peers: number; sites: number }
 type Why = { why: string }
 /** `downtimeMs`: of a move. */
 type Job = Why & {
@@ -166,6 +167,18 @@ export const EVENTS = {
 
   'peer-lost': row<Peer>('warn', 'peer', 'peer', ({ name, site }) => `${site}/${name} does not answer`),
   'peer-found': row<Peer>('info', 'peer', 'peer', ({ name, site }) => `${site}/${name} answers`),
+  'peers-lost': row<Many>(
+    'warn',
+    'peer',
+    'group',
+    ({ peers, sites }) => `${peers} peers at ${sites} other sites do not answer`,
+  ),
+  'peers-found': row<Many>(
+    'info',
+    'peer',
+    'group',
+    ({ peers, sites }) => `${peers} peers at ${sites} other sites answer`,
+  ),
   'peer-removed': row<{ peer: string; text: string }>(
     'warn',
     'mesh',

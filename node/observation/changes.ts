@@ -1,43 +1,50 @@
 /** Reports which peers are lost and found, and when the disk of this host is full. Called every few seconds. */
 import type { PeerId } from '../../protocols/ids.ts'
 import { DISK_RESERVE_SHARE } from '../../protocols/limits.ts'
+import type { Identity } from '../../storage/records.ts'
 import type { Events } from '../events/event-log.ts'
 import type { MeshState } from '../state/mesh.ts'
 import type { HostFacts } from './host-facts.ts'
 
+type Mesh = Pick<MeshState, 'peers' | 'sites'>
+type Own = Pick<Identity, 'peerName' | 'site'>
+
 const MIB = 1024 ** 2
+/** More peers at once are counted, except those of this site: a backbone that fails would fill every journal. */
+const NAMED_MAX = 32
 
 export class Changes {
-  readonly #peerName: string
+  readonly #identity: Own
   readonly #events: Events
   readonly #lost = new Set<PeerId>()
   #isFull = false
 
-  constructor(peerName: string, events: Events) {
-    this.#peerName = peerName
+  constructor(identity: Own, events: Events) {
+    this.#identity = identity
     this.#events = events
   }
 
   /** `silent`: the peers that do not answer. Looks at those alone, as a mesh may have thousands that do. */
-  peers(
-    { peers, sites }: Pick<MeshState, 'peers' | 'sites'>,
-    silent: Pick<ReadonlyMap<PeerId, unknown>, 'has' | 'keys'>,
-  ): void {
-    const report = (code: 'peer-lost' | 'peer-found', id: PeerId): void => {
-      const peer = peers[id]
-      if (peer === undefined) return
-      this.#events.record(code, { peer: id, name: peer.name, site: sites[peer.site]?.name ?? peer.site })
-    }
-    for (const id of silent.keys()) {
-      if (this.#lost.has(id) || peers[id] === undefined) continue
-      this.#lost.add(id)
-      report('peer-lost', id)
-    }
-    for (const id of this.#lost) {
-      if (silent.has(id) && peers[id] !== undefined) continue
-      this.#lost.delete(id)
-      report('peer-found', id)
-    }
+  peers(mesh: Mesh, silent: Pick<ReadonlyMap<PeerId, unknown>, 'has' | 'keys'>): void {
+    const { peers } = mesh
+    const [lost, found]: [PeerId[], PeerId[]] = [[], []]
+    for (const id of silent.keys()) if (!this.#lost.has(id) && peers[id] !== undefined) lost.push(id)
+    for (const id of this.#lost) if (!silent.has(id) || peers[id] === undefined) found.push(id)
+    for (const id of lost) this.#lost.add(id)
+    for (const id of found) this.#lost.delete(id)
+    this.#report('lost', lost, mesh)
+    this.#report('found', found, mesh)
+  }
+
+  #report(what: 'lost' | 'found', ids: readonly PeerId[], { peers, sites }: Mesh): void {
+    const all = ids.flatMap((id) => peers[id] ?? [])
+    const counted = all.length > NAMED_MAX ? all.filter(({ site }) => site !== this.#identity.site) : []
+    for (const { id, name, site } of all)
+      if (counted.length === 0 || site === this.#identity.site)
+        this.#events.record(`peer-${what}`, { peer: id, name, site: sites[site]?.name ?? site })
+    if (counted.length === 0) return
+    const counts = { peers: counted.length, sites: new Set(counted.map(({ site }) => site)).size }
+    this.#events.record(`peers-${what}`, { group: 'mesh', ...counts })
   }
 
   /** Full below the reserve that images leave free, and not before twice that much is free again. */
@@ -48,6 +55,6 @@ export class Changes {
     if (isFull === this.#isFull) return
     this.#isFull = isFull
     const freeMiB = Math.round(freeBytes / MIB)
-    this.#events.record(isFull ? 'disk-full' : 'disk-room', { peer: this.#peerName, freeMiB })
+    this.#events.record(isFull ? 'disk-full' : 'disk-room', { peer: this.#identity.peerName, freeMiB })
   }
 }

@@ -4,6 +4,7 @@
  */
 import type { VmId } from '../../protocols/ids.ts'
 import type { ReportedVm } from '../api/views.ts'
+import type { Some } from './reports.ts'
 
 /** Of the VMs of a host of this site, or of another site. */
 type Source = string
@@ -21,7 +22,7 @@ export class MoreVms {
   }
 
   /** Drops the answers of all other hosts and sites. */
-  retain(sources: ReadonlySet<Source>): void {
+  retain(sources: Some): void {
     for (const source of this.#answers.keys()) if (!sources.has(source)) this.#answers.delete(source)
   }
 }

@@ -33,6 +33,7 @@ import type { NodeConfig } from '../config/node-config.ts'
 import type { LoadHistory } from '../history/history.ts'
 import type { Ports } from '../ports.ts'
 import type { Vms } from '../reconcile/vms.ts'
+import { admittedById, admittedBySite, sitesByName } from '../state/mesh-index.ts'
 import { peersOfSite } from '../state/mesh.ts'
 import { Timers } from '../timers.ts'
 import { clockAheadMs } from './clock-difference.ts'
@@ -69,6 +70,8 @@ import {
 
 /** The shortest period of membership. */
 const TICK_MS = 250
+/** Of this site, and of others: enough for a median. */
+const CLOCKS_MAX = 16
 /** An election takes a few seconds. */
 const LEADERLESS_MS = 15_000
 
@@ -178,13 +181,12 @@ export class Observation {
   /** The peers of the mesh have changed. */
   updateMembers(): void {
     const { peers } = this.#around.agreement.mesh.state
-    const ids = Object.keys(peers)
     // What a site reported ends with its last peer: nothing can change it any more.
-    const sites = new Set(Object.values(peers).map(({ site }) => site))
-    this.#feed({ kind: 'members', peers: ids })
+    const [ids, sites] = [admittedById(peers), admittedBySite(peers)]
+    this.#feed({ kind: 'members', peers: [...ids.keys()] })
     for (const peer of this.#silentSince.keys()) if (peers[peer] === undefined) this.#silentSince.delete(peer)
-    retain(this.#reports, new Set(ids), sites)
-    this.#moreVms.retain(new Set([...ids, ...sites]))
+    retain(this.#reports, ids, sites)
+    this.#moreVms.retain({ has: (source) => ids.has(source) || sites.has(source) })
   }
 
   /** A guest has changed: publishes the next sample sooner. */
@@ -260,10 +262,9 @@ export class Observation {
     const { level, state } = this.#around.agreement.mesh
     if (level < COMPACT_DIGESTS) return []
     const { site: own } = this.#config.identity
-    const sites = new Set(Object.values(state.peers).map(({ site }) => site))
     return overdueSites(
       this.#reports,
-      [...sites].filter((site) => site !== own),
+      [...admittedBySite(state.peers).keys()].filter((site) => site !== own),
       this.#ports.clock.nowMs(),
     )
   }
@@ -298,8 +299,9 @@ export class Observation {
   clockAheadMs(): number | undefined {
     const { clock } = this.#ports
     const { samples, digests } = this.#reports
+    const some = <T>(reports: Map<string, T>): Iterable<T> => reports.values().take(CLOCKS_MAX)
     const others = new Map(
-      [...samples.values(), ...digests.values()].flatMap(({ value: { author, wallMs }, atMs }) =>
+      [...some(samples), ...some(digests)].flatMap(({ value: { author, wallMs }, atMs }) =>
         author === this.#self || wallMs === undefined
           ? []
           : [[author, { wallMs, ageMs: clock.nowMs() - atMs }] as const],
@@ -376,7 +378,7 @@ export class Observation {
     this.#digestedFacts = facts
     const { level, state } = this.#around.agreement.mesh
     // Peers of earlier versions read only whole digests, and take a site for silent after STALE_MS.
-    const sites = Object.keys(state.sites).length
+    const sites = sitesByName(state.sites).size
     const isCompact = level >= COMPACT_DIGESTS
     const { frame, spacingMs } = isCompact
       ? compactFrameOf(coarse(own, sites), sites)

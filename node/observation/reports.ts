@@ -127,8 +127,10 @@ function compare(a: readonly number[], b: readonly number[]): number {
   return 0
 }
 
+export type Some = { has(id: string): boolean }
+
 /** Drops the reports of all other peers and sites. */
-export function retain(reports: Reports, peers: ReadonlySet<PeerId>, sites: ReadonlySet<string>): void {
+export function retain(reports: Reports, peers: Some, sites: Some): void {
   for (const peer of reports.samples.keys()) if (!peers.has(peer)) reports.samples.delete(peer)
   for (const all of [reports.digests, reports.earlierDigests])
     for (const site of all.keys()) if (!sites.has(site)) all.delete(site)

@@ -12,7 +12,6 @@ import { Leadership } from '../agreement/leadership.ts'
 import { RivalGenerations } from '../agreement/rival-generations.ts'
 import { SiteCopies } from '../agreement/site-copies.ts'
 import { SiteCopyPlacement } from '../agreement/site-copy-placement.ts'
-import { type Admitted, AdmittedPeers } from '../agreement/admitted-peers.ts'
 import { type Own, type VoterPlaces, VoterSelection } from '../agreement/voter-selection.ts'
 import type { NodeConfig } from '../config/node-config.ts'
 import type { Observation } from '../observation/observation.ts'
@@ -21,6 +20,7 @@ import type { Group } from '../raft/group.ts'
 import { LogFollowers } from '../raft/log-followers.ts'
 import { describeDamage, describeHalt } from '../raft/open-log.ts'
 import { outranks } from '../state/generations.ts'
+import { type Admitted, admittedOf, allAdmitted } from '../state/mesh-index.ts'
 import { type MeshCommand, siteNamed } from '../state/mesh.ts'
 import type { Network } from './network.ts'
 
@@ -58,7 +58,6 @@ export class Groups {
   readonly #own: Own
   readonly #leadership: Leadership
   readonly #rivals: RivalGenerations
-  readonly #admitted: AdmittedPeers
   readonly #voters: VoterSelection
   readonly #copyPlacement: SiteCopyPlacement
   #stopped = false
@@ -75,7 +74,6 @@ export class Groups {
     })
     this.agreement = this.#openOwn()
     const { mesh, site } = this.agreement
-    this.#admitted = new AdmittedPeers(mesh)
     this.followers = this.#followLogs()
     this.#noteDamage(mesh)
     this.#noteDamage(site)
@@ -222,7 +220,7 @@ export class Groups {
   #sourcesOfOwn(group: string): PeerId[] {
     const { mesh, site } = this.agreement
     const { knownPeers } = this.#around.network
-    const near = this.#admitted.of(this.#config.identity.site).map(({ peer }) => peer)
+    const near = admittedOf(mesh.state.peers, this.#config.identity.site).map(({ peer }) => peer)
     const members = membersOf((group === mesh.name ? mesh : site).status().configuration).map(peerOf)
     const connected = group === mesh.name ? this.#ports.transport.connected() : []
     return [...new Set([...near, ...members, ...connected])].filter((peer) => knownPeers.has(peer))
@@ -268,7 +266,8 @@ export class Groups {
     return new SiteCopyPlacement(
       this.agreement.site,
       {
-        others: () => this.#admitted.all().filter(({ site }) => site !== this.#config.identity.site),
+        site: this.#config.identity.site,
+        peers: () => this.agreement.mesh.state.peers,
         sight: (peer) => this.#around.observation().sight(peer),
         uplink: this.#own.uplink,
         propose: (command, done) => this.agreement.proposeSite(command, done),
@@ -282,8 +281,8 @@ export class Groups {
   }
 
   #peersOf(group: string): readonly Admitted[] {
-    if (group === this.agreement.mesh.name) return this.#admitted.all()
-    return this.#admitted.of(this.siteOf(group) ?? '')
+    const { name, state } = this.agreement.mesh
+    return group === name ? allAdmitted(state.peers) : admittedOf(state.peers, this.siteOf(group) ?? '')
   }
 
   #noteDamage({ name, opened }: Pick<Group<unknown, never>, 'name' | 'opened'>): void {

@@ -54,7 +54,7 @@ export class Upkeep {
     this.#config = config
     this.#ports = ports
     this.#parts = parts
-    this.#changes = new Changes(config.identity.peerName, ports.events)
+    this.#changes = new Changes(config.identity, ports.events)
     const { agreement } = parts.groups
     this.#limits = new Limiting(config.limits, (caps) => ports.transport.shape(caps))
     this.#selfReport = new SelfReport(config, agreement, ports)

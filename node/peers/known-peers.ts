@@ -11,6 +11,7 @@ import type { Transport } from '../../protocols/transport.ts'
 import { key } from '../../storage/keyspace.ts'
 import { knownPeer } from '../../storage/records.ts'
 import type { Op, Store } from '../../storage/store.ts'
+import { admittedById } from '../state/mesh-index.ts'
 import type { MeshState } from '../state/mesh.ts'
 
 /** A removed peer can still receive the answer to its last request. */
@@ -22,7 +23,10 @@ type Addresses = readonly string[]
 export class KnownPeers {
   readonly #ports: Ports
   readonly #admitted: () => MeshState['peers']
-  readonly #known = new Map<PeerId, Addresses>()
+  /** The admitted peers at the last update. */
+  #seen: MeshState['peers'] = {}
+  /** Known, and not among those. */
+  readonly #others = new Map<PeerId, Addresses>()
   readonly #parting = new Set<PeerId>()
   /** Their newest addresses are not on disk, nor about to be. */
   readonly #unwritten = new Set<PeerId>()
@@ -35,7 +39,7 @@ export class KnownPeers {
     this.#ports = ports
     for (const [, value] of ports.store.recovered(key('peer'))) {
       const { id, addresses } = knownPeer.decode(value)
-      this.#known.set(id, addresses)
+      this.#others.set(id, addresses)
     }
   }
 
@@ -43,51 +47,51 @@ export class KnownPeers {
     this.#stopped = true
   }
 
-  ids(): MapIterator<PeerId> {
-    return this.#known.keys()
+  ids(): PeerId[] {
+    return [...admittedById(this.#seen).keys(), ...this.#others.keys()]
   }
 
   has(peer: PeerId): boolean {
-    return this.#known.has(peer)
+    return this.#addressesOf(peer) !== undefined
   }
 
   /** The mesh's state has changed. */
   update(): void {
     const peers = this.#admitted()
-    const count = this.#add(peers)
+    if (peers !== this.#seen) this.#see(peers)
     // With one peer, the mesh is being founded or recovered by it: the others are not admitted again yet.
-    if (count > 1 && this.#known.size > count) this.#part(peers)
+    if (admittedById(peers).size > 1) this.#part()
     this.#allow()
     this.#write()
   }
 
-  /** @returns The number of admitted peers. */
-  #add(peers: MeshState['peers']): number {
-    let count = 0
-    for (const id in peers) {
-      count++
-      const addresses = peers[id]?.addresses ?? []
-      const before = this.#known.get(id)
-      if (before === addresses) continue
-      // The state's list also when it is equal, so that there is one copy of it and the next comparison is short.
-      this.#known.set(id, addresses)
+  #addressesOf(peer: PeerId): Addresses | undefined {
+    return this.#seen[peer]?.addresses ?? this.#others.get(peer)
+  }
+
+  #see(peers: MeshState['peers']): void {
+    for (const { id, addresses } of Object.values(peers)) {
+      const before = this.#addressesOf(id)
+      this.#others.delete(id)
       if (before !== undefined && isSame(before, addresses)) continue
       this.#unwritten.add(id)
       this.#isAllowed = false
     }
-    return count
+    for (const { id, addresses } of Object.values(this.#seen))
+      if (peers[id] === undefined) this.#others.set(id, addresses)
+    this.#seen = peers
   }
 
-  #part(peers: MeshState['peers']): void {
-    for (const id of this.#known.keys()) {
-      if (peers[id] !== undefined || this.#parting.has(id)) continue
+  #part(): void {
+    for (const id of this.#others.keys()) {
+      if (this.#parting.has(id)) continue
       this.#parting.add(id)
       this.#ports.clock.after(PARTING_MS, () => {
         this.#parting.delete(id)
         if (this.#stopped || this.#admitted()[id] !== undefined) return
         // Its record stays on disk. Without it, a damaged log of the mesh would look like one that no other peer had
         // (node/agreement/repair-from-grants.ts).
-        this.#known.delete(id)
+        this.#others.delete(id)
         this.#isAllowed = false
         this.update()
       })
@@ -98,7 +102,8 @@ export class KnownPeers {
     if (this.#isAllowed) return
     this.#isAllowed = true
     const { transport } = this.#ports
-    transport.allow(new Map([...this.#known].filter(([id]) => id !== transport.self)))
+    const others = this.ids().filter((id) => id !== transport.self)
+    transport.allow(new Map(others.map((id) => [id, this.#addressesOf(id) ?? []])))
   }
 
   #write(): void {
@@ -106,7 +111,7 @@ export class KnownPeers {
     const written = [...this.#unwritten]
     this.#unwritten.clear()
     const ops = written.map((id): Op => {
-      const value = knownPeer.encode({ id, addresses: [...(this.#known.get(id) ?? [])] })
+      const value = knownPeer.encode({ id, addresses: [...(this.#addressesOf(id) ?? [])] })
       return { kind: 'put', key: key('peer', id), value }
     })
     this.#ports.store.write(ops, false, ({ ok }) => {
@@ -116,4 +121,4 @@ export class KnownPeers {
 }
 
 const isSame = (one: Addresses, other: Addresses): boolean =>
-  one.length === other.length && one.every((each, n) => each === other[n])
+  one === other || (one.length === other.length && one.every((each, n) => each === other[n]))

@@ -63,11 +63,15 @@ function apply(state: MeshState, command: MeshCommand, level: number): Outcome<A
         })
       state.mesh = command.mesh
       state.founder = command.peer
-      state.sites[command.site] = { id: command.site, name: command.siteName, founder: command.peer }
+      state.sites = including(state.sites, {
+        id: command.site,
+        name: command.siteName,
+        founder: command.peer,
+      })
       const { others = [] } = command
       if (others.length > 0) state.others = others.map(({ peer }) => peer)
       for (const { peer, peerName, addresses } of [command, ...others])
-        state.peers[peer] = { id: peer, name: peerName, site: command.site, addresses }
+        state.peers = including(state.peers, { id: peer, name: peerName, site: command.site, addresses })
       return ok(undefined)
     }
     case 'token-create':
@@ -83,7 +87,7 @@ function apply(state: MeshState, command: MeshCommand, level: number): Outcome<A
     case 'peer-update': {
       const peer = state.peers[command.peer]
       if (peer === undefined) return failed({ code: 'NOT_ADMITTED', peer: command.peer })
-      peer.addresses = command.addresses
+      state.peers = including(state.peers, { ...peer, addresses: command.addresses })
       return ok(undefined)
     }
     case 'move-intend':
@@ -124,8 +128,8 @@ function apply(state: MeshState, command: MeshCommand, level: number): Outcome<A
     case 'peer-drain': {
       const peer = state.peers[command.peer]
       if (peer === undefined) return failed({ code: 'NOT_ADMITTED', peer: command.peer })
-      if (command.draining) peer.draining = true
-      else delete peer.draining
+      const { draining: _, ...undrained } = peer
+      state.peers = including(state.peers, command.draining ? { ...peer, draining: true } : undrained)
       return ok(undefined)
     }
     case 'peer-remove':
@@ -133,7 +137,7 @@ function apply(state: MeshState, command: MeshCommand, level: number): Outcome<A
     case 'site-remove': {
       const failure = refusesSiteRemoval(state, command.site, command.force)
       if (failure !== undefined) return failed(failure)
-      delete state.sites[command.site]
+      state.sites = without(state.sites, command.site)
       // A host that brings the site back registers its generation again.
       if (state.generations !== undefined) delete state.generations[command.site]
       return ok(undefined)
@@ -179,7 +183,7 @@ function remove(state: MeshState, command: MeshCommand & { kind: 'peer-remove' }
     const vms = coming.map(({ name: each }) => each).toSorted()
     return failed({ code: 'PEER_IN_USE', peer: peer.name, vms: vms.slice(0, COMING_NAMED) })
   }
-  delete state.peers[id]
+  state.peers = without(state.peers, id)
   for (const token of Object.values(state.tokens))
     if (revokes && token.issuer === id && token.state === 'open') token.state = 'revoked'
   const removed = Object.values(state.removed ?? {}).toSorted((a, b) => b.atMs - a.atMs)
@@ -290,7 +294,7 @@ function admit(state: MeshState, command: MeshCommand & { kind: 'admit' }): Outc
         found: newSite,
       })
     }
-    state.sites[newSite] = { id: newSite, name: siteName, founder: peer }
+    state.sites = including(state.sites, { id: newSite, name: siteName, founder: peer })
   } else if (hasPeer(state, site.id, ({ id, name }) => name === peerName && id !== peer)) {
     return failed({ code: 'NAME_TAKEN', what: 'peer', name: `${siteName}/${peerName}` })
   } else if (!hasPeer(state, site.id) && state.removed?.[peer]?.site !== site.id) {
@@ -307,7 +311,7 @@ function admit(state: MeshState, command: MeshCommand & { kind: 'admit' }): Outc
   token.usedBy = peer
   if (state.removed !== undefined) delete state.removed[peer]
   const admitted = { id: peer, name: peerName, site: siteOfPeer, addresses: command.addresses }
-  state.peers[peer] = admitted
+  state.peers = including(state.peers, admitted)
   return ok({ site: siteOfPeer, founder: isAlone(state, admitted), mesh: state.mesh })
 }
 
@@ -426,4 +430,16 @@ function cancelled(vm: VmId, move: MeshMove | undefined): Failure {
     vm: move?.name ?? vm,
     why: move?.why ? heardWhy(move.why) : { say: 'over' },
   }
+}
+
+type ById<T> = Readonly<Record<string, T>>
+
+const including = <T extends { readonly id: string }>(all: ById<T>, one: T): ById<T> => ({
+  ...all,
+  [one.id]: one,
+})
+
+function without<T>(all: ById<T>, id: string): ById<T> {
+  const { [id]: _, ...rest } = all
+  return rest
 }

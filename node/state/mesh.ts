@@ -46,6 +46,7 @@ import {
   text,
 } from '../../protocols/shape.ts'
 import { generations, siteGeneration } from './generations.ts'
+import { admittedOf, sitesByName } from './mesh-index.ts'
 import { named, offered } from './move-offers.ts'
 import { operatorAdmit, operatorRemove, operators } from './operators.ts'
 import { begun, generation, recovery } from './recovery.ts'
@@ -245,9 +246,18 @@ const stateShape = record({
   operators: since(OPERATORS, operators),
 })
 
-/** Plain data, with dictionaries by id. Only `applyMesh` changes it. */
-export type MeshState = Of<typeof stateShape>
-export const meshState = codec('mesh state', stateShape, STATE_BYTES_MAX)
+type Fields = Of<typeof stateShape>
+type Unchanging<Records extends Record<string, object>> = Readonly<Record<string, Readonly<Records[string]>>>
+
+/**
+ * Plain data, with dictionaries by id. Only `applyMesh` changes it. `peers` and `sites` are replaced and never changed in place, so what is
+ * derived from them holds as long as they are the same objects (mesh-index.ts).
+ */
+export type MeshState = Omit<Fields, 'peers' | 'sites'> & {
+  peers: Unchanging<Fields['peers']>
+  sites: Unchanging<Fields['sites']>
+}
+export const meshState = codec<MeshState>('mesh state', stateShape, STATE_BYTES_MAX)
 
 export const emptyMesh = (): MeshState => ({
   mesh: '',
@@ -278,25 +288,12 @@ export function refusesVms({ peers }: MeshState, host: PeerId): string {
 export const isRemoved = ({ peers, removed }: MeshState, peer: PeerId): boolean =>
   peers[peer] === undefined && removed?.[peer] !== undefined
 
-/** Where each site was found last: peers look up the same few again and again, among thousands. */
-const foundAt = new WeakMap<MeshState['sites'], Map<string, string>>()
-
-export function siteNamed(
+export const siteNamed = (
   { sites }: Pick<MeshState, 'sites'>,
   siteName: string,
-): MeshState['sites'][string] | undefined {
-  const found = foundAt.get(sites) ?? new Map<string, string>()
-  foundAt.set(sites, found)
-  const known = sites[found.get(siteName) ?? '']
-  if (known?.name === siteName) return known
-  const site = Object.values(sites).find(({ name }) => name === siteName)
-  if (site === undefined) found.delete(siteName)
-  else found.set(siteName, site.id)
-  return site
-}
+): MeshState['sites'][string] | undefined => sitesByName(sites).get(siteName)
 
-export const peersOfSite = (state: MeshState, site: string): PeerId[] =>
-  Object.values(state.peers)
-    .filter((peer) => peer.site === site)
-    .map(({ id }) => id)
+export const peersOfSite = ({ peers }: Pick<MeshState, 'peers'>, site: string): PeerId[] =>
+  admittedOf(peers, site)
+    .map(({ peer }) => peer)
     .toSorted()

@@ -13,7 +13,8 @@
 import assert from 'node:assert/strict'
 import { failureOf, type Failure } from '../../protocols/errors.ts'
 import { failed, ok, type Done, type Outcome } from '../../protocols/outcome.ts'
-import { key, pastPrefix } from '../keyspace.ts'
+import { key } from '../keyspace.ts'
+import { pairsUnder } from '../pairs.ts'
 import { Seal } from '../seal.ts'
 import type { Op, Store } from '../store.ts'
 import { openDatabase, type Change, type Database } from './database.ts'
@@ -80,8 +81,7 @@ function storeOn(database: Database<string>, pairs: readonly (readonly [string, 
 
   return {
     damage: seal.damage,
-    recovered: (prefix) =>
-      seal.pairs.slice(firstAtOrPast(seal.pairs, prefix), firstAtOrPast(seal.pairs, pastPrefix(prefix))),
+    recovered: (prefix) => pairsUnder(seal.pairs, prefix),
     write(batch, durable, done) {
       assert(!closed, 'a write after close')
       waiting.push({ batch, durable, done })
@@ -117,16 +117,4 @@ async function toChanges(database: Database<string>, ops: readonly Op[]): Promis
     }
   }
   return [...changes.values()]
-}
-
-/** Keys are ASCII, so JavaScript orders them as LevelDB does. */
-function firstAtOrPast(pairs: readonly (readonly [string, Uint8Array])[], key: string): number {
-  let low = 0
-  let high = pairs.length
-  while (low < high) {
-    const middle = (low + high) >> 1
-    if ((pairs[middle]?.[0] ?? '') < key) low = middle + 1
-    else high = middle
-  }
-  return low
 }

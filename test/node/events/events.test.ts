@@ -80,7 +80,7 @@ test('a peer is lost once and found once, and so is room on the disk', (t) => {
   const peers = { b: { id: 'b', name: 'mast', site: 's' } }
   const mesh = { peers, sites: { s: { name: 'hill' } } } as unknown as Parameters<Changes['peers']>[0]
   const said = texts((events) => {
-    const changes = new Changes('quay', events)
+    const changes = new Changes({ peerName: 'quay', site: 'own' }, events)
     for (const silent of [[], ['b'], ['b', 'stranger'], [], []])
       changes.peers(mesh, new Map(silent.map((peer) => [peer, 0])))
     for (const freeBytes of [5, 1, 3, 5])
@@ -91,6 +91,27 @@ test('a peer is lost once and found once, and so is room on the disk', (t) => {
     'hill/mast answers',
     'the disk of the data folder is full: 1 MiB are free',
     'the disk of the data folder has room again: 5 MiB are free',
+  ])
+})
+
+test('many peers that are lost at once are counted, and those of the own site are named', (t) => {
+  const all = Array.from({ length: 100 }, (_, n) => ({
+    id: `p${n}`,
+    name: `p${n}`,
+    site: n === 0 ? 'own' : `s${n % 7}`,
+  }))
+  const peers = Object.fromEntries(all.map((peer) => [peer.id, peer]))
+  const mesh = { peers, sites: { own: { name: 'hill' } } } as unknown as Parameters<Changes['peers']>[0]
+  const said = texts((events) => {
+    const changes = new Changes({ peerName: 'quay', site: 'own' }, events)
+    changes.peers(mesh, new Map(Object.entries(peers)))
+    changes.peers(mesh, new Map())
+  })
+  t.deepEqual(said, [
+    'hill/p0 does not answer',
+    '99 peers at 7 other sites do not answer',
+    'hill/p0 answers',
+    '99 peers at 7 other sites answer',
   ])
 })
 

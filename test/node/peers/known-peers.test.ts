@@ -26,12 +26,15 @@ function around(onDisk: readonly string[] = []) {
     self: SELF,
     allow: (peers: ReadonlyMap<string, unknown>) => allowed.push([...peers.keys()]),
   } as unknown as Transport
-  const peers: Peers = {}
+  let peers: Peers = {}
   const admit = (id: string, ...addresses: string[]): void => {
-    peers[id] = { id, name: id.slice(-1), site: 'site', addresses }
+    peers = { ...peers, [id]: { id, name: id.slice(-1), site: 'site', addresses } }
+  }
+  const remove = (id: string): void => {
+    peers = Object.fromEntries(Object.entries(peers).filter(([each]) => each !== id))
   }
   const known = new KnownPeers(() => peers, { clock: world.clock(), store, transport })
-  return { world, store, written, allowed, peers, admit, known }
+  return { world, store, written, allowed, remove, admit, known }
 }
 
 test('a peer that was known before a restart may connect before the mesh has a state, and is not written again', (t) => {
@@ -60,10 +63,10 @@ test('an update allows and writes only what has changed', (t) => {
 })
 
 test('a removed peer may connect for another second; its record stays, and it can be admitted again', (t) => {
-  const { admit, known, allowed, peers, world } = around()
+  const { admit, known, allowed, remove, world } = around()
   for (const id of [SELF, NEAR, FAR]) admit(id)
   known.update()
-  delete peers[FAR]
+  remove(FAR)
   known.update()
   world.run(900)
   t.is(allowed.length, 1)

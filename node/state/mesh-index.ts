@@ -1,0 +1,41 @@
+/**
+ * Lists of the mesh's peers and sites. They are looked up several times a second, and a mesh may have thousands: each list is made once
+ * for each version of the dictionary.
+ */
+import type { PeerId } from '../../protocols/ids.ts'
+import type { MeshState } from './mesh.ts'
+
+export type Admitted = { readonly peer: PeerId; readonly site: string; readonly draining: boolean }
+
+const NONE: readonly Admitted[] = []
+
+export const allAdmitted = derived((peers: MeshState['peers']): readonly Admitted[] =>
+  Object.values(peers).map(({ id, site, draining }) => ({ peer: id, site, draining: draining === true })),
+)
+
+export const admittedById = derived(
+  (peers: MeshState['peers']): ReadonlyMap<PeerId, Admitted> =>
+    new Map(allAdmitted(peers).map((each) => [each.peer, each])),
+)
+
+/** By the id of each site that has peers. */
+export const admittedBySite = derived((peers: MeshState['peers']): ReadonlyMap<string, readonly Admitted[]> =>
+  Map.groupBy(allAdmitted(peers), ({ site }) => site),
+)
+
+export const admittedOf = (peers: MeshState['peers'], site: string): readonly Admitted[] =>
+  admittedBySite(peers).get(site) ?? NONE
+
+export const sitesByName = derived(
+  (sites: MeshState['sites']): ReadonlyMap<string, MeshState['sites'][string]> =>
+    new Map(Object.values(sites).map((site) => [site.name, site])),
+)
+
+function derived<From extends object, T>(make: (from: From) => T): (from: From) => T {
+  const made = new WeakMap<From, T>()
+  return (from) => {
+    let value = made.get(from)
+    if (value === undefined) made.set(from, (value = make(from)))
+    return value
+  }
+}
