@@ -39,7 +39,7 @@ export const refuse = (failure: Failure): never => {
 export function atSite(context: Context, call: Call<Named>, here: (vm: SiteVm) => void): void {
   const found = must(findVm(context, call.params.name))
   const vm = context.agreement.site.state.vms[found.id]
-  if (vm !== undefined) return here(vm)
+  if (vm !== undefined && found.siteId === context.config.identity.site) return here(vm)
   askSite(context, found, call)
 }
 

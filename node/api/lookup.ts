@@ -5,6 +5,7 @@
 import type { Failure } from '../../protocols/errors.ts'
 import type { PeerId, VmId } from '../../protocols/ids.ts'
 import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
+import { homeOf } from '../state/mesh.ts'
 import { onceEach } from './arriving-vms.ts'
 import type { Context } from './context.ts'
 
@@ -76,8 +77,35 @@ function allPeers({ agreement }: Context): FoundPeer[] {
   }))
 }
 
-export const findVm = (context: Context, typed: string): Outcome<FoundVm> =>
+/** VMs that the mesh's log has given to another site. That site's digest may name them only minutes later. */
+function takenVms({ agreement: { mesh }, config }: Context): FoundVm[] {
+  return Object.values(mesh.state.moves)
+    .filter(
+      ({ state, to, vm }) =>
+        state === 'taken' && to !== config.identity.site && homeOf(mesh.state, vm).site === to,
+    )
+    .map(({ host, name, to, vm }) => ({
+      id: vm,
+      name,
+      host,
+      site: mesh.state.sites[to]?.name ?? to,
+      siteId: to,
+    }))
+}
+
+export const findReportedVm = (context: Context, typed: string): Outcome<FoundVm> =>
   find('vm', typed, allVms(context), context.config.identity.siteName)
+
+export function findVm(context: Context, typed: string): Outcome<FoundVm> {
+  const found = findReportedVm(context, typed)
+  if (found.ok || found.failure.code !== 'NOT_FOUND') return found
+  const known = allVms(context)
+  // One that its new site reports may have another name by now.
+  const unreported = takenVms(context).filter(
+    (vm) => !known.some(({ id, siteId }) => id === vm.id && siteId === vm.siteId),
+  )
+  return find('vm', typed, unreported, context.config.identity.siteName)
+}
 
 export const findPeer = (context: Context, typed: string): Outcome<FoundPeer> =>
   find('peer', typed, allPeers(context), context.config.identity.siteName)

@@ -7,7 +7,7 @@ import type { VmSpec } from '../vm/spec.ts'
 import { specOf } from '../vm/stored-spec.ts'
 import { withoutUserData } from '../vm/withheld-user-data.ts'
 import { atHost, atSite } from './forwarding.ts'
-import { find, findVm, nameOfPeer } from './lookup.ts'
+import { find, findReportedVm, nameOfPeer } from './lookup.ts'
 import type { CallOf } from './operations.ts'
 import { showVm } from './show.ts'
 import { readUserData } from './user-data.ts'
@@ -25,7 +25,7 @@ export function showVmDetail(context: Context, call: CallOf<'vm.show'>): void {
 
 /** A VM that has moved, and that no site reports yet. */
 function findArriving(context: Context, name: string): { vm: VmView; spec: VmSpec } | undefined {
-  const reported = findVm(context, name)
+  const reported = findReportedVm(context, name)
   if (reported.ok || reported.failure.code !== 'NOT_FOUND') return undefined
   const all = arrivingVms(context, () => false).map((each) => ({
     ...showArriving(context, each),

@@ -48,3 +48,15 @@ test('a VM is in every list while it moves to another site, and gone from all wh
     if (peers.some((at) => rows(at).length > 0)) return t.fail(`it is listed again after ${ms} ms`)
   }
 })
+
+test('a VM can be sent back by its new name as soon as its move is done', (t) => {
+  for (const waitMs of [0, 100, 500, 1_000, 2_000]) {
+    const mesh = new Mesh()
+    const id = mesh.running('web', 'aa-1')
+    const job = mesh.move('aa-1', 'web', 'bb-1')
+    mesh.until('it has moved', () => mesh.job('aa-1', job)?.state === 'done')
+    mesh.run(waitMs)
+    t.like(mesh.answer('aa-1', 'vm.move', { name: 'bb/web', to: 'aa-1', mode: 'cold' }), { ok: true })
+    mesh.until('it is back', () => mesh.whereRuns(id).includes('aa-1'))
+  }
+})
