@@ -17,7 +17,8 @@ import { fileURLToPath } from 'node:url'
 const here = dirname(fileURLToPath(import.meta.url))
 const args = process.argv.slice(2)
 
-const SCENARIO = /^(mesh|links|live|operators|recover|follow|disk-full|restore|role\/.+|raft|planted|swarm)$/
+const SCENARIO =
+  /^(mesh|links|live|operators|recover|scale|follow|disk-full|restore|role\/.+|raft|planted|swarm)$/
 
 /**
  * An idle peer takes 118 MiB with this and 159 without: Node lets the space for young objects grow to 128 MiB.

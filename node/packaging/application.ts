@@ -3,7 +3,8 @@
  * node_modules folder, and the npm packages that they import, because `overrides` act only in a checkout. It needs no
  * install script and no registry.
  */
-import { copyFileSync, globSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import assert from 'node:assert/strict'
+import { copyFileSync, existsSync, globSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { commit } from '../commit.ts'
 import { copyPackages } from './packages.ts'
@@ -18,6 +19,7 @@ const COMPILED = /\.(ts|js|mjs)$/
 export function makeApplication(folder: string, archs: readonly Arch[]): void {
   rmSync(folder, { recursive: true, force: true })
   run('tsc', ['-p', join(import.meta.dirname, 'tsconfig.json'), '--outDir', folder])
+  assert(existsSync(join(folder, 'node/main.js')), 'the compiler has written nothing')
   for (const file of globSync(`${FOLDERS}/**/*.*`, { cwd: PROJECT })) {
     if (COMPILED.test(file) || LEFT_OUT.test(file)) continue
     mkdirSync(dirname(join(folder, file)), { recursive: true })
