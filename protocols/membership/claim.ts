@@ -9,7 +9,7 @@ import { NO_SLOT, peerAt, type Roster, type Slot, slotOf } from './roster.ts'
 export type Standing = State | 'unknown'
 
 /** By their rank: the worse, the higher. */
-export const STANDINGS = ['unknown', 'alive', 'suspect', 'unreachable', 'lost'] as const
+const STANDINGS = ['unknown', 'alive', 'suspect', 'unreachable', 'lost'] as const
 export const RANK = { unknown: 0, alive: 1, suspect: 2, unreachable: 3, lost: 4 } as const
 export const standingOf = (rank: number): Standing => STANDINGS[rank] as Standing
 

@@ -191,7 +191,7 @@ function drawConnected(
   m: Membership,
   count: number,
   dice: Dice,
-  fits = (_: PeerId): boolean => true,
+  fits: (peer: PeerId) => boolean = () => true,
 ): PeerId[] {
   const left = [...m.connected]
   const drawn: PeerId[] = []
