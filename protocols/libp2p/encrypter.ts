@@ -3,8 +3,9 @@
  * ends, and a small message takes three of them: header, payload and the window update in return. So:
  *
  *   header and payload   are sent in one record, if they fit
- *   window updates       for small messages wait up to HELD_MS for other data to join. Meanwhile the other side's
- *                        send window is smaller by at most HELD_BYTES_MAX
+ *   window updates       are added up for each stream, and wait until they grant OWED_BYTES_MIN together. Then they
+ *                        wait up to HELD_MS for other data to join. Meanwhile the other side's send window is smaller by
+ *                        at most HELD_BYTES_MAX
  */
 import type { ConnectionEncrypter, MessageStream, SecuredConnection } from '@libp2p/interface'
 import { type Components, tls } from './tls.ts'
@@ -15,6 +16,8 @@ type Data = Parameters<MessageStream['send']>[0]
 const JOINED_BYTES_MAX = 16 * 1024
 /** A quarter of a stream's smallest window. */
 const HELD_BYTES_MAX = 64 * 1024
+/** A sender does not miss so little, however long it waits. An idle connection would send a packet for each message that it gets. */
+const OWED_BYTES_MIN = 16 * 1024
 /** Less than a round trip between sites: a sender whose window is nearly used up waits no longer than that. */
 const HELD_MS = 5
 
@@ -32,30 +35,35 @@ export const tlsWithFewRecords =
 function joinWrites<T>(secured: SecuredConnection<T>): SecuredConnection<T> {
   const { connection } = secured
   const send = connection.send.bind(connection)
-  let held: Uint8Array[] = []
+  /** Granted bytes by stream. */
+  const held = new Map<number, number>()
   let heldBytes = 0
   const release = (): Uint8Array[] => {
-    const released = held
-    held = []
+    if (heldBytes < OWED_BYTES_MIN) return []
+    const released = Array.from(held, ([stream, bytes]) => windowUpdate(stream, bytes))
+    held.clear()
     heldBytes = 0
     return released
   }
   const flush = (): void => {
-    if (held.length > 0 && connection.status === 'open') send(Buffer.concat(release()))
+    const updates = release()
+    if (updates.length > 0 && connection.status === 'open') send(Buffer.concat(updates))
   }
   connection.send = (data) => {
-    const granted = grantedBy(data)
-    if (granted !== undefined && heldBytes + granted <= HELD_BYTES_MAX) {
-      if (held.length === 0) setTimeout(flush, HELD_MS).unref()
-      held.push(data.subarray())
-      heldBytes += granted
+    const grant = grantOf(data)
+    if (grant !== undefined && heldBytes + grant.bytes <= HELD_BYTES_MAX) {
+      if (heldBytes < OWED_BYTES_MIN && heldBytes + grant.bytes >= OWED_BYTES_MIN)
+        setTimeout(flush, HELD_MS).unref()
+      held.set(grant.stream, (held.get(grant.stream) ?? 0) + grant.bytes)
+      heldBytes += grant.bytes
       return true
     }
     if (data.byteLength > JOINED_BYTES_MAX) {
-      if (held.length > 0) send(Buffer.concat(release()))
+      flush()
       return send(data)
     }
-    return send(held.length === 0 ? data.subarray() : Buffer.concat([...release(), data.subarray()]))
+    const updates = release()
+    return send(updates.length === 0 ? data.subarray() : Buffer.concat([...updates, data.subarray()]))
   }
   return secured
 }
@@ -64,9 +72,18 @@ const YAMUX_HEADER_BYTES = 12
 /** Version 0, type 1, no flags: it neither opens nor closes a stream. */
 const WINDOW_UPDATE = [0, 1, 0, 0]
 
-/** The bytes that a window update grants; undefined for everything else. */
-function grantedBy(data: Data): number | undefined {
+/** What a window update grants; undefined for everything else. */
+function grantOf(data: Data): { readonly stream: number; readonly bytes: number } | undefined {
   if (data.byteLength !== YAMUX_HEADER_BYTES || !(data instanceof Uint8Array)) return undefined
   if (WINDOW_UPDATE.some((byte, at) => data[at] !== byte)) return undefined
-  return new DataView(data.buffer, data.byteOffset).getUint32(8)
+  const view = new DataView(data.buffer, data.byteOffset)
+  return { stream: view.getUint32(4), bytes: view.getUint32(8) }
+}
+
+function windowUpdate(stream: number, bytes: number): Uint8Array {
+  const update = Buffer.alloc(YAMUX_HEADER_BYTES)
+  update.set(WINDOW_UPDATE)
+  update.writeUInt32BE(stream, 4)
+  update.writeUInt32BE(bytes, 8)
+  return update
 }
