@@ -11,16 +11,16 @@
  *
  * Long: the rules of one table of connections.
  */
-import { hash } from 'node:crypto'
 import type { Connection, Libp2p, PeerId as Libp2pPeerId } from '@libp2p/interface'
 import { peerIdFromString } from '@libp2p/peer-id'
 import type { Multiaddr } from '@multiformats/multiaddr'
 import { GodwitError } from '../errors.ts'
 import type { PeerId } from '../ids.ts'
-import { DIAL_MS_MAX, PEERS_KEPT_MAX } from '../limits.ts'
+import { DIAL_MS_MAX } from '../limits.ts'
 import { type DialTargets, dialTargets } from './dial-targets.ts'
 import type { Dialler } from './dialler.ts'
 import type { Gate } from './gate.ts'
+import { KeptPeers } from './kept-peers.ts'
 
 const DIAL_BACKOFF_MS_MIN = 500
 const DIAL_BACKOFF_MS_MAX = 15_000
@@ -32,8 +32,11 @@ const GOOD_CONNECTION_MS = 10_000
 const KEEP_MS = 500
 /** Of two peers, the one with the higher id dials this much later, or both would dial at once. */
 const YIELD_MS = 1_500
-/** After so many failed dials the peer may have moved: its addresses are looked up in the DHT. */
-const FAILURES_BEFORE_LOOKUP = 2
+/**
+ * When dials have failed for this long the peer may have moved: its addresses are looked up in the DHT. Not sooner: all peers do so at
+ * the same time, and would delay the elections that follow when a leader dies.
+ */
+const LOOKUP_AFTER_MS = 5_000
 const LOOKUP_MS = 2_000
 /** An idle bulk connection is closed after this long: a new one takes six round trips. */
 const BULK_IDLE_MS = 60_000
@@ -51,6 +54,8 @@ type Dial = {
   failures: number
   notBeforeMs: number
   failedMs: number
+  /** The first of these failures. */
+  failingSinceMs: number
   current: Promise<Connection> | undefined
   /** The address at which the peer answered last. */
   goodAddress: string | undefined
@@ -84,6 +89,7 @@ export class Connections {
   readonly #bulkIdleSinceMs = new WeakMap<Connection, number>()
   /** Made by dialling an address that a peer listens on, and not by both ends at once through their NATs. */
   readonly #dialled = new WeakSet<Connection>()
+  readonly #kept: KeptPeers
   readonly #keeper: NodeJS.Timeout
   readonly #closing = new AbortController()
 
@@ -93,6 +99,7 @@ export class Connections {
     this.#dialler = dialler
     this.#lookUp = lookUp
     this.#log = log
+    this.#kept = new KeptPeers(libp2p.peerId.toString(), gate)
     this.#keeper = setInterval(() => this.#keep(), KEEP_MS)
     this.#keeper.unref()
   }
@@ -219,6 +226,7 @@ export class Connections {
         failures: 0,
         notBeforeMs: 0,
         failedMs: -Infinity,
+        failingSinceMs: -Infinity,
         current: undefined,
         goodAddress: undefined,
         direct: undefined,
@@ -247,6 +255,7 @@ export class Connections {
   #failed(dial: Dial): void {
     dial.failures++
     dial.failedMs = performance.now()
+    if (dial.failures === 1) dial.failingSinceMs = dial.failedMs
     const backoffMs = Math.min(DIAL_BACKOFF_MS_MAX, DIAL_BACKOFF_MS_MIN * 2 ** (dial.failures - 1))
     dial.notBeforeMs = dial.failedMs + backoffMs * (0.75 + Math.random() / 2)
   }
@@ -260,7 +269,8 @@ export class Connections {
   }
 
   async #dialEither(peer: PeerId, dial: Dial, startedMs: number): Promise<Connection> {
-    const { direct, relayed } = await this.#targetsOf(peer, dial.failures >= FAILURES_BEFORE_LOOKUP)
+    const mayHaveMoved = dial.failures > 0 && startedMs >= dial.failingSinceMs + LOOKUP_AFTER_MS
+    const { direct, relayed } = await this.#targetsOf(peer, mayHaveMoved)
     if (relayed.length === 0) return this.#dialDirect(peer, direct, DIAL_MS_MAX)
     const connection = await this.#upgrade(peer, direct)
     if (connection !== undefined) return connection
@@ -335,7 +345,7 @@ export class Connections {
   }
 
   #keep(): void {
-    for (const peer of this.#kept()) {
+    for (const peer of this.#kept.peers()) {
       const control = this.control(peer)
       if (control?.direct === true) continue
       const dial = this.#dialOf(peer)
@@ -357,23 +367,6 @@ export class Connections {
       .then((connection) => connection ?? Promise.reject(unreachable(peer, 0)))
       .finally(() => (dial.current = undefined))
     dial.current.catch(() => {})
-  }
-
-  /**
-   * The peers to stay connected with: all, or in a large mesh those first by a hash of both ids, so that both ends
-   * choose the same pairs.
-   */
-  #kept(): PeerId[] {
-    const peers = this.#gate.peers()
-    if (peers.length <= PEERS_KEPT_MAX) return peers
-    const self = this.#libp2p.peerId.toString()
-    // Not rendezvous.ts: released peers use SHA-256 here, and both ends must choose the same pairs.
-    const rank = (peer: PeerId): string => hash('sha256', [self, peer].sort().join(' '), 'hex')
-    const ranked = peers.map((peer) => ({ peer, rank: rank(peer) }))
-    return ranked
-      .sort((a, b) => (a.rank < b.rank ? -1 : 1))
-      .slice(0, PEERS_KEPT_MAX)
-      .map(({ peer }) => peer)
   }
 
   #closeIdle(connection: Connection): void {

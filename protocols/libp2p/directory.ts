@@ -1,4 +1,5 @@
 /** The directory port over kad-dht's provider records, and the lookup of a peer's addresses. */
+import assert from 'node:assert/strict'
 import { hash } from 'node:crypto'
 import { kadDHT, passthroughMapper, type KadDHT } from '@libp2p/kad-dht'
 import type { PeerId as Libp2pPeerId } from '@libp2p/interface'
@@ -28,16 +29,36 @@ const makeKad = kadDHT({
   // Without peers the answer is empty at once, instead of after a timeout.
   allowQueryWithZeroPeers: true,
   initialQuerySelfInterval: 1_000,
+  // Several paths guard against peers that lie, which admitted ones do not. One path ends sooner, and dials fewer strangers.
+  disjointPaths: 1,
+  // All that a lookup has to ask at a time, so that none waits for a far peer's answer.
+  alpha: 40,
   // This peer's records are renewed below (REPROVIDE_MS); this only drops records of others that expired.
   reprovide: { validity: VALID_MS, interval: REPROVIDE_MS, threshold: 0 },
 })
+
+export function kademlia(components: Parameters<typeof makeKad>[0]): KadDHT {
+  const kad = makeKad(components)
+  withoutRefresh(kad)
+  withKnownProviders(kad, components)
+  return kad
+}
+
+/**
+ * kad-dht looks up random keys every five minutes to fill its table. That dials strangers, and the connections stay: in a large mesh a
+ * peer would end with a thousand. The table is full without it, from the kept peers (kept-peers.ts) and the lookup of its own id.
+ */
+function withoutRefresh(kad: KadDHT): void {
+  const { routingTableRefresh } = kad as unknown as { routingTableRefresh: { refreshTable?: () => void } }
+  assert(routingTableRefresh.refreshTable !== undefined)
+  routingTableRefresh.refreshTable = () => {}
+}
 
 /**
  * Leaves out providers without known addresses, such as removed peers and peers that have been off for hours: with one
  * of them in its records, kad-dht fails the whole request, and hides all other providers of that key.
  */
-export function kademlia(components: Parameters<typeof makeKad>[0]): KadDHT {
-  const kad = makeKad(components)
+function withKnownProviders(kad: KadDHT, components: Parameters<typeof makeKad>[0]): void {
   const providers = providersOf(kad)
   const getAll = providers.getProviders.bind(providers)
   providers.getProviders = async (...args) => {
@@ -45,7 +66,6 @@ export function kademlia(components: Parameters<typeof makeKad>[0]): KadDHT {
     const isKnown = await Promise.all(all.map((peer) => components.peerStore.has(peer)))
     return all.filter((_, index) => isKnown[index])
   }
-  return kad
 }
 
 /** kad-dht's store of the provider records that other peers sent. */

@@ -59,6 +59,11 @@ export class Gate {
     )
   }
 
+  /** With those that are blocked for a while. The same object until `allow` is called. */
+  get allowed(): ReadonlyMap<PeerId, unknown> {
+    return this.#allowed
+  }
+
   /** All other peers that may be dialled now. */
   peers(): PeerId[] {
     return [...this.#allowed.keys()].filter((peer) => this.admits(peer))
