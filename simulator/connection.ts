@@ -18,8 +18,12 @@ type Direction = {
   dueMs: number
   held: Held[]
   heldSinceMs: number
+  /** From when on the stream of each protocol can be used. */
+  streams: Map<string, number> | undefined
 }
 
+/** TCP, encryption and multiplexer. */
+export const HANDSHAKE_ROUND_TRIPS = 3
 /** Frames sent and unacknowledged while the path is cut. The oldest are dropped, as with a full send buffer. */
 const HELD_MAX = 1_024
 /** The keep-alive of a connection ends it after this long without an answer. */
@@ -74,6 +78,21 @@ export class Connection {
       return
     }
     this.#send(direction, bytes, bulk, run, 0)
+  }
+
+  /** As `carry`, over the stream of a protocol. The first use opens it, which takes a round trip. */
+  carryOn(stream: string, from: End, bytes: number, run: () => void): void {
+    const { world, links } = this.#wire
+    const direction = from === this.dialler ? this.#there : this.#back
+    direction.streams ??= new Map()
+    let openMs = direction.streams.get(stream)
+    if (openMs === undefined) {
+      openMs = Math.ceil(world.nowMs + links.meanRoundTripMs(from.port, direction.to.port))
+      direction.streams.set(stream, openMs)
+    }
+    // Also in the very moment of opening: behind those that have waited.
+    if (world.nowMs > openMs) this.carry(from, bytes, false, run)
+    else world.at(openMs, () => from.life.alive && this.carry(from, bytes, false, run))
   }
 
   /** Checks the path again after a cut or a healing. */
@@ -131,4 +150,11 @@ export class Connection {
   }
 }
 
-const direction = (from: End, to: End): Direction => ({ from, to, dueMs: 0, held: [], heldSinceMs: 0 })
+const direction = (from: End, to: End): Direction => ({
+  from,
+  to,
+  dueMs: 0,
+  held: [],
+  heldSinceMs: 0,
+  streams: undefined,
+})

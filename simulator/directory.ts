@@ -5,12 +5,10 @@
 import type { Directory } from '../protocols/directory.ts'
 import type { PeerId } from '../protocols/ids.ts'
 import { type Done, ok } from '../protocols/outcome.ts'
-import { lookupTime } from './lookup-time.ts'
+import { Lookups } from './lookups.ts'
 import type { SimNetwork } from './network.ts'
 import type { SimTransport } from './transport.ts'
 
-/** Until a record has reached the peers closest to its key. */
-const SPREAD_MS = 500
 /** How long records name a dead provider. */
 const STALE_MS = 60_000
 
@@ -36,7 +34,7 @@ export class SimDirectory implements Directory {
     const { self } = this.#transport
     const life = this.#network.peer(self)?.life
     const isEnough = records.find(key, self).length >= limit
-    const lookupMs = lookupTime(this.#network, this.#transport, key, isEnough)
+    const lookupMs = isEnough ? records.lookups.firstRecordMs(self, key) : records.lookups.wholeMs(self, key)
     const found = (): void => {
       // A lookup that times out has mostly found a provider: it asks the nearest peers first.
       const peers = records.find(key, self)
@@ -48,18 +46,21 @@ export class SimDirectory implements Directory {
 
 /** All records of a network, by key and provider, with their times. */
 export class Records {
+  readonly lookups: Lookups
   readonly #network: SimNetwork
   readonly #keys = new Map<string, Map<PeerId, { readonly fromMs: number; goneMs: number | undefined }>>()
 
   constructor(network: SimNetwork) {
     this.#network = network
+    this.lookups = new Lookups(network)
   }
 
   put(key: string, peer: PeerId): void {
     let providers = this.#keys.get(key)
     if (providers === undefined) this.#keys.set(key, (providers = new Map()))
     const known = providers.get(peer)
-    const fromMs = known?.fromMs ?? this.#network.world.nowMs + SPREAD_MS
+    // The provider looks up the peers that are to hold the record.
+    const fromMs = known?.fromMs ?? this.#network.world.nowMs + this.lookups.wholeMs(peer, key)
     providers.set(peer, { fromMs, goneMs: undefined })
   }
 

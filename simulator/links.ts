@@ -48,6 +48,8 @@ type Site = {
   readonly down: Link
   /** Arrived from other sites. */
   receivedBytes: number
+  /** Open connections to other sites, and what their pings have sent, and received, until `atMs`. */
+  readonly pings: { connections: number; bytes: number; atMs: number }
   /** Nothing enters or leaves. */
   cut: boolean
 }
@@ -61,6 +63,11 @@ const BUFFER_MS = 100
 const PACKET_BYTES = 1_400
 /** Headers of IP and TCP, of each packet and of its acknowledgement. They count as traffic; the time they take does not matter. */
 const PACKET_HEADERS_BYTES = 52
+/**
+ * Each end of a connection pings every 5 s (protocols/libp2p/round-trips.ts): question, answer and its acknowledgement are 264 bytes.
+ * Pings count as traffic, but are no events: there would be more of them than of all others.
+ */
+export const PING_BYTES_PER_S = 264 / 5
 /** Linux's minimum retransmission timeout. */
 const RETRANSMIT_MS_MIN = 200
 
@@ -95,6 +102,7 @@ export class Links {
         up: link(uplinkMbit),
         down: link(uplinkMbit),
         receivedBytes: 0,
+        pings: { connections: 0, bytes: 0, atMs: 0 },
         cut: false,
       }
       this.#sites.set(siteName, site)
@@ -117,7 +125,8 @@ export class Links {
       site.receivedBytes += headersBytes
     }
     const sent = occupy(from.site.up, nowMs, bytes, bulk)
-    const due = occupy(to.site.down, sent + latency - bytes / to.site.down.bytesPerMs, bytes, bulk)
+    // Both queues are entered now. With the time of its arrival a frame from afar would hold up later ones from nearby.
+    const due = Math.max(sent, occupy(to.site.down, nowMs, bytes, bulk)) + latency
     const loss = this.#losses.get(both(from.site, to.site)) ?? this.#options.loss
     if (loss === 0 || !this.#random.chance(Math.min(1, loss * Math.ceil(bytes / PACKET_BYTES)))) return due
     if (drops && !bulk) return undefined
@@ -139,6 +148,11 @@ export class Links {
     return ms
   }
 
+  /** With jitter, without queues. */
+  meanRoundTripMs(a: Port, b: Port): number {
+    return 2 * this.latencyMs(a, b) * (1 + this.#options.jitter / 2)
+  }
+
   /** Sets the one-way latency of both directions. */
   setLatency(a: string, b: string, ms: number): void {
     this.#latencies.set(both(this.#site(a), this.#site(b)), ms)
@@ -157,8 +171,26 @@ export class Links {
   /** What has passed the uplink of a site so far, without what waits in its queues. */
   carried(site: string): { readonly upBytes: number; readonly downBytes: number } {
     const { up, receivedBytes } = this.#site(site)
+    const pingBytes = this.#pingsOf(this.#site(site)).bytes
     const waitingMs = Math.max(0, up.freeAtMs - this.#world.nowMs)
-    return { upBytes: up.bytes - waitingMs * up.bytesPerMs, downBytes: receivedBytes }
+    return { upBytes: up.bytes - waitingMs * up.bytesPerMs + pingBytes, downBytes: receivedBytes + pingBytes }
+  }
+
+  /** A connection on which peers ping each other has opened, or ended. */
+  pings(a: Port, b: Port, change: 1 | -1): void {
+    if (a.site !== b.site) for (const { site } of [a, b]) this.#pingsOf(site).connections += change
+  }
+
+  /** Those between the site and others. */
+  connections(site: string): number {
+    return this.#site(site).pings.connections
+  }
+
+  #pingsOf({ pings }: Site): Site['pings'] {
+    const { nowMs } = this.#world
+    pings.bytes += (pings.connections * PING_BYTES_PER_S * (nowMs - pings.atMs)) / 1_000
+    pings.atMs = nowMs
+    return pings
   }
 
   arrived(from: Port, to: Port, bytes: number): void {

@@ -1,51 +1,93 @@
 /**
- * How long a lookup in the DHT takes, as kad-dht does it (`npm run calibrate`): the peers closest to a key hold its records. One of
- * them knows the answer itself. Others ask the closest peers that they know, and end with the first answer if it is enough, or
- * else when all have answered.
+ * How long a lookup in the DHT takes, walked as kad-dht walks it (`npm run calibrate`). It asks the closest peers that it knows, all at
+ * once. Each names the closest that it knows; those that are closer than it, and would be among the closest that have answered, are asked as
+ * well, after a dial if they are strangers. The walk is computed when it starts, and sends no bytes.
  */
 import type { PeerId } from '../protocols/ids.ts'
-import type { SimNetwork } from './network.ts'
-import type { SimTransport } from './transport.ts'
+import { hashOf, weightOf } from '../protocols/rendezvous.ts'
+import { HANDSHAKE_ROUND_TRIPS } from './connection.ts'
+import type { SimNetwork, SimPeer } from './network.ts'
 
-/** Peers that hold the records of a key (Kademlia's k). */
-const HOLDERS = 20
-/** Peers that are asked at once. */
-const ASKED = 10
+/** Kademlia's k: peers that are asked first, that an answer names, and that hold the records of a key. */
+const CLOSEST = 20
 /** One agrees on the protocol, one carries the question. */
-const ROUND_TRIPS = 2
-/** A peer that knows more peers than this finds closer ones in the answers, and asks them as well. */
-const KNOWN_AT_ONCE = 64
-const ROUNDS = 2.6
+const ASK_ROUND_TRIPS = 2
 
-export function lookupTime(
-  network: SimNetwork,
-  transport: SimTransport,
-  key: string,
-  isEnough: boolean,
-): number {
-  const { self } = transport
-  const closest = (peers: Iterable<PeerId>, count: number): PeerId[] =>
-    Array.from(peers, (peer) => [distance(key, network.peer(peer)?.port.index ?? 0), peer] as const)
-      .sort(([a], [b]) => a - b)
-      .slice(0, count)
-      .map(([, peer]) => peer)
-  const holders = new Set(closest(network.component(self), HOLDERS))
-  if (isEnough && holders.has(self)) return 0
-  const known = transport.connected()
-  const asked = closest(known, isEnough ? ASKED : HOLDERS)
-  const knowing = asked.filter((peer) => holders.has(peer))
-  const answers = (isEnough && knowing.length > 0 ? knowing : asked).map(
-    (peer) => ROUND_TRIPS * (transport.rttMs(peer) ?? 0),
-  )
-  if (answers.length === 0) return 0
-  if (isEnough) return Math.min(...answers)
-  return Math.max(...answers) * (known.length > KNOWN_AT_ONCE ? ROUNDS : 1)
+type Answer = { readonly from: SimPeer; readonly atMs: number }
+
+export class Lookups {
+  readonly #network: SimNetwork
+  /** Peers that met in a lookup stay connected until one of them ends. */
+  readonly #met = new WeakMap<SimPeer, Set<SimPeer>>()
+
+  constructor(network: SimNetwork) {
+    this.#network = network
+  }
+
+  /** Until the first peer that holds the records of the key has answered. */
+  firstRecordMs(asker: PeerId, key: string): number {
+    const holders = closest(this.#living(this.#network.component(asker)), key)
+    return holders.some(({ id }) => id === asker) ? 0 : this.#walk(asker, key, holders)
+  }
+
+  /** Until all have answered. */
+  wholeMs(asker: PeerId, key: string): number {
+    return this.#walk(asker, key, [])
+  }
+
+  /** @param enough The answer of one of them ends it. @returns When it ends. */
+  #walk(id: PeerId, key: string, enough: readonly SimPeer[]): number {
+    const asker = this.#network.peer(id)
+    if (asker === undefined) return 0
+    const known = this.#known(asker)
+    const asked = new Set([asker])
+    const due: Answer[] = []
+    const ask = (peer: SimPeer, fromMs: number): void => {
+      asked.add(peer)
+      if (!this.#network.reaches(asker.port, peer.port)) return
+      const { links } = this.#network
+      const trips = ASK_ROUND_TRIPS + (known.has(peer) ? 0 : HANDSHAKE_ROUND_TRIPS)
+      due.push({ from: peer, atMs: fromMs + trips * links.meanRoundTripMs(asker.port, peer.port) })
+    }
+    for (const peer of closest(known, key)) ask(peer, 0)
+    const answers: Answer[] = []
+    while (due.length > 0) {
+      const answer = due.sort((a, b) => b.atMs - a.atMs).pop() as Answer
+      answers.push(answer)
+      if (enough.includes(answer.from)) break
+      const last =
+        closest(
+          answers.map(({ from }) => from),
+          key,
+        )[CLOSEST - 1] ?? answer.from
+      const limit = Math.min(distance(key, answer.from), distance(key, last))
+      for (const peer of closest(this.#known(answer.from), key))
+        if (!asked.has(peer) && distance(key, peer) < limit) ask(peer, answer.atMs)
+    }
+    for (const { from } of answers) if (!known.has(from)) this.#meet(asker, from)
+    return answers.at(-1)?.atMs ?? 0
+  }
+
+  #known(peer: SimPeer): Set<SimPeer> {
+    const met = [...(this.#met.get(peer) ?? [])].filter(({ life }) => life.alive)
+    return new Set([...this.#living(peer.transport.connected()), ...met])
+  }
+
+  #meet(a: SimPeer, b: SimPeer): void {
+    this.#met.set(a, (this.#met.get(a) ?? new Set<SimPeer>()).add(b))
+    this.#met.set(b, (this.#met.get(b) ?? new Set<SimPeer>()).add(a))
+  }
+
+  #living(ids: Iterable<PeerId>): SimPeer[] {
+    return [...ids].flatMap((id) => this.#network.peer(id) ?? [])
+  }
 }
 
-/** In an order of each key's own. */
-function distance(key: string, index: number): number {
-  let hash = 0x811c9dc5 ^ index
-  for (let at = 0; at < key.length; at++) hash = Math.imul(hash ^ key.charCodeAt(at), 0x01000193)
-  hash = Math.imul(hash ^ (hash >>> 16), 0x85ebca6b)
-  return (hash ^ (hash >>> 13)) >>> 0
+function closest(peers: Iterable<SimPeer>, key: string): SimPeer[] {
+  return Array.from(peers, (peer) => ({ peer, far: distance(key, peer) }))
+    .sort((a, b) => a.far - b.far)
+    .slice(0, CLOSEST)
+    .map(({ peer }) => peer)
 }
+
+const distance = (key: string, { id }: SimPeer): number => weightOf(hashOf(key), hashOf(id))

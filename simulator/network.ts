@@ -5,7 +5,7 @@
 import type { PeerId } from '../protocols/ids.ts'
 import { DIAL_MS_MAX } from '../protocols/limits.ts'
 import { SimBroadcast, Topics } from './broadcast.ts'
-import { Connection, type Wire } from './connection.ts'
+import { Connection, HANDSHAKE_ROUND_TRIPS, type Wire } from './connection.ts'
 import { Records, SimDirectory } from './directory.ts'
 import { SimDoor } from './join-door.ts'
 import { type ClockFaults, Life } from './peer-process.ts'
@@ -31,8 +31,6 @@ export type SimPeer = {
   readonly door: SimDoor
 }
 
-/** TCP, encryption and multiplexer. */
-const HANDSHAKE_ROUND_TRIPS = 3
 /** When a SYN without an answer is sent again (Linux). */
 const SYN_MS = [0, 1_000, 3_000]
 /** How often the network adds its state to the event hash. */

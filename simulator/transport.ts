@@ -96,7 +96,7 @@ export class SimTransport implements Transport {
       if (over) return
       if (connection === undefined) return abort()
       const there = this.#across(connection)
-      connection.carry(this.#endOf(connection), bytes.length + HEADER_BYTES, false, () => {
+      connection.carryOn(protocol, this.#endOf(connection), bytes.length + HEADER_BYTES, () => {
         const drop = there?.answer(this.self, connection, { protocol, bytes }, end)
         withdraw = () => connection.carry(this.#endOf(connection), HEADER_BYTES, false, () => drop?.())
       })
@@ -254,7 +254,7 @@ export class SimTransport implements Transport {
 
   #carry(connection: Connection, protocol: string, bytes: Uint8Array): void {
     const there = this.#across(connection)
-    connection.carry(this.#endOf(connection), bytes.length + HEADER_BYTES, false, () =>
+    connection.carryOn(protocol, this.#endOf(connection), bytes.length + HEADER_BYTES, () =>
       there?.receive(this.self, protocol, bytes),
     )
   }
@@ -294,9 +294,11 @@ export class SimTransport implements Transport {
       if (earlier !== undefined) connection?.close()
       else if (connection !== undefined && there !== undefined) {
         connection.onDown = () => {
+          this.#network.links.pings(this.#end.port, there.port, -1)
           this.#end.life.run(() => this.#down(to, connection))
           there.life.run(() => there.transport.#down(this.self, connection))
         }
+        this.#network.links.pings(this.#end.port, there.port, 1)
         there.transport.#up(this.self, connection)
         this.#up(to, connection)
       }

@@ -1,15 +1,10 @@
 /** Measures what passes the uplink of each site, second by second. */
+import { PING_BYTES_PER_S } from '../links.ts'
 import type { MeasureKey } from './measures.ts'
 import type { Notes } from './notes.ts'
 import type { Scene } from './scene.ts'
 
 const STEP_MS = 1_000
-/**
- * What libp2p adds on each open connection, each way, and simulated connections do not: pings, gossip's own messages, and frames of TLS
- * and yamux. It is the difference between 16 idle peers in four sites and their twins (`npm run calibrate -- mesh`). With three to six
- * peers on loopback it was twice as much.
- */
-const CONNECTION_BYTES_PER_S = 224
 const MONTH_S = 30 * 86_400
 
 type Curve = {
@@ -38,9 +33,8 @@ export class Traffic {
       for (const [at, { site, up, down }] of this.curves.entries()) {
         const now = links.carried(site)
         const last = before[at] ?? now
-        const ownBytes = (CONNECTION_BYTES_PER_S * connections(scene, site) * STEP_MS) / 1_000
-        up.push(kbit(now.upBytes - last.upBytes + ownBytes))
-        down.push(kbit(now.downBytes - last.downBytes + ownBytes))
+        up.push(kbit(now.upBytes - last.upBytes))
+        down.push(kbit(now.downBytes - last.downBytes))
         before[at] = now
       }
       scene.world.after(STEP_MS, sample)
@@ -51,9 +45,11 @@ export class Traffic {
   /** The site that has sent most, and what a typical site sends for its open connections alone. */
   explained(): { readonly busiest: string; readonly ownKbit: number } {
     const [first] = this.curves.toSorted((a, b) => mean(b.up) - mean(a.up))
-    const counts = this.curves.map(({ site }) => connections(this.#scene, site)).toSorted((a, b) => a - b)
+    const counts = this.curves
+      .map(({ site }) => this.#scene.cluster.network.links.connections(site))
+      .toSorted((a, b) => a - b)
     const typical = counts[Math.floor(counts.length / 2)] ?? 0
-    return { busiest: first?.site ?? '', ownKbit: (typical * CONNECTION_BYTES_PER_S * 8) / 1_000 }
+    return { busiest: first?.site ?? '', ownKbit: (typical * PING_BYTES_PER_S * 8) / 1_000 }
   }
 
   /** Notes the curves, and the figures of which the question has a measure. */
@@ -89,17 +85,6 @@ export class Traffic {
           values: curve[way].map(round),
         })
   }
-}
-
-/** Between the site and others. */
-function connections({ cluster }: Scene, site: string): number {
-  const near = new Set(cluster.hostsOf(site).map(({ terms }) => terms.id))
-  return cluster
-    .hostsOf(site)
-    .reduce(
-      (sum, { peer }) => sum + (peer?.transport.connected().filter((id) => !near.has(id)).length ?? 0),
-      0,
-    )
 }
 
 const kbit = (bytes: number): number => (bytes * 8) / STEP_MS

@@ -20,7 +20,7 @@ export type Heard = {
   readonly bytesPerMessage: number
 }
 
-const TOPIC = 'calibration'
+export const TOPIC = 'calibration'
 /** A digest of a site with a few hosts. */
 const FRAME_BYTES = 500
 const MESSAGES = 40
@@ -56,8 +56,9 @@ export function gossips({ world, ports, bytes, run }: Subject<Broadcast>): Heard
   }
 }
 
-const KEYS = 20
-const LOOKUPS = 100
+const KEYS = 50
+/** Five of them are slower than p99. */
+const LOOKUPS = 500
 
 /** Some peers provide a key each; others look them up. @param limit Providers that are wanted: there is one for each key. */
 export function lookups({ world, ids, ports, run }: Subject<Directory>, limit: number): Heard {

@@ -3,6 +3,7 @@ import type { PeerId } from '../../protocols/ids.ts'
 import type { JoinWelcome } from '../../protocols/join/messages.ts'
 import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
 import type { Channel } from '../../protocols/transport.ts'
+import { PING_BYTES_PER_S } from '../../simulator/links.ts'
 import { Life } from '../../simulator/peer-process.ts'
 import { type NetworkOptions, SimNetwork, type SimPeer } from '../../simulator/network.ts'
 import { World } from '../../simulator/world.ts'
@@ -148,6 +149,37 @@ test('a site has rates of its own up and down, and counts what passes', (t) => {
   t.is(Math.round((network.links.carried('s0').upBytes - sent) / 1e4), 22)
   world.run(world.nowMs + 5_000)
   t.is(Math.round((network.links.carried('s1').downBytes - received) / 1e4), 52)
+})
+
+test('a frame from nearby does not wait for an earlier one from afar, and the first of a protocol opens its stream', (t) => {
+  const { world, network, peers } = net([1, 1, 1], { ...LOSSLESS, jitter: 0 })
+  const [far, near, to] = peers as [SimPeer, SimPeer, SimPeer]
+  network.links.setLatency('s0', 's2', 100)
+  network.links.setLatency('s1', 's2', 5)
+  let [sentMs, heard] = [0, [] as string[]]
+  to.transport.serve('news', { frame: (from) => heard.push(`${from} ${Math.floor(world.nowMs - sentMs)}`) })
+  for (const expected of [
+    ['s1p00 15', 's0p00 300'],
+    ['s1p00 5', 's0p00 100'],
+  ]) {
+    ;[sentMs, heard] = [world.nowMs, []]
+    for (const { transport } of [far, near]) transport.send(to.id, 'news', new Uint8Array(10))
+    world.run(world.nowMs + 1_000)
+    t.deepEqual(heard, expected)
+  }
+})
+
+test('pings count as traffic of both sites while a connection is open', (t) => {
+  const { world, network } = net([2, 1], LOSSLESS)
+  const sentIn = (ms: number): number => {
+    const { upBytes } = network.links.carried('s0')
+    world.run(world.nowMs + ms)
+    return Math.round(network.links.carried('s0').upBytes - upBytes)
+  }
+  t.is(sentIn(10_000), Math.round(2 * 10 * PING_BYTES_PER_S))
+  network.cutSite('s1')
+  sentIn(15_000)
+  t.is(sentIn(10_000), 0)
 })
 
 test('after a cut of one direction the other still delivers, until the connection is given up', (t) => {

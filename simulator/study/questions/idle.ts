@@ -28,8 +28,7 @@ export const IDLE: Question = {
     traffic.note(notes, MEASURES)
     const { busiest, ownKbit } = traffic.explained()
     notes.finding(
-      `Of what a typical site sends, ${Math.round(ownKbit)} kbit/s keep its connections to other sites open. This share is not simulated: ` +
-        'it is counted as measured with 16 real peers, and small meshes send up to a third more.',
+      `Of what a typical site sends, ${Math.round(ownKbit)} kbit/s are pings that keep its connections to other sites open.`,
       'connections',
     )
     const peers = scene.cluster.hostsOf(busiest).length

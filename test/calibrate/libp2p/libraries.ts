@@ -4,6 +4,7 @@
  */
 import type { GossipSub } from '@libp2p/gossipsub'
 import type { KadDHT } from '@libp2p/kad-dht'
+import type { Directory } from '../../../protocols/directory.ts'
 import { GossipBroadcast, gossip } from '../../../protocols/libp2p/broadcast.ts'
 import { KadDirectory, kademlia } from '../../../protocols/libp2p/directory.ts'
 import { Gate } from '../../../protocols/libp2p/gate.ts'
@@ -12,7 +13,7 @@ import { SimNetwork } from '../../../simulator/network.ts'
 import { World } from '../../../simulator/world.ts'
 import { LibraryPeer, type Wire } from './peer.ts'
 import { install } from './virtual-globals.ts'
-import { gossips, type Heard, lookups, type Subject } from '../plays.ts'
+import { gossips, type Heard, lookups, type Subject, TOPIC } from '../plays.ts'
 
 type Pairing = { readonly real: Heard; readonly twin: Heard }
 export type Compared = { readonly gossip: Pairing; readonly lookup: Pairing; readonly search: Pairing }
@@ -61,10 +62,11 @@ async function main(count: number): Promise<void> {
   const ids = peers.map(({ id }) => id.toString())
   const allowed = new Map(ids.map((id) => [id, []]))
   const { pairs } = twins(ids)
+  const directory = twinOf<Directory>(ids, 'directory')
   const twin = {
     gossip: gossips(twinOf(ids, 'broadcast')),
-    lookup: lookups(twinOf(ids, 'directory'), 1),
-    search: lookups(twinOf(ids, 'directory'), 3),
+    lookup: lookups(directory, 1),
+    search: lookups(directory, 3),
   }
 
   const libraries = peers.map((peer, index) => {
@@ -94,6 +96,8 @@ async function main(count: number): Promise<void> {
           log: (line) => process.stderr.write(`${line}\n`),
         }),
     )
+    // As peers do, before they connect: gossipsub takes the first subscribers that it hears of as its neighbours.
+    for (const cast of casts) cast.subscribe(TOPIC, () => 'accept')
     const directories = libraries.map(
       ({ gate, kad }, index) => new KadDirectory(kad, ids[index] as string, gate),
     )

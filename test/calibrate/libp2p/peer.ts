@@ -96,7 +96,8 @@ export class LibraryPeer {
           id === undefined ? [...this.#connections.values()] : [...this.#to(id)],
         isDialable: async () => true,
         openConnection: (id: PeerId) => this.#dial(id),
-        openStream: async (id: PeerId, protocol: string) => (await this.#dial(id)).newStream(protocol),
+        openStream: async (id: PeerId, protocol: string, { signal }: { signal?: AbortSignal } = {}) =>
+          (await this.#dial(id, signal)).newStream(protocol),
       },
     }
   }
@@ -160,12 +161,13 @@ export class LibraryPeer {
   }
 
   /** The connection to a peer, after a handshake if there is none yet. */
-  async #dial(id: PeerId): Promise<Connection> {
+  async #dial(id: PeerId, signal?: AbortSignal): Promise<Connection> {
     const other = this.#wire.peers.get(id.toString())
     if (other !== undefined && this.#to(id).length === 0) {
       const { links, world } = this.#wire
       const ms = 2 * HANDSHAKE_ROUND_TRIPS * links.latencyMs(this.port, other.port)
       await new Promise<void>((resolve) => world.after(ms, resolve))
+      signal?.throwIfAborted()
       if (this.#to(id).length === 0) this.connect(other)
     }
     return this.#reach(id)
