@@ -52,8 +52,13 @@ export class DraftFile {
   /** Writes hashes of chunks from `index` on. Chunks that are not set are zeros. Throws GodwitError DISK_FULL or IO. */
   set(index: number, hashes: Uint8Array): void {
     const first = placesOf(this.size).hashes + index * HASH_BYTES
-    for (let at = 0; at < hashes.length; at += PART_BYTES) {
-      const part = hashes.subarray(at, at + PART_BYTES)
+    // Cut where the file's parts end, so that no piece lies in two groups.
+    for (
+      let at = 0, end = PART_BYTES - ((index * HASH_BYTES) % PART_BYTES);
+      at < hashes.length;
+      at = end, end += PART_BYTES
+    ) {
+      const part = hashes.subarray(at, end)
       const isZero = ZERO_PART.compare(part, 0, part.length, 0, part.length) === 0
       const group = Math.floor((index + at / HASH_BYTES) / GROUP_CHUNKS)
       if (isZero && this.#written?.has(group) === false) continue

@@ -21,6 +21,7 @@ import {
   verifyManifest,
 } from '../../../storage/images/manifest.ts'
 import { encodeManifest, formBytes } from '../../../storage/images/manifest-form.ts'
+import { GROUP_CHUNKS } from '../../../storage/images/merkle.ts'
 import { folderOf } from '../folder.ts'
 
 const CHUNK = 4 * 1024
@@ -92,6 +93,15 @@ testProp(
   },
   { numRuns: 8 },
 )
+
+test('hashes that are set across the end of a group count in both groups', async (t) => {
+  const hashes = hashesOf(GROUP_CHUNKS + 1, (index) => index < GROUP_CHUNKS - 1)
+  const manifest = buildManifest((GROUP_CHUNKS + 1) * CHUNK, CHUNK, hashes)
+  const store = await storeIn(await folderOf(t))
+  const draft = await toPromise<ManifestDraft>((done) => store.begin(manifest, undefined, done))
+  draft.set(GROUP_CHUNKS - 1, hashes.subarray(-2 * HASH_BYTES))
+  t.is((await toPromise<Manifest>((done) => draft.finish(done))).image, manifest.image)
+})
 
 /** Every hash is read as it was, or refused as changed; returns how many reads were refused. */
 function readAll(t: ExecutionContext, read: Manifest, manifest: Manifest): number {
