@@ -15,6 +15,9 @@
  * Tail and median are those of the slowest link that a majority needs. A needless election takes several late links at
  * once, one more than a minority. The tail is the quantile at which that happens less than once in a hundred days.
  *
+ * While a large group has only a bare majority, one late link is enough. But then no other leader could be elected either, so it waits
+ * for two retransmissions.
+ *
  * A timing that is too short is raised at once, because the next election might fail. A timing that is too long is
  * lowered by half at a time, each time after a new window of round trips, because few samples say little about a tail.
  * On a link that loses a packet now and then the lower timing turns out too short again and again. Each raise after a
@@ -43,6 +46,11 @@ const SAMPLE_MS_MAX = 2_000
 const SAMPLES_MIN = 128
 /** A slow link shows in a few samples. */
 const SAMPLES_SLOW = 8
+
+/** Answers over each other link, after which a voter that has not answered is taken to be away: more than a second. */
+const SAMPLES_AWAY = 24
+/** TCP sends a lost packet again after 200 ms at the earliest, and then after twice that. */
+const RETRANSMISSIONS_MS = 600
 
 /** By number of voters: the quantile of round trips that counts as the tail (see above). */
 const TAIL: readonly (readonly [voters: number, quantile: number])[] = [
@@ -138,7 +146,10 @@ function proposal(
       const { sorted } = links.get(member) ?? { sorted: [] }
       return sorted.length >= count ? [sorted] : []
     })
-  const slow = wanted(atLeast(SAMPLES_SLOW), followers.length + 1)
+  const answering = atLeast(SAMPLES_AWAY)
+  const isBare =
+    followers.length >= 4 && links.size === answering.length && links.size === (followers.length + 1) >> 1
+  const slow = isBare ? wantedWithoutSpare(answering) : wanted(atLeast(SAMPLES_SLOW), followers.length + 1)
   if (slow === undefined) return undefined
   if (slow.electionMs > agreedMs * RAISE_SHARE)
     return nowMs - proposedMs >= RAISE_EVERY_MS ? ticks(slow) : undefined
@@ -161,6 +172,15 @@ function wanted(measured: readonly (readonly number[])[], voters: number): Wante
     const all = measured.map((sorted) => quantileOf(sorted, share)).toSorted((a, b) => a - b)
     return all[Math.min(needed, voters - 1) - 1] ?? 0
   }) as [number, number]
+  return wantedFor(tailMs, medianMs)
+}
+
+function wantedWithoutSpare(measured: readonly (readonly number[])[]): Wanted {
+  const medianMs = Math.max(...measured.map((sorted) => quantileOf(sorted, 0.5)))
+  return wantedFor(medianMs + RETRANSMISSIONS_MS, medianMs)
+}
+
+function wantedFor(tailMs: number, medianMs: number): Wanted {
   const heartbeatMs = within((tailMs + medianMs) / 3, HEARTBEAT_MS_MIN, HEARTBEAT_MS_MAX)
   const electionMs = within(heartbeatMs + tailMs + medianMs / 2, ELECTION_MS_MIN, ELECTION_MS_MAX)
   return { heartbeatMs, electionMs, staggerMs: within(medianMs, TICK_MS, electionMs) }

@@ -48,6 +48,14 @@ test('one slow link of four, or a link that is gone, changes nothing', (t) => {
   t.is(proposed([30_000, 30_000, 30_000, 30_000], 200, near), undefined)
 })
 
+test('a bare majority of a large group waits for retransmissions, until a spare voter answers', (t) => {
+  const away = 30_000
+  t.true(electionMs(proposed([20, 20, 20, away, away, away], 24, near)) > 600)
+  t.true(electionMs(proposed([20, 20, away, away], 24, near)) > 600)
+  t.is(proposed([20, 20, away, away], 23, near), undefined)
+  t.is(proposed([20, 20, 20, 20, away, away], 200, near), undefined)
+})
+
 test('a link with an outlier now and then is calm: each descent that had to be taken back makes the next one later', (t) => {
   const measuring = newMeasuring(0)
   const dice = random(1, 'outliers')
