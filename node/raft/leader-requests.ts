@@ -14,7 +14,7 @@ import type { Transport } from '../../protocols/transport.ts'
 import { featureOff, type Gated } from './feature-gate.ts'
 import type { Group } from './group.ts'
 
-type Requested = Gated & Pick<Group<unknown, never>, 'role' | 'leader' | 'submit' | 'heardLeader'>
+type Requested = Gated & Pick<Group<unknown, never>, 'role' | 'leader' | 'submit'>
 
 type Ports = {
   readonly transport: Pick<Transport, 'self' | 'connected' | 'request'>
@@ -45,14 +45,14 @@ export function requestLeader(
 }
 
 /**
- * The leader, or any connected voter when this peer knows the leader only from other followers: voters hear of the next
- * one first.
+ * The leader if it is connected, else any connected voter: voters hear of the next one first. A voter then waits for the election. A dial
+ * to a leader that has died would hold the request until long after its successor is known.
  */
 function nextHop(group: Requested, { self, connected }: Ports['transport']): PeerId {
   const reachable = connected()
-  if (group.heardLeader() !== '' || reachable.includes(group.leader)) return group.leader
+  if (reachable.includes(group.leader)) return group.leader
   const voters = votersOf(group.status().configuration).map(peerOf)
-  if (voters.includes(self)) return group.leader
+  if (voters.includes(self)) return ''
   return voters.find((voter) => reachable.includes(voter)) ?? group.leader
 }
 

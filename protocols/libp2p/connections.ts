@@ -100,6 +100,7 @@ export class Connections {
     this.#lookUp = lookUp
     this.#log = log
     this.#kept = new KeptPeers(libp2p.peerId.toString(), gate)
+    libp2p.addEventListener('connection:close', ({ detail }) => this.#ended(detail))
     this.#keeper = setInterval(() => this.#keep(), KEEP_MS)
     this.#keeper.unref()
   }
@@ -242,7 +243,9 @@ export class Connections {
   async #dial(peer: PeerId, dial: Dial, startedMs: number): Promise<Connection> {
     try {
       const connection = await this.#dialEither(peer, dial, startedMs)
-      connection.addEventListener('close', () => this.#ended(dial, connection), { once: true })
+      // A peer that closes the connection at once refuses this one: the back-off is that of a failed dial.
+      const isBrief = (): boolean => Date.now() - connection.timeline.open < GOOD_CONNECTION_MS
+      connection.addEventListener('close', () => isBrief() && this.#failed(dial), { once: true })
       return connection
     } catch {
       this.#failed(dial)
@@ -260,9 +263,10 @@ export class Connections {
     dial.notBeforeMs = dial.failedMs + backoffMs * (0.75 + Math.random() / 2)
   }
 
-  /** A peer that closes the connection at once refuses this one: the back-off is that of a failed dial. */
-  #ended(dial: Dial, connection: Connection): void {
-    if (Date.now() - connection.timeline.open < GOOD_CONNECTION_MS) return this.#failed(dial)
+  /** Whichever end has dialled it: earlier failures say nothing about the next dial once a connection has lasted. */
+  #ended(connection: Connection): void {
+    const dial = this.#dials.get(connection.remotePeer.toString())
+    if (dial === undefined || Date.now() - connection.timeline.open < GOOD_CONNECTION_MS) return
     dial.failures = 0
     dial.notBeforeMs = 0
     dial.keepFromMs = undefined

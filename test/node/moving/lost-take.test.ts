@@ -56,6 +56,8 @@ for (const [recovered, isIntended] of [
       60_000,
     )
     mesh.until('it runs', () => mesh.whereRuns(id).length > 0, 60_000)
+    // The mesh's log lets it run; its site adopts it after that (node/moving/homes.ts).
+    mesh.until('its site has it again', () => mesh.vm('aa-1', id) !== undefined, 2_000)
     t.deepEqual(mesh.whereRuns(id), ['aa-2'])
     t.is(mesh.vm('aa-1', id)?.host, peer('aa-2'))
   })
