@@ -20,6 +20,9 @@ export type Transport = {
    */
   send(to: PeerId, protocol: string, frame: Uint8Array, options?: { dial?: boolean }): void
 
+  /** Spares the first `send` to a connected peer the round trip that opens its stream. Nothing arrives there. */
+  prepare(to: PeerId, protocol: string): void
+
   /**
    * One frame there, one frame back. Fails with PEER_UNREACHABLE, PEER_BUSY, TIMEOUT, or the failure that the peer
    * replied.

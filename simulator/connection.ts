@@ -80,16 +80,23 @@ export class Connection {
     this.#send(direction, bytes, bulk, run, 0)
   }
 
-  /** As `carry`, over the stream of a protocol. The first use opens it, which takes a round trip. */
-  carryOn(stream: string, from: End, bytes: number, run: () => void): void {
+  /** Opens the stream of a protocol unless it is open, which takes a round trip. @returns From when on it can be used. */
+  openStream(protocol: string, from: End): number {
     const { world, links } = this.#wire
     const direction = from === this.dialler ? this.#there : this.#back
     direction.streams ??= new Map()
-    let openMs = direction.streams.get(stream)
+    let openMs = direction.streams.get(protocol)
     if (openMs === undefined) {
       openMs = Math.ceil(world.nowMs + links.meanRoundTripMs(from.port, direction.to.port))
-      direction.streams.set(stream, openMs)
+      direction.streams.set(protocol, openMs)
     }
+    return openMs
+  }
+
+  /** As `carry`, over the stream of a protocol. */
+  carryOn(protocol: string, from: End, bytes: number, run: () => void): void {
+    const { world } = this.#wire
+    const openMs = this.openStream(protocol, from)
     // Also in the very moment of opening: behind those that have waited.
     if (world.nowMs > openMs) this.carry(from, bytes, false, run)
     else world.at(openMs, () => from.life.alive && this.carry(from, bytes, false, run))

@@ -69,6 +69,11 @@ export class SimTransport implements Transport {
     if (frames.length > SEND_QUEUE_FRAMES_MAX) frames.shift()
   }
 
+  prepare(to: PeerId, protocol: string): void {
+    const connection = this.#connections.get(to)
+    connection?.openStream(protocol, this.#endOf(connection))
+  }
+
   request(to: PeerId, protocol: string, frame: Uint8Array, timeoutMs: number, done: Done<Uint8Array>): void {
     assert(frame.length <= FRAME_BYTES_MAX)
     if (!this.#lives()) return

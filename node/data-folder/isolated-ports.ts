@@ -24,6 +24,7 @@ export function isolatedPorts(self: PeerId, clock: Pick<Clock, 'after'>): Networ
     transport: {
       self,
       send: () => {},
+      prepare: () => {},
       request: (to, _protocol, _frame, _timeoutMs, done) => later(() => done(unreachable(to))),
       open: (to, _protocol, done) => later(() => done(unreachable(to))),
       serve: () => {},

@@ -27,6 +27,7 @@ export function blamingTransport(transport: Transport, counts: Counters): Transp
     send: (to, protocol, frame, options) => transport.send(to, protocol, frame, options),
     request: (to, protocol, frame, timeoutMs, done) =>
       transport.request(to, protocol, frame, timeoutMs, done),
+    prepare: (to, protocol) => transport.prepare(to, protocol),
     open: (to, protocol, done) => transport.open(to, protocol, done),
     allow: (peers) => transport.allow(peers),
     part: (protocol, farewells) => transport.part(protocol, farewells),

@@ -11,6 +11,7 @@ import type { Failure } from '../../protocols/errors.ts'
 import type { PeerId } from '../../protocols/ids.ts'
 import { FOLLOW_ADRIFT_MS } from '../../protocols/limits.ts'
 import type { Done, Outcome } from '../../protocols/outcome.ts'
+import { votersOf } from '../../protocols/raft/configuration.ts'
 import type { Asked, Machine } from '../../protocols/raft/envelope.ts'
 import { memberOf, peerOf } from '../../protocols/raft/member.ts'
 import { type Message, message as raftMessage, PROTOCOL as RAFT } from '../../protocols/raft/messages.ts'
@@ -58,6 +59,9 @@ export type Surroundings = {
   writabilityChanged(group: string, unwritable: Failure | undefined): void
 }
 
+/** How soon a new voter, or one that has connected again, is ready for an election. */
+const PREPARE_MS = 2_000
+
 export class ManagedGroup<State extends Recovering, Command> extends Group<State, Command> {
   readonly contact: LastContact
   readonly #ports: ManagedPorts
@@ -66,6 +70,7 @@ export class ManagedGroup<State extends Recovering, Command> extends Group<State
   readonly #timing: GroupTiming
   readonly #featureLevel: GroupFeatureLevel
   readonly #session: ClientSession
+  #preparedMs = -Infinity
 
   /** `changed`: the state did, by this command, or by a snapshot. */
   constructor(
@@ -144,6 +149,16 @@ export class ManagedGroup<State extends Recovering, Command> extends Group<State
   update(): void {
     this.#timing.update()
     this.#featureLevel.update()
+    this.#prepareElection()
+  }
+
+  /** Followers send each other nothing until their leader dies. Opening streams then would take longer than the election. */
+  #prepareElection(): void {
+    const { clock, transport } = this.#ports
+    if (clock.nowMs() < this.#preparedMs + PREPARE_MS) return
+    this.#preparedMs = clock.nowMs()
+    const voters = votersOf(this.status().configuration)
+    if (voters.includes(this.member)) for (const voter of voters) transport.prepare(peerOf(voter), RAFT)
   }
 
   /**

@@ -50,6 +50,11 @@ export class MessageStream {
     return queued
   }
 
+  /** Opens the stream if there is a connection. */
+  prepare(): void {
+    if (this.#stream === undefined && !this.#opening) this.#open(false).catch(() => {})
+  }
+
   abort(why: string): void {
     this.#waiting = []
     this.#stream?.abort(new Error(why))

@@ -148,6 +148,10 @@ export class Libp2pTransport implements Transport {
     this.#streamTo(to, protocol).send(packFrame(frame), dial)
   }
 
+  prepare(to: PeerId, protocol: string): void {
+    if (!this.#closed && this.#up.has(to)) this.#streamTo(to, protocol).prepare()
+  }
+
   request(to: PeerId, protocol: string, frame: Uint8Array, timeoutMs: number, done: Done<Uint8Array>): void {
     const refusal = this.#refusal(to, frame)
     if (refusal !== undefined) setImmediate(() => done(failed(refusal)))

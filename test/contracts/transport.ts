@@ -80,6 +80,17 @@ const frames: [what: string, check: Check][] = [
     },
   ],
   [
+    'delivers nothing for a stream that is prepared, and then the frames',
+    async (t, { a, b, until }) => {
+      const heard: string[] = []
+      b.serve(PROTOCOL, { frame: (_, frame) => heard.push(textOf(frame)) })
+      for (const to of [b.self, b.self, a.self, STRANGER]) a.prepare(to, PROTOCOL)
+      for (const text of ['one', 'two']) a.send(b.self, PROTOCOL, frameOf(text))
+      await until(() => heard.length === 2, PATIENCE_MS)
+      t.deepEqual(heard, ['one', 'two'])
+    },
+  ],
+  [
     'delivers the largest frame',
     async (t, { a, b, until }) => {
       const lengths: number[] = []
