@@ -65,9 +65,9 @@ const PACKET_BYTES = 1_400
 const PACKET_HEADERS_BYTES = 52
 /**
  * Each end of a connection pings every 5 s (protocols/libp2p/round-trips.ts): question, answer and its acknowledgement are 264 bytes.
- * Pings count as traffic, but are no events: there would be more of them than of all others.
+ * So does yamux every 30 s, with 224. Pings count as traffic, but are no events: there would be more of them than of all others.
  */
-export const PING_BYTES_PER_S = 264 / 5
+export const PING_BYTES_PER_S = 264 / 5 + 224 / 30
 /** Linux's minimum retransmission timeout. */
 const RETRANSMIT_MS_MIN = 200
 
@@ -115,8 +115,7 @@ export class Links {
   /** When the last byte that leaves `from` now arrives at `to`; undefined when it is lost. */
   dueMs(from: Port, to: Port, bytes: number, bulk: boolean): number | undefined {
     const { nowMs } = this.#world
-    const { jitter, drops } = this.#options
-    const latency = this.latencyMs(from, to) * (1 + jitter * this.#random())
+    const latency = this.#jittered(from, to)
     if (from.site === to.site) return occupy(from.link, nowMs, bytes, bulk) + latency
 
     const headersBytes = PACKET_HEADERS_BYTES * Math.max(1, Math.ceil(bytes / PACKET_BYTES))
@@ -127,10 +126,8 @@ export class Links {
     const sent = occupy(from.site.up, nowMs, bytes, bulk)
     // Both queues are entered now. With the time of its arrival a frame from afar would hold up later ones from nearby.
     const due = Math.max(sent, occupy(to.site.down, nowMs, bytes, bulk)) + latency
-    const loss = this.#losses.get(both(from.site, to.site)) ?? this.#options.loss
-    if (loss === 0 || !this.#random.chance(Math.min(1, loss * Math.ceil(bytes / PACKET_BYTES)))) return due
-    if (drops && !bulk) return undefined
-    return due + Math.max(RETRANSMIT_MS_MIN, 2 * latency)
+    if (!this.#isLost(from, to, bytes)) return due
+    return this.#options.drops && !bulk ? undefined : due + retransmitMs(latency)
   }
 
   /** One way, without jitter and queues. */
@@ -146,6 +143,21 @@ export class Links {
       this.#latencies.set(key, ms)
     }
     return ms
+  }
+
+  /** One way of a small frame, as `dueMs` draws it on links that are idle. */
+  drawMs(from: Port, to: Port): number {
+    const latency = this.#jittered(from, to)
+    return from.site !== to.site && this.#isLost(from, to, 1) ? latency + retransmitMs(latency) : latency
+  }
+
+  #jittered(from: Port, to: Port): number {
+    return this.latencyMs(from, to) * (1 + this.#options.jitter * this.#random())
+  }
+
+  #isLost(from: Port, to: Port, bytes: number): boolean {
+    const loss = this.#losses.get(both(from.site, to.site)) ?? this.#options.loss
+    return loss > 0 && this.#random.chance(Math.min(1, loss * Math.ceil(bytes / PACKET_BYTES)))
   }
 
   /** With jitter, without queues. */
@@ -254,6 +266,7 @@ const link = (mbit: number): Link => ({
   framesFreeAtMs: 0,
   bytes: 0,
 })
+const retransmitMs = (latencyMs: number): number => Math.max(RETRANSMIT_MS_MIN, 2 * latencyMs)
 const both = (a: Site, b: Site): number => Math.min(a.index, b.index) * 65_536 + Math.max(a.index, b.index)
 
 /** Occupies the link for `bytes` from `atMs` on. @returns When the last byte has left. */

@@ -18,6 +18,8 @@ export type Question = Asked & {
   readonly target?: string
   /** Runs, unless the operator says how many; without it RUNS. */
   readonly runs?: number
+  /** Whether sites may have to elect a leader among their remaining peers. */
+  readonly stopsLeadersOfSites?: true
   /** What matters most first. */
   readonly measures: readonly MeasureKey[]
   /** Refuses a plan or a target before anything is simulated. @returns why */

@@ -1,16 +1,17 @@
 /**
  * A network that an operator described, as a simulated mesh: whole peers at its sites, its latencies, rates and losses,
  * and its VMs. `form` brings it to the state in which operators leave a mesh: the peers, which have joined before, are up, the
- * VMs run, and the voters are chosen.
+ * VMs run, the voters are chosen, and their timeouts fit the links.
  */
 import type { Outcome } from '../../protocols/outcome.ts'
 import { Guests } from '../checkers/guests.ts'
-import { Cluster } from '../cluster.ts'
+import { Cluster, type GroupName } from '../cluster.ts'
 import { simGuestImage } from '../guest.ts'
 import type { SimHost } from '../host.ts'
 import { specNamed } from '../operators.ts'
 import type { MeshPlan, PlannedVm } from '../plan/mesh-plan.ts'
 import { World } from '../world.ts'
+import { fitTiming } from './fitted-timing.ts'
 
 const CHUNK_BYTES = 4_096
 const RETRY_MS = 250
@@ -18,6 +19,8 @@ const RETRY_MS = 250
 const REST_MS_MORE = 2_000
 /** The leader gives votes once it has seen the peers for some seconds, and then one at a time. */
 const SETTLE_MS = { unchanged: 3_000, max: 60_000 }
+/** Until all voters have the timing that the leader has proposed, also over a satellite. */
+const FITTED_MS = 2_000
 /** A VM whose creation was refused this often does not fit. */
 const ATTEMPTS_MAX = 20
 
@@ -81,7 +84,8 @@ export class Scene {
     return this.world.nowMs - startMs
   }
 
-  form(): void {
+  /** @param fitted The groups whose timing matters. Those of the sites cost a tenth more CPU time with theirs. */
+  form(fitted: readonly GroupName[]): void {
     let isFormed = false
     this.cluster.resume(() => (isFormed = true))
     // Sites with several VMs import the image once.
@@ -90,6 +94,8 @@ export class Scene {
     for (const vm of this.vms) this.#create(vm, 1)
     this.until(() => this.vms.every((vm) => vm.refused !== '' || this.runs(vm)), 120_000)
     this.#settle()
+    for (const group of fitted) fitTiming(this.cluster, group)
+    this.run(FITTED_MS)
   }
 
   #settle(): void {

@@ -52,7 +52,7 @@ export const STUDY: Pick<Kind<StudyJob, SeedAnswer, never>, 'name' | 'run'> = {
     let notes = new Notes(scene.world)
     let violation: Violation | undefined
     try {
-      scene.form()
+      scene.form(asked.stopsLeadersOfSites === true ? ['mesh', 'site'] : ['mesh'])
       notes = new Notes(scene.world)
       asked.run(scene, notes, target)
     } catch (error) {

@@ -24,8 +24,8 @@ const SITES = ['north', 'east', 'south', 'west']
 const HOSTS = ['one', 'two', 'three', 'four']
 const RTT_MS = 60
 const RATE_MBIT = 20
-/** Votes are spread and everything is quiet. */
-const SETTLE_MS = 60_000
+/** Votes are spread, and the group has shortened its heartbeats to what the links allow. */
+const SETTLE_MS = 180_000
 /** How often a client that waits for a new leader tries again. */
 const AGAIN_MS = 20
 const ORDER = { site: '', expiryMs: 600_000 }

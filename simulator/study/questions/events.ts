@@ -44,6 +44,7 @@ export const EVENTS: Question = {
     'left out.',
   runs: LONG_RUNS,
   measures: MEASURES,
+  stopsLeadersOfSites: true,
   refuses: ({ events }) => (events.length === 0 ? 'the file lists no events' : undefined),
 
   run(scene, notes) {

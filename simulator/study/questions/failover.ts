@@ -23,6 +23,7 @@ export const FAILOVER: Question = {
     'The host that leads the mesh loses power without notice, and returns when everybody has noticed. Shows when another peer leads, and ' +
     'which VMs are down meanwhile.',
   measures: MEASURES,
+  stopsLeadersOfSites: true,
 
   run(scene, notes) {
     const traffic = new Traffic(scene)

@@ -27,6 +27,7 @@ export const ROLLING_RESTART: Question = {
     'mesh is without a leader meanwhile.',
   runs: LONG_RUNS,
   measures: MEASURES,
+  stopsLeadersOfSites: true,
 
   run(scene, notes) {
     const { cluster, world } = scene

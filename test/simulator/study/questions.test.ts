@@ -2,6 +2,7 @@
 import test from 'ava'
 import type { MeshPlan } from '../../../simulator/plan/mesh-plan.ts'
 import { QUESTIONS } from '../../../simulator/study/questions.ts'
+import { Scene } from '../../../simulator/study/scene.ts'
 import { type SeedAnswer, STUDY, type StudyJob } from '../../../simulator/study/seed.ts'
 
 const site = { area: '', peers: 1, upMbit: 10, downMbit: 50, cpus: 4, memoryMiB: 4_096 }
@@ -54,3 +55,25 @@ for (const question of QUESTIONS)
     t.is(answer.series.length, 6)
     t.log(answer.measures, ...answer.findings.map(({ text }) => text))
   })
+
+const apart = (roundTripMs: number): MeshPlan => ({
+  ...PLAN,
+  roundTripMs: PLAN.roundTripMs.map((row) => row.map((ms) => (ms === 0 ? 0 : roundTripMs))),
+  loss: PLAN.loss.map((row) => row.map(() => 0)),
+})
+
+test('failover takes as long as the links make it, not as long as in a new mesh', (t) => {
+  const [near, far] = [10, 300].map((ms) => ask('failover', apart(ms)).measures.leaderS ?? NaN)
+  t.true(Number(near) <= 0.4, `${near} s`)
+  t.true(Number(far) >= 1 && Number(far) <= 2, `${far} s`)
+})
+
+test('a formed mesh has the timing that it would find by itself within minutes', (t) => {
+  const [fitted, found] = [['mesh' as const], []].map((groups) => {
+    const scene = new Scene(apart(120), 1)
+    scene.form(groups)
+    if (groups.length === 0) scene.run(240_000)
+    return scene.cluster.leader('mesh')?.node?.context.agreement.mesh.timing?.electionTicks ?? NaN
+  })
+  t.true(Math.abs(Number(fitted) / Number(found) - 1) <= 0.1, `${fitted} and ${found} ticks`)
+})
