@@ -206,7 +206,9 @@ class GroupSelection {
     const nowMs = this.#ports.clock.nowMs()
     const planned = this.#planned
     const isSame = planned?.members === members && planned.admitted === admitted
-    if (isSame && nowMs - planned.atMs < QUIET_MS) return
+    // The only peer of a site has nobody to choose.
+    const isAlone = admitted.length === 1 && membersOf(members).length === 1
+    if (isSame && (isAlone || nowMs - planned.atMs < QUIET_MS)) return
     this.#planned = { members, admitted, atMs: nowMs }
     this.update()
   }
