@@ -26,7 +26,10 @@ const packr = new Packr({ useRecords: false, moreTypes: false, variableMapSize: 
  * In a process with thousands of peers, which a simulation is, all of them read the same records. The simulator keeps one
  * value of those for all (simulator/shared-values.ts); a real peer decodes each frame.
  */
-export type Sharing = <T>(name: string, frame: Uint8Array, decode: () => T) => T
+export type Sharing = {
+  encoded(name: string, frame: Uint8Array, value: unknown): void
+  decoded<T>(name: string, frame: Uint8Array, decode: () => T): T
+}
 let sharing: Sharing | undefined
 export const shareDecoded = (share: Sharing): void => void (sharing = share)
 
@@ -38,9 +41,14 @@ export function codec<T>(name: string, shape: Shape<T>, bytesMax: number = MESSA
     bytesMax,
     // The sender checks as well, so that a bug shows here and not at the receiver. The result is copied, as msgpackr
     // returns a view that keeps a larger buffer alive.
-    encode: (message, level) => within(bytesMax, new Uint8Array(packr.pack(shape(message, name, level)))),
+    encode(message, level) {
+      const value = shape(message, name, level)
+      const frame = within(bytesMax, new Uint8Array(packr.pack(value)))
+      sharing?.encoded(name, frame, value)
+      return frame
+    },
     decode: (frame, level) =>
-      sharing === undefined ? decode(frame, level) : sharing(name, frame, () => decode(frame, level)),
+      sharing === undefined ? decode(frame, level) : sharing.decoded(name, frame, () => decode(frame, level)),
   }
 }
 

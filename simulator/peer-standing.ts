@@ -59,6 +59,15 @@ export class Standing {
     this.#failures.set(peer, { count, atMs: this.#world.nowMs })
   }
 
+  /** As if dials had failed for an hour: the back-off is at its most, and `share` of it has passed. */
+  missedForLong(peer: PeerId, share: number): void {
+    const isKnown = this.#failures.get(peer)?.count === Infinity
+    this.#failures.set(peer, {
+      count: Infinity,
+      atMs: this.#world.nowMs - (isKnown ? 0 : share * BACKOFF_MS.max),
+    })
+  }
+
   /** Whether the newest dials failed so recently that the next one waits. */
   backsOff(peer: PeerId, urgent: boolean): boolean {
     return this.#world.nowMs < this.#dialAgainMs(peer, urgent ? URGENT_MS : BACKOFF_MS.max)

@@ -6,8 +6,11 @@
  *   decoded   what is read from the same bytes: records of known peers, reports that are sent to all, the mesh's state.
  *             The state is changed in place, so each peer gets objects of its own, except for its peers and sites.
  *             What is shared is frozen: a change would reach other peers, and throws.
+ *   passed    the receiver of a probe or a Raft message gets the checked copy from which its frame was made, undecoded
  */
 import { shareDecoded } from '../protocols/codec.ts'
+import { message as membership } from '../protocols/membership/messages.ts'
+import { message as raft } from '../protocols/raft/messages.ts'
 import { digest, sample } from '../protocols/telemetry/messages.ts'
 import { knownPeer } from '../storage/records.ts'
 import { type MeshState, meshState } from '../node/state/mesh.ts'
@@ -36,19 +39,38 @@ const SHARED: ReadonlyMap<string, boolean> = new Map([
 /** By the memory in which the frame is, because each reader has a view of its own; then by codec and place. */
 const decoded = new WeakMap<ArrayBufferLike, Map<string, unknown>>()
 
-shareDecoded((name, frame, decode) => {
+/** Most frames are of these. Nobody changes their bytes, and they read the same at every feature level. */
+const PASSED: ReadonlySet<string> = new Set([membership.name, raft.name])
+type Passed = { readonly frame: Uint8Array; readonly value: unknown }
+let newestEncoded: Passed | undefined
+let arriving: Passed | undefined
+
+/** A frame on its way: `bytes` that the sender cannot change any more. `arrive` is called before the receiver decodes them. */
+export function inFlight(frame: Uint8Array): { readonly bytes: Uint8Array; arrive(): void } {
+  const passed = newestEncoded?.frame === frame ? newestEncoded : undefined
+  newestEncoded = undefined
+  return { bytes: passed?.frame ?? new Uint8Array(frame), arrive: () => void (arriving = passed) }
+}
+
+shareDecoded({
+  encoded: (name, frame, value) => void (newestEncoded = PASSED.has(name) ? { frame, value } : undefined),
+  decoded: <T>(name: string, frame: Uint8Array, decode: () => T): T =>
+    arriving?.frame === frame ? (arriving.value as T) : sharedValue(name, frame, decode),
+})
+
+function sharedValue<T>(name: string, frame: Uint8Array, decode: () => T): T {
   const changes = SHARED.get(name)
   if (changes === undefined) return decode()
   let values = decoded.get(frame.buffer)
   if (values === undefined) decoded.set(frame.buffer, (values = new Map()))
   const place = `${name} ${frame.byteOffset} ${frame.length}`
   if (!values.has(place)) values.set(place, changes ? decode() : frozen(decode()))
-  const value = values.get(place) as ReturnType<typeof decode>
+  const value = values.get(place) as T
   if (!changes) return value
   const { peers, sites, ...rest } = value as MeshState
   const own = { ...(ownObjects(rest) as object), peers: frozen(peers), sites: frozen(sites) }
-  return own as typeof value
-})
+  return own as T
+}
 
 /** Copies objects and lists of objects, and shares everything else. */
 function ownObjects(value: unknown): unknown {

@@ -20,6 +20,7 @@ import type { Connection, End } from './connection.ts'
 import type { Life } from './peer-process.ts'
 import type { Port } from './links.ts'
 import type { SimNetwork } from './network.ts'
+import { inFlight } from './shared-values.ts'
 import { Standing } from './peer-standing.ts'
 
 type Frame = { readonly protocol: string; readonly bytes: Uint8Array }
@@ -62,7 +63,7 @@ export class SimTransport implements Transport {
     assert(frame.length <= FRAME_BYTES_MAX)
     if (!this.#lives() || !this.allows(to)) return
     const connection = this.#connections.get(to)
-    if (connection !== undefined) return this.#carry(connection, protocol, new Uint8Array(frame))
+    if (connection !== undefined) return this.#carry(connection, protocol, frame)
     if (!this.#dials.has(to) && (!dial || this.#standing.backsOff(to, false))) return
     const { frames } = this.#dial(to)
     frames.push({ protocol, bytes: new Uint8Array(frame) })
@@ -257,11 +258,13 @@ export class SimTransport implements Transport {
     this.#end.life.clock.after(0, run)
   }
 
-  #carry(connection: Connection, protocol: string, bytes: Uint8Array): void {
+  #carry(connection: Connection, protocol: string, frame: Uint8Array): void {
+    const { bytes, arrive } = inFlight(frame)
     const there = this.#across(connection)
-    connection.carryOn(protocol, this.#endOf(connection), bytes.length + HEADER_BYTES, () =>
-      there?.receive(this.self, protocol, bytes),
-    )
+    connection.carryOn(protocol, this.#endOf(connection), bytes.length + HEADER_BYTES, () => {
+      arrive()
+      there?.receive(this.self, protocol, bytes)
+    })
   }
 
   #endOf(connection: Connection): End {
@@ -307,10 +310,15 @@ export class SimTransport implements Transport {
         there.transport.#up(this.self, connection)
         this.#up(to, connection)
       }
-      if (!this.#connections.has(to)) this.#standing.missed(to)
+      if (!this.#connections.has(to)) this.#missed(to)
       this.#dialled(to, this.#connections.get(to))
     })
     return dial
+  }
+
+  #missed(peer: PeerId): void {
+    if (this.#network.isCutLong) this.#standing.missedForLong(peer, this.#network.random())
+    else this.#standing.missed(peer)
   }
 
   /** Tells a removed peer that dials that it was removed. */

@@ -7,9 +7,9 @@ import { explainMajority, majorityOf } from '../sides.ts'
 import { Traffic } from '../traffic.ts'
 import { vmsDown } from '../watch.ts'
 
-const CALM_MS = 3_000
-/** By then peers dial those behind the line as rarely as after an hour. */
-const CUT_MS = { minMs: 40_000, maxMs: 60_000 }
+const CALM_MS = 1_000
+/** By then all connections over the line have ended, and a dial has failed for each. */
+const CUT_MS = { minMs: 16_000, maxMs: 60_000 }
 const REPAIR_MS_MAX = 120_000
 const MEASURES = [
   'leaderS',
@@ -25,8 +25,8 @@ export const BACKBONE_CUT: Question = {
   name: 'backbone-cut',
   title: 'What happens when the backbone fails?',
   about:
-    'The line whose failure separates most sites fails for 40 seconds, and is repaired. Shows which side keeps the majority, and ' +
-    'how long the mesh needs to work there, and as a whole after the repair.',
+    'The line whose failure separates most sites fails, and is repaired once all have noticed. Shows which side keeps the majority, and ' +
+    'how long the mesh needs to work there, and as a whole after the repair of an outage that has lasted for hours.',
   target: 'a line, an area or a site',
   measures: MEASURES,
   refuses: (plan, target) => {
@@ -42,12 +42,14 @@ export const BACKBONE_CUT: Question = {
     scene.rest(CALM_MS)
     const majority = majorityOf(scene)
     notes.moment(`${line.name} fails.`)
+    network.isCutLong = true
     network.cutLine(line.name, line.sites, line.alone)
     explainMajority(scene, notes, majority)
     follow(scene, notes, { leaderS: hasLeader, sitesS: sitesHaveLeaders, noticedS: showsAllGone }, CUT_MS)
     notes.figure('vmsDown', vmsDown(scene).length)
     notes.moment(`${line.name} is repaired.`)
     network.healLine(line.name)
+    network.isCutLong = false
     follow(scene, notes, { healedS: isWell }, { maxMs: REPAIR_MS_MAX })
     traffic.note(notes, MEASURES)
   },
