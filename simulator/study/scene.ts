@@ -27,6 +27,12 @@ const ATTEMPTS_MAX = 20
 /** A VM of the plan. `id` is set once the mesh has created it, `refused` when it does not. */
 export type SceneVm = { readonly plan: PlannedVm; id: string | undefined; refused: string }
 
+/** What its operator writes into `raft.uplink`: the largest line without which the site reaches no other. Empty without one. */
+export const uplinkOf = ({ lines }: MeshPlan, site: string): string =>
+  lines
+    .filter(({ alone, sites }) => alone && sites.length > 1 && sites.includes(site))
+    .toSorted((a, b) => b.sites.length - a.sites.length)[0]?.name ?? ''
+
 export class Scene {
   readonly plan: MeshPlan
   readonly world: World
@@ -39,7 +45,13 @@ export class Scene {
     this.world = new World(seed)
     const image = simGuestImage({ seed: 1, bytes: 64 * CHUNK_BYTES, chunkBytes: CHUNK_BYTES, dataChunks: 8 })
     this.cluster = new Cluster(this.world, {
-      sites: plan.sites.map(({ name, peers, cpus, memoryMiB }) => ({ name, peers, cpus, memoryMiB })),
+      sites: plan.sites.map(({ name, peers, cpus, memoryMiB }) => ({
+        name,
+        peers,
+        cpus,
+        memoryMiB,
+        uplink: uplinkOf(plan, name),
+      })),
       memoryMiB: 0,
       images: new Map([['base.raw', image]]),
       network: { jitter: plan.jitter, loss: 0 },

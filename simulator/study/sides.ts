@@ -4,7 +4,7 @@ import type { Cut } from '../../protocols/roles/cuts.ts'
 import { several } from '../plan/faults.ts'
 import type { SimHost } from '../host.ts'
 import type { Notes } from './notes.ts'
-import type { Scene } from './scene.ts'
+import { type Scene, uplinkOf } from './scene.ts'
 import { meshLeader } from './watch.ts'
 
 /** A voter of the mesh's group. */
@@ -23,7 +23,9 @@ export function majorityOf(scene: Scene): Majority {
   if (leader?.node === undefined) return { seats: [], stops: [] }
   return {
     seats: scene.cluster.voters('mesh', leader).map((host) => ({ site: host.terms.site, host })),
-    stops: cutsOfMesh(leader.node.context).filter(({ goesOn }) => goesOn === 'nobody'),
+    stops: cutsOfMesh(leader.node.context).filter(
+      ({ goesOn, what }) => goesOn === 'nobody' && what !== 'uplink',
+    ),
   }
 }
 
@@ -50,21 +52,38 @@ function sidesOf(scene: Scene, seats: readonly Seat[]): Side[] {
 export function explainMajority(scene: Scene, notes: Notes, { seats, stops }: Majority): void {
   explainSides(scene, notes, seats)
   for (const cut of stops) notes.finding(stopText(cut, scene.world.seed), `stops ${cut.what} ${cut.count}`)
+  explainLines(scene, notes, seats)
+}
+
+/** Of the lines in the file, which the peers know by `raft.uplink` only. */
+function explainLines({ plan, world }: Scene, notes: Notes, seats: readonly Seat[]): void {
+  const stopping = plan.lines.filter(({ sites, alone }) => {
+    const behind = seats.filter(({ site }) => sites.includes(site)).length
+    return 2 * Math.max(seats.length - behind, alone ? 0 : behind) <= seats.length
+  })
+  const names = stopping.map(({ name }) => name).join(' or ')
+  if (names !== '')
+    notes.finding(
+      `With seed ${world.seed} nobody can change the mesh while ${names} fails.`,
+      `lines ${names}`,
+    )
+  const named = [...new Set(plan.sites.map(({ name }) => uplinkOf(plan, name)))].filter((name) => name !== '')
+  if (named.length > 0)
+    notes.finding(
+      `Voters are spread over your lines, if the peers behind ${several(named, NAMES_MAX)} have the name of theirs as raft.uplink in their configuration.`,
+    )
 }
 
 /** Of a fault that stops changes to the mesh. The voters differ from seed to seed, because they follow measured round trips. */
-function stopText({ count, lost, sites, uplink, voters, what }: Cut, seed: number): string {
+function stopText({ count, lost, sites, voters, what }: Cut, seed: number): string {
   const places = several(sites, SEATS_MAX)
   if (what === 'any')
     return (
       `Changes to the mesh stop only when ${count} or more of the sites with voters fail together. With seed ${seed} ` +
       `the voters are at ${places}.`
     )
-  const fault = {
-    site: `site ${places} fails`,
-    uplink: `the line ${uplink} of ${places} fails`,
-    region: `the links between ${places} and all other sites fail`,
-  }[what]
+  const fault =
+    what === 'site' ? `site ${places} fails` : `the links between ${places} and all other sites fail`
   return `With seed ${seed} nobody can change the mesh while ${fault}: ${lost} of ${voters} voters are there.`
 }
 
@@ -78,8 +97,7 @@ function explainSides(scene: Scene, notes: Notes, seats: readonly Seat[]): void 
   if (first.seats.length < needed)
     return notes.finding(
       `No side keeps the majority of the mesh's voters. VMs run on, and each site still starts, stops and creates its own. Until the ` +
-        `repair nobody can add peers, or move VMs to other sites. ${counted} are on the largest side, and a majority is ${needed}. If the ` +
-        'peers that fail together have the same raft.uplink in their configuration, they never get a majority of the votes.',
+        `repair nobody can add peers, or move VMs to other sites. ${counted} are on the largest side, and a majority is ${needed}.`,
       'no majority',
     )
   const where = `${counted} are there (${placesOf(first.seats)}), and a majority is ${needed}.`

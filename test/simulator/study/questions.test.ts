@@ -77,3 +77,29 @@ test('a formed mesh has the timing that it would find by itself within minutes',
   })
   t.true(Math.abs(Number(fitted) / Number(found) - 1) <= 0.1, `${fitted} and ${found} ticks`)
 })
+
+function withLine(onLine: number, others: number): MeshPlan {
+  const names = Array.from({ length: onLine + others }, (_, n) => `s${n}`)
+  // The sites on the line are nearest to all, so that they would be the best voters.
+  const ms = (a: number, b: number): number =>
+    a === b ? 0 : 10 + 10 * [a, b].filter((n) => n >= onLine).length
+  return {
+    ...PLAN,
+    sites: names.map((name) => ({ ...site, name })),
+    roundTripMs: names.map((_, a) => names.map((__, b) => ms(a, b))),
+    loss: names.map(() => names.map(() => 0)),
+    lines: [{ name: 'telco', sites: names.slice(0, onLine), alone: true }],
+    images: [],
+    vms: [],
+    events: [],
+  }
+}
+
+test('a shared line gets no majority of the voters, and where it must have one the answer says so', (t) => {
+  const stops = ({ findings }: SeedAnswer): boolean =>
+    findings.some(({ text }) => text.includes('while telco fails'))
+  const spread = ask('backbone-cut', withLine(5, 4))
+  t.false(stops(spread))
+  t.is(typeof spread.measures.leaderS, 'number')
+  t.true(stops(ask('failover', withLine(4, 1))))
+})
