@@ -127,6 +127,8 @@ export type SourceEvent =
   | { readonly kind: 'failed'; readonly failure: Failure }
   /** The outcome of m in the owning log. */
   | { readonly kind: 'outcome'; readonly outcome: 'taken' | 'cancelled'; readonly why: string }
+  /** The owning log has had m, and now has a later move of the VM instead. */
+  | { readonly kind: 'superseded' }
   | { readonly kind: 'cancel'; readonly why: string }
   | { readonly kind: 'tick' }
 
@@ -285,6 +287,13 @@ export function stepSource(source: Source, event: SourceEvent): SourceEffect[] {
 
     case 'outcome':
       return settle(source, event.outcome, event.why)
+
+    case 'superseded':
+      // The answer to a cancel tells whether it was taken. If so, it has moved on from there, and its destination says no more.
+      if (source.phase === 'taken') source.phase = 'done'
+      return source.phase === 'offering'
+        ? giveUp(source, { code: 'MOVE_CANCELLED', vm: source.name, why: 'the log has a later move' })
+        : []
 
     case 'cancel':
       return giveUp(source, { code: 'MOVE_CANCELLED', vm: source.name, why: event.why })

@@ -95,8 +95,12 @@ export class Moves {
   /** Whether the outcome of the move that carried a guest here is still open. */
   isAwaited(vm: VmId, attempt: string): boolean {
     const m = moveOfAttempt(attempt)
-    if (this.#inbound.get(m)?.isOver === false) return true
     // After a restart the source goes on with it.
+    return this.#inbound.get(m)?.isOver === false || this.#isOpen(vm, m)
+  }
+
+  /** As far as this peer has applied the logs. */
+  #isOpen(vm: VmId, m: string): boolean {
     const { mesh, site } = this.#around.agreement
     const { [vm]: move } = mesh.state.moves
     return (move?.m === m && move.state === 'intended') || site.state.vms[vm]?.move?.m === m
@@ -232,6 +236,7 @@ export class Moves {
     this.#resumeMarked()
     this.#resolvePromises()
     this.#resolveArrivals()
+    this.#endSuperseded()
     this.#withdrawAbandoned()
     this.#homes.tick()
     this.#departures.tick()
@@ -332,6 +337,29 @@ export class Moves {
         caughtUp('site', (site) => {
           done()
           if (mesh.ok && site.ok) for (const m of unresolved()) this.#forgotten.add(m)
+        }),
+      ),
+    )
+  }
+
+  /** Moves to this host that were cancelled while it was cut off, and followed by others: no log tells their outcome any more. */
+  #endSuperseded(): void {
+    const { caughtUp } = this.#around
+    const unknown = (): Inbound[] =>
+      [...this.#inbound.values()].filter(
+        ({ destination: { vm, m, phase } }) =>
+          phase !== 'taken' && phase !== 'dropped' && !this.#isOpen(vm, m) && !this.outcomeOf(vm, m),
+      )
+    // One that begins later may be newer than what this peer has caught up with.
+    const asked = new Set(unknown())
+    if (asked.size === 0) return
+    this.#propose('superseded', (done) =>
+      caughtUp('mesh', (mesh) =>
+        caughtUp('site', (site) => {
+          done()
+          if (!mesh.ok || !site.ok || this.#stopped) return
+          for (const each of unknown())
+            if (asked.has(each)) each.feed({ kind: 'outcome', outcome: 'cancelled' })
         }),
       ),
     )

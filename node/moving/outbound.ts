@@ -190,6 +190,8 @@ export class Outbound {
         return this.feed({ kind: 'cancel', why })
       }
     }
+    // Later moves have taken its place in the log, while this host was cut off.
+    if (!has[scope] && this.#seenIn[scope] === generation[scope]) this.feed({ kind: 'superseded' })
   }
 
   #perform(effect: SourceEffect): void {

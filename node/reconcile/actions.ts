@@ -192,10 +192,11 @@ export function makeDisks(local: LocalVm, ports: ActionPorts, isOutdated: boolea
   })
 }
 
+/** The grant goes last: after a crash only it tells that files are left. */
 function endGrant(local: LocalVm, { grants, hypervisor, userData }: ActionPorts, done: Done<void>): void {
   const { vm } = local
-  grants.delete(local, (outcome) =>
-    hypervisor.forget(vm, () => (outcome.ok ? userData.remove(vm, done) : done(outcome))),
+  hypervisor.forget(vm, () =>
+    userData.remove(vm, (outcome) => (outcome.ok ? grants.delete(local, done) : done(outcome))),
   )
 }
 

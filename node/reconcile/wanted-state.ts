@@ -96,14 +96,15 @@ const sameGrant = (a: Grant, b: Grant): boolean =>
 /** The input of plan.ts. */
 export function wantedOf(local: LocalVm, around: Surroundings, nowMs: number): Wanted {
   const record = around.recordOf(local.vm)
+  const agreed = highestEpoch(record, around.endedUnder(local.vm), around.self)
   return {
     wanted: local.hasPoweredOff ? 'stopped' : (local.grant?.wanted ?? 'stopped'),
     grant: local.grant?.epoch,
     promised: local.promise?.epoch,
-    agreed: highestEpoch(record, around.endedUnder(local.vm), around.self),
+    agreed,
     deleting: local.grant?.deleting ?? false,
     moving: around.isMoving(local.vm),
-    held: heldFor(local, around),
+    held: heldFor(local, around, agreed),
     abandoned:
       local.grant === undefined && local.arrival !== undefined && around.isAbandoned(local.vm, local.arrival),
     kill: record?.kill ?? false,
@@ -115,7 +116,7 @@ export function wantedOf(local: LocalVm, around: Surroundings, nowMs: number): W
  * At the source its promise decides: the guest may run again once that is void. At the destination the take does, under whose
  * epoch it runs.
  */
-function heldFor(local: LocalVm, around: Surroundings): Wanted['held'] {
+function heldFor(local: LocalVm, around: Surroundings, agreed: Wanted['agreed']): Wanted['held'] {
   const { vm, grant, machine } = local
   if (machine?.state !== 'held') return undefined
   const { arrived } = machine
@@ -126,6 +127,9 @@ function heldFor(local: LocalVm, around: Surroundings): Wanted['held'] {
     return outcome === 'taken' ? (isTaken(grant, machine) ? 'ours' : 'waits') : 'void'
   }
   const m = promisedTo(local)
+  // The logs keep the newest move only: after later ones the take shows in the epoch.
+  const hasLeft = agreed !== undefined && !agreed.here && compareEpochs(agreed.epoch, machine.epoch) > 0
+  if (m !== undefined && hasLeft) return 'void'
   if (m !== undefined) return around.moveOutcome(vm, m) === 'taken' ? 'void' : 'waits'
   return grant !== undefined && compareEpochs(grant.epoch, machine.epoch) === 0 ? 'ours' : 'void'
 }
