@@ -10,6 +10,7 @@ import { NoLostWrite } from '../checkers/no-lost-write.ts'
 import { Cluster } from '../cluster.ts'
 import { simGuestImage } from '../guest.ts'
 import type { SimHost } from '../host.ts'
+import type { SimPeer } from '../network.ts'
 import { Operators } from '../operators.ts'
 import { type Scenario, Violation } from '../scenario.ts'
 import type { AgreedVms } from './mesh.ts'
@@ -26,6 +27,13 @@ const OLD_MS = { least: 500, range: 4_500 }
 const DOWN_MS = 300
 const REFUSED_MS = { least: 1_000, range: 2_000 }
 const CANCELS_MS = 700
+/** Of the turns: the host ends right after it has offered a VM, whose destination stalls until about its return. */
+const OFFERED_SHARE = 0.3
+const STALL_MS = { least: 1_500, range: 3_000 }
+/** Until the offer has arrived, and the mark of the data folder shows the promise. */
+const OFFER_MS = 100
+/** Shorter than a round trip inside a site. */
+const POLL_MS = 0.2
 
 export const restore: Scenario = {
   name: 'restore',
@@ -39,6 +47,7 @@ export const restore: Scenario = {
     'of a leader',
     'with a grant that was given up since',
     'without a grant that was taken since',
+    'with an offer that is still open',
     'under guests that run',
     'of a host that lost power',
     'nothing noted since',
@@ -73,7 +82,7 @@ export const restore: Scenario = {
     for (let at = AT.faultsEnd; at < AT.faultsEnd + 15_000; at += CANCELS_MS)
       world.after(at, () => operators.cancelAll())
     for (let at = AT.moves; at + TURN_MS < AT.faultsEnd; at += TURN_MS)
-      world.after(at, () => turnBack(cluster, dice.pick(cluster.hosts), moment))
+      world.after(at, () => turnBack(cluster, operators, dice.pick(cluster.hosts), moment))
     return { ...checks(cluster, writes, operators), counts: () => operators.counts() }
   },
 }
@@ -81,7 +90,12 @@ export const restore: Scenario = {
 /** Hosts that were restored and not yet replaced. */
 const refused = new WeakSet<SimHost>()
 
-function turnBack(cluster: Cluster, picked: SimHost, moment: (name: string) => void): void {
+function turnBack(
+  cluster: Cluster,
+  operators: Operators,
+  picked: SimHost,
+  moment: (name: string) => void,
+): void {
   const { world } = cluster
   const dice = world.random(`turn ${world.nowMs}`)
   // A group that loses its majority this way needs a recovery: see scenario role/recover-from-minority.
@@ -89,7 +103,7 @@ function turnBack(cluster: Cluster, picked: SimHost, moment: (name: string) => v
   if (host === undefined) return
   const backup = host.backup()
   const then = heldBy(host)
-  world.after(OLD_MS.least + dice.below(OLD_MS.range), () => {
+  const strike = (): void => {
     // Nothing was written since the backup, or so recently that the mark does not show it yet.
     if (!host.isOutdated(backup)) return moment('nothing noted since')
     const now = heldBy(host)
@@ -112,7 +126,36 @@ function turnBack(cluster: Cluster, picked: SimHost, moment: (name: string) => v
     world.after(DOWN_MS + REFUSED_MS.least + dice.below(REFUSED_MS.range), () =>
       replace(cluster, host, moment),
     )
+  }
+  if (!dice.chance(OFFERED_SHARE)) return void world.after(OLD_MS.least + dice.below(OLD_MS.range), strike)
+  operators.evacuate(host)
+  whenOffered(cluster, host, world.nowMs + OLD_MS.range, (destination) => {
+    moment('with an offer that is still open')
+    // It takes the VM at about the time when its source is back.
+    destination.life.pause()
+    world.after(STALL_MS.least + dice.below(STALL_MS.range), () => destination.life.resume())
+    world.after(OFFER_MS, strike)
   })
+}
+
+/** As soon as the host has promised a VM to a peer that runs, unless that takes too long. */
+function whenOffered(
+  cluster: Cluster,
+  host: SimHost,
+  untilMs: number,
+  then: (destination: SimPeer) => void,
+): void {
+  const { network, world } = cluster
+  const vms = host.node?.context.vms
+  const promise = vms
+    ?.promises()
+    .find(
+      ({ vm, m }) =>
+        m !== undefined && vms.promisedTo(vm) === m && host.node?.context.jobs.get(m)?.phase === 'offering',
+    )
+  const destination = network.peer(promise?.to?.host ?? '')
+  if (destination !== undefined) then(destination)
+  else if (world.nowMs < untilMs) world.after(POLL_MS, () => whenOffered(cluster, host, untilMs, then))
 }
 
 function replace({ world }: Cluster, host: SimHost, moment: (name: string) => void): void {
