@@ -207,7 +207,8 @@ class GroupSelection {
     const planned = this.#planned
     const isSame = planned?.members === members && planned.admitted === admitted
     // The only peer of a site has nobody to choose.
-    const isAlone = admitted.length === 1 && membersOf(members).length === 1
+    const isAlone =
+      admitted.every(({ peer }) => peer === this.#ports.transport.self) && membersOf(members).length === 1
     if (isSame && (isAlone || nowMs - planned.atMs < QUIET_MS)) return
     this.#planned = { members, admitted, atMs: nowMs }
     this.update()
