@@ -46,7 +46,7 @@ let newestEncoded: Passed | undefined
 let arriving: Passed | undefined
 
 /** A frame on its way: `bytes` that the sender cannot change any more. `arrive` is called before the receiver decodes them. */
-export function inFlight(frame: Uint8Array): { readonly bytes: Uint8Array; arrive(): void } {
+export function inFlight(frame: Uint8Array): { readonly bytes: Uint8Array; readonly arrive: () => void } {
   const passed = newestEncoded?.frame === frame ? newestEncoded : undefined
   newestEncoded = undefined
   return { bytes: passed?.frame ?? new Uint8Array(frame), arrive: () => void (arriving = passed) }
