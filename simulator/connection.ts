@@ -97,7 +97,7 @@ export class Connection {
   carryOn(protocol: string, from: End, bytes: number, run: () => void): void {
     const { world } = this.#wire
     const openMs = this.openStream(protocol, from)
-    // Also in the very moment of opening: behind those that have waited.
+    // A frame sent in the very moment of opening is scheduled too, so that it does not overtake those that have waited.
     if (world.nowMs > openMs) this.carry(from, bytes, false, run)
     else world.at(openMs, () => from.life.alive && this.carry(from, bytes, false, run))
   }

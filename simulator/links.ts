@@ -124,7 +124,7 @@ export class Links {
       site.receivedBytes += headersBytes
     }
     const sent = occupy(from.site.up, nowMs, bytes, bulk)
-    // Both queues are entered now. With the time of its arrival a frame from afar would hold up later ones from nearby.
+    // The downlink is occupied from now on, not from the arrival: else a frame from afar would hold up later ones from nearby.
     const due = Math.max(sent, occupy(to.site.down, nowMs, bytes, bulk)) + latency
     if (!this.#isLost(from, to, bytes)) return due
     return this.#options.drops && !bulk ? undefined : due + retransmitMs(latency)
@@ -193,7 +193,7 @@ export class Links {
     if (a.site !== b.site) for (const { site } of [a, b]) this.#pingsOf(site).connections += change
   }
 
-  /** Those between the site and others. */
+  /** The number of open connections between the site and others. */
   connections(site: string): number {
     return this.#site(site).pings.connections
   }

@@ -45,7 +45,7 @@ export class SimNetwork {
   readonly records: Records
   /** Delivered frames and bytes, and how often a peer was blamed for a frame. */
   readonly counts = { frames: 0, bytes: 0, blames: 0 }
-  /** A short cut stands for one of hours: who fails to reach a peer dials as rarely as it would by then. */
+  /** While true, one failed dial makes a peer wait its longest time between dials. A cut of seconds then ends like one of hours. */
   isCutLong = false
   readonly #peers = new Map<PeerId, SimPeer>()
   /** Hosts without power, which do not even refuse a connection. */

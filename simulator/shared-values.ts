@@ -6,7 +6,7 @@
  *   decoded   what is read from the same bytes: records of known peers, reports that are sent to all, the mesh's state.
  *             The state is changed in place, so each peer gets objects of its own, except for its peers and sites.
  *             What is shared is frozen: a change would reach other peers, and throws.
- *   passed    the receiver of a probe or a Raft message gets the checked copy from which its frame was made, undecoded
+ *   passed    the receiver of a probe or a Raft message gets the object that was encoded, and does not decode the frame
  */
 import { shareDecoded } from '../protocols/codec.ts'
 import { message as membership } from '../protocols/membership/messages.ts'
@@ -39,7 +39,10 @@ const SHARED: ReadonlyMap<string, boolean> = new Map([
 /** By the memory in which the frame is, because each reader has a view of its own; then by codec and place. */
 const decoded = new WeakMap<ArrayBufferLike, Map<string, unknown>>()
 
-/** Most frames are of these. Nobody changes their bytes, and they read the same at every feature level. */
+/**
+ * Codecs whose messages reach the receiver without being decoded, which saves time because most frames are theirs. That is safe:
+ * no peer writes into these frames, and none of their fields depends on the feature level.
+ */
 const PASSED: ReadonlySet<string> = new Set([membership.name, raft.name])
 type Passed = { readonly frame: Uint8Array; readonly value: unknown }
 let newestEncoded: Passed | undefined

@@ -289,7 +289,7 @@ export function stepSource(source: Source, event: SourceEvent): SourceEffect[] {
       return settle(source, event.outcome, event.why)
 
     case 'superseded':
-      // The answer to a cancel tells whether it was taken. If so, it has moved on from there, and its destination says no more.
+      // The log's answer to a cancel tells whether the VM was taken. If it was, it has moved on since, and no `running` will come.
       if (source.phase === 'taken') source.phase = 'done'
       return source.phase === 'offering'
         ? giveUp(source, { code: 'MOVE_CANCELLED', vm: source.name, why: 'the log has a later move' })

@@ -206,7 +206,7 @@ class GroupSelection {
     const nowMs = this.#ports.clock.nowMs()
     const planned = this.#planned
     const isSame = planned?.members === members && planned.admitted === admitted
-    // The only peer of a site has nobody to choose.
+    // When this peer is the only member and the only candidate, a new plan would be the same until one of those lists changes.
     const isAlone =
       admitted.every(({ peer }) => peer === this.#ports.transport.self) && membersOf(members).length === 1
     if (isSame && (isAlone || nowMs - planned.atMs < QUIET_MS)) return

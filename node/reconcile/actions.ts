@@ -192,7 +192,7 @@ export function makeDisks(local: LocalVm, ports: ActionPorts, isOutdated: boolea
   })
 }
 
-/** The grant goes last: after a crash only it tells that files are left. */
+/** The grant is deleted last: after a crash it is the only sign that files of the VM are left. */
 function endGrant(local: LocalVm, { grants, hypervisor, userData }: ActionPorts, done: Done<void>): void {
   const { vm } = local
   hypervisor.forget(vm, () =>

@@ -31,7 +31,7 @@ const makeKad = kadDHT({
   initialQuerySelfInterval: 1_000,
   // Several paths guard against peers that lie, which admitted ones do not. One path ends sooner, and dials fewer strangers.
   disjointPaths: 1,
-  // All that a lookup has to ask at a time, so that none waits for a far peer's answer.
+  // Questions in flight for one lookup: so many that none has to wait until a far peer has answered.
   alpha: 40,
   // This peer's records are renewed below (REPROVIDE_MS); this only drops records of others that expired.
   reprovide: { validity: VALID_MS, interval: REPROVIDE_MS, threshold: 0 },
@@ -45,8 +45,8 @@ export function kademlia(components: Parameters<typeof makeKad>[0]): KadDHT {
 }
 
 /**
- * kad-dht looks up random keys every five minutes to fill its table. That dials strangers, and the connections stay: in a large mesh a
- * peer would end with a thousand. The table is full without it, from the kept peers (kept-peers.ts) and the lookup of its own id.
+ * kad-dht looks up random keys every five minutes to fill its table. That dials strangers, and the connections stay: in a large mesh they
+ * would grow to the limit of connections. The table is full without it, from the kept peers (kept-peers.ts) and the lookup of its own id.
  */
 function withoutRefresh(kad: KadDHT): void {
   const { routingTableRefresh } = kad as unknown as { routingTableRefresh: { refreshTable?: () => void } }

@@ -16,7 +16,7 @@ type Data = Parameters<MessageStream['send']>[0]
 const JOINED_BYTES_MAX = 16 * 1024
 /** A quarter of a stream's smallest window. */
 const HELD_BYTES_MAX = 64 * 1024
-/** A sender does not miss so little, however long it waits. An idle connection would send a packet for each message that it gets. */
+/** Less than this is held back without a time limit: the sender has enough window left, and each update would cost a packet. */
 const OWED_BYTES_MIN = 16 * 1024
 /** Less than a round trip between sites: a sender whose window is nearly used up waits no longer than that. */
 const HELD_MS = 5

@@ -59,7 +59,7 @@ export class Gate {
     )
   }
 
-  /** With those that are blocked for a while. The same object until `allow` is called. */
+  /** All allowed peers, also those that are blocked for a while. It is the same object until `allow` is called. */
   get allowed(): ReadonlyMap<PeerId, unknown> {
     return this.#allowed
   }

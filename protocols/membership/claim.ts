@@ -1,7 +1,7 @@
 /**
- * What is said of one member, and which of two claims about it wins: the higher incarnation, then the worse state. So only
- * the member itself can refute a claim, with a new incarnation. A member of which this peer has not heard since it
- * started is `unknown`; any claim replaces that.
+ * A claim says in which state a member is, and at which incarnation. Of two claims the one with the higher incarnation wins; if those
+ * are equal, the one with the worse state does. Only the member itself raises its incarnation, so only it can refute a claim.
+ * A member is `unknown` until this peer hears of it after its start; any claim replaces that.
  */
 import type { State, Update } from './messages.ts'
 import { NO_SLOT, peerAt, type Roster, type Slot, slotOf } from './roster.ts'
@@ -13,7 +13,7 @@ const STANDINGS = ['unknown', 'alive', 'suspect', 'unreachable', 'lost'] as cons
 export const RANK = { unknown: 0, alive: 1, suspect: 2, unreachable: 3, lost: 4 } as const
 export const standingOf = (rank: number): Standing => STANDINGS[rank] as Standing
 
-/** `by`: who accuses a suspect; NO_SLOT when that is not known. */
+/** `by` is the peer that suspects the member. It is NO_SLOT in other states, and when the claim names no known peer. */
 export type Claim = {
   readonly slot: Slot
   readonly rank: number
@@ -40,7 +40,7 @@ export const claimOf = (roster: Roster, { peer, state, incarnation, by }: Update
   by: slotOf(roster, by),
 })
 
-/** Not for a member that is unknown. */
+/** The claim as messages carry it. They cannot say that a member is `unknown`. */
 export function updateOf(roster: Roster, { slot, rank, incarnation, by }: Claim): Update {
   const [peer, state] = [peerAt(roster, slot), standingOf(rank) as State]
   return by === NO_SLOT ? { peer, state, incarnation } : { peer, state, incarnation, by: peerAt(roster, by) }

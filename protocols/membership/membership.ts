@@ -195,7 +195,7 @@ function handleClaim(m: Membership, from: Slot, reported: Claim, out: Effect[]):
  */
 function handleClaimAboutSelf(m: Membership, { slot, rank, incarnation }: Claim): void {
   if (incarnation < incarnationOf(m)) return spread(m.rumours, slot, 'again')
-  // A higher one is from before a restart of this peer.
+  // `alive` needs no answer, unless its incarnation is higher than this peer's: then it is from before a restart.
   if (rank === RANK.alive && incarnation === incarnationOf(m)) return
   m.members.incarnations[slot] = incarnation + 1
   spread(m.rumours, slot, 'new')

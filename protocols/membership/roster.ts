@@ -1,6 +1,6 @@
 /**
  * The admitted peers, numbered. What membership knows of them is in arrays, by these numbers: after a cut a peer of a large mesh hears of a
- * thousand members, each of them dozens of times. A roster never changes; other peers make a new one.
+ * thousand members, each of them dozens of times. A roster never changes: a new one is made when peers are admitted or removed.
  */
 import type { PeerId } from '../ids.ts'
 import { hashOf } from '../rendezvous.ts'

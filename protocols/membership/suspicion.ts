@@ -47,7 +47,7 @@ export function lastAccuser({ accusers }: Suspicions, slot: Slot): Slot {
   return accusers[at] as Slot
 }
 
-/** @param moved The new slots, by the old ones. In the place of an accuser that is no member any more stands the suspect. */
+/** @param moved The new slots, by the old ones. An accuser that was removed is replaced by the suspect, so that their number stays. */
 export function copySuspicion(from: Suspicions, old: Slot, to: Suspicions, moved: readonly Slot[]): void {
   const slot = moved[old] as Slot
   to.untilMs[slot] = from.untilMs[old] as number

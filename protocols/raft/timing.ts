@@ -15,8 +15,8 @@
  * Tail and median are those of the slowest link that a majority needs. A needless election takes several late links at
  * once, one more than a minority. The tail is the quantile at which that happens less than once in a hundred days.
  *
- * While a large group has only a bare majority, one late link is enough. But then no other leader could be elected either, so it waits
- * for two retransmissions.
+ * While a group of five or more has only a bare majority, one late link starts an election. A short timeout is of no use then: if the
+ * leader died, the rest could elect no other. So the timeout is raised to outlast two retransmissions.
  *
  * A timing that is too short is raised at once, because the next election might fail. A timing that is too long is
  * lowered by half at a time, each time after a new window of round trips, because few samples say little about a tail.
@@ -47,7 +47,7 @@ const SAMPLES_MIN = 128
 /** A slow link shows in a few samples. */
 const SAMPLES_SLOW = 8
 
-/** Answers over each other link, after which a voter that has not answered is taken to be away: more than a second. */
+/** A silent voter counts as away once each of the others has answered this many heartbeats, which takes more than a second. */
 const SAMPLES_AWAY = 24
 /** TCP sends a lost packet again after 200 ms at the earliest, and then after twice that. */
 const RETRANSMISSIONS_MS = 600

@@ -96,7 +96,7 @@ export class Scene {
     return this.world.nowMs - startMs
   }
 
-  /** @param fitted The groups whose timing matters. Those of the sites cost a tenth more CPU time with theirs. */
+  /** @param fitted The groups whose timing is fitted to the links. Each then sends more heartbeats, which slows the simulation. */
   form(fitted: readonly GroupName[]): void {
     let isFormed = false
     this.cluster.resume(() => (isFormed = true))

@@ -55,7 +55,7 @@ export function explainMajority(scene: Scene, notes: Notes, { seats, stops }: Ma
   explainLines(scene, notes, seats)
 }
 
-/** Of the lines in the file, which the peers know by `raft.uplink` only. */
+/** Notes which lines of the file would stop the mesh, and that real peers must be told their line with `raft.uplink`. */
 function explainLines({ plan, world }: Scene, notes: Notes, seats: readonly Seat[]): void {
   const stopping = plan.lines.filter(({ sites, alone }) => {
     const behind = seats.filter(({ site }) => sites.includes(site)).length
