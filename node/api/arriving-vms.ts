@@ -2,7 +2,7 @@
  * VMs that have moved to another site, until that site reports them. After the take, the old site's log forgets a VM at once, while the new
  * site's log and digest have it seconds later; the mesh's log has it all the time.
  */
-import type { MeshMove } from '../state/mesh.ts'
+import type { MeshMove, MeshState } from '../state/mesh.ts'
 import { homeOf } from '../state/mesh.ts'
 import { deletedUnder } from '../state/site.ts'
 import type { Context } from './context.ts'
@@ -10,12 +10,16 @@ import type { Context } from './context.ts'
 /** `site`: where to show it. */
 export type ArrivingVm = { readonly move: MeshMove; readonly site: string; readonly isHere: boolean }
 
+/** The moves that have brought their VM to the site that is its home now. */
+export const movesHome = (state: MeshState): MeshMove[] =>
+  Object.values(state.moves).filter(
+    (move) => move.state === 'taken' && homeOf(state, move.vm).site === move.to,
+  )
+
 /** @param isListed Whether a site has reported the VM, old or new. */
 export function arrivingVms(context: Context, isListed: (vm: string) => boolean): ArrivingVm[] {
-  const { mesh } = context.agreement
-  return Object.values(mesh.state.moves).flatMap((move) => {
-    const isHome = move.state === 'taken' && homeOf(mesh.state, move.vm).site === move.to
-    if (!isHome || isListed(move.vm)) return []
+  return movesHome(context.agreement.mesh.state).flatMap((move) => {
+    if (isListed(move.vm)) return []
     const seen = reportOf(context, move)
     if (seen === 'deleted') return []
     const isHere = seen === 'incomplete'

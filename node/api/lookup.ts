@@ -5,8 +5,7 @@
 import type { Failure } from '../../protocols/errors.ts'
 import type { PeerId, VmId } from '../../protocols/ids.ts'
 import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
-import { homeOf } from '../state/mesh.ts'
-import { onceEach } from './arriving-vms.ts'
+import { movesHome, onceEach } from './arriving-vms.ts'
 import type { Context } from './context.ts'
 
 type Named = { readonly id: string; readonly name: string; readonly site: string }
@@ -79,11 +78,8 @@ function allPeers({ agreement }: Context): FoundPeer[] {
 
 /** VMs that the mesh's log has given to another site. That site's digest may name them only minutes later. */
 function takenVms({ agreement: { mesh }, config }: Context): FoundVm[] {
-  return Object.values(mesh.state.moves)
-    .filter(
-      ({ state, to, vm }) =>
-        state === 'taken' && to !== config.identity.site && homeOf(mesh.state, vm).site === to,
-    )
+  return movesHome(mesh.state)
+    .filter(({ to }) => to !== config.identity.site)
     .map(({ host, name, to, vm }) => ({
       id: vm,
       name,
@@ -97,14 +93,15 @@ export const findReportedVm = (context: Context, typed: string): Outcome<FoundVm
   find('vm', typed, allVms(context), context.config.identity.siteName)
 
 export function findVm(context: Context, typed: string): Outcome<FoundVm> {
-  const found = findReportedVm(context, typed)
-  if (found.ok || found.failure.code !== 'NOT_FOUND') return found
+  const { siteName } = context.config.identity
   const known = allVms(context)
-  // One that its new site reports may have another name by now.
+  const found = find('vm', typed, known, siteName)
+  if (found.ok || found.failure.code !== 'NOT_FOUND') return found
+  // A VM that its new site reports may have been renamed there, so the name in its move no longer counts.
   const unreported = takenVms(context).filter(
     (vm) => !known.some(({ id, siteId }) => id === vm.id && siteId === vm.siteId),
   )
-  return find('vm', typed, unreported, context.config.identity.siteName)
+  return find('vm', typed, unreported, siteName)
 }
 
 export const findPeer = (context: Context, typed: string): Outcome<FoundPeer> =>

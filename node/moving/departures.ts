@@ -18,7 +18,7 @@ import { SingleFlight } from '../single-flight.ts'
 import { homeOf } from '../state/mesh.ts'
 import { generationOf } from '../state/recovery.ts'
 import { deletedUnder } from '../state/site.ts'
-import { outcomeOf, type Surroundings } from './outcome.ts'
+import { catchUpWithBoth, outcomeOf, type Surroundings } from './outcome.ts'
 
 /** The move itself asks each second for its first minute. After that the new host has been out of reach for long. */
 const ASK_MS = 10_000
@@ -118,21 +118,18 @@ export class Departures {
 
   /** Once this peer has caught up with both logs. A promised VM stays off until its move is cancelled there. */
   #presentUnknown(): void {
-    const { agreement, caughtUp, events, self, vms } = this.#around
+    const { agreement, events, self, vms } = this.#around
     this.#proposals.run('present', (done) =>
-      caughtUp('mesh', (mesh) =>
-        caughtUp('site', (site) => {
-          const isCurrent = mesh.ok && site.ok && !this.#stopped
-          const next = isCurrent && vms.grants().find((each) => this.#isUnknown(each))
-          if (!next) return done()
-          const { vm, name } = next
-          const generation = generationOf(agreement.site.state)
-          presentToSite(agreement, { host: self, generation, held: next }, ({ ok }) => {
-            done()
-            if (ok) events.record('vm-presented', { vm, name })
-          })
-        }),
-      ),
+      catchUpWithBoth(this.#around, (isCurrent) => {
+        const next = isCurrent && !this.#stopped && vms.grants().find((each) => this.#isUnknown(each))
+        if (!next) return done()
+        const { vm, name } = next
+        const generation = generationOf(agreement.site.state)
+        presentToSite(agreement, { host: self, generation, held: next }, ({ ok }) => {
+          done()
+          if (ok) events.record('vm-presented', { vm, name })
+        })
+      }),
     )
   }
 }

@@ -13,7 +13,7 @@ import type { SiteVm } from '../state/site.ts'
 import { Departures } from './departures.ts'
 import { Homes } from './homes.ts'
 import { Inbound } from './inbound.ts'
-import { outcomeOf, raiseCommand, type Surroundings } from './outcome.ts'
+import { catchUpWithBoth, outcomeOf, raiseCommand, type Surroundings } from './outcome.ts'
 import { Outbound } from './outbound.ts'
 import { Reservations } from './reservations.ts'
 
@@ -99,7 +99,7 @@ export class Moves {
     return this.#inbound.get(m)?.isOver === false || this.#isOpen(vm, m)
   }
 
-  /** As far as this peer has applied the logs. */
+  /** Whether this peer's copies of the logs have the move as undecided. */
   #isOpen(vm: VmId, m: string): boolean {
     const { mesh, site } = this.#around.agreement
     const { [vm]: move } = mesh.state.moves
@@ -302,7 +302,7 @@ export class Moves {
    * log is asked to cancel it, once this peer has caught up with both.
    */
   #resolvePromises(): void {
-    const { caughtUp, self, vms, agreement } = this.#around
+    const { self, vms, agreement } = this.#around
     const unresolved = (): { vm: SiteVm; m: string; site: string; host: PeerId }[] =>
       vms.promises().flatMap(({ vm: id, m, to }) => {
         const vm = agreement.site.state.vms[id]
@@ -311,20 +311,14 @@ export class Moves {
         return isKnown || this.outcomeOf(id, m) !== undefined ? [] : [{ vm, m, ...to }]
       })
     if (unresolved().length === 0) return
-    this.#propose('promises', (done) =>
-      caughtUp('mesh', (mesh) =>
-        caughtUp('site', (site) => {
-          done()
-          if (!mesh.ok || !site.ok || this.#stopped) return
-          for (const { vm, ...to } of unresolved()) this.#resume(vm, to, 'no log knows of it any more')
-        }),
-      ),
-    )
+    this.#whenCaughtUp('promises', () => {
+      for (const { vm, ...to } of unresolved()) this.#resume(vm, to, 'no log knows of it any more')
+    })
   }
 
   /** A move to this host that was cancelled while this peer was down may have been followed by others. */
   #resolveArrivals(): void {
-    const { caughtUp, vms } = this.#around
+    const { vms } = this.#around
     const unresolved = (): string[] => {
       const open = vms.arrivals().filter(({ vm, m }) => !this.isAwaited(vm, m) && !this.outcomeOf(vm, m))
       return open.map(({ m }) => m)
@@ -332,37 +326,24 @@ export class Moves {
     const found = new Set(unresolved())
     for (const m of this.#forgotten) if (!found.has(m)) this.#forgotten.delete(m)
     if (found.size === this.#forgotten.size) return
-    this.#propose('arrivals', (done) =>
-      caughtUp('mesh', (mesh) =>
-        caughtUp('site', (site) => {
-          done()
-          if (mesh.ok && site.ok) for (const m of unresolved()) this.#forgotten.add(m)
-        }),
-      ),
-    )
+    this.#whenCaughtUp('arrivals', () => {
+      for (const m of unresolved()) this.#forgotten.add(m)
+    })
   }
 
   /** Moves to this host that were cancelled while it was cut off, and followed by others: no log tells their outcome any more. */
   #endSuperseded(): void {
-    const { caughtUp } = this.#around
     const unknown = (): Inbound[] =>
       [...this.#inbound.values()].filter(
         ({ destination: { vm, m, phase } }) =>
           phase !== 'taken' && phase !== 'dropped' && !this.#isOpen(vm, m) && !this.outcomeOf(vm, m),
       )
-    // One that begins later may be newer than what this peer has caught up with.
+    // Only those that are here now: a move that begins while this peer catches up may not be in its logs yet.
     const asked = new Set(unknown())
     if (asked.size === 0) return
-    this.#propose('superseded', (done) =>
-      caughtUp('mesh', (mesh) =>
-        caughtUp('site', (site) => {
-          done()
-          if (!mesh.ok || !site.ok || this.#stopped) return
-          for (const each of unknown())
-            if (asked.has(each)) each.feed({ kind: 'outcome', outcome: 'cancelled' })
-        }),
-      ),
-    )
+    this.#whenCaughtUp('superseded', () => {
+      for (const each of unknown()) if (asked.has(each)) each.feed({ kind: 'outcome', outcome: 'cancelled' })
+    })
   }
 
   /** Intents of this host without a move: it was killed before it marked the VM, or the intent was committed too late. */
@@ -382,6 +363,16 @@ export class Moves {
     const promise = this.#around.vms.promiseOf(vm)
     if (promise?.m === m) return promise.generation ?? 0
     return this.#around.doubt(vm) === undefined ? generationOf(this.#around.agreement[log].state) : 0
+  }
+
+  /** Runs `then` once this peer has caught up with both logs. If it cannot, the next tick asks again. */
+  #whenCaughtUp(name: string, then: () => void): void {
+    this.#propose(name, (done) =>
+      catchUpWithBoth(this.#around, (isCurrent) => {
+        done()
+        if (isCurrent && !this.#stopped) then()
+      }),
+    )
   }
 
   #propose(name: string, run: (done: () => void) => void): void {

@@ -84,3 +84,8 @@ export function raiseCommand({ agreement, site }: Surroundings, vm: VmId): SiteC
   if (home?.unsafe !== true || home.site !== site || record === undefined) return undefined
   return compareHomes(home.epoch, record.epoch) > 0 ? { kind: 'vm-raise', vm, epoch: home.epoch } : undefined
 }
+
+/** Calls `then` once this peer has applied all that the mesh and its site had committed, or with false when it cannot. */
+export function catchUpWithBoth({ caughtUp }: Surroundings, then: (isCurrent: boolean) => void): void {
+  caughtUp('mesh', (mesh) => caughtUp('site', (site) => then(mesh.ok && site.ok)))
+}

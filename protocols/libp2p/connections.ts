@@ -244,8 +244,7 @@ export class Connections {
     try {
       const connection = await this.#dialEither(peer, dial, startedMs)
       // A peer that closes the connection at once refuses this one: the back-off is that of a failed dial.
-      const isBrief = (): boolean => Date.now() - connection.timeline.open < GOOD_CONNECTION_MS
-      connection.addEventListener('close', () => isBrief() && this.#failed(dial), { once: true })
+      connection.addEventListener('close', () => isBrief(connection) && this.#failed(dial), { once: true })
       return connection
     } catch {
       this.#failed(dial)
@@ -266,7 +265,7 @@ export class Connections {
   /** Whichever end has dialled it: earlier failures say nothing about the next dial once a connection has lasted. */
   #ended(connection: Connection): void {
     const dial = this.#dials.get(connection.remotePeer.toString())
-    if (dial === undefined || Date.now() - connection.timeline.open < GOOD_CONNECTION_MS) return
+    if (dial === undefined || isBrief(connection)) return
     dial.failures = 0
     dial.notBeforeMs = 0
     dial.keepFromMs = undefined
@@ -392,6 +391,8 @@ export class Connections {
     relayed.close().catch(() => relayed.abort(new Error('there is a direct one')))
   }
 }
+
+const isBrief = ({ timeline }: Connection): boolean => Date.now() - timeline.open < GOOD_CONNECTION_MS
 
 /** Suffixes of the protocol id for frames, requests and channels; libp2p refuses those that are not served. */
 export const FRAME = '/frame'

@@ -13,6 +13,7 @@ import {
 import { peerIdFromPrivateKey } from '@libp2p/peer-id'
 import { multiaddr } from '@multiformats/multiaddr'
 import { stack } from '../../../protocols/libp2p/stack.ts'
+import { HANDSHAKE_ROUND_TRIPS } from '../../../simulator/connection.ts'
 import type { Links, Port } from '../../../simulator/links.ts'
 import type { World } from '../../../simulator/world.ts'
 import { type Carry, streamPair } from './stream.ts'
@@ -28,8 +29,6 @@ export type Wire = {
 
 /** Keeps arrivals in order when sums of fractions are rounded. */
 const ORDER_MS = 1e-3
-/** TCP, TLS and the multiplexer. */
-const HANDSHAKE_ROUND_TRIPS = 3
 /** Protocol names that multistream-select sends each way before a stream can be used. */
 const SELECT_BYTES = 60
 
