@@ -246,17 +246,20 @@ const rollingRestart = scenario({
   end: (cluster) => expectRunning(cluster, 5),
 })
 
+/** The leader replaces a voter for a better spread only after a minute. That must be over before the voters are noted. */
+const SPREAD_MS = 45_000
+
 const flap = scenario({
   name: 'flap-does-not-churn',
   summary: 'a voter and a standby flap every few seconds, and the voters stay the same',
-  virtualMs: 120_000,
+  virtualMs: 120_000 + SPREAD_MS,
   peers: 7,
   sites: (peers) => [2, 1, 1, 1, 1, Math.max(1, peers - 6)],
   moments: ['voter flapped', 'spare flapped'],
   mayFail: true,
   run(world, cluster, moment) {
     let before: string[] = []
-    world.after(SETTLED_MS + 1_000, () => {
+    world.after(SETTLED_MS + SPREAD_MS + 1_000, () => {
       const voters = votersOf(cluster)
       before = voters.map(({ terms }) => terms.name)
       const leads = (host: SimHost): boolean => host.node?.context.agreement.mesh.role === 'leader'
@@ -268,7 +271,7 @@ const flap = scenario({
       ] as const) {
         if (host === undefined) continue
         const blink = (): void => {
-          if (world.nowMs > 105_000) return
+          if (world.nowMs > 105_000 + SPREAD_MS) return
           moment(name)
           const others = cluster.hosts.filter((each) => each !== host)
           for (const other of others) cluster.network.cut(host.terms.id, other.terms.id)
@@ -280,7 +283,7 @@ const flap = scenario({
         blink()
       }
     })
-    world.after(118_000, () => {
+    world.after(118_000 + SPREAD_MS, () => {
       const after = votersOf(cluster).map(({ terms }) => terms.name)
       if (before.join(' ') !== after.join(' '))
         throw new Violation('no churn', `${before.join(' ')} voted, ${after.join(' ')} do`)
