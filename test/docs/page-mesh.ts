@@ -3,7 +3,7 @@
  * and `heron`, a second host of harbour. Real peers and guests on loopback. A shell runs each command as the page shows it:
  * `godwit` talks to the peer of one host, and `ssh root@HOST` runs a command at another host of this mesh.
  */
-import { execFile } from 'node:child_process'
+import { execFile, execFileSync } from 'node:child_process'
 import { cpSync, existsSync, mkdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
@@ -50,6 +50,9 @@ export class PageMesh {
   readonly #peers = new Map<Host, Peer>()
 
   async open(): Promise<void> {
+    // Some commands move a running guest, which peers refuse to do with QEMU before 9.0 and without KVM.
+    const qemu = execFileSync(join(import.meta.dirname, '../guest/qemu-10.sh'), { encoding: 'utf8' }).trim()
+    process.env['PATH'] = `${qemu}:${process.env['PATH']}`
     for (const [name, site] of [
       ['quay', 'harbour'],
       ['heron', 'harbour'],
