@@ -72,7 +72,8 @@ export type Failure =
   /** `why`: `unknown` while the peer has not read the mesh's log. */
   | { code: 'VIEWER_REFUSED'; why: 'missing' | 'invalid' | 'unknown' }
   /** A request or proposal of another peer. `allowed`: a key of ALLOWED. */
-  | { code: 'FORBIDDEN'; what: string; peer: string; allowed: string }
+  /** `isFinal`: the refusal is the decision of a group, and not what one peer happens to know. */
+  | { code: 'FORBIDDEN'; what: string; peer: string; allowed: string; isFinal?: boolean }
   /** `by` is empty if the log does not name the remover; `at` is ISO 8601; `site`: the former site of this peer. */
   | { code: 'REMOVED'; by: string; at: string; site: string }
   | { code: 'PEER_IN_USE'; peer: string; vms: string[] }

@@ -4,6 +4,7 @@
  *
  *   (none) ──the leader of that site asks this peer to keep one──▶ kept: follows any peer of that site
  *   kept ──the copy is fresh, and the log does not name this peer──▶ deleted with its records
+ *   kept ──the site's leader refuses this peer the log: it was replaced while it was away──▶ deleted with its records
  *   kept ──the site is lost; `raft recover --group site/NAME` here, with the peer stopped──▶ leads, as the only voter
  *   leads ──a host of the site returns──▶ that host learns, catches up and votes; then this peer leaves (voter-selection.ts)
  *
@@ -121,12 +122,13 @@ export class SiteCopies {
     around.opened(group)
   }
 
-  /** A fresh copy whose log does not name this peer was given up by its site. */
+  /** A site that has given up a copy says so in its log. A peer that misses that entry may not read it later. */
   #isNeeded(group: SiteGroup): boolean {
     const { peer } = this.#identity
-    if (group.appliedIndex === 0 || group.isMember(peer)) return true
-    const isFresh = this.#surroundings().following.followed(group.name).ageMs < FOLLOW_ADRIFT_MS
-    return !isFresh || group.state.copies?.includes(peer) === true
+    if (group.isMember(peer)) return true
+    const { ageMs, isDismissed } = this.#surroundings().following.followed(group.name)
+    if (ageMs >= FOLLOW_ADRIFT_MS) return !isDismissed
+    return group.appliedIndex === 0 || group.state.copies?.includes(peer) === true
   }
 
   #delete({ name }: SiteGroup): void {

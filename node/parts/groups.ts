@@ -200,6 +200,7 @@ export class Groups {
           this.#around.network.permissions.mayFollow(peer, this.copies.get(group) ?? own)
         )
       },
+      speaksFor: (group) => group === site.name && site.role === 'leader' && this.backups.isSettled(group),
     }
     return new LogFollowers(this.#config.identity.mesh, [mesh, site], knowledge, this.#ports)
   }

@@ -22,7 +22,7 @@ import type { Entry, Snapshot } from '../../protocols/raft/types.ts'
 import { isUnknown } from '../../protocols/shape.ts'
 import type { Transport } from '../../protocols/transport.ts'
 
-/** The each of a group that following needs. */
+/** The part of a group that following needs. */
 export type Followable = {
   readonly name: string
   /** Set while this version cannot apply the log: the peer then neither follows nor serves it. */
@@ -50,12 +50,19 @@ export type Knowledge = {
   isWide(group: string): boolean
   /** Whether a peer may read the group's log from this peer. */
   mayFollow(group: string, peer: PeerId): boolean
+  /** Whether this peer leads the group with a log that is known not to be from a backup. */
+  speaksFor(group: string): boolean
 }
 
 type Ports = { readonly clock: Clock; readonly transport: Transport }
 
-/** From which peer a group is followed, and how old its state may be. */
-export type Followed = { readonly source: PeerId; readonly ageMs: number }
+export type Followed = {
+  readonly source: PeerId
+  /** How old the state may be. */
+  readonly ageMs: number
+  /** The group's leader has refused this peer its log, and no peer has served it since. */
+  readonly isDismissed: boolean
+}
 
 export class LogFollowers {
   readonly #followers: Map<string, LogFollower>
@@ -72,11 +79,9 @@ export class LogFollowers {
         const ask = followAsk.decode(frame)
         const found = this.#followers.get(ask.group)
         if (found === undefined) return reply(failed({ code: 'NOT_FOUND', what: 'group', name: ask.group }))
-        if (!knowledge.mayFollow(ask.group, from))
-          return reply(
-            failed({ code: 'FORBIDDEN', what: `the log of ${ask.group}`, peer: from, allowed: 'copies' }),
-          )
-        found.answer(from, ask, reply)
+        if (knowledge.mayFollow(ask.group, from)) return found.answer(from, ask, reply)
+        const [what, isFinal] = [`the log of ${ask.group}`, knowledge.speaksFor(ask.group)]
+        reply(failed({ code: 'FORBIDDEN', what, peer: from, allowed: 'copies', isFinal }))
       },
     })
   }
@@ -109,7 +114,7 @@ export class LogFollowers {
 
   /** From which peer this one gets a group's log, and how old its copy is: 0 while this peer hears the leader itself. */
   followed(group: string): Followed {
-    return this.#followers.get(group)?.followed() ?? { source: '', ageMs: Infinity }
+    return this.#followers.get(group)?.followed() ?? { source: '', ageMs: Infinity, isDismissed: false }
   }
 }
 
@@ -129,6 +134,7 @@ class LogFollower {
   /** When the candidates were last ranked, and whether connections have changed since. */
   #rankedMs = -Infinity
   #isOutdated = true
+  #isDismissed = false
   #stopped = false
 
   constructor(cluster: string, group: Followable, knowledge: Knowledge, ports: Ports) {
@@ -185,7 +191,7 @@ class LogFollower {
   }
 
   followed(): Followed {
-    return { source: this.#follower.source, ageMs: this.#ageMs() }
+    return { source: this.#follower.source, ageMs: this.#ageMs(), isDismissed: this.#isDismissed }
   }
 
   #ageMs(): number {
@@ -233,6 +239,7 @@ class LogFollower {
   #ask({ to, serial, ask, timeoutMs }: follower.Effect & { kind: 'ask' }): void {
     this.#ports.transport.request(to, FOLLOW, followAsk.encode(ask), timeoutMs, (outcome) => {
       if (this.#stopped) return
+      this.#isDismissed = !outcome.ok && (this.#isDismissed || isFinalRefusal(outcome.failure))
       if (outcome.ok) this.#hear(to, serial, outcome.value)
       else this.#feed({ kind: 'failed', serial })
       this.update()
@@ -290,6 +297,8 @@ const AGE_MS_MAX = 365 * 86_400_000
 const RANK_MS_MIN = 250
 const RANK_MS_MAX = 2_000
 const STOPPING: Failure = { code: 'STOPPING', peer: 'this peer' }
+
+const isFinalRefusal = (failure: Failure): boolean => failure.code === 'FORBIDDEN' && failure.isFinal === true
 
 const positionOf = (group: Followable): Position => {
   const { generation, log } = group.held()

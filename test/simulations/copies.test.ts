@@ -90,6 +90,17 @@ test('a removed peer that keeps a copy is replaced, and a copy that the log no l
   t.is(mesh.host(first).store.recovered(`raft/member/${GROUP}`).length, 0)
 })
 
+test('a peer that was replaced while it was off deletes its copy when it returns', (t) => {
+  const { mesh, first, second } = kept()
+  mesh.host(first).kill()
+  t.like(mesh.answer(second, 'peer.drain', { name: first, undo: false, dryRun: false }), { ok: true })
+  mesh.until('another keeps it', () => keepers(mesh).length === 2 && !keepers(mesh).includes(first), 60_000)
+  mesh.host(first).start()
+  mesh.until('it has it from its own disk', () => indexOn(mesh, first) > 0)
+  mesh.until('its copy is gone', () => mesh.context(first).copies.get(GROUP) === undefined, 60_000)
+  t.true(indexOn(mesh, second) > 0)
+})
+
 test('a killed peer resumes its copies', (t) => {
   const { mesh, first } = kept()
   const before = indexOn(mesh, first)
