@@ -5,6 +5,7 @@
  * The handshake accepts any key. So the number and the duration of connections that are not `admitted` yet are limited.
  */
 import { type AddressInfo, isIP, type Socket } from 'node:net'
+import { setTimeout as delay } from 'node:timers/promises'
 import { connect, createServer, type Server, type TLSSocket } from 'node:tls'
 import { GodwitError } from '../errors.ts'
 import type { PeerId } from '../ids.ts'
@@ -24,6 +25,8 @@ const STRANGER_MS_MAX = 10_000
 const STRANGERS_MAX = { address: 4, all: 16 }
 /** Finds a dead link: a laptop was closed. */
 const KEEP_ALIVE_MS = 30_000
+/** A peer opens the port within a second after it has learned of a token or an operator, so a closed one is tried again. */
+const OPENING = { withinMs: 2_000, everyMs: 100 }
 
 export type Caller = {
   readonly id: PeerId
@@ -124,11 +127,21 @@ export type Dial = {
 /** @throws GodwitError PEER_UNREACHABLE */
 export async function dialOperatorPort(dial: Dial): Promise<{ socket: TLSSocket; id: PeerId }> {
   const certificate = await issueCertificate(loadPrivateKey(dial.privateKey))
-  const tries = dial.addresses.map((address) => securedTo(address, certificate, dial))
+  const startMs = performance.now()
+  const passedMs = (): number => Math.round(performance.now() - startMs)
+  let isReached = false
+  const reach = (address: string): ReturnType<typeof securedTo> =>
+    securedTo(address, certificate, dial).catch(async (error: NodeJS.ErrnoException) => {
+      if (error.code !== 'ECONNREFUSED' || passedMs() >= OPENING.withinMs) throw error
+      await delay(OPENING.everyMs)
+      if (isReached) throw error
+      return reach(address)
+    })
+  const tries = dial.addresses.map(reach)
   const first = await Promise.any(tries).catch(() => {
-    const peer = dial.addresses.join(', ')
-    throw new GodwitError({ code: 'PEER_UNREACHABLE', peer, afterMs: dial.timeoutMs })
+    throw new GodwitError({ code: 'PEER_UNREACHABLE', peer: dial.addresses.join(', '), afterMs: passedMs() })
   })
+  isReached = true
   for (const each of tries)
     each.then(
       ({ socket }) => socket !== first.socket && socket.destroy(),

@@ -2,6 +2,7 @@ import { existsSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync 
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Readable } from 'node:stream'
+import { setTimeout as delay } from 'node:timers/promises'
 import test, { type ExecutionContext } from 'ava'
 import { COMMANDS } from '../../../node/cli/commands.ts'
 import { GLOBAL_OPTIONS } from '../../../node/cli/command.ts'
@@ -15,6 +16,7 @@ import type { Login, Operators } from '../../../node/peers/operators.ts'
 import { failed, ok } from '../../../protocols/outcome.ts'
 import { encodeToken } from '../../../protocols/join/token.ts'
 import { newPrivateKey, peerIdOf } from '../../../protocols/libp2p/identity.ts'
+import { dialOperatorPort, openOperatorPort } from '../../../protocols/libp2p/operator-port.ts'
 import { openPipe, connectPipe } from '../../../storage/files/pipe-source.ts'
 import { realUntil } from '../../contracts/until.ts'
 import { type FakeIo, fakeIo, jobView, refusing, type Replies, served, VERSION } from '../cli/support.ts'
@@ -117,6 +119,24 @@ test('a machine logs in, gives commands, and is refused once it was removed', as
   known.clear()
   t.like(await type(['--peer', 'crane', 'status']), { exit: 3 })
   t.is(peer.asked.length, asked)
+})
+
+test('a port that opens a moment after the token was made is waited for, and a closed one is named', async (t) => {
+  const key = newPrivateKey()
+  const first = await openOperatorPort(key, ['/ip4/127.0.0.1/tcp/0'], () => {})
+  await first.close()
+  const addresses = [`127.0.0.1:${first.ports[0]}`]
+  const dial = { privateKey: newPrivateKey(), addresses, purpose: 'login', timeoutMs: 15_000 } as const
+  await t.throwsAsync(dialOperatorPort(dial), {
+    message: /^127\.0\.0\.1:\d+ did not answer within \d(\.\d)? s$/,
+  })
+  const late = delay(500).then(() =>
+    openOperatorPort(key, [`/ip4/127.0.0.1/tcp/${first.ports[0]}`], () => {}),
+  )
+  t.teardown(async () => (await late).close())
+  const { id, socket } = await dialOperatorPort(dial)
+  socket.destroy()
+  t.is(id, peerIdOf(key))
 })
 
 test('each path that can be typed is said to be here or on the host', (t) => {
