@@ -11,12 +11,15 @@ const THREAD = new URL(`./thread${extname(import.meta.filename)}`, import.meta.u
 const HEAP_MIB = 192
 /** Pings sent in GATEWAY_SILENCE_MS. */
 const PINGS_MAX = 4
+/** Time for a thread to exit by itself. It works in steps of milliseconds, and loads its modules in less than this. */
+const EXIT_MS = 2_000
 
 export class GatewayThread {
   readonly calls: ThreadCalls
   /** Resolves with the reason when the thread has ended. */
   readonly ended: Promise<Error>
   readonly #worker: Worker
+  readonly #exited: Promise<unknown>
   readonly #pings: NodeJS.Timeout
   #end: (why: Error) => void
 
@@ -32,6 +35,7 @@ export class GatewayThread {
     }
     this.#worker.on('error', (error: Error) => this.#end(threadError(error.message)))
     this.#worker.on('exit', () => this.#end(threadError('it ended by itself')))
+    this.#exited = new Promise((exited) => this.#worker.once('exit', exited))
     // Counts pings instead of time, because a blocked event loop of the peer does not receive answers either.
     let unanswered = 0
     this.#pings = setInterval(() => {
@@ -44,9 +48,13 @@ export class GatewayThread {
     this.#pings.unref()
   }
 
+  /** Terminates only a thread that does not exit when asked: Node aborts the process if that hits zlib while it creates a context. */
   async end(why: Error): Promise<void> {
+    this.calls.call('exit', undefined).catch(() => {})
     this.#end(why)
-    await this.#worker.terminate()
+    const timer = setTimeout(() => void this.#worker.terminate(), EXIT_MS)
+    await this.#exited
+    clearTimeout(timer)
   }
 }
 

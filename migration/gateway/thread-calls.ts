@@ -48,6 +48,7 @@ export class ThreadCalls {
   }
 
   #receive(message: Message, handlers: Handlers): void {
+    if (this.#ended !== undefined) return
     if (message.kind === 'ask') return void this.#answer(message, handlers)
     const waiting = this.#waiting.get(message.id)
     this.#waiting.delete(message.id)

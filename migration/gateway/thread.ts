@@ -37,6 +37,8 @@ assert(port !== null, 'runs as a worker thread')
 
 const calls: ThreadCalls = new ThreadCalls(port, {
   ping: () => ({}),
+  // Ends this thread, not the process.
+  exit: () => process.exit(),
   fetch: async (request: Fetch) => {
     const arrived = await fetchAny(request)
     return { value: arrived, transfer: [arrived.hashes.buffer] }
