@@ -159,7 +159,8 @@ export class BaseFiles {
       let waitMs = 0
       while (!(await exists(this.path(image)))) {
         await sleep(waitMs, undefined, { ref: false })
-        if (await this.#isServed(image)) {
+        // A folder that cannot be read now is looked at again.
+        if (await this.#isServed(image).catch(() => false)) {
           waitMs = CHECK_MS
           continue
         }

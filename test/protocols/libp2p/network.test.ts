@@ -115,7 +115,8 @@ const badBytes: [what: string, send: (stream: Stream) => void, blamed: RegExp][]
     'a frame that is cut short',
     (stream) => {
       stream.send(Uint8Array.of(0, 0, 0, 9, 1))
-      void stream.close()
+      // The other end may reset the stream first.
+      stream.close().catch(() => {})
     },
     /cut short/,
   ],
