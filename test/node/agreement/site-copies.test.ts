@@ -54,7 +54,11 @@ function keeperOf(network: SimNetwork, index: 0 | 1): SiteCopies {
     own: { uplink: '', noVote: false, power: () => 'mains' },
     outranks: (_group, heard, own) => heard > own,
     isOfGroup: () => true,
-    following: { add: () => {}, drop: () => {}, followed: () => ({ source: '', ageMs: Infinity }) },
+    following: {
+      add: () => {},
+      drop: () => {},
+      followed: () => ({ source: '', ageMs: Infinity, isDismissed: false }),
+    },
     opened: () => {},
     dropped: () => {},
   }))
