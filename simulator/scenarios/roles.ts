@@ -26,6 +26,8 @@ type Terms = {
   readonly mayFail: boolean
   /** Uplinks that sites share with another one, by the place of the site. */
   readonly uplinks?: Readonly<Record<number, string>>
+  /** Latency between sites, if not the usual range. */
+  readonly wanMs?: { readonly min: number; readonly max: number }
   run(world: World, cluster: Cluster, moment: (name: string) => void): void
   end(cluster: Cluster): void
 }
@@ -42,7 +44,8 @@ const scenario = (terms: Terms): Scenario => ({
       const uplink = terms.uplinks?.[n]
       return { name: `site${n}`, peers: count, ...(uplink !== undefined && { uplink }) }
     })
-    const cluster = new Cluster(world, { sites, memoryMiB: 4_096, images: new Map() })
+    const network = terms.wanMs === undefined ? {} : { wanMs: terms.wanMs }
+    const cluster = new Cluster(world, { sites, memoryMiB: 4_096, images: new Map(), network })
     const writers = new Writers(cluster)
     const voters = new Watched(cluster)
     cluster.form(() => moment('formed'))
@@ -246,20 +249,19 @@ const rollingRestart = scenario({
   end: (cluster) => expectRunning(cluster, 5),
 })
 
-/** The leader replaces a voter for a better spread only after a minute. That must be over before the voters are noted. */
-const SPREAD_MS = 45_000
-
 const flap = scenario({
   name: 'flap-does-not-churn',
   summary: 'a voter and a standby flap every few seconds, and the voters stay the same',
-  virtualMs: 120_000 + SPREAD_MS,
+  virtualMs: 120_000,
   peers: 7,
   sites: (peers) => [2, 1, 1, 1, 1, Math.max(1, peers - 6)],
   moments: ['voter flapped', 'spare flapped'],
+  // So alike that no sites form a side (protocols/roles/sides.ts), for which votes would move without any flapping.
+  wanMs: { min: 30, max: 50 },
   mayFail: true,
   run(world, cluster, moment) {
     let before: string[] = []
-    world.after(SETTLED_MS + SPREAD_MS + 1_000, () => {
+    world.after(SETTLED_MS + 1_000, () => {
       const voters = votersOf(cluster)
       before = voters.map(({ terms }) => terms.name)
       const leads = (host: SimHost): boolean => host.node?.context.agreement.mesh.role === 'leader'
@@ -271,7 +273,7 @@ const flap = scenario({
       ] as const) {
         if (host === undefined) continue
         const blink = (): void => {
-          if (world.nowMs > 105_000 + SPREAD_MS) return
+          if (world.nowMs > 105_000) return
           moment(name)
           const others = cluster.hosts.filter((each) => each !== host)
           for (const other of others) cluster.network.cut(host.terms.id, other.terms.id)
@@ -283,7 +285,7 @@ const flap = scenario({
         blink()
       }
     })
-    world.after(118_000 + SPREAD_MS, () => {
+    world.after(118_000, () => {
       const after = votersOf(cluster).map(({ terms }) => terms.name)
       if (before.join(' ') !== after.join(' '))
         throw new Violation('no churn', `${before.join(' ')} voted, ${after.join(' ')} do`)
