@@ -17,8 +17,9 @@ import type { Random } from '../random.ts'
 import type { Scenario } from '../scenario.ts'
 import { checks } from './operators/checks.ts'
 import { CANCELS, cleanUp, SETTLE_MS } from './operators/clean-up.ts'
-import { grantsOf, pickIntervention } from './operators/interventions.ts'
-import { type Move, MOVE_WAIT_MS, PHASES, whenMoving } from './operators/moves.ts'
+import { grantsOf } from './operators/interventions.ts'
+import { type Move, MOVE_WAIT_MS, whenMoving } from './operators/moves.ts'
+import { plotOf } from './operators/plots.ts'
 import type { Stage } from './operators/stage.ts'
 
 const CHUNK_BYTES = 4_096
@@ -99,14 +100,15 @@ function cutOff(stage: Stage, done: () => void): void {
   const backups = new Map(
     cluster.hosts.map((host) => [host, { store: host.backup(), grants: grantsOf(host) }]),
   )
-  whenMoving(cluster, dice.pick(PHASES), (move) => {
+  const plot = plotOf(stage)
+  whenMoving(cluster, plot.phase, (move) => {
     if (move !== undefined) moment('apart in the middle of a move')
-    const apart = chooseSide(stage, move)
+    const apart = plot.side(move)
     const rest = cluster.hosts.filter((host) => !apart.includes(host))
     for (const one of apart) for (const other of rest) network.cut(one.terms.id, other.terms.id)
-    if (move !== undefined && dice.chance(0.7)) sendElsewhere(stage, move, rest)
+    if (move !== undefined && dice.chance(plot.cancelled)) sendElsewhere(stage, move, rest)
     world.after(between(dice, CUT_MS), () => {
-      const intervene = pickIntervention(dice)
+      const intervene = plot.intervention()
       // A peer that is being removed needs no intervention, and one with an intervention is not removed afterwards.
       const isKept = ({ terms }: SimHost): boolean => !acknowledged.removed.has(terms.name)
       const sides = { apart: apart.filter(isKept), rest: rest.filter(isKept), backups, move }
@@ -124,21 +126,6 @@ function cutOff(stage: Stage, done: () => void): void {
       })
     })
   })
-}
-
-/** The side to cut off: mostly the destination of the move with some other hosts; else a site, or any hosts. */
-function chooseSide({ cluster, dice }: Stage, move: Move | undefined): SimHost[] {
-  const { hosts } = cluster
-  if (move !== undefined && dice.chance(0.75)) {
-    const { source, destination } = move
-    const sameSite = cluster.hostsOf(destination.terms.site)
-    const others = dice.shuffle(dice.chance(0.7) ? sameSite : hosts)
-    const more = others.filter((host) => host !== source && host !== destination)
-    return [destination, ...more.slice(0, dice.below(3))]
-  }
-  const one = dice.pick(hosts)
-  if (dice.chance(0.5)) return cluster.hostsOf(one.terms.site)
-  return dice.shuffle(hosts).slice(0, 1 + dice.below(hosts.length - 1))
 }
 
 /** The operators on the source's side believe that the destination is lost: they cancel the move, and start another. */

@@ -16,7 +16,7 @@ type Sides = {
   readonly move: Move | undefined
 }
 
-type Intervention = (stage: Stage, sides: Sides) => void
+export type Intervention = (stage: Stage, sides: Sides) => void
 const INTERVENTIONS: Record<string, Intervention> = {
   recover({ cluster, dice, moment }, { apart, rest, move }) {
     const group = move !== undefined && dice.chance(0.7) ? ownerOf(move) : pickGroup(dice)

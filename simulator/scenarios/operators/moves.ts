@@ -6,7 +6,7 @@ import type { SimHost } from '../../host.ts'
 export const MOVE_WAIT_MS = 6_000
 const POLL_MS = 2
 export const PHASES = ['seeding', 'stopping', 'preparing', 'taking', 'cancelling'] as const
-type Phase = (typeof PHASES)[number]
+export type Phase = (typeof PHASES)[number]
 
 export type Move = {
   readonly m: string

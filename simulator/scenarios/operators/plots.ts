@@ -1,0 +1,76 @@
+/** How the cut of the `operators` scenario goes: by chance, or aimed at a situation that chance reaches once in a thousand seeds. */
+import { siteGroupOf } from '../../../node/state/genesis.ts'
+import type { SimHost } from '../../host.ts'
+import { byHand, grantsOf, type Intervention, pickIntervention } from './interventions.ts'
+import { type Move, type Phase, PHASES } from './moves.ts'
+import type { Stage } from './stage.ts'
+
+type Plot = {
+  /** The cut comes when a move is in this phase. */
+  readonly phase: Phase
+  /** The hosts to cut off. */
+  side(move: Move | undefined): SimHost[]
+  /** The chance that the source's side cancels the move. */
+  readonly cancelled: number
+  intervention(): Intervention | undefined
+}
+
+const AIMED = { every: 8, first: 5 }
+/** Making the disks takes longer than the cut lasts until the intervention. */
+const PREPARE_MS = 11_000
+
+export const plotOf = (stage: Stage): Plot =>
+  stage.cluster.world.seed % AIMED.every === AIMED.first ? withdrawnOffer(stage) : byChance(stage)
+
+const byChance = (stage: Stage): Plot => ({
+  phase: stage.dice.pick(PHASES),
+  side: (move) => chooseSide(stage, move),
+  cancelled: 0.7,
+  intervention: () => pickIntervention(stage.dice),
+})
+
+/**
+ * A destination holds an offer that its source withdraws. A host that was cut off with it then recovers their site's group, whose log still
+ * has the move as intended.
+ */
+function withdrawnOffer({ cluster, dice, moment }: Stage): Plot {
+  const [founder] = cluster.hosts
+  const hosts = dice.shuffle(cluster.hostsOf(founder?.terms.site ?? ''))
+  const source = hosts.find((host) => grantsOf(host).size > 0)
+  const destination = hosts.find((host) => host !== source)
+  if (source !== undefined && destination !== undefined) {
+    destination.disks.shelf.prepareMs = PREPARE_MS
+    for (const name of grantsOf(source))
+      cluster.ask(source, 'vm.move', { name, to: destination.terms.name, mode: 'cold' }, () => {})
+  }
+  return {
+    phase: 'preparing',
+    side(move) {
+      const others = hosts.filter((host) => host !== move?.source && host !== move?.destination)
+      return [...others.slice(0, 1), ...(move === undefined ? [] : [move.destination])]
+    },
+    cancelled: 1,
+    intervention:
+      () =>
+      (_, { apart: [host] }) => {
+        if (host === undefined) return
+        byHand(host, (up) => host.recover(siteGroupOf({ siteName: host.terms.site }), up))
+        moment('recovered beside a living side')
+      },
+  }
+}
+
+/** The side to cut off: mostly the destination of the move with some other hosts; else a site, or any hosts. */
+function chooseSide({ cluster, dice }: Stage, move: Move | undefined): SimHost[] {
+  const { hosts } = cluster
+  if (move !== undefined && dice.chance(0.75)) {
+    const { source, destination } = move
+    const sameSite = cluster.hostsOf(destination.terms.site)
+    const others = dice.shuffle(dice.chance(0.7) ? sameSite : hosts)
+    const more = others.filter((host) => host !== source && host !== destination)
+    return [destination, ...more.slice(0, dice.below(3))]
+  }
+  const one = dice.pick(hosts)
+  if (dice.chance(0.5)) return cluster.hostsOf(one.terms.site)
+  return dice.shuffle(hosts).slice(0, 1 + dice.below(hosts.length - 1))
+}
