@@ -1,8 +1,8 @@
 /**
  * The timing of one group on this peer. The leader measures the round trip of each heartbeat, and proposes another
  * timing when its links need it. A member that has no leader for long waits longer between elections, by itself: on
- * links that became slower than the agreed timing, no vote would come back in time. protocols/raft/timing.ts decides
- * both.
+ * links that became slower than the agreed timing, no vote would come back in time, or each new leader would step down
+ * before a majority has answered it. So a leader that does not last counts as none. protocols/raft/timing.ts decides both.
  */
 import type { Clock } from '../../protocols/clock.ts'
 import type { PeerId } from '../../protocols/ids.ts'
@@ -10,7 +10,14 @@ import { votersOf } from '../../protocols/raft/configuration.ts'
 import type { Timing } from '../../protocols/raft/envelope.ts'
 import { type MemberId, peerOf } from '../../protocols/raft/member.ts'
 import type { Message } from '../../protocols/raft/messages.ts'
-import { DEFAULT_TIMING, type Measuring, newMeasuring, patient, step } from '../../protocols/raft/timing.ts'
+import {
+  DEFAULT_TIMING,
+  hasLasted,
+  type Measuring,
+  newMeasuring,
+  patient,
+  step,
+} from '../../protocols/raft/timing.ts'
 import type { Group } from './group.ts'
 
 type Timed = Pick<
@@ -36,6 +43,8 @@ export class GroupTiming {
   #hasLeader = false
   /** When `#hasLeader` last changed. */
   #sinceMs: number
+  /** When the last leader that had lasted was lost. */
+  #troubleMs: number
   /** The longer timing with which the last election was won, and the agreed timing that was too short for it. */
   #relaxed: { readonly agreed: Timing; readonly timing: Timing } | undefined
   /** The timing that the core uses. */
@@ -44,7 +53,7 @@ export class GroupTiming {
   constructor(group: Timed, clock: Clock) {
     this.#group = group
     this.#clock = clock
-    this.#sinceMs = clock.nowMs()
+    this.#sinceMs = this.#troubleMs = clock.nowMs()
   }
 
   sent(message: Message, isConnected: boolean): void {
@@ -77,7 +86,7 @@ export class GroupTiming {
     const agreed = this.#group.timing ?? DEFAULT_TIMING
     const nowMs = this.#clock.nowMs()
     this.#noteLeader(agreed, nowMs)
-    const timing = this.#timing(agreed, nowMs - this.#sinceMs)
+    const timing = this.#timing(agreed, nowMs)
     if (!isSame(timing, this.#current)) {
       this.#current = timing
       this.#group.pace(timing)
@@ -92,16 +101,19 @@ export class GroupTiming {
     if (hasLeader === this.#hasLeader) return
     const isRelaxed = this.#current.electionTicks > agreed.electionTicks
     if (hasLeader) this.#relaxed = isRelaxed ? { agreed, timing: this.#current } : undefined
+    else if (hasLasted(this.#current, nowMs - this.#sinceMs)) this.#troubleMs = nowMs
     this.#hasLeader = hasLeader
     this.#sinceMs = nowMs
   }
 
-  #timing(agreed: Timing, forMs: number): Timing {
-    const isOver = this.#hasLeader && forMs >= RELAXED_MS
+  #timing(agreed: Timing, nowMs: number): Timing {
+    const isOver = this.#hasLeader && nowMs - this.#sinceMs >= RELAXED_MS
     const isOutdated = this.#relaxed !== undefined && !isSame(this.#relaxed.agreed, agreed)
     if (isOver || isOutdated) this.#relaxed = undefined
     const timing = this.#relaxed?.timing ?? agreed
-    return this.#hasLeader ? timing : patient(timing, forMs)
+    if (this.#hasLeader) return timing
+    const waiting = patient(agreed, nowMs - this.#troubleMs)
+    return waiting.electionTicks > timing.electionTicks ? waiting : timing
   }
 
   #adapt(agreed: Timing, nowMs: number): void {

@@ -52,6 +52,9 @@ const SAMPLES_AWAY = 24
 /** TCP sends a lost packet again after 200 ms at the earliest, and then after twice that. */
 const RETRANSMISSIONS_MS = 600
 
+/** Election timeouts that show whether their length suits the links. Several, because one or two split votes are normal. */
+const TRIES = 8
+
 /** By number of voters: the quantile of round trips that counts as the tail (see above). */
 const TAIL: readonly (readonly [voters: number, quantile: number])[] = [
   [7, 0.99],
@@ -226,10 +229,13 @@ function ticks({ heartbeatMs, electionMs, staggerMs }: Wanted): Timing {
  */
 export function patient(agreed: Timing, leaderlessMs: number): Timing {
   let electionMs = agreed.electionTicks * TICK_MS
-  // Several timeouts at each length, because one or two split votes are normal.
-  for (let left = leaderlessMs; left >= 8 * electionMs && electionMs < ELECTION_MS_MAX;) {
-    left -= 8 * electionMs
+  for (let left = leaderlessMs; left >= TRIES * electionMs && electionMs < ELECTION_MS_MAX;) {
+    left -= TRIES * electionMs
     electionMs = Math.min(2 * electionMs, ELECTION_MS_MAX)
   }
   return { ...agreed, electionTicks: Math.max(agreed.electionTicks, Math.ceil(electionMs / TICK_MS)) }
 }
+
+/** Whether a leader that has led for this long shows that the timing suits the links. */
+export const hasLasted = ({ electionTicks }: Timing, ledMs: number): boolean =>
+  ledMs >= TRIES * electionTicks * TICK_MS

@@ -160,3 +160,20 @@ test('links that become twenty times as slow: there is a leader again, and timin
   group.world.run(600 * SECOND_MS)
   t.is(group.leaders, leaders)
 })
+
+// A vote comes back in time now and then, but the answer to the new leader's first heartbeat never does.
+test('a majority that needs a voter behind a satellite finds a leader that lasts', (t) => {
+  for (const electionTicks of [20, 40, 55]) {
+    const timing = { heartbeatTicks: 6, electionTicks, staggerTicks: 4 }
+    const group = new WanGroup(electionTicks, { voters: 7, oneWayMs: [15, 15], loss: 0, timing })
+    const far = group.members.at(-1)?.id
+    group.setLatency((a, b) => (a === far || b === far ? 310 : 15))
+    group.world.run(10 * SECOND_MS)
+    for (const member of group.members.slice(0, 3)) member.crash()
+    group.world.run(40 * SECOND_MS)
+    const { leaders } = group
+    group.world.run(100 * SECOND_MS)
+    t.not(group.leader, undefined)
+    t.is(group.leaders, leaders, `${electionTicks} ticks`)
+  }
+})
