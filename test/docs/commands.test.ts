@@ -14,13 +14,14 @@ type Situation = {
   readonly before?: () => Promise<void>
   /** It goes on until Ctrl-C, which ends it with 130, as those that follow a log do. */
   readonly isEndless?: boolean
+  /** It ends by itself or goes on until Ctrl-C, depending on the time of day. */
+  readonly mayWait?: boolean
   /** What the guest of these tests does not have. The command is then only read (pages.test.ts). */
   readonly lacks?: string
 }
 
 const FOLLOWS = /^godwit (events|vm logs) (.* )?-f\b/
-const untilCtrlC = (command: string): string =>
-  `timeout --preserve-status --signal INT 5 ${command}; test $? = 130`
+const withCtrlC = (command: string): string => `timeout --preserve-status --signal INT 5 ${command}`
 
 const pageMesh = new PageMesh()
 const { mesh } = pageMesh
@@ -50,7 +51,7 @@ const SITUATIONS: Readonly<Record<string, Situation>> = {
   },
   'godwit vm move web --to hill --map-bridge br1=lan': webHere,
   // Ctrl-C leaves the job to itself, which would wait for the night.
-  'godwit vm move web --to hill --cutover-window 02:00-04:00': { ...webHere, isEndless: true },
+  'godwit vm move web --to hill --cutover-window 02:00-04:00': { ...webHere, mayWait: true },
   'godwit vm move web --to hill --max-downtime 2s': {
     before: async () => {
       await pageMesh.run('quay', 'godwit job cancel web')
@@ -74,7 +75,11 @@ const SITUATIONS: Readonly<Record<string, Situation>> = {
     },
   },
   'godwit leave --yes': { at: 'heron', before: () => pageMesh.settle() },
-  'godwit join --site harbour --token-file token': { at: 'heron' },
+  // The peer that has left ends by itself, a moment later.
+  'godwit join --site harbour --token-file token': {
+    at: 'heron',
+    before: () => mesh.end(pageMesh.peer('heron'), 'SIGTERM'),
+  },
   'godwit raft recover --group mesh --dry-run': { before: () => kill('heron', 'mast') },
   'godwit raft health --group site/hill': { before: () => pageMesh.settle() },
   'godwit raft recover --group site/hill --yes': {
@@ -132,9 +137,10 @@ async function perform({ text }: PageCommand): Promise<string | undefined> {
     await pageMesh.service((service['host'] ?? 'quay') as Host, service['verb'] ?? '')
     return undefined
   }
-  const { at = 'quay', before, isEndless = FOLLOWS.test(command), lacks } = SITUATIONS[command] ?? {}
+  const { at = 'quay', before, isEndless = FOLLOWS.test(command), mayWait, lacks } = SITUATIONS[command] ?? {}
   if (lacks !== undefined) return undefined
   await before?.()
-  const typed = isEndless ? untilCtrlC(command) : text
+  const interrupted = `${withCtrlC(command)} ${isEndless ? ';' : '||'} test $? = 130`
+  const typed = isEndless || mayWait === true ? interrupted : text
   return pageMesh.run(typeof at === 'string' ? at : await at(), typed)
 }

@@ -151,8 +151,8 @@ export class PageMesh {
       return this.bring(host)
     }
     if (vm.wanted === 'stopped') await this.mesh.ask(quay, 'vm.start', { name: vm.id })
-    await this.#untilBooted()
-    if (vm.host === host) return
+    // A VM that has just moved is listed at its old host for a moment, as moving.
+    if ((await this.#untilBooted()) === host) return
     const { job } = await this.mesh.ask<{ job: string }>(quay, 'vm.move', { name: vm.id, to: host })
     let view: JobView | undefined
     await until(
@@ -198,8 +198,8 @@ export class PageMesh {
     return found as Host
   }
 
-  /** A guest that has not booted yet ignores the power button, and then no move can stop it. */
-  async #untilBooted(): Promise<void> {
+  /** A guest that has not booted yet ignores the power button, and then no move can stop it. @returns Its host. */
+  async #untilBooted(): Promise<string | undefined> {
     let seen: { readonly host: string; readonly count: number } | undefined
     await until(
       'web to run and count',
@@ -213,6 +213,7 @@ export class PageMesh {
       },
       SETTLE_MS,
     )
+    return seen?.host
   }
 
   async #start(peer: Peer): Promise<void> {
