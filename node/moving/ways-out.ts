@@ -60,6 +60,6 @@ export const refusedMove = (vm: string, reason: Reason): Failure => ({
 export function noHostFor(vm: string, reasons: readonly Reason[]): Failure {
   const [first] = reasons
   if (first !== undefined) return { code: 'NO_HOST', vm, reasons: [...reasons], ...nextFor(vm, first) }
-  const why = 'its site has no other host; name a site instead of auto'
+  const why = 'its site has no other host; name another site'
   return { code: 'MOVE_REFUSED', vm, why, next: 'godwit site list' }
 }
