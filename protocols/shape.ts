@@ -115,14 +115,15 @@ export const looseList =
   <T>(item: Shape<T>, lengthMax: number): Shape<T[]> =>
   (value, at, level) => {
     if (!Array.isArray(value)) return refuse(at, 'a list')
-    return value.slice(0, lengthMax).flatMap((each, index) => {
+    const items: T[] = []
+    for (let index = 0; index < Math.min(value.length, lengthMax); index++) {
       try {
-        return [item(each, `${at}.${index}`, level)]
+        items.push(item(value[index], `${at}.${index}`, level))
       } catch (error) {
         if (!isUnknown(error)) throw error
-        return []
       }
-    })
+    }
+    return items
   }
 
 /** A map with text keys. */

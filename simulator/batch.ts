@@ -17,6 +17,8 @@ const KINDS: readonly Runs<never, Report>[] = [PEERS, CORES, STUDY]
 type Work = { readonly kind: string; readonly job: unknown; readonly seed: number }
 /** Tells this thread's module that it is one of ours: other modules that start threads load this file, too. */
 const OURS = 'simulations'
+/** Four times a thread's default. Fewer messages in flight then outlive a collection, which saves a twentieth of the time. */
+const YOUNG_MIB = 192
 
 /** Runs a seed in this thread. */
 export const runHere = <Job, Seed extends Report, Total>(
@@ -60,7 +62,10 @@ export async function runBatch<Job extends Range, Seed extends Report, Total>(
 
 /** A thread for one seed after another, of any kind. Whoever starts it ends it. */
 export class Thread {
-  readonly #worker = new Worker(new URL(import.meta.url), { workerData: OURS })
+  readonly #worker = new Worker(new URL(import.meta.url), {
+    workerData: OURS,
+    resourceLimits: { maxYoungGenerationSizeMb: YOUNG_MIB },
+  })
 
   run<Job, Seed extends Report>(kind: Runs<Job, Seed>, job: Job, seed: number): Promise<Seed> {
     const work: Work = { kind: kind.name, job, seed }
