@@ -21,6 +21,7 @@ import { type DialTargets, dialTargets } from './dial-targets.ts'
 import type { Dialler } from './dialler.ts'
 import type { Gate } from './gate.ts'
 import { KeptPeers } from './kept-peers.ts'
+import { firstTurn, type LookupTurn, LookupTurns } from './lookup-turns.ts'
 
 const DIAL_BACKOFF_MS_MIN = 500
 const DIAL_BACKOFF_MS_MAX = 15_000
@@ -32,11 +33,6 @@ const GOOD_CONNECTION_MS = 10_000
 const KEEP_MS = 500
 /** Of two peers, the one with the higher id dials this much later, or both would dial at once. */
 const YIELD_MS = 1_500
-/**
- * When dials have failed for this long the peer may have moved: its addresses are looked up in the DHT. Not sooner: all peers do so at
- * the same time, and would delay the elections that follow when a leader dies.
- */
-const LOOKUP_AFTER_MS = 5_000
 const LOOKUP_MS = 2_000
 /** An idle bulk connection is closed after this long: a new one takes six round trips. */
 const BULK_IDLE_MS = 60_000
@@ -54,8 +50,8 @@ type Dial = {
   failures: number
   notBeforeMs: number
   failedMs: number
-  /** The first of these failures. */
-  failingSinceMs: number
+  /** While dials fail: the peer may have moved. */
+  lookup: LookupTurn | undefined
   current: Promise<Connection> | undefined
   /** The address at which the peer answered last. */
   goodAddress: string | undefined
@@ -90,6 +86,7 @@ export class Connections {
   /** Made by dialling an address that a peer listens on, and not by both ends at once through their NATs. */
   readonly #dialled = new WeakSet<Connection>()
   readonly #kept: KeptPeers
+  readonly #lookups = new LookupTurns()
   readonly #keeper: NodeJS.Timeout
   readonly #closing = new AbortController()
 
@@ -227,7 +224,7 @@ export class Connections {
         failures: 0,
         notBeforeMs: 0,
         failedMs: -Infinity,
-        failingSinceMs: -Infinity,
+        lookup: undefined,
         current: undefined,
         goodAddress: undefined,
         direct: undefined,
@@ -257,7 +254,7 @@ export class Connections {
   #failed(dial: Dial): void {
     dial.failures++
     dial.failedMs = performance.now()
-    if (dial.failures === 1) dial.failingSinceMs = dial.failedMs
+    dial.lookup ??= firstTurn(dial.failedMs, this.#kept.peers().length, Math.random())
     const backoffMs = Math.min(DIAL_BACKOFF_MS_MAX, DIAL_BACKOFF_MS_MIN * 2 ** (dial.failures - 1))
     dial.notBeforeMs = dial.failedMs + backoffMs * (0.75 + Math.random() / 2)
   }
@@ -267,12 +264,13 @@ export class Connections {
     const dial = this.#dials.get(connection.remotePeer.toString())
     if (dial === undefined || isBrief(connection)) return
     dial.failures = 0
+    dial.lookup = undefined
     dial.notBeforeMs = 0
     dial.keepFromMs = undefined
   }
 
   async #dialEither(peer: PeerId, dial: Dial, startedMs: number): Promise<Connection> {
-    const mayHaveMoved = dial.failures > 0 && startedMs >= dial.failingSinceMs + LOOKUP_AFTER_MS
+    const mayHaveMoved = dial.lookup !== undefined && this.#lookups.take(dial.lookup, startedMs)
     const { direct, relayed } = await this.#targetsOf(peer, mayHaveMoved)
     if (relayed.length === 0) return this.#dialDirect(peer, direct, DIAL_MS_MAX)
     const connection = await this.#upgrade(peer, direct)

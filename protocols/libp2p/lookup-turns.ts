@@ -1,0 +1,35 @@
+/**
+ * When the addresses of a peer that cannot be dialled are looked up in the DHT. A lookup asks up to twenty peers, and costs the mesh
+ * a fifth of a second of CPU time. It seldom helps: most such peers are off or cut off, and one that has moved dials the others itself.
+ */
+
+/** Not sooner: a lookup would delay the election that follows when a leader dies. */
+const FIRST_MS = 5_000
+/** All peers lose the same one at the same time. Each waits a random part of this for every peer that it keeps, so that they take turns. */
+const TURN_MS = 2_000
+/** The time to the next lookup of the same peer doubles. */
+const AGAIN_MS = { first: 30_000, max: 300_000 }
+/** Between any two lookups of this peer, however many others are away. */
+const GAP_MS = 10_000
+
+/** Of one peer since its dials began to fail. */
+export type LookupTurn = { dueMs: number; againMs: number }
+
+/** @param chance 0 to 1 */
+export const firstTurn = (nowMs: number, keptPeers: number, chance: number): LookupTurn => ({
+  dueMs: nowMs + FIRST_MS + chance * keptPeers * TURN_MS,
+  againMs: AGAIN_MS.first,
+})
+
+export class LookupTurns {
+  #lastMs = -Infinity
+
+  /** @returns Whether the peer is looked up now. */
+  take(turn: LookupTurn, nowMs: number): boolean {
+    if (nowMs < turn.dueMs || nowMs < this.#lastMs + GAP_MS) return false
+    this.#lastMs = nowMs
+    turn.dueMs = nowMs + turn.againMs
+    turn.againMs = Math.min(2 * turn.againMs, AGAIN_MS.max)
+    return true
+  }
+}
