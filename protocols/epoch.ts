@@ -42,7 +42,11 @@ export const nextHome = ([g, home]: Epoch, meshGeneration = 0): Epoch => [
 export const compareHomes = (a: Epoch, b: Epoch): number => a[0] - b[0] || a[1] - b[1]
 /** `E.s` for people; a generation is shown only when the group was recovered. */
 export const printEpoch = ([g, home, h, placement]: Epoch): string =>
-  `${g > 0 ? `${printGeneration(g)}:` : ''}${home}.${h > 0 ? `${printGeneration(h)}:` : ''}${placement}`
+  `${printHome(g, home)}.${h > 0 ? `${printGeneration(h)}:` : ''}${placement}`
+/** Whether a printed epoch is of the same stay of the VM at a site. */
+export const isOfHome = (printed: string, [g, home]: Epoch): boolean =>
+  printed.startsWith(`${printHome(g, home)}.`)
+const printHome = (g: number, home: number): string => `${g > 0 ? `${printGeneration(g)}:` : ''}${home}`
 
 /**
  * A group's generation: how often it was recovered, and 16 random bits. If two members are both recovered, their

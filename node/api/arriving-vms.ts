@@ -2,8 +2,9 @@
  * VMs that have moved to another site, until that site reports them. After the take, the old site's log forgets a VM at once, while the new
  * site's log and digest have it seconds later; the mesh's log has it all the time.
  */
+import { isOfHome } from '../../protocols/epoch.ts'
 import type { MeshMove, MeshState } from '../state/mesh.ts'
-import { homeOf } from '../state/mesh.ts'
+import { homeOf, takenEpoch } from '../state/mesh.ts'
 import { deletedUnder } from '../state/site.ts'
 import type { Context } from './context.ts'
 
@@ -42,14 +43,16 @@ export function onceEach<T extends { readonly id: string; readonly site: string 
 /** What the new site reports, where it does not name the VM. */
 function reportOf(
   { agreement, config, observation }: Context,
-  { to, vm }: MeshMove,
+  move: MeshMove,
 ): 'deleted' | 'incomplete' | 'earlier' {
+  const { to, vm } = move
   if (to === config.identity.site) {
     if (agreement.site.appliedIndex === 0) return 'incomplete'
     return deletedUnder(agreement.site.state, vm) === undefined ? 'earlier' : 'deleted'
   }
   const digest = observation.digest(to)?.digest
   if (digest === undefined || digest.vmsTotal > digest.vms.length) return 'incomplete'
-  // The mesh's log forgets the move of a deleted VM a moment after the site does.
-  return observation.hasDropped(to, vm) ? 'deleted' : 'earlier'
+  // The mesh's log forgets the move of a deleted VM a moment after the site does. A VM of an earlier stay there has only left.
+  const dropped = observation.earlierEpoch(to, vm)
+  return dropped !== undefined && isOfHome(dropped, takenEpoch(move)) ? 'deleted' : 'earlier'
 }

@@ -53,9 +53,9 @@ import {
 } from './publish-schedule.ts'
 import {
   digestOf,
+  earlierEpoch,
   forwardable,
   type Forwarded,
-  hasDropped,
   newReports,
   overdueSites,
   receiveCompactDigest,
@@ -269,9 +269,9 @@ export class Observation {
     )
   }
 
-  /** Whether the digest before the newest names a VM of that site. */
-  hasDropped(site: string, vm: VmId): boolean {
-    return hasDropped(this.#reports, site, vm)
+  /** The epoch under which the site's digest before the newest names a VM, as printed. */
+  earlierEpoch(site: string, vm: VmId): string | undefined {
+    return earlierEpoch(this.#reports, site, vm)
   }
 
   /** The number of guests that run on a host of this site; undefined while it has not reported. */

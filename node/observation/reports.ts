@@ -171,10 +171,10 @@ export function digestOf(
   return { digest, ageMs, stale: ageMs > STALE_MS && isMissing }
 }
 
-/** Whether the digest before the newest names a VM of that site. */
-export function hasDropped({ earlierDigests }: Reports, site: string, vm: VmId): boolean {
+/** The epoch under which the site's digest before the newest names a VM, as printed. */
+export function earlierEpoch({ earlierDigests }: Reports, site: string, vm: VmId): string | undefined {
   const earlier = earlierDigests.get(site)
-  return earlier !== undefined && open(earlier)?.vms.some(({ id }) => id === vm) === true
+  return earlier && open(earlier)?.vms.find(({ id }) => id === vm)?.epoch
 }
 
 /** Of these sites, those of which the next digest should have arrived, or the first. */

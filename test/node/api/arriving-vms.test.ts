@@ -60,3 +60,19 @@ test('a VM can be sent back by its new name as soon as its move is done', (t) =>
     mesh.until('it is back', () => mesh.whereRuns(id).includes('aa-1'))
   }
 })
+
+test('a VM that returns to a site is not taken for deleted because it had left that site before', (t) => {
+  const mesh = new Mesh()
+  const id = mesh.running('web', 'bb-1')
+  mesh.movesTo('bb-1', 'web', 'aa-1')
+  mesh.run(3_000)
+  // The site's next digest is late.
+  mesh.context('bb-1').ports.broadcast.publish = () => {}
+  mesh.movesTo('aa-1', 'web', 'bb-1')
+  mesh.until('its old site has forgotten it', () => mesh.vm('aa-1', id) === undefined)
+  const listed = mesh.value<VmView[]>('aa-1', 'vm.list', { whole: false })
+  t.deepEqual(
+    listed.map(({ name }) => name),
+    ['web'],
+  )
+})
