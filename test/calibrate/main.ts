@@ -22,7 +22,7 @@ const BYTES_LIMIT = 0.2
 const SHARES = [0.5, 0.9, 0.99]
 /** Below this a difference is the rounding of a few steps. */
 const SAME_MS = 5
-const FULL = { writes: 192, kills: 12, idleMs: 120_000 }
+const FULL = { writes: 192, kills: 8, idleMs: 120_000 }
 const QUICK = { writes: 48, kills: 3, idleMs: 30_000 }
 
 const quantile = (values: readonly number[], share: number): number =>

@@ -26,6 +26,11 @@ const RTT_MS = 60
 const RATE_MBIT = 20
 /** Votes are spread, and the group has shortened its heartbeats to what the links allow. */
 const SETTLE_MS = 180_000
+/**
+ * A spare has taken the vote of a killed peer. That peer does not start again: its start would take the CPU from all others here, and the
+ * leader would lengthen its election timeout.
+ */
+const REPLACED_MS = 50_000
 /** How often a client that waits for a new leader tries again. */
 const AGAIN_MS = 20
 const ORDER = { site: '', expiryMs: 600_000 }
@@ -35,10 +40,9 @@ type Subject = {
   nowMs(): number
   pause(ms: number): Promise<void>
   write(peer: number): Promise<boolean>
-  /** The peer that leads the mesh's group. */
-  leader(): Promise<number>
+  /** The peer that leads the mesh's group, as another one knows. */
+  leader(asked: number): Promise<number>
   kill(peer: number): Promise<void>
-  start(peer: number): Promise<void>
   bytes(): Promise<number>
 }
 
@@ -56,15 +60,17 @@ async function measure(subject: Subject, { writes, kills, idleMs }: Sizes): Prom
     await subject.pause(37)
   }
   const failoverMs: number[] = []
+  let living = Array.from({ length: peers }, (_, peer) => peer)
   for (let n = 0; n < kills; n++) {
-    const leader = await subject.leader()
-    const client = (leader + 5) % peers
+    if (n > 0) await subject.pause(REPLACED_MS)
+    const leader = await subject.leader(living[0] ?? 0)
+    living = living.filter((peer) => peer !== leader)
+    // Of the next site.
+    const client = living.find((peer) => peer > leader + HOSTS.length) ?? living[0] ?? 0
     const fromMs = subject.nowMs()
     await subject.kill(leader)
     while (!(await subject.write(client))) await subject.pause(AGAIN_MS)
     failoverMs.push(subject.nowMs() - fromMs)
-    await subject.start(leader)
-    await subject.pause(10_000)
   }
   return { writeMs, failoverMs, idleBytesPerSecond }
 }
@@ -94,10 +100,10 @@ export async function real(sizes: Sizes): Promise<Figures> {
         nowMs: () => performance.now(),
         pause: (ms) => sleep(ms),
         write: async (peer) => (await mesh.try(at(peer), 'token.create', ORDER, 5_000)).ok,
-        async leader() {
+        async leader(asked) {
           let found = -1
           await until('a leader of the mesh', async () => {
-            const { groups } = await mesh.ask<StatusView>(at(0), 'status')
+            const { groups } = await mesh.ask<StatusView>(at(asked), 'status')
             const leader = groups.find(({ group }) => group === 'mesh')?.leader
             found = peers.findIndex(({ name }) => name === leader)
             return found !== -1
@@ -105,7 +111,6 @@ export async function real(sizes: Sizes): Promise<Figures> {
           return found
         },
         kill: (peer) => mesh.kill(at(peer)),
-        start: (peer) => mesh.up(at(peer)),
         async bytes() {
           const flows = Object.values(await lab.stats())
           return flows.reduce((sum, flow) => sum + flow.out.bytes + flow.in.bytes, 0)
@@ -153,7 +158,6 @@ export async function simulated(sizes: Sizes, seed: number): Promise<Figures> {
         return cluster.hosts.indexOf(leader)
       },
       kill: async (peer) => at(peer).kill(),
-      start: (peer) => done((call) => at(peer).start(() => call(undefined))),
       bytes: async () =>
         SITES.reduce((sum, site) => {
           const { upBytes, downBytes } = cluster.network.links.carried(site)
