@@ -157,16 +157,22 @@ test('files that a command names are those of its machine', async (t) => {
   const content = Buffer.alloc(3_000_000, 'godwit ')
   const got: Buffer[] = []
   const done = ok({ ...jobView, state: 'done' })
+  // These jobs say at once that they are done, so a command may end before its stream has. The contents are compared below.
+  const hungUp = (): void => {}
   const { folder, secret, tokenWith, type } = await scene(t, {
     'job.show': () => done,
     'image.import': ({ path }: { path: string }) => {
-      void openPipe(path, 'it', {}, []).then(async (pipe) => {
-        for await (const part of pipe?.parts ?? []) got.push(Buffer.from(part))
-      })
+      openPipe(path, 'it', {}, [])
+        .then(async (pipe) => {
+          for await (const part of pipe?.parts ?? []) got.push(Buffer.from(part))
+        })
+        .catch(hungUp)
       return ok({ job: jobView.id })
     },
     'image.export': ({ path }: { path: string }) => {
-      void connectPipe(path, undefined).then((pipe) => pipe?.send(Readable.from([content])))
+      connectPipe(path, undefined)
+        .then((pipe) => pipe?.send(Readable.from([content])))
+        .catch(hungUp)
       return ok({ job: jobView.id })
     },
   })

@@ -179,13 +179,20 @@ test('a guest starts before its base is written, and survives the process that w
   const folder = await folderOf(t)
   const stores = await storesIn(t, folder)
   const { image } = await importGuest(folder, stores, 300 * MIB + 512, 96 * MIB)
-  const disks = await openDisks({ folder: join(folder, 'disks'), ...stores })
-  const bases = join(folder, 'disks', 'bases')
   const vm = vmNumber(8)
-  const [disk] = await prepareOn(disks, vm, image)
+  // On a busy machine the writer may finish while this process waits for the CPU.
+  const begin = async (attempt: number) => {
+    const disks = await openDisks({ folder: join(folder, `disks-${attempt}`), ...stores })
+    const [disk] = await prepareOn(disks, vm, image)
+    return { disks, disk, bases: join(folder, `disks-${attempt}`, 'bases') }
+  }
+  let begun = await begin(1)
+  for (let n = 2; n <= 3 && existsSync(begun.disk?.served?.base ?? ''); n++) begun = await begin(n)
+  const { disks, disk, bases } = begun
   const { socket = '', base = '' } = disk?.served ?? {}
   t.false(existsSync(base))
   const [writer = 0, ...others] = writersIn(bases)
+  t.not(writer, 0)
   t.deepEqual(others, [])
   process.kill(writer, 'SIGKILL')
 
