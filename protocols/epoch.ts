@@ -43,7 +43,7 @@ export const compareHomes = (a: Epoch, b: Epoch): number => a[0] - b[0] || a[1] 
 /** `E.s` for people; a generation is shown only when the group was recovered. */
 export const printEpoch = ([g, home, h, placement]: Epoch): string =>
   `${printHome(g, home)}.${h > 0 ? `${printGeneration(h)}:` : ''}${placement}`
-/** Whether a printed epoch is of the same stay of the VM at a site. */
+/** Whether a printed epoch has the same home as the other one: the VM has not changed sites between them. */
 export const isOfHome = (printed: string, [g, home]: Epoch): boolean =>
   printed.startsWith(`${printHome(g, home)}.`)
 const printHome = (g: number, home: number): string => `${g > 0 ? `${printGeneration(g)}:` : ''}${home}`

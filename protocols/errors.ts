@@ -71,8 +71,10 @@ export type Failure =
   | { code: 'ROLE_NEEDED'; what: string; why: string }
   /** `why`: `unknown` while the peer has not read the mesh's log. */
   | { code: 'VIEWER_REFUSED'; why: 'missing' | 'invalid' | 'unknown' }
-  /** A request or proposal of another peer. `allowed`: a key of ALLOWED. */
-  /** `isFinal`: the refusal is the decision of a group, and not what one peer happens to know. */
+  /**
+   * A request or proposal of another peer. `allowed`: a key of ALLOWED. `isFinal`: the group's leader has refused, and not a peer
+   * whose log may be behind.
+   */
   | { code: 'FORBIDDEN'; what: string; peer: string; allowed: string; isFinal?: boolean }
   /** `by` is empty if the log does not name the remover; `at` is ISO 8601; `site`: the former site of this peer. */
   | { code: 'REMOVED'; by: string; at: string; site: string }

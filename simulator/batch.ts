@@ -17,7 +17,7 @@ const KINDS: readonly Runs<never, Report>[] = [PEERS, CORES, STUDY]
 type Work = { readonly kind: string; readonly job: unknown; readonly seed: number }
 /** Tells this thread's module that it is one of ours: other modules that start threads load this file, too. */
 const OURS = 'simulations'
-/** Four times a thread's default. Fewer messages in flight then outlive a collection, which saves a twentieth of the time. */
+/** Heap for new objects, four times a thread's default. Garbage is then collected less often, which saves a twentieth of the time. */
 const YOUNG_MIB = 192
 
 /** Runs a seed in this thread. */

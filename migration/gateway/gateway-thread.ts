@@ -11,7 +11,7 @@ const THREAD = new URL(`./thread${extname(import.meta.filename)}`, import.meta.u
 const HEAP_MIB = 192
 /** Pings sent in GATEWAY_SILENCE_MS. */
 const PINGS_MAX = 4
-/** Time for a thread to exit by itself. It works in steps of milliseconds, and loads its modules in less than this. */
+/** How long a thread gets to exit once it was asked to. A busy one needs milliseconds; a new one must load its modules first. */
 const EXIT_MS = 2_000
 
 export class GatewayThread {
@@ -48,7 +48,10 @@ export class GatewayThread {
     this.#pings.unref()
   }
 
-  /** Terminates only a thread that does not exit when asked: Node aborts the process if that hits zlib while it creates a context. */
+  /**
+   * Asks the thread to exit, and terminates it only if it does not. Node aborts the whole process when a thread is terminated
+   * while it opens a zlib stream.
+   */
   async end(why: Error): Promise<void> {
     this.calls.call('exit', undefined).catch(() => {})
     this.#end(why)

@@ -122,7 +122,10 @@ export class SiteCopies {
     around.opened(group)
   }
 
-  /** A site that has given up a copy says so in its log. A peer that misses that entry may not read it later. */
+  /**
+   * A peer learns from the site's log that its copy is no longer needed. If it was away then, it is no longer allowed to read the log,
+   * and learns it from the leader's refusal.
+   */
   #isNeeded(group: SiteGroup): boolean {
     const { peer } = this.#identity
     if (group.isMember(peer)) return true

@@ -52,7 +52,8 @@ function reportOf(
   }
   const digest = observation.digest(to)?.digest
   if (digest === undefined || digest.vmsTotal > digest.vms.length) return 'incomplete'
-  // The mesh's log forgets the move of a deleted VM a moment after the site does. A VM of an earlier stay there has only left.
+  // The mesh's log forgets the move of a deleted VM a moment after the site does. So a VM that has vanished from the digest was
+  // deleted, unless the digest named it under an older home: then it had moved away, and is now coming back.
   const dropped = observation.earlierEpoch(to, vm)
   return dropped !== undefined && isOfHome(dropped, takenEpoch(move)) ? 'deleted' : 'earlier'
 }

@@ -1,8 +1,12 @@
 /**
  * The timing of one group on this peer. The leader measures the round trip of each heartbeat, and proposes another
- * timing when its links need it. A member that has no leader for long waits longer between elections, by itself: on
- * links that became slower than the agreed timing, no vote would come back in time, or each new leader would step down
- * before a majority has answered it. So a leader that does not last counts as none. protocols/raft/timing.ts decides both.
+ * timing when its links need it.
+ *
+ * That takes a leader, and a timeout that is shorter than the round trips leaves the group without one: votes arrive
+ * too late, or the winner steps down because a majority has not answered it in time. So a member lengthens its own
+ * election timeout while it has no leader. A leader that steps down again soon does not end that wait.
+ *
+ * protocols/raft/timing.ts computes both timings.
  */
 import type { Clock } from '../../protocols/clock.ts'
 import type { PeerId } from '../../protocols/ids.ts'
@@ -43,8 +47,8 @@ export class GroupTiming {
   #hasLeader = false
   /** When `#hasLeader` last changed. */
   #sinceMs: number
-  /** When the last leader that had lasted was lost. */
-  #troubleMs: number
+  /** When the group lost its leader. Leaders that stepped down soon after their election are not counted. */
+  #leaderLostMs: number
   /** The longer timing with which the last election was won, and the agreed timing that was too short for it. */
   #relaxed: { readonly agreed: Timing; readonly timing: Timing } | undefined
   /** The timing that the core uses. */
@@ -53,7 +57,7 @@ export class GroupTiming {
   constructor(group: Timed, clock: Clock) {
     this.#group = group
     this.#clock = clock
-    this.#sinceMs = this.#troubleMs = clock.nowMs()
+    this.#sinceMs = this.#leaderLostMs = clock.nowMs()
   }
 
   sent(message: Message, isConnected: boolean): void {
@@ -101,7 +105,7 @@ export class GroupTiming {
     if (hasLeader === this.#hasLeader) return
     const isRelaxed = this.#current.electionTicks > agreed.electionTicks
     if (hasLeader) this.#relaxed = isRelaxed ? { agreed, timing: this.#current } : undefined
-    else if (hasLasted(this.#current, nowMs - this.#sinceMs)) this.#troubleMs = nowMs
+    else if (hasLasted(this.#current, nowMs - this.#sinceMs)) this.#leaderLostMs = nowMs
     this.#hasLeader = hasLeader
     this.#sinceMs = nowMs
   }
@@ -112,7 +116,7 @@ export class GroupTiming {
     if (isOver || isOutdated) this.#relaxed = undefined
     const timing = this.#relaxed?.timing ?? agreed
     if (this.#hasLeader) return timing
-    const waiting = patient(agreed, nowMs - this.#troubleMs)
+    const waiting = patient(agreed, nowMs - this.#leaderLostMs)
     return waiting.electionTicks > timing.electionTicks ? waiting : timing
   }
 

@@ -50,7 +50,7 @@ type Dial = {
   failures: number
   notBeforeMs: number
   failedMs: number
-  /** While dials fail: the peer may have moved. */
+  /** When to ask the DHT whether the peer has a new address. Set while dials fail. */
   lookup: LookupTurn | undefined
   current: Promise<Connection> | undefined
   /** The address at which the peer answered last. */

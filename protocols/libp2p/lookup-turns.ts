@@ -9,10 +9,10 @@ const FIRST_MS = 5_000
 const TURN_MS = 2_000
 /** The time to the next lookup of the same peer doubles. */
 const AGAIN_MS = { first: 30_000, max: 300_000 }
-/** Between any two lookups of this peer, however many others are away. */
+/** The least time between two lookups that this peer makes, however many peers are unreachable. */
 const GAP_MS = 10_000
 
-/** Of one peer since its dials began to fail. */
+/** When one unreachable peer is looked up next, and how long the wait after that lookup is. */
 export type LookupTurn = { dueMs: number; againMs: number }
 
 /** @param chance 0 to 1 */

@@ -52,7 +52,10 @@ const SAMPLES_AWAY = 24
 /** TCP sends a lost packet again after 200 ms at the earliest, and then after twice that. */
 const RETRANSMISSIONS_MS = 600
 
-/** Election timeouts that show whether their length suits the links. Several, because one or two split votes are normal. */
+/**
+ * After this many election timeouts without a leader, the timeout counts as too short; after as many with one, as long enough.
+ * Several, because one or two split votes are normal.
+ */
 const TRIES = 8
 
 /** By number of voters: the quantile of round trips that counts as the tail (see above). */

@@ -256,7 +256,8 @@ const flap = scenario({
   peers: 7,
   sites: (peers) => [2, 1, 1, 1, 1, Math.max(1, peers - 6)],
   moments: ['voter flapped', 'spare flapped'],
-  // So alike that no sites form a side (protocols/roles/sides.ts), for which votes would move without any flapping.
+  // With latencies that differ more, the leader may find groups of distant sites (protocols/roles/sides.ts), and move a vote for that
+  // reason. The check below would take that for the effect of flapping.
   wanMs: { min: 30, max: 50 },
   mayFail: true,
   run(world, cluster, moment) {

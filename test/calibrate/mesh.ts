@@ -27,7 +27,7 @@ const RATE_MBIT = 20
 /** Votes are spread, and the group has shortened its heartbeats to what the links allow. */
 const SETTLE_MS = 180_000
 /**
- * A spare has taken the vote of a killed peer. That peer does not start again: its start would take the CPU from all others here, and the
+ * Between two kills, so that a spare can take over the vote. The killed peer stays off: its start would take the CPU from all others here, and the
  * leader would lengthen its election timeout.
  */
 const REPLACED_MS = 50_000
@@ -65,7 +65,7 @@ async function measure(subject: Subject, { writes, kills, idleMs }: Sizes): Prom
     if (n > 0) await subject.pause(REPLACED_MS)
     const leader = await subject.leader(living[0] ?? 0)
     living = living.filter((peer) => peer !== leader)
-    // Of the next site.
+    // A peer of a later site than the leader's, or else the first that lives.
     const client = living.find((peer) => peer > leader + HOSTS.length) ?? living[0] ?? 0
     const fromMs = subject.nowMs()
     await subject.kill(leader)

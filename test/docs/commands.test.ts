@@ -14,7 +14,7 @@ type Situation = {
   readonly before?: () => Promise<void>
   /** It goes on until Ctrl-C, which ends it with 130, as those that follow a log do. */
   readonly isEndless?: boolean
-  /** It ends by itself or goes on until Ctrl-C, depending on the time of day. */
+  /** The command waits for a time of day. Within those hours it exits with 0; at others the test ends it with Ctrl-C, and expects 130. */
   readonly mayWait?: boolean
   /** What the guest of these tests does not have. The command is then only read (pages.test.ts). */
   readonly lacks?: string
@@ -75,7 +75,7 @@ const SITUATIONS: Readonly<Record<string, Situation>> = {
     },
   },
   'godwit leave --yes': { at: 'heron', before: () => pageMesh.settle() },
-  // The peer that has left ends by itself, a moment later.
+  // After `godwit leave` the peer's process runs for another half second, and locks the folder that `join` needs.
   'godwit join --site harbour --token-file token': {
     at: 'heron',
     before: () => mesh.end(pageMesh.peer('heron'), 'SIGTERM'),

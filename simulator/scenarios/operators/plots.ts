@@ -15,8 +15,9 @@ type Plot = {
   intervention(): Intervention | undefined
 }
 
+/** Seeds 5, 13, 21 and so on run `withdrawnOffer`. */
 const AIMED = { every: 8, first: 5 }
-/** Making the disks takes longer than the cut lasts until the intervention. */
+/** So long that the destination is still making the disks when the group is recovered, up to 9.5 s after the cut. */
 const PREPARE_MS = 11_000
 
 export const plotOf = (stage: Stage): Plot =>

@@ -180,7 +180,7 @@ test('a guest starts before its base is written, and survives the process that w
   const stores = await storesIn(t, folder)
   const { image } = await importGuest(folder, stores, 300 * MIB + 512, 96 * MIB)
   const vm = vmNumber(8)
-  // On a busy machine the writer may finish while this process waits for the CPU.
+  // On a busy machine the writer may finish while this process waits for the CPU. Then the test begins again, in a new folder.
   const begin = async (attempt: number) => {
     const disks = await openDisks({ folder: join(folder, `disks-${attempt}`), ...stores })
     const [disk] = await prepareOn(disks, vm, image)

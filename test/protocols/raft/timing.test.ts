@@ -161,7 +161,8 @@ test('links that become twenty times as slow: there is a leader again, and timin
   t.is(group.leaders, leaders)
 })
 
-// A vote comes back in time now and then, but the answer to the new leader's first heartbeat never does.
+// The timeouts are shorter than the far voter's round trip of 620 ms. An election can still be won, but the winner steps down after one
+// timeout, before that voter has answered its first heartbeat.
 test('a majority that needs a voter behind a satellite finds a leader that lasts', (t) => {
   for (const electionTicks of [20, 40, 55]) {
     const timing = { heartbeatTicks: 6, electionTicks, staggerTicks: 4 }
