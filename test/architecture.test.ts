@@ -29,7 +29,7 @@ const OWNERS: readonly [name: string, files: RegExp][] = [
   ['yaml', /^(node\/(config\/(yaml|config)\.ts$|vm\/|cli\/)|test\/node\/vm\/spec-text\.)/],
   ['zod', /^((test\/)?node|simulator\/plan)\//],
   ['ava', /^test\//],
-  ['@fast-check/ava', /^test\//],
+  ['@fast-check/ava', /^test\/properties\.ts$/],
 ]
 
 /** Folders named after what they speak to: a package, a file system, a program, a person, a browser. */

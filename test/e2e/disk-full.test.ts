@@ -1,10 +1,10 @@
 /** A data folder on a file system without room: what needs room fails with its reason, and nothing else is touched. */
 import { spawnSync } from 'node:child_process'
-import { randomBytes } from 'node:crypto'
 import { mkdirSync, rmSync, statfsSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import test from 'ava'
 import type { ImageView, StatusView, VmView } from '../../node/api/views.ts'
+import { noise } from '../noise.ts'
 import { counted, createGuest, guestsOn, importGuest, newest, vmNamed } from './guests.ts'
 import { Mesh, must, type Peer, until } from './support.ts'
 
@@ -64,7 +64,7 @@ test.after.always(async () => {
 })
 
 when('an import for which there is no room is refused with what it needs and what there is', async (t) => {
-  writeFileSync(large, randomBytes(16 * MIB))
+  writeFileSync(large, noise(16 * MIB, 'large'))
   fill(6 * MIB)
   const ran = await mesh.godwit(crane, ['image', 'import', 'large', large, '-o', 'json'])
   t.is(ran.code, 4, ran.err)

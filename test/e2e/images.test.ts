@@ -1,7 +1,6 @@
 /** Image files that are not what they say, formats, and a disk that is full. */
 import { execFileSync } from 'node:child_process'
 import { mkdirSync, readFileSync, statSync, writeFileSync } from 'node:fs'
-import { randomBytes } from 'node:crypto'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
@@ -9,6 +8,7 @@ import test from 'ava'
 import type { ImageView, JobView, PruneItem } from '../../node/api/views.ts'
 import { decodeSnapshotFile } from '../../storage/snapshot-file.ts'
 import { buildGuestImage } from '../guest/guest.ts'
+import { noise } from '../noise.ts'
 import { itemOf, Mesh, must, names, type Peer, type Ran, until } from './support.ts'
 
 const MIB = 1024 ** 2
@@ -29,7 +29,7 @@ const bad: [what: string, format: string, make: (path: string) => void, why: Reg
     'a qcow2 header on garbage',
     'auto',
     (path) =>
-      writeFileSync(path, Buffer.concat([Buffer.from('QFI\xfb\0\0\0\x03', 'latin1'), randomBytes(MIB)])),
+      writeFileSync(path, Buffer.concat([Buffer.from('QFI\xfb\0\0\0\x03', 'latin1'), noise(MIB, 'damaged')])),
     /./,
   ],
   ['an empty file', 'auto', (path) => writeFileSync(path, ''), /./],
@@ -84,7 +84,7 @@ test.serial('a file that is not there is named', async (t) => {
 test.serial('an import from outside that was interrupted is listed by prune, and goes with it', async (t) => {
   const server = createServer((_, response) => {
     response.writeHead(200, { 'content-length': 3 * MIB })
-    response.write(randomBytes(2 * MIB))
+    response.write(noise(2 * MIB, 'served'))
   })
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve))
   t.teardown(() => {
@@ -187,7 +187,7 @@ test.serial('from a laptop, a command reads and writes the files of the laptop',
   t.is(decodeSnapshotFile(readFileSync(snapshot), snapshot).group, 'mesh')
 
   const [raw, torrent, back] = [file('laptop.raw'), file('laptop.torrent'), file('laptop.img')]
-  const disk = Buffer.concat([randomBytes(MIB), Buffer.alloc(8 * MIB), randomBytes(512)])
+  const disk = Buffer.concat([noise(MIB, 'start'), Buffer.alloc(8 * MIB), noise(512, 'end')])
   writeFileSync(raw, disk)
   must(await laptop('image', 'import', 'laptop', raw, '--format', 'raw'))
   const published = must(

@@ -1,7 +1,7 @@
 /** Buffers that are used again: by one at a time, and never before they were given back. */
-import { fc, testProp } from '@fast-check/ava'
 import { giveBack, lend } from '../../protocols/buffers.ts'
 import { CHUNK_BYTES } from '../../protocols/limits.ts'
+import { fc, testProp } from '../properties.ts'
 
 // Goal: what is lent is nobody else's. Method: lend and give back in any order, some of it twice or as a view; each
 // frame is filled with its number, and must still be when it is given back.

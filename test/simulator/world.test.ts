@@ -1,7 +1,7 @@
-import { fc, testProp } from '@fast-check/ava'
 import test from 'ava'
 import { Cluster } from '../../simulator/cluster.ts'
 import { World } from '../../simulator/world.ts'
+import { fc, testProp } from '../properties.ts'
 
 testProp(
   'no event runs before its time, and a wait that is repeated until a moment has come ends',

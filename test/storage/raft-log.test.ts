@@ -1,10 +1,10 @@
 import { crc32 } from 'node:zlib'
-import { fc, testProp } from '@fast-check/ava'
 import test from 'ava'
 import { NOBODY } from '../../protocols/raft/configuration.ts'
 import type { Entry, RaftEffect, Recovered } from '../../protocols/raft/types.ts'
 import { recover, storeOps } from '../../storage/raft-log.ts'
 import type { Op } from '../../storage/store.ts'
+import { fc, testProp } from '../properties.ts'
 
 type Write = Extract<RaftEffect, { kind: 'store' }>
 type Pairs = Map<string, Uint8Array>

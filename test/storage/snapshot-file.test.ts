@@ -1,7 +1,7 @@
-import { fc, testProp } from '@fast-check/ava'
 import test from 'ava'
 import { GodwitError } from '../../protocols/errors.ts'
 import { decodeSnapshotFile, encodeSnapshotFile, type SnapshotFile } from '../../storage/snapshot-file.ts'
+import { fc, testProp } from '../properties.ts'
 
 const file: SnapshotFile = {
   format: 1,

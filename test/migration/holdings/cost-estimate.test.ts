@@ -2,11 +2,11 @@
  * Compares the estimate for a download with its traffic, on the simulator's network. `GODWIT_LONG=1` runs a thousand
  * cases and prints their errors.
  */
-import { fc, testProp } from '@fast-check/ava'
 import test from 'ava'
 import { type CostEstimate, estimateCost } from '../../../migration/holdings/cost-estimate.ts'
 import type { Candidate } from '../../../migration/holdings/survey.ts'
 import { chunkCount } from '../../../storage/images/manifest.ts'
+import { fc, testProp } from '../../properties.ts'
 import {
   COMPRESSIBLE,
   holds,

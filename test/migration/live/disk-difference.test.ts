@@ -1,8 +1,8 @@
 /** Changed blocks of disks arrive as they are, and cost what has changed in them. */
-import { fc, testProp } from '@fast-check/ava'
 import test from 'ava'
 import { DiskDecoder, DiskEncoder, type ReadImages } from '../../../migration/live/disk-difference.ts'
 import { BLOCK_BYTES } from '../../../storage/images/fingerprint.ts'
+import { fc, testProp } from '../../properties.ts'
 import { noise } from './support.ts'
 
 const BLOCKS = 40

@@ -1,7 +1,6 @@
 /** Passages on the simulator's network: what arrives is what was sent, whenever the link is cut. */
 import { setImmediate as turn } from 'node:timers/promises'
 import { zstdDecompressSync } from 'node:zlib'
-import { randomBytes } from 'node:crypto'
 import test from 'ava'
 import { GuestDecoder, GuestEncoder } from '../../../migration/live/guest-codec.ts'
 import { type ReadChunks, unpackChunk } from '../../../migration/live/image-blocks.ts'
@@ -12,6 +11,7 @@ import { SimChunkStore, SimManifestStore } from '../../../simulator/chunk-store.
 import { type NetworkOptions, SimNetwork, type SimPeer } from '../../../simulator/network.ts'
 import { World } from '../../../simulator/world.ts'
 import { chunkAt } from '../../../storage/images/manifest.ts'
+import { noise as incompressible } from '../../noise.ts'
 import { head, part, section } from '../ram/guest-stream.ts'
 import { imageOfBlocks, listOf, range } from '../swarm/support.ts'
 import { diskOf, M, noise, receiver, send, streamOf } from './support.ts'
@@ -120,7 +120,7 @@ test('pages weigh what is neither zeros nor a block of the image', async (t) => 
   const stage = new Stage(1)
   const { passages } = stage.start('a')
   const page = 4_096
-  const pages = Buffer.concat([Buffer.alloc(4 * page), disk.subarray(0, 3 * page), randomBytes(page)])
+  const pages = Buffer.concat([Buffer.alloc(4 * page), disk.subarray(0, 3 * page), incompressible(page, 1)])
   let shares = { used: 0, onWire: 0 }
   await stage.settle(passages.weigh({ ...order, peer: 'b' }, pages).then((found) => void (shares = found)))
   t.is(shares.used, 0.5)

@@ -1,11 +1,11 @@
 /** The memory of a guest crosses a link: what comes out is what went in, and costs what it should. */
-import { fc, testProp } from '@fast-check/ava'
 import test from 'ava'
 import { BlockIndex, blockFinder } from '../../../migration/ram/block-finder.ts'
 import { MemoryDecoder, type ReadBlocks } from '../../../migration/ram/decoder.ts'
 import { MemoryEncoder } from '../../../migration/ram/encoder.ts'
 import { Versions } from '../../../migration/ram/versions.ts'
 import { fingerprintsOf } from '../../../storage/images/fingerprint.ts'
+import { fc, testProp } from '../../properties.ts'
 import { head, type Page, part, section } from './guest-stream.ts'
 
 const PAGE = 4_096

@@ -1,13 +1,13 @@
 /** Planning, delta and assembly together: the assembled chunk equals the wanted one, whatever blocks the peer holds. */
-import { fc, testProp } from '@fast-check/ava'
 import test from 'ava'
 import { assemble, literalBytes, literalsOf } from '../../../migration/second-level/delta.ts'
 import { decodeDelta, encodeDelta } from '../../../storage/images/delta.ts'
 import { type Copy, planOf, seek, windowOf } from '../../../migration/second-level/wanted-blocks.ts'
 import { GodwitError } from '../../../protocols/errors.ts'
 import { isSet } from '../../../protocols/swarm/have-map.ts'
-import { random } from '../../../simulator/random.ts'
 import { BLOCK_BYTES, FINGERPRINT_BYTES, fingerprintsOf } from '../../../storage/images/fingerprint.ts'
+import { noise } from '../../noise.ts'
+import { fc, testProp } from '../../properties.ts'
 
 /** A block for each letter: `.` is of zeros; the last one may be short. */
 function disk(letters: string, shortBy = 0): Uint8Array {
@@ -117,10 +117,7 @@ testProp(
 )
 
 /** Bytes in which zstd finds nothing but what a dictionary has. */
-function noise(seed: number): Buffer {
-  const dice = random(seed, 'noise')
-  return Buffer.from(Array.from({ length: 3 * BLOCK_BYTES }, () => dice.below(256)))
-}
+const blocksOf = (seed: number): Buffer => noise(3 * BLOCK_BYTES, seed)
 
 const invalid = (read: () => unknown): boolean => {
   try {
@@ -132,7 +129,7 @@ const invalid = (read: () => unknown): boolean => {
 }
 
 test('refuses a delta that is cut, changed, or of another size or dictionary', (t) => {
-  const dictionary = noise(1)
+  const dictionary = blocksOf(1)
   const literals = Buffer.concat([dictionary.subarray(100, 9_000), Buffer.from('the end')])
   const frame = encodeDelta([literals], 9, [dictionary])
   t.deepEqual(Buffer.from(decodeDelta(frame, literals.length, [dictionary])), literals)
@@ -153,15 +150,15 @@ test('refuses a delta that is cut, changed, or of another size or dictionary', (
       invalid(() => decodeDelta(frame, bytes, [dictionary])),
       `${bytes} bytes`,
     )
-  t.true(invalid(() => decodeDelta(frame, literals.length, [noise(2)])))
+  t.true(invalid(() => decodeDelta(frame, literals.length, [blocksOf(2)])))
   t.true(invalid(() => decodeDelta(frame, literals.length, [])))
 })
 
 test('accepts a dictionary that starts with the magic number of zstd', (t) => {
-  const dictionary = [Buffer.concat([Buffer.from('37a430ec01000000', 'hex'), noise(1)])]
-  const frame = encodeDelta([noise(1)], 3, dictionary)
+  const dictionary = [Buffer.concat([Buffer.from('37a430ec01000000', 'hex'), blocksOf(1)])]
+  const frame = encodeDelta([blocksOf(1)], 3, dictionary)
   t.true(frame.length < 100, `${frame.length} bytes`)
-  t.deepEqual(Buffer.from(decodeDelta(frame, 3 * BLOCK_BYTES, dictionary)), noise(1))
+  t.deepEqual(Buffer.from(decodeDelta(frame, 3 * BLOCK_BYTES, dictionary)), blocksOf(1))
 })
 
 test('stops unpacking at the requested size', (t) => {

@@ -1,10 +1,10 @@
 /** Downloads by blocks: the source sends only blocks that the downloader does not have in any image. */
-import { fc, testProp } from '@fast-check/ava'
 import test from 'ava'
 import { type Done, ok } from '../../../protocols/outcome.ts'
 import type { BlockLists } from '../../../storage/images/block-lists.ts'
 import type { BlockWork } from '../../../storage/images/block-work.ts'
 import type { ChunkStore } from '../../../storage/images/chunk-store.ts'
+import { fc, testProp } from '../../properties.ts'
 import { type Image, holds, imageOfBlocks, type Peer, range, reportOf, Stage } from './support.ts'
 
 const BLOCKS = { blocks: true }

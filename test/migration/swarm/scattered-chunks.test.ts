@@ -2,9 +2,9 @@
  * An image whose parts are spread over several sources: the download completes if it can, and fails with the reason if
  * not.
  */
-import { fc, testProp } from '@fast-check/ava'
 import { ok } from '../../../protocols/outcome.ts'
 import type { ChunkStore } from '../../../storage/images/chunk-store.ts'
+import { fc, testProp } from '../../properties.ts'
 import { holds, idsOf, imageOf, range, Stage } from './support.ts'
 
 const CHUNK = 4 * 1024

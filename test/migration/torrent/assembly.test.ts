@@ -1,4 +1,3 @@
-import { fc, testProp } from '@fast-check/ava'
 import test from 'ava'
 import {
   Assembly,
@@ -9,6 +8,7 @@ import {
 } from '../../../migration/torrent/assembly.ts'
 import { nextChunks } from '../../../migration/torrent/chunk-window.ts'
 import { CHUNK_BYTES } from '../../../protocols/limits.ts'
+import { fc, testProp } from '../../properties.ts'
 
 const placed = fc
   .record({

@@ -1,6 +1,6 @@
-import { fc, testProp } from '@fast-check/ava'
 import test from 'ava'
 import { type Bencoded, decode, encode } from '../../../migration/torrent/bencode.ts'
+import { fc, testProp } from '../../properties.ts'
 
 const bytes = (text: string): Uint8Array => Buffer.from(text, 'latin1')
 

@@ -1,5 +1,4 @@
 /** Binding and mark over many starts: a crash never causes a mismatch, an older folder always does. */
-import { fc, testProp } from '@fast-check/ava'
 import test from 'ava'
 import { FolderBinding, type MarkPort } from '../../../node/data-folder/binding.ts'
 import { BINDING_RAISE_MS } from '../../../protocols/limits.ts'
@@ -8,6 +7,7 @@ import { bindingIn, type Facts, type Position } from '../../../storage/records.t
 import { Life } from '../../../simulator/peer-process.ts'
 import { SimStore } from '../../../simulator/store.ts'
 import { World } from '../../../simulator/world.ts'
+import { fc, testProp } from '../../properties.ts'
 import { promiseOp } from '../../storage/records.ts'
 
 const FACTS: Facts = { machine: 'm', product: '', fileSystem: '', folder: 'inode 1' }

@@ -1,7 +1,7 @@
-import { fc, testProp } from '@fast-check/ava'
 import test from 'ava'
 import type { Image } from '../../migration/swarm/support.ts'
 import { idsOf, imageOf, range } from '../../migration/swarm/support.ts'
+import { fc, testProp } from '../../properties.ts'
 import { type ImageHost, isComplete, Scene } from './scene.ts'
 
 /** Neighbours share half of their chunks. */

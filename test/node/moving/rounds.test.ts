@@ -1,6 +1,6 @@
 /** What a move sends before it powers the guest off, and what it leaves behind. */
-import { randomBytes } from 'node:crypto'
 import test from 'ava'
+import { noise } from '../../noise.ts'
 import { Mesh } from '../mesh.ts'
 
 const CHUNK_BYTES = 4096
@@ -9,7 +9,7 @@ test('what a guest has written is sent while it runs; only its last writes wait 
   const mesh = new Mesh()
   const id = mesh.running('web', 'aa-1')
   const { disks } = mesh.host('aa-1')
-  for (let index = 30; index < 60; index++) disks.writeChunk(id, index, randomBytes(CHUNK_BYTES))
+  for (let index = 30; index < 60; index++) disks.writeChunk(id, index, noise(CHUNK_BYTES, index))
   const job = mesh.move('aa-1', 'web', 'bb-1')
   mesh.phaseIs('aa-1', job, 'updating')
   t.deepEqual(mesh.whereRuns(id), ['aa-1'])

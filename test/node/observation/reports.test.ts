@@ -1,4 +1,3 @@
-import { fc, testProp } from '@fast-check/ava'
 import test from 'ava'
 import {
   digestOf,
@@ -14,6 +13,7 @@ import {
 import type { Verdict } from '../../../protocols/broadcast.ts'
 import { pack } from '../../../protocols/telemetry/compact-digest.ts'
 import type { Digest, Sample } from '../../../protocols/telemetry/messages.ts'
+import { fc, testProp } from '../../properties.ts'
 import { exampleDigest, exampleSample, HARBOUR, HILL, PEERS } from './examples.ts'
 
 const sites = new Map<string, string>([

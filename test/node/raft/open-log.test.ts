@@ -1,5 +1,4 @@
 /** What becomes of a damaged log, for every record of it: put aside, rebuilt, and never the same member with less than it promised. */
-import { fc, testProp } from '@fast-check/ava'
 import test, { type ExecutionContext } from 'ava'
 import { nextGeneration } from '../../../protocols/epoch.ts'
 import { envelopeCodec, newEnvelope } from '../../../protocols/raft/envelope.ts'
@@ -9,6 +8,7 @@ import { random } from '../../../simulator/random.ts'
 import { SimStore } from '../../../simulator/store.ts'
 import { initialOps, recover, recoverOwner, recoverState, recoverTail } from '../../../storage/raft-log.ts'
 import { quarantineView, salvageOf } from '../../../storage/raft-salvage.ts'
+import { fc, testProp } from '../../properties.ts'
 import { GROUP, Groups, type Host, peer, words as wordsMachine } from './groups.ts'
 
 type Pairs = Map<string, Uint8Array>

@@ -1,4 +1,3 @@
-import { fc, testProp } from '@fast-check/ava'
 import test from 'ava'
 import {
   emptySite,
@@ -12,6 +11,7 @@ import { applySite } from '../../../node/state/site-machine.ts'
 import type { Epoch } from '../../../protocols/epoch.ts'
 import { TOMBSTONES_MAX } from '../../../protocols/limits.ts'
 import type { Code } from '../../../protocols/errors.ts'
+import { fc, testProp } from '../../properties.ts'
 
 const ulid = (n: number): string => `01J${String(n).padStart(23, '0')}`
 const [here, there] = ['harbour1', 'hill1111'] as const

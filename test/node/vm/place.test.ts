@@ -1,4 +1,3 @@
-import { fc, testProp } from '@fast-check/ava'
 import test from 'ava'
 import { CPU_OVERCOMMIT } from '../../../node/vm/filters.ts'
 import type { Host, PlaceRequest } from '../../../node/vm/filters.ts'
@@ -6,6 +5,7 @@ import { place } from '../../../node/vm/place.ts'
 import { vmSpec } from '../../../node/vm/spec.ts'
 import { writeSpec } from '../../../node/vm/stored-spec.ts'
 import { spelled } from '../../../protocols/phrases.ts'
+import { fc, testProp } from '../../properties.ts'
 
 const GIB = 1024 ** 3
 const request: PlaceRequest = { vm: 'till', cpus: 2, memoryMiB: 1024, diskBytes: 4 * GIB, labels: {} }

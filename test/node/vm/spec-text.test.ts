@@ -1,10 +1,10 @@
-import { fc, testProp } from '@fast-check/ava'
 import test from 'ava'
 import { stringify } from 'yaml'
 import { parseSpec } from '../../../node/vm/spec-text.ts'
 import { vmSpec } from '../../../node/vm/spec.ts'
 import { SPEC_BYTES_MAX } from '../../../protocols/limits.ts'
 import { spelled } from '../../../protocols/phrases.ts'
+import { fc, testProp } from '../../properties.ts'
 
 const base = 'name: till\ndisks: [{image: debian}]\n'
 const base1 = { name: 'till', disks: [{ image: 'debian' }] }

@@ -2,7 +2,6 @@
  * One channel over several lanes: frames arrive once and in order, whatever lanes do, and few pieces are held ahead of
  * their turn.
  */
-import { fc, testProp } from '@fast-check/ava'
 import test from 'ava'
 import { type Lane, LANE_PIECES, LaneSender } from '../../../protocols/bulk/lane-sender.ts'
 import {
@@ -15,6 +14,7 @@ import {
   Reassembly,
 } from '../../../protocols/bulk/pieces.ts'
 import { BULK_AHEAD_PIECES } from '../../../protocols/limits.ts'
+import { fc, testProp } from '../../properties.ts'
 
 /** A lane with the pieces and the acknowledgements that are in flight. */
 type Wire = Lane & { readonly pieces: Uint8Array[]; readonly acks: number[] }

@@ -1,13 +1,13 @@
 /** Join messages and tokens keep their bytes, and malformed ones are refused with the reason. */
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { fc, testProp } from '@fast-check/ava'
 import test from 'ava'
 import { codec } from '../../../protocols/codec.ts'
 import { describeFailure, type Failure } from '../../../protocols/errors.ts'
 import { decodeFailure, encodeFailure } from '../../../protocols/failure.ts'
 import { joinAnswer, joinHello, type JoinHello, type JoinWelcome } from '../../../protocols/join/messages.ts'
 import { decodeToken, encodeToken, hashSecret, type Token } from '../../../protocols/join/token.ts'
+import { fc, testProp } from '../../properties.ts'
 
 const FRAMES = join(import.meta.dirname, '../../fixtures/frames')
 const golden = (name: string): string => readFileSync(join(FRAMES, `${name}.hex`), 'utf8').trim()

@@ -1,5 +1,4 @@
 /** The pure rules of the libp2p adapters: framing, the gate, attempts at the join door, keys. */
-import { fc, testProp } from '@fast-check/ava'
 import type { PeerId } from '@libp2p/interface'
 import { peerIdFromString } from '@libp2p/peer-id'
 import test from 'ava'
@@ -9,6 +8,7 @@ import { FrameReader, packFrame } from '../../../protocols/libp2p/frames.ts'
 import { Gate } from '../../../protocols/libp2p/gate.ts'
 import { loadPrivateKey, newPrivateKey, peerIdOf, seedOf } from '../../../protocols/libp2p/identity.ts'
 import { peerId } from '../../../protocols/ids.ts'
+import { fc, testProp } from '../../properties.ts'
 
 testProp(
   'frames are read as they were packed, however the stream splits them',

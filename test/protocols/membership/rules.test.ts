@@ -1,4 +1,3 @@
-import { fc, testProp } from '@fast-check/ava'
 import test from 'ava'
 import { compareClaim, RANK, type Standing } from '../../../protocols/membership/claim.ts'
 import { NO_SLOT } from '../../../protocols/membership/roster.ts'
@@ -13,6 +12,7 @@ import {
   suspect,
   timeoutMs,
 } from '../../../protocols/membership/suspicion.ts'
+import { fc, testProp } from '../../properties.ts'
 
 type Said = { state: Standing; incarnation: number }
 const compareClaims = (a: Said, b: Said): number =>

@@ -1,4 +1,3 @@
-import { fc, testProp } from '@fast-check/ava'
 import test from 'ava'
 import {
   changed,
@@ -11,6 +10,7 @@ import {
 } from '../../../protocols/raft/confchange.ts'
 import { membersOf, NOBODY } from '../../../protocols/raft/configuration.ts'
 import type { Configuration, ConfigurationChange, SingleChange } from '../../../protocols/raft/types.ts'
+import { fc, testProp } from '../../properties.ts'
 
 const KINDS = { v: 'add-node', l: 'add-learner-node', r: 'remove-node', u: 'update-node' } as const
 

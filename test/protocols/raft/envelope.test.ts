@@ -1,4 +1,3 @@
-import { fc, testProp } from '@fast-check/ava'
 import test from 'ava'
 import { codec } from '../../../protocols/codec.ts'
 import {
@@ -21,6 +20,7 @@ import {
   newEnvelope,
 } from '../../../protocols/raft/envelope.ts'
 import { list, record, text } from '../../../protocols/shape.ts'
+import { fc, testProp } from '../../properties.ts'
 import { golden, sturdy } from '../golden.ts'
 
 type Written = { word: string }

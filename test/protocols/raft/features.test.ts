@@ -1,4 +1,3 @@
-import { fc, testProp } from '@fast-check/ava'
 import test from 'ava'
 import { codec } from '../../../protocols/codec.ts'
 import { GodwitError } from '../../../protocols/errors.ts'
@@ -17,6 +16,7 @@ import { lacking, levelToRaise } from '../../../protocols/raft/feature-level.ts'
 import { create, type Status, status, step } from '../../../protocols/raft/raft.ts'
 import { integer, list, optional, record, since, tagged, text } from '../../../protocols/shape.ts'
 import { random } from '../../../simulator/random.ts'
+import { fc, testProp } from '../../properties.ts'
 import { Cluster, configurationOf, genesis, HEADER, HEARTBEAT_TICKS, peer } from './cluster.ts'
 
 type Command = { kind: 'add'; word: string; times?: number | undefined } | { kind: 'drop'; word: string }

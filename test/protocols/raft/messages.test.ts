@@ -1,4 +1,3 @@
-import { fc, testProp } from '@fast-check/ava'
 import test from 'ava'
 import {
   APPEND_ENTRIES_MAX,
@@ -13,6 +12,7 @@ import {
 import { page, recoveredLog } from '../../../protocols/raft/log.ts'
 import { describe, message, type Message } from '../../../protocols/raft/messages.ts'
 import { isUnknown } from '../../../protocols/shape.ts'
+import { fc, testProp } from '../../properties.ts'
 import { golden } from '../golden.ts'
 import { configurationOf, genesis } from './cluster.ts'
 

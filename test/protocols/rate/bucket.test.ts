@@ -1,6 +1,6 @@
-import { fc, testProp } from '@fast-check/ava'
 import test from 'ava'
 import { bucket, isFull, quantum, readyMs, setRate, take, takeWhole } from '../../../protocols/rate/bucket.ts'
+import { fc, testProp } from '../../properties.ts'
 
 testProp(
   'over any time at most the rate, the burst and the last piece are sent',

@@ -1,4 +1,3 @@
-import { fc, testProp } from '@fast-check/ava'
 import test from 'ava'
 import {
   fairShares,
@@ -6,6 +5,7 @@ import {
   UPDATE_MS,
   updateRate,
 } from '../../../protocols/rate/delay-based-rate.ts'
+import { fc, testProp } from '../../properties.ts'
 import { simulate, type Star } from './star.ts'
 
 const HOSTS = 5

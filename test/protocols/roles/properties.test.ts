@@ -1,7 +1,7 @@
 /** What must hold of any group, whatever it looks like and whatever happens to it: generated hosts, sites, uplinks, moods. */
-import { fc, testProp } from '@fast-check/ava'
 import test from 'ava'
 import { mostOf, roomFor } from '../../../protocols/roles/spread.ts'
+import { fc, testProp } from '../../properties.ts'
 import { type Host, host, ModelGroup } from './group.ts'
 
 const placeArb = fc.record({

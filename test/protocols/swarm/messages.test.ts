@@ -1,5 +1,4 @@
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
-import { fc, testProp } from '@fast-check/ava'
 import test from 'ava'
 import { GodwitError } from '../../../protocols/errors.ts'
 import { FRAME_BYTES_MAX } from '../../../protocols/limits.ts'
@@ -11,6 +10,7 @@ import {
   type Piece,
   PIECE_BYTES_MAX,
 } from '../../../protocols/swarm/messages.ts'
+import { fc, testProp } from '../../properties.ts'
 
 const FRAMES: (Message | Piece)[] = [
   { kind: 'hello', image: 'ab'.repeat(32), manifest: true },

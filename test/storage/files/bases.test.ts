@@ -1,8 +1,7 @@
 /** Chunks that lie in base files, and the tables of where. */
-import { hash, randomBytes } from 'node:crypto'
+import { hash } from 'node:crypto'
 import { mkdir, open, rm, truncate } from 'node:fs/promises'
 import { join } from 'node:path'
-import { fc, testProp } from '@fast-check/ava'
 import test, { type ExecutionContext } from 'ava'
 import type { ChunkId } from '../../../protocols/ids.ts'
 import type { Outcome } from '../../../protocols/outcome.ts'
@@ -17,6 +16,8 @@ import { ChunkNames } from '../../../storage/images/chunk-names.ts'
 import { ChunkPlaces } from '../../../storage/images/chunk-places.ts'
 import type { ChunkStore, Collected } from '../../../storage/images/chunk-store.ts'
 import { buildManifest, chunkAt, chunkLength, type Manifest } from '../../../storage/images/manifest.ts'
+import { fc, testProp } from '../../properties.ts'
+import { noise } from '../../noise.ts'
 import { folderOf } from '../folder.ts'
 
 const KIB = 1024
@@ -44,8 +45,8 @@ async function baseOnly(t: ExecutionContext): Promise<Held> {
   const chunks = valueOf(await openChunkStore(join(folder, 'chunks')))
   t.teardown(() => chunks.close())
   const manifests = valueOf(await openManifestStore(join(folder, 'manifests')))
-  const contents = [CHUNK, CHUNK, 0, CHUNK, CHUNK, 20 * KIB].map((length) =>
-    Buffer.concat([randomBytes(length / 4), Buffer.alloc((length * 3) / 4, 7)]),
+  const contents = [CHUNK, CHUNK, 0, CHUNK, CHUNK, 20 * KIB].map((length, i) =>
+    Buffer.concat([noise(length / 4, i), Buffer.alloc((length * 3) / 4, 7)]),
   )
   const hashes = contents.map((content) =>
     content.length === 0 ? Buffer.alloc(32) : hash('sha256', content, 'buffer'),

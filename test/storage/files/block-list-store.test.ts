@@ -1,7 +1,6 @@
 import { hash } from 'node:crypto'
 import { readdir, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { fc, testProp } from '@fast-check/ava'
 import test, { type ExecutionContext } from 'ava'
 import type { Done } from '../../../protocols/outcome.ts'
 import { SimBlockLists } from '../../../simulator/blocks.ts'
@@ -23,6 +22,7 @@ import {
   put,
 } from '../../contracts/block-lists.ts'
 import { outcomeOf, realUntil, worldUntil } from '../../contracts/until.ts'
+import { fc, testProp } from '../../properties.ts'
 import { folderOf } from '../folder.ts'
 
 const FORM =

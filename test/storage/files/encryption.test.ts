@@ -2,11 +2,9 @@
  * An encrypted chunk store, also partly encrypted or with a new key: its content, its refusals, and its bytes on disk.
  */
 import { fork } from 'node:child_process'
-import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
 import { chmod, copyFile, mkdir, open, readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { fc, testProp } from '@fast-check/ava'
 import test, { type ExecutionContext } from 'ava'
 import { type Done, ok, type Outcome } from '../../../protocols/outcome.ts'
 import { openChunkStore, type FileChunkStore } from '../../../storage/files/chunk-store.ts'
@@ -26,6 +24,8 @@ import { openDatabase } from '../../../storage/level/database.ts'
 import { contract, type Opened } from '../../contracts/chunk-store.ts'
 import { chunk } from '../../contracts/chunk.ts'
 import { realUntil } from '../../contracts/until.ts'
+import { noise } from '../../noise.ts'
+import { fc, testProp } from '../../properties.ts'
 import { folderOf } from '../folder.ts'
 
 const one = frameKeyOf(Buffer.alloc(32, 1))
@@ -218,7 +218,7 @@ test('an encrypted store keeps all acknowledged chunks after kill -9', async (t)
 
 test('decrypts a frame only with its key and its header', (t) => {
   const about = Buffer.from('a header')
-  const frame = randomBytes(500)
+  const frame = noise(500, 'frame')
   const sealed = Buffer.concat(sealFrame(one, about, frame))
   t.true(frame.equals(openFrame(one, about, sealed) as Uint8Array))
   t.is(openFrame(two, about, sealed), undefined)

@@ -1,8 +1,7 @@
 import { execFileSync } from 'node:child_process'
-import { hash, randomBytes } from 'node:crypto'
+import { hash } from 'node:crypto'
 import { chmod, open, readdir, readFile, stat, truncate, writeFile } from 'node:fs/promises'
-import { join } from 'node:path'
-import { testProp, fc } from '@fast-check/ava'
+import { basename, join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
 import { GodwitError } from '../../../protocols/errors.ts'
 import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
@@ -17,6 +16,8 @@ import { ChunkSet } from '../../../storage/images/chunk-set.ts'
 import { fingerprintsOf } from '../../../storage/images/fingerprint.ts'
 import type { Extent, ImageReader } from '../../../storage/images/image-reader.ts'
 import { chunkAt, chunkCount, type Manifest } from '../../../storage/images/manifest.ts'
+import { noise } from '../../noise.ts'
+import { fc, testProp } from '../../properties.ts'
 import { folderOf } from '../folder.ts'
 
 const KIB = 1024
@@ -46,7 +47,8 @@ const rawReader = (extents?: readonly Extent[]): ImageReader => ({
 async function sparse(path: string, bytes: number, extents: readonly Extent[]): Promise<void> {
   const file = await open(path, 'w')
   await file.truncate(bytes)
-  for (const { start, length } of extents) await file.write(randomBytes(length), 0, length, start)
+  for (const { start, length } of extents)
+    await file.write(noise(length, `${basename(path)} ${start}`), 0, length, start)
   await file.close()
 }
 
@@ -141,9 +143,10 @@ for (const chunksOfPiece of [1, 64])
 test('packs chunks with the given level, under the same names', async (t) => {
   const folder = await folderOf(t)
   const path = join(folder, 'disk.raw')
-  // Words of text: what levels differ in.
-  const words = Array.from({ length: 512 }, () => randomBytes(3).toString('hex'))
-  const text = Array.from({ length: 60_000 }, (_, i) => words[(i * i * 31 + (i >> 3)) % 512]).join(' ')
+  // Words that repeat with much text between them: only a higher level searches that far back.
+  const words = Array.from({ length: 4_096 }, (_, i) => noise(8, i).toString('hex'))
+  const order = noise(32 * KIB, 'order')
+  const text = Array.from({ length: 16 * KIB }, (_, i) => words[order.readUInt16LE(2 * i) % 4_096]).join(' ')
   await writeFile(path, Buffer.alloc(256 * KIB, text))
   const sizes: number[] = []
   const images = new Set<string>()

@@ -2,7 +2,6 @@
 import { hash } from 'node:crypto'
 import { open, readdir, readFile, truncate, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { fc, testProp } from '@fast-check/ava'
 import test, { type ExecutionContext } from 'ava'
 import { failureOf } from '../../../protocols/errors.ts'
 import type { ChunkId } from '../../../protocols/ids.ts'
@@ -22,6 +21,7 @@ import {
 } from '../../../storage/images/manifest.ts'
 import { encodeManifest, formBytes } from '../../../storage/images/manifest-form.ts'
 import { GROUP_CHUNKS } from '../../../storage/images/merkle.ts'
+import { fc, testProp } from '../../properties.ts'
 import { folderOf } from '../folder.ts'
 
 const CHUNK = 4 * 1024

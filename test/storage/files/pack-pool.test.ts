@@ -1,14 +1,14 @@
 import { fork } from 'node:child_process'
-import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
 import { join } from 'node:path'
 import { zstdDecompressSync } from 'node:zlib'
 import test from 'ava'
 import { chunkIdOf } from '../../../storage/images/chunk-content.ts'
 import { inWorker, withWorker, WORKERS } from '../../../storage/files/pack-pool.ts'
+import { noise } from '../../noise.ts'
 
 test('queues tasks beyond the number of workers, and answers each', async (t) => {
-  const jobs = Array.from({ length: WORKERS * 3 }, () => randomBytes(64 * 1024))
+  const jobs = Array.from({ length: WORKERS * 3 }, (_, i) => noise(64 * 1024, i))
   const frames = await Promise.all(
     jobs.map((content) => inWorker('seal', { id: chunkIdOf(content), content })),
   )

@@ -1,6 +1,5 @@
 import { readFileSync } from 'node:fs'
 import { hash } from 'node:crypto'
-import { testProp, fc } from '@fast-check/ava'
 import test from 'ava'
 import {
   buildManifest,
@@ -21,6 +20,7 @@ import {
   RunsDecoder,
 } from '../../../storage/images/manifest-form.ts'
 import { groupChunks } from '../../../storage/images/merkle.ts'
+import { fc, testProp } from '../../properties.ts'
 
 const KIB = 1024
 

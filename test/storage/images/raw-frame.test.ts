@@ -1,15 +1,15 @@
-import { randomBytes } from 'node:crypto'
 import { zstdDecompressSync } from 'node:zlib'
-import { fc, testProp } from '@fast-check/ava'
 import test from 'ava'
 import { chunkIdOf, isRawChunk, pack } from '../../../storage/images/chunk-content.ts'
 import { rawBlocks } from '../../../storage/images/raw-frame.ts'
+import { noise } from '../../noise.ts'
+import { fc, testProp } from '../../properties.ts'
 
 const LENGTHS = [1, 255, 256, 4_096, 65_535, 65_792, 128 * 1024, 256 * 1024, 256 * 1024 + 1, 4 * 1024 ** 2]
 
 for (const length of LENGTHS)
   test(`reads ${length} incompressible bytes without zstd`, (t) => {
-    const content = randomBytes(length)
+    const content = noise(length, 'content')
     const frame = pack(content)
     const blocks = rawBlocks(frame, length)
     // A short remainder may be packed all the same: that is zstd's choice, and then zstd's to read.
@@ -17,7 +17,7 @@ for (const length of LENGTHS)
     t.true(Buffer.concat(blocks).equals(content))
     t.true(blocks.every(({ buffer }) => buffer === frame.buffer))
     t.true(isRawChunk(chunkIdOf(content), frame, length))
-    t.false(isRawChunk(chunkIdOf(randomBytes(8)), frame, length))
+    t.false(isRawChunk(chunkIdOf(noise(8, 'other')), frame, length))
     t.is(rawBlocks(frame, length + 1), undefined)
     t.is(rawBlocks(frame.subarray(0, -1), length), undefined)
     t.is(rawBlocks(Buffer.concat([frame, Buffer.alloc(1)]), length), undefined)
@@ -33,7 +33,7 @@ testProp(
   'whatever is read without zstd, zstd reads the same',
   [fc.integer({ min: 1, max: 400 }), fc.array(fc.tuple(fc.nat(24), fc.nat(255)), { maxLength: 4 })],
   (t, length, changes) => {
-    const frame = Uint8Array.from(pack(randomBytes(length)))
+    const frame = Uint8Array.from(pack(noise(length, length)))
     for (const [at, byte] of changes) frame[at % frame.length] = byte
     for (const bytes of [length, (frame[5] ?? 0) + 256, frame[5] ?? 0]) {
       const blocks = rawBlocks(frame, bytes)

@@ -1,10 +1,10 @@
-import { fc, testProp } from '@fast-check/ava'
 import test from 'ava'
 import { GodwitError } from '../../../protocols/errors.ts'
 import { BASES_MAX, SKETCH_FINGERPRINTS_MAX } from '../../../protocols/limits.ts'
 import { random } from '../../../simulator/random.ts'
 import { FINGERPRINT_BYTES, setFingerprint } from '../../../storage/images/fingerprint.ts'
 import { decodeSketch, encodeSketch, chooseBases, sketchOf } from '../../../storage/images/sketch.ts'
+import { fc, testProp } from '../../properties.ts'
 
 /** Blocks [from, until) of a world of different blocks. */
 function list(from: number, until: number): Uint8Array {

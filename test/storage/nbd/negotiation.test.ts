@@ -1,10 +1,10 @@
 import { readFileSync, writeFileSync } from 'node:fs'
-import { fc, testProp } from '@fast-check/ava'
 import test from 'ava'
 import { GodwitError } from '../../../protocols/errors.ts'
 import { ParserInput } from '../../../storage/nbd/parser-input.ts'
 import { type AgreedTerms, negotiate, type ExportTerms } from '../../../storage/nbd/negotiation.ts'
 import type { Parser } from '../../../storage/nbd/wire.ts'
+import { fc, testProp } from '../../properties.ts'
 import { ack, blocks, context, greeting, handshake, optionReply, size } from './server.ts'
 
 const MIB = 1024 * 1024

@@ -1,9 +1,9 @@
-import { fc, testProp } from '@fast-check/ava'
 import test from 'ava'
 import { GodwitError } from '../../../protocols/errors.ts'
 import type { Outcome } from '../../../protocols/outcome.ts'
 import { ParserInput } from '../../../storage/nbd/parser-input.ts'
 import { addRequest, replies, type Run, type Transmission } from '../../../storage/nbd/replies.ts'
+import { fc, testProp } from '../../properties.ts'
 import { chunk, data, hole, refusal, simple, status } from './server.ts'
 
 const KIB = 1024
