@@ -20,8 +20,8 @@ import { VIEWS } from './columns/columns.ts'
 /** The maximum of setTimeout. */
 const TIMEOUT_MS_MAX = 2 ** 31 - 1
 
-/** How often a command looks whether a peer that starts answers. */
-const START_POLL_MS = 200
+/** How often a command looks whether a peer has started or stopped. */
+const POLL_MS = 200
 
 /** Most guests shut down within this. */
 const SLOW_MS = 15_000
@@ -164,6 +164,17 @@ export class Session implements Typed {
     if (!this.has('quiet')) this.io.err(`${clean(text)}\n`)
   }
 
+  /** Whether the peer closes the connection within this time. A peer that stops does so after it has unlocked its data folder. */
+  async closesWithin(timeoutMs: number): Promise<boolean> {
+    const client = await this.#shared.client
+    const untilMs = this.io.nowMs() + timeoutMs
+    while (client?.isClosed() === false) {
+      if (this.io.nowMs() >= untilMs) return false
+      await this.io.sleep(POLL_MS)
+    }
+    return true
+  }
+
   close(): void {
     const { client } = this.#shared
     this.#shared.client = undefined
@@ -214,7 +225,7 @@ export class Session implements Typed {
       if (connected.ok || connected.failure.code !== 'DAEMON_UNREACHABLE') return connected
       const { isUnitStarting } = await import('../systemd.ts')
       if (this.io.nowMs() >= untilMs || !(await isUnitStarting())) return connected
-      await this.io.sleep(START_POLL_MS)
+      await this.io.sleep(POLL_MS)
     }
   }
 

@@ -11,6 +11,8 @@ export type ControlClient = {
   readonly hello: Hello
   /** Fails with TIMEOUT, or with DAEMON_UNREACHABLE if the connection is lost. */
   ask(method: string, params: unknown, timeoutMs: number): Promise<Outcome<Answered>>
+  /** By either end. */
+  isClosed(): boolean
   close(): void
 }
 
@@ -98,6 +100,7 @@ function client(
   let last = 0
   return {
     hello,
+    isClosed: () => socket.destroyed,
     close: () => void socket.destroy(),
     ask(method, params, timeoutMs) {
       if (socket.destroyed) return Promise.resolve(failed(lost()))

@@ -143,9 +143,10 @@ test.serial(
     // Out by itself: votes first; then its folder is no peer's until it has joined again.
     const left = await mesh.godwit(fen, ['leave', '--yes'])
     t.is(left.code, 0, left.err)
-    await until('fen to end', () => fen.process?.exitCode !== null)
+    t.regex(left.err, /this peer has stopped/)
     const up = await mesh.godwit(fen, ['up', '-o', 'json'])
     t.like(up.error, { code: 'DATA_LEFT', exit: 2 })
+    await until('fen to end', () => fen.process?.exitCode !== null)
     t.is(await joined(dune, fen), 0)
     await mesh.up(fen)
   },

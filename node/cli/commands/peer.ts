@@ -113,6 +113,9 @@ export const LEAVE: Command = {
   run: (session) => remove(session, 'self'),
 }
 
+/** A little more than a peer allows itself to stop (node/peer.ts). */
+const STOP_MS_MAX = 22_000
+
 /** VMs in a line to copy. */
 const NAMED_MAX = 16
 
@@ -169,10 +172,10 @@ async function remove(session: Session, name: string): Promise<number> {
     session.note(
       `warning: group ${group} has no quorum now. On one of its other peers: godwit raft recover --group ${group}`,
     )
-  session.note(
-    own
-      ? 'this peer stops now, and keeps its data folder. To come back: godwit join'
-      : `to admit it again: godwit token create, then godwit join on ${peer}`,
-  )
+  if (own) {
+    // Waits, so that a `godwit join` on the next line of a script finds the data folder unlocked.
+    const state = (await session.closesWithin(STOP_MS_MAX)) ? 'has stopped' : 'is still stopping'
+    session.note(`this peer ${state}, and keeps its data folder. To come back: godwit join`)
+  } else session.note(`to admit it again: godwit token create, then godwit join on ${peer}`)
   return 0
 }

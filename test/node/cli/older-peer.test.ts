@@ -15,6 +15,7 @@ const client: ControlClient = {
     const isKnown = !Object.hasOwn(params as object, 'replace')
     return Promise.resolve(isKnown ? { ok: true, value: { value: 'done', asOf: '' } } : failed(unknownKey))
   },
+  isClosed: () => false,
   close: () => {},
 }
 const importing = { name: 'data', path: '/data.raw' }
