@@ -14,8 +14,6 @@ type Situation = {
   readonly before?: () => Promise<void>
   /** It goes on until Ctrl-C, which ends it with 130, as those that follow a log do. */
   readonly isEndless?: boolean
-  /** The command waits for a time of day. Within those hours it exits with 0; at others the test ends it with Ctrl-C, and expects 130. */
-  readonly mayWait?: boolean
   /** What the guest of these tests does not have. The command is then only read (pages.test.ts). */
   readonly lacks?: string
 }
@@ -50,8 +48,8 @@ const SITUATIONS: Readonly<Record<string, Situation>> = {
     },
   },
   'godwit vm move web --to hill --map-bridge br1=lan': webHere,
-  // Ctrl-C leaves the job to itself, which would wait for the night.
-  'godwit vm move web --to hill --cutover-window 02:00-04:00': { ...webHere, mayWait: true },
+  // It is noon for the peers, so the move waits for the night. Ctrl-C leaves its job running.
+  'godwit vm move web --to hill --cutover-window 02:00-04:00': { ...webHere, isEndless: true },
   'godwit vm move web --to hill --max-downtime 2s': {
     before: async () => {
       await pageMesh.run('quay', 'godwit job cancel web')
@@ -75,11 +73,7 @@ const SITUATIONS: Readonly<Record<string, Situation>> = {
     },
   },
   'godwit leave --yes': { at: 'heron', before: () => pageMesh.settle() },
-  // After `godwit leave` the peer's process runs for another half second, and locks the folder that `join` needs.
-  'godwit join --site harbour --token-file token': {
-    at: 'heron',
-    before: () => mesh.end(pageMesh.peer('heron'), 'SIGTERM'),
-  },
+  'godwit join --site harbour --token-file token': { at: 'heron' },
   'godwit raft recover --group mesh --dry-run': { before: () => kill('heron', 'mast') },
   'godwit raft health --group site/hill': { before: () => pageMesh.settle() },
   'godwit raft recover --group site/hill --yes': {
@@ -137,10 +131,9 @@ async function perform({ text }: PageCommand): Promise<string | undefined> {
     await pageMesh.service((service['host'] ?? 'quay') as Host, service['verb'] ?? '')
     return undefined
   }
-  const { at = 'quay', before, isEndless = FOLLOWS.test(command), mayWait, lacks } = SITUATIONS[command] ?? {}
+  const { at = 'quay', before, isEndless = FOLLOWS.test(command), lacks } = SITUATIONS[command] ?? {}
   if (lacks !== undefined) return undefined
   await before?.()
-  const interrupted = `${withCtrlC(command)} ${isEndless ? ';' : '||'} test $? = 130`
-  const typed = isEndless || mayWait === true ? interrupted : text
+  const typed = isEndless ? `${withCtrlC(command)}; test $? = 130` : text
   return pageMesh.run(typeof at === 'string' ? at : await at(), typed)
 }

@@ -53,6 +53,9 @@ export class PageMesh {
     // Some commands move a running guest, which peers refuse to do with QEMU before 9.0 and without KVM.
     const qemu = execFileSync(join(import.meta.dirname, '../guest/qemu-10.sh'), { encoding: 'utf8' }).trim()
     process.env['PATH'] = `${qemu}:${process.env['PATH']}`
+    // A time zone in which it is noon, so that commands with hours do the same whenever this runs.
+    const hoursWest = new Date().getUTCHours() - 12
+    process.env['TZ'] = `Etc/GMT${hoursWest < 0 ? '' : '+'}${hoursWest}`
     for (const [name, site] of [
       ['quay', 'harbour'],
       ['heron', 'harbour'],

@@ -1,7 +1,7 @@
 import { execFile, execFileSync } from 'node:child_process'
 import { existsSync, readdirSync, readFileSync, readlinkSync } from 'node:fs'
 import { mkdir, readdir, stat } from 'node:fs/promises'
-import { join } from 'node:path'
+import { dirname, join } from 'node:path'
 import { promisify } from 'node:util'
 import { zstdCompressSync } from 'node:zlib'
 import test, { type ExecutionContext } from 'ava'
@@ -180,26 +180,26 @@ test('a guest starts before its base is written, and survives the process that w
   const stores = await storesIn(t, folder)
   const { image } = await importGuest(folder, stores, 300 * MIB + 512, 96 * MIB)
   const vm = vmNumber(8)
-  // On a busy machine the writer may finish while this process waits for the CPU. Then the test begins again, in a new folder.
-  const begin = async (attempt: number) => {
-    const disks = await openDisks({ folder: join(folder, `disks-${attempt}`), ...stores })
+  // The writer must be killed before it is done. If it finishes first, on a busy machine, the scene is set up again in a new folder.
+  const killWriter = async (attempt: number) => {
+    const bases = join(folder, `disks-${attempt}`, 'bases')
+    const disks = await openDisks({ folder: dirname(bases), ...stores })
     const [disk] = await prepareOn(disks, vm, image)
-    return { disks, disk, bases: join(folder, `disks-${attempt}`, 'bases') }
+    const writers = writersIn(bases)
+    for (const each of writers) process.kill(each, 'SIGKILL')
+    const { socket = '', base = '' } = disk?.served ?? {}
+    return { disks, disk, bases, socket, base, writers, isLate: existsSync(base) }
   }
-  let begun = await begin(1)
-  for (let n = 2; n <= 3 && existsSync(begun.disk?.served?.base ?? ''); n++) begun = await begin(n)
-  const { disks, disk, bases } = begun
-  const { socket = '', base = '' } = disk?.served ?? {}
-  t.false(existsSync(base))
-  const [writer = 0, ...others] = writersIn(bases)
-  t.not(writer, 0)
-  t.deepEqual(others, [])
-  process.kill(writer, 'SIGKILL')
+  let killed = await killWriter(1)
+  for (let attempt = 2; killed.isLate && attempt <= 5; attempt++) killed = await killWriter(attempt)
+  const { disks, disk, bases, socket, base, writers, isLate } = killed
+  t.false(isLate)
+  t.is(writers.length, 1)
 
   const hypervisor = await openHypervisor({ folder: join(folder, 'machines'), driver: 'tcg' })
   t.teardown(() => hypervisor.close())
   t.teardown(() => new Promise<void>((resolve) => hypervisor.kill(vm, () => resolve())))
-  await realUntil(() => writersIn(bases).some((pid) => pid !== writer), 10_000)
+  await realUntil(() => writersIn(bases).some((pid) => !writers.includes(pid)), 10_000)
   const config = machineConfig({ vm, disks: disk === undefined ? [] : [disk] })
   const { pid = 0 } = await toPromise<Machine>((done) => hypervisor.start(config, done))
   const isSame = (path: string): Promise<unknown> =>

@@ -1,4 +1,3 @@
-import { fc, testProp } from '@fast-check/ava'
 import test from 'ava'
 import {
   committedIndex,
@@ -7,6 +6,7 @@ import {
   type VoteResult,
   type Voters,
 } from '../../../protocols/raft/quorum.ts'
+import { fc, testProp } from '../../properties.ts'
 
 const PEERS = ['a', 'b', 'c', 'd', 'e', 'f', 'g']
 const of = (voters: string, votersOutgoing = ''): Voters => ({
