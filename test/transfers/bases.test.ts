@@ -1,10 +1,10 @@
 /** The base under a disk as a source, between real peers whose stores are lost. */
 import { createHash } from 'node:crypto'
-import { readFileSync, rmSync } from 'node:fs'
+import { existsSync, readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import test from 'ava'
 import type { ImageView, JobView } from '../../node/api/views.ts'
-import { itemOf, Mesh, must } from '../e2e/support.ts'
+import { itemOf, Mesh, must, until } from '../e2e/support.ts'
 import { buildGuestImage } from '../guest/guest.ts'
 
 const MIB = 1024 ** 2
@@ -15,14 +15,19 @@ long('chunks that only the base under a disk holds are served, and taken over by
   t.timeout(300_000)
   const mesh = new Mesh()
   t.teardown(() => mesh.close())
-  const [crane, mast] = [await mesh.peer('crane', 'harbour'), await mesh.peer('mast', 'hill')]
+  const [crane, mast] = [
+    await mesh.peer('crane', 'harbour', { driver: 'tcg' }),
+    await mesh.peer('mast', 'hill'),
+  ]
   await mesh.form(crane, mast)
   const [disk, again] = [join(mesh.folder, 'disk.raw'), join(mesh.folder, 'again.raw')]
   await buildGuestImage(disk, { bytes: 96 * MIB, randomBytes: 24 * MIB, seed: 9 })
   must(await mesh.godwit(crane, ['image', 'import', 'disk', disk]))
   const id = (await mesh.ask<ImageView[]>(crane, 'image.list'))[0]?.id ?? ''
-  // What materialising a base for a VM writes.
-  must(await mesh.godwit(crane, ['image', 'export', 'disk', join(crane.folder, 'disks/bases', `${id}.raw`)]))
+  // A peer keeps a base only while the disk of a VM is on it.
+  must(await mesh.godwit(crane, ['vm', 'create', 'web', '--image', 'disk', '--memory', '64MiB']))
+  await until('the base to be written', () => existsSync(join(crane.folder, 'disks/bases', `${id}.raw`)))
+  must(await mesh.godwit(crane, ['vm', 'stop', 'web']))
   await mesh.end(crane, 'SIGTERM')
   rmSync(join(crane.folder, 'chunks'), { recursive: true })
   await mesh.up(crane)
