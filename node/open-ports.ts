@@ -22,6 +22,7 @@ import { openBases } from '../storage/files/bases.ts'
 import { openChunkStore } from '../storage/files/chunk-store.ts'
 import { readFrameKeys } from '../storage/files/frame-keys.ts'
 import { openManifestStore } from '../storage/files/manifest-store.ts'
+import type { BasesOf } from '../migration/live/base-blocks.ts'
 import { openPassages } from '../migration/live/passages.ts'
 import { openJournalCopies } from '../storage/hypercore/copies.ts'
 import { openJournal } from '../storage/hypercore/journal.ts'
@@ -151,8 +152,9 @@ async function openAll(
   const bases = folder(join('disks', 'bases'))
   const guests = openGuestAccess(folder('machines'))
   closers.push(() => Promise.resolve(guests.close()))
-  const baseFile = (image: string): string => join(bases, `${image}.raw`)
-  const passages = openPassages({ transport, clock, dice, chunks, manifests, blocks, baseFile })
+  const basesOf: BasesOf = (vm) =>
+    disks.baseFilesOf(vm).map((image) => ({ image, path: join(bases, `${image}.raw`) }))
+  const passages = openPassages({ transport, clock, dice, chunks, manifests, blocks, basesOf })
   closers.push(async () => passages.stop())
   const name = `${identity.siteName}/${identity.peerName}`
   const logs = new MovedLogs({ transport, guests, name, wallMs: () => clock.wallMs() })

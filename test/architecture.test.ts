@@ -46,6 +46,7 @@ const SHELLS: Readonly<Record<string, string>> = {
   'migration/live/incoming.ts': 'waits for the codec, QEMU and the disks',
   'migration/live/known-memory.ts': 'waits for the codec, which packs it',
   'migration/live/guest-codec.ts': 'a codec that runs elsewhere answers later',
+  'migration/live/base-blocks.ts': 'reads base files',
   'migration/live/codec-thread.ts': 'starts a thread, and answers its questions',
   'migration/live/codec-worker.ts': 'runs as a thread',
   'storage/images/image-reader.ts': 'a port between two adapters, which both wait',

@@ -3,11 +3,10 @@
  * images, and waits for the answer without an event loop, because the codecs cannot wait.
  */
 import assert from 'node:assert/strict'
-import { openSync, readSync } from 'node:fs'
 import { type MessagePort, parentPort, receiveMessageOnPort, workerData } from 'node:worker_threads'
 import { type Failure, failureOf } from '../../protocols/errors.ts'
 import { BUSY, ENDED, FREE } from '../../storage/files/worker-state.ts'
-import { chunkLength } from '../../storage/images/manifest.ts'
+import { baseReader } from './base-blocks.ts'
 import { ANSWER, CLOSED, handOver, NO_ANSWER, STATE } from './codec-calls.ts'
 import { type CodecOrder, GuestDecoder, GuestEncoder } from './guest-codec.ts'
 import { type ChunkPlace, type ReadChunks, unpackChunk } from './image-blocks.ts'
@@ -43,45 +42,12 @@ function ask(places: readonly ChunkPlace[]): (Uint8Array | undefined)[] {
   return (receiveMessageOnPort(answers) as { message: (Uint8Array | undefined)[] }).message
 }
 
-/** How often it is checked whether a file has been written. */
-const FILE_MS = 1_000
-const files = new Map<number, number>()
-const checkedMs = new Map<number, number>()
-
-/** A chunk from the raw file of its image, which takes a tenth of the time. Undefined while there is none. */
-function chunkInFile({ image, index }: ChunkPlace): Uint8Array | undefined {
-  const [path, size] = [order.files?.[image], order.images[image]]
-  if (path === undefined || size === undefined) return undefined
-  if (!files.has(image) && performance.now() > (checkedMs.get(image) ?? -Infinity) + FILE_MS) {
-    checkedMs.set(image, performance.now())
-    try {
-      files.set(image, openSync(path, 'r'))
-    } catch {
-      // It is not written yet, or no disk is based on it.
-    }
-  }
-  const file = files.get(image)
-  if (file === undefined) return undefined
-  const chunk = new Uint8Array(chunkLength(size, index))
-  return readSync(file, chunk, 0, chunk.length, index * size.chunkBytes) === chunk.length ? chunk : undefined
-}
-
-const readChunks: ReadChunks = (places) => {
-  const chunks = places.map(chunkInFile)
-  const others = places.filter((_, at) => chunks[at] === undefined)
-  const frames = others.length === 0 ? [] : ask(others)
-  let next = 0
-  return chunks.map((chunk) => {
-    if (chunk !== undefined) return chunk
-    const frame = frames[next++]
-    return frame === undefined || frame.length === 0 ? frame : unpackChunk(frame)
-  })
-}
+const readChunks: ReadChunks = (places) =>
+  ask(places).map((frame) => (frame === undefined || frame.length === 0 ? frame : unpackChunk(frame)))
 
 type Methods = Record<string, (...args: readonly unknown[]) => unknown>
-const codec = (order.kind === 'encoder'
-  ? new GuestEncoder(order, readChunks)
-  : new GuestDecoder(order, readChunks)) as unknown as Methods
+const Codec = order.kind === 'encoder' ? GuestEncoder : GuestDecoder
+const codec = new Codec(order, readChunks, baseReader(order)) as unknown as Methods
 
 port.on('message', ({ method, args }: Call) => {
   if (Atomics.compareExchange(shared, STATE, FREE, BUSY) === ENDED) return

@@ -20,13 +20,16 @@ import {
   type EncodedPart,
   PART_BYTES_MAX,
 } from './disk-difference.ts'
-import { ImageBlocks, type ReadChunks } from './image-blocks.ts'
+import { ImageBlocks, type ReadBlock, type ReadChunks } from './image-blocks.ts'
+
+/** `different`: the chunks in which the image differs from the file. */
+export type BaseFile = { readonly path: string; readonly different: readonly number[] }
 
 export type CodecOrder = {
   /** Undefined for an image without a manifest here. */
   readonly images: readonly (DiskSize | undefined)[]
-  /** Of each image, its raw file where there may be one: whole, or missing. */
-  readonly files?: readonly string[] | undefined
+  /** For each image, a raw file of this host that has most of it. */
+  readonly bases?: readonly (BaseFile | undefined)[] | undefined
   readonly versionBytes: number
   /** What both ends know of the guest's memory from an earlier passage. */
   readonly known?: PackedVersions | undefined
@@ -40,8 +43,12 @@ export class GuestEncoder {
   readonly #memory: MemoryEncoder
   readonly #disks: DiskEncoder
 
-  constructor({ images, known = [], versionBytes }: CodecOrder, readChunks: ReadChunks) {
-    this.#blocks = new ImageBlocks(images, readChunks)
+  constructor(
+    { images, known = [], versionBytes }: CodecOrder,
+    readChunks: ReadChunks,
+    readBlock?: ReadBlock,
+  ) {
+    this.#blocks = new ImageBlocks(images, readChunks, readBlock)
     this.#versions = new Versions(versionBytes)
     let slot = 0
     for (const part of this.#versions.unpack(known)) {
@@ -109,8 +116,12 @@ export class GuestDecoder {
   readonly #memory: MemoryDecoder
   readonly #disks: DiskDecoder
 
-  constructor({ images, known = [], versionBytes }: CodecOrder, readChunks: ReadChunks) {
-    this.#blocks = new ImageBlocks(images, readChunks)
+  constructor(
+    { images, known = [], versionBytes }: CodecOrder,
+    readChunks: ReadChunks,
+    readBlock?: ReadBlock,
+  ) {
+    this.#blocks = new ImageBlocks(images, readChunks, readBlock)
     this.#versions = new Versions(versionBytes)
     for (const _ of this.#versions.unpack(known));
     this.#memory = new MemoryDecoder((references) => {

@@ -1,6 +1,6 @@
 /**
- * Blocks of the images that both ends of a passage hold, for its codecs, which cannot wait. Chunks are read many at once and
- * kept unpacked, as a guest's page cache has most of a file together.
+ * Blocks of the images that both ends of a passage hold, for its codecs, which cannot wait. Most come from a base file
+ * (base-blocks.ts). For the others chunks are read many at once and kept unpacked, as a guest's page cache has most of a file together.
  *
  * Their hashes are not checked: the source compares each block with what it sends, and the destination checks the sum of
  * everything that it puts together.
@@ -14,6 +14,9 @@ import type { DiskSize } from '../../storage/images/merkle.ts'
 export type ChunkPlace = { readonly image: number; readonly index: number }
 /** The content of chunks, in this order. Empty for a chunk of zeros, undefined for one that cannot be read. */
 export type ReadChunks = (places: readonly ChunkPlace[]) => readonly (Uint8Array | undefined)[]
+
+/** Fills `into` with the block, if that is possible without its chunk. */
+export type ReadBlock = (reference: BlockReference, into: Uint8Array) => boolean
 
 export type FoundBlocks = {
   /** One after the other, zeros for those that are missing. */
@@ -31,13 +34,15 @@ export class ImageBlocks {
   /** Undefined where an image's manifest cannot be read. */
   readonly #images: readonly (DiskSize | undefined)[]
   readonly #readChunks: ReadChunks
+  readonly #readBlock: ReadBlock | undefined
   /** Unpacked chunks, the one that was used longest ago first. Undefined: it consists of zeros. */
   readonly #cache = new Map<string, Uint8Array | undefined>()
   #cacheBytes = 0
 
-  constructor(images: readonly (DiskSize | undefined)[], readChunks: ReadChunks) {
+  constructor(images: readonly (DiskSize | undefined)[], readChunks: ReadChunks, readBlock?: ReadBlock) {
     this.#images = images
     this.#readChunks = readChunks
+    this.#readBlock = readBlock
   }
 
   read(references: readonly BlockReference[]): FoundBlocks {
@@ -50,6 +55,8 @@ export class ImageBlocks {
         missing.push(at)
         continue
       }
+      if (this.#readBlock?.({ image, block }, content.subarray(at * BLOCK_BYTES, (at + 1) * BLOCK_BYTES)))
+        continue
       const index = Math.floor((block * BLOCK_BYTES) / size.chunkBytes)
       const key = `${image}/${index}`
       const found = wanted.get(key)

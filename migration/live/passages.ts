@@ -6,7 +6,7 @@
  *   passages.open({ m, peer, images }).memory(piece)      at the source
  */
 import type { Clock, Dice } from '../../protocols/clock.ts'
-import type { ImageId } from '../../protocols/ids.ts'
+import type { ImageId, VmId } from '../../protocols/ids.ts'
 import { PASSAGE_VERSIONS_BYTES_MAX } from '../../protocols/limits.ts'
 import { PassageReceiver } from '../../protocols/passage/receiver.ts'
 import type { Transport } from '../../protocols/transport.ts'
@@ -16,6 +16,7 @@ import { blockCount } from '../../storage/images/fingerprint.ts'
 import type { Manifest } from '../../storage/images/manifest.ts'
 import type { Blocks } from '../second-level/bases.ts'
 import type { PackedVersions } from '../ram/versions.ts'
+import { type BasesOf, closestBase } from './base-blocks.ts'
 import { decoderThread, encoderThread } from './codec-thread.ts'
 import type { CodecOrder, GuestDecoder, GuestEncoder, Remote } from './guest-codec.ts'
 import { chunkReader, type ImagePorts, openImages, type ReadImageChunks } from './image-chunks.ts'
@@ -30,8 +31,7 @@ export type PassagePorts = ImagePorts & {
   readonly dice: Dice
   /** Without the block lists of the images no page is sent as one of their blocks. */
   readonly blocks?: Blocks
-  /** Where the raw file of an image is, if a disk of this host is based on it (storage/files/bases.ts). */
-  readonly baseFile?: (image: ImageId) => string
+  readonly basesOf?: BasesOf
 }
 
 /** Runs a codec; in a thread, except in simulations. */
@@ -42,39 +42,37 @@ export type Codecs = {
 
 const THREADS: Codecs = { encoder: encoderThread, decoder: decoderThread }
 
+type Disks = Pick<PassageOrder, 'vm' | 'images'>
 type Versions = [versionBytes: number, known: PackedVersions | undefined]
 
 export function openPassages(ports: PassagePorts, codecs: Codecs = THREADS): Passages & { stop(): void } {
   const receiver = new PassageReceiver(ports)
 
-  const openEncoder = async (
-    images: readonly ImageId[],
-    ...versions: Versions
-  ): Promise<Remote<GuestEncoder>> => {
+  const openEncoder = async ({ vm, images }: Disks, ...versions: Versions): Promise<Remote<GuestEncoder>> => {
     const { blocks } = ports
     const found = await opened(images)
-    const encoder = codecs.encoder(orderOf(images, found, versions), chunkReader(ports, found))
+    const encoder = codecs.encoder(await orderOf(vm, found, versions), chunkReader(ports, found))
     for (const [at, manifest] of found.entries())
       if (blocks !== undefined && manifest !== undefined) await addList(encoder, at, manifest, blocks)
     return encoder
   }
-  const openDecoder = async (
-    images: readonly ImageId[],
-    ...versions: Versions
-  ): Promise<Remote<GuestDecoder>> => {
+  const openDecoder = async ({ vm, images }: Disks, ...versions: Versions): Promise<Remote<GuestDecoder>> => {
     const found = await opened(images)
-    return codecs.decoder(orderOf(images, found, versions), chunkReader(ports, found))
+    return codecs.decoder(await orderOf(vm, found, versions), chunkReader(ports, found))
   }
   const opened = (images: readonly ImageId[]): Promise<(Manifest | undefined)[]> =>
     new Promise((resolve) => openImages(ports, images, resolve))
 
-  const orderOf = (
-    images: readonly ImageId[],
+  const orderOf = async (
+    vm: VmId,
     found: readonly (Manifest | undefined)[],
     [versionBytes, known]: Versions,
-  ): CodecOrder => {
-    const { baseFile } = ports
-    return { images: found.map(sizeOf), files: baseFile && images.map(baseFile), versionBytes, known }
+  ): Promise<CodecOrder> => {
+    const files = ports.basesOf?.(vm) ?? []
+    const bases = await Promise.all(
+      found.map(async (each) => each && closestBase(ports.manifests, files, each)),
+    )
+    return { images: found.map(sizeOf), bases, versionBytes, known }
   }
   const running = new Set<{ close(): void }>()
   const memories = new KnownMemories(ports.clock)
@@ -86,17 +84,17 @@ export function openPassages(ports: PassagePorts, codecs: Codecs = THREADS): Pas
     async weigh({ vm, peer, images }, pages) {
       const known = memories.find(vm)
       const versions = known?.peer === peer ? known.versions : undefined
-      const encoder = await openEncoder(images, PASSAGE_VERSIONS_BYTES_MAX, versions)
+      const encoder = await openEncoder({ vm, images }, PASSAGE_VERSIONS_BYTES_MAX, versions)
       return encoder.weigh(pages).finally(() => encoder.close())
     },
     open(order) {
-      const open = openEncoder.bind(undefined, order.images)
+      const open = openEncoder.bind(undefined, order)
       const passage = new Outgoing(ports, order, memories.find(order.vm), { open, ...endsOf(order) })
       running.add(passage)
       return passage
     },
     expect(order, incoming) {
-      const open = openDecoder.bind(undefined, order.images)
+      const open = openDecoder.bind(undefined, order)
       const known = (): KnownMemory | undefined => memories.find(order.vm)
       const passage = receivePassage(receiver, order, incoming, known, { open, ...endsOf(order) })
       running.add(passage)

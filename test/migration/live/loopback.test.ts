@@ -57,7 +57,8 @@ function open(transport: Transport): ReturnType<typeof openPassages> {
           done(frame === undefined ? failed({ code: 'CHUNK_MISSING', image: id, chunks: 1 }) : ok(frame))
         }),
     },
-    baseFile: (name) => join(folder, `${transport.self}-${name}.raw`),
+    basesOf: () =>
+      images.map((name) => ({ image: name, path: join(folder, `${transport.self}-${name}.raw`) })),
     manifests: { get: (_, done) => setImmediate(() => done(ok(image.manifest))) },
     blocks: {
       lists,
