@@ -5,10 +5,11 @@
  *   source        hello ─▶ waits MEMORY_MS, pauses the guest ─▶ count ─▶ done on `held`
  *   destination   ◀─ ready, when it has the machine of that attempt          ◀─ held
  *
- * When the channel closes before `held` the guest runs on at the source.
+ * When the channel closes before `held` the guest runs on at the source. If the order allows it, most transfers are done with the count
+ * still in flight, which the destination loads a little later; then the guest stays held whatever happens to the channel.
  */
 import type { MemoryProgress } from '../migration/move/source.ts'
-import type { GuestTransfer } from '../node/vm/guest-transfer.ts'
+import type { GuestTransfer, Sent } from '../node/vm/guest-transfer.ts'
 import type { PeerId, VmId } from '../protocols/ids.ts'
 import type { Engine } from '../protocols/move/messages.ts'
 import { type Done, failed, ok } from '../protocols/outcome.ts'
@@ -19,6 +20,9 @@ import type { World } from './world.ts'
 const PROTOCOL = '/sim/guest/1'
 /** Most guests need some seconds; their peers and links fail meanwhile. */
 const MEMORY_MS = { min: 50, max: 8_000 }
+/** To load the last of it: the offer arrives before or after that. */
+const LOAD_MS_MAX = 40
+const EARLY_SHARE = 0.8
 /** Any memory would do. */
 const MEMORY: MemoryProgress = { wireBytes: 1_000, memoryBytes: 10_000, totalBytes: 10_000 }
 
@@ -43,7 +47,9 @@ export function simGuestTransfer(
   { engine, name, hypervisor, transport }: Terms,
 ): GuestTransfer {
   const random = world.random(`guest transfer ${name} ${world.nowMs}`)
-  transport.serve(PROTOCOL, { channel: (_, channel) => take(channel, hypervisor) })
+  transport.serve(PROTOCOL, {
+    channel: (_, channel) => take(channel, hypervisor, (load) => world.after(random() * LOAD_MS_MAX, load)),
+  })
   return {
     engine: () => engine,
     weigh: (_, { memoryBytes }, done) =>
@@ -51,14 +57,15 @@ export function simGuestTransfer(
         done(ok({ used: MEMORY.memoryBytes / memoryBytes, onWire: MEMORY.wireBytes / memoryBytes })),
       ),
     receive: (machine, { m }, done) => hypervisor.receive(machine, m, done),
-    send(vm, { m, to }, progress, done) {
+    send(vm, { m, to, landed }, progress, done) {
       const memoryMs = MEMORY_MS.min + random() * (MEMORY_MS.max - MEMORY_MS.min)
-      return send({ vm, m, to, memoryMs }, { world, hypervisor, transport }, progress, done)
+      const early = random.chance(EARLY_SHARE) ? landed : undefined
+      return send({ vm, m, to, memoryMs, landed: early }, { world, hypervisor, transport }, progress, done)
     },
   }
 }
 
-function take(channel: Channel, hypervisor: SimHypervisor): void {
+function take(channel: Channel, hypervisor: SimHypervisor, later: (load: () => void) => void): void {
   let of: { readonly vm: VmId; readonly m: string } | undefined
   channel.onFrame((frame) => {
     const message = decode(frame)
@@ -67,28 +74,39 @@ function take(channel: Channel, hypervisor: SimHypervisor): void {
       of = message
       channel.send(encode({ kind: 'ready' }))
     } else if (message.kind === 'count' && of !== undefined) {
-      if (!hypervisor.load(of.vm, of.m, message.count)) return channel.close()
-      channel.send(encode({ kind: 'held' }))
+      const { vm, m } = of
+      later(() =>
+        hypervisor.load(vm, m, message.count) ? channel.send(encode({ kind: 'held' })) : channel.close(),
+      )
     }
   })
 }
 
-type Order = { readonly vm: VmId; readonly m: string; readonly to: PeerId; readonly memoryMs: number }
+type Order = {
+  readonly vm: VmId
+  readonly m: string
+  readonly to: PeerId
+  readonly memoryMs: number
+  readonly landed: Done<void> | undefined
+}
 type Ports = { readonly world: World; readonly hypervisor: SimHypervisor; readonly transport: Transport }
 
 function send(
-  { vm, m, to, memoryMs }: Order,
+  { vm, m, to, memoryMs, landed }: Order,
   { world, hypervisor, transport }: Ports,
   progress: (now: MemoryProgress) => void,
-  done: Done<{ readonly pausedMs: number }>,
+  done: Done<Sent>,
 ): { cancel(): void } {
   let isOver = false
   let pausedAtMs: number | undefined
   const fail = (why: string): void => {
     if (isOver) return
     isOver = true
-    if (pausedAtMs !== undefined) hypervisor.settle(vm, false)
-    done(failed({ code: 'HYPERVISOR', vm, why }))
+    const outcome = failed({ code: 'HYPERVISOR', vm, why })
+    if (pausedAtMs === undefined) return done(outcome)
+    if (landed !== undefined) return landed(outcome)
+    hypervisor.settle(vm, false)
+    done(outcome)
   }
   let close = (): void => {}
   transport.open(to, PROTOCOL, (opened) => {
@@ -108,12 +126,16 @@ function send(
           pausedAtMs = world.nowMs
           progress(MEMORY)
           channel.send(encode({ kind: 'count', count }))
+          if (landed === undefined) return
+          hypervisor.settle(vm, true)
+          done(ok({ pausedMs: 1, isInFlight: true }))
         })
       if (kind === 'held' && pausedAtMs !== undefined) {
         isOver = true
-        hypervisor.settle(vm, true)
         channel.close()
-        done(ok({ pausedMs: world.nowMs - pausedAtMs }))
+        if (landed !== undefined) return landed(ok(undefined))
+        hypervisor.settle(vm, true)
+        done(ok({ pausedMs: world.nowMs - pausedAtMs, isInFlight: false }))
       }
     })
     channel.send(encode({ kind: 'hello', vm, m }))

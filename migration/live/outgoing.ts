@@ -106,6 +106,15 @@ export class Outgoing implements OutgoingPassage {
     this.close()
   }
 
+  async landsSoon(): Promise<boolean> {
+    // A passage that has finished meanwhile is closed, and `finish` reports a failure.
+    const isSent = (): boolean => this.#jobs.length === 0 && !this.#isRunning
+    return this.#until(isSent).then(
+      () => this.#sender.landsSoon,
+      () => false,
+    )
+  }
+
   expectPause(): void {
     this.#isPauseNear = true
     this.#sender.shorten()

@@ -16,6 +16,8 @@ export type OutgoingPassage = {
   blocks(disk: number, position: number, content: Uint8Array): Promise<void>
   /** Resolves once the other end has confirmed that it has loaded and synced everything. */
   finish(): Promise<void>
+  /** After `finish`: resolves when the last frame was sent, with whether the link works and will deliver it in a moment. */
+  landsSoon(): Promise<boolean>
   /** Bytes on the wire so far. */
   sentBytes(): number
   close(): void

@@ -7,6 +7,8 @@
  *                         └─ seed of a later round, make-ready of another attempt ──┘
  *                      any of them before `taken` ── cancel of m, refusal ──▶ dropped
  *
+ * A hand-over that overtakes the last of the guest's memory is kept in `awaiting` until the guest is held here.
+ *
  * It stores nothing: after a restart the source repeats what it waits for, verified chunks are in the store, and the
  * take is in the log. Only the log leads to `taken`. This machine proposes the take, and only for an offer that was
  * made in the log's current generation.
@@ -81,6 +83,8 @@ export type DestinationEvent =
   | { readonly kind: 'prepared' }
   /** The machine waits for the guest's memory. */
   | { readonly kind: 'awaiting'; readonly attempt: number }
+  /** A guest of this host has changed: `holds` may name the attempt now. */
+  | { readonly kind: 'guest-changed' }
   | { readonly kind: 'failed'; readonly failure: Failure }
   | { readonly kind: 'outcome'; readonly outcome: 'taken' | 'cancelled' }
   /** The guest runs here, or is placed here if it should not run. */
@@ -159,6 +163,11 @@ export function stepDestination(destination: Destination, event: DestinationEven
       if (phase !== 'readying' || attemptOf(destination.offer) !== event.attempt) return []
       destination.phase = 'awaiting'
       return [awaiting(destination, event.attempt)]
+
+    case 'guest-changed':
+      return phase === 'awaiting' && destination.offer?.kind === 'hand-over'
+        ? takeHeld(destination, destination.offer)
+        : []
 
     case 'prepared':
       if (phase !== 'preparing' || destination.offer === undefined) return []
@@ -291,9 +300,14 @@ function makeReady(destination: Destination, message: Message & { kind: 'make-re
   return [progress(destination), { kind: 'ready', offer: message }]
 }
 
-/** The guest is held here and at the source, which has offered it. */
+/** The source holds the guest, and has offered it. */
 function takeHeld(destination: Destination, message: Message & { kind: 'hand-over' }): DestinationEffect[] {
   if (destination.holds !== message.attempt) {
+    const isAwaited = destination.phase === 'awaiting' && attemptOf(destination.offer) === message.attempt
+    if (isAwaited && message.isInFlight === true) {
+      destination.offer = message
+      return []
+    }
     destination.phase = 'dropped'
     destination.why = 'it lost the memory of the guest'
     return [{ kind: 'drop' }, refused(destination)]
@@ -343,7 +357,7 @@ function seeded(destination: Destination): DestinationEffect {
 
 const awaiting = ({ m }: Destination, attempt: number): DestinationEffect => ({
   kind: 'send',
-  message: { kind: 'awaiting', m, attempt },
+  message: { kind: 'awaiting', m, attempt, acceptsInFlight: true },
 })
 
 const refused = ({ m, why, mayRepeat }: Destination): DestinationEffect => ({

@@ -13,8 +13,9 @@
  *                                         ▼  │                  │ failed   │                             ▼
  *                                       updating ◀──────────────┴──────────┘   refused, deadline, operator: cancelling ─▶ cancelled
  *
- * Rounds of `updating` and `seeding` send what the running guest writes, so that little is left for its pause. After `copying` both
- * ends hold its memory, and it runs at neither until the log has decided. Outside of the operator's hours, and before its turn among
+ * Rounds of `updating` and `seeding` send what the running guest writes, so that little is left for its pause. After `copying` the
+ * guest is held here, and runs nowhere until the log has decided. The offer may travel with the last of its memory, which saves the pause
+ * a round trip; if that part is lost, the move is cancelled. Outside of the operator's hours, and before its turn among
  * several, the move is `waiting` after the rounds, and goes on with `updating`.
  *
  * Messages get lost, so every tick repeats what the current phase waits for.
@@ -72,8 +73,12 @@ export type Source = {
   attempt: number
   /** Attempts that have failed. */
   failures: number
-  /** The guest's memory is held at both ends. After a restart of this host the promise tells it. */
+  /** The guest is held here, and all its memory was sent. After a restart of this host the promise tells it. */
   isCarried: boolean
+  /** The destination accepts an offer while the last of the memory is in flight. */
+  mayOfferEarly?: boolean | undefined
+  /** The destination has not confirmed the last of the memory yet. */
+  isInFlight?: boolean | undefined
   memory: MemoryProgress
   phase: Phase
   /** What the destination fetches while the guest runs: at first `base`, then the disks as they were in each round. */
@@ -119,8 +124,10 @@ export type SourceEvent =
   | { readonly kind: 'captured'; readonly images: readonly DiskImage[] }
   /** `generation`: the one that the promise names now. */
   | { readonly kind: 'promised'; readonly generation?: number }
-  /** The guest is held here and at the destination, and has been paused for this time. */
-  | { readonly kind: 'carried'; readonly pausedMs: number }
+  /** The guest is held here, and has been paused for this time. With `isInFlight`, `landed` or `failed` follows. */
+  | { readonly kind: 'carried'; readonly pausedMs: number; readonly isInFlight?: boolean }
+  /** The destination has confirmed the last of the memory. */
+  | { readonly kind: 'landed' }
   /** Memory crosses. */
   | { readonly kind: 'carrying'; readonly memory: MemoryProgress }
   /** What an action on the guest has failed with. */
@@ -268,8 +275,12 @@ export function stepSource(source: Source, event: SourceEvent): SourceEffect[] {
 
     case 'carried':
       if (source.phase !== 'copying') return []
-      Object.assign(source, { isCarried: true, images: source.seeds })
+      Object.assign(source, { isCarried: true, images: source.seeds, isInFlight: event.isInFlight })
       return enter(source, 'promising', event.pausedMs)
+
+    case 'landed':
+      source.isInFlight = false
+      return []
 
     case 'captured':
       if (source.phase === 'updating') return seedAgain(source, event.images)
@@ -403,10 +414,12 @@ function termsOf(source: Source, images: readonly DiskImage[]): Omit<Message & {
 }
 
 function offerOf(source: Source): Message {
-  const { attempt, images, isCarried } = source
+  const { attempt, images, isCarried, isInFlight } = source
   const terms = termsOf(source, images)
   // A message of its own: a peer of an earlier version must not start the VM without its memory.
-  return isCarried ? { kind: 'hand-over', attempt, ...terms } : { kind: 'offer', ...terms }
+  return isCarried
+    ? { kind: 'hand-over', attempt, ...terms, ...(isInFlight && { isInFlight }) }
+    : { kind: 'offer', ...terms }
 }
 
 const isPromiseCurrent = ({ promisedIn = 0, generation }: Source): boolean =>
@@ -439,7 +452,9 @@ function receive(source: Source, message: Message): SourceEffect[] {
         return giveUp(source, refusedCold(source.name, source.whyCold))
       return endRound(source, message.round) ? takeOff(source) : enter(source, 'updating')
     case 'awaiting':
-      return source.phase === 'readying' && message.attempt === source.attempt ? enter(source, 'copying') : []
+      if (source.phase !== 'readying' || message.attempt !== source.attempt) return []
+      source.mayOfferEarly = message.acceptsInFlight
+      return enter(source, 'copying')
     case 'running':
       // The take is committed, but this peer learns the outcome only from the log.
       source.cost = atLeast(source.cost, message.cost)

@@ -64,10 +64,10 @@ const WARM_SHARE = 0.1
 /** Changed chunks that both ends compare with their earlier blocks in a second, with two cores for all of that and the guest. */
 const CHUNK_BYTES_PER_S = 12 * 1024 ** 2
 /** Pages that both ends read, look up and write in a second, until a move has shown it: with two cores for all of that and the guest. */
-const PAGE_BYTES_PER_S = 70 * 1024 ** 2
-/** A guest that moves while it runs is paused for its last pages and blocks, their acknowledgement and the offer; then for the take. */
+const PAGE_BYTES_PER_S = 60 * 1024 ** 2
+/** A guest that moves while it runs is paused while its last pages and blocks cross with the offer; then for the take. */
 const PAUSE_MS = 140
-const PAUSE_TRIPS = 2
+const PAUSE_TRIPS = 1
 /** Of a take, where the group that decides is not known. */
 const TAKE_TRIPS = 1.5
 

@@ -128,6 +128,7 @@ export class Inbound {
     const { vms } = this.#around
     const outcome = outcomeOf(this.#around, vm, m)
     if (outcome !== undefined) this.feed({ kind: 'outcome', outcome })
+    this.feed({ kind: 'guest-changed' })
     if (this.destination.phase !== 'taken' || this.destination.isRunning) return
     const grant = vms.grantOf(vm)
     const isPlaced = grant !== undefined && (vms.runs(vm) || grant.wanted === 'stopped')

@@ -25,7 +25,7 @@ import type { CapturedDisk } from '../vm/disks.ts'
 import { peersOfSite } from '../state/mesh.ts'
 import { generationOf, onlyIn } from '../state/recovery.ts'
 import type { SiteVm } from '../state/site.ts'
-import type { PauseTerms } from '../vm/guest-transfer.ts'
+import type { PauseTerms, Sent } from '../vm/guest-transfer.ts'
 import { Checking } from './checking.ts'
 import { expectedDowntimeMs } from './forecast.ts'
 import { outcomeOf, raiseCommand, type Surroundings } from './outcome.ts'
@@ -280,10 +280,14 @@ export class Outbound {
   }
 
   #carry(): void {
-    const { m, vm, attempt, seeds, wishes } = this.source
+    const { m, vm, attempt, mayOfferEarly, seeds, wishes } = this.source
     const images = seeds.map(({ image }) => image)
-    const order = { m: attemptName(m, attempt), to: this.#host, images, ...limitsOf(wishes) }
-    this.#guest<{ readonly pausedMs: number }>(
+    const landed: Done<void> = (outcome) =>
+      this.feed(outcome.ok ? { kind: 'landed' } : { kind: 'failed', failure: outcome.failure })
+    // Only a guest that was not offered can run on here at once when its pause gets longer than the operator allows.
+    const early = mayOfferEarly === true && wishes?.pauseMsMax === undefined && { landed }
+    const order = { m: attemptName(m, attempt), to: this.#host, images, ...limitsOf(wishes), ...early }
+    this.#guest<Sent>(
       'carry',
       (done) => {
         const progress = (memory: MemoryProgress): void => this.feed({ kind: 'carrying', memory })
@@ -300,7 +304,7 @@ export class Outbound {
           })
         })
       },
-      ({ pausedMs }) => ({ kind: 'carried', pausedMs }),
+      (sent) => ({ kind: 'carried', ...sent }),
     )
   }
 

@@ -6,13 +6,14 @@ import type { Passages } from '../../migration/live/passage.ts'
 import type { MemoryShares } from '../../migration/ram/encoder.ts'
 import type { Engine } from '../../protocols/move/messages.ts'
 import { GodwitError } from '../../protocols/errors.ts'
+import { ok } from '../../protocols/outcome.ts'
 import type { GuestTransfer } from '../vm/guest-transfer.ts'
 import { answer } from './answer.ts'
 import type { QemuHypervisor } from './hypervisor.ts'
 import { runTool } from './tools.ts'
 import { receiveGuest } from './transfer/incoming.ts'
 import { sampleMemory } from './transfer/memory-sample.ts'
-import { sendGuest } from './transfer/outgoing.ts'
+import { type Departed, sendGuest } from './transfer/outgoing.ts'
 
 const VERSION_MS = 10_000
 
@@ -55,16 +56,30 @@ export function openGuestTransfer(hypervisor: QemuHypervisor, passages: Passages
       }
       answer(receive(), done)
     },
-    send(vm, { m, to: peer, images, ...pause }, progress, done) {
+    send(vm, { m, to: peer, images, landed, ...pause }, progress, done) {
       const stopping = new AbortController()
-      const send = async (): Promise<{ readonly pausedMs: number }> => {
+      const send = async (): Promise<Departed> => {
         const guest = await hypervisor.guestOf(vm)
         if (guest === undefined) throw notRunning(vm)
         const passage = passages.open({ m, vm, peer, images })
         const { name } = guest.record
-        return sendGuest(guest, { name, passage, images, progress, pause, stopping: stopping.signal })
+        const mayEndEarly = landed !== undefined
+        return sendGuest(guest, {
+          name,
+          passage,
+          images,
+          progress,
+          pause,
+          mayEndEarly,
+          stopping: stopping.signal,
+        })
       }
-      answer(send(), done)
+      answer(send(), (outcome) => {
+        if (!outcome.ok) return done(outcome)
+        const { pausedMs, landing } = outcome.value
+        done(ok({ pausedMs, isInFlight: landing !== undefined }))
+        if (landing !== undefined && landed !== undefined) answer(landing, landed)
+      })
       return {
         cancel: () => stopping.abort(new GodwitError({ code: 'CANCELLED', what: `the move of ${vm}` })),
       }

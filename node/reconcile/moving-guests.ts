@@ -8,7 +8,7 @@ import type { PeerId, VmId } from '../../protocols/ids.ts'
 import { type Done, failed, ok } from '../../protocols/outcome.ts'
 import type { HolderPromise } from '../../storage/records.ts'
 import type { CapturedDisk, DiskSource, Disks } from '../vm/disks.ts'
-import type { GuestTransfer, SendOrder } from '../vm/guest-transfer.ts'
+import type { GuestTransfer, SendOrder, Sent } from '../vm/guest-transfer.ts'
 import type { Hypervisor } from '../vm/hypervisor.ts'
 import { specOf } from '../vm/stored-spec.ts'
 import type { UserDataFiles } from '../vm/user-data-files.ts'
@@ -115,7 +115,7 @@ export class MovingGuests {
     vm: VmId,
     order: SendOrder,
     progress: (now: MemoryProgress) => void,
-    done: Done<{ readonly pausedMs: number }>,
+    done: Done<Sent>,
   ): { cancel(): void } | undefined {
     const { guestTransfer } = this.#ports
     const local = this.#ports.local(vm)

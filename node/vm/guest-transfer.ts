@@ -24,7 +24,16 @@ type Order = { readonly m: string; readonly images: readonly ImageId[] }
 type ReceiveOrder = Order & { readonly from: PeerId; readonly bytesPerSecond?: number | undefined }
 /** `isWarm`: the guest is paused once its memory has crossed once, however long the rest takes. */
 export type PauseTerms = Pick<Wishes, 'ifBusy' | 'pauseMsMax'> & { readonly isWarm?: boolean }
-export type SendOrder = Order & PauseTerms & { readonly to: PeerId }
+export type SendOrder = Order &
+  PauseTerms & {
+    readonly to: PeerId
+    /**
+     * Allows `send` to be done while the last of the memory is in flight, if that will arrive in a moment. Called after such a `done`: the
+     * destination holds the guest, or may never. The guest stays held here in both cases.
+     */
+    readonly landed?: Done<void> | undefined
+  }
+export type Sent = { readonly pausedMs: number; readonly isInFlight: boolean }
 type WeighOrder = Omit<Order, 'm'> & { readonly to: PeerId; readonly memoryBytes: number }
 
 export type GuestTransfer = {
@@ -38,13 +47,13 @@ export type GuestTransfer = {
    */
   receive(machine: MachineConfig, order: ReceiveOrder, done: Done<void>): void
   /**
-   * `done` when the guest is held here and there. After a failure, or `cancel`, it runs on here. So it does with TIMEOUT
+   * `done` when the guest is held here and there, or earlier with `landed`. After a failure, or `cancel`, it runs on here. So it does with TIMEOUT
    * when it was paused for `pauseMsMax`. `ifBusy`: what happens when it changes its memory faster than the link carries it.
    */
   send(
     vm: VmId,
     order: SendOrder,
     progress: (now: MemoryProgress) => void,
-    done: Done<{ readonly pausedMs: number }>,
+    done: Done<Sent>,
   ): { cancel(): void }
 }

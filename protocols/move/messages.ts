@@ -155,8 +155,8 @@ const shape = tagged({
   seeded: record({ m: ulid, cost, round, whyCold: optional(clipped(300)), wishes: optional(wishes) }),
   /** Source → destination: make the disks, and a machine that waits for the guest's memory. Repeated until `awaiting`. */
   'make-ready': record({ ...terms, attempt }),
-  /** Destination → source: the machine waits. */
-  awaiting: record({ m: ulid, attempt }),
+  /** Destination → source: the machine waits. `acceptsInFlight`: it understands that field of `hand-over`. */
+  awaiting: record({ m: ulid, attempt, acceptsInFlight: optional(boolean) }),
   /**
    * Source → destination: the guest is stopped, the source's promise is on disk, and these are the guest's disks. Only
    * a committed cancellation of m undoes it. Repeated until the outcome is known.
@@ -164,9 +164,9 @@ const shape = tagged({
   offer: record(terms),
   /**
    * The same for a guest whose memory the destination holds. The images lack what the guest wrote last, which came with
-   * its memory.
+   * its memory. `isInFlight`: the last of the memory may arrive after this message, and the destination takes the VM then.
    */
-  'hand-over': record({ ...terms, attempt }),
+  'hand-over': record({ ...terms, attempt, isInFlight: optional(boolean) }),
   /** Destination → source: the guest runs on the destination, or is placed there if it is to stay stopped. `wishes`: as in `seeded`. */
   running: record({ m: ulid, cost, wishes: optional(wishes) }),
   /**

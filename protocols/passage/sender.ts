@@ -50,6 +50,9 @@ type Body<F = PassageFrame> = F extends PassageFrame ? Omit<F, 'number'> : never
 /** Failures of `open` that another attempt does not mend. */
 const FINAL: ReadonlySet<Failure['code']> = new Set(['UNSUPPORTED', 'STOPPING'])
 
+/** Longer than the queue of a passage before a pause, and than a busy destination takes to answer. */
+const MOMENT_MS = 200
+
 export class PassageSender {
   readonly #ports: Ports
   readonly #order: Order
@@ -101,6 +104,14 @@ export class PassageSender {
   /** Everything that was sent is used. */
   get isIdle(): boolean {
     return this.#kept.length === 0
+  }
+
+  /** Whether acknowledgements arrive on time, and what is in flight takes the link only a moment. */
+  get landsSoon(): boolean {
+    const oldestMs = this.#kept[0]?.sentMs
+    if (!this.#isOpen || oldestMs === undefined) return false
+    const overdueMs = this.#ports.clock.nowMs() - oldestMs - this.#flight.quickestMs
+    return overdueMs < MOMENT_MS && this.#keptBytes < this.bytesPerMs * (this.#flight.quickestMs + MOMENT_MS)
   }
 
   sentBytes(): number {

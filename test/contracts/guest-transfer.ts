@@ -1,6 +1,6 @@
 /** The contract of every GuestTransfer (node/vm/guest-transfer.ts). `open` opens two hosts, with a guest that runs on the first. */
 import test, { type ExecutionContext } from 'ava'
-import type { GuestTransfer } from '../../node/vm/guest-transfer.ts'
+import type { GuestTransfer, Sent } from '../../node/vm/guest-transfer.ts'
 import type { Hypervisor, Machine, MachineConfig, MachineEvent } from '../../node/vm/hypervisor.ts'
 import { nextPlacement } from '../../protocols/epoch.ts'
 import type { PeerId } from '../../protocols/ids.ts'
@@ -26,6 +26,8 @@ export type OpenedPair = {
   readonly images: readonly string[]
   /** The link fails while the guest's memory crosses it, once. */
   cutLink(): void
+  /** The last of the memory does not arrive until the function that this returns is called. */
+  holdLastFrame(): () => void
 }
 
 class Host {
@@ -85,10 +87,14 @@ class Host {
     return outcomeOf(this.#pair.until, (done) => this.#opened.transfer.receive(this.machine, order, done))
   }
 
-  send(to: Host, m: string, { isCancelled = false } = {}): Promise<Outcome<{ readonly pausedMs: number }>> {
-    const order = { m, images: this.#pair.images, to: to.#opened.id }
+  send(
+    to: Host,
+    m: string,
+    { isCancelled = false, landed }: { isCancelled?: boolean; landed?: Done<void> } = {},
+  ): Promise<Outcome<Sent>> {
+    const order = { m, images: this.#pair.images, to: to.#opened.id, landed }
     let sending: { cancel(): void } | undefined
-    const outcome = outcomeOf<{ readonly pausedMs: number }>(this.#pair.until, (done) => {
+    const outcome = outcomeOf<Sent>(this.#pair.until, (done) => {
       sending = this.#opened.transfer.send(this.machine.vm, order, () => {}, done)
     })
     if (isCancelled) sending?.cancel()
@@ -155,6 +161,25 @@ export function contract(name: string, open: (t: ExecutionContext) => Promise<Op
     t.true(first > last && first <= last + 2, `the disk had ${last}, and the guest went on with ${first}`)
     await destination.kill()
   })
+
+  for (const fate of ['lands', 'is lost'] as const)
+    test(`${name} is done while the last of the memory is in flight, and keeps the guest held when that ${fate}`, async (t) => {
+      const { source, destination, pair } = await opened(t)
+      valueOf(await destination.receive(source, 'one'))
+      const landings: Outcome<void>[] = []
+      const release = pair.holdLastFrame()
+      const sent = await source.send(destination, 'one', { landed: (outcome) => void landings.push(outcome) })
+      t.like(sent, { ok: true, value: { isInFlight: true } })
+      t.deepEqual([source.state, destination.state, landings], ['held', undefined, []])
+      if (fate === 'is lost') await destination.kill()
+      release()
+      await pair.until(() => landings.length > 0, 20_000)
+      t.like(landings, [{ ok: fate === 'lands' }])
+      t.is(destination.state === 'held', fate === 'lands')
+      t.like(await source.inspect(), [{ state: 'held' }])
+      await source.kill()
+      if (fate === 'lands') await destination.kill()
+    })
 
   test(`${name} holds the guest at both ends over restarts of the peers`, async (t) => {
     const before = await opened(t)

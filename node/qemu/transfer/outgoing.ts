@@ -1,10 +1,10 @@
 /**
  * Sends a guest to another host while it runs:
  *
- *   its memory, and what has changed on its disks ──▶ QEMU pauses it ──▶ the rest of both ──▶ held here and there
+ *   its memory, and what has changed on its disks ──▶ QEMU pauses it ──▶ the rest of both ──▶ held here, and there once that has landed
  *
- * QEMU writes the memory to a socket of this process, which reads only as fast as the passage takes it. Any failure before the end
- * leaves the guest running here.
+ * QEMU writes the memory to a socket of this process, which reads only as fast as the passage takes it. Any failure before `sendGuest`
+ * resolves leaves the guest running here. After that nothing in this file lets it run: it may have been offered.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { OutgoingPassage } from '../../../migration/live/passage.ts'
@@ -34,11 +34,16 @@ type Sending = {
   readonly progress: (now: MemoryProgress) => void
   /** The guest runs on here when it has been paused for `pauseMsMax`. */
   readonly pause: PauseTerms
+  /** Whether to resolve before the destination has confirmed the last frames. */
+  readonly mayEndEarly: boolean
   /** Its reason is a GodwitError. */
   readonly stopping: AbortSignal
 }
 
-export async function sendGuest(guest: Guest, sending: Sending): Promise<{ readonly pausedMs: number }> {
+/** `landing`: the confirmation of the last frames, when they are still in flight. */
+export type Departed = { readonly pausedMs: number; readonly landing: Promise<void> | undefined }
+
+export async function sendGuest(guest: Guest, sending: Sending): Promise<Departed> {
   const { qmp, ended, free } = await guest.leave()
   const { folder, record } = guest
   const transfer = new Transfer(qmp, sending)
@@ -79,7 +84,7 @@ class Transfer {
     this.#broken.promise.catch(() => {})
   }
 
-  async run(memorySocket: string, diskSocket: string): Promise<{ readonly pausedMs: number }> {
+  async run(memorySocket: string, diskSocket: string): Promise<Departed> {
     const [qmp, { images, passage }] = [this.#qmp, this.#sending]
     this.#watchForFailures()
     await setCapabilities(qmp, ['events', 'pause-before-switchover'])
@@ -118,11 +123,24 @@ class Transfer {
     await this.#unbroken(Promise.race([memory.ended, memory.drained()]))
     hasEnded = true
     await this.#unbroken(Promise.all([written, passage.memoryEnded()]))
-    await this.#unbroken(passage.finish())
+    const finished = passage.finish()
+    // It is awaited below, or by the caller.
+    finished.catch(() => {})
+    const isEarly = this.#sending.mayEndEarly && (await this.#unbroken(passage.landsSoon()))
+    if (!isEarly) await this.#unbroken(finished)
     const pausedMs = Math.round(performance.now() - pausedAt)
     this.#sending.progress({ wireBytes: passage.sentBytes(), ...this.#memory })
     await this.#unbroken(memory.ended)
-    return { pausedMs }
+    return { pausedMs, landing: isEarly ? this.#landing(finished) : undefined }
+  }
+
+  /** A passage reconnects for ever, so this ends it when the destination stays silent. */
+  #landing(finished: Promise<void>): Promise<void> {
+    const timer = setTimeout(() => this.#sending.passage.close(), STILL_MS).unref()
+    const landing = finished.finally(() => clearTimeout(timer))
+    // The caller awaits it a moment later.
+    landing.catch(() => {})
+    return landing
   }
 
   async close(): Promise<void> {

@@ -221,3 +221,33 @@ test('the end waits for little more than the link', async (t) => {
     t.true(ms < 100)
   }
 })
+
+for (const [what, backlogBytes, isCut, landsSoon] of [
+  ['a few pages', 8_192, false, true],
+  ['seconds of the link', 1_500_000, false, false],
+  ['a few pages behind frames that a cut link has held up', 8_192, true, false],
+] as const)
+  test(`the end ${landsSoon ? 'lands' : 'does not land'} soon when it is ${what}`, async (t) => {
+    const stage = new Stage(1, { uplinkMbit: 5, wanMs: { min: 40, max: 40 } })
+    const [a, b] = [stage.start('a'), stage.start('b')]
+    b.passages.expect({ ...order, peer: 'a' }, receiver(disk).incoming)
+    const passage = a.passages.open({ ...order, peer: 'b' })
+    const pause = (ms: number) => stage.settle(new Promise<void>((resolve) => stage.world.after(ms, resolve)))
+    for (let piece = 0; piece < 20; piece++) await stage.settle(passage.memory(incompressible(30_000, piece)))
+    await pause(1_000)
+    passage.paused()
+    if (isCut) {
+      stage.network.cut('a', 'b')
+      await stage.settle(passage.memory(incompressible(4_096, 'early')))
+      await pause(500)
+    }
+    let found: boolean | undefined
+    const end = async (): Promise<void> => {
+      await passage.memory(incompressible(backlogBytes, 'last'))
+      await passage.memoryEnded()
+      passage.finish().catch(() => {})
+      found = await passage.landsSoon()
+    }
+    await stage.settle(end())
+    t.is(found, landsSoon)
+  })

@@ -189,3 +189,27 @@ test('adds up the figures of both downloads', (t) => {
   stepDestination(destination, { kind: 'pulled', cost })
   t.is(destination.spent.wireBytes, 22)
 })
+
+const handOver = { ...offer, kind: 'hand-over', attempt: 7 } as const
+const early = { ...handOver, isInFlight: true }
+const awaiting = (): Destination => at('awaiting', { offer: { ...offer, kind: 'make-ready', attempt: 7 } })
+
+test('a hand-over that overtakes the last of the memory is taken when the guest is held', (t) => {
+  const destination = awaiting()
+  for (const event of [say(early), { kind: 'guest-changed' }, { kind: 'tick' }, say(early)] as const)
+    t.deepEqual(stepDestination(destination, event), [])
+  destination.holds = 7
+  t.deepEqual(stepDestination(destination, { kind: 'guest-changed' }).at(-1), { kind: 'take', offer: early })
+  t.deepEqual(stepDestination(destination, { kind: 'guest-changed' }), [])
+})
+
+for (const [what, destination, messages] of [
+  ['the source has stopped waiting for the memory to land', awaiting(), [early, handOver]],
+  ['another attempt is awaited', awaiting(), [{ ...early, attempt: 8 }]],
+  ['this peer was restarted', at('seeding'), [early]],
+] as const)
+  test(`a hand-over without the memory is refused when ${what}`, (t) => {
+    const effects = messages.flatMap((message) => stepDestination(destination, say(message)))
+    const refused = { kind: 'refused', m, why: 'it lost the memory of the guest' }
+    t.deepEqual(effects, [{ kind: 'drop' }, { kind: 'send', message: refused }])
+  })

@@ -50,7 +50,7 @@ test('times follow from the speed of the link and its round trips', (t) => {
 test('a move that runs tells for how long the guest will be off, as soon as its way is chosen', (t) => {
   const link = { bytesPerSecond: 2_500_000, rttMs: 80 }
   const move = { downtimeMs: 0, wanted: 'running' as const, whyCold: '' }
-  t.is(expectedDowntimeMs(move, link), 420)
+  t.is(expectedDowntimeMs(move, link), 340)
   t.is(expectedDowntimeMs({ ...move, whyCold: 'it was asked for' }, link), 7_900)
   t.is(expectedDowntimeMs({ ...move, whyCold: undefined }, link), null)
   t.is(expectedDowntimeMs({ ...move, downtimeMs: 300 }, link), null)

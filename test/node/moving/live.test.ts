@@ -169,3 +169,16 @@ for (const [what, fault] of Object.entries(FAULTS))
       t.notThrows(() => checkLeftovers(mesh.cluster.hosts))
       t.log(`it runs on ${host}`)
     })
+
+test('when the last of the memory is lost after the offer, the guest runs on at the source within a second', (t) => {
+  const mesh = new Mesh()
+  const id = mesh.running('web', 'aa-1')
+  mesh.host('bb-1').hypervisor.load = () => false
+  const job = begin(mesh)
+  mesh.phaseIs('aa-1', job, 'offering')
+  const before = countOf(mesh, id)
+  mesh.run(1_000)
+  t.deepEqual(mesh.whereRuns(id), ['aa-1'])
+  t.true(countOf(mesh, id) > before)
+  t.is(mesh.job('aa-1', job)?.state, 'failed')
+})

@@ -47,6 +47,7 @@ export class DirectPassages implements Passages {
     }
     return {
       memory: (piece) => pass('memory', piece.length, (incoming) => incoming.memory(piece)),
+      landsSoon: () => Promise.resolve(true),
       expectPause: () => {},
       paused: () => {},
       memoryEnded: () => pass('memoryEnded', 0, (incoming) => incoming.memoryEnded()),

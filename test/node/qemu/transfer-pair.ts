@@ -54,8 +54,13 @@ export async function openPair(t: ExecutionContext, spec: Spec = {}): Promise<Qe
       throw new Error('the link is cut')
     }
   }
+  const holdLastFrame = (): (() => void) => {
+    const released = Promise.withResolvers<void>()
+    passages.before = (step) => (step === 'finish' ? released.promise : undefined)
+    return released.resolve
+  }
   const images = source.machine.disks.map(() => IMAGE)
-  return { until: realUntil, source, destination, images, cutLink, passages }
+  return { until: realUntil, source, destination, images, cutLink, holdLastFrame, passages }
 }
 
 type Terms = {
