@@ -1,6 +1,7 @@
 /**
  * `npm run calibrate [-- libraries|mesh]`: compares the simulator with what it stands for. `libraries`: the real gossipsub and kad-dht
- * on virtual time, 256 peers. `mesh`: sixteen real peers over the lab's links; needs root, and a machine that does nothing else.
+ * on virtual time, 256 peers. `mesh`: sixteen real peers over the lab's links; needs root, and a machine that does nothing else;
+ * `--rtt MS` sets their round trip.
  * Exit status: 0 all within the limits, 1 something is not.
  */
 import { execFile } from 'node:child_process'
@@ -22,6 +23,11 @@ const BYTES_LIMIT = 0.2
 const SHARES = [0.5, 0.9, 0.99]
 /** Below this a difference is the rounding of a few steps. */
 const SAME_MS = 5
+/**
+ * Between sites. Simulated hosts take no CPU time, while sixteen real peers on a small machine delay each other by some tens of ms whenever
+ * all have work. Over links much shorter than this, that delay is a large part of what is measured.
+ */
+const RTT_MS = 200
 const FULL = { writes: 192, kills: 8, idleMs: 120_000 }
 const QUICK = { writes: 48, kills: 3, idleMs: 30_000 }
 
@@ -77,10 +83,14 @@ function mesh(ours: Figures, twin: Figures): Row[] {
 
 const { values, positionals } = parseArgs({
   allowPositionals: true,
-  options: { peers: { type: 'string', default: '256' }, quick: { type: 'boolean', default: false } },
+  options: {
+    peers: { type: 'string', default: '256' },
+    quick: { type: 'boolean', default: false },
+    rtt: { type: 'string', default: String(RTT_MS) },
+  },
 })
 const wants = (part: string): boolean => positionals.length === 0 || positionals.includes(part)
-const sizes = values.quick ? QUICK : FULL
+const sizes = { ...(values.quick ? QUICK : FULL), rttMs: Number(values.rtt) }
 const rows = [
   ...(wants('libraries') ? await libraries(Number(values.peers)) : []),
   ...(wants('mesh') ? mesh(await real(sizes), await simulated(sizes, 1)) : []),

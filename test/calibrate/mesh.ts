@@ -11,7 +11,12 @@ import { World } from '../../simulator/world.ts'
 import { Mesh, until } from '../e2e/support.ts'
 import { openLab } from '../lab/lab.ts'
 
-export type Sizes = { readonly writes: number; readonly kills: number; readonly idleMs: number }
+export type Sizes = {
+  readonly writes: number
+  readonly kills: number
+  readonly idleMs: number
+  readonly rttMs: number
+}
 
 export type Figures = {
   readonly writeMs: readonly number[]
@@ -22,8 +27,8 @@ export type Figures = {
 
 const SITES = ['north', 'east', 'south', 'west']
 const HOSTS = ['one', 'two', 'three', 'four']
-const RTT_MS = 60
 const RATE_MBIT = 20
+const WARM_UP_MS = 1_000
 /** Votes are spread, and the group has shortened its heartbeats to what the links allow. */
 const SETTLE_MS = 180_000
 /**
@@ -33,7 +38,7 @@ const SETTLE_MS = 180_000
 const REPLACED_MS = 50_000
 /** How often a client that waits for a new leader tries again. */
 const AGAIN_MS = 20
-const ORDER = { site: '', expiryMs: 600_000 }
+const ORDER = { site: '', expiryMs: 3_600_000 }
 
 /** What both meshes can be asked. Times are those of their own clock. */
 type Subject = {
@@ -48,6 +53,11 @@ type Subject = {
 
 async function measure(subject: Subject, { writes, kills, idleMs }: Sizes): Promise<Figures> {
   const peers = SITES.length * HOSTS.length
+  // A peer loads the code of its join door with its first token. Sixteen that do so at once stall each other on a small machine.
+  for (let peer = 0; peer < peers; peer++) {
+    await subject.write(peer)
+    await subject.pause(WARM_UP_MS)
+  }
   await subject.pause(SETTLE_MS)
   const [before, startedMs] = [await subject.bytes(), subject.nowMs()]
   await subject.pause(idleMs)
@@ -79,7 +89,7 @@ export async function real(sizes: Sizes): Promise<Figures> {
   const lab = await openLab({
     sites: SITES.map((name) => ({ name, peers: HOSTS })),
     rateMbit: RATE_MBIT,
-    rttMs: RTT_MS,
+    rttMs: sizes.rttMs,
   })
   const mesh = new Mesh()
   try {
@@ -134,7 +144,7 @@ export async function simulated(sizes: Sizes, seed: number): Promise<Figures> {
       ...LINKS,
       loss: 0,
       jitter: 0,
-      wanMs: { min: RTT_MS / 2, max: RTT_MS / 2 },
+      wanMs: { min: sizes.rttMs / 2, max: sizes.rttMs / 2 },
       uplinkMbit: RATE_MBIT,
     },
   })
