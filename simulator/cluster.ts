@@ -23,6 +23,7 @@ import { formedMesh } from './formed-mesh.ts'
 import type { SimGuestImage } from './guest.ts'
 import { knownPeers, SimHost } from './host.ts'
 import { type NetworkOptions, SimNetwork } from './network.ts'
+import { random } from './random.ts'
 import type { Random } from './random.ts'
 import type { World } from './world.ts'
 
@@ -229,11 +230,16 @@ export class Cluster {
   }
 }
 
+const BASE_58 = '123456789ABCDEFGHJKLMNPQRSTUVWXYZabcdefghijkmnopqrstuvwxyz'
 const LETTERS = 'abcdefghij'
-/** A valid peer id: base 58 has no 0 and no l. */
-const peerIdOf = (index: number): string =>
-  `Simpeer${String(index)
-    .padStart(9, '0')
-    .split('')
-    .map((digit) => LETTERS[Number(digit)])
-    .join('')}`
+const RANDOM_LETTERS = 40
+/**
+ * As long as a real peer id, and as hard to compress, because ids are a fifth of what an idle mesh sends. Ids sort as their indexes do.
+ */
+function peerIdOf(index: number): string {
+  const dice = random(index, 'peer id')
+  const number = Array.from(String(index).padStart(5, '0'), (digit) => LETTERS[Number(digit)])
+  const rest = Array.from({ length: RANDOM_LETTERS }, () => BASE_58[dice.below(BASE_58.length)])
+  // V8 keeps one copy of a string that is a key, and compares and reads that one faster. Peers do both millions of times.
+  return Object.keys({ [['Simpeer', ...number, ...rest].join('')]: true })[0] as string
+}
