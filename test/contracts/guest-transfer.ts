@@ -94,11 +94,14 @@ class Host {
   ): Promise<Outcome<Sent>> {
     const order = { m, images: this.#pair.images, to: to.#opened.id, landed }
     let sending: { cancel(): void } | undefined
-    const outcome = outcomeOf<Sent>(this.#pair.until, (done) => {
+    // Before the wait begins: in virtual time the whole transfer happens inside it.
+    const until: Until = (...args) => {
+      if (isCancelled) sending?.cancel()
+      return this.#pair.until(...args)
+    }
+    return outcomeOf<Sent>(until, (done) => {
       sending = this.#opened.transfer.send(this.machine.vm, order, () => {}, done)
     })
-    if (isCancelled) sending?.cancel()
-    return outcome
   }
 }
 
