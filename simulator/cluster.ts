@@ -234,7 +234,7 @@ const BASE_58 = '123456789ABCDEFGHJKLMNPQRSTUVWXYZabcdefghijkmnopqrstuvwxyz'
 const LETTERS = 'abcdefghij'
 const RANDOM_LETTERS = 40
 /**
- * As long as a real peer id, and as hard to compress, because ids are a fifth of what an idle mesh sends. Ids sort as their indexes do.
+ * As long as a real peer id, and as hard to compress, because ids are a sixth of what an idle mesh sends. Ids sort as their indexes do.
  */
 function peerIdOf(index: number): string {
   const dice = random(index, 'peer id')
