@@ -136,8 +136,13 @@ class Transfer {
 
   /** A passage reconnects for ever, so this ends it when the destination stays silent. */
   #landing(finished: Promise<void>): Promise<void> {
-    const timer = setTimeout(() => this.#sending.passage.close(), STILL_MS).unref()
-    const landing = finished.finally(() => clearTimeout(timer))
+    const { name, passage } = this.#sending
+    const late = Promise.withResolvers<never>()
+    const timer = setTimeout(() => {
+      late.reject(new GodwitError({ code: 'TIMEOUT', what: `the pause of ${name}`, afterMs: STILL_MS }))
+      passage.close()
+    }, STILL_MS).unref()
+    const landing = Promise.race([late.promise, finished]).finally(() => clearTimeout(timer))
     // The caller awaits it a moment later.
     landing.catch(() => {})
     return landing
