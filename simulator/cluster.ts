@@ -240,6 +240,6 @@ function peerIdOf(index: number): string {
   const dice = random(index, 'peer id')
   const number = Array.from(String(index).padStart(5, '0'), (digit) => LETTERS[Number(digit)])
   const rest = Array.from({ length: RANDOM_LETTERS }, () => BASE_58[dice.below(BASE_58.length)])
-  // V8 keeps one copy of a string that is a key, and compares and reads that one faster. Peers do both millions of times.
+  // Using the id as an object key makes V8 intern it. Interned strings compare by address, and peers compare ids millions of times.
   return Object.keys({ [['Simpeer', ...number, ...rest].join('')]: true })[0] as string
 }

@@ -20,7 +20,7 @@ import type { World } from './world.ts'
 const PROTOCOL = '/sim/guest/1'
 /** Most guests need some seconds; their peers and links fail meanwhile. */
 const MEMORY_MS = { min: 50, max: 8_000 }
-/** To load the last of it: the offer arrives before or after that. */
+/** The longest time that the destination takes to load the count. It varies, so that the offer arrives before or after the load. */
 const LOAD_MS_MAX = 40
 const EARLY_SHARE = 0.8
 /** Any memory would do. */

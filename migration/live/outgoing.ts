@@ -107,7 +107,7 @@ export class Outgoing implements OutgoingPassage {
   }
 
   async landsSoon(): Promise<boolean> {
-    // A passage that has finished meanwhile is closed, and `finish` reports a failure.
+    // If the passage has ended meanwhile, the answer is false: the caller then awaits `finish`, which tells how it ended.
     const isSent = (): boolean => this.#jobs.length === 0 && !this.#isRunning
     return this.#until(isSent).then(
       () => this.#sender.landsSoon,

@@ -28,8 +28,8 @@ export type SendOrder = Order &
   PauseTerms & {
     readonly to: PeerId
     /**
-     * Allows `send` to be done while the last of the memory is in flight, if that will arrive in a moment. Called after such a `done`: the
-     * destination holds the guest, or may never. The guest stays held here in both cases.
+     * If this is given, `send` may call `done` with `isInFlight` before the destination has confirmed the last of the memory. `landed` then
+     * reports that confirmation, or why it did not come. The guest stays held on this host in both cases.
      */
     readonly landed?: Done<void> | undefined
   }

@@ -50,7 +50,7 @@ type Body<F = PassageFrame> = F extends PassageFrame ? Omit<F, 'number'> : never
 /** Failures of `open` that another attempt does not mend. */
 const FINAL: ReadonlySet<Failure['code']> = new Set(['UNSUPPORTED', 'STOPPING'])
 
-/** Longer than the queue of a passage before a pause, and than a busy destination takes to answer. */
+/** The delay beyond the quickest acknowledgement that `landsSoon` accepts. It allows for a short queue and a busy destination. */
 const MOMENT_MS = 200
 
 export class PassageSender {

@@ -134,7 +134,10 @@ class Transfer {
     return { pausedMs, landing: isEarly ? this.#landing(finished) : undefined }
   }
 
-  /** A passage reconnects for ever, so this ends it when the destination stays silent. */
+  /**
+   * Waits for the destination to confirm the last frames. After STILL_MS it fails with TIMEOUT and closes the passage, which has no
+   * deadline of its own and would keep trying to reconnect.
+   */
   #landing(finished: Promise<void>): Promise<void> {
     const { name, passage } = this.#sending
     const late = Promise.withResolvers<never>()
@@ -143,7 +146,7 @@ class Transfer {
       passage.close()
     }, STILL_MS).unref()
     const landing = Promise.race([late.promise, finished]).finally(() => clearTimeout(timer))
-    // The caller awaits it a moment later.
+    // The caller adds its handler later. Until then a failure must not end this process as an unhandled rejection.
     landing.catch(() => {})
     return landing
   }
