@@ -150,8 +150,7 @@ async function openAll(
   const { transport } = network
   const blocks = { lists, work: blockWork }
   const bases = folder(join('disks', 'bases'))
-  const guests = openGuestAccess(folder('machines'))
-  closers.push(() => Promise.resolve(guests.close()))
+  const guests = openGuestAccess(folder('machines'), hypervisor)
   const basesOf: BasesOf = (vm) =>
     disks.baseFilesOf(vm).map((image) => ({ image, path: join(bases, `${image}.raw`) }))
   const passages = openPassages({ transport, clock, dice, chunks, manifests, blocks, basesOf })

@@ -16,9 +16,10 @@ import type {
   Wire,
 } from '../guest-access/guest-port.ts'
 import { answer } from './answer.ts'
-import { GuestAgent } from './guest-agent.ts'
+import type { GuestAgent } from './guest-agent.ts'
 import { connectServer } from './guest-server.ts'
 import { hasEarlierLog, readLog, writeEarlierLog } from './guest-log.ts'
+import type { QemuHypervisor } from './hypervisor.ts'
 import { machineFolder, type MachineFolder, readRecord } from './machine-folder.ts'
 
 /** Between looks at the log of a guest without a console socket. */
@@ -28,17 +29,14 @@ const POLL_MS = { min: 30, max: 1_000 }
 /** Addresses are wanted at once: an agent that runs answers in a few ms. */
 const ADDRESSES_MS = 1_000
 
-export type QemuGuests = GuestPort & { close(): void }
-
 /** @param root Contains the machine folders. */
-export function openGuestAccess(root: string): QemuGuests {
-  const agents = new Map<VmId, GuestAgent>()
+export function openGuestAccess(root: string, hypervisor: Pick<QemuHypervisor, 'guestOf'>): GuestPort {
   const folderOf = (vm: VmId): MachineFolder => machineFolder(root, vm)
   const agentOf = async (vm: GuestVm): Promise<GuestAgent> => {
-    const path = await deviceOf(folderOf(vm.id), vm, 'agent')
-    const agent = agents.get(vm.id) ?? new GuestAgent(path, vm.name)
-    agents.set(vm.id, agent)
-    return agent
+    await deviceOf(folderOf(vm.id), vm, 'agent')
+    const guest = await hypervisor.guestOf(vm.id)
+    if (guest !== undefined) return guest.agent
+    throw new GodwitError({ code: 'GUEST_UNREACHABLE', vm: vm.name, what: 'agent', why: 'off' })
   }
   return {
     console: (vm, done) => answer(openConsole(folderOf(vm.id), vm), done),
@@ -60,9 +58,6 @@ export function openGuestAccess(root: string): QemuGuests {
     log: (vm, after, done) => answer(readLog(folderOf(vm), after), done),
     putEarlierLog: (vm, log, done) => answer(writeEarlierLog(folderOf(vm), log), done),
     hasEarlierLog: (vm, done) => answer(hasEarlierLog(folderOf(vm)), done),
-    close: () => {
-      for (const agent of agents.values()) agent.close()
-    },
   }
 }
 

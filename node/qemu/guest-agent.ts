@@ -1,6 +1,10 @@
 /**
  * A client of the QEMU guest agent, on the guest's agent socket. Answers carry no id and come in order, so commands take turns. The
  * agent may be in the middle of an answer for an earlier client, so each connection begins with `guest-sync-delimited`.
+ *
+ * Invariant: a connection stays open while the agent may still answer on it. An agent that cannot deliver an answer repeats the write
+ * until a client connects: it takes a whole CPU of the guest, and ignores SIGTERM, which delays the guest's shutdown by 90 s. QEMU serves
+ * one client at a time, so each guest has one GuestAgent (guest.ts).
  */
 import { connect, type Socket } from 'node:net'
 import { GodwitError } from '../../protocols/errors.ts'
@@ -13,6 +17,8 @@ const SYNC_MS = 5_000
 const ANSWER_MS = 60_000
 /** QEMU serves one client at a time: others get their turn when this one asks nothing. */
 const IDLE_MS = 2_000
+/** From the first byte of a late answer until its connection is closed. An answer to an earlier client may come first. */
+const LATE_MS = 10_000
 
 type Connection = { readonly socket: Socket; next(timeoutMs: number): Promise<Record<string, unknown>> }
 
@@ -20,6 +26,8 @@ export class GuestAgent {
   readonly #path: string
   readonly #vm: string
   #connection: Connection | undefined
+  /** Of a command that has timed out. The connection of the next command takes its place. */
+  #late: Socket | undefined
   #turn: Promise<unknown> = Promise.resolve()
   #idle: NodeJS.Timeout | undefined
   #syncs = 0
@@ -48,7 +56,7 @@ export class GuestAgent {
         if (/has been disabled|not allowed/.test(desc)) throw this.#unreachable('blocked')
         throw new GodwitError({ code: 'HYPERVISOR', vm: this.#vm, why: desc.slice(0, 300) })
       } finally {
-        this.#idle = setTimeout(() => this.close(), IDLE_MS).unref()
+        this.#idle = setTimeout(() => this.#hangUp(), IDLE_MS).unref()
       }
     }
     const result = this.#turn.then(run)
@@ -56,13 +64,24 @@ export class GuestAgent {
     return result
   }
 
+  /** Takes an answer that the agent may owe to an earlier process of this peer. Nothing waits for it. */
+  collectAnswer(): void {
+    this.execute('guest-ping', {}, 0).catch(() => {})
+  }
+
   close(): void {
+    this.#late?.destroy()
+    this.#hangUp()
+  }
+
+  #hangUp(): void {
     clearTimeout(this.#idle)
     this.#connection?.socket.destroy()
     this.#connection = undefined
   }
 
   async #connect(syncMs: number): Promise<Connection> {
+    this.#late?.destroy()
     const connection = this.#open()
     const id = ++this.#syncs
     const sync = JSON.stringify({ execute: 'guest-sync-delimited', arguments: { id } })
@@ -105,7 +124,7 @@ export class GuestAgent {
         // A long answer may take longer, as long as more of it arrives.
         const leftMs = Math.max(askedMs, heardMs) + timeoutMs - performance.now()
         if (socket.destroyed || leftMs <= 0) {
-          socket.destroy()
+          this.#awaitLateAnswer(socket)
           throw this.#unreachable('silent')
         }
         await new Promise<void>((resolve) => {
@@ -119,6 +138,14 @@ export class GuestAgent {
       return parse(lines.shift() ?? '')
     }
     return { socket, next }
+  }
+
+  /** The answer is read and discarded. */
+  #awaitLateAnswer(socket: Socket): void {
+    this.#connection = undefined
+    this.#late = socket.unref()
+    socket.removeAllListeners('data')
+    socket.once('data', () => setTimeout(() => socket.destroy(), LATE_MS).unref())
   }
 
   #unreachable(why: string): GodwitError {

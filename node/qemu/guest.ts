@@ -7,6 +7,7 @@ import { compareEpochs, type Epoch, printEpoch } from '../../protocols/epoch.ts'
 import { GodwitError } from '../../protocols/errors.ts'
 import type { Machine } from '../vm/hypervisor.ts'
 import { releaseDisks, type RunningGuest } from './frozen-disks.ts'
+import { GuestAgent } from './guest-agent.ts'
 import {
   changeRecord,
   type MachineFolder,
@@ -59,6 +60,7 @@ type Leaving = {
 export class Guest {
   readonly folder: MachineFolder
   readonly processes: Processes
+  readonly agent: GuestAgent
   /**
    * Settles when the guest's process is gone and its keeper had time to write the exit status. Never settles after
    * `close`.
@@ -84,6 +86,7 @@ export class Guest {
     this.#record = record
     this.#state = record.arrival === undefined ? { state: 'running' } : heldBy(record.arrival)
     this.processes = processes
+    this.agent = new GuestAgent(folder.socket('agent'), record.name)
     this.#onChange = onChange
     this.#served = record.served ?? []
     this.ended = this.#watch()
@@ -143,9 +146,10 @@ export class Guest {
     return { qmp: access.qmp, ended, free }
   }
 
-  /** Ends a move and a capture that an earlier peer has begun. One whose QEMU does not answer is left as it is. */
+  /** Ends a move, a capture and a command to the agent that an earlier peer has begun. One whose QEMU does not answer is left as it is. */
   async release(): Promise<void> {
     if (this.#qmp === undefined) return
+    this.agent.collectAnswer()
     await cancelMigration(this.#qmp)
     await releaseDisks(this.#qmp)
     // QEMU has handed over the disks of a held guest.
@@ -209,7 +213,7 @@ export class Guest {
   #settle(): void {
     const qmp = this.#qmp
     if (qmp === undefined) return
-    announce(qmp, this.folder.socket('agent'), this.record.name)
+    announce(qmp, this.agent)
     // Without it the next capture of its disks reads more.
     if (this.#user === undefined) void restoreBitmaps(qmp).catch(() => {})
   }
@@ -326,6 +330,7 @@ export class Guest {
   close(): void {
     this.#closed = true
     this.#qmp?.close()
+    this.agent.close()
     this.#wake()
   }
 

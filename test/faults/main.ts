@@ -8,13 +8,12 @@
  * Exit status: 0 all held, 1 one did not, 2 usage.
  */
 import { execFileSync } from 'node:child_process'
-import { cpSync, mkdtempSync } from 'node:fs'
-import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { random } from '../../simulator/random.ts'
 import type { Peer } from '../e2e/support.ts'
 import { inject, type Result } from './inject.ts'
+import { keepLogs } from './kept-logs.ts'
 import { type Injection, type Mode, nameOf, plan, type Scope } from './plan.ts'
 import { openScene, type Scene } from './scene.ts'
 import { moveServer } from './server/moves.ts'
@@ -84,7 +83,7 @@ async function work(waiting: Waiting[], totals: Totals): Promise<void> {
     const isHeld = faults.length === 0
     totals[isHeld ? 'held' : 'failed']++
     const line = `${isHeld ? 'ok    ' : 'FAILED'} ${String(index).padStart(3)}  ${nameOf(injection)}  (${outcome}; ${seconds} s in all)`
-    const more = isHeld ? [] : [...faults, `logs: ${keep(scene.is)}`]
+    const more = isHeld ? [] : [...faults, `logs: ${keepLogs(scene.is.mesh)}`]
     process.stdout.write(`${[line, ...more].join('\n         ')}\n`)
     if (isHeld) continue
     // What went wrong must not be taken for the next fault's doing.
@@ -115,15 +114,6 @@ async function attempt(scene: Scene, injection: Injection, draw: number): Promis
   } catch (error) {
     return { faults: [(error as Error).message, ...scene.witness.faults(Infinity)], outcome: 'not over' }
   }
-}
-
-/** Logs, and small files of the machines. */
-function keep({ mesh }: Scene): string {
-  const folder = mkdtempSync(join(tmpdir(), 'godwit-faults-'))
-  const isSmall = (path: string): boolean =>
-    !/chunks|store|raft|disks|\.sock$|\.raw$/.test(path.slice(mesh.folder.length))
-  cpSync(mesh.folder, folder, { recursive: true, filter: isSmall })
-  return folder
 }
 
 type Order = {

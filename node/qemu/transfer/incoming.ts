@@ -6,12 +6,12 @@
  *         └──────────────────────┴── a failure: its process is ended, and nothing of it is left
  */
 import { rm } from 'node:fs/promises'
-import { setTimeout as sleep } from 'node:timers/promises'
 import type { IncomingPassage } from '../../../migration/live/passage.ts'
 import { GodwitError } from '../../../protocols/errors.ts'
 import { connectNbd, type NbdExport } from '../../../storage/nbd/client.ts'
 import type { RunningGuest } from '../frozen-disks.ts'
 import type { Qmp } from '../qmp.ts'
+import { within } from './deadline.ts'
 import { connectMemory } from './memory-socket.ts'
 import { setCapabilities } from './migration.ts'
 
@@ -58,7 +58,7 @@ export async function receiveGuest(
     async finish() {
       if (!hasEnded || isHere)
         throw new GodwitError({ code: 'HYPERVISOR', vm: name, why: 'its memory is not complete' })
-      await Promise.all([within(loaded, LOAD_MS), ...disks.map((disk) => disk.flush())])
+      await Promise.all([within(loaded, 'loading the guest', LOAD_MS), ...disks.map((disk) => disk.flush())])
       // The guest could not write while another writer has its disks.
       for (const disk of disks) await disk.close()
       await qmp.execute('nbd-server-stop')
@@ -80,19 +80,6 @@ function whenLoaded(qmp: Qmp, vm: string): Promise<void> {
   })
   loaded.catch(() => {})
   return loaded
-}
-
-async function within(work: Promise<void>, ms: number): Promise<void> {
-  const late = new AbortController()
-  const tooLate = sleep(ms, undefined, { signal: late.signal }).then(() => {
-    throw new GodwitError({ code: 'TIMEOUT', what: 'loading the guest', afterMs: ms })
-  })
-  try {
-    await Promise.race([work, tooLate])
-  } finally {
-    tooLate.catch(() => {})
-    late.abort()
-  }
 }
 
 async function openDisks(qmp: Qmp, socketPath: string, count: number): Promise<NbdExport[]> {

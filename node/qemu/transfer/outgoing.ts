@@ -17,6 +17,7 @@ import type { Qmp } from '../qmp.ts'
 import { announce } from './announcement.ts'
 import { BusyGuest } from './busy-guest.ts'
 import { restoreBitmaps, trackChanges } from './changed-blocks.ts'
+import { within } from './deadline.ts'
 import { serveMemory } from './memory-socket.ts'
 import { migrationOf, runOn, setCapabilities } from './migration.ts'
 
@@ -45,7 +46,7 @@ export type Departed = { readonly pausedMs: number; readonly landing: Promise<vo
 
 export async function sendGuest(guest: Guest, sending: Sending): Promise<Departed> {
   const { qmp, ended, free } = await guest.leave()
-  const { folder, record } = guest
+  const { folder } = guest
   const transfer = new Transfer(qmp, sending)
   try {
     const sent = await transfer.run(folder.socket('memory'), folder.socket('nbd'))
@@ -57,7 +58,7 @@ export async function sendGuest(guest: Guest, sending: Sending): Promise<Departe
     sending.passage.close()
     // If its QEMU does not answer, the guest is reported as held.
     await runOn(qmp).catch(() => {})
-    announce(qmp, folder.socket('agent'), record.name)
+    announce(qmp, guest.agent)
     await transfer.close()
     await restoreBitmaps(qmp).catch(() => {})
     free()
@@ -140,14 +141,9 @@ class Transfer {
    */
   #landing(finished: Promise<void>): Promise<void> {
     const { name, passage } = this.#sending
-    const late = Promise.withResolvers<never>()
-    const timer = setTimeout(() => {
-      late.reject(new GodwitError({ code: 'TIMEOUT', what: `the pause of ${name}`, afterMs: STILL_MS }))
-      passage.close()
-    }, STILL_MS).unref()
-    const landing = Promise.race([late.promise, finished]).finally(() => clearTimeout(timer))
-    // The caller adds its handler later. Until then a failure must not end this process as an unhandled rejection.
-    landing.catch(() => {})
+    const landing = within(finished, `the pause of ${name}`, STILL_MS)
+    // The caller adds its handler later. Until then this one keeps a failure from ending the process as an unhandled rejection.
+    landing.catch(() => passage.close())
     return landing
   }
 

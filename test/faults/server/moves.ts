@@ -10,6 +10,7 @@ import type { JobView, MoveForecast, VmView } from '../../../node/api/views.ts'
 import { random } from '../../../simulator/random.ts'
 import { guestsOn } from '../../e2e/guests.ts'
 import { must, type Peer, until } from '../../e2e/support.ts'
+import { keepLogs } from '../kept-logs.ts'
 import { BRIDGES, openScene, type Scene, VM } from './scene.ts'
 
 const FAULTS = ['cut the link', 'kill the source', 'kill the destination'] as const
@@ -58,7 +59,7 @@ export async function moveServer(seed: number, count: number, print: Print): Pro
     print(`seed ${seed}: ${count} moves, one connection, ${acknowledged} rows, file system whole`)
     return true
   } catch (error) {
-    print(`FAILED ${(error as Error).message}`)
+    print(`FAILED ${(error as Error).message}\n       logs: ${keepLogs(scene.mesh)}`)
     return false
   } finally {
     await scene.close()
@@ -164,7 +165,8 @@ async function checkServer({ client }: Scene): Promise<void> {
 
 async function checkFileSystem({ client, id, mesh }: Scene, home: Peer): Promise<void> {
   client.close()
-  must(await mesh.godwit(home, ['vm', 'stop', VM, '--timeout', '5m'], { limitMs: MOVE_MS }))
+  // It takes 15 s. A service that hangs, such as the guest agent, delays it by 90 s.
+  must(await mesh.godwit(home, ['vm', 'stop', VM, '--timeout', '1m'], { limitMs: MOVE_MS }))
   const run = promisify(execFile)
   const raw = join(mesh.folder, 'disk.raw')
   await run('qemu-img', ['convert', '-O', 'raw', join(home.folder, 'disks', 'vms', id, 'disk0.qcow2'), raw])

@@ -5,21 +5,11 @@ import { MemoryDecoder, type ReadBlocks } from '../../../migration/ram/decoder.t
 import { MemoryEncoder } from '../../../migration/ram/encoder.ts'
 import { Versions } from '../../../migration/ram/versions.ts'
 import { fingerprintsOf } from '../../../storage/images/fingerprint.ts'
+import { noise } from '../../noise.ts'
 import { fc, testProp } from '../../properties.ts'
 import { head, type Page, part, section } from './guest-stream.ts'
 
 const PAGE = 4_096
-/** Numbers that repeat with their seed; text-like enough to be compressed by half. */
-function noise(bytes: number, seed: number): Buffer {
-  const content = Buffer.alloc(bytes)
-  let state = seed * 2_654_435_761 + 1
-  for (let at = 0; at < bytes; at++) {
-    state = (Math.imul(state, 1_103_515_245) + 12_345) >>> 0
-    content[at] = (state >>> 16) & 0xff
-  }
-  return content
-}
-
 const IMAGE = noise(64 * PAGE, 7)
 const read: ReadBlocks = (references) =>
   Buffer.concat(references.map(({ block }) => IMAGE.subarray(block * PAGE, (block + 1) * PAGE)))
