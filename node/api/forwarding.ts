@@ -22,7 +22,7 @@ export type Call<P = object, A = unknown> = {
 
 type Named = { readonly name: string }
 
-/** How long `vm start` and `vm stop` wait for the state that they asked for. */
+/** How long `vm start` and `vm stop` wait for the state that they asked for. A command with more time asks again. */
 export const SETTLE_MS = 90_000
 
 /** @throws GodwitError the failure, which becomes the answer. */

@@ -15,6 +15,7 @@ import {
 import type { Io, Values } from './invocation.ts'
 import { COMMANDS, NOUN_ALIASES, NOUNS } from './commands.ts'
 import { envelopeOf, printError, usage } from './failures.ts'
+import { askUntilTimeout } from './long-wait.ts'
 import { Session } from './session.ts'
 import { suggestionFor } from './suggestions.ts'
 
@@ -102,8 +103,11 @@ async function runOne(session: Session, command: Command): Promise<number> {
     return watch(session, method, kind)
   }
   const params = question.params?.(session.words, session.values) ?? {}
-  const next = question.ifSlow?.(session.words, session.values)
-  await session.show(kind, await session.ask(method, params, session.timeoutMs, next))
+  const ifSlow = question.ifSlow?.(session.words, session.values)
+  const answer = question.waits
+    ? askUntilTimeout(session, { method, params, ifSlow })
+    : session.ask(method, params, session.timeoutMs, ifSlow)
+  await session.show(kind, await answer)
   return 0
 }
 

@@ -57,7 +57,10 @@ export class Power {
 
   /** Shuts the guest down, or kills it. Done at once when there is none. Reconciliation starts it again. */
   restart(vm: VmId, kill: boolean, done: Done<void>): void {
-    if (this.#find(vm)?.machine === undefined) return done(ok(undefined))
+    const found = this.#find(vm)
+    if (found?.machine === undefined) return done(ok(undefined))
+    // The shutdown in progress ends with the guest.
+    if (kill && found.operation === 'power-off') return this.#ports.hypervisor.kill(vm, done)
     this.#whileFree(vm, 'restarted', done, (local) => {
       const { hypervisor, reconcile } = this.#ports
       const ended: Done<void> = (outcome) => {

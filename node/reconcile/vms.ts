@@ -322,9 +322,10 @@ export class Vms {
 
   /** Performs the next operation of a VM, then the one after it. */
   #advance(local: LocalVm): void {
-    const isBusy =
-      local.operation !== undefined || this.#grants.isWriting(local.vm) || this.power.isHostEnding
+    const isBusy = this.#grants.isWriting(local.vm) || this.power.isHostEnding
     if (!this.#isStarted || this.#stopped || isBusy || this.#around.blocked() !== undefined) return
+    if (local.operation === 'power-off') return this.#killIfPlanned(local)
+    if (local.operation !== undefined) return
     const nowMs = this.#ports.clock.nowMs()
     local.waitingSinceMs = waitingSince(local, this.#around, nowMs)
     const { kind, why } = this.#plan(local)
@@ -341,6 +342,16 @@ export class Vms {
       this.#around.changed()
       if (outcome.ok) this.#advance(local)
     })
+  }
+
+  /** A kill does not wait for a guest that ignores its power button. The shutdown in progress ends with the guest. */
+  #killIfPlanned(local: LocalVm): void {
+    const { kind, why } = this.#plan(local)
+    if (kind !== 'kill') return
+    local.operation = kind
+    this.#ports.events.record('vm-operation', { ...this.#named(local.vm), operation: kind, why })
+    // If it fails, the shutdown times out, and the plan is followed again.
+    this.#ports.hypervisor.kill(local.vm, () => {})
   }
 
   #guestChanged(machine: Machine): void {

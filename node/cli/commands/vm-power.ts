@@ -23,6 +23,7 @@ export const VM_POWER_COMMANDS: readonly Command[] = [
     ],
     timeout: '2m',
     method: 'vm.start',
+    waits: true,
     kind: 'vm',
     // A peer of the first release does not know `force`.
     params: ({ vm }, { force }) => ({ name: vm, ...(force === true && { force }) }),
@@ -38,6 +39,7 @@ export const VM_POWER_COMMANDS: readonly Command[] = [
     ],
     timeout: '2m',
     method: 'vm.stop',
+    waits: true,
     kind: 'vm',
     params: ({ vm }, { kill }) => ({ name: vm, kill: kill === true }),
     ifSlow: ({ vm }, { kill }) =>
@@ -55,6 +57,7 @@ export const VM_POWER_COMMANDS: readonly Command[] = [
     ],
     timeout: '2m',
     method: 'vm.restart',
+    waits: true,
     kind: 'vm',
     params: ({ vm }, { kill }) => ({ name: vm, ...(kill === true && { kill }) }),
   },

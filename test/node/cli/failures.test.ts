@@ -4,7 +4,8 @@ import { errorEnvelope } from '../../../node/control/envelope.ts'
 import { failureOfJob } from '../../../node/cli/failures.ts'
 import { RULES } from '../../../protocols/error-rules.ts'
 import { exitOf, type Failure } from '../../../protocols/errors.ts'
-import { fakeIo, jobView, refusing, served, type } from './support.ts'
+import { failed, ok } from '../../../protocols/outcome.ts'
+import { fakeIo, jobView, refusing, served, type, vmView } from './support.ts'
 
 const peer = await served()
 test.after.always(() => peer.end())
@@ -27,6 +28,18 @@ test('exit statuses are those of the failures', async (t) => {
     t.is(said.stdout, '')
     await failing.end()
   }
+})
+
+test('vm stop waits as long as --timeout says, though the peer gives up after 90 s', async (t) => {
+  const late = { code: 'TIMEOUT', what: 'the shutdown of web', afterMs: 90_000 } as const
+  let asked = 0
+  const slow = await served({ 'vm.stop': () => (++asked === 3 ? ok(vmView) : failed(late)) })
+  t.is((await type(slow, ['vm', 'stop', 'web', '--timeout', '5m'])).exit, 0)
+  const said = await type(slow, ['vm', 'stop', 'web', '--timeout', '5m'])
+  t.is(said.exit, 5)
+  t.regex(said.stderr, /the shutdown of web did not finish within 5 min\n {2}try: .*vm stop web --kill/)
+  t.is(asked, 3 + 4)
+  await slow.end()
 })
 
 test('an unknown failure of a newer peer is shown by its code', async (t) => {

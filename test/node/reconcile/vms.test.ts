@@ -16,7 +16,7 @@ import { grant as grantRecord } from '../../../storage/records.ts'
 const id = `harbour1-01J${'0'.repeat(22)}1`
 const self = 'anna11111111111111'
 const epoch: Epoch = [0, 1, 0, 1]
-const spec = JSON.stringify({ autostart: true, dependsOn: [] })
+const spec = JSON.stringify({ name: 'web', memoryMiB: 64, disks: [{ sizeMiB: 1 }] })
 
 /** A host with a grant that was written when the site's log was applied up to 9, and a log that is `index` entries long so far. */
 function host(index: number, agreed: Partial<SiteVm>) {
@@ -86,7 +86,7 @@ function host(index: number, agreed: Partial<SiteVm>) {
   vms.start(() => {})
   world.run(5_000)
   const tell = (event: MachineEvent): void => handlers.forEach((handler) => handler(event))
-  return { vms, log, tell, world }
+  return { vms, log, tell, world, hypervisor, record }
 }
 
 test('a log that is not applied as far as it was changes no grant', (t) => {
@@ -111,4 +111,31 @@ test('a guest that ends while it is woken is gone, though it had its new epoch a
   t.is(stateOf(), 'paused', 'an earlier guest')
   tell({ kind: 'exited', vm: id, epoch: [0, 1, 0, 2], why: 'killed' })
   t.not(stateOf(), 'paused')
+})
+
+test('a kill does not wait for a shutdown that the guest ignores', (t) => {
+  const { hypervisor, log, record, vms, world } = host(10, {})
+  t.true(vms.runs(id))
+  hypervisor.hangGuest(id)
+  const want = (change: Partial<SiteVm>): string | undefined => {
+    Object.assign(record, change)
+    log.index++
+    world.run(world.nowMs + 3_000)
+    return vms.view(id)?.state
+  }
+  t.is(want({ wanted: 'stopped' }), 'stopping')
+  t.is(want({ kill: true }), 'stopped')
+  t.is(want({ wanted: 'running', kill: false }), 'running')
+})
+
+test('a restart with a kill ends a restart that the guest ignores', (t) => {
+  const { hypervisor, vms, world } = host(10, {})
+  hypervisor.hangGuest(id)
+  const outcomes: boolean[] = []
+  for (const kill of [false, true]) {
+    vms.power.restart(id, kill, ({ ok }) => outcomes.push(ok))
+    world.run(world.nowMs + 5_000)
+  }
+  t.deepEqual(outcomes, [true, true])
+  t.true(vms.runs(id))
 })

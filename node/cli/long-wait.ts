@@ -1,0 +1,32 @@
+/**
+ * Waits for a VM to start or shut down for as long as `--timeout` says. A peer of any version gives up on one request after 60 or 90 s,
+ * and goes on with the work, so the command asks again.
+ */
+import { type Failure, GodwitError } from '../../protocols/errors.ts'
+import type { Answered } from '../control/client.ts'
+import type { Session } from './session.ts'
+
+type Timeout = Extract<Failure, { code: 'TIMEOUT' }>
+
+/** A shorter timeout is that of a step before the wait, such as a proposal. Asking again would hide it. */
+const PEER_WAIT_MS_MIN = 60_000
+
+/** @throws GodwitError as `Session.ask` does. A TIMEOUT names what the peer waited for, and the whole time. */
+export async function askUntilTimeout(
+  session: Session,
+  { method, params, ifSlow }: { method: string; params: object; ifSlow: string | undefined },
+): Promise<Answered> {
+  let first: Timeout | undefined
+  let leftMs = session.timeoutMs
+  for (;;) {
+    try {
+      return await session.ask(method, params, leftMs, first === undefined ? ifSlow : undefined)
+    } catch (error) {
+      if (!(error instanceof GodwitError) || error.failure.code !== 'TIMEOUT') throw error
+      if (error.failure.afterMs < Math.min(leftMs, PEER_WAIT_MS_MIN)) throw error
+      first ??= error.failure
+      leftMs -= error.failure.afterMs
+      if (leftMs <= 0) throw new GodwitError({ ...first, afterMs: session.timeoutMs })
+    }
+  }
+}
