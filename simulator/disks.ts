@@ -213,7 +213,8 @@ export class SimDisks implements Disks {
             const manifest = buildManifest(bytes, chunkBytes, hashes)
             manifests.put(manifest, (stored) => {
               const newBytes = fresh.reduce((sum, { content }) => sum + content.length, 0)
-              done(stored.ok ? ok({ image: manifest.image, bytes, newBytes }) : stored)
+              const overlayBytes = written.size * chunkBytes
+              done(stored.ok ? ok({ image: manifest.image, bytes, newBytes, overlayBytes }) : stored)
             })
           })
         write(0)

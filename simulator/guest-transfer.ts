@@ -54,7 +54,14 @@ export function simGuestTransfer(
     engine: () => engine,
     weigh: (_, { memoryBytes }, done) =>
       void world.after(0, () =>
-        done(ok({ used: MEMORY.memoryBytes / memoryBytes, onWire: MEMORY.wireBytes / memoryBytes })),
+        done(
+          ok({
+            used: MEMORY.memoryBytes / memoryBytes,
+            onWire: MEMORY.wireBytes / memoryBytes,
+            speed: { slowness: 1, crowding: 1 },
+            writtenBytesPerS: 0,
+          }),
+        ),
       ),
     receive: (machine, { m }, done) => hypervisor.receive(machine, m, done),
     send(vm, { m, to, landed }, progress, done) {

@@ -45,7 +45,13 @@ assert(FRAME_STREAM_BYTES_MAX + 16 * 1024 < FRAME_BYTES_MAX)
 /** Of pages: the part of their bytes that is not zeros, and the part that crosses the link. */
 export type MemoryShares = { readonly used: number; readonly onWire: number }
 
-/** What sending these pages once would take. */
+/**
+ * Pages from all over the memory compress less well than the neighbours in a frame. Their compression ratio to this power is that of a
+ * move: a tenth less for a Debian server, and the same for pages that do not compress.
+ */
+const NEIGHBOURS_EXPONENT = 1.06
+
+/** What sending the memory once would take, of which these pages are a sample. */
 export function sharesOf(pages: Uint8Array, find: FindBlocks): MemoryShares {
   const zeros = new Uint8Array(BLOCK_BYTES)
   const found = find(pages)
@@ -54,9 +60,10 @@ export function sharesOf(pages: Uint8Array, find: FindBlocks): MemoryShares {
   const sent = all.filter((_, at) => isUsed[at] === true && found[at] === undefined)
   const none = new Uint8Array()
   const frame = { isLast: true, checksum: 0, layout: none, sources: none, bytes: none, pages: sent }
+  const ratio = sent.length === 0 ? 0 : encodeFrame(frame, LEVEL).length / (sent.length * BLOCK_BYTES)
   return {
     used: isUsed.filter(Boolean).length / all.length,
-    onWire: encodeFrame(frame, LEVEL).length / pages.length,
+    onWire: (ratio ** NEIGHBOURS_EXPONENT * sent.length) / all.length,
   }
 }
 

@@ -51,7 +51,13 @@ export class LinkSpeeds {
     return this.#carried.get(this.#siteOf(peer))
   }
 
-  noteCarried(peer: PeerId, carried: Carried): void {
+  /** `first` and `last`: the counters of one transfer at two times. */
+  noteCarried(peer: PeerId, first: Carried, last: Carried): void {
+    const carried = {
+      memoryBytes: last.memoryBytes - first.memoryBytes,
+      wireBytes: last.wireBytes - first.wireBytes,
+      ms: last.ms - first.ms,
+    }
     if (carried.memoryBytes >= CARRIED_BYTES_MIN && carried.ms > 0)
       this.#carried.set(this.#siteOf(peer), carried)
   }

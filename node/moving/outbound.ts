@@ -27,7 +27,8 @@ import { generationOf, onlyIn } from '../state/recovery.ts'
 import type { SiteVm } from '../state/site.ts'
 import type { PauseTerms, Sent } from '../vm/guest-transfer.ts'
 import { Checking } from './checking.ts'
-import { expectedDowntimeMs } from './forecast.ts'
+import type { Carried } from '../images/link-speeds.ts'
+import { expectedDowntimeMs } from './move-times.ts'
 import { outcomeOf, raiseCommand, type Surroundings } from './outcome.ts'
 import type { ReserveParams } from './reservations.ts'
 import { SingleFlight } from '../single-flight.ts'
@@ -290,16 +291,20 @@ export class Outbound {
     this.#guest<Sent>(
       'carry',
       (done) => {
-        const progress = (memory: MemoryProgress): void => this.feed({ kind: 'carrying', memory })
+        const { clock, speeds, vms } = this.#around
+        // The speed is measured from the first report on: before it the codec opens.
+        let first: Carried | undefined
+        const progress = (memory: MemoryProgress): void => {
+          first ??= { ...memory, ms: clock.nowMs() }
+          this.feed({ kind: 'carrying', memory })
+        }
         // Pages that are blocks of the disks are found by their lists.
         this.#around.listed(() => {
           if (this.source.phase !== 'copying') return done(failed({ code: 'BUSY', vm, by: 'its cancel' }))
-          const { clock, speeds, vms } = this.#around
-          const startedMs = clock.nowMs()
           this.#carrier = vms.moving.send(vm, order, progress, (outcome) => {
             const { bytesPerSecond, memory } = this.source
-            if (outcome.ok && bytesPerSecond === undefined)
-              speeds.noteCarried(this.#host, { ...memory, ms: clock.nowMs() - startedMs })
+            if (outcome.ok && bytesPerSecond === undefined && first !== undefined)
+              speeds.noteCarried(this.#host, first, { ...memory, ms: clock.nowMs() })
             done(outcome)
           })
         })

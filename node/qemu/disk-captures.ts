@@ -2,6 +2,7 @@
  * Stores the content of a VM's disks as images. Only what has changed since an earlier image is read: since the last
  * capture, if QEMU has noted that (frozen-disks.ts), else since the disk was made from its base.
  */
+import { stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { GodwitError } from '../../protocols/errors.ts'
 import type { ImageId, VmId } from '../../protocols/ids.ts'
@@ -92,7 +93,7 @@ export async function captureStopped(
 
 /** Without the image of the last capture, which may have been deleted since, all that is in the overlay is read. */
 async function ingestDisk(
-  { image, bytes }: DiskToCapture,
+  { image, bytes, path }: DiskToCapture,
   { content, changes, written }: FrozenDisk,
   stores: Stores,
 ): Promise<CapturedDisk> {
@@ -104,7 +105,7 @@ async function ingestDisk(
   const ingested = await ingestRanges({ bytes, ...part }, (at, into) => content.read(at, into), stores)
   if (!ingested.ok) throw new GodwitError(ingested.failure)
   const { manifest, newBytes } = ingested.value
-  return { image: manifest.image, bytes, newBytes }
+  return { image: manifest.image, bytes, newBytes, overlayBytes: (await stat(path)).size }
 }
 
 const manifestOf = (image: ImageId, { manifests }: Stores): Promise<Manifest> =>

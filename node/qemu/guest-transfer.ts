@@ -3,17 +3,17 @@
  * transfer/incoming.ts those of the destination; Passages carry the bytes between them.
  */
 import type { Passages } from '../../migration/live/passage.ts'
-import type { MemoryShares } from '../../migration/ram/encoder.ts'
 import type { Engine } from '../../protocols/move/messages.ts'
 import { GodwitError } from '../../protocols/errors.ts'
 import { ok } from '../../protocols/outcome.ts'
-import type { GuestTransfer } from '../vm/guest-transfer.ts'
+import type { GuestTransfer, Weighed } from '../vm/guest-transfer.ts'
 import { answer } from './answer.ts'
 import type { QemuHypervisor } from './hypervisor.ts'
 import { runTool } from './tools.ts'
 import { receiveGuest } from './transfer/incoming.ts'
 import { sampleMemory } from './transfer/memory-sample.ts'
 import { type Departed, sendGuest } from './transfer/outgoing.ts'
+import { writeRateOf } from './transfer/write-rate.ts'
 
 const VERSION_MS = 10_000
 
@@ -23,10 +23,14 @@ export function openGuestTransfer(hypervisor: QemuHypervisor, passages: Passages
   return {
     engine: () => engineOf(hypervisor.driver, version),
     weigh(vm, { to: peer, images, memoryBytes }, done) {
-      const weigh = async (): Promise<MemoryShares> => {
+      const weigh = async (): Promise<Weighed> => {
         const access = await (await hypervisor.guestOf(vm))?.access()
         if (access === undefined) throw notRunning(vm)
-        return passages.weigh({ vm, peer, images }, await sampleMemory(access.qmp, memoryBytes))
+        const [{ pages, speed }, writtenBytesPerS] = await Promise.all([
+          sampleMemory(access.qmp, memoryBytes),
+          writeRateOf(access.qmp),
+        ])
+        return { ...(await passages.weigh({ vm, peer, images }, pages)), speed, writtenBytesPerS }
       }
       answer(weigh(), done)
     },

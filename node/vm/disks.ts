@@ -62,7 +62,14 @@ export type DiskHandle = {
   readonly served?: { readonly socket: string; readonly base: string }
 }
 
-export type CapturedDisk = { readonly image: string; readonly bytes: number; readonly newBytes: number }
+export type CapturedDisk = {
+  readonly image: string
+  readonly bytes: number
+  /** Of the chunks that the store did not have. */
+  readonly newBytes: number
+  /** About how much of the disk is not in its base. */
+  readonly overlayBytes: number
+}
 
 export type KeptCopyDetails = {
   /** When the disks were set aside, by the wall clock. */

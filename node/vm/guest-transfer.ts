@@ -35,12 +35,21 @@ export type SendOrder = Order &
   }
 export type Sent = { readonly pausedMs: number; readonly isInFlight: boolean }
 type WeighOrder = Omit<Order, 'm'> & { readonly to: PeerId; readonly memoryBytes: number }
+/** Factors on the time that work takes on the reference machine (node/moving/move-times.ts). */
+export type HostSpeed = {
+  /** Of one CPU. */
+  readonly slowness: number
+  /** On top of that, while guests keep CPUs busy that a move would use. At least 1. */
+  readonly crowding: number
+}
+/** `writtenBytesPerS`: of the pages that the guest changes; 0 when that is not known. */
+export type Weighed = MemoryShares & { readonly speed: HostSpeed; readonly writtenBytesPerS: number }
 
 export type GuestTransfer = {
   /** What runs guests ('kvm' or 'tcg'), with its version, such as 10.0. Undefined when this host cannot carry running guests, or does not know yet. */
   engine(): Engine | undefined
   /** What it takes to send the memory of a running guest once, by a sample of its pages. */
-  weigh(vm: VmId, order: WeighOrder, done: Done<MemoryShares>): void
+  weigh(vm: VmId, order: WeighOrder, done: Done<Weighed>): void
   /**
    * Starts a machine that waits for the guest's memory. An earlier one of the same VM that was never woken is ended.
    * `done` when it waits; the event `changed` reports it as held once everything is here.

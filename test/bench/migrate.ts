@@ -59,6 +59,7 @@ const GOALS = {
     pgbench: { must: 1_000, aim: 100 + 3 * RTT_MS },
   },
   back: { must: 0.6, aim: 0.5 },
+  forecastError: { must: 0.2, aim: 0.1 },
 } as const
 
 export const migrate: Bench = async (options) => {
@@ -223,11 +224,6 @@ function alone(name: string, guest: Guest, { there, back, idleMs, isGoal }: Ends
   const about = { case: name, better: 'lower' } as const
   const { load } = guest
   const downtimeGoal = load === 'inserts' || load === 'pgbench' ? GOALS.downtimeMs[load] : undefined
-  const { forecast, job } = there
-  const off = (predicted: number | null, actual: number): { value: number | null; why?: string } =>
-    predicted === null
-      ? { value: null, why: 'nothing was predicted: the link could not be measured' }
-      : { value: Math.abs(predicted / actual - 1) }
   return [
     row({ ...about, metric: 'mib', value: there.wireBytes / MIB, unit: 'MiB' }),
     row({ ...about, metric: 's', value: there.seconds, unit: 's' }),
@@ -255,18 +251,28 @@ function alone(name: string, guest: Guest, { there, back, idleMs, isGoal }: Ends
       unit: 'ratio',
       ...(isGoal && GOALS.back),
     }),
-    row({
-      ...about,
-      metric: 'predicted_bytes_error',
-      ...off(forecast.wireBytes, job.wireBytes),
-      unit: 'ratio',
-    }),
-    row({ ...about, metric: 'predicted_time_error', ...off(forecast.seconds, there.seconds), unit: 'ratio' }),
-    row({
-      ...about,
-      metric: 'predicted_downtime_error',
-      ...off(forecast.downtimeSeconds, there.beats.longestMs / 1_000),
-      unit: 'ratio',
-    }),
+    ...forecastErrors(name, 'predicted', there, isGoal),
+    ...forecastErrors(name, 'predicted_back', back, isGoal),
   ]
+}
+
+function forecastErrors(name: string, prefix: string, move: OurMove, isGoal: boolean): Row[] {
+  const { beats, forecast, job, seconds } = move
+  const figures = [
+    ['bytes', forecast.wireBytes, job.wireBytes],
+    ['time', forecast.seconds, seconds],
+    ['downtime', forecast.downtimeSeconds, beats.longestMs / 1_000],
+  ] as const
+  return figures.map(([what, predicted, actual]) =>
+    row({
+      case: name,
+      better: 'lower',
+      metric: `${prefix}_${what}_error`,
+      unit: 'ratio',
+      ...(predicted === null
+        ? { value: null, why: 'nothing was predicted: the link could not be measured' }
+        : { value: Math.abs(predicted / actual - 1) }),
+      ...(isGoal && GOALS.forecastError),
+    }),
+  )
 }

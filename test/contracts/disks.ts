@@ -71,15 +71,17 @@ export function contract(name: string, open: (t: ExecutionContext) => Promise<Op
     t.true(disks.has(vm))
     t.deepEqual(disks.basesOf(vm), [image])
     const { bytes } = await host.manifest(image)
-    t.deepEqual(await host.capture(), [{ image, bytes, newBytes: 0 }])
+    t.like(await host.capture(), [{ image, bytes, newBytes: 0 }])
   })
 
   test(`${name} captures what was written, and stores only that`, async (t) => {
     const host = await opened(t)
     const { image } = host.opened
     const [handle] = await host.prepare()
+    const [fresh] = (await host.capture()) as [CapturedDisk]
     await host.opened.write(vm, handle as DiskHandle, 7)
     const [captured] = (await host.capture()) as [CapturedDisk]
+    t.true(captured.overlayBytes > fresh.overlayBytes)
     t.not(captured.image, image)
     const [base, next] = [await host.manifest(image), await host.manifest(captured.image)]
     t.is(captured.newBytes, base.chunkBytes)
@@ -159,7 +161,7 @@ export function contract(name: string, open: (t: ExecutionContext) => Promise<Op
     await host.prepare(0, last)
     t.deepEqual(host.opened.disks.basesOf(vm), [last])
     const { bytes } = await host.manifest(last)
-    t.deepEqual(await host.capture(), [{ image: last, bytes, newBytes: 0 }])
+    t.like(await host.capture(), [{ image: last, bytes, newBytes: 0 }])
     host = new Host(await host.opened.reopen())
     t.deepEqual(host.opened.disks.basesOf(vm), [last])
     t.like(await host.capture(), [{ image: last }])

@@ -1,6 +1,6 @@
 /** What a move will send is known before it begins. */
 import test from 'ava'
-import { expectedDowntimeMs, movesAtOnce, timesOf } from '../../../node/moving/forecast.ts'
+import { expectedDowntimeMs, movesAtOnce, pageSpeedOf, timesOf } from '../../../node/moving/move-times.ts'
 import type { MoveForecast } from '../../../node/api/views.ts'
 import { Mesh } from '../mesh.ts'
 
@@ -47,10 +47,33 @@ test('times follow from the speed of the link and its round trips', (t) => {
   t.like(timesOf({ ...unknown, wireBytes: 3_000 }), { bytesPerSecond: null, seconds: 2.6 })
 })
 
+test('a slow or busy source, a slow destination and a large overlay each make a move longer', (t) => {
+  const memory = { memoryBytes: 480 * 1024 ** 2, wireBytes: 15_000_000, speed: { slowness: 1, crowding: 1 } }
+  const live = {
+    bytesPerSecond: 2_500_000,
+    rttMs: 80,
+    takeTrips: 1,
+    wireBytes: 0,
+    guest: 'live' as const,
+    memory,
+  }
+  t.like(timesOf(live), { seconds: 13.8, downtimeSeconds: 0.32 })
+  const on = (slowness: number, crowding: number) =>
+    timesOf({ ...live, memory: { ...memory, speed: { slowness, crowding } } })
+  t.like(on(2, 1), { seconds: 23.7, downtimeSeconds: 0.39 })
+  t.like(on(1, 2), { seconds: 23.6, downtimeSeconds: 0.32 })
+  t.like(timesOf({ ...live, overlayBytes: 1_000 * 1024 ** 2 }), { seconds: 23.8, downtimeSeconds: 0.32 })
+  const after = (ms: number): number | null =>
+    timesOf({ ...live, lastPageSpeed: pageSpeedOf({ ...memory, ms }, live.bytesPerSecond) }).seconds
+  t.is(after(30_000), 33.8)
+  t.is(after(12_000), 13.8, 'as moves vary')
+  t.is(after(7_000), 13.8, 'the link took most of that move')
+})
+
 test('a move that runs tells for how long the guest will be off, as soon as its way is chosen', (t) => {
   const link = { bytesPerSecond: 2_500_000, rttMs: 80 }
   const move = { downtimeMs: 0, wanted: 'running' as const, whyCold: '' }
-  t.is(expectedDowntimeMs(move, link), 340)
+  t.is(expectedDowntimeMs(move, link), 360)
   t.is(expectedDowntimeMs({ ...move, whyCold: 'it was asked for' }, link), 7_900)
   t.is(expectedDowntimeMs({ ...move, whyCold: undefined }, link), null)
   t.is(expectedDowntimeMs({ ...move, downtimeMs: 300 }, link), null)
