@@ -59,7 +59,6 @@ export function simGuestTransfer(
             used: MEMORY.memoryBytes / memoryBytes,
             onWire: MEMORY.wireBytes / memoryBytes,
             speed: { slowness: 1, crowding: 1 },
-            writtenBytesPerS: 0,
           }),
         ),
       ),

@@ -43,10 +43,11 @@ const COST_MS = 60_000
  */
 const KEPT_MS = 10 * 60_000
 
-/** What a nearly idle Debian server changes while its memory crosses, on the wire: it is sent again. QEMU measures that as 0 MiB/s. */
+/**
+ * What a nearly idle Debian server changes while its memory crosses, on the wire: it is sent again. QEMU's `calc-dirty-rate` does not
+ * improve on it: over 2 s it reads 0 to 4 MiB/s for such a server, and 2 to 4 under pgbench.
+ */
 const CHANGED = { shareOfUsed: 0.005, bytesMax: 2 * 1024 ** 2 }
-/** On top of that, as much as a busy guest writes in this time. It writes the same pages again and again, and they cross as differences. */
-const BUSY_S = 2
 
 type Plan = {
   readonly host: PeerId
@@ -94,10 +95,9 @@ function weighMemory(
   listed(() =>
     guestTransfer.weigh(vm.id, order, (shares) => {
       if (!shares.ok) return done(shares)
-      const { used, onWire, speed, writtenBytesPerS } = shares.value
+      const { used, onWire, speed } = shares.value
       const usedBytes = used * memoryBytes
-      const changedBytes =
-        Math.min(CHANGED.shareOfUsed * usedBytes, CHANGED.bytesMax) + BUSY_S * writtenBytesPerS
+      const changedBytes = Math.min(CHANGED.shareOfUsed * usedBytes, CHANGED.bytesMax)
       const wireBytes = Math.round(onWire * memoryBytes + changedBytes)
       done(ok({ memoryBytes: usedBytes, wireBytes, speed }))
     }),

@@ -13,7 +13,6 @@ import { runTool } from './tools.ts'
 import { receiveGuest } from './transfer/incoming.ts'
 import { sampleMemory } from './transfer/memory-sample.ts'
 import { type Departed, sendGuest } from './transfer/outgoing.ts'
-import { writeRateOf } from './transfer/write-rate.ts'
 
 const VERSION_MS = 10_000
 
@@ -26,11 +25,8 @@ export function openGuestTransfer(hypervisor: QemuHypervisor, passages: Passages
       const weigh = async (): Promise<Weighed> => {
         const access = await (await hypervisor.guestOf(vm))?.access()
         if (access === undefined) throw notRunning(vm)
-        const [{ pages, speed }, writtenBytesPerS] = await Promise.all([
-          sampleMemory(access.qmp, memoryBytes),
-          writeRateOf(access.qmp),
-        ])
-        return { ...(await passages.weigh({ vm, peer, images }, pages)), speed, writtenBytesPerS }
+        const { pages, speed } = await sampleMemory(access.qmp, memoryBytes)
+        return { ...(await passages.weigh({ vm, peer, images }, pages)), speed }
       }
       answer(weigh(), done)
     },

@@ -42,8 +42,7 @@ export type HostSpeed = {
   /** On top of that, while guests keep CPUs busy that a move would use. At least 1. */
   readonly crowding: number
 }
-/** `writtenBytesPerS`: of the pages that the guest changes; 0 when that is not known. */
-export type Weighed = MemoryShares & { readonly speed: HostSpeed; readonly writtenBytesPerS: number }
+export type Weighed = MemoryShares & { readonly speed: HostSpeed }
 
 export type GuestTransfer = {
   /** What runs guests ('kvm' or 'tcg'), with its version, such as 10.0. Undefined when this host cannot carry running guests, or does not know yet. */

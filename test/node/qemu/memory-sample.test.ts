@@ -6,7 +6,6 @@ import { join } from 'node:path'
 import test from 'ava'
 import { connectQmp } from '../../../node/qemu/qmp.ts'
 import { addressOf, sampleMemory } from '../../../node/qemu/transfer/memory-sample.ts'
-import { writeRateOf } from '../../../node/qemu/transfer/write-rate.ts'
 import { until } from '../../e2e/support.ts'
 
 const [MIB, GIB, PAGE] = [1024 ** 2, 1024 ** 3, 4_096]
@@ -29,9 +28,8 @@ test('a sample has the very bytes of its pages', async (t) => {
   })
   await until('QEMU', () => existsSync(socket))
   const qmp = await connectQmp(socket, 'web')
-  const [{ pages, speed }, written] = await Promise.all([sampleMemory(qmp, memory.length), writeRateOf(qmp)])
+  const { pages, speed } = await sampleMemory(qmp, memory.length)
   qmp.close()
-  t.is(written, 0, 'the guest is paused')
   t.true(speed.slowness > 0 && speed.crowding >= 1)
   const expected = Array.from({ length: pages.length / PAGE }, (_, index) => addressOf(index, memory.length))
   t.true(Buffer.concat(expected.map((at) => memory.subarray(at, at + PAGE))).equals(pages))
