@@ -71,7 +71,7 @@ export function contract(name: string, open: (t: ExecutionContext) => Promise<Op
     t.true(disks.has(vm))
     t.deepEqual(disks.basesOf(vm), [image])
     const { bytes } = await host.manifest(image)
-    t.like(await host.capture(), [{ image, bytes, newBytes: 0 }])
+    t.deepEqual(exactOf(await host.capture()), [{ image, bytes, newBytes: 0 }])
   })
 
   test(`${name} captures what was written, and stores only that`, async (t) => {
@@ -161,7 +161,7 @@ export function contract(name: string, open: (t: ExecutionContext) => Promise<Op
     await host.prepare(0, last)
     t.deepEqual(host.opened.disks.basesOf(vm), [last])
     const { bytes } = await host.manifest(last)
-    t.like(await host.capture(), [{ image: last, bytes, newBytes: 0 }])
+    t.deepEqual(exactOf(await host.capture()), [{ image: last, bytes, newBytes: 0 }])
     host = new Host(await host.opened.reopen())
     t.deepEqual(host.opened.disks.basesOf(vm), [last])
     t.like(await host.capture(), [{ image: last }])
@@ -223,3 +223,7 @@ export function contract(name: string, open: (t: ExecutionContext) => Promise<Op
     t.like(await next.outcome((its, done: Done<CapturedDisk[]>) => its.capture(vm, done)), { ok: false })
   })
 }
+
+/** Without the size of the overlay, which differs between implementations. */
+const exactOf = (disks: readonly CapturedDisk[]) =>
+  disks.map(({ image, bytes, newBytes }) => ({ image, bytes, newBytes }))
