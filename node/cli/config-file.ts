@@ -3,13 +3,13 @@
  * unit. An existing file is never changed: the operator adds the options that it lacks.
  */
 import { existsSync } from 'node:fs'
-import { mkdir } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { stringify } from 'yaml'
 import { writeWhole } from '../../storage/files/durable.ts'
 import type { Read, Typed } from '../config/config.ts'
 import { CONFIG_KEYS, defaultConfigFile, type Flags, type Key } from '../config/config-keys.ts'
 import type { Io } from './invocation.ts'
+import { makeFolder } from '../../storage/files/folders.ts'
 
 /** `up` reads the name from the data folder. */
 const KEPT_ELSEWHERE: ReadonlySet<Key> = new Set(['name'])
@@ -29,7 +29,7 @@ export async function keepOptions(
   // Another data folder is for a second peer, or for a trial: the file would move every later command there.
   const isElsewhere = flags['data-dir'] !== undefined || (env['GODWIT_DATA_DIR'] ?? '') !== ''
   if (isElsewhere || existsSync(usual)) return {}
-  await mkdir(dirname(usual), { recursive: true })
+  makeFolder(dirname(usual))
   await writeWhole(usual, (to) => to.writeFile(`${HEAD}${text}`), 0o644)
   return { written: usual }
 }

@@ -3,7 +3,7 @@
  * Whatever answers at an address must prove that it is a peer of that mesh; one that this machine does not know yet is looked up at
  * another peer.
  */
-import { chmodSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
+import { chmodSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
 import type { Socket } from 'node:net'
 import { dirname, join } from 'node:path'
 import { failureOf, type Failure, GodwitError } from '../../protocols/errors.ts'
@@ -15,6 +15,7 @@ import type { Place, Welcome } from '../peers/operators.ts'
 import { VERSION } from '../version.ts'
 import { usage } from './failures.ts'
 import type { Io } from './invocation.ts'
+import { makeFolder } from '../../storage/files/folders.ts'
 
 type Known = {
   readonly version: 1
@@ -53,7 +54,7 @@ function readKnown(io: Io): Known | undefined {
 
 function writeKnown(io: Io, known: Known): void {
   const file = operatorFile(io)
-  mkdirSync(dirname(file), { recursive: true, mode: 0o700 })
+  makeFolder(dirname(file), 0o700)
   writeFileSync(`${file}.partial`, `${JSON.stringify(known, null, 2)}\n`, { mode: 0o600, flush: true })
   chmodSync(`${file}.partial`, 0o600)
   renameSync(`${file}.partial`, file)

@@ -6,7 +6,7 @@
  * A client that asks nothing gives way to a new one when there are CLIENTS_MAX: commands that hang elsewhere must not keep
  * an operator out. One that waits for an answer stays.
  */
-import { chmodSync, existsSync, mkdirSync, rmSync } from 'node:fs'
+import { chmodSync, existsSync, rmSync } from 'node:fs'
 import { connect, createServer, type Server, type Socket } from 'node:net'
 import { dirname } from 'node:path'
 import { type Failure, failureOf, GodwitError } from '../../protocols/errors.ts'
@@ -30,6 +30,7 @@ import {
   STREAMS_MAX,
 } from './protocol.ts'
 import { giveToGroup, shareWithGroup } from './socket-group.ts'
+import { makeFolder } from '../../storage/files/folders.ts'
 
 export type ControlServer = {
   /** Refuses new requests, and still answers earlier ones. */
@@ -241,7 +242,7 @@ function listen(server: Server, { group = '', log, socket: path }: Serving): Pro
     const refuse = (error: unknown): void => reject(new GodwitError(failureOf(error), { cause: error }))
     server.once('error', refuse)
     try {
-      mkdirSync(dirname(path), { recursive: true, mode: 0o700 })
+      makeFolder(dirname(path), 0o700)
       rmSync(path, { force: true })
       // The umask is set because any user could connect between bind and chmod.
       const umask = process.umask(OTHERS)

@@ -2,13 +2,14 @@
  * Opens a peer's data folder, and refuses one that this process cannot use. The folder has identity.key (mode 0600),
  * store/, chunks/, manifests/, disks/, machines/ and journal/. `init` or `join` binds it to one mesh.
  */
-import { chmodSync, existsSync, mkdirSync, readFileSync, renameSync, statSync, writeFileSync } from 'node:fs'
+import { chmodSync, existsSync, readFileSync, renameSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { failureOf, GodwitError } from '../../protocols/errors.ts'
 import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
 import { key } from '../../storage/keyspace.ts'
 import { type LevelStore, openStore } from '../../storage/level/store.ts'
 import { identity, type Identity } from '../../storage/records.ts'
+import { makeFolder } from '../../storage/files/folders.ts'
 
 export const FORMAT = 1
 /** The permissions of users who are neither the owner nor in the group. */
@@ -34,7 +35,7 @@ export function privateKeyOf(folder: string, make: () => Uint8Array): Uint8Array
  * operator may have given it to users of the control socket.
  */
 function restrictAccess(folder: string): void {
-  mkdirSync(folder, { recursive: true, mode: 0o700 })
+  makeFolder(folder, 0o700)
   const { mode } = statSync(folder)
   if ((mode & OTHERS) === 0) return
   try {

@@ -3,7 +3,6 @@
  * folder is bound to: machine, hardware, file system and folder. binding-check.ts explains both.
  */
 import { readdirSync, readFileSync, realpathSync, statfsSync, statSync } from 'node:fs'
-import { mkdir } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { describeFailure, failureOf } from '../../protocols/errors.ts'
 import { failed, ok } from '../../protocols/outcome.ts'
@@ -12,6 +11,7 @@ import { type Facts, type Identity, type Position, position } from '../../storag
 import { jsonWithSum, readJsonWithSum } from '../../storage/checksums.ts'
 import type { MarkPort } from './binding.ts'
 import type { FoundMark } from './binding-check.ts'
+import { makeFolder } from '../../storage/files/folders.ts'
 
 type Place = { readonly dataDir: string; readonly markDir: string }
 
@@ -33,7 +33,7 @@ const markPath = (markDir: string, { mesh, peer }: Pick<Identity, 'mesh' | 'peer
   join(markDir, `${mesh}-${peer}.json`)
 
 async function writeMark(path: string, markDir: string, mark: Position, dataDir: string): Promise<void> {
-  const made = await mkdir(markDir, { recursive: true, mode: 0o700 })
+  const made = makeFolder(markDir, 0o700)
   // If a power cut removed the new folder with the mark, the next start would report a mismatch.
   if (made !== undefined) await syncFolder(dirname(made))
   const text = jsonWithSum({ format: 1, ...mark, folder: dataDir, at: new Date().toISOString() })

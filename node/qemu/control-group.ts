@@ -60,7 +60,8 @@ export async function makeGroup(
   for (const own of ownGroups(mountinfo ?? '', cgroup ?? '')) {
     const folder = join(own, name)
     try {
-      await mkdir(folder, { recursive: true })
+      // The group of this process exists, unless another mount hides its hierarchy.
+      await mkdir(folder)
       await access(join(folder, 'cgroup.procs'), constants.W_OK)
       return { folder }
     } catch (error) {

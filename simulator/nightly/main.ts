@@ -2,7 +2,7 @@
  * `npm run nightly -- --minutes N`: walks through all simulations with new seeds, each twice, which must give equal hashes.
  * A folder keeps what failed until it holds, and the summary. Exit status: 0 all held, 1 something failed, 2 usage.
  */
-import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { readFileSync, writeFileSync } from 'node:fs'
 import { availableParallelism } from 'node:os'
 import { join } from 'node:path'
 import { Command, InvalidArgumentError } from 'commander'
@@ -11,6 +11,7 @@ import { Thread } from '../batch.ts'
 import { type Fault, shrunk, walk } from './night.ts'
 import { SUBJECTS } from './subjects.ts'
 import { summary } from './summary.ts'
+import { makeFolder } from '../../storage/files/folders.ts'
 
 /** Seeds of one day: more than any night runs of one subject, so that each night has new ones. */
 const SEEDS_A_DAY = 10_000
@@ -35,7 +36,7 @@ const { minutes, seed, folder } = new Command('npm run nightly --')
   .parse()
   .opts<{ minutes: number; seed?: number; folder: string }>()
 
-mkdirSync(folder, { recursive: true })
+makeFolder(folder)
 const [faultsFile, summaryFile] = [join(folder, 'faults.json'), join(folder, 'summary.md')]
 const started = Date.now()
 const firstSeed = seed ?? Math.floor(started / DAY_MS) * SEEDS_A_DAY

@@ -1,15 +1,16 @@
 /** Writes the folder of a report: report.html, study.json, measures.csv and series.csv. Files are complete or absent. */
 import { readFileSync } from 'node:fs'
 import { mkdir, readdir, rename, rm, rmdir } from 'node:fs/promises'
-import { dirname, join } from 'node:path'
+import { join } from 'node:path'
 import { GodwitError } from '../../protocols/errors.ts'
-import { exists, PARTIAL, syncFolder, writeWhole } from '../../storage/files/durable.ts'
+import { PARTIAL, syncFolder, writeWhole } from '../../storage/files/durable.ts'
 import type { StudyResult } from '../study/result.ts'
 import { comparePage } from './compare-html.ts'
 import type { Comparison } from './comparison.ts'
 import { DATA_FILES, STUDY } from './data-files.ts'
 import { explained } from './file-errors.ts'
 import { reportPage } from './html.ts'
+import { makeFolder } from '../../storage/files/folders.ts'
 
 const PAGE = 'report.html'
 const COMPARISON = 'compare.html'
@@ -54,7 +55,7 @@ async function writeFiles(folder: string, files: readonly Written[]): Promise<vo
   let isNew = false
   const staged = join(folder, `${process.pid}${PARTIAL}`)
   try {
-    isNew = await makeFolder(folder)
+    isNew = makeFolder(folder) !== undefined
     await mkdir(staged)
     for (const { name, text } of files) await writeWhole(join(staged, name), (file) => file.writeFile(text))
     for (const { name } of files) await rename(join(staged, name), join(folder, name))
@@ -66,14 +67,6 @@ async function writeFiles(folder: string, files: readonly Written[]): Promise<vo
     if (isNew) await rmdir(folder).catch(() => {})
     throw explained(error, folder)
   }
-}
-
-/** @returns Whether it was not there. */
-async function makeFolder(folder: string): Promise<boolean> {
-  if (await exists(folder)) return false
-  // With `recursive`, Node tries for ever to make a folder in /proc.
-  await mkdir(folder, { recursive: !(await exists(dirname(folder))) })
-  return true
 }
 
 const style = (): string =>
