@@ -65,6 +65,7 @@ export const VIEWER_TOKENS = 16
 export const SITE_REMOVALS = 17
 export const OPERATORS = 18
 export const COMPACT_DIGESTS = 19
+export const MACHINE_LAYOUT_THREE = 20
 
 /** docs/PROTOCOLS.md is printed from this table. */
 export const FEATURES: readonly Feature[] = [
@@ -187,6 +188,12 @@ export const FEATURES: readonly Feature[] = [
     gates: 'topic `/godwit/MESH/sites/2`, on which sites publish the less often the more of them there are',
     until:
       'each site publishes a digest every 10 s, which costs each peer of a large mesh hundreds of kilobytes a second',
+  },
+  {
+    level: MACHINE_LAYOUT_THREE,
+    name: 'machine layout 3 for new VMs',
+    gates: 'layout 3 and a CPU level as what a new VM gets when its spec names neither',
+    until: 'such a VM gets layout 2 and `qemu64`, with which it can move to the older peers of other sites',
   },
 ]
 

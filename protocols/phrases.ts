@@ -80,6 +80,10 @@ const ROWS = {
   'no-v2': row(
     () => 'has a CPU below x86-64-v2, the default of machine layout 2: name another with --cpu-model',
   ),
+  // `best`: the highest level that it has.
+  'no-cpu-level': row<{ readonly level: string; readonly best: string }>(
+    ({ level, best }) => `has a CPU below ${level}: it can give ${best}`,
+  ),
   // `has`: the names of its bridges.
   'no-bridge': row<Named & { readonly has: string }>(
     ({ name }) => `has no bridge ${name}`,

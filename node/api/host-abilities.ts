@@ -1,4 +1,5 @@
 /** What guests can have on the hosts of this site. Hosts publish it with their samples; one that was just started is asked. */
+import { MACHINE_LAYOUT_THREE } from '../../protocols/features.ts'
 import type { PeerId } from '../../protocols/ids.ts'
 import { ok } from '../../protocols/outcome.ts'
 import type { Abilities } from '../../protocols/telemetry/messages.ts'
@@ -35,7 +36,11 @@ export function learnAbilities(
     )
 }
 
-export function answerAbilities({ ports }: Context, { done }: CallOf<'host.abilities'>): void {
-  const abilities = ports.host.abilities()
-  done(ok(abilities === undefined ? {} : { abilities }))
+/** The newest layout that all peers of the mesh know, so that a VM can move to any of them. */
+export const latestLayout = ({ agreement }: Context): 2 | 3 =>
+  agreement.mesh.level >= MACHINE_LAYOUT_THREE ? 3 : 2
+
+export function answerAbilities(context: Context, { done }: CallOf<'host.abilities'>): void {
+  const abilities = context.ports.host.abilities()
+  done(ok({ ...(abilities && { abilities }), latest: latestLayout(context) }))
 }

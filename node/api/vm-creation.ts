@@ -8,13 +8,13 @@ import { placeVm } from '../images/placement-quota.ts'
 import { refusesVms } from '../state/mesh.ts'
 import { hostsForPlacement, requestOf, type SiteImage, type SiteState } from '../state/site.ts'
 import type { Host } from '../vm/filters.ts'
-import { newestLayout } from '../vm/needs.ts'
+import { withMachine } from '../vm/new-machine.ts'
 import { whyPortTaken } from '../vm/taken-ports.ts'
-import type { VmSpec } from '../vm/spec.ts'
+import type { NewSpec } from '../vm/spec.ts'
 import { writeSpec } from '../vm/stored-spec.ts'
 import { isWithheld, userDataIn, withoutUserData } from '../vm/withheld-user-data.ts'
 import { atLeader, refuse } from './forwarding.ts'
-import { learnAbilities } from './host-abilities.ts'
+import { latestLayout, learnAbilities } from './host-abilities.ts'
 import { nameOfPeer } from './lookup.ts'
 import type { CallOf } from './operations.ts'
 import { BLANK } from '../../storage/images/blank.ts'
@@ -28,7 +28,7 @@ function place(context: Context, { params, done }: CallOf<'vm.create'>): void {
   const disks = checkedDisks(context, params.spec)
   learnAbilities(context, (abilities) => {
     const reachable = reachableHosts(context, abilities)
-    const spec = withLayout(params.spec, reachable)
+    const spec = withMachine(params.spec, reachable, latestLayout(context))
     const hosts = params.start ? withFreePorts(context, reachable, { spec: writeSpec(spec) }) : reachable
     const { agreement, config, ports } = context
     const userData = withholds(agreement) ? userDataIn(spec) : undefined
@@ -56,19 +56,8 @@ function place(context: Context, { params, done }: CallOf<'vm.create'>): void {
   })
 }
 
-/**
- * A spec that names no layout gets the newest that every host has, so that the VM can move to any of them. Layout 1 is stored
- * as no key, which older versions can read.
- */
-function withLayout({ machine, ...spec }: VmSpec, hosts: readonly Host[]): VmSpec {
-  const needsDrives = spec.boot !== undefined || spec.disks.some(({ media }) => media === 'cdrom')
-  const newest = newestLayout(hosts.map(({ published }) => published?.abilities))
-  const layout = machine ?? (needsDrives ? 2 : newest)
-  return layout === 1 ? spec : { ...spec, machine: layout }
-}
-
 /** The images of its disks. @throws GodwitError when this site cannot create a VM from the spec. */
-function checkedDisks({ agreement }: Context, spec: VmSpec): SiteImage[] {
+function checkedDisks({ agreement }: Context, spec: NewSpec): SiteImage[] {
   const { images, vms } = agreement.site.state
   // The schema accepts it for later versions.
   if (spec.failover === 'automatic') refuse({ code: 'UNSUPPORTED', what: 'automatic failover' })

@@ -22,6 +22,7 @@ export const WAYS_OUT: Rows = {
   'not-announced': peers,
   'no-uefi': () => 'apt install ovmf on that host',
   'no-v2': (_, { vm }) => `godwit vm set ${vm} --cpu-model kvm64`,
+  'no-cpu-level': ({ best }, { vm }) => `godwit vm set ${vm} --cpu-model ${best}`,
   'no-bridge': ({ name, has }, { vm, host }) =>
     has === ''
       ? `ip link add ${name} type bridge on that host`

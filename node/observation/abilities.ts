@@ -4,27 +4,29 @@ import { HOST_BRIDGES_MAX } from '../../protocols/limits.ts'
 import type { Abilities } from '../../protocols/telemetry/messages.ts'
 import { filtersVlans, hostBridges } from '../qemu/bridges.ts'
 import { FIRMWARE } from '../qemu/firmware.ts'
+import { levelsWith } from '../vm/cpu-levels.ts'
 
-/** The level x86-64-v2, as Linux names its features. */
-const V2 = ['cx16', 'lahf_lm', 'popcnt', 'pni', 'ssse3', 'sse4_1', 'sse4_2']
-
-/** QEMU emulates these features where a guest runs without KVM. */
-const hasV2 = (): boolean => {
+/** By what Linux says of the CPU. */
+function levelsOfHost(): string[] {
   const flags = /^flags\s*:(.*)$/m.exec(textOf('/proc/cpuinfo'))?.[1]?.split(' ') ?? []
-  return flags.length === 0 || V2.every((flag) => flags.includes(flag))
+  // Another architecture emulates its guests.
+  if (flags.length === 0) return levelsWith((feature) => !feature.startsWith('avx512'))
+  return levelsWith((feature) => flags.includes(feature.replace(/[.-]/, '_')))
 }
 
 export function hostAbilities(): Abilities {
   const bridges = hostBridges().slice(0, HOST_BRIDGES_MAX)
+  const cpuLevels = (levels ??= levelsOfHost())
   return {
-    machines: [1, 2],
+    machines: [1, 2, 3],
     uefi: FIRMWARE.some(({ code, variables }) => existsSync(code) && existsSync(variables)),
-    v2: (cpu ??= hasV2()),
+    v2: cpuLevels.length > 0,
+    cpuLevels,
     bridges,
     vlans: bridges.filter(filtersVlans),
   }
 }
-let cpu: boolean | undefined
+let levels: string[] | undefined
 
 function textOf(path: string): string {
   try {

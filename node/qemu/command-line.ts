@@ -11,10 +11,13 @@ import type { VmId } from '../../protocols/ids.ts'
 import type { MachineConfig } from '../vm/hypervisor.ts'
 import { layoutOne } from './layouts/one.ts'
 import { escaped } from './layouts/parts.ts'
+import { layoutThree } from './layouts/three.ts'
 import { layoutTwo } from './layouts/two.ts'
 
 /** Supported by QEMU 7.2 and later. */
 export const MACHINE_TYPE = 'pc-q35-7.2'
+
+const LAYOUTS = { 1: layoutOne, 2: layoutTwo, 3: layoutThree }
 
 export type Accelerator = 'kvm' | 'tcg'
 
@@ -37,12 +40,12 @@ export type MachinePaths = {
 /** @returns The arguments of qemu-system-x86_64. */
 export function commandLine(machine: MachineConfig, paths: MachinePaths, driver: Accelerator): string[] {
   const { spec, vm } = machine
-  const layout = spec.machine === 2 ? layoutTwo : layoutOne
+  const layout = LAYOUTS[spec.machine ?? 1]
   const options: string[][] = [
     ['-name', `guest=${escaped(spec.name)}`],
     ['-uuid', uuidOf(vm)],
     ['-machine', [`type=${MACHINE_TYPE}`, `accel=${driver}`, ...firmwareOf(paths)].join(',')],
-    ['-cpu', layout.cpu(spec.cpuModel)],
+    ['-cpu', layout.cpu(spec)],
     ['-smp', `cpus=${spec.cpus}`],
     ['-m', `size=${spec.memoryMiB}M`],
     ['-nodefaults', '-no-user-config'],

@@ -5,6 +5,7 @@
 import { SPEC_BYTES_MAX } from '../../protocols/limits.ts'
 import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
 import { parseYaml } from '../config/yaml.ts'
+import { BASE_MODEL, CPU_LEVELS, DEFAULT_LEVEL, LEVELS_SINCE_LAYOUT, needsLayout } from './cpu-levels.ts'
 import { SPEC_ALIASES } from './spec-size.ts'
 import { type VmSpec, vmSpec } from './spec.ts'
 
@@ -29,6 +30,9 @@ export function changeSpec(spec: VmSpec, changes: Changes): Outcome<VmSpec> {
   if (kept !== undefined)
     return failed({ code: 'USAGE', why: `${kept} of an existing VM cannot be changed: create another VM` })
   const before = { ...spec } as Record<string, unknown>
+  const layout = changes['machine'] === null ? 1 : Number(changes['machine'])
+  // The level came with the layout, and goes with it.
+  if (layout < LEVELS_SINCE_LAYOUT && spec.cpuModel === DEFAULT_LEVEL) before['cpuModel'] = BASE_MODEL
   // Both names of a size in one spec would be refused.
   for (const [alias, key] of Object.entries(SPEC_ALIASES))
     if (Object.hasOwn(changes, alias)) delete before[key]
@@ -42,6 +46,9 @@ export function changeSpec(spec: VmSpec, changes: Changes): Outcome<VmSpec> {
   })
   if (parsed.ok) {
     const { machine, ...rest } = parsed.value
+    // A spec of a new VM may name a level without a layout; here that is layout 1.
+    if (machine === undefined && CPU_LEVELS.has(rest.cpuModel))
+      return failed({ code: 'USAGE', why: `cpuModel: ${needsLayout(rest.cpuModel)}` })
     // Layout 1 is stored as no key.
     return ok(machine === undefined || machine === 1 ? rest : { ...rest, machine })
   }

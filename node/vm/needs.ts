@@ -5,11 +5,9 @@
 import { HOST_BRIDGES_MAX } from '../../protocols/limits.ts'
 import type { Words } from '../../protocols/phrases.ts'
 import type { Abilities } from '../../protocols/telemetry/messages.ts'
+import { BASE_MODEL, CPU_LEVELS } from './cpu-levels.ts'
 import type { VmSpec } from './spec.ts'
 import { keysOfNewer, specOf, unsupportedIn } from './stored-spec.ts'
-
-/** The default CPU model, which stands for x86-64-v2 from layout 2 on. */
-const DEFAULT_MODEL = 'qemu64'
 
 type Need = (spec: VmSpec, has: Abilities) => Words | undefined
 
@@ -18,7 +16,11 @@ const NEEDS: readonly Need[] = [
     machines.includes(machine) ? undefined : { say: 'no-layout', layout: machine },
   ({ firmware }, { uefi }) => (firmware === 'uefi' && !uefi ? { say: 'no-uefi' } : undefined),
   ({ cpuModel, machine = 1 }, { v2 }) =>
-    machine > 1 && cpuModel === DEFAULT_MODEL && !v2 ? { say: 'no-v2' } : undefined,
+    machine > 1 && cpuModel === BASE_MODEL && !v2 ? { say: 'no-v2' } : undefined,
+  ({ cpuModel }, { cpuLevels = [] }) =>
+    CPU_LEVELS.has(cpuModel) && !cpuLevels.includes(cpuModel)
+      ? { say: 'no-cpu-level', level: cpuModel, best: cpuLevels.at(-1) ?? 'kvm64' }
+      : undefined,
   ({ nics }, { bridges, vlans }) => {
     // A host with more bridges names only some of them.
     if (bridges.length >= HOST_BRIDGES_MAX) return undefined
@@ -54,10 +56,4 @@ export function whyUnableHere(spec: string, has: Abilities | undefined): Words |
   if (has === undefined) return undefined
   const [key] = unsupportedIn({ spec })
   return key === undefined ? whyUnable(spec, has) : { say: 'no-key', key }
-}
-
-/** The layout of a new VM whose spec names none: the newest that all hosts have, where one of them has the CPU for it. */
-export function newestLayout(hosts: readonly (Abilities | undefined)[]): 1 | 2 {
-  const isCommon = hosts.length > 0 && hosts.every((has) => has?.machines.includes(2) === true)
-  return isCommon && hosts.some((has) => has?.v2 === true) ? 2 : 1
 }

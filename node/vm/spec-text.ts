@@ -11,14 +11,14 @@ import { cloudConfigFault } from './cloud-config.ts'
 import { foreignFile } from './foreign-files.ts'
 import { isYamlMap } from './meta-data.ts'
 import { SPEC_ALIASES } from './spec-size.ts'
-import { type VmSpec, vmSpec } from './spec.ts'
+import { type NewSpec, newSpec } from './spec.ts'
 import { userDataFor } from './user-data-format.ts'
 
 /** Only for text that people write: a spec that a program sends may hold any text for cloud-init. */
-const writtenSpec = vmSpec.transform((spec, context): VmSpec => {
+const writtenSpec = newSpec.transform((spec, context): NewSpec => {
   const { cloudInit } = spec
   if (cloudInit === undefined) return spec
-  const refuse = (key: string, message: string): VmSpec => {
+  const refuse = (key: string, message: string): NewSpec => {
     context.addIssue({ code: 'custom', path: ['cloudInit', key], message })
     return spec
   }
@@ -33,7 +33,7 @@ const writtenSpec = vmSpec.transform((spec, context): VmSpec => {
 })
 
 /** @param copy Name of the new VM, where the text shows an existing one. */
-export function parseSpec(text: string | Uint8Array, file: string, copy?: string): Outcome<VmSpec> {
+export function parseSpec(text: string | Uint8Array, file: string, copy?: string): Outcome<NewSpec> {
   const bytesMax = SPEC_BYTES_MAX
   const fault = (why: string): Outcome<never> =>
     failed({ code: 'SPEC_INVALID', file, line: 1, column: 1, key: 'document', why })

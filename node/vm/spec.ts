@@ -18,6 +18,7 @@ import {
   NICS_MAX,
   USER_DATA_LENGTH_MAX,
 } from '../../protocols/limits.ts'
+import { BASE_MODEL, CPU_LEVELS, DEFAULT_LEVEL, LEVELS_SINCE_LAYOUT, needsLayout } from './cpu-levels.ts'
 import { hostPort } from './forwards.ts'
 import { checkDisk, checkNic, disk, nic } from './spec-devices.ts'
 import { withSizeAlias } from './spec-size.ts'
@@ -35,6 +36,15 @@ const label = z
   .max(NAME_LENGTH_MAX)
   .regex(/^[A-Za-z0-9_./-]+$/, 'a label has only letters, digits and _ . / -')
 
+const cpuModel = z
+  .string()
+  .max(64)
+  .regex(/^[A-Za-z0-9._-]+$/)
+  // QEMU would print a list instead of starting the guest.
+  .refine((model) => model !== 'help', 'help is not a CPU model')
+  // Proxmox writes x86-64-v2-AES.
+  .overwrite((model) => (CPU_LEVELS.has(model.toLowerCase()) ? model.toLowerCase() : model))
+
 /**
  * Reads specs that are in a log already. They were cross-checked when they were created, so a new check cannot break
  * them.
@@ -43,20 +53,17 @@ export const storedSpec = z.strictObject({
   version: z.literal(1).default(1).describe('version of this schema'),
   name: name.describe('unique in its site'),
   machine: z
-    .literal([1, 2])
+    .literal([1, 2, 3])
     .optional()
     .describe(
       'layout of the virtual machine: which devices at which addresses; a new VM gets the newest that all hosts of the site have',
     ),
   cpus: z.int().min(1).max(256).default(1).describe('virtual CPUs'),
-  cpuModel: z
-    .string()
-    .max(64)
-    .regex(/^[A-Za-z0-9._-]+$/)
-    // QEMU would print a list instead of starting the guest.
-    .refine((model) => model !== 'help', 'help is not a CPU model')
-    .default('qemu64')
-    .describe('named CPU model of QEMU'),
+  cpuModel: cpuModel
+    .default(BASE_MODEL)
+    .describe(
+      `a level (${[...CPU_LEVELS.keys()].join(', ')}), or a CPU model of QEMU; a new VM gets ${DEFAULT_LEVEL} where all hosts of the site have it`,
+    ),
   memoryMiB: z
     .int()
     .min(16)
@@ -99,15 +106,21 @@ export const storedSpec = z.strictObject({
     .describe('automatic needs a site with three voters'),
 })
 
+const crossChecks = (spec: Written, context: z.RefinementCtx): void =>
+  crossCheck(spec, (path, message) => context.addIssue({ code: 'custom', path, message }))
+
 /** Reads specs from operators. */
-export const vmSpec = withSizeAlias(
-  'memory',
-  storedSpec.superRefine((spec, context) =>
-    crossCheck(spec, (path, message) => context.addIssue({ code: 'custom', path, message })),
-  ),
-)
+export const vmSpec = withSizeAlias('memory', storedSpec.superRefine(crossChecks))
 
 export type VmSpec = z.infer<typeof vmSpec>
+
+const unplaced = storedSpec.extend({ cpuModel: cpuModel.optional() })
+type Written = z.infer<typeof unplaced>
+
+/** Reads the spec of a new VM. Without `machine` or `cpuModel` it gets what the hosts of its site have (new-machine.ts). */
+export const newSpec = withSizeAlias('memory', unplaced.superRefine(crossChecks))
+
+export type NewSpec = z.infer<typeof newSpec>
 
 /** Drives that the SATA controller of q35 has. */
 const DISCS_MAX = 6
@@ -115,12 +128,14 @@ const DISCS_MAX = 6
 type Refuse = (path: (string | number)[], message: string) => void
 
 /** Checks that involve more than one key. The operator sees the first refusal. */
-function crossCheck(spec: z.infer<typeof storedSpec>, refuse: Refuse): void {
+function crossCheck(spec: Written, refuse: Refuse): void {
   for (const [index, each] of spec.disks.entries())
     checkDisk(each, (path, message) => refuse(['disks', index, ...path], message))
   const discs = spec.disks.filter(({ media }) => media === 'cdrom')
   const needs = discs.length > 0 ? 'a cdrom' : spec.boot === undefined ? undefined : 'boot'
   if (spec.machine === 1 && needs !== undefined) refuse(['machine'], `${needs} needs machine layout 2`)
+  if (CPU_LEVELS.has(spec.cpuModel ?? '') && (spec.machine ?? Infinity) < LEVELS_SINCE_LAYOUT)
+    refuse(['cpuModel'], needsLayout(spec.cpuModel ?? ''))
   if (discs.length > DISCS_MAX) refuse(['disks'], `a VM has at most ${DISCS_MAX} of media cdrom`)
   const forwards = new Set<string>()
   for (const [index, each] of spec.nics.entries()) {

@@ -23,7 +23,8 @@ export function userDataIn({ cloudInit }: VmSpec): string | undefined {
   return cloudInit === undefined || cloudInit.userData === WITHHELD ? undefined : cloudInit.userData
 }
 
-export const isWithheld = ({ cloudInit }: VmSpec): boolean => cloudInit?.userData === WITHHELD
+export const isWithheld = ({ cloudInit }: Pick<VmSpec, 'cloudInit'>): boolean =>
+  cloudInit?.userData === WITHHELD
 
 /** For the state of a Raft group: every peer and every version must get the same bytes, so no schema is applied. */
 export const withheldText = (text: string): string =>

@@ -54,6 +54,8 @@ const abilities = record({
   uefi: boolean,
   /** Whether guests can have a CPU of the level x86-64-v2. */
   v2: boolean,
+  /** The CPU levels that guests can have, the highest last. Absent in versions without machine layout 3. */
+  cpuLevels: optional(looseList(text(32), 16)),
   bridges: looseList(text(15), HOST_BRIDGES_MAX),
   /** Those of them that keep VLANs apart. */
   vlans: looseList(text(15), HOST_BRIDGES_MAX),

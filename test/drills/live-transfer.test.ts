@@ -172,6 +172,7 @@ test.serial(
 
 const MACHINES = {
   'of the first layout': { machine: 1, nics: [{ kind: 'user' }] },
+  'of the second layout': { machine: 2, nics: [{ kind: 'user' }] },
   'with every device': {
     cpus: 2,
     memoryMiB: 128,

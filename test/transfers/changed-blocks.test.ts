@@ -79,7 +79,7 @@ test('captures of a running guest read what has changed since the last, also aft
   })
   const sources = [0, 1, 2].map(() => ({ image, bytes: 0 }))
   const disc = { image: 'guest', media: 'cdrom' }
-  const spec = { machine: 2, disks: [{ image: 'guest' }, { image: 'guest' }, disc] }
+  const spec = { machine: 3, disks: [{ image: 'guest' }, { image: 'guest' }, disc] }
   const start = async (): Promise<void> => {
     const handles = await toPromise<DiskHandle[]>((done) => disks.prepare(vm, sources, done))
     await toPromise<Machine>((done) => hypervisor.start(machineConfig({ vm, disks: handles, spec }), done))

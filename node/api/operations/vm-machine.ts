@@ -8,6 +8,7 @@ const abilities = z.object({
   machines: z.array(z.number()).describe('layouts of virtual machines'),
   uefi: z.boolean(),
   v2: z.boolean().describe('whether guests can have a CPU of the level x86-64-v2'),
+  cpuLevels: z.array(z.string()).optional().describe('CPU levels that guests can have, the highest last'),
   bridges: z.array(z.string()),
   vlans: z.array(z.string()).describe('bridges that keep VLANs apart'),
 })
@@ -36,7 +37,10 @@ export const VM_MACHINE = {
   },
   'host.abilities': {
     params: nothing,
-    answer: z.object({ abilities: abilities.optional() }),
+    answer: z.object({
+      abilities: abilities.optional(),
+      latest: z.number().optional().describe('the newest layout that all peers of the mesh know'),
+    }),
     kind: 'host-abilities',
     changes: false,
     askers: 'mesh',

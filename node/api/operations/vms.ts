@@ -1,7 +1,7 @@
 /** Operations on VMs (operations.ts). */
 import { z } from 'zod'
 import { MOVES_AHEAD_MAX } from '../../../protocols/limits.ts'
-import { vmSpec } from '../../vm/spec.ts'
+import { newSpec, vmSpec } from '../../vm/spec.ts'
 import { interfaceName } from '../../vm/spec-devices.ts'
 import { listVms } from '../all-vms.ts'
 import { showPlan } from '../show.ts'
@@ -81,7 +81,7 @@ export const VMS = {
   },
   'vm.create': {
     params: z.strictObject({
-      spec: vmSpec,
+      spec: newSpec,
       start: z.boolean().default(true),
       dryRun: z.boolean().default(false),
     }),

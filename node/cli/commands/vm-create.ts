@@ -2,7 +2,7 @@
 import { GodwitError } from '../../../protocols/errors.ts'
 import { SPEC_BYTES_MAX } from '../../../protocols/limits.ts'
 import type { VmView } from '../../api/views.ts'
-import type { VmSpec } from '../../vm/spec.ts'
+import type { NewSpec } from '../../vm/spec.ts'
 import type { Command } from '../command.ts'
 import { DRY_RUN, YES } from '../confirmation.ts'
 import { usage } from '../failures.ts'
@@ -158,7 +158,7 @@ async function fromFile(session: Session): Promise<object> {
 }
 
 /** `vm show` leaves out the user data, which the host of the VM that it shows still has. */
-async function withUserDataOf(session: Session, spec: VmSpec, shown: string | undefined): Promise<object> {
+async function withUserDataOf(session: Session, spec: NewSpec, shown: string | undefined): Promise<object> {
   if (shown === undefined) return spec
   try {
     const { value } = await session.ask('vm.user-data', { name: shown })
@@ -185,7 +185,7 @@ async function fromFlags(session: Session): Promise<object> {
     usage('there are more --disk-size than --image: each size is for one image')
   const userData = session.text('userData')
   const given = {
-    machine: machineOf(session),
+    machine: await machineOf(session),
     memory: session.text('memory'),
     cpus: cpusOf(session),
     cpuModel: session.text('cpuModel'),

@@ -12,7 +12,10 @@ import { readBytes, textOf } from '../text-input.ts'
 export const MACHINE_FLAGS = {
   memory: { flags: '--memory <size>', summary: 'memory of the guest: 512MiB, 2GiB' },
   cpus: { flags: '--cpus <count>', summary: 'number of virtual CPUs' },
-  cpuModel: { flags: '--cpu-model <model>', summary: 'CPU model, by its name in QEMU' },
+  cpuModel: {
+    flags: '--cpu-model <model>',
+    summary: 'x86-64-v2-aes, x86-64-v3, x86-64-v4, host, or another CPU model of QEMU',
+  },
   nic: {
     flags: '--nic <nic>',
     summary:
@@ -28,14 +31,16 @@ export const MACHINE_FLAGS = {
   machine: { flags: '--machine <layout>', summary: 'layout of its virtual devices: latest, or a number' },
 } as const satisfies Record<string, OptionRow>
 
-/** What --machine latest stands for. */
-const LATEST = 2
+/** What --machine latest stands for at a peer that does not say. */
+const LATEST_OF_OLDER = 2
 
-export function machineOf(session: Session): number | undefined {
+export async function machineOf(session: Session): Promise<number | undefined> {
   const text = session.text('machine')
   if (text === undefined) return undefined
-  if (text === 'latest') return LATEST
-  return /^[12]$/.test(text) ? Number(text) : usage(`--machine ${text}: write latest, 1 or 2`)
+  if (text !== 'latest')
+    return /^[123]$/.test(text) ? Number(text) : usage(`--machine ${text}: write latest, 1, 2 or 3`)
+  const { value } = await session.ask('host.abilities', {})
+  return (value as { latest?: number }).latest ?? LATEST_OF_OLDER
 }
 
 export function cpusOf(session: Session): number | undefined {

@@ -64,7 +64,7 @@ async function set(session: Session): Promise<number> {
   const changes = Object.fromEntries(
     Object.entries({
       name: session.text('name'),
-      machine: machineOf(session),
+      machine: await machineOf(session),
       cpus: cpusOf(session),
       cpuModel: session.text('cpuModel'),
       memory: session.text('memory'),

@@ -7,7 +7,7 @@ import type { MachinePaths } from '../command-line.ts'
 import { cidataBlock, diskBlock, firmwareBlocks, macOf, netdev } from './parts.ts'
 
 export const layoutOne = {
-  cpu: (model: string): string => model,
+  cpu: ({ cpuModel }: MachineConfig['spec']): string => cpuModel,
 
   devices({ disks, spec, vm }: MachineConfig, paths: MachinePaths): string[] {
     const drives = disks.flatMap((disk, index) => {

@@ -28,9 +28,10 @@ const PORTS_MIN = { cards: 2, disks: 2 }
 
 export const layoutTwo = {
   /** The default model stands for x86-64-v2. */
-  cpu: (model: string): string => (model === 'qemu64' ? V2 : model),
+  cpu: ({ cpuModel }: Spec): string => (cpuModel === 'qemu64' ? V2 : cpuModel),
 
-  devices(machine: MachineConfig, paths: MachinePaths): string[] {
+  /** @param diskOptions What later layouts add to the device of each disk. */
+  devices(machine: MachineConfig, paths: MachinePaths, diskOptions = ''): string[] {
     const { spec, vm } = machine
     const boots = bootOrder(spec)
     const drives = machine.disks.slice(0, spec.disks.length).flatMap((disk, index) => {
@@ -39,7 +40,7 @@ export const layoutTwo = {
       const drive = discsBefore(spec, index)
       const device = isDisc
         ? `ide-cd,id=cd${drive},bus=ide.${drive},${boot}`
-        : `virtio-blk-pci,id=virtio-disk${index},bus=disk-port${index},serial=disk${index},${boot}`
+        : `virtio-blk-pci,id=virtio-disk${index},bus=disk-port${index},serial=disk${index},${boot}${diskOptions}`
       return [...diskBlock(disk, index), '-device', device]
     })
     const cards = spec.nics.flatMap((nic, index) => {

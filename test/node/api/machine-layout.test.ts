@@ -4,6 +4,9 @@ import { specNamed } from '../../../simulator/operators.ts'
 import { spelled } from '../../../protocols/phrases.ts'
 import type { Outcome } from '../../../protocols/outcome.ts'
 import type { Abilities } from '../../../protocols/telemetry/messages.ts'
+import type { Host } from '../../../node/vm/filters.ts'
+import { withMachine } from '../../../node/vm/new-machine.ts'
+import { newSpec } from '../../../node/vm/spec.ts'
 import { specOf } from '../../../node/vm/stored-spec.ts'
 import { Mesh } from '../mesh.ts'
 
@@ -25,7 +28,7 @@ function publish(mesh: Mesh, has: Readonly<Record<string, Partial<Abilities> | u
 
 const create = (mesh: Mesh, more: object = {}): Outcome<{ id: string; host: string }> =>
   mesh.answer('aa-2', 'vm.create', {
-    spec: { ...specNamed('web'), ...more },
+    spec: { ...specNamed('web'), cpuModel: undefined, ...more },
     start: true,
     dryRun: false,
   })
@@ -45,6 +48,35 @@ test('a new VM gets layout 2 once every host of its site has it', (t) => {
   publish(mesh, { 'aa-2': {} })
   const created = create(mesh, { name: 'db' })
   t.is(layoutOf(mesh, created), 2, said(created))
+})
+
+test('a new VM gets layout 3 and a CPU with AES where all hosts of its site have them, and keeps what it names', (t) => {
+  const mesh = new Mesh()
+  const third = { machines: [1, 2, 3], cpuLevels: ['x86-64-v2', 'x86-64-v2-aes'] }
+  const machineOf = (name: string, more: object = {}): unknown => {
+    const created = create(mesh, { name, ...more })
+    const vm = created.ok ? mesh.context('aa-1').agreement.site.state.vms[created.value.id] : undefined
+    return vm === undefined ? said(created) : [specOf(vm).machine, specOf(vm).cpuModel]
+  }
+  publish(mesh, { 'aa-1': third, 'aa-2': {} })
+  t.deepEqual(machineOf('mixed'), [2, 'qemu64'])
+  t.deepEqual(machineOf('level', { cpuModel: 'x86-64-v2-aes' }), [3, 'x86-64-v2-aes'])
+  publish(mesh, { 'aa-2': { ...third, cpuLevels: ['x86-64-v2'] } })
+  t.deepEqual(machineOf('no-aes'), [3, 'qemu64'])
+  publish(mesh, { 'aa-2': third })
+  t.deepEqual(machineOf('plain'), [3, 'x86-64-v2-aes'])
+  t.deepEqual(machineOf('named', { cpuModel: 'qemu64' }), [3, 'qemu64'])
+  t.deepEqual(machineOf('second', { machine: 2 }), [2, 'qemu64'])
+  t.regex(String(machineOf('high', { cpuModel: 'x86-64-v3' })), /below x86-64-v3: it can give x86-64-v2-aes/)
+})
+
+test('while another site has an older peer, a new VM gets the layout with which it can move there', (t) => {
+  const abilities = { ...ALL, machines: [1, 2, 3], cpuLevels: ['x86-64-v2-aes'] }
+  const host = { capacity: { driver: 'kvm' }, published: { abilities } } as Host
+  const spec = newSpec.parse({ name: 'web', disks: [{ image: 'debian' }] })
+  t.like(withMachine(spec, [host], 2), { machine: 2, cpuModel: 'qemu64' })
+  const witness = { capacity: { driver: 'none' }, published: { abilities: ALL } } as Host
+  t.like(withMachine(spec, [host, witness], 3), { machine: 3, cpuModel: 'x86-64-v2-aes' })
 })
 
 test('a VM that names layout 2, or needs a drive, is placed where that is', (t) => {

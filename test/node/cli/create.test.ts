@@ -32,7 +32,6 @@ test('flags make a spec', async (t) => {
           version: 1,
           name: 'web',
           cpus: 4,
-          cpuModel: 'qemu64',
           memoryMiB: 2_048,
           firmware: 'uefi',
           disks: [{ image: 'debian-12', sizeMiB: 10_240 }, { image: 'data' }],
@@ -58,7 +57,7 @@ test('flags make disks, discs, networks and forwards', async (t) => {
   t.like(peer.peer.asked.at(-1), {
     params: {
       spec: {
-        machine: 2,
+        machine: 3,
         boot: 'cdrom',
         disks: [{ sizeMiB: 20_480 }, { image: 'installer', media: 'cdrom' }],
         nics: [

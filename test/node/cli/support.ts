@@ -410,6 +410,7 @@ const REPLIES: Replies = {
   'vm.show': { vm: vmView, spec },
   'vm.user-data': { userData: '#cloud-config\npassword: x' },
   'vm.create': { id: vmView.id, name: 'web', host: 'crane', epoch: '1.1' },
+  'host.abilities': { latest: 3 },
   'vm.start': vmView,
   'vm.stop': { ...vmView, state: 'stopped', wanted: 'stopped' },
   'vm.restart': vmView,

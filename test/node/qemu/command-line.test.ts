@@ -85,6 +85,41 @@ test('the ports of layout 2 are where they were once a VM has more disks and car
   t.is(new Set(many.map((port) => /addr=[^,]+/.exec(port)?.[0])).size, many.length)
 })
 
+const third = (spec: object): string[] =>
+  commandLine(machineConfig({ spec: { machine: 3, ...spec } }), paths, 'kvm')
+const cpuOf = (spec: object): string | undefined => third(spec)[third(spec).indexOf('-cpu') + 1]
+
+// A change of these lines changes the CPU of existing VMs.
+const V2 = 'qemu64,+ssse3,+sse4.1,+sse4.2,+popcnt,+cx16,+lahf-lm'
+const V3 = `${V2},+aes,+pclmulqdq,+avx,+avx2,+bmi1,+bmi2,+f16c,+fma,+abm,+movbe,+xsave`
+for (const [cpuModel, model] of Object.entries({
+  qemu64: V2,
+  'x86-64-v2': V2,
+  'x86-64-v2-aes': `${V2},+aes,+pclmulqdq`,
+  'x86-64-v3': V3,
+  'x86-64-v4': `${V3},+avx512f,+avx512bw,+avx512cd,+avx512dq,+avx512vl`,
+  host: 'host',
+}))
+  test(`layout 3 enforces ${cpuModel}, and pins its address bits`, (t) => {
+    t.is(cpuOf({ cpuModel }), `${model},enforce,host-phys-bits=off,phys-bits=36`)
+  })
+
+test('the address bits of layout 3 grow with the memory; a 32-bit CPU has its own', (t) => {
+  const bitsOf = (gib: number): number =>
+    Number(
+      cpuOf({ memoryMiB: gib * 1024 })
+        ?.split('=')
+        .at(-1),
+    )
+  t.deepEqual([28, 29, 92, 93, 476, 477, 956, 957].map(bitsOf), [36, 37, 37, 38, 39, 40, 40, 41])
+  t.is(cpuOf({ cpuModel: 'pentium3' }), 'pentium3,enforce')
+})
+
+test('layout 3 has no S3, and a thread for its disks', (t) => {
+  t.true(third({}).includes('ICH9-LPC.disable_s3=1'))
+  t.regex(third({}).join(' '), /iothread,id=disks .*virtio-blk-pci,\S*,iothread=disks/)
+})
+
 test('QEMU may start another program only for a bridge nic', (t) => {
   const nic = (kind: string): string[] =>
     commandLine(

@@ -78,7 +78,7 @@ async function openHost(t: ExecutionContext, { folder, vm, spec, passages }: Ter
     execFileSync('qemu-img', ['bitmap', '--add', path, `godwit-since-${IMAGE}`])
     return { path, format: 'qcow2' }
   })
-  const machine = machineConfig({ vm, disks, spec: { machine: 2, ...spec } })
+  const machine = machineConfig({ vm, disks, spec: { machine: 3, ...spec } })
   let living: QemuHypervisor | undefined
   t.teardown(async () => {
     await outcomeOf<void>(realUntil, (done) => living?.kill(vm, done))

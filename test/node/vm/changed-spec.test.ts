@@ -55,3 +55,15 @@ for (const [changes, why] of refused) {
     t.regex(JSON.stringify(changed), why)
   })
 }
+
+test('a CPU level needs layout 3, and the one that a VM got by default goes with that layout', (t) => {
+  const { machine: _, ...first } = vmSpec.parse({ name: 'web', disks: [{ image: 'debian' }] })
+  for (const old of [first, { ...first, machine: 2 as const }])
+    t.regex(JSON.stringify(changeSpec(old, { cpuModel: 'x86-64-v3' })), /x86-64-v3 needs machine layout 3/)
+  t.like(changeSpec(first, { machine: 3, cpuModel: 'x86-64-v2-AES' }), {
+    value: { cpuModel: 'x86-64-v2-aes' },
+  })
+  const third = { ...first, machine: 3 as const, cpuModel: 'x86-64-v2-aes' }
+  t.deepEqual(changeSpec(third, { machine: 2 }), { ok: true, value: { ...first, machine: 2 } })
+  t.false(changeSpec({ ...third, cpuModel: 'x86-64-v3' }, { machine: 2 }).ok)
+})

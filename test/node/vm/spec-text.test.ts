@@ -16,7 +16,6 @@ test('a spec with a name and a disk gets every default', (t) => {
       version: 1,
       name: 'till',
       cpus: 1,
-      cpuModel: 'qemu64',
       memoryMiB: 512,
       firmware: 'bios',
       disks: [{ image: 'debian' }],
