@@ -16,7 +16,14 @@
 import type { Failure } from '../../protocols/errors.ts'
 import { describeFailure } from '../../protocols/errors.ts'
 import { spelled } from '../../protocols/phrases.ts'
-import { addCosts, type Cost, type Message, NO_COST, type Wishes } from '../../protocols/move/messages.ts'
+import {
+  addCosts,
+  type Cost,
+  fetchedBytesOf,
+  type Message,
+  NO_COST,
+  type Wishes,
+} from '../../protocols/move/messages.ts'
 import type { DiskImage } from './source.ts'
 
 /** What the source tells of the VM: to make its machine ready, or to take it, with or without its memory. */
@@ -112,8 +119,8 @@ const NO_GENERATION = -1
 /** Outlasts a link that is cut for some seconds, and a source that is busy for a minute. The guest runs on meanwhile. */
 const STALLS_MAX = 3
 
-/** The first message of the source creates the destination. */
-export function startDestination(message: Order): Destination {
+/** The first message of the source creates the destination. @param since The time by the wall clock. */
+export function startDestination(message: Order, since?: number): Destination {
   return {
     m: message.m,
     vm: message.vm,
@@ -125,7 +132,7 @@ export function startDestination(message: Order): Destination {
     wishes: message.kind === 'seed' ? message.wishes : undefined,
     phase: 'seeding',
     offer: undefined,
-    spent: NO_COST,
+    spent: since === undefined ? NO_COST : { ...NO_COST, since },
     current: undefined,
     isRunning: false,
     stalls: 0,
@@ -208,7 +215,8 @@ export function stepDestination(destination: Destination, event: DestinationEven
 function awaitSeed(destination: Destination): DestinationEffect[] {
   const { spent, current = NO_COST } = destination
   const { compressedBytes, wireBytes } = current
-  destination.spent = addCosts(spent, { ...NO_COST, compressedBytes, wireBytes })
+  const dedupBytes = fetchedBytesOf(current)
+  destination.spent = addCosts(spent, { ...NO_COST, dedupBytes, compressedBytes, wireBytes })
   destination.current = undefined
   return []
 }

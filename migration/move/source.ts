@@ -21,7 +21,8 @@
  * Messages get lost, so every tick repeats what the current phase waits for.
  */
 import type { Failure } from '../../protocols/errors.ts'
-import { type Cost, type Engine, type Message, NO_COST, type Wishes } from '../../protocols/move/messages.ts'
+import { type Engine, type Message, NO_COST, type Wishes } from '../../protocols/move/messages.ts'
+import { type Costs, noteCost } from './cost.ts'
 import { mustRun, refusedCold, whyCold } from './mode.ts'
 import { discardSeeds, endRound, isSame } from './rounds.ts'
 
@@ -45,7 +46,7 @@ export type Phase =
 
 export type DiskImage = { readonly image: string; readonly bytes: number }
 
-export type Source = {
+export type Source = Costs & {
   readonly m: string
   readonly vm: string
   readonly name: string
@@ -90,7 +91,6 @@ export type Source = {
   lastRoundBytes: number
   /** The disks as they were when the guest had stopped. */
   images: readonly DiskImage[]
-  cost: Cost
   /** Phase that the destination reported. */
   remotePhase: string
   stoppedAtMs: number
@@ -438,14 +438,13 @@ function receive(source: Source, message: Message): SourceEffect[] {
   if (message.m !== source.m || hasEnded(source)) return []
   switch (message.kind) {
     case 'progress':
-      if (message.phase !== source.remotePhase || message.cost.doneBytes > source.cost.doneBytes)
+      if (noteCost(source, message.cost) || message.phase !== source.remotePhase)
         source.progressMs = source.nowMs
       source.remotePhase = message.phase
       source.startFailure = message.startFailure ?? ''
-      source.cost = atLeast(source.cost, message.cost)
       return []
     case 'seeded':
-      source.cost = atLeast(source.cost, message.cost)
+      noteCost(source, message.cost)
       if (source.phase !== 'seeding' || (message.round ?? source.round) < source.round) return []
       learnMode(source, message)
       if (source.whyCold && source.wanted === 'running' && source.wishes && mustRun(source.wishes))
@@ -457,7 +456,7 @@ function receive(source: Source, message: Message): SourceEffect[] {
       return enter(source, 'copying')
     case 'running':
       // The take is committed, but this peer learns the outcome only from the log.
-      source.cost = atLeast(source.cost, message.cost)
+      noteCost(source, message.cost)
       source.downtimeMs = source.nowMs - source.stoppedAtMs
       source.wishes ??= message.wishes
       if (source.phase === 'taken') source.phase = 'done'
@@ -531,16 +530,4 @@ function endUnconfirmed(source: Source): SourceEffect[] {
   if (wanted === 'running') source.failure = { code: 'MOVED_NOT_RUNNING', vm, why, host: '', back: '' }
   source.phase = 'done'
   return []
-}
-
-/** Progress never decreases, in whatever order messages arrive. */
-function atLeast(a: Cost, b: Cost): Cost {
-  return {
-    doneBytes: Math.max(a.doneBytes, b.doneBytes),
-    totalBytes: Math.max(a.totalBytes, b.totalBytes),
-    dedupBytes: Math.max(a.dedupBytes, b.dedupBytes),
-    compressedBytes: Math.max(a.compressedBytes, b.compressedBytes),
-    wireBytes: Math.max(a.wireBytes, b.wireBytes),
-    sources: b.sources,
-  }
 }

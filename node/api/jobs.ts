@@ -7,7 +7,8 @@ import type { Clock } from '../../protocols/clock.ts'
 import { describeFailure, type Failure, nextStep } from '../../protocols/errors.ts'
 import { JOBS_KEPT } from '../../protocols/limits.ts'
 import { withoutSecrets } from '../../protocols/url-secrets.ts'
-import type { JobView } from './views.ts'
+import { Pace } from './pace.ts'
+import type { JobStep, JobView } from './views.ts'
 
 type Figures = Partial<
   Pick<
@@ -15,6 +16,7 @@ type Figures = Partial<
     | 'phase'
     | 'doneBytes'
     | 'totalBytes'
+    | 'step'
     | 'sources'
     | 'logicalBytes'
     | 'dedupBytes'
@@ -36,7 +38,7 @@ type Job = {
   view: JobView
   startedMs: number
   cancel: (() => void) | undefined
-  rate: { atMs: number; bytes: number }
+  readonly pace: Pace
 }
 
 /** Phases that `end` reports, with what it took. */
@@ -80,7 +82,7 @@ export class Jobs {
       result: {},
       ageMs: 0,
     }
-    this.#jobs.set(id, { view, startedMs: nowMs, cancel, rate: { atMs: nowMs, bytes: 0 } })
+    this.#jobs.set(id, { view, startedMs: nowMs, cancel, pace: new Pace() })
     for (const [old, job] of this.#jobs) {
       if (this.#jobs.size <= JOBS_KEPT) break
       if (job.view.state !== 'running') this.#jobs.delete(old)
@@ -99,24 +101,10 @@ export class Jobs {
     const knownBytes = Math.max(view.totalBytes, figures.totalBytes ?? 0)
     // 0: not known, as for an image that arrives through a pipe.
     const totalBytes = knownBytes === 0 ? 0 : Math.max(knownBytes, doneBytes)
-    Object.assign(view, figures, { doneBytes, totalBytes })
-    const nowMs = this.#clock.nowMs()
-    // The first progress includes chunks that were here before the job, which must not count for its speed.
-    if (job.rate.bytes === 0 && view.bytesPerSecond === 0) job.rate = { atMs: nowMs, bytes: doneBytes }
-    const spanMs = nowMs - job.rate.atMs
-    if (spanMs >= 500) {
-      const fresh = ((doneBytes - job.rate.bytes) * 1_000) / spanMs
-      view.bytesPerSecond = Math.round(
-        view.bytesPerSecond === 0 ? fresh : view.bytesPerSecond * 0.6 + fresh * 0.4,
-      )
-      job.rate = { atMs: nowMs, bytes: doneBytes }
-    }
-    // What follows takes time, but moves no data.
-    if (doneBytes === totalBytes) view.bytesPerSecond = 0
-    view.etaSeconds =
-      view.bytesPerSecond > 0 && totalBytes > 0
-        ? Math.ceil((totalBytes - doneBytes) / view.bytesPerSecond)
-        : null
+    const step = stepOf(view, figures)
+    const wireBytes = Math.max(view.wireBytes, figures.wireBytes ?? 0)
+    Object.assign(view, figures, { doneBytes, totalBytes, step, wireBytes })
+    job.pace.note(step, this.#clock.nowMs())
   }
 
   end(id: string, failure: Failure | undefined, figures: Figures = {}): void {
@@ -132,7 +120,9 @@ export class Jobs {
     const next = failure && nextStep(failure)
     if (next !== undefined) view.next = withoutSecrets(next)
     view.endedAt = new Date(this.#clock.wallMs()).toISOString()
-    view.etaSeconds = null
+    view.step = null
+    if (failure === undefined) view.doneBytes = Math.max(view.doneBytes, view.totalBytes)
+    job.pace.note(null, this.#clock.nowMs())
     const { kind, subject: name, state, error: why, wireBytes, standstillMs } = view
     const seconds = Math.round((this.#clock.nowMs() - job.startedMs) / 1_000)
     const ended = { job: id, kind, name, state, why, seconds, wireBytes, downtimeMs: standstillMs ?? 0 }
@@ -148,11 +138,27 @@ export class Jobs {
   }
 
   get(id: string): JobView | undefined {
-    return this.#jobs.get(id)?.view
+    const job = this.#jobs.get(id)
+    return job && this.#viewOf(job)
   }
 
   /** Newest first. */
   list(): JobView[] {
-    return [...this.#jobs.values()].map(({ view }) => view).toReversed()
+    return [...this.#jobs.values()].map((job) => this.#viewOf(job)).toReversed()
   }
+
+  /** The pace is computed when it is read, because a transfer that stalls reports nothing. */
+  #viewOf({ pace, view }: Job): JobView {
+    return Object.assign(view, pace.at(this.#clock.nowMs()))
+  }
+}
+
+/** A job that names no steps has one for each phase in which it counts bytes. */
+function stepOf(view: JobView, figures: Figures): JobStep | null {
+  const { step, phase = view.phase, doneBytes, totalBytes = 0 } = figures
+  if (step !== undefined) return step
+  const same = view.step?.name === phase ? view.step : null
+  if (doneBytes === undefined) return same
+  const done = Math.max(doneBytes, same?.doneBytes ?? 0)
+  return { name: phase, doneBytes: done, totalBytes: totalBytes === 0 ? 0 : Math.max(totalBytes, done) }
 }

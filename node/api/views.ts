@@ -321,6 +321,14 @@ export const moveForecast = z.object({
   whyCold: z.string().optional().describe('why a running guest is powered off meanwhile'),
 })
 
+const jobStep = z.object({
+  name: z.string().describe('of a move: base, disks, changes or memory; of other jobs: the phase'),
+  round: z.number().optional().describe('of changes and memory, which a running guest keeps changing'),
+  disk: z.number().optional().describe('of a VM with several disks, from 0'),
+  doneBytes: z.number(),
+  totalBytes: z.number().describe('0 if unknown; of disks, only what the destination lacks'),
+})
+
 export const jobView = z.object({
   id: z.string(),
   kind: z.enum(['move', 'image-import', 'image-export', 'image-verify', 'image-pull', 'image-publish']),
@@ -334,9 +342,10 @@ export const jobView = z.object({
   startedAt: z.string(),
   endedAt: z.string().nullable(),
   doneBytes: z.number().describe('never decreases'),
-  totalBytes: z.number().describe('may grow'),
-  bytesPerSecond: z.number(),
-  etaSeconds: z.number().nullable(),
+  totalBytes: z.number().describe('may grow; of a move: the disks, and the memory if it crosses'),
+  step: jobStep.nullable().optional().describe('the transfer in progress; null between two'),
+  bytesPerSecond: z.number().describe('of the step, over its last 30 s; 0 while nothing arrives'),
+  etaSeconds: z.number().nullable().describe('until the end of the step'),
   sources: z.number().describe('peers that send data'),
   logicalBytes: z.number().describe('size of the disks'),
   dedupBytes: z.number().describe('bytes without zeros and without data that the destination has'),
@@ -604,6 +613,7 @@ export type PruneItem = z.infer<typeof pruneItem>
 export type LocationView = z.infer<typeof locationView>
 export type PlanView = z.infer<typeof planView>
 export type MoveForecast = z.infer<typeof moveForecast>
+export type JobStep = z.infer<typeof jobStep>
 export type JobView = z.infer<typeof jobView>
 export type EventView = z.infer<typeof eventView>
 export type JournalView = z.infer<typeof journalView>

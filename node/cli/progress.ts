@@ -4,8 +4,9 @@
  */
 import { SCHEMA } from '../control/envelope.ts'
 import type { JobView } from '../api/views.ts'
+import { percentDone, shownOf, stepName } from '../status/page/job-steps.ts'
 import { clean, jsonText } from '../text.ts'
-import { humanBytes, humanDuration, humanSeconds, humanShare } from './human.ts'
+import { humanBytes, humanDuration, humanSeconds } from './human.ts'
 import type { Session } from './session.ts'
 
 const LINE_MS = 1_000
@@ -55,13 +56,15 @@ function onward(before: JobView | undefined, now: JobView): JobView {
 }
 
 function line(job: JobView): string {
-  const { bytesPerSecond, doneBytes, etaSeconds, kind, phase, sources, subject, totalBytes, wireBytes } = job
+  const { bytesPerSecond, etaSeconds, kind, phase, sources, step, subject, waitsFor, wireBytes } = job
   const { expectedStandstillMs: expected } = job
   const parts = [`${kind} ${subject}: ${phase}`]
-  if (totalBytes > 0) {
-    const share = humanShare(Math.min(1, doneBytes / totalBytes))
-    parts.push(`${humanBytes(doneBytes)} of ${humanBytes(totalBytes)} (${share})`)
-  } else if (doneBytes > 0) parts.push(humanBytes(doneBytes))
+  if (waitsFor) parts.push(`waits for ${waitsFor}`)
+  const shown = shownOf(job)
+  const share = shown.totalBytes > 0 ? ` (${percentDone(job)}%)` : ''
+  if (kind === 'move' && step)
+    parts.push(`${percentDone(job)}% in all`, `${stepName(step)} ${amountOf(step)}`)
+  else if (shown.doneBytes + shown.totalBytes > 0) parts.push(`${amountOf(shown)}${share}`)
   if (bytesPerSecond > 0) parts.push(`${humanBytes(bytesPerSecond)}/s`)
   if (etaSeconds !== null && etaSeconds > 0) parts.push(`${humanDuration(etaSeconds * 1_000)} left`)
   if (typeof expected === 'number') parts.push(`expected downtime ${humanSeconds(expected)}`)
@@ -69,5 +72,8 @@ function line(job: JobView): string {
   if (sources > 0) parts.push(`${sources} ${sources === 1 ? 'source' : 'sources'}`)
   return clean(parts.join(', '))
 }
+
+export const amountOf = ({ doneBytes, totalBytes }: Pick<JobView, 'doneBytes' | 'totalBytes'>): string =>
+  totalBytes === 0 ? humanBytes(doneBytes) : `${humanBytes(doneBytes)} of ${humanBytes(totalBytes)}`
 
 const jsonLine = (job: JobView): string => jsonText({ schema: SCHEMA, kind: 'progress', item: job })

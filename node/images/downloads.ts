@@ -1,6 +1,6 @@
 /** Downloads images from other peers: one image for an operator, or the images of a VM one after the other. */
 import type { ImageId, PeerId } from '../../protocols/ids.ts'
-import { addCosts, type Cost, NO_COST } from '../../protocols/move/messages.ts'
+import { addCosts, type Cost, fetchedBytesOf, NO_COST } from '../../protocols/move/messages.ts'
 import { type Done, ok } from '../../protocols/outcome.ts'
 import type { DownloadRequest } from '../../migration/swarm/download-requests.ts'
 import type { SwarmPorts } from '../../migration/swarm/ports.ts'
@@ -56,8 +56,10 @@ export class Downloads {
     const next = (index: number): void => {
       const image = images[index]
       if (image === undefined) return done(ok(cost))
-      if (image.image === BLANK.image)
+      if (image.image === BLANK.image) {
+        cost = addProgress(cost, { ...NO_COST, doneBytes: image.bytes, totalBytes: image.bytes })
         return this.#ports.manifests.put(BLANK, (kept) => (kept.ok ? next(index + 1) : done(kept)))
+      }
       const download = this.#start({
         image: image.image,
         ...(image.only && { only: image.only }),
@@ -68,8 +70,8 @@ export class Downloads {
         done: (outcome) => {
           if (!outcome.ok) return done(outcome)
           const { dedupBytes, compressedBytes, wireBytes, sources } = outcome.value.report
-          const figures = { doneBytes: image.bytes, dedupBytes, compressedBytes, wireBytes, sources }
-          cost = addProgress(cost, figures)
+          const whole = { doneBytes: image.bytes, totalBytes: image.bytes }
+          cost = addProgress(cost, { ...whole, dedupBytes, compressedBytes, wireBytes, sources })
           onCost(cost)
           next(index + 1)
         },
@@ -97,5 +99,7 @@ export class Downloads {
 }
 
 /** `totalBytes` covers all images from the start, so it is not added. */
-const addProgress = (cost: Cost, progress: Omit<Cost, 'totalBytes'>): Cost =>
-  addCosts(cost, { ...progress, totalBytes: 0 })
+const addProgress = (cost: Cost, progress: Cost): Cost => ({
+  ...addCosts(cost, { ...progress, fetchedBytes: fetchedBytesOf(progress) }),
+  totalBytes: cost.totalBytes,
+})

@@ -69,8 +69,8 @@ export function runOnImage(
     ({ doneBytes, totalBytes, dedupBytes, compressedBytes, wireBytes, sources }) =>
       jobs.progress(job, {
         phase: 'pulling',
-        doneBytes,
-        totalBytes,
+        // The job's own counts are of the work that follows.
+        step: { name: 'pulling', doneBytes, totalBytes },
         dedupBytes,
         compressedBytes,
         wireBytes,

@@ -99,7 +99,7 @@ function startPull(
       done: (outcome) => {
         if (!outcome.ok) return end(job, stopped ?? outcome.failure)
         const { manifest, report } = outcome.value
-        jobs.progress(job, { phase: 'naming', ...figures(report) })
+        jobs.progress(job, { phase: 'naming', step: null, ...figures(report) })
         const named: Done<unknown> = (last) =>
           end(job, last.ok ? undefined : last.failure, {
             result: { image, ...(newName !== '' && { name: newName }) },

@@ -58,7 +58,7 @@ export class Inbound {
     this.#reservations = reservations
     this.#source = source
     this.#scope = around.agreement.mesh.state.peers[source]?.site === around.site ? 'site' : 'mesh'
-    this.destination = startDestination(message)
+    this.destination = startDestination(message, Math.floor(around.clock.wallMs()))
     // Taken before this peer was restarted.
     if (outcomeOf(around, message.vm, message.m) === 'taken') this.destination.phase = 'taken'
   }

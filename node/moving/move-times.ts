@@ -147,6 +147,7 @@ export function expectedDowntimeMs(
 ): number | null {
   if (whyCold === undefined || wanted === 'stopped' || downtimeMs > 0) return null
   const guest = whyCold === '' ? 'live' : 'cold'
-  const { downtimeSeconds } = timesOf({ ...link, wireBytes: guest === 'live' ? 0 : LAST_BYTES, guest })
+  const wireBytes = guest === 'live' || link.bytesPerSecond === Infinity ? 0 : LAST_BYTES
+  const { downtimeSeconds } = timesOf({ ...link, wireBytes, guest })
   return downtimeSeconds === null ? null : Math.round(downtimeSeconds * 1_000)
 }

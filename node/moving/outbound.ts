@@ -26,8 +26,10 @@ import { peersOfSite } from '../state/mesh.ts'
 import { generationOf, onlyIn } from '../state/recovery.ts'
 import type { SiteVm } from '../state/site.ts'
 import type { PauseTerms, Sent } from '../vm/guest-transfer.ts'
+import { specOf } from '../vm/stored-spec.ts'
 import { Checking } from './checking.ts'
 import type { Carried } from '../images/link-speeds.ts'
+import { MoveFigures } from './move-figures.ts'
 import { expectedDowntimeMs } from './move-times.ts'
 import { outcomeOf, raiseCommand, type Surroundings } from './outcome.ts'
 import type { ReserveParams } from './reservations.ts'
@@ -44,6 +46,8 @@ export class Outbound {
   /** The destination's site. */
   readonly #to: string
   readonly #actions = new SingleFlight()
+  readonly #figures = new MoveFigures()
+  readonly #memoryBytes: number
   /** The destination's host; empty until its site has chosen one. */
   #host: PeerId
   /** The generation in which each log last had this move. */
@@ -89,6 +93,7 @@ export class Outbound {
     const attempt = around.clock.wallMs()
     const more = { bytesPerSecond, wishes, engine, attempt, timeoutMs: PATIENCE_MS, nowMs, promisedIn }
     this.source = startSource({ ...terms, ...more }, recovered)
+    this.#memoryBytes = specOf({ spec: this.source.spec }).memoryMiB * 1024 ** 2
     around.jobs.begin(m, 'move', name, () => {
       this.#checking?.cancel()
       this.feed({ kind: 'cancel', why: 'cancelled by the operator' })
@@ -414,32 +419,12 @@ export class Outbound {
   #report(): void {
     const { jobs, transport } = this.#around
     const { source } = this
-    const {
-      m,
-      name,
-      phase,
-      remotePhase,
-      cost,
-      images,
-      base,
-      failure,
-      why,
-      downtimeMs,
-      isCarried,
-      memory,
-      whyCold,
-    } = source
-    const disks = images.length > 0 ? images : base
+    const { m, name, phase, remotePhase, failure, why, downtimeMs, isCarried, whyCold } = source
+    const isLive = source.wanted === 'running' && (whyCold ?? this.#foreseen) === ''
     this.#bytesPerSecond = jobs.get(m)?.bytesPerSecond || this.#bytesPerSecond
     const figures = {
       phase: phaseShown(phase, remotePhase, this.#isUncertain),
-      doneBytes: cost.doneBytes + memory.memoryBytes,
-      totalBytes: cost.totalBytes + memory.totalBytes,
-      sources: cost.sources,
-      logicalBytes: disks.reduce((sum, { bytes }) => sum + bytes, 0),
-      dedupBytes: cost.dedupBytes,
-      compressedBytes: cost.compressedBytes,
-      wireBytes: cost.wireBytes + memory.wireBytes,
+      ...this.#figures.of(source, isLive ? this.#memoryBytes : 0),
       standstillMs: downtimeMs > 0 ? Math.round(downtimeMs) : null,
       expectedStandstillMs: expectedDowntimeMs(
         { downtimeMs, wanted: source.wanted, whyCold: whyCold ?? this.#foreseen },

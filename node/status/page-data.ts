@@ -155,6 +155,11 @@ const jobOf = (job: JobView): Job => ({
   phase: job.phase,
   doneBytes: digits(job.doneBytes, 3),
   totalBytes: digits(job.totalBytes, 3),
+  step: job.step && {
+    ...job.step,
+    doneBytes: digits(job.step.doneBytes, 3),
+    totalBytes: digits(job.step.totalBytes, 3),
+  },
   bytesPerSecond: digits(job.bytesPerSecond, 2),
   etaSeconds: job.etaSeconds === null ? null : digits(job.etaSeconds, 2),
   expectedStandstillMs: job.expectedStandstillMs ?? null,

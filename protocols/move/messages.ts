@@ -42,7 +42,10 @@ const bytesPerSecond = optional(number(RATE_BYTES_PER_S_MIN, RATE_BYTES_PER_S_MA
  */
 const round = optional(counter)
 
-/** What a pull has cost so far; never decreases. */
+/**
+ * What the downloads of a move have cost together; never decreases. `fetchedBytes`: the part of `dedupBytes` that has arrived.
+ * `since`: when the destination began to count, by its clock; it begins again after a restart.
+ */
 const cost = record({
   doneBytes: counter,
   totalBytes: counter,
@@ -50,6 +53,8 @@ const cost = record({
   compressedBytes: counter,
   wireBytes: counter,
   sources: integer(0, 1_024),
+  fetchedBytes: optional(counter),
+  since: optional(counter),
 })
 export type Cost = Of<typeof cost>
 
@@ -62,6 +67,10 @@ export const NO_COST: Cost = {
   sources: 0,
 }
 
+/** An older destination does not report it. For the last disk of a download it follows from the other figures. */
+export const fetchedBytesOf = ({ fetchedBytes, dedupBytes, doneBytes, totalBytes }: Cost): number =>
+  fetchedBytes ?? Math.max(0, dedupBytes - (totalBytes - doneBytes))
+
 /** The cost of two pulls, one after the other. */
 export const addCosts = (a: Cost, b: Cost): Cost => ({
   doneBytes: a.doneBytes + b.doneBytes,
@@ -70,6 +79,10 @@ export const addCosts = (a: Cost, b: Cost): Cost => ({
   compressedBytes: a.compressedBytes + b.compressedBytes,
   wireBytes: a.wireBytes + b.wireBytes,
   sources: Math.max(a.sources, b.sources),
+  ...((a.fetchedBytes ?? b.fetchedBytes) !== undefined && {
+    fetchedBytes: fetchedBytesOf(a) + fetchedBytesOf(b),
+  }),
+  ...(a.since !== undefined && { since: a.since }),
 })
 
 /** What runs guests on the source, and its version; absent when it cannot send running ones. */

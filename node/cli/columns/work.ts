@@ -1,6 +1,8 @@
 /** Columns of the `job`, `config` and `version` commands. */
 import type { JobView } from '../../api/views.ts'
-import { humanBytes, humanSeconds, humanShare, humanTime } from '../human.ts'
+import { percentDone, shownOf, stepName } from '../../status/page/job-steps.ts'
+import { humanBytes, humanDuration, humanSeconds, humanTime } from '../human.ts'
+import { amountOf } from '../progress.ts'
 import { seen, type View, view } from './column.ts'
 
 const job: View<JobView> = {
@@ -16,7 +18,7 @@ const job: View<JobView> = {
       key: 'done',
       right: true,
       value: (v) => v.doneBytes,
-      text: (v) => (v.totalBytes === 0 ? '-' : humanShare(v.doneBytes / v.totalBytes)),
+      text: (v) => (shownOf(v).totalBytes === 0 ? '-' : `${percentDone(v)}%`),
     },
     { key: 'wire', right: true, value: (v) => v.wireBytes, text: (v) => humanBytes(v.wireBytes) },
     { key: 'started', value: (v) => v.startedAt, text: (v, nowMs) => humanTime(v.startedAt, nowMs) },
@@ -65,7 +67,14 @@ const job: View<JobView> = {
     },
     { ...seen, wide: true },
     { key: 'downtime', wide: true, right: true, value: (v) => v.standstillMs, text: downtimeOf },
+    { key: 'step', wide: true, value: (v) => v.step?.name ?? null, text: stepOf },
   ],
+}
+
+function stepOf({ etaSeconds, step }: JobView): string {
+  if (!step) return '-'
+  const left = etaSeconds === null ? '' : `, ${humanDuration(etaSeconds * 1_000)} left`
+  return `${stepName(step)} ${amountOf(step)}${left}`
 }
 
 function downtimeOf({ expectedStandstillMs: expected, standstillMs, state }: JobView): string {

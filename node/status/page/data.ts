@@ -42,6 +42,7 @@ export type Job = Pick<
   | 'phase'
   | 'doneBytes'
   | 'totalBytes'
+  | 'step'
   | 'bytesPerSecond'
   | 'etaSeconds'
   | 'expectedStandstillMs'

@@ -1,5 +1,6 @@
 /** What is being done: moves with their steps, and other long jobs. */
 import type { Job, PageData, Vm } from './data.ts'
+import { percentDone, stepName } from './job-steps.ts'
 import { html, type Markup, name, shellWords } from './markup.ts'
 import { clock, part, rate, short, span } from './phrases.ts'
 
@@ -63,19 +64,19 @@ const left = (job: Job): string => {
   return ms === undefined ? '' : `, ${span(ms)} left`
 }
 
-const amount = ({ bytesPerSecond, doneBytes, totalBytes }: Job): string =>
-  totalBytes === 0
-    ? ''
-    : `${part(doneBytes, totalBytes)}${bytesPerSecond >= RATE_MIN ? ` at ${rate(bytesPerSecond * 8)}` : ''}.`
+function amount(job: Job): string {
+  const { bytesPerSecond, kind, step } = job
+  const { doneBytes, totalBytes } = step ?? job
+  if (totalBytes === 0) return ''
+  const what = kind === 'move' && step ? `${percentDone(job)} % in all; ` : ''
+  const speed = bytesPerSecond >= RATE_MIN ? ` at ${rate(bytesPerSecond * 8)}` : ''
+  return `${what}${step ? `${stepName(step)} ` : ''}${part(doneBytes, totalBytes)}${speed}.`
+}
 
 const track = (job: Job): Markup =>
   html`<svg viewBox="0 0 100 12" preserveAspectRatio="none" aria-hidden="true">
     <path class="track" d="M0 6H100" stroke-width="4" />
-    <path
-      class="${job.waitsFor ? 'waits' : 'done'}"
-      d="M0 6H${(100 * Math.min(1, job.doneBytes / Math.max(1, job.totalBytes))).toFixed(1)}"
-      stroke-width="8"
-    />
+    <path class="${job.waitsFor ? 'waits' : 'done'}" d="M0 6H${percentDone(job)}" stroke-width="8" />
   </svg>`
 
 const downFor = ({ expectedStandstillMs: ms }: Job): string =>
@@ -92,7 +93,7 @@ function move(job: Job): Markup {
         ? 'is being cancelled'
         : leftMs(job) === undefined
           ? html`is on its way${downFor(job)}`
-          : html`${span(leftMs(job) ?? 0)} left${downFor(job)}`
+          : html`${span(leftMs(job) ?? 0)} left${job.step ? ` for ${stepName(job.step)}` : ''}${downFor(job)}`
   const end = (site: string | undefined, peer: string | undefined): Markup =>
     html`<span>${name(site ?? '')}<small>${name(peer ?? '')}</small></span>`
   return html`<li class="move" data-key="${job.id}">

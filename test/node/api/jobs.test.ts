@@ -23,6 +23,35 @@ test('data from before the job does not count for its speed', (t) => {
   t.is(jobs.get('J')?.etaSeconds, 3)
 })
 
+test('a transfer that stalls has no rate and no end, whether or not it reports', (t) => {
+  for (const isReported of [true, false]) {
+    const { jobs, at, world } = started()
+    for (let s = 1; s <= 5; s++) at(s * 1_000, (250 + s) * MIB)
+    for (let s = 6; s <= 60; s++) {
+      if (isReported) at(s * 1_000, 255 * MIB)
+      else world.run(s * 1_000)
+      t.true((jobs.get('J')?.etaSeconds ?? 0) <= 4, `after ${s} s`)
+    }
+    t.like(jobs.get('J'), { bytesPerSecond: 0, etaSeconds: null })
+  }
+})
+
+test('each phase that counts bytes is a step with a rate of its own', (t) => {
+  const { jobs, world } = started()
+  const at = (s: number, phase: string, doneBytes: number, totalBytes: number): void => {
+    world.run(s * 1_000)
+    jobs.progress('J', { phase, doneBytes, totalBytes })
+  }
+  at(1, 'fetching', 0, 900)
+  at(2, 'fetching', 900, 900)
+  at(3, 'checking', 100, 900)
+  at(5, 'checking', 300, 900)
+  const step = { name: 'checking', doneBytes: 300, totalBytes: 900 }
+  t.like(jobs.get('J'), { doneBytes: 900, step, bytesPerSecond: 100, etaSeconds: 6 })
+  jobs.progress('J', { phase: 'naming' })
+  t.like(jobs.get('J'), { step: null, bytesPerSecond: 0, etaSeconds: null })
+})
+
 test('done bytes never decrease', (t) => {
   const { jobs, at } = started()
   at(1_000, 10 * MIB)

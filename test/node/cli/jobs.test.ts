@@ -65,6 +65,32 @@ test('vm move shows its progress, and prints the result', async (t) => {
   await peer.end()
 })
 
+const STEPS: [Partial<JobView>, line: string][] = [
+  [
+    { phase: 'seeding', step: { name: 'changes', round: 3, doneBytes: MIB, totalBytes: 8 * MIB } },
+    'move web: seeding, 99% in all, changes (round 3) 1 MiB of 8 MiB,',
+  ],
+  [{ phase: 'offering', step: null }, 'move web: offering, 100 MiB of 100 MiB (99%),'],
+  [
+    {
+      kind: 'image-import',
+      phase: 'checking',
+      step: { name: 'checking', doneBytes: MIB, totalBytes: 4 * MIB },
+    },
+    'image-import web: checking, 1 MiB of 4 MiB (25%),',
+  ],
+]
+
+test('progress shows the step, and no 100% before the end', async (t) => {
+  for (const [job, line] of STEPS) {
+    const running = { ...jobView, doneBytes: 100 * MIB, totalBytes: 100 * MIB, ...job }
+    const peer = await served({ 'job.show': (_: unknown, call: number) => ok(call === 1 ? running : done) })
+    const { stderr } = await type(peer, ['job', 'watch', jobView.id])
+    t.is(stderr.slice(0, line.length), line)
+    await peer.end()
+  }
+})
+
 test('with -o jsonl progress is JSON on stderr, with -o json stdout is the job', async (t) => {
   const peer = await served(growing)
   const lines = await type(peer, ['vm', 'move', 'web', '--to', 'hill', '-o', 'jsonl'])
