@@ -35,6 +35,8 @@ export type MachinePaths = {
   readonly cloudInit?: string
   /** UEFI code and the guest's own copy of the variables, when the spec asks for uefi. */
   readonly firmware?: { readonly code: string; readonly variables: string }
+  /** Whether this host's QEMU can serve the disks from a thread of their own. The guest sees no difference. */
+  readonly hasDiskThread?: boolean
 }
 
 /** @returns The arguments of qemu-system-x86_64. */

@@ -4,7 +4,7 @@
  *   the CPU          may be a level (node/vm/cpu-levels.ts). QEMU refuses to start where it would have to drop a feature
  *   address bits     follow from the guest's memory alone
  *   no S3            a guest cannot suspend to memory, where it would hear neither its network nor its power button
- *   an I/O thread    serves the disks, so that they wait neither for the screen nor for QMP
+ *   an I/O thread    serves the disks where the host's QEMU can, so that they wait neither for the screen nor for QMP
  */
 import { addressBitsOf } from '../../vm/address-bits.ts'
 import { BASE_MODEL, CPU_LEVELS } from '../../vm/cpu-levels.ts'
@@ -24,10 +24,12 @@ export const layoutThree = {
     return [...model, 'enforce', ...pinned].join(',')
   },
 
-  devices: (machine: MachineConfig, paths: MachinePaths): string[] =>
-    [
+  devices(machine: MachineConfig, paths: MachinePaths): string[] {
+    const hasThread = paths.hasDiskThread === true
+    return [
       ['-global', 'ICH9-LPC.disable_s3=1'],
-      ['-object', `iothread,id=${DISK_THREAD}`],
-      layoutTwo.devices(machine, paths, `,iothread=${DISK_THREAD}`),
-    ].flat(),
+      hasThread ? ['-object', `iothread,id=${DISK_THREAD}`] : [],
+      layoutTwo.devices(machine, paths, hasThread ? `,iothread=${DISK_THREAD}` : ''),
+    ].flat()
+  },
 }

@@ -115,9 +115,11 @@ test('the address bits of layout 3 grow with the memory; a 32-bit CPU has its ow
   t.is(cpuOf({ cpuModel: 'pentium3' }), 'pentium3,enforce')
 })
 
-test('layout 3 has no S3, and a thread for its disks', (t) => {
+test('layout 3 has no S3, and a thread for its disks where QEMU can', (t) => {
   t.true(third({}).includes('ICH9-LPC.disable_s3=1'))
-  t.regex(third({}).join(' '), /iothread,id=disks .*virtio-blk-pci,\S*,iothread=disks/)
+  t.notRegex(third({}).join(' '), /iothread/)
+  const line = commandLine(machineConfig({ spec: { machine: 3 } }), { ...paths, hasDiskThread: true }, 'kvm')
+  t.regex(line.join(' '), /iothread,id=disks .*virtio-blk-pci,\S*,iothread=disks/)
 })
 
 test('QEMU may start another program only for a bridge nic', (t) => {
