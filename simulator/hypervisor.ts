@@ -4,7 +4,14 @@
  * a running guest costs no events. A guest that moves while it runs (guest-transfer.ts) is `held` in between: its count
  * stands still.
  */
-import type { Hypervisor, Machine, MachineConfig, MachineEvent, MachineUsage } from '../node/vm/hypervisor.ts'
+import type {
+  Hypervisor,
+  KeptPause,
+  Machine,
+  MachineConfig,
+  MachineEvent,
+  MachineUsage,
+} from '../node/vm/hypervisor.ts'
 import { writeSpec } from '../node/vm/stored-spec.ts'
 import { compareEpochs, printEpoch, type Epoch } from '../protocols/epoch.ts'
 import { GodwitError, failureOf } from '../protocols/errors.ts'
@@ -59,6 +66,8 @@ type Guest = {
   hangs: boolean
   /** Since when it is paused. */
   pausedMs: number | undefined
+  /** Why it is paused, or was before it was held. */
+  paused: KeptPause | undefined
   /** The life of the peer that started or found it. A later life learns of its end by `inspect`. */
   knownTo: number
   readonly onEnd: (() => void)[]
@@ -172,6 +181,7 @@ export class SimHypervisor implements Hypervisor {
       base: 0,
       hangs: false,
       pausedMs: undefined,
+      paused: undefined,
       knownTo: this.#life,
       onEnd: [],
     }
@@ -209,7 +219,7 @@ export class SimHypervisor implements Hypervisor {
     const what = `the power-off of ${guest.machine.name}`
     this.#world.after(graceMs, () => answer(failed({ code: 'TIMEOUT', what, afterMs: graceMs })))
     guest.onEnd.push(() => answer(ok(undefined)))
-    this.#continue(guest)
+    if (guest.state !== 'held') this.#continue(guest)
     if (guest.hangs || guest.state === 'held') return
     // A power button that was pressed during boot is pressed again.
     const boots = guest.state === 'spawning' ? this.#times.bootMs.max : guest.bootedMs - this.#world.nowMs
@@ -227,18 +237,21 @@ export class SimHypervisor implements Hypervisor {
   }
 
   pause(vm: VmId, done: Done<void>): void {
-    this.#command(vm, 'paused', done, (guest) => {
-      if (guest.pausedMs !== undefined) return
-      guest.pausedMs = this.#world.nowMs
-      this.#tell(guest, { kind: 'changed', machine: describe(guest) })
-    })
+    this.#command(vm, 'paused', done, (guest) => this.#pause(guest, 'operator'))
+  }
+
+  #pause(guest: Guest, paused: KeptPause): void {
+    if (guest.paused === paused) return
+    guest.paused = paused
+    guest.pausedMs ??= this.#world.nowMs
+    this.#tell(guest, { kind: 'changed', machine: describe(guest) })
   }
 
   resume(vm: VmId, done: Done<void>): void {
     this.#command(vm, 'resumed', done, (guest) => this.#continue(guest))
   }
 
-  wake(vm: VmId, epoch: Epoch, done: Done<Machine>): void {
+  wake(vm: VmId, epoch: Epoch, done: Done<Machine>, paused?: KeptPause): void {
     this.#later({ min: 1, max: 5 }, done, () => {
       const guest = this.#host.guests.get(vm)
       if (guest?.state !== 'held')
@@ -250,20 +263,21 @@ export class SimHypervisor implements Hypervisor {
         })
       guest.machine = { ...guest.machine, epoch }
       this.#host.epochs.set(vm, epoch)
-      this.#goOn(guest)
+      this.#goOn(guest, paused ?? (guest.paused === 'asleep' ? 'asleep' : undefined))
       this.#world.record(`${this.#name}: ${vm} goes on under ${printEpoch(epoch)}, count=${guest.base}`)
       return describe(guest)
     })
   }
 
-  #goOn(guest: Guest): void {
+  #goOn(guest: Guest, paused: KeptPause | undefined): void {
     const { vm } = guest.machine
     this.#world.changes++
     guest.base = this.#count(guest)
     Object.assign(guest, {
       state: 'running',
       arrived: undefined,
-      pausedMs: undefined,
+      paused,
+      pausedMs: paused === undefined ? undefined : this.#world.nowMs,
       bootedMs: this.#world.nowMs,
     })
     const sessions = this.#host.logs.get(vm) ?? []
@@ -311,16 +325,17 @@ export class SimHypervisor implements Hypervisor {
     return this.#count(guest)
   }
 
-  /** The destination holds the guest as well, or it runs on here. */
+  /** The destination holds the guest as well, or it is here as it was before. */
   settle(vm: VmId, isHeld: boolean): void {
     const guest = this.#host.guests.get(vm)
     if (this.#dead || guest?.state !== 'held') return
-    if (!isHeld) this.#goOn(guest)
+    if (!isHeld) this.#goOn(guest, guest.paused)
     this.#tell(guest, { kind: 'changed', machine: describe(guest) })
   }
 
   reset(vm: VmId, done: Done<void>): void {
     this.#command(vm, 'reset', done, (guest) => {
+      if (guest.paused === 'asleep') this.#continue(guest)
       this.#stopCounting(guest, false)
       this.#startCounting(guest)
     })
@@ -339,6 +354,7 @@ export class SimHypervisor implements Hypervisor {
     if (guest.pausedMs === undefined) return
     guest.bootedMs += this.#world.nowMs - guest.pausedMs
     guest.pausedMs = undefined
+    guest.paused = undefined
     this.#tell(guest, { kind: 'changed', machine: describe(guest) })
   }
 
@@ -391,6 +407,12 @@ export class SimHypervisor implements Hypervisor {
   crashGuest(vm: VmId): void {
     const guest = this.#host.guests.get(vm)
     if (guest !== undefined) this.#end(guest, 'crashed')
+  }
+
+  /** The guest suspends itself. */
+  suspendGuest(vm: VmId): void {
+    const guest = this.#host.guests.get(vm)
+    if (guest?.state === 'running' && guest.paused === undefined) this.#pause(guest, 'asleep')
   }
 
   /** The guest ignores the power button from now on. */
@@ -498,10 +520,10 @@ const describe = (guest: Guest): Machine => {
   return { vm, epoch, ...stateOf(guest), pid, spec: writeSpec(spec) }
 }
 
-function stateOf({ arrived, pausedMs, state }: Guest): Pick<Machine, 'state' | 'paused' | 'arrived'> {
+function stateOf({ arrived, paused, state }: Guest): Pick<Machine, 'state' | 'paused' | 'arrived'> {
   if (state === 'held' || state === 'awaiting')
-    return arrived === undefined ? { state: 'held' } : { state: 'held', arrived }
-  return pausedMs === undefined ? { state: 'running' } : { state: 'paused', paused: 'operator' }
+    return arrived === undefined ? { state: 'held', ...(paused && { paused }) } : { state: 'held', arrived }
+  return paused === undefined ? { state: 'running' } : { state: 'paused', paused }
 }
 
 const gone = (vm: string): GodwitError =>

@@ -59,6 +59,8 @@ export function showVmPage(
     let length = 0
     for (const vm of all) {
       const reported = reportedVm.parse(view(vm))
+      // Released peers refuse a page with a state that they do not know.
+      if (reported.state === 'asleep') reported.state = 'paused'
       length += JSON.stringify(reported).length
       if (length > PAGE_LENGTH_MAX) break
       vms.push(reported)

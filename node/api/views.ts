@@ -137,6 +137,7 @@ export const vmView = z.object({
   state: z.enum([
     'running',
     'paused',
+    'asleep',
     'stopped',
     'starting',
     'stopping',

@@ -121,6 +121,7 @@ const MOODS: Readonly<Record<string, 'green' | 'yellow' | 'red'>> = {
   done: 'green',
   open: 'green',
   paused: 'yellow',
+  asleep: 'yellow',
   suspect: 'yellow',
   starting: 'yellow',
   stopping: 'yellow',

@@ -11,11 +11,12 @@ export function carryingLogs<T extends Hypervisor>(hypervisor: T, logs: MovedLog
         if (outcome.ok) logs.fetch(machine.vm, machine.epoch, () => {})
       })
     },
-    wake: (vm, epoch, done) => {
-      hypervisor.wake(vm, epoch, (outcome) => {
+    wake: (vm, epoch, done, paused) => {
+      const woken: typeof done = (outcome) => {
         done(outcome)
         if (outcome.ok) logs.fetch(vm, epoch, () => {})
-      })
+      }
+      hypervisor.wake(vm, epoch, woken, paused)
     },
     forget: (vm, done) => logs.keep(vm, () => hypervisor.forget(vm, done)),
   }

@@ -290,6 +290,18 @@ const rows = {
     next: (vms) => ['godwit', 'vm', 'resume', ...vms.slice(0, 8).map(placeOf)],
     does: (vms) => (vms.length === 1 ? 'let it go on' : 'let them go on'),
   }),
+  'sleeping-vm': row<VmView>({
+    level: 'watch',
+    of: ({ vms }) =>
+      vms.filter(({ job, state, wanted }) => state === 'asleep' && wanted === 'running' && job === ''),
+    title: (vms) =>
+      vms.length === 1
+        ? `${vms[0].name} at ${vms[0].site} is asleep`
+        : `${vms.length} VMs are asleep: ${namesOf(vms)}`,
+    text: () => 'Its operating system has suspended itself. It keeps its memory, and does not answer.',
+    next: (vms) => ['godwit', 'vm', 'resume', ...vms.slice(0, 8).map(placeOf)],
+    does: (vms) => (vms.length === 1 ? 'wake it' : 'wake them'),
+  }),
   'filling-disk': disk('watch'),
   'full-quota': row<number>({
     level: 'watch',

@@ -1,11 +1,14 @@
 /**
  * One running guest: its processes, its QMP connection, and how it is paused, shut down or killed. `ended` settles only
  * when the guest's process is certainly gone; until then the VM counts as running.
+ *
+ * Invariant: this process may die between a command to QEMU and a write of the record. So the record is written before CPUs are stopped,
+ * and after they run: a guest that runs is an ordinary one whatever its record says, and any other is what its record says.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { compareEpochs, type Epoch, printEpoch } from '../../protocols/epoch.ts'
 import { GodwitError } from '../../protocols/errors.ts'
-import type { Machine } from '../vm/hypervisor.ts'
+import type { KeptPause, Machine } from '../vm/hypervisor.ts'
 import { releaseDisks, type RunningGuest } from './frozen-disks.ts'
 import { GuestAgent } from './guest-agent.ts'
 import {
@@ -18,8 +21,9 @@ import {
 } from './machine-folder.ts'
 import { isAlive, type ProcessId } from './processes.ts'
 import { connectQmp, type Qmp } from './qmp.ts'
-import { hasRoom, runStateOf, type RunState } from './run-state.ts'
+import { hasRoom, RUNNING, runStateOf, type RunState, statusOf } from './run-state.ts'
 import { type ServedDisks, switchToFiles } from './served-disks.ts'
+import { shutDown } from './shutdown.ts'
 import { announce } from './transfer/announcement.ts'
 import { restoreBitmaps } from './transfer/changed-blocks.ts'
 import { cancelMigration } from './transfer/migration.ts'
@@ -34,14 +38,12 @@ const POLL_MS = 5
 const EXIT_MS = 2_000
 /** A killed process may still have to write out memory, or wait for a disk. */
 const KILL_MS = 30_000
-/**
- * A guest ignores its power button until its ACPI driver runs, so the button is pressed again: soon at first, then less
- * often.
- */
-const PRESS_MS = { min: 250, max: 2_000 }
 /** How often it is tried whether a guest with a full disk can go on. */
 const FULL_DISK_MS = 3_000
 const MOVE = 'its move'
+const STOPPED: RunState = { state: 'stopped' }
+/** The record of a guest that runs. */
+const ORDINARY = { arrival: undefined, paused: undefined, isTakenBack: undefined }
 
 type GuestOptions = {
   readonly folder: MachineFolder
@@ -53,6 +55,10 @@ type GuestOptions = {
 
 type Leaving = {
   readonly qmp: Qmp
+  /** Why its CPUs are stopped already. QEMU reports such a guest as `paused`, also one that is asleep. */
+  readonly paused: KeptPause | undefined
+  /** After a failure: the guest is as it was before, running or paused. Only while no other host may run it. */
+  readonly takeBack: () => Promise<void>
   readonly ended: () => Promise<void>
   readonly free: () => void
 }
@@ -75,6 +81,10 @@ export class Guest {
   #user: string | undefined
   /** It is being sent to another host. */
   #isLeaving = false
+  /** Commands that pass through other states are in progress. */
+  #isInTransit = false
+  /** The end of the newest command that changes the state or the record. */
+  #turn: Promise<unknown> = Promise.resolve()
   #triedAt = -Infinity
   /** Disks that read their base from a process, until its file is complete. */
   #served: ServedDisks
@@ -84,7 +94,8 @@ export class Guest {
   constructor({ folder, record, processes, onChange }: GuestOptions) {
     this.folder = folder
     this.#record = record
-    this.#state = record.arrival === undefined ? { state: 'running' } : heldBy(record.arrival)
+    // A guest that does not answer counts as running, so that nothing treats its disks as free.
+    this.#state = record.arrival === undefined ? RUNNING : { state: 'held', arrived: record.arrival.m }
     this.processes = processes
     this.agent = new GuestAgent(folder.socket('agent'), record.name)
     this.#onChange = onChange
@@ -96,7 +107,7 @@ export class Guest {
     return this.#record
   }
 
-  /** Settles when a held guest runs on. */
+  /** Settles when a held guest has become an ordinary one. */
   get woken(): Promise<void> {
     return this.#woken.promise
   }
@@ -117,7 +128,14 @@ export class Guest {
     if (this.#qmp !== undefined && isReady)
       return { qmp: this.#qmp, socket: this.folder.socket('nbd'), use: this.#use }
     if (!(await isAlive(this.processes.guest))) return undefined
-    throw new GodwitError({ code: 'HYPERVISOR', vm: this.record.name, why: 'its QEMU does not answer' })
+    throw this.#silent()
+  }
+
+  /** As `access`, for a caller that reads the disks or changes their bitmaps. */
+  async accessDisks(): Promise<RunningGuest | undefined> {
+    const access = await this.access()
+    if (access !== undefined && this.record.isTakenBack === true) await this.#inTurn(() => this.#activate())
+    return access
   }
 
   readonly #use = (by: string): (() => void) => {
@@ -128,32 +146,68 @@ export class Guest {
   }
 
   /**
-   * Until `ended` its move controls the guest, which counts as running; until `free` nothing else reads its disks.
+   * Until `ended` its move controls the guest, which keeps the state that it has; until `free` nothing else reads its disks.
    *
    * @throws GodwitError ILLEGAL_STATE, BUSY
    */
-  async leave(): Promise<Leaving> {
-    const access = await this.access()
-    const { state } = access === undefined ? { state: 'stopped' as const } : await this.describe()
-    if (access === undefined || state !== 'running')
-      throw new GodwitError({ code: 'ILLEGAL_STATE', vm: this.record.name, state, wanted: 'moved' })
-    const free = access.use(MOVE)
-    this.#isLeaving = true
-    const ended = async (): Promise<void> => {
-      this.#isLeaving = false
-      await this.#refresh()
-    }
-    return { qmp: access.qmp, ended, free }
+  leave(): Promise<Leaving> {
+    return this.#inTurn(async () => {
+      const access = await this.access()
+      const { state, paused } = access === undefined ? STOPPED : await this.#catchUp()
+      const isKept = paused === undefined || paused === 'operator' || paused === 'asleep'
+      if (access === undefined || state === 'held' || !isKept)
+        throw new GodwitError({ code: 'ILLEGAL_STATE', vm: this.record.name, state, wanted: 'moved' })
+      const { qmp } = access
+      const free = access.use(MOVE)
+      const endWatch = cancelOnSuspend(qmp)
+      try {
+        await this.#activate()
+        await this.#change({ paused })
+        // Older versions of QEMU would wake it, and newer ones could not take it back (`cancelOnSuspend`).
+        if (paused === 'asleep') await this.#stopCpus()
+      } catch (error) {
+        endWatch()
+        free()
+        throw error
+      }
+      this.#isLeaving = true
+      const ended = async (): Promise<void> => {
+        endWatch()
+        this.#isLeaving = false
+        await this.#refresh()
+      }
+      return { qmp, paused, takeBack: () => this.#inTurn(() => this.#takeBack(qmp, paused)), ended, free }
+    })
   }
 
-  /** Ends a move, a capture and a command to the agent that an earlier peer has begun. One whose QEMU does not answer is left as it is. */
+  async #takeBack(qmp: Qmp, paused: KeptPause | undefined): Promise<void> {
+    await cancelMigration(qmp)
+    if ((await statusOf(qmp)) === 'postmigrate')
+      await (paused === undefined ? qmp.execute('cont') : this.#change({ isTakenBack: true }))
+    if (paused === undefined) announce(qmp, this.agent)
+  }
+
+  /**
+   * Ends a move, a wake, a capture and a command to the agent that an earlier peer has begun. One whose QEMU does not answer is left as it
+   * is.
+   */
   async release(): Promise<void> {
-    if (this.#qmp === undefined) return
+    const qmp = this.#qmp
+    if (qmp === undefined) return
     this.agent.collectAnswer()
-    await cancelMigration(this.#qmp)
-    await releaseDisks(this.#qmp)
-    // QEMU has handed over the disks of a held guest.
-    if ((await this.describe()).state !== 'held') await restoreBitmaps(this.#qmp)
+    await cancelMigration(qmp)
+    await releaseDisks(qmp)
+    const hasArrived = this.record.arrival !== undefined
+    // The state in which a guest is found is no change.
+    const { state } = await this.describe()
+    await this.#inTurn(() => this.#catchUp())
+    if (hasArrived && state === 'running') announce(qmp, this.agent)
+    if (this.#hasDisks()) await restoreBitmaps(qmp)
+  }
+
+  /** QEMU has handed over the disks of a guest that it has sent. */
+  #hasDisks(): boolean {
+    return this.#state.state !== 'held' && this.record.isTakenBack !== true
   }
 
   async describe(): Promise<Machine> {
@@ -162,11 +216,26 @@ export class Guest {
   }
 
   async #readState(): Promise<RunState> {
-    const { arrival } = this.record
-    const state = await runStateOf(this.#qmp, this.#state.state === 'held' ? this.#state : undefined)
-    // The guest runs at the source until the transfer has ended.
-    if (this.#isLeaving && state.state === 'held') return { state: 'running' }
-    return arrival === undefined || state.state === 'running' ? state : heldBy(arrival)
+    if (this.#qmp === undefined || this.#isInTransit) return this.#state
+    const state = (await runStateOf(this.#qmp, () => this.record)) ?? this.#state
+    if (!this.#isLeaving || state.state !== 'held') return state
+    // The guest is the source's until the transfer has ended.
+    return state.paused === undefined ? RUNNING : { state: 'paused', paused: state.paused }
+  }
+
+  /**
+   * Reports the state, and makes the write that was to follow when the CPUs began to run.
+   *
+   * @throws GodwitError HYPERVISOR when QEMU does not answer.
+   */
+  async #catchUp(): Promise<RunState> {
+    const state = await runStateOf(await this.#connected(), () => this.record)
+    if (state === undefined) throw this.#silent()
+    if (this.#isLeaving) return this.#state
+    this.#report(state)
+    if (state.state !== 'held')
+      await this.#change(state.state === 'running' ? ORDINARY : { arrival: undefined })
+    return state
   }
 
   #machine(): Machine {
@@ -180,72 +249,119 @@ export class Guest {
     if (arrival !== undefined) await this.#change({ arrival: { ...arrival, isComplete: true } })
   }
 
+  /** The record in memory never runs ahead of the file, so a write that has failed is made again. */
   async #change(change: Partial<MachineRecord>): Promise<void> {
-    this.#record = { ...this.#record, ...change }
-    await changeRecord(this.folder, this.#record)
+    const record = { ...this.#record, ...change }
+    if (JSON.stringify(record) === JSON.stringify(this.#record)) return
+    const isSameEpoch = compareEpochs(record.epoch, this.#record.epoch) === 0
+    await (isSameEpoch ? changeRecord : syncRecord)(this.folder, record)
+    this.#record = record
   }
 
-  /** Lets a held guest run. */
-  async wake(epoch: Epoch): Promise<Machine> {
-    const { state } = await this.describe()
-    const { arrival, epoch: earlier, name: vm } = this.record
-    const order = compareEpochs(epoch, earlier)
-    // An earlier peer, or the call before, may have done a part of it.
-    if (state !== 'held' && (state !== 'running' || order !== 0))
-      throw new GodwitError({ code: 'ILLEGAL_STATE', vm, state, wanted: 'woken' })
-    if (order < 0) {
-      const terms = { expected: printEpoch(earlier), found: printEpoch(epoch) }
-      throw new GodwitError({ code: 'STALE', what: `the epoch of ${vm}`, ...terms })
-    }
-    if (order > 0) {
-      this.#record = { ...this.#record, epoch }
-      await syncRecord(this.folder, this.#record)
-    }
-    if (state === 'held') await this.#execute('cont')
-    this.#woken.resolve()
-    if (arrival !== undefined) await this.#change({ arrival: undefined })
-    await this.#refresh()
-    if (state === 'held') this.#settle()
-    return this.#machine()
+  #inTurn<T>(command: () => Promise<T>): Promise<T> {
+    const result = this.#turn.then(command)
+    this.#turn = result.catch(() => {})
+    return result
   }
 
-  /** What need not hold up a guest that goes on. */
-  #settle(): void {
-    const qmp = this.#qmp
-    if (qmp === undefined) return
+  /** Makes a held guest an ordinary one, which runs or is paused. */
+  wake(epoch: Epoch, asked?: KeptPause): Promise<Machine> {
+    return this.#inTurn(async () => {
+      const { state, paused: before } = await this.describe()
+      const { arrival, epoch: earlier, name: vm } = this.record
+      const order = compareEpochs(epoch, earlier)
+      // An earlier peer, or the call before, may have done it.
+      if (state !== 'held' && order !== 0)
+        throw new GodwitError({ code: 'ILLEGAL_STATE', vm, state, wanted: 'woken' })
+      if (order < 0) {
+        const terms = { expected: printEpoch(earlier), found: printEpoch(epoch) }
+        throw new GodwitError({ code: 'STALE', what: `the epoch of ${vm}`, ...terms })
+      }
+      const paused = asked ?? (before === 'asleep' ? before : undefined)
+      if (state === 'held' && paused !== undefined)
+        await this.#change({ epoch, paused, arrival: undefined, isTakenBack: arrival === undefined })
+      else if (state === 'held') {
+        await this.#change({ epoch, arrival: arrival && { ...arrival, isWaking: true } })
+        await this.#run('cont')
+      }
+      this.#woken.resolve()
+      await this.#refresh()
+      return this.#machine()
+    })
+  }
+
+  /** Lets the CPUs run. */
+  async #run(command: 'cont' | 'system_wakeup'): Promise<void> {
+    const qmp = await this.#connected()
+    await qmp.execute(command)
+    // The guest runs also when the disk is full. The next command that stops it makes this write first.
+    await this.#change(ORDINARY).catch(() => {})
+    // Neither holds up the guest. Without the bitmaps the next capture of its disks reads more.
     announce(qmp, this.agent)
-    // Without it the next capture of its disks reads more.
     if (this.#user === undefined) void restoreBitmaps(qmp).catch(() => {})
   }
 
-  async pause(): Promise<void> {
-    // QEMU would ignore it, and the guest would go on when there is room.
-    if (this.#state.paused === 'disk-full') {
-      const { name: vm } = this.record
-      throw new GodwitError({
-        code: 'ILLEGAL_STATE',
-        vm,
-        state: 'paused because its disk is full',
-        wanted: 'paused',
-      })
-    }
-    await this.#command('stop')
+  /**
+   * Puts QEMU into its state `paused`. From `suspended` and `postmigrate` the only way leads through `running`, so both commands are sent
+   * at once: the CPUs run while QEMU reads the second one.
+   */
+  async #stopCpus(first: 'system_wakeup' | 'cont' = 'system_wakeup'): Promise<void> {
+    const qmp = await this.#connected()
+    this.#isInTransit = true
+    // QEMU refuses to wake a guest that is not suspended.
+    const passed = qmp.execute(first).catch((error: unknown) => {
+      if (first === 'cont') throw error
+    })
+    await Promise.all([passed, qmp.execute('stop')]).finally(() => (this.#isInTransit = false))
   }
 
-  async resume(): Promise<void> {
-    await this.#command('cont')
+  /** QEMU neither captures nor sends a guest that was taken back, until it has taken back the disks too. */
+  async #activate(): Promise<void> {
+    if (this.record.isTakenBack !== true) return
+    if ((await this.#catchUp()).state !== 'paused') return
+    await this.#stopCpus('cont')
+    await this.#change({ isTakenBack: undefined })
+    await restoreBitmaps(await this.#connected())
   }
 
-  /** A paused guest starts to boot when it is resumed. */
-  async reset(): Promise<void> {
-    await this.#command('system_reset')
+  pause(): Promise<void> {
+    return this.#command(async () => {
+      const { paused } = await this.#catchUp()
+      // QEMU would ignore it, and the guest would go on when there is room.
+      if (paused === 'disk-full') {
+        const state = 'paused because its disk is full'
+        throw new GodwitError({ code: 'ILLEGAL_STATE', vm: this.record.name, state, wanted: 'paused' })
+      }
+      await this.#change({ paused: undefined })
+      await this.#stopCpus()
+    })
+  }
+
+  resume(): Promise<void> {
+    return this.#command(() => this.#resume())
+  }
+
+  async #resume(): Promise<void> {
+    const qmp = await this.#connected()
+    if (!['running', 'suspended'].includes(await statusOf(qmp))) await this.#run('cont')
+    if ((await statusOf(qmp)) === 'suspended') await this.#run('system_wakeup')
+  }
+
+  /** A paused guest starts to boot when it is resumed, one that is asleep at once. */
+  reset(): Promise<void> {
+    return this.#command(async () => {
+      if (this.#state.paused === 'asleep') await this.#resume()
+      await (await this.#connected()).execute('system_reset')
+    })
   }
 
   /** The new state is known, and was reported, when this resolves. */
-  async #command(name: string): Promise<void> {
-    this.#refuseDuringMove()
-    await this.#execute(name)
-    await this.#refresh()
+  #command(run: () => Promise<void>): Promise<void> {
+    return this.#inTurn(async () => {
+      this.#refuseDuringMove()
+      await run()
+      await this.#refresh()
+    })
   }
 
   #refuseDuringMove(): void {
@@ -255,17 +371,22 @@ export class Guest {
     if (this.#isLeaving) throw new GodwitError({ code: 'BUSY', vm, by: MOVE })
   }
 
-  async #execute(name: string): Promise<void> {
-    if (this.#qmp === undefined && !(await this.isReady(CHECK_MS))) {
-      const why = 'its QEMU does not answer'
-      throw new GodwitError({ code: 'HYPERVISOR', vm: this.record.name, why })
-    }
-    await this.#qmp?.execute(name)
+  async #connected(): Promise<Qmp> {
+    if (this.#qmp === undefined) await this.isReady(CHECK_MS)
+    if (this.#qmp === undefined) throw this.#silent()
+    return this.#qmp
+  }
+
+  #silent(): GodwitError {
+    return new GodwitError({ code: 'HYPERVISOR', vm: this.record.name, why: 'its QEMU does not answer' })
+  }
+
+  async #refresh(): Promise<void> {
+    this.#report(await this.#readState())
   }
 
   /** Reports a change of the state. */
-  async #refresh(): Promise<void> {
-    const state = await this.#readState()
+  #report(state: RunState): void {
     const known = this.#state
     if (this.#closed || (state.state === known.state && state.paused === known.paused)) return
     this.#state = state
@@ -284,35 +405,27 @@ export class Guest {
   async #switchToFiles(): Promise<void> {
     // The disks of a held guest are inactive, or still written to.
     if (this.#qmp === undefined || this.#served.length === 0) return
-    if (this.#state.state === 'held' || this.#isLeaving) return
+    if (!this.#hasDisks() || this.#isLeaving) return
     this.#served = await switchToFiles(this.#qmp, this.#served)
   }
 
-  /**
-   * Presses the power button until the guest has shut down. @throws GodwitError TIMEOUT when it has not after
-   * `graceMs`.
-   */
+  /** Resolves when the guest has shut down. @throws GodwitError TIMEOUT when it has not after `graceMs`. */
   async powerOff(graceMs: number): Promise<void> {
     this.#refuseDuringMove()
     // A paused guest cannot react.
     if (this.#state.state === 'paused') await this.resume().catch(() => {})
-    const deadline = performance.now() + graceMs
-    let pressAt = -Infinity
-    let waitMs = PRESS_MS.min
-    while (await isAlive(this.processes.guest)) {
-      const now = performance.now()
-      if (now >= deadline) {
-        const what = `the power-off of ${this.record.name}`
-        throw new GodwitError({ code: 'TIMEOUT', what, afterMs: graceMs })
-      }
-      if (now >= pressAt) {
-        pressAt = now + waitMs
-        waitMs = Math.min(waitMs * 2, PRESS_MS.max)
-        // Fails when the guest ends at this moment, which the loop's condition notices.
-        await this.#qmp?.execute('system_powerdown').catch(() => {})
-      }
-      await sleep(POLL_MS)
-    }
+    const isDown = await shutDown(graceMs, {
+      process: this.processes.guest,
+      agent: this.agent,
+      qmp: () => this.#qmp,
+      wakeUp: async () => (this.#state.paused === 'asleep' ? this.resume() : undefined),
+    })
+    if (!isDown)
+      throw new GodwitError({
+        code: 'TIMEOUT',
+        what: `the power-off of ${this.record.name}`,
+        afterMs: graceMs,
+      })
   }
 
   /** Resolves when the guest's process is gone. */
@@ -370,7 +483,7 @@ export class Guest {
     if (this.#closed) return qmp.close()
     this.#qmp = qmp
     qmp.onEvent(({ name }) => {
-      if (name === 'STOP' || name === 'RESUME') void this.#refresh()
+      if (['STOP', 'RESUME', 'SUSPEND', 'WAKEUP'].includes(name)) void this.#refresh()
     })
     void qmp.closed.then(() => {
       this.#qmp = undefined
@@ -379,7 +492,20 @@ export class Guest {
   }
 }
 
-const heldBy = ({ m }: NonNullable<MachineRecord['arrival']>): RunState => ({ state: 'held', arrived: m })
+/**
+ * Cancels the migration of a guest that suspends itself meanwhile; the next attempt sends it as one that is asleep. QEMU 10 aborts when a
+ * guest that it has sent in its state `suspended` is to go on at the source.
+ *
+ * @returns Ends the watch.
+ */
+function cancelOnSuspend(qmp: Qmp): () => void {
+  let isSuspended = false
+  return qmp.onEvent(({ name, data }) => {
+    if (name === 'SUSPEND' || name === 'WAKEUP') isSuspended = name === 'SUSPEND'
+    if (isSuspended && (name === 'SUSPEND' || (name === 'MIGRATION' && data['status'] === 'setup')))
+      void qmp.execute('migrate_cancel').catch(() => {})
+  })
+}
 
 /** Checks first that the pid still belongs to the same process. */
 async function killProcess(id: ProcessId): Promise<void> {

@@ -9,7 +9,7 @@
  *
  * A guest that comes from another host while it runs there is not reported before all of it is here:
  *
- *   not running ──receive──▶ waiting ──arrived──▶ held ──wake──▶ running
+ *   not running ──receive──▶ waiting ──arrived──▶ held ──wake──▶ running or paused
  *        ▲──── failure, kill ────┘
  *
  * Invariant: a VM never has two guests on this host. The keeper and its guest hold a lock in the VM's folder while they
@@ -23,6 +23,7 @@ import { GodwitError } from '../../protocols/errors.ts'
 import type { VmId } from '../../protocols/ids.ts'
 import {
   type Hypervisor,
+  type KeptPause,
   type Machine,
   type MachineConfig,
   type MachineEvent,
@@ -115,7 +116,7 @@ export async function openHypervisor(options: HypervisorOptions): Promise<QemuHy
         guests.command(vm, 'resumed', (guest) => guest.resume()),
         done,
       ),
-    wake: (vm, epoch, done) => answer(guests.wake(vm, epoch), done),
+    wake: (vm, epoch, done, paused) => answer(guests.wake(vm, epoch, paused), done),
     reset: (vm, done) =>
       answer(
         guests.command(vm, 'reset', (guest) => guest.reset()),
@@ -125,7 +126,7 @@ export async function openHypervisor(options: HypervisorOptions): Promise<QemuHy
     serialLog: (vm, lines, done) => answer(guests.serialLog(vm, lines), done),
     usage: (done) => answer(guests.usage(), done),
     forget: (vm, done) => answer(guests.forget(vm), done),
-    runningGuest: async (vm) => (await guests.started(vm))?.access(),
+    runningGuest: async (vm) => (await guests.started(vm))?.accessDisks(),
     guestOf: (vm) => guests.started(vm),
     receive: (machine, m) => guests.receive(machine, m),
     close: async () => {
@@ -287,11 +288,11 @@ class Guests {
     await run(guest)
   }
 
-  async wake(vm: VmId, epoch: Epoch): Promise<Machine> {
+  async wake(vm: VmId, epoch: Epoch, paused: KeptPause | undefined): Promise<Machine> {
     const guest = await this.started(vm)
     if (guest === undefined)
       throw new GodwitError({ code: 'ILLEGAL_STATE', vm, state: 'stopped', wanted: 'woken' })
-    return guest.wake(epoch)
+    return guest.wake(epoch, paused)
   }
 
   readonly #changed = (machine: Machine): void => this.#send({ kind: 'changed', machine })

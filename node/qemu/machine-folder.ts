@@ -35,12 +35,19 @@ const recordSchema = z.object({
   served: servedDisks.optional(),
   /** Of the start, without user data. */
   spec: z.string().optional(),
-  /** The guest comes from another host with move `m`, and was not woken here. `isComplete`: its memory and its disks are here. */
-  arrival: z.object({ m: z.string(), isComplete: z.boolean() }).optional(),
+  /**
+   * The guest comes from another host with move `m`, and is not known to have run here. `isComplete`: its memory and its disks are here.
+   * `isWaking`: QEMU may have been told to run it.
+   */
+  arrival: z.object({ m: z.string(), isComplete: z.boolean(), isWaking: z.boolean().optional() }).optional(),
+  /** Why its CPUs are stopped, where QEMU cannot tell: during and after a move. */
+  paused: z.enum(['operator', 'asleep']).optional(),
+  /** It was sent, and then woken here as a paused guest. QEMU reports it as sent until its CPUs run. */
+  isTakenBack: z.boolean().optional(),
 })
 
-/** Older versions write the record without a checksum, served disks, the spec and arrivals. */
-const KEYS_WITHOUT_SUM = Object.keys(recordSchema.omit({ served: true, spec: true, arrival: true }).shape)
+/** The first release writes the record without a checksum, and with these keys only. */
+const KEYS_WITHOUT_SUM = ['version', 'vm', 'name', 'epoch', 'qmp', 'cgroup', 'startedAt']
 
 /** The content of machine.json. */
 export type MachineRecord = z.infer<typeof recordSchema>
@@ -121,7 +128,8 @@ export const syncRecord = (folder: MachineFolder, record: MachineRecord): Promis
 /** Records that the guest has ended. One that was never woken here leaves no epoch. */
 export async function closeRecord(folder: MachineFolder): Promise<void> {
   const record = folder.file('machine.json')
-  if ((await readRecord(folder))?.arrival === undefined)
+  const arrival = (await readRecord(folder))?.arrival
+  if (arrival === undefined || arrival.isWaking === true)
     await rename(record, folder.file('last.json')).catch(() => {})
   else await rm(record, { force: true })
   for (const name of SOCKETS) await unlink(folder.socket(name)).catch(() => {})

@@ -35,7 +35,15 @@ export type LocalVm = {
   waitingSinceMs: number
 }
 
-export type LocalState = 'running' | 'paused' | 'stopped' | 'starting' | 'stopping' | 'fetching' | 'failed'
+export type LocalState =
+  | 'running'
+  | 'paused'
+  | 'asleep'
+  | 'stopped'
+  | 'starting'
+  | 'stopping'
+  | 'fetching'
+  | 'failed'
 
 /** Doubles with each failure. */
 const BACKOFF_MS = { first: 1_000, last: 60_000 }
@@ -45,6 +53,7 @@ const FAILURES_MAX = 16
 export const PAUSED_BY_OPERATOR = 'paused by an operator'
 const PAUSED: { readonly [R in PauseReason]: string } = {
   operator: PAUSED_BY_OPERATOR,
+  asleep: 'it has suspended itself',
   'disk-full': 'disk full',
   'disk-error': 'disk error',
   crashed: 'its operating system crashed',
@@ -102,6 +111,7 @@ export function stateOf({ machine, operation, failure }: LocalVm): LocalState {
   const shown = operation && SHOWN[operation]
   if (shown !== undefined) return shown
   if (machine?.state === 'running') return 'running'
+  if (machine?.state === 'paused' && machine.paused === 'asleep') return 'asleep'
   if (machine?.state === 'paused' || machine?.state === 'held') return 'paused'
   return failure === undefined ? 'stopped' : 'failed'
 }

@@ -11,15 +11,18 @@ import type { VmSpec } from './spec.ts'
 /** `held`: it has a guest's memory, and its CPUs do not run (guest-transfer.ts). */
 type MachineState = 'running' | 'paused' | 'held' | 'stopped'
 
-/** Why a guest is paused. `operator`: somebody typed `vm pause`. Once there is room on the disk, a `disk-full` guest is resumed by this peer. */
-export type PauseReason = 'operator' | 'disk-full' | 'disk-error' | 'crashed'
+/** Pauses that a guest keeps when it moves. `operator`: somebody typed `vm pause`. `asleep`: the guest has suspended itself. */
+export type KeptPause = 'operator' | 'asleep'
+
+/** Why a guest is paused. Once there is room on the disk, a `disk-full` guest is resumed by this peer. */
+export type PauseReason = KeptPause | 'disk-full' | 'disk-error' | 'crashed'
 
 /** A guest that runs or is paused on this host. */
 export type Machine = {
   readonly vm: VmId
   readonly epoch: Epoch
   readonly state: MachineState
-  /** Why it is paused. */
+  /** Why it is paused. A guest that is held at the source of its move keeps the reason that it had before. */
   readonly paused?: PauseReason
   /** The attempt with which a held guest came; absent where it ran before. */
   readonly arrived?: string
@@ -63,7 +66,7 @@ export type Hypervisor = {
   /** Starts a guest, which survives the end of this process. Fails while another guest of the same VM runs. */
   start(machine: MachineConfig, done: Done<Machine>): void
   /**
-   * Asks the guest to shut down; a paused one goes on for that. Done once it has, and `exited` was sent; TIMEOUT when it
+   * Asks the guest to shut down; a paused or sleeping one goes on for that. Done once it has, and `exited` was sent; TIMEOUT when it
    * has not after `graceMs`.
    */
   powerOff(vm: VmId, graceMs: number, done: Done<void>): void
@@ -71,10 +74,15 @@ export type Hypervisor = {
   kill(vm: VmId, done: Done<void>): void
   /** Stops the guest's processors until `resume`, also over restarts of this process. ILLEGAL_STATE when none runs. */
   pause(vm: VmId, done: Done<void>): void
-  /** Done at once when the guest runs. ILLEGAL_STATE when there is none. */
+  /** Continues a paused guest, or wakes one that is asleep. Done at once when the guest runs. ILLEGAL_STATE when there is none. */
   resume(vm: VmId, done: Done<void>): void
-  /** Lets a held guest run on, under `epoch` from now on. ILLEGAL_STATE when none is held. */
-  wake(vm: VmId, epoch: Epoch, done: Done<Machine>): void
+  /**
+   * Makes a held guest an ordinary one, under `epoch` from now on. ILLEGAL_STATE when none is held.
+   *
+   * @param paused The guest is paused for this reason until `resume`, also over restarts of this process, and its CPUs do not run
+   * before. Without it the guest runs on, unless it is held with `paused: 'asleep'`. A guest that has arrived does not know how it left.
+   */
+  wake(vm: VmId, epoch: Epoch, done: Done<Machine>, paused?: KeptPause): void
   /** Restarts the guest as its reset button would, without a shutdown. ILLEGAL_STATE when none runs. */
   reset(vm: VmId, done: Done<void>): void
   onEvent(handler: (event: MachineEvent) => void): void

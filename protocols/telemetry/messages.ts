@@ -110,6 +110,7 @@ const diskTrend = record({
 const VM_STATES = [
   'running',
   'paused',
+  'asleep',
   'stopped',
   'starting',
   'stopping',

@@ -206,4 +206,30 @@ export function contract(name: string, open: (t: ExecutionContext) => Promise<Op
     t.deepEqual(await after.inspect(), [], 'nothing brings the memory of a guest to a new peer')
     await source.kill()
   })
+
+  for (const [end, paused] of [
+    ['source', 'operator'],
+    ['destination', 'asleep'],
+  ] as const)
+    test(`${name} wakes a guest at the ${end} as a paused one, which goes on when it is resumed`, async (t) => {
+      const hosts = await opened(t)
+      const { source, destination } = hosts
+      const { vm } = source.machine
+      valueOf(await destination.receive(source, 'one'))
+      valueOf(await source.send(destination, 'one'))
+      await (end === 'source' ? destination : source).kill()
+      const last = (await source.counts()).at(-1) ?? 0
+      const epoch = nextPlacement(source.machine.epoch)
+      const wanted = { vm, epoch, state: 'paused', paused, arrived: undefined }
+      t.like(await hosts[end].value<Machine>((it, done) => it.wake(vm, epoch, done, paused)), wanted)
+
+      const host = await hosts[end].restart()
+      t.like(await host.inspect(), [wanted])
+      t.is((await host.counts()).at(-1), end === 'source' ? last : undefined)
+      await host.value<void>((it, done) => it.resume(vm, done))
+      // It writes each count to its disk first.
+      t.true((await host.counts(2)).includes(last + 2))
+      t.like(await host.inspect(), [{ state: 'running', paused: undefined }])
+      await host.kill()
+    })
 }

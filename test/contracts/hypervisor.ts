@@ -14,6 +14,8 @@ export type Opened = {
   machine(): Promise<MachineConfig>
   /** Kills the guest's process, without the hypervisor. */
   crashGuest(vm: VmId): Promise<void>
+  /** Makes the guest suspend itself. */
+  suspendGuest(vm: VmId): Promise<void>
   /** Crashes the peer; its guests continue to run. */
   end(): Promise<void>
   /** Starts the peer again on the same host. */
@@ -214,6 +216,30 @@ export function contract(name: string, open: (t: ExecutionContext) => Promise<Op
     await after.powerOff(vm)
     t.like(after.events, [{ vm, why: 'shutdown' }], 'a paused guest goes on to shut down')
     t.is((await after.said(vm)).filter(({ kind }) => kind === 'boot').length, 2)
+  })
+
+  test(`${name} reports a guest that is asleep, wakes it, and shuts it down`, async (t) => {
+    const before = await opened(t)
+    const machine = await before.opened.machine()
+    const { vm } = machine
+    const suspend = async (host: Host): Promise<void> => {
+      await host.opened.suspendGuest(vm)
+      await host.opened.until(() => host.changes.at(-1)?.paused === 'asleep', 5_000)
+    }
+    await before.start(machine)
+    await before.counted(vm, 1)
+    await suspend(before)
+    await before.opened.end()
+
+    const after = new Host(t, await before.opened.reopen())
+    t.like(await after.inspect(), [{ vm, state: 'paused', paused: 'asleep' }])
+    const count = (await after.said(vm)).at(-1)?.count ?? 0
+    await after.value<void>((it, done) => it.resume(vm, done))
+    t.like(after.changes, [{ vm, state: 'running' }])
+    await after.counted(vm, count + 2)
+    await suspend(after)
+    await after.powerOff(vm)
+    t.like(after.events, [{ vm, why: 'shutdown' }])
   })
 
   test(`${name} leaves guests running when the peer stops, and finds them again`, async (t) => {

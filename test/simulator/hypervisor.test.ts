@@ -45,6 +45,7 @@ const lives = (host: Host): Opened => ({
   until: worldUntil(host.world),
   machine: () => machineOn(host, ++numbers),
   crashGuest: async (vm) => host.hypervisor.crashGuest(vm),
+  suspendGuest: async (vm) => host.hypervisor.suspendGuest(vm),
   end: async () => {
     host.hypervisor.crash()
     host.disks.crash()

@@ -85,7 +85,7 @@ export const VM_POWER_COMMANDS: readonly Command[] = [
   },
   {
     name: 'vm resume',
-    summary: 'Continue a paused VM',
+    summary: 'Continue a paused VM, or wake one that is asleep',
     arguments: [VMS],
     examples: [['vm resume web', 'continue where it was paused']],
     timeout: '30s',

@@ -43,6 +43,7 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
     groups: [{ ...groupView, missing: ['crane', 'heron'], stale: true, ageMs: 60_000 }],
   }),
   'paused-vm': known(vmWith({ state: 'paused', why: 'paused by an operator' })),
+  'sleeping-vm': known(vmWith({ state: 'asleep', why: 'it has suspended itself' })),
   'filling-disk': peer({
     diskBytes: 893 * GIB,
     diskFreeBytes: 80 * GIB,

@@ -9,6 +9,7 @@ import { realUntil } from '../../contracts/until.ts'
 import { buildGuestImage } from '../../guest/guest.ts'
 import { folderOf } from '../../storage/folder.ts'
 import { freshVms, machineConfig } from './machines.ts'
+import { suspend } from './suspend.ts'
 
 const MIB = 1024 * 1024
 
@@ -34,6 +35,7 @@ async function openOn(
       const [, , guest] = (await readFile(join(machines, vm, 'process'), 'utf8')).split(' ')
       process.kill(Number(guest), 'SIGABRT')
     },
+    suspendGuest: (vm) => suspend(hypervisor, vm),
     end: () => hypervisor.close(),
     reopen: () => openOn(t, folder, vms),
   }
