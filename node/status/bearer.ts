@@ -9,7 +9,7 @@ export const CHALLENGES = [
 ]
 
 export function tokenOf(authorization: string | undefined): string | undefined {
-  const [, scheme = '', text = ''] = /^\s*(\S+)\s+(.*?)\s*$/.exec(authorization ?? '') ?? []
+  const [, scheme = '', text = ''] = /^(\S+)\s+(.*)$/s.exec(authorization?.trim() ?? '') ?? []
   if (/^bearer$/i.test(scheme)) return text
   if (!/^basic$/i.test(scheme)) return undefined
   const [, user = '', password = ''] = /^([^:]*):?(.*)$/s.exec(Buffer.from(text, 'base64').toString()) ?? []
