@@ -14,8 +14,11 @@ export function omitDefaults(
   const result = JSON.parse(JSON.stringify(value ?? null)) as unknown
   const full = schema.safeParse(result)
   if (!full.success) return result
+  // A value that the schema does not look into (`z.unknown()`) has no defaults. It is also the same object in `full`, where a key that is
+  // deleted would vanish too, and so count as a default.
+  const unread = new Set(objectsIn(full.data))
   const visit = (at: unknown): void => {
-    if (typeof at !== 'object' || at === null) return
+    if (typeof at !== 'object' || at === null || unread.has(at)) return
     for (const [key, child] of Object.entries(at)) {
       const parent = at as Record<string, unknown>
       if (!Array.isArray(at) && !keep.has(key)) {
@@ -30,3 +33,6 @@ export function omitDefaults(
   visit(result)
   return result
 }
+
+const objectsIn = (value: unknown): object[] =>
+  typeof value === 'object' && value !== null ? [value, ...Object.values(value).flatMap(objectsIn)] : []
