@@ -6,6 +6,7 @@ import { composeNode } from './compose.ts'
 import type { Config } from './config/config.ts'
 import type { Starting } from './peer.ts'
 import { parseQuota, type Quota } from './config/quota.ts'
+import { refusesOperator } from './api/closed-guests.ts'
 import { operatorsOf } from './peers/operators.ts'
 import { accessWith } from './peers/viewer-tokens.ts'
 import type { Log } from './log.ts'
@@ -34,6 +35,7 @@ export async function startPeer(config: Config, log: Log): Promise<Starting> {
       },
       torrentListen: config.torrent.listen === 'off' ? '' : config.torrent.listen,
       quota: quotaOf(config),
+      guestAccess: config.guestAccess,
       operatorPort: portOf(config.operatorListen),
       alerts: ports.alertTargets === undefined ? undefined : config.alerts,
       http: { url: urlOf(config), tokens: config.http.tokens, problem: () => httpProblem },
@@ -61,7 +63,7 @@ export async function startPeer(config: Config, log: Log): Promise<Starting> {
       ask: (method, params, done) => node.ask(method, params, done),
       gone: gone.promise,
       ready: () => node.ready(),
-      operators: operatorsOf(node.context),
+      operators: { ...operatorsOf(node.context), refusesEntry: refusesOperator(node.context) },
       httpProblem: (text) => {
         httpProblem = text
       },

@@ -311,6 +311,13 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
     say: (f) => `${f.what} is for operators, and you are a viewer: ${f.why}`,
     next: () => 'the same command as root, or as a member of the group of operators',
   },
+  GUESTS_CLOSED: {
+    retry: false,
+    exit: 3,
+    say: (f) =>
+      `${f.what} is refused: ${f.site}/${f.host} keeps other sites out of its guests (guestAccess: site in its configuration)`,
+    next: (f) => `the same command on a peer of ${f.site}`,
+  },
   NOT_ADMITTED: {
     retry: false,
     exit: 3,

@@ -69,6 +69,8 @@ export type Failure =
   | { code: 'PEER_STRANGE'; address: string }
   /** An operation that a viewer asked for; `why` viewers may not. */
   | { code: 'ROLE_NEEDED'; what: string; why: string }
+  /** `what` leads into a guest, and `host` lets only its own site do that. */
+  | { code: 'GUESTS_CLOSED'; what: string; host: string; site: string }
   /** `why`: `unknown` while the peer has not read the mesh's log. */
   | { code: 'VIEWER_REFUSED'; why: 'missing' | 'invalid' | 'unknown' }
   /**

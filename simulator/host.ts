@@ -138,6 +138,7 @@ export class SimHost {
         limits: { rules: [], wallTime: wallTimeIn('UTC') },
         capacity: { cpus, memoryMiB, diskBytes },
         torrentListen: '',
+        guestAccess: 'mesh',
         operatorPort: 4713,
         http: { url: '', tokens: 'auto', problem: () => '' },
       },

@@ -12,6 +12,7 @@ import { REQUEST_MS } from '../../protocols/limits.ts'
 import { type Done, failed } from '../../protocols/outcome.ts'
 import type { Service, Transport } from '../../protocols/transport.ts'
 import { firstReleaseTakes } from './first-release.ts'
+import { refusesEmptied, type Send, toAnyVersion } from './older-peers.ts'
 import type { Requests } from './requests.ts'
 import { checkQuestion, isQuestion, leanQuestion } from './request-permissions.ts'
 
@@ -24,6 +25,7 @@ export type CheckPermission = (
   method: string,
   params: unknown,
   done: (refused: Failure | undefined) => void,
+  hops: number,
 ) => void
 
 export class Asking implements Requests {
@@ -52,8 +54,17 @@ export class Asking implements Requests {
         if (!isQuestion(method)) return reply(failed({ code: 'UNSUPPORTED', what: method }))
         const checked = checkQuestion(method, parseJson(params, 'ask.params'))
         const done: Done<unknown> = (outcome) => reply(outcome.ok ? encodeAnswer(outcome.value) : outcome)
-        checkPermission(from, method, checked, (refused) =>
-          refused === undefined ? this.here(method, checked, done, hops) : reply(failed(refused)),
+        const emptied = refusesEmptied(method, checked)
+        if (emptied !== undefined) return reply(failed(emptied))
+        checkPermission(
+          from,
+          method,
+          checked,
+          (refused) =>
+            refused === undefined
+              ? this.here(method, checked, done, Math.max(1, hops))
+              : reply(failed(refused)),
+          hops,
         )
       },
     }
@@ -84,6 +95,12 @@ export class Asking implements Requests {
     hops = 0,
     timeoutMs = REQUEST_MS,
   ): void {
+    if (peer === this.#transport.self) return this.here(method, params, done, hops)
+    const send: Send = (...request) => this.#send(timeoutMs, ...request)
+    toAnyVersion(send)(peer, method, params, done, hops)
+  }
+
+  #send(timeoutMs: number, ...[peer, method, params, done, hops]: Parameters<Send>): void {
     if (peer === this.#transport.self) return this.here(method, params, done, hops)
     if (hops >= HOPS_MAX)
       return done(

@@ -15,6 +15,7 @@ import { type SiteCommand, siteCommand, type SiteState } from '../state/site.ts'
 import type { Proposed } from '../agreement/agreement.ts'
 import { MESH_GROUP } from '../state/genesis.ts'
 import type { Group } from '../raft/group.ts'
+import type { Asked as Request } from './closed-guests.ts'
 import { isNoted, refusesAsker } from './request-permissions.ts'
 import { isTyped, refusesMeshProposal, refusesSiteProposal } from './proposal-permissions.ts'
 
@@ -26,6 +27,7 @@ type Around = {
   /** Calls `run` once this peer has caught up with the mesh's log, or cannot. */
   readonly withCurrentMesh: (run: () => void) => void
   readonly vmName: (vm: string) => string | undefined
+  readonly refusesEntry: (request: Request) => Failure | undefined
 }
 
 type Ports = { readonly clock: Clock; readonly events: Events }
@@ -52,13 +54,15 @@ export class Guard {
     method: string,
     params: unknown,
     done: (refused: Failure | undefined) => void,
+    hops: number,
   ): void {
-    const { mesh, site, withCurrentMesh, vmName } = this.#around()
+    const request = { from, isPassedOn: hops > 1, method, params }
+    const { mesh, refusesEntry, site, withCurrentMesh, vmName } = this.#around()
     const look = (): Failure | undefined => {
       const { name = '' } = params as { name?: string }
       const isDestination = site.state.vms[name]?.move?.host === from
       const asker = { peer: from, site: this.#siteOf(from, this.#site, site), isDestination }
-      return refusesAsker(mesh.state, this.#site, asker, method, params)
+      return refusesAsker(mesh.state, this.#site, asker, method, params) ?? refusesEntry(request)
     }
     const end = (refusal: Failure | undefined): void => {
       const { name = '' } = params as { name?: string }
@@ -67,7 +71,7 @@ export class Guard {
       done(refused)
     }
     const refused = look()
-    if (refused?.code === 'FORBIDDEN') withCurrentMesh(() => end(look()))
+    if (refused?.code === 'FORBIDDEN' || refused?.code === 'GUESTS_CLOSED') withCurrentMesh(() => end(look()))
     else end(refused)
   }
 

@@ -18,7 +18,9 @@ import { PEER_QUESTIONS } from './peer-questions.ts'
  */
 export type Askers = 'mesh' | 'site' | 'home' | 'destination' | 'source'
 
-type Question = Pick<Operation, 'askers' | 'params' | 'passed' | 'secret'> & { readonly changes?: boolean }
+type Question = Pick<Operation, 'askers' | 'params' | 'passed' | 'reaches' | 'secret'> & {
+  readonly changes?: boolean
+}
 
 const QUESTIONS: ReadonlyMap<string, Question> = new Map(
   Object.entries<Question>({ ...OPERATIONS, ...PEER_QUESTIONS }).filter(
@@ -28,10 +30,10 @@ const QUESTIONS: ReadonlyMap<string, Question> = new Map(
 
 export const isQuestion = (method: string): boolean => QUESTIONS.has(method)
 
-/** The journal names the peers that ask for a change or for a secret. */
+/** The journal names the peers that ask for a change, for a secret, or for a way into a guest. */
 export function isNoted(method: string): boolean {
-  const { changes, secret } = QUESTIONS.get(method) ?? {}
-  return changes === true || secret === true
+  const { changes, reaches, secret } = QUESTIONS.get(method) ?? {}
+  return changes === true || secret === true || reaches === 'guest'
 }
 
 function paramsOf(method: string): z.ZodType {

@@ -5,6 +5,7 @@ import { newUlid } from '../../protocols/ids.ts'
 import type { Wishes } from '../../protocols/move/messages.ts'
 import { type Done, failed, ok, type Outcome } from '../../protocols/outcome.ts'
 import { mustRun, refusedCold, whyCold } from '../../migration/move/mode.ts'
+import { nameOfCheck } from '../guest-access/checks.ts'
 import { wayBack, withBridges } from '../moving/bridge-map.ts'
 import { forecast } from '../moving/forecast.ts'
 import { preflight, type Target } from '../moving/preflight.ts'
@@ -102,13 +103,17 @@ function tryHere(
     done(why === undefined ? ok(to) : failed({ code: 'MOVE_REFUSED', vm: name, why, ...(next && { next }) }))
   if (!vms.runs(id)) return end('it does not run, so there is nothing to check', `godwit vm start ${name}`)
   if (to.checks !== true)
-    return end('its destination cannot check it: it is of an earlier version, or not connected to this host')
+    return end(
+      'its destination cannot check it: it is of an earlier version, keeps other sites out of its guests, or is not connected to this host',
+    )
   if (ifCheckFails !== 'stay' && wayBack(vm, bridges) === undefined)
     return end('after a failed check it could not move back: --map-bridge joins two of its bridges to one')
   ports.guestAccess.check({ id, name, spec: specOf(vm) }, checks, (results) => {
     const index = results.findIndex((why) => why !== '')
     if (index === -1) return end(undefined)
-    end(`the check ${checks[index]} fails on ${config.identity.peerName} already: ${results[index]}`)
+    end(
+      `the check ${checks.map(nameOfCheck)[index]} fails on ${config.identity.peerName} already: ${results[index]}`,
+    )
   })
 }
 

@@ -69,6 +69,15 @@ export const CONFIG_KEYS = [
     otherwise: '/run/godwit/viewer.sock',
   },
   {
+    key: 'guestAccess',
+    env: 'GODWIT_GUEST_ACCESS',
+    flag: 'guest-access',
+    kind: 'text',
+    summary:
+      'who may use exec, console, screen, logs and checks on the guests of this host, and move them to other sites: mesh, or site for its own site alone',
+    otherwise: 'mesh',
+  },
+  {
     key: 'name',
     env: 'GODWIT_NAME',
     flag: 'name',

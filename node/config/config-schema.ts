@@ -100,6 +100,7 @@ export const SCHEMAS = {
   operatorGroup: unixGroup,
   viewerGroup: unixGroup,
   viewerSocket: path,
+  guestAccess: z.enum(['mesh', 'site']),
   name: z
     .string()
     .max(NAME_LENGTH_MAX)
@@ -190,6 +191,7 @@ export const fileSchema = z.preprocess(
     operatorGroup: optional(SCHEMAS.operatorGroup),
     viewerGroup: optional(SCHEMAS.viewerGroup),
     viewerSocket: optional(SCHEMAS.viewerSocket),
+    guestAccess: optional(SCHEMAS.guestAccess),
     name: optional(SCHEMAS.name),
     listen: optional(SCHEMAS.listen),
     announce: optional(SCHEMAS.announce),

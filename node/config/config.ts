@@ -61,6 +61,7 @@ export type Config = {
   readonly torrent: { readonly listen: string }
   readonly transfer: { readonly limits: readonly Rule[]; readonly timeZone: string; readonly yield: boolean }
   readonly bridges: readonly string[]
+  readonly guestAccess: 'mesh' | 'site'
   readonly driver: 'auto' | 'kvm' | 'tcg' | 'none'
   readonly hostShutdown: { readonly seconds: number; readonly kill: boolean }
   /** `webhook`: a URL, or `off`. `command`: empty for none. */
@@ -295,6 +296,7 @@ function complete(values: ReadonlyMap<Key, unknown>, env: Environment, machine: 
       yield: value('transfer.yield', () => true),
     },
     bridges: value('bridges', () => []),
+    guestAccess: value('guestAccess', () => 'mesh'),
     driver: value('driver', () => 'auto'),
     hostShutdown: {
       seconds: value('hostShutdown.seconds', () => 180),

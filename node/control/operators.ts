@@ -85,7 +85,7 @@ export function serveOperators({ control, listen, log, lookMs = LOOK_MS, peer, p
     control.adopt(socket, (method, params) => {
       if (isMethod(method) && OPERATIONS[method].changes)
         log.info({ operator: name, from: address, method, subject: subjectOf(params) }, 'an operator asks')
-      return refusal(files, id, method, params)
+      return refusal(files, id, method, params) ?? operators.refusesEntry?.(id, method, params)
     })
   }
 

@@ -11,7 +11,7 @@ import { connect, createServer, type Server, type Socket } from 'node:net'
 import { dirname } from 'node:path'
 import { type Failure, failureOf, GodwitError } from '../../protocols/errors.ts'
 import type { Channel } from '../../protocols/transport.ts'
-import { closedToViewers, mayAsk, type Role } from '../api/roles.ts'
+import { closedToViewers, mayAsk, operationOf, type Role } from '../api/roles.ts'
 import { isMethod } from '../api/operations.ts'
 import { type Log } from '../log.ts'
 import { answer } from './answer.ts'
@@ -183,7 +183,7 @@ function serve(client: Client, serving: Serving, connections: Connections): void
     const id = Number.isSafeInteger(said['id']) ? Number(said['id']) : 0
     if (connections.isDraining) return refuse(id, { code: 'STOPPING', peer: name })
     if (client.waiting >= REQUESTS_MAX) return refuse(id, { code: 'PEER_BUSY', peer: name, what: 'requests' })
-    const method = typeof said['method'] === 'string' ? said['method'] : ''
+    const method = operationOf(typeof said['method'] === 'string' ? said['method'] : '', said['params'])
     if (isMethod(method) && !mayAsk(role, method))
       return refuse(id, { code: 'ROLE_NEEDED', what: method, why: closedToViewers(method) ?? '' })
     const refused = serving.refuses?.(method, said['params'])

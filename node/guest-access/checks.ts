@@ -1,6 +1,8 @@
 /**
  * What `vm move --check` asks of a guest, tried once on its host: `tcp:5432` for a server that accepts connections, or any other text
  * for a command that the guest's shell runs through its agent.
+ *
+ * A command may hold a password, and viewers read events and jobs. So no text for people has it: `nameOfCheck` stands for it.
  */
 import type { Clock } from '../../protocols/clock.ts'
 import { describeFailure } from '../../protocols/errors.ts'
@@ -21,6 +23,21 @@ function portOf(check: string): number | undefined {
 
 export const isCheck = (text: string): boolean =>
   text.trim() !== '' && (isCommand(text) || portOf(text) !== undefined)
+
+/** `index`: its place among all checks of the move. */
+export const nameOfCheck = (check: string, index: number): string =>
+  isCommand(check) ? `command ${index + 1}` : check
+
+/** Hides the words of a command in the line that it has printed: a shell repeats what it cannot run, a client its arguments. */
+export function withoutCheck(why: string, check: string): string {
+  const status = /^(?:exit status|ended by signal) \S+, /.exec(why)?.[0]
+  if (status === undefined) return why
+  const words = new Set(check.match(WORD))
+  const isOfCheck = (word: string): boolean => words.has(word) || (word.length > 3 && check.includes(word))
+  return status + why.slice(status.length).replace(WORD, (word) => (isOfCheck(word) ? '***' : word))
+}
+
+const WORD = /[\p{L}\p{N}]+/gu
 
 /** `done` gets for each check why it failed, or an empty text. */
 export function tryChecks(
@@ -56,7 +73,7 @@ function runCommand(
     end(why)
   }
   const command = { path: '/bin/sh', args: ['-c', text], input: new Uint8Array(0) }
-  const stop = guests.run({ id, name }, command, (outcome) => finish(whyFailed(outcome)))
+  const stop = guests.run({ id, name }, command, (outcome) => finish(withoutCheck(whyFailed(outcome), text)))
   const timer = clock.after(TRY_MS, () => {
     stop()
     finish(`no answer within ${TRY_MS / 1_000} s`)

@@ -57,7 +57,7 @@ export class GuestAccess {
   readonly #ports: GuestAccessPorts
   readonly #tickets = new Map<string, { readonly visit: Visit; readonly untilMs: number }>()
   readonly #hubs = new Map<VmId, ConsoleHub>()
-  /** Commands that the journal names already, because they are run every few seconds. */
+  /** Commands whose run the journal has noted already, because they are run every few seconds. */
   readonly #noted = new Map<VmId, string>()
   #channels = 0
 
@@ -84,11 +84,11 @@ export class GuestAccess {
   /** For a move: tries each check once. `done` gets why it failed, or an empty text. */
   check(guest: Guest, checks: readonly string[], done: (results: string[]) => void): void {
     const { id, name } = guest
-    const commands = checks.filter(isCommand).join('; ')
-    if (commands !== '' && this.#noted.get(id) !== commands) {
+    const commands = checks.filter(isCommand)
+    if (commands.length > 0 && this.#noted.get(id) !== commands.join('\n')) {
       if (this.#noted.size >= GUESTS_NOTED_MAX) this.#noted.clear()
-      this.#noted.set(id, commands)
-      const text = `its move checks ${name} by ${commands.slice(0, 100)}`
+      this.#noted.set(id, commands.join('\n'))
+      const text = `the checks of a move run ${commands.length === 1 ? 'a command' : `${commands.length} commands`} in ${name}`
       this.#ports.events.record('guest-entered', { vm: id, name, text })
     }
     tryChecks(this.#ports, guest, checks, done)

@@ -16,7 +16,7 @@ import { type Arrival, judge, startWatch, type Watch } from '../../migration/mov
 import type { Context } from '../api/context.ts'
 import { type Call, refuse } from '../api/forwarding.ts'
 import type { JobView } from '../api/views.ts'
-import { TRY_MS } from '../guest-access/checks.ts'
+import { nameOfCheck, TRY_MS, withoutCheck } from '../guest-access/checks.ts'
 import { specOf } from '../vm/stored-spec.ts'
 import type { Surroundings } from './outcome.ts'
 
@@ -132,8 +132,12 @@ export class Checking {
     })
   }
 
-  #fail(failed: { readonly check: string; readonly why: string }): void {
-    this.#failed = failed
+  #fail({ check, why }: { readonly check: string; readonly why: string }): void {
+    // An older host hides nothing.
+    this.#failed = {
+      check: nameOfCheck(check, this.#order.checks.list.indexOf(check)),
+      why: withoutCheck(why, check),
+    }
     if (this.#order.checks.stays) return this.#finish(this.#order.host)
     this.phase = 'returning'
     this.#silentMs = this.#around.clock.nowMs()
@@ -221,5 +225,6 @@ const ENDS: ReadonlySet<string> = new Set<Failure['code']>([
   'NOT_FOUND',
   'ILLEGAL_STATE',
   'FORBIDDEN',
+  'GUESTS_CLOSED',
   'UNSUPPORTED',
 ])

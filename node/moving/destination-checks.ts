@@ -7,6 +7,7 @@ import type { PeerId } from '../../protocols/ids.ts'
 import type { Engine } from '../../protocols/move/messages.ts'
 import { failed, ok } from '../../protocols/outcome.ts'
 import type { Words } from '../../protocols/phrases.ts'
+import { takesChecks } from '../api/closed-guests.ts'
 import type { Context } from '../api/context.ts'
 import { atLeader, type Call } from '../api/forwarding.ts'
 import { learnAbilities } from '../api/host-abilities.ts'
@@ -36,7 +37,7 @@ export type HostQuestion = {
  * `whyCold`: why the guest has to be off during the move; empty when it can run meanwhile, absent without `engine`. `checks`: this host
  * knows `guest.check`, which earlier versions do not.
  */
-export type HostAnswer = { readonly whyCold?: string; readonly checks: true }
+export type HostAnswer = { readonly whyCold?: string; readonly checks: boolean }
 
 /** Hosts in one answer. */
 const REASONS_MAX = 64
@@ -88,7 +89,7 @@ export function checkOnHost(context: Context, { params, done }: Call<HostQuestio
   const { engine } = params
   if (why === undefined) {
     const cold = engine && { whyCold: whyCold(engine, ports.guestTransfer?.engine()) }
-    return done(ok({ ...cold, checks: true }))
+    return done(ok({ ...cold, checks: takesChecks(context, params.vm) }))
   }
   done(failed(refusedMove(spec.name, { host: nameOfPeer(context, self), why })))
 }

@@ -27,6 +27,7 @@ import { generationOf, onlyIn } from '../state/recovery.ts'
 import type { SiteVm } from '../state/site.ts'
 import type { PauseTerms, Sent } from '../vm/guest-transfer.ts'
 import { specOf } from '../vm/stored-spec.ts'
+import { nameOfCheck } from '../guest-access/checks.ts'
 import { Checking } from './checking.ts'
 import type { Carried } from '../images/link-speeds.ts'
 import { MoveFigures } from './move-figures.ts'
@@ -456,7 +457,9 @@ export class Outbound {
     if (checks === undefined || phase !== 'done' || source.wanted !== 'running')
       return finish(end, this.#host)
     jobs.progress(m, { ...figures, phase: 'checking' })
-    this.#check(checks, (failed, host) => finish(failed, host, { checked: checks.list.join(', ') }))
+    this.#check(checks, (failed, host) =>
+      finish(failed, host, { checked: checks.list.map(nameOfCheck).join(', ') }),
+    )
   }
 
   /** The rules of a move know no names of hosts. */

@@ -19,7 +19,7 @@ export type Target = {
   /** Why the guest has to be off during the move; empty when it can run meanwhile, undefined when that is not known yet. */
   readonly whyCold?: string | undefined
   /** Whether the host can tell if the VM does its work there. */
-  readonly checks?: true
+  readonly checks?: boolean
 }
 
 /** `done` with the host that the site chose; undefined if it chooses one when room is reserved. */

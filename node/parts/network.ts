@@ -1,6 +1,7 @@
 /** This peer among the peers of its mesh: which of them it knows, what they may ask and propose, and what it asks them. */
 import type { Failure } from '../../protocols/errors.ts'
 import type { Agreement } from '../agreement/agreement.ts'
+import { refusesEntry } from '../api/closed-guests.ts'
 import type { Context } from '../api/context.ts'
 import { handlers } from '../api/handlers.ts'
 import { Asking } from '../api/peer-requests.ts'
@@ -44,6 +45,7 @@ export class Network {
       withCurrentMesh: (run) =>
         withCurrent({ agreement: agreement(), asking: this.requests, ports }, ['mesh'], run),
       vmName: (vm) => agreement().site.state.vms[vm]?.name,
+      refusesEntry: (request) => refusesEntry(around.context(), request),
     }))
     this.requests = new Asking(
       ports.transport,

@@ -2,6 +2,7 @@
  * Operators at machines that are no peers: their tokens, their admission, and the list of them. The mesh's group decides, so an admitted
  * operator may use every peer.
  */
+import type { Failure } from '../../protocols/errors.ts'
 import { newUlid, type PeerId } from '../../protocols/ids.ts'
 import { encodeToken } from '../../protocols/join/token.ts'
 import { type Done, failed, ok } from '../../protocols/outcome.ts'
@@ -99,6 +100,8 @@ export type Operators = {
   /** Undefined for a stranger, and for one who was removed. */
   nameOf(id: PeerId): string | undefined
   login(id: PeerId, login: Login, done: Done<Welcome>): void
+  /** For guests that are closed to other sites (node/api/closed-guests.ts). */
+  refusesEntry?(id: PeerId, method: string, params: unknown): Failure | undefined
 }
 
 export function operatorsOf({ agreement, config, ports }: Context): Operators {

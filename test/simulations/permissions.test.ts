@@ -78,6 +78,7 @@ const FROM_ANYWHERE: Questions = {
   'vm.addresses': [NONE, 'NOT_FOUND'],
   'vm.move': [{ ...NONE, to: 'bb', mode: 'cold' }, 'NOT_FOUND'],
   'vm.forecast': [{ ...NONE, to: 'bb' }, 'NOT_FOUND'],
+  'vm.rehearse': [{ ...NONE, to: 'bb', checks: ['true'] }, 'NOT_FOUND'],
   'vm.set': [{ ...NONE, changes: { cpus: 2 } }, 'NOT_FOUND'],
   'host.abilities': [{}, 'ok'],
   'job.show': [{ name: 'none' }, 'NOT_FOUND'],

@@ -101,6 +101,7 @@ function questions(
     'vm.delete': { params: { name: `none-${n}` }, refused: ['NOT_FOUND'] },
     'vm.move': { params: { name: vm, to: 'nowhere' }, refused: ['NOT_FOUND'] },
     'vm.forecast': { params: { name: vm, to: 'nowhere' }, refused: ['NOT_FOUND'] },
+    'vm.rehearse': { params: { name: vm, to: 'nowhere' }, refused: ['NOT_FOUND'] },
     'vm.logs': { params: { name: vm } },
     'vm.console': { params: { name: vm } },
     'vm.screen': { params: { name: vm } },

@@ -43,6 +43,7 @@ export const GROUPS = {
     answer: snapshotView,
     kind: 'raft-snapshot',
     changes: false,
+    reaches: 'files',
     run: saveSnapshot,
   },
 } as const satisfies Rows

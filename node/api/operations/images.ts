@@ -46,6 +46,7 @@ export const IMAGES = {
     answer: job,
     kind: 'job-started',
     changes: true,
+    reaches: 'files',
     run: importImage,
   },
   'image.locations': {
@@ -83,6 +84,7 @@ export const IMAGES = {
     answer: job,
     kind: 'job-started',
     changes: true,
+    reaches: 'files',
     run: publishImage,
   },
   'image.unpublish': {
@@ -100,6 +102,7 @@ export const IMAGES = {
     answer: job,
     kind: 'job-started',
     changes: true,
+    reaches: 'files',
     run: exportImage,
   },
   'image.verify': { params: named, answer: job, kind: 'job-started', changes: true, run: verifyImage },

@@ -8,6 +8,9 @@ import type { Context } from '../context.ts'
 import type { Call } from '../forwarding.ts'
 import type { Askers } from '../request-permissions.ts'
 
+/** `guest`: it types, looks, runs a command or connects there. `files`: of the host, by a path that the request names. */
+export type Reach = 'guest' | 'serial-log' | 'files'
+
 type Facts = {
   readonly params: z.ZodType
   readonly answer: z.ZodType
@@ -17,6 +20,8 @@ type Facts = {
   readonly changes: boolean
   /** Its answer holds a secret: another peer that asks for it is named in the journal. */
   readonly secret?: true
+  /** What it can reach beyond the state of peers. That closes it to viewers (roles.ts), and a guest to other sites (closed-guests.ts). */
+  readonly reaches?: Reach
   /** Path under which the status endpoint serves it; reads only. */
   readonly path?: string
   /** Its parameters may follow the path, as `?limit=10`. */

@@ -22,6 +22,8 @@ export const VM_MACHINE = {
         .record(z.string().max(64), z.unknown())
         .describe('merge patch (RFC 7396) for the spec: null removes a key'),
       dryRun: z.boolean().default(false),
+      /** Between peers (older-peers.ts). */
+      intact: z.literal(true).optional(),
     }),
     answer: z.object({
       id: z.string(),

@@ -8,7 +8,8 @@ import { showPlan } from '../show.ts'
 import { moveForecast, vmView } from '../views.ts'
 import { createVm } from '../vm-creation.ts'
 import { deleteVm, showVmDetail, showVmUserData } from '../vm-handlers.ts'
-import { forecastMove, moveVm } from '../vm-move.ts'
+import { forecastWithoutChecks, rehearseMove } from '../vm-forecast.ts'
+import { moveVm } from '../vm-move.ts'
 import { bwlimit, checkTexts, job, named, onVm, nothing, vmById, type Rows } from './row.ts'
 
 const minuteOfDay = z
@@ -126,7 +127,19 @@ export const VMS = {
     askers: 'mesh',
     passed: vmById,
     foundIn: ['mesh', 'site'],
-    run: forecastMove,
+    run: forecastWithoutChecks,
+  },
+  /** A forecast that tries the checks too. */
+  'vm.rehearse': {
+    params: moveParams,
+    answer: moveForecast,
+    kind: 'move-forecast',
+    changes: false,
+    reaches: 'guest',
+    askers: 'mesh',
+    passed: vmById,
+    foundIn: ['mesh', 'site'],
+    run: rehearseMove,
   },
   'vm.plan': {
     params: nothing,

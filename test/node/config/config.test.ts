@@ -54,6 +54,7 @@ test('the defaults are valid', async (t) => {
     store: { quota: '80%', keyFiles: [], level: 3 },
     labels: {},
     bridges: [],
+    guestAccess: 'mesh',
     driver: 'auto',
     hostShutdown: { seconds: 180, kill: false },
     alerts: {

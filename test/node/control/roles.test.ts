@@ -42,6 +42,10 @@ test('a viewer is answered what changes nothing and is no secret', async (t) => 
     t.like(await client.ask(method, { name: 'web' }, 5_000), {
       failure: { code: 'ROLE_NEEDED', what: method },
     })
+  const checked = { name: 'web', to: 'hill', checks: ['id'] }
+  t.like(await client.ask('vm.forecast', checked, 5_000), {
+    failure: { code: 'ROLE_NEEDED', why: 'it leads into a guest' },
+  })
   t.like(await client.ask('vm.explode', {}, 5_000), { failure: { code: 'UNSUPPORTED' } })
   t.deepEqual(
     peer.asked.map(({ method }) => method),

@@ -27,7 +27,7 @@ for (const [to, mode, there] of [
     mesh.until('it is over', () => mesh.job('aa-1', job)?.state !== 'running', 60_000)
     const { code, error, result } = mesh.job('aa-1', job) ?? {}
     t.is(code, 'CHECK_FAILED')
-    t.is(error, `db failed the check ${CHECK} on ${there}: exit status 1. It is back on aa/aa-1`)
+    t.is(error, `db failed the check command 2 on ${there}: exit status 1. It is back on aa/aa-1`)
     t.is(result?.['to'], 'aa/aa-1')
     mesh.run(10_000)
     t.deepEqual(mesh.whereRuns(id), ['aa-1'])
@@ -47,7 +47,7 @@ test('a VM that works stays, and the job ends after a minute', (t) => {
   mesh.phaseIs('aa-1', job, 'checking')
   const ms = mesh.until('it is over', () => mesh.job('aa-1', job)?.state === 'done', 120_000)
   t.true(ms >= 59_000 && ms < 70_000, `${ms} ms`)
-  t.is(mesh.job('aa-1', job)?.result['checked'], 'true')
+  t.is(mesh.job('aa-1', job)?.result['checked'], 'command 1')
   t.deepEqual(mesh.whereRuns(id), ['bb-1'])
 })
 
@@ -85,7 +85,7 @@ test('a check that fails before the move refuses it', (t) => {
   mesh.host('aa-1').failing.add(CHECK)
   const outcome = mesh.answer('aa-1', 'vm.move', { name: 'db', to: 'bb-1', mode: 'auto', checks: [CHECK] })
   t.like(outcome, {
-    failure: { code: 'MOVE_REFUSED', why: `the check ${CHECK} fails on aa-1 already: exit status 1` },
+    failure: { code: 'MOVE_REFUSED', why: 'the check command 1 fails on aa-1 already: exit status 1' },
   })
   mesh.value('aa-1', 'vm.stop', { name: 'db', kill: false })
   const off = mesh.answer('aa-1', 'vm.move', { name: 'db', to: 'bb-1', mode: 'auto', checks: [CHECK] })

@@ -1,0 +1,65 @@
+/**
+ * `guestAccess: site`: the guests of this host are closed to other sites. The host refuses their requests that lead into a guest, and
+ * those that would hand a guest's disks and memory to a host which lets them in.
+ */
+import type { Failure } from '../../protocols/errors.ts'
+import type { PeerId, VmId } from '../../protocols/ids.ts'
+import { siteNamed } from '../state/mesh.ts'
+import type { Context } from './context.ts'
+import { findPeer } from './lookup.ts'
+import { isMethod, OPERATIONS } from './operations.ts'
+import { hasChecks } from './roles.ts'
+
+export type Asked = {
+  /** The peer that sent the request, or that admitted the operator who did. */
+  readonly from: PeerId
+  /** `from` has passed on the request of another peer, which may be of any site. */
+  readonly isPassedOn: boolean
+  readonly method: string
+  readonly params: unknown
+}
+
+export function refusesEntry(
+  context: Context,
+  { from, isPassedOn, method, params }: Asked,
+): Failure | undefined {
+  const { agreement, config } = context
+  if (config.guestAccess !== 'site') return undefined
+  const { peerName, site, siteName } = config.identity
+  // The mesh's log may not know the peer, as during a recovery.
+  const isOwn = (agreement.mesh.state.peers[from]?.site ?? (agreement.site.isMember(from) && site)) === site
+  const what = isOwn && !isPassedOn ? undefined : wayIn(context, method, params)
+  return what === undefined ? undefined : { code: 'GUESTS_CLOSED', what, host: peerName, site: siteName }
+}
+
+/** An operator at another machine belongs to the site of the peer that made its token. */
+export const refusesOperator =
+  (context: Context) =>
+  (id: PeerId, method: string, params: unknown): Failure | undefined => {
+    const from = context.agreement.mesh.state.operators?.[id]?.issuer ?? ''
+    return refusesEntry(context, { from, isPassedOn: false, method, params })
+  }
+
+/** Whether this host would try the checks of a move of that VM, which its source asks for. */
+export const takesChecks = ({ agreement, config }: Context, vm: VmId): boolean =>
+  config.guestAccess !== 'site' || agreement.site.state.vms[vm] !== undefined
+
+/** For people; undefined if the request leads into no guest. */
+function wayIn(context: Context, method: string, params: unknown): string | undefined {
+  if (hasChecks(params)) return '--check'
+  if (!isMethod(method)) return undefined
+  const { reaches } = OPERATIONS[method]
+  // It needs a ticket, and the request for that is checked.
+  if (method === 'guest.connect') return undefined
+  if (reaches === 'guest' || reaches === 'serial-log') return method.replace('.', ' ')
+  if (method !== 'vm.move' && method !== 'vm.forecast') return undefined
+  const { to } = { ...(params as object) } as { readonly to?: unknown }
+  return typeof to === 'string' && isThisSite(context, to) ? undefined : 'a move out of the site'
+}
+
+function isThisSite(context: Context, to: string): boolean {
+  if (to === 'auto') return true
+  const peer = findPeer(context, to)
+  const site = siteNamed(context.agreement.mesh.state, to)?.id ?? (peer.ok ? peer.value.siteId : undefined)
+  return site === context.config.identity.site
+}
