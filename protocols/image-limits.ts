@@ -214,22 +214,26 @@ export const DELTA_WINDOW_LOG_MAX = 25
 assert(2 ** DELTA_WINDOW_LOG_MAX > BATCH_BYTES_MAX + DICTIONARY_BYTES_MAX)
 /** Requests for blocks that a source works on; each holds a batch and a dictionary. */
 export const BLOCK_JOBS_MAX = 2
-/** Waiting requests; further ones are answered `plain`, which means whole chunks. */
-export const BLOCK_WAITING_MAX = 16
-/** Compressed blocks that wait for slow channels; beyond it whole chunks are sent. */
+/** Compressed blocks that wait for slow channels; beyond it further requests wait too. */
 export const BLOCK_UNSENT_BYTES_MAX = 32 * 1024 ** 2
+/** A source that works on a request for blocks says so this often: it may miss four turns before it counts as silent. */
+export const BLOCK_HEARTBEAT_MS = 2_000
+/** After this long at one request its work is taken to hang, and whole chunks are requested. An idle core needs half a second. */
+export const BLOCK_ANSWER_MS = 120_000
+/** Work on blocks that completes no chunk keeps a download alive this long: lists at both ends, fingerprints, a batch. */
+export const BLOCK_WORK_MS = 300_000
 /** Between checks for images without a block list. */
 export const LISTING_MS = 60_000
 /** Before an incomplete image is checked again. */
 export const LISTING_AGAIN_MS = 3_600_000
 /** Read to make a list: a tenth of one core; 1 GiB of content takes 15 s. */
 export const LISTING_BYTES_PER_SECOND = 32 * 1024 ** 2
-/** How long a download waits for the lists of recent images. */
+/** How long a forecast, or a download for a guest that is off, waits for the lists of recent images. */
 export const LISTING_PATIENCE_MS = 5_000
+/** The same for other downloads of some size: an idle host lists 10 GiB in this time. */
+export const LISTING_PATIENCE_MS_MAX = 60_000
 /** Fewest chunks that one of several sources sends as blocks. */
 export const LEND_CHUNKS_MIN = 64
-/** Chunks received as blocks before the gain is judged: 16 MiB. */
-export const WORTH_CHUNKS = 64
 /** Channels on which a source is asked for the cost of blocks; each holds a manifest. */
 export const COST_CHANNELS_MAX = 8
 /** Sent to measure the speed of a link: a twentieth of a second at 20 MiB/s. */

@@ -20,7 +20,7 @@ import {
 import type { CostAnswer } from '../../protocols/swarm/cost-messages.ts'
 import type { Transport } from '../../protocols/transport.ts'
 import type { Manifest } from '../../storage/images/manifest.ts'
-import { decodeSketch, type Sketch, sketchOf } from '../../storage/images/sketch.ts'
+import { decodeSketch, type Sketch } from '../../storage/images/sketch.ts'
 import { blocksOf, plannedOf, printsIn, windowFrom } from '../second-level/block-questions.ts'
 import { type BasePorts, Bases } from '../second-level/bases.ts'
 import type { Planned } from '../second-level/batch.ts'
@@ -80,7 +80,7 @@ class BlockCostEstimate {
     this.#ports = ports
     this.#manifest = manifest
     this.#channel = channel
-    this.#bases = new Bases(ports, manifest.image)
+    this.#bases = new Bases(ports, manifest)
   }
 
   /** `untilMs`: the deadline for fingerprints; the rest may take until the channel closes. */
@@ -127,7 +127,7 @@ class BlockCostEstimate {
       // It has no sketch of the image: one is made from the first fingerprints.
       if (answer.data.length === 0)
         return this.#print(first, (_, prints) =>
-          prints.length === 0 ? done(undefined) : this.#bases.find(sketchOf(...prints), done),
+          prints.length === 0 ? done(undefined) : this.#bases.findByPrints(prints, done),
         )
       let target: Sketch
       try {
@@ -202,7 +202,7 @@ class BlockCostEstimate {
     this.#bases.dictionary(batch, this.#manifest.chunkBytes, (dictionary) =>
       this.#channel.ask(blocksOf(batch, dictionary, { number: 0, level }), (answer) => {
         if (answer?.kind !== 'size') return done()
-        forecast.addMeasured(level, { bytes: answer.total, frameBytes: answer.frameBytes })
+        forecast.addMeasured(level, answer.total)
         this.#askSizes(forecast, done)
       }),
     )

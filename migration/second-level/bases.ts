@@ -7,15 +7,16 @@
  */
 import type { Clock } from '../../protocols/clock.ts'
 import type { ChunkId, ImageId } from '../../protocols/ids.ts'
-import { BASES_MAX, LISTING_PATIENCE_MS } from '../../protocols/limits.ts'
+import { BASES_MAX, LISTING_PATIENCE_MS, LISTING_PATIENCE_MS_MAX } from '../../protocols/limits.ts'
 import { failed, ok, type Done, type Outcome } from '../../protocols/outcome.ts'
 import { type BlockLists, LIST_PART_BLOCKS, nextListPart } from '../../storage/images/block-lists.ts'
 import type { BlockWork, StoredChunk } from '../../storage/images/block-work.ts'
 import type { ChunkStore, ManifestStore } from '../../storage/images/chunk-store.ts'
 import { BLOCK_BYTES } from '../../storage/images/fingerprint.ts'
 import { readableChunkAt, chunkCount, type Manifest } from '../../storage/images/manifest.ts'
-import { chooseBases, type Sketch } from '../../storage/images/sketch.ts'
+import { chooseBases, type Sketch, sketchOf } from '../../storage/images/sketch.ts'
 import { type BaseChunk, type Batch, dictionaryOf } from './batch.ts'
+import { findSimilar } from './similar-images.ts'
 import { type Copy, type Plan, planOf, seek, windowOf } from './wanted-blocks.ts'
 
 export type Blocks = {
@@ -37,12 +38,19 @@ const SAMPLES_MIN = 4
 /** Copies come in runs, from few chunks at a time. */
 const CACHE_BYTES = 8 * 1024 ** 2
 
-/** Content that a link of 25 Mbit/s carries as chunks. */
-const CONTENT_BYTES_PER_MS = 8 * 1024
+/** Content that a link carries as chunks, at 25 Mbit/s and at 1 Mbit/s. */
+const CONTENT_BYTES_PER_MS = { urgent: 8 * 1024, usual: 256 }
 
-/** A download waits no longer than it would take without the lists, and at most LISTING_PATIENCE_MS: else they would not save time. */
-export const listingPatienceMs = (bytes: number): number =>
-  Math.min(LISTING_PATIENCE_MS, bytes / CONTENT_BYTES_PER_MS)
+/**
+ * How long a download waits for block lists, at either end. Without them it sends several times the bytes, so the wait has room
+ * for a host that is busy. While a guest is off it waits no longer than the whole chunks would take.
+ */
+export const listingPatienceMs = (missingBytes: number, isUrgent: boolean): number =>
+  Math.ceil(
+    isUrgent
+      ? Math.min(LISTING_PATIENCE_MS, missingBytes / CONTENT_BYTES_PER_MS.urgent)
+      : Math.min(LISTING_PATIENCE_MS_MAX, LISTING_PATIENCE_MS + missingBytes / CONTENT_BYTES_PER_MS.usual),
+  )
 
 /** Waits for the block lists of new images, which may be the most similar ones. */
 export function afterListing(
@@ -51,28 +59,29 @@ export function afterListing(
   done: () => void,
   patienceMs = LISTING_PATIENCE_MS,
 ): void {
+  if (hurryLists === undefined) return done()
   let isDone = false
   const finish = (): void => {
     if (isDone) return
     isDone = true
+    timer.cancel()
     done()
   }
-  if (hurryLists === undefined) return finish()
+  const timer = clock.after(patienceMs, finish)
   hurryLists(finish)
-  clock.after(patienceMs, finish)
 }
 
 type Candidate = { readonly image: ImageId; readonly sketch: Sketch }
 
 export class Bases {
   readonly #ports: BasePorts
-  readonly #target: ImageId
+  readonly #target: Manifest
   #bases: readonly Manifest[] = []
   readonly #contents = new Map<string, Uint8Array>()
   #contentBytes = 0
   readonly #reading = new Map<string, Done<Uint8Array>[]>()
 
-  constructor(ports: BasePorts, target: ImageId) {
+  constructor(ports: BasePorts, target: Manifest) {
     this.#ports = ports
     this.#target = target
   }
@@ -82,18 +91,38 @@ export class Bases {
     return lists.list().some((image) => image !== target)
   }
 
-  /** Opens the most similar images, BASES_MAX at most; false when there are none. */
-  find(target: Sketch, done: (found: boolean) => void): void {
-    const images = this.#ports.lists.list().filter((image) => image !== this.#target)
-    if (target.fingerprints.length < SAMPLES_MIN && images.length <= BASES_MAX)
-      return this.#open(images, done)
+  /** Opens the images that are most similar by a sketch of the whole target, BASES_MAX at most; false when there are none. */
+  find(sketch: Sketch, done: (found: boolean) => void): void {
+    this.#choose(sketch, (chosen) => this.#open(chosen, done))
+  }
+
+  /**
+   * The same from the fingerprints of some missing chunks, for a source that has no sketch. All of them may be new, so an
+   * earlier version of the disk is a base in any case.
+   */
+  findByPrints(prints: readonly Uint8Array[], done: (found: boolean) => void): void {
+    findSimilar(this.#ports.manifests, this.#target, this.#others(), (similar) =>
+      this.#choose(sketchOf(...prints), (chosen) => {
+        const images = new Set(similar === undefined ? chosen : [similar.image, ...chosen])
+        this.#open([...images].slice(0, BASES_MAX), done)
+      }),
+    )
+  }
+
+  #others(): ImageId[] {
+    return this.#ports.lists.list().filter((image) => image !== this.#target.image)
+  }
+
+  #choose(target: Sketch, done: (chosen: readonly ImageId[]) => void): void {
+    const images = this.#others()
+    if (target.fingerprints.length < SAMPLES_MIN && images.length <= BASES_MAX) return done(images)
     let best: Candidate[] = []
     const next = (at: number, candidates: Candidate[]): void => {
       const image = images[at]
       if (image === undefined || candidates.length >= best.length + CANDIDATES_MAX) {
         const chosen = chooseBases(target, candidates)
         best = chosen.map((name) => candidates.find((each) => each.image === name) as Candidate)
-        if (image === undefined) return this.#open(chosen, done)
+        if (image === undefined) return done(chosen)
         candidates = [...best]
       }
       this.#ports.lists.sketch(image, (readCopy) =>

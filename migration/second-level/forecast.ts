@@ -9,13 +9,9 @@
  * two batches were useless.
  */
 import { SWARM_PART_BYTES } from '../../protocols/limits.ts'
-import { blockCount, FINGERPRINT_BYTES } from '../../storage/images/fingerprint.ts'
 import { type Batch, batchesOf, type Planned } from './batch.ts'
 import { literalBytes } from './delta.ts'
-import { type Gain, type Method, methodOf, RATE_BYTES_MIN, Savings } from './cost-benefit.ts'
-
-/** Size of a compressed batch, and of its chunks as stored frames. */
-export type Size = { readonly bytes: number; readonly frameBytes: number }
+import { type Method, methodOf, RATE_BYTES_MIN } from './cost-benefit.ts'
 
 export type Crossing = {
   /** Chunks that come by blocks, and their content; all others come whole. */
@@ -33,7 +29,6 @@ export type Crossing = {
  * Batches that are requested when a download changes to whole chunks: one is in flight, the other is being compressed.
  */
 const USELESS_BATCHES = 2
-const NO_GAIN: Gain = { chunks: 0, wireBytes: 0, frameBytes: 0 }
 const NONE: Crossing = { chunks: 0, contentBytes: 0, deltaBytes: 0, guessed: 0, atMost: 0 }
 
 export class Forecast {
@@ -41,7 +36,7 @@ export class Forecast {
   readonly #bytesPerS: number
   readonly #standsFor: number
   readonly #waiting: Batch[]
-  readonly #measured: { readonly batch: Batch; readonly level: number; readonly size: Size }[] = []
+  readonly #measured: { readonly batch: Batch; readonly level: number; readonly bytes: number }[] = []
   /** Bytes that have shown the link's rate when the next batch is requested; the last batch is still in flight then. */
   #rateBytes = 0
   #inFlightBytes = 0
@@ -64,18 +59,18 @@ export class Forecast {
     return method.kind === 'frames' || batch === undefined ? undefined : { batch, level: method.level }
   }
 
-  /** The size of the batch that `next` returned. */
-  addMeasured(level: number, size: Size): void {
+  /** The compressed size of the batch that `next` returned. */
+  addMeasured(level: number, bytes: number): void {
     const batch = this.#waiting.shift() as Batch
-    this.#measured.push({ batch, level, size })
+    this.#measured.push({ batch, level, bytes })
     this.#rateBytes += this.#inFlightBytes
-    this.#inFlightBytes = Math.max(0, size.bytes - SWARM_PART_BYTES)
+    this.#inFlightBytes = Math.max(0, bytes - SWARM_PART_BYTES)
   }
 
   /** The prediction from what is measured so far. */
   crossing(): Crossing {
     const method = this.#method()
-    const bytes = sum(this.#measured, ({ size }) => size.bytes)
+    const bytes = sum(this.#measured, (each) => each.bytes)
     const here = this.#chunks.filter(({ chunkBytes, plan }) => literalBytes(plan.lacking, chunkBytes) === 0)
     const all = contentOf(this.#chunks)
     const times = (value: number): number => Math.round(value * this.#standsFor)
@@ -89,28 +84,19 @@ export class Forecast {
     if (this.#measured.length === 0 && this.#waiting.length > 0) return { ...NONE, atMost: times(all.chunks) }
     // The batches to come are compressed with the same level as the last ones.
     const alike = this.#measured.filter(({ level }) => level === this.#measured.at(-1)?.level)
-    const share = sum(alike, ({ size }) => size.bytes) / sum(alike, ({ batch }) => batch.literalBytes)
+    const share = sum(alike, (each) => each.bytes) / sum(alike, ({ batch }) => batch.literalBytes)
     const left = sum(this.#waiting, ({ literalBytes: literals }) => literals)
-    const crossing = {
+    return {
       chunks: times(all.chunks),
       contentBytes: times(all.contentBytes),
       deltaBytes: times(bytes + (left === 0 ? 0 : left * share)),
       guessed: times(all.chunks) - known,
       atMost: 0,
     }
-    return this.#isWorth(crossing) ? crossing : NONE
-  }
-
-  #isWorth({ chunks, contentBytes, deltaBytes }: Crossing): boolean {
-    const savings = new Savings()
-    for (const { batch, size } of this.#measured)
-      savings.addFrames(size.frameBytes, contentOf(batch.chunks).contentBytes)
-    const wireBytes = deltaBytes + blockCount(contentBytes) * FINGERPRINT_BYTES
-    return methodOf(0, { chunks, wireBytes, frameBytes: savings.frameBytes(contentBytes) }).kind === 'blocks'
   }
 
   #method(): Method {
-    return methodOf(this.#rateBytes < RATE_BYTES_MIN ? 0 : this.#bytesPerS, NO_GAIN)
+    return methodOf(this.#rateBytes < RATE_BYTES_MIN ? 0 : this.#bytesPerS)
   }
 }
 

@@ -28,14 +28,11 @@ import {
   nextReadable,
   readableChunkAt,
 } from '../../storage/images/manifest.ts'
+import { findSimilar } from './similar-images.ts'
 
 /** Enough to keep both cores busy while frames are read. */
 const LISTING_AT_ONCE = 4
 
-/** Listed images that are compared with a new one. */
-const COMPARED_MAX = 64
-/** Chunks compared, spread over the disk. */
-const SAMPLES = 64
 /** Chunks whose fingerprints are copied at once: 256 KiB of a list. */
 const COPIED_CHUNKS = 512
 
@@ -107,23 +104,11 @@ export class ListUpkeep {
     }
     manifests.get(next, (outcome) => {
       if (!outcome.ok || outcome.value.bytes > BLOCK_LIST_BLOCKS_MAX * BLOCK_BYTES) finish(false)
-      else this.#findSimilar(outcome.value, (similar) => this.#makeList(outcome.value, similar, finish))
+      else
+        findSimilar(manifests, outcome.value, [...listed], (similar) =>
+          this.#makeList(outcome.value, similar, finish),
+        )
     })
-  }
-
-  /** A listed image that has more than half of its chunks at the same places. */
-  #findSimilar(manifest: Manifest, done: (similar: Manifest | undefined) => void): void {
-    const { lists, manifests } = this.#ports
-    const listed = lists.list().slice(0, COMPARED_MAX)
-    const next = (at: number): void => {
-      const image = listed[at]
-      if (image === undefined) return done(undefined)
-      manifests.get(image, (found) => {
-        if (found.ok && isSimilar(manifest, found.value)) done(found.value)
-        else next(at + 1)
-      })
-    }
-    next(0)
   }
 
   #makeList(manifest: Manifest, similar: Manifest | undefined, done: (listed: boolean) => void): void {
@@ -195,23 +180,9 @@ export class ListUpkeep {
   }
 }
 
-function isSimilar(manifest: Manifest, other: Manifest): boolean {
-  if (manifest.bytes !== other.bytes || manifest.chunkBytes !== other.chunkBytes) return false
-  const step = Math.max(1, Math.floor(chunkCount(manifest) / SAMPLES))
-  let shared = 0
-  let samples = 0
-  for (let index = 0; index < chunkCount(manifest); index += step) {
-    const id = readableChunkAt(manifest, index)
-    if (id === undefined) continue
-    samples++
-    if (id === readableChunkAt(other, index)) shared++
-  }
-  return shared > samples / 2
-}
-
 /** Chunks from `first` on that both images have at the same place, without zeros. */
 function sharedChunks(manifest: Manifest, other: Manifest, first: number): number[] {
-  const end = Math.min(first + COPIED_CHUNKS, chunkCount(manifest))
+  const end = Math.min(first + COPIED_CHUNKS, chunkCount(manifest), chunkCount(other))
   const shared: number[] = []
   for (let index = first; index < end; index++) {
     const id = readableChunkAt(manifest, index)

@@ -9,24 +9,35 @@
  * Fingerprints of the next chunks are requested while blocks are in flight, and the next batch when the first part of
  * the previous one arrives: the source compresses one batch while it sends another.
  *
- * Invariants: every chunk is assembled or returned, at most SOURCE_SILENT_MS after the last step that its source took
- * part in; a source gets requests only after it announced `blocks`; an answer to no request counts for nothing, or ends
- * its channel. Bounds for each
- * source: PRINTS_CHUNKS_MAX chunks printed and as many planned, two batches in progress, one of them being read.
+ * The load of either end must not change the bytes, so a source that is slow keeps sending blocks. While it owes an answer:
+ *
+ *   nothing arrives for SOURCE_SILENT_MS   it is disconnected; other sources take its chunks, or it does when it is back
+ *   only heartbeats for BLOCK_ANSWER_MS    its work hangs: whole chunks
+ *   an older source, without heartbeats    whole chunks after SOURCE_SILENT_MS
+ *
+ * Invariants: a source gets requests only after it announced `blocks`; an answer to no request counts for nothing, or ends
+ * its channel. Bounds for each source: PRINTS_CHUNKS_MAX chunks printed and as many planned, two batches in progress, one
+ * of them being read.
  */
 import type { Clock } from '../../protocols/clock.ts'
 import type { PeerId } from '../../protocols/ids.ts'
-import { LEND_CHUNKS_MIN, PRINTS_CHUNKS_MAX, SOURCE_SILENT_MS } from '../../protocols/limits.ts'
+import {
+  BLOCK_ANSWER_MS,
+  LEND_CHUNKS_MIN,
+  PICK_MS,
+  PRINTS_CHUNKS_MAX,
+  SOURCE_SILENT_MS,
+} from '../../protocols/limits.ts'
 import type { BlockAnswer, BlockRequest } from '../../protocols/swarm/block-messages.ts'
-import { readableChunkAt, chunkLength, type Manifest } from '../../storage/images/manifest.ts'
-import { decodeSketch, type Sketch, sketchOf } from '../../storage/images/sketch.ts'
+import { readableChunkAt, type Manifest } from '../../storage/images/manifest.ts'
+import { decodeSketch, type Sketch } from '../../storage/images/sketch.ts'
 import { blocksOf, plannedOf, printBytes, printsIn, windowFrom } from '../second-level/block-questions.ts'
 import { ChunkAssembly } from '../second-level/chunk-assembly.ts'
-import { type BasePorts, Bases, afterListing, listingPatienceMs } from '../second-level/bases.ts'
+import { type BasePorts, Bases, afterListing } from '../second-level/bases.ts'
 import { type Batch, batchesOf, type Planned } from '../second-level/batch.ts'
 import { Delivery } from '../second-level/delivery.ts'
 import { literalBytes } from '../second-level/delta.ts'
-import { type Method, methodOf, LinkRate, RATE_BYTES_MIN, Savings } from '../second-level/cost-benefit.ts'
+import { type Method, methodOf, LinkRate, RATE_BYTES_MIN } from '../second-level/cost-benefit.ts'
 
 type Callbacks = {
   send(peer: PeerId, request: BlockRequest): void
@@ -35,8 +46,10 @@ type Callbacks = {
   /** `wireBytes`: bytes received for the chunk; the rest of it was here. */
   assembled(peer: PeerId, index: number, frame: Uint8Array, wireBytes: number): void
   returned(peer: PeerId, indexes: readonly number[], wholeOnly: boolean): void
-  /** Chunks of this source came a step further. A busy source may need longer for all steps than a download may stall. */
+  /** Chunks of this source are being worked on. A busy peer may need longer for one than a download may stall. */
   advanced(peer: PeerId): void
+  /** The source may be dead. */
+  silent(peer: PeerId): void
   /** The source broke the protocol. */
   ban(peer: PeerId, why: string): void
 }
@@ -59,7 +72,12 @@ type BlockSource = {
   readonly planned: Map<number, number>
   batchCount: number
   readonly rate: LinkRate
+  assembledCount: number
+  failedCount: number
+  readonly hasHeartbeat: boolean
+  /** When it last sent a part of an answer, or owed none; and when it last sent anything. */
   advancedMs: number
+  heardMs: number
 }
 
 export class BlockFetch {
@@ -76,33 +94,38 @@ export class BlockFetch {
     readonly indexes: readonly number[]
     readonly prints: Uint8Array[]
   }[] = []
-  readonly #savings = new Savings()
+  #sketchFrom: BlockSource | undefined
+  readonly #patienceMs: number
+  /** The last tick, and for how long this process stood still before it. */
+  #tick: { readonly atMs: number; readonly lateMs: number }
   /** Bytes of blocks that this peer held already. */
   matchedBytes = 0
   #closed = false
 
-  /** @param missingBytes Content of the chunks that are not here. */
+  /** @param patienceMs How long each end may take to make missing block lists. */
   constructor(
     manifest: Manifest,
-    missingBytes: number,
+    patienceMs: number,
     ports: BasePorts & { readonly clock: Clock },
     callbacks: Callbacks,
   ) {
     this.#manifest = manifest
     this.#ports = ports
     this.#callbacks = callbacks
-    this.#bases = new Bases(ports, manifest.image)
+    this.#bases = new Bases(ports, manifest)
+    this.#patienceMs = patienceMs
+    this.#tick = { atMs: ports.clock.nowMs(), lateMs: 0 }
     const listed = (): void => {
       if (this.#closed) return
       this.#search = Bases.haveLists(ports, manifest.image) ? 'none' : 'nothing'
       if (this.#search === 'none') this.#requestSketch()
       else this.#stopAll()
     }
-    afterListing(ports, ports.clock, listed, listingPatienceMs(missingBytes))
+    afterListing(ports, ports.clock, listed, patienceMs)
   }
 
   /** Adds a source of another site that can send blocks. */
-  join(peer: PeerId): void {
+  join(peer: PeerId, hasHeartbeat: boolean): void {
     if (this.#search === 'nothing' || this.#sources.has(peer)) return
     const source: BlockSource = {
       peer,
@@ -123,18 +146,21 @@ export class BlockFetch {
       planned: new Map(),
       batchCount: 0,
       rate: new LinkRate(),
+      assembledCount: 0,
+      failedCount: 0,
+      hasHeartbeat,
       advancedMs: this.#nowMs(),
+      heardMs: this.#nowMs(),
     }
     this.#sources.set(peer, source)
     if (this.#search === 'none') this.#requestSketch()
-    // Enough for a first estimate of whether more is worth it.
+    // A small first batch arrives soon, and shows the link's rate.
     this.#callbacks.setCapacity(peer, LEND_CHUNKS_MIN)
   }
 
   fetch(peer: PeerId, indexes: readonly number[]): void {
     const source = this.#sources.get(peer)
     if (source === undefined) return this.#callbacks.returned(peer, indexes, false)
-    if (isIdle(source)) source.advancedMs = this.#nowMs()
     for (const index of indexes) source.waiting.add(index)
     this.#requestPrints(source)
   }
@@ -145,16 +171,36 @@ export class BlockFetch {
     if (source !== undefined) this.#remove(source)
   }
 
-  tick(nowMs: number): void {
-    for (const source of this.#sources.values())
-      if (isAwaited(source) && nowMs - source.advancedMs > SOURCE_SILENT_MS) this.#stop(source)
+  /** @param receivingFrom Sources that are in the middle of a long message. */
+  tick(nowMs: number, receivingFrom: ReadonlySet<PeerId>): void {
+    const lateMs = Math.max(0, nowMs - this.#tick.atMs - PICK_MS)
+    this.#tick = { atMs: nowMs, lateMs }
+    for (const source of this.#sources.values()) {
+      // While this process stood still it could hear nothing.
+      source.heardMs = Math.min(nowMs, source.heardMs + lateMs)
+      source.advancedMs = Math.min(nowMs, source.advancedMs + lateMs)
+      if (!this.#owes(source) || receivingFrom.has(source.peer)) this.#advance(source)
+      else if (nowMs - source.advancedMs > (source.hasHeartbeat ? BLOCK_ANSWER_MS : SOURCE_SILENT_MS))
+        this.#stop(source)
+      else if (nowMs - source.heardMs > SOURCE_SILENT_MS) this.#callbacks.silent(source.peer)
+    }
   }
 
-  receive(peer: PeerId, message: Exclude<BlockAnswer, { kind: 'blocks' }>): void {
+  #owes(source: BlockSource): boolean {
+    const isAsked = this.#search === 'asked' && this.#sketchFrom === source
+    return (
+      isAsked || source.printing.length > 0 || source.deliveries.some(({ delivery }) => !delivery.isWhole)
+    )
+  }
+
+  receive(peer: PeerId, message: BlockAnswer): void {
     const source = this.#sources.get(peer)
     // Answers to earlier requests may still arrive after the source was stopped.
     if (source === undefined) return
     switch (message.kind) {
+      case 'blocks':
+        source.heardMs = this.#nowMs()
+        return this.#callbacks.advanced(peer)
       case 'sketch':
         return this.#receiveSketch(source, message.data)
       case 'prints':
@@ -176,7 +222,9 @@ export class BlockFetch {
   #requestSketch(): void {
     const [source] = this.#sources.values()
     this.#search = source === undefined ? 'none' : 'asked'
-    if (source !== undefined) this.#callbacks.send(source.peer, { kind: 'sketch-of' })
+    this.#sketchFrom = source
+    if (source !== undefined)
+      this.#callbacks.send(source.peer, { kind: 'sketch-of', patienceMs: this.#patienceMs })
   }
 
   #receiveSketch(source: BlockSource, data: Uint8Array): void {
@@ -189,21 +237,27 @@ export class BlockFetch {
       return this.#ban(source, 'an invalid sketch')
     }
     if (target !== undefined) return this.#findBases(target)
-    // The source has no block list of the image: make the sketch from the first fingerprints.
+    // The source has no block list of the image.
     this.#search = 'unsketched'
-    const prints = this.#printsWaiting.flatMap((each) => each.prints)
-    if (prints.length > 0) this.#findBases(sketchOf(...prints))
+    if (this.#printsWaiting.length > 0) this.#findBases()
   }
 
-  #findBases(target: Sketch): void {
+  /** Without a sketch of the image, by the fingerprints that wait. */
+  #findBases(sketch?: Sketch): void {
     this.#search = 'searching'
-    this.#bases.find(target, (found) => {
+    const done = (found: boolean): void => {
       if (this.#closed) return
       this.#search = found ? 'found' : 'nothing'
       const waiting = this.#printsWaiting.splice(0)
       if (found) for (const each of waiting) this.#plan(each.source, each.indexes, each.prints)
       else this.#stopAll()
-    })
+    }
+    if (sketch !== undefined) this.#bases.find(sketch, done)
+    else
+      this.#bases.findByPrints(
+        this.#printsWaiting.flatMap(({ prints }) => prints),
+        done,
+      )
   }
 
   // Fingerprints ---------------------------------------------------------------------------------------------------
@@ -230,7 +284,7 @@ export class BlockFetch {
     source.planning = indexes
     if (this.#search === 'found') return this.#plan(source, indexes, prints)
     this.#printsWaiting.push({ source, indexes, prints })
-    if (this.#search === 'unsketched') this.#findBases(sketchOf(...prints))
+    if (this.#search === 'unsketched') this.#findBases()
   }
 
   #plan(source: BlockSource, indexes: readonly number[], prints: readonly Uint8Array[]): void {
@@ -238,7 +292,6 @@ export class BlockFetch {
     this.#bases.plan(prints, (plans) => {
       if (!this.#has(source)) return
       source.planning = []
-      this.#advance(source)
       this.#addPlanned(source, plannedOf(this.#manifest, indexes, plans))
     })
   }
@@ -277,7 +330,6 @@ export class BlockFetch {
           code === 'FRAME_INVALID' ? this.#ban(source, 'an invalid delta') : this.#stop(source),
       })
       deliveries.push({ number, delivery })
-      this.#advance(source)
       this.#callbacks.send(source.peer, blocksOf(batch, dictionary, { number, level: method.level }))
     })
   }
@@ -286,10 +338,10 @@ export class BlockFetch {
     const current = source.deliveries.find(({ delivery }) => !delivery.isWhole)
     if (current?.number !== message.batch) return this.#ban(source, 'a delta that was not asked for')
     const { batch } = current.delivery
-    source.rate.addPart(message.at === 0, message.data.length, this.#nowMs())
+    const sinceTickMs = this.#nowMs() - this.#tick.atMs
+    const stalledMs = sinceTickMs > PICK_MS ? sinceTickMs - PICK_MS : this.#tick.lateMs
+    source.rate.addPart(message.at === 0, message.data.length, this.#nowMs(), stalledMs)
     if (message.at === 0) {
-      const content = batch.chunks.reduce((sum, { chunkBytes }) => sum + chunkBytes, 0)
-      this.#savings.addFrames(message.frameBytes, content)
       for (const { index, chunkBytes, plan } of batch.chunks) {
         const part = literalBytes(plan.lacking, chunkBytes) / batch.literalBytes
         source.planned.set(index, (source.planned.get(index) ?? 0) + Math.round(part * message.total))
@@ -313,32 +365,22 @@ export class BlockFetch {
     if (!this.#has(source)) return
     const wireBytes = source.planned.get(index) ?? 0
     this.matchedBytes += chunkBytes - literalBytes(plan.lacking, chunkBytes)
-    this.#finishChunk(source, index, wireBytes)
+    source.planned.delete(index)
     this.#callbacks.assembled(source.peer, index, frame, wireBytes)
-    this.#fetchMore(source)
+    // The first chunks show that the source can send blocks.
+    if (++source.assembledCount === LEND_CHUNKS_MIN / 2 && this.#has(source))
+      this.#callbacks.setCapacity(source.peer, 2 * PRINTS_CHUNKS_MAX)
   }
 
   /** The chunk is fetched whole. The source is to blame only if no block of a base was part of it. */
-  #assemblyFailed(source: BlockSource, { index, chunkBytes, plan }: Planned, wrong: boolean): void {
+  #assemblyFailed(source: BlockSource, { index, plan }: Planned, wrong: boolean): void {
     if (!this.#has(source)) return
     if (wrong && plan.copies.length === 0)
       return this.#ban(source, `chunk ${index} is not what its name says`)
-    this.#finishChunk(source, index, (source.planned.get(index) ?? 0) + this.#savings.frameBytes(chunkBytes))
-    this.#callbacks.returned(source.peer, [index], true)
-    this.#fetchMore(source)
-  }
-
-  #finishChunk(source: BlockSource, index: number, wireBytes: number): void {
-    this.#advance(source)
     source.planned.delete(index)
-    this.#savings.addChunk(chunkLength(this.#manifest, index), wireBytes)
-  }
-
-  /** Fetches more chunks by blocks if the first ones show that it saves time. */
-  #fetchMore(source: BlockSource): void {
-    if (this.#savings.gain.chunks < LEND_CHUNKS_MIN / 2 || !this.#has(source)) return
-    if (this.#method(source).kind === 'frames') this.#stop(source)
-    else this.#callbacks.setCapacity(source.peer, 2 * PRINTS_CHUNKS_MAX)
+    this.#callbacks.returned(source.peer, [index], true)
+    // Its fingerprints or a base are damaged, and each such chunk crosses twice.
+    if (++source.failedCount > Math.max(LEND_CHUNKS_MIN / 2, source.assembledCount)) this.#stop(source)
   }
 
   #receivePlain(source: BlockSource, indexes: readonly number[]): void {
@@ -369,12 +411,12 @@ export class BlockFetch {
   }
 
   #advance(source: BlockSource): void {
-    source.advancedMs = this.#nowMs()
+    source.advancedMs = source.heardMs = this.#nowMs()
     this.#callbacks.advanced(source.peer)
   }
 
   #method({ rate }: BlockSource): Method {
-    return methodOf(rate.bytesPerS(RATE_BYTES_MIN), this.#savings.gain)
+    return methodOf(rate.bytesPerS(RATE_BYTES_MIN))
   }
 
   #stopAll(): void {
@@ -394,7 +436,7 @@ export class BlockFetch {
   #remove(source: BlockSource): void {
     this.#sources.delete(source.peer)
     for (const { delivery } of source.deliveries) delivery.close()
-    if (this.#search === 'asked' && !this.#closed) this.#requestSketch()
+    if (this.#search === 'asked' && this.#sketchFrom === source && !this.#closed) this.#requestSketch()
   }
 
   #ban(source: BlockSource, why: string): void {
@@ -406,9 +448,3 @@ export class BlockFetch {
     return this.#ports.clock.nowMs()
   }
 }
-
-const isIdle = ({ waiting, printing, planning, planned }: BlockSource): boolean =>
-  waiting.size + printing.length + planning.length + planned.size === 0
-
-/** Whether the source owes an answer, or this peer works on what it sent. */
-const isAwaited = (source: BlockSource): boolean => !isIdle(source)

@@ -2,19 +2,25 @@
  * Answers requests for blocks (docs/decisions/0013): a sketch of an image, fingerprints of chunks, deltas.
  *
  *   request ──▶ checked ──▶ queued ──▶ in progress ──▶ answered
- *                  └── queue full, or a chunk is missing here ──▶ `plain`: the chunks must be fetched whole
+ *                  └── a chunk is missing here ──▶ `plain`: the chunks must be fetched whole
  *
- * Fingerprints come from the image's block list, or from its chunks while the list is not written yet.
+ * Fingerprints come from the image's block list, or from its chunks while the list is not written yet. A sketch needs the
+ * list, and waits for it as long as the request allows.
  *
- * Bounds: BLOCK_JOBS_MAX requests in progress, one of each channel; BLOCK_WAITING_MAX queued, two of each channel. A
+ * Load delays an answer, and never changes it. Meanwhile the downloader gets a heartbeat, which tells a busy source from a
+ * dead one.
+ *
+ * Bounds: BLOCK_JOBS_MAX requests in progress, one of each channel; two of each channel queued, and one that waits for a list. A
  * request holds its literals and its dictionary in memory. BLOCK_UNSENT_BYTES_MAX of deltas wait for slow channels.
  */
+import type { Clock } from '../../protocols/clock.ts'
 import type { ChunkId, ImageId } from '../../protocols/ids.ts'
 import {
   BATCH_BYTES_MAX,
+  BLOCK_HEARTBEAT_MS,
   BLOCK_JOBS_MAX,
   BLOCK_UNSENT_BYTES_MAX,
-  BLOCK_WAITING_MAX,
+  LISTING_PATIENCE_MS_MAX,
   SWARM_PART_BYTES,
   WINDOW_BLOCKS_MAX,
 } from '../../protocols/limits.ts'
@@ -25,7 +31,7 @@ import type { StoredChunk } from '../../storage/images/block-work.ts'
 import { BLOCK_BYTES, blockCount, FINGERPRINT_BYTES } from '../../storage/images/fingerprint.ts'
 import { chunkLength, HASH_BYTES, type Manifest } from '../../storage/images/manifest.ts'
 import { encodeSketch } from '../../storage/images/sketch.ts'
-import type { BasePorts } from '../second-level/bases.ts'
+import { afterListing, type BasePorts } from '../second-level/bases.ts'
 import { literalBytes, literalsOf } from '../second-level/delta.ts'
 import type { Outbox } from './outbox.ts'
 
@@ -48,13 +54,18 @@ type Job = { readonly client: BlockClient; readonly request: BlockRequest }
 /** A chunk whose blocks are requested. */
 type RequestedChunk = { readonly index: number; readonly id: ChunkId; readonly bytes: number }
 
-export class BlockServer {
-  readonly #ports: BasePorts
-  readonly #waiting: Job[] = []
-  readonly #working = new Set<BlockClient>()
-  #unsentBytes = 0
+type Ports = BasePorts & { readonly clock: Clock }
 
-  constructor(ports: BasePorts) {
+export class BlockServer {
+  readonly #ports: Ports
+  #waiting: Job[] = []
+  readonly #working = new Set<BlockClient>()
+  /** Channels whose request for a sketch waits for a list. */
+  readonly #listing = new Set<BlockClient>()
+  readonly #unsentBytes = new Map<BlockClient, number>()
+  #isBeating = false
+
+  constructor(ports: Ports) {
     this.#ports = ports
   }
 
@@ -64,19 +75,51 @@ export class BlockServer {
     if (manifest === undefined) return 'blocks of no image'
     const fault = request.kind === 'sketch-of' ? undefined : faultOf(manifest, request)
     if (fault !== undefined) return fault
-    const queued = this.#waiting.filter((job) => job.client === client).length
-    if (queued >= 2 || this.#waiting.length >= BLOCK_WAITING_MAX) refuse({ client, request })
-    else this.#waiting.push({ client, request })
-    this.#startJobs()
+    const { clock, lists } = this.#ports
+    const patienceMs = request.kind === 'sketch-of' ? (request.patienceMs ?? 0) : 0
+    if (patienceMs > 0 && !this.#listing.has(client) && !lists.list().includes(manifest.image)) {
+      this.#listing.add(client)
+      const listed = (): void => {
+        this.#listing.delete(client)
+        this.#queue({ client, request })
+      }
+      afterListing(this.#ports, clock, listed, Math.min(patienceMs, LISTING_PATIENCE_MS_MAX))
+    } else this.#queue({ client, request })
+    this.#beat()
     return undefined
   }
 
+  #queue(job: Job): void {
+    if (this.#waiting.filter(({ client }) => client === job.client).length >= 2) refuse(job)
+    else this.#waiting.push(job)
+    this.#startJobs()
+  }
+
+  #beat(): void {
+    if (this.#isBeating) return
+    this.#isBeating = true
+    this.#ports.clock.after(BLOCK_HEARTBEAT_MS, () => {
+      this.#isBeating = false
+      // A channel that has closed may have made room.
+      this.#startJobs()
+      const clients = [...this.#listing, ...this.#working, ...this.#waiting.map(({ client }) => client)]
+      const open = new Set(clients.filter(({ closed }) => !closed))
+      for (const { outbox, reportSize } of open)
+        if (reportSize === undefined && !outbox.isFull)
+          outbox.send(encode({ kind: 'blocks', heartbeat: true }))
+      if (open.size > 0) this.#beat()
+    })
+  }
+
   #startJobs(): void {
+    this.#waiting = this.#waiting.filter(({ client }) => !client.closed)
     while (this.#working.size < BLOCK_JOBS_MAX) {
-      const at = this.#waiting.findIndex(({ client }) => !this.#working.has(client))
+      const hasRoom = this.#allUnsentBytes() <= BLOCK_UNSENT_BYTES_MAX
+      const at = this.#waiting.findIndex(
+        ({ client, request }) => !this.#working.has(client) && (hasRoom || request.kind !== 'blocks-of'),
+      )
       const [job] = at < 0 ? [] : this.#waiting.splice(at, 1)
       if (job === undefined) return
-      if (job.client.closed) continue
       this.#working.add(job.client)
       this.#answer(job, (isAnswered) => {
         this.#working.delete(job.client)
@@ -84,6 +127,17 @@ export class BlockServer {
         this.#startJobs()
       })
     }
+  }
+
+  /** A closed channel never takes the rest of its frames. */
+  #allUnsentBytes(): number {
+    for (const [client, bytes] of this.#unsentBytes)
+      if (client.closed || bytes === 0) this.#unsentBytes.delete(client)
+    return [...this.#unsentBytes.values()].reduce((sum, bytes) => sum + bytes, 0)
+  }
+
+  #addUnsent(client: BlockClient, bytes: number): void {
+    this.#unsentBytes.set(client, (this.#unsentBytes.get(client) ?? 0) + bytes)
   }
 
   /** `done(false)`: the request could not be answered. */
@@ -170,7 +224,6 @@ export class BlockServer {
     request: Extract<BlockRequest, { kind: 'blocks-of' }>,
     done: (isAnswered: boolean) => void,
   ): void {
-    if (this.#unsentBytes > BLOCK_UNSENT_BYTES_MAX) return done(false)
     this.#readLiterals(client, wanted, request.lacking, (gathered) => {
       if (gathered === undefined) return done(false)
       this.#readDictionary(request.dictionary, (dictionary) => {
@@ -180,7 +233,7 @@ export class BlockServer {
           if (!made.ok || client.closed) return done(false)
           const about = { batch: request.batch, withDictionary: dictionary !== undefined, frameBytes }
           if (client.reportSize === undefined) {
-            this.#unsentBytes += made.value.length
+            this.#addUnsent(client, made.value.length)
             client.outbox.stream(this.#frames(client, about, made.value))
           } else client.reportSize({ ...about, total: made.value.length })
           done(true)
@@ -194,17 +247,12 @@ export class BlockServer {
     about: { readonly batch: number; readonly withDictionary: boolean; readonly frameBytes: number },
     frame: Uint8Array,
   ): Generator<Uint8Array> {
-    let left = frame.length
-    try {
-      for (const { at, data } of parts(frame, SWARM_PART_BYTES)) {
-        yield encode({ kind: 'delta', ...about, total: frame.length, at, data })
-        left -= data.length
-        this.#unsentBytes -= data.length
-        if (client.closed) return
-      }
-    } finally {
-      this.#unsentBytes -= left
+    for (const { at, data } of parts(frame, SWARM_PART_BYTES)) {
+      yield encode({ kind: 'delta', ...about, total: frame.length, at, data })
+      if (client.closed) return
+      this.#addUnsent(client, -data.length)
     }
+    this.#ports.clock.after(0, () => this.#startJobs())
   }
 
   /** The requested blocks, one after the other; undefined when a chunk is missing here. */

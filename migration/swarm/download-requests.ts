@@ -19,6 +19,8 @@ export type DownloadRequest = {
   readonly exclusive?: boolean
   /** Limit on what the download receives from all sources together. */
   readonly bytesPerSecond?: number | undefined
+  /** A guest is off until the image is here: time counts more than bytes. */
+  readonly isUrgent?: boolean | undefined
   /** End when the manifest is here: fetch no chunks, and do not publish this peer as a provider. */
   readonly only?: 'manifest'
   /** Whether a peer belongs to this site: its chunks are taken before those of other sites. */
@@ -53,6 +55,10 @@ export class DownloadRequests {
   /** The highest limit of all requests, so that none slows down another. */
   get bytesPerSecond(): number {
     return Math.max(...[...this.#requests].map(({ bytesPerSecond = Infinity }) => bytesPerSecond))
+  }
+
+  get isUrgent(): boolean {
+    return [...this.#requests].some(({ isUrgent }) => isUrgent)
   }
 
   isSameSite(peer: PeerId): boolean {

@@ -50,8 +50,8 @@ export type DownloadState = {
   progressMs: number
   /** One bit for each chunk that any source has offered. */
   readonly offered: Uint8Array
-  /** Steps of chunks that are fetched by blocks, since the last chunk was stored. */
-  blockSteps: number
+  /** When a chunk was stored last. */
+  storedMs: number
   /** Peers that have been sources before: the chunks they report are no progress. */
   readonly knownPeers: Set<PeerId>
   /** Rendezvous hash of this peer's id. */
@@ -96,7 +96,7 @@ export function startDownload(
     remoteFrames: 0,
     progressMs: nowMs,
     offered: new Uint8Array(Math.ceil(chunks / 8)),
-    blockSteps: 0,
+    storedMs: nowMs,
     knownPeers: new Set(),
     selfHash: hashOf(self),
     localDownloaders: new Map(),

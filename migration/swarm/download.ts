@@ -18,6 +18,7 @@ import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
 import type { Hold } from '../../storage/images/chunks-in-use.ts'
 import { chunkCount, chunkLength, type Manifest, readableChunkAt } from '../../storage/images/manifest.ts'
 import type { Missing } from '../holdings/missing-chunks.ts'
+import { listingPatienceMs } from '../second-level/bases.ts'
 import { BlockFetch } from './block-fetch.ts'
 import type { SourceEvent } from './conversation.ts'
 import { DownloadReports } from './download-reports.ts'
@@ -161,8 +162,9 @@ export class Download {
     }
     if (this.#phase === 'finding' && isCalling && !this.#manifestSearch.tick(nowMs))
       return this.#finish(failed({ code: 'NO_SOURCE', image: this.#image, missing: 1 }))
-    if (this.#phase === 'fetching') this.#step({ kind: 'tick', receivingFrom: this.#receivingFrom() })
-    if (this.#phase === 'fetching') this.#blocks?.tick(nowMs)
+    const receivingFrom = this.#receivingFrom()
+    if (this.#phase === 'fetching') this.#blocks?.tick(nowMs, receivingFrom)
+    this.#step({ kind: 'tick', receivingFrom })
     this.#reportProgress(nowMs)
   }
 
@@ -275,9 +277,8 @@ export class Download {
       case 'have-more':
         return this.#receiveHoldings(channel, event)
       case 'blocks':
-        if (event.message.kind === 'blocks') channel.sendsBlocks = true
-        else this.#blocks?.receive(peer, event.message)
-        return
+        if (event.message.kind === 'blocks') channel.sendsBlocks = event.message
+        return this.#blocks?.receive(peer, event.message)
       case 'lack':
         return this.#step({ ...event, peer })
       case 'piece':
@@ -313,7 +314,7 @@ export class Download {
     const rttMs = Math.max(1, this.#ports.clock.nowMs() - helloMs)
     this.#step({ kind: 'source', peer, isSameSite, rttMs })
     // Inside a site the CPU is slower than the link, so chunks are sent as they are stored.
-    if (sendsBlocks && !isSameSite) this.#blocks?.join(peer)
+    if (sendsBlocks && !isSameSite) this.#blocks?.join(peer, sendsBlocks.heartbeat === true)
   }
 
   #lose(channel: SourceChannel): void {
@@ -335,7 +336,7 @@ export class Download {
     if (blocks === undefined) return undefined
     return new BlockFetch(
       manifest,
-      this.#state?.meter.dedupBytes ?? 0,
+      listingPatienceMs(this.#state?.meter.dedupBytes ?? 0, this.#requests.isUrgent),
       { ...this.#ports, ...blocks },
       {
         send: (peer, request) => this.#channels.get(peer)?.conversation?.ask(request),
@@ -344,6 +345,10 @@ export class Download {
           this.#step({ kind: 'assembled', peer, index, bytes: frame.length }, frame, wireBytes),
         returned: (peer, indexes, wholeOnly) => this.#step({ kind: 'returned', peer, indexes, wholeOnly }),
         advanced: (peer) => this.#step({ kind: 'advanced', peer }),
+        silent: (peer) => {
+          const channel = this.#channels.get(peer)
+          if (channel !== undefined) this.#lose(channel)
+        },
         ban: (peer, why) => {
           const channel = this.#channels.get(peer)
           if (channel !== undefined) this.#ban(channel, why)

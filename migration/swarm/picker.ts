@@ -23,7 +23,13 @@
  * Long: one state machine, whose rules use the same counts.
  */
 import type { PeerId } from '../../protocols/ids.ts'
-import { DOWNLOAD_BYTES_MAX, NO_SOURCE_MS, SOURCE_SILENT_MS, SOURCES_MAX } from '../../protocols/limits.ts'
+import {
+  BLOCK_WORK_MS,
+  DOWNLOAD_BYTES_MAX,
+  NO_SOURCE_MS,
+  SOURCE_SILENT_MS,
+  SOURCES_MAX,
+} from '../../protocols/limits.ts'
 import { hashOf } from '../../protocols/rendezvous.ts'
 import { isSet } from '../../protocols/swarm/have-map.ts'
 import { endgame, fasterSources, rarest } from './chunk-choice.ts'
@@ -63,11 +69,6 @@ const WRITTEN_OFF_MS = 1_000
 const FIRST_CHUNK_MS = 4_000
 /** The slowest request decays by this factor with each chunk that arrives. */
 const SLOWEST_DECAY = 0.98
-/**
- * Steps by blocks that count as progress without any chunk: questions, and the parts of the largest chunk. So a source that
- * answers questions and never sends delays the failure by minutes at most.
- */
-const BLOCK_STEPS_MAX = 32
 /** Requests are sent in batches of at most this many, and of at most an eighth of the source's budget. */
 const REQUEST_BATCH_MAX = 16
 
@@ -111,7 +112,7 @@ export type Event =
       /** They must be fetched as whole chunks. */
       readonly wholeOnly: boolean
     }
-  /** Chunks that are fetched from this source by blocks came a step further. */
+  /** Chunks that are fetched from this source by blocks are being worked on, at either end. */
   | { readonly kind: 'advanced'; readonly peer: PeerId }
   /** `receivingFrom`: sources that sent a part of a chunk since the last tick. */
   | { readonly kind: 'tick'; readonly receivingFrom?: ReadonlySet<PeerId> }
@@ -185,7 +186,8 @@ function apply(download: DownloadState, event: Event, nowMs: number, effects: Ef
     case 'returned':
       return returnChunks(download, source, event.indexes, event.wholeOnly)
     case 'advanced':
-      if (source.byBlocks.size > 0 && download.blockSteps++ < BLOCK_STEPS_MAX) download.progressMs = nowMs
+      // A source that answers questions and never sends delays the failure by minutes at most.
+      if (source.byBlocks.size > 0 && nowMs - download.storedMs < BLOCK_WORK_MS) download.progressMs = nowMs
       return
     case 'assembled':
       return takeAssembled(download, source, event.index, event.bytes, nowMs, effects)
@@ -288,7 +290,7 @@ function finishWrite(
   download.needed--
   download.writingBytes -= bytes
   download.progressMs = nowMs
-  download.blockSteps = 0
+  download.storedMs = nowMs
   download.meter.compressedBytes += wireBytes
   download.meter.fetchedBytes += lengthOf(download, index)
 }

@@ -163,7 +163,7 @@ export class Server {
       case 'hello':
         // Before all other answers: the downloader may ask for blocks as soon as it knows the image's chunks.
         if (message.blocks === true && this.#blocks !== undefined)
-          session.outbox.send(encode({ kind: 'blocks' }))
+          session.outbox.send(encode({ kind: 'blocks', heartbeat: true }))
         if (!session.hello(message.image, message.manifest, message.gains === true, message.group))
           return this.#protocolError(session, 'another image')
         this.#introduce(session, message.image)

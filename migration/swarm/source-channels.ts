@@ -47,8 +47,8 @@ export type SourceChannel = {
   isSource: boolean
   /** It super-seeds, so it is told which chunks this peer gains. */
   superSeeds: boolean
-  /** It can send blocks. */
-  sendsBlocks: boolean
+  /** How it has announced that it can send blocks. */
+  sendsBlocks: { readonly heartbeat?: boolean | undefined } | undefined
 }
 
 /** It takes one of the SOURCES_MAX places. */
@@ -98,7 +98,7 @@ export class SourceChannels {
       hasList: false,
       isSource: false,
       superSeeds: false,
-      sendsBlocks: false,
+      sendsBlocks: undefined,
     })
   }
 
@@ -185,7 +185,7 @@ export class SourceChannels {
     channel.hasList = false
     channel.isSource = false
     channel.superSeeds = false
-    channel.sendsBlocks = false
+    channel.sendsBlocks = undefined
     channel.helloMs = 0
     this.#retryLater(channel)
   }

@@ -13,6 +13,8 @@ type Wanted = {
   /** Peers that hold them, which are asked first. */
   readonly holders?: readonly PeerId[]
   readonly bytesPerSecond?: number | undefined
+  /** A guest is off until they are here. */
+  readonly isUrgent?: boolean
 }
 
 /** Fetches images from peers that hold their chunks. */
@@ -49,7 +51,7 @@ export class Downloads {
   }
 
   /** Several images, one after the other. Their costs are added up. */
-  readonly pull: Pull = ({ images, holders = [], bytesPerSecond }, onCost, done) => {
+  readonly pull: Pull = ({ images, holders = [], bytesPerSecond, isUrgent }, onCost, done) => {
     const totalBytes = images.reduce((sum, { bytes }) => sum + bytes, 0)
     let cost: Cost = { ...NO_COST, totalBytes }
     let cancel = (): void => {}
@@ -65,6 +67,7 @@ export class Downloads {
         ...(image.only && { only: image.only }),
         sources: [...holders, ...this.#sources().filter((peer) => !holders.includes(peer))],
         bytesPerSecond,
+        isUrgent,
         isSameSite: this.#isSameSite,
         onProgress: (progress) => onCost(addProgress(cost, progress)),
         done: (outcome) => {

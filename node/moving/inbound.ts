@@ -177,8 +177,10 @@ export class Inbound {
   }
 
   #fetch({ images, bytesPerSecond }: DestinationEffect & { kind: 'pull' }): void {
+    const { offer, phase } = this.destination
+    const isUrgent = phase === 'fetching' && offer?.wanted === 'running'
     this.#pull = this.#around.pull(
-      { images, holders: [this.#source], bytesPerSecond },
+      { images, holders: [this.#source], bytesPerSecond, isUrgent },
       (cost) => this.feed({ kind: 'pulling', cost }),
       (outcome) => {
         // A move that has ended meanwhile needs no disks.

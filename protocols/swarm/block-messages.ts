@@ -11,7 +11,7 @@
  *   blocks-of {batch, indexes, lacking, …} ────────▶
  *                                          ◀────────  delta {batch, at, total, data} … or chunks as they lie
  *
- * A source that cannot do so, or is too busy, answers `plain`: the downloader then requests whole chunks.
+ * A source that cannot do so answers `plain`: the downloader then requests whole chunks.
  *
  * A downloader announces its support in `hello`; a source that supports blocks first answers `blocks`. Other sources
  * get none of these messages, as older peers take unknown messages for bad frames.
@@ -27,7 +27,7 @@ import {
   SKETCH_FINGERPRINTS_MAX,
   SWARM_PART_BYTES,
 } from '../limits.ts'
-import { boolean, bytes, integer, list, type Of, record } from '../shape.ts'
+import { boolean, bytes, integer, list, type Of, optional, record } from '../shape.ts'
 
 const index = integer(0, IMAGE_CHUNKS_MAX - 1)
 const batch = integer(0, 2 ** 32 - 1)
@@ -35,10 +35,13 @@ const batch = integer(0, 2 ** 32 - 1)
 const DELTA_BYTES_MAX = BATCH_BYTES_MAX + BATCH_BYTES_MAX / 256 + CHUNK_FRAME_SLACK
 
 export const BLOCK_SHAPES = {
-  /** Source → downloader: it supports blocks as well. */
-  blocks: record({}),
-  /** Downloader → source: requests the sketch of the image, by which similar images are found. */
-  'sketch-of': record({}),
+  /** Source → downloader: it supports blocks as well. With `heartbeat` it repeats this message while it works on a request. */
+  blocks: record({ heartbeat: optional(boolean) }),
+  /**
+   * Downloader → source: requests the sketch of the image, by which similar images are found. The source
+   * may take `patienceMs` to make the image's block list first.
+   */
+  'sketch-of': record({ patienceMs: optional(integer(0, 2 ** 32)) }),
   /** Source → downloader: the sketch (storage/images/sketch.ts); empty when there is none. */
   sketch: record({ data: bytes(1 + SKETCH_FINGERPRINTS_MAX * 6) }),
   /** Downloader → source: requests the fingerprints of the blocks of these chunks. */
@@ -61,7 +64,7 @@ export const BLOCK_SHAPES = {
   delta: record({
     batch,
     withDictionary: boolean,
-    /** The size of the stored frames of these chunks, by which the downloader measures what it saved. */
+    /** The size of the stored frames of these chunks, by which older downloaders measure what they saved. */
     frameBytes: integer(0, 2 ** 32),
     total: integer(1, DELTA_BYTES_MAX),
     at: integer(0, DELTA_BYTES_MAX),

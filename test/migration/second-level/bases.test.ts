@@ -6,6 +6,7 @@ import { SimChunkStore, SimManifestStore } from '../../../simulator/chunk-store.
 import { World } from '../../../simulator/world.ts'
 import type { BlockLists } from '../../../storage/images/block-lists.ts'
 import { FINGERPRINT_BYTES, setFingerprint } from '../../../storage/images/fingerprint.ts'
+import { BLANK } from '../../../storage/images/blank.ts'
 import { buildManifest } from '../../../storage/images/manifest.ts'
 import { type Sketch, sketchOf } from '../../../storage/images/sketch.ts'
 
@@ -50,7 +51,7 @@ test('reads only the block lists of the most similar images, in parts, with 100 
   }
   const bases = new Bases(
     { lists, work: new SimBlockWork(world), chunks: new SimChunkStore(world, 'x'), manifests },
-    'target',
+    manifest,
   )
   /** Made of blocks of images 3 and 7. */
   const target = [prints(3, 5_000, 3_000), prints(7, 100, 1_000)]
@@ -87,7 +88,7 @@ test('does without a base whose manifest or chunks are missing', (t) => {
   }
   const ports = { lists, work: new SimBlockWork(world), chunks: new SimChunkStore(world, 'x') }
   let found: boolean | undefined
-  new Bases({ ...ports, manifests: new SimManifestStore(world, 'x') }, 'target').find(
+  new Bases({ ...ports, manifests: new SimManifestStore(world, 'x') }, BLANK).find(
     sketchOf(prints(1, 0, 5_000)),
     (is) => (found = is),
   )

@@ -1,8 +1,8 @@
 import test from 'ava'
 import { batchesOf, dictionaryOf, type Planned } from '../../../migration/second-level/batch.ts'
 import type { Copy } from '../../../migration/second-level/wanted-blocks.ts'
-import { methodOf } from '../../../migration/second-level/cost-benefit.ts'
-import { BATCH_CHUNKS_MAX, DICTIONARY_CHUNKS_MAX, WORTH_CHUNKS } from '../../../protocols/limits.ts'
+import { LinkRate, methodOf } from '../../../migration/second-level/cost-benefit.ts'
+import { BATCH_CHUNKS_MAX, DICTIONARY_CHUNKS_MAX } from '../../../protocols/limits.ts'
 import { BLOCK_BYTES } from '../../../storage/images/fingerprint.ts'
 
 const MIB = 1024 ** 2
@@ -72,25 +72,21 @@ test('limits the size of a dictionary', (t) => {
   t.is(count(1_024), 3)
 })
 
-const none = { chunks: 0, wireBytes: 0, frameBytes: 0 }
-const METHODS: [
-  what: string,
-  mibPerS: number,
-  gain: typeof none,
-  kind: 'blocks' | 'frames',
-  level?: number,
-][] = [
-  ['a slow link is pressed hard', 2, none, 'blocks', 9],
-  ['a faster one less', 12, none, 'blocks', 3],
-  ['a fast one not at all', 100, none, 'frames'],
-  ['too few chunks say nothing', 2, { chunks: WORTH_CHUNKS - 1, wireBytes: 9, frameBytes: 1 }, 'blocks', 9],
-  ['what saves nothing is left', 2, { chunks: WORTH_CHUNKS, wireBytes: 96, frameBytes: 100 }, 'frames'],
-  ['what saves goes on', 2, { chunks: WORTH_CHUNKS, wireBytes: 95, frameBytes: 100 }, 'blocks', 9],
+const METHODS: [what: string, mibPerS: number, kind: 'blocks' | 'frames', level?: number][] = [
+  ['a slow link is pressed hard', 2, 'blocks', 9],
+  ['a faster one less', 12, 'blocks', 3],
+  ['a fast one not at all', 100, 'frames'],
 ]
 
-for (const [what, mibPerS, gain, kind, level] of METHODS)
+for (const [what, mibPerS, kind, level] of METHODS)
   test(`method: ${what}`, (t) => {
-    const method = methodOf(mibPerS * MIB, gain)
+    const method = methodOf(mibPerS * MIB)
     t.is(method.kind, kind)
     t.is('level' in method ? method.level : undefined, level)
   })
+
+test('parts that waited for a busy downloader do not make the link look faster', (t) => {
+  const rate = new LinkRate()
+  for (let part = 0; part < 5; part++) rate.addPart(part === 0, 250_000, 1_000, 400)
+  t.is(rate.bytesPerS(1), 2_500_000)
+})

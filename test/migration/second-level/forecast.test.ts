@@ -1,4 +1,4 @@
-/** What a download by blocks comes to, by the link's rate and by what blocks save. */
+/** What a download by blocks comes to, by the link's rate. */
 import test from 'ava'
 import type { Planned } from '../../../migration/second-level/batch.ts'
 import { type Crossing, Forecast } from '../../../migration/second-level/forecast.ts'
@@ -19,7 +19,7 @@ const HELD = 0
 const WINDOW = [...chunks(0, 512, NEW), ...chunks(512, 768, HELD)]
 
 /**
- * Every batch gets so many times smaller at level 9, a fifth less at others; stored frames are half of their content.
+ * Every batch gets so many times smaller at level 9, a fifth less at others.
  */
 function forecast(
   windows: readonly Planned[][],
@@ -31,7 +31,7 @@ function forecast(
     const { batch, level } = next
     levels.push(level)
     const bytes = batch.literalBytes / smaller / (level === 9 ? 1 : 0.8)
-    going.addMeasured(level, { bytes, frameBytes: (batch.chunks.length * CHUNK) / 2 })
+    going.addMeasured(level, bytes)
   }
   return { ...going.crossing(), levels }
 }
@@ -58,9 +58,9 @@ const CASES: [
     { chunks: 320, mib: 4, levels: '9' },
   ],
   [
-    'blocks that save nothing: whole chunks',
+    'nothing is held: all by blocks as well',
     [[chunks(0, 512, NEW)], { smaller: 2 }],
-    { chunks: 0, mib: 0, levels: '99999999' },
+    { chunks: 512, mib: 64, levels: '99999999' },
   ],
   [
     'some of it asked about: it stands for the rest',

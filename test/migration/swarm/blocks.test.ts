@@ -183,7 +183,7 @@ const written = imageOfBlocks([...BASE.slice(0, 70), 8_000, ...BASE.slice(71)])
 
 const PATIENCE: [seconds: number, sends: string, matchedBytes: number][] = [
   [9, 'by blocks, although all steps take longer than a download may receive nothing', 15 * 4_096],
-  [12, 'whole', 0],
+  [12, 'by blocks, although each step takes longer than a source may be silent', 15 * 4_096],
 ]
 for (const [seconds, sends, matchedBytes] of PATIENCE)
   test(`a source that needs ${seconds} s for each answer about blocks sends a chunk ${sends}`, (t) => {

@@ -7,6 +7,8 @@ import { openSwarm, type Swarm } from '../../../migration/swarm/swarm.ts'
 import type { Blocks } from '../../../migration/second-level/bases.ts'
 import type { ChunkId, PeerId } from '../../../protocols/ids.ts'
 import type { Outcome } from '../../../protocols/outcome.ts'
+import { encode } from '../../../protocols/swarm/messages.ts'
+import type { Transport } from '../../../protocols/transport.ts'
 import { SimBlockLists, SimBlockWork } from '../../../simulator/blocks.ts'
 import { SimChunkStore, SimManifestStore } from '../../../simulator/chunk-store.ts'
 import { type NetworkOptions, SimNetwork, type SimPeer } from '../../../simulator/network.ts'
@@ -126,10 +128,14 @@ export type Fetched = {
 }
 
 /** How a peer sends blocks: not at all by default. `unlisted`: images without a block list. */
-type Speaks = {
+export type Speaks = {
   readonly blocks?: boolean
   readonly unlisted?: readonly Image[]
-  readonly wrapWork?: (work: BlockWork) => BlockWork
+  /** The lists of `unlisted` are made in this time, once a download waits for them. */
+  readonly listsMs?: number
+  /** As a source it sends no heartbeats. */
+  readonly isOlder?: boolean
+  readonly wrapWork?: ((work: BlockWork) => BlockWork) | undefined
   readonly wrapLists?: (lists: BlockLists) => BlockLists
 }
 type Holding = { readonly image: Image; readonly indexes?: readonly number[]; readonly manifest?: boolean }
@@ -170,12 +176,13 @@ export class Stage {
       wrap,
       neighbours,
       this.#blocks(holdings, speaks),
+      speaks.isOlder,
     )
   }
 
   #blocks(
     holdings: readonly Holding[],
-    { blocks, unlisted = [], wrapWork, wrapLists }: Speaks,
+    { blocks, unlisted = [], listsMs, wrapWork, wrapLists }: Speaks,
   ): Blocks | undefined {
     if (blocks !== true) return undefined
     const whole = holdings.filter(
@@ -185,7 +192,18 @@ export class Stage {
     const found = new Map(whole.map(({ image }) => [image.manifest.image, listOf(image)]))
     const lists = new SimBlockLists(this.world, found)
     const work = new SimBlockWork(this.world)
-    return { lists: wrapLists?.(lists) ?? lists, work: wrapWork?.(work) ?? work }
+    const hurryLists = (done: () => void): void =>
+      void this.world.after(listsMs ?? 0, () => {
+        for (const image of unlisted) {
+          const draft = lists.draft(image.manifest.chunkBytes)
+          const list = listOf(image)
+          const bytes = blockCount(image.manifest.chunkBytes) * FINGERPRINT_BYTES
+          for (let at = 0; at < list.length; at += bytes) draft.set(at / bytes, list.subarray(at, at + bytes))
+          draft.finish(image.manifest, done)
+        }
+      })
+    const made = listsMs !== undefined && { hurryLists }
+    return { lists: wrapLists?.(lists) ?? lists, work: wrapWork?.(work) ?? work, ...made }
   }
 
   /** A power cut, then the next life on what its disk kept. */
@@ -234,6 +252,7 @@ export class Stage {
     wrap: (store: ChunkStore) => ChunkStore,
     neighbours: () => PeerId[],
     blocks: Blocks | undefined,
+    isOlder = false,
   ): Peer {
     const sim = this.network.join(id, site)
     const served = { reads: 0, mostAtOnce: 0 }
@@ -259,6 +278,7 @@ export class Stage {
       },
     }
     const { transport, directory, life } = sim
+    if (isOlder) withoutHeartbeats(transport)
     const bases = this.bases.get(id)
     const dice = this.world.random(`swarm ${id}`)
     const swarm = openSwarm({
@@ -279,6 +299,23 @@ export class Stage {
     for (const { sim } of this.#peers.values()) if (sim.life.alive) sim.transport.allow(everyone)
     return peer
   }
+}
+
+/** Its channels announce `blocks` once, and without a heartbeat. */
+function withoutHeartbeats(transport: Transport): void {
+  const heartbeat = Buffer.from(encode({ kind: 'blocks', heartbeat: true }))
+  const serve = transport.serve.bind(transport)
+  transport.serve = (protocol, handlers) =>
+    serve(protocol, {
+      ...handlers,
+      channel(peer, channel) {
+        const send = channel.send.bind(channel)
+        let count = 0
+        channel.send = (head, payload) =>
+          heartbeat.equals(head) ? count++ > 0 || send(encode({ kind: 'blocks' })) : send(head, payload)
+        handlers.channel?.(peer, channel)
+      },
+    })
 }
 
 /** The report of a download that must have gone well. */
