@@ -1,13 +1,16 @@
 /**
- * Reads tables as spreadsheets save them and people paste them: separated by commas, semicolons, tabs or spaces. Cells keep their
- * place, for messages.
+ * Reads tables as spreadsheets save them and people paste them: separated by commas, semicolons, tabs or spaces, or drawn as in
+ * Markdown. Cells keep their place, for messages.
  */
+import { markdownRows } from './markdown-table.ts'
 
 export type Cell = { readonly text: string; readonly line: number; readonly column: number }
 export type Row = readonly Cell[]
 
 /** In the order of preference where a table would have as many columns with another one. */
 const SEPARATORS = ['\t', ';', ',', '|'] as const
+/** No name and no quantity is longer, and what reads them takes the square of the length. Longer cells are remarks, and are cut. */
+export const TEXT_LENGTH_MAX = 100
 /** Rows that decide on the separator. */
 const LOOKED_AT = 50
 
@@ -18,22 +21,28 @@ export function parseTable(typed: string): Row[] {
   const [head = '', named] = /^sep=(.)\r?\n?/i.exec(text) ?? []
   const body = text.slice(head.length)
   const firstLine = head === '' ? 1 : 2
-  const separator = named ?? separatorOf(body)
-  const rows = (separator === undefined ? bySpaces(body) : split(body, separator))
+  const rows = ((named === undefined ? markdownRows(body) : undefined) ?? separated(body, named))
     .map((row) =>
       // Full-width digits and no-break spaces become plain ones.
       row.map((cell) => ({
         ...cell,
-        text: cell.text.normalize('NFKC').trim(),
+        text: cell.text.normalize('NFKC').trim().slice(0, TEXT_LENGTH_MAX),
         line: cell.line + firstLine - 1,
       })),
     )
-    .filter((row) => row.some(({ text: each }) => each !== '') && !NO_DATA.test(row[0]?.text ?? ''))
+    .filter((row) => row.some(isFilled))
   if (TOTALS.test(rows.at(-1)?.[0]?.text ?? '')) rows.pop()
-  const width = Math.max(0, ...rows.map((row) => row.findLastIndex(({ text: each }) => each !== '') + 1))
-  const first = Math.min(...rows.map((row) => row.findIndex(({ text: each }) => each !== '')), width)
+  const width = rows.reduce((most, row) => Math.max(most, row.findLastIndex(isFilled) + 1), 0)
+  const first = rows.reduce((least, row) => Math.min(least, row.findIndex(isFilled)), width)
   // The corner of a matrix may be empty, but no table has its first column empty in all rows.
   return withPoints(rows.map((row) => row.slice(first, width)))
+}
+
+const isFilled = ({ text }: Cell): boolean => text !== ''
+
+function separated(text: string, separator = separatorOf(text)): Cell[][] {
+  const rows = separator === undefined ? bySpaces(text) : split(text, separator)
+  return rows.filter((row) => !NO_DATA.test(row[0]?.text.trim() ?? ''))
 }
 
 /** A comment, or the fence around code in Markdown. */

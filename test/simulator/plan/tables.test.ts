@@ -19,6 +19,15 @@ const ROUND_TRIPS: Readonly<Record<string, string | Uint8Array>> = {
   'half a matrix with zeros': 'ms;hq;kiel;ulm\nhq;0;24;31\nkiel;0;0;50\nulm;0;0;0\n',
   quotes: '"from","to","ms"\n"hq","kiel","24"\n"hq","ulm","31"\n"kiel","ulm","50"\n',
   spaces: '      hq  kiel  ulm\nhq    -   24    31\nkiel  24  -     50\nulm   31  50    -\n',
+  Markdown:
+    '| ms | HQ | Kiel | Ulm |\n| --- | :-: | --: | :-- |\n| **HQ** | | 24 | 31 |\n| **Kiel** | 24 | | `50` |\n',
+  'a page of Markdown, with links and without outer bars':
+    '# Pings, December\r\n\r\nTaken at noon, twice.\r\n\r\n# | From | To | RTT (ms)\r\n-|-|-|-\r\n1 | [HQ](http://example.org/a,b) | _Kiel_ | 24,0\r\n2 | HQ | Ulm | **31**\r\n3 | Kiel | Ulm | 50\r\n\r\nSo far, so good.',
+  'Markdown with an empty corner':
+    '| | hq | kiel | ulm |\n|-|-|-|-|\n| hq | - | 24 | 31 |\n| kiel | 24 | - | 50 |\n',
+  psql: ' from | to   | ms\n------+------+----\n hq   | kiel | 24\n hq   | ulm  | 31\n kiel | ulm  | 50\n(3 rows)\n',
+  mysql:
+    '+---+---+---+\n| from | to | ms |\n+---+---+---+\n| hq | kiel | 24 |\n| hq | ulm | 31 |\n| kiel | ulm | 50 |\n+---+---+---+\n',
   Excel: 'sep=;\r\nfrom;to;ms\r\nhq;kiel;24\r\nhq;ulm;31\r\nkiel;ulm;50',
   'UTF-8 with a mark': bytes('from,to,ms\nhq,kiel,24\nhq,ulm,31\nkiel,ulm,50\n', 'utf8'),
   'UTF-16': bytes('from\tto\tms\r\nhq\tkiel\t24\r\nhq\tulm\t31\r\nkiel\tulm\t50\r\n', 'utf16le'),

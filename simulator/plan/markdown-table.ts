@@ -1,0 +1,50 @@
+/** Reads tables that are drawn with bars: those of Markdown, and what psql, mysql and Org print. */
+import type { Cell } from './table.ts'
+
+/** Undefined if the text has no line of dashes below or above a row with bars. Text around the table is left out. */
+export function markdownRows(text: string): Cell[][] | undefined {
+  const lines = text.split('\n')
+  const hasBars = (at: number): boolean => lines[at]?.includes('|') === true
+  const rule = lines.findIndex((line, at) => isRule(line) && (hasBars(at - 1) || hasBars(at + 1)))
+  if (rule < 0) return undefined
+  const isInside = (at: number): boolean => hasBars(at) || isRule(lines[at] ?? '')
+  let first = rule
+  while (isInside(first - 1)) first--
+  const rows: Cell[][] = []
+  for (let at = first; isInside(at); at++) {
+    const line = lines[at] ?? ''
+    if (!isRule(line)) rows.push(cellsOf(line, at + 1))
+  }
+  return rows
+}
+
+const isRule = (line: string): boolean =>
+  /^[\s>|:+=–—-]*$/.test(line) && /[-=–—]/.test(line) && /[|+]/.test(line)
+
+function cellsOf(line: string, number: number): Cell[] {
+  // The bar at the start of a row is optional, and a quotation has `>` before it.
+  const start = /^[\s>]*\|/.exec(line)?.[0].length ?? 0
+  let column = start + 1
+  return line
+    .slice(start)
+    .split(/(?<!\\)\|/)
+    .map((written) => {
+      const cell = { text: plain(written.trim()), line: number, column }
+      column += written.length + 1
+      return cell
+    })
+}
+
+/** Without emphasis, code marks, the address of a link, and escapes. */
+function plain(text: string): string {
+  const linked = /^\[([^\]]*)\]\([^)]*\)$/.exec(text)?.[1]
+  const marked = /^(\*{1,3}|_{1,3}|`)(.+)\1$/.exec(text)?.[2]
+  const inner = linked ?? marked
+  if (inner !== undefined && text.length <= MARKED_LENGTH_MAX) return plain(inner.trim())
+  return text
+    .replaceAll(/\*\*|&nbsp;|<br ?\/?>/g, (found) => (found === '**' ? '' : ' '))
+    .replaceAll(/\\([|*_#[\]<>-])/g, '$1')
+}
+
+/** A name with the address of its link. */
+const MARKED_LENGTH_MAX = 2_048
