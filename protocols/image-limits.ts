@@ -11,6 +11,12 @@ export const CHUNK_BYTES_MAX = 4 * 1024 * 1024
 /** What zstd's header adds to a chunk that does not compress. */
 export const CHUNK_FRAME_SLACK = 512
 export const IMAGE_BYTES_MAX = 16 * 1024 ** 4
+/**
+ * How many times its size a file may unpack to when it is packed more than once. zstd alone reaches 32,768 on zeros; packed twice, 17 TiB
+ * are 60 KB, and it would take hours to read them up to IMAGE_BYTES_MAX. A small file may always unpack to UNPACKED_BYTES_FREE.
+ */
+export const UNPACKED_RATIO_MAX = 4_096
+export const UNPACKED_BYTES_FREE = 1024 ** 3
 /** A manifest on disk takes up to 2 GiB; in memory, 32 KiB of its tree and 6 bytes per chunk during a download. */
 export const IMAGE_CHUNKS_MAX = IMAGE_BYTES_MAX / CHUNK_BYTES
 /** A file of the chunk store: a terabyte is 4,096 files. */

@@ -12,6 +12,7 @@
  */
 import { constants, type FileHandle, open, stat } from 'node:fs/promises'
 import { GodwitError } from '../../protocols/errors.ts'
+import { IMAGE_BYTES_MAX, UNPACKED_BYTES_FREE, UNPACKED_RATIO_MAX } from '../../protocols/limits.ts'
 import {
   CUT_SHORT,
   diskBytesFor,
@@ -20,10 +21,12 @@ import {
   fixedVhdBytes,
   HEAD_BYTES,
   inspect,
+  type Packing,
   SECTOR_BYTES,
+  tooLarge,
 } from '../images/file-kinds.ts'
 import type { Extent, ImageFormat, ImageReader, ImageSource } from '../images/image-reader.ts'
-import { ByteStream } from './byte-stream.ts'
+import { ByteStream, type Parts } from './byte-stream.ts'
 import { checksumOf } from './checksum.ts'
 import { openPipe } from './pipe-source.ts'
 import { copyToScratch } from './scratch-copy.ts'
@@ -95,6 +98,8 @@ class Opening {
   readonly #label: string
   readonly #terms: SourceTerms
   readonly #scratch: string | undefined
+  /** The first that was found, from the outside. */
+  #outer: Packing | undefined
 
   constructor(label: string, terms: SourceTerms, scratch: string | undefined) {
     this.#label = label
@@ -194,7 +199,10 @@ class Opening {
     if (kind.kind === 'packed') {
       const unpacked = unpack(kind.by, stream.take(), this.#label)
       this.closers.push(unpacked.close)
-      return this.stream(new ByteStream(unpacked.parts), this.#deeper(depth))
+      const parts =
+        this.#outer === undefined ? unpacked.parts : this.#inProportion(unpacked.parts, this.#outer)
+      this.#outer ??= kind.by
+      return this.stream(new ByteStream(parts), this.#deeper(depth))
     }
     if (kind.kind === 'tar') {
       const members = membersOf(stream, this.#label)
@@ -213,6 +221,20 @@ class Opening {
     const file = await open(copy.path, 'r')
     this.closers.push(() => file.close())
     return this.#inFile(file, copy.path, { start: 0, length: (await file.stat()).size }, depth)
+  }
+
+  /** Bounds what comes out of a packing inside of another, by the size of the source. */
+  async *#inProportion(parts: Parts, outer: Packing): Parts {
+    let bytes = 0
+    for await (const part of parts) {
+      bytes += part.length
+      const { doneBytes = 0, totalBytes = 0 } = this.progress?.() ?? {}
+      if (bytes > UNPACKED_BYTES_FREE && bytes > UNPACKED_RATIO_MAX * Math.max(doneBytes, totalBytes))
+        throw this.#invalid(
+          `it is packed twice, and unpacks to more than ${UNPACKED_RATIO_MAX} times its size. If that is meant: ${outer} -dc FILE | godwit image import NAME -`,
+        )
+      yield part
+    }
   }
 
   /** The disk of an archive. @param isStream Only the first one is seen. */
@@ -239,6 +261,8 @@ class Opening {
           : `it is an archive without a file named ${file}`,
       )
     if (second !== undefined) throw this.#unchosen(disks)
+    // A fixed VHD has a footer.
+    if (first.bytes > IMAGE_BYTES_MAX + SECTOR_BYTES) throw this.#invalid(tooLarge(first.bytes))
     return first
   }
 

@@ -44,6 +44,7 @@ export async function* membersOf(input: TarInput, path: string): AsyncGenerator<
     const header = block.length === BLOCK_BYTES ? parseHeader(block) : undefined
     if (header === undefined) throw damaged('is damaged or cut short')
     const bytes = Number(attributes.get('size') ?? header.bytes)
+    if (!isSize(bytes)) throw damaged('is damaged or cut short')
     const padded = Math.ceil(bytes / BLOCK_BYTES) * BLOCK_BYTES
     if ('xgLK'.includes(header.type)) {
       if (bytes > TEXT_BYTES_MAX) throw damaged('has a header of more than 1 MiB')
@@ -72,6 +73,7 @@ export async function* membersOf(input: TarInput, path: string): AsyncGenerator<
         bytes: Number(attributes.get('GNU.sparse.size')),
         map: parseMap(attributes.get('GNU.sparse.map') ?? ''),
       }
+    if (!isSize(found.bytes) || !fits(found)) throw damaged('has a sparse file whose map is damaged')
     const start = input.position
     // GNU's own map lies between the header and the bytes, and is not part of their size.
     const next = header.sparse === undefined ? end : start + padded
@@ -80,6 +82,18 @@ export async function* membersOf(input: TarInput, path: string): AsyncGenerator<
     attributes = new Map()
     longName = ''
   }
+}
+
+const isSize = (bytes: number): boolean => Number.isSafeInteger(bytes) && bytes >= 0
+
+/** Whether the pieces of a sparse file are in order, and inside of it. */
+function fits({ bytes, map = [] }: Pick<Member, 'bytes' | 'map'>): boolean {
+  let end = 0
+  for (const { start, length } of map) {
+    if (!isSize(start) || !isSize(length) || start < end) return false
+    end = start + length
+  }
+  return end <= bytes
 }
 
 /** The map of format 1.0: lines with the number of extents, and the start and length of each, filled up to a block. */
@@ -91,6 +105,7 @@ async function readMap(input: TarInput, damaged: (why: string) => GodwitError): 
     if (block.length < BLOCK_BYTES) throw damaged('is damaged or cut short')
     const lines = (rest + block.toString('latin1')).split('\n')
     rest = lines.pop() ?? ''
+    if (rest.length > BLOCK_BYTES) throw damaged('is damaged or cut short')
     numbers.push(...lines.map(Number))
     if (numbers.length > 0 && !((numbers[0] ?? 0) <= EXTENTS_MAX)) throw damaged(TOO_MANY)
   }

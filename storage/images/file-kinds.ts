@@ -3,6 +3,7 @@
  * something else, or no disk at all. A tool must not open what names other files of this host (a backing file, external
  * data, extents of a VMDK), because it would read them. Pure.
  */
+import { IMAGE_BYTES_MAX } from '../../protocols/limits.ts'
 import type { ImageFormat } from './image-reader.ts'
 
 /** Bytes that `inspect` needs of a file, or all of a smaller one: a VMDK's description ends within them. */
@@ -65,7 +66,7 @@ const ROWS: readonly Row[] = [
   },
   { magic: '\x1f\x8b\x08', is: packed('gzip') },
   { magic: '\xfd7zXZ\0', is: packed('xz') },
-  { magic: '\x28\xb5\x2f\xfd', is: packed('zstd') },
+  { magic: '\x28\xb5\x2f\xfd', is: zstdKind },
   { magic: 'BZh', is: packed('bzip2') },
   { magic: 'ustar', at: 257, is: () => ({ kind: 'tar' }) },
   { magic: '\x04\x22\x4d\x18', is: unpackWith('packed with lz4', 'lz4 -dc FILE') },
@@ -147,6 +148,7 @@ function qcowKind(head: Buffer): FileKind {
   if (head.readUInt32BE(version === 1 ? 36 : 32) !== 0)
     return refuse('it is encrypted; `man qemu-img` tells how `convert` gets the key')
   if (head.readBigUInt64BE(24) === 0n) return refuse('its disk is empty')
+  if (head.readBigUInt64BE(24) > IMAGE_BYTES_MAX) return refuse(tooLarge(head.readBigUInt64BE(24)))
   const features = version === 3 ? head.readBigUInt64BE(72) : 0n
   if ((features & EXTERNAL_DATA) !== 0n) return refuse(`its data is in another file; ${MERGE}`)
   if ((features & CORRUPT) !== 0n)
@@ -158,6 +160,8 @@ function vmdkKind(head: Buffer): FileKind {
   if (head.length < SECTOR_BYTES) return refuse(CUT)
   // Such a header is only followed by a list of other files.
   if (head.readBigUInt64LE(12) === 0n) return refuse(`its data is in other files; ${convertFrom('vmdk')}`)
+  const bytes = head.readBigUInt64LE(12) * BigInt(SECTOR_BYTES)
+  if (bytes > IMAGE_BYTES_MAX) return refuse(tooLarge(bytes))
   const [start, length] = [28, 36].map((at) => Number(head.readBigUInt64LE(at)) * SECTOR_BYTES) as [
     number,
     number,
@@ -187,6 +191,18 @@ function vhdKind(head: Buffer): FileKind {
   if (head.length < SECTOR_BYTES) return refuse(CUT)
   return head.readUInt32BE(60) === 4 ? refuse(`it depends on a parent disk; ${MERGE}`) : disk('vhd')
 }
+
+/** The header of a frame has the size of its content, unless that came from a pipe (RFC 8878, 3.1.1.1). */
+function zstdKind(head: Buffer): FileKind {
+  const flags = head[4] ?? 0
+  const at = 5 + ((flags & 0x20) === 0 ? 1 : 0) + ([0, 1, 2, 4][flags & 3] ?? 0)
+  const bytes = flags >> 6 === 3 && head.length >= at + 8 ? head.readBigUInt64LE(at) : 0n
+  // An archive or a VHD adds a little to its disk.
+  return bytes > IMAGE_BYTES_MAX + 1024 ** 3 ? refuse(tooLarge(bytes)) : { kind: 'packed', by: 'zstd' }
+}
+
+export const tooLarge = (bytes: number | bigint): string =>
+  `its disk has ${bytes} bytes, and an image at most ${IMAGE_BYTES_MAX / 1024 ** 4} TiB`
 
 export const CUT_SHORT = 'it is cut short: copy or download it again'
 

@@ -1,0 +1,83 @@
+/** Small files that stand for more than an image may have are refused at once, and the same files within the bound are read. */
+import { writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { gzipSync } from 'node:zlib'
+import test, { type ExecutionContext } from 'ava'
+import { UNPACKED_BYTES_FREE } from '../../../protocols/limits.ts'
+import { claim } from '../../../storage/files/image-source.ts'
+import { folderOf } from '../folder.ts'
+
+const TIB = 1024 ** 4
+
+/** @returns The bytes of its disk. */
+async function read(t: ExecutionContext, content: Uint8Array): Promise<number> {
+  const path = join(await folderOf(t), 'image')
+  await writeFile(path, content)
+  const claimed = await claim(path, { format: 'auto' })
+  try {
+    if (claimed.source.kind !== 'stream') return 0
+    await claimed.source.stream.skip(Infinity)
+    return claimed.source.stream.position
+  } finally {
+    await claimed.release()
+  }
+}
+
+/** A frame of blocks that each stand for 128 KiB of zeros. */
+function zstdZeros(bytes: number, declared?: number): Buffer {
+  const size = Buffer.alloc(declared === undefined ? 0 : 8)
+  if (declared !== undefined) size.writeBigUInt64LE(BigInt(declared))
+  const blocks = Buffer.alloc((bytes / 2 ** 17) * 4, Buffer.from([2, 0, 16, 0]))
+  blocks[blocks.length - 4] = 3
+  return Buffer.concat([
+    Buffer.from([0x28, 0xb5, 0x2f, 0xfd, declared === undefined ? 0 : 0xc0, 0x38]),
+    size,
+    blocks,
+  ])
+}
+
+/** An archive whose only file has these attributes, and no bytes. */
+function tarWith(attributes: Readonly<Record<string, string | number>>, type = '0'): Buffer {
+  const header = (kind: string, bytes: number): Buffer => {
+    const block = Buffer.alloc(512)
+    block.write('disk.raw')
+    block.write(bytes.toString(8), 124)
+    block.write(`        ${kind}`, 148)
+    block.write('ustar', 257)
+    block.write(`${block.reduce((sum, byte) => sum + byte, 0).toString(8)}\0`, 148)
+    return block
+  }
+  const records = Object.entries(attributes).map(([key, value]) => ` ${key}=${value}\n`)
+  const text = Buffer.alloc(512)
+  text.write(records.map((record) => `${record.length + 2}${record}`).join(''))
+  return Buffer.concat([header('x', 512), text, header(type, 0), Buffer.alloc(1024)])
+}
+
+test('a size in a header', async (t) => {
+  const qcow2 = Buffer.alloc(512)
+  qcow2.write('QFI\xfb\0\0\0\x03', 'latin1')
+  qcow2.writeBigUInt64BE(BigInt(17 * TIB), 24)
+  const vmdk = Buffer.alloc(512)
+  vmdk.write('KDMV')
+  vmdk.writeBigUInt64LE(BigInt((17 * TIB) / 512), 12)
+  const sparse = tarWith({ 'GNU.sparse.size': 17 * TIB, 'GNU.sparse.map': '0,0' })
+  for (const content of [qcow2, vmdk, sparse, zstdZeros(2 ** 17, 17 * TIB)])
+    for (const packed of [content, gzipSync(content)])
+      await t.throwsAsync(read(t, packed), {
+        message: /has 18691697672192 bytes, and an image at most 16 TiB/,
+      })
+})
+
+test('sizes in an archive that contradict each other', async (t) => {
+  const behind = tarWith({ 'GNU.sparse.size': 512, 'GNU.sparse.map': `${17 * TIB},0` })
+  await t.throwsAsync(read(t, behind), { message: /map is damaged/ })
+  await t.throwsAsync(read(t, tarWith({ size: -1536 }, '5')), { message: /is damaged/ })
+  t.is(await read(t, tarWith({ 'GNU.sparse.size': 2 ** 20, 'GNU.sparse.map': '0,0' })), 2 ** 20)
+})
+
+test('zeros that are packed twice', async (t) => {
+  t.is(await read(t, gzipSync(zstdZeros(2 ** 24))), 2 ** 24)
+  await t.throwsAsync(read(t, gzipSync(zstdZeros(64 * UNPACKED_BYTES_FREE))), {
+    message: /packed twice.*gzip -dc FILE \| godwit image import/,
+  })
+})
