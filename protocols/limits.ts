@@ -280,6 +280,10 @@ export const MOVES_AHEAD_MAX = 16
 export const CHECKS_MAX = 8
 /** A short script. */
 export const CHECK_LENGTH_MAX = 1_000
+/** Of JSON from outside. The deepest request, a VM's spec, has 6 levels, and the deepest answer 8. */
+export const JSON_DEPTH_MAX = 32
+/** Of all maps of one request. A spec with every card, disk and label has 300; a peer that passes a request on tries each for a default. */
+export const REQUEST_KEYS_MAX = 1_024
 /** Finished jobs that a peer remembers. */
 export const JOBS_KEPT = 256
 

@@ -3,10 +3,10 @@
  * segments that look random, like the passkeys of trackers. The rest still tells which source it was.
  */
 
-const URL_IN_TEXT = /[a-z][a-z0-9+.-]*:\/\/[^\s"'<>]+|magnet:\?[^\s"'<>]+/gi
+const URL_IN_TEXT = /[a-z][a-z0-9+.-]{0,31}:\/\/[^\s"'<>]+|magnet:\?[^\s"'<>]+/gi
 /** Of a magnet link: what is fetched, how it is called, how large it is. */
 const SAID = new Set(['xt', 'dn', 'xl'])
-const DRAWN = /^(?=(?:.*\d){2})[A-Za-z0-9]{20,}$/
+const DRAWN = /^(?=(?:\D*\d){2})[A-Za-z0-9]{20,}$/
 
 /** `text` with every URL in it cut. What was cut stays as it is. */
 export const withoutSecrets = (text: string): string => text.replaceAll(URL_IN_TEXT, withoutSecret)

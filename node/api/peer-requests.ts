@@ -8,7 +8,7 @@ import { decodeAnswer, encodeAnswer, parseJson } from '../../protocols/ask/answe
 import { ASK, ask, FIRST_ASK, HOPS_MAX } from '../../protocols/ask/messages.ts'
 import { type Failure, GodwitError } from '../../protocols/errors.ts'
 import type { PeerId } from '../../protocols/ids.ts'
-import { REQUEST_MS } from '../../protocols/limits.ts'
+import { REQUEST_KEYS_MAX, REQUEST_MS } from '../../protocols/limits.ts'
 import { type Done, failed } from '../../protocols/outcome.ts'
 import type { Service, Transport } from '../../protocols/transport.ts'
 import { firstReleaseTakes } from './first-release.ts'
@@ -52,7 +52,7 @@ export class Asking implements Requests {
       request: (from, frame, reply) => {
         const { method, params, hops } = ask.decode(frame)
         if (!isQuestion(method)) return reply(failed({ code: 'UNSUPPORTED', what: method }))
-        const checked = checkQuestion(method, parseJson(params, 'ask.params'))
+        const checked = checkQuestion(method, parseJson(params, 'ask.params', REQUEST_KEYS_MAX))
         const done: Done<unknown> = (outcome) => reply(outcome.ok ? encodeAnswer(outcome.value) : outcome)
         const emptied = refusesEmptied(method, checked)
         if (emptied !== undefined) return reply(failed(emptied))

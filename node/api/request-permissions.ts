@@ -3,8 +3,10 @@
  * control socket: to another peer it does not exist.
  */
 import { z } from 'zod'
+import { parseJson } from '../../protocols/ask/answers.ts'
 import { type Failure, GodwitError } from '../../protocols/errors.ts'
 import type { PeerId } from '../../protocols/ids.ts'
+import { REQUEST_KEYS_MAX } from '../../protocols/limits.ts'
 import { homeOf, isRemoved, type MeshState } from '../state/mesh.ts'
 import { specText } from '../state/vm-spec.ts'
 import { omitDefaults } from '../vm/defaults.ts'
@@ -58,7 +60,10 @@ const WITH_SPEC: ReadonlySet<string> = new Set(['move.reserve', 'move.check', 'm
 export function checkQuestion(method: string, params: unknown): unknown {
   const checked = paramsOf(method).safeParse(params)
   if (checked.success) {
-    if (WITH_SPEC.has(method)) specText((checked.data as ReserveParams).spec, `${method}.spec`)
+    if (WITH_SPEC.has(method)) {
+      const at = `${method}.spec`
+      parseJson(specText((checked.data as ReserveParams).spec, at), at, REQUEST_KEYS_MAX)
+    }
     return checked.data
   }
   const [issue] = checked.error.issues

@@ -109,7 +109,7 @@ function cell({ key, text, value }: Column, item: unknown, { colour, nowMs }: Ou
   const exact = value(item as never)
   const plain = text === undefined ? (exact === null ? '-' : String(exact)) : text(item as never, nowMs)
   // A line break in a text would break the table.
-  const said = clean(plain).replaceAll(/\s*\n\s*/g, ' ')
+  const said = clean(plain).replaceAll(/\s+/g, (gap) => (gap.includes('\n') ? ' ' : gap))
   const mood = colour && key === 'state' ? MOODS[String(exact)] : undefined
   const shown = mood === undefined ? said : styleText(mood, said, { validateStream: false })
   return { text: said, shown }

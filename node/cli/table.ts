@@ -94,5 +94,5 @@ async function withPackage(rows: readonly Row[], isRight: readonly boolean[]): P
     colAligns: isRight.map((right) => (right ? 'right' : 'left')),
   })
   made.push(...rows.map((row) => row.map(({ shown }) => shown)))
-  return `${made.toString().replaceAll(/[ \t]+$/gm, '')}\n`
+  return `${made.toString().replaceAll(/(?<![ \t])[ \t]+$/gm, '')}\n`
 }

@@ -11,7 +11,6 @@ import {
   LineCounter,
   type Node,
   Pair,
-  parseDocument,
   Scalar,
   YAMLMap,
 } from 'yaml'
@@ -19,6 +18,7 @@ import type { z } from 'zod'
 import type { Failure } from '../../protocols/errors.ts'
 import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
 import { decodeText } from '../text.ts'
+import { faultIn, parseBounded } from './yaml-bounds.ts'
 
 export type Parse<S extends z.ZodType> = {
   readonly code: 'CONFIG_INVALID' | 'SPEC_INVALID'
@@ -52,9 +52,6 @@ const PASTED: readonly (readonly [mark: RegExp, why: string])[] = [
 const KEY_IN_VALUE =
   'a second colon in this line, or the next line is indented too far. Several keys in a line need braces: { name: web, cpus: 2 }'
 
-/** Bounds how much aliases can expand the text. */
-const ALIASES_MAX = 100
-
 export function parseYaml<S extends z.ZodType>(parse: Parse<S>): Outcome<z.output<S>> {
   const { code, file, bytesMax, schema, aliases = {} } = parse
   const bytes = Buffer.byteLength(parse.text)
@@ -71,17 +68,17 @@ export function parseYaml<S extends z.ZodType>(parse: Parse<S>): Outcome<z.outpu
     const place = { file, line: Math.max(1, line), column: Math.max(1, col), key }
     return failed({ code, ...place, why: why.slice(0, 300) } satisfies Failure)
   }
-  const document = parseText(text, lines)
-  if (document === undefined) return fault({ key: 'yaml', offset: 0 }, TOO_DEEP)
+  const document = parseBounded(text, lines)
+  if ('why' in document) return fault({ key: 'yaml', offset: document.offset }, document.why)
   // A warning is mostly an unknown tag, whose meaning would be a guess.
   const broken = document.errors[0] ?? document.warnings[0]
-  if (broken?.code === 'MULTIPLE_DOCS')
-    return fault({ key: 'yaml', offset: broken.pos[0] }, 'only one document is allowed')
   const pasted = broken && PASTED.find(([mark]) => mark.test(text))
   if (pasted !== undefined) return fault({ key: 'yaml', offset: text.search(pasted[0]) }, pasted[1])
   if (broken?.code === 'BLOCK_AS_IMPLICIT_KEY')
     return fault({ key: 'yaml', offset: broken.pos[0] }, KEY_IN_VALUE)
   if (broken !== undefined) return fault({ key: 'yaml', offset: broken.pos[0] }, lowerFirst(broken.message))
+  const unbounded = faultIn(document, bytesMax)
+  if (unbounded !== undefined) return fault({ key: 'yaml', offset: unbounded.offset }, unbounded.why)
 
   // YAML versions disagree on values: 010 is 8 in 1.1 and 10 in 1.2.
   if (document.directives.yaml.explicit === true && document.directives.yaml.version !== '1.2') {
@@ -94,7 +91,7 @@ export function parseYaml<S extends z.ZodType>(parse: Parse<S>): Outcome<z.outpu
 
   let value: unknown
   try {
-    value = document.toJS({ maxAliasCount: ALIASES_MAX })
+    value = document.toJS({ maxAliasCount: -1 })
   } catch (error) {
     return fault(
       { key: 'yaml', offset: 0 },
@@ -173,15 +170,6 @@ function typedAt(document: Document, path: Path): string | undefined {
   if (isAlias(node)) node = node.resolve(document)
   if (!isScalar(node)) return undefined
   return typeof node.value === 'number' || typeof node.value === 'boolean' ? node.source : undefined
-}
-
-/** Undefined if deep nesting exhausts the stack of the parser. It throws nothing else. */
-function parseText(text: string, lineCounter: LineCounter): Document.Parsed | undefined {
-  try {
-    return parseDocument(text, { lineCounter, prettyErrors: false, stringKeys: true })
-  } catch {
-    return undefined
-  }
 }
 
 /** Named as the key when the whole text is invalid. */
@@ -266,11 +254,8 @@ function kindOf(value: unknown): string {
   return typeof value === 'object' ? 'a map' : KINDS[typeof value] === undefined ? typeof value : 'text'
 }
 
-const TOO_DEEP = 'nested too deeply'
-
 const lowerFirst = (text: string): string => {
   const line = text.split('\n')[0] ?? ''
-  if (line.includes('call stack')) return TOO_DEEP
   return line.charAt(0).toLowerCase() + line.slice(1)
 }
 

@@ -179,9 +179,10 @@ function refusal(
 
 function loginOf(text: string): Login | undefined {
   const { name, secret, tokenId } = parseLine(text) ?? {}
+  if (typeof name !== 'string' || typeof secret !== 'string' || typeof tokenId !== 'string') return undefined
   const isWhole =
-    /^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/.test(String(name)) &&
-    /^[0-9A-HJKMNP-TV-Z]{26}$/.test(String(tokenId)) &&
-    /^[0-9a-f]{64}$/.test(String(secret))
-  return isWhole ? { name: String(name), secret: String(secret), tokenId: String(tokenId) } : undefined
+    /^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/.test(name) &&
+    /^[0-9A-HJKMNP-TV-Z]{26}$/.test(tokenId) &&
+    /^[0-9a-f]{64}$/.test(secret)
+  return isWhole ? { name, secret, tokenId } : undefined
 }

@@ -10,6 +10,8 @@ import { chmodSync, existsSync, rmSync } from 'node:fs'
 import { connect, createServer, type Server, type Socket } from 'node:net'
 import { dirname } from 'node:path'
 import { type Failure, failureOf, GodwitError } from '../../protocols/errors.ts'
+import { whyUnbounded } from '../../protocols/json-bounds.ts'
+import { REQUEST_KEYS_MAX } from '../../protocols/limits.ts'
 import type { Channel } from '../../protocols/transport.ts'
 import { closedToViewers, mayAsk, operationOf, type Role } from '../api/roles.ts'
 import { isMethod } from '../api/operations.ts'
@@ -173,6 +175,9 @@ function serve(client: Client, serving: Serving, connections: Connections): void
   const take = (text: string): void => {
     const said = parseLine(text)
     if (said === undefined) return refuse(0, { code: 'USAGE', why: 'each line must be a JSON object' })
+    const id = Number.isSafeInteger(said['id']) ? Number(said['id']) : 0
+    const unbounded = whyUnbounded(said, REQUEST_KEYS_MAX)
+    if (unbounded !== undefined) return refuse(id, { code: 'USAGE', why: `the request ${unbounded}` })
     const { hello } = said
     if (hello !== undefined) {
       const { protocol } = { ...hello } as { protocol?: unknown }
@@ -180,7 +185,6 @@ function serve(client: Client, serving: Serving, connections: Connections): void
       refuse(0, { code: 'UNSUPPORTED', what: `control protocol ${JSON.stringify(protocol)?.slice(0, 16)}` })
       return socket.destroySoon()
     }
-    const id = Number.isSafeInteger(said['id']) ? Number(said['id']) : 0
     if (connections.isDraining) return refuse(id, { code: 'STOPPING', peer: name })
     if (client.waiting >= REQUESTS_MAX) return refuse(id, { code: 'PEER_BUSY', peer: name, what: 'requests' })
     const method = operationOf(typeof said['method'] === 'string' ? said['method'] : '', said['params'])

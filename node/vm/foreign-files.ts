@@ -5,8 +5,8 @@ const FLAGS =
 
 /** The first that matches counts. */
 const FORMS: readonly (readonly [pattern: RegExp, what: string, next: string])[] = [
-  [/^\s*(<\?xml[^>]*>\s*)?(<!--[\s\S]{0,2000}?-->\s*)*<domain[\s>]/, 'a libvirt domain', FLAGS],
-  [/^\s*(<\?xml[^>]*>\s*)?(<!--[\s\S]{0,2000}?-->\s*)*<(\w+:)?Envelope[\s>]/, 'an OVF description', FLAGS],
+  [/^\s*(<\?xml[^>]*>\s*)?(<!--(?:(?!-->)[\s\S])*-->\s*)*<domain[\s>]/, 'a libvirt domain', FLAGS],
+  [/^\s*(<\?xml[^>]*>\s*)?(<!--(?:(?!-->)[\s\S])*-->\s*)*<(\w+:)?Envelope[\s>]/, 'an OVF description', FLAGS],
   [/^\s*<(!doctype|html|\?xml)/i, 'a web page or XML', 'a spec is YAML or JSON'],
   [/^\s*(```|~~~)/, 'a code block of Markdown', 'remove its first and last line'],
   [/^#cloud-config/, 'cloud-init user data', '`godwit vm create NAME --image IMAGE --user-data FILE`'],
@@ -17,10 +17,14 @@ const FORMS: readonly (readonly [pattern: RegExp, what: string, next: string])[]
     'a Compose file',
     'containers run inside a VM: create one with `godwit vm create`, and start them there',
   ],
-  [/^apiVersion: ?\S+[\s\S]*^kind: ?\w/m, 'a Kubernetes manifest', 'docs/VM-SPEC.md has the keys of a VM'],
+  [
+    /^(?=[\s\S]*\nkind: ?\w)(?:[\s\S]*\n)?apiVersion: ?\S/,
+    'a Kubernetes manifest',
+    'docs/VM-SPEC.md has the keys of a VM',
+  ],
   [/^(job|variable|resource) "/m, 'HCL, for Nomad or Terraform', 'docs/VM-SPEC.md has the keys of a VM'],
   [
-    /^(architecture|profiles|config):[\s\S]*^(devices|profiles|ephemeral):/m,
+    /^(?=[\s\S]*\n(devices|profiles|ephemeral):)(?:[\s\S]*\n)?(architecture|profiles|config):/,
     'an instance of Incus or LXD',
     FLAGS,
   ],

@@ -18,7 +18,8 @@ export function withSizeAlias<S extends z.ZodType>(alias: keyof typeof SPEC_ALIA
       return value
     }
     if (Object.hasOwn(rest, key)) return refuse(`${alias} and ${key} set the same value: write one`)
-    const sizeMiB = parseSize(String(written))
+    const sizeMiB =
+      typeof written === 'string' || typeof written === 'number' ? parseSize(String(written)) : undefined
     if (sizeMiB === undefined) return refuse('a size is a number of MiB, or has a unit: 512MiB, 2GiB, 1TiB')
     return { ...rest, [key]: sizeMiB }
   }, schema)

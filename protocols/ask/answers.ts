@@ -1,5 +1,6 @@
 /** JSON in the frames of requests between peers: what cannot be sent or read is a failure, not an exception. */
 import { failureOf, GodwitError } from '../errors.ts'
+import { whyUnbounded } from '../json-bounds.ts'
 import { failed, ok, type Outcome } from '../outcome.ts'
 import { answer } from './messages.ts'
 
@@ -20,10 +21,14 @@ export function decodeAnswer(frame: Uint8Array): Outcome<unknown> {
 }
 
 /** `at` names the field in the failure. @throws GodwitError FRAME_INVALID */
-export function parseJson(json: string, at: string): unknown {
+export function parseJson(json: string, at: string, keysMax?: number): unknown {
+  let value: unknown
   try {
-    return JSON.parse(json)
+    value = JSON.parse(json)
   } catch (cause) {
     throw new GodwitError({ code: 'FRAME_INVALID', at, expected: 'JSON' }, { cause })
   }
+  const why = whyUnbounded(value, keysMax)
+  if (why === undefined) return value
+  throw new GodwitError({ code: 'FRAME_INVALID', at, expected: `within its bounds: it ${why}` })
 }

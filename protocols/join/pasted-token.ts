@@ -8,7 +8,9 @@ import { decodeToken, PREFIX, type Token } from './token.ts'
 /** Never part of a token. `=` ends the lines of mails in quoted-printable. */
 const BETWEEN = /[\s<>|()[\]{}"'`´“”„‘’‚«»‹›*=\u00ad\u200b-\u200f\u2060\ufeff]+/u
 /** Ends a sentence after the token. */
-const PUNCTUATION = /[.,;:!?]+$/
+const PUNCTUATION = /(?<![.,;:!?])[.,;:!?]+$/
+/** Lines of one token, wrapped as narrowly as a phone does. */
+const PARTS_MAX = 128
 
 /** Fails with TOKEN_REFUSED if no token is in the text. The caller bounds its length. */
 export function findToken(text: string): Outcome<Token> {
@@ -16,7 +18,7 @@ export function findToken(text: string): Outcome<Token> {
   for (let first = 0; first < parts.length; first++) {
     if (!startsHere(parts, first)) continue
     let joined = ''
-    for (const part of parts.slice(first)) {
+    for (const part of parts.slice(first, first + PARTS_MAX)) {
       joined += part
       const found = decodeToken(joined.replace(PUNCTUATION, ''))
       if (found.ok) return found

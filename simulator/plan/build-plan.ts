@@ -50,7 +50,8 @@ function sitesIn({ links }: MeshFile, tables: ReadonlyMap<string, Table>, tellin
     const table = csv === undefined ? undefined : tables.get(csv)
     if (table === undefined) continue
     const cells = measuredPairs(table, telling).flatMap(({ from, to }) => [from, to])
-    for (const { text } of cells.toSorted((a, b) => a.line - b.line || a.column - b.column))
+    const ordered = cells.toSorted((a, b) => a.line - b.line || a.column - b.column)
+    for (const text of new Set(ordered.map((cell) => cell.text)))
       if (!names.has(labelOf(text))) names.set(labelOf(text), text)
   }
   if (names.size > 0)
@@ -75,16 +76,14 @@ function planLines(file: MeshFile, places: Places, telling: Telling): SharedLine
     if (name === '') continue
     used.set(name, [...(used.get(name) ?? []), site.name])
   }
+  const labels = file.lines.map(({ name }) => labelOf(name))
   for (const [at, { name, sites = [] }] of file.lines.entries()) {
     const path = ['lines', at]
     if (labelOf(name) === '') telling.fault([...path, 'name'], 'needs letters from a to z, or digits')
-    if (file.lines.findIndex((row) => labelOf(row.name) === labelOf(name)) < at)
-      telling.fault([...path, 'name'], `${name} is there twice`)
-    const own = sites.flatMap((typed, index) => {
-      const found = places.find(typed)
-      if (found === undefined) telling.fault([...path, 'sites', index], places.unknown(typed))
-      return (found?.sites ?? []).flatMap((site) => places.sites[site]?.name ?? [])
-    })
+    if (labels.indexOf(labelOf(name)) < at) telling.fault([...path, 'name'], `${name} is there twice`)
+    const own = places
+      .findAll(sites, [...path, 'sites'], telling)
+      .flatMap((site) => places.sites[site]?.name ?? [])
     const all = [...new Set([...(used.get(labelOf(name)) ?? []), ...own])]
     used.set(labelOf(name), all)
     if (all.length === 0)
@@ -102,12 +101,12 @@ function planImages(file: MeshFile, places: Places, telling: Telling): PlannedIm
   const unplaced = file.images.filter(({ site }) => site === undefined)
   if (unplaced.length > 0)
     telling.note(`${several(unplaced.map(({ name }) => name))}: at ${first} at the start`)
+  const labels = file.images.map(({ name }) => labelOf(name))
   return file.images.map(({ name, site, size }, at) => {
     const found = site === undefined ? undefined : places.find(site)
     if (site !== undefined && found?.rank !== 2)
       telling.fault(['images', at, 'site'], places.unknown(site, 'site'))
-    if (file.images.findIndex((each) => labelOf(each.name) === labelOf(name)) < at)
-      telling.fault(['images', at, 'name'], `${name} is there twice`)
+    if (labels.indexOf(labelOf(name)) < at) telling.fault(['images', at, 'name'], `${name} is there twice`)
     return {
       name: labelOf(name),
       bytes: Math.round(size * 1024 ** 2),
@@ -122,6 +121,9 @@ function planVms(
   images: readonly PlannedImage[],
   telling: Telling,
 ): PlannedVm[] {
+  const sitesOf = file.vms.map(({ sites }, at) => places.findAll(sites, ['vms', at, 'sites'], telling))
+  const total = file.vms.reduce((sum, { count = 1 }, at) => sum + count * (sitesOf[at]?.length ?? 0), 0)
+  if (total > VMS_MAX) telling.fault(['vms'], `${total} VMs, over ${VMS_MAX}`)
   const taken = new Set<string>()
   const vms = file.vms.flatMap((row, at) => {
     const path = ['vms', at]
@@ -135,12 +137,7 @@ function planVms(
           images.map(({ name }) => name),
         ),
       )
-    const sites = row.sites.flatMap((typed, index) => {
-      const found = places.find(typed)
-      if (found === undefined) telling.fault([...path, 'sites', index], places.unknown(typed))
-      return found?.sites ?? []
-    })
-    return [...new Set(sites)].flatMap((index) =>
+    return (sitesOf[at] ?? []).flatMap((index) =>
       Array.from({ length: row.count ?? 1 }, (_, each): PlannedVm => {
         const site = places.sites[index]?.name ?? ''
         const name = row.count === undefined ? labelOf(row.name) : `${labelOf(row.name)}-${each + 1}`
@@ -151,7 +148,6 @@ function planVms(
       }),
     )
   })
-  if (vms.length > VMS_MAX) telling.fault(['vms'], `${vms.length} VMs, over ${VMS_MAX}`)
   const full = places.sites.filter(({ memoryMiB, name, peers }) => {
     const wanted = vms.reduce((sum, vm) => sum + (vm.site === name ? vm.memoryMiB : 0), 0)
     return wanted > peers * memoryMiB

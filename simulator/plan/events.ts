@@ -25,7 +25,7 @@ export function planEvents(
   lines: SharedLine[],
   telling: Telling,
 ): PlannedEvent[] {
-  const events = rows.flatMap((row, at): PlannedEvent[] => {
+  const repeated = rows.flatMap((row, at) => {
     const path = ['events', at]
     const [kind, second] = KINDS.filter((each) => row[each] !== undefined)
     if (kind === undefined || second !== undefined) {
@@ -43,7 +43,12 @@ export function planEvents(
     if (row.to !== undefined && to?.rank !== 2)
       telling.fault([...path, 'to'], named.places.unknown(row.to, 'site'))
     const site = named.places.sites[to?.sites[0] ?? -1]?.name
-    return Array.from({ length: row.times ?? 1 }, (_, time) => time).flatMap((time) =>
+    return [{ row, kind, targets, site }]
+  })
+  const count = repeated.reduce((sum, { row, targets }) => sum + (row.times ?? 1) * targets.length, 0)
+  if (count > EVENTS_MAX) telling.fault(['events'], `${count} events, over ${EVENTS_MAX}`)
+  const events = repeated.flatMap(({ row, kind, targets, site }) =>
+    Array.from({ length: row.times ?? 1 }, (_, time) => time).flatMap((time) =>
       targets.map((target) => ({
         atMs: row.at + time * (row.every ?? 0),
         forMs: row.for,
@@ -51,9 +56,8 @@ export function planEvents(
         target,
         ...(site !== undefined && { to: site }),
       })),
-    )
-  })
-  if (events.length > EVENTS_MAX) telling.fault(['events'], `${events.length} events, over ${EVENTS_MAX}`)
+    ),
+  )
   return events.toSorted((a, b) => a.atMs - b.atMs)
 }
 
@@ -75,7 +79,8 @@ const TARGETS: Readonly<
   Record<Kind, (typed: string, named: Named, lines: SharedLine[], refuse: Refuse) => string[]>
 > = {
   cut: (typed, { places }, lines, refuse) => {
-    const line = lines.find(({ name }) => name === labelOf(typed))
+    const label = labelOf(typed)
+    const line = lines.find(({ name }) => name === label)
     if (line !== undefined) return [line.name]
     const found = hostOrSites(typed, places)
     if (found === undefined)
@@ -101,7 +106,8 @@ const TARGETS: Readonly<
   move: (typed, { places, vms }, _, refuse) => {
     const [name = '', site] = typed.split('/').toReversed()
     const at = site === undefined ? undefined : places.sites[places.find(site)?.sites[0] ?? -1]?.name
-    const found = vms.filter((vm) => vm.name === labelOf(name) && (site === undefined || vm.site === at))
+    const label = labelOf(name)
+    const found = vms.filter((vm) => vm.name === label && (site === undefined || vm.site === at))
     const [vm, other] = found
     if (vm === undefined) return refuse(unknownName(typed, 'VM', [...new Set(vms.map((each) => each.name))]))
     if (other !== undefined)

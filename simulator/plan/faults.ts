@@ -12,6 +12,7 @@ export type Table = {
   readonly rows: readonly Row[]
 }
 
+/** The first fault ends the reading, by an exception: what follows it may be far over every bound. */
 export type Telling = {
   fault(path: Path, why: string): void
   cellFault(table: Table, cell: Cell, why: string): void

@@ -6,8 +6,6 @@ import { type MeasuredPair, measuredPairs } from './round-trip-table.ts'
 import type { Found, Places, Site } from './sites.ts'
 
 type Matrix = number[][]
-/** Undefined while nothing is said of a pair. `rank`: how specific that is. */
-type Said = { readonly value: number; readonly rank: number }
 
 const ASSUMED_MS = 20
 
@@ -94,10 +92,16 @@ const mean = (values: readonly number[]): number =>
 
 /** A value for each pair of sites, in both directions the same. */
 class Pairs {
-  readonly #said: (Said | undefined)[][]
+  readonly #size: number
+  /** By `a * size + b`. */
+  readonly #values: Float64Array
+  /** How specific what is said of a pair is; -1 while nothing is. */
+  readonly #ranks: Int8Array
 
   constructor(size: number) {
-    this.#said = Array.from({ length: size }, () => Array.from({ length: size }, () => undefined))
+    this.#size = size
+    this.#values = new Float64Array(size * size)
+    this.#ranks = new Int8Array(size * size).fill(-1)
   }
 
   /** A site is more specific than an area. Of two that are equal, the later counts. */
@@ -105,21 +109,24 @@ class Pairs {
     const rank = a.rank + b.rank
     for (const one of a.sites)
       for (const other of b.sites) {
-        if (one === other || (this.#said[one]?.[other]?.rank ?? 0) > rank) continue
-        for (const [from, to] of [
-          [one, other],
-          [other, one],
-        ] as const)
-          (this.#said[from] ?? [])[to] = { value, rank }
+        const at = this.#at(one, other)
+        if (one === other || (this.#ranks[at] ?? 0) > rank) continue
+        this.#ranks[at] = rank
+        this.#values[at] = value
       }
   }
 
   of(a: number, b: number): number | undefined {
-    return this.#said[a]?.[b]?.value
+    return this.#ranks[this.#at(a, b)] === -1 ? undefined : this.#values[this.#at(a, b)]
   }
 
   fill(otherwise: (a: number, b: number) => number): Matrix {
-    return this.#said.map((row, a) => row.map((said, b) => (a === b ? 0 : (said?.value ?? otherwise(a, b)))))
+    const sites = Array.from({ length: this.#size }, (_, site) => site)
+    return sites.map((a) => sites.map((b) => (a === b ? 0 : (this.of(a, b) ?? otherwise(a, b)))))
+  }
+
+  #at(a: number, b: number): number {
+    return Math.min(a, b) * this.#size + Math.max(a, b)
   }
 }
 

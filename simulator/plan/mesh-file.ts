@@ -4,6 +4,7 @@
  */
 import { z } from 'zod'
 import { NAME_LENGTH_MAX } from '../../protocols/limits.ts'
+import { TEXT_LENGTH_MAX } from './table.ts'
 import {
   parseDuration,
   parseMbit,
@@ -25,15 +26,18 @@ const ENTRIES_MAX = 1_024
 /** For the table of keys. */
 const about = (description: string, as = 'text', otherwise = '') => ({ description, as, otherwise })
 
+/** A number with its unit. */
+const written = z.string().max(TEXT_LENGTH_MAX)
+
 const quantity = (parse: (text: string) => Quantity) =>
-  z.string().transform((text, context) => {
+  written.transform((text, context) => {
     const read = parse(text)
     if ('value' in read) return read.value
     context.addIssue(`${text.trim().slice(0, 40)} ${read.why}`)
     return z.NEVER
   })
 
-const rates = z.string().transform((text, context) => {
+const rates = written.transform((text, context) => {
   const { down, up } = parseRates(text)
   if ('value' in down && 'value' in up) return { down: down.value, up: up.value }
   context.addIssue(`${text.trim().slice(0, 40)} must be a rate: 100 Mbit/s, or 50/10 Mbit/s for down and up`)
@@ -223,8 +227,7 @@ export const meshFile = z.strictObject({
         'estimated through other sites, or 20 ms',
       ),
     ),
-  jitter: z
-    .string()
+  jitter: written
     .transform((text, context) => {
       const share = parseShare(text)
       if ('value' in share) return { share: share.value }

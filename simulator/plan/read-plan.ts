@@ -1,5 +1,6 @@
 /** Reads mesh.yaml and the tables that it names. A mistake is returned with its file, line and column. */
 import { basename, dirname, extname, resolve } from 'node:path'
+import { z } from 'zod'
 import { readBytes } from '../../node/cli/text-input.ts'
 import { parseYaml } from '../../node/config/yaml.ts'
 import { decodeText } from '../../node/text.ts'
@@ -21,6 +22,10 @@ export type ReadPlan = {
 
 /** A matrix for 256 sites has a quarter of it. */
 const BYTES_MAX = 1024 * 1024
+/** Of all tables, each as often as it is named: lists of all pairs of 256 sites, in both directions and with remarks. */
+const CELLS_MAX = 400_000
+/** Ends `buildPlan`. */
+const FAULT = new Error('the plan has a fault')
 
 /** @param path relative to `cwd`; tables are relative to the folder of the file */
 export function readPlan(path: string, cwd: string): Outcome<ReadPlan> {
@@ -52,22 +57,29 @@ export function parsePlan(
   if (!first.ok) return first
   const tables = new Map<string, Table>()
   const unread: [path: Path, why: string][] = []
+  let cells = 0
   for (const [path, csv] of tablesIn(first.value)) {
-    const table = tableFrom(csv, path, read)
-    if ('rows' in table) tables.set(csv, table)
-    else if (table.code === 'CONFIG_INVALID') return failed(table)
+    const table = tables.get(csv) ?? tableFrom(csv, path, read)
+    if ('rows' in table) {
+      tables.set(csv, table)
+      for (const row of table.rows) cells += row.length
+      if (cells > CELLS_MAX) unread.push([path, `the tables have more than ${CELLS_MAX} cells`])
+    } else if (table.code === 'CONFIG_INVALID') return failed(table)
     else unread.push([path, describeFailure(table)])
+    if (unread.length > 0) break
   }
   const notes: string[] = []
   let elsewhere: Failure | undefined
   const schema = meshFile.transform((value, context) => {
-    const fault = (path: Path, message: string): void =>
+    const fault = (path: Path, message: string): never => {
       context.addIssue({ code: 'custom', path: [...path], message })
+      throw FAULT
+    }
     const telling: Telling = {
       fault,
       cellFault: (table, { column, line, text: found }, why) => {
         if (table.isInline) return fault([...table.path, 'csv'], `line ${line} of the table: ${why}`)
-        elsewhere ??= {
+        elsewhere = {
           code: 'CONFIG_INVALID',
           file: table.file,
           line,
@@ -79,8 +91,13 @@ export function parsePlan(
       },
       note: (note) => void notes.push(note),
     }
-    for (const [path, why] of unread) fault([...path, 'csv'], why)
-    return buildPlan(value, basename(file, extname(file)), tables, telling)
+    try {
+      for (const [path, why] of unread) fault([...path, 'csv'], why)
+      return buildPlan(value, basename(file, extname(file)), tables, telling)
+    } catch (error) {
+      if (error !== FAULT) throw error
+      return z.NEVER
+    }
   })
   const second = parseYaml({ ...form, schema })
   if (!second.ok) return elsewhere === undefined ? second : failed(elsewhere)

@@ -99,9 +99,10 @@ function fromMatrix(table: Table, telling: Telling): MeasuredPair[] | undefined 
   const known = rows.filter((row) => names.has(row[0]?.text.toLowerCase())).length
   if (at < 0 || known === 0 || known * 2 < Math.min(rows.length, names.size)) return undefined
   const rowNames = new Set(rows.map((row) => row[0]?.text.toLowerCase()))
+  const titled = new Map(head.toReversed().map((cell) => [cell?.text.toLowerCase(), cell]))
   return rows.flatMap((row) => {
     // Names in the first row are in the order of the network.
-    const from = head.find((cell) => cell?.text.toLowerCase() === row[0]?.text.toLowerCase()) ?? row[0]
+    const from = titled.get(row[0]?.text.toLowerCase()) ?? row[0]
     return row.slice(1).flatMap((cell, index) => {
       const to = head[index + 1]
       // A column of remarks.

@@ -21,7 +21,8 @@ const TITLES: Readonly<Record<Key, RegExp>> = {
   memory: /^(memory|ram)$/,
 }
 
-const UNIT = /[\s_([,-]+(?:in\s+)?([kmg]bits?(?:\/s)?|[kmg]bps|[kmg]b\/s|ms|%|percent|[kmgt]i?b)[\s)\]]*$/i
+const UNIT =
+  /(?<![\s_([,-])[\s_([,-]+(?:in\s+)?([kmg]bits?(?:\/s)?|[kmg]bps|[kmg]b\/s|ms|%|percent|[kmgt]i?b)[\s)\]]*$/i
 
 /** `Down (Mbit/s)`, `rtt_ms`: a title, and the unit of the numbers below it. */
 export function titleOf(text: string): { readonly title: string; readonly unit: string } {

@@ -21,11 +21,13 @@ const keyOf = (typed: string): string => labelOf(typed).replaceAll(/(?<=^|-)0+(?
 
 export class Places {
   readonly sites: readonly Site[]
+  readonly #all: readonly number[]
   readonly #sites: ReadonlyMap<string, number>
   readonly #areas = new Map<string, { readonly name: string; readonly sites: number[] }>()
 
   constructor(sites: readonly Site[], groups: readonly (readonly [name: string, site: number])[]) {
     this.sites = sites
+    this.#all = sites.map((_, at) => at)
     this.#sites = new Map(sites.map(({ name }, at) => [keyOf(name), at]))
     for (const [name, site] of groups) {
       const area = this.#areas.get(keyOf(name))
@@ -40,7 +42,17 @@ export class Places {
     if (site !== undefined) return { sites: [site], rank: 2 }
     const area = this.#areas.get(keyOf(typed))
     if (area !== undefined) return { sites: area.sites, rank: 1 }
-    return keyOf(typed) === 'all' ? { sites: this.sites.map((_, at) => at), rank: 0 } : undefined
+    return keyOf(typed) === 'all' ? { sites: this.#all, rank: 0 } : undefined
+  }
+
+  /** The sites that these names mean, each once. @param path Of the list of names. */
+  findAll(names: readonly string[], path: Path, telling: Telling): number[] {
+    const lists = names.map((typed, index) => {
+      const found = this.find(typed)
+      if (found === undefined) telling.fault([...path, index], this.unknown(typed))
+      return found?.sites ?? []
+    })
+    return [...new Set([...new Set(lists)].flat())]
   }
 
   /** Why a name is refused. */
@@ -80,7 +92,11 @@ export function planSites(
   telling: Telling,
 ): Places {
   const rows = sites ?? [{ names: [...found] }]
+  // Before the rows are written out. One about a single site may mean a site of another row.
+  const count = rows.reduce((sum, row: SiteRow) => sum + (row.count ?? row.names?.length ?? 0), 0)
+  if (count > SITES_MAX) telling.fault(['sites'], `${count} sites, over ${SITES_MAX}`)
   const named = joined(rows.flatMap((row, at) => namesOf(row, ['sites', at], tables, telling)))
+  if (named.length > SITES_MAX) telling.fault(['sites'], `${named.length} sites, over ${SITES_MAX}`)
   const all = named.map(({ group, typed, values }) =>
     siteOf(labelOf(typed), labelOf(values.area ?? defaults.area ?? group), values, defaults),
   )
@@ -90,7 +106,6 @@ export function planSites(
     ),
   )
   if (all.length === 0) telling.fault(['sites'], 'a network has at least one site')
-  if (all.length > SITES_MAX) telling.fault(['sites'], `${all.length} sites, over ${SITES_MAX}`)
   const peers = all.reduce((sum, site) => sum + site.peers, 0)
   if (peers > PEERS_MAX) telling.fault(['sites'], `${peers} peers, over ${PEERS_MAX}`)
   const renamed = named.filter(({ typed }) => labelOf(typed) !== typed.toLowerCase())

@@ -153,6 +153,26 @@ test('an invalid request is refused, and the server continues', async (t) => {
   await end()
 })
 
+test('a request that is nested deeply or has countless keys is refused, and the peer never gets it', async (t) => {
+  const { socket, peer, end } = await served()
+  const deep = `${'['.repeat(50_000)}${']'.repeat(50_000)}`
+  const wide = JSON.stringify(Object.fromEntries(Array.from({ length: 2_000 }, (_, n) => [n, 0])))
+  const set = (id: number, changes: string): string =>
+    `{"id":${id},"method":"vm.set","params":{"name":"web","changes":${changes}}}\n`
+  const said = await talk(
+    socket,
+    `{"hello":{"protocol":${deep}}}\n${set(1, `{"nics":${deep}}`)}${set(2, wide)}`,
+    4,
+  )
+  t.like(said.slice(1), [
+    { id: 0, failure: { why: 'the request is nested more than 32 deep' } },
+    { id: 1, failure: { why: 'the request is nested more than 32 deep' } },
+    { id: 2, failure: { why: 'the request has more than 1024 keys' } },
+  ])
+  t.deepEqual(peer.asked, [])
+  await end()
+})
+
 test('requests of one client and clients are bounded', async (t) => {
   const { socket, end } = await served({ 'vm.start': () => undefined })
   const many = Array.from(

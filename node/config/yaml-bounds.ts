@@ -1,0 +1,80 @@
+/** Parses YAML with work in proportion to its length: the library alone is quadratic in keys and aliases, and recursive in depth. */
+import {
+  Composer,
+  type CST,
+  type Document,
+  isAlias,
+  isCollection,
+  isPair,
+  isScalar,
+  Lexer,
+  type LineCounter,
+  type Node,
+  Parser,
+} from 'yaml'
+
+export type Fault = { readonly offset: number; readonly why: string }
+
+/** Of the parser's stack: more than twice what any schema here has. */
+const DEPTH_MAX = 64
+/** Each is looked up among all anchors and aliases before it. */
+const ALIASES_MAX = 2_048
+/** The parser makes an Error of each mistake, and only the first is shown. */
+const MISTAKES_MAX = 100
+
+export function parseBounded(text: string, lines: LineCounter): Document.Parsed | Fault {
+  const parser = new Parser(lines.addNewLine)
+  lines.addNewLine(0)
+  const tokens: CST.Token[] = []
+  let [documents, mistakes] = [0, 0]
+  for (const lexeme of new Lexer().lex(text)) {
+    for (const token of parser.next(lexeme)) {
+      tokens.push(token)
+      if (token.type === 'document') documents++
+      if (token.type === 'error') mistakes++
+    }
+    if (parser.stack.length > DEPTH_MAX) return { offset: parser.offset, why: 'nested too deeply' }
+    if (documents > 1 || mistakes > MISTAKES_MAX) break
+  }
+  tokens.push(...parser.end())
+  const composer = new Composer({ stringKeys: true, uniqueKeys: false })
+  const [document, second] = composer.compose(tokens, true, text.length)
+  if (second !== undefined) return { offset: second.range[0], why: 'only one document is allowed' }
+  return document as Document.Parsed
+}
+
+/** Finds a key that is there twice, and aliases that would make the text longer than `lengthMax` if they were written out. */
+export function faultIn({ contents }: Document.Parsed, lengthMax: number): Fault | undefined {
+  const anchors = new Map<string, number>()
+  let aliases = 0
+  let addedLength = 0
+  const visit = (node: unknown): Fault | undefined => {
+    if (isPair(node)) return visit(node.key) ?? visit(node.value)
+    if (!isAlias(node) && !isScalar(node) && !isCollection(node)) return undefined
+    const [offset = 0, end = 0] = node.range ?? []
+    if (isAlias(node)) {
+      addedLength += anchors.get(node.source) ?? 0
+      if (++aliases > ALIASES_MAX) return { offset, why: `more than ${ALIASES_MAX} aliases` }
+      if (addedLength <= lengthMax) return undefined
+      return {
+        offset: 0,
+        why: `excessive alias count: the aliases stand for more than ${lengthMax} characters`,
+      }
+    }
+    const before = addedLength
+    // An alias inside of its own anchor has no end.
+    if (node.anchor !== undefined) anchors.set(node.anchor, Infinity)
+    const keys = new Set<unknown>()
+    for (const item of isScalar(node) ? [] : node.items) {
+      const key = isPair(item) && isScalar(item.key) ? item.key : undefined
+      if (key !== undefined && keys.has(key.value))
+        return { offset: (key as Node).range?.[0] ?? offset, why: 'map keys must be unique' }
+      if (key !== undefined) keys.add(key.value)
+      const fault = visit(item)
+      if (fault !== undefined) return fault
+    }
+    if (node.anchor !== undefined) anchors.set(node.anchor, end - offset + addedLength - before)
+    return undefined
+  }
+  return visit(contents)
+}
