@@ -139,11 +139,13 @@ async function openAll(
   if (process.getuid?.() === 0) await allowBridges(config.bridges, note)
   const hypervisor = await openHypervisor({ folder: folder('machines'), driver: config.driver, note })
   closers.push(() => hypervisor.close())
+  const qemuOpened = hypervisor.opened()
   const { runningGuest } = hypervisor
   const disks = await openDisks({ folder: folder('disks'), runningGuest, ...stores })
   const outside = openMark(config, identity)
   // The folder may be a copy, and its peer may run on another machine: nothing is sent in its name.
   const isHeld = checkStore(store, outside.found, outside.facts).kind === 'mismatch'
+  await qemuOpened
   const network = isHeld
     ? isolatedPorts(identity.peer, clock)
     : await openNetworkPorts(config, log, { store, identity, privateKey, shaper }, closers)
@@ -181,7 +183,7 @@ async function openAll(
     userData: openUserData(folder('user-data')),
     images,
     gateway,
-    host: procFacts({ folder: config.dataDir }),
+    host: procFacts({ folder: config.dataDir, cpuFeatures: () => hypervisor.platform()?.cpu.features }),
     vitals: vitalsOf(),
     ...(alertTargets.length > 0 && { alertTargets }),
     secrets,

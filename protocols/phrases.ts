@@ -84,6 +84,15 @@ const ROWS = {
   'no-cpu-level': row<{ readonly level: string; readonly best: string }>(
     ({ level, best }) => `has a CPU below ${level}: it can give ${best}`,
   ),
+  'no-cpu-model': row<{ readonly model: string; readonly version: string }>(
+    ({ model, version }) => `has QEMU ${version}, which does not know the CPU model ${model}`,
+  ),
+  'lacks-features': row<{ readonly model: string; readonly features: string }>(
+    ({ features, model }) => `cannot give the CPU model ${model}: it lacks ${features}`,
+  ),
+  'few-address-bits': row<{ readonly wanted: number; readonly has: number }>(
+    ({ has, wanted }) => `has a CPU with ${has} address bits, and the memory of the VM needs ${wanted}`,
+  ),
   // `has`: the names of its bridges.
   'no-bridge': row<Named & { readonly has: string }>(
     ({ name }) => `has no bridge ${name}`,

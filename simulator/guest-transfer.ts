@@ -26,6 +26,9 @@ const EARLY_SHARE = 0.8
 /** Any memory would do. */
 const MEMORY: MemoryProgress = { wireBytes: 1_000, memoryBytes: 10_000, totalBytes: 10_000 }
 
+/** Of a host and its guests, unless a test gives them another. */
+const CPU = { model: 'qemu64', vendor: 'sim', addressBits: 46, features: [] }
+
 type Message =
   | { readonly kind: 'hello'; readonly vm: VmId; readonly m: string }
   | { readonly kind: 'ready' }
@@ -51,7 +54,8 @@ export function simGuestTransfer(
     channel: (_, channel) => take(channel, hypervisor, (load) => world.after(random() * LOAD_MS_MAX, load)),
   })
   return {
-    engine: () => engine,
+    engine: () => ({ cpu: CPU, ...engine }),
+    platform: () => ({ cpu: CPU, ...engine, machines: ['pc-q35-7.2'] }),
     weigh: (_, { memoryBytes }, done) =>
       void world.after(0, () =>
         done(

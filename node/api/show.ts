@@ -70,6 +70,7 @@ function peerViewer(context: Context): (id: PeerId) => PeerView {
       rttMs: self ? 0 : (ports.transport.rttMs(id) ?? null),
       addresses: peer?.addresses ?? (self ? ports.transport.addresses() : []),
       driver: self ? ports.hypervisor.driver : (host?.driver ?? sample?.driver ?? ''),
+      ...((self ? ports.hypervisor : (sample ?? told))?.lacksKvm === true && { lacksKvm: true }),
       cpus: host?.cpus ?? sample?.cpus ?? 0,
       memoryMiB: host?.memoryMiB ?? sampledMiB ?? 0,
       cpuLoad: sample?.cpuLoad ?? told?.cpuLoad ?? null,

@@ -29,6 +29,10 @@ export const peerView = z.object({
   rttMs: z.number().nullable(),
   addresses: z.array(z.string()),
   driver: z.string(),
+  lacksKvm: z
+    .boolean()
+    .optional()
+    .describe('true if its guests are emulated, or cannot run, although no operator has configured that'),
   cpus: z.number(),
   memoryMiB: z.number(),
   cpuLoad: z.number().nullable().describe('0..1'),

@@ -31,7 +31,7 @@ export function moveVm(context: Context, call: CallOf<'vm.move'>): void {
       const moved = { ...now, spec: withBridges(now, params.bridges) }
       const { host, site, whyCold: answered } = checked.value
       const wishes = wishesOf(now, params)
-      const off = whyOff(context, params, answered)
+      const off = whyOff(context, vm, params, answered)
       moves.begin(m, moved, { site, host, bytesPerSecond: params.bwlimit, wishes, whyCold: off })
       done(ok({ job: m }))
     }),
@@ -47,7 +47,7 @@ export function forecastMove(context: Context, call: CallOf<'vm.forecast'>): voi
       if (host === undefined)
         return done(failed({ code: 'UNSUPPORTED', what: 'a forecast by an older peer' }))
       const isRunning = context.vms.runs(vm.id)
-      const off = isRunning ? whyOff(context, params, answered) : ''
+      const off = isRunning ? whyOff(context, vm, params, answered) : ''
       forecast(context, vm, { host, limit: params.bwlimit, isRunning, mode: params.mode, whyCold: off }, done)
     }),
   )
@@ -67,8 +67,12 @@ const wishesOf = (
   ...(ifBusy && { ifBusy }),
 })
 
-const whyOff = ({ ports }: Context, { mode }: Params<'vm.move'>, answered: string | undefined): string =>
-  whyCold({ mode, engine: ports.guestTransfer?.engine(), answered })
+const whyOff = (
+  { ports }: Context,
+  { id }: SiteVm,
+  { mode }: Params<'vm.move'>,
+  answered: string | undefined,
+): string => whyCold({ mode, engine: ports.guestTransfer?.engine(id), answered })
 
 /** On the VM's host. */
 function check(context: Context, vm: SiteVm, params: Params<'vm.move'>, done: Done<Target>): void {
@@ -84,7 +88,7 @@ function check(context: Context, vm: SiteVm, params: Params<'vm.move'>, done: Do
       ? tryHere(context, vm, params, checked.value, done)
       : done(checked)
   preflight(context, { ...vm, spec }, target, (checked) => {
-    const why = checked.ok ? whyOff(context, params, checked.value.whyCold) : ''
+    const why = checked.ok ? whyOff(context, vm, params, checked.value.whyCold) : ''
     if (why === '' || !mustRun(params) || !context.vms.runs(vm.id)) return decided(checked)
     done(failed(refusedCold(vm.name, why, params.to)))
   })

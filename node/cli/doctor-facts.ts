@@ -10,7 +10,7 @@ import type { Config } from '../config/config.ts'
 import type { Facts } from '../doctor/checks.ts'
 import { procFacts } from '../observation/proc.ts'
 import { deniedBridges } from '../qemu/bridges.ts'
-import { probe } from '../qemu/probe.ts'
+import { probe, whyTooOld } from '../qemu/probe.ts'
 import { missingTools, runTool } from '../qemu/tools.ts'
 import { takes } from '../vm/forwards.ts'
 import type { Session } from './session.ts'
@@ -41,6 +41,7 @@ export async function factsOf(session: Session, config: Config): Promise<Facts> 
     peer: known ?? (existsSync(join(dataDir, 'store')) ? 'stopped' : 'new'),
     missingTools: missing,
     qemu,
+    tooOld: whyTooOld(qemu),
     uefi,
     driver,
     bridges: { wanted: config.bridges, found, denied },
@@ -87,7 +88,7 @@ async function driverOf(config: Config, status: StatusView | undefined): Promise
   if (config.driver === 'tcg') return { name: 'tcg', why: 'the configuration says driver: tcg' }
   // The peer keeps the result of its own test there.
   const probed = await probe(join(config.dataDir, 'machines', 'probe.json'))
-  return { name: status?.driver === 'kvm' ? 'kvm' : probed.driver, why: probed.why }
+  return status?.driver === 'kvm' ? { name: 'kvm', why: '' } : { name: probed.driver, why: probed.why }
 }
 
 async function qemuVersion(): Promise<string> {

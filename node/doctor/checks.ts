@@ -21,6 +21,8 @@ export type Facts = {
   readonly peer: 'new' | 'stopped' | { readonly status: StatusView; readonly dialBacks: readonly DialBack[] }
   readonly missingTools: readonly { readonly tool: string; readonly package: string }[]
   readonly qemu: string
+  /** Why that QEMU is too old. */
+  readonly tooOld?: string | undefined
   readonly uefi: boolean
   /** `why`: the reason against KVM; empty for KVM, and for `none` by configuration. */
   readonly driver: { readonly name: string; readonly why: string }
@@ -91,14 +93,17 @@ export const CHECKS: readonly Check[] = [
   },
   {
     name: 'qemu',
-    looksAt: 'whether the programs that run VMs are installed',
-    judge({ driver, missingTools, qemu, uefi }) {
+    looksAt: 'whether the programs that run VMs are installed, and new enough',
+    judge({ driver, missingTools, qemu, tooOld, uefi }) {
+      const fault = driver.name === 'none' && driver.why === '' ? warning : problem
       const packages = [...new Set(missingTools.map((each) => each.package))]
       if (packages.length > 0) {
         const found = `missing: ${missingTools.map(({ tool }) => tool).join(', ')}`
         const next = `apt-get install ${packages.join(' ')}`
-        return [driver.name === 'none' && driver.why === '' ? warning(found, next) : problem(found, next)]
+        return [fault(found, next)]
       }
+      if (tooOld !== undefined)
+        return [fault(tooOld, 'upgrade this host: Debian 12, Ubuntu 24.04 and Proxmox VE 8 have such a QEMU')]
       return [ok(qemu), ...(uefi ? [] : [warning('no firmware for VMs with UEFI', 'apt-get install ovmf')])]
     },
   },

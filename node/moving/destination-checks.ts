@@ -4,7 +4,7 @@
  */
 import { compareEpochs } from '../../protocols/epoch.ts'
 import type { PeerId } from '../../protocols/ids.ts'
-import type { Engine } from '../../protocols/move/messages.ts'
+import type { Engine, Platform } from '../../protocols/move/messages.ts'
 import { failed, ok } from '../../protocols/outcome.ts'
 import type { Words } from '../../protocols/phrases.ts'
 import { takesChecks } from '../api/closed-guests.ts'
@@ -21,6 +21,7 @@ import { place } from '../vm/place.ts'
 import { whyPortTaken } from '../vm/taken-ports.ts'
 import type { VmSpec } from '../vm/spec.ts'
 import { specOf } from '../vm/stored-spec.ts'
+import { forModel, whyNoCpu } from './cpu-model-checks.ts'
 import { whyCold } from './live-checks.ts'
 import type { ReserveParams } from './reservations.ts'
 import { noHostFor, refusedMove } from './ways-out.ts'
@@ -35,9 +36,9 @@ export type HostQuestion = {
 }
 /**
  * `whyCold`: why the guest has to be off during the move; empty when it can run meanwhile, absent without `engine`. `checks`: this host
- * knows `guest.check`, which earlier versions do not.
+ * knows `guest.check`, which earlier versions do not. `platform`: the source compares the guest's CPU with it.
  */
-export type HostAnswer = { readonly whyCold?: string; readonly checks: boolean }
+export type HostAnswer = { readonly whyCold?: string; readonly checks: boolean; readonly platform?: Platform }
 
 /** Hosts in one answer. */
 const REASONS_MAX = 64
@@ -82,14 +83,22 @@ export function checkOnHost(context: Context, { params, done }: Call<HostQuestio
   const { agreement, config, ports } = context
   const { peer: self } = config.identity
   const spec = specOf(params)
+  const platform = ports.guestTransfer?.platform()
   const why =
     whyUnableHere(params.spec, ports.host.abilities()) ??
+    whyNoCpu(spec, platform) ??
     whyPortTaken({ id: params.vm, spec: params.spec }, self, Object.values(agreement.site.state.vms)) ??
     takenPort(spec, ports.host)
   const { engine } = params
   if (why === undefined) {
-    const cold = engine && { whyCold: whyCold(engine, ports.guestTransfer?.engine()) }
-    return done(ok({ ...cold, checks: takesChecks(context, params.vm) }))
+    const cold = engine && { whyCold: whyCold(engine, platform, spec.cpuModel) }
+    return done(
+      ok({
+        ...cold,
+        checks: takesChecks(context, params.vm),
+        ...(platform && { platform: forModel(platform, spec.cpuModel) }),
+      }),
+    )
   }
   done(failed(refusedMove(spec.name, { host: nameOfPeer(context, self), why })))
 }

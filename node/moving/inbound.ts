@@ -99,7 +99,15 @@ export class Inbound {
   #learn(message: Message): void {
     if ('scope' in message) this.#scope = message.scope
     if (message.kind === 'seed' && message.engine !== undefined)
-      this.destination.whyCold = whyCold(message.engine, this.#around.engine())
+      this.destination.whyCold = whyCold(message.engine, this.#around.platform(), this.#cpuModel())
+  }
+
+  /** For a source of an earlier version, which does not say what CPU the guest has. */
+  #cpuModel(): string | undefined {
+    const { mesh, site } = this.#around.agreement
+    const { vm } = this.destination
+    const spec = (site.state.vms[vm] ?? site.state.reservations[vm] ?? mesh.state.moves[vm])?.spec
+    return spec ? specOf({ spec }).cpuModel : undefined
   }
 
   /** Why this host cannot run the VM. Asked before the first byte and before the take: afterwards the guest would be off here. */

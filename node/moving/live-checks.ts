@@ -1,34 +1,83 @@
-/** Why a guest cannot move to this host while it runs. Its memory fits only a machine like the one that it comes from. */
-import type { Engine } from '../../protocols/move/messages.ts'
+/**
+ * Why a guest cannot move to a host while it runs. Its memory fits only a machine like the one that it comes from, and its programs
+ * go on using every feature of the CPU that they have found.
+ *
+ * Earlier versions compare driver and version of QEMU alone. With one of them at either end, a guest runs during its move only if
+ * its CPU is the same on every host.
+ */
+import type { Engine, Platform } from '../../protocols/move/messages.ts'
+import { BASE_MODEL, listFeatures } from '../vm/cpu-levels.ts'
 
-type Check = (there: Engine, here: Engine) => string | undefined
+/** `model`: the guest's CPU model, where it is known. */
+type Check = (guest: Engine, host: Platform, model: string | undefined) => string | undefined
 
 /** Before 9.0 QEMU's emulator misses writes of a guest that migrates; up to ten pages of a busy server arrive in an older version. */
 const EMULATOR_SINCE = 9
+/** That of all guests of the versions that do not name it. */
+const EARLIER_MACHINE = 'pc-q35-7.2'
+/** Follows the driver's name. An earlier version takes it for another driver, and so takes the guest only when it is off. */
+const CHECKED = ' + CPU checks'
 
 const CHECKS: readonly Check[] = [
-  (there, here) =>
-    there.driver === here.driver
+  (guest, host) =>
+    guest.driver === host.driver
       ? undefined
-      : `its host runs guests with ${there.driver}, this one with ${here.driver}`,
+      : `its host runs guests with ${guest.driver}, this one with ${host.driver}`,
   ({ driver, version }) =>
-    driver === 'tcg' && major(version) < EMULATOR_SINCE
+    driver === 'tcg' && Number.parseInt(version, 10) < EMULATOR_SINCE
       ? `without KVM, QEMU ${version} loses memory of a running guest; ${EMULATOR_SINCE}.0 does not`
       : undefined,
-  (there, here) =>
-    major(there.version) > major(here.version)
-      ? `its host has QEMU ${there.version}, this one the older ${here.version}`
+  ({ machine = EARLIER_MACHINE }, { machines, version }) =>
+    machines.includes(machine)
+      ? undefined
+      : `QEMU ${version} of the destination does not have the machine type ${machine}`,
+  ({ cpu, driver }, _, model) =>
+    cpu === undefined && dependsOnHost(driver, model)
+      ? 'its host has not said what CPU the guest has: upgrade godwit there, which leaves its guests running'
       : undefined,
+  // Under KVM every model has the vendor of its host. The emulator gives a model the same one everywhere.
+  ({ cpu, driver }, host) =>
+    cpu === undefined || driver !== 'kvm' || cpu.vendor === host.cpu.vendor
+      ? undefined
+      : `its CPU is ${cpu.vendor}, that of the destination ${host.cpu.vendor}`,
+  ({ cpu }, host) => {
+    const has = new Set(host.cpu.features)
+    const missing = cpu?.features.filter((feature) => !has.has(feature)) ?? []
+    return missing.length === 0 ? undefined : `the CPU of the destination lacks ${listFeatures(missing)}`
+  },
+  ({ cpu }, host) =>
+    cpu === undefined || cpu.addressBits <= host.cpu.addressBits
+      ? undefined
+      : `its CPU has ${cpu.addressBits} address bits, that of the destination ${host.cpu.addressBits}`,
 ]
 
-const major = (version: string): number => Number.parseInt(version, 10) || 0
-
-/** @returns Empty when it can. */
-export function whyCold(there: Engine, here: Engine | undefined): string {
-  if (here === undefined) return 'this host cannot take a running guest'
+/**
+ * @param model As its spec names it. Counts only where the engine has no `cpu`.
+ * @returns Empty when it can.
+ */
+export function whyCold(guest: Engine, host: Platform | undefined, model?: string): string {
+  if (host === undefined) return 'this host cannot take a running guest'
+  const plain = { ...guest, driver: guest.driver.replace(CHECKED, '') }
   for (const check of CHECKS) {
-    const why = check(there, here)
+    const why = check(plain, host, model)
     if (why !== undefined) return why
   }
   return ''
 }
+
+/** Why a guest cannot move to a host of an earlier version while it runs; undefined when that host's own checks are enough. */
+export const whyColdAtOlder = (guest: Engine): string | undefined =>
+  needsChecks(guest)
+    ? 'the destination does not compare CPUs: upgrade godwit there, which leaves its guests running'
+    : undefined
+
+/** The engine as a source sends it to a destination of any version. */
+export const announced = (guest: Engine | undefined): Engine | undefined =>
+  guest !== undefined && needsChecks(guest) ? { ...guest, driver: `${guest.driver}${CHECKED}` } : guest
+
+const needsChecks = ({ cpu, driver }: Engine): boolean =>
+  cpu !== undefined && dependsOnHost(driver, cpu.model)
+
+/** Every version of the emulator has all of the base model. */
+const dependsOnHost = (driver: string, model = BASE_MODEL): boolean =>
+  driver === 'kvm' || (driver === 'tcg' && model !== BASE_MODEL)

@@ -28,6 +28,7 @@ import type { SiteVm } from '../state/site.ts'
 import type { PauseTerms, Sent } from '../vm/guest-transfer.ts'
 import { specOf } from '../vm/stored-spec.ts'
 import { nameOfCheck } from '../guest-access/checks.ts'
+import { announced } from './live-checks.ts'
 import { Checking } from './checking.ts'
 import type { Carried } from '../images/link-speeds.ts'
 import { MoveFigures } from './move-figures.ts'
@@ -89,7 +90,7 @@ export class Outbound {
     const scope = to.site === around.site ? 'site' : 'mesh'
     const terms = { m, vm: id, name, scope, from: around.site, epoch, spec, wanted, base: disks } as const
     const { bytesPerSecond, wishes } = to
-    const engine = around.engine()
+    const engine = announced(around.engine(id))
     const { promisedIn } = recovered ?? {}
     const attempt = around.clock.wallMs()
     const more = { bytesPerSecond, wishes, engine, attempt, timeoutMs: PATIENCE_MS, nowMs, promisedIn }

@@ -2,7 +2,7 @@
 import type { Clock } from '../../protocols/clock.ts'
 import { compareEpochs, compareHomes } from '../../protocols/epoch.ts'
 import type { ImageId, PeerId, VmId } from '../../protocols/ids.ts'
-import type { Engine } from '../../protocols/move/messages.ts'
+import type { Engine, Platform } from '../../protocols/move/messages.ts'
 import type { Done } from '../../protocols/outcome.ts'
 import type { WallTime } from '../../protocols/rate/schedule.ts'
 import type { Transport } from '../../protocols/transport.ts'
@@ -27,7 +27,8 @@ export type Surroundings = {
   readonly requests: Requests
   readonly vms: Vms
   /** What runs guests here; undefined when running ones cannot move. */
-  readonly engine: () => Engine | undefined
+  readonly engine: (vm: VmId) => Engine | undefined
+  readonly platform: () => Platform | undefined
   readonly jobs: Jobs
   readonly disks: Disks
   readonly userData: UserDataFiles

@@ -11,6 +11,7 @@ import { type Done, failed, ok, type Outcome } from '../../protocols/outcome.ts'
 import type { Context } from '../api/context.ts'
 import { peersOfSite } from '../state/mesh.ts'
 import type { SiteVm } from '../state/site.ts'
+import { askedEngine, withCpuCompared } from './cpu-comparison.ts'
 import type { HostAnswer, HostQuestion, SiteQuestion } from './destination-checks.ts'
 
 export type Target = {
@@ -42,12 +43,12 @@ export function preflight(context: Context, vm: SiteVm, to: Target, done: Done<T
     const target = { ...to, host }
     // The move itself asks a host that this one is not connected to.
     if (!connected.has(host)) return done(ok(target))
-    const engine = ports.guestTransfer?.engine()
+    const engine = askedEngine(context, id)
     const asked: HostQuestion = engine === undefined ? { vm: id, spec } : { vm: id, spec, engine }
     asking.there(host, 'move.check-host', asked, (checked) =>
       done(
         checked.ok
-          ? ok({ ...target, ...(checked.value as HostAnswer) })
+          ? withCpuCompared(context, vm, { ...target, ...(checked.value as HostAnswer) })
           : isUnknown(checked)
             ? ok(target)
             : checked,

@@ -10,19 +10,23 @@ type Rows = { readonly [K in Say]?: (reason: Extract<Phrase, { say: K }>, asked:
 const vmsThere = (_: unknown, { host }: Asked): string => `godwit vm list --filter host=${host}`
 const withoutLabel = ({ key }: { readonly key: string }, { vm }: Asked): string =>
   `godwit vm set ${vm} --label ${key}-`
+const portableCpu = (_: unknown, { vm }: Asked): string => `godwit vm set ${vm} --cpu-model qemu64`
 const peers = (): string => 'godwit peer list'
 
 export const WAYS_OUT: Rows = {
   'name-taken': (_, { vm }) => `godwit vm rename ${vm} NEW-NAME`,
   'deleted-there': peers,
   'out-of-sight': peers,
-  'no-hypervisor': () => 'apt install qemu-system-x86 on that host',
+  'no-hypervisor': () => 'godwit doctor on that host',
   'no-layout': peers,
   'no-key': peers,
   'not-announced': peers,
   'no-uefi': () => 'apt install ovmf on that host',
   'no-v2': (_, { vm }) => `godwit vm set ${vm} --cpu-model kvm64`,
   'no-cpu-level': ({ best }, { vm }) => `godwit vm set ${vm} --cpu-model ${best}`,
+  'no-cpu-model': portableCpu,
+  'lacks-features': portableCpu,
+  'few-address-bits': (_, { vm }) => `godwit vm set ${vm} --memory SIZE`,
   'no-bridge': ({ name, has }, { vm, host }) =>
     has === ''
       ? `ip link add ${name} type bridge on that host`

@@ -6,7 +6,7 @@ import { filtersVlans, hostBridges } from '../qemu/bridges.ts'
 import { FIRMWARE } from '../qemu/firmware.ts'
 import { levelsWith } from '../vm/cpu-levels.ts'
 
-/** By what Linux says of the CPU. */
+/** By what Linux says of the CPU, until QEMU has answered. */
 function levelsOfHost(): string[] {
   const flags = /^flags\s*:(.*)$/m.exec(textOf('/proc/cpuinfo'))?.[1]?.split(' ') ?? []
   // Another architecture emulates its guests.
@@ -14,9 +14,11 @@ function levelsOfHost(): string[] {
   return levelsWith((feature) => flags.includes(feature.replace(/[.-]/, '_')))
 }
 
-export function hostAbilities(): Abilities {
+/** @param features Those that guests can have. Emulation has others than the host's CPU, and KVM may have fewer. */
+export function hostAbilities(features: readonly string[] | undefined): Abilities {
   const bridges = hostBridges().slice(0, HOST_BRIDGES_MAX)
-  const cpuLevels = (levels ??= levelsOfHost())
+  const cpuLevels =
+    features === undefined ? (levels ??= levelsOfHost()) : levelsWith((each) => features.includes(each))
   return {
     machines: [1, 2, 3],
     uefi: FIRMWARE.some(({ code, variables }) => existsSync(code) && existsSync(variables)),

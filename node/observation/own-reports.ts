@@ -45,6 +45,7 @@ export function ownSample(
     site: identity.site,
     version,
     driver: hypervisor.driver,
+    ...(hypervisor.lacksKvm === true && { lacksKvm: true }),
     ...measured,
     links: [...links],
     ...trendOf(loadHistory.disk()),
@@ -135,7 +136,14 @@ export const factsOf = ({
       site.memoryCommittedMiB,
     ],
     vms,
-    hosts.map(({ cpus, driver, id, memoryMiB, version }) => [id, driver, cpus, memoryMiB, version]),
+    hosts.map(({ cpus, driver, id, lacksKvm, memoryMiB, version }) => [
+      id,
+      driver,
+      cpus,
+      memoryMiB,
+      version,
+      lacksKvm,
+    ]),
   ])
 
 /** Whether a sample changes the digest of its site in more than measurements. */
@@ -213,6 +221,7 @@ export function ownDigest(
           diskFreeBytes: sample.diskFreeBytes,
           diskTotalBytes: sample.diskTotalBytes,
           ...(sample.diskTrend && { diskTrend: sample.diskTrend }),
+          ...(sample.lacksKvm === true && { lacksKvm: true }),
         }),
       }
     }),

@@ -32,10 +32,16 @@ const SUPPLIES = '/sys/class/power_supply'
 /** Disk space that VMs may not use: a full file system would stop this peer as well. */
 const RESERVED_DISK_SHARE = 1 / 10
 
-type Places = { readonly folder: string; readonly proc?: string; readonly supplies?: string }
+type Places = {
+  readonly folder: string
+  readonly proc?: string
+  readonly supplies?: string
+  /** Those that guests can have, once QEMU has named them. */
+  readonly cpuFeatures?: () => readonly string[] | undefined
+}
 
 /** `folder`: the data folder. `proc` and `supplies` are for tests. */
-export function procFacts({ folder, proc = '/proc', supplies = SUPPLIES }: Places): HostFacts {
+export function procFacts({ folder, proc = '/proc', supplies = SUPPLIES, cpuFeatures }: Places): HostFacts {
   let before: CpuTimes | undefined
   const read = (file: string): string => {
     try {
@@ -76,7 +82,7 @@ export function procFacts({ folder, proc = '/proc', supplies = SUPPLIES }: Place
         ...(memoryStall && { memoryPressure: memoryStall }),
         ...(io && { ioPressure: io }),
         bootMs: times.bootMs,
-        abilities: hostAbilities(),
+        abilities: hostAbilities(cpuFeatures?.()),
       }
     },
 
@@ -97,7 +103,7 @@ export function procFacts({ folder, proc = '/proc', supplies = SUPPLIES }: Place
       }
     },
 
-    abilities: hostAbilities,
+    abilities: () => hostAbilities(cpuFeatures?.()),
 
     listeners: () => SOCKETS.flatMap(([file, protocol]) => parseListeners(read(`net/${file}`), protocol)),
 

@@ -36,8 +36,9 @@ const DEPENDS = [
   'libc6 (>= 2.28)',
   'libgcc-s1',
   'libstdc++6 (>= 8)',
-  'qemu-system-x86 (>= 1:7.2)',
-  'qemu-utils',
+  // Proxmox's QEMU conflicts with both of Debian's packages, and has their programs.
+  'qemu-system-x86 (>= 1:7.2) | pve-qemu-kvm (>= 7.2)',
+  'qemu-utils | pve-qemu-kvm',
 ]
 /** UEFI firmware, and packed images. */
 const RECOMMENDS = ['bzip2', 'ovmf', 'xz-utils', 'zstd']

@@ -7,6 +7,7 @@
 import type { GroupView, JobView, PeerView, ProblemView, SiteView, StatusView, VmView } from '../api/views.ts'
 import { describeClock } from '../observation/clock-difference.ts'
 import { PAUSED_BY_OPERATOR } from '../reconcile/local-vm.ts'
+import { EMULATION, NO_HYPERVISOR } from './missing-kvm.ts'
 import { listed, many, sentence } from './phrases.ts'
 
 export type Known = {
@@ -257,6 +258,7 @@ const rows = {
       vms.length > 1 ? 'see all of them' : vms[0].why === '' ? 'see the reason' : 'see what it wrote last',
   }),
   'full-disk': disk('act'),
+  'no-hypervisor': row<PeerView>({ level: 'act', ...NO_HYPERVISOR }),
 
   'stuck-vm': row<VmView>({
     level: 'act',
@@ -302,6 +304,7 @@ const rows = {
     next: (vms) => ['godwit', 'vm', 'resume', ...vms.slice(0, 8).map(placeOf)],
     does: (vms) => (vms.length === 1 ? 'wake it' : 'wake them'),
   }),
+  emulation: row<PeerView>({ level: 'watch', ...EMULATION }),
   'filling-disk': disk('watch'),
   'full-quota': row<number>({
     level: 'watch',

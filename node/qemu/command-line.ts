@@ -14,7 +14,8 @@ import { escaped } from './layouts/parts.ts'
 import { layoutThree } from './layouts/three.ts'
 import { layoutTwo } from './layouts/two.ts'
 
-/** Supported by QEMU 7.2 and later. */
+/** The oldest QEMU that has the machine type. */
+export const QEMU_MIN = '7.2'
 export const MACHINE_TYPE = 'pc-q35-7.2'
 
 const LAYOUTS = { 1: layoutOne, 2: layoutTwo, 3: layoutThree }

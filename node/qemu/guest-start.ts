@@ -2,7 +2,7 @@
  * Starts a guest. A VM that does not start has failed at one of these steps, in this order:
  *
  *   step                                                                       failure
- *   the probe finds a driver that runs guests on this host (probe.ts)          TOOL_MISSING
+ *   the probe finds a driver that runs guests on this host (probe.ts)          TOOL_MISSING, or HYPERVISOR with the reason
  *   no keeper or guest of the VM is left from an earlier start                 ILLEGAL_STATE
  *   no QEMU process runs the VM from another data folder                       HYPERVISOR, with the process id
  *   no higher epoch of the VM was started on this host                         STALE
@@ -18,9 +18,10 @@ import { GodwitError } from '../../protocols/errors.ts'
 import type { Machine, MachineConfig } from '../vm/hypervisor.ts'
 import { writeSpec } from '../vm/stored-spec.ts'
 import { withoutUserData } from '../vm/withheld-user-data.ts'
-import { commandLine, type Accelerator, uuidOf } from './command-line.ts'
+import { commandLine, uuidOf } from './command-line.ts'
 import { makeGroup, removeGroup } from './control-group.ts'
 import { Guest } from './guest.ts'
+import type { StartTerms } from './host-qemu.ts'
 import { startFailure, startKeeper } from './keeper.ts'
 import {
   closeRecord,
@@ -33,7 +34,7 @@ import {
 import { createMachineFiles } from './machine-files.ts'
 import { findProcess } from './processes.ts'
 import { servedAmong } from './served-disks.ts'
-import { toolMissing } from './tools.ts'
+import { identityOf, toolMissing } from './tools.ts'
 
 const PROGRAM = 'qemu-system-x86_64'
 /** QEMU opens its QMP socket before it initialises devices. */
@@ -43,7 +44,7 @@ export const LOCK_SECONDS = 5
 
 type StartOptions = {
   readonly folder: MachineFolder
-  readonly driver: Accelerator | 'none'
+  readonly host: StartTerms
   /** The guest was paused, or goes on. */
   readonly onChange: (machine: Machine) => void
   /** The move with which the guest's memory comes. Without it the guest boots. */
@@ -53,9 +54,13 @@ type StartOptions = {
 }
 
 export async function startGuest(machine: MachineConfig, options: StartOptions): Promise<Guest> {
-  const { folder, driver, onChange, onNoControlGroup, arrival: m } = options
+  const { folder, host, onChange, onNoControlGroup, arrival: m } = options
   const { vm, name, epoch } = machine
-  if (driver === 'none') throw toolMissing(PROGRAM)
+  const { driver, hasDiskThread, why } = host
+  if (driver === 'none')
+    throw identityOf(PROGRAM) === undefined
+      ? toolMissing(PROGRAM)
+      : new GodwitError({ code: 'HYPERVISOR', vm: name, why })
   await mkdir(folder.path, { recursive: true, mode: 0o700 })
   if (!(await revokePermit(folder, LOCK_SECONDS))) throw stillRunning(name, 'started')
   // A guest that comes with its memory may run on this machine, under another peer: it runs here once that one has let it go.
@@ -93,7 +98,7 @@ export async function startGuest(machine: MachineConfig, options: StartOptions):
   await writeRecord(folder, record, token)
   try {
     const waits = arrival === undefined ? [] : ['-S', '-incoming', 'defer']
-    const args = [...commandLine(machine, paths, driver), ...waits]
+    const args = [...commandLine(machine, { ...paths, hasDiskThread }, driver), ...waits]
     return await startQemu({ folder, record, token, onChange }, args)
   } catch (error) {
     if (await revokePermit(folder, LOCK_SECONDS)) await closeRecord(folder)

@@ -3,24 +3,19 @@
  * transfer/incoming.ts those of the destination; Passages carry the bytes between them.
  */
 import type { Passages } from '../../migration/live/passage.ts'
-import type { Engine } from '../../protocols/move/messages.ts'
 import { GodwitError } from '../../protocols/errors.ts'
 import { ok } from '../../protocols/outcome.ts'
 import type { GuestTransfer, Weighed } from '../vm/guest-transfer.ts'
 import { answer } from './answer.ts'
 import type { QemuHypervisor } from './hypervisor.ts'
-import { runTool } from './tools.ts'
 import { receiveGuest } from './transfer/incoming.ts'
 import { sampleMemory } from './transfer/memory-sample.ts'
 import { type Departed, sendGuest } from './transfer/outgoing.ts'
 
-const VERSION_MS = 10_000
-
 export function openGuestTransfer(hypervisor: QemuHypervisor, passages: Passages): GuestTransfer {
-  let version: string | undefined
-  void qemuVersion().then((found) => (version = found))
   return {
-    engine: () => engineOf(hypervisor.driver, version),
+    engine: hypervisor.engineOf,
+    platform: hypervisor.platform,
     weigh(vm, { to: peer, images, memoryBytes }, done) {
       const weigh = async (): Promise<Weighed> => {
         const access = await (await hypervisor.guestOf(vm))?.access()
@@ -89,13 +84,3 @@ export function openGuestTransfer(hypervisor: QemuHypervisor, passages: Passages
 
 const notRunning = (vm: string): GodwitError =>
   new GodwitError({ code: 'ILLEGAL_STATE', vm, state: 'stopped', wanted: 'moved' })
-
-/** Whether two engines can move a running guest is decided with both known (node/moving/live-checks.ts). */
-const engineOf = (driver: string, version: string | undefined): Engine | undefined =>
-  version !== undefined && (driver === 'kvm' || driver === 'tcg') ? { driver, version } : undefined
-
-/** Such as 10.0.13. */
-async function qemuVersion(): Promise<string | undefined> {
-  const result = await runTool('qemu-system-x86_64', ['--version'], VERSION_MS).catch(() => undefined)
-  return /version (\d[\d.]*)/.exec(result?.stdout ?? '')?.[1]
-}

@@ -21,6 +21,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import type { Epoch } from '../../protocols/epoch.ts'
 import { GodwitError } from '../../protocols/errors.ts'
 import type { VmId } from '../../protocols/ids.ts'
+import type { Engine, Platform } from '../../protocols/move/messages.ts'
 import {
   type Hypervisor,
   type KeptPause,
@@ -49,7 +50,8 @@ import {
   type MachineFolder,
   type MachineRecord,
 } from './machine-folder.ts'
-import { probe, type Probed } from './probe.ts'
+import { GuestEngines } from './guest-engines.ts'
+import { HostQemu } from './host-qemu.ts'
 import { GuestTraffic } from './guest-traffic.ts'
 import { isAlive, usageOf } from './processes.ts'
 
@@ -75,6 +77,11 @@ export type QemuHypervisor = Hypervisor & {
   readonly guestOf: (vm: VmId) => Promise<Guest | undefined>
   /** Starts a machine that waits for the memory of a guest, which comes with move `m`. Ends an earlier one that was never woken. */
   readonly receive: (machine: MachineConfig, m: string) => Promise<WaitingGuest>
+  /** As in the port GuestTransfer. */
+  readonly engineOf: (vm: VmId) => Engine | undefined
+  readonly platform: () => Platform | undefined
+  /** Settles when driver and platform are known, or after a few seconds. */
+  opened(): Promise<void>
   /** Stops watching the guests, which keep running. */
   close(): Promise<void>
 }
@@ -88,20 +95,18 @@ type WaitingGuest = {
 export async function openHypervisor(options: HypervisorOptions): Promise<QemuHypervisor> {
   const { folder, driver = 'auto', note = () => {} } = options
   await mkdir(folder, { recursive: true, mode: 0o700 })
-  const closing = new AbortController()
-  let known: Probed['driver'] | typeof PROBING = driver === 'auto' ? PROBING : driver
-  // Runs in the background: a probe may take seconds, and only `start` needs its result.
-  const probed =
-    driver === 'auto'
-      ? probe(join(folder, 'probe.json'), { note, signal: closing.signal }).then(
-          ({ driver }) => (known = driver),
-        )
-      : Promise.resolve(driver)
-  const guests = new Guests(folder, probed, note)
+  const host = new HostQemu({ driver, cache: join(folder, 'probe.json'), note })
+  const guests = new Guests(folder, host, note)
   return {
     get driver() {
-      return known
+      return host.driver
     },
+    get lacksKvm() {
+      return host.isAutomatic && host.driver !== PROBING && (host.driver !== 'kvm' || guests.hasEmulated())
+    },
+    platform: () => host.platform(),
+    engineOf: (vm) => guests.engineOf(vm),
+    opened: () => host.opened(),
     inspect: (done) => answer(guests.inspect(), done),
     start: (machine, done) => answer(guests.start(machine), done),
     powerOff: (vm, graceMs, done) => answer(guests.powerOff(vm, graceMs), done),
@@ -130,8 +135,7 @@ export async function openHypervisor(options: HypervisorOptions): Promise<QemuHy
     guestOf: (vm) => guests.started(vm),
     receive: (machine, m) => guests.receive(machine, m),
     close: async () => {
-      closing.abort()
-      await Promise.all([probed, guests.close()])
+      await Promise.all([host.close(), guests.close()])
     },
   }
 }
@@ -139,7 +143,8 @@ export async function openHypervisor(options: HypervisorOptions): Promise<QemuHy
 class Guests {
   readonly handlers: ((event: MachineEvent) => void)[] = []
   readonly #root: string
-  readonly #driver: Promise<Probed['driver']>
+  readonly #host: HostQemu
+  readonly #engines = new GuestEngines()
   readonly #note: (text: string) => void
   readonly #running = new Map<VmId, Guest>()
   readonly #traffic = new GuestTraffic()
@@ -150,9 +155,9 @@ class Guests {
   #hasNotedControlGroups = false
   #closed = false
 
-  constructor(root: string, driver: Promise<Probed['driver']>, note: (text: string) => void) {
+  constructor(root: string, host: HostQemu, note: (text: string) => void) {
     this.#root = root
-    this.#driver = driver
+    this.#host = host
     this.#note = note
   }
 
@@ -197,6 +202,7 @@ class Guests {
       return this.#reportExit(folder, record)
     }
     await guest.release().catch((error: unknown) => this.#note(`${record.name}: ${(error as Error).message}`))
+    await this.#engines.learn(guest)
     this.#watch(guest)
   }
 
@@ -212,13 +218,23 @@ class Guests {
 
   async #start(machine: MachineConfig, arrival?: string): Promise<Guest> {
     await this.#endWaiting(machine.vm)
-    return startGuest(machine, {
+    const guest = await startGuest(machine, {
       folder: machineFolder(this.#root, machine.vm),
-      driver: await this.#driver,
+      host: await this.#host.forStart(arrival !== undefined),
       onChange: this.#changed,
       onNoControlGroup: (why) => this.#noteNoControlGroup(why),
       ...(arrival !== undefined && { arrival }),
     })
+    await this.#engines.learn(guest)
+    return guest
+  }
+
+  engineOf(vm: VmId): Engine | undefined {
+    return this.#engines.of(this.#running.get(vm), this.#host.platform())
+  }
+
+  hasEmulated(): boolean {
+    return [...this.#running.keys()].some((vm) => this.engineOf(vm)?.driver === 'tcg')
   }
 
   async receive(machine: MachineConfig, m: string): Promise<WaitingGuest> {

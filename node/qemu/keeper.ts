@@ -94,7 +94,7 @@ export async function startFailure(
   return new GodwitError({
     code: 'HYPERVISOR',
     vm,
-    why: (explained(lastLine, vm) || otherwise).slice(0, 300),
+    why: (explained(lastLine, vm, lines) || otherwise).slice(0, 300),
   })
 }
 

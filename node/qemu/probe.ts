@@ -1,9 +1,8 @@
 /**
  * Finds the driver that runs guests on this host, KVM or TCG, by running a tiny guest under each. Nested and
- * paravirtual hosts may have a /dev/kvm that runs no guest, or runs it thirty times slower than TCG. The result is
- * cached for one boot and QEMU version.
+ * paravirtual hosts may have a /dev/kvm that runs no guest, or runs it thirty times slower than TCG. That KVM works is
+ * cached for one boot and QEMU version; no other result is, because its cause may pass.
  */
-import { spawn } from 'node:child_process'
 import { constants } from 'node:fs'
 import { access, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -11,8 +10,8 @@ import { join } from 'node:path'
 import { z } from 'zod'
 import { failureOf } from '../../protocols/errors.ts'
 import { writeWhole } from '../../storage/files/durable.ts'
-import { MACHINE_TYPE, type Accelerator } from './command-line.ts'
-import { lastErrorLine, runTool } from './tools.ts'
+import { MACHINE_TYPE, type Accelerator, QEMU_MIN } from './command-line.ts'
+import { lastErrorLine, runTool, spawnBriefQemu } from './tools.ts'
 
 export type Probed = {
   readonly driver: Accelerator | 'none'
@@ -20,33 +19,22 @@ export type Probed = {
   readonly why: string
 }
 
-/** Time for the guest to write its byte under TCG. An idle host needs 0.1 s. */
-const TCG_MS = 3_000
+/** Time for the guest to write its byte under TCG. An idle host needs 0.1 s, one that boots has needed 2.4 s. */
+const TCG_MS = 20_000
 /** KVM is used unless it needs more than this many times what TCG took; it gets KVM_MS_MIN at least. */
 const KVM_SLOWER_MAX = 4
 const KVM_MS_MIN = 1_000
 const VERSION_MS = 10_000
 
-const cacheSchema = z.object({
-  boot: z.string(),
-  version: z.string(),
-  driver: z.enum(['kvm', 'tcg', 'none']),
-  why: z.string(),
-})
-
-type ProbeOptions = {
-  /** Receives the reason when KVM is not used; not called for a cached result. */
-  readonly note?: (text: string) => void
-  /** Aborts the probe; its result is then not cached. */
-  readonly signal?: AbortSignal
-}
+/** Earlier versions have kept other drivers there, too. */
+const cacheSchema = z.object({ boot: z.string(), version: z.string(), driver: z.literal('kvm') })
 
 /**
  * Takes seconds when /dev/kvm exists and does not work, tens of milliseconds when the result is cached.
  *
  * @param cache Path of the cache file.
  */
-export async function probe(cache: string, { note, signal }: ProbeOptions = {}): Promise<Probed> {
+export async function probe(cache: string, signal?: AbortSignal): Promise<Probed> {
   let version: string
   try {
     const result = await runTool('qemu-system-x86_64', ['--version'], VERSION_MS)
@@ -55,19 +43,25 @@ export async function probe(cache: string, { note, signal }: ProbeOptions = {}):
   } catch (error) {
     return { driver: 'none', why: (error as Error).message }
   }
+  const tooOld = whyTooOld(version)
+  if (tooOld !== undefined) return { driver: 'none', why: tooOld }
   const boot = (await readFile('/proc/sys/kernel/random/boot_id', 'utf8')).trim()
   const cached = await readCache(cache)
-  if (cached?.boot === boot && cached.version === version) return { driver: cached.driver, why: cached.why }
+  if (cached?.boot === boot && cached.version === version) return { driver: 'kvm', why: '' }
 
   const probed = await tryDrivers(signal)
-  if (signal?.aborted === true) return probed
-  if (probed.why !== '') note?.(`guests run under ${probed.driver}: ${probed.why}`)
-  // 'none' may be due to a lack of memory or disk space, so the next start of the peer probes again.
-  if (probed.driver !== 'none') {
+  if (probed.driver === 'kvm') {
     const text = JSON.stringify({ boot, version, ...probed })
     await writeWhole(cache, async (file) => file.writeFile(text)).catch(() => {})
   }
   return probed
+}
+
+/** @param said The first line of `--version`. */
+export function whyTooOld(said: string): string | undefined {
+  const [found] = /\d+\.\d+(\.\d+)?/.exec(said) ?? []
+  if (found === undefined || found.localeCompare(QEMU_MIN, 'en', { numeric: true }) >= 0) return undefined
+  return `QEMU ${found} is installed, and VMs need QEMU ${QEMU_MIN} or later`
 }
 
 async function tryDrivers(signal: AbortSignal | undefined): Promise<Probed> {
@@ -108,7 +102,7 @@ function probeDisk(): Uint8Array {
 }
 
 /** How long a guest took to write its byte, or why it did not. */
-function bootTime(
+async function bootTime(
   driver: Accelerator,
   disk: string,
   limitMs: number,
@@ -120,32 +114,16 @@ function bootTime(
     ['-drive', `file=${disk},format=raw,if=virtio`],
     ['-chardev', 'stdio,id=serial0,signal=off', '-serial', 'chardev:serial0'],
   ]
-  return new Promise((resolve) => {
-    const began = performance.now()
-    const guest = spawn('qemu-system-x86_64', options.flat(), {
-      stdio: ['pipe', 'pipe', 'pipe'],
-      ...(signal !== undefined && { signal, killSignal: 'SIGKILL' }),
-    })
-    let stderr = ''
-    let booted: { ms: number } | undefined
-    const timer = setTimeout(() => guest.kill('SIGKILL'), limitMs)
-    guest.stderr.on('data', (data: Buffer) => (stderr = `${stderr}${data.toString()}`.slice(-1000)))
-    guest.stdout.on('data', (data: Buffer) => {
-      if (!data.includes('!')) return
-      booted ??= { ms: Math.round(performance.now() - began) }
-      guest.kill('SIGKILL')
-    })
-    guest.on('error', (error) => (stderr = error.message))
-    guest.on('close', () => {
-      clearTimeout(timer)
-      const line =
-        stderr
-          .trim()
-          .split('\n')
-          .findLast((each) => !each.includes('warning:')) ?? ''
-      resolve(booted ?? { why: line || `the test guest wrote nothing within ${limitMs} ms` })
-    })
+  const began = performance.now()
+  const guest = spawnBriefQemu(options.flat(), limitMs, signal)
+  let booted: { ms: number } | undefined
+  guest.process.stdout.on('data', (data: Buffer) => {
+    if (!data.includes('!')) return
+    booted ??= { ms: Math.round(performance.now() - began) }
+    guest.process.kill('SIGKILL')
   })
+  const line = await guest.lastLine
+  return booted ?? { why: line || `the test guest wrote nothing within ${limitMs} ms` }
 }
 
 async function readCache(path: string): Promise<z.infer<typeof cacheSchema> | undefined> {

@@ -1,6 +1,9 @@
 /** Says in plain words why QEMU did not start a guest, where its own message needs knowledge of QEMU. */
 
-type Explain = (found: readonly string[], vm: string) => string
+import { listFeatures } from '../vm/cpu-levels.ts'
+import { QEMU_MIN } from './command-line.ts'
+
+type Explain = (found: readonly string[], vm: string, log: readonly string[]) => string
 
 const ROWS: readonly (readonly [RegExp, Explain])[] = [
   [
@@ -16,13 +19,27 @@ const ROWS: readonly (readonly [RegExp, Explain])[] = [
     (_, vm) =>
       `its host has too little free memory; \`godwit vm set ${vm} --memory SIZE\` changes what it gets`,
   ],
+  // QEMU follows its message with this advice.
+  [/unsupported machine type|Use -machine help/, () => `its host needs QEMU ${QEMU_MIN} or later`],
+  [
+    /doesn't support requested features/,
+    (_, vm, log) => {
+      const named = log.flatMap(
+        (line) => /requested feature: .*?\.([a-z\d][\w.-]*) \[bit/.exec(line)?.[1] ?? [],
+      )
+      return `its host cannot give its CPU ${listFeatures([...new Set(named)])}; \`godwit vm set ${vm} --cpu-model MODEL\` chooses another`
+    },
+  ],
 ]
 
-/** @param line A line of QEMU, which may begin with the names of the VM and of its program. */
-export function explained(line: string, vm: string): string {
+/**
+ * @param line A line of QEMU, which may begin with the names of the VM and of its program.
+ * @param log All lines of this start.
+ */
+export function explained(line: string, vm: string, log: readonly string[] = []): string {
   for (const [pattern, explain] of ROWS) {
     const found = pattern.exec(line)
-    if (found !== null) return explain(found, vm)
+    if (found !== null) return explain(found, vm, log)
   }
   return line.replace(/^(?:\S+: )?qemu-system-x86_64: /, '')
 }

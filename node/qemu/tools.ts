@@ -1,6 +1,6 @@
 /** Runs the command-line tools that the QEMU driver needs, each with a timeout and bounded output. */
-import { execFile } from 'node:child_process'
-import { existsSync } from 'node:fs'
+import { type ChildProcessWithoutNullStreams, execFile, spawn } from 'node:child_process'
+import { statSync } from 'node:fs'
 import { delimiter, join } from 'node:path'
 import { GodwitError } from '../../protocols/errors.ts'
 
@@ -15,13 +15,22 @@ const PACKAGES = {
 
 export type Tool = keyof typeof PACKAGES
 
-/** Those that are in no folder of PATH. */
+/** Changes when the tool is upgraded. Undefined when it is in no folder of PATH. */
+export function identityOf(tool: Tool): string | undefined {
+  for (const folder of (process.env['PATH'] ?? '').split(delimiter)) {
+    try {
+      const { ino, mtimeMs } = statSync(join(folder, tool))
+      return `${folder} ${ino} ${mtimeMs}`
+    } catch {
+      // Not in this folder.
+    }
+  }
+  return undefined
+}
+
 export const missingTools = (): { tool: Tool; package: string }[] =>
   (Object.keys(PACKAGES) as Tool[])
-    .filter(
-      (tool) =>
-        !(process.env['PATH'] ?? '').split(delimiter).some((folder) => existsSync(join(folder, tool))),
-    )
+    .filter((tool) => identityOf(tool) === undefined)
     .map((tool) => ({ tool, package: PACKAGES[tool] }))
 
 export const toolMissing = (tool: Tool): GodwitError =>
@@ -64,4 +73,32 @@ export function runTool(tool: Tool, args: readonly string[], timeoutMs: number):
 export function lastErrorLine(tool: Tool, { stderr, code }: ToolResult): string {
   const line = stderr.trim().split('\n').at(-1) ?? ''
   return (line.replace(`${tool}: `, '') || `${tool} ended with ${code}`).slice(0, 300)
+}
+
+type BriefQemu = {
+  readonly process: ChildProcessWithoutNullStreams
+  /** Settles when it has ended: its last message that is no warning, or nothing. */
+  readonly lastLine: Promise<string>
+}
+
+/** Starts a QEMU that runs no VM. It is killed after `limitMs`, when `signal` aborts, and when this process dies. */
+export function spawnBriefQemu(args: readonly string[], limitMs: number, signal?: AbortSignal): BriefQemu {
+  const line = ['--pdeathsig', 'KILL', 'qemu-system-x86_64', ...args]
+  const child = spawn('setpriv', line, { signal, timeout: limitMs, killSignal: 'SIGKILL' })
+  let said = ''
+  child.stderr.on('data', (data: Buffer) => (said = `${said}${data.toString()}`.slice(-1_000)))
+  // It may end before it has read its input.
+  child.stdin.on('error', () => {})
+  child.on('error', (error) => (said = signal?.aborted === true ? said : error.message))
+  const lastLine = new Promise<string>((resolve) => {
+    child.on('close', () =>
+      resolve(
+        said
+          .trim()
+          .split('\n')
+          .findLast((each) => !each.includes('warning:')) ?? '',
+      ),
+    )
+  })
+  return { process: child, lastLine }
 }

@@ -29,3 +29,10 @@ export const CPU_LEVELS: ReadonlyMap<string, readonly string[]> = new Map([
 /** @param has Whether a host has a feature. */
 export const levelsWith = (has: (feature: string) => boolean): string[] =>
   [...CPU_LEVELS].flatMap(([level, features]) => (features.every(has) ? [level] : []))
+
+/** Features in one message. Two generations of CPUs differ in dozens. */
+const LISTED_MAX = 8
+
+export const listFeatures = (features: readonly string[]): string =>
+  features.slice(0, LISTED_MAX).join(', ') +
+  (features.length > LISTED_MAX ? ` and ${features.length - LISTED_MAX} more` : '')

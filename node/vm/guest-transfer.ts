@@ -11,7 +11,7 @@
 import type { MemoryProgress } from '../../migration/move/source.ts'
 import type { MemoryShares } from '../../migration/ram/encoder.ts'
 import type { ImageId, PeerId, VmId } from '../../protocols/ids.ts'
-import type { Engine, Wishes } from '../../protocols/move/messages.ts'
+import type { Engine, Platform, Wishes } from '../../protocols/move/messages.ts'
 import type { Done } from '../../protocols/outcome.ts'
 import type { MachineConfig } from './hypervisor.ts'
 
@@ -45,8 +45,13 @@ export type HostSpeed = {
 export type Weighed = MemoryShares & { readonly speed: HostSpeed }
 
 export type GuestTransfer = {
-  /** What runs guests ('kvm' or 'tcg'), with its version, such as 10.0. Undefined when this host cannot carry running guests, or does not know yet. */
-  engine(): Engine | undefined
+  /**
+   * What runs this guest, and the CPU that it has. For one that does not run: what would, without a CPU. Undefined when this host
+   * cannot carry it while it runs.
+   */
+  engine(vm: VmId): Engine | undefined
+  /** What a guest that starts here can have. Undefined when this host runs none, or does not know yet. */
+  platform(): Platform | undefined
   /** What it takes to send the memory of a running guest once, by a sample of its pages. */
   weigh(vm: VmId, order: WeighOrder, done: Done<Weighed>): void
   /**

@@ -61,6 +61,8 @@ export type Hypervisor = {
    * until the probe has ended; `start` waits for that.
    */
   readonly driver: string
+  /** Whether guests are emulated, or cannot run at all, although no operator has configured that. */
+  readonly lacksKvm?: boolean
   /** Guests that run or are paused, also those that an earlier process of this peer started. */
   inspect(done: Done<Machine[]>): void
   /** Starts a guest, which survives the end of this process. Fails while another guest of the same VM runs. */

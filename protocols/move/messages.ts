@@ -85,9 +85,39 @@ export const addCosts = (a: Cost, b: Cost): Cost => ({
   ...(a.since !== undefined && { since: a.since }),
 })
 
-/** What runs guests on the source, and its version; absent when it cannot send running ones. */
-const engine = record({ driver: clipped(16), version: clipped(32) })
+/** The most that x86-64 allows. */
+export const ADDRESS_BITS_MAX = 52
+/** By their names in QEMU, of which 10.0 knows 390. */
+const features = list(text(64), 1_024)
+const cpu = record({
+  model: text(64),
+  vendor: text(64, 0),
+  /** Of a physical address. */
+  addressBits: integer(0, 64),
+  features,
+})
+
+/**
+ * What runs the guest on the source; absent when that cannot send it while it runs. `machine`, QEMU's machine type, and `cpu` are as
+ * the guest has them; both are absent in earlier versions.
+ */
+const engine = record({
+  driver: clipped(16),
+  version: clipped(32),
+  machine: optional(text(64)),
+  cpu: optional(cpu),
+})
 export type Engine = Of<typeof engine>
+
+/** What guests can have on a host. `cpu`: the best one. `models`: the features that the host lacks of each CPU model that it knows; absent where every model runs. */
+export const platform = record({
+  driver: clipped(16),
+  version: clipped(32),
+  machines: list(text(64), 1_024),
+  cpu,
+  models: optional(dictionary(features, 1_024)),
+})
+export type Platform = Of<typeof platform>
 
 /**
  * What has to succeed at the destination. Else the VM moves back, unless it `stays`; `bridges` have these names at the source.

@@ -150,6 +150,8 @@ export const sample = codec(
     site: siteId,
     version: clipped(64),
     driver: clipped(16),
+    /** Its guests are emulated, or cannot run, although no operator has configured that. */
+    lacksKvm: optional(boolean),
     ...measured,
     links: optional(links),
     diskTrend: optional(diskTrend),
@@ -191,6 +193,7 @@ const digestedHost = record({
   diskFreeBytes: optional(counter),
   diskTotalBytes: optional(counter),
   diskTrend: optional(diskTrend),
+  lacksKvm: optional(boolean),
 })
 
 const digestContent = {

@@ -1,6 +1,7 @@
 /** Each finding of `godwit doctor`, from made-up facts. */
 import test from 'ava'
 import { CHECKS, type Facts, findingsOf, type State } from '../../../node/doctor/checks.ts'
+import { whyTooOld } from '../../../node/qemu/probe.ts'
 import { statusView } from '../cli/support.ts'
 
 const GIB = 1024 ** 3
@@ -48,6 +49,13 @@ const rows: [check: string, state: State, found: RegExp, facts: Partial<Facts>, 
     /qemu-img/,
     { missingTools: [{ tool: 'qemu-img', package: 'qemu-utils' }] },
     /qemu-utils$/,
+  ],
+  [
+    'qemu',
+    'problem',
+    /6.2.0 .* need QEMU 7.2/,
+    { tooOld: whyTooOld('QEMU 6.2.0 (Debian 1:6.2+dfsg-2ubuntu6)') },
+    /Ubuntu 24.04/,
   ],
   ['qemu', 'warning', /UEFI/, { uefi: false }, /ovmf/],
   ['kvm', 'warning', /without KVM/, { driver: { name: 'tcg', why: '/dev/kvm: ENOENT' } }, /VT-x/],

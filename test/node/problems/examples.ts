@@ -38,12 +38,14 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
   'silent-host': silentPeer(),
   'failed-vm': known(vmWith({ state: 'failed', why: 'qemu-img: no such file' })),
   'full-disk': peer({ diskBytes: 893 * GIB, diskFreeBytes: GIB }),
+  'no-hypervisor': peer({ driver: 'none', lacksKvm: true }),
   'stuck-vm': known(vmWith({ state: 'paused', why: 'disk full' })),
   'undecided-mesh': status({
     groups: [{ ...groupView, missing: ['crane', 'heron'], stale: true, ageMs: 60_000 }],
   }),
   'paused-vm': known(vmWith({ state: 'paused', why: 'paused by an operator' })),
   'sleeping-vm': known(vmWith({ state: 'asleep', why: 'it has suspended itself' })),
+  emulation: peer({ driver: 'tcg', lacksKvm: true }),
   'filling-disk': peer({
     diskBytes: 893 * GIB,
     diskFreeBytes: 80 * GIB,

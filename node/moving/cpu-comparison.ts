@@ -1,0 +1,43 @@
+/**
+ * The source's part of the preflight that concerns the CPU. The destination answers with its platform, and the source compares the
+ * guest with it: earlier versions would refuse a question that named the guest's CPU.
+ */
+import type { PeerId, VmId } from '../../protocols/ids.ts'
+import { type Engine, platform as platformShape } from '../../protocols/move/messages.ts'
+import { failureOf } from '../../protocols/errors.ts'
+import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
+import type { Context } from '../api/context.ts'
+import { nameOfPeer } from '../api/lookup.ts'
+import { specOf } from '../vm/stored-spec.ts'
+import { whyNoCpu } from './cpu-model-checks.ts'
+import { whyCold, whyColdAtOlder } from './live-checks.ts'
+import { refusedMove } from './ways-out.ts'
+
+type Vm = { readonly id: VmId; readonly name: string; readonly spec: string }
+type Answered = { readonly host: PeerId; readonly whyCold?: string | undefined; readonly platform?: unknown }
+
+/** As much of the guest's engine as every version can be asked about. */
+export function askedEngine({ ports }: Context, vm: VmId): Engine | undefined {
+  const engine = ports.guestTransfer?.engine(vm)
+  return engine && { driver: engine.driver, version: engine.version }
+}
+
+/** The destination's answer with the source's `whyCold`, or the refusal of a move after which the VM would lack its CPU. */
+export function withCpuCompared<T extends Answered>(context: Context, vm: Vm, answer: T): Outcome<T> {
+  const { guestTransfer } = context.ports
+  const engine = guestTransfer?.engine(vm.id)
+  if (answer.platform === undefined) {
+    const why = answer.whyCold === '' && engine !== undefined ? whyColdAtOlder(engine) : undefined
+    return ok(why === undefined ? answer : { ...answer, whyCold: why })
+  }
+  try {
+    const there = platformShape(answer.platform, 'platform')
+    const spec = specOf(vm)
+    const why = whyNoCpu(spec, there, guestTransfer?.platform())
+    if (why !== undefined)
+      return failed(refusedMove(vm.name, { host: nameOfPeer(context, answer.host), why }))
+    return ok(engine === undefined ? answer : { ...answer, whyCold: whyCold(engine, there, spec.cpuModel) })
+  } catch (error) {
+    return failed(failureOf(error))
+  }
+}

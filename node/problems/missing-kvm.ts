@@ -1,0 +1,44 @@
+/** The problems (problems.ts) of hosts that have no KVM, although no operator has configured another driver. */
+import type { PeerView } from '../api/views.ts'
+import { listed } from './phrases.ts'
+
+type Peers = readonly [PeerView, ...PeerView[]]
+
+const withDriver =
+  (isWanted: (driver: string) => boolean) =>
+  ({ peers }: { readonly peers: readonly PeerView[] }): PeerView[] =>
+    peers.filter(
+      ({ driver, lacksKvm, outOfSightSince }) =>
+        lacksKvm === true && outOfSightSince === null && isWanted(driver),
+    )
+
+const placesOf = (peers: readonly PeerView[]): string =>
+  listed(peers.map(({ name, site }) => `${site}/${name}`))
+
+const DOCTOR = {
+  on: ([{ name }]: Peers) => name,
+  next: () => ['godwit', 'doctor'],
+  does: () => 'see why, and what to do',
+}
+
+export const NO_HYPERVISOR = {
+  ...DOCTOR,
+  of: withDriver((driver) => driver === 'none'),
+  title: (peers: Peers) => `No VM can run on ${placesOf(peers)}`,
+  text: () =>
+    'QEMU is missing there, is older than 7.2, or runs no guest. A host that is to run none says driver: none in its configuration.',
+}
+
+export const EMULATION = {
+  ...DOCTOR,
+  of: withDriver((driver) => driver !== 'none'),
+  title: (peers: Peers) => `VMs run without KVM on ${placesOf(peers)}`,
+  text(peers: Peers): string {
+    const repaired = peers.filter(({ driver }) => driver === 'kvm')
+    const restart =
+      repaired.length === 0
+        ? ''
+        : ` KVM works on ${placesOf(repaired)} now: a VM gets it when it is restarted.`
+    return `They are emulated, and many times slower.${restart} A host that is to emulate says driver: tcg in its configuration.`
+  },
+}
