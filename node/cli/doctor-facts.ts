@@ -1,5 +1,4 @@
 /** Looks at this host for the checks of `godwit doctor` (node/doctor/checks.ts). Nothing is changed, and no network is used but name servers. */
-import { execFile } from 'node:child_process'
 import { lookup } from 'node:dns/promises'
 import { existsSync, statfsSync } from 'node:fs'
 import { hostname } from 'node:os'
@@ -8,6 +7,7 @@ import { GodwitError } from '../../protocols/errors.ts'
 import type { DialBack, PeerView, StatusView } from '../api/views.ts'
 import type { Config } from '../config/config.ts'
 import type { Facts } from '../doctor/checks.ts'
+import { clockState } from '../qemu/host-clock.ts'
 import { procFacts } from '../observation/proc.ts'
 import { deniedBridges } from '../qemu/bridges.ts'
 import { probe, whyTooOld } from '../qemu/probe.ts'
@@ -95,14 +95,6 @@ async function qemuVersion(): Promise<string> {
   const { stdout } = await runTool('qemu-system-x86_64', ['--version'], TOOL_MS)
   return (stdout.split('\n')[0] ?? '').replace(/^QEMU emulator version/, 'QEMU')
 }
-
-/** Undefined without systemd, and in most containers. */
-const clockState = (): Promise<boolean | undefined> =>
-  new Promise((resolve) => {
-    execFile('timedatectl', ['show', '--value', '-p', 'NTPSynchronized'], { timeout: TOOL_MS }, (_, text) =>
-      resolve({ yes: true, no: false }[text.trim()]),
-    )
-  })
 
 type Port = { readonly key: string; readonly address: string; readonly port: number }
 

@@ -6,6 +6,7 @@
  * until a client connects: it takes a whole CPU of the guest, and ignores SIGTERM, which delays the guest's shutdown by 90 s. QEMU serves
  * one client at a time, so each guest has one GuestAgent (guest.ts).
  */
+import { randomInt } from 'node:crypto'
 import { connect, type Socket } from 'node:net'
 import { GodwitError } from '../../protocols/errors.ts'
 
@@ -30,7 +31,6 @@ export class GuestAgent {
   #late: Socket | undefined
   #turn: Promise<unknown> = Promise.resolve()
   #idle: NodeJS.Timeout | undefined
-  #syncs = 0
 
   /** @param vm Name of the guest, for errors. */
   constructor(path: string, vm: string) {
@@ -83,7 +83,8 @@ export class GuestAgent {
   async #connect(syncMs: number): Promise<Connection> {
     this.#late?.destroy()
     const connection = this.#open()
-    const id = ++this.#syncs
+    // Random, because the agent may still owe the answer to a sync of an earlier process.
+    const id = randomInt(1, 2 ** 48)
     const sync = JSON.stringify({ execute: 'guest-sync-delimited', arguments: { id } })
     // 0xff makes the agent drop what it has of an unfinished command.
     connection.socket.write(Buffer.concat([Buffer.of(0xff), Buffer.from(`${sync}\n`)]))

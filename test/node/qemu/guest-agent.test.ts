@@ -59,6 +59,13 @@ test('the next command takes over from one that timed out, and skips its answer'
   t.is(guest.clients.length, 1)
 })
 
+test('an answer to the sync of an earlier process does not pass for that of this one', async (t) => {
+  const { agent, guest } = await agentOf(t)
+  guest.owed.push('{"return": 1}\n', '{"return": "of an earlier command"}\n')
+  guest.isBusy = false
+  t.is(await agent.execute('guest-info'), 'guest-info')
+})
+
 test('a peer that starts collects the answer that an earlier one has left', async (t) => {
   const { agent, guest } = await agentOf(t)
   guest.owed.push('{"return": {}}\n')
