@@ -5,11 +5,11 @@
  *   source        hello ─▶ waits MEMORY_MS, pauses the guest ─▶ count ─▶ done on `held`
  *   destination   ◀─ ready, when it has the machine of that attempt          ◀─ held
  *
- * When the channel closes before `held` the guest runs on at the source. If the order allows it, most transfers are done with the count
+ * When the channel closes before `held` the guest is at the source as it was. If the order allows it, most transfers are done with the count
  * still in flight, which the destination loads a little later; then the guest stays held whatever happens to the channel.
  */
 import type { MemoryProgress } from '../migration/move/source.ts'
-import type { GuestTransfer, Sent } from '../node/vm/guest-transfer.ts'
+import type { GuestTransfer, SendOrder, Sent } from '../node/vm/guest-transfer.ts'
 import type { PeerId, VmId } from '../protocols/ids.ts'
 import type { Engine } from '../protocols/move/messages.ts'
 import { type Done, failed, ok } from '../protocols/outcome.ts'
@@ -67,10 +67,15 @@ export function simGuestTransfer(
         ),
       ),
     receive: (machine, { m }, done) => hypervisor.receive(machine, m, done),
-    send(vm, { m, to, landed }, progress, done) {
+    send(vm, { m, to, landed, paused }, progress, done) {
       const memoryMs = MEMORY_MS.min + random() * (MEMORY_MS.max - MEMORY_MS.min)
       const early = random.chance(EARLY_SHARE) ? landed : undefined
-      return send({ vm, m, to, memoryMs, landed: early }, { world, hypervisor, transport }, progress, done)
+      return send(
+        { vm, m, to, memoryMs, landed: early, paused },
+        { world, hypervisor, transport },
+        progress,
+        done,
+      )
     },
   }
 }
@@ -98,17 +103,20 @@ type Order = {
   readonly to: PeerId
   readonly memoryMs: number
   readonly landed: Done<void> | undefined
+  readonly paused: SendOrder['paused']
 }
 type Ports = { readonly world: World; readonly hypervisor: SimHypervisor; readonly transport: Transport }
 
 function send(
-  { vm, m, to, memoryMs, landed }: Order,
+  { vm, m, to, memoryMs, landed, paused }: Order,
   { world, hypervisor, transport }: Ports,
   progress: (now: MemoryProgress) => void,
   done: Done<Sent>,
 ): { cancel(): void } {
   let isOver = false
   let pausedAtMs: number | undefined
+  let wasRunning = false
+  const pausedMs = (): number => (wasRunning ? Math.max(1, world.nowMs - (pausedAtMs ?? world.nowMs)) : 0)
   const fail = (why: string): void => {
     if (isOver) return
     isOver = true
@@ -116,6 +124,7 @@ function send(
     if (pausedAtMs === undefined) return done(outcome)
     if (landed !== undefined) return landed(outcome)
     hypervisor.settle(vm, false)
+    if (wasRunning && hypervisor.host.guests.has(vm)) paused?.(pausedMs())
     done(outcome)
   }
   let close = (): void => {}
@@ -124,13 +133,14 @@ function send(
     if (isOver) return opened.value.close()
     const channel = opened.value
     close = () => channel.close()
-    channel.onClose(() => fail('the link was cut'))
+    channel.onClose(() => fail('the link was cut, or the machine at the destination has ended'))
     channel.onFrame((frame) => {
       const { kind } = decode(frame)
       if (isOver) return
       if (kind === 'ready')
         world.after(memoryMs, () => {
           if (isOver) return
+          wasRunning = hypervisor.host.guests.get(vm)?.paused === undefined
           const count = hypervisor.hold(vm)
           if (count === undefined) return fail('the guest has ended')
           pausedAtMs = world.nowMs
@@ -138,14 +148,14 @@ function send(
           channel.send(encode({ kind: 'count', count }))
           if (landed === undefined) return
           hypervisor.settle(vm, true)
-          done(ok({ pausedMs: 1, isInFlight: true }))
+          done(ok({ pausedMs: pausedMs(), isInFlight: true }))
         })
       if (kind === 'held' && pausedAtMs !== undefined) {
         isOver = true
         channel.close()
         if (landed !== undefined) return landed(ok(undefined))
         hypervisor.settle(vm, true)
-        done(ok({ pausedMs: world.nowMs - pausedAtMs, isInFlight: false }))
+        done(ok({ pausedMs: pausedMs(), isInFlight: false }))
       }
     })
     channel.send(encode({ kind: 'hello', vm, m }))

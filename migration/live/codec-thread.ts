@@ -30,6 +30,7 @@ export const encoderThread = (order: CodecOrder, read: ReadImageChunks): Remote<
   const thread = new CodecThread('encoder', order, read)
   return {
     list: (...args) => thread.call('list', args),
+    zeros: (...args) => thread.call('zeros', args),
     weigh: (...args) => thread.call('weigh', args),
     memory: (...args) => thread.call('memory', args),
     blocks: (...args) => thread.call('blocks', args),

@@ -15,12 +15,8 @@ import { DISK_VERSIONS_MAX, DiskVersions, keyOf } from './disk-versions.ts'
 import type { FoundBlocks } from './image-blocks.ts'
 
 export type DiskPart = { readonly disk: number; readonly position: number; readonly content: Uint8Array }
-export type EncodedPart = {
-  readonly disk: number
-  readonly position: number
-  readonly length: number
-  readonly data: Uint8Array
-}
+export type DiskRange = { readonly disk: number; readonly position: number; readonly length: number }
+export type EncodedPart = DiskRange & { readonly data: Uint8Array }
 export type ReadImages = (references: readonly BlockReference[]) => FoundBlocks
 
 /** `UNCHANGED`: the destination has it. */
@@ -97,7 +93,7 @@ export class DiskEncoder {
       const whole = before[at]
       const old = whole && within(whole, block)
       if (old !== undefined && this.#isThere(block.key) && Buffer.compare(now, old) === 0) continue
-      const difference = old && xor(now, old)
+      const difference = old && !isZeros(now) ? xor(now, old) : undefined
       const isSmaller = difference !== undefined && zerosIn(difference) > zerosIn(now)
       forms[at] = isSmaller ? FORM.DIFFERENCE : FORM.PLAIN
       sent.push(isSmaller ? difference : now)
@@ -111,6 +107,14 @@ export class DiskEncoder {
     new DataView(data.buffer).setUint32(0, sum)
     data.set(packed, SUM_BYTES)
     return { disk, position, length: content.length, data }
+  }
+
+  /** Whether the destination still has the image's content there. */
+  isUntouched({ disk, position, length }: DiskRange): boolean {
+    if (this.#sent.size >= SENT_MAX) return false
+    for (let block = Math.floor(position / BLOCK_BYTES); block * BLOCK_BYTES < position + length; block++)
+      if (this.#sent.has(keyOf(disk, block))) return false
+    return true
   }
 
   /** Whether the destination has what `earlier` found: its last version, or the image's block and nothing newer. */
@@ -169,6 +173,9 @@ function xor(a: Uint8Array, b: Uint8Array): Uint8Array {
   for (let at = 0; at < a.length; at++) out[at] = (a[at] as number) ^ (b[at] as number)
   return out
 }
+
+const ZEROS = Buffer.alloc(BLOCK_BYTES)
+const isZeros = (bytes: Uint8Array): boolean => ZEROS.compare(bytes, 0, bytes.length, 0, bytes.length) === 0
 
 function zerosIn(bytes: Uint8Array): number {
   let count = 0

@@ -17,6 +17,7 @@ import {
   DiskDecoder,
   DiskEncoder,
   type DiskPart,
+  type DiskRange,
   type EncodedPart,
   PART_BYTES_MAX,
 } from './disk-difference.ts'
@@ -105,6 +106,15 @@ export class GuestEncoder {
       if (changed !== undefined) encoded.push(changed)
     }
     return encoded
+  }
+
+  /** As `blocks`, for zeros. Where the destination has zeros already, as in most free space, nothing is compared. */
+  zeros(range: DiskRange): EncodedPart[] {
+    return [...this.#blocks.parts(range)].flatMap(({ isZeros, ...part }) =>
+      isZeros && this.#disks.isUntouched(part)
+        ? []
+        : this.blocks({ ...part, content: new Uint8Array(part.length) }),
+    )
   }
 }
 

@@ -10,6 +10,7 @@ import type { BlockReference } from '../ram/encoder.ts'
 import { CHUNK_BYTES, CHUNK_BYTES_MAX } from '../../protocols/limits.ts'
 import { BLOCK_BYTES } from '../../storage/images/fingerprint.ts'
 import type { DiskSize } from '../../storage/images/merkle.ts'
+import type { DiskRange } from './disk-difference.ts'
 
 export type ChunkPlace = { readonly image: number; readonly index: number }
 /** The content of chunks, in this order. Empty for a chunk of zeros, undefined for one that cannot be read. */
@@ -86,6 +87,19 @@ export class ImageBlocks {
       }
     }
     return { content, missing }
+  }
+
+  /** The parts of a range, a chunk each at most, and whether the image is known to have zeros there. */
+  *parts({ disk: image, position, length }: DiskRange): Generator<DiskRange & { readonly isZeros: boolean }> {
+    const chunkBytes = this.#images[image]?.chunkBytes ?? CHUNK_BYTES
+    const [first, end] = [Math.floor(position / chunkBytes), Math.ceil((position + length) / chunkBytes)]
+    const places = Array.from({ length: end - first }, (_, at) => ({ image, index: first + at }))
+    const chunks = this.#readChunks(places)
+    for (const [at, { index }] of places.entries()) {
+      const from = Math.max(position, index * chunkBytes)
+      const to = Math.min(position + length, (index + 1) * chunkBytes)
+      yield { disk: image, position: from, length: to - from, isZeros: chunks[at]?.length === 0 }
+    }
   }
 
   #chunkBytesMax(): number {

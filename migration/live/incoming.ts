@@ -17,7 +17,7 @@ export function receivePassage(
   incoming: IncomingPassage,
   known: () => KnownMemory | undefined,
   ends: PassageEnds<GuestDecoder>,
-): { close(): void } {
+): { close(why?: Failure): void } {
   let decoder: Promise<Remote<GuestDecoder>> | undefined
   let isComplete = false
 
@@ -63,8 +63,8 @@ export function receivePassage(
     },
   })
   const passage = {
-    close() {
-      expected.close()
+    close(why?: Failure) {
+      expected.close(why)
       end()
     },
   }

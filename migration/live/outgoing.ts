@@ -13,7 +13,7 @@ import { PASSAGE_VERSIONS_BYTES_MAX } from '../../protocols/limits.ts'
 import { CLOSED } from '../../protocols/passage/receiver.ts'
 import { PassageSender } from '../../protocols/passage/sender.ts'
 import type { Transport } from '../../protocols/transport.ts'
-import type { DiskPart } from './disk-difference.ts'
+import type { DiskPart, DiskRange } from './disk-difference.ts'
 import type { GuestEncoder, Remote } from './guest-codec.ts'
 import type { KnownMemory, PassageEnds } from './known-memory.ts'
 import type { OutgoingPassage, PassageOrder } from './passage.ts'
@@ -27,10 +27,14 @@ const PIECE_MS = 12
 /** While the link has room, or no pause is near: threads of a busy host take this long to answer each other. */
 const PIECE_MS_MAX = 50
 
+/** Of zeros in one job: some 30 ms of work where the image has data, and the destination has as much to write. */
+const ZEROS_BYTES_MAX = 16 * 1024 ** 2
+
 type Job =
   /** Pieces of the stream, in a buffer that the codec gets: garbage of this size would stop a peer for milliseconds. */
   | { readonly kind: 'memory'; readonly buffer: Buffer; bytes: number }
   | ({ readonly kind: 'blocks' } & DiskPart)
+  | ({ readonly kind: 'zeros' } & DiskRange)
   | { readonly kind: 'end' }
   | { readonly kind: 'finish' }
 
@@ -96,6 +100,18 @@ export class Outgoing implements OutgoingPassage {
   blocks(disk: number, position: number, content: Uint8Array): Promise<void> {
     this.#jobs.push({ kind: 'blocks', disk, position, content: new Uint8Array(content) })
     return this.#add(content.length)
+  }
+
+  async zeros(disk: number, position: number, length: number): Promise<void> {
+    for (let done = 0; done < length; done += ZEROS_BYTES_MAX) {
+      this.#jobs.push({
+        kind: 'zeros',
+        disk,
+        position: position + done,
+        length: Math.min(ZEROS_BYTES_MAX, length - done),
+      })
+      await this.#add(PIECE_BYTES_MAX)
+    }
   }
 
   async finish(): Promise<void> {
@@ -206,9 +222,9 @@ export class Outgoing implements OutgoingPassage {
       await before
       return this.#sender.send({ kind: 'finish' })
     }
-    if (job.kind === 'blocks') {
-      this.#jobBytes -= job.content.length
-      const parts = await encoder.blocks(job)
+    if (job.kind === 'blocks' || job.kind === 'zeros') {
+      this.#jobBytes -= job.kind === 'zeros' ? PIECE_BYTES_MAX : job.content.length
+      const parts = await (job.kind === 'zeros' ? encoder.zeros(job) : encoder.blocks(job))
       await before
       for (const part of parts) this.#sender.send({ kind: 'blocks', ...part })
       return

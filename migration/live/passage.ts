@@ -14,6 +14,8 @@ export type OutgoingPassage = {
   memoryEnded(): Promise<void>
   /** Content of disk number `disk` from `position` on: what has changed since the images. */
   blocks(disk: number, position: number, content: Uint8Array): Promise<void>
+  /** As `blocks`, for a part of any length that consists of zeros. */
+  zeros(disk: number, position: number, length: number): Promise<void>
   /** Resolves once the other end has confirmed that it has loaded and synced everything. */
   finish(): Promise<void>
   /** After `finish`: resolves when the last frame was sent, with whether the link works and will deliver it in a moment. */
@@ -51,6 +53,6 @@ export type Passages = {
   /** What these pages of the guest would take in a passage, by the images and by what both ends remember of an earlier one. */
   weigh(order: Omit<PassageOrder, 'm'>, pages: Uint8Array): Promise<MemoryShares>
   open(order: PassageOrder): OutgoingPassage
-  /** Accepts one passage of that move from that peer; a second one ends the first. `close` refuses it from then on. */
-  expect(order: ArrivalOrder, incoming: IncomingPassage): { close(): void }
+  /** Accepts one passage of that move from that peer; a second one ends the first. `close` refuses it from then on, and tells the source `why`. */
+  expect(order: ArrivalOrder, incoming: IncomingPassage): { close(why?: Failure): void }
 }

@@ -10,6 +10,7 @@ import { PARTIAL } from '../../storage/files/durable.ts'
 import { ingestRanges, type Stores } from '../../storage/files/ingest.ts'
 import { toPromise } from '../../storage/images/answer-promise.ts'
 import type { Manifest } from '../../storage/images/manifest.ts'
+import { ALLOCATION, markZeros } from './zeros.ts'
 import type { CapturedDisk } from '../vm/disks.ts'
 import { contextOf } from './dirty-bitmaps.ts'
 import {
@@ -77,7 +78,7 @@ export async function captureStopped(
       bytes,
       socket,
       args: ['--allocation-depth', ...noted],
-      contexts: [DEPTH, ...(bitmap === undefined ? [] : [contextOf(bitmap)])],
+      contexts: [ALLOCATION, DEPTH, ...(bitmap === undefined ? [] : [contextOf(bitmap)])],
       place: folder,
       inUse: () => new GodwitError({ code: 'ILLEGAL_STATE', vm, state: 'running', wanted: 'read' }),
       refused: (why) => new GodwitError({ code: 'IO', path, why }),
@@ -100,8 +101,8 @@ async function ingestDisk(
   const last = changes && (await manifestOf(changes.since, stores).catch(() => undefined))
   const isKnown = changes !== undefined && last !== undefined
   const part = isKnown
-    ? { base: last, changed: changes.extents }
-    : { base: await manifestOf(image, stores), changed: written }
+    ? { base: last, changed: markZeros(content, changes.extents) }
+    : { base: await manifestOf(image, stores), changed: markZeros(content, written) }
   const ingested = await ingestRanges({ bytes, ...part }, (at, into) => content.read(at, into), stores)
   if (!ingested.ok) throw new GodwitError(ingested.failure)
   const { manifest, newBytes } = ingested.value

@@ -21,6 +21,7 @@ import { z } from 'zod'
 import { GodwitError } from '../../protocols/errors.ts'
 import type { ImageId } from '../../protocols/ids.ts'
 import { connectNbd, type NbdExport } from '../../storage/nbd/client.ts'
+import { ALLOCATION } from './zeros.ts'
 import type { Extents } from '../../storage/images/image-reader.ts'
 import {
   type Action,
@@ -111,7 +112,7 @@ export async function freezeDisks(
       const bitmaps = since === undefined ? [] : [SINCE + since]
       const terms = { type: 'nbd', id, 'node-name': id, name: node, writable: false }
       await qmp.execute('block-export-add', { ...terms, bitmaps, 'allocation-depth': true })
-      const contexts = [DEPTH, ...bitmaps.map(contextOf)]
+      const contexts = [ALLOCATION, DEPTH, ...bitmaps.map(contextOf)]
       opened.push(await connectNbd({ at: node, socketPath: socket, name: node, contexts }))
     }
   } catch (error) {

@@ -9,6 +9,7 @@ import type { GuestTransfer, Weighed } from '../vm/guest-transfer.ts'
 import { answer } from './answer.ts'
 import type { QemuHypervisor } from './hypervisor.ts'
 import { receiveGuest } from './transfer/incoming.ts'
+import { causeOf, endOf } from './transfer/last-words.ts'
 import { sampleMemory } from './transfer/memory-sample.ts'
 import { type Departed, sendGuest } from './transfer/outgoing.ts'
 
@@ -40,10 +41,12 @@ export function openGuestTransfer(hypervisor: QemuHypervisor, passages: Passages
             diskCount: images.length,
             arrived,
             failed: end,
+            explain: (error) => causeOf(error, guest, access.qmp, 'destination'),
           })
           const expected = passages.expect({ m, vm: machine.vm, peer, images, bytesPerSecond }, incoming)
           // Until then the source may ask again whether everything is here.
-          void Promise.race([guest.ended, guest.woken]).then(() => expected.close())
+          void guest.woken.then(() => expected.close())
+          void guest.ended.then(async () => expected.close((await endOf(guest, 'destination')).failure))
         } catch (error) {
           end()
           throw error
@@ -51,7 +54,7 @@ export function openGuestTransfer(hypervisor: QemuHypervisor, passages: Passages
       }
       answer(receive(), done)
     },
-    send(vm, { m, to: peer, images, landed, ...pause }, progress, done) {
+    send(vm, { m, to: peer, images, landed, paused = () => {}, ...pause }, progress, done) {
       const stopping = new AbortController()
       const send = async (): Promise<Departed> => {
         const guest = await hypervisor.guestOf(vm)
@@ -65,13 +68,16 @@ export function openGuestTransfer(hypervisor: QemuHypervisor, passages: Passages
           images,
           progress,
           pause,
+          paused,
           mayEndEarly,
           stopping: stopping.signal,
         })
       }
       answer(send(), (outcome) => {
         if (!outcome.ok) return done(outcome)
-        const { pausedMs, landing } = outcome.value
+        const { stoppedAtMs, landing } = outcome.value
+        const pausedMs =
+          stoppedAtMs === undefined ? 0 : Math.max(1, Math.round(performance.now() - stoppedAtMs))
         done(ok({ pausedMs, isInFlight: landing !== undefined }))
         if (landing !== undefined && landed !== undefined) answer(landing, landed)
       })

@@ -53,10 +53,10 @@ type GuestOptions = {
   readonly onChange: (machine: Machine) => void
 }
 
-type Leaving = {
+export type Leaving = {
   readonly qmp: Qmp
-  /** Why its CPUs are stopped already. QEMU reports such a guest as `paused`, also one that is asleep. */
-  readonly paused: KeptPause | undefined
+  /** Until this an operator may pause and resume the guest. Call it before QEMU writes the last of the memory: `cont` would then succeed. */
+  readonly seal: () => Promise<void>
   /** After a failure: the guest is as it was before, running or paused. Only while no other host may run it. */
   readonly takeBack: () => Promise<void>
   readonly ended: () => Promise<void>
@@ -81,6 +81,8 @@ export class Guest {
   #user: string | undefined
   /** It is being sent to another host. */
   #isLeaving = false
+  /** It is being sent, and may still be paused and resumed. */
+  #isUnsealed = false
   /** Commands that pass through other states are in progress. */
   #isInTransit = false
   /** The end of the newest command that changes the state or the record. */
@@ -170,20 +172,26 @@ export class Guest {
         free()
         throw error
       }
-      this.#isLeaving = true
+      this.#isLeaving = this.#isUnsealed = true
       const ended = async (): Promise<void> => {
         endWatch()
-        this.#isLeaving = false
+        this.#isLeaving = this.#isUnsealed = false
         await this.#refresh()
       }
-      return { qmp, paused, takeBack: () => this.#inTurn(() => this.#takeBack(qmp, paused)), ended, free }
+      const seal = (): Promise<void> => this.#inTurn(async () => void (this.#isUnsealed = false))
+      return { qmp, seal, takeBack: () => this.#inTurn(() => this.#takeBack(qmp)), ended, free }
     })
   }
 
-  async #takeBack(qmp: Qmp, paused: KeptPause | undefined): Promise<void> {
+  async #takeBack(qmp: Qmp): Promise<void> {
+    const { paused } = this.record
+    this.#isUnsealed = false
     await cancelMigration(qmp)
-    if ((await statusOf(qmp)) === 'postmigrate')
+    const status = await statusOf(qmp)
+    if (status === 'postmigrate')
       await (paused === undefined ? qmp.execute('cont') : this.#change({ isTakenBack: true }))
+    // QEMU has ignored a `stop` that came just after its own.
+    if (status === 'running' && paused !== undefined) await qmp.execute('stop')
     if (paused === undefined) announce(qmp, this.agent)
   }
 
@@ -332,13 +340,13 @@ export class Guest {
         const state = 'paused because its disk is full'
         throw new GodwitError({ code: 'ILLEGAL_STATE', vm: this.record.name, state, wanted: 'paused' })
       }
-      await this.#change({ paused: undefined })
+      await this.#change({ paused: this.#isLeaving ? 'operator' : undefined })
       await this.#stopCpus()
-    })
+    }, true)
   }
 
   resume(): Promise<void> {
-    return this.#command(() => this.#resume())
+    return this.#command(() => this.#resume(), true)
   }
 
   async #resume(): Promise<void> {
@@ -356,9 +364,9 @@ export class Guest {
   }
 
   /** The new state is known, and was reported, when this resolves. */
-  #command(run: () => Promise<void>): Promise<void> {
+  #command(run: () => Promise<void>, isCarried = false): Promise<void> {
     return this.#inTurn(async () => {
-      this.#refuseDuringMove()
+      if (!isCarried || !this.#isUnsealed) this.#refuseDuringMove()
       await run()
       await this.#refresh()
     })
@@ -399,7 +407,9 @@ export class Guest {
     const now = performance.now()
     if (qmp === undefined || this.#state.paused !== 'disk-full' || now < this.#triedAt + FULL_DISK_MS) return
     this.#triedAt = now
-    if (await hasRoom(qmp)) await qmp.execute('cont')
+    if (!(await hasRoom(qmp))) return
+    await qmp.execute('cont')
+    announce(qmp, this.agent)
   }
 
   async #switchToFiles(): Promise<void> {

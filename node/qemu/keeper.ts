@@ -107,7 +107,7 @@ export async function wasTerminated(folder: MachineFolder): Promise<boolean> {
 }
 
 /** What QEMU and the keeper have logged since the newest start. */
-async function messages(folder: MachineFolder): Promise<string[]> {
+export async function messages(folder: MachineFolder): Promise<string[]> {
   const lines = (await readTail(folder.keeperLog, 4096)).trim().split('\n')
   return lines.slice(lines.findLastIndex((line) => line.startsWith(START)) + 1)
 }

@@ -14,14 +14,23 @@ const COMMAND_MS = 10_000
 
 const messageSchema = z.union([
   z.looseObject({ QMP: z.unknown() }),
-  z.looseObject({ event: z.string(), data: z.record(z.string(), z.unknown()).default({}) }),
+  z.looseObject({
+    event: z.string(),
+    data: z.record(z.string(), z.unknown()).default({}),
+    timestamp: z.object({ seconds: z.number(), microseconds: z.number() }).optional().catch(undefined),
+  }),
   z.looseObject({ return: z.unknown(), id: z.number() }),
   z.looseObject({ error: z.object({ class: z.string(), desc: z.string() }), id: z.number().optional() }),
 ])
 
 type Message = z.infer<typeof messageSchema>
 
-export type QmpEvent = { readonly name: string; readonly data: Record<string, unknown> }
+export type QmpEvent = {
+  readonly name: string
+  readonly data: Record<string, unknown>
+  /** When it happened, as `performance.now` counts. A busy peer reads it later. */
+  readonly atMs: number
+}
 
 export type Qmp = {
   /** Rejects with HYPERVISOR and QEMU's message when QEMU refuses or ends, with TIMEOUT when it does not answer. */
@@ -55,8 +64,10 @@ export async function connectQmp(path: string, vm: string, timeoutMs = COMMAND_M
     const message = parse(line)
     if (message === undefined) return end('QEMU sent a line that is not QMP')
     if ('QMP' in message) return greeting.resolve()
-    if (isEvent(message))
-      return handlers.forEach((handler) => handler({ name: message.event, data: message.data }))
+    if (isEvent(message)) {
+      const event = { name: message.event, data: message.data, atMs: timeOf(message) }
+      return handlers.forEach((handler) => handler(event))
+    }
     const command = typeof message.id === 'number' ? pending.get(message.id) : undefined
     if (command === undefined) return
     clearTimeout(command.timer)
@@ -145,6 +156,12 @@ type EventMessage = Extract<Message, { event: string }>
 type ErrorMessage = Extract<Message, { error: object }>
 const isEvent = (message: Message): message is EventMessage => 'event' in message
 const isError = (message: Message): message is ErrorMessage => 'error' in message
+
+/** QEMU stamps events by the wall clock, which may be set. So only an event's age is taken from it. */
+function timeOf({ timestamp }: EventMessage): number {
+  const stampMs = timestamp === undefined ? -1 : timestamp.seconds * 1e3 + timestamp.microseconds / 1e3
+  return performance.now() - (stampMs < 0 ? 0 : Math.max(0, Date.now() - stampMs))
+}
 
 const hypervisor = (vm: string, why: string): GodwitError =>
   new GodwitError({ code: 'HYPERVISOR', vm, why: why.slice(0, 300) })

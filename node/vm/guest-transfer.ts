@@ -5,6 +5,9 @@
  *                    ▲───────── failure, cancel ────┘
  *   destination   receive ──▶ waits for memory ──▶ held ──▶ Hypervisor.wake or kill
  *
+ * A guest that is paused or asleep is carried as well, and it may be paused or resumed until the last of its memory is read. The machine
+ * that is held at the source tells which it was then. A failure or a cancel leaves the guest as it was: a paused one does not run.
+ *
  * A held machine has the guest's memory, but its CPUs do not run. Both hosts hold one at the end, and only the log that decides the
  * move tells which of them lets its guest run on (node/reconcile/plan.ts). Every implementation passes test/contracts/guest-transfer.ts.
  */
@@ -32,8 +35,14 @@ export type SendOrder = Order &
      * reports that confirmation, or why it did not come. The guest stays held on this host in both cases.
      */
     readonly landed?: Done<void> | undefined
+    /** Called before `done` with the length of each pause that `send` has caused, and after which the guest runs on here. */
+    readonly paused?: ((ms: number) => void) | undefined
   }
-export type Sent = { readonly pausedMs: number; readonly isInFlight: boolean }
+export type Sent = {
+  /** For how long `send` has kept the guest from running, when `done` is called. 0 for one that was paused or asleep anyway. */
+  readonly pausedMs: number
+  readonly isInFlight: boolean
+}
 type WeighOrder = Omit<Order, 'm'> & { readonly to: PeerId; readonly memoryBytes: number }
 /** Factors on the time that work takes on the reference machine (node/moving/move-times.ts). */
 export type HostSpeed = {
@@ -60,8 +69,9 @@ export type GuestTransfer = {
    */
   receive(machine: MachineConfig, order: ReceiveOrder, done: Done<void>): void
   /**
-   * `done` when the guest is held here and there, or earlier with `landed`. After a failure, or `cancel`, it runs on here. So it does with TIMEOUT
+   * `done` when the guest is held here and there, or earlier with `landed`. After a failure, or `cancel`, it is here as it was. So it is with TIMEOUT
    * when it was paused for `pauseMsMax`. `ifBusy`: what happens when it changes its memory faster than the link carries it.
+   * MOVE_REFUSED when QEMU has stopped the guest for a fault; ILLEGAL_STATE when there is no guest.
    */
   send(
     vm: VmId,

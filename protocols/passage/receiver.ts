@@ -47,14 +47,14 @@ export class PassageReceiver {
   }
 
   /** Replaces an earlier one of the move. */
-  expect(order: Order, on: Events): { close(): void } {
+  expect(order: Order, on: Events): { close(why?: Failure): void } {
     this.#arrivals.get(order.m)?.fail(CLOSED)
     this.#arrivals.delete(order.m)
     const arrival = new Arrival(this.#ports, order, on)
     this.#arrivals.set(order.m, arrival)
     const ended = [...this.#arrivals].filter(([, { isOver }]) => isOver)
     for (const [m] of ended.slice(0, -PASSAGES_KEPT)) this.#arrivals.delete(m)
-    return { close: () => arrival.close() }
+    return { close: (why = CLOSED) => arrival.close(why) }
   }
 
   #greet(channel: Channel): void {
@@ -148,9 +148,9 @@ class Arrival {
   }
 
   /** For the code that expected the passage: `failed` is not called then. A passage whose last frame is in use still finishes. */
-  close(): void {
+  close(why: Failure): void {
     this.#isClosed = true
-    if (this.#using?.kind !== 'finish') this.fail(CLOSED)
+    if (this.#using?.kind !== 'finish') this.fail(why)
   }
 
   fail(failure: Failure): void {

@@ -14,7 +14,7 @@ import type { ManifestDraft } from '../images/chunk-store.ts'
 import { ChunkSet } from '../images/chunk-set.ts'
 import type { Hold } from '../images/chunks-in-use.ts'
 import { withFile } from '../images/file-kinds.ts'
-import type { Content, Extents, ImageReader, Read } from '../images/image-reader.ts'
+import type { ChangedExtents, Content, Extent, Extents, ImageReader, Read } from '../images/image-reader.ts'
 import {
   chunkLength,
   dataBytesOf,
@@ -99,11 +99,11 @@ export async function importImage(
 }
 
 /**
- * Makes the image of a disk from an earlier one, `base`: reads only the chunks in `changed`, through `read`. The disk
- * may have grown or shrunk since.
+ * Makes the image of a disk from an earlier one, `base`: reads only the chunks in `changed` that may have data, through `read`.
+ * The disk may have grown or shrunk since.
  */
 export async function ingestRanges(
-  disk: { readonly base: Manifest; readonly bytes: number; readonly changed: Extents },
+  disk: { readonly base: Manifest; readonly bytes: number; readonly changed: ChangedExtents },
   read: Read,
   stores: Stores,
   options: Omit<ImportOptions, 'pieces' | 'confirm'> = {},
@@ -112,11 +112,23 @@ export async function ingestRanges(
   try {
     const { chunkBytes } = base
     const next = { bytes, chunkBytes }
-    const toRead = await chunksIn(changed, next, options)
+    const zeros: Extent[] = []
+    const withData: Extents = (each) =>
+      changed(({ start, length, isZeros }) => {
+        const [first, end] = [
+          Math.ceil(start / chunkBytes),
+          Math.floor(Math.min(start + length, bytes) / chunkBytes),
+        ]
+        if (isZeros !== true || first >= end) return each({ start, length })
+        zeros.push({ start: first, length: end - first })
+        each({ start, length: first * chunkBytes - start })
+        each({ start: end * chunkBytes, length: start + length - end * chunkBytes })
+      })
+    const toRead = await chunksIn(withData, next, options)
     // If the old or the new disk ends inside a chunk, that chunk differs between them.
     for (const end of base.bytes === bytes ? [] : [base.bytes, bytes])
       if (end % chunkBytes !== 0) toRead.add({ start: end - 1, length: 1 })
-    return ok(await ingest({ disk: next, toRead, source: { read }, base }, stores, options))
+    return ok(await ingest({ disk: next, toRead, source: { read }, base, zeros }, stores, options))
   } catch (error) {
     return failed(fileFailure(error, base.image))
   }
@@ -137,11 +149,13 @@ type Task = {
   readonly source: Content
   /** Provides the chunks that are not read. */
   readonly base?: Manifest
+  /** Runs of chunks that are zeros, whatever the base has. */
+  readonly zeros?: readonly Extent[]
 }
 type Disk = DiskSize & { readonly draft: ManifestDraft }
 
 async function ingest(
-  { disk, toRead, source, base }: Task,
+  { disk, toRead, source, base, zeros = [] }: Task,
   stores: Stores,
   options: ImportOptions,
 ): Promise<Ingested> {
@@ -151,6 +165,7 @@ async function ingest(
     const draft = await toPromise<ManifestDraft>((done) => stores.manifests.begin(disk, undefined, done))
     try {
       if (base !== undefined) await copyHashes(base, disk, draft)
+      for (const run of zeros) await clearHashes(run, draft)
       return await ingestChunks({ ...disk, draft }, toRead, source, stores, options, hold)
     } catch (error) {
       draft.drop()
@@ -168,6 +183,13 @@ async function copyHashes(base: Manifest, disk: DiskSize, draft: ManifestDraft):
     // They are zeros already.
     if (isZeroGroup(base.hashes.tops, group)) continue
     draft.set(group * GROUP_CHUNKS, groupOf(base, group).subarray(0, chunks * HASH_BYTES))
+    await setImmediate()
+  }
+}
+
+async function clearHashes({ start, length }: Extent, draft: ManifestDraft): Promise<void> {
+  for (let done = 0; done < length; done += GROUP_CHUNKS) {
+    draft.set(start + done, new Uint8Array(Math.min(GROUP_CHUNKS, length - done) * HASH_BYTES))
     await setImmediate()
   }
 }

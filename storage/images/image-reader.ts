@@ -31,6 +31,10 @@ export type Extent = { readonly start: number; readonly length: number }
  */
 export type Extents = (each: (extent: Extent) => void) => Promise<void>
 
+/** Parts of a disk that have changed, in any order. `isZeros`: this one is known to consist of zeros. */
+export type ChangedExtent = Extent & { readonly isZeros?: true }
+export type ChangedExtents = (each: (extent: ChangedExtent) => void) => Promise<void>
+
 /** Fills `into` with the disk's content from `position` on. */
 export type Read = (position: number, into: Uint8Array) => Promise<void>
 

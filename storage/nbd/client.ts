@@ -22,8 +22,12 @@ export type NbdExport = {
   /** Writes `content` from `position` on, without an order among writes that are not awaited. It is on disk after `flush`. */
   write(position: number, content: Uint8Array): Promise<void>
   flush(): Promise<void>
-  /** Reports the flags of a context for the whole disk, in order. */
-  runs(context: string, each: (run: Extent & { readonly flags: number }) => void): Promise<void>
+  /** Reports the flags of a context for the whole disk or a part of it, in order. */
+  runs(
+    context: string,
+    each: (run: Extent & { readonly flags: number }) => void,
+    within?: Extent,
+  ): Promise<void>
   close(): Promise<void>
 }
 
@@ -81,11 +85,11 @@ function operations(connection: Connection, at: string): Omit<NbdExport, 'bytes'
     write: (position, content) =>
       inParts(position, content, (part, at, done) => ({ kind: 'write', position: at, content: part, done })),
     flush: () => toPromise<void>((done) => connection.request({ kind: 'flush', done })),
-    async runs(context, each) {
+    async runs(context, each, { start, length: bytes } = { start: 0, length: connection.agreed.bytes }) {
       if (!has(context)) throw nbdFault(at, `it does not provide ${context}`)
-      const { bytes } = connection.agreed
-      for (let position = 0; position < bytes;) {
-        const length = Math.min(STATUS_SPAN_BYTES, bytes - position)
+      const end = start + bytes
+      for (let position = start; position < end;) {
+        const length = Math.min(STATUS_SPAN_BYTES, end - position)
         const runs = await toPromise<ReadonlyMap<string, readonly Run[]>>((done) =>
           connection.request({ kind: 'status', position, length, done }),
         )

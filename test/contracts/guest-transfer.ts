@@ -1,7 +1,7 @@
 /** The contract of every GuestTransfer (node/vm/guest-transfer.ts). `open` opens two hosts, with a guest that runs on the first. */
 import test, { type ExecutionContext } from 'ava'
 import type { GuestTransfer, Sent } from '../../node/vm/guest-transfer.ts'
-import type { Hypervisor, Machine, MachineConfig, MachineEvent } from '../../node/vm/hypervisor.ts'
+import type { Hypervisor, KeptPause, Machine, MachineConfig, MachineEvent } from '../../node/vm/hypervisor.ts'
 import { nextPlacement } from '../../protocols/epoch.ts'
 import type { PeerId } from '../../protocols/ids.ts'
 import type { Done, Outcome } from '../../protocols/outcome.ts'
@@ -26,12 +26,18 @@ export type OpenedPair = {
   readonly images: readonly string[]
   /** The link fails while the guest's memory crosses it, once. */
   cutLink(): void
+  /** The link fails after the last of the memory was read, once. */
+  cutLinkLate(): void
+  /** Calls `start` while the guest's memory crosses. The transfer ends only after `start` has called back. */
+  meanwhile(start: (done: () => void) => void): void
   /** The last of the memory does not arrive until the function that this returns is called. */
   holdLastFrame(): () => void
 }
 
 class Host {
   readonly events: MachineEvent[] = []
+  /** That `send` has reported. */
+  readonly pauses: number[] = []
   readonly machine: MachineConfig
   readonly #opened: TransferHost
   readonly #pair: OpenedPair
@@ -61,8 +67,9 @@ class Host {
 
   inspect = (): Promise<Machine[]> => this.value((it, done) => it.inspect(done))
   kill = (): Promise<void> => this.value((it, done) => it.kill(this.machine.vm, done))
-  wake = (epoch = this.machine.epoch): Promise<Machine> =>
-    this.value((it, done) => it.wake(this.machine.vm, epoch, done))
+  resume = (): Promise<void> => this.value((it, done) => it.resume(this.machine.vm, done))
+  wake = (epoch = this.machine.epoch, paused?: KeptPause): Promise<Machine> =>
+    this.value((it, done) => it.wake(this.machine.vm, epoch, done, paused))
 
   async restart(): Promise<Host> {
     return new Host(this.#pair, await this.#opened.restart())
@@ -92,7 +99,13 @@ class Host {
     m: string,
     { isCancelled = false, landed }: { isCancelled?: boolean; landed?: Done<void> } = {},
   ): Promise<Outcome<Sent>> {
-    const order = { m, images: this.#pair.images, to: to.#opened.id, landed }
+    const order = {
+      m,
+      images: this.#pair.images,
+      to: to.#opened.id,
+      landed,
+      paused: (ms: number) => this.pauses.push(ms),
+    }
     let sending: { cancel(): void } | undefined
     // Before the wait begins: in virtual time the whole transfer happens inside it.
     const until: Until = (...args) => {
@@ -120,7 +133,8 @@ export function contract(name: string, open: (t: ExecutionContext) => Promise<Op
     const { vm, epoch } = source.machine
     valueOf(await destination.receive(source, 'one'))
     t.deepEqual(destination.events, [])
-    valueOf(await source.send(destination, 'one'))
+    t.true(valueOf(await source.send(destination, 'one')).pausedMs > 0)
+    t.deepEqual(source.pauses, [], 'its pause has not ended')
     t.like(source.events, [{ kind: 'changed', machine: { vm, state: 'held' } }])
     t.like(destination.events, [{ kind: 'changed', machine: { vm, state: 'held', arrived: 'one' } }])
     for (const host of [source, destination]) {
@@ -153,6 +167,13 @@ export function contract(name: string, open: (t: ExecutionContext) => Promise<Op
     t.like(await source.send(destination, 'two', { isCancelled: true }), { ok: false })
     await source.counts(2)
 
+    valueOf(await destination.receive(source, 'late'))
+    pair.cutLinkLate()
+    source.pauses.length = 0
+    t.like(await source.send(destination, 'late'), { ok: false })
+    t.is(source.pauses.length, 1, 'it tells of the pause of a failed attempt')
+    await source.counts(2)
+
     valueOf(await destination.receive(source, 'three'))
     valueOf(await source.send(destination, 'three'))
     t.is(destination.state, 'held')
@@ -162,6 +183,44 @@ export function contract(name: string, open: (t: ExecutionContext) => Promise<Op
     await destination.value<void>((it, done) => it.reset(source.machine.vm, done))
     const [first = 0] = await destination.counts(2)
     t.true(first > last && first <= last + 2, `the disk had ${last}, and the guest went on with ${first}`)
+    await destination.kill()
+  })
+
+  test(`${name} carries a guest that is paused meanwhile, which stays paused when an attempt fails`, async (t) => {
+    const { source, destination, pair } = await opened(t)
+    const { vm, epoch } = source.machine
+    const paused = { vm, state: 'paused', paused: 'operator' }
+    const answers: Outcome<void>[] = []
+    valueOf(await destination.receive(source, 'one'))
+    pair.cutLinkLate()
+    pair.meanwhile((done) =>
+      pair.source.hypervisor.pause(vm, (outcome) => {
+        answers.push(outcome)
+        done()
+      }),
+    )
+    t.like(await source.send(destination, 'one'), { ok: false })
+    t.like(answers, [{ ok: true }])
+    t.like(await source.inspect(), [paused])
+    t.deepEqual(
+      source.events
+        .map((event) => event.kind === 'changed' && event.machine.state)
+        .filter((state) => state !== 'paused'),
+      [],
+    )
+
+    valueOf(await destination.receive(source, 'two'))
+    t.is(valueOf(await source.send(destination, 'two')).pausedMs, 0)
+    t.deepEqual(source.pauses, [])
+    t.like(await source.inspect(), [{ ...paused, state: 'held' }])
+    await source.kill()
+    t.like(await destination.wake(nextPlacement(epoch), 'operator'), paused)
+    await destination.resume()
+    const counts = [...(await source.counts()), ...(await destination.counts(2))]
+    t.deepEqual(
+      counts,
+      counts.map((_, index) => index + 1),
+    )
     await destination.kill()
   })
 

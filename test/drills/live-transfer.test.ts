@@ -5,15 +5,18 @@
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
 import { existsSync } from 'node:fs'
+import { setTimeout as sleep } from 'node:timers/promises'
 import test, { type ExecutionContext } from 'ava'
+import type { SendOrder } from '../../node/vm/guest-transfer.ts'
 import type { Machine } from '../../node/vm/hypervisor.ts'
 import { FIRMWARE } from '../../node/qemu/firmware.ts'
 import { nextPlacement } from '../../protocols/epoch.ts'
 import type { Done, Outcome } from '../../protocols/outcome.ts'
-import { realUntil } from '../contracts/until.ts'
+import { until } from '../e2e/support.ts'
 import { heartbeats } from '../guest/guest.ts'
 import type { Step } from '../node/qemu/direct-passages.ts'
 import { valueOf } from '../node/qemu/outcome.ts'
+import { suspend } from '../node/qemu/suspend.ts'
 import { openPair, type QemuHost, type QemuPair } from '../node/qemu/transfer-pair.ts'
 
 const MIB = 1024 * 1024
@@ -29,26 +32,20 @@ async function counts({ hypervisor, machine }: QemuHost): Promise<number[]> {
 
 async function countsOn(t: ExecutionContext, host: QemuHost): Promise<void> {
   const { length } = await counts(host)
-  for (let looks = 0; looks < 2_000; looks++) {
-    const now = await counts(host)
-    if (now.length < length + 3) {
-      await realUntil(() => true, 1)
-      continue
-    }
-    t.deepEqual(
-      now,
-      now.map((_, index) => (now[0] ?? 0) + index),
-    )
-    return
-  }
-  t.fail('the guest does not count')
+  await until('the guest to count', async () => (await counts(host)).length >= length + 3)
+  const now = await counts(host)
+  t.deepEqual(
+    now,
+    now.map((_, index) => (now[0] ?? 0) + index),
+  )
 }
 
 const move = async (
   { source, destination, images }: QemuPair,
   m: string,
+  terms: Partial<SendOrder> = {},
 ): Promise<Outcome<{ readonly pausedMs: number }>> => {
-  const order = { m, images, from: source.id, to: destination.id }
+  const order = { m, images, from: source.id, to: destination.id, ...terms }
   valueOf(await answer<void>((done) => destination.transfer.receive(destination.machine, order, done)))
   return answer((done) => source.transfer.send(source.machine.vm, order, () => {}, done))
 }
@@ -91,13 +88,124 @@ test.serial('a guest counts on after every failure, and then moves', async (t) =
     await countsOn(t, source)
 
     failAt(pair, place, () => kill(destination))
-    t.false((await move(pair, `qemu ${at}`)).ok, `the receiving QEMU is killed at ${at}`)
+    const failure = { code: 'HYPERVISOR', why: 'QEMU at the destination was ended by SIGKILL' }
+    t.like(await move(pair, `qemu ${at}`), { ok: false, failure }, at)
     await countsOn(t, source)
     t.is(await stateOf(source), 'running')
   }
   valueOf(await move(pair, 'last'))
   t.deepEqual([await stateOf(source), await stateOf(destination)], ['held', 'held'])
 })
+
+const qmpOf = async ({ hypervisor, machine }: QemuHost) =>
+  (await (await hypervisor.guestOf(machine.vm))!.access())!.qmp
+
+test.serial('a failure has the last lines of a QEMU that cannot load the guest', async (t) => {
+  const pair = await openPair(t)
+  const { source, destination } = pair
+  const machine = { ...destination.machine, spec: { ...destination.machine.spec, memoryMiB: 256 } }
+  const moved = await move({ ...pair, destination: { ...destination, machine } }, 'one')
+  t.regex(JSON.stringify(moved), /QEMU at the destination has ended: .*pc\.ram.*load of migration failed/)
+  await countsOn(t, source)
+
+  failAt(pair, ['memory', 3], () => kill(source))
+  t.like(await move(pair, 'two'), { failure: { why: 'QEMU at the source was ended by SIGKILL' } })
+})
+
+for (const paused of ['operator', 'asleep'] as const)
+  test.serial(`a guest keeps its pause (${paused}) after every failure, and there and back`, async (t) => {
+    const pair = await openPair(t)
+    const { source, destination } = pair
+    const { vm, epoch } = source.machine
+    const inspect = async ({ hypervisor }: QemuHost): Promise<Machine[]> =>
+      valueOf(await answer<Machine[]>((done) => hypervisor.inspect(done)))
+    await countsOn(t, source)
+    if (paused === 'asleep') await suspend(source.hypervisor, vm)
+    else valueOf(await answer<void>((done) => source.hypervisor.pause(vm, done)))
+    await until('it is paused', async () => (await inspect(source))[0]?.paused === paused)
+    const events: string[] = []
+    ;(await qmpOf(source)).onEvent(({ name }) => events.push(name))
+    const terms = { paused: () => t.fail('the move has not paused it') }
+    for (const place of PLACES.filter(([step]) => step !== 'blocks')) {
+      failAt(pair, place, () => {
+        events.length = 0
+        throw new Error('the link is cut')
+      })
+      t.false((await move(pair, place.join(' '), terms)).ok)
+      t.like(await inspect(source), [{ state: 'paused', paused }])
+      t.false(events.includes('RESUME'), place.join(' '))
+    }
+    await kill(destination)
+    // A QEMU that is killed leaves a record of changes that is of no use. A move begins a new one with each capture.
+    const disk = destination.machine.disks[0]?.path ?? ''
+    execFileSync('qemu-img', ['bitmap', '--remove', '--add', disk, `godwit-since-${pair.images[0]}`])
+    t.is(valueOf(await move(pair, 'there', terms)).pausedMs, 0)
+    await kill(source)
+    valueOf(
+      await answer<Machine>((done) => destination.hypervisor.wake(vm, nextPlacement(epoch), done, paused)),
+    )
+    t.is(
+      valueOf(await move({ ...pair, source: destination, destination: source }, 'back', terms)).pausedMs,
+      0,
+    )
+    t.like(await inspect(destination), [{ state: 'held', paused }])
+    await kill(destination)
+    const next = nextPlacement(nextPlacement(epoch))
+    valueOf(await answer<Machine>((done) => source.hypervisor.wake(vm, next, done, paused)))
+    const { length } = await counts(source)
+    valueOf(await answer<void>((done) => source.hypervisor.resume(vm, done)))
+    await until('it goes on', async () => (await counts(source)).length > length + 2)
+  })
+
+test.serial('a pause ends at its limit while QEMU holds its global lock, and is reported', async (t) => {
+  const pair = await openPair(t)
+  const { source, passages } = pair
+  await countsOn(t, source)
+  const qmp = await qmpOf(source)
+  const times = new Map<string, number>()
+  qmp.onEvent(({ name }) => times.set(name, performance.now()))
+  let isHurried = false
+  passages.before = async (step) => {
+    if (step !== 'memory') return
+    // What is left of the memory is then more than the socket takes.
+    if (!isHurried) await qmp.execute('migrate-set-parameters', { 'downtime-limit': 2_000_000 })
+    isHurried = true
+    await (times.has('STOP') ? new Promise(() => {}) : sleep(100))
+  }
+  const pauses: number[] = []
+  const moved = await move(pair, 'one', { isWarm: true, pauseMsMax: 1_000, paused: (ms) => pauses.push(ms) })
+  t.like(moved, {
+    ok: false,
+    failure: { code: 'TIMEOUT', what: `the pause of ${source.machine.name}`, afterMs: 1_000 },
+  })
+  const [ms = 0, ...others] = pauses
+  t.true(ms >= 990 && ms < 2_500 && others.length === 0, pauses.join())
+  t.true(Math.abs((times.get('RESUME') ?? 0) - (times.get('STOP') ?? 0) - ms) < 300)
+  await countsOn(t, source)
+})
+
+test.serial(
+  'space that the guest discards during a move is not read, and is zeros at both ends',
+  async (t) => {
+    const pair = await openPair(t)
+    const { source, destination, passages } = pair
+    await countsOn(t, source)
+    const qmp = await qmpOf(source)
+    const io = async (line: string): Promise<void> =>
+      assert.equal(
+        await qmp.execute('human-monitor-command', { 'command-line': `qemu-io -d ${DISK} "${line}"` }),
+        '',
+      )
+    await io(`write -q -P 7 ${3 * MIB} ${MIB}`)
+    failAt(pair, ['memory', 2], () => io(`discard -q ${2 * MIB} ${30 * MIB}`))
+    valueOf(await move(pair, 'one'))
+    t.true(passages.sentBytes < 8 * MIB, `${passages.sentBytes} bytes`)
+    await kill(source)
+    await kill(destination)
+    const disks = [source, destination].map(({ machine }) => machine.disks[0]?.path ?? '')
+    t.regex(execFileSync('qemu-img', ['compare', ...disks], { encoding: 'utf8' }), /identical/)
+  },
+)
 
 test.serial('a guest that is paused while the link stands still counts on after 10 s', async (t) => {
   const pair = await openPair(t)

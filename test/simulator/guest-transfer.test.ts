@@ -73,6 +73,8 @@ contract('the transfer in the simulator', async () => {
     destination,
     images: [manifest.image],
     cutLink,
+    cutLinkLate: cutLink,
+    meanwhile: (start) => void world.after(1, () => start(() => {})),
     holdLastFrame,
   }
 })

@@ -5,7 +5,7 @@
  * What happens to one that changes its memory faster than the link carries it:
  *
  *   wait       the move goes on until it does
- *   throttle   QEMU slows the guest down more and more (`auto-converge`)
+ *   throttle   QEMU slows the guest down more and more (`auto-converge`); if that does not help in time, as `abort`
  *   warm       it is paused, however long the rest takes
  *   abort      the move ends, and the guest runs on here
  *
@@ -18,6 +18,11 @@ import type { Qmp } from '../qmp.ts'
 
 /** After the first pass only changes are left. A guest that is not paused this long after it writes about as fast as the link carries. */
 const BUSY_MS = 20_000
+/**
+ * A guest that is slowed down serves nobody well, and pages that are sent again look like progress. So the move ends after `msMax` of it,
+ * or when the guest has had only 1 % of its CPUs for `fullMs` and for `fullPasses` over its memory: then nothing is left to try.
+ */
+const THROTTLE = { msMax: 600_000, full: 99, fullMs: 30_000, fullPasses: 2 }
 /** The most that QEMU takes. */
 const PAUSE_MS_MAX = 2_000_000
 /**
@@ -34,16 +39,19 @@ type IfBusy = NonNullable<Wishes['ifBusy']>
 const ACTIONS: { readonly [K in IfBusy]?: (qmp: Qmp, vm: string) => Promise<void> } = {
   // Not by `stop`: a guest whose peer dies meanwhile would stay paused.
   warm: async (qmp) => void (await allowPause(qmp, PAUSE_MS_MAX)),
-  async abort(_, vm) {
-    const why = 'it changes its memory faster than the link carries it'
-    throw new GodwitError({
-      code: 'MOVE_REFUSED',
-      vm,
-      why,
-      next: `godwit vm move ${vm} --on-nonconverge warm`,
-    })
-  },
+  abort: (_, vm) => Promise.reject(tooBusy(vm, '')),
 }
+
+const tooBusy = (vm: string, more: string): GodwitError =>
+  new GodwitError({
+    code: 'MOVE_REFUSED',
+    vm,
+    why: `it changes its memory faster than the link carries it${more}`,
+    next: `godwit vm move ${vm} --on-nonconverge warm`,
+  })
+
+/** `passes`: QEMU's `dirty-sync-count`. `throttle`: the percentage of its time that it takes from the guest. */
+type Sample = { readonly passes: number; readonly throttle: number }
 
 export class BusyGuest {
   readonly #vm: string
@@ -53,6 +61,8 @@ export class BusyGuest {
   #changesSince: number | undefined
   #pauseMs = PAUSES_MS.first
   #hasActed = false
+  #throttledSinceMs: number | undefined
+  #fullSince: { readonly ms: number; readonly passes: number } | undefined
 
   constructor(vm: string, { ifBusy = 'throttle', isWarm = false, pauseMsMax = PAUSES_MS.last }: PauseTerms) {
     this.#vm = vm
@@ -70,8 +80,11 @@ export class BusyGuest {
     return allowPause(qmp, Math.min(PAUSES_MS.first, this.#pauseMsMax))
   }
 
-  /** @param passes QEMU's `dirty-sync-count`. @throws GodwitError MOVE_REFUSED */
-  async check(qmp: Qmp, passes: number, nowMs = performance.now()): Promise<void> {
+  /** @throws GodwitError MOVE_REFUSED */
+  async check(qmp: Qmp, sample: Sample, nowMs = performance.now()): Promise<void> {
+    const { passes, throttle } = sample
+    if (this.#isThrottledInVain(sample, nowMs))
+      throw tooBusy(this.#vm, `, also when it is slowed down by ${throttle} %`)
     if (passes < 2 || this.#hasActed) return
     this.#changesSince ??= nowMs
     const busyMs = nowMs - this.#changesSince
@@ -85,5 +98,14 @@ export class BusyGuest {
     if (allowed <= this.#pauseMs) return
     this.#pauseMs = allowed
     await allowPause(qmp, allowed)
+  }
+
+  #isThrottledInVain({ passes, throttle }: Sample, nowMs: number): boolean {
+    if (throttle === 0) return false
+    this.#throttledSinceMs ??= nowMs
+    if (nowMs - this.#throttledSinceMs >= THROTTLE.msMax) return true
+    if (throttle < THROTTLE.full) return false
+    const full = (this.#fullSince ??= { ms: nowMs, passes })
+    return nowMs - full.ms >= THROTTLE.fullMs && passes - full.passes >= THROTTLE.fullPasses
   }
 }

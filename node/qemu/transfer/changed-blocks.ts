@@ -12,10 +12,12 @@
  * the changes since the image (frozen-disks.ts) are noted in memory alone.
  */
 import { rm } from 'node:fs/promises'
+import type { OutgoingPassage } from '../../../migration/live/passage.ts'
 import { GodwitError } from '../../../protocols/errors.ts'
 import type { ImageId } from '../../../protocols/ids.ts'
-import type { Extent } from '../../../storage/images/image-reader.ts'
+import type { ChangedExtent } from '../../../storage/images/image-reader.ts'
 import { connectNbd, type NbdExport } from '../../../storage/nbd/client.ts'
+import { ALLOCATION, markZeros } from '../zeros.ts'
 import { type Action, bitmapAction, changedIn, contextOf, mergeAction, nodesOf } from '../dirty-bitmaps.ts'
 import { SINCE } from '../frozen-disks.ts'
 import type { Qmp } from '../qmp.ts'
@@ -28,19 +30,16 @@ const EMPTY = 'moving-'
 /** The least that guests write. A bitmap takes 32 KiB for each GiB of disk. */
 const BLOCK_BYTES = 4096
 const PIECE_BYTES = 256 * 1024
-/** Read and not yet written, of a disk. */
-const AHEAD_BYTES_MAX = 8 * 1024 ** 2
+/** Asked for and not yet passed on, of a disk: at most 8 MiB. */
+const AHEAD_PIECES_MAX = 32
 
-type WriteBlocks = (disk: number, position: number, content: Uint8Array) => Promise<void>
+type Sink = Pick<OutgoingPassage, 'blocks' | 'zeros'>
 
 export type ChangedBlocks = {
   /** Passes on what has changed since the last round. */
   round(): Promise<void>
-  /**
-   * Of a paused guest. Resolves when it is known what has changed, so that the migration may go on, with what resolves when everything was
-   * passed on.
-   */
-  lastRound(): Promise<{ readonly written: Promise<void> }>
+  /** Of a paused guest. */
+  lastRound(): Promise<void>
   /** Ends the access to the disks. */
   close(): Promise<void>
 }
@@ -57,13 +56,13 @@ type Changes = { readonly disk: Disk; readonly bitmap: string; readonly status: 
 export async function trackChanges(
   { qmp, socket }: { readonly qmp: Qmp; readonly socket: string },
   images: readonly ImageId[],
-  write: WriteBlocks,
+  sink: Sink,
 ): Promise<ChangedBlocks> {
   await restoreBitmaps(qmp)
   const nodes = await nodesOf(qmp)
   await rm(socket, { force: true })
   await qmp.execute('nbd-server-start', { addr: { type: 'unix', data: { path: socket } } })
-  const rounds = new Rounds(qmp, socket, write)
+  const rounds = new Rounds(qmp, socket, sink)
   try {
     for (const [index, image] of images.entries()) {
       const disk = nodes.find((node) => node['node-name'] === `disk${index}`)
@@ -117,17 +116,17 @@ async function change(
 class Rounds implements ChangedBlocks {
   readonly #qmp: Qmp
   readonly #socket: string
-  readonly #write: WriteBlocks
+  readonly #sink: Sink
   readonly #disks: Disk[] = []
   #number = 0
   /** What changes now. */
   #current: readonly Changes[] = []
   #running: Promise<void> = Promise.resolve()
 
-  constructor(qmp: Qmp, socket: string, write: WriteBlocks) {
+  constructor(qmp: Qmp, socket: string, sink: Sink) {
     this.#qmp = qmp
     this.#socket = socket
-    this.#write = write
+    this.#sink = sink
   }
 
   async add(index: number, bytes: number): Promise<void> {
@@ -172,7 +171,7 @@ class Rounds implements ChangedBlocks {
     const bitmaps = bitmap === undefined ? [] : [bitmap]
     const terms = { type: 'nbd', id: name, name, writable: false, bitmaps }
     await this.#qmp.execute('block-export-add', { ...terms, 'node-name': node })
-    const contexts = bitmaps.map((each) => contextOf(each.name))
+    const contexts = [bitmap === undefined ? ALLOCATION : contextOf(bitmap.name)]
     return connectNbd({ at: name, socketPath: this.#socket, name, contexts })
   }
 
@@ -204,34 +203,27 @@ class Rounds implements ChangedBlocks {
     await Promise.race([deleted, this.#qmp.closed])
   }
 
-  async lastRound(): Promise<{ readonly written: Promise<void> }> {
+  async lastRound(): Promise<void> {
     // What it has not read yet is in no other bitmap.
     await this.#running
-    const changed = await Promise.all(this.#current.map(changedExtents))
-    const passed = this.#current.map((each, index) => this.#pass(each, changed[index] ?? []))
-    const written = Promise.all(passed).then(() => {})
-    // The migration may fail before anything awaits it.
-    written.catch(() => {})
-    return { written }
+    await Promise.all(this.#current.map(async (each) => this.#pass(each, await changedExtents(each))))
   }
 
-  /** Reads ahead while the link takes what was read. */
-  async #pass({ disk: { index, content } }: Changes, changed: readonly Extent[]): Promise<void> {
-    let written: Promise<void> = Promise.resolve()
-    let aheadBytes = 0
-    for (const { start, length } of piecesOf(changed)) {
+  /** Has many reads in flight, and reads ahead while the link takes what was read. */
+  async #pass({ disk: { index, content } }: Changes, changed: readonly ChangedExtent[]): Promise<void> {
+    for (const { start, length, isZeros } of changed)
+      if (isZeros) await this.#sink.zeros(index, start, length)
+    const ahead: Promise<void>[] = []
+    for (const { start, length } of piecesOf(changed.filter(({ isZeros }) => !isZeros))) {
       const piece = new Uint8Array(length)
-      await content.read(start, piece)
-      aheadBytes += length
-      written = written.then(async () => {
-        await this.#write(index, start, piece)
-        aheadBytes -= length
-      })
+      const passed = Promise.all([content.read(start, piece), ahead.at(-1)]).then(() =>
+        this.#sink.blocks(index, start, piece),
+      )
       // It is awaited below. Until then a failure must not end this process.
-      written.catch(() => {})
-      if (aheadBytes > AHEAD_BYTES_MAX) await written
+      passed.catch(() => {})
+      if (ahead.push(passed) >= AHEAD_PIECES_MAX) await ahead.shift()
     }
-    await written
+    await ahead.at(-1)
   }
 
   async close(): Promise<void> {
@@ -243,13 +235,13 @@ class Rounds implements ChangedBlocks {
   }
 }
 
-async function changedExtents({ status, bitmap }: Changes): Promise<Extent[]> {
-  const changed: Extent[] = []
-  await changedIn(status, bitmap)((extent) => changed.push(extent))
+async function changedExtents({ disk, status, bitmap }: Changes): Promise<ChangedExtent[]> {
+  const changed: ChangedExtent[] = []
+  await markZeros(disk.content, changedIn(status, bitmap))((extent) => changed.push(extent))
   return changed
 }
 
-function* piecesOf(extents: readonly Extent[]): Generator<Extent> {
+function* piecesOf(extents: readonly ChangedExtent[]): Generator<ChangedExtent> {
   for (const { start, length } of extents)
     for (let done = 0; done < length; done += PIECE_BYTES)
       yield { start: start + done, length: Math.min(PIECE_BYTES, length - done) }

@@ -27,6 +27,8 @@ type Waiting = {
   /** The guest is here. */
   readonly arrived: () => Promise<void>
   readonly failed: () => void
+  /** Replaces an error by its cause. */
+  readonly explain: (error: unknown) => Promise<unknown>
 }
 
 /** Prepares a QEMU that was started with `-incoming defer`. */
@@ -34,7 +36,7 @@ export async function receiveGuest(
   { qmp, socket: diskSocket }: RunningGuest,
   waiting: Waiting,
 ): Promise<IncomingPassage> {
-  const { name, memorySocket, diskCount, arrived, failed } = waiting
+  const { name, memorySocket, diskCount, arrived, failed, explain } = waiting
   await setCapabilities(qmp, ['events'])
   const loaded = whenLoaded(qmp, name)
   const disks = await openDisks(qmp, diskSocket, diskCount)
@@ -48,23 +50,28 @@ export async function receiveGuest(
     // A second passage cannot take back what the first one has brought.
     if (!isHere) failed()
   }
+  const explained = (step: Promise<void>): Promise<void> =>
+    step.catch(async (error: unknown) => {
+      throw await explain(error)
+    })
+  const finish = async (): Promise<void> => {
+    if (!hasEnded || isHere)
+      throw new GodwitError({ code: 'HYPERVISOR', vm: name, why: 'its memory is not complete' })
+    await Promise.all([within(loaded, 'loading the guest', LOAD_MS), ...disks.map((disk) => disk.flush())])
+    // The guest could not write while another writer has its disks.
+    for (const disk of disks) await disk.close()
+    await qmp.execute('nbd-server-stop')
+    await arrived()
+    isHere = true
+  }
   return {
-    memory: (piece) => memory.write(piece),
+    memory: (piece) => explained(memory.write(piece)),
     async memoryEnded() {
       hasEnded = true
       memory.end()
     },
-    blocks: (disk, position, content) => diskOf(disks, disk).write(position, content),
-    async finish() {
-      if (!hasEnded || isHere)
-        throw new GodwitError({ code: 'HYPERVISOR', vm: name, why: 'its memory is not complete' })
-      await Promise.all([within(loaded, 'loading the guest', LOAD_MS), ...disks.map((disk) => disk.flush())])
-      // The guest could not write while another writer has its disks.
-      for (const disk of disks) await disk.close()
-      await qmp.execute('nbd-server-stop')
-      await arrived()
-      isHere = true
-    },
+    blocks: (disk, position, content) => explained(diskOf(disks, disk).write(position, content)),
+    finish: () => explained(finish()),
     failed: fail,
   }
 }

@@ -3,6 +3,9 @@
  *
  *   setup ──▶ active ──▶ pre-switchover (the guest is paused) ──migrate-continue──▶ device ──▶ completed (`postmigrate`)
  *     └─────────┴──────────────────┴── a failure, or migrate_cancel: the guest runs on ──┘
+ *
+ * Only `cont` leads out of `postmigrate`. A guest that was paused ends there as well: when its migration completes, and with QEMU 7.2
+ * also when it fails from `pre-switchover` on.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { z } from 'zod'
@@ -19,6 +22,7 @@ const ram = z.object({ transferred: z.number(), remaining: z.number(), 'dirty-sy
 const migrationSchema = z.object({
   status: z.string().default('none'),
   ram: ram.optional(),
+  'cpu-throttle-percentage': z.number().default(0),
   'error-desc': z.string().optional(),
 })
 export type Migration = z.infer<typeof migrationSchema>
@@ -26,11 +30,11 @@ export type Migration = z.infer<typeof migrationSchema>
 export const migrationOf = async (qmp: Qmp): Promise<Migration> =>
   migrationSchema.parse(await qmp.execute('query-migrate'))
 
-/** Ends a migration that has not completed. The guest runs when this resolves, unless the migration had completed. */
+/** Ends a migration that has not completed. When this resolves the guest is as before, or in `postmigrate`. */
 export async function cancelMigration(qmp: Qmp): Promise<void> {
   const isRunning = async (): Promise<boolean> => RUNNING.has((await migrationOf(qmp)).status)
-  if (!(await isRunning())) return
-  await qmp.execute('migrate_cancel')
+  if (await isRunning()) await qmp.execute('migrate_cancel')
+  // QEMU reports the end of a migration before it has put the guest into its next state.
   const deadline = performance.now() + CANCEL_MS
   while ((await isRunning()) || (await statusOf(qmp)) === 'finish-migrate') {
     if (performance.now() > deadline)
@@ -39,12 +43,7 @@ export async function cancelMigration(qmp: Qmp): Promise<void> {
   }
 }
 
-/** Lets a guest run on that was sent, and that no other host may run. */
-export async function runOn(qmp: Qmp): Promise<void> {
-  await cancelMigration(qmp)
-  if ((await statusOf(qmp)) === 'postmigrate') await qmp.execute('cont')
-}
-
+/** With more patience than `statusOf` of run-state.ts: QEMU takes the disks back under its global lock. */
 const statusOf = async (qmp: Qmp): Promise<string> =>
   z.object({ status: z.string() }).parse(await qmp.execute('query-status')).status
 

@@ -4,22 +4,23 @@
  *   its memory, and what has changed on its disks ──▶ QEMU pauses it ──▶ the rest of both ──▶ held here, and there once that has landed
  *
  * QEMU writes the memory to a socket of this process, which reads only as fast as the passage takes it. Any failure before `sendGuest`
- * resolves leaves the guest running here. After that nothing in this file lets it run: it may have been offered.
+ * resolves leaves the guest here as it was. After that nothing in this file lets it run: it may have been offered.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { OutgoingPassage } from '../../../migration/live/passage.ts'
 import type { MemoryProgress } from '../../../migration/move/source.ts'
-import { GodwitError } from '../../../protocols/errors.ts'
+import { failureOf, GodwitError } from '../../../protocols/errors.ts'
 import type { ImageId } from '../../../protocols/ids.ts'
 import type { PauseTerms } from '../../vm/guest-transfer.ts'
-import type { Guest } from '../guest.ts'
-import type { Qmp } from '../qmp.ts'
-import { announce } from './announcement.ts'
+import type { Guest, Leaving } from '../guest.ts'
+import type { Qmp, QmpEvent } from '../qmp.ts'
 import { BusyGuest } from './busy-guest.ts'
 import { restoreBitmaps, trackChanges } from './changed-blocks.ts'
 import { within } from './deadline.ts'
-import { serveMemory } from './memory-socket.ts'
-import { migrationOf, runOn, setCapabilities } from './migration.ts'
+import { causeOf } from './last-words.ts'
+import { type OutgoingMemory, serveMemory } from './memory-socket.ts'
+import { migrationOf, setCapabilities } from './migration.ts'
+import { Pauses } from './pauses.ts'
 
 /** Between rounds of changed blocks. What a guest writes in this time is sent during its pause. */
 const ROUND_MS = 1_000
@@ -35,57 +36,88 @@ type Sending = {
   readonly progress: (now: MemoryProgress) => void
   /** The guest runs on here when it has been paused for `pauseMsMax`. */
   readonly pause: PauseTerms
+  /** Called with the length of a pause after which the guest runs on here. */
+  readonly paused: (ms: number) => void
   /** Whether to resolve before the destination has confirmed the last frames. */
   readonly mayEndEarly: boolean
   /** Its reason is a GodwitError. */
   readonly stopping: AbortSignal
 }
 
-/** `landing`: the confirmation of the last frames, when they are still in flight. */
-export type Departed = { readonly pausedMs: number; readonly landing: Promise<void> | undefined }
+export type Departed = {
+  /** Since when the move keeps the guest from running, as `performance.now` counts. Undefined for one that would not run anyway. */
+  readonly stoppedAtMs: number | undefined
+  /** The confirmation of the last frames, when they are still in flight. */
+  readonly landing: Promise<void> | undefined
+}
 
 export async function sendGuest(guest: Guest, sending: Sending): Promise<Departed> {
-  const { qmp, ended, free } = await guest.leave()
+  const { passage, paused } = sending
+  const leaving = await guest.leave().catch((error: unknown) => {
+    passage.close()
+    throw refusalOf(error, sending.name)
+  })
+  const { qmp, ended, free } = leaving
   const { folder } = guest
-  const transfer = new Transfer(qmp, sending)
+  const pauses = new Pauses(qmp, () => guest.record.paused !== undefined, paused)
+  const transfer = new Transfer(leaving, pauses, sending)
   try {
     const sent = await transfer.run(folder.socket('memory'), folder.socket('nbd'))
+    pauses.close()
     await ended()
     // Not awaited: each millisecond before the offer makes the guest's pause longer.
     void transfer.close().then(free)
-    return sent
+    return { stoppedAtMs: pauses.stoppedAtMs, ...sent }
   } catch (error) {
-    sending.passage.close()
+    passage.close()
+    // First: QEMU writes the last of the memory under its global lock, and answers no command until that write has failed.
+    transfer.hangUp()
     // If its QEMU does not answer, the guest is reported as held.
-    await runOn(qmp).catch(() => {})
-    announce(qmp, guest.agent)
+    await leaving.takeBack().catch(() => {})
+    pauses.close()
     await transfer.close()
-    await restoreBitmaps(qmp).catch(() => {})
+    // QEMU has handed over the disks of such a guest.
+    if (guest.record.isTakenBack !== true) await restoreBitmaps(qmp).catch(() => {})
     free()
     await ended()
-    throw error
+    throw await causeOf(error, guest, qmp, 'source')
   }
+}
+
+/** A guest that QEMU has stopped for a fault is still there, so its move must not go on as that of one that is off. */
+function refusalOf(error: unknown, vm: string): unknown {
+  const failure = failureOf(error)
+  if (failure.code !== 'ILLEGAL_STATE' || failure.state !== 'paused') return error
+  const why = 'it is paused because it has crashed, or cannot write to its disk'
+  return new GodwitError({ code: 'MOVE_REFUSED', vm, why, next: `godwit vm show ${vm}` })
 }
 
 class Transfer {
   readonly #qmp: Qmp
+  readonly #seal: Leaving['seal']
+  readonly #pauses: Pauses
   readonly #sending: Sending
   /** Rejects with the first failure, whatever is awaited then. */
   readonly #broken = Promise.withResolvers<never>()
   /** Called at the end. */
   readonly #closing: (() => unknown)[] = []
   readonly #busy: BusyGuest
-  /** As QEMU said last. */
-  #memory = { memoryBytes: 0, totalBytes: 0 }
+  #socket: OutgoingMemory | undefined
+  /** Read from QEMU's socket. */
+  #memoryBytes = 0
+  /** With what is left, as QEMU said last. */
+  #totalBytes = 0
 
-  constructor(qmp: Qmp, sending: Sending) {
+  constructor({ qmp, seal }: Leaving, pauses: Pauses, sending: Sending) {
     this.#qmp = qmp
+    this.#seal = seal
+    this.#pauses = pauses
     this.#sending = sending
     this.#busy = new BusyGuest(sending.name, sending.pause)
     this.#broken.promise.catch(() => {})
   }
 
-  async run(memorySocket: string, diskSocket: string): Promise<Departed> {
+  async run(memorySocket: string, diskSocket: string): Promise<Pick<Departed, 'landing'>> {
     const [qmp, { images, passage }] = [this.#qmp, this.#sending]
     this.#watchForFailures()
     await setCapabilities(qmp, ['events', 'pause-before-switchover'])
@@ -95,44 +127,48 @@ class Transfer {
     let hasEnded = false
     const memory = await serveMemory(memorySocket, async (piece) => {
       if (hasEnded) throw this.#failure('it wrote more after its migration had completed')
+      this.#memoryBytes += piece.length
       await passage.memory(piece)
     })
+    this.#socket = memory
     this.#closing.push(() => memory.close())
-    const write = passage.blocks.bind(passage)
-    const changes = await trackChanges({ qmp, socket: diskSocket }, images, write)
+    const changes = await trackChanges({ qmp, socket: diskSocket }, images, passage)
     this.#closing.push(() => changes.close())
     await this.#unbroken(changes.round())
 
     this.#expectPause()
-    const stopped = this.#stopped()
+    // From the stop on: QEMU writes out its disks between that and `pre-switchover`.
+    void this.#pauses.began.then((atMs) => this.#limitPause(atMs))
     const paused = this.#reached('pre-switchover')
     const completed = this.#reached('completed')
     await qmp.execute('migrate', { uri: `unix:${memorySocket}` })
     memory.ended.catch(this.#broken.reject)
     const stopRounds = this.#repeat(ROUND_MS, () => changes.round())
-    const stopProgress = this.#repeat(PROGRESS_MS, () => this.#report())
+    const stopAsking = this.#repeat(PROGRESS_MS, () => this.#ask())
     await this.#unbroken(paused)
-    const pausedAt = await this.#unbroken(stopped)
+    await this.#unbroken(this.#seal())
     passage.paused()
-    this.#limitPause(pausedAt)
     stopRounds()
-    stopProgress()
-    const { written } = await this.#unbroken(changes.lastRound())
+    stopAsking()
+    const stopReports = this.#repeat(PROGRESS_MS, async () => this.#report())
+    // QEMU's global lock also stops its NBD server, for as long as the rest of the memory takes.
+    await this.#unbroken(changes.lastRound())
     await qmp.execute('migrate-continue', { state: 'pre-switchover' })
     await this.#unbroken(completed)
     // Some versions of QEMU close their end only some ms later.
     await this.#unbroken(Promise.race([memory.ended, memory.drained()]))
     hasEnded = true
-    await this.#unbroken(Promise.all([written, passage.memoryEnded()]))
+    await this.#unbroken(passage.memoryEnded())
     const finished = passage.finish()
     // It is awaited below, or by the caller.
     finished.catch(() => {})
     const isEarly = this.#sending.mayEndEarly && (await this.#unbroken(passage.landsSoon()))
     if (!isEarly) await this.#unbroken(finished)
-    const pausedMs = Math.round(performance.now() - pausedAt)
-    this.#sending.progress({ wireBytes: passage.sentBytes(), ...this.#memory })
+    stopReports()
+    this.#totalBytes = this.#memoryBytes
+    this.#report()
     await this.#unbroken(memory.ended)
-    return { pausedMs, landing: isEarly ? this.#landing(finished) : undefined }
+    return { landing: isEarly ? this.#landing(finished) : undefined }
   }
 
   /**
@@ -145,6 +181,10 @@ class Transfer {
     // The caller adds its handler later. Until then this one keeps a failure from ending the process as an unhandled rejection.
     landing.catch(() => passage.close())
     return landing
+  }
+
+  hangUp(): void {
+    void this.#socket?.close().catch(() => {})
   }
 
   async close(): Promise<void> {
@@ -162,6 +202,10 @@ class Transfer {
     if (stopping.aborted) stop()
     stopping.addEventListener('abort', stop)
     void this.#qmp.closed.then(() => this.#broken.reject(this.#failure('it has ended')))
+    const onSuspend = ({ name }: QmpEvent): void => {
+      if (name === 'SUSPEND') this.#broken.reject(this.#failure('it has suspended itself meanwhile'))
+    }
+    this.#closing.push(this.#qmp.onEvent(onSuspend))
     void this.#reached('cancelled').then(() =>
       this.#broken.reject(this.#failure('its migration was cancelled')),
     )
@@ -211,13 +255,6 @@ class Transfer {
     this.#closing.push(expect)
   }
 
-  /** When QEMU stops the guest. It writes out its disks between this and `pre-switchover`. */
-  #stopped(): Promise<number> {
-    return new Promise((resolve) => {
-      this.#closing.push(this.#qmp.onEvent(({ name }) => name === 'STOP' && resolve(performance.now())))
-    })
-  }
-
   /** Calls `work` again and again, with pauses. A failure ends the transfer. @returns Ends that. */
   #repeat(pauseMs: number, work: () => Promise<void>): () => void {
     const stopping = new AbortController()
@@ -235,12 +272,21 @@ class Transfer {
     return stop
   }
 
-  async #report(): Promise<void> {
-    const { ram } = await migrationOf(this.#qmp)
+  async #ask(): Promise<void> {
+    const { ram, 'cpu-throttle-percentage': throttle } = await migrationOf(this.#qmp)
     if (ram === undefined) return
-    const { transferred, remaining, 'dirty-sync-count': passes } = ram
-    this.#memory = { memoryBytes: transferred, totalBytes: transferred + remaining }
-    this.#sending.progress({ wireBytes: this.#sending.passage.sentBytes(), ...this.#memory })
-    await this.#busy.check(this.#qmp, passes)
+    this.#totalBytes = ram.transferred + ram.remaining
+    this.#report()
+    await this.#busy.check(this.#qmp, { passes: ram['dirty-sync-count'], throttle })
+  }
+
+  #report(): void {
+    const { passage, progress } = this.#sending
+    const memoryBytes = this.#memoryBytes
+    progress({
+      wireBytes: passage.sentBytes(),
+      memoryBytes,
+      totalBytes: Math.max(memoryBytes, this.#totalBytes),
+    })
   }
 }

@@ -38,6 +38,7 @@ const codecs: Codecs = {
       weigh: async (...args) => encoder.weigh(...args),
       memory: async (...args) => encoder.memory(...args),
       blocks: async (...args) => encoder.blocks(...args),
+      zeros: async (...args) => encoder.zeros(...args),
       known: async () => encoder.known(),
       close: () => {},
     }
@@ -114,6 +115,31 @@ test('carries memory and changed blocks, and little more than what differs', asy
   t.is(arrived.failure, undefined)
   t.log(`${stream.length} bytes crossed as ${passage.sentBytes()}`)
   t.true(passage.sentBytes() < stream.length / 4)
+})
+
+test('zeros replace what the destination has, also blocks sent before, and free space costs nothing', async (t) => {
+  const CHUNK = 256 * 1024
+  // Data, then a GiB that is free in the image.
+  const size = { bytes: CHUNK + 1024 ** 3, chunkBytes: CHUNK }
+  const read: ReadChunks = (places) => places.map(({ index }) => disk.subarray(0, index === 0 ? CHUNK : 0))
+  const terms = { images: [size], versionBytes: 0 }
+  const [encoder, decoder] = [new GuestEncoder(terms, read), new GuestDecoder(terms, read)]
+  const copy = Buffer.concat([disk.subarray(0, CHUNK), Buffer.alloc(2 * CHUNK)])
+  const written = encoder.blocks({ disk: 0, position: 2 * CHUNK, content: incompressible(8_192, 1) })
+  const trimmed = encoder.zeros({ disk: 0, position: 4_096, length: size.bytes - 4_096 })
+  for (const { position, content } of [...written, ...trimmed].flatMap((part) => decoder.blocks(part)))
+    copy.set(content, position)
+  t.true(copy.equals(Buffer.concat([disk.subarray(0, 4_096)], 3 * CHUNK)))
+  t.is(trimmed.length, 2)
+})
+
+test('the source learns why the destination has closed a passage', async (t) => {
+  const stage = new Stage(1)
+  const [a, b] = [stage.start('a'), stage.start('b')]
+  const failure = { code: 'HYPERVISOR', vm: 'web', why: 'QEMU at the destination has ended' } as const
+  const { incoming } = receiver(disk, async () => expected.close(failure))
+  const expected = b.passages.expect({ ...order, peer: 'a' }, incoming)
+  t.like(await stage.settle(send(a.passages.open({ ...order, peer: 'b' }), stream, changed)), { failure })
 })
 
 test('pages weigh what is neither zeros nor a block of the image', async (t) => {

@@ -1,6 +1,6 @@
 /** Passages between hypervisors of one process, without a network. */
 import type { IncomingPassage, PassageOrder, Passages } from '../../../migration/live/passage.ts'
-import { failureOf, GodwitError } from '../../../protocols/errors.ts'
+import { type Failure, failureOf, GodwitError } from '../../../protocols/errors.ts'
 
 export type Step = 'memory' | 'memoryEnded' | 'blocks' | 'finish'
 
@@ -9,10 +9,17 @@ export class DirectPassages implements Passages {
   before: (step: Step) => void | Promise<void> = () => {}
   sentBytes = 0
   readonly #expected = new Map<string, IncomingPassage>()
+  readonly #closed = new Map<string, Failure>()
 
-  expect({ m }: PassageOrder, incoming: IncomingPassage): { close(): void } {
+  expect({ m }: PassageOrder, incoming: IncomingPassage): { close(why?: Failure): void } {
     this.#expected.set(m, incoming)
-    return { close: () => void (this.#expected.get(m) === incoming && this.#expected.delete(m)) }
+    return {
+      close: (why) => {
+        if (this.#expected.get(m) !== incoming) return
+        this.#expected.delete(m)
+        if (why !== undefined) this.#closed.set(m, why)
+      },
+    }
   }
 
   /** Nothing is encoded. */
@@ -35,7 +42,8 @@ export class DirectPassages implements Passages {
         try {
           await this.before(step)
           const incoming = this.#expected.get(m)
-          if (incoming === undefined) throw new GodwitError({ code: 'NOT_FOUND', what: 'passage', name: m })
+          if (incoming === undefined)
+            throw new GodwitError(this.#closed.get(m) ?? { code: 'NOT_FOUND', what: 'passage', name: m })
           if (failure === undefined) await run(incoming)
         } catch (error) {
           fail(error)
@@ -53,6 +61,8 @@ export class DirectPassages implements Passages {
       memoryEnded: () => pass('memoryEnded', 0, (incoming) => incoming.memoryEnded()),
       blocks: (disk, position, content) =>
         pass('blocks', content.length, (incoming) => incoming.blocks(disk, position, content)),
+      zeros: (disk, position, length) =>
+        pass('blocks', 0, (incoming) => incoming.blocks(disk, position, new Uint8Array(length))),
       finish: async () => {
         await pass('finish', 0, (incoming) => incoming.finish())
         this.#expected.delete(m)

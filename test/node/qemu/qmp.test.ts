@@ -45,7 +45,8 @@ test('answers are matched to their commands in any order, between events and in 
   const events: QmpEvent[] = []
   qmp.onEvent((event) => events.push(event))
   t.deepEqual(await Promise.all([qmp.execute('a'), qmp.execute('b')]), ['first', 'second'])
-  t.deepEqual(events, [{ name: 'STOP', data: {} }])
+  t.like(events, [{ name: 'STOP', data: {} }])
+  t.is(events.length, 1)
   qmp.close()
   await qmp.closed
 })

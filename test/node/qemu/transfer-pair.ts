@@ -54,13 +54,38 @@ export async function openPair(t: ExecutionContext, spec: Spec = {}): Promise<Qe
       throw new Error('the link is cut')
     }
   }
+  const cutLinkLate = (): void => {
+    passages.before = (step) => {
+      if (step !== 'finish') return
+      passages.before = () => {}
+      throw new Error('the link is cut')
+    }
+  }
+  const meanwhile = (start: (done: () => void) => void): void => {
+    const { before } = passages
+    passages.before = (step) => {
+      if (step !== 'memory') return before(step)
+      passages.before = before
+      return new Promise(start)
+    }
+  }
   const holdLastFrame = (): (() => void) => {
     const released = Promise.withResolvers<void>()
     passages.before = (step) => (step === 'finish' ? released.promise : undefined)
     return released.resolve
   }
   const images = source.machine.disks.map(() => IMAGE)
-  return { until: realUntil, source, destination, images, cutLink, holdLastFrame, passages }
+  return {
+    until: realUntil,
+    source,
+    destination,
+    images,
+    cutLink,
+    cutLinkLate,
+    meanwhile,
+    holdLastFrame,
+    passages,
+  }
 }
 
 type Terms = {

@@ -369,7 +369,12 @@ testProp(
     for (const { start, length, value } of changed) after.fill(value, start, start + length)
     const read: number[] = []
     const outcome = await ingestRanges(
-      { base, bytes: after.length, changed: async (each) => changed.forEach(each) },
+      {
+        base,
+        bytes: after.length,
+        changed: async (each) =>
+          changed.forEach((extent) => each({ ...extent, ...(extent.value === 0 && { isZeros: true }) })),
+      },
       async (position, into) => {
         for (let at = position; at < position + into.length; at += 4 * KIB) read.push(at / (4 * KIB))
         into.set(after.subarray(position, position + into.length))
@@ -384,6 +389,12 @@ testProp(
       return Array.from({ length: count }, (_, i) => first + i)
     })
     t.true(read.length <= new Set(touched).size + 2, 'only what changed is read, and the ends')
+    const isZeroed = (at: number): boolean =>
+      changed.some(({ start, length, value }) => value === 0 && start <= at && at + 4 * KIB <= start + length)
+    t.false(
+      read.some((chunk) => isZeroed(chunk * 4 * KIB) && chunk !== 10),
+      'nor are chunks that are known to be zeros',
+    )
     t.deepEqual(await materialise(manifest, stores.chunks, join(folder, 'out')), ok(undefined))
     t.true(after.equals(await readFile(join(folder, 'out'))))
   },
