@@ -71,8 +71,9 @@ export function outcomeOf(
     if (deleted !== undefined && compareEpochs(deleted, promise.epoch) > 0) return 'taken'
   }
   const home = homes[vm]
-  const hasLeft = record?.move?.m === m && home !== undefined && compareHomes(home.epoch, record.epoch) > 0
-  return hasLeft ? 'taken' : undefined
+  // Only the source can conclude this. A destination that was cut off may have missed the cancel of m, and a later move.
+  const isSource = record?.move?.m === m && record.host === self
+  return isSource && home !== undefined && compareHomes(home.epoch, record.epoch) > 0 ? 'taken' : undefined
 }
 
 /**

@@ -2,7 +2,7 @@
  * Compares what is wanted of a VM on this host with what is there, and returns the next operation. Pure: `vm plan` prints the result,
  * actions.ts performs it. There is one operation at a time, and the next comparison sees its effect.
  *
- * Invariant: `start` is returned only under a grant of this host that no promise and no higher epoch has ended.
+ * Invariant: `start` and `wake` are returned only under a confirmed grant of this host that no promise and no higher epoch has ended.
  */
 import { compareEpochs, type Epoch, printEpoch } from '../../protocols/epoch.ts'
 
@@ -20,6 +20,8 @@ export type Wanted = {
   readonly moving: boolean
   /** What is to become of a machine that holds a guest's memory: its move is undecided, it runs here, or it is of no use. */
   readonly held?: 'waits' | 'ours' | 'void' | undefined
+  /** Why the grant may be outdated: it came with a replaced data folder, which may have lost a promise. */
+  readonly doubt?: string | undefined
   /** A move that was cancelled has made what is here, and this host has no grant. */
   readonly abandoned?: boolean
   /** Stop the guest without a shutdown. */
@@ -102,6 +104,7 @@ const RULES: readonly Rule[] = [
   { when: (w) => isPlacedElsewhere(w), does: 'set-aside', why: (w) => lacksRight(w) ?? '' },
   { when: (w) => lacksRight(w) !== undefined, does: 'none', why: (w) => lacksRight(w) ?? '' },
 
+  { when: (w) => w.held === 'ours' && w.doubt !== undefined, does: 'none', why: (w) => w.doubt ?? '' },
   // Also one that is to stop: it can only shut down while it runs.
   { when: (w) => w.held === 'ours', does: 'wake', why: () => 'its move is decided' },
 
@@ -118,6 +121,7 @@ const RULES: readonly Rule[] = [
   { when: (w) => w.wanted === 'stopped', does: 'none', why: () => '' },
 
   { when: (_, a) => isAlive(a), does: 'none', why: () => '' },
+  { when: (w) => w.doubt !== undefined, does: 'none', why: (w) => w.doubt ?? '' },
   { when: (w) => w.wait !== undefined, does: 'none', why: (w) => w.wait ?? '' },
   {
     when: (_, a) => !hasCurrentDisks(a) && !a.images,

@@ -105,6 +105,7 @@ export function wantedOf(local: LocalVm, around: Surroundings, nowMs: number): W
     deleting: local.grant?.deleting ?? false,
     moving: around.isMoving(local.vm),
     held: heldFor(local, around, agreed),
+    doubt: around.doubt(local.vm),
     abandoned:
       local.grant === undefined && local.arrival !== undefined && around.isAbandoned(local.vm, local.arrival),
     kill: record?.kill ?? false,
@@ -113,24 +114,30 @@ export function wantedOf(local: LocalVm, around: Surroundings, nowMs: number): W
 }
 
 /**
- * At the source its promise decides: the guest may run again once that is void. At the destination the take does, under whose
- * epoch it runs.
+ * At the source its promise decides: the guest may run again once that is void, and its memory is kept until the destination confirms
+ * that it has the VM. At the destination the take decides, under whose epoch it runs.
  */
 function heldFor(local: LocalVm, around: Surroundings, agreed: Wanted['agreed']): Wanted['held'] {
   const { vm, grant, machine } = local
   if (machine?.state !== 'held') return undefined
   const { arrived } = machine
   if (arrived !== undefined) {
-    const outcome = around.moveOutcome(vm, moveOfAttempt(arrived))
-    if (outcome === undefined && around.isAwaited(vm, arrived)) return 'waits'
+    const m = moveOfAttempt(arrived)
+    const outcome = around.moveOutcome(vm, m)
+    if (outcome === 'cancelled') return 'void'
     // The grant is written after the take. A wake that a crash interrupted has noted its epoch already.
-    return outcome === 'taken' ? (isTaken(grant, machine) ? 'ours' : 'waits') : 'void'
+    if (isTaken(grant, machine)) return 'ours'
+    // After a restart the logs are applied again from an older state. That they lack the move does not show that it is over.
+    const isOpen = local.arrival === m ? !around.isAbandoned(vm, m) : around.isAwaited(vm, arrived)
+    return outcome === 'taken' || isOpen ? 'waits' : 'void'
   }
   const m = promisedTo(local)
   // The logs keep the newest move only: after later ones the take shows in the epoch.
   const hasLeft = agreed !== undefined && !agreed.here && compareEpochs(agreed.epoch, machine.epoch) > 0
-  if (m !== undefined && hasLeft) return 'void'
-  if (m !== undefined) return around.moveOutcome(vm, m) === 'taken' ? 'void' : 'waits'
+  if (m !== undefined) {
+    const isGone = hasLeft || around.moveOutcome(vm, m) === 'taken'
+    return isGone && !around.isMoving(vm) ? 'void' : 'waits'
+  }
   return grant !== undefined && compareEpochs(grant.epoch, machine.epoch) === 0 ? 'ours' : 'void'
 }
 
@@ -147,8 +154,6 @@ function highestEpoch(record: SiteVm | undefined, ended: Epoch | undefined, self
 function waitOf(local: LocalVm, around: Surroundings, nowMs: number): string | undefined {
   const { isStartRequested, grant, retryAtMs, waitingSinceMs } = local
   if (grant === undefined) return undefined
-  const doubt = around.doubt(grant.vm)
-  if (doubt !== undefined) return doubt
   const spec = specOf(grant)
   const hasRebooted = grant.boot !== '' && grant.boot !== around.boot
   if (hasRebooted && !spec.autostart && !isStartRequested) return 'autostart is off'
