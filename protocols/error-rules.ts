@@ -479,6 +479,13 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
     say: (f) => `${f.vm} has moved to ${f.host}, but does not run there: ${f.why}`,
     next: (f) => `godwit vm move ${f.vm} --to ${f.back}`,
   },
+  MOVED_WITHOUT_MEMORY: {
+    retry: false,
+    exit: 1,
+    say: (f) =>
+      `${f.vm} has moved to ${f.host}, but its memory was lost there: the guest has booted as after a power cut`,
+    next: (f) => `godwit vm logs ${f.vm}`,
+  },
   CHECK_FAILED: {
     retry: false,
     exit: 1,

@@ -113,6 +113,7 @@ export type Failure =
   | { code: 'MOVE_TAKEN'; vm: string; by: string }
   /** `back`: the host from which it came. */
   | { code: 'MOVED_NOT_RUNNING'; vm: string; host: string; why: string; back: string }
+  | { code: 'MOVED_WITHOUT_MEMORY'; vm: string; host: string }
   /** `now`: the host on which it is now; `stuck`: why it did not move back, although it should have. */
   | {
       code: 'CHECK_FAILED'

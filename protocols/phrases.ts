@@ -105,6 +105,9 @@ const ROWS = {
   'port-taken': row<{ readonly port: string }>(
     ({ port }) => `has a program that listens on ${port}, which the VM forwards`,
   ),
+  'no-address': row<{ readonly address: string; readonly port: string }>(
+    ({ address, port }) => `does not have the address ${address}, on which the VM forwards ${port}`,
+  ),
   'name-taken': row<Named>(({ name }) => `has a VM named ${name} already`),
   'deleted-there': row(() => 'has deleted this VM: it may not return'),
   'no-key': row<{ readonly key: string }>(({ key }) => `does not know ${key} of its spec: upgrade it`),

@@ -435,6 +435,7 @@ export class SimHost {
       }),
       abilities: () => undefined,
       listeners: () => [],
+      addresses: () => undefined,
       disk: () => ({ totalBytes: diskBytes, freeBytes: Math.max(0, diskBytes - this.chunks.bytes()) }),
       power: () => 'mains',
       capacity: () => ({ cpus, memoryMiB, diskBytes }),

@@ -409,6 +409,12 @@ export class SimHypervisor implements Hypervisor {
     if (guest !== undefined) this.#end(guest, 'crashed')
   }
 
+  /** The guest shuts itself down. */
+  shutDownGuest(vm: VmId): void {
+    const guest = this.#host.guests.get(vm)
+    if (guest !== undefined) this.#end(guest, 'shutdown')
+  }
+
   /** The guest suspends itself. */
   suspendGuest(vm: VmId): void {
     const guest = this.#host.guests.get(vm)

@@ -35,6 +35,10 @@ export const KEYSPACE = {
     prefix: 'arrival/',
     what: 'VMs that a move is bringing here: what it makes is deleted if it is cancelled',
   },
+  move: {
+    prefix: 'move/',
+    what: 'moves from this host, by VM: what the operator asked for, and how long the guest was paused',
+  },
   doubt: {
     prefix: 'doubt/',
     what: 'VMs whose grant came with a replaced folder, until their group confirms it',

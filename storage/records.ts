@@ -5,8 +5,20 @@
 import { codec, type Codec } from '../protocols/codec.ts'
 import { epoch } from '../protocols/epoch.ts'
 import { imageId, name, peerId, siteId, ulid, vmId } from '../protocols/ids.ts'
-import { DISKS_MAX, IMAGE_BYTES_MAX, SPEC_BYTES_MAX, TRACKERS_MAX } from '../protocols/limits.ts'
-import { boolean, integer, list, type Of, oneOf, optional, record, text } from '../protocols/shape.ts'
+import { DISKS_MAX, IMAGE_BYTES_MAX, NICS_MAX, SPEC_BYTES_MAX, TRACKERS_MAX } from '../protocols/limits.ts'
+import { began, rest, wishes } from '../protocols/move/messages.ts'
+import {
+  boolean,
+  dictionary,
+  integer,
+  list,
+  number,
+  type Of,
+  oneOf,
+  optional,
+  record,
+  text,
+} from '../protocols/shape.ts'
 import { key } from './keyspace.ts'
 import type { Op, Store } from './store.ts'
 
@@ -64,6 +76,10 @@ const grantShape = record({
   index: optional(integer(0, 2 ** 52)),
   /** Generation of that log. */
   generation: optional(integer(0, 2 ** 52)),
+  /** The guest is to be paused or asleep when it first runs here, or stays off until the site's log has it as stopped. */
+  rest: optional(rest),
+  /** The guest's first run under this epoch, which the source of its move is told. */
+  began: optional(began),
 })
 export type Grant = Of<typeof grantShape>
 export const grant = codec('grant', grantShape)
@@ -85,8 +101,35 @@ export type HolderPromise = Of<typeof promiseShape>
 export const holderPromise = codec('promise', promiseShape)
 
 /** `arrival/<vm>`: whatever this host has of the VM was made by move m, and no guest has run on it. */
-const arrivalShape = record({ vm: vmId, m: ulid })
+const arrivalShape = record({
+  vm: vmId,
+  m: ulid,
+  /** As the source named it. The grant takes it over. */
+  rest: optional(rest),
+  /** Images on which a machine was started for the guest's memory. They lack what the guest wrote last. */
+  readied: optional(list(imageId, DISKS_MAX)),
+})
+export type Arrival = Of<typeof arrivalShape>
 export const arrival = codec('arrival', arrivalShape)
+
+/** `move/<vm>`: what the source of move m needs after a restart, and no log has. Times are of the wall clock. */
+const moveNoteShape = record({
+  vm: vmId,
+  m: ulid,
+  wishes: optional(wishes),
+  bytesPerSecond: optional(number(0, 2 ** 52)),
+  /** Names at the destination, by the names here. */
+  bridges: optional(dictionary(text(64), NICS_MAX)),
+  rest: optional(rest),
+  /** Sum of the pauses that are over. */
+  pausedMs: optional(integer(0, 2 ** 48)),
+  /** Since when the guest is held, or is being shut down. */
+  stoppedAtMs: optional(integer(0, 2 ** 48)),
+  /** While its memory is sent: the last time at which the guest was seen running. */
+  seenAtMs: optional(integer(0, 2 ** 48)),
+})
+export type MoveNote = Of<typeof moveNoteShape>
+export const moveNote = codec('move note', moveNoteShape)
 
 /** `pin/<image>`: keeps this peer's chunks of the image until it is unpinned. `name`: the image's name at that time. */
 const pinShape = record({ image: imageId, name: text(128, 0), atMs: integer(0, 2 ** 48) })

@@ -57,6 +57,7 @@ const SHELLS: Readonly<Record<string, string>> = {
   'node/data-folder/outside-mark.ts': 'reads and writes the mark, and the facts of the data folder',
   'node/data-folder/replace-offline.ts': 'reads and writes a data folder on which no peer runs',
   'node/config/config-schema.ts': 'has node:net check addresses',
+  'node/moving/subnets.ts': 'has node:net compare addresses',
   'node/config/config.ts': 'reads the configuration file',
   'node/data-folder/open.ts': 'opens and locks the data folder',
   'node/images/image-files.ts': 'awaits the files of storage/files',

@@ -9,7 +9,7 @@
  *
  * A hand-over that overtakes the last of the guest's memory is kept in `awaiting` until the guest is held here.
  *
- * It stores nothing: after a restart the source repeats what it waits for, verified chunks are in the store, and the
+ * It stores no progress: after a restart the source repeats what it waits for, verified chunks are in the store, and the
  * take is in the log. Only the log leads to `taken`. This machine proposes the take, and only for an offer that was
  * made in the log's current generation.
  */
@@ -18,6 +18,7 @@ import { describeFailure } from '../../protocols/errors.ts'
 import { spelled } from '../../protocols/phrases.ts'
 import {
   addCosts,
+  type Began,
   type Cost,
   fetchedBytesOf,
   type Message,
@@ -63,6 +64,10 @@ export type Destination = {
   whyCold?: string | undefined
   /** The attempt whose memory this host holds; set by the driver before each event. */
   holds?: number | undefined
+  /** Images on which this host has started a machine for the guest's memory; set by the driver before each event. */
+  readied?: readonly string[] | undefined
+  /** Set by the driver before each event. */
+  wallMs?: number | undefined
   /** Cost of the finished downloads. */
   spent: Cost
   /** Cost of the running download; undefined when there is none. */
@@ -75,6 +80,7 @@ export type Destination = {
   mayRepeat: boolean
   /** The guest was seen running, or is placed if it should not run. */
   isRunning: boolean
+  began?: Began | undefined
   /** Why the guest of a VM that was taken did not start; set by the driver before each event. */
   startFailure?: string | undefined
   /** Generation of the owning group, as this host knows it; set by the driver before each event. */
@@ -95,7 +101,7 @@ export type DestinationEvent =
   | { readonly kind: 'failed'; readonly failure: Failure }
   | { readonly kind: 'outcome'; readonly outcome: 'taken' | 'cancelled' }
   /** The guest runs here, or is placed here if it should not run. */
-  | { readonly kind: 'running' }
+  | { readonly kind: 'running'; readonly began?: Began }
   | { readonly kind: 'tick' }
 
 export type DestinationEffect =
@@ -188,9 +194,7 @@ export function stepDestination(destination: Destination, event: DestinationEven
         destination.mayRepeat = true
         if (phase === 'seeding' && ++destination.stalls < STALLS_MAX) return awaitSeed(destination)
       }
-      destination.phase = 'dropped'
-      destination.why = reasonOf(destination, event.failure).slice(0, 300)
-      return [{ kind: 'drop' }, refused(destination)]
+      return refuse(destination, reasonOf(destination, event.failure))
     }
 
     case 'outcome':
@@ -200,6 +204,7 @@ export function stepDestination(destination: Destination, event: DestinationEven
 
     case 'running':
       destination.isRunning = true
+      destination.began = event.began
       return phase === 'taken' ? [{ kind: 'send', message: running(destination) }] : []
 
     case 'tick':
@@ -277,6 +282,11 @@ function receive(destination: Destination, message: Message): DestinationEffect[
       if (destination.phase === 'taken') return confirm(destination)
       // A destination that restarted gets an offer without a seed; the download finds the chunks that are here.
       if (!READY.has(destination.phase) && !isIdle(destination)) return []
+      if (lacksLastWrites(destination, message))
+        return refuse(
+          destination,
+          'it was offered without its memory, on disks that lack what the guest wrote last',
+        )
       destination.offer = message
       replaceSeeds(destination, message.images)
       destination.seeds = message.images
@@ -286,6 +296,19 @@ function receive(destination: Destination, message: Message): DestinationEffect[
     default:
       return [] // Only sources hear the rest.
   }
+}
+
+/** A source that was rolled back to the first release offers the images of its promise, which were meant to go with the memory. */
+const lacksLastWrites = (
+  { readied }: Destination,
+  { images, isFinal }: Message & { kind: 'offer' },
+): boolean =>
+  isFinal !== true && readied !== undefined && images.every(({ image }, index) => image === readied[index])
+
+function refuse(destination: Destination, why: string): DestinationEffect[] {
+  destination.phase = 'dropped'
+  destination.why = why.slice(0, 300)
+  return [{ kind: 'drop' }, refused(destination)]
 }
 
 /** The images of a round are here. A machine that waits for memory is given up when the source goes back to the rounds. */
@@ -316,9 +339,7 @@ function takeHeld(destination: Destination, message: Message & { kind: 'hand-ove
       destination.offer = message
       return []
     }
-    destination.phase = 'dropped'
-    destination.why = 'it lost the memory of the guest'
-    return [{ kind: 'drop' }, refused(destination)]
+    return refuse(destination, 'it lost the memory of the guest')
   }
   destination.offer = message
   destination.phase = 'taking'
@@ -360,12 +381,25 @@ function progress(destination: Destination): DestinationEffect {
 function seeded(destination: Destination): DestinationEffect {
   const { m, round, whyCold, wishes } = destination
   const live = { ...(whyCold !== undefined && { whyCold }), ...(wishes && { wishes }) }
-  return { kind: 'send', message: { kind: 'seeded', m, cost: costs(destination), round, ...live } }
+  return {
+    kind: 'send',
+    message: {
+      kind: 'seeded',
+      m,
+      cost: costs(destination),
+      round,
+      ...live,
+      keepsRest: true,
+      ...clockOf(destination),
+    },
+  }
 }
 
-const awaiting = ({ m }: Destination, attempt: number): DestinationEffect => ({
+const clockOf = ({ wallMs }: Destination): { wallMs?: number } => (wallMs === undefined ? {} : { wallMs })
+
+const awaiting = (destination: Destination, attempt: number): DestinationEffect => ({
   kind: 'send',
-  message: { kind: 'awaiting', m, attempt, acceptsInFlight: true },
+  message: { kind: 'awaiting', m: destination.m, attempt, acceptsInFlight: true, ...clockOf(destination) },
 })
 
 const refused = ({ m, why, mayRepeat }: Destination): DestinationEffect => ({
@@ -378,4 +412,6 @@ const running = (destination: Destination): Message => ({
   m: destination.m,
   cost: costs(destination),
   ...(destination.wishes && { wishes: destination.wishes }),
+  ...(destination.began && { began: destination.began }),
+  ...clockOf(destination),
 })

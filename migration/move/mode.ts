@@ -1,26 +1,73 @@
-/** Whether a guest runs during its move: decided before it begins (node/api/vm-move.ts), and again by the move itself. */
+/**
+ * Whether a guest keeps its memory during its move, and whether the move is refused instead. Decided before the move begins
+ * (node/api/vm-move.ts), and again before the guest changes hosts.
+ *
+ * Invariant: a guest is shut down only in mode cold, or in mode auto while it runs. It arrives in the state that it is in.
+ */
 import type { Failure } from '../../protocols/errors.ts'
-import type { Engine, Wishes } from '../../protocols/move/messages.ts'
+import type { Engine, Rest, Wishes } from '../../protocols/move/messages.ts'
 
-type Known = {
-  readonly mode: Wishes['mode']
+/**
+ * What a move finds on the VM's host.
+ *
+ *   paused   by an operator              held   by this move
+ *   stuck    paused by a fault           off    stays off: it is wanted stopped, has shut itself down, or waits for an operator
+ *   asleep   has suspended itself        down   is to run, and does not yet
+ */
+export type GuestState = 'running' | 'starting' | 'paused' | 'stuck' | 'asleep' | 'held' | 'off' | 'down'
+
+export const hasMemory = (guest: GuestState): boolean => guest !== 'off' && guest !== 'down'
+
+const isResting = (guest: GuestState): guest is 'paused' | 'asleep' =>
+  guest === 'paused' || guest === 'asleep'
+
+type Asked = { readonly mode: Wishes['mode']; readonly pauseMsMax?: number | undefined }
+
+export type Known = Asked & {
+  readonly guest: GuestState
+  readonly wanted: 'running' | 'stopped'
   /** What runs the guest now; undefined when it cannot send running guests. */
   readonly engine: Engine | undefined
   /** The destination's reason; empty when it can take the guest while it runs, undefined without an answer, as from earlier versions. */
   readonly answered: string | undefined
+  /** The destination leaves a guest paused, asleep or off, which earlier versions do not. */
+  readonly keepsRest: boolean | undefined
 }
 
-/** Why the guest has to be off; empty when it can run. */
-export function whyCold({ mode, engine, answered }: Known): string {
+/** Why the guest has to be off; empty when it can keep its memory. */
+export function whyCold({ mode, guest, engine, answered, keepsRest }: Known): string {
   if (mode === 'cold') return 'it was asked for'
+  if (guest === 'stuck') return 'a fault has paused the guest'
   if (engine === undefined) return 'its host cannot send a running guest'
-  return answered ?? 'the destination has not said that it can take a running guest'
+  if (answered === undefined) return 'the destination has not said that it can take a running guest'
+  if (answered === '' && isResting(guest) && keepsRest !== true)
+    return 'the destination is of an earlier version, which would resume it'
+  return answered
 }
 
-/** Whether the operator allows no power-off. */
-type Asked = { readonly mode: Wishes['mode']; readonly pauseMsMax?: number | undefined }
-export const mustRun = ({ mode, pauseMsMax }: Asked): boolean =>
-  mode === 'live' || mode === 'warm' || pauseMsMax !== undefined
+/** Why the move would not do what was asked, or would change the guest's state. @param to As the operator named it. */
+export function whyRefused(vm: string, known: Known, to = ''): Failure | undefined {
+  const { guest, keepsRest, mode, pauseMsMax } = known
+  const refused = (why: string, next: string): Failure => ({ code: 'MOVE_REFUSED', vm, why, next })
+  if (restOf(known) === 'off' && keepsRest !== true)
+    return refused(
+      'its guest is off, and a destination of an earlier version would start it',
+      `godwit vm stop ${vm}`,
+    )
+  const why = whyCold(known)
+  if (why === '' || !hasMemory(guest)) return undefined
+  const cold = `godwit vm move ${vm}${to && ` --to ${to}`} --mode cold`
+  if (mode === 'live' || mode === 'warm' || pauseMsMax !== undefined)
+    return refused(`it cannot run meanwhile: ${why}`, cold)
+  if (mode === 'auto' && isResting(guest))
+    return refused(`it is ${guest}, and would have to be shut down: ${why}`, cold)
+  return undefined
+}
+
+/** What the destination has to know besides the wanted state. */
+export function restOf({ guest, wanted }: Pick<Known, 'guest' | 'wanted'>): Rest | undefined {
+  return wanted === 'running' && (isResting(guest) || guest === 'off') ? guest : undefined
+}
 
 /** How a guest moves that was asked to move in this mode. */
 export const modeOf = (
@@ -28,9 +75,9 @@ export const modeOf = (
   isCarried: boolean,
 ): Exclude<Wishes['mode'], 'auto'> => (!isCarried ? 'cold' : asked === 'warm' ? 'warm' : 'live')
 
-export const refusedCold = (vm: string, why: string, to = ''): Failure => ({
+export const refusedPinned = (vm: string): Failure => ({
   code: 'MOVE_REFUSED',
   vm,
-  why: `it cannot run meanwhile: ${why}`,
-  next: `godwit vm move ${vm}${to && ` --to ${to}`} --mode cold`,
+  why: 'it is pinned to its host',
+  next: `godwit vm set ${vm} --policy autonomous`,
 })

@@ -16,14 +16,15 @@
  * Rounds of `updating` and `seeding` send what the running guest writes, so that little is left for its pause. After `copying` the
  * guest is held here, and runs nowhere until the log has decided. The offer may travel with the last of its memory, which saves the pause
  * a round trip; if that part is lost, the move is cancelled. Outside of the operator's hours, and before its turn among
- * several, the move is `waiting` after the rounds, and goes on with `updating`.
+ * several, the move is `waiting` after the rounds, and goes on with `updating`. It also goes back there if the hours end before the pause.
  *
  * Messages get lost, so every tick repeats what the current phase waits for.
  */
 import type { Failure } from '../../protocols/errors.ts'
-import { type Engine, type Message, NO_COST, type Wishes } from '../../protocols/move/messages.ts'
+import { type Engine, type Message, NO_COST, type Rest, type Wishes } from '../../protocols/move/messages.ts'
 import { type Costs, noteCost } from './cost.ts'
-import { mustRun, refusedCold, whyCold } from './mode.ts'
+import { compareClocks, type Downtime, endLastPause, endPause } from './downtime.ts'
+import { type GuestState, hasMemory, type Known, restOf, whyCold, whyRefused } from './mode.ts'
 import { discardSeeds, endRound, isSame } from './rounds.ts'
 
 export type Phase =
@@ -58,24 +59,38 @@ export type Source = Costs & {
   readonly wanted: 'running' | 'stopped'
   /** Images from which the disks were made: the destination fetches them while the guest still runs. */
   readonly base: readonly DiskImage[]
-  /** Limit for the destination's downloads. After a restart of this host only the destination knows it. */
+  /** Limit for the destination's downloads. */
   readonly bytesPerSecond?: number | undefined
-  /** What runs guests on this host; undefined when it cannot send running ones. */
-  readonly engine?: Engine | undefined
+  /** What runs guests on this host; undefined when it cannot send running ones. Set by the driver before each event. */
+  engine?: Engine | undefined
   /** The move is withdrawn after this time without progress. */
   readonly timeoutMs: number
-  /** After a restart of this host only the destination knows it. */
+  /** Undefined for a move that an earlier version began: the destination tells them. */
   wishes?: Wishes | undefined
   /** Whether the guest may change hosts now, by `wishes.window` and `wishes.after`; set by the driver before each event. */
   mayTakeOff?: boolean | undefined
+  /** Set by the driver before each event, like the next two. */
+  guest: GuestState
+  /** The spec of the machine that runs, where a change waits for the guest's next start. */
+  machine?: string | undefined
+  /** To the destination. */
+  rttMs?: number | undefined
+  /** What the destination has said in `seeded`. */
+  answer: Pick<Known, 'answered' | 'keepsRest'> | undefined
   /** Why the guest has to be off during the move; empty when it can run, undefined until the destination has answered. */
   whyCold: string | undefined
+  /** How the guest is to arrive. */
+  rest: Rest | undefined
+  /** The spec of the machine that the destination was told to make. */
+  readied?: string | undefined
   /** Number of the newest attempt to carry the running guest. The first one is higher than any before a restart. */
   attempt: number
   /** Attempts that have failed. */
   failures: number
   /** The guest is held here, and all its memory was sent. After a restart of this host the promise tells it. */
   isCarried: boolean
+  /** `images` were captured after the guest's end, by this process. */
+  isFinal?: boolean | undefined
   /** The destination accepts an offer while the last of the memory is in flight. */
   mayOfferEarly?: boolean | undefined
   /** The destination has not confirmed the last of the memory yet. */
@@ -93,8 +108,11 @@ export type Source = Costs & {
   images: readonly DiskImage[]
   /** Phase that the destination reported. */
   remotePhase: string
-  stoppedAtMs: number
-  downtimeMs: number
+  readonly downtime: Downtime
+  /** The destination has reported the guest as it should be there. */
+  isConfirmed: boolean
+  /** Though its memory was carried, the guest has booted at the destination. */
+  hasLostMemory: boolean
   /** When this host learnt that the VM was taken, and the generation of the owning group at that time. */
   takenAtMs: number
   takenIn?: number | undefined
@@ -128,6 +146,10 @@ export type SourceEvent =
   | { readonly kind: 'carried'; readonly pausedMs: number; readonly isInFlight?: boolean }
   /** The destination has confirmed the last of the memory. */
   | { readonly kind: 'landed' }
+  /** An attempt has paused the guest for this long, and it runs here again. */
+  | { readonly kind: 'paused'; readonly pausedMs: number }
+  /** The driver has set another `guest`. */
+  | { readonly kind: 'guest-changed' }
   /** Memory crosses. */
   | { readonly kind: 'carrying'; readonly memory: MemoryProgress }
   /** What an action on the guest has failed with. */
@@ -184,6 +206,8 @@ export type Resumed = {
   /** The attempt that carried the running guest, if one did. */
   readonly attempt?: number | undefined
   readonly withdrawn?: string | undefined
+  readonly rest?: Rest | undefined
+  readonly downtime?: Omit<Downtime, 'offsetMs'> | undefined
 }
 
 export function startSource(
@@ -198,8 +222,12 @@ export function startSource(
     | 'images'
     | 'cost'
     | 'remotePhase'
-    | 'stoppedAtMs'
-    | 'downtimeMs'
+    | 'downtime'
+    | 'isConfirmed'
+    | 'hasLostMemory'
+    | 'guest'
+    | 'answer'
+    | 'rest'
     | 'takenAtMs'
     | 'startFailure'
     | 'why'
@@ -225,8 +253,12 @@ export function startSource(
     images: recovered?.images ?? [],
     cost: NO_COST,
     remotePhase: '',
-    stoppedAtMs: 0,
-    downtimeMs: 0,
+    downtime: { endedMs: 0, sinceMs: undefined, offsetMs: Infinity, ...recovered?.downtime },
+    isConfirmed: false,
+    hasLostMemory: false,
+    guest: terms.wanted === 'running' ? 'running' : 'off',
+    answer: undefined,
+    rest: recovered?.rest,
     takenAtMs: 0,
     startFailure: '',
     why: '',
@@ -249,9 +281,17 @@ function phaseOf({ images, withdrawn }: Resumed): Phase {
 
 /** Advances `source` by one event; returns what the driver must now do, in order. */
 export function stepSource(source: Source, event: SourceEvent): SourceEffect[] {
+  if (source.guest === 'running' && mayRunHere(source)) endPause(source.downtime, source.nowMs)
   switch (event.kind) {
     case 'start':
       return request(source)
+
+    case 'guest-changed':
+      return []
+
+    case 'paused':
+      source.downtime.endedMs += event.pausedMs
+      return []
 
     case 'agreed':
       if (event.step === 'reserve' && source.phase === 'reserving') return enter(source, 'intending')
@@ -274,9 +314,12 @@ export function stepSource(source: Source, event: SourceEvent): SourceEffect[] {
       return []
 
     case 'carried':
+      if (restOf(source) === undefined) source.downtime.sinceMs ??= source.nowMs - event.pausedMs
       if (source.phase !== 'copying') return []
       Object.assign(source, { isCarried: true, images: source.seeds, isInFlight: event.isInFlight })
-      return enter(source, 'promising', event.pausedMs)
+      // It may have fallen asleep, or woken up, while its memory crossed.
+      source.rest = restOf(source)
+      return enter(source, 'promising')
 
     case 'landed':
       source.isInFlight = false
@@ -285,7 +328,7 @@ export function stepSource(source: Source, event: SourceEvent): SourceEffect[] {
     case 'captured':
       if (source.phase === 'updating') return seedAgain(source, event.images)
       if (source.phase !== 'capturing') return []
-      source.images = event.images
+      Object.assign(source, { images: event.images, isFinal: true })
       return [...enter(source, 'promising'), ...discardSeeds(source, event.images)]
 
     case 'promised':
@@ -316,6 +359,8 @@ export function stepSource(source: Source, event: SourceEvent): SourceEffect[] {
       }
       // What the guest has written meanwhile is sent first.
       if (source.phase === 'waiting') return source.mayTakeOff === false ? [] : enter(source, 'updating')
+      if (source.mayTakeOff === false && (source.phase === 'readying' || source.phase === 'copying'))
+        return [...recall(source), ...enter(source, 'waiting')]
       const patienceMs = source.phase === 'offering' && source.isCarried ? HELD_MS : source.timeoutMs
       if (source.nowMs - source.progressMs >= patienceMs && canCancel(source)) {
         const what = `the move of ${source.name}`
@@ -330,17 +375,21 @@ export const hasEnded = ({ phase }: Source): boolean => phase === 'done' || phas
 /** An action on the guest has failed. */
 function fail(source: Source, failure: Failure): SourceEffect[] {
   const { phase } = source
+  // An attempt that was recalled.
+  if (phase === 'waiting') return []
   const isLive = phase === 'copying' || (phase === 'updating' && source.whyCold === '')
   // What the operator wants rather than a guest that is slowed down.
   if (isLive && failure.code === 'MOVE_REFUSED') return giveUp(source, failure)
-  if (isLive && failure.code !== 'ILLEGAL_STATE') {
+  if (isLive) {
     // A pause that would have been too long says that the guest was busy, and nothing else.
     const isTooLong = failure.code === 'TIMEOUT' && source.wishes?.pauseMsMax !== undefined
-    source.failures += isTooLong ? FAILURES_MAX / PAUSES_MAX : 1
+    // If the guest has ended, the next round finds that there is no memory to carry.
+    const hasJustEnded = phase === 'copying' && !hasMemory(source.guest)
+    if (!hasJustEnded) source.failures += isTooLong ? FAILURES_MAX / PAUSES_MAX : 1
     return source.failures < FAILURES_MAX ? enter(source, 'updating') : giveUp(source, failure)
   }
-  // The guest has ended, and there is no memory to carry. Or its QEMU cannot do the rounds, which only save time.
-  if (isLive || (phase === 'updating' && failure.code === 'HYPERVISOR')) return enter(source, 'stopping')
+  // Its QEMU cannot do the rounds, which only save time.
+  if (phase === 'updating' && failure.code === 'HYPERVISOR') return takeOff(source)
   return canCancel(source) ? giveUp(source, failure) : []
 }
 
@@ -350,6 +399,9 @@ function fail(source: Source, failure: Failure): SourceEffect[] {
  */
 export const holdsGuest = ({ phase }: Source): boolean =>
   phase === 'stopping' || phase === 'capturing' || phase === 'copying' || phase === 'promising'
+
+const mayRunHere = (source: Source): boolean =>
+  !holdsGuest(source) && source.phase !== 'offering' && source.phase !== 'taken'
 
 /** Requests what the current phase waits for. */
 function request(source: Source): SourceEffect[] {
@@ -388,6 +440,9 @@ function request(source: Source): SourceEffect[] {
     case 'readying':
       return [{ kind: 'send', message: { kind: 'make-ready', attempt, ...termsOf(source, seeds) } }]
     case 'copying':
+      // A guest that has started again since has the changes that waited for that.
+      if (source.guest === 'running' && source.readied !== source.machine)
+        return [...recall(source), ...enter(source, 'updating')]
       return [{ kind: 'guest', action: 'carry' }]
     case 'promising':
       return [{ kind: 'promise', images }]
@@ -408,27 +463,35 @@ const limitOf = ({ bytesPerSecond }: Source): { bytesPerSecond?: number } =>
 
 /** What the destination has to know to run the VM. */
 function termsOf(source: Source, images: readonly DiskImage[]): Omit<Message & { kind: 'offer' }, 'kind'> {
-  const { m, vm, name, scope, from, epoch, spec, wanted, generation } = source
-  const valid = generation === undefined ? {} : { generation }
+  const { m, vm, name, scope, from, epoch, readied: spec = source.spec, wanted, generation, rest } = source
+  const valid = { ...(generation !== undefined && { generation }), ...(rest && { rest }) }
   return { m, vm, name, scope, from, epoch, spec, wanted, images: [...images], ...limitOf(source), ...valid }
 }
 
 function offerOf(source: Source): Message {
-  const { attempt, images, isCarried, isInFlight } = source
+  const { attempt, images, isCarried, isFinal, isInFlight } = source
   const terms = termsOf(source, images)
   // A message of its own: a peer of an earlier version must not start the VM without its memory.
   return isCarried
     ? { kind: 'hand-over', attempt, ...terms, ...(isInFlight && { isInFlight }) }
-    : { kind: 'offer', ...terms }
+    : { kind: 'offer', ...terms, ...(isFinal && { isFinal }) }
 }
 
 const isPromiseCurrent = ({ promisedIn = 0, generation }: Source): boolean =>
   promisedIn === 0 || promisedIn === generation
 
-/** @param pausedMs For how long the guest has been paused by then. */
-function enter(source: Source, phase: Phase, pausedMs = 0): SourceEffect[] {
-  if (phase === 'stopping' || pausedMs > 0) source.stoppedAtMs = source.nowMs - pausedMs
-  if (phase === 'readying') source.attempt++
+function enter(source: Source, phase: Phase): SourceEffect[] {
+  if (phase === 'stopping') {
+    if (hasMemory(source.guest)) source.downtime.sinceMs ??= source.nowMs
+    // A paused guest was resumed for its shutdown, which a restart of this host may have interrupted.
+    const wasPaused = source.rest === 'paused' && source.wishes?.mode === 'cold'
+    source.rest = wasPaused ? 'paused' : source.guest === 'asleep' ? undefined : restOf(source)
+    source.readied = undefined
+  }
+  if (phase === 'readying') {
+    Object.assign(source, { rest: restOf(source), readied: source.machine })
+    source.attempt++
+  }
   source.progressMs = source.nowMs
   source.phase = phase
   return request(source)
@@ -436,6 +499,8 @@ function enter(source: Source, phase: Phase, pausedMs = 0): SourceEffect[] {
 
 function receive(source: Source, message: Message): SourceEffect[] {
   if (message.m !== source.m || hasEnded(source)) return []
+  if ('wallMs' in message)
+    compareClocks(source.downtime, source.nowMs, message.wallMs, message.kind === 'seeded')
   switch (message.kind) {
     case 'progress':
       if (noteCost(source, message.cost) || message.phase !== source.remotePhase)
@@ -446,10 +511,11 @@ function receive(source: Source, message: Message): SourceEffect[] {
     case 'seeded':
       noteCost(source, message.cost)
       if (source.phase !== 'seeding' || (message.round ?? source.round) < source.round) return []
-      learnMode(source, message)
-      if (source.whyCold && source.wanted === 'running' && source.wishes && mustRun(source.wishes))
-        return giveUp(source, refusedCold(source.name, source.whyCold))
-      return endRound(source, message.round) ? takeOff(source) : enter(source, 'updating')
+      source.wishes ??= message.wishes ?? { mode: 'auto' }
+      source.answer = { answered: message.whyCold, keepsRest: message.keepsRest }
+      return (
+        decideMode(source) ?? (endRound(source, message.round) ? takeOff(source) : enter(source, 'updating'))
+      )
     case 'awaiting':
       if (source.phase !== 'readying' || message.attempt !== source.attempt) return []
       source.mayOfferEarly = message.acceptsInFlight
@@ -457,7 +523,9 @@ function receive(source: Source, message: Message): SourceEffect[] {
     case 'running':
       // The take is committed, but this peer learns the outcome only from the log.
       noteCost(source, message.cost)
-      source.downtimeMs = source.nowMs - source.stoppedAtMs
+      endLastPause(source.downtime, message.began, source.nowMs, source.rttMs ?? 0)
+      source.isConfirmed = true
+      source.hasLostMemory = source.isCarried && message.began?.isWoken === false
       source.wishes ??= message.wishes
       if (source.phase === 'taken') source.phase = 'done'
       return []
@@ -469,20 +537,31 @@ function receive(source: Source, message: Message): SourceEffect[] {
   }
 }
 
-/** The destination decides whether it can take the guest while it runs, and remembers what the operator asked for. */
-function learnMode(source: Source, { wishes, whyCold: answered }: Message & { kind: 'seeded' }): void {
-  source.wishes ??= wishes ?? { mode: 'auto' }
-  const {
+/** By the destination's answer and the guest as it is now. @returns The effects of a refusal; undefined when the move goes on. */
+function decideMode(source: Source): SourceEffect[] | undefined {
+  const { answer, engine, guest, name, wanted, wishes } = source
+  const known: Known = {
+    mode: 'auto',
+    answered: undefined,
+    keepsRest: undefined,
+    ...wishes,
+    ...answer,
     engine,
-    wishes: { mode },
-  } = source
-  source.whyCold = whyCold({ mode, engine, answered })
+    guest,
+    wanted,
+  }
+  source.whyCold = whyCold(known)
+  const refusal = whyRefused(name, known)
+  return refusal && giveUp(source, refusal)
 }
 
 /** The destination has the disks, but for what the guest has written in the last seconds. */
 function takeOff(source: Source): SourceEffect[] {
   if (source.mayTakeOff === false) return enter(source, 'waiting')
-  return enter(source, source.whyCold === '' && source.wanted === 'running' ? 'readying' : 'stopping')
+  return (
+    decideMode(source) ??
+    enter(source, source.whyCold === '' && hasMemory(source.guest) ? 'readying' : 'stopping')
+  )
 }
 
 function seedAgain(source: Source, images: readonly DiskImage[]): SourceEffect[] {
@@ -501,9 +580,10 @@ function giveUp(source: Source, failure: Failure): SourceEffect[] {
   if (!canCancel(source)) return []
   source.failure = failure
   if (source.phase === 'reserving') return settle(source, 'cancelled', 'nothing was agreed on yet')
-  const recall: SourceEffect[] = source.phase === 'copying' ? [{ kind: 'recall' }] : []
-  return [...recall, ...enter(source, 'cancelling')]
+  return [...recall(source), ...enter(source, 'cancelling')]
 }
+
+const recall = ({ phase }: Source): SourceEffect[] => (phase === 'copying' ? [{ kind: 'recall' }] : [])
 
 /** A cancel may be proposed until the outcome is known; the log decides whether the take was earlier. */
 const canCancel = ({ phase }: Source): boolean =>
@@ -514,20 +594,22 @@ function settle(source: Source, outcome: 'taken' | 'cancelled', why: string): So
   if (outcome === 'cancelled') {
     source.why = why
     source.phase = 'cancelled'
+    endPause(source.downtime, source.nowMs)
     return [{ kind: 'resume' }]
   }
   source.failure = undefined
   source.takenAtMs = source.nowMs
   source.takenIn = source.generation
-  source.phase = source.downtimeMs > 0 ? 'done' : 'taken'
+  source.phase = source.isConfirmed ? 'done' : 'taken'
   return [{ kind: 'release' }]
 }
 
 /** A VM that is wanted running has not arrived before its guest runs. The driver adds the names of the hosts. */
 function endUnconfirmed(source: Source): SourceEffect[] {
-  const { name: vm, startFailure, wanted } = source
+  const { name: vm, rest, startFailure, wanted } = source
   const why = startFailure || `no running guest was reported within ${CONFIRM_MS / 1_000} s`
-  if (wanted === 'running') source.failure = { code: 'MOVED_NOT_RUNNING', vm, why, host: '', back: '' }
+  if (wanted === 'running' && rest !== 'off')
+    source.failure = { code: 'MOVED_NOT_RUNNING', vm, why, host: '', back: '' }
   source.phase = 'done'
   return []
 }

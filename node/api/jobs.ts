@@ -31,6 +31,8 @@ type Figures = Partial<
     | 'toPeer'
     | 'waitsFor'
     | 'cancelsAt'
+    | 'window'
+    | 'windowOpensAt'
   >
 >
 

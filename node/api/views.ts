@@ -311,6 +311,11 @@ export const planView = z.object({
   ageMs: age,
 })
 
+export const moveWarnings = z
+  .array(z.string())
+  .optional()
+  .describe('what the move breaks, such as the address of a guest on a bridge')
+
 export const moveForecast = z.object({
   host: z.string().describe('host that the destination chose'),
   wireBytes: z.number().describe('bytes to send and receive'),
@@ -324,6 +329,7 @@ export const moveForecast = z.object({
   atOnce: z.number().optional().describe('how many such moves fit side by side without being slower'),
   mode: z.enum(['live', 'warm', 'cold']).optional().describe('live, warm: the guest runs meanwhile'),
   whyCold: z.string().optional().describe('why a running guest is powered off meanwhile'),
+  warnings: moveWarnings,
 })
 
 const jobStep = z.object({
@@ -369,6 +375,11 @@ export const jobView = z.object({
   toPeer: z.string().optional().describe('empty until the destination has chosen one'),
   waitsFor: z.string().optional().describe('the site that cannot be reached; empty while the move goes on'),
   cancelsAt: z.string().nullable().optional().describe('when it is given up if that lasts'),
+  window: z
+    .string()
+    .optional()
+    .describe('of a move: the hours in which the guest changes hosts, with the time zone of its host'),
+  windowOpensAt: z.string().nullable().optional().describe('when these hours begin; null during them'),
   ageMs: age,
 })
 

@@ -4,17 +4,20 @@ import { CHANGED_SPECS } from '../../protocols/features.ts'
 import { newUlid } from '../../protocols/ids.ts'
 import type { Wishes } from '../../protocols/move/messages.ts'
 import { type Done, failed, ok, type Outcome } from '../../protocols/outcome.ts'
-import { mustRun, refusedCold, whyCold } from '../../migration/move/mode.ts'
 import { nameOfCheck } from '../guest-access/checks.ts'
+import { hasMemory, type Known, whyCold, whyRefused } from '../../migration/move/mode.ts'
 import { wayBack, withBridges } from '../moving/bridge-map.ts'
 import { forecast } from '../moving/forecast.ts'
 import { preflight, type Target } from '../moving/preflight.ts'
+import { runningSpec } from '../moving/running-spec.ts'
+import { strandedCards } from '../moving/subnets.ts'
+import { whyPinned } from '../moving/ways-out.ts'
 import { refusesVms, siteNamed } from '../state/mesh.ts'
 import type { SiteVm } from '../state/site.ts'
 import { specOf } from '../vm/stored-spec.ts'
 import type { Context } from './context.ts'
 import { atHost, must, refuse } from './forwarding.ts'
-import { findPeer, type FoundPeer } from './lookup.ts'
+import { findPeer, type FoundPeer, nameOfPeer } from './lookup.ts'
 import type { CallOf, Params } from './operations.ts'
 
 export function moveVm(context: Context, call: CallOf<'vm.move'>): void {
@@ -29,11 +32,18 @@ export function moveVm(context: Context, call: CallOf<'vm.move'>): void {
       const { moves, ports } = context
       const m = newUlid(ports.clock.wallMs(), ports.dice)
       const moved = { ...now, spec: withBridges(now, params.bridges) }
-      const { host, site, whyCold: answered } = checked.value
-      const wishes = wishesOf(now, params)
-      const off = whyOff(context, vm, params, answered)
-      moves.begin(m, moved, { site, host, bytesPerSecond: params.bwlimit, wishes, whyCold: off })
-      done(ok({ job: m }))
+      const { host = '', site } = checked.value
+      const { bridges, bwlimit: bytesPerSecond } = params
+      const known = knownOf(context, now, params, checked.value)
+      moves.begin(m, moved, {
+        site,
+        host,
+        bridges,
+        bytesPerSecond,
+        wishes: wishesOf(now, params),
+        whyCold: whyCold(known),
+      })
+      done(ok({ job: m, ...warningsOf(context, now, params, checked.value) }))
     }),
   )
 }
@@ -43,12 +53,22 @@ export function forecastMove(context: Context, call: CallOf<'vm.forecast'>): voi
   atHost(context, call, (vm) =>
     check(context, vm, params, (checked) => {
       if (!checked.ok) return done(checked)
-      const { host, whyCold: answered } = checked.value
+      const { host } = checked.value
       if (host === undefined)
         return done(failed({ code: 'UNSUPPORTED', what: 'a forecast by an older peer' }))
-      const isRunning = context.vms.runs(vm.id)
-      const off = isRunning ? whyOff(context, vm, params, answered) : ''
-      forecast(context, vm, { host, limit: params.bwlimit, isRunning, mode: params.mode, whyCold: off }, done)
+      const known = knownOf(context, vm, params, checked.value)
+      const isRunning = hasMemory(known.guest)
+      const terms = {
+        host,
+        limit: params.bwlimit,
+        isRunning,
+        mode: params.mode,
+        whyCold: isRunning ? whyCold(known) : '',
+      }
+      const spec = runningSpec(vm.spec, context.vms.startedSpec(vm.id), undefined) ?? vm.spec
+      forecast(context, { ...vm, spec }, terms, (made) =>
+        done(made.ok ? ok({ ...made.value, ...warningsOf(context, vm, params, checked.value) }) : made),
+      )
     }),
   )
 }
@@ -67,12 +87,44 @@ const wishesOf = (
   ...(ifBusy && { ifBusy }),
 })
 
-const whyOff = (
-  { ports }: Context,
-  { id }: SiteVm,
-  { mode }: Params<'vm.move'>,
-  answered: string | undefined,
-): string => whyCold({ mode, engine: ports.guestTransfer?.engine(id), answered })
+const knownOf = (
+  { ports, vms }: Context,
+  vm: SiteVm,
+  { mode, pauseMsMax }: Params<'vm.move'>,
+  to: Target,
+): Known => ({
+  mode,
+  pauseMsMax,
+  guest: vms.moving.stateOf(vm.id),
+  wanted: vm.wanted,
+  engine: ports.guestTransfer?.engine(vm.id),
+  answered: to.whyCold,
+  keepsRest: to.keepsRest,
+})
+
+/** What does not prevent the move, and the operator should know before it. */
+function warningsOf(
+  context: Context,
+  vm: SiteVm,
+  params: Params<'vm.move'>,
+  to: Target,
+): { warnings?: string[] } {
+  const { addresses, host } = to
+  if (addresses === undefined || host === undefined) return {}
+  const known = knownOf(context, vm, params, to)
+  const isLive = hasMemory(known.guest) && whyCold(known) === ''
+  const spec = (isLive && runningSpec(vm.spec, context.vms.startedSpec(vm.id), undefined)) || vm.spec
+  const warnings = strandedCards(
+    { spec: specOf({ spec }), addresses: context.ports.host.addresses() ?? {} },
+    {
+      spec: specOf({ spec: withBridges({ spec }, params.bridges) }),
+      addresses,
+      host: nameOfPeer(context, host),
+    },
+    isLive,
+  )
+  return warnings.length === 0 ? {} : { warnings }
+}
 
 /** On the VM's host. */
 function check(context: Context, vm: SiteVm, params: Params<'vm.move'>, done: Done<Target>): void {
@@ -87,10 +139,13 @@ function check(context: Context, vm: SiteVm, params: Params<'vm.move'>, done: Do
     checked.ok && params.checks !== undefined
       ? tryHere(context, vm, params, checked.value, done)
       : done(checked)
-  preflight(context, { ...vm, spec }, target, (checked) => {
-    const why = checked.ok ? whyOff(context, vm, params, checked.value.whyCold) : ''
-    if (why === '' || !mustRun(params) || !context.vms.runs(vm.id)) return decided(checked)
-    done(failed(refusedCold(vm.name, why, params.to)))
+  const running =
+    params.mode === 'cold' ? undefined : runningSpec(spec, context.vms.startedSpec(vm.id), params.bridges)
+  preflight(context, { ...vm, spec, running }, target, (checked) => {
+    const refused = checked.ok
+      ? whyRefused(vm.name, knownOf(context, vm, params, checked.value), params.to)
+      : undefined
+    decided(refused === undefined ? checked : failed(refused))
   })
 }
 
@@ -121,15 +176,13 @@ function tryHere(
   })
 }
 
-function whyNotNow(
-  { moves, powerCommands, unconfirmedGrants }: Context,
-  { id, name, move }: SiteVm,
-): Failure | undefined {
+function whyNotNow({ moves, powerCommands, unconfirmedGrants }: Context, vm: SiteVm): Failure | undefined {
+  const { id, name, move } = vm
   const m = move?.m ?? moves.activeMove(id)
   const by = m === undefined ? powerCommands.get(id)?.command : `move ${m}`
   if (by !== undefined) return { code: 'BUSY', vm: name, by }
   const why = unconfirmedGrants.whyCatchingUp() ?? unconfirmedGrants.whyUnconfirmed(id)
-  return why === undefined ? undefined : { code: 'MOVE_REFUSED', vm: name, why }
+  return why === undefined ? whyPinned(vm) : { code: 'MOVE_REFUSED', vm: name, why }
 }
 
 /** `to` is a peer, a site, or auto for another peer of this site. @throws GodwitError */

@@ -1,4 +1,5 @@
 /** `peer drain --move-vms`: moves the VMs of a peer away, and names those that stay. */
+import { refusedPinned } from '../../migration/move/mode.ts'
 import { GodwitError } from '../../protocols/errors.ts'
 import type { PeerView, VmView } from '../api/views.ts'
 import type { VmSpec } from '../vm/spec.ts'
@@ -23,10 +24,8 @@ async function moveAway(session: Session, turn: Turn): Promise<number> {
     vm: VmView
     spec: VmSpec
   }
-  if (spec.policy === 'pinned') {
-    const next = `godwit vm move ${vm.name} --to PEER`
-    throw new GodwitError({ code: 'MOVE_REFUSED', vm: vm.name, why: 'it is pinned to its host', next })
-  }
+  // A host of an earlier version would move it.
+  if (spec.policy === 'pinned') throw new GodwitError(refusedPinned(vm.name))
   const timeoutMs = session.text('timeout') === undefined ? MOVE_MS : session.timeoutMs
   return startMove(
     session,

@@ -2,6 +2,7 @@
 import { failureOf } from '../../protocols/errors.ts'
 import type { MoveForecast } from '../api/views.ts'
 import { start } from './commands/job.ts'
+import { agreed } from './confirmation.ts'
 import { humanBytes, humanSeconds } from './human.ts'
 import { INTERRUPTED } from './job-wait.ts'
 import type { Turn } from './move-batch.ts'
@@ -24,16 +25,17 @@ export async function startMove(
 ): Promise<number> {
   // A person reads it before the move goes on. A script would only wait longer.
   const isRead = session.io.stderrTty && !session.has('quiet') && !session.has('detach')
-  const predict = async (): Promise<number> => {
+  const predict = async (): Promise<MoveForecast | undefined> => {
     const expected = await forecast(session, params, FORECAST_MS)
     if (expected !== undefined && isRead) session.note(forecastLine(name, expected))
-    return expected?.atOnce ?? 1
+    return expected
   }
   if (turn === undefined) {
-    if (isRead) await predict()
+    const expected = isRead ? await predict() : undefined
+    if (expected?.warnings !== undefined && !(await agreed(session, `Move ${name} all the same?`))) return 1
     return start(session, 'vm.move', params, undefined, terms)
   }
-  const after = await turn.wait(predict)
+  const after = await turn.wait(async () => (await predict())?.atOnce ?? 1)
   if (after === undefined) return INTERRUPTED
   const watched = { ...terms, see: turn.see.bind(turn) }
   try {
@@ -59,7 +61,9 @@ export async function forecast(
   timeoutMs: number,
 ): Promise<MoveForecast | undefined> {
   try {
-    return (await session.ask('vm.forecast', params, timeoutMs)).value as MoveForecast
+    const expected = (await session.ask('vm.forecast', params, timeoutMs)).value as MoveForecast
+    session.warn(expected.warnings)
+    return expected
   } catch (error) {
     const { code } = failureOf(error)
     if (code === 'UNSUPPORTED' || code === 'TIMEOUT') return undefined

@@ -30,7 +30,7 @@ export function progress({ io, output }: Session, quiet: boolean): Progress {
       if (quiet) return
       const nowMs = io.nowMs()
       if (!redraw && nowMs - shownMs < LINE_MS) return
-      const text = json ? jsonLine(best) : line(best)
+      const text = json ? jsonLine(best) : line(best, nowMs)
       if (text === shown) return
       put(text)
       shown = text
@@ -55,11 +55,12 @@ function onward(before: JobView | undefined, now: JobView): JobView {
   }
 }
 
-function line(job: JobView): string {
+function line(job: JobView, nowMs: number): string {
   const { bytesPerSecond, etaSeconds, kind, phase, sources, step, subject, waitsFor, wireBytes } = job
   const { expectedStandstillMs: expected } = job
   const parts = [`${kind} ${subject}: ${phase}`]
   if (waitsFor) parts.push(`waits for ${waitsFor}`)
+  if (job.windowOpensAt) parts.push(`changes hosts at ${windowOf(job, nowMs)}`)
   const shown = shownOf(job)
   const share = shown.totalBytes > 0 ? ` (${percentDone(job)}%)` : ''
   if (kind === 'move' && step)
@@ -75,5 +76,12 @@ function line(job: JobView): string {
 
 export const amountOf = ({ doneBytes, totalBytes }: Pick<JobView, 'doneBytes' | 'totalBytes'>): string =>
   totalBytes === 0 ? humanBytes(doneBytes) : `${humanBytes(doneBytes)} of ${humanBytes(totalBytes)}`
+
+/** The hours in which the guest of a move changes hosts; empty when none were asked for. */
+export function windowOf({ window = '', windowOpensAt }: JobView, nowMs: number): string {
+  return windowOpensAt
+    ? `${window}, which begins in ${humanDuration(Math.max(0, Date.parse(windowOpensAt) - nowMs))}`
+    : window
+}
 
 const jsonLine = (job: JobView): string => jsonText({ schema: SCHEMA, kind: 'progress', item: job })

@@ -41,6 +41,8 @@ export type Typed = {
 type Shared = {
   client: Promise<ControlClient> | undefined
   warned: boolean
+  /** Those that were printed. */
+  readonly warnings: Set<string>
   /** By question: an operator is asked once. */
   readonly answers: Map<string, Promise<boolean>>
 }
@@ -76,7 +78,7 @@ export class Session implements Typed {
     this.timeoutMs = durationOf('--timeout', this.text('timeout') ?? timeout)
     this.#typed = typed
     this.#timeout = timeout
-    this.#shared = shared ?? { client: undefined, warned: false, answers: new Map() }
+    this.#shared = shared ?? { client: undefined, warned: false, answers: new Map(), warnings: new Set() }
     this.#sink = sink
   }
 
@@ -162,6 +164,13 @@ export class Session implements Typed {
 
   note(text: string): void {
     if (!this.has('quiet')) this.io.err(`${clean(text)}\n`)
+  }
+
+  /** Unlike a note it is also printed with --quiet, and only once. */
+  warn(texts: readonly string[] = []): void {
+    const { warnings } = this.#shared
+    for (const text of texts) if (!warnings.has(text)) this.io.err(`warning: ${clean(text)}\n`)
+    for (const text of texts) warnings.add(text)
   }
 
   /** Whether the peer closes the connection within this time. A peer that stops does so after it has unlocked its data folder. */

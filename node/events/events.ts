@@ -141,6 +141,12 @@ export const EVENTS = {
     'job',
     ({ name, phase }) => `move ${name}: ${phase}`,
   ),
+  'move-attempt-failed': row<{ job: string; name: string; why: string }>(
+    'warn',
+    'move',
+    'job',
+    ({ name, why }) => `move ${name}: an attempt to send the running guest has failed: ${why}`,
+  ),
   'job-ended': row<Job>('info', 'job', 'job', jobText),
   'job-failed': row<Job>('warn', 'job', 'job', jobText),
   'move-forced': row<{ job: string; text: string }>(

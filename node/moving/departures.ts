@@ -93,11 +93,24 @@ export class Departures {
 
   /** The new host answers an offer of what it has taken with `running`. */
   #ask({ grant, promise, m, to }: Departure): void {
-    const { site, transport } = this.#around
+    const { site, transport, vms } = this.#around
     const { vm, name, epoch, spec, wanted } = grant
     const { attempt, disks: images, generation = 0 } = promise
     const scope = to.site === site ? 'site' : 'mesh'
-    const offer = { m, vm, name, scope, from: site, epoch, spec, wanted, images, generation } as const
+    const { rest } = vms.moving.noteOf(vm, m) ?? {}
+    const offer = {
+      m,
+      vm,
+      name,
+      scope,
+      from: site,
+      epoch,
+      spec,
+      wanted,
+      ...(rest && { rest }),
+      images,
+      generation,
+    } as const
     // A host that does not know of the take yet must not make disks from the images: they lack what came with the guest's memory.
     const message: Message =
       attempt === undefined ? { kind: 'offer', ...offer } : { kind: 'hand-over', attempt, ...offer }

@@ -24,7 +24,8 @@ import { specOf } from '../vm/stored-spec.ts'
 import { forModel, whyNoCpu } from './cpu-model-checks.ts'
 import { whyCold } from './live-checks.ts'
 import type { ReserveParams } from './reservations.ts'
-import { noHostFor, refusedMove } from './ways-out.ts'
+import type { Addresses } from './subnets.ts'
+import { noHostFor, refusedMove, whyPinned } from './ways-out.ts'
 
 /** `from`: the VM's host, which is not chosen. */
 export type SiteQuestion = Omit<ReserveParams, 'm'> & { readonly from: PeerId }
@@ -36,12 +37,21 @@ export type HostQuestion = {
 }
 /**
  * `whyCold`: why the guest has to be off during the move; empty when it can run meanwhile, absent without `engine`. `checks`: this host
- * knows `guest.check`, which earlier versions do not. `platform`: the source compares the guest's CPU with it.
+ * knows `guest.check`, and `keepsRest`: it leaves a guest paused or off; earlier versions do not. `addresses`: its own on the VM's bridges.
+ * `platform`: the source compares the guest's CPU with it.
  */
-export type HostAnswer = { readonly whyCold?: string; readonly checks: boolean; readonly platform?: Platform }
+export type HostAnswer = {
+  readonly whyCold?: string
+  readonly checks: boolean
+  readonly keepsRest?: true
+  readonly addresses?: Addresses
+  readonly platform?: Platform
+}
 
 /** Hosts in one answer. */
 const REASONS_MAX = 64
+/** Addresses of one bridge in one answer. */
+const ADDRESSES_MAX = 32
 
 export function checkAtSite(context: Context, call: Call<SiteQuestion, { host: PeerId }>): void {
   atLeader(context, call, () =>
@@ -49,6 +59,9 @@ export function checkAtSite(context: Context, call: Call<SiteQuestion, { host: P
       const { vm, name, spec, bytes, from } = call.params
       const { state } = context.agreement.site
       const { siteName } = context.config.identity
+      // A source of an earlier version does not check this.
+      const pinned = whyPinned(call.params)
+      if (pinned !== undefined) return call.done(failed(pinned))
       const why = whyNotHere(state, call.params)
       if (why !== undefined) return call.done(failed(refusedMove(name, { host: siteName, why })))
       // A reservation of the same VM for an older move does not count against this one.
@@ -80,15 +93,16 @@ const reserved = ({ vm: id, name }: SiteState['reservations'][string]): { id: st
 
 /** Also asked by the move itself, before it fetches anything and before it takes the VM. */
 export function checkOnHost(context: Context, { params, done }: Call<HostQuestion, HostAnswer>): void {
-  const { agreement, config, ports } = context
+  const { agreement, config, ports, vms } = context
   const { peer: self } = config.identity
   const spec = specOf(params)
   const platform = ports.guestTransfer?.platform()
   const why =
     whyUnableHere(params.spec, ports.host.abilities()) ??
     whyNoCpu(spec, platform) ??
-    whyPortTaken({ id: params.vm, spec: params.spec }, self, Object.values(agreement.site.state.vms)) ??
-    takenPort(spec, ports.host)
+    whyPortTaken({ id: params.vm, spec: params.spec }, self, withIncoming(agreement.site.state)) ??
+    // The VM's own QEMU listens on its ports while it waits for the guest's memory.
+    whyNoForward(spec, ports.host, vms.moving.mayHaveMachine(params.vm))
   const { engine } = params
   if (why === undefined) {
     const cold = engine && { whyCold: whyCold(engine, platform, spec.cpuModel) }
@@ -97,19 +111,48 @@ export function checkOnHost(context: Context, { params, done }: Call<HostQuestio
         ...cold,
         checks: takesChecks(context, params.vm),
         ...(platform && { platform: forModel(platform, spec.cpuModel) }),
+        keepsRest: true,
+        addresses: addressesOn(spec, ports.host),
       }),
     )
   }
   done(failed(refusedMove(spec.name, { host: nameOfPeer(context, self), why })))
 }
 
-function takenPort({ nics }: VmSpec, host: Pick<HostFacts, 'listeners'>): Words | undefined {
-  const forwards = nics.flatMap(({ forwards = [] }) => forwards)
-  const listeners = forwards.length === 0 ? [] : host.listeners()
-  for (const text of forwards) {
-    const forward = parseForward(text)
-    if (forward !== undefined && listeners.some((each) => takes(each, forward)))
-      return { say: 'port-taken', port: `${forward.port}/${forward.protocol}` }
+/** The site's VMs, and those that are on their way to one of its hosts. */
+function withIncoming({ reservations, vms }: SiteState): Parameters<typeof whyPortTaken>[2] {
+  const all = Object.values(vms)
+  return [
+    ...all,
+    ...all.flatMap((vm) => (vm.move === undefined ? [] : [{ ...vm, host: vm.move.host }])),
+    ...Object.values(reservations).flatMap(({ vm: id, lapsed, ...rest }) =>
+      lapsed === true ? [] : [{ ...rest, id, wanted: 'running' as const }],
+    ),
+  ]
+}
+
+function whyNoForward({ nics }: VmSpec, host: HostFacts, hasMachine: boolean): Words | undefined {
+  const forwards = nics.flatMap(({ forwards = [] }) => forwards).flatMap((text) => parseForward(text) ?? [])
+  const listeners = forwards.length === 0 || hasMachine ? [] : host.listeners()
+  for (const forward of forwards) {
+    const { address, port, protocol } = forward
+    if (!hasAddress(host, address)) return { say: 'no-address', address, port: `${port}/${protocol}` }
+    if (listeners.some((each) => takes(each, forward)))
+      return { say: 'port-taken', port: `${port}/${protocol}` }
   }
   return undefined
+}
+
+function hasAddress(host: HostFacts, address: string): boolean {
+  if (address === '' || address === '0.0.0.0' || address.startsWith('127.')) return true
+  const own = host.addresses()
+  return (
+    own === undefined || Object.values(own).some((all) => all.some((each) => each.startsWith(`${address}/`)))
+  )
+}
+
+function addressesOn({ nics }: VmSpec, host: HostFacts): Addresses {
+  const bridges = nics.flatMap(({ bridge }) => bridge ?? [])
+  const own = bridges.length === 0 ? undefined : host.addresses()
+  return Object.fromEntries(bridges.map((bridge) => [bridge, own?.[bridge]?.slice(0, ADDRESSES_MAX) ?? []]))
 }

@@ -91,6 +91,8 @@ export class Inbound {
     const arrived = vms.moving.arrived(destination.vm)
     const isOfThis = arrived !== undefined && moveOfAttempt(arrived) === destination.m
     destination.holds = isOfThis ? numberOfAttempt(arrived) : undefined
+    destination.readied = vms.moving.arrivalOf(destination.vm, destination.m)?.readied
+    destination.wallMs = Math.round(this.#around.clock.wallMs())
     const refusal = event.kind === 'message' || event.kind === 'prepared' ? this.#refusal() : undefined
     const next = refusal === undefined ? event : ({ kind: 'failed', failure: refusal } as const)
     for (const effect of stepDestination(this.destination, next)) this.#perform(effect)
@@ -138,9 +140,8 @@ export class Inbound {
     if (outcome !== undefined) this.feed({ kind: 'outcome', outcome })
     this.feed({ kind: 'guest-changed' })
     if (this.destination.phase !== 'taken' || this.destination.isRunning) return
-    const grant = vms.grantOf(vm)
-    const isPlaced = grant !== undefined && (vms.runs(vm) || grant.wanted === 'stopped')
-    if (isPlaced || this.#hasPassedOn()) this.feed({ kind: 'running' })
+    const settled = vms.moving.settled(vm)
+    if (settled !== undefined || this.#hasPassedOn()) this.feed({ kind: 'running', ...settled })
   }
 
   /** Whether the VM has moved on inside this site. The source, which was cut off, still waits for an answer. */
@@ -179,8 +180,9 @@ export class Inbound {
       case 'drop':
         this.#pull?.cancel()
         disks.unstage(vm, () => {})
-        // Its memory is free at once. The rest is deleted when the log has the cancel: this peer may have proposed the take before a restart.
-        return vms.moving.giveUp(vm, () => {})
+        // A held guest and the disks stay until the log has the cancel: this peer may have proposed the take before a restart.
+        if (this.destination.holds === undefined) vms.moving.giveUp(vm, () => {})
+        return
     }
   }
 
@@ -205,7 +207,7 @@ export class Inbound {
   #stage(images: readonly DiskSource[], cost: Cost): void {
     const { disks } = this.#around
     const { offer, phase, vm } = this.destination
-    const isOff = phase === 'fetching' && offer?.wanted === 'running'
+    const isOff = phase === 'fetching' && offer?.wanted === 'running' && offer.rest !== 'off'
     this.#pull = { cancel: () => disks.unstage(vm, () => {}) }
     const staged: Done<void> = (outcome) => {
       this.#pull = undefined
@@ -216,10 +218,19 @@ export class Inbound {
     disks.stage(vm, images, staged, isOff ? LAST_BYTES_MAX : undefined)
   }
 
-  #take({ images: disks, scope, generation }: Offer): void {
+  #take(offer: Offer): void {
     if (this.#mayHaveTaken()) return
-    const { agreement, self } = this.#around
+    const { agreement, self, vms } = this.#around
+    const { images: disks, scope, generation, rest } = offer
     const { m, vm } = this.destination
+    const arrival = vms.moving.arrivalOf(vm, m)
+    // The guest has fallen asleep, or woken up, since its machine was made. After a failure the next tick asks again.
+    if (arrival !== undefined && arrival.rest !== rest) {
+      const { rest: _, ...others } = arrival
+      return vms.moving.expect({ ...others, ...(rest && { rest }) }, (noted) => {
+        if (noted.ok) this.feed({ kind: 'tick' })
+      })
+    }
     const isNamed = generation !== undefined && agreement[scope].level >= MOVES_ACROSS_RECOVERIES
     const take = { m, vm, host: self, disks, ...(isNamed && { offered: generation }) }
     this.#proposals.run('take', (done) => {
@@ -302,7 +313,9 @@ export class Inbound {
         this.#fetchUserData(offer, (fetched) => (fetched.ok ? fetchVariables() : done()))
       const expect: Done<void> = (outcome) => {
         if (!outcome.ok) return end(outcome.failure)
-        vms.moving.expect(vm, m, (noted) => (noted.ok ? fetchUserData() : end(noted.failure)))
+        const readied = offer.kind === 'make-ready' && { readied: offer.images.map(({ image }) => image) }
+        const arrival = { vm, m, ...(offer.rest && { rest: offer.rest }), ...readied }
+        vms.moving.expect(arrival, (noted) => (noted.ok ? fetchUserData() : end(noted.failure)))
       }
       const setAside = (): void => {
         if (!disks.has(vm)) return expect(ok(undefined))

@@ -4,7 +4,6 @@
  * The figures for work are those of a Debian server on the reference machine: two cores for both peers and the guest, without KVM.
  * `HostSpeed` scales them to another host. The source measures it while it samples the guest's memory (node/qemu/transfer/memory-sample.ts).
  */
-import type { Source } from '../../migration/move/source.ts'
 import type { MoveForecast } from '../api/views.ts'
 import type { Carried } from '../images/link-speeds.ts'
 import type { HostSpeed } from '../vm/guest-transfer.ts'
@@ -142,10 +141,10 @@ export function movesAtOnce(
 
 /** Of a move that runs, before the guest is off; null while it is not known whether the guest will be. */
 export function expectedDowntimeMs(
-  { downtimeMs, wanted, whyCold }: Pick<Source, 'downtimeMs' | 'wanted' | 'whyCold'>,
+  whyCold: string | undefined,
   link: { readonly bytesPerSecond: number; readonly rttMs: number },
 ): number | null {
-  if (whyCold === undefined || wanted === 'stopped' || downtimeMs > 0) return null
+  if (whyCold === undefined) return null
   const guest = whyCold === '' ? 'live' : 'cold'
   const wireBytes = guest === 'live' || link.bytesPerSecond === Infinity ? 0 : LAST_BYTES
   const { downtimeSeconds } = timesOf({ ...link, wireBytes, guest })

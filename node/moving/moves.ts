@@ -1,12 +1,12 @@
 /**
- * The moves that this host takes part in. Everything that a move needs to survive a crash is in the logs: a move that the site's
+ * The moves that this host takes part in. What a move needs to survive a crash is in the logs, and in its source's note: a move that the site's
  * log has, and this process does not, is resumed at start and whenever it is found.
  */
 import { MOVES_ACROSS_RECOVERIES } from '../../protocols/features.ts'
 import type { PeerId, VmId } from '../../protocols/ids.ts'
 import { moveOfAttempt } from '../../migration/move/attempt.ts'
 import { isForDestination } from '../../migration/move/destination.ts'
-import { message as moveMessage, type Message, PROTOCOL, type Wishes } from '../../protocols/move/messages.ts'
+import { message as moveMessage, type Message, PROTOCOL } from '../../protocols/move/messages.ts'
 import { SingleFlight } from '../single-flight.ts'
 import { generationOf, onlyIn } from '../state/recovery.ts'
 import type { SiteVm } from '../state/site.ts'
@@ -14,7 +14,7 @@ import { Departures } from './departures.ts'
 import { Homes } from './homes.ts'
 import { Inbound } from './inbound.ts'
 import { catchUpWithBoth, outcomeOf, raiseCommand, type Surroundings } from './outcome.ts'
-import { Outbound } from './outbound.ts'
+import { type Order, Outbound } from './outbound.ts'
 import { Reservations } from './reservations.ts'
 
 /** How often unanswered messages and proposals are repeated. */
@@ -60,20 +60,9 @@ export class Moves {
     for (const inbound of this.#inbound.values()) inbound.stop()
   }
 
-  /** Starts a move of a VM of this host. `host` undefined: the destination's site chooses one. */
-  begin(
-    m: string,
-    vm: SiteVm,
-    to: {
-      site: string
-      host: PeerId | undefined
-      bytesPerSecond?: number | undefined
-      wishes?: Wishes | undefined
-      /** Why the guest will be off, as far as both ends know; empty: it runs on. */
-      whyCold?: string
-    },
-  ): void {
-    this.#begin(new Outbound(this.#around, m, vm, { ...to, host: to.host ?? '' }))
+  /** Starts a move of a VM of this host. */
+  begin(m: string, vm: SiteVm, order: Order): void {
+    this.#begin(new Outbound(this.#around, m, vm, order))
   }
 
   /** Agreed state, or a guest, has changed: moves may have ended. */
@@ -201,8 +190,10 @@ export class Moves {
   #receive(from: PeerId, message: Message): void {
     if (!isForDestination(message)) {
       this.#departures.receive(from, message)
-      return this.#outbound.get(message.m)?.receive(from, { kind: 'message', message })
+      return this.#outbound.get(message.m)?.receive(from, message)
     }
+    // A held guest that is not found yet would be reported as lost. The source asks again.
+    if (!this.#around.vms.isStarted) return
     const { m, vm } = message
     let inbound = this.#inbound.get(m)
     // A move that was cancelled in one generation of its log may stand in the next: then its source offers it again.
@@ -225,7 +216,9 @@ export class Moves {
       } else outbound.tick()
       const isMarked = this.#around.agreement.site.state.vms[outbound.source.vm]?.move?.m === m
       const isPromised = this.#around.vms.promisedTo(outbound.source.vm) === m
-      if (outbound.ended && !outbound.isChecking && !isMarked && !isPromised) this.#outbound.delete(m)
+      if (!outbound.ended || outbound.isChecking || isMarked || isPromised) continue
+      this.#outbound.delete(m)
+      this.#around.vms.moving.deleteNote(outbound.source.vm, m)
     }
     for (const [m, inbound] of this.#inbound) {
       inbound.feed({ kind: 'tick' })

@@ -1,9 +1,15 @@
 /** A move from this host: performs the effects of migration/move/source.ts, and reports its progress as a job. */
 import { describeFailure, type Failure } from '../../protocols/errors.ts'
 import { attemptName } from '../../migration/move/attempt.ts'
-import { modeOf } from '../../migration/move/mode.ts'
+import { hasMemory, modeOf } from '../../migration/move/mode.ts'
 import type { PeerId } from '../../protocols/ids.ts'
-import { type Checks, message as moveMessage, PROTOCOL, type Wishes } from '../../protocols/move/messages.ts'
+import {
+  type Checks,
+  type Message,
+  message as moveMessage,
+  PROTOCOL,
+  type Wishes,
+} from '../../protocols/move/messages.ts'
 import { type Done, failed } from '../../protocols/outcome.ts'
 import { heard } from '../../protocols/phrases.ts'
 import {
@@ -19,7 +25,7 @@ import {
 } from '../../migration/move/source.ts'
 import { isActive } from '../../protocols/rate/schedule.ts'
 import { MOVES_ACROSS_RECOVERIES } from '../../protocols/features.ts'
-import type { HolderPromise } from '../../storage/records.ts'
+import type { HolderPromise, MoveNote } from '../../storage/records.ts'
 import type { JobView } from '../api/views.ts'
 import type { CapturedDisk } from '../vm/disks.ts'
 import { peersOfSite } from '../state/mesh.ts'
@@ -29,7 +35,11 @@ import type { PauseTerms, Sent } from '../vm/guest-transfer.ts'
 import { specOf } from '../vm/stored-spec.ts'
 import { nameOfCheck } from '../guest-access/checks.ts'
 import { announced } from './live-checks.ts'
+import type { BridgeMap } from './bridge-map.ts'
 import { Checking } from './checking.ts'
+import { opensAtMs, printWindow } from './cutover-window.ts'
+import { hasChanged, noteOf, resumedFrom } from './move-note.ts'
+import { roomiest, runningSpec } from './running-spec.ts'
 import type { Carried } from '../images/link-speeds.ts'
 import { MoveFigures } from './move-figures.ts'
 import { expectedDowntimeMs } from './move-times.ts'
@@ -42,14 +52,28 @@ const PATIENCE_MS = 30 * 60_000
 
 type Step = 'reserve' | 'intend' | 'mark'
 
+/** Where a VM is to go, and on which terms. */
+export type Order = {
+  readonly site: string
+  /** Empty: the destination's site chooses one. */
+  readonly host: PeerId
+  readonly bytesPerSecond?: number | undefined
+  readonly wishes?: Wishes | undefined
+  readonly bridges?: BridgeMap | undefined
+  /** Why the guest will be off, as far as both ends know; empty: it runs on. */
+  readonly whyCold?: string
+}
+
 export class Outbound {
   readonly source: Source
   readonly #around: Surroundings
   /** The destination's site. */
   readonly #to: string
+  readonly #bridges: BridgeMap | undefined
+  /** In the site's log when the move began. */
+  readonly #recordedSpec: string | undefined
   readonly #actions = new SingleFlight()
   readonly #figures = new MoveFigures()
-  readonly #memoryBytes: number
   /** The destination's host; empty until its site has chosen one. */
   #host: PeerId
   /** The generation in which each log last had this move. */
@@ -72,13 +96,7 @@ export class Outbound {
     around: Surroundings,
     m: string,
     vm: SiteVm,
-    to: {
-      site: string
-      host: PeerId
-      bytesPerSecond?: number | undefined
-      wishes?: Wishes | undefined
-      whyCold?: string
-    },
+    to: Order,
     recovered?: Resumed & { readonly promisedIn: number | undefined },
   ) {
     const nowMs = around.clock.nowMs()
@@ -89,13 +107,17 @@ export class Outbound {
     const { id, name, epoch, spec, wanted, disks } = vm
     const scope = to.site === around.site ? 'site' : 'mesh'
     const terms = { m, vm: id, name, scope, from: around.site, epoch, spec, wanted, base: disks } as const
-    const { bytesPerSecond, wishes } = to
-    const engine = announced(around.engine(id))
+    const note = around.vms.moving.noteOf(id, m) ?? {}
+    const { bridges, bytesPerSecond, wishes } = { ...to, ...note }
+    this.#bridges = bridges
+    this.#recordedSpec = recovered === undefined ? around.agreement.site.state.vms[id]?.spec : undefined
     const { promisedIn } = recovered ?? {}
     const attempt = around.clock.wallMs()
-    const more = { bytesPerSecond, wishes, engine, attempt, timeoutMs: PATIENCE_MS, nowMs, promisedIn }
-    this.source = startSource({ ...terms, ...more }, recovered)
-    this.#memoryBytes = specOf({ spec: this.source.spec }).memoryMiB * 1024 ** 2
+    const more = { bytesPerSecond, wishes, attempt, timeoutMs: PATIENCE_MS, nowMs, promisedIn }
+    this.source = startSource(
+      { ...terms, ...more },
+      recovered && { ...recovered, ...resumedFrom(note, around.clock) },
+    )
     around.jobs.begin(m, 'move', name, () => {
       this.#checking?.cancel()
       this.feed({ kind: 'cancel', why: 'cancelled by the operator' })
@@ -136,12 +158,25 @@ export class Outbound {
 
   feed(event: SourceEvent): void {
     if (this.ended) return
-    this.source.nowMs = this.#around.clock.nowMs()
-    this.source.generation = this.#generation()
-    this.source.mayTakeOff = this.#isInWindow() && this.#hasTurn()
-    const effects = stepSource(this.source, event)
+    const { clock, transport, vms } = this.#around
+    const { source } = this
+    source.nowMs = clock.nowMs()
+    source.generation = this.#generation()
+    source.mayTakeOff = this.#isInWindow() && this.#hasTurn()
+    source.guest = vms.moving.stateOf(source.vm)
+    const started = source.wishes?.mode === 'cold' ? undefined : vms.startedSpec(source.vm)
+    source.machine = runningSpec(source.spec, started, this.#bridges)
+    source.engine = announced(this.#around.engine(source.vm))
+    source.rttMs = transport.rttMs(this.#host)
+    const effects = stepSource(source, event)
+    const [old, note] = [vms.moving.noteOf(source.vm, source.m), this.#note()]
+    if (old !== undefined && hasChanged(old, note)) vms.moving.note(note)
     this.#report()
     for (const effect of effects) this.#perform(effect)
+  }
+
+  #note(): MoveNote {
+    return noteOf(this.source, this.#bridges, this.#around.clock)
   }
 
   #isInWindow(): boolean {
@@ -167,13 +202,18 @@ export class Outbound {
     if (this.source.phase === 'cancelling') this.#cancel()
   }
 
-  receive(from: PeerId, event: SourceEvent): void {
-    if (from === this.#host) this.feed(event)
+  receive(from: PeerId, message: Message): void {
+    if (from !== this.#host) return
+    // The destination answers for the VM's spec. Only the preflight has asked it about the machine that runs.
+    if (message.kind === 'seeded' && this.source.machine !== undefined && this.#foreseen)
+      return this.feed({ kind: 'message', message: { ...message, whyCold: this.#foreseen } })
+    this.feed({ kind: 'message', message })
   }
 
-  /** Agreed state has changed: the move may have ended. */
+  /** Agreed state, or a guest, has changed: the move may have ended. */
   update(): void {
-    const { vm, m } = this.source
+    const { vm, m, guest } = this.source
+    if (guest !== this.#around.vms.moving.stateOf(vm)) this.feed({ kind: 'guest-changed' })
     const outcome = outcomeOf(this.#around, vm, m)
     if (outcome === undefined) return this.#checkLogs()
     const { mesh, site } = this.#around.agreement
@@ -189,6 +229,10 @@ export class Outbound {
       site: site.state.vms[vm]?.move?.m === m,
       mesh: scope === 'site' || mesh.state.moves[vm]?.m === m,
     }
+    // The move carries the spec that it began with, which would undo a change that was committed before its mark.
+    const isJustMarked = has.site && this.#seenIn.site === undefined && this.#recordedSpec !== undefined
+    if (isJustMarked && site.state.vms[vm]?.spec !== this.#recordedSpec)
+      return this.feed({ kind: 'cancel', why: 'it was changed while the move began' })
     const generation = { site: generationOf(site.state), mesh: generationOf(mesh.state) }
     for (const log of ['site', 'mesh'] as const) {
       const seenIn = this.#seenIn[log]
@@ -288,17 +332,25 @@ export class Outbound {
   }
 
   #carry(): void {
-    const { m, vm, attempt, mayOfferEarly, seeds, wishes } = this.source
+    const { m, vm, name, attempt, mayOfferEarly, seeds, wishes } = this.source
     const images = seeds.map(({ image }) => image)
     const landed: Done<void> = (outcome) =>
       this.feed(outcome.ok ? { kind: 'landed' } : { kind: 'failed', failure: outcome.failure })
     // Only a guest that was not offered can run on here at once when its pause gets longer than the operator allows.
     const early = mayOfferEarly === true && wishes?.pauseMsMax === undefined && { landed }
-    const order = { m: attemptName(m, attempt), to: this.#host, images, ...limitsOf(wishes), ...early }
+    const paused = (pausedMs: number): void => this.feed({ kind: 'paused', pausedMs })
+    const order = {
+      m: attemptName(m, attempt),
+      to: this.#host,
+      images,
+      paused,
+      ...limitsOf(wishes),
+      ...early,
+    }
     this.#guest<Sent>(
       'carry',
       (done) => {
-        const { clock, speeds, vms } = this.#around
+        const { clock, events, speeds, vms } = this.#around
         // The speed is measured from the first report on: before it the codec opens.
         let first: Carried | undefined
         const progress = (memory: MemoryProgress): void => {
@@ -312,6 +364,8 @@ export class Outbound {
             const { bytesPerSecond, memory } = this.source
             if (outcome.ok && bytesPerSecond === undefined && first !== undefined)
               speeds.noteCarried(this.#host, first, { ...memory, ms: clock.nowMs() })
+            if (!outcome.ok && outcome.failure.code !== 'BUSY' && this.source.phase === 'copying')
+              events.record('move-attempt-failed', { job: m, name, why: describeFailure(outcome.failure) })
             done(outcome)
           })
         })
@@ -321,8 +375,8 @@ export class Outbound {
   }
 
   #step(step: Step, done: Done<unknown>): void {
-    const { agreement, requests, self } = this.#around
-    const { m, vm, name, spec, epoch, wanted, from, base } = this.source
+    const { agreement, requests, self, vms } = this.#around
+    const { m, vm, name, spec, epoch, wanted, from, base, machine } = this.source
     const host = this.#host
     const to = this.#to
     if (step === 'intend') {
@@ -332,16 +386,27 @@ export class Outbound {
     }
     if (step === 'mark') {
       // Also between sites: after a restart this host may not have the mesh's entry yet.
-      const changed = agreement.site.state.vms[vm]?.spec !== spec && { spec }
+      const changed = this.#recordedSpec !== spec && { spec }
       const mark = { m, vm, to, host, epoch, wanted, ...supportsNamed(agreement.site), ...changed }
-      return agreement.proposeSite({ kind: 'vm-move', ...mark }, done)
+      // A move with a mark is resumed after a restart, so its terms have to be on disk first.
+      return vms.moving.note(this.#note(), (noted) =>
+        noted.ok ? agreement.proposeSite({ kind: 'vm-move', ...mark }, done) : done(noted),
+      )
     }
     const peer = this.#peerOfDestination()
     if (peer === undefined) {
       return done(failed({ code: 'MOVE_REFUSED', vm: name, why: 'no peer of that site is connected' }))
     }
     const bytes = base.reduce((sum, disk) => sum + disk.bytes, 0)
-    const params: ReserveParams = { m, vm, name, spec, host: host === '' ? null : host, epoch, bytes }
+    const params: ReserveParams = {
+      m,
+      vm,
+      name,
+      spec: roomiest(spec, machine),
+      host: host === '' ? null : host,
+      epoch,
+      bytes,
+    }
     requests.there(peer, 'move.reserve', params, (outcome) => {
       if (outcome.ok) this.#host = (outcome.value as { host: PeerId }).host
       done(outcome)
@@ -418,28 +483,65 @@ export class Outbound {
     }
   }
 
+  /** The hours that were asked for, and when they begin if the move waits for them. */
+  #window(): Pick<JobView, 'window' | 'windowOpensAt'> {
+    const { clock, wallTime } = this.#around
+    const window = this.source.wishes?.window
+    if (window === undefined) return {}
+    const opensMs = this.ended || this.#isInWindow() ? undefined : opensAtMs(window, wallTime, clock.wallMs())
+    return {
+      window: printWindow(window, wallTime, opensMs ?? clock.wallMs()),
+      windowOpensAt: opensMs === undefined ? null : new Date(opensMs).toISOString(),
+    }
+  }
+
   #report(): void {
     const { jobs, transport } = this.#around
     const { source } = this
-    const { m, name, phase, remotePhase, failure, why, downtimeMs, isCarried, whyCold } = source
-    const isLive = source.wanted === 'running' && (whyCold ?? this.#foreseen) === ''
+    const {
+      m,
+      name,
+      phase,
+      remotePhase,
+      failure,
+      why,
+      downtime,
+      guest,
+      hasLostMemory,
+      isCarried,
+      rest,
+      whyCold,
+    } = source
+    const hasGuest = isCarried || hasMemory(guest)
+    const isLive = hasGuest && (whyCold ?? this.#foreseen) === ''
+    const memoryBytes = isLive
+      ? specOf({ spec: source.machine ?? source.readied ?? source.spec }).memoryMiB * 1024 ** 2
+      : 0
     this.#bytesPerSecond = jobs.get(m)?.bytesPerSecond || this.#bytesPerSecond
     const figures = {
       phase: phaseShown(phase, remotePhase, this.#isUncertain),
-      ...this.#figures.of(source, isLive ? this.#memoryBytes : 0),
-      standstillMs: downtimeMs > 0 ? Math.round(downtimeMs) : null,
+      ...this.#figures.of(source, memoryBytes),
+      standstillMs: downtime.endedMs > 0 ? Math.round(downtime.endedMs) : null,
       expectedStandstillMs: expectedDowntimeMs(
-        { downtimeMs, wanted: source.wanted, whyCold: whyCold ?? this.#foreseen },
+        source.isConfirmed || rest !== undefined || guest === 'off' ? undefined : (whyCold ?? this.#foreseen),
         { bytesPerSecond: this.#bytesPerSecond, rttMs: transport.rttMs(this.#host) ?? 0 },
       ),
       ...this.#route(),
+      ...this.#window(),
     }
     if (!this.ended) return jobs.progress(m, figures)
     const isSurprising =
-      whyCold !== undefined && source.wanted === 'running' && !isCarried && source.wishes?.mode !== 'cold'
+      whyCold !== undefined &&
+      source.wanted === 'running' &&
+      rest !== 'off' &&
+      !isCarried &&
+      source.wishes?.mode !== 'cold'
+    const lost = hasLostMemory
+      ? ({ code: 'MOVED_WITHOUT_MEMORY', vm: name, host: this.#nameOf(this.#host) } as const)
+      : undefined
     const end =
       phase === 'done' && failure?.code !== 'MOVED_NOT_RUNNING'
-        ? undefined
+        ? lost
         : this.#withNames(failure ?? { code: 'MOVE_CANCELLED', vm: name, why: heard(why) })
     const finish = (failed: Failure | undefined, host: PeerId, more = {}): void =>
       jobs.end(m, failed, {
@@ -448,18 +550,19 @@ export class Outbound {
           host,
           vm: source.vm,
           to: this.#nameOf(host),
-          mode: modeOf(source.wishes?.mode, isCarried),
+          mode: modeOf(source.wishes?.mode, isCarried && !hasLostMemory),
           rounds: String(source.round),
-          ...(isSurprising && { whyCold }),
+          ...(isSurprising && { whyCold: whyCold || 'its guest did not run' }),
+          ...(phase === 'done' && rest !== undefined && { guest: rest }),
           ...more,
         },
       })
     const { checks } = source.wishes ?? {}
-    if (checks === undefined || phase !== 'done' || source.wanted !== 'running')
+    if (checks === undefined || phase !== 'done' || source.wanted !== 'running' || rest !== undefined)
       return finish(end, this.#host)
     jobs.progress(m, { ...figures, phase: 'checking' })
     this.#check(checks, (failed, host) =>
-      finish(failed, host, { checked: checks.list.map(nameOfCheck).join(', ') }),
+      finish(failed ?? lost, host, { checked: checks.list.map(nameOfCheck).join(', ') }),
     )
   }
 
@@ -482,7 +585,7 @@ export class Outbound {
       checks,
       mode: wishes?.mode ?? 'auto',
       bytesPerSecond,
-      arrival: hasFailed ? 'failed' : isCarried ? 'carried' : 'booted',
+      arrival: hasFailed ? 'failed' : isCarried && !this.source.hasLostMemory ? 'carried' : 'booted',
       nameOf: (peer: PeerId) => this.#nameOf(peer),
     } as const
     this.#checking = new Checking(this.#around, order, end)

@@ -1,6 +1,8 @@
 /** What an operator can type when a VM cannot move: one row for each reason that a site or a host refuses it with. */
 import type { Failure } from '../../protocols/errors.ts'
 import { type Phrase, spelled, type Words } from '../../protocols/phrases.ts'
+import { refusedPinned } from '../../migration/move/mode.ts'
+import { specOf } from '../vm/stored-spec.ts'
 
 type Asked = { readonly vm: string; readonly host: string }
 type Say = Phrase['say']
@@ -33,6 +35,7 @@ export const WAYS_OUT: Rows = {
       : `godwit vm move ${vm} --to ${host} --map-bridge ${name}=${has.split(' ')[0]}`,
   'no-vlans': ({ name }) => `ip link set ${name} type bridge vlan_filtering 1 on that host`,
   'port-taken': (_, { vm }) => `godwit vm set ${vm} --forward HOSTPORT:PORT`,
+  'no-address': (_, { vm }) => `godwit vm set ${vm} --forward HOSTPORT:PORT`,
   'lacks-memory': vmsThere,
   'lacks-cpus': vmsThere,
   'lacks-disk': vmsThere,
@@ -51,6 +54,10 @@ type Reason = { readonly host: string; readonly why: Words }
 const nextFor = (vm: string, { host, why }: Reason): { next?: string } => {
   const next = wayOut(why, { vm, host })
   return next === undefined ? {} : { next }
+}
+
+export function whyPinned(vm: { readonly name: string; readonly spec: string }): Failure | undefined {
+  return specOf(vm).policy === 'pinned' ? refusedPinned(vm.name) : undefined
 }
 
 /** The failure of a move that its destination refuses: the site as a whole, or the host that was chosen. */

@@ -11,6 +11,8 @@ export type HostFacts = {
   abilities(): Abilities | undefined
   /** Ports on which programs of this host listen. */
   listeners(): Listener[]
+  /** Addresses with their prefixes, by interface; without link-local ones. Undefined when unknown. */
+  addresses(): Record<string, string[]> | undefined
   /** Of the data folder's file system; zeros when unknown. */
   disk(): { readonly totalBytes: number; readonly freeBytes: number }
   /** `mains` for a host without a battery. */

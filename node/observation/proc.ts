@@ -1,6 +1,6 @@
 /** Measurements of a Linux host, from /proc and statfs. A missing file only zeroes its own values. */
 import { readdirSync, readFileSync, statfsSync } from 'node:fs'
-import { availableParallelism } from 'node:os'
+import { availableParallelism, type NetworkInterfaceInfo, networkInterfaces } from 'node:os'
 import { join } from 'node:path'
 import type { HostSample } from '../../protocols/telemetry/messages.ts'
 import { hostAbilities } from './abilities.ts'
@@ -106,6 +106,19 @@ export function procFacts({ folder, proc = '/proc', supplies = SUPPLIES, cpuFeat
     abilities: () => hostAbilities(cpuFeatures?.()),
 
     listeners: () => SOCKETS.flatMap(([file, protocol]) => parseListeners(read(`net/${file}`), protocol)),
+
+    addresses() {
+      const cidrs = (all: NetworkInterfaceInfo[] = []): string[] =>
+        all.flatMap(({ cidr, scopeid }) => (cidr === null || scopeid ? [] : [cidr]))
+      try {
+        return Object.fromEntries(
+          Object.entries(networkInterfaces()).map(([name, all]) => [name, cidrs(all)]),
+        )
+      } catch {
+        // A sandbox may forbid netlink sockets.
+        return undefined
+      }
+    },
 
     disk,
 

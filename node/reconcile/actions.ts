@@ -10,7 +10,7 @@ import { type Done, failed, ok } from '../../protocols/outcome.ts'
 import type { Grant } from '../../storage/records.ts'
 import { specOf, unsupportedIn } from '../vm/stored-spec.ts'
 import type { Disks, KeptCopyDetails } from '../vm/disks.ts'
-import type { Hypervisor } from '../vm/hypervisor.ts'
+import type { Hypervisor, Machine } from '../vm/hypervisor.ts'
 import type { VmSpec } from '../vm/spec.ts'
 import type { UserDataFiles } from '../vm/user-data-files.ts'
 import { isWithheld } from '../vm/withheld-user-data.ts'
@@ -64,13 +64,16 @@ const ACTIONS: { readonly [K in Exclude<Operation['kind'], 'none'>]: Action } = 
 
   start,
 
-  wake: (local, { hypervisor }, done) => {
+  wake: (local, ports, done) => {
     const { vm, grant } = local
     if (grant === undefined) return done(failed({ code: 'NOT_GRANTED', vm, why: 'this host holds no grant' }))
-    hypervisor.wake(vm, grant.epoch, (outcome) => {
-      if (outcome.ok) local.machine = outcome.value
+    const isWoken = local.machine?.arrived !== undefined
+    const isPaused = local.broughtAs === 'paused' || local.machine?.paused === 'operator'
+    const woken: Done<Machine> = (outcome) => {
+      if (outcome.ok) guestBegan(local, ports, outcome.value, isWoken)
       done(outcome.ok ? ok(undefined) : outcome)
-    })
+    }
+    ports.hypervisor.wake(vm, grant.epoch, woken, isPaused ? 'operator' : local.broughtAs && 'asleep')
   },
 
   clear,
@@ -138,17 +141,30 @@ function start(local: LocalVm, ports: ActionPorts, done: Done<void>): void {
       const config = { vm, name: grant.name, epoch: grant.epoch, spec: spec.value, disks: prepared.value }
       ports.hypervisor.start(config, (started) => {
         if (!started.ok) return done(started)
-        Object.assign(local, {
-          machine: started.value,
-          isStartRequested: false,
-          isPoweringOff: false,
-        })
-        const { boot } = ports.around
-        if (grant.boot !== boot && local.grant === grant) ports.grants.save(local, { ...grant, boot })
-        done(ok(undefined))
+        const { broughtAs } = local
+        guestBegan(local, ports, started.value, false)
+        if (broughtAs === 'paused') ports.hypervisor.pause(vm, done)
+        else done(ok(undefined))
       })
     })
   })
+}
+
+function guestBegan(
+  local: LocalVm,
+  { around, clock, grants }: ActionPorts,
+  machine: Machine,
+  isWoken: boolean,
+): void {
+  local.began ??= { atMs: Math.round(clock.wallMs()), isWoken }
+  Object.assign(local, {
+    machine,
+    boot: around.boot,
+    isStartRequested: false,
+    isPoweringOff: false,
+    broughtAs: undefined,
+  })
+  grants.update(local)
 }
 
 /** The record goes last: after a crash the rest is deleted. */

@@ -1,5 +1,5 @@
 /**
- * Grants, promises and arrivals on disk. One write at a time for each VM.
+ * Grants, promises, arrivals and the notes of moves on disk. One write at a time for each VM.
  *
  * Invariants: a grant is in force once it is synced, a promise before that. So after a crash the disk may allow less than this process
  * did, never more. A grant is deleted only together with a promise that takes its place. It ends the VM's arrival in the same write, so
@@ -10,29 +10,37 @@ import type { VmId } from '../../protocols/ids.ts'
 import { type Done, ok, type Outcome } from '../../protocols/outcome.ts'
 import { key } from '../../storage/keyspace.ts'
 import {
+  type Arrival,
   arrival as arrivalRecord,
   grant as grantRecord,
   type Grant,
   holderPromise,
   type HolderPromise,
+  moveNote,
+  type MoveNote,
 } from '../../storage/records.ts'
 import type { Op, Store } from '../../storage/store.ts'
 import type { Events } from '../events/event-log.ts'
-import { type LocalVm, NO_FAILURES } from './local-vm.ts'
+import { keeping, keptIn, type LocalVm, NO_FAILURES } from './local-vm.ts'
 
 /** Loads what was on disk when the store was opened. */
 export function recover(store: Store, local: (vm: VmId) => LocalVm): void {
   for (const [, value] of store.recovered(key('grant'))) {
     const grant = grantRecord.decode(value)
-    local(grant.vm).grant = grant
+    Object.assign(local(grant.vm), { grant, ...keptIn(grant) })
   }
   for (const [, value] of store.recovered(key('promise'))) {
     const promise = holderPromise.decode(value)
     local(promise.vm).promise = promise
   }
   for (const [, value] of store.recovered(key('arrival'))) {
-    const { vm, m } = arrivalRecord.decode(value)
-    local(vm).arrival = m
+    const arrival = arrivalRecord.decode(value)
+    local(arrival.vm).arrival = arrival
+  }
+  for (const [, value] of store.recovered(key('move'))) {
+    const note = moveNote.decode(value)
+    // The shutdown that a move has asked for may end after the restart.
+    Object.assign(local(note.vm), { moveNote: note, isPoweringOff: note.stoppedAtMs !== undefined })
   }
 }
 
@@ -67,8 +75,10 @@ export class Grants {
   }
 
   /** Does nothing during another write of the VM: reconciliation asks again. */
-  save(local: LocalVm, grant: Grant): void {
+  save(local: LocalVm, terms: Grant): void {
     const { vm } = local
+    const rest = local.grant === undefined ? local.arrival?.rest : undefined
+    const grant = isOfNewEpoch(local, terms) ? { ...terms, ...(rest && { rest }) } : keeping(local, terms)
     const ops: Op[] = [
       { kind: 'put', key: key('grant', vm), value: grantRecord.encode(grant) },
       { kind: 'del', key: key('arrival', vm) },
@@ -79,27 +89,43 @@ export class Grants {
     })
   }
 
+  /** Writes the grant again if what it keeps of the guest has changed. */
+  update(local: LocalVm): void {
+    const { grant } = local
+    if (grant === undefined) return
+    const { began, boot, rest } = keeping(local, grant)
+    if (boot !== grant.boot || rest !== grant.rest || began?.atMs !== grant.began?.atMs)
+      this.save(local, grant)
+  }
+
   #setGrant(local: LocalVm, grant: Grant): void {
-    if (local.grant === undefined || compareEpochs(local.grant.epoch, grant.epoch) !== 0) {
+    if (isOfNewEpoch(local, grant)) {
       const { vm, name, epoch } = grant
       this.#ports.events.record('vm-granted', { vm, name, epoch: printEpoch(epoch) })
       // Failures and a shutdown under the old grant say nothing about the new one.
-      Object.assign(local, { ...NO_FAILURES, hasImages: false, hasPoweredOff: false })
+      Object.assign(local, { ...NO_FAILURES, hasImages: false, ...keptIn(grant) })
     }
     Object.assign(local, { grant, arrival: undefined })
   }
 
   /** Before a move makes anything here. */
-  expect(local: LocalVm, m: string, done: Done<void>): void {
-    const { vm } = local
-    if (local.arrival === m) return done(ok(undefined))
-    this.#write(
-      [{ kind: 'put', key: key('arrival', vm), value: arrivalRecord.encode({ vm, m }) }],
-      (outcome) => {
-        if (outcome.ok) local.arrival = m
-        done(outcome)
-      },
-    )
+  expect(local: LocalVm, arrival: Arrival, done: Done<void>): void {
+    const value = arrivalRecord.encode(arrival)
+    const isKnown = local.arrival && Buffer.compare(arrivalRecord.encode(local.arrival), value) === 0
+    if (isKnown) return done(ok(undefined))
+    this.#write([{ kind: 'put', key: key('arrival', local.vm), value }], (outcome) => {
+      if (outcome.ok) local.arrival = arrival
+      done(outcome)
+    })
+  }
+
+  /** In force at once. Without `done` it is not synced, and survives the end of the peer but not a power cut. */
+  noteMove(local: LocalVm, note: MoveNote | undefined, done?: Done<void>): void {
+    const at = key('move', local.vm)
+    const op: Op = note ? { kind: 'put', key: at, value: moveNote.encode(note) } : { kind: 'del', key: at }
+    local.moveNote = note
+    if (done === undefined) this.#ports.store.write([op], false, () => {})
+    else this.#write([op], done)
   }
 
   /** Nothing of it is left. */
@@ -133,12 +159,18 @@ export class Grants {
   delete(local: LocalVm, done: Done<void>): void {
     const { vm, grant } = local
     const ops: Op[] = [{ kind: 'del', key: key('grant', vm) }]
+    if (local.moveNote !== undefined) ops.push({ kind: 'del', key: key('move', vm) })
     const promise: HolderPromise | undefined = grant && { vm, epoch: grant.epoch, disks: [] }
     if (promise !== undefined)
       ops.push({ kind: 'put', key: key('promise', vm), value: holderPromise.encode(promise) })
     this.#write(ops, (outcome) => {
       if (outcome.ok)
-        Object.assign(local, { grant: undefined, promise: promise ?? local.promise, hasImages: false })
+        Object.assign(local, {
+          grant: undefined,
+          promise: promise ?? local.promise,
+          moveNote: undefined,
+          hasImages: false,
+        })
       done(outcome)
     })
   }
@@ -158,3 +190,6 @@ export class Grants {
     })
   }
 }
+
+const isOfNewEpoch = ({ grant: held }: LocalVm, grant: Grant): boolean =>
+  held === undefined || compareEpochs(held.epoch, grant.epoch) !== 0

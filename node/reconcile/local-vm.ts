@@ -5,7 +5,8 @@
 import { compareEpochs, type Epoch } from '../../protocols/epoch.ts'
 import type { Failure } from '../../protocols/errors.ts'
 import type { VmId } from '../../protocols/ids.ts'
-import type { Grant, HolderPromise } from '../../storage/records.ts'
+import type { Began } from '../../protocols/move/messages.ts'
+import type { Arrival, Grant, HolderPromise, MoveNote } from '../../storage/records.ts'
 import type { Machine, PauseReason } from '../vm/hypervisor.ts'
 import type { Operation } from './plan.ts'
 
@@ -16,7 +17,9 @@ export type LocalVm = {
   /** In force at once, before it is on disk. */
   promise: HolderPromise | undefined
   /** The move that has made, or is about to make, all that this host has of a VM without a grant. */
-  arrival: string | undefined
+  arrival: Arrival | undefined
+  /** Of the newest move from this host. */
+  moveNote: MoveNote | undefined
   machine: Machine | undefined
   /** Every chunk of the images in the grant was fetched. */
   hasImages: boolean
@@ -27,6 +30,12 @@ export type LocalVm = {
   retryAtMs: number
   /** The guest shut itself down while it was wanted running. */
   hasPoweredOff: boolean
+  /** A move has brought a guest that was paused or asleep, and it has not been started or woken yet. */
+  broughtAs: 'paused' | 'asleep' | undefined
+  /** The guest's first run under the epoch of the grant. */
+  began: Began | undefined
+  /** The boot of the machine in which this process has started or woken the guest. */
+  boot: string | undefined
   /** This host asked the guest to shut down, so its end is no wish of its own, however late it comes. */
   isPoweringOff: boolean
   /** An operator asked for a start since this machine booted, which overrides `autostart: false`. */
@@ -71,15 +80,45 @@ export const newLocalVm = (vm: VmId): LocalVm => ({
   grant: undefined,
   promise: undefined,
   arrival: undefined,
+  moveNote: undefined,
   machine: undefined,
   hasImages: false,
   operation: undefined,
   ...NO_FAILURES,
   hasPoweredOff: false,
+  broughtAs: undefined,
+  began: undefined,
+  boot: undefined,
   isPoweringOff: false,
   isStartRequested: false,
   waitingSinceMs: 0,
 })
+
+/** What a grant keeps of the guest over a restart of the peer. */
+export const keptIn = ({
+  began,
+  rest,
+}: Grant): Pick<LocalVm, 'began' | 'boot' | 'hasPoweredOff' | 'broughtAs'> => ({
+  began,
+  boot: undefined,
+  hasPoweredOff: rest === 'off',
+  broughtAs: rest === 'off' ? undefined : rest,
+})
+
+/** The reverse: a grant of the present epoch, with what this process knows of the guest. */
+export function keeping(local: LocalVm, { began: _began, rest: _rest, ...grant }: Grant): Grant {
+  const { began, boot = grant.boot, hasPoweredOff, broughtAs } = local
+  const rest = grant.wanted === 'stopped' ? undefined : hasPoweredOff ? 'off' : broughtAs
+  return { ...grant, boot, ...(rest && { rest }), ...(began && { began }) }
+}
+
+/** A guest that an earlier process of this peer has left. */
+export function setFound(local: LocalVm, machine: Machine): void {
+  local.machine = machine
+  const { moveNote } = local
+  if (machine.state !== 'held') local.broughtAs = undefined
+  else if (moveNote?.seenAtMs !== undefined) moveNote.stoppedAtMs ??= moveNote.seenAtMs
+}
 
 /** An operation has failed, or the guest has crashed. */
 export function setFailure(local: LocalVm, failure: Failure, nowMs: number): void {

@@ -2,11 +2,13 @@
  * What moves do to the guests of this host: shut one down or send it while it runs, store its disks, promise it away; and at the
  * other end make a machine that waits for a guest's memory.
  */
+import type { GuestState } from '../../migration/move/mode.ts'
 import type { MemoryProgress } from '../../migration/move/source.ts'
 import type { Epoch } from '../../protocols/epoch.ts'
 import type { PeerId, VmId } from '../../protocols/ids.ts'
 import { type Done, failed, ok } from '../../protocols/outcome.ts'
-import type { HolderPromise } from '../../storage/records.ts'
+import type { Began } from '../../protocols/move/messages.ts'
+import type { Arrival, HolderPromise, MoveNote } from '../../storage/records.ts'
 import type { CapturedDisk, DiskSource, Disks } from '../vm/disks.ts'
 import type { GuestTransfer, SendOrder, Sent } from '../vm/guest-transfer.ts'
 import type { Hypervisor } from '../vm/hypervisor.ts'
@@ -25,6 +27,7 @@ type Ports = {
   local(vm: VmId): LocalVm
   /** What a move has to wait for. */
   busyWith(local: LocalVm): string | undefined
+  awaitsOperator(local: LocalVm): boolean
   /** Makes the disks that the grant names, unless they are here. */
   makeDisks(local: LocalVm, done: Done<void>): void
 }
@@ -39,7 +42,7 @@ type Offer = {
   readonly attempt?: number | undefined
 }
 
-type Arrival = {
+type Incoming = {
   readonly vm: VmId
   readonly name: string
   readonly epoch: Epoch
@@ -56,6 +59,34 @@ export class MovingGuests {
 
   constructor(ports: Ports) {
     this.#ports = ports
+  }
+
+  /** What a move finds of the guest. */
+  stateOf(vm: VmId): GuestState {
+    const local = this.#ports.local(vm)
+    const { grant, hasPoweredOff, machine, operation } = local
+    if (grant?.wanted === 'stopped') return 'off'
+    if (operation === 'start') return 'starting'
+    if (machine === undefined || machine.state === 'stopped')
+      return hasPoweredOff || this.#ports.awaitsOperator(local) ? 'off' : 'down'
+    if (operation === 'power-off' || operation === 'kill') return 'down'
+    if (machine.paused === 'operator') return 'paused'
+    if (machine.paused === 'asleep') return 'asleep'
+    return machine.state === 'paused' ? 'stuck' : machine.state
+  }
+
+  noteOf(vm: VmId, m: string): MoveNote | undefined {
+    const { moveNote } = this.#ports.local(vm)
+    return moveNote?.m === m ? moveNote : undefined
+  }
+
+  /** Synced only with `done`. */
+  note(note: MoveNote, done?: Done<void>): void {
+    this.#ports.grants.noteMove(this.#ports.local(note.vm), note, done)
+  }
+
+  deleteNote(vm: VmId, m: string): void {
+    if (this.noteOf(vm, m) !== undefined) this.#ports.grants.noteMove(this.#ports.local(vm), undefined)
   }
 
   /** Shuts the guest down. Done at once when it does not run. */
@@ -110,7 +141,7 @@ export class MovingGuests {
     })
   }
 
-  /** Sends the guest while it runs. ILLEGAL_STATE when it does not, BUSY when it is being started or stopped. */
+  /** Sends the guest with its memory. ILLEGAL_STATE when there is none, BUSY when it is being started or stopped. */
   send(
     vm: VmId,
     order: SendOrder,
@@ -125,16 +156,37 @@ export class MovingGuests {
       done(failed({ code: 'BUSY', vm, by: busy }))
       return undefined
     }
-    if (guestTransfer === undefined || local.machine?.state !== 'running') {
+    if (guestTransfer === undefined || local.machine === undefined) {
       done(failed({ code: 'ILLEGAL_STATE', vm, state: 'stopped', wanted: 'sent' }))
       return undefined
     }
     return guestTransfer.send(vm, order, progress, done)
   }
 
-  /** Called before move `m` makes anything here for the VM. If the move is cancelled, all of that is deleted. */
-  expect(vm: VmId, m: string, done: Done<void>): void {
-    this.#ports.grants.expect(this.#ports.local(vm), m, done)
+  /** Called before a move makes anything here for the VM. If the move is cancelled, all of that is deleted. */
+  expect(arrival: Arrival, done: Done<void>): void {
+    this.#ports.grants.expect(this.#ports.local(arrival.vm), arrival, done)
+  }
+
+  /** What move `m` has noted before it made anything here. */
+  arrivalOf(vm: VmId, m: string): Arrival | undefined {
+    const { arrival } = this.#ports.local(vm)
+    return arrival?.m === m ? arrival : undefined
+  }
+
+  /** Whether a QEMU of the VM may run here: one that waits for memory is not reported as a machine. */
+  mayHaveMachine(vm: VmId): boolean {
+    const { arrival, machine } = this.#ports.local(vm)
+    return machine !== undefined || arrival?.readied !== undefined
+  }
+
+  /** Undefined until the guest of a VM that was taken is as it was at the source. */
+  settled(vm: VmId): { readonly began?: Began } | undefined {
+    const { began, grant, hasPoweredOff, machine, operation } = this.#ports.local(vm)
+    if (grant === undefined) return undefined
+    const isAlive =
+      machine !== undefined && machine.state !== 'held' && operation !== 'start' && operation !== 'wake'
+    return isAlive || hasPoweredOff || grant.wanted === 'stopped' ? { ...(began && { began }) } : undefined
   }
 
   /** Whether a move has made what is here of the VM, and no guest has run on it. */
@@ -149,7 +201,7 @@ export class MovingGuests {
   }
 
   /** Starts a machine on disks that are here. It waits for the guest's memory. */
-  receive({ vm, name, epoch, spec, disks, ...order }: Arrival, done: Done<void>): void {
+  receive({ vm, name, epoch, spec, disks, ...order }: Incoming, done: Done<void>): void {
     const { guestTransfer, userData } = this.#ports
     if (guestTransfer === undefined)
       return done(failed({ code: 'UNSUPPORTED', what: 'a guest that moves while it runs' }))

@@ -31,12 +31,13 @@ import {
   pauseOf,
   promisedTo,
   setFailure,
+  setFound,
   stateOf,
 } from './local-vm.ts'
 import { MovingGuests } from './moving-guests.ts'
 import { type Operation, plan } from './plan.ts'
 import { Power } from './power.ts'
-import { grantFrom, type Surroundings, waitingSince, wantedOf } from './wanted-state.ts'
+import { awaitsOperator, grantFrom, type Surroundings, waitingSince, wantedOf } from './wanted-state.ts'
 
 type Ports = {
   readonly clock: Clock
@@ -93,6 +94,7 @@ export class Vms {
       grants: this.#grants,
       local: (vm) => this.#local(vm),
       busyWith: (local) => this.#busyWith(local),
+      awaitsOperator: (local) => awaitsOperator(local, around),
       makeDisks: (local, done) => makeDisks(local, this.#actionPorts, this.#isOutdated(local), done),
     })
     recover(ports.store, (vm) => this.#local(vm))
@@ -120,7 +122,7 @@ export class Vms {
   find(done: () => void): void {
     this.#ports.hypervisor.inspect((outcome) => {
       for (const machine of outcome.ok ? outcome.value : []) {
-        this.#local(machine.vm).machine = machine
+        setFound(this.#local(machine.vm), machine)
         const { vm, state, epoch } = machine
         this.#ports.events.record('vm-found', { ...this.#named(vm), state, epoch: printEpoch(epoch) })
       }
@@ -141,7 +143,10 @@ export class Vms {
       this.#updateGrant(record)
       this.#report(record)
     }
-    for (const local of this.#vms.values()) this.#checkPromise(local)
+    for (const local of this.#vms.values()) {
+      this.#checkPromise(local)
+      if (local.operation === undefined) this.#grants.update(local)
+    }
     for (const vm of [...this.#vms.keys()].toSorted()) this.#advance(this.#local(vm))
   }
 
@@ -179,6 +184,11 @@ export class Vms {
 
   grants(): Grant[] {
     return [...this.#vms.values()].flatMap(({ grant }) => (grant === undefined ? [] : [grant]))
+  }
+
+  /** Whether the guests that ran before this peer's start are known. */
+  get isStarted(): boolean {
+    return this.#isStarted
   }
 
   /** Whether `grants` is complete: none is being written. */
@@ -223,7 +233,7 @@ export class Vms {
   /** Moves that have made something here, and have not brought the VM. */
   arrivals(): { readonly vm: VmId; readonly m: string }[] {
     return [...this.#vms.values()].flatMap(({ vm, arrival, grant }) =>
-      arrival === undefined || grant !== undefined ? [] : [{ vm, m: arrival }],
+      arrival === undefined || grant !== undefined ? [] : [{ vm, m: arrival.m }],
     )
   }
 
@@ -231,7 +241,12 @@ export class Vms {
   resetFailures(vm: VmId): void {
     const local = this.#vms.get(vm)
     if (local === undefined) return
-    Object.assign(local, { ...NO_FAILURES, hasPoweredOff: false, isStartRequested: true })
+    Object.assign(local, {
+      ...NO_FAILURES,
+      hasPoweredOff: false,
+      broughtAs: undefined,
+      isStartRequested: true,
+    })
     this.reconcile()
   }
 
@@ -387,8 +402,7 @@ export class Vms {
     // a move, which only the replicated records show, so the guest is started again.
     const isOwnWish =
       event.why === 'shutdown' && local.operation === undefined && !local.isPoweringOff && this.#isStarted
-    if (isOwnWish && local.grant?.wanted === 'running' && !this.#around.isMoving(event.vm))
-      local.hasPoweredOff = true
+    if (isOwnWish && local.grant?.wanted === 'running') local.hasPoweredOff = true
     // Also the host's out-of-memory killer ends guests. What ended before this peer's start may be long gone.
     const isKilledFromOutside =
       event.why === 'killed' && local.operation === undefined && this.#isStarted && !this.power.isHostEnding

@@ -107,7 +107,9 @@ export function wantedOf(local: LocalVm, around: Surroundings, nowMs: number): W
     held: heldFor(local, around, agreed),
     doubt: around.doubt(local.vm),
     abandoned:
-      local.grant === undefined && local.arrival !== undefined && around.isAbandoned(local.vm, local.arrival),
+      local.grant === undefined &&
+      local.arrival !== undefined &&
+      around.isAbandoned(local.vm, local.arrival.m),
     kill: record?.kill ?? false,
     wait: waitOf(local, around, nowMs),
   }
@@ -128,7 +130,7 @@ function heldFor(local: LocalVm, around: Surroundings, agreed: Wanted['agreed'])
     // The grant is written after the take. A wake that a crash interrupted has noted its epoch already.
     if (isTaken(grant, machine)) return 'ours'
     // After a restart the logs are applied again from an older state. That they lack the move does not show that it is over.
-    const isOpen = local.arrival === m ? !around.isAbandoned(vm, m) : around.isAwaited(vm, arrived)
+    const isOpen = local.arrival?.m === m ? !around.isAbandoned(vm, m) : around.isAwaited(vm, arrived)
     return outcome === 'taken' || isOpen ? 'waits' : 'void'
   }
   const m = promisedTo(local)
@@ -152,16 +154,20 @@ function highestEpoch(record: SiteVm | undefined, ended: Epoch | undefined, self
 
 /** The first reason to delay a start. */
 function waitOf(local: LocalVm, around: Surroundings, nowMs: number): string | undefined {
-  const { isStartRequested, grant, retryAtMs, waitingSinceMs } = local
+  const { grant, retryAtMs, waitingSinceMs } = local
   if (grant === undefined) return undefined
-  const spec = specOf(grant)
-  const hasRebooted = grant.boot !== '' && grant.boot !== around.boot
-  if (hasRebooted && !spec.autostart && !isStartRequested) return 'autostart is off'
-  const unmet = around.unmetDependency(spec.dependsOn)
+  if (awaitsOperator(local, around)) return 'autostart is off'
+  const unmet = around.unmetDependency(specOf(grant).dependsOn)
   if (unmet !== undefined && waitingSinceMs > 0 && nowMs - waitingSinceMs < DEPENDENCY_MS)
     return `it waits for ${unmet} to run`
   if (nowMs < retryAtMs) return `the next attempt is in ${Math.ceil((retryAtMs - nowMs) / 1_000)} s`
   return undefined
+}
+
+/** After a reboot of the host, a VM without `autostart` stays off until an operator starts it. */
+export function awaitsOperator({ boot, grant, isStartRequested }: LocalVm, around: Surroundings): boolean {
+  if (grant === undefined || isStartRequested || boot !== undefined) return false
+  return grant.boot !== '' && grant.boot !== around.boot && !specOf(grant).autostart
 }
 
 /** Since when a VM that it depends on does not run. */

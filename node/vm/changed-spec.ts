@@ -68,6 +68,13 @@ export function changedKeys(before: VmSpec, after: VmSpec): { atOnce: string[]; 
   }
 }
 
+/** The spec of the machine that runs: the hardware with which it was started, and the present values of all other keys. */
+export function asRunning(present: VmSpec, started: VmSpec): VmSpec {
+  const isHardware = ([key]: [string, unknown]): boolean => !AT_ONCE.has(key) && !KEPT.includes(key)
+  const others = Object.entries(present).filter((entry) => !isHardware(entry))
+  return Object.fromEntries([...others, ...Object.entries(started).filter(isHardware)]) as VmSpec
+}
+
 function merge(target: unknown, patch: unknown): unknown {
   if (!isMap(patch)) return patch
   const result = new Map(Object.entries(isMap(target) ? target : {}))

@@ -99,7 +99,10 @@ export const storedSpec = z.strictObject({
     .default({})
     .refine((labels) => Object.keys(labels).length <= LABELS_MAX, `at most ${LABELS_MAX} labels`)
     .describe('labels a host must carry'),
-  policy: z.enum(['autonomous', 'pinned']).default('autonomous').describe('pinned: the VM stays on its host'),
+  policy: z
+    .enum(['autonomous', 'pinned'])
+    .default('autonomous')
+    .describe('pinned: the VM stays on its host, and every move is refused'),
   failover: z
     .enum(['manual', 'automatic'])
     .default('manual')

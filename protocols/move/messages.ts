@@ -131,7 +131,7 @@ export type Checks = Of<typeof checks>
 
 const minute = integer(0, 24 * 60)
 /**
- * What the operator asked for. The destination remembers it, for a source that is restarted.
+ * What the operator asked for. The source stores it; the destination remembers it for a source of an earlier version, which does not.
  *
  *   mode         `auto`: the guest runs meanwhile where both ends can do that. `warm`: it is paused once its memory has crossed once
  *   after        moves from the same site whose guests change hosts first
@@ -140,7 +140,7 @@ const minute = integer(0, 24 * 60)
  *   ifBusy       for a guest that changes its memory faster than the link carries it: let it, slow it down, pause it, or give up
  *   checks       whether the VM does its work at the destination
  */
-const wishes = record({
+export const wishes = record({
   mode: known('auto', 'live', 'warm', 'cold'),
   after: optional(list(ulid, MOVES_AHEAD_MAX)),
   window: optional(record({ from: minute, until: minute })),
@@ -153,7 +153,18 @@ export type Wishes = Of<typeof wishes>
 /** Number of an attempt to carry the guest while it runs. */
 const attempt = counter
 
-/** What a destination needs to run the VM. */
+/** A guest that must not simply run at its destination, though its VM is wanted running: it is paused, asleep, or has shut itself down. */
+export const rest = oneOf('paused', 'asleep', 'off')
+export type Rest = Of<typeof rest>
+
+/** The sender's wall clock. From it the source learns how far apart the two clocks are (migration/move/downtime.ts). */
+const wallMs = optional(counter)
+
+/** When the guest first ran at the destination, by its wall clock, and whether it went on from its memory or booted. */
+export const began = record({ atMs: counter, isWoken: boolean })
+export type Began = Of<typeof began>
+
+/** What a destination needs to run the VM. In `make-ready` and `hand-over`, `spec` describes the machine that runs. */
 const terms = {
   m: ulid,
   vm: vmId,
@@ -163,6 +174,7 @@ const terms = {
   epoch,
   spec: text(SPEC_BYTES_MAX),
   wanted: oneOf('running', 'stopped'),
+  rest: optional(rest),
   images,
   bytesPerSecond,
   /**
@@ -193,25 +205,34 @@ const shape = tagged({
   }),
   /**
    * Destination → source: all images are fetched and verified. `whyCold`: why it cannot take the guest while it runs; empty when
-   * it can, absent in earlier versions. `wishes`: as the first `seed` named them.
+   * it can, absent in earlier versions. `wishes`: as the first `seed` named them. `keepsRest`: it understands `rest`.
    */
-  seeded: record({ m: ulid, cost, round, whyCold: optional(clipped(300)), wishes: optional(wishes) }),
+  seeded: record({
+    m: ulid,
+    cost,
+    round,
+    whyCold: optional(clipped(300)),
+    wishes: optional(wishes),
+    keepsRest: optional(boolean),
+    wallMs,
+  }),
   /** Source → destination: make the disks, and a machine that waits for the guest's memory. Repeated until `awaiting`. */
   'make-ready': record({ ...terms, attempt }),
   /** Destination → source: the machine waits. `acceptsInFlight`: it understands that field of `hand-over`. */
-  awaiting: record({ m: ulid, attempt, acceptsInFlight: optional(boolean) }),
+  awaiting: record({ m: ulid, attempt, acceptsInFlight: optional(boolean), wallMs }),
   /**
    * Source → destination: the guest is stopped, the source's promise is on disk, and these are the guest's disks. Only
-   * a committed cancellation of m undoes it. Repeated until the outcome is known.
+   * a committed cancellation of m undoes it. Repeated until the outcome is known. `isFinal`: the images were captured after the
+   * guest's end, even if a `make-ready` has named the same ones.
    */
-  offer: record(terms),
+  offer: record({ ...terms, isFinal: optional(boolean) }),
   /**
    * The same for a guest whose memory the destination holds. The images lack what the guest wrote last, which came with
    * its memory. `isInFlight`: the last of the memory may arrive after this message, and the destination takes the VM then.
    */
   'hand-over': record({ ...terms, attempt, isInFlight: optional(boolean) }),
   /** Destination → source: the guest runs on the destination, or is placed there if it is to stay stopped. `wishes`: as in `seeded`. */
-  running: record({ m: ulid, cost, wishes: optional(wishes) }),
+  running: record({ m: ulid, cost, wishes: optional(wishes), began: optional(began), wallMs }),
   /**
    * Destination → source: the move is impossible. The source cancels m in the log of the owning group. `mayRepeat`: another attempt
    * may succeed at once.

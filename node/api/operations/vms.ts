@@ -5,7 +5,7 @@ import { newSpec, vmSpec } from '../../vm/spec.ts'
 import { interfaceName } from '../../vm/spec-devices.ts'
 import { listVms } from '../all-vms.ts'
 import { showPlan } from '../show.ts'
-import { moveForecast, vmView } from '../views.ts'
+import { moveForecast, moveWarnings, vmView } from '../views.ts'
 import { createVm } from '../vm-creation.ts'
 import { deleteVm, showVmDetail, showVmUserData } from '../vm-handlers.ts'
 import { forecastWithoutChecks, rehearseMove } from '../vm-forecast.ts'
@@ -111,7 +111,7 @@ export const VMS = {
   },
   'vm.move': {
     params: moveParams,
-    answer: job,
+    answer: job.extend({ warnings: moveWarnings }),
     kind: 'job-started',
     changes: true,
     askers: 'mesh',

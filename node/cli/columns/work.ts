@@ -2,7 +2,7 @@
 import type { JobView } from '../../api/views.ts'
 import { percentDone, shownOf, stepName } from '../../status/page/job-steps.ts'
 import { humanBytes, humanDuration, humanSeconds, humanTime } from '../human.ts'
-import { amountOf } from '../progress.ts'
+import { amountOf, windowOf } from '../progress.ts'
 import { seen, type View, view } from './column.ts'
 
 const job: View<JobView> = {
@@ -68,6 +68,12 @@ const job: View<JobView> = {
     { ...seen, wide: true },
     { key: 'downtime', wide: true, right: true, value: (v) => v.standstillMs, text: downtimeOf },
     { key: 'step', wide: true, value: (v) => v.step?.name ?? null, text: stepOf },
+    {
+      key: 'window',
+      wide: true,
+      value: (v) => v.window ?? '',
+      text: (v, nowMs) => windowOf(v, nowMs) || '-',
+    },
   ],
 }
 

@@ -107,7 +107,8 @@ export async function start(
   if (needs !== undefined && session.has('detach'))
     return usage('--detach: the job reads or writes through this command, which has to stay')
   const answered = await session.ask(method, params, Math.min(session.timeoutMs, START_MS))
-  const { job } = answered.value as { job: string }
+  const { job, warnings } = answered.value as { job: string; warnings?: string[] }
+  session.warn(warnings)
   terms.see?.({ id: job, phase: '' })
   if (!session.has('detach')) return finish(session, job, needs, terms)
   if (session.output.format === 'table' || session.output.format === 'wide') session.io.out(`${job}\n`)

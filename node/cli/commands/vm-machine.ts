@@ -35,6 +35,11 @@ export const VM_MACHINE_COMMANDS: readonly Command[] = [
       },
       { flags: '--autostart', summary: 'start it when its host boots, if it ran before' },
       { flags: '--no-autostart', summary: 'leave it off after a reboot of its host' },
+      {
+        flags: '--policy <policy>',
+        summary: 'pinned: every move of the VM is refused',
+        choices: ['autonomous', 'pinned'],
+      },
       DRY_RUN,
     ],
     examples: [
@@ -70,6 +75,7 @@ async function set(session: Session): Promise<number> {
       memory: session.text('memory'),
       boot: session.text('boot'),
       autostart: session.values['autostart'],
+      policy: session.text('policy'),
       labels: labelsOf(session),
       nics: await cardsOf(session, name),
     }).filter(([, value]) => value !== undefined),

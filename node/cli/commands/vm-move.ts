@@ -4,7 +4,7 @@ import { failureOf, GodwitError } from '../../../protocols/errors.ts'
 import { isCheck } from '../../guest-access/checks.ts'
 import { bwlimitFlag, bwlimitOf } from '../bwlimit.ts'
 import type { Command } from '../command.ts'
-import { DRY_RUN } from '../confirmation.ts'
+import { DRY_RUN, YES } from '../confirmation.ts'
 import { usage } from '../failures.ts'
 import { moveInTurns, type Turn } from '../move-batch.ts'
 import { forecast, startMove } from '../move-start.ts'
@@ -18,7 +18,8 @@ export const vmMove: Command = {
   aliases: ['mv', 'migrate'],
   summary: 'Move a VM to another peer or site',
   about:
-    'The guest runs meanwhile where both hosts can do that; else it is powered off, and starts at the destination. Only data that ' +
+    'The guest runs meanwhile where both hosts can do that; else it is powered off, and starts at the destination. It arrives as it is: ' +
+    'paused, asleep or off, and with a change of `vm set` still waiting. A mode that is named is kept or refused. Only data that ' +
     'the destination site lacks is sent. If the move fails, the VM stays where it was.',
   arguments: [{ ...VM, several: 'at once' }],
   runSeveral: (session) => moveInTurns(session, session.names, move),
@@ -42,9 +43,14 @@ export const vmMove: Command = {
     },
     {
       flags: '--cutover-window <from-until>',
-      summary: 'send the data now, and change hosts in these hours: 02:00-04:00',
+      summary:
+        "send the data now, and change hosts in these hours, by the time zone of the VM's host: 02:00-04:00",
     },
-    { flags: '--max-downtime <duration>', summary: 'only while the guest is paused for no longer: 2s' },
+    {
+      flags: '--max-downtime <duration>',
+      summary:
+        'give up an attempt that pauses the guest for longer: 2s. A link that is cut during the hand-over can exceed it',
+    },
     {
       flags: '--on-nonconverge <what>',
       summary:
@@ -65,6 +71,7 @@ export const vmMove: Command = {
       otherwise: 'return',
     },
     bwlimitFlag('limit what the destination receives: 40Mbit, 5MB'),
+    { ...YES, summary: 'do not ask at a terminal before a move that has a warning' },
     DRY_RUN,
     DETACH,
   ],
@@ -143,6 +150,10 @@ function bridgesOf(session: Session): Record<string, string> {
 }
 
 function whatHappens({ state }: VmView, { mode, whyCold = '' }: Partial<MoveForecast> = {}): string {
+  if (state === 'paused' || state === 'asleep')
+    return mode === 'cold'
+      ? `powered off, then started there${state === 'paused' ? ' and paused' : ''}`
+      : `${state}; keeps its memory, and stays so`
   if (state !== 'running') return `${state}; is not started there`
   if (mode === 'live') return 'runs on, with a short pause'
   if (mode === 'warm') return 'runs on, with a pause for what it has changed meanwhile'

@@ -49,14 +49,14 @@ const rules: [
     at('seeding'),
     { kind: 'pulled', cost },
     'seeded',
-    [{ kind: 'send', message: { kind: 'seeded', m, cost, round: 0 } }],
+    [{ kind: 'send', message: { kind: 'seeded', m, cost, round: 0, keepsRest: true } }],
   ],
   [
     'says it again when asked again',
     at('seeded', { spent: cost }),
     say(seed),
     'seeded',
-    [{ kind: 'send', message: { kind: 'seeded', m, cost, round: 0 } }],
+    [{ kind: 'send', message: { kind: 'seeded', m, cost, round: 0, keepsRest: true } }],
   ],
   ['pulls what is offered', at('seeded'), say(offer), 'fetching', [pull]],
   ['pulls an offer it was never asked to seed for', at('seeding'), say(offer), 'fetching', [pull]],
@@ -130,7 +130,7 @@ test('fetches the images of each round, and keeps those of the one before meanwh
   const done: DestinationEvent = { kind: 'pulled', cost: nothing }
   const answer = (round: number): DestinationEffect => ({
     kind: 'send',
-    message: { kind: 'seeded', m, cost, round },
+    message: { kind: 'seeded', m, cost, round, keepsRest: true },
   })
   const round = (number: number, letter: string): DestinationEvent =>
     say({ ...seed, images: image(letter), round: number })

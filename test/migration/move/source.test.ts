@@ -263,6 +263,6 @@ test('the standstill is counted from the stop to the guest seen running', (t) =>
   source.nowMs = 700
   stepSource(source, taken)
   stepSource(source, { kind: 'message', message: { kind: 'running', m: M, cost } })
-  t.is(source.downtimeMs, 600)
+  t.is(source.downtime.endedMs, 600)
   t.is<Phase, Phase>(source.phase, 'done')
 })

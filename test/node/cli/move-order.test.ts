@@ -65,5 +65,8 @@ test.serial('peer drain --move-vms empties a peer, and says what stays and why',
   t.deepEqual(moved, ['db-id auto', 'cache-id auto', 'web-id auto'])
   t.is(said.exit, 7)
   t.regex(said.stderr, /cache cannot move: hill has no bridge br1\n {2}try: godwit x/)
-  t.regex(said.stderr, /lone cannot move: it is pinned to its host\n {2}try: godwit vm move lone --to PEER/)
+  t.regex(
+    said.stderr,
+    /lone cannot move: it is pinned to its host\n {2}try: godwit vm set lone --policy autonomous/,
+  )
 })

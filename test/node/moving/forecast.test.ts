@@ -72,11 +72,9 @@ test('a slow or busy source, a slow destination and a large overlay each make a 
 
 test('a move that runs tells for how long the guest will be off, as soon as its way is chosen', (t) => {
   const link = { bytesPerSecond: 2_500_000, rttMs: 80 }
-  const move = { downtimeMs: 0, wanted: 'running' as const, whyCold: '' }
-  t.is(expectedDowntimeMs(move, link), 360)
-  t.is(expectedDowntimeMs({ ...move, whyCold: 'it was asked for' }, link), 7_900)
-  t.is(expectedDowntimeMs({ ...move, whyCold: undefined }, link), null)
-  t.is(expectedDowntimeMs({ ...move, downtimeMs: 300 }, link), null)
+  t.is(expectedDowntimeMs('', link), 360)
+  t.is(expectedDowntimeMs('it was asked for', link), 7_900)
+  t.is(expectedDowntimeMs(undefined, link), null)
   const mesh = new Mesh()
   mesh.running('web', 'aa-1')
   const job = mesh.move('aa-1', 'web', 'bb-1')

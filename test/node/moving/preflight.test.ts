@@ -139,3 +139,56 @@ test('whatever keeps a VM from a host has a way out', (t) => {
     if (why !== undefined) t.true(typeof why === 'object' && why.say in WAYS_OUT, name)
   }
 })
+
+/** A running VM on aa-1 with these cards. */
+function withCards(mesh: Mesh, name: string, nics: object[]): string {
+  const id = mesh.running(name, 'aa-1')
+  mesh.value('aa-1', 'vm.set', { name, changes: { nics }, dryRun: false })
+  mesh.value('aa-1', 'vm.restart', { name })
+  return id
+}
+
+const hasAddresses = (mesh: Mesh, name: string, addresses: Record<string, string[]>): object =>
+  Object.assign(mesh.context(name).ports.host, { addresses: () => addresses })
+
+test('a forward needs its address and its port, which the move itself does not take away', (t) => {
+  const mesh = new Mesh()
+  const listeners: Listener[] = []
+  for (const name of ['aa-1', 'aa-2', 'bb-1']) equip(mesh, name, {}, name === 'bb-1' ? listeners : [])
+  hasAddresses(mesh, 'bb-1', { eth0: ['198.51.100.7/24'] })
+  mesh.run(6_000)
+  const move = (name: string): Outcome<{ job: string }> =>
+    mesh.answer('aa-1', 'vm.move', { name, to: 'bb-1', mode: 'live' })
+  withCards(mesh, 'bound', [{ kind: 'user', forwards: ['192.0.2.1:8080:80'] }])
+  t.regex(said(move('bound'))[0], /does not have the address 192.0.2.1, on which the VM forwards 8080\/tcp/)
+
+  const id = withCards(mesh, 'ssh', [{ kind: 'user', forwards: ['8022:22'] }])
+  const { hypervisor } = mesh.host('bb-1')
+  const receive = hypervisor.receive.bind(hypervisor)
+  hypervisor.receive = (machine, m, done) => {
+    listeners.push({ protocol: 'tcp', address: '', port: 8022 })
+    mesh.world.after(3_000, () => receive(machine, m, done))
+  }
+  t.true(move('ssh').ok)
+  mesh.until('it runs there', () => mesh.whereRuns(id)[0] === 'bb-1', 60_000)
+})
+
+test('a move warns when a guest on a bridge would keep an address of another subnet', (t) => {
+  const mesh = new Mesh()
+  for (const name of ['aa-1', 'aa-2', 'bb-1', 'bb-2']) equip(mesh, name, {})
+  for (const name of ['aa-1', 'aa-2']) hasAddresses(mesh, name, { br0: ['192.0.2.1/24'] })
+  hasAddresses(mesh, 'bb-1', { br0: ['198.51.100.1/24', '2001:db8::1/64'] })
+  mesh.run(6_000)
+  withCards(mesh, 'fixed', [{ kind: 'bridge', bridge: 'br0', address: '192.0.2.10/24' }])
+  withCards(mesh, 'leased', [{ kind: 'bridge', bridge: 'br0' }])
+  const warnings = (method: string, name: string, to: string, mode: string): string =>
+    mesh.value<{ warnings?: string[] }>('aa-1', method, { name, to, mode }).warnings?.join() ?? ''
+  t.regex(
+    warnings('vm.forecast', 'fixed', 'bb-1', 'cold'),
+    /fixed address 192.0.2.10\/24, but bridge br0 on .*bb-1 is in another subnet \(198.51.100.1\/24\)/,
+  )
+  t.is(warnings('vm.forecast', 'fixed', 'aa-2', 'live'), '')
+  t.is(warnings('vm.forecast', 'fixed', 'bb-2', 'live'), '', 'its subnet is not known')
+  t.is(warnings('vm.forecast', 'leased', 'bb-1', 'cold'), '', 'it asks for another address')
+  t.regex(warnings('vm.move', 'leased', 'bb-1', 'live'), /until its DHCP lease ends/)
+})
