@@ -19,6 +19,11 @@ type File = { readonly name: string; readonly content: Uint8Array }
 
 /** What a VM gets that names an address, and no user data. */
 const NO_USER_DATA = '#cloud-config\n{}\n'
+/**
+ * Otherwise cloud-init sets up the network at the first boot alone, and a card that `vm set` adds stays down. Guests of earlier
+ * layouts do not get it: their operators were told to change addresses inside. User data can override it.
+ */
+const NETWORK_AT_EACH_BOOT = '#cloud-config\nupdates: { network: { when: [boot-new-instance, boot] } }\n'
 
 /** Undefined when the spec asks for nothing that cloud-init does. The seeds of machine layout 1 never change. */
 export function cloudInitSeed(vm: VmId, spec: VmSpec): Uint8Array | undefined {
@@ -29,6 +34,7 @@ export function cloudInitSeed(vm: VmId, spec: VmSpec): Uint8Array | undefined {
     'meta-data': metaDataOf(vm, spec),
     ...(network !== undefined && { 'network-config': network }),
     'user-data': cloudInit?.userData ?? NO_USER_DATA,
+    ...(machine >= 3 && { 'vendor-data': NETWORK_AT_EACH_BOOT }),
   }
   return isoImage(
     machine === 1 ? 'CIDATA' : 'cidata',

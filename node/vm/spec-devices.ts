@@ -32,6 +32,11 @@ export const interfaceName = z
   .max(15)
   .refine(isInterfaceName, 'must be a network interface: 1 to 15 bytes without spaces, / and :')
 
+const ipAddress = z.union([z.ipv4(), z.ipv6()], 'must be an IP address, without a prefix')
+
+/** Of an address that the schema has accepted. */
+export const isIpv6 = (address: string): boolean => address.includes(':')
+
 export const nic = z.strictObject({
   kind: z
     .enum(['user', 'bridge'])
@@ -64,14 +69,19 @@ export const nic = z.strictObject({
     .optional()
     .describe('ports of the host that lead to the guest, for kind user: `8022:22`, `127.0.0.1:8080:80`'),
   address: z
-    .union([z.cidrv4(), z.cidrv6()])
+    .union([z.cidrv4(), z.cidrv6()], 'must be an address with its prefix: 192.0.2.10/24 or 2001:db8::10/64')
     .optional()
     .describe(
       'fixed address that cloud-init gives the card, with its prefix: `192.0.2.10/24`; without it, DHCP',
     ),
-  gateway: z.union([z.ipv4(), z.ipv6()]).optional().describe('default gateway, for a fixed address'),
+  gateway: ipAddress.optional().describe('default gateway for `address`, of the same family'),
+  address6: z
+    .cidrv6('must be an IPv6 address with its prefix: 2001:db8::10/64')
+    .optional()
+    .describe('fixed IPv6 address besides `address`: `2001:db8::10/64`'),
+  gateway6: z.ipv6('must be an IPv6 address').optional().describe('default gateway for `address6`'),
   nameServers: z
-    .array(z.union([z.ipv4(), z.ipv6()]))
+    .array(ipAddress)
     .max(NAME_SERVERS_MAX)
     .optional()
     .describe('DNS servers, for a fixed address'),
@@ -89,7 +99,7 @@ export function checkDisk({ image, sizeMiB, media }: z.infer<typeof disk>, refus
 
 /** Checks of a card that involve more than one key. */
 export function checkNic(card: z.infer<typeof nic>, refuse: Refuse): void {
-  const { kind, bridge, mac, vlan, forwards, address, gateway, nameServers } = card
+  const { kind, bridge, mac, vlan, forwards } = card
   if (kind === 'bridge' && bridge === undefined)
     refuse(['bridge'], 'a nic of kind bridge needs the name of a bridge')
   if (kind === 'user' && bridge !== undefined) refuse(['bridge'], 'only a nic of kind bridge has a bridge')
@@ -99,17 +109,25 @@ export function checkNic(card: z.infer<typeof nic>, refuse: Refuse): void {
       ['forwards'],
       'only a nic of kind user forwards ports: a guest on a bridge has an address of its own',
     )
-  if (kind === 'user' && address !== undefined)
-    refuse(['address'], 'a nic of kind user gets its address from QEMU')
-  if (address === undefined && gateway !== undefined)
-    refuse(['gateway'], 'only a fixed address has a gateway')
-  if (address === undefined && nameServers !== undefined)
-    refuse(['nameServers'], 'only a fixed address has name servers')
+  checkAddresses(card, refuse)
   if (mac === undefined) return
   // The lowest bit of the first octet marks a multicast address.
   if (Number.parseInt(mac.slice(0, 2), 16) % 2 === 1) refuse(['mac'], 'a nic cannot have a multicast address')
   // QEMU reads zeros as "no address", and gives every guest of the host the same one.
   if (mac === '00:00:00:00:00:00') refuse(['mac'], 'leave mac out to have an address made')
+}
+
+function checkAddresses(card: z.infer<typeof nic>, refuse: Refuse): void {
+  const { kind, address, address6, gateway, gateway6, nameServers } = card
+  const isFixed = (address ?? address6) !== undefined
+  if (kind === 'user' && isFixed)
+    refuse([address === undefined ? 'address6' : 'address'], 'a nic of kind user gets its address from QEMU')
+  if (address === undefined && gateway !== undefined)
+    refuse(['gateway'], 'only a fixed address has a gateway')
+  if (address !== undefined && gateway !== undefined && isIpv6(address) !== isIpv6(gateway))
+    refuse(['gateway'], `must be an ${isIpv6(address) ? 'IPv6' : 'IPv4'} address, as ${address} is`)
+  if (address6 === undefined && gateway6 !== undefined) refuse(['gateway6'], 'only address6 has this gateway')
+  if (!isFixed && nameServers !== undefined) refuse(['nameServers'], 'only a fixed address has name servers')
 }
 
 /** Linux's rule for interface names (dev_valid_name). */

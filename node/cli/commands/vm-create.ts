@@ -9,7 +9,7 @@ import { usage } from '../failures.ts'
 import { withImages } from '../missing-images.ts'
 import type { Session } from '../session.ts'
 import { readBytes } from '../text-input.ts'
-import { cpusOf, MACHINE_FLAGS, machineOf, nicsOf, userDataOf, withForwards } from './vm-flags.ts'
+import { cpusOf, labelsOf, MACHINE_FLAGS, machineOf, nicsOf, userDataOf, withForwards } from './vm-flags.ts'
 
 export const vmCreate: Command = {
   name: 'vm create',
@@ -55,7 +55,12 @@ export const vmCreate: Command = {
     { flags: '--firmware <firmware>', summary: 'firmware of the guest', choices: ['bios', 'uefi'] },
     {
       flags: '--user-data <file>',
-      summary: 'cloud-init user data, as text or gzip',
+      summary: 'user data for cloud-init, Talos, Ignition or cloudbase-init, as text or gzip',
+      file: 'read',
+    },
+    {
+      flags: '--raw-user-data <file>',
+      summary: 'user data for another program in the guest: its format is not checked',
       file: 'read',
     },
     { flags: '--no-autostart', summary: 'leave it off after a reboot of its host' },
@@ -149,12 +154,12 @@ async function fromFile(session: Session): Promise<object> {
   if (!parsed.ok) throw new GodwitError(parsed.failure)
   const spec = parsed.value
   if (name !== undefined && name !== spec.name) usage(`${file} is the spec of ${spec.name}, not of ${name}`)
-  const userData = session.text('userData')
+  const userData = await userDataOf(session)
   const { isWithheld } = await import('../../vm/withheld-user-data.ts')
   if (userData === undefined) return isWithheld(spec) ? withUserDataOf(session, spec, shownVm(text)) : spec
   if (spec.cloudInit !== undefined && !isWithheld(spec))
     usage(`--user-data: ${file} has user data of its own`)
-  return { ...spec, cloudInit: { ...spec.cloudInit, userData: await userDataOf(session, userData) } }
+  return { ...spec, cloudInit: { ...spec.cloudInit, userData } }
 }
 
 /** `vm show` leaves out the user data, which the host of the VM that it shows still has. */
@@ -183,7 +188,7 @@ async function fromFlags(session: Session): Promise<object> {
   const sizes = session.list('diskSize')
   if (sizes.length > images.length)
     usage('there are more --disk-size than --image: each size is for one image')
-  const userData = session.text('userData')
+  const userData = await userDataOf(session)
   const given = {
     machine: await machineOf(session),
     memory: session.text('memory'),
@@ -191,7 +196,7 @@ async function fromFlags(session: Session): Promise<object> {
     cpuModel: session.text('cpuModel'),
     firmware: session.text('firmware'),
     boot: session.text('boot'),
-    cloudInit: userData === undefined ? undefined : { userData: await userDataOf(session, userData) },
+    cloudInit: userData === undefined ? undefined : { userData },
     autostart: session.values['autostart'] === false ? false : undefined,
   }
   return {
@@ -202,12 +207,7 @@ async function fromFlags(session: Session): Promise<object> {
       ...discs.map((image) => ({ image, media: 'cdrom' })),
     ],
     nics: withForwards(nicsOf(session) ?? [], session.list('forward')),
-    labels: Object.fromEntries(session.list('label').map((text) => label(text))),
+    labels: labelsOf(session),
     ...Object.fromEntries(Object.entries(given).filter(([, value]) => value !== undefined)),
   }
-}
-
-function label(text: string): [string, string] {
-  const at = text.indexOf('=')
-  return at < 1 ? usage(`--label ${text}: write key=value`) : [text.slice(0, at), text.slice(at + 1)]
 }

@@ -7,6 +7,7 @@ import type { OptionRow } from '../command.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { readBytes, textOf } from '../text-input.ts'
+import { type Nic, nicOf } from './nic-flag.ts'
 
 /** Flags that both commands have. */
 export const MACHINE_FLAGS = {
@@ -19,7 +20,7 @@ export const MACHINE_FLAGS = {
   nic: {
     flags: '--nic <nic>',
     summary:
-      'network card: user or bridge=NAME, optionally with ,vlan=10 ,address=192.0.2.10/24 ,gateway=192.0.2.1 ,dns=ADDRESS ,mac=ADDRESS',
+      'network card: user or bridge=NAME, optionally with ,vlan=10 ,address=192.0.2.10/24 ,gateway=192.0.2.1 ,dns=ADDRESS ,mac=ADDRESS; address and gateway once each for IPv4 and IPv6',
     repeat: true,
   },
   forward: {
@@ -49,38 +50,25 @@ export function cpusOf(session: Session): number | undefined {
   return cpus === undefined ? undefined : Number(cpus)
 }
 
-type Nic = { readonly kind: string; readonly forwards?: readonly string[] | undefined }
-
-/** What may follow the kind of a nic. */
-const NIC_KEYS = ['mac', 'vlan', 'address', 'gateway', 'dns']
-
 /** Undefined without --nic. */
 export function nicsOf(session: Session): Nic[] | undefined {
   const written = session.list('nic')
   return written.length === 0 ? undefined : written.map(nicOf)
 }
 
-function nicOf(text: string): Nic {
-  const [kind = '', ...rest] = text.split(',')
-  const bridge = /^bridge=(.+)$/.exec(kind)?.[1]
-  const pairs = rest.map((each) => each.split('=', 2))
-  if (
-    (kind !== 'user' && bridge === undefined) ||
-    pairs.some(([key = '', value = '']) => !NIC_KEYS.includes(key) || value === '')
-  ) {
-    usage(`--nic ${text}: write user or bridge=NAME, then ${NIC_KEYS.join(', ')} as ,KEY=VALUE`)
+/** The value of each --label by its key; null for `key-`, which removes a label where `removes` allows it. */
+export function labelsOf(session: Session, removes = false): Record<string, string | null> {
+  const labels = new Map<string, string | null>()
+  for (const text of session.list('label')) {
+    const [, key, value = null] =
+      /^([^=]+)=(.*)$/s.exec(text) ?? (removes ? /^([^=]+)-$/.exec(text) : null) ?? []
+    if (key === undefined)
+      return usage(`--label ${text}: write key=value${removes ? ', or key- to remove it' : ''}`)
+    if (labels.has(key) && labels.get(key) !== value)
+      usage(`--label ${key} is given twice: a label has one value`)
+    labels.set(key, value)
   }
-  const values = (name: string): string[] =>
-    pairs.flatMap(([key, value]) => (key === name && value !== undefined ? [value] : []))
-  const vlan = values('vlan').at(-1)
-  const nameServers = values('dns')
-  return {
-    kind: bridge === undefined ? 'user' : 'bridge',
-    ...(bridge && { bridge }),
-    ...Object.fromEntries(pairs.filter(([key]) => key !== 'vlan' && key !== 'dns')),
-    ...(vlan !== undefined && { vlan: Number(vlan) }),
-    ...(nameServers.length > 0 && { nameServers }),
-  }
+  return Object.fromEntries(labels)
 }
 
 /** Ports are forwarded by the first card of kind user, which is added where there is none. */
@@ -91,10 +79,18 @@ export function withForwards(nics: readonly Nic[], forwards: readonly string[]):
   return nics.map((nic, index) => (index === at ? { ...nic, forwards } : nic))
 }
 
-/** A spec contains text, so gzip is unpacked here. cloud-init accepts either. */
-export async function userDataOf(session: Session, file: string): Promise<string> {
-  const read = userDataFor(textOf(unpacked(readBytes(session.io, file), file), file))
+/** From --user-data or --raw-user-data; undefined without them. A spec contains text, so gzip is unpacked here. */
+export async function userDataOf(session: Session): Promise<string | undefined> {
+  const [checked, raw] = [session.text('userData'), session.text('rawUserData')]
+  if (checked !== undefined && raw !== undefined) usage('give --user-data or --raw-user-data, not both')
+  const file = checked ?? raw
+  if (file === undefined) return undefined
+  const text = textOf(unpacked(readBytes(session.io, file), file), file)
+  if (raw !== undefined) return text
+  const read = userDataFor(text)
   if ('why' in read) return usage(`${file}: ${read.why}`)
+  if (read.reader === 'Ignition')
+    session.note(`${file}: Ignition reads it in an image for Proxmox VE; an image for QEMU ignores it`)
   const { cloudConfigFault } = await import('../../vm/cloud-config.ts')
   const fault = cloudConfigFault(read.text)
   return fault === undefined ? read.text : usage(`${file}: ${fault}`)

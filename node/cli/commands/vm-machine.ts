@@ -5,7 +5,7 @@ import { DRY_RUN } from '../confirmation.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { VM, VMS } from './vm-argument.ts'
-import { cpusOf, MACHINE_FLAGS, machineOf, nicsOf, withForwards } from './vm-flags.ts'
+import { cpusOf, labelsOf, MACHINE_FLAGS, machineOf, nicsOf, withForwards } from './vm-flags.ts'
 
 const { boot, cpuModel, cpus, forward, machine, memory, nic } = MACHINE_FLAGS
 /** Takes away what a VM has: `--nic none`. */
@@ -76,7 +76,8 @@ async function set(session: Session): Promise<number> {
       boot: session.text('boot'),
       autostart: session.values['autostart'],
       policy: session.text('policy'),
-      labels: labelsOf(session),
+      // As a merge patch: null removes a label.
+      labels: session.list('label').length === 0 ? undefined : labelsOf(session, true),
       nics: await cardsOf(session, name),
     }).filter(([, value]) => value !== undefined),
   )
@@ -99,20 +100,6 @@ async function set(session: Session): Promise<number> {
     session.note(`cloud-init sets addresses at the first boot: change them inside ${name} as well`)
   await session.show('vm-changed', answered)
   return 0
-}
-
-/** As a merge patch: null removes a label. */
-function labelsOf(session: Session): Record<string, string | null> | undefined {
-  const written = session.list('label')
-  if (written.length === 0) return undefined
-  return Object.fromEntries(
-    written.map((text) => {
-      const at = text.indexOf('=')
-      if (at > 0) return [text.slice(0, at), text.slice(at + 1)]
-      if (at < 0 && text.length > 1 && text.endsWith('-')) return [text.slice(0, -1), null]
-      return usage(`--label ${text}: write key=value, or key- to remove it`)
-    }),
-  )
 }
 
 /** Forwards belong to a card, so those of the VM are read when only --forward is given. */

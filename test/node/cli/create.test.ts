@@ -235,3 +235,57 @@ test('config show --origin shows the origin of each value', async (t) => {
   t.is(await runCli(['config', 'validate', config], good), 0)
   t.is(good.stderr, `${config}: ok\n`)
 })
+
+test('each value of --nic and --label is kept or refused', async (t) => {
+  const peer = await served()
+  t.teardown(() => peer.end())
+  const create = (flags: string): ReturnType<typeof type> =>
+    type(peer, `vm create web --image a --no-start ${flags}`.split(' '))
+  const [four, six] = [
+    'address=192.0.2.10/24,gateway=192.0.2.1',
+    'address=2001:db8::a/64,gateway=2001:db8::1',
+  ]
+  const both = {
+    address: '192.0.2.10/24',
+    gateway: '192.0.2.1',
+    address6: '2001:db8::a/64',
+    gateway6: '2001:db8::1',
+  }
+  const kept = {
+    [`${four},${six}`]: both,
+    [`${six},${four}`]: both,
+    [six]: { address: both.address6, gateway: both.gateway6 },
+  }
+  for (const [keys, card] of Object.entries(kept)) {
+    t.is((await create(`--nic bridge=br0,${keys}`)).exit, 0)
+    const { params } = peer.peer.asked.at(-1) as { params: { spec: { nics: unknown } } }
+    t.deepEqual(params.spec.nics, [{ kind: 'bridge', bridge: 'br0', ...card }])
+  }
+  const refused: [flags: string, why: RegExp][] = [
+    [`--nic bridge=br0,${four},address=192.0.2.11/24`, /one IPv4 address, and these are two/],
+    [`--nic bridge=br0,${six},gateway=2001:db8::2`, /one IPv6 gateway/],
+    ['--nic bridge=br0,address=192.0.2.10/24,gateway=2001:db8::1', /IPv6 gateway needs an IPv6 address/],
+    ['--nic bridge=br0,address=192.0.2.10', /with its prefix/],
+    ['--nic bridge=br0,vlan=1,vlan=2', /one VLAN/],
+    ['--nic bridge=br0,vlan=1=2', /a VLAN is a number/],
+    ['--nic user,mac=52:54:00:00:00:01,mac=52:54:00:00:00:02', /one MAC address/],
+    ['--nic bridge=br0,bridge=br1', /write user or bridge=NAME/],
+    ['--label disk=ssd --label disk=hdd', /disk is given twice/],
+  ]
+  for (const [flags, why] of refused) {
+    const said = await create(flags)
+    t.is(said.exit, 2, flags)
+    t.regex(said.stderr, why)
+  }
+})
+
+test('--raw-user-data takes a text that no known program reads', async (t) => {
+  const peer = await served()
+  t.teardown(() => peer.end())
+  const file = join(folder, 'settings.toml')
+  writeFileSync(file, '[settings]\r\n')
+  const argv = ['vm', 'create', 'web', '--image', 'a', '--no-start']
+  t.is((await type(peer, [...argv, '--user-data', file])).exit, 2)
+  t.is((await type(peer, [...argv, '--raw-user-data', file])).exit, 0)
+  t.like(peer.peer.asked.at(-1), { params: { spec: { cloudInit: { userData: '[settings]\r\n' } } } })
+})

@@ -127,3 +127,35 @@ test('a seed has the volume name CIDATA and the length that it states', (t) => {
   t.is(seed.readUInt32BE(16 * SECTOR + 84) * SECTOR, seed.length)
   t.is(seed.length % (32 * SECTOR), 0)
 })
+
+test('a card with addresses of both families gets both', (t) => {
+  const card = { ...CARD, address: '192.0.2.10/24', address6: '2001:db8::a/64', gateway6: '2001:db8::1' }
+  const subnets = [
+    { type: 'static', address: card.address },
+    { type: 'static6', address: card.address6, gateway: card.gateway6 },
+  ]
+  t.like(JSON.parse(seedFiles({ nics: [card] })['network-config'] ?? ''), { config: [{ subnets }] })
+})
+
+test('all cards of a guest with user data use DHCP, and the first has the default route', (t) => {
+  const spec = { machine: 2, cloudInit: { userData: '' }, nics: [{}, CARD] }
+  t.like(JSON.parse(seedFiles(spec)['network-config'] ?? ''), {
+    ethernets: {
+      eth0: { dhcp4: true, 'dhcp4-overrides': { 'route-metric': 100 }, optional: undefined },
+      eth1: {
+        match: { macaddress: CARD.mac },
+        dhcp4: true,
+        'dhcp4-overrides': { 'route-metric': 200 },
+        optional: true,
+      },
+    },
+  })
+  t.is(seedFiles({ ...spec, machine: 1 })['network-config'], undefined)
+  t.is(cloudInitSeed(vmNumber(1), machineConfig({ spec: { machine: 2, nics: spec.nics } }).spec), undefined)
+})
+
+test('from machine layout 3 on cloud-init sets up the network at each boot', (t) => {
+  const cloudInit = { userData: '' }
+  t.regex(seedFiles({ machine: 3, cloudInit })['vendor-data'] ?? '', /when: \[boot-new-instance, boot\]/)
+  t.is(seedFiles({ machine: 2, cloudInit })['vendor-data'], undefined)
+})

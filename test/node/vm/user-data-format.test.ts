@@ -44,3 +44,18 @@ test('cloud-config that cloud-init cannot read is refused with its line', (t) =>
     t.is(cloudConfigFault(head + text), undefined, text)
   t.is(cloudConfigFault('#!/bin/sh\n\tdate\n'), undefined)
 })
+
+const others: [reader: string, text: string][] = [
+  ['Talos', 'version: v1alpha1\nmachine:\n  type: worker\n'],
+  ['Talos', '---\r\napiVersion: v1alpha1\r\nkind: HostnameConfig\r\nhostname: web\r\n'],
+  ['Ignition', '\n{"ignition": {"version": "3.4.0"}}\r\n'],
+  ['cloudbase-init', '#ps1_sysnative\r\nSet-Content C:\\hello.txt hi\r\n'],
+  ['cloudbase-init', 'rem cmd\r\necho hi\r\n'],
+  ['cloudbase-init', '<powershell>\nGet-Date\n</powershell>\n'],
+]
+test('user data for other programs than cloud-init is passed on as it is', (t) => {
+  for (const [reader, text] of others) t.deepEqual(userDataFor(`\uFEFF${text}`), { text, reader })
+  t.regex(JSON.stringify(userDataFor('variant: fcos\nversion: 1.5.0\n')), /Butane/)
+  for (const text of ['null', '{"ignition": 1}', '[settings]\n'])
+    t.regex(JSON.stringify(userDataFor(text)), /--raw-user-data/)
+})

@@ -1,0 +1,48 @@
+/** Reads `--nic KIND,KEY=VALUE,…` as a card of a spec. Each value is kept or refused: none replaces another. */
+import { usage } from '../failures.ts'
+
+export type Nic = { readonly kind: string; readonly forwards?: readonly string[] | undefined }
+
+/** What may follow the kind of a card. */
+const KEYS = ['mac', 'vlan', 'address', 'gateway', 'dns']
+
+export function nicOf(text: string): Nic {
+  const refuse = (why: string): never => usage(`--nic ${text}: ${why}`)
+  const [kind = '', ...rest] = text.split(',')
+  const bridge = /^bridge=(.+)$/.exec(kind)?.[1]
+  const pairs = rest.map((each) => /^([^=]+)=(.+)$/.exec(each)?.slice(1) ?? [])
+  if ((kind !== 'user' && bridge === undefined) || pairs.some(([key = '']) => !KEYS.includes(key)))
+    refuse(`write user or bridge=NAME, then ${KEYS.join(', ')} as ,KEY=VALUE`)
+  const values = (name: string): string[] => [
+    ...new Set(pairs.flatMap(([key, value = '']) => (key === name ? [value] : []))),
+  ]
+  const single = (what: string, [first, second]: readonly string[]): string | undefined =>
+    second === undefined ? first : refuse(`a card has one ${what}, and these are two: ${first}, ${second}`)
+  const byFamily = (key: string): (string | undefined)[] => {
+    const { IPv4 = [], IPv6 = [] } = Object.groupBy(values(key), (each) =>
+      each.includes(':') ? 'IPv6' : 'IPv4',
+    )
+    return [single(`IPv4 ${key}`, IPv4), single(`IPv6 ${key}`, IPv6)]
+  }
+  const [address, address6] = byFamily('address')
+  const [gateway, gateway6] = byFamily('gateway')
+  if (gateway !== undefined && address === undefined) refuse('an IPv4 gateway needs an IPv4 address')
+  if (gateway6 !== undefined && address6 === undefined) refuse('an IPv6 gateway needs an IPv6 address')
+  const vlan = single('VLAN', values('vlan'))
+  if (vlan !== undefined && !/^\d+$/.test(vlan)) refuse('a VLAN is a number from 1 to 4094')
+  const nameServers = values('dns')
+  const given = {
+    bridge,
+    mac: single('MAC address', values('mac')),
+    vlan: vlan === undefined ? undefined : Number(vlan),
+    // A single address of either family goes into `address`, which older peers know.
+    ...(address === undefined
+      ? { address: address6, gateway: gateway6 }
+      : { address, gateway, address6, gateway6 }),
+    nameServers: nameServers.length === 0 ? undefined : nameServers,
+  }
+  return {
+    kind: bridge === undefined ? 'user' : 'bridge',
+    ...Object.fromEntries(Object.entries(given).filter(([, value]) => value !== undefined)),
+  }
+}
