@@ -107,7 +107,9 @@ function portsOf({ bulkListen, http, joinListen, listen }: Config): Port[] {
     return { key, address: kind === 'ip4' && host !== '0.0.0.0' ? host : '', port: Number(port) }
   })
   const [, address = '', port = ''] = /^(.*):(\d+)$/.exec(http.listen) ?? []
-  return [...ports, { key: 'http.listen', address, port: Number(port) }].filter((each) => each.port > 0)
+  const all = [...ports, { key: 'http.listen', address, port: Number(port) }].filter((each) => each.port > 0)
+  // IPv4 and IPv6 share a port.
+  return [...new Map(all.map((each) => [JSON.stringify(each), each])).values()]
 }
 
 const nameIn = (address: string): string[] => /^\/dns[46]?\/([^/]+)/.exec(address)?.slice(1) ?? []

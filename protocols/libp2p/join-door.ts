@@ -69,7 +69,6 @@ export async function openDoor({ privateKey, listen, announce = [], handler }: D
       services: { listening },
     }),
   )
-  libp2p.services.listening.confirm()
   libp2p.addEventListener('connection:open', ({ detail }) => limit(detail, open))
   await libp2p.handle(
     PROTOCOL,
@@ -87,7 +86,10 @@ export async function openDoor({ privateKey, listen, announce = [], handler }: D
     { maxInboundStreams: 1 },
   )
   return {
-    addresses: () => libp2p.getMultiaddrs().map(String).slice(0, ADDRESSES_MAX),
+    addresses: () => {
+      libp2p.services.listening.confirm()
+      return libp2p.getMultiaddrs().map(String).slice(0, ADDRESSES_MAX)
+    },
     close: async () => {
       await libp2p.stop()
     },

@@ -164,12 +164,19 @@ const unclosed = (connection: Connection): Connection =>
  * libp2p does not publish a public address of this host until AutoNAT has confirmed it, which needs other peers. This
  * publishes it at once; it is withdrawn when enough peers report that they cannot dial it.
  */
-export const listening = ({ addressManager, transportManager }: Components): { confirm: () => void } => ({
-  confirm: () =>
-    transportManager
-      .getAddrs()
-      .forEach((address) => addressManager.confirmObservedAddr(address, { type: 'transport', ttl: 1 })),
-})
+export function listening({ addressManager, transportManager }: Components): { confirm: () => void } {
+  let known = new Set<string>()
+  return {
+    confirm: () => {
+      const addresses = transportManager.getAddrs()
+      // Only new ones, so that an address that was withdrawn stays so.
+      for (const address of addresses)
+        if (!known.has(address.toString()))
+          addressManager.confirmObservedAddr(address, { type: 'transport', ttl: 1 })
+      known = new Set(addresses.map(String))
+    },
+  }
+}
 
 /** libp2p's components are a proxy that throws for unknown names; these are the ones that AutoNAT and DCUtR read. */
 const pick = (components: Components): Components => ({

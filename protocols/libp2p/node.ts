@@ -54,6 +54,8 @@ export type Network = {
 }
 
 const LISTEN = ['/ip4/0.0.0.0/tcp/4710']
+/** Between two looks for new addresses: a router gives them seconds after the boot, and may change the prefix every day. */
+const NEW_ADDRESSES_MS = 5_000
 
 /**
  * libp2p allows one ping at a time by default. kad-dht pings a peer once, when it connects, before it adds it to the
@@ -99,6 +101,7 @@ export async function openNetwork(config: NetworkConfig): Promise<Network> {
     throw error
   })
   libp2p.services.listening.confirm()
+  const confirming = setInterval(libp2p.services.listening.confirm, NEW_ADDRESSES_MS).unref()
   libp2p.addEventListener('peer:identify', ({ detail }) => sharedPort.addObserved(detail))
   const transport: Libp2pTransport = new Libp2pTransport(libp2p, gate, log, {
     dialler: libp2p.services.dialler,
@@ -124,6 +127,7 @@ export async function openNetwork(config: NetworkConfig): Promise<Network> {
     broadcast,
     directory,
     async close() {
+      clearInterval(confirming)
       reachability.close()
       directory.close()
       transport.close()
@@ -152,8 +156,17 @@ export async function startedOn<T>(listen: readonly string[], start: () => Promi
   }
 }
 
-/** Loopback addresses are published only when there are no others, as in tests. */
+/**
+ * The addresses to publish. Those of loopback count only when there are no others, as in tests. IPv4 and IPv6 take turns, because
+ * tokens and records hold only the first few, and another host may have one family alone.
+ */
 export function reachable(addresses: Multiaddr[]): Multiaddr[] {
   const elsewhere = addresses.filter((address) => !/^\/(ip4\/127\.|ip6\/::1\/)/.test(address.toString()))
-  return elsewhere.length > 0 ? elsewhere : addresses
+  const { six = [], others = [] } = Object.groupBy(elsewhere.length > 0 ? elsewhere : addresses, (address) =>
+    address.toString().startsWith('/ip6/') ? 'six' : 'others',
+  )
+  return [
+    ...others.flatMap((address, at) => [address, ...six.slice(at, at + 1)]),
+    ...six.slice(others.length),
+  ]
 }

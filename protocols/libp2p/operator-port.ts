@@ -78,6 +78,7 @@ export async function openOperatorPort(
     )
   }
   const servers: Server[] = []
+  const hasIpv4 = listen.some((address) => address.startsWith('/ip4/'))
   const close = async (): Promise<void> => {
     const closed = servers.map((server) => new Promise<void>((resolve) => server.close(() => resolve())))
     for (const socket of open) socket.destroy()
@@ -97,7 +98,7 @@ export async function openOperatorPort(
         .on('secureConnection', secured)
         .on('tlsClientError', () => {})
       servers.push(server)
-      await startedOn([address], () => listening(server, address))
+      await startedOn([address], () => listening(server, address, hasIpv4))
     }
   } catch (error) {
     await close()
@@ -108,11 +109,12 @@ export async function openOperatorPort(
 
 const endOf = ({ remoteAddress = '', remotePort = 0 }: Socket): string => `${remoteAddress} ${remotePort}`
 
-function listening(server: Server, address: string): Promise<void> {
-  const [, , host = '', , port = ''] = address.split('/')
+function listening(server: Server, address: string, hasIpv4: boolean): Promise<void> {
+  const [, kind, host = '', , port = ''] = address.split('/')
   return new Promise((resolve, reject) => {
     server.once('error', reject)
-    server.listen(Number(port), host, resolve)
+    // Otherwise `::` takes the port of IPv4, too, which has a listener of its own.
+    server.listen({ host, port: Number(port), ipv6Only: kind === 'ip6' && hasIpv4 }, resolve)
   })
 }
 

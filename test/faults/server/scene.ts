@@ -103,7 +103,7 @@ async function joinBridges(lab: Lab): Promise<void> {
 }
 
 /** A prefix of commands: they see a list that allows all bridges, in the mount namespace that `ip netns exec` makes for them. */
-function allowingBridges({ folder }: Mesh): string[] {
+export function allowingBridges({ folder }: Mesh): string[] {
   const etc = join(folder, 'etc')
   mkdirSync(join(etc, 'qemu'), { recursive: true })
   writeFileSync(join(etc, 'qemu', 'bridge.conf'), 'allow all\n')
