@@ -20,12 +20,14 @@ import {
   TORRENT_BYTES_MAX,
 } from '../../protocols/limits.ts'
 import { withoutSecrets } from '../../protocols/url-secrets.ts'
+import { SettingError } from '../../protocols/web/proxies.ts'
+import { describeError } from '../../protocols/web/request.ts'
 import { chunkLength } from '../../storage/images/manifest.ts'
 import type { Report } from './fetch-torrent.ts'
 import { RateLimiter } from './caps.ts'
 import { type FetchedFile, Intake, type IntakeTerms } from './intake.ts'
 import type { ThreadCalls } from './thread-calls.ts'
-import { type Answer, describeError, requestUrl } from './web-request.ts'
+import { type Answer, requestUrl } from './web-request.ts'
 
 export type UrlRequest = IntakeTerms & { readonly source: string; readonly folder: string }
 
@@ -54,7 +56,7 @@ export async function fetchUrl(
       } catch (error) {
         if (error instanceof GodwitError || failureOf(error).code === 'DISK_FULL') throw error
         tries = download.doneBytes > before ? 1 : tries + 1
-        if (tries >= TRIES) throw refused(source, describeError(error))
+        if (tries >= TRIES || error instanceof SettingError) throw refused(source, describeError(error))
         await new Promise((resolve) => setTimeout(resolve, 500 * 2 ** tries))
       }
     }

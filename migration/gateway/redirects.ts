@@ -4,6 +4,7 @@
  */
 import { BlockList, isIPv6 } from 'node:net'
 
+/** `addresses`: none for a name that only a proxy resolves; it counts as public. */
 export type Hop = { readonly url: URL; readonly addresses: readonly string[] }
 
 /** Networks that are not public, from the widest to the narrowest. */
@@ -29,8 +30,8 @@ const RULES: readonly Rule[] = [
       : 'logins in addresses are not used: everybody on this host could read them',
   (from, to) => {
     if (from === undefined) return undefined
-    const narrowest = Math.max(...to.addresses.map(networkOf))
-    if (narrowest <= Math.min(...from.addresses.map(networkOf))) return undefined
+    const narrowest = Math.max(...networksOf(to))
+    if (narrowest <= Math.min(...networksOf(from))) return undefined
     const [what = ''] = NETWORKS[narrowest - 1] ?? []
     return `it redirects into ${what}, to ${to.url.host}; name that address itself if it is meant`
   },
@@ -53,6 +54,8 @@ const LISTS = NETWORKS.map(([, ranges]) => {
   }
   return list
 })
+
+const networksOf = ({ addresses }: Hop): number[] => (addresses.length === 0 ? [0] : addresses.map(networkOf))
 
 /** 0 for a public address. */
 const networkOf = (address: string): number =>

@@ -1,11 +1,14 @@
 /**
  * Requests a URL, and follows redirects. Every host name is looked up once, and the connection uses the addresses that
- * were checked, so a name that changes its address meanwhile cannot bypass the check.
+ * were checked, so a name that changes its address meanwhile cannot bypass the check. A proxy looks names up itself, and
+ * this host may be unable to: there the check covers addresses and `localhost`, and the proxy's own rules cover other names.
  */
 import { lookup } from 'node:dns/promises'
-import { get as getHttp, type IncomingHttpHeaders, type IncomingMessage } from 'node:http'
-import { get as getHttps } from 'node:https'
-import type { LookupFunction } from 'node:net'
+import type { IncomingHttpHeaders } from 'node:http'
+import { isIP, type LookupFunction } from 'node:net'
+import { webSettings } from '../../protocols/web/host-settings.ts'
+import { bareHost, proxyFor } from '../../protocols/web/proxies.ts'
+import { request } from '../../protocols/web/request.ts'
 import { type Hop, refusalOf } from './redirects.ts'
 
 const REDIRECTS_MAX = 10
@@ -27,15 +30,17 @@ type RequestTerms = {
   readonly refused: (why: string) => Error
 }
 
-/** @throws the error that `refused` makes; any other error comes from the network. */
+/** @throws the error that `refused` makes, or SettingError; any other error comes from the network. */
 export async function requestUrl(
   source: string,
   { headers, signal, refused }: RequestTerms,
 ): Promise<Answer> {
+  const settings = webSettings()
   let from: Hop | undefined
   let url = new URL(source)
   for (let hops = 0; hops <= REDIRECTS_MAX; hops++) {
-    const resolved = await lookup(url.hostname.replace(/^\[|\]$/g, ''), { all: true })
+    const isDirect = proxyFor(url, settings) === undefined
+    const resolved = isDirect || isAddress(url) ? await lookup(bareHost(url), { all: true }) : []
     const hop: Hop = { url, addresses: resolved.map(({ address }) => address) }
     const why = refusalOf(from, hop)
     if (why !== undefined) throw refused(why)
@@ -44,10 +49,7 @@ export async function requestUrl(
       if (all === true) done(null, resolved)
       else done(null, first?.address ?? '', first?.family)
     }
-    const answer = await new Promise<IncomingMessage>((resolve, reject) => {
-      const get = url.protocol === 'https:' ? getHttps : getHttp
-      get(url, { headers, signal, lookup: checkedLookup }, resolve).on('error', reject)
-    })
+    const answer = await request(url, { settings, headers, signal, lookup: checkedLookup })
     const { statusCode: status = 0, headers: answered } = answer
     if (!REDIRECTS.has(status) || answered.location === undefined)
       return { status, headers: answered, url, body: answer }
@@ -59,12 +61,5 @@ export async function requestUrl(
   throw refused(`it redirects more than ${REDIRECTS_MAX} times`)
 }
 
-/** Errors that a wrong clock of this host may cause. */
-const CLOCK_ERRORS = new Set(['CERT_NOT_YET_VALID', 'CERT_HAS_EXPIRED'])
-
-/** Describes a network error to the operator. */
-export function describeError(error: unknown): string {
-  const { code = '', message } = error as NodeJS.ErrnoException
-  const clock = CLOCK_ERRORS.has(code) ? `; the clock of this host shows ${new Date().toISOString()}` : ''
-  return message.slice(0, 300) + clock
-}
+/** Needs no name server. */
+const isAddress = (url: URL): boolean => isIP(bareHost(url)) !== 0 || url.hostname === 'localhost'

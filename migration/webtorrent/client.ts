@@ -23,6 +23,7 @@ const REPLACEMENTS: Readonly<Record<string, string>> = {
   'webrtc-polyfill': beside('absent'),
   'utp-native': beside('absent'),
   bencode: beside('bencode'),
+  'cross-fetch-ponyfill': beside('fetch'),
 }
 
 let loaded: Promise<ClientClass> | undefined

@@ -5,7 +5,7 @@ import { platformPackage } from './platform-packages.ts'
 import { type Arch, PROJECT, readJson } from './project.ts'
 
 /** Replaced by modules of migration/webtorrent/ before anything loads them. */
-const REPLACED = new Set(['webrtc-polyfill', 'utp-native', 'bencode'])
+const REPLACED = new Set(['webrtc-polyfill', 'utp-native', 'bencode', 'cross-fetch-ponyfill'])
 
 /** Everything else in a package is for its developers, TypeScript or other programs. */
 const LOADED = /\.([cm]?js|json|node)$/

@@ -148,8 +148,22 @@ async function importImage(session: Session): Promise<number> {
   if (path.startsWith('/')) return readByPeer(session, path, begin)
   if (/^nbd/i.test(path) && (await remoteOf(session.io)) !== undefined)
     usage('a peer at another machine reaches no NBD export of this one: copy it to a file, and import that')
-  return begin(path)
+  if (!/^https?:/i.test(path)) return begin(path)
+  return begin(path).catch((error: unknown) => {
+    if (lacksProxy(session, error))
+      session.note(
+        'the peer downloads, and the proxy of this shell does not count for it: set it in /etc/environment, or where `godwit up` runs',
+      )
+    throw error
+  })
 }
+
+/** Whether the peer could not connect without a proxy, while this command has one. */
+const lacksProxy = ({ io }: Session, error: unknown): boolean =>
+  Object.entries(io.env).some(([name, value]) => /^(https?|all)_proxy$/i.test(name) && value !== '') &&
+  error instanceof Error &&
+  /\b(getaddrinfo|connect) E[A-Z]|it says nothing/.test(error.message) &&
+  !error.message.includes('the proxy')
 
 async function exportImage(session: Session): Promise<number> {
   const typed = session.word('path')

@@ -1,7 +1,7 @@
 /** Where a web server may lead an import, and where not. */
 import test from 'ava'
 import { type Hop, refusalOf } from '../../../migration/gateway/redirects.ts'
-import { describeError } from '../../../migration/gateway/web-request.ts'
+import { describeError } from '../../../protocols/web/request.ts'
 
 const hop = (url: string, ...addresses: string[]): Hop => ({ url: new URL(url), addresses })
 const OUTSIDE = hop('https://images.example/disk.raw', '192.0.2.7', '2001:db8::7')

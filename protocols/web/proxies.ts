@@ -1,0 +1,87 @@
+/**
+ * Chooses the proxy for a URL by curl's rules. Node's own differ: it knows neither `all_proxy` nor SOCKS, takes no proxy without a
+ * scheme, and matches neither subdomains nor ranges in `no_proxy`. Unlike curl, this reads `HTTP_PROXY` in upper case, too.
+ */
+import { BlockList, isIP } from 'node:net'
+import type { WebSettings } from './host-settings.ts'
+
+const SCHEMES = ['http', 'https', 'socks4', 'socks4a', 'socks5', 'socks5h'] as const
+
+export type Proxy = {
+  /** The variable that names it. */
+  readonly variable: string
+  readonly scheme: (typeof SCHEMES)[number]
+  /** As in a URL: an IPv6 address has brackets. */
+  readonly hostname: string
+  readonly port: number
+  /** Empty without a login. */
+  readonly user: string
+  readonly password: string
+}
+
+/** A variable of the host is wrong. The message never has its value, which may hold a password. */
+export class SettingError extends Error {}
+
+/** Undefined: connect directly. @throws SettingError */
+export function proxyFor(url: URL, settings: WebSettings): Proxy | undefined {
+  const find = (...names: string[]): string | undefined =>
+    names.flatMap((name) => [name, name.toUpperCase()]).find((name) => (settings[name] ?? '').trim() !== '')
+  const variable = find(`${url.protocol.slice(0, -1)}_proxy`, 'all_proxy')
+  if (variable === undefined) return undefined
+  const exceptions = (settings[find('no_proxy') ?? ''] ?? '').toLowerCase().split(/[\s,]+/)
+  if (exceptions.some((exception) => matches(exception, url))) return undefined
+  return parseProxy(variable, (settings[variable] ?? '').trim())
+}
+
+export const describeProxy = ({ hostname, port, variable }: Proxy): string =>
+  `the proxy ${hostname}:${port} (${variable})`
+
+/** A name or an address as sockets take it. */
+export const bareHost = ({ hostname }: { readonly hostname: string }): string =>
+  hostname.replace(/^\[|\]$/g, '')
+
+/** A % that begins no escape stands for itself, as curl has it. */
+export const unescaped = (text: string): string =>
+  text.replaceAll(/(%[0-9a-f]{2})+/gi, (escapes) =>
+    Buffer.from(escapes.replaceAll('%', ''), 'hex').toString(),
+  )
+
+/** `*`, a domain with all its subdomains, an address, or a range. Each may have a port. */
+function matches(exception: string, url: URL): boolean {
+  if (exception === '*') return true
+  const [, hostname = exception, port] = /^(\[.*\]|[^:]*):(\d+)$/.exec(exception) ?? []
+  if (port !== undefined && port !== (url.port || (url.protocol === 'https:' ? '443' : '80'))) return false
+  const host = bareHost(url).replace(/\.$/, '')
+  if (isIP(host) !== 0) return isInRange(host, bareHost({ hostname }))
+  const domain = hostname.replace(/^\*?\./, '').replace(/\.$/, '')
+  return domain !== '' && (host === domain || host.endsWith(`.${domain}`))
+}
+
+function isInRange(address: string, range: string): boolean {
+  const [family, all] = isIP(address) === 6 ? (['ipv6', 128] as const) : (['ipv4', 32] as const)
+  const [first = '', bits = String(all)] = range.split('/')
+  if (isIP(first) !== isIP(address) || !/^\d+$/.test(bits) || Number(bits) > all) return false
+  const list = new BlockList()
+  list.addSubnet(first, Number(bits), family)
+  return list.check(address, family)
+}
+
+function parseProxy(variable: string, text: string): Proxy {
+  const [, written = 'http', rest = text] = /^([a-z0-9]+):\/\/(.*)$/is.exec(text) ?? []
+  const scheme = SCHEMES.find((each) => each === written.toLowerCase())
+  // Under a scheme that it does not know, URL keeps the ports 80 and 443.
+  const url = URL.parse(`proxy://${rest}`)
+  if (
+    scheme === undefined ||
+    url === null ||
+    url.hostname === '' ||
+    url.pathname.length > 1 ||
+    url.search + url.hash !== ''
+  )
+    throw new SettingError(
+      `${variable} must be [SCHEME://][USER:PASSWORD@]HOST[:PORT], with one of ${SCHEMES.join(', ')}; in a password write / # ? as %2F %23 %3F`,
+    )
+  const port = Number(url.port || (scheme === 'https' ? 443 : 1080))
+  const [user, password] = [unescaped(url.username), unescaped(url.password)]
+  return { variable, scheme, hostname: url.hostname, port, user, password }
+}

@@ -1,0 +1,133 @@
+/** Sends one HTTP request as curl on this host would: through its proxy, and with its CA certificates. All outgoing HTTP passes here. */
+import { lookup } from 'node:dns/promises'
+import { Agent, type IncomingMessage, request as plainRequest, type RequestOptions } from 'node:http'
+import { Agent as TlsAgent, request as tlsRequest } from 'node:https'
+import { isIP, type LookupFunction, type Socket } from 'node:net'
+import { connect as connectTls } from 'node:tls'
+import { trustHostCertificates } from './certificates.ts'
+import type { WebSettings } from './host-settings.ts'
+import { bareHost, describeProxy, type Proxy, proxyFor, SettingError } from './proxies.ts'
+
+export type WebRequest = {
+  readonly settings: WebSettings
+  readonly headers: Readonly<Record<string, string>>
+  /** With a body it is a POST. */
+  readonly body?: string
+  /** Aborts the request and the rest of the answer. */
+  readonly signal: AbortSignal
+  /** For a connection without a proxy. */
+  readonly lookup?: LookupFunction
+}
+
+/** Node does not close a connection to a proxy that never answers, also after an abort. */
+const TUNNEL_MS = 30_000
+
+/**
+ * Follows no redirect.
+ *
+ * @throws SettingError, or an error of the network. Its message names the proxy, and never a password or the path of the URL.
+ */
+export async function request(url: URL, terms: WebRequest): Promise<IncomingMessage> {
+  const { settings, signal } = terms
+  const proxy = proxyFor(url, settings)
+  if (url.protocol === 'https:' || proxy?.scheme === 'https') trustHostCertificates(settings)
+  try {
+    const answer = await untilAborted(signal, send(url, terms, proxy))
+    if (proxy === undefined || answer.statusCode !== 407) return answer
+    answer.destroy()
+    throw Object.assign(new Error('a login is required'), { statusCode: 407 })
+  } catch (error) {
+    throw proxy === undefined ? withReason(error) : proxyError(proxy, withReason(error))
+  }
+}
+
+async function send(url: URL, terms: WebRequest, proxy: Proxy | undefined): Promise<IncomingMessage> {
+  const { body, headers, signal } = terms
+  const path = proxy === undefined ? { agent: false, lookup: terms.lookup } : await through(proxy, url)
+  const options = { method: body === undefined ? 'GET' : 'POST', headers, signal, ...path }
+  return new Promise((resolve, reject) => {
+    const open = url.protocol === 'https:' ? tlsRequest : plainRequest
+    open(url, options, resolve).on('error', reject).end(body)
+  })
+}
+
+async function through(proxy: Proxy, url: URL): Promise<RequestOptions> {
+  const { hostname, password, port, scheme, user } = proxy
+  const isTls = url.protocol === 'https:'
+  if (scheme === 'http' || scheme === 'https') {
+    const login = user + password === '' ? '' : `${encodeURIComponent(user)}:${encodeURIComponent(password)}@`
+    const address = `${scheme}://${login}${hostname}:${port}`
+    const proxyEnv = { http_proxy: address, https_proxy: address }
+    return isTls
+      ? { agent: new TlsAgent({ proxyEnv }), timeout: TUNNEL_MS }
+      : { agent: new Agent({ proxyEnv }) }
+  }
+  const host = bareHost(url)
+  const defaultPort = isTls ? 443 : 80
+  const socket = await socksTunnel(proxy, host, Number(url.port || defaultPort))
+  const name = isIP(host) === 0 ? { servername: host } : {}
+  return { defaultPort, createConnection: () => (isTls ? connectTls({ socket, host, ...name }) : socket) }
+}
+
+/** With socks4a and socks5h the proxy resolves the name. */
+async function socksTunnel(proxy: Proxy, name: string, port: number): Promise<Socket> {
+  const { SocksClient } = await import('socks')
+  const type = proxy.scheme.startsWith('socks4') ? 4 : 5
+  const host = /[ah]$/.test(proxy.scheme) ? name : (await lookup(name, type === 4 ? 4 : 0)).address
+  const { socket } = await SocksClient.createConnection({
+    command: 'connect',
+    destination: { host, port },
+    proxy: { host: bareHost(proxy), port: proxy.port, type, userId: proxy.user, password: proxy.password },
+    timeout: TUNNEL_MS,
+  })
+  return socket
+}
+
+/** A request ignores its signal while it waits for a tunnel. */
+function untilAborted<T>(signal: AbortSignal, work: Promise<T>): Promise<T> {
+  return new Promise((resolve, reject) => {
+    const abort = (): void => reject(signal.reason)
+    if (signal.aborted) abort()
+    signal.addEventListener('abort', abort, { once: true })
+    void work.then(resolve, reject).finally(() => signal.removeEventListener('abort', abort))
+  })
+}
+
+type NetworkError = Error & { readonly code?: unknown; readonly statusCode?: number }
+
+/** The error for a name whose addresses all fail has no message of its own. */
+const withReason = (error: unknown): NetworkError =>
+  error instanceof AggregateError ? (error.errors[0] as Error) : (error as Error)
+
+/** A new error, because those of the libraries carry the login. */
+function proxyError(proxy: Proxy, { code, message, statusCode }: NetworkError): Error {
+  const name = describeProxy(proxy)
+  if (statusCode === 407 || /authentication/i.test(message))
+    return new SettingError(`${name} ${proxy.user === '' ? 'asks for a login' : 'refuses the login'}`)
+  if (statusCode !== undefined) return new Error(`${name} answers ${statusCode}`)
+  return Object.assign(new Error(`through ${name}: ${message.replaceAll(/\/\/\S*@/g, '//')}`), { code })
+}
+
+/** What an operator can do about an error of TLS, by its code or message. */
+const ADVICE: readonly [words: RegExp, advice: () => string][] = [
+  [
+    /CERT_(NOT_YET_VALID|HAS_EXPIRED)|certificate (is not yet valid|has expired)/,
+    () => `the clock of this host shows ${new Date().toISOString()}`,
+  ],
+  [
+    /unable to (verify the first|get (local )?issuer) certificate|self.signed certificate/,
+    () => "add its CA to this host's certificates, and restart the peer",
+  ],
+]
+
+/** Describes a network error to the operator. */
+export function describeError(error: unknown): string {
+  const { code, message } = error as NetworkError
+  const advice = ADVICE.find(([words]) => words.test(`${String(code)} ${message}`))?.[1]()
+  // Node's own advice is about its flags.
+  const text = message
+    .replace(/; if the root CA.*/, '')
+    .trim()
+    .slice(0, 300)
+  return advice === undefined ? text : `${text}; ${advice}`
+}
