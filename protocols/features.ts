@@ -66,6 +66,7 @@ export const SITE_REMOVALS = 17
 export const OPERATORS = 18
 export const COMPACT_DIGESTS = 19
 export const MACHINE_LAYOUT_THREE = 20
+export const REPEATED_JOINS = 21
 
 /** docs/PROTOCOLS.md is printed from this table. */
 export const FEATURES: readonly Feature[] = [
@@ -194,6 +195,12 @@ export const FEATURES: readonly Feature[] = [
     name: 'machine layout 3 for new VMs',
     gates: 'layout 3 and a CPU level as what a new VM gets when its spec names neither',
     until: 'such a VM gets layout 2 and `qemu64`, with which it can move to the older peers of other sites',
+  },
+  {
+    level: REPEATED_JOINS,
+    name: 'repeated joins',
+    gates: 'field `repeats` of `admit`, `founds` of tokens in the state of the mesh group',
+    until: 'a join whose answer was lost is repeated with the same token, or after `godwit peer remove`',
   },
 ]
 

@@ -4,18 +4,13 @@
  */
 import type { Node } from '../node/node.ts'
 import { FEATURE_LEVEL } from '../protocols/features.ts'
-import {
-  firstMembers,
-  foundAlone,
-  foundingOps,
-  groupsFounded,
-  MESH_GROUP,
-  siteGroupOf,
-} from '../node/state/genesis.ts'
+import { firstMembers, foundAlone, foundingOps, MESH_GROUP, siteGroupOf } from '../node/state/genesis.ts'
 import type { Failure } from '../protocols/errors.ts'
 import { newSiteId, newUlid } from '../protocols/ids.ts'
 import { votersOf } from '../protocols/raft/configuration.ts'
 import { peerOf } from '../protocols/raft/member.ts'
+import { initialLogs } from '../node/data-folder/initial-logs.ts'
+import { type JoinAttempts, mayHaveAdmitted, withAttempt } from '../node/data-folder/join-attempts.ts'
 import { decodeToken } from '../protocols/join/token.ts'
 import type { Outcome } from '../protocols/outcome.ts'
 import type { Identity } from '../storage/records.ts'
@@ -131,7 +126,7 @@ export class Cluster {
     const joined = (): void => {
       this.formed++
       if (this.formed === this.founders.length)
-        others.forEach((host, index) => this.world.after(20 * index, () => this.#join(host, first, joined)))
+        others.forEach((host, index) => this.world.after(20 * index, () => this.join(host, first, joined)))
       if (this.formed === this.hosts.length) done()
     }
     for (const host of this.founders) {
@@ -197,8 +192,10 @@ export class Cluster {
     node.ask(method, params, done as (outcome: Outcome<unknown>) => void)
   }
 
-  #join(host: SimHost, by: SimHost, done: () => void): void {
-    const again = (): void => void this.world.after(AGAIN_MS, () => this.#join(host, by, done))
+  /** `token create` at `by` and `join` at `host`, with a new token each time until it succeeds; then `up`. */
+  join(host: SimHost, by: SimHost, done: () => void, attempts: JoinAttempts = { unanswered: [] }): void {
+    const again = (now = attempts): void =>
+      void this.world.after(AGAIN_MS, () => this.join(host, by, done, now))
     this.ask<{ token: string }>(by, 'token.create', { site: '', expiryMs: 600_000 }, (made) => {
       if (!made.ok) return again()
       const token = decodeToken(made.value.token)
@@ -206,11 +203,12 @@ export class Cluster {
       const { id, secret } = token.value
       const { name, site } = host.terms
       const { door, transport } = host.plug()
-      const terms = { version: 1 as const, level: FEATURE_LEVEL }
+      const terms = { version: 1 as const, level: FEATURE_LEVEL, unanswered: attempts.unanswered }
       const hello = { tokenId: id, secret, name, site, addresses: transport.addresses(), ...terms }
       door.knock(by.terms.id, hello, KNOCK_MS, (welcome) => {
-        if (!welcome.ok) return again()
+        if (!welcome.ok) return again(mayHaveAdmitted(welcome.failure) ? withAttempt(attempts, id) : attempts)
         const { meshId, siteId, founder, peers } = welcome.value
+        const known = host.identity
         host.identity = {
           format: 1,
           mesh: meshId,
@@ -220,11 +218,17 @@ export class Cluster {
           siteName: site,
           founds: false,
         }
-        host.remember(
-          knownPeers(peers),
-          foundAlone(groupsFounded(host.identity, founder), host.terms.id, this.#random),
-        )
-        host.start(done)
+        const around = { foundsSite: founder, dice: this.#random, wallMs: this.world.clock().wallMs() }
+        const logs = initialLogs(host.store, known, host.identity, around)
+        if (known === undefined) {
+          host.remember(knownPeers(peers), logs)
+          return host.start(done)
+        }
+        // A host that was removed keeps its grants.
+        host.store.write(logs, true, () => {
+          host.store = host.store.reopen()
+          host.start(done)
+        })
       })
     })
   }

@@ -7,7 +7,7 @@ import assert from 'node:assert/strict'
 export const KEYSPACE = {
   meta: {
     prefix: 'meta/',
-    what: 'format version, mesh, site, identity and binding of the data folder',
+    what: 'format version, mesh, site, identity and binding of the data folder; its attempts to join',
   },
   raftMember: {
     prefix: 'raft/member/',

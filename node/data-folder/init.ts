@@ -6,14 +6,13 @@ import { decodeToken } from '../../protocols/join/token.ts'
 import { newPrivateKey, peerIdOf } from '../../protocols/libp2p/identity.ts'
 import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
 import { key } from '../../storage/keyspace.ts'
-import { recoverOwner } from '../../storage/raft-log.ts'
-import { quarantineOps } from '../../storage/raft-salvage.ts'
-import { type Identity, knownPeer, notLeftOp } from '../../storage/records.ts'
+import { type Identity, knownPeer } from '../../storage/records.ts'
 import type { Op, Store } from '../../storage/store.ts'
 import type { Config } from '../config/config.ts'
-import { foundAlone, groupsFounded, MESH_GROUP, siteGroupOf } from '../state/genesis.ts'
 import { FORMAT, openFolder, privateKeyOf, writeIdentity } from './open.ts'
+import { attemptsIn, attemptsOp, mayHaveAdmitted, withAttempt } from './join-attempts.ts'
 import { dice } from './dice.ts'
+import { initialLogs } from './initial-logs.ts'
 
 export type Joined = { readonly mesh: string; readonly peer: string; readonly site: string }
 /** `sitesBefore`: those that the mesh had, if the join created another one. */
@@ -53,7 +52,7 @@ export async function initialise(
 /**
  * Joins the mesh that issued the token. Ends once the mesh has committed the admission. A peer that was removed from
  * that mesh can join again with its old data folder: it keeps its key, grants and disks, and is a new member of its
- * groups.
+ * groups. It can be repeated, with any valid token after a lost answer, and with the same one after success, which changes nothing.
  */
 export async function joinMesh(
   config: Config,
@@ -63,36 +62,50 @@ export async function joinMesh(
   if (!decoded.ok) return decoded
   const token = decoded.value
   let sitesBefore: string[] | undefined
-  const joined = await withFolder(config, { mesh: token.mesh, site }, async (peer, privateKey, known) => {
-    const hello = {
-      tokenId: token.id,
-      secret: token.secret,
-      name,
-      site,
-      addresses: addressesOf(config, peer),
-      version: 1 as const,
-      level: FEATURE_LEVEL,
-      ...(asksAboutSite && { asksAboutSite }),
-    }
-    // Imported here, because `init` needs no network: without these packages it takes half the time.
-    const { requestJoin } = await import('../../protocols/libp2p/join-door.ts')
-    const welcome = await requestJoin({ token, privateKey, hello, timeoutMs: JOIN_MS })
-    if (!welcome.ok) return failed(explainExpired(welcome.failure, token.expiresMs))
-    const { meshId, siteId, founder, peers } = welcome.value
-    const identity: Identity = {
-      format: FORMAT,
-      mesh: meshId,
-      peer,
-      peerName: name,
-      site: siteId,
-      siteName: site,
-      founds: false,
-    }
-    // The only peer of a site that joins again is its founder, too.
-    if (founder && known?.site !== siteId)
-      sitesBefore = [...new Set(peers.map((each) => each.site))].filter((each) => each !== site).toSorted()
-    return ok({ identity, foundsSite: founder, peers })
-  })
+  const joined = await withFolder(
+    config,
+    { mesh: token.mesh, site },
+    async (peer, privateKey, known, store) => {
+      const before = attemptsIn(store)
+      const isDone = known !== undefined && before.joinedWith === token.id
+      const noted = await write(store, isDone ? [] : [attemptsOp(withAttempt(before, token.id))])
+      if (!noted.ok) return noted
+      const hello = {
+        tokenId: token.id,
+        secret: token.secret,
+        name,
+        site,
+        addresses: addressesOf(config, peer),
+        version: 1 as const,
+        level: FEATURE_LEVEL,
+        ...(asksAboutSite && { asksAboutSite }),
+        ...(before.unanswered.length > 0 && { unanswered: before.unanswered }),
+      }
+      // Imported here, because `init` needs no network: without these packages it takes half the time.
+      const { requestJoin } = await import('../../protocols/libp2p/join-door.ts')
+      const welcome = await requestJoin({ token, privateKey, hello, timeoutMs: JOIN_MS })
+      if (!welcome.ok) {
+        if (!mayHaveAdmitted(welcome.failure)) await write(store, [attemptsOp(before)])
+        return failed(explainExpired(welcome.failure, token.expiresMs))
+      }
+      // The peer may have run since, and its logs must stay.
+      if (isDone) return ok({ identity: known, peers: [] })
+      const { meshId, siteId, founder, peers } = welcome.value
+      const identity: Identity = {
+        format: FORMAT,
+        mesh: meshId,
+        peer,
+        peerName: name,
+        site: siteId,
+        siteName: site,
+        founds: false,
+      }
+      // The only peer of a site that joins again is its founder, too.
+      if (founder && known?.site !== siteId)
+        sitesBefore = [...new Set(peers.map((each) => each.site))].filter((each) => each !== site).toSorted()
+      return ok({ identity, foundsSite: founder, peers, token: token.id })
+    },
+  )
   return joined.ok && sitesBefore !== undefined ? ok({ ...joined.value, sitesBefore }) : joined
 }
 
@@ -110,7 +123,10 @@ function explainExpired(failure: Failure, expiresMs: number): Failure {
 
 type Membership = {
   identity: Identity
-  foundsSite: boolean
+  /** Absent: the folder has its logs already. */
+  foundsSite?: boolean
+  /** Id of the token that has admitted it. */
+  token?: string
   peers: readonly { id: string; addresses: readonly string[] }[]
 }
 
@@ -120,7 +136,12 @@ type Membership = {
 async function withFolder(
   config: Config,
   again: { readonly mesh: string; readonly site: string } | undefined,
-  make: (peer: string, privateKey: Uint8Array, known: Identity | undefined) => Promise<Outcome<Membership>>,
+  make: (
+    peer: string,
+    privateKey: Uint8Array,
+    known: Identity | undefined,
+    store: Store,
+  ) => Promise<Outcome<Membership>>,
 ): Promise<Outcome<Joined>> {
   const opened = await openFolder(config.dataDir)
   if (!opened.ok) return opened
@@ -133,44 +154,36 @@ async function withFolder(
       return failed<Joined>({ code: 'USAGE', why, next: `godwit join --site ${known.siteName}` })
     }
     const privateKey = privateKeyOf(config.dataDir, newPrivateKey)
-    const made = await make(peerIdOf(privateKey), privateKey, known)
+    const made = await make(peerIdOf(privateKey), privateKey, known, store)
     if (!made.ok) return made
-    const { identity, foundsSite, peers } = made.value
+    const { identity, foundsSite, peers, token } = made.value
     const records = peers.map(({ id, addresses }) => ({
       kind: 'put' as const,
       key: key('peer', id),
       value: knownPeer.encode({ id, addresses: [...addresses] }),
     }))
-    const ops = [...records, ...initialLogs(store, known, identity, foundsSite)]
-    const written = await new Promise<Outcome<void>>((resolve) => store.write(ops, true, resolve))
-    if (!written.ok) return written
-    const bound = await writeIdentity(store, identity)
-    return bound.ok ? ok({ mesh: identity.mesh, peer: identity.peerName, site: identity.siteName }) : bound
+    const logs =
+      foundsSite === undefined
+        ? []
+        : initialLogs(store, known, identity, { foundsSite, dice, wallMs: Date.now() })
+    const steps = [
+      () => write(store, [...records, ...logs]),
+      () => writeIdentity(store, identity),
+      // Last, so that a crash before it leaves a join that can be repeated.
+      () => write(store, token === undefined ? [] : [attemptsOp({ unanswered: [], joinedWith: token })]),
+    ]
+    for (const step of steps) {
+      const written = await step()
+      if (!written.ok) return written
+    }
+    return ok({ mesh: identity.mesh, peer: identity.peerName, site: identity.siteName })
   } finally {
     await store.close()
   }
 }
 
-/** The logs of a new peer. A peer that joins again as the only one of its site keeps the log of that site's group. */
-function initialLogs(
-  store: Pick<Store, 'recovered'>,
-  known: Identity | undefined,
-  identity: Identity,
-  foundsSite: boolean,
-): Op[] {
-  const found = (founds: boolean): Op[] => foundAlone(groupsFounded(identity, founds), identity.peer, dice)
-  if (known === undefined) return found(foundsSite)
-  const site = siteGroupOf(known)
-  const keepsSite = foundsSite && known.site === identity.site && recoverOwner(store, site) !== undefined
-  const quarantine = (group: string): Op[] =>
-    quarantineOps(store, group, { atMs: Date.now(), why: 'this peer joined again', member: '' })
-  return [
-    ...quarantine(MESH_GROUP),
-    ...(keepsSite ? [] : quarantine(site)),
-    ...found(foundsSite && !keepsSite),
-    notLeftOp,
-  ]
-}
+const write = (store: Store, ops: readonly Op[]): Promise<Outcome<void>> =>
+  new Promise((resolve) => store.write(ops, true, resolve))
 
 /**
  * Addresses for other peers: the configured ones, else the listen addresses, except those that stand for any interface.

@@ -3,7 +3,7 @@
  * hash, and admits one peer for it. The issuer's door stays open until its last token expires, also for tokens that were used or revoked: the
  * peer learns why it is refused, and one whose answer was lost gets it again.
  */
-import { ENDED_TOKENS, FIRST_RELEASE_LEVEL } from '../../protocols/features.ts'
+import { ENDED_TOKENS, FIRST_RELEASE_LEVEL, REPEATED_JOINS } from '../../protocols/features.ts'
 import type { PeerId } from '../../protocols/ids.ts'
 import { newSiteId, newUlid } from '../../protocols/ids.ts'
 import type { JoinHello, JoinWelcome } from '../../protocols/join/messages.ts'
@@ -119,7 +119,13 @@ const admit =
     const known = hello.level ?? FIRST_RELEASE_LEVEL
     // It could not apply the mesh's log.
     if (level > known) return reply(failed({ code: 'FEATURE_UNKNOWN', level, known }))
-    const doubt = doubtsSite(agreement.mesh.state, hello, ports.secrets.hash(hello.secret))
+    const { state } = agreement.mesh
+    // The newest: the peer may have been removed since an older one.
+    const repeats = hello.unanswered?.findLast((id) => state.tokens[id]?.usedBy === from)
+    const isRepeated = repeats !== undefined || state.tokens[hello.tokenId]?.usedBy === from
+    const doubt =
+      (isRepeated ? otherNames(state, from, hello) : undefined) ??
+      doubtsSite(state, hello, ports.secrets.hash(hello.secret))
     if (doubt !== undefined) return reply(failed(doubt))
     const command = {
       kind: 'admit' as const,
@@ -131,6 +137,7 @@ const admit =
       siteName: hello.site,
       newSite: newSiteId(ports.dice),
       addresses: hello.addresses,
+      ...(repeats !== undefined && level >= REPEATED_JOINS && { repeats }),
     }
     agreement.proposeMesh(command, (outcome) => {
       if (!outcome.ok) return reply(outcome)
@@ -151,6 +158,18 @@ const admit =
       )
     })
   }
+
+/** A repeated join gets the first admission. With other names the data folder would contradict the mesh. */
+function otherNames({ peers, sites }: MeshState, from: PeerId, hello: JoinHello): Failure | undefined {
+  const known = peers[from]
+  const site = sites[known?.site ?? '']?.name
+  if (known === undefined || (known.name === hello.name && site === hello.site)) return undefined
+  return {
+    code: 'USAGE',
+    why: `an earlier join has admitted this peer as ${site}/${known.name}`,
+    next: `godwit join --site ${site} --name ${known.name}; or first, on another peer: godwit peer remove ${site}/${known.name} --force`,
+  }
+}
 
 /** Sites that SITE_NEW names. */
 const SITES_NAMED_MAX = 32

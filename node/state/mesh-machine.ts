@@ -5,7 +5,7 @@
  */
 import { compareEpochs, compareHomes, nextHome } from '../../protocols/epoch.ts'
 import type { Failure } from '../../protocols/errors.ts'
-import { FEATURE_LEVEL, MOVES_ACROSS_RECOVERIES } from '../../protocols/features.ts'
+import { FEATURE_LEVEL, MOVES_ACROSS_RECOVERIES, REPEATED_JOINS } from '../../protocols/features.ts'
 import type { PeerId, VmId } from '../../protocols/ids.ts'
 import { PEERS_MAX, REMOVED_MAX, SITES_MAX, TOKENS_MAX } from '../../protocols/limits.ts'
 import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
@@ -83,7 +83,7 @@ function apply(state: MeshState, command: MeshCommand, level: number): Outcome<A
       return ok(undefined)
     }
     case 'admit':
-      return admit(state, command)
+      return admit(state, command, level)
     case 'peer-update': {
       const peer = state.peers[command.peer]
       if (peer === undefined) return failed({ code: 'NOT_ADMITTED', peer: command.peer })
@@ -251,7 +251,11 @@ function forgetEnded(tokens: MeshState['tokens'], nowMs: number, room: number): 
   for (const { id } of ended.slice(0, Math.max(0, all.length - room))) delete tokens[id]
 }
 
-function admit(state: MeshState, command: MeshCommand & { kind: 'admit' }): Outcome<Admission> {
+function admit(
+  state: MeshState,
+  command: MeshCommand & { kind: 'admit' },
+  level: number,
+): Outcome<Admission> {
   const { peer, peerName, siteName } = command
   const token = state.tokens[command.tokenId]
   const refuse = (why: 'unknown' | 'used' | 'expired' | 'revoked' | 'site'): Outcome<Admission> =>
@@ -259,12 +263,20 @@ function admit(state: MeshState, command: MeshCommand & { kind: 'admit' }): Outc
 
   if (token === undefined || token.secretHash !== command.secretHash || token.operator === true)
     return refuse('unknown')
-  // The peer asks again because it has lost the answer.
+  // The peer asks again because it has lost the answer: with the same token, or with another one.
   const known = state.peers[peer]
-  if (token.state === 'used' && token.usedBy === peer && known !== undefined) {
-    return ok({ site: known.site, founder: isAlone(state, known), mesh: state.mesh })
-  }
+  const earlier = state.tokens[command.repeats ?? '']
+  const founds = earlier?.usedBy === peer && earlier.founds === true
+  const again = (self: NonNullable<typeof known>): Outcome<Admission> =>
+    ok({ site: self.site, founder: founds || isAlone(state, self), mesh: state.mesh })
+  if (token.state === 'used' && token.usedBy === peer && known !== undefined) return again(known)
   if (token.state !== 'open') return refuse(token.state)
+  if (known !== undefined && earlier?.usedBy === peer) {
+    if (command.nowMs > token.expiresMs) return refuse('expired')
+    if (token.siteName !== '' && token.siteName !== state.sites[known.site]?.name) return refuse('site')
+    Object.assign(token, { state: 'used', usedBy: peer }, founds && { founds })
+    return again(known)
+  }
   // Joining again would quarantine its log of this mesh, which may be the only one.
   if (known !== undefined) {
     return failed({
@@ -312,7 +324,9 @@ function admit(state: MeshState, command: MeshCommand & { kind: 'admit' }): Outc
   if (state.removed !== undefined) delete state.removed[peer]
   const admitted = { id: peer, name: peerName, site: siteOfPeer, addresses: command.addresses }
   state.peers = including(state.peers, admitted)
-  return ok({ site: siteOfPeer, founder: isAlone(state, admitted), mesh: state.mesh })
+  const founder = isAlone(state, admitted)
+  if (founder && level >= REPEATED_JOINS) token.founds = true
+  return ok({ site: siteOfPeer, founder, mesh: state.mesh })
 }
 
 /** The only peer of a site has the log of its group, or founds the group. */

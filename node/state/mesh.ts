@@ -13,6 +13,7 @@ import {
   FORCED_CANCELS,
   MOVES_ACROSS_RECOVERIES,
   OPERATORS,
+  REPEATED_JOINS,
   REMOVED_TOKENS,
   REMOVERS,
   SITE_GENERATIONS,
@@ -112,6 +113,8 @@ const commandShape = tagged({
     siteName: name,
     newSite: siteId,
     addresses,
+    /** The token of an earlier admission of this peer, whose answer it never got. */
+    repeats: since(REPEATED_JOINS, optional(ulid)),
   }),
   'peer-update': record({ peer: peerId, addresses }),
   /** A draining peer gets no votes and no VMs, and its votes go to other peers. */
@@ -224,6 +227,8 @@ const stateShape = record({
       issuer: peerId,
       state: oneOf('open', 'used', 'revoked'),
       usedBy: text(64, 0),
+      /** The peer that used it was the only one of its site, so the others wait for it to found the site's group. */
+      founds: since(REPEATED_JOINS, optional(boolean)),
       operator: since(OPERATORS, optional(boolean)),
     }),
     TOKENS_MAX,

@@ -14,6 +14,8 @@ const HELLO_BYTES_MAX = 8 * 1024
 /** Addresses of one peer; a host with more publishes the first ones. */
 export const ADDRESSES_MAX = 8
 export const SECRET_BYTES = 32
+/** Joins in a row whose answers were lost: 1 KB of a hello. */
+export const UNANSWERED_MAX = 32
 
 /** A multiaddr. The libp2p adapter checks whether it can be dialled. */
 export const address = text(256)
@@ -36,6 +38,8 @@ const hello = record({
    * first release ignores it, and admits.
    */
   asksAboutSite: optional(boolean),
+  /** Ids of the tokens with which it has asked before, and got no answer. */
+  unanswered: optional(list(ulid, UNANSWERED_MAX)),
 })
 
 const welcome = record({

@@ -1,5 +1,5 @@
 /** `init` and `join`: make the data folder of a new peer, and keep its options for `up`. */
-import { GodwitError } from '../../../protocols/errors.ts'
+import { describeFailure, type Failure, GodwitError } from '../../../protocols/errors.ts'
 import type { Token } from '../../../protocols/join/token.ts'
 import type { Read } from '../../config/config.ts'
 import type { Flags } from '../../config/config-keys.ts'
@@ -60,7 +60,7 @@ export const JOIN: Command = {
   summary: 'Join a mesh with this peer',
   about:
     'Reads the join token from standard input, --token-file or GODWIT_TOKEN. It is not an argument, because all users of a ' +
-    `host can read those. Prepares the data folder and exits; \`godwit up\` runs the peer. ${KEEPS}`,
+    `host can read those. Prepares the data folder and exits; \`godwit up\` runs the peer. After a lost answer, repeat it. ${KEEPS}`,
   options: [
     {
       flags: '--site <name>',
@@ -111,6 +111,7 @@ async function join(
     ...options,
     asksAboutSite: isAtTerminal(session) && token.site === undefined,
   })
+  if (!first.ok) advise(session, first.failure, `${site}/${config.name}`)
   if (first.ok || first.failure.code !== 'SITE_NEW') return valueOf(first)
   const { sites } = first.failure
   if (!(await isYes(session, `The mesh has no site named ${site}, only ${sites.join(', ')}. Create it?`))) {
@@ -119,6 +120,19 @@ async function join(
   }
   const { sitesBefore: _, ...joined } = valueOf(await joinMesh(config, options))
   return joined
+}
+
+/** What the failure alone does not tell an operator who joins. */
+function advise(session: Session, failure: Failure, name: string): void {
+  if (
+    failure.code === 'OUTCOME_UNKNOWN' ||
+    (failure.code === 'PEER_UNREACHABLE' && failure.tried === undefined)
+  )
+    session.note('the mesh may have admitted this peer: repeat the command, with this token or a new one')
+  else if (failure.code === 'ILLEGAL_STATE' && describeFailure(failure).includes('joined again'))
+    session.note(
+      `if its join was completed: godwit up. Otherwise first, on another peer: godwit peer remove ${name} --force`,
+    )
 }
 
 function siteFor(token: Token, typed: string | undefined): string {

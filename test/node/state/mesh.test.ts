@@ -255,3 +255,24 @@ test('tokens that have ended give way: revoked ones, then those that expired, th
   t.deepEqual(gone, [4, 7, 9, 3].map(ulid))
   t.like(applyMesh(state, more), { failure: { retryAfterMs: 88_000 } }, 'when the first expires')
 })
+
+test('a peer whose answer was lost gets it for a new token, and still founds its site', (t) => {
+  const state = emptyMesh()
+  for (const command of [...twoSites, token(11), admit(11, cora), token(12), token(13, 'valley'), token(14)])
+    applyMesh(state, command)
+  const answer = (command: MeshCommand): unknown => {
+    const outcome = applyMesh(state, command)
+    return outcome.ok ? outcome.value?.founder : outcome.failure.code
+  }
+  // A member, and a peer that names the token of another one.
+  t.is(answer(admit(12, bob)), 'ILLEGAL_STATE')
+  t.is(answer(admit(12, bob, { repeats: ulid(11) })), 'ILLEGAL_STATE')
+  t.is(answer(admit(12, bob, { repeats: ulid(10), nowMs: 1_001 })), 'TOKEN_REFUSED')
+  t.is(answer(admit(13, bob, { repeats: ulid(10) })), 'TOKEN_REFUSED')
+  // Cora came second, and waits for the group that Bob founds.
+  t.is(answer(admit(10, bob, { repeats: ulid(10) })), true)
+  t.is(answer(admit(12, bob, { repeats: ulid(10) })), true)
+  t.is(answer(admit(12, bob, { repeats: ulid(12) })), true)
+  t.is(answer(admit(14, cora, { repeats: ulid(11) })), false)
+  t.is(answer(admit(12, cora)), 'TOKEN_REFUSED')
+})
