@@ -33,9 +33,7 @@ import { type Identity, knownPeer, leftMesh } from '../storage/records.ts'
 import { checkStore } from './data-folder/binding-check.ts'
 import { type NetworkPorts, isolatedPorts } from './data-folder/isolated-ports.ts'
 import { openMark } from './data-folder/outside-mark.ts'
-import { command } from './alerts/command.ts'
-import type { AlertTarget } from './alerts/target.ts'
-import { webhook } from './alerts/webhook.ts'
+import { targetsOf } from './alerts/targets.ts'
 import type { Config } from './config/config.ts'
 import type { Ports } from './ports.ts'
 import { nextBoot, openFolder, privateKeyOf } from './data-folder/open.ts'
@@ -115,7 +113,7 @@ async function openAll(
   const clock = systemClock(log)
   const events = eventLog({ clock, journal, log })
   const note = (text: string): void => events.record('host-note', { peer: identity.peerName, text })
-  const alertTargets = targetsOf(config)
+  const alertTargets = targetsOf(config.alerts)
   const history = await historyIn(folder('history'), note)
   if (history !== undefined) closers.push(() => history.close())
   // A crash may have left files there.
@@ -189,11 +187,6 @@ async function openAll(
     secrets,
   }
 }
-
-const targetsOf = ({ alerts }: Config): AlertTarget[] => [
-  ...(alerts.webhook === 'off' ? [] : [webhook(alerts.webhook)]),
-  ...(alerts.command.length === 0 ? [] : [command(alerts.command)]),
-]
 
 /** A peer runs without its history, too. */
 async function historyIn(folder: string, note: (text: string) => void): Promise<LevelHistory | undefined> {

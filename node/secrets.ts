@@ -1,8 +1,8 @@
 /** Redacts secrets by the names of their fields: one rule for logs and for `config show`. */
 
-/** `key` alone, or a name that ends in one of these: `joinToken`, `tls.privateKey`, `DB_PASSWORD`. */
+/** `key` alone, or a name that ends in one of these: `joinToken`, `tls.privateKey`, `DB_PASSWORD`. The URLs of alert targets are secrets, too. */
 const SECRET =
-  /^key$|(token|secret|password|passwd|passphrase|credentials?|webhook|(private|api|access)[_-]?key|user-?data)$/i
+  /^key$|(^|\.)(slack|discord|ntfy|gotify|mailServer)$|(token|secret|password|passwd|passphrase|credentials?|webhook|(private|api|access)[_-]?key|user-?data)$/i
 
 /** Bounds the recursion, also for values that contain themselves. */
 const DEPTH_MAX = 16
@@ -29,4 +29,5 @@ const isSecret = (name: string, value: unknown): boolean =>
   SECRET.test(name) &&
   (typeof value === 'string' || typeof value === 'object') &&
   value !== null &&
-  value !== ''
+  value !== '' &&
+  value !== 'off'

@@ -144,6 +144,8 @@ export const COMMANDS: Partial<Record<Method, Command>> = {
     weight: 1,
     type: (desk) => ({ params: { group: pickGroup(desk), path: 'group.snap' } }),
   },
+  // Simulated peers have no target for alerts.
+  'alert.test': { weight: 0, type: always({}) },
   'token.create': { weight: 1, type: always({}) },
   'token.revoke': {
     weight: 1,

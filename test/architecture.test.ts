@@ -20,6 +20,8 @@ const OWNERS: readonly [name: string, files: RegExp][] = [
   ['level', /^storage\/level\//],
   ['hypercore', /^(test\/)?storage\/hypercore\//],
   ['webtorrent', /^(migration\/webtorrent|test\/bench)\//],
+  ['socks', /^protocols\/web\//],
+  ['nodemailer', /^node\/alerts\/mail\.ts$/],
   ['commander', /^(node\/cli\/|simulator\/(cli|nightly\/main)\.ts$)/],
   ['cli-table3', /^node\/cli\//],
   ['hono', /^node\/status\//],
@@ -34,7 +36,7 @@ const OWNERS: readonly [name: string, files: RegExp][] = [
 
 /** Folders named after what they speak to: a package, a file system, a program, a person, a browser. */
 const ADAPTERS =
-  /^(protocols\/libp2p|storage\/(level|hypercore|files)|migration\/(gateway|webtorrent)|node\/(qemu|cli|status|control|proc|packaging))\//
+  /^(protocols\/(libp2p|web)|storage\/(level|hypercore|files)|migration\/(gateway|webtorrent)|node\/(qemu|cli|status|control|proc|packaging))\//
 
 /** Files outside those folders that touch the machine or wait, each with its reason. All others are cores and ports. */
 const SHELLS: Readonly<Record<string, string>> = {
@@ -53,6 +55,9 @@ const SHELLS: Readonly<Record<string, string>> = {
   'storage/images/qcow2-layout.ts': 'lets others run between two tables of a large image',
   'storage/nbd/client.ts': 'a socket, and deadlines',
   'node/alerts/webhook.ts': 'posts to a URL',
+  'node/alerts/mail.ts': 'speaks to a mail server',
+  'node/alerts/syslog.ts': 'writes to sockets',
+  'node/alerts/sender.ts': 'awaits the adapters of alerts',
   'node/alerts/command.ts': 'runs a program',
   'node/data-folder/outside-mark.ts': 'reads and writes the mark, and the facts of the data folder',
   'node/data-folder/replace-offline.ts': 'reads and writes a data folder on which no peer runs',

@@ -3,9 +3,11 @@
  * pass through a shell.
  */
 import { spawn } from 'node:child_process'
-import { failed, ok } from '../../protocols/outcome.ts'
-import { clean, jsonText } from '../text.ts'
-import type { AlertMessage, AlertTarget } from './target.ts'
+import { webSettings } from '../../protocols/web/host-settings.ts'
+import { jsonText } from '../text.ts'
+import { targetOf } from './sender.ts'
+import { linesOf } from './services.ts'
+import type { AlertTarget } from './target.ts'
 
 const RUN_MS = 30_000
 /** A program may have up to 128 KiB in one variable. */
@@ -13,37 +15,38 @@ const TEXT_LENGTH_MAX = 8_192
 /** Others may hold secrets of this peer. */
 const PASSED = ['PATH', 'HOME', 'LANG', 'TZ'] as const
 
-export const command = ([program = '', ...words]: readonly string[]): AlertTarget => ({
-  name: 'alerts.command',
-  send: (message, done) =>
-    void run(program, words, message).then((why) =>
-      done(why === undefined ? ok(undefined) : failed({ code: 'IO', path: 'alerts.command', why })),
-    ),
-})
-
-/** @returns Why it has failed. */
-function run(program: string, words: readonly string[], message: AlertMessage): Promise<string | undefined> {
-  const passed = PASSED.flatMap((name) =>
-    process.env[name] === undefined ? [] : [[name, process.env[name]]],
+export const command = (argv: readonly string[]): AlertTarget =>
+  targetOf('alerts.command', (message) =>
+    run(argv, `${jsonText(message)}\n`, {
+      // For a program that posts the alert itself.
+      ...webSettings(),
+      GODWIT_ALERT_TEXT: linesOf(message).join('\n').slice(0, TEXT_LENGTH_MAX),
+    }),
   )
-  const lines = message.text.split('\n').map(clean)
-  return new Promise((resolve) => {
+
+/** Rejects unless the program ends with status 0. */
+export function run(
+  [program = '', ...words]: readonly string[],
+  input: string,
+  env: NodeJS.ProcessEnv = {},
+): Promise<void> {
+  const passed = Object.fromEntries(PASSED.map((name) => [name, process.env[name]]))
+  return new Promise((resolve, reject) => {
     const child = spawn(program, words, {
-      env: {
-        ...Object.fromEntries(passed),
-        GODWIT_ALERT_TEXT: lines.join('\n').slice(0, TEXT_LENGTH_MAX),
-      },
+      env: { ...passed, ...env },
       stdio: ['pipe', 'ignore', 'ignore'],
       timeout: RUN_MS,
       killSignal: 'SIGKILL',
     })
-    child.on('error', (error) => resolve((error as NodeJS.ErrnoException).code ?? 'it cannot be started'))
+    child.on('error', (error: NodeJS.ErrnoException) =>
+      reject(new Error(error.code ?? 'it cannot be started')),
+    )
     child.on('close', (status, signal) => {
-      if (status === 0) return resolve(undefined)
-      resolve(signal === null ? `it ended with status ${status}` : `it was ended by ${signal}`)
+      if (status === 0) return resolve()
+      reject(new Error(signal === null ? `it ended with status ${status}` : `it was ended by ${signal}`))
     })
     // A program that does not read its input.
     child.stdin.on('error', () => {})
-    child.stdin.end(`${jsonText(message)}\n`)
+    child.stdin.end(input)
   })
 }

@@ -1,5 +1,6 @@
 /** Every command of the CLI, in the order of help, with the names that incus, docker, kubectl and nomad have for the same. */
 import type { Command } from './command.ts'
+import { ALERT_TEST } from './commands/alert.ts'
 import { EVENT_COMMANDS } from './commands/events.ts'
 import { IMAGE_COMMANDS } from './commands/image.ts'
 import { IMAGE_PIN_COMMANDS } from './commands/image-pins.ts'
@@ -31,6 +32,7 @@ const ROWS: readonly Command[] = [
   DOCTOR,
   ...EVENT_COMMANDS,
   ...LOAD_COMMANDS,
+  ALERT_TEST,
   ...SITE_COMMANDS,
   ...PEER_COMMANDS,
   ...RAFT_COMMANDS,
@@ -68,6 +70,7 @@ export const NOUNS: Readonly<Record<string, string>> = {
   vm: 'Manage virtual machines',
   image: 'Manage disk images',
   job: 'Follow and cancel long tasks',
+  alert: 'Check that alerts arrive',
   audit: 'Check the journals of events',
   token: 'Manage tokens for peers, operators and viewers',
   operator: 'List and remove operators at other machines',

@@ -15,7 +15,12 @@ const VALUES: Readonly<Record<ConfigKey['kind'], string>> = {
   limits: ' <rate>',
 }
 /** Lists of something else than addresses of libp2p. */
-const LISTED: Readonly<Record<string, string>> = { bridge: ' <name>', 'store-key-file': ' <file>' }
+const LISTED: Readonly<Record<string, string>> = {
+  bridge: ' <name>',
+  'store-key-file': ' <file>',
+  'alerts-mail-to': ' <address>',
+  'alerts-command': ' <word>',
+}
 
 export const CONFIG_OPTIONS: readonly OptionRow[] = CONFIG_KEYS.flatMap((row): OptionRow[] => {
   const { env, flag, kind, otherwise, summary } = row

@@ -49,6 +49,19 @@ const multiaddr = z
 const addresses = z.array(multiaddr).max(ADDRESSES_MAX)
 const someAddresses = listOf(addresses.min(1))
 
+const alertTarget = (isValid: (text: string) => boolean, form: string) =>
+  orOff(
+    z
+      .string()
+      .max(2_048)
+      .refine((text) => text === 'off' || isValid(text), `must be ${form}, or off`),
+  )
+const mailAddress = z
+  .email({ pattern: z.regexes.html5Email, error: 'must be a mail address: ops@example.org' })
+  .max(254)
+/** Each gets a mail of its own. */
+const RECIPIENTS_MAX = 16
+
 /** Each rule is evaluated every few seconds. */
 const LIMITS_MAX = 32
 const rate = z.string().transform((text, context) => {
@@ -163,11 +176,29 @@ export const SCHEMAS = {
   // Systemd forces a shutdown after 30 minutes.
   'hostShutdown.seconds': z.int().min(0).max(1_500),
   'hostShutdown.kill': boolean,
-  'alerts.webhook': orOff(
-    z
-      .string()
-      .max(2_048)
-      .refine((text) => text === 'off' || isWebUrl(text), 'must be a URL, https://…, or off'),
+  'alerts.webhook': alertTarget(isWebUrl, 'a URL, https://…'),
+  'alerts.slack': alertTarget(isWebUrl, 'a URL, https://hooks.slack.com/services/…'),
+  'alerts.discord': alertTarget(isWebUrl, 'a URL, https://discord.com/api/webhooks/…'),
+  'alerts.ntfy': alertTarget(
+    (text) => isWebUrl(text) && new URL(text).pathname !== '/',
+    'the URL of a topic, https://ntfy.sh/TOPIC',
+  ),
+  'alerts.gotify': alertTarget(
+    (text) => isWebUrl(text) && new URL(text).searchParams.has('token'),
+    'a URL with a token, https://HOST/message?token=TOKEN',
+  ),
+  'alerts.mailTo': listOf(z.array(mailAddress).max(RECIPIENTS_MAX)),
+  'alerts.mailServer': z
+    .string()
+    .max(2_048)
+    .refine(
+      (text) => isServer(text, /^smtps?:$/, /^(\?starttls=(on|off))?$/),
+      'must be smtp://[USER:PASSWORD@]HOST[:PORT], or smtps://…; in a password write / # ? as %2F %23 %3F',
+    ),
+  'alerts.mailFrom': mailAddress,
+  'alerts.syslog': alertTarget(
+    (text) => text.startsWith('/') || isServer(text, /^(udp|tcp|tls):$/, /^$/),
+    '/dev/log, or tcp://, tls:// or udp:// and HOST[:PORT]',
   ),
   'alerts.command': listOf(z.array(z.string().min(1).max(4_096)).max(64)),
   'alerts.diskFullDays': z.int().min(0).max(7),
@@ -249,6 +280,14 @@ export const fileSchema = z.preprocess(
     alerts: optional(
       z.strictObject({
         webhook: optional(SCHEMAS['alerts.webhook']),
+        slack: optional(SCHEMAS['alerts.slack']),
+        discord: optional(SCHEMAS['alerts.discord']),
+        ntfy: optional(SCHEMAS['alerts.ntfy']),
+        gotify: optional(SCHEMAS['alerts.gotify']),
+        mailTo: optional(SCHEMAS['alerts.mailTo']),
+        mailServer: optional(SCHEMAS['alerts.mailServer']),
+        mailFrom: optional(SCHEMAS['alerts.mailFrom']),
+        syslog: optional(SCHEMAS['alerts.syslog']),
         command: optional(SCHEMAS['alerts.command']),
         diskFullDays: optional(SCHEMAS['alerts.diskFullDays']),
         vmStarts: optional(SCHEMAS['alerts.vmStarts']),
@@ -274,6 +313,13 @@ function isKeyFile(text: string): boolean {
 function isWebUrl(text: string): boolean {
   const url = URL.parse(text)
   return url?.protocol === 'https:' || url?.protocol === 'http:'
+}
+
+/** A URL with a host and without a path. */
+function isServer(text: string, schemes: RegExp, queries: RegExp): boolean {
+  const url = URL.parse(text)
+  if (url === null || url.hostname === '' || url.pathname.length > 1 || url.hash !== '') return false
+  return schemes.test(url.protocol) && queries.test(url.search)
 }
 
 function isHttpAddress(text: string): boolean {

@@ -11,6 +11,7 @@ import { NAME_LENGTH_MAX } from '../../protocols/limits.ts'
 import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
 import { LEVEL } from '../../storage/images/chunk-content.ts'
 import type { AlertLimits } from '../alerts/conditions.ts'
+import type { Service } from '../alerts/services.ts'
 import type { Rule } from '../../protocols/rate/schedule.ts'
 import {
   CONFIG_KEYS,
@@ -64,8 +65,10 @@ export type Config = {
   readonly guestAccess: 'mesh' | 'site'
   readonly driver: 'auto' | 'kvm' | 'tcg' | 'none'
   readonly hostShutdown: { readonly seconds: number; readonly kill: boolean }
-  /** `webhook`: a URL, or `off`. `command`: empty for none. */
-  readonly alerts: AlertLimits & { readonly webhook: string; readonly command: readonly string[] }
+  /** A target that is not used is `off`, or an empty list. */
+  readonly alerts: AlertLimits &
+    Readonly<Record<Service | 'syslog' | 'mailServer' | 'mailFrom', string>> &
+    Readonly<Record<'mailTo' | 'command', readonly string[]>>
   readonly log: { readonly level: 'debug' | 'info' | 'warn' | 'error' }
 }
 
@@ -87,6 +90,8 @@ export type Machine = {
   readonly cpus: number
   readonly memoryMiB: number
   readonly cwd: string
+  /** Whether its kernel has IPv6, with or without an address. */
+  readonly hasIpv6: boolean
   diskGiB(folder: string): number
 }
 
@@ -169,6 +174,7 @@ export function thisMachine(): Machine {
     cpus: availableParallelism(),
     memoryMiB: Math.floor(totalmem() / 1024 ** 2),
     cwd: process.cwd(),
+    hasIpv6: existsSync('/proc/net/if_inet6'),
     diskGiB: diskOf,
   }
 }
@@ -201,6 +207,12 @@ function typedValue(
   const said = typed ?? env[row.env]
   if (said === undefined || said === '') return ok(undefined)
   const origin = typed === undefined ? `env ${row.env}` : `flag --${row.flag}`
+  const twice = row.kind === 'labels' && typeof said !== 'boolean' ? keyGivenTwice(said) : undefined
+  if (twice !== undefined)
+    return failed({
+      code: 'USAGE',
+      why: `${origin.split(' ')[1]}: ${twice} is given twice: a label has one value`,
+    })
   const value = fromText(row.kind, said, machine, env)
   const checked = SCHEMAS[row.key].safeParse(value)
   if (checked.success) return ok({ value: checked.data, written: value, origin })
@@ -219,7 +231,7 @@ function fromText(
 ): unknown {
   if (typeof said === 'boolean') return said
   const texts = typeof said === 'string' ? [said] : said
-  const words = texts.flatMap((text) => text.split(',')).map((text) => text.trim())
+  const words = wordsOf(said)
   const last = texts.at(-1) ?? ''
   switch (kind) {
     case 'text':
@@ -241,6 +253,15 @@ function fromText(
   }
 }
 
+const wordsOf = (said: string | readonly string[]): string[] =>
+  [said].flat().flatMap((text) => text.split(',').map((word) => word.trim()))
+
+/** The key of a label that has two values. */
+function keyGivenTwice(said: string | readonly string[]): string | undefined {
+  const keys = [...new Set(wordsOf(said))].map((word) => split(word)[0])
+  return keys.find((key, at) => keys.indexOf(key) < at)
+}
+
 /** Without `=` the value is undefined, which the schema refuses with the name of the label. */
 function split(word: string): [string, unknown] {
   const at = word.indexOf('=')
@@ -251,7 +272,11 @@ function complete(values: ReadonlyMap<Key, unknown>, env: Environment, machine: 
   const value = <T>(key: Key, otherwise: () => T): T =>
     values.has(key) ? (values.get(key) as T) : otherwise()
   const dataDir = value('dataDir', () => defaultDataDir(env, machine.root))
-  const listen = value('listen', () => ['/ip4/0.0.0.0/tcp/4710'])
+  // Both families, whatever addresses the host has: they may come after the peer has started.
+  const listen = value('listen', () => [
+    '/ip4/0.0.0.0/tcp/4710',
+    ...(machine.hasIpv6 ? ['/ip6/::/tcp/4710'] : []),
+  ])
   return {
     dataDir,
     markDir: value('markDir', () => defaultMarkDir(env, machine.root)),
@@ -304,6 +329,14 @@ function complete(values: ReadonlyMap<Key, unknown>, env: Environment, machine: 
     },
     alerts: {
       webhook: value('alerts.webhook', () => 'off'),
+      slack: value('alerts.slack', () => 'off'),
+      discord: value('alerts.discord', () => 'off'),
+      ntfy: value('alerts.ntfy', () => 'off'),
+      gotify: value('alerts.gotify', () => 'off'),
+      mailTo: value('alerts.mailTo', () => []),
+      mailServer: value('alerts.mailServer', () => 'smtp://localhost'),
+      mailFrom: value('alerts.mailFrom', () => ''),
+      syslog: value('alerts.syslog', () => 'off'),
       command: value('alerts.command', () => []),
       diskFullDays: value('alerts.diskFullDays', () => 3),
       vmStarts: value('alerts.vmStarts', () => 3),

@@ -17,7 +17,7 @@ export type NodeConfig = {
   readonly raft: { readonly noVote: boolean; readonly uplink: string }
   /** Default address for published images; empty: none. */
   readonly torrentListen: string
-  /** Undefined when the configuration names no webhook and no program. */
+  /** Undefined when the configuration names no target. */
   readonly alerts?: AlertLimits | undefined
   /** Of bulk transfers. */
   readonly limits: Limits

@@ -241,8 +241,8 @@ export const EVENTS = {
     'info',
     'alert',
     'peer',
-    ({ text }) => `sent an alert: ${text.replaceAll('\n', '; ')}`,
-    'sent an alert: peer hill/mast does not answer',
+    ({ target, text }) => `sent an alert to ${target}: ${text.replaceAll('\n', '; ')}`,
+    'sent an alert to alerts.slack: peer hill/mast does not answer',
   ),
   'alert-undelivered': row<{ peer: string; target: string } & Why>(
     'warn',

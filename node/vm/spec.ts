@@ -87,7 +87,7 @@ export const storedSpec = z.strictObject({
         .string()
         .max(NETWORK_CONFIG_LENGTH_MAX)
         .optional()
-        .describe('network configuration; made from the addresses of the nics when absent'),
+        .describe('network configuration; made from the nics when absent'),
       metaData: z.string().max(4_096).optional().describe('part of the spec, which every peer may read'),
     })
     .optional()

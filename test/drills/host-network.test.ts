@@ -62,11 +62,13 @@ withNamespaces(
     )
 
     await importGuest(mesh, quay, 'guest')
-    await until(
-      'the image to be pulled',
-      async () => (await mesh.godwit(mast, ['image', 'pull', 'harbour/guest'])).code === 0,
-    )
-    t.regex(await run([`ip netns exec ${b} ss -Htan 'dport = 4712 or sport = 4712'`]), /\[3fff::[12]\]:4712/)
+    const pull = ['image', 'pull', 'harbour/guest', '--bwlimit', '2Mbit']
+    const pulled = until('the image to be pulled', async () => (await mesh.godwit(mast, pull)).code === 0)
+    const sockets = [`ip netns exec ${b} ss -Htn 'dport = 4712'`]
+    await Promise.all([
+      pulled,
+      until('a bulk socket', async () => (await run(sockets)).includes('[3fff::1]:4712')),
+    ])
 
     const login = must(await mesh.godwit(quay, ['token', 'create', '--role', 'operator'])).out
     const env = { XDG_CONFIG_HOME: join(mesh.folder, 'laptop') }
@@ -86,7 +88,7 @@ withNamespaces('all cards of a Debian guest come up, also those that it gets lat
   const type = async (line: string): Promise<string> =>
     must(await mesh.godwit(crane, line.split(' '), { limitMs: BOOT_MS })).out
   const userData = join(mesh.folder, 'user-data')
-  writeFileSync(userData, '#cloud-config\nbootcmd: [systemctl mask ledger postgresql postgresql@15-main]\n')
+  writeFileSync(userData, '#cloud-config\nbootcmd: [systemctl mask postgresql postgresql@15-main]\n')
   /** The guest's addresses and default routes, once `awaited` is among them. */
   const network = async (awaited: RegExp): Promise<string> => {
     const argv = ['vm', 'exec', 'web', '--', 'sh', '-c', 'ip -brief address; ip route; ip -6 route']

@@ -72,6 +72,7 @@ function questions(
     status: none,
     top: none,
     history: none,
+    'alert.test': { params: {}, refused: ['USAGE'] },
     'peer.list': none,
     'peer.show': { params: { name: peer } },
     'peer.dial-backs': none,

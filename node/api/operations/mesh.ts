@@ -1,5 +1,6 @@
 /** Operations on peers, sites and join tokens (operations.ts). */
 import { z } from 'zod'
+import { deliveryView, testAlerts } from '../../alerts/test-alert.ts'
 import { askDialBacks } from '../../peers/dial-back.ts'
 import { drainPeer, removePeer } from '../../peers/drain-and-remove.ts'
 import { NAME_LENGTH_MAX } from '../../../protocols/limits.ts'
@@ -60,6 +61,14 @@ export const MESH = {
     kind: 'round-trip',
     changes: false,
     run: showRoundTrips,
+  },
+
+  'alert.test': {
+    params: nothing,
+    answer: z.array(deliveryView),
+    kind: 'alert-delivery',
+    changes: true,
+    run: testAlerts,
   },
 
   history: {

@@ -1,4 +1,5 @@
 /** Columns of the `peer`, `site` and `token` commands, and of `doctor`. */
+import type { DeliveryView } from '../../alerts/test-alert.ts'
 import type { Replacement } from '../../data-folder/replace.ts'
 import type { PeerView, RemovalView, RoundTripView, SiteView, TokenView } from '../../api/views.ts'
 import type { Finding } from '../../doctor/checks.ts'
@@ -130,6 +131,14 @@ export const PEERS: Readonly<Record<string, View>> = {
       { key: 'state', value: (v) => v.state },
       { key: 'found', value: (v) => v.found },
       { key: 'next', wide: true, value: (v) => v.next },
+    ],
+  }),
+  'alert-delivery': view<DeliveryView>({
+    name: ({ target }) => target,
+    columns: [
+      { key: 'target', value: (v) => v.target },
+      { key: 'result', value: (v) => v.result },
+      { key: 'why', value: (v) => v.why },
     ],
   }),
   joined: view<{ mesh: string; peer: string; site: string }>({

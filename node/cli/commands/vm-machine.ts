@@ -96,8 +96,13 @@ async function set(session: Session): Promise<number> {
     session.note(
       `${name} gets its new ${atNextStart.join(', ')} with \`godwit vm restart ${name}\`; a reboot inside the guest is not enough`,
     )
-  if (atNextStart.includes('nics') && session.list('nic').some((text) => text.includes(',address=')))
-    session.note(`cloud-init sets addresses at the first boot: change them inside ${name} as well`)
+  if (
+    atNextStart.includes('nics') &&
+    session.list('nic').some((text, at) => at > 0 || text.includes(',address='))
+  )
+    session.note(
+      `with machine layout 1 or 2 cloud-init sets up cards at the first boot alone: then change them inside ${name} as well`,
+    )
   await session.show('vm-changed', answered)
   return 0
 }

@@ -15,6 +15,7 @@ const machine: Machine = {
   cpus: 4,
   memoryMiB: 8_000,
   cwd: '/srv',
+  hasIpv6: false,
   diskGiB: () => 100,
 }
 let files = 0
@@ -59,6 +60,14 @@ test('the defaults are valid', async (t) => {
     hostShutdown: { seconds: 180, kill: false },
     alerts: {
       webhook: 'off',
+      slack: 'off',
+      discord: 'off',
+      ntfy: 'off',
+      gotify: 'off',
+      mailTo: [],
+      mailServer: 'smtp://localhost',
+      mailFrom: '',
+      syslog: 'off',
       command: [],
       diskFullDays: 3,
       vmStarts: 3,
@@ -249,3 +258,20 @@ for (const [what, limit, why] of bad)
     t.false(outcome.ok)
     t.regex(outcome.ok ? '' : JSON.stringify(outcome.failure), why)
   })
+
+test('a peer listens on IPv6 as well, unless the kernel lacks it', async (t) => {
+  const outcome = await read({ config: file('') }, {}, { hasIpv6: true })
+  const both = (port: number): string[] => [`/ip4/0.0.0.0/tcp/${port}`, `/ip6/::/tcp/${port}`]
+  const config = {
+    listen: both(4710),
+    joinListen: both(4711),
+    bulkListen: both(4712),
+    operatorListen: both(4713),
+  }
+  t.like(outcome, { value: { config } })
+})
+
+test('a label with two values is refused', async (t) => {
+  const outcome = await read({ config: file(''), label: ['disk=ssd', 'rack=1,disk=hdd'] })
+  t.like(outcome, { failure: { why: '--label: disk is given twice: a label has one value' } })
+})
