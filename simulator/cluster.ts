@@ -4,7 +4,7 @@
  */
 import type { Node } from '../node/node.ts'
 import { FEATURE_LEVEL } from '../protocols/features.ts'
-import { firstMembers, foundAlone, foundingOps, MESH_GROUP, siteGroupOf } from '../node/state/genesis.ts'
+import { firstMembers, foundingOps, MESH_GROUP, siteGroupOf } from '../node/state/genesis.ts'
 import type { Failure } from '../protocols/errors.ts'
 import { newSiteId, newUlid } from '../protocols/ids.ts'
 import { votersOf } from '../protocols/raft/configuration.ts'
