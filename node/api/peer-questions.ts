@@ -14,6 +14,7 @@ import { answerHistory, historyQuestion } from './history.ts'
 import { answerLoad } from './load.ts'
 import { answerRoundTrips } from './round-trips.ts'
 import { findImages } from '../images/catalog.ts'
+import { deleteKeptOfVm } from '../images/kept-commands.ts'
 import { answerQuotaCheck, roomParams } from '../images/placement-quota.ts'
 import { vouchForImages, vouchParams } from '../images/remote-copies.ts'
 import { checkAtSite, checkOnHost } from '../moving/destination-checks.ts'
@@ -137,6 +138,17 @@ export const PEER_QUESTIONS: Readonly<Record<string, PeerQuestion>> = {
     params: z.strictObject({ name: z.string().min(1).max(256) }),
     askers: 'mesh',
     run: findImages,
+  },
+  /** Deletes the copy that this peer has kept of a VM that has left it. */
+  'kept.delete': {
+    params: z.strictObject({
+      vm: z.string().regex(VM_ID),
+      dryRun: z.boolean().default(false),
+      force: z.boolean().default(false),
+    }),
+    askers: 'home',
+    changes: true,
+    run: deleteKeptOfVm,
   },
   'image.room': { params: roomParams, askers: 'site', run: answerQuotaCheck },
   'image.vouch': { params: vouchParams, askers: 'mesh', run: vouchForImages },

@@ -1,6 +1,8 @@
 /** `image kept`: lists the kept copies of this peer (kept-copies.ts), and deletes one that an operator names. */
-import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
+import { type Done, failed, ok, type Outcome } from '../../protocols/outcome.ts'
 import type { Context } from '../api/context.ts'
+import { type Call, must } from '../api/forwarding.ts'
+import { findPeer } from '../api/lookup.ts'
 import type { CallOf } from '../api/operations.ts'
 import type { KeptView } from '../api/views.ts'
 
@@ -15,18 +17,46 @@ export function listKept(context: Context, { done }: CallOf<'image.kept'>): void
 }
 
 export function deleteKept(context: Context, { params, done }: CallOf<'image.kept.delete'>): void {
-  const { name, ...terms } = params
+  const { name, peer, ...terms } = params
+  if (peer === undefined) return deleteOwn(context, (copies) => findCopy(copies, name), terms, done)
+  const { id } = must(findPeer(context, peer))
+  context.asking.there(id, 'kept.delete', { vm: name, ...terms }, (outcome) =>
+    done(outcome as Outcome<KeptView>),
+  )
+}
+
+type Terms = { readonly dryRun: boolean; readonly force: boolean }
+
+/** For an operator at another peer. Only the VM's own site may ask: it has the VM, of which this is a copy. */
+export function deleteKeptOfVm(
+  context: Context,
+  { params, done }: Call<Terms & { vm: string }, KeptView>,
+): void {
+  const { vm, ...terms } = params
+  const find = (copies: readonly KeptView[]): Outcome<KeptView> => {
+    const copy = copies.find((each) => each.vm === vm)
+    return copy === undefined ? failed({ code: 'NOT_FOUND', what: 'kept copy', name: vm }) : ok(copy)
+  }
+  deleteOwn(context, find, terms, done)
+}
+
+function deleteOwn(
+  context: Context,
+  find: (copies: readonly KeptView[]) => Outcome<KeptView>,
+  terms: Terms,
+  done: Done<KeptView>,
+): void {
   listKept(context, {
     method: 'image.kept',
     params: {},
     hops: 0,
     done(listed) {
-      const found = listed.ok ? findCopy(listed.value, name) : listed
+      const found = listed.ok ? find(listed.value) : listed
       if (!found.ok) return done(found)
       const view = found.value
       const copy = context.ports.disks.keptCopies().find((each) => each.name === view.name)
       // Another command has deleted it since.
-      if (copy === undefined) return done(failed({ code: 'NOT_FOUND', what: 'kept copy', name }))
+      if (copy === undefined) return done(failed({ code: 'NOT_FOUND', what: 'kept copy', name: view.name }))
       context.retention.keptCopies.delete(copy, terms, (outcome) => done(outcome.ok ? ok(view) : outcome))
     },
   })

@@ -31,6 +31,7 @@ const inGuest: Situation = { lacks: 'PostgreSQL, systemd and an agent in the gue
 
 /** By command, without its comment. */
 const SITUATIONS: Readonly<Record<string, Situation>> = {
+  'godwit doctor --move mast': { lacks: 'KVM, or QEMU 9.0; test/drills/doctor-move.test.ts runs it' },
   'godwit peer restart': {
     before: async () => void pageMesh.restartWhenAsked('quay'),
   },

@@ -23,7 +23,7 @@ type Schema = {
 export const SPEC_EXAMPLE = `version: 1
 name: web
 cpus: 2
-cpuModel: qemu64
+cpuModel: x86-64-v2-aes
 memory: 2GiB # or memoryMiB: 2048
 firmware: bios
 disks:

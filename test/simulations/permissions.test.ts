@@ -104,6 +104,7 @@ const FROM_THE_SITE: Questions = {
   'move.check': [{ ...CHECK, vm: `${aa}-${ULID}` }, 'ok'],
   'move.check-host': [{ vm: `${aa}-${ULID}`, spec: RESERVE.spec }, 'ok'],
   'guest.check': [{ name: `${aa}-${ULID}`, checks: ['true'] }, 'NOT_FOUND'],
+  'kept.delete': [{ vm: `${aa}-${ULID}`, force: true }, 'NOT_FOUND'],
   'move.cost': [{ vm: `${aa}-${ULID}`, from: aa2, images: [] }, 'ok'],
 }
 const SERVED = { ...FROM_ANYWHERE, ...FROM_THE_SITE }

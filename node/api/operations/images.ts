@@ -149,6 +149,12 @@ export const IMAGES = {
         .boolean()
         .default(false)
         .describe('also if no other peer is known to have the same data, which may be lost then'),
+      peer: z
+        .string()
+        .min(1)
+        .max(256)
+        .optional()
+        .describe('another peer that keeps it; `name` is then the id of its VM'),
     }),
     answer: keptView,
     kind: 'kept-copy',

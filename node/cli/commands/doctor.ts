@@ -1,7 +1,9 @@
 /** `doctor`: what is wrong with this host, and what to do about it. */
 import { GodwitError } from '../../../protocols/errors.ts'
+import type { Facts, Finding } from '../../doctor/checks.ts'
 import type { Command } from '../command.ts'
 import { CONFIG_OPTIONS } from '../config-options.ts'
+import { INTERRUPTED } from '../job-wait.ts'
 import type { Session } from '../session.ts'
 
 export const DOCTOR: Command = {
@@ -10,11 +12,20 @@ export const DOCTOR: Command = {
   summary: 'Check this host and its peer, and say what to do about each problem',
   about:
     'Works before `godwit init`, too. Checks QEMU, KVM, bridges, ports, whether other peers can connect, the clock, the disk and names. ' +
+    'With --move it also moves a tiny guest to another peer and back while it runs, and removes it again. ' +
     'Exits with 1 if there is a problem, and with 0 if there are only warnings.',
-  options: CONFIG_OPTIONS,
+  options: [
+    {
+      flags: '--move <peer>',
+      summary: 'prove that running guests move to this peer and back',
+      complete: 'peer',
+    },
+    ...CONFIG_OPTIONS,
+  ],
   examples: [
     ['doctor', 'each finding, and what to do'],
     ['doctor --bridge br0 --data-dir /srv/godwit', 'before godwit init with the same options'],
+    ['doctor --move mast', 'and whether a running guest moves to mast and back'],
     ['doctor -o json', 'as JSON'],
   ],
   timeout: '15s',
@@ -29,12 +40,28 @@ async function diagnose(session: Session): Promise<number> {
     import('../../doctor/checks.ts'),
     import('../doctor-facts.ts'),
   ])
-  const findings = findingsOf(await factsOf(session, read.value.config))
+  const facts = await factsOf(session, read.value.config)
+  const moved = await moveTo(session, facts.peer)
+  const findings = [...findingsOf(facts), ...moved.findings]
   // The reasons must not be cut on a narrow terminal.
   const output = { ...session.output, width: undefined }
   const asOf = new Date(session.io.nowMs()).toISOString()
   await session.show('finding', { value: findings, asOf }, output)
   if (output.format === 'table')
     for (const { check, next } of findings) if (next !== '') session.note(`${check}: ${next}`)
+  if (moved.isInterrupted) return INTERRUPTED
   return findings.some(({ state }) => state === 'problem') ? 1 : 0
+}
+
+async function moveTo(
+  session: Session,
+  own: Facts['peer'],
+): Promise<{ findings: Finding[]; isInterrupted?: boolean }> {
+  const to = session.text('move')
+  if (to === undefined) return { findings: [] }
+  if (typeof own === 'object') return (await import('../doctor-move.ts')).tryMove(session, to)
+  const next = own === 'new' ? 'godwit init, or godwit join' : 'systemctl start godwit'
+  return {
+    findings: [{ check: 'move', state: 'problem', found: 'a move needs a running peer on this host', next }],
+  }
 }
