@@ -136,7 +136,8 @@ class Trial {
     const spec = { name: this.#name, memory: MEMORY, disks: [{ image: this.#name }], autostart: false }
     this.#vm = (await this.#ask<{ id: string }>('vm.create', { spec, start: false })).id
     const placed = await this.#until('its placement', this.#stepMs(), () => this.#show())
-    if (placed.hostId !== this.#here.id) await this.#move(this.#here, 'cold', { id: placed.hostId, name: placed.host })
+    if (placed.hostId !== this.#here.id)
+      await this.#move(this.#here, 'cold', { id: placed.hostId, name: placed.host })
     await this.#until('its start', this.#stepMs(), () => this.#askWhenFree('vm.start', { name: this.#vm }))
   }
 
@@ -208,13 +209,18 @@ class Trial {
 
   /** @throws GodwitError NOT_FOUND once there is none. */
   async #deleteCopies(peer: string): Promise<void> {
+    if (!this.#left.has(peer)) return
     const params = { name: this.#vm, peer, force: true }
     for (let count = 0; count < COPIES_MAX; count++)
-      await this.#until('the deletion of a copy', REMOVAL_MS, () => this.#askWhenFree('image.kept.delete', params))
+      await this.#until('the deletion of a copy', REMOVAL_MS, () =>
+        this.#askWhenFree('image.kept.delete', params),
+      )
   }
 
   async #deleteVm(): Promise<void> {
     const name = this.#vm
+    // A VM that is still at another site has never left its host there.
+    if ((await this.#show())?.site !== this.#here.site) this.#left.delete(this.#there.id)
     // The guest does not know its power button.
     await this.#ask('vm.stop', { name, kill: true }).catch(() => {})
     await this.#until('its deletion', REMOVAL_MS, () => this.#askWhenFree('vm.delete', { name }))

@@ -34,7 +34,7 @@ import type { SiteVm } from '../state/site.ts'
 import type { PauseTerms, Sent } from '../vm/guest-transfer.ts'
 import { specOf } from '../vm/stored-spec.ts'
 import { nameOfCheck } from '../guest-access/checks.ts'
-import { announced } from './live-checks.ts'
+import { followEngine } from './cpu-comparison.ts'
 import type { BridgeMap } from './bridge-map.ts'
 import { Checking } from './checking.ts'
 import { opensAtMs, printWindow } from './cutover-window.ts'
@@ -166,7 +166,7 @@ export class Outbound {
     source.guest = vms.moving.stateOf(source.vm)
     const started = source.wishes?.mode === 'cold' ? undefined : vms.startedSpec(source.vm)
     source.machine = runningSpec(source.spec, started, this.#bridges)
-    source.engine = announced(this.#around.engine(source.vm))
+    followEngine(source, this.#around.engine(source.vm))
     source.rttMs = transport.rttMs(this.#host)
     const effects = stepSource(source, event)
     const [old, note] = [vms.moving.noteOf(source.vm, source.m), this.#note()]

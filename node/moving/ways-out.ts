@@ -20,7 +20,7 @@ export const WAYS_OUT: Rows = {
   'deleted-there': peers,
   'out-of-sight': peers,
   'no-hypervisor': () => 'godwit doctor on that host',
-  'no-layout': peers,
+  'no-layout': ({ layout }, { vm }) => (layout === 3 ? `godwit vm set ${vm} --machine 2` : peers()),
   'no-key': peers,
   'not-announced': peers,
   'no-uefi': () => 'apt install ovmf on that host',

@@ -1,6 +1,7 @@
 /** Whether a guest can move while it runs, and whether it can start at all, between real hosts and with older peers. */
 import test from 'ava'
 import type { MoveForecast } from '../../../node/api/views.ts'
+import { followEngine } from '../../../node/moving/cpu-comparison.ts'
 import { whyNoCpu } from '../../../node/moving/cpu-model-checks.ts'
 import { announced, whyCold, whyColdAtOlder } from '../../../node/moving/live-checks.ts'
 import { withReachableBits } from '../../../node/qemu/guest-engines.ts'
@@ -75,6 +76,16 @@ test('with an older peer at either end, only a CPU that is the same everywhere m
     // An older destination compares the first 16 characters with its own driver.
     t.is(announced(guest)?.driver.slice(0, 16) === driver, isLive)
   }
+})
+
+test('what a destination has agreed to is void once the guest has started with another CPU', (t) => {
+  const guest = guestOn('Xeon-Gold-6130', LEVEL)
+  const source = { engine: announced(guest), answer: { answered: '', keepsRest: true } }
+  for (const same of [guest, { driver: 'kvm', version: '10.0.0' }, { ...guest }]) followEngine(source, same)
+  t.is(source.answer.answered, '')
+  followEngine(source, guestOn('Xeon-Gold-6130'))
+  t.regex(source.answer.answered, /another CPU/)
+  t.is(source.engine?.cpu?.model, 'host')
 })
 
 const STARTS: [spec: object, from: Recorded | undefined, to: Recorded, why: RegExp][] = [
