@@ -151,6 +151,7 @@ export const vmView = z.object({
     'unknown',
   ]),
   why: z.string().describe('why it is not in the wanted state'),
+  slow: z.boolean().optional().describe('a step of its host takes much longer than it should; why names it'),
   cpus: z.number(),
   memoryMiB: z.number(),
   labels: z

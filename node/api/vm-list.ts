@@ -15,7 +15,7 @@ import { nameOfPeer } from './lookup.ts'
 import type { ReportedVm, VmView } from './views.ts'
 import { createdAt } from './vm-facts.ts'
 
-type Reported = Pick<ReportedVm, 'state' | 'why' | 'cpuSeconds' | 'memoryBytes'>
+type Reported = Pick<ReportedVm, 'state' | 'why' | 'slow' | 'cpuSeconds' | 'memoryBytes'>
 type Host = {
   readonly name: string
   readonly state: VmView['hostState']
@@ -96,6 +96,7 @@ export function vmViewer(context: Context): (vm: SiteVm) => VmView {
       wanted: vm.wanted,
       state: vm.move !== undefined && state !== 'running' ? 'moving' : state,
       why: why || whyLost(vm, host),
+      ...((host.here ? view?.isSlow : told?.slow) && { slow: true }),
       cpus,
       memoryMiB,
       labels,

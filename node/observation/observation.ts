@@ -403,11 +403,14 @@ export class Observation {
     const { site } = this.#around.agreement
     const seen = {
       isAlive: (peer: PeerId): boolean => peer === this.#self || this.peerState(peer) === 'alive',
-      stateOf: (vm: VmId, host: PeerId): Digest['vms'][number]['state'] => {
-        if (host === this.#self) return this.#around.vms.view(vm)?.state ?? 'unknown'
+      stateOf: (vm: VmId, host: PeerId): Pick<Digest['vms'][number], 'state' | 'slow'> => {
+        if (host === this.#self) {
+          const view = this.#around.vms.view(vm)
+          return { state: view?.state ?? 'unknown', ...(view?.isSlow && { slow: true }) }
+        }
         const sampled = this.sample(host)?.sample
         const reported = (sampled && vmsIn(sampled).get(vm)) ?? this.#moreVms.of(host)?.vms.get(vm)
-        return reported?.state ?? 'unknown'
+        return { state: reported?.state ?? 'unknown', ...(reported?.slow && { slow: true }) }
       },
       running: (host: PeerId) => this.running(host) ?? 0,
       sampleOf: (peer: PeerId) => this.sample(peer)?.sample,

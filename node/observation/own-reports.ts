@@ -61,6 +61,7 @@ export function ownSample(
         state: view?.state ?? 'unknown',
         epoch: printEpoch(epoch),
         why: (view?.why ?? '').slice(0, 200),
+        ...(view?.isSlow && { slow: true }),
         cpuSeconds: used?.cpuSeconds ?? 0,
         memoryBytes: used?.memoryBytes ?? 0,
         diskReadBytes: used?.diskReadBytes ?? 0,
@@ -149,14 +150,19 @@ export const factsOf = ({
 /** Whether a sample changes the digest of its site in more than measurements. */
 export function isNews(before: Sample | undefined, after: Sample): boolean {
   const factsOf = ({ alerts, version, vms, vmsRunning }: Sample): string =>
-    JSON.stringify([alerts, version, vmsRunning, vms.map(({ epoch, id, state }) => [id, epoch, state])])
+    JSON.stringify([
+      alerts,
+      version,
+      vmsRunning,
+      vms.map(({ epoch, id, slow, state }) => [id, epoch, state, slow]),
+    ])
   return before === undefined || factsOf(before) !== factsOf(after)
 }
 
 /** What the digest needs besides the site's own records. */
 type Seen = {
   readonly isAlive: (peer: PeerId) => boolean
-  readonly stateOf: (vm: VmId, host: PeerId) => Digest['vms'][number]['state']
+  readonly stateOf: (vm: VmId, host: PeerId) => Pick<Digest['vms'][number], 'state' | 'slow'>
   readonly running: (host: PeerId) => number
   readonly sampleOf: (peer: PeerId) => Sample | undefined
   readonly versions: string[]
@@ -201,7 +207,7 @@ export function ownDigest(
           hostName: nameOfHost(agreement, vm.host),
           epoch: printEpoch(vm.epoch),
           wanted: vm.wanted,
-          state: stateOf(vm.id, vm.host),
+          ...stateOf(vm.id, vm.host),
           cpus,
           memoryMiB,
         }

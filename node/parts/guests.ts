@@ -4,6 +4,7 @@
  */
 import type { Epoch } from '../../protocols/epoch.ts'
 import type { ImageId, VmId } from '../../protocols/ids.ts'
+import type { Cost } from '../../protocols/move/messages.ts'
 import { type Done, ok } from '../../protocols/outcome.ts'
 import type { WallTime } from '../../protocols/rate/schedule.ts'
 import type { Identity } from '../../storage/records.ts'
@@ -145,12 +146,14 @@ export class Guests {
       moveOutcome: (vm, m) => this.moves.outcomeOf(vm, m),
       isAbandoned: (vm, m) => this.moves.isAbandoned(vm, m),
       unmetDependency: (names) => names.find((name) => this.#isUnmet(name)),
-      fetch: (images, done) =>
-        void pull(
-          { images },
-          () => {},
-          (outcome) => done(outcome.ok ? ok(undefined) : outcome),
-        ),
+      fetch: (images, done, progressed) => {
+        let lastBytes = 0
+        const onCost = ({ doneBytes, wireBytes }: Cost): void => {
+          if (doneBytes + wireBytes !== lastBytes) progressed()
+          lastBytes = doneBytes + wireBytes
+        }
+        return pull({ images }, onCost, (outcome) => done(outcome.ok ? ok(undefined) : outcome))
+      },
       blocked: () => mismatch ?? this.unconfirmedGrants.whyCatchingUp(),
       doubt: (vm) => this.unconfirmedGrants.whyUnconfirmed(vm),
       unproven: (group, epoch) => this.unconfirmedGrants.whyUnproven(group, epoch),

@@ -54,6 +54,8 @@ const namesOf = (all: readonly { readonly name: string }[]): string => listed(al
 const placeOf = ({ site, name }: { readonly site: string; readonly name: string }): string =>
   `${site}/${name}`
 
+const placesOf = (all: readonly Parameters<typeof placeOf>[0][]): string => listed(all.map(placeOf))
+
 const isOut = ({ outOfSightSince }: SiteView | PeerView): boolean => outOfSightSince !== null
 const othersOf = ({ sites }: Known): SiteView[] => sites.filter(({ peers, self }) => !self && peers > 0)
 /** With a single other site, either of the two may be the one that is cut off. */
@@ -62,6 +64,7 @@ const isInSight = ({ sites }: Known, name: string): boolean =>
   sites.some((site) => site.name === name && site.peersAlive > 0)
 const isPaused = ({ job, state, wanted }: VmView): boolean =>
   state === 'paused' && wanted === 'running' && job === ''
+const hasFailed = ({ state, wanted }: VmView): boolean => state === 'failed' && wanted === 'running'
 const isLost = ({ hostState }: VmView): boolean => hostState === 'unreachable' || hostState === 'lost'
 
 const ownGroup = (known: Known, isMesh: boolean): GroupView[] =>
@@ -239,7 +242,7 @@ const rows = {
   }),
   'failed-vm': row<VmView>({
     level: 'act',
-    of: ({ vms }) => vms.filter((vm) => vm.state === 'failed' && vm.wanted === 'running' && !isLost(vm)),
+    of: ({ vms }) => vms.filter((vm) => hasFailed(vm) && !isLost(vm)),
     title: (vms) =>
       vms.length === 1
         ? `${vms[0].name} at ${vms[0].site} does not run`
@@ -256,6 +259,20 @@ const rows = {
         : ['godwit', 'vm', vms[0].why === '' ? 'show' : 'logs', placeOf(vms[0])],
     does: (vms) =>
       vms.length > 1 ? 'see all of them' : vms[0].why === '' ? 'see the reason' : 'see what it wrote last',
+  }),
+  'slow-vm': row<VmView>({
+    level: 'act',
+    of: ({ vms }) => vms.filter((vm) => vm.slow === true && !hasFailed(vm) && !isLost(vm)),
+    title: (vms) =>
+      vms.length > 1
+        ? `${vms.length} VMs are held up by their hosts: ${placesOf(vms)}`
+        : `${vms[0].name} at ${vms[0].site} ${vms[0].state.endsWith('ing') && vms[0].state !== 'running' ? `stays ${vms[0].state}` : 'is held up by its host'}`,
+    text: (vms) =>
+      vms.length > 1
+        ? `${listed(vms.map((vm) => (vm.why === '' ? placeOf(vm) : `${placeOf(vm)}: ${vm.why}`)))}.`
+        : sentence(vms[0].why || `Its host, ${vms[0].site}/${vms[0].host}, knows which step takes so long`),
+    next: (vms) => ['godwit', 'vm', 'show', ...vms.slice(0, 8).map(placeOf)],
+    does: () => 'see the step and the host',
   }),
   'full-disk': disk('act'),
   'no-hypervisor': row<PeerView>({ level: 'act', ...NO_HYPERVISOR }),

@@ -1,5 +1,6 @@
 /**
- * Performs the operations of plan.ts, one row each. vms.ts runs one at a time for each VM.
+ * Performs the operations of plan.ts, one row each. vms.ts runs one at a time for each VM, and gives the ports their deadlines
+ * (steps.ts).
  *
  * Invariant: a start checks the plan again right before the guest starts.
  */
@@ -17,6 +18,7 @@ import { isWithheld } from '../vm/withheld-user-data.ts'
 import type { Grants } from './grants.ts'
 import type { LocalVm } from './local-vm.ts'
 import type { Operation } from './plan.ts'
+import type { Steps } from './steps.ts'
 import type { Surroundings } from './wanted-state.ts'
 
 export type ActionPorts = {
@@ -26,6 +28,7 @@ export type ActionPorts = {
   readonly disks: Disks
   readonly userData: UserDataFiles
   readonly grants: Grants
+  readonly steps: Pick<Steps, 'run'>
   plan(local: LocalVm): Operation
 }
 
@@ -51,8 +54,8 @@ const ACTIONS: { readonly [K in Exclude<Operation['kind'], 'none'>]: Action } = 
 
   'power-off': (local, ports, done) => powerOff(local, ports, done),
 
-  fetch: (local, { around }, done) =>
-    around.fetch(local.grant?.disks ?? [], (outcome) => {
+  fetch: (local, ports, done) =>
+    fetchImages(local, ports, (outcome) => {
       local.hasImages = outcome.ok
       done(outcome)
     }),
@@ -139,18 +142,21 @@ function start(local: LocalVm, ports: ActionPorts, done: Done<void>): void {
       if (kind !== 'start')
         return done(failed({ code: 'NOT_GRANTED', vm: grant.name, why: why || 'it is not wanted running' }))
       const config = { vm, name: grant.name, epoch: grant.epoch, spec: spec.value, disks: prepared.value }
-      ports.hypervisor.start(config, (started) => {
-        if (!started.ok) return done(started)
-        const { broughtAs } = local
-        guestBegan(local, ports, started.value, false)
-        if (broughtAs === 'paused') ports.hypervisor.pause(vm, done)
-        else done(ok(undefined))
-      })
+      ports.hypervisor.start(config, (started) =>
+        started.ok ? guestStarted(local, ports, started.value, done) : done(started),
+      )
     })
   })
 }
 
-function guestBegan(
+export function guestStarted(local: LocalVm, ports: ActionPorts, machine: Machine, done: Done<void>): void {
+  const { broughtAs } = local
+  guestBegan(local, ports, machine, false)
+  if (broughtAs === 'paused') ports.hypervisor.pause(local.vm, done)
+  else done(ok(undefined))
+}
+
+export function guestBegan(
   local: LocalVm,
   { around, clock, grants }: ActionPorts,
   machine: Machine,
@@ -165,6 +171,10 @@ function guestBegan(
     broughtAs: undefined,
   })
   grants.update(local)
+}
+
+function fetchImages({ vm, grant }: LocalVm, { around, steps }: ActionPorts, done: Done<void>): void {
+  steps.run(vm, 'images.fetch', (own, progressed) => around.fetch(grant?.disks ?? [], own, progressed), done)
 }
 
 /** The record goes last: after a crash the rest is deleted. */
@@ -198,11 +208,10 @@ function keepDisks(
 
 /** Makes the disks that the grant names, unless they are here: those of a VM that was never started, or has outdated ones. */
 export function makeDisks(local: LocalVm, ports: ActionPorts, isOutdated: boolean, done: Done<void>): void {
-  const { vm, grant } = local
-  if (ports.disks.has(vm) && !isOutdated) return done(ok(undefined))
+  if (ports.disks.has(local.vm) && !isOutdated) return done(ok(undefined))
   const prepare: Done<void> = (outcome) =>
     outcome.ok ? perform('prepare', local, ports, done) : done(outcome)
-  ports.around.fetch(grant?.disks ?? [], (outcome) => {
+  fetchImages(local, ports, (outcome) => {
     if (!outcome.ok || !isOutdated) return prepare(outcome)
     keepDisks(local, ports, prepare)
   })

@@ -46,6 +46,8 @@ export function recover(store: Store, local: (vm: VmId) => LocalVm): void {
 
 type Ports = {
   readonly store: Store
+  /** Synced, and with a deadline. */
+  write(vm: VmId, ops: readonly Op[], done: Done<void>): void
   readonly events: Events
   /** A grant was written, or could not be; or a promise was deleted. */
   written(local: LocalVm, outcome: Outcome<void>): void
@@ -113,7 +115,7 @@ export class Grants {
     const value = arrivalRecord.encode(arrival)
     const isKnown = local.arrival && Buffer.compare(arrivalRecord.encode(local.arrival), value) === 0
     if (isKnown) return done(ok(undefined))
-    this.#write([{ kind: 'put', key: key('arrival', local.vm), value }], (outcome) => {
+    this.#write(local.vm, [{ kind: 'put', key: key('arrival', local.vm), value }], (outcome) => {
       if (outcome.ok) local.arrival = arrival
       done(outcome)
     })
@@ -125,12 +127,12 @@ export class Grants {
     const op: Op = note ? { kind: 'put', key: at, value: moveNote.encode(note) } : { kind: 'del', key: at }
     local.moveNote = note
     if (done === undefined) this.#ports.store.write([op], false, () => {})
-    else this.#write([op], done)
+    else this.#write(local.vm, [op], done)
   }
 
   /** Nothing of it is left. */
   deleteArrival(local: LocalVm, done: Done<void>): void {
-    this.#write([{ kind: 'del', key: key('arrival', local.vm) }], (outcome) => {
+    this.#write(local.vm, [{ kind: 'del', key: key('arrival', local.vm) }], (outcome) => {
       if (outcome.ok) local.arrival = undefined
       done(outcome)
     })
@@ -139,7 +141,11 @@ export class Grants {
   /** Never to run the VM again under this epoch. */
   promise(local: LocalVm, promise: HolderPromise, done: Done<void>): void {
     local.promise = promise
-    this.#write([{ kind: 'put', key: key('promise', local.vm), value: holderPromise.encode(promise) }], done)
+    this.#write(
+      local.vm,
+      [{ kind: 'put', key: key('promise', local.vm), value: holderPromise.encode(promise) }],
+      done,
+    )
   }
 
   /** The move that the promise was made for is cancelled. */
@@ -163,7 +169,7 @@ export class Grants {
     const promise: HolderPromise | undefined = grant && { vm, epoch: grant.epoch, disks: [] }
     if (promise !== undefined)
       ops.push({ kind: 'put', key: key('promise', vm), value: holderPromise.encode(promise) })
-    this.#write(ops, (outcome) => {
+    this.#write(vm, ops, (outcome) => {
       if (outcome.ok)
         Object.assign(local, {
           grant: undefined,
@@ -178,14 +184,14 @@ export class Grants {
   #writeAlone({ vm }: LocalVm, ops: readonly Op[], done: Done<void>): void {
     if (this.#writing.has(vm)) return
     this.#writing.add(vm)
-    this.#write(ops, (outcome) => {
+    this.#write(vm, ops, (outcome) => {
       this.#writing.delete(vm)
       done(outcome)
     })
   }
 
-  #write(ops: readonly Op[], done: Done<void>): void {
-    this.#ports.store.write(ops, true, (outcome: Outcome<void>) => {
+  #write(vm: VmId, ops: readonly Op[], done: Done<void>): void {
+    this.#ports.write(vm, ops, (outcome: Outcome<void>) => {
       if (!this.#stopped) done(outcome)
     })
   }

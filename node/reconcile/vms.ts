@@ -6,12 +6,14 @@
  *     local-vm.ts       what is here: the state of one VM on this host
  *     plan.ts           the difference, as one operation
  *     actions.ts        performs it; grants.ts keeps its records on disk
+ *     steps.ts          the deadline of each step
  *     moving-guests.ts  what moves do to guests
  */
 import type { Clock, Timer } from '../../protocols/clock.ts'
 import { compareEpochs, type Epoch, printEpoch } from '../../protocols/epoch.ts'
 import { describeFailure, type Failure } from '../../protocols/errors.ts'
 import type { VmId } from '../../protocols/ids.ts'
+import type { Outcome } from '../../protocols/outcome.ts'
 import type { Events } from '../events/event-log.ts'
 import type { Grant, HolderPromise } from '../../storage/records.ts'
 import type { Store } from '../../storage/store.ts'
@@ -20,7 +22,7 @@ import type { Disks } from '../vm/disks.ts'
 import type { GuestTransfer } from '../vm/guest-transfer.ts'
 import type { Hypervisor, Machine, MachineEvent } from '../vm/hypervisor.ts'
 import type { UserDataFiles } from '../vm/user-data-files.ts'
-import { type ActionPorts, makeDisks, perform } from './actions.ts'
+import { type ActionPorts, guestBegan, guestStarted, makeDisks, perform } from './actions.ts'
 import { Grants, recover } from './grants.ts'
 import {
   hasGivenUp,
@@ -37,6 +39,7 @@ import {
 import { MovingGuests } from './moving-guests.ts'
 import { type Operation, plan } from './plan.ts'
 import { Power } from './power.ts'
+import { type StepName, Steps } from './steps.ts'
 import { awaitsOperator, grantFrom, type Surroundings, waitingSince, wantedOf } from './wanted-state.ts'
 
 type Ports = {
@@ -56,6 +59,8 @@ type LocalView = {
   readonly state: LocalState
   readonly why: string
   readonly epoch: Epoch | undefined
+  /** A step takes much longer than it should; `why` names it. */
+  readonly isSlow?: true
 }
 
 export class Vms {
@@ -64,24 +69,37 @@ export class Vms {
   readonly #around: Surroundings
   readonly #ports: Ports
   readonly #grants: Grants
+  readonly #steps: Steps
   readonly #actionPorts: ActionPorts
   readonly #vms = new Map<VmId, LocalVm>()
   #timer: Timer | undefined
   #isStarted = false
   #stopped = false
 
-  constructor(around: Surroundings, ports: Ports) {
+  constructor(around: Surroundings, given: Ports) {
+    const steps = new Steps(given.clock, (vm, name, outcome) =>
+      this.#returned(this.#local(vm), name, outcome),
+    )
+    const ports = {
+      ...given,
+      hypervisor: steps.timed('hypervisor', given.hypervisor),
+      disks: steps.timed('disks', given.disks),
+      userData: steps.timed('userData', given.userData),
+    }
+    this.#steps = steps
     this.#around = around
     this.#ports = ports
     this.#grants = new Grants({
       store: ports.store,
+      write: (vm, ops, done) =>
+        steps.run(vm, 'grants.write', (own) => ports.store.write(ops, true, own), done),
       events: ports.events,
       written: (local, outcome) => {
         if (outcome.ok) this.#advance(local)
         else this.#setFailure(local, outcome.failure)
       },
     })
-    this.#actionPorts = { ...ports, around, grants: this.#grants, plan: (local) => this.#plan(local) }
+    this.#actionPorts = { ...ports, around, steps, grants: this.#grants, plan: (local) => this.#plan(local) }
     this.power = new Power({
       clock: ports.clock,
       hypervisor: ports.hypervisor,
@@ -134,6 +152,7 @@ export class Vms {
   stop(): void {
     this.#stopped = true
     this.#grants.stop()
+    this.#steps.stop()
     this.#timer?.cancel()
   }
 
@@ -161,6 +180,8 @@ export class Vms {
 
   view(vm: VmId): LocalView | undefined {
     const local = this.#vms.get(vm)
+    const slow = this.#steps.slowOf(vm)
+    if (local !== undefined && slow !== undefined) return this.#viewSlow(local, slow)
     if (local === undefined || (local.grant === undefined && local.machine === undefined))
       return this.#viewUnproven(vm)
     const why = this.#around.blocked() ?? (this.#plan(local).why || pauseOf(local))
@@ -169,6 +190,14 @@ export class Vms {
       why: local.failure === undefined ? why : reasonOf(local.failure),
       epoch: local.grant?.epoch ?? local.machine?.epoch,
     }
+  }
+
+  /** While a late start may still bring a guest, the VM does not count as stopped. */
+  #viewSlow(local: LocalVm, why: string): LocalView {
+    const state = stateOf(local)
+    const mayStart = state === 'stopped' && this.#steps.isLate(local.vm, 'hypervisor.start')
+    const epoch = local.grant?.epoch ?? local.machine?.epoch
+    return { state: mayStart ? 'failed' : state, why, epoch, isSlow: true }
   }
 
   /** A VM that the site's log places here, though this host may not take a grant for it. */
@@ -269,7 +298,8 @@ export class Vms {
 
   /** What a move has to wait for. A promise covers the epoch of the grant alone, so the grant has to be the newest. */
   #busyWith(local: LocalVm): string | undefined {
-    return local.operation ?? (this.#isBehind(local) ? 'its next grant' : undefined)
+    const busy = local.operation ?? this.#steps.lateOf(local.vm)
+    return busy ?? (this.#isBehind(local) ? 'its next grant' : undefined)
   }
 
   // Reconciliation -------------------------------------------------------------------------------------------------
@@ -340,6 +370,7 @@ export class Vms {
     const isBusy = this.#grants.isWriting(local.vm) || this.power.isHostEnding
     if (!this.#isStarted || this.#stopped || isBusy || this.#around.blocked() !== undefined) return
     if (local.operation === 'power-off') return this.#killIfPlanned(local)
+    if (local.operation === 'fetch' && local.grant?.wanted === 'stopped') return this.#steps.cancel(local.vm)
     if (local.operation !== undefined) return
     const nowMs = this.#ports.clock.nowMs()
     local.waitingSinceMs = waitingSince(local, this.#around, nowMs)
@@ -352,11 +383,25 @@ export class Vms {
     perform(kind, local, this.#actionPorts, (outcome) => {
       local.operation = undefined
       if (outcome.ok) Object.assign(local, NO_FAILURES)
-      else this.#setFailure(local, outcome.failure)
+      else if (kind !== 'fetch' || local.grant?.wanted !== 'stopped') this.#setFailure(local, outcome.failure)
       if (outcome.ok && kind === 'start') this.#ports.events.record('vm-started', { ...named, why })
       this.#around.changed()
       if (outcome.ok) this.#advance(local)
     })
+  }
+
+  /** A step has ended after its deadline. A guest that it has started is treated like any other: the plan ends it if it is not wanted. */
+  #returned(local: LocalVm, name: StepName, outcome: Outcome<unknown>): void {
+    if (this.#stopped) return
+    if (outcome.ok) Object.assign(local, NO_FAILURES)
+    if (outcome.ok && name === 'hypervisor.wake')
+      guestBegan(local, this.#actionPorts, outcome.value as Machine, local.machine?.arrived !== undefined)
+    if (outcome.ok && name === 'hypervisor.start') {
+      guestStarted(local, this.#actionPorts, outcome.value as Machine, () => this.#around.changed())
+      this.#ports.events.record('vm-started', { ...this.#named(local.vm), why: 'a late start has ended' })
+    }
+    this.#around.changed()
+    this.reconcile()
   }
 
   /** A kill does not wait for a guest that ignores its power button. The shutdown in progress ends with the guest. */

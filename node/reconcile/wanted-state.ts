@@ -42,7 +42,11 @@ export type Surroundings = {
   isAbandoned(vm: VmId, m: string): boolean
   /** The first of these VMs that is not seen running. */
   unmetDependency(names: readonly string[]): string | undefined
-  fetch(images: readonly { image: string; bytes: number }[], done: Done<void>): void
+  fetch(
+    images: readonly { image: string; bytes: number }[],
+    done: Done<void>,
+    progressed: () => void,
+  ): { cancel(): void } | void
   /** The guest has shut itself down, and stays off. Called until that is committed, like `proposeGone`. */
   proposeStopped(vm: VmId): void
   /** A deleted VM has no guest, disks or grant any more. */

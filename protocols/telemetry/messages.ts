@@ -127,6 +127,8 @@ const sampledVm = record({
   state: vmState,
   epoch: text(64),
   why: clipped(200),
+  /** A step of its host takes much longer than it should. */
+  slow: optional(boolean),
   cpuSeconds: number(0, 2 ** 53),
   memoryBytes: counter,
   diskReadBytes: counter,
@@ -175,6 +177,7 @@ const digestedVm = record({
   epoch: text(64),
   wanted: known('running', 'stopped'),
   state: vmState,
+  slow: optional(boolean),
   cpus: integer(0, 65_536),
   memoryMiB: counter,
 })

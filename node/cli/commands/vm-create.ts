@@ -108,12 +108,13 @@ async function running(session: Session, id: string, name: string, endMs: number
   let said = ''
   for (;;) {
     const { value } = await session.ask('vm.show', { name: id }, AGREE_MS)
-    const { state, why } = (value as { vm: VmView }).vm
+    const { slow, state, why } = (value as { vm: VmView }).vm
     if (state === 'running') return
     if (state === 'failed') throw new GodwitError({ code: 'HYPERVISOR', vm: name, why })
-    if (state !== said && (why !== '' || (state !== 'stopped' && state !== 'unknown')))
+    const now = slow === true ? `${state} slowly` : state
+    if (now !== said && (why !== '' || (state !== 'stopped' && state !== 'unknown')))
       session.note(`${name}: ${state}${why === '' ? '' : `, ${why}`}`)
-    said = state
+    said = now
     if (io.nowMs() >= endMs) {
       session.note(`${name} was created and is still starting: godwit vm show ${name}`)
       throw new GodwitError({ code: 'TIMEOUT', what: `the start of ${name}`, afterMs: session.timeoutMs })

@@ -37,6 +37,9 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
   }),
   'silent-host': silentPeer(),
   'failed-vm': known(vmWith({ state: 'failed', why: 'qemu-img: no such file' })),
+  'slow-vm': known(
+    vmWith({ state: 'starting', slow: true, why: 'the start of its QEMU has taken more than 30 s' }),
+  ),
   'full-disk': peer({ diskBytes: 893 * GIB, diskFreeBytes: GIB }),
   'no-hypervisor': peer({ driver: 'none', lacksKvm: true }),
   'stuck-vm': known(vmWith({ state: 'paused', why: 'disk full' })),

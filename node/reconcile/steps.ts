@@ -1,0 +1,186 @@
+/**
+ * Deadlines for all that reconciliation asks of the host. A step is one call of a port; an operation of plan.ts has one or several.
+ *
+ *     in progress ──no progress for SLOW_MS──▶ slow: a problem in `status` ──its deadline──▶ late: its operation fails, and is tried again
+ *          └──────────────── it returns: its operation goes on ◀──┘                            └──it returns──▶ `returned`
+ *
+ * Only a download can be cancelled, so any other late step may still take effect. Invariant: it does no harm then. Its operation has
+ * ended, steps that it could undo are refused (CONFLICTS), and so are moves of the VM (`lateOf`).
+ */
+import type { Clock, Timer } from '../../protocols/clock.ts'
+import type { VmId } from '../../protocols/ids.ts'
+import { type Done, failed, type Outcome } from '../../protocols/outcome.ts'
+import { Timers } from '../timers.ts'
+
+/** What a step does to the guest or its files. */
+type Effect = 'creates' | 'removes' | 'stops' | 'none'
+type Row = readonly [what: string, effect: Effect, deadlineMs: number]
+
+/** By port and method. Each of these methods takes the VM first, or a machine that names it, and one function, its `done`. */
+export const STEPS = {
+  // Counted from the last byte: a download may take a day, and a link that is cut is often back within minutes.
+  'images.fetch': ['the next part of its download', 'none', 300_000],
+  // Overlays take seconds at any size, but wait for the changes to the disks of all other VMs.
+  'disks.prepare': ['the creation of its disks', 'creates', 120_000],
+  'disks.setAside': ['the renaming of its disks', 'removes', 120_000],
+  // ext4 frees the blocks of a terabyte in minutes.
+  'disks.remove': ['the deletion of its disks', 'removes', 600_000],
+  // The probe, the lock of an earlier keeper and QEMU's first answer have shorter timeouts, which name the cause.
+  'hypervisor.start': ['the start of its QEMU', 'creates', 60_000],
+  // On top of the time that the guest gets to shut down.
+  'hypervisor.powerOff': ['the shutdown of its guest', 'stops', 30_000],
+  // The kernel takes seconds to free the memory of a large guest.
+  'hypervisor.kill': ['the end of its QEMU', 'stops', 60_000],
+  // One command of QMP each, which waits for the guest's writes in progress. Less than the 30 s that `vm pause` waits.
+  'hypervisor.wake': ['the waking of its guest', 'creates', 25_000],
+  'hypervisor.pause': ['the pause of its guest', 'stops', 25_000],
+  'hypervisor.resume': ['the resumption of its guest', 'stops', 25_000],
+  'hypervisor.reset': ['the reset of its guest', 'stops', 25_000],
+  // Small files, on a disk that guests may keep busy.
+  'hypervisor.forget': ['the deletion of its logs', 'removes', 60_000],
+  'userData.get': ['the reading of its user data', 'none', 60_000],
+  'userData.remove': ['the deletion of its user data', 'removes', 60_000],
+  // The store writes in order, so a late write undoes no later one.
+  'grants.write': ['the writing of its grant', 'none', 60_000],
+} as const satisfies Record<string, Row>
+
+export type StepName = keyof typeof STEPS
+
+/** A step is refused while one with these effects is late. A guest can always be ended. */
+const CONFLICTS: Readonly<Record<Effect, readonly Effect[]>> = {
+  creates: ['removes', 'stops'],
+  removes: ['creates'],
+  stops: [],
+  none: [],
+}
+
+/** On a healthy host each step takes a few seconds at most. */
+const SLOW_MS = 30_000
+/** Of one step of one VM. Each may hold a thread of the pool that all file access shares, which has four. */
+const LATE_MAX = 2
+
+type Step = {
+  readonly name: StepName
+  /** Of its last progress. Later by the time that a guest gets to shut down. */
+  sinceMs: number
+  isLate: boolean
+  cancel?: (() => void) | undefined
+}
+
+/** @returns How to cancel it, if that is possible. */
+type Work<T> = (done: Done<T>, progressed: () => void) => { cancel(): void } | void
+
+export class Steps {
+  readonly #clock: Clock
+  readonly #timers: Timers
+  readonly #returned: (vm: VmId, name: StepName, outcome: Outcome<unknown>) => void
+  readonly #open = new Map<VmId, Step[]>()
+
+  /** `returned`: gets the outcome of a late step. */
+  constructor(clock: Clock, returned: (vm: VmId, name: StepName, outcome: Outcome<unknown>) => void) {
+    this.#clock = clock
+    this.#timers = new Timers(clock)
+    this.#returned = returned
+  }
+
+  stop(): void {
+    this.#timers.stop()
+  }
+
+  /** The port, with a deadline on each method that has a row. */
+  timed<P extends object>(prefix: 'disks' | 'hypervisor' | 'userData', port: P): P {
+    return new Proxy(port, {
+      get: (_, key) => {
+        const member: unknown = Reflect.get(port, key)
+        if (typeof member !== 'function') return member
+        const name = `${prefix}.${String(key)}` as StepName
+        if (!Object.hasOwn(STEPS, name)) return member.bind(port) as unknown
+        return (subject: VmId | { vm: VmId }, ...rest: unknown[]): void => {
+          const at = rest.findIndex((each) => typeof each === 'function')
+          const vm = typeof subject === 'string' ? subject : subject.vm
+          const graceMs = name === 'hypervisor.powerOff' ? Number(rest[0]) : 0
+          const work: Work<unknown> = (own) => void member.call(port, subject, ...rest.with(at, own))
+          this.run(vm, name, work, rest[at] as Done<unknown>, graceMs)
+        }
+      },
+    })
+  }
+
+  /** `done` is called once: with the outcome, with TIMEOUT at the deadline, or with BUSY because of a late step. */
+  run<T>(vm: VmId, name: StepName, work: Work<T>, done: Done<T>, graceMs = 0): void {
+    const [what, , deadlineMs] = STEPS[name]
+    const obstacle = this.#obstacle(vm, name)
+    if (obstacle !== undefined) return done(failed({ code: 'BUSY', vm, by: hangs(obstacle) }))
+    const step: Step = { name, sinceMs: this.#clock.nowMs() + graceMs, isLate: false }
+    this.#open.set(vm, [...this.#stepsOf(vm), step])
+    let timer: Timer | undefined
+    const check = (): void => {
+      const leftMs = step.sinceMs + deadlineMs - this.#clock.nowMs()
+      if (leftMs >= 1) return void (timer = this.#timers.after(leftMs, check))
+      step.isLate = true
+      step.cancel?.()
+      done(failed({ code: 'TIMEOUT', what, afterMs: graceMs + deadlineMs }))
+    }
+    check()
+    const end: Done<T> = (outcome) => {
+      timer?.cancel()
+      if (!this.#close(vm, step)) return
+      if (step.isLate) this.#returned(vm, name, outcome)
+      else done(outcome)
+    }
+    const running = work(end, () => void (step.sinceMs = this.#clock.nowMs()))
+    if (running === undefined) return
+    step.cancel = () => {
+      const isOpen = this.#close(vm, step)
+      timer?.cancel()
+      running.cancel()
+      if (isOpen && !step.isLate) done(failed({ code: 'CANCELLED', what }))
+    }
+  }
+
+  /** Ends the downloads for a VM, with CANCELLED. */
+  cancel(vm: VmId): void {
+    for (const step of this.#stepsOf(vm)) step.cancel?.()
+  }
+
+  isLate(vm: VmId, name: StepName): boolean {
+    return this.#stepsOf(vm).some((step) => step.isLate && step.name === name)
+  }
+
+  /** A late step that may still change the guest or its files, for people. */
+  lateOf(vm: VmId): string | undefined {
+    const step = this.#stepsOf(vm).find(({ isLate, name }) => isLate && STEPS[name][1] !== 'none')
+    return step && hangs(step)
+  }
+
+  /** The step that holds the VM up, for people; undefined while all are in time. */
+  slowOf(vm: VmId): string | undefined {
+    const nowMs = this.#clock.nowMs()
+    const step = this.#stepsOf(vm).find(({ isLate, sinceMs }) => isLate || nowMs - sinceMs > SLOW_MS)
+    if (step === undefined) return undefined
+    return step.isLate ? hangs(step) : `${STEPS[step.name][0]} has taken more than ${SLOW_MS / 1_000} s`
+  }
+
+  #obstacle(vm: VmId, name: StepName): Step | undefined {
+    const late = this.#stepsOf(vm).filter(({ isLate }) => isLate)
+    const same = late.filter((step) => step.name === name)
+    const conflicts = CONFLICTS[STEPS[name][1]]
+    return same.length >= LATE_MAX ? same[0] : late.find((step) => conflicts.includes(STEPS[step.name][1]))
+  }
+
+  #stepsOf(vm: VmId): readonly Step[] {
+    return this.#open.get(vm) ?? []
+  }
+
+  /** @returns Whether it was open. */
+  #close(vm: VmId, step: Step): boolean {
+    const all = this.#stepsOf(vm)
+    const rest = all.filter((each) => each !== step)
+    if (rest.length === 0) this.#open.delete(vm)
+    else this.#open.set(vm, rest)
+    return rest.length < all.length
+  }
+}
+
+const hangs = ({ name }: Step): string =>
+  `${STEPS[name][0]} hangs; a restart of the peer on its host ends that, and guests run on`
