@@ -67,6 +67,7 @@ export const OPERATORS = 18
 export const COMPACT_DIGESTS = 19
 export const MACHINE_LAYOUT_THREE = 20
 export const REPEATED_JOINS = 21
+export const RENAMED_DEPENDENCIES = 22
 
 /** docs/PROTOCOLS.md is printed from this table. */
 export const FEATURES: readonly Feature[] = [
@@ -201,6 +202,13 @@ export const FEATURES: readonly Feature[] = [
     name: 'repeated joins',
     gates: 'field `repeats` of `admit`, `founds` of tokens in the state of the mesh group',
     until: 'a join whose answer was lost is repeated with the same token, or after `godwit peer remove`',
+  },
+  {
+    level: RENAMED_DEPENDENCIES,
+    name: 'renames of VMs that others depend on',
+    gates:
+      'field `dependents` of `vm-spec`; `vm-create`, `vm-spec` and `vm-move` refuse a new name in `dependsOn` that no VM has',
+    until: 'a VM that others depend on keeps its name',
   },
 ]
 

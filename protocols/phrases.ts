@@ -50,6 +50,10 @@ const ROWS = {
   'there-already': row(() => 'it is there already'),
   move: row<{ readonly m: string }>(({ m }) => `move ${m}`),
   'not-under-move': row<{ readonly m: string }>(({ m }) => `it is not under move ${m}`),
+  'dependent-moves': row<Named & { readonly m: string }>(
+    ({ name, m }) => `${name}, which depends on it, is under move ${m}`,
+  ),
+  'dependency-renamed': row<Named>(({ name }) => `${name}, which it depends on, was renamed meanwhile`),
   over: row(() => 'it is over'),
   taken: row(() => 'it was taken'),
   cancelled: row(() => 'it was cancelled'),

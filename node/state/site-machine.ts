@@ -12,7 +12,7 @@ import {
   nextPlacement,
 } from '../../protocols/epoch.ts'
 import type { Failure } from '../../protocols/errors.ts'
-import { FEATURE_LEVEL, MOVES_ACROSS_RECOVERIES } from '../../protocols/features.ts'
+import { FEATURE_LEVEL, MOVES_ACROSS_RECOVERIES, RENAMED_DEPENDENCIES } from '../../protocols/features.ts'
 import type { PeerId } from '../../protocols/ids.ts'
 import { SITE_PEERS_MAX, SITE_VMS_MAX, TOMBSTONES_MAX } from '../../protocols/limits.ts'
 import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
@@ -20,6 +20,7 @@ import type { Words } from '../../protocols/phrases.ts'
 import type { Machine } from '../../protocols/raft/envelope.ts'
 import { place } from '../vm/place.ts'
 import { withheldText } from '../vm/withheld-user-data.ts'
+import { missingDependency, renamedInDependents } from './dependencies.ts'
 import { nameImage, renameImage } from './image-names.ts'
 import { staleOffer } from './move-offers.ts'
 import { generationOf, heard, isUncertain, isUnheard } from './recovery.ts'
@@ -57,6 +58,8 @@ function apply(
   level: number,
   nowMs: number,
 ): Outcome<Epoch | undefined> {
+  const outdated = level >= RENAMED_DEPENDENCIES ? outdatedDependency(state, command) : undefined
+  if (outdated !== undefined) return failed(outdated)
   switch (command.kind) {
     case 'host-commit': {
       const { kind: _, ...host } = command
@@ -98,6 +101,20 @@ function apply(
     default:
       return change(state, command, level, nowMs)
   }
+}
+
+/** A command with a spec that was written before a rename. A repeated `vm-create` or `vm-move` keeps its answer. */
+function outdatedDependency(state: SiteState, command: SiteCommand): Failure | undefined {
+  if (command.kind !== 'vm-create' && command.kind !== 'vm-spec' && command.kind !== 'vm-move')
+    return undefined
+  const { kind, spec } = command
+  const vm = state.vms[command.vm]
+  const isFirst = kind === 'vm-create' ? vm === undefined : vm !== undefined && vm.move === undefined
+  const name = spec !== undefined && isFirst ? missingDependency(state, { spec }, vm) : undefined
+  if (name === undefined) return undefined
+  return kind === 'vm-move'
+    ? { code: 'MOVE_REFUSED', vm: vm?.name ?? '', why: { say: 'dependency-renamed', name } }
+    : { code: 'NOT_FOUND', what: 'vm', name }
 }
 
 /** Commands for a VM of this site. Long: one case for each command. */
@@ -258,7 +275,7 @@ function create(state: SiteState, command: SiteCommand & { kind: 'vm-create' }):
 function respecify(
   state: SiteState,
   vm: SiteVm,
-  { name, spec }: SiteCommand & { kind: 'vm-spec' },
+  { name, spec, dependents }: SiteCommand & { kind: 'vm-spec' },
 ): Outcome<Epoch> {
   if (vm.move !== undefined) return failed(busy(vm))
   const { [vm.id]: _, ...vms } = state.vms
@@ -266,6 +283,9 @@ function respecify(
   const refused =
     nameTaken(others, vm.id, name) ?? noRoom(others, vm.host, { vm: name, spec, disks: vm.disks })
   if (refused !== undefined) return failed(refused)
+  const renamed = dependents === true && name !== vm.name ? renamedInDependents(state, vm, name) : ok([])
+  if (!renamed.ok) return renamed
+  for (const [dependent, text] of renamed.value) dependent.spec = text
   vm.name = name
   vm.spec = spec
   return ok(vm.epoch)

@@ -16,6 +16,7 @@ import {
   FORCED_DELETIONS,
   IMAGE_VERSIONS,
   MOVES_ACROSS_RECOVERIES,
+  RENAMED_DEPENDENCIES,
   SITE_COPIES,
   STOPS_WHILE_CANCELLING,
   USER_DATA,
@@ -115,7 +116,16 @@ const commandShape = tagged({
     carried: since(MOVES_ACROSS_RECOVERIES, optional(record({ m: ulid, atMs: agreedMs }))),
   }),
   /** Changes the spec of a VM that stays where it is, and its name. The guest gets both at its next start. */
-  'vm-spec': since(CHANGED_SPECS, record({ vm: vmId, name, spec })),
+  'vm-spec': since(
+    CHANGED_SPECS,
+    record({
+      vm: vmId,
+      name,
+      spec,
+      /** The VMs that depend on it get its new name in their specs (dependencies.ts). */
+      dependents: since(RENAMED_DEPENDENCIES, optional(boolean)),
+    }),
+  ),
   'vm-delete': record({
     vm: vmId,
     /** An operator declares that the VM's host is gone for good. */
