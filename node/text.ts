@@ -51,3 +51,9 @@ const ENCODINGS = [
   [0xff, 0xfe, 'utf-16le'],
   [0xfe, 0xff, 'utf-16be'],
 ] as const
+
+/** An item of an answer as people read it: a peer whose name several sites have is named with its site. */
+export const shownWithSites = <T extends object>(item: T): T => ({
+  ...item,
+  ...(item as { withSite?: object }).withSite,
+})

@@ -87,6 +87,25 @@ const GUEST_WHY: Readonly<Record<string, readonly [say: string, next: (vm: strin
   ],
 }
 
+/** A command that waits for a VM's host: what it is, what the host will do, and what to type. */
+const DEFERRED = {
+  running: [
+    'start',
+    'starts the VM',
+    (vm: string) => `godwit vm show ${vm}; to withdraw the start: godwit vm stop ${vm}`,
+  ],
+  stopped: [
+    'stop',
+    'may still run the VM, and stops it',
+    (vm: string) => `godwit vm show ${vm}; to withdraw the stop: godwit vm start ${vm}`,
+  ],
+  deleted: [
+    'deletion',
+    'deletes the VM and frees its name',
+    (vm: string) => `if the host is gone for good: godwit vm delete ${vm} --force`,
+  ],
+} as const
+
 /** `list` command of what was not found, where it is not `godwit WHAT list`. */
 const LISTED_BY: Readonly<Record<string, string | undefined>> = {
   group: 'godwit raft list',
@@ -114,14 +133,19 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
     say: (f) => {
       if (Array.isArray(f.tried))
         return `the peer that issued the token cannot be reached: ${f.tried.join('; ')}`
-      return f.afterMs < QUICK_MS
-        ? `${f.peer} is not connected`
-        : `${f.peer} did not answer within ${span(f.afterMs)}`
+      if (f.effect === 'unknown')
+        return `${f.peer} fell silent before it answered; the command may have been carried out`
+      const silent = f.afterMs < QUICK_MS ? 'is not connected' : `did not answer within ${span(f.afterMs)}`
+      return `${f.peer} ${silent}${f.effect === 'none' ? '; nothing was changed or recorded' : ''}`
     },
-    next: (f) =>
-      Array.isArray(f.tried)
-        ? 'on that peer: godwit doctor; it must run, and its firewall must let this host connect to that port'
-        : 'godwit peer list',
+    next: (f) => {
+      if (Array.isArray(f.tried))
+        return 'on that peer: godwit doctor; it must run, and its firewall must let this host connect to that port'
+      if (f.effect === 'unknown') return `${f.check ?? 'godwit status'}, before you repeat the command`
+      return f.effect === 'none'
+        ? `the same command when it is back: godwit peer show ${f.peer}`
+        : 'godwit peer list'
+    },
   },
   PEER_BUSY: { retry: true, exit: 1, say: (f) => `${f.peer} is busy: too many ${f.what}` },
   TIMEOUT: {
@@ -136,8 +160,17 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
   NOT_FOUND: {
     retry: false,
     exit: 8,
-    say: (f) => `no ${f.what} named ${f.name}`,
-    next: (f) => listOf(f.what),
+    say: (f) =>
+      Object.hasOwn(f, 'check')
+        ? `${f.what} ${f.name} has ended with a restart of its peer, and no log has its outcome`
+        : `no ${f.what} named ${f.name}`,
+    next: (f) => (Object.hasOwn(f, 'check') ? f.check : listOf(f.what)),
+  },
+  JOB_UNWATCHED: {
+    retry: true,
+    exit: 5,
+    say: (f) => `${f.peer} does not report job ${f.job}; ${f.meanwhile}`,
+    next: (f) => `godwit job watch ${f.job}`,
   },
   AMBIGUOUS: {
     retry: false,
@@ -240,8 +273,11 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
   DAEMON_UNREACHABLE: {
     retry: true,
     exit: 6,
-    say: (f) => `no peer answers on ${f.socket}`,
-    next: (f) => (f.isNew === true ? 'godwit init --site NAME, or godwit join' : 'godwit up'),
+    say: (f) => `no peer answers on ${f.socket}${Object.hasOwn(f, 'meanwhile') ? `; ${f.meanwhile}` : ''}`,
+    next: (f) => {
+      if (f.isNew === true) return 'godwit init --site NAME, or godwit join'
+      return Object.hasOwn(f, 'check') ? `${f.check}, on any peer; to start this one: godwit up` : 'godwit up'
+    },
   },
   STOPPING: { retry: true, exit: 1, say: (f) => `${f.peer} is stopping` },
   CANCELLED: { retry: true, exit: 1, say: (f) => `${f.what} was cancelled` },
@@ -449,6 +485,15 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
     exit: 4,
     say: (f) => `${f.vm} is busy: ${f.by}`,
     next: () => 'godwit job list; to end a move: godwit job cancel JOB',
+  },
+  DEFERRED: {
+    retry: true,
+    exit: 5,
+    say: (f) => {
+      const [what, does] = DEFERRED[f.wanted] ?? DEFERRED.running
+      return `the ${what} of ${f.vm} is recorded, but its host ${f.host} does not answer: it ${does} when it is back`
+    },
+    next: (f) => (DEFERRED[f.wanted] ?? DEFERRED.running)[2](f.vm),
   },
   NOT_GRANTED: { retry: false, exit: 4, say: (f) => `${f.vm} may not run here: ${f.why}` },
   ILLEGAL_STATE: { retry: false, exit: 4, say: (f) => `${f.vm} is ${f.state}; it cannot be ${f.wanted}` },

@@ -12,15 +12,27 @@ export type Failure =
   // Frames and peers
   | { code: 'FRAME_INVALID'; at: string; expected: string }
   | { code: 'FRAME_TOO_LARGE'; bytes: number; bytesMax: number }
-  /** `tried`: the addresses of a join door, each with its port and what happened there. */
-  | { code: 'PEER_UNREACHABLE'; peer: string; afterMs: number; tried?: string[] }
+  /**
+   * `tried`: the addresses of a join door, each with its port and what happened there. `effect`: of the command that was for this peer;
+   * `check`: the command that shows it.
+   */
+  | {
+      code: 'PEER_UNREACHABLE'
+      peer: string
+      afterMs: number
+      tried?: string[]
+      effect?: 'none' | 'unknown'
+      check?: string
+    }
   | { code: 'PEER_BUSY'; peer: string; what: string }
   | { code: 'TIMEOUT'; what: string; afterMs: number; next?: string }
   // Commands, configuration and specs
   | { code: 'USAGE'; why: string; next?: string }
   | ({ code: 'CONFIG_INVALID'; why: string } & Place)
   | ({ code: 'SPEC_INVALID'; why: string } & Place)
-  | { code: 'NOT_FOUND'; what: string; name: string }
+  /** `check`: of a job that a command has seen before; what to type. */
+  | { code: 'NOT_FOUND'; what: string; name: string; check?: string }
+  | { code: 'JOB_UNWATCHED'; job: string; peer: string; meanwhile: string }
   | { code: 'AMBIGUOUS'; what: string; name: string; choices: string[] }
   | { code: 'NAME_TAKEN'; what: string; name: string }
   | { code: 'UNSUPPORTED'; what: string }
@@ -41,8 +53,8 @@ export type Failure =
   /** `pending`: the command is in a log, and may be carried out once the disk can be written again. */
   | { code: 'DISK_FULL'; path: string; pending?: boolean }
   | { code: 'IO'; path: string; why: string; pending?: boolean }
-  /** `isNew`: there is no data folder yet. */
-  | { code: 'DAEMON_UNREACHABLE'; socket: string; isNew?: boolean }
+  /** `isNew`: there is no data folder yet. `meanwhile`: what goes on without the command; `check`: the command that shows it. */
+  | { code: 'DAEMON_UNREACHABLE'; socket: string; isNew?: boolean; meanwhile?: string; check?: string }
   | { code: 'STOPPING'; peer: string }
   | { code: 'CANCELLED'; what: string }
   | { code: 'INTERNAL'; why: string }
@@ -103,6 +115,8 @@ export type Failure =
   // VMs
   | { code: 'NO_HOST'; vm: string; reasons: { host: string; why: Words }[]; next?: string }
   | { code: 'BUSY'; vm: string; by: Words }
+  /** The site's log has the command, and the VM's host has not confirmed it. `vm`: with its site. */
+  | { code: 'DEFERRED'; vm: string; host: string; wanted: 'running' | 'stopped' | 'deleted' }
   | { code: 'NOT_GRANTED'; vm: string; why: Words }
   | { code: 'ILLEGAL_STATE'; vm: Words; state: Words; wanted: Words }
   | { code: 'HYPERVISOR'; vm: string; why: string }

@@ -21,6 +21,7 @@ const OPEN = new Set<Failure['code']>([
   'NO_QUORUM',
   'PEER_BUSY',
   'DAEMON_UNREACHABLE',
+  'DEFERRED',
 ])
 export const isOpen = ({ code }: Failure): boolean => OPEN.has(code)
 const POLL_MS = 250
@@ -260,7 +261,7 @@ export class Operators {
       method,
       wanted === 'running' ? { name } : { name, kill: false },
       (outcome: Outcome<unknown>) => {
-        if (outcome.ok) answered(true)
+        if (outcome.ok || outcome.failure.code === 'DEFERRED') answered(true)
         // The wanted state was committed, and the VM did not reach it in time. The commit stands.
         else if (!OPEN.has(outcome.failure.code) && outcome.failure.code !== 'HYPERVISOR') answered(false)
         if (outcome.ok) done()

@@ -26,6 +26,7 @@ import type { Recovering } from '../state/recovery.ts'
 import { siteCommand, type SiteCommand, type SiteState } from '../state/site.ts'
 import { Timers } from '../timers.ts'
 import { mendMesh, mendSite } from './repair-from-grants.ts'
+import { uniqueName } from '../state/peer-names.ts'
 
 /** How often leaders adapt to their links, and others notice how long they have had no leader. */
 const UPDATE_MS = 500
@@ -175,9 +176,11 @@ export class Agreement {
    */
   explained(failure: Failure): Failure {
     if (failure.code === 'PEER_UNREACHABLE' || failure.code === 'PEER_BUSY') {
-      const name = this.mesh.state.peers[failure.peer]?.name
+      const name = uniqueName(this.mesh.state, failure.peer) ?? this.site.state.hosts[failure.peer]?.name
       return name === undefined ? failure : { ...failure, peer: name }
     }
+    if (failure.code === 'FEATURE_OFF')
+      return { ...failure, lacking: failure.lacking.map((peer) => uniqueName(this.mesh.state, peer) ?? peer) }
     const pending = failure.code === 'OUTCOME_UNKNOWN'
     if (!pending && failure.code !== 'NO_LEADER') return failure
     const group = [this.mesh, this.site].find(({ name }) => name === failure.group)
@@ -194,7 +197,7 @@ export class Agreement {
   }
 
   #nameOf(peer: PeerId): string {
-    return this.mesh.state.peers[peer]?.name ?? peer.slice(-8)
+    return uniqueName(this.mesh.state, peer) ?? peer.slice(-8)
   }
 
   #hear(from: PeerId, frame: Uint8Array): void {

@@ -8,7 +8,7 @@ import { type Done, failed, type Outcome } from '../../protocols/outcome.ts'
 import type { Context } from './context.ts'
 import { peersOfSite } from '../state/mesh.ts'
 import type { SiteVm } from '../state/site.ts'
-import { findVm, type FoundVm, nameOfPeer } from './lookup.ts'
+import { findVm, type FoundVm } from './lookup.ts'
 
 /** A request that this peer received, from an operator or from another peer. */
 export type Call<P = object, A = unknown> = {
@@ -56,7 +56,7 @@ export function atHost(
     if (vm.host === config.identity.peer) return here(vm)
     if (!ports.transport.connected().includes(vm.host)) {
       if (method === 'vm.start' || method === 'vm.stop') return here(vm)
-      refuse({ code: 'PEER_UNREACHABLE', peer: nameOfPeer(context, vm.host), afterMs: 0 })
+      refuse({ code: 'PEER_UNREACHABLE', peer: vm.host, afterMs: 0 })
     }
     asking.there(vm.host, method, { ...params, name: vm.id }, done, hops, timeoutMs)
   })

@@ -2,6 +2,7 @@
 import { type Failure, GodwitError } from '../../protocols/errors.ts'
 import { failed, ok } from '../../protocols/outcome.ts'
 import type { Context } from './context.ts'
+import { withEffect } from './lost-answers.ts'
 import { type Operation, OPERATIONS } from './operations.ts'
 import { PEER_QUESTIONS } from './peer-questions.ts'
 import type { Handler } from './peer-requests.ts'
@@ -38,7 +39,8 @@ export function handlers(
 
 function handlerOf(context: () => Context, method: string, row: Operation): Handler {
   if ('show' in row) return (_params, done) => done(ok(row.show(context())))
-  const run: Handler = (params, done, hops) => row.run(context(), { method, params, done, hops })
+  const run: Handler = (params, done, hops) =>
+    withEffect(context(), { method, params, done, hops }, (call) => row.run(context(), call))
   const { foundIn } = row
   if (foundIn === undefined) return run
   return (params, done, hops) => {

@@ -1,17 +1,20 @@
-/** `job show` and `job cancel`, on the peer that runs the job. */
-import type { Code } from '../../protocols/errors.ts'
-import { short } from '../../protocols/ids.ts'
+/** `job show` and `job cancel`, on the peer that runs the job. A move that no reachable peer runs is read from the logs. */
+import type { Code, Failure } from '../../protocols/errors.ts'
+import { type PeerId, short } from '../../protocols/ids.ts'
 import { failed, ok } from '../../protocols/outcome.ts'
 import type { Context } from './context.ts'
 import { peersOfSite } from '../state/mesh.ts'
 import { type Call, refuse } from './forwarding.ts'
 import type { CallOf } from './operations.ts'
+import { namesJob, showRecordedMove } from './recorded-moves.ts'
 import type { JobView } from './views.ts'
 
 const REFUSALS: ReadonlySet<string> = new Set<Code>(['ILLEGAL_STATE', 'AMBIGUOUS'])
+/** A peer that fails with one of these may have the job. */
+const SILENCES: ReadonlySet<string> = new Set<Code>(['TIMEOUT', 'PEER_BUSY'])
 
 export function showJob(context: Context, call: CallOf<'job.show'>): void {
-  withJob(context, call, (job) => call.done(ok(job)))
+  withJob(context, call, (job) => call.done(ok({ site: context.config.identity.siteName, ...job })))
 }
 
 export function cancelJob(context: Context, call: CallOf<'job.cancel'>): void {
@@ -21,29 +24,31 @@ export function cancelJob(context: Context, call: CallOf<'job.cancel'>): void {
     if (isForced) {
       const text = 'cancelled by force: the operator confirms that its destination never runs again'
       ports.events.record('move-forced', { job: job.id, text })
-    } else if (!jobs.cancel(job.id)) {
-      const state = job.state === 'running' ? `in phase ${job.phase}` : job.state
-      refuse({ code: 'ILLEGAL_STATE', vm: `job ${short(job.id)}`, state, wanted: 'cancelled' })
-    }
+    } else if (!jobs.cancel(job.id)) return call.done(failed(whyNotCancelled(job)))
     call.done(ok(job))
   })
 }
 
+function whyNotCancelled({ id, peer, phase, recorded, site, state }: JobView): Failure {
+  if (recorded === true && phase === 'interrupted')
+    return { code: 'PEER_UNREACHABLE', peer: `${site}/${peer}`, afterMs: 0, effect: 'none' }
+  const now = state === 'running' ? `in phase ${phase}` : state
+  return { code: 'ILLEGAL_STATE', vm: `job ${short(id)}`, state: now, wanted: 'cancelled' }
+}
+
 /**
  * Runs `here` if this peer has the job; else asks the other peers one after the other, those of this site first. The name of a VM or
- * image means its running job, and without one the newest of this peer.
+ * image means its running job, and without one the newest that this peer or a log has.
  */
 function withJob(
-  { agreement, asking, config, jobs, ports }: Context,
+  context: Context,
   { method, params, done, hops }: Call<{ name: string }>,
   here: (job: JobView) => void,
 ): void {
+  const { agreement, asking, config, jobs, ports } = context
   const { name } = params
-  const isPrefix = name.length >= 4
   const all = jobs.list()
-  const named = all.filter(
-    ({ id }) => id === name || (isPrefix && (id.startsWith(name) || id.endsWith(name))),
-  )
+  const named = all.filter(({ id }) => namesJob(name, id))
   const concerned = all.filter(({ subject }) => subject === name.slice(name.indexOf('/') + 1))
   const own = named.length > 0 ? named : concerned.filter(({ state }) => state === 'running')
   if (own.length > 1)
@@ -53,15 +58,45 @@ function withJob(
   if (hops > 0) refuse({ code: 'NOT_FOUND', what: 'job', name })
   const site = new Set(peersOfSite(agreement.mesh.state, config.identity.site))
   const peers = ports.transport.connected().toSorted((a, b) => Number(site.has(b)) - Number(site.has(a)))
+  let silence: Failure | undefined
+  const fromRecords = (recorded: JobView | undefined): void => {
+    const [ended] = concerned
+    const newest = ended !== undefined && ended.id >= (recorded?.id ?? '') ? ended : recorded
+    // The logs know nothing of checks that the silent peer may still make.
+    if (newest === undefined || (newest === recorded && silence !== undefined))
+      return done(failed(silence ?? { code: 'NOT_FOUND', what: 'job', name }))
+    here(newest)
+  }
   const ask = (index: number): void => {
     const peer = peers[index]
-    const [ended] = concerned
-    if (peer === undefined)
-      return ended === undefined ? done(failed({ code: 'NOT_FOUND', what: 'job', name })) : here(ended)
-    asking.there(peer, method, params, (outcome) =>
+    if (peer === undefined) return findRecorded(context, name, peers, fromRecords)
+    asking.there(peer, method, params, (outcome) => {
       // It has the job, and refuses.
-      outcome.ok || REFUSALS.has(outcome.failure.code) ? done(outcome) : ask(index + 1),
-    )
+      if (outcome.ok || REFUSALS.has(outcome.failure.code)) return done(outcome)
+      if (SILENCES.has(outcome.failure.code)) silence = outcome.failure
+      ask(index + 1)
+    })
   }
   ask(0)
+}
+
+/** In this peer's logs, else in those of the other sites: a move inside a site is in that site's log alone. */
+function findRecorded(
+  context: Context,
+  name: string,
+  connected: readonly PeerId[],
+  done: (job: JobView | undefined) => void,
+): void {
+  const { agreement, asking, config } = context
+  const bySite = new Map(connected.map((peer) => [agreement.mesh.state.peers[peer]?.site, peer]))
+  bySite.delete(config.identity.site)
+  const peers = [...bySite.values()]
+  const next = (job: JobView | undefined): void => {
+    const peer = peers.pop()
+    if (job !== undefined || peer === undefined) return done(job)
+    asking.there(peer, 'job.recorded', { name }, (outcome) =>
+      next(outcome.ok ? (outcome.value as { job?: JobView }).job : undefined),
+    )
+  }
+  showRecordedMove(context, name, next)
 }

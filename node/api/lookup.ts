@@ -2,9 +2,11 @@
  * Finds what an operator named: by a name, `site/name`, an id, or the first characters of an id (4 or more). A name without a site
  * is searched in this site first, then in the mesh.
  */
+import { isDeepStrictEqual } from 'node:util'
 import type { Failure } from '../../protocols/errors.ts'
 import type { PeerId, VmId } from '../../protocols/ids.ts'
 import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
+import { uniqueName } from '../state/peer-names.ts'
 import { movesHome, onceEach } from './arriving-vms.ts'
 import type { Context } from './context.ts'
 
@@ -115,4 +117,25 @@ export function nameOfPeer({ agreement, config }: Context, peer: PeerId): string
   const { peers, removed } = agreement.mesh.state
   const known = peers[peer] ?? agreement.site.state.hosts[peer] ?? removed?.[peer]
   return known?.name ?? (peer === self ? peerName : peer.slice(-8))
+}
+
+/** For messages, and for commands that they suggest. */
+export const uniqueNameOf = (context: Context, peer: PeerId): string =>
+  uniqueName(context.agreement.mesh.state, peer) ?? nameOfPeer(context, peer)
+
+type Peers = Readonly<Record<string, PeerId | readonly PeerId[]>>
+type Names<P extends Peers> = { [K in keyof P]: P[K] extends string ? string : string[] }
+
+/** Fields of a view that name peers, and its `withSite` (views.ts) if a name repeats in the mesh. An empty id stays empty. */
+export function namingPeers<P extends Peers>(context: Context, ids: P): Names<P> & { withSite?: Names<P> } {
+  const namesBy = (name: typeof nameOfPeer): Names<P> => {
+    const one = (id: PeerId): string => (id === '' ? '' : name(context, id))
+    const fields = Object.entries(ids).map(([key, each]) => [
+      key,
+      typeof each === 'string' ? one(each) : each.map(one),
+    ])
+    return Object.fromEntries(fields) as Names<P>
+  }
+  const [names, withSite] = [namesBy(nameOfPeer), namesBy(uniqueNameOf)]
+  return isDeepStrictEqual(names, withSite) ? names : { ...names, withSite }
 }

@@ -27,6 +27,7 @@ import { pageParams, showVmPage } from './all-vms.ts'
 import { atLeader, type Call } from './forwarding.ts'
 import { checkTexts, VM_ID } from './operations/row.ts'
 import { isElectable, readPosition } from './raft-handlers.ts'
+import { answerRecordedMove } from './recorded-moves.ts'
 import type { Askers } from './request-permissions.ts'
 
 type PeerQuestion = {
@@ -119,6 +120,12 @@ export const PEER_QUESTIONS: Readonly<Record<string, PeerQuestion>> = {
       ports.disks.variables(params.name, (outcome) =>
         done(outcome.ok ? ok({ variables: Buffer.from(outcome.value ?? []).toString('base64') }) : outcome),
       ),
+  },
+  /** A move that no peer runs, by the id of its job or by its VM. */
+  'job.recorded': {
+    params: z.strictObject({ name: z.string().min(1).max(256) }),
+    askers: 'mesh',
+    run: answerRecordedMove,
   },
   /** VMs that gossip leaves out. */
   'vm.page': { params: pageParams, askers: 'mesh', run: showVmPage },

@@ -18,6 +18,14 @@ const outOfSightSince = z
   .describe('when it stopped answering; null while it answers, or that is not known yet')
 const stale = z.boolean().describe(`older than ${STALE_MS} ms, and a newer report is overdue`)
 
+/** Names of peers are unique in their site only. Tables show these values; JSON and CSV keep the plain names. */
+export const withSite = z
+  .record(z.string(), z.union([z.string(), z.array(z.string())]))
+  .optional()
+  .describe(
+    'only if several sites have a peer of a name in this item: the fields that name peers again, with site/name for it',
+  )
+
 export const peerView = z.object({
   id: z.string(),
   name: z.string(),
@@ -370,7 +378,7 @@ export const jobView = z.object({
     .optional()
     .describe('of a move that runs: the expected downtime; null while unknown'),
   result: z.record(z.string(), z.string()),
-  site: z.string().optional().describe('of a move: the site that the VM leaves'),
+  site: z.string().optional().describe('of its peer, so the one that a VM leaves; in lists only for moves'),
   fromPeer: z.string().optional(),
   toSite: z.string().optional(),
   toPeer: z.string().optional().describe('empty until the destination has chosen one'),
@@ -381,6 +389,12 @@ export const jobView = z.object({
     .optional()
     .describe('of a move: the hours in which the guest changes hosts, with the time zone of its host'),
   windowOpensAt: z.string().nullable().optional().describe('when these hours begin; null during them'),
+  recorded: z
+    .boolean()
+    .optional()
+    .describe(
+      'a move that is read from the logs, because its peer is away or was restarted: it has no figures and no endedAt',
+    ),
   ageMs: age,
 })
 

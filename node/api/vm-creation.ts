@@ -13,15 +13,16 @@ import { whyPortTaken } from '../vm/taken-ports.ts'
 import type { NewSpec } from '../vm/spec.ts'
 import { writeSpec } from '../vm/stored-spec.ts'
 import { isWithheld, userDataIn, withoutUserData } from '../vm/withheld-user-data.ts'
-import { atLeader, refuse } from './forwarding.ts'
+import { refuse } from './forwarding.ts'
 import { latestLayout, learnAbilities } from './host-abilities.ts'
 import { nameOfPeer } from './lookup.ts'
+import { committedAtLeader } from './lost-answers.ts'
 import type { CallOf } from './operations.ts'
 import { BLANK } from '../../storage/images/blank.ts'
 import { withholds } from '../reconcile/user-data-extraction.ts'
 
 export function createVm(context: Context, call: CallOf<'vm.create'>): void {
-  atLeader(context, call, () => place(context, call))
+  committedAtLeader(context, call, () => place(context, call))
 }
 
 function place(context: Context, { params, done }: CallOf<'vm.create'>): void {

@@ -8,8 +8,10 @@ type Stored = { readonly spec: string }
 const CROCKFORD = '0123456789ABCDEFGHJKMNPQRSTVWXYZ'
 
 /** The time in its ULID: by the clock of the peer that created it. */
-export function createdAt(vm: VmId): string {
-  const time = vm.slice('aaaaaaaa-'.length).slice(0, 10)
+export const createdAt = (vm: VmId): string => timeOfUlid(vm.slice('aaaaaaaa-'.length))
+
+export function timeOfUlid(ulid: string): string {
+  const time = ulid.slice(0, 10)
   const ms = Array.from(time).reduce((sum, letter) => sum * 32 + Math.max(0, CROCKFORD.indexOf(letter)), 0)
   return new Date(Math.min(ms, 8.64e15)).toISOString()
 }

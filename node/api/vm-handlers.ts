@@ -1,4 +1,4 @@
-/** What operators ask of one VM, apart from creating (vm-creation.ts), moving (vm-move.ts), starting and stopping it (vm-power.ts). */
+/** What operators ask about one VM. */
 import { ok } from '../../protocols/outcome.ts'
 import { arrivingVms } from './arriving-vms.ts'
 import type { Context } from './context.ts'
@@ -7,12 +7,12 @@ import type { VmSpec } from '../vm/spec.ts'
 import { specOf } from '../vm/stored-spec.ts'
 import { withoutUserData } from '../vm/withheld-user-data.ts'
 import { atHost, atSite } from './forwarding.ts'
-import { find, findReportedVm, nameOfPeer } from './lookup.ts'
+import { find, findReportedVm } from './lookup.ts'
 import type { CallOf } from './operations.ts'
 import { showVm } from './show.ts'
 import { readUserData } from './user-data.ts'
 import type { VmView } from './views.ts'
-import { isHostLost, showArriving } from './vm-list.ts'
+import { showArriving } from './vm-list.ts'
 
 export function showVmDetail(context: Context, call: CallOf<'vm.show'>): void {
   const arriving = findArriving(context, call.params.name)
@@ -50,16 +50,4 @@ function withImageNames(images: Readonly<Record<string, SiteImage>>, vm: SiteVm)
 
 export function showVmUserData(context: Context, call: CallOf<'vm.user-data'>): void {
   atHost(context, call, (vm) => readUserData(context, vm, call.done))
-}
-
-export function deleteVm(context: Context, call: CallOf<'vm.delete'>): void {
-  atSite(context, call, ({ id, name, host }) => {
-    const isLost = isHostLost(context, host)
-    // A host in sight deletes the VM itself, and then nothing of it is left.
-    const force = call.params.force && isLost
-    const waitsFor = isLost && !force ? nameOfPeer(context, host) : ''
-    context.agreement.proposeSite({ kind: 'vm-delete', vm: id, ...(force && { force }) }, (outcome) =>
-      call.done(outcome.ok ? ok({ id, name, waitsFor }) : outcome),
-    )
-  })
 }

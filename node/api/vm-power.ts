@@ -1,6 +1,8 @@
 /**
  * `vm start` and `vm stop`: the wanted state is committed to the site's log, then the host is watched until it is reached. `vm restart`,
  * `reset`, `pause` and `resume` concern the guest alone, so they need no quorum.
+ *
+ * Invariant: success means that the VM's host has reported the state after the command. A command that is only recorded is DEFERRED.
  */
 import type { Failure } from '../../protocols/errors.ts'
 import { type Done, failed, ok } from '../../protocols/outcome.ts'
@@ -8,14 +10,17 @@ import type { Context } from './context.ts'
 import type { SiteVm } from '../state/site.ts'
 import { atHost, refuse, SETTLE_MS } from './forwarding.ts'
 import type { CallOf } from './operations.ts'
-import { showVm } from './show.ts'
+import { uniqueNameOf } from './lookup.ts'
+import { isHostLost, showVm } from './vm-list.ts'
 import type { VmId } from '../../protocols/ids.ts'
 import type { VmView } from './views.ts'
 
 const POLL_MS = 200
+/** For a host that is not connected to this peer, and whose reports may still come through others. */
+const RELAYED_MS = 15_000
 
 export function startVm(context: Context, call: CallOf<'vm.start'>): void {
-  atHost(context, call, (vm) => {
+  atHost(context, confirming(call, 'running'), (vm) => {
     if (call.params.force) claim(context, vm)
     setWanted(context, vm, { wanted: 'running', kill: false }, call.done)
   })
@@ -23,7 +28,25 @@ export function startVm(context: Context, call: CallOf<'vm.start'>): void {
 
 export function stopVm(context: Context, call: CallOf<'vm.stop'>): void {
   const { kill } = call.params
-  atHost(context, call, (vm) => setWanted(context, vm, { wanted: 'stopped', kill }, call.done))
+  atHost(context, confirming(call, 'stopped'), (vm) =>
+    setWanted(context, vm, { wanted: 'stopped', kill }, call.done),
+  )
+}
+
+/** An older peer answers with success as soon as it has recorded the command. */
+function confirming<C extends CallOf<'vm.start' | 'vm.stop'>>(call: C, wanted: 'running' | 'stopped'): C {
+  const done: Done<VmView> = (outcome) => {
+    if (!outcome.ok) return call.done(outcome)
+    const { host, hostState, name, site, state } = outcome.value
+    const isLost = ['unreachable', 'lost', 'removed'].includes(hostState)
+    const isReached = !isLost && (state === wanted || state === 'moving')
+    call.done(
+      isReached
+        ? outcome
+        : failed({ code: 'DEFERRED', vm: `${site}/${name}`, host: `${site}/${host}`, wanted }),
+    )
+  }
+  return { ...call, done }
 }
 
 /** A VM that is off is started. */
@@ -45,25 +68,38 @@ export function restartVm(context: Context, call: CallOf<'vm.restart'>): void {
 }
 
 export function pauseVm(context: Context, call: CallOf<'vm.pause'>): void {
-  onGuest(context, call, (vm, done) => context.vms.power.pause(vm, done))
+  onGuest(context, call, 'paused', (vm, done) => context.vms.power.pause(vm, done))
 }
 
 export function resumeVm(context: Context, call: CallOf<'vm.resume'>): void {
-  onGuest(context, call, (vm, done) => context.vms.power.resume(vm, done))
+  onGuest(context, call, 'resumed', (vm, done) => context.vms.power.resume(vm, done))
 }
 
+/** A paused guest goes on as well: it would not boot otherwise. */
 export function resetVm(context: Context, call: CallOf<'vm.reset'>): void {
-  onGuest(context, call, (vm, done) => context.vms.power.reset(vm, done))
+  const { power } = context.vms
+  onGuest(context, call, 'reset', (vm, done) =>
+    power.reset(vm, (outcome) => (outcome.ok ? power.resume(vm, done) : done(outcome))),
+  )
 }
 
 function onGuest(
   context: Context,
   call: CallOf<'vm.pause' | 'vm.resume' | 'vm.reset'>,
+  wanted: 'paused' | 'resumed' | 'reset',
   run: (vm: VmId, done: Done<void>) => void,
 ): void {
   atHost(context, call, (vm) => {
     refuseWhileMoving(context, vm)
-    run(vm.id, (outcome) => call.done(outcome.ok ? ok(showVm(context, vm)) : outcome))
+    run(vm.id, (outcome) => {
+      if (!outcome.ok) return call.done(outcome)
+      const view = showVm(context, vm)
+      // A guest that is shutting down has gone on, too.
+      const isReached = wanted === 'paused' ? view.state === 'paused' : context.vms.runs(vm.id)
+      if (isReached) return call.done(ok(view))
+      const state = view.why === '' ? view.state : `${view.state} (${view.why})`
+      call.done(failed({ code: 'ILLEGAL_STATE', vm: vm.name, state, wanted }))
+    })
   })
 }
 
@@ -130,6 +166,7 @@ function untilReached(
   const isHost = vm.host === config.identity.peer
   // The leader may answer before its entry is applied here: until then this peer's copy shows the state before the command.
   let isApplied = false
+  const startedMs = ports.clock.nowMs()
   const poll = (): void => {
     const current = agreement.site.state.vms[vm.id]
     isApplied ||= current === undefined || current.wanted === wanted
@@ -137,7 +174,9 @@ function untilReached(
     const view = showVm(context, current)
     // While its move is being cancelled, a guest that is off is shown as moving.
     const isOff = isCancelling && wanted === 'stopped' && view.state === 'moving' && !vms.runs(vm.id)
-    if (isApplied && (view.state === wanted || isOff || !isHost)) return done(ok(view))
+    const waitedMs = ports.clock.nowMs() - startedMs
+    const isReported = isApplied && (isHost || (!view.stale && view.ageMs < waitedMs))
+    if (isReported && (view.state === wanted || isOff)) return done(ok(view))
     if (isApplied && current.wanted !== wanted)
       return done(
         failed({
@@ -147,8 +186,12 @@ function untilReached(
         }),
       )
     const isPaused = view.state === 'paused' && wanted === 'running'
-    if (isApplied && (view.state === 'failed' || isPaused))
+    if (isReported && (view.state === 'failed' || isPaused))
       return done(failed({ code: 'HYPERVISOR', vm: vm.name, why: view.why }))
+    if (!isHost && (isHostLost(context, vm.host) || (waitedMs > RELAYED_MS && view.ageMs > RELAYED_MS))) {
+      const host = uniqueNameOf(context, vm.host)
+      return done(failed({ code: 'DEFERRED', vm: `${view.site}/${vm.name}`, host, wanted }))
+    }
     if (ports.clock.nowMs() > endMs) return done(failed(timeout(vm.name, wanted)))
     ports.clock.after(POLL_MS, poll)
   }

@@ -45,7 +45,8 @@ export function failureOfJob(job: JobView): Refused {
 export function printError(envelope: ErrorEnvelope, json: boolean): string {
   if (json) return `${jsonText(envelope)}\n`
   const { message, next, peer } = envelope
-  const where = peer === '' ? '' : `${peer}: `
+  const { site } = (envelope.details['job'] ?? {}) as Partial<JobView>
+  const where = peer === '' ? '' : `${site === undefined ? '' : `${site}/`}${peer}: `
   const hint = next === '' ? '' : `  try: ${next}\n`
   return clean(`godwit: ${where}${message}\n${hint}`)
 }

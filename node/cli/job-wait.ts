@@ -1,26 +1,25 @@
 /**
  * Follows a job until it ends. The job does not depend on this command: Ctrl-C ends only the command, a second Ctrl-C cancels the
- * job, and after a restart of the peer the command continues.
+ * job, and after a restart of a peer the command continues (job-sight.ts).
  */
 import { describeFailure, failureOf, GodwitError } from '../../protocols/errors.ts'
 import { clean } from '../text.ts'
 import type { JobView } from '../api/views.ts'
 import { failureOfJob } from './failures.ts'
 import { humanBytes, humanSeconds } from './human.ts'
+import { ANSWER_MS, JobSight, type SightTerms } from './job-sight.ts'
 import { progress } from './progress.ts'
 import type { Session } from './session.ts'
 
 const LOOK_MS = 250
-/** The job may run on another peer, over a slow link. */
-const ANSWER_MS = 5_000
-/** A restart of the peer takes two seconds. */
-const GONE_MS_MAX = 15_000
 /** Within this time, a second Ctrl-C cancels the job. */
 const SECOND_MS = 2_000
 
 export const INTERRUPTED = 130
 
-export type FollowTerms = {
+export type FollowTerms = SightTerms & {
+  /** It was asked to cancel, so that is no failure. */
+  readonly isCancelled?: boolean
   /** The job reads or writes the streams of this command, so Ctrl-C cancels it. */
   readonly needsCommand?: boolean
   readonly timeoutMs?: number
@@ -32,10 +31,20 @@ export type FollowTerms = {
 export async function follow(
   session: Session,
   id: string,
-  { needsCommand = false, timeoutMs = session.timeoutMs, see }: FollowTerms = {},
+  {
+    isCancelled = false,
+    needsCommand = false,
+    timeoutMs = session.timeoutMs,
+    see,
+    ...terms
+  }: FollowTerms = {},
 ): Promise<{ job: JobView } | { exit: number }> {
   const { io } = session
   const drawing = progress(session, session.has('quiet'))
+  const sight = new JobSight(session, id, terms, (text) => {
+    drawing.end()
+    session.note(text)
+  })
   const endMs = io.nowMs() + timeoutMs
   let interrupts = 0
   let detachMs = Number.POSITIVE_INFINITY
@@ -49,7 +58,7 @@ export async function follow(
   })
   try {
     for (;;) {
-      const job = await look(session, id)
+      const job = await sight.look()
       if (job !== undefined) {
         if (job.state !== 'running') {
           drawing.end()
@@ -57,7 +66,8 @@ export async function follow(
             session.note(`Job ${id} was cancelled.`)
             return { exit: INTERRUPTED }
           }
-          return ended(job)
+          if (job.state === 'done' || (isCancelled && job.state === 'cancelled')) return { job }
+          throw failureOfJob(job)
         }
         if (interrupts === 0) see?.(job)
         if (interrupts === 0 || cancelling) drawing.show(job)
@@ -76,8 +86,9 @@ export async function follow(
       }
       if (io.nowMs() >= endMs) {
         drawing.end()
-        session.note(resume(id))
-        throw new GodwitError({ code: 'TIMEOUT', what: `job ${id}`, afterMs: timeoutMs })
+        if (!isCancelled) session.note(resume(id))
+        const what = isCancelled ? `the cancel of job ${id}, which goes on,` : `job ${id}`
+        throw new GodwitError({ code: 'TIMEOUT', what, afterMs: timeoutMs, next: `godwit job watch ${id}` })
       }
       await io.sleep(LOOK_MS)
     }
@@ -90,31 +101,13 @@ export async function follow(
 const resume = (id: string): string =>
   `Job ${id} continues. To follow it: godwit job watch ${id}. To cancel it: godwit job cancel ${id}.`
 
-function ended(job: JobView): { job: JobView } {
-  if (job.state === 'done') return { job }
-  throw failureOfJob(job)
-}
-
-/** Undefined if the peer did not answer in time. */
-async function look(session: Session, id: string): Promise<JobView | undefined> {
-  const endMs = session.io.nowMs() + GONE_MS_MAX
-  for (;;) {
-    try {
-      return (await session.ask('job.show', { name: id }, ANSWER_MS)).value as JobView
-    } catch (error) {
-      const { code } = failureOf(error)
-      if (code === 'TIMEOUT' || code === 'PEER_UNREACHABLE' || code === 'PEER_BUSY') return undefined
-      const restarting = code === 'DAEMON_UNREACHABLE' || code === 'STOPPING'
-      if (!restarting || session.io.nowMs() >= endMs) throw error
-      session.close()
-      await session.io.sleep(LOOK_MS * 2)
-    }
-  }
-}
-
 /** Printed when a job is done. */
 export function summary(job: JobView): string {
   const { endedAt, kind, result, startedAt, standstillMs, subject } = job
+  if (job.recorded === true)
+    return clean(
+      `moved ${subject} to ${result['to']}; the logs say so, and its source has not reported figures\n`,
+    )
   const tookMs = endedAt === null ? 0 : Date.parse(endedAt) - Date.parse(startedAt)
   const lines = [`${DONE[kind]} ${subject} in ${humanSeconds(Math.max(0, tookMs))}`]
   const figure = (name: string, text: string): void =>

@@ -63,7 +63,7 @@ async function pull(session: Session, name: string, notFound: unknown): Promise<
   const started = await session.ask('image.pull', { name })
   const { job } = started.value as { job: string }
   const timeoutMs = session.text('timeout') === undefined ? PULL_MS : session.timeoutMs
-  const end = await follow(session, job, { timeoutMs })
+  const end = await follow(session, job, { timeoutMs, begun: { kind: 'image-pull' } })
   if ('exit' in end) return end.exit
   session.note(summary(end.job).trimEnd())
   return 0

@@ -21,8 +21,9 @@ type Terms = {
 export async function startMove(
   session: Session,
   params: object,
-  { name, turn, ...terms }: Terms,
+  { name, turn, ...given }: Terms,
 ): Promise<number> {
+  const terms = { ...given, isChecked: 'checks' in params }
   // A person reads it before the move goes on. A script would only wait longer.
   const isRead = session.io.stderrTty && !session.has('quiet') && !session.has('detach')
   const predict = async (): Promise<MoveForecast | undefined> => {

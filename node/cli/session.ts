@@ -26,6 +26,8 @@ const POLL_MS = 200
 /** Most guests shut down within this. */
 const SLOW_MS = 15_000
 
+const CUT_SHORT = 'it was lost during the command, so a change that was asked for may have been carried out'
+
 /** What was typed. */
 export type Typed = {
   readonly io: Io
@@ -129,7 +131,11 @@ export class Session implements Typed {
     clearTimeout(hint)
     if (this.has('verbose')) this.note(`${method}: ${this.peer} answered in ${this.io.nowMs() - begun} ms`)
     if (outcome.ok) return outcome.value
-    if (outcome.failure.code === 'DAEMON_UNREACHABLE') this.close()
+    if (outcome.failure.code === 'DAEMON_UNREACHABLE') {
+      // The run for another name may have connected again already.
+      if ((await this.#shared.client?.catch(() => undefined)) === client) this.close()
+      throw new GodwitError({ ...outcome.failure, meanwhile: CUT_SHORT })
+    }
     if (!Object.hasOwn(RULES, outcome.failure.code))
       throw new Refused(errorEnvelope(outcome.failure, this.peer))
     const { failure } = outcome

@@ -72,6 +72,9 @@ const PAUSED: { readonly [R in PauseReason]: string } = {
 export const pauseOf = ({ machine }: Pick<LocalVm, 'machine'>): string =>
   machine?.paused === undefined ? '' : PAUSED[machine.paused]
 
+/** Whether a VM's `why` is that of a guest which is on this host for good, and not held for a move. */
+export const isPauseOfGuest = (why: string): boolean => Object.values(PAUSED).includes(why)
+
 /** After a success, or when an operator asks again. */
 export const NO_FAILURES = { failures: 0, failure: undefined, retryAtMs: 0 } as const
 

@@ -71,7 +71,7 @@ export class Acknowledged {
       holds: (all) => !all.has(id) || this.#deleted.has(id) || all.get(id)?.wanted === wanted,
     })
     return (outcome) => {
-      if (outcome.ok) answered(true)
+      if (outcome.ok || outcome.failure.code === 'DEFERRED') answered(true)
       // The wanted state was committed, and the VM did not reach it in time. The commit stands.
       else if (!isOpen(outcome.failure) && outcome.failure.code !== 'HYPERVISOR') answered(false)
     }

@@ -1,6 +1,7 @@
 /** Operations that change a VM's spec, or tell what specs a host can run (operations.ts). */
 import { z } from 'zod'
 import { answerAbilities } from '../host-abilities.ts'
+import { withSite } from '../views.ts'
 import { setVm } from '../vm-changes.ts'
 import { named, nothing, onVm, type Rows } from './row.ts'
 
@@ -31,6 +32,11 @@ export const VM_MACHINE = {
       state: z.string(),
       atOnce: keys.describe('keys of the spec whose new values count now'),
       atNextStart: keys.describe('keys whose new values the guest gets when it starts next'),
+      waitsFor: z
+        .string()
+        .optional()
+        .describe('its host, if that is unreachable: it has the old spec until it is back'),
+      withSite,
     }),
     kind: 'vm-changed',
     changes: true,

@@ -5,9 +5,10 @@ import { newSpec, vmSpec } from '../../vm/spec.ts'
 import { interfaceName } from '../../vm/spec-devices.ts'
 import { listVms } from '../all-vms.ts'
 import { showPlan } from '../show.ts'
-import { moveForecast, moveWarnings, vmView } from '../views.ts'
+import { moveForecast, moveWarnings, vmView, withSite } from '../views.ts'
 import { createVm } from '../vm-creation.ts'
-import { deleteVm, showVmDetail, showVmUserData } from '../vm-handlers.ts'
+import { deleteVm } from '../vm-deletion.ts'
+import { showVmDetail, showVmUserData } from '../vm-handlers.ts'
 import { forecastWithoutChecks, rehearseMove } from '../vm-forecast.ts'
 import { moveVm } from '../vm-move.ts'
 import { bwlimit, checkTexts, job, named, onVm, nothing, vmById, type Rows } from './row.ts'
@@ -103,6 +104,7 @@ export const VMS = {
       id: z.string(),
       name: z.string(),
       waitsFor: z.string().describe('the unreachable host that deletes the VM when it is back; or empty'),
+      withSite,
     }),
     kind: 'vm-deleted',
     changes: true,

@@ -1,4 +1,5 @@
 /** Commands for jobs: moves, imports and other long tasks, on any peer. */
+import { GodwitError } from '../../../protocols/errors.ts'
 import type { JobView } from '../../api/views.ts'
 import type { Command } from '../command.ts'
 import { confirmed, YES } from '../confirmation.ts'
@@ -47,6 +48,9 @@ export const JOB_COMMANDS: readonly Command[] = [
   {
     name: 'job watch',
     summary: 'Show the progress of a job until it ends',
+    about:
+      'Like every command that waits for a job, it waits 90 s for a peer that is away. A move goes on after a restart of its source, ' +
+      'and its outcome is read from the logs. Other jobs end with their peer.',
     arguments: [JOB],
     examples: [
       ['job watch 01JD000000000000000000JOB1', 'with the exit status of the job'],
@@ -67,8 +71,9 @@ export const JOB_COMMANDS: readonly Command[] = [
         'the destination of this move is lost for good',
       ],
     ],
-    timeout: '10s',
+    timeout: '1m',
     about:
+      'Waits until the job has ended, and fails if it was done first. ' +
       'A move in phase uncertain is not cancelled: its destination may run the VM. If that host is lost for good, use --force. ' +
       'Should the host ever start again, the VM runs twice until the two hosts reach each other.',
     run: (session) => cancel(session, session.word('job')),
@@ -85,7 +90,21 @@ async function cancel(session: Session, job: string): Promise<number> {
   const force = session.has('force')
   const question = `Is the destination of job ${job} lost for good? If it ever starts again, the VM may run twice.`
   if (force && !(await confirmed(session, `job cancel ${job} --force`, question))) return 1
-  await session.show('job', await session.ask('job.cancel', { name: job, ...(force && { force }) }))
+  const asked = (await session.ask('job.cancel', { name: job, ...(force && { force }) })).value as JobView
+  const end =
+    asked.state === 'running'
+      ? await follow(session, asked.id, { begun: asked, isCancelled: true })
+      : { job: asked }
+  if ('exit' in end) return end.exit
+  // The destination of a move may have taken the VM first.
+  if (end.job.state === 'done')
+    throw new GodwitError({
+      code: 'ILLEGAL_STATE',
+      vm: `job ${asked.id}`,
+      state: 'done',
+      wanted: 'cancelled',
+    })
+  await session.showItem('job', end.job)
   return 0
 }
 
@@ -102,7 +121,7 @@ export async function start(
   method: string,
   params: object,
   needs?: Needs,
-  terms: Pick<FollowTerms, 'see' | 'timeoutMs'> = {},
+  terms: Pick<FollowTerms, 'isChecked' | 'see' | 'timeoutMs'> = {},
 ): Promise<number> {
   if (needs !== undefined && session.has('detach'))
     return usage('--detach: the job reads or writes through this command, which has to stay')
@@ -110,7 +129,8 @@ export async function start(
   const { job, warnings } = answered.value as { job: string; warnings?: string[] }
   session.warn(warnings)
   terms.see?.({ id: job, phase: '' })
-  if (!session.has('detach')) return finish(session, job, needs, terms)
+  const kind = (method === 'vm.move' ? 'move' : method.replace('.', '-')) as JobView['kind']
+  if (!session.has('detach')) return finish(session, job, needs, { ...terms, begun: { kind } })
   if (session.output.format === 'table' || session.output.format === 'wide') session.io.out(`${job}\n`)
   else await session.show('job-started', answered)
   return 0

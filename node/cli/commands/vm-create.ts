@@ -1,13 +1,13 @@
 /** `vm create`: makes a spec from a file or from flags, sends it, and waits until the VM runs. */
 import { GodwitError } from '../../../protocols/errors.ts'
 import { SPEC_BYTES_MAX } from '../../../protocols/limits.ts'
-import type { VmView } from '../../api/views.ts'
 import type { NewSpec } from '../../vm/spec.ts'
 import type { Command } from '../command.ts'
 import { DRY_RUN, YES } from '../confirmation.ts'
 import { usage } from '../failures.ts'
 import { withImages } from '../missing-images.ts'
 import type { Session } from '../session.ts'
+import { untilRunning } from '../start-wait.ts'
 import { readBytes } from '../text-input.ts'
 import { cpusOf, labelsOf, MACHINE_FLAGS, machineOf, nicsOf, userDataOf, withForwards } from './vm-flags.ts'
 
@@ -83,7 +83,6 @@ export const vmCreate: Command = {
 
 /** One answer of the leader over a slow link. */
 const AGREE_MS = 30_000
-const LOOK_MS = 250
 
 async function create(session: Session): Promise<number> {
   const startIt = session.values['start'] !== false
@@ -97,30 +96,9 @@ async function create(session: Session): Promise<number> {
   if (typeof answered === 'number') return answered
   const { host, id, name } = answered.value as { host: string; id: string; name: string }
   if (dryRun) session.note(`${name} would be placed on ${host}`)
-  else if (startIt && !session.has('detach')) await running(session, id, name, begun + session.timeoutMs)
+  else if (startIt && !session.has('detach')) await untilRunning(session, id, name, begun + session.timeoutMs)
   await session.show('vm-placement', answered)
   return 0
-}
-
-/** @throws GodwitError HYPERVISOR when the start fails, TIMEOUT while it goes on. */
-async function running(session: Session, id: string, name: string, endMs: number): Promise<void> {
-  const { io } = session
-  let said = ''
-  for (;;) {
-    const { value } = await session.ask('vm.show', { name: id }, AGREE_MS)
-    const { slow, state, why } = (value as { vm: VmView }).vm
-    if (state === 'running') return
-    if (state === 'failed') throw new GodwitError({ code: 'HYPERVISOR', vm: name, why })
-    const now = slow === true ? `${state} slowly` : state
-    if (now !== said && (why !== '' || (state !== 'stopped' && state !== 'unknown')))
-      session.note(`${name}: ${state}${why === '' ? '' : `, ${why}`}`)
-    said = now
-    if (io.nowMs() >= endMs) {
-      session.note(`${name} was created and is still starting: godwit vm show ${name}`)
-      throw new GodwitError({ code: 'TIMEOUT', what: `the start of ${name}`, afterMs: session.timeoutMs })
-    }
-    await io.sleep(LOOK_MS)
-  }
 }
 
 /** Flags that a spec file replaces. */

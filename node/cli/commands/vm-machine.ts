@@ -2,6 +2,7 @@
 import type { VmSpec } from '../../vm/spec.ts'
 import type { Command } from '../command.ts'
 import { DRY_RUN } from '../confirmation.ts'
+import { shownWithSites } from '../../text.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { VM, VMS } from './vm-argument.ts'
@@ -53,7 +54,8 @@ export const VM_MACHINE_COMMANDS: readonly Command[] = [
   {
     name: 'vm rename',
     summary: 'Give a VM another name',
-    about: 'The name inside the guest stays. VMs that depend on this one get its new name in their specs.',
+    about:
+      'The name inside the guest stays. VMs of its site that depend on it get its new name in their specs, in the same step. It is refused while one of them moves.',
     arguments: [VM, { name: 'name', summary: 'new name, unique in its site' }],
     examples: [['vm rename web shop', 'at once, also while it runs']],
     timeout: '30s',
@@ -102,6 +104,11 @@ async function set(session: Session): Promise<number> {
   )
     session.note(
       `with machine layout 1 or 2 cloud-init sets up cards at the first boot alone: then change them inside ${name} as well`,
+    )
+  const { waitsFor } = shownWithSites(answered.value as { waitsFor?: string })
+  if (waitsFor !== undefined && !dryRun)
+    session.note(
+      `warning: its host ${waitsFor} does not answer, and goes by the old spec until it has reached its site again`,
     )
   await session.show('vm-changed', answered)
   return 0

@@ -2,11 +2,15 @@
 import type { Command } from '../command.ts'
 import { VMS } from './vm-argument.ts'
 
+const HOST_AWAY =
+  'While its host does not answer, the command is recorded for when the host is back, and the exit status is 5.'
+
 export const VM_POWER_COMMANDS: readonly Command[] = [
   {
     name: 'vm start',
     summary: 'Start a VM and keep it running, also after a reboot of its host',
     about:
+      `${HOST_AWAY} ` +
       'After `godwit peer replace`, a VM starts only once its group confirms that it belongs to this host. If no other peer ' +
       'can confirm it, use --force.',
     arguments: [VMS],
@@ -31,6 +35,7 @@ export const VM_POWER_COMMANDS: readonly Command[] = [
   {
     name: 'vm stop',
     summary: 'Shut down a VM and keep it off, also after a reboot of its host',
+    about: HOST_AWAY,
     arguments: [VMS],
     options: [{ flags: '--kill', summary: 'power it off at once, without a shutdown of the guest' }],
     examples: [
@@ -64,7 +69,8 @@ export const VM_POWER_COMMANDS: readonly Command[] = [
   {
     name: 'vm reset',
     summary: 'Press the reset button of a VM',
-    about: 'The guest boots at once, without a shutdown: it may lose what it has not written to its disk.',
+    about:
+      'The guest boots at once, also a paused one, without a shutdown: it may lose what it has not written to its disk.',
     arguments: [VMS],
     examples: [['vm reset web', 'when the guest hangs']],
     timeout: '30s',

@@ -1,9 +1,9 @@
 /** Commands for VMs, except `vm create` and `vm move`. */
-import { failureOf } from '../../../protocols/errors.ts'
+import { failureOf, GodwitError } from '../../../protocols/errors.ts'
 import type { VmView } from '../../api/views.ts'
 import type { Command } from '../command.ts'
 import { confirmed, DRY_RUN, YES } from '../confirmation.ts'
-import { clean } from '../../text.ts'
+import { clean, shownWithSites } from '../../text.ts'
 import type { Session } from '../session.ts'
 import { VMS } from './vm-argument.ts'
 import { vmCreate } from './vm-create.ts'
@@ -47,7 +47,8 @@ export const VM_COMMANDS: readonly Command[] = [
     aliases: ['rm'],
     summary: 'Delete VMs and their disks',
     about:
-      'The host of a VM deletes it. While the host is unreachable, the VM keeps its name, and is deleted when the host is back.',
+      'Waits until the host of the VM has deleted it. While the host is unreachable, the VM keeps its name, and is deleted when the ' +
+      'host is back: the exit status is 5 then.',
     arguments: [VMS],
     options: [
       {
@@ -63,7 +64,7 @@ export const VM_COMMANDS: readonly Command[] = [
       ['vm delete web db --yes', 'without a question, for scripts'],
       ['vm delete web --force', 'its host has burnt down'],
     ],
-    timeout: '30s',
+    timeout: '2m',
     run: remove,
   },
   {
@@ -110,7 +111,7 @@ async function remove(session: Session): Promise<number> {
     return await removeOne(session)
   } catch (error) {
     const failure = failureOf(error)
-    if (failure.code === 'PEER_UNREACHABLE')
+    if (failure.code === 'PEER_UNREACHABLE' && failure.effect !== 'unknown')
       session.note(
         `no peer of its site answers. If ${failure.peer} is gone for good: godwit peer remove ${failure.peer} --force`,
       )
@@ -125,7 +126,8 @@ async function removeOne(session: Session): Promise<number> {
   if (isDryRun || isForced) {
     const answered = await session.ask('vm.show', { name })
     if (isDryRun) await session.show('vm-detail', answered)
-    const { host, hostState } = (answered.value as { vm: VmView }).vm
+    const { vm } = answered.value as { vm: VmView }
+    const [host, hostState] = [`${vm.site}/${vm.host}`, vm.hostState]
     const isLost = !['alive', 'suspect', undefined].includes(hostState)
     if (isForced && isLost) session.note(`${host} is ${hostState}. ${afterForce(name, host)}`)
   }
@@ -137,13 +139,16 @@ async function removeOne(session: Session): Promise<number> {
   const question =
     session.names.length === 1 ? `Delete VM ${name} and its disks?` : `Delete VMs ${names} and their disks?`
   if (!(await confirmed(session, `vm delete ${names}`, question))) return 1
-  const answered = await session.ask('vm.delete', { name, ...(isForced && { force: true }) })
+  const goesOn = `godwit vm show ${name}; the deletion goes on if it says so`
+  const answered = await session.ask(
+    'vm.delete',
+    { name, ...(isForced && { force: true }) },
+    undefined,
+    goesOn,
+  )
+  const { waitsFor: host = '' } = shownWithSites(answered.value as { waitsFor?: string })
+  if (host !== '') throw new GodwitError({ code: 'DEFERRED', vm: name, host, wanted: 'deleted' })
   await session.show('vm-deleted', answered)
-  const { waitsFor = '' } = answered.value as { waitsFor?: string }
-  if (waitsFor !== '')
-    session.note(
-      `${waitsFor} is unreachable: it deletes ${name} when it is back. If it is gone for good: godwit vm delete ${name} --force`,
-    )
   return 0
 }
 

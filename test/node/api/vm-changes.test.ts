@@ -2,6 +2,7 @@
 import test from 'ava'
 import { spelled } from '../../../protocols/phrases.ts'
 import type { Outcome } from '../../../protocols/outcome.ts'
+import type { VmView } from '../../../node/api/views.ts'
 import { specOf } from '../../../node/vm/stored-spec.ts'
 import type { VmSpec } from '../../../node/vm/spec.ts'
 import { specNamed } from '../../../simulator/operators.ts'
@@ -45,9 +46,49 @@ test('a VM gets another name, also in the specs of VMs that depend on it', (t) =
   create(mesh, 'db')
   create(mesh, 'web', { dependsOn: ['db'] })
   t.like(set(mesh, 'db', { name: 'data' }), { ok: true, value: { name: 'data', atOnce: ['name'] } })
-  mesh.run(2_000)
   t.deepEqual(specNow(mesh, 'web')?.dependsOn, ['data'])
   t.regex(said(set(mesh, 'data', { name: 'web' })), /NAME_TAKEN/)
+})
+
+test('a rename is refused while a VM that depends on it moves, and no command in flight brings the old name back', (t) => {
+  const mesh = new Mesh()
+  create(mesh, 'db')
+  create(mesh, 'web', { dependsOn: ['db'] })
+  mesh.run(3_000)
+  const job = mesh.move('aa-1', 'web', 'bb-1')
+  mesh.until('it is marked', () => mesh.value<VmView[]>('aa-1', 'vm.list', {}).some((vm) => vm.job === job))
+  t.regex(said(set(mesh, 'db', { name: 'data' })), /BUSY.*web, which depends on it, is under move/)
+  t.truthy(specNow(mesh, 'db'))
+
+  create(mesh, 'app', { dependsOn: ['db'] })
+  mesh.until('it has left', () => specNow(mesh, 'web') === undefined)
+  const answers = [
+    mesh.ask('aa-1', 'vm.set', { name: 'db', changes: { name: 'data' } }),
+    mesh.ask('aa-1', 'vm.set', { name: 'app', changes: { autostart: false } }),
+    mesh.ask('aa-1', 'vm.create', { spec: { ...specNamed('late'), dependsOn: ['db'] }, start: false }),
+  ]
+  mesh.run(3_000)
+  t.like(answers.flat(), [{ ok: true }, { ok: true }, { failure: { code: 'NOT_FOUND', name: 'db' } }])
+  t.like(specNow(mesh, 'app'), { dependsOn: ['data'], autostart: false })
+  t.regex(said(set(mesh, 'app', { dependsOn: ['db'] })), /NOT_FOUND/)
+})
+
+test('a rename whose leader dies has changed all specs or none, and does not claim that nothing happened', (t) => {
+  const mesh = new Mesh([{ name: 'aa', peers: 3 }], 3)
+  create(mesh, 'db')
+  for (const name of ['web', 'app']) create(mesh, name, { dependsOn: ['db'] })
+  const leader = mesh.cluster.leader('site')?.terms.name ?? ''
+  const other = leader === 'aa-2' ? 'aa-3' : 'aa-2'
+  const specs = (at: string): VmSpec[] => Object.values(mesh.context(at).agreement.site.state.vms).map(specOf)
+  const answers = mesh.ask(other, 'vm.set', { name: 'db', changes: { name: 'data' } })
+  mesh.until('the leader has applied it', () => specs(leader).some(({ name }) => name === 'data'))
+  mesh.host(leader).cutPower()
+  mesh.run(15_000)
+  t.regex(said(answers[0] as Outcome<unknown>), /^ok$|OUTCOME_UNKNOWN/)
+  t.deepEqual(
+    specs(other).map(({ name, dependsOn }) => dependsOn[0] ?? name),
+    ['data', 'data', 'data'],
+  )
 })
 
 test('what no host could run, and what a VM keeps, is refused with its key', (t) => {

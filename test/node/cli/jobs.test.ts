@@ -1,7 +1,7 @@
 import test from 'ava'
 import { ok } from '../../../protocols/outcome.ts'
 import type { JobView } from '../../../node/api/views.ts'
-import { fakeIo, jobView, refusing, type Replies, served, type } from './support.ts'
+import { fakeIo, jobView, peerView, refusing, type Replies, served, type, vmView } from './support.ts'
 
 const MIB = 1024 ** 2
 const done: JobView = {
@@ -262,7 +262,7 @@ test('a command follows a job through a restart of the peer, until the peer does
 })
 
 test('--watch prints each change once, continues after a restart of the peer, and exits with 130', async (t) => {
-  const { vmView, stoppedVm } = await import('./support.ts')
+  const { stoppedVm } = await import('./support.ts')
   const answers = [
     [vmView],
     [{ ...vmView, ageMs: 400 }],
@@ -305,3 +305,108 @@ test('vm move passes its checks on, and says when nobody watches the VM any more
   })
   await peer.end()
 })
+
+const interrupted: JobView = { ...jobView, phase: 'interrupted', site: 'harbour', recorded: true }
+const recordedDone: JobView = { ...done, endedAt: null, recorded: true }
+const MOVE = ['vm', 'move', 'web', '--to', 'hill']
+const noJob = refusing({ code: 'NOT_FOUND', what: 'job', name: jobView.id })
+/** Each look gets the next answer; the last one stays. */
+const looks = (...all: (JobView | typeof noJob)[]): Replies => ({
+  'job.show': (_: unknown, call: number) => {
+    const next = all[Math.min(call, all.length) - 1]
+    return typeof next === 'function' ? next() : ok(next)
+  },
+})
+const importing: JobView = { ...jobView, kind: 'image-import', site: 'harbour' }
+const stopping = refusing({ code: 'STOPPING', peer: 'crane' })
+
+const AWAY: [what: string, argv: string[], replies: Replies, exit: number, said: RegExp][] = [
+  [
+    'a move that goes on',
+    MOVE,
+    looks(jobView, noJob, interrupted, jobView, done),
+    0,
+    /goes on when it is back[^]*in sight again[^]*moved web in/,
+  ],
+  [
+    'a move that was taken meanwhile',
+    MOVE,
+    looks(jobView, stopping, noJob, recordedDone),
+    0,
+    /moved web to hill\/heron; the logs say so/,
+  ],
+  [
+    'a source that stays away',
+    [...MOVE, '-q'],
+    looks(jobView, interrupted),
+    5,
+    /harbour\/crane does not report job.*goes on when it is back\n {2}try: godwit job watch 01JD/,
+  ],
+  [
+    'a peer that stays away',
+    [...MOVE, '-q'],
+    looks(jobView, stopping),
+    6,
+    /the move goes on.*\n {2}try: godwit job watch 01JD/,
+  ],
+  [
+    'checks that nobody has made',
+    [...MOVE, '--check', 'tcp:22'],
+    looks(jobView, recordedDone),
+    1,
+    /has moved to hill\/heron, but was not checked/,
+  ],
+  [
+    'an import that has ended with its peer',
+    ['image', 'import', 'x', 'y'],
+    looks(importing, noJob),
+    8,
+    /ended with a restart of its peer.*\n {2}try: the same command again/,
+  ],
+  [
+    'an import on a peer that is cut off',
+    ['job', 'watch', jobView.id],
+    { ...looks(importing, noJob), 'peer.show': { ...peerView, connected: false } },
+    5,
+    /goes on if that peer is only cut off/,
+  ],
+  [
+    'a cancel that is carried out',
+    ['job', 'cancel', 'web'],
+    { ...looks(jobView, { ...jobView, state: 'cancelled' }), 'job.cancel': jobView },
+    0,
+    /state: +cancelled/,
+  ],
+  [
+    'a cancel that comes too late',
+    ['job', 'cancel', 'web'],
+    { ...looks(jobView, done), 'job.cancel': jobView },
+    4,
+    /is done; it cannot be cancelled/,
+  ],
+  [
+    'a deletion that waits for its host',
+    ['vm', 'delete', 'web', '--yes'],
+    { 'vm.delete': { id: 'x', name: 'web', waitsFor: 'heron' } },
+    5,
+    /deletion of web is recorded, but its host heron.*\n.*vm delete web --force/,
+  ],
+  [
+    'a new VM whose host is lost',
+    ['vm', 'create', 'web', '--image', 'x'],
+    { 'vm.show': { vm: { ...vmView, hostState: 'unreachable' } } },
+    5,
+    /start of harbour\/web is recorded/,
+  ],
+]
+
+for (const [what, argv, replies, exit, text] of AWAY)
+  test(`the exit status tells what happened: ${what}`, async (t) => {
+    const peer = await served(replies)
+    const io = fakeIo()
+    // Looks of 5 s each, so that the long waits take few of them.
+    const said = await type(peer, argv, Object.assign(io, { sleep: io.sleep.bind(io, 5_000) }))
+    t.is(said.exit, exit)
+    t.regex(said.stderr + said.stdout, text)
+    await peer.end()
+  })

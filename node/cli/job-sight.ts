@@ -1,0 +1,162 @@
+/**
+ * Looks at a job for a command that waits for it, also while a peer is away. Says once what is missing, and gives up with what goes on
+ * and how to watch it.
+ *
+ *   what answers                        the job                                        the command waits
+ *   its peer                            is shown                                       until --timeout
+ *   the logs: its guest is starting     is shown                                       until --timeout
+ *   the logs: it is undecided           goes on when its source is back                AWAY_MS
+ *   no peer has it, and its own is away may go on there, if that peer is only cut off  AWAY_MS
+ *   no peer has it, and its own is back has ended with the restart                     FORGOTTEN_MS
+ *   not the peer of this command        goes on if it is a move, or runs elsewhere     AWAY_MS
+ */
+import { type Failure, failureOf, GodwitError } from '../../protocols/errors.ts'
+import type { JobView, PeerView } from '../api/views.ts'
+import type { Session } from './session.ts'
+
+/** The job may run on another peer, over a slow link. */
+export const ANSWER_MS = 5_000
+/** A peer restarts within seconds, and most hosts reboot within this. */
+export const AWAY_MS = 90_000
+/** A peer that has restarted reads its logs, connects to the others, and resumes its moves. */
+const FORGOTTEN_MS = 10_000
+
+/** With these the peer of the command does not answer. The last one is that of an operator's machine. */
+export const isPeerAway = ({ code }: Failure): boolean =>
+  code === 'DAEMON_UNREACHABLE' || code === 'STOPPING' || code === 'PEER_UNREACHABLE'
+
+export type SightTerms = {
+  /** What is known of the job before the first look. Without it, a job that no peer has is a typing error. */
+  readonly begun?: Pick<JobView, 'kind'> | undefined
+  /** The move has checks, of which only its source knows the result. */
+  readonly isChecked?: boolean | undefined
+}
+
+type Absence = { readonly note: string; readonly limitMs: number; readonly failure: Failure }
+
+export class JobSight {
+  readonly #session: Session
+  readonly #id: string
+  readonly #terms: SightTerms
+  readonly #say: (text: string) => void
+  #last: JobView | undefined
+  #absent: { readonly note: string; readonly sinceMs: number } | undefined
+
+  constructor(session: Session, id: string, terms: SightTerms, say: (text: string) => void) {
+    this.#session = session
+    this.#id = id
+    this.#terms = terms
+    this.#say = say
+  }
+
+  /** Undefined while the job is out of sight. @throws GodwitError when that has lasted too long. */
+  async look(): Promise<JobView | undefined> {
+    const seen = await this.#ask()
+    const nowMs = this.#session.io.nowMs()
+    if (seen === undefined) return undefined
+    if ('id' in seen) {
+      if (this.#absent !== undefined && seen.recorded !== true)
+        this.#say(`Job ${this.#id} is in sight again.`)
+      this.#absent = undefined
+      return seen
+    }
+    if (this.#absent?.note !== seen.note) {
+      if (seen.note !== '') this.#say(seen.note)
+      this.#absent = { note: seen.note, sinceMs: nowMs }
+    }
+    if (nowMs - this.#absent.sinceMs >= seen.limitMs) throw new GodwitError(seen.failure)
+    return undefined
+  }
+
+  /** Undefined if the answer is late. */
+  async #ask(): Promise<JobView | Absence | undefined> {
+    let job: JobView
+    try {
+      job = (await this.#session.ask('job.show', { name: this.#id }, ANSWER_MS)).value as JobView
+    } catch (error) {
+      const failure = failureOf(error)
+      if (failure.code === 'TIMEOUT' || failure.code === 'PEER_BUSY') return undefined
+      if (isPeerAway(failure)) return this.#withoutOwnPeer(failure)
+      if (failure.code !== 'NOT_FOUND' || this.#kind === undefined) throw error
+      return this.#withoutJob()
+    }
+    if (job.recorded !== true) return (this.#last = job)
+    if (job.phase === 'interrupted') return this.#interrupted(job)
+    return job.state === 'done' && this.#terms.isChecked === true ? this.#unchecked(job) : job
+  }
+
+  get #kind(): JobView['kind'] | undefined {
+    return (this.#last ?? this.#terms.begun)?.kind
+  }
+
+  get #watch(): string {
+    return `godwit job watch ${this.#id}`
+  }
+
+  #withoutOwnPeer(failure: Failure): Absence {
+    if (failure.code === 'STOPPING') this.#session.close()
+    const isElsewhere = this.#last !== undefined && this.#last.peer !== this.#session.peer
+    const meanwhile =
+      this.#kind === 'move'
+        ? 'the move goes on, at the latest when this peer is back'
+        : isElsewhere
+          ? `job ${this.#id} goes on at its own peer`
+          : `job ${this.#id} has ended if this peer was running it`
+    const socket = failure.code === 'DAEMON_UNREACHABLE' ? failure.socket : this.#session.peer
+    return {
+      note: `The peer does not answer; ${meanwhile}. Waiting for it. To follow the job from any peer: ${this.#watch}`,
+      limitMs: AWAY_MS,
+      failure: { code: 'DAEMON_UNREACHABLE', socket, meanwhile, check: this.#watch },
+    }
+  }
+
+  #interrupted({ peer, site, subject }: JobView): Absence {
+    return this.#away(`${site}/${peer}`, `the move of ${subject} goes on when it is back`)
+  }
+
+  #away(peer: string, meanwhile: string): Absence {
+    return {
+      note: `${peer} does not report job ${this.#id}; ${meanwhile}. Waiting for it. To follow the job later: ${this.#watch}`,
+      limitMs: AWAY_MS,
+      failure: { code: 'JOB_UNWATCHED', job: this.#id, peer, meanwhile },
+    }
+  }
+
+  async #withoutJob(): Promise<Absence> {
+    const away = await this.#awayPeer()
+    if (away !== undefined) return this.#away(away, 'the job goes on if that peer is only cut off')
+    const subject = this.#last?.subject ?? 'NAME'
+    const check =
+      this.#kind === 'move'
+        ? `godwit vm show ${subject}, which says where it is; then repeat the move if need be`
+        : 'the same command again; data that was stored already is kept'
+    return {
+      note: '',
+      limitMs: FORGOTTEN_MS,
+      failure: { code: 'NOT_FOUND', what: 'job', name: this.#id, check },
+    }
+  }
+
+  async #unchecked({ result, subject: vm }: JobView): Promise<Absence> {
+    const away = await this.#awayPeer()
+    const why =
+      away === undefined
+        ? 'its source, which makes the checks, was restarted'
+        : `${away}, which makes the checks, does not answer`
+    const failure = { code: 'CHECK_UNFINISHED', vm, host: result['to'] ?? '', why } as const
+    if (away === undefined) return { note: '', limitMs: FORGOTTEN_MS, failure }
+    return { note: `${vm} has moved; ${why}. Waiting for it.`, limitMs: AWAY_MS, failure }
+  }
+
+  /** The peer of the job, unless it is known to be connected. */
+  async #awayPeer(): Promise<string | undefined> {
+    if (this.#last === undefined) return undefined
+    const { peer, site } = this.#last
+    const name = site === undefined ? peer : `${site}/${peer}`
+    const isConnected = await this.#session.ask('peer.show', { name }, ANSWER_MS).then(
+      ({ value }) => (value as PeerView).connected,
+      () => false,
+    )
+    return isConnected ? undefined : name
+  }
+}

@@ -1,0 +1,66 @@
+/** Waits until a VM that was just created runs. Every failure says that the VM exists. */
+import { failureOf, GodwitError } from '../../protocols/errors.ts'
+import type { VmView } from '../api/views.ts'
+import { AWAY_MS, isPeerAway } from './job-sight.ts'
+import type { Session } from './session.ts'
+
+/** One answer over a slow link. */
+const ANSWER_MS = 30_000
+const LOOK_MS = 250
+
+/** @throws GodwitError HYPERVISOR when the start fails, DEFERRED when its host is lost, TIMEOUT while it goes on. */
+export async function untilRunning(session: Session, id: string, name: string, endMs: number): Promise<void> {
+  const { io } = session
+  let said = ''
+  for (;;) {
+    const { host, hostState, site, slow, state, why } = await look(session, id, name, endMs)
+    if (['unreachable', 'lost', 'removed'].includes(hostState))
+      throw new GodwitError({
+        code: 'DEFERRED',
+        vm: `${site}/${name}`,
+        host: `${site}/${host}`,
+        wanted: 'running',
+      })
+    if (state === 'running') return
+    if (state === 'failed') throw new GodwitError({ code: 'HYPERVISOR', vm: name, why })
+    const now = slow === true ? `${state} slowly` : state
+    if (now !== said && (why !== '' || (state !== 'stopped' && state !== 'unknown')))
+      session.note(`${name}: ${state}${why === '' ? '' : `, ${why}`}`)
+    said = now
+    if (io.nowMs() >= endMs) {
+      session.note(`${name} was created and is still starting: godwit vm show ${name}`)
+      const next = `godwit vm show ${name}`
+      throw new GodwitError({
+        code: 'TIMEOUT',
+        what: `the start of ${name}`,
+        afterMs: session.timeoutMs,
+        next,
+      })
+    }
+    await io.sleep(LOOK_MS)
+  }
+}
+
+/** Also across a restart of the peer. */
+async function look(session: Session, id: string, name: string, endMs: number): Promise<VmView> {
+  const { io } = session
+  const untilMs = Math.min(endMs, io.nowMs() + AWAY_MS)
+  for (let wasAway = false; ; wasAway = true) {
+    try {
+      return ((await session.ask('vm.show', { name: id }, ANSWER_MS)).value as { vm: VmView }).vm
+    } catch (error) {
+      const failure = failureOf(error)
+      // A peer that has just restarted may not have applied its log yet.
+      if (!isPeerAway(failure) && !(wasAway && failure.code === 'NOT_FOUND')) throw error
+      if (failure.code === 'STOPPING') session.close()
+      if (!wasAway) session.note(`${name} was created; the peer does not answer. Waiting for it.`)
+      const known = {
+        meanwhile: `${name} was created, and its host starts it`,
+        check: `godwit vm show ${name}`,
+      }
+      if (io.nowMs() >= untilMs)
+        throw failure.code === 'DAEMON_UNREACHABLE' ? new GodwitError({ ...failure, ...known }) : error
+      await io.sleep(LOOK_MS)
+    }
+  }
+}
