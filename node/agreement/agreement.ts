@@ -179,6 +179,10 @@ export class Agreement {
       const name = uniqueName(this.mesh.state, failure.peer) ?? this.site.state.hosts[failure.peer]?.name
       return name === undefined ? failure : { ...failure, peer: name }
     }
+    if (failure.code === 'NOT_LEADER')
+      return { ...failure, leader: uniqueName(this.mesh.state, failure.leader) ?? failure.leader }
+    if (failure.code === 'MOVE_TAKEN')
+      return { ...failure, by: uniqueName(this.mesh.state, failure.by) ?? failure.by }
     if (failure.code === 'FEATURE_OFF')
       return { ...failure, lacking: failure.lacking.map((peer) => uniqueName(this.mesh.state, peer) ?? peer) }
     const pending = failure.code === 'OUTCOME_UNKNOWN'

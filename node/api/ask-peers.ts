@@ -1,11 +1,11 @@
 /** Asks all peers that this one is connected to the same question, this one included. */
 import type { PeerId } from '../../protocols/ids.ts'
 import type { Context } from './context.ts'
-import { nameOfPeer } from './lookup.ts'
+import { uniqueNameOf } from './lookup.ts'
 
 export type Answers = {
   readonly answers: ReadonlyMap<PeerId, unknown>
-  /** Names of peers that did not answer, in order. */
+  /** Names of peers that did not answer, in order; with the site where a name repeats. */
   readonly missing: readonly string[]
 }
 
@@ -27,7 +27,7 @@ export function askPeers(
   const asked = wanted.filter((peer) => connected.has(peer))
   let left = asked.length
   const end = (): void =>
-    done({ answers, missing: missing.map((peer) => nameOfPeer(context, peer)).toSorted() })
+    done({ answers, missing: missing.map((peer) => uniqueNameOf(context, peer)).toSorted() })
   if (left === 0) return end()
   for (const peer of asked)
     asking.there(peer, method, params, (outcome) => {

@@ -9,10 +9,12 @@ import { EVENT_LEVELS, type EventView, type JournalView } from './views.ts'
 export function showEvent(context: Context, { id, peer, entry }: PeerEvent): EventView {
   const { self: _, ...journal } = showJournal(context, peer)
   const { atMs, code, kind, params = {}, text } = entry
+  const place = rowOf(entry)?.place?.(params as never)
   return {
     id,
     at: new Date(atMs).toISOString(),
     ...journal,
+    ...(place !== undefined && { place }),
     level: levelOf(entry),
     code: code ?? kind,
     subject: subjectOf(context, entry),
@@ -22,13 +24,16 @@ export function showEvent(context: Context, { id, peer, entry }: PeerEvent): Eve
   }
 }
 
+const rowOf = ({ code = '' }: JournalEntry): Row<never> | undefined =>
+  Object.hasOwn(EVENTS, code) ? (EVENTS[code as keyof typeof EVENTS] as Row<never>) : undefined
+
 const VM = /^[0-9a-z]{8}-[0-9A-HJKMNP-TV-Z]{26}$/
 /** Of the events whose subject may be anything: their sentence begins with the request. */
 const NOUN = /^(vm|image|peer|site|job|token|raft)\b/
 
 function subjectOf({ agreement }: Context, entry: JournalEntry): EventView['subject'] {
-  const { code = '', kind, params = {}, subject: id, text } = entry
-  const row = Object.hasOwn(EVENTS, code) ? (EVENTS[code as keyof typeof EVENTS] as Row<never>) : undefined
+  const { kind, params = {}, subject: id, text } = entry
+  const row = rowOf(entry)
   const what = VM.test(id) ? 'vm' : (row?.subject ?? kind)
   return {
     kind: what === 'subject' ? (NOUN.exec(text)?.[1] ?? kind) : what,

@@ -4,7 +4,7 @@ import type { MetricValues } from '../observation/metrics.ts'
 import { hostsForPlacement } from '../state/site.ts'
 import type { LoadMetric } from './load-metrics.ts'
 import type { Context } from './context.ts'
-import { nameOfPeer } from './lookup.ts'
+import { uniqueNameOf } from './lookup.ts'
 import { showGroups, showPeers, showStatus } from './show.ts'
 
 export function metricValues(
@@ -32,7 +32,7 @@ export function metricValues(
     godwit_peers: tally(peers.map(({ state }) => state)),
     godwit_peer_rtt_seconds: ports.transport.connected().flatMap((peer) => {
       const rttMs = ports.transport.rttMs(peer)
-      return rttMs === undefined ? [] : [{ peer: nameOfPeer(context, peer), value: rttMs / 1_000 }]
+      return rttMs === undefined ? [] : [{ peer: uniqueNameOf(context, peer), value: rttMs / 1_000 }]
     }),
     godwit_membership_health: context.observation.health(),
     godwit_sites_cut_off: status.cutOffFrom.length,

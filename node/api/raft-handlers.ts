@@ -18,7 +18,7 @@ import { isRemoved, peersOfSite, siteNamed } from '../state/mesh.ts'
 import type { Context } from './context.ts'
 import { MESH_GROUP } from '../state/genesis.ts'
 import type { Call } from './forwarding.ts'
-import { findPeer, nameOfPeer } from './lookup.ts'
+import { findPeer, namingPeers, uniqueNameOf } from './lookup.ts'
 import type { CallOf } from './operations.ts'
 import type { HealthView, TransferView } from './views.ts'
 
@@ -162,7 +162,7 @@ function healthOf(context: Context, which: GroupName): HealthView[] {
       !self && voters.has(member) && (leads ? group.contact.isSilent(peer) : missing.includes(peer))
     return {
       group: group.name,
-      peer: nameOfPeer(context, peer),
+      ...namingPeers(context, { peer }),
       peerId: peer,
       member,
       kind: kindOf(configuration, member),
@@ -197,7 +197,7 @@ function healthOfCopy(context: Context, peer: PeerId): HealthView {
   const { reachable } = observation.sight(peer)
   return {
     group: agreement.site.name,
-    peer: nameOfPeer(context, peer),
+    ...namingPeers(context, { peer }),
     peerId: peer,
     member: '',
     kind: 'copy',
@@ -235,30 +235,28 @@ function transfer(
   const group = agreement[which]
   const found = findPeer(context, to)
   if (!found.ok) return done(found)
+  const heir = uniqueNameOf(context, found.value.id)
   const { configuration, term } = group.status()
   const member = votersOf(configuration).find((each) => peerOf(each) === found.value.id)
   if (member === undefined) {
-    const choices = votersOf(configuration).map((each) => nameOfPeer(context, peerOf(each)))
-    return done(failed({ code: 'NOT_VOTER', group: group.name, peer: found.value.name, choices }))
+    const choices = votersOf(configuration).map((each) => uniqueNameOf(context, peerOf(each)))
+    return done(failed({ code: 'NOT_VOTER', group: group.name, peer: heir, choices }))
   }
-  const from = nameOfPeer(context, config.identity.peer)
   const view = (): TransferView => ({
     group: group.name,
-    from,
-    to: found.value.name,
+    ...namingPeers(context, { from: config.identity.peer, to: found.value.id }),
     term: group.status().term,
   })
   if (dryRun || found.value.id === config.identity.peer) return done(ok({ ...view(), term }))
   // Writes would wait for it, for nothing.
   if (group.contact.isSilent(found.value.id)) {
     const afterMs = Math.round(group.contact.sinceMs(found.value.id) ?? 0)
-    return done(failed({ code: 'PEER_UNREACHABLE', peer: found.value.name, afterMs }))
+    return done(failed({ code: 'PEER_UNREACHABLE', peer: heir, afterMs }))
   }
   group.transfer(member, (outcome) => {
-    if (!outcome.ok)
-      return done(outcome.failure.code === 'TIMEOUT' ? failed(noTransfer(found.value.name)) : outcome)
+    if (!outcome.ok) return done(outcome.failure.code === 'TIMEOUT' ? failed(noTransfer(heir)) : outcome)
     // Another voter may have won the election.
-    done(group.leader === found.value.id ? ok(view()) : failed(noTransfer(found.value.name)))
+    done(group.leader === found.value.id ? ok(view()) : failed(noTransfer(heir)))
   })
 }
 
@@ -292,14 +290,14 @@ export function saveSnapshot(
     ports.snapshots.save(path, bytes, (saved) => {
       if (!saved.ok) return done(saved)
       const { configuration, generation, index, term } = captured
-      const voters = votersOf(configuration).map((each) => nameOfPeer(context, peerOf(each)))
+      const voters = namingPeers(context, { voters: votersOf(configuration).map(peerOf) })
       done(
         ok({
           group: group.name,
           generation,
           index,
           term,
-          voters,
+          ...voters,
           bytes: bytes.length,
           path: shownPath(path),
         }),

@@ -5,7 +5,7 @@ import { FOLLOW_ADRIFT_MS, STALE_MS } from '../../protocols/limits.ts'
 import { ok } from '../../protocols/outcome.ts'
 import type { Digest } from '../../protocols/telemetry/messages.ts'
 import { isVoter, votersOf } from '../../protocols/raft/configuration.ts'
-import { type MemberId, peerOf } from '../../protocols/raft/member.ts'
+import { peerOf } from '../../protocols/raft/member.ts'
 import type { GroupName } from '../agreement/agreement.ts'
 import { isLoopback } from '../config/loopback.ts'
 import { accessWith, expiryText } from '../peers/viewer-tokens.ts'
@@ -14,7 +14,7 @@ import { hasEnded } from '../state/viewer-tokens.ts'
 import type { Group } from '../raft/group.ts'
 import type { Context } from './context.ts'
 import { must } from './forwarding.ts'
-import { findPeer, nameOfPeer } from './lookup.ts'
+import { findPeer, nameOfPeer, namingPeers } from './lookup.ts'
 import type { CallOf } from './operations.ts'
 import { describeHalt } from '../raft/open-log.ts'
 import { rivalsOf } from '../agreement/rival-generations.ts'
@@ -221,9 +221,8 @@ export function showGroups(context: Context): GroupView[] {
     const outsider = configuration.learners.includes(group.member) ? 'learner' : 'outside'
     const passive = isVoter(configuration, group.member) ? 'follower' : outsider
     return {
-      ...showGroup(context, group, agreement[which].freshness()),
+      ...showGroup(context, group, agreement[which].freshness(), group.contact.missing()),
       role: role === 'follower' ? passive : role,
-      missing: agreement[which].contact.missing().map((id) => nameOfPeer(context, id)),
     }
   })
 }
@@ -237,8 +236,12 @@ function missingOf(
   const { agreement, observation } = context
   if (reported !== undefined && reported.length > 0) return reported.map((peer) => nameOfPeer(context, peer))
   const voters = copy?.voters ?? []
+  const { sites } = agreement.mesh.state
   const silent = Object.values(agreement.mesh.state.peers).filter(
-    ({ id, name }) => voters.includes(name) && observation.silentSince(id) !== undefined,
+    ({ id, name, site }) =>
+      `site/${sites[site]?.name}` === copy?.group &&
+      voters.includes(name) &&
+      observation.silentSince(id) !== undefined,
   )
   return 2 * silent.length >= voters.length ? silent.map(({ name }) => name) : []
 }
@@ -252,9 +255,8 @@ const showCopies = (context: Context): GroupView[] =>
     const { configuration, role } = group.status()
     const isMember = isVoter(configuration, group.member)
     return {
-      ...showGroup(context, group, { ageMs, stale: ageMs > FOLLOW_ADRIFT_MS }),
+      ...showGroup(context, group, { ageMs, stale: ageMs > FOLLOW_ADRIFT_MS }, []),
       role: isMember ? role : 'copy',
-      missing: [],
     }
   })
 
@@ -265,8 +267,8 @@ function showGroup(
     'name' | 'generation' | 'rival' | 'leader' | 'level' | 'halted' | 'unwritable' | 'opened' | 'status'
   >,
   { ageMs, stale }: { readonly ageMs: number; readonly stale: boolean },
-): Omit<GroupView, 'role' | 'missing'> {
-  const names = (ids: readonly MemberId[]): string[] => ids.map((id) => nameOfPeer(context, peerOf(id)))
+  missing: readonly PeerId[],
+): Omit<GroupView, 'role'> {
   const { term, configuration, commit, applied, lastIndex, snapshotIndex } = group.status()
   const { source } = context.following.followed(group.name)
   const mesh = context.agreement.mesh.state
@@ -274,10 +276,13 @@ function showGroup(
     group: group.name,
     generation: group.generation,
     term,
-    leader: group.leader === '' ? '' : nameOfPeer(context, group.leader),
-    source: source === '' ? '' : nameOfPeer(context, source),
-    voters: names(configuration.voters),
-    learners: names(configuration.learners),
+    ...namingPeers(context, {
+      leader: group.leader,
+      source,
+      voters: configuration.voters.map(peerOf),
+      learners: configuration.learners.map(peerOf),
+      missing,
+    }),
     commit,
     applied,
     lastIndex,
@@ -329,7 +334,7 @@ export function showTokens(context: Context): TokenView[] {
     expiresAt: expiryText(token.expiresMs),
     state: token.isRevoked === true ? 'revoked' : hasEnded(token, nowMs) ? 'expired' : 'open',
     usedBy: '',
-    madeBy: nameOfPeer(context, token.issuer),
+    ...namingPeers(context, { madeBy: token.issuer }),
     ...agreed,
   }))
   const { operators, tokens } = agreement.mesh.state
@@ -340,8 +345,12 @@ export function showTokens(context: Context): TokenView[] {
     site: token.siteName,
     expiresAt: new Date(token.expiresMs).toISOString(),
     state: token.state === 'open' && token.expiresMs < nowMs ? 'expired' : token.state,
-    usedBy: operators?.[token.usedBy]?.name ?? (token.usedBy === '' ? '' : nameOfPeer(context, token.usedBy)),
-    madeBy: nameOfPeer(context, token.issuer),
+    ...(token.operator === true
+      ? {
+          usedBy: operators?.[token.usedBy]?.name ?? token.usedBy.slice(-8),
+          ...namingPeers(context, { madeBy: token.issuer }),
+        }
+      : namingPeers(context, { usedBy: token.usedBy, madeBy: token.issuer })),
     ...agreed,
   }))
   return [...viewers, ...joining].toSorted((a, b) => (a.id < b.id ? 1 : -1))

@@ -136,6 +136,7 @@ export const problemView = z.object({
   on: z.string().describe('host on which to type the command; empty for any'),
   next: z.array(z.string()).describe('the words of the command'),
   does: z.string().describe('what the command is good for, after "to"'),
+  withSite,
 })
 
 export const vmView = z.object({
@@ -226,6 +227,7 @@ export const pinView = z.object({
   pinned: z.boolean(),
   chunks: z.number(),
   missing: z.number().describe('chunks that the peer lacks'),
+  withSite,
 })
 
 /** The disks that a peer keeps of a VM that has moved away. */
@@ -239,6 +241,7 @@ export const keptView = z.object({
   elsewhere: z
     .string()
     .describe('a peer that has the same data; if empty, this may be the only copy, and it stays'),
+  withSite,
 })
 
 const roomView = z.object({
@@ -318,6 +321,7 @@ export const planView = z.object({
   silent: z.array(z.string()).describe('peers that did not answer'),
   unable: z.array(z.string()).describe('peers whose version cannot answer'),
   ageMs: age,
+  withSite,
 })
 
 export const moveWarnings = z
@@ -406,6 +410,10 @@ export const eventView = z.object({
   peer: z.string().describe('name of the peer that reports it'),
   peerId: z.string(),
   site: z.string(),
+  place: z
+    .string()
+    .optional()
+    .describe('of what that peer has only seen: where it happened, such as site/name of another peer'),
   level: z.enum(EVENT_LEVELS),
   code: z.string().describe('as in docs/EVENTS.md'),
   subject: z.object({
@@ -472,6 +480,7 @@ export const groupView = z.object({
   missing: z.array(z.string()).describe('unreachable voters, if the group has no quorum'),
   ageMs: age,
   stale: z.boolean().describe('no leader is reachable'),
+  withSite,
 })
 
 export const cutView = z.object({
@@ -506,6 +515,7 @@ export const healthView = z.object({
     .describe('halted: it needs a newer godwit'),
   ageMs: age,
   stale: z.boolean(),
+  withSite,
 })
 
 export const transferView = z.object({
@@ -513,6 +523,7 @@ export const transferView = z.object({
   from: z.string(),
   to: z.string(),
   term: z.number(),
+  withSite,
 })
 
 export const snapshotView = z.object({
@@ -523,6 +534,7 @@ export const snapshotView = z.object({
   voters: z.array(z.string()),
   bytes: z.number(),
   path: z.string(),
+  withSite,
 })
 
 export const removalView = z.object({
@@ -532,6 +544,7 @@ export const removalView = z.object({
   leaderless: z
     .array(z.string())
     .describe('groups that lose their quorum, until they are recovered on another peer'),
+  withSite,
 })
 
 const values = z.array(z.number().nullable())
@@ -546,6 +559,7 @@ export const historyView = z.object({
     ),
   hosts: z.record(z.string(), seriesView).describe('the same by id of the peer'),
   missing: z.array(z.string()).describe('peers that did not answer: their part is unknown'),
+  withSite,
 })
 
 const share = z.number().nullable()
@@ -591,6 +605,7 @@ export const tokenView = z.object({
   madeBy: z.string().describe('the peer that created it'),
   ageMs: age,
   stale,
+  withSite,
 })
 
 export const statusView = z.object({

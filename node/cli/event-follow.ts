@@ -6,6 +6,7 @@ import type { EventView } from '../api/views.ts'
 import { SCHEMA } from '../control/envelope.ts'
 import { clean, jsonText } from '../text.ts'
 import { VIEWS } from './columns/columns.ts'
+import { eventText } from './columns/events.ts'
 import { humanDuration } from './human.ts'
 import { select } from './selection.ts'
 import type { Session } from './session.ts'
@@ -68,7 +69,9 @@ function print(session: Session, events: readonly EventView[]): void {
     )
 }
 
-function lineOf({ at, lateSeconds, level, peer, site, text }: EventView): string {
+function lineOf(event: EventView): string {
+  const { at, lateSeconds, level, peer, site } = event
+  const text = eventText(event)
   const late = lateSeconds === undefined ? '' : ` (${humanDuration(lateSeconds * 1_000)} late)`
   return clean(`${at.slice(0, 19)}Z ${site}/${peer} ${level === 'info' ? '' : `${level}: `}${text}${late}`)
 }

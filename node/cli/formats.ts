@@ -2,7 +2,7 @@
 import { styleText } from 'node:util'
 import type { Envelope } from '../control/envelope.ts'
 import { csvText } from '../csv.ts'
-import { clean, escapeControls, hasControls, jsonText } from '../text.ts'
+import { clean, escapeControls, hasControls, jsonText, shownWithSites } from '../text.ts'
 import { FORMATS } from './invocation.ts'
 import type { Column, View } from './columns/column.ts'
 import { VIEWS } from './columns/columns.ts'
@@ -44,7 +44,7 @@ export async function render(envelope: Envelope, output: Output): Promise<string
     case 'yaml':
       return yamlText(envelope)
     case 'name':
-      return all.map((each) => `${clean(viewOf(kind).name(each as never))}\n`).join('')
+      return all.map((each) => `${clean(viewOf(kind).name(forPeople(each) as never))}\n`).join('')
     case 'csv': {
       const columns = columnsOf(viewOf(kind), names, true)
       const titles = header ? [columns.map(({ key }) => key)] : []
@@ -58,9 +58,12 @@ export async function render(envelope: Envelope, output: Output): Promise<string
         names,
         format === 'wide' || (items === undefined && names === undefined),
       )
-      if (items !== undefined) return list(items, columns, output)
+      if (items !== undefined) return list(items.map(forPeople), columns, output)
       const { more } = viewOf(kind)
-      return pairs(item, columns, output) + (more === undefined ? '' : await yamlText(more(item as never)))
+      return (
+        pairs(forPeople(item), columns, output) +
+        (more === undefined ? '' : await yamlText(more(item as never)))
+      )
     }
     default:
       return format satisfies never
@@ -84,6 +87,9 @@ async function yamlText(value: object): Promise<string> {
   })
   return escapeControls(document.toString())
 }
+
+const forPeople = (item: unknown): unknown =>
+  typeof item === 'object' && item !== null && 'withSite' in item ? shownWithSites(item) : item
 
 const viewOf = (kind: string): View => VIEWS[kind] ?? { columns: [], name: String }
 

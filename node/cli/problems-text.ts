@@ -3,13 +3,13 @@ import { styleText } from 'node:util'
 import type { ProblemView } from '../api/views.ts'
 import { shellWords } from '../status/page/markup.ts'
 import { span } from '../status/page/phrases.ts'
-import { clean } from '../text.ts'
+import { clean, shownWithSites } from '../text.ts'
 
 const TONES = { act: 'red', watch: 'yellow' } as const
 
 export function problemsText(problems: readonly ProblemView[], nowMs: number, colour: boolean): string {
   if (problems.length === 0) return 'All is well.\n\n'
-  return problems.map((problem) => `${lines(problem, nowMs, colour).join('\n')}\n\n`).join('')
+  return problems.map((problem) => `${lines(shownWithSites(problem), nowMs, colour).join('\n')}\n\n`).join('')
 }
 
 function lines(

@@ -68,8 +68,12 @@ async function gather(peer: Peer, images: Images): Promise<Names> {
     images.names = (await list<ImageView>('image.list')).map(({ name }) => name)
     images.after = after
   }
+  const peers = await list<PeerView>('peer.list')
+  const named = Map.groupBy(peers, ({ name }) => name)
   const names = {
-    peer: (await list<PeerView>('peer.list')).map(({ name }) => name),
+    peer: peers.map(({ name, site }) =>
+      site === own || named.get(name)?.length === 1 ? name : `${site}/${name}`,
+    ),
     site: sites.map(({ name }) => name),
     group: ['mesh', ...sites.map(({ name }) => `site/${name}`)],
     // A name without a site means this site.

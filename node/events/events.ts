@@ -12,6 +12,8 @@ export type Row<P> = {
   readonly kind: string | ((params: P) => string)
   readonly subject: keyof P & string
   readonly text: (params: P) => string
+  /** Of what this peer has only seen: where it happened. All other events happen at the peer that reports them. */
+  readonly place?: (params: P) => string
   /** For the page, where the sentence is made elsewhere. */
   readonly example?: string | undefined
 }
@@ -23,6 +25,8 @@ const row = <P extends Readonly<Record<string, Value>>>(
   text: Row<P>['text'],
   example?: string,
 ): Row<P> => ({ level, kind, subject, text, example })
+
+const seen = <P>(place: (params: P) => string, made: Row<P>): Row<P> => ({ ...made, place })
 
 type Group = { group: string }
 type Vm = { vm: string; name: string }
@@ -40,6 +44,9 @@ type Job = Why & {
   downtimeMs: number
 }
 
+const placeOfPeer = ({ name, site }: Peer): string => `${site}/${name}`
+const placeOfMany = ({ sites }: Many): string => `${sites} other sites`
+
 const jobText = ({ kind, name, state, seconds, why }: Job): string =>
   `${kind} ${name}: ${state} after ${seconds} s${why && `: ${why}`}`
 
@@ -50,18 +57,24 @@ export const EVENTS = {
     'group',
     ({ group, term, why }) => `this peer leads ${group} in term ${term}: ${why}`,
   ),
-  'leader-changed': row<Group & { term: number; leader: string }>(
-    'info',
-    'leader',
-    'group',
-    ({ group, term, leader }) => `${leader} leads ${group} in term ${term}`,
+  'leader-changed': seen(
+    ({ leader }) => leader,
+    row<Group & { term: number; leader: string }>(
+      'info',
+      'leader',
+      'group',
+      ({ group, term, leader }) => `${leader} leads ${group} in term ${term}`,
+    ),
   ),
-  'group-leaderless': row<Group & { seconds: number }>(
-    'warn',
-    'leader',
-    'group',
-    ({ group, seconds }) =>
-      `${group} has had no leader for ${seconds} s: changes are refused, running VMs go on`,
+  'group-leaderless': seen(
+    ({ group }) => group,
+    row<Group & { seconds: number }>(
+      'warn',
+      'leader',
+      'group',
+      ({ group, seconds }) =>
+        `${group} has had no leader for ${seconds} s: changes are refused, running VMs go on`,
+    ),
   ),
   'log-damaged': row<Group & { text: string }>(
     'warn',
@@ -98,6 +111,12 @@ export const EVENTS = {
   ),
 
   'vm-started': row<Vm & Why>('info', 'started', 'vm', ({ name, why }) => `${name} runs: ${why}`),
+  'vm-arrived': row<Vm & { job: string }>(
+    'info',
+    'arrived',
+    'vm',
+    ({ name }) => `${name} has arrived from another host`,
+  ),
   'vm-ended': row<Vm & Why>('info', 'exited', 'vm', ({ name, why }) => `${name} ended: ${why}`),
   'vm-paused': row<Vm & Why>('info', 'paused', 'vm', ({ name, why }) => `${name} is paused: ${why}`),
   'vm-held': row<Vm>('info', 'held', 'vm', ({ name }) => `${name} waits for the outcome of its move`),
@@ -171,19 +190,26 @@ export const EVENTS = {
     'web was to be stopped, and was deleted where it lives now',
   ),
 
-  'peer-lost': row<Peer>('warn', 'peer', 'peer', ({ name, site }) => `${site}/${name} does not answer`),
-  'peer-found': row<Peer>('info', 'peer', 'peer', ({ name, site }) => `${site}/${name} answers`),
-  'peers-lost': row<Many>(
-    'warn',
-    'peer',
-    'group',
-    ({ peers, sites }) => `${peers} peers at ${sites} other sites do not answer`,
+  'peer-lost': seen(
+    placeOfPeer,
+    row<Peer>('warn', 'peer', 'peer', ({ name, site }) => `${site}/${name} does not answer`),
   ),
-  'peers-found': row<Many>(
-    'info',
-    'peer',
-    'group',
-    ({ peers, sites }) => `${peers} peers at ${sites} other sites answer`,
+  'peer-found': seen(
+    placeOfPeer,
+    row<Peer>('info', 'peer', 'peer', ({ name, site }) => `${site}/${name} answers`),
+  ),
+  'peers-lost': seen(
+    placeOfMany,
+    row<Many>(
+      'warn',
+      'peer',
+      'group',
+      ({ peers, sites }) => `${peers} peers at ${sites} other sites do not answer`,
+    ),
+  ),
+  'peers-found': seen(
+    placeOfMany,
+    row<Many>('info', 'peer', 'group', ({ peers, sites }) => `${peers} peers at ${sites} other sites answer`),
   ),
   'peer-removed': row<{ peer: string; text: string }>(
     'warn',
@@ -192,11 +218,14 @@ export const EVENTS = {
     ({ text }) => text,
     'other peers have removed this one: …',
   ),
-  'journal-replaced': row<Peer & Why>(
-    'warn',
-    'peer',
-    'peer',
-    ({ name, site, why }) => `the journal of ${site}/${name} is not the one that was copied here: ${why}`,
+  'journal-replaced': seen(
+    placeOfPeer,
+    row<Peer & Why>(
+      'warn',
+      'peer',
+      'peer',
+      ({ name, site, why }) => `the journal of ${site}/${name} is not the one that was copied here: ${why}`,
+    ),
   ),
   'peer-request': row<{ subject: string; text: string }>(
     'info',

@@ -85,13 +85,16 @@ export class KeptCopies {
             kept.map((copy) => {
               const { name, vm, atMs, content } = copy
               const holder = this.#holderOf(copy, remote)
+              const unique = holder === undefined ? '' : this.#facts.peerName(holder)
+              const elsewhere = unique.slice(unique.indexOf('/') + 1)
               return {
                 name,
                 vm,
                 since: new Date(atMs).toISOString(),
                 bytes: this.#bytes.get(name) ?? 0,
                 images: [...content],
-                elsewhere: holder === undefined ? '' : this.#facts.peerName(holder),
+                elsewhere,
+                ...(unique !== elsewhere && { withSite: { elsewhere: unique } }),
               }
             }),
           ),

@@ -8,7 +8,7 @@ import { chunkCount } from '../../storage/images/manifest.ts'
 import { type Pin, pinOp, pinsIn, unpinOp } from '../../storage/records.ts'
 import type { Store } from '../../storage/store.ts'
 import type { Context } from '../api/context.ts'
-import { findPeer } from '../api/lookup.ts'
+import { findPeer, namingPeers, uniqueNameOf } from '../api/lookup.ts'
 import type { CallOf } from '../api/operations.ts'
 import { findImage } from './catalog.ts'
 import { countStoredChunks } from './stored-chunks.ts'
@@ -65,7 +65,7 @@ export function pinImage(context: Context, { params, done, hops }: CallOf<'image
   if (!found.ok && !IMAGE_ID.test(typed)) return done(found)
   const { image, name } = found.ok ? found.value : { image: typed, name: '' }
   const { asking, config, ports, retention } = context
-  const { peer: self, peerName } = config.identity
+  const { peer: self } = config.identity
   if (peer !== undefined) {
     const target = findPeer(context, peer)
     if (!target.ok) return done(target)
@@ -75,7 +75,7 @@ export function pinImage(context: Context, { params, done, hops }: CallOf<'image
   }
   const show = (): void =>
     ports.manifests.get(image, (manifest) => {
-      const view = { image, name, peer: peerName, pinned: retention.pins.has(image) }
+      const view = { image, name, ...namingPeers(context, { peer: self }), pinned: retention.pins.has(image) }
       if (!manifest.ok) return done(ok({ ...view, chunks: 0, missing: 0 }))
       countStoredChunks(manifest.value, ports.chunks, (stored) =>
         done(
@@ -86,7 +86,7 @@ export function pinImage(context: Context, { params, done, hops }: CallOf<'image
       )
     })
   if (!undo && !ports.manifests.list().includes(image))
-    return done(failed({ code: 'NOT_HELD', image: name || image, peer: peerName }))
+    return done(failed({ code: 'NOT_HELD', image: name || image, peer: uniqueNameOf(context, self) }))
   const written: Done<void> = (outcome) => (outcome.ok ? show() : done(outcome))
   if (undo) retention.pins.unpin(image, written)
   else retention.pins.pin({ image, name, atMs: ports.clock.wallMs() }, written)

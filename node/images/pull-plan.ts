@@ -12,7 +12,7 @@ import type { Manifest } from '../../storage/images/manifest.ts'
 import type { Context } from '../api/context.ts'
 import { type FoundImage, searchImage } from './search.ts'
 import { holdersOf, sourcesOf } from './pull.ts'
-import { nameOfPeer } from '../api/lookup.ts'
+import { namingPeers } from '../api/lookup.ts'
 import type { CallOf } from '../api/operations.ts'
 import type { PlanView } from '../api/views.ts'
 
@@ -143,7 +143,6 @@ const viewOf = (
   storedBytes: Math.round(frameBytes),
   manifestBytes,
   links: [...links],
-  silent: silent.map((peer) => nameOfPeer(context, peer)),
-  unable: unable.map((peer) => nameOfPeer(context, peer)),
+  ...namingPeers(context, { silent, unable }),
   ageMs: 0,
 })

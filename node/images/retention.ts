@@ -25,6 +25,7 @@ import { type Reservation, StorageQuota } from './quota.ts'
 import { mustSurvive, references, type RetentionFacts } from './references.ts'
 import { RemoteCopies } from './remote-copies.ts'
 import { allVersions } from './versions.ts'
+import { uniqueName } from '../state/peer-names.ts'
 
 /** Parts of the peer that have references to images. */
 type Sources = {
@@ -161,7 +162,7 @@ export class Retention {
         const images = allVersions(this.#sources().agreement.site.state.images)
         return images.find((each) => each.image === image)?.name ?? ''
       },
-      peerName: (peer) => this.#sources().agreement.mesh.state.peers[peer]?.name ?? peer,
+      peerName: (peer) => uniqueName(this.#sources().agreement.mesh.state, peer) ?? peer,
     }
   }
 

@@ -35,7 +35,7 @@ const rows = {
   godwit_peer_rtt_seconds: {
     type: 'gauge',
     unit: 'seconds',
-    help: 'Smoothed round-trip time to each connected peer.',
+    help: 'Smoothed round-trip time to each connected peer; `peer` is site/name where several sites have that name.',
     labels: ['peer'],
   },
   godwit_membership_health: {

@@ -16,7 +16,7 @@ import { type Done, failed, ok, type Outcome } from '../../protocols/outcome.ts'
 import { peersOfSite } from '../state/mesh.ts'
 import type { Context } from '../api/context.ts'
 import { neededVotesOf, votesOf, withCurrent } from '../api/raft-handlers.ts'
-import { findPeer, type FoundPeer, nameOfPeer } from '../api/lookup.ts'
+import { findPeer, type FoundPeer, namingPeers, uniqueNameOf } from '../api/lookup.ts'
 import { showPeer } from '../api/show.ts'
 import type { Call } from '../api/forwarding.ts'
 import type { CallOf, Params } from '../api/operations.ts'
@@ -37,8 +37,22 @@ export function drainPeer(context: Context, { params, done }: CallOf<'peer.drain
   withCurrent(context, ['mesh'], () => {
     const peer = peerNamed(context, name)
     if (!peer.ok) return done(peer)
-    if (dryRun) return done(ok(showPeer(context, peer.value.id)))
-    drain(context, peer.value, !undo, done)
+    const holding = (vms: string[]): void =>
+      done(ok({ ...showPeer(context, peer.value.id), holds: vms.slice(0, NAMED_MAX) }))
+    if (dryRun) return findVmsOf(context, peer.value, holding)
+    drain(context, peer.value, !undo, (drained) => {
+      if (!drained.ok || undo || !isSiteSilent(context, peer.value)) return done(drained)
+      const why =
+        'the drain is recorded, but no peer of its site answers; they take its votes over when they are back'
+      done(
+        failed({
+          code: 'VOTES_HELD',
+          peer: uniqueNameOf(context, peer.value.id),
+          groups: [`site/${peer.value.site}`],
+          why,
+        }),
+      )
+    })
   })
 }
 
@@ -62,6 +76,13 @@ export function showPeerVms(context: Context, { params: { name }, done }: Call<{
 
 const peerNamed = (context: Context, typed: string): Outcome<FoundPeer> =>
   findPeer(context, typed === 'self' ? context.config.identity.peer : typed)
+
+/** Whether no peer can say that the other peers of a site have taken over the votes of this one. */
+function isSiteSilent({ agreement, config, ports }: Context, { siteId }: FoundPeer): boolean {
+  const peers = peersOfSite(agreement.mesh.state, siteId)
+  const connected = new Set(ports.transport.connected())
+  return siteId !== config.identity.site && peers.length > 1 && !peers.some((id) => connected.has(id))
+}
 
 /** By the site's log: the VMs of a host, and those that move to it within the site. */
 const vmsOn = ({ agreement }: Context, host: PeerId): string[] =>
@@ -157,7 +178,7 @@ function waitForVotes(context: Context, peer: FoundPeer, done: (failure: Failure
       if (groups.length === 0) return done(undefined)
       if (ports.clock.nowMs() >= untilMs) {
         const why = `no other peer took them over in ${HAND_OFF_MS / 1_000} s`
-        return done({ code: 'VOTES_HELD', peer: peer.name, groups, why })
+        return done({ code: 'VOTES_HELD', peer: uniqueNameOf(context, peer.id), groups, why })
       }
       ports.clock.after(POLL_MS, check)
     })
@@ -173,30 +194,48 @@ function remove(
 ): void {
   const { ports } = context
   if (vms.length > 0 && !force) {
-    return done(failed({ code: 'PEER_IN_USE', peer: peer.name, vms: vms.slice(0, NAMED_MAX) }))
+    return done(
+      failed({ code: 'PEER_IN_USE', peer: uniqueNameOf(context, peer.id), vms: vms.slice(0, NAMED_MAX) }),
+    )
   }
   if (force) {
     return findLeaderless(context, peer, (leaderless) => {
-      const view = { peer: peer.name, peerId: peer.id, orphans: vms.slice(0, NAMED_MAX), leaderless }
+      const view = {
+        ...namingPeers(context, { peer: peer.id }),
+        peerId: peer.id,
+        orphans: vms.slice(0, NAMED_MAX),
+        leaderless,
+      }
       if (dryRun) done(ok(view))
       else endAdmission(context, peer, { orphans: vms.length, idle: false }, view, done)
     })
   }
-  const view = { peer: peer.name, peerId: peer.id, orphans: vms.slice(0, NAMED_MAX), leaderless: [] }
+  const view = {
+    ...namingPeers(context, { peer: peer.id }),
+    peerId: peer.id,
+    orphans: vms.slice(0, NAMED_MAX),
+    leaderless: [],
+  }
   if (dryRun) return done(ok(view))
   const wasDraining = context.agreement.mesh.state.peers[peer.id]?.draining === true
   findVotes(context, peer, (groups) => {
     const isConnected = peer.id === ports.transport.self || ports.transport.connected().includes(peer.id)
     if (groups.length > 0 && !isConnected) {
-      const why = `${nameOfPeer(context, peer.id)} is not connected`
-      return done(failed({ code: 'VOTES_HELD', peer: peer.name, groups, why }))
+      const why = `${uniqueNameOf(context, peer.id)} is not connected`
+      return done(failed({ code: 'VOTES_HELD', peer: uniqueNameOf(context, peer.id), groups, why }))
     }
     drain(context, peer, true, (drained) => {
       if (!drained.ok) return done(drained)
       // From here on the peer gets no more VMs.
       findVmsOf(context, peer, (left) => {
         if (left.length === 0) return endAdmission(context, peer, { orphans: 0, idle: true }, view, end)
-        end(failed({ code: 'PEER_IN_USE', peer: peer.name, vms: left.slice(0, NAMED_MAX) }))
+        end(
+          failed({
+            code: 'PEER_IN_USE',
+            peer: uniqueNameOf(context, peer.id),
+            vms: left.slice(0, NAMED_MAX),
+          }),
+        )
       })
     })
   })

@@ -7,7 +7,7 @@ import { newUlid, type PeerId } from '../../protocols/ids.ts'
 import { encodeToken } from '../../protocols/join/token.ts'
 import { type Done, failed, ok } from '../../protocols/outcome.ts'
 import type { Context } from '../api/context.ts'
-import { find, nameOfPeer } from '../api/lookup.ts'
+import { find, namingPeers } from '../api/lookup.ts'
 import type { CallOf } from '../api/operations.ts'
 import { caughtUp } from '../api/raft-handlers.ts'
 import { agreedAge } from '../api/show.ts'
@@ -138,7 +138,7 @@ export function showOperators(context: Context): OperatorView[] {
       id,
       name,
       since: new Date(sinceMs).toISOString(),
-      admittedBy: nameOfPeer(context, issuer),
+      ...namingPeers(context, { admittedBy: issuer }),
       ...agreed,
     }))
 }

@@ -16,7 +16,7 @@ const placesOf = (peers: readonly PeerView[]): string =>
   listed(peers.map(({ name, site }) => `${site}/${name}`))
 
 const DOCTOR = {
-  on: ([{ name }]: Peers) => name,
+  on: ([peer]: Peers) => peer,
   next: () => ['godwit', 'doctor'],
   does: () => 'see why, and what to do',
 }

@@ -8,6 +8,7 @@ import type { GroupView, JobView, PeerView, ProblemView, SiteView, StatusView, V
 import { describeClock } from '../observation/clock-difference.ts'
 import { PAUSED_BY_OPERATOR } from '../reconcile/local-vm.ts'
 import { EMULATION, NO_HYPERVISOR } from './missing-kvm.ts'
+import { shownWithSites } from '../text.ts'
 import { listed, many, sentence } from './phrases.ts'
 
 export type Known = {
@@ -21,6 +22,7 @@ export type Known = {
   readonly isEndpointOpen: boolean
 }
 
+type Place = { readonly site: string; readonly name: string }
 type Level = ProblemView['level']
 type Cases<C> = readonly [C, ...C[]]
 type Row<C> = {
@@ -31,7 +33,8 @@ type Row<C> = {
   /** When it began, or when it happens: in ms, of each case. */
   readonly since?: (one: C, known: Known) => number | undefined
   readonly due?: (one: C) => number | undefined
-  readonly on?: (cases: Cases<C>, known: Known) => string
+  /** The host on which to type the command, unless any will do. */
+  readonly on?: (cases: Cases<C>, known: Known) => Place | undefined
   readonly next: (cases: Cases<C>, known: Known) => readonly string[]
   readonly does: (cases: Cases<C>) => string
 }
@@ -48,13 +51,16 @@ const QUOTA_SHARE_MAX = 0.95
 /** How long a move that failed is a problem. */
 const FAILED_MOVE_MS = 24 * 3_600_000
 
+/** States of a VM that last as long as a step of its host. */
+const PASSING: ReadonlySet<string> = new Set(['starting', 'stopping', 'fetching'])
+
 const timeOf = (iso: string | null | undefined): number | undefined =>
   iso === null || iso === undefined ? undefined : Date.parse(iso)
 const namesOf = (all: readonly { readonly name: string }[]): string => listed(all.map(({ name }) => name))
-const placeOf = ({ site, name }: { readonly site: string; readonly name: string }): string =>
-  `${site}/${name}`
+const placeOf = ({ site, name }: Place): string => `${site}/${name}`
 
-const placesOf = (all: readonly Parameters<typeof placeOf>[0][]): string => listed(all.map(placeOf))
+const placesOf = (all: readonly Place[]): string => listed(all.map(placeOf))
+const thisPeer = (_: unknown, { status }: Known): Place => ({ site: status.site, name: status.peer })
 
 const isOut = ({ outOfSightSince }: SiteView | PeerView): boolean => outOfSightSince !== null
 const othersOf = ({ sites }: Known): SiteView[] => sites.filter(({ peers, self }) => !self && peers > 0)
@@ -103,10 +109,13 @@ const row = <C>(made: Row<C>): Row<C> => made
 const gib = (bytes: number): string => `${(bytes / 1024 ** 3).toFixed(bytes < 10 * 1024 ** 3 ? 1 : 0)} GiB`
 
 /** 80 GiB of 893 GiB are free, and 13 GiB less each day */
-function roomOf({ diskBytes, diskFreeBytes, diskGrowthBytes, name }: PeerView, isNamed: boolean): string {
+function roomOf(
+  { diskBytes, diskFreeBytes, diskGrowthBytes, name, site }: PeerView,
+  isNamed: boolean,
+): string {
   const free = `${gib(diskFreeBytes ?? 0)}${diskBytes === null ? '' : ` of ${gib(diskBytes)}`} are free`
   const growth = diskGrowthBytes ?? 0
-  return `${free}${isNamed ? ` on ${name}` : ''}${growth > 0 ? `, and ${gib(growth)} less each day` : ''}`
+  return `${free}${isNamed ? ` on ${site}/${name}` : ''}${growth > 0 ? `, and ${gib(growth)} less each day` : ''}`
 }
 
 const disk = (level: Level): Row<PeerView> => ({
@@ -114,14 +123,14 @@ const disk = (level: Level): Row<PeerView> => ({
   of: fillsUp(level === 'act'),
   title: (peers) =>
     peers.length > 1
-      ? `${peers.length} disks fill up: those of ${namesOf(peers)}`
+      ? `${peers.length} disks fill up: those of ${placesOf(peers)}`
       : (peers[0].diskFreeBytes ?? Infinity) < DISK_FREE_BYTES_MIN
         ? `The disk of ${peers[0].name} at ${peers[0].site} is nearly full`
         : `The disk of ${peers[0].name} at ${peers[0].site} fills up`,
   text: (peers) =>
     `${listed(peers.map((peer) => roomOf(peer, peers.length > 1)))}. VMs whose disks cannot grow are paused.`,
   due: fullAt,
-  on: ([{ name }]) => name,
+  on: ([peer]) => peer,
   next: () => ['godwit', 'image', 'prune', '--dry-run'],
   does: () => 'see which images can go',
 })
@@ -132,7 +141,7 @@ const rows = {
     of: ({ status }) => [status.removed].filter(Boolean),
     title: (_, { status }) => `${status.peer} was removed from the mesh`,
     text: ([why]) => sentence(why),
-    on: (_, { status }) => status.peer,
+    on: thisPeer,
     next: () => ['systemctl', 'stop', 'godwit'],
     does: () => 'stop it; after that it can join again with a new token',
   }),
@@ -141,7 +150,7 @@ const rows = {
     of: ({ status: { folder } }) => (folder.state === 'mismatch' ? [folder.why] : []),
     title: (_, { status }) => `The data folder of ${status.peer} may be an old copy`,
     text: ([why]) => `${sentence(why)} Until it is replaced, this peer does not vote and starts no VM.`,
-    on: (_, { status }) => status.peer,
+    on: thisPeer,
     next: () => ['godwit', 'peer', 'replace', '--dry-run'],
     does: () => 'see what a replacement changes, once the peer is stopped',
   }),
@@ -150,7 +159,7 @@ const rows = {
     of: ({ status }) => status.groups.filter(({ unwritable }) => unwritable !== ''),
     title: (_, { status }) => `${status.peer} cannot write to its disk`,
     text: ([{ unwritable }]) => `${sentence(unwritable)} VMs that run go on; this peer accepts no changes.`,
-    on: (_, { status }) => status.peer,
+    on: thisPeer,
     next: () => ['godwit', 'image', 'prune', '--dry-run'],
     does: () => 'see which images can go',
   }),
@@ -159,7 +168,7 @@ const rows = {
     of: ({ status }) => status.groups.filter(({ halted }) => halted !== ''),
     title: (_, { status }) => `${status.peer} needs a newer godwit`,
     text: ([{ halted }]) => sentence(halted),
-    on: (_, { status }) => status.peer,
+    on: thisPeer,
     next: () => ['godwit', 'version'],
     does: () => 'see which one it has',
   }),
@@ -215,7 +224,7 @@ const rows = {
       `${sites.length === 1 ? without(sites[0].missing, 'the site') : 'They have no majority.'} VMs that run go on; none can be started, stopped or moved.`,
     since: ({ ageMs }, { nowMs }) => (ageMs > 0 ? nowMs - ageMs : undefined),
     on: ([{ name }], { peers, status }) =>
-      name === status.site ? '' : (peers.find((peer) => peer.site === name && !isOut(peer))?.name ?? ''),
+      name === status.site ? undefined : peers.find((peer) => peer.site === name && !isOut(peer)),
     next: ([{ name }]) => ['godwit', 'raft', 'health', '--group', `site/${name}`],
     does: () => 'see which host is missing',
   }),
@@ -226,7 +235,7 @@ const rows = {
     title: (peers) =>
       peers.length === 1
         ? `Host ${peers[0].name} at ${peers[0].site} does not answer`
-        : `${peers.length} hosts do not answer: ${namesOf(peers)}`,
+        : `${peers.length} hosts do not answer: ${placesOf(peers)}`,
     text: (peers) => {
       const vms = peers.reduce((sum, peer) => sum + peer.vms, 0)
       const what =
@@ -246,13 +255,13 @@ const rows = {
     title: (vms) =>
       vms.length === 1
         ? `${vms[0].name} at ${vms[0].site} does not run`
-        : `${vms.length} VMs do not run: ${namesOf(vms)}`,
+        : `${vms.length} VMs do not run: ${placesOf(vms)}`,
     text: (vms) =>
       vms.length === 1
         ? vms[0].why === ''
-          ? `Its host, ${vms[0].host}, has the reason.`
+          ? `Its host, ${vms[0].site}/${vms[0].host}, has the reason.`
           : sentence(vms[0].why)
-        : listed(vms.map(({ name, why }) => (why === '' ? name : `${name}: ${why}`))),
+        : `${listed(vms.map((vm) => (vm.why === '' ? placeOf(vm) : `${placeOf(vm)}: ${vm.why}`)))}.`,
     next: (vms) =>
       vms.length > 1
         ? ['godwit', 'vm', 'list', '--filter', 'state=failed']
@@ -266,7 +275,7 @@ const rows = {
     title: (vms) =>
       vms.length > 1
         ? `${vms.length} VMs are held up by their hosts: ${placesOf(vms)}`
-        : `${vms[0].name} at ${vms[0].site} ${vms[0].state.endsWith('ing') && vms[0].state !== 'running' ? `stays ${vms[0].state}` : 'is held up by its host'}`,
+        : `${vms[0].name} at ${vms[0].site} ${PASSING.has(vms[0].state) ? `stays ${vms[0].state}` : 'is held up by its host'}`,
     text: (vms) =>
       vms.length > 1
         ? `${listed(vms.map((vm) => (vm.why === '' ? placeOf(vm) : `${placeOf(vm)}: ${vm.why}`)))}.`
@@ -283,7 +292,7 @@ const rows = {
     title: (vms) =>
       vms.length === 1
         ? `${vms[0].name} at ${vms[0].site} is paused`
-        : `${vms.length} VMs are paused: ${namesOf(vms)}`,
+        : `${vms.length} VMs are paused: ${placesOf(vms)}`,
     text: ([{ why }]) => `${sentence(why)} Nothing in its memory is lost.`,
     next: (vms) => ['godwit', 'vm', 'resume', ...vms.slice(0, 8).map(placeOf)],
     does: () => 'let it go on, once that is repaired',
@@ -293,7 +302,7 @@ const rows = {
     level: 'watch',
     of: (known) => (isAlone(known) ? [] : ownGroup(known, true)),
     title: () => 'No VM can move between sites, and no host can join',
-    text: ([{ missing }]) => `${without(missing, 'the mesh')} Each site goes on by itself.`,
+    text: ([group]) => `${without(shownWithSites(group).missing, 'the mesh')} Each site goes on by itself.`,
     since: ({ ageMs }, { nowMs }) => (ageMs > 0 ? nowMs - ageMs : undefined),
     next: () => ['godwit', 'raft', 'health'],
     does: () => 'see which host is missing',
@@ -304,7 +313,7 @@ const rows = {
     title: (vms) =>
       vms.length === 1
         ? `${vms[0].name} at ${vms[0].site} is paused`
-        : `${vms.length} VMs are paused: ${namesOf(vms)}`,
+        : `${vms.length} VMs are paused: ${placesOf(vms)}`,
     text: ([{ why }]) => (why === '' ? 'It keeps its memory, and does nothing.' : sentence(why)),
     next: (vms) => ['godwit', 'vm', 'resume', ...vms.slice(0, 8).map(placeOf)],
     does: (vms) => (vms.length === 1 ? 'let it go on' : 'let them go on'),
@@ -316,7 +325,7 @@ const rows = {
     title: (vms) =>
       vms.length === 1
         ? `${vms[0].name} at ${vms[0].site} is asleep`
-        : `${vms.length} VMs are asleep: ${namesOf(vms)}`,
+        : `${vms.length} VMs are asleep: ${placesOf(vms)}`,
     text: () => 'Its operating system has suspended itself. It keeps its memory, and does not answer.',
     next: (vms) => ['godwit', 'vm', 'resume', ...vms.slice(0, 8).map(placeOf)],
     does: (vms) => (vms.length === 1 ? 'wake it' : 'wake them'),
@@ -332,7 +341,7 @@ const rows = {
     title: (_, { status }) => `${status.peer} has little room for images`,
     text: ([share]) =>
       `${Math.min(100, Math.round(share * 100))} % of their quota are in use. Moves to this host may be refused.`,
-    on: (_, { status }) => status.peer,
+    on: thisPeer,
     next: () => ['godwit', 'image', 'prune', '--dry-run'],
     does: () => 'see which images can go',
   }),
@@ -365,7 +374,7 @@ const rows = {
     of: ({ status }) => [status.httpProblem].filter(Boolean),
     title: (_, { status }) => `The status page of ${status.peer} has trouble with its certificate`,
     text: ([why]) => sentence(why),
-    on: (_, { status }) => status.peer,
+    on: thisPeer,
     next: () => ['godwit', 'config', 'show', '--origin'],
     does: () => 'see which files it uses',
   }),
@@ -375,7 +384,7 @@ const rows = {
     title: (_, { status }) => `Everyone who reaches ${status.peer} can read its status page`,
     text: ([address]) =>
       `${address} answers without a token, with the names and the load of all VMs and hosts. The first token for a viewer closes it on all peers.`,
-    on: (_, { status }) => status.peer,
+    on: thisPeer,
     next: () => ['godwit', 'token', 'create', '--role', 'viewer'],
     does: () => 'create that token, which is then the password of the page',
   }),
@@ -384,7 +393,7 @@ const rows = {
     of: ({ status }) => [describeClock(status.clockAheadMs) ?? ''].filter(Boolean),
     title: ([how], { status }) => `The clock of ${status.peer} is ${how}`,
     text: () => 'Join tokens expire by it, and logs have its time.',
-    on: (_, { status }) => status.peer,
+    on: thisPeer,
     next: () => ['timedatectl'],
     does: () => 'see whether it is synchronised',
   }),
@@ -410,6 +419,7 @@ export function problemsOf(known: Known): ProblemView[] {
       const ms = Math.min(...times)
       return Number.isFinite(ms) ? new Date(Math.round(ms / 1_000) * 1_000).toISOString() : null
     }
+    const host = on?.(cases, known)
     return [
       {
         level,
@@ -418,7 +428,8 @@ export function problemsOf(known: Known): ProblemView[] {
         text: text(cases, known),
         since: first(since),
         due: first(due),
-        on: on?.(cases, known) ?? '',
+        on: host?.name ?? '',
+        ...(host && isRepeated(known, host.name) && { withSite: { on: placeOf(host) } }),
         next: [...next(cases, known)],
         does: does(cases),
       },
@@ -426,6 +437,9 @@ export function problemsOf(known: Known): ProblemView[] {
   })
   return found.toSorted((a, b) => Number(a.level === 'watch') - Number(b.level === 'watch'))
 }
+
+const isRepeated = ({ peers }: Known, name: string): boolean =>
+  peers.filter((peer) => peer.name === name).length > 1
 
 const isCases = (all: readonly unknown[]): all is Cases<unknown> => all.length > 0
 

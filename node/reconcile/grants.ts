@@ -107,6 +107,8 @@ export class Grants {
       // Failures and a shutdown under the old grant say nothing about the new one.
       Object.assign(local, { ...NO_FAILURES, hasImages: false, ...keptIn(grant) })
     }
+    if (local.arrival !== undefined)
+      this.#ports.events.record('vm-arrived', { vm: grant.vm, name: grant.name, job: local.arrival.m })
     Object.assign(local, { grant, arrival: undefined })
   }
 

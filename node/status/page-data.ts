@@ -5,6 +5,7 @@
 import type { Outcome } from '../../protocols/outcome.ts'
 import type { EventView, JobView, LinkView, PeerView, SiteView, StatusView, VmView } from '../api/views.ts'
 import type { Happened, History, Host, Job, Link, PageData, Site, Vm } from './page/data.ts'
+import { shownWithSites } from '../text.ts'
 
 export type Ask = (method: string, params: object) => Promise<Outcome<unknown>>
 
@@ -42,7 +43,7 @@ export function pageReader(ask: Ask): () => Promise<PageData | undefined> {
       asOf: new Date(nowMs).toISOString(),
       peer,
       site,
-      problems,
+      problems: problems.map(shownWithSites),
       sites: sites.filter(({ peers }) => peers > 0).map(siteOf),
       links: links.map(linkOf),
       hosts: peers.map(hostOf),
@@ -172,7 +173,15 @@ const jobOf = (job: JobView): Job => ({
 })
 
 /** The cause stands on a line of its own. */
-function eventOf({ at, cause, id, site, text }: EventView): Happened {
+function eventOf({ at, cause, id, peer, place, site, text }: EventView): Happened {
   const end = `: ${cause}`
-  return { id, at, site, text: cause !== '' && text.endsWith(end) ? text.slice(0, -end.length) : text, cause }
+  return {
+    id,
+    at,
+    site,
+    peer,
+    isSeen: place !== undefined,
+    text: cause !== '' && text.endsWith(end) ? text.slice(0, -end.length) : text,
+    cause,
+  }
 }

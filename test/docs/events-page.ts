@@ -25,6 +25,9 @@ fields of their own, beside the ids to search for (\`vm\`, \`job\`, \`group\`, \
 The journal of the peer keeps all of them, and \`godwit events\` shows them: \`code\` is the event. Entries of 0.1.0 have no code, and are shown
 with the kind in the last column in its place.
 
+\`peer\` and \`site\` name the peer that reports an event, which is also where it happened. An event that this peer has only seen, such as
+\`peer-lost\`, has \`place\` as well, and is shown with "as seen by".
+
 | event | level | says | kind |
 |---|---|---|---|
 ${rows.join('\n')}

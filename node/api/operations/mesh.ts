@@ -108,7 +108,9 @@ export const MESH = {
   },
   'peer.drain': {
     params: named.extend({ undo: z.boolean().default(false), dryRun: z.boolean().default(false) }),
-    answer: peerView,
+    answer: peerView.extend({
+      holds: z.array(z.string()).optional().describe('of a dry run: VMs on the peer, or moving to it'),
+    }),
     kind: 'peer',
     changes: true,
     run: drainPeer,

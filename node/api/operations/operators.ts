@@ -2,12 +2,14 @@
 import { z } from 'zod'
 import { createOperatorToken, listPlaces, removeOperator, showOperators } from '../../peers/operators.ts'
 import { createdToken, named, nothing, type Rows, tokenOrder } from './row.ts'
+import { withSite } from '../views.ts'
 
 const operatorView = z.object({
   id: z.string(),
   name: z.string(),
   since: z.string(),
   admittedBy: z.string().describe('the peer that made its token'),
+  withSite,
   ageMs: z.number(),
   stale: z.boolean(),
 })

@@ -3,19 +3,24 @@ import type { EventView, JournalCheckView, JournalView } from '../../api/views.t
 import { humanTime } from '../human.ts'
 import { type Column, type View, view } from './column.ts'
 
+/** A link that is cut looks the same from both ends, so it matters which peer saw it. */
+export const eventText = ({ peer, place, site, text }: EventView): string =>
+  place === undefined ? text : `${text}, as seen by ${site}/${peer}`
+
 const event: View<EventView> = {
   name: ({ id }) => id,
   columns: [
     { key: 'at', value: (v) => v.at, text: (v, nowMs) => humanTime(v.at, nowMs) },
     { key: 'peer', value: (v) => `${v.site}/${v.peer}` },
     { key: 'level', value: (v) => v.level },
-    { key: 'text', value: (v) => v.text },
+    { key: 'text', value: (v) => v.text, text: eventText },
     { key: 'code', wide: true, value: (v) => v.code },
     { key: 'kind', wide: true, value: (v) => v.subject.kind },
     { key: 'subject', wide: true, value: (v) => v.subject.name },
     { key: 'cause', wide: true, value: (v) => v.cause },
     { key: 'id', wide: true, value: (v) => v.id },
     { key: 'copied', wide: true, value: (v) => v.copiedAt },
+    { key: 'place', wide: true, value: (v) => v.place ?? `${v.site}/${v.peer}` },
   ],
 }
 

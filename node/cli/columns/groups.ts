@@ -12,6 +12,7 @@ import type {
 import { describeClock } from '../../observation/clock-difference.ts'
 import { humanAge, humanBytes, humanDuration } from '../human.ts'
 import { list, mark, seen, type View, view } from './column.ts'
+import { shownWithSites } from '../../text.ts'
 
 /** The leader, unreachable voters, and a log that cannot be written. An older peer does not send `unwritable`. */
 function stateOfGroup({ ageMs, group, leader, missing, role, unwritable }: GroupView): string {
@@ -59,7 +60,7 @@ export const GROUPS: Readonly<Record<string, View>> = {
       {
         key: 'groups',
         value: (v) => list(v.groups.map(({ group, role }) => `${group}:${role}`)),
-        text: (v) => v.groups.map(stateOfGroup).join('; '),
+        text: (v) => v.groups.map(shownWithSites).map(stateOfGroup).join('; '),
       },
       {
         key: 'damaged-logs',

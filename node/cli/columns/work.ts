@@ -11,7 +11,11 @@ const job: View<JobView> = {
     { key: 'id', value: (v) => v.id },
     { key: 'kind', value: (v) => v.kind },
     { key: 'subject', value: (v) => v.subject },
-    { key: 'peer', value: (v) => v.peer },
+    {
+      key: 'peer',
+      value: (v) => v.peer,
+      text: ({ peer, site }) => (site === undefined || peer === '' ? peer : `${site}/${peer}`),
+    },
     { key: 'state', value: (v) => v.state },
     { key: 'phase', value: (v) => v.phase },
     {

@@ -5,6 +5,7 @@ import { confirmed, DRY_RUN, YES } from '../confirmation.ts'
 import { usage } from '../failures.ts'
 import { humanBytes } from '../human.ts'
 import type { Session } from '../session.ts'
+import { shownWithSites } from '../../text.ts'
 
 const IMAGE = { name: 'image', summary: 'name or id of the image', complete: 'image' } as const
 const PEER = {
@@ -90,7 +91,7 @@ async function pin(session: Session, undo: boolean): Promise<number> {
   const params = { name: session.word('image'), undo, ...(peer !== undefined && { peer }) }
   const answered = await session.ask('image.pin', params)
   await session.show('image-pin', answered)
-  const { missing, chunks, peer: where } = answered.value as PinView
+  const { missing, chunks, peer: where } = shownWithSites(answered.value as PinView)
   if (!undo && missing > 0)
     session.note(`warning: ${where} lacks ${missing} of its ${chunks} chunks; to get them: godwit image pull`)
   return 0

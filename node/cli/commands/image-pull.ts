@@ -5,6 +5,7 @@ import type { Command } from '../command.ts'
 import { DRY_RUN } from '../confirmation.ts'
 import type { Session } from '../session.ts'
 import { DETACH, JOB_TIMEOUT, start } from './job.ts'
+import { shownWithSites } from '../../text.ts'
 
 const IMAGE = {
   name: 'image',
@@ -52,7 +53,7 @@ export const IMAGE_PULL: Command = {
 async function plan(session: Session, params: object): Promise<number> {
   const answered = await session.ask('image.plan', params, PLAN_MS)
   await session.show('image-plan', answered)
-  const { nowhere, silent, unable } = answered.value as PlanView
+  const { nowhere, silent, unable } = shownWithSites(answered.value as PlanView)
   const unheard = [...silent, ...unable]
   if (unheard.length > 0)
     session.note(`warning: these peers did not answer, and may have parts of it: ${unheard.join(', ')}`)
@@ -86,7 +87,9 @@ export const IMAGE_LOCATIONS: Command = {
     await session.show('image-location', answered)
     const silent = (answered.value as LocationView[]).filter(({ why }) => why !== '')
     if (silent.length === 0) return 0
-    session.note(`warning: no current answer from ${silent.map(({ peer }) => peer).join(', ')}`)
+    session.note(
+      `warning: no current answer from ${silent.map(({ peer, site }) => `${site}/${peer}`).join(', ')}`,
+    )
     return PARTIAL
   },
 }

@@ -1,4 +1,6 @@
 /** Commands for peers: list, drain, remove. */
+import { GodwitError } from '../../../protocols/errors.ts'
+import { shownWithSites } from '../../text.ts'
 import type { PeerView, RemovalView, VmView } from '../../api/views.ts'
 import type { Command } from '../command.ts'
 import { confirmed, DRY_RUN, YES } from '../confirmation.ts'
@@ -116,6 +118,10 @@ export const LEAVE: Command = {
 /** A little more than a peer allows itself to stop (node/peer.ts). */
 const STOP_MS_MAX = 22_000
 
+/** A site's log forgets a VM within a second of its move to another site, or after an election. */
+const LEFT_MS = 10_000
+const LOOK_MS = 250
+
 /** VMs in a line to copy. */
 const NAMED_MAX = 16
 
@@ -127,9 +133,10 @@ async function drain(session: Session): Promise<number> {
   if (to !== undefined && !movesVms) usage('--to needs --move-vms')
   const answered = await session.ask('peer.drain', params)
   const peer = answered.value as PeerView
-  if (movesVms && !params.dryRun) return moveVmsAway(session, peer)
+  if (movesVms && !params.dryRun) return (await moveVmsAway(session, peer)) || confirmEmpty(session, peer)
   await session.show('peer', answered)
-  const { id, name, vms } = peer
+  const { id, vms } = peer
+  const name = `${peer.site}/${peer.name}`
   if (params.undo) return 0
   if (params.dryRun) session.note(`${name} would get no new VMs, and lose its votes`)
   if (movesVms) {
@@ -146,6 +153,25 @@ async function drain(session: Session): Promise<number> {
   return 0
 }
 
+/** The moves were chosen from a list that may be old, and a VM may have arrived since. @throws GodwitError */
+async function confirmEmpty(session: Session, { id, name, site }: PeerView): Promise<number> {
+  const peer = `${site}/${name}`
+  const endMs = session.io.nowMs() + LEFT_MS
+  for (;;) {
+    const { value } = await session.ask('peer.drain', { name: id, dryRun: true })
+    // An older peer does not send `holds`.
+    const { holds = [], reported = true } = value as Partial<PeerView> & { holds?: string[] }
+    if (holds.length === 0 && reported) return 0
+    if (session.io.nowMs() >= endMs)
+      throw new GodwitError(
+        holds.length > 0
+          ? { code: 'PEER_IN_USE', peer, vms: holds }
+          : { code: 'PEER_UNREACHABLE', peer, afterMs: 0 },
+      )
+    await session.io.sleep(LOOK_MS)
+  }
+}
+
 async function remove(session: Session, name: string): Promise<number> {
   const params = { name, force: session.has('force') }
   const own = name === 'self'
@@ -153,14 +179,14 @@ async function remove(session: Session, name: string): Promise<number> {
   if (session.has('dryRun')) {
     const answered = await session.ask('peer.remove', { ...params, dryRun: true })
     await session.show('peer-removal', answered)
-    session.note(`${(answered.value as RemovalView).peer} would be removed from the mesh`)
+    session.note(`${shownWithSites(answered.value as RemovalView).peer} would be removed from the mesh`)
     return 0
   }
   const question = own ? 'Take this peer out of its mesh?' : `Remove peer ${name} from the mesh?`
   if (!(await confirmed(session, command, question))) return 1
   const answered = await session.ask('peer.remove', params)
   await session.show('peer-removal', answered)
-  const { leaderless, orphans, peer } = answered.value as RemovalView
+  const { leaderless, orphans, peer } = shownWithSites(answered.value as RemovalView)
   if (orphans.length > 0) {
     session.note(`warning: these VMs exist only on ${peer}: ${orphans.join(', ')}`)
     if (!own)

@@ -7,6 +7,7 @@ import { DRY_RUN, YES } from '../confirmation.ts'
 import { writtenByPeer } from '../named-files.ts'
 import type { Session } from '../session.ts'
 import { recoverGroup, restoreGroup } from './raft-offline.ts'
+import { shownWithSites } from '../../text.ts'
 
 const GROUP = {
   flags: '--group <group>',
@@ -180,7 +181,7 @@ function quorumLost(members: readonly HealthView[]) {
     code: 'NO_QUORUM' as const,
     group: members[0]?.group ?? '',
     voters: voters.length,
-    missing: gone.map(({ peer }) => peer),
+    missing: gone.map((each) => shownWithSites(each).peer),
     afterMs: Math.max(...members.map(({ ageMs }) => ageMs)),
     pending: false,
   }
@@ -199,7 +200,7 @@ async function transfer(session: Session): Promise<number> {
   const dryRun = session.has('dryRun')
   const answered = await session.ask('raft.transfer', { ...group, to, dryRun })
   await session.show('raft-transfer', answered)
-  const { from, to: heir } = answered.value as TransferView
+  const { from, to: heir } = shownWithSites(answered.value as TransferView)
   if (dryRun) session.note(`${heir} would become the leader of ${group.group}, in place of ${from}`)
   return 0
 }

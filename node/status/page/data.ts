@@ -56,7 +56,11 @@ export type Job = Pick<
 export type Happened = {
   readonly id: string
   readonly at: string
+  /** Of the peer that reports it. */
   readonly site: string
+  readonly peer?: string
+  /** It happened elsewhere. */
+  readonly isSeen?: boolean
   readonly text: string
   readonly cause: string
 }

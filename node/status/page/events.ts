@@ -1,7 +1,11 @@
 /** What happened last, and why. */
-import type { PageData } from './data.ts'
+import type { Happened, PageData } from './data.ts'
 import { html, type Markup, name } from './markup.ts'
 import { when } from './phrases.ts'
+
+/** Tells the peer that saw something from the one on which it happened. */
+export const reportedBy = ({ isSeen, peer, site }: Pick<Happened, 'isSeen' | 'peer' | 'site'>): Markup =>
+  html`${isSeen === true ? 'as seen by' : 'on'} ${name(peer === undefined ? site : `${site}/${peer}`)}`
 
 export function events({ asOf, events: all }: PageData): Markup | '' {
   if (all === undefined || all.length === 0) return ''
@@ -16,12 +20,12 @@ export function events({ asOf, events: all }: PageData): Markup | '' {
       </thead>
       <tbody>
         ${all.map(
-          ({ at, cause, id, site, text }) =>
+          ({ at, cause, id, text, ...reporter }) =>
             html`<tr data-key="${id}">
               <td><time datetime="${at}">${when(at, nowMs)}</time></td>
               <td class="text">
                 ${text}
-                <span class="soft">at ${name(site)}</span
+                <span class="soft">${reportedBy(reporter)}</span
                 >${cause !== '' && html`<br /><span class="soft">${cause}</span>`}
               </td>
             </tr>`,

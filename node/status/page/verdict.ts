@@ -7,6 +7,7 @@ import { leftMs, movesElsewhere } from './jobs.ts'
 import { busy, isCrowded } from './links.ts'
 import { clock, many, percent, span, when } from './phrases.ts'
 import { sign } from './signs.ts'
+import { reportedBy } from './events.ts'
 
 /** The peer sends something every few seconds. */
 export const SILENT_MS = 10_000
@@ -21,7 +22,7 @@ export function verdict(data: PageData, { silentMs }: Look): Markup {
     const { asOf, lastTrouble: last } = data
     return html`<div class="verdict">
       <h1>${sign('well', 'good')} All is well</h1>
-      ${last !== undefined && html`<p class="soft">Last trouble: ${last.text}, at ${name(last.site)}, ${when(last.at, Date.parse(asOf))}</p>`}
+      ${last !== undefined && html`<p class="soft">Last trouble: ${last.text}, ${reportedBy(last)}, ${when(last.at, Date.parse(asOf))}</p>`}
     </div>`
   }
   const nowMs = Date.parse(data.asOf) + silentMs
