@@ -8,7 +8,7 @@
  *         the process ends ─CHECK_MS─▶ started again
  *
  * Guests that read from the process switch to the file when it exists (served-disks.ts). While no process serves them, their
- * reads wait.
+ * reads wait. If the process ends after the file is complete, this peer serves those that have not switched (base-server.ts).
  *
  * Invariants:
  * - Every disk has its base, or a process that writes it, soon after this peer has started.
@@ -19,7 +19,7 @@ import { spawn } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
 import { mkdir, readdir, rm, stat, statfs } from 'node:fs/promises'
 import { getCompileCacheDir } from 'node:module'
-import { connect, type Socket } from 'node:net'
+import type { Socket } from 'node:net'
 import { dirname, extname, join } from 'node:path'
 import { Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
@@ -34,7 +34,8 @@ import { placesOf } from '../../storage/files/frame-places.ts'
 import { toPromise } from '../../storage/images/answer-promise.ts'
 import type { ManifestStore } from '../../storage/images/chunk-store.ts'
 import { dataBytesOf, type Manifest } from '../../storage/images/manifest.ts'
-import { socketPath } from './machine-folder.ts'
+import { isListening } from './base-server.ts'
+import { baseSocket } from './machine-folder.ts'
 
 /** Data that is written before the guest starts: less than half a second. */
 const AT_ONCE_BYTES = 32 * 1024 ** 2
@@ -148,7 +149,7 @@ export class BaseFiles {
   }
 
   #socket(image: ImageId): string {
-    return socketPath(this.#folder, image.slice(0, 16))
+    return baseSocket(this.#folder, image)
   }
 
   /** Starts a process again when it has ended too early. */
@@ -176,14 +177,7 @@ export class BaseFiles {
   async #isServed(image: ImageId): Promise<boolean> {
     // Without its file the process is about to end.
     if ((await this.#partials(image)).length === 0) return false
-    return new Promise((resolve) => {
-      const socket = connect(this.#socket(image))
-      socket.on('connect', () => {
-        socket.destroy()
-        resolve(true)
-      })
-      socket.on('error', () => resolve(false))
-    })
+    return isListening(this.#socket(image))
   }
 
   async #start(manifest: Manifest): Promise<void> {

@@ -1,6 +1,6 @@
 #!/bin/sh
-# Joins a guest's network card to one VLAN of a bridge. QEMU runs it in place of its bridge helper, and starts the guest only
-# after it has ended with 0: no frame of the guest reaches another VLAN.
+# Joins a guest's network card to a bridge, and to one VLAN of it unless VLAN is empty. taps.pl runs it, or QEMU in place of its bridge
+# helper. The guest starts only after it has ended with 0: no frame of the guest reaches another VLAN.
 #
 #   bridge-vlan.sh QEMU_PID VLAN --use-vnet --fd=NUMBER --br=BRIDGE
 set -u
@@ -22,6 +22,7 @@ for folder in /usr/lib/qemu /usr/libexec /usr/lib /usr/local/libexec; do
   [ -x "$helper" ] && break
 done
 "$helper" "$@" || exit
+[ -n "$vlan" ] || exit 0
 
 tries=0
 while [ "$tries" -lt 200 ]; do

@@ -38,6 +38,8 @@ export type MachinePaths = {
   readonly firmware?: { readonly code: string; readonly variables: string }
   /** Whether this host's QEMU can serve the disks from a thread of their own. The guest sees no difference. */
   readonly hasDiskThread?: boolean
+  /** Set when QEMU inherits the devices of its cards on bridges (taps.pl). */
+  readonly taps?: { readonly hasVhost: boolean }
 }
 
 /** @returns The arguments of qemu-system-x86_64. */
@@ -54,7 +56,7 @@ export function commandLine(machine: MachineConfig, paths: MachinePaths, driver:
     ['-nodefaults', '-no-user-config'],
     ['-display', 'none'],
     ['-rtc', 'base=utc'],
-    ['-sandbox', sandbox(machine)],
+    ['-sandbox', sandbox(machine, paths)],
     ['-pidfile', paths.pidFile],
     ['-chardev', `socket,id=qmp0,path=${escaped(paths.qmp)},server=on,wait=off`],
     ['-mon', 'chardev=qmp0,mode=control'],
@@ -69,9 +71,9 @@ export function commandLine(machine: MachineConfig, paths: MachinePaths, driver:
 const serialPort = ({ console, serialLog }: MachinePaths): string =>
   `socket,id=serial0,path=${escaped(console)},server=on,wait=off,logfile=${escaped(serialLog)},logappend=on`
 
-/** QEMU may not start other programs, except for bridge nics: a helper program of QEMU joins the bridge. */
-const sandbox = ({ spec }: MachineConfig): string =>
-  spec.nics.some(({ kind }) => kind === 'bridge')
+/** QEMU may not start other programs, unless its helper program has to join a bridge. */
+const sandbox = ({ spec }: MachineConfig, { taps }: MachinePaths): string =>
+  taps === undefined && spec.nics.some(({ kind }) => kind === 'bridge')
     ? 'on,obsolete=deny,resourcecontrol=deny'
     : 'on,obsolete=deny,elevateprivileges=deny,spawn=deny,resourcecontrol=deny'
 

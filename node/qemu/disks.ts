@@ -30,7 +30,8 @@ import { allocatedBytes, BaseFiles } from './base-files.ts'
 import { captureRunning, captureStopped } from './disk-captures.ts'
 import { VARIABLES_FILE } from './firmware.ts'
 import type { RunningGuest } from './frozen-disks.ts'
-import { createOverlay, overlayBytes } from './overlays.ts'
+import { checkBacking } from './overlay-header.ts'
+import { backingName, createOverlay, overlayBytes } from './overlays.ts'
 import { type Disk, StagedDisks } from './staged-disks.ts'
 import { runTool } from './tools.ts'
 
@@ -176,6 +177,7 @@ class DiskFiles {
   async prepare(vm: VmId, sources: readonly DiskSource[]): Promise<DiskHandle[]> {
     const folder = join(this.#folders.vms, vm)
     const existing = this.vms.get(vm)
+    await this.#checkHeaders(vm)
     const staged = existing === undefined ? this.staged.find(vm, sources) : undefined
     const disks = existing ?? staged ?? sources
     const sockets = await Promise.all(disks.map(({ image }) => this.#bases.open(image)))
@@ -190,6 +192,11 @@ class DiskFiles {
       const served = socket === undefined ? {} : { served: { socket, base: this.#bases.path(image) } }
       return { path: diskPath(folder, index), format: 'qcow2', ...served }
     })
+  }
+
+  async #checkHeaders(vm: VmId): Promise<void> {
+    for (const [index, { image }] of (this.vms.get(vm) ?? []).entries())
+      await checkBacking(diskPath(join(this.#folders.vms, vm), index), backingName(image))
   }
 
   async #adopt(vm: VmId, folder: string, disks: DiskList): Promise<void> {
@@ -237,6 +244,7 @@ class DiskFiles {
   async #capture(vm: VmId): Promise<CapturedDisk[]> {
     const disks = this.vms.get(vm)
     if (disks === undefined) throw new GodwitError({ code: 'NOT_FOUND', what: 'disk', name: vm })
+    await this.#checkHeaders(vm)
     const folder = this.#folders.vms
     const sockets = await Promise.all(disks.map(({ image }) => this.#bases.open(image)))
     const all = disks.map((disk, index) => ({

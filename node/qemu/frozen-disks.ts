@@ -52,6 +52,8 @@ export type RunningGuest = {
   readonly socket: string
   /** QEMU has one NBD server, so one operation at a time reads the disks. Returns what ends it. @throws GodwitError BUSY */
   readonly use: (by: string) => () => void
+  /** Lets QEMU open a file for writing, under the path that `open` gets. */
+  readonly lend: (path: string, open: (path: string) => Promise<unknown>) => Promise<void>
 }
 
 export type FrozenDisk = {
@@ -75,7 +77,7 @@ const jobsSchema = z.array(z.object({ id: z.string() }))
 type Disk = { readonly node: string; readonly bytes: number; readonly since: ImageId | undefined }
 /** @param folder For the temporary files; deleted by `close`. */
 export async function freezeDisks(
-  { qmp, socket, use }: RunningGuest,
+  { qmp, socket, use, lend }: RunningGuest,
   { count, folder }: { readonly count: number; readonly folder: string },
 ): Promise<FrozenDisks> {
   const end = use('a capture of its disks')
@@ -103,7 +105,8 @@ export async function freezeDisks(
   try {
     await rm(folder, { recursive: true, force: true })
     await mkdir(folder, { mode: 0o700 })
-    for (const [index, disk] of disks.entries()) await addCopy(qmp, disk, join(folder, `disk${index}.qcow2`))
+    for (const [index, disk] of disks.entries())
+      await addCopy({ qmp, lend }, disk, join(folder, `disk${index}.qcow2`))
     await qmp.execute('transaction', { actions: freezing(disks) })
     await rm(socket, { force: true })
     await qmp.execute('nbd-server-start', { addr: { type: 'unix', data: { path: socket } } })
@@ -144,11 +147,15 @@ const copyOf = (node: string): string => `${node}-frozen`
 const IS_COPY = /^disk\d+-frozen$/
 
 /** The file that gets the old content of blocks that the guest overwrites. What it does not have is read from the disk. */
-async function addCopy(qmp: Qmp, { node, bytes }: Disk, path: string): Promise<void> {
+async function addCopy(
+  { qmp, lend }: Pick<RunningGuest, 'qmp' | 'lend'>,
+  { node, bytes }: Disk,
+  path: string,
+): Promise<void> {
   const created = await runTool('qemu-img', ['create', '-q', '-f', 'qcow2', path, String(bytes)], CREATE_MS)
   if (created.code !== 0) throw new GodwitError({ code: 'IO', path, why: lastErrorLine('qemu-img', created) })
-  const file = { driver: 'file', filename: path }
-  await qmp.execute('blockdev-add', { driver: 'qcow2', 'node-name': copyOf(node), file, backing: node })
+  const copy = { driver: 'qcow2', 'node-name': copyOf(node), backing: node }
+  await lend(path, (filename) => qmp.execute('blockdev-add', { ...copy, file: { driver: 'file', filename } }))
 }
 
 /** The bitmaps first: a write between the two steps is in the image then, and counts as a change since. */

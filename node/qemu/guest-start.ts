@@ -7,6 +7,7 @@
  *   no QEMU process runs the VM from another data folder                       HYPERVISOR, with the process id
  *   no higher epoch of the VM was started on this host                         STALE
  *   the host has UEFI firmware, if the spec asks for it (machine-files.ts)     TOOL_MISSING
+ *   the guest's files are given to its user (launch.ts)                        IO
  *   the keeper starts QEMU, and QEMU answers within READY_MS                   HYPERVISOR, with QEMU's last message
  *
  * Invariant: when a start fails, no guest of it runs, and none will: its permit is withdrawn.
@@ -18,11 +19,12 @@ import { GodwitError } from '../../protocols/errors.ts'
 import type { Machine, MachineConfig } from '../vm/hypervisor.ts'
 import { writeSpec } from '../vm/stored-spec.ts'
 import { withoutUserData } from '../vm/withheld-user-data.ts'
-import { commandLine, uuidOf } from './command-line.ts'
+import { uuidOf } from './command-line.ts'
 import { makeGroup, removeGroup } from './control-group.ts'
 import { Guest } from './guest.ts'
 import type { StartTerms } from './host-qemu.ts'
 import { startFailure, startKeeper } from './keeper.ts'
+import { launchOf, PROGRAM } from './launch.ts'
 import {
   closeRecord,
   newestEpoch,
@@ -33,10 +35,8 @@ import {
 } from './machine-folder.ts'
 import { createMachineFiles } from './machine-files.ts'
 import { findProcess } from './processes.ts'
-import { servedAmong } from './served-disks.ts'
 import { identityOf, toolMissing } from './tools.ts'
 
-const PROGRAM = 'qemu-system-x86_64'
 /** QEMU opens its QMP socket before it initialises devices. */
 export const READY_MS = 15_000
 /** The keeper of a guest that has ended releases the lock within milliseconds. */
@@ -49,12 +49,12 @@ type StartOptions = {
   readonly onChange: (machine: Machine) => void
   /** The move with which the guest's memory comes. Without it the guest boots. */
   readonly arrival?: string
-  /** Called when the guest has to run in the control group of this process. */
-  readonly onNoControlGroup: (why: string) => void
+  /** Called when this host cannot isolate the guest as it should: with what guests lack, and why. */
+  readonly onLack: (what: string, why: string) => void
 }
 
 export async function startGuest(machine: MachineConfig, options: StartOptions): Promise<Guest> {
-  const { folder, host, onChange, onNoControlGroup, arrival: m } = options
+  const { folder, host, onChange, onLack, arrival: m } = options
   const { vm, name, epoch } = machine
   const { driver, hasDiskThread, why } = host
   if (driver === 'none')
@@ -73,14 +73,15 @@ export async function startGuest(machine: MachineConfig, options: StartOptions):
       expected: printEpoch(newest),
       found: printEpoch(epoch),
     })
-  const paths = await createMachineFiles(folder, machine)
+  const paths = { ...(await createMachineFiles(folder, machine)), hasDiskThread }
+  const { command, recorded, whyRoot } = await launchOf(machine, { folder, paths, driver })
+  if (whyRoot !== undefined) onLack('QEMU runs as root', whyRoot)
   const token = randomUUID()
   // Named after this start: the keeper of an earlier one may still be removing its own group.
   const group = await makeGroup(`godwit-${vm}-${token.slice(0, 8)}`)
   const cgroup = 'folder' in group ? group.folder : ''
-  if ('why' in group) onNoControlGroup(group.why)
+  if ('why' in group) onLack('guests have no control group', group.why)
   const startedAt = new Date().toISOString()
-  const served = servedAmong(machine.disks)
   const spec = writeSpec(withoutUserData(machine.spec))
   const arrival = m === undefined ? undefined : { m, isComplete: false }
   const record = {
@@ -91,15 +92,14 @@ export async function startGuest(machine: MachineConfig, options: StartOptions):
     qmp: folder.qmp,
     cgroup,
     startedAt,
-    served,
+    ...recorded,
     spec,
     arrival,
   }
   await writeRecord(folder, record, token)
   try {
     const waits = arrival === undefined ? [] : ['-S', '-incoming', 'defer']
-    const args = [...commandLine(machine, { ...paths, hasDiskThread }, driver), ...waits]
-    return await startQemu({ folder, record, token, onChange }, args)
+    return await startQemu({ folder, record, token, onChange }, [...command, ...waits])
   } catch (error) {
     if (await revokePermit(folder, LOCK_SECONDS)) await closeRecord(folder)
     void removeGroup(cgroup)
@@ -125,10 +125,10 @@ type QemuStart = Pick<StartOptions, 'folder' | 'onChange'> & {
 
 async function startQemu(
   { folder, record, token, onChange }: QemuStart,
-  args: readonly string[],
+  [program = PROGRAM, ...args]: readonly string[],
 ): Promise<Guest> {
   const { name, cgroup } = record
-  const { processes, ended } = await startKeeper({ folder, name, token, cgroup, program: PROGRAM, args })
+  const { processes, ended } = await startKeeper({ folder, name, token, cgroup, program, args })
   const guest = new Guest({ folder, record, processes, onChange })
   const isReady = await Promise.race([guest.isReady(READY_MS), ended.then(() => false)])
   if (isReady) return guest

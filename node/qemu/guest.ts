@@ -9,6 +9,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { compareEpochs, type Epoch, printEpoch } from '../../protocols/epoch.ts'
 import { GodwitError } from '../../protocols/errors.ts'
 import type { KeptPause, Machine } from '../vm/hypervisor.ts'
+import { lendFile, sealSockets } from './confinement.ts'
 import { releaseDisks, type RunningGuest } from './frozen-disks.ts'
 import { GuestAgent } from './guest-agent.ts'
 import {
@@ -18,11 +19,12 @@ import {
   type Processes,
   readExit,
   syncRecord,
+  usedFolder,
 } from './machine-folder.ts'
 import { isAlive, type ProcessId } from './processes.ts'
 import { connectQmp, type Qmp } from './qmp.ts'
 import { hasRoom, RUNNING, runStateOf, type RunState, statusOf } from './run-state.ts'
-import { type ServedDisks, switchToFiles } from './served-disks.ts'
+import { ServedDisks } from './served-disks.ts'
 import { shutDown } from './shutdown.ts'
 import { announce } from './transfer/announcement.ts'
 import { restoreBitmaps } from './transfer/changed-blocks.ts'
@@ -89,19 +91,19 @@ export class Guest {
   #turn: Promise<unknown> = Promise.resolve()
   #triedAt = -Infinity
   /** Disks that read their base from a process, until its file is complete. */
-  #served: ServedDisks
+  readonly #served: ServedDisks
   #closed = false
   #wake: () => void = () => {}
 
   constructor({ folder, record, processes, onChange }: GuestOptions) {
-    this.folder = folder
+    this.folder = usedFolder(folder, record)
     this.#record = record
     // A guest that does not answer counts as running, so that nothing treats its disks as free.
     this.#state = record.arrival === undefined ? RUNNING : { state: 'held', arrived: record.arrival.m }
     this.processes = processes
     this.agent = new GuestAgent(folder.socket('agent'), record.name)
     this.#onChange = onChange
-    this.#served = record.served ?? []
+    this.#served = new ServedDisks(record)
     this.ended = this.#watch()
   }
 
@@ -128,7 +130,12 @@ export class Guest {
   async access(): Promise<RunningGuest | undefined> {
     const isReady = await this.isReady(CHECK_MS)
     if (this.#qmp !== undefined && isReady)
-      return { qmp: this.#qmp, socket: this.folder.socket('nbd'), use: this.#use }
+      return {
+        qmp: this.#qmp,
+        socket: this.folder.socket('nbd'),
+        use: this.#use,
+        lend: (path, open) => lendFile(this.record.confinement, path, open),
+      }
     if (!(await isAlive(this.processes.guest))) return undefined
     throw this.#silent()
   }
@@ -414,9 +421,7 @@ export class Guest {
 
   async #switchToFiles(): Promise<void> {
     // The disks of a held guest are inactive, or still written to.
-    if (this.#qmp === undefined || this.#served.length === 0) return
-    if (!this.#hasDisks() || this.#isLeaving) return
-    this.#served = await switchToFiles(this.#qmp, this.#served)
+    if (this.#qmp !== undefined && this.#hasDisks() && !this.#isLeaving) await this.#served.switch(this.#qmp)
   }
 
   /** Resolves when the guest has shut down. @throws GodwitError TIMEOUT when it has not after `graceMs`. */
@@ -454,16 +459,19 @@ export class Guest {
     this.#closed = true
     this.#qmp?.close()
     this.agent.close()
+    this.#served.close()
     this.#wake()
   }
 
   async #watch(): Promise<void> {
     while (!this.#closed && (await isAlive(this.processes.guest))) {
+      await this.#served.serve().catch(() => {})
       if (this.#qmp === undefined) await this.#connect()
       await this.#resumeFullDisk().catch(() => {})
       await this.#switchToFiles().catch(() => {})
       await this.#pause(this.#qmp === undefined ? POLL_MS : CHECK_MS)
     }
+    this.#served.close()
     if (this.#closed) return new Promise(() => {})
     const deadline = performance.now() + EXIT_MS
     while (
@@ -487,9 +495,10 @@ export class Guest {
 
   /** Fails without effect while QEMU does not listen yet, or has ended. */
   async #connect(): Promise<void> {
-    const { qmp: path, name } = this.record
+    const { qmp: path, name, confinement } = this.record
     const qmp = await connectQmp(path, name, CHECK_MS).catch(() => undefined)
     if (qmp === undefined) return
+    if (confinement !== undefined) await sealSockets(confinement)
     if (this.#closed) return qmp.close()
     this.#qmp = qmp
     qmp.onEvent(({ name }) => {

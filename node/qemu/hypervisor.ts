@@ -152,7 +152,8 @@ class Guests {
   readonly #waiting = new Map<VmId, { readonly guest: Guest; readonly ended: Promise<void> }>()
   /** VMs that are being started, adopted or forgotten, with which of these it is. */
   readonly #busy = new Map<VmId, string>()
-  #hasNotedControlGroups = false
+  /** What guests lack on this host is noted once. */
+  readonly #lacks = new Set<string>()
   #closed = false
 
   constructor(root: string, host: HostQemu, note: (text: string) => void) {
@@ -222,7 +223,7 @@ class Guests {
       folder: machineFolder(this.#root, machine.vm),
       host: await this.#host.forStart(arrival !== undefined),
       onChange: this.#changed,
-      onNoControlGroup: (why) => this.#noteNoControlGroup(why),
+      onLack: (what, why) => this.#noteLack(what, why),
       ...(arrival !== undefined && { arrival }),
     })
     await this.#engines.learn(guest)
@@ -279,9 +280,9 @@ class Guests {
     await closeRecord(folder)
   }
 
-  #noteNoControlGroup(why: string): void {
-    if (!this.#hasNotedControlGroups) this.#note(`guests have no control group: ${why}`)
-    this.#hasNotedControlGroups = true
+  #noteLack(what: string, why: string): void {
+    if (!this.#lacks.has(what)) this.#note(`${what}: ${why}`)
+    this.#lacks.add(what)
   }
 
   async powerOff(vm: VmId, graceMs: number): Promise<void> {

@@ -8,19 +8,23 @@
  *   qmp.sock, console.sock, screen.sock, agent.sock,         created by QEMU, and memory.sock at the source of a live move by
  *   nbd.sock, memory.sock                                    the peer; in a folder with a shorter path where this one is too
  *                                                            long for a socket
+ *   qemu/, view/   for a QEMU that is confined (confinement.ts): its sockets, to which the names above link, and a mount point
  */
 import { createHash } from 'node:crypto'
-import { mkdir, open, readFile, rename, rm, unlink, writeFile } from 'node:fs/promises'
+import { lstat, mkdir, open, readFile, rename, rm, unlink, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { dirname, join } from 'node:path'
 import { z } from 'zod'
 import type { Epoch } from '../../protocols/epoch.ts'
+import { GodwitError } from '../../protocols/errors.ts'
 import { vmId, type VmId } from '../../protocols/ids.ts'
 import { syncFolder, writeWhole } from '../../storage/files/durable.ts'
 import { jsonWithSum, readJsonWithSum } from '../../storage/checksums.ts'
 import type { ProcessId } from './processes.ts'
-import { servedDisks } from './served-disks.ts'
 import { runTool } from './tools.ts'
+
+const confinementSchema = z.object({ user: z.int(), sockets: z.string(), lent: z.string() })
+export type Confinement = z.infer<typeof confinementSchema>
 
 const recordSchema = z.object({
   version: z.literal(1),
@@ -32,7 +36,9 @@ const recordSchema = z.object({
   cgroup: z.string(),
   startedAt: z.string(),
   /** Disks that were started before their base was written. */
-  served: servedDisks.optional(),
+  served: z.array(z.object({ index: z.int(), base: z.string(), socket: z.string().optional() })).optional(),
+  /** Missing when QEMU runs as the peer's user. */
+  confinement: confinementSchema.optional(),
   /** Of the start, without user data. */
   spec: z.string().optional(),
   /**
@@ -83,10 +89,41 @@ export function machineFolder(root: string, vm: VmId): MachineFolder {
   }
 }
 
+/** The folder as the guest of `record` uses it: a confined QEMU makes the sockets of captures and moves in a folder of its own. */
+export const usedFolder = (folder: MachineFolder, { confinement }: MachineRecord): MachineFolder => ({
+  ...folder,
+  socket: (name) =>
+    confinement !== undefined && (name === 'nbd' || name === 'memory')
+      ? join(confinement.sockets, `${name}.sock`)
+      : folder.socket(name),
+})
+
 /** In the folder, or in one with a shorter path. */
 export function socketPath(folder: string, name: string): string {
   const path = join(folder, `${name}.sock`)
-  if (Buffer.byteLength(path) <= SOCKET_PATH_BYTES_MAX) return path
+  return fits(path) ? path : shortPath(folder, name)
+}
+
+/** Of the process that serves a base, whose name begins with that of its image. */
+export const baseSocket = (folder: string, name: string): string => socketPath(folder, name.slice(0, 16))
+
+/** For the sockets of a confined QEMU. Its parent exists. */
+export async function socketFolder(folder: string): Promise<string> {
+  const path = join(folder, 'qemu')
+  if (fits(join(path, 'console.sock'))) return path
+  const short = shortPath(folder, 'qemu')
+  const shared = dirname(short)
+  await mkdir(shared, { mode: 0o700 }).catch(() => {})
+  const { uid, mode } = await lstat(shared)
+  // Any user can make it first.
+  if (uid !== process.getuid?.() || (mode & 0o022) !== 0)
+    throw new GodwitError({ code: 'IO', path: shared, why: 'another user can write to it; delete it' })
+  return short
+}
+
+const fits = (socket: string): boolean => Buffer.byteLength(socket) <= SOCKET_PATH_BYTES_MAX
+
+function shortPath(folder: string, name: string): string {
   const short = createHash('sha256').update(folder).digest('hex').slice(0, 20)
   return join(tmpdir(), `godwit-${process.getuid?.() ?? 0}`, `${short}.${name}`)
 }
@@ -107,8 +144,7 @@ export async function writeRecord(
   token: string,
 ): Promise<void> {
   for (const stale of ['process', 'exit']) await rm(folder.file(stale), { force: true })
-  await rm(record.qmp, { force: true })
-  await mkdir(join(record.qmp, '..'), { recursive: true, mode: 0o700 })
+  await mkdir(dirname(record.qmp), { recursive: true, mode: 0o700 })
   await writeFile(folder.file('permit'), `${token}\n`)
   await writeWhole(folder.file('machine.json'), (file) => file.writeFile(jsonWithSum(record)))
   await syncFolder(join(folder.path, '..'))
@@ -128,7 +164,10 @@ export const syncRecord = (folder: MachineFolder, record: MachineRecord): Promis
 /** Records that the guest has ended. One that was never woken here leaves no epoch. */
 export async function closeRecord(folder: MachineFolder): Promise<void> {
   const record = folder.file('machine.json')
-  const arrival = (await readRecord(folder))?.arrival
+  const { arrival, confinement } = (await readRecord(folder)) ?? {}
+  if (confinement !== undefined)
+    for (const path of [confinement.sockets, confinement.lent])
+      await rm(path, { recursive: true, force: true }).catch(() => {})
   if (arrival === undefined || arrival.isWaking === true)
     await rename(record, folder.file('last.json')).catch(() => {})
   else await rm(record, { force: true })

@@ -17,10 +17,12 @@ const CREATE_MS = 30_000
 export const overlayBytes = (wanted: number, imageBytes: number): number =>
   Math.ceil(Math.max(wanted, imageBytes) / SECTOR_BYTES) * SECTOR_BYTES
 
+/** How an overlay names its base: by a relative path, so that the data folder can be moved. */
+export const backingName = (base: ImageId): string => `../../bases/${base}.raw`
+
 /** An empty overlay, two folders below that of the bases. The base file may not exist yet. */
 export async function createOverlay(path: string, base: ImageId, bytes: number): Promise<void> {
-  // A relative path, so that the data folder can be moved.
-  await createQcow2(path, `../../bases/${base}.raw`, bytes)
+  await createQcow2(path, backingName(base), bytes)
   await syncFile(path)
 }
 

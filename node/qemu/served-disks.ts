@@ -1,34 +1,74 @@
 /**
  * Guests whose base is still being written read it from a process (base-files.ts). When the file is complete, they switch to
  * it while they run, and need that process no more.
+ *
+ * Invariant: while this peer runs, a guest that has not switched has a server. base-files.ts sees to that until the file is complete,
+ * and this file from then on.
  */
-import { z } from 'zod'
+import { basename, dirname } from 'node:path'
 import { exists } from '../../storage/files/durable.ts'
 import type { MachineConfig } from '../vm/hypervisor.ts'
+import { isListening, serveBase } from './base-server.ts'
+import { lendBase } from './confinement.ts'
+import { nodesOf } from './dirty-bitmaps.ts'
 import { diskNode } from './layouts/parts.ts'
+import { baseSocket, type MachineRecord } from './machine-folder.ts'
 import type { Qmp } from './qmp.ts'
 
-/** In machine.json, because a later peer may have to switch them. */
-export const servedDisks = z.array(z.object({ index: z.int(), base: z.string() }))
-export type ServedDisks = z.infer<typeof servedDisks>
+type ServedDisk = { readonly index: number; readonly base: string; readonly socket: string }
 
-export const servedAmong = (disks: MachineConfig['disks']): ServedDisks =>
-  disks.flatMap(({ served }, index) => (served === undefined ? [] : [{ index, base: served.base }]))
+export const servedAmong = (disks: MachineConfig['disks']): ServedDisk[] =>
+  disks.flatMap(({ served }, index) => (served === undefined ? [] : [{ index, ...served }]))
 
-const nodesSchema = z.array(z.object({ 'node-name': z.string() }))
+export class ServedDisks {
+  readonly #confinement: MachineRecord['confinement']
+  /** Those that are not known to have switched. */
+  readonly #disks: Set<ServedDisk>
+  /** What ends the servers of this process, by socket. */
+  readonly #servers = new Map<string, () => void>()
 
-/** @returns Those whose file does not exist yet. */
-export async function switchToFiles(qmp: Qmp, disks: ServedDisks): Promise<ServedDisks> {
-  const left: ServedDisks = []
-  for (const disk of disks) {
-    if (await exists(disk.base)) await switchToFile(qmp, disk)
-    else left.push(disk)
+  constructor({ served = [], confinement }: MachineRecord) {
+    this.#confinement = confinement
+    // Released versions do not record the socket.
+    const socketOf = (base: string): string => baseSocket(dirname(base), basename(base))
+    this.#disks = new Set(served.map((disk) => ({ ...disk, socket: disk.socket ?? socketOf(disk.base) })))
   }
-  return left
+
+  /** Needs no QMP: QEMU may be waiting for a read. */
+  async serve(): Promise<void> {
+    for (const disk of this.#disks) {
+      const { base, socket } = disk
+      if ((await exists(base)) && !(await isListening(socket))) {
+        const close = await serveBase(base, socket)
+        this.#servers.get(socket)?.()
+        this.#servers.set(socket, close)
+        if (this.#disks.size === 0) return this.close()
+      }
+      if (this.#confinement !== undefined) await lendBase(this.#confinement, disk)
+    }
+  }
+
+  /** Switches the disks whose file is complete. */
+  async switch(qmp: Qmp): Promise<void> {
+    for (const disk of this.#disks) {
+      if (!(await exists(disk.base))) continue
+      if (this.#confinement !== undefined) await lendBase(this.#confinement, disk)
+      await switchToFile(qmp, disk)
+      this.#disks.delete(disk)
+    }
+    if (this.#disks.size === 0) this.close()
+  }
+
+  /** Other guests that read from one of the servers start their own. */
+  close(): void {
+    this.#disks.clear()
+    for (const close of this.#servers.values()) close()
+    this.#servers.clear()
+  }
 }
 
-async function switchToFile(qmp: Qmp, { index, base }: ServedDisks[number]): Promise<void> {
-  const nodes = nodesSchema.parse(await qmp.execute('query-named-block-nodes', { flat: true }))
+async function switchToFile(qmp: Qmp, { index, base }: ServedDisk): Promise<void> {
+  const nodes = await nodesOf(qmp)
   const has = (name: string): boolean => nodes.some((node) => node['node-name'] === name)
   const [served, written] = [`disk${index}-served`, `disk${index}-base`]
   // An earlier peer may have done a part of it.

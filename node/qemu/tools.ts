@@ -11,6 +11,7 @@ const PACKAGES = {
   'qemu-nbd': 'qemu-utils',
   setpriv: 'util-linux',
   flock: 'util-linux',
+  unshare: 'util-linux',
 } as const
 
 export type Tool = keyof typeof PACKAGES

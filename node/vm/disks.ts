@@ -60,6 +60,8 @@ export type DiskHandle = {
   readonly format: 'raw' | 'qcow2'
   /** The file `base` under the disk is still being written. Until it exists, its content is read from a socket. */
   readonly served?: { readonly socket: string; readonly base: string }
+  /** Set by the hypervisor: the file is read and written past the host's cache. */
+  readonly isDirect?: boolean
 }
 
 export type CapturedDisk = {

@@ -19,7 +19,7 @@ export const layoutOne = {
       const mac = nic.mac ?? macOf(vm, index)
       // No boot ROM: guests boot from disk, and a ROM must have the same size on both hosts of a move.
       const device = `virtio-net-pci,id=nic${index},netdev=net${index},mac=${mac},romfile=`
-      return [...netdev(nic, index), '-device', device]
+      return [...netdev(nic, index, paths), '-device', device]
     })
     const { cloudInit } = paths
     return [

@@ -10,9 +10,9 @@ type Disk = MachineConfig['disks'][number]
 
 /**
  * How long reads wait for the process that serves a base (base-files.ts): when it ends, the peer starts another one, and the
- * peer itself may have to be started first. Later they fail.
+ * peer itself may be down for days. A read that fails would damage what the guest is doing, so they wait for a year.
  */
-const SERVED_SECONDS = { 'open-timeout': 10, 'reconnect-delay': 600 }
+const SERVED_SECONDS = { 'open-timeout': 10, 'reconnect-delay': 365 * 24 * 3_600 }
 
 /** QEMU ends a value at a comma; a doubled comma stands for one. */
 export const escaped = (value: string): string => value.replaceAll(',', ',,')
@@ -24,8 +24,15 @@ export function firmwareBlocks({ firmware }: MachinePaths): string[] {
   return ['-blockdev', JSON.stringify(code), '-blockdev', JSON.stringify(variables)]
 }
 
-export function diskBlock({ path, format, served }: Disk, index: number): string[] {
-  const file = { driver: 'file', 'node-name': `disk${index}-file`, filename: path, discard: 'unmap' }
+export function diskBlock({ path, format, served, isDirect }: Disk, index: number): string[] {
+  const cache = isDirect === true && { cache: { direct: true } }
+  const file = {
+    driver: 'file',
+    'node-name': `disk${index}-file`,
+    filename: path,
+    discard: 'unmap',
+    ...cache,
+  }
   const own = ['-blockdev', JSON.stringify(diskNode(format, index, file, served && `disk${index}-served`))]
   if (served === undefined) return own
   const server = { type: 'unix', path: served.socket }
@@ -61,7 +68,16 @@ type Nic = MachineConfig['spec']['nics'][number]
 const vlanHelper = (vlan: number): string =>
   `,helper=${escaped(`sh '${join(import.meta.dirname, '../bridge-vlan.sh')}' $PPID ${vlan}`)}`
 
-export function netdev({ kind, bridge, forwards, vlan }: Nic, index: number): string[] {
+/** Above those that the keeper and its shell use. */
+export const tapDescriptor = (index: number): number => 20 + index
+
+export function netdev(
+  { kind, bridge, forwards, vlan }: Nic,
+  index: number,
+  { taps }: Pick<MachinePaths, 'taps'> = {},
+): string[] {
+  if (kind === 'bridge' && taps !== undefined)
+    return ['-netdev', `tap,id=net${index},fd=${tapDescriptor(index)}${taps.hasVhost ? ',vhost=on' : ''}`]
   const ports = (forwards ?? []).flatMap((text) => {
     const forward = parseForward(text)
     if (forward === undefined) return []

@@ -41,7 +41,8 @@ export async function serveMemory(
   await rm(path, { force: true })
   await new Promise<void>((resolve, reject) => {
     server.once('error', reject)
-    server.listen(path, resolve)
+    // QEMU may run as another user. The folder keeps all others out.
+    server.listen({ path, writableAll: true }, resolve)
   })
   return {
     ended: ended.promise,

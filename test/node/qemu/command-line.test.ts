@@ -122,6 +122,13 @@ test('layout 3 has no S3, and a thread for its disks where QEMU can', (t) => {
   t.regex(line.join(' '), /iothread,id=disks .*virtio-blk-pci,\S*,iothread=disks/)
 })
 
+test('QEMU starts no program for a bridge whose device it inherits', (t) => {
+  const lineOf = (hasVhost: boolean): string =>
+    commandLine(everything, { ...all, taps: { hasVhost } }, 'kvm').join(' ')
+  t.regex(lineOf(false), /elevateprivileges=deny,spawn=deny.* -netdev tap,id=net1,fd=21 /)
+  t.regex(lineOf(true), / -netdev tap,id=net1,fd=21,vhost=on /)
+})
+
 test('QEMU may start another program only for a bridge nic', (t) => {
   const nic = (kind: string): string[] =>
     commandLine(

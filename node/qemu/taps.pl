@@ -1,0 +1,45 @@
+# Joins bridges for a guest before its QEMU starts, so that QEMU needs neither privileges nor a helper. Becomes the program, which inherits
+# each card's network device (tap) as a file descriptor. In Perl, because neither sh nor Node can receive one from QEMU's bridge helper.
+#
+#   perl taps.pl RECVMSG JOIN [DESCRIPTOR BRIDGE VLAN]... -- PROGRAM ARGUMENT...
+#
+# RECVMSG is the number of that system call, JOIN the path of bridge-vlan.sh. VLAN is empty for a card without one.
+use strict;
+use warnings;
+use POSIX ();
+use Socket qw(AF_UNIX SOCK_STREAM);
+
+my ($recvmsg, $join) = splice @ARGV, 0, 2;
+# Descriptors up to this number stay open in the programs that this one starts.
+$^F = 1023;
+
+while ($ARGV[0] ne '--') {
+  my ($wanted, $bridge, $vlan) = splice @ARGV, 0, 3;
+  socketpair(my $ours, my $theirs, AF_UNIX, SOCK_STREAM, 0) or die "socketpair: $!\n";
+  my @helper = ('/bin/sh', $join, $$, $vlan, '--use-vnet', '--fd=' . fileno($theirs), "--br=$bridge");
+  my $helper = fork // die "fork: $!\n";
+  exec @helper or POSIX::_exit(127) if $helper == 0;
+  close $theirs;
+  my $tap = receive($ours);
+  waitpid $helper, 0;
+  # The helper has said why.
+  exit 1 if $? != 0 || !defined $tap;
+  close $ours;
+  POSIX::dup2($tap, $wanted) // die "dup2: $!\n";
+  POSIX::close($tap) if $tap != $wanted;
+}
+shift;
+exec { $ARGV[0] } @ARGV or die "$ARGV[0]: $!\n";
+
+# One byte with one descriptor. The structures are those of 64-bit Linux: iovec, msghdr and cmsghdr.
+sub receive {
+  my ($socket) = @_;
+  my ($byte, $control) = (pack('x'), pack('x24'));
+  # The kernel writes into both, so they must not share their memory with a constant.
+  vec($_, 0, 8) = 0 for $byte, $control;
+  my $vector = pack 'P Q', $byte, length $byte;
+  my $message = pack 'x16 P Q P Q x8', $vector, 1, $control, length $control;
+  return undef if syscall($recvmsg + 0, fileno($socket), $message, 0) != 1;
+  my ($length, $descriptor) = unpack 'Q x8 i', $control;
+  return $length > 0 ? $descriptor : undef;
+}

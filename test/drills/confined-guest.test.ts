@@ -1,0 +1,117 @@
+/** QEMU without root on bridges, with low ports and with devices. Each guest runs in namespaces of its own, and dies with its keeper. */
+import { execFile } from 'node:child_process'
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { promisify } from 'node:util'
+import test, { type ExecutionContext } from 'ava'
+import { folderOf } from '../storage/folder.ts'
+
+const asRoot = process.getuid?.() === 0 ? test.serial : test.skip
+const PROGRAM = join(import.meta.dirname, '../node/qemu/launched-guest.ts')
+const NONE = '0000000000000000'
+const NOBODY = '65534'
+const SANDBOX = /elevateprivileges=deny,spawn=deny/
+
+/** `bridge` is a stand-in, because few test machines have a kernel with VLANs. */
+const HOST = `
+cd "$1"
+mount -t sysfs sysfs /sys
+mkdir -p etc/qemu work
+echo 'allow br0' >etc/qemu/bridge.conf
+echo 'deny br1' >>etc/qemu/bridge.conf
+echo 'allow br1' >>etc/qemu/bridge.conf
+mount -t overlay overlay -o lowerdir=etc:/etc /etc
+ip link set lo up
+ip link add br0 type bridge
+ip link add br1 type bridge
+mount -t tmpfs tmpfs /sys/devices/virtual/net/br0/bridge
+echo 1 | tee /sys/class/net/br0/bridge/default_pvid >/sys/class/net/br0/bridge/vlan_filtering
+printf '#!/bin/sh\necho "$@" >>%s/asked\n' "$PWD" >bridge
+chmod +x bridge
+PATH=$PWD:$PATH
+`
+
+type Terms = {
+  readonly spec: object
+  readonly setUp?: string
+  readonly driver?: string
+  readonly user?: string
+}
+
+async function launch(t: ExecutionContext, { spec, setUp = '', driver = 'tcg', user }: Terms) {
+  const folder = await folderOf(t)
+  const script = `${HOST}${setUp}\nshift\nexec "$@"`
+  const program = [
+    process.execPath,
+    PROGRAM,
+    join(folder, 'work'),
+    driver,
+    JSON.stringify(spec),
+    ...(user === undefined ? [] : [user]),
+  ]
+  const words = ['-mn', '--propagation', 'private', 'sh', '-euc', script, 'sh', folder, ...program]
+  const { stdout } = await promisify(execFile)('unshare', words, { timeout: 100_000 })
+  return { folder, facts: JSON.parse(stdout) as Record<string, string> }
+}
+
+const bridged = { kind: 'bridge', bridge: 'br0' }
+
+asRoot('a guest on bridges inherits its devices, and QEMU has no rights', async (t) => {
+  const { facts, folder } = await launch(t, {
+    spec: { machine: 2, nics: [bridged, {}, { ...bridged, vlan: 10 }] },
+  })
+  t.like(facts, { error: undefined, CapEff: NONE, taps: ['tap0', 'tap1'], sentBytes: 0 })
+  t.not(facts['Uid'], '0')
+  t.regex(facts['line'] ?? '', SANDBOX)
+  t.is(
+    readFileSync(join(folder, 'asked'), 'utf8'),
+    'vlan del dev tap1 vid 1\nvlan add dev tap1 vid 10 pvid untagged\n',
+  )
+})
+
+asRoot("a bridge that the helper refuses fails the start with the helper's words", async (t) => {
+  const { facts } = await launch(t, { spec: { nics: [{ ...bridged, bridge: 'br1' }] } })
+  t.regex(facts['error'] ?? '', /access denied/)
+})
+
+asRoot('a guest that forwards a port below 1024 may bind it, and nothing else', async (t) => {
+  const { facts } = await launch(t, { spec: { nics: [{ forwards: ['127.0.0.1:80:80'] }] } })
+  t.like(facts, { error: undefined, CapEff: '0000000000000400', CapBnd: '0000000000000400' })
+  t.not(facts['Uid'], '0')
+  t.regex(facts['listening'] ?? '', /0100007F:0050/)
+})
+
+asRoot('a peer without root runs QEMU as itself, in the sandbox also on a bridge', async (t) => {
+  // As distributions set it up for such a peer.
+  const setUp = `
+    chmod 755 . && chown ${NOBODY} work && mkdir own && mount -t tmpfs tmpfs own
+    cp /usr/lib/qemu/qemu-bridge-helper own && chmod u+s own/qemu-bridge-helper
+    mount --bind own/qemu-bridge-helper /usr/lib/qemu/qemu-bridge-helper`
+  const { facts } = await launch(t, { spec: { nics: [bridged] }, setUp, user: NOBODY })
+  t.like(facts, { error: undefined, Uid: NOBODY, taps: ['tap0'] })
+  t.regex(facts['line'] ?? '', SANDBOX)
+})
+
+for (const [what, owner, mode] of [
+  ['root alone', '0:0', '600'],
+  ['a group', '0:12345', '660'],
+])
+  asRoot(`QEMU can open a /dev/kvm that belongs to ${what}`, async (t) => {
+    // The stand-ins are the null device. The wrapper opens them as QEMU would, and runs it without them.
+    const setUp = `
+      mkdir dev && mount -t tmpfs -o mode=755 tmpfs dev && cp -a /dev/null /dev/urandom /dev/net dev
+      for name in kvm vhost-net; do cp -a /dev/null dev/$name && chown ${owner} dev/$name && chmod ${mode} dev/$name; done
+      mount --bind dev /dev
+      cat >qemu-system-x86_64 <<END
+#!/bin/sh
+[ \\$1 = --version ] || exec 7<>/dev/kvm 8<>/dev/vhost-net
+for word; do shift; set -- "\\$@" "\\$(echo "\\$word" | sed 's/accel=kvm/accel=tcg/; s/vhost=on/vhost=off/')"; done
+exec $(PATH=\${PATH#*:} command -v qemu-system-x86_64) "\\$@"
+END
+      chmod 755 qemu-system-x86_64`
+    const { facts } = await launch(t, { spec: { machine: 3, nics: [bridged] }, setUp, driver: 'kvm' })
+    t.like(facts, { error: undefined, CapEff: NONE })
+    t.not(facts['Uid'], '0')
+    t.regex(String(facts['files']), /\/dev\/kvm,\/dev\/vhost-net/)
+    t.regex(facts['line'] ?? '', /tap,id=net0,fd=20,vhost=/)
+  })
