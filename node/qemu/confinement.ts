@@ -238,7 +238,11 @@ export async function lendFile(
   const at = join(confinement.lent, basename(path))
   await giveTo(path, confinement.user, confinement.user, 0o600)
   await linkTo(path, at)
-  await open(at).finally(() => rm(at, { force: true }))
+  try {
+    await open(at)
+  } finally {
+    await rm(at, { force: true })
+  }
 }
 
 /** QEMU tries again when it finds no socket. */

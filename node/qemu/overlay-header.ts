@@ -37,9 +37,12 @@ async function headerOf(path: string): Promise<Header | undefined> {
     if (error.code !== 'ENOENT') throw error
   })
   if (file === undefined) return undefined
-  const { buffer } = await file
-    .read(Buffer.alloc(CLUSTER_BYTES), 0, CLUSTER_BYTES, 0)
-    .finally(() => file.close())
+  const buffer = Buffer.alloc(CLUSTER_BYTES)
+  try {
+    await file.read(buffer, 0, CLUSTER_BYTES, 0)
+  } finally {
+    await file.close()
+  }
   if (buffer.readUInt32BE(0) !== MAGIC) return undefined
   const isOld = buffer.readUInt32BE(AT.version) < 3
   const from = Number(buffer.readBigUInt64BE(AT.baseOffset))
