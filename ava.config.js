@@ -1,13 +1,26 @@
 /**
- * How tests run. Half of them wait for nothing but the CPU: they share a few processes (test/together/), give way, and fill
- * what those leave idle that wait for guests, links and timers. So the two kinds start by turns.
+ * How tests run. Half of them wait for nothing but the CPU: they share a process for each of two cores (test/together/), which
+ * starts first, gives way, and fills what those leave idle that wait for guests, links and timers.
  */
 import { globSync } from 'node:fs'
 import { join, relative } from 'node:path'
 import { processes, sharing } from './test/together/files.ts'
 
 /** Whole files of the long tier, which `GODWIT_LONG=1` runs. */
-const LONG_ONLY = ['test/drills/**', 'test/transfers/**', 'test/upgrade/**', 'test/docs/commands.test.ts']
+const LONG_ONLY = [
+  'test/drills/**',
+  'test/transfers/**',
+  'test/upgrade/**',
+  'test/docs/commands.test.ts',
+  // Real peers for what other files test with fewer processes.
+  'test/e2e/{disk-full,images,replaced-alone,startup}.test.ts',
+  'test/lab/nat.test.ts',
+  'test/migration/gateway/gateway.test.ts',
+  // They measure with large inputs.
+  'test/migration/live/loopback.test.ts',
+  'test/node/api/scale.test.ts',
+  'test/node/images/event-loop.test.ts',
+]
 const isLong = process.env['GODWIT_LONG'] === '1'
 
 /** `npm test` names no files. Those that someone names run in a process each. */
@@ -15,7 +28,7 @@ const isWhole = process.argv.length === 2
 const together = isWhole ? [...processes(), ...sharing().map((file) => `!${file}`)] : []
 
 /** The longest first. */
-const FIRST = ['test/simulations/', 'test/e2e/', 'test/lab/']
+const FIRST = ['test/e2e/', 'test/lab/', 'test/protocols/libp2p/', 'test/node/qemu/']
 
 const rank = (file) => {
   const found = FIRST.findIndex((folder) => file.startsWith(folder))
@@ -25,7 +38,7 @@ const rank = (file) => {
 const order = globSync('test/**/*.test.ts', { cwd: import.meta.dirname })
   .toSorted((one, other) => rank(one) - rank(other) || (one < other ? -1 : 1))
   .filter((file) => !together.includes(`!${file}`))
-for (const [index, file] of processes().entries()) order.splice(3 * index, 0, file)
+order.unshift(...processes())
 
 const place = (file) => order.indexOf(relative(import.meta.dirname, file))
 
@@ -34,8 +47,8 @@ export default {
   extensions: ['ts'],
   // Each file is a process, and most load the same few hundred modules: stripped and compiled once, as node/godwit.js does.
   environmentVariables: { NODE_COMPILE_CACHE: join(import.meta.dirname, 'node_modules', '.cache', 'godwit') },
-  // Whatever the machine: more would disturb those that measure.
-  concurrency: 3,
+  // Three beside the shared processes, whatever the machine: more would disturb those that measure.
+  concurrency: 3 + (isWhole ? processes().length : 0),
   sortTestFiles: (one, other) => place(one) - place(other),
   // Nothing is heard of any test for this long. Tests that take longer say so.
   timeout: '120s',

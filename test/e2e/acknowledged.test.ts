@@ -9,7 +9,7 @@ import { finished, importGuest } from './guests.ts'
 import { Mesh, type Peer } from './support.ts'
 
 /** The first kill strikes a store of one life, the second one that was opened again. */
-const ROUNDS = process.env['GODWIT_LONG'] === '1' ? 10 : 2
+const ROUNDS = process.env['GODWIT_LONG'] === '1' ? 10 : 1
 /** From the first moment on to well into the work; a peer that is asked all the time acknowledges every few ms. */
 const KILL_MS = { least: 100, most: 1_000 }
 const IMAGE_BYTES = 1024 ** 2

@@ -1,7 +1,7 @@
 /**
  * kill -9 of either side in the middle of a move: after a restart the move is done or it is cancelled, and the guest never
  * goes back and never runs twice. The guest writes each count to its disk before it prints it, so two that run from one
- * disk print the same count twice. Each side once; `GODWIT_LONG=1`: each in each half of the move.
+ * disk print the same count twice. `npm test` has one case, the long tier each side in each half of the move.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import test from 'ava'
@@ -76,7 +76,7 @@ function faultsOf(said: readonly Said[]): string[] {
 
 /** Each with what takes long enough on loopback for the move to be met there. */
 const cases: [who: 'source' | 'destination', phases: string[], randomMiB: number, isLong: boolean][] = [
-  ['source', ['seeding'], 24, false],
+  ['source', ['seeding'], 24, true],
   ['destination', ['seeding'], 24, true],
   ['source', ['fetching', 'preparing'], 8, true],
   ['destination', ['fetching', 'preparing'], 8, false],

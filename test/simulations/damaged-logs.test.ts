@@ -7,6 +7,7 @@ import { OneOwner } from '../../simulator/checkers/one-owner.ts'
 import { random } from '../../simulator/random.ts'
 import { SimStore } from '../../simulator/store.ts'
 import { Mesh } from '../node/mesh.ts'
+import { LONG, seedsUpTo } from '../tier.ts'
 
 const SEEDS = 6
 const ROUNDS = 8
@@ -90,8 +91,8 @@ const isStopped = (mesh: Mesh, id: string): boolean =>
 
 test('no VM runs twice and none is lost, whichever record of a log is damaged', (t) => {
   const seen: Seen = { rebuilt: 0, mended: 0, quarantined: 0, moved: 0, stopped: 0 }
-  for (let seed = 1; seed <= SEEDS; seed++) t.notThrows(() => hostile(seed, seen), `seed ${seed}`)
+  for (const seed of seedsUpTo(SEEDS)) t.notThrows(() => hostile(seed, seen), `seed ${seed}`)
   t.log(seen)
   const { stopped: _stopped, ...must } = seen
-  t.true(Object.values(must).every((count) => count > 0))
+  if (LONG) t.true(Object.values(must).every((count) => count > 0))
 })

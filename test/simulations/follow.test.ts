@@ -1,11 +1,11 @@
 import test from 'ava'
 import { runHere } from '../../simulator/batch.ts'
 import { PEERS } from '../../simulator/peers.ts'
-import { seedsHold } from './seeds.ts'
+import { seedsReachAll } from './seeds.ts'
 
 // Goal and method: simulator/scenarios/follow.ts.
-test('follow: 120 seeds of up to fourteen peers', (t) => {
-  t.deepEqual(seedsHold(t, { scenario: 'follow', peers: 14, seeds: 120 }), [])
+test('follow: seeds of up to fourteen peers hold', (t) => {
+  seedsReachAll(t, { scenario: 'follow', peers: 14, seeds: 120 })
 })
 
 test('follow: one seed always gives the same history', (t) => {

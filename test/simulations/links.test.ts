@@ -1,8 +1,8 @@
 import test from 'ava'
-import { seedsHold } from './seeds.ts'
+import { seedsHold, seedsReachAll } from './seeds.ts'
 
-test('links: ten seeds of fifty peers', (t) => {
-  t.deepEqual(seedsHold(t, { scenario: 'links', peers: 50, seeds: 10 }), [])
+test('links: seeds of fifty peers hold', (t) => {
+  seedsReachAll(t, { scenario: 'links', peers: 50, seeds: 10 })
 })
 
 test('links: more peers than each keeps a connection to', (t) => {

@@ -1,24 +1,22 @@
-import { setPriority } from 'node:os'
 import test from 'ava'
 import { runHere } from '../../simulator/batch.ts'
 import { PEERS } from '../../simulator/peers.ts'
+import { LONG } from '../tier.ts'
 import { seedsHold } from './seeds.ts'
-
-// It takes as long as thirty other files, so it has a process to itself, which gives way.
-setPriority(5)
 
 // Goal: fifty peers make one mesh, place twenty VMs, survive a site that is cut off and comes back; no VM ever runs
 // twice, no counter goes back, nothing acknowledged is lost. Method: sixty virtual seconds on the product's own code, and
-// invariants after every event. test:long has two hundred seeds; here are one of each way to found a mesh.
-test('two seeds of fifty peers hold', (t) => {
+// invariants after every event. test:long has two hundred seeds. With an odd seed one peer founds the mesh, with an even one three.
+test('seeds of fifty peers hold', (t) => {
   seedsHold(t, { scenario: 'mesh', peers: 50, seeds: 2 })
 })
 
 // The same with four sites takes a quarter of the CPU. The rarest moments come in one seed of four: when some are
 // missing, ten more seeds look for them.
-test('ten seeds of twenty peers hold, and reach every moment', (t) => {
+test('seeds of twenty peers hold, and reach every moment', (t) => {
   const batch = { scenario: 'mesh', peers: 20, seeds: 10 }
-  const missing = seedsHold(t, batch)
+  const missing = seedsHold(t, { ...batch, kept: [2] })
+  if (!LONG) return
   const others = missing.length > 0 ? seedsHold(t, { ...batch, firstSeed: 11 }) : []
   t.deepEqual(
     missing.filter((moment) => others.includes(moment)),

@@ -1,8 +1,8 @@
 import test from 'ava'
-import { seedsHold } from './seeds.ts'
+import { seedsReachAll } from './seeds.ts'
 
 // Goal: a mesh in which peers keep connections to some of the others only, as they do beyond PEERS_KEPT_MAX, finds out that its
 // backbone has failed, and becomes one again. `npm run simulate -- scale --peers 2048` is the same with more peers.
 test('a hundred peers survive the failure of their backbone', (t) => {
-  t.deepEqual(seedsHold(t, { scenario: 'scale', peers: 100, seeds: 1 }), [])
+  seedsReachAll(t, { scenario: 'scale', peers: 100, seeds: 1 })
 })

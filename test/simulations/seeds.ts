@@ -2,8 +2,15 @@
 import type { ExecutionContext } from 'ava'
 import { runHere } from '../../simulator/batch.ts'
 import { PEERS } from '../../simulator/peers.ts'
+import { LONG } from '../tier.ts'
 
 type Job = Parameters<typeof PEERS.run>[0]
+
+type Seeds = Omit<Job, 'firstSeed'> & {
+  readonly firstSeed?: number
+  /** The seeds of `npm test`; the first by default. */
+  readonly kept?: readonly number[]
+}
 
 /**
  * Each seed must hold.
@@ -11,11 +18,13 @@ type Job = Parameters<typeof PEERS.run>[0]
  */
 export function seedsHold(
   t: ExecutionContext,
-  { firstSeed = 1, ...job }: Omit<Job, 'firstSeed'> & { readonly firstSeed?: number },
+  { firstSeed = 1, kept = [firstSeed], ...job }: Seeds,
 ): readonly string[] {
   t.timeout(300_000)
-  const all = { ...job, firstSeed }
-  const reports = Array.from({ length: job.seeds }, (_, index) => runHere(PEERS, all, firstSeed + index))
+  const batch = Array.from({ length: job.seeds }, (_, index) => firstSeed + index)
+  const seeds = LONG ? [...new Set([...batch, ...kept])] : kept
+  const all = { ...job, firstSeed, seeds: seeds.length }
+  const reports = seeds.map((seed) => runHere(PEERS, all, seed))
   t.deepEqual(
     reports.flatMap(({ ok, seed, trace, why }) => (ok ? [] : [`seed ${seed}: ${why}\n${trace.join('\n')}`])),
     [],
@@ -23,4 +32,10 @@ export function seedsHold(
   const { cpuMs, missing, virtualMs } = PEERS.total(all, reports, 0)
   t.log(`${virtualMs / 1_000} virtual s in ${cpuMs / 1_000} s of CPU`)
   return missing
+}
+
+/** Each seed must hold, and the whole batch must reach every moment of the scenario. */
+export function seedsReachAll(t: ExecutionContext, seeds: Seeds): void {
+  const missing = seedsHold(t, seeds)
+  if (LONG || seeds.seeds === 1) t.deepEqual(missing, [])
 }

@@ -4,6 +4,7 @@ import test from 'ava'
 import { runBatch } from '../../simulator/batch.ts'
 import { PEERS } from '../../simulator/peers.ts'
 import { runSeed, type Scenario, type SeedReport, Violation } from '../../simulator/scenario.ts'
+import { long } from '../tier.ts'
 
 const cpuMs = (): number => 0
 
@@ -77,7 +78,7 @@ const cli = (...args: string[]): { status: number | null; stdout: string; stderr
     encoding: 'utf8',
   })
 
-test('the command lists scenarios, refuses invalid options, and prints one line of JSON per seed', (t) => {
+long('the command lists scenarios, refuses invalid options, and prints one line of JSON per seed', (t) => {
   t.regex(cli('--help').stdout, /scenarios:\n(.*\n)* {2}links /)
   t.is(cli('nothing').status, 2)
   t.is(cli('links', '--peers', 'x').status, 2)

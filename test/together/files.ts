@@ -1,7 +1,7 @@
 /**
  * Test files that share a process in `npm test`: those that neither wait for other programs nor measure, so that none can
  * disturb another. A process costs 0.2 to 0.8 s of CPU before its first test, most of it for modules that the next file
- * needs as well.
+ * needs as well, and several seconds until V8 has optimised the simulator.
  */
 import { globSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'

@@ -14,6 +14,7 @@ import { chunkAt } from '../../../storage/images/manifest.ts'
 import { noise as incompressible } from '../../noise.ts'
 import { head, part, section } from '../ram/guest-stream.ts'
 import { imageOfBlocks, listOf, range } from '../swarm/support.ts'
+import { seedsUpTo } from '../../tier.ts'
 import { diskOf, M, noise, receiver, send, streamOf } from './support.ts'
 
 const image = imageOfBlocks([...range(0, 100), undefined, undefined, ...range(200, 300)])
@@ -154,7 +155,7 @@ test('pages weigh what is neither zeros nor a block of the image', async (t) => 
 })
 
 test('goes on after every cut', async (t) => {
-  for (const seed of range(1, 7)) {
+  for (const seed of seedsUpTo(6)) {
     const stage = new Stage(seed, { uplinkMbit: 1 })
     const dice = stage.world.random('cuts')
     const [a, b] = [stage.start('a'), stage.start('b')]

@@ -5,6 +5,7 @@ import type { BlockLists } from '../../../storage/images/block-lists.ts'
 import type { BlockWork } from '../../../storage/images/block-work.ts'
 import type { ChunkStore } from '../../../storage/images/chunk-store.ts'
 import { fc, testProp } from '../../properties.ts'
+import { seedsUpTo } from '../../tier.ts'
 import { type Image, holds, imageOfBlocks, type Peer, range, reportOf, Stage } from './support.ts'
 
 const BLOCKS = { blocks: true }
@@ -140,7 +141,7 @@ test('two downloaders of one site fetch each chunk from other sites once', (t) =
 
 test('does not assemble chunks again that survived a power cut', (t) => {
   const grown = imageOfBlocks([...range(5_000, 5_003), ...range(7_000, 7_400), ...BASE])
-  for (const seed of range(1, 6)) {
+  for (const seed of seedsUpTo(5)) {
     const { stage, source, peer: before } = pair(seed, grown, [base])
     stage.fetch(before, grown, [source])
     stage.world.run(150 + seed * 90)

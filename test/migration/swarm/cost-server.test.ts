@@ -15,6 +15,7 @@ import {
   PROTOCOL,
 } from '../../../protocols/swarm/cost-messages.ts'
 import type { Channel } from '../../../protocols/transport.ts'
+import { long } from '../../tier.ts'
 import { imageOfBlocks, type Peer, range, Stage } from './support.ts'
 
 const MIB = 1024 ** 2
@@ -76,7 +77,7 @@ const BLOCKS: CostAsk = {
   level: 1,
 }
 
-test('a peer that asks for too many compressed blocks gets none for a while, on any channel', (t) => {
+long('a peer that asks for too many compressed blocks gets none for a while, on any channel', (t) => {
   const { stage, source, peer } = stageOf()
   const told: (string | undefined)[] = []
   let asking = open(stage, peer, source)

@@ -3,6 +3,7 @@ import { NO_SOURCE_MS, SERVE_READS_MAX } from '../../../protocols/limits.ts'
 import { PROTOCOL } from '../../../protocols/swarm/messages.ts'
 import { ok } from '../../../protocols/outcome.ts'
 import type { ChunkStore } from '../../../storage/images/chunk-store.ts'
+import { seedsUpTo } from '../../tier.ts'
 import { holds, idsOf, imageOf, range, reportOf, Stage } from './support.ts'
 
 const CHUNK = 64 * 1024
@@ -63,7 +64,7 @@ test('does not fetch chunks that another image has', (t) => {
 })
 
 test('does not fetch chunks again that survived a power cut', (t) => {
-  for (const seed of range(1, 9)) {
+  for (const seed of seedsUpTo(8)) {
     const stage = new Stage(seed, { uplinkMbit: 40 })
     const source = stage.peer('a', 'one', [{ image: base }])
     const before = stage.peer('b', 'two')

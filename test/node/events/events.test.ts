@@ -7,6 +7,7 @@ import { silentLog } from '../../../node/log.ts'
 import { Changes } from '../../../node/observation/changes.ts'
 import type { JournalEntry } from '../../../storage/journal.ts'
 import { Mesh } from '../mesh.ts'
+import { long } from '../../tier.ts'
 
 function recorded() {
   const lines: { level: string; fields: object; text: string }[] = []
@@ -119,7 +120,7 @@ test('every event has a level that the log knows', (t) => {
   for (const { level } of Object.values(EVENTS)) t.true(level in silentLog)
 })
 
-test('an hour of normal running writes fewer than 20 lines', (t) => {
+long('an hour of normal running writes fewer than 20 lines', (t) => {
   const hosts = ['aa-1', 'aa-2', 'bb-1']
   const mesh = new Mesh([
     { name: 'aa', peers: 2 },

@@ -4,6 +4,7 @@ import type { Outcome } from '../../../protocols/outcome.ts'
 import { random } from '../../../simulator/random.ts'
 import { recover } from '../../../storage/raft-log.ts'
 import type { Op } from '../../../storage/store.ts'
+import { LONG, seedsUpTo } from '../../tier.ts'
 import { Groups, type Host, GROUP } from './groups.ts'
 
 const founded = (seed: number, count: number): Groups => {
@@ -94,7 +95,7 @@ function hostile(seed: number): {
 
 test('client/retry-across-leader-change: no command is carried out twice, and each gets its own answer', (t) => {
   const seen = { ok: 0, unknown: 0, refused: 0, leaders: 0, doneThoughUnknown: 0 }
-  for (let seed = 1; seed <= 4; seed++) {
+  for (const seed of seedsUpTo(4)) {
     const { groups, endings, leaders } = hostile(seed)
     seen.leaders += leaders
     const [first, ...others] = groups.hosts.map(({ words: all }) => all)
@@ -117,7 +118,7 @@ test('client/retry-across-leader-change: no command is carried out twice, and ea
   }
   t.log(seen)
   // A run that met none of this proves nothing.
-  t.true(seen.ok > 3_000 && seen.leaders > 20 && seen.refused > 0 && seen.doneThoughUnknown > 0)
+  if (LONG) t.true(seen.ok > 3_000 && seen.leaders > 20 && seen.refused > 0 && seen.doneThoughUnknown > 0)
 })
 
 test('no vote and no acknowledgement leaves before it is on disk', (t) => {
@@ -177,7 +178,7 @@ test('a snapshot, its index and what it replaces are one batch', (t) => {
 })
 
 test('crash between any two writes: answered proposals are there, in order, and nothing else', (t) => {
-  for (let seed = 1; seed <= 20; seed++) {
+  for (const seed of seedsUpTo(20)) {
     const groups = founded(seed, 1)
     const [host] = groups.hosts as [Host]
     const dice = random(seed, 'crashes')

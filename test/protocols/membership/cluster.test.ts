@@ -1,10 +1,11 @@
 import test from 'ava'
+import { seedsUpTo } from '../../tier.ts'
 import { Cluster } from './cluster.ts'
 
 const LOSS = 0.05
 
 test('30 peers, one frame in twenty lost: no peer is reported unreachable in ten minutes', (t) => {
-  for (const seed of [1, 2]) {
+  for (const seed of seedsUpTo(2)) {
     const cluster = new Cluster({ seed, peers: 30, loss: LOSS })
     cluster.run(600_000)
     t.deepEqual(
@@ -22,7 +23,7 @@ test('30 peers, one frame in twenty lost: no peer is reported unreachable in ten
 })
 
 test('30 peers: a crash is known to all within 15 s, and so is the return', (t) => {
-  for (const seed of [1, 2, 3, 4]) {
+  for (const seed of seedsUpTo(4)) {
     const cluster = new Cluster({ seed, peers: 30, loss: LOSS })
     cluster.run(30_000)
     const [victim = '', ...others] = cluster.peers

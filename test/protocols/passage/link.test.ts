@@ -7,6 +7,7 @@ import { PassageSender } from '../../../protocols/passage/sender.ts'
 import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 import { type NetworkOptions, SimNetwork, type SimPeer } from '../../../simulator/network.ts'
 import { World } from '../../../simulator/world.ts'
+import { seedsUpTo } from '../../tier.ts'
 
 const M = '01JZZZZZZZZZZZZZZZZZZZZZZZ'
 const FRAME_BYTES = 10_000
@@ -70,7 +71,7 @@ const inOrder = (used: readonly number[], count: number): boolean =>
   used.length === count && used.every((number, at) => number === at)
 
 test('whatever is cut', (t) => {
-  for (let seed = 1; seed <= 25; seed++) {
+  for (const seed of seedsUpTo(25)) {
     const ends = open(seed)
     const { world, network, used, failures } = ends
     const dice = world.random('cuts')

@@ -1,4 +1,5 @@
 import test from 'ava'
+import { longSerial, seedsUpTo } from '../../tier.ts'
 import { Chaos } from './chaos.ts'
 
 const groups: [what: string, voters: number[], learners: number[], seeds: number][] = [
@@ -39,7 +40,7 @@ const met = new Set<string>()
 
 for (const [what, voters, learners, seeds] of groups) {
   test.serial(`${what} keep Raft's promises in a hostile world`, (t) => {
-    for (let seed = 1; seed <= seeds; seed++) {
+    for (const seed of seedsUpTo(seeds)) {
       const chaos = new Chaos(seed, voters, learners)
       t.notThrows(() => {
         chaos.run(1_500)
@@ -50,7 +51,7 @@ for (const [what, voters, learners, seeds] of groups) {
   })
 }
 
-test.serial('the seeds met every hard moment', (t) => {
+longSerial('the seeds met every hard moment', (t) => {
   t.deepEqual([...met].sort(), HARD.toSorted())
 })
 

@@ -1,5 +1,6 @@
 import test from 'ava'
 import { lookAtSides, minorSides, newSidesSeen, sidesOf } from '../../../protocols/roles/sides.ts'
+import { long } from '../../tier.ts'
 import { type Host, host, ModelGroup } from './group.ts'
 
 /** One peer for each letter; `far` ms between the words, `near` inside of them. */
@@ -78,29 +79,32 @@ test('a view replaces another one once it has lasted for two minutes', (t) => {
 const votesOn = (group: ModelGroup, sites: string): number =>
   group.voters.filter((peer) => sites.includes(peer.slice(0, 1))).length
 
-for (const [words, first] of [
-  ['abcdefghijkl mnopqrst', 'a1'],
-  ['abcdefghijkl mnopqrst', 'm1'],
-  ['abcd efg', 'e1'],
-  ['abcde fg hi', 'h1'],
-  ['abcdefghi j', 'j1'],
+for (const [words, first, declare] of [
+  ['abcdefghijkl mnopqrst', 'a1', long],
+  ['abcdefghijkl mnopqrst', 'm1', long],
+  ['abcd efg', 'e1', test],
+  ['abcde fg hi', 'h1', test],
+  ['abcdefghi j', 'j1', test],
 ] as const) {
-  test(`sides ${words}, founded by ${first}: the voters of the first one go on without the others`, (t) => {
-    const group = new ModelGroup('mesh', mesh(words), [first])
-    group.run(600_000)
-    const [main = ''] = words.split(' ')
-    t.is(group.voters.length, 7)
-    t.true(votesOn(group, main) >= 4, group.voters.join())
-    t.true(votesOn(group, main) <= 5 || words.endsWith(' j'))
-    t.is(group.run(700_000), 0)
-    // The long link fails: its side is out of sight for an hour, and returns. Votes follow, one side at a time, and rest.
-    const others = [...group.hosts.keys()].filter((peer) => !main.includes(peer.slice(0, 1)))
-    if (others.includes(group.leader)) return
-    for (const peer of others) group.set(peer, { reachable: false })
-    group.run(3_600_000)
-    for (const peer of others) group.set(peer, { reachable: true })
-    t.true(group.run(1_500_000) <= 12)
-    t.true(votesOn(group, main) >= 4)
-    t.is(group.run(700_000), 0)
-  })
+  declare(
+    `sides ${words}, founded by ${first}: the voters of the first one go on without the others`,
+    (t) => {
+      const group = new ModelGroup('mesh', mesh(words), [first])
+      group.run(600_000)
+      const [main = ''] = words.split(' ')
+      t.is(group.voters.length, 7)
+      t.true(votesOn(group, main) >= 4, group.voters.join())
+      t.true(votesOn(group, main) <= 5 || words.endsWith(' j'))
+      t.is(group.run(700_000), 0)
+      // The long link fails: its side is out of sight for an hour, and returns. Votes follow, one side at a time, and rest.
+      const others = [...group.hosts.keys()].filter((peer) => !main.includes(peer.slice(0, 1)))
+      if (others.includes(group.leader)) return
+      for (const peer of others) group.set(peer, { reachable: false })
+      group.run(3_600_000)
+      for (const peer of others) group.set(peer, { reachable: true })
+      t.true(group.run(1_500_000) <= 12)
+      t.true(votesOn(group, main) >= 4)
+      t.is(group.run(700_000), 0)
+    },
+  )
 }

@@ -1,5 +1,5 @@
 /**
- * Each planted bug applies to today's source. `npm run simulate -- planted` tests that each is found; here only two that are found
+ * Each planted bug applies to today's source. `npm run simulate -- planted` tests that each is found; the long tier only two that are found
  * within seconds, which test the planting itself.
  */
 import { readFileSync } from 'node:fs'
@@ -7,6 +7,7 @@ import { join } from 'node:path'
 import test from 'ava'
 import { seek } from '../../../simulator/planted/cli.ts'
 import { type Bug, BUGS, plant } from '../../../simulator/planted/planted.ts'
+import { long } from '../../tier.ts'
 
 const ROOT = join(import.meta.dirname, '../../..')
 const source = (file: string): string => readFileSync(join(ROOT, file), 'utf8')
@@ -32,7 +33,7 @@ test('an edit applies whatever the names and the line breaks are', (t) => {
 
 // Each runs a process with the bug and one without: 2 s of CPU.
 for (const id of ['J4', 'J22']) {
-  test(`${id} is found`, async (t) => {
+  long(`${id} is found`, async (t) => {
     t.timeout(120_000)
     const { seeds, why } = await seek(BUGS.find((bug) => bug.id === id) as Bug, 10)
     t.true(seeds !== null && seeds >= 1 && seeds <= 10)

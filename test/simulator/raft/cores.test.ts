@@ -6,13 +6,14 @@ import { FAULTS } from '../../../simulator/raft/faults.ts'
 import { runSetup, runTraced, wholeHistory } from '../../../simulator/raft/run.ts'
 import { drawn } from '../../../simulator/raft/setup.ts'
 import { shrink } from '../../../simulator/raft/shrink.ts'
+import { LONG } from '../../tier.ts'
 
 // Goal: under random faults Raft's invariants hold after every event, every group recovers when the faults end, and
-// the answers to clients are linearizable. Method: thirty seeds of half a virtual minute. After sixteen, every kind of
+// the answers to clients are linearizable. Method: thirty seeds of half a virtual minute, one in `npm test`. After sixteen, every kind of
 // fault has struck.
-test('thirty seeds with random faults hold, and every kind of fault strikes', (t) => {
+test('seeds with random faults hold, and every kind of fault strikes', (t) => {
   t.timeout(300_000)
-  const batch = { firstSeed: 1, seeds: 30, minutes: 0.5 }
+  const batch = { firstSeed: 1, seeds: LONG ? 30 : 1, minutes: 0.5 }
   const reports = Array.from({ length: batch.seeds }, (_, index) => runHere(CORES, batch, 1 + index))
   t.deepEqual(
     reports.flatMap(({ ok, seed, why }) =>
@@ -20,6 +21,7 @@ test('thirty seeds with random faults hold, and every kind of fault strikes', (t
     ),
     [],
   )
+  if (!LONG) return
   const report = CORES.total(batch, reports, 0)
   t.deepEqual(
     FAULTS.map(({ name }) => name).filter((name) => report.faults[name] === undefined),

@@ -21,6 +21,7 @@ import { chunk, type Chunk } from '../../contracts/chunk.ts'
 import { outcomeOf, worldUntil } from '../../contracts/until.ts'
 import { fc, testProp } from '../../properties.ts'
 import { folderOf } from '../folder.ts'
+import { LONG } from '../../tier.ts'
 
 const CHUNKS = 24
 const chunks: readonly Chunk[] = Array.from({ length: CHUNKS }, (_, n) => chunk(n))
@@ -253,7 +254,8 @@ test('keeps all used chunks after a crash at any point of a collection', async (
   const folder = await folderOf(t)
   let from = 0
   let collections = 0
-  for (let life = 0; life < 5; life++) {
+  const lives = LONG ? 5 : 2
+  for (let life = 0; life < lives; life++) {
     const child = fork(join(import.meta.dirname, 'collect-chunks.ts'), [folder, String(from), String(life)])
     child.on('message', (told: { synced?: number; collecting?: true }) => {
       if (told.synced !== undefined) from = told.synced
@@ -278,7 +280,7 @@ test('keeps all used chunks after a crash at any point of a collection', async (
     }
     await store.close()
   }
-  t.true(collections >= 15)
+  t.true(collections >= 3 * lives)
 })
 
 test('a damaged header costs only its frame when the segment is collected', async (t) => {

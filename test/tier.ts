@@ -1,0 +1,18 @@
+/**
+ * The two tiers of a test. `npm test` runs one seed of each kind; `npm run test:full` runs the same files with `GODWIT_LONG=1`, which
+ * adds the other seeds, and the tests that take long.
+ */
+import test from 'ava'
+
+export const LONG = process.env['GODWIT_LONG'] === '1'
+
+/**
+ * Seeds from 1 to `last`; in `npm test` only those that are kept. A seed that has found a fault is a kind of its own, so name it
+ * in `kept`.
+ */
+export const seedsUpTo = (last: number, kept: readonly number[] = [1]): readonly number[] =>
+  LONG ? [...new Set([...Array.from({ length: last }, (_, index) => 1 + index), ...kept])] : kept
+
+/** Declare a test of the long tier, as `test` and `test.serial` do. */
+export const long = LONG ? test : test.skip
+export const longSerial = LONG ? test.serial : test.serial.skip
