@@ -45,7 +45,7 @@ type Start = {
   readonly paths: MachinePaths
 }
 
-export type Confined = Start & {
+type Confined = Start & {
   readonly confinement: Confinement
   /** As this peer sees them. */
   readonly disks: MachineConfig['disks']
@@ -60,11 +60,32 @@ type Terms = {
   readonly devices: readonly string[]
 }
 
+export type Attempt = { readonly confined?: Confined; readonly whyRoot?: string }
+
+/** Of file systems without owners or hard links, such as FAT, or NFS that does not trust root. */
+const UNSUPPORTED = new Set(['EPERM', 'EINVAL', 'ENOSYS', 'ENOTSUP', 'EXDEV'])
+
+export async function confine(start: Start, terms: Terms): Promise<Attempt> {
+  const whyRoot = await whyUnconfined(terms.folder, terms.program)
+  if (whyRoot !== undefined) return { whyRoot }
+  try {
+    return { confined: await giveFiles(start, terms) }
+  } catch (error) {
+    const { code = '', message } = error as NodeJS.ErrnoException
+    if (!UNSUPPORTED.has(code)) throw error
+    await rm(lentFolder(start.machine, terms.folder.path), { recursive: true, force: true })
+    return { whyRoot: `its files cannot be given to another user: ${message}` }
+  }
+}
+
+const lentFolder = ({ disks }: MachineConfig, home: string): string =>
+  `${disks[0]?.path ?? join(home, 'disks')}.lent`
+
 /** By the path of the program. A trial that has failed is made again at the next start. */
 const trials = new Map<string, Promise<string | undefined>>()
 
 /** Why this host cannot run `program` confined; undefined when it can. Containers may lack mount namespaces or user ids. */
-export async function whyUnconfined(folder: MachineFolder, program: string): Promise<string | undefined> {
+async function whyUnconfined(folder: MachineFolder, program: string): Promise<string | undefined> {
   const programs = await programsOf(program)
   const [first] = programs
   if (first === undefined) return `${program} is not installed`
@@ -87,12 +108,12 @@ export async function whyUnconfined(folder: MachineFolder, program: string): Pro
 }
 
 /** Gives the guest's files to its user. @returns The start with the paths that QEMU is to get. */
-export async function confine(start: Start, { folder, program, devices }: Terms): Promise<Confined> {
+async function giveFiles(start: Start, { folder, program, devices }: Terms): Promise<Confined> {
   const { machine, paths } = await withoutLinks(start)
   const home = await realpath(folder.path)
   const user = IDS.first + 1 + (createHash('sha256').update(home).digest().readUInt32BE() % (IDS.count - 1))
   const sockets = await socketFolder(home)
-  const confinement = { user, sockets, lent: `${machine.disks[0]?.path ?? join(home, 'disks')}.lent` }
+  const confinement = { user, sockets, lent: lentFolder(machine, home) }
   await emptyFolder(sockets, user, 0o1770)
   await emptyFolder(confinement.lent, user, 0o750)
   const inside = (name: string): string => join(sockets, `${name}.sock`)
@@ -177,6 +198,9 @@ async function emptyFolder(path: string, group: number, mode: number): Promise<v
 async function giveTo(path: string, user: number, group: number, mode: number): Promise<void> {
   await chown(path, user, group)
   await chmod(path, mode)
+  // Some network file systems accept a change of owner, and ignore it.
+  if ((await stat(path)).gid !== group)
+    throw Object.assign(new Error(`${path} keeps its owner`), { code: 'ENOTSUP' })
 }
 
 /** A base that is served changes its socket, and gets its file later. Then QEMU sees the lent folder in place of that of the bases. */

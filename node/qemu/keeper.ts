@@ -14,6 +14,9 @@ const KEEPER = join(import.meta.dirname, 'keeper.sh')
 const KEEPER_MS = 15_000
 const POLL_MS = 5
 
+/** Variables that may hold tokens and passwords of the peer. QEMU can read its environment. */
+const SECRET = /^GODWIT_|_proxy$/i
+
 /** Exit status of a keeper that found the VM's lock held. */
 const LOCK_HELD = 75
 /** Begins the line in keeper.log that separates the messages of a start from those of earlier ones. */
@@ -54,6 +57,7 @@ export async function startKeeper(options: KeeperOptions): Promise<Keeper> {
       detached: true,
       stdio: ['ignore', log.fd, log.fd],
       cwd: '/',
+      env: Object.fromEntries(Object.entries(process.env).filter(([name]) => !SECRET.test(name))),
     })
     keeper.on('error', () => {
       status = 71

@@ -13,7 +13,7 @@ import { open, statfs } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { MachineConfig } from '../vm/hypervisor.ts'
 import { type Accelerator, commandLine, type MachinePaths } from './command-line.ts'
-import { confine, whyUnconfined } from './confinement.ts'
+import { type Attempt, confine } from './confinement.ts'
 import { tapDescriptor } from './layouts/parts.ts'
 import type { MachineFolder, MachineRecord } from './machine-folder.ts'
 import { programsOf } from './private-view.ts'
@@ -56,11 +56,13 @@ export async function launchOf(config: MachineConfig, { folder, driver, ...host 
     paths: { ...host.paths, ...(hasTaps && { taps: { hasVhost } }) },
   }
 
-  const isRoot = process.getuid?.() === 0
-  const whyRoot = !isRoot ? undefined : joiner === undefined ? NO_PERL : await whyUnconfined(folder, PROGRAM)
   const devices = [...(driver === 'kvm' ? ['/dev/kvm'] : []), ...(hasVhost ? [VHOST] : [])]
-  const confined =
-    isRoot && whyRoot === undefined ? await confine(start, { folder, program: PROGRAM, devices }) : undefined
+  const isRoot = process.getuid?.() === 0
+  const { confined, whyRoot }: Attempt = !isRoot
+    ? {}
+    : joiner === undefined
+      ? { whyRoot: NO_PERL }
+      : await confine(start, { folder, program: PROGRAM, devices })
   const { machine, paths } = confined ?? start
   const command = [
     ...(joiner ?? []),

@@ -164,8 +164,9 @@ export const syncRecord = (folder: MachineFolder, record: MachineRecord): Promis
 /** Records that the guest has ended. One that was never woken here leaves no epoch. */
 export async function closeRecord(folder: MachineFolder): Promise<void> {
   const record = folder.file('machine.json')
-  const { arrival, confinement } = (await readRecord(folder)) ?? {}
-  if (confinement !== undefined)
+  const { arrival, confinement, qmp } = (await readRecord(folder)) ?? {}
+  // In a copy of the data folder the record names folders of the original, where a guest may run.
+  if (confinement !== undefined && qmp === folder.qmp)
     for (const path of [confinement.sockets, confinement.lent])
       await rm(path, { recursive: true, force: true }).catch(() => {})
   if (arrival === undefined || arrival.isWaking === true)

@@ -115,3 +115,15 @@ END
     t.regex(String(facts['files']), /\/dev\/kvm,\/dev\/vhost-net/)
     t.regex(facts['line'] ?? '', /tap,id=net0,fd=20,vhost=/)
   })
+
+for (const [what, capability] of [
+  ['make a mount namespace', 'sys_admin'],
+  ['change owners', 'chown'],
+])
+  asRoot(`a peer of root that cannot ${what} runs QEMU as root, and says so`, async (t) => {
+    const setUp = `shift && set -- - setpriv --bounding-set -${capability} "$@"`
+    const { facts } = await launch(t, { spec: { nics: [bridged] }, setUp })
+    t.like(facts, { error: undefined, Uid: '0', taps: ['tap0'] })
+    t.regex(facts['line'] ?? '', SANDBOX)
+    t.regex(facts['notes'] ?? '', /QEMU runs as root: .*not permitted/)
+  })

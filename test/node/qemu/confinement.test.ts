@@ -44,12 +44,15 @@ asRoot('each guest has a user of its own, opens its own files only, and dies wit
   mkdirSync(join(folder, 'real'))
   symlinkSync('real', join(folder, 'data'))
   const data = join(folder, 'data')
+  process.env['GODWIT_TOKEN'] = 'secret'
+  t.teardown(() => void delete process.env['GODWIT_TOKEN'])
   const hypervisor = await open(t, data)
   const events: MachineEvent[] = []
   hypervisor.onEvent((event) => events.push(event))
   const [one, other] = [await start(t, hypervisor, data), await start(t, hypervisor, data)]
   t.like(one.status, { CapEff: NONE, CapPrm: NONE, CapBnd: NONE, NoNewPrivs: '1', Seccomp: '2' })
   t.is(new Set(['0', one.status['Uid'], other.status['Uid']]).size, 3)
+  t.notRegex(readFileSync(`/proc/${one.pid}/environ`, 'utf8'), /GODWIT_TOKEN/)
 
   const access = await hypervisor.runningGuest(one.vm)
   const opens = (path: string): Promise<boolean | undefined> => {

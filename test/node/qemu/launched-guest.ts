@@ -21,7 +21,9 @@ if (user !== undefined) {
 const vm = freshVms()(1)
 const path = join(folder, 'disk.raw')
 writeFileSync(path, Buffer.alloc(1024 ** 2))
+const notes: string[] = []
 const hypervisor = await openHypervisor({
+  note: (text) => void notes.push(text),
   folder: join(folder, 'machines'),
   driver: driver === 'kvm' ? 'kvm' : 'tcg',
 })
@@ -38,6 +40,7 @@ try {
   const facts = {
     ...statusOf(pid),
     ...usage,
+    notes: notes.join('\n'),
     line: readFileSync(`/proc/${pid}/cmdline`, 'utf8').replaceAll('\0', ' '),
     files: readdirSync(`/proc/${pid}/fd`).map((fd) => readlinkSync(`/proc/${pid}/fd/${fd}`)),
     listening: readFileSync('/proc/net/tcp', 'utf8'),
