@@ -21,6 +21,7 @@ test('every request of a peer goes through the proxy of its host', async (t) => 
   const variables = [
     `http_proxy=http://me:hunter2@127.0.0.1:${http.port}`,
     `https_proxy=me:hunter2@127.0.0.1:${https.port}`,
+    'GODWIT_ALERTS_NTFY=http://ntfy.invalid/topic',
     'no_proxy=other.example.org',
     `CURL_CA_BUNDLE=${CERTIFICATE}`,
   ]
@@ -29,11 +30,11 @@ test('every request of a peer goes through the proxy of its host', async (t) => 
   const quay = await mesh.peer('quay', 'harbour', { prefix: ['env', ...variables] })
   const program = join(mesh.folder, 'notify')
   writeFileSync(program, 'test -n "$http_proxy"')
-  appendFileSync(quay.config, `alerts: { ntfy: 'http://ntfy.invalid/topic', command: [sh, ${program}] }\n`)
+  appendFileSync(quay.config, `alerts: { command: [sh, ${program}] }\n`)
   await mesh.form(quay)
   const type = (line: string): ReturnType<Mesh['godwit']> => mesh.godwit(quay, line.split(' '))
 
-  must(await type('image import disk http://images.invalid/moved'))
+  must(await type('image import disk http://images.invalid/moved --format raw'))
   t.deepEqual([http.asked, https.asked], [['http://images.invalid/moved'], ['images.example.org:443']])
   t.regex((await type('image import other http://images.invalid/inside')).err, /it redirects into this host/)
 

@@ -103,6 +103,8 @@ async function runPeer(session: Session): Promise<number> {
   const read = await readConfig(session.flags, session.io.env)
   if (!read.ok) throw new GodwitError(read.failure)
   const { config } = read.value
+  // They hold secrets, and QEMU and every other program of the peer would inherit them.
+  for (const name of Object.keys(process.env)) if (name.startsWith('GODWIT_ALERTS_')) delete process.env[name]
   const [{ openLog }, { up }] = await Promise.all([import('../../log.ts'), import('../../peer.ts')])
   const log = openLog(config.log.level)
   logBugs(log)
