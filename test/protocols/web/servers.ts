@@ -15,7 +15,7 @@ import type { ExecutionContext } from 'ava'
 
 /** Signed by itself, for images.example.org, localhost and 127.0.0.1, with its key. */
 export const CERTIFICATE = join(import.meta.dirname, '../../fixtures/certificates/web-server.pem')
-export const TLS = { cert: readFileSync(CERTIFICATE), key: readFileSync(CERTIFICATE) }
+const TLS = { cert: readFileSync(CERTIFICATE), key: readFileSync(CERTIFICATE) }
 
 /** @returns Its port. */
 export async function listening(t: ExecutionContext, server: Server): Promise<number> {
