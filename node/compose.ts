@@ -164,7 +164,6 @@ function partsOf(
     pull: images.pull,
     discard: (unused) => images.retention.discard(unused),
     listed: images.listed,
-    speeds: images.downloads.speeds,
     mismatch,
     changed,
     observation: () => observation,

@@ -24,6 +24,7 @@ type Figures = Partial<
     | 'wireBytes'
     | 'standstillMs'
     | 'expectedStandstillMs'
+    | 'standstillRangeMs'
     | 'result'
     | 'site'
     | 'fromPeer'

@@ -329,6 +329,8 @@ export const moveWarnings = z
   .optional()
   .describe('what the move breaks, such as the address of a guest on a bridge')
 
+const range = z.object({ low: z.number(), high: z.number() })
+
 export const moveForecast = z.object({
   host: z.string().describe('host that the destination chose'),
   wireBytes: z.number().describe('bytes to send and receive'),
@@ -338,6 +340,10 @@ export const moveForecast = z.object({
     .describe('measured speed of the link; null if there is too little to send, or the test failed'),
   seconds: z.number().nullable().describe('duration of the move'),
   downtimeSeconds: z.number().nullable().describe('of them, those without the guest'),
+  ranges: z
+    .object({ wireBytes: range, seconds: range.nullable(), downtimeSeconds: range.nullable() })
+    .optional()
+    .describe('each holds for nine moves in ten; the figures above are the most likely ones'),
   rounds: z.number().optional().describe('how often what the running guest writes to its disks is sent'),
   atOnce: z.number().optional().describe('how many such moves fit side by side without being slower'),
   mode: z.enum(['live', 'warm', 'cold']).optional().describe('live, warm: the guest runs meanwhile'),
@@ -381,6 +387,7 @@ export const jobView = z.object({
     .nullable()
     .optional()
     .describe('of a move that runs: the expected downtime; null while unknown'),
+  standstillRangeMs: range.nullable().optional().describe('holds for nine such moves in ten'),
   result: z.record(z.string(), z.string()),
   site: z.string().optional().describe('of its peer, so the one that a VM leaves; in lists only for moves'),
   fromPeer: z.string().optional(),
@@ -659,6 +666,7 @@ export type PruneItem = z.infer<typeof pruneItem>
 export type LocationView = z.infer<typeof locationView>
 export type PlanView = z.infer<typeof planView>
 export type MoveForecast = z.infer<typeof moveForecast>
+export type Range = z.infer<typeof range>
 export type JobStep = z.infer<typeof jobStep>
 export type JobView = z.infer<typeof jobView>
 export type EventView = z.infer<typeof eventView>

@@ -28,6 +28,15 @@ export function humanDuration(ms: number): string {
 export const humanSeconds = (ms: number): string =>
   ms < 1_000 ? `${Math.round(ms)} ms` : `${(ms / 1_000).toFixed(ms < 100_000 ? 1 : 0)} s`
 
+/** `8 s to 21 s`. Without a range, as from an older peer, the figure itself. */
+export const humanRange = (
+  range: { readonly low: number; readonly high: number } | null | undefined,
+  likely: number,
+  human: (value: number) => string,
+  about = '',
+): string =>
+  range && range.low < range.high ? `${human(range.low)} to ${human(range.high)}` : about + human(likely)
+
 export const humanAge = (ms: number): string => (ms < 1_000 ? 'now' : `${humanDuration(ms)} ago`)
 
 /** `3m ago`, `in 2h` */

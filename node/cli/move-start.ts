@@ -3,7 +3,7 @@ import { failureOf } from '../../protocols/errors.ts'
 import type { MoveForecast } from '../api/views.ts'
 import { start } from './commands/job.ts'
 import { agreed } from './confirmation.ts'
-import { humanBytes, humanSeconds } from './human.ts'
+import { humanBytes, humanRange, humanSeconds } from './human.ts'
 import { INTERRUPTED } from './job-wait.ts'
 import type { Turn } from './move-batch.ts'
 import type { Session } from './session.ts'
@@ -73,8 +73,9 @@ export async function forecast(
 }
 
 function forecastLine(name: string, expected: MoveForecast): string {
-  const { downtimeSeconds, host, mode, rounds = 0, seconds, whyCold, wireBytes } = expected
-  const sent = `sends about ${humanBytes(wireBytes)} to ${host}`
+  const { downtimeSeconds, host, mode, ranges, rounds = 0, seconds, whyCold, wireBytes } = expected
+  const span = (value: number): string => humanSeconds(value * 1_000)
+  const sent = `sends ${humanRange(ranges?.wireBytes, wireBytes, humanBytes, 'about ')} to ${host}`
   if (seconds === null || downtimeSeconds === null) return `${sent}; the speed of the link is not known`
   const state = mode === 'live' || mode === 'warm' ? 'paused' : 'off'
   const why = whyCold ? ` (${whyCold})` : ''
@@ -82,6 +83,6 @@ function forecastLine(name: string, expected: MoveForecast): string {
   const off =
     downtimeSeconds === 0
       ? ''
-      : `, with ${name} ${state} for about ${humanSeconds(downtimeSeconds * 1_000)}${why}`
-  return `${sent} in ${humanSeconds(seconds * 1_000)}${inRounds}${off}`
+      : `, with ${name} ${state} for ${humanRange(ranges?.downtimeSeconds, downtimeSeconds, span, 'about ')}${why}`
+  return `${sent} in ${humanRange(ranges?.seconds, seconds, span)}${inRounds}${off}`
 }

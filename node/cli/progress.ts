@@ -6,7 +6,7 @@ import { SCHEMA } from '../control/envelope.ts'
 import type { JobView } from '../api/views.ts'
 import { percentDone, shownOf, stepName } from '../status/page/job-steps.ts'
 import { clean, jsonText } from '../text.ts'
-import { humanBytes, humanDuration, humanSeconds } from './human.ts'
+import { humanBytes, humanDuration, humanRange, humanSeconds } from './human.ts'
 import type { Session } from './session.ts'
 
 const LINE_MS = 1_000
@@ -68,7 +68,8 @@ function line(job: JobView, nowMs: number): string {
   else if (shown.doneBytes + shown.totalBytes > 0) parts.push(`${amountOf(shown)}${share}`)
   if (bytesPerSecond > 0) parts.push(`${humanBytes(bytesPerSecond)}/s`)
   if (etaSeconds !== null && etaSeconds > 0) parts.push(`${humanDuration(etaSeconds * 1_000)} left`)
-  if (typeof expected === 'number') parts.push(`expected downtime ${humanSeconds(expected)}`)
+  if (typeof expected === 'number')
+    parts.push(`expected downtime ${humanRange(job.standstillRangeMs, expected, humanSeconds)}`)
   if (wireBytes > 0) parts.push(`${humanBytes(wireBytes)} on the wire`)
   if (sources > 0) parts.push(`${sources} ${sources === 1 ? 'source' : 'sources'}`)
   return clean(parts.join(', '))

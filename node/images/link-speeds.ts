@@ -1,4 +1,4 @@
-/** How fast data comes in from each site, and how fast the memory of guests went there. The time of a move is predicted from it. */
+/** How fast data comes in from each site. The time of a move is predicted from it. */
 import type { Clock } from '../../protocols/clock.ts'
 import type { PeerId } from '../../protocols/ids.ts'
 import { SPEED_TEST_BYTES } from '../../protocols/limits.ts'
@@ -12,10 +12,6 @@ type Ports = {
   readonly siteOf?: ((peer: PeerId) => string | undefined) | undefined
 }
 
-export type Carried = { readonly memoryBytes: number; readonly wireBytes: number; readonly ms: number }
-
-/** The time of less memory is mostly that of the pause. */
-const CARRIED_BYTES_MIN = 128 * 1024 ** 2
 /** The time of a smaller download is mostly that of its round trips. */
 const MEASURED_BYTES_MIN = SPEED_TEST_BYTES
 /** Of a download, from one site: what came from several at once says little about each link. */
@@ -27,7 +23,6 @@ export class LinkSpeeds {
   readonly #ports: Ports
   /** By site. */
   readonly #speeds = new Map<string, { readonly bytesPerSecond: number; readonly atMs: number }>()
-  readonly #carried = new Map<string, Carried>()
 
   constructor(ports: Ports) {
     this.#ports = ports
@@ -46,25 +41,13 @@ export class LinkSpeeds {
     })
   }
 
-  /** The last guest whose memory went to the site of this peer: it can be the hosts that need the time. */
-  lastCarried(peer: PeerId): Carried | undefined {
-    return this.#carried.get(this.#siteOf(peer))
-  }
-
-  /** `first` and `last`: the counters of one transfer at two times. */
-  noteCarried(peer: PeerId, first: Carried, last: Carried): void {
-    const carried = {
-      memoryBytes: last.memoryBytes - first.memoryBytes,
-      wireBytes: last.wireBytes - first.wireBytes,
-      ms: last.ms - first.ms,
-    }
-    if (carried.memoryBytes >= CARRIED_BYTES_MIN && carried.ms > 0)
-      this.#carried.set(this.#siteOf(peer), carried)
-  }
-
   /** What a download without a limit has brought in this time. */
-  note({ wireBytes, links }: Pick<Report, 'wireBytes' | 'links'>, ms: number): void {
-    if (wireBytes < MEASURED_BYTES_MIN || ms <= 0) return
+  note(
+    { wireBytes, matchedBytes, links }: Pick<Report, 'wireBytes' | 'matchedBytes' | 'links'>,
+    ms: number,
+  ): void {
+    // Much of the time of a download by blocks is work at its ends.
+    if (matchedBytes > 0 || wireBytes < MEASURED_BYTES_MIN || ms <= 0) return
     const bytes = new Map<string, number>()
     for (const link of links) {
       const site = this.#siteOf(link.peer)

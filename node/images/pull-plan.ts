@@ -41,7 +41,7 @@ export function costOfImage(
   context: Context,
   found: FoundImage,
   holder: PeerId,
-  done: Done<{ readonly wireBytes: number; readonly manifestBytes: number; readonly comparedBytes: number }>,
+  done: Done<Readonly<Record<'wireBytes' | 'manifestBytes' | 'comparedBytes' | 'unsureBytes', number>>>,
 ): void {
   candidatesOf(context, found, [], (others) =>
     candidatesOf(context, found, [holder], (first) => {
@@ -54,6 +54,10 @@ export function costOfImage(
             wireBytes: manifestBytes + cost.wireBytes,
             manifestBytes,
             comparedBytes: cost.blockChunks * manifest.chunkBytes,
+            unsureBytes: Math.min(
+              cost.wireBytes,
+              (cost.frameBytes * cost.atMostChunks) / Math.max(1, cost.chunks),
+            ),
           }),
         )
       })

@@ -1,5 +1,5 @@
 /**
- * What a move will send. move-times.ts turns that into its time and downtime.
+ * Measures what a move has to send. move-times.ts turns that into ranges of its bytes, time and downtime.
  *
  * The source captures the disks as they are, which the move needs to do anyway, and samples the guest's memory. The destination compares
  * these images with what it and its neighbours hold, and measures the link. Only chunks and manifests are stored for it.
@@ -18,7 +18,7 @@ import type { MoveForecast } from '../api/views.ts'
 import { costOfImage } from '../images/pull-plan.ts'
 import type { SiteVm } from '../state/site.ts'
 import { specOf } from '../vm/stored-spec.ts'
-import { type MemoryCost, movesAtOnce, pageSpeedOf, QUICK_BYTES, timesOf } from './move-times.ts'
+import { figuresOf, type MemoryCost, movesAtOnce, QUICK_BYTES } from './move-times.ts'
 
 type Images = readonly { readonly image: ImageId; readonly bytes: number }[]
 /** `from`: the source, which has the images. `memoryBytes`: what crosses besides them. */
@@ -31,6 +31,8 @@ export type CostQuestion = {
 export type CostAnswer = {
   readonly wireBytes: number
   readonly comparedBytes: number
+  /** Of `wireBytes`, chunks that were not compared in time and count as whole. An older peer does not report it. */
+  readonly unsureBytes?: number | undefined
   readonly bytesPerSecond: number | null
 }
 
@@ -42,12 +44,6 @@ const COST_MS = 60_000
  * the forecast does so within minutes.
  */
 const KEPT_MS = 10 * 60_000
-
-/**
- * What a nearly idle Debian server changes while its memory crosses, on the wire: it is sent again. QEMU's `calc-dirty-rate` does not
- * improve on it: over 2 s it reads 0 to 4 MiB/s for such a server, and 2 to 4 under pgbench.
- */
-const CHANGED = { shareOfUsed: 0.005, bytesMax: 2 * 1024 ** 2 }
 
 type Plan = {
   readonly host: PeerId
@@ -96,10 +92,8 @@ function weighMemory(
     guestTransfer.weigh(vm.id, order, (shares) => {
       if (!shares.ok) return done(shares)
       const { used, onWire, speed } = shares.value
-      const usedBytes = used * memoryBytes
-      const changedBytes = Math.min(CHANGED.shareOfUsed * usedBytes, CHANGED.bytesMax)
-      const wireBytes = Math.round(onWire * memoryBytes + changedBytes)
-      done(ok({ memoryBytes: usedBytes, wireBytes, speed }))
+      const slowness = speed.slowness * speed.crowding
+      done(ok({ memoryBytes: used * memoryBytes, wireBytes: Math.round(onWire * memoryBytes), slowness }))
     }),
   )
 }
@@ -116,22 +110,20 @@ function forecastOf(
   { host, limit, isRunning, mode: asked, whyCold }: Plan,
   { disks, memory, rttMs }: Findings,
 ): MoveForecast {
-  const { config, ports, speeds } = context
+  const { config, ports } = context
   const mode = modeOf(asked, memory !== undefined)
   const bytesPerSecond = Math.min(disks.bytesPerSecond ?? Infinity, limit ?? Infinity)
-  const times = timesOf({
+  const figures = figuresOf({
     ...disks,
     bytesPerSecond,
     rttMs: rttMs ?? ports.transport.rttMs(host) ?? 0,
     takeTrips: takeTripsOf(context.agreement.mesh, host),
     guest: isRunning ? mode : 'off',
     memory,
-    lastPageSpeed: pageSpeedOf(speeds.lastCarried(host), disks.bytesPerSecond ?? Infinity),
   })
-  const wireBytes = disks.wireBytes + (memory?.wireBytes ?? 0)
   const rounds = isRunning ? expectedRounds(disks.wireBytes, bytesPerSecond) : 0
-  const atOnce = movesAtOnce({ ...times, wireBytes }, mode !== 'cold', config.capacity.cpus)
-  return { host: nameOfPeer(context, host), wireBytes, ...times, rounds, atOnce, mode, whyCold }
+  const atOnce = movesAtOnce(figures, mode !== 'cold', config.capacity.cpus)
+  return { host: nameOfPeer(context, host), ...figures, rounds, atOnce, mode, whyCold }
 }
 
 /** One to the leader, and one from there to the other voters. Inside a site round trips do not matter. */
@@ -164,7 +156,7 @@ export function answerCost(context: Context, { params, done }: Call<CostQuestion
   const id = peers[from]?.site ?? ''
   const site = sites[id]?.name ?? id
   const images = params.images.filter(({ image }) => image !== BLANK.image)
-  const sum = { wireBytes: 0, comparedBytes: 0 }
+  const sum = { wireBytes: 0, comparedBytes: 0, unsureBytes: 0 }
   const measure = (): void => {
     const isQuick = sum.wireBytes + (params.memoryBytes ?? 0) <= QUICK_BYTES
     if (isQuick) return done(ok({ ...sum, bytesPerSecond: null }))
@@ -178,6 +170,7 @@ export function answerCost(context: Context, { params, done }: Call<CostQuestion
       // Only a manifest that was fetched for the forecast is in nobody's use.
       if (cost.value.manifestBytes > 0) discardLater(context, [each])
       sum.wireBytes += cost.value.wireBytes
+      sum.unsureBytes += cost.value.unsureBytes
       sum.comparedBytes += cost.value.comparedBytes
       next(at + 1)
     })

@@ -40,9 +40,8 @@ import { Checking } from './checking.ts'
 import { opensAtMs, printWindow } from './cutover-window.ts'
 import { hasChanged, noteOf, resumedFrom } from './move-note.ts'
 import { roomiest, runningSpec } from './running-spec.ts'
-import type { Carried } from '../images/link-speeds.ts'
 import { MoveFigures } from './move-figures.ts'
-import { expectedDowntimeMs } from './move-times.ts'
+import { expectedDowntime } from './move-times.ts'
 import { outcomeOf, raiseCommand, type Surroundings } from './outcome.ts'
 import type { ReserveParams } from './reservations.ts'
 import { SingleFlight } from '../single-flight.ts'
@@ -350,20 +349,12 @@ export class Outbound {
     this.#guest<Sent>(
       'carry',
       (done) => {
-        const { clock, events, speeds, vms } = this.#around
-        // The speed is measured from the first report on: before it the codec opens.
-        let first: Carried | undefined
-        const progress = (memory: MemoryProgress): void => {
-          first ??= { ...memory, ms: clock.nowMs() }
-          this.feed({ kind: 'carrying', memory })
-        }
+        const { events, vms } = this.#around
+        const progress = (memory: MemoryProgress): void => this.feed({ kind: 'carrying', memory })
         // Pages that are blocks of the disks are found by their lists.
         this.#around.listed(() => {
           if (this.source.phase !== 'copying') return done(failed({ code: 'BUSY', vm, by: 'its cancel' }))
           this.#carrier = vms.moving.send(vm, order, progress, (outcome) => {
-            const { bytesPerSecond, memory } = this.source
-            if (outcome.ok && bytesPerSecond === undefined && first !== undefined)
-              speeds.noteCarried(this.#host, first, { ...memory, ms: clock.nowMs() })
             if (!outcome.ok && outcome.failure.code !== 'BUSY' && this.source.phase === 'copying')
               events.record('move-attempt-failed', { job: m, name, why: describeFailure(outcome.failure) })
             done(outcome)
@@ -522,7 +513,7 @@ export class Outbound {
       phase: phaseShown(phase, remotePhase, this.#isUncertain),
       ...this.#figures.of(source, memoryBytes),
       standstillMs: downtime.endedMs > 0 ? Math.round(downtime.endedMs) : null,
-      expectedStandstillMs: expectedDowntimeMs(
+      ...expectedDowntime(
         source.isConfirmed || rest !== undefined || guest === 'off' ? undefined : (whyCold ?? this.#foreseen),
         { bytesPerSecond: this.#bytesPerSecond, rttMs: transport.rttMs(this.#host) ?? 0 },
       ),

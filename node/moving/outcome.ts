@@ -11,7 +11,6 @@ import type { Agreement } from '../agreement/agreement.ts'
 import type { Jobs } from '../api/jobs.ts'
 import type { Requests } from '../api/requests.ts'
 import type { Pull } from '../images/downloads.ts'
-import type { LinkSpeeds } from '../images/link-speeds.ts'
 import type { Vms } from '../reconcile/vms.ts'
 import { deletedUnder, type SiteCommand } from '../state/site.ts'
 import type { Disks } from '../vm/disks.ts'
@@ -33,7 +32,6 @@ export type Surroundings = {
   readonly disks: Disks
   readonly userData: UserDataFiles
   readonly pull: Pull
-  readonly speeds: Pick<LinkSpeeds, 'noteCarried'>
   /** Deletes images that nothing on this host refers to. */
   readonly discard: (images: readonly ImageId[]) => void
   /** `done` when new images have their block lists, or that takes too long. */

@@ -16,7 +16,6 @@ import { recordMismatch, whyHomeUnproven, whySiteUnproven } from '../data-folder
 import { type Evidence, type LogPosition, UnconfirmedGrants } from '../data-folder/unconfirmed-grants.ts'
 import { Moves } from '../moving/moves.ts'
 import type { Pull } from '../images/downloads.ts'
-import type { LinkSpeeds } from '../images/link-speeds.ts'
 import type { Observation } from '../observation/observation.ts'
 import type { Ports } from '../ports.ts'
 import { GrantPresentation } from '../reconcile/grant-presentation.ts'
@@ -34,7 +33,6 @@ type Surroundings = {
   readonly jobs: Jobs
   readonly wallTime: (ms: number) => WallTime
   readonly pull: Pull
-  readonly speeds: LinkSpeeds
   readonly discard: (images: readonly ImageId[]) => void
   /** `done` when new images have their block lists, or that takes too long. */
   readonly listed: (done: () => void) => void
@@ -83,7 +81,6 @@ export class Guests {
       requests,
       jobs,
       pull,
-      speeds: around.speeds,
       discard,
       listed: around.listed,
       vms: this.vms,

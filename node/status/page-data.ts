@@ -164,6 +164,7 @@ const jobOf = (job: JobView): Job => ({
   bytesPerSecond: digits(job.bytesPerSecond, 2),
   etaSeconds: job.etaSeconds === null ? null : digits(job.etaSeconds, 2),
   expectedStandstillMs: job.expectedStandstillMs ?? null,
+  standstillRangeMs: job.standstillRangeMs ?? null,
   site: job.site,
   fromPeer: job.fromPeer,
   toSite: job.toSite,

@@ -13,6 +13,9 @@ import { openLab } from '../lab/lab.ts'
 import { findMeans } from '../lab/link.ts'
 import { type Bench, type Row, row } from './bench.ts'
 import { watch } from './migrate/beats-reader.ts'
+import { BUSY_SOURCE, measureBusySource } from './migrate/busy-source.ts'
+import { FIRST_MOVES, measureFirstMoves } from './migrate/first-moves.ts'
+import { FORECASTS, measureForecasts } from './migrate/forecasts.ts'
 import { countingGuest, debianServer, type Guest } from './migrate/guests.ts'
 import { measureOff, measureResent } from './migrate/other-moves.ts'
 import { Ours, type OurMove } from './migrate/ours.ts'
@@ -83,6 +86,14 @@ export const migrate: Bench = async (options) => {
   if (!quick) {
     if ('cold'.startsWith(only)) rows.push(...(await inFolder((folder) => measureOff(folder, print))))
     if ('cut'.startsWith(only)) rows.push(...(await inFolder((folder) => measureResent(folder, print))))
+    if (BUSY_SOURCE.startsWith(only))
+      rows.push(...(await inFolder((folder) => measureBusySource(folder, print))))
+    for (const kind of ['counting', 'debian'] as const) {
+      if (FIRST_MOVES[kind].startsWith(only))
+        rows.push(...(await inFolder((folder) => measureFirstMoves(kind, folder, print))))
+      if (FORECASTS[kind].startsWith(only))
+        rows.push(...(await inFolder((folder) => measureForecasts(kind, folder, print))))
+    }
   }
   return { rows, note: notes.join('; ') }
 }

@@ -1,8 +1,8 @@
 /** Columns of the `vm` commands. */
-import type { MoveForecast, VmView } from '../../api/views.ts'
+import type { MoveForecast, Range, VmView } from '../../api/views.ts'
 import type { GuestAddresses } from '../../guest-access/addresses.ts'
 import type { VmSpec } from '../../vm/spec.ts'
-import { humanBytes, humanDuration, humanSeconds } from '../human.ts'
+import { humanBytes, humanDuration, humanRange, humanSeconds } from '../human.ts'
 import { list, mark, memory, seen, type View, view } from './column.ts'
 
 const vm: View<VmView> = {
@@ -49,6 +49,8 @@ const vm: View<VmView> = {
 type Detail = { vm: VmView; spec: VmSpec; access?: GuestAddresses & { atNextStart?: string[] } }
 
 const spanOf = (seconds: number | null): string => (seconds === null ? '-' : humanSeconds(seconds * 1_000))
+const spansOf = (range: Range | null | undefined, seconds: number | null): string =>
+  seconds === null ? '-' : humanRange(range, seconds, spanOf)
 
 const reached = ({ addresses, forwards }: GuestAddresses): string =>
   list([
@@ -145,6 +147,7 @@ export const VMS: Readonly<Record<string, View>> = {
     rounds: number | null
     seconds: number | null
     downtimeSeconds: number | null
+    ranges?: MoveForecast['ranges'] | null
   }>({
     name: ({ vm }) => vm,
     columns: [
@@ -162,10 +165,14 @@ export const VMS: Readonly<Record<string, View>> = {
       {
         key: 'sends',
         value: (v) => v.wireBytes,
-        text: (v) => (v.wireBytes === null ? '-' : humanBytes(v.wireBytes)),
+        text: (v) => (v.wireBytes === null ? '-' : humanRange(v.ranges?.wireBytes, v.wireBytes, humanBytes)),
       },
-      { key: 'takes', value: (v) => v.seconds, text: (v) => spanOf(v.seconds) },
-      { key: 'downtime', value: (v) => v.downtimeSeconds, text: (v) => spanOf(v.downtimeSeconds) },
+      { key: 'takes', value: (v) => v.seconds, text: (v) => spansOf(v.ranges?.seconds, v.seconds) },
+      {
+        key: 'downtime',
+        value: (v) => v.downtimeSeconds,
+        text: (v) => spansOf(v.ranges?.downtimeSeconds, v.downtimeSeconds),
+      },
       { key: 'rounds', value: (v) => v.rounds },
       {
         key: 'link',

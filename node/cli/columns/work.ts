@@ -1,7 +1,7 @@
 /** Columns of the `job`, `config` and `version` commands. */
 import type { JobView } from '../../api/views.ts'
 import { percentDone, shownOf, stepName } from '../../status/page/job-steps.ts'
-import { humanBytes, humanDuration, humanSeconds, humanTime } from '../human.ts'
+import { humanBytes, humanDuration, humanRange, humanSeconds, humanTime } from '../human.ts'
 import { amountOf, windowOf } from '../progress.ts'
 import { seen, type View, view } from './column.ts'
 
@@ -87,9 +87,16 @@ function stepOf({ etaSeconds, step }: JobView): string {
   return `${stepName(step)} ${amountOf(step)}${left}`
 }
 
-function downtimeOf({ expectedStandstillMs: expected, standstillMs, state }: JobView): string {
+function downtimeOf({
+  expectedStandstillMs: expected,
+  standstillMs,
+  standstillRangeMs,
+  state,
+}: JobView): string {
   if (standstillMs !== null) return humanSeconds(standstillMs)
-  return state === 'running' && typeof expected === 'number' ? `about ${humanSeconds(expected)}` : '-'
+  return state === 'running' && typeof expected === 'number'
+    ? humanRange(standstillRangeMs, expected, humanSeconds, 'about ')
+    : '-'
 }
 
 /** By the `kind` of an envelope. */

@@ -185,6 +185,7 @@ async function plan(
     rounds = null,
     seconds = null,
     downtimeSeconds = null,
+    ranges = null,
   } = expected ?? {}
   await session.showItem('move-plan', {
     vm: `${vm.site}/${vm.name}`,
@@ -199,6 +200,7 @@ async function plan(
     rounds,
     seconds,
     downtimeSeconds,
+    ranges,
   })
   return 0
 }

@@ -46,6 +46,7 @@ export type Job = Pick<
   | 'bytesPerSecond'
   | 'etaSeconds'
   | 'expectedStandstillMs'
+  | 'standstillRangeMs'
   | 'site'
   | 'fromPeer'
   | 'toSite'

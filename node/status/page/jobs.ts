@@ -79,16 +79,18 @@ const track = (job: Job): Markup =>
     <path class="${job.waitsFor ? 'waits' : 'done'}" d="M0 6H${percentDone(job)}" stroke-width="8" />
   </svg>`
 
-const downFor = ({ expectedStandstillMs: ms }: Job): string =>
-  typeof ms === 'number' ? `, then down for about ${short(ms)}` : ''
+/** Empty while it is not known. An older peer reports no range. */
+export const downtime = ({ expectedStandstillMs: ms, standstillRangeMs: range }: Job): string =>
+  range ? `${short(range.low)} to ${short(range.high)}` : typeof ms === 'number' ? `about ${short(ms)}` : ''
+
+const downFor = (job: Job): string => downtime(job) && `, then down for ${downtime(job)}`
 
 function move(job: Job): Markup {
   const step = STEPS.findIndex(([, phases]) => phases.includes(job.phase))
   const headline = job.waitsFor
     ? html`<span class="warn">waits for ${name(job.waitsFor)}</span>`
     : step === 2
-      ? html`<span class="warn">down now</span
-          >${typeof job.expectedStandstillMs === 'number' ? `, for about ${short(job.expectedStandstillMs)}` : left(job)}`
+      ? html`<span class="warn">down now</span>${downtime(job) ? `, for ${downtime(job)}` : left(job)}`
       : job.phase === 'cancelling' || job.phase === 'uncertain'
         ? 'is being cancelled'
         : leftMs(job) === undefined

@@ -3,7 +3,7 @@ import type { ProblemView } from '../../api/views.ts'
 import type { Job, Look, PageData } from './data.ts'
 import { html, type Markup, name, shellWords } from './markup.ts'
 import { stepName } from './job-steps.ts'
-import { leftMs, movesElsewhere } from './jobs.ts'
+import { downtime, leftMs, movesElsewhere } from './jobs.ts'
 import { busy, isCrowded } from './links.ts'
 import { clock, many, percent, span, when } from './phrases.ts'
 import { sign } from './signs.ts'
@@ -80,7 +80,7 @@ const timeLeft = (job: Job): Markup => {
   const { expectedStandstillMs: downMs } = job
   const left = span(leftMs(job) ?? 0)
   return typeof downMs === 'number' && downMs >= 1_000
-    ? html`down in <b>${left}</b> for ${span(downMs)}`
+    ? html`down in <b>${left}</b> for ${job.standstillRangeMs ? downtime(job) : span(downMs)}`
     : html`has <b>${left}</b> left${job.step ? ` for ${stepName(job.step)}` : ''}`
 }
 

@@ -39,12 +39,15 @@ export async function openWan(rateMbit: number, rttMs: number): Promise<Lab | st
   return `no link between sites here: ${lab.why}`
 }
 
-/** The source has all images of the pair, the downloader those of `held`. `plan`: asks for a forecast first. */
+/**
+ * The source has all images of the pair, the downloader those of `held`. `plan`: asks for a forecast first.
+ * `onSource` gets the source's process before the download.
+ */
 export async function download(
   lab: Lab,
   { held, target }: Pair,
   folder: string,
-  { plan = false }: { readonly plan?: boolean } = {},
+  { plan = false, onSource }: { readonly plan?: boolean; readonly onSource?: (pid: number) => void } = {},
 ): Promise<Cost> {
   const children: Child[] = []
   const start = async (name: string, files: readonly string[]) => {
@@ -70,6 +73,7 @@ export async function download(
     const tell = ({ child }: { child: Child }, orders: Orders): void =>
       void child.process.stdin?.write(`${JSON.stringify(orders)}\n`)
     tell(source, { peers })
+    onSource?.(source.child.process.pid as number)
     const before = await crossed(lab)
     tell(peer, { peers, image: source.image as string, sources: [source.peer], plan })
     const planned = plan ? ((await peer.child.next(TIMEOUT_MS)) as Cost['planned']) : undefined

@@ -18,8 +18,8 @@ const CUT_DATA_MIB = 32
 /** In the middle of the 14 s that its data needs. */
 const CUT = { afterMs: 6_000, forMs: 5_000 }
 
-async function openPair(): Promise<Ours> {
-  const lab = await openLab({ sites: SITES.map((name) => ({ name, peers: ['host'] })), ...LINK })
+export async function openPair(rateMbit = LINK.rateMbit): Promise<Ours> {
+  const lab = await openLab({ sites: SITES.map((name) => ({ name, peers: ['host'] })), ...LINK, rateMbit })
   return Ours.open(lab, SITES)
 }
 

@@ -68,10 +68,7 @@ export class Ours {
     for (const site of holders)
       await this.#ended(this.#peer(site), 'image.pull', { name: `origin/${name}` }, IMPORT_MS)
     // They would remember how fast the image came.
-    for (const peer of holders.map((site) => this.#peer(site))) {
-      await mesh.end(peer, 'SIGTERM')
-      await mesh.up(peer)
-    }
+    for (const site of holders) await this.restart(site)
     const flags = ['--image', name, '--memory', `${guest.memoryMiB}MiB`, '--detach', '-o', 'json']
     if (guest.userData !== undefined) {
       const path = join(mesh.folder, `${name}.user-data`)
@@ -80,6 +77,30 @@ export class Ours {
     }
     const { id } = itemOf<{ id: string }>(must(await mesh.godwit(origin, ['vm', 'create', name, ...flags])))
     return { name, id, guest }
+  }
+
+  async restart(site: string): Promise<void> {
+    await this.#mesh.end(this.#peer(site), 'SIGTERM')
+    await this.#mesh.up(this.#peer(site))
+  }
+
+  /** Leaves a site that the VM has left nothing of it but its image. */
+  async forget({ name }: Vm, site: string): Promise<void> {
+    const ask = <T>(method: Parameters<Mesh['ask']>[1], params: object): Promise<T> =>
+      this.#mesh.ask<T>(this.#peer(site), method, params)
+    await until('the disks to be set aside', async () => (await ask<unknown[]>('image.kept', {})).length > 0)
+    await ask('image.pin', { name })
+    await ask('image.kept.delete', { name, force: true })
+    await this.restart(site)
+    await ask('image.prune', { force: true })
+  }
+
+  /** Powers the guest at `origin` off, hands the file of its disk to `change`, and starts it again. */
+  async whileOff(vm: Vm, change: (path: string) => void): Promise<void> {
+    const origin = this.#peer('origin')
+    must(await this.#mesh.godwit(origin, ['vm', 'stop', vm.name]))
+    change(join(origin.folder, 'disks', 'vms', vm.id, 'disk0.qcow2'))
+    must(await this.#mesh.godwit(origin, ['vm', 'start', vm.name]))
   }
 
   log(vm: Vm, site: string): string {
@@ -176,6 +197,6 @@ export class Ours {
     await this.lab.close()
   }
 }
-type Options = { readonly mode?: 'auto' | 'cold'; readonly meanwhile?: () => Promise<void> }
+type Options = { readonly mode?: 'auto' | 'warm' | 'cold'; readonly meanwhile?: () => Promise<void> }
 /** So that the first beats at the destination are seen. */
 const AFTER_MS = 3_000

@@ -1,6 +1,6 @@
 /** What a move will send is known before it begins. */
 import test from 'ava'
-import { expectedDowntimeMs, movesAtOnce, pageSpeedOf, timesOf } from '../../../node/moving/move-times.ts'
+import { expectedDowntime, figuresOf, movesAtOnce } from '../../../node/moving/move-times.ts'
 import type { MoveForecast } from '../../../node/api/views.ts'
 import { Mesh } from '../mesh.ts'
 
@@ -35,46 +35,45 @@ test('it says whether the guest runs meanwhile', (t) => {
   t.like(refused, { failure: { code: 'MOVE_REFUSED', next: 'godwit vm move web --to bb-1 --mode cold' } })
 })
 
-test('times follow from the speed of the link and its round trips', (t) => {
-  const link = { bytesPerSecond: 2_500_000, rttMs: 80 }
-  const idle = { ...link, wireBytes: 25_000_000, guest: 'off' as const }
-  t.like(timesOf(idle), { seconds: 12.6, downtimeSeconds: 0 })
-  const running = timesOf({ ...idle, guest: 'cold' as const })
-  t.is(running.downtimeSeconds, 7.9)
-  t.is(running.seconds, 18.5)
-  const unknown = { ...idle, bytesPerSecond: Infinity }
-  t.like(timesOf(unknown), { seconds: null, downtimeSeconds: null })
-  t.like(timesOf({ ...unknown, wireBytes: 3_000 }), { bytesPerSecond: null, seconds: 2.6 })
+const LINK = { bytesPerSecond: 2_500_000, rttMs: 80 }
+const MEMORY = { memoryBytes: 450 * 1024 ** 2, wireBytes: 15_000_000, slowness: 1 }
+
+test('without the speed of the link only bytes are predicted, unless they are few', (t) => {
+  const unknown = { rttMs: 80, bytesPerSecond: Infinity, wireBytes: 25_000_000, guest: 'off' as const }
+  t.like(figuresOf(unknown), { seconds: null, downtimeSeconds: null, ranges: { seconds: null } })
+  t.like(figuresOf({ ...unknown, wireBytes: 3_000 }), { bytesPerSecond: null, seconds: 1.8 })
 })
 
-test('a slow or busy source, a slow destination and a large overlay each make a move longer', (t) => {
-  const memory = { memoryBytes: 480 * 1024 ** 2, wireBytes: 15_000_000, speed: { slowness: 1, crowding: 1 } }
-  const live = {
-    bytesPerSecond: 2_500_000,
-    rttMs: 80,
-    takeTrips: 1,
-    wireBytes: 0,
-    guest: 'live' as const,
-    memory,
+test('the downtime of a cold move has room for a guest that ends at once, and for a server', (t) => {
+  const { ranges } = figuresOf({ ...LINK, wireBytes: 3_000, guest: 'cold' })
+  t.deepEqual(ranges?.downtimeSeconds, { low: 0.36, high: 35.3 })
+})
+
+test('chunks that were not compared in time may cost nothing', (t) => {
+  const { ranges } = figuresOf({ ...LINK, wireBytes: 9_000_000, unsureBytes: 8_000_000, guest: 'off' })
+  t.deepEqual(ranges?.wireBytes, { low: 700_000, high: 10_800_000 })
+})
+
+test('each range surrounds its figure, and a slow source or a large overlay moves it up', (t) => {
+  for (const guest of ['off', 'cold', 'warm', 'live'] as const) {
+    const terms = { ...LINK, wireBytes: 5_000_000, guest, memory: MEMORY }
+    const figures = figuresOf(terms)
+    for (const key of ['wireBytes', 'seconds', 'downtimeSeconds'] as const) {
+      const { low = NaN, high = NaN } = figures.ranges?.[key] ?? {}
+      t.true(low <= figures[key]! && figures[key]! <= high, `${guest}: ${key}`)
+    }
+    for (const more of [{ memory: { ...MEMORY, slowness: 2 } }, { overlayBytes: 1024 ** 3 }])
+      t.true(figuresOf({ ...terms, ...more }).ranges!.seconds!.high > figures.ranges!.seconds!.high)
   }
-  t.like(timesOf(live), { seconds: 13.8, downtimeSeconds: 0.32 })
-  const on = (slowness: number, crowding: number) =>
-    timesOf({ ...live, memory: { ...memory, speed: { slowness, crowding } } })
-  t.like(on(2, 1), { seconds: 23.7, downtimeSeconds: 0.39 })
-  t.like(on(1, 2), { seconds: 23.6, downtimeSeconds: 0.32 })
-  t.like(timesOf({ ...live, overlayBytes: 1_000 * 1024 ** 2 }), { seconds: 23.8, downtimeSeconds: 0.32 })
-  const after = (ms: number): number | null =>
-    timesOf({ ...live, lastPageSpeed: pageSpeedOf({ ...memory, ms }, live.bytesPerSecond) }).seconds
-  t.is(after(30_000), 33.8)
-  t.is(after(12_000), 13.8, 'as moves vary')
-  t.is(after(7_000), 13.8, 'the link took most of that move')
 })
 
 test('a move that runs tells for how long the guest will be off, as soon as its way is chosen', (t) => {
-  const link = { bytesPerSecond: 2_500_000, rttMs: 80 }
-  t.is(expectedDowntimeMs('', link), 360)
-  t.is(expectedDowntimeMs('it was asked for', link), 7_900)
-  t.is(expectedDowntimeMs(undefined, link), null)
+  t.deepEqual(expectedDowntime('', LINK), {
+    expectedStandstillMs: 360,
+    standstillRangeMs: { low: 100, high: 1_000 },
+  })
+  t.is(expectedDowntime('it was asked for', LINK).expectedStandstillMs, 4_100)
+  t.is(expectedDowntime(undefined, LINK).expectedStandstillMs, null)
   const mesh = new Mesh()
   mesh.running('web', 'aa-1')
   const job = mesh.move('aa-1', 'web', 'bb-1')
