@@ -241,7 +241,8 @@ export class Agreement {
     const [first = alone, ...others] = this.#identity.founders ?? []
     this.proposeMesh(
       { kind: 'found', mesh, ...first, site, siteName, ...(others.length > 0 && { others }) },
-      () => {},
+      // On a slow disk it times out, and a single voter sees no other change of leader.
+      ({ ok }) => ok || this.#timers.after(UPDATE_MS, () => this.#found()),
     )
   }
 }

@@ -1,7 +1,10 @@
 /** A mesh with three founders has three voters from its first entry on, and any of them may fail. */
 import test from 'ava'
+import { PROPOSE_MS } from '../../protocols/limits.ts'
 import { peerOf } from '../../protocols/raft/member.ts'
+import { Cluster } from '../../simulator/cluster.ts'
 import type { SimHost } from '../../simulator/host.ts'
+import { World } from '../../simulator/world.ts'
 import { Mesh } from '../node/mesh.ts'
 
 const SITES = [
@@ -75,4 +78,24 @@ test('without two of three voters nothing is committed, and guests continue to r
   mesh.until('two of three lead', () => mesh.cluster.leader('site') !== undefined)
   mesh.value('aa-4', 'vm.stop', { name: 'web', kill: false })
   t.deepEqual(mesh.whereRuns(id), [])
+})
+
+test('a founder whose disk is slower at first than a proposal may take founds the mesh afterwards', (t) => {
+  const world = new World(1)
+  const cluster = new Cluster(world, {
+    sites: [{ name: 'aa', peers: 1 }],
+    memoryMiB: 1_024,
+    images: new Map(),
+  })
+  cluster.form(() => {})
+  const { identity, node, store } = cluster.host('aa-1')
+  const write = store.write.bind(store)
+  store.write = (ops, durable, done) =>
+    write(
+      ops,
+      durable,
+      (outcome) => void world.after(world.nowMs < 15_000 ? PROPOSE_MS + 500 : 0, () => done(outcome)),
+    )
+  world.run(25_000)
+  t.is(node?.context.agreement.mesh.state.mesh, identity?.mesh)
 })
