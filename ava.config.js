@@ -13,13 +13,14 @@ const LONG_ONLY = [
   'test/upgrade/**',
   'test/docs/commands.test.ts',
   // Real peers for what other files test with fewer processes.
-  'test/e2e/{disk-full,images,replaced-alone,startup}.test.ts',
-  'test/lab/nat.test.ts',
+  'test/e2e/{disk-full,images,join,replaced-alone,startup}.test.ts',
+  'test/lab/{lab,nat}.test.ts',
   'test/migration/gateway/gateway.test.ts',
-  // They measure with large inputs.
+  // They measure, with large inputs or for seconds.
   'test/migration/live/loopback.test.ts',
   'test/node/api/scale.test.ts',
   'test/node/images/event-loop.test.ts',
+  'test/protocols/libp2p/rates.test.ts',
 ]
 const isLong = process.env['GODWIT_LONG'] === '1'
 

@@ -6,7 +6,6 @@ import test, { type ExecutionContext } from 'ava'
 import type { PeerView, StatusView, TokenView } from '../../node/api/views.ts'
 import type { Finding } from '../../node/doctor/checks.ts'
 import { decodeToken, encodeToken, type Token } from '../../protocols/join/token.ts'
-import { long } from '../tier.ts'
 import { Mesh, must, type Peer, until } from './support.ts'
 
 type Made = { token: string; id: string }
@@ -80,14 +79,14 @@ test('no token at all is a usage error', async (t) => {
   t.regex(ran.err, /standard input, in --token-file or in GODWIT_TOKEN/)
 })
 
-long('a token with another secret is refused, and the right one stays good', async (t) => {
+test('a token with another secret is refused, and the right one stays good', async (t) => {
   const { token, id } = await create(crane)
   const wrong = encodeToken({ ...contentOf(token), secret: new Uint8Array(32).fill(7) })
   await refused(t, 'wrong', wrong, 'unknown')
   t.is(await stateOf(id), 'open')
 })
 
-long('an expired token is refused', async (t) => {
+test('an expired token is refused', async (t) => {
   const { token, id } = await create(crane, 1_000)
   await until('the token to expire', async () => (await stateOf(id)) === 'expired')
   // A newcomer whose clock is slow or fast asks all the same; the issuer's clock decides.
@@ -117,7 +116,7 @@ test('a token from standard input lets one peer in, and no second; no argument e
   await refused(t, 'replay', token, 'used')
 })
 
-long('a token from a file and one from the environment let peers in', async (t) => {
+test('a token from a file and one from the environment let peers in', async (t) => {
   const [a, b] = [await create(heron), await create(heron)]
   const [swift, plover] = [await mesh.peer('swift', 'hill'), await mesh.peer('plover', 'hill')]
   const file = join(mesh.folder, 'token')
@@ -141,7 +140,7 @@ test('a token as an argument is refused without being said again', async (t) => 
   }
 })
 
-long('a peer whose admission was never answered joins again with the same token', async (t) => {
+test('a peer whose admission was never answered joins again with the same token', async (t) => {
   const peer = await mesh.peer('gull', 'moor')
   const { token, id } = await create(heron)
   const content = contentOf(token)

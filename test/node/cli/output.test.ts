@@ -7,6 +7,7 @@ import { render } from '../../../node/cli/formats.ts'
 import { envelope } from '../../../node/control/envelope.ts'
 import { OPERATIONS } from '../../../node/api/operations.ts'
 import type { VmView } from '../../../node/api/views.ts'
+import { long } from '../../tier.ts'
 import {
   type FakeIo,
   fakeIo,
@@ -202,7 +203,7 @@ test('an unknown column or format is refused with the known ones', async (t) => 
   }
 })
 
-test('off a terminal nothing is ANSI; on one, NO_COLOR and --no-color keep it so', async (t) => {
+long('off a terminal nothing is ANSI; on one, NO_COLOR and --no-color keep it so', async (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'godwit-output-'))
   t.teardown(() => rmSync(folder, { recursive: true, force: true }))
   for (const { name, arguments: words = [] } of COMMANDS) {
