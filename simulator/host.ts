@@ -23,9 +23,11 @@ import {
   newGeneration,
 } from '../node/data-folder/recover.ts'
 import type { HostFacts } from '../node/observation/host-facts.ts'
+import { parseForward } from '../node/vm/forwards.ts'
 import { printGeneration } from '../protocols/epoch.ts'
 import type { Engine } from '../protocols/move/messages.ts'
 import { ok } from '../protocols/outcome.ts'
+import type { Abilities } from '../protocols/telemetry/messages.ts'
 import { withSum } from '../storage/checksums.ts'
 import { key } from '../storage/keyspace.ts'
 import { type Pair, withChanges } from '../storage/pairs.ts'
@@ -94,6 +96,8 @@ export class SimHost {
   readonly #images: ReadonlyMap<string, SimGuestImage>
   /** What runs its guests, as its peer tells others. */
   engine: Engine = { driver: 'sim', version: '10.0' }
+  /** What its guests can have; by default what the first release knew. */
+  abilities: Abilities | undefined
   /** Checks (node/guest-access/checks.ts) that fail in guests on this host. */
   readonly failing = new Set<string>()
   journal: SimJournal
@@ -424,7 +428,7 @@ export class SimHost {
       bootMs: 0,
     }
     return {
-      sample: () => idle,
+      sample: () => (this.abilities === undefined ? idle : { ...idle, abilities: this.abilities }),
       counters: () => ({
         ...idle,
         cpuAll: 0,
@@ -433,9 +437,12 @@ export class SimHost {
         diskReadBytes: 0,
         diskWrittenBytes: 0,
       }),
-      abilities: () => undefined,
-      listeners: () => [],
       addresses: () => undefined,
+      abilities: () => this.abilities,
+      listeners: () =>
+        [...this.hypervisor.host.guests.values()]
+          .flatMap(({ machine }) => machine.spec.nics.flatMap(({ forwards = [] }) => forwards))
+          .flatMap((text) => parseForward(text) ?? []),
       disk: () => ({ totalBytes: diskBytes, freeBytes: Math.max(0, diskBytes - this.chunks.bytes()) }),
       power: () => 'mains',
       capacity: () => ({ cpus, memoryMiB, diskBytes }),

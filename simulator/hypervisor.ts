@@ -338,6 +338,7 @@ export class SimHypervisor implements Hypervisor {
       if (guest.paused === 'asleep') this.#continue(guest)
       this.#stopCounting(guest, false)
       this.#startCounting(guest)
+      this.#world.record(`${this.#name}: ${vm} is reset`)
     })
   }
 

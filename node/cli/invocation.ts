@@ -1,4 +1,6 @@
 /** What a command is called with: its arguments, its options, and the terminal. */
+import type { Outcome } from '../../protocols/outcome.ts'
+import type { ControlClient } from '../control/client.ts'
 import type { Terminal } from './guest/terminal.ts'
 
 export type Words = Readonly<Record<string, string | undefined>>
@@ -25,6 +27,8 @@ export type Io = {
   readonly terminal?: () => Terminal
   /** For output that is no text, in place of this process's streams. */
   readonly bytes?: (stream: 'out' | 'err', bytes: Uint8Array) => void
+  /** For a simulated peer, in place of its control socket. */
+  readonly connect?: () => Outcome<ControlClient>
   /** Resolves with the name of the signal that stops this process. */
   stopped(): Promise<string>
 }

@@ -213,6 +213,7 @@ export class Session implements Typed {
 
   async #connect(): Promise<ControlClient> {
     const { connectControl, must } = await import('../control/client.ts')
+    if (this.io.connect !== undefined) return must(this.io.connect())
     const { dataDir, socket, viewerSocket } = await locate(this.flags, this.io)
     const isNamed = this.flags['socket'] !== undefined || (this.io.env['GODWIT_SOCKET'] ?? '') !== ''
     const isUsual = !isNamed && this.flags['data-dir'] === undefined && !this.io.env['GODWIT_DATA_DIR']

@@ -1,0 +1,11 @@
+/** The pairs of tables.ts on simulated peers: a mesh for each action. test/drills/pairs.test.ts has the same with QEMU. */
+import test from 'ava'
+import { coveringCases } from './cases.ts'
+import { play } from './play.ts'
+import { simulated } from './simulated.ts'
+
+for (const [action, cases] of Map.groupBy(coveringCases(), (each) => each.action))
+  test.serial(action, async (t) => {
+    const faults = await simulated((stage) => play(stage, cases))
+    t.is(faults.length, 0, faults.join('\n'))
+  })
