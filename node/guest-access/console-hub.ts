@@ -4,7 +4,7 @@
  *
  * One watcher types: the first that may, until it leaves or another takes over.
  */
-import { GUEST_DATA_BYTES_MAX } from '../../protocols/limits.ts'
+import { GUEST_DATA_BYTES_MAX, GUEST_WINDOW_BYTES } from '../../protocols/limits.ts'
 import { encodeFailure } from '../../protocols/failure.ts'
 import type { Failure } from '../../protocols/errors.ts'
 import type { GuestStream } from '../../protocols/guest/stream.ts'
@@ -29,6 +29,8 @@ type Seat = Watcher & {
   hasTyped: boolean
   /** Typed bytes that the guest has not taken yet. */
   unused: number
+  /** Typed while the guest's console is being opened. */
+  early: Uint8Array
 }
 
 export class ConsoleHub {
@@ -52,7 +54,7 @@ export class ConsoleHub {
   }
 
   join(watcher: Watcher): void {
-    const seat: Seat = { ...watcher, position: 0, hasTyped: false, unused: 0 }
+    const seat: Seat = { ...watcher, position: 0, hasTyped: false, unused: 0, early: new Uint8Array(0) }
     this.#seats.push(seat)
     if (this.#wire !== undefined) this.#welcome(seat)
   }
@@ -66,6 +68,12 @@ export class ConsoleHub {
 
   typed({ stream }: Watcher, bytes: Uint8Array): void {
     const seat = this.#seatOf(stream)
+    if (seat !== undefined && this.#wire === undefined) {
+      seat.early = Buffer.concat([seat.early, bytes])
+      // A sender stops once it has filled the window.
+      if (seat.early.length > GUEST_WINDOW_BYTES + GUEST_DATA_BYTES_MAX) stream.close()
+      return
+    }
     // What the others type is dropped, so that two people do not write into one command.
     if (seat === undefined || seat !== this.#typist || this.#wire === undefined)
       return stream.used(bytes.length)
@@ -107,6 +115,10 @@ export class ConsoleHub {
       this.#end({ code: 'GUEST_UNREACHABLE', vm: this.#vm.name, what: 'console', why: 'ended' }),
     )
     for (const seat of this.#seats) this.#welcome(seat)
+    for (const seat of this.#seats) {
+      if (seat.early.length > 0) this.typed(seat, seat.early)
+      seat.early = new Uint8Array(0)
+    }
   }
 
   #welcome(seat: Seat): void {

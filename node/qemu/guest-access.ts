@@ -24,6 +24,10 @@ import { machineFolder, type MachineFolder, readRecord } from './machine-folder.
 
 /** Between looks at the log of a guest without a console socket. */
 const WATCH_MS = 200
+/** More was piped or pasted, and may take the guest seconds to read. */
+const KEYS_BYTES_MAX = 4_096
+/** How long it has for that after the last person has left. The next one waits meanwhile: QEMU takes one connection. */
+const UNREAD_MS = 10_000
 /** Between looks at a command in a guest. */
 const POLL_MS = { min: 30, max: 1_000 }
 /** Addresses are wanted at once: an agent that runs answers in a few ms. */
@@ -86,12 +90,20 @@ async function openConsole(folder: MachineFolder, vm: GuestVm): Promise<ConsoleW
     ...wire,
     recent,
     isReadOnly: false,
+    close: () => closeConsole(socket),
     onData: (handler) =>
       wire.onData((bytes) => {
         handler(isFirst ? bytes.subarray(overlap(recent, bytes)) : bytes)
         isFirst = false
       }),
   }
+}
+
+/** QEMU drops what the guest has not read when the connection closes. At the end of the input it closes the connection itself. */
+function closeConsole(socket: Socket): void {
+  if (socket.bytesWritten <= KEYS_BYTES_MAX) return void socket.destroy()
+  socket.removeAllListeners('data').resume().end()
+  setTimeout(() => socket.destroy(), UNREAD_MS).unref()
 }
 
 /** How much of the beginning of `next` is the end of `before`. */

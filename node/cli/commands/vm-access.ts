@@ -11,7 +11,7 @@ export const VM_ACCESS_COMMANDS: readonly Command[] = [
     summary: "Type and read on a VM's serial console, wherever it runs",
     about:
       'Ctrl-] leaves, and the VM goes on. Several people may watch; the first one types, until it leaves or another takes over. ' +
-      'Between pipes, standard input is typed, and the command ends when the guest is silent for 2 s after that.',
+      'Between pipes, standard input is typed, and the command ends when the guest is silent for 2 s after that. It fails if another person types.',
     arguments: [VM],
     options: [
       { flags: '--take', summary: 'type instead of the person who does' },

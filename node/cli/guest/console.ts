@@ -2,7 +2,7 @@
  * `godwit vm console`: the serial console of a guest, on a terminal or between pipes. On a terminal it goes on over a move, a restart and a
  * lost connection, until the person leaves or the VM is shut down.
  */
-import { failureOf, GodwitError } from '../../../protocols/errors.ts'
+import { type Failure, failureOf, GodwitError } from '../../../protocols/errors.ts'
 import type { GuestControl, GuestStream } from '../../../protocols/guest/stream.ts'
 import { clean } from '../../text.ts'
 import { humanBytes } from '../human.ts'
@@ -54,6 +54,8 @@ class Visitor {
   /** Who types on the console; undefined before the host has said it. */
   #typist: string | undefined
   #remindedMs = 0
+  /** Input waits here for the guest to take what was sent before. */
+  #isBehind = false
 
   constructor(session: Session, terminal: Terminal) {
     this.#session = session
@@ -84,7 +86,7 @@ class Visitor {
         this.#typist = undefined
       }
       if (failure !== undefined && (!this.#terminal.isTty || !passes(failure))) {
-        if (hasEnded(failure)) return 'ended'
+        if (hasEnded(failure) && !this.#isBehind) return 'ended'
         throw failure
       }
       if (await this.#isShutDown()) return 'off'
@@ -107,7 +109,11 @@ class Visitor {
         this.#heardMs = this.#session.io.nowMs()
         this.#terminal.write(bytes, () => stream?.used(bytes.length))
       },
-      drained: () => this.#terminal.resume(),
+      drained: () => {
+        this.#isBehind = false
+        this.#heardMs = this.#session.io.nowMs()
+        this.#terminal.resume()
+      },
       control: (message) => this.#hear(message),
       closed: closed.resolve,
     })
@@ -115,13 +121,20 @@ class Visitor {
     if (typeof begun === 'string' || begun instanceof GodwitError) return begun
     stream = begun
     this.#stream = stream
-    this.#terminal.resume()
-    const end = await Promise.race([this.#exit.promise, closed.promise])
+    this.#takeInput()
+    const end = await Promise.race([this.#exit.promise.catch(asFailure), closed.promise])
     this.#stream = undefined
     stream.close()
+    if (this.#terminal.isTty) this.#isBehind = false
     // A full window may have paused it.
     this.#terminal.resume()
     return end ?? lostPeer(this.#session, ticket)
+  }
+
+  /** A host of an earlier version drops what comes before it has said who types. */
+  #takeInput(): void {
+    const isReady = this.#stream !== undefined && (this.#terminal.isTty || this.#typist !== undefined)
+    if (isReady && !this.#isBehind) this.#terminal.resume()
   }
 
   async #askAgain(lostMs: number): Promise<Ticket | undefined> {
@@ -147,11 +160,26 @@ class Visitor {
   #type(bytes: Uint8Array): void {
     const leave = this.#terminal.isTty ? bytes.indexOf(LEAVE) : -1
     const typed = Uint8Array.from(leave < 0 ? bytes : bytes.subarray(0, leave))
-    if (this.#stream?.write(typed) === false) this.#terminal.pause()
+    const refusal = this.#terminal.isTty ? undefined : this.#whyUnheard()
+    if (refusal !== undefined) return this.#exit.reject(new GodwitError(refusal))
+    if (this.#stream?.write(typed) === false) {
+      this.#isBehind = true
+      this.#terminal.pause()
+    }
     if (leave >= 0) return this.#exit.resolve('left')
     const nowMs = this.#session.io.nowMs()
     if (this.#typist === undefined || this.#typist === 'you' || nowMs < this.#remindedMs + REMINDER_MS) return
     this.#sayTypist()
+  }
+
+  /** Why input does not reach the guest. A person is told and may take over; a script must not go on. */
+  #whyUnheard(): Failure | undefined {
+    if (this.#typist === undefined || this.#typist === 'you' || this.#session.has('watchOnly'))
+      return undefined
+    const vm = this.#session.word('vm')
+    if (this.#typist === '')
+      return { code: 'UNSUPPORTED', what: `input for ${vm}, which was started by an older version,` }
+    return { code: 'BUSY', vm, by: `${this.#typist}, who types on its console; --take takes it over` }
   }
 
   /** After the end of the input. */
@@ -159,8 +187,12 @@ class Visitor {
     const { io, timeoutMs } = this.#session
     const endMs = io.nowMs() + timeoutMs
     this.#heardMs = io.nowMs()
-    while (io.nowMs() < Math.min(endMs, this.#heardMs + SILENCE_MS)) await io.sleep(100)
-    this.#exit.resolve('silent')
+    while (io.nowMs() < endMs && (this.#isBehind || io.nowMs() < this.#heardMs + SILENCE_MS))
+      await io.sleep(100)
+    if (!this.#isBehind) return this.#exit.resolve('silent')
+    this.#exit.reject(
+      new GodwitError({ code: 'TIMEOUT', what: 'the reading of the input by the guest', afterMs: timeoutMs }),
+    )
   }
 
   #hear(message: GuestControl): void {
@@ -169,6 +201,7 @@ class Visitor {
     if (message.kind !== 'typist') return
     const [before, now] = [this.#typist, message.isYou ? 'you' : message.name]
     this.#typist = now
+    this.#takeInput()
     if (now !== before && (now !== 'you' || before !== undefined)) this.#sayTypist()
   }
 

@@ -163,3 +163,37 @@ test('vm console ends when the VM is shut down; between pipes, when its guest en
   }
   await peer.end()
 })
+
+test('a pipe is read once the host has said who types, and fails if that is another person', async (t) => {
+  for (const isYou of [true, false]) {
+    const { keyboard, terminal } = fakeTerminal(false)
+    let isNamed = false
+    let typed = ''
+    const peer = await served(
+      guest((stream) => {
+        clock.after(0, () => {
+          isNamed = true
+          stream.control({ kind: 'typist', name: 'bert', isYou })
+        })
+        return {
+          data(part) {
+            typed += Buffer.from(part).toString()
+            const failure: Failure = { code: 'GUEST_UNREACHABLE', vm: 'web', what: 'console', why: 'ended' }
+            stream.control({ kind: 'bye', failure: encodeFailure(failure) })
+            stream.close()
+          },
+        }
+      }),
+    )
+    const input = ['poweroff']
+    const resume = (): void => {
+      t.true(isNamed)
+      for (const text of input.splice(0)) keyboard.press(text)
+    }
+    const io = fakeIo({ terminal: () => ({ ...terminal, resume }) })
+    const exit = await runCli(['--socket', peer.socket, 'vm', 'console', 'web'], io)
+    t.deepEqual([exit, typed], isYou ? [0, 'poweroff'] : [4, ''], io.stderr)
+    if (!isYou) t.regex(io.stderr, /bert, who types on its console; --take/)
+    await peer.end()
+  }
+})

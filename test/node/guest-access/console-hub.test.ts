@@ -10,7 +10,7 @@ import { type GuestControl, GuestStream } from '../../../protocols/guest/stream.
 type FakeWire = { typed: string; isOpen: boolean; say(text: string | Uint8Array): void; end(): void }
 
 /** A hub whose guest has said `recent`, and a person at it. */
-function opened(recent = '', isReadOnly = false) {
+function opened(recent = '', isReadOnly = false, when = (open: () => void): unknown => open()) {
   const hooks = { data: (_bytes: Uint8Array): void => {}, close: (): void => {} }
   const guest: FakeWire = {
     typed: '',
@@ -32,7 +32,9 @@ function opened(recent = '', isReadOnly = false) {
     resume: () => {},
     close: () => void (guest.isOpen = false),
   }
-  const port = { console: (_: unknown, done: Done<ConsoleWire>) => done(ok(wire)) } as unknown as GuestPort
+  const port = {
+    console: (_: unknown, done: Done<ConsoleWire>) => when(() => done(ok(wire))),
+  } as unknown as GuestPort
   const state = { isEmpty: false }
   const hub = new ConsoleHub(port, { id: 'harbour1-x', name: 'web' }, () => (state.isEmpty = true))
   return { hub, guest, state }
@@ -154,4 +156,15 @@ test('a guest without a console socket can only be watched, and its end is told'
   guest.end()
   t.is(anna.heard.at(-1)?.kind, 'bye')
   t.true(state.isEmpty)
+})
+
+test('what is typed while the console is being opened reaches the guest, in order', (t) => {
+  const waiting: (() => void)[] = []
+  const { hub, guest } = opened('', false, (open) => waiting.push(open))
+  const [anna, bert] = [person(hub, 'anna'), person(hub, 'bert')]
+  hub.typed(anna.watcher, Buffer.from('ro'))
+  hub.typed(bert.watcher, Buffer.from('x'))
+  hub.typed(anna.watcher, Buffer.from('ot'))
+  waiting[0]?.()
+  t.is(guest.typed, 'root')
 })
