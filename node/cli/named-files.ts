@@ -1,9 +1,10 @@
 /**
- * Files that a command line names and the peer opens. They are those of the machine where the command is typed: a peer of the same host
- * opens them itself, and one at another machine gets and sends their bytes through this command.
+ * Files that a command line names and the peer opens. They are those of the user who types the command, on that machine. A peer that runs
+ * there as the same user opens them itself. Any other gets and sends their bytes through this command: a file that it wrote would be its
+ * own. Only a peer of root reads the files of others itself, which spares it a copy of an image.
  */
 import { constants } from 'node:fs'
-import { type FileHandle, open } from 'node:fs/promises'
+import { type FileHandle, open, rm, stat } from 'node:fs/promises'
 import type { Socket } from 'node:net'
 import { Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
@@ -16,17 +17,21 @@ import { withFile } from '../../storage/pipe-path.ts'
 import { errorEnvelope } from '../control/envelope.ts'
 import { Refused, usage } from './failures.ts'
 import type { Session } from './session.ts'
-import { remoteOf } from './socket-path.ts'
+import { locate } from './socket-path.ts'
 import { withSocket } from './standard-streams.ts'
 
 /** `needs`: a job cannot go on without this command. */
 type Run = (path: string, needs?: 'command') => Promise<number>
 
 const READ_BYTES = 256 * 1024
+/** For the peer these name its own streams, not those of the command: `<(xz -dc disk.xz)` is /dev/fd/63. */
+const OF_THE_PROCESS = /^\/(dev\/(fd\/|std(in|out|err)$)|proc\/self\/)/
 
 /** Calls `run` with the path under which the peer reads the file. @param file An absolute path. */
 export async function readByPeer(session: Session, file: string, run: Run): Promise<number> {
-  if ((await remoteOf(session.io)) === undefined) return run(file)
+  const user = await userOfPeer(session)
+  const canOpen = user === 'same' || user === 'root' || (user === 'other' && session.has('detach'))
+  if (canOpen && !OF_THE_PROCESS.test(file)) return run(file)
   const handle = await opened(file)
   try {
     const { isFile, size } = await sizeOf(handle, file)
@@ -51,7 +56,11 @@ export async function writtenByPeer(
   run: Run,
   mode?: number,
 ): Promise<number> {
-  if ((await remoteOf(session.io)) === undefined) return run(file)
+  if (OF_THE_PROCESS.test(file))
+    usage(`${file} is no file to write: name one. godwit image export takes - for standard output`)
+  const user = await userOfPeer(session)
+  if (user === 'same' || (user === 'other' && session.has('detach'))) return run(file)
+  if (user === 'root' && session.has('detach')) return intoOwnFile(file, run)
   const own = new OwnFault(file)
   let isWhole = false
   const receive = async (socket: Socket): Promise<void> => {
@@ -70,6 +79,31 @@ export async function writtenByPeer(
   )
   if (exit === 0 && !isWhole) throw new GodwitError({ code: 'IO', path: file, why: 'it was not written' })
   return exit
+}
+
+/** The control socket belongs to the user of the peer. Without a socket, the command fails when it connects. */
+async function userOfPeer({ flags, io }: Session): Promise<'same' | 'root' | 'other' | 'remote'> {
+  const { socket } = await locate(flags, io)
+  if (typeof socket !== 'string') return 'remote'
+  const uid = (await stat(socket).catch(() => undefined))?.uid
+  return uid === undefined || uid === process.getuid?.() ? 'same' : uid === 0 ? 'root' : 'other'
+}
+
+/** For a job that outlives this command: makes the file empty, and the peer keeps the owner of a file that it replaces. */
+async function intoOwnFile(file: string, run: Run): Promise<number> {
+  const isNew = (await stat(file).catch(() => undefined)) === undefined
+  try {
+    await (await open(file, constants.O_WRONLY | constants.O_CREAT | constants.O_NONBLOCK)).close()
+  } catch (error) {
+    throw new Refused(errorEnvelope(fileFailure(error, file), ''))
+  }
+  let exit = 1
+  try {
+    exit = await run(file)
+    return exit
+  } finally {
+    if (exit !== 0 && isNew) await rm(file, { force: true })
+  }
 }
 
 /** What went wrong here. The peer sees only that the connection has ended. */
@@ -113,15 +147,16 @@ async function opened(file: string): Promise<FileHandle> {
 }
 
 async function sizeOf(handle: FileHandle, file: string): Promise<{ isFile: boolean; size: number }> {
-  const stat = await handle.stat()
-  if (stat.isDirectory()) usage(`${file} is a folder, not a file`)
-  return { isFile: stat.isFile(), size: stat.size }
+  const found = await handle.stat()
+  if (found.isDirectory()) usage(`${file} is a folder, not a file`)
+  return { isFile: found.isFile(), size: found.size }
 }
 
 async function* contentOf(handle: FileHandle, file: string): Parts {
   const before = await handle.stat()
   yield* handle.createReadStream({ highWaterMark: READ_BYTES, autoClose: false }) as Parts
   const after = await handle.stat()
+  if (!after.isFile()) return
   if (after.size === before.size && after.mtimeMs === before.mtimeMs) return
   const why = 'it changed while it was read: wait until it is complete'
   throw new GodwitError({ code: 'IMAGE_INVALID', path: file, why })

@@ -97,8 +97,7 @@ export const IMAGE_COMMANDS: readonly Command[] = [
   {
     name: 'image export',
     summary: 'Export an image to a file, or to standard output',
-    about:
-      'Without `--peer` the peer writes the file itself, as its own user. Scripts replace an existing file; at a terminal the command asks first.',
+    about: 'The file belongs to you. Scripts replace an existing file; at a terminal the command asks first.',
     arguments: [IMAGE, { name: 'path', summary: 'file to write; - is standard output', file: 'written' }],
     options: [
       {
