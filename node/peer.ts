@@ -74,9 +74,9 @@ export async function up(
     if (config.http.listen !== 'off' && stopReason === undefined) {
       // Loaded only if needed, to save memory.
       const { serveStatus } = await import('./status/server.ts')
-      const { certFile, keyFile, listen, tokens } = config.http
+      const { certFile, hosts, keyFile, listen, tokens } = config.http
       const tls = certFile === '' ? undefined : { certFile, keyFile }
-      opened.status = await serveStatus({ address: listen, peer: opened.peer, log, tls })
+      opened.status = await serveStatus({ address: listen, hosts, peer: opened.peer, log, tls })
       const isOpen = tokens === 'auto' && peer.access(undefined) === 'allowed'
       if (isOpen && !isLoopback(new URL(opened.status.address).hostname))
         log.warn(

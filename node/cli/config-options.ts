@@ -20,6 +20,7 @@ const LISTED: Readonly<Record<string, string>> = {
   'store-key-file': ' <file>',
   'alerts-mail-to': ' <address>',
   'alerts-command': ' <word>',
+  'http-host': ' <name>',
 }
 
 export const CONFIG_OPTIONS: readonly OptionRow[] = CONFIG_KEYS.flatMap((row): OptionRow[] => {

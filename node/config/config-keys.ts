@@ -151,6 +151,15 @@ export const CONFIG_KEYS = [
     otherwise: 'auto: once the mesh has had such a token',
   },
   {
+    key: 'http.hosts',
+    env: 'GODWIT_HTTP_HOSTS',
+    flag: 'http-host',
+    kind: 'list',
+    summary:
+      'host names under which a proxy serves a status endpoint that is on loopback and asks for no token',
+    otherwise: 'none',
+  },
+  {
     key: 'http.certFile',
     env: 'GODWIT_HTTP_CERT_FILE',
     flag: 'http-cert-file',

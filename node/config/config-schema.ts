@@ -126,6 +126,15 @@ export const SCHEMAS = {
   mdns: boolean,
   'http.listen': orOff(z.string().max(256).refine(isHttpAddress, 'must be address:port, or off')),
   'http.tokens': orOff(z.enum(['auto', 'required', 'off'])),
+  'http.hosts': listOf(
+    z
+      .array(
+        z
+          .string()
+          .regex(/^[\w.-]{1,253}$|^[\da-f:]{2,39}$/i, 'must be a host name, without a port: ops.example.org'),
+      )
+      .max(ADDRESSES_MAX),
+  ),
   'http.certFile': path,
   'http.keyFile': path,
   'capacity.cpus': z.int().min(0).max(4_096),
@@ -235,6 +244,7 @@ export const fileSchema = z.preprocess(
         z.strictObject({
           listen: optional(SCHEMAS['http.listen']),
           tokens: optional(SCHEMAS['http.tokens']),
+          hosts: optional(SCHEMAS['http.hosts']),
           certFile: optional(SCHEMAS['http.certFile']),
           keyFile: optional(SCHEMAS['http.keyFile']),
         }),

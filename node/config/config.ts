@@ -51,6 +51,7 @@ export type Config = {
   readonly http: {
     readonly listen: string
     readonly tokens: TokenRule
+    readonly hosts: readonly string[]
     readonly certFile: string
     readonly keyFile: string
   }
@@ -296,6 +297,7 @@ function complete(values: ReadonlyMap<Key, unknown>, env: Environment, machine: 
     http: {
       listen: value('http.listen', () => '127.0.0.1:4780'),
       tokens: value('http.tokens', () => 'auto'),
+      hosts: value('http.hosts', () => []),
       certFile: value('http.certFile', () => ''),
       keyFile: value('http.keyFile', () => value('http.certFile', () => '')),
     },

@@ -54,10 +54,12 @@ type Serving = {
   readonly log: Log
   /** With them the endpoint speaks TLS, and nothing else. */
   readonly tls?: CertificateFiles | undefined
+  /** Names under which a proxy serves it. */
+  readonly hosts?: readonly string[]
 }
 
 /** @throws GodwitError ADDRESS_IN_USE or IO */
-export async function serveStatus({ address, peer, log, tls }: Serving): Promise<StatusServer> {
+export async function serveStatus({ address, hosts = [], peer, log, tls }: Serving): Promise<StatusServer> {
   const [, host = '', port = ''] = /^\[?([^\]]*)\]?:(\d+)$/.exec(address) ?? []
   let draining = false
   let loading: Promise<RequestListener> | undefined
@@ -74,11 +76,10 @@ export async function serveStatus({ address, peer, log, tls }: Serving): Promise
   }, ACCESS_LOOK_MS)
   looking.unref()
   const answer: RequestListener = (req, res) => {
-    // DNS rebinding: a page of another site whose name resolves to loopback still sends that name.
-    if (loopback && !isLoopback(hostOf(req))) {
-      res.writeHead(421).end()
-      return
-    }
+    // DNS rebinding: a page of another site whose name resolves to loopback still sends that name. It has no token.
+    const named = hostOf(req)
+    const isKnown = isLoopback(named) || hosts.some((each) => each.toLowerCase() === named)
+    if (loopback && !isKnown && peer.access(undefined) === 'allowed') return misdirected(res, named)
     if (health(req, res, !draining && peer.ready() ? undefined : `not ready${because(peer)}\n`)) return
     const token = tokenOf(req.headers.authorization)
     const access = peer.access(token)
@@ -161,6 +162,16 @@ function refuse({ headers }: IncomingMessage, res: ServerResponse, failure: Refu
 }
 type RefusedViewer = Failure & { code: 'VIEWER_REFUSED' }
 
+function misdirected(res: ServerResponse, host: string): void {
+  const name = /^[\w.:-]{1,253}$/.test(host) ? host : 'NAME'
+  res
+    .writeHead(421, { ...HEADERS, 'content-type': 'text/plain; charset=UTF-8' })
+    .end(
+      `This endpoint listens on loopback and asks for no token, so it does not answer to the name ${name}: any web page could read it that way.\n` +
+        `Behind a proxy, add "http.hosts: [${name}]" to the configuration of the peer, or create a token: godwit token create --role viewer\n`,
+    )
+}
+
 /** Logs who brings invalid tokens, and never the token. */
 function refusalNotes(log: Log): (from: string) => void {
   let count = 0
@@ -175,7 +186,10 @@ function refusalNotes(log: Log): (from: string) => void {
 }
 
 const hostOf = ({ headers }: IncomingMessage): string =>
-  (headers.host ?? '').replace(/:\d+$/, '').replace(/^\[(.*)\]$/, '$1')
+  (headers.host ?? '')
+    .toLowerCase()
+    .replace(/\.?(:\d+)?$/, '')
+    .replace(/^\[(.*)\]$/, '$1')
 
 function listen(server: Server, host: string, port: number, address: string): Promise<AddressInfo> {
   return new Promise((resolve, reject) => {

@@ -10,6 +10,9 @@ import { SILENT_MS } from './verdict.ts'
 /** After the server has refused, as while it starts. A lost connection is made again by the browser itself. */
 const RETRY_MS = 5_000
 
+/** A proxy may serve the page under any path, also without a slash at its end. */
+const ROOT = `${location.origin}${location.pathname}${location.pathname.endsWith('/') ? '' : '/'}`
+
 let look: Look = FIRST_LOOK
 let state: State = {}
 let heardMs = performance.now()
@@ -17,7 +20,7 @@ const drawn = new Map<string, string>()
 
 /** All data of the page comes through this request, with the credentials that the browser has for the page. */
 function listen(): void {
-  const source = new EventSource('/live', { withCredentials: true })
+  const source = new EventSource(`${ROOT}live`, { withCredentials: true })
   const take = (next: State): void => {
     state = next
     heardMs = performance.now()
@@ -171,5 +174,7 @@ setInterval(() => {
   if (silentMs > SILENT_MS) show({ silentMs })
 }, 1_000)
 
+for (const link of Array.from(document.querySelectorAll<HTMLAnchorElement>('footer a')))
+  link.href = ROOT + (link.getAttribute('href') ?? '')
 document.documentElement.classList.add('script')
 listen()

@@ -50,7 +50,7 @@ test('the defaults are valid', async (t) => {
     operatorListen: ['/ip4/0.0.0.0/tcp/4713'],
     viewerGroup: '',
     viewerSocket: '/run/godwit/viewer.sock',
-    http: { listen: '127.0.0.1:4780', tokens: 'auto', certFile: '', keyFile: '' },
+    http: { listen: '127.0.0.1:4780', tokens: 'auto', hosts: [], certFile: '', keyFile: '' },
     capacity: { cpus: 4, memoryMiB: 8_000, diskGiB: 100 },
     store: { quota: '80%', keyFiles: [], level: 3 },
     labels: {},

@@ -1,5 +1,6 @@
-import { createServer } from 'node:http'
+import { createServer, request } from 'node:http'
 import { connect } from 'node:net'
+import { text } from 'node:stream/consumers'
 import test from 'ava'
 import { z } from 'zod'
 import { serveStatus } from '../../../node/status/server.ts'
@@ -127,17 +128,29 @@ test('the page loads nothing from elsewhere and runs only its own script', async
   await server.close()
 })
 
-test('on loopback, requests for another host name are refused', async (t) => {
-  const { server } = await open()
-  const { request } = await import('node:http')
-  const status = await new Promise((resolve) => {
-    request(`${server.address}/v1/vms`, { headers: { host: 'evil.example' } }, (response) => {
-      response.resume()
-      resolve(response.statusCode)
-    }).end()
-  })
-  t.is(status, 421)
-  await server.close()
+test('on loopback, another host name is refused with the reason, unless it is listed or tokens are asked for', async (t) => {
+  const peer = fakePeer()
+  const hosts = ['Ops.example.org']
+  const server = await serveStatus({ address: '127.0.0.1:0', hosts, peer, log: silentLog })
+  t.teardown(() => server.close())
+  const answerTo = (host: string, authorization = ''): Promise<string> =>
+    new Promise((resolve) => {
+      request(`${server.address}/v1/vms`, { headers: { authorization, host } }, (response) => {
+        resolve(text(response).then((body) => `${response.statusCode} ${body}`))
+      }).end()
+    })
+  t.regex(await answerTo('evil.example'), /^421 .*the name evil.example.*http.hosts: \[evil.example\]/s)
+  t.regex(await answerTo('ops.example.org:8443'), /^200 /)
+  peer.token = 'gwview1.SECRET'
+  t.regex(await answerTo('evil.example'), /^401 /)
+  t.regex(await answerTo('any.example', `Bearer ${peer.token}`), /^200 /)
+})
+
+test('the page names no path from the root, and proxies are told to pass streams on at once', async (t) => {
+  const { get, server } = await open()
+  t.teardown(() => server.close())
+  t.notRegex(await (await get('/')).text(), /(href=|src=|EventSource\(|fetch\()["'`]\//)
+  t.is((await get('/live', { method: 'HEAD' })).headers.get('x-accel-buffering'), 'no')
 })
 
 test('requests above the limit get 503', async (t) => {
