@@ -17,6 +17,8 @@ export const IMAGE_BYTES_MAX = 16 * 1024 ** 4
  */
 export const UNPACKED_RATIO_MAX = 4_096
 export const UNPACKED_BYTES_FREE = 1024 ** 3
+/** Packed data packs again only where it stands for gigabytes of zeros. So much of it from a sixteenth of that is refused before it is unpacked. */
+export const REPACKED_BYTES_MAX = 4 * 1024 ** 2
 /** A manifest on disk takes up to 2 GiB; in memory, 32 KiB of its tree and 6 bytes per chunk during a download. */
 export const IMAGE_CHUNKS_MAX = IMAGE_BYTES_MAX / CHUNK_BYTES
 /** A file of the chunk store: a terabyte is 4,096 files. */

@@ -12,7 +12,12 @@
  */
 import { constants, type FileHandle, open, stat } from 'node:fs/promises'
 import { GodwitError } from '../../protocols/errors.ts'
-import { IMAGE_BYTES_MAX, UNPACKED_BYTES_FREE, UNPACKED_RATIO_MAX } from '../../protocols/limits.ts'
+import {
+  IMAGE_BYTES_MAX,
+  REPACKED_BYTES_MAX,
+  UNPACKED_BYTES_FREE,
+  UNPACKED_RATIO_MAX,
+} from '../../protocols/limits.ts'
 import {
   CUT_SHORT,
   diskBytesFor,
@@ -197,6 +202,7 @@ class Opening {
     const kind = inspect(this.#terms.format, await stream.peek(HEAD_BYTES))
     if (kind.kind === 'refused') throw this.#refused(kind)
     if (kind.kind === 'packed') {
+      if (this.#outer !== undefined) await this.#checkRepacked(stream, this.#outer)
       const unpacked = unpack(kind.by, stream.take(), this.#label)
       this.closers.push(unpacked.close)
       const parts =
@@ -228,13 +234,27 @@ class Opening {
     let bytes = 0
     for await (const part of parts) {
       bytes += part.length
-      const { doneBytes = 0, totalBytes = 0 } = this.progress?.() ?? {}
-      if (bytes > UNPACKED_BYTES_FREE && bytes > UNPACKED_RATIO_MAX * Math.max(doneBytes, totalBytes))
-        throw this.#invalid(
-          `it is packed twice, and unpacks to more than ${UNPACKED_RATIO_MAX} times its size. If that is meant: ${outer} -dc FILE | godwit image import NAME -`,
-        )
+      if (bytes > UNPACKED_BYTES_FREE && bytes > UNPACKED_RATIO_MAX * this.#sourceBytes())
+        throw this.#packedTwice(outer)
       yield part
     }
+  }
+
+  async #checkRepacked(inner: ByteStream, outer: Packing): Promise<void> {
+    const { length } = await inner.peek(REPACKED_BYTES_MAX)
+    if (length === REPACKED_BYTES_MAX && this.#sourceBytes() < length / 16) throw this.#packedTwice(outer)
+  }
+
+  /** Of a stream without a size: as far as it was read. */
+  #sourceBytes(): number {
+    const { doneBytes = 0, totalBytes = 0 } = this.progress?.() ?? {}
+    return Math.max(doneBytes, totalBytes)
+  }
+
+  #packedTwice(outer: Packing): GodwitError {
+    return this.#invalid(
+      `it is packed twice, and unpacks to thousands of times its size. If that is meant: ${outer} -dc FILE | godwit image import NAME -`,
+    )
   }
 
   /** The disk of an archive. @param isStream Only the first one is seen. */

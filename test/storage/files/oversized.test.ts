@@ -81,3 +81,9 @@ test('zeros that are packed twice', async (t) => {
     message: /packed twice.*gzip -dc FILE \| godwit image import/,
   })
 })
+
+test('terabytes of zeros that are packed twice are refused before any of them is read', async (t) => {
+  const path = join(await folderOf(t), 'image')
+  await writeFile(path, gzipSync(zstdZeros(TIB / 4)))
+  await t.throwsAsync(claim(path, { format: 'auto' }), { message: /packed twice/ })
+})
