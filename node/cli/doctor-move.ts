@@ -105,7 +105,7 @@ class Trial {
     } catch (error) {
       if (this.interrupts > 0)
         return void this.found.push({ state: 'skipped', found: 'it was interrupted', next: '' })
-      const { message, next = '' } = envelopeOf(error, here.name)
+      const { message, next } = envelopeOf(error, here.name)
       // The VM is gone before anybody can type a command for it.
       const advice = next.includes(this.#name) || next.includes(this.#vm) ? '' : next
       const found = `could not ${step}: ${message}`

@@ -25,7 +25,9 @@ export function released(commit: string): string {
   execFileSync('git', ['archive', '--output', archive, commit], { cwd: ROOT })
   execFileSync('tar', ['-xf', archive, '-C', own])
   rmSync(archive)
-  const npm = ['ci', '--include=optional', '--omit=dev', '--no-audit', '--no-fund', '--loglevel=error']
+  // Later releases list all their packages as those of development.
+  const dev = commit === FIRST ? '--omit=dev' : '--include=dev'
+  const npm = ['ci', '--include=optional', dev, '--no-audit', '--no-fund', '--loglevel=error']
   execFileSync('npm', npm, { cwd: own, timeout: INSTALL_MS, stdio: ['ignore', 'ignore', 'inherit'] })
   if (existsSync(folder)) rmSync(own, { recursive: true, force: true })
   else renameSync(own, folder)

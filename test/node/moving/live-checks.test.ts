@@ -49,7 +49,12 @@ test('the highest level of each host', (t) => {
   const best = (name: Recorded): string | undefined =>
     levelsWith((feature) => platformOf(name).cpu.features.includes(feature)).at(-1)
   t.deepEqual(RECORDED.map(best), [
-    ...['x86-64-v4', 'x86-64-v4', 'x86-64-v3', 'x86-64-v3', 'x86-64-v3', 'x86-64-v2'],
+    'x86-64-v4',
+    'x86-64-v4',
+    'x86-64-v3',
+    'x86-64-v3',
+    'x86-64-v3',
+    'x86-64-v2',
     undefined,
   ])
 })
