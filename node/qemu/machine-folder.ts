@@ -99,7 +99,7 @@ export const usedFolder = (folder: MachineFolder, { confinement }: MachineRecord
 })
 
 /** In the folder, or in one with a shorter path. */
-export function socketPath(folder: string, name: string): string {
+function socketPath(folder: string, name: string): string {
   const path = join(folder, `${name}.sock`)
   return fits(path) ? path : shortPath(folder, name)
 }
