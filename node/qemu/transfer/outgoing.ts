@@ -153,7 +153,10 @@ class Transfer {
     const stopReports = this.#repeat(PROGRESS_MS, async () => this.#report())
     // QEMU's global lock also stops its NBD server, for as long as the rest of the memory takes.
     await this.#unbroken(changes.lastRound())
-    await qmp.execute('migrate-continue', { state: 'pre-switchover' })
+    // QEMU may take the lock before it has answered. The limits of the pause bound that wait.
+    qmp.execute('migrate-continue', { state: 'pre-switchover' }).catch((error: unknown) => {
+      if (failureOf(error).code !== 'TIMEOUT') this.#broken.reject(error)
+    })
     await this.#unbroken(completed)
     // Some versions of QEMU close their end only some ms later.
     await this.#unbroken(Promise.race([memory.ended, memory.drained()]))
