@@ -11,6 +11,7 @@
  * As with pack-pool.ts a thread is never ended during a call: Node aborts if zlib creates a context then.
  */
 import { extname } from 'node:path'
+import { setFlagsFromString } from 'node:v8'
 import { MessageChannel, Worker } from 'node:worker_threads'
 import { GodwitError } from '../../protocols/errors.ts'
 import { BUSY, ENDED, FREE } from '../../storage/files/worker-state.ts'
@@ -49,6 +50,18 @@ export const decoderThread = (order: CodecOrder, read: ReadImageChunks): Remote<
   }
 }
 
+/**
+ * V8 counts buffers against the room that it gives a heap to grow, which is about 10 MiB for a peer. During a transfer it would mark the whole
+ * heap for every 10 MiB, which takes more CPU than zstd. So the heaps get more room while a codec runs, and 0 leaves it to V8 again.
+ */
+const HEAP_GROWTH_PERCENT = 300
+let running = 0
+
+function countRunning(change: 1 | -1): void {
+  running += change
+  setFlagsFromString(`--heap-growing-percent=${running > 0 ? HEAP_GROWTH_PERCENT : 0}`)
+}
+
 class CodecThread {
   readonly #worker: Worker
   readonly #shared = new Int32Array(new SharedArrayBuffer(8))
@@ -74,6 +87,8 @@ class CodecThread {
       transferList: [answers],
       resourceLimits: { maxOldGenerationSizeMb: HEAP_MIB },
     })
+    countRunning(1)
+    this.#worker.once('exit', () => countRunning(-1))
     port.unref()
     // A transfer does not keep a process alive that has nothing else to do.
     this.#worker.unref()

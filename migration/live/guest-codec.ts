@@ -12,6 +12,7 @@ import {
   RECALLED,
   sharesOf,
 } from '../ram/encoder.ts'
+import { LEVEL, packFrame } from '../ram/frame.ts'
 import { type PackedVersions, Versions } from '../ram/versions.ts'
 import {
   DiskDecoder,
@@ -22,6 +23,9 @@ import {
   PART_BYTES_MAX,
 } from './disk-difference.ts'
 import { ImageBlocks, type ReadBlock, type ReadChunks } from './image-blocks.ts'
+
+/** In place of a level: the caller packs the frames. */
+export const UNPACKED = 0
 
 /** `different`: the chunks in which the image differs from the file. */
 export type BaseFile = { readonly path: string; readonly different: readonly number[] }
@@ -57,7 +61,7 @@ export class GuestEncoder {
       slot += part.length / BLOCK_BYTES
     }
     this.#find = blockFinder(this.#index, (references) => this.#read(references))
-    this.#memory = new MemoryEncoder(this.#find, this.#versions)
+    this.#memory = new MemoryEncoder(this.#find, this.#versions, (laid) => laid)
     this.#disks = new DiskEncoder((references) => this.#blocks.read(references))
   }
 
@@ -91,10 +95,10 @@ export class GuestEncoder {
     return sharesOf(pages, this.#find)
   }
 
-  /** @returns frames that contain all of the piece, except for a part of a record */
-  memory(piece: Uint8Array, isLast: boolean): Uint8Array[] {
-    const frames = this.#memory.feed(piece)
-    return [...frames, ...(isLast ? this.#memory.end() : this.#memory.flush())]
+  /** @param level Of zstd. @returns frames that contain all of the piece, except for a part of a record */
+  memory(piece: Uint8Array, isLast: boolean, level = LEVEL): Uint8Array[] {
+    const frames = [...this.#memory.feed(piece), ...(isLast ? this.#memory.end() : this.#memory.flush())]
+    return level === UNPACKED ? frames : frames.map((laid) => packFrame(laid, level))
   }
 
   /** What has changed of a part of any length. */
@@ -160,7 +164,7 @@ export class GuestDecoder {
   }
 }
 
-/** A codec that runs elsewhere. One call at a time. */
+/** A codec that runs elsewhere. It takes calls in their order, and their buffers. */
 export type Remote<T> = {
   readonly [K in keyof T]: T[K] extends (...args: infer A) => infer R ? (...args: A) => Promise<R> : never
 } & { close(): void }

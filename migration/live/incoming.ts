@@ -20,6 +20,8 @@ export function receivePassage(
 ): { close(why?: Failure): void } {
   let decoder: Promise<Remote<GuestDecoder>> | undefined
   let isComplete = false
+  /** QEMU reads a piece while the next one is decoded. */
+  let written: Promise<void> = Promise.resolve()
 
   const end = (isFinished = false): void => {
     ends.ended(passage)
@@ -34,11 +36,15 @@ export function receivePassage(
     if (opened === undefined) return refuse('a beginning')
     if (frame.kind === 'memory') {
       const { stream, isComplete: isLast } = await opened.memory(frame.data)
-      if (stream.length > 0) await incoming.memory(stream)
-      if (!isLast) return
+      await written
+      if (stream.length > 0) written = incoming.memory(stream)
+      // The next frame reports a failure.
+      if (!isLast) return void written.catch(() => {})
+      await written
       await incoming.memoryEnded()
       isComplete = true
     } else if (frame.kind === 'blocks') {
+      await written
       for (const { disk, position, content } of await opened.blocks(frame))
         await incoming.blocks(disk, position, content)
     } else {

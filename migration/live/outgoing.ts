@@ -14,6 +14,7 @@ import { CLOSED } from '../../protocols/passage/receiver.ts'
 import { PassageSender } from '../../protocols/passage/sender.ts'
 import type { Transport } from '../../protocols/transport.ts'
 import type { DiskPart, DiskRange } from './disk-difference.ts'
+import { levelFor } from './effort.ts'
 import type { GuestEncoder, Remote } from './guest-codec.ts'
 import type { KnownMemory, PassageEnds } from './known-memory.ts'
 import type { OutgoingPassage, PassageOrder } from './passage.ts'
@@ -27,6 +28,8 @@ const PIECE_MS = 12
 /** While the link has room, or no pause is near: threads of a busy host take this long to answer each other. */
 const PIECE_MS_MAX = 50
 
+/** At the codec at once, on a fast link: one in its thread, and the others with zstd. That leaves one of Node's pool for the disk. */
+const JOBS_MAX = 3
 /** Of zeros in one job: some 30 ms of work where the image has data, and the destination has as much to write. */
 const ZEROS_BYTES_MAX = 16 * 1024 ** 2
 
@@ -188,23 +191,25 @@ export class Outgoing implements OutgoingPassage {
     this.#isRunning = true
     try {
       const encoder = await this.#encoder
-      let last: Promise<void> | undefined
+      /** Jobs at the codec, the oldest first. */
+      const sending: Promise<void>[] = []
       for (;;) {
         this.#isLimited = !this.#sender.hasRoom
         if (this.#isLimited) await this.#until(() => this.#sender.hasRoom)
         const job = this.#jobs.shift()
         if (job === undefined) {
-          if (last === undefined) break
-          await last
-          last = undefined
+          if (sending.length === 0) break
+          await sending.shift()
           continue
         }
-        const before = last
-        last = this.#send(job, encoder, before)
+        const sent = this.#send(job, encoder, sending.at(-1))
         // A failure is reported where the job is awaited.
-        last.catch(() => {})
-        // On a fast link the codec gets the next piece while it works on this one.
-        await (this.#pieceBytesMax === PIECE_BYTES_MAX ? before : last)
+        sent.catch(() => {})
+        sending.push(sent)
+        const isFast = this.#pieceBytesMax === PIECE_BYTES_MAX
+        // There is room for the next piece.
+        if (isFast) this.#changed()
+        while (sending.length >= (isFast ? JOBS_MAX : 1)) await sending.shift()
         this.#changed()
       }
     } catch (error) {
@@ -232,7 +237,12 @@ export class Outgoing implements OutgoingPassage {
     const piece = job.kind === 'end' ? new Uint8Array(0) : job.buffer.subarray(0, job.bytes)
     const { length } = piece
     this.#jobBytes -= length
-    const frames = await encoder.memory(piece, job.kind === 'end')
+    const link = {
+      isLimiting: this.#isLimited,
+      bytesPerMs: this.#sender.bytesPerMs,
+      isPauseNear: this.#isPauseNear || this.#isPaused,
+    }
+    const frames = await encoder.memory(piece, job.kind === 'end', levelFor(link))
     await before
     const wireBytes = frames.reduce((sum, frame) => sum + frame.length, 0)
     for (const data of frames) {

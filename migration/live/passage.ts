@@ -4,7 +4,7 @@ import type { ImageId, PeerId, VmId } from '../../protocols/ids.ts'
 import type { MemoryShares } from '../ram/encoder.ts'
 
 export type OutgoingPassage = {
-  /** A piece of QEMU's migration stream. Resolves when more may be sent; rejects with GodwitError when the passage has failed. */
+  /** A piece of QEMU's migration stream, which is the caller's again when this resolves. Then more may be sent; rejects with GodwitError when the passage has failed. */
   memory(piece: Uint8Array): Promise<void>
   /** The guest may be paused at any time: from now on as little as possible waits on the way. */
   expectPause(): void
@@ -27,6 +27,7 @@ export type OutgoingPassage = {
 
 /** Called one after the other; the next follows when the promise has resolved. A rejection ends the passage, at both ends. */
 export type IncomingPassage = {
+  /** The piece's buffer belongs to the callee. */
   memory(piece: Uint8Array): Promise<void>
   /**
    * QEMU's stream has ended, with all its bytes, verified. A guest without this call must never run: QEMU accepts a stream

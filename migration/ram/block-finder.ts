@@ -6,6 +6,7 @@
  * probing, at most half full.
  */
 import assert from 'node:assert/strict'
+import { free } from '../../protocols/buffers.ts'
 import {
   BLOCK_BYTES,
   FINGERPRINT_BYTES,
@@ -80,12 +81,14 @@ export function blockFinder(index: BlockIndex, read: ReadBlocks): FindBlocks {
     )
     const blocks = read(found.filter((reference) => reference !== undefined))
     let next = 0
-    return found.map((reference, at) => {
+    const same = found.map((reference, at) => {
       if (reference === undefined) return undefined
       const block = blocks.subarray(next, (next += BLOCK_BYTES))
       return Buffer.compare(block, pages.subarray(at * BLOCK_BYTES, (at + 1) * BLOCK_BYTES)) === 0
         ? reference
         : undefined
     })
+    free(blocks)
+    return same
   }
 }

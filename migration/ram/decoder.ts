@@ -3,6 +3,7 @@
  * that does not match the checksum, so an error ends the move and never changes a page.
  */
 import { crc32 } from 'node:zlib'
+import { free } from '../../protocols/buffers.ts'
 import { BLOCK_BYTES } from '../../storage/images/fingerprint.ts'
 import { type BlockReference, FRAME_STREAM_BYTES_MAX } from './encoder.ts'
 import { decodeFrame, decodeSources, type Frame, SOURCE } from './frame.ts'
@@ -10,12 +11,15 @@ import { invalidFrame } from './invalid-frame.ts'
 import { weave } from './layout.ts'
 import { fromDifference, type Versions } from './versions.ts'
 
-/** Reads blocks of images, one after the other; shorter when an image has no such block. */
+/** Reads blocks of images, one after the other, into a new buffer that the caller frees; shorter when an image has no such block. */
 export type ReadBlocks = (references: readonly BlockReference[]) => Uint8Array
+
+const PAGES_MAX = Math.floor(FRAME_STREAM_BYTES_MAX / BLOCK_BYTES)
 
 export class MemoryDecoder {
   readonly #read: ReadBlocks
   readonly #versions: Versions
+  readonly #pages = new ArrayBuffer(PAGES_MAX * BLOCK_BYTES)
   #checksum = 0
   #isComplete = false
 
@@ -38,6 +42,7 @@ export class MemoryDecoder {
     if (this.#isComplete) return invalidFrame()
     const frame = decodeFrame(encoded)
     const stream = weave({ ...frame, pages: this.#pagesOf(frame) }, FRAME_STREAM_BYTES_MAX)
+    free(frame.pages)
     this.#checksum = crc32(stream, this.#checksum)
     if (this.#checksum !== frame.checksum) return invalidFrame()
     this.#isComplete = frame.isLast
@@ -45,13 +50,13 @@ export class MemoryDecoder {
   }
 
   #pagesOf({ sources: encoded, pages: sent }: Frame): Uint8Array {
-    const sources = decodeSources(encoded, Math.floor(FRAME_STREAM_BYTES_MAX / BLOCK_BYTES))
-    const pages = new ArrayBuffer(sources.length * BLOCK_BYTES)
-    const all = new Uint8Array(pages)
+    const sources = decodeSources(encoded, PAGES_MAX)
+    const pages = this.#pages
+    const all = new Uint8Array(pages, 0, sources.length * BLOCK_BYTES)
     const references = sources.flatMap(({ kind, place }) =>
       kind < SOURCE.IMAGE ? [] : [{ image: kind - SOURCE.IMAGE, block: place }],
     )
-    const blocks = references.length === 0 ? all : this.#read(references)
+    const blocks = references.length === 0 ? new Uint8Array(0) : this.#read(references)
     let [sentAt, blocksAt] = [0, 0]
     for (const [at, { kind, place }] of sources.entries()) {
       const page = new Int32Array(pages, at * BLOCK_BYTES, BLOCK_BYTES / 4)
@@ -68,6 +73,7 @@ export class MemoryDecoder {
       if (kind === SOURCE.KEPT) this.#versions.at(place).set(page)
       if (kind === SOURCE.CHANGED) fromDifference(page, this.#versions.at(place))
     }
+    free(blocks)
     return sentAt === sent.length ? all : invalidFrame()
   }
 }

@@ -16,7 +16,7 @@ import assert from 'node:assert/strict'
 import { crc32 } from 'node:zlib'
 import { FRAME_BYTES_MAX } from '../../protocols/limits.ts'
 import { BLOCK_BYTES } from '../../storage/images/fingerprint.ts'
-import { encodeFrame, encodeSources, SOURCE, type Source } from './frame.ts'
+import { encodeSources, layFrame, packFrame, SOURCE, type Source } from './frame.ts'
 import { LayoutWriter } from './layout.ts'
 import { PageStream } from './page-stream.ts'
 import { SentPages } from './sent-pages.ts'
@@ -33,8 +33,6 @@ export type BlockReference = { readonly image: number; readonly block: number }
  */
 export type FindBlocks = (pages: Uint8Array) => readonly (BlockReference | undefined)[]
 
-/** Of zstd: level 6 takes half as much time again, for 4 % fewer bytes. */
-const LEVEL = 3
 /** A frame ends with the record that reaches this length of the stream; four times as much saves 2 %. */
 const FRAME_STREAM_BYTES = 960 * 1024
 /** A record is at most a page and a head with a name. */
@@ -60,7 +58,7 @@ export function sharesOf(pages: Uint8Array, find: FindBlocks): MemoryShares {
   const sent = all.filter((_, at) => isUsed[at] === true && found[at] === undefined)
   const none = new Uint8Array()
   const frame = { isLast: true, checksum: 0, layout: none, sources: none, bytes: none, pages: sent }
-  const ratio = sent.length === 0 ? 0 : encodeFrame(frame, LEVEL).length / (sent.length * BLOCK_BYTES)
+  const ratio = sent.length === 0 ? 0 : packFrame(layFrame(frame)).length / (sent.length * BLOCK_BYTES)
   return {
     used: isUsed.filter(Boolean).length / all.length,
     onWire: (ratio ** NEIGHBOURS_EXPONENT * sent.length) / all.length,
@@ -69,6 +67,7 @@ export function sharesOf(pages: Uint8Array, find: FindBlocks): MemoryShares {
 
 export class MemoryEncoder {
   readonly #find: FindBlocks
+  readonly #pack: (laid: Uint8Array) => Uint8Array
   readonly #stream: PageStream
   readonly #layout = new LayoutWriter()
   readonly #sent: SentPages
@@ -86,8 +85,10 @@ export class MemoryEncoder {
   /**
    * @param versions Earlier versions of pages, on either end. For a Debian server with 512 MiB, 128 MiB of them turn 37 MiB on the link into
    *   31: QEMU sends many pages again that have not changed. Those that are there already belong to an earlier passage.
+   * @param pack Gets each frame before zstd.
    */
-  constructor(find: FindBlocks, versions: Versions) {
+  constructor(find: FindBlocks, versions: Versions, pack: (laid: Uint8Array) => Uint8Array = packFrame) {
+    this.#pack = pack
     this.#find = find
     this.#versions = versions
     this.#sent = new SentPages(versions.slots)
@@ -160,7 +161,7 @@ export class MemoryEncoder {
       sources: encodeSources(sources),
       pages,
     }
-    this.#frames.push(encodeFrame(frame, LEVEL))
+    this.#frames.push(this.#pack(layFrame(frame)))
   }
 
   /** The checksum covers what QEMU sent, not what was understood of it: so it finds errors of this codec as well. */

@@ -8,6 +8,7 @@
  * distance of the first place from the one after the last place of that kind.
  */
 import { constants, zstdCompressSync, zstdDecompressSync, type ZstdOptions } from 'node:zlib'
+import { free } from '../../protocols/buffers.ts'
 import { invalidFrame } from './invalid-frame.ts'
 import { NumberReader, NumberWriter } from './numbers.ts'
 
@@ -37,20 +38,48 @@ export type Frame = {
   readonly pages: Uint8Array
 }
 
+/** Of zstd, unless the link calls for another (migration/live/effort.ts). */
+export const LEVEL = 3
 const HEAD_BYTES = 8
 /** What zstd adds to content that it cannot compress, and zlib's least size of a buffer. */
 const SPARE_BYTES = 8 * 1024
 /** The part of the stream, and as much again for a layout in which no page follows another. */
 const CONTENT_BYTES_MAX = 2 * 1024 * 1024
 
-export function encodeFrame(
+/** The frame before zstd. `packFrame` completes it, on any thread and in any order. */
+export function layFrame(
   frame: Omit<Frame, 'pages'> & { readonly pages: readonly Uint8Array[] },
-  level: number,
 ): Uint8Array {
   const lanes = [frame.layout, frame.sources, frame.bytes].flatMap((part) => [u32(part.length), part])
   const parts = [Buffer.of(frame.isLast ? 1 : 0), ...lanes, ...frame.pages]
   const length = parts.reduce((sum, part) => sum + part.length, 0)
-  return Buffer.concat([u32(frame.checksum), u32(length), pack(parts, length, level)])
+  return Buffer.concat([u32(frame.checksum), u32(length), ...parts])
+}
+
+/** Frees `laid`. */
+export function packFrame(laid: Uint8Array, level = LEVEL): Uint8Array {
+  return joinFrame(laid, zstdCompressSync(...packing(laid, level)))
+}
+
+/** What zstd is called with. */
+export function packing(laid: Uint8Array, level: number): [content: Uint8Array, options: ZstdOptions] {
+  const content = laid.subarray(HEAD_BYTES)
+  const options: ZstdOptions & { readonly pledgedSrcSize: number } = {
+    params: { [constants.ZSTD_c_compressionLevel]: level, [constants.ZSTD_c_checksumFlag]: 1 },
+    // One call of zlib for the whole frame, not one for each 16 KiB.
+    chunkSize: content.length + SPARE_BYTES,
+    // With the size known zstd is a fifth faster. Node passes the option on, but its types lack it.
+    pledgedSrcSize: content.length,
+  }
+  return [content, options]
+}
+
+/** The frame, from what zstd has made of it. Frees both. */
+export function joinFrame(laid: Uint8Array, packed: Uint8Array): Uint8Array {
+  const frame = Buffer.concat([laid.subarray(0, HEAD_BYTES), packed])
+  free(laid)
+  free(packed)
+  return frame
 }
 
 function u32(value: number): Buffer {
@@ -83,17 +112,6 @@ export function decodeFrame(encoded: Uint8Array): Frame {
     bytes,
     pages: content.subarray(at),
   }
-}
-
-function pack(parts: readonly Uint8Array[], length: number, level: number): Uint8Array {
-  const options: ZstdOptions & { readonly pledgedSrcSize: number } = {
-    params: { [constants.ZSTD_c_compressionLevel]: level, [constants.ZSTD_c_checksumFlag]: 1 },
-    // One call of zlib for the whole frame, not one for each 16 KiB.
-    chunkSize: length + SPARE_BYTES,
-    // With the size known zstd is a fifth faster. Node passes the option on, but its types lack it.
-    pledgedSrcSize: length,
-  }
-  return zstdCompressSync(Buffer.concat(parts), options)
 }
 
 function unpack(packed: Uint8Array, length: number): Buffer {

@@ -69,13 +69,13 @@ export class SentPages {
   slotFor(key: number): number | undefined {
     let slot = this.#freeSlot()
     if (slot === undefined) {
-      const oldest = this.#slotOf.keys().next().value
-      if (oldest === undefined) return undefined
+      if (this.#slotOf.size === 0) return undefined
       if (this.#withoutSlot.size === WITHOUT_SLOT_MAX) this.#withoutSlot.clear()
       if (!this.#withoutSlot.delete(key)) {
         this.#withoutSlot.add(key)
         return undefined
       }
+      const oldest = this.#slotOf.keys().next().value as number
       slot = this.#slotOf.get(oldest) as number
       this.#slotOf.delete(oldest)
       this.#withoutSlot.add(oldest)

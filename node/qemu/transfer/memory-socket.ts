@@ -2,6 +2,7 @@
 import { rm } from 'node:fs/promises'
 import { connect, createServer } from 'node:net'
 import { setImmediate } from 'node:timers/promises'
+import { free } from '../../../protocols/buffers.ts'
 import { GodwitError } from '../../../protocols/errors.ts'
 
 export type OutgoingMemory = {
@@ -15,7 +16,7 @@ export type OutgoingMemory = {
 /** Turns of the event loop in which a socket is read that has something to read. */
 const TURNS = 3
 
-/** Passes on what QEMU writes to `path`. Reads no more until `take` has resolved. */
+/** Passes on what QEMU writes to `path`. Reads no more until `take` has resolved, and frees the piece then. */
 export async function serveMemory(
   path: string,
   take: (piece: Uint8Array) => Promise<void>,
@@ -27,7 +28,10 @@ export async function serveMemory(
     socket.on('data', (piece) => {
       socket.pause()
       pieces++
-      taken = take(piece).then(() => void socket.resume(), ended.reject)
+      taken = take(piece).then(() => {
+        free(piece)
+        socket.resume()
+      }, ended.reject)
     })
     socket.on('end', () => void taken.then(ended.resolve))
     // QEMU says why.
@@ -61,7 +65,7 @@ export async function serveMemory(
 }
 
 export type IncomingMemory = {
-  /** Resolves when QEMU takes more. */
+  /** Resolves when QEMU takes more. Frees the piece. */
   write(piece: Uint8Array): Promise<void>
   end(): void
   close(): void
@@ -79,7 +83,7 @@ export async function connectMemory(path: string, vm: string): Promise<IncomingM
   socket.on('error', () => {})
   return {
     async write(piece) {
-      if (!socket.destroyed && socket.write(piece)) return
+      if (!socket.destroyed && socket.write(piece, () => free(piece))) return
       const drained = new Promise<void>((resolve) => void socket.once('drain', () => resolve()))
       if (!socket.destroyed) await Promise.race([drained, closed])
       if (socket.destroyed)

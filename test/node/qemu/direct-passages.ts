@@ -54,7 +54,7 @@ export class DirectPassages implements Passages {
       return Promise.race([passed, failed.promise])
     }
     return {
-      memory: (piece) => pass('memory', piece.length, (incoming) => incoming.memory(piece)),
+      memory: (piece) => pass('memory', piece.length, (incoming) => incoming.memory(new Uint8Array(piece))),
       landsSoon: () => Promise.resolve(true),
       expectPause: () => {},
       paused: () => {},
