@@ -17,6 +17,7 @@ import { BUSY_SOURCE, measureBusySource } from './migrate/busy-source.ts'
 import { FIRST_MOVES, measureFirstMoves } from './migrate/first-moves.ts'
 import { FORECASTS, measureForecasts } from './migrate/forecasts.ts'
 import { countingGuest, debianServer, type Guest } from './migrate/guests.ts'
+import { measureLan } from './migrate/lan.ts'
 import { measureOff, measureResent } from './migrate/other-moves.ts'
 import { Ours, type OurMove } from './migrate/ours.ts'
 import { type Form, openStock, type StockMove } from './migrate/stock.ts'
@@ -83,6 +84,8 @@ export const migrate: Bench = async (options) => {
     rows.push(...run.rows)
     notes.push(...run.notes)
   }
+  // A quick run has time for one case.
+  if (!quick || only !== '') rows.push(...(await inFolder((folder) => measureLan(folder, options))))
   if (!quick) {
     if ('cold'.startsWith(only)) rows.push(...(await inFolder((folder) => measureOff(folder, print))))
     if ('cut'.startsWith(only)) rows.push(...(await inFolder((folder) => measureResent(folder, print))))

@@ -69,6 +69,28 @@ export async function debianServer(load: 'inserts' | 'pgbench', memoryMiB: numbe
   }
 }
 
+/** The server, with `usedMiB` of its memory in use: its own files in the page cache, and for the rest data that is on no disk. */
+export async function fullServer(usedMiB: number): Promise<Guest> {
+  const server = await debianServer('inserts', usedMiB + 256)
+  const userData = USER_DATA.replace(
+    /^su postgres -c "createdb[^]*?(?=^systemctl daemon-reload)/m,
+    () => FILL,
+  )
+  return { ...server, userData: userData.replaceAll('LOAD', 'inserts').replace('USED_MIB', String(usedMiB)) }
+}
+
+/** Each copy of the files begins with a byte more, so that none of its pages is a block of the disk or another page. */
+const FILL = String.raw`mkdir /full; mount -t tmpfs -o size=100% none /full
+{ printf x; tar cf - /usr /etc /var/lib; } | cat >/full/0
+left() { free -m | awk '/^Mem/ { print USED_MIB - ($2 - $4) }'; }
+for copy in 1 2 3 4; do
+  [ "$(left)" -gt 0 ] || break
+  head -c $copy /dev/zero >/full/$copy
+  dd if=/full/0 bs=1M count=$(left) >>/full/$copy
+done
+free -m >/dev/ttyS0
+`
+
 /**
  * cloud-init runs it once, at the end of the first start. The guest is used first: its database has served queries, and files of
  * all kinds fill its page cache. Heartbeat and load are services, so that they are there again after a restart.

@@ -5,18 +5,20 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { JobView, MoveForecast } from '../../../node/api/views.ts'
+import type { JobView, MoveForecast, VmView } from '../../../node/api/views.ts'
 import { machineFolder, readProcesses } from '../../../node/qemu/machine-folder.ts'
 import { isAlive } from '../../../node/qemu/processes.ts'
 import { itemOf, Mesh, must, type Peer, until } from '../../e2e/support.ts'
 import type { Lab } from '../../lab/lab.ts'
 import { type Beats, watch } from './beats-reader.ts'
+import { cpuSeconds } from './cpu-seconds.ts'
 import { type Guest, untilReady } from './guests.ts'
 import { linkBytes } from './link-bytes.ts'
 
 export type OurMove = {
   /** From the command to the end of its job. */
   readonly seconds: number
+  readonly cpuSeconds: number
   readonly wireBytes: number
   /** Of them, those since the guest's memory began to cross; undefined when it did not. */
   readonly memoryBytes: number | undefined
@@ -42,14 +44,14 @@ export class Ours {
     this.lab = lab
   }
 
-  /** @param sites Of the lab; each has a host. */
-  static async open(lab: Lab, sites: readonly string[]): Promise<Ours> {
+  /** @param sites Of the lab; each has a host. @param together The site of all hosts, if they are in one. */
+  static async open(lab: Lab, sites: readonly string[], together?: string): Promise<Ours> {
     const ours = new Ours(lab)
     const mesh = ours.#mesh
     for (const site of sites) {
       const place = { address: lab.address(site, 'host'), prefix: lab.exec(site, 'host') }
       const size = { memoryMiB: 4_096, diskGiB: 2_048 }
-      ours.#peers.set(site, await mesh.peer(site, site, { ...place, ...size, driver: 'tcg' }))
+      ours.#peers.set(site, await mesh.peer(site, together ?? site, { ...place, ...size, driver: 'tcg' }))
     }
     await mesh.form(...ours.#peers.values())
     return ours
@@ -103,6 +105,10 @@ export class Ours {
     must(await this.#mesh.godwit(origin, ['vm', 'start', vm.name]))
   }
 
+  async hostOf({ name }: Vm): Promise<string> {
+    return (await this.#mesh.ask<{ vm: VmView }>(this.#peer('origin'), 'vm.show', { name })).vm.host
+  }
+
   log(vm: Vm, site: string): string {
     return join(this.#peer(site).folder, 'machines', vm.id, 'serial.log')
   }
@@ -151,19 +157,20 @@ export class Ours {
     const forecast = await mesh.ask<MoveForecast>(peer, 'vm.forecast', order)
     const seen = await watch(vm.guest, [this.log(vm, from), this.log(vm, to)])
     try {
-      const [before, startedMs] = [await linkBytes(this.lab), performance.now()]
+      const [before, startedMs, cpuBefore] = [await linkBytes(this.lab), performance.now(), cpuSeconds()]
       let copyingAt: number | undefined
       const moving = this.#ended(peer, 'vm.move', order, MOVE_MS, async ({ phase }) => {
         if (phase === 'copying') copyingAt ??= await linkBytes(this.lab)
       })
       const [job] = await Promise.all([moving, meanwhile()])
       const seconds = (performance.now() - startedMs) / 1_000
+      const cpu = cpuSeconds() - cpuBefore
       const after = await linkBytes(this.lab)
       const wireBytes = after - before
       const memoryBytes = copyingAt === undefined ? undefined : after - copyingAt
       await seen.moved(BOOT_MS)
       await sleep(AFTER_MS)
-      return { seconds, wireBytes, memoryBytes, beats: await seen.end(), forecast, job }
+      return { seconds, cpuSeconds: cpu, wireBytes, memoryBytes, beats: await seen.end(), forecast, job }
     } finally {
       seen.kill()
     }

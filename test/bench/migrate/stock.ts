@@ -21,12 +21,14 @@ import { until } from '../../e2e/support.ts'
 import type { Lab } from '../../lab/lab.ts'
 import { machineConfig } from '../../node/qemu/machines.ts'
 import { type Beats, watch } from './beats-reader.ts'
+import { cpuSeconds } from './cpu-seconds.ts'
 import { diskOn, type Guest, untilReady } from './guests.ts'
 import { linkBytes } from './link-bytes.ts'
 
 export type Form = 'usual' | 'best'
 export type StockMove = {
   readonly seconds: number
+  readonly cpuSeconds: number
   readonly wireBytes: number
   /** It was stopped after LIMIT_MS: its figures are lower bounds. */
   readonly isBound: boolean
@@ -105,21 +107,29 @@ export async function openStock(guest: Guest, lab: Lab, folder: string): Promise
     const host = lab.address('hill', 'host')
     const seen = await watch(guest, [source.serialLog, destination.serialLog])
     const [before, startedMs] = [await linkBytes(lab), performance.now()]
+    const cpuBefore = cpuSeconds()
     const deadlineMs = startedMs + LIMIT_MS
     try {
       await prepare([qmp, destination.qmp], form)
       await mirror(host, destination.qmp, form, deadlineMs)
       await carry(host, destination.qmp, deadlineMs)
       const seconds = (performance.now() - startedMs) / 1_000
+      const cpu = cpuSeconds() - cpuBefore
       const wireBytes = (await linkBytes(lab)) - before
       await seen.moved(BEAT_MS)
       await sleep(AFTER_MS)
-      return { seconds, wireBytes, isBound: false, beats: await seen.end() }
+      return { seconds, cpuSeconds: cpu, wireBytes, isBound: false, beats: await seen.end() }
     } catch (error) {
       if (!(error instanceof TooLong)) throw error
       const wireBytes = (await linkBytes(lab)) - before
       await withdraw(qmp)
-      return { seconds: LIMIT_MS / 1_000, wireBytes, isBound: true, beats: undefined }
+      return {
+        seconds: LIMIT_MS / 1_000,
+        cpuSeconds: cpuSeconds() - cpuBefore,
+        wireBytes,
+        isBound: true,
+        beats: undefined,
+      }
     } finally {
       seen.kill()
       await destination.end()
