@@ -7,7 +7,7 @@ import { execFileSync } from 'node:child_process'
 import { existsSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
 import test, { type ExecutionContext } from 'ava'
-import type { SendOrder } from '../../node/vm/guest-transfer.ts'
+import type { SendOrder, Sent } from '../../node/vm/guest-transfer.ts'
 import type { Machine } from '../../node/vm/hypervisor.ts'
 import { FIRMWARE } from '../../node/qemu/firmware.ts'
 import { nextPlacement } from '../../protocols/epoch.ts'
@@ -157,21 +157,50 @@ for (const paused of ['operator', 'asleep'] as const)
     await until('it goes on', async () => (await counts(source)).length > length + 2)
   })
 
-test.serial('a pause ends at its limit while QEMU holds its global lock, and is reported', async (t) => {
-  const pair = await openPair(t)
-  const { source, passages } = pair
-  await countsOn(t, source)
+/** Has QEMU pause the guest with more memory left than its socket takes. @returns When its events came. */
+async function pauseEarly(
+  { source, passages }: QemuPair,
+  eachPiece: () => Promise<void>,
+): Promise<Map<string, number>> {
   const qmp = await qmpOf(source)
   const times = new Map<string, number>()
   qmp.onEvent(({ name }) => times.set(name, performance.now()))
   let isHurried = false
   passages.before = async (step) => {
     if (step !== 'memory') return
-    // What is left of the memory is then more than the socket takes.
     if (!isHurried) await qmp.execute('migrate-set-parameters', { 'downtime-limit': 2_000_000 })
     isHurried = true
-    await (times.has('STOP') ? new Promise(() => {}) : sleep(100))
+    await (times.has('STOP') ? eachPiece() : sleep(100))
   }
+  return times
+}
+
+test.serial(
+  'a warm move ends well after a pause of more than a minute, and reports progress in it',
+  async (t) => {
+    const pair = await openPair(t)
+    const { source, destination, images } = pair
+    await countsOn(t, source)
+    const isLong = (): boolean => performance.now() - (times.get('STOP') ?? Infinity) > 62_000
+    // A slow link, which never stands still for 10 s.
+    const times = await pauseEarly(pair, () => sleep(isLong() ? 0 : 8_000))
+    const order = { m: 'one', images, from: source.id, to: destination.id, isWarm: true }
+    valueOf(await answer<void>((done) => destination.transfer.receive(destination.machine, order, done)))
+    const reported = new Set<number>()
+    const progress = ({ memoryBytes }: { memoryBytes: number }): void =>
+      void (times.has('STOP') && reported.add(memoryBytes))
+    const { pausedMs } = valueOf(
+      await answer<Sent>((done) => source.transfer.send(source.machine.vm, order, progress, done)),
+    )
+    t.true(pausedMs > 60_000 && reported.size > 5, `${pausedMs} ms, ${reported.size} reports`)
+  },
+)
+
+test.serial('a pause ends at its limit while QEMU holds its global lock, and is reported', async (t) => {
+  const pair = await openPair(t)
+  const { source } = pair
+  await countsOn(t, source)
+  const times = await pauseEarly(pair, () => new Promise(() => {}))
   const pauses: number[] = []
   const moved = await move(pair, 'one', { isWarm: true, pauseMsMax: 1_000, paused: (ms) => pauses.push(ms) })
   t.like(moved, {
