@@ -385,6 +385,13 @@ const AWAY: [what: string, argv: string[], replies: Replies, exit: number, said:
     /is done; it cannot be cancelled/,
   ],
   [
+    'a drain that has left a VM',
+    ['peer', 'drain', 'crane', '--move-vms'],
+    { 'vm.list': [], 'peer.drain': { ...peerView, holds: ['late'] } },
+    4,
+    /harbour\/crane still has VMs: late/,
+  ],
+  [
     'a deletion that waits for its host',
     ['vm', 'delete', 'web', '--yes'],
     { 'vm.delete': { id: 'x', name: 'web', waitsFor: 'heron' } },
