@@ -125,7 +125,7 @@ test('an attempt that is given up adds its pause, and an event with its reason',
   transfer.send = (vm, order, _, done) => {
     transfer.send = send
     mesh.world.after(7_000, () => {
-      ;(order as { paused?: (ms: number) => void }).paused?.(7_000)
+      order.paused?.(7_000)
       done(failed({ code: 'HYPERVISOR', vm, why: 'qemu: error while loading state' }))
     })
     return { cancel: () => {} }
