@@ -92,6 +92,7 @@ export class Guest {
   #triedAt = -Infinity
   /** Disks that read their base from a process, until its file is complete. */
   readonly #served: ServedDisks
+  #found: Pick<Machine, 'wasStopped'> = {}
   #closed = false
   #wake: () => void = () => {}
 
@@ -210,7 +211,9 @@ export class Guest {
     const qmp = this.#qmp
     if (qmp === undefined) return
     this.agent.collectAnswer()
+    const wasStopped = (await statusOf(qmp).catch(() => '')) === 'finish-migrate'
     await cancelMigration(qmp)
+    this.#found = wasStopped ? { wasStopped } : {}
     await releaseDisks(qmp)
     const hasArrived = this.record.arrival !== undefined
     // The state in which a guest is found is no change.
@@ -255,7 +258,14 @@ export class Guest {
 
   #machine(): Machine {
     const { vm, epoch, spec } = this.record
-    return { vm, epoch, ...this.#state, pid: this.processes.guest.pid, ...(spec !== undefined && { spec }) }
+    return {
+      vm,
+      epoch,
+      ...this.#state,
+      ...this.#found,
+      pid: this.processes.guest.pid,
+      ...(spec !== undefined && { spec }),
+    }
   }
 
   /** Its memory and its disks are here. */

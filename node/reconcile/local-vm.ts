@@ -120,7 +120,8 @@ export function setFound(local: LocalVm, machine: Machine): void {
   local.machine = machine
   const { moveNote } = local
   if (machine.state !== 'held') local.broughtAs = undefined
-  else if (moveNote?.seenAtMs !== undefined) moveNote.stoppedAtMs ??= moveNote.seenAtMs
+  const wasStopped = machine.state === 'held' || machine.wasStopped === true
+  if (wasStopped && moveNote?.seenAtMs !== undefined) moveNote.stoppedAtMs ??= moveNote.seenAtMs
 }
 
 /** An operation has failed, or the guest has crashed. */

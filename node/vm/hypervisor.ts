@@ -26,6 +26,8 @@ export type Machine = {
   readonly paused?: PauseReason
   /** The attempt with which a held guest came; absent where it ran before. */
   readonly arrived?: string
+  /** `inspect` found it in the pause of a move that an earlier process of this peer began, and has let it run on. */
+  readonly wasStopped?: true
   /** The guest's process on this host. */
   readonly pid?: number
   /** As stored, with which it was started. Missing if an older version started it. */
