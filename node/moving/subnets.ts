@@ -14,10 +14,11 @@ type End = { readonly spec: VmSpec; readonly addresses: Addresses }
  * @param isLive The guest keeps an address that it has from DHCP. One that boots asks for another.
  */
 export function strandedCards(here: End, there: End & { readonly host: string }, isLive: boolean): string[] {
-  return there.spec.nics.flatMap(({ address, bridge, vlan }, index) => {
+  return there.spec.nics.flatMap(({ address, address6, bridge, vlan }, index) => {
     if (bridge === undefined || vlan !== undefined) return []
     const leased = isLive ? here.addresses[here.spec.nics[index]?.bridge ?? ''] : undefined
-    const own = address === undefined ? (leased ?? []) : [address]
+    const fixed = [address, address6].filter((each) => each !== undefined)
+    const own = fixed.length === 0 ? (leased ?? []) : fixed
     const subnets = there.addresses[bridge] ?? []
     for (const isSix of [false, true]) {
       const [old, present] = [own, subnets].map((all) =>
@@ -26,7 +27,7 @@ export function strandedCards(here: End, there: End & { readonly host: string },
       if (old.length === 0 || present.length === 0) continue
       if (old.some((each) => present.some((subnet) => contains(subnet, each)))) return []
       const what =
-        address === undefined
+        fixed.length === 0
           ? `its address from the subnet of ${old[0]} until its DHCP lease ends`
           : `its fixed address ${old[0]}`
       return [

@@ -75,6 +75,7 @@ export function netdev(
   { kind, bridge, forwards, vlan }: Nic,
   index: number,
   { taps }: Pick<MachinePaths, 'taps'> = {},
+  layout = 1,
 ): string[] {
   if (kind === 'bridge' && taps !== undefined)
     return ['-netdev', `tap,id=net${index},fd=${tapDescriptor(index)}${taps.hasVhost ? ',vhost=on' : ''}`]
@@ -87,8 +88,15 @@ export function netdev(
   // vmSpec guarantees that a nic of kind bridge has a bridge.
   const joined = `bridge,br=${escaped(bridge ?? '')}${vlan === undefined ? '' : vlanHelper(vlan)}`
   const backend = kind === 'user' ? 'user' : joined
-  return ['-netdev', `${backend},id=net${index}${ports.join('')}`]
+  return [
+    '-netdev',
+    `${backend},id=net${index}${kind === 'user' && layout >= 3 ? ownSubnets(index) : ''}${ports.join('')}`,
+  ]
 }
+
+/** QEMU gives every user card 10.0.2.15, so that a guest would answer through its first card what has reached another. */
+const ownSubnets = (index: number): string =>
+  index === 0 ? '' : `,net=10.0.${2 + index}.0/24,ipv6-prefix=fec0:0:0:${index}::,ipv6-prefixlen=64`
 
 /** The same on every host: QEMU's prefix 52:54 (locally administered) and 32 bits derived from the VM's id. */
 export function macOf(vm: VmId, index: number): string {

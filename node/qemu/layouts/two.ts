@@ -46,7 +46,7 @@ export const layoutTwo = {
     const cards = spec.nics.flatMap((nic, index) => {
       const mac = nic.mac ?? macOf(vm, index)
       const device = `virtio-net-pci,id=nic${index},bus=nic-port${index},netdev=net${index},mac=${mac},romfile=`
-      return [...netdev(nic, index, paths), '-device', device]
+      return [...netdev(nic, index, paths, spec.machine), '-device', device]
     })
     return [
       ...ports(spec, paths),
