@@ -9,6 +9,7 @@ import type { JobView } from '../../node/api/views.ts'
 import { counted, createGuest, finished, guestsOn, importGuest, newest, printed } from '../e2e/guests.ts'
 import { Mesh, type Peer, until } from '../e2e/support.ts'
 
+const INSTALLED = process.env['PATH']
 process.env['PATH'] =
   `${execFileSync(join(import.meta.dirname, '../guest/qemu-10.sh'), { encoding: 'utf8' }).trim()}:${process.env['PATH']}`
 
@@ -56,4 +57,22 @@ test('a guest moves there live, and back warm', async (t) => {
     [],
   )
   t.is((await guestsOn(crane)).length + (await guestsOn(mast)).length, 1)
+})
+
+test.serial('a guest moves live to the installed QEMU, which may be older', async (t) => {
+  const own = new Mesh()
+  t.teardown(() => own.close())
+  const newer = await own.peer('newer', 'harbour', { driver: 'tcg' })
+  const older = await own.peer('older', 'hill', { driver: 'tcg', prefix: ['env', `PATH=${INSTALLED}`] })
+  await own.form(newer, older)
+  await importGuest(own, newer, 'tiny')
+  const { id } = await createGuest(own, newer, 'till', 'tiny')
+  const { job } = await own.ask<{ job: string }>(newer, 'vm.move', {
+    name: 'till',
+    to: 'older',
+    mode: 'live',
+  })
+  t.like(await finished(own, newer, job), { error: '', result: { mode: 'live' } })
+  await counted(older, id, newest(newer, id) + 5)
+  t.false(printed(older, id).some(({ kind }) => kind === 'boot'))
 })
