@@ -94,10 +94,11 @@ test('without a sketch from the source, the earlier version of a disk is a base 
   t.is(reportOf(t, fetched).matchedBytes, 3 * BLOCK)
 })
 
-test('new data in the first chunks does not end the search for blocks in the others', (t) => {
-  const { stage, fetched } = start(imageOf([...range(20_000, 21_203), ...BASE]), undefined, 2)
+test('chunks that are nearly all new do not end the search for blocks in the others', (t) => {
+  const grown = imageOf([...BASE.slice(0, 352), ...range(20_000, 21_203), ...BASE.slice(352)])
+  const { stage, fetched } = start(grown)
   stage.world.run(30_000)
-  t.is(reportOf(t, fetched).matchedBytes, BASE.length * BLOCK)
+  t.is(reportOf(t, fetched).matchedBytes, 32 * BLOCK)
 })
 
 test('a download for a guest that is off does not wait for lists', (t) => {
