@@ -5,7 +5,7 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { JobView, MoveForecast, VmView } from '../../../node/api/views.ts'
+import type { JobView, MoveForecast, StatusView, VmView } from '../../../node/api/views.ts'
 import { machineFolder, readProcesses } from '../../../node/qemu/machine-folder.ts'
 import { isAlive } from '../../../node/qemu/processes.ts'
 import { itemOf, Mesh, must, type Peer, until } from '../../e2e/support.ts'
@@ -84,6 +84,10 @@ export class Ours {
   async restart(site: string): Promise<void> {
     await this.#mesh.end(this.#peer(site), 'SIGTERM')
     await this.#mesh.up(this.#peer(site))
+    await until(`${site} to see the others`, async () => {
+      const { peersAlive } = await this.#mesh.ask<StatusView>(this.#peer(site), 'status')
+      return peersAlive === this.#peers.size
+    })
   }
 
   /** Leaves a site that the VM has left nothing of it but its image. */
