@@ -25,7 +25,7 @@ export function showEvent(context: Context, { id, peer, entry }: PeerEvent): Eve
 }
 
 const rowOf = ({ code = '' }: JournalEntry): Row<never> | undefined =>
-  Object.hasOwn(EVENTS, code) ? (EVENTS[code as keyof typeof EVENTS] as Row<never>) : undefined
+  Object.hasOwn(EVENTS, code) ? EVENTS[code as keyof typeof EVENTS] : undefined
 
 const VM = /^[0-9a-z]{8}-[0-9A-HJKMNP-TV-Z]{26}$/
 /** Of the events whose subject may be anything: their sentence begins with the request. */
