@@ -148,3 +148,12 @@ test('MAC addresses and UUIDs come from the VM id and differ', (t) => {
   t.regex(uuidOf(vmNumber(1)), /^[0-9a-f]{8}-[0-9a-f]{4}-8[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}$/)
   t.not(uuidOf(vmNumber(1)), uuidOf(vmNumber(2)))
 })
+
+test('user cards of layout 3 are in different subnets; those of layout 2 stay as they were', (t) => {
+  const nics = [{ kind: 'user' }, { kind: 'user', forwards: ['8022:22'] }]
+  t.regex(
+    third({ nics }).join(' '),
+    /-netdev user,id=net0 .*-netdev user,id=net1,net=10\.0\.3\.0\/24,\S*hostfwd=/,
+  )
+  t.notRegex(third({ nics, machine: 2 }).join(' '), /,net=/)
+})
