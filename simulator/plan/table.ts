@@ -2,6 +2,7 @@
  * Reads tables as spreadsheets save them and people paste them: separated by commas, semicolons, tabs or spaces, or drawn as in
  * Markdown. Cells keep their place, for messages.
  */
+import { stripVTControlCharacters } from 'node:util'
 import { markdownRows } from './markdown-table.ts'
 
 export type Cell = { readonly text: string; readonly line: number; readonly column: number }
@@ -16,7 +17,8 @@ const LOOKED_AT = 50
 
 /** Without empty rows, comments, and columns that are empty in all rows. */
 export function parseTable(typed: string): Row[] {
-  const text = typed.replaceAll(/\r\n?/g, '\n')
+  // What was copied from a terminal may have its colours.
+  const text = stripVTControlCharacters(typed).replaceAll(/\r\n?/g, '\n')
   // Excel names its separator in the first line.
   const [head = '', named] = /^sep=(.)\r?\n?/i.exec(text) ?? []
   const body = text.slice(head.length)

@@ -28,6 +28,7 @@ const ROUND_TRIPS: Readonly<Record<string, string | Uint8Array>> = {
   psql: ' from | to   | ms\n------+------+----\n hq   | kiel | 24\n hq   | ulm  | 31\n kiel | ulm  | 50\n(3 rows)\n',
   mysql:
     '+---+---+---+\n| from | to | ms |\n+---+---+---+\n| hq | kiel | 24 |\n| hq | ulm | 31 |\n| kiel | ulm | 50 |\n+---+---+---+\n',
+  colours: '\u001b[1mfrom,to,ms\u001b[0m\nhq,kiel,\u001b[32m24\u001b[0m\nhq,ulm,31\nkiel,ulm,50\n',
   Excel: 'sep=;\r\nfrom;to;ms\r\nhq;kiel;24\r\nhq;ulm;31\r\nkiel;ulm;50',
   'UTF-8 with a mark': bytes('from,to,ms\nhq,kiel,24\nhq,ulm,31\nkiel,ulm,50\n', 'utf8'),
   'UTF-16': bytes('from\tto\tms\r\nhq\tkiel\t24\r\nhq\tulm\t31\r\nkiel\tulm\t50\r\n', 'utf16le'),
