@@ -8,6 +8,8 @@
  *   godwit-guest off count=N      after ACPI's power button; then it powers off
  *   godwit-guest disk error       int 13h refused; it counts no further
  *
+ * A guest that obeys reads its serial port, and suspends itself or shuts down at a byte of ORDERS. It boots when it is woken.
+ *
  * A busy guest counts every 10 ms, and stores its count only when it is shut down. With each step it writes to the next 2 pages of its
  * memory, or with each 16th to the next 4 KiB of its disk. Both begin again after 16 MiB.
  */
@@ -19,6 +21,7 @@ export const COUNTER_LBA = 2048
 export const COUNTER_OFFSET = 8
 export const COUNTER_MAGIC = 'GODWITCT'
 export const SECTOR_BYTES = 512
+export const ORDERS = { sleep: 'z', off: 'o' } as const
 
 /** Where the BIOS loads the sector. */
 const ORIGIN = 0x7c00
@@ -59,6 +62,18 @@ const TIMER: Part[][] = [
 // prettier-ignore
 const STORE: Part[][] = [
   [0xb8, ...word(0x4300), 0xe8, near('disk')],      // mov ax, 0x4300 (extended write, no verify); call disk
+]
+
+// prettier-ignore
+const OBEY: Part[][] = [
+  [0xba, ...word(COM1 + 5), 0xec],                  // mov dx, LSR; in al, dx
+  [0xa8, 0x01, 0x74, short('obeyed')],              // test al, DR; jz obeyed
+  [0xba, ...word(COM1), 0xec],                      // mov dx, RBR; in al, dx
+  [0x3c, ORDERS.off.charCodeAt(0), 0x74, short('off')], // cmp al, 'o'; je off
+  [0x3c, ORDERS.sleep.charCodeAt(0), 0x75, short('obeyed')], // cmp al, 'z'; jne obeyed
+  [0xba, ...word(PM1_CONTROL)],                     // mov dx, PM1_CONTROL
+  [0xb8, ...word(0x2400), 0xef],                    // mov ax, SLP_EN | SLP_TYP 1 (S3); out dx, ax
+  [label('obeyed')],
 ]
 
 /** What a busy guest does with each step. */
@@ -103,7 +118,7 @@ const WORK_DATA: Readonly<Record<Busy, Part[][]>> = {
 }
 
 // prettier-ignore
-const code = (busy: Busy | undefined): Part[][] => [
+const code = (busy: Busy | undefined, obeys: boolean): Part[][] => [
   [0xfa],                                           // cli
   [0x31, 0xc0],                                     // xor ax, ax
   [0x8e, 0xd8],                                     // mov ds, ax
@@ -145,6 +160,7 @@ const code = (busy: Busy | undefined): Part[][] => [
   ...(busy === undefined ? STORE : []),
   [0xbe, address('nothing'), 0xe8, near('say')],    // mov si, nothing; call say
   ...(busy === undefined ? [] : WORK[busy]),
+  ...(obeys ? OBEY : []),
   [0xeb, short('step')],                            // jmp step
 
   [label('off')],
@@ -210,8 +226,8 @@ const code = (busy: Busy | undefined): Part[][] => [
 ]
 
 /** The boot sector, 512 bytes with its signature; what lies behind the code is free for a partition table. */
-export function bootSector(busy?: Busy): Uint8Array {
-  const parts = code(busy).flat()
+export function bootSector(busy?: Busy, obeys = false): Uint8Array {
+  const parts = code(busy, obeys).flat()
   const labels = new Map<string, number>()
   let at = ORIGIN
   for (const part of parts) {

@@ -12,6 +12,7 @@ import {
   COUNTER_OFFSET,
   SECTOR_BYTES,
 } from './boot-sector.ts'
+import { uefiParts } from './uefi-program.ts'
 
 const MIB = 1024 * 1024
 /** Where the incompressible data begins. */
@@ -27,6 +28,8 @@ export type GuestImage = {
   readonly count?: number
   /** It counts faster, and writes to this. */
   readonly busy?: Busy
+  /** It obeys orders on its serial port, and boots with UEFI as well (uefi-program.ts). */
+  readonly isVersatile?: boolean
 }
 
 const GUEST_IMAGE: GuestImage = { bytes: 256 * MIB, randomBytes: 32 * MIB, seed: 1 }
@@ -35,7 +38,9 @@ const GUEST_IMAGE: GuestImage = { bytes: 256 * MIB, randomBytes: 32 * MIB, seed:
 export async function buildGuestImage(path: string, image: GuestImage = GUEST_IMAGE): Promise<void> {
   const file = await open(path, 'w')
   try {
-    await file.write(bootSector(image.busy), 0, SECTOR_BYTES, 0)
+    await file.write(bootSector(image.busy, image.isVersatile), 0, SECTOR_BYTES, 0)
+    if (image.isVersatile === true)
+      for (const [offset, bytes] of uefiParts()) await file.write(bytes, 0, bytes.length, offset)
     await file.write(counterSector(image.count ?? 0), 0, SECTOR_BYTES, COUNTER_LBA * SECTOR_BYTES)
     await writeNoise(file, image)
     await file.truncate(image.bytes)

@@ -1,4 +1,4 @@
-/** The pairs of tables.ts on simulated peers: a mesh for each action. */
+/** The pairs of tables.ts on simulated peers: a mesh for each action. test/drills/pairs.test.ts has the same with QEMU. */
 import test from 'ava'
 import { coveringCases } from './cases.ts'
 import { play } from './play.ts'
