@@ -68,7 +68,12 @@ export class Moves {
   /** Agreed state, or a guest, has changed: moves may have ended. */
   update(): void {
     if (this.#stopped) return
-    for (const outbound of this.#outbound.values()) outbound.update()
+    for (const outbound of this.#outbound.values()) {
+      outbound.update()
+      // Its job waits until the site's log has let the VM go.
+      const record = this.#around.agreement.site.state.vms[outbound.source.vm]
+      if (outbound.source.phase === 'done' && record !== undefined) this.#homes.recordDeparture(record)
+    }
     for (const inbound of this.#inbound.values()) inbound.update()
     this.#homes.update()
   }
@@ -190,7 +195,8 @@ export class Moves {
   #receive(from: PeerId, message: Message): void {
     if (!isForDestination(message)) {
       this.#departures.receive(from, message)
-      return this.#outbound.get(message.m)?.receive(from, message)
+      this.#outbound.get(message.m)?.receive(from, message)
+      return message.kind === 'running' ? this.update() : undefined
     }
     // A held guest that is not found yet would be reported as lost. The source asks again.
     if (!this.#around.vms.isStarted) return
@@ -211,12 +217,12 @@ export class Moves {
     for (const [m, outbound] of this.#outbound) {
       // It is resumed or withdrawn from what the present log and the promise say.
       if (outbound.isTakeLost) {
-        outbound.endChecks()
+        outbound.job.endChecks()
         this.#outbound.delete(m)
       } else outbound.tick()
       const isMarked = this.#around.agreement.site.state.vms[outbound.source.vm]?.move?.m === m
       const isPromised = this.#around.vms.promisedTo(outbound.source.vm) === m
-      if (!outbound.ended || outbound.isChecking || isMarked || isPromised) continue
+      if (!outbound.job.isOver || isMarked || isPromised) continue
       this.#outbound.delete(m)
       this.#around.vms.moving.deleteNote(outbound.source.vm, m)
     }

@@ -1,17 +1,9 @@
-/** A move from this host: performs the effects of migration/move/source.ts, and reports its progress as a job. */
-import { describeFailure, type Failure } from '../../protocols/errors.ts'
+/** A move from this host: performs the effects of migration/move/source.ts. Its job (move-job.ts) reports its progress. */
+import { describeFailure } from '../../protocols/errors.ts'
 import { attemptName } from '../../migration/move/attempt.ts'
-import { hasMemory, modeOf } from '../../migration/move/mode.ts'
 import type { PeerId } from '../../protocols/ids.ts'
-import {
-  type Checks,
-  type Message,
-  message as moveMessage,
-  PROTOCOL,
-  type Wishes,
-} from '../../protocols/move/messages.ts'
+import { type Message, message as moveMessage, PROTOCOL, type Wishes } from '../../protocols/move/messages.ts'
 import { type Done, failed } from '../../protocols/outcome.ts'
-import { heard } from '../../protocols/phrases.ts'
 import {
   holdsGuest,
   type MemoryProgress,
@@ -26,22 +18,16 @@ import {
 import { isActive } from '../../protocols/rate/schedule.ts'
 import { MOVES_ACROSS_RECOVERIES } from '../../protocols/features.ts'
 import type { HolderPromise, MoveNote } from '../../storage/records.ts'
-import type { JobView } from '../api/views.ts'
 import type { CapturedDisk } from '../vm/disks.ts'
 import { peersOfSite } from '../state/mesh.ts'
 import { generationOf, onlyIn } from '../state/recovery.ts'
 import type { SiteVm } from '../state/site.ts'
 import type { PauseTerms, Sent } from '../vm/guest-transfer.ts'
-import { specOf } from '../vm/stored-spec.ts'
-import { nameOfCheck } from '../guest-access/checks.ts'
 import { followEngine } from './cpu-comparison.ts'
 import type { BridgeMap } from './bridge-map.ts'
-import { Checking } from './checking.ts'
-import { opensAtMs, printWindow } from './cutover-window.ts'
+import { type Destination, MoveJob } from './move-job.ts'
 import { hasChanged, noteOf, resumedFrom } from './move-note.ts'
 import { roomiest, runningSpec } from './running-spec.ts'
-import { MoveFigures } from './move-figures.ts'
-import { expectedDowntime } from './move-times.ts'
 import { outcomeOf, raiseCommand, type Surroundings } from './outcome.ts'
 import type { ReserveParams } from './reservations.ts'
 import { SingleFlight } from '../single-flight.ts'
@@ -65,30 +51,19 @@ export type Order = {
 
 export class Outbound {
   readonly source: Source
+  readonly job: MoveJob
   readonly #around: Surroundings
-  /** The destination's site. */
-  readonly #to: string
+  readonly #to: Destination
   readonly #bridges: BridgeMap | undefined
   /** In the site's log when the move began. */
   readonly #recordedSpec: string | undefined
   readonly #actions = new SingleFlight()
-  readonly #figures = new MoveFigures()
-  /** The destination's host; empty until its site has chosen one. */
-  #host: PeerId
   /** The generation in which each log last had this move. */
   readonly #seenIn: { mesh?: number; site?: number } = {}
-  /** Why the guest will be off, until the destination has its disks and says so. */
-  readonly #foreseen: string | undefined
-  /** Of this move so far, while data was sent. */
-  #bytesPerSecond = Infinity
   /** Sends the running guest. */
   #carrier: { cancel(): void } | undefined
-  /** After the move: whether the VM does its work there. */
-  #checking: Checking | undefined
   /** An operator has confirmed that the destination never runs the VM again. */
   #isForced = false
-  /** Whether the log was recovered, and cannot tell if the destination took the VM. */
-  #isUncertain = false
 
   /** `recovered`: what logs and promises say about a move that a restart interrupted. */
   constructor(
@@ -100,9 +75,7 @@ export class Outbound {
   ) {
     const nowMs = around.clock.nowMs()
     this.#around = around
-    this.#to = to.site
-    this.#host = to.host
-    this.#foreseen = to.whyCold
+    this.#to = { site: to.site, host: to.host, foreseen: to.whyCold, isUncertain: false }
     const { id, name, epoch, spec, wanted, disks } = vm
     const scope = to.site === around.site ? 'site' : 'mesh'
     const terms = { m, vm: id, name, scope, from: around.site, epoch, spec, wanted, base: disks } as const
@@ -117,10 +90,8 @@ export class Outbound {
       { ...terms, ...more },
       recovered && { ...recovered, ...resumedFrom(note, around.clock) },
     )
-    around.jobs.begin(m, 'move', name, () => {
-      this.#checking?.cancel()
-      this.feed({ kind: 'cancel', why: 'cancelled by the operator' })
-    })
+    const cancel = (): void => this.feed({ kind: 'cancel', why: 'cancelled by the operator' })
+    this.job = new MoveJob(around, this.source, this.#to, cancel)
   }
 
   /** Whether the move has stopped the guest, so that nothing else may start it. */
@@ -138,21 +109,9 @@ export class Outbound {
     return takenIn !== undefined && takenIn !== this.#generation() && !outcomeOf(this.#around, vm, m)
   }
 
-  /** Whether its job goes on after the move. */
-  get isChecking(): boolean {
-    return this.#checking !== undefined && this.#checking.phase !== 'over'
-  }
-
-  /** The move itself is in doubt again. */
-  endChecks(): void {
-    this.#checking?.abandon('a group was recovered from before the move')
-  }
-
   tick(): void {
     this.feed({ kind: 'tick' })
-    if (this.#checking === undefined) return
-    this.#checking.tick()
-    this.#around.jobs.progress(this.source.m, { phase: this.#checking.phase })
+    if (this.ended) this.job.tick()
   }
 
   feed(event: SourceEvent): void {
@@ -166,11 +125,11 @@ export class Outbound {
     const started = source.wishes?.mode === 'cold' ? undefined : vms.startedSpec(source.vm)
     source.machine = runningSpec(source.spec, started, this.#bridges)
     followEngine(source, this.#around.engine(source.vm))
-    source.rttMs = transport.rttMs(this.#host)
+    source.rttMs = transport.rttMs(this.#to.host)
     const effects = stepSource(source, event)
     const [old, note] = [vms.moving.noteOf(source.vm, source.m), this.#note()]
     if (old !== undefined && hasChanged(old, note)) vms.moving.note(note)
-    this.#report()
+    this.job.report()
     for (const effect of effects) this.#perform(effect)
   }
 
@@ -202,15 +161,16 @@ export class Outbound {
   }
 
   receive(from: PeerId, message: Message): void {
-    if (from !== this.#host) return
+    if (from !== this.#to.host) return
     // The destination answers for the VM's spec. Only the preflight has asked it about the machine that runs.
-    if (message.kind === 'seeded' && this.source.machine !== undefined && this.#foreseen)
-      return this.feed({ kind: 'message', message: { ...message, whyCold: this.#foreseen } })
+    if (message.kind === 'seeded' && this.source.machine !== undefined && this.#to.foreseen)
+      return this.feed({ kind: 'message', message: { ...message, whyCold: this.#to.foreseen } })
     this.feed({ kind: 'message', message })
   }
 
   /** Agreed state, or a guest, has changed: the move may have ended. */
   update(): void {
+    if (this.ended) return this.job.report()
     const { vm, m, guest } = this.source
     if (guest !== this.#around.vms.moving.stateOf(vm)) this.feed({ kind: 'guest-changed' })
     const outcome = outcomeOf(this.#around, vm, m)
@@ -262,7 +222,7 @@ export class Outbound {
         )
       }
       case 'send':
-        if (this.#host !== '') transport.send(this.#host, PROTOCOL, moveMessage.encode(effect.message))
+        if (this.#to.host !== '') transport.send(this.#to.host, PROTOCOL, moveMessage.encode(effect.message))
         return
       case 'guest':
         if (effect.action === 'stop')
@@ -290,7 +250,7 @@ export class Outbound {
         return this.#guest<HolderPromise>(
           'promise',
           (done) => {
-            const to = { site: this.#to, host: this.#host }
+            const to = { site: this.#to.site, host: this.#to.host }
             const { attempt, isCarried } = this.source
             const offer = { m, disks: effect.images, to, generation: this.#generation() }
             vms.moving.promise(vm, isCarried ? { ...offer, attempt } : offer, done)
@@ -340,7 +300,7 @@ export class Outbound {
     const paused = (pausedMs: number): void => this.feed({ kind: 'paused', pausedMs })
     const order = {
       m: attemptName(m, attempt),
-      to: this.#host,
+      to: this.#to.host,
       images,
       paused,
       ...limitsOf(wishes),
@@ -368,8 +328,8 @@ export class Outbound {
   #step(step: Step, done: Done<unknown>): void {
     const { agreement, requests, self, vms } = this.#around
     const { m, vm, name, spec, epoch, wanted, from, base, machine } = this.source
-    const host = this.#host
-    const to = this.#to
+    const host = this.#to.host
+    const to = this.#to.site
     if (step === 'intend') {
       const named = supportsNamed(agreement.mesh)
       const intent = { m, vm, name, from, to, source: self, host, epoch, spec, wanted, ...named }
@@ -399,7 +359,7 @@ export class Outbound {
       bytes,
     }
     requests.there(peer, 'move.reserve', params, (outcome) => {
-      if (outcome.ok) this.#host = (outcome.value as { host: PeerId }).host
+      if (outcome.ok) this.#to.host = (outcome.value as { host: PeerId }).host
       done(outcome)
     })
   }
@@ -408,8 +368,10 @@ export class Outbound {
   #peerOfDestination(): PeerId | undefined {
     const { transport, agreement } = this.#around
     const connected = new Set(transport.connected())
-    const peers = peersOfSite(agreement.mesh.state, this.#to)
-    return peers.find((id) => id === this.#host && connected.has(id)) ?? peers.find((id) => connected.has(id))
+    const peers = peersOfSite(agreement.mesh.state, this.#to.site)
+    return (
+      peers.find((id) => id === this.#to.host && connected.has(id)) ?? peers.find((id) => connected.has(id))
+    )
   }
 
   /** Asks the log that decides the move to cancel it. Its answer is the outcome; without one the next tick asks again. */
@@ -423,7 +385,7 @@ export class Outbound {
         // The site's log answers with the VM's epoch. Without one it has no such VM: it was taken, and has left or was deleted since.
         const isGone = scope === 'site' && outcome.ok && (outcome.value ?? null) === null
         const isTaken = isGone || (!outcome.ok && outcome.failure.code === 'MOVE_TAKEN')
-        this.#isUncertain = !outcome.ok && outcome.failure.code === 'UNCERTAIN'
+        this.#to.isUncertain = !outcome.ok && outcome.failure.code === 'UNCERTAIN'
         if (isTaken) this.feed({ kind: 'outcome', outcome: 'taken', why: '' })
         else if (outcome.ok) this.feed({ kind: 'outcome', outcome: 'cancelled', why })
       }
@@ -447,139 +409,8 @@ export class Outbound {
   }
 
   #destination(log: 'mesh' | 'site'): { host?: PeerId } {
-    const isKnown = this.#host !== '' && this.#around.agreement[log].level >= MOVES_ACROSS_RECOVERIES
-    return isKnown ? { host: this.#host } : {}
-  }
-
-  #nameOf(peer: PeerId): string {
-    const { peers, sites } = this.#around.agreement.mesh.state
-    const known = peers[peer]
-    return known === undefined ? peer : `${sites[known.site]?.name ?? known.site}/${known.name}`
-  }
-
-  /** Between which places the VM moves, and whether the link between them is down. */
-  #route(): Pick<JobView, 'site' | 'fromPeer' | 'toSite' | 'toPeer' | 'waitsFor' | 'cancelsAt'> {
-    const { agreement, clock, self, site, transport } = this.#around
-    const { peers, sites } = agreement.mesh.state
-    const nameOf = (id: string): string => sites[id]?.name ?? id
-    const isWaiting = this.#host !== '' && !this.ended && !transport.connected().includes(this.#host)
-    const idleMs = clock.nowMs() - this.source.progressMs
-    return {
-      site: nameOf(site),
-      fromPeer: peers[self]?.name ?? '',
-      toSite: nameOf(this.#to),
-      toPeer: peers[this.#host]?.name ?? '',
-      waitsFor: isWaiting ? nameOf(this.#to) : '',
-      cancelsAt: isWaiting ? new Date(clock.wallMs() + PATIENCE_MS - idleMs).toISOString() : null,
-    }
-  }
-
-  /** The hours that were asked for, and when they begin if the move waits for them. */
-  #window(): Pick<JobView, 'window' | 'windowOpensAt'> {
-    const { clock, wallTime } = this.#around
-    const window = this.source.wishes?.window
-    if (window === undefined) return {}
-    const opensMs = this.ended || this.#isInWindow() ? undefined : opensAtMs(window, wallTime, clock.wallMs())
-    return {
-      window: printWindow(window, wallTime, opensMs ?? clock.wallMs()),
-      windowOpensAt: opensMs === undefined ? null : new Date(opensMs).toISOString(),
-    }
-  }
-
-  #report(): void {
-    const { jobs, transport } = this.#around
-    const { source } = this
-    const {
-      m,
-      name,
-      phase,
-      remotePhase,
-      failure,
-      why,
-      downtime,
-      guest,
-      hasLostMemory,
-      isCarried,
-      rest,
-      whyCold,
-    } = source
-    const hasGuest = isCarried || hasMemory(guest)
-    const isLive = hasGuest && (whyCold ?? this.#foreseen) === ''
-    const memoryBytes = isLive
-      ? specOf({ spec: source.machine ?? source.readied ?? source.spec }).memoryMiB * 1024 ** 2
-      : 0
-    this.#bytesPerSecond = jobs.get(m)?.bytesPerSecond || this.#bytesPerSecond
-    const figures = {
-      phase: phaseShown(phase, remotePhase, this.#isUncertain),
-      ...this.#figures.of(source, memoryBytes),
-      standstillMs: downtime.endedMs > 0 ? Math.round(downtime.endedMs) : null,
-      ...expectedDowntime(
-        source.isConfirmed || rest !== undefined || guest === 'off' ? undefined : (whyCold ?? this.#foreseen),
-        { bytesPerSecond: this.#bytesPerSecond, rttMs: transport.rttMs(this.#host) ?? 0 },
-      ),
-      ...this.#route(),
-      ...this.#window(),
-    }
-    if (!this.ended) return jobs.progress(m, figures)
-    const isSurprising =
-      whyCold !== undefined &&
-      source.wanted === 'running' &&
-      rest !== 'off' &&
-      !isCarried &&
-      source.wishes?.mode !== 'cold'
-    const lost = hasLostMemory
-      ? ({ code: 'MOVED_WITHOUT_MEMORY', vm: name, host: this.#nameOf(this.#host) } as const)
-      : undefined
-    const end =
-      phase === 'done' && failure?.code !== 'MOVED_NOT_RUNNING'
-        ? lost
-        : this.#withNames(failure ?? { code: 'MOVE_CANCELLED', vm: name, why: heard(why) })
-    const finish = (failed: Failure | undefined, host: PeerId, more = {}): void =>
-      jobs.end(m, failed, {
-        ...figures,
-        result: {
-          host,
-          vm: source.vm,
-          to: this.#nameOf(host),
-          mode: modeOf(source.wishes?.mode, isCarried && !hasLostMemory),
-          rounds: String(source.round),
-          ...(isSurprising && { whyCold: whyCold || 'its guest did not run' }),
-          ...(phase === 'done' && rest !== undefined && { guest: rest }),
-          ...more,
-        },
-      })
-    const { checks } = source.wishes ?? {}
-    if (checks === undefined || phase !== 'done' || source.wanted !== 'running' || rest !== undefined)
-      return finish(end, this.#host)
-    jobs.progress(m, { ...figures, phase: 'checking' })
-    this.#check(checks, (failed, host) =>
-      finish(failed ?? lost, host, { checked: checks.list.map(nameOfCheck).join(', ') }),
-    )
-  }
-
-  /** The rules of a move know no names of hosts. */
-  #withNames(failure: Failure): Failure {
-    const host = this.#nameOf(this.#host)
-    if (failure.code === 'MOVED_NOT_RUNNING')
-      return { ...failure, host, back: this.#nameOf(this.#around.self) }
-    const isStalled = failure.code === 'MOVE_REFUSED' && this.source.mayRepeat === true
-    return isStalled ? { ...failure, next: `godwit vm move ${failure.vm} --to ${host}` } : failure
-  }
-
-  #check(checks: Checks, end: (failed: Failure | undefined, host: PeerId) => void): void {
-    const { bytesPerSecond, failure, isCarried, name, startFailure, vm, wishes } = this.source
-    const hasFailed = failure !== undefined && startFailure !== ''
-    const order = {
-      vm,
-      name,
-      host: this.#host,
-      checks,
-      mode: wishes?.mode ?? 'auto',
-      bytesPerSecond,
-      arrival: hasFailed ? 'failed' : isCarried && !this.source.hasLostMemory ? 'carried' : 'booted',
-      nameOf: (peer: PeerId) => this.#nameOf(peer),
-    } as const
-    this.#checking = new Checking(this.#around, order, end)
+    const isKnown = this.#to.host !== '' && this.#around.agreement[log].level >= MOVES_ACROSS_RECOVERIES
+    return isKnown ? { host: this.#to.host } : {}
   }
 }
 
@@ -592,10 +423,3 @@ const limitsOf = ({ ifBusy, mode, pauseMsMax }: Partial<Wishes> = {}): PauseTerm
 /** Offers name their generation where every member of the group supports it. */
 const supportsNamed = ({ level }: { readonly level: number }): { named?: true } =>
   level >= MOVES_ACROSS_RECOVERIES ? { named: true } : {}
-
-/** While the destination works, its phase is shown. */
-function phaseShown(phase: Source['phase'], remote: string, isUncertain: boolean): string {
-  if (phase === 'cancelling' && isUncertain) return 'uncertain'
-  const isThere = phase === 'seeding' || (phase === 'offering' && remote !== 'seeding')
-  return isThere && remote !== '' ? remote : phase
-}
