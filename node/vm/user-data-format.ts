@@ -39,7 +39,7 @@ export function userDataFor(written: string): Read | { readonly why: string } {
   if (reader !== undefined) return { text, reader }
   if (BUTANE.test(text))
     return { why: 'Ignition does not read Butane: give the JSON that `butane` makes of it' }
-  const misspelt = /^\s*#\s+cloud-?\s?config\s*$/im.exec(text)
+  const misspelt = /^[ \t]*#[ \t]+cloud-?[ \t]?config[ \t]*$/im.exec(text)
   if (misspelt !== null || KEYS.test(text)) return { text: HEADER + text }
   return {
     why:
