@@ -150,8 +150,8 @@ export const PEER_BUGS: readonly Bug[] = [
     edits: {
       'node/reconcile/wanted-state.ts': [
         [
-          `if ($outcome === undefined && $around.isAwaited($vm, $arrived)) return 'waits'`,
-          `if ($outcome === undefined && $around.isAwaited($vm, $arrived)) return 'ours'`,
+          `return $outcome === 'taken' || $isOpen ? 'waits' : 'void'`,
+          `return $outcome === 'taken' ? 'waits' : $isOpen ? 'ours' : 'void'`,
         ],
         [`$local.grant?.wanted ?? 'stopped'`, `$local.grant?.wanted ?? 'running'`],
         [`grant: $local.grant?.epoch,`, `grant: $local.grant?.epoch ?? $local.machine?.epoch,`],
@@ -159,9 +159,10 @@ export const PEER_BUGS: readonly Bug[] = [
       'node/reconcile/actions.ts': [
         [
           `if ($grant === undefined) return $done($failed({ code: 'NOT_GRANTED', vm, why: 'this host holds no grant' }))
-          $hypervisor.wake($vm, $grant.epoch,`,
-          `$hypervisor.wake($vm, $grant?.epoch ?? local.machine.epoch,`,
+          const $isWoken =`,
+          `const $isWoken =`,
         ],
+        [`.wake($vm, $grant.epoch,`, `.wake($vm, $grant?.epoch ?? local.machine.epoch,`],
       ],
     },
   },
@@ -173,10 +174,7 @@ export const PEER_BUGS: readonly Bug[] = [
     by: 'live',
     edits: {
       'node/reconcile/wanted-state.ts': [
-        [
-          `if ($m !== undefined) return $around.moveOutcome($vm, $m) === 'taken' ? 'void' : 'waits'`,
-          `if ($m !== undefined) return $around.moveOutcome($vm, $m) === 'taken' ? 'void' : 'ours'`,
-        ],
+        [`return $isGone && !$around.isMoving($vm) ? 'void' : 'waits'`, `return $isGone ? 'void' : 'ours'`],
         [
           `promised: $local.promise?.epoch,`,
           `promised: $local.machine === undefined ? $local.promise?.epoch : undefined,`,
@@ -193,8 +191,10 @@ export const PEER_BUGS: readonly Bug[] = [
     edits: {
       'migration/move/source.ts': [
         [
-          `return enter($source, 'promising', $event.pausedMs)`,
-          `return enter($source, 'offering', $event.pausedMs)`,
+          `$source.rest = restOf($source)
+          return enter($source, 'promising')`,
+          `$source.rest = restOf($source)
+          return enter($source, 'offering')`,
         ],
       ],
     },

@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import test from 'ava'
 import type { ImageView, JobView, TokenView, VmView } from '../../node/api/views.ts'
 import { finished, importGuest } from './guests.ts'
-import { Mesh, type Peer } from './support.ts'
+import { Mesh, type Peer, until } from './support.ts'
 
 /** The first kill strikes a store of one life, the second one that was opened again. */
 const ROUNDS = process.env['GODWIT_LONG'] === '1' ? 10 : 1
@@ -39,6 +39,8 @@ test('nothing acknowledged is lost by kill -9 at any moment', async (t) => {
     const work = [tokens, vms, images].map(async (each) => {
       for (let turn = 0; await each(known, `${round}-${turn}`); turn++);
     })
+    // A slow host may acknowledge nothing within that time.
+    await until('a token and a VM', () => known.tokens.size > 0 && known.vms.size > 0)
     await sleep(killMs)
     await mesh.kill(crane)
     await Promise.all(work)
