@@ -8,7 +8,7 @@ import { type Done, failed, type Outcome } from '../../protocols/outcome.ts'
 import type { Context } from './context.ts'
 import { peersOfSite } from '../state/mesh.ts'
 import type { SiteVm } from '../state/site.ts'
-import { findVm, type FoundVm } from './lookup.ts'
+import { findArrivingVm, findVm, type FoundVm } from './lookup.ts'
 
 /** A request that this peer received, from an operator or from another peer. */
 export type Call<P = object, A = unknown> = {
@@ -25,6 +25,10 @@ type Named = { readonly name: string }
 /** How long `vm start` and `vm stop` wait for the state that they asked for. A command with more time asks again. */
 export const SETTLE_MS = 90_000
 
+/** A site with a leader records a VM within this time after the take. */
+const ADOPT_MS = 2_000
+const POLL_MS = 50
+
 /** @throws GodwitError the failure, which becomes the answer. */
 export function must<T>(outcome: Outcome<T>): T {
   if (outcome.ok) return outcome.value
@@ -37,10 +41,26 @@ export const refuse = (failure: Failure): never => {
 
 /** Answers at the VM's site. */
 export function atSite(context: Context, call: Call<Named>, here: (vm: SiteVm) => void): void {
-  const found = must(findVm(context, call.params.name))
-  const vm = context.agreement.site.state.vms[found.id]
-  if (vm !== undefined && found.siteId === context.config.identity.site) return here(vm)
-  askSite(context, found, call)
+  const { agreement, config, ports } = context
+  const found = findVm(context, call.params.name)
+  const vm = found.ok ? agreement.site.state.vms[found.value.id] : undefined
+  if (vm !== undefined && found.ok && found.value.siteId === config.identity.site) return here(vm)
+  const arriving = findArrivingVm(context, call.params.name)
+  if (arriving === undefined) return askSite(context, must(found), call)
+  // Its old site would send the request back.
+  const endMs = ports.clock.nowMs() + ADOPT_MS
+  const poll = (): void => {
+    const arrived = agreement.site.state.vms[arriving]
+    if (arrived === undefined && ports.clock.nowMs() < endMs) return void ports.clock.after(POLL_MS, poll)
+    try {
+      if (arrived === undefined) askSite(context, must(found), call)
+      else here(arrived)
+    } catch (error) {
+      if (!(error instanceof GodwitError)) throw error
+      call.done(failed(error.failure))
+    }
+  }
+  poll()
 }
 
 /** Answers at the VM's host. While the host is unreachable, this peer records what `vm start` and `vm stop` ask for. */

@@ -7,6 +7,7 @@ import type { Failure } from '../../protocols/errors.ts'
 import type { PeerId, VmId } from '../../protocols/ids.ts'
 import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
 import { uniqueName } from '../state/peer-names.ts'
+import { deletedUnder } from '../state/site.ts'
 import { movesHome, onceEach } from './arriving-vms.ts'
 import type { Context } from './context.ts'
 
@@ -52,7 +53,11 @@ function allVms(context: Context): FoundVm[] {
     site: config.identity.siteName,
     siteId: config.identity.site,
   }))
-  const known = new Set(own.map(({ id }) => id))
+  // The site that a VM came from may still report it after it was deleted here.
+  const known = new Set([
+    ...own.map(({ id }) => id),
+    ...(agreement.site.state.tombstones ?? []).map(({ vm }) => vm),
+  ])
   const others = Object.values(agreement.mesh.state.sites).flatMap((site) => {
     if (site.id === config.identity.site) return []
     const digested = observation.digest(site.id)?.digest.vms ?? []
@@ -89,6 +94,19 @@ function takenVms({ agreement: { mesh }, config }: Context): FoundVm[] {
       site: mesh.state.sites[to]?.name ?? to,
       siteId: to,
     }))
+}
+
+/** A VM that the mesh's log has given to this site, whose own log does not have it yet. */
+export function findArrivingVm({ agreement, config }: Context, typed: string): VmId | undefined {
+  const { site, siteName } = config.identity
+  const { state } = agreement.site
+  const arriving = movesHome(agreement.mesh.state)
+    .filter(
+      ({ to, vm }) => to === site && state.vms[vm] === undefined && deletedUnder(state, vm) === undefined,
+    )
+    .map(({ name, vm }) => ({ id: vm, name, site: siteName }))
+  const found = find('vm', typed, arriving, siteName)
+  return found.ok ? found.value.id : undefined
 }
 
 export const findReportedVm = (context: Context, typed: string): Outcome<FoundVm> =>

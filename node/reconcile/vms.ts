@@ -21,6 +21,7 @@ import type { SiteVm } from '../state/site.ts'
 import type { Disks } from '../vm/disks.ts'
 import type { GuestTransfer } from '../vm/guest-transfer.ts'
 import type { Hypervisor, Machine, MachineEvent } from '../vm/hypervisor.ts'
+import { specOf } from '../vm/stored-spec.ts'
 import type { UserDataFiles } from '../vm/user-data-files.ts'
 import { type ActionPorts, guestBegan, guestStarted, makeDisks, perform } from './actions.ts'
 import { Grants, recover } from './grants.ts'
@@ -442,7 +443,9 @@ export class Vms {
     // One that ended while it was woken had its new epoch already.
     if (order !== 0 && !(machine?.state === 'held' && order > 0)) return
     local.machine = undefined
-    this.#ports.events.record('vm-ended', { ...this.#named(event.vm), why: event.why })
+    // A copy of the guest's memory that its move has left is not the end of the guest.
+    if (machine?.state !== 'held' || local.operation === undefined)
+      this.#ports.events.record('vm-ended', { ...this.#named(event.vm), why: event.why })
     // A guest that shuts itself down stays off, like a physical machine. Before this peer has started it cannot tell that from the end of
     // a move, which only the replicated records show, so the guest is started again.
     const isOwnWish =
@@ -465,7 +468,12 @@ export class Vms {
   }
 
   #named(vm: VmId): { vm: VmId; name: string } {
-    return { vm, name: this.#vms.get(vm)?.grant?.name ?? vm }
+    const { grant, machine } = this.#vms.get(vm) ?? {}
+    // A guest that has arrived has no grant until it is taken.
+    return {
+      vm,
+      name: grant?.name ?? (machine?.spec === undefined ? vm : specOf({ spec: machine.spec }).name),
+    }
   }
 }
 

@@ -27,3 +27,23 @@ test('a stopped VM has arrived once it is placed there', (t) => {
   mesh.movesTo('aa-1', 'web', 'bb-1')
   t.is(mesh.vm('bb-1', id)?.wanted, 'stopped')
 })
+
+test('from the take on, commands find the VM at its new site; once it is deleted there, at none', (t) => {
+  const mesh = new Mesh()
+  const id = mesh.running('web', 'aa-1')
+  mesh.run(5_000)
+  mesh.value('aa-1', 'vm.move', { name: 'web', to: 'bb-2', mode: 'live' })
+  mesh.until('it is taken', () => mesh.handOver('bb-2', id)?.state === 'taken')
+  const { observation } = mesh.context('bb-2')
+  const { site } = mesh.context('aa-1').config.identity
+  const [digest, old] = [observation.digest.bind(observation), observation.digest(site)]
+  // The old site's next digest is late.
+  observation.digest = (of) => (of === site ? old : digest(of))
+  t.like(mesh.answer('bb-2', 'vm.stop', { name: 'web', kill: true }), {
+    ok: true,
+    value: { site: 'bb', state: 'stopped' },
+  })
+  mesh.value('bb-2', 'vm.delete', { name: id })
+  mesh.until('it is gone', () => mesh.vm('bb-2', id) === undefined)
+  t.like(mesh.answer('bb-2', 'vm.pause', { name: id }), { ok: false, failure: { code: 'NOT_FOUND' } })
+})
