@@ -348,6 +348,12 @@ export const moveForecast = z.object({
   atOnce: z.number().optional().describe('how many such moves fit side by side without being slower'),
   mode: z.enum(['live', 'warm', 'cold']).optional().describe('live, warm: the guest runs meanwhile'),
   whyCold: z.string().optional().describe('why a running guest is powered off meanwhile'),
+  window: z
+    .string()
+    .optional()
+    .describe(
+      'the hours that were asked for, with the time zone of the host; waiting for them is not counted',
+    ),
   warnings: moveWarnings,
 })
 

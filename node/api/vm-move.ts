@@ -5,8 +5,9 @@ import { newUlid } from '../../protocols/ids.ts'
 import type { Wishes } from '../../protocols/move/messages.ts'
 import { type Done, failed, ok, type Outcome } from '../../protocols/outcome.ts'
 import { nameOfCheck } from '../guest-access/checks.ts'
-import { hasMemory, type Known, whyCold, whyRefused } from '../../migration/move/mode.ts'
+import { hasMemory, type Known, restOf, whyCold, whyRefused } from '../../migration/move/mode.ts'
 import { wayBack, withBridges } from '../moving/bridge-map.ts'
+import { printWindow } from '../moving/cutover-window.ts'
 import { forecast } from '../moving/forecast.ts'
 import { preflight, type Target } from '../moving/preflight.ts'
 import { runningSpec } from '../moving/running-spec.ts'
@@ -19,6 +20,7 @@ import type { Context } from './context.ts'
 import { atHost, must, refuse } from './forwarding.ts'
 import { findPeer, type FoundPeer, nameOfPeer } from './lookup.ts'
 import type { CallOf, Params } from './operations.ts'
+import type { MoveForecast } from './views.ts'
 
 export function moveVm(context: Context, call: CallOf<'vm.move'>): void {
   const { params, done } = call
@@ -66,12 +68,26 @@ export function forecastMove(context: Context, call: CallOf<'vm.forecast'>): voi
         whyCold: isRunning ? whyCold(known) : '',
       }
       const spec = runningSpec(vm.spec, context.vms.startedSpec(vm.id), undefined) ?? vm.spec
-      forecast(context, { ...vm, spec }, terms, (made) =>
-        done(made.ok ? ok({ ...made.value, ...warningsOf(context, vm, params, checked.value) }) : made),
-      )
+      const { config, ports } = context
+      const window = params.window && {
+        window: printWindow(params.window, config.limits.wallTime, ports.clock.wallMs()),
+      }
+      const isResting = restOf(known) !== undefined && terms.whyCold === ''
+      forecast(context, { ...vm, spec }, terms, (made) => {
+        if (!made.ok) return done(made)
+        const figures = isResting ? withoutDowntime(made.value) : made.value
+        done(ok({ ...figures, ...window, ...warningsOf(context, vm, params, checked.value) }))
+      })
     }),
   )
 }
+
+/** For a guest that is paused anyway. */
+const withoutDowntime = ({ ranges, ...others }: MoveForecast): MoveForecast => ({
+  ...others,
+  downtimeSeconds: 0,
+  ...(ranges && { ranges: { ...ranges, downtimeSeconds: { low: 0, high: 0 } } }),
+})
 
 const wishesOf = (
   vm: SiteVm,

@@ -14,7 +14,12 @@ const MOVE_MS = 86_400_000
 export async function moveVmsAway(session: Session, peer: PeerView): Promise<number> {
   const all = (await session.ask('vm.list', {})).value as VmView[]
   const here = all.filter(({ hostId }) => hostId === peer.id).map(({ id }) => id)
-  if (here.length > 0) return moveInTurns(session, here, moveAway)
+  if (here.length > 0) {
+    session.note(
+      `${peer.name} is draining, also if a VM cannot move; godwit peer drain ${peer.name} --undo ends that`,
+    )
+    return moveInTurns(session, here, moveAway)
+  }
   session.note(`${peer.name} has no VMs`)
   return 0
 }

@@ -8,7 +8,7 @@ import type { PeerId } from '../../protocols/ids.ts'
 import type { Checks } from '../../protocols/move/messages.ts'
 import { heard } from '../../protocols/phrases.ts'
 import { isActive } from '../../protocols/rate/schedule.ts'
-import { hasMemory, modeOf } from '../../migration/move/mode.ts'
+import { hasMemory, modeOf, restOf } from '../../migration/move/mode.ts'
 import { hasEnded, type Source } from '../../migration/move/source.ts'
 import type { JobView } from '../api/views.ts'
 import { nameOfCheck } from '../guest-access/checks.ts'
@@ -93,7 +93,7 @@ export class MoveJob {
     const { downtime, guest, isCarried, isConfirmed, m, rest, whyCold = this.#to.foreseen } = source
     const isLive = (isCarried || hasMemory(guest)) && whyCold === ''
     const { memoryMiB } = specOf({ spec: source.machine ?? source.readied ?? source.spec })
-    const willPause = !isConfirmed && rest === undefined && guest !== 'off'
+    const willPause = !isConfirmed && (rest ?? restOf(source)) === undefined && guest !== 'off'
     this.#bytesPerSecond = jobs.get(m)?.bytesPerSecond || this.#bytesPerSecond
     const link = { bytesPerSecond: this.#bytesPerSecond, rttMs: transport.rttMs(this.#to.host) ?? 0 }
     return {

@@ -163,7 +163,8 @@ function drain(context: Context, peer: FoundPeer, draining: boolean, done: Done<
   const { agreement } = context
   agreement.proposeMesh({ kind: 'peer-drain', peer: peer.id, draining }, (outcome) => {
     if (!outcome.ok) return done(outcome)
-    if (!draining) return done(viewOf(context, peer))
+    // The leader answers before this peer has applied the entry.
+    if (!draining) return withCurrent(context, ['mesh'], () => done(viewOf(context, peer)))
     waitForVotes(context, peer, (failure) =>
       done(failure === undefined ? viewOf(context, peer) : failed(failure)),
     )

@@ -206,6 +206,8 @@ export class Vms {
     const record = this.#around.recordOf(vm)
     if (record?.host !== this.#around.self) return undefined
     const isPassedOn = !record.deleting && this.hasGivenUp(vm, record.epoch)
+    if (isPassedOn && compareEpochs(this.#around.endedUnder(vm) ?? record.epoch, record.epoch) > 0)
+      return { state: 'stopped', why: 'it has left this site', epoch: undefined }
     const why = isPassedOn
       ? 'this host has passed it on, and the host that has it has not reported since a recovery'
       : this.#around.unproven('site', record.epoch)

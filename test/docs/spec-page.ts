@@ -56,7 +56,7 @@ file, line, column and key, exit status 2. A size is a number of MiB, or has a u
 |---|---|---|---|
 ${rows.join('\n')}
 
-\`policy\` and \`failover\` are kept and not acted on yet: [ARCHITECTURE.md](ARCHITECTURE.md#not-provided-yet).
+\`failover\` is kept and not acted on yet: [ARCHITECTURE.md](ARCHITECTURE.md#not-provided-yet).
 
 \`\`\`yaml
 ${SPEC_EXAMPLE}\`\`\`

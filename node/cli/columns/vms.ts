@@ -142,6 +142,7 @@ export const VMS: Readonly<Record<string, View>> = {
     mode: string
     limit: number | null
     guest: string
+    window?: string
     wireBytes: number | null
     bytesPerSecond: number | null
     rounds: number | null
@@ -161,7 +162,10 @@ export const VMS: Readonly<Record<string, View>> = {
         value: (v) => v.limit,
         text: (v) => (v.limit === null ? '-' : `${humanBytes(v.limit)}/s`),
       },
-      { key: 'guest', value: (v) => v.guest },
+      {
+        key: 'guest',
+        value: (v) => (v.window === undefined ? v.guest : `${v.guest}; changes hosts at ${v.window}`),
+      },
       {
         key: 'sends',
         value: (v) => v.wireBytes,

@@ -94,6 +94,8 @@ async function move(session: Session, turn?: Turn): Promise<number> {
   const bridges = bridgesOf(session)
   const mapped = Object.keys(bridges).length > 0 && { bridges }
   const mode = session.text('mode') ?? 'auto'
+  if (mode === 'cold' && session.text('maxDowntime') !== undefined)
+    usage('--max-downtime limits the pause of a guest that runs on: it does not go with --mode cold')
   const params = { name: session.word('vm'), to, mode, bwlimit, ...mapped, ...wishesOf(session) }
   if (session.has('dryRun')) return plan(session, params)
   try {
@@ -195,6 +197,7 @@ async function plan(
     mode: expected?.mode ?? (mode === 'auto' ? 'cold' : mode),
     limit: bwlimit ?? null,
     guest: whatHappens(vm, expected),
+    ...(expected?.window !== undefined && { window: expected.window }),
     wireBytes,
     bytesPerSecond,
     rounds,

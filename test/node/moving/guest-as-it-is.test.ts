@@ -37,6 +37,12 @@ test('a paused guest arrives paused without having run: between sites, inside on
   mesh.run(3_000)
   mesh.value('aa-1', 'vm.pause', { name: 'web' })
   const count = countOf(mesh, id)
+  const terms = { name: 'web', to: 'bb-1', mode: 'live', window: { from: 120, until: 240 } }
+  t.like(mesh.value('aa-1', 'vm.forecast', terms), {
+    mode: 'live',
+    downtimeSeconds: 0,
+    window: '02:00-04:00 UTC',
+  })
   t.like(ended(mesh, begin(mesh, { mode: 'live' })), {
     state: 'done',
     standstillMs: null,
