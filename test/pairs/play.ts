@@ -13,9 +13,11 @@ import { type Action, ACTIONS, PLACES } from './tables.ts'
 export async function play(stage: Stage, cases: readonly Case[]): Promise<string[]> {
   const { isAlone } = ACTIONS[cases[0]?.action ?? ''] as Action
   const plays = cases.map((each, n) => () => new Play(stage, each).run(n))
-  if (!isAlone) return (await Promise.all(plays.map((run) => run()))).flat()
   const faults: string[] = []
-  for (const run of plays) faults.push(...(await run()))
+  const lane = async (): Promise<void> => {
+    for (let run = plays.shift(); run !== undefined; run = plays.shift()) faults.push(...(await run()))
+  }
+  await Promise.all(Array.from({ length: isAlone ? 1 : (stage.casesAtOnce ?? cases.length) }, lane))
   return faults
 }
 

@@ -74,6 +74,8 @@ type Heard = { readonly boots: ReadonlySet<number>; readonly highest: number }
 
 class RealStage implements Stage {
   readonly hearsBoots = true
+  /** More guests starve five peers on two cores, whose proposals then time out. */
+  readonly casesAtOnce = 3
   readonly #lab: Lab
   readonly #mesh: Mesh
   /** By VM, because a host deletes its log when the VM leaves. */
@@ -223,7 +225,7 @@ function equipment({ folder }: Mesh): string[] {
   return ['sh', '-c', lines.join(' && '), 'sh']
 }
 
-const disksAt = ({ folder }: Peer, vm: string): string => join(folder, 'vms', vm)
+const disksAt = ({ folder }: Peer, vm: string): string => join(folder, 'disks', 'vms', vm)
 const folderAt = ({ folder }: Peer, vm: string) => machineFolder(join(folder, 'machines'), vm)
 
 async function pidAt(peer: Peer, vm: string): Promise<number | undefined> {

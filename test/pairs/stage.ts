@@ -54,6 +54,8 @@ export type Order = 'sleep' | 'shut down'
 export type Stage = {
   /** Its guest reports its boots itself: not while it is paused, and one too many when it is woken from sleep. */
   readonly hearsBoots?: true
+  /** Without it, all cases of an action are played side by side. */
+  readonly casesAtOnce?: number
   /** One command line of the real program. */
   type(at: Terminal, words: readonly string[], input?: string): Promise<Ran>
   ask<T>(peer: string, method: Method, params: object): Promise<Outcome<T>>
