@@ -9,6 +9,7 @@ import { JOBS_KEPT } from '../../protocols/limits.ts'
 import { withoutSecrets } from '../../protocols/url-secrets.ts'
 import { Pace } from './pace.ts'
 import type { JobStep, JobView } from './views.ts'
+import { timeOfUlid } from './vm-facts.ts'
 
 type Figures = Partial<
   Pick<
@@ -70,7 +71,8 @@ export class Jobs {
       phase: 'starting',
       error: '',
       code: '',
-      startedAt: new Date(this.#clock.wallMs()).toISOString(),
+      // A move goes on after a restart of this peer, under its id.
+      startedAt: kind === 'move' ? timeOfUlid(id) : new Date(this.#clock.wallMs()).toISOString(),
       endedAt: null,
       doneBytes: 0,
       totalBytes: 0,

@@ -11,7 +11,7 @@ import type { SiteVm } from '../state/site.ts'
 import { agreedSpec } from '../state/vm-spec.ts'
 import { type ArrivingVm, arrivingVms, onceEach } from './arriving-vms.ts'
 import type { Context } from './context.ts'
-import { nameOfPeer } from './lookup.ts'
+import { nameOfPeer, uniqueNameOf } from './lookup.ts'
 import type { ReportedVm, VmView } from './views.ts'
 import { createdAt } from './vm-facts.ts'
 
@@ -95,7 +95,7 @@ export function vmViewer(context: Context): (vm: SiteVm) => VmView {
       epoch: printEpoch(vm.epoch),
       wanted: vm.wanted,
       state: vm.move !== undefined && state !== 'running' ? 'moving' : state,
-      why: why || whyLost(vm, host),
+      why: why || whyLost(vm, host) || whyMoving(context, vm),
       ...((host.here ? view?.isSlow : told?.slow) && { slow: true }),
       cpus,
       memoryMiB,
@@ -109,6 +109,13 @@ export function vmViewer(context: Context): (vm: SiteVm) => VmView {
       stale: agreed.stale || (!host.here && (told === undefined || ageMs > STALE_MS)),
     }
   }
+}
+
+/** A guest that runs during its move refuses commands all the same. Only its host knows the hours. */
+function whyMoving(context: Context, { move }: SiteVm): string {
+  if (move === undefined) return ''
+  const window = context.jobs.get(move.m)?.window
+  return `it moves to ${uniqueNameOf(context, move.host)}${window === undefined ? '' : ` at ${window}`}`
 }
 
 function whyLost({ deleting }: SiteVm, { name, state }: Host): string {

@@ -1,5 +1,5 @@
 /** A move to this host: performs the effects of migration/move/destination.ts. */
-import type { Failure } from '../../protocols/errors.ts'
+import { describeFailure, type Failure } from '../../protocols/errors.ts'
 import { MOVES_ACROSS_RECOVERIES } from '../../protocols/features.ts'
 import type { PeerId } from '../../protocols/ids.ts'
 import { attemptName, moveOfAttempt, numberOfAttempt } from '../../migration/move/attempt.ts'
@@ -94,8 +94,17 @@ export class Inbound {
     destination.readied = vms.moving.arrivalOf(destination.vm, destination.m)?.readied
     destination.wallMs = Math.round(this.#around.clock.wallMs())
     const refusal = event.kind === 'message' || event.kind === 'prepared' ? this.#refusal() : undefined
-    const next = refusal === undefined ? event : ({ kind: 'failed', failure: refusal } as const)
+    const next =
+      refusal === undefined ? this.#withHost(event) : ({ kind: 'failed', failure: refusal } as const)
     for (const effect of stepDestination(this.destination, next)) this.#perform(effect)
+  }
+
+  /** The source reports the refusal under its own name, and both hosts have the same paths. */
+  #withHost(event: DestinationEvent): DestinationEvent {
+    if (event.kind !== 'failed' || event.failure.code !== 'DISK_FULL') return event
+    const { agreement, self } = this.#around
+    const why = `on ${agreement.mesh.state.peers[self]?.name ?? 'its destination'} ${describeFailure(event.failure)}`
+    return { kind: 'failed', failure: { code: 'MOVE_REFUSED', vm: this.destination.vm, why } }
   }
 
   #learn(message: Message): void {

@@ -20,12 +20,13 @@ test('mode, window and limits of a waiting move hold after both peers were resta
   const id = mesh.running('web', 'aa-1')
   const job = begin(mesh, { mode: 'cold', window: windowIn(mesh, 3, 60), bwlimit: 50_000 })
   mesh.phaseIs('aa-1', job, 'waiting')
-  const { window, windowOpensAt } = mesh.job('aa-1', job) ?? {}
+  const { startedAt, window, windowOpensAt } = mesh.job('aa-1', job) ?? {}
   t.regex(window ?? '', /^\d\d:\d\d-\d\d:\d\d UTC$/)
+  t.like(mesh.value('aa-1', 'vm.show', { name: 'web' }), { vm: { why: `it moves to bb-1 at ${window}` } })
   for (const name of ['bb-1', 'aa-1']) mesh.host(name).cutPower()
   for (const name of ['bb-1', 'aa-1']) mesh.host(name).start()
   mesh.run(30_000)
-  t.like(mesh.job('aa-1', job), { phase: 'waiting', window, windowOpensAt })
+  t.like(mesh.job('aa-1', job), { phase: 'waiting', startedAt, window, windowOpensAt })
   t.like(mesh.context('aa-1').vms.moving.noteOf(id, job), { bytesPerSecond: 50_000 })
   t.deepEqual(mesh.whereRuns(id), ['aa-1'])
   mesh.until('it has moved', () => mesh.job('aa-1', job)?.state === 'done', 180_000)
