@@ -28,6 +28,8 @@ class Play {
   readonly #story: string[] = []
   readonly #created: string[] = []
   #down: string | undefined
+  /** The guest has not run since it fell asleep. */
+  #hasSlept = false
 
   constructor(stage: Stage, played: Case) {
     this.#stage = stage
@@ -96,7 +98,8 @@ class Play {
     place: string,
   ): Promise<Picture> {
     const stage = this.#stage
-    const { host } = before.vm
+    const { host, state } = before.vm
+    this.#hasSlept = state === 'asleep' || (state === 'paused' && this.#hasSlept)
     const ran = await step.run({
       stage,
       before,
@@ -110,7 +113,7 @@ class Play {
       throw new Error(`${step.name} must ${hasFailed ? 'succeed' : 'fail'}`)
     const expected = (now: Picture): Picture => {
       const after = hasFailed ? (step.afterFailure?.(before, now) ?? before) : step.after(before, now, home)
-      const isWoken = before.vm.state === 'asleep' && after.vm.state !== 'asleep'
+      const isWoken = this.#hasSlept && after.vm.state !== 'asleep'
       const isUnheard = after.vm.state === 'paused' && after.boots > before.boots
       return stage.hearsBoots && (isWoken || isUnheard) ? { ...after, boots: now.boots } : after
     }
