@@ -6,10 +6,7 @@ import { randomBytes } from 'node:crypto'
 import { mkdir, open, rename } from 'node:fs/promises'
 import { connect, createServer, type Socket } from 'node:net'
 import { dirname } from 'node:path'
-import { ParserInput } from '../../storage/nbd/parser-input.ts'
-import { readReply, type ReadRequest, session } from '../../storage/nbd/session.ts'
-
-const SECTOR_BYTES = 512
+import { answerReads } from '../../storage/files/base-connection.ts'
 
 export function isListening(path: string): Promise<boolean> {
   return new Promise((resolve) => {
@@ -33,25 +30,12 @@ export async function serveBase(base: string, path: string): Promise<() => void>
     file.close().catch(() => {})
   }
   try {
-    const bytes = Math.ceil((await file.stat()).size / SECTOR_BYTES) * SECTOR_BYTES
+    const { size: bytes } = await file.stat()
+    const read = async (position: number, length: number): Promise<Uint8Array> =>
+      (await file.read(Buffer.alloc(length), 0, length, position)).buffer
     server.on('connection', (socket) => {
-      const send = (data: Uint8Array): void => void socket.write(data)
-      const answer = async ({ cookie, position, length }: ReadRequest): Promise<void> => {
-        const { buffer } = await file.read(Buffer.alloc(length), 0, length, position)
-        send(readReply(cookie))
-        send(buffer)
-      }
-      const read = (request: ReadRequest): void => void answer(request).catch(() => socket.destroy())
-      const input = new ParserInput(session({ at: base, bytes, send, read }))
+      answerReads(socket, { path: base, bytes, read, failed: () => void socket.destroy() })
       sockets.add(socket.unref())
-      socket.on('data', (data) => {
-        try {
-          input.feed(data)
-        } catch {
-          socket.destroy()
-        }
-      })
-      socket.on('error', () => {})
       socket.on('close', () => sockets.delete(socket))
     })
     // No longer than the socket's own name, which may be at the limit.

@@ -10,13 +10,11 @@
 import { open, rename } from 'node:fs/promises'
 import { createServer, type Socket } from 'node:net'
 import { failureOf } from '../../protocols/errors.ts'
-import { ParserInput } from '../nbd/parser-input.ts'
-import { readReply, type ReadRequest, session } from '../nbd/session.ts'
+import { answerReads } from './base-connection.ts'
 import { type BaseOrder, BaseWriter } from './base-writer.ts'
 
 export type Order = BaseOrder & { readonly socket: string }
 
-const SECTOR_BYTES = 512
 const CHECK_MS = 1_000
 /** Longer than a guest takes from its preparation to its first read. */
 const LINGER_MS = 60_000
@@ -52,29 +50,13 @@ async function* startingWith(first: Buffer, rest: AsyncIterable<Buffer>): AsyncG
 }
 
 function serve(socket: Socket, writer: BaseWriter, { path, bytes }: Order): void {
-  const answer = async ({ cookie, position, length }: ReadRequest): Promise<void> => {
-    const content = await writer.read(position, length)
-    if (!socket.writable) return
-    socket.write(readReply(cookie))
-    socket.write(content)
-  }
-  const input = new ParserInput(
-    session({
-      at: path,
-      bytes: Math.ceil(bytes / SECTOR_BYTES) * SECTOR_BYTES,
-      send: (data) => void socket.write(data),
-      read: (request) => void answer(request).catch(fail),
-    }),
-  )
-  sockets.add(socket)
-  socket.on('data', (data) => {
-    try {
-      input.feed(data)
-    } catch {
-      socket.destroy()
-    }
+  answerReads(socket, {
+    path,
+    bytes,
+    read: (position, length) => writer.read(position, length),
+    failed: fail,
   })
-  socket.on('error', () => {})
+  sockets.add(socket)
   socket.on('close', () => {
     sockets.delete(socket)
     usedAtMs = performance.now()
