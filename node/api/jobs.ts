@@ -48,6 +48,39 @@ type Job = {
 /** Phases that `end` reports, with what it took. */
 const ENDS: ReadonlySet<string> = new Set(['done', 'cancelled', 'failed'])
 
+/** A running job without figures. */
+export const newJob = ({
+  id,
+  kind,
+  subject,
+  peer,
+  phase,
+  startedAt,
+}: Pick<JobView, 'id' | 'kind' | 'subject' | 'peer' | 'phase' | 'startedAt'>): JobView => ({
+  id,
+  kind,
+  subject,
+  peer,
+  state: 'running',
+  phase,
+  error: '',
+  code: '',
+  startedAt,
+  endedAt: null,
+  doneBytes: 0,
+  totalBytes: 0,
+  bytesPerSecond: 0,
+  etaSeconds: null,
+  sources: 0,
+  logicalBytes: 0,
+  dedupBytes: 0,
+  compressedBytes: 0,
+  wireBytes: 0,
+  standstillMs: null,
+  result: {},
+  ageMs: 0,
+})
+
 export class Jobs {
   readonly #clock: Clock
   readonly #peer: string
@@ -62,31 +95,9 @@ export class Jobs {
 
   begin(id: string, kind: JobView['kind'], subject: string, cancel?: () => void): void {
     const nowMs = this.#clock.nowMs()
-    const view: JobView = {
-      id,
-      kind,
-      subject,
-      peer: this.#peer,
-      state: 'running',
-      phase: 'starting',
-      error: '',
-      code: '',
-      // A move goes on after a restart of this peer, under its id.
-      startedAt: kind === 'move' ? timeOfUlid(id) : new Date(this.#clock.wallMs()).toISOString(),
-      endedAt: null,
-      doneBytes: 0,
-      totalBytes: 0,
-      bytesPerSecond: 0,
-      etaSeconds: null,
-      sources: 0,
-      logicalBytes: 0,
-      dedupBytes: 0,
-      compressedBytes: 0,
-      wireBytes: 0,
-      standstillMs: null,
-      result: {},
-      ageMs: 0,
-    }
+    // A move goes on after a restart of this peer, under its id.
+    const startedAt = kind === 'move' ? timeOfUlid(id) : new Date(this.#clock.wallMs()).toISOString()
+    const view = newJob({ id, kind, subject, peer: this.#peer, phase: 'starting', startedAt })
     this.#jobs.set(id, { view, startedMs: nowMs, cancel, pace: new Pace() })
     for (const [old, job] of this.#jobs) {
       if (this.#jobs.size <= JOBS_KEPT) break

@@ -13,6 +13,7 @@ import { isPauseOfGuest } from '../reconcile/local-vm.ts'
 import { fullName } from '../state/peer-names.ts'
 import type { Context } from './context.ts'
 import type { Call } from './forwarding.ts'
+import { newJob } from './jobs.ts'
 import { findVm, nameOfPeer } from './lookup.ts'
 import type { JobView, VmView } from './views.ts'
 import { timeOfUlid } from './vm-facts.ts'
@@ -114,32 +115,18 @@ function viewOf(context: Context, { host, m, name, source }: Recorded): JobView 
   const siteOf = (peer: PeerId): string => sites[peers[peer]?.site ?? '']?.name ?? config.identity.siteName
   const nameOf = (peer: PeerId): string => (peer === '' ? '' : nameOfPeer(context, peer))
   return {
-    id: m,
-    kind: 'move',
-    subject: name,
-    peer: nameOf(source),
-    state: 'running',
-    phase: 'interrupted',
-    error: '',
-    code: '',
-    startedAt: timeOfUlid(m),
-    endedAt: null,
-    doneBytes: 0,
-    totalBytes: 0,
-    bytesPerSecond: 0,
-    etaSeconds: null,
-    sources: 0,
-    logicalBytes: 0,
-    dedupBytes: 0,
-    compressedBytes: 0,
-    wireBytes: 0,
-    standstillMs: null,
-    result: {},
+    ...newJob({
+      id: m,
+      kind: 'move',
+      subject: name,
+      peer: nameOf(source),
+      phase: 'interrupted',
+      startedAt: timeOfUlid(m),
+    }),
     site: siteOf(source),
     fromPeer: nameOf(source),
     toSite: siteOf(host),
     toPeer: nameOf(host),
     recorded: true,
-    ageMs: 0,
   }
 }
