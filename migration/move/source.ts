@@ -111,7 +111,7 @@ export type Source = Costs & {
   readonly downtime: Downtime
   /** The destination has reported the guest as it should be there. */
   isConfirmed: boolean
-  /** Though its memory was carried, the guest has booted at the destination. */
+  /** The destination received the guest's memory, lost it, and booted the guest. */
   hasLostMemory: boolean
   /** When this host learnt that the VM was taken, and the generation of the owning group at that time. */
   takenAtMs: number

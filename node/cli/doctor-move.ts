@@ -202,7 +202,7 @@ class Trial {
   async #cancel(): Promise<void> {
     const name = this.#job
     if (name === undefined) return
-    // A job that is too far to be cancelled ends by itself.
+    // If it is too late to cancel the job, it runs to its end.
     await this.#ask('job.cancel', { name }).catch(() => {})
     await this.#ended(name, REMOVAL_MS)
   }

@@ -23,7 +23,7 @@ export type NodeConfig = {
   readonly limits: Limits
   /** At which operators at other machines connect; 0: they cannot. */
   readonly operatorPort: number
-  /** Who may reach into the guests of this host (node/api/closed-guests.ts). */
+  /** Which sites may use exec, console and logs on the guests of this host (node/api/closed-guests.ts). */
   readonly guestAccess: 'mesh' | 'site'
   /** The status endpoint. `url` is empty when it is off. */
   readonly http: {

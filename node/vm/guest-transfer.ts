@@ -5,7 +5,7 @@
  *                    ▲───────── failure, cancel ────┘
  *   destination   receive ──▶ waits for memory ──▶ held ──▶ Hypervisor.wake or kill
  *
- * A guest that is paused or asleep is carried as well, and it may be paused or resumed until the last of its memory is read. The machine
+ * A guest that is paused or asleep can be sent too, and it may be paused or resumed until the last of its memory is read. The machine
  * that is held at the source tells which it was then. A failure or a cancel leaves the guest as it was: a paused one does not run.
  *
  * A held machine has the guest's memory, but its CPUs do not run. Both hosts hold one at the end, and only the log that decides the

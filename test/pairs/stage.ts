@@ -48,7 +48,7 @@ type MachineTruth = {
   readonly devices: readonly string[]
 }
 
-/** What a guest does by itself when it is told so from inside. */
+/** Commands that are typed inside the guest. */
 export type Order = 'sleep' | 'shut down'
 
 export type Stage = {

@@ -236,7 +236,7 @@ export const restartPeer = (signal: 'SIGTERM' | 'SIGKILL'): Step => ({
   after: same,
 })
 
-/** Nobody can know that it has happened. The wish may be recorded, and carried out when the peer is back. */
+/** The command cannot confirm its effect. It may be recorded, and performed when the peer is back. */
 export const whilePeerIsDown = (verb: 'start' | 'stop'): Step => ({
   name: `vm ${verb} while its peer is down`,
   run: ({ before, type, whileDown }) =>

@@ -19,7 +19,7 @@ import type { Qmp } from '../qmp.ts'
 /** After the first pass only changes are left. A guest that is not paused this long after it writes about as fast as the link carries. */
 const BUSY_MS = 20_000
 /**
- * A guest that is slowed down serves nobody well, and pages that are sent again look like progress. So the move ends after `msMax` of it,
+ * A throttled guest is too slow for its clients, and pages that are sent again look like progress. So the move ends after `msMax` of it,
  * or when the guest has had only 1 % of its CPUs for `fullMs` and for `fullPasses` over its memory: then nothing is left to try.
  */
 const THROTTLE = { msMax: 600_000, full: 99, fullMs: 30_000, fullPasses: 2 }
