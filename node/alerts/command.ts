@@ -3,6 +3,7 @@
  * pass through a shell.
  */
 import { spawn } from 'node:child_process'
+import { existsSync } from 'node:fs'
 import { webSettings } from '../../protocols/web/host-settings.ts'
 import { jsonText } from '../text.ts'
 import { targetOf } from './sender.ts'
@@ -24,7 +25,7 @@ export const command = (argv: readonly string[]): AlertTarget =>
     }),
   )
 
-/** Rejects unless the program ends with status 0. */
+/** Rejects unless the program ends with status 0; with a `cause` if it cannot be started. */
 export function run(
   [program = '', ...words]: readonly string[],
   input: string,
@@ -39,7 +40,7 @@ export function run(
       killSignal: 'SIGKILL',
     })
     child.on('error', (error: NodeJS.ErrnoException) =>
-      reject(new Error(error.code ?? 'it cannot be started')),
+      reject(new Error(whyNotStarted(program, error.code), { cause: error })),
     )
     child.on('close', (status, signal) => {
       if (status === 0) return resolve()
@@ -49,4 +50,14 @@ export function run(
     child.stdin.on('error', () => {})
     child.stdin.end(input)
   })
+}
+
+/** Names the program alone: its arguments may hold a secret. */
+function whyNotStarted(program: string, code = 'unknown error'): string {
+  if (code === 'EACCES') return `the program ${program} is not executable for this peer`
+  if (code !== 'ENOENT') return `the program ${program} cannot be started: ${code}`
+  if (!program.includes('/')) return `the program ${program} is in no folder of PATH`
+  return existsSync(program)
+    ? `the interpreter in the first line of ${program} does not exist, or that line ends with a carriage return`
+    : `the program ${program} does not exist`
 }

@@ -2,6 +2,7 @@
 import { createSocket } from 'node:dgram'
 import { lookup } from 'node:dns/promises'
 import { once } from 'node:events'
+import { existsSync } from 'node:fs'
 import { connect, isIP } from 'node:net'
 import { hostname } from 'node:os'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -56,8 +57,10 @@ async function toSocket(path: string, message: AlertMessage): Promise<void> {
   const lines = entriesOf(message).map(({ priority, text }) => `<${priority}>${text}\n`)
   const argv = ['logger', '--socket', path, '--socket-errors=on', '--tag', 'godwit', '--prio-prefix']
   await run(argv, lines.join('')).catch((error: Error) => {
+    const isStarted = error.cause === undefined
+    if (!isStarted) throw new Error(`${error.message}: apt-get install bsdutils`)
     throw new Error(
-      error.message === 'ENOENT' ? 'the program logger is missing' : `no syslog takes messages on ${path}`,
+      existsSync(path) ? `no syslog takes messages on ${path}` : `the socket ${path} does not exist`,
     )
   })
 }

@@ -19,14 +19,19 @@ export function testAlerts({ config, ports }: Context, { done }: CallOf<'alert.t
   sendTest(ports.alertTargets ?? [], { peer, site, at: new Date(ports.clock.wallMs()).toISOString() }, done)
 }
 
+/** @returns The results so far, for a caller that cannot wait for `done`. */
 export function sendTest(
   targets: readonly AlertTarget[],
   { at, peer, site }: Pick<AlertMessage, 'at' | 'peer' | 'site'>,
   done: Done<DeliveryView[]>,
-): void {
+): () => DeliveryView[] {
+  const why = 'no answer within the --timeout of this command; the alert may still arrive'
+  const deliveries = targets.map(({ name }): DeliveryView => ({ target: name, result: 'unconfirmed', why }))
+  const soFar = (): DeliveryView[] => [...deliveries]
   if (targets.length === 0) {
     const next = 'set one of the keys alerts.* of `godwit config show`, then restart the peer'
-    return done(failed({ code: 'USAGE', why: `${peer} has no target for alerts`, next }))
+    done(failed({ code: 'USAGE', why: `${peer} has no target for alerts`, next }))
+    return soFar
   }
   const subject = senderOf({ peer, site })
   const text = `test alert from ${subject}: nothing is wrong`
@@ -37,13 +42,13 @@ export function sendTest(
     at,
     alerts: [{ state: 'firing', rule: 'test', subject, text, since: at }],
   }
-  const deliveries: DeliveryView[] = []
   let waiting = targets.length
   for (const [index, target] of targets.entries())
     target.send(message, (outcome) => {
       deliveries[index] = deliveryOf(target, outcome)
       if (--waiting === 0) done(ok(deliveries))
     })
+  return soFar
 }
 
 function deliveryOf({ doubt, name: target }: AlertTarget, outcome: Outcome<void>): DeliveryView {

@@ -1,6 +1,8 @@
 /** `alert test`: proves that alerts arrive. */
+import { stat } from 'node:fs/promises'
+import { join } from 'node:path'
 import { GodwitError } from '../../../protocols/errors.ts'
-import type { Outcome } from '../../../protocols/outcome.ts'
+import { ok, type Outcome } from '../../../protocols/outcome.ts'
 import type { DeliveryView } from '../../alerts/test-alert.ts'
 import type { Command } from '../command.ts'
 import { remoteOf } from '../socket-path.ts'
@@ -11,7 +13,7 @@ export const ALERT_TEST: Command = {
   summary: 'Send a test alert to each target, and show whether it arrived',
   about:
     'The peer sends it, with the configuration and the proxy that it runs with; where no peer runs, this command does. Exits with 0 if ' +
-    'every target has taken it, with 1 if one has not, and with 7 if one cannot confirm it, as syslog over UDP.',
+    'every target has taken it, with 1 if one has not, and with 7 if one cannot confirm it, as syslog over UDP, or has not answered within --timeout.',
   examples: [
     ['alert test', 'a line for each target'],
     ['alert test -o json', 'as JSON'],
@@ -43,12 +45,28 @@ async function sendHere(session: Session): Promise<Answered> {
   ])
   const read = await readConfig(session.flags, session.io.env)
   if (!read.ok) throw new GodwitError(read.failure)
-  const { alerts, name: peer } = read.value.config
+  const { alerts, dataDir, name } = read.value.config
+  const sender = (await senderIn(dataDir)) ?? { peer: name, site: '' }
   session.note('no peer runs here, so this command sends the test; real alerts need a running peer')
   const at = new Date(session.io.nowMs()).toISOString()
-  const sent = await new Promise<Outcome<DeliveryView[]>>((done) =>
-    sendTest(targetsOf(alerts), { peer, site: '', at }, done),
-  )
+  let timer: NodeJS.Timeout | undefined
+  const sent = await new Promise<Outcome<DeliveryView[]>>((done) => {
+    const soFar = sendTest(targetsOf(alerts), { ...sender, at }, done)
+    timer = setTimeout(() => done(ok(soFar())), session.timeoutMs)
+  })
+  clearTimeout(timer)
   if (!sent.ok) throw new GodwitError(sent.failure)
   return { value: sent.value, asOf: at }
+}
+
+/** The names that `init` or `join` gave the stopped peer. Undefined if the folder has none, or this user cannot read them. */
+async function senderIn(dataDir: string): Promise<{ peer: string; site: string } | undefined> {
+  // Opening writes: it would create a store, or leave files of root in that of another user.
+  const found = await stat(join(dataDir, 'store')).catch(() => undefined)
+  if (found === undefined || found.uid !== process.getuid?.()) return undefined
+  const opened = await (await import('../../data-folder/open.ts')).openFolder(dataDir)
+  if (!opened.ok) return undefined
+  const { identity, store } = opened.value
+  await store.close()
+  return identity && { peer: identity.peerName, site: identity.siteName }
 }

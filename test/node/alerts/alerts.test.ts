@@ -130,7 +130,9 @@ test('a program gets the text as it is, and no shell reads it', async (t) => {
   t.true(text?.startsWith('VM harbour/$(touch x); `id` "1"'))
   t.deepEqual(JSON.parse(json), message)
   t.like(await send(command(['sh', '-c', 'exit 3'])), { failure: { why: 'it ended with status 3' } })
-  t.like(await send(command([join(folder, 'none')])), { failure: { why: 'ENOENT' } })
+  t.like(await send(command([join(folder, 'none')])), {
+    failure: { why: `the program ${folder}/none does not exist` },
+  })
 })
 
 test('a webhook gets JSON, and no failure shows its URL', async (t) => {

@@ -13,6 +13,7 @@ import type { AlertMessage, AlertTarget } from '../../../node/alerts/target.ts'
 import { webhook } from '../../../node/alerts/webhook.ts'
 import { runCli } from '../../../node/cli/program.ts'
 import { listening, webServer } from '../../protocols/web/servers.ts'
+import { folderOf } from '../../storage/folder.ts'
 import { fakeIo } from '../cli/support.ts'
 
 const AT = '2026-11-21T12:00:00.000Z'
@@ -207,6 +208,9 @@ test('alert test tells the result of each target, and exits with 0 only if all h
       7,
       /alerts.syslog +unconfirmed/,
     ],
+    [{ GODWIT_ALERTS_SYSLOG: '/nonexistent/log' }, 1, /failed +the socket \/nonexistent\/log does not exist/],
+    [{ GODWIT_ALERTS_COMMAND: 'godwit-no-such' }, 1, /the program godwit-no-such is in no folder of PATH/],
+    [{ GODWIT_ALERTS_COMMAND: '/etc/passwd' }, 1, /the program \/etc\/passwd is not executable/],
     [{ GODWIT_ALERTS_GOTIFY: 'https://example.org/hunter2' }, 2, /must be a URL with a token/],
   ]
   for (const [variables, exit, words] of rows) {
@@ -215,6 +219,20 @@ test('alert test tells the result of each target, and exits with 0 only if all h
     t.regex(said, words)
     t.notRegex(said, /hunter2/)
   }
+  const silent = await webServer(t, () => {})
+  const [late, partly] = await run('alert test --timeout 1s', {
+    ...slack,
+    GODWIT_ALERTS_NTFY: `http://127.0.0.1:${silent}/topic`,
+  })
+  t.is(late, 7)
+  t.regex(partly, /arrived.*\nalerts.ntfy +unconfirmed +no answer within the --timeout/)
+
+  const folder = await folderOf(t)
+  const own = { GODWIT_DATA_DIR: `${folder}/data`, GODWIT_MARK_DIR: `${folder}/marks` }
+  t.like(await run('init --site hill --name mast', own), [0])
+  t.like(await run('alert test', { ...own, ...slack }), [0])
+  t.regex(good.posted.at(-1)?.body ?? '', /test alert from hill\/mast:/)
+
   const secrets = ['WEBHOOK', 'SLACK', 'DISCORD', 'NTFY', 'GOTIFY'].map((name) => [
     `GODWIT_ALERTS_${name}`,
     'https://example.org/a?token=hunter2',
