@@ -10,7 +10,8 @@ import type { Events } from '../events/event-log.ts'
 
 type Surroundings = {
   readonly events: Events
-  readonly nameOf: (peer: PeerId) => string
+  /** Undefined until a log has brought it: a peer that joins hears its leader first. */
+  readonly nameOf: (peer: PeerId) => string | undefined
 }
 
 export type Led = {
@@ -24,7 +25,15 @@ export type Led = {
 /** A group elects a leader within seconds, also over a slow link. */
 const LEADERLESS_MS = 15_000
 
-type Seen = { role: Role; leader: PeerId; isTransfer: boolean; sinceMs: number; isReported: boolean }
+/** `isReported`: that the group has no leader. `isNews`: its leader is yet to be reported. */
+type Seen = {
+  role: Role
+  leader: PeerId
+  isTransfer: boolean
+  sinceMs: number
+  isReported: boolean
+  isNews: boolean
+}
 
 export class Leadership {
   readonly #around: Surroundings
@@ -43,6 +52,7 @@ export class Leadership {
       isTransfer: false,
       sinceMs: nowMs,
       isReported: false,
+      isNews: false,
     }
     this.#seen.set(group, seen)
     if (role === 'candidate') seen.isTransfer ||= seen.role === 'follower'
@@ -55,8 +65,14 @@ export class Leadership {
             ? 'the leader before it handed over'
             : 'no leader was heard'
       events.record('leader-elected', { group, term, why })
-    } else if (role !== 'leader' && leader !== '' && (leader !== seen.leader || seen.isReported))
-      events.record('leader-changed', { group, term, leader: nameOf(leader) })
+    }
+    seen.isNews =
+      role !== 'leader' && (seen.isNews || (leader !== '' && (leader !== seen.leader || seen.isReported)))
+    const name = seen.isNews && leader !== '' ? nameOf(leader) : undefined
+    if (name !== undefined) {
+      seen.isNews = false
+      events.record('leader-changed', { group, term, leader: name })
+    }
     seen.role = role
     if (leader === '') {
       const forMs = nowMs - seen.sinceMs

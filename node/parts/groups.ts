@@ -22,6 +22,7 @@ import { describeDamage, describeHalt } from '../raft/open-log.ts'
 import { outranks } from '../state/generations.ts'
 import { type Admitted, admittedOf, allAdmitted } from '../state/mesh-index.ts'
 import { type MeshCommand, siteNamed } from '../state/mesh.ts'
+import { uniqueName } from '../state/peer-names.ts'
 import type { Network } from './network.ts'
 
 type Surroundings = {
@@ -70,7 +71,8 @@ export class Groups {
     this.#own = { ...config.raft, power: () => ports.host.power() }
     this.#leadership = new Leadership({
       events: ports.events,
-      nameOf: (peer) => this.agreement.mesh.state.peers[peer]?.name ?? peer,
+      nameOf: (peer) =>
+        uniqueName(this.agreement.mesh.state, peer) ?? this.agreement.site.state.hosts[peer]?.name,
     })
     this.agreement = this.#openOwn()
     const { mesh, site } = this.agreement

@@ -139,3 +139,17 @@ long('an hour of normal running writes fewer than 20 lines', (t) => {
   mesh.run(100)
   t.true(texts.length < 20 * hosts.length, texts.join('\n'))
 })
+
+test('a leader is reported once its name is known, never by its id', (t) => {
+  const { events, entries } = recorded()
+  const names = new Map<string, string>()
+  const leadership = new Leadership({ events, nameOf: (peer) => names.get(peer) })
+  const led = { group: 'mesh', role: 'follower', leader: '12D3KooW', term: 1, voters: 3 } as const
+  leadership.update(led, 0)
+  names.set(led.leader, 'quay')
+  for (const ms of [2_000, 4_000]) leadership.update(led, ms)
+  t.deepEqual(
+    entries.map(({ text }) => text),
+    ['quay leads mesh in term 1'],
+  )
+})
