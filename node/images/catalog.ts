@@ -2,6 +2,7 @@
  * The image catalog of this site: finds an image by what an operator typed, and shows images with what this peer holds
  * of them.
  */
+import { compareEpochs, firstEpoch } from '../../protocols/epoch.ts'
 import { type Done, failed, ok, type Outcome } from '../../protocols/outcome.ts'
 import { withoutSecrets } from '../../protocols/url-secrets.ts'
 import type { ImageId } from '../../protocols/ids.ts'
@@ -11,7 +12,8 @@ import type { Call } from '../api/forwarding.ts'
 import type { CallOf } from '../api/operations.ts'
 import { agreedAge } from '../api/show.ts'
 import type { ImageView } from '../api/views.ts'
-import type { SiteImage } from '../state/site.ts'
+import type { SiteImage, SiteState } from '../state/site.ts'
+import { specOf } from '../vm/stored-spec.ts'
 import type { PublishedNow } from './publications.ts'
 import { allVersions, nameOf, versionsOf } from './versions.ts'
 
@@ -62,6 +64,24 @@ export function showImage(context: Context, { params, done }: CallOf<'image.show
   )
 }
 
+/**
+ * The VMs that were made from each image. A move gives a VM images of its disks as they are then, which have no names. Its spec still has
+ * the name or id that it was made from.
+ */
+export function usersOf({ images, vms }: Pick<SiteState, 'images' | 'vms'>): Map<ImageId, Set<string>> {
+  const named = new Set(allVersions(images).map(({ image }) => image))
+  const users = new Map<ImageId, Set<string>>()
+  for (const vm of Object.values(vms))
+    for (const [index, disk] of vm.disks.entries()) {
+      const hasStayed = compareEpochs(vm.epoch, firstEpoch(vm.epoch[2])) === 0
+      const origin = hasStayed || named.has(disk.image) ? disk.image : specOf(vm).disks[index]?.image
+      if (origin === undefined) continue
+      const image = Object.hasOwn(images, origin) ? (images[origin]?.image ?? origin) : origin
+      users.set(image, (users.get(image) ?? new Set()).add(vm.name))
+    }
+  return users
+}
+
 function viewImages(
   context: Context,
   images: readonly SiteImage[],
@@ -72,9 +92,7 @@ function viewImages(
   const age = agreedAge(context, 'site')
   const references = retention.references()
   const manifests = new Set(ports.manifests.list())
-  const users = new Map<ImageId, Set<string>>()
-  for (const { disks, name } of Object.values(agreement.site.state.vms))
-    for (const { image } of disks) users.set(image, (users.get(image) ?? new Set()).add(name))
+  const users = usersOf(agreement.site.state)
   publications.list((published) => {
     const byImage = Map.groupBy(published.ok ? published.value : [], ({ image }) => image)
     const views = images.map(({ image, name, bytes, dataBytes }): ImageView => {

@@ -5,7 +5,7 @@ import { type Done, failed, ok } from '../../protocols/outcome.ts'
 import type { Context } from '../api/context.ts'
 import type { CallOf } from '../api/operations.ts'
 import { siteCommand } from '../state/site.ts'
-import { findImage } from './catalog.ts'
+import { findImage, usersOf } from './catalog.ts'
 import { isOlder, nameOf, versionsOf } from './versions.ts'
 
 /**
@@ -63,10 +63,8 @@ export function removeImage(context: Context, { params, done }: CallOf<'image.re
   const { image, name } = found.value
   const isOne = isOlder(name)
   const versions = isOne ? [found.value] : versionsOf(found.value)
-  const images = new Set(versions.map((each) => each.image))
-  const usedBy = Object.values(agreement.site.state.vms)
-    .filter(({ disks }) => disks.some((disk) => images.has(disk.image)))
-    .map((vm) => vm.name)
+  const users = usersOf(agreement.site.state)
+  const usedBy = [...new Set(versions.flatMap((each) => [...(users.get(each.image) ?? [])]))]
   const references = retention.references()
   const kept = [...new Set(versions.flatMap((each) => references.get(each.image) ?? []))]
   const removed = { id: image, name, versions: versions.map((each) => each.name), usedBy, kept }
