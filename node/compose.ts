@@ -172,7 +172,7 @@ function partsOf(
     peerName: config.identity.peerName,
     size: (vm) => {
       const agreed = agreement.site.state.vms[vm]
-      return agreed && agreedSpec(agreed)
+      return agreed && (guests.vms.view(vm)?.runsWith ?? agreedSpec(agreed))
     },
   })
   const observation = new Observation(config, ports, {

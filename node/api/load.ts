@@ -5,6 +5,7 @@ import { STALE_MS } from '../../protocols/limits.ts'
 import { ok } from '../../protocols/outcome.ts'
 import { HOST, MEASURES, type Measure, type Values } from '../history/tiers.ts'
 import { askPeers } from './ask-peers.ts'
+import { sizeOf } from '../observation/vm-marks.ts'
 import type { Context } from './context.ts'
 import type { Call } from './forwarding.ts'
 import type { CallOf } from './operations.ts'
@@ -116,7 +117,7 @@ export function loadViews(context: Context, loads: Loads): LoadView[] {
     .filter(({ state }) => state !== 'stopped')
     .map((vm): LoadView => {
       const load = byVm.get(vm.id)
-      const { cpus, host, id, memoryMiB, name, site, state } = vm
+      const { host, id, name, site, state } = vm
       const ageMs = load?.ageMs ?? vm.ageMs
       const stale = load === undefined ? vm.stale : ageMs > STALE_MS
       return {
@@ -126,8 +127,7 @@ export function loadViews(context: Context, loads: Loads): LoadView[] {
         site,
         host,
         state,
-        cpus,
-        memoryMiB,
+        ...sizeOf(vm),
         ...shown(load?.known ?? {}),
         ageMs,
         stale,

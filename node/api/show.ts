@@ -363,6 +363,7 @@ export function showStatus(context: Context): Omit<StatusView, 'problems'> {
   const alive = peers.filter(({ state }) => state === 'alive')
   const inSight = new Set(alive.map(({ site }) => site))
   const groups = showGroups(context)
+  const rootGuests = context.vms.rootGuests()
   return {
     version: config.version,
     mesh: config.identity.mesh,
@@ -388,6 +389,7 @@ export function showStatus(context: Context): Omit<StatusView, 'problems'> {
     http: config.http.url,
     httpReaders: readersOf(context),
     httpProblem: config.http.problem(),
+    ...(rootGuests.length > 0 && { rootGuests }),
   }
 }
 

@@ -161,8 +161,13 @@ export const vmView = z.object({
   ]),
   why: z.string().describe('why it is not in the wanted state'),
   slow: z.boolean().optional().describe('a step of its host takes much longer than it should; why names it'),
+  asRoot: z.boolean().optional().describe('its QEMU runs as root; `godwit doctor` on its host says why'),
   cpus: z.number(),
-  memoryMiB: z.number(),
+  memoryMiB: z.number().describe('as in its spec, like cpus'),
+  runsWith: z
+    .object({ cpus: z.number(), memoryMiB: z.number() })
+    .optional()
+    .describe('the size of its guest, while that of its spec waits for the next start'),
   labels: z
     .record(z.string(), z.string())
     .describe('labels that its host must have; empty for VMs of other sites'),
@@ -198,7 +203,9 @@ export const imageView = z.object({
     .boolean()
     .optional()
     .describe('this peer still counts what it has: chunks, missing, heldBytes and share are 0'),
-  usedBy: z.array(z.string()),
+  usedBy: z
+    .array(z.string())
+    .describe('VMs of this site that were made from it; after a move, by the name in their spec'),
   pinned: z.boolean().describe('on this peer'),
   kept: z.array(z.string()).describe('what uses it on this peer; empty if it may be deleted here'),
   heldBytes: z.number().describe('disk space on this peer; data that images share counts for each'),
@@ -651,6 +658,10 @@ export const statusView = z.object({
     .enum(['nobody', 'this-host', 'everyone', 'tokens'])
     .describe('who can read the status endpoint; everyone: whoever reaches its address'),
   httpProblem: z.string().describe('what is wrong with the certificate of the status endpoint; or empty'),
+  rootGuests: z
+    .array(z.object({ name: z.string(), why: z.string() }))
+    .optional()
+    .describe('VMs of this host whose QEMU runs as root; missing if there are none'),
   problems: z.array(problemView).describe('what an operator should look at, the worst first'),
   ageMs: age,
   stale: z.boolean().describe('a Raft group of this peer has no reachable leader'),

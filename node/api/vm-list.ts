@@ -6,6 +6,7 @@ import { printEpoch } from '../../protocols/epoch.ts'
 import type { PeerId, VmId } from '../../protocols/ids.ts'
 import { STALE_MS } from '../../protocols/limits.ts'
 import { vmsIn } from '../observation/reports.ts'
+import { marksOf, type VmMarks } from '../observation/vm-marks.ts'
 import { isRemoved, takenEpoch } from '../state/mesh.ts'
 import type { SiteVm } from '../state/site.ts'
 import { agreedSpec } from '../state/vm-spec.ts'
@@ -15,7 +16,7 @@ import { nameOfPeer, uniqueNameOf } from './lookup.ts'
 import type { ReportedVm, VmView } from './views.ts'
 import { createdAt } from './vm-facts.ts'
 
-type Reported = Pick<ReportedVm, 'state' | 'why' | 'slow' | 'cpuSeconds' | 'memoryBytes'>
+type Reported = Pick<ReportedVm, 'state' | 'why' | keyof VmMarks | 'cpuSeconds' | 'memoryBytes'>
 type Host = {
   readonly name: string
   readonly state: VmView['hostState']
@@ -96,7 +97,7 @@ export function vmViewer(context: Context): (vm: SiteVm) => VmView {
       wanted: vm.wanted,
       state: vm.move !== undefined && state !== 'running' ? 'moving' : state,
       why: why || whyLost(vm, host) || whyMoving(context, vm),
-      ...((host.here ? view?.isSlow : told?.slow) && { slow: true }),
+      ...marksOf(host.here ? view : told),
       cpus,
       memoryMiB,
       labels,

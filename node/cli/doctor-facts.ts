@@ -1,4 +1,4 @@
-/** Looks at this host for the checks of `godwit doctor` (node/doctor/checks.ts). Nothing is changed, and no network is used but name servers. */
+/** Looks at this host for the checks of `godwit doctor` (node/doctor/checks.ts). Nothing is left changed, and no network is used but name servers. */
 import { lookup } from 'node:dns/promises'
 import { existsSync, statfsSync } from 'node:fs'
 import { hostname } from 'node:os'
@@ -10,6 +10,7 @@ import type { Facts } from '../doctor/checks.ts'
 import { clockState } from '../qemu/host-clock.ts'
 import { procFacts } from '../observation/proc.ts'
 import { deniedBridges } from '../qemu/bridges.ts'
+import { reasonsForRoot } from '../qemu/launch.ts'
 import { probe, whyTooOld } from '../qemu/probe.ts'
 import { missingTools, runTool } from '../qemu/tools.ts'
 import { takes } from '../vm/forwards.ts'
@@ -36,6 +37,7 @@ export async function factsOf(session: Session, config: Config): Promise<Facts> 
   const host = procFacts({ folder: existing(dataDir) })
   const { bridges: found = [], uefi = false } = host.abilities() ?? {}
   const denied = await deniedBridges([...new Set([...found, ...config.bridges])])
+  const canTry = process.getuid?.() === 0 && missing.length === 0 && driver.name !== 'none'
   return {
     dataDir,
     peer: known ?? (existsSync(join(dataDir, 'store')) ? 'stopped' : 'new'),
@@ -44,6 +46,9 @@ export async function factsOf(session: Session, config: Config): Promise<Facts> 
     tooOld: whyTooOld(qemu),
     uefi,
     driver,
+    whyRoot: canTry
+      ? await reasonsForRoot(existing(dataDir), found.length > 0).catch(() => undefined)
+      : undefined,
     bridges: { wanted: config.bridges, found, denied },
     ports: portsOf(config).map(({ address, key, port }) => {
       const forward = { protocol: 'tcp' as const, address, port, guestPort: 0 }

@@ -4,6 +4,7 @@
  */
 import { describeClock } from '../observation/clock-difference.ts'
 import type { DialBack, StatusView } from '../api/views.ts'
+import { listed } from '../problems/phrases.ts'
 
 /** Only a `problem` makes the command fail. `skipped`: the check needs a running peer, or something that this host does not have. */
 export type State = 'ok' | 'warning' | 'problem' | 'skipped'
@@ -26,6 +27,8 @@ export type Facts = {
   readonly uefi: boolean
   /** `why`: the reason against KVM; empty for KVM, and for `none` by configuration. */
   readonly driver: { readonly name: string; readonly why: string }
+  /** Why a start would leave QEMU root. Undefined if that was not tried: it takes root, and QEMU. */
+  readonly whyRoot: readonly string[] | undefined
   /** `wanted` by the configuration; `denied`: exist, and guests may not join them. */
   readonly bridges: {
     readonly wanted: readonly string[]
@@ -55,6 +58,8 @@ const warning = (found: string, next: string): Found => ({ state: 'warning', fou
 const problem = (found: string, next: string): Found => ({ state: 'problem', found, next })
 
 const GIB = 1024 ** 3
+const size = (bytes: number): string =>
+  bytes < GIB ? `${Math.floor(bytes / 1024 ** 2)} MiB` : `${(bytes / GIB).toFixed(1)} GiB`
 /** Images stop at 2 %, and running VMs go on writing. */
 const FREE_SHARE_MIN = 0.05
 const FREE_SHARE_LOW = 0.15
@@ -69,6 +74,27 @@ const KVM_NEXT: readonly (readonly [why: RegExp, next: string])[] = [
     'switch on VT-x or AMD-V in the setup of the machine; if this is a VM itself, nested virtualisation on its host',
   ],
 ]
+
+/** By the reason that a start gives (node/qemu/launch.ts, confinement.ts); the first that fits. */
+const ROOT_NEXT: readonly (readonly [why: RegExp, next: string])[] = [
+  [/earlier version/, ''],
+  [/needs Perl/, 'apt-get install perl-base'],
+  [
+    /files cannot be given/,
+    'a data folder on a file system with owners and hard links, such as ext4 or XFS; NFS needs no_root_squash',
+  ],
+  [
+    /: (unshare|mount): /,
+    'let the peer make mount namespaces: in a container it needs CAP_SYS_ADMIN, and a profile that allows mounts',
+  ],
+  [
+    /: setpriv: .*(set\w*[ug]id|setgroups|capabilit|bounding)/,
+    'let the peer change to the user ids 1879048192 to 2013265919: in a container, map them and allow CAP_SETUID, CAP_SETGID and CAP_SETPCAP',
+  ],
+  [/cannot run/, 'let all users read and run that program and its libraries: chmod o+rx'],
+]
+const rootNext = (why: string): string =>
+  ROOT_NEXT.find(([reason]) => reason.test(why))?.[1] ?? 'journalctl -u godwit'
 
 export const CHECKS: readonly Check[] = [
   {
@@ -118,6 +144,29 @@ export const CHECKS: readonly Check[] = [
       if (name === 'none')
         return [problem(`no VM runs here: ${why}`, 'correct what the check qemu found, then check again')]
       return [warning(`VMs run without KVM, many times slower${why === '' ? '' : `: ${why}`}`, next)]
+    },
+  },
+  {
+    name: 'isolation',
+    looksAt: 'whether QEMU can run without root, and whether that of each running VM does',
+    judge({ peer, whyRoot }) {
+      const guests = typeof peer === 'object' ? (peer.status.rootGuests ?? []) : []
+      const rows = [
+        ...[...Map.groupBy(guests, ({ why }) => why)].map(([why, all]) => {
+          const names = all.map(({ name }) => name)
+          const next = [rootNext(why), `godwit vm restart ${names.join(' ')}`].filter(Boolean)
+          return warning(`QEMU runs as root for ${listed(names)}: ${why}`, next.join('; then '))
+        }),
+        ...(whyRoot ?? [])
+          .filter((why) => !guests.some((guest) => guest.why === why))
+          .map((why) => warning(`QEMU would run as root: ${why}`, rootNext(why))),
+      ]
+      if (rows.length > 0) return rows
+      return [
+        whyRoot === undefined
+          ? skipped('the trial needs root, QEMU and a data folder that takes files')
+          : ok('QEMU can run without root'),
+      ]
     },
   },
   {
@@ -214,7 +263,7 @@ export const CHECKS: readonly Check[] = [
       if (totalBytes === 0)
         return [problem(`the file system of ${dataDir} cannot be read`, `df -h ${dataDir}`)]
       const share = freeBytes / totalBytes
-      const room = `${(freeBytes / GIB).toFixed(1)} GiB of ${(totalBytes / GIB).toFixed(1)} GiB are free for ${dataDir}`
+      const room = `${size(freeBytes)} of ${size(totalBytes)} are free for ${dataDir}`
       const next = 'godwit image prune --dry-run shows what can go; or another disk, with --data-dir'
       const rows = [
         share < FREE_SHARE_MIN

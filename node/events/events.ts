@@ -279,6 +279,12 @@ export const EVENTS = {
     'peer',
     ({ target, why }) => `an alert was not taken by ${target}, and is tried again: ${why}`,
   ),
+  'guests-unknown': row<{ peer: string } & Why>(
+    'warn',
+    'host',
+    'peer',
+    ({ why }) => `no VM of this host is started, stopped or moved: ${why}`,
+  ),
   'host-note': row<{ peer: string; text: string }>(
     'info',
     'host',

@@ -42,6 +42,7 @@ import { type Connected, type LinkMeter, measure, newLinkMeter } from './link-me
 import { MissedDigests } from './missed-digests.ts'
 import { MoreVms } from './more-vms.ts'
 import { coarse, factsOf, type Header, isNews, ownDigest, ownSample } from './own-reports.ts'
+import { marksOf, type VmMarks } from './vm-marks.ts'
 import {
   compactFrameOf,
   type Effect,
@@ -403,14 +404,14 @@ export class Observation {
     const { site } = this.#around.agreement
     const seen = {
       isAlive: (peer: PeerId): boolean => peer === this.#self || this.peerState(peer) === 'alive',
-      stateOf: (vm: VmId, host: PeerId): Pick<Digest['vms'][number], 'state' | 'slow'> => {
+      stateOf: (vm: VmId, host: PeerId): Pick<Digest['vms'][number], 'state' | keyof VmMarks> => {
         if (host === this.#self) {
           const view = this.#around.vms.view(vm)
-          return { state: view?.state ?? 'unknown', ...(view?.isSlow && { slow: true }) }
+          return { state: view?.state ?? 'unknown', ...marksOf(view) }
         }
         const sampled = this.sample(host)?.sample
         const reported = (sampled && vmsIn(sampled).get(vm)) ?? this.#moreVms.of(host)?.vms.get(vm)
-        return { state: reported?.state ?? 'unknown', ...(reported?.slow && { slow: true }) }
+        return { state: reported?.state ?? 'unknown', ...marksOf(reported) }
       },
       running: (host: PeerId) => this.running(host) ?? 0,
       sampleOf: (peer: PeerId) => this.sample(peer)?.sample,

@@ -20,6 +20,7 @@ import { peersOfSite } from '../state/mesh.ts'
 import { agreedSpec } from '../state/vm-spec.ts'
 import type { MachineUsage } from '../vm/hypervisor.ts'
 import { joinLinks, type SiteLink } from './link-meter.ts'
+import { marksOf, type VmMarks } from './vm-marks.ts'
 
 /** `life` is later for each start of this peer, as far as its wall clock is right. */
 export type Header = Pick<Sample, 'life' | 'sequence' | 'wallMs'>
@@ -61,7 +62,7 @@ export function ownSample(
         state: view?.state ?? 'unknown',
         epoch: printEpoch(epoch),
         why: (view?.why ?? '').slice(0, 200),
-        ...(view?.isSlow && { slow: true }),
+        ...marksOf(view),
         cpuSeconds: used?.cpuSeconds ?? 0,
         memoryBytes: used?.memoryBytes ?? 0,
         diskReadBytes: used?.diskReadBytes ?? 0,
@@ -94,6 +95,8 @@ function trendOf(disk: DiskHistory | undefined): Pick<Sample, 'diskTrend'> {
  */
 export function coarse({ hosts = [], links = [], ...digest }: Digest, sites: number): Digest {
   const share = (exact: number): number => Math.round(exact * 128) / 128
+  // A disk with little room must not seem to have none.
+  const room = (bytes: number): number => bytes - (bytes % (bytes < 2 ** 30 ? 2 ** 20 : 2 ** 28))
   const shown = links.filter(
     (link) => sites <= IDLE_LINKS_SITES_MAX || link.sentBytesPerS + link.receivedBytesPerS > 0,
   )
@@ -107,7 +110,7 @@ export function coarse({ hosts = [], links = [], ...digest }: Digest, sites: num
       ...host,
       ...(cpuLoad !== undefined && { cpuLoad: share(cpuLoad) }),
       ...(memoryUsed !== undefined && { memoryUsed: share(memoryUsed) }),
-      ...(diskFreeBytes !== undefined && { diskFreeBytes: Math.floor(diskFreeBytes / 2 ** 28) * 2 ** 28 }),
+      ...(diskFreeBytes !== undefined && { diskFreeBytes: room(diskFreeBytes) }),
     })),
   }
 }
@@ -150,19 +153,14 @@ export const factsOf = ({
 /** Whether a sample changes the digest of its site in more than measurements. */
 export function isNews(before: Sample | undefined, after: Sample): boolean {
   const factsOf = ({ alerts, version, vms, vmsRunning }: Sample): string =>
-    JSON.stringify([
-      alerts,
-      version,
-      vmsRunning,
-      vms.map(({ epoch, id, slow, state }) => [id, epoch, state, slow]),
-    ])
+    JSON.stringify([alerts, version, vmsRunning, vms.map((vm) => [vm.id, vm.epoch, vm.state, marksOf(vm)])])
   return before === undefined || factsOf(before) !== factsOf(after)
 }
 
 /** What the digest needs besides the site's own records. */
 type Seen = {
   readonly isAlive: (peer: PeerId) => boolean
-  readonly stateOf: (vm: VmId, host: PeerId) => Pick<Digest['vms'][number], 'state' | 'slow'>
+  readonly stateOf: (vm: VmId, host: PeerId) => Pick<Digest['vms'][number], 'state' | keyof VmMarks>
   readonly running: (host: PeerId) => number
   readonly sampleOf: (peer: PeerId) => Sample | undefined
   readonly versions: string[]

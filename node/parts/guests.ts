@@ -94,13 +94,12 @@ export class Guests {
     this.#userDataExtraction = new UserDataExtraction({ self, agreement, clock, userData, vms: this.vms })
   }
 
-  /** `done` once the guests that run already are found. */
+  /** `done` once the guests that run already are found, or their search is overdue. */
   start(done: () => void): void {
     this.vms.start(() => {
       this.#resumeMoves()
       this.#userDataExtraction.start()
-      done()
-    })
+    }, done)
   }
 
   stop(): void {

@@ -13,8 +13,9 @@ export function listed(names: readonly string[]): string {
   return shown.length < 2 ? (shown[0] ?? '') : `${shown.slice(0, -1).join(', ')} and ${shown.at(-1)}`
 }
 
-/** With a capital and a full stop. The name of a program stays as it is: `qemu-img: …`. */
-export function sentence(text: string): string {
-  const isWord = /^[a-z]+(\s|$)/.test(text)
+/** With a capital and a full stop. The name of a program stays as it is (`qemu-img: …`), and so does each of `names`. */
+export function capitalised(text: string, names: readonly string[]): string {
+  const [word] = /^[a-z]+(?=\s|$)/.exec(text) ?? []
+  const isWord = word !== undefined && !names.includes(word)
   return `${isWord ? text.charAt(0).toUpperCase() : text.charAt(0)}${text.slice(1)}${/[.!?…]$/.test(text) ? '' : '.'}`
 }

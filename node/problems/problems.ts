@@ -9,7 +9,7 @@ import { describeClock } from '../observation/clock-difference.ts'
 import { PAUSED_BY_OPERATOR } from '../reconcile/local-vm.ts'
 import { EMULATION, NO_HYPERVISOR } from './missing-kvm.ts'
 import { shownWithSites } from '../text.ts'
-import { listed, many, sentence } from './phrases.ts'
+import { capitalised, listed, many } from './phrases.ts'
 
 export type Known = {
   readonly nowMs: number
@@ -106,7 +106,22 @@ const fillsUp =
 
 const row = <C>(made: Row<C>): Row<C> => made
 
-const gib = (bytes: number): string => `${(bytes / 1024 ** 3).toFixed(bytes < 10 * 1024 ** 3 ? 1 : 0)} GiB`
+/** A reason may begin with a name that an operator gave. */
+const sentence = (text: string, { jobs, peers, sites, vms }: Known): string =>
+  capitalised(text, [
+    ...[...vms, ...peers, ...sites].map(({ name }) => name),
+    ...jobs.map(({ subject }) => subject),
+  ])
+
+const gib = (bytes: number): string =>
+  bytes < 1024 ** 3
+    ? `${Math.floor(bytes / 1024 ** 2)} MiB`
+    : `${(bytes / 1024 ** 3).toFixed(bytes < 10 * 1024 ** 3 ? 1 : 0)} GiB`
+
+function fullness({ diskFreeBytes }: PeerView): string {
+  const free = diskFreeBytes ?? Infinity
+  return free < 1024 ** 2 ? 'is full' : free < DISK_FREE_BYTES_MIN ? 'is nearly full' : 'fills up'
+}
 
 /** 80 GiB of 893 GiB are free, and 13 GiB less each day */
 function roomOf(
@@ -123,10 +138,8 @@ const disk = (level: Level): Row<PeerView> => ({
   of: fillsUp(level === 'act'),
   title: (peers) =>
     peers.length > 1
-      ? `${peers.length} disks fill up: those of ${placesOf(peers)}`
-      : (peers[0].diskFreeBytes ?? Infinity) < DISK_FREE_BYTES_MIN
-        ? `The disk of ${peers[0].name} at ${peers[0].site} is nearly full`
-        : `The disk of ${peers[0].name} at ${peers[0].site} fills up`,
+      ? `${peers.length} disks ${peers.every((peer) => fullness(peer) === 'is full') ? 'are full' : 'fill up'}: those of ${placesOf(peers)}`
+      : `The disk of ${peers[0].name} at ${peers[0].site} ${fullness(peers[0])}`,
   text: (peers) =>
     `${listed(peers.map((peer) => roomOf(peer, peers.length > 1)))}. VMs whose disks cannot grow are paused.`,
   due: fullAt,
@@ -140,7 +153,7 @@ const rows = {
     level: 'act',
     of: ({ status }) => [status.removed].filter(Boolean),
     title: (_, { status }) => `${status.peer} was removed from the mesh`,
-    text: ([why]) => sentence(why),
+    text: ([why], known) => sentence(why, known),
     on: thisPeer,
     next: () => ['systemctl', 'stop', 'godwit'],
     does: () => 'stop it; after that it can join again with a new token',
@@ -149,7 +162,8 @@ const rows = {
     level: 'act',
     of: ({ status: { folder } }) => (folder.state === 'mismatch' ? [folder.why] : []),
     title: (_, { status }) => `The data folder of ${status.peer} may be an old copy`,
-    text: ([why]) => `${sentence(why)} Until it is replaced, this peer does not vote and starts no VM.`,
+    text: ([why], known) =>
+      `${sentence(why, known)} Until it is replaced, this peer does not vote and starts no VM.`,
     on: thisPeer,
     next: () => ['godwit', 'peer', 'replace', '--dry-run'],
     does: () => 'see what a replacement changes, once the peer is stopped',
@@ -158,7 +172,8 @@ const rows = {
     level: 'act',
     of: ({ status }) => status.groups.filter(({ unwritable }) => unwritable !== ''),
     title: (_, { status }) => `${status.peer} cannot write to its disk`,
-    text: ([{ unwritable }]) => `${sentence(unwritable)} VMs that run go on; this peer accepts no changes.`,
+    text: ([{ unwritable }], known) =>
+      `${sentence(unwritable, known)} VMs that run go on; this peer accepts no changes.`,
     on: thisPeer,
     next: () => ['godwit', 'image', 'prune', '--dry-run'],
     does: () => 'see which images can go',
@@ -167,7 +182,7 @@ const rows = {
     level: 'act',
     of: ({ status }) => status.groups.filter(({ halted }) => halted !== ''),
     title: (_, { status }) => `${status.peer} needs a newer godwit`,
-    text: ([{ halted }]) => sentence(halted),
+    text: ([{ halted }], known) => sentence(halted, known),
     on: thisPeer,
     next: () => ['godwit', 'version'],
     does: () => 'see which one it has',
@@ -256,11 +271,11 @@ const rows = {
       vms.length === 1
         ? `${vms[0].name} at ${vms[0].site} does not run`
         : `${vms.length} VMs do not run: ${placesOf(vms)}`,
-    text: (vms) =>
+    text: (vms, known) =>
       vms.length === 1
         ? vms[0].why === ''
           ? `Its host, ${vms[0].site}/${vms[0].host}, has the reason.`
-          : sentence(vms[0].why)
+          : sentence(vms[0].why, known)
         : `${listed(vms.map((vm) => (vm.why === '' ? placeOf(vm) : `${placeOf(vm)}: ${vm.why}`)))}.`,
     next: (vms) =>
       vms.length > 1
@@ -276,10 +291,13 @@ const rows = {
       vms.length > 1
         ? `${vms.length} VMs are held up by their hosts: ${placesOf(vms)}`
         : `${vms[0].name} at ${vms[0].site} ${PASSING.has(vms[0].state) ? `stays ${vms[0].state}` : 'is held up by its host'}`,
-    text: (vms) =>
+    text: (vms, known) =>
       vms.length > 1
         ? `${listed(vms.map((vm) => (vm.why === '' ? placeOf(vm) : `${placeOf(vm)}: ${vm.why}`)))}.`
-        : sentence(vms[0].why || `Its host, ${vms[0].site}/${vms[0].host}, knows which step takes so long`),
+        : sentence(
+            vms[0].why || `Its host, ${vms[0].site}/${vms[0].host}, knows which step takes so long`,
+            known,
+          ),
     next: (vms) => ['godwit', 'vm', 'show', ...vms.slice(0, 8).map(placeOf)],
     does: () => 'see the step and the host',
   }),
@@ -293,7 +311,7 @@ const rows = {
       vms.length === 1
         ? `${vms[0].name} at ${vms[0].site} is paused`
         : `${vms.length} VMs are paused: ${placesOf(vms)}`,
-    text: ([{ why }]) => `${sentence(why)} Nothing in its memory is lost.`,
+    text: ([{ why }], known) => `${sentence(why, known)} Nothing in its memory is lost.`,
     next: (vms) => ['godwit', 'vm', 'resume', ...vms.slice(0, 8).map(placeOf)],
     does: () => 'let it go on, once that is repaired',
   }),
@@ -314,7 +332,8 @@ const rows = {
       vms.length === 1
         ? `${vms[0].name} at ${vms[0].site} is paused`
         : `${vms.length} VMs are paused: ${placesOf(vms)}`,
-    text: ([{ why }]) => (why === '' ? 'It keeps its memory, and does nothing.' : sentence(why)),
+    text: ([{ why }], known) =>
+      why === '' ? 'It keeps its memory, and does nothing.' : sentence(why, known),
     next: (vms) => ['godwit', 'vm', 'resume', ...vms.slice(0, 8).map(placeOf)],
     does: (vms) => (vms.length === 1 ? 'let it go on' : 'let them go on'),
   }),
@@ -331,6 +350,18 @@ const rows = {
     does: (vms) => (vms.length === 1 ? 'wake it' : 'wake them'),
   }),
   emulation: row<PeerView>({ level: 'watch', ...EMULATION }),
+  'root-qemu': row<VmView>({
+    level: 'watch',
+    of: ({ vms }) => vms.filter((vm) => vm.asRoot === true && !isLost(vm)),
+    title: (vms) =>
+      vms.length === 1
+        ? `The QEMU of ${vms[0].name} at ${vms[0].site} runs as root`
+        : `The QEMUs of ${vms.length} VMs run as root: ${placesOf(vms)}`,
+    text: () => 'A guest that breaks out of such a QEMU can read and change all files of its host.',
+    on: ([{ host, site }]) => ({ site, name: host }),
+    next: () => ['godwit', 'doctor'],
+    does: () => 'see why, and what to do',
+  }),
   'filling-disk': disk('watch'),
   'full-quota': row<number>({
     level: 'watch',
@@ -361,7 +392,7 @@ const rows = {
       jobs.length === 1
         ? `The move of ${jobs[0].subject} has failed`
         : `${jobs.length} moves have failed: ${listed(jobs.map(({ subject }) => subject))}`,
-    text: ([{ error }]) => sentence(error),
+    text: ([{ error }], known) => sentence(error, known),
     since: ({ endedAt }) => timeOf(endedAt),
     next: (jobs) =>
       jobs.length === 1
@@ -373,7 +404,7 @@ const rows = {
     level: 'watch',
     of: ({ status }) => [status.httpProblem].filter(Boolean),
     title: (_, { status }) => `The status page of ${status.peer} has trouble with its certificate`,
-    text: ([why]) => sentence(why),
+    text: ([why], known) => sentence(why, known),
     on: thisPeer,
     next: () => ['godwit', 'config', 'show', '--origin'],
     does: () => 'see which files it uses',
@@ -401,7 +432,7 @@ const rows = {
     level: 'watch',
     of: ({ status }) => status.groups.filter(({ rivals }) => rivals !== ''),
     title: ([{ group }]) => `Group ${group} was recovered more than once`,
-    text: ([{ rivals }]) => sentence(rivals),
+    text: ([{ rivals }], known) => sentence(rivals, known),
     next: () => ['godwit', 'raft', 'list', '-o', 'wide'],
     does: () => 'see its generations',
   }),

@@ -16,6 +16,7 @@ import {
   link,
   lstat,
   mkdir,
+  mkdtemp,
   readFile,
   realpath,
   rm,
@@ -71,10 +72,35 @@ export async function confine(start: Start, terms: Terms): Promise<Attempt> {
   try {
     return { confined: await giveFiles(start, terms) }
   } catch (error) {
-    const { code = '', message } = error as NodeJS.ErrnoException
-    if (!UNSUPPORTED.has(code)) throw error
+    const whyRoot = whyNotGiven(error)
     await rm(lentFolder(start.machine, terms.folder.path), { recursive: true, force: true })
-    return { whyRoot: `its files cannot be given to another user: ${message}` }
+    return { whyRoot }
+  }
+}
+
+/** @throws The error, unless it comes from such a file system. */
+function whyNotGiven(error: unknown): string {
+  const { code = '', message } = error as NodeJS.ErrnoException
+  if (!UNSUPPORTED.has(code)) throw error
+  return `its files cannot be given to another user: ${message}`
+}
+
+/** Why `confine` would fail for a guest with its files in `parent`. Leaves nothing there. */
+export async function tryConfinement(parent: string, program: string): Promise<string[]> {
+  const path = await mkdtemp(join(parent, '.godwit-trial-'))
+  const file = (name: string): string => join(path, name)
+  try {
+    // Without the user ids no file can be given to them either.
+    const why = await whyUnconfined({ file }, program)
+    if (why !== undefined) return [why]
+    await appendFile(file('disk'), '')
+    await giveTo(file('disk'), IDS.first, IDS.first, 0o600)
+    await linkTo(file('disk'), file('lent'))
+    return []
+  } catch (error) {
+    return [whyNotGiven(error)]
+  } finally {
+    await rm(path, { recursive: true, force: true })
   }
 }
 
@@ -85,7 +111,10 @@ const lentFolder = ({ disks }: MachineConfig, home: string): string =>
 const trials = new Map<string, Promise<string | undefined>>()
 
 /** Why this host cannot run `program` confined; undefined when it can. Containers may lack mount namespaces or user ids. */
-async function whyUnconfined(folder: MachineFolder, program: string): Promise<string | undefined> {
+async function whyUnconfined(
+  folder: Pick<MachineFolder, 'file'>,
+  program: string,
+): Promise<string | undefined> {
   const programs = await programsOf(program)
   const [first] = programs
   if (first === undefined) return `${program} is not installed`
@@ -311,7 +340,7 @@ type Rights = {
 }
 
 async function launcherOf(
-  folder: MachineFolder,
+  folder: Pick<MachineFolder, 'file'>,
   { user, groups, capabilities }: Rights,
   steps: readonly string[],
 ): Promise<string[]> {

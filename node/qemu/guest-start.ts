@@ -74,8 +74,8 @@ export async function startGuest(machine: MachineConfig, options: StartOptions):
       found: printEpoch(epoch),
     })
   const paths = { ...(await createMachineFiles(folder, machine)), hasDiskThread }
-  const { command, recorded, whyRoot } = await launchOf(machine, { folder, paths, driver })
-  if (whyRoot !== undefined) onLack('QEMU runs as root', whyRoot)
+  const { command, recorded } = await launchOf(machine, { folder, paths, driver })
+  if (recorded.whyRoot !== undefined) onLack('QEMU runs as root', recorded.whyRoot)
   const token = randomUUID()
   // Named after this start: the keeper of an earlier one may still be removing its own group.
   const group = await makeGroup(`godwit-${vm}-${token.slice(0, 8)}`)

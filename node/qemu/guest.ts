@@ -10,6 +10,7 @@ import { compareEpochs, type Epoch, printEpoch } from '../../protocols/epoch.ts'
 import { GodwitError } from '../../protocols/errors.ts'
 import type { KeptPause, Machine } from '../vm/hypervisor.ts'
 import { lendFile, sealSockets } from './confinement.ts'
+import { whyRootOf } from './launch.ts'
 import { releaseDisks, type RunningGuest } from './frozen-disks.ts'
 import { GuestAgent } from './guest-agent.ts'
 import {
@@ -258,6 +259,7 @@ export class Guest {
 
   #machine(): Machine {
     const { vm, epoch, spec } = this.record
+    const whyRoot = whyRootOf(this.record)
     return {
       vm,
       epoch,
@@ -265,6 +267,7 @@ export class Guest {
       ...this.#found,
       pid: this.processes.guest.pid,
       ...(spec !== undefined && { spec }),
+      ...(whyRoot !== undefined && { whyRoot }),
     }
   }
 

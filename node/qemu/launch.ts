@@ -13,7 +13,7 @@ import { open, statfs } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { MachineConfig } from '../vm/hypervisor.ts'
 import { type Accelerator, commandLine, type MachinePaths } from './command-line.ts'
-import { type Attempt, confine } from './confinement.ts'
+import { type Attempt, confine, tryConfinement } from './confinement.ts'
 import { tapDescriptor } from './layouts/parts.ts'
 import type { MachineFolder, MachineRecord } from './machine-folder.ts'
 import { programsOf } from './private-view.ts'
@@ -32,9 +32,7 @@ const CACHED = new Set([0x9123_683e, 0x2fc1_2fc1, 0x0102_1994])
 export type Launch = {
   readonly command: readonly string[]
   /** What the guest's record needs. */
-  readonly recorded: Pick<MachineRecord, 'confinement' | 'served'>
-  /** Set when QEMU runs as root. */
-  readonly whyRoot: string | undefined
+  readonly recorded: Pick<MachineRecord, 'confinement' | 'served' | 'whyRoot'>
 }
 
 type Host = { readonly folder: MachineFolder; readonly paths: MachinePaths; readonly driver: Accelerator }
@@ -70,11 +68,23 @@ export async function launchOf(config: MachineConfig, { folder, driver, ...host 
     PROGRAM,
     ...commandLine(machine, paths, driver),
   ]
-  const recorded = { confinement: confined?.confinement, served: servedAmong(confined?.disks ?? disks) }
-  return { command, recorded, whyRoot }
+  const served = servedAmong(confined?.disks ?? disks)
+  return { command, recorded: { confinement: confined?.confinement, served, whyRoot } }
 }
 
-const NO_PERL = 'a guest on a bridge needs Perl to run without it (package perl-base)'
+const NO_PERL = 'a guest on a bridge needs Perl, and this host has none'
+
+/** Why the QEMU of a running guest is root; undefined when it is not. */
+export const whyRootOf = ({ confinement, whyRoot }: MachineRecord): string | undefined =>
+  confinement !== undefined || process.getuid?.() !== 0
+    ? undefined
+    : (whyRoot ?? 'an earlier version of godwit has started it')
+
+/** Why a peer of root would leave QEMU root on this host: tried as a start does, in a temporary folder in `dataDir`. */
+export async function reasonsForRoot(dataDir: string, hasBridges: boolean): Promise<string[]> {
+  const lacksPerl = hasBridges && (await joinerOf([])) === undefined
+  return [...(await tryConfinement(dataDir, PROGRAM)), ...(lacksPerl ? [NO_PERL] : [])]
+}
 
 /** Undefined when this host cannot run it. */
 async function joinerOf(cards: readonly string[]): Promise<string[] | undefined> {

@@ -39,6 +39,8 @@ const recordSchema = z.object({
   served: z.array(z.object({ index: z.int(), base: z.string(), socket: z.string().optional() })).optional(),
   /** Missing when QEMU runs as the peer's user. */
   confinement: confinementSchema.optional(),
+  /** Why a peer of root could not confine it. */
+  whyRoot: z.string().optional(),
   /** Of the start, without user data. */
   spec: z.string().optional(),
   /**

@@ -18,6 +18,8 @@ type Ports = {
   readonly vms: () => readonly LocalVm[]
   /** What an operator has to wait for. */
   busyWith(local: LocalVm): string | undefined
+  /** What to wait for while it is not known which guests run. */
+  search(): string | undefined
   readonly reconcile: () => void
 }
 
@@ -137,10 +139,10 @@ export class Power {
   #whileFree(vm: VmId, wanted: string, done: Done<void>, run: (local: LocalVm) => void): void {
     const local = this.#find(vm)
     const name = nameOf(local ?? { vm, grant: undefined })
+    const busy = local?.machine === undefined ? this.#ports.search() : this.#ports.busyWith(local)
+    if (busy !== undefined) return done(failed({ code: 'BUSY', vm: name, by: busy }))
     if (local?.machine === undefined)
       return done(failed({ code: 'ILLEGAL_STATE', vm: name, state: 'stopped', wanted }))
-    const busy = this.#ports.busyWith(local)
-    if (busy !== undefined) return done(failed({ code: 'BUSY', vm: name, by: busy }))
     run(local)
   }
 }

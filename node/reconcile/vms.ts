@@ -6,7 +6,7 @@
  *     local-vm.ts       what is here: the state of one VM on this host
  *     plan.ts           the difference, as one operation
  *     actions.ts        performs it; grants.ts keeps its records on disk
- *     steps.ts          the deadline of each step
+ *     steps.ts          the deadline of each step; guest-search.ts that of the first one
  *     moving-guests.ts  what moves do to guests
  */
 import type { Clock, Timer } from '../../protocols/clock.ts'
@@ -17,7 +17,9 @@ import type { Outcome } from '../../protocols/outcome.ts'
 import type { Events } from '../events/event-log.ts'
 import type { Grant, HolderPromise } from '../../storage/records.ts'
 import type { Store } from '../../storage/store.ts'
+import type { VmMarks } from '../observation/vm-marks.ts'
 import type { SiteVm } from '../state/site.ts'
+import { agreedSpec } from '../state/vm-spec.ts'
 import type { Disks } from '../vm/disks.ts'
 import type { GuestTransfer } from '../vm/guest-transfer.ts'
 import type { Hypervisor, Machine, MachineEvent } from '../vm/hypervisor.ts'
@@ -25,6 +27,7 @@ import { specOf } from '../vm/stored-spec.ts'
 import type { UserDataFiles } from '../vm/user-data-files.ts'
 import { type ActionPorts, guestBegan, guestStarted, makeDisks, perform } from './actions.ts'
 import { Grants, recover } from './grants.ts'
+import { GuestSearch } from './guest-search.ts'
 import {
   hasGivenUp,
   type LocalState,
@@ -56,12 +59,11 @@ type Ports = {
 /** For what changes without an event: back-offs that end, dependencies that start. */
 const RECONCILE_MS = 1_000
 
-type LocalView = {
-  readonly state: LocalState
+/** With `slow`, `why` names the step. */
+type LocalView = VmMarks & {
+  readonly state: LocalState | 'unknown'
   readonly why: string
   readonly epoch: Epoch | undefined
-  /** A step takes much longer than it should; `why` names it. */
-  readonly isSlow?: true
 }
 
 export class Vms {
@@ -71,6 +73,7 @@ export class Vms {
   readonly #ports: Ports
   readonly #grants: Grants
   readonly #steps: Steps
+  readonly #search: GuestSearch
   readonly #actionPorts: ActionPorts
   readonly #vms = new Map<VmId, LocalVm>()
   #timer: Timer | undefined
@@ -88,6 +91,7 @@ export class Vms {
       userData: steps.timed('userData', given.userData),
     }
     this.#steps = steps
+    this.#search = new GuestSearch(given.clock, given.hypervisor)
     this.#around = around
     this.#ports = ports
     this.#grants = new Grants({
@@ -106,6 +110,7 @@ export class Vms {
       hypervisor: ports.hypervisor,
       vms: () => [...this.#vms.values()],
       busyWith: (local) => this.#busyWith(local),
+      search: () => this.#search.awaited,
       reconcile: () => this.reconcile(),
     })
     this.moving = new MovingGuests({
@@ -123,9 +128,9 @@ export class Vms {
     })
   }
 
-  /** `done` once running guests are found and reconciled. */
-  start(done: () => void): void {
-    this.find(() => {
+  /** `done` once running guests are found and reconciled, or their search is overdue. `started` only once they are. */
+  start(started: () => void, done: () => void): void {
+    this.find(done, () => {
       this.#isStarted = true
       const repeat = (): void => {
         if (this.#stopped) return
@@ -133,19 +138,29 @@ export class Vms {
         this.#timer = this.#ports.clock.after(RECONCILE_MS, repeat)
       }
       repeat()
-      done()
+      started()
     })
   }
 
-  /** Finds the guests that run already, without doing anything to them. */
-  find(done: () => void): void {
-    this.#ports.hypervisor.inspect((outcome) => {
-      for (const machine of outcome.ok ? outcome.value : []) {
-        setFound(this.#local(machine.vm), machine)
-        const { vm, state, epoch } = machine
-        this.#ports.events.record('vm-found', { ...this.#named(vm), state, epoch: printEpoch(epoch) })
-      }
-      done()
+  /** Finds the guests that run already, without doing anything to them. `done` after `found`, or when the search is overdue. */
+  find(done: () => void, found = (): void => {}): void {
+    let isOverdue = false
+    this.#search.start({
+      overdue: (why) => {
+        isOverdue = true
+        this.#ports.events.record('guests-unknown', { peer: this.#around.self, why })
+        done()
+      },
+      found: (machines) => {
+        for (const machine of machines) {
+          setFound(this.#local(machine.vm), machine)
+          const { vm, state, epoch } = machine
+          this.#ports.events.record('vm-found', { ...this.#named(vm), state, epoch: printEpoch(epoch) })
+        }
+        found()
+        if (isOverdue) this.#around.changed()
+        else done()
+      },
     })
   }
 
@@ -154,6 +169,7 @@ export class Vms {
     this.#stopped = true
     this.#grants.stop()
     this.#steps.stop()
+    this.#search.stop()
     this.#timer?.cancel()
   }
 
@@ -181,6 +197,9 @@ export class Vms {
 
   view(vm: VmId): LocalView | undefined {
     const local = this.#vms.get(vm)
+    const { whyOverdue } = this.#search
+    if (whyOverdue !== undefined)
+      return { state: 'unknown', why: whyOverdue, epoch: local?.grant?.epoch, slow: true }
     const slow = this.#steps.slowOf(vm)
     if (local !== undefined && slow !== undefined) return this.#viewSlow(local, slow)
     if (local === undefined || (local.grant === undefined && local.machine === undefined))
@@ -190,6 +209,7 @@ export class Vms {
       state: stateOf(local),
       why: local.failure === undefined ? why : reasonOf(local.failure),
       epoch: local.grant?.epoch ?? local.machine?.epoch,
+      ...marksOfGuest(local),
     }
   }
 
@@ -198,7 +218,7 @@ export class Vms {
     const state = stateOf(local)
     const mayStart = state === 'stopped' && this.#steps.isLate(local.vm, 'hypervisor.start')
     const epoch = local.grant?.epoch ?? local.machine?.epoch
-    return { state: mayStart ? 'failed' : state, why, epoch, isSlow: true }
+    return { state: mayStart ? 'failed' : state, why, epoch, slow: true, ...marksOfGuest(local) }
   }
 
   /** A VM that the site's log places here, though this host may not take a grant for it. */
@@ -235,6 +255,13 @@ export class Vms {
   /** The spec with which the guest that runs here was started. */
   startedSpec(vm: VmId): string | undefined {
     return this.#vms.get(vm)?.machine?.spec
+  }
+
+  /** VMs whose QEMU runs as root. */
+  rootGuests(): { name: string; why: string }[] {
+    return [...this.#vms.values()].flatMap(({ machine, vm }) =>
+      machine?.whyRoot === undefined ? [] : [{ name: this.#named(vm).name, why: machine.whyRoot }],
+    )
   }
 
   runs(vm: VmId): boolean {
@@ -301,7 +328,7 @@ export class Vms {
 
   /** What a move has to wait for. A promise covers the epoch of the grant alone, so the grant has to be the newest. */
   #busyWith(local: LocalVm): string | undefined {
-    const busy = local.operation ?? this.#steps.lateOf(local.vm)
+    const busy = this.#search.awaited ?? local.operation ?? this.#steps.lateOf(local.vm)
     return busy ?? (this.#isBehind(local) ? 'its next grant' : undefined)
   }
 
@@ -478,6 +505,18 @@ export class Vms {
     }
   }
 }
+
+function marksOfGuest({ grant, machine }: LocalVm): VmMarks {
+  const marks = machine?.whyRoot === undefined ? {} : { asRoot: true }
+  if (grant === undefined || !hasSpec(machine) || machine.spec === grant.spec) return marks
+  const [{ cpus, memoryMiB }, next] = [agreedSpec(machine), agreedSpec(grant)]
+  return cpus === next.cpus && memoryMiB === next.memoryMiB
+    ? marks
+    : { ...marks, runsWith: { cpus, memoryMiB } }
+}
+
+const hasSpec = (machine: Machine | undefined): machine is Machine & { spec: string } =>
+  machine?.spec !== undefined
 
 /** Beside the name of the VM, which most sentences begin with. */
 const reasonOf = (failure: Failure): string =>

@@ -4,6 +4,7 @@
  */
 import type { Outcome } from '../../protocols/outcome.ts'
 import type { EventView, JobView, LinkView, PeerView, SiteView, StatusView, VmView } from '../api/views.ts'
+import { sizeOf } from '../observation/vm-marks.ts'
 import type { Happened, History, Host, Job, Link, PageData, Site, Vm } from './page/data.ts'
 import { shownWithSites } from '../text.ts'
 
@@ -142,8 +143,7 @@ const vmOf = (vm: VmView, nowMs: number): Vm => ({
   state: vm.state,
   why: vm.why,
   job: vm.job,
-  cpus: vm.cpus,
-  memoryMiB: vm.memoryMiB,
+  ...sizeOf(vm),
   // Once stale it stays so until it is heard again: then this time does not change.
   seenAt: vm.stale ? new Date(Math.round((nowMs - vm.ageMs) / 10_000) * 10_000).toISOString() : null,
 })

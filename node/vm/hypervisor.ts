@@ -32,6 +32,8 @@ export type Machine = {
   readonly pid?: number
   /** As stored, with which it was started. Missing if an older version started it. */
   readonly spec?: string
+  /** Why its process has the rights of root; missing when it has not. */
+  readonly whyRoot?: string
 }
 
 export type MachineConfig = {

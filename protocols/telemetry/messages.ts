@@ -121,14 +121,23 @@ const VM_STATES = [
 ] as const
 const vmState = known('unknown', ...VM_STATES)
 
+/** What is unusual about a VM. */
+const vmMarks = {
+  /** A step of its host takes much longer than it should. */
+  slow: optional(boolean),
+  /** Its QEMU runs as root. */
+  asRoot: optional(boolean),
+  /** The size of its guest, while another one waits for the next start. */
+  runsWith: optional(record({ cpus: integer(0, 65_536), memoryMiB: counter })),
+}
+
 const sampledVm = record({
   id: vmId,
   name,
   state: vmState,
   epoch: text(64),
   why: clipped(200),
-  /** A step of its host takes much longer than it should. */
-  slow: optional(boolean),
+  ...vmMarks,
   cpuSeconds: number(0, 2 ** 53),
   memoryBytes: counter,
   diskReadBytes: counter,
@@ -177,7 +186,7 @@ const digestedVm = record({
   epoch: text(64),
   wanted: known('running', 'stopped'),
   state: vmState,
-  slow: optional(boolean),
+  ...vmMarks,
   cpus: integer(0, 65_536),
   memoryMiB: counter,
 })

@@ -1,6 +1,7 @@
 /** Columns of the `vm` commands. */
 import type { MoveForecast, Range, VmView } from '../../api/views.ts'
 import type { GuestAddresses } from '../../guest-access/addresses.ts'
+import { sizeOf } from '../../observation/vm-marks.ts'
 import type { VmSpec } from '../../vm/spec.ts'
 import { humanBytes, humanDuration, humanRange, humanSeconds } from '../human.ts'
 import { list, mark, memory, seen, type View, view } from './column.ts'
@@ -13,8 +14,8 @@ const vm: View<VmView> = {
     { key: 'host', value: (v) => v.host, narrow: 7 },
     { key: 'state', value: (v) => v.state, text: (v) => mark(v.state, v) },
     { key: 'wanted', value: (v) => v.wanted, narrow: 1 },
-    { key: 'cpus', right: true, value: (v) => v.cpus, narrow: 3 },
-    { ...memory, narrow: 4 },
+    { key: 'cpus', right: true, value: (v) => sizeOf(v).cpus, narrow: 3 },
+    { ...memory, value: (v) => memory.value(sizeOf(v)), text: (v) => memory.text(sizeOf(v)), narrow: 4 },
     {
       key: 'age',
       // An older peer does not send it.
@@ -89,6 +90,12 @@ export const VMS: Readonly<Record<string, View>> = {
           const keys = access?.atNextStart ?? []
           return keys.length === 0 ? '-' : `${list(keys)}; now: godwit vm restart ${name}`
         },
+      },
+      {
+        key: 'qemu-as-root',
+        wide: true,
+        value: (v) => v.vm.asRoot === true,
+        text: ({ vm: { asRoot, host } }) => (asRoot === true ? `yes; why: godwit doctor, on ${host}` : '-'),
       },
       { key: 'addresses', wide: true, value: ({ access }) => (access && reached(access)) ?? null },
       { key: 'log-in', wide: true, value: ({ access }) => access?.ssh ?? null },

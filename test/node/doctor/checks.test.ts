@@ -12,6 +12,7 @@ const fresh: Facts = {
   qemu: 'QEMU 9.2.0',
   uefi: true,
   driver: { name: 'kvm', why: '' },
+  whyRoot: [],
   bridges: { wanted: [], found: [], denied: [] },
   ports: [{ key: 'listen', port: 4710, isTaken: false }],
   isClockSynchronised: true,
@@ -39,6 +40,11 @@ test('a good host without a peer has no warning, and every check says something'
   )
 })
 
+const CANNOT = 'another user cannot run /usr/bin/qemu-system-x86_64: '
+const withRoot = (why: string): Partial<Facts> => ({
+  peer: { ...running, status: { ...status, rootGuests: ['web', 'db'].map((name) => ({ name, why })) } },
+})
+
 const rows: [check: string, state: State, found: RegExp, facts: Partial<Facts>, next?: RegExp][] = [
   ['peer', 'problem', /does not run/, { peer: 'stopped' }, /systemctl start godwit/],
   ['peer', 'warning', /not ready/, { peer: { ...running, status: { ...status, ready: false } } }],
@@ -61,6 +67,49 @@ const rows: [check: string, state: State, found: RegExp, facts: Partial<Facts>, 
   ['kvm', 'warning', /without KVM/, { driver: { name: 'tcg', why: '/dev/kvm: ENOENT' } }, /VT-x/],
   ['kvm', 'warning', /EACCES/, { driver: { name: 'tcg', why: '/dev/kvm: EACCES' } }, /usermod/],
   ['kvm', 'skipped', /driver: none/, { driver: { name: 'none', why: '' } }],
+  ['isolation', 'skipped', /needs root/, { whyRoot: undefined }],
+  [
+    'isolation',
+    'warning',
+    /would run as root/,
+    { whyRoot: [`${CANNOT}unshare: unshare failed: Operation not permitted`] },
+    /CAP_SYS_ADMIN/,
+  ],
+  [
+    'isolation',
+    'warning',
+    /setresuid/,
+    { whyRoot: [`${CANNOT}setpriv: setresuid failed: Invalid argument`] },
+    /user ids/,
+  ],
+  ['isolation', 'warning', /denied/, { whyRoot: [`${CANNOT}exec: qemu: Permission denied`] }, /chmod/],
+  [
+    'isolation',
+    'warning',
+    /EPERM/,
+    { whyRoot: ['its files cannot be given to another user: EPERM'] },
+    /ext4/,
+  ],
+  [
+    'isolation',
+    'warning',
+    /root for web and db: .*Perl/,
+    withRoot('a guest on a bridge needs Perl'),
+    /^apt-get install perl-base; then godwit vm restart web db$/,
+  ],
+  [
+    'isolation',
+    'warning',
+    /earlier/,
+    withRoot('an earlier version of godwit has started it'),
+    /^godwit vm restart/,
+  ],
+  [
+    'disk',
+    'problem',
+    /^1 MiB of 40 MiB/,
+    { disk: { totalBytes: 40 * 2 ** 20, freeBytes: 2 ** 20, isMemory: false } },
+  ],
   ['bridges', 'problem', /no bridge lan/, { bridges: { wanted: ['lan'], found: ['br0'], denied: ['br0'] } }],
   ['bridges', 'ok', /may join br0/, { bridges: { wanted: [], found: ['br0'], denied: [] } }],
   ['ports', 'problem', /port 4710/, { ports: [{ key: 'listen', port: 4710, isTaken: true }] }, /ss -ltnp/],

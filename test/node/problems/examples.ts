@@ -15,7 +15,7 @@ export const vmWith = (change: Partial<VmView>) => ({
 })
 const status = (change: Partial<Known['status']>): Known =>
   known({}, { status: { ...known().status, ...change } })
-const peer = (change: Partial<PeerView>): Known =>
+export const peer = (change: Partial<PeerView>): Known =>
   known({}, { peers: known().peers.map((each, at) => (at === 1 ? { ...each, ...change } : each)) })
 
 const GIB = 1024 ** 3
@@ -49,6 +49,7 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
   'paused-vm': known(vmWith({ state: 'paused', why: 'paused by an operator' })),
   'sleeping-vm': known(vmWith({ state: 'asleep', why: 'it has suspended itself' })),
   emulation: peer({ driver: 'tcg', lacksKvm: true }),
+  'root-qemu': known(vmWith({ asRoot: true })),
   'filling-disk': peer({
     diskBytes: 893 * GIB,
     diskFreeBytes: 80 * GIB,

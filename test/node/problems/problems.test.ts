@@ -4,7 +4,7 @@ import { COMMANDS } from '../../../node/cli/commands.ts'
 import { GLOBAL_OPTIONS, LIST_OPTIONS } from '../../../node/cli/command.ts'
 import { type Known, PROBLEMS, problemsOf } from '../../../node/problems/problems.ts'
 import { jobView } from '../cli/support.ts'
-import { EXAMPLES, known, silentPeer, vmWith } from './examples.ts'
+import { EXAMPLES, known, peer, silentPeer, vmWith } from './examples.ts'
 
 const kinds = (of: Known): string[] => problemsOf(of).map(({ kind }) => kind)
 const first = (of: Known) => problemsOf(of)[0]
@@ -63,4 +63,28 @@ test('a host that was drained may be off, and a move that was repeated may have 
   const failed = { ...jobView, state: 'failed', error: 'x', endedAt: '2026-11-21T11:00:00.000Z' } as const
   const later = { ...jobView, id: 'later', startedAt: '2026-11-21T12:30:00.000Z' }
   t.deepEqual(problemsOf(known({ jobs: [later, failed] })), [])
+})
+
+test('a reason gets a capital, unless it begins with a name', (t) => {
+  const textOf = (why: string) => first(known(vmWith({ name: 'web', state: 'failed', why })))?.text
+  for (const why of ['web did not shut down', 'arlon has no room', 'qemu-img: no such file'])
+    t.is(textOf(why), `${why}.`)
+  t.is(textOf('the guest crashed'), 'The guest crashed.')
+  const jobs = [{ ...jobView, subject: 'gone', state: 'failed', error: 'gone is busy' } as const]
+  const { nowMs } = known()
+  const ended = jobs.map((job) => ({ ...job, endedAt: new Date(nowMs).toISOString() }))
+  t.is(first(known({ jobs: ended }))?.text, 'gone is busy.')
+})
+
+test('a disk is full when nothing is free, and a small one is shown in MiB', (t) => {
+  const MIB = 1024 ** 2
+  for (const [freeMiB, allMiB, title, text] of [
+    [0, 40, /is full$/, /^0 MiB of 40 MiB are free/],
+    [30, 40, /is nearly full$/, /^30 MiB of 40 MiB are free/],
+    [0, 102_400, /is full$/, /^0 MiB of 100 GiB are free/],
+  ] as const) {
+    const problem = first(peer({ diskBytes: allMiB * MIB, diskFreeBytes: freeMiB * MIB }))
+    t.regex(problem?.title ?? '', title)
+    t.regex(problem?.text ?? '', text)
+  }
 })

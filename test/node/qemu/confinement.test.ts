@@ -1,9 +1,10 @@
 /** What the QEMU of a peer of root is, and may open. */
 import { execFileSync } from 'node:child_process'
-import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
+import { mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
 import { openHypervisor, type QemuHypervisor } from '../../../node/qemu/hypervisor.ts'
+import { reasonsForRoot } from '../../../node/qemu/launch.ts'
 import { checkBacking } from '../../../node/qemu/overlay-header.ts'
 import type { Machine, MachineEvent } from '../../../node/vm/hypervisor.ts'
 import { toPromise } from '../../../storage/images/answer-promise.ts'
@@ -32,8 +33,8 @@ async function start(t: ExecutionContext, hypervisor: QemuHypervisor, folder: st
   execFileSync('qemu-img', ['create', '-q', '-f', 'qcow2', '-b', `${vms}.raw`, '-F', 'raw', path])
   t.teardown(() => toPromise<void>((done) => hypervisor.kill(vm, done)))
   const config = machineConfig({ vm, disks: [{ path, format: 'qcow2' }] })
-  const { pid = 0 } = await toPromise<Machine>((done) => hypervisor.start(config, done))
-  return { vm, base, path, pid, status: statusOf(pid) }
+  const { pid = 0, whyRoot } = await toPromise<Machine>((done) => hypervisor.start(config, done))
+  return { vm, base, path, pid, whyRoot, status: statusOf(pid) }
 }
 
 asRoot('each guest has a user of its own, opens its own files only, and dies with its keeper', async (t) => {
@@ -85,7 +86,14 @@ for (const [what, mode] of [
     process.env['PATH'] = `${folder}:${PATH}`
     t.teardown(() => void (process.env['PATH'] = PATH))
     const notes: string[] = []
-    const { pid, status } = await start(t, await open(t, folder, notes), folder)
+    const foreseen = await reasonsForRoot(folder, true)
+    t.deepEqual(readdirSync(folder), ['qemu-system-x86_64'])
+    const hypervisor = await open(t, folder, notes)
+    const { pid, status, whyRoot } = await start(t, hypervisor, folder)
+    t.is(whyRoot !== undefined, mode === 0o700)
+    t.deepEqual(foreseen.length, Number(mode === 0o700))
+    const [found] = await toPromise<Machine[]>((done) => hypervisor.inspect(done))
+    t.is(found?.whyRoot, whyRoot)
     t.true(readFileSync(`/proc/${pid}/cmdline`, 'utf8').includes('\0-S\0'))
     t.is(status['Uid'] === '0', mode === 0o700)
     t.is(

@@ -2,7 +2,7 @@
 import test from 'ava'
 import type { ProblemView, VmView } from '../../../node/api/views.ts'
 import { type StepName, STEPS, Steps } from '../../../node/reconcile/steps.ts'
-import { type Done, ok, type Outcome } from '../../../protocols/outcome.ts'
+import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 import { World } from '../../../simulator/world.ts'
 import { Mesh } from '../mesh.ts'
 
@@ -109,3 +109,41 @@ test('a start that hangs is a problem at every site, fails in time, and leaves n
   t.deepEqual(mesh.whereRuns(id), [])
   t.deepEqual(problems('aa-1'), [])
 })
+
+for (const how of ['hangs', 'fails'] as const)
+  test(`while the search for running guests ${how} the peer answers, and neither stops nor moves a guest`, (t) => {
+    const mesh = new Mesh([{ name: 'aa', peers: 3 }])
+    const id = mesh.running('web', 'aa-2')
+    const host = mesh.host('aa-2')
+    host.kill()
+    const { hypervisor } = host
+    const inspect = hypervisor.inspect.bind(hypervisor)
+    let held = (): void => {}
+    hypervisor.inspect = (done) =>
+      how === 'hangs'
+        ? void (held = () => inspect(done))
+        : done(failed({ code: 'IO', path: 'machines', why: 'EIO' }))
+    let isReady = false
+    host.start(() => (isReady = true))
+    mesh.until('the peer is ready', () => isReady, 35_000)
+    mesh.run(15_000)
+    for (const at of ['aa-1', 'aa-2']) {
+      t.like(mesh.value(at, 'vm.list', {}), [{ state: 'unknown' }])
+      const [problem] = mesh.value<ProblemView[]>(at, 'problems', {})
+      t.regex(
+        problem?.text ?? '',
+        how === 'hangs' ? /running guests has taken more than 30 s/ : /has failed.*EIO/,
+      )
+    }
+    t.like(mesh.answer('aa-1', 'vm.pause', { name: 'web' }), { failure: { code: 'BUSY' } })
+    mesh.ask('aa-2', 'vm.move', { name: 'web', to: 'aa-1', mode: 'cold' })
+    mesh.run(20_000)
+    t.deepEqual([mesh.whereRuns(id), mesh.context('aa-2').vms.promiseOf(id)], [['aa-2'], undefined])
+
+    hypervisor.inspect = inspect
+    held()
+    mesh.run(40_000)
+    t.like(mesh.value('aa-1', 'vm.list', {}), [{ state: 'running' }])
+    t.is(mesh.whereRuns(id).length, 1)
+    t.deepEqual(mesh.value('aa-1', 'problems', {}), [])
+  })

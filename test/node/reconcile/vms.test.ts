@@ -83,7 +83,10 @@ function host(index: number, agreed: Partial<SiteVm>) {
     userData: new SimUserData(world),
     events: { record: () => {} },
   })
-  vms.start(() => {})
+  vms.start(
+    () => {},
+    () => {},
+  )
   world.run(5_000)
   const tell = (event: MachineEvent): void => handlers.forEach((handler) => handler(event))
   return { vms, log, tell, world, hypervisor, record }

@@ -1,0 +1,17 @@
+/** What is unusual about a VM. Its host knows it, and samples, digests and views pass it on. */
+
+export type VmMarks = {
+  readonly slow?: boolean | undefined
+  readonly asRoot?: boolean | undefined
+  readonly runsWith?: { readonly cpus: number; readonly memoryMiB: number } | undefined
+}
+
+/** Those that are set, without the other fields of `vm`. */
+export function marksOf(vm: VmMarks | undefined) {
+  const { asRoot, runsWith, slow } = vm ?? {}
+  return { ...(slow && { slow }), ...(asRoot && { asRoot }), ...(runsWith && { runsWith }) }
+}
+
+/** Of the guest while one runs, else of the next start. */
+export const sizeOf = (vm: VmMarks & NonNullable<VmMarks['runsWith']>): NonNullable<VmMarks['runsWith']> =>
+  vm.runsWith ?? { cpus: vm.cpus, memoryMiB: vm.memoryMiB }
