@@ -7,6 +7,13 @@ import type { ServerAddress } from '../guest-access/guest-port.ts'
 /** The guest's refusal arrives within this time, on TCG as well. */
 const REFUSAL_MS = 1_000
 
+const REASONS: Readonly<Record<string, string>> = {
+  ECONNREFUSED: 'connection refused',
+  ENETUNREACH:
+    'this host has no route to it; give the host an address in that network, or check with a command',
+  EHOSTUNREACH: 'nothing answers at that address',
+}
+
 /**
  * Addresses that cannot be a guest's. Its agent reports what it likes, and this host must not be sent to its own servers. A list for each
  * family, because a BlockList finds every IPv4 address in `::ffff:0:0/96`.
@@ -66,9 +73,7 @@ export function connectServer({ address, isForward, port }: ServerAddress, timeo
       timeoutMs,
     )
     socket.on('error', (error: NodeJS.ErrnoException) =>
-      end(() =>
-        reject(refused(error.code === 'ECONNREFUSED' ? 'connection refused' : (error.code ?? error.message))),
-      ),
+      end(() => reject(refused(REASONS[error.code ?? ''] ?? error.code ?? error.message))),
     )
     socket.on('connect', () => {
       if (!isForward) return end(resolve)

@@ -1,8 +1,9 @@
-/** Networks as hosts have them: IPv6 alone, and guests with several cards and addresses. Each host is a network namespace. */
+/** Networks as hosts have them: IPv6 alone, and guests with several cards and addresses, or on a bridge. Each host is a network namespace. */
+import { execFileSync } from 'node:child_process'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
-import type { StatusView } from '../../node/api/views.ts'
+import type { StatusView, VmView } from '../../node/api/views.ts'
 import { importGuest } from '../e2e/guests.ts'
 import { Mesh, must, type Peer, until } from '../e2e/support.ts'
 import { allowingBridges } from '../faults/server/scene.ts'
@@ -117,3 +118,77 @@ withNamespaces('all cards of a Debian guest come up, also those that it gets lat
   t.regex(second, /^eth1 +UP +192\.0\.2\.10\/24 2001:db8::10\/64/m)
   t.regex(second, /default via 192\.0\.2\.1 /)
 })
+
+const OPEN_DATABASE = `#!/bin/sh
+systemctl disable --now ledger
+echo "listen_addresses = '*'" >>/etc/postgresql/15/main/postgresql.conf
+systemctl restart postgresql
+`
+
+withNamespaces(
+  'a move checks a port of a guest on a bridge, and takes it back where that fails',
+  async (t) => {
+    t.timeout(3 * BOOT_MS)
+    const { mesh, spaces } = await hostsOf(t, ['derrick', 'spar'])
+    const [a = '', b = ''] = spaces
+    // Peers talk over `wire`. Their bridges are one network, by `office`.
+    await run([
+      ...['wire', 'office'].map(
+        (link) => `ip -n ${a} link add ${link} type veth peer name ${link} netns ${b}`,
+      ),
+      ...spaces.flatMap((space, at) =>
+        [
+          `link add br0 address 02:00:00:00:02:0${at} up type bridge`,
+          'link set office master br0 up',
+          'link set wire up',
+          `address add 192.0.2.${at + 1}/24 dev br0`,
+          `address add 198.51.100.${at + 1}/24 dev wire`,
+        ].map((line) => `ip -n ${space} ${line}`),
+      ),
+    ])
+    const qemu = execFileSync(join(import.meta.dirname, '../guest/qemu-10.sh'), { encoding: 'utf8' }).trim()
+    for (const [at, name] of ['derrick', 'spar'].entries()) {
+      const inside = ['ip', 'netns', 'exec', spaces[at] ?? '', ...allowingBridges(mesh)]
+      const prefix = [...inside, 'sh', '-c', `PATH=${qemu}:$PATH exec "$@"`, 'sh']
+      await mesh.peer(name, 'harbour', {
+        driver: 'tcg',
+        memoryMiB: 1_024,
+        prefix,
+        address: `198.51.100.${at + 1}`,
+      })
+    }
+    const [derrick, spar] = mesh.peers as [Peer, Peer]
+    await mesh.form(derrick, spar)
+    const type = (line: string) => mesh.godwit(derrick, line.split(' '), { limitMs: BOOT_MS })
+    const where = async (): Promise<VmView> => (await mesh.ask<VmView[]>(derrick, 'vm.list'))[0] as VmView
+    const userData = join(mesh.folder, 'user-data')
+    writeFileSync(userData, OPEN_DATABASE)
+    must(await type(`image import debian ${await serverImage()}`))
+    must(
+      await type(
+        `vm create db --image debian --user-data ${userData} --nic bridge=br0,address=192.0.2.10/24`,
+      ),
+    )
+    const { host: first } = await where()
+    const [other, firstSpace] = first === 'derrick' ? ['spar', a] : ['derrick', b]
+    const move = (to: string, port: number, ...more: string[]) =>
+      type([`vm move db --to harbour/${to} --mode live --check tcp:${port}`, ...more].join(' '))
+    await until('the database', async () => (await move(other, 5432, '--dry-run')).code === 0, BOOT_MS)
+
+    const closed = await move(other, 81)
+    t.not(closed.code, 0)
+    t.regex(closed.err, /192\.0\.2\.10:81: connection refused/)
+    t.like(await where(), { host: first, job: '' })
+
+    const good = await move(other, 5432)
+    t.is(good.code, 0, good.err)
+    t.like(await where(), { host: other, state: 'running' })
+
+    await run([`ip -n ${firstSpace} address flush dev br0`])
+    const bad = await move(first, 5432)
+    t.log(bad.err)
+    t.not(bad.code, 0)
+    t.regex(bad.err, /192\.0\.2\.10:5432: this host has no route to it/)
+    t.like(await where(), { host: other, state: 'running' })
+  },
+)
