@@ -12,7 +12,7 @@ export const CHUNK_BYTES_MAX = 4 * 1024 * 1024
 export const CHUNK_FRAME_SLACK = 512
 export const IMAGE_BYTES_MAX = 16 * 1024 ** 4
 /**
- * How many times its size a file may unpack to when it is packed more than once. zstd alone reaches 32,768 on zeros; packed twice, 17 TiB
+ * How many times its size a file may unpack to when it is packed more than once, or has outgrown the disk of the host. zstd alone reaches 32,768 on zeros; packed twice, 17 TiB
  * are 60 KB, and it would take hours to read them up to IMAGE_BYTES_MAX. A small file may always unpack to UNPACKED_BYTES_FREE.
  */
 export const UNPACKED_RATIO_MAX = 4_096

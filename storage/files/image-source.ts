@@ -10,7 +10,7 @@
  * A device is claimed until the import ends: Linux refuses O_EXCL for a device that is mounted, used as swap, or part of
  * a volume or an array, and refuses those uses while it is claimed. QEMU's own lock tells whether a guest uses it.
  */
-import { constants, type FileHandle, open, stat } from 'node:fs/promises'
+import { constants, type FileHandle, open, stat, statfs } from 'node:fs/promises'
 import { GodwitError } from '../../protocols/errors.ts'
 import {
   IMAGE_BYTES_MAX,
@@ -33,6 +33,7 @@ import {
 import type { Extent, ImageFormat, ImageReader, ImageSource } from '../images/image-reader.ts'
 import { ByteStream, type Parts } from './byte-stream.ts'
 import { checksumOf } from './checksum.ts'
+import { leastUnpackedBytes, type PackedFile, RATIO_MAX } from './packed-size.ts'
 import { openPipe } from './pipe-source.ts'
 import { copyToScratch } from './scratch-copy.ts'
 import { contentOf, FileInput, type Member, membersOf } from './tar.ts'
@@ -105,6 +106,8 @@ class Opening {
   readonly #scratch: string | undefined
   /** The first that was found, from the outside. */
   #outer: Packing | undefined
+  /** The packed file is too short to stand for more than an image may have. */
+  #isWithinBound = false
 
   constructor(label: string, terms: SourceTerms, scratch: string | undefined) {
     this.#label = label
@@ -165,6 +168,7 @@ class Opening {
         return this.#inFile(file, path, inside, this.#deeper(depth))
       }
     } else if (kind.kind === 'refused') throw this.#refused(kind)
+    if (kind.kind === 'packed') await this.#checkPacked(kind.by, { file, path, part })
     const fromStart = await open(path, 'r')
     this.closers.push(() => fromStart.close())
     const stream = new ByteStream(
@@ -205,8 +209,7 @@ class Opening {
       if (this.#outer !== undefined) await this.#checkRepacked(stream, this.#outer)
       const unpacked = unpack(kind.by, stream.take(), this.#label)
       this.closers.push(unpacked.close)
-      const parts =
-        this.#outer === undefined ? unpacked.parts : this.#inProportion(unpacked.parts, this.#outer)
+      const parts = await this.#bounded(unpacked.parts, kind.by)
       this.#outer ??= kind.by
       return this.stream(new ByteStream(parts), this.#deeper(depth))
     }
@@ -229,13 +232,31 @@ class Opening {
     return this.#inFile(file, copy.path, { start: 0, length: (await file.stat()).size }, depth)
   }
 
-  /** Bounds what comes out of a packing inside of another, by the size of the source. */
-  async *#inProportion(parts: Parts, outer: Packing): Parts {
+  async #checkPacked(by: Packing, packed: PackedFile): Promise<void> {
+    this.#isWithinBound = packed.part.length * RATIO_MAX[by] <= IMAGE_BYTES_MAX
+    if (this.#isWithinBound) return
+    const bytes = await leastUnpackedBytes(by, packed)
+    // An archive or a VHD adds a little to its disk.
+    if (bytes > IMAGE_BYTES_MAX + 1024 ** 3) throw this.#invalid(tooLarge(`at least ${bytes}`))
+  }
+
+  /** A disk of mostly zeros is ordinary, so one packing may yield as much as a disk on this host can have. */
+  async #bounded(parts: Parts, by: Packing): Promise<Parts> {
+    const outer = this.#outer
+    if (outer !== undefined)
+      return this.#inProportion(parts, UNPACKED_BYTES_FREE, () => this.#packedTwice(outer))
+    if (this.#isWithinBound || this.#scratch === undefined) return parts
+    const { blocks, bsize } = await statfs(this.#scratch)
+    const why = `it unpacks to thousands of times its size, and to more than the disk of this host has. If that is meant: ${by} -dc FILE | godwit image import NAME -`
+    return this.#inProportion(parts, Math.max(UNPACKED_BYTES_FREE, blocks * bsize), () => this.#invalid(why))
+  }
+
+  /** Beyond `freeBytes`, bounds what comes out of a packing by the size of the source. */
+  async *#inProportion(parts: Parts, freeBytes: number, refusal: () => GodwitError): Parts {
     let bytes = 0
     for await (const part of parts) {
       bytes += part.length
-      if (bytes > UNPACKED_BYTES_FREE && bytes > UNPACKED_RATIO_MAX * this.#sourceBytes())
-        throw this.#packedTwice(outer)
+      if (bytes > freeBytes && bytes > UNPACKED_RATIO_MAX * this.#sourceBytes()) throw refusal()
       yield part
     }
   }

@@ -201,7 +201,7 @@ function zstdKind(head: Buffer): FileKind {
   return bytes > IMAGE_BYTES_MAX + 1024 ** 3 ? refuse(tooLarge(bytes)) : { kind: 'packed', by: 'zstd' }
 }
 
-export const tooLarge = (bytes: number | bigint): string =>
+export const tooLarge = (bytes: number | bigint | string): string =>
   `its disk has ${bytes} bytes, and an image at most ${IMAGE_BYTES_MAX / 1024 ** 4} TiB`
 
 export const CUT_SHORT = 'it is cut short: copy or download it again'

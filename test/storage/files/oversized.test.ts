@@ -1,10 +1,15 @@
 /** Small files that stand for more than an image may have are refused at once, and the same files within the bound are read. */
-import { writeFile } from 'node:fs/promises'
+import { execFileSync } from 'node:child_process'
+import { open, writeFile } from 'node:fs/promises'
+import { createServer } from 'node:net'
 import { join } from 'node:path'
 import { gzipSync } from 'node:zlib'
 import test, { type ExecutionContext } from 'ava'
 import { UNPACKED_BYTES_FREE } from '../../../protocols/limits.ts'
 import { claim } from '../../../storage/files/image-source.ts'
+import { leastUnpackedBytes } from '../../../storage/files/packed-size.ts'
+import { noise } from '../../noise.ts'
+import { long } from '../../tier.ts'
 import { folderOf } from '../folder.ts'
 
 const TIB = 1024 ** 4
@@ -75,8 +80,11 @@ test('sizes in an archive that contradict each other', async (t) => {
   t.is(await read(t, tarWith({ 'GNU.sparse.size': 2 ** 20, 'GNU.sparse.map': '0,0' })), 2 ** 20)
 })
 
-test('zeros that are packed twice', async (t) => {
+test('a few zeros that are packed twice are read', async (t) => {
   t.is(await read(t, gzipSync(zstdZeros(2 ** 24))), 2 ** 24)
+})
+
+long('gigabytes of zeros that are packed twice are refused', async (t) => {
   await t.throwsAsync(read(t, gzipSync(zstdZeros(64 * UNPACKED_BYTES_FREE))), {
     message: /packed twice.*gzip -dc FILE \| godwit image import/,
   })
@@ -86,4 +94,58 @@ test('terabytes of zeros that are packed twice are refused before any of them is
   const path = join(await folderOf(t), 'image')
   await writeFile(path, gzipSync(zstdZeros(TIB / 4)))
   await t.throwsAsync(claim(path, { format: 'auto' }), { message: /packed twice/ })
+})
+
+/** What `head -c BYTES /dev/zero | bzip2` prints. */
+const bzip2Zeros = (bytes: number): Buffer => execFileSync('bzip2', { input: Buffer.alloc(bytes) })
+const repeated = (part: Buffer, times: number): Buffer => Buffer.alloc(part.length * times, part)
+
+test('what a packed file without a size is counted to have is never too much', async (t) => {
+  const path = join(await folderOf(t), 'packed')
+  const disk = Buffer.concat([noise(100_000, 1), Buffer.alloc(12 * 2 ** 20), noise(100_000, 2)])
+  for (const [by, ...options] of [
+    ['zstd'],
+    ['zstd', '--no-check', '-9'],
+    ['xz', '-0'],
+    ['bzip2', '-1'],
+  ] as const) {
+    const packed = repeated(execFileSync(by, options, { input: disk }), 3)
+    await writeFile(path, packed)
+    const file = await open(path)
+    const bytes = await leastUnpackedBytes(by, { file, path, part: { start: 0, length: packed.length } })
+    await file.close()
+    t.true(bytes > disk.length && bytes <= 3 * disk.length, `${by}: ${bytes}`)
+  }
+})
+
+for (const [by, zerosOf] of [
+  ['bzip2', (tebibytes: number) => repeated(bzip2Zeros(2 ** 25), tebibytes * 2 ** 15)],
+  ['zstd', (tebibytes: number) => zstdZeros(tebibytes * TIB)],
+] as const)
+  long(`${by} without a size: 17 TiB of zeros are refused before any is read, and 15 are not`, async (t) => {
+    const path = join(await folderOf(t), 'image')
+    await writeFile(path, zerosOf(17))
+    await t.throwsAsync(claim(path, { format: 'auto' }), {
+      message: /has at least \d{14} bytes, .* at most 16 TiB/,
+    })
+    await writeFile(path, zerosOf(15))
+    await (await claim(path, { format: 'auto' })).release()
+  })
+
+long('zeros from a pipe are refused once they have outgrown the disk of the host', async (t) => {
+  const folder = await folderOf(t)
+  const content = zstdZeros(1.25 * UNPACKED_BYTES_FREE)
+  const head = Buffer.alloc(4)
+  head.writeUInt32BE(content.length)
+  const server = createServer((socket) => socket.end(Buffer.concat([head, content, Buffer.alloc(4)])))
+  server.listen(join(folder, 'in'))
+  t.teardown(() => server.close())
+  const readWith = async (scratch: string): Promise<void> => {
+    const claimed = await claim(`pipe+unix:///?socket=${folder}/in`, { format: 'auto' }, { scratch })
+    t.teardown(() => claimed.release())
+    if (claimed.source.kind === 'stream') await claimed.source.stream.skip(Infinity)
+  }
+  await t.notThrowsAsync(readWith(folder))
+  // A file system without any room.
+  await t.throwsAsync(readWith('/proc'), { message: /more than the disk of this host has.*zstd -dc FILE/ })
 })
