@@ -13,7 +13,7 @@ const LONG_ONLY = [
   'test/upgrade/**',
   'test/docs/commands.test.ts',
   // Real peers for what other files test with fewer processes.
-  'test/e2e/{disk-full,images,join,replaced-alone,startup}.test.ts',
+  'test/e2e/{acknowledged,disk-full,first-release,images,join,replaced-alone,startup}.test.ts',
   'test/lab/{lab,nat}.test.ts',
   'test/migration/gateway/gateway.test.ts',
   // They measure, with large inputs or for seconds.

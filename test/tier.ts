@@ -16,3 +16,6 @@ export const seedsUpTo = (last: number, kept: readonly number[] = [1]): readonly
 /** Declare a test of the long tier, as `test` and `test.serial` do. */
 export const long = LONG ? test : test.skip
 export const longSerial = LONG ? test.serial : test.serial.skip
+
+/** For the rows of a table of which one stands for the others in `npm test`. */
+export const longUnless = (isKept: boolean): typeof long => (isKept ? test : long)

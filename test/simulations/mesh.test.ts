@@ -1,13 +1,13 @@
 import test from 'ava'
 import { runHere } from '../../simulator/batch.ts'
 import { PEERS } from '../../simulator/peers.ts'
-import { LONG } from '../tier.ts'
+import { long, LONG } from '../tier.ts'
 import { seedsHold } from './seeds.ts'
 
 // Goal: fifty peers make one mesh, place twenty VMs, survive a site that is cut off and comes back; no VM ever runs
 // twice, no counter goes back, nothing acknowledged is lost. Method: sixty virtual seconds on the product's own code, and
 // invariants after every event. test:long has two hundred seeds. With an odd seed one peer founds the mesh, with an even one three.
-test('seeds of fifty peers hold', (t) => {
+long('seeds of fifty peers hold', (t) => {
   seedsHold(t, { scenario: 'mesh', peers: 50, seeds: 2 })
 })
 

@@ -15,10 +15,18 @@ const OTHERS = /\/(drills|e2e|gateway|lab|libp2p|planted|qemu|transfers|upgrade)
 const NEEDS_PROCESS =
   /node:(child_process|http|net)\b|\b(performance|cpuUsage|threadCpuUsage|setPriority|chdir)\b|\btest\.(before|after)/
 
+/** Files that those two rules would keep out, although they start nothing, and wait for nothing. */
+const LIGHT = [
+  'test/migration/gateway/redirects.test.ts',
+  'test/node/qemu/{after-pause,cloud-init,command-line,guest-log,guest-server,run-state}.test.ts',
+  'test/protocols/libp2p/{dial-targets,kept-peers,lookup-turns,packet-loss,pulses,rules}.test.ts',
+]
+
 /** Relative to the repository, as all paths here. */
 export const sharing = (): string[] =>
   globSync('test/**/*.test.ts', { cwd: root })
     .filter((file) => !OTHERS.test(file) && !NEEDS_PROCESS.test(readFileSync(join(root, file), 'utf8')))
+    .concat(globSync(LIGHT, { cwd: root }))
     .toSorted()
 
 /** What AVA starts for them, a process each. */

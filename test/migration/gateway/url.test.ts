@@ -7,6 +7,7 @@ import test, { type ExecutionContext } from 'ava'
 import { buildMetainfo } from '../../../migration/torrent/metainfo.ts'
 import { CHUNK_BYTES } from '../../../protocols/limits.ts'
 import { content, folderOf, open } from './support.ts'
+import { longUnless } from '../../tier.ts'
 
 const raw = content(3_000_320, 5)
 const SHA256 = createHash('sha256').update(raw).digest('hex')
@@ -192,8 +193,9 @@ const refusals: [what: string, serve: Serve, why: RegExp][] = [
     /no tracker/,
   ],
 ]
-for (const [what, serve, why] of refusals)
-  test(`refused: ${what}`, async (t) => {
+// Each starts a thread.
+for (const [index, [what, serve, why]] of refusals.entries())
+  longUnless(index === 0)(`refused: ${what}`, async (t) => {
     const source = await server(t, serve)
     const { fetch } = await open(t)
     t.regex((await t.throwsAsync(fetch({ source })))?.message ?? '', why)

@@ -4,6 +4,7 @@ import { BLOCK_ANSWER_MS, NO_SOURCE_MS, SOURCE_SILENT_MS } from '../../../protoc
 import type { Done } from '../../../protocols/outcome.ts'
 import type { BlockWork } from '../../../storage/images/block-work.ts'
 import { holds, type Image, imageOfBlocks, range, reportOf, type Speaks, Stage } from './support.ts'
+import { long } from '../../tier.ts'
 
 const BLOCK = 4_096
 const imageOf = (blocks: readonly number[]): Image => imageOfBlocks(blocks, 4 * BLOCK)
@@ -154,7 +155,7 @@ test('a source that was silent for 12 s goes on with blocks', (t) => {
   t.is(reportOf(t, fetched).matchedBytes, 16 * 3 * BLOCK)
 })
 
-test('twenty downloaders of a busy source all get blocks', (t) => {
+long('twenty downloaders of a busy source all get blocks', (t) => {
   const { add, stage, source } = start(written, (on) => ({
     source: { wrapWork: slow(on, 'encodeDelta', 3_000) },
   }))

@@ -12,6 +12,7 @@ import type { Channel } from '../../../protocols/transport.ts'
 import { buildManifest, HASH_BYTES, verifyManifest } from '../../../storage/images/manifest.ts'
 import { encodeManifest } from '../../../storage/images/manifest-form.ts'
 import { type Fetched, type Image, type Peer, range, Stage } from './support.ts'
+import { longUnless } from '../../tier.ts'
 
 const GROUPS = 6
 const GROUP_BYTES = MANIFEST_GROUP_CHUNKS * HASH_BYTES
@@ -180,20 +181,23 @@ const LIES: [what: string, said: Message[]][] = [
   ],
 ]
 for (const [what, said] of LIES)
-  test(`bans a source that sends ${what}, and fetches the manifest from another`, (t) => {
-    const stage = new Stage(7)
-    const liar = stranger(stage, (channel, heard) => {
-      if (heard.kind === 'hello') for (const each of said) channel.send(encode(each))
-    })
-    const honest = stage.peer('honest', 'there', [MANIFEST])
-    const peer = stage.peer('a', 'here')
-    acquaint(stage, 'a', liar.id, honest.id)
-    const fetched = pull(stage, peer, [liar])
-    stage.world.run(3_000)
-    t.is(fetched.outcome, undefined)
-    t.is(stage.network.counts.blames, 1)
-    const again = pull(stage, peer, [liar, honest])
-    stage.world.run(60_000)
-    got(t, again)
-    t.is(stage.network.counts.blames, 1)
-  })
+  longUnless(what === 'a group of zeros')(
+    `bans a source that sends ${what}, and fetches the manifest from another`,
+    (t) => {
+      const stage = new Stage(7)
+      const liar = stranger(stage, (channel, heard) => {
+        if (heard.kind === 'hello') for (const each of said) channel.send(encode(each))
+      })
+      const honest = stage.peer('honest', 'there', [MANIFEST])
+      const peer = stage.peer('a', 'here')
+      acquaint(stage, 'a', liar.id, honest.id)
+      const fetched = pull(stage, peer, [liar])
+      stage.world.run(3_000)
+      t.is(fetched.outcome, undefined)
+      t.is(stage.network.counts.blames, 1)
+      const again = pull(stage, peer, [liar, honest])
+      stage.world.run(60_000)
+      got(t, again)
+      t.is(stage.network.counts.blames, 1)
+    },
+  )

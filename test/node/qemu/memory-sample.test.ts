@@ -7,10 +7,11 @@ import test from 'ava'
 import { connectQmp } from '../../../node/qemu/qmp.ts'
 import { addressOf, sampleMemory } from '../../../node/qemu/transfer/memory-sample.ts'
 import { until } from '../../e2e/support.ts'
+import { long } from '../../tier.ts'
 
 const [MIB, GIB, PAGE] = [1024 ** 2, 1024 ** 3, 4_096]
 
-test('a sample has the very bytes of its pages', async (t) => {
+long('a sample has the very bytes of its pages', async (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'godwit-sample-'))
   const [file, socket] = [join(folder, 'memory'), join(folder, 'qmp')]
   const memory = Buffer.alloc(16 * MIB)

@@ -82,9 +82,9 @@ const votesOn = (group: ModelGroup, sites: string): number =>
 for (const [words, first, declare] of [
   ['abcdefghijkl mnopqrst', 'a1', long],
   ['abcdefghijkl mnopqrst', 'm1', long],
-  ['abcd efg', 'e1', test],
+  ['abcd efg', 'e1', long],
   ['abcde fg hi', 'h1', test],
-  ['abcdefghi j', 'j1', test],
+  ['abcdefghi j', 'j1', long],
 ] as const) {
   declare(
     `sides ${words}, founded by ${first}: the voters of the first one go on without the others`,

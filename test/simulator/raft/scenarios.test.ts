@@ -2,10 +2,12 @@
 import test from 'ava'
 import { runSetup } from '../../../simulator/raft/run.ts'
 import { SCENARIOS, setupOf } from '../../../simulator/raft/scenarios.ts'
+import { longUnless } from '../../tier.ts'
 
 for (const { name, summary, isLong } of SCENARIOS) {
   if (isLong === true) continue
-  test(`${name}: ${summary}`, (t) => {
+  // Those of `wan/` differ in their links, and run for the longest.
+  longUnless(!name.startsWith('wan/') || name === 'wan/us-5')(`${name}: ${summary}`, (t) => {
     const { report } = runSetup(setupOf(name, 1, undefined), () => 0)
     t.is(report.why, '')
     t.true((report.counts['ok'] ?? 0) > 100, 'clients were served')
