@@ -8,7 +8,7 @@ import type { VmSpec } from '../../node/vm/spec.ts'
 import { withoutUserData } from '../../node/vm/withheld-user-data.ts'
 import type { Stage, Truth } from './stage.ts'
 
-/** They change by themselves, or repeat the host or the spec. */
+/** They change by themselves, or repeat the host, the machine or the spec. */
 const UNCOMPARED = [
   'ageMs',
   'cpuSeconds',
@@ -19,6 +19,7 @@ const UNCOMPARED = [
   'memoryBytes',
   'stale',
   'why',
+  'runsWith',
 ] as const satisfies (keyof VmView)[]
 
 export type Shown = { readonly vm: Omit<VmView, (typeof UNCOMPARED)[number]>; readonly spec: VmSpec }
