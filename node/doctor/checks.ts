@@ -84,7 +84,7 @@ const ROOT_NEXT: readonly (readonly [why: RegExp, next: string])[] = [
     'a data folder on a file system with owners and hard links, such as ext4 or XFS; NFS needs no_root_squash',
   ],
   [
-    /: (unshare|mount): /,
+    /unshare failed|propagation|: mount: /,
     'let the peer make mount namespaces: in a container it needs CAP_SYS_ADMIN, and a profile that allows mounts',
   ],
   [

@@ -72,7 +72,7 @@ const rows: [check: string, state: State, found: RegExp, facts: Partial<Facts>, 
     'isolation',
     'warning',
     /would run as root/,
-    { whyRoot: [`${CANNOT}unshare: unshare failed: Operation not permitted`] },
+    { whyRoot: [`${CANNOT}unshare failed: Operation not permitted`] },
     /CAP_SYS_ADMIN/,
   ],
   [
