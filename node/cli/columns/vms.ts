@@ -91,14 +91,14 @@ export const VMS: Readonly<Record<string, View>> = {
           return keys.length === 0 ? '-' : `${list(keys)}; now: godwit vm restart ${name}`
         },
       },
+      { key: 'addresses', wide: true, value: ({ access }) => (access && reached(access)) ?? null },
+      { key: 'log-in', wide: true, value: ({ access }) => access?.ssh ?? null },
       {
         key: 'qemu-as-root',
         wide: true,
         value: (v) => v.vm.asRoot === true,
         text: ({ vm: { asRoot, host } }) => (asRoot === true ? `yes; why: godwit doctor, on ${host}` : '-'),
       },
-      { key: 'addresses', wide: true, value: ({ access }) => (access && reached(access)) ?? null },
-      { key: 'log-in', wide: true, value: ({ access }) => access?.ssh ?? null },
     ],
   }),
   'user-data': view<{ userData: string }>({
