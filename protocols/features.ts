@@ -68,6 +68,7 @@ export const COMPACT_DIGESTS = 19
 export const MACHINE_LAYOUT_THREE = 20
 export const REPEATED_JOINS = 21
 export const RENAMED_DEPENDENCIES = 22
+export const STOPS_WHILE_WAITING = 23
 
 /** docs/PROTOCOLS.md is printed from this table. */
 export const FEATURES: readonly Feature[] = [
@@ -209,6 +210,12 @@ export const FEATURES: readonly Feature[] = [
     gates:
       'field `dependents` of `vm-spec`; `vm-create`, `vm-spec` and `vm-move` refuse a new name in `dependsOn` that no VM has',
     until: 'a VM that others depend on keeps its name',
+  },
+  {
+    level: STOPS_WHILE_WAITING,
+    name: 'starts and stops while a move waits',
+    gates: 'field `wanted` of `move-take`',
+    until: 'a VM that waits to move to another site is started or stopped only after its move is cancelled',
   },
 ]
 

@@ -17,6 +17,7 @@
  * guest is held here, and runs nowhere until the log has decided. The offer may travel with the last of its memory, which saves the pause
  * a round trip; if that part is lost, the move is cancelled. Outside of the operator's hours, and before its turn among
  * several, the move is `waiting` after the rounds, and goes on with `updating`. It also goes back there if the hours end before the pause.
+ * Until then operators may start, stop and pause the guest: the driver holds the move back until their command has ended.
  *
  * Messages get lost, so every tick repeats what the current phase waits for.
  */
@@ -56,7 +57,8 @@ export type Source = Costs & {
   readonly from: string
   readonly epoch: readonly [number, number, number, number]
   readonly spec: string
-  readonly wanted: 'running' | 'stopped'
+  /** Follows the VM's record while `isPreparing`; set by the driver before each event. */
+  wanted: 'running' | 'stopped'
   /** Images from which the disks were made: the destination fetches them while the guest still runs. */
   readonly base: readonly DiskImage[]
   /** Limit for the destination's downloads. */
@@ -67,7 +69,7 @@ export type Source = Costs & {
   readonly timeoutMs: number
   /** Undefined for a move that an earlier version began: the destination tells them. */
   wishes?: Wishes | undefined
-  /** Whether the guest may change hosts now, by `wishes.window` and `wishes.after`; set by the driver before each event. */
+  /** Whether the guest may change hosts now, by `wishes.window`, `wishes.after` and commands in progress; set by the driver before each event. */
   mayTakeOff?: boolean | undefined
   /** Set by the driver before each event, like the next two. */
   guest: GuestState
@@ -75,8 +77,8 @@ export type Source = Costs & {
   machine?: string | undefined
   /** To the destination. */
   rttMs?: number | undefined
-  /** What the destination has said in `seeded`. */
-  answer: Pick<Known, 'answered' | 'keepsRest'> | undefined
+  /** What the destination has said in `seeded`. `isOutdated`: of a guest with another CPU. */
+  answer: (Pick<Known, 'answered' | 'keepsRest'> & { readonly isOutdated?: true }) | undefined
   /** Why the guest has to be off during the move; empty when it can run, undefined until the destination has answered. */
   whyCold: string | undefined
   /** How the guest is to arrive. */
@@ -400,6 +402,10 @@ function fail(source: Source, failure: Failure): SourceEffect[] {
 export const holdsGuest = ({ phase }: Source): boolean =>
   phase === 'stopping' || phase === 'capturing' || phase === 'copying' || phase === 'promising'
 
+/** Whether the VM is marked, and only its disks were sent so far: the move still takes the guest as it finds it. */
+export const isPreparing = ({ phase }: Source): boolean =>
+  phase === 'seeding' || phase === 'updating' || phase === 'waiting'
+
 const mayRunHere = (source: Source): boolean =>
   !holdsGuest(source) && source.phase !== 'offering' && source.phase !== 'taken'
 
@@ -566,7 +572,8 @@ function takeOff(source: Source): SourceEffect[] {
 
 function seedAgain(source: Source, images: readonly DiskImage[]): SourceEffect[] {
   const discard = discardSeeds(source, images)
-  if (isSame(source.seeds, images)) return takeOff(source)
+  if (isSame(source.seeds, images))
+    return source.answer?.isOutdated ? enter(source, 'seeding') : takeOff(source)
   source.seeds = images
   source.round++
   return [...enter(source, 'seeding'), ...discard]

@@ -7,6 +7,7 @@ import type { PeerId, VmId } from '../../protocols/ids.ts'
 import { STALE_MS } from '../../protocols/limits.ts'
 import { vmsIn } from '../observation/reports.ts'
 import { marksOf, type VmMarks } from '../observation/vm-marks.ts'
+import { isPauseOfGuest } from '../reconcile/local-vm.ts'
 import { isRemoved, takenEpoch } from '../state/mesh.ts'
 import type { SiteVm } from '../state/site.ts'
 import { agreedSpec } from '../state/vm-spec.ts'
@@ -95,7 +96,7 @@ export function vmViewer(context: Context): (vm: SiteVm) => VmView {
       hostId: vm.host,
       epoch: printEpoch(vm.epoch),
       wanted: vm.wanted,
-      state: vm.move !== undefined && state !== 'running' ? 'moving' : state,
+      state: isDownForMove(vm, state, why) ? 'moving' : state,
       why: why || whyLost(vm, host) || whyMoving(context, vm),
       ...marksOf(host.here ? view : told),
       cpus,
@@ -112,7 +113,13 @@ export function vmViewer(context: Context): (vm: SiteVm) => VmView {
   }
 }
 
-/** A guest that runs during its move refuses commands all the same. Only its host knows the hours. */
+/** Not where the guest has failed, sleeps, or is as an operator has asked during its move. */
+function isDownForMove({ move, wanted, wantedMs = 0 }: SiteVm, state: VmView['state'], why: string): boolean {
+  if (move === undefined || state === 'running' || state === 'failed' || isPauseOfGuest(why)) return false
+  return !(state === 'stopped' && wanted === 'stopped' && wantedMs > (move.markedMs ?? Infinity))
+}
+
+/** Only its host knows the hours. */
 function whyMoving(context: Context, { move }: SiteVm): string {
   if (move === undefined) return ''
   const window = context.jobs.get(move.m)?.window

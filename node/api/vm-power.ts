@@ -1,6 +1,6 @@
 /**
  * `vm start` and `vm stop`: the wanted state is committed to the site's log, then the host is watched until it is reached. `vm restart`,
- * `reset`, `pause` and `resume` concern the guest alone, so they need no quorum.
+ * `reset`, `pause` and `resume` concern the guest alone, so they need no quorum. During a move all are refused, unless it only waits.
  *
  * Invariant: success means that the VM's host has reported the state after the command. A command that is only recorded is DEFERRED.
  */
@@ -53,16 +53,14 @@ function confirming<C extends CallOf<'vm.start' | 'vm.stop'>>(call: C, wanted: '
 export function restartVm(context: Context, call: CallOf<'vm.restart'>): void {
   const { kill } = call.params
   atHost(context, call, (vm) => {
-    refuseWhileMoving(context, vm)
     if (vm.wanted === 'stopped') return setWanted(context, vm, { wanted: 'running', kill: false }, call.done)
+    const done = besideMove(context, vm, call.done)
     const endMs = context.ports.clock.nowMs() + SETTLE_MS
     context.vms.resetFailures(vm.id)
     context.vms.power.restart(vm.id, kill, (outcome) => {
-      if (outcome.ok) return untilReached(context, vm, { wanted: 'running', endMs }, call.done)
+      if (outcome.ok) return untilReached(context, vm, { wanted: 'running', endMs }, done)
       const isTimeout = outcome.failure.code === 'TIMEOUT'
-      call.done(
-        isTimeout ? failed({ ...outcome.failure, next: `godwit vm restart ${vm.name} --kill` }) : outcome,
-      )
+      done(isTimeout ? failed({ ...outcome.failure, next: `godwit vm restart ${vm.name} --kill` }) : outcome)
     })
   })
 }
@@ -90,22 +88,33 @@ function onGuest(
   run: (vm: VmId, done: Done<void>) => void,
 ): void {
   atHost(context, call, (vm) => {
-    refuseWhileMoving(context, vm)
+    const done = besideMove(context, vm, call.done)
     run(vm.id, (outcome) => {
-      if (!outcome.ok) return call.done(outcome)
+      if (!outcome.ok) return done(outcome)
       const view = showVm(context, vm)
       // A guest that is shutting down has gone on, too.
       const isReached = wanted === 'paused' ? view.state === 'paused' : context.vms.runs(vm.id)
-      if (isReached) return call.done(ok(view))
+      if (isReached) return done(ok(view))
       const state = view.why === '' ? view.state : `${view.state} (${view.why})`
-      call.done(failed({ code: 'ILLEGAL_STATE', vm: vm.name, state, wanted }))
+      done(failed({ code: 'ILLEGAL_STATE', vm: vm.name, state, wanted }))
     })
   })
 }
 
-function refuseWhileMoving({ moves }: Context, vm: SiteVm): void {
-  const move = moves.activeMove(vm.id)
-  if (move !== undefined) refuse({ code: 'BUSY', vm: vm.name, by: `move ${move}` })
+/** Holds the VM's move back until the command has its answer. @throws GodwitError BUSY if the move does more than wait. */
+function besideMove(
+  { moves }: Context,
+  vm: SiteVm,
+  done: Done<VmView>,
+  wanted?: SiteVm['wanted'],
+): Done<VmView> {
+  const m = moves.activeMove(vm.id)
+  if (m === undefined) return done
+  const release = moves.admit(m, wanted) ?? refuse({ code: 'BUSY', vm: vm.name, by: `move ${m}` })
+  return (outcome) => {
+    release()
+    done(outcome)
+  }
 }
 
 /** On a host whose data folder was replaced: the operator confirms that the VM runs on no other host. */
@@ -124,22 +133,22 @@ function setWanted(
   const { agreement, moves, ports, powerCommands, vms } = context
   const move = moves.activeMove(vm.id)
   const cancelling = moves.cancelling(vm.id)
-  if (move !== cancelling) refuse({ code: 'BUSY', vm: vm.name, by: `move ${move}` })
+  // The destination may have taken the VM, and its site cannot be told.
+  if (cancelling !== undefined && !moves.canForwardCommands(vm.id))
+    refuse({ code: 'BUSY', vm: vm.name, by: `move ${cancelling}` })
+  const ended = cancelling === undefined ? besideMove(context, vm, answer, wanted) : answer
   const own = { command: wanted === 'running' ? 'vm start' : 'vm stop' }
   powerCommands.set(vm.id, own)
   const done: Done<VmView> = (outcome) => {
     if (powerCommands.get(vm.id) === own) powerCommands.delete(vm.id)
-    answer(outcome)
+    ended(outcome)
   }
-  // The destination may have taken the VM, and its site cannot be told.
-  if (cancelling !== undefined && !moves.canForwardCommands(vm.id))
-    refuse({ code: 'BUSY', vm: vm.name, by: `move ${cancelling}` })
   const command = {
     kind: 'vm-want',
     vm: vm.id,
     wanted,
     kill,
-    ...(cancelling && { cancelling }),
+    ...(move && { cancelling: move }),
   } as const
   agreement.proposeSite(command, (outcome) => {
     if (!outcome.ok) return done(outcome)

@@ -57,5 +57,6 @@ export function followEngine(source: Pick<Source, 'answer' | 'engine'>, now: Eng
     source.answer = {
       ...source.answer,
       answered: 'it has started with another CPU since the hosts were compared',
+      isOutdated: true,
     }
 }

@@ -1,6 +1,6 @@
 /** A move to this host: performs the effects of migration/move/destination.ts. */
 import { describeFailure, type Failure } from '../../protocols/errors.ts'
-import { MOVES_ACROSS_RECOVERIES } from '../../protocols/features.ts'
+import { MOVES_ACROSS_RECOVERIES, STOPS_WHILE_WAITING } from '../../protocols/features.ts'
 import type { PeerId } from '../../protocols/ids.ts'
 import { attemptName, moveOfAttempt, numberOfAttempt } from '../../migration/move/attempt.ts'
 import { type Cost, message as moveMessage, type Message, PROTOCOL } from '../../protocols/move/messages.ts'
@@ -33,6 +33,10 @@ const CHECKED: ReadonlySet<Destination['phase']> = new Set(['seeding', 'seeded',
 
 /** Written while the guest is off: about a second. Rounds leave less, but a source may have made none, or this host was restarted. */
 const LAST_BYTES_MAX = 128 * 1024 ** 2
+
+/** Whether the guest was shut down for the move, and waits for this download to start again. */
+const isDown = ({ offer, phase }: Destination): boolean =>
+  phase === 'fetching' && offer?.wanted === 'running' && offer.rest !== 'off'
 
 export class Inbound {
   readonly destination: Destination
@@ -196,10 +200,8 @@ export class Inbound {
   }
 
   #fetch({ images, bytesPerSecond }: DestinationEffect & { kind: 'pull' }): void {
-    const { offer, phase } = this.destination
-    const isUrgent = phase === 'fetching' && offer?.wanted === 'running'
     this.#pull = this.#around.pull(
-      { images, holders: [this.#source], bytesPerSecond, isUrgent },
+      { images, holders: [this.#source], bytesPerSecond, isUrgent: isDown(this.destination) },
       (cost) => this.feed({ kind: 'pulling', cost }),
       (outcome) => {
         // A move that has ended meanwhile needs no disks.
@@ -215,8 +217,7 @@ export class Inbound {
   /** The guest still runs at the source, or has written little since the last round. */
   #stage(images: readonly DiskSource[], cost: Cost): void {
     const { disks } = this.#around
-    const { offer, phase, vm } = this.destination
-    const isOff = phase === 'fetching' && offer?.wanted === 'running' && offer.rest !== 'off'
+    const { vm } = this.destination
     this.#pull = { cancel: () => disks.unstage(vm, () => {}) }
     const staged: Done<void> = (outcome) => {
       this.#pull = undefined
@@ -224,13 +225,13 @@ export class Inbound {
       const isFull = !outcome.ok && outcome.failure.code === 'DISK_FULL'
       this.feed(isFull ? { kind: 'failed', failure: outcome.failure } : { kind: 'pulled', cost })
     }
-    disks.stage(vm, images, staged, isOff ? LAST_BYTES_MAX : undefined)
+    disks.stage(vm, images, staged, isDown(this.destination) ? LAST_BYTES_MAX : undefined)
   }
 
   #take(offer: Offer): void {
     if (this.#mayHaveTaken()) return
     const { agreement, self, vms } = this.#around
-    const { images: disks, scope, generation, rest } = offer
+    const { images: disks, scope, generation, rest, wanted } = offer
     const { m, vm } = this.destination
     const arrival = vms.moving.arrivalOf(vm, m)
     // The guest has fallen asleep, or woken up, since its machine was made. After a failure the next tick asks again.
@@ -242,6 +243,7 @@ export class Inbound {
     }
     const isNamed = generation !== undefined && agreement[scope].level >= MOVES_ACROSS_RECOVERIES
     const take = { m, vm, host: self, disks, ...(isNamed && { offered: generation }) }
+    const asOffered = agreement.mesh.level >= STOPS_WHILE_WAITING && { wanted }
     this.#proposals.run('take', (done) => {
       const settle: Done<unknown> = (outcome) => {
         done()
@@ -250,7 +252,7 @@ export class Inbound {
           this.feed({ kind: 'outcome', outcome: 'cancelled' })
         this.update()
       }
-      if (scope === 'mesh') agreement.proposeMesh({ kind: 'move-take', ...take }, settle)
+      if (scope === 'mesh') agreement.proposeMesh({ kind: 'move-take', ...take, ...asOffered }, settle)
       else agreement.proposeSite({ kind: 'vm-take', ...take }, settle)
     })
   }

@@ -116,6 +116,11 @@ export class Moves {
     return promised !== undefined && this.outcomeOf(vm, promised) === undefined ? promised : undefined
   }
 
+  /** Holds move `m` back for a command, as `Outbound.admit` does. */
+  admit(m: string, wanted?: SiteVm['wanted']): (() => void) | undefined {
+    return this.#outbound.get(m)?.admit(wanted)
+  }
+
   /** The active move of a VM, if it is being cancelled. While this host is cut off that can last; the guest is free meanwhile. */
   cancelling(vm: VmId): string | undefined {
     const m = this.activeMove(vm)

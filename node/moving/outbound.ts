@@ -6,6 +6,7 @@ import { type Message, message as moveMessage, PROTOCOL, type Wishes } from '../
 import { type Done, failed } from '../../protocols/outcome.ts'
 import {
   holdsGuest,
+  isPreparing,
   type MemoryProgress,
   type Resumed,
   type Source,
@@ -16,7 +17,7 @@ import {
   stepSource,
 } from '../../migration/move/source.ts'
 import { isActive } from '../../protocols/rate/schedule.ts'
-import { MOVES_ACROSS_RECOVERIES } from '../../protocols/features.ts'
+import { MOVES_ACROSS_RECOVERIES, STOPS_WHILE_WAITING } from '../../protocols/features.ts'
 import type { HolderPromise, MoveNote } from '../../storage/records.ts'
 import type { CapturedDisk } from '../vm/disks.ts'
 import { peersOfSite } from '../state/mesh.ts'
@@ -64,6 +65,8 @@ export class Outbound {
   #carrier: { cancel(): void } | undefined
   /** An operator has confirmed that the destination never runs the VM again. */
   #isForced = false
+  /** Commands for the guest that are in progress. */
+  #commands = 0
 
   /** `recovered`: what logs and promises say about a move that a restart interrupted. */
   constructor(
@@ -109,6 +112,22 @@ export class Outbound {
     return takenIn !== undefined && takenIn !== this.#generation() && !outcomeOf(this.#around, vm, m)
   }
 
+  /**
+   * Lets an operator's command act on the guest, if the move only waits for its hours or its turn. It then neither reads the disks nor
+   * takes the guest until the command has ended.
+   *
+   * @param wanted The state that the command commits, if any.
+   * @returns What to call at the end of the command; undefined when the command is refused.
+   */
+  admit(wanted?: Source['wanted']): (() => void) | undefined {
+    const { source } = this
+    if (!isPreparing(source) || this.#mayTakeOff() || this.#actions.isRunning('update')) return undefined
+    const isFixed = source.scope === 'mesh' && this.#around.agreement.mesh.level < STOPS_WHILE_WAITING
+    if (isFixed && (wanted ?? source.wanted) !== source.wanted) return undefined
+    this.#commands++
+    return () => void this.#commands--
+  }
+
   tick(): void {
     this.feed({ kind: 'tick' })
     if (this.ended) this.job.tick()
@@ -116,11 +135,13 @@ export class Outbound {
 
   feed(event: SourceEvent): void {
     if (this.ended) return
-    const { clock, transport, vms } = this.#around
+    const { agreement, clock, transport, vms } = this.#around
     const { source } = this
     source.nowMs = clock.nowMs()
     source.generation = this.#generation()
-    source.mayTakeOff = this.#isInWindow() && this.#hasTurn()
+    source.mayTakeOff = this.#mayTakeOff()
+    const record = agreement.site.state.vms[source.vm]
+    if (isPreparing(source) && record?.move?.m === source.m) source.wanted = record.wanted
     source.guest = vms.moving.stateOf(source.vm)
     const started = source.wishes?.mode === 'cold' ? undefined : vms.startedSpec(source.vm)
     source.machine = runningSpec(source.spec, started, this.#bridges)
@@ -135,6 +156,10 @@ export class Outbound {
 
   #note(): MoveNote {
     return noteOf(this.source, this.#bridges, this.#around.clock)
+  }
+
+  #mayTakeOff(): boolean {
+    return this.#commands === 0 && this.#isInWindow() && this.#hasTurn()
   }
 
   #isInWindow(): boolean {
@@ -232,6 +257,8 @@ export class Outbound {
             () => ({ kind: 'stopped' }),
           )
         if (effect.action === 'carry') return this.#carry()
+        // A QEMU that starts or ends would break the capture. The next tick asks again.
+        if (effect.action === 'update' && this.#commands > 0) return
         return this.#guest<CapturedDisk[]>(
           effect.action,
           (done) =>

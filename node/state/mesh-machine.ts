@@ -106,6 +106,7 @@ function apply(state: MeshState, command: MeshCommand, level: number): Outcome<A
       if (command.offered !== undefined && command.offered > 0) move.generation = command.offered
       move.state = 'taken'
       move.disks = command.disks
+      move.wanted = command.wanted ?? move.wanted
       state.homes[command.vm] = { site: move.to, epoch: takenEpoch(move) }
       return ok(undefined)
     }

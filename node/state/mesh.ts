@@ -18,6 +18,7 @@ import {
   REMOVERS,
   SITE_GENERATIONS,
   SITE_REMOVALS,
+  STOPS_WHILE_WAITING,
   USER_DATA,
   VIEWER_TOKENS,
 } from '../../protocols/features.ts'
@@ -140,7 +141,15 @@ const commandShape = tagged({
     spec: specText,
     named,
   }),
-  'move-take': record({ m: ulid, vm: vmId, host: peerId, disks, offered }),
+  'move-take': record({
+    m: ulid,
+    vm: vmId,
+    host: peerId,
+    disks,
+    offered,
+    /** Replaces that of the intent: the VM was started or stopped while its move waited. */
+    wanted: since(STOPS_WHILE_WAITING, optional(hand.wanted)),
+  }),
   /** `epoch`: that of the intent, so that cancelling a move that is unknown or long over has an answer, too. */
   'move-cancel': record({
     m: ulid,

@@ -6,7 +6,7 @@
  * A VM under a move m:  placed ─vm-move─▶ moving m ─vm-take─▶ placed on the other host       (inside the site)
  *                                           ├──────vm-left──▶ gone: the mesh's log has the take  (to another site)
  *                                           └─vm-move-cancel▶ placed as before
- * While `move` is set, no other host gets a grant for the VM, and no other command changes it.
+ * While `move` is set, no other host gets a grant for the VM, and only a `vm-want` that names m changes it.
  */
 import { codec } from '../../protocols/codec.ts'
 import { epoch, type Epoch } from '../../protocols/epoch.ts'
@@ -108,8 +108,8 @@ const commandShape = tagged({
     wanted,
     kill: boolean,
     /**
-     * The move that its source is cancelling, which does not refuse the command. If it was taken, the VM has left with
-     * the old state.
+     * The move that its source is cancelling, or holds back for this command, which does not refuse it. If it was
+     * taken, the VM has left with the old state.
      */
     cancelling: since(STOPS_WHILE_CANCELLING, optional(ulid)),
     /** Set when this was asked at an earlier home, after the VM had left it: the VM's newest move, and the time. */
