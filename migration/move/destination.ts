@@ -190,6 +190,11 @@ export function stepDestination(destination: Destination, event: DestinationEven
     case 'failed': {
       // The log settles a refused take. Any other failure must be reported to the source.
       if (phase === 'taking' || phase === 'taken' || phase === 'dropped') return []
+      // This host runs as many downloads as it may. A guest that is down is better off started at its source again.
+      if (event.failure.code === 'PEER_BUSY' && (phase === 'seeding' || phase === 'fetching')) {
+        if (!isDown(destination)) return awaitSeed(destination)
+        destination.mayRepeat = true
+      }
       if (event.failure.code === 'NO_SOURCE') {
         destination.mayRepeat = true
         if (phase === 'seeding' && ++destination.stalls < STALLS_MAX) return awaitSeed(destination)
@@ -216,13 +221,18 @@ export function stepDestination(destination: Destination, event: DestinationEven
   }
 }
 
-/** The next seed of the source starts the download again. It shows that the source can be reached, and stored chunks are not fetched again. */
+/** Whether the guest was shut down for the move, and waits for its disks to start again. */
+export const isDown = ({ offer, phase }: Destination): boolean =>
+  phase === 'fetching' && offer?.wanted === 'running' && offer.rest !== 'off'
+
+/** The next seed or offer of the source starts the download again. It shows that the source can be reached, and stored chunks are not fetched again. */
 function awaitSeed(destination: Destination): DestinationEffect[] {
   const { spent, current = NO_COST } = destination
   const { compressedBytes, wireBytes } = current
   const dedupBytes = fetchedBytesOf(current)
   destination.spent = addCosts(spent, { ...NO_COST, dedupBytes, compressedBytes, wireBytes })
   destination.current = undefined
+  destination.phase = 'seeding'
   return []
 }
 

@@ -9,6 +9,7 @@ import {
   type Destination,
   type DestinationEffect,
   type DestinationEvent,
+  isDown,
   type Offer,
   type Order,
   startDestination,
@@ -33,10 +34,6 @@ const CHECKED: ReadonlySet<Destination['phase']> = new Set(['seeding', 'seeded',
 
 /** Written while the guest is off: about a second. Rounds leave less, but a source may have made none, or this host was restarted. */
 const LAST_BYTES_MAX = 128 * 1024 ** 2
-
-/** Whether the guest was shut down for the move, and waits for this download to start again. */
-const isDown = ({ offer, phase }: Destination): boolean =>
-  phase === 'fetching' && offer?.wanted === 'running' && offer.rest !== 'off'
 
 export class Inbound {
   readonly destination: Destination

@@ -213,3 +213,17 @@ for (const [what, destination, messages] of [
     const refused = { kind: 'refused', m, why: 'it lost the memory of the guest' }
     t.deepEqual(effects, [{ kind: 'drop' }, { kind: 'send', message: refused }])
   })
+
+test('a move waits for its turn among the downloads of the host, unless its guest is down', (t) => {
+  const busy = { kind: 'failed', failure: { code: 'PEER_BUSY', peer: 'heron', what: 'downloads' } } as const
+  for (const order of [seed, { ...offer, wanted: 'stopped' } as const]) {
+    const destination = startDestination(order)
+    for (let turn = 0; turn < 10; turn++) {
+      t.deepEqual(stepDestination(destination, say(order)), [pull])
+      t.deepEqual(stepDestination(destination, busy), [])
+    }
+  }
+  const down = at('fetching', { offer })
+  stepDestination(down, busy)
+  t.like(down, { phase: 'dropped', mayRepeat: true })
+})
