@@ -266,8 +266,12 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
   DISK_FULL: {
     retry: true,
     exit: 1,
-    say: (f) => `the disk of ${f.path} is full${later(f.pending)}`,
-    next: () => 'godwit image prune --dry-run',
+    say: (f) =>
+      f.vm === undefined
+        ? `the disk of ${f.path} is full${later(f.pending)}`
+        : `${f.vm} cannot leave ${f.host}: a move first stores what its guest has written, and the disk of ${f.path} is full`,
+    next: (f) =>
+      `godwit image prune --dry-run${f.vm === undefined ? '' : ` on ${f.host}, or free space there otherwise; then repeat the move`}`,
   },
   IO: { retry: true, exit: 1, say: (f) => `${f.path}: ${f.why}${later(f.pending)}` },
   DAEMON_UNREACHABLE: {
@@ -516,7 +520,12 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
     say: (f) => `${f.vm} cannot move: ${f.why}`,
     next: (f) => f.next,
   },
-  MOVE_CANCELLED: { retry: true, exit: 1, say: (f) => `the move of ${f.vm} was cancelled: ${f.why}` },
+  MOVE_CANCELLED: {
+    retry: true,
+    exit: 1,
+    say: (f) => `the move of ${f.vm} was cancelled: ${f.why}`,
+    next: (f) => f.next,
+  },
   MOVE_TAKEN: { retry: false, exit: 4, say: (f) => `${f.vm} has already moved to ${f.by}` },
   MOVED_NOT_RUNNING: {
     retry: false,

@@ -51,7 +51,8 @@ export type Failure =
   | { code: 'ADDRESS_IN_USE'; address: string }
   | { code: 'TOOL_MISSING'; tool: string; package: string }
   /** `pending`: the command is in a log, and may be carried out once the disk can be written again. */
-  | { code: 'DISK_FULL'; path: string; pending?: boolean }
+  /** `vm`: it cannot leave `host` for that reason. */
+  | { code: 'DISK_FULL'; path: string; pending?: boolean; vm?: string; host?: string }
   | { code: 'IO'; path: string; why: string; pending?: boolean }
   /** `isNew`: there is no data folder yet. `meanwhile`: what goes on without the command; `check`: the command that shows it. */
   | { code: 'DAEMON_UNREACHABLE'; socket: string; isNew?: boolean; meanwhile?: string; check?: string }
@@ -123,7 +124,7 @@ export type Failure =
   /** `why`: a key of GUEST_WHY. */
   | { code: 'GUEST_UNREACHABLE'; vm: string; what: 'console' | 'screen' | 'agent'; why: string }
   | { code: 'MOVE_REFUSED'; vm: string; why: Words; next?: string }
-  | { code: 'MOVE_CANCELLED'; vm: string; why: Words }
+  | { code: 'MOVE_CANCELLED'; vm: string; why: Words; next?: string }
   | { code: 'MOVE_TAKEN'; vm: string; by: string }
   /** `back`: the host from which it came. */
   | { code: 'MOVED_NOT_RUNNING'; vm: string; host: string; why: string; back: string }

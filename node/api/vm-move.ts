@@ -45,7 +45,7 @@ export function moveVm(context: Context, call: CallOf<'vm.move'>): void {
         wishes: wishesOf(now, params),
         whyCold: whyCold(known),
       })
-      done(ok({ job: m, ...warningsOf(context, now, params, checked.value) }))
+      done(ok({ job: m, ...warningsOf(context, now, params, checked.value, known) }))
     }),
   )
 }
@@ -76,7 +76,7 @@ export function forecastMove(context: Context, call: CallOf<'vm.forecast'>): voi
       forecast(context, { ...vm, spec }, terms, (made) => {
         if (!made.ok) return done(made)
         const figures = isResting ? withoutDowntime(made.value) : made.value
-        done(ok({ ...figures, ...window, ...warningsOf(context, vm, params, checked.value) }))
+        done(ok({ ...figures, ...window, ...warningsOf(context, vm, params, checked.value, known) }))
       })
     }),
   )
@@ -124,10 +124,10 @@ function warningsOf(
   vm: SiteVm,
   params: Params<'vm.move'>,
   to: Target,
+  known: Known,
 ): { warnings?: string[] } {
   const { addresses, host } = to
   if (addresses === undefined || host === undefined) return {}
-  const known = knownOf(context, vm, params, to)
   const isLive = hasMemory(known.guest) && whyCold(known) === ''
   const spec = (isLive && runningSpec(vm.spec, context.vms.startedSpec(vm.id), undefined)) || vm.spec
   const warnings = strandedCards(
@@ -157,7 +157,8 @@ function check(context: Context, vm: SiteVm, params: Params<'vm.move'>, done: Do
       : done(checked)
   const running =
     params.mode === 'cold' ? undefined : runningSpec(spec, context.vms.startedSpec(vm.id), params.bridges)
-  preflight(context, { ...vm, spec, running }, target, (checked) => {
+  const isLiveWanted = params.mode !== 'cold' && hasMemory(context.vms.moving.stateOf(vm.id))
+  preflight(context, { ...vm, spec, running }, target, isLiveWanted, (checked) => {
     const refused = checked.ok
       ? whyRefused(vm.name, knownOf(context, vm, params, checked.value), params.to)
       : undefined

@@ -6,19 +6,22 @@
  */
 import { modeOf } from '../../migration/move/mode.ts'
 import { expectedRounds } from '../../migration/move/rounds.ts'
+import { describeFailure, type Failure } from '../../protocols/errors.ts'
 import type { ImageId, PeerId } from '../../protocols/ids.ts'
 import type { Wishes } from '../../protocols/move/messages.ts'
-import { type Done, ok } from '../../protocols/outcome.ts'
+import { type Done, failed, ok } from '../../protocols/outcome.ts'
 import { votersOf } from '../../protocols/raft/configuration.ts'
 import { BLANK } from '../../storage/images/blank.ts'
 import type { Context } from '../api/context.ts'
 import type { Call } from '../api/forwarding.ts'
-import { nameOfPeer } from '../api/lookup.ts'
+import { nameOfPeer, uniqueNameOf } from '../api/lookup.ts'
 import type { MoveForecast } from '../api/views.ts'
 import { costOfImage } from '../images/pull-plan.ts'
+import { isFull } from '../images/quota.ts'
 import type { SiteVm } from '../state/site.ts'
 import { specOf } from '../vm/stored-spec.ts'
 import { figuresOf, type MemoryCost, movesAtOnce, QUICK_BYTES } from './move-times.ts'
+import { atSource } from './ways-out.ts'
 
 type Images = readonly { readonly image: ImageId; readonly bytes: number }[]
 /** `from`: the source, which has the images. `memoryBytes`: what crosses besides them. */
@@ -60,7 +63,7 @@ export function forecast(context: Context, vm: SiteVm, plan: Plan, done: Done<Mo
   // Read first: the test of the link's speed fills its queues, and the guest is paused while they are empty.
   const rttMs = ports.transport.rttMs(plan.host)
   capture(context, vm, (captured) => {
-    if (!captured.ok) return done(captured)
+    if (!captured.ok) return done(failed(atSource(captured.failure, vm.name, uniqueNameOf(context, vm.host))))
     const { images, overlayBytes } = captured.value
     discardLater(context, images)
     weighMemory(context, vm, plan, images, (memory) => {
@@ -68,13 +71,20 @@ export function forecast(context: Context, vm: SiteVm, plan: Plan, done: Done<Mo
       const memoryBytes = memory.value?.wireBytes ?? 0
       const question: CostQuestion = { vm: vm.id, from: config.identity.peer, images, memoryBytes }
       const answered: Done<unknown> = (cost) => {
-        if (!cost.ok) return done(cost)
+        if (!cost.ok)
+          return done(failed(atDestination(cost.failure, vm.name, uniqueNameOf(context, plan.host))))
         const disks = { ...(cost.value as CostAnswer), overlayBytes }
         done(ok(forecastOf(context, plan, { disks, memory: memory.value, rttMs })))
       }
       asking.there(plan.host, 'move.cost', question, answered, 0, COST_MS)
     })
   })
+}
+
+function atDestination(failure: Failure, vm: string, host: string): Failure {
+  if (!isFull(failure)) return failure
+  const why = `on ${host} ${describeFailure(failure)}`
+  return { code: 'MOVE_REFUSED', vm, why, next: `godwit image prune --dry-run on ${host}` }
 }
 
 /** Undefined when it does not cross. */
@@ -164,7 +174,11 @@ export function answerCost(context: Context, { params, done }: Call<CostQuestion
   }
   const next = (at: number): void => {
     const each = images[at]
-    if (each === undefined) return measure()
+    // What crosses is the least that has to be stored.
+    if (each === undefined)
+      return context.retention.quota.canReserve('its disks', sum.wireBytes - sum.unsureBytes, (room) =>
+        room.ok ? measure() : done(room),
+      )
     costOfImage(context, { ...each, name: '', site, dataBytes: 0 }, from, (cost) => {
       if (!cost.ok) return done(cost)
       // Only a manifest that was fetched for the forecast is in nobody's use.

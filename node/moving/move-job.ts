@@ -18,6 +18,7 @@ import { opensAtMs, printWindow } from './cutover-window.ts'
 import { MoveFigures } from './move-figures.ts'
 import { expectedDowntime } from './move-times.ts'
 import type { Surroundings } from './outcome.ts'
+import { atSource } from './ways-out.ts'
 
 /** How long a job waits for the site's log to drop the mark of its move, which refuses the next command. That needs a quorum. */
 const UNMARK_MS = 2_000
@@ -165,7 +166,11 @@ export class MoveJob {
     if (phase === 'done') return hasLostMemory ? { code: 'MOVED_WITHOUT_MEMORY', vm, host } : undefined
     if (failure?.code === 'MOVE_REFUSED' && mayRepeat === true)
       return { ...failure, next: `godwit vm move ${failure.vm} --to ${host}` }
-    return failure ?? { code: 'MOVE_CANCELLED', vm, why: heard(why) }
+    return atSource(
+      failure ?? { code: 'MOVE_CANCELLED', vm, why: heard(why) },
+      vm,
+      this.#nameOf(this.#around.self),
+    )
   }
 
   /** @param host On which the VM is in the end. */

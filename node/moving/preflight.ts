@@ -7,6 +7,9 @@
  * Where a change waits for the guest's next start, the host is asked a second time, for the machine that runs. If it cannot make that
  * one, the guest has to be off.
  *
+ * The site chooses by what hosts publish. If the operator has named no host, and the chosen one refuses the VM or cannot take its
+ * running guest, the site's other hosts are asked in turn.
+ *
  * A peer of an earlier version does not know the questions. The move then finds out when it reserves room.
  */
 import type { PeerId } from '../../protocols/ids.ts'
@@ -25,8 +28,47 @@ export type Target = Partial<HostAnswer> & { readonly site: string; readonly hos
 /** `running`: the spec of the machine that is to move with its memory, if it is not `spec`. */
 type Moving = SiteVm & { readonly running: string | undefined }
 
-/** `done` with the host that the site chose; undefined if it chooses one when room is reserved. */
-export function preflight(context: Context, vm: Moving, to: Target, done: Done<Target>): void {
+/** Each takes two round trips, and an operator waits. */
+const HOSTS_TRIED_MAX = 8
+
+/**
+ * `done` with the host that was chosen; undefined if the site chooses one when room is reserved.
+ *
+ * @param isLiveWanted Whether the guest is to keep its memory.
+ */
+export function preflight(
+  context: Context,
+  vm: Moving,
+  to: Target,
+  isLiveWanted: boolean,
+  done: Done<Target>,
+): void {
+  const isGood = (outcome: Outcome<Target>): boolean => outcome.ok && !(isLiveWanted && outcome.value.whyCold)
+  checkHost(context, vm, to, (first, chosen) => {
+    if (to.host !== undefined || chosen === undefined || isGood(first)) return done(first)
+    const connected = new Set(context.ports.transport.connected())
+    const others = peersOfSite(context.agreement.mesh.state, to.site)
+      .filter((host) => host !== chosen && connected.has(host))
+      .slice(0, HOSTS_TRIED_MAX)
+    const next = (best: Outcome<Target>): void => {
+      const host = others.shift()
+      if (host === undefined) return done(best)
+      checkHost(context, vm, { ...to, host }, (other) => {
+        if (isGood(other)) done(other)
+        else next(best.ok || !other.ok ? best : other)
+      })
+    }
+    next(first)
+  })
+}
+
+/** `answer` gets the host too that the site has chosen, also when that host refuses. */
+function checkHost(
+  context: Context,
+  vm: Moving,
+  to: Target,
+  answer: (outcome: Outcome<Target>, chosen?: PeerId) => void,
+): void {
   const { agreement, asking, config, ports } = context
   const { id, name, spec, running, epoch, disks, host: from } = vm
   const connected = new Set([config.identity.peer, ...ports.transport.connected()])
@@ -35,7 +77,7 @@ export function preflight(context: Context, vm: Moving, to: Target, done: Done<T
   const peer = isOwnSite ? config.identity.peer : (there.find((each) => each === to.host) ?? there[0])
   if (peer === undefined) {
     const why = 'no peer of that site is connected'
-    return done(failed({ code: 'MOVE_REFUSED', vm: name, why, next: 'godwit peer list' }))
+    return answer(failed({ code: 'MOVE_REFUSED', vm: name, why, next: 'godwit peer list' }))
   }
   const bytes = disks.reduce((sum, disk) => sum + disk.bytes, 0)
   const question: SiteQuestion = {
@@ -48,9 +90,10 @@ export function preflight(context: Context, vm: Moving, to: Target, done: Done<T
     from,
   }
   asking.there(peer, 'move.check', question, (chosen) => {
-    if (!chosen.ok) return done(isUnknown(chosen) ? ok(to) : chosen)
+    if (!chosen.ok) return answer(isUnknown(chosen) ? ok(to) : chosen)
     const { host } = chosen.value as { host: PeerId }
     const target = { ...to, host }
+    const done: Done<Target> = (outcome) => answer(outcome, host)
     // The move itself asks a host that this one is not connected to.
     if (!connected.has(host)) return done(ok(target))
     const engine = askedEngine(context, id)

@@ -27,7 +27,7 @@ import { jsonWithSum, readJsonWithSum } from '../../storage/checksums.ts'
 import type { CapturedDisk, DiskHandle, Disks, DiskSource, KeptCopy, KeptCopyDetails } from '../vm/disks.ts'
 import { answer } from './answer.ts'
 import { allocatedBytes, BaseFiles } from './base-files.ts'
-import { captureRunning, captureStopped } from './disk-captures.ts'
+import { captureDisks } from './disk-captures.ts'
 import { VARIABLES_FILE } from './firmware.ts'
 import type { RunningGuest } from './frozen-disks.ts'
 import { checkBacking } from './overlay-header.ts'
@@ -253,8 +253,7 @@ class DiskFiles {
       socket: sockets[index],
     }))
     const place = { vm, folder, stores: this.#stores }
-    const guest = await this.#runningGuest(vm)
-    return guest === undefined ? captureStopped(all, place) : captureRunning(guest, all, place)
+    return captureDisks(await this.#runningGuest(vm), all, place)
   }
 
   async variables(vm: VmId): Promise<Uint8Array | undefined> {

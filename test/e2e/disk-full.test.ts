@@ -54,7 +54,7 @@ const large = join(mesh.folder, 'large.raw')
 
 test.before(async () => {
   crane = await mesh.peer('crane', 'harbour', { driver: 'tcg', folder: join(disk, 'crane') })
-  await mesh.form(crane)
+  await mesh.form(crane, await mesh.peer('heron', 'hill', { driver: 'tcg' }))
   await importGuest(mesh, crane, 'guest')
   vm = await createGuest(mesh, crane, 'counter', 'guest')
 })
@@ -96,6 +96,17 @@ when('an import that turns out not to fit fails with its reason; the peer and it
   rmSync(filler)
   must(await mesh.godwit(crane, ['image', 'import', 'large', path]))
   must(await mesh.godwit(crane, ['image', 'verify', 'large']))
+})
+
+when('a VM cannot leave a full disk; the refusal says so, and its guest runs on', async (t) => {
+  fill(32 * 1024)
+  const [pid] = await guestsOn(crane)
+  const ran = await mesh.godwit(crane, ['vm', 'move', 'counter', '--to', 'hill', '--dry-run', '-o', 'json'])
+  rmSync(filler)
+  t.is(ran.error?.code, 'DISK_FULL', ran.err)
+  t.regex(ran.error?.message ?? '', /^counter cannot leave crane: .* the disk of .* is full/)
+  t.deepEqual(await guestsOn(crane), [pid])
+  await counted(crane, vm.id, newest(crane, vm.id) + 3)
 })
 
 when(

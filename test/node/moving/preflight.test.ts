@@ -1,6 +1,6 @@
 /** A move that cannot end well is refused before anything changes, with a way out. */
 import test from 'ava'
-import type { Outcome } from '../../../protocols/outcome.ts'
+import { failed, type Outcome } from '../../../protocols/outcome.ts'
 import { describeFailure, nextStep } from '../../../protocols/errors.ts'
 import { specNamed } from '../../../simulator/operators.ts'
 import { FILTERS } from '../../../node/vm/filters.ts'
@@ -191,4 +191,46 @@ test('a move warns when a guest on a bridge would keep an address of another sub
   t.is(warnings('vm.forecast', 'fixed', 'bb-2', 'live'), '', 'its subnet is not known')
   t.is(warnings('vm.forecast', 'leased', 'bb-1', 'cold'), '', 'it asks for another address')
   t.regex(warnings('vm.move', 'leased', 'bb-1', 'live'), /until its DHCP lease ends/)
+})
+
+test('of the hosts of a site, a move takes one that accepts the VM and its running guest', (t) => {
+  const mesh = new Mesh([
+    { name: 'aa', peers: 1 },
+    { name: 'bb', peers: 3 },
+  ])
+  mesh.running('web', 'aa-1')
+  const chosen = (mode: string): string =>
+    mesh.value<{ host: string }>('aa-1', 'vm.forecast', { name: 'web', to: 'bb', mode }).host
+  const takesNoRunningGuest = (host: string): unknown =>
+    Object.assign(mesh.context(host).ports.guestTransfer as object, { platform: () => undefined })
+  const first = chosen('auto')
+  takesNoRunningGuest(first)
+  const second = chosen('auto')
+  t.deepEqual([second === first, chosen('live'), chosen('cold')], [false, second, first])
+  // It publishes more than it has now.
+  mesh.context(second).ports.host.abilities = () => ({ ...abilities, machines: [] })
+  const third = chosen('live')
+  t.is(new Set([first, second, third]).size, 3)
+  takesNoRunningGuest(third)
+  t.is(chosen('auto'), first)
+})
+
+test('a full disk at either end is named with its host, also by a forecast', (t) => {
+  const mesh = new Mesh()
+  const id = mesh.running('web', 'aa-1')
+  const terms = { name: 'web', to: 'bb-1', mode: 'auto' }
+  mesh.context('bb-1').ports.host.disk = () => ({ totalBytes: 2 ** 30, freeBytes: 0 })
+  const [why, next] = said(mesh.answer('aa-1', 'vm.forecast', terms))
+  t.regex(why, /^web cannot move: on bb-1 .*the disk is nearly full/)
+  t.is(next, 'godwit image prune --dry-run on bb-1')
+
+  mesh.host('aa-1').disks.capture = (_, done) => done(failed({ code: 'DISK_FULL', path: '/data' }))
+  const full = /^web cannot leave (aa\/)?aa-1: a move first stores .* the disk of \/data is full/
+  t.regex(said(mesh.answer('bb-2', 'vm.forecast', terms))[0], full)
+  for (const mode of ['auto', 'cold']) {
+    const { job } = mesh.value<{ job: string }>('aa-1', 'vm.move', { ...terms, to: 'bb-2', mode })
+    mesh.until('it has failed', () => mesh.job('aa-1', job)?.code === 'DISK_FULL')
+    t.regex(mesh.job('aa-1', job)?.error ?? '', full)
+    t.deepEqual(mesh.whereRuns(id), ['aa-1'])
+  }
 })

@@ -3,7 +3,7 @@ import test from 'ava'
 import { wallTimeIn } from '../../../node/config/wall-time.ts'
 import { opensAtMs, printWindow } from '../../../node/moving/cutover-window.ts'
 import type { GuestTransfer } from '../../../node/vm/guest-transfer.ts'
-import { failed } from '../../../protocols/outcome.ts'
+import { failed, ok } from '../../../protocols/outcome.ts'
 import { Mesh } from '../mesh.ts'
 
 const begin = (mesh: Mesh, terms: object): string =>
@@ -109,6 +109,28 @@ test('a pause during which the source was restarted counts whole', (t) => {
   })
   const { standstillMs } = mesh.job('aa-1', job) ?? {}
   t.true(pausedMs > 8_000 && isNear(standstillMs, pausedMs, 2_000), `${standstillMs} for ${pausedMs}`)
+})
+
+test('a pause counts in which the source died before its QEMU had sent the last of the memory', (t) => {
+  const mesh = new Mesh()
+  mesh.running('web', 'aa-1')
+  const job = begin(mesh, { mode: 'live', bwlimit: 16_000 })
+  mesh.phaseIs('aa-1', job, 'copying')
+  mesh.run(1_500)
+  const source = mesh.host('aa-1')
+  source.kill()
+  mesh.run(8_000)
+  source.start()
+  // The simulated guest was not stopped; a real one is found so, and runs again once its migration is cancelled.
+  const { hypervisor } = source
+  const inspect = hypervisor.inspect.bind(hypervisor)
+  hypervisor.inspect = (done) =>
+    inspect((found) =>
+      done(found.ok ? ok(found.value.map((each) => ({ ...each, wasStopped: true }))) : found),
+    )
+  mesh.until('it has moved', () => source.running && mesh.job('aa-1', job)?.state === 'done', 120_000)
+  const { standstillMs } = mesh.job('aa-1', job) ?? {}
+  t.true(isNear(standstillMs, 9_500, 1_500), `${standstillMs}`)
 })
 
 test('an attempt that is given up adds its pause, and an event with its reason', (t) => {

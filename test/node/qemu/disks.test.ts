@@ -7,6 +7,7 @@ import { zstdCompressSync } from 'node:zlib'
 import test, { type ExecutionContext } from 'ava'
 import type { CapturedDisk, DiskHandle, Disks } from '../../../node/vm/disks.ts'
 import type { Machine } from '../../../node/vm/hypervisor.ts'
+import { captureDisks } from '../../../node/qemu/disk-captures.ts'
 import { openDisks } from '../../../node/qemu/disks.ts'
 import { FIRMWARE } from '../../../node/qemu/firmware.ts'
 import { qemuImageReader } from '../../../node/qemu/image-reader.ts'
@@ -241,4 +242,21 @@ withFirmware('the UEFI variables of a guest are kept with its disks, not with it
   await toPromise<void>((done) => disks.putVariables(vm, changed, done))
   await toPromise<void>((done) => hypervisor.forget(vm, done))
   t.deepEqual(await variables(), changed)
+})
+
+test('a capture whose store hangs ends at its deadline, and frees the disk for the next one', async (t) => {
+  const folder = await folderOf(t)
+  const stores = await storesIn(t, folder)
+  const { image } = await imagesIn(folder, stores)
+  const disks = await openDisks({ folder: join(folder, 'disks'), ...stores })
+  const [vm, bytes] = [vmNumber(1), 520 * KIB]
+  const [{ path } = { path: '' }] = await toPromise<DiskHandle[]>((done) =>
+    disks.prepare(vm, [{ image, bytes }], done),
+  )
+  const hanging = { ...stores, manifests: { ...stores.manifests, get: () => {} } }
+  const place = { vm, folder, stores: hanging, stallMs: 50 }
+  await t.throwsAsync(captureDisks(undefined, [{ path, image, bytes, socket: undefined }], place), {
+    message: /storing the next part of .*disk0/,
+  })
+  t.like(await toPromise<CapturedDisk[]>((done) => disks.capture(vm, done)), [{ image }])
 })
