@@ -46,6 +46,19 @@ export type Phase =
   | 'done'
   | 'cancelled'
 
+/** The phases before the VM's mark is committed. A restart of the source in one of them ends the move. */
+export const UNMARKED: ReadonlySet<string> = new Set<Phase>(['reserving', 'intending', 'marking'])
+/** Why such a move has ended. */
+export const NOT_BEGUN = 'its source was restarted before it began'
+
+/** The failure of such a move. @param to As an operator would name it. */
+export const notBegun = (vm: string, to: string): Failure => ({
+  code: 'MOVE_CANCELLED',
+  vm,
+  why: NOT_BEGUN,
+  next: `godwit vm move ${vm} --to ${to} again, with the same options; the VM is where it was`,
+})
+
 export type DiskImage = { readonly image: string; readonly bytes: number }
 
 export type Source = Costs & {

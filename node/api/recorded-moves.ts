@@ -9,6 +9,7 @@ import { describeFailure, type Failure, nextStep } from '../../protocols/errors.
 import type { PeerId, VmId } from '../../protocols/ids.ts'
 import { ok } from '../../protocols/outcome.ts'
 import { heard } from '../../protocols/phrases.ts'
+import { NOT_BEGUN, notBegun } from '../../migration/move/source.ts'
 import { isPauseOfGuest } from '../reconcile/local-vm.ts'
 import { fullName } from '../state/peer-names.ts'
 import type { Context } from './context.ts'
@@ -52,6 +53,8 @@ export function showRecordedMove(
   if (move === undefined) return done(undefined)
   const job = viewOf(context, move)
   if (move.state === 'intended') return done(job)
+  if (move.state === 'cancelled' && move.why === NOT_BEGUN)
+    return done(ended(job, 'cancelled', notBegun(move.name, `${job.toSite}/${job.toPeer}`)))
   if (move.state === 'cancelled')
     return done(ended(job, 'cancelled', { code: 'MOVE_CANCELLED', vm: move.name, why: heard(move.why) }))
   context.asking.here('vm.show', { name: move.vm }, (shown) =>

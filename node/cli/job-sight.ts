@@ -9,8 +9,11 @@
  *   no peer has it, and its own is away may go on there, if that peer is only cut off  AWAY_MS
  *   no peer has it, and its own is back has ended with the restart                     FORGOTTEN_MS
  *   not the peer of this command        goes on if it is a move, or runs elsewhere     AWAY_MS
+ *
+ * A move survives its source only from its mark on, so the command promises that only once it has seen a later phase.
  */
 import { type Failure, failureOf, GodwitError } from '../../protocols/errors.ts'
+import { notBegun, UNMARKED } from '../../migration/move/source.ts'
 import type { JobView, PeerView } from '../api/views.ts'
 import type { Session } from './session.ts'
 
@@ -89,6 +92,11 @@ export class JobSight {
     return (this.#last ?? this.#terms.begun)?.kind
   }
 
+  /** The condition under which a move goes on, as the end of a sentence. */
+  get #ifBegun(): string {
+    return this.#last === undefined || UNMARKED.has(this.#last.phase) ? ', unless it had not begun yet' : ''
+  }
+
   get #watch(): string {
     return `godwit job watch ${this.#id}`
   }
@@ -98,7 +106,7 @@ export class JobSight {
     const isElsewhere = this.#last !== undefined && this.#last.peer !== this.#session.peer
     const meanwhile =
       this.#kind === 'move'
-        ? 'the move goes on, at the latest when this peer is back'
+        ? `the move goes on, at the latest when this peer is back${this.#ifBegun}`
         : isElsewhere
           ? `job ${this.#id} goes on at its own peer`
           : `job ${this.#id} has ended if this peer was running it`
@@ -111,7 +119,7 @@ export class JobSight {
   }
 
   #interrupted({ peer, site, subject }: JobView): Absence {
-    return this.#away(`${site}/${peer}`, `the move of ${subject} goes on when it is back`)
+    return this.#away(`${site}/${peer}`, `the move of ${subject} goes on when it is back${this.#ifBegun}`)
   }
 
   #away(peer: string, meanwhile: string): Absence {
@@ -125,7 +133,11 @@ export class JobSight {
   async #withoutJob(): Promise<Absence> {
     const away = await this.#awayPeer()
     if (away !== undefined) return this.#away(away, 'the job goes on if that peer is only cut off')
-    const subject = this.#last?.subject ?? 'NAME'
+    const { phase = '', subject = 'NAME', toPeer, toSite } = this.#last ?? {}
+    if (this.#kind === 'move' && UNMARKED.has(phase)) {
+      const to = [toSite, toPeer].filter(Boolean).join('/') || 'PEER'
+      return { note: '', limitMs: FORGOTTEN_MS, failure: notBegun(subject, to) }
+    }
     const check =
       this.#kind === 'move'
         ? `godwit vm show ${subject}, which says where it is; then repeat the move if need be`

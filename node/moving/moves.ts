@@ -6,6 +6,7 @@ import { MOVES_ACROSS_RECOVERIES } from '../../protocols/features.ts'
 import type { PeerId, VmId } from '../../protocols/ids.ts'
 import { moveOfAttempt } from '../../migration/move/attempt.ts'
 import { isForDestination } from '../../migration/move/destination.ts'
+import { NOT_BEGUN } from '../../migration/move/source.ts'
 import { message as moveMessage, type Message, PROTOCOL } from '../../protocols/move/messages.ts'
 import { SingleFlight } from '../single-flight.ts'
 import { generationOf, onlyIn } from '../state/recovery.ts'
@@ -357,7 +358,7 @@ export class Moves {
       if (state !== 'intended' || source !== self || this.#outbound.get(m)?.ended === false) continue
       if (agreement.site.state.vms[vm]?.move?.m === m) continue
       const when = onlyIn(agreement.mesh, this.#generationOf(vm, m, 'mesh'))
-      const cancel = { kind: 'move-cancel', m, vm, epoch, why: 'its source was restarted', ...when } as const
+      const cancel = { kind: 'move-cancel', m, vm, epoch, why: NOT_BEGUN, ...when } as const
       this.#propose(`withdraw ${m}`, (done) => agreement.proposeMesh(cancel, done))
     }
   }

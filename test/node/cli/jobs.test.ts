@@ -350,6 +350,13 @@ const AWAY: [what: string, argv: string[], replies: Replies, exit: number, said:
     /the move goes on.*\n {2}try: godwit job watch 01JD/,
   ],
   [
+    'a move whose peer dies before its mark',
+    MOVE,
+    looks({ ...jobView, phase: 'reserving', toSite: 'hill', toPeer: '' }, stopping, noJob),
+    1,
+    /is back, unless it had not begun yet[^]*restarted before it began\n {2}try: godwit vm move \S+ --to hill again/,
+  ],
+  [
     'checks that nobody has made',
     [...MOVE, '--check', 'tcp:22'],
     looks(jobView, recordedDone),
