@@ -5,6 +5,7 @@
 import { type Failure, GodwitError } from '../../protocols/errors.ts'
 import { PROPOSE_MS } from '../../protocols/limits.ts'
 import { type Done, failed, type Outcome } from '../../protocols/outcome.ts'
+import { waitUntil } from '../wait.ts'
 import type { Context } from './context.ts'
 import { peersOfSite } from '../state/mesh.ts'
 import type { SiteVm } from '../state/site.ts'
@@ -18,6 +19,8 @@ export type Call<P = object, A = unknown> = {
   done(this: void, outcome: Outcome<A>): void
   /** How often it was passed on already. */
   readonly hops: number
+  /** Where its VM turned out to be, when that is not where this peer's copies have it (vm-search.ts). */
+  readonly found?: FoundVm
 }
 
 type Named = { readonly name: string }
@@ -27,7 +30,6 @@ export const SETTLE_MS = 90_000
 
 /** A site with a leader records a VM within this time after the take. */
 const ADOPT_MS = 2_000
-const POLL_MS = 50
 
 /** @throws GodwitError the failure, which becomes the answer. */
 export function must<T>(outcome: Outcome<T>): T {
@@ -39,8 +41,19 @@ export const refuse = (failure: Failure): never => {
   throw new GodwitError(failure)
 }
 
+/** For code that runs later than its handler: a GodwitError that `run` throws becomes the answer. */
+export function answering(done: Done<never>, run: () => void): void {
+  try {
+    run()
+  } catch (error) {
+    if (!(error instanceof GodwitError)) throw error
+    done(failed(error.failure))
+  }
+}
+
 /** Answers at the VM's site. */
 export function atSite(context: Context, call: Call<Named>, here: (vm: SiteVm) => void): void {
+  if (call.found !== undefined) return askSite(context, call.found, call)
   const { agreement, config, ports } = context
   const found = findVm(context, call.params.name)
   const vm = found.ok ? agreement.site.state.vms[found.value.id] : undefined
@@ -48,19 +61,15 @@ export function atSite(context: Context, call: Call<Named>, here: (vm: SiteVm) =
   const arriving = findArrivingVm(context, call.params.name)
   if (arriving === undefined) return askSite(context, must(found), call)
   // Its old site would send the request back.
-  const endMs = ports.clock.nowMs() + ADOPT_MS
-  const poll = (): void => {
-    const arrived = agreement.site.state.vms[arriving]
-    if (arrived === undefined && ports.clock.nowMs() < endMs) return void ports.clock.after(POLL_MS, poll)
-    try {
-      if (arrived === undefined) askSite(context, must(found), call)
-      else here(arrived)
-    } catch (error) {
-      if (!(error instanceof GodwitError)) throw error
-      call.done(failed(error.failure))
-    }
-  }
-  poll()
+  waitUntil(
+    ports.clock,
+    ADOPT_MS,
+    () => agreement.site.state.vms[arriving],
+    (arrived) =>
+      answering(call.done, () =>
+        arrived === undefined ? askSite(context, must(found), call) : here(arrived),
+      ),
+  )
 }
 
 /** Answers at the VM's host. While the host is unreachable, this peer records what `vm start` and `vm stop` ask for. */

@@ -2,11 +2,14 @@
 import { type Failure, GodwitError } from '../../protocols/errors.ts'
 import { failed, ok } from '../../protocols/outcome.ts'
 import type { Context } from './context.ts'
+import { answering, type Call } from './forwarding.ts'
 import { withEffect } from './lost-answers.ts'
 import { type Operation, OPERATIONS } from './operations.ts'
+import { vmById } from './operations/row.ts'
 import { PEER_QUESTIONS } from './peer-questions.ts'
 import type { Handler } from './peer-requests.ts'
 import { withCurrent } from './raft-handlers.ts'
+import { followVm } from './vm-search.ts'
 
 /**
  * `context` is called at each request: it is complete only after the handlers are made. `refusal` says why this peer may not act:
@@ -39,24 +42,20 @@ export function handlers(
 
 function handlerOf(context: () => Context, method: string, row: Operation): Handler {
   if ('show' in row) return (_params, done) => done(ok(row.show(context())))
-  const run: Handler = (params, done, hops) =>
-    withEffect(context(), { method, params, done, hops }, (call) => row.run(context(), call))
-  const { foundIn } = row
-  if (foundIn === undefined) return run
-  return (params, done, hops) => {
+  const run = (call: Call<never>): void => withEffect(context(), call, (own) => row.run(context(), own))
+  const inCurrent = (call: Call<never>): void => {
     try {
-      run(params, done, hops)
+      run(call)
     } catch (error) {
-      if (!(error instanceof GodwitError) || error.failure.code !== 'NOT_FOUND') throw error
+      const isMissing = error instanceof GodwitError && error.failure.code === 'NOT_FOUND'
+      if (!isMissing || row.foundIn === undefined) throw error
       // It may have been created a moment ago, on any peer: this peer's copy of the log follows the leader's.
-      withCurrent(context(), foundIn, () => {
-        try {
-          run(params, done, hops)
-        } catch (last) {
-          if (!(last instanceof GodwitError)) throw last
-          done(failed(last.failure))
-        }
-      })
+      withCurrent(context(), row.foundIn, () => answering(call.done, () => run(call)))
     }
+  }
+  return (params, done, hops) => {
+    const call = { method, params, done, hops }
+    if (row.passed === vmById) followVm(context(), call, inCurrent)
+    else inCurrent(call)
   }
 }

@@ -84,7 +84,7 @@ function allPeers({ agreement }: Context): FoundPeer[] {
 }
 
 /** VMs that the mesh's log has given to another site. That site's digest may name them only minutes later. */
-function takenVms({ agreement: { mesh }, config }: Context): FoundVm[] {
+export function takenVms({ agreement: { mesh }, config }: Context): FoundVm[] {
   return movesHome(mesh.state)
     .filter(({ to }) => to !== config.identity.site)
     .map(({ host, name, to, vm }) => ({

@@ -29,6 +29,7 @@ import { checkTexts, VM_ID } from './operations/row.ts'
 import { isElectable, readPosition } from './raft-handlers.ts'
 import { answerRecordedMove } from './recorded-moves.ts'
 import type { Askers } from './request-permissions.ts'
+import { answerSearch } from './vm-search.ts'
 
 type PeerQuestion = {
   readonly params: z.ZodType
@@ -126,6 +127,12 @@ export const PEER_QUESTIONS: Readonly<Record<string, PeerQuestion>> = {
     params: z.strictObject({ name: z.string().min(1).max(256) }),
     askers: 'mesh',
     run: answerRecordedMove,
+  },
+  /** The VM of this site that a name means, for a peer that has not heard of it yet. */
+  'vm.find': {
+    params: z.strictObject({ name: z.string().min(1).max(256) }),
+    askers: 'mesh',
+    run: answerSearch,
   },
   /** VMs that gossip leaves out. */
   'vm.page': { params: pageParams, askers: 'mesh', run: showVmPage },

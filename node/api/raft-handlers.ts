@@ -15,6 +15,7 @@ import { shownPath } from '../../storage/pipe-path.ts'
 import { encodeSnapshotFile } from '../../storage/snapshot-file.ts'
 import type { GroupName } from '../agreement/agreement.ts'
 import { isRemoved, peersOfSite, siteNamed } from '../state/mesh.ts'
+import { waitUntil } from '../wait.ts'
 import type { Context } from './context.ts'
 import { MESH_GROUP } from '../state/genesis.ts'
 import type { Call } from './forwarding.ts'
@@ -24,7 +25,6 @@ import type { HealthView, TransferView } from './views.ts'
 
 /** A leadership transfer: catching up and an election. */
 const TRANSFER_MS = 6_000
-const LOOK_MS = 50
 /** Fewer entries may be in flight at any moment. */
 const BEHIND_ENTRIES = 64
 
@@ -315,13 +315,13 @@ export function caughtUp({ agreement, asking, ports }: Reader, which: GroupName,
   asking.here('raft.read', { group: group.name }, (outcome) => {
     if (!outcome.ok) return done(outcome)
     const { index } = outcome.value as { index: number }
-    const look = (): void => {
-      if (group.appliedIndex >= index) return done(ok(undefined))
-      if (ports.clock.nowMs() >= untilMs)
-        return done(failed({ code: 'TIMEOUT', what: `catching up with ${group.name}`, afterMs: TRANSFER_MS }))
-      ports.clock.after(LOOK_MS, look)
-    }
-    look()
+    const late = failed<void>({
+      code: 'TIMEOUT',
+      what: `catching up with ${group.name}`,
+      afterMs: TRANSFER_MS,
+    })
+    const isCurrent = (): boolean => group.appliedIndex >= index
+    waitUntil(ports.clock, untilMs - ports.clock.nowMs(), isCurrent, (is) => done(is ? ok(undefined) : late))
   })
 }
 

@@ -49,7 +49,6 @@ class Play {
       const home = picture.vm.host
       for (const step of traits.flatMap((trait) => traitOf(trait).steps ?? []))
         picture = await this.#take(step, subject, { before: picture, home }, 'the leader')
-      await this.#isShown(picture, place)
       for (const step of (ACTIONS[action] as Action).steps)
         picture = await this.#take(step, subject, { before: picture, home }, place)
       await this.#stage.linger()
