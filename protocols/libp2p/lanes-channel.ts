@@ -66,8 +66,11 @@ export class LanesChannel implements Channel {
   #closed = false
   #timer: NodeJS.Timeout | undefined
   readonly #laneCount = newLaneCount()
-  /** Longer frames are split also on a single lane: a second lane may open, and would have to wait for the rest. */
-  #wholeBytesMax = 0
+  /**
+   * Longer frames are split also on a single lane: a second lane may open, and would have to wait for the rest. None opens for what the
+   * end that has dialled sends, such as the memory of a guest.
+   */
+  #wholeBytesMax: number
   #measuring = false
   #isWide = false
   /** In the current measurement: how often the lanes were filled, and how often frames were left waiting. */
@@ -81,6 +84,7 @@ export class LanesChannel implements Channel {
   constructor(first: Channel, options: Options) {
     this.peer = options.peer
     this.#options = options
+    this.#wholeBytesMax = options.widen === undefined ? Infinity : 0
     this.add(first)
   }
 

@@ -2,6 +2,7 @@
 import test, { type ExecutionContext } from 'ava'
 import { packAck, packPiece } from '../../../protocols/bulk/pieces.ts'
 import { BulkSockets } from '../../../protocols/libp2p/bulk-sockets.ts'
+import { LENGTH_BYTES } from '../../../protocols/libp2p/frames.ts'
 import { LanesChannel } from '../../../protocols/libp2p/lanes-channel.ts'
 import { Shaper } from '../../../protocols/libp2p/shaper.ts'
 import type { BulkAnswer, BulkInvitation } from '../../../protocols/bulk/messages.ts'
@@ -78,6 +79,14 @@ test('a channel that is slow on an empty link gets more lanes', async (t) => {
     t.is(arrived(), 100)
   }
   t.true(more.lanes > 1)
+})
+
+test('the end that has dialled sends whole frames, each acknowledged once', async (t) => {
+  const [near, far] = [await openEnd(t), await openEnd(t)]
+  const [source, sink] = await open(t, near, far, true)
+  const arrived = stream(source, sink, 20)
+  await until(() => arrived() === 20, PATIENCE_MS)
+  t.is(sink.sentBytes(), 20 * (LENGTH_BYTES + packAck(0, 0).length))
 })
 
 test('an invitation adds a lane to its channel only', async (t) => {
