@@ -16,7 +16,7 @@ export type ChunkPlace = { readonly image: number; readonly index: number }
 /** The content of chunks, in this order. Empty for a chunk of zeros, undefined for one that cannot be read. */
 export type ReadChunks = (places: readonly ChunkPlace[]) => readonly (Uint8Array | undefined)[]
 
-/** Fills `into` with the block, if that is possible without its chunk. */
+/** Fills `into` with the block and those after it, which are in one chunk, if that is possible without the chunk. */
 export type ReadBlock = (reference: BlockReference, into: Uint8Array) => boolean
 
 export type FoundBlocks = {
@@ -50,19 +50,24 @@ export class ImageBlocks {
     const content = new Uint8Array(references.length * BLOCK_BYTES)
     const missing: number[] = []
     const wanted = new Map<string, { readonly place: ChunkPlace; readonly blocks: number[] }>()
-    for (const [at, { image, block }] of references.entries()) {
+    for (let at = 0, end = 1; at < references.length; at = end++) {
+      const first = references[at] as BlockReference
+      const { image, block } = first
       const size = this.#images[image]
       if (size === undefined || block * BLOCK_BYTES >= size.bytes) {
         missing.push(at)
         continue
       }
-      if (this.#readBlock?.({ image, block }, content.subarray(at * BLOCK_BYTES, (at + 1) * BLOCK_BYTES)))
-        continue
       const index = Math.floor((block * BLOCK_BYTES) / size.chunkBytes)
+      // Blocks that follow each other in the chunk are read at once.
+      const last = at - block + Math.min(size.bytes, (index + 1) * size.chunkBytes) / BLOCK_BYTES
+      while (end < last && references[end]?.image === image && references[end]?.block === block + end - at)
+        end++
+      if (this.#readBlock?.(first, content.subarray(at * BLOCK_BYTES, end * BLOCK_BYTES))) continue
       const key = `${image}/${index}`
-      const found = wanted.get(key)
-      if (found === undefined) wanted.set(key, { place: { image, index }, blocks: [at] })
-      else found.blocks.push(at)
+      const found = wanted.get(key) ?? { place: { image, index }, blocks: [] }
+      for (let each = at; each < end; each++) found.blocks.push(each)
+      wanted.set(key, found)
     }
     const use = (key: string, chunk: Uint8Array | undefined): void => {
       for (const at of wanted.get(key)?.blocks ?? []) {

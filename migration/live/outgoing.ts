@@ -3,8 +3,8 @@
  *
  *   memory, blocks ──▶ waiting, PIECE_BYTES_MAX at most ──▶ codec ──▶ PassageSender ──▶ destination
  *
- * A piece is encoded as soon as there is room on the way, with all that came meanwhile: so frames are large on a fast link and
- * short on a slow one, and nothing waits for a frame to fill up.
+ * A piece is encoded when there is room on the way, with all that came meanwhile: so frames are large on a fast link and short on a
+ * slow one. Until a pause is near a piece also waits to be full, for PIECE_MS_MAX at most: each frame costs both hosts CPU time.
  */
 import { free } from '../../protocols/buffers.ts'
 import type { Clock, Dice } from '../../protocols/clock.ts'
@@ -44,6 +44,7 @@ type Job =
 export type OutgoingPorts = { readonly transport: Transport; readonly clock: Clock; readonly dice: Dice }
 
 export class Outgoing implements OutgoingPassage {
+  readonly #clock: Clock
   readonly #sender: PassageSender
   /** Opened after the destination's first answer, and then filled with the block lists of the images. */
   readonly #encoder: Promise<Remote<GuestEncoder>>
@@ -70,6 +71,8 @@ export class Outgoing implements OutgoingPassage {
     ends: PassageEnds<GuestEncoder>,
   ) {
     this.#ends = ends
+    this.#clock = clock
+
     const versionBytes = PASSAGE_VERSIONS_BYTES_MAX
     this.#encoder = this.#met.promise.then((isKnown) =>
       ends.open(versionBytes, isKnown ? known?.versions : undefined),
@@ -137,6 +140,7 @@ export class Outgoing implements OutgoingPassage {
   expectPause(): void {
     this.#isPauseNear = true
     this.#sender.shorten()
+    this.#changed()
   }
 
   paused(): void {
@@ -169,6 +173,7 @@ export class Outgoing implements OutgoingPassage {
 
   #add(bytes: number): Promise<void> {
     this.#jobBytes += bytes
+    if (this.#isRunning && !this.#isFilling) this.#changed()
     void this.#run()
     return this.#until(() => this.#jobBytes < this.#pieceBytesMax)
   }
@@ -196,6 +201,7 @@ export class Outgoing implements OutgoingPassage {
       for (;;) {
         this.#isLimited = !this.#sender.hasRoom
         if (this.#isLimited) await this.#until(() => this.#sender.hasRoom)
+        if (this.#isFilling) await this.#filled()
         const job = this.#jobs.shift()
         if (job === undefined) {
           if (sending.length === 0) break
@@ -219,6 +225,21 @@ export class Outgoing implements OutgoingPassage {
     }
     this.#isRunning = false
     this.#changed()
+  }
+
+  /** Whether the next job is a piece that has room for more, and time to wait for it. */
+  get #isFilling(): boolean {
+    const isOpen = this.#jobs.length === 1 && this.#jobs[0]?.kind === 'memory'
+    return isOpen && this.#jobBytes < this.#pieceBytesMax && !this.#isPauseNear && !this.#isPaused
+  }
+
+  async #filled(): Promise<void> {
+    let isDue = false
+    const timer = this.#clock.after(PIECE_MS_MAX, () => {
+      isDue = true
+      this.#changed()
+    })
+    await this.#until(() => isDue || !this.#isFilling).finally(() => timer.cancel())
   }
 
   /** Sends what the codec makes of a job, after the one before. */

@@ -10,8 +10,10 @@ import { PAGES_MAX } from './page-stream.ts'
 
 /** QEMU has a memory block for RAM and one for each ROM and video memory. */
 const BLOCKS_MAX = 1_024
-/** Pages of 4 GiB: 40 MiB of memory. */
-const WITHOUT_SLOT_MAX = 2 ** 20
+/** Pages of 16 GiB, in 4 MiB of memory. Pages that share a mark only get a slot sooner or later than they should. */
+const MARKS = 2 ** 22
+
+const markOf = (key: number): number => key % MARKS
 
 export class SentPages {
   readonly #slots: number
@@ -21,8 +23,8 @@ export class SentPages {
   readonly #untaken = new Set<number>()
   #unused = 0
   #lastTaken = -1
-  /** Pages that were sent and have no slot. */
-  readonly #withoutSlot = new Set<number>()
+  /** 1 for the pages that were sent and have no slot. */
+  readonly #withoutSlot = new Uint8Array(MARKS)
   readonly #blocks = new Map<string, number>()
   #block = 0
 
@@ -70,15 +72,14 @@ export class SentPages {
     let slot = this.#freeSlot()
     if (slot === undefined) {
       if (this.#slotOf.size === 0) return undefined
-      if (this.#withoutSlot.size === WITHOUT_SLOT_MAX) this.#withoutSlot.clear()
-      if (!this.#withoutSlot.delete(key)) {
-        this.#withoutSlot.add(key)
-        return undefined
-      }
+      const mark = markOf(key)
+      const isSentAgain = this.#withoutSlot[mark] === 1
+      this.#withoutSlot[mark] = isSentAgain ? 0 : 1
+      if (!isSentAgain) return undefined
       const oldest = this.#slotOf.keys().next().value as number
       slot = this.#slotOf.get(oldest) as number
       this.#slotOf.delete(oldest)
-      this.#withoutSlot.add(oldest)
+      this.#withoutSlot[markOf(oldest)] = 1
     }
     this.#slotOf.set(key, slot)
     return slot

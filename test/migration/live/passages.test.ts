@@ -215,6 +215,28 @@ test('the way back sends only what has changed, while both ends remember the gue
   t.true(late > first * 0.9, `${late} bytes`)
 })
 
+test('reads that follow each other share a frame, until a pause is near', async (t) => {
+  const stage = new Stage(1)
+  const [a, b] = [stage.start('a'), stage.start('b')]
+  const { arrived, incoming } = receiver(disk)
+  b.passages.expect({ ...order, peer: 'a' }, incoming)
+  const passage = a.passages.open({ ...order, peer: 'b' })
+  const wait = (ms: number) => new Promise<void>((resolve) => void a.sim.life.clock.after(ms, resolve))
+  const trickle = async (): Promise<void> => {
+    for (let read = 0; read < 3; read++) await passage.memory(noise(1_000, read)).then(() => wait(10))
+    await wait(1_000)
+  }
+  // The passage opens meanwhile.
+  await stage.settle(trickle())
+  await stage.settle(trickle())
+  passage.expectPause()
+  await stage.settle(trickle())
+  t.deepEqual(
+    arrived.stream.map(({ length }) => length),
+    [3_000, 3_000, 1_000, 1_000, 1_000],
+  )
+})
+
 test('the end waits for little more than the link', async (t) => {
   for (const [uplinkMbit, latencyMs] of [
     [20, 20],
