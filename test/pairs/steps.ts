@@ -171,9 +171,9 @@ export const planMove = (to: Target): Step => ({
   after: same,
 })
 
-/** The move has sent its data, and waits for hours that are half a day away. */
-export const cancelMove = (to: Target): Step => ({
-  name: 'vm move --cutover-window, job cancel',
+/** The move has sent its data, and waits for hours that are half a day away. `meanwhile` is done before the cancel. */
+export const cancelMove = (to: Target, meanwhile?: Step): Step => ({
+  name: `vm move --cutover-window, ${meanwhile ? `${meanwhile.name}, ` : ''}job cancel`,
   async run(scene) {
     const { before, stage, type } = scene
     const hour = (later: number): string => `${String((stage.hourOfDay() + later) % 24).padStart(2, '0')}:00`
@@ -181,10 +181,12 @@ export const cancelMove = (to: Target): Step => ({
     const begun = await type(...moveWords(scene, to, 'auto'), ...window, '--detach')
     if (begun.code !== 0) return begun
     await stage.until('the move to wait', async () => (await jobOf(stage, before))?.phase === 'waiting')
-    return type('job', 'cancel', begun.out.trim())
+    const ran = await meanwhile?.run(scene)
+    const cancelled = await type('job', 'cancel', begun.out.trim())
+    return ran?.code ? ran : cancelled
   },
   fails: isPinned,
-  after: same,
+  after: meanwhile?.after ?? same,
 })
 
 /** The command follows the move to its end, or says how to. */

@@ -75,6 +75,9 @@ export const ACTIONS: Readonly<Record<string, Action>> = {
   'move with --dry-run': { steps: [step.planMove(away)] },
   'cancelled move inside its site': { steps: [step.cancelMove(step.nextHost)] },
   'cancelled move to another site': { steps: [step.cancelMove(away)] },
+  'stop and start while its move waits': {
+    steps: [step.cancelMove(away, step.stop), step.cancelMove(away, step.start)],
+  },
   'move whose peer is killed': { isAlone: true, steps: [step.moveWhilePeerDies(away)] },
   drain: { isAlone: true, steps: [step.drain()] },
   'drain to another site': { isAlone: true, steps: [step.drain(AWAY)] },
