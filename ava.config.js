@@ -29,7 +29,7 @@ const isWhole = process.argv.length === 2
 const together = isWhole ? [...processes(), ...sharing().map((file) => `!${file}`)] : []
 
 /** The longest first. */
-const FIRST = ['test/e2e/', 'test/lab/', 'test/protocols/libp2p/', 'test/node/qemu/']
+const FIRST = ['test/e2e/', 'test/lab/', 'test/protocols/libp2p/', 'test/node/drivers/qemu/']
 
 const rank = (file) => {
   const found = FIRST.findIndex((folder) => file.startsWith(folder))

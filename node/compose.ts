@@ -4,9 +4,9 @@
  */
 import { failed } from '../protocols/outcome.ts'
 import type { Context } from './api/context.ts'
-import { followEvents } from './api/event-follow.ts'
+import { followEvents } from './api/events/follow.ts'
 import { alertConditions, isAlertReporter, VmStarts } from './api/alert-facts.ts'
-import { Jobs } from './api/jobs.ts'
+import { Jobs } from './jobs/jobs.ts'
 import { SharedAnswers } from './api/shared-answers.ts'
 import { loadMetrics } from './api/load-metrics.ts'
 import { type Loads, loadOfMesh, ownLoad } from './api/load.ts'

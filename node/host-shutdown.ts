@@ -4,8 +4,8 @@
  */
 import type { Config } from './config/config.ts'
 import type { Peer } from './control/peer.ts'
-import type { Log } from './log.ts'
-import { extendTimeout, isHostGoingDown } from './systemd.ts'
+import type { Log } from './base/log.ts'
+import { extendTimeout, isHostGoingDown } from './base/systemd.ts'
 
 /** What the peer itself may take after its guests, with some reserve. */
 const DRAIN_SECONDS = 40

@@ -15,10 +15,10 @@ import { endLostRestarts } from './control/restart-file.ts'
 import { type ControlServer, serveControl } from './control/server.ts'
 import { endGuestsWithHost } from './host-shutdown.ts'
 import { privateKeyOf } from './data-folder/open.ts'
-import { VERSION } from './version.ts'
-import type { Log } from './log.ts'
+import { VERSION } from './base/version.ts'
+import type { Log } from './base/log.ts'
 import type { StatusServer } from './status/server.ts'
-import { endUnit, notifyReady } from './systemd.ts'
+import { endUnit, notifyReady } from './base/systemd.ts'
 
 /** A peer whose data folder and ports are open. */
 export type Starting = {

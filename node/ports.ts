@@ -1,5 +1,5 @@
 /** All of the world that a peer touches: real in open-ports.ts, simulated in simulator/host.ts. */
-import type { Blocks } from '../migration/second-level/bases.ts'
+import type { Blocks } from '../migration/block-dedup/bases.ts'
 import type { Gateway } from '../migration/torrent/gateway.ts'
 import type { Broadcast } from '../protocols/broadcast.ts'
 import type { Clock, Dice } from '../protocols/clock.ts'
@@ -17,11 +17,11 @@ import type { GuestAccess } from './guest-access/guest-access.ts'
 import type { SnapshotFiles } from './data-folder/snapshot-files.ts'
 import type { ImageFiles } from './images/image-files.ts'
 import type { Vitals } from './observation/counters.ts'
-import type { HostFacts } from './observation/host-facts.ts'
-import type { Door } from './peers/join-door.ts'
-import type { Disks } from './vm/disks.ts'
-import type { GuestTransfer } from './vm/guest-transfer.ts'
-import type { Hypervisor } from './vm/hypervisor.ts'
+import type { HostFacts } from './history/host-facts.ts'
+import type { Door } from './network/join-door.ts'
+import type { Disks } from './drivers/disks.ts'
+import type { GuestTransfer } from './drivers/guest-transfer.ts'
+import type { Hypervisor } from './drivers/hypervisor.ts'
 import type { UserDataFiles } from './vm/user-data-files.ts'
 
 export type Ports = {

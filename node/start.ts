@@ -7,10 +7,10 @@ import type { Config } from './config/config.ts'
 import type { Starting } from './peer.ts'
 import { parseQuota, type Quota } from './config/quota.ts'
 import { refusesOperator } from './api/closed-guests.ts'
-import { operatorsOf } from './peers/operators.ts'
-import { accessWith } from './peers/viewer-tokens.ts'
-import type { Log } from './log.ts'
-import { VERSION } from './version.ts'
+import { operatorsOf } from './api/peers/operators.ts'
+import { accessWith } from './api/peers/viewer-tokens.ts'
+import type { Log } from './base/log.ts'
+import { VERSION } from './base/version.ts'
 
 const GIB = 1024 ** 3
 

@@ -2,7 +2,7 @@
  * The commands that operators type at running peers, at any moment, on any host and about any VM: a row for each
  * operation that changes something. The only care they take is to leave enough peers for a mesh.
  */
-import { type Method, OPERATIONS } from '../node/api/operations.ts'
+import { type Method, OPERATIONS } from '../node/rpc/operations.ts'
 import type { Outcome } from '../protocols/outcome.ts'
 import type { Acknowledged } from './checkers/acknowledged.ts'
 import type { Cluster } from './cluster.ts'

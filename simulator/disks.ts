@@ -10,7 +10,7 @@ import type {
   DiskSource,
   KeptCopyDetails,
   KeptCopy,
-} from '../node/vm/disks.ts'
+} from '../node/drivers/disks.ts'
 import { GodwitError, failureOf } from '../protocols/errors.ts'
 import type { ChunkId, VmId } from '../protocols/ids.ts'
 import { failed, ok, type Done } from '../protocols/outcome.ts'

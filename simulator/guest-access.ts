@@ -1,6 +1,6 @@
 /** Twin of the devices of guests: a console that says again what is typed, a shell, and logs of the simulated hypervisor. */
-import type { ConsoleWire, GuestPort, GuestVm } from '../node/guest-access/guest-port.ts'
-import type { Hypervisor } from '../node/vm/hypervisor.ts'
+import type { ConsoleWire, GuestPort, GuestVm } from '../node/drivers/guest-port.ts'
+import type { Hypervisor } from '../node/drivers/hypervisor.ts'
 import { type Done, failed, ok } from '../protocols/outcome.ts'
 import type { World } from './world.ts'
 

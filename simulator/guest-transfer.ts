@@ -9,7 +9,7 @@
  * still in flight, which the destination loads a little later; then the guest stays held whatever happens to the channel.
  */
 import type { MemoryProgress } from '../migration/move/source.ts'
-import type { GuestTransfer, SendOrder, Sent } from '../node/vm/guest-transfer.ts'
+import type { GuestTransfer, SendOrder, Sent } from '../node/drivers/guest-transfer.ts'
 import type { PeerId, VmId } from '../protocols/ids.ts'
 import type { Engine } from '../protocols/move/messages.ts'
 import { type Done, failed, ok } from '../protocols/outcome.ts'

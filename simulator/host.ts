@@ -22,7 +22,7 @@ import {
   logOfSnapshot,
   newGeneration,
 } from '../node/data-folder/recover.ts'
-import type { HostFacts } from '../node/observation/host-facts.ts'
+import type { HostFacts } from '../node/history/host-facts.ts'
 import { parseForward } from '../node/vm/forwards.ts'
 import { printGeneration } from '../protocols/epoch.ts'
 import type { Engine } from '../protocols/move/messages.ts'
@@ -42,7 +42,7 @@ import type { SimGuestImage } from './guest.ts'
 import { simGuestTransfer } from './guest-transfer.ts'
 import { SimHypervisor } from './hypervisor.ts'
 import { eventLog } from '../node/events/event-log.ts'
-import { silentLog } from '../node/log.ts'
+import { silentLog } from '../node/base/log.ts'
 import { SimJournal } from './journal.ts'
 import type { Life } from './peer-process.ts'
 import type { SimNetwork, SimPeer } from './network.ts'

@@ -11,7 +11,7 @@ import type {
   MachineConfig,
   MachineEvent,
   MachineUsage,
-} from '../node/vm/hypervisor.ts'
+} from '../node/drivers/hypervisor.ts'
 import { writeSpec } from '../node/vm/stored-spec.ts'
 import { compareEpochs, printEpoch, type Epoch } from '../protocols/epoch.ts'
 import { GodwitError, failureOf } from '../protocols/errors.ts'

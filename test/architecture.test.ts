@@ -27,7 +27,7 @@ const OWNERS: readonly [name: string, files: RegExp][] = [
   ['hono', /^node\/status\//],
   ['@hono/', /^node\/status\//],
   ['prom-client', /^node\/(observation\/metrics\.ts$|status\/)/],
-  ['pino', /^node\/log\.ts$/],
+  ['pino', /^node\/base\/log\.ts$/],
   ['yaml', /^(node\/(config\/(yaml|yaml-bounds|config)\.ts$|vm\/|cli\/)|test\/node\/vm\/spec-text\.)/],
   ['zod', /^((test\/)?node|simulator\/plan)\//],
   ['ava', /^test\//],
@@ -36,7 +36,7 @@ const OWNERS: readonly [name: string, files: RegExp][] = [
 
 /** Folders named after what they speak to: a package, a file system, a program, a person, a browser. */
 const ADAPTERS =
-  /^(protocols\/(libp2p|web)|storage\/(level|hypercore|files)|migration\/(gateway|webtorrent)|node\/(qemu|cli|status|control|proc|packaging))\//
+  /^(protocols\/(libp2p|web)|storage\/(level|hypercore|files)|migration\/(gateway|webtorrent)|node\/(drivers\/qemu|cli|status|control|proc|packaging))\//
 
 /** Files outside those folders that touch the machine or wait, each with its reason. All others are cores and ports. */
 const SHELLS: Readonly<Record<string, string>> = {
@@ -68,9 +68,11 @@ const SHELLS: Readonly<Record<string, string>> = {
   'node/images/image-files.ts': 'awaits the files of storage/files',
   'node/data-folder/init.ts': 'makes a data folder, joins a mesh',
   'node/host-shutdown.ts': 'asks systemd, and waits for guests',
-  'node/systemd.ts': 'runs programs of systemd',
-  'node/commit.ts': 'asks git',
-  'node/log.ts': 'writes the log',
+  'node/base/systemd.ts': 'runs programs of systemd',
+  'node/base/commit.ts': 'asks git',
+  'node/base/processes.ts': 'reads /proc, and signals processes',
+  'node/network/bridges.ts': 'reads /sys, and the rules of the helper for bridges',
+  'node/base/log.ts': 'writes the log',
   'node/main.ts': 'entry point',
   'node/data-folder/dice.ts': 'random numbers of a real peer',
   'node/data-folder/offline-note.ts': 'writes the journal of a peer that does not run',

@@ -14,7 +14,7 @@ import { LIST_PART_BLOCKS, nextListPart } from '../../storage/images/block-lists
 import { toPromise } from '../../storage/images/answer-promise.ts'
 import { blockCount } from '../../storage/images/fingerprint.ts'
 import type { Manifest } from '../../storage/images/manifest.ts'
-import type { Blocks } from '../second-level/bases.ts'
+import type { Blocks } from '../block-dedup/bases.ts'
 import type { PackedVersions } from '../ram/versions.ts'
 import { type BasesOf, closestBase } from './base-blocks.ts'
 import { decoderThread, encoderThread } from './codec-thread.ts'

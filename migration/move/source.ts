@@ -1,6 +1,6 @@
 /**
  * The source's half of a move m (DESIGN sections 3 and 8). The modes differ in what happens to the guest's memory: in a live or
- * warm move it crosses while the guest runs (node/vm/guest-transfer.ts), in a cold one the guest is shut down.
+ * warm move it crosses while the guest runs (node/drivers/guest-transfer.ts), in a cold one the guest is shut down.
  *
  * Invariant (simulator/checkers/one-owner.ts): a guest runs on at most one host. Once `promise` is synced the source
  * runs the guest again only on the committed cancel of m; the destination runs it only on the committed take. Both are

@@ -31,13 +31,13 @@ import {
 import type { BlockAnswer, BlockRequest } from '../../protocols/swarm/block-messages.ts'
 import { readableChunkAt, type Manifest } from '../../storage/images/manifest.ts'
 import { decodeSketch, type Sketch } from '../../storage/images/sketch.ts'
-import { blocksOf, plannedOf, printBytes, printsIn, windowFrom } from '../second-level/block-questions.ts'
-import { ChunkAssembly } from '../second-level/chunk-assembly.ts'
-import { type BasePorts, Bases, afterListing } from '../second-level/bases.ts'
-import { type Batch, batchesOf, type Planned } from '../second-level/batch.ts'
-import { Delivery } from '../second-level/delivery.ts'
-import { literalBytes } from '../second-level/delta.ts'
-import { type Method, methodOf, LinkRate, RATE_BYTES_MIN } from '../second-level/cost-benefit.ts'
+import { blocksOf, plannedOf, printBytes, printsIn, windowFrom } from '../block-dedup/block-questions.ts'
+import { ChunkAssembly } from '../block-dedup/chunk-assembly.ts'
+import { type BasePorts, Bases, afterListing } from '../block-dedup/bases.ts'
+import { type Batch, batchesOf, type Planned } from '../block-dedup/batch.ts'
+import { Delivery } from '../block-dedup/delivery.ts'
+import { literalBytes } from '../block-dedup/delta.ts'
+import { type Method, methodOf, LinkRate, RATE_BYTES_MIN } from '../block-dedup/cost-benefit.ts'
 
 type Callbacks = {
   send(peer: PeerId, request: BlockRequest): void

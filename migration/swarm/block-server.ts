@@ -31,8 +31,8 @@ import type { StoredChunk } from '../../storage/images/block-work.ts'
 import { BLOCK_BYTES, blockCount, FINGERPRINT_BYTES } from '../../storage/images/fingerprint.ts'
 import { chunkLength, HASH_BYTES, type Manifest } from '../../storage/images/manifest.ts'
 import { encodeSketch } from '../../storage/images/sketch.ts'
-import { afterListing, type BasePorts } from '../second-level/bases.ts'
-import { literalBytes, literalsOf } from '../second-level/delta.ts'
+import { afterListing, type BasePorts } from '../block-dedup/bases.ts'
+import { literalBytes, literalsOf } from '../block-dedup/delta.ts'
 import type { Outbox } from './outbox.ts'
 
 /** A channel that requests blocks. */

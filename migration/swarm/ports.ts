@@ -6,7 +6,7 @@ import type { Done } from '../../protocols/outcome.ts'
 import type { Transport } from '../../protocols/transport.ts'
 import type { Bases } from '../../storage/images/bases.ts'
 import type { ChunkStore, ManifestStore } from '../../storage/images/chunk-store.ts'
-import type { Blocks } from '../second-level/bases.ts'
+import type { Blocks } from '../block-dedup/bases.ts'
 
 export type SwarmPorts = {
   readonly transport: Transport

@@ -24,7 +24,7 @@ import { SITE } from '../state/site-machine.ts'
 import { meshCommand, type MeshCommand, type MeshState } from '../state/mesh.ts'
 import type { Recovering } from '../state/recovery.ts'
 import { siteCommand, type SiteCommand, type SiteState } from '../state/site.ts'
-import { Timers } from '../timers.ts'
+import { Timers } from '../base/timers.ts'
 import { mendMesh, mendSite } from './repair-from-grants.ts'
 import { uniqueName } from '../state/peer-names.ts'
 

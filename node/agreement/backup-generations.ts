@@ -15,10 +15,10 @@ import { REQUEST_MS } from '../../protocols/limits.ts'
 import type { Outcome } from '../../protocols/outcome.ts'
 import { membersOf } from '../../protocols/raft/configuration.ts'
 import type { Transport } from '../../protocols/transport.ts'
-import type { Requests } from '../api/requests.ts'
+import type { Requests } from '../rpc/requests.ts'
 import { isFromBackup, type Recovering } from '../state/recovery.ts'
 import type { Group } from '../raft/group.ts'
-import { SingleFlight } from '../single-flight.ts'
+import { SingleFlight } from '../base/single-flight.ts'
 
 type Successor = Pick<
   Group<Recovering, never>,

@@ -10,7 +10,7 @@ import { isRival } from '../state/generations.ts'
 import type { MeshState } from '../state/mesh.ts'
 import { generationOf } from '../state/recovery.ts'
 import type { Group } from '../raft/group.ts'
-import { SingleFlight } from '../single-flight.ts'
+import { SingleFlight } from '../base/single-flight.ts'
 
 type Ports = { readonly events: Events }
 

@@ -24,7 +24,7 @@ import type { Store } from '../../storage/store.ts'
 import type { LogFollowers } from '../raft/log-followers.ts'
 import { MESH_GROUP, siteGroupOf } from '../state/genesis.ts'
 import { SITE } from '../state/site-machine.ts'
-import { Timers } from '../timers.ts'
+import { Timers } from '../base/timers.ts'
 import type { Agreement, SiteGroup } from './agreement.ts'
 import type { Own } from './voter-selection.ts'
 

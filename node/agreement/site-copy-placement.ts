@@ -21,7 +21,7 @@ import { type Admitted, admittedById, admittedBySite } from '../state/mesh-index
 import type { MeshState } from '../state/mesh.ts'
 import type { Knowledge } from './candidate-survey.ts'
 import type { Group } from '../raft/group.ts'
-import { Timers } from '../timers.ts'
+import { Timers } from '../base/timers.ts'
 
 type Surroundings = Pick<Knowledge, 'sight'> & {
   /** The id of this peer's site. */

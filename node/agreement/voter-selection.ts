@@ -23,7 +23,7 @@ import type { Side } from '../../protocols/roles/sides.ts'
 import type { Kind } from '../../protocols/roles/targets.ts'
 import type { Transport } from '../../protocols/transport.ts'
 import type { Group } from '../raft/group.ts'
-import { Timers } from '../timers.ts'
+import { Timers } from '../base/timers.ts'
 import { type CandidateAnswer, CandidateSurvey, type Knowledge } from './candidate-survey.ts'
 
 type Selectable = Pick<

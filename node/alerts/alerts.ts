@@ -2,7 +2,7 @@
 import type { Clock } from '../../protocols/clock.ts'
 import { describeFailure } from '../../protocols/errors.ts'
 import type { Events } from '../events/event-log.ts'
-import { Timers } from '../timers.ts'
+import { Timers } from '../base/timers.ts'
 import type { Condition } from './conditions.ts'
 import { newSchedule, type Notice, step } from './schedule.ts'
 import type { AlertMessage, AlertTarget } from './target.ts'

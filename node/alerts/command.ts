@@ -5,7 +5,7 @@
 import { spawn } from 'node:child_process'
 import { existsSync } from 'node:fs'
 import { webSettings } from '../../protocols/web/host-settings.ts'
-import { jsonText } from '../text.ts'
+import { jsonText } from '../base/text.ts'
 import { targetOf } from './sender.ts'
 import { linesOf } from './services.ts'
 import type { AlertTarget } from './target.ts'

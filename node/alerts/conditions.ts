@@ -1,6 +1,6 @@
 /** What operators are alerted of: a row for each rule. Its limits come from the configuration; 0 turns a rule off. */
-import type { PeerView } from '../api/views.ts'
-import { describeClock } from '../observation/clock-difference.ts'
+import type { PeerView } from '../rpc/views.ts'
+import { describeClock } from '../base/clock-difference.ts'
 
 export type AlertLimits = {
   readonly diskFullDays: number

@@ -1,6 +1,6 @@
 /** Makes an alert target of a function that sends one message. */
 import { failed, ok } from '../../protocols/outcome.ts'
-import { clean } from '../text.ts'
+import { clean } from '../base/text.ts'
 import type { AlertMessage, AlertTarget } from './target.ts'
 
 /** For a server to take a message. `godwit alert test` waits for all targets. */

@@ -2,7 +2,7 @@
  * The request that each web service wants for an alert. Text from a mesh is data: it mentions no user, is not formatted, and
  * stays within the limit of the service.
  */
-import { clean, jsonText } from '../text.ts'
+import { clean, jsonText } from '../base/text.ts'
 import type { AlertMessage } from './target.ts'
 
 export type Post = {

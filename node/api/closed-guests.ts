@@ -7,8 +7,8 @@ import type { PeerId, VmId } from '../../protocols/ids.ts'
 import { siteNamed } from '../state/mesh.ts'
 import type { Context } from './context.ts'
 import { findPeer } from './lookup.ts'
-import { isMethod, OPERATIONS } from './operations.ts'
-import { hasChecks } from './roles.ts'
+import { isMethod, OPERATIONS } from '../rpc/operations.ts'
+import { hasChecks } from '../rpc/roles.ts'
 
 export type Asked = {
   /** The peer that sent the request, or that admitted the operator who did. */

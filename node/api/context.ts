@@ -18,8 +18,8 @@ import type { Removal } from '../peers/removal.ts'
 import type { Ports } from '../ports.ts'
 import type { LogFollowers } from '../raft/log-followers.ts'
 import type { Vms } from '../reconcile/vms.ts'
-import type { Jobs } from './jobs.ts'
-import type { Requests } from './requests.ts'
+import type { Jobs } from '../jobs/jobs.ts'
+import type { Requests } from '../rpc/requests.ts'
 import type { SharedAnswers } from './shared-answers.ts'
 
 /** Commands that wait for a VM of this host to start or stop. A move of that VM is refused meanwhile. */

@@ -7,8 +7,8 @@ import { failed, ok } from '../../protocols/outcome.ts'
 import { type Cut, cutsOf } from '../../protocols/roles/cuts.ts'
 import { listed } from '../problems/phrases.ts'
 import type { Context } from './context.ts'
-import type { CallOf } from './operations.ts'
-import type { CutView } from './views.ts'
+import type { CallOf } from '../rpc/operations.ts'
+import type { CutView } from '../rpc/views.ts'
 
 export function showCuts(context: Context, { done, hops }: CallOf<'raft.cuts'>): void {
   const { agreement, asking } = context

@@ -5,7 +5,7 @@
 import { type Failure, GodwitError } from '../../protocols/errors.ts'
 import { PROPOSE_MS } from '../../protocols/limits.ts'
 import { type Done, failed, type Outcome } from '../../protocols/outcome.ts'
-import { waitUntil } from '../wait.ts'
+import { waitUntil } from '../base/wait.ts'
 import type { Context } from './context.ts'
 import { peersOfSite } from '../state/mesh.ts'
 import type { SiteVm } from '../state/site.ts'

@@ -4,12 +4,12 @@ import { failed, ok } from '../../protocols/outcome.ts'
 import type { Context } from './context.ts'
 import { answering, type Call } from './forwarding.ts'
 import { withEffect } from './lost-answers.ts'
-import { type Operation, OPERATIONS } from './operations.ts'
-import { vmById } from './operations/row.ts'
-import { PEER_QUESTIONS } from './peer-questions.ts'
-import type { Handler } from './peer-requests.ts'
+import { type Operation, OPERATIONS } from '../rpc/operations.ts'
+import { vmById } from '../rpc/operations/row.ts'
+import { PEER_QUESTIONS } from '../rpc/peer-questions.ts'
+import type { Handler } from '../rpc/peer-requests.ts'
 import { withCurrent } from './raft-handlers.ts'
-import { followVm } from './vm-search.ts'
+import { followVm } from './vms/search.ts'
 
 /**
  * `context` is called at each request: it is complete only after the handlers are made. `refusal` says why this peer may not act:

@@ -12,9 +12,9 @@ import { askPeers } from './ask-peers.ts'
 import type { Context } from './context.ts'
 import type { Call } from './forwarding.ts'
 import { findPeer, findVm } from './lookup.ts'
-import type { CallOf } from './operations.ts'
-import { VM_ID } from './operations/row.ts'
-import { type HistoryView, type SeriesView, seriesView } from './views.ts'
+import type { CallOf } from '../rpc/operations.ts'
+import { VM_ID } from '../rpc/operations/row.ts'
+import { type HistoryView, type SeriesView, seriesView } from '../rpc/views.ts'
 
 const SPAN_MS_MAX = reachMs(TIERS[2])
 const HOUR_MS = 3_600_000

@@ -5,9 +5,9 @@ import { failed, ok } from '../../protocols/outcome.ts'
 import type { Context } from './context.ts'
 import { peersOfSite } from '../state/mesh.ts'
 import { type Call, refuse } from './forwarding.ts'
-import type { CallOf } from './operations.ts'
-import { namesJob, showRecordedMove } from './recorded-moves.ts'
-import type { JobView } from './views.ts'
+import type { CallOf } from '../rpc/operations.ts'
+import { namesJob, showRecordedMove } from './moves/recorded-moves.ts'
+import type { JobView } from '../rpc/views.ts'
 
 const REFUSALS: ReadonlySet<string> = new Set<Code>(['ILLEGAL_STATE', 'AMBIGUOUS'])
 /** A peer that fails with one of these may have the job. */

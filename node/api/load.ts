@@ -5,13 +5,13 @@ import { STALE_MS } from '../../protocols/limits.ts'
 import { ok } from '../../protocols/outcome.ts'
 import { HOST, MEASURES, type Measure, type Values } from '../history/tiers.ts'
 import { askPeers } from './ask-peers.ts'
-import { sizeOf } from '../observation/vm-marks.ts'
+import { sizeOf } from '../vm/vm-marks.ts'
 import type { Context } from './context.ts'
 import type { Call } from './forwarding.ts'
-import type { CallOf } from './operations.ts'
+import type { CallOf } from '../rpc/operations.ts'
 import { showPeers } from './show.ts'
-import type { LoadView } from './views.ts'
-import { showVms } from './vm-list.ts'
+import type { LoadView } from '../rpc/views.ts'
+import { showVms } from './vms/list.ts'
 
 /** Hosts measure every 10 s. */
 const SHARED_MS = 5_000

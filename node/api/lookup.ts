@@ -8,7 +8,7 @@ import type { PeerId, VmId } from '../../protocols/ids.ts'
 import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
 import { uniqueName } from '../state/peer-names.ts'
 import { deletedUnder } from '../state/site.ts'
-import { movesHome, onceEach } from './arriving-vms.ts'
+import { movesHome, onceEach } from './vms/arriving-vms.ts'
 import type { Context } from './context.ts'
 
 type Named = { readonly id: string; readonly name: string; readonly site: string }

@@ -16,7 +16,7 @@ import type { Proposed } from '../agreement/agreement.ts'
 import { MESH_GROUP } from '../state/genesis.ts'
 import type { Group } from '../raft/group.ts'
 import type { Asked as Request } from './closed-guests.ts'
-import { isNoted, refusesAsker } from './request-permissions.ts'
+import { isNoted, refusesAsker } from '../rpc/request-permissions.ts'
 import { isTyped, refusesMeshProposal, refusesSiteProposal } from './proposal-permissions.ts'
 
 type Around = {

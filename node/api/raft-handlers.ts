@@ -15,13 +15,13 @@ import { shownPath } from '../../storage/pipe-path.ts'
 import { encodeSnapshotFile } from '../../storage/snapshot-file.ts'
 import type { GroupName } from '../agreement/agreement.ts'
 import { isRemoved, peersOfSite, siteNamed } from '../state/mesh.ts'
-import { waitUntil } from '../wait.ts'
+import { waitUntil } from '../base/wait.ts'
 import type { Context } from './context.ts'
 import { MESH_GROUP } from '../state/genesis.ts'
 import type { Call } from './forwarding.ts'
 import { findPeer, namingPeers, uniqueNameOf } from './lookup.ts'
-import type { CallOf } from './operations.ts'
-import type { HealthView, TransferView } from './views.ts'
+import type { CallOf } from '../rpc/operations.ts'
+import type { HealthView, TransferView } from '../rpc/views.ts'
 
 /** A leadership transfer: catching up and an election. */
 const TRANSFER_MS = 6_000

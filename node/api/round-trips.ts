@@ -9,9 +9,9 @@ import { ok } from '../../protocols/outcome.ts'
 import { askPeers } from './ask-peers.ts'
 import type { Context } from './context.ts'
 import type { Call } from './forwarding.ts'
-import type { CallOf } from './operations.ts'
+import type { CallOf } from '../rpc/operations.ts'
 import { showLinks } from './show-links.ts'
-import type { RoundTripView } from './views.ts'
+import type { RoundTripView } from '../rpc/views.ts'
 
 const measured = z.object({ rttMs: z.number().min(0), loss: z.number().min(0).max(1).optional() })
 const roundTripsAnswer = z.object({

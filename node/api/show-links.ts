@@ -8,7 +8,7 @@ import { joinLinks, type SiteLink } from '../observation/link-meter.ts'
 import { peersOfSite } from '../state/mesh.ts'
 import type { Context } from './context.ts'
 import { showSites } from './show.ts'
-import type { LinkView, SiteView } from './views.ts'
+import type { LinkView, SiteView } from '../rpc/views.ts'
 
 type Seen = { readonly links: readonly SiteLink[]; readonly ageMs: number; readonly stale: boolean }
 

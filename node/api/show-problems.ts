@@ -2,8 +2,8 @@
 import { type Known, problemsOf } from '../problems/problems.ts'
 import type { Context } from './context.ts'
 import { showJobs, showPeers, showSites, showStatus } from './show.ts'
-import type { ProblemView, StatusView } from './views.ts'
-import { showVms } from './vm-list.ts'
+import type { ProblemView, StatusView } from '../rpc/views.ts'
+import { showVms } from './vms/list.ts'
 
 export const showProblems = (context: Context): ProblemView[] =>
   problemsOf(knownTo(context, showStatus(context)))

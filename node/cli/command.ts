@@ -1,6 +1,6 @@
 /** The form of a command. Parsing, help, completion and docs/CLI.md are made from it. */
 import type { Noun } from '../control/names-file.ts'
-import type { KindOf, Method } from '../api/operations.ts'
+import type { KindOf, Method } from '../rpc/operations.ts'
 import { FORMATS, type Values, type Words } from './invocation.ts'
 import type { Session } from './session.ts'
 

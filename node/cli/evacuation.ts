@@ -1,7 +1,7 @@
 /** `peer drain --move-vms`: moves the VMs of a peer away, and names those that stay. */
 import { refusedPinned } from '../../migration/move/mode.ts'
 import { GodwitError } from '../../protocols/errors.ts'
-import type { PeerView, VmView } from '../api/views.ts'
+import type { PeerView, VmView } from '../rpc/views.ts'
 import type { VmSpec } from '../vm/spec.ts'
 import { moveInTurns, type Turn } from './move-batch.ts'
 import { startMove } from './move-start.ts'

@@ -2,9 +2,9 @@
  * `events -f`: prints earlier events, and then new ones until Ctrl-C: as lines of text, or of JSON like `--watch`. Continues after a restart
  * of the peer where it was in each journal, so events that come late are printed as well, and none comes twice.
  */
-import type { EventView } from '../api/views.ts'
+import type { EventView } from '../rpc/views.ts'
 import { SCHEMA } from '../control/envelope.ts'
-import { clean, jsonText } from '../text.ts'
+import { clean, jsonText } from '../base/text.ts'
 import { VIEWS } from './columns/columns.ts'
 import { eventText } from './columns/events.ts'
 import { humanDuration } from './human.ts'

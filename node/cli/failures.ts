@@ -2,8 +2,8 @@
 import { RULES } from '../../protocols/error-rules.ts'
 import { exitOf, type Failure, failureOf, GodwitError } from '../../protocols/errors.ts'
 import { type ErrorEnvelope, errorEnvelope, SCHEMA } from '../control/envelope.ts'
-import type { JobView } from '../api/views.ts'
-import { clean, jsonText } from '../text.ts'
+import type { JobView } from '../rpc/views.ts'
+import { clean, jsonText } from '../base/text.ts'
 
 /** A failure that arrives as an envelope, as that of a job on another peer. */
 export class Refused extends Error {

@@ -1,8 +1,8 @@
 /** Prints an envelope in the format of `--output`. The packages for tables and YAML are loaded only when needed. */
 import { styleText } from 'node:util'
 import type { Envelope } from '../control/envelope.ts'
-import { csvText } from '../csv.ts'
-import { clean, escapeControls, hasControls, jsonText, shownWithSites } from '../text.ts'
+import { csvText } from '../base/csv.ts'
+import { clean, escapeControls, hasControls, jsonText, shownWithSites } from '../base/text.ts'
 import { FORMATS } from './invocation.ts'
 import type { Column, View } from './columns/column.ts'
 import { VIEWS } from './columns/columns.ts'

@@ -14,7 +14,7 @@
  */
 import { type Failure, failureOf, GodwitError } from '../../protocols/errors.ts'
 import { notBegun, UNMARKED } from '../../migration/move/source.ts'
-import type { JobView, PeerView } from '../api/views.ts'
+import type { JobView, PeerView } from '../rpc/views.ts'
 import type { Session } from './session.ts'
 
 /** The job may run on another peer, over a slow link. */

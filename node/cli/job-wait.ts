@@ -3,8 +3,8 @@
  * job, and after a restart of a peer the command continues (job-sight.ts).
  */
 import { describeFailure, failureOf, GodwitError } from '../../protocols/errors.ts'
-import { clean } from '../text.ts'
-import type { JobView } from '../api/views.ts'
+import { clean } from '../base/text.ts'
+import type { JobView } from '../rpc/views.ts'
 import { failureOfJob } from './failures.ts'
 import { humanBytes, humanSeconds } from './human.ts'
 import { ANSWER_MS, JobSight, type SightTerms } from './job-sight.ts'

@@ -3,7 +3,7 @@
  * at a terminal is asked first.
  */
 import { describeFailure, failureOf, GodwitError } from '../../protocols/errors.ts'
-import type { PlanView } from '../api/views.ts'
+import type { PlanView } from '../rpc/views.ts'
 import type { Answered } from '../control/client.ts'
 import { agreed, isAtTerminal } from './confirmation.ts'
 import { humanBytes } from './human.ts'

@@ -5,7 +5,7 @@
  * Invariant: a guest changes hosts after those that it depends on. The peers see to that (`after`), also when this command has ended.
  */
 import { MOVES_AHEAD_MAX } from '../../protocols/limits.ts'
-import type { JobView } from '../api/views.ts'
+import type { JobView } from '../rpc/views.ts'
 import { INTERRUPTED } from './job-wait.ts'
 import { type MovingVm, sortedForMove } from './move-order.ts'
 import type { Session } from './session.ts'

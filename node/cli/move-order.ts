@@ -1,6 +1,6 @@
 /** The order in which VMs move: each after those that it depends on, so that they run at the destination when it starts. */
 import { describeFailure, failureOf } from '../../protocols/errors.ts'
-import type { VmView } from '../api/views.ts'
+import type { VmView } from '../rpc/views.ts'
 import type { VmSpec } from '../vm/spec.ts'
 import type { Session } from './session.ts'
 

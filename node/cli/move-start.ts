@@ -1,6 +1,6 @@
 /** Starts one move and follows it: alone, or in its turn among several (move-batch.ts). */
 import { failureOf } from '../../protocols/errors.ts'
-import type { MoveForecast } from '../api/views.ts'
+import type { MoveForecast } from '../rpc/views.ts'
 import { start } from './commands/job.ts'
 import { agreed } from './confirmation.ts'
 import { humanBytes, humanRange, humanSeconds } from './human.ts'

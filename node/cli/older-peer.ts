@@ -25,7 +25,7 @@ export async function askOlder(
   if (options === undefined) return undefined
   // Loaded only here, because it brings the whole peer with it.
   const [{ isMethod, OPERATIONS }, { omitDefaults }] = await Promise.all([
-    import('../api/operations.ts'),
+    import('../rpc/operations.ts'),
     import('../vm/defaults.ts'),
   ])
   const lean = isMethod(method) ? omitDefaults(OPERATIONS[method].params, params) : params

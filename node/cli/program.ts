@@ -2,8 +2,8 @@
 import { Command as Parser, CommanderError, Option } from 'commander'
 import { GodwitError } from '../../protocols/errors.ts'
 import { CONFIG_KEYS, type Flags } from '../config/config-keys.ts'
-import { clean } from '../text.ts'
-import { VERSION } from '../version.ts'
+import { clean } from '../base/text.ts'
+import { VERSION } from '../base/version.ts'
 import {
   type Command,
   placeholder,

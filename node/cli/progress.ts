@@ -3,9 +3,9 @@
  * Byte counts never decrease, even if answers arrive out of order.
  */
 import { SCHEMA } from '../control/envelope.ts'
-import type { JobView } from '../api/views.ts'
+import type { JobView } from '../rpc/views.ts'
 import { percentDone, shownOf, stepName } from '../status/page/job-steps.ts'
-import { clean, jsonText } from '../text.ts'
+import { clean, jsonText } from '../base/text.ts'
 import { humanBytes, humanDuration, humanRange, humanSeconds } from './human.ts'
 import type { Session } from './session.ts'
 

@@ -6,8 +6,8 @@ import type { Flags } from '../config/config-keys.ts'
 import type { Answered, ControlClient } from '../control/client.ts'
 import { type Envelope, envelope, type ErrorEnvelope, errorEnvelope } from '../control/envelope.ts'
 import type { Outcome } from '../../protocols/outcome.ts'
-import { clean } from '../text.ts'
-import { VERSION } from '../version.ts'
+import { clean } from '../base/text.ts'
+import { VERSION } from '../base/version.ts'
 import type { Io, Values, Words } from './invocation.ts'
 import { Refused, usage } from './failures.ts'
 import { type Output, parseFormat, formatNames, render } from './formats.ts'
@@ -239,7 +239,7 @@ export class Session implements Typed {
     for (;;) {
       const connected = await connect()
       if (connected.ok || connected.failure.code !== 'DAEMON_UNREACHABLE') return connected
-      const { isUnitStarting } = await import('../systemd.ts')
+      const { isUnitStarting } = await import('../base/systemd.ts')
       if (this.io.nowMs() >= untilMs || !(await isUnitStarting())) return connected
       await this.io.sleep(POLL_MS)
     }

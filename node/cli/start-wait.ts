@@ -1,6 +1,6 @@
 /** Waits until a VM that was just created runs. Every failure says that the VM exists. */
 import { failureOf, GodwitError } from '../../protocols/errors.ts'
-import type { VmView } from '../api/views.ts'
+import type { VmView } from '../rpc/views.ts'
 import { AWAY_MS, isPeerAway } from './job-sight.ts'
 import type { Session } from './session.ts'
 

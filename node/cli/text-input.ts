@@ -2,7 +2,7 @@
 import { closeSync, constants, fstatSync, openSync, readSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { failureOf, GodwitError } from '../../protocols/errors.ts'
-import { decodeText } from '../text.ts'
+import { decodeText } from '../base/text.ts'
 import type { Io } from './invocation.ts'
 import { usage } from './failures.ts'
 

@@ -3,7 +3,7 @@
  */
 import { failureOf, GodwitError } from '../../protocols/errors.ts'
 import { SCHEMA } from '../control/envelope.ts'
-import { jsonText } from '../text.ts'
+import { jsonText } from '../base/text.ts'
 import { identity, VIEWS } from './columns/columns.ts'
 import { INTERRUPTED } from './job-wait.ts'
 import { select } from './selection.ts'

@@ -27,7 +27,7 @@ import {
   VIEWER_SOCKET,
   withHome,
 } from './config-keys.ts'
-import type { TokenRule } from '../peers/viewer-tokens.ts'
+import type { TokenRule } from '../api/peers/viewer-tokens.ts'
 import { fileSchema, SCHEMAS } from './config-schema.ts'
 
 export type Config = {

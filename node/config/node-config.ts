@@ -1,6 +1,6 @@
 /** The configuration of a peer as composeNode takes it: checked, and in the units of the code. */
 import type { Identity } from '../../storage/records.ts'
-import type { TokenRule } from '../peers/viewer-tokens.ts'
+import type { TokenRule } from '../api/peers/viewer-tokens.ts'
 import type { AlertLimits } from '../alerts/conditions.ts'
 import type { Limits } from './bandwidth-limits.ts'
 import type { Quota } from './quota.ts'

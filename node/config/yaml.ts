@@ -17,7 +17,7 @@ import {
 import type { z } from 'zod'
 import type { Failure } from '../../protocols/errors.ts'
 import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
-import { decodeText } from '../text.ts'
+import { decodeText } from '../base/text.ts'
 import { faultIn, parseBounded } from './yaml-bounds.ts'
 
 export type Parse<S extends z.ZodType> = {

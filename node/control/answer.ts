@@ -6,8 +6,8 @@ import type { z } from 'zod'
 import { type Failure, failureOf } from '../../protocols/errors.ts'
 import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
 import { spelled } from '../../protocols/phrases.ts'
-import type { Log } from '../log.ts'
-import { isMethod, type Method, OPERATIONS } from '../api/operations.ts'
+import type { Log } from '../base/log.ts'
+import { isMethod, type Method, OPERATIONS } from '../rpc/operations.ts'
 import type { Peer } from './peer.ts'
 
 export function answer(peer: Peer, log: Log, method: string, params: unknown): Promise<Outcome<unknown>> {

@@ -2,7 +2,7 @@
 import { RULES } from '../../protocols/error-rules.ts'
 import { describeFailure, exitOf, type Failure, nextStep } from '../../protocols/errors.ts'
 import { STALE_MS } from '../../protocols/limits.ts'
-import type { SCHEMA_VERSION } from '../api/views.ts'
+import type { SCHEMA_VERSION } from '../rpc/views.ts'
 
 /** A copy, because views.ts loads zod, which the CLI does not need. The type keeps both equal. */
 export const SCHEMA: typeof SCHEMA_VERSION = 1

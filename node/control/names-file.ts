@@ -4,8 +4,8 @@
  */
 import { readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import type { ImageView, JobView, PeerView, SiteView, TokenView, VmView } from '../api/views.ts'
-import type { Method } from '../api/operations.ts'
+import type { ImageView, JobView, PeerView, SiteView, TokenView, VmView } from '../rpc/views.ts'
+import type { Method } from '../rpc/operations.ts'
 import type { Peer } from './peer.ts'
 
 const NOUNS = ['peer', 'site', 'vm', 'image', 'job', 'token', 'group'] as const

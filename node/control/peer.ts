@@ -1,10 +1,10 @@
 /** Port: what the control socket and the status endpoint need from the peer. */
 import type { Done } from '../../protocols/outcome.ts'
 import type { HostShutdown } from '../reconcile/power.ts'
-import type { Method, Params } from '../api/operations.ts'
-import type { EventView } from '../api/views.ts'
-import type { Operators } from '../peers/operators.ts'
-import type { Access } from '../peers/viewer-tokens.ts'
+import type { Method, Params } from '../rpc/operations.ts'
+import type { EventView } from '../rpc/views.ts'
+import type { Operators } from '../api/peers/operators.ts'
+import type { Access } from '../api/peers/viewer-tokens.ts'
 
 /**
  * Calls `follower` with each event that matches, and with where to continue after it: first those after `query.after`, then as this peer

@@ -5,8 +5,8 @@
  */
 import { readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import type { Log } from '../log.ts'
-import { isAlive, type ProcessId, statFields } from '../qemu/processes.ts'
+import type { Log } from '../base/log.ts'
+import { isAlive, type ProcessId, statFields } from '../base/processes.ts'
 import type { Peer } from './peer.ts'
 
 type Holder = ProcessId & { readonly failed: boolean }

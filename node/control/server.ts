@@ -1,6 +1,6 @@
 /**
  * A control socket: one for operators, and one for viewers if they have a group. File permissions (mode 0660) decide who may open which,
- * and the role of a socket what its clients may ask (node/api/roles.ts). The socket file of a killed peer is replaced;
+ * and the role of a socket what its clients may ask (node/rpc/roles.ts). The socket file of a killed peer is replaced;
  * if a peer answers on it, this one does not start. A file that is deleted is made again.
  *
  * A client that asks nothing gives way to a new one when there are CLIENTS_MAX: commands that hang elsewhere must not keep
@@ -13,9 +13,9 @@ import { type Failure, failureOf, GodwitError } from '../../protocols/errors.ts'
 import { whyUnbounded } from '../../protocols/json-bounds.ts'
 import { REQUEST_KEYS_MAX } from '../../protocols/limits.ts'
 import type { Channel } from '../../protocols/transport.ts'
-import { closedToViewers, mayAsk, operationOf, type Role } from '../api/roles.ts'
-import { isMethod } from '../api/operations.ts'
-import { type Log } from '../log.ts'
+import { closedToViewers, mayAsk, operationOf, type Role } from '../rpc/roles.ts'
+import { isMethod } from '../rpc/operations.ts'
+import { type Log } from '../base/log.ts'
 import { answer } from './answer.ts'
 import { joinChannel } from './frame-socket.ts'
 import type { Peer } from './peer.ts'

@@ -8,7 +8,7 @@ import type { Directory } from '../../protocols/directory.ts'
 import type { PeerId } from '../../protocols/ids.ts'
 import { failed, ok } from '../../protocols/outcome.ts'
 import type { Transport } from '../../protocols/transport.ts'
-import type { Door } from '../peers/join-door.ts'
+import type { Door } from '../network/join-door.ts'
 
 export type NetworkPorts = {
   readonly transport: Transport

@@ -2,8 +2,8 @@
  * The checks of `godwit doctor`, one row each. A check looks at facts of this host, and of its peer if that runs, and says for
  * each finding what to do. The table in docs/OPERATIONS.md is printed from this one.
  */
-import { describeClock } from '../observation/clock-difference.ts'
-import type { DialBack, StatusView } from '../api/views.ts'
+import { describeClock } from '../base/clock-difference.ts'
+import type { DialBack, StatusView } from '../rpc/views.ts'
 import { listed } from '../problems/phrases.ts'
 
 /** Only a `problem` makes the command fail. `skipped`: the check needs a running peer, or something that this host does not have. */
@@ -64,7 +64,7 @@ const size = (bytes: number): string =>
 const FREE_SHARE_MIN = 0.05
 const FREE_SHARE_LOW = 0.15
 
-/** By the reason that the probe gives (node/qemu/probe.ts). */
+/** By the reason that the probe gives (node/drivers/qemu/probe.ts). */
 const KVM_NEXT: readonly (readonly [why: RegExp, next: string])[] = [
   [/configuration/, 'driver: auto in the configuration'],
   [/does not run/, 'if this host is a VM itself: correct nested virtualisation on its own host'],
@@ -75,7 +75,7 @@ const KVM_NEXT: readonly (readonly [why: RegExp, next: string])[] = [
   ],
 ]
 
-/** By the reason that a start gives (node/qemu/launch.ts, confinement.ts); the first that fits. */
+/** By the reason that a start gives (node/drivers/qemu/launch.ts, confinement.ts); the first that fits. */
 const ROOT_NEXT: readonly (readonly [why: RegExp, next: string])[] = [
   [/earlier version/, ''],
   [/needs Perl/, 'apt-get install perl-base'],

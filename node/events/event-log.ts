@@ -1,7 +1,7 @@
 /** Reports an event: as one structured line of the log, as an entry of the journal, and to those who watch. */
 import type { Clock } from '../../protocols/clock.ts'
 import { type Journal, JOURNAL_TEXT_LENGTH_MAX, type JournalEntry } from '../../storage/journal.ts'
-import type { Log } from '../log.ts'
+import type { Log } from '../base/log.ts'
 import { type EventCode, type EventParams, EVENTS, type Row } from './events.ts'
 
 type Ports = {

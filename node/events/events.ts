@@ -3,7 +3,7 @@
  * docs/EVENTS.md is printed from this table. The level is that of an operator who reads the log: `warn` needs a look, `info` tells what
  * happened, `debug` is for finding out why.
  */
-import type { Level } from '../log.ts'
+import type { Level } from '../base/log.ts'
 
 type Value = string | number
 export type Row<P> = {

@@ -22,7 +22,7 @@ import { JOURNAL_COPY_BYTES_PER_S, JOURNAL_KEEPERS_MAX } from '../../protocols/l
 import { type Done, ok, type Outcome } from '../../protocols/outcome.ts'
 import type { Transport } from '../../protocols/transport.ts'
 import type { CopyState, Journal, JournalCopies, JournalEntry } from '../../storage/journal.ts'
-import { Timers } from '../timers.ts'
+import { Timers } from '../base/timers.ts'
 import type { EventLog } from './event-log.ts'
 
 /** Events of one cause come together. */

@@ -8,7 +8,7 @@ import type { Clock } from '../../protocols/clock.ts'
 import { describeFailure } from '../../protocols/errors.ts'
 import { type Done, failed, ok, type Outcome } from '../../protocols/outcome.ts'
 import { type Guest, guestAddresses } from './addresses.ts'
-import type { CommandResult, GuestPort, ServerAddress } from './guest-port.ts'
+import type { CommandResult, GuestPort, ServerAddress } from '../drivers/guest-port.ts'
 
 /** For each check, agents of busy guests included. */
 export const TRY_MS = 8_000

@@ -8,7 +8,7 @@ import { GUEST_DATA_BYTES_MAX, GUEST_WINDOW_BYTES } from '../../protocols/limits
 import { encodeFailure } from '../../protocols/failure.ts'
 import type { Failure } from '../../protocols/errors.ts'
 import type { GuestStream } from '../../protocols/guest/stream.ts'
-import type { ConsoleWire, GuestPort, GuestVm } from './guest-port.ts'
+import type { ConsoleWire, GuestPort, GuestVm } from '../drivers/guest-port.ts'
 import { lastScreen } from './last-screen.ts'
 import { Scrollback } from './scrollback.ts'
 

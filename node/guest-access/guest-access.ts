@@ -1,6 +1,6 @@
 /**
  * The way into the guests of this host, for operators at any peer of the mesh. The operator's peer asks for a ticket as it asks for
- * everything else (node/api/vm-access.ts), so the same rules and the same journal apply. With the ticket it opens a channel to the host,
+ * everything else (node/api/vms/access.ts), so the same rules and the same journal apply. With the ticket it opens a channel to the host,
  * which has the device.
  */
 import type { Clock } from '../../protocols/clock.ts'
@@ -21,7 +21,7 @@ import type { Events } from '../events/event-log.ts'
 import type { Guest } from './addresses.ts'
 import { isCommand, tryChecks } from './checks.ts'
 import { ConsoleHub, type Watcher } from './console-hub.ts'
-import type { GuestPort, GuestVm, Wire } from './guest-port.ts'
+import type { GuestPort, GuestVm, Wire } from '../drivers/guest-port.ts'
 import { localChannels } from './local-channel.ts'
 import type { MovedLogs } from './moved-logs.ts'
 

@@ -1,5 +1,5 @@
 /** A hypervisor that takes the serial logs of its VMs along when they move (moved-logs.ts). */
-import type { Hypervisor } from '../vm/hypervisor.ts'
+import type { Hypervisor } from '../drivers/hypervisor.ts'
 import type { MovedLogs } from './moved-logs.ts'
 
 export function carryingLogs<T extends Hypervisor>(hypervisor: T, logs: MovedLogs): T {

@@ -9,7 +9,7 @@ import type { PeerId, VmId } from '../../protocols/ids.ts'
 import { GUEST_LOG_CARRIED_BYTES_MAX, GUEST_LOGS_LEFT_MAX, REQUEST_MS } from '../../protocols/limits.ts'
 import { type Done, ok } from '../../protocols/outcome.ts'
 import type { Transport } from '../../protocols/transport.ts'
-import type { GuestPort } from './guest-port.ts'
+import type { GuestPort } from '../drivers/guest-port.ts'
 
 type Ports = {
   readonly transport: Transport

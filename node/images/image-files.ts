@@ -73,7 +73,7 @@ export function imageFiles(
       answer(done, async () => {
         const imported = await importImage({ path, format, ...terms }, reader, stores, watching)
         if (!imported.ok) draft.drop()
-        // An image without a block list is complete; the list is made later (migration/second-level/list-upkeep.ts).
+        // An image without a block list is complete; the list is made later (migration/block-dedup/list-upkeep.ts).
         else await toPromise<void>((over) => draft.finish(imported.value.manifest, over)).catch(() => {})
         // Publishing computes hashes that are missing.
         if (imported.ok) await hashes?.finish(imported.value.manifest).catch(() => {})

@@ -9,8 +9,8 @@ import { type Pin, pinOp, pinsIn, unpinOp } from '../../storage/records.ts'
 import type { Store } from '../../storage/store.ts'
 import type { Context } from '../api/context.ts'
 import { findPeer, namingPeers, uniqueNameOf } from '../api/lookup.ts'
-import type { CallOf } from '../api/operations.ts'
-import { findImage } from './catalog.ts'
+import type { CallOf } from '../rpc/operations.ts'
+import { findImage } from '../api/images/catalog.ts'
 import { countStoredChunks } from './stored-chunks.ts'
 
 export class Pins {

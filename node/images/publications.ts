@@ -23,7 +23,7 @@ import { key } from '../../storage/keyspace.ts'
 import { type Publication, publication } from '../../storage/records.ts'
 import type { Store } from '../../storage/store.ts'
 import type { Clock } from '../../protocols/clock.ts'
-import { Timers } from '../timers.ts'
+import { Timers } from '../base/timers.ts'
 
 type Ports = {
   readonly clock: Clock

@@ -15,7 +15,7 @@ import { DISK_RESERVE_SHARE, FRAME_SHARE } from '../../protocols/limits.ts'
 import { type Done, failed, ok } from '../../protocols/outcome.ts'
 import type { ChunkStore } from '../../storage/images/chunk-store.ts'
 import type { Quota } from '../config/quota.ts'
-import type { RoomView } from '../api/views.ts'
+import type { RoomView } from '../rpc/views.ts'
 import type { GarbageCollection } from './garbage-collection.ts'
 import type { KeptCopies } from './kept-copies.ts'
 

@@ -13,7 +13,7 @@
 import type { ImageId, PeerId } from '../../protocols/ids.ts'
 import type { Grant, HolderPromise, Pin } from '../../storage/records.ts'
 import type { SiteImage, SiteVm } from '../state/site.ts'
-import type { KeptCopy } from '../vm/disks.ts'
+import type { KeptCopy } from '../drivers/disks.ts'
 
 /** What decides whether an image may be deleted. Read again before each deletion, because it changes. */
 export type RetentionFacts = {

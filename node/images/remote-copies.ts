@@ -21,7 +21,7 @@ import { missingOf } from '../../migration/holdings/missing-chunks.ts'
 import type { ChunkStore, ManifestStore } from '../../storage/images/chunk-store.ts'
 import type { Context } from '../api/context.ts'
 import type { Call } from '../api/forwarding.ts'
-import type { Requests } from '../api/requests.ts'
+import type { Requests } from '../rpc/requests.ts'
 
 type Ports = {
   readonly clock: Clock

@@ -29,7 +29,7 @@ import { imagesWith } from '../../storage/images/mark.ts'
 import type { Events } from '../events/event-log.ts'
 import type { Counters } from '../observation/counters.ts'
 import type { Pull } from './downloads.ts'
-import { Timers } from '../timers.ts'
+import { Timers } from '../base/timers.ts'
 import type { GarbageCollection } from './garbage-collection.ts'
 
 type Ports = {

@@ -1,4 +1,4 @@
-/** Why a host cannot start a VM with the CPU of its spec. Levels and the base model are compared earlier, with what hosts publish (node/vm/needs.ts). */
+/** Why a host cannot start a VM with the CPU of its spec. Levels and the base model are compared earlier, with what hosts publish (node/placement/needs.ts). */
 import type { Platform } from '../../protocols/move/messages.ts'
 import type { Words } from '../../protocols/phrases.ts'
 import { addressBitsOf } from '../vm/address-bits.ts'

@@ -10,7 +10,7 @@
  */
 import { compareEpochs, compareHomes } from '../../protocols/epoch.ts'
 import { MOVES_ACROSS_RECOVERIES } from '../../protocols/features.ts'
-import { SingleFlight } from '../single-flight.ts'
+import { SingleFlight } from '../base/single-flight.ts'
 import { homeOf, takenEpoch } from '../state/mesh.ts'
 import { deletedUnder, type SiteCommand, type SiteVm } from '../state/site.ts'
 import type { Surroundings } from './outcome.ts'

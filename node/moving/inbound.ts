@@ -15,10 +15,10 @@ import {
   startDestination,
   stepDestination,
 } from '../../migration/move/destination.ts'
-import { SingleFlight } from '../single-flight.ts'
+import { SingleFlight } from '../base/single-flight.ts'
 import { takenEpoch } from '../state/mesh.ts'
 import { generationOf, isUnheard } from '../state/recovery.ts'
-import type { DiskSource } from '../vm/disks.ts'
+import type { DiskSource } from '../drivers/disks.ts'
 import { specOf } from '../vm/stored-spec.ts'
 import { isWithheld } from '../vm/withheld-user-data.ts'
 import { whyCold } from './live-checks.ts'

@@ -8,7 +8,7 @@
  */
 import type { Source } from '../../migration/move/source.ts'
 import { fetchedBytesOf, NO_COST } from '../../protocols/move/messages.ts'
-import type { JobStep, JobView } from '../api/views.ts'
+import type { JobStep, JobView } from '../rpc/views.ts'
 
 type Move = Pick<Source, 'base' | 'cost' | 'images' | 'memory' | 'phase' | 'round'>
 

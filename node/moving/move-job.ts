@@ -10,7 +10,7 @@ import { heard } from '../../protocols/phrases.ts'
 import { isActive } from '../../protocols/rate/schedule.ts'
 import { hasMemory, modeOf, restOf } from '../../migration/move/mode.ts'
 import { hasEnded, type Source } from '../../migration/move/source.ts'
-import type { JobView } from '../api/views.ts'
+import type { JobView } from '../rpc/views.ts'
 import { nameOfCheck } from '../guest-access/checks.ts'
 import { specOf } from '../vm/stored-spec.ts'
 import { Checking } from './checking.ts'
@@ -18,7 +18,7 @@ import { opensAtMs, printWindow } from './cutover-window.ts'
 import { MoveFigures } from './move-figures.ts'
 import { expectedDowntime } from './move-times.ts'
 import type { Surroundings } from './outcome.ts'
-import { atSource } from './ways-out.ts'
+import { atSource } from './remedies.ts'
 
 /** How long a job waits for the site's log to drop the mark of its move, which refuses the next command. That needs a quorum. */
 const UNMARK_MS = 2_000

@@ -3,7 +3,7 @@
  *
  * forecast.ts measures what can be measured beforehand. The rest is in UNKNOWNS, and one formula is computed for each of its columns.
  */
-import type { JobView, MoveForecast, Range } from '../api/views.ts'
+import type { JobView, MoveForecast, Range } from '../rpc/views.ts'
 
 const MIB = 1024 ** 2
 

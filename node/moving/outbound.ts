@@ -19,19 +19,19 @@ import {
 import { isActive } from '../../protocols/rate/schedule.ts'
 import { MOVES_ACROSS_RECOVERIES, STOPS_WHILE_WAITING } from '../../protocols/features.ts'
 import type { HolderPromise, MoveNote } from '../../storage/records.ts'
-import type { CapturedDisk } from '../vm/disks.ts'
+import type { CapturedDisk } from '../drivers/disks.ts'
 import { peersOfSite } from '../state/mesh.ts'
 import { generationOf, onlyIn } from '../state/recovery.ts'
 import type { SiteVm } from '../state/site.ts'
-import type { PauseTerms, Sent } from '../vm/guest-transfer.ts'
-import { followEngine } from './cpu-comparison.ts'
+import type { PauseTerms, Sent } from '../drivers/guest-transfer.ts'
+import { followEngine } from '../api/moves/cpu-comparison.ts'
 import type { BridgeMap } from './bridge-map.ts'
 import { type Destination, MoveJob } from './move-job.ts'
 import { hasChanged, noteOf, resumedFrom } from './move-note.ts'
 import { roomiest, runningSpec } from './running-spec.ts'
 import { outcomeOf, raiseCommand, type Surroundings } from './outcome.ts'
 import type { ReserveParams } from './reservations.ts'
-import { SingleFlight } from '../single-flight.ts'
+import { SingleFlight } from '../base/single-flight.ts'
 
 /** A move without progress for this long is withdrawn: most links are back sooner. */
 const PATIENCE_MS = 30 * 60_000

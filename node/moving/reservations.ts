@@ -12,9 +12,9 @@ import { MOVES_ACROSS_RECOVERIES } from '../../protocols/features.ts'
 import { type Done, failed, ok } from '../../protocols/outcome.ts'
 import { refusesVms } from '../state/mesh.ts'
 import { hostsForPlacement, requestOf, type SiteVm } from '../state/site.ts'
-import { place } from '../vm/place.ts'
+import { place } from '../placement/place.ts'
 import type { Surroundings } from './outcome.ts'
-import { SingleFlight } from '../single-flight.ts'
+import { SingleFlight } from '../base/single-flight.ts'
 
 export type ReserveParams = {
   readonly m: string

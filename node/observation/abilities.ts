@@ -2,8 +2,8 @@
 import { existsSync, readFileSync } from 'node:fs'
 import { HOST_BRIDGES_MAX } from '../../protocols/limits.ts'
 import type { Abilities } from '../../protocols/telemetry/messages.ts'
-import { filtersVlans, hostBridges } from '../qemu/bridges.ts'
-import { FIRMWARE } from '../qemu/firmware.ts'
+import { filtersVlans, hostBridges } from '../network/bridges.ts'
+import { FIRMWARE } from '../drivers/qemu/firmware.ts'
 import { levelsWith } from '../vm/cpu-levels.ts'
 
 /** By what Linux says of the CPU, until QEMU has answered. */

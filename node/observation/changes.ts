@@ -4,7 +4,7 @@ import { DISK_RESERVE_SHARE } from '../../protocols/limits.ts'
 import type { Identity } from '../../storage/records.ts'
 import type { Events } from '../events/event-log.ts'
 import type { MeshState } from '../state/mesh.ts'
-import type { HostFacts } from './host-facts.ts'
+import type { HostFacts } from '../history/host-facts.ts'
 
 type Mesh = Pick<MeshState, 'peers' | 'sites'>
 type Own = Pick<Identity, 'peerName' | 'site'>

@@ -8,9 +8,9 @@
 import { z } from 'zod'
 import type { PeerId } from '../../protocols/ids.ts'
 import { DIGEST_MS_MAX, MISSED_DIGESTS_MAX, MISSED_DIGESTS_MS } from '../../protocols/limits.ts'
-import type { Requests } from '../api/requests.ts'
+import type { Requests } from '../rpc/requests.ts'
 import type { Ports } from '../ports.ts'
-import { Timers } from '../timers.ts'
+import { Timers } from '../base/timers.ts'
 import type { Forwarded } from './reports.ts'
 
 export const missedParams = z.strictObject({ sites: z.array(z.string().max(64)).max(MISSED_DIGESTS_MAX) })

@@ -1,9 +1,9 @@
 /**
  * VMs that gossip leaves out. A sample names up to SAMPLE_VMS_MAX VMs of a host, and a digest up to DIGEST_VMS_MAX of a site; the others are
- * asked for when a list needs them (node/api/all-vms.ts), and kept here. The newest answer of each host and site counts.
+ * asked for when a list needs them (node/api/vms/all-vms.ts), and kept here. The newest answer of each host and site counts.
  */
 import type { VmId } from '../../protocols/ids.ts'
-import type { ReportedVm } from '../api/views.ts'
+import type { ReportedVm } from '../rpc/views.ts'
 import type { Some } from './reports.ts'
 
 /** Of the VMs of a host of this site, or of another site. */

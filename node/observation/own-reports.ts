@@ -10,17 +10,17 @@ import {
 } from '../../protocols/limits.ts'
 import type { Digest, Sample } from '../../protocols/telemetry/messages.ts'
 import type { Agreement } from '../agreement/agreement.ts'
-import { countBy, totalsOf } from '../api/vm-facts.ts'
-import type { Jobs } from '../api/jobs.ts'
+import { countBy, totalsOf } from './vm-facts.ts'
+import type { Jobs } from '../jobs/jobs.ts'
 import type { NodeConfig } from '../config/node-config.ts'
 import type { DiskHistory, LoadHistory } from '../history/history.ts'
 import type { Ports } from '../ports.ts'
 import type { Vms } from '../reconcile/vms.ts'
 import { peersOfSite } from '../state/mesh.ts'
 import { agreedSpec } from '../state/vm-spec.ts'
-import type { MachineUsage } from '../vm/hypervisor.ts'
+import type { MachineUsage } from '../drivers/hypervisor.ts'
 import { joinLinks, type SiteLink } from './link-meter.ts'
-import { marksOf, type VmMarks } from './vm-marks.ts'
+import { marksOf, type VmMarks } from '../vm/vm-marks.ts'
 
 /** `life` is later for each start of this peer, as far as its wall clock is right. */
 export type Header = Pick<Sample, 'life' | 'sequence' | 'wallMs'>

@@ -4,7 +4,7 @@ import { availableParallelism, type NetworkInterfaceInfo, networkInterfaces } fr
 import { join } from 'node:path'
 import type { HostSample } from '../../protocols/telemetry/messages.ts'
 import { hostAbilities } from './abilities.ts'
-import type { Capacity, HostFacts } from './host-facts.ts'
+import type { Capacity, HostFacts } from '../history/host-facts.ts'
 import {
   type CpuTimes,
   loadBetween,

@@ -6,7 +6,7 @@
 import assert from 'node:assert/strict'
 import { copyFileSync, existsSync, globSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
-import { commit } from '../commit.ts'
+import { commit } from '../base/commit.ts'
 import { copyPackages } from './packages.ts'
 import { about, type Arch, PROJECT, run, toJson } from './project.ts'
 

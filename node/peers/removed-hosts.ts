@@ -1,7 +1,7 @@
 /** Takes peers that the mesh has removed off the hosts of their site. The site's leader proposes it until it is agreed. */
 import type { PeerId } from '../../protocols/ids.ts'
 import type { Agreement } from '../agreement/agreement.ts'
-import { SingleFlight } from '../single-flight.ts'
+import { SingleFlight } from '../base/single-flight.ts'
 
 export class RemovedHosts {
   readonly #self: PeerId

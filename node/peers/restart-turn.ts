@@ -14,7 +14,7 @@
  */
 import type { Failure } from '../../protocols/errors.ts'
 import { siteVoters } from '../../protocols/roles/targets.ts'
-import type { GroupView, HealthView, JobView, PeerView, StatusView, VmView } from '../api/views.ts'
+import type { GroupView, HealthView, JobView, PeerView, StatusView, VmView } from '../rpc/views.ts'
 
 /** What this peer answers about itself and its site. */
 export type Answers = {

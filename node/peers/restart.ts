@@ -2,8 +2,8 @@
 import type { Clock, Dice } from '../../protocols/clock.ts'
 import { describeFailure } from '../../protocols/errors.ts'
 import type { Done, Outcome } from '../../protocols/outcome.ts'
-import type { Method } from '../api/operations.ts'
-import type { HealthView, JobView, PeerView, StatusView, VmView } from '../api/views.ts'
+import type { Method } from '../rpc/operations.ts'
+import type { HealthView, JobView, PeerView, StatusView, VmView } from '../rpc/views.ts'
 import {
   type Effect,
   type End,

@@ -6,7 +6,7 @@ import { isDeepStrictEqual } from 'node:util'
 import type { Transport } from '../../protocols/transport.ts'
 import type { Agreement } from '../agreement/agreement.ts'
 import type { NodeConfig } from '../config/node-config.ts'
-import { type Hypervisor, PROBING } from '../vm/hypervisor.ts'
+import { type Hypervisor, PROBING } from '../drivers/hypervisor.ts'
 
 /** The bound of the record. */
 const ADDRESSES_MAX = 16

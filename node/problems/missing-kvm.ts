@@ -1,5 +1,5 @@
 /** The problems (problems.ts) of hosts that have no KVM, although no operator has configured another driver. */
-import type { PeerView } from '../api/views.ts'
+import type { PeerView } from '../rpc/views.ts'
 import { listed } from './phrases.ts'
 
 type Peers = readonly [PeerView, ...PeerView[]]

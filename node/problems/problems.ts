@@ -4,11 +4,11 @@
  *
  * A problem that follows from another one is left out: the VMs and hosts of a site that is cut off are part of that problem.
  */
-import type { GroupView, JobView, PeerView, ProblemView, SiteView, StatusView, VmView } from '../api/views.ts'
-import { describeClock } from '../observation/clock-difference.ts'
+import type { GroupView, JobView, PeerView, ProblemView, SiteView, StatusView, VmView } from '../rpc/views.ts'
+import { describeClock } from '../base/clock-difference.ts'
 import { PAUSED_BY_OPERATOR } from '../reconcile/local-vm.ts'
 import { EMULATION, NO_HYPERVISOR } from './missing-kvm.ts'
-import { shownWithSites } from '../text.ts'
+import { shownWithSites } from '../base/text.ts'
 import { capitalised, listed, many } from './phrases.ts'
 
 export type Known = {

@@ -6,7 +6,7 @@
 import { COMMIT_NOTE_MS } from '../../protocols/limits.ts'
 import { commitOp } from '../../storage/raft-log.ts'
 import type { Store } from '../../storage/store.ts'
-import type { Timers } from '../timers.ts'
+import type { Timers } from '../base/timers.ts'
 
 type Ports = {
   readonly store: Store

@@ -26,7 +26,7 @@ import { LogWriter } from './log-writer.ts'
 import { type Opened, supersede } from './open-log.ts'
 import { CommitCoalescing } from './commit-coalescing.ts'
 import { Ticker } from './ticker.ts'
-import { Timers } from '../timers.ts'
+import { Timers } from '../base/timers.ts'
 
 export type DriverTerms = {
   readonly group: string

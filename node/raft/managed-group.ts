@@ -18,7 +18,7 @@ import { type Message, message as raftMessage, PROTOCOL as RAFT } from '../../pr
 import type { Transport } from '../../protocols/transport.ts'
 import type { Store } from '../../storage/store.ts'
 import { type Recovering, silentIn } from '../state/recovery.ts'
-import { Timers } from '../timers.ts'
+import { Timers } from '../base/timers.ts'
 import { ClientSession } from './client-session.ts'
 import { GroupFeatureLevel } from './feature-level.ts'
 import { Group, type GroupTerms } from './group.ts'

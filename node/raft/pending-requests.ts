@@ -10,7 +10,7 @@ import { type Done, failed, ok, type Outcome } from '../../protocols/outcome.ts'
 import { type Answered, envelopeCommand } from '../../protocols/raft/envelope.ts'
 import { type MemberId, peerOf } from '../../protocols/raft/member.ts'
 import type { Entry, RaftEffect } from '../../protocols/raft/types.ts'
-import { Timers } from '../timers.ts'
+import { Timers } from '../base/timers.ts'
 
 /** The core gives up a transfer after an election timeout; the new leader's first message may take a little longer. */
 const TRANSFER_MS = ELECTION_TICKS * TICK_MS + 500

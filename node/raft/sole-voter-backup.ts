@@ -9,7 +9,7 @@ import type { Configuration, RaftEffect, Recovered, Snapshot } from '../../proto
 import type { LogOwner } from '../../storage/raft-log.ts'
 import { copyOp, dropCopyOp, invalidatesCopy } from '../../storage/raft-salvage.ts'
 import type { Op, Store } from '../../storage/store.ts'
-import type { Timers } from '../timers.ts'
+import type { Timers } from '../base/timers.ts'
 
 const MIB = 1024 ** 2
 

@@ -8,8 +8,8 @@
  */
 import type { Clock } from '../../protocols/clock.ts'
 import { describeFailure } from '../../protocols/errors.ts'
-import { Timers } from '../timers.ts'
-import type { Hypervisor, Machine } from '../vm/hypervisor.ts'
+import { Timers } from '../base/timers.ts'
+import type { Hypervisor, Machine } from '../drivers/hypervisor.ts'
 
 /** A guest answers in milliseconds, and one that hangs is waited for 3 s. Well below the time that systemd gives a start. */
 const SEARCH_MS = 30_000

@@ -7,7 +7,7 @@ import type { Failure } from '../../protocols/errors.ts'
 import type { VmId } from '../../protocols/ids.ts'
 import type { Began } from '../../protocols/move/messages.ts'
 import type { Arrival, Grant, HolderPromise, MoveNote } from '../../storage/records.ts'
-import type { Machine, PauseReason } from '../vm/hypervisor.ts'
+import type { Machine, PauseReason } from '../drivers/hypervisor.ts'
 import type { Operation } from './plan.ts'
 
 export type LocalVm = {

@@ -10,7 +10,7 @@
 import type { Clock, Timer } from '../../protocols/clock.ts'
 import type { VmId } from '../../protocols/ids.ts'
 import { type Done, failed, type Outcome } from '../../protocols/outcome.ts'
-import { Timers } from '../timers.ts'
+import { Timers } from '../base/timers.ts'
 
 /** What a step does to the guest or its files. */
 type Effect = 'creates' | 'removes' | 'stops' | 'none'

@@ -18,7 +18,7 @@ import { SITE_PEERS_MAX, SITE_VMS_MAX, TOMBSTONES_MAX } from '../../protocols/li
 import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
 import type { Words } from '../../protocols/phrases.ts'
 import type { Machine } from '../../protocols/raft/envelope.ts'
-import { place } from '../vm/place.ts'
+import { place } from '../placement/place.ts'
 import { withheldText } from '../vm/withheld-user-data.ts'
 import { missingDependency, renamedInDependents } from './dependencies.ts'
 import { nameImage, renameImage } from './image-names.ts'

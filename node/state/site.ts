@@ -47,7 +47,7 @@ import {
   tagged,
   text,
 } from '../../protocols/shape.ts'
-import type { Host, PlaceRequest } from '../vm/filters.ts'
+import type { Host, PlaceRequest } from '../placement/filters.ts'
 import { COPIES } from '../../protocols/roles/copies.ts'
 import { named, offered } from './move-offers.ts'
 import { begun, generation, recovery } from './recovery.ts'

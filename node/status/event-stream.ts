@@ -3,8 +3,8 @@
  * disconnected resumes after the last one that it got. A follower that does not read has FOLLOWER_EVENTS_MAX waiting events at most; then its stream ends, and it resumes.
  */
 import { EVENT_FOLLOWERS_MAX, FOLLOWER_EVENTS_MAX } from '../../protocols/limits.ts'
-import type { EventView } from '../api/views.ts'
-import { jsonText } from '../text.ts'
+import type { EventView } from '../rpc/views.ts'
+import { jsonText } from '../base/text.ts'
 
 /** Between comments, by which the server notices that a follower is gone. Below the time after which it closes idle connections. */
 const BEAT_MS = 5_000

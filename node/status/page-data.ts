@@ -3,10 +3,10 @@
  * only changes.
  */
 import type { Outcome } from '../../protocols/outcome.ts'
-import type { EventView, JobView, LinkView, PeerView, SiteView, StatusView, VmView } from '../api/views.ts'
-import { sizeOf } from '../observation/vm-marks.ts'
+import type { EventView, JobView, LinkView, PeerView, SiteView, StatusView, VmView } from '../rpc/views.ts'
+import { sizeOf } from '../vm/vm-marks.ts'
 import type { Happened, History, Host, Job, Link, PageData, Site, Vm } from './page/data.ts'
-import { shownWithSites } from '../text.ts'
+import { shownWithSites } from '../base/text.ts'
 
 export type Ask = (method: string, params: object) => Promise<Outcome<unknown>>
 

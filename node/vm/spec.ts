@@ -5,7 +5,7 @@
  *   1. Add a row to `storedSpec`, with a description, and a default or `optional()`. The docs, the OpenAPI document,
  *      error messages and the reading of older specs (stored-spec.ts) follow from it. Checks that involve other keys go
  *      into `crossCheck`.
- *   2. Apply it: keys that change the guest's hardware in node/qemu/command-line.ts.
+ *   2. Apply it: keys that change the guest's hardware in node/drivers/qemu/command-line.ts.
  *   3. If `vm create` needs a flag for it: node/cli/commands/vm-create.ts.
  * Never change the default of a released key: stored specs may omit it.
  */

@@ -1,5 +1,5 @@
 /**
- * Requests between peers. `/godwit/ask/2`: an operation (node/api/operations.ts) or a question between peers, as JSON,
+ * Requests between peers. `/godwit/ask/2`: an operation (node/rpc/operations.ts) or a question between peers, as JSON,
  * because zod defines the shapes. A peer answers UNSUPPORTED to a question that it does not know. `/godwit/ask/1`: the
  * same frames for peers of the first release, which would take an unknown question for a bad frame, so they get only
  * known ones. `/godwit/propose/1`: a command for a group that the receiver leads.

@@ -60,7 +60,7 @@ export const BLOCK_SHAPES = {
     dictionary: bytes(DICTIONARY_CHUNKS_MAX * 32),
     level: integer(1, 19),
   }),
-  /** Source → downloader: bytes [at, at + data) of the compressed blocks (migration/second-level/delta.ts). */
+  /** Source → downloader: bytes [at, at + data) of the compressed blocks (migration/block-dedup/delta.ts). */
   delta: record({
     batch,
     withDictionary: boolean,

@@ -172,7 +172,7 @@ export const sample = codec(
     /** Absent in the first release. */
     vmsRunning: optional(integer(0, 65_536)),
     vms: looseList(sampledVm, SAMPLE_VMS_MAX),
-    /** Summaries of jobs as JSON, in the form of node/api/views.ts; the newest first. */
+    /** Summaries of jobs as JSON, in the form of node/rpc/views.ts; the newest first. */
     jobs: looseList(text(JOB_TEXT_MAX), SAMPLE_JOBS_MAX),
   }),
   GOSSIP_BYTES_MAX,

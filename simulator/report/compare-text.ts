@@ -1,5 +1,5 @@
 /** What `godwit sim compare` prints. */
-import { clean } from '../../node/text.ts'
+import { clean } from '../../node/base/text.ts'
 import type { Comparison } from './comparison.ts'
 import { listed, type Terminal, wrapped } from './text.ts'
 

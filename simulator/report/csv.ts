@@ -1,5 +1,5 @@
 /** The figures of a report as tables for spreadsheets: a row for each run, and one for each moment. */
-import { csvText } from '../../node/csv.ts'
+import { csvText } from '../../node/base/csv.ts'
 import type { StudyResult } from '../study/result.ts'
 
 /** An empty cell: it did not happen before the end of the run. */

@@ -1,5 +1,5 @@
 /** The files of a report beside its page. The page has links to them, for whoever gets nothing else. */
-import { jsonText } from '../../node/text.ts'
+import { jsonText } from '../../node/base/text.ts'
 import type { StudyResult } from '../study/result.ts'
 import { measuresCsv, seriesCsv } from './csv.ts'
 

@@ -1,7 +1,7 @@
 /** What `godwit sim run` prints: the answer, who may be surprised by what, and what nobody has checked. */
 import { styleText } from 'node:util'
 import { table } from '../../node/cli/table.ts'
-import { clean } from '../../node/text.ts'
+import { clean } from '../../node/base/text.ts'
 import type { StudyResult } from '../study/result.ts'
 import { commandOf, networkOf, NEVER, runsOf, summaryOf, versionOf } from './answer.ts'
 

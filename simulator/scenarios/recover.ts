@@ -13,7 +13,7 @@ import { compareEpochs, compareHomes, type Epoch } from '../../protocols/epoch.t
 import { votersOf } from '../../protocols/raft/configuration.ts'
 import { peerOf } from '../../protocols/raft/member.ts'
 import { type Scenario, Violation } from '../scenario.ts'
-import type { PeerView, VmView } from '../../node/api/views.ts'
+import type { PeerView, VmView } from '../../node/rpc/views.ts'
 import { MESH_GROUP, siteGroupOf } from '../../node/state/genesis.ts'
 import type { AgreedVms } from './mesh.ts'
 

@@ -1,6 +1,6 @@
 /** Runs the seeds of a question on threads, tells how far they are, and can be ended early. */
 import { performance } from 'node:perf_hooks'
-import { commit } from '../../node/commit.ts'
+import { commit } from '../../node/base/commit.ts'
 import { Thread } from '../batch.ts'
 import type { MeasureKey } from './measures.ts'
 import { MEASURES } from './measures.ts'

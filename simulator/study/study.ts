@@ -1,5 +1,5 @@
 /** Sums up the seeds of a question: the result that reports are made of. */
-import { VERSION } from '../../node/version.ts'
+import { VERSION } from '../../node/base/version.ts'
 import { MEASURES } from './measures.ts'
 import type { Question } from './question.ts'
 import { type Measure, medianOf, type StudyResult } from './result.ts'

@@ -1,6 +1,6 @@
 /**
  * Port: reads the disk in an image file, on a block device or behind an NBD export. Formats other than raw need QEMU's
- * tools, so node/qemu implements this. The importer checks a file's header first and passes the format that it shows.
+ * tools, so node/drivers/qemu implements this. The importer checks a file's header first and passes the format that it shows.
  * An implementation must pass that format on and never let a tool guess it: the guest of a raw disk may have written a
  * qcow2 header that names any file of this host as its backing file.
  */

@@ -4,7 +4,7 @@
  * peer reports that it leads. The figures of the simulator over many seeds stand beside it (failover-simulated.ts).
  */
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { GroupView } from '../../node/api/views.ts'
+import type { GroupView } from '../../node/rpc/views.ts'
 import { Mesh, type Peer, until } from '../e2e/support.ts'
 import { type Lab, openLab } from '../lab/lab.ts'
 import { type Bench, row } from './bench.ts'

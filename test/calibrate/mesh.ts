@@ -4,7 +4,7 @@
  * mesh sends over the links.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { StatusView } from '../../node/api/views.ts'
+import type { StatusView } from '../../node/rpc/views.ts'
 import { Cluster } from '../../simulator/cluster.ts'
 import { LINKS } from '../../simulator/links.ts'
 import { World } from '../../simulator/world.ts'

@@ -1,12 +1,12 @@
-/** The contract of every host's disks (node/vm/hypervisor.ts). `open` opens a host without any, and one image. */
+/** The contract of every host's disks (node/drivers/hypervisor.ts). `open` opens a host without any, and one image. */
 import { zstdCompressSync } from 'node:zlib'
 import test, { type ExecutionContext } from 'ava'
-import type { CapturedDisk, DiskHandle, Disks } from '../../node/vm/disks.ts'
+import type { CapturedDisk, DiskHandle, Disks } from '../../node/drivers/disks.ts'
 import type { ImageId, VmId } from '../../protocols/ids.ts'
 import type { Done, Outcome } from '../../protocols/outcome.ts'
 import type { ChunkStore, ManifestStore } from '../../storage/images/chunk-store.ts'
 import { chunkAt, chunkCount, type Manifest, partsOf } from '../../storage/images/manifest.ts'
-import { vmNumber } from '../node/qemu/machines.ts'
+import { vmNumber } from '../node/drivers/qemu/machines.ts'
 import { outcomeOf, type Until } from './until.ts'
 
 export type Opened = {

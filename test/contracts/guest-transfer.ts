@@ -1,12 +1,18 @@
-/** The contract of every GuestTransfer (node/vm/guest-transfer.ts). `open` opens two hosts, with a guest that runs on the first. */
+/** The contract of every GuestTransfer (node/drivers/guest-transfer.ts). `open` opens two hosts, with a guest that runs on the first. */
 import test, { type ExecutionContext } from 'ava'
-import type { GuestTransfer, Sent } from '../../node/vm/guest-transfer.ts'
-import type { Hypervisor, KeptPause, Machine, MachineConfig, MachineEvent } from '../../node/vm/hypervisor.ts'
+import type { GuestTransfer, Sent } from '../../node/drivers/guest-transfer.ts'
+import type {
+  Hypervisor,
+  KeptPause,
+  Machine,
+  MachineConfig,
+  MachineEvent,
+} from '../../node/drivers/hypervisor.ts'
 import { nextPlacement } from '../../protocols/epoch.ts'
 import type { PeerId } from '../../protocols/ids.ts'
 import type { Done, Outcome } from '../../protocols/outcome.ts'
 import { heartbeats } from '../guest/guest.ts'
-import { valueOf } from '../node/qemu/outcome.ts'
+import { valueOf } from '../node/drivers/qemu/outcome.ts'
 import { outcomeOf, type Until } from './until.ts'
 
 export type TransferHost = {

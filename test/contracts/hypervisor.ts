@@ -1,6 +1,6 @@
-/** The contract of every hypervisor (node/vm/hypervisor.ts). `open` opens one without guests. */
+/** The contract of every hypervisor (node/drivers/hypervisor.ts). `open` opens one without guests. */
 import test, { type ExecutionContext } from 'ava'
-import type { Hypervisor, Machine, MachineConfig, MachineEvent } from '../../node/vm/hypervisor.ts'
+import type { Hypervisor, Machine, MachineConfig, MachineEvent } from '../../node/drivers/hypervisor.ts'
 import { firstEpoch, nextPlacement } from '../../protocols/epoch.ts'
 import type { VmId } from '../../protocols/ids.ts'
 import type { Done, Outcome } from '../../protocols/outcome.ts'

@@ -1,9 +1,9 @@
 /** docs/PROTOCOLS.md from the catalogue of conversations, and from the comments where their messages are declared. */
 import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { OPERATIONS } from '../../node/api/operations.ts'
-import { PEER_QUESTIONS } from '../../node/api/peer-questions.ts'
-import type { Askers } from '../../node/api/request-permissions.ts'
+import { OPERATIONS } from '../../node/rpc/operations.ts'
+import { PEER_QUESTIONS } from '../../node/rpc/peer-questions.ts'
+import type { Askers } from '../../node/rpc/request-permissions.ts'
 import { type Conversation, CONVERSATIONS } from '../../protocols/catalogue.ts'
 import { FEATURE_LEVEL, FEATURES } from '../../protocols/features.ts'
 import { headOf, inline, prose, recordRows, type Row, taggedRows } from './source.ts'
@@ -55,7 +55,7 @@ ${CONVERSATIONS.map(overview).join('\n')}
 ${spoken.map((each, index) => section(each, spoken.slice(0, index))).join('\n')}
 ## Requests
 
-What [ask](#ask) carries, from [operations.ts](../node/api/operations.ts) and [peer-questions.ts](../node/api/peer-questions.ts).
+What [ask](#ask) carries, from [operations.ts](../node/rpc/operations.ts) and [peer-questions.ts](../node/rpc/peer-questions.ts).
 
 | request | allowed for |
 |---|---|

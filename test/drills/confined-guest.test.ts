@@ -7,7 +7,7 @@ import test, { type ExecutionContext } from 'ava'
 import { folderOf } from '../storage/folder.ts'
 
 const asRoot = process.getuid?.() === 0 ? test.serial : test.skip
-const PROGRAM = join(import.meta.dirname, '../node/qemu/launched-guest.ts')
+const PROGRAM = join(import.meta.dirname, '../node/drivers/qemu/launched-guest.ts')
 const NONE = '0000000000000000'
 const NOBODY = '65534'
 const SANDBOX = /elevateprivileges=deny,spawn=deny/

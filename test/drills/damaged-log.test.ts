@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs'
 import test from 'ava'
 import { openFolder } from '../../node/data-folder/open.ts'
-import type { GroupView, StatusView, VmView } from '../../node/api/views.ts'
+import type { GroupView, StatusView, VmView } from '../../node/rpc/views.ts'
 import { counted, createGuest, guestsOn, importGuest, newest, printed } from '../e2e/guests.ts'
 import { Mesh, must, type Peer, until } from '../e2e/support.ts'
 

@@ -5,11 +5,11 @@
 import { execFileSync } from 'node:child_process'
 import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
-import type { JobView } from '../../node/api/views.ts'
+import type { JobView } from '../../node/rpc/views.ts'
 import type { Finding } from '../../node/doctor/checks.ts'
 import { counted, finished, guestsOn, importGuest, newest } from '../e2e/guests.ts'
 import { itemOf, Mesh, must, type Peer, type Ran, until } from '../e2e/support.ts'
-import { withCpuOptions, writeStandIn } from '../node/qemu/stand-in.ts'
+import { withCpuOptions, writeStandIn } from '../node/drivers/qemu/stand-in.ts'
 
 const QEMU = execFileSync(join(import.meta.dirname, '../guest/qemu-10.sh'), { encoding: 'utf8' }).trim()
 process.env['PATH'] = `${QEMU}:${process.env['PATH']}`

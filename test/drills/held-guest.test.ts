@@ -1,18 +1,18 @@
 /** Guests of real QEMU at the ends of a move: wakes that were interrupted, and guests that leave paused or asleep and are taken back. */
 import { join } from 'node:path'
 import test from 'ava'
-import type { Guest } from '../../node/qemu/guest.ts'
-import { changeRecord, machineFolder, readRecord } from '../../node/qemu/machine-folder.ts'
-import { statusOf } from '../../node/qemu/run-state.ts'
-import { serveMemory } from '../../node/qemu/transfer/memory-socket.ts'
-import type { Sent } from '../../node/vm/guest-transfer.ts'
-import type { Machine } from '../../node/vm/hypervisor.ts'
+import type { Guest } from '../../node/drivers/qemu/guest.ts'
+import { changeRecord, machineFolder, readRecord } from '../../node/drivers/qemu/machine-folder.ts'
+import { statusOf } from '../../node/drivers/qemu/run-state.ts'
+import { serveMemory } from '../../node/drivers/qemu/transfer/memory-socket.ts'
+import type { Sent } from '../../node/drivers/guest-transfer.ts'
+import type { Machine } from '../../node/drivers/hypervisor.ts'
 import { nextPlacement } from '../../protocols/epoch.ts'
 import type { Done, Outcome } from '../../protocols/outcome.ts'
 import { until } from '../e2e/support.ts'
-import { valueOf } from '../node/qemu/outcome.ts'
-import { suspend } from '../node/qemu/suspend.ts'
-import { openPair, type QemuHost } from '../node/qemu/transfer-pair.ts'
+import { valueOf } from '../node/drivers/qemu/outcome.ts'
+import { suspend } from '../node/drivers/qemu/suspend.ts'
+import { openPair, type QemuHost } from '../node/drivers/qemu/transfer-pair.ts'
 
 const asked = async <T>(call: (done: Done<T>) => void): Promise<T> =>
   valueOf(await new Promise<Outcome<T>>(call))

@@ -16,12 +16,12 @@ import { BlockIndex, blockFinder } from '../../migration/ram/block-finder.ts'
 import { MemoryDecoder, type ReadBlocks } from '../../migration/ram/decoder.ts'
 import { MemoryEncoder } from '../../migration/ram/encoder.ts'
 import { Versions } from '../../migration/ram/versions.ts'
-import { commandLine } from '../../node/qemu/command-line.ts'
-import { connectQmp, type Qmp } from '../../node/qemu/qmp.ts'
+import { commandLine } from '../../node/drivers/qemu/command-line.ts'
+import { connectQmp, type Qmp } from '../../node/drivers/qemu/qmp.ts'
 import { BLOCK_BYTES, fingerprintsOf } from '../../storage/images/fingerprint.ts'
 import { realUntil } from '../contracts/until.ts'
 import { buildGuestImage, heartbeats } from '../guest/guest.ts'
-import { machineConfig } from '../node/qemu/machines.ts'
+import { machineConfig } from '../node/drivers/qemu/machines.ts'
 
 const MIB = 1024 * 1024
 const VERSION_BYTES = 16 * MIB

@@ -5,7 +5,7 @@
 import { execFileSync } from 'node:child_process'
 import { join } from 'node:path'
 import test from 'ava'
-import type { JobView } from '../../node/api/views.ts'
+import type { JobView } from '../../node/rpc/views.ts'
 import { counted, createGuest, finished, guestsOn, importGuest, newest, printed } from '../e2e/guests.ts'
 import { Mesh, type Peer, until } from '../e2e/support.ts'
 

@@ -5,7 +5,7 @@
 import { readFileSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import test from 'ava'
-import type { GroupView, HealthView, PeerView, SnapshotView, StatusView } from '../../node/api/views.ts'
+import type { GroupView, HealthView, PeerView, SnapshotView, StatusView } from '../../node/rpc/views.ts'
 import { Mesh, must, type Peer, until } from '../e2e/support.ts'
 
 const mesh = new Mesh()

@@ -1,7 +1,7 @@
 /** Two commands for one VM at once, and moves that cannot be: one wins, the other is told which; the guest runs on. */
 import test, { type ExecutionContext } from 'ava'
-import type { Method } from '../../node/api/operations.ts'
-import type { VmView } from '../../node/api/views.ts'
+import type { Method } from '../../node/rpc/operations.ts'
+import type { VmView } from '../../node/rpc/views.ts'
 import { describeFailure, exitOf } from '../../protocols/errors.ts'
 import type { Outcome } from '../../protocols/outcome.ts'
 import { counted, createGuest, finished, importGuest, newest, printed, vmNamed } from '../e2e/guests.ts'

@@ -1,7 +1,7 @@
 /** `join` typed again: after a lost answer, and after it has succeeded. */
 import { connect, createServer } from 'node:net'
 import test from 'ava'
-import type { TokenView } from '../../node/api/views.ts'
+import type { TokenView } from '../../node/rpc/views.ts'
 import { openFolder } from '../../node/data-folder/open.ts'
 import { decodeToken, encodeToken } from '../../protocols/join/token.ts'
 import { key } from '../../storage/keyspace.ts'

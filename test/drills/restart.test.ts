@@ -2,7 +2,7 @@
 import { existsSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import test from 'ava'
-import type { PeerView } from '../../node/api/views.ts'
+import type { PeerView } from '../../node/rpc/views.ts'
 import { Mesh, until } from '../e2e/support.ts'
 
 const long = process.env['GODWIT_LONG'] === '1' ? test.serial : test.serial.skip

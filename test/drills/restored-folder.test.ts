@@ -5,7 +5,7 @@
 import { cpSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import test from 'ava'
-import type { StatusView, VmView } from '../../node/api/views.ts'
+import type { StatusView, VmView } from '../../node/rpc/views.ts'
 import { createGuest, guestsOn, importGuest } from '../e2e/guests.ts'
 import { Mesh, must, type Peer, until } from '../e2e/support.ts'
 

@@ -5,7 +5,7 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import test from 'ava'
-import type { VmView } from '../../node/api/views.ts'
+import type { VmView } from '../../node/rpc/views.ts'
 import { ledgerLines, serverImage } from '../guest/server-image.ts'
 import { machinesIn, Mesh, must, type Peer, until } from '../e2e/support.ts'
 

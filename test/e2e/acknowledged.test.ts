@@ -4,7 +4,7 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import test from 'ava'
-import type { ImageView, JobView, TokenView, VmView } from '../../node/api/views.ts'
+import type { ImageView, JobView, TokenView, VmView } from '../../node/rpc/views.ts'
 import { finished, importGuest } from './guests.ts'
 import { Mesh, type Peer, until } from './support.ts'
 

@@ -1,7 +1,7 @@
 /** Guests of a mesh of processes: what they print, which process they are, and where their disks lie. */
 import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import type { JobView, VmView } from '../../node/api/views.ts'
+import type { JobView, VmView } from '../../node/rpc/views.ts'
 import { buildGuestImage, type Heartbeat, heartbeats } from '../guest/guest.ts'
 import { itemOf, type Mesh, machinesIn, must, type Peer, until } from './support.ts'
 

@@ -5,7 +5,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import test from 'ava'
-import type { JobView, VmView } from '../../node/api/views.ts'
+import type { JobView, VmView } from '../../node/rpc/views.ts'
 import type { Heartbeat } from '../guest/guest.ts'
 import { counted, createGuest, guestsOn, importGuest, newest, printed, vmNamed } from './guests.ts'
 import { Mesh, type Peer, until } from './support.ts'

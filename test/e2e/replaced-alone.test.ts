@@ -2,7 +2,7 @@
 import { cpSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import test from 'ava'
-import type { StatusView, VmView } from '../../node/api/views.ts'
+import type { StatusView, VmView } from '../../node/rpc/views.ts'
 import { Mesh, must, until } from './support.ts'
 
 const mesh = new Mesh()

@@ -6,7 +6,7 @@ import { readFileSync } from 'node:fs'
 import { createServer } from 'node:net'
 import test from 'ava'
 import { writeIdentity, FORMAT, openFolder } from '../../node/data-folder/open.ts'
-import type { TokenView } from '../../node/api/views.ts'
+import type { TokenView } from '../../node/rpc/views.ts'
 import { Mesh, must, type Peer } from './support.ts'
 
 const mesh = new Mesh()

@@ -2,7 +2,7 @@
 import { spawnSync } from 'node:child_process'
 import test from 'ava'
 import { envelopeSchema } from '../../node/status/app.ts'
-import { type Method, OPERATIONS } from '../../node/api/operations.ts'
+import { type Method, OPERATIONS } from '../../node/rpc/operations.ts'
 import { importGuest } from './guests.ts'
 import { faultsOf } from './prometheus.ts'
 import { Mesh, must, type Peer } from './support.ts'

@@ -11,12 +11,17 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { connectControl } from '../../node/control/client.ts'
 import type { ErrorEnvelope } from '../../node/control/envelope.ts'
-import type { Method } from '../../node/api/operations.ts'
-import { removeGroup } from '../../node/qemu/control-group.ts'
-import { machineFolder, type Processes, readProcesses, readRecord } from '../../node/qemu/machine-folder.ts'
-import { isAlive } from '../../node/qemu/processes.ts'
-import { VERSION } from '../../node/version.ts'
-import type { StatusView } from '../../node/api/views.ts'
+import type { Method } from '../../node/rpc/operations.ts'
+import { removeGroup } from '../../node/drivers/qemu/control-group.ts'
+import {
+  machineFolder,
+  type Processes,
+  readProcesses,
+  readRecord,
+} from '../../node/drivers/qemu/machine-folder.ts'
+import { isAlive } from '../../node/base/processes.ts'
+import { VERSION } from '../../node/base/version.ts'
+import type { StatusView } from '../../node/rpc/views.ts'
 import { failed, type Outcome } from '../../protocols/outcome.ts'
 
 export const LAUNCHER = join(import.meta.dirname, '../../node/godwit.js')

@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import test from 'ava'
-import type { VmView } from '../../node/api/views.ts'
+import type { VmView } from '../../node/rpc/views.ts'
 import { counted, createGuest, guestsOn, importGuest, newest, printed, vmNamed } from './guests.ts'
 import { itemOf, Mesh, must, names, type Peer, until } from './support.ts'
 

@@ -16,14 +16,14 @@ export const BREAKPOINTS: Pick<Bug, 'id' | 'edits'> = {
         `#perform(effect: DestinationEffect): void {\natStep(effect)\n`,
       ],
     ],
-    'node/qemu/qmp.ts': [
+    'node/drivers/qemu/qmp.ts': [
       [
         `if (socket.destroyed) return reject(hypervisor(vm, fault))`,
         `atStep(command)\nif (socket.destroyed) return reject(hypervisor(vm, fault))`,
       ],
       [`return {\n execute,`, `atStep.connected?.(path, execute)\nreturn {\n execute,`],
     ],
-    'node/qemu/machine-folder.ts': [
+    'node/drivers/qemu/machine-folder.ts': [
       [
         `const $changed = $folder.file('machine.json.new')`,
         `atStep('change record')\nconst $changed = $folder.file('machine.json.new')`,

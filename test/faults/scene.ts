@@ -3,7 +3,7 @@
  * network namespaces (test/lab).
  */
 import { join } from 'node:path'
-import type { GroupView } from '../../node/api/views.ts'
+import type { GroupView } from '../../node/rpc/views.ts'
 import { createGuest, importGuest } from '../e2e/guests.ts'
 import { Mesh, type Peer } from '../e2e/support.ts'
 import { type Lab, openLab } from '../lab/lab.ts'

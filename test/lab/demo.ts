@@ -10,7 +10,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { buildGuestImage } from '../guest/guest.ts'
-import type { JobView, StatusView, VmView } from '../../node/api/views.ts'
+import type { JobView, StatusView, VmView } from '../../node/rpc/views.ts'
 import { type Lab, openLab } from './lab.ts'
 
 const MIB = 1024 ** 2

@@ -2,7 +2,7 @@
 import { copyFileSync, mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { StatusView, VmView } from '../../node/api/views.ts'
+import type { StatusView, VmView } from '../../node/rpc/views.ts'
 import { buildGuestImage, heartbeats, type Heartbeat } from '../guest/guest.ts'
 import { DROP_IN, type SystemdMachine } from './systemd-machine.ts'
 

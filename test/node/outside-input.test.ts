@@ -1,6 +1,6 @@
 /** Text from outside that is far past a bound is refused with the reason, and costs about as much as reading it. */
 import test, { type ExecutionContext } from 'ava'
-import { checkQuestion } from '../../node/api/request-permissions.ts'
+import { checkQuestion } from '../../node/rpc/request-permissions.ts'
 import { tokenOf } from '../../node/status/bearer.ts'
 import { parseSpec } from '../../node/vm/spec-text.ts'
 import { decodeAnswer, parseJson } from '../../protocols/ask/answers.ts'

@@ -2,7 +2,7 @@
  * The whole of a VM at one moment: what its peers say, and what its hosts have. Answers are taken whole, but for the keys that are named
  * here, so a new field is compared without a change to this file.
  */
-import type { VmView } from '../../node/api/views.ts'
+import type { VmView } from '../../node/rpc/views.ts'
 import { changedKeys } from '../../node/vm/changed-spec.ts'
 import type { VmSpec } from '../../node/vm/spec.ts'
 import { withoutUserData } from '../../node/vm/withheld-user-data.ts'

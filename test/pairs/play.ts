@@ -2,7 +2,7 @@
  * Plays the cases of one action on a stage. After each step the exit status must be the right one, the whole VM must be what the step
  * says, and `vm show` must say the same at the place of the case. At the end the VM is deleted, and no host has anything of it.
  */
-import type { GroupView } from '../../node/api/views.ts'
+import type { GroupView } from '../../node/rpc/views.ts'
 import { type Case, neighbourName, PLAIN, specWith, traitOf } from './cases.ts'
 import { differences, type Picture, pictureOf, shownAt, type Subject } from './picture.ts'
 import { HOME, peersOf, type Ran, type Stage, type Terminal } from './stage.ts'

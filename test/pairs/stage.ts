@@ -1,5 +1,5 @@
 /** Port: the mesh on which the pairs are played. simulated.ts and real.ts implement it. */
-import type { Method } from '../../node/api/operations.ts'
+import type { Method } from '../../node/rpc/operations.ts'
 import { storedSpec, type VmSpec } from '../../node/vm/spec.ts'
 import type { Outcome } from '../../protocols/outcome.ts'
 

@@ -1,6 +1,6 @@
 /** Whole peers prune, evict and are killed while VMs move. Chunks that anything refers to stay. */
 import test, { type ExecutionContext } from 'ava'
-import type { KeptView, PruneItem } from '../../node/api/views.ts'
+import type { KeptView, PruneItem } from '../../node/rpc/views.ts'
 import type { Outcome } from '../../protocols/outcome.ts'
 import { chunkAt, chunkCount, type Manifest } from '../../storage/images/manifest.ts'
 import { Mesh } from '../node/mesh.ts'

@@ -1,6 +1,6 @@
 /** `vm move --bwlimit` limits what the destination receives, from all sources together. */
 import test from 'ava'
-import type { JobView } from '../../node/api/views.ts'
+import type { JobView } from '../../node/rpc/views.ts'
 import { Mesh } from '../node/mesh.ts'
 
 /** The image's 24 chunks of noise take 12 s at this rate. */

@@ -1,6 +1,6 @@
 import test from 'ava'
 import { COMMANDS } from '../../simulator/commands.ts'
-import { OPERATIONS } from '../../node/api/operations.ts'
+import { OPERATIONS } from '../../node/rpc/operations.ts'
 import { seedsHold } from './seeds.ts'
 
 test('operators: a few seeds hold', (t) => {

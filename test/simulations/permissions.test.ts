@@ -5,7 +5,7 @@
 import test from 'ava'
 import { type MeshCommand, meshCommand } from '../../node/state/mesh.ts'
 import { type SiteCommand, siteCommand } from '../../node/state/site.ts'
-import { OPERATIONS } from '../../node/api/operations.ts'
+import { OPERATIONS } from '../../node/rpc/operations.ts'
 import { ask, ASK, PROPOSE, proposal } from '../../protocols/ask/messages.ts'
 import { type Asked, envelopeCommand } from '../../protocols/raft/envelope.ts'
 import type { Transport } from '../../protocols/transport.ts'

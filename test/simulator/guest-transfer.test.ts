@@ -1,5 +1,5 @@
-import type { DiskHandle } from '../../node/vm/disks.ts'
-import type { Machine, MachineConfig } from '../../node/vm/hypervisor.ts'
+import type { DiskHandle } from '../../node/drivers/disks.ts'
+import type { Machine, MachineConfig } from '../../node/drivers/hypervisor.ts'
 import { SimChunkStore, SimManifestStore } from '../../simulator/chunk-store.ts'
 import { SimDisks } from '../../simulator/disks.ts'
 import { simGuestTransfer } from '../../simulator/guest-transfer.ts'
@@ -9,8 +9,8 @@ import { SimNetwork } from '../../simulator/network.ts'
 import { World } from '../../simulator/world.ts'
 import { contract, type TransferHost } from '../contracts/guest-transfer.ts'
 import { outcomeOf, worldUntil } from '../contracts/until.ts'
-import { machineConfig, vmNumber } from '../node/qemu/machines.ts'
-import { valueOf } from '../node/qemu/outcome.ts'
+import { machineConfig, vmNumber } from '../node/drivers/qemu/machines.ts'
+import { valueOf } from '../node/drivers/qemu/outcome.ts'
 
 const { frames, manifest } = simGuestImage({ seed: 1, bytes: 64 * 1024, chunkBytes: 4096, dataChunks: 4 })
 const vm = vmNumber(1)

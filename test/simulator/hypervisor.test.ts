@@ -4,12 +4,12 @@ import { SimDisks } from '../../simulator/disks.ts'
 import { simGuestImage } from '../../simulator/guest.ts'
 import { COUNT_MS, SimHypervisor } from '../../simulator/hypervisor.ts'
 import { World } from '../../simulator/world.ts'
-import type { DiskHandle } from '../../node/vm/disks.ts'
-import type { MachineConfig } from '../../node/vm/hypervisor.ts'
+import type { DiskHandle } from '../../node/drivers/disks.ts'
+import type { MachineConfig } from '../../node/drivers/hypervisor.ts'
 import { contract, type Opened } from '../contracts/hypervisor.ts'
 import { outcomeOf, worldUntil } from '../contracts/until.ts'
-import { machineConfig, vmNumber } from '../node/qemu/machines.ts'
-import { valueOf } from '../node/qemu/outcome.ts'
+import { machineConfig, vmNumber } from '../node/drivers/qemu/machines.ts'
+import { valueOf } from '../node/drivers/qemu/outcome.ts'
 
 const image = simGuestImage({ seed: 1, bytes: 64 * 1024, chunkBytes: 4096, dataChunks: 4 })
 

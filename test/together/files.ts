@@ -18,7 +18,7 @@ const NEEDS_PROCESS =
 /** Files that those two rules would keep out, although they start nothing, and wait for nothing. */
 const LIGHT = [
   'test/migration/gateway/redirects.test.ts',
-  'test/node/qemu/{after-pause,cloud-init,command-line,guest-log,guest-server,run-state}.test.ts',
+  'test/node/drivers/qemu/{after-pause,cloud-init,command-line,guest-log,guest-server,run-state}.test.ts',
   'test/protocols/libp2p/{dial-targets,kept-peers,lookup-turns,packet-loss,pulses,rules}.test.ts',
 ]
 

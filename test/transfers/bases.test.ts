@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto'
 import { existsSync, readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import test from 'ava'
-import type { ImageView, JobView } from '../../node/api/views.ts'
+import type { ImageView, JobView } from '../../node/rpc/views.ts'
 import { itemOf, Mesh, must, until } from '../e2e/support.ts'
 import { buildGuestImage } from '../guest/guest.ts'
 

@@ -3,7 +3,7 @@ import { createHash, randomFillSync } from 'node:crypto'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import test from 'ava'
-import type { ImageView, JobView, LocationView, PlanView } from '../../node/api/views.ts'
+import type { ImageView, JobView, LocationView, PlanView } from '../../node/rpc/views.ts'
 import { buildGuestImage } from '../guest/guest.ts'
 import { itemOf, Mesh, must, type Peer } from '../e2e/support.ts'
 

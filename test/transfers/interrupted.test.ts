@@ -8,7 +8,7 @@ import { closeSync, ftruncateSync, openSync, readFileSync, writeSync } from 'nod
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import test, { type ExecutionContext } from 'ava'
-import type { StatusView } from '../../node/api/views.ts'
+import type { StatusView } from '../../node/rpc/views.ts'
 import { random, type Random } from '../../simulator/random.ts'
 import { Mesh, must, type Peer, type Ran, until } from '../e2e/support.ts'
 import { type Lab, openLab } from '../lab/lab.ts'

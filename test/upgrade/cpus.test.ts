@@ -5,11 +5,11 @@
 import { execFileSync } from 'node:child_process'
 import { join } from 'node:path'
 import test from 'ava'
-import type { MoveForecast } from '../../node/api/views.ts'
+import type { MoveForecast } from '../../node/rpc/views.ts'
 import type { VmSpec } from '../../node/vm/spec.ts'
 import { counted, finished, importGuest, newest } from '../e2e/guests.ts'
 import { itemOf, Mesh, must, type Peer, until } from '../e2e/support.ts'
-import { withCpuOptions, writeStandIn } from '../node/qemu/stand-in.ts'
+import { withCpuOptions, writeStandIn } from '../node/drivers/qemu/stand-in.ts'
 import { launcherOf } from './released.ts'
 
 const WITHOUT_CPU_CHECKS = '04a358a3'

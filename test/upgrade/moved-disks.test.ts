@@ -5,7 +5,7 @@
 import { readdirSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import test from 'ava'
-import type { JobView, VmView } from '../../node/api/views.ts'
+import type { JobView, VmView } from '../../node/rpc/views.ts'
 import { counted, createGuest, finished, importGuest, newest } from '../e2e/guests.ts'
 import { Mesh, type Peer, until } from '../e2e/support.ts'
 import { FIRST, launcherOf } from './released.ts'

@@ -5,7 +5,7 @@
 import { existsSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import test from 'ava'
-import type { GroupView, PeerView } from '../../node/api/views.ts'
+import type { GroupView, PeerView } from '../../node/rpc/views.ts'
 import { FEATURE_LEVEL } from '../../protocols/features.ts'
 import { counted, createGuest, guestsOn, importGuest, newest } from '../e2e/guests.ts'
 import { LAUNCHER, Mesh, must, type Peer, until } from '../e2e/support.ts'

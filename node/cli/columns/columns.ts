@@ -1,4 +1,4 @@
-/** The columns of each kind of answer. node/api/views.ts has the schemas. */
+/** The columns of each kind of answer. node/rpc/views.ts has the schemas. */
 import type { View } from './column.ts'
 import { EVENTS } from './events.ts'
 import { GROUPS } from './groups.ts'

@@ -1,5 +1,5 @@
 /** Columns of events. */
-import type { EventView, JournalCheckView, JournalView } from '../../api/views.ts'
+import type { EventView, JournalCheckView, JournalView } from '../../rpc/views.ts'
 import { humanTime } from '../human.ts'
 import { type Column, type View, view } from './column.ts'
 

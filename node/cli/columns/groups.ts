@@ -8,11 +8,11 @@ import type {
   SnapshotView,
   StatusView,
   TransferView,
-} from '../../api/views.ts'
-import { describeClock } from '../../observation/clock-difference.ts'
+} from '../../rpc/views.ts'
+import { describeClock } from '../../base/clock-difference.ts'
 import { humanAge, humanBytes, humanDuration } from '../human.ts'
 import { list, mark, seen, type View, view } from './column.ts'
-import { shownWithSites } from '../../text.ts'
+import { shownWithSites } from '../../base/text.ts'
 
 /** The leader, unreachable voters, and a log that cannot be written. An older peer does not send `unwritable`. */
 function stateOfGroup({ ageMs, group, leader, missing, role, unwritable }: GroupView): string {

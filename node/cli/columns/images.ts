@@ -1,5 +1,5 @@
 /** Columns of the `image` commands. */
-import type { ImageView, KeptView, LocationView, PinView, PlanView, PruneItem } from '../../api/views.ts'
+import type { ImageView, KeptView, LocationView, PinView, PlanView, PruneItem } from '../../rpc/views.ts'
 import { humanBytes, humanShare, humanTime } from '../human.ts'
 import { list, mark, rtt, seen, type View, view } from './column.ts'
 

@@ -1,5 +1,5 @@
 /** Columns of `top` and `history`. */
-import type { LoadView } from '../../api/views.ts'
+import type { LoadView } from '../../rpc/views.ts'
 import { humanBytes } from '../human.ts'
 import { type Column, mark, memory, seen, type View, view } from './column.ts'
 

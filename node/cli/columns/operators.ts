@@ -1,5 +1,5 @@
 /** Columns of `login` and of the `operator` commands. */
-import type { OperatorView } from '../../api/operations/operators.ts'
+import type { OperatorView } from '../../rpc/operations/operators.ts'
 import { humanTime } from '../human.ts'
 import { seen, type View, view } from './column.ts'
 

@@ -1,7 +1,7 @@
 /** Columns of the `peer`, `site` and `token` commands, and of `doctor`. */
-import type { DeliveryView } from '../../alerts/test-alert.ts'
+import type { DeliveryView } from '../../api/test-alert.ts'
 import type { Replacement } from '../../data-folder/replace.ts'
-import type { PeerView, RemovalView, RoundTripView, SiteView, TokenView } from '../../api/views.ts'
+import type { PeerView, RemovalView, RoundTripView, SiteView, TokenView } from '../../rpc/views.ts'
 import type { Finding } from '../../doctor/checks.ts'
 import { humanBytes, humanShare, humanTime } from '../human.ts'
 import { ifReported, list, mark, rtt, memory, MIB, seen, type View, view } from './column.ts'

@@ -1,7 +1,7 @@
 /** Columns of the `vm` commands. */
-import type { MoveForecast, Range, VmView } from '../../api/views.ts'
+import type { MoveForecast, Range, VmView } from '../../rpc/views.ts'
 import type { GuestAddresses } from '../../guest-access/addresses.ts'
-import { sizeOf } from '../../observation/vm-marks.ts'
+import { sizeOf } from '../../vm/vm-marks.ts'
 import type { VmSpec } from '../../vm/spec.ts'
 import { humanBytes, humanDuration, humanRange, humanSeconds } from '../human.ts'
 import { list, mark, memory, seen, type View, view } from './column.ts'

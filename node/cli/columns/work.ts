@@ -1,5 +1,5 @@
 /** Columns of the `job`, `config` and `version` commands. */
-import type { JobView } from '../../api/views.ts'
+import type { JobView } from '../../rpc/views.ts'
 import { percentDone, shownOf, stepName } from '../../status/page/job-steps.ts'
 import { humanBytes, humanDuration, humanRange, humanSeconds, humanTime } from '../human.ts'
 import { amountOf, windowOf } from '../progress.ts'

@@ -3,7 +3,7 @@ import { stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { GodwitError } from '../../../protocols/errors.ts'
 import { ok, type Outcome } from '../../../protocols/outcome.ts'
-import type { DeliveryView } from '../../alerts/test-alert.ts'
+import type { DeliveryView } from '../../api/test-alert.ts'
 import type { Command } from '../command.ts'
 import { remoteOf } from '../socket-path.ts'
 import type { Session } from '../session.ts'
@@ -41,7 +41,7 @@ async function sendHere(session: Session): Promise<Answered> {
   const [{ readConfig }, { targetsOf }, { sendTest }] = await Promise.all([
     import('../../config/config.ts'),
     import('../../alerts/targets.ts'),
-    import('../../alerts/test-alert.ts'),
+    import('../../api/test-alert.ts'),
   ])
   const read = await readConfig(session.flags, session.io.env)
   if (!read.ok) throw new GodwitError(read.failure)

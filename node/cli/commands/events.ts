@@ -1,5 +1,5 @@
 /** `godwit events`: lists events, and follows them. */
-import type { EventView, JournalCheckView } from '../../api/views.ts'
+import type { EventView, JournalCheckView } from '../../rpc/views.ts'
 import type { Command } from '../command.ts'
 import { followEvents } from '../event-follow.ts'
 import { usage } from '../failures.ts'

@@ -1,11 +1,11 @@
 /** Commands that keep images on a peer, or delete unused ones. */
-import type { KeptView, PinView, PruneItem } from '../../api/views.ts'
+import type { KeptView, PinView, PruneItem } from '../../rpc/views.ts'
 import type { Command } from '../command.ts'
 import { confirmed, DRY_RUN, YES } from '../confirmation.ts'
 import { usage } from '../failures.ts'
 import { humanBytes } from '../human.ts'
 import type { Session } from '../session.ts'
-import { shownWithSites } from '../../text.ts'
+import { shownWithSites } from '../../base/text.ts'
 
 const IMAGE = { name: 'image', summary: 'name or id of the image', complete: 'image' } as const
 const PEER = {

@@ -1,11 +1,11 @@
 /** `image pull` and `image locations`. */
-import type { LocationView, PlanView } from '../../api/views.ts'
+import type { LocationView, PlanView } from '../../rpc/views.ts'
 import { bwlimitFlag, bwlimitOf } from '../bwlimit.ts'
 import type { Command } from '../command.ts'
 import { DRY_RUN } from '../confirmation.ts'
 import type { Session } from '../session.ts'
 import { DETACH, JOB_TIMEOUT, start } from './job.ts'
-import { shownWithSites } from '../../text.ts'
+import { shownWithSites } from '../../base/text.ts'
 
 const IMAGE = {
   name: 'image',

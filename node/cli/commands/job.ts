@@ -1,6 +1,6 @@
 /** Commands for jobs: moves, imports and other long tasks, on any peer. */
 import { GodwitError } from '../../../protocols/errors.ts'
-import type { JobView } from '../../api/views.ts'
+import type { JobView } from '../../rpc/views.ts'
 import type { Command } from '../command.ts'
 import { confirmed, YES } from '../confirmation.ts'
 import { usage } from '../failures.ts'

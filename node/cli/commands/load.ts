@@ -1,5 +1,5 @@
 /** `top` and `history`: the load of VMs and hosts, now and earlier. */
-import type { HistoryView, PeerView, SeriesView, VmView } from '../../api/views.ts'
+import type { HistoryView, PeerView, SeriesView, VmView } from '../../rpc/views.ts'
 import type { LoadAt, LoadLine } from '../columns/load.ts'
 import type { Command } from '../command.ts'
 import { usage } from '../failures.ts'

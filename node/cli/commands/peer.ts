@@ -1,7 +1,7 @@
 /** Commands for peers: list, drain, remove. */
 import { GodwitError } from '../../../protocols/errors.ts'
-import { shownWithSites } from '../../text.ts'
-import type { PeerView, RemovalView, VmView } from '../../api/views.ts'
+import { shownWithSites } from '../../base/text.ts'
+import type { PeerView, RemovalView, VmView } from '../../rpc/views.ts'
 import type { Command } from '../command.ts'
 import { confirmed, DRY_RUN, YES } from '../confirmation.ts'
 import { moveVmsAway } from '../evacuation.ts'

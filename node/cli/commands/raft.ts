@@ -1,13 +1,13 @@
 /** Commands for Raft groups: their members, their leaders, and their recovery. */
 import { resolve } from 'node:path'
 import { describeFailure, GodwitError, nextStep } from '../../../protocols/errors.ts'
-import type { HealthView, TransferView } from '../../api/views.ts'
+import type { HealthView, TransferView } from '../../rpc/views.ts'
 import type { Command } from '../command.ts'
 import { DRY_RUN, YES } from '../confirmation.ts'
 import { writtenByPeer } from '../named-files.ts'
 import type { Session } from '../session.ts'
 import { recoverGroup, restoreGroup } from './raft-offline.ts'
-import { shownWithSites } from '../../text.ts'
+import { shownWithSites } from '../../base/text.ts'
 
 const GROUP = {
   flags: '--group <group>',

@@ -1,5 +1,5 @@
 /** Commands for sites: list, remove. */
-import type { SiteView } from '../../api/views.ts'
+import type { SiteView } from '../../rpc/views.ts'
 import type { Command } from '../command.ts'
 import { confirmed, DRY_RUN, YES } from '../confirmation.ts'
 import type { Session } from '../session.ts'

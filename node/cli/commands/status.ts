@@ -1,5 +1,5 @@
 /** `status`. */
-import type { StatusView } from '../../api/views.ts'
+import type { StatusView } from '../../rpc/views.ts'
 import type { Command } from '../command.ts'
 import { problemsText } from '../problems-text.ts'
 import type { Session } from '../session.ts'

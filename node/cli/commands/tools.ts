@@ -1,13 +1,13 @@
 /** `up`, configuration, completion and help. */
 import { GodwitError } from '../../../protocols/errors.ts'
 import { CONFIG_KEYS } from '../../config/config-keys.ts'
-import { redacted } from '../../secrets.ts'
-import { VERSION } from '../../version.ts'
+import { redacted } from '../../base/secrets.ts'
+import { VERSION } from '../../base/version.ts'
 import type { Command } from '../command.ts'
 import { CONFIG_OPTIONS } from '../config-options.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
-import type { Log } from '../../log.ts'
+import type { Log } from '../../base/log.ts'
 
 export const SHELLS = ['bash', 'zsh', 'fish'] as const
 
@@ -105,7 +105,7 @@ async function runPeer(session: Session): Promise<number> {
   const { config } = read.value
   // They hold secrets, and QEMU and every other program of the peer would inherit them.
   for (const name of Object.keys(process.env)) if (name.startsWith('GODWIT_ALERTS_')) delete process.env[name]
-  const [{ openLog }, { up }] = await Promise.all([import('../../log.ts'), import('../../peer.ts')])
+  const [{ openLog }, { up }] = await Promise.all([import('../../base/log.ts'), import('../../peer.ts')])
   const log = openLog(config.log.level)
   logBugs(log)
   const { startPeer } = await import('../../start.ts')

@@ -1,5 +1,5 @@
 /** Commands that reach into a guest. */
-import { clean } from '../../text.ts'
+import { clean } from '../../base/text.ts'
 import type { Command } from '../command.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'

@@ -2,7 +2,7 @@
 import type { VmSpec } from '../../vm/spec.ts'
 import type { Command } from '../command.ts'
 import { DRY_RUN } from '../confirmation.ts'
-import { shownWithSites } from '../../text.ts'
+import { shownWithSites } from '../../base/text.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { VM, VMS } from './vm-argument.ts'

@@ -1,5 +1,5 @@
 /** `vm move`: starts the job and follows it, or shows the plan with --dry-run. */
-import type { MoveForecast, PeerView, SiteView, VmView } from '../../api/views.ts'
+import type { MoveForecast, PeerView, SiteView, VmView } from '../../rpc/views.ts'
 import { failureOf, GodwitError } from '../../../protocols/errors.ts'
 import { isCheck } from '../../guest-access/checks.ts'
 import { bwlimitFlag, bwlimitOf } from '../bwlimit.ts'

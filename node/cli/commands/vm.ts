@@ -1,9 +1,9 @@
 /** Commands for VMs, except `vm create` and `vm move`. */
 import { failureOf, GodwitError } from '../../../protocols/errors.ts'
-import type { VmView } from '../../api/views.ts'
+import type { VmView } from '../../rpc/views.ts'
 import type { Command } from '../command.ts'
 import { confirmed, DRY_RUN, YES } from '../confirmation.ts'
-import { clean, shownWithSites } from '../../text.ts'
+import { clean, shownWithSites } from '../../base/text.ts'
 import type { Session } from '../session.ts'
 import { VMS } from './vm-argument.ts'
 import { vmCreate } from './vm-create.ts'

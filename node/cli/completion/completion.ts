@@ -8,7 +8,7 @@ import { type Names, readNames } from '../../control/names-file.ts'
 import type { Io } from '../invocation.ts'
 import { SHELLS } from '../commands/tools.ts'
 import { locate } from '../socket-path.ts'
-import { hasControls } from '../../text.ts'
+import { hasControls } from '../../base/text.ts'
 import { type Offer, offersFor } from './candidates.ts'
 
 export const scriptOf = (shell: (typeof SHELLS)[number]): string =>

@@ -4,7 +4,7 @@
  */
 import { type Failure, failureOf, GodwitError } from '../../../protocols/errors.ts'
 import type { GuestControl, GuestStream } from '../../../protocols/guest/stream.ts'
-import { clean } from '../../text.ts'
+import { clean } from '../../base/text.ts'
 import { humanBytes } from '../human.ts'
 import { INTERRUPTED } from '../job-wait.ts'
 import type { Session } from '../session.ts'

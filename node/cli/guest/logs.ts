@@ -4,7 +4,7 @@
  */
 import { failureOf, GodwitError } from '../../../protocols/errors.ts'
 import { SCHEMA } from '../../control/envelope.ts'
-import { clean, jsonText } from '../../text.ts'
+import { clean, jsonText } from '../../base/text.ts'
 import { INTERRUPTED } from '../job-wait.ts'
 import type { Session } from '../session.ts'
 import { mayReturn, PASSING } from './visit.ts'

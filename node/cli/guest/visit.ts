@@ -2,7 +2,7 @@
 import { decodeFailure } from '../../../protocols/failure.ts'
 import { GodwitError } from '../../../protocols/errors.ts'
 import type { GuestControl, GuestStream } from '../../../protocols/guest/stream.ts'
-import { VERSION } from '../../version.ts'
+import { VERSION } from '../../base/version.ts'
 import type { Session } from '../session.ts'
 import { locate } from '../socket-path.ts'
 

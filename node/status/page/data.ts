@@ -1,5 +1,5 @@
 /** What the page shows: the answers of the peer without what the page does not need. Every list has an id for each of its items. */
-import type { JobView, LinkView, PeerView, ProblemView, SiteView, VmView } from '../../api/views.ts'
+import type { JobView, LinkView, PeerView, ProblemView, SiteView, VmView } from '../../rpc/views.ts'
 
 export type Site = Pick<
   SiteView,

@@ -1,5 +1,5 @@
 /** The top of the page: whose view it is, what is wrong, and the figures of the mesh. */
-import type { ProblemView } from '../../api/views.ts'
+import type { ProblemView } from '../../rpc/views.ts'
 import type { Job, Look, PageData } from './data.ts'
 import { html, type Markup, name, shellWords } from './markup.ts'
 import { stepName } from './job-steps.ts'

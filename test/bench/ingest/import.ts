@@ -2,7 +2,7 @@
 import { mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { imageFiles } from '../../../node/images/image-files.ts'
-import { qemuImageReader } from '../../../node/qemu/image-reader.ts'
+import { qemuImageReader } from '../../../node/drivers/qemu/image-reader.ts'
 import type { Outcome } from '../../../protocols/outcome.ts'
 import { openBlockLists } from '../../../storage/files/block-list-store.ts'
 import { openChunkStore } from '../../../storage/files/chunk-store.ts'

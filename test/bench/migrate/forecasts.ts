@@ -1,5 +1,5 @@
 /** How often the ranges of `vm move --dry-run` hold: for a guest that moves there and back in each mode, over each of some links. */
-import type { Range } from '../../../node/api/views.ts'
+import type { Range } from '../../../node/rpc/views.ts'
 import { type Row, row } from '../bench.ts'
 import { countingGuest, debianServer } from './guests.ts'
 import { openPair } from './other-moves.ts'

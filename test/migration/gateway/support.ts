@@ -9,7 +9,7 @@ import type { FetchFigures, FetchTerms, ImportedImage, Gateway } from '../../../
 import { buildMetainfo, parseMetainfo, pieceBytesFor } from '../../../migration/torrent/metainfo.ts'
 import { GarbageCollection } from '../../../node/images/garbage-collection.ts'
 import { imageFiles } from '../../../node/images/image-files.ts'
-import { qemuImageReader } from '../../../node/qemu/image-reader.ts'
+import { qemuImageReader } from '../../../node/drivers/qemu/image-reader.ts'
 import { openBlockLists } from '../../../storage/files/block-list-store.ts'
 import { openChunkStore } from '../../../storage/files/chunk-store.ts'
 import { materialise } from '../../../storage/files/export.ts'

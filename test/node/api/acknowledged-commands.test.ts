@@ -1,6 +1,6 @@
 /** Commands that were acknowledged and then forgotten, or never came to an end. */
 import test from 'ava'
-import type { StatusView } from '../../../node/api/views.ts'
+import type { StatusView } from '../../../node/rpc/views.ts'
 import type { Failure } from '../../../protocols/errors.ts'
 import { Mesh } from '../mesh.ts'
 

@@ -1,6 +1,6 @@
 /** A VM that moves to another site is listed once and can be shown all the time, at every peer. */
 import test from 'ava'
-import type { VmView } from '../../../node/api/views.ts'
+import type { VmView } from '../../../node/rpc/views.ts'
 import { Mesh } from '../mesh.ts'
 
 test('a VM is in every list while it moves to another site, and gone from all when it is deleted there', (t) => {

@@ -1,5 +1,5 @@
 import test from 'ava'
-import type { VmView } from '../../../node/api/views.ts'
+import type { VmView } from '../../../node/rpc/views.ts'
 import { Mesh } from '../mesh.ts'
 
 test('a guest that suspends itself is listed as asleep at every peer, and can be resumed and stopped from there', (t) => {

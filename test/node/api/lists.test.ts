@@ -7,7 +7,7 @@ import type {
   SiteView,
   StatusView,
   VmView,
-} from '../../../node/api/views.ts'
+} from '../../../node/rpc/views.ts'
 import { DIGEST_VMS_MAX, SAMPLE_VMS_MAX } from '../../../protocols/limits.ts'
 import { specNamed } from '../../../simulator/operators.ts'
 import { Mesh } from '../mesh.ts'

@@ -1,6 +1,6 @@
 /** A VM on a host that is gone for good is deleted without it, and nothing runs twice when that host returns all the same. */
 import test from 'ava'
-import type { VmView } from '../../../node/api/views.ts'
+import type { VmView } from '../../../node/rpc/views.ts'
 import { Mesh } from '../mesh.ts'
 
 type Deleted = { readonly name: string; readonly waitsFor: string }

@@ -1,6 +1,6 @@
 /** Peers of the same name in two sites: people read the site with it, and the fields of JSON keep the plain name. */
 import test from 'ava'
-import type { EventView, GroupView, HealthView } from '../../../node/api/views.ts'
+import type { EventView, GroupView, HealthView } from '../../../node/rpc/views.ts'
 import { eventText } from '../../../node/cli/columns/events.ts'
 import { type Output, render } from '../../../node/cli/formats.ts'
 import { envelope } from '../../../node/control/envelope.ts'

@@ -1,6 +1,6 @@
 /** The job of a move whose source has died is read from the logs, at every peer. */
 import test from 'ava'
-import type { JobView } from '../../../node/api/views.ts'
+import type { JobView } from '../../../node/rpc/views.ts'
 import { Mesh } from '../mesh.ts'
 
 for (const to of ['aa-2', 'bb-1'])

@@ -1,6 +1,6 @@
 /** A thousand VMs on one host: no look at all of them holds up the peer, which answers others and votes meanwhile. */
 import test from 'ava'
-import type { VmView } from '../../../node/api/views.ts'
+import type { VmView } from '../../../node/rpc/views.ts'
 import { specNamed } from '../../../simulator/operators.ts'
 import { Mesh } from '../mesh.ts'
 

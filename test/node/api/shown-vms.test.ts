@@ -1,6 +1,6 @@
 /** Lists show a VM as it runs, and where it came from, at every peer. */
 import test from 'ava'
-import type { ImageView, ProblemView, StatusView, VmView } from '../../../node/api/views.ts'
+import type { ImageView, ProblemView, StatusView, VmView } from '../../../node/rpc/views.ts'
 import { VMS } from '../../../node/cli/columns/vms.ts'
 import { ok } from '../../../protocols/outcome.ts'
 import { Mesh } from '../mesh.ts'

@@ -2,7 +2,7 @@
 import test from 'ava'
 import { spelled } from '../../../protocols/phrases.ts'
 import type { Outcome } from '../../../protocols/outcome.ts'
-import type { VmView } from '../../../node/api/views.ts'
+import type { VmView } from '../../../node/rpc/views.ts'
 import { specOf } from '../../../node/vm/stored-spec.ts'
 import type { VmSpec } from '../../../node/vm/spec.ts'
 import { specNamed } from '../../../simulator/operators.ts'

@@ -1,6 +1,6 @@
 /** A command finds its VM right after the command before it, at whichever peer it is typed. */
 import test from 'ava'
-import type { JobView } from '../../../node/api/views.ts'
+import type { JobView } from '../../../node/rpc/views.ts'
 import { Mesh } from '../mesh.ts'
 
 test('another site finds a VM that was just created, renamed, or deleted and created again', (t) => {

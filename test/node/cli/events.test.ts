@@ -1,7 +1,7 @@
 /** `godwit events` and `godwit audit`, against a peer behind the real control socket. */
 import test from 'ava'
 import { failed, ok } from '../../../protocols/outcome.ts'
-import type { EventView } from '../../../node/api/views.ts'
+import type { EventView } from '../../../node/rpc/views.ts'
 import { eventView, fakeIo, served, type } from './support.ts'
 
 const later = (n: number): EventView => ({

@@ -176,7 +176,7 @@ test('vm delete asks for confirmation on a terminal', async (t) => {
 
 test('a different version of the peer causes one warning', async (t) => {
   const { serveControl } = await import('../../../node/control/server.ts')
-  const { silentLog } = await import('../../../node/log.ts')
+  const { silentLog } = await import('../../../node/base/log.ts')
   const socket = `${peer.dir}/old.sock`
   const old = await serveControl({ socket, peer: peer.peer, name: 'crane', version: '0.0.9', log: silentLog })
   const io = fakeIo()

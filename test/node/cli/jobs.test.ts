@@ -1,6 +1,6 @@
 import test from 'ava'
 import { ok } from '../../../protocols/outcome.ts'
-import type { JobView } from '../../../node/api/views.ts'
+import type { JobView } from '../../../node/rpc/views.ts'
 import { fakeIo, jobView, peerView, refusing, type Replies, served, type, vmView } from './support.ts'
 
 const MIB = 1024 ** 2

@@ -5,8 +5,8 @@ import test from 'ava'
 import { COMMANDS } from '../../../node/cli/commands.ts'
 import { render } from '../../../node/cli/formats.ts'
 import { envelope } from '../../../node/control/envelope.ts'
-import { OPERATIONS } from '../../../node/api/operations.ts'
-import type { VmView } from '../../../node/api/views.ts'
+import { OPERATIONS } from '../../../node/rpc/operations.ts'
+import type { VmView } from '../../../node/rpc/views.ts'
 import { long } from '../../tier.ts'
 import {
   type FakeIo,

@@ -8,8 +8,8 @@ import type { Io } from '../../../node/cli/invocation.ts'
 import { runCli } from '../../../node/cli/program.ts'
 import type { Peer } from '../../../node/control/peer.ts'
 import { type ControlServer, serveControl } from '../../../node/control/server.ts'
-import { silentLog } from '../../../node/log.ts'
-import type { Method } from '../../../node/api/operations.ts'
+import { silentLog } from '../../../node/base/log.ts'
+import type { Method } from '../../../node/rpc/operations.ts'
 import type {
   EventView,
   GroupView,
@@ -26,7 +26,7 @@ import type {
   StatusView,
   TokenView,
   VmView,
-} from '../../../node/api/views.ts'
+} from '../../../node/rpc/views.ts'
 
 export const VERSION = '0.1.0'
 

@@ -1,7 +1,7 @@
 /** Each finding of `godwit doctor`, from made-up facts. */
 import test from 'ava'
 import { CHECKS, type Facts, findingsOf, type State } from '../../../node/doctor/checks.ts'
-import { whyTooOld } from '../../../node/qemu/probe.ts'
+import { whyTooOld } from '../../../node/drivers/qemu/probe.ts'
 import { statusView } from '../cli/support.ts'
 
 const GIB = 1024 ** 3

@@ -1,6 +1,6 @@
 /** What an operator finds with `godwit events`. */
 import test from 'ava'
-import type { EventView } from '../../../node/api/views.ts'
+import type { EventView } from '../../../node/rpc/views.ts'
 import { Mesh } from '../mesh.ts'
 
 test('events are found by VM, peer, site, level and time, and continue after an id', (t) => {

@@ -1,7 +1,7 @@
 /** One console with several viewers: which one may type, what a viewer with a slow link gets, and what a new viewer gets first. */
 import test from 'ava'
 import { ConsoleHub, type Watcher } from '../../../node/guest-access/console-hub.ts'
-import type { ConsoleWire, GuestPort } from '../../../node/guest-access/guest-port.ts'
+import type { ConsoleWire, GuestPort } from '../../../node/drivers/guest-port.ts'
 import { CONSOLE_KEPT_BYTES, GUEST_WINDOW_BYTES } from '../../../protocols/limits.ts'
 import type { Done } from '../../../protocols/outcome.ts'
 import { ok } from '../../../protocols/outcome.ts'

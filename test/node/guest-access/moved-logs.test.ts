@@ -1,7 +1,7 @@
 /** A VM takes its serial log with it at each move, and never gets an older one back from a host that it left before. */
 import test from 'ava'
 import { MovedLogs } from '../../../node/guest-access/moved-logs.ts'
-import type { GuestPort } from '../../../node/guest-access/guest-port.ts'
+import type { GuestPort } from '../../../node/drivers/guest-port.ts'
 import type { Epoch } from '../../../protocols/epoch.ts'
 import { type Done, ok } from '../../../protocols/outcome.ts'
 import type { Transport } from '../../../protocols/transport.ts'

@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
 import { HeldImages } from '../../../node/images/held-images.ts'
 import { imageFiles } from '../../../node/images/image-files.ts'
-import { qemuImageReader } from '../../../node/qemu/image-reader.ts'
+import { qemuImageReader } from '../../../node/drivers/qemu/image-reader.ts'
 import { CHUNK_BYTES } from '../../../protocols/limits.ts'
 import { openBlockLists } from '../../../storage/files/block-list-store.ts'
 import { openChunkStore } from '../../../storage/files/chunk-store.ts'
@@ -29,7 +29,7 @@ import {
 } from '../../../storage/images/merkle.ts'
 import { clock } from '../../bench/loopback/ports.ts'
 import { folderOf } from '../../storage/folder.ts'
-import { valueOf } from '../qemu/outcome.ts'
+import { valueOf } from '../drivers/qemu/outcome.ts'
 
 const [GIB, TIB] = [1024 ** 3, 1024 ** 4]
 const TASK_MS_MAX = 50

@@ -6,7 +6,7 @@ import { createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
-import { qemuImageReader } from '../../../node/qemu/image-reader.ts'
+import { qemuImageReader } from '../../../node/drivers/qemu/image-reader.ts'
 import { describeFailure } from '../../../protocols/errors.ts'
 import type { Outcome } from '../../../protocols/outcome.ts'
 import { openChunkStore } from '../../../storage/files/chunk-store.ts'
@@ -16,7 +16,7 @@ import { openManifestStore } from '../../../storage/files/manifest-store.ts'
 import type { ImageFormat } from '../../../storage/images/image-reader.ts'
 import { buildGuestImage } from '../../guest/guest.ts'
 import { folderOf } from '../../storage/folder.ts'
-import { valueOf } from '../qemu/outcome.ts'
+import { valueOf } from '../drivers/qemu/outcome.ts'
 
 const MIB = 1024 ** 2
 const BYTES = 6 * MIB

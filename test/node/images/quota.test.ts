@@ -10,7 +10,7 @@ import type { Outcome } from '../../../protocols/outcome.ts'
 import { SimDisks } from '../../../simulator/disks.ts'
 import { nothingOutside } from '../../../simulator/no-gateway.ts'
 import { type Image, imageOf, range } from '../../migration/swarm/support.ts'
-import { vmNumber } from '../qemu/machines.ts'
+import { vmNumber } from '../drivers/qemu/machines.ts'
 import { type ImageHost, isComplete, Scene } from './scene.ts'
 
 const KIB = 1024

@@ -1,11 +1,11 @@
 /** Peers of one site that hold and delete images, on simulated disks, network and time. */
-import { Asking } from '../../../node/api/peer-requests.ts'
+import { Asking } from '../../../node/rpc/peer-requests.ts'
 import { GarbageCollection } from '../../../node/images/garbage-collection.ts'
 import { Pins } from '../../../node/images/pins.ts'
 import { Pruning } from '../../../node/images/pruning.ts'
 import type { RetentionFacts } from '../../../node/images/references.ts'
 import { RemoteCopies } from '../../../node/images/remote-copies.ts'
-import type { PruneItem } from '../../../node/api/views.ts'
+import type { PruneItem } from '../../../node/rpc/views.ts'
 import type { ImageId } from '../../../protocols/ids.ts'
 import type { Done, Outcome } from '../../../protocols/outcome.ts'
 import { nothingOutside } from '../../../simulator/no-gateway.ts'

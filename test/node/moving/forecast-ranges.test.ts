@@ -1,6 +1,6 @@
 /** The ranges of a forecast hold for nine simulated moves in ten, in each mode and over each link. */
 import test from 'ava'
-import type { MoveForecast } from '../../../node/api/views.ts'
+import type { MoveForecast } from '../../../node/rpc/views.ts'
 import { noise } from '../../noise.ts'
 import { Mesh } from '../mesh.ts'
 

@@ -1,7 +1,7 @@
 /** What a move will send is known before it begins. */
 import test from 'ava'
 import { expectedDowntime, figuresOf, movesAtOnce } from '../../../node/moving/move-times.ts'
-import type { MoveForecast } from '../../../node/api/views.ts'
+import type { MoveForecast } from '../../../node/rpc/views.ts'
 import { Mesh } from '../mesh.ts'
 
 test('a forecast says what the move then sends, and changes nothing', (t) => {

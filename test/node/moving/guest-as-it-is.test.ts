@@ -1,7 +1,7 @@
 /** A move takes the machine that runs and the state that its guest is in. A mode that was named is kept, or the move is refused. */
 import test from 'ava'
 import { describeFailure, nextStep } from '../../../protocols/errors.ts'
-import type { JobView, VmView } from '../../../node/api/views.ts'
+import type { JobView, VmView } from '../../../node/rpc/views.ts'
 import { specOf } from '../../../node/vm/stored-spec.ts'
 import { Mesh } from '../mesh.ts'
 

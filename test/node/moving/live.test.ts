@@ -1,6 +1,6 @@
 /** A guest that moves while it runs: both ends hold its memory until the log has decided, and it runs at one of them. */
 import test from 'ava'
-import type { GuestTransfer } from '../../../node/vm/guest-transfer.ts'
+import type { GuestTransfer } from '../../../node/drivers/guest-transfer.ts'
 import { checkLeftovers } from '../../../simulator/checkers/leftovers.ts'
 import type { Mesh as AnyMesh } from '../mesh.ts'
 import { Mesh } from '../mesh.ts'

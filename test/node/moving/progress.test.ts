@@ -1,7 +1,7 @@
 /** The figures of a move's job count each byte of the VM once, and never go back. */
 import test, { type ExecutionContext } from 'ava'
 import { type Costs, noteCost } from '../../../migration/move/cost.ts'
-import type { JobView } from '../../../node/api/views.ts'
+import type { JobView } from '../../../node/rpc/views.ts'
 import { MoveFigures } from '../../../node/moving/move-figures.ts'
 import { specOf } from '../../../node/vm/stored-spec.ts'
 import { type Cost, NO_COST } from '../../../protocols/move/messages.ts'

@@ -2,7 +2,7 @@
 import test from 'ava'
 import { wallTimeIn } from '../../../node/config/wall-time.ts'
 import { opensAtMs, printWindow } from '../../../node/moving/cutover-window.ts'
-import type { GuestTransfer } from '../../../node/vm/guest-transfer.ts'
+import type { GuestTransfer } from '../../../node/drivers/guest-transfer.ts'
 import { failed, ok } from '../../../protocols/outcome.ts'
 import { Mesh } from '../mesh.ts'
 

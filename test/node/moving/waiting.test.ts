@@ -1,6 +1,6 @@
 /** A VM whose move only waits takes the commands for its guest, and arrives as they have left it. */
 import test from 'ava'
-import type { VmView } from '../../../node/api/views.ts'
+import type { VmView } from '../../../node/rpc/views.ts'
 import { STOPS_WHILE_WAITING } from '../../../protocols/features.ts'
 import { Mesh } from '../mesh.ts'
 

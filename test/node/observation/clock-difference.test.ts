@@ -1,6 +1,6 @@
 /** Whose clock is wrong, as far as one peer can tell. */
 import test from 'ava'
-import { clockAheadMs, describeClock } from '../../../node/observation/clock-difference.ts'
+import { clockAheadMs, describeClock } from '../../../node/base/clock-difference.ts'
 
 const NOW_MS = 1_795_266_808_000
 const HOUR_MS = 3_600_000

@@ -1,6 +1,6 @@
 import test from 'ava'
-import type { Operators, Welcome } from '../../../node/peers/operators.ts'
-import { operatorsOf } from '../../../node/peers/operators.ts'
+import type { Operators, Welcome } from '../../../node/api/peers/operators.ts'
+import { operatorsOf } from '../../../node/api/peers/operators.ts'
 import { emptyMesh, type MeshCommand, meshCommand, meshState } from '../../../node/state/mesh.ts'
 import { applyMesh } from '../../../node/state/mesh-machine.ts'
 import type { Code } from '../../../protocols/errors.ts'

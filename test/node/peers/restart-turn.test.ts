@@ -9,7 +9,7 @@ import {
   step,
   type Turn,
 } from '../../../node/peers/restart-turn.ts'
-import type { GroupView, HealthView, JobView, PeerView, StatusView, VmView } from '../../../node/api/views.ts'
+import type { GroupView, HealthView, JobView, PeerView, StatusView, VmView } from '../../../node/rpc/views.ts'
 
 const MINUTE_MS = 60_000
 const web = new Map([['id-web', 'web']])

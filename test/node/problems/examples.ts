@@ -1,5 +1,5 @@
 /** What causes each kind of problem. docs/PROBLEMS.md shows their words. */
-import type { PeerView, VmView } from '../../../node/api/views.ts'
+import type { PeerView, VmView } from '../../../node/rpc/views.ts'
 import type { Known } from '../../../node/problems/problems.ts'
 import { groupView, jobView } from '../cli/support.ts'
 import { madeMesh, type Trouble } from '../status/made-mesh.ts'

@@ -1,6 +1,6 @@
 import test from 'ava'
 import { SoleVoterBackup } from '../../../node/raft/sole-voter-backup.ts'
-import { Timers } from '../../../node/timers.ts'
+import { Timers } from '../../../node/base/timers.ts'
 import { COPY_MS } from '../../../protocols/limits.ts'
 import { NOBODY } from '../../../protocols/raft/configuration.ts'
 import { genesis } from '../../../protocols/raft/genesis.ts'

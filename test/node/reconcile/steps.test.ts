@@ -1,6 +1,6 @@
 /** Steps that hang: each ends its operation in time, is named in `status`, and does no harm when it returns after all. */
 import test from 'ava'
-import type { ProblemView, VmView } from '../../../node/api/views.ts'
+import type { ProblemView, VmView } from '../../../node/rpc/views.ts'
 import { type StepName, STEPS, Steps } from '../../../node/reconcile/steps.ts'
 import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 import { World } from '../../../simulator/world.ts'

@@ -1,7 +1,7 @@
 import test from 'ava'
 import type { SiteVm } from '../../../node/state/site.ts'
 import { Vms } from '../../../node/reconcile/vms.ts'
-import type { MachineEvent } from '../../../node/vm/hypervisor.ts'
+import type { MachineEvent } from '../../../node/drivers/hypervisor.ts'
 import type { Surroundings } from '../../../node/reconcile/wanted-state.ts'
 import type { Epoch } from '../../../protocols/epoch.ts'
 import { SimChunkStore, SimManifestStore } from '../../../simulator/chunk-store.ts'

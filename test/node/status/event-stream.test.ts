@@ -1,8 +1,8 @@
 /** Events at the status endpoint: a list, and a stream that a browser resumes. */
 import test, { type ExecutionContext } from 'ava'
 import { EVENT_FOLLOWERS_MAX, FOLLOWER_EVENTS_MAX } from '../../../protocols/limits.ts'
-import type { EventView } from '../../../node/api/views.ts'
-import { silentLog } from '../../../node/log.ts'
+import type { EventView } from '../../../node/rpc/views.ts'
+import { silentLog } from '../../../node/base/log.ts'
 import { serveStatus } from '../../../node/status/server.ts'
 import { eventView, type FakePeer, fakePeer } from '../cli/support.ts'
 

@@ -1,5 +1,5 @@
 /** A mesh as a peer would describe it: sites, hosts, VMs and links by number, with troubles of choice. */
-import type { JobView, LinkView, PeerView, SiteView, StatusView, VmView } from '../../../node/api/views.ts'
+import type { JobView, LinkView, PeerView, SiteView, StatusView, VmView } from '../../../node/rpc/views.ts'
 import { problemsOf } from '../../../node/problems/problems.ts'
 import { groupView, jobView, peerView, type Replies, siteView, statusView, vmView } from '../cli/support.ts'
 

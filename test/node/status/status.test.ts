@@ -5,8 +5,8 @@ import test from 'ava'
 import { z } from 'zod'
 import { serveStatus } from '../../../node/status/server.ts'
 import { envelopeSchema } from '../../../node/status/app.ts'
-import { silentLog } from '../../../node/log.ts'
-import { type Method, OPERATIONS } from '../../../node/api/operations.ts'
+import { silentLog } from '../../../node/base/log.ts'
+import { type Method, OPERATIONS } from '../../../node/rpc/operations.ts'
 import { type FakePeer, fakePeer, refusing, type Replies } from '../cli/support.ts'
 
 async function open(replies: Replies = {}) {

@@ -1,7 +1,7 @@
 /**
  * Parses test/fixtures/clusters: hosts with committed capacity in brackets, then requests with the expected placement.
  */
-import type { Host, PlaceRequest } from '../../../node/vm/filters.ts'
+import type { Host, PlaceRequest } from '../../../node/placement/filters.ts'
 
 export type Cluster = { hosts: Host[]; cases: { request: PlaceRequest; expected: string[] }[] }
 

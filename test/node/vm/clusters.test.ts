@@ -1,6 +1,6 @@
 import { readdirSync, readFileSync } from 'node:fs'
 import test from 'ava'
-import { place } from '../../../node/vm/place.ts'
+import { place } from '../../../node/placement/place.ts'
 import { spelled } from '../../../protocols/phrases.ts'
 import { parseCluster } from './cluster-text.ts'
 

@@ -1,0 +1,87 @@
+/**
+ * Tells a follower of events as they come: of journals that this peer has at once, of others every OTHERS_MS. With each event goes where to
+ * continue after it, so that a client that was disconnected misses none and gets none twice.
+ */
+import {
+  journalKey,
+  parsePositions,
+  positionIn,
+  type Positions,
+  printPositions,
+} from '../../events/positions.ts'
+import { Timers } from '../../base/timers.ts'
+import type { Context } from '../context.ts'
+import { matcher } from './list.ts'
+import { type News, newsElsewhere, newsHere, positionsNow } from './since.ts'
+import type { Params } from '../../rpc/operations.ts'
+import type { EventView } from '../../rpc/views.ts'
+
+/** Journals of other sites do not come here by themselves. */
+const OTHERS_MS = 10_000
+
+/** Until the returned function is called. @throws GodwitError for a peer, site or VM that is not known. */
+export function followEvents(
+  context: Context,
+  params: Params<'events'>,
+  follower: (event: EventView, position: string) => void,
+): () => void {
+  const { after, limit, since: _, ...query } = params
+  matcher(context, query)
+  const { clock } = context.ports
+  const timers = new Timers(clock)
+  let positions: Positions = positionsNow(context)
+  let isOver = false
+  let isReading = false
+  let isNew = false
+  let unfollow = (): void => {}
+
+  /** Of a journal that came here while another peer was asked for it, or the other way round, the answer that was first counts. */
+  const tell = (before: Positions, news: News): void => {
+    const current = new Set(
+      [...news.positions.keys()].filter((key) => before.get(key) === positions.get(key)),
+    )
+    for (const event of news.events) {
+      const key = journalKey(event.peerId)
+      if (!current.has(key)) continue
+      positions = new Map(positions).set(key, positionIn(event.id))
+      follower(event, printPositions(positions))
+    }
+    positions = new Map([...positions, ...[...news.positions].filter(([key]) => current.has(key))])
+  }
+  const look = (): void => {
+    isNew = true
+    if (isReading || isOver) return
+    isReading = true
+    isNew = false
+    const before = positions
+    newsHere(context, query, before, { limit }, (news) => {
+      isReading = false
+      if (isOver) return
+      tell(before, news)
+      if (isNew || !news.isWhole) timers.after(0, look)
+    })
+  }
+  const lookElsewhere = (): void => {
+    const before = positions
+    newsElsewhere(context, query, before, (news) => {
+      if (isOver) return
+      tell(before, news)
+      timers.after(news.isWhole ? OTHERS_MS : 0, lookElsewhere)
+    })
+  }
+  const begin = (from: Positions): void => {
+    if (isOver) return
+    positions = from
+    unfollow = context.history.follow(look)
+    look()
+    if (query.whole) lookElsewhere()
+  }
+  const known = after === undefined ? positions : parsePositions(after)
+  if (known === undefined) context.history.positionsAfter(after ?? '', begin)
+  else begin(known)
+  return () => {
+    isOver = true
+    timers.stop()
+    unfollow()
+  }
+}

@@ -1,0 +1,107 @@
+/** `godwit events` and the stream of the status endpoint: finds events by what an operator names, and shows them. */
+import type { PeerId } from '../../../protocols/ids.ts'
+import { ok } from '../../../protocols/outcome.ts'
+import type { JournalEntry } from '../../../storage/journal.ts'
+import { parsePositions, type Positions } from '../../events/positions.ts'
+import type { PeerEvent } from '../../events/recent-events.ts'
+import { siteNamed } from '../../state/mesh.ts'
+import type { Context } from '../context.ts'
+import { askOthers } from './sources.ts'
+import { levelOf, showEvent } from './view.ts'
+import { refuse } from '../forwarding.ts'
+import { findPeer, findVm } from '../lookup.ts'
+import type { CallOf, Params } from '../../rpc/operations.ts'
+import { EVENT_LEVELS, type EventView } from '../../rpc/views.ts'
+
+type Query = Params<'events'>
+
+/** Half of what an answer to another peer may have: texts may need escapes. */
+const ANSWER_LENGTH_MAX = 200 * 1024
+
+/** With `after`, the oldest that follow; else the newest. */
+export function listEvents(context: Context, { params, done, hops }: CallOf<'events'>): void {
+  const { after, limit, since, whole } = params
+  const { matches, ofPeer } = matcher(context, params)
+  const show = (events: readonly PeerEvent[]): EventView[] => events.map((event) => showEvent(context, event))
+  if (after !== undefined) {
+    const continued = (positions: Positions): void =>
+      context.history.news(positions, { limit, wanted: matches }, ({ events }) => done(ok(show(events))))
+    const positions = parsePositions(after)
+    return positions === undefined ? context.history.positionsAfter(after, continued) : continued(positions)
+  }
+  const sinceMs = since === undefined ? 0 : Date.parse(since)
+  context.history.find({ key: keyOf(params), limit, sinceMs, wanted: matches }, (outcome) => {
+    if (!outcome.ok) return done(outcome)
+    const own = show(outcome.value)
+    if (hops > 0) return done(ok(withinAnswer(own)))
+    if (!whole) return done(ok(own))
+    askOthers(context, params, ofPeer, (others) => {
+      // A copy may lack what the peer itself has told.
+      const once = new Map([...others, ...own].map((event) => [event.id, event]))
+      const all = [...once.values()].toSorted((a, b) => (a.at < b.at ? -1 : a.at > b.at ? 1 : 0))
+      done(ok(all.slice(-limit)))
+    })
+  })
+}
+
+const keyOf = ({ level, peer, site, vm }: Query): string => JSON.stringify([level, peer, site, vm])
+
+/** The newest that fit. */
+function withinAnswer(events: readonly EventView[]): EventView[] {
+  let length = 0
+  const first = events.findLastIndex((event) => (length += JSON.stringify(event).length) > ANSWER_LENGTH_MAX)
+  return events.slice(first + 1)
+}
+
+type Matcher = {
+  readonly matches: (event: PeerEvent) => boolean
+  readonly ofPeer: (peer: PeerId) => boolean
+}
+
+/** @throws GodwitError NOT_FOUND or AMBIGUOUS */
+export function matcher(
+  context: Context,
+  { level, peer, site, vm }: Pick<Query, 'level' | 'peer' | 'site' | 'vm'>,
+): Matcher {
+  const lowest = EVENT_LEVELS.indexOf(level)
+  const isPeer = peer === undefined ? undefined : peersNamed(context, peer)
+  const isSite = site === undefined ? undefined : peersAt(context, site)
+  const isVm = vm === undefined ? undefined : aboutVm(context, vm)
+  const ofPeer = (from: PeerId): boolean => isPeer?.(from) !== false && isSite?.(from) !== false
+  return {
+    ofPeer,
+    matches: ({ peer: from, entry }) =>
+      EVENT_LEVELS.indexOf(levelOf(entry)) >= lowest && ofPeer(from) && isVm?.(entry) !== false,
+  }
+}
+
+/** Also a peer that was removed. */
+function peersNamed(context: Context, typed: string): (peer: PeerId) => boolean {
+  const found = findPeer(context, typed)
+  if (found.ok) return (peer) => peer === found.value.id
+  const { removed = {} } = context.agreement.mesh.state
+  const gone = new Set(Object.keys(removed).filter((id) => id === typed || removed[id]?.name === typed))
+  if (found.failure.code !== 'NOT_FOUND' || gone.size === 0) return refuse(found.failure)
+  return (peer) => gone.has(peer)
+}
+
+function peersAt(context: Context, typed: string): (peer: PeerId) => boolean {
+  const { state } = context.agreement.mesh
+  const site = siteNamed(state, typed)?.id ?? state.sites[typed]?.id
+  if (site === undefined) return refuse({ code: 'NOT_FOUND', what: 'site', name: typed })
+  return (peer) => (state.peers[peer] ?? state.removed?.[peer])?.site === site
+}
+
+/** Of a VM that is not known any more, events are found by the name that it had. */
+function aboutVm(context: Context, typed: string): (entry: JournalEntry) => boolean {
+  const found = findVm(context, typed)
+  if (!found.ok && found.failure.code !== 'NOT_FOUND') return refuse(found.failure)
+  const id = found.ok ? found.value.id : typed
+  const name = found.ok ? found.value.name : typed.slice(typed.indexOf('/') + 1)
+  return ({ code, params = {}, subject }) => {
+    if (subject === id || params['vm'] === id) return true
+    if (params['vm'] !== undefined) return !found.ok && params['name'] === name
+    const isMove = code === 'move-phase' || params['kind'] === 'move'
+    return isMove ? params['name'] === name : code === 'peer-request' && subject === name
+  }
+}

@@ -1,0 +1,158 @@
+/**
+ * Events that are new to a follower, by its positions in the journals: those that this peer has, its own and copies, and those of other
+ * sites, each from a peer that has them. What happened at a site that was cut off is therefore still new once the site is back.
+ */
+import { z } from 'zod'
+import type { PeerId } from '../../../protocols/ids.ts'
+import { NEWS_SENT_MAX } from '../../../protocols/limits.ts'
+import { ok } from '../../../protocols/outcome.ts'
+import {
+  afterTime,
+  atEnd,
+  isSame,
+  journalKey,
+  laterOf,
+  OTHERS,
+  parsePositions,
+  type Position,
+  type Positions,
+  printPositions,
+} from '../../events/positions.ts'
+import { merged, type PeerEvent } from '../../events/recent-events.ts'
+import type { Context } from '../context.ts'
+import { matcher } from './list.ts'
+import { sourcesOf, WAIT_MS } from './sources.ts'
+import { showEvent } from './view.ts'
+import type { CallOf, Params } from '../../rpc/operations.ts'
+import { type EventView, eventView } from '../../rpc/views.ts'
+
+/** An event that comes later than this was held up. Copies take some seconds, and clocks differ. */
+const LATE_MS = 60_000
+
+export type NewsQuery = Omit<Params<'events'>, 'after' | 'since' | 'limit'>
+export type News = {
+  readonly events: readonly EventView[]
+  readonly positions: Positions
+  readonly isWhole: boolean
+}
+export const newsView = z.object({
+  events: z.array(eventView),
+  positions: z.string().describe('where to continue'),
+  whole: z.boolean().describe('false: there is more already'),
+})
+
+/** Without positions it says where the journals end now. */
+export function listNews(context: Context, { done, hops, params }: CallOf<'events.news'>): void {
+  const { limit, positions: text, ...query } = params
+  const answer = ({ events, isWhole, positions }: News): void =>
+    done(ok({ events: [...events], positions: printPositions(positions), whole: isWhole }))
+  const known = text === undefined ? undefined : parsePositions(text)
+  // Another peer names the journals that it asks for.
+  if (hops > 0) {
+    const positions = known ?? new Map<string, Position>()
+    const only = new Set(positions.keys())
+    return newsHere(context, query, positions, { limit: Math.min(limit, NEWS_SENT_MAX), only }, answer)
+  }
+  newsHere(context, query, known ?? positionsNow(context), { limit }, (own) => {
+    if (!query.whole) return answer(own)
+    newsElsewhere(context, query, own.positions, (others) =>
+      answer({
+        events: merged([own.events, others.events], timeOf),
+        positions: new Map([...own.positions, ...others.positions]),
+        isWhole: own.isWhole && others.isWhole,
+      }),
+    )
+  })
+}
+
+export function newsHere(
+  context: Context,
+  query: NewsQuery,
+  positions: Positions,
+  terms: { readonly limit: number; readonly only?: ReadonlySet<string> },
+  done: (news: News) => void,
+): void {
+  const { matches: wanted } = matcher(context, query)
+  context.history.news(positions, { ...terms, wanted }, ({ events, isWhole, positions: next }) =>
+    done({ events: events.map((event) => showNews(context, event)), positions: next, isWhole }),
+  )
+}
+
+const timeOf = ({ at }: EventView): number => Date.parse(at)
+
+function showNews(context: Context, event: PeerEvent): EventView {
+  const lateMs = context.ports.clock.wallMs() - event.entry.atMs
+  return {
+    ...showEvent(context, event),
+    ...(lateMs > LATE_MS && { lateSeconds: Math.round(lateMs / 1_000) }),
+  }
+}
+
+/** Of journals that are not here, or whose copy cannot have the newest events. `positions` of the answer has only those that changed. */
+export function newsElsewhere(
+  context: Context,
+  query: NewsQuery,
+  positions: Positions,
+  done: (news: News) => void,
+): void {
+  const { asking, config, history, ports } = context
+  const connected = new Set(ports.transport.connected())
+  const copied = new Set(history.copied())
+  const isHere = (peer: PeerId): boolean =>
+    peer === config.identity.peer || (copied.has(peer) && connected.has(peer))
+  const { peers } = context.agreement.mesh.state
+  const { ofPeer } = matcher(context, query)
+  const sources = sourcesOf(context, (peer) => peers[peer] !== undefined && ofPeer(peer), isHere)
+  const lists: EventView[][] = []
+  const next = new Map<string, Position>()
+  let isWhole = true
+  let waiting = sources.size
+  const end = (): void => {
+    // Two keepers of the same journal have the same events.
+    const events = new Map(merged(lists, timeOf).map((event) => [event.id, event]))
+    done({ events: [...events.values()], positions: next, isWhole })
+  }
+  if (waiting === 0) return end()
+  for (const [source, owners] of sources) {
+    const asked = new Map(
+      owners.map((peer) => {
+        const key = journalKey(peer)
+        return [key, positions.get(key) ?? positions.get(OTHERS) ?? atEnd]
+      }),
+    )
+    const params = { ...query, whole: false, positions: printPositions(asked) }
+    asking.there(
+      source,
+      'events.news',
+      params,
+      (outcome) => {
+        const answer = outcome.ok ? newsView.safeParse(outcome.value) : undefined
+        const found = answer?.data && parsePositions(answer.data.positions)
+        if (answer?.data !== undefined && found !== undefined) {
+          lists.push(answer.data.events)
+          isWhole &&= answer.data.whole
+          for (const [key, position] of found) {
+            const before = asked.get(key)
+            if (before === undefined || isSame(position, before)) continue
+            next.set(key, laterOf(next.get(key) ?? position, position))
+          }
+        }
+        if (--waiting === 0) end()
+      },
+      0,
+      WAIT_MS,
+    )
+  }
+}
+
+/** Where the journals end. Of a peer that is out of sight, what it does meanwhile is new when it is back. */
+export function positionsNow({ agreement, observation, ports }: Context): Positions {
+  const nowMs = ports.clock.wallMs()
+  return new Map([
+    [OTHERS, afterTime(nowMs)],
+    ...Object.keys(agreement.mesh.state.peers).map((peer) => {
+      const sinceMs = observation.silentSince(peer)
+      return [journalKey(peer), sinceMs === undefined ? atEnd : afterTime(sinceMs)] as const
+    }),
+  ])
+}

@@ -1,0 +1,74 @@
+/**
+ * Events that this peer has neither in its journal nor in a copy. For each site that it lacks, one of its peers is asked, which has the journals of
+ * its site. For peers of which none is connected, those peers are asked that keep their journals.
+ */
+import { z } from 'zod'
+import type { PeerId } from '../../../protocols/ids.ts'
+import { EVENT_SOURCES_MAX } from '../../../protocols/limits.ts'
+import { byWeight } from '../../events/journal-copying.ts'
+import type { Context } from '../context.ts'
+import type { Params } from '../../rpc/operations.ts'
+import { type EventView, eventView } from '../../rpc/views.ts'
+
+/** Two round trips over a slow link, and an answer of 200 KB at 2 Mbit/s. */
+export const WAIT_MS = 3_000
+/** Which a journal goes to first: the first may have been out of sight of the peer. */
+const KEEPERS_ASKED = 2
+
+/** @param isWanted Whether the events of a peer are asked for. */
+export function askOthers(
+  context: Context,
+  query: Params<'events'>,
+  isWanted: (peer: PeerId) => boolean,
+  done: (events: EventView[]) => void,
+): void {
+  const here = new Set([context.config.identity.peer, ...context.history.copied()])
+  const peers = [...sourcesOf(context, isWanted, (peer) => here.has(peer)).keys()]
+  const events: EventView[] = []
+  let waiting = peers.length
+  if (waiting === 0) return done(events)
+  const params = { ...query, whole: false }
+  for (const peer of peers)
+    context.asking.there(
+      peer,
+      'events',
+      params,
+      (outcome) => {
+        const answer = outcome.ok ? z.array(eventView).safeParse(outcome.value) : undefined
+        if (answer?.success === true) events.push(...answer.data)
+        if (--waiting === 0) done(events)
+      },
+      0,
+      WAIT_MS,
+    )
+}
+
+/** Whom to ask, and for the journals of which peers. `isHere`: whether this peer has the newest events of a peer. */
+export function sourcesOf(
+  { agreement, config, ports }: Pick<Context, 'agreement' | 'config' | 'ports'>,
+  isWanted: (peer: PeerId) => boolean,
+  isHere: (peer: PeerId) => boolean,
+): Map<PeerId, PeerId[]> {
+  const { peers, removed = {} } = agreement.mesh.state
+  const connected = ports.transport.connected()
+  const asked = new Map<PeerId, PeerId[]>()
+  const ask = (peer: PeerId, owner: PeerId): void => void asked.set(peer, [...(asked.get(peer) ?? []), owner])
+  for (const [id, { site }] of Object.entries({ ...removed, ...peers })) {
+    if (isHere(id) || !isWanted(id)) continue
+    const near = connected.filter((peer) => peers[peer]?.site === site)
+    const isOwnSite = site === config.identity.site
+    if (near.length > 0 && !isOwnSite) {
+      const known = near.find((peer) => asked.has(peer))
+      if (known !== undefined || asked.size < EVENT_SOURCES_MAX)
+        ask(known ?? (near.includes(id) ? id : (near[0] ?? id)), id)
+    } else if (asked.size >= EVENT_SOURCES_MAX) continue
+    else if (connected.includes(id)) ask(id, id)
+    else
+      for (const peer of byWeight(
+        id,
+        connected.filter((each) => isOwnSite || peers[each]?.site !== site),
+      ).slice(0, KEEPERS_ASKED))
+        ask(peer, id)
+  }
+  return asked
+}

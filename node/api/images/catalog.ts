@@ -1,0 +1,133 @@
+/**
+ * The image catalog of this site: finds an image by what an operator typed, and shows images with what this peer holds
+ * of them.
+ */
+import { compareEpochs, firstEpoch } from '../../../protocols/epoch.ts'
+import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
+import { withoutSecrets } from '../../../protocols/url-secrets.ts'
+import type { ImageId } from '../../../protocols/ids.ts'
+import type { HeldImage } from '../../../storage/records.ts'
+import type { Context } from '../context.ts'
+import type { Call } from '../forwarding.ts'
+import type { CallOf } from '../../rpc/operations.ts'
+import { agreedAge } from '../show.ts'
+import type { ImageView } from '../../rpc/views.ts'
+import type { SiteImage, SiteState } from '../../state/site.ts'
+import { specOf } from '../../vm/stored-spec.ts'
+import type { PublishedNow } from '../../images/publications.ts'
+import { allVersions, nameOf, versionsOf } from '../../images/versions.ts'
+
+/** Fewer characters of an id are not looked up. */
+const PREFIX_MIN = 4
+/** Images in the answer to another peer, when the beginning of an id fits many. */
+const FOUND_MAX = 16
+const CHOICES_MAX = 8
+
+/** The images with that name or id, or whose id begins like that. NAME~1 is the version before NAME. */
+export function imagesNamed(images: Readonly<Record<string, SiteImage>>, typed: string): SiteImage[] {
+  const name = nameOf(typed)
+  const named = Object.hasOwn(images, name) ? images[name] : undefined
+  if (named !== undefined)
+    return typed === name ? [named] : versionsOf(named).filter((each) => each.name === typed)
+  return allVersions(images).filter(
+    ({ image }) => image === typed || (typed.length >= PREFIX_MIN && image.startsWith(typed)),
+  )
+}
+
+export function findImage({ agreement }: Context, typed: string): Outcome<SiteImage> {
+  const found = imagesNamed(agreement.site.state.images, typed)
+  const [first] = found
+  if (first === undefined) return failed({ code: 'NOT_FOUND', what: 'image', name: typed })
+  if (found.every(({ image }) => image === first.image)) return ok(first)
+  const choices = found.slice(0, CHOICES_MAX).map(({ name }) => name)
+  return failed({ code: 'AMBIGUOUS', what: 'image', name: typed, choices })
+}
+
+/** Answers a peer of another site (search.ts). */
+export function findImages({ agreement }: Context, { params, done }: Call<{ name: string }>): void {
+  done(ok(imagesNamed(agreement.site.state.images, params.name).slice(0, FOUND_MAX)))
+}
+
+export function listImages(context: Context, { done }: CallOf<'image.list'>): void {
+  const images = allVersions(context.agreement.site.state.images)
+  context.retention.held.list((held) => viewImages(context, images, held, done))
+}
+
+export function showImage(context: Context, { params, done }: CallOf<'image.show'>): void {
+  const found = findImage(context, params.name)
+  if (!found.ok) return done(found)
+  const { image } = found.value
+  context.retention.held.count(image, (held) =>
+    viewImages(context, [found.value], new Map(held.ok ? [[image, held.value]] : []), (outcome) =>
+      done(outcome.ok ? ok(outcome.value[0] as ImageView) : outcome),
+    ),
+  )
+}
+
+/**
+ * The VMs that were made from each image. A move gives a VM images of its disks as they are then, which have no names. Its spec still has
+ * the name or id that it was made from.
+ */
+export function usersOf({ images, vms }: Pick<SiteState, 'images' | 'vms'>): Map<ImageId, Set<string>> {
+  const named = new Set(allVersions(images).map(({ image }) => image))
+  const users = new Map<ImageId, Set<string>>()
+  for (const vm of Object.values(vms))
+    for (const [index, disk] of vm.disks.entries()) {
+      const hasStayed = compareEpochs(vm.epoch, firstEpoch(vm.epoch[2])) === 0
+      const origin = hasStayed || named.has(disk.image) ? disk.image : specOf(vm).disks[index]?.image
+      if (origin === undefined) continue
+      const image = Object.hasOwn(images, origin) ? (images[origin]?.image ?? origin) : origin
+      users.set(image, (users.get(image) ?? new Set()).add(vm.name))
+    }
+  return users
+}
+
+function viewImages(
+  context: Context,
+  images: readonly SiteImage[],
+  held: ReadonlyMap<ImageId, HeldImage>,
+  done: Done<ImageView[]>,
+): void {
+  const { agreement, config, ports, publications, retention } = context
+  const age = agreedAge(context, 'site')
+  const references = retention.references()
+  const manifests = new Set(ports.manifests.list())
+  const users = usersOf(agreement.site.state)
+  publications.list((published) => {
+    const byImage = Map.groupBy(published.ok ? published.value : [], ({ image }) => image)
+    const views = images.map(({ image, name, bytes, dataBytes }): ImageView => {
+      // Without a readable manifest the number of chunks is not known.
+      const { chunks, missing, bytes: heldBytes } = held.get(image) ?? { chunks: 0, missing: 0, bytes: 0 }
+      return {
+        id: image,
+        name,
+        site: config.identity.siteName,
+        bytes,
+        dataBytes,
+        usedBy: [...(users.get(image) ?? [])],
+        pinned: retention.pins.has(image),
+        kept: references.get(image) ?? [],
+        published: (byImage.get(image) ?? []).map(publicationView),
+        ...age,
+        chunks,
+        missing,
+        heldBytes,
+        share: chunks === 0 ? 0 : (chunks - missing) / chunks,
+        ...(!held.has(image) && manifests.has(image) && { counting: true }),
+      }
+    })
+    done(ok(views.toSorted((a, b) => a.name.localeCompare(b.name))))
+  })
+}
+
+const publicationView = (publication: PublishedNow): ImageView['published'][number] => {
+  const { address, infoHash, peers, private: isPrivate, trackers, uploadedBytes } = publication
+  return {
+    infoHash,
+    address,
+    trackers: trackers.map(withoutSecrets),
+    private: isPrivate,
+    peers,
+    uploadedBytes,
+  }
+}

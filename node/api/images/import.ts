@@ -1,0 +1,119 @@
+/**
+ * `image import`: stores an image from a file, a disk or a command of this host, a torrent or a web server, and names it
+ * at this site. What an import has stored is deleted when it fails, unless it is a download that can continue.
+ */
+import type { Failure } from '../../../protocols/errors.ts'
+import { newUlid } from '../../../protocols/ids.ts'
+import { type Done, failed, ok } from '../../../protocols/outcome.ts'
+import { withoutSecrets } from '../../../protocols/url-secrets.ts'
+import { isPeerAddress } from '../../../migration/torrent/magnet.ts'
+import { sourceKind } from '../../../migration/torrent/source.ts'
+import { shownPath } from '../../../storage/pipe-path.ts'
+import type { Context } from '../context.ts'
+import type { CallOf, Params } from '../../rpc/operations.ts'
+import type { Imported } from '../../images/image-files.ts'
+import { checkName } from './names.ts'
+import { isFull } from '../../images/quota.ts'
+
+export function importImage(context: Context, { params, done }: CallOf<'image.import'>): void {
+  checkName(context, params.name, params.replace, (outcome) =>
+    done(outcome.ok ? ok({ job: startImport(context, params) }) : outcome),
+  )
+}
+
+function startImport(context: Context, params: Params<'image.import'>): string {
+  const { agreement, jobs, ports, retention } = context
+  const { name, path, format, replace } = params
+  const job = newUlid(ports.clock.wallMs(), ports.dice)
+  const storeBytes = ports.chunks.bytes()
+  /** Why this peer has stopped the import. */
+  let stopped: Failure | undefined
+  const stop = (failure: Failure): void => {
+    stopped ??= failure
+    transfer.cancel()
+  }
+  const space = retention.quota.watch(`import of ${name}`, stop)
+  const stored: Done<Imported> = (outcome) => {
+    if (!outcome.ok)
+      return space.settled(() => {
+        space.release()
+        const failure = stopped ?? outcome.failure
+        const end = (): void => jobs.end(job, failure)
+        // Nothing was stored of a file that is no image.
+        if (ports.chunks.bytes() === storeBytes) end()
+        else cleanUp(context, path, failure, end)
+      })
+    space.release()
+    const { manifest, dataBytes, newBytes, notes = [] } = outcome.value
+    const { image, bytes } = manifest
+    jobs.progress(job, { phase: 'naming', logicalBytes: bytes, dedupBytes: newBytes })
+    agreement.proposeSite(
+      { kind: 'image-name', name, image, bytes, dataBytes, ...(replace && { replaces: true }) },
+      (named) => {
+        if (!named.ok) return jobs.end(job, named.failure)
+        ports.directory.provide(image)
+        const note = notes.length > 0 && { note: notes.join('; ') }
+        jobs.end(job, undefined, { result: { image, name, ...note } })
+      },
+    )
+  }
+  jobs.begin(job, 'image-import', name, () =>
+    stop({ code: 'MOVE_CANCELLED', vm: name, why: 'cancelled by the operator' }),
+  )
+  const transfer =
+    sourceKind(path) === 'host'
+      ? ports.images.import(
+          path,
+          format,
+          (doneBytes, totalBytes) => {
+            // Of a stream only the part is known that has arrived.
+            space.expects(totalBytes === 0 ? doneBytes : totalBytes)
+            jobs.progress(job, { phase: 'importing', doneBytes, totalBytes })
+          },
+          stored,
+          termsOf(params),
+        )
+      : importFromOutside(context, params, job, (contentBytes) => space.expects(contentBytes), stored)
+  return job
+}
+
+const termsOf = ({ path, checksum, file }: Params<'image.import'>) => ({
+  ...(checksum !== '' && { checksum }),
+  ...(file !== '' && { file }),
+  label: shownPath(path),
+})
+
+/** Deletes what a failed import has stored. An interrupted download stays for the next attempt, unless there is no room. */
+function cleanUp({ ports, retention }: Context, path: string, failure: Failure, done: () => void): void {
+  const collect = (): void => retention.garbage.freeSpace(done)
+  if (sourceKind(path) === 'host' || !isFull(failure)) return collect()
+  ports.gateway.unfinished((unfinished) => {
+    const own =
+      unfinished.ok && unfinished.value.find(({ source }) => source === withoutSecrets(shownPath(path)))
+    if (!own) return collect()
+    ports.gateway.deleteUnfinished(own.id, collect)
+  })
+}
+
+/** From a torrent or a web server, through the gateway. @param onSize Called whenever the size is known better. */
+function importFromOutside(
+  { jobs, ports }: Context,
+  { path, format, file, peers, dht, checksum, bwlimit }: Params<'image.import'>,
+  job: string,
+  onSize: (contentBytes: number) => void,
+  done: Done<Imported>,
+): { cancel(): void } {
+  const invalid = peers.find((peer) => !isPeerAddress(peer))
+  if (invalid !== undefined) {
+    done(failed({ code: 'USAGE', why: `${invalid} is not the ADDRESS:PORT of a BitTorrent client` }))
+    return { cancel: () => {} }
+  }
+  return ports.gateway.fetch(
+    { source: path, format, file, peers, dht, checksum, bytesPerSecond: bwlimit },
+    (figures) => {
+      if (figures.totalBytes > 0) onSize(figures.totalBytes)
+      jobs.progress(job, figures)
+    },
+    done,
+  )
+}

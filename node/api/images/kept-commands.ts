@@ -1,0 +1,82 @@
+/** `image kept`: lists the kept copies of this peer (kept-copies.ts), and deletes one that an operator names. */
+import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
+import type { Context } from '../context.ts'
+import { type Call, must } from '../forwarding.ts'
+import { findPeer } from '../lookup.ts'
+import type { CallOf } from '../../rpc/operations.ts'
+import type { KeptView } from '../../rpc/views.ts'
+
+/** As for ids of VMs (node/api/lookup.ts). */
+const PREFIX_MIN = 4
+const CHOICES_MAX = 8
+
+export function listKept(context: Context, { done }: CallOf<'image.kept'>): void {
+  context.retention.keptCopies.list((outcome) =>
+    done(outcome.ok ? ok(outcome.value.map((each) => withVmName(context, each))) : outcome),
+  )
+}
+
+export function deleteKept(context: Context, { params, done }: CallOf<'image.kept.delete'>): void {
+  const { name, peer, ...terms } = params
+  if (peer === undefined) return deleteOwn(context, (copies) => findCopy(copies, name), terms, done)
+  const { id } = must(findPeer(context, peer))
+  context.asking.there(id, 'kept.delete', { vm: name, ...terms }, (outcome) =>
+    done(outcome as Outcome<KeptView>),
+  )
+}
+
+type Terms = { readonly dryRun: boolean; readonly force: boolean }
+
+/** For an operator at another peer. Only the VM's own site may ask: it has the VM, of which this is a copy. */
+export function deleteKeptOfVm(
+  context: Context,
+  { params, done }: Call<Terms & { vm: string }, KeptView>,
+): void {
+  const { vm, ...terms } = params
+  const find = (copies: readonly KeptView[]): Outcome<KeptView> => {
+    const copy = copies.find((each) => each.vm === vm)
+    return copy === undefined ? failed({ code: 'NOT_FOUND', what: 'kept copy', name: vm }) : ok(copy)
+  }
+  deleteOwn(context, find, terms, done)
+}
+
+function deleteOwn(
+  context: Context,
+  find: (copies: readonly KeptView[]) => Outcome<KeptView>,
+  terms: Terms,
+  done: Done<KeptView>,
+): void {
+  listKept(context, {
+    method: 'image.kept',
+    params: {},
+    hops: 0,
+    done(listed) {
+      const found = listed.ok ? find(listed.value) : listed
+      if (!found.ok) return done(found)
+      const view = found.value
+      const copy = context.ports.disks.keptCopies().find((each) => each.name === view.name)
+      // Another command has deleted it since.
+      if (copy === undefined) return done(failed({ code: 'NOT_FOUND', what: 'kept copy', name: view.name }))
+      context.retention.keptCopies.delete(copy, terms, (outcome) => done(outcome.ok ? ok(view) : outcome))
+    },
+  })
+}
+
+function withVmName({ agreement }: Context, copy: KeptView): KeptView {
+  const vmName = (agreement.site.state.vms[copy.vm] ?? agreement.mesh.state.moves[copy.vm])?.name
+  return { ...copy, ...(vmName !== undefined && { vmName }) }
+}
+
+/** By its name, the name of its VM, or the first characters of either's id. */
+function findCopy(copies: readonly KeptView[], typed: string): Outcome<KeptView> {
+  const tries = [
+    copies.filter(({ name }) => name === typed),
+    copies.filter(({ vmName }) => vmName === typed),
+    typed.length >= PREFIX_MIN ? copies.filter(({ name }) => name.startsWith(typed)) : [],
+  ]
+  const [first, ...others] = tries.find(({ length }) => length > 0) ?? []
+  if (first === undefined) return failed({ code: 'NOT_FOUND', what: 'kept copy', name: typed })
+  if (others.length === 0) return ok(first)
+  const choices = [first, ...others].slice(0, CHOICES_MAX).map(({ name }) => name)
+  return failed({ code: 'AMBIGUOUS', what: 'kept copy', name: typed, choices })
+}

@@ -1,0 +1,134 @@
+/**
+ * `image locations`: asks all peers at once how much of an image they hold. For a peer that does not answer within
+ * HOLDINGS_MS its last answer is shown with its age, or `unknown`.
+ */
+import {
+  type Candidate,
+  asMissing,
+  survey,
+  type Surveyed,
+  surveyUnseen,
+} from '../../../migration/holdings/survey.ts'
+import type { Holder } from '../../../migration/holdings/plan.ts'
+import type { ImageId, PeerId } from '../../../protocols/ids.ts'
+import { HOLDINGS_MS, LOCATED_IMAGES_KEPT, LOCATED_PEERS_MAX, STALE_MS } from '../../../protocols/limits.ts'
+import { type Done, ok } from '../../../protocols/outcome.ts'
+import type { Context, Holding } from '../context.ts'
+import { searchImage } from './search.ts'
+import { countStoredChunks, type StoredChunks } from '../../images/stored-chunks.ts'
+import { nameOfPeer } from '../lookup.ts'
+import type { CallOf } from '../../rpc/operations.ts'
+import type { LocationView } from '../../rpc/views.ts'
+
+type Survey = Surveyed & { readonly content: number }
+
+export function locateImage(context: Context, { params, done }: CallOf<'image.locations'>): void {
+  searchImage(context, params.name, (found) => {
+    if (!found.ok) return done(found)
+    const { image } = found.value
+    locate(context, image, holdingsOf(context.knownHoldings, image), done)
+  })
+}
+
+function holdingsOf(known: Context['knownHoldings'], image: ImageId): Map<PeerId, Holding> {
+  const holdings = known.get(image) ?? new Map<PeerId, Holding>()
+  known.delete(image)
+  known.set(image, holdings)
+  for (const oldest of known.keys()) if (known.size > LOCATED_IMAGES_KEPT) known.delete(oldest)
+  return holdings
+}
+
+function locate(
+  context: Context,
+  image: ImageId,
+  known: Map<PeerId, Holding>,
+  done: Done<LocationView[]>,
+): void {
+  const { ports } = context
+  const { clock, dice, transport } = ports
+  const candidates = candidatesOf(context)
+  const terms = { transport, clock, dice, exact: false, withinMs: HOLDINGS_MS }
+  ports.manifests.get(image, (manifest) => {
+    const self = transport.self
+    const answer = (own: Holding, surveyed: Survey): void => {
+      for (const { peer, held, frameBytes, knows } of surveyed.holders)
+        known.set(peer, { held, frameBytes, knows, atMs: clock.nowMs() })
+      known.set(self, own)
+      done(
+        ok([self, ...candidates.map(({ peer }) => peer)].map((peer) => view(context, peer, known, surveyed))),
+      )
+    }
+    if (!manifest.ok) {
+      const own = { held: 0, frameBytes: 0, knows: false, atMs: clock.nowMs() }
+      return surveyUnseen(terms, image, candidates, (surveyed) => answer(own, surveyed))
+    }
+    /** Indexes of the image's chunks, equal ones once. */
+    const content: number[] = []
+    const counted: Done<StoredChunks> = (stored) => {
+      if (!stored.ok) return done(stored)
+      survey(terms, asMissing(manifest.value, content), candidates, (surveyed) => {
+        const own = {
+          held: content.length - stored.value.missing,
+          frameBytes: stored.value.bytes,
+          knows: true,
+        }
+        answer({ ...own, atMs: clock.nowMs() }, { ...surveyed, content: content.length })
+      })
+    }
+    countStoredChunks(manifest.value, ports.chunks, counted, (index) => void content.push(index))
+  })
+}
+
+/** Peers of this site first, then other connected peers. */
+function candidatesOf({ agreement, config, ports }: Context): Candidate[] {
+  const connected = new Set(ports.transport.connected())
+  const { peers, sites } = agreement.mesh.state
+  const order = (each: Candidate): number => (each.isSameSite ? 0 : connected.has(each.peer) ? 1 : 2)
+  return Object.values(peers)
+    .filter(({ id }) => id !== config.identity.peer)
+    .map(({ id, site }): Candidate => ({
+      peer: id,
+      site: sites[site]?.name ?? site,
+      isSameSite: site === config.identity.site,
+    }))
+    .toSorted((a, b) => order(a) - order(b) || a.site.localeCompare(b.site))
+    .slice(0, LOCATED_PEERS_MAX)
+}
+
+function view(context: Context, peer: PeerId, known: Map<PeerId, Holding>, surveyed: Survey): LocationView {
+  const { agreement, config, observation, ports } = context
+  const silent = surveyed.silent.includes(peer)
+  const unable = surveyed.unable.includes(peer)
+  const holding = known.get(peer)
+  const holdsNothing =
+    holding !== undefined && !silent && !unable && !isHolder(surveyed.holders, peer, ports.transport.self)
+  const { held = 0, frameBytes = 0, knows = false } = holdsNothing ? {} : (holding ?? {})
+  const of = surveyed.content
+  const isUnknown = (silent || unable) && holding === undefined
+  const ageMs = isUnknown || (!silent && !unable) ? 0 : ports.clock.nowMs() - (holding?.atMs ?? 0)
+  const site = agreement.mesh.state.peers[peer]?.site ?? config.identity.site
+  return {
+    peer: nameOfPeer(context, peer),
+    peerId: peer,
+    site: agreement.mesh.state.sites[site]?.name ?? site,
+    self: peer === ports.transport.self,
+    near: site === config.identity.site,
+    holds: isUnknown || of === 0 ? 'unknown' : held === 0 ? 'nothing' : held >= of ? 'all' : 'part',
+    chunks: held,
+    of,
+    share: of === 0 ? 0 : Math.min(1, held / of),
+    storedBytes: frameBytes,
+    manifest: knows,
+    why: silent
+      ? `no answer in ${HOLDINGS_MS / 1_000} s; ${observation.peerState(peer)}`
+      : unable
+        ? 'its version does not support this request'
+        : '',
+    rttMs: peer === ports.transport.self ? 0 : (ports.transport.rttMs(peer) ?? null),
+    ageMs: Math.round(ageMs),
+    stale: isUnknown || ageMs > STALE_MS,
+  }
+}
+
+const isHolder = (holders: readonly Holder[], peer: PeerId, self: PeerId): boolean =>
+  peer === self || holders.some((each) => each.peer === peer)

@@ -1,0 +1,152 @@
+/**
+ * `image pull --dry-run`: estimates how many bytes a pull would send over each link. Only the manifest is downloaded,
+ * because without it the missing chunks are not known. It is kept for the pull.
+ */
+import { type CostEstimate, estimateCost } from '../../../migration/holdings/cost-estimate.ts'
+import type { Candidate } from '../../../migration/holdings/survey.ts'
+import type { PeerId } from '../../../protocols/ids.ts'
+import { PLANNED_PEERS_MAX } from '../../../protocols/limits.ts'
+import { type Done, ok } from '../../../protocols/outcome.ts'
+import { withBases } from '../../../storage/images/bases.ts'
+import type { Manifest } from '../../../storage/images/manifest.ts'
+import type { Context } from '../context.ts'
+import { type FoundImage, searchImage } from './search.ts'
+import { holdersOf, sourcesOf } from './pull.ts'
+import { namingPeers } from '../lookup.ts'
+import type { CallOf } from '../../rpc/operations.ts'
+import type { PlanView } from '../../rpc/views.ts'
+
+/** An operator waits. The pull itself searches the directory for longer. */
+const DIRECTORY_MS = 1_500
+
+export function planPull(context: Context, { params, done }: CallOf<'image.plan'>): void {
+  const { name, from } = params
+  const sources = sourcesOf(context, from)
+  if (!sources.ok) return done(sources)
+  searchImage(context, name, (found) => {
+    if (!found.ok) return done(found)
+    const only = sources.value
+    candidatesOf(context, found.value, only, (candidates) =>
+      withCost(context, found.value, { candidates, only }, (plan) => {
+        if (!plan.ok) return done(plan)
+        const { manifest, manifestBytes, cost } = plan.value
+        done(ok(viewOf(context, found.value, manifest, manifestBytes, cost)))
+      }),
+    )
+  })
+}
+
+/** Bytes over the network for an image that another host has, from there or from nearer peers; of them, those of its manifest. `comparedBytes`: of the chunks of which only new blocks are sent. */
+export function costOfImage(
+  context: Context,
+  found: FoundImage,
+  holder: PeerId,
+  done: Done<Readonly<Record<'wireBytes' | 'manifestBytes' | 'comparedBytes' | 'unsureBytes', number>>>,
+): void {
+  candidatesOf(context, found, [], (others) =>
+    candidatesOf(context, found, [holder], (first) => {
+      const candidates = [...first, ...others.filter(({ peer }) => peer !== holder)]
+      withCost(context, found, { candidates, only: [holder] }, (plan) => {
+        if (!plan.ok) return done(plan)
+        const { cost, manifest, manifestBytes } = plan.value
+        done(
+          ok({
+            wireBytes: manifestBytes + cost.wireBytes,
+            manifestBytes,
+            comparedBytes: cost.blockChunks * manifest.chunkBytes,
+            unsureBytes: Math.min(
+              cost.wireBytes,
+              (cost.frameBytes * cost.atMostChunks) / Math.max(1, cost.chunks),
+            ),
+          }),
+        )
+      })
+    }),
+  )
+}
+
+type Plan = { readonly manifest: Manifest; readonly manifestBytes: number; readonly cost: CostEstimate }
+
+function withCost(
+  context: Context,
+  found: FoundImage,
+  { candidates, only }: { readonly candidates: readonly Candidate[]; readonly only: readonly PeerId[] },
+  done: Done<Plan>,
+): void {
+  withManifest(context, found, only, (known) => {
+    if (!known.ok) return done(known)
+    const { bases, chunks: stored } = context.ports
+    const chunks = bases === undefined ? stored : withBases(stored, bases)
+    const { manifest, wireBytes: manifestBytes } = known.value
+    estimateCost({ ...context.ports, chunks }, manifest, candidates, (cost) =>
+      done(cost.ok ? ok({ manifest, manifestBytes, cost: cost.value }) : cost),
+    )
+  })
+}
+
+/** The peers that a pull would ask: those given by --from, or the connected ones and those in the directory. */
+function candidatesOf(
+  context: Context,
+  { image, site }: FoundImage,
+  only: readonly PeerId[],
+  done: (candidates: Candidate[]) => void,
+): void {
+  const { agreement, config, ports } = context
+  const { peers, sites } = agreement.mesh.state
+  const candidate = (peer: PeerId): Candidate[] => {
+    const at = peers[peer]?.site
+    if (at === undefined || peer === config.identity.peer) return []
+    return [{ peer, site: sites[at]?.name ?? at, isSameSite: at === config.identity.site }]
+  }
+  if (only.length > 0) return done(only.flatMap(candidate))
+  ports.directory.find(image, PLANNED_PEERS_MAX, DIRECTORY_MS, (outcome) => {
+    const found = outcome.ok ? outcome.value : []
+    const all = new Set([...holdersOf(context, site), ...found, ...ports.transport.connected()])
+    const near = [...all].flatMap(candidate).toSorted((a, b) => Number(b.isSameSite) - Number(a.isSameSite))
+    done(near.slice(0, PLANNED_PEERS_MAX))
+  })
+}
+
+function withManifest(
+  context: Context,
+  { image, site }: FoundImage,
+  only: readonly PeerId[],
+  done: Done<{ manifest: Manifest; wireBytes: number }>,
+): void {
+  context.ports.manifests.get(image, (held) => {
+    if (held.ok) return done(ok({ manifest: held.value, wireBytes: 0 }))
+    const exclusive = only.length > 0
+    const sources = exclusive ? only : holdersOf(context, site)
+    context.download(
+      image,
+      { sources, exclusive, only: 'manifest' },
+      {
+        onProgress: () => {},
+        done: (outcome) => {
+          if (!outcome.ok) return done(outcome)
+          const { manifest, report } = outcome.value
+          done(ok({ manifest, wireBytes: report.wireBytes }))
+        },
+      },
+    )
+  })
+}
+
+const viewOf = (
+  context: Context,
+  { image, name, site }: FoundImage,
+  { bytes }: Manifest,
+  manifestBytes: number,
+  { frameBytes, silent, unable, links, ...plan }: CostEstimate,
+): PlanView => ({
+  id: image,
+  name,
+  site,
+  bytes,
+  ...plan,
+  storedBytes: Math.round(frameBytes),
+  manifestBytes,
+  links: [...links],
+  ...namingPeers(context, { silent, unable }),
+  ageMs: 0,
+})

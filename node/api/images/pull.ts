@@ -1,0 +1,139 @@
+/**
+ * `image pull`: downloads an image from any site's catalog to this peer, and names it in this site's catalog, so that
+ * VMs can use it.
+ *
+ *   searching (at most 2 s) ─▶ job: pulling ─▶ naming ─▶ done
+ *
+ * Downloaded chunks stay when the job fails or is cancelled, so that the same command resumes, unless there is no room.
+ */
+import { type Failure } from '../../../protocols/errors.ts'
+import { newUlid, type PeerId } from '../../../protocols/ids.ts'
+import { type Done, ok, type Outcome } from '../../../protocols/outcome.ts'
+import { dataBytesOf } from '../../../storage/images/manifest.ts'
+import type { Report } from '../../../migration/swarm/progress.ts'
+import { siteNamed } from '../../state/mesh.ts'
+import type { Context } from '../context.ts'
+import type { Jobs } from '../../jobs/jobs.ts'
+import { checkName } from './names.ts'
+import { isFull } from '../../images/quota.ts'
+import { type FoundImage, searchImage } from './search.ts'
+import { findPeer } from '../lookup.ts'
+import type { CallOf } from '../../rpc/operations.ts'
+import { isOlder } from '../../images/versions.ts'
+
+export function pullImage(context: Context, { params, done }: CallOf<'image.pull'>): void {
+  const { name, from, as, bwlimit } = params
+  const sources = sourcesOf(context, from)
+  if (!sources.ok) return done(sources)
+  searchImage(context, name, (outcome) => {
+    if (!outcome.ok) return done(outcome)
+    const found = outcome.value
+    const newName = as === '' ? found.name : as
+    const start = (): void =>
+      done(
+        ok({ job: startPull(context, found, newName, { sources: sources.value, bytesPerSecond: bwlimit }) }),
+      )
+    // It has no name, or has it already.
+    const known = context.agreement.site.state.images[newName]?.image === found.image
+    if (newName === '' || known || (isOlder(newName) && found.site === context.config.identity.siteName))
+      return start()
+    checkName(context, newName, false, (checked) => (checked.ok ? start() : done(checked)))
+  })
+}
+
+/** The peers given by --from. */
+export function sourcesOf(context: Context, from: readonly string[]): Outcome<PeerId[]> {
+  const peers: PeerId[] = []
+  for (const typed of from) {
+    const found = findPeer(context, typed)
+    if (!found.ok) return found
+    peers.push(found.value.id)
+  }
+  return ok(peers)
+}
+
+function startPull(
+  context: Context,
+  found: FoundImage,
+  newName: string,
+  { sources, bytesPerSecond }: { sources: readonly PeerId[]; bytesPerSecond: number | undefined },
+): string {
+  const { agreement, download, jobs, ports } = context
+  const { image } = found
+  const job = newUlid(ports.clock.wallMs(), ports.dice)
+  const use = context.retention.use(image)
+  let stopped: Failure | undefined
+  const space = context.retention.quota.watch(`image ${newName || image.slice(0, 12)}`, (failure) => {
+    stopped = failure
+    transfer.cancel()
+  })
+  const end: Jobs['end'] = (...terms) => {
+    use.release()
+    space.release()
+    const [, failure] = terms
+    if (failure !== undefined && isFull(failure))
+      context.retention.garbage.freeSpace(() => jobs.end(...terms))
+    else jobs.end(...terms)
+  }
+  const transfer = download(
+    image,
+    {
+      sources: sources.length > 0 ? sources : holdersOf(context, found.site),
+      exclusive: sources.length > 0,
+      bytesPerSecond,
+    },
+    {
+      onProgress: ({ doneBytes, totalBytes, dedupBytes, compressedBytes, wireBytes, sources: count }) => {
+        space.check()
+        jobs.progress(job, {
+          phase: 'pulling',
+          doneBytes,
+          totalBytes,
+          logicalBytes: totalBytes,
+          dedupBytes,
+          compressedBytes,
+          wireBytes,
+          sources: count,
+        })
+      },
+      done: (outcome) => {
+        if (!outcome.ok) return end(job, stopped ?? outcome.failure)
+        const { manifest, report } = outcome.value
+        jobs.progress(job, { phase: 'naming', step: null, ...figures(report) })
+        const named: Done<unknown> = (last) =>
+          end(job, last.ok ? undefined : last.failure, {
+            result: { image, ...(newName !== '' && { name: newName }) },
+          })
+        if (newName === '' || isOlder(newName) || agreement.site.state.images[newName]?.image === image)
+          return named(ok(undefined))
+        const dataBytes = dataBytesOf(manifest)
+        agreement.proposeSite(
+          { kind: 'image-name', name: newName, image, bytes: manifest.bytes, dataBytes },
+          named,
+        )
+      },
+    },
+  )
+  jobs.begin(job, 'image-pull', newName || image.slice(0, 12), () => transfer.cancel())
+  return job
+}
+
+/** Connected peers of the site whose catalog has the image. They probably hold it, so they are asked first. */
+export function holdersOf({ agreement, ports }: Context, site: string): PeerId[] {
+  const { peers } = agreement.mesh.state
+  const id = siteNamed(agreement.mesh.state, site)?.id
+  const connected = new Set(ports.transport.connected())
+  return Object.values(peers).flatMap((peer) =>
+    peer.site === id && peer.id !== ports.transport.self && connected.has(peer.id) ? [peer.id] : [],
+  )
+}
+
+const figures = ({ logicalBytes, dedupBytes, compressedBytes, wireBytes, sources }: Report): object => ({
+  doneBytes: logicalBytes,
+  totalBytes: logicalBytes,
+  logicalBytes,
+  dedupBytes,
+  compressedBytes,
+  wireBytes,
+  sources,
+})

@@ -1,0 +1,62 @@
+/**
+ * The source's part in the comparison of CPUs. In the preflight the destination answers with its platform, and the source compares the
+ * guest with it: earlier versions would refuse a question that named the guest's CPU.
+ */
+import { isDeepStrictEqual } from 'node:util'
+import type { Source } from '../../../migration/move/source.ts'
+import type { PeerId, VmId } from '../../../protocols/ids.ts'
+import { type Engine, platform as platformShape } from '../../../protocols/move/messages.ts'
+import { failureOf } from '../../../protocols/errors.ts'
+import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
+import type { Context } from '../context.ts'
+import { nameOfPeer } from '../lookup.ts'
+import { specOf } from '../../vm/stored-spec.ts'
+import { whyNoCpu } from '../../moving/cpu-model-checks.ts'
+import { announced, whyCold, whyColdAtOlder } from '../../moving/live-checks.ts'
+import { refusedMove } from '../../moving/remedies.ts'
+
+type Vm = { readonly id: VmId; readonly name: string; readonly spec: string }
+type Answered = { readonly host: PeerId; readonly whyCold?: string | undefined; readonly platform?: unknown }
+
+/** As much of the guest's engine as every version can be asked about. */
+export function askedEngine({ ports }: Context, vm: VmId): Engine | undefined {
+  const engine = ports.guestTransfer?.engine(vm)
+  return engine && { driver: engine.driver, version: engine.version }
+}
+
+/** The destination's answer with the source's `whyCold`, or the refusal of a move after which the VM would lack its CPU. */
+export function withCpuCompared<T extends Answered>(context: Context, vm: Vm, answer: T): Outcome<T> {
+  const { guestTransfer } = context.ports
+  const engine = guestTransfer?.engine(vm.id)
+  if (answer.platform === undefined) {
+    const why = answer.whyCold === '' && engine !== undefined ? whyColdAtOlder(engine) : undefined
+    return ok(why === undefined ? answer : { ...answer, whyCold: why })
+  }
+  try {
+    const there = platformShape(answer.platform, 'platform')
+    const spec = specOf(vm)
+    const why = whyNoCpu(spec, there, guestTransfer?.platform())
+    if (why !== undefined)
+      return failed(refusedMove(vm.name, { host: nameOfPeer(context, answer.host), why }))
+    return ok(engine === undefined ? answer : { ...answer, whyCold: whyCold(engine, there, spec.cpuModel) })
+  } catch (error) {
+    return failed(failureOf(error))
+  }
+}
+
+/**
+ * Tells a move what runs its guest now. A guest that has started again may have another CPU than the destination has agreed to, so
+ * that answer is void until the next round brings a new one.
+ */
+export function followEngine(source: Pick<Source, 'answer' | 'engine'>, now: Engine | undefined): void {
+  const before = source.engine?.cpu
+  // A guest that is off for a moment mostly returns as it was.
+  if (now !== undefined && now.cpu === undefined && before !== undefined) return
+  source.engine = announced(now)
+  if (source.answer?.answered === '' && now?.cpu !== undefined && !isDeepStrictEqual(now.cpu, before))
+    source.answer = {
+      ...source.answer,
+      answered: 'it has started with another CPU since the hosts were compared',
+      isOutdated: true,
+    }
+}

@@ -1,0 +1,158 @@
+/**
+ * What a destination checks before a move changes anything. The leader of its site chooses the host, by name, epoch, capacity and
+ * what hosts publish; that host then compares the VM with what it has at this moment.
+ */
+import { compareEpochs } from '../../../protocols/epoch.ts'
+import type { PeerId } from '../../../protocols/ids.ts'
+import type { Engine, Platform } from '../../../protocols/move/messages.ts'
+import { failed, ok } from '../../../protocols/outcome.ts'
+import type { Words } from '../../../protocols/phrases.ts'
+import { takesChecks } from '../closed-guests.ts'
+import type { Context } from '../context.ts'
+import { atLeader, type Call } from '../forwarding.ts'
+import { learnAbilities } from '../vms/host-abilities.ts'
+import { nameOfPeer } from '../lookup.ts'
+import { reachableHosts, withFreePorts } from '../vms/creation.ts'
+import type { HostFacts } from '../../history/host-facts.ts'
+import { deletedUnder, requestOf, type SiteState } from '../../state/site.ts'
+import { parseForward, takes } from '../../vm/forwards.ts'
+import { whyUnableHere } from '../../placement/needs.ts'
+import { place } from '../../placement/place.ts'
+import { whyPortTaken } from '../../placement/taken-ports.ts'
+import type { VmSpec } from '../../vm/spec.ts'
+import { specOf } from '../../vm/stored-spec.ts'
+import { forModel, whyNoCpu } from '../../moving/cpu-model-checks.ts'
+import { whyCold } from '../../moving/live-checks.ts'
+import type { ReserveParams } from '../../moving/reservations.ts'
+import type { Addresses } from '../../moving/subnets.ts'
+import { noHostFor, refusedMove, whyPinned } from '../../moving/remedies.ts'
+
+/** `from`: the VM's host, which is not chosen. */
+export type SiteQuestion = Omit<ReserveParams, 'm'> & { readonly from: PeerId }
+/** `engine`: what runs the guest now, unless it is to be off during the move. */
+export type HostQuestion = {
+  readonly vm: string
+  readonly spec: string
+  readonly engine?: Engine | undefined
+}
+/**
+ * `whyCold`: why the guest has to be off during the move; empty when it can run meanwhile, absent without `engine`. `checks`: this host
+ * knows `guest.check`, and `keepsRest`: it leaves a guest paused or off; earlier versions do not. `addresses`: its own on the VM's bridges.
+ * `platform`: the source compares the guest's CPU with it.
+ */
+export type HostAnswer = {
+  readonly whyCold?: string
+  readonly checks: boolean
+  readonly keepsRest?: true
+  readonly addresses?: Addresses
+  readonly platform?: Platform
+}
+
+/** Hosts in one answer. */
+const REASONS_MAX = 64
+/** Addresses of one bridge in one answer. */
+const ADDRESSES_MAX = 32
+
+export function checkAtSite(context: Context, call: Call<SiteQuestion, { host: PeerId }>): void {
+  atLeader(context, call, () =>
+    learnAbilities(context, (learnt) => {
+      const { vm, name, spec, bytes, from } = call.params
+      const { state } = context.agreement.site
+      const { siteName } = context.config.identity
+      // A source of an earlier version does not check this.
+      const pinned = whyPinned(call.params)
+      if (pinned !== undefined) return call.done(failed(pinned))
+      const why = whyNotHere(state, call.params)
+      if (why !== undefined) return call.done(failed(refusedMove(name, { host: siteName, why })))
+      // A reservation of the same VM for an older move does not count against this one.
+      const { [vm]: _, ...reservations } = state.reservations
+      const reachable = reachableHosts(context, learnt, { ...state, reservations })
+      const hosts = withFreePorts(context, reachable, { id: vm, spec }).filter(({ id }) =>
+        call.params.host === null ? id !== from : id === call.params.host,
+      )
+      const asked = requestOf({ spec, disks: [] })
+      const placed = place({ ...asked, vm: name, diskBytes: Math.max(asked.diskBytes, bytes) }, hosts)
+      if (placed.ok) return call.done(ok({ host: placed.host }))
+      call.done(failed(noHostFor(name, placed.reasons.slice(0, REASONS_MAX))))
+    }),
+  )
+}
+
+/** What keeps the VM from every host of the site. */
+function whyNotHere(state: SiteState, { vm, name, epoch }: SiteQuestion): Words | undefined {
+  const others = [...Object.values(state.vms), ...Object.values(state.reservations).map(reserved)]
+  if (others.some((each) => each.id !== vm && each.name === name)) return { say: 'name-taken', name }
+  const deleted = deletedUnder(state, vm)
+  return deleted !== undefined && compareEpochs(deleted, epoch) >= 0 ? { say: 'deleted-there' } : undefined
+}
+
+const reserved = ({ vm: id, name }: SiteState['reservations'][string]): { id: string; name: string } => ({
+  id,
+  name,
+})
+
+/** Also asked by the move itself, before it fetches anything and before it takes the VM. */
+export function checkOnHost(context: Context, { params, done }: Call<HostQuestion, HostAnswer>): void {
+  const { agreement, config, ports, vms } = context
+  const { peer: self } = config.identity
+  const spec = specOf(params)
+  const platform = ports.guestTransfer?.platform()
+  const why =
+    whyUnableHere(params.spec, ports.host.abilities()) ??
+    whyNoCpu(spec, platform) ??
+    whyPortTaken({ id: params.vm, spec: params.spec }, self, withIncoming(agreement.site.state)) ??
+    // The VM's own QEMU listens on its ports while it waits for the guest's memory.
+    whyNoForward(spec, ports.host, vms.moving.mayHaveMachine(params.vm))
+  const { engine } = params
+  if (why === undefined) {
+    const cold = engine && { whyCold: whyCold(engine, platform, spec.cpuModel) }
+    return done(
+      ok({
+        ...cold,
+        checks: takesChecks(context, params.vm),
+        ...(platform && { platform: forModel(platform, spec.cpuModel) }),
+        keepsRest: true,
+        addresses: addressesOn(spec, ports.host),
+      }),
+    )
+  }
+  done(failed(refusedMove(spec.name, { host: nameOfPeer(context, self), why })))
+}
+
+/** The site's VMs, and those that are on their way to one of its hosts. */
+function withIncoming({ reservations, vms }: SiteState): Parameters<typeof whyPortTaken>[2] {
+  const all = Object.values(vms)
+  return [
+    ...all,
+    ...all.flatMap((vm) => (vm.move === undefined ? [] : [{ ...vm, host: vm.move.host }])),
+    ...Object.values(reservations).flatMap(({ vm: id, lapsed, ...rest }) =>
+      lapsed === true ? [] : [{ ...rest, id, wanted: 'running' as const }],
+    ),
+  ]
+}
+
+function whyNoForward({ nics }: VmSpec, host: HostFacts, hasMachine: boolean): Words | undefined {
+  const forwards = nics.flatMap(({ forwards = [] }) => forwards).flatMap((text) => parseForward(text) ?? [])
+  const listeners = forwards.length === 0 || hasMachine ? [] : host.listeners()
+  for (const forward of forwards) {
+    const { address, port, protocol } = forward
+    if (!hasAddress(host, address)) return { say: 'no-address', address, port: `${port}/${protocol}` }
+    if (listeners.some((each) => takes(each, forward)))
+      return { say: 'port-taken', port: `${port}/${protocol}` }
+  }
+  return undefined
+}
+
+function hasAddress(host: HostFacts, address: string): boolean {
+  if (address === '' || address === '0.0.0.0' || address.startsWith('127.')) return true
+  const own = host.addresses()
+  return (
+    own === undefined || Object.values(own).some((all) => all.some((each) => each.startsWith(`${address}/`)))
+  )
+}
+
+function addressesOn({ nics }: VmSpec, host: HostFacts): Addresses {
+  const bridges = nics.flatMap(({ bridge }) => bridge ?? [])
+  const own = bridges.length === 0 ? undefined : host.addresses()
+  return Object.fromEntries(bridges.map((bridge) => [bridge, own?.[bridge]?.slice(0, ADDRESSES_MAX) ?? []]))
+}

@@ -1,0 +1,223 @@
+/** Starts a move, or predicts it, once both ends have checked that it can end well. */
+import type { Failure } from '../../../protocols/errors.ts'
+import { CHANGED_SPECS } from '../../../protocols/features.ts'
+import { newUlid } from '../../../protocols/ids.ts'
+import type { Wishes } from '../../../protocols/move/messages.ts'
+import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
+import { nameOfCheck } from '../../guest-access/checks.ts'
+import { hasMemory, type Known, restOf, whyCold, whyRefused } from '../../../migration/move/mode.ts'
+import { wayBack, withBridges } from '../../moving/bridge-map.ts'
+import { printWindow } from '../../moving/cutover-window.ts'
+import { forecast } from './forecast.ts'
+import { preflight, type Target } from './preflight.ts'
+import { runningSpec } from '../../moving/running-spec.ts'
+import { strandedCards } from '../../moving/subnets.ts'
+import { whyPinned } from '../../moving/remedies.ts'
+import { refusesVms, siteNamed } from '../../state/mesh.ts'
+import type { SiteVm } from '../../state/site.ts'
+import { specOf } from '../../vm/stored-spec.ts'
+import type { Context } from '../context.ts'
+import { atHost, must, refuse } from '../forwarding.ts'
+import { findPeer, type FoundPeer, nameOfPeer } from '../lookup.ts'
+import type { CallOf, Params } from '../../rpc/operations.ts'
+import type { MoveForecast } from '../../rpc/views.ts'
+
+export function moveVm(context: Context, call: CallOf<'vm.move'>): void {
+  const { params, done } = call
+  atHost(context, call, (vm) =>
+    check(context, vm, params, (checked) => {
+      if (!checked.ok) return done(checked)
+      // Another command may have come first.
+      const now = context.agreement.site.state.vms[vm.id] ?? vm
+      const refusal = whyNotNow(context, now)
+      if (refusal !== undefined) return done(failed(refusal))
+      const { moves, ports } = context
+      const m = newUlid(ports.clock.wallMs(), ports.dice)
+      const moved = { ...now, spec: withBridges(now, params.bridges) }
+      const { host = '', site } = checked.value
+      const { bridges, bwlimit: bytesPerSecond } = params
+      const known = knownOf(context, now, params, checked.value)
+      moves.begin(m, moved, {
+        site,
+        host,
+        bridges,
+        bytesPerSecond,
+        wishes: wishesOf(now, params),
+        whyCold: whyCold(known),
+      })
+      done(ok({ job: m, ...warningsOf(context, now, params, checked.value, known) }))
+    }),
+  )
+}
+
+export function forecastMove(context: Context, call: CallOf<'vm.forecast'>): void {
+  const { params, done } = call
+  atHost(context, call, (vm) =>
+    check(context, vm, params, (checked) => {
+      if (!checked.ok) return done(checked)
+      const { host } = checked.value
+      if (host === undefined)
+        return done(failed({ code: 'UNSUPPORTED', what: 'a forecast by an older peer' }))
+      const known = knownOf(context, vm, params, checked.value)
+      const isRunning = hasMemory(known.guest)
+      const terms = {
+        host,
+        limit: params.bwlimit,
+        isRunning,
+        mode: params.mode,
+        whyCold: isRunning ? whyCold(known) : '',
+      }
+      const spec = runningSpec(vm.spec, context.vms.startedSpec(vm.id), undefined) ?? vm.spec
+      const { config, ports } = context
+      const window = params.window && {
+        window: printWindow(params.window, config.limits.wallTime, ports.clock.wallMs()),
+      }
+      const isResting = restOf(known) !== undefined && terms.whyCold === ''
+      forecast(context, { ...vm, spec }, terms, (made) => {
+        if (!made.ok) return done(made)
+        const figures = isResting ? withoutDowntime(made.value) : made.value
+        done(ok({ ...figures, ...window, ...warningsOf(context, vm, params, checked.value, known) }))
+      })
+    }),
+  )
+}
+
+/** For a guest that is paused anyway. */
+const withoutDowntime = ({ ranges, ...others }: MoveForecast): MoveForecast => ({
+  ...others,
+  downtimeSeconds: 0,
+  ...(ranges && { ranges: { ...ranges, downtimeSeconds: { low: 0, high: 0 } } }),
+})
+
+const wishesOf = (
+  vm: SiteVm,
+  { after, bridges, checks, ifBusy, ifCheckFails, mode, pauseMsMax, window }: Params<'vm.move'>,
+): Wishes => ({
+  mode,
+  ...(checks && {
+    checks: { list: checks, stays: ifCheckFails === 'stay', bridges: wayBack(vm, bridges) ?? {} },
+  }),
+  ...(after && { after }),
+  ...(window && { window }),
+  ...(pauseMsMax !== undefined && { pauseMsMax }),
+  ...(ifBusy && { ifBusy }),
+})
+
+const knownOf = (
+  { ports, vms }: Context,
+  vm: SiteVm,
+  { mode, pauseMsMax }: Params<'vm.move'>,
+  to: Target,
+): Known => ({
+  mode,
+  pauseMsMax,
+  guest: vms.moving.stateOf(vm.id),
+  wanted: vm.wanted,
+  engine: ports.guestTransfer?.engine(vm.id),
+  answered: to.whyCold,
+  keepsRest: to.keepsRest,
+})
+
+/** What does not prevent the move, and the operator should know before it. */
+function warningsOf(
+  context: Context,
+  vm: SiteVm,
+  params: Params<'vm.move'>,
+  to: Target,
+  known: Known,
+): { warnings?: string[] } {
+  const { addresses, host } = to
+  if (addresses === undefined || host === undefined) return {}
+  const isLive = hasMemory(known.guest) && whyCold(known) === ''
+  const spec = (isLive && runningSpec(vm.spec, context.vms.startedSpec(vm.id), undefined)) || vm.spec
+  const warnings = strandedCards(
+    { spec: specOf({ spec }), addresses: context.ports.host.addresses() ?? {} },
+    {
+      spec: specOf({ spec: withBridges({ spec }, params.bridges) }),
+      addresses,
+      host: nameOfPeer(context, host),
+    },
+    isLive,
+  )
+  return warnings.length === 0 ? {} : { warnings }
+}
+
+/** On the VM's host. */
+function check(context: Context, vm: SiteVm, params: Params<'vm.move'>, done: Done<Target>): void {
+  const { agreement } = context
+  const refusal = whyNotNow(context, vm)
+  if (refusal !== undefined) return done(failed(refusal))
+  const target = targetOf(context, vm, params.to)
+  const spec = withBridges(vm, params.bridges)
+  if (spec !== vm.spec && agreement.site.level < CHANGED_SPECS)
+    refuse({ code: 'UNSUPPORTED', what: '--map-bridge with an older peer in this site' })
+  const decided: Done<Target> = (checked) =>
+    checked.ok && params.checks !== undefined
+      ? tryHere(context, vm, params, checked.value, done)
+      : done(checked)
+  const running =
+    params.mode === 'cold' ? undefined : runningSpec(spec, context.vms.startedSpec(vm.id), params.bridges)
+  const isLiveWanted = params.mode !== 'cold' && hasMemory(context.vms.moving.stateOf(vm.id))
+  preflight(context, { ...vm, spec, running }, target, isLiveWanted, (checked) => {
+    const refused = checked.ok
+      ? whyRefused(vm.name, knownOf(context, vm, params, checked.value), params.to)
+      : undefined
+    decided(refused === undefined ? checked : failed(refused))
+  })
+}
+
+/** A check that fails before the move would only send the VM there and back. */
+function tryHere(
+  { config, ports, vms }: Context,
+  vm: SiteVm,
+  { bridges, checks = [], ifCheckFails }: Params<'vm.move'>,
+  to: Target,
+  done: Done<Target>,
+): void {
+  const { id, name } = vm
+  const end = (why: string | undefined, next?: string): void =>
+    done(why === undefined ? ok(to) : failed({ code: 'MOVE_REFUSED', vm: name, why, ...(next && { next }) }))
+  if (!vms.runs(id)) return end('it does not run, so there is nothing to check', `godwit vm start ${name}`)
+  if (to.checks !== true)
+    return end(
+      'its destination cannot check it: it is of an earlier version, keeps other sites out of its guests, or is not connected to this host',
+    )
+  if (ifCheckFails !== 'stay' && wayBack(vm, bridges) === undefined)
+    return end('after a failed check it could not move back: --map-bridge joins two of its bridges to one')
+  ports.guestAccess.check({ id, name, spec: specOf(vm) }, checks, (results) => {
+    const index = results.findIndex((why) => why !== '')
+    if (index === -1) return end(undefined)
+    end(
+      `the check ${checks.map(nameOfCheck)[index]} fails on ${config.identity.peerName} already: ${results[index]}`,
+    )
+  })
+}
+
+function whyNotNow({ moves, powerCommands, unconfirmedGrants }: Context, vm: SiteVm): Failure | undefined {
+  const { id, name, move } = vm
+  const m = move?.m ?? moves.activeMove(id)
+  const by = m === undefined ? powerCommands.get(id)?.command : `move ${m}`
+  if (by !== undefined) return { code: 'BUSY', vm: name, by }
+  const why = unconfirmedGrants.whyCatchingUp() ?? unconfirmedGrants.whyUnconfirmed(id)
+  return why === undefined ? whyPinned(vm) : { code: 'MOVE_REFUSED', vm: name, why }
+}
+
+/** `to` is a peer, a site, or auto for another peer of this site. @throws GodwitError */
+function targetOf(context: Context, { host, name }: SiteVm, to: string): Target {
+  const { agreement, config } = context
+  const mesh = agreement.mesh.state
+  const site = to === 'auto' ? config.identity.site : siteNamed(mesh, to)?.id
+  if (site !== undefined) return { site, host: undefined }
+  const peer = must(peerToMoveTo(context, to))
+  if (peer.id === host) refuse({ code: 'MOVE_REFUSED', vm: name, why: { say: 'there-already' } })
+  const why = refusesVms(mesh, peer.id)
+  if (why !== '')
+    refuse({ code: 'MOVE_REFUSED', vm: name, why: `${peer.name} ${why}`, next: 'godwit peer list' })
+  return { site: peer.siteId, host: peer.id }
+}
+
+function peerToMoveTo(context: Context, to: string): Outcome<FoundPeer> {
+  const found = findPeer(context, to)
+  const isMissing = !found.ok && found.failure.code === 'NOT_FOUND'
+  return isMissing ? failed({ code: 'NOT_FOUND', what: 'peer or site', name: to }) : found
+}

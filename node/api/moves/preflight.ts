@@ -1,0 +1,123 @@
+/**
+ * Asks the destination of a move whether the VM can run there, before anything changes:
+ *
+ *   source host ─▶ leader of the destination's site: name, epoch, room, bridges, firmware, CPU ─▶ the host
+ *               ─▶ that host: the same by what it has now, and the ports that it forwards
+ *
+ * Where a change waits for the guest's next start, the host is asked a second time, for the machine that runs. If it cannot make that
+ * one, the guest has to be off.
+ *
+ * The site chooses by what hosts publish. If the operator has named no host, and the chosen one refuses the VM or cannot take its
+ * running guest, the site's other hosts are asked in turn.
+ *
+ * A peer of an earlier version does not know the questions. The move then finds out when it reserves room.
+ */
+import type { PeerId } from '../../../protocols/ids.ts'
+import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
+import { spelled } from '../../../protocols/phrases.ts'
+import type { Context } from '../context.ts'
+import { peersOfSite } from '../../state/mesh.ts'
+import type { SiteVm } from '../../state/site.ts'
+import { askedEngine, withCpuCompared } from './cpu-comparison.ts'
+import type { HostAnswer, HostQuestion, SiteQuestion } from './destination-checks.ts'
+import { roomiest } from '../../moving/running-spec.ts'
+
+/** With the host's answer, once there is one. */
+export type Target = Partial<HostAnswer> & { readonly site: string; readonly host: PeerId | undefined }
+
+/** `running`: the spec of the machine that is to move with its memory, if it is not `spec`. */
+type Moving = SiteVm & { readonly running: string | undefined }
+
+/** Each takes two round trips, and an operator waits. */
+const HOSTS_TRIED_MAX = 8
+
+/**
+ * `done` with the host that was chosen; undefined if the site chooses one when room is reserved.
+ *
+ * @param isLiveWanted Whether the guest is to keep its memory.
+ */
+export function preflight(
+  context: Context,
+  vm: Moving,
+  to: Target,
+  isLiveWanted: boolean,
+  done: Done<Target>,
+): void {
+  const isGood = (outcome: Outcome<Target>): boolean => outcome.ok && !(isLiveWanted && outcome.value.whyCold)
+  checkHost(context, vm, to, (first, chosen) => {
+    if (to.host !== undefined || chosen === undefined || isGood(first)) return done(first)
+    const connected = new Set(context.ports.transport.connected())
+    const others = peersOfSite(context.agreement.mesh.state, to.site)
+      .filter((host) => host !== chosen && connected.has(host))
+      .slice(0, HOSTS_TRIED_MAX)
+    const next = (best: Outcome<Target>): void => {
+      const host = others.shift()
+      if (host === undefined) return done(best)
+      checkHost(context, vm, { ...to, host }, (other) => {
+        if (isGood(other)) done(other)
+        else next(best.ok || !other.ok ? best : other)
+      })
+    }
+    next(first)
+  })
+}
+
+/** `answer` gets the host too that the site has chosen, also when that host refuses. */
+function checkHost(
+  context: Context,
+  vm: Moving,
+  to: Target,
+  answer: (outcome: Outcome<Target>, chosen?: PeerId) => void,
+): void {
+  const { agreement, asking, config, ports } = context
+  const { id, name, spec, running, epoch, disks, host: from } = vm
+  const connected = new Set([config.identity.peer, ...ports.transport.connected()])
+  const there = peersOfSite(agreement.mesh.state, to.site).filter((each) => connected.has(each))
+  const isOwnSite = to.site === config.identity.site
+  const peer = isOwnSite ? config.identity.peer : (there.find((each) => each === to.host) ?? there[0])
+  if (peer === undefined) {
+    const why = 'no peer of that site is connected'
+    return answer(failed({ code: 'MOVE_REFUSED', vm: name, why, next: 'godwit peer list' }))
+  }
+  const bytes = disks.reduce((sum, disk) => sum + disk.bytes, 0)
+  const question: SiteQuestion = {
+    vm: id,
+    name,
+    spec: roomiest(spec, running),
+    host: to.host ?? null,
+    epoch,
+    bytes,
+    from,
+  }
+  asking.there(peer, 'move.check', question, (chosen) => {
+    if (!chosen.ok) return answer(isUnknown(chosen) ? ok(to) : chosen)
+    const { host } = chosen.value as { host: PeerId }
+    const target = { ...to, host }
+    const done: Done<Target> = (outcome) => answer(outcome, host)
+    // The move itself asks a host that this one is not connected to.
+    if (!connected.has(host)) return done(ok(target))
+    const engine = askedEngine(context, id)
+    const asked: HostQuestion = engine === undefined ? { vm: id, spec } : { vm: id, spec, engine }
+    asking.there(host, 'move.check-host', asked, (checked) => {
+      if (!checked.ok) return done(isUnknown(checked) ? ok(target) : checked)
+      const compared = withCpuCompared(context, vm, { ...target, ...(checked.value as HostAnswer) })
+      if (!compared.ok) return done(compared)
+      const answered = compared.value
+      if (running === undefined || answered.whyCold !== '') return done(ok(answered))
+      asking.there(host, 'move.check-host', { vm: id, spec: running }, (asItRuns) => {
+        if (asItRuns.ok) return done(ok(answered))
+        const { failure } = asItRuns
+        if (failure.code !== 'MOVE_REFUSED') return done(asItRuns)
+        done(
+          ok({
+            ...answered,
+            whyCold: `for the hardware that it has until its next start, ${spelled(failure.why)}`,
+          }),
+        )
+      })
+    })
+  })
+}
+
+const isUnknown = (outcome: Outcome<unknown>): boolean =>
+  !outcome.ok && outcome.failure.code === 'UNSUPPORTED'

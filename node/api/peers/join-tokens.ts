@@ -1,0 +1,189 @@
+/**
+ * Join tokens, and the admission of peers that bring one. A token's secret is shown once and stored nowhere: the mesh's group has its
+ * hash, and admits one peer for it. The issuer's door stays open until its last token expires, also for tokens that were used or revoked: the
+ * peer learns why it is refused, and one whose answer was lost gets it again.
+ */
+import { ENDED_TOKENS, FIRST_RELEASE_LEVEL, REPEATED_JOINS } from '../../../protocols/features.ts'
+import type { PeerId } from '../../../protocols/ids.ts'
+import { newSiteId, newUlid } from '../../../protocols/ids.ts'
+import type { JoinHello, JoinWelcome } from '../../../protocols/join/messages.ts'
+import { encodeToken } from '../../../protocols/join/token.ts'
+import type { Failure } from '../../../protocols/errors.ts'
+import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
+import type { Agreement } from '../../agreement/agreement.ts'
+import type { NodeConfig } from '../../config/node-config.ts'
+import type { Ports } from '../../ports.ts'
+import { type MeshState, siteNamed } from '../../state/mesh.ts'
+import type { Admission } from '../../state/mesh-machine.ts'
+import type { Context } from '../context.ts'
+import type { CallOf } from '../../rpc/operations.ts'
+import { showTokens } from '../show.ts'
+import { caughtUp } from '../raft-handlers.ts'
+import { find } from '../lookup.ts'
+import type { TokenView } from '../../rpc/views.ts'
+
+/** The part of a peer that issues tokens and admits peers. */
+type Issuer = {
+  readonly agreement: Pick<Agreement, 'mesh' | 'proposeMesh'>
+  readonly config: Pick<NodeConfig, 'identity'>
+  readonly ports: Pick<Ports, 'clock' | 'dice' | 'door' | 'secrets'>
+}
+
+export function revokeToken(context: Context, { params: { name }, done }: CallOf<'token.revoke'>): void {
+  const here = revocable(context, name)
+  if (here.ok) return revoke(context, here.value, done)
+  // This peer may not have applied the token's entry yet.
+  caughtUp(context, 'mesh', (outcome) => {
+    const there = outcome.ok ? revocable(context, name) : here
+    if (!there.ok) return done(there)
+    revoke(context, there.value, done)
+  })
+}
+
+const revocable = (context: Context, typed: string): Outcome<TokenView> => {
+  const tokens = showTokens(context)
+  const found = find(
+    'token',
+    typed,
+    tokens.map(({ id, name }) => ({ id, name: name || id, site: '' })),
+    '',
+  )
+  return found.ok ? ok(tokens.find(({ id }) => id === found.value.id) as TokenView) : found
+}
+
+function revoke({ agreement }: Context, token: TokenView, done: Done<TokenView>): void {
+  const kind = token.role === 'viewer' ? 'viewer-token-revoke' : 'token-revoke'
+  agreement.proposeMesh({ kind, id: token.id }, (outcome) =>
+    done(outcome.ok ? ok({ ...token, state: token.state === 'open' ? 'revoked' : token.state }) : outcome),
+  )
+}
+
+export function createToken(context: Context, { params, done }: CallOf<'token.create'>): void {
+  const { site, expiryMs } = params
+  const { agreement, config, ports } = context
+  const nowMs = ports.clock.wallMs()
+  const id = newUlid(nowMs, ports.dice)
+  const secret = ports.secrets.make()
+  const expiresMs = nowMs + expiryMs
+  const { mesh, peer: issuer } = config.identity
+  const command = {
+    kind: 'token-create' as const,
+    id,
+    secretHash: ports.secrets.hash(secret),
+    siteName: site,
+    expiresMs,
+    nowMs,
+    issuer,
+    ...(agreement.mesh.level >= ENDED_TOKENS && { makesRoom: true }),
+  }
+  agreement.proposeMesh(command, (outcome) => {
+    if (!outcome.ok) return done(outcome)
+    // The token contains the door's addresses, which are known once it is open.
+    ports.door.open(admit(context), (opened) => {
+      // Its secret was never shown. Unless revoked it would be listed as usable.
+      if (!opened.ok) return agreement.proposeMesh({ kind: 'token-revoke', id }, () => done(opened))
+      const token = encodeToken({
+        mesh,
+        id,
+        secret,
+        issuer,
+        addresses: ports.door.addresses(),
+        expiresMs,
+        ...(site !== '' && { site }),
+      })
+      done(ok({ token, id, expiresAt: new Date(expiresMs).toISOString() }))
+    })
+  })
+}
+
+/** Called when tokens are created, and every few seconds, because they expire. */
+export function updateDoor(issuer: Issuer): void {
+  const { agreement, config, ports } = issuer
+  const { peers, tokens } = agreement.mesh.state
+  // A removed peer cannot admit others.
+  const isMember = peers[config.identity.peer] !== undefined
+  const open =
+    isMember &&
+    Object.values(tokens).some(
+      ({ expiresMs, issuer: by, operator }) =>
+        by === config.identity.peer && operator !== true && expiresMs > ports.clock.wallMs(),
+    )
+  if (open) ports.door.open(admit(issuer), () => {})
+  else ports.door.close()
+}
+
+const admit =
+  ({ agreement, ports }: Issuer) =>
+  (from: PeerId, hello: JoinHello, reply: Done<JoinWelcome>): void => {
+    const { level } = agreement.mesh
+    const known = hello.level ?? FIRST_RELEASE_LEVEL
+    // It could not apply the mesh's log.
+    if (level > known) return reply(failed({ code: 'FEATURE_UNKNOWN', level, known }))
+    const { state } = agreement.mesh
+    // The newest: the peer may have been removed since an older one.
+    const repeats = hello.unanswered?.findLast((id) => state.tokens[id]?.usedBy === from)
+    const isRepeated = repeats !== undefined || state.tokens[hello.tokenId]?.usedBy === from
+    const doubt =
+      (isRepeated ? otherNames(state, from, hello) : undefined) ??
+      doubtsSite(state, hello, ports.secrets.hash(hello.secret))
+    if (doubt !== undefined) return reply(failed(doubt))
+    const command = {
+      kind: 'admit' as const,
+      tokenId: hello.tokenId,
+      secretHash: ports.secrets.hash(hello.secret),
+      nowMs: ports.clock.wallMs(),
+      peer: from,
+      peerName: hello.name,
+      siteName: hello.site,
+      newSite: newSiteId(ports.dice),
+      addresses: hello.addresses,
+      ...(repeats !== undefined && level >= REPEATED_JOINS && { repeats }),
+    }
+    agreement.proposeMesh(command, (outcome) => {
+      if (!outcome.ok) return reply(outcome)
+      const admission = outcome.value as Admission
+      const { peers, sites } = agreement.mesh.state
+      reply(
+        ok({
+          meshId: admission.mesh,
+          siteId: admission.site,
+          founder: admission.founder,
+          peers: Object.values(peers).map(({ id, name, site, addresses }) => ({
+            id,
+            name,
+            site: sites[site]?.name ?? site,
+            addresses,
+          })),
+        }),
+      )
+    })
+  }
+
+/** A repeated join gets the first admission. With other names the data folder would contradict the mesh. */
+function otherNames({ peers, sites }: MeshState, from: PeerId, hello: JoinHello): Failure | undefined {
+  const known = peers[from]
+  const site = sites[known?.site ?? '']?.name
+  if (known === undefined || (known.name === hello.name && site === hello.site)) return undefined
+  return {
+    code: 'USAGE',
+    why: `an earlier join has admitted this peer as ${site}/${known.name}`,
+    next: `godwit join --site ${site} --name ${known.name}; or first, on another peer: godwit peer remove ${site}/${known.name} --force`,
+  }
+}
+
+/** Sites that SITE_NEW names. */
+const SITES_NAMED_MAX = 32
+
+/** A new site may be a typing mistake, so its operator is asked first. Only a valid token reveals the names of sites. */
+export function doubtsSite(
+  state: Pick<MeshState, 'sites' | 'tokens'>,
+  hello: JoinHello,
+  secretHash: string,
+): Failure | undefined {
+  const token = state.tokens[hello.tokenId]
+  if (hello.asksAboutSite !== true || token?.state !== 'open' || token.secretHash !== secretHash)
+    return undefined
+  if (token.siteName !== '' || siteNamed(state, hello.site) !== undefined) return undefined
+  const sites = Object.values(state.sites).map(({ name }) => name)
+  return { code: 'SITE_NEW', site: hello.site, sites: sites.toSorted().slice(0, SITES_NAMED_MAX) }
+}

@@ -1,0 +1,167 @@
+/**
+ * Operators at machines that are no peers: their tokens, their admission, and the list of them. The mesh's group decides, so an admitted
+ * operator may use every peer.
+ */
+import type { Failure } from '../../../protocols/errors.ts'
+import { newUlid, type PeerId } from '../../../protocols/ids.ts'
+import { encodeToken } from '../../../protocols/join/token.ts'
+import { type Done, failed, ok } from '../../../protocols/outcome.ts'
+import type { Context } from '../context.ts'
+import { find, namingPeers } from '../lookup.ts'
+import type { CallOf } from '../../rpc/operations.ts'
+import { caughtUp } from '../raft-handlers.ts'
+import { agreedAge } from '../show.ts'
+import type { OperatorView } from '../../rpc/operations/operators.ts'
+import { OPERATOR_PORT_ABOVE } from '../../config/config-keys.ts'
+import type { MeshState } from '../../state/mesh.ts'
+
+/** What such a machine says with its token. `secret` in hex. */
+export type Login = { readonly tokenId: string; readonly secret: string; readonly name: string }
+/** Where an operator finds the peers: `host:port` of their ports for operators. */
+export type Place = {
+  readonly id: PeerId
+  readonly name: string
+  readonly site: string
+  readonly addresses: readonly string[]
+}
+export type Welcome = { readonly mesh: string; readonly peers: readonly Place[] }
+
+export function createOperatorToken(
+  context: Context,
+  { params: { expiryMs }, done }: CallOf<'token.create-operator'>,
+): void {
+  const { agreement, config, ports } = context
+  const { mesh, peer: issuer } = config.identity
+  if (config.operatorPort === 0)
+    return done(
+      failed({
+        code: 'USAGE',
+        why: 'operatorListen of this peer is off or has no fixed port: no operator can connect to it',
+      }),
+    )
+  const nowMs = ports.clock.wallMs()
+  const id = newUlid(nowMs, ports.dice)
+  const secret = ports.secrets.make()
+  const expiresMs = nowMs + expiryMs
+  const command = {
+    kind: 'token-create' as const,
+    id,
+    secretHash: ports.secrets.hash(secret),
+    siteName: '',
+    expiresMs,
+    nowMs,
+    issuer,
+    makesRoom: true,
+    operator: true,
+  }
+  agreement.proposeMesh(command, (outcome) => {
+    if (!outcome.ok) return done(outcome)
+    const addresses = placesOf(agreement.mesh.state, issuer, config.operatorPort)
+      .filter(({ id: each }) => each === issuer)
+      .flatMap((place) => place.addresses)
+    const token = encodeToken({ mesh, id, secret, issuer, addresses, expiresMs, site: undefined })
+    done(
+      ok({
+        token: token.replace(/^gw1\./, OPERATOR_PREFIX),
+        id,
+        expiresAt: new Date(expiresMs).toISOString(),
+      }),
+    )
+  })
+}
+
+/** So that a token for an operator is not taken for one that admits a peer. */
+const OPERATOR_PREFIX = 'gwop1.'
+
+/** Of this peer the port is known; that of others is the usual one. */
+function placesOf({ peers, sites }: MeshState, self: PeerId, ownPort: number): Place[] {
+  return Object.values(peers).map(({ addresses, id, name, site }) => ({
+    id,
+    name,
+    site: sites[site]?.name ?? site,
+    addresses: [
+      ...new Set(
+        addresses.flatMap((address) => {
+          const [, kind, host = '', port] =
+            /^\/(ip4|ip6|dns[46]?)\/([^/]+)\/tcp\/(\d+)(?:\/p2p\/[^/]+)?$/.exec(address) ?? []
+          if (port === undefined) return []
+          const at = id === self ? ownPort : Number(port) + OPERATOR_PORT_ABOVE
+          return [kind === 'ip6' ? `[${host}]:${at}` : `${host}:${at}`]
+        }),
+      ),
+    ].slice(0, 8),
+  }))
+}
+
+/** For the port at which operators connect. */
+export type Operators = {
+  /** Whether the mesh has an operator, or this peer made a token for one that is still valid. */
+  isWanted(): boolean
+  /** Undefined for a stranger, and for one who was removed. */
+  nameOf(id: PeerId): string | undefined
+  login(id: PeerId, login: Login, done: Done<Welcome>): void
+  /** For guests that are closed to other sites (node/api/closed-guests.ts). */
+  refusesEntry?(id: PeerId, method: string, params: unknown): Failure | undefined
+}
+
+export function operatorsOf({ agreement, config, ports }: Context): Operators {
+  const state = (): MeshState => agreement.mesh.state
+  const { peer: self } = config.identity
+  return {
+    isWanted: () =>
+      Object.keys(state().operators ?? {}).length > 0 ||
+      Object.values(state().tokens).some(
+        ({ expiresMs, issuer, operator }) =>
+          operator === true && issuer === self && expiresMs > ports.clock.wallMs(),
+      ),
+    nameOf: (id) => state().operators?.[id]?.name,
+    login(id, { name, secret, tokenId }, done) {
+      const secretHash = ports.secrets.hash(Buffer.from(secret, 'hex'))
+      const nowMs = ports.clock.wallMs()
+      const command = { kind: 'operator-admit' as const, tokenId, secretHash, nowMs, operator: id, name }
+      agreement.proposeMesh(command, (outcome) =>
+        done(
+          outcome.ok
+            ? ok({ mesh: config.identity.mesh, peers: placesOf(state(), self, config.operatorPort) })
+            : outcome,
+        ),
+      )
+    },
+  }
+}
+
+export function showOperators(context: Context): OperatorView[] {
+  const agreed = agreedAge(context, 'mesh')
+  return Object.values(context.agreement.mesh.state.operators ?? {})
+    .toSorted((a, b) => (a.name < b.name ? -1 : 1))
+    .map(({ id, issuer, name, sinceMs }) => ({
+      id,
+      name,
+      since: new Date(sinceMs).toISOString(),
+      ...namingPeers(context, { admittedBy: issuer }),
+      ...agreed,
+    }))
+}
+
+export function listPlaces({ agreement, config }: Context): Place[] {
+  return placesOf(agreement.mesh.state, config.identity.peer, config.operatorPort)
+}
+
+export function removeOperator(context: Context, { params, done }: CallOf<'operator.remove'>): void {
+  const found = () =>
+    find(
+      'operator',
+      params.name,
+      showOperators(context).map((each) => ({ ...each, site: '' })),
+      '',
+    )
+  // This peer may not have applied the admission yet.
+  caughtUp(context, 'mesh', () => {
+    const operator = found()
+    if (!operator.ok) return done(operator)
+    const { site: _, ...view } = operator.value
+    context.agreement.proposeMesh({ kind: 'operator-remove', operator: view.id }, (outcome) =>
+      done(outcome.ok ? ok(view) : outcome),
+    )
+  })
+}

@@ -1,0 +1,58 @@
+/** `alert test`: sends one message to each target, once, and tells what came of it. */
+import { z } from 'zod'
+import { describeFailure } from '../../protocols/errors.ts'
+import { type Done, failed, ok, type Outcome } from '../../protocols/outcome.ts'
+import type { Context } from './context.ts'
+import type { CallOf } from '../rpc/operations.ts'
+import { senderOf } from '../alerts/services.ts'
+import type { AlertMessage, AlertTarget } from '../alerts/target.ts'
+
+export const deliveryView = z.object({
+  target: z.string().describe('its key in the configuration'),
+  result: z.enum(['arrived', 'unconfirmed', 'failed']),
+  why: z.string().describe('empty if it arrived'),
+})
+export type DeliveryView = z.infer<typeof deliveryView>
+
+export function testAlerts({ config, ports }: Context, { done }: CallOf<'alert.test'>): void {
+  const { peerName: peer, siteName: site } = config.identity
+  sendTest(ports.alertTargets ?? [], { peer, site, at: new Date(ports.clock.wallMs()).toISOString() }, done)
+}
+
+/** @returns The results so far, for a caller that cannot wait for `done`. */
+export function sendTest(
+  targets: readonly AlertTarget[],
+  { at, peer, site }: Pick<AlertMessage, 'at' | 'peer' | 'site'>,
+  done: Done<DeliveryView[]>,
+): () => DeliveryView[] {
+  const why = 'no answer within the --timeout of this command; the alert may still arrive'
+  const deliveries = targets.map(({ name }): DeliveryView => ({ target: name, result: 'unconfirmed', why }))
+  const soFar = (): DeliveryView[] => [...deliveries]
+  if (targets.length === 0) {
+    const next = 'set one of the keys alerts.* of `godwit config show`, then restart the peer'
+    done(failed({ code: 'USAGE', why: `${peer} has no target for alerts`, next }))
+    return soFar
+  }
+  const subject = senderOf({ peer, site })
+  const text = `test alert from ${subject}: nothing is wrong`
+  const message: AlertMessage = {
+    text,
+    site,
+    peer,
+    at,
+    alerts: [{ state: 'firing', rule: 'test', subject, text, since: at }],
+  }
+  let waiting = targets.length
+  for (const [index, target] of targets.entries())
+    target.send(message, (outcome) => {
+      deliveries[index] = deliveryOf(target, outcome)
+      if (--waiting === 0) done(ok(deliveries))
+    })
+  return soFar
+}
+
+function deliveryOf({ doubt, name: target }: AlertTarget, outcome: Outcome<void>): DeliveryView {
+  if (outcome.ok) return { target, result: doubt === undefined ? 'arrived' : 'unconfirmed', why: doubt ?? '' }
+  const { failure } = outcome
+  return { target, result: 'failed', why: failure.code === 'IO' ? failure.why : describeFailure(failure) }
+}

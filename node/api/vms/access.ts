@@ -1,0 +1,90 @@
+/** What an operator sees and types inside a guest. The way in itself is node/guest-access/. */
+import { multiaddrHost } from '../../guest-access/host-address.ts'
+import { guestAddresses } from '../../guest-access/addresses.ts'
+import type { Visit } from '../../guest-access/guest-access.ts'
+import { ok } from '../../../protocols/outcome.ts'
+import type { SiteVm } from '../../state/site.ts'
+import { changedKeys } from '../../vm/changed-spec.ts'
+import { specOf } from '../../vm/stored-spec.ts'
+import type { Context } from '../context.ts'
+import { atHost, type Call } from '../forwarding.ts'
+import { nameOfPeer } from '../lookup.ts'
+import type { CallOf } from '../../rpc/operations.ts'
+
+const ANSWER_MS = 10_000
+
+/** The last lines, or with `after` what the guest has written since. */
+export function showVmLog(context: Context, call: CallOf<'vm.logs'>): void {
+  const { after, lines: count } = call.params
+  const { guests, logs } = context.ports.guestAccess
+  const show = ({ id, epoch }: SiteVm): void =>
+    logs.fetch(id, epoch, () =>
+      guests.log(id, after ?? '', (outcome) => {
+        if (!outcome.ok) return call.done(outcome)
+        const { text, ...part } = outcome.value
+        if (after !== undefined && after !== '') return call.done(ok({ lines: [], text, ...part }))
+        const lines = text.split(/\r?\n/)
+        if (after === undefined) {
+          if (lines.at(-1) === '') lines.pop()
+          return call.done(ok({ lines: lines.slice(-count) }))
+        }
+        // An unfinished line, which may be a question to the user, does not count.
+        call.done(ok({ lines: [], text: lines.slice(-count - 1).join('\n'), ...part }))
+      }),
+    )
+  atHost(context, call, show, ANSWER_MS)
+}
+
+export function openConsole(context: Context, call: CallOf<'vm.console'>): void {
+  const { take: takes, watch } = call.params
+  admit(context, call, { kind: 'console', takes, mayType: !watch })
+}
+
+export function openScreen(context: Context, call: CallOf<'vm.screen'>): void {
+  admit(context, call, { kind: 'screen' })
+}
+
+export function runInGuest(context: Context, call: CallOf<'vm.exec'>): void {
+  const [path = '', ...args] = call.params.command
+  admit(context, call, { kind: 'exec', path, args })
+}
+
+type Purpose = Visit extends infer V ? (V extends Visit ? Omit<V, 'vm' | 'by' | 'nameOf'> : never) : never
+
+/** At the guest's host: a ticket for the channel that follows. */
+function admit(context: Context, call: Call<{ name: string; by: string }>, purpose: Purpose): void {
+  const { config, ports } = context
+  const { peer, peerName, siteName } = config.identity
+  const nameOf = (id: string): string => {
+    const { peers, sites } = context.agreement.mesh.state
+    return `${sites[peers[id]?.site ?? '']?.name ?? siteName}/${nameOfPeer(context, id)}`
+  }
+  const here = ({ id, name }: SiteVm): void => {
+    const visit = { ...purpose, vm: { id, name }, by: call.params.by, nameOf } as Visit
+    call.done(ok({ peer, host: peerName, vm: name, ticket: ports.guestAccess.admit(visit) }))
+  }
+  atHost(context, call, here, ANSWER_MS)
+}
+
+/** The answer is the channel itself: the control socket joins it to the command that asked. */
+export function connectGuest({ ports }: Context, { params, done }: CallOf<'guest.connect'>): void {
+  ports.guestAccess.connect(params.peer, params.ticket, done)
+}
+
+/** Keys of the spec that were changed since the guest was started. */
+function atNextStart({ vms }: Context, vm: SiteVm): string[] {
+  const spec = vms.startedSpec(vm.id)
+  return spec === undefined ? [] : changedKeys(specOf({ spec }), specOf(vm)).atNextStart
+}
+
+export function showAddresses(context: Context, call: CallOf<'vm.addresses'>): void {
+  const { config, ports } = context
+  const here = (vm: SiteVm): void => {
+    const guest = { id: vm.id, name: vm.name, spec: specOf(vm) }
+    const host = multiaddrHost(ports.transport.addresses()) ?? config.identity.peerName
+    guestAddresses(ports.guestAccess.guests, guest, host, (outcome) =>
+      call.done(outcome.ok ? ok({ ...outcome.value, atNextStart: atNextStart(context, vm) }) : outcome),
+    )
+  }
+  atHost(context, call, here, ANSWER_MS)
+}

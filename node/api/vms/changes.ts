@@ -1,0 +1,96 @@
+/** Changes the spec of a VM that stays on its host. */
+import { RENAMED_DEPENDENCIES } from '../../../protocols/features.ts'
+import type { PeerId, VmId } from '../../../protocols/ids.ts'
+import type { Abilities } from '../../../protocols/telemetry/messages.ts'
+import { type Done, failed, ok } from '../../../protocols/outcome.ts'
+import type { Agreement } from '../../agreement/agreement.ts'
+import { missingDependency, renamedInDependents } from '../../state/dependencies.ts'
+import type { SiteCommand, SiteVm } from '../../state/site.ts'
+import { changedKeys, changeSpec } from '../../vm/changed-spec.ts'
+import { whyUnable } from '../../placement/needs.ts'
+import { specOf, writeSpec } from '../../vm/stored-spec.ts'
+import type { Context } from '../context.ts'
+import { atSite } from '../forwarding.ts'
+import { learnAbilities } from './host-abilities.ts'
+import { nameOfPeer, namingPeers } from '../lookup.ts'
+import { committedAtLeader } from '../lost-answers.ts'
+import type { CallOf } from '../../rpc/operations.ts'
+import { isHostLost, showVm } from './list.ts'
+
+/** VMs whose new spec is not committed yet. A second change would start from the old spec, and undo the first. */
+const changing = new WeakMap<Agreement, Set<VmId>>()
+
+export function setVm(context: Context, call: CallOf<'vm.set'>): void {
+  atSite(context, call, ({ id }) =>
+    committedAtLeader(context, { ...call, params: { ...call.params, name: id } }, () =>
+      learnAbilities(context, (learnt) => change(context, id, learnt, call)),
+    ),
+  )
+}
+
+function change(
+  context: Context,
+  id: VmId,
+  learnt: ReadonlyMap<PeerId, Abilities | undefined>,
+  call: CallOf<'vm.set'>,
+): void {
+  const { params, done } = call
+  const { agreement, observation } = context
+  const vm = agreement.site.state.vms[id]
+  if (vm === undefined) return done(failed({ code: 'NOT_FOUND', what: 'vm', name: id }))
+  const before = specOf(vm)
+  const changed = changeSpec(before, params.changes)
+  if (!changed.ok) return done(changed)
+  const spec = changed.value
+  const { atOnce, atNextStart } = changedKeys(before, spec)
+  if (atNextStart.length > 0) {
+    const abilities = observation.sample(vm.host)?.sample.abilities ?? learnt.get(vm.host)
+    const why = whyUnable(writeSpec(spec), abilities)
+    const reasons = why === undefined ? [] : [{ host: nameOfPeer(context, vm.host), why }]
+    if (why !== undefined) return done(failed({ code: 'NO_HOST', vm: vm.name, reasons }))
+  }
+  const { state } = showVm(context, vm)
+  const waits = isHostLost(context, vm.host) && namingPeers(context, { waitsFor: vm.host })
+  const answer = ok({ id, name: spec.name, state, atOnce, atNextStart, ...waits })
+  if (atOnce.length + atNextStart.length === 0) return done(answer)
+  const text = writeSpec(spec)
+  const missing = missingDependency(agreement.site.state, { spec: text }, vm)
+  if (missing !== undefined) return done(failed({ code: 'NOT_FOUND', what: 'vm', name: missing }))
+  const isRenamed = spec.name !== vm.name
+  const dependents = isRenamed ? renamedInDependents(agreement.site.state, vm, spec.name) : ok([])
+  if (!dependents.ok) return done(dependents)
+  if (params.dryRun) return done(answer)
+  // A site with an older peer refuses the field, and renames only a VM that none depends on.
+  const isAsked = dependents.value.length > 0 || (isRenamed && agreement.site.level >= RENAMED_DEPENDENCIES)
+  const command = {
+    kind: 'vm-spec',
+    vm: id,
+    name: spec.name,
+    spec: text,
+    ...(isAsked && { dependents: true }),
+  } as const
+  const read = vm.spec
+  propose(context, vm, command, (outcome) => {
+    // A VM that it depends on was renamed meanwhile.
+    const isOutdated =
+      !outcome.ok && outcome.failure.code === 'NOT_FOUND' && agreement.site.state.vms[id]?.spec !== read
+    if (isOutdated) change(context, id, learnt, call)
+    else done(outcome.ok ? answer : outcome)
+  })
+}
+
+function propose(
+  { agreement }: Pick<Context, 'agreement'>,
+  { id, name }: SiteVm,
+  command: SiteCommand,
+  done: Done<unknown>,
+): void {
+  const vms = changing.get(agreement) ?? new Set()
+  changing.set(agreement, vms)
+  if (vms.has(id)) return done(failed({ code: 'BUSY', vm: name, by: 'another vm set' }))
+  vms.add(id)
+  agreement.proposeSite(command, (outcome) => {
+    vms.delete(id)
+    done(outcome)
+  })
+}

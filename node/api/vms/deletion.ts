@@ -1,0 +1,43 @@
+/** `vm delete`: the site's log marks the VM, its host deletes guest and disks, and the log forgets it. The answer waits for that. */
+import { failed, ok } from '../../../protocols/outcome.ts'
+import type { SiteVm } from '../../state/site.ts'
+import type { Context } from '../context.ts'
+import { atSite, SETTLE_MS } from '../forwarding.ts'
+import { namingPeers } from '../lookup.ts'
+import type { CallOf } from '../../rpc/operations.ts'
+import { isHostLost, showVm } from './list.ts'
+
+const POLL_MS = 100
+
+export function deleteVm(context: Context, call: CallOf<'vm.delete'>): void {
+  atSite(context, call, (vm) => propose(context, vm, call))
+}
+
+function propose(context: Context, vm: SiteVm, call: CallOf<'vm.delete'>): void {
+  const { id, name, host } = vm
+  // A host in sight deletes the VM itself, and then nothing of it is left.
+  const force = call.params.force && isHostLost(context, host)
+  context.agreement.proposeSite({ kind: 'vm-delete', vm: id, ...(force && { force }) }, (outcome) => {
+    if (!outcome.ok) return call.done(outcome)
+    if (force) return call.done(ok({ id, name, waitsFor: '' }))
+    untilGone(context, vm, call)
+  })
+}
+
+function untilGone(context: Context, { id, name }: SiteVm, call: CallOf<'vm.delete'>): void {
+  const { agreement, ports } = context
+  const endMs = ports.clock.nowMs() + SETTLE_MS
+  const poll = (): void => {
+    const vm = agreement.site.state.vms[id]
+    if (vm === undefined) return call.done(ok({ id, name, waitsFor: '' }))
+    if (isHostLost(context, vm.host)) {
+      if (call.params.force) return propose(context, vm, call)
+      return call.done(ok({ id, name, ...namingPeers(context, { waitsFor: vm.host }) }))
+    }
+    if (ports.clock.nowMs() < endMs) return void ports.clock.after(POLL_MS, poll)
+    const { site, why } = showVm(context, vm)
+    const next = `godwit vm show ${site}/${name}; the deletion is recorded, and its host goes on with it${why && `: ${why}`}`
+    call.done(failed({ code: 'TIMEOUT', what: `the deletion of ${name}`, afterMs: SETTLE_MS, next }))
+  }
+  poll()
+}

@@ -1,0 +1,46 @@
+/** What guests can have on the hosts of this site. Hosts publish it with their samples; one that was just started is asked. */
+import { MACHINE_LAYOUT_THREE } from '../../../protocols/features.ts'
+import type { PeerId } from '../../../protocols/ids.ts'
+import { ok } from '../../../protocols/outcome.ts'
+import type { Abilities } from '../../../protocols/telemetry/messages.ts'
+import type { Context } from '../context.ts'
+import type { CallOf } from '../../rpc/operations.ts'
+
+/** An operator waits for it. */
+const ANSWER_MS = 1_000
+
+/** `done` gets the answers of hosts whose samples have not arrived yet. One that does not answer is of an older version. */
+export function learnAbilities(
+  context: Context,
+  done: (learnt: ReadonlyMap<PeerId, Abilities | undefined>) => void,
+): void {
+  const { agreement, asking, config, observation, ports } = context
+  const learnt = new Map<PeerId, Abilities | undefined>()
+  const connected = new Set([config.identity.peer, ...ports.transport.connected()])
+  const unheard = Object.keys(agreement.site.state.hosts).filter(
+    (host) => connected.has(host) && observation.sample(host) === undefined,
+  )
+  let left = unheard.length
+  if (left === 0) return done(learnt)
+  for (const host of unheard)
+    asking.there(
+      host,
+      'host.abilities',
+      {},
+      (outcome) => {
+        if (outcome.ok) learnt.set(host, (outcome.value as { abilities?: Abilities }).abilities)
+        if (--left === 0) done(learnt)
+      },
+      0,
+      ANSWER_MS,
+    )
+}
+
+/** The newest layout that all peers of the mesh know, so that a VM can move to any of them. */
+export const latestLayout = ({ agreement }: Context): 2 | 3 =>
+  agreement.mesh.level >= MACHINE_LAYOUT_THREE ? 3 : 2
+
+export function answerAbilities(context: Context, { done }: CallOf<'host.abilities'>): void {
+  const abilities = context.ports.host.abilities()
+  done(ok({ ...(abilities && { abilities }), latest: latestLayout(context) }))
+}

@@ -1,0 +1,82 @@
+/**
+ * Checks the image quota of a host before a VM is placed there. The chosen host is asked whether it has space for the
+ * images that it lacks; if not, the next host is chosen. A host that does not answer, or has an older version, is
+ * accepted.
+ */
+import { z } from 'zod'
+import { describeFailure } from '../../../protocols/errors.ts'
+import type { ImageId } from '../../../protocols/ids.ts'
+import { DISKS_MAX, FRAME_SHARE, IMAGE_BYTES_MAX } from '../../../protocols/limits.ts'
+import { ok, type Outcome } from '../../../protocols/outcome.ts'
+import { missingOf } from '../../../migration/holdings/missing-chunks.ts'
+import type { Context } from '../context.ts'
+import type { Call } from '../forwarding.ts'
+import type { Host, PlaceRequest } from '../../placement/filters.ts'
+import { place, type Placement } from '../../placement/place.ts'
+
+export const roomParams = z.strictObject({
+  what: z.string().max(128),
+  images: z
+    .array(
+      z.strictObject({
+        image: z.string().regex(/^[0-9a-f]{64}$/),
+        dataBytes: z.number().min(0).max(IMAGE_BYTES_MAX),
+      }),
+    )
+    .max(DISKS_MAX),
+})
+export type RoomParams = z.infer<typeof roomParams>
+
+/** An operator waits for it. A host that answers later is accepted, and may refuse when it downloads the images. */
+const ANSWER_MS = 2_000
+
+export function placeVm(
+  context: Pick<Context, 'asking'>,
+  request: PlaceRequest,
+  hosts: readonly Host[],
+  params: RoomParams,
+  done: (placed: Placement) => void,
+): void {
+  const placed = place(request, hosts)
+  if (!placed.ok) return done(placed)
+  const answered = (outcome: Outcome<unknown>): void => {
+    if (outcome.ok || outcome.failure.code !== 'QUOTA') return done(placed)
+    const why = describeFailure(outcome.failure)
+    const others = hosts.map((host) => (host.id === placed.host ? { ...host, available: false, why } : host))
+    placeVm(context, request, others, params, done)
+  }
+  context.asking.there(placed.host, 'image.room', params, answered, 0, ANSWER_MS)
+}
+
+/**
+ * Answers on the chosen host: QUOTA when it has no space for the missing parts of the images, and cannot free enough.
+ */
+export function answerQuotaCheck(
+  { retention, ports }: Pick<Context, 'retention' | 'ports'>,
+  { params: { what, images }, done }: Call<RoomParams, { room: true }>,
+): void {
+  const next = (index: number, contentBytes: number): void => {
+    const each = images[index]
+    if (each === undefined)
+      return retention.quota.canReserve(what, contentBytes * FRAME_SHARE, (outcome) =>
+        done(outcome.ok ? ok({ room: true }) : outcome),
+      )
+    missingBytes(ports, each.image, each.dataBytes, (bytes) => next(index + 1, contentBytes + bytes))
+  }
+  next(0, 0)
+}
+
+/** Size of the chunks that are missing here; all of the image's data when its manifest is missing. */
+function missingBytes(
+  { chunks, manifests }: Pick<Context['ports'], 'chunks' | 'manifests'>,
+  image: ImageId,
+  dataBytes: number,
+  done: (bytes: number) => void,
+): void {
+  manifests.get(image, (manifest) => {
+    if (!manifest.ok) return done(dataBytes)
+    missingOf(manifest.value, chunks, (missing) =>
+      done(missing.ok ? missing.value.count * manifest.value.chunkBytes : dataBytes),
+    )
+  })
+}

@@ -1,0 +1,218 @@
+/**
+ * `vm start` and `vm stop`: the wanted state is committed to the site's log, then the host is watched until it is reached. `vm restart`,
+ * `reset`, `pause` and `resume` concern the guest alone, so they need no quorum. During a move all are refused, unless it only waits.
+ *
+ * Invariant: success means that the VM's host has reported the state after the command. A command that is only recorded is DEFERRED.
+ */
+import type { Failure } from '../../../protocols/errors.ts'
+import { type Done, failed, ok } from '../../../protocols/outcome.ts'
+import type { Context } from '../context.ts'
+import type { SiteVm } from '../../state/site.ts'
+import { atHost, refuse, SETTLE_MS } from '../forwarding.ts'
+import type { CallOf } from '../../rpc/operations.ts'
+import { uniqueNameOf } from '../lookup.ts'
+import { isHostLost, showVm } from './list.ts'
+import type { VmId } from '../../../protocols/ids.ts'
+import type { VmView } from '../../rpc/views.ts'
+
+const POLL_MS = 200
+/** For a host that is not connected to this peer, and whose reports may still come through others. */
+const RELAYED_MS = 15_000
+
+export function startVm(context: Context, call: CallOf<'vm.start'>): void {
+  atHost(context, confirming(call, 'running'), (vm) => {
+    if (call.params.force) claim(context, vm)
+    setWanted(context, vm, { wanted: 'running', kill: false }, call.done)
+  })
+}
+
+export function stopVm(context: Context, call: CallOf<'vm.stop'>): void {
+  const { kill } = call.params
+  atHost(context, confirming(call, 'stopped'), (vm) =>
+    setWanted(context, vm, { wanted: 'stopped', kill }, call.done),
+  )
+}
+
+/** An older peer answers with success as soon as it has recorded the command. */
+function confirming<C extends CallOf<'vm.start' | 'vm.stop'>>(call: C, wanted: 'running' | 'stopped'): C {
+  const done: Done<VmView> = (outcome) => {
+    if (!outcome.ok) return call.done(outcome)
+    const { host, hostState, name, site, state } = outcome.value
+    const isLost = ['unreachable', 'lost', 'removed'].includes(hostState)
+    const isReached = !isLost && (state === wanted || state === 'moving')
+    call.done(
+      isReached
+        ? outcome
+        : failed({ code: 'DEFERRED', vm: `${site}/${name}`, host: `${site}/${host}`, wanted }),
+    )
+  }
+  return { ...call, done }
+}
+
+/** A VM that is off is started. */
+export function restartVm(context: Context, call: CallOf<'vm.restart'>): void {
+  const { kill } = call.params
+  atHost(context, call, (vm) => {
+    if (vm.wanted === 'stopped') return setWanted(context, vm, { wanted: 'running', kill: false }, call.done)
+    const done = besideMove(context, vm, call.done)
+    const endMs = context.ports.clock.nowMs() + SETTLE_MS
+    context.vms.resetFailures(vm.id)
+    context.vms.power.restart(vm.id, kill, (outcome) => {
+      if (outcome.ok) return untilReached(context, vm, { wanted: 'running', endMs }, done)
+      const isTimeout = outcome.failure.code === 'TIMEOUT'
+      done(isTimeout ? failed({ ...outcome.failure, next: `godwit vm restart ${vm.name} --kill` }) : outcome)
+    })
+  })
+}
+
+export function pauseVm(context: Context, call: CallOf<'vm.pause'>): void {
+  onGuest(context, call, 'paused', (vm, done) => context.vms.power.pause(vm, done))
+}
+
+export function resumeVm(context: Context, call: CallOf<'vm.resume'>): void {
+  onGuest(context, call, 'resumed', (vm, done) => context.vms.power.resume(vm, done))
+}
+
+/** A paused guest goes on as well: it would not boot otherwise. */
+export function resetVm(context: Context, call: CallOf<'vm.reset'>): void {
+  const { power } = context.vms
+  onGuest(context, call, 'reset', (vm, done) =>
+    power.reset(vm, (outcome) => (outcome.ok ? power.resume(vm, done) : done(outcome))),
+  )
+}
+
+function onGuest(
+  context: Context,
+  call: CallOf<'vm.pause' | 'vm.resume' | 'vm.reset'>,
+  wanted: 'paused' | 'resumed' | 'reset',
+  run: (vm: VmId, done: Done<void>) => void,
+): void {
+  atHost(context, call, (vm) => {
+    const done = besideMove(context, vm, call.done)
+    run(vm.id, (outcome) => {
+      if (!outcome.ok) return done(outcome)
+      const view = showVm(context, vm)
+      // A guest that is shutting down has gone on, too.
+      const isReached = wanted === 'paused' ? view.state === 'paused' : context.vms.runs(vm.id)
+      if (isReached) return done(ok(view))
+      const state = view.why === '' ? view.state : `${view.state} (${view.why})`
+      done(failed({ code: 'ILLEGAL_STATE', vm: vm.name, state, wanted }))
+    })
+  })
+}
+
+/** Holds the VM's move back until the command has its answer. @throws GodwitError BUSY if the move does more than wait. */
+function besideMove(
+  { moves }: Context,
+  vm: SiteVm,
+  done: Done<VmView>,
+  wanted?: SiteVm['wanted'],
+): Done<VmView> {
+  const m = moves.activeMove(vm.id)
+  if (m === undefined) return done
+  const release = moves.admit(m, wanted) ?? refuse({ code: 'BUSY', vm: vm.name, by: `move ${m}` })
+  return (outcome) => {
+    release()
+    done(outcome)
+  }
+}
+
+/** On a host whose data folder was replaced: the operator confirms that the VM runs on no other host. */
+function claim({ config, unconfirmedGrants, vms }: Context, vm: SiteVm): void {
+  if (vm.host !== config.identity.peer) refuse({ code: 'PEER_UNREACHABLE', peer: vm.host, afterMs: 0 })
+  unconfirmedGrants.confirm(vm.id)
+  vms.claim(vm)
+}
+
+function setWanted(
+  context: Context,
+  vm: SiteVm,
+  { wanted, kill }: { wanted: 'running' | 'stopped'; kill: boolean },
+  answer: Done<VmView>,
+): void {
+  const { agreement, moves, ports, powerCommands, vms } = context
+  const move = moves.activeMove(vm.id)
+  const cancelling = moves.cancelling(vm.id)
+  // The destination may have taken the VM, and its site cannot be told.
+  if (cancelling !== undefined && !moves.canForwardCommands(vm.id))
+    refuse({ code: 'BUSY', vm: vm.name, by: `move ${cancelling}` })
+  const ended = cancelling === undefined ? besideMove(context, vm, answer, wanted) : answer
+  const own = { command: wanted === 'running' ? 'vm start' : 'vm stop' }
+  powerCommands.set(vm.id, own)
+  const done: Done<VmView> = (outcome) => {
+    if (powerCommands.get(vm.id) === own) powerCommands.delete(vm.id)
+    ended(outcome)
+  }
+  const command = {
+    kind: 'vm-want',
+    vm: vm.id,
+    wanted,
+    kill,
+    ...(move && { cancelling: move }),
+  } as const
+  agreement.proposeSite(command, (outcome) => {
+    if (!outcome.ok) return done(outcome)
+    vms.resetFailures(vm.id)
+    const endMs = ports.clock.nowMs() + SETTLE_MS
+    const watch = (): void =>
+      untilReached(context, vm, { wanted, endMs, isCancelling: cancelling !== undefined }, done)
+    if (wanted === 'stopped') return watch()
+    vms.power.resume(vm.id, (resumed) => (resumed.ok ? watch() : done(resumed)))
+  })
+}
+
+function untilReached(
+  context: Context,
+  vm: SiteVm,
+  {
+    wanted,
+    endMs,
+    isCancelling = false,
+  }: { wanted: 'running' | 'stopped'; endMs: number; isCancelling?: boolean },
+  done: Done<VmView>,
+): void {
+  const { agreement, config, ports, vms } = context
+  const isHost = vm.host === config.identity.peer
+  // The leader may answer before its entry is applied here: until then this peer's copy shows the state before the command.
+  let isApplied = false
+  const startedMs = ports.clock.nowMs()
+  const poll = (): void => {
+    const current = agreement.site.state.vms[vm.id]
+    isApplied ||= current === undefined || current.wanted === wanted
+    if (current === undefined) return done(failed({ code: 'NOT_FOUND', what: 'vm', name: vm.name }))
+    const view = showVm(context, current)
+    // While its move is being cancelled, a guest that is off is shown as moving.
+    const isOff = isCancelling && wanted === 'stopped' && view.state === 'moving' && !vms.runs(vm.id)
+    const waitedMs = ports.clock.nowMs() - startedMs
+    const isReported = isApplied && (isHost || (!view.stale && view.ageMs < waitedMs))
+    if (isReported && (view.state === wanted || isOff)) return done(ok(view))
+    if (isApplied && current.wanted !== wanted)
+      return done(
+        failed({
+          code: 'BUSY',
+          vm: vm.name,
+          by: `a later vm ${current.wanted === 'running' ? 'start' : 'stop'}`,
+        }),
+      )
+    const isPaused = view.state === 'paused' && wanted === 'running'
+    if (isReported && (view.state === 'failed' || isPaused))
+      return done(failed({ code: 'HYPERVISOR', vm: vm.name, why: view.why }))
+    if (!isHost && (isHostLost(context, vm.host) || (waitedMs > RELAYED_MS && view.ageMs > RELAYED_MS))) {
+      const host = uniqueNameOf(context, vm.host)
+      return done(failed({ code: 'DEFERRED', vm: `${view.site}/${vm.name}`, host, wanted }))
+    }
+    if (ports.clock.nowMs() > endMs) return done(failed(timeout(vm.name, wanted)))
+    ports.clock.after(POLL_MS, poll)
+  }
+  poll()
+}
+
+const timeout = (name: string, wanted: 'running' | 'stopped'): Failure =>
+  wanted === 'stopped'
+    ? {
+        code: 'TIMEOUT',
+        what: `the shutdown of ${name}`,
+        afterMs: SETTLE_MS,
+        next: `godwit vm stop ${name} --kill`,
+      }
+    : { code: 'TIMEOUT', what: `the start of ${name}`, afterMs: SETTLE_MS, next: `godwit vm logs ${name}` }

@@ -1,0 +1,117 @@
+/**
+ * Finds a VM again when a command has missed it, because this peer's copies are a moment behind the operator's last command.
+ *
+ *   the VM was                          the command meets               it goes again to
+ *   moving from this site to another    its mark, no VM, or no guest    its new site, if the mesh's log has the take by now
+ *   created or renamed at another site  no VM                           the site that knows the name; one peer of each is asked
+ *
+ * Invariant: a peer repeats a command once at most, and only where the first try has not reached the VM.
+ */
+import { z } from 'zod'
+import { describeFailure, type Failure } from '../../../protocols/errors.ts'
+import type { PeerId } from '../../../protocols/ids.ts'
+import { type Done, ok, type Outcome } from '../../../protocols/outcome.ts'
+import { waitUntil } from '../../base/wait.ts'
+import type { Context } from '../context.ts'
+import { answering, type Call } from '../forwarding.ts'
+import { find, findVm, type FoundVm, takenVms } from '../lookup.ts'
+import { VM_ID } from '../../rpc/operations/row.ts'
+import { withCurrent } from '../raft-handlers.ts'
+
+/** Some round trips over a slow link. A typing error waits this long for a site that is silent. */
+const SEARCH_MS = 2_000
+
+const searchAnswer = z.object({
+  vm: z.object({ id: z.string().regex(VM_ID), name: z.string().max(256), host: z.string().max(64) }),
+})
+
+type Named = Call<{ readonly name: string }>
+
+/** Runs an operation on the VM that `call` names. */
+export function followVm<C extends Named>(context: Context, call: C, run: (call: C) => void): void {
+  const { peer, site } = context.config.identity
+  const known = findVm(context, call.params.name)
+  const before = known.ok ? known.value : undefined
+  const isHere = before?.siteId === site
+  const { host, move } = (isHere && context.agreement.site.state.vms[before.id]) || {}
+  const hasMissed = (failure: Failure): boolean =>
+    move !== undefined &&
+    move.to !== site &&
+    (isMissing(failure) ||
+      (failure.code === 'BUSY' && describeFailure(failure).includes(move.m)) ||
+      (failure.code === 'ILLEGAL_STATE' && host === peer))
+  const answered: Done<unknown> = (outcome) => {
+    const again = (found: Outcome<FoundVm> | undefined): void => {
+      if (found?.ok === false && found.failure.code === 'AMBIGUOUS') return call.done(found)
+      const isNew =
+        found?.ok === true && (found.value.id !== before?.id || found.value.siteId !== before.siteId)
+      if (isNew) answering(call.done, () => run({ ...call, found: found.value }))
+      else call.done(outcome)
+    }
+    if (outcome.ok) return call.done(outcome)
+    const { failure } = outcome
+    if (isHere && hasMissed(failure)) return findTaken(context, before, again)
+    if (isMissing(failure) && !isHere && call.hops === 0) return askSites(context, call.params.name, again)
+    call.done(outcome)
+  }
+  answering(answered, () => run({ ...call, done: answered }))
+}
+
+const isMissing = (failure: Failure): boolean => failure.code === 'NOT_FOUND' && failure.what === 'vm'
+
+function findTaken(
+  context: Context,
+  { id }: FoundVm,
+  done: (found: Outcome<FoundVm> | undefined) => void,
+): void {
+  const taken = (): FoundVm | undefined => takenVms(context).find((vm) => vm.id === id)
+  let isCurrent = false
+  withCurrent(context, ['mesh'], () => (isCurrent = true))
+  waitUntil(
+    context.ports.clock,
+    SEARCH_MS,
+    () => taken() ?? isCurrent,
+    () => {
+      const vm = taken()
+      done(vm && ok(vm))
+    },
+  )
+}
+
+/** Sites without a connection to this peer are left out, and so are peers of earlier versions, which do not know the question. */
+function askSites({ agreement, asking, config, ports }: Context, typed: string, done: Done<FoundVm>): void {
+  const { peers, sites } = agreement.mesh.state
+  const asked = new Map<string, PeerId>()
+  for (const peer of ports.transport.connected()) {
+    const site = sites[peers[peer]?.site ?? '']
+    const isMeant = site !== undefined && (!typed.includes('/') || typed.startsWith(`${site.name}/`))
+    if (isMeant && site.id !== config.identity.site) asked.set(site.id, peer)
+  }
+  const found: FoundVm[] = []
+  const end = (): void => done(find('vm', typed, found, config.identity.siteName))
+  let left = asked.size
+  if (left === 0) return end()
+  for (const [siteId, peer] of asked) {
+    const answered: Done<unknown> = (outcome) => {
+      const vm = outcome.ok ? searchAnswer.safeParse(outcome.value).data?.vm : undefined
+      if (vm !== undefined) found.push({ ...vm, siteId, site: sites[siteId]?.name ?? siteId })
+      if (--left === 0) end()
+    }
+    asking.there(peer, 'vm.find', { name: typed }, answered, 0, SEARCH_MS)
+  }
+}
+
+/** For a peer of another site. Without a VM of that name the answer is empty. */
+export function answerSearch(context: Context, { params, done }: Named): void {
+  const { siteName: site } = context.config.identity
+  withCurrent(context, ['site'], () => {
+    const all = Object.values(context.agreement.site.state.vms).map(({ host, id, name }) => ({
+      host,
+      id,
+      name,
+      site,
+    }))
+    const found = find('vm', params.name, all, site)
+    done(ok(found.ok ? { vm: found.value } : {}))
+  })
+}

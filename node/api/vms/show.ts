@@ -1,0 +1,53 @@
+/** What operators ask about one VM. */
+import { ok } from '../../../protocols/outcome.ts'
+import { arrivingVms } from './arriving-vms.ts'
+import type { Context } from '../context.ts'
+import type { SiteImage, SiteVm } from '../../state/site.ts'
+import type { VmSpec } from '../../vm/spec.ts'
+import { specOf } from '../../vm/stored-spec.ts'
+import { withoutUserData } from '../../vm/withheld-user-data.ts'
+import { atHost, atSite } from '../forwarding.ts'
+import { find, findReportedVm } from '../lookup.ts'
+import type { CallOf } from '../../rpc/operations.ts'
+import { showVm } from '../show.ts'
+import { readUserData } from './user-data.ts'
+import type { VmView } from '../../rpc/views.ts'
+import { showArriving } from './list.ts'
+
+export function showVmDetail(context: Context, call: CallOf<'vm.show'>): void {
+  const arriving = findArriving(context, call.params.name)
+  if (arriving !== undefined) return call.done(ok(arriving))
+  atSite(context, call, (vm) => {
+    const spec = withImageNames(context.agreement.site.state.images, vm)
+    call.done(ok({ vm: showVm(context, vm), spec: withoutUserData(spec) }))
+  })
+}
+
+/** A VM that has moved, and that no site reports yet. */
+function findArriving(context: Context, name: string): { vm: VmView; spec: VmSpec } | undefined {
+  const reported = findReportedVm(context, name)
+  if (reported.ok || reported.failure.code !== 'NOT_FOUND') return undefined
+  const all = arrivingVms(context, () => false).map((each) => ({
+    ...showArriving(context, each),
+    move: each.move,
+  }))
+  const found = find('vm', name, all, context.config.identity.siteName)
+  if (!found.ok) return undefined
+  const { move, ...vm } = found.value
+  return { vm, spec: withoutUserData(specOf(move)) }
+}
+
+/** Its spec with the names that renamed images have now, so that another VM can be created from it. */
+function withImageNames(images: Readonly<Record<string, SiteImage>>, vm: SiteVm): VmSpec {
+  const spec = specOf(vm)
+  const disks = spec.disks.map((disk, index) => {
+    if (disk.image === undefined || Object.hasOwn(images, disk.image)) return disk
+    const now = Object.values(images).find(({ image }) => image === vm.disks[index]?.image)
+    return now === undefined ? disk : { ...disk, image: now.name }
+  })
+  return { ...spec, disks }
+}
+
+export function showVmUserData(context: Context, call: CallOf<'vm.user-data'>): void {
+  atHost(context, call, (vm) => readUserData(context, vm, call.done))
+}

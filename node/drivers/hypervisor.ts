@@ -1,0 +1,114 @@
+/**
+ * Port: starts, finds and ends guests on this host. Every implementation passes test/contracts/hypervisor.ts.
+ * It knows nothing of grants: the reconciler (node/reconcile/) checks them before it calls `start`.
+ */
+import type { VmId } from '../../protocols/ids.ts'
+import type { Epoch } from '../../protocols/epoch.ts'
+import type { Done } from '../../protocols/outcome.ts'
+import type { DiskHandle } from './disks.ts'
+import type { VmSpec } from '../vm/spec.ts'
+
+/** `held`: it has a guest's memory, and its CPUs do not run (guest-transfer.ts). */
+type MachineState = 'running' | 'paused' | 'held' | 'stopped'
+
+/** Pauses that a guest keeps when it moves. `operator`: somebody typed `vm pause`. `asleep`: the guest has suspended itself. */
+export type KeptPause = 'operator' | 'asleep'
+
+/** Why a guest is paused. Once there is room on the disk, a `disk-full` guest is resumed by this peer. */
+export type PauseReason = KeptPause | 'disk-full' | 'disk-error' | 'crashed'
+
+/** A guest that runs or is paused on this host. */
+export type Machine = {
+  readonly vm: VmId
+  readonly epoch: Epoch
+  readonly state: MachineState
+  /** Why it is paused. A guest that is held at the source of its move keeps the reason that it had before. */
+  readonly paused?: PauseReason
+  /** The attempt with which a held guest came; absent where it ran before. */
+  readonly arrived?: string
+  /** `inspect` found it in the pause of a move that an earlier process of this peer began, and has let it run on. */
+  readonly wasStopped?: true
+  /** The guest's process on this host. */
+  readonly pid?: number
+  /** As stored, with which it was started. Missing if an older version started it. */
+  readonly spec?: string
+  /** Why its process has the rights of root; missing when it has not. */
+  readonly whyRoot?: string
+}
+
+export type MachineConfig = {
+  readonly vm: VmId
+  readonly name: string
+  readonly epoch: Epoch
+  readonly spec: VmSpec
+  /** What `Disks.prepare` returned, in the order of `spec.disks`. */
+  readonly disks: readonly DiskHandle[]
+}
+
+export type MachineEvent =
+  /** The guest's process is gone: the guest has shut down, a signal ended it, or it crashed. */
+  | {
+      readonly kind: 'exited'
+      readonly vm: VmId
+      readonly epoch: Epoch
+      readonly why: 'shutdown' | 'killed' | 'crashed'
+    }
+  /** The guest was paused, or goes on. */
+  | { readonly kind: 'changed'; readonly machine: Machine }
+
+/** The driver while the probe still runs. */
+export const PROBING = 'probing'
+
+export type Hypervisor = {
+  /**
+   * What runs guests on this host: 'kvm' or 'tcg' (found by running a guest), 'sim' in the simulator, 'none'. PROBING
+   * until the probe has ended; `start` waits for that.
+   */
+  readonly driver: string
+  /** Whether guests are emulated, or cannot run at all, although no operator has configured that. */
+  readonly lacksKvm?: boolean
+  /** Guests that run or are paused, also those that an earlier process of this peer started. */
+  inspect(done: Done<Machine[]>): void
+  /** Starts a guest, which survives the end of this process. Fails while another guest of the same VM runs. */
+  start(machine: MachineConfig, done: Done<Machine>): void
+  /**
+   * Asks the guest to shut down; a paused or sleeping one goes on for that. Done once it has, and `exited` was sent; TIMEOUT when it
+   * has not after `graceMs`.
+   */
+  powerOff(vm: VmId, graceMs: number, done: Done<void>): void
+  /** Kills the guest. Done once its process is gone, at once when none runs. */
+  kill(vm: VmId, done: Done<void>): void
+  /** Stops the guest's processors until `resume`, also over restarts of this process. ILLEGAL_STATE when none runs. */
+  pause(vm: VmId, done: Done<void>): void
+  /** Continues a paused guest, or wakes one that is asleep. Done at once when the guest runs. ILLEGAL_STATE when there is none. */
+  resume(vm: VmId, done: Done<void>): void
+  /**
+   * Makes a held guest an ordinary one, under `epoch` from now on. ILLEGAL_STATE when none is held.
+   *
+   * @param paused The guest is paused for this reason until `resume`, also over restarts of this process, and its CPUs do not run
+   * before. Without it the guest runs on, unless it is held with `paused: 'asleep'`. A guest that has arrived does not know how it left.
+   */
+  wake(vm: VmId, epoch: Epoch, done: Done<Machine>, paused?: KeptPause): void
+  /** Restarts the guest as its reset button would, without a shutdown. ILLEGAL_STATE when none runs. */
+  reset(vm: VmId, done: Done<void>): void
+  onEvent(handler: (event: MachineEvent) => void): void
+  /** The newest `lines` lines of the guest's serial port, at most 64 KiB of text. */
+  serialLog(vm: VmId, lines: number, done: Done<string[]>): void
+  /** CPU time, memory and disk traffic of each running guest. */
+  usage(done: Done<MachineUsage[]>): void
+  /** Deletes the logs and sockets of a guest that has ended. */
+  forget(vm: VmId, done: Done<void>): void
+}
+
+export type MachineUsage = {
+  readonly vm: VmId
+  readonly cpuSeconds: number
+  readonly memoryBytes: number
+  readonly diskReadBytes: number
+  readonly diskWrittenBytes: number
+  /** Time for which its threads waited for a CPU of the host. */
+  readonly waitedSeconds?: number
+  /** Over its network cards on bridges; absent without one, since QEMU does not count the others. */
+  readonly receivedBytes?: number
+  readonly sentBytes?: number
+}

@@ -1,0 +1,263 @@
+/**
+ * The raw files under VMs' disks: `<image>.raw`, one for each image in use. A small one is written at once. A large one is
+ * written by a process of its own (storage/files/base-process.ts), which serves it meanwhile, so a guest starts within a
+ * second whatever the size of its image, and goes on without this peer:
+ *
+ *   missing ──open──▶ written and served ──complete──▶ `<image>.raw` ──no disk uses it──▶ missing
+ *                        │          ▲
+ *         the process ends ─CHECK_MS─▶ started again
+ *
+ * Guests that read from the process switch to the file when it exists (served-disks.ts). While no process serves them, their
+ * reads wait. If the process ends after the file is complete, this peer serves those that have not switched (base-server.ts).
+ *
+ * Invariants:
+ * - Every disk has its base, or a process that writes it, soon after this peer has started.
+ * - Each process writes a file of its own, so that none ever reads what another one has not written yet. A process whose file
+ *   was deleted ends, and its guests connect to the next one.
+ */
+import { spawn } from 'node:child_process'
+import { randomUUID } from 'node:crypto'
+import { mkdir, readdir, rm, stat, statfs } from 'node:fs/promises'
+import { getCompileCacheDir } from 'node:module'
+import type { Socket } from 'node:net'
+import { dirname, extname, join } from 'node:path'
+import { Readable } from 'node:stream'
+import { pipeline } from 'node:stream/promises'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { type Failure, failureOf, GodwitError } from '../../../protocols/errors.ts'
+import type { ImageId } from '../../../protocols/ids.ts'
+import type { Order } from '../../../storage/files/base-process.ts'
+import type { FileChunkStore } from '../../../storage/files/chunk-store.ts'
+import { exists } from '../../../storage/files/durable.ts'
+import { materialise } from '../../../storage/files/export.ts'
+import { placesOf } from '../../../storage/files/frame-places.ts'
+import { toPromise } from '../../../storage/images/answer-promise.ts'
+import type { ManifestStore } from '../../../storage/images/chunk-store.ts'
+import { dataBytesOf, type Manifest } from '../../../storage/images/manifest.ts'
+import { isListening } from './base-server.ts'
+import { baseSocket } from './machine-folder.ts'
+
+/** Data that is written before the guest starts: less than half a second. */
+const AT_ONCE_BYTES = 32 * 1024 ** 2
+/** A busy small host may take seconds to start a process. */
+const START_MS = 15_000
+/** A missing chunk is found within this time in all but very large images, and then the guest does not start. */
+const PLACES_MS = 500
+const POLL_MS = 5
+/** How often it is checked whether a process still serves its image. */
+const CHECK_MS = 1_000
+const RETRY_MS_MAX = 60_000
+
+/** The unit of `stat().blocks` on every file system. */
+const BLOCK_BYTES = 512
+
+const PARTIAL = '.writing'
+const PROGRAM = join(
+  import.meta.dirname,
+  `../../../storage/files/base-process${extname(import.meta.filename)}`,
+)
+
+type Stores = { readonly chunks: FileChunkStore; readonly manifests: ManifestStore }
+
+export class BaseFiles {
+  readonly #folder: string
+  readonly #stores: Stores
+  readonly #isUsed: (image: ImageId) => boolean
+  readonly #opening = new Map<ImageId, Promise<string | undefined>>()
+  /** Images that are written by processes. */
+  readonly #watched = new Set<ImageId>()
+
+  constructor(folder: string, stores: Stores, isUsed: (image: ImageId) => boolean) {
+    this.#folder = folder
+    this.#stores = stores
+    this.#isUsed = isUsed
+  }
+
+  /** Continues what an earlier peer has begun. @param used Images under the disks of this host. */
+  async load(used: ReadonlySet<ImageId>): Promise<void> {
+    const missing = new Set<ImageId>()
+    for (const image of used) if (!(await exists(this.path(image)))) missing.add(image)
+    for (const name of await readdir(this.#folder)) {
+      const image = name.slice(0, name.indexOf('.'))
+      if (name.endsWith(PARTIAL) && !missing.has(image)) await rm(join(this.#folder, name), { force: true })
+      // A crash came before the first disk on it, or after the last.
+      if (name === `${image}.raw` && !this.#isUsed(image)) await this.delete(image)
+    }
+    for (const image of missing) this.#watch(image)
+  }
+
+  path(image: ImageId): string {
+    return join(this.#folder, `${image}.raw`)
+  }
+
+  /**
+   * Resolves when a guest can read the base: with the socket that serves it, or undefined when its file is complete.
+   *
+   * @throws GodwitError CHUNK_MISSING; DISK_FULL when there is no room for the file.
+   */
+  open(image: ImageId): Promise<string | undefined> {
+    return this.#once(image, true)
+  }
+
+  #once(image: ImageId, needsRoom: boolean): Promise<string | undefined> {
+    const opening =
+      this.#opening.get(image) ?? this.#open(image, needsRoom).finally(() => this.#opening.delete(image))
+    this.#opening.set(image, opening)
+    return opening
+  }
+
+  async #open(image: ImageId, needsRoom: boolean): Promise<string | undefined> {
+    if (await exists(this.path(image))) return undefined
+    if (!(await this.#isServed(image))) {
+      // Its process may just have finished it.
+      if (await exists(this.path(image))) return undefined
+      const manifest = await toPromise<Manifest>((done) => this.#stores.manifests.get(image, done))
+      if (dataBytesOf(manifest) <= AT_ONCE_BYTES) {
+        const written = await materialise(manifest, this.#stores.chunks, this.path(image))
+        if (!written.ok) throw new GodwitError(written.failure)
+        return undefined
+      }
+      for (const partial of await this.#partials(image)) await rm(partial, { force: true })
+      if (needsRoom) await this.#checkRoom(dataBytesOf(manifest))
+      await this.#start(manifest)
+    }
+    this.#watch(image)
+    return this.#socket(image)
+  }
+
+  async delete(image: ImageId): Promise<void> {
+    // A process that writes the file ends when the file is gone. It may have renamed it meanwhile.
+    for (const path of [...(await this.#partials(image)), this.path(image), this.#socket(image)])
+      await rm(path, { force: true })
+  }
+
+  /** What the file takes on the disk. */
+  async bytes(image: ImageId): Promise<number> {
+    let bytes = 0
+    for (const path of [this.path(image), ...(await this.#partials(image))])
+      bytes += await allocatedBytes(path)
+    return bytes
+  }
+
+  async #partials(image: ImageId): Promise<string[]> {
+    const names = await readdir(this.#folder)
+    return names
+      .filter((name) => name.startsWith(`${image}.`) && name.endsWith(PARTIAL))
+      .map((name) => join(this.#folder, name))
+  }
+
+  async #checkRoom(bytes: number): Promise<void> {
+    const { bavail, bsize } = await statfs(this.#folder)
+    if (bavail * bsize < bytes) throw new GodwitError({ code: 'DISK_FULL', path: this.#folder })
+  }
+
+  #socket(image: ImageId): string {
+    return baseSocket(this.#folder, image)
+  }
+
+  /** Starts a process again when it has ended too early. */
+  #watch(image: ImageId): void {
+    if (this.#watched.has(image)) return
+    this.#watched.add(image)
+    const watch = async (): Promise<void> => {
+      let waitMs = 0
+      while (!(await exists(this.path(image)))) {
+        await sleep(waitMs, undefined, { ref: false })
+        // A folder that cannot be read now is looked at again.
+        if (await this.#isServed(image).catch(() => false)) {
+          waitMs = CHECK_MS
+          continue
+        }
+        if (!this.#isUsed(image)) return
+        waitMs = Math.min(Math.max(CHECK_MS, 2 * waitMs), RETRY_MS_MAX)
+        // Guests that run already need no room.
+        await this.#once(image, false).catch(() => {})
+      }
+    }
+    void watch().finally(() => this.#watched.delete(image))
+  }
+
+  async #isServed(image: ImageId): Promise<boolean> {
+    // Without its file the process is about to end.
+    if ((await this.#partials(image)).length === 0) return false
+    return isListening(this.#socket(image))
+  }
+
+  async #start(manifest: Manifest): Promise<void> {
+    const { image, bytes, chunkBytes, hashes } = manifest
+    const { chunks } = this.#stores
+    const { folder: segments, keys } = chunks.segmentFiles
+    const order: Order = {
+      bytes,
+      chunkBytes,
+      content: hashes.runs.content,
+      segments,
+      keys: [...keys.byId.values()].map(({ id, key }) => ({ id, key: Buffer.from(key).toString('hex') })),
+      partial: join(this.#folder, `${image}.${randomUUID()}${PARTIAL}`),
+      path: this.path(image),
+      socket: this.#socket(image),
+    }
+    await mkdir(dirname(order.socket), { recursive: true, mode: 0o700 })
+    const child = spawn(process.execPath, ['--max-semi-space-size=2', PROGRAM], {
+      detached: true,
+      stdio: ['pipe', 'ignore', 'pipe'],
+      cwd: '/',
+      env: { ...process.env, ...compiledCode() },
+    })
+    child.unref()
+    for (const pipe of [child.stdin, child.stderr]) (pipe as Socket).unref()
+    let failure: Failure | undefined
+    let message = ''
+    child.on('error', (error) => (failure = failureOf(error)))
+    child.stderr.on('data', (data: Buffer) => (message = `${message}${data.toString()}`.slice(-2_000)))
+    child.on('close', (code) => {
+      if (code === 0) return
+      failure ??= failureIn(message)
+      // The store finds the damage too, and fetches the chunk again when it is needed.
+      if (failure.code === 'CHUNK_CORRUPT') chunks.read(failure.chunk, () => {})
+    })
+    const input = async function* (): AsyncGenerator<Buffer> {
+      yield Buffer.from(`${JSON.stringify(order)}\n`)
+      yield* placesOf(manifest, chunks)
+    }
+    const told = pipeline(Readable.from(input()), child.stdin).catch((error: unknown) => {
+      // If the process has ended, it says why.
+      if (error instanceof GodwitError) failure ??= error.failure
+    })
+    const deadline = performance.now() + START_MS
+    while (failure === undefined && !(await this.#isServed(image)) && !(await exists(order.path))) {
+      if (performance.now() > deadline)
+        failure = { code: 'TIMEOUT', what: `the process that serves image ${image}`, afterMs: START_MS }
+      await sleep(POLL_MS)
+    }
+    await Promise.race([told, sleep(PLACES_MS, undefined, { ref: false })])
+    if (failure === undefined) return
+    child.kill('SIGKILL')
+    throw new GodwitError(failure)
+  }
+}
+
+/** With what this process has compiled before, the other one starts in a third of the time. */
+function compiledCode(): { NODE_COMPILE_CACHE?: string } {
+  const folder = getCompileCacheDir()
+  // Inside the cache's folder there is one for each version of Node.
+  return folder === undefined ? {} : { NODE_COMPILE_CACHE: dirname(folder) }
+}
+
+/** The last line of a process that has failed. */
+function failureIn(message: string): Failure {
+  try {
+    return JSON.parse(message.trim().split('\n').at(-1) ?? '') as Failure
+  } catch {
+    return { code: 'INTERNAL', why: `a process ended: ${message.slice(0, 300)}` }
+  }
+}
+
+/** What a sparse file takes on the file system; 0 when it does not exist. */
+export async function allocatedBytes(path: string): Promise<number> {
+  try {
+    return (await stat(path)).blocks * BLOCK_BYTES
+  } catch {
+    return 0
+  }
+}

@@ -1,0 +1,89 @@
+/**
+ * Makes the QEMU command line of a VM from its spec. Pure, so a guest finds the same machine on every host. Its devices
+ * are those of the VM's machine layout (layouts/).
+ *
+ * Never change what existing VMs get: machine type, CPU model, node names, device ids or PCI addresses. A guest would
+ * find other hardware after a move or restart. For other hardware add a layout. test/node/drivers/qemu/command-line.test.ts
+ * compares with recorded command lines.
+ */
+import { createHash } from 'node:crypto'
+import type { VmId } from '../../../protocols/ids.ts'
+import type { MachineConfig } from '../hypervisor.ts'
+import { layoutOne } from './layouts/one.ts'
+import { escaped } from './layouts/parts.ts'
+import { layoutThree } from './layouts/three.ts'
+import { layoutTwo } from './layouts/two.ts'
+
+/** The oldest QEMU that has the machine type. */
+export const QEMU_MIN = '7.2'
+export const MACHINE_TYPE = 'pc-q35-7.2'
+
+const LAYOUTS = { 1: layoutOne, 2: layoutTwo, 3: layoutThree }
+
+export type Accelerator = 'kvm' | 'tcg'
+
+/** Files of this host that QEMU opens besides the disks. */
+export type MachinePaths = {
+  /** Unix socket that QEMU creates for QMP. */
+  readonly qmp: string
+  /** Unix sockets that QEMU creates for the serial console, the screen (VNC) and the guest agent. */
+  readonly console: string
+  readonly screen: string
+  readonly agent: string
+  readonly serialLog: string
+  readonly pidFile: string
+  /** NoCloud seed, when the spec asks for one. */
+  readonly cloudInit?: string
+  /** UEFI code and the guest's own copy of the variables, when the spec asks for uefi. */
+  readonly firmware?: { readonly code: string; readonly variables: string }
+  /** Whether this host's QEMU can serve the disks from a thread of their own. The guest sees no difference. */
+  readonly hasDiskThread?: boolean
+  /** Set when QEMU inherits the devices of its cards on bridges (taps.pl). */
+  readonly taps?: { readonly hasVhost: boolean }
+}
+
+/** @returns The arguments of qemu-system-x86_64. */
+export function commandLine(machine: MachineConfig, paths: MachinePaths, driver: Accelerator): string[] {
+  const { spec, vm } = machine
+  const layout = LAYOUTS[spec.machine ?? 1]
+  const options: string[][] = [
+    ['-name', `guest=${escaped(spec.name)}`],
+    ['-uuid', uuidOf(vm)],
+    ['-machine', [`type=${MACHINE_TYPE}`, `accel=${driver}`, ...firmwareOf(paths)].join(',')],
+    ['-cpu', layout.cpu(spec)],
+    ['-smp', `cpus=${spec.cpus}`],
+    ['-m', `size=${spec.memoryMiB}M`],
+    ['-nodefaults', '-no-user-config'],
+    ['-display', 'none'],
+    ['-rtc', 'base=utc'],
+    ['-sandbox', sandbox(machine, paths)],
+    ['-pidfile', paths.pidFile],
+    ['-chardev', `socket,id=qmp0,path=${escaped(paths.qmp)},server=on,wait=off`],
+    ['-mon', 'chardev=qmp0,mode=control'],
+    ['-chardev', serialPort(paths)],
+    ['-serial', 'chardev:serial0'],
+    layout.devices(machine, paths),
+  ]
+  return options.flat()
+}
+
+/** Everything goes into the log, whether or not somebody is connected. The keeper truncates the log while QEMU appends to it. */
+const serialPort = ({ console, serialLog }: MachinePaths): string =>
+  `socket,id=serial0,path=${escaped(console)},server=on,wait=off,logfile=${escaped(serialLog)},logappend=on`
+
+/** QEMU may not start other programs, unless its helper program has to join a bridge. */
+const sandbox = ({ spec }: MachineConfig, { taps }: MachinePaths): string =>
+  taps === undefined && spec.nics.some(({ kind }) => kind === 'bridge')
+    ? 'on,obsolete=deny,resourcecontrol=deny'
+    : 'on,obsolete=deny,elevateprivileges=deny,spawn=deny,resourcecontrol=deny'
+
+const firmwareOf = ({ firmware }: MachinePaths): string[] =>
+  firmware === undefined ? [] : ['pflash0=firmware0', 'pflash1=firmware1']
+
+/** The guest's SMBIOS UUID, derived from the VM's id so that it survives moves: version 8 of RFC 9562. */
+export function uuidOf(vm: VmId): string {
+  const bytes = createHash('sha256').update(`uuid ${vm}`).digest().subarray(0, 16)
+  bytes[6] = (bytes.readUInt8(6) & 0x0f) | 0x80
+  bytes[8] = (bytes.readUInt8(8) & 0x3f) | 0x80
+  return bytes.toString('hex').replace(/^(.{8})(.{4})(.{4})(.{4})(.{12})$/, '$1-$2-$3-$4-$5')
+}

@@ -1,0 +1,356 @@
+/**
+ * Confines the QEMU of a peer that runs as root. Each VM has a user of its own, without an entry in /etc/passwd and without capabilities.
+ * That user owns what the guest writes, and sees nothing else of the data folder (private-view.ts). Two folders serve what QEMU opens later:
+ *
+ *   sockets   QEMU makes its sockets here. It is sticky, so QEMU cannot replace those that root owns
+ *   lent      beside the first disk; has hard links to the files that the peer lends to QEMU. QEMU may only read the folder
+ *
+ * Invariant: QEMU can change no folder in which the keeper or the peer open files, so it cannot redirect them by a symbolic link.
+ */
+import { createHash } from 'node:crypto'
+import {
+  appendFile,
+  chmod,
+  chown,
+  lchown,
+  link,
+  lstat,
+  mkdir,
+  mkdtemp,
+  readFile,
+  realpath,
+  rm,
+  stat,
+  symlink,
+} from 'node:fs/promises'
+import { basename, dirname, join, resolve } from 'node:path'
+import { exists } from '../../../storage/files/durable.ts'
+import { parseForward } from '../../vm/forwards.ts'
+import type { MachineConfig } from '../hypervisor.ts'
+import type { MachinePaths } from './command-line.ts'
+import { type Confinement, type MachineFolder, socketFolder } from './machine-folder.ts'
+import { backingOf } from './overlay-header.ts'
+import { programsOf, programViews, type Shown, shown, viewSteps } from './private-view.ts'
+import { lastErrorLine, runTool } from './tools.ts'
+
+const SCRIPT = join(import.meta.dirname, 'confine.sh')
+/** Ids that neither distributions nor systemd's containers use. The first is the group of all guests, which may read bases. */
+const IDS = { first: 0x7000_0000, count: 2 ** 27 }
+/** QEMU prints its version in milliseconds; a busy host may need seconds to start the processes before it. */
+const TRIAL_MS = 15_000
+/** The sockets that QEMU makes at its start. */
+const SOCKETS = ['qmp', 'console', 'screen', 'agent'] as const
+
+type Start = {
+  readonly machine: MachineConfig
+  readonly paths: MachinePaths
+}
+
+type Confined = Start & {
+  readonly confinement: Confinement
+  /** As this peer sees them. */
+  readonly disks: MachineConfig['disks']
+  /** Runs the program that follows it. */
+  readonly launcher: readonly string[]
+}
+
+type Terms = {
+  readonly folder: MachineFolder
+  readonly program: string
+  /** Such as /dev/kvm. */
+  readonly devices: readonly string[]
+}
+
+export type Attempt = { readonly confined?: Confined; readonly whyRoot?: string }
+
+/** Of file systems without owners or hard links, such as FAT, or NFS that does not trust root. */
+const UNSUPPORTED = new Set(['EPERM', 'EINVAL', 'ENOSYS', 'ENOTSUP', 'EXDEV'])
+
+export async function confine(start: Start, terms: Terms): Promise<Attempt> {
+  const whyRoot = await whyUnconfined(terms.folder, terms.program)
+  if (whyRoot !== undefined) return { whyRoot }
+  try {
+    return { confined: await giveFiles(start, terms) }
+  } catch (error) {
+    const whyRoot = whyNotGiven(error)
+    await rm(lentFolder(start.machine, terms.folder.path), { recursive: true, force: true })
+    return { whyRoot }
+  }
+}
+
+/** @throws The error, unless it comes from such a file system. */
+function whyNotGiven(error: unknown): string {
+  const { code = '', message } = error as NodeJS.ErrnoException
+  if (!UNSUPPORTED.has(code)) throw error
+  return `its files cannot be given to another user: ${message}`
+}
+
+/** Why `confine` would fail for a guest with its files in `parent`. Leaves nothing there. */
+export async function tryConfinement(parent: string, program: string): Promise<string[]> {
+  const path = await mkdtemp(join(parent, '.godwit-trial-'))
+  const file = (name: string): string => join(path, name)
+  try {
+    // Without the user ids no file can be given to them either.
+    const why = await whyUnconfined({ file }, program)
+    if (why !== undefined) return [why]
+    await appendFile(file('disk'), '')
+    await giveTo(file('disk'), IDS.first, IDS.first, 0o600)
+    await linkTo(file('disk'), file('lent'))
+    return []
+  } catch (error) {
+    return [whyNotGiven(error)]
+  } finally {
+    await rm(path, { recursive: true, force: true })
+  }
+}
+
+const lentFolder = ({ disks }: MachineConfig, home: string): string =>
+  `${disks[0]?.path ?? join(home, 'disks')}.lent`
+
+/** By the path of the program. A trial that has failed is made again at the next start. */
+const trials = new Map<string, Promise<string | undefined>>()
+
+/** Why this host cannot run `program` confined; undefined when it can. Containers may lack mount namespaces or user ids. */
+async function whyUnconfined(
+  folder: Pick<MachineFolder, 'file'>,
+  program: string,
+): Promise<string | undefined> {
+  const programs = await programsOf(program)
+  const [first] = programs
+  if (first === undefined) return `${program} is not installed`
+  const run = async (): Promise<string | undefined> => {
+    const steps = await viewSteps(await programViews(programs, []))
+    const [, ...args] = await launcherOf(folder, { user: IDS.first, groups: [], capabilities: [] }, steps)
+    const result = await runTool('unshare', [...args, first, '--version'], TRIAL_MS)
+    return result.code === 0
+      ? undefined
+      : `another user cannot run ${first}: ${lastErrorLine('unshare', result)}`
+  }
+  const trial = trials.get(first) ?? run()
+  trials.set(first, trial)
+  const hasFailed = await trial.then(
+    (why) => why !== undefined,
+    () => true,
+  )
+  if (hasFailed) trials.delete(first)
+  return trial
+}
+
+/** Gives the guest's files to its user. @returns The start with the paths that QEMU is to get. */
+async function giveFiles(start: Start, { folder, program, devices }: Terms): Promise<Confined> {
+  const { machine, paths } = await withoutLinks(start)
+  const home = await realpath(folder.path)
+  const user = IDS.first + 1 + (createHash('sha256').update(home).digest().readUInt32BE() % (IDS.count - 1))
+  const sockets = await socketFolder(home)
+  const confinement = { user, sockets, lent: lentFolder(machine, home) }
+  await emptyFolder(sockets, user, 0o1770)
+  await emptyFolder(confinement.lent, user, 0o750)
+  const inside = (name: string): string => join(sockets, `${name}.sock`)
+  for (const name of SOCKETS) {
+    await rm(folder.socket(name), { force: true })
+    await mkdir(dirname(folder.socket(name)), { mode: 0o700 }).catch(() => {})
+    await symlink(inside(name), folder.socket(name))
+  }
+
+  const logs = [paths.serialLog, paths.pidFile]
+  for (const path of logs) await appendFile(path, '', { mode: 0o600 })
+  const others = [paths.cloudInit, paths.firmware?.variables].filter((path) => path !== undefined)
+  const own = await present([...logs, ...others, ...machine.disks.map(({ path }) => path)])
+  for (const path of own) await giveTo(path, user, user, 0o600)
+  const views = [
+    shown('folder', sockets),
+    shown('folder', confinement.lent),
+    ...[...own, ...(paths.firmware === undefined ? [] : [paths.firmware.code])].map((path) =>
+      shown('file', path),
+    ),
+    ...(await baseViews(confinement, machine)),
+  ]
+  const access = await deviceAccess(devices)
+  const steps = await viewSteps([...(await programViews(await programsOf(program), views)), ...views])
+  const capabilities = (await hasLowPorts(machine)) ? ['net_bind_service'] : []
+  const disks = machine.disks.map((disk, index) => {
+    const { served } = disk
+    return served === undefined
+      ? disk
+      : { ...disk, served: { ...served, socket: lentSocket(confinement, { index, ...served }).seen } }
+  })
+  return {
+    confinement,
+    disks: machine.disks,
+    machine: { ...machine, disks },
+    paths: { ...paths, ...Object.fromEntries(SOCKETS.map((name) => [name, inside(name)])) },
+    launcher: await launcherOf(folder, { user, groups: access.groups, capabilities }, [
+      ...access.steps,
+      ...steps,
+    ]),
+  }
+}
+
+/** A symbolic link may lie in a folder that is covered, or lead into one. */
+async function withoutLinks({ machine, paths }: Start): Promise<Start> {
+  const disks = await Promise.all(
+    machine.disks.map(async ({ path, served, ...disk }) => ({
+      ...disk,
+      path: await realPlace(path),
+      ...(served && {
+        served: { socket: await realPlace(served.socket), base: await realPlace(served.base) },
+      }),
+    })),
+  )
+  const { cloudInit, firmware } = paths
+  return {
+    machine: { ...machine, disks },
+    paths: {
+      ...paths,
+      serialLog: await realPlace(paths.serialLog),
+      pidFile: await realPlace(paths.pidFile),
+      ...(cloudInit !== undefined && { cloudInit: await realPlace(cloudInit) }),
+      ...(firmware && { firmware: { ...firmware, variables: await realPlace(firmware.variables) } }),
+    },
+  }
+}
+
+const realPlace = async (path: string): Promise<string> => join(await realpath(dirname(path)), basename(path))
+
+/** QEMU says which of its files is missing. */
+async function present(paths: readonly string[]): Promise<string[]> {
+  const found = await Promise.all(paths.map((path) => exists(path)))
+  return paths.filter((_, index) => found[index])
+}
+
+async function emptyFolder(path: string, group: number, mode: number): Promise<void> {
+  await rm(path, { recursive: true, force: true })
+  await mkdir(path, { mode: 0o700 })
+  await giveTo(path, 0, group, mode)
+}
+
+async function giveTo(path: string, user: number, group: number, mode: number): Promise<void> {
+  await chown(path, user, group)
+  await chmod(path, mode)
+  // Some network file systems accept a change of owner, and ignore it.
+  if ((await stat(path)).gid !== group)
+    throw Object.assign(new Error(`${path} keeps its owner`), { code: 'ENOTSUP' })
+}
+
+/** A base that is served changes its socket, and gets its file later. Then QEMU sees the lent folder in place of that of the bases. */
+async function baseViews(confinement: Confinement, { disks }: MachineConfig): Promise<Shown[]> {
+  const views: Shown[] = []
+  const bases: string[] = []
+  for (const [index, { path, format, served }] of disks.entries()) {
+    if (served !== undefined) {
+      await lendBase(confinement, { index, ...served })
+      views.push(shown('folder', confinement.lent, dirname(served.base)))
+      continue
+    }
+    const backing = format === 'qcow2' ? await backingOf(path) : undefined
+    if (backing !== undefined) bases.push(resolve(dirname(path), backing))
+  }
+  for (const base of await present(bases)) {
+    await giveTo(base, 0, IDS.first, 0o640)
+    if (views.some(({ to }) => to === dirname(base)))
+      await linkTo(base, join(confinement.lent, basename(base)))
+    else views.push(shown('file', base))
+  }
+  return views
+}
+
+type Served = { readonly index: number; readonly base: string; readonly socket: string }
+
+/** Where its hard link is, and where QEMU sees that. A link needs the file system of the socket, which is /tmp where paths are long. */
+function lentSocket(
+  { lent, sockets }: Confinement,
+  { index, base, socket }: Served,
+): { at: string; seen: string } {
+  const at = join(sockets, `base${index}.sock`)
+  return dirname(socket) === dirname(base)
+    ? { at: join(lent, basename(socket)), seen: socket }
+    : { at, seen: at }
+}
+
+/** Lends what a served base has now: the socket of its newest server, and its file. */
+export async function lendBase(confinement: Confinement, disk: Served): Promise<void> {
+  const links = [
+    [disk.socket, lentSocket(confinement, disk).at, 0o660],
+    [disk.base, join(confinement.lent, basename(disk.base)), 0o640],
+  ] as const
+  for (const [path, at, mode] of links) {
+    const [found, lent] = await Promise.all([path, at].map((each) => lstat(each).catch(() => undefined)))
+    if (found === undefined || found.ino === lent?.ino) continue
+    await giveTo(path, 0, IDS.first, mode)
+    await linkTo(path, at)
+  }
+}
+
+/** Lets QEMU open a file for writing, under the path that `open` gets. */
+export async function lendFile(
+  confinement: Confinement | undefined,
+  path: string,
+  open: (path: string) => Promise<unknown>,
+): Promise<void> {
+  if (confinement === undefined) return void (await open(path))
+  const at = join(confinement.lent, basename(path))
+  await giveTo(path, confinement.user, confinement.user, 0o600)
+  await linkTo(path, at)
+  try {
+    await open(at)
+  } finally {
+    await rm(at, { force: true })
+  }
+}
+
+/** QEMU tries again when it finds no socket. */
+async function linkTo(path: string, at: string): Promise<void> {
+  await rm(at, { force: true })
+  await link(path, at)
+}
+
+/** Once QEMU listens: it can no longer put a link to another socket of the host in the place of one of its own. */
+export async function sealSockets({ sockets }: Confinement): Promise<void> {
+  // Layout 1 has no screen and no agent.
+  for (const name of SOCKETS) await lchown(join(sockets, `${name}.sock`), 0, 0).catch(() => {})
+}
+
+/** By the device's group where it has one, as /dev/kvm on most hosts; otherwise by a copy that only this QEMU sees. */
+async function deviceAccess(devices: readonly string[]): Promise<{ groups: number[]; steps: string[] }> {
+  const access = { groups: [] as number[], steps: [] as string[] }
+  for (const device of devices) {
+    // QEMU says that it is missing.
+    const { mode, gid } = await stat(device).catch(() => ({ mode: 0o666, gid: 0 }))
+    if ((mode & 0o006) === 0o006) continue
+    if ((mode & 0o060) === 0o060 && gid !== 0) access.groups.push(gid)
+    else access.steps.push('device', device, device)
+  }
+  return access
+}
+
+/** QEMU itself listens on forwarded ports, and takes no socket for them. */
+async function hasLowPorts({ spec }: MachineConfig): Promise<boolean> {
+  const ports = spec.nics.flatMap(({ forwards = [] }) =>
+    forwards.flatMap((text) => parseForward(text)?.port ?? []),
+  )
+  if (ports.length === 0) return false
+  const first = await readFile('/proc/sys/net/ipv4/ip_unprivileged_port_start', 'latin1').catch(() => '1024')
+  return ports.some((port) => port < Number(first))
+}
+
+type Rights = {
+  readonly user: number
+  readonly groups: readonly number[]
+  readonly capabilities: readonly string[]
+}
+
+async function launcherOf(
+  folder: Pick<MachineFolder, 'file'>,
+  { user, groups, capabilities }: Rights,
+  steps: readonly string[],
+): Promise<string[]> {
+  const stage = folder.file('view')
+  await mkdir(stage, { mode: 0o700 }).catch(() => {})
+  const rights = [
+    String(user),
+    [IDS.first, ...groups].join(','),
+    ['-all', ...capabilities.map((name) => `+${name}`)].join(','),
+  ]
+  // As a slave, the namespace does not keep file systems busy that the host unmounts.
+  return ['unshare', '--mount', '--propagation', 'slave', '/bin/sh', SCRIPT, stage, ...rights, ...steps, '--']
+}

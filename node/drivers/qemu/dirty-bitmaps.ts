@@ -1,0 +1,50 @@
+/** QEMU's dirty bitmaps, in which it notes the blocks of a disk that are written. */
+import { z } from 'zod'
+import type { Extents } from '../../../storage/images/image-reader.ts'
+import type { NbdExport } from '../../../storage/nbd/client.ts'
+import type { Qmp } from './qmp.ts'
+
+const IS_DIRTY = 1
+
+const nodesSchema = z.array(
+  z.object({
+    'node-name': z.string(),
+    image: z.object({ 'virtual-size': z.number() }),
+    'dirty-bitmaps': z
+      .array(z.object({ name: z.string(), inconsistent: z.boolean().default(false) }))
+      .default([]),
+  }),
+)
+type DiskNode = z.infer<typeof nodesSchema>[number]
+
+/** QEMU's disks and the files under them, with their bitmaps. */
+export const nodesOf = async (qmp: Qmp): Promise<DiskNode[]> =>
+  nodesSchema.parse(await qmp.execute('query-named-block-nodes', { flat: true }))
+
+/** Part of a transaction. */
+export type Action = { readonly type: string; readonly data: Readonly<Record<string, unknown>> }
+
+export const bitmapAction = (verb: string, node: string, name: string, more: object = {}): Action => ({
+  type: `block-dirty-bitmap-${verb}`,
+  data: { node, name, ...more },
+})
+
+/** Adds to the bitmap `target` what the others have. */
+export const mergeAction = (node: string, target: string, bitmaps: readonly string[]): Action => ({
+  type: 'block-dirty-bitmap-merge',
+  data: { node, target, bitmaps },
+})
+
+/** The NBD context that has a bitmap. */
+export const contextOf = (bitmap: string): string => `qemu:dirty-bitmap:${bitmap}`
+
+export const extentsOf =
+  (content: NbdExport, context: string, isWanted: (flags: number) => boolean): Extents =>
+  (each) =>
+    content.runs(context, ({ start, length, flags }) => {
+      if (isWanted(flags)) each({ start, length })
+    })
+
+/** The blocks that are noted in an exported bitmap. */
+export const changedIn = (content: NbdExport, bitmap: string): Extents =>
+  extentsOf(content, contextOf(bitmap), (flags) => flags === IS_DIRTY)

@@ -1,0 +1,156 @@
+/**
+ * Stores the content of a VM's disks as images. Only what has changed since an earlier image is read: since the last
+ * capture, if QEMU has noted that (frozen-disks.ts), else since the disk was made from its base.
+ *
+ * A large disk takes hours, so the deadline of a capture counts from its last read. QMP, NBD and qemu-img have shorter ones of their own.
+ */
+import { stat } from 'node:fs/promises'
+import { join } from 'node:path'
+import { describeFailure, failureOf, GodwitError } from '../../../protocols/errors.ts'
+import type { ImageId, VmId } from '../../../protocols/ids.ts'
+import { PARTIAL } from '../../../storage/files/durable.ts'
+import { ingestRanges, type Stores } from '../../../storage/files/ingest.ts'
+import { toPromise } from '../../../storage/images/answer-promise.ts'
+import type { Manifest } from '../../../storage/images/manifest.ts'
+import { ALLOCATION, markZeros } from './zeros.ts'
+import type { CapturedDisk } from '../disks.ts'
+import { contextOf } from './dirty-bitmaps.ts'
+import {
+  DEPTH,
+  freezeDisks,
+  type FrozenDisk,
+  type RunningGuest,
+  storedBitmap,
+  storedDisk,
+} from './frozen-disks.ts'
+import { openOverlay } from './overlays.ts'
+import { runTool } from './tools.ts'
+
+/** `qemu-img info` reads some KiB. */
+const QEMU_IMG_MS = 30_000
+/** Between two reads the store writes some MiB, or the manifest of the image, on a disk that guests may keep busy. */
+const STALL_MS = 300_000
+
+export type DiskToCapture = {
+  readonly path: string
+  /** The image under the overlay. */
+  readonly image: ImageId
+  readonly bytes: number
+  /** What serves the base while its file is being written. */
+  readonly socket: string | undefined
+}
+
+type Place = {
+  readonly vm: VmId
+  /** For temporary files. After a crash they are found by PARTIAL in their name. */
+  readonly folder: string
+  readonly stores: Stores
+  /** STALL_MS by default. */
+  readonly stallMs?: number
+}
+
+/** All disks as they are now. A guest that runs goes on. @throws GodwitError DISK_FULL; TIMEOUT if the store hangs. */
+export async function captureDisks(
+  guest: RunningGuest | undefined,
+  disks: readonly DiskToCapture[],
+  place: Place,
+): Promise<CapturedDisk[]> {
+  try {
+    return await (guest === undefined ? captureStopped(disks, place) : captureRunning(guest, disks, place))
+  } catch (error) {
+    // QEMU and its tools report a full disk as text.
+    const isFull = /No space left|Disk quota exceeded/.test(describeFailure(failureOf(error)))
+    throw isFull ? new GodwitError({ code: 'DISK_FULL', path: place.folder }) : error
+  }
+}
+
+/** As they were at one moment. */
+async function captureRunning(
+  guest: RunningGuest,
+  disks: readonly DiskToCapture[],
+  place: Place,
+): Promise<CapturedDisk[]> {
+  const { vm, folder } = place
+  const copies = join(folder, `${vm}.frozen${PARTIAL}`)
+  const frozen = await freezeDisks(guest, { count: disks.length, folder: copies })
+  try {
+    const captured: CapturedDisk[] = []
+    for (const [index, disk] of disks.entries())
+      captured.push(await ingestDisk(disk, frozen.disks[index] as FrozenDisk, place))
+    await frozen.keep(captured.map(({ image }) => image))
+    return captured
+  } finally {
+    await frozen.close()
+  }
+}
+
+async function captureStopped(disks: readonly DiskToCapture[], place: Place): Promise<CapturedDisk[]> {
+  const { vm, folder } = place
+  const captured: CapturedDisk[] = []
+  for (const disk of disks) {
+    const { path, bytes, socket } = disk
+    // A disk that is in use is refused below.
+    const info = await runTool('qemu-img', ['info', '-f', 'qcow2', '--output=json', path], QEMU_IMG_MS)
+    const bitmap = info.code === 0 ? storedBitmap(info.stdout) : undefined
+    const noted = bitmap === undefined ? [] : [`--bitmap=${bitmap}`]
+    const content = await openOverlay({
+      path,
+      bytes,
+      socket,
+      args: ['--allocation-depth', ...noted],
+      contexts: [ALLOCATION, DEPTH, ...(bitmap === undefined ? [] : [contextOf(bitmap)])],
+      place: folder,
+      inUse: () => new GodwitError({ code: 'ILLEGAL_STATE', vm, state: 'running', wanted: 'read' }),
+      refused: (why) => new GodwitError({ code: 'IO', path, why }),
+    })
+    try {
+      captured.push(await ingestDisk(disk, storedDisk(content, bitmap), place))
+    } finally {
+      await content.close()
+    }
+  }
+  return captured
+}
+
+/** What is late cannot be cancelled, and does no harm: the caller closes the disk, so its next read fails. */
+async function ingestDisk(
+  disk: DiskToCapture,
+  frozen: FrozenDisk,
+  { stores, stallMs = STALL_MS }: Place,
+): Promise<CapturedDisk> {
+  const stalled = Promise.withResolvers<never>()
+  const late = new GodwitError({
+    code: 'TIMEOUT',
+    what: `storing the next part of ${disk.path}`,
+    afterMs: stallMs,
+  })
+  const timer = setTimeout(() => stalled.reject(late), stallMs)
+  try {
+    return await Promise.race([ingestChanges(disk, frozen, stores, () => timer.refresh()), stalled.promise])
+  } finally {
+    clearTimeout(timer)
+  }
+}
+
+/** Without the image of the last capture, which may have been deleted since, all that is in the overlay is read. */
+async function ingestChanges(
+  { image, bytes, path }: DiskToCapture,
+  { content, changes, written }: FrozenDisk,
+  stores: Stores,
+  onProgress: () => void,
+): Promise<CapturedDisk> {
+  const last = changes && (await manifestOf(changes.since, stores).catch(() => undefined))
+  const isKnown = changes !== undefined && last !== undefined
+  const part = isKnown
+    ? { base: last, changed: markZeros(content, changes.extents) }
+    : { base: await manifestOf(image, stores), changed: markZeros(content, written) }
+  const ingested = await ingestRanges({ bytes, ...part }, (at, into) => content.read(at, into), stores, {
+    onProgress,
+  })
+  if (!ingested.ok) throw new GodwitError(ingested.failure)
+  const { manifest, newBytes } = ingested.value
+  return { image: manifest.image, bytes, newBytes, overlayBytes: (await stat(path)).size }
+}
+
+const manifestOf = (image: ImageId, { manifests }: Stores): Promise<Manifest> =>
+  toPromise((done) => manifests.get(image, done))

@@ -1,0 +1,389 @@
+/**
+ * The port Disks (node/drivers/disks.ts) on QEMU: each disk is a qcow2 overlay on a raw base file, which is written once for
+ * each image (base-files.ts). Disks of VMs that are moving here are made by staged-disks.ts.
+ *
+ *   bases/<image>.raw          deleted with the last overlay that is based on it
+ *   vms/<vm>/disk<n>.qcow2     the disks of a VM, with disks.json, and uefi-variables.fd if its firmware is UEFI
+ *   kept/<vm>.<label>/         a kept copy, with the same files
+ *
+ * `image` in disks.json is the image of the base file: earlier versions delete bases that no disks.json names.
+ *
+ * Invariant: each of these files and folders is complete or does not exist. It is written under another name, which
+ * contains PARTIAL, then renamed.
+ */
+import { mkdir, readdir, readFile, rename, rm, stat } from 'node:fs/promises'
+import { join } from 'node:path'
+import { zstdCompressSync, zstdDecompressSync } from 'node:zlib'
+import { z } from 'zod'
+import { GodwitError } from '../../../protocols/errors.ts'
+import type { ImageId, VmId } from '../../../protocols/ids.ts'
+import { DISKS_MAX, UEFI_VARIABLES_BYTES_MAX } from '../../../protocols/limits.ts'
+import { PARTIAL, syncFolder, writeWhole } from '../../../storage/files/durable.ts'
+import type { FileChunkStore } from '../../../storage/files/chunk-store.ts'
+import type { Stores } from '../../../storage/files/ingest.ts'
+import { toPromise } from '../../../storage/images/answer-promise.ts'
+import type { Manifest } from '../../../storage/images/manifest.ts'
+import { jsonWithSum, readJsonWithSum } from '../../../storage/checksums.ts'
+import type { CapturedDisk, DiskHandle, Disks, DiskSource, KeptCopy, KeptCopyDetails } from '../disks.ts'
+import { answer } from './answer.ts'
+import { allocatedBytes, BaseFiles } from './base-files.ts'
+import { captureDisks } from './disk-captures.ts'
+import { VARIABLES_FILE } from './firmware.ts'
+import type { RunningGuest } from './frozen-disks.ts'
+import { checkBacking } from './overlay-header.ts'
+import { backingName, createOverlay, overlayBytes } from './overlays.ts'
+import { type Disk, StagedDisks } from './staged-disks.ts'
+import { runTool } from './tools.ts'
+
+/** `qemu-img info` reads some KiB. */
+const QEMU_IMG_MS = 30_000
+
+/** disks.json */
+const recordSchema = z.object({
+  version: z.literal(1),
+  disks: z
+    .array(z.object({ image: z.string(), bytes: z.int().min(1), madeFrom: z.string().optional() }))
+    .max(DISKS_MAX),
+  /** Written just before the folder moves to `kept/`. Older versions did not write it. */
+  kept: z.object({ atMs: z.number().min(0), content: z.array(z.string()).max(DISKS_MAX) }).optional(),
+})
+
+/** Older versions wrote disks.json without a checksum. */
+const KEYS_WITHOUT_SUM = Object.keys(recordSchema.shape)
+
+type DiskRecord = z.infer<typeof recordSchema>
+type DiskList = Disk[]
+
+export type DisksOptions = {
+  readonly folder: string
+  /** The guest of a VM, if it runs. Without this only the disks of stopped VMs can be captured. */
+  readonly runningGuest?: RunningGuests
+} & Stores & { readonly chunks: FileChunkStore }
+
+type RunningGuests = (vm: VmId) => Promise<RunningGuest | undefined>
+
+export async function openDisks({
+  folder,
+  runningGuest = () => Promise.resolve(undefined),
+  ...stores
+}: DisksOptions): Promise<Disks> {
+  const folders = { bases: join(folder, 'bases'), vms: join(folder, 'vms'), kept: join(folder, 'kept') }
+  for (const each of Object.values(folders)) await mkdir(each, { recursive: true, mode: 0o700 })
+  const files = new DiskFiles(folders, stores, runningGuest)
+  await files.load()
+  return {
+    prepare: (vm, disks, done) =>
+      answer(
+        files.inTurn(() => files.prepare(vm, disks)),
+        done,
+      ),
+    has: (vm) => files.vms.has(vm),
+    stage: (vm, disks, done, bytesMax) => answer(files.staged.stage(vm, disks, bytesMax), done),
+    unstage: (vm, done) => answer(files.staged.drop(vm), done),
+    basesOf: (vm) => files.vms.get(vm)?.map(({ image, madeFrom }) => madeFrom ?? image),
+    baseFilesOf: (vm) => [...(files.vms.get(vm) ?? []).map(({ image }) => image), ...files.staged.bases(vm)],
+    // Does not wait for changes to the disks of other VMs.
+    capture: (vm, done) => answer(files.captureAlone(vm), done),
+    variables: (vm, done) => answer(files.variables(vm), done),
+    putVariables: (vm, compressed, done) => answer(files.putVariables(vm, compressed), done),
+    setAside: (vm, label, details, done) =>
+      answer(
+        files.inTurn(() => files.setAside(vm, label, details)),
+        done,
+      ),
+    keptCopies: () => files.keptCopies(),
+    keptCopyBytes: (name, done) => answer(files.keptCopyBytes(name), done),
+    dropKeptCopy: (name, done) =>
+      answer(
+        files.inTurn(() => files.dropKeptCopy(name)),
+        done,
+      ),
+    remove: (vm, done) =>
+      answer(
+        files.inTurn(() => files.remove(vm)),
+        done,
+      ),
+  }
+}
+
+type Folders = { readonly bases: string; readonly vms: string; readonly kept: string }
+
+class DiskFiles {
+  readonly vms = new Map<VmId, DiskList>()
+  readonly staged: StagedDisks
+  readonly #kept = new Map<string, { readonly disks: DiskList; readonly details: KeptCopyDetails }>()
+  readonly #folders: Folders
+  readonly #stores: Stores
+  readonly #bases: BaseFiles
+  readonly #runningGuest: RunningGuests
+  /** VMs whose disks are being captured. */
+  readonly #captured = new Set<VmId>()
+  #lastChange: Promise<unknown> = Promise.resolve()
+  /** A folder with a damaged disks.json may use any base, so no base is deleted while there is one. */
+  #hasUnreadable = false
+
+  constructor(
+    folders: Folders,
+    stores: Stores & { readonly chunks: FileChunkStore },
+    runningGuest: RunningGuests,
+  ) {
+    this.#folders = folders
+    this.#stores = stores
+    this.#runningGuest = runningGuest
+    this.#bases = new BaseFiles(folders.bases, stores, (image) => this.#isUsed(image))
+    this.staged = new StagedDisks({
+      folder: folders.vms,
+      stores,
+      bases: () => this.#usedBases(),
+      openBase: (image) => this.#bases.open(image),
+      deleteUnusedBase: (image) => this.#deleteUnusedBase(image),
+      inTurn: (change) => this.inTurn(change),
+    })
+  }
+
+  /** Runs changes one after the other, so that no base is deleted while an overlay is created on it. */
+  inTurn<T>(change: () => Promise<T>): Promise<T> {
+    const changed = this.#lastChange.then(change)
+    this.#lastChange = changed.catch(() => {})
+    return changed
+  }
+
+  /** Reads what is on disk, and deletes files that a crash left incomplete. */
+  async load(): Promise<void> {
+    for (const folder of Object.values(this.#folders))
+      for (const name of await readdir(folder))
+        if (name.includes(PARTIAL)) await rm(join(folder, name), { recursive: true, force: true })
+    await this.#readRecords(this.#folders.vms, async (vm, { disks }) => void this.vms.set(vm, disks))
+    await this.#readRecords(this.#folders.kept, async (name, { disks, kept }) => {
+      const atMs = kept?.atMs ?? (await stat(join(this.#folders.kept, name))).mtimeMs
+      this.#kept.set(name, { disks, details: { atMs, content: kept?.content ?? [] } })
+    })
+    const kept = [...this.#kept.values()].map(({ disks }) => disks)
+    await this.#bases.load(new Set([...this.vms.values(), ...kept].flat().map(({ image }) => image)))
+  }
+
+  /** A VM whose disks.json is damaged does not start, because its folder exists already; other VMs are not affected. */
+  async #readRecords(
+    folder: string,
+    add: (name: string, record: DiskRecord) => Promise<void>,
+  ): Promise<void> {
+    for (const name of await readdir(folder)) {
+      const record = await readRecord(join(folder, name))
+      if (record === undefined) this.#hasUnreadable = true
+      else await add(name, record)
+    }
+  }
+
+  async prepare(vm: VmId, sources: readonly DiskSource[]): Promise<DiskHandle[]> {
+    const folder = join(this.#folders.vms, vm)
+    const existing = this.vms.get(vm)
+    await this.#checkHeaders(vm)
+    const staged = existing === undefined ? this.staged.find(vm, sources) : undefined
+    const disks = existing ?? staged ?? sources
+    const sockets = await Promise.all(disks.map(({ image }) => this.#bases.open(image)))
+    if (staged !== undefined) await this.#adopt(vm, folder, staged)
+    else if (existing === undefined) {
+      await this.#createDisks(vm, folder, sources)
+      // Other disks were made ready. They are deleted in another turn.
+      void this.staged.drop(vm).catch(() => {})
+    }
+    return (this.vms.get(vm) ?? []).map(({ image }, index) => {
+      const socket = sockets[index]
+      const served = socket === undefined ? {} : { served: { socket, base: this.#bases.path(image) } }
+      return { path: diskPath(folder, index), format: 'qcow2', ...served }
+    })
+  }
+
+  async #checkHeaders(vm: VmId): Promise<void> {
+    for (const [index, { image }] of (this.vms.get(vm) ?? []).entries())
+      await checkBacking(diskPath(join(this.#folders.vms, vm), index), backingName(image))
+  }
+
+  async #adopt(vm: VmId, folder: string, disks: DiskList): Promise<void> {
+    const staged = this.staged.folder(vm)
+    await writeRecord(staged, { version: 1, disks })
+    await rename(staged, folder)
+    this.staged.release(vm)
+    this.vms.set(vm, disks)
+    await syncFolder(this.#folders.vms)
+  }
+
+  async #createDisks(vm: VmId, folder: string, sources: readonly DiskSource[]): Promise<void> {
+    const partial = `${folder}${PARTIAL}`
+    await rm(partial, { recursive: true, force: true })
+    await mkdir(partial, { mode: 0o700 })
+    try {
+      const disks: DiskList = []
+      for (const [index, { image, bytes }] of sources.entries()) {
+        const size = overlayBytes(bytes, (await this.#manifest(image)).bytes)
+        await createOverlay(diskPath(partial, index), image, size)
+        disks.push({ image, bytes: size })
+      }
+      await writeRecord(partial, { version: 1, disks })
+      await rename(partial, folder)
+      await syncFolder(this.#folders.vms)
+      this.vms.set(vm, disks)
+    } catch (error) {
+      await rm(partial, { recursive: true, force: true })
+      throw error
+    }
+  }
+
+  /** Two captures would end each other's access to the disks. */
+  async captureAlone(vm: VmId): Promise<CapturedDisk[]> {
+    if (this.#captured.has(vm))
+      throw new GodwitError({ code: 'BUSY', vm, by: 'another capture of its disks' })
+    this.#captured.add(vm)
+    try {
+      return await this.#capture(vm)
+    } finally {
+      this.#captured.delete(vm)
+    }
+  }
+
+  async #capture(vm: VmId): Promise<CapturedDisk[]> {
+    const disks = this.vms.get(vm)
+    if (disks === undefined) throw new GodwitError({ code: 'NOT_FOUND', what: 'disk', name: vm })
+    await this.#checkHeaders(vm)
+    const folder = this.#folders.vms
+    const sockets = await Promise.all(disks.map(({ image }) => this.#bases.open(image)))
+    const all = disks.map((disk, index) => ({
+      ...disk,
+      path: diskPath(join(folder, vm), index),
+      socket: sockets[index],
+    }))
+    const place = { vm, folder, stores: this.#stores }
+    return captureDisks(await this.#runningGuest(vm), all, place)
+  }
+
+  async variables(vm: VmId): Promise<Uint8Array | undefined> {
+    try {
+      return zstdCompressSync(await readFile(join(this.#folders.vms, vm, VARIABLES_FILE)))
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined
+      throw error
+    }
+  }
+
+  async putVariables(vm: VmId, compressed: Uint8Array): Promise<void> {
+    const bytes = zstdDecompressSync(compressed, { maxOutputLength: UEFI_VARIABLES_BYTES_MAX })
+    await writeWhole(join(this.#folders.vms, vm, VARIABLES_FILE), (file) => file.writeFile(bytes))
+  }
+
+  async setAside(vm: VmId, label: string, { atMs, content }: KeptCopyDetails): Promise<void> {
+    const disks = this.vms.get(vm)
+    if (disks === undefined) return
+    await refuseInUse(vm, join(this.#folders.vms, vm), disks)
+    const plain = `${vm}.${label.replaceAll(/[^A-Za-z0-9.:_-]/g, '_').slice(0, 100)}`
+    let name = plain
+    for (let number = 2; this.#kept.has(name); number++) name = `${plain}.${number}`
+    const details = await this.#writeDetails(vm, disks, { atMs, content: [...content] })
+    await rename(join(this.#folders.vms, vm), join(this.#folders.kept, name))
+    this.vms.delete(vm)
+    this.#kept.set(name, { disks, details })
+    await syncFolder(this.#folders.kept)
+    await syncFolder(this.#folders.vms)
+  }
+
+  /**
+   * On a full disk the details cannot be written. The copy is kept without `content`, so it is never deleted for space.
+   */
+  async #writeDetails(
+    vm: VmId,
+    disks: DiskList,
+    kept: NonNullable<DiskRecord['kept']>,
+  ): Promise<KeptCopyDetails> {
+    try {
+      await writeRecord(join(this.#folders.vms, vm), { version: 1, disks, kept })
+      return kept
+    } catch {
+      return { ...kept, content: [] }
+    }
+  }
+
+  async remove(vm: VmId): Promise<void> {
+    const disks = this.vms.get(vm)
+    if (disks === undefined) return
+    await refuseInUse(vm, join(this.#folders.vms, vm), disks)
+    await this.#deleteFolder(this.#folders.vms, vm, () => this.vms.delete(vm))
+    for (const { image } of disks) await this.#deleteUnusedBase(image)
+  }
+
+  keptCopies(): KeptCopy[] {
+    const copies = [...this.#kept].map(([name, { disks, details }]) => {
+      const bases = [...new Set(disks.map(({ image }) => image))]
+      // A VM id contains no dot.
+      return { name, vm: name.slice(0, name.indexOf('.')), bases, ...details }
+    })
+    return copies.toSorted((a, b) => a.atMs - b.atMs)
+  }
+
+  async keptCopyBytes(name: string): Promise<number> {
+    const disks = this.#kept.get(name)?.disks ?? []
+    const bases = new Set(disks.map(({ image }) => image).filter((image) => !this.#isUsed(image, name)))
+    const overlays = disks.map((_, index) => diskPath(join(this.#folders.kept, name), index))
+    let bytes = 0
+    for (const path of overlays) bytes += await allocatedBytes(path)
+    for (const image of bases) bytes += await this.#bases.bytes(image)
+    return bytes
+  }
+
+  async dropKeptCopy(name: string): Promise<void> {
+    const kept = this.#kept.get(name)
+    if (kept === undefined) return
+    await this.#deleteFolder(this.#folders.kept, name, () => this.#kept.delete(name))
+    for (const { image } of kept.disks) await this.#deleteUnusedBase(image)
+  }
+
+  /** Renames the folder first, so that a crash never leaves a part of the disks under the old name. */
+  async #deleteFolder(parent: string, name: string, forget: () => void): Promise<void> {
+    const renamed = join(parent, `${name}${PARTIAL}`)
+    await rename(join(parent, name), renamed)
+    forget()
+    await syncFolder(parent)
+    await rm(renamed, { recursive: true, force: true })
+  }
+
+  async #deleteUnusedBase(image: ImageId): Promise<void> {
+    if (!this.#isUsed(image)) await this.#bases.delete(image)
+  }
+
+  /** Whether an overlay may be based on the image. @param exceptKept Name of a kept copy that does not count. */
+  #isUsed(image: ImageId, exceptKept?: string): boolean {
+    return this.#hasUnreadable || this.#usedBases(exceptKept).includes(image)
+  }
+
+  #usedBases(exceptKept?: string): ImageId[] {
+    const kept = [...this.#kept].filter(([name]) => name !== exceptKept).map(([, { disks }]) => disks)
+    const disks = [...this.vms.values(), ...kept].flat()
+    return [...disks.map(({ image }) => image), ...this.staged.bases()]
+  }
+
+  #manifest(image: ImageId): Promise<Manifest> {
+    return toPromise<Manifest>((done) => this.#stores.manifests.get(image, done))
+  }
+}
+
+const diskPath = (folder: string, index: number): string => join(folder, `disk${index}.qcow2`)
+
+/** Undefined when the file is missing or damaged. */
+async function readRecord(folder: string): Promise<DiskRecord | undefined> {
+  try {
+    const text = await readFile(join(folder, 'disks.json'), 'utf8')
+    return recordSchema.parse(readJsonWithSum(text, KEYS_WITHOUT_SUM))
+  } catch {
+    return undefined
+  }
+}
+
+const writeRecord = (folder: string, record: DiskRecord): Promise<void> =>
+  writeWhole(join(folder, 'disks.json'), (file) => file.writeFile(jsonWithSum(record)))
+
+/** The QEMU of a running guest locks the disks. */
+async function refuseInUse(vm: VmId, folder: string, disks: DiskList): Promise<void> {
+  for (const index of disks.keys()) {
+    const result = await runTool('qemu-img', ['info', '-f', 'qcow2', diskPath(folder, index)], QEMU_IMG_MS)
+    if (/Failed to get .* lock/.test(result.stderr))
+      throw new GodwitError({ code: 'ILLEGAL_STATE', vm, state: 'running', wanted: 'set aside or deleted' })
+  }
+}

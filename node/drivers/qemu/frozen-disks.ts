@@ -1,0 +1,257 @@
+/**
+ * Shows the disks of a running guest as they were at one moment, and which of their blocks have changed since an earlier
+ * image. QEMU notes changes in dirty bitmaps, and stores these in the qcow2 files when the guest ends:
+ *
+ *   godwit-since-<image>   what was written since the disk had the content of that image
+ *   godwit-next            what was written since the last `freeze`
+ *
+ *   since-A ──freeze──▶ since-A (ended), next ──keep(B)──▶ since-B
+ *                                  └──────────close──────▶ since-A, with what `next` had
+ *
+ * `freeze` is one transaction for all disks. From then on QEMU copies each block to a temporary file before the guest
+ * overwrites it.
+ *
+ * Invariant: a block that was written is in one of the two bitmaps, whenever this process ends. Without a usable bitmap
+ * the caller reads everything that is in the overlay.
+ */
+import { mkdir, rm } from 'node:fs/promises'
+import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { z } from 'zod'
+import { GodwitError } from '../../../protocols/errors.ts'
+import type { ImageId } from '../../../protocols/ids.ts'
+import { connectNbd, type NbdExport } from '../../../storage/nbd/client.ts'
+import { ALLOCATION } from './zeros.ts'
+import type { Extents } from '../../../storage/images/image-reader.ts'
+import {
+  type Action,
+  bitmapAction,
+  changedIn,
+  contextOf,
+  extentsOf,
+  mergeAction,
+  nodesOf,
+} from './dirty-bitmaps.ts'
+import type { Qmp } from './qmp.ts'
+import { lastErrorLine, runTool } from './tools.ts'
+
+export const SINCE = 'godwit-since-'
+const NEXT = 'godwit-next'
+/** NBD context that tells which file holds an extent: 0 none, 1 the topmost one. */
+export const DEPTH = 'qemu:allocation-depth'
+/** `qemu-img create` writes some KiB. */
+const CREATE_MS = 30_000
+/** A job ends once the writes that it copies are done. */
+const JOB_MS = 30_000
+const POLL_MS = 5
+
+/** The QEMU of a running guest. */
+export type RunningGuest = {
+  readonly qmp: Qmp
+  /** Where QEMU may listen for this process. */
+  readonly socket: string
+  /** QEMU has one NBD server, so one operation at a time reads the disks. Returns what ends it. @throws GodwitError BUSY */
+  readonly use: (by: string) => () => void
+  /** Lets QEMU open a file for writing, under the path that `open` gets. */
+  readonly lend: (path: string, open: (path: string) => Promise<unknown>) => Promise<void>
+}
+
+export type FrozenDisk = {
+  readonly content: NbdExport
+  /** Blocks that have changed since an earlier image; undefined when there is none. */
+  readonly changes: { readonly since: ImageId; readonly extents: Extents } | undefined
+  /** Blocks that are not in the disk's base. */
+  readonly written: Extents
+}
+
+export type FrozenDisks = {
+  readonly disks: readonly FrozenDisk[]
+  /** The disks had the content of these images: the next `freeze` tells what has changed since. */
+  keep(images: readonly ImageId[]): Promise<void>
+  /** Ends the access to the disks. */
+  close(): Promise<void>
+}
+
+const jobsSchema = z.array(z.object({ id: z.string() }))
+
+type Disk = { readonly node: string; readonly bytes: number; readonly since: ImageId | undefined }
+/** @param folder For the temporary files; deleted by `close`. */
+export async function freezeDisks(
+  { qmp, socket, use, lend }: RunningGuest,
+  { count, folder }: { readonly count: number; readonly folder: string },
+): Promise<FrozenDisks> {
+  const end = use('a capture of its disks')
+  const disks = await releaseDisks(qmp)
+    .then(() => repairBitmaps(qmp, count))
+    .catch((error: unknown) => {
+      end()
+      throw error
+    })
+  const opened: NbdExport[] = []
+  let isKept = false
+
+  const close = async (): Promise<void> => {
+    try {
+      for (const each of opened) await each.close()
+      await releaseDisks(qmp)
+      if (!isKept) await repairBitmaps(qmp, count)
+    } finally {
+      end()
+      await rm(folder, { recursive: true, force: true })
+      await rm(socket, { force: true })
+    }
+  }
+
+  try {
+    await rm(folder, { recursive: true, force: true })
+    await mkdir(folder, { mode: 0o700 })
+    for (const [index, disk] of disks.entries())
+      await addCopy({ qmp, lend }, disk, join(folder, `disk${index}.qcow2`))
+    await qmp.execute('transaction', { actions: freezing(disks) })
+    await rm(socket, { force: true })
+    await qmp.execute('nbd-server-start', { addr: { type: 'unix', data: { path: socket } } })
+    for (const { node, since } of disks) {
+      const id = copyOf(node)
+      const bitmaps = since === undefined ? [] : [SINCE + since]
+      const terms = { type: 'nbd', id, 'node-name': id, name: node, writable: false }
+      await qmp.execute('block-export-add', { ...terms, bitmaps, 'allocation-depth': true })
+      const contexts = [ALLOCATION, DEPTH, ...bitmaps.map(contextOf)]
+      opened.push(await connectNbd({ at: node, socketPath: socket, name: node, contexts }))
+    }
+  } catch (error) {
+    await close().catch(() => {})
+    throw error
+  }
+
+  return {
+    disks: disks.map(({ since }, index) => {
+      const content = opened[index] as NbdExport
+      // 1 is the copy, 2 the overlay under it.
+      const written = extentsOf(content, DEPTH, (depth) => depth === 1 || depth === 2)
+      return { content, written, changes: since === undefined ? undefined : changesOf(content, since) }
+    }),
+    async keep(images) {
+      for (const each of opened.splice(0)) await each.close()
+      await releaseDisks(qmp)
+      const actions = disks.flatMap(({ node, since }, index) =>
+        keeping(node, since, images[index] as ImageId),
+      )
+      await qmp.execute('transaction', { actions })
+      isKept = true
+    },
+    close,
+  }
+}
+
+const copyOf = (node: string): string => `${node}-frozen`
+const IS_COPY = /^disk\d+-frozen$/
+
+/** The file that gets the old content of blocks that the guest overwrites. What it does not have is read from the disk. */
+async function addCopy(
+  { qmp, lend }: Pick<RunningGuest, 'qmp' | 'lend'>,
+  { node, bytes }: Disk,
+  path: string,
+): Promise<void> {
+  const created = await runTool('qemu-img', ['create', '-q', '-f', 'qcow2', path, String(bytes)], CREATE_MS)
+  if (created.code !== 0) throw new GodwitError({ code: 'IO', path, why: lastErrorLine('qemu-img', created) })
+  const copy = { driver: 'qcow2', 'node-name': copyOf(node), backing: node }
+  await lend(path, (filename) => qmp.execute('blockdev-add', { ...copy, file: { driver: 'file', filename } }))
+}
+
+/** The bitmaps first: a write between the two steps is in the image then, and counts as a change since. */
+const freezing = (disks: readonly Disk[]): Action[] => [
+  ...disks.flatMap(({ node, since }) => [
+    bitmapAction('add', node, NEXT, { persistent: true }),
+    ...(since === undefined ? [] : [bitmapAction('disable', node, SINCE + since)]),
+  ]),
+  ...disks.map(({ node }) => ({
+    type: 'blockdev-backup',
+    data: { 'job-id': copyOf(node), device: node, target: copyOf(node), sync: 'none' },
+  })),
+]
+
+function keeping(node: string, since: ImageId | undefined, image: ImageId): Action[] {
+  const name = SINCE + image
+  const start =
+    since === image
+      ? [bitmapAction('clear', node, name), bitmapAction('enable', node, name)]
+      : [bitmapAction('add', node, name, { persistent: true })]
+  const end = since === undefined || since === image ? [] : [bitmapAction('remove', node, SINCE + since)]
+  return [...start, mergeAction(node, name, [NEXT]), bitmapAction('remove', node, NEXT), ...end]
+}
+
+/** What a bitmap says, with the image that is part of its name. */
+const changesOf = (content: NbdExport, since: ImageId): FrozenDisk['changes'] => ({
+  since,
+  extents: changedIn(content, SINCE + since),
+})
+
+/**
+ * Ends what `freeze` has begun, except for the bitmaps. A peer that was killed leaves it, and QEMU would copy every block that
+ * the guest overwrites until its end.
+ */
+export async function releaseDisks(qmp: Qmp): Promise<void> {
+  await qmp.execute('nbd-server-stop').catch(() => {})
+  const running = async (): Promise<string[]> => {
+    const jobs = jobsSchema.parse(await qmp.execute('query-jobs'))
+    return jobs.map(({ id }) => id).filter((id) => IS_COPY.test(id))
+  }
+  for (const id of await running()) await qmp.execute('job-cancel', { id }).catch(() => {})
+  const deadline = performance.now() + JOB_MS
+  while ((await running()).length > 0) {
+    if (performance.now() > deadline)
+      throw new GodwitError({ code: 'TIMEOUT', what: 'the end of a copy of a disk', afterMs: JOB_MS })
+    await sleep(POLL_MS)
+  }
+  const nodes = await nodesOf(qmp)
+  for (const { 'node-name': name } of nodes)
+    if (IS_COPY.test(name)) await qmp.execute('blockdev-del', { 'node-name': name })
+}
+
+/** Undoes a `freeze` that was not kept, and deletes bitmaps that QEMU could not store, as after a power cut. */
+async function repairBitmaps(qmp: Qmp, count: number): Promise<Disk[]> {
+  const nodes = await nodesOf(qmp)
+  const disks: Disk[] = []
+  const actions: Action[] = []
+  for (let index = 0; index < count; index++) {
+    const node = `disk${index}`
+    const found = nodes.find((each) => each['node-name'] === node)
+    if (found === undefined) throw new GodwitError({ code: 'NOT_FOUND', what: 'disk', name: node })
+    const own = found['dirty-bitmaps'].filter(({ name }) => name === NEXT || name.startsWith(SINCE))
+    const usable = own.every(({ inconsistent }) => !inconsistent) ? own.map(({ name }) => name) : []
+    const [since, ...others] = usable.filter((name) => name !== NEXT)
+    const isKnown = since !== undefined && others.length === 0
+    if (isKnown && usable.includes(NEXT))
+      actions.push(bitmapAction('enable', node, since), mergeAction(node, since, [NEXT]))
+    for (const { name } of own)
+      if (!isKnown || name === NEXT) actions.push(bitmapAction('remove', node, name))
+    const bytes = found.image['virtual-size']
+    disks.push({ node, bytes, since: isKnown ? since.slice(SINCE.length) : undefined })
+  }
+  if (actions.length > 0) await qmp.execute('transaction', { actions })
+  return disks
+}
+
+const infoSchema = z.object({
+  'format-specific': z.object({
+    data: z.object({
+      bitmaps: z.array(z.object({ name: z.string(), flags: z.array(z.string()) })).default([]),
+    }),
+  }),
+})
+
+/** The bitmap in the qcow2 file of a guest that is off, from what `qemu-img info` prints. Read it with `storedDisk`. */
+export function storedBitmap(info: string): string | undefined {
+  const { bitmaps } = infoSchema.parse(JSON.parse(info))['format-specific'].data
+  const [only, ...others] = bitmaps.filter(({ name }) => name === NEXT || name.startsWith(SINCE))
+  // `in-use`: QEMU was killed, and could not store it.
+  const isUsable = others.length === 0 && only?.name !== NEXT && only?.flags.includes('in-use') === false
+  return isUsable ? only.name : undefined
+}
+
+/** The disk of a guest that is off, as a server of its qcow2 file shows it. */
+export const storedDisk = (content: NbdExport, bitmap: string | undefined): FrozenDisk => ({
+  content,
+  written: extentsOf(content, DEPTH, (depth) => depth === 1),
+  changes: bitmap === undefined ? undefined : changesOf(content, bitmap.slice(SINCE.length)),
+})

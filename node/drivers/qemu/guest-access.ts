@@ -1,0 +1,256 @@
+/** The port GuestPort (node/drivers/guest-port.ts) on the sockets that QEMU makes for each guest, and on its serial log. */
+import { execFile } from 'node:child_process'
+import { existsSync } from 'node:fs'
+import { readFile } from 'node:fs/promises'
+import { connect, type Socket } from 'node:net'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { GodwitError } from '../../../protocols/errors.ts'
+import type { VmId } from '../../../protocols/ids.ts'
+import type {
+  CommandResult,
+  ConsoleWire,
+  GuestAddress,
+  GuestCommand,
+  GuestPort,
+  GuestVm,
+  Wire,
+} from '../guest-port.ts'
+import { answer } from './answer.ts'
+import type { GuestAgent } from './guest-agent.ts'
+import { connectServer } from './guest-server.ts'
+import { hasEarlierLog, readLog, writeEarlierLog } from './guest-log.ts'
+import type { QemuHypervisor } from './hypervisor.ts'
+import { machineFolder, type MachineFolder, readRecord } from './machine-folder.ts'
+
+/** Between looks at the log of a guest without a console socket. */
+const WATCH_MS = 200
+/** More was piped or pasted, and may take the guest seconds to read. */
+const KEYS_BYTES_MAX = 4_096
+/** How long it has for that after the last person has left. The next one waits meanwhile: QEMU takes one connection. */
+const UNREAD_MS = 10_000
+/** Between looks at a command in a guest. */
+const POLL_MS = { min: 30, max: 1_000 }
+/** Addresses are wanted at once: an agent that runs answers in a few ms. */
+const ADDRESSES_MS = 1_000
+
+/** @param root Contains the machine folders. */
+export function openGuestAccess(root: string, hypervisor: Pick<QemuHypervisor, 'guestOf'>): GuestPort {
+  const folderOf = (vm: VmId): MachineFolder => machineFolder(root, vm)
+  const agentOf = async (vm: GuestVm): Promise<GuestAgent> => {
+    await deviceOf(folderOf(vm.id), vm, 'agent')
+    const guest = await hypervisor.guestOf(vm.id)
+    if (guest !== undefined) return guest.agent
+    throw new GodwitError({ code: 'GUEST_UNREACHABLE', vm: vm.name, what: 'agent', why: 'off' })
+  }
+  return {
+    console: (vm, done) => answer(openConsole(folderOf(vm.id), vm), done),
+    screen: (vm, done) => answer(deviceOf(folderOf(vm.id), vm, 'screen').then(openWire), done),
+    run(vm, command, done) {
+      const stopping = new AbortController()
+      answer(
+        agentOf(vm).then((agent) => runCommand(agent, command, stopping.signal)),
+        done,
+      )
+      return () => stopping.abort()
+    },
+    addresses: (vm, macs, done) =>
+      answer(
+        addressesOf(() => agentOf(vm), macs),
+        done,
+      ),
+    connect: (server, timeoutMs, done) => answer(connectServer(server, timeoutMs), done),
+    log: (vm, after, done) => answer(readLog(folderOf(vm), after), done),
+    putEarlierLog: (vm, log, done) => answer(writeEarlierLog(folderOf(vm), log), done),
+    hasEarlierLog: (vm, done) => answer(hasEarlierLog(folderOf(vm)), done),
+  }
+}
+
+/** The path of its socket. @throws GodwitError GUEST_UNREACHABLE when the guest is off, or was made without this device. */
+async function deviceOf(
+  folder: MachineFolder,
+  { name: vm }: GuestVm,
+  what: 'console' | 'screen' | 'agent',
+): Promise<string> {
+  const isOff = (await readRecord(folder)) === undefined
+  const path = folder.socket(what)
+  if (!isOff && existsSync(path)) return path
+  throw new GodwitError({ code: 'GUEST_UNREACHABLE', vm, what, why: isOff ? 'off' : 'layout' })
+}
+
+/** Guests that an older version has started have no console socket. */
+async function openConsole(folder: MachineFolder, vm: GuestVm): Promise<ConsoleWire> {
+  const isOlder = (await readRecord(folder)) !== undefined && !existsSync(folder.socket('console'))
+  if (isOlder) return watchLog(folder)
+  const socket = await opened(await deviceOf(folder, vm, 'console'))
+  // What the guest writes from now on waits in the socket, and is in the log as well.
+  const recent = Buffer.from((await readLog(folder, '')).text)
+  const wire = wireOf(socket)
+  let isFirst = true
+  return {
+    ...wire,
+    recent,
+    isReadOnly: false,
+    close: () => closeConsole(socket),
+    onData: (handler) =>
+      wire.onData((bytes) => {
+        handler(isFirst ? bytes.subarray(overlap(recent, bytes)) : bytes)
+        isFirst = false
+      }),
+  }
+}
+
+/** QEMU drops what the guest has not read when the connection closes. At the end of the input it closes the connection itself. */
+function closeConsole(socket: Socket): void {
+  if (socket.bytesWritten <= KEYS_BYTES_MAX) return void socket.destroy()
+  socket.removeAllListeners('data').resume().end()
+  setTimeout(() => socket.destroy(), UNREAD_MS).unref()
+}
+
+/** How much of the beginning of `next` is the end of `before`. */
+function overlap(before: Uint8Array, next: Uint8Array): number {
+  for (let length = Math.min(before.length, next.length); length > 0; length--)
+    if (Buffer.compare(before.subarray(-length), next.subarray(0, length)) === 0) return length
+  return 0
+}
+
+/** The console of a guest that can only be watched. */
+async function watchLog(folder: MachineFolder): Promise<ConsoleWire> {
+  const first = await readLog(folder, '')
+  const state = { isOpen: true, onClose: (): void => {} }
+  const watch = async (handler: (bytes: Uint8Array) => void): Promise<void> => {
+    let { cursor } = first
+    while (state.isOpen && (await readRecord(folder)) !== undefined) {
+      const part = await readLog(folder, cursor)
+      cursor = part.cursor
+      if (part.text !== '' && state.isOpen) handler(Buffer.from(part.text))
+      if (!part.hasMore) await sleep(WATCH_MS, undefined, { ref: false })
+    }
+    state.onClose()
+  }
+  return {
+    recent: Buffer.from(first.text),
+    isReadOnly: true,
+    write: () => true,
+    onData: (handler) => void watch(handler),
+    onDrain: () => {},
+    onClose: (handler) => void (state.onClose = handler),
+    pause: () => {},
+    resume: () => {},
+    close: () => void (state.isOpen = false),
+  }
+}
+
+const openWire = async (path: string): Promise<Wire> => wireOf(await opened(path))
+
+function opened(path: string): Promise<Socket> {
+  return new Promise((resolve, reject) => {
+    const socket = connect(path)
+    socket.once('error', reject)
+    socket.once('connect', () => {
+      socket.off('error', reject)
+      resolve(socket)
+    })
+  })
+}
+
+/** Nothing is read before there is a handler. */
+function wireOf(socket: Socket): Wire {
+  // 'close' follows.
+  socket.on('error', () => {})
+  return {
+    write: (bytes) => socket.write(Uint8Array.from(bytes)),
+    onData: (handler) => void socket.on('data', handler),
+    onDrain: (handler) => void socket.on('drain', handler),
+    onClose: (handler) => void socket.on('close', handler),
+    pause: () => void socket.pause(),
+    resume: () => void socket.resume(),
+    close: () => void socket.destroy(),
+  }
+}
+
+type Status = {
+  exited?: boolean
+  exitcode?: number
+  signal?: number
+  'out-data'?: string
+  'err-data'?: string
+  'out-truncated'?: boolean
+  'err-truncated'?: boolean
+}
+
+async function runCommand(
+  agent: GuestAgent,
+  { args, input, path }: GuestCommand,
+  stopping: AbortSignal,
+): Promise<CommandResult> {
+  const execution = agent.execute('guest-exec', {
+    path,
+    arg: args,
+    'capture-output': true,
+    ...(input.length > 0 && { 'input-data': Buffer.from(input).toString('base64') }),
+  }) as Promise<{ readonly pid: number }>
+  const started = await execution.catch(notFound)
+  if ('code' in started) return started
+  const { pid } = started
+  for (let pauseMs = POLL_MS.min; !stopping.aborted; pauseMs = Math.min(POLL_MS.max, pauseMs * 1.5)) {
+    const status = (await agent.execute('guest-exec-status', { pid })) as Status
+    if (status.exited === true)
+      return {
+        code: status.exitcode ?? 0,
+        signal: status.signal,
+        output: Buffer.from(status['out-data'] ?? '', 'base64'),
+        errors: Buffer.from(status['err-data'] ?? '', 'base64'),
+        isCut: status['out-truncated'] === true || status['err-truncated'] === true,
+      }
+    await sleep(pauseMs, undefined, { signal: stopping, ref: false }).catch(() => {})
+  }
+  throw new GodwitError({ code: 'CANCELLED', what: `waiting for ${path}` })
+}
+
+/** A program that is not there ends a command as it does in a shell. */
+function notFound(error: unknown): CommandResult {
+  const { failure } = error as GodwitError
+  const why =
+    failure?.code === 'HYPERVISOR' ? /Failed to execute child process.*/.exec(failure.why)?.[0] : undefined
+  if (why === undefined) throw error
+  const errors = Buffer.from(`${why.replace(/'$/, '')}\n`)
+  return { code: 127, output: new Uint8Array(0), errors, isCut: false }
+}
+
+async function addressesOf(
+  agentOf: () => Promise<GuestAgent>,
+  macs: readonly string[],
+): Promise<GuestAddress[]> {
+  const asked = agentOf().then((agent) => agent.execute('guest-network-get-interfaces', {}, ADDRESSES_MS))
+  const interfaces = await asked.catch(() => undefined)
+  const own = new Set(macs)
+  if (Array.isArray(interfaces)) {
+    const cards = interfaces as readonly { 'hardware-address'?: string; 'ip-addresses'?: readonly object[] }[]
+    return cards.flatMap((card) => {
+      const mac = (card['hardware-address'] ?? '').toLowerCase()
+      if (!own.has(mac)) return []
+      return (card['ip-addresses'] ?? []).map((each) => {
+        const { 'ip-address': said } = each as { 'ip-address'?: unknown }
+        const address = typeof said === 'string' ? said : ''
+        return { address, mac, source: 'agent' as const }
+      })
+    })
+  }
+  const neighbours = await neighbourTable()
+  return neighbours.filter(({ mac }) => own.has(mac)).map((each) => ({ ...each, source: 'neighbour' }))
+}
+
+/** ARP and NDP; without iproute2 only ARP. */
+async function neighbourTable(): Promise<{ address: string; mac: string }[]> {
+  const text = await new Promise<string>((resolve) =>
+    execFile('ip', ['neighbour', 'show'], { timeout: ADDRESSES_MS }, (error, stdout) =>
+      resolve(error === null ? stdout : ''),
+    ),
+  )
+  const lines = text === '' ? await readFile('/proc/net/arp', 'utf8').catch(() => '') : text
+  return lines.split('\n').flatMap((line) => {
+    const [address = ''] = line.split(' ')
+    const mac = /\b([0-9a-f]{2}(?::[0-9a-f]{2}){5})\b/i.exec(line)?.[1]?.toLowerCase()
+    return mac === undefined || line.trim().endsWith(' FAILED') ? [] : [{ address, mac }]
+  })
+}

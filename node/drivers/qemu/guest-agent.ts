@@ -1,0 +1,165 @@
+/**
+ * A client of the QEMU guest agent, on the guest's agent socket. Answers carry no id and come in order, so commands take turns. The
+ * agent may be in the middle of an answer for an earlier client, so each connection begins with `guest-sync-delimited`.
+ *
+ * Invariant: a connection stays open while the agent may still answer on it. An agent that cannot deliver an answer repeats the write
+ * until a client connects: it takes a whole CPU of the guest, and ignores SIGTERM, which delays the guest's shutdown by 90 s. QEMU serves
+ * one client at a time, so each guest has one GuestAgent (guest.ts).
+ */
+import { randomInt } from 'node:crypto'
+import { connect, type Socket } from 'node:net'
+import { GodwitError } from '../../../protocols/errors.ts'
+
+/** The agent cuts what a command prints at 16 MiB; twice that in base64, for output and errors. */
+const LINE_BYTES_MAX = 48 * 1024 * 1024
+/** A running agent answers within a few ms; one of a busy guest on TCG may need seconds. */
+const SYNC_MS = 5_000
+/** Of a command to an agent that runs. On TCG it takes 10 s to encode 16 MiB of output. */
+const ANSWER_MS = 60_000
+/** QEMU serves one client at a time: others get their turn when this one asks nothing. */
+const IDLE_MS = 2_000
+/** From the first byte of a late answer until its connection is closed. An answer to an earlier client may come first. */
+const LATE_MS = 10_000
+
+type Connection = { readonly socket: Socket; next(timeoutMs: number): Promise<Record<string, unknown>> }
+
+export class GuestAgent {
+  readonly #path: string
+  readonly #vm: string
+  #connection: Connection | undefined
+  /** Of a command that has timed out. The connection of the next command takes its place. */
+  #late: Socket | undefined
+  #turn: Promise<unknown> = Promise.resolve()
+  #idle: NodeJS.Timeout | undefined
+
+  /** @param vm Name of the guest, for errors. */
+  constructor(path: string, vm: string) {
+    this.#path = path
+    this.#vm = vm
+  }
+
+  /**
+   * Rejects with GUEST_UNREACHABLE when no agent answers, with HYPERVISOR when it refuses.
+   *
+   * @param syncMs How long the agent may take to answer at all.
+   */
+  execute(command: string, args: object = {}, syncMs = SYNC_MS): Promise<unknown> {
+    const run = async (): Promise<unknown> => {
+      clearTimeout(this.#idle)
+      try {
+        this.#connection ??= await this.#connect(syncMs)
+        this.#connection.socket.write(`${JSON.stringify({ execute: command, arguments: args })}\n`)
+        const answer = await this.#connection.next(ANSWER_MS)
+        const { desc } = (answer['error'] ?? {}) as { desc?: unknown }
+        if (typeof desc !== 'string') return answer['return']
+        // As distributions ship it, among them RHEL.
+        if (/has been disabled|not allowed/.test(desc)) throw this.#unreachable('blocked')
+        throw new GodwitError({ code: 'HYPERVISOR', vm: this.#vm, why: desc.slice(0, 300) })
+      } finally {
+        this.#idle = setTimeout(() => this.#hangUp(), IDLE_MS).unref()
+      }
+    }
+    const result = this.#turn.then(run)
+    this.#turn = result.catch(() => {})
+    return result
+  }
+
+  /** Takes an answer that the agent may owe to an earlier process of this peer. Nothing waits for it. */
+  collectAnswer(): void {
+    this.execute('guest-ping', {}, 0).catch(() => {})
+  }
+
+  close(): void {
+    this.#late?.destroy()
+    this.#hangUp()
+  }
+
+  #hangUp(): void {
+    clearTimeout(this.#idle)
+    this.#connection?.socket.destroy()
+    this.#connection = undefined
+  }
+
+  async #connect(syncMs: number): Promise<Connection> {
+    this.#late?.destroy()
+    const connection = this.#open()
+    // Random, because the agent may still owe the answer to a sync of an earlier process.
+    const id = randomInt(1, 2 ** 48)
+    const sync = JSON.stringify({ execute: 'guest-sync-delimited', arguments: { id } })
+    // 0xff makes the agent drop what it has of an unfinished command.
+    connection.socket.write(Buffer.concat([Buffer.of(0xff), Buffer.from(`${sync}\n`)]))
+    const endMs = performance.now() + syncMs
+    // Answers to earlier clients may come first.
+    while ((await connection.next(Math.max(1, endMs - performance.now())))['return'] !== id);
+    return connection
+  }
+
+  #open(): Connection {
+    const socket = connect(this.#path)
+    const lines: string[] = []
+    let parts: Buffer[] = []
+    let length = 0
+    let wake = (): void => {}
+    let heardMs = 0
+    socket.on('data', (data: Buffer) => {
+      heardMs = performance.now()
+      length += data.length
+      if (length > LINE_BYTES_MAX) return void socket.destroy()
+      parts.push(data)
+      if (!data.includes(0x0a)) return
+      const text = Buffer.concat(parts).toString()
+      const ended = text.lastIndexOf('\n')
+      lines.push(...text.slice(0, ended).split('\n'))
+      parts = [Buffer.from(text.slice(ended + 1))]
+      length = parts[0]?.length ?? 0
+      wake()
+    })
+    socket.on('error', () => {})
+    socket.on('close', () => {
+      if (this.#connection?.socket === socket) this.#connection = undefined
+      wake()
+    })
+    const next = async (timeoutMs: number): Promise<Record<string, unknown>> => {
+      const askedMs = performance.now()
+      while (lines.length === 0) {
+        // A long answer may take longer, as long as more of it arrives.
+        const leftMs = Math.max(askedMs, heardMs) + timeoutMs - performance.now()
+        if (socket.destroyed || leftMs <= 0) {
+          this.#awaitLateAnswer(socket)
+          throw this.#unreachable('silent')
+        }
+        await new Promise<void>((resolve) => {
+          const timer = setTimeout(resolve, leftMs)
+          wake = () => {
+            clearTimeout(timer)
+            resolve()
+          }
+        })
+      }
+      return parse(lines.shift() ?? '')
+    }
+    return { socket, next }
+  }
+
+  /** The answer is read and discarded. */
+  #awaitLateAnswer(socket: Socket): void {
+    this.#connection = undefined
+    this.#late = socket.unref()
+    socket.removeAllListeners('data')
+    socket.once('data', () => setTimeout(() => socket.destroy(), LATE_MS).unref())
+  }
+
+  #unreachable(why: string): GodwitError {
+    return new GodwitError({ code: 'GUEST_UNREACHABLE', vm: this.#vm, what: 'agent', why })
+  }
+}
+
+/** An answer to `guest-sync-delimited` begins with 0xff, which is no UTF-8. */
+function parse(line: string): Record<string, unknown> {
+  try {
+    const value: unknown = JSON.parse(line.slice(Math.max(0, line.indexOf('{'))))
+    return typeof value === 'object' && value !== null ? (value as Record<string, unknown>) : {}
+  } catch {
+    return {}
+  }
+}

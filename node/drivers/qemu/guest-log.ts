@@ -1,0 +1,122 @@
+/**
+ * The serial log of a VM on this host, in parts. It lies in up to three files, in this order: what the VM wrote on its earlier host, what the
+ * keeper moved to serial.log.1, and serial.log. Files are emptied and the VM moves, so a position in the log is the last bytes before it:
+ * they are found again in whichever file they are.
+ */
+import { mkdir, open, readFile, stat, writeFile } from 'node:fs/promises'
+import { exists } from '../../../storage/files/durable.ts'
+import type { LogPart } from '../guest-port.ts'
+import type { MachineFolder } from './machine-folder.ts'
+
+const EARLIER_LOG = 'earlier.log'
+
+/** One part: it fits into an answer, whatever JSON makes of it. */
+const PART_BYTES_MAX = 64 * 1024
+/** What tells a position from others; guests write times and counts. */
+const MARK_BYTES = 48
+
+type Position = { readonly offset: number; readonly mark: Buffer }
+
+export async function readLog(folder: MachineFolder, after: string): Promise<LogPart> {
+  const from = readCursor(after)
+  const next = from && ((await following(folder, from)) ?? (await found(folder, from)))
+  return next ?? end(folder, (from?.mark.length ?? 0) > 0)
+}
+
+/** The usual case: serial.log has grown since. */
+async function following(folder: MachineFolder, { offset, mark }: Position): Promise<LogPart | undefined> {
+  if (offset < mark.length) return undefined
+  const file = await open(folder.serialLog, 'r').catch(() => undefined)
+  if (file === undefined) return undefined
+  try {
+    const { size } = await file.stat()
+    const bytes = Buffer.alloc(
+      Math.min(mark.length + PART_BYTES_MAX, Math.max(0, size - offset + mark.length)),
+    )
+    const { bytesRead } = await file.read(bytes, 0, bytes.length, offset - mark.length)
+    const read = bytes.subarray(0, bytesRead)
+    if (!read.subarray(0, mark.length).equals(mark)) return undefined
+    return partOf(read, mark.length, offset - mark.length, size > offset + PART_BYTES_MAX)
+  } finally {
+    await file.close()
+  }
+}
+
+/** After the keeper has emptied serial.log, or on another host. */
+async function found(folder: MachineFolder, { mark }: Position): Promise<LogPart | undefined> {
+  if (mark.length === 0) return undefined
+  const { bytes, serialAt } = await wholeLog(folder)
+  const at = bytes.lastIndexOf(mark)
+  if (at < 0) return undefined
+  const next = at + mark.length
+  const read = bytes.subarray(at, next + PART_BYTES_MAX)
+  return partOf(read, mark.length, at - serialAt, bytes.length > next + PART_BYTES_MAX)
+}
+
+async function end(folder: MachineFolder, isCut: boolean): Promise<LogPart> {
+  const { bytes, serialAt } = await wholeLog(folder)
+  const from = Math.max(0, bytes.length - PART_BYTES_MAX)
+  // Whole lines, so that no character is cut.
+  const start = from === 0 ? 0 : bytes.indexOf(0x0a, from) + 1
+  return { ...partOf(bytes.subarray(start), 0, start - serialAt, false), isCut }
+}
+
+/** The files one after another: at most 64 KiB of an earlier host, 1 MiB, and the newest of serial.log. */
+async function wholeLog(folder: MachineFolder): Promise<{ bytes: Buffer; serialAt: number }> {
+  const read = (path: string): Promise<Buffer> => readFile(path).catch(() => Buffer.alloc(0))
+  const older = [await read(folder.file(EARLIER_LOG)), await read(`${folder.serialLog}.1`)]
+  const { size } = await stat(folder.serialLog).catch(() => ({ size: 0 }))
+  const file = size === 0 ? undefined : await open(folder.serialLog, 'r').catch(() => undefined)
+  if (file === undefined) return { bytes: Buffer.concat(older), serialAt: Buffer.concat(older).length }
+  try {
+    const newest = Buffer.alloc(Math.min(size, SERIAL_BYTES_MAX))
+    const { bytesRead } = await file.read(newest, 0, newest.length, size - newest.length)
+    // What lies between the older files and the newest bytes is left out, as if the log began there.
+    const before = newest.length < size ? [] : older
+    const bytes = Buffer.concat([...before, newest.subarray(0, bytesRead)])
+    return { bytes, serialAt: bytes.length - bytesRead - (size - newest.length) }
+  } finally {
+    await file.close()
+  }
+}
+
+/** The keeper empties the file at 8 MiB; a position further back is of no interest. */
+const SERIAL_BYTES_MAX = 2 * 1024 * 1024
+
+/** @param readAt Position of `read` in serial.log; negative in an older file. */
+function partOf(read: Buffer, skip: number, readAt: number, hasMore: boolean): LogPart {
+  const whole = wholeCharacters(read)
+  const mark = read.subarray(Math.max(0, whole - MARK_BYTES), whole)
+  return {
+    text: read.subarray(Math.min(skip, whole), whole).toString('utf8'),
+    cursor: `${readAt + whole}.${mark.toString('base64url')}`,
+    hasMore,
+    isCut: false,
+  }
+}
+
+/** Length without a character whose last bytes are still to come. */
+function wholeCharacters(bytes: Buffer): number {
+  for (let back = 1; back <= Math.min(3, bytes.length); back++) {
+    const byte = bytes[bytes.length - back] ?? 0
+    if ((byte & 0xc0) === 0x80) continue
+    const length = byte >= 0xf0 ? 4 : byte >= 0xe0 ? 3 : byte >= 0xc0 ? 2 : 1
+    return length > back ? bytes.length - back : bytes.length
+  }
+  return bytes.length
+}
+
+function readCursor(text: string): Position | undefined {
+  const [, offset, mark] = /^(-?\d{1,16})\.([\w-]{0,64})$/.exec(text) ?? []
+  return offset === undefined
+    ? undefined
+    : { offset: Number(offset), mark: Buffer.from(mark ?? '', 'base64url') }
+}
+
+export const hasEarlierLog = (folder: MachineFolder): Promise<boolean> => exists(folder.file(EARLIER_LOG))
+
+/** Only beside a guest that was started here: `forget` deletes it with the others. */
+export async function writeEarlierLog(folder: MachineFolder, log: Uint8Array): Promise<void> {
+  await mkdir(folder.path, { recursive: true, mode: 0o700 })
+  await writeFile(folder.file(EARLIER_LOG), log, { mode: 0o600 })
+}

@@ -1,0 +1,141 @@
+/**
+ * Starts a guest. A VM that does not start has failed at one of these steps, in this order:
+ *
+ *   step                                                                       failure
+ *   the probe finds a driver that runs guests on this host (probe.ts)          TOOL_MISSING, or HYPERVISOR with the reason
+ *   no keeper or guest of the VM is left from an earlier start                 ILLEGAL_STATE
+ *   no QEMU process runs the VM from another data folder                       HYPERVISOR, with the process id
+ *   no higher epoch of the VM was started on this host                         STALE
+ *   the host has UEFI firmware, if the spec asks for it (machine-files.ts)     TOOL_MISSING
+ *   the guest's files are given to its user (launch.ts)                        IO
+ *   the keeper starts QEMU, and QEMU answers within READY_MS                   HYPERVISOR, with QEMU's last message
+ *
+ * Invariant: when a start fails, no guest of it runs, and none will: its permit is withdrawn.
+ */
+import { randomUUID } from 'node:crypto'
+import { mkdir } from 'node:fs/promises'
+import { compareEpochs, printEpoch } from '../../../protocols/epoch.ts'
+import { GodwitError } from '../../../protocols/errors.ts'
+import type { Machine, MachineConfig } from '../hypervisor.ts'
+import { writeSpec } from '../../vm/stored-spec.ts'
+import { withoutUserData } from '../../vm/withheld-user-data.ts'
+import { uuidOf } from './command-line.ts'
+import { makeGroup, removeGroup } from './control-group.ts'
+import { Guest } from './guest.ts'
+import type { StartTerms } from './host-qemu.ts'
+import { startFailure, startKeeper } from './keeper.ts'
+import { launchOf, PROGRAM } from './launch.ts'
+import {
+  closeRecord,
+  newestEpoch,
+  revokePermit,
+  writeRecord,
+  type MachineFolder,
+  type MachineRecord,
+} from './machine-folder.ts'
+import { createMachineFiles } from './machine-files.ts'
+import { findProcess } from '../../base/processes.ts'
+import { identityOf, toolMissing } from './tools.ts'
+
+/** QEMU opens its QMP socket before it initialises devices. */
+export const READY_MS = 15_000
+/** The keeper of a guest that has ended releases the lock within milliseconds. */
+export const LOCK_SECONDS = 5
+
+type StartOptions = {
+  readonly folder: MachineFolder
+  readonly host: StartTerms
+  /** The guest was paused, or goes on. */
+  readonly onChange: (machine: Machine) => void
+  /** The move with which the guest's memory comes. Without it the guest boots. */
+  readonly arrival?: string
+  /** Called when this host cannot isolate the guest as it should: with what guests lack, and why. */
+  readonly onLack: (what: string, why: string) => void
+}
+
+export async function startGuest(machine: MachineConfig, options: StartOptions): Promise<Guest> {
+  const { folder, host, onChange, onLack, arrival: m } = options
+  const { vm, name, epoch } = machine
+  const { driver, hasDiskThread, why } = host
+  if (driver === 'none')
+    throw identityOf(PROGRAM) === undefined
+      ? toolMissing(PROGRAM)
+      : new GodwitError({ code: 'HYPERVISOR', vm: name, why })
+  await mkdir(folder.path, { recursive: true, mode: 0o700 })
+  if (!(await revokePermit(folder, LOCK_SECONDS))) throw stillRunning(name, 'started')
+  // A guest that comes with its memory may run on this machine, under another peer: it runs here once that one has let it go.
+  if (m === undefined) await refuseForeignGuest(machine)
+  const newest = await newestEpoch(folder)
+  if (newest !== undefined && compareEpochs(newest, epoch) > 0)
+    throw new GodwitError({
+      code: 'STALE',
+      what: `the epoch of ${name}`,
+      expected: printEpoch(newest),
+      found: printEpoch(epoch),
+    })
+  const paths = { ...(await createMachineFiles(folder, machine)), hasDiskThread }
+  const { command, recorded } = await launchOf(machine, { folder, paths, driver })
+  if (recorded.whyRoot !== undefined) onLack('QEMU runs as root', recorded.whyRoot)
+  const token = randomUUID()
+  // Named after this start: the keeper of an earlier one may still be removing its own group.
+  const group = await makeGroup(`godwit-${vm}-${token.slice(0, 8)}`)
+  const cgroup = 'folder' in group ? group.folder : ''
+  if ('why' in group) onLack('guests have no control group', group.why)
+  const startedAt = new Date().toISOString()
+  const spec = writeSpec(withoutUserData(machine.spec))
+  const arrival = m === undefined ? undefined : { m, isComplete: false }
+  const record = {
+    version: 1 as const,
+    vm,
+    name,
+    epoch,
+    qmp: folder.qmp,
+    cgroup,
+    startedAt,
+    ...recorded,
+    spec,
+    arrival,
+  }
+  await writeRecord(folder, record, token)
+  try {
+    const waits = arrival === undefined ? [] : ['-S', '-incoming', 'defer']
+    return await startQemu({ folder, record, token, onChange }, [...command, ...waits])
+  } catch (error) {
+    if (await revokePermit(folder, LOCK_SECONDS)) await closeRecord(folder)
+    void removeGroup(cgroup)
+    throw error
+  }
+}
+
+/**
+ * The lock is in the data folder. If that was copied or restored from a backup, a guest that the original folder
+ * started is not covered by the lock.
+ */
+async function refuseForeignGuest({ vm, name }: MachineConfig): Promise<void> {
+  const pid = await findProcess(PROGRAM, ['-uuid', uuidOf(vm)])
+  if (pid === undefined) return
+  const why = `process ${pid} of this host runs it already, started from another data folder: end that process first`
+  throw new GodwitError({ code: 'HYPERVISOR', vm: name, why })
+}
+
+type QemuStart = Pick<StartOptions, 'folder' | 'onChange'> & {
+  readonly record: MachineRecord
+  readonly token: string
+}
+
+async function startQemu(
+  { folder, record, token, onChange }: QemuStart,
+  [program = PROGRAM, ...args]: readonly string[],
+): Promise<Guest> {
+  const { name, cgroup } = record
+  const { processes, ended } = await startKeeper({ folder, name, token, cgroup, program, args })
+  const guest = new Guest({ folder, record, processes, onChange })
+  const isReady = await Promise.race([guest.isReady(READY_MS), ended.then(() => false)])
+  if (isReady) return guest
+  guest.close()
+  await guest.kill()
+  throw await startFailure(folder, name, `QEMU did not answer within ${READY_MS / 1_000} s`)
+}
+
+export const stillRunning = (vm: string, wanted: string): GodwitError =>
+  new GodwitError({ code: 'ILLEGAL_STATE', vm, state: 'running', wanted })

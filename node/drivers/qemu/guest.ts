@@ -1,0 +1,550 @@
+/**
+ * One running guest: its processes, its QMP connection, and how it is paused, shut down or killed. `ended` settles only
+ * when the guest's process is certainly gone; until then the VM counts as running.
+ *
+ * Invariant: this process may die between a command to QEMU and a write of the record. So the record is written before CPUs are stopped,
+ * and after they run: a guest that runs is an ordinary one whatever its record says, and any other is what its record says.
+ */
+import { setTimeout as sleep } from 'node:timers/promises'
+import { compareEpochs, type Epoch, printEpoch } from '../../../protocols/epoch.ts'
+import { GodwitError } from '../../../protocols/errors.ts'
+import type { KeptPause, Machine } from '../hypervisor.ts'
+import { lendFile, sealSockets } from './confinement.ts'
+import { whyRootOf } from './launch.ts'
+import { releaseDisks, type RunningGuest } from './frozen-disks.ts'
+import { GuestAgent } from './guest-agent.ts'
+import {
+  changeRecord,
+  type MachineFolder,
+  type MachineRecord,
+  type Processes,
+  readExit,
+  syncRecord,
+  usedFolder,
+} from './machine-folder.ts'
+import { isAlive, type ProcessId } from '../../base/processes.ts'
+import { connectQmp, type Qmp } from './qmp.ts'
+import { hasRoom, RUNNING, runStateOf, type RunState, statusOf } from './run-state.ts'
+import { ServedDisks } from './served-disks.ts'
+import { shutDown } from './shutdown.ts'
+import { announce } from './transfer/announcement.ts'
+import { restoreBitmaps } from './transfer/changed-blocks.ts'
+import { cancelMigration } from './transfer/migration.ts'
+
+/**
+ * How often the guest's process is checked. Usually its QMP connection closes first, which triggers a check at once.
+ */
+const CHECK_MS = 1_000
+/** How often it is checked while something waits for a process to start or end. */
+const POLL_MS = 5
+/** The keeper writes the exit status right after the guest has ended; a killed keeper never does. */
+const EXIT_MS = 2_000
+/** A killed process may still have to write out memory, or wait for a disk. */
+const KILL_MS = 30_000
+/** How often it is tried whether a guest with a full disk can go on. */
+const FULL_DISK_MS = 3_000
+const MOVE = 'its move'
+const STOPPED: RunState = { state: 'stopped' }
+/** The record of a guest that runs. */
+const ORDINARY = { arrival: undefined, paused: undefined, isTakenBack: undefined }
+
+type GuestOptions = {
+  readonly folder: MachineFolder
+  readonly record: MachineRecord
+  readonly processes: Processes
+  /** The guest was paused, or goes on. */
+  readonly onChange: (machine: Machine) => void
+}
+
+export type Leaving = {
+  readonly qmp: Qmp
+  /** Until this an operator may pause and resume the guest. Call it before QEMU writes the last of the memory: `cont` would then succeed. */
+  readonly seal: () => Promise<void>
+  /** After a failure: the guest is as it was before, running or paused. Only while no other host may run it. */
+  readonly takeBack: () => Promise<void>
+  readonly ended: () => Promise<void>
+  readonly free: () => void
+}
+
+export class Guest {
+  readonly folder: MachineFolder
+  readonly processes: Processes
+  readonly agent: GuestAgent
+  /**
+   * Settles when the guest's process is gone and its keeper had time to write the exit status. Never settles after
+   * `close`.
+   */
+  readonly ended: Promise<void>
+  readonly #onChange: GuestOptions['onChange']
+  readonly #woken = Promise.withResolvers<void>()
+  #record: MachineRecord
+  #qmp: Qmp | undefined
+  #state: RunState
+  /** What reads or writes the disks besides the guest. */
+  #user: string | undefined
+  /** It is being sent to another host. */
+  #isLeaving = false
+  /** It is being sent, and may still be paused and resumed. */
+  #isUnsealed = false
+  /** Commands that pass through other states are in progress. */
+  #isInTransit = false
+  /** The end of the newest command that changes the state or the record. */
+  #turn: Promise<unknown> = Promise.resolve()
+  #triedAt = -Infinity
+  /** Disks that read their base from a process, until its file is complete. */
+  readonly #served: ServedDisks
+  #found: Pick<Machine, 'wasStopped'> = {}
+  #closed = false
+  #wake: () => void = () => {}
+
+  constructor({ folder, record, processes, onChange }: GuestOptions) {
+    this.folder = usedFolder(folder, record)
+    this.#record = record
+    // A guest that does not answer counts as running, so that nothing treats its disks as free.
+    this.#state = record.arrival === undefined ? RUNNING : { state: 'held', arrived: record.arrival.m }
+    this.processes = processes
+    this.agent = new GuestAgent(folder.socket('agent'), record.name)
+    this.#onChange = onChange
+    this.#served = new ServedDisks(record)
+    this.ended = this.#watch()
+  }
+
+  get record(): MachineRecord {
+    return this.#record
+  }
+
+  /** Settles when a held guest has become an ordinary one. */
+  get woken(): Promise<void> {
+    return this.#woken.promise
+  }
+
+  /** Whether QEMU answers within `timeoutMs`. */
+  async isReady(timeoutMs: number): Promise<boolean> {
+    const deadline = performance.now() + timeoutMs
+    while (this.#qmp === undefined) {
+      if (performance.now() > deadline || !(await isAlive(this.processes.guest))) return false
+      await sleep(POLL_MS)
+    }
+    return true
+  }
+
+  /** Undefined when it has ended. @throws GodwitError HYPERVISOR when QEMU does not answer. */
+  async access(): Promise<RunningGuest | undefined> {
+    const isReady = await this.isReady(CHECK_MS)
+    if (this.#qmp !== undefined && isReady)
+      return {
+        qmp: this.#qmp,
+        socket: this.folder.socket('nbd'),
+        use: this.#use,
+        lend: (path, open) => lendFile(this.record.confinement, path, open),
+      }
+    if (!(await isAlive(this.processes.guest))) return undefined
+    throw this.#silent()
+  }
+
+  /** As `access`, for a caller that reads the disks or changes their bitmaps. */
+  async accessDisks(): Promise<RunningGuest | undefined> {
+    const access = await this.access()
+    if (access !== undefined && this.record.isTakenBack === true) await this.#inTurn(() => this.#activate())
+    return access
+  }
+
+  readonly #use = (by: string): (() => void) => {
+    if (this.#user !== undefined)
+      throw new GodwitError({ code: 'BUSY', vm: this.record.name, by: this.#user })
+    this.#user = by
+    return () => (this.#user = undefined)
+  }
+
+  /**
+   * Until `ended` its move controls the guest, which keeps the state that it has; until `free` nothing else reads its disks.
+   *
+   * @throws GodwitError ILLEGAL_STATE, BUSY
+   */
+  leave(): Promise<Leaving> {
+    return this.#inTurn(async () => {
+      const access = await this.access()
+      const { state, paused } = access === undefined ? STOPPED : await this.#catchUp()
+      const isKept = paused === undefined || paused === 'operator' || paused === 'asleep'
+      if (access === undefined || state === 'held' || !isKept)
+        throw new GodwitError({ code: 'ILLEGAL_STATE', vm: this.record.name, state, wanted: 'moved' })
+      const { qmp } = access
+      const free = access.use(MOVE)
+      const endWatch = cancelOnSuspend(qmp)
+      try {
+        await this.#activate()
+        await this.#change({ paused })
+        // Older versions of QEMU would wake it, and newer ones could not take it back (`cancelOnSuspend`).
+        if (paused === 'asleep') await this.#stopCpus()
+      } catch (error) {
+        endWatch()
+        free()
+        throw error
+      }
+      this.#isLeaving = this.#isUnsealed = true
+      const ended = async (): Promise<void> => {
+        endWatch()
+        this.#isLeaving = this.#isUnsealed = false
+        await this.#refresh()
+      }
+      const seal = (): Promise<void> => this.#inTurn(async () => void (this.#isUnsealed = false))
+      return { qmp, seal, takeBack: () => this.#inTurn(() => this.#takeBack(qmp)), ended, free }
+    })
+  }
+
+  async #takeBack(qmp: Qmp): Promise<void> {
+    const { paused } = this.record
+    this.#isUnsealed = false
+    await cancelMigration(qmp)
+    const status = await statusOf(qmp)
+    if (status === 'postmigrate')
+      await (paused === undefined ? qmp.execute('cont') : this.#change({ isTakenBack: true }))
+    // QEMU has ignored a `stop` that came just after its own.
+    if (status === 'running' && paused !== undefined) await qmp.execute('stop')
+    if (paused === undefined) announce(qmp, this.agent)
+  }
+
+  /**
+   * Ends a move, a wake, a capture and a command to the agent that an earlier peer has begun. One whose QEMU does not answer is left as it
+   * is.
+   */
+  async release(): Promise<void> {
+    const qmp = this.#qmp
+    if (qmp === undefined) return
+    this.agent.collectAnswer()
+    const wasStopped = (await statusOf(qmp).catch(() => '')) === 'finish-migrate'
+    await cancelMigration(qmp)
+    this.#found = wasStopped ? { wasStopped } : {}
+    await releaseDisks(qmp)
+    const hasArrived = this.record.arrival !== undefined
+    // The state in which a guest is found is no change.
+    const { state } = await this.describe()
+    await this.#inTurn(() => this.#catchUp())
+    if (hasArrived && state === 'running') announce(qmp, this.agent)
+    if (this.#hasDisks()) await restoreBitmaps(qmp)
+  }
+
+  /** QEMU has handed over the disks of a guest that it has sent. */
+  #hasDisks(): boolean {
+    return this.#state.state !== 'held' && this.record.isTakenBack !== true
+  }
+
+  async describe(): Promise<Machine> {
+    this.#state = await this.#readState()
+    return this.#machine()
+  }
+
+  async #readState(): Promise<RunState> {
+    if (this.#qmp === undefined || this.#isInTransit) return this.#state
+    const state = (await runStateOf(this.#qmp, () => this.record)) ?? this.#state
+    if (!this.#isLeaving || state.state !== 'held') return state
+    // The guest is the source's until the transfer has ended.
+    return state.paused === undefined ? RUNNING : { state: 'paused', paused: state.paused }
+  }
+
+  /**
+   * Reports the state, and makes the write that was to follow when the CPUs began to run.
+   *
+   * @throws GodwitError HYPERVISOR when QEMU does not answer.
+   */
+  async #catchUp(): Promise<RunState> {
+    const state = await runStateOf(await this.#connected(), () => this.record)
+    if (state === undefined) throw this.#silent()
+    if (this.#isLeaving) return this.#state
+    this.#report(state)
+    if (state.state !== 'held')
+      await this.#change(state.state === 'running' ? ORDINARY : { arrival: undefined })
+    return state
+  }
+
+  #machine(): Machine {
+    const { vm, epoch, spec } = this.record
+    const whyRoot = whyRootOf(this.record)
+    return {
+      vm,
+      epoch,
+      ...this.#state,
+      ...this.#found,
+      pid: this.processes.guest.pid,
+      ...(spec !== undefined && { spec }),
+      ...(whyRoot !== undefined && { whyRoot }),
+    }
+  }
+
+  /** Its memory and its disks are here. */
+  async completeArrival(): Promise<void> {
+    const { arrival } = this.record
+    if (arrival !== undefined) await this.#change({ arrival: { ...arrival, isComplete: true } })
+  }
+
+  /** The record in memory never runs ahead of the file, so a write that has failed is made again. */
+  async #change(change: Partial<MachineRecord>): Promise<void> {
+    const record = { ...this.#record, ...change }
+    if (JSON.stringify(record) === JSON.stringify(this.#record)) return
+    const isSameEpoch = compareEpochs(record.epoch, this.#record.epoch) === 0
+    await (isSameEpoch ? changeRecord : syncRecord)(this.folder, record)
+    this.#record = record
+  }
+
+  #inTurn<T>(command: () => Promise<T>): Promise<T> {
+    const result = this.#turn.then(command)
+    this.#turn = result.catch(() => {})
+    return result
+  }
+
+  /** Makes a held guest an ordinary one, which runs or is paused. */
+  wake(epoch: Epoch, asked?: KeptPause): Promise<Machine> {
+    return this.#inTurn(async () => {
+      const { state, paused: before } = await this.describe()
+      const { arrival, epoch: earlier, name: vm } = this.record
+      const order = compareEpochs(epoch, earlier)
+      // An earlier peer, or the call before, may have done it.
+      if (state !== 'held' && order !== 0)
+        throw new GodwitError({ code: 'ILLEGAL_STATE', vm, state, wanted: 'woken' })
+      if (order < 0) {
+        const terms = { expected: printEpoch(earlier), found: printEpoch(epoch) }
+        throw new GodwitError({ code: 'STALE', what: `the epoch of ${vm}`, ...terms })
+      }
+      const paused = asked ?? (before === 'asleep' ? before : undefined)
+      if (state === 'held' && paused !== undefined)
+        await this.#change({ epoch, paused, arrival: undefined, isTakenBack: arrival === undefined })
+      else if (state === 'held') {
+        await this.#change({ epoch, arrival: arrival && { ...arrival, isWaking: true } })
+        await this.#run('cont')
+      }
+      this.#woken.resolve()
+      await this.#refresh()
+      return this.#machine()
+    })
+  }
+
+  /** Lets the CPUs run. */
+  async #run(command: 'cont' | 'system_wakeup'): Promise<void> {
+    const qmp = await this.#connected()
+    await qmp.execute(command)
+    // The guest runs also when the disk is full. The next command that stops it makes this write first.
+    await this.#change(ORDINARY).catch(() => {})
+    // Neither holds up the guest. Without the bitmaps the next capture of its disks reads more.
+    announce(qmp, this.agent)
+    if (this.#user === undefined) void restoreBitmaps(qmp).catch(() => {})
+  }
+
+  /**
+   * Puts QEMU into its state `paused`. From `suspended` and `postmigrate` the only way leads through `running`, so both commands are sent
+   * at once: the CPUs run while QEMU reads the second one.
+   */
+  async #stopCpus(first: 'system_wakeup' | 'cont' = 'system_wakeup'): Promise<void> {
+    const qmp = await this.#connected()
+    this.#isInTransit = true
+    // QEMU refuses to wake a guest that is not suspended.
+    const passed = qmp.execute(first).catch((error: unknown) => {
+      if (first === 'cont') throw error
+    })
+    await Promise.all([passed, qmp.execute('stop')]).finally(() => (this.#isInTransit = false))
+  }
+
+  /** QEMU neither captures nor sends a guest that was taken back, until it has taken back the disks too. */
+  async #activate(): Promise<void> {
+    if (this.record.isTakenBack !== true) return
+    if ((await this.#catchUp()).state !== 'paused') return
+    await this.#stopCpus('cont')
+    await this.#change({ isTakenBack: undefined })
+    await restoreBitmaps(await this.#connected())
+  }
+
+  pause(): Promise<void> {
+    return this.#command(async () => {
+      const { paused } = await this.#catchUp()
+      // QEMU would ignore it, and the guest would go on when there is room.
+      if (paused === 'disk-full') {
+        const state = 'paused because its disk is full'
+        throw new GodwitError({ code: 'ILLEGAL_STATE', vm: this.record.name, state, wanted: 'paused' })
+      }
+      await this.#change({ paused: this.#isLeaving ? 'operator' : undefined })
+      await this.#stopCpus()
+    }, true)
+  }
+
+  resume(): Promise<void> {
+    return this.#command(() => this.#resume(), true)
+  }
+
+  async #resume(): Promise<void> {
+    const qmp = await this.#connected()
+    if (!['running', 'suspended'].includes(await statusOf(qmp))) await this.#run('cont')
+    if ((await statusOf(qmp)) === 'suspended') await this.#run('system_wakeup')
+  }
+
+  /** A paused guest starts to boot when it is resumed, one that is asleep at once. */
+  reset(): Promise<void> {
+    return this.#command(async () => {
+      if (this.#state.paused === 'asleep') await this.#resume()
+      await (await this.#connected()).execute('system_reset')
+    })
+  }
+
+  /** The new state is known, and was reported, when this resolves. */
+  #command(run: () => Promise<void>, isCarried = false): Promise<void> {
+    return this.#inTurn(async () => {
+      if (!isCarried || !this.#isUnsealed) this.#refuseDuringMove()
+      await run()
+      await this.#refresh()
+    })
+  }
+
+  #refuseDuringMove(): void {
+    const { name: vm } = this.record
+    if (this.#state.state === 'held')
+      throw new GodwitError({ code: 'ILLEGAL_STATE', vm, state: 'held', wanted: 'changed' })
+    if (this.#isLeaving) throw new GodwitError({ code: 'BUSY', vm, by: MOVE })
+  }
+
+  async #connected(): Promise<Qmp> {
+    if (this.#qmp === undefined) await this.isReady(CHECK_MS)
+    if (this.#qmp === undefined) throw this.#silent()
+    return this.#qmp
+  }
+
+  #silent(): GodwitError {
+    return new GodwitError({ code: 'HYPERVISOR', vm: this.record.name, why: 'its QEMU does not answer' })
+  }
+
+  async #refresh(): Promise<void> {
+    this.#report(await this.#readState())
+  }
+
+  /** Reports a change of the state. */
+  #report(state: RunState): void {
+    const known = this.#state
+    if (this.#closed || (state.state === known.state && state.paused === known.paused)) return
+    this.#state = state
+    this.#onChange(this.#machine())
+  }
+
+  /** A guest that was paused by a full disk repeats the write, and is paused again if there is still no room. */
+  async #resumeFullDisk(): Promise<void> {
+    const qmp = this.#qmp
+    const now = performance.now()
+    if (qmp === undefined || this.#state.paused !== 'disk-full' || now < this.#triedAt + FULL_DISK_MS) return
+    this.#triedAt = now
+    if (!(await hasRoom(qmp))) return
+    await qmp.execute('cont')
+    announce(qmp, this.agent)
+  }
+
+  async #switchToFiles(): Promise<void> {
+    // The disks of a held guest are inactive, or still written to.
+    if (this.#qmp !== undefined && this.#hasDisks() && !this.#isLeaving) await this.#served.switch(this.#qmp)
+  }
+
+  /** Resolves when the guest has shut down. @throws GodwitError TIMEOUT when it has not after `graceMs`. */
+  async powerOff(graceMs: number): Promise<void> {
+    this.#refuseDuringMove()
+    // A paused guest cannot react.
+    if (this.#state.state === 'paused') await this.resume().catch(() => {})
+    const isDown = await shutDown(graceMs, {
+      process: this.processes.guest,
+      agent: this.agent,
+      qmp: () => this.#qmp,
+      wakeUp: async () => (this.#state.paused === 'asleep' ? this.resume() : undefined),
+    })
+    if (!isDown)
+      throw new GodwitError({
+        code: 'TIMEOUT',
+        what: `the power-off of ${this.record.name}`,
+        afterMs: graceMs,
+      })
+  }
+
+  /** Resolves when the guest's process is gone. */
+  async kill(): Promise<void> {
+    await killProcess(this.processes.guest)
+    const deadline = performance.now() + KILL_MS
+    while (await isAlive(this.processes.guest)) {
+      if (performance.now() > deadline)
+        throw new GodwitError({ code: 'TIMEOUT', what: `the end of ${this.record.name}`, afterMs: KILL_MS })
+      await sleep(POLL_MS)
+    }
+  }
+
+  /** Stops watching the guest, which keeps running. */
+  close(): void {
+    this.#closed = true
+    this.#qmp?.close()
+    this.agent.close()
+    this.#served.close()
+    this.#wake()
+  }
+
+  async #watch(): Promise<void> {
+    while (!this.#closed && (await isAlive(this.processes.guest))) {
+      await this.#served.serve().catch(() => {})
+      if (this.#qmp === undefined) await this.#connect()
+      await this.#resumeFullDisk().catch(() => {})
+      await this.#switchToFiles().catch(() => {})
+      await this.#pause(this.#qmp === undefined ? POLL_MS : CHECK_MS)
+    }
+    this.#served.close()
+    if (this.#closed) return new Promise(() => {})
+    const deadline = performance.now() + EXIT_MS
+    while (
+      performance.now() < deadline &&
+      (await isAlive(this.processes.keeper)) &&
+      (await readExit(this.folder)) === undefined
+    )
+      await sleep(POLL_MS)
+  }
+
+  /** Ends early when `close` is called or QEMU closes its connection. The timer does not keep this process alive. */
+  #pause(ms: number): Promise<void> {
+    return new Promise((resolve) => {
+      const timer = setTimeout(resolve, ms).unref()
+      this.#wake = () => {
+        clearTimeout(timer)
+        resolve()
+      }
+    })
+  }
+
+  /** Fails without effect while QEMU does not listen yet, or has ended. */
+  async #connect(): Promise<void> {
+    const { qmp: path, name, confinement } = this.record
+    const qmp = await connectQmp(path, name, CHECK_MS).catch(() => undefined)
+    if (qmp === undefined) return
+    if (confinement !== undefined) await sealSockets(confinement)
+    if (this.#closed) return qmp.close()
+    this.#qmp = qmp
+    qmp.onEvent(({ name }) => {
+      if (['STOP', 'RESUME', 'SUSPEND', 'WAKEUP'].includes(name)) void this.#refresh()
+    })
+    void qmp.closed.then(() => {
+      this.#qmp = undefined
+      this.#wake()
+    })
+  }
+}
+
+/**
+ * Cancels the migration of a guest that suspends itself meanwhile; the next attempt sends it as one that is asleep. QEMU 10 aborts when a
+ * guest that it has sent in its state `suspended` is to go on at the source.
+ *
+ * @returns Ends the watch.
+ */
+function cancelOnSuspend(qmp: Qmp): () => void {
+  let isSuspended = false
+  return qmp.onEvent(({ name, data }) => {
+    if (name === 'SUSPEND' || name === 'WAKEUP') isSuspended = name === 'SUSPEND'
+    if (isSuspended && (name === 'SUSPEND' || (name === 'MIGRATION' && data['status'] === 'setup')))
+      void qmp.execute('migrate_cancel').catch(() => {})
+  })
+}
+
+/** Checks first that the pid still belongs to the same process. */
+async function killProcess(id: ProcessId): Promise<void> {
+  if (!(await isAlive(id))) return
+  try {
+    process.kill(id.pid, 'SIGKILL')
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code !== 'ESRCH') throw error
+  }
+}

@@ -1,0 +1,140 @@
+/**
+ * What the installed QEMU can do on this host: the driver that runs guests (probe.ts), and what they can have (engine.ts).
+ *
+ * Only KVM is final. A host that boots is busy, and QEMU or a kernel module may come later, so any other result of the probe is
+ * tested again: before a guest starts, and now and then, because no VM is placed on a host without a driver.
+ */
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { Platform } from '../../../protocols/move/messages.ts'
+import { PROBING } from '../hypervisor.ts'
+import type { Accelerator } from './command-line.ts'
+import { platformOf } from './engine.ts'
+import { probe, type Probed } from './probe.ts'
+import { identityOf } from './tools.ts'
+
+/** The pause between two probes doubles from `min` to `max`. */
+const PROBE_PAUSE_MS = { min: 5_000, max: 600_000 }
+/** After so many probes without KVM, starts no longer wait for another: each takes a second where /dev/kvm runs no guest. */
+const STARTS_WAIT_FOR = 3
+/** A peer that starts waits so long for the results, so that it does not answer the first move without them. */
+const OPENING_MS = 3_000
+/** How soon QEMU is asked again after it has failed to answer. */
+const ASK_AGAIN_MS = 10_000
+/** QEMU 7.2 aborts when an NBD client leaves a disk in an I/O thread, which ends each capture. 10.0 is tested not to. */
+const DISK_THREAD_SINCE = 10
+
+export type HostQemuOptions = {
+  /** 'auto' probes the host. Another value is used without a test. */
+  readonly driver: 'auto' | Probed['driver']
+  /** The file in which the probe keeps its success. */
+  readonly cache: string
+  /** Receives each new reason against KVM. */
+  readonly note: (text: string) => void
+}
+
+/** What a start needs to know of this host. */
+export type StartTerms = Probed & { readonly hasDiskThread: boolean }
+
+type Reading = {
+  readonly of: string
+  readonly atMs: number
+  readonly done: Promise<void>
+  result?: Platform | 'failed'
+}
+/** The newest reading of the platform. It belongs to the process, as the installed QEMU does. */
+let reading: Reading | undefined
+
+export class HostQemu {
+  readonly #options: HostQemuOptions
+  readonly #closing = new AbortController()
+  #probed: Probed | undefined
+  #probing: Promise<void> | undefined
+  #misses = 0
+  #timer: NodeJS.Timeout | undefined
+
+  constructor(options: HostQemuOptions) {
+    this.#options = options
+    const { driver } = options
+    if (driver === 'auto') void this.#probe()
+    else this.#probed = { driver, why: driver === 'none' ? 'the configuration says driver: none' : '' }
+  }
+
+  get driver(): Probed['driver'] | typeof PROBING {
+    return this.#probed?.driver ?? PROBING
+  }
+
+  /** Whether KVM is wanted wherever it works. */
+  get isAutomatic(): boolean {
+    return this.#options.driver === 'auto'
+  }
+
+  /** Undefined without a driver, and until QEMU has answered. */
+  platform(): Platform | undefined {
+    const result = this.#read()?.result
+    return result === 'failed' ? undefined : result
+  }
+
+  /** Settles when driver and platform are known, or after OPENING_MS. */
+  async opened(): Promise<void> {
+    const known = Promise.resolve(this.#probing).then(() => this.#read()?.done)
+    await Promise.race([known, sleep(OPENING_MS, undefined, { ref: false })])
+  }
+
+  /** @param isArriving The guest runs already, and was promised the driver that this host has now. */
+  async forStart(isArriving: boolean): Promise<StartTerms> {
+    await this.#probing
+    const isWorthIt = this.driver === 'none' || (!isArriving && this.#misses < STARTS_WAIT_FOR)
+    if (this.isAutomatic && this.driver !== 'kvm' && isWorthIt) await this.#probe()
+    await this.#read()?.done
+    const hasDiskThread = Number.parseInt(this.platform()?.version ?? '', 10) >= DISK_THREAD_SINCE
+    return { driver: 'none', why: 'its peer is stopping', ...this.#probed, hasDiskThread }
+  }
+
+  async close(): Promise<void> {
+    this.#closing.abort()
+    clearTimeout(this.#timer)
+    await this.#probing
+  }
+
+  #probe(): Promise<void> {
+    const { signal } = this.#closing
+    clearTimeout(this.#timer)
+    return (this.#probing ??= probe(this.#options.cache, signal).then((probed) => {
+      this.#probing = undefined
+      if (!signal.aborted) this.#learn(probed)
+    }))
+  }
+
+  #learn(probed: Probed): void {
+    const { driver, why } = probed
+    const before = this.#probed?.driver
+    this.#probed = probed
+    if (driver === 'kvm') return before === undefined ? undefined : this.#options.note('KVM works now')
+    if (driver !== before)
+      this.#options.note(
+        driver === 'none' ? `no guest can run: ${why}` : `guests run under ${driver}: ${why}`,
+      )
+    const pauseMs = Math.min(PROBE_PAUSE_MS.min * 2 ** this.#misses++, PROBE_PAUSE_MS.max)
+    this.#timer = setTimeout(() => void this.#probe(), pauseMs).unref()
+  }
+
+  /** Begins another reading when the driver has changed, or QEMU was upgraded. */
+  #read(): Reading | undefined {
+    const { driver } = this
+    if (driver === PROBING || driver === 'none') return undefined
+    const of = `${driver} ${identityOf('qemu-system-x86_64')}`
+    const isDue = reading?.result === 'failed' && performance.now() - reading.atMs > ASK_AGAIN_MS
+    if (reading?.of !== of || isDue) reading = beginReading(driver, of)
+    return reading
+  }
+}
+
+function beginReading(driver: Accelerator, of: string): Reading {
+  const done = platformOf(driver).then(
+    (platform) => void (begun.result = platform),
+    // A start has the same failure, and reports it.
+    () => void (begun.result = 'failed'),
+  )
+  const begun: Reading = { of, atMs: performance.now(), done }
+  return begun
+}

@@ -1,0 +1,117 @@
+/**
+ * Starts keepers (keeper.sh). Each is the parent of one guest, in a session of its own, so it outlives this process.
+ */
+import { spawn } from 'node:child_process'
+import { open } from 'node:fs/promises'
+import { join } from 'node:path'
+import { GodwitError } from '../../../protocols/errors.ts'
+import type { MachineFolder, Processes } from './machine-folder.ts'
+import { readProcesses, readTail } from './machine-folder.ts'
+import { explained } from './start-messages.ts'
+
+const KEEPER = join(import.meta.dirname, 'keeper.sh')
+/** The keeper forks twice before it writes its processes; on a busy small host that may take seconds. */
+const KEEPER_MS = 15_000
+const POLL_MS = 5
+
+/** Variables that may hold tokens and passwords of the peer. QEMU can read its environment. */
+const SECRET = /^GODWIT_|_proxy$/i
+
+/** Exit status of a keeper that found the VM's lock held. */
+const LOCK_HELD = 75
+/** Begins the line in keeper.log that separates the messages of a start from those of earlier ones. */
+const START = '--- start '
+
+export type KeeperOptions = {
+  readonly folder: MachineFolder
+  /** The VM's name, for errors. */
+  readonly name: string
+  /** Must match the permit in the machine folder (keeper.sh). */
+  readonly token: string
+  /** Folder of the guest's control group; empty when it has none. */
+  readonly cgroup: string
+  readonly program: string
+  readonly args: readonly string[]
+}
+
+export type Keeper = {
+  readonly processes: Processes
+  /** Settles when the keeper has ended, and with it the guest. */
+  readonly ended: Promise<void>
+}
+
+/**
+ * Resolves once the guest's process exists.
+ *
+ * @throws GodwitError ILLEGAL_STATE when another guest of the VM runs; HYPERVISOR with the keeper's last message.
+ */
+export async function startKeeper(options: KeeperOptions): Promise<Keeper> {
+  const { folder, name, token, cgroup, program, args } = options
+  const log = await open(folder.keeperLog, 'a', 0o600)
+  let status: number | undefined
+  let pid: number | undefined
+  const ended = Promise.withResolvers<void>()
+  try {
+    await log.write(`${START}${new Date().toISOString()}\n`)
+    const keeper = spawn('/bin/sh', [KEEPER, folder.path, token, cgroup, program, ...args], {
+      detached: true,
+      stdio: ['ignore', log.fd, log.fd],
+      cwd: '/',
+      env: Object.fromEntries(Object.entries(process.env).filter(([name]) => !SECRET.test(name))),
+    })
+    keeper.on('error', () => {
+      status = 71
+      ended.resolve()
+    })
+    keeper.on('exit', (code) => {
+      status = code ?? 128
+      ended.resolve()
+    })
+    pid = keeper.pid
+    keeper.unref()
+  } finally {
+    await log.close()
+  }
+
+  const deadline = performance.now() + KEEPER_MS
+  for (;;) {
+    const processes = await readProcesses(folder)
+    // While another keeper holds the lock, the file names that keeper's processes.
+    if (processes !== undefined && processes.keeper.pid === pid) return { processes, ended: ended.promise }
+    if (status === LOCK_HELD)
+      throw new GodwitError({ code: 'ILLEGAL_STATE', vm: name, state: 'running', wanted: 'started' })
+    if (status !== undefined) throw await startFailure(folder, name, `its keeper ended with ${status}`)
+    if (performance.now() > deadline)
+      throw await startFailure(folder, name, `its keeper started no guest within ${KEEPER_MS / 1_000} s`)
+    await new Promise((resolve) => setTimeout(resolve, POLL_MS))
+  }
+}
+
+/** Why a guest did not start: the last line that QEMU or the keeper logged, or `otherwise` when they logged nothing. */
+export async function startFailure(
+  folder: MachineFolder,
+  vm: string,
+  otherwise: string,
+): Promise<GodwitError> {
+  const lines = await messages(folder)
+  const lastLine = lines.findLast((line) => !line.includes('warning:')) ?? ''
+  return new GodwitError({
+    code: 'HYPERVISOR',
+    vm,
+    why: (explained(lastLine, vm, lines) || otherwise).slice(0, 300),
+  })
+}
+
+/**
+ * Whether a signal ended the guest's newest process. QEMU ends with status 0 then too, as after a shutdown, but says so.
+ * Read from the log, because no peer may have been connected to QEMU when it ended.
+ */
+export async function wasTerminated(folder: MachineFolder): Promise<boolean> {
+  return (await messages(folder)).some((line) => line.includes('terminating on signal '))
+}
+
+/** What QEMU and the keeper have logged since the newest start. */
+export async function messages(folder: MachineFolder): Promise<string[]> {
+  const lines = (await readTail(folder.keeperLog, 4096)).trim().split('\n')
+  return lines.slice(lines.findLastIndex((line) => line.startsWith(START)) + 1)
+}

@@ -1,0 +1,111 @@
+/**
+ * How this host runs a guest's QEMU. The guest sees none of it, so each host takes what it can:
+ *
+ *   taps.pl ──▶ confine.sh ──▶ QEMU        one process, which becomes each of these programs in turn
+ *
+ *   bridges are joined before QEMU starts   with Perl; otherwise QEMU's sandbox must let it run its helper, as root
+ *   a user of its own (confinement.ts)      under a peer of root that may make mount namespaces
+ *   the kernel moves packets (vhost-net)    under KVM, from layout 3 on: it may lack a feature that an older guest has negotiated
+ *   disks bypass the host's cache           where the file system has direct I/O. Bases do not, because guests share them
+ */
+import { constants } from 'node:fs'
+import { open, statfs } from 'node:fs/promises'
+import { join } from 'node:path'
+import type { MachineConfig } from '../hypervisor.ts'
+import { type Accelerator, commandLine, type MachinePaths } from './command-line.ts'
+import { type Attempt, confine, tryConfinement } from './confinement.ts'
+import { tapDescriptor } from './layouts/parts.ts'
+import type { MachineFolder, MachineRecord } from './machine-folder.ts'
+import { programsOf } from './private-view.ts'
+import { servedAmong } from './served-disks.ts'
+
+export const PROGRAM = 'qemu-system-x86_64'
+const VHOST = '/dev/vhost-net'
+/** The number of the system call, by Node's name of the architecture. */
+const RECVMSG: Readonly<Record<string, number>> = { x64: 47, arm64: 212 }
+/**
+ * File systems that take direct I/O, and are worse with it. Btrfs and ZFS keep checksums, which go wrong when a guest changes a page while
+ * it is written; tmpfs is memory.
+ */
+const CACHED = new Set([0x9123_683e, 0x2fc1_2fc1, 0x0102_1994])
+
+export type Launch = {
+  readonly command: readonly string[]
+  /** What the guest's record needs. */
+  readonly recorded: Pick<MachineRecord, 'confinement' | 'served' | 'whyRoot'>
+}
+
+type Host = { readonly folder: MachineFolder; readonly paths: MachinePaths; readonly driver: Accelerator }
+
+export async function launchOf(config: MachineConfig, { folder, driver, ...host }: Host): Promise<Launch> {
+  const { spec } = config
+  const cards = spec.nics.flatMap(({ bridge, vlan = '' }, index) =>
+    bridge === undefined ? [] : [String(tapDescriptor(index)), bridge, String(vlan)],
+  )
+  const joiner = cards.length === 0 ? [] : await joinerOf(cards)
+  const hasTaps = cards.length > 0 && joiner !== undefined
+  const hasVhost =
+    hasTaps && driver === 'kvm' && (spec.machine ?? 1) >= 3 && (await opens(VHOST, constants.O_RDWR))
+  const disks = await Promise.all(
+    config.disks.map(async (disk) => ({ ...disk, isDirect: await hasDirectIo(disk.path) })),
+  )
+  const start = {
+    machine: { ...config, disks },
+    paths: { ...host.paths, ...(hasTaps && { taps: { hasVhost } }) },
+  }
+
+  const devices = [...(driver === 'kvm' ? ['/dev/kvm'] : []), ...(hasVhost ? [VHOST] : [])]
+  const isRoot = process.getuid?.() === 0
+  const { confined, whyRoot }: Attempt = !isRoot
+    ? {}
+    : joiner === undefined
+      ? { whyRoot: NO_PERL }
+      : await confine(start, { folder, program: PROGRAM, devices })
+  const { machine, paths } = confined ?? start
+  const command = [
+    ...(joiner ?? []),
+    ...(confined?.launcher ?? []),
+    PROGRAM,
+    ...commandLine(machine, paths, driver),
+  ]
+  const served = servedAmong(confined?.disks ?? disks)
+  return { command, recorded: { confinement: confined?.confinement, served, whyRoot } }
+}
+
+const NO_PERL = 'a guest on a bridge needs Perl, and this host has none'
+
+/** Why the QEMU of a running guest is root; undefined when it is not. */
+export const whyRootOf = ({ confinement, whyRoot }: MachineRecord): string | undefined =>
+  confinement !== undefined || process.getuid?.() !== 0
+    ? undefined
+    : (whyRoot ?? 'an earlier version of godwit has started it')
+
+/** Why a peer of root would leave QEMU root on this host: tried as a start does, in a temporary folder in `dataDir`. */
+export async function reasonsForRoot(dataDir: string, hasBridges: boolean): Promise<string[]> {
+  const lacksPerl = hasBridges && (await joinerOf([])) === undefined
+  return [...(await tryConfinement(dataDir, PROGRAM)), ...(lacksPerl ? [NO_PERL] : [])]
+}
+
+/** Undefined when this host cannot run it. */
+async function joinerOf(cards: readonly string[]): Promise<string[] | undefined> {
+  const [perl] = await programsOf('perl')
+  const recvmsg = RECVMSG[process.arch]
+  if (perl === undefined || recvmsg === undefined) return undefined
+  const [script, bridger] = [
+    join(import.meta.dirname, 'taps.pl'),
+    join(import.meta.dirname, 'bridge-vlan.sh'),
+  ]
+  return [perl, script, String(recvmsg), bridger, ...cards, '--']
+}
+
+async function hasDirectIo(path: string): Promise<boolean> {
+  return (
+    (await opens(path, constants.O_RDONLY | constants.O_DIRECT)) && !CACHED.has((await statfs(path)).type)
+  )
+}
+
+async function opens(path: string, flags: number): Promise<boolean> {
+  const file = await open(path, flags).catch(() => undefined)
+  await file?.close()
+  return file !== undefined
+}

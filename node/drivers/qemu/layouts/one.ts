@@ -1,0 +1,32 @@
+/**
+ * Machine layout 1: each device is at the next free PCI address, so one disk more moves the network cards behind it. VMs
+ * from before layout 2 keep it until `vm set --machine latest`. It has no screen, no guest agent and no disc drive.
+ */
+import type { MachineConfig } from '../../hypervisor.ts'
+import type { MachinePaths } from '../command-line.ts'
+import { cidataBlock, diskBlock, firmwareBlocks, macOf, netdev } from './parts.ts'
+
+export const layoutOne = {
+  cpu: ({ cpuModel }: MachineConfig['spec']): string => cpuModel,
+
+  devices({ disks, spec, vm }: MachineConfig, paths: MachinePaths): string[] {
+    const drives = disks.flatMap((disk, index) => {
+      const device = `virtio-blk-pci,id=virtio-disk${index},drive=disk${index}${index === 0 ? ',bootindex=0' : ''}`
+      return [...diskBlock(disk, index), '-device', device]
+    })
+    const seed = ['-device', 'virtio-blk-pci,id=virtio-cidata,drive=cidata']
+    const cards = spec.nics.flatMap((nic, index) => {
+      const mac = nic.mac ?? macOf(vm, index)
+      // No boot ROM: guests boot from disk, and a ROM must have the same size on both hosts of a move.
+      const device = `virtio-net-pci,id=nic${index},netdev=net${index},mac=${mac},romfile=`
+      return [...netdev(nic, index, paths), '-device', device]
+    })
+    const { cloudInit } = paths
+    return [
+      ...firmwareBlocks(paths),
+      ...drives,
+      ...(cloudInit === undefined ? [] : [...cidataBlock(cloudInit), ...seed]),
+      ...cards,
+    ]
+  },
+}

@@ -1,0 +1,109 @@
+/** What the machine layouts share: files and networks of the host, which the guest does not see. */
+import { createHash } from 'node:crypto'
+import { join } from 'node:path'
+import type { VmId } from '../../../../protocols/ids.ts'
+import { parseForward } from '../../../vm/forwards.ts'
+import type { MachineConfig } from '../../hypervisor.ts'
+import type { MachinePaths } from '../command-line.ts'
+
+type Disk = MachineConfig['disks'][number]
+
+/**
+ * How long reads wait for the process that serves a base (base-files.ts): when it ends, the peer starts another one, and the
+ * peer itself may be down for days. A read that fails would damage what the guest is doing, so they wait for a year.
+ */
+const SERVED_SECONDS = { 'open-timeout': 10, 'reconnect-delay': 365 * 24 * 3_600 }
+
+/** QEMU ends a value at a comma; a doubled comma stands for one. */
+export const escaped = (value: string): string => value.replaceAll(',', ',,')
+
+export function firmwareBlocks({ firmware }: MachinePaths): string[] {
+  if (firmware === undefined) return []
+  const code = { driver: 'file', 'node-name': 'firmware0', filename: firmware.code, 'read-only': true }
+  const variables = { driver: 'file', 'node-name': 'firmware1', filename: firmware.variables }
+  return ['-blockdev', JSON.stringify(code), '-blockdev', JSON.stringify(variables)]
+}
+
+export function diskBlock({ path, format, served, isDirect }: Disk, index: number): string[] {
+  const cache = isDirect === true && { cache: { direct: true } }
+  const file = {
+    driver: 'file',
+    'node-name': `disk${index}-file`,
+    filename: path,
+    discard: 'unmap',
+    ...cache,
+  }
+  const own = ['-blockdev', JSON.stringify(diskNode(format, index, file, served && `disk${index}-served`))]
+  if (served === undefined) return own
+  const server = { type: 'unix', path: served.socket }
+  const base = { driver: 'nbd', 'node-name': `disk${index}-served`, 'read-only': true, server }
+  return ['-blockdev', JSON.stringify({ ...base, ...SERVED_SECONDS }), ...own]
+}
+
+/** The guest's TRIM and blocks of zeros punch holes into the file, so that it takes only the space of its data. */
+export const diskNode = (
+  format: Disk['format'],
+  index: number,
+  file: string | object,
+  backing?: string,
+): object => ({
+  driver: format,
+  'node-name': `disk${index}`,
+  discard: 'unmap',
+  'detect-zeroes': 'unmap',
+  file,
+  ...(backing !== undefined && { backing }),
+})
+
+/** The NoCloud seed, which the guest may only read. */
+export function cidataBlock(path: string): string[] {
+  const file = { driver: 'file', 'node-name': 'cidata-file', filename: path, 'read-only': true }
+  const node = { driver: 'raw', 'node-name': 'cidata', 'read-only': true, file }
+  return ['-blockdev', JSON.stringify(node)]
+}
+
+type Nic = MachineConfig['spec']['nics'][number]
+
+/** QEMU appends the options of its own helper, and runs the line in a shell, whose parent is QEMU. */
+const vlanHelper = (vlan: number): string =>
+  `,helper=${escaped(`sh '${join(import.meta.dirname, '../bridge-vlan.sh')}' $PPID ${vlan}`)}`
+
+/** Above those that the keeper and its shell use. */
+export const tapDescriptor = (index: number): number => 20 + index
+
+export function netdev(
+  { kind, bridge, forwards, vlan }: Nic,
+  index: number,
+  { taps }: Pick<MachinePaths, 'taps'> = {},
+  layout = 1,
+): string[] {
+  if (kind === 'bridge' && taps !== undefined)
+    return ['-netdev', `tap,id=net${index},fd=${tapDescriptor(index)}${taps.hasVhost ? ',vhost=on' : ''}`]
+  const ports = (forwards ?? []).flatMap((text) => {
+    const forward = parseForward(text)
+    if (forward === undefined) return []
+    const { protocol, address, port, guestPort } = forward
+    return [`,hostfwd=${protocol}:${address}:${port}-:${guestPort}`]
+  })
+  // vmSpec guarantees that a nic of kind bridge has a bridge.
+  const joined = `bridge,br=${escaped(bridge ?? '')}${vlan === undefined ? '' : vlanHelper(vlan)}`
+  const backend = kind === 'user' ? 'user' : joined
+  return [
+    '-netdev',
+    `${backend},id=net${index}${kind === 'user' && layout >= 3 ? ownSubnets(index) : ''}${ports.join('')}`,
+  ]
+}
+
+/** QEMU gives every user card 10.0.2.15, so that a guest would answer through its first card what has reached another. */
+const ownSubnets = (index: number): string =>
+  index === 0 ? '' : `,net=10.0.${2 + index}.0/24,ipv6-prefix=fec0:0:0:${index}::,ipv6-prefixlen=64`
+
+/** The same on every host: QEMU's prefix 52:54 (locally administered) and 32 bits derived from the VM's id. */
+export function macOf(vm: VmId, index: number): string {
+  const digest = createHash('sha256').update(`mac ${vm} ${index}`).digest()
+  return [
+    '52',
+    '54',
+    ...Array.from(digest.subarray(0, 4), (byte) => byte.toString(16).padStart(2, '0')),
+  ].join(':')
+}

@@ -1,0 +1,35 @@
+/**
+ * Machine layout 3: the devices of layout 2 at the same addresses, and a machine that is the same on every host or does not start.
+ *
+ *   the CPU          may be a level (node/vm/cpu-levels.ts). QEMU refuses to start where it would have to drop a feature
+ *   address bits     follow from the guest's memory alone
+ *   no S3            a guest cannot suspend to memory, where it would hear neither its network nor its power button
+ *   an I/O thread    serves the disks where the host's QEMU can, so that they wait neither for the screen nor for QMP
+ */
+import { addressBitsOf } from '../../../vm/address-bits.ts'
+import { BASE_MODEL, CPU_LEVELS } from '../../../vm/cpu-levels.ts'
+import type { MachineConfig } from '../../hypervisor.ts'
+import type { MachinePaths } from '../command-line.ts'
+import { layoutTwo } from './two.ts'
+
+const DISK_THREAD = 'disks'
+
+export const layoutThree = {
+  cpu(spec: MachineConfig['spec']): string {
+    const level = CPU_LEVELS.get(spec.cpuModel)?.map((feature) => `+${feature}`)
+    const model = level === undefined ? [layoutTwo.cpu(spec)] : [BASE_MODEL, ...level]
+    const bits = addressBitsOf(spec)
+    // Under KVM `host` and `max` would take the bits of the host in spite of phys-bits.
+    const pinned = bits === undefined ? [] : ['host-phys-bits=off', `phys-bits=${bits}`]
+    return [...model, 'enforce', ...pinned].join(',')
+  },
+
+  devices(machine: MachineConfig, paths: MachinePaths): string[] {
+    const hasThread = paths.hasDiskThread === true
+    return [
+      ['-global', 'ICH9-LPC.disable_s3=1'],
+      hasThread ? ['-object', `iothread,id=${DISK_THREAD}`] : [],
+      layoutTwo.devices(machine, paths, hasThread ? `,iothread=${DISK_THREAD}` : ''),
+    ].flat()
+  },
+}

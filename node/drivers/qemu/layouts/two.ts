@@ -1,0 +1,107 @@
+/**
+ * Machine layout 2. A device has the same PCI address however many others there are, so a guest finds its disks and
+ * network cards under the same names after any change:
+ *
+ *   00:01    screen                            00:05.0   port of the cloud-init seed
+ *   00:02    port of network card 0 to 7       00:06     serial channels: the guest agent
+ *   00:03    port of disk 0 to 7               00:07     balloon: free memory goes back to the host
+ *   00:04    port of disk 8 to 15              00:08     random numbers
+ *   00:1f.2  disc drives (built into q35)      00:09     pointer of the screen
+ *
+ * The firmware and the guest spend about 40 ms on each port under TCG, so only those exist that are used, and a few more into
+ * which a disk or card can be plugged while the guest runs. Guests name cards by the number of their bus, which counts the ports
+ * before it: so the ports of cards come first, and each kind is filled from its first.
+ */
+import { DISKS_MAX, NICS_MAX } from '../../../../protocols/limits.ts'
+import type { MachineConfig } from '../../hypervisor.ts'
+import type { MachinePaths } from '../command-line.ts'
+import { cidataBlock, diskBlock, escaped, firmwareBlocks, macOf, netdev } from './parts.ts'
+
+/** What x86-64-v2 has beyond `qemu64`: RHEL 9 and others need it, and hosts have had it since 2009. */
+const V2 = 'qemu64,+ssse3,+sse4.1,+sse4.2,+popcnt,+cx16,+lahf-lm'
+
+/** Functions of one PCI slot. */
+const FUNCTIONS = 8
+const SLOT = { cards: 2, disks: 3, seed: 5 }
+/** Ports that exist in any case. */
+const PORTS_MIN = { cards: 2, disks: 2 }
+
+export const layoutTwo = {
+  /** The default model stands for x86-64-v2. */
+  cpu: ({ cpuModel }: Spec): string => (cpuModel === 'qemu64' ? V2 : cpuModel),
+
+  /** @param diskOptions What later layouts add to the device of each disk. */
+  devices(machine: MachineConfig, paths: MachinePaths, diskOptions = ''): string[] {
+    const { spec, vm } = machine
+    const boots = bootOrder(spec)
+    const drives = machine.disks.slice(0, spec.disks.length).flatMap((disk, index) => {
+      const boot = `drive=disk${index},bootindex=${boots.indexOf(index)}`
+      const isDisc = spec.disks[index]?.media === 'cdrom'
+      const drive = discsBefore(spec, index)
+      const device = isDisc
+        ? `ide-cd,id=cd${drive},bus=ide.${drive},${boot}`
+        : `virtio-blk-pci,id=virtio-disk${index},bus=disk-port${index},serial=disk${index},${boot}${diskOptions}`
+      return [...diskBlock(disk, index), '-device', device]
+    })
+    const cards = spec.nics.flatMap((nic, index) => {
+      const mac = nic.mac ?? macOf(vm, index)
+      const device = `virtio-net-pci,id=nic${index},bus=nic-port${index},netdev=net${index},mac=${mac},romfile=`
+      return [...netdev(nic, index, paths, spec.machine), '-device', device]
+    })
+    return [
+      ...ports(spec, paths),
+      ...builtIn(paths).flat(),
+      ...firmwareBlocks(paths),
+      ...drives,
+      ...seed(paths),
+      ...cards,
+    ]
+  },
+}
+
+/** What every machine has. */
+const builtIn = ({ agent, screen }: MachinePaths): string[][] => [
+  ['-device', 'VGA,id=screen,bus=pcie.0,addr=1'],
+  ['-vnc', `unix:${escaped(screen)}`],
+  ['-chardev', `socket,id=agent0,path=${escaped(agent)},server=on,wait=off`],
+  ['-device', 'virtio-serial-pci,id=serials,bus=pcie.0,addr=6'],
+  ['-device', 'virtserialport,bus=serials.0,nr=1,chardev=agent0,name=org.qemu.guest_agent.0'],
+  ['-device', 'virtio-balloon-pci,id=balloon,bus=pcie.0,addr=7,free-page-reporting=on'],
+  ['-object', 'rng-random,id=random0,filename=/dev/urandom'],
+  ['-device', 'virtio-rng-pci,id=random,bus=pcie.0,addr=8,rng=random0'],
+  ['-device', 'virtio-tablet-pci,id=pointer,bus=pcie.0,addr=9'],
+]
+
+function ports({ disks, nics }: Spec, { cloudInit }: MachinePaths): string[] {
+  const port = (id: string, number: number, slot: number, place: number): string[] => {
+    const address = `addr=${(slot + Math.floor(place / FUNCTIONS)).toString(16)}.${place % FUNCTIONS}`
+    const first = place % FUNCTIONS === 0 ? ',multifunction=on' : ''
+    // Its devices need no I/O ports, of which there are too few for so many bridges.
+    const numbers = `chassis=${number},slot=${number},io-reserve=0`
+    return ['-device', `pcie-root-port,id=${id},bus=pcie.0,${address}${first},${numbers}`]
+  }
+  const cards = Math.max(PORTS_MIN.cards, nics.length)
+  const drives = Math.max(PORTS_MIN.disks, disks.length)
+  return [
+    ...Array.from({ length: cards }, (_, at) => port(`nic-port${at}`, 1 + DISKS_MAX + at, SLOT.cards, at)),
+    ...Array.from({ length: drives }, (_, at) => port(`disk-port${at}`, 1 + at, SLOT.disks, at)),
+    cloudInit === undefined ? [] : port('seed-port', 1 + DISKS_MAX + NICS_MAX, SLOT.seed, 0),
+  ].flat()
+}
+
+const seed = ({ cloudInit }: MachinePaths): string[] =>
+  cloudInit === undefined
+    ? []
+    : [...cidataBlock(cloudInit), '-device', 'virtio-blk-pci,id=virtio-cidata,bus=seed-port,drive=cidata']
+
+type Spec = MachineConfig['spec']
+
+/** Disks in the order in which the guest tries to boot from them. A blank disk does not boot, so the installer's disc follows. */
+function bootOrder({ boot, disks }: Spec): number[] {
+  const of = (wanted: 'disk' | 'cdrom'): number[] =>
+    disks.flatMap(({ media = 'disk' }, index) => (media === wanted ? [index] : []))
+  return boot === 'cdrom' ? [...of('cdrom'), ...of('disk')] : [...of('disk'), ...of('cdrom')]
+}
+
+const discsBefore = ({ disks }: Spec, index: number): number =>
+  disks.slice(0, index).filter(({ media }) => media === 'cdrom').length

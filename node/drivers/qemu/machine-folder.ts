@@ -1,0 +1,252 @@
+/**
+ * The files of one VM's guest on this host, in `<folder>/<vm>/`:
+ *
+ *   machine.json   which epoch was started; synced before the keeper starts
+ *   last.json      what machine.json is renamed to when the guest has ended
+ *   permit, process, exit, lock, keeper.log, serial.log      written by the keeper or for it: see keeper.sh
+ *   cidata.iso                                               opened by QEMU besides the disks: see machine-files.ts
+ *   qmp.sock, console.sock, screen.sock, agent.sock,         created by QEMU, and memory.sock at the source of a live move by
+ *   nbd.sock, memory.sock                                    the peer; in a folder with a shorter path where this one is too
+ *                                                            long for a socket
+ *   qemu/, view/   for a QEMU that is confined (confinement.ts): its sockets, to which the names above link, and a mount point
+ */
+import { createHash } from 'node:crypto'
+import { lstat, mkdir, open, readFile, rename, rm, unlink, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { dirname, join } from 'node:path'
+import { z } from 'zod'
+import type { Epoch } from '../../../protocols/epoch.ts'
+import { GodwitError } from '../../../protocols/errors.ts'
+import { vmId, type VmId } from '../../../protocols/ids.ts'
+import { syncFolder, writeWhole } from '../../../storage/files/durable.ts'
+import { jsonWithSum, readJsonWithSum } from '../../../storage/checksums.ts'
+import type { ProcessId } from '../../base/processes.ts'
+import { runTool } from './tools.ts'
+
+const confinementSchema = z.object({ user: z.int(), sockets: z.string(), lent: z.string() })
+export type Confinement = z.infer<typeof confinementSchema>
+
+const recordSchema = z.object({
+  version: z.literal(1),
+  vm: z.string(),
+  name: z.string(),
+  epoch: z.tuple([z.int(), z.int(), z.int(), z.int()]).readonly(),
+  qmp: z.string(),
+  /** Folder of its control group; empty when it has none. */
+  cgroup: z.string(),
+  startedAt: z.string(),
+  /** Disks that were started before their base was written. */
+  served: z.array(z.object({ index: z.int(), base: z.string(), socket: z.string().optional() })).optional(),
+  /** Missing when QEMU runs as the peer's user. */
+  confinement: confinementSchema.optional(),
+  /** Why a peer of root could not confine it. */
+  whyRoot: z.string().optional(),
+  /** Of the start, without user data. */
+  spec: z.string().optional(),
+  /**
+   * The guest comes from another host with move `m`, and is not known to have run here. `isComplete`: its memory and its disks are here.
+   * `isWaking`: QEMU may have been told to run it.
+   */
+  arrival: z.object({ m: z.string(), isComplete: z.boolean(), isWaking: z.boolean().optional() }).optional(),
+  /** Why its CPUs are stopped, where QEMU cannot tell: during and after a move. */
+  paused: z.enum(['operator', 'asleep']).optional(),
+  /** It was sent, and then woken here as a paused guest. QEMU reports it as sent until its CPUs run. */
+  isTakenBack: z.boolean().optional(),
+})
+
+/** The first release writes the record without a checksum, and with these keys only. */
+const KEYS_WITHOUT_SUM = ['version', 'vm', 'name', 'epoch', 'qmp', 'cgroup', 'startedAt']
+
+/** The content of machine.json. */
+export type MachineRecord = z.infer<typeof recordSchema>
+
+/** Linux allows 108 bytes for the path of a unix socket, with the closing zero. */
+const SOCKET_PATH_BYTES_MAX = 107
+/** A busy host may need seconds to start a process. */
+const LOCK_MS = 10_000
+/** The exit status that flock is told to use when another process holds the lock. */
+const LOCK_HELD = 75
+
+export type MachineFolder = {
+  readonly path: string
+  readonly serialLog: string
+  readonly keeperLog: string
+  readonly qmp: string
+  socket(name: SocketName): string
+  file(name: string): string
+}
+
+const SOCKETS = ['qmp', 'console', 'screen', 'agent', 'nbd', 'memory'] as const
+type SocketName = (typeof SOCKETS)[number]
+
+export function machineFolder(root: string, vm: VmId): MachineFolder {
+  const path = join(root, vm)
+  return {
+    path,
+    serialLog: join(path, 'serial.log'),
+    keeperLog: join(path, 'keeper.log'),
+    qmp: socketPath(path, 'qmp'),
+    socket: (name) => socketPath(path, name),
+    file: (name) => join(path, name),
+  }
+}
+
+/** The folder as the guest of `record` uses it: a confined QEMU makes the sockets of captures and moves in a folder of its own. */
+export const usedFolder = (folder: MachineFolder, { confinement }: MachineRecord): MachineFolder => ({
+  ...folder,
+  socket: (name) =>
+    confinement !== undefined && (name === 'nbd' || name === 'memory')
+      ? join(confinement.sockets, `${name}.sock`)
+      : folder.socket(name),
+})
+
+/** In the folder, or in one with a shorter path. */
+function socketPath(folder: string, name: string): string {
+  const path = join(folder, `${name}.sock`)
+  return fits(path) ? path : shortPath(folder, name)
+}
+
+/** Of the process that serves a base, whose name begins with that of its image. */
+export const baseSocket = (folder: string, name: string): string => socketPath(folder, name.slice(0, 16))
+
+/** For the sockets of a confined QEMU. Its parent exists. */
+export async function socketFolder(folder: string): Promise<string> {
+  const path = join(folder, 'qemu')
+  if (fits(join(path, 'console.sock'))) return path
+  const short = shortPath(folder, 'qemu')
+  const shared = dirname(short)
+  await mkdir(shared, { mode: 0o700 }).catch(() => {})
+  const { uid, mode } = await lstat(shared)
+  // Any user can make it first.
+  if (uid !== process.getuid?.() || (mode & 0o022) !== 0)
+    throw new GodwitError({ code: 'IO', path: shared, why: 'another user can write to it; delete it' })
+  return short
+}
+
+const fits = (socket: string): boolean => Buffer.byteLength(socket) <= SOCKET_PATH_BYTES_MAX
+
+function shortPath(folder: string, name: string): string {
+  const short = createHash('sha256').update(folder).digest('hex').slice(0, 20)
+  return join(tmpdir(), `godwit-${process.getuid?.() ?? 0}`, `${short}.${name}`)
+}
+
+/** The record of a guest that was started and is not known to have ended. */
+export const readRecord = (folder: MachineFolder): Promise<MachineRecord | undefined> =>
+  readJson(folder.file('machine.json'))
+
+/** The epoch of the newest start on this host, whether that guest has ended or not. */
+export async function newestEpoch(folder: MachineFolder): Promise<Epoch | undefined> {
+  return ((await readRecord(folder)) ?? (await readJson(folder.file('last.json'))))?.epoch
+}
+
+/** Writes the record of a guest that is about to start, synced, and the permit that its keeper needs. */
+export async function writeRecord(
+  folder: MachineFolder,
+  record: MachineRecord,
+  token: string,
+): Promise<void> {
+  for (const stale of ['process', 'exit']) await rm(folder.file(stale), { force: true })
+  await mkdir(dirname(record.qmp), { recursive: true, mode: 0o700 })
+  await writeFile(folder.file('permit'), `${token}\n`)
+  await writeWhole(folder.file('machine.json'), (file) => file.writeFile(jsonWithSum(record)))
+  await syncFolder(join(folder.path, '..'))
+}
+
+/** Replaces the record of a guest that exists. Not synced: a power cut ends the guest too. */
+export async function changeRecord(folder: MachineFolder, record: MachineRecord): Promise<void> {
+  const changed = folder.file('machine.json.new')
+  await writeFile(changed, jsonWithSum(record), { mode: 0o600 })
+  await rename(changed, folder.file('machine.json'))
+}
+
+/** Replaces it under another epoch, synced like that of a start. */
+export const syncRecord = (folder: MachineFolder, record: MachineRecord): Promise<void> =>
+  writeWhole(folder.file('machine.json'), (file) => file.writeFile(jsonWithSum(record)))
+
+/** Records that the guest has ended. One that was never woken here leaves no epoch. */
+export async function closeRecord(folder: MachineFolder): Promise<void> {
+  const record = folder.file('machine.json')
+  const { arrival, confinement, qmp } = (await readRecord(folder)) ?? {}
+  // In a copy of the data folder the record names folders of the original, where a guest may run.
+  if (confinement !== undefined && qmp === folder.qmp)
+    for (const path of [confinement.sockets, confinement.lent])
+      await rm(path, { recursive: true, force: true }).catch(() => {})
+  if (arrival === undefined || arrival.isWaking === true)
+    await rename(record, folder.file('last.json')).catch(() => {})
+  else await rm(record, { force: true })
+  for (const name of SOCKETS) await unlink(folder.socket(name)).catch(() => {})
+}
+
+export type Processes = { readonly keeper: ProcessId; readonly guest: ProcessId }
+
+/** The processes that the keeper wrote down; undefined when there are none, or they are from an earlier boot. */
+export async function readProcesses(folder: MachineFolder): Promise<Processes | undefined> {
+  const [text, boot] = await Promise.all([
+    readText(folder.file('process')),
+    readText('/proc/sys/kernel/random/boot_id'),
+  ])
+  const fields = text?.trim().split(' ') ?? []
+  const [keeper, keeperStart, guest, guestStart] = fields.map(Number)
+  if (fields.length !== 5 || fields[4] !== boot?.trim() || !(Number(keeper) > 1) || !(Number(guest) > 1))
+    return undefined
+  return {
+    keeper: { pid: Number(keeper), startTime: Number(keeperStart) },
+    guest: { pid: Number(guest), startTime: Number(guestStart) },
+  }
+}
+
+/** The guest's exit status; undefined when the keeper did not write it, because it was killed. */
+export async function readExit(folder: MachineFolder): Promise<number | undefined> {
+  const text = (await readText(folder.file('exit')))?.trim() ?? ''
+  return /^\d+$/.test(text) ? Number(text) : undefined
+}
+
+/**
+ * Withdraws the permit of an earlier start, so that a keeper that has not started its guest yet cannot do so any more.
+ *
+ * @returns True: no guest of the VM runs, or will. False: a keeper or guest still holds the lock after `waitSeconds`.
+ */
+export async function revokePermit(folder: MachineFolder, waitSeconds: number): Promise<boolean> {
+  const lock = ['-w', String(waitSeconds), '-E', String(LOCK_HELD), folder.file('lock')]
+  const { code } = await runTool('flock', [...lock, 'rm', '-f', folder.file('permit')], LOCK_MS)
+  return code === 0
+}
+
+/** The last `bytes` of a log, including what the keeper moved to LOG.1; empty when there is no log. */
+export async function readTail(path: string, bytes: number): Promise<string> {
+  const tail = await tailOf(path, bytes)
+  const older = tail.length < bytes ? await tailOf(`${path}.1`, bytes - tail.length) : Buffer.alloc(0)
+  return Buffer.concat([older, tail]).toString('latin1')
+}
+
+async function tailOf(path: string, bytes: number): Promise<Buffer> {
+  const file = await open(path, 'r').catch(() => undefined)
+  if (file === undefined) return Buffer.alloc(0)
+  try {
+    const { size } = await file.stat()
+    const tail = Buffer.alloc(Math.min(bytes, size))
+    const { bytesRead } = await file.read(tail, 0, tail.length, size - tail.length)
+    return tail.subarray(0, bytesRead)
+  } finally {
+    await file.close()
+  }
+}
+
+/** A damaged file counts as missing: the lock and the processes show whether a guest runs. */
+async function readJson(path: string): Promise<MachineRecord | undefined> {
+  try {
+    return recordSchema.parse(readJsonWithSum(await readFile(path, 'utf8'), KEYS_WITHOUT_SUM))
+  } catch {
+    return undefined
+  }
+}
+
+const readText = (path: string): Promise<string | undefined> => readFile(path, 'utf8').catch(() => undefined)
+
+export function isVmId(name: string): boolean {
+  try {
+    return vmId(name, 'name') === name
+  } catch {
+    return false
+  }
+}

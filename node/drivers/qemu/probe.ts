@@ -1,0 +1,135 @@
+/**
+ * Finds the driver that runs guests on this host, KVM or TCG, by running a tiny guest under each. Nested and
+ * paravirtual hosts may have a /dev/kvm that runs no guest, or runs it thirty times slower than TCG. That KVM works is
+ * cached for one boot and QEMU version; no other result is, because its cause may pass.
+ */
+import { constants } from 'node:fs'
+import { access, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { z } from 'zod'
+import { failureOf } from '../../../protocols/errors.ts'
+import { writeWhole } from '../../../storage/files/durable.ts'
+import { MACHINE_TYPE, type Accelerator, QEMU_MIN } from './command-line.ts'
+import { lastErrorLine, runTool, spawnBriefQemu } from './tools.ts'
+
+export type Probed = {
+  readonly driver: Accelerator | 'none'
+  /** Why a better driver is not used; empty for KVM. */
+  readonly why: string
+}
+
+/** Time for the guest to write its byte under TCG. An idle host needs 0.1 s, one that boots has needed 2.4 s. */
+const TCG_MS = 20_000
+/** KVM is used unless it needs more than this many times what TCG took; it gets KVM_MS_MIN at least. */
+const KVM_SLOWER_MAX = 4
+const KVM_MS_MIN = 1_000
+const VERSION_MS = 10_000
+
+/** Earlier versions have kept other drivers there, too. */
+const cacheSchema = z.object({ boot: z.string(), version: z.string(), driver: z.literal('kvm') })
+
+/**
+ * Takes seconds when /dev/kvm exists and does not work, tens of milliseconds when the result is cached.
+ *
+ * @param cache Path of the cache file.
+ */
+export async function probe(cache: string, signal?: AbortSignal): Promise<Probed> {
+  let version: string
+  try {
+    const result = await runTool('qemu-system-x86_64', ['--version'], VERSION_MS)
+    if (result.code !== 0) return { driver: 'none', why: lastErrorLine('qemu-system-x86_64', result) }
+    version = result.stdout.split('\n')[0] ?? ''
+  } catch (error) {
+    return { driver: 'none', why: (error as Error).message }
+  }
+  const tooOld = whyTooOld(version)
+  if (tooOld !== undefined) return { driver: 'none', why: tooOld }
+  const boot = (await readFile('/proc/sys/kernel/random/boot_id', 'utf8')).trim()
+  const cached = await readCache(cache)
+  if (cached?.boot === boot && cached.version === version) return { driver: 'kvm', why: '' }
+
+  const probed = await tryDrivers(signal)
+  if (probed.driver === 'kvm') {
+    const text = JSON.stringify({ boot, version, ...probed })
+    await writeWhole(cache, async (file) => file.writeFile(text)).catch(() => {})
+  }
+  return probed
+}
+
+/** @param said The first line of `--version`. */
+export function whyTooOld(said: string): string | undefined {
+  const [found] = /\d+\.\d+(\.\d+)?/.exec(said) ?? []
+  if (found === undefined || found.localeCompare(QEMU_MIN, 'en', { numeric: true }) >= 0) return undefined
+  return `QEMU ${found} is installed, and VMs need QEMU ${QEMU_MIN} or later`
+}
+
+async function tryDrivers(signal: AbortSignal | undefined): Promise<Probed> {
+  let folder: string | undefined
+  try {
+    folder = await mkdtemp(join(tmpdir(), 'godwit-probe-'))
+    const disk = join(folder, 'disk.raw')
+    await writeFile(disk, probeDisk())
+    const tcg = await bootTime('tcg', disk, TCG_MS, signal)
+    if ('why' in tcg) return { driver: 'none', why: tcg.why }
+    try {
+      await access('/dev/kvm', constants.R_OK | constants.W_OK)
+    } catch (error) {
+      return { driver: 'tcg', why: `/dev/kvm: ${(error as NodeJS.ErrnoException).code ?? 'unusable'}` }
+    }
+    const kvm = await bootTime('kvm', disk, Math.max(KVM_MS_MIN, tcg.ms * KVM_SLOWER_MAX), signal)
+    if ('why' in kvm)
+      return { driver: 'tcg', why: `KVM does not run what TCG boots in ${tcg.ms} ms: ${kvm.why}` }
+    return { driver: 'kvm', why: '' }
+  } catch (error) {
+    return { driver: 'none', why: JSON.stringify(failureOf(error)) }
+  } finally {
+    if (folder !== undefined) await rm(folder, { recursive: true, force: true })
+  }
+}
+
+/** A disk whose boot sector writes `!` to COM1 and halts. The BIOS refuses disks smaller than a cylinder. */
+function probeDisk(): Uint8Array {
+  const disk = Buffer.alloc(1024 * 1024)
+  const code = [
+    [0xba, 0xf8, 0x03], // mov dx, 0x3f8
+    [0xb0, 0x21, 0xee], // mov al, '!'; out dx, al
+    [0xf4, 0xeb, 0xfd], // hlt; jmp to the hlt
+  ]
+  disk.set(code.flat())
+  disk.writeUInt16LE(0xaa55, 510)
+  return disk
+}
+
+/** How long a guest took to write its byte, or why it did not. */
+async function bootTime(
+  driver: Accelerator,
+  disk: string,
+  limitMs: number,
+  signal: AbortSignal | undefined,
+): Promise<{ ms: number } | { why: string }> {
+  const options = [
+    ['-machine', `${MACHINE_TYPE},accel=${driver}`, '-cpu', 'qemu64', '-m', '16M'],
+    ['-nodefaults', '-no-user-config', '-display', 'none'],
+    ['-drive', `file=${disk},format=raw,if=virtio`],
+    ['-chardev', 'stdio,id=serial0,signal=off', '-serial', 'chardev:serial0'],
+  ]
+  const began = performance.now()
+  const guest = spawnBriefQemu(options.flat(), limitMs, signal)
+  let booted: { ms: number } | undefined
+  guest.process.stdout.on('data', (data: Buffer) => {
+    if (!data.includes('!')) return
+    booted ??= { ms: Math.round(performance.now() - began) }
+    guest.process.kill('SIGKILL')
+  })
+  const line = await guest.lastLine
+  return booted ?? { why: line || `the test guest wrote nothing within ${limitMs} ms` }
+}
+
+async function readCache(path: string): Promise<z.infer<typeof cacheSchema> | undefined> {
+  try {
+    return cacheSchema.parse(JSON.parse(await readFile(path, 'utf8')))
+  } catch {
+    return undefined
+  }
+}

@@ -1,0 +1,87 @@
+/**
+ * Whether a guest runs, from what QEMU reports and what its record adds. QEMU pauses a guest that cannot write because its disk is full; this file
+ * also tells when such a guest may go on.
+ */
+import { statfs } from 'node:fs/promises'
+import { dirname } from 'node:path'
+import { z } from 'zod'
+import type { Machine, PauseReason } from '../hypervisor.ts'
+import type { MachineRecord } from './machine-folder.ts'
+import type { Qmp } from './qmp.ts'
+
+/** Without an answer in this time the guest keeps the state that is known. */
+const STATUS_MS = 2_000
+/** With less than this a guest would be paused again at once. */
+const ROOM_BYTES = 16 * 1024 ** 2
+
+export type RunState = Pick<Machine, 'state' | 'paused' | 'arrived'>
+
+export const RUNNING: RunState = { state: 'running' }
+
+const statusSchema = z.object({ status: z.string() })
+const blocksSchema = z.array(
+  z.object({
+    'io-status': z.string().optional(),
+    inserted: z.object({ 'node-name': z.string() }).optional(),
+  }),
+)
+const nodesSchema = z.array(z.object({ 'node-name': z.string(), file: z.string() }))
+
+/** By QEMU's name of the state. A state that is not listed lasts until a command ends it. */
+const REASONS: Readonly<Record<string, PauseReason>> = {
+  suspended: 'asleep',
+  'io-error': 'disk-error',
+  'guest-panicked': 'crashed',
+  'internal-error': 'crashed',
+}
+
+/** The states in which a guest that has arrived waits to be woken. */
+const WAITING = new Set(['inmigrate', 'paused', 'prelaunch'])
+
+type Recorded = Pick<MachineRecord, 'arrival' | 'paused' | 'isTakenBack'>
+
+/** @param status QEMU's name of the state. The record may be one step behind it, because the peer died before it could write. */
+export function stateFrom(status: string, { arrival, paused, isTakenBack }: Recorded): RunState {
+  if (status === 'running') return RUNNING
+  if (arrival !== undefined && (arrival.isWaking !== true || WAITING.has(status)))
+    return { state: 'held', arrived: arrival.m }
+  // Another host has its memory too.
+  if (status === 'postmigrate' && isTakenBack !== true) return { state: 'held', ...(paused && { paused }) }
+  // The pause of a live move: the guest runs again, here or there.
+  if (status === 'finish-migrate' && paused === undefined) return RUNNING
+  return { state: 'paused', paused: REASONS[status] ?? paused ?? 'operator' }
+}
+
+/** Undefined when QEMU does not answer. */
+export async function runStateOf(qmp: Qmp, record: () => Recorded): Promise<RunState | undefined> {
+  try {
+    const state = stateFrom(await statusOf(qmp), record())
+    const isFull = state.paused === 'disk-error' && (await fullDisks(qmp)).length > 0
+    return isFull ? { state: 'paused', paused: 'disk-full' } : state
+  } catch {
+    return undefined
+  }
+}
+
+export const statusOf = async (qmp: Qmp): Promise<string> =>
+  statusSchema.parse(await qmp.execute('query-status', {}, STATUS_MS)).status
+
+/** Whether the file systems of the guest's full disks have room again. */
+export async function hasRoom(qmp: Qmp): Promise<boolean> {
+  for (const path of await fullDisks(qmp)) {
+    const { bavail, bsize } = await statfs(dirname(path))
+    if (bavail * bsize < ROOM_BYTES) return false
+  }
+  return true
+}
+
+/** Their files. `query-block` describes a disk with a base in JSON, so the file's own node is asked (layouts/parts.ts). */
+async function fullDisks(qmp: Qmp): Promise<string[]> {
+  const blocks = blocksSchema.parse(await qmp.execute('query-block', {}, STATUS_MS))
+  const full = blocks.flatMap(({ inserted, 'io-status': status }) =>
+    status === 'nospace' && inserted !== undefined ? [`${inserted['node-name']}-file`] : [],
+  )
+  if (full.length === 0) return []
+  const nodes = await qmp.execute('query-named-block-nodes', { flat: true }, STATUS_MS)
+  return nodesSchema.parse(nodes).flatMap((node) => (full.includes(node['node-name']) ? [node.file] : []))
+}

@@ -1,0 +1,58 @@
+/**
+ * Asks a guest to shut down: through its agent where one runs, otherwise by its power button. A desktop may answer the button with a dialog,
+ * or by going to sleep.
+ */
+import { setTimeout as sleep } from 'node:timers/promises'
+import { z } from 'zod'
+import type { GuestAgent } from './guest-agent.ts'
+import { isAlive, type ProcessId } from '../../base/processes.ts'
+import type { Qmp } from './qmp.ts'
+
+/** A guest ignores its power button until its ACPI driver runs, so the button is pressed again: soon at first, then less often. */
+const PRESS_MS = { min: 250, max: 2_000 }
+/** An agent does not answer a shutdown that it has begun. After this time the button is pressed as well. */
+const AGENT_MS = 10_000
+const POLL_MS = 5
+
+type Asked = {
+  readonly process: ProcessId
+  readonly agent: Pick<GuestAgent, 'execute'>
+  readonly qmp: () => Pick<Qmp, 'execute'> | undefined
+  /** Wakes the guest if it is asleep. */
+  readonly wakeUp: () => Promise<void>
+}
+
+/** @returns Whether the guest's process has ended within `graceMs`. */
+export async function shutDown(graceMs: number, { process, agent, qmp, wakeUp }: Asked): Promise<boolean> {
+  const deadline = performance.now() + graceMs
+  let askAt = -Infinity
+  let waitMs = PRESS_MS.min
+  let hasAskedAgent = false
+  const ask = async (): Promise<void> => {
+    await wakeUp()
+    if (hasAskedAgent || !(await hasAgent(qmp()))) return void (await qmp()?.execute('system_powerdown'))
+    hasAskedAgent = true
+    askAt = performance.now() + Math.min(AGENT_MS, graceMs / 2)
+    void agent.execute('guest-shutdown', { mode: 'powerdown' }).catch(() => (askAt = -Infinity))
+  }
+  while (await isAlive(process)) {
+    const now = performance.now()
+    if (now >= deadline) return false
+    if (now >= askAt) {
+      askAt = now + waitMs
+      waitMs = Math.min(waitMs * 2, PRESS_MS.max)
+      // Fails when the guest ends at this moment, which the loop's condition notices.
+      await ask().catch(() => {})
+    }
+    await sleep(POLL_MS)
+  }
+  return true
+}
+
+const channelsSchema = z.array(z.object({ label: z.string(), 'frontend-open': z.boolean() }))
+
+/** Whether a program of the guest has opened the agent's channel (layouts/two.ts). */
+async function hasAgent(qmp: Pick<Qmp, 'execute'> | undefined): Promise<boolean> {
+  const channels = channelsSchema.parse((await qmp?.execute('query-chardev')) ?? [])
+  return channels.some((channel) => channel.label === 'agent0' && channel['frontend-open'])
+}

@@ -1,0 +1,45 @@
+/** Says in plain words why QEMU did not start a guest, where its own message needs knowledge of QEMU. */
+
+import { listFeatures } from '../../vm/cpu-levels.ts'
+import { QEMU_MIN } from './command-line.ts'
+
+type Explain = (found: readonly string[], vm: string, log: readonly string[]) => string
+
+const ROWS: readonly (readonly [RegExp, Explain])[] = [
+  [
+    /Could not set up host forwarding rule '(\w+):([\d.]*):(\d+)-/,
+    ([, protocol, address = '', port], vm) =>
+      (address === ''
+        ? `port ${port}/${protocol} of its host is in use`
+        : `port ${port}/${protocol} of its host is in use at ${address}, or that is no address of the host`) +
+      `; \`godwit vm set ${vm} --forward HOSTPORT:PORT\` chooses another`,
+  ],
+  [
+    /cannot set up guest memory .*Cannot allocate memory/,
+    (_, vm) =>
+      `its host has too little free memory; \`godwit vm set ${vm} --memory SIZE\` changes what it gets`,
+  ],
+  // QEMU follows its message with this advice.
+  [/unsupported machine type|Use -machine help/, () => `its host needs QEMU ${QEMU_MIN} or later`],
+  [
+    /doesn't support requested features/,
+    (_, vm, log) => {
+      const named = log.flatMap(
+        (line) => /requested feature: .*?\.([a-z\d][\w.-]*) \[bit/.exec(line)?.[1] ?? [],
+      )
+      return `its host cannot give its CPU ${listFeatures([...new Set(named)])}; \`godwit vm set ${vm} --cpu-model MODEL\` chooses another`
+    },
+  ],
+]
+
+/**
+ * @param line A line of QEMU, which may begin with the names of the VM and of its program.
+ * @param log All lines of this start.
+ */
+export function explained(line: string, vm: string, log: readonly string[] = []): string {
+  for (const [pattern, explain] of ROWS) {
+    const found = pattern.exec(line)
+    if (found !== null) return explain(found, vm, log)
+  }
+  return line.replace(/^(?:\S+: )?qemu-system-x86_64: /, '')
+}

@@ -1,0 +1,111 @@
+/**
+ * QEMU pauses a guest once it expects to send the rest in the time that it is given. That is short at first and doubles again and again,
+ * so a guest that is a little busy has a pause of its own length, and not a long move.
+ *
+ * What happens to one that changes its memory faster than the link carries it:
+ *
+ *   wait       the move goes on until it does
+ *   throttle   QEMU slows the guest down more and more (`auto-converge`); if that does not help in time, as `abort`
+ *   warm       it is paused, however long the rest takes
+ *   abort      the move ends, and the guest runs on here
+ *
+ * In a warm move the guest is paused as soon as its memory has crossed once.
+ */
+import { GodwitError } from '../../../../protocols/errors.ts'
+import type { Wishes } from '../../../../protocols/move/messages.ts'
+import type { PauseTerms } from '../../guest-transfer.ts'
+import type { Qmp } from '../qmp.ts'
+
+/** After the first pass only changes are left. A guest that is not paused this long after it writes about as fast as the link carries. */
+const BUSY_MS = 20_000
+/**
+ * A throttled guest is too slow for its clients, and pages that are sent again look like progress. So the move ends after `msMax` of it,
+ * or when the guest has had only 1 % of its CPUs for `fullMs` and for `fullPasses` over its memory: then nothing is left to try.
+ */
+const THROTTLE = { msMax: 600_000, full: 99, fullMs: 30_000, fullPasses: 2 }
+/** The most that QEMU takes. */
+const PAUSE_MS_MAX = 2_000_000
+/**
+ * QEMU judges by how fast its socket was read, before the codec: what is really left is far less. From 1 s on, clients notice more than a
+ * slow answer.
+ */
+const PAUSES_MS = { first: 30, last: 1_000, doublesAfter: 3_000 }
+
+const allowPause = (qmp: Qmp, ms: number): Promise<unknown> =>
+  qmp.execute('migrate-set-parameters', { 'downtime-limit': Math.round(ms) })
+
+type IfBusy = NonNullable<Wishes['ifBusy']>
+
+const ACTIONS: { readonly [K in IfBusy]?: (qmp: Qmp, vm: string) => Promise<void> } = {
+  // Not by `stop`: a guest whose peer dies meanwhile would stay paused.
+  warm: async (qmp) => void (await allowPause(qmp, PAUSE_MS_MAX)),
+  abort: (_, vm) => Promise.reject(tooBusy(vm, '')),
+}
+
+const tooBusy = (vm: string, more: string): GodwitError =>
+  new GodwitError({
+    code: 'MOVE_REFUSED',
+    vm,
+    why: `it changes its memory faster than the link carries it${more}`,
+    next: `godwit vm move ${vm} --on-nonconverge warm`,
+  })
+
+/** `passes`: QEMU's `dirty-sync-count`. `throttle`: the percentage of its time that it takes from the guest. */
+type Sample = { readonly passes: number; readonly throttle: number }
+
+export class BusyGuest {
+  readonly #vm: string
+  readonly #ifBusy: IfBusy
+  readonly #busyMs: number
+  readonly #pauseMsMax: number
+  #changesSince: number | undefined
+  #pauseMs = PAUSES_MS.first
+  #hasActed = false
+  #throttledSinceMs: number | undefined
+  #fullSince: { readonly ms: number; readonly passes: number } | undefined
+
+  constructor(vm: string, { ifBusy = 'throttle', isWarm = false, pauseMsMax = PAUSES_MS.last }: PauseTerms) {
+    this.#vm = vm
+    this.#ifBusy = isWarm ? 'warm' : ifBusy
+    this.#busyMs = isWarm ? 0 : BUSY_MS
+    this.#pauseMsMax = Math.min(pauseMsMax, PAUSES_MS.last)
+  }
+
+  get isThrottled(): boolean {
+    return this.#ifBusy === 'throttle'
+  }
+
+  /** Before the migration begins. */
+  begin(qmp: Qmp): Promise<unknown> {
+    return allowPause(qmp, Math.min(PAUSES_MS.first, this.#pauseMsMax))
+  }
+
+  /** @throws GodwitError MOVE_REFUSED */
+  async check(qmp: Qmp, sample: Sample, nowMs = performance.now()): Promise<void> {
+    const { passes, throttle } = sample
+    if (this.#isThrottledInVain(sample, nowMs))
+      throw tooBusy(this.#vm, `, also when it is slowed down by ${throttle} %`)
+    if (passes < 2 || this.#hasActed) return
+    this.#changesSince ??= nowMs
+    const busyMs = nowMs - this.#changesSince
+    if (busyMs >= this.#busyMs) {
+      this.#hasActed = true
+      await ACTIONS[this.#ifBusy]?.(qmp, this.#vm)
+      return
+    }
+    const pauseMs = PAUSES_MS.first * 2 ** Math.floor(busyMs / PAUSES_MS.doublesAfter)
+    const allowed = Math.min(pauseMs, this.#pauseMsMax)
+    if (allowed <= this.#pauseMs) return
+    this.#pauseMs = allowed
+    await allowPause(qmp, allowed)
+  }
+
+  #isThrottledInVain({ passes, throttle }: Sample, nowMs: number): boolean {
+    if (throttle === 0) return false
+    this.#throttledSinceMs ??= nowMs
+    if (nowMs - this.#throttledSinceMs >= THROTTLE.msMax) return true
+    if (throttle < THROTTLE.full) return false
+    const full = (this.#fullSince ??= { ms: nowMs, passes })
+    return nowMs - full.ms >= THROTTLE.fullMs && passes - full.passes >= THROTTLE.fullPasses
+  }
+}

@@ -1,0 +1,248 @@
+/**
+ * The blocks of a running guest's disks that have changed since its images, read in rounds. QEMU notes writes in a bitmap for each
+ * round:
+ *
+ *   track ──▶ round 0: since the images ──▶ round 1: during round 0 ──▶ … ──▶ the last round, of a paused guest
+ *
+ * A block that changes while it is read belongs to the next round too, so only the last one has to be exact. It costs the paused guest
+ * one request for each disk, because the next round is always prepared: its bitmap is exported while the guest writes. QEMU refuses to
+ * export a bitmap in use together with its disk, which is writable. So the bitmap is exported with an empty read-only disk in its place.
+ *
+ * When QEMU hands a disk over it writes the bitmaps that are stored with it, and waits for the disk several times. So during a transfer
+ * the changes since the image (frozen-disks.ts) are noted in memory alone.
+ */
+import { rm } from 'node:fs/promises'
+import type { OutgoingPassage } from '../../../../migration/live/passage.ts'
+import { GodwitError } from '../../../../protocols/errors.ts'
+import type { ImageId } from '../../../../protocols/ids.ts'
+import type { ChangedExtent } from '../../../../storage/images/image-reader.ts'
+import { connectNbd, type NbdExport } from '../../../../storage/nbd/client.ts'
+import { ALLOCATION, markZeros } from '../zeros.ts'
+import { type Action, bitmapAction, changedIn, contextOf, mergeAction, nodesOf } from '../dirty-bitmaps.ts'
+import { SINCE } from '../frozen-disks.ts'
+import type { Qmp } from '../qmp.ts'
+
+const ROUND = 'godwit-moving-'
+/** Followed by the image: what `godwit-since-<image>` has outside of a transfer. */
+const KEPT = 'godwit-kept-'
+/** The nodes beside which bitmaps are exported. */
+const EMPTY = 'moving-'
+/** The least that guests write. A bitmap takes 32 KiB for each GiB of disk. */
+const BLOCK_BYTES = 4096
+const PIECE_BYTES = 256 * 1024
+/** Asked for and not yet passed on, of a disk: at most 8 MiB. */
+const AHEAD_PIECES_MAX = 32
+
+type Sink = Pick<OutgoingPassage, 'blocks' | 'zeros'>
+
+export type ChangedBlocks = {
+  /** Passes on what has changed since the last round. */
+  round(): Promise<void>
+  /** Of a paused guest. */
+  lastRound(): Promise<void>
+  /** Ends the access to the disks. */
+  close(): Promise<void>
+}
+
+type Disk = {
+  readonly index: number
+  readonly node: string
+  readonly content: NbdExport
+}
+/** One disk in one round. */
+type Changes = { readonly disk: Disk; readonly bitmap: string; readonly status: NbdExport }
+
+/** @param socket Where QEMU may listen for this process. */
+export async function trackChanges(
+  { qmp, socket }: { readonly qmp: Qmp; readonly socket: string },
+  images: readonly ImageId[],
+  sink: Sink,
+): Promise<ChangedBlocks> {
+  await restoreBitmaps(qmp)
+  const nodes = await nodesOf(qmp)
+  await rm(socket, { force: true })
+  await qmp.execute('nbd-server-start', { addr: { type: 'unix', data: { path: socket } } })
+  const rounds = new Rounds(qmp, socket, sink)
+  try {
+    for (const [index, image] of images.entries()) {
+      const disk = nodes.find((node) => node['node-name'] === `disk${index}`)
+      const since = disk?.['dirty-bitmaps'].find(({ name }) => name === SINCE + image)
+      if (disk === undefined || since?.inconsistent !== false)
+        throw new GodwitError({
+          code: 'NOT_FOUND',
+          what: `record of changes of disk ${index} since image`,
+          name: image,
+        })
+      await rounds.add(index, disk.image['virtual-size'])
+    }
+    await rounds.begin(images)
+  } catch (error) {
+    await rounds.close()
+    throw error
+  }
+  return rounds
+}
+
+/** Ends what `trackChanges` has begun, for a guest that runs on here. */
+export async function restoreBitmaps(qmp: Qmp): Promise<void> {
+  await forgetRounds(qmp)
+  await change(qmp, (node, kept, others) => {
+    if (!kept.startsWith(KEPT)) return []
+    const name = SINCE + kept.slice(KEPT.length)
+    const restore = [bitmapAction('add', node, name, { persistent: true }), mergeAction(node, name, [kept])]
+    // A newer image has one.
+    const isOld = others.some((other) => other.startsWith(SINCE))
+    return [...(isOld ? [] : restore), bitmapAction('remove', node, kept)]
+  })
+}
+
+async function forgetRounds(qmp: Qmp): Promise<void> {
+  await change(qmp, (node, name) => (name.startsWith(ROUND) ? [bitmapAction('remove', node, name)] : []))
+  for (const { 'node-name': name } of await nodesOf(qmp))
+    if (name.startsWith(EMPTY)) await qmp.execute('blockdev-del', { 'node-name': name })
+}
+
+async function change(
+  qmp: Qmp,
+  actionsFor: (node: string, bitmap: string, all: readonly string[]) => Action[],
+): Promise<void> {
+  const actions = (await nodesOf(qmp)).flatMap((node) => {
+    const names = node['dirty-bitmaps'].map(({ name }) => name)
+    return names.flatMap((name) => actionsFor(node['node-name'], name, names))
+  })
+  if (actions.length > 0) await qmp.execute('transaction', { actions })
+}
+
+class Rounds implements ChangedBlocks {
+  readonly #qmp: Qmp
+  readonly #socket: string
+  readonly #sink: Sink
+  readonly #disks: Disk[] = []
+  #number = 0
+  /** What changes now. */
+  #current: readonly Changes[] = []
+  #running: Promise<void> = Promise.resolve()
+
+  constructor(qmp: Qmp, socket: string, sink: Sink) {
+    this.#qmp = qmp
+    this.#socket = socket
+    this.#sink = sink
+  }
+
+  async add(index: number, bytes: number): Promise<void> {
+    const node = `disk${index}`
+    const empty = { driver: 'null-co', 'node-name': EMPTY + node, size: bytes, 'read-only': true }
+    await this.#qmp.execute('blockdev-add', empty)
+    this.#disks.push({ index, node, content: await this.#open(node, node) })
+  }
+
+  async begin(images: readonly ImageId[]): Promise<void> {
+    const bitmap = `${ROUND}0`
+    this.#current = await this.#note(bitmap, ({ index, node }) => {
+      const [since, kept] = [SINCE + images[index], KEPT + images[index]]
+      return [
+        mergeAction(node, bitmap, [since]),
+        bitmapAction('add', node, kept),
+        mergeAction(node, kept, [since]),
+        bitmapAction('remove', node, since),
+      ]
+    })
+  }
+
+  async #note(bitmap: string, more: (disk: Disk) => readonly Action[] = () => []): Promise<Changes[]> {
+    const actions = this.#disks.flatMap((disk) => [
+      bitmapAction('add', disk.node, bitmap, { granularity: BLOCK_BYTES }),
+      ...more(disk),
+    ])
+    await this.#qmp.execute('transaction', { actions })
+    return Promise.all(
+      this.#disks.map(async (disk) => ({
+        disk,
+        bitmap,
+        status: await this.#open(EMPTY + disk.node, `${disk.node}-${bitmap}`, {
+          node: disk.node,
+          name: bitmap,
+        }),
+      })),
+    )
+  }
+
+  async #open(node: string, name: string, bitmap?: { node: string; name: string }): Promise<NbdExport> {
+    const bitmaps = bitmap === undefined ? [] : [bitmap]
+    const terms = { type: 'nbd', id: name, name, writable: false, bitmaps }
+    await this.#qmp.execute('block-export-add', { ...terms, 'node-name': node })
+    const contexts = [bitmap === undefined ? ALLOCATION : contextOf(bitmap.name)]
+    return connectNbd({ at: name, socketPath: this.#socket, name, contexts })
+  }
+
+  round(): Promise<void> {
+    this.#running = this.#round()
+    return this.#running
+  }
+
+  async #round(): Promise<void> {
+    const ending = this.#current
+    this.#current = await this.#note(ROUND + ++this.#number)
+    for (const each of ending) await this.#pass(each, await changedExtents(each))
+    for (const { status } of ending) await status.close()
+    for (const { disk, bitmap } of ending) await this.#deleteExport(`${disk.node}-${bitmap}`)
+    const actions = ending.map(({ disk: { node }, bitmap: name }) => bitmapAction('remove', node, name))
+    await this.#qmp.execute('transaction', { actions })
+  }
+
+  /** Resolves when its bitmap is free. */
+  async #deleteExport(id: string): Promise<void> {
+    const deleted = new Promise<void>((resolve) => {
+      const stop = this.#qmp.onEvent(({ name, data }) => {
+        if (name !== 'BLOCK_EXPORT_DELETED' || data['id'] !== id) return
+        stop()
+        resolve()
+      })
+    })
+    await this.#qmp.execute('block-export-del', { id, mode: 'hard' })
+    await Promise.race([deleted, this.#qmp.closed])
+  }
+
+  async lastRound(): Promise<void> {
+    // What it has not read yet is in no other bitmap.
+    await this.#running
+    await Promise.all(this.#current.map(async (each) => this.#pass(each, await changedExtents(each))))
+  }
+
+  /** Has many reads in flight, and reads ahead while the link takes what was read. */
+  async #pass({ disk: { index, content } }: Changes, changed: readonly ChangedExtent[]): Promise<void> {
+    for (const { start, length, isZeros } of changed)
+      if (isZeros) await this.#sink.zeros(index, start, length)
+    const ahead: Promise<void>[] = []
+    for (const { start, length } of piecesOf(changed.filter(({ isZeros }) => !isZeros))) {
+      const piece = new Uint8Array(length)
+      const passed = Promise.all([content.read(start, piece), ahead.at(-1)]).then(() =>
+        this.#sink.blocks(index, start, piece),
+      )
+      // It is awaited below. Until then a failure must not end this process.
+      passed.catch(() => {})
+      if (ahead.push(passed) >= AHEAD_PIECES_MAX) await ahead.shift()
+    }
+    await ahead.at(-1)
+  }
+
+  async close(): Promise<void> {
+    await this.#running.catch(() => {})
+    for (const { content } of this.#disks) await content.close()
+    for (const { status } of this.#current) await status.close()
+    await this.#qmp.execute('nbd-server-stop')
+    await forgetRounds(this.#qmp)
+  }
+}
+
+async function changedExtents({ disk, status, bitmap }: Changes): Promise<ChangedExtent[]> {
+  const changed: ChangedExtent[] = []
+  await markZeros(disk.content, changedIn(status, bitmap))((extent) => changed.push(extent))
+  return changed
+}
+
+function* piecesOf(extents: readonly ChangedExtent[]): Generator<ChangedExtent> {
+  for (const { start, length } of extents)
+    for (let done = 0; done < length; done += PIECE_BYTES)
+      yield { start: start + done, length: Math.min(PIECE_BYTES, length - done) }
+}

@@ -1,0 +1,95 @@
+/** The sockets through which QEMU writes a guest's memory at its source, and reads it at its destination. */
+import { rm } from 'node:fs/promises'
+import { connect, createServer } from 'node:net'
+import { setImmediate } from 'node:timers/promises'
+import { free } from '../../../../protocols/buffers.ts'
+import { GodwitError } from '../../../../protocols/errors.ts'
+
+export type OutgoingMemory = {
+  /** Resolves when QEMU has closed its end, and every piece was taken. Rejects with the first error of `take`. */
+  readonly ended: Promise<void>
+  /** Resolves when everything that QEMU has written was taken. */
+  drained(): Promise<void>
+  close(): Promise<void>
+}
+
+/** Turns of the event loop in which a socket is read that has something to read. */
+const TURNS = 3
+
+/** Passes on what QEMU writes to `path`. Reads no more until `take` has resolved, and frees the piece then. */
+export async function serveMemory(
+  path: string,
+  take: (piece: Uint8Array) => Promise<void>,
+): Promise<OutgoingMemory> {
+  const ended = Promise.withResolvers<void>()
+  const server = createServer((socket) => {
+    // QEMU connects once for each migration.
+    server.close()
+    socket.on('data', (piece) => {
+      socket.pause()
+      pieces++
+      taken = take(piece).then(() => {
+        free(piece)
+        socket.resume()
+      }, ended.reject)
+    })
+    socket.on('end', () => void taken.then(ended.resolve))
+    // QEMU says why.
+    socket.on('error', () => {})
+    closing.push(() => socket.destroy())
+  })
+  const closing: (() => unknown)[] = [() => server.close()]
+  let pieces = 0
+  let taken: Promise<void> = Promise.resolve()
+  ended.promise.catch(() => {})
+  await rm(path, { force: true })
+  await new Promise<void>((resolve, reject) => {
+    server.once('error', reject)
+    // QEMU may run as another user. The folder keeps all others out.
+    server.listen({ path, writableAll: true }, resolve)
+  })
+  return {
+    ended: ended.promise,
+    async drained() {
+      for (let before = -1; before !== pieces;) {
+        before = pieces
+        await taken
+        for (let turn = 0; turn < TURNS; turn++) await setImmediate()
+      }
+    },
+    async close() {
+      for (const close of closing) close()
+      await rm(path, { force: true })
+    },
+  }
+}
+
+export type IncomingMemory = {
+  /** Resolves when QEMU takes more. Frees the piece. */
+  write(piece: Uint8Array): Promise<void>
+  end(): void
+  close(): void
+}
+
+/** Connects to a QEMU that waits for a guest's memory at `path`. @param vm Name of the guest, for errors. */
+export async function connectMemory(path: string, vm: string): Promise<IncomingMemory> {
+  const socket = connect(path)
+  const closed = new Promise<void>((resolve) => void socket.once('close', () => resolve()))
+  await new Promise<void>((resolve, reject) => {
+    socket.once('error', reject)
+    socket.once('connect', resolve)
+  })
+  // 'close' follows.
+  socket.on('error', () => {})
+  return {
+    async write(piece) {
+      if (!socket.destroyed && socket.write(piece, () => free(piece))) return
+      const drained = new Promise<void>((resolve) => void socket.once('drain', () => resolve()))
+      if (!socket.destroyed) await Promise.race([drained, closed])
+      if (socket.destroyed)
+        throw new GodwitError({ code: 'HYPERVISOR', vm, why: 'QEMU does not accept the memory of the guest' })
+    },
+    end: () => void socket.end(),
+    close: () => void socket.destroy(),
+  }
+}

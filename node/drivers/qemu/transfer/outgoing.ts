@@ -1,0 +1,295 @@
+/**
+ * Sends a guest to another host while it runs:
+ *
+ *   its memory, and what has changed on its disks ──▶ QEMU pauses it ──▶ the rest of both ──▶ held here, and there once that has landed
+ *
+ * QEMU writes the memory to a socket of this process, which reads only as fast as the passage takes it. Any failure before `sendGuest`
+ * resolves leaves the guest here as it was. After that nothing in this file lets it run: it may have been offered.
+ */
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { OutgoingPassage } from '../../../../migration/live/passage.ts'
+import type { MemoryProgress } from '../../../../migration/move/source.ts'
+import { failureOf, GodwitError } from '../../../../protocols/errors.ts'
+import type { ImageId } from '../../../../protocols/ids.ts'
+import type { PauseTerms } from '../../guest-transfer.ts'
+import type { Guest, Leaving } from '../guest.ts'
+import type { Qmp, QmpEvent } from '../qmp.ts'
+import { BusyGuest } from './busy-guest.ts'
+import { restoreBitmaps, trackChanges } from './changed-blocks.ts'
+import { within } from './deadline.ts'
+import { causeOf } from './last-words.ts'
+import { type OutgoingMemory, serveMemory } from './memory-socket.ts'
+import { migrationOf, setCapabilities } from './migration.ts'
+import { Pauses } from './pauses.ts'
+
+/** Between rounds of changed blocks. What a guest writes in this time is sent during its pause. */
+const ROUND_MS = 1_000
+const PROGRESS_MS = 1_000
+/** Without a byte on the link for so long a paused guest runs on here. Loading its devices at the other end takes milliseconds. */
+const STILL_MS = 10_000
+
+type Sending = {
+  /** Of the guest, for errors. */
+  readonly name: string
+  readonly passage: OutgoingPassage
+  readonly images: readonly ImageId[]
+  readonly progress: (now: MemoryProgress) => void
+  /** The guest runs on here when it has been paused for `pauseMsMax`. */
+  readonly pause: PauseTerms
+  /** Called with the length of a pause after which the guest runs on here. */
+  readonly paused: (ms: number) => void
+  /** Whether to resolve before the destination has confirmed the last frames. */
+  readonly mayEndEarly: boolean
+  /** Its reason is a GodwitError. */
+  readonly stopping: AbortSignal
+}
+
+export type Departed = {
+  /** Since when the move keeps the guest from running, as `performance.now` counts. Undefined for one that would not run anyway. */
+  readonly stoppedAtMs: number | undefined
+  /** The confirmation of the last frames, when they are still in flight. */
+  readonly landing: Promise<void> | undefined
+}
+
+export async function sendGuest(guest: Guest, sending: Sending): Promise<Departed> {
+  const { passage, paused } = sending
+  const leaving = await guest.leave().catch((error: unknown) => {
+    passage.close()
+    throw refusalOf(error, sending.name)
+  })
+  const { qmp, ended, free } = leaving
+  const { folder } = guest
+  const pauses = new Pauses(qmp, () => guest.record.paused !== undefined, paused)
+  const transfer = new Transfer(leaving, pauses, sending)
+  try {
+    const sent = await transfer.run(folder.socket('memory'), folder.socket('nbd'))
+    pauses.close()
+    await ended()
+    // Not awaited: each millisecond before the offer makes the guest's pause longer.
+    void transfer.close().then(free)
+    return { stoppedAtMs: pauses.stoppedAtMs, ...sent }
+  } catch (error) {
+    passage.close()
+    // First: QEMU writes the last of the memory under its global lock, and answers no command until that write has failed.
+    transfer.hangUp()
+    // If its QEMU does not answer, the guest is reported as held.
+    await leaving.takeBack().catch(() => {})
+    pauses.close()
+    await transfer.close()
+    // QEMU has handed over the disks of such a guest.
+    if (guest.record.isTakenBack !== true) await restoreBitmaps(qmp).catch(() => {})
+    free()
+    await ended()
+    throw await causeOf(error, guest, qmp, 'source')
+  }
+}
+
+/** A guest that QEMU has stopped for a fault is still there, so its move must not go on as that of one that is off. */
+function refusalOf(error: unknown, vm: string): unknown {
+  const failure = failureOf(error)
+  if (failure.code !== 'ILLEGAL_STATE' || failure.state !== 'paused') return error
+  const why = 'it is paused because it has crashed, or cannot write to its disk'
+  return new GodwitError({ code: 'MOVE_REFUSED', vm, why, next: `godwit vm show ${vm}` })
+}
+
+class Transfer {
+  readonly #qmp: Qmp
+  readonly #seal: Leaving['seal']
+  readonly #pauses: Pauses
+  readonly #sending: Sending
+  /** Rejects with the first failure, whatever is awaited then. */
+  readonly #broken = Promise.withResolvers<never>()
+  /** Called at the end. */
+  readonly #closing: (() => unknown)[] = []
+  readonly #busy: BusyGuest
+  #socket: OutgoingMemory | undefined
+  /** Read from QEMU's socket. */
+  #memoryBytes = 0
+  /** With what is left, as QEMU said last. */
+  #totalBytes = 0
+
+  constructor({ qmp, seal }: Leaving, pauses: Pauses, sending: Sending) {
+    this.#qmp = qmp
+    this.#seal = seal
+    this.#pauses = pauses
+    this.#sending = sending
+    this.#busy = new BusyGuest(sending.name, sending.pause)
+    this.#broken.promise.catch(() => {})
+  }
+
+  async run(memorySocket: string, diskSocket: string): Promise<Pick<Departed, 'landing'>> {
+    const [qmp, { images, passage }] = [this.#qmp, this.#sending]
+    this.#watchForFailures()
+    await setCapabilities(qmp, ['events', 'pause-before-switchover'])
+    await setCapabilities(qmp, ['auto-converge'], this.#busy.isThrottled)
+    await qmp.execute('migrate-set-parameters', { 'max-bandwidth': 0 })
+    await this.#busy.begin(qmp)
+    let hasEnded = false
+    const memory = await serveMemory(memorySocket, async (piece) => {
+      if (hasEnded) throw this.#failure('it wrote more after its migration had completed')
+      this.#memoryBytes += piece.length
+      await passage.memory(piece)
+    })
+    this.#socket = memory
+    this.#closing.push(() => memory.close())
+    const changes = await trackChanges({ qmp, socket: diskSocket }, images, passage)
+    this.#closing.push(() => changes.close())
+    await this.#unbroken(changes.round())
+
+    this.#expectPause()
+    // From the stop on: QEMU writes out its disks between that and `pre-switchover`.
+    void this.#pauses.began.then((atMs) => this.#limitPause(atMs))
+    const paused = this.#reached('pre-switchover')
+    const completed = this.#reached('completed')
+    await qmp.execute('migrate', { uri: `unix:${memorySocket}` })
+    memory.ended.catch(this.#broken.reject)
+    const stopRounds = this.#repeat(ROUND_MS, () => changes.round())
+    const stopAsking = this.#repeat(PROGRESS_MS, () => this.#ask())
+    await this.#unbroken(paused)
+    await this.#unbroken(this.#seal())
+    passage.paused()
+    stopRounds()
+    stopAsking()
+    const stopReports = this.#repeat(PROGRESS_MS, async () => this.#report())
+    // QEMU's global lock also stops its NBD server, for as long as the rest of the memory takes.
+    await this.#unbroken(changes.lastRound())
+    // QEMU may take the lock before it has answered. The limits of the pause bound that wait.
+    qmp.execute('migrate-continue', { state: 'pre-switchover' }).catch((error: unknown) => {
+      if (failureOf(error).code !== 'TIMEOUT') this.#broken.reject(error)
+    })
+    await this.#unbroken(completed)
+    // Some versions of QEMU close their end only some ms later.
+    await this.#unbroken(Promise.race([memory.ended, memory.drained()]))
+    hasEnded = true
+    await this.#unbroken(passage.memoryEnded())
+    const finished = passage.finish()
+    // It is awaited below, or by the caller.
+    finished.catch(() => {})
+    const isEarly = this.#sending.mayEndEarly && (await this.#unbroken(passage.landsSoon()))
+    if (!isEarly) await this.#unbroken(finished)
+    stopReports()
+    this.#totalBytes = this.#memoryBytes
+    this.#report()
+    await this.#unbroken(memory.ended)
+    return { landing: isEarly ? this.#landing(finished) : undefined }
+  }
+
+  /**
+   * Waits for the destination to confirm the last frames. After STILL_MS it fails with TIMEOUT and closes the passage, which has no
+   * deadline of its own and would keep trying to reconnect.
+   */
+  #landing(finished: Promise<void>): Promise<void> {
+    const { name, passage } = this.#sending
+    const landing = within(finished, `the pause of ${name}`, STILL_MS)
+    // The caller adds its handler later. Until then this one keeps a failure from ending the process as an unhandled rejection.
+    landing.catch(() => passage.close())
+    return landing
+  }
+
+  hangUp(): void {
+    void this.#socket?.close().catch(() => {})
+  }
+
+  async close(): Promise<void> {
+    // The next attempt deletes what is left in QEMU.
+    await Promise.allSettled(this.#closing.map(async (close) => close()))
+  }
+
+  #unbroken<T>(work: Promise<T>): Promise<T> {
+    return Promise.race([work, this.#broken.promise])
+  }
+
+  #watchForFailures(): void {
+    const { stopping } = this.#sending
+    const stop = (): void => this.#broken.reject(stopping.reason)
+    if (stopping.aborted) stop()
+    stopping.addEventListener('abort', stop)
+    void this.#qmp.closed.then(() => this.#broken.reject(this.#failure('it has ended')))
+    const onSuspend = ({ name }: QmpEvent): void => {
+      if (name === 'SUSPEND') this.#broken.reject(this.#failure('it has suspended itself meanwhile'))
+    }
+    this.#closing.push(this.#qmp.onEvent(onSuspend))
+    void this.#reached('cancelled').then(() =>
+      this.#broken.reject(this.#failure('its migration was cancelled')),
+    )
+    void this.#reached('failed')
+      .then(() => migrationOf(this.#qmp))
+      .then(({ 'error-desc': why }) => this.#broken.reject(this.#failure(why ?? 'its migration has failed')))
+      .catch(this.#broken.reject)
+  }
+
+  /** Ends a pause that gets longer than the operator allows, or in which nothing moves: the guest has not been offered yet. */
+  #limitPause(pausedAt: number): void {
+    const { name, passage, pause } = this.#sending
+    const { pauseMsMax } = pause
+    const end = (afterMs: number): void =>
+      this.#broken.reject(new GodwitError({ code: 'TIMEOUT', what: `the pause of ${name}`, afterMs }))
+    if (pauseMsMax !== undefined) {
+      const timer = setTimeout(() => end(pauseMsMax), pausedAt + pauseMsMax - performance.now())
+      this.#closing.push(() => clearTimeout(timer))
+    }
+    let [sentBytes, movedAt] = [passage.sentBytes(), performance.now()]
+    const look = setInterval(() => {
+      if (passage.sentBytes() !== sentBytes) [sentBytes, movedAt] = [passage.sentBytes(), performance.now()]
+      else if (performance.now() - movedAt >= STILL_MS) end(STILL_MS)
+    }, PROGRESS_MS)
+    this.#closing.push(() => clearInterval(look))
+  }
+
+  #failure(why: string): GodwitError {
+    return new GodwitError({ code: 'HYPERVISOR', vm: this.#sending.name, why: why.slice(0, 300) })
+  }
+
+  /** When QEMU reports this state of the migration. */
+  #reached(wanted: string): Promise<void> {
+    return new Promise((resolve) => {
+      const stop = this.#qmp.onEvent(({ name, data }) => {
+        if (name === 'MIGRATION' && data['status'] === wanted) resolve()
+      })
+      this.#closing.push(stop)
+    })
+  }
+
+  /** QEMU goes over the memory once, and then again and again over what has changed, until that is little enough for a pause. */
+  #expectPause(): void {
+    const expect = this.#qmp.onEvent(({ name, data }) => {
+      if (name === 'MIGRATION_PASS' && Number(data['pass']) > 1) this.#sending.passage.expectPause()
+    })
+    this.#closing.push(expect)
+  }
+
+  /** Calls `work` again and again, with pauses. A failure ends the transfer. @returns Ends that. */
+  #repeat(pauseMs: number, work: () => Promise<void>): () => void {
+    const stopping = new AbortController()
+    const { signal } = stopping
+    const run = async (): Promise<void> => {
+      for (;;) {
+        await sleep(pauseMs, undefined, { signal, ref: false }).catch(() => {})
+        if (signal.aborted) return
+        await work()
+      }
+    }
+    run().catch(this.#broken.reject)
+    const stop = (): void => stopping.abort()
+    this.#closing.push(stop)
+    return stop
+  }
+
+  async #ask(): Promise<void> {
+    const { ram, 'cpu-throttle-percentage': throttle } = await migrationOf(this.#qmp)
+    if (ram === undefined) return
+    this.#totalBytes = ram.transferred + ram.remaining
+    this.#report()
+    await this.#busy.check(this.#qmp, { passes: ram['dirty-sync-count'], throttle })
+  }
+
+  #report(): void {
+    const { passage, progress } = this.#sending
+    const memoryBytes = this.#memoryBytes
+    progress({
+      wireBytes: passage.sentBytes(),
+      memoryBytes,
+      totalBytes: Math.max(memoryBytes, this.#totalBytes),
+    })
+  }
+}

@@ -1,0 +1,59 @@
+/**
+ * Compares what a VM's spec needs of a host with what the host has: machine layout, firmware, CPU features, bridges. Placement
+ * uses it to choose a host (filters.ts), and the destination of a move to refuse a VM before any data is sent.
+ */
+import { HOST_BRIDGES_MAX } from '../../protocols/limits.ts'
+import type { Words } from '../../protocols/phrases.ts'
+import type { Abilities } from '../../protocols/telemetry/messages.ts'
+import { BASE_MODEL, CPU_LEVELS } from '../vm/cpu-levels.ts'
+import type { VmSpec } from '../vm/spec.ts'
+import { keysOfNewer, specOf, unsupportedIn } from '../vm/stored-spec.ts'
+
+type Need = (spec: VmSpec, has: Abilities) => Words | undefined
+
+const NEEDS: readonly Need[] = [
+  ({ machine = 1 }, { machines }) =>
+    machines.includes(machine) ? undefined : { say: 'no-layout', layout: machine },
+  ({ firmware }, { uefi }) => (firmware === 'uefi' && !uefi ? { say: 'no-uefi' } : undefined),
+  ({ cpuModel, machine = 1 }, { v2 }) =>
+    machine > 1 && cpuModel === BASE_MODEL && !v2 ? { say: 'no-v2' } : undefined,
+  ({ cpuModel }, { cpuLevels = [] }) =>
+    CPU_LEVELS.has(cpuModel) && !cpuLevels.includes(cpuModel)
+      ? { say: 'no-cpu-level', level: cpuModel, best: cpuLevels.at(-1) ?? 'kvm64' }
+      : undefined,
+  ({ nics }, { bridges, vlans }) => {
+    // A host with more bridges names only some of them.
+    if (bridges.length >= HOST_BRIDGES_MAX) return undefined
+    for (const { bridge, vlan } of nics) {
+      if (bridge === undefined) continue
+      if (!bridges.includes(bridge)) return { say: 'no-bridge', name: bridge, has: bridges.join(' ') }
+      if (vlan !== undefined && !vlans.includes(bridge)) return { say: 'no-vlans', name: bridge }
+    }
+    return undefined
+  },
+]
+
+/**
+ * Why a host cannot run the VM; undefined when it can.
+ *
+ * @param has Undefined for a host that has not published it: an older version, which takes what that version knows.
+ */
+export function whyUnable(spec: string, has: Abilities | undefined): Words | undefined {
+  if (has === undefined) {
+    const [key] = keysOfNewer({ spec })
+    return key === undefined ? undefined : { say: 'not-announced', key }
+  }
+  const parsed = specOf({ spec })
+  for (const need of NEEDS) {
+    const why = need(parsed, has)
+    if (why !== undefined) return why
+  }
+  return undefined
+}
+
+/** The same on the host itself, which knows its own version. */
+export function whyUnableHere(spec: string, has: Abilities | undefined): Words | undefined {
+  if (has === undefined) return undefined
+  const [key] = unsupportedIn({ spec })
+  return key === undefined ? whyUnable(spec, has) : { say: 'no-key', key }
+}

@@ -1,0 +1,36 @@
+/**
+ * Chooses the layout and the CPU model of a new VM whose spec names none: the newest that all hosts of its site have, so that it can
+ * move to any of them. The choice is written into the spec, and stays when hosts come and go.
+ */
+import type { Abilities } from '../../protocols/telemetry/messages.ts'
+import { BASE_MODEL, CPU_LEVELS, DEFAULT_LEVEL, LEVELS_SINCE_LAYOUT } from '../vm/cpu-levels.ts'
+import type { Host } from './filters.ts'
+import type { NewSpec, VmSpec } from '../vm/spec.ts'
+
+type Layout = NonNullable<VmSpec['machine']>
+
+/** @param latest The newest layout that the peers of other sites know. */
+export function withMachine({ machine, ...spec }: NewSpec, hosts: readonly Host[], latest: Layout): VmSpec {
+  const all = hosts.filter(hasSay).map(({ published }) => published?.abilities)
+  const layout = machine ?? (Math.max(layoutNeededBy(spec), commonLayout(all, latest)) as Layout)
+  const hasLevel =
+    layout >= LEVELS_SINCE_LAYOUT && all.every((has) => has?.cpuLevels?.includes(DEFAULT_LEVEL))
+  const cpuModel = spec.cpuModel ?? (hasLevel ? DEFAULT_LEVEL : BASE_MODEL)
+  // Layout 1 is stored as no key, which older versions can read.
+  return layout === 1 ? { ...spec, cpuModel } : { ...spec, cpuModel, machine: layout }
+}
+
+/** A host without a hypervisor takes no VM, whatever its CPU. */
+const hasSay = ({ capacity }: Host): boolean => capacity.driver !== 'none'
+
+function layoutNeededBy({ boot, cpuModel = BASE_MODEL, disks }: NewSpec): Layout {
+  if (CPU_LEVELS.has(cpuModel)) return LEVELS_SINCE_LAYOUT
+  return boot !== undefined || disks.some(({ media }) => media === 'cdrom') ? 2 : 1
+}
+
+/** Layouts after the first need a host with a CPU of the level x86-64-v2. */
+function commonLayout(all: readonly (Abilities | undefined)[], latest: Layout): Layout {
+  if (!all.some((has) => has?.v2 === true)) return 1
+  const isCommon = (layout: Layout): boolean => all.every((has) => has?.machines.includes(layout))
+  return ([3, 2] as const).find((layout) => layout <= latest && isCommon(layout)) ?? 1
+}

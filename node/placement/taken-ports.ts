@@ -1,0 +1,26 @@
+/** Ports of a host that lead to one guest at a time. */
+import type { PeerId, VmId } from '../../protocols/ids.ts'
+import { hostPort } from '../vm/forwards.ts'
+import { specOf } from '../vm/stored-spec.ts'
+
+type Forwarding = { readonly id?: VmId; readonly spec: string }
+type Placed = Required<Forwarding> & {
+  readonly name: string
+  readonly host: PeerId
+  readonly wanted: 'running' | 'stopped'
+}
+
+/** Why the VM would not start on the host beside those that are to run there. One that is stopped does not have its ports. */
+export function whyPortTaken(vm: Forwarding, host: PeerId, all: readonly Placed[]): string | undefined {
+  const wanted = new Set(portsOf(vm))
+  if (wanted.size === 0) return undefined
+  for (const other of all) {
+    if (other.host !== host || other.wanted !== 'running' || other.id === vm.id) continue
+    const port = portsOf(other).find((each) => wanted.has(each))
+    if (port !== undefined) return `port ${port} is in use by ${other.name}`
+  }
+  return undefined
+}
+
+const portsOf = (vm: Forwarding): string[] =>
+  specOf(vm).nics.flatMap(({ forwards = [] }) => forwards.map(hostPort))

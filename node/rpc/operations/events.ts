@@ -1,0 +1,85 @@
+/** Operations on events and journals (operations.ts). */
+import { z } from 'zod'
+import { RECENT_EVENTS_MAX } from '../../../protocols/limits.ts'
+import { timeOfEvent } from '../../../storage/journal.ts'
+import { parsePositions } from '../../events/positions.ts'
+import { listEvents } from '../../api/events/list.ts'
+import { listNews, newsView } from '../../api/events/since.ts'
+import { checkJournals, listJournals } from '../../api/events/journal-checks.ts'
+import { EVENT_LEVELS, eventView, journalCheckView, journalView } from '../views.ts'
+import { nothing, type Rows } from './row.ts'
+
+const isPosition = (id: string): boolean => (timeOfEvent(id) ?? parsePositions(id)) !== undefined
+const name = z.string().min(1).max(256).optional()
+
+const filters = {
+  vm: name.describe('events of this VM'),
+  peer: name.describe('events that this peer reports'),
+  site: name.describe('events that peers of this site report'),
+  level: z.enum(EVENT_LEVELS).default('info').describe('this level and higher ones'),
+}
+
+export const EVENTS = {
+  events: {
+    params: z.strictObject({
+      ...filters,
+      since: z.iso.datetime({ offset: true }).optional().describe('events from this time on'),
+      limit: z.coerce
+        .number()
+        .int()
+        .min(1)
+        .max(RECENT_EVENTS_MAX)
+        .default(100)
+        .describe('the newest so many'),
+      after: z
+        .string()
+        .refine(isPosition, 'must be the id of an event')
+        .optional()
+        .describe(
+          'what this peer has learned of after the event with this id, or with that of a stream; the oldest first',
+        ),
+      whole: z
+        .union([z.boolean(), z.stringbool()])
+        .default(false)
+        .describe('ask peers of other sites as well'),
+    }),
+    answer: z.array(eventView),
+    kind: 'event',
+    changes: false,
+    askers: 'mesh',
+    path: '/v1/events',
+    takesQuery: true,
+    run: listEvents,
+  },
+  /** For those who follow: what is new in the journals since their positions (node/api/events/since.ts). */
+  'events.news': {
+    params: z.strictObject({
+      ...filters,
+      limit: z.number().int().min(1).max(RECENT_EVENTS_MAX).default(RECENT_EVENTS_MAX),
+      positions: z
+        .string()
+        .refine((text) => parsePositions(text) !== undefined, 'must be positions')
+        .optional(),
+      whole: z.boolean().default(false),
+    }),
+    answer: newsView,
+    kind: 'events-news',
+    changes: false,
+    askers: 'mesh',
+    run: listNews,
+  },
+  'audit.list': {
+    params: nothing,
+    answer: z.array(journalView),
+    kind: 'journal',
+    changes: false,
+    run: listJournals,
+  },
+  'audit.verify': {
+    params: nothing,
+    answer: z.array(journalCheckView),
+    kind: 'journal-check',
+    changes: false,
+    run: checkJournals,
+  },
+} as const satisfies Rows

@@ -1,0 +1,171 @@
+/** Operations on images (operations.ts). */
+import { z } from 'zod'
+import { NAME_LENGTH_MAX, TORRENT_PEERS_NAMED_MAX, TRACKERS_MAX } from '../../../protocols/limits.ts'
+import { EXPORT_FORMATS, IMAGE_FORMATS } from '../../../storage/images/image-reader.ts'
+import { listImages, showImage } from '../../api/images/catalog.ts'
+import { exportImage, verifyImage } from '../../api/images/image-jobs.ts'
+import { importImage } from '../../api/images/import.ts'
+import { deleteKept, listKept } from '../../api/images/kept-commands.ts'
+import { locateImage } from '../../api/images/locations.ts'
+import { removeImage, renameImage } from '../../api/images/names.ts'
+import { pinImage } from '../../images/pins.ts'
+import { pruneImages } from '../../images/pruning.ts'
+import { publishImage, unpublishImage } from '../../api/images/publish.ts'
+import { planPull } from '../../api/images/pull-plan.ts'
+import { pullImage } from '../../api/images/pull.ts'
+import { imageView, keptView, locationView, pinView, planView, pruneItem } from '../views.ts'
+import { bwlimit, imageById, job, named, nothing, sources, type Rows } from './row.ts'
+
+export const IMAGES = {
+  'image.list': {
+    params: nothing,
+    answer: z.array(imageView),
+    kind: 'image',
+    changes: false,
+    path: '/v1/images',
+    run: listImages,
+  },
+  'image.show': { params: named, answer: imageView, kind: 'image', changes: false, run: showImage },
+  'image.import': {
+    params: named.extend({
+      path: z.string().min(1).max(8_192).describe('a file, a device, an NBD export, a magnet link or a URL'),
+      format: z
+        .enum(['auto', ...IMAGE_FORMATS])
+        .default('auto')
+        .describe('raw takes any bytes'),
+      file: z.string().max(4096).default('').describe('which file of a torrent or archive that has several'),
+      replace: z.boolean().default(false).describe('make a new version of an image that has the name'),
+      peers: z.array(z.string().max(64)).max(TORRENT_PEERS_NAMED_MAX).default([]),
+      dht: z.boolean().default(false),
+      checksum: z
+        .string()
+        .regex(/^(|sha256:[0-9a-fA-F]{64}|sha512:[0-9a-fA-F]{128})$/, 'must be sha256:HEX or sha512:HEX')
+        .default(''),
+      bwlimit,
+    }),
+    answer: job,
+    kind: 'job-started',
+    changes: true,
+    reaches: 'files',
+    run: importImage,
+  },
+  'image.locations': {
+    params: named,
+    answer: z.array(locationView),
+    kind: 'image-location',
+    changes: false,
+    run: locateImage,
+  },
+  'image.plan': {
+    params: named.extend({ from: sources }),
+    answer: planView,
+    kind: 'image-plan',
+    changes: false,
+    run: planPull,
+  },
+  'image.pull': {
+    params: named.extend({
+      from: sources,
+      as: z.string().max(NAME_LENGTH_MAX).default('').describe('name at this site; empty: the same name'),
+      bwlimit,
+    }),
+    answer: job,
+    kind: 'job-started',
+    changes: true,
+    run: pullImage,
+  },
+  'image.publish': {
+    params: named.extend({
+      path: z.string().min(1).max(4096).describe('where to write the .torrent'),
+      listen: z.string().max(64).default('').describe('ADDRESS:PORT; empty: torrent.listen'),
+      trackers: z.array(z.string().max(1_024)).max(TRACKERS_MAX).default([]),
+      private: z.boolean().default(false),
+    }),
+    answer: job,
+    kind: 'job-started',
+    changes: true,
+    reaches: 'files',
+    run: publishImage,
+  },
+  'image.unpublish': {
+    params: named,
+    answer: z.object({ id: z.string(), name: z.string() }),
+    kind: 'image-unpublished',
+    changes: true,
+    run: unpublishImage,
+  },
+  'image.export': {
+    params: named.extend({
+      path: z.string().min(1).max(4096),
+      format: z.enum(EXPORT_FORMATS).default('raw'),
+    }),
+    answer: job,
+    kind: 'job-started',
+    changes: true,
+    reaches: 'files',
+    run: exportImage,
+  },
+  'image.verify': { params: named, answer: job, kind: 'job-started', changes: true, run: verifyImage },
+  'image.pin': {
+    params: named.extend({ peer: z.string().min(1).max(256).optional(), undo: z.boolean().default(false) }),
+    answer: pinView,
+    kind: 'image-pin',
+    changes: true,
+    askers: 'mesh',
+    passed: imageById,
+    run: pinImage,
+  },
+  'image.rename': {
+    params: named.extend({ to: z.string().min(1).max(NAME_LENGTH_MAX) }),
+    answer: z.object({ id: z.string(), name: z.string(), before: z.string() }),
+    kind: 'image-renamed',
+    changes: true,
+    run: renameImage,
+  },
+  'image.remove': {
+    params: named.extend({ dryRun: z.boolean().default(false) }),
+    answer: z.object({
+      id: z.string(),
+      name: z.string(),
+      versions: z.array(z.string()).describe('removed with the name'),
+      usedBy: z.array(z.string()).describe('VMs whose disks keep its data'),
+      kept: z.array(z.string()).describe('what uses it on this peer'),
+    }),
+    kind: 'image-removed',
+    changes: true,
+    run: removeImage,
+  },
+  'image.kept': {
+    params: nothing,
+    answer: z.array(keptView),
+    kind: 'kept-copy',
+    changes: false,
+    run: listKept,
+  },
+  'image.kept.delete': {
+    params: named.extend({
+      dryRun: z.boolean().default(false),
+      force: z
+        .boolean()
+        .default(false)
+        .describe('also if no other peer is known to have the same data, which may be lost then'),
+      peer: z
+        .string()
+        .min(1)
+        .max(256)
+        .optional()
+        .describe('another peer that keeps it; `name` is then the id of its VM'),
+    }),
+    answer: keptView,
+    kind: 'kept-copy',
+    changes: true,
+    run: deleteKept,
+  },
+  'image.prune': {
+    params: z.strictObject({ dryRun: z.boolean().default(false), force: z.boolean().default(false) }),
+    answer: z.array(pruneItem),
+    kind: 'prune-item',
+    changes: true,
+    run: pruneImages,
+  },
+} as const satisfies Rows

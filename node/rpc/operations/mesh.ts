@@ -1,0 +1,185 @@
+/** Operations on peers, sites and join tokens (operations.ts). */
+import { z } from 'zod'
+import { deliveryView, testAlerts } from '../../api/test-alert.ts'
+import { askDialBacks } from '../../api/peers/dial-back.ts'
+import { drainPeer, removePeer } from '../../api/peers/drain-and-remove.ts'
+import { NAME_LENGTH_MAX } from '../../../protocols/limits.ts'
+import { removeSite } from '../../api/peers/remove-site.ts'
+import { createToken, revokeToken } from '../../api/peers/join-tokens.ts'
+import { createViewerToken } from '../../api/peers/viewer-tokens.ts'
+import { showRoundTrips } from '../../api/round-trips.ts'
+import { showLinks } from '../../api/show-links.ts'
+import { showProblems, showStatusWithProblems } from '../../api/show-problems.ts'
+import { showNamedPeer, showPeers, showSites, showTokens } from '../../api/show.ts'
+import {
+  dialBack,
+  historyView,
+  linkView,
+  loadView,
+  peerView,
+  problemView,
+  removalView,
+  roundTripView,
+  siteView,
+  statusView,
+  tokenView,
+} from '../views.ts'
+import { historyParams, showHistory } from '../../api/history.ts'
+import { showTop } from '../../api/load.ts'
+import { createdToken, named, nothing, type Rows, tokenOrder } from './row.ts'
+
+export const MESH = {
+  status: {
+    params: nothing,
+    answer: statusView,
+    kind: 'status',
+    changes: false,
+    path: '/v1/status',
+    show: showStatusWithProblems,
+  },
+  problems: {
+    params: nothing,
+    answer: z.array(problemView),
+    kind: 'problem',
+    changes: false,
+    path: '/v1/problems',
+    summary: 'what an operator should look at, the worst first; part of godwit status -o json',
+    show: showProblems,
+  },
+  links: {
+    params: nothing,
+    answer: z.array(linkView),
+    kind: 'link',
+    changes: false,
+    path: '/v1/links',
+    summary: 'the links between sites, the busiest first',
+    show: showLinks,
+  },
+  'round-trips': {
+    params: nothing,
+    answer: z.array(roundTripView),
+    kind: 'round-trip',
+    changes: false,
+    run: showRoundTrips,
+  },
+
+  'alert.test': {
+    params: nothing,
+    answer: z.array(deliveryView),
+    kind: 'alert-delivery',
+    changes: true,
+    run: testAlerts,
+  },
+
+  history: {
+    params: historyParams,
+    answer: historyView,
+    kind: 'history',
+    changes: false,
+    path: '/v1/history',
+    takesQuery: true,
+    run: showHistory,
+  },
+
+  top: {
+    params: nothing,
+    answer: z.array(loadView),
+    kind: 'load',
+    changes: false,
+    path: '/v1/top',
+    run: showTop,
+  },
+
+  'peer.list': {
+    params: nothing,
+    answer: z.array(peerView),
+    kind: 'peer',
+    changes: false,
+    path: '/v1/peers',
+    show: showPeers,
+  },
+  'peer.show': {
+    params: named,
+    answer: peerView,
+    kind: 'peer',
+    changes: false,
+    foundIn: ['mesh'],
+    run: showNamedPeer,
+  },
+  'peer.drain': {
+    params: named.extend({ undo: z.boolean().default(false), dryRun: z.boolean().default(false) }),
+    answer: peerView.extend({
+      holds: z.array(z.string()).optional().describe('of a dry run: VMs on the peer, or moving to it'),
+    }),
+    kind: 'peer',
+    changes: true,
+    run: drainPeer,
+  },
+  'peer.remove': {
+    params: named.extend({ force: z.boolean().default(false), dryRun: z.boolean().default(false) }),
+    answer: removalView,
+    kind: 'peer-removal',
+    changes: true,
+    run: removePeer,
+  },
+
+  'peer.dial-backs': {
+    params: nothing,
+    answer: z.array(dialBack),
+    kind: 'dial-back',
+    changes: false,
+    run: askDialBacks,
+  },
+
+  'site.list': {
+    params: nothing,
+    answer: z.array(siteView),
+    kind: 'site',
+    changes: false,
+    path: '/v1/sites',
+    show: showSites,
+  },
+
+  'site.remove': {
+    params: named.extend({ force: z.boolean().default(false), dryRun: z.boolean().default(false) }),
+    answer: siteView,
+    kind: 'site',
+    changes: true,
+    run: removeSite,
+  },
+
+  'token.create': {
+    params: z.strictObject({ site: z.string().max(63).default(''), ...tokenOrder }),
+    answer: createdToken,
+    kind: 'token-created',
+    changes: true,
+    run: createToken,
+  },
+  'token.create-viewer': {
+    params: z.strictObject({
+      name: z
+        .string()
+        .max(NAME_LENGTH_MAX)
+        .regex(/^[a-z0-9]([a-z0-9-]*[a-z0-9])?$/, 'a name is a-z, 0-9 and -, not at its ends')
+        .optional(),
+      expiryMs: z
+        .int()
+        .min(1_000)
+        .max(10 * 366 * 86_400_000)
+        .optional()
+        .describe('absent: until it is revoked'),
+    }),
+    answer: z.object({ token: z.string(), id: z.string(), name: z.string(), expiresAt: z.string() }),
+    kind: 'token-created',
+    changes: true,
+    run: createViewerToken,
+  },
+  'token.list': {
+    params: nothing,
+    answer: z.array(tokenView),
+    kind: 'token',
+    changes: false,
+    show: showTokens,
+  },
+  'token.revoke': { params: named, answer: tokenView, kind: 'token', changes: true, run: revokeToken },
+} as const satisfies Rows

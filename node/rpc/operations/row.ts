@@ -1,0 +1,90 @@
+/** The form of an operation's row, and the parameters that several operations share. */
+import { z } from 'zod'
+import { CHECK_LENGTH_MAX, CHECKS_MAX, SOURCES_MAX } from '../../../protocols/limits.ts'
+import { RATE_BYTES_PER_S_MAX, RATE_BYTES_PER_S_MIN } from '../../../protocols/rate/schedule.ts'
+import type { GroupName } from '../../agreement/agreement.ts'
+import { isCheck } from '../../guest-access/checks.ts'
+import type { Context } from '../../api/context.ts'
+import type { Call } from '../../api/forwarding.ts'
+import type { Askers } from '../request-permissions.ts'
+
+/** `guest`: it types, looks, runs a command or connects there. `files`: of the host, by a path that the request names. */
+export type Reach = 'guest' | 'serial-log' | 'files'
+
+type Facts = {
+  readonly params: z.ZodType
+  readonly answer: z.ZodType
+  /** `kind` of the envelope around the answer. */
+  readonly kind: string
+  /** A peer that may not act refuses it, and another peer that asks for it is named in the journal. */
+  readonly changes: boolean
+  /** Its answer holds a secret: another peer that asks for it is named in the journal. */
+  readonly secret?: true
+  /** What it can reach beyond the state of peers. That closes it to viewers (roles.ts), and a guest to other sites (closed-guests.ts). */
+  readonly reaches?: Reach
+  /** Path under which the status endpoint serves it; reads only. */
+  readonly path?: string
+  /** Its parameters may follow the path, as `?limit=10`. */
+  readonly takesQuery?: true
+  /** Of that path; absent where a command of the same name prints the same. */
+  readonly summary?: string
+  /** Which other peers may ask for it; absent: none, as for all that take a path of this host or an address to connect to. */
+  readonly askers?: Askers
+  /** What other peers may send, where `params` allows more. */
+  readonly passed?: z.ZodType
+  /** Groups whose state has what `name` means. A name that is not found is looked up again in their leaders' state. */
+  readonly foundIn?: readonly GroupName[]
+}
+
+type Answer<C> =
+  /** A view of what this peer knows. */
+  | { readonly show: (context: Context) => unknown }
+  /** Answers by `call.done`, once; a GodwitError that it throws is the answer, too. */
+  | { readonly run: (context: Context, call: C) => void }
+
+export type Operation<C = Call<never>> = Facts & Answer<C>
+
+export const nothing = z.strictObject({})
+export const named = z.strictObject({ name: z.string().min(1).max(256) })
+/** Of a token that is used once. */
+export const tokenOrder = {
+  expiryMs: z
+    .int()
+    .min(1_000)
+    .max(30 * 86_400_000)
+    .default(3 * 3_600_000),
+}
+export const createdToken = z.object({ token: z.string(), id: z.string(), expiresAt: z.string() })
+/** `mesh`, `site/NAME`, or `site` for the site of this peer. */
+export const group = z.string().min(1).max(96).default('mesh')
+export const job = z.object({ job: z.string() })
+export const sources = z
+  .array(z.string().min(1).max(256))
+  .max(SOURCES_MAX)
+  .default([])
+  .describe('fetch from these peers only; empty: from every peer that has it')
+export const bwlimit = z
+  .number()
+  .min(RATE_BYTES_PER_S_MIN)
+  .max(RATE_BYTES_PER_S_MAX)
+  .optional()
+  .describe('bytes per second that this job may receive')
+
+/** Of `vm move --check`. */
+export const checkTexts = z
+  .array(z.string().max(CHECK_LENGTH_MAX).refine(isCheck, 'must be tcp:PORT, or a command for the guest'))
+  .min(1)
+  .max(CHECKS_MAX)
+
+/** Other peers name a VM or an image by its id: the peer that passes the request on has looked the name up. */
+export const VM_ID = /^[0-9a-z]{8}-[0-9A-HJKMNP-TV-Z]{26}$/
+export const vmById = z.looseObject({ name: z.string().regex(VM_ID) })
+export const imageById = z.looseObject({
+  name: z.string().regex(/^[0-9a-f]{64}$/),
+  peer: z.never().optional(),
+})
+/** Typed at any peer, answered at the VM's site or host. */
+export const onVm = { askers: 'mesh', passed: vmById, foundIn: ['site'] } as const
+
+/** What each table of operations satisfies. */
+export type Rows = Record<string, Facts & ({ readonly show: unknown } | { readonly run: unknown })>

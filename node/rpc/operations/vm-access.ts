@@ -1,0 +1,102 @@
+/** Operations that reach into a guest (operations.ts). */
+import { z } from 'zod'
+import type { Channel } from '../../../protocols/transport.ts'
+import {
+  connectGuest,
+  openConsole,
+  openScreen,
+  runInGuest,
+  showAddresses,
+  showVmLog,
+} from '../../api/vms/access.ts'
+import { named, nothing, onVm, type Rows } from './row.ts'
+
+/** `by`: the operator, as others read it. */
+const visit = named.extend({ by: z.string().max(64).default('') })
+/** With it, `guest.connect` opens the channel to the host. */
+const ticket = z.object({
+  peer: z.string(),
+  host: z.string(),
+  vm: z.string(),
+  ticket: z.string(),
+})
+
+export const VM_ACCESS = {
+  'vm.logs': {
+    params: named.extend({
+      lines: z.int().min(1).max(1000).default(100),
+      /** Empty at first, then the `cursor` of the answer before: the answer has `text` instead of `lines`. */
+      after: z.string().max(100).optional(),
+    }),
+    answer: z.object({
+      lines: z.array(z.string()),
+      text: z.string().optional(),
+      cursor: z.string().optional(),
+      hasMore: z.boolean().optional(),
+      isCut: z.boolean().optional(),
+    }),
+    kind: 'log',
+    changes: false,
+    reaches: 'serial-log',
+    ...onVm,
+    run: showVmLog,
+  },
+  'vm.console': {
+    params: visit.extend({ take: z.boolean().default(false), watch: z.boolean().default(false) }),
+    answer: ticket,
+    kind: 'guest-ticket',
+    changes: true,
+    reaches: 'guest',
+    ...onVm,
+    run: openConsole,
+  },
+  'vm.screen': {
+    params: visit,
+    answer: ticket,
+    kind: 'guest-ticket',
+    changes: true,
+    reaches: 'guest',
+    ...onVm,
+    run: openScreen,
+  },
+  'vm.exec': {
+    params: visit.extend({ command: z.array(z.string().max(16_384)).min(1).max(256) }),
+    answer: ticket,
+    kind: 'guest-ticket',
+    changes: true,
+    reaches: 'guest',
+    ...onVm,
+    run: runInGuest,
+  },
+  'vm.addresses': {
+    params: named,
+    answer: z.object({
+      addresses: z.array(
+        z.object({ address: z.string(), mac: z.string(), source: z.enum(['agent', 'neighbour']) }),
+      ),
+      forwards: z.array(
+        z.object({
+          protocol: z.enum(['tcp', 'udp']),
+          address: z.string(),
+          port: z.number(),
+          guestPort: z.number(),
+        }),
+      ),
+      ssh: z.string(),
+      atNextStart: z.array(z.string()).optional().describe('keys of its spec that wait for a restart'),
+    }),
+    kind: 'vm-addresses',
+    changes: false,
+    ...onVm,
+    run: showAddresses,
+  },
+  /** For the control socket only (CONNECT in node/control/protocol.ts). */
+  'guest.connect': {
+    params: nothing.extend({ peer: z.string().max(64), ticket: z.string().length(32) }),
+    answer: z.custom<Channel>(),
+    kind: 'channel',
+    changes: false,
+    reaches: 'guest',
+    run: connectGuest,
+  },
+} as const satisfies Rows

@@ -1,0 +1,57 @@
+/** Operations that change a VM's spec, or tell what specs a host can run (operations.ts). */
+import { z } from 'zod'
+import { answerAbilities } from '../../api/vms/host-abilities.ts'
+import { withSite } from '../views.ts'
+import { setVm } from '../../api/vms/changes.ts'
+import { named, nothing, onVm, type Rows } from './row.ts'
+
+const abilities = z.object({
+  machines: z.array(z.number()).describe('layouts of virtual machines'),
+  uefi: z.boolean(),
+  v2: z.boolean().describe('whether guests can have a CPU of the level x86-64-v2'),
+  cpuLevels: z.array(z.string()).optional().describe('CPU levels that guests can have, the highest last'),
+  bridges: z.array(z.string()),
+  vlans: z.array(z.string()).describe('bridges that keep VLANs apart'),
+})
+
+const keys = z.array(z.string())
+
+export const VM_MACHINE = {
+  'vm.set': {
+    params: named.extend({
+      changes: z
+        .record(z.string().max(64), z.unknown())
+        .describe('merge patch (RFC 7396) for the spec: null removes a key'),
+      dryRun: z.boolean().default(false),
+      /** Between peers (older-peers.ts). */
+      intact: z.literal(true).optional(),
+    }),
+    answer: z.object({
+      id: z.string(),
+      name: z.string(),
+      state: z.string(),
+      atOnce: keys.describe('keys of the spec whose new values count now'),
+      atNextStart: keys.describe('keys whose new values the guest gets when it starts next'),
+      waitsFor: z
+        .string()
+        .optional()
+        .describe('its host, if that is unreachable: it has the old spec until it is back'),
+      withSite,
+    }),
+    kind: 'vm-changed',
+    changes: true,
+    ...onVm,
+    run: setVm,
+  },
+  'host.abilities': {
+    params: nothing,
+    answer: z.object({
+      abilities: abilities.optional(),
+      latest: z.number().optional().describe('the newest layout that all peers of the mesh know'),
+    }),
+    kind: 'host-abilities',
+    changes: false,
+    askers: 'mesh',
+    run: answerAbilities,
+  },
+} as const satisfies Rows

@@ -1,0 +1,153 @@
+/** Operations on VMs (operations.ts). */
+import { z } from 'zod'
+import { MOVES_AHEAD_MAX } from '../../../protocols/limits.ts'
+import { newSpec, vmSpec } from '../../vm/spec.ts'
+import { interfaceName } from '../../vm/spec-devices.ts'
+import { listVms } from '../../api/vms/all-vms.ts'
+import { showPlan } from '../../api/show.ts'
+import { moveForecast, moveWarnings, vmView, withSite } from '../views.ts'
+import { createVm } from '../../api/vms/creation.ts'
+import { deleteVm } from '../../api/vms/deletion.ts'
+import { showVmDetail, showVmUserData } from '../../api/vms/show.ts'
+import { forecastWithoutChecks, rehearseMove } from '../../api/moves/rehearsal.ts'
+import { moveVm } from '../../api/moves/move.ts'
+import { bwlimit, checkTexts, job, named, onVm, nothing, vmById, type Rows } from './row.ts'
+
+const minuteOfDay = z
+  .int()
+  .min(0)
+  .max(24 * 60)
+
+const moveParams = named.extend({
+  to: z.string().min(1).max(256).describe('a peer, a site, or auto'),
+  mode: z.enum(['auto', 'live', 'warm', 'cold']).default('auto'),
+  after: z
+    .array(z.ulid())
+    .max(MOVES_AHEAD_MAX)
+    .optional()
+    .describe('jobs of moves from the same site whose guests change hosts first'),
+  bwlimit,
+  bridges: z
+    .record(interfaceName, interfaceName)
+    .optional()
+    .describe('bridges that have another name at the destination, by their name here'),
+  window: z
+    .strictObject({ from: minuteOfDay, until: minuteOfDay })
+    .optional()
+    .describe('hours in which the guest changes hosts'),
+  pauseMsMax: z
+    .int()
+    .min(1)
+    .max(3_600_000)
+    .optional()
+    .describe('longest pause of a guest that runs meanwhile'),
+  ifBusy: z
+    .enum(['wait', 'throttle', 'warm', 'abort'])
+    .optional()
+    .describe('what happens when it changes its memory faster than the link carries it'),
+  checks: checkTexts
+    .optional()
+    .describe('what has to work at the destination: tcp:PORT, or a command for the shell of the guest'),
+  ifCheckFails: z.enum(['return', 'stay']).optional().describe('what the VM does after a failed check'),
+})
+
+export const VMS = {
+  'vm.list': {
+    params: z.strictObject({
+      whole: z.boolean().default(true).describe('ask other peers for VMs that their reports leave out'),
+    }),
+    answer: z.array(vmView),
+    kind: 'vm',
+    changes: false,
+    path: '/v1/vms',
+    run: listVms,
+  },
+  'vm.show': {
+    params: named,
+    answer: z.object({ vm: vmView, spec: vmSpec }),
+    kind: 'vm-detail',
+    changes: false,
+    ...onVm,
+    run: showVmDetail,
+  },
+  'vm.user-data': {
+    params: named,
+    answer: z.object({ userData: z.string().describe('cloud-init user data, byte for byte') }),
+    kind: 'user-data',
+    changes: false,
+    secret: true,
+    askers: 'destination',
+    passed: vmById,
+    foundIn: ['site'],
+    run: showVmUserData,
+  },
+  'vm.create': {
+    params: z.strictObject({
+      spec: newSpec,
+      start: z.boolean().default(true),
+      dryRun: z.boolean().default(false),
+    }),
+    answer: z.object({ id: z.string(), name: z.string(), host: z.string(), epoch: z.string() }),
+    kind: 'vm-placement',
+    changes: true,
+    askers: 'site',
+    run: createVm,
+  },
+  'vm.delete': {
+    params: named.extend({
+      force: z
+        .boolean()
+        .default(false)
+        .describe('if its host is unreachable, delete the VM without it: the host is gone for good'),
+    }),
+    answer: z.object({
+      id: z.string(),
+      name: z.string(),
+      waitsFor: z.string().describe('the unreachable host that deletes the VM when it is back; or empty'),
+      withSite,
+    }),
+    kind: 'vm-deleted',
+    changes: true,
+    ...onVm,
+    run: deleteVm,
+  },
+  'vm.move': {
+    params: moveParams,
+    answer: job.extend({ warnings: moveWarnings }),
+    kind: 'job-started',
+    changes: true,
+    askers: 'mesh',
+    passed: vmById,
+    foundIn: ['mesh', 'site'],
+    run: moveVm,
+  },
+  'vm.forecast': {
+    params: moveParams,
+    answer: moveForecast,
+    kind: 'move-forecast',
+    changes: false,
+    askers: 'mesh',
+    passed: vmById,
+    foundIn: ['mesh', 'site'],
+    run: forecastWithoutChecks,
+  },
+  /** A forecast that tries the checks too. */
+  'vm.rehearse': {
+    params: moveParams,
+    answer: moveForecast,
+    kind: 'move-forecast',
+    changes: false,
+    reaches: 'guest',
+    askers: 'mesh',
+    passed: vmById,
+    foundIn: ['mesh', 'site'],
+    run: rehearseMove,
+  },
+  'vm.plan': {
+    params: nothing,
+    answer: z.array(z.object({ vm: z.string(), operation: z.string(), why: z.string() })),
+    kind: 'operation',
+    changes: false,
+    show: showPlan,
+  },
+} as const satisfies Rows

@@ -1,0 +1,159 @@
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import test from 'ava'
+import { commandLine, uuidOf, type MachinePaths } from '../../../../node/drivers/qemu/command-line.ts'
+import { macOf } from '../../../../node/drivers/qemu/layouts/parts.ts'
+import type { MachineConfig } from '../../../../node/drivers/hypervisor.ts'
+import { machineConfig, vmNumber } from './machines.ts'
+
+const paths: MachinePaths = {
+  qmp: '/run/qmp.sock',
+  console: '/run/console.sock',
+  screen: '/run/screen.sock',
+  agent: '/run/agent.sock',
+  serialLog: '/vms/serial.log',
+  pidFile: '/vms/pid',
+}
+
+const everything = machineConfig({
+  disks: [
+    { path: '/vms/disk0.qcow2', format: 'qcow2' },
+    { path: '/vms/a,b.raw', format: 'raw' },
+  ],
+  spec: {
+    cpus: 4,
+    cpuModel: 'Westmere',
+    memoryMiB: 2048,
+    firmware: 'uefi',
+    disks: [{ image: 'debian' }, { image: 'data' }],
+    nics: [{ kind: 'user' }, { kind: 'bridge', bridge: 'br7', mac: '52:54:00:12:34:56' }],
+    cloudInit: { userData: '#cloud-config\n' },
+  },
+})
+const all: MachinePaths = {
+  ...paths,
+  qmp: '/run/a,b/qmp.sock',
+  serialLog: '/vms/serial,log',
+  pidFile: '/vms/pid',
+  cloudInit: '/vms/cidata.iso',
+  firmware: { code: '/usr/share/OVMF/OVMF_CODE_4M.fd', variables: '/vms/uefi-variables.fd' },
+}
+
+const layoutTwo = machineConfig({
+  disks: [0, 1, 2].map((index) => ({ path: `/vms/disk${index}.qcow2`, format: 'qcow2' })),
+  spec: {
+    machine: 2,
+    disks: [{ image: 'debian' }, { image: 'installer', media: 'cdrom' }, { size: '20GiB' }],
+    nics: [{ forwards: ['8022:22', '127.0.0.1:5353:53/udp'] }, { kind: 'bridge', bridge: 'br7' }],
+    cloudInit: { userData: '#cloud-config\n' },
+    boot: 'cdrom',
+  },
+})
+
+// A change of these files changes the hardware of existing VMs, and breaks their moves.
+const golden: [name: string, machine: MachineConfig, paths: MachinePaths, driver: 'kvm' | 'tcg'][] = [
+  ['least', machineConfig(), paths, 'tcg'],
+  ['everything', everything, all, 'kvm'],
+  ['layout-2', layoutTwo, all, 'kvm'],
+]
+
+for (const [name, machine, its, driver] of golden) {
+  test(`the command line of ${name} is the recorded one`, (t) => {
+    const file = join(import.meta.dirname, `../../../fixtures/qemu/${name}.args`)
+    t.is(commandLine(machine, its, driver).join('\n') + '\n', readFileSync(file, 'utf8'))
+  })
+}
+
+test('the ports of layout 2 are where they were once a VM has more disks and cards', (t) => {
+  const portsOf = (disks: number, nics: number): string[] => {
+    const spec = {
+      machine: 2,
+      disks: Array.from({ length: disks }, () => ({ size: '1GiB' })),
+      nics: Array.from({ length: nics }, () => ({})),
+    }
+    return commandLine(machineConfig({ disks: [], spec }), paths, 'tcg').filter((each) =>
+      each.startsWith('pcie-root-port'),
+    )
+  }
+  const [few, many] = [portsOf(1, 0), portsOf(16, 8)]
+  t.is(few.length, 4)
+  t.is(many.length, 24)
+  t.deepEqual(
+    few.filter((port) => !many.includes(port)),
+    [],
+  )
+  t.is(new Set(many.map((port) => /addr=[^,]+/.exec(port)?.[0])).size, many.length)
+})
+
+const third = (spec: object): string[] =>
+  commandLine(machineConfig({ spec: { machine: 3, ...spec } }), paths, 'kvm')
+const cpuOf = (spec: object): string | undefined => third(spec)[third(spec).indexOf('-cpu') + 1]
+
+// A change of these lines changes the CPU of existing VMs.
+const V2 = 'qemu64,+ssse3,+sse4.1,+sse4.2,+popcnt,+cx16,+lahf-lm'
+const V3 = `${V2},+aes,+pclmulqdq,+avx,+avx2,+bmi1,+bmi2,+f16c,+fma,+abm,+movbe,+xsave`
+for (const [cpuModel, model] of Object.entries({
+  qemu64: V2,
+  'x86-64-v2': V2,
+  'x86-64-v2-aes': `${V2},+aes,+pclmulqdq`,
+  'x86-64-v3': V3,
+  'x86-64-v4': `${V3},+avx512f,+avx512bw,+avx512cd,+avx512dq,+avx512vl`,
+  host: 'host',
+}))
+  test(`layout 3 enforces ${cpuModel}, and pins its address bits`, (t) => {
+    t.is(cpuOf({ cpuModel }), `${model},enforce,host-phys-bits=off,phys-bits=36`)
+  })
+
+test('the address bits of layout 3 grow with the memory; a 32-bit CPU has its own', (t) => {
+  const bitsOf = (gib: number): number =>
+    Number(
+      cpuOf({ memoryMiB: gib * 1024 })
+        ?.split('=')
+        .at(-1),
+    )
+  t.deepEqual([28, 29, 92, 93, 476, 477, 956, 957].map(bitsOf), [36, 37, 37, 38, 39, 40, 40, 41])
+  t.is(cpuOf({ cpuModel: 'pentium3' }), 'pentium3,enforce')
+})
+
+test('layout 3 has no S3, and a thread for its disks where QEMU can', (t) => {
+  t.true(third({}).includes('ICH9-LPC.disable_s3=1'))
+  t.notRegex(third({}).join(' '), /iothread/)
+  const line = commandLine(machineConfig({ spec: { machine: 3 } }), { ...paths, hasDiskThread: true }, 'kvm')
+  t.regex(line.join(' '), /iothread,id=disks .*virtio-blk-pci,\S*,iothread=disks/)
+})
+
+test('QEMU starts no program for a bridge whose device it inherits', (t) => {
+  const lineOf = (hasVhost: boolean): string =>
+    commandLine(everything, { ...all, taps: { hasVhost } }, 'kvm').join(' ')
+  t.regex(lineOf(false), /elevateprivileges=deny,spawn=deny.* -netdev tap,id=net1,fd=21 /)
+  t.regex(lineOf(true), / -netdev tap,id=net1,fd=21,vhost=on /)
+})
+
+test('QEMU may start another program only for a bridge nic', (t) => {
+  const nic = (kind: string): string[] =>
+    commandLine(
+      machineConfig({ spec: { nics: [{ kind, bridge: kind === 'bridge' ? 'br7' : undefined }] } }),
+      paths,
+      'tcg',
+    )
+  t.true(nic('user').some((argument) => argument.includes('spawn=deny')))
+  t.false(nic('bridge').some((argument) => argument.includes('spawn=deny')))
+})
+
+test('MAC addresses and UUIDs come from the VM id and differ', (t) => {
+  const macs = [1, 2].flatMap((n) => [0, 1].map((index) => macOf(vmNumber(n), index)))
+  for (const mac of macs) t.regex(mac, /^52:54(:[0-9a-f]{2}){4}$/)
+  t.is(new Set(macs).size, 4)
+  t.is(macs[0], macOf(vmNumber(1), 0))
+  t.regex(uuidOf(vmNumber(1)), /^[0-9a-f]{8}-[0-9a-f]{4}-8[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}$/)
+  t.not(uuidOf(vmNumber(1)), uuidOf(vmNumber(2)))
+})
+
+test('user cards of layout 3 are in different subnets; those of layout 2 stay as they were', (t) => {
+  const nics = [{ kind: 'user' }, { kind: 'user', forwards: ['8022:22'] }]
+  t.regex(
+    third({ nics }).join(' '),
+    /-netdev user,id=net0 .*-netdev user,id=net1,net=10\.0\.3\.0\/24,\S*hostfwd=/,
+  )
+  t.notRegex(third({ nics, machine: 2 }).join(' '), /,net=/)
+})

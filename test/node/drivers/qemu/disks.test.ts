@@ -1,0 +1,262 @@
+import { execFile, execFileSync } from 'node:child_process'
+import { existsSync, readdirSync, readFileSync, readlinkSync } from 'node:fs'
+import { mkdir, readdir, stat } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { promisify } from 'node:util'
+import { zstdCompressSync } from 'node:zlib'
+import test, { type ExecutionContext } from 'ava'
+import type { CapturedDisk, DiskHandle, Disks } from '../../../../node/drivers/disks.ts'
+import type { Machine } from '../../../../node/drivers/hypervisor.ts'
+import { captureDisks } from '../../../../node/drivers/qemu/disk-captures.ts'
+import { openDisks } from '../../../../node/drivers/qemu/disks.ts'
+import { FIRMWARE } from '../../../../node/drivers/qemu/firmware.ts'
+import { qemuImageReader } from '../../../../node/drivers/qemu/image-reader.ts'
+import { openHypervisor } from '../../../../node/drivers/qemu/hypervisor.ts'
+import type { Done } from '../../../../protocols/outcome.ts'
+import { type FileChunkStore, openChunkStore } from '../../../../storage/files/chunk-store.ts'
+import { materialise } from '../../../../storage/files/export.ts'
+import { importImage, type Stores } from '../../../../storage/files/ingest.ts'
+import { openManifestStore } from '../../../../storage/files/manifest-store.ts'
+import { toPromise } from '../../../../storage/images/answer-promise.ts'
+import { buildManifest, type Manifest } from '../../../../storage/images/manifest.ts'
+import { contract, type Opened } from '../../../contracts/disks.ts'
+import { realUntil } from '../../../contracts/until.ts'
+import { buildGuestImage, heartbeats, readCounter } from '../../../guest/guest.ts'
+import { folderOf } from '../../../storage/folder.ts'
+import { countedTo } from './counted.ts'
+import { machineConfig, vmNumber } from './machines.ts'
+import { failureOf, valueOf } from './outcome.ts'
+
+const KIB = 1024
+const MIB = 1024 * KIB
+
+type FileStores = Stores & { readonly chunks: FileChunkStore }
+
+async function storesIn(t: ExecutionContext, folder: string): Promise<FileStores> {
+  const chunks = valueOf(await openChunkStore(join(folder, 'chunks')))
+  t.teardown(() => chunks.close())
+  return { chunks, manifests: valueOf(await openManifestStore(join(folder, 'manifests'))) }
+}
+
+async function importGuest(
+  folder: string,
+  stores: Stores,
+  bytes: number,
+  randomBytes: number,
+): Promise<Manifest> {
+  const path = join(folder, 'guest.raw')
+  await buildGuestImage(path, { bytes, randomBytes, seed: 1 })
+  return valueOf(await importImage({ path, format: 'raw' }, qemuImageReader(folder), stores)).manifest
+}
+
+/** `image` has three chunks, the second with content and the last short. The only chunk of `partial` is not stored. */
+async function imagesIn(folder: string, stores: Stores): Promise<{ image: string; partial: string }> {
+  const path = join(folder, 'small.raw')
+  execFileSync('qemu-img', ['create', '-q', '-f', 'raw', path, '520K'])
+  execFileSync('qemu-io', ['-f', 'raw', '-c', 'write -q -P 1 256k 200k', path])
+  const { manifest } = valueOf(await importImage({ path, format: 'raw' }, qemuImageReader(folder), stores))
+  const missing = buildManifest(256 * KIB, 256 * KIB, Buffer.alloc(32, 5))
+  await toPromise<void>((done) => stores.manifests.put(missing, done))
+  return { image: manifest.image, partial: missing.image }
+}
+
+type Setup = { folder: string; stores: FileStores; image: string; partial: string }
+
+async function openOn({ folder, stores, image, partial }: Setup): Promise<Opened> {
+  return {
+    disks: await openDisks({ folder: join(folder, 'disks'), ...stores }),
+    ...stores,
+    image,
+    partial,
+    until: realUntil,
+    write: async (_vm, { path }, byte) =>
+      void execFileSync('qemu-io', ['-f', 'qcow2', '-c', `write -q -P ${byte} 256k 256k`, path]),
+    reopen: () => openOn({ folder, stores, image, partial }),
+  }
+}
+
+contract('the disks on QEMU', async (t) => {
+  const folder = await folderOf(t)
+  const stores = await storesIn(t, folder)
+  return openOn({ folder, stores, ...(await imagesIn(folder, stores)) })
+})
+
+const prepareOn = (disks: Disks, vm: string, image: string): Promise<DiskHandle[]> =>
+  toPromise((done: Done<DiskHandle[]>) => disks.prepare(vm, [{ image, bytes: 0 }], done))
+
+test('two VMs share a base, which is deleted with the last of them', async (t) => {
+  const folder = await folderOf(t)
+  const stores = await storesIn(t, folder)
+  const { image } = await imagesIn(folder, stores)
+  const disks = await openDisks({ folder: join(folder, 'disks'), ...stores })
+  const bases = (): Promise<string[]> => readdir(join(folder, 'disks', 'bases'))
+  await Promise.all([1, 2].map((n) => prepareOn(disks, vmNumber(n), image)))
+  t.deepEqual(await bases(), [`${image}.raw`])
+  await toPromise<void>((done) => disks.remove(vmNumber(1), done))
+  t.deepEqual(await bases(), [`${image}.raw`])
+  await toPromise<void>((done) => disks.remove(vmNumber(2), done))
+  t.deepEqual(await bases(), [])
+})
+
+test('a base on which a crash has left no disk is deleted at the next start', async (t) => {
+  const folder = await folderOf(t)
+  const stores = await storesIn(t, folder)
+  const { image } = await imagesIn(folder, stores)
+  const bases = (): Promise<string[]> => readdir(join(folder, 'disks', 'bases'))
+  const disks = await openDisks({ folder: join(folder, 'disks'), ...stores })
+  await toPromise<void>((done) => disks.stage(vmNumber(1), [{ image, bytes: 0 }], done))
+  t.deepEqual(await bases(), [`${image}.raw`])
+  const next = await openDisks({ folder: join(folder, 'disks'), ...stores })
+  t.deepEqual(await bases(), [])
+  await prepareOn(next, vmNumber(2), image)
+  await openDisks({ folder: join(folder, 'disks'), ...stores })
+  t.deepEqual(await bases(), [`${image}.raw`], 'a disk is based on it')
+})
+
+test('an interrupted capture is cleaned up, and a capture works in a folder with a long path', async (t) => {
+  const folder = join(await folderOf(t), 'long'.repeat(30))
+  await mkdir(folder)
+  const stores = await storesIn(t, folder)
+  const { image } = await imagesIn(folder, stores)
+  const vms = join(folder, 'disks', 'vms')
+  await mkdir(join(vms, 'nbd.partial-killed'), { recursive: true })
+  const disks = await openDisks({ folder: join(folder, 'disks'), ...stores })
+  t.deepEqual(await readdir(vms), [])
+  await prepareOn(disks, vmNumber(1), image)
+  const [captured] = await toPromise<CapturedDisk[]>((done) => disks.capture(vmNumber(1), done))
+  t.is(captured?.newBytes, 0)
+  t.deepEqual(await readdir(vms), [vmNumber(1)])
+})
+
+// A move in one process: a guest counts on an overlay, its disk is captured as an image, and the image is written out
+// again with the count in it. While the guest runs, its disks cannot be read or removed.
+test('the captured disk of a stopped guest has everything that the guest wrote', async (t) => {
+  const folder = await folderOf(t)
+  const stores = await storesIn(t, folder)
+  const { image } = await importGuest(folder, stores, 32 * MIB, 4 * MIB)
+  const disks = await openDisks({ folder: join(folder, 'disks'), ...stores })
+  const hypervisor = await openHypervisor({ folder: join(folder, 'machines'), driver: 'tcg' })
+  t.teardown(() => hypervisor.close())
+  const vm = vmNumber(7)
+  t.teardown(() => new Promise<void>((resolve) => hypervisor.kill(vm, () => resolve())))
+  const config = machineConfig({ vm, disks: await prepareOn(disks, vm, image) })
+  await toPromise<Machine>((done) => hypervisor.start(config, done))
+  await countedTo(hypervisor, vm, 3)
+  for (const call of ['capture', 'remove'] as const) {
+    const refused = await new Promise<unknown>((resolve) =>
+      disks[call](vm, (outcome) => resolve(failureOf(outcome).code)),
+    )
+    t.is(refused, 'ILLEGAL_STATE', call)
+  }
+  await toPromise<void>((done) => hypervisor.powerOff(vm, 10_000, done))
+  const off = heartbeats(await toPromise<string[]>((done) => hypervisor.serialLog(vm, 1, done)))[0]
+
+  const [captured] = await toPromise<CapturedDisk[]>((done) => disks.capture(vm, done))
+  t.is(captured?.newBytes, 256 * KIB, 'counting changes one chunk')
+  const elsewhere = join(folder, 'elsewhere.raw')
+  const manifest = await toPromise<Manifest>((done) => stores.manifests.get(captured?.image ?? '', done))
+  valueOf(await materialise(manifest, stores.chunks, elsewhere))
+  t.is(await readCounter(elsewhere), off?.count ?? -1)
+  t.true((await stat(elsewhere)).blocks * 512 < 8 * MIB, 'the file stays sparse')
+})
+
+/** What a process has open; nothing once it has ended. */
+function openFilesOf(pid: string | number): string[] {
+  try {
+    return readdirSync(`/proc/${pid}/fd`).map((fd) => readlinkSync(`/proc/${pid}/fd/${fd}`))
+  } catch {
+    return []
+  }
+}
+
+/** The processes that write bases in the folder. */
+const writersIn = (folder: string): number[] =>
+  readdirSync('/proc')
+    .filter((pid) => /^\d+$/.test(pid) && openFilesOf(pid).some((path) => path.startsWith(folder)))
+    .filter((pid) => readFileSync(`/proc/${pid}/cmdline`, 'utf8').includes('base-process'))
+    .map(Number)
+
+test('a guest starts before its base is written, and survives the process that writes it', async (t) => {
+  const folder = await folderOf(t)
+  const stores = await storesIn(t, folder)
+  const { image } = await importGuest(folder, stores, 300 * MIB + 512, 96 * MIB)
+  const vm = vmNumber(8)
+  // The writer must be killed before it is done. If it finishes first, on a busy machine, the scene is set up again in a new folder.
+  const killWriter = async (attempt: number) => {
+    const bases = join(folder, `disks-${attempt}`, 'bases')
+    const disks = await openDisks({ folder: dirname(bases), ...stores })
+    const [disk] = await prepareOn(disks, vm, image)
+    const writers = writersIn(bases)
+    for (const each of writers) process.kill(each, 'SIGKILL')
+    const { socket = '', base = '' } = disk?.served ?? {}
+    return { disks, disk, bases, socket, base, writers, isLate: existsSync(base) }
+  }
+  let killed = await killWriter(1)
+  for (let attempt = 2; killed.isLate && attempt <= 5; attempt++) killed = await killWriter(attempt)
+  const { disks, disk, bases, socket, base, writers, isLate } = killed
+  t.false(isLate)
+  t.is(writers.length, 1)
+
+  const hypervisor = await openHypervisor({ folder: join(folder, 'machines'), driver: 'tcg' })
+  t.teardown(() => hypervisor.close())
+  t.teardown(() => new Promise<void>((resolve) => hypervisor.kill(vm, () => resolve())))
+  await realUntil(() => writersIn(bases).some((pid) => !writers.includes(pid)), 10_000)
+  const config = machineConfig({ vm, disks: disk === undefined ? [] : [disk] })
+  const { pid = 0 } = await toPromise<Machine>((done) => hypervisor.start(config, done))
+  const isSame = (path: string): Promise<unknown> =>
+    promisify(execFile)('qemu-img', ['compare', '-f', 'raw', '-F', 'raw', path, join(folder, 'guest.raw')])
+  await t.notThrowsAsync(isSame(`nbd+unix:///?socket=${socket}`))
+  await countedTo(hypervisor, vm, 1)
+
+  await realUntil(() => openFilesOf(pid).includes(base), 20_000)
+  await t.notThrowsAsync(isSame(base))
+  for (const each of writersIn(bases)) process.kill(each, 'SIGKILL')
+  await countedTo(hypervisor, vm, 3)
+  t.deepEqual((await prepareOn(disks, vm, image))[0]?.served, undefined)
+  t.deepEqual((await readdir(bases)).length, 2, 'the file, and a socket that nobody serves')
+})
+
+const withFirmware = FIRMWARE.some(({ code }) => existsSync(code)) ? test : test.skip
+
+withFirmware('the UEFI variables of a guest are kept with its disks, not with its machine', async (t) => {
+  const folder = await folderOf(t)
+  const stores = await storesIn(t, folder)
+  const { image } = await imagesIn(folder, stores)
+  const disks = await openDisks({ folder: join(folder, 'disks'), ...stores })
+  const hypervisor = await openHypervisor({ folder: join(folder, 'machines'), driver: 'tcg' })
+  t.teardown(() => hypervisor.close())
+  const vm = vmNumber(9)
+  const kill = (): Promise<void> => toPromise<void>((done) => hypervisor.kill(vm, done))
+  t.teardown(kill)
+  const start = async (): Promise<void> => {
+    const config = machineConfig({ vm, disks: await prepareOn(disks, vm, image) })
+    const spec = { ...config.spec, firmware: 'uefi' as const }
+    await toPromise<Machine>((done) => hypervisor.start({ ...config, spec }, done))
+  }
+  const variables = (): Promise<Uint8Array | undefined> =>
+    toPromise<Uint8Array | undefined>((done) => disks.variables(vm, done))
+  await start()
+  await kill()
+  const changed = zstdCompressSync(Buffer.alloc(540_672, 1))
+  t.not((await variables())?.length, undefined)
+  await toPromise<void>((done) => disks.putVariables(vm, changed, done))
+  await toPromise<void>((done) => hypervisor.forget(vm, done))
+  t.deepEqual(await variables(), changed)
+})
+
+test('a capture whose store hangs ends at its deadline, and frees the disk for the next one', async (t) => {
+  const folder = await folderOf(t)
+  const stores = await storesIn(t, folder)
+  const { image } = await imagesIn(folder, stores)
+  const disks = await openDisks({ folder: join(folder, 'disks'), ...stores })
+  const [vm, bytes] = [vmNumber(1), 520 * KIB]
+  const [{ path } = { path: '' }] = await toPromise<DiskHandle[]>((done) =>
+    disks.prepare(vm, [{ image, bytes }], done),
+  )
+  const hanging = { ...stores, manifests: { ...stores.manifests, get: () => {} } }
+  const place = { vm, folder, stores: hanging, stallMs: 50 }
+  await t.throwsAsync(captureDisks(undefined, [{ path, image, bytes, socket: undefined }], place), {
+    message: /storing the next part of .*disk0/,
+  })
+  t.like(await toPromise<CapturedDisk[]>((done) => disks.capture(vm, done)), [{ image }])
+})

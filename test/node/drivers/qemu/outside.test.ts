@@ -1,0 +1,100 @@
+/** What happens to a guest without its user or its peer: signals from the host, and a full disk. */
+import { execFileSync, spawnSync } from 'node:child_process'
+import { mkdirSync, rmSync, statfsSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import test, { type ExecutionContext } from 'ava'
+import { openHypervisor, type QemuHypervisor } from '../../../../node/drivers/qemu/hypervisor.ts'
+import type { DiskHandle } from '../../../../node/drivers/disks.ts'
+import type { Machine, MachineEvent } from '../../../../node/drivers/hypervisor.ts'
+import { toPromise } from '../../../../storage/images/answer-promise.ts'
+import { realUntil } from '../../../contracts/until.ts'
+import { buildGuestImage } from '../../../guest/guest.ts'
+import { folderOf } from '../../../storage/folder.ts'
+import { countedTo } from './counted.ts'
+import { freshVms, machineConfig } from './machines.ts'
+
+const MIB = 1024 ** 2
+const ids = freshVms()
+let vms = 0
+
+type Host = { hypervisor: QemuHypervisor; events: MachineEvent[] }
+
+async function open(t: ExecutionContext, machines: string, vm: string): Promise<Host> {
+  const hypervisor = await openHypervisor({ folder: machines, driver: 'tcg' })
+  const events: MachineEvent[] = []
+  hypervisor.onEvent((event) => events.push(event))
+  await toPromise<Machine[]>((done) => hypervisor.inspect(done))
+  t.teardown(async () => {
+    await new Promise((resolve) => hypervisor.kill(vm, resolve))
+    await hypervisor.close()
+  })
+  return { hypervisor, events }
+}
+
+async function started({ hypervisor }: Host, vm: string, disk: DiskHandle): Promise<number> {
+  const { pid } = await toPromise<Machine>((done) =>
+    hypervisor.start(machineConfig({ vm, disks: [disk] }), done),
+  )
+  return pid ?? 0
+}
+
+test('a guest that SIGTERM ends has not shut down, whether its peer saw it or not', async (t) => {
+  const folder = await folderOf(t)
+  const vm = ids(++vms)
+  const disk = { path: join(folder, 'disk.raw'), format: 'raw' } as const
+  await buildGuestImage(disk.path, { bytes: 4 * MIB, randomBytes: 0, seed: 1 })
+  const before = await open(t, join(folder, 'machines'), vm)
+  process.kill(await started(before, vm, disk), 'SIGTERM')
+  await realUntil(() => before.events.length > 0, 5_000)
+  t.like(before.events, [{ vm, why: 'killed' }])
+
+  const pid = await started(before, vm, disk)
+  await countedTo(before.hypervisor, vm, 1)
+  await before.hypervisor.close()
+  process.kill(pid, 'SIGTERM')
+  const after = await open(t, join(folder, 'machines'), vm)
+  await realUntil(() => after.events.length > 0, 5_000)
+  t.like(after.events, [{ vm, why: 'killed' }])
+
+  await started(after, vm, disk)
+  await countedTo(after.hypervisor, vm, 1)
+  await toPromise<void>((done) => after.hypervisor.powerOff(vm, 10_000, done))
+  t.like(after.events.slice(1), [{ vm, why: 'shutdown' }], 'the signal of an earlier start does not count')
+})
+
+const place = join('/tmp', `godwit-small-disk-${process.pid}`)
+mkdirSync(place)
+const isMounted = spawnSync('mount', ['-t', 'tmpfs', '-o', 'size=32m', 'godwit-test', place]).status === 0
+process.once('exit', () => {
+  if (isMounted) spawnSync('umount', ['-l', place])
+  rmSync(place, { recursive: true, force: true })
+})
+
+// Only root may mount.
+const whenMounted = isMounted ? test : test.skip
+
+whenMounted('a guest whose disk is full is paused, and goes on by itself when there is room', async (t) => {
+  const folder = await folderOf(t)
+  const vm = ids(++vms)
+  const base = join(folder, 'base.raw')
+  const path = join(place, 'disk.qcow2')
+  await buildGuestImage(base, { bytes: 4 * MIB, randomBytes: 0, seed: 1 })
+  execFileSync('qemu-img', ['create', '-q', '-f', 'qcow2', '-b', base, '-F', 'raw', path])
+  const { bavail, bsize } = statfsSync(place)
+  writeFileSync(join(place, 'filler'), Buffer.alloc(bavail * bsize))
+
+  const host = await open(t, join(folder, 'machines'), vm)
+  await started(host, vm, { path, format: 'qcow2' })
+  await realUntil(() => host.events.length > 0, 10_000)
+  const paused = { state: 'paused', paused: 'disk-full' } as const
+  t.like(host.events, [{ kind: 'changed', machine: paused }])
+  const refused = await new Promise((resolve) => host.hypervisor.pause(vm, resolve))
+  t.like(refused, { ok: false, failure: { code: 'ILLEGAL_STATE' } })
+
+  await host.hypervisor.close()
+  const next = await open(t, join(folder, 'machines'), vm)
+  t.like(await toPromise<Machine[]>((done) => next.hypervisor.inspect(done)), [paused])
+  rmSync(join(place, 'filler'))
+  await countedTo(next.hypervisor, vm, 2)
+  t.like(next.events, [{ kind: 'changed', machine: { state: 'running' } }])
+})

@@ -1,0 +1,127 @@
+/** Two hosts in one process, and a guest that counts on the first. Its disk is an overlay on the same image at both. */
+import { execFileSync } from 'node:child_process'
+import { mkdirSync } from 'node:fs'
+import { join } from 'node:path'
+import type { ExecutionContext } from 'ava'
+import { openGuestTransfer } from '../../../../node/drivers/qemu/guest-transfer.ts'
+import { openHypervisor, type QemuHypervisor } from '../../../../node/drivers/qemu/hypervisor.ts'
+import type { DiskHandle } from '../../../../node/drivers/disks.ts'
+import type { Machine } from '../../../../node/drivers/hypervisor.ts'
+import type { Outcome } from '../../../../protocols/outcome.ts'
+import type { OpenedPair, TransferHost } from '../../../contracts/guest-transfer.ts'
+import { outcomeOf, realUntil } from '../../../contracts/until.ts'
+import { buildGuestImage } from '../../../guest/guest.ts'
+import { folderOf } from '../../../storage/folder.ts'
+import { DirectPassages } from './direct-passages.ts'
+import { freshVms, machineConfig } from './machines.ts'
+import { valueOf } from './outcome.ts'
+import { separateHosts } from './separate-hosts.ts'
+
+separateHosts()
+const MIB = 1024 * 1024
+const IMAGE = 'f'.repeat(64)
+const newVm = freshVms()
+let vms = 0
+
+export type QemuHost = Omit<TransferHost, 'restart'> & {
+  readonly hypervisor: QemuHypervisor
+  restart(): Promise<QemuHost>
+}
+export type QemuPair = Omit<OpenedPair, 'source' | 'destination'> & {
+  readonly passages: DirectPassages
+  readonly source: QemuHost
+  readonly destination: QemuHost
+}
+
+type Spec = { readonly disks?: readonly object[]; readonly [key: string]: unknown }
+
+export async function openPair(t: ExecutionContext, spec: Spec = {}): Promise<QemuPair> {
+  const folder = await folderOf(t)
+  await buildGuestImage(join(folder, 'base.raw'), { bytes: 32 * MIB, randomBytes: 0, seed: 1 })
+  const passages = new DirectPassages()
+  const vm = newVm(++vms)
+  const [source, destination] = await Promise.all([
+    openHost(t, { folder: join(folder, 'source'), vm, spec, passages }),
+    openHost(t, { folder: join(folder, 'destination'), vm, spec, passages }),
+  ])
+  // The hypervisor limits how long this takes.
+  valueOf(await new Promise<Outcome<Machine>>((done) => source.hypervisor.start(source.machine, done)))
+  const cutLink = (): void => {
+    let pieces = 0
+    passages.before = (step) => {
+      if (step !== 'memory' || ++pieces < 3) return
+      passages.before = () => {}
+      throw new Error('the link is cut')
+    }
+  }
+  const cutLinkLate = (): void => {
+    passages.before = (step) => {
+      if (step !== 'finish') return
+      passages.before = () => {}
+      throw new Error('the link is cut')
+    }
+  }
+  const meanwhile = (start: (done: () => void) => void): void => {
+    const { before } = passages
+    passages.before = (step) => {
+      if (step !== 'memory') return before(step)
+      passages.before = before
+      return new Promise(start)
+    }
+  }
+  const holdLastFrame = (): (() => void) => {
+    const released = Promise.withResolvers<void>()
+    passages.before = (step) => (step === 'finish' ? released.promise : undefined)
+    return released.resolve
+  }
+  const images = source.machine.disks.map(() => IMAGE)
+  return {
+    until: realUntil,
+    source,
+    destination,
+    images,
+    cutLink,
+    cutLinkLate,
+    meanwhile,
+    holdLastFrame,
+    passages,
+  }
+}
+
+type Terms = {
+  readonly folder: string
+  readonly vm: string
+  readonly spec: Spec
+  readonly passages: DirectPassages
+}
+
+async function openHost(t: ExecutionContext, { folder, vm, spec, passages }: Terms): Promise<QemuHost> {
+  mkdirSync(folder)
+  const disks = (spec.disks ?? [{}]).map((_, index): DiskHandle => {
+    const path = join(folder, `disk${index}.qcow2`)
+    execFileSync('qemu-img', ['create', '-q', '-f', 'qcow2', '-b', '../base.raw', '-F', 'raw', path])
+    execFileSync('qemu-img', ['bitmap', '--add', path, `godwit-since-${IMAGE}`])
+    return { path, format: 'qcow2' }
+  })
+  const machine = machineConfig({ vm, disks, spec: { machine: 3, ...spec } })
+  let living: QemuHypervisor | undefined
+  t.teardown(async () => {
+    await outcomeOf<void>(realUntil, (done) => living?.kill(vm, done))
+    await living?.close()
+  })
+  const live = async (): Promise<QemuHost> => {
+    const hypervisor = await openHypervisor({ folder: join(folder, 'machines'), driver: 'tcg' })
+    living = hypervisor
+    return {
+      id: folder,
+      hypervisor,
+      transfer: openGuestTransfer(hypervisor, passages),
+      machine,
+      restart: async () => {
+        await hypervisor.close()
+        return live()
+      },
+    }
+  }
+  return live()
+}

@@ -1,4 +1,0 @@
-import { contract } from '../../contracts/guest-transfer.ts'
-import { openPair } from './transfer-pair.ts'
-
-contract('QEMU', openPair)
