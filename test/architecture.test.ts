@@ -9,6 +9,28 @@ import test from 'ava'
 /** Imports point left, or stay. */
 const FOLDERS = ['protocols', 'storage', 'migration', 'node', 'simulator', 'test']
 
+/**
+ * The folders inside node/, from the bottom. A folder imports only from rows below its own, also types. The files of node/ itself are in the
+ * top row, whose folders may import each other.
+ */
+const ROOMS = [
+  ['base'],
+  ['config', 'events'],
+  ['vm'],
+  ['state', 'network'],
+  ['raft', 'drivers', 'placement'],
+  ['data-folder', 'history', 'guest-access'],
+  ['rpc'],
+  ['agreement', 'jobs'],
+  ['reconcile', 'peers'],
+  ['observation', 'alerts'],
+  ['images', 'problems', 'doctor'],
+  ['moving'],
+  ['ports.ts'],
+  ['api'],
+  ['cli', 'status', 'control', 'parts', 'packaging'],
+]
+
 /** Who may import which package. A package that is not here may not be imported at all. */
 const OWNERS: readonly [name: string, files: RegExp][] = [
   ['msgpackr', /^protocols\/codec\.ts$/],
@@ -117,6 +139,19 @@ const root = join(import.meta.dirname, '..')
 const files = globSync(`{${FOLDERS.join(',')}}/**/*.{ts,js,mjs}`, { cwd: root }).sort()
 const sources = files.filter((file) => file.endsWith('.ts'))
 const rank = (path: string): number => FOLDERS.indexOf(path.split('/')[0] ?? '')
+const roomOf = (path: string): string => path.split('/')[1] ?? ''
+const rowOf = (path: string): number =>
+  roomOf(path).includes('.') && roomOf(path) !== 'ports.ts'
+    ? ROOMS.length - 1
+    : ROOMS.findIndex((row) => row.includes(roomOf(path)))
+
+function isAbove(imported: string, file: string): boolean {
+  if (![imported, file].every((path) => path.startsWith('node/')) || roomOf(imported) === roomOf(file))
+    return false
+  if (file.startsWith('node/state/site') && imported.startsWith('node/placement/')) return false
+  return rowOf(imported) >= rowOf(file) && rowOf(file) < ROOMS.length - 1
+}
+
 const isCore = (file: string): boolean =>
   !file.startsWith('test/') && !ADAPTERS.test(file) && SHELLS[file] === undefined
 
@@ -137,6 +172,7 @@ function faultsOf(file: string, text: string): string[] {
   for (const from of importsOf(text)) {
     if (from.startsWith('.')) {
       if (rank(join(dirname(file), from)) > rank(file)) faults.push(`${from} is to the right`)
+      if (isAbove(join(dirname(file), from), file)) faults.push(`${from} is not below`)
       if (!/\.(ts|json)$/.test(from)) faults.push(`${from} does not end in .ts`)
     } else if (from.startsWith('node:')) {
       if (isCore(file) && !PURE_BUILTINS.has(from)) faults.push(`a core may not import ${from}`)
@@ -144,6 +180,7 @@ function faultsOf(file: string, text: string): string[] {
       faults.push(`may not import ${from}`)
     }
   }
+  if (file.startsWith('node/') && rowOf(file) === -1) faults.push('is in a folder without a row')
   const code = bare(text)
   if (isCore(file)) {
     for (const [what, pattern] of WORDS) {
@@ -170,6 +207,10 @@ test('the rules find what they forbid', (t) => {
     ['protocols/a.ts', "import { b } from '../storage/b.ts'", /to the right/],
     ['protocols/a.ts', "import type {\n  b,\n} from '../storage/b.ts'", /to the right/],
     ['node/a.ts', "const b = import('../simulator/b.ts')", /to the right/],
+    ['node/state/a.ts', "import type { b } from '../api/b.ts'", /not below/],
+    ['node/raft/a.ts', "import { b } from '../drivers/qemu/b.ts'", /not below/],
+    ['node/api/a.ts', "import { b } from '../compose.ts'", /not below/],
+    ['node/attic/a.ts', '', /without a row/],
     ['node/a.ts', "import { b } from './b.js'", /does not end in .ts/],
     ['node/a.ts', "import { Level } from 'level'", /may not import level/],
     ['storage/level/a.ts', "import { x } from 'levelish'", /may not import levelish/],

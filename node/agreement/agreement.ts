@@ -36,9 +36,6 @@ const UPDATE_MS = 500
  */
 const ANNOUNCE_MS = 5_000
 
-/** Which of the two groups that this peer is in. */
-export type GroupName = 'mesh' | 'site'
-
 export type SiteGroup = ManagedGroup<SiteState, SiteCommand>
 
 /** A group, as far as the permissions of other peers depend on it. */

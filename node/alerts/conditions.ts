@@ -1,13 +1,7 @@
 /** What operators are alerted of: a row for each rule. Its limits come from the configuration; 0 turns a rule off. */
 import type { PeerView } from '../rpc/views.ts'
 import { describeClock } from '../base/clock-difference.ts'
-
-export type AlertLimits = {
-  readonly diskFullDays: number
-  readonly vmStarts: number
-  readonly lostMinutes: number
-  readonly clockMinutes: number
-}
+import type { AlertLimits } from '../config/node-config.ts'
 
 export type Condition = {
   readonly rule: Rule

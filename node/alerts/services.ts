@@ -3,6 +3,7 @@
  * stays within the limit of the service.
  */
 import { clean, jsonText } from '../base/text.ts'
+import type { Service } from '../config/node-config.ts'
 import type { AlertMessage } from './target.ts'
 
 export type Post = {
@@ -66,9 +67,7 @@ export const SERVICES = {
       extras: { 'client::display': { contentType: 'text/plain' } },
     })
   },
-} as const satisfies Record<string, (url: URL, message: AlertMessage) => Post>
-
-export type Service = keyof typeof SERVICES
+} as const satisfies Record<Service, (url: URL, message: AlertMessage) => Post>
 
 /** URLs by which `alerts.webhook` names a service with a format of its own. */
 const KNOWN_URLS: readonly [url: RegExp, service: Service][] = [

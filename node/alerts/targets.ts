@@ -1,8 +1,9 @@
 /** The alert targets that a configuration names. */
 import type { Config } from '../config/config.ts'
+import type { Service } from '../config/node-config.ts'
 import { command } from './command.ts'
 import { mail } from './mail.ts'
-import { type Service, SERVICES } from './services.ts'
+import { SERVICES } from './services.ts'
 import { syslog } from './syslog.ts'
 import type { AlertTarget } from './target.ts'
 import { webhook } from './webhook.ts'

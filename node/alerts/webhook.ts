@@ -3,8 +3,9 @@ import type { IncomingMessage } from 'node:http'
 import { webSettings } from '../../protocols/web/host-settings.ts'
 import { bareHost, describeProxy, proxyFor, unescaped } from '../../protocols/web/proxies.ts'
 import { describeError, request } from '../../protocols/web/request.ts'
+import type { Service } from '../config/node-config.ts'
 import { ANSWER_MS, NO_ANSWER, targetOf } from './sender.ts'
-import { type Post, type Service, serviceAt, SERVICES } from './services.ts'
+import { type Post, serviceAt, SERVICES } from './services.ts'
 import type { AlertTarget } from './target.ts'
 
 /** What these services mean by a status. */

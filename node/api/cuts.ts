@@ -5,7 +5,7 @@
 import { PROPOSE_MS } from '../../protocols/limits.ts'
 import { failed, ok } from '../../protocols/outcome.ts'
 import { type Cut, cutsOf } from '../../protocols/roles/cuts.ts'
-import { listed } from '../problems/phrases.ts'
+import { listed } from '../base/text.ts'
 import type { Context } from './context.ts'
 import type { CallOf } from '../rpc/operations.ts'
 import type { CutView } from '../rpc/views.ts'

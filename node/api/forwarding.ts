@@ -6,22 +6,11 @@ import { type Failure, GodwitError } from '../../protocols/errors.ts'
 import { PROPOSE_MS } from '../../protocols/limits.ts'
 import { type Done, failed, type Outcome } from '../../protocols/outcome.ts'
 import { waitUntil } from '../base/wait.ts'
+import type { Call, FoundVm } from '../rpc/call.ts'
 import type { Context } from './context.ts'
 import { peersOfSite } from '../state/mesh.ts'
 import type { SiteVm } from '../state/site.ts'
-import { findArrivingVm, findVm, type FoundVm } from './lookup.ts'
-
-/** A request that this peer received, from an operator or from another peer. */
-export type Call<P = object, A = unknown> = {
-  readonly method: string
-  readonly params: P
-  /** A method, so that a call of any answer can be passed on. */
-  done(this: void, outcome: Outcome<A>): void
-  /** How often it was passed on already. */
-  readonly hops: number
-  /** Where its VM turned out to be, when that is not where this peer's copies have it (vm-search.ts). */
-  readonly found?: FoundVm
-}
+import { findArrivingVm, findVm } from './lookup.ts'
 
 type Named = { readonly name: string }
 

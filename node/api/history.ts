@@ -7,19 +7,16 @@ import { GodwitError } from '../../protocols/errors.ts'
 import type { PeerId } from '../../protocols/ids.ts'
 import { type Done, ok } from '../../protocols/outcome.ts'
 import { finestStepMs, type Points } from '../history/points.ts'
-import { floorTo, HOST, MEASURES, type Measure, reachMs, TIERS } from '../history/tiers.ts'
+import { floorTo, HOST, type Measure, MEASURES, TIERS } from '../history/tiers.ts'
+import type { Call } from '../rpc/call.ts'
+import { historyParams, historyQuestion, HOUR_MS, POINTS_MAX } from '../rpc/history-params.ts'
 import { askPeers } from './ask-peers.ts'
 import type { Context } from './context.ts'
-import type { Call } from './forwarding.ts'
 import { findPeer, findVm } from './lookup.ts'
 import type { CallOf } from '../rpc/operations.ts'
 import { VM_ID } from '../rpc/operations/row.ts'
 import { type HistoryView, type SeriesView, seriesView } from '../rpc/views.ts'
 
-const SPAN_MS_MAX = reachMs(TIERS[2])
-const HOUR_MS = 3_600_000
-/** Of one VM or host: eight hours in steps of 10 s, 200 KB. */
-const POINTS_MAX = 2_880
 /** Of each VM and host in an answer with all of them: 50 VMs have 30 KB. */
 const POINTS_OF_ALL_MAX = 112
 /** From which the usual step is chosen. */
@@ -28,36 +25,8 @@ const POINTS_USUAL = 48
 /** An answer is used again for this long. */
 const SHARED_MS = 60_000
 
-export const historyParams = z.strictObject({
-  name: z.string().max(256).default(''),
-  hours: z.coerce
-    .number()
-    .min(0.01)
-    .max(SPAN_MS_MAX / HOUR_MS)
-    .default(24),
-  until: z
-    .string()
-    .max(40)
-    .refine((text) => text === '' || !Number.isNaN(Date.parse(text)), 'must be a time: 2026-11-21T12:00:00Z')
-    .default(''),
-  stepSeconds: z.coerce
-    .number()
-    .int()
-    .min(0)
-    .max(SPAN_MS_MAX / 1_000)
-    .default(0),
-})
 type Params = z.output<typeof historyParams>
 
-/** What peers ask each other. */
-export const historyQuestion = z.strictObject({
-  endMs: z.int().min(0),
-  stepMs: z.int().min(TIERS[0].stepMs),
-  points: z.int().min(1).max(POINTS_MAX),
-  measures: z.array(z.enum(MEASURES)).min(1).max(MEASURES.length),
-  /** `host`, or the id of a VM; absent: all. */
-  subject: z.string().max(64).optional(),
-})
 type Question = z.output<typeof historyQuestion>
 
 const historyAnswer = z.object({ series: z.record(z.string(), seriesView) })

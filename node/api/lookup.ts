@@ -6,14 +6,12 @@ import { isDeepStrictEqual } from 'node:util'
 import type { Failure } from '../../protocols/errors.ts'
 import type { PeerId, VmId } from '../../protocols/ids.ts'
 import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
+import type { FoundVm, Named } from '../rpc/call.ts'
 import { uniqueName } from '../state/peer-names.ts'
 import { deletedUnder } from '../state/site.ts'
 import { movesHome, onceEach } from './vms/arriving-vms.ts'
 import type { Context } from './context.ts'
 
-type Named = { readonly id: string; readonly name: string; readonly site: string }
-
-export type FoundVm = Named & { readonly id: VmId; readonly siteId: string; readonly host: PeerId }
 export type FoundPeer = Named & { readonly id: PeerId; readonly siteId: string }
 
 const PREFIX_MIN = 4

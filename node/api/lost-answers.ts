@@ -4,8 +4,9 @@
  */
 import { type Failure, GodwitError } from '../../protocols/errors.ts'
 import { type Done, failed, type Outcome } from '../../protocols/outcome.ts'
+import type { Call } from '../rpc/call.ts'
 import type { Context } from './context.ts'
-import { atLeader, type Call } from './forwarding.ts'
+import { atLeader } from './forwarding.ts'
 import { findVm } from './lookup.ts'
 
 type Row = {

@@ -6,7 +6,6 @@ import { ok } from '../../protocols/outcome.ts'
 import type { Digest } from '../../protocols/telemetry/messages.ts'
 import { isVoter, votersOf } from '../../protocols/raft/configuration.ts'
 import { peerOf } from '../../protocols/raft/member.ts'
-import type { GroupName } from '../agreement/agreement.ts'
 import { isLoopback } from '../config/loopback.ts'
 import { accessWith, expiryText } from './peers/viewer-tokens.ts'
 import { peersOfSite, siteNamed } from '../state/mesh.ts'
@@ -21,6 +20,7 @@ import { rivalsOf } from '../agreement/rival-generations.ts'
 import { countBy, totalsOf } from '../observation/vm-facts.ts'
 import { compare, showVm } from './vms/list.ts'
 import type { GroupView, JobView, PeerView, SiteView, StatusView, TokenView } from '../rpc/views.ts'
+import type { GroupName } from '../state/genesis.ts'
 
 export { showVm }
 

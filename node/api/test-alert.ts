@@ -6,12 +6,8 @@ import type { Context } from './context.ts'
 import type { CallOf } from '../rpc/operations.ts'
 import { senderOf } from '../alerts/services.ts'
 import type { AlertMessage, AlertTarget } from '../alerts/target.ts'
+import { deliveryView } from '../rpc/views.ts'
 
-export const deliveryView = z.object({
-  target: z.string().describe('its key in the configuration'),
-  result: z.enum(['arrived', 'unconfirmed', 'failed']),
-  why: z.string().describe('empty if it arrived'),
-})
 export type DeliveryView = z.infer<typeof deliveryView>
 
 export function testAlerts({ config, ports }: Context, { done }: CallOf<'alert.test'>): void {

@@ -57,3 +57,13 @@ export const shownWithSites = <T extends object>(item: T): T => ({
   ...item,
   ...(item as { withSite?: object }).withSite,
 })
+
+/** Of a list in a sentence; others are counted. */
+const NAMES_MAX = 3
+
+/** `a`, `a and b`, `a, b and c`, `a, b, c and 4 more` */
+export function listed(names: readonly string[]): string {
+  const rest = names.length - NAMES_MAX
+  const shown = rest > 1 ? [...names.slice(0, NAMES_MAX), `${rest} more`] : names
+  return shown.length < 2 ? (shown[0] ?? '') : `${shown.slice(0, -1).join(', ')} and ${shown.at(-1)}`
+}

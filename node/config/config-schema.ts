@@ -6,8 +6,8 @@ import { HOST_BRIDGES_MAX, LABELS_MAX, NAME_LENGTH_MAX } from '../../protocols/l
 import { parseDays, parseRate, parseTime, type Rule } from '../../protocols/rate/schedule.ts'
 import { PLAIN } from '../../storage/files/frame-keys.ts'
 import type { Key } from './config-keys.ts'
+import { interfaceName } from './interface-name.ts'
 import { parseBytes, parseQuota } from './quota.ts'
-import { interfaceName } from '../vm/spec-devices.ts'
 import { isTimeZone } from './wall-time.ts'
 
 /** YAML 1.2 reads these as text, and YAML 1.1 as true and false. */

@@ -10,8 +10,6 @@ import { failureOf } from '../../protocols/errors.ts'
 import { NAME_LENGTH_MAX } from '../../protocols/limits.ts'
 import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
 import { LEVEL } from '../../storage/images/chunk-content.ts'
-import type { AlertLimits } from '../alerts/conditions.ts'
-import type { Service } from '../alerts/services.ts'
 import type { Rule } from '../../protocols/rate/schedule.ts'
 import {
   CONFIG_KEYS,
@@ -27,8 +25,8 @@ import {
   VIEWER_SOCKET,
   withHome,
 } from './config-keys.ts'
-import type { TokenRule } from '../api/peers/viewer-tokens.ts'
 import { fileSchema, SCHEMAS } from './config-schema.ts'
+import type { AlertLimits, Service, TokenRule } from './node-config.ts'
 
 export type Config = {
   readonly dataDir: string

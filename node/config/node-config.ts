@@ -1,7 +1,5 @@
 /** The configuration of a peer as composeNode takes it: checked, and in the units of the code. */
 import type { Identity } from '../../storage/records.ts'
-import type { TokenRule } from '../api/peers/viewer-tokens.ts'
-import type { AlertLimits } from '../alerts/conditions.ts'
 import type { Limits } from './bandwidth-limits.ts'
 import type { Quota } from './quota.ts'
 
@@ -33,3 +31,16 @@ export type NodeConfig = {
     problem(): string
   }
 }
+
+export type AlertLimits = {
+  readonly diskFullDays: number
+  readonly vmStarts: number
+  readonly lostMinutes: number
+  readonly clockMinutes: number
+}
+
+/** `http.tokens` of the configuration: `auto` asks for a token once the mesh has had one. */
+export type TokenRule = 'auto' | 'required' | 'off'
+
+/** A web service that takes alerts, by its key in the configuration. */
+export type Service = 'webhook' | 'slack' | 'discord' | 'ntfy' | 'gotify'

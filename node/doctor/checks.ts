@@ -3,8 +3,8 @@
  * each finding what to do. The table in docs/OPERATIONS.md is printed from this one.
  */
 import { describeClock } from '../base/clock-difference.ts'
+import { listed } from '../base/text.ts'
 import type { DialBack, StatusView } from '../rpc/views.ts'
-import { listed } from '../problems/phrases.ts'
 
 /** Only a `problem` makes the command fail. `skipped`: the check needs a running peer, or something that this host does not have. */
 export type State = 'ok' | 'warning' | 'problem' | 'skipped'

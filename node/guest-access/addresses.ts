@@ -1,10 +1,10 @@
 /** Where a guest of this host can be reached, and what to type for that. */
 import type { VmId } from '../../protocols/ids.ts'
 import { type Done, ok } from '../../protocols/outcome.ts'
-import { macOf } from '../drivers/qemu/layouts/parts.ts'
 import { type Forward, parseForward } from '../vm/forwards.ts'
 import type { VmSpec } from '../vm/spec.ts'
 import type { GuestAddress, GuestPort } from '../drivers/guest-port.ts'
+import { macOf } from '../network/mac.ts'
 
 export type GuestAddresses = {
   /** Of cards on a bridge, as others on that network see them. */

@@ -20,8 +20,6 @@ import { type Done, failed, ok } from '../../protocols/outcome.ts'
 import type { ChunkNames } from '../../storage/images/chunk-names.ts'
 import type { ChunkStore, Collected, ManifestStore } from '../../storage/images/chunk-store.ts'
 import type { Gateway, UnfinishedImport } from '../../migration/torrent/gateway.ts'
-import type { Context } from '../api/context.ts'
-import type { CallOf } from '../rpc/operations.ts'
 import type { PruneItem } from '../rpc/views.ts'
 import type { GarbageCollection } from './garbage-collection.ts'
 import type { RetentionFacts } from './references.ts'
@@ -39,14 +37,6 @@ type Ports = {
 type Decision = { readonly drops: boolean; readonly why: string }
 
 const BEING_DELETED: Decision = { drops: false, why: 'another command is deleting it' }
-
-export function pruneImages({ retention }: Context, { params, done }: CallOf<'image.prune'>): void {
-  retention.pruning.prune(params, (outcome) => {
-    // Before an image is stored again, perhaps in part.
-    retention.held.forgetDeleted()
-    done(outcome)
-  })
-}
 
 export class Pruning {
   readonly #ports: Ports

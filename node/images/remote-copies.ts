@@ -19,8 +19,6 @@ import type { Done } from '../../protocols/outcome.ts'
 import { ok } from '../../protocols/outcome.ts'
 import { missingOf } from '../../migration/holdings/missing-chunks.ts'
 import type { ChunkStore, ManifestStore } from '../../storage/images/chunk-store.ts'
-import type { Context } from '../api/context.ts'
-import type { Call } from '../api/forwarding.ts'
 import type { Requests } from '../rpc/requests.ts'
 
 type Ports = {
@@ -29,21 +27,10 @@ type Ports = {
   readonly manifests: Pick<ManifestStore, 'get' | 'list'>
 }
 
-export const vouchParams = z.strictObject({
-  images: z.array(z.string().regex(/^[0-9a-f]{64}$/)).max(VOUCH_IMAGES_MAX),
-})
 const vouchAnswer = z.object({ held: z.array(z.boolean()).max(VOUCH_IMAGES_MAX) })
 
 /** For each image a peer that holds a complete copy, and until when this peer may rely on that. */
 export type ConfirmedCopies = ReadonlyMap<ImageId, { readonly peer: PeerId; readonly untilMs: number }>
-
-/** Answers `image.vouch` of another peer. */
-export function vouchForImages(
-  { retention }: Context,
-  { params, done }: Call<{ images: readonly ImageId[] }>,
-): void {
-  retention.remoteCopies.answer(params.images, done)
-}
 
 export class RemoteCopies {
   readonly #ports: Ports

@@ -3,18 +3,24 @@
  * (references.ts, pins.ts), which other peers hold it (remote-copies.ts), what deletes images (pruning.ts,
  * kept-copies.ts, garbage-collection.ts), and the limit of their size (quota.ts).
  */
+import type { Gateway } from '../../migration/torrent/gateway.ts'
+import type { Clock } from '../../protocols/clock.ts'
+import type { Directory } from '../../protocols/directory.ts'
 import type { Failure } from '../../protocols/errors.ts'
 import type { ImageId, PeerId } from '../../protocols/ids.ts'
 import { FRAME_SHARE } from '../../protocols/limits.ts'
 import { type Done, failed } from '../../protocols/outcome.ts'
+import type { Transport } from '../../protocols/transport.ts'
+import type { ChunkStore, ManifestStore } from '../../storage/images/chunk-store.ts'
+import type { Store } from '../../storage/store.ts'
 import type { Agreement } from '../agreement/agreement.ts'
 import type { Requests } from '../rpc/requests.ts'
 import type { Quota } from '../config/quota.ts'
-import type { Ports } from '../ports.ts'
+import type { Disks } from '../drivers/disks.ts'
+import type { HostFacts } from '../history/host-facts.ts'
 import { peersOfSite } from '../state/mesh.ts'
 import type { Jobs } from '../jobs/jobs.ts'
 import type { Pull } from './downloads.ts'
-import type { Moves } from '../moving/moves.ts'
 import type { Vms } from '../reconcile/vms.ts'
 import { GarbageCollection } from './garbage-collection.ts'
 import { HeldImages } from './held-images.ts'
@@ -27,13 +33,26 @@ import { RemoteCopies } from './remote-copies.ts'
 import { allVersions } from './versions.ts'
 import { uniqueName } from '../state/peer-names.ts'
 
+type Ports = {
+  readonly chunks: ChunkStore
+  readonly clock: Clock
+  readonly directory: Directory
+  readonly disks: Disks
+  readonly gateway: Gateway
+  readonly host: Pick<HostFacts, 'disk'>
+  readonly manifests: ManifestStore
+  readonly store: Store
+  readonly transport: Pick<Transport, 'connected'>
+}
+
 /** Parts of the peer that have references to images. */
 type Sources = {
   readonly self: PeerId
   readonly site: string
   readonly agreement: Agreement
   readonly jobs: Jobs
-  readonly moves: Moves
+  /** `images`: undefined while they are not known. */
+  readonly moves: { images(): { readonly name: string; readonly images: readonly ImageId[] | undefined }[] }
   readonly vms: Vms
 }
 

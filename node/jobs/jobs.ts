@@ -7,9 +7,9 @@ import type { Clock } from '../../protocols/clock.ts'
 import { describeFailure, type Failure, nextStep } from '../../protocols/errors.ts'
 import { JOBS_KEPT } from '../../protocols/limits.ts'
 import { withoutSecrets } from '../../protocols/url-secrets.ts'
+import { timeOfUlid } from '../base/ulid.ts'
 import { Pace } from './pace.ts'
 import type { JobStep, JobView } from '../rpc/views.ts'
-import { timeOfUlid } from '../observation/vm-facts.ts'
 
 type Figures = Partial<
   Pick<

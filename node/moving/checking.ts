@@ -13,11 +13,8 @@ import type { PeerId, VmId } from '../../protocols/ids.ts'
 import type { Checks, Wishes } from '../../protocols/move/messages.ts'
 import type { Outcome } from '../../protocols/outcome.ts'
 import { type Arrival, judge, startWatch, type Watch } from '../../migration/move/checks.ts'
-import type { Context } from '../api/context.ts'
-import { type Call, refuse } from '../api/forwarding.ts'
 import type { JobView } from '../rpc/views.ts'
 import { nameOfCheck, TRY_MS, withoutCheck } from '../guest-access/checks.ts'
-import { specOf } from '../vm/stored-spec.ts'
 import type { Surroundings } from './outcome.ts'
 
 /** Between two looks at the VM. */
@@ -30,25 +27,6 @@ const RETRY_MS = 60_000
 const LOST_MS = 35 * 60_000
 
 export type CheckQuestion = { readonly name: VmId; readonly checks: readonly string[] }
-
-/** On the VM's new host. */
-export function answerChecks(
-  { agreement, config, ports, vms }: Context,
-  { params, done }: Call<CheckQuestion, { results: string[] }>,
-): void {
-  const { checks, name } = params
-  const vm = agreement.site.state.vms[name]
-  if (vm === undefined || vm.host !== config.identity.peer)
-    return refuse({ code: 'NOT_FOUND', what: 'VM', name: vm?.name ?? name })
-  if (vm.wanted !== 'running')
-    return refuse({ code: 'ILLEGAL_STATE', vm: vm.name, state: 'stopped', wanted: 'checked' })
-  const answer = (results: string[]): void => done({ ok: true, value: { results } })
-  if (!vms.runs(name)) {
-    const why = vms.view(name)?.why ?? ''
-    return answer(checks.map(() => `its guest does not run${why && `: ${why}`}`))
-  }
-  ports.guestAccess.check({ id: vm.id, name: vm.name, spec: specOf(vm) }, checks, answer)
-}
 
 export type Order = {
   readonly vm: VmId

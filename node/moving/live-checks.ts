@@ -5,6 +5,8 @@
  * Earlier versions compare driver and version of QEMU alone. With one of them at either end, a guest runs during its move only if
  * its CPU is the same on every host.
  */
+import { isDeepStrictEqual } from 'node:util'
+import type { Source } from '../../migration/move/source.ts'
 import type { Engine, Platform } from '../../protocols/move/messages.ts'
 import { BASE_MODEL, listFeatures } from '../vm/cpu-levels.ts'
 
@@ -81,3 +83,20 @@ const needsChecks = ({ cpu, driver }: Engine): boolean =>
 /** Every version of the emulator has all of the base model. */
 const dependsOnHost = (driver: string, model = BASE_MODEL): boolean =>
   driver === 'kvm' || (driver === 'tcg' && model !== BASE_MODEL)
+
+/**
+ * Tells a move what runs its guest now. A guest that has started again may have another CPU than the destination has agreed to, so
+ * that answer is void until the next round brings a new one.
+ */
+export function followEngine(source: Pick<Source, 'answer' | 'engine'>, now: Engine | undefined): void {
+  const before = source.engine?.cpu
+  // A guest that is off for a moment mostly returns as it was.
+  if (now !== undefined && now.cpu === undefined && before !== undefined) return
+  source.engine = announced(now)
+  if (source.answer?.answered === '' && now?.cpu !== undefined && !isDeepStrictEqual(now.cpu, before))
+    source.answer = {
+      ...source.answer,
+      answered: 'it has started with another CPU since the hosts were compared',
+      isOutdated: true,
+    }
+}

@@ -24,14 +24,14 @@ import { peersOfSite } from '../state/mesh.ts'
 import { generationOf, onlyIn } from '../state/recovery.ts'
 import type { SiteVm } from '../state/site.ts'
 import type { PauseTerms, Sent } from '../drivers/guest-transfer.ts'
-import { followEngine } from '../api/moves/cpu-comparison.ts'
 import type { BridgeMap } from './bridge-map.ts'
 import { type Destination, MoveJob } from './move-job.ts'
 import { hasChanged, noteOf, resumedFrom } from './move-note.ts'
 import { roomiest, runningSpec } from './running-spec.ts'
 import { outcomeOf, raiseCommand, type Surroundings } from './outcome.ts'
-import type { ReserveParams } from './reservations.ts'
 import { SingleFlight } from '../base/single-flight.ts'
+import type { ReserveParams } from '../rpc/peer-questions.ts'
+import { followEngine } from './live-checks.ts'
 
 /** A move without progress for this long is withdrawn: most links are back sooner. */
 const PATIENCE_MS = 30 * 60_000

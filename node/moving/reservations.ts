@@ -11,22 +11,11 @@ import type { PeerId, VmId } from '../../protocols/ids.ts'
 import { MOVES_ACROSS_RECOVERIES } from '../../protocols/features.ts'
 import { type Done, failed, ok } from '../../protocols/outcome.ts'
 import { refusesVms } from '../state/mesh.ts'
-import { hostsForPlacement, requestOf, type SiteVm } from '../state/site.ts'
+import { hostsForPlacement, requestOf } from '../state/site.ts'
 import { place } from '../placement/place.ts'
 import type { Surroundings } from './outcome.ts'
 import { SingleFlight } from '../base/single-flight.ts'
-
-export type ReserveParams = {
-  readonly m: string
-  readonly vm: VmId
-  readonly name: string
-  readonly spec: string
-  /** Null: the leader chooses one. */
-  readonly host: PeerId | null
-  readonly epoch: SiteVm['epoch']
-  /** Total size of its disks. */
-  readonly bytes: number
-}
+import type { ReserveParams } from '../rpc/peer-questions.ts'
 
 /** The source has not committed its intent in this time, or this site is cut off from the mesh's log. */
 const RESERVATION_MS = 10 * 60_000

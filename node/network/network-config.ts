@@ -2,7 +2,7 @@
 import type { VmId } from '../../protocols/ids.ts'
 import { isIpv6 } from '../vm/spec-devices.ts'
 import type { VmSpec } from '../vm/spec.ts'
-import { macOf } from '../drivers/qemu/layouts/parts.ts'
+import { macOf } from './mac.ts'
 
 type Card = VmSpec['nics'][number] & { readonly name: string; readonly mac: string }
 

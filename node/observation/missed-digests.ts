@@ -6,14 +6,14 @@
  *                                              it had none       ──▶ wait, twice as long each time
  */
 import { z } from 'zod'
+import type { Clock, Dice } from '../../protocols/clock.ts'
 import type { PeerId } from '../../protocols/ids.ts'
 import { DIGEST_MS_MAX, MISSED_DIGESTS_MAX, MISSED_DIGESTS_MS } from '../../protocols/limits.ts'
+import type { Transport } from '../../protocols/transport.ts'
 import type { Requests } from '../rpc/requests.ts'
-import type { Ports } from '../ports.ts'
 import { Timers } from '../base/timers.ts'
 import type { Forwarded } from './reports.ts'
 
-export const missedParams = z.strictObject({ sites: z.array(z.string().max(64)).max(MISSED_DIGESTS_MAX) })
 const missedAnswer = z.object({
   digests: z
     .array(z.object({ author: z.string().max(64), ageMs: z.number().min(0), frame: z.base64() }))
@@ -27,6 +27,12 @@ export const answerWith = (digests: readonly Forwarded[]): z.input<typeof missed
   })),
 })
 
+type Ports = {
+  readonly clock: Clock
+  readonly dice: Dice
+  readonly transport: Transport
+}
+
 type Surroundings = {
   /** Sites whose next digest should have arrived. */
   overdue(): readonly string[]
@@ -36,12 +42,12 @@ type Surroundings = {
 }
 
 export class MissedDigests {
-  readonly #ports: Pick<Ports, 'clock' | 'dice' | 'transport'>
+  readonly #ports: Ports
   readonly #surroundings: Surroundings
   readonly #timers: Timers
   #pauseMs = MISSED_DIGESTS_MS
 
-  constructor(ports: Pick<Ports, 'clock' | 'dice' | 'transport'>, surroundings: Surroundings) {
+  constructor(ports: Ports, surroundings: Surroundings) {
     this.#ports = ports
     this.#surroundings = surroundings
     this.#timers = new Timers(ports.clock)

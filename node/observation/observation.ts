@@ -2,7 +2,8 @@
  * What this peer knows of others without Raft: which of them are alive (SWIM), samples of the hosts of its site, and digests of all sites.
  * Bounded, the newest report counts, and each has an age. Nothing of this enters a Raft log.
  */
-import type { Verdict } from '../../protocols/broadcast.ts'
+import type { Broadcast, Verdict } from '../../protocols/broadcast.ts'
+import type { Clock, Dice } from '../../protocols/clock.ts'
 import { GodwitError } from '../../protocols/errors.ts'
 import type { PeerId, VmId } from '../../protocols/ids.ts'
 import { DIGEST_VERSIONS_MAX } from '../../protocols/limits.ts'
@@ -25,18 +26,20 @@ import { standingOf } from '../../protocols/membership/claim.ts'
 import { memberOf, rankOf } from '../../protocols/membership/members.ts'
 import { message as swimMessage, PROTOCOL as SWIM } from '../../protocols/membership/messages.ts'
 import { type Membership, newMembership } from '../../protocols/membership/state.ts'
+import type { Transport } from '../../protocols/transport.ts'
 import type { Agreement } from '../agreement/agreement.ts'
 import type { Jobs } from '../jobs/jobs.ts'
 import type { Requests } from '../rpc/requests.ts'
 import type { ReportedVm } from '../rpc/views.ts'
 import type { NodeConfig } from '../config/node-config.ts'
 import type { LoadHistory } from '../history/history.ts'
-import type { Ports } from '../ports.ts'
 import type { Vms } from '../reconcile/vms.ts'
 import { admittedById, admittedBySite, sitesByName } from '../state/mesh-index.ts'
 import { peersOfSite } from '../state/mesh.ts'
 import { Timers } from '../base/timers.ts'
 import { clockAheadMs } from '../base/clock-difference.ts'
+import type { Hypervisor } from '../drivers/hypervisor.ts'
+import type { HostFacts } from '../history/host-facts.ts'
 import type { Counters } from './counters.ts'
 import { type Connected, type LinkMeter, measure, newLinkMeter } from './link-meter.ts'
 import { MissedDigests } from './missed-digests.ts'
@@ -75,6 +78,15 @@ const TICK_MS = 250
 const CLOCKS_MAX = 16
 /** An election takes a few seconds. */
 const LEADERLESS_MS = 15_000
+
+type Ports = {
+  readonly broadcast: Broadcast
+  readonly clock: Clock
+  readonly dice: Dice
+  readonly host: HostFacts
+  readonly hypervisor: Hypervisor
+  readonly transport: Transport
+}
 
 type Surroundings = {
   readonly agreement: Agreement

@@ -14,11 +14,11 @@ import { countBy, totalsOf } from './vm-facts.ts'
 import type { Jobs } from '../jobs/jobs.ts'
 import type { NodeConfig } from '../config/node-config.ts'
 import type { DiskHistory, LoadHistory } from '../history/history.ts'
-import type { Ports } from '../ports.ts'
 import type { Vms } from '../reconcile/vms.ts'
 import { peersOfSite } from '../state/mesh.ts'
 import { agreedSpec } from '../state/vm-spec.ts'
-import type { MachineUsage } from '../drivers/hypervisor.ts'
+import type { Hypervisor, MachineUsage } from '../drivers/hypervisor.ts'
+import type { HostFacts } from '../history/host-facts.ts'
 import { joinLinks, type SiteLink } from './link-meter.ts'
 import { marksOf, type VmMarks } from '../vm/vm-marks.ts'
 
@@ -27,7 +27,7 @@ export type Header = Pick<Sample, 'life' | 'sequence' | 'wallMs'>
 
 export function ownSample(
   { alerts, identity, version }: Pick<NodeConfig, 'alerts' | 'identity' | 'version'>,
-  { host, hypervisor }: Pick<Ports, 'host' | 'hypervisor'>,
+  { host, hypervisor }: { readonly host: HostFacts; readonly hypervisor: Hypervisor },
   {
     loadHistory,
     jobs,

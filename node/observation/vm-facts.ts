@@ -1,20 +1,13 @@
 /** What lists need of a VM besides its record, and totals of many. */
 import type { PeerId, VmId } from '../../protocols/ids.ts'
+import { timeOfUlid } from '../base/ulid.ts'
 import type { SiteState } from '../state/site.ts'
 import { agreedSpec } from '../state/vm-spec.ts'
 
 type Stored = { readonly spec: string }
 
-const CROCKFORD = '0123456789ABCDEFGHJKMNPQRSTVWXYZ'
-
 /** The time in its ULID: by the clock of the peer that created it. */
 export const createdAt = (vm: VmId): string => timeOfUlid(vm.slice('aaaaaaaa-'.length))
-
-export function timeOfUlid(ulid: string): string {
-  const time = ulid.slice(0, 10)
-  const ms = Array.from(time).reduce((sum, letter) => sum * 32 + Math.max(0, CROCKFORD.indexOf(letter)), 0)
-  return new Date(Math.min(ms, 8.64e15)).toISOString()
-}
 
 /** Of a site. Committed is what VMs, moves and reservations take up of its hosts, as for placement (state/site.ts). */
 export function totalsOf({ hosts, reservations, vms }: SiteState): {

@@ -6,9 +6,11 @@ import { GodwitError } from '../../protocols/errors.ts'
 import { failed } from '../../protocols/outcome.ts'
 import { isUnknown } from '../../protocols/shape.ts'
 import type { Service, Transport } from '../../protocols/transport.ts'
-import type { Counters } from '../observation/counters.ts'
 
-export function blamingTransport(transport: Transport, counts: Counters): Transport {
+export function blamingTransport(
+  transport: Transport,
+  counts: { badFrame(protocol: string): void },
+): Transport {
   /** Returns the GodwitError that the handler threw, if it did. */
   const run = (from: string, protocol: string, handle: () => void): GodwitError | undefined => {
     try {

@@ -1,6 +1,6 @@
 /** The problems (problems.ts) of hosts that have no KVM, although no operator has configured another driver. */
+import { listed } from '../base/text.ts'
 import type { PeerView } from '../rpc/views.ts'
-import { listed } from './phrases.ts'
 
 type Peers = readonly [PeerView, ...PeerView[]]
 

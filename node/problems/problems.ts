@@ -8,8 +8,8 @@ import type { GroupView, JobView, PeerView, ProblemView, SiteView, StatusView, V
 import { describeClock } from '../base/clock-difference.ts'
 import { PAUSED_BY_OPERATOR } from '../reconcile/local-vm.ts'
 import { EMULATION, NO_HYPERVISOR } from './missing-kvm.ts'
-import { shownWithSites } from '../base/text.ts'
-import { capitalised, listed, many } from './phrases.ts'
+import { listed, shownWithSites } from '../base/text.ts'
+import { capitalised, many } from './phrases.ts'
 
 export type Known = {
   readonly nowMs: number

@@ -2,11 +2,10 @@
  * Everything that can be asked of a running peer, one row each. The control socket serves every row, the status endpoint those
  * with a `path`, other peers those with `askers`. What peers ask each other without an operator is in peer-questions.ts.
  *
- * To add an operation, write its row in operations/ and the function that answers it. That is a declared `function` elsewhere, not
- * an arrow function: its types come from this table.
+ * To add an operation, write its row in operations/, and name the function that answers it in node/api/handlers.ts.
  */
 import type { z } from 'zod'
-import type { Call } from '../api/forwarding.ts'
+import type { Call } from './call.ts'
 import { EVENTS } from './operations/events.ts'
 import { GROUPS } from './operations/groups.ts'
 import { IMAGES } from './operations/images.ts'
@@ -41,6 +40,6 @@ export type CallOf<M extends Method> = Call<Params<M>, z.output<(typeof rows)[M]
 /** What the envelope of an answer says it holds, which the CLI prints by. */
 export type KindOf<M extends Method> = (typeof rows)[M]['kind']
 
-export const OPERATIONS: { readonly [M in Method]: Operation<CallOf<M>> } = rows
+export const OPERATIONS: Readonly<Record<Method, Operation>> = rows
 
 export const isMethod = (method: string): method is Method => Object.hasOwn(OPERATIONS, method)

@@ -1,47 +1,64 @@
 /** What peers ask each other for themselves, one row each. To an operator these do not exist. */
 import { z } from 'zod'
-import type { PeerId } from '../../protocols/ids.ts'
+import type { PeerId, VmId } from '../../protocols/ids.ts'
 import {
   DISKS_MAX,
   IMAGE_BYTES_MAX,
+  MISSED_DIGESTS_MAX,
   NAME_LENGTH_MAX,
   SPEC_BYTES_MAX,
   USER_DATA_LENGTH_MAX,
+  VOUCH_IMAGES_MAX,
 } from '../../protocols/limits.ts'
-import { ok } from '../../protocols/outcome.ts'
-import type { Context } from '../api/context.ts'
-import { answerHistory, historyQuestion } from '../api/history.ts'
-import { answerLoad } from '../api/load.ts'
-import { answerRoundTrips } from '../api/round-trips.ts'
-import { findImages } from '../api/images/catalog.ts'
-import { deleteKeptOfVm } from '../api/images/kept-commands.ts'
-import { answerQuotaCheck, roomParams } from '../api/vms/placement-quota.ts'
-import { vouchForImages, vouchParams } from '../images/remote-copies.ts'
-import { checkAtSite, checkOnHost } from '../api/moves/destination-checks.ts'
-import { answerWith, missedParams } from '../observation/missed-digests.ts'
-import { answerChecks } from '../moving/checking.ts'
-import { answerCost } from '../api/moves/forecast.ts'
-import type { ReserveParams } from '../moving/reservations.ts'
-import { showPeerVms, showPeerVotes } from '../api/peers/drain-and-remove.ts'
-import { pageParams, showVmPage } from '../api/vms/all-vms.ts'
-import { atLeader, type Call } from '../api/forwarding.ts'
-import { checkTexts, VM_ID } from './operations/row.ts'
-import { isElectable, readPosition } from '../api/raft-handlers.ts'
-import { answerRecordedMove } from '../api/moves/recorded-moves.ts'
-import type { Askers } from './request-permissions.ts'
-import { answerSearch } from '../api/vms/search.ts'
+import { type Askers, checkTexts, VM_ID } from './operations/row.ts'
+import type { SiteVm } from '../state/site.ts'
+import { historyQuestion } from './history-params.ts'
 
 type PeerQuestion = {
   readonly params: z.ZodType
   readonly askers: Askers
   /** Named in the journal with the peer that asks. */
   readonly changes?: true
-  readonly run: (context: Context, call: Call<never>) => void
 }
 
 const peer = z.strictObject({ name: z.string().min(1).max(64) })
 
-export const PEER_QUESTIONS: Readonly<Record<string, PeerQuestion>> = {
+export const roomParams = z.strictObject({
+  what: z.string().max(128),
+  images: z
+    .array(
+      z.strictObject({
+        image: z.string().regex(/^[0-9a-f]{64}$/),
+        dataBytes: z.number().min(0).max(IMAGE_BYTES_MAX),
+      }),
+    )
+    .max(DISKS_MAX),
+})
+
+export const vouchParams = z.strictObject({
+  images: z.array(z.string().regex(/^[0-9a-f]{64}$/)).max(VOUCH_IMAGES_MAX),
+})
+
+export const missedParams = z.strictObject({ sites: z.array(z.string().max(64)).max(MISSED_DIGESTS_MAX) })
+
+export const pageParams = z.strictObject({
+  of: z.enum(['host', 'site']),
+  after: z.string().max(64).default(''),
+})
+
+export type ReserveParams = {
+  readonly m: string
+  readonly vm: VmId
+  readonly name: string
+  readonly spec: string
+  /** Null: the leader chooses one. */
+  readonly host: PeerId | null
+  readonly epoch: SiteVm['epoch']
+  /** Total size of its disks. */
+  readonly bytes: number
+}
+
+export const PEER_QUESTIONS = {
   /** Room for a VM that moves to this site. */
   'move.reserve': {
     params: z.strictObject({
@@ -55,8 +72,6 @@ export const PEER_QUESTIONS: Readonly<Record<string, PeerQuestion>> = {
     }),
     askers: 'home',
     changes: true,
-    run: (context, call: Call<ReserveParams>) =>
-      atLeader(context, call, () => context.moves.reservations.reserve(call.params, call.done)),
   },
   /** Whether a VM can move to this site, and to which host. Nothing changes. */
   'move.check': {
@@ -70,7 +85,6 @@ export const PEER_QUESTIONS: Readonly<Record<string, PeerQuestion>> = {
       bytes: z.number().min(0),
     }),
     askers: 'home',
-    run: checkAtSite,
   },
   /** Whether a VM can run on this host as it is now. */
   'move.check-host': {
@@ -80,13 +94,11 @@ export const PEER_QUESTIONS: Readonly<Record<string, PeerQuestion>> = {
       engine: z.strictObject({ driver: z.string().max(16), version: z.string().max(32) }).optional(),
     }),
     askers: 'home',
-    run: checkOnHost,
   },
   /** Whether a VM that has moved to this host does its work. */
   'guest.check': {
     params: z.strictObject({ name: z.string().regex(VM_ID), checks: checkTexts }),
     askers: 'source',
-    run: answerChecks,
   },
   /** What a move of these images to this host would send. */
   'move.cost': {
@@ -104,54 +116,42 @@ export const PEER_QUESTIONS: Readonly<Record<string, PeerQuestion>> = {
       memoryBytes: z.number().min(0).optional(),
     }),
     askers: 'home',
-    run: answerCost,
   },
   /** The site's leader is about to place a VM on this host. */
   'user-data.keep': {
     params: z.strictObject({ name: z.string().regex(VM_ID), userData: z.string().max(USER_DATA_LENGTH_MAX) }),
     askers: 'site',
-    run: ({ ports }, { params, done }: Call<{ name: string; userData: string }, void>) =>
-      ports.userData.put(params.name, params.userData, done),
   },
   /** The destination of a move gives them to the disks that it makes. Empty when the VM has none. */
   'vm.variables': {
     params: z.strictObject({ name: z.string().regex(VM_ID) }),
     askers: 'destination',
-    run: ({ ports }, { params, done }: Call<{ name: string }>) =>
-      ports.disks.variables(params.name, (outcome) =>
-        done(outcome.ok ? ok({ variables: Buffer.from(outcome.value ?? []).toString('base64') }) : outcome),
-      ),
   },
   /** A move that no peer runs, by the id of its job or by its VM. */
   'job.recorded': {
     params: z.strictObject({ name: z.string().min(1).max(256) }),
     askers: 'mesh',
-    run: answerRecordedMove,
   },
   /** The VM of this site that a name means, for a peer that has not heard of it yet. */
   'vm.find': {
     params: z.strictObject({ name: z.string().min(1).max(256) }),
     askers: 'mesh',
-    run: answerSearch,
   },
   /** VMs that gossip leaves out. */
-  'vm.page': { params: pageParams, askers: 'mesh', run: showVmPage },
+  'vm.page': { params: pageParams, askers: 'mesh' },
   /** Digests of other sites that the asking peer has missed. */
   'digests.read': {
     params: missedParams,
     askers: 'mesh',
-    run: ({ observation }, { params, done }: Call<z.output<typeof missedParams>>) =>
-      done(ok(answerWith(observation.forwardable(params.sites)))),
   },
   /** The load of a host and its VMs over time. */
-  'history.read': { params: historyQuestion, askers: 'mesh', run: answerHistory },
-  'load.read': { params: z.strictObject({}), askers: 'mesh', run: answerLoad },
+  'history.read': { params: historyQuestion, askers: 'mesh' },
+  'load.read': { params: z.strictObject({}), askers: 'mesh' },
   /** Between this peer and those that it is connected to. */
-  'round-trips.read': { params: z.strictObject({}), askers: 'mesh', run: answerRoundTrips },
+  'round-trips.read': { params: z.strictObject({}), askers: 'mesh' },
   'image.find': {
     params: z.strictObject({ name: z.string().min(1).max(256) }),
     askers: 'mesh',
-    run: findImages,
   },
   /** Deletes the copy that this peer has kept of a VM that has left it. */
   'kept.delete': {
@@ -162,22 +162,20 @@ export const PEER_QUESTIONS: Readonly<Record<string, PeerQuestion>> = {
     }),
     askers: 'home',
     changes: true,
-    run: deleteKeptOfVm,
   },
-  'image.room': { params: roomParams, askers: 'site', run: answerQuotaCheck },
-  'image.vouch': { params: vouchParams, askers: 'mesh', run: vouchForImages },
+  'image.room': { params: roomParams, askers: 'site' },
+  'image.vouch': { params: vouchParams, askers: 'mesh' },
   'raft.read': {
     params: z.strictObject({ group: z.string().min(1).max(96) }),
     askers: 'mesh',
-    run: readPosition,
   },
   /** Whether a group can have a leader while `without` has no vote in it, as far as this peer knows. */
   'raft.electable': {
     params: z.strictObject({ group: z.string().min(1).max(96), without: z.string().min(1).max(64) }),
     askers: 'mesh',
-    run: (context, { params, done }: Call<{ group: string; without: PeerId }>) =>
-      done(ok({ electable: isElectable(context, params.group, params.without) })),
   },
-  'peer.votes': { params: peer, askers: 'mesh', run: showPeerVotes },
-  'peer.lives': { params: peer, askers: 'mesh', run: showPeerVms },
-}
+  'peer.votes': { params: peer, askers: 'mesh' },
+  'peer.lives': { params: peer, askers: 'mesh' },
+} as const satisfies Record<string, PeerQuestion>
+
+export type Question = keyof typeof PEER_QUESTIONS

@@ -10,15 +10,8 @@ import { REQUEST_KEYS_MAX } from '../../protocols/limits.ts'
 import { homeOf, isRemoved, type MeshState } from '../state/mesh.ts'
 import { specText } from '../state/vm-spec.ts'
 import { omitDefaults } from '../vm/defaults.ts'
-import type { ReserveParams } from '../moving/reservations.ts'
 import { type Operation, OPERATIONS } from './operations.ts'
-import { PEER_QUESTIONS } from './peer-questions.ts'
-
-/**
- * `mesh`: every admitted peer; `site`: peers of this site; `home`: also peers of the VM's home site; `destination`: also the host to
- * which the VM moves; `source`: also the host of another site from which it came.
- */
-export type Askers = 'mesh' | 'site' | 'home' | 'destination' | 'source'
+import { PEER_QUESTIONS, type ReserveParams } from './peer-questions.ts'
 
 type Question = Pick<Operation, 'askers' | 'params' | 'passed' | 'reaches' | 'secret'> & {
   readonly changes?: boolean

@@ -700,3 +700,15 @@ export type SeriesView = z.infer<typeof seriesView>
 export type DialBack = z.infer<typeof dialBack>
 export type TokenView = z.infer<typeof tokenView>
 export type StatusView = z.infer<typeof statusView>
+
+export const newsView = z.object({
+  events: z.array(eventView),
+  positions: z.string().describe('where to continue'),
+  whole: z.boolean().describe('false: there is more already'),
+})
+
+export const deliveryView = z.object({
+  target: z.string().describe('its key in the configuration'),
+  result: z.enum(['arrived', 'unconfirmed', 'failed']),
+  why: z.string().describe('empty if it arrived'),
+})

@@ -30,3 +30,6 @@ export const foundAlone = (groups: readonly string[], peer: PeerId, dice: Dice):
     const member = memberOf(peer, newIncarnation(dice))
     return foundingOps(group, member, [member])
   })
+
+/** Which of the two groups that this peer is in. */
+export type GroupName = 'mesh' | 'site'

@@ -1,6 +1,7 @@
 /** The disks and network cards of a VM spec (spec.ts). */
 import { z } from 'zod'
 import { FORWARDS_MAX, IMAGE_BYTES_MAX, NAME_SERVERS_MAX } from '../../protocols/limits.ts'
+import { interfaceName } from '../config/interface-name.ts'
 import { parseForward } from './forwards.ts'
 import { withSizeAlias } from './spec-size.ts'
 
@@ -25,12 +26,6 @@ export const disk = withSizeAlias(
       .describe('cdrom: a disc that the guest can only read, such as an installer; disk when absent'),
   }),
 )
-
-export const interfaceName = z
-  .string()
-  .min(1)
-  .max(15)
-  .refine(isInterfaceName, 'must be a network interface: 1 to 15 bytes without spaces, / and :')
 
 const ipAddress = z.union([z.ipv4(), z.ipv6()], 'must be an IP address, without a prefix')
 
@@ -128,9 +123,4 @@ function checkAddresses(card: z.infer<typeof nic>, refuse: Refuse): void {
     refuse(['gateway'], `must be an ${isIpv6(address) ? 'IPv6' : 'IPv4'} address, as ${address} is`)
   if (address6 === undefined && gateway6 !== undefined) refuse(['gateway6'], 'only address6 has this gateway')
   if (!isFixed && nameServers !== undefined) refuse(['nameServers'], 'only a fixed address has name servers')
-}
-
-/** Linux's rule for interface names (dev_valid_name). */
-function isInterfaceName(text: string): boolean {
-  return Buffer.byteLength(text) <= 15 && !/[\s/:\p{C}]/u.test(text) && text !== '.' && text !== '..'
 }

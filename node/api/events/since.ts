@@ -2,7 +2,6 @@
  * Events that are new to a follower, by its positions in the journals: those that this peer has, its own and copies, and those of other
  * sites, each from a peer that has them. What happened at a site that was cut off is therefore still new once the site is back.
  */
-import { z } from 'zod'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { NEWS_SENT_MAX } from '../../../protocols/limits.ts'
 import { ok } from '../../../protocols/outcome.ts'
@@ -24,7 +23,7 @@ import { matcher } from './list.ts'
 import { sourcesOf, WAIT_MS } from './sources.ts'
 import { showEvent } from './view.ts'
 import type { CallOf, Params } from '../../rpc/operations.ts'
-import { type EventView, eventView } from '../../rpc/views.ts'
+import { type EventView, newsView } from '../../rpc/views.ts'
 
 /** An event that comes later than this was held up. Copies take some seconds, and clocks differ. */
 const LATE_MS = 60_000
@@ -35,11 +34,6 @@ export type News = {
   readonly positions: Positions
   readonly isWhole: boolean
 }
-export const newsView = z.object({
-  events: z.array(eventView),
-  positions: z.string().describe('where to continue'),
-  whole: z.boolean().describe('false: there is more already'),
-})
 
 /** Without positions it says where the journals end now. */
 export function listNews(context: Context, { done, hops, params }: CallOf<'events.news'>): void {

@@ -8,7 +8,6 @@ import { withoutSecrets } from '../../../protocols/url-secrets.ts'
 import type { ImageId } from '../../../protocols/ids.ts'
 import type { HeldImage } from '../../../storage/records.ts'
 import type { Context } from '../context.ts'
-import type { Call } from '../forwarding.ts'
 import type { CallOf } from '../../rpc/operations.ts'
 import { agreedAge } from '../show.ts'
 import type { ImageView } from '../../rpc/views.ts'
@@ -16,6 +15,7 @@ import type { SiteImage, SiteState } from '../../state/site.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import type { PublishedNow } from '../../images/publications.ts'
 import { allVersions, nameOf, versionsOf } from '../../images/versions.ts'
+import type { Call } from '../../rpc/call.ts'
 
 /** Fewer characters of an id are not looked up. */
 const PREFIX_MIN = 4

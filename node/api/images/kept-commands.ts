@@ -1,7 +1,8 @@
 /** `image kept`: lists the kept copies of this peer (kept-copies.ts), and deletes one that an operator names. */
 import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
+import type { Call } from '../../rpc/call.ts'
 import type { Context } from '../context.ts'
-import { type Call, must } from '../forwarding.ts'
+import { must } from '../forwarding.ts'
 import { findPeer } from '../lookup.ts'
 import type { CallOf } from '../../rpc/operations.ts'
 import type { KeptView } from '../../rpc/views.ts'

@@ -2,8 +2,6 @@
  * The source's part in the comparison of CPUs. In the preflight the destination answers with its platform, and the source compares the
  * guest with it: earlier versions would refuse a question that named the guest's CPU.
  */
-import { isDeepStrictEqual } from 'node:util'
-import type { Source } from '../../../migration/move/source.ts'
 import type { PeerId, VmId } from '../../../protocols/ids.ts'
 import { type Engine, platform as platformShape } from '../../../protocols/move/messages.ts'
 import { failureOf } from '../../../protocols/errors.ts'
@@ -12,7 +10,7 @@ import type { Context } from '../context.ts'
 import { nameOfPeer } from '../lookup.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import { whyNoCpu } from '../../moving/cpu-model-checks.ts'
-import { announced, whyCold, whyColdAtOlder } from '../../moving/live-checks.ts'
+import { whyCold, whyColdAtOlder } from '../../moving/live-checks.ts'
 import { refusedMove } from '../../moving/remedies.ts'
 
 type Vm = { readonly id: VmId; readonly name: string; readonly spec: string }
@@ -42,21 +40,4 @@ export function withCpuCompared<T extends Answered>(context: Context, vm: Vm, an
   } catch (error) {
     return failed(failureOf(error))
   }
-}
-
-/**
- * Tells a move what runs its guest now. A guest that has started again may have another CPU than the destination has agreed to, so
- * that answer is void until the next round brings a new one.
- */
-export function followEngine(source: Pick<Source, 'answer' | 'engine'>, now: Engine | undefined): void {
-  const before = source.engine?.cpu
-  // A guest that is off for a moment mostly returns as it was.
-  if (now !== undefined && now.cpu === undefined && before !== undefined) return
-  source.engine = announced(now)
-  if (source.answer?.answered === '' && now?.cpu !== undefined && !isDeepStrictEqual(now.cpu, before))
-    source.answer = {
-      ...source.answer,
-      answered: 'it has started with another CPU since the hosts were compared',
-      isOutdated: true,
-    }
 }

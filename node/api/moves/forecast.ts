@@ -13,7 +13,6 @@ import { type Done, failed, ok } from '../../../protocols/outcome.ts'
 import { votersOf } from '../../../protocols/raft/configuration.ts'
 import { BLANK } from '../../../storage/images/blank.ts'
 import type { Context } from '../context.ts'
-import type { Call } from '../forwarding.ts'
 import { nameOfPeer, uniqueNameOf } from '../lookup.ts'
 import type { MoveForecast } from '../../rpc/views.ts'
 import { costOfImage } from '../images/pull-plan.ts'
@@ -22,6 +21,7 @@ import type { SiteVm } from '../../state/site.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import { figuresOf, type MemoryCost, movesAtOnce, QUICK_BYTES } from '../../moving/move-times.ts'
 import { atSource } from '../../moving/remedies.ts'
+import type { Call } from '../../rpc/call.ts'
 
 type Images = readonly { readonly image: ImageId; readonly bytes: number }[]
 /** `from`: the source, which has the images. `memoryBytes`: what crosses besides them. */

@@ -10,14 +10,14 @@ import type { PeerId, VmId } from '../../../protocols/ids.ts'
 import { ok } from '../../../protocols/outcome.ts'
 import { heard } from '../../../protocols/phrases.ts'
 import { NOT_BEGUN, notBegun } from '../../../migration/move/source.ts'
+import { timeOfUlid } from '../../base/ulid.ts'
 import { isPauseOfGuest } from '../../reconcile/local-vm.ts'
 import { fullName } from '../../state/peer-names.ts'
 import type { Context } from '../context.ts'
-import type { Call } from '../forwarding.ts'
 import { newJob } from '../../jobs/jobs.ts'
 import { findVm, nameOfPeer } from '../lookup.ts'
 import type { JobView, VmView } from '../../rpc/views.ts'
-import { timeOfUlid } from '../../observation/vm-facts.ts'
+import type { Call } from '../../rpc/call.ts'
 
 type Recorded = {
   readonly m: string

@@ -5,6 +5,7 @@
 import { timingSafeEqual } from 'node:crypto'
 import { newUlid } from '../../../protocols/ids.ts'
 import { ok } from '../../../protocols/outcome.ts'
+import type { TokenRule } from '../../config/node-config.ts'
 import type { Context } from '../context.ts'
 import type { CallOf } from '../../rpc/operations.ts'
 import type { MeshState } from '../../state/mesh.ts'
@@ -40,8 +41,6 @@ export function createViewerToken(context: Context, { params, done }: CallOf<'to
 export const expiryText = (expiresMs: number): string =>
   expiresMs === 0 ? '' : new Date(expiresMs).toISOString()
 
-/** `http.tokens` of the configuration: `auto` asks for a token once the mesh has had one. */
-export type TokenRule = 'auto' | 'required' | 'off'
 /** `unknown`: this peer has not read the mesh's log yet. */
 export type Access = 'allowed' | 'missing' | 'invalid' | 'unknown'
 

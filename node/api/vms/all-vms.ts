@@ -11,10 +11,11 @@ import { z } from 'zod'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { PEERS_KEPT_MAX, SITE_VMS_MAX, STALE_MS } from '../../../protocols/limits.ts'
 import { ok } from '../../../protocols/outcome.ts'
+import type { Call } from '../../rpc/call.ts'
 import { peersOfSite } from '../../state/mesh.ts'
 import type { Context } from '../context.ts'
-import type { Call } from '../forwarding.ts'
 import type { CallOf } from '../../rpc/operations.ts'
+import { pageParams } from '../../rpc/peer-questions.ts'
 import { type ReportedVm, reportedVm, vmPage } from '../../rpc/views.ts'
 import { showVms, vmViewer } from './list.ts'
 
@@ -26,11 +27,6 @@ const WAIT_MS = 2_000
 const HOSTS_WAIT_MS = 1_000
 /** Half of what an answer may have: names and reasons may need escapes. */
 const PAGE_LENGTH_MAX = 200 * 1024
-
-export const pageParams = z.strictObject({
-  of: z.enum(['host', 'site']),
-  after: z.string().max(64).default(''),
-})
 
 type Source = { readonly id: string; readonly of: 'host' | 'site'; readonly peer: PeerId }
 /** In progress, by source, with what waits for each. */

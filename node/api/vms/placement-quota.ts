@@ -6,25 +6,15 @@
 import { z } from 'zod'
 import { describeFailure } from '../../../protocols/errors.ts'
 import type { ImageId } from '../../../protocols/ids.ts'
-import { DISKS_MAX, FRAME_SHARE, IMAGE_BYTES_MAX } from '../../../protocols/limits.ts'
+import { FRAME_SHARE } from '../../../protocols/limits.ts'
 import { ok, type Outcome } from '../../../protocols/outcome.ts'
 import { missingOf } from '../../../migration/holdings/missing-chunks.ts'
 import type { Context } from '../context.ts'
-import type { Call } from '../forwarding.ts'
 import type { Host, PlaceRequest } from '../../placement/filters.ts'
 import { place, type Placement } from '../../placement/place.ts'
+import type { Call } from '../../rpc/call.ts'
+import { roomParams } from '../../rpc/peer-questions.ts'
 
-export const roomParams = z.strictObject({
-  what: z.string().max(128),
-  images: z
-    .array(
-      z.strictObject({
-        image: z.string().regex(/^[0-9a-f]{64}$/),
-        dataBytes: z.number().min(0).max(IMAGE_BYTES_MAX),
-      }),
-    )
-    .max(DISKS_MAX),
-})
 export type RoomParams = z.infer<typeof roomParams>
 
 /** An operator waits for it. A host that answers later is accepted, and may refuse when it downloads the images. */

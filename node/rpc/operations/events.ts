@@ -3,10 +3,7 @@ import { z } from 'zod'
 import { RECENT_EVENTS_MAX } from '../../../protocols/limits.ts'
 import { timeOfEvent } from '../../../storage/journal.ts'
 import { parsePositions } from '../../events/positions.ts'
-import { listEvents } from '../../api/events/list.ts'
-import { listNews, newsView } from '../../api/events/since.ts'
-import { checkJournals, listJournals } from '../../api/events/journal-checks.ts'
-import { EVENT_LEVELS, eventView, journalCheckView, journalView } from '../views.ts'
+import { EVENT_LEVELS, eventView, journalCheckView, journalView, newsView } from '../views.ts'
 import { nothing, type Rows } from './row.ts'
 
 const isPosition = (id: string): boolean => (timeOfEvent(id) ?? parsePositions(id)) !== undefined
@@ -49,7 +46,6 @@ export const EVENTS = {
     askers: 'mesh',
     path: '/v1/events',
     takesQuery: true,
-    run: listEvents,
   },
   /** For those who follow: what is new in the journals since their positions (node/api/events/since.ts). */
   'events.news': {
@@ -66,20 +62,17 @@ export const EVENTS = {
     kind: 'events-news',
     changes: false,
     askers: 'mesh',
-    run: listNews,
   },
   'audit.list': {
     params: nothing,
     answer: z.array(journalView),
     kind: 'journal',
     changes: false,
-    run: listJournals,
   },
   'audit.verify': {
     params: nothing,
     answer: z.array(journalCheckView),
     kind: 'journal-check',
     changes: false,
-    run: checkJournals,
   },
 } as const satisfies Rows

@@ -1,8 +1,5 @@
 /** Operations on Raft groups (operations.ts). */
 import { z } from 'zod'
-import { showCuts } from '../../api/cuts.ts'
-import { saveSnapshot, showHealth, transferLeadership } from '../../api/raft-handlers.ts'
-import { showAllGroups } from '../../api/show.ts'
 import { cutView, groupView, healthView, snapshotView, transferView } from '../views.ts'
 import { group, nothing, type Rows } from './row.ts'
 
@@ -12,7 +9,6 @@ export const GROUPS = {
     answer: z.array(groupView),
     kind: 'group',
     changes: false,
-    show: showAllGroups,
   },
   'raft.health': {
     params: z.strictObject({ group }),
@@ -20,7 +16,6 @@ export const GROUPS = {
     kind: 'raft-health',
     changes: false,
     askers: 'mesh',
-    run: showHealth,
   },
   'raft.cuts': {
     params: nothing,
@@ -28,7 +23,6 @@ export const GROUPS = {
     kind: 'raft-cut',
     changes: false,
     askers: 'mesh',
-    run: showCuts,
   },
   'raft.transfer': {
     params: z.strictObject({ group, to: z.string().min(1).max(256), dryRun: z.boolean().default(false) }),
@@ -36,7 +30,6 @@ export const GROUPS = {
     kind: 'raft-transfer',
     changes: true,
     askers: 'mesh',
-    run: transferLeadership,
   },
   'raft.snapshot.save': {
     params: z.strictObject({ group, path: z.string().min(1).max(4096) }),
@@ -44,6 +37,5 @@ export const GROUPS = {
     kind: 'raft-snapshot',
     changes: false,
     reaches: 'files',
-    run: saveSnapshot,
   },
 } as const satisfies Rows

@@ -2,17 +2,6 @@
 import { z } from 'zod'
 import { NAME_LENGTH_MAX, TORRENT_PEERS_NAMED_MAX, TRACKERS_MAX } from '../../../protocols/limits.ts'
 import { EXPORT_FORMATS, IMAGE_FORMATS } from '../../../storage/images/image-reader.ts'
-import { listImages, showImage } from '../../api/images/catalog.ts'
-import { exportImage, verifyImage } from '../../api/images/image-jobs.ts'
-import { importImage } from '../../api/images/import.ts'
-import { deleteKept, listKept } from '../../api/images/kept-commands.ts'
-import { locateImage } from '../../api/images/locations.ts'
-import { removeImage, renameImage } from '../../api/images/names.ts'
-import { pinImage } from '../../images/pins.ts'
-import { pruneImages } from '../../images/pruning.ts'
-import { publishImage, unpublishImage } from '../../api/images/publish.ts'
-import { planPull } from '../../api/images/pull-plan.ts'
-import { pullImage } from '../../api/images/pull.ts'
 import { imageView, keptView, locationView, pinView, planView, pruneItem } from '../views.ts'
 import { bwlimit, imageById, job, named, nothing, sources, type Rows } from './row.ts'
 
@@ -23,9 +12,8 @@ export const IMAGES = {
     kind: 'image',
     changes: false,
     path: '/v1/images',
-    run: listImages,
   },
-  'image.show': { params: named, answer: imageView, kind: 'image', changes: false, run: showImage },
+  'image.show': { params: named, answer: imageView, kind: 'image', changes: false },
   'image.import': {
     params: named.extend({
       path: z.string().min(1).max(8_192).describe('a file, a device, an NBD export, a magnet link or a URL'),
@@ -47,21 +35,18 @@ export const IMAGES = {
     kind: 'job-started',
     changes: true,
     reaches: 'files',
-    run: importImage,
   },
   'image.locations': {
     params: named,
     answer: z.array(locationView),
     kind: 'image-location',
     changes: false,
-    run: locateImage,
   },
   'image.plan': {
     params: named.extend({ from: sources }),
     answer: planView,
     kind: 'image-plan',
     changes: false,
-    run: planPull,
   },
   'image.pull': {
     params: named.extend({
@@ -72,7 +57,6 @@ export const IMAGES = {
     answer: job,
     kind: 'job-started',
     changes: true,
-    run: pullImage,
   },
   'image.publish': {
     params: named.extend({
@@ -85,14 +69,12 @@ export const IMAGES = {
     kind: 'job-started',
     changes: true,
     reaches: 'files',
-    run: publishImage,
   },
   'image.unpublish': {
     params: named,
     answer: z.object({ id: z.string(), name: z.string() }),
     kind: 'image-unpublished',
     changes: true,
-    run: unpublishImage,
   },
   'image.export': {
     params: named.extend({
@@ -103,9 +85,8 @@ export const IMAGES = {
     kind: 'job-started',
     changes: true,
     reaches: 'files',
-    run: exportImage,
   },
-  'image.verify': { params: named, answer: job, kind: 'job-started', changes: true, run: verifyImage },
+  'image.verify': { params: named, answer: job, kind: 'job-started', changes: true },
   'image.pin': {
     params: named.extend({ peer: z.string().min(1).max(256).optional(), undo: z.boolean().default(false) }),
     answer: pinView,
@@ -113,14 +94,12 @@ export const IMAGES = {
     changes: true,
     askers: 'mesh',
     passed: imageById,
-    run: pinImage,
   },
   'image.rename': {
     params: named.extend({ to: z.string().min(1).max(NAME_LENGTH_MAX) }),
     answer: z.object({ id: z.string(), name: z.string(), before: z.string() }),
     kind: 'image-renamed',
     changes: true,
-    run: renameImage,
   },
   'image.remove': {
     params: named.extend({ dryRun: z.boolean().default(false) }),
@@ -133,14 +112,12 @@ export const IMAGES = {
     }),
     kind: 'image-removed',
     changes: true,
-    run: removeImage,
   },
   'image.kept': {
     params: nothing,
     answer: z.array(keptView),
     kind: 'kept-copy',
     changes: false,
-    run: listKept,
   },
   'image.kept.delete': {
     params: named.extend({
@@ -159,13 +136,11 @@ export const IMAGES = {
     answer: keptView,
     kind: 'kept-copy',
     changes: true,
-    run: deleteKept,
   },
   'image.prune': {
     params: z.strictObject({ dryRun: z.boolean().default(false), force: z.boolean().default(false) }),
     answer: z.array(pruneItem),
     kind: 'prune-item',
     changes: true,
-    run: pruneImages,
   },
 } as const satisfies Rows

@@ -1,7 +1,5 @@
 /** Operations on jobs (operations.ts). */
 import { z } from 'zod'
-import { cancelJob, showJob } from '../../api/job-handlers.ts'
-import { showJobs } from '../../api/show.ts'
 import { jobView } from '../views.ts'
 import { named, nothing, type Rows } from './row.ts'
 
@@ -12,15 +10,13 @@ export const JOBS = {
     kind: 'job',
     changes: false,
     path: '/v1/jobs',
-    show: showJobs,
   },
-  'job.show': { params: named, answer: jobView, kind: 'job', changes: false, askers: 'mesh', run: showJob },
+  'job.show': { params: named, answer: jobView, kind: 'job', changes: false, askers: 'mesh' },
   'job.cancel': {
     params: named.extend({ force: z.boolean().default(false) }),
     answer: jobView,
     kind: 'job',
     changes: true,
     askers: 'mesh',
-    run: cancelJob,
   },
 } as const satisfies Rows

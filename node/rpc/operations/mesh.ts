@@ -1,17 +1,8 @@
 /** Operations on peers, sites and join tokens (operations.ts). */
 import { z } from 'zod'
-import { deliveryView, testAlerts } from '../../api/test-alert.ts'
-import { askDialBacks } from '../../api/peers/dial-back.ts'
-import { drainPeer, removePeer } from '../../api/peers/drain-and-remove.ts'
 import { NAME_LENGTH_MAX } from '../../../protocols/limits.ts'
-import { removeSite } from '../../api/peers/remove-site.ts'
-import { createToken, revokeToken } from '../../api/peers/join-tokens.ts'
-import { createViewerToken } from '../../api/peers/viewer-tokens.ts'
-import { showRoundTrips } from '../../api/round-trips.ts'
-import { showLinks } from '../../api/show-links.ts'
-import { showProblems, showStatusWithProblems } from '../../api/show-problems.ts'
-import { showNamedPeer, showPeers, showSites, showTokens } from '../../api/show.ts'
 import {
+  deliveryView,
   dialBack,
   historyView,
   linkView,
@@ -24,8 +15,7 @@ import {
   statusView,
   tokenView,
 } from '../views.ts'
-import { historyParams, showHistory } from '../../api/history.ts'
-import { showTop } from '../../api/load.ts'
+import { historyParams } from '../history-params.ts'
 import { createdToken, named, nothing, type Rows, tokenOrder } from './row.ts'
 
 export const MESH = {
@@ -35,7 +25,6 @@ export const MESH = {
     kind: 'status',
     changes: false,
     path: '/v1/status',
-    show: showStatusWithProblems,
   },
   problems: {
     params: nothing,
@@ -44,7 +33,6 @@ export const MESH = {
     changes: false,
     path: '/v1/problems',
     summary: 'what an operator should look at, the worst first; part of godwit status -o json',
-    show: showProblems,
   },
   links: {
     params: nothing,
@@ -53,14 +41,12 @@ export const MESH = {
     changes: false,
     path: '/v1/links',
     summary: 'the links between sites, the busiest first',
-    show: showLinks,
   },
   'round-trips': {
     params: nothing,
     answer: z.array(roundTripView),
     kind: 'round-trip',
     changes: false,
-    run: showRoundTrips,
   },
 
   'alert.test': {
@@ -68,7 +54,6 @@ export const MESH = {
     answer: z.array(deliveryView),
     kind: 'alert-delivery',
     changes: true,
-    run: testAlerts,
   },
 
   history: {
@@ -78,7 +63,6 @@ export const MESH = {
     changes: false,
     path: '/v1/history',
     takesQuery: true,
-    run: showHistory,
   },
 
   top: {
@@ -87,7 +71,6 @@ export const MESH = {
     kind: 'load',
     changes: false,
     path: '/v1/top',
-    run: showTop,
   },
 
   'peer.list': {
@@ -96,7 +79,6 @@ export const MESH = {
     kind: 'peer',
     changes: false,
     path: '/v1/peers',
-    show: showPeers,
   },
   'peer.show': {
     params: named,
@@ -104,7 +86,6 @@ export const MESH = {
     kind: 'peer',
     changes: false,
     foundIn: ['mesh'],
-    run: showNamedPeer,
   },
   'peer.drain': {
     params: named.extend({ undo: z.boolean().default(false), dryRun: z.boolean().default(false) }),
@@ -113,14 +94,12 @@ export const MESH = {
     }),
     kind: 'peer',
     changes: true,
-    run: drainPeer,
   },
   'peer.remove': {
     params: named.extend({ force: z.boolean().default(false), dryRun: z.boolean().default(false) }),
     answer: removalView,
     kind: 'peer-removal',
     changes: true,
-    run: removePeer,
   },
 
   'peer.dial-backs': {
@@ -128,7 +107,6 @@ export const MESH = {
     answer: z.array(dialBack),
     kind: 'dial-back',
     changes: false,
-    run: askDialBacks,
   },
 
   'site.list': {
@@ -137,7 +115,6 @@ export const MESH = {
     kind: 'site',
     changes: false,
     path: '/v1/sites',
-    show: showSites,
   },
 
   'site.remove': {
@@ -145,7 +122,6 @@ export const MESH = {
     answer: siteView,
     kind: 'site',
     changes: true,
-    run: removeSite,
   },
 
   'token.create': {
@@ -153,7 +129,6 @@ export const MESH = {
     answer: createdToken,
     kind: 'token-created',
     changes: true,
-    run: createToken,
   },
   'token.create-viewer': {
     params: z.strictObject({
@@ -172,14 +147,12 @@ export const MESH = {
     answer: z.object({ token: z.string(), id: z.string(), name: z.string(), expiresAt: z.string() }),
     kind: 'token-created',
     changes: true,
-    run: createViewerToken,
   },
   'token.list': {
     params: nothing,
     answer: z.array(tokenView),
     kind: 'token',
     changes: false,
-    show: showTokens,
   },
-  'token.revoke': { params: named, answer: tokenView, kind: 'token', changes: true, run: revokeToken },
+  'token.revoke': { params: named, answer: tokenView, kind: 'token', changes: true },
 } as const satisfies Rows

@@ -1,6 +1,5 @@
 /** Operations on operators at other machines (operations.ts). */
 import { z } from 'zod'
-import { createOperatorToken, listPlaces, removeOperator, showOperators } from '../../api/peers/operators.ts'
 import { createdToken, named, nothing, type Rows, tokenOrder } from './row.ts'
 import { withSite } from '../views.ts'
 
@@ -21,21 +20,18 @@ export const OPERATORS = {
     answer: createdToken,
     kind: 'token-created',
     changes: true,
-    run: createOperatorToken,
   },
   'operator.list': {
     params: nothing,
     answer: z.array(operatorView),
     kind: 'operator',
     changes: false,
-    show: showOperators,
   },
   'operator.remove': {
     params: named,
     answer: operatorView,
     kind: 'operator',
     changes: true,
-    run: removeOperator,
   },
   'operator.places': {
     params: nothing,
@@ -49,6 +45,5 @@ export const OPERATORS = {
     ),
     kind: 'place',
     changes: false,
-    show: listPlaces,
   },
 } as const satisfies Rows

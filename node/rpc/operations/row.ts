@@ -2,16 +2,13 @@
 import { z } from 'zod'
 import { CHECK_LENGTH_MAX, CHECKS_MAX, SOURCES_MAX } from '../../../protocols/limits.ts'
 import { RATE_BYTES_PER_S_MAX, RATE_BYTES_PER_S_MIN } from '../../../protocols/rate/schedule.ts'
-import type { GroupName } from '../../agreement/agreement.ts'
 import { isCheck } from '../../guest-access/checks.ts'
-import type { Context } from '../../api/context.ts'
-import type { Call } from '../../api/forwarding.ts'
-import type { Askers } from '../request-permissions.ts'
+import type { GroupName } from '../../state/genesis.ts'
 
 /** `guest`: it types, looks, runs a command or connects there. `files`: of the host, by a path that the request names. */
 export type Reach = 'guest' | 'serial-log' | 'files'
 
-type Facts = {
+export type Operation = {
   readonly params: z.ZodType
   readonly answer: z.ZodType
   /** `kind` of the envelope around the answer. */
@@ -35,14 +32,6 @@ type Facts = {
   /** Groups whose state has what `name` means. A name that is not found is looked up again in their leaders' state. */
   readonly foundIn?: readonly GroupName[]
 }
-
-type Answer<C> =
-  /** A view of what this peer knows. */
-  | { readonly show: (context: Context) => unknown }
-  /** Answers by `call.done`, once; a GodwitError that it throws is the answer, too. */
-  | { readonly run: (context: Context, call: C) => void }
-
-export type Operation<C = Call<never>> = Facts & Answer<C>
 
 export const nothing = z.strictObject({})
 export const named = z.strictObject({ name: z.string().min(1).max(256) })
@@ -87,4 +76,10 @@ export const imageById = z.looseObject({
 export const onVm = { askers: 'mesh', passed: vmById, foundIn: ['site'] } as const
 
 /** What each table of operations satisfies. */
-export type Rows = Record<string, Facts & ({ readonly show: unknown } | { readonly run: unknown })>
+export type Rows = Record<string, Operation>
+
+/**
+ * `mesh`: every admitted peer; `site`: peers of this site; `home`: also peers of the VM's home site; `destination`: also the host to
+ * which the VM moves; `source`: also the host of another site from which it came.
+ */
+export type Askers = 'mesh' | 'site' | 'home' | 'destination' | 'source'

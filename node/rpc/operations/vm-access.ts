@@ -1,14 +1,6 @@
 /** Operations that reach into a guest (operations.ts). */
 import { z } from 'zod'
 import type { Channel } from '../../../protocols/transport.ts'
-import {
-  connectGuest,
-  openConsole,
-  openScreen,
-  runInGuest,
-  showAddresses,
-  showVmLog,
-} from '../../api/vms/access.ts'
 import { named, nothing, onVm, type Rows } from './row.ts'
 
 /** `by`: the operator, as others read it. */
@@ -39,7 +31,6 @@ export const VM_ACCESS = {
     changes: false,
     reaches: 'serial-log',
     ...onVm,
-    run: showVmLog,
   },
   'vm.console': {
     params: visit.extend({ take: z.boolean().default(false), watch: z.boolean().default(false) }),
@@ -48,7 +39,6 @@ export const VM_ACCESS = {
     changes: true,
     reaches: 'guest',
     ...onVm,
-    run: openConsole,
   },
   'vm.screen': {
     params: visit,
@@ -57,7 +47,6 @@ export const VM_ACCESS = {
     changes: true,
     reaches: 'guest',
     ...onVm,
-    run: openScreen,
   },
   'vm.exec': {
     params: visit.extend({ command: z.array(z.string().max(16_384)).min(1).max(256) }),
@@ -66,7 +55,6 @@ export const VM_ACCESS = {
     changes: true,
     reaches: 'guest',
     ...onVm,
-    run: runInGuest,
   },
   'vm.addresses': {
     params: named,
@@ -88,7 +76,6 @@ export const VM_ACCESS = {
     kind: 'vm-addresses',
     changes: false,
     ...onVm,
-    run: showAddresses,
   },
   /** For the control socket only (CONNECT in node/control/protocol.ts). */
   'guest.connect': {
@@ -97,6 +84,5 @@ export const VM_ACCESS = {
     kind: 'channel',
     changes: false,
     reaches: 'guest',
-    run: connectGuest,
   },
 } as const satisfies Rows

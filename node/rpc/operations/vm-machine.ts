@@ -1,8 +1,6 @@
 /** Operations that change a VM's spec, or tell what specs a host can run (operations.ts). */
 import { z } from 'zod'
-import { answerAbilities } from '../../api/vms/host-abilities.ts'
 import { withSite } from '../views.ts'
-import { setVm } from '../../api/vms/changes.ts'
 import { named, nothing, onVm, type Rows } from './row.ts'
 
 const abilities = z.object({
@@ -41,7 +39,6 @@ export const VM_MACHINE = {
     kind: 'vm-changed',
     changes: true,
     ...onVm,
-    run: setVm,
   },
   'host.abilities': {
     params: nothing,
@@ -52,6 +49,5 @@ export const VM_MACHINE = {
     kind: 'host-abilities',
     changes: false,
     askers: 'mesh',
-    run: answerAbilities,
   },
 } as const satisfies Rows

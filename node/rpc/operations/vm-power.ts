@@ -1,7 +1,6 @@
 /** Operations that start, stop, pause and restart guests (operations.ts). */
 import { z } from 'zod'
 import { vmView } from '../views.ts'
-import { pauseVm, resetVm, restartVm, resumeVm, startVm, stopVm } from '../../api/vms/power.ts'
 import { named, onVm, type Rows } from './row.ts'
 
 export const VM_POWER = {
@@ -16,7 +15,6 @@ export const VM_POWER = {
     kind: 'vm',
     changes: true,
     ...onVm,
-    run: startVm,
   },
   'vm.stop': {
     params: named.extend({ kill: z.boolean().default(false) }),
@@ -24,7 +22,6 @@ export const VM_POWER = {
     kind: 'vm',
     changes: true,
     ...onVm,
-    run: stopVm,
   },
   'vm.restart': {
     params: named.extend({ kill: z.boolean().default(false) }),
@@ -32,9 +29,8 @@ export const VM_POWER = {
     kind: 'vm',
     changes: true,
     ...onVm,
-    run: restartVm,
   },
-  'vm.reset': { params: named, answer: vmView, kind: 'vm', changes: true, ...onVm, run: resetVm },
-  'vm.pause': { params: named, answer: vmView, kind: 'vm', changes: true, ...onVm, run: pauseVm },
-  'vm.resume': { params: named, answer: vmView, kind: 'vm', changes: true, ...onVm, run: resumeVm },
+  'vm.reset': { params: named, answer: vmView, kind: 'vm', changes: true, ...onVm },
+  'vm.pause': { params: named, answer: vmView, kind: 'vm', changes: true, ...onVm },
+  'vm.resume': { params: named, answer: vmView, kind: 'vm', changes: true, ...onVm },
 } as const satisfies Rows

@@ -2,15 +2,8 @@
 import { z } from 'zod'
 import { MOVES_AHEAD_MAX } from '../../../protocols/limits.ts'
 import { newSpec, vmSpec } from '../../vm/spec.ts'
-import { interfaceName } from '../../vm/spec-devices.ts'
-import { listVms } from '../../api/vms/all-vms.ts'
-import { showPlan } from '../../api/show.ts'
 import { moveForecast, moveWarnings, vmView, withSite } from '../views.ts'
-import { createVm } from '../../api/vms/creation.ts'
-import { deleteVm } from '../../api/vms/deletion.ts'
-import { showVmDetail, showVmUserData } from '../../api/vms/show.ts'
-import { forecastWithoutChecks, rehearseMove } from '../../api/moves/rehearsal.ts'
-import { moveVm } from '../../api/moves/move.ts'
+import { interfaceName } from '../../config/interface-name.ts'
 import { bwlimit, checkTexts, job, named, onVm, nothing, vmById, type Rows } from './row.ts'
 
 const minuteOfDay = z
@@ -60,7 +53,6 @@ export const VMS = {
     kind: 'vm',
     changes: false,
     path: '/v1/vms',
-    run: listVms,
   },
   'vm.show': {
     params: named,
@@ -68,7 +60,6 @@ export const VMS = {
     kind: 'vm-detail',
     changes: false,
     ...onVm,
-    run: showVmDetail,
   },
   'vm.user-data': {
     params: named,
@@ -79,7 +70,6 @@ export const VMS = {
     askers: 'destination',
     passed: vmById,
     foundIn: ['site'],
-    run: showVmUserData,
   },
   'vm.create': {
     params: z.strictObject({
@@ -91,7 +81,6 @@ export const VMS = {
     kind: 'vm-placement',
     changes: true,
     askers: 'site',
-    run: createVm,
   },
   'vm.delete': {
     params: named.extend({
@@ -109,7 +98,6 @@ export const VMS = {
     kind: 'vm-deleted',
     changes: true,
     ...onVm,
-    run: deleteVm,
   },
   'vm.move': {
     params: moveParams,
@@ -119,7 +107,6 @@ export const VMS = {
     askers: 'mesh',
     passed: vmById,
     foundIn: ['mesh', 'site'],
-    run: moveVm,
   },
   'vm.forecast': {
     params: moveParams,
@@ -129,7 +116,6 @@ export const VMS = {
     askers: 'mesh',
     passed: vmById,
     foundIn: ['mesh', 'site'],
-    run: forecastWithoutChecks,
   },
   /** A forecast that tries the checks too. */
   'vm.rehearse': {
@@ -141,13 +127,11 @@ export const VMS = {
     askers: 'mesh',
     passed: vmById,
     foundIn: ['mesh', 'site'],
-    run: rehearseMove,
   },
   'vm.plan': {
     params: nothing,
     answer: z.array(z.object({ vm: z.string(), operation: z.string(), why: z.string() })),
     kind: 'operation',
     changes: false,
-    show: showPlan,
   },
 } as const satisfies Rows

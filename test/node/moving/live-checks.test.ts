@@ -1,9 +1,8 @@
 /** Whether a guest can move while it runs, and whether it can start at all, between real hosts and with older peers. */
 import test from 'ava'
 import type { MoveForecast } from '../../../node/rpc/views.ts'
-import { followEngine } from '../../../node/api/moves/cpu-comparison.ts'
 import { whyNoCpu } from '../../../node/moving/cpu-model-checks.ts'
-import { announced, whyCold, whyColdAtOlder } from '../../../node/moving/live-checks.ts'
+import { announced, followEngine, whyCold, whyColdAtOlder } from '../../../node/moving/live-checks.ts'
 import { withReachableBits } from '../../../node/drivers/qemu/guest-engines.ts'
 import { CPU_LEVELS, levelsWith } from '../../../node/vm/cpu-levels.ts'
 import { vmSpec } from '../../../node/vm/spec.ts'

@@ -1,6 +1,7 @@
 import test from 'ava'
 import type { ProblemView } from '../../../node/rpc/views.ts'
-import { accessWith, type Access, type TokenRule } from '../../../node/api/peers/viewer-tokens.ts'
+import { type Access, accessWith } from '../../../node/api/peers/viewer-tokens.ts'
+import type { TokenRule } from '../../../node/config/node-config.ts'
 import { emptyMesh, type MeshCommand, meshCommand, meshState } from '../../../node/state/mesh.ts'
 import { applyMesh } from '../../../node/state/mesh-machine.ts'
 import { secrets } from '../../../node/data-folder/dice.ts'

@@ -2,9 +2,10 @@
  * Machine layout 1: each device is at the next free PCI address, so one disk more moves the network cards behind it. VMs
  * from before layout 2 keep it until `vm set --machine latest`. It has no screen, no guest agent and no disc drive.
  */
+import { macOf } from '../../../network/mac.ts'
 import type { MachineConfig } from '../../hypervisor.ts'
 import type { MachinePaths } from '../command-line.ts'
-import { cidataBlock, diskBlock, firmwareBlocks, macOf, netdev } from './parts.ts'
+import { cidataBlock, diskBlock, firmwareBlocks, netdev } from './parts.ts'
 
 export const layoutOne = {
   cpu: ({ cpuModel }: MachineConfig['spec']): string => cpuModel,

@@ -1,7 +1,5 @@
 /** What the machine layouts share: files and networks of the host, which the guest does not see. */
-import { createHash } from 'node:crypto'
 import { join } from 'node:path'
-import type { VmId } from '../../../../protocols/ids.ts'
 import { parseForward } from '../../../vm/forwards.ts'
 import type { MachineConfig } from '../../hypervisor.ts'
 import type { MachinePaths } from '../command-line.ts'
@@ -97,13 +95,3 @@ export function netdev(
 /** QEMU gives every user card 10.0.2.15, so that a guest would answer through its first card what has reached another. */
 const ownSubnets = (index: number): string =>
   index === 0 ? '' : `,net=10.0.${2 + index}.0/24,ipv6-prefix=fec0:0:0:${index}::,ipv6-prefixlen=64`
-
-/** The same on every host: QEMU's prefix 52:54 (locally administered) and 32 bits derived from the VM's id. */
-export function macOf(vm: VmId, index: number): string {
-  const digest = createHash('sha256').update(`mac ${vm} ${index}`).digest()
-  return [
-    '52',
-    '54',
-    ...Array.from(digest.subarray(0, 4), (byte) => byte.toString(16).padStart(2, '0')),
-  ].join(':')
-}

@@ -13,9 +13,10 @@
  * before it: so the ports of cards come first, and each kind is filled from its first.
  */
 import { DISKS_MAX, NICS_MAX } from '../../../../protocols/limits.ts'
+import { macOf } from '../../../network/mac.ts'
 import type { MachineConfig } from '../../hypervisor.ts'
 import type { MachinePaths } from '../command-line.ts'
-import { cidataBlock, diskBlock, escaped, firmwareBlocks, macOf, netdev } from './parts.ts'
+import { cidataBlock, diskBlock, escaped, firmwareBlocks, netdev } from './parts.ts'
 
 /** What x86-64-v2 has beyond `qemu64`: RHEL 9 and others need it, and hosts have had it since 2009. */
 const V2 = 'qemu64,+ssse3,+sse4.1,+sse4.2,+popcnt,+cx16,+lahf-lm'

@@ -2,8 +2,8 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import test from 'ava'
 import { commandLine, uuidOf, type MachinePaths } from '../../../../node/drivers/qemu/command-line.ts'
-import { macOf } from '../../../../node/drivers/qemu/layouts/parts.ts'
 import type { MachineConfig } from '../../../../node/drivers/hypervisor.ts'
+import { macOf } from '../../../../node/network/mac.ts'
 import { machineConfig, vmNumber } from './machines.ts'
 
 const paths: MachinePaths = {

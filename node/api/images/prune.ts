@@ -1,0 +1,21 @@
+/** `image prune`, and what a peer that prunes asks others (node/images/pruning.ts). */
+import type { ImageId } from '../../../protocols/ids.ts'
+import type { Call } from '../../rpc/call.ts'
+import type { CallOf } from '../../rpc/operations.ts'
+import type { Context } from '../context.ts'
+
+export function pruneImages({ retention }: Context, { params, done }: CallOf<'image.prune'>): void {
+  retention.pruning.prune(params, (outcome) => {
+    // Before an image is stored again, perhaps in part.
+    retention.held.forgetDeleted()
+    done(outcome)
+  })
+}
+
+/** Answers `image.vouch` of another peer. */
+export function vouchForImages(
+  { retention }: Context,
+  { params, done }: Call<{ images: readonly ImageId[] }>,
+): void {
+  retention.remoteCopies.answer(params.images, done)
+}

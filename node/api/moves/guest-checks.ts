@@ -1,0 +1,25 @@
+/** Runs the checks of `vm move --check` for the source, which watches the VM (node/moving/checking.ts). */
+import type { CheckQuestion } from '../../moving/checking.ts'
+import type { Call } from '../../rpc/call.ts'
+import { specOf } from '../../vm/stored-spec.ts'
+import type { Context } from '../context.ts'
+import { refuse } from '../forwarding.ts'
+
+/** On the VM's new host. */
+export function answerChecks(
+  { agreement, config, ports, vms }: Context,
+  { params, done }: Call<CheckQuestion, { results: string[] }>,
+): void {
+  const { checks, name } = params
+  const vm = agreement.site.state.vms[name]
+  if (vm === undefined || vm.host !== config.identity.peer)
+    return refuse({ code: 'NOT_FOUND', what: 'VM', name: vm?.name ?? name })
+  if (vm.wanted !== 'running')
+    return refuse({ code: 'ILLEGAL_STATE', vm: vm.name, state: 'stopped', wanted: 'checked' })
+  const answer = (results: string[]): void => done({ ok: true, value: { results } })
+  if (!vms.runs(name)) {
+    const why = vms.view(name)?.why ?? ''
+    return answer(checks.map(() => `its guest does not run${why && `: ${why}`}`))
+  }
+  ports.guestAccess.check({ id: vm.id, name: vm.name, spec: specOf(vm) }, checks, answer)
+}

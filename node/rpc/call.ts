@@ -1,0 +1,19 @@
+/** A request as its handler gets it. */
+import type { PeerId, VmId } from '../../protocols/ids.ts'
+import type { Outcome } from '../../protocols/outcome.ts'
+
+export type Named = { readonly id: string; readonly name: string; readonly site: string }
+
+export type FoundVm = Named & { readonly id: VmId; readonly siteId: string; readonly host: PeerId }
+
+/** A request that this peer received, from an operator or from another peer. */
+export type Call<P = object, A = unknown> = {
+  readonly method: string
+  readonly params: P
+  /** A method, so that a call of any answer can be passed on. */
+  done(this: void, outcome: Outcome<A>): void
+  /** How often it was passed on already. */
+  readonly hops: number
+  /** Where its VM turned out to be, when that is not where this peer's copies have it (node/api/vms/search.ts). */
+  readonly found?: FoundVm
+}
