@@ -131,7 +131,7 @@ export const FIND_SOURCES_MS_MIN = 1_000
 /** Between later searches. */
 export const FIND_SOURCES_MS = 10_000
 /** One search: a few hops over slow links. */
-export const FIND_SOURCES_PATIENCE_MS = 5_000
+export const FIND_SOURCES_TIMEOUT_MS = 5_000
 /** Before a lost source is dialled again; doubles each time. */
 export const RECONNECT_MS_MIN = 500
 export const RECONNECT_MS_MAX = 8_000
@@ -237,9 +237,9 @@ export const LISTING_AGAIN_MS = 3_600_000
 /** Read to make a list: a tenth of one core; 1 GiB of content takes 15 s. */
 export const LISTING_BYTES_PER_SECOND = 32 * 1024 ** 2
 /** How long a forecast, or a download for a guest that is off, waits for the lists of recent images. */
-export const LISTING_PATIENCE_MS = 5_000
+export const LISTING_TIMEOUT_MS = 5_000
 /** The same for other downloads of some size: an idle host lists 10 GiB in this time. */
-export const LISTING_PATIENCE_MS_MAX = 60_000
+export const LISTING_TIMEOUT_MS_MAX = 60_000
 /** Fewest chunks that one of several sources sends as blocks. */
 export const LEND_CHUNKS_MIN = 64
 /** Channels on which a source is asked for the cost of blocks; each holds a manifest. */

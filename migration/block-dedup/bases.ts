@@ -7,7 +7,7 @@
  */
 import type { Clock } from '../../protocols/clock.ts'
 import type { ChunkId, ImageId } from '../../protocols/ids.ts'
-import { BASES_MAX, LISTING_PATIENCE_MS, LISTING_PATIENCE_MS_MAX } from '../../protocols/limits.ts'
+import { BASES_MAX, LISTING_TIMEOUT_MS, LISTING_TIMEOUT_MS_MAX } from '../../protocols/limits.ts'
 import { failed, ok, type Done, type Outcome } from '../../protocols/outcome.ts'
 import { type BlockLists, LIST_PART_BLOCKS, nextListPart } from '../../storage/images/block-lists.ts'
 import type { BlockWork, StoredChunk } from '../../storage/images/block-work.ts'
@@ -45,11 +45,11 @@ const CONTENT_BYTES_PER_MS = { urgent: 8 * 1024, usual: 256 }
  * How long a download waits for block lists, at either end. Without them it sends several times the bytes, so the wait has room
  * for a host that is busy. While a guest is off it waits no longer than the whole chunks would take.
  */
-export const listingPatienceMs = (missingBytes: number, isUrgent: boolean): number =>
+export const listingTimeoutMs = (missingBytes: number, isUrgent: boolean): number =>
   Math.ceil(
     isUrgent
-      ? Math.min(LISTING_PATIENCE_MS, missingBytes / CONTENT_BYTES_PER_MS.urgent)
-      : Math.min(LISTING_PATIENCE_MS_MAX, LISTING_PATIENCE_MS + missingBytes / CONTENT_BYTES_PER_MS.usual),
+      ? Math.min(LISTING_TIMEOUT_MS, missingBytes / CONTENT_BYTES_PER_MS.urgent)
+      : Math.min(LISTING_TIMEOUT_MS_MAX, LISTING_TIMEOUT_MS + missingBytes / CONTENT_BYTES_PER_MS.usual),
   )
 
 /** Waits for the block lists of new images, which may be the most similar ones. */
@@ -57,7 +57,7 @@ export function afterListing(
   { hurryLists }: Blocks,
   clock: Clock,
   done: () => void,
-  patienceMs = LISTING_PATIENCE_MS,
+  timeoutMs = LISTING_TIMEOUT_MS,
 ): void {
   if (hurryLists === undefined) return done()
   let isDone = false
@@ -67,7 +67,7 @@ export function afterListing(
     timer.cancel()
     done()
   }
-  const timer = clock.after(patienceMs, finish)
+  const timer = clock.after(timeoutMs, finish)
   hurryLists(finish)
 }
 

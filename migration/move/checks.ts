@@ -23,7 +23,7 @@ type Check = {
 export type Watch = {
   readonly startedMs: number
   /** Time for the first success of each check. */
-  readonly patienceMs: number
+  readonly timeoutMs: number
   readonly checks: readonly Check[]
   heardMs: number
   /** Since when all checks succeed. */
@@ -39,11 +39,11 @@ type Verdict =
 
 /** What became of the guest: it ran on, was started there, or its new host could not start it. */
 export type Arrival = 'carried' | 'booted' | 'failed'
-const PATIENCE_MS: Readonly<Record<Arrival, number>> = { carried: WATCH_MS, booted: 180_000, failed: 0 }
+const TIMEOUT_MS: Readonly<Record<Arrival, number>> = { carried: WATCH_MS, booted: 180_000, failed: 0 }
 
 export const startWatch = (checks: readonly string[], arrival: Arrival, nowMs: number): Watch => ({
   startedMs: nowMs,
-  patienceMs: PATIENCE_MS[arrival],
+  timeoutMs: TIMEOUT_MS[arrival],
   checks: checks.map((text) => ({ text, why: '', hasSucceeded: false, failingMs: undefined })),
   heardMs: nowMs,
   wellMs: undefined,
@@ -66,10 +66,10 @@ export function judge(watch: Watch, results: readonly string[] | undefined, nowM
   return { kind: isSteady && nowMs - startedMs >= WATCH_MS ? 'good' : 'open' }
 }
 
-function hasFailed({ patienceMs, startedMs }: Watch, check: Check, nowMs: number): boolean {
+function hasFailed({ timeoutMs, startedMs }: Watch, check: Check, nowMs: number): boolean {
   if (check.failingMs === undefined) return false
   const passedMs = nowMs - startedMs
   // A check that succeeds and fails by turns never meets the rules above, so the watch needs an end.
-  if (passedMs >= patienceMs + WATCH_MS) return true
-  return check.hasSucceeded ? nowMs - check.failingMs >= STEADY_MS : passedMs >= patienceMs
+  if (passedMs >= timeoutMs + WATCH_MS) return true
+  return check.hasSucceeded ? nowMs - check.failingMs >= STEADY_MS : passedMs >= timeoutMs
 }

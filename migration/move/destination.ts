@@ -23,7 +23,7 @@ import {
   fetchedBytesOf,
   type Message,
   NO_COST,
-  type Wishes,
+  type MoveOptions,
 } from '../../protocols/move/messages.ts'
 import type { DiskImage } from './source.ts'
 
@@ -59,7 +59,7 @@ export type Destination = {
     | 'dropped'
   offer: Offer | undefined
   /** As the source named them first. Kept here, because a restarted source does not know them. */
-  readonly wishes: Wishes | undefined
+  readonly wishes: MoveOptions | undefined
   /** Why this host cannot take the guest while it runs; empty when it can; set by the driver before each event. */
   whyCold?: string | undefined
   /** The attempt whose memory this host holds; set by the driver before each event. */

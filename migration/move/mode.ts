@@ -5,7 +5,7 @@
  * Invariant: a guest is shut down only in mode cold, or in mode auto while it runs. It arrives in the state that it is in.
  */
 import type { Failure } from '../../protocols/errors.ts'
-import type { Engine, Rest, Wishes } from '../../protocols/move/messages.ts'
+import type { Engine, Rest, MoveOptions } from '../../protocols/move/messages.ts'
 
 /**
  * What a move finds on the VM's host.
@@ -21,7 +21,7 @@ export const hasMemory = (guest: GuestState): boolean => guest !== 'off' && gues
 const isResting = (guest: GuestState): guest is 'paused' | 'asleep' =>
   guest === 'paused' || guest === 'asleep'
 
-type Asked = { readonly mode: Wishes['mode']; readonly pauseMsMax?: number | undefined }
+type Asked = { readonly mode: MoveOptions['mode']; readonly pauseMsMax?: number | undefined }
 
 export type Known = Asked & {
   readonly guest: GuestState
@@ -71,9 +71,9 @@ export function restOf({ guest, wanted }: Pick<Known, 'guest' | 'wanted'>): Rest
 
 /** How a guest moves that was asked to move in this mode. */
 export const modeOf = (
-  asked: Wishes['mode'] | undefined,
+  asked: MoveOptions['mode'] | undefined,
   isCarried: boolean,
-): Exclude<Wishes['mode'], 'auto'> => (!isCarried ? 'cold' : asked === 'warm' ? 'warm' : 'live')
+): Exclude<MoveOptions['mode'], 'auto'> => (!isCarried ? 'cold' : asked === 'warm' ? 'warm' : 'live')
 
 export const refusedPinned = (vm: string): Failure => ({
   code: 'MOVE_REFUSED',

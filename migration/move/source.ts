@@ -22,7 +22,13 @@
  * Messages get lost, so every tick repeats what the current phase waits for.
  */
 import type { Failure } from '../../protocols/errors.ts'
-import { type Engine, type Message, NO_COST, type Rest, type Wishes } from '../../protocols/move/messages.ts'
+import {
+  type Engine,
+  type Message,
+  NO_COST,
+  type Rest,
+  type MoveOptions,
+} from '../../protocols/move/messages.ts'
 import { type Costs, noteCost } from './cost.ts'
 import { compareClocks, type Downtime, endLastPause, endPause } from './downtime.ts'
 import { type GuestState, hasMemory, type Known, restOf, whyCold, whyRefused } from './mode.ts'
@@ -81,9 +87,9 @@ export type Source = Costs & {
   /** The move is withdrawn after this time without progress. */
   readonly timeoutMs: number
   /** Undefined for a move that an earlier version began: the destination tells them. */
-  wishes?: Wishes | undefined
+  wishes?: MoveOptions | undefined
   /** Whether the guest may change hosts now, by `wishes.window`, `wishes.after` and commands in progress; set by the driver before each event. */
-  mayTakeOff?: boolean | undefined
+  mayCutOver?: boolean | undefined
   /** Set by the driver before each event, like the next two. */
   guest: GuestState
   /** The spec of the machine that runs, where a change waits for the guest's next start. */
@@ -373,13 +379,13 @@ export function stepSource(source: Source, event: SourceEvent): SourceEffect[] {
         if (source.nowMs - source.takenAtMs > waitMs) return endUnconfirmed(source)
       }
       // What the guest has written meanwhile is sent first.
-      if (source.phase === 'waiting') return source.mayTakeOff === false ? [] : enter(source, 'updating')
-      if (source.mayTakeOff === false && (source.phase === 'readying' || source.phase === 'copying'))
+      if (source.phase === 'waiting') return source.mayCutOver === false ? [] : enter(source, 'updating')
+      if (source.mayCutOver === false && (source.phase === 'readying' || source.phase === 'copying'))
         return [...recall(source), ...enter(source, 'waiting')]
-      const patienceMs = source.phase === 'offering' && source.isCarried ? HELD_MS : source.timeoutMs
-      if (source.nowMs - source.progressMs >= patienceMs && canCancel(source)) {
+      const timeoutMs = source.phase === 'offering' && source.isCarried ? HELD_MS : source.timeoutMs
+      if (source.nowMs - source.progressMs >= timeoutMs && canCancel(source)) {
         const what = `the move of ${source.name}`
-        return giveUp(source, { code: 'TIMEOUT', what, afterMs: patienceMs })
+        return giveUp(source, { code: 'TIMEOUT', what, afterMs: timeoutMs })
       }
       return request(source)
   }
@@ -404,7 +410,7 @@ function fail(source: Source, failure: Failure): SourceEffect[] {
     return source.failures < FAILURES_MAX ? enter(source, 'updating') : giveUp(source, failure)
   }
   // Its QEMU cannot do the rounds, which only save time.
-  if (phase === 'updating' && failure.code === 'HYPERVISOR') return takeOff(source)
+  if (phase === 'updating' && failure.code === 'HYPERVISOR') return cutOver(source)
   return canCancel(source) ? giveUp(source, failure) : []
 }
 
@@ -533,7 +539,7 @@ function receive(source: Source, message: Message): SourceEffect[] {
       source.wishes ??= message.wishes ?? { mode: 'auto' }
       source.answer = { answered: message.whyCold, keepsRest: message.keepsRest }
       return (
-        decideMode(source) ?? (endRound(source, message.round) ? takeOff(source) : enter(source, 'updating'))
+        decideMode(source) ?? (endRound(source, message.round) ? cutOver(source) : enter(source, 'updating'))
       )
     case 'awaiting':
       if (source.phase !== 'readying' || message.attempt !== source.attempt) return []
@@ -575,8 +581,8 @@ function decideMode(source: Source): SourceEffect[] | undefined {
 }
 
 /** The destination has the disks, but for what the guest has written in the last seconds. */
-function takeOff(source: Source): SourceEffect[] {
-  if (source.mayTakeOff === false) return enter(source, 'waiting')
+function cutOver(source: Source): SourceEffect[] {
+  if (source.mayCutOver === false) return enter(source, 'waiting')
   return (
     decideMode(source) ??
     enter(source, source.whyCold === '' && hasMemory(source.guest) ? 'readying' : 'stopping')
@@ -586,7 +592,7 @@ function takeOff(source: Source): SourceEffect[] {
 function seedAgain(source: Source, images: readonly DiskImage[]): SourceEffect[] {
   const discard = discardSeeds(source, images)
   if (isSame(source.seeds, images))
-    return source.answer?.isOutdated ? enter(source, 'seeding') : takeOff(source)
+    return source.answer?.isOutdated ? enter(source, 'seeding') : cutOver(source)
   source.seeds = images
   source.round++
   return [...enter(source, 'seeding'), ...discard]

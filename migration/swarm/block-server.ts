@@ -20,7 +20,7 @@ import {
   BLOCK_HEARTBEAT_MS,
   BLOCK_JOBS_MAX,
   BLOCK_UNSENT_BYTES_MAX,
-  LISTING_PATIENCE_MS_MAX,
+  LISTING_TIMEOUT_MS_MAX,
   SWARM_PART_BYTES,
   WINDOW_BLOCKS_MAX,
 } from '../../protocols/limits.ts'
@@ -83,7 +83,7 @@ export class BlockServer {
         this.#listing.delete(client)
         this.#queue({ client, request })
       }
-      afterListing(this.#ports, clock, listed, Math.min(patienceMs, LISTING_PATIENCE_MS_MAX))
+      afterListing(this.#ports, clock, listed, Math.min(patienceMs, LISTING_TIMEOUT_MS_MAX))
     } else this.#queue({ client, request })
     this.#beat()
     return undefined

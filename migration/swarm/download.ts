@@ -18,7 +18,7 @@ import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
 import type { Hold } from '../../storage/images/chunks-in-use.ts'
 import { chunkCount, chunkLength, type Manifest, readableChunkAt } from '../../storage/images/manifest.ts'
 import type { Missing } from '../holdings/missing-chunks.ts'
-import { listingPatienceMs } from '../block-dedup/bases.ts'
+import { listingTimeoutMs } from '../block-dedup/bases.ts'
 import { BlockFetch } from './block-fetch.ts'
 import type { SourceEvent } from './conversation.ts'
 import { DownloadReports } from './download-reports.ts'
@@ -336,7 +336,7 @@ export class Download {
     if (blocks === undefined) return undefined
     return new BlockFetch(
       manifest,
-      listingPatienceMs(this.#state?.meter.dedupBytes ?? 0, this.#requests.isUrgent),
+      listingTimeoutMs(this.#state?.meter.dedupBytes ?? 0, this.#requests.isUrgent),
       { ...this.#ports, ...blocks },
       {
         send: (peer, request) => this.#channels.get(peer)?.conversation?.ask(request),

@@ -11,7 +11,7 @@ import type { ChunkId, ImageId, PeerId } from '../../protocols/ids.ts'
 import {
   FIND_SOURCES_MS,
   FIND_SOURCES_MS_MIN,
-  FIND_SOURCES_PATIENCE_MS,
+  FIND_SOURCES_TIMEOUT_MS,
   LISTED_CHUNKS_MAX,
   SOURCES_MAX,
 } from '../../protocols/limits.ts'
@@ -114,7 +114,7 @@ export class SourceDiscovery {
 
   #walk(nowMs: number): void {
     this.#walkAtMs = nowMs + Math.max(FIND_SOURCES_MS, nowMs - this.#startedMs)
-    this.#ports.directory.find(this.#image, SOURCES_MAX, FIND_SOURCES_PATIENCE_MS, (outcome) => {
+    this.#ports.directory.find(this.#image, SOURCES_MAX, FIND_SOURCES_TIMEOUT_MS, (outcome) => {
       if (this.#stopped || !outcome.ok) return
       this.#callbacks.found(...outcome.value)
     })

@@ -15,7 +15,7 @@ import { peerOf } from '../../protocols/raft/member.ts'
 import { message as raftMessage, PROTOCOL as RAFT } from '../../protocols/raft/messages.ts'
 import type { Identity } from '../../storage/records.ts'
 import type { Group, GroupTerms } from '../raft/group.ts'
-import { type AnyGroup, ManagedGroup, type ManagedPorts, type Surroundings } from '../raft/managed-group.ts'
+import { type AnyGroup, ManagedGroup, type ManagedPorts, type Dependencies } from '../raft/managed-group.ts'
 import { recoveredState } from '../raft/open-log.ts'
 import { outranks } from '../state/generations.ts'
 import { MESH_GROUP, siteGroupOf } from '../state/genesis.ts'
@@ -41,7 +41,7 @@ export type SiteGroup = ManagedGroup<SiteState, SiteCommand>
 /** A group, as far as the permissions of other peers depend on it. */
 export type Proposed = Pick<Group<unknown, never>, 'name' | 'state' | 'status' | 'isMember' | 'ownerOf'>
 
-type Events = Omit<Surroundings, 'nameOf' | 'leaderChanged'> & {
+type Events = Omit<Dependencies, 'nameOf' | 'leaderChanged'> & {
   /** The state, the role or the leader of the mesh's or the own site's group has changed. */
   changed(): void
   /** The mesh's state did, by this command; undefined: by any. */
@@ -107,18 +107,12 @@ export class Agreement {
     changed: (command: Command | undefined) => void,
   ): ManagedGroup<State, Command> {
     const { mesh: cluster, peer } = this.#identity
-    const surroundings: Surroundings = {
+    const deps: Dependencies = {
       ...this.#events,
       nameOf: (of) => this.#nameOf(of),
       leaderChanged: (group) => this.#leaderChanged(group),
     }
-    const group = new ManagedGroup(
-      { name, cluster, peer, ...terms },
-      machine,
-      this.#ports,
-      surroundings,
-      changed,
-    )
+    const group = new ManagedGroup({ name, cluster, peer, ...terms }, machine, this.#ports, deps, changed)
     this.#groups.set(name, group)
     return group
   }

@@ -8,7 +8,7 @@ import type { PeerId } from '../../protocols/ids.ts'
 import type { Role } from '../../protocols/raft/types.ts'
 import type { Events } from '../events/event-log.ts'
 
-type Surroundings = {
+type Dependencies = {
   readonly events: Events
   /** Undefined until a log has brought it: a peer that joins hears its leader first. */
   readonly nameOf: (peer: PeerId) => string | undefined
@@ -36,16 +36,16 @@ type Seen = {
 }
 
 export class Leadership {
-  readonly #around: Surroundings
+  readonly #deps: Dependencies
   readonly #seen = new Map<string, Seen>()
 
-  constructor(around: Surroundings) {
-    this.#around = around
+  constructor(deps: Dependencies) {
+    this.#deps = deps
   }
 
   /** Called at each change of role or leader, and every few seconds. */
   update({ group, role, leader, term, voters }: Led, nowMs: number): void {
-    const { events, nameOf } = this.#around
+    const { events, nameOf } = this.#deps
     const seen = this.#seen.get(group) ?? {
       role: 'follower',
       leader: '',

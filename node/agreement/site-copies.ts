@@ -28,7 +28,7 @@ import { Timers } from '../base/timers.ts'
 import type { Agreement, SiteGroup } from './agreement.ts'
 import type { Own } from './voter-selection.ts'
 
-type Surroundings = {
+type Dependencies = {
   readonly agreement: Pick<Agreement, 'open' | 'close'>
   readonly own: Own
   /** Whether a log of one generation replaces a log of another. */
@@ -49,24 +49,24 @@ const CLEAN_MS = 10_000
 export class SiteCopies {
   readonly #identity: Identity
   readonly #ports: Ports
-  readonly #surroundings: () => Surroundings
+  readonly #deps: () => Dependencies
   readonly #groups = new Map<string, SiteGroup>()
   readonly #timers: Timers
   readonly #startedMs: number
   #stopped = false
 
   /** `surroundings` is complete when `start` is called. */
-  constructor(identity: Identity, ports: Ports, surroundings: () => Surroundings) {
+  constructor(identity: Identity, ports: Ports, deps: () => Dependencies) {
     this.#identity = identity
     this.#ports = ports
-    this.#surroundings = surroundings
+    this.#deps = deps
     this.#timers = new Timers(ports.clock)
     this.#startedMs = ports.clock.nowMs()
     ports.transport.serve(COPY, {
       request: (from, frame, reply) => {
         const { kind, group } = copyAsk.decode(frame)
         if (this.#stopped) return reply(failed({ code: 'STOPPING', peer: identity.peerName }))
-        if (!this.#surroundings().isOfGroup(group, from))
+        if (!this.#deps().isOfGroup(group, from))
           return reply(failed({ code: 'NOT_FOUND', what: 'group', name: group }))
         if (kind === 'keep') this.#open(group)
         reply(ok(copyAnswer.encode(this.#answer(group))))
@@ -100,7 +100,7 @@ export class SiteCopies {
   }
 
   #answer(group: string): Parameters<typeof copyAnswer.encode>[0] {
-    const { uplink, power } = this.#surroundings().own
+    const { uplink, power } = this.#deps().own
     return {
       keeps: this.#groups.has(group),
       hasRoom: this.#groups.size < COPIES_KEPT_MAX,
@@ -113,13 +113,13 @@ export class SiteCopies {
   #open(name: string): void {
     const isOwn = name === MESH_GROUP || name === siteGroupOf(this.#identity)
     if (isOwn || this.#groups.has(name) || this.#groups.size >= COPIES_KEPT_MAX) return
-    const around = this.#surroundings()
-    const outranks = (heard: number, own: number): boolean => around.outranks(name, heard, own)
-    const group = around.agreement.open(name, SITE, { outranks }, () => {})
+    const deps = this.#deps()
+    const outranks = (heard: number, own: number): boolean => deps.outranks(name, heard, own)
+    const group = deps.agreement.open(name, SITE, { outranks }, () => {})
     this.#groups.set(name, group)
     group.start()
-    around.following.add(group)
-    around.opened(group)
+    deps.following.add(group)
+    deps.opened(group)
   }
 
   /**
@@ -129,17 +129,17 @@ export class SiteCopies {
   #isNeeded(group: SiteGroup): boolean {
     const { peer } = this.#identity
     if (group.isMember(peer)) return true
-    const { ageMs, isDismissed } = this.#surroundings().following.followed(group.name)
+    const { ageMs, isDismissed } = this.#deps().following.followed(group.name)
     if (ageMs >= FOLLOW_ADRIFT_MS) return !isDismissed
     return group.appliedIndex === 0 || group.state.copies?.includes(peer) === true
   }
 
   #delete({ name }: SiteGroup): void {
-    const around = this.#surroundings()
+    const deps = this.#deps()
     this.#groups.delete(name)
-    around.following.drop(name)
-    around.dropped(name)
-    around.agreement.close(name)
+    deps.following.drop(name)
+    deps.dropped(name)
+    deps.agreement.close(name)
     this.#ports.store.write(clearOps(name), false, () => {})
   }
 }

@@ -23,7 +23,7 @@ import type { Knowledge } from './candidate-survey.ts'
 import type { Group } from '../raft/group.ts'
 import { Timers } from '../base/timers.ts'
 
-type Surroundings = Pick<Knowledge, 'sight'> & {
+type Dependencies = Pick<Knowledge, 'sight'> & {
   /** The id of this peer's site. */
   readonly site: string
   peers(): MeshState['peers']
@@ -41,7 +41,7 @@ const VALID_MS = 3 * ASK_MS
 
 export class SiteCopyPlacement {
   readonly #group: Pick<Group<SiteState, SiteCommand>, 'name' | 'role' | 'state'>
-  readonly #surroundings: Surroundings
+  readonly #deps: Dependencies
   readonly #clock: Clock
   readonly #transport: Transport
   readonly #timers: Timers
@@ -52,11 +52,11 @@ export class SiteCopyPlacement {
 
   constructor(
     group: Pick<Group<SiteState, SiteCommand>, 'name' | 'role' | 'state'>,
-    surroundings: Surroundings,
+    deps: Dependencies,
     { clock, transport }: { readonly clock: Clock; readonly transport: Transport },
   ) {
     this.#group = group
-    this.#surroundings = surroundings
+    this.#deps = deps
     this.#clock = clock
     this.#transport = transport
     this.#timers = new Timers(clock)
@@ -84,10 +84,10 @@ export class SiteCopyPlacement {
     }
     const nowMs = this.#clock.nowMs()
     const { copies = [] } = this.#group.state
-    const { site } = this.#surroundings
-    const admitted = admittedById(this.#surroundings.peers())
+    const { site } = this.#deps
+    const admitted = admittedById(this.#deps.peers())
     const current = copies.filter((peer) => (admitted.get(peer)?.site ?? site) !== site)
-    const reachable = current.filter((peer) => this.#surroundings.sight(peer).reachable)
+    const reachable = current.filter((peer) => this.#deps.sight(peer).reachable)
     const asked = reachable.length < COPIES ? this.#nearest() : []
     for (const peer of this.#answers.keys())
       if (!current.includes(peer) && !asked.includes(peer)) this.#answers.delete(peer)
@@ -96,11 +96,11 @@ export class SiteCopyPlacement {
       const known = admitted.get(peer)
       return known === undefined ? [] : [this.#offer(known, nowMs)]
     })
-    const uplink = uplinkOf(this.#surroundings.uplink, 'own')
+    const uplink = uplinkOf(this.#deps.uplink, 'own')
     const keepers = keepersOf({ current, offers, self: this.#transport.self, uplink })
     if (this.#proposing || keepers.join() === copies.toSorted().join()) return
     this.#proposing = true
-    this.#surroundings.propose({ kind: 'copies', peers: keepers }, () => {
+    this.#deps.propose({ kind: 'copies', peers: keepers }, () => {
       this.#proposing = false
     })
   }
@@ -108,7 +108,7 @@ export class SiteCopyPlacement {
   #offer({ peer, site, draining }: Admitted, nowMs: number): Offer {
     const answer = this.#answers.get(peer)
     const isValid = answer !== undefined && nowMs - answer.atMs < VALID_MS
-    const { reachable, forMs } = this.#surroundings.sight(peer)
+    const { reachable, forMs } = this.#deps.sight(peer)
     const rttMs = this.#transport.rttMs(peer)
     return {
       peer,
@@ -131,12 +131,12 @@ export class SiteCopyPlacement {
         .map((each) => ({ each, rank: hashOf(`${this.#group.name} ${nameOf(each)}`) }))
         .sort((a, b) => a.rank - b.rank)
         .map(({ each }) => each)
-    const sites = [...admittedBySite(this.#surroundings.peers())]
+    const sites = [...admittedBySite(this.#deps.peers())]
     const nearest: PeerId[] = []
     for (const [site, peers] of ranked(sites, ([id]) => id)) {
       if (nearest.length === COPIES_ASKED_MAX) break
-      if (site === this.#surroundings.site) continue
-      const able = peers.filter(({ peer, draining }) => !draining && this.#surroundings.sight(peer).reachable)
+      if (site === this.#deps.site) continue
+      const able = peers.filter(({ peer, draining }) => !draining && this.#deps.sight(peer).reachable)
       const [first] = ranked(able, ({ peer }) => peer)
       if (first !== undefined) nearest.push(first.peer)
     }

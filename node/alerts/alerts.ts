@@ -31,15 +31,15 @@ type Delivery = { readonly target: AlertTarget; readonly waiting: AlertMessage[]
 
 export class Alerts {
   readonly #ports: Ports
-  readonly #around: Around
+  readonly #deps: Around
   readonly #timers: Timers
   readonly #schedule = newSchedule()
   readonly #deliveries: readonly Delivery[]
   #stopped = false
 
-  constructor(ports: Ports, around: Around) {
+  constructor(ports: Ports, deps: Around) {
     this.#ports = ports
-    this.#around = around
+    this.#deps = deps
     this.#timers = new Timers(ports.clock)
     this.#deliveries = (ports.alertTargets ?? []).map((target) => ({ target, waiting: [], isBusy: false }))
   }
@@ -55,7 +55,7 @@ export class Alerts {
 
   #look(): void {
     const { clock } = this.#ports
-    const notices = step(this.#schedule, clock.nowMs(), this.#around.conditions(), this.#around.isReporter())
+    const notices = step(this.#schedule, clock.nowMs(), this.#deps.conditions(), this.#deps.isReporter())
     if (notices.length > 0) {
       const message = this.#messageOf(notices)
       for (const delivery of this.#deliveries) {
@@ -69,7 +69,7 @@ export class Alerts {
 
   #messageOf(notices: readonly Notice[]): AlertMessage {
     const { clock } = this.#ports
-    const { peerName: peer, siteName: site } = this.#around
+    const { peerName: peer, siteName: site } = this.#deps
     const startedMs = clock.wallMs() - clock.nowMs()
     const timeOf = (ms: number): string => new Date(Math.round(startedMs + ms)).toISOString()
     return {
@@ -94,7 +94,7 @@ export class Alerts {
     delivery.target.send(message, (outcome) => {
       if (this.#stopped) return
       const { events } = this.#ports
-      const { peerName: peer } = this.#around
+      const { peerName: peer } = this.#deps
       const { name: target } = delivery.target
       const againMs = AGAIN_MS[tries]
       if (!outcome.ok && tries === 0)

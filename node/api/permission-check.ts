@@ -37,15 +37,15 @@ const MINUTE_MS = 60_000
 export class Guard {
   readonly #site: string
   readonly #ports: Ports
-  readonly #around: () => Around
+  readonly #deps: () => Around
   /** Journal lines of this minute, by peer. */
   #noted = new Map<PeerId, number>()
   #minute = 0
 
-  constructor(site: string, ports: Ports, around: () => Around) {
+  constructor(site: string, ports: Ports, deps: () => Around) {
     this.#site = site
     this.#ports = ports
-    this.#around = around
+    this.#deps = deps
   }
 
   /** Refuses a request only after this peer has caught up with the mesh's log: its copy may lack the peer's admission or site. */
@@ -57,7 +57,7 @@ export class Guard {
     hops: number,
   ): void {
     const request = { from, isPassedOn: hops > 1, method, params }
-    const { mesh, refusesEntry, site, withCurrentMesh, vmName } = this.#around()
+    const { mesh, refusesEntry, site, withCurrentMesh, vmName } = this.#deps()
     const look = (): Failure | undefined => {
       const { name = '' } = params as { name?: string }
       const isDestination = site.state.vms[name]?.move?.host === from
@@ -90,7 +90,7 @@ export class Guard {
     if (!passedOn && ((asked.by ?? from) !== from || (owner ?? from) !== from))
       return this.#named({ code: 'FORBIDDEN', what: 'a session', peer: from, allowed: 'itself' })
     if (asked.kind === 'open') return undefined
-    const { mesh, siteOf, vmName } = this.#around()
+    const { mesh, siteOf, vmName } = this.#deps()
     const site = this.#siteOf(from, siteOf(name), group)
     const known = { from, site, isVoter, mesh: mesh.state }
     const command = isMesh ? meshCommand.decode(asked.command) : siteCommand.decode(asked.command)
@@ -118,7 +118,7 @@ export class Guard {
   /** Whether a peer may read a group's log: every peer the mesh's, the peers and copy keepers of a site that of the site. */
   mayFollow(from: PeerId, group: Proposed): boolean {
     if (group.name === MESH_GROUP) return true
-    const site = this.#around().siteOf(group.name)
+    const site = this.#deps().siteOf(group.name)
     const { copies = [] } = group.state as SiteState
     return copies.includes(from) || (site !== undefined && this.#siteOf(from, site, group) === site)
   }
@@ -128,7 +128,7 @@ export class Guard {
    * the group from its copy.
    */
   mayVote(from: PeerId, group: Proposed): boolean {
-    const { mesh, siteOf } = this.#around()
+    const { mesh, siteOf } = this.#deps()
     if (group.name === MESH_GROUP || group.isMember(from) || mesh.state.peers[from] === undefined) return true
     const begun = mesh.state.generations?.[siteOf(group.name) ?? '']
     return this.mayFollow(from, group) || peerOf(begun?.member ?? '') === from
@@ -139,7 +139,7 @@ export class Guard {
    * any state of the mesh, every admitted peer does.
    */
   #siteOf(peer: PeerId, site: string | undefined, group: Pick<Proposed, 'isMember'>): string | undefined {
-    const { state } = this.#around().mesh
+    const { state } = this.#deps().mesh
     if (isRemoved(state, peer)) return undefined
     const isTaken = group.isMember(peer) || state.mesh === ''
     return state.peers[peer]?.site ?? (isTaken ? site : undefined)
@@ -151,7 +151,7 @@ export class Guard {
   }
 
   #nameOf(peer: PeerId): string {
-    const { peers, removed = {}, sites } = this.#around().mesh.state
+    const { peers, removed = {}, sites } = this.#deps().mesh.state
     const known = peers[peer] ?? removed[peer]
     return known === undefined ? peer : `${sites[known.site]?.name ?? known.site}/${known.name}`
   }

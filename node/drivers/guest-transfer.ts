@@ -14,7 +14,7 @@
 import type { MemoryProgress } from '../../migration/move/source.ts'
 import type { MemoryShares } from '../../migration/ram/encoder.ts'
 import type { ImageId, PeerId, VmId } from '../../protocols/ids.ts'
-import type { Engine, Platform, Wishes } from '../../protocols/move/messages.ts'
+import type { Engine, Platform, MoveOptions } from '../../protocols/move/messages.ts'
 import type { Done } from '../../protocols/outcome.ts'
 import type { MachineConfig } from './hypervisor.ts'
 
@@ -26,7 +26,7 @@ type Order = { readonly m: string; readonly images: readonly ImageId[] }
 /** `bytesPerSecond`: the most that this host receives. */
 type ReceiveOrder = Order & { readonly from: PeerId; readonly bytesPerSecond?: number | undefined }
 /** `isWarm`: the guest is paused once its memory has crossed once, however long the rest takes. */
-export type PauseTerms = Pick<Wishes, 'ifBusy' | 'pauseMsMax'> & { readonly isWarm?: boolean }
+export type PauseTerms = Pick<MoveOptions, 'ifBusy' | 'pauseMsMax'> & { readonly isWarm?: boolean }
 export type SendOrder = Order &
   PauseTerms & {
     readonly to: PeerId

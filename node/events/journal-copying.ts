@@ -61,16 +61,16 @@ type Around = {
 
 export class JournalCopying {
   readonly #ports: Ports
-  readonly #around: Around
+  readonly #deps: Around
   readonly #timers: Timers
   readonly #keepers = new Map<PeerId, Keeper>()
   #startedMs = 0
   #isDue = false
   #isRunning = false
 
-  constructor(ports: Ports, around: Around) {
+  constructor(ports: Ports, deps: Around) {
     this.#ports = ports
-    this.#around = around
+    this.#deps = deps
     this.#timers = new Timers(ports.clock)
     ports.events.watch(() => this.#soon())
     ports.transport.watch((peer, up) => {
@@ -103,7 +103,7 @@ export class JournalCopying {
 
   #chosen(): PeerId[] {
     const { transport } = this.#ports
-    const near = new Set(this.#around.near())
+    const near = new Set(this.#deps.near())
     const able = byWeight(transport.self, transport.connected()).filter(
       (peer) => this.#keepers.get(peer)?.isUnable !== true,
     )
@@ -166,7 +166,7 @@ export class JournalCopying {
     const { copies } = this.#ports
     const { head, page } = journalAsk.decode(frame)
     const tell = ({ position, replaced }: CopyState): void => {
-      if (replaced !== undefined) this.#around.replaced(from, replaced)
+      if (replaced !== undefined) this.#deps.replaced(from, replaced)
       reply(ok(journalAnswer.encode(position === undefined ? {} : { position })))
     }
     if (page === undefined)
@@ -174,7 +174,7 @@ export class JournalCopying {
     copies.add(from, page, (outcome) => {
       if (!outcome.ok) return reply(outcome)
       const { entries, position } = outcome.value
-      if (position !== undefined) this.#around.learned(from, entries, position)
+      if (position !== undefined) this.#deps.learned(from, entries, position)
       tell(outcome.value)
     })
   }

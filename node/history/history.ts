@@ -59,7 +59,7 @@ const BLOCKS_AT_ONCE = 32
 
 export class LoadHistory {
   readonly #ports: Ports
-  readonly #around: Around
+  readonly #deps: Around
   readonly #timers: Timers
   readonly #rings: Rings
   #counted: Counted | undefined
@@ -69,9 +69,9 @@ export class LoadHistory {
   #isWritable = true
   #stopped = false
 
-  constructor(ports: Ports, around: Around) {
+  constructor(ports: Ports, deps: Around) {
     this.#ports = ports
-    this.#around = around
+    this.#deps = deps
     this.#timers = new Timers(ports.clock)
     const keys = ports.loadHistory?.keys ?? []
     this.#rings = newRings(({ name }) =>
@@ -138,7 +138,7 @@ export class LoadHistory {
     hypervisor.usage((usage) => {
       if (this.#stopped) return
       const vms = (usage.ok ? usage.value : []).flatMap((each) => {
-        const size = this.#around.size(each.vm)
+        const size = this.#deps.size(each.vm)
         return size === undefined ? [] : [[each.vm, { ...each, ...size }] as const]
       })
       const isRecent = clock.nowMs() - (this.#counted?.atMs ?? 0) < PAUSE_MS
@@ -193,7 +193,7 @@ export class LoadHistory {
     if (effects.length === 0) return
     this.#ports.loadHistory?.write(changesOf(effects), (outcome) => {
       const { events } = this.#ports
-      const { peerName: peer } = this.#around
+      const { peerName: peer } = this.#deps
       if (!outcome.ok && this.#isWritable)
         events.record('history-unwritable', { peer, why: describeFailure(outcome.failure) })
       if (outcome.ok && !this.#isWritable) events.record('history-writable', { peer })

@@ -10,12 +10,12 @@
  */
 import { type Failure, describeFailure } from '../../protocols/errors.ts'
 import type { PeerId, VmId } from '../../protocols/ids.ts'
-import type { Checks, Wishes } from '../../protocols/move/messages.ts'
+import type { Checks, MoveOptions } from '../../protocols/move/messages.ts'
 import type { Outcome } from '../../protocols/outcome.ts'
 import { type Arrival, judge, startWatch, type Watch } from '../../migration/move/checks.ts'
 import type { JobView } from '../rpc/views.ts'
 import { nameOfCheck, TRY_MS, withoutCheck } from '../guest-access/checks.ts'
-import type { Surroundings } from './outcome.ts'
+import type { Dependencies } from './outcome.ts'
 
 /** Between two looks at the VM. */
 const PAUSE_MS = 3_000
@@ -34,7 +34,7 @@ export type Order = {
   /** The VM's new host. */
   readonly host: PeerId
   readonly checks: Checks
-  readonly mode: Wishes['mode']
+  readonly mode: MoveOptions['mode']
   readonly bytesPerSecond: number | undefined
   readonly arrival: Arrival
   /** `site/name`, for people. */
@@ -46,7 +46,7 @@ type End = (failure: Failure | undefined, host: PeerId) => void
 
 export class Checking {
   phase: 'checking' | 'returning' | 'over' = 'checking'
-  readonly #around: Surroundings
+  readonly #deps: Dependencies
   readonly #order: Order
   readonly #end: End
   readonly #watch: Watch
@@ -62,18 +62,18 @@ export class Checking {
   /** Since when the way back is not known to go on. */
   #silentMs = 0
 
-  constructor(around: Surroundings, order: Order, end: End) {
-    this.#around = around
+  constructor(deps: Dependencies, order: Order, end: End) {
+    this.#deps = deps
     this.#order = order
     this.#end = end
-    this.#watch = startWatch(order.checks.list, order.arrival, around.clock.nowMs())
+    this.#watch = startWatch(order.checks.list, order.arrival, deps.clock.nowMs())
   }
 
   /** Called every second. */
   tick(): void {
-    if (this.phase === 'over' || this.#isWaiting || this.#around.clock.nowMs() < this.#nextMs) return
+    if (this.phase === 'over' || this.#isWaiting || this.#deps.clock.nowMs() < this.#nextMs) return
     if (this.phase === 'checking') this.#check()
-    else if (this.#isHome()) this.#finish(this.#around.self)
+    else if (this.#isHome()) this.#finish(this.#deps.self)
     else if (this.#back === undefined) this.#moveBack()
     else this.#follow(this.#back)
   }
@@ -103,7 +103,7 @@ export class Checking {
       // An operator has stopped, moved or deleted it meanwhile.
       if (!outcome.ok && ENDS.has(outcome.failure.code)) return this.abandon(describeFailure(outcome.failure))
       const results = outcome.ok ? (outcome.value as { results: string[] }).results : undefined
-      const verdict = judge(this.#watch, results, this.#around.clock.nowMs())
+      const verdict = judge(this.#watch, results, this.#deps.clock.nowMs())
       if (verdict.kind === 'good') this.#over(undefined, host)
       else if (verdict.kind === 'unknown') this.abandon('its host does not answer')
       else if (verdict.kind === 'bad') this.#fail(verdict)
@@ -118,7 +118,7 @@ export class Checking {
     }
     if (this.#order.checks.stays) return this.#finish(this.#order.host)
     this.phase = 'returning'
-    this.#silentMs = this.#around.clock.nowMs()
+    this.#silentMs = this.#deps.clock.nowMs()
     this.#nextMs = 0
   }
 
@@ -126,7 +126,7 @@ export class Checking {
     const { bytesPerSecond, checks, host, mode, vm } = this.#order
     const terms = {
       name: vm,
-      to: this.#around.self,
+      to: this.#deps.self,
       // It has failed already: a power-off is no worse.
       mode: mode === 'cold' ? 'cold' : 'auto',
       ...(bytesPerSecond !== undefined && { bwlimit: bytesPerSecond }),
@@ -140,8 +140,8 @@ export class Checking {
       const { code } = outcome.failure
       this.#mayBeMoving ||= code === 'TIMEOUT' || code === 'PEER_UNREACHABLE'
       // An operator moves it already, and a second request would fetch it from there.
-      const patienceMs = this.#mayBeMoving ? LOST_MS : code === 'BUSY' ? 0 : RETRY_MS
-      if (this.#isSilentFor(patienceMs)) this.#finish(host, describeFailure(outcome.failure))
+      const timeoutMs = this.#mayBeMoving ? LOST_MS : code === 'BUSY' ? 0 : RETRY_MS
+      if (this.#isSilentFor(timeoutMs)) this.#finish(host, describeFailure(outcome.failure))
     })
   }
 
@@ -150,8 +150,8 @@ export class Checking {
     this.#ask('job.show', { name: job }, (outcome) => {
       if (this.phase === 'over') return
       const { error, state = 'running' } = outcome.ok ? (outcome.value as JobView) : ({} as Partial<JobView>)
-      if (outcome.ok) this.#silentMs = this.#around.clock.nowMs()
-      if (state === 'done') this.#finish(this.#around.self)
+      if (outcome.ok) this.#silentMs = this.#deps.clock.nowMs()
+      if (state === 'done') this.#finish(this.#deps.self)
       else if (state !== 'running') this.#finish(host, error)
       else if (this.#isSilentFor(LOST_MS)) this.#finish(host, 'nothing is known of its move back')
     })
@@ -159,17 +159,17 @@ export class Checking {
 
   /** Also when its new host, which has the job of the move back, was restarted or is gone. */
   #isHome(): boolean {
-    const { agreement, self, vms } = this.#around
+    const { agreement, self, vms } = this.#deps
     const record = agreement.site.state.vms[this.#order.vm]
     return record?.host === self && record.move === undefined && vms.runs(this.#order.vm)
   }
 
   #isSilentFor(ms: number): boolean {
-    return this.#around.clock.nowMs() - this.#silentMs >= ms
+    return this.#deps.clock.nowMs() - this.#silentMs >= ms
   }
 
   #ask(method: string, params: object, done: (outcome: Outcome<unknown>) => void): void {
-    const { clock, requests } = this.#around
+    const { clock, requests } = this.#deps
     this.#isWaiting = true
     requests.there(
       this.#order.host,
@@ -188,7 +188,7 @@ export class Checking {
   /** @param stuck Why the VM has not moved back, although it should have. */
   #finish(now: PeerId, stuck = ''): void {
     const { host, name: vm, nameOf } = this.#order
-    const places = { host: nameOf(host), now: nameOf(now), back: nameOf(this.#around.self) }
+    const places = { host: nameOf(host), now: nameOf(now), back: nameOf(this.#deps.self) }
     this.#over({ code: 'CHECK_FAILED', vm, ...this.#failed, ...places, stuck }, now)
   }
 

@@ -1,8 +1,8 @@
 /** The hours in which a guest may change hosts. They are those of its source's time zone, which need not be the operator's. */
-import type { Wishes } from '../../protocols/move/messages.ts'
+import type { MoveOptions } from '../../protocols/move/messages.ts'
 import type { WallTime } from '../../protocols/rate/schedule.ts'
 
-type Window = NonNullable<Wishes['window']>
+type Window = NonNullable<MoveOptions['window']>
 type Zone = (ms: number) => WallTime
 
 const MINUTE_MS = 60_000

@@ -18,7 +18,7 @@ import { SingleFlight } from '../base/single-flight.ts'
 import { homeOf } from '../state/mesh.ts'
 import { generationOf } from '../state/recovery.ts'
 import { deletedUnder } from '../state/site.ts'
-import { catchUpWithBoth, outcomeOf, type Surroundings } from './outcome.ts'
+import { catchUpWithBoth, outcomeOf, type Dependencies } from './outcome.ts'
 
 /** The move itself asks each second for its first minute. After that the new host has been out of reach for long. */
 const ASK_MS = 10_000
@@ -31,15 +31,15 @@ type Departure = {
 }
 
 export class Departures {
-  readonly #around: Surroundings
+  readonly #deps: Dependencies
   readonly #proposals = new SingleFlight()
   /** Moves whose new host has confirmed that it has the VM. */
   readonly #confirmed = new Set<string>()
   #askedMs = 0
   #stopped = false
 
-  constructor(around: Surroundings) {
-    this.#around = around
+  constructor(deps: Dependencies) {
+    this.#deps = deps
   }
 
   stop(): void {
@@ -56,7 +56,7 @@ export class Departures {
     // A host whose guest fails to start was granted the VM first.
     const isFailing = message.kind === 'progress' && message.startFailure !== undefined
     if ((message.kind !== 'running' && !isFailing) || this.#confirmed.has(message.m)) return
-    const { vms } = this.#around
+    const { vms } = this.#deps
     const promise = vms.promises().find(({ m }) => m === message.m)
     if (promise?.to?.host !== from) return
     this.#confirmed.add(message.m)
@@ -64,7 +64,7 @@ export class Departures {
   }
 
   tick(): void {
-    const { clock, vms } = this.#around
+    const { clock, vms } = this.#deps
     const departures = vms.promises().flatMap(({ vm }) => this.#departureOf(vm) ?? [])
     const moves = new Set(departures.map(({ m }) => m))
     for (const m of this.#confirmed) if (!moves.has(m)) this.#confirmed.delete(m)
@@ -76,7 +76,7 @@ export class Departures {
 
   /** A promise of the first release does not name the destination, so its VM leaves at once. */
   #departureOf(vm: VmId): Departure | undefined {
-    const { vms } = this.#around
+    const { vms } = this.#deps
     const [grant, promise, m] = [vms.grantOf(vm), vms.promiseOf(vm), vms.promisedTo(vm)]
     if (grant === undefined || promise?.to === undefined || m === undefined) return undefined
     return { grant, promise, m, to: promise.to }
@@ -84,7 +84,7 @@ export class Departures {
 
   /** Whether the take is the last that the logs have of the VM. A later move or a deletion shows that the new host had it. */
   #isNewest({ grant: { vm }, m, to }: Departure): boolean {
-    const { agreement, site } = this.#around
+    const { agreement, site } = this.#deps
     const move = agreement.mesh.state.moves[vm]
     if (to.site !== site) return move?.m === m && move.state === 'taken'
     const record = agreement.site.state.vms[vm]
@@ -93,7 +93,7 @@ export class Departures {
 
   /** The new host answers an offer of what it has taken with `running`. */
   #ask({ grant, promise, m, to }: Departure): void {
-    const { site, transport, vms } = this.#around
+    const { site, transport, vms } = this.#deps
     const { vm, name, epoch, spec, wanted } = grant
     const { attempt, disks: images, generation = 0 } = promise
     const scope = to.site === site ? 'site' : 'mesh'
@@ -119,21 +119,21 @@ export class Departures {
 
   /** Whether no log has a VM of this host any more, neither here nor at another home. */
   #isUnknown({ vm, epoch }: Grant): boolean {
-    const { agreement, doubt, vms } = this.#around
+    const { agreement, doubt, vms } = this.#deps
     const { appliedIndex, state } = agreement.site
     if (appliedIndex === 0 || state.vms[vm] !== undefined || deletedUnder(state, vm) !== undefined)
       return false
     const m = vms.promisedTo(vm)
-    const isTaken = m !== undefined && outcomeOf(this.#around, vm, m) === 'taken'
+    const isTaken = m !== undefined && outcomeOf(this.#deps, vm, m) === 'taken'
     const home = homeOf(agreement.mesh.state, vm)
     return !isTaken && compareHomes(home.epoch, epoch) <= 0 && doubt(vm) === undefined
   }
 
   /** Once this peer has caught up with both logs. A promised VM stays off until its move is cancelled there. */
   #presentUnknown(): void {
-    const { agreement, events, self, vms } = this.#around
+    const { agreement, events, self, vms } = this.#deps
     this.#proposals.run('present', (done) =>
-      catchUpWithBoth(this.#around, (isCurrent) => {
+      catchUpWithBoth(this.#deps, (isCurrent) => {
         const next = isCurrent && !this.#stopped && vms.grants().find((each) => this.#isUnknown(each))
         if (!next) return done()
         const { vm, name } = next

@@ -13,17 +13,17 @@ import { MOVES_ACROSS_RECOVERIES } from '../../protocols/features.ts'
 import { SingleFlight } from '../base/single-flight.ts'
 import { homeOf, takenEpoch } from '../state/mesh.ts'
 import { deletedUnder, type SiteCommand, type SiteVm } from '../state/site.ts'
-import type { Surroundings } from './outcome.ts'
+import type { Dependencies } from './outcome.ts'
 
 export class Homes {
-  readonly #around: Surroundings
+  readonly #deps: Dependencies
   readonly #proposals = new SingleFlight()
   /** Moves whose VM was deleted at its new home, so that a command for it cannot be forwarded. */
   readonly #undeliverable = new Set<string>()
   #stopped = false
 
-  constructor(around: Surroundings) {
-    this.#around = around
+  constructor(deps: Dependencies) {
+    this.#deps = deps
   }
 
   stop(): void {
@@ -44,7 +44,7 @@ export class Homes {
 
   /** Whether a VM has left this site, as the mesh's log says. If so, the site's log is told. */
   recordDeparture(vm: SiteVm): boolean {
-    const { agreement, self, site } = this.#around
+    const { agreement, self, site } = this.#deps
     const { id, epoch, host, move } = vm
     const home = agreement.mesh.state.homes[id]
     const isElsewhere = home !== undefined && home.site !== site && compareHomes(home.epoch, epoch) > 0
@@ -63,7 +63,7 @@ export class Homes {
    * mesh's log before this site's log forgets the VM. @returns Whether it still has to.
    */
   #forwardCommand({ id, name, kill, move, wanted, wantedMs: atMs = 0 }: SiteVm): boolean {
-    const { agreement, events } = this.#around
+    const { agreement, events } = this.#deps
     if (move?.markedMs === undefined || atMs < move.markedMs) return false
     const { m } = move
     const isForwarded = agreement.mesh.state.moves[id]?.wish?.m === m || this.#undeliverable.has(m)
@@ -82,7 +82,7 @@ export class Homes {
 
   /** At the leader of the new home. A later command for the VM takes precedence over a forwarded one. */
   #applyForwarded(): void {
-    const { agreement, site } = this.#around
+    const { agreement, site } = this.#deps
     if (agreement.site.role !== 'leader') return
     for (const { m, vm, wish } of Object.values(agreement.mesh.state.moves)) {
       const record = agreement.site.state.vms[vm]
@@ -97,7 +97,7 @@ export class Homes {
 
   /** VMs for which the mesh's log names this host: it runs them by that record, also while its site has no leader. */
   #adoptNamed(): void {
-    const { agreement, self, site, vms } = this.#around
+    const { agreement, self, site, vms } = this.#deps
     for (const move of Object.values(agreement.mesh.state.moves)) {
       if (move.state !== 'taken' || move.host !== self || move.to !== site) continue
       const { vm, name, spec, disks, wanted } = move
@@ -117,7 +117,7 @@ export class Homes {
 
   /** VMs that a forced cancel gave back to this site after its log had let them go. Without a record no command reaches them. */
   #adoptReturned(): void {
-    const { agreement, self, site, vms } = this.#around
+    const { agreement, self, site, vms } = this.#deps
     const { homes, moves } = agreement.mesh.state
     for (const [vm, { epoch, site: home, unsafe }] of Object.entries(homes)) {
       if (unsafe !== true || home !== site || agreement.site.state.vms[vm] !== undefined) continue
@@ -133,7 +133,7 @@ export class Homes {
 
   /** At the site's leader: the mesh's log need not keep the move of a VM that was deleted here. */
   #forgetDeleted(): void {
-    const { agreement } = this.#around
+    const { agreement } = this.#deps
     if (agreement.site.role !== 'leader') return
     for (const { vm, epoch } of agreement.site.state.tombstones ?? []) {
       const move = agreement.mesh.state.moves[vm]
@@ -143,12 +143,12 @@ export class Homes {
   }
 
   #adopt(record: Omit<SiteCommand & { kind: 'vm-adopt' }, 'kind' | 'renames'>): void {
-    const { site } = this.#around.agreement
+    const { site } = this.#deps.agreement
     // An empty log, which waits for a new generation, does not tell the group's level, nor whether it has the VM.
     if (site.appliedIndex === 0) return
     const renames = site.level >= MOVES_ACROSS_RECOVERIES && { renames: true }
     this.#propose(`adopt ${record.m}`, (done) =>
-      this.#around.agreement.proposeSite({ kind: 'vm-adopt', ...record, ...renames }, done),
+      this.#deps.agreement.proposeSite({ kind: 'vm-adopt', ...record, ...renames }, done),
     )
   }
 

@@ -22,7 +22,7 @@ import type { DiskSource } from '../drivers/disks.ts'
 import { specOf } from '../vm/stored-spec.ts'
 import { isWithheld } from '../vm/withheld-user-data.ts'
 import { whyCold } from './live-checks.ts'
-import { outcomeOf, type Surroundings } from './outcome.ts'
+import { outcomeOf, type Dependencies } from './outcome.ts'
 import type { Reservations } from './reservations.ts'
 
 /** With these the site's group refuses a VM whose reservation has lapsed. After any other failure the next tick asks again. */
@@ -37,7 +37,7 @@ const LAST_BYTES_MAX = 128 * 1024 ** 2
 
 export class Inbound {
   readonly destination: Destination
-  readonly #around: Surroundings
+  readonly #deps: Dependencies
   readonly #proposals = new SingleFlight()
   readonly #source: PeerId
   #pull: { cancel(): void } | undefined
@@ -49,26 +49,26 @@ export class Inbound {
 
   /** `preparing` is shared by all moves of this host: only one at a time makes disks for a VM. */
   constructor(
-    around: Surroundings,
+    deps: Dependencies,
     { preparing, reservations }: { preparing: SingleFlight; reservations: Pick<Reservations, 'renew'> },
     source: PeerId,
     message: Order,
   ) {
-    this.#around = around
+    this.#deps = deps
     this.#preparing = preparing
     this.#reservations = reservations
     this.#source = source
-    this.#scope = around.agreement.mesh.state.peers[source]?.site === around.site ? 'site' : 'mesh'
-    this.destination = startDestination(message, Math.floor(around.clock.wallMs()))
+    this.#scope = deps.agreement.mesh.state.peers[source]?.site === deps.site ? 'site' : 'mesh'
+    this.destination = startDestination(message, Math.floor(deps.clock.wallMs()))
     // Taken before this peer was restarted.
-    if (outcomeOf(around, message.vm, message.m) === 'taken') this.destination.phase = 'taken'
+    if (outcomeOf(deps, message.vm, message.m) === 'taken') this.destination.phase = 'taken'
   }
 
   /** Images that the source has asked this host to fetch. */
   get images(): readonly string[] {
     const { base, offer, older, seeds, vm } = this.destination
     const named = [...base, ...older, ...seeds, ...(offer?.images ?? [])].map(({ image }) => image)
-    return [...named, ...this.#around.disks.baseFilesOf(vm)]
+    return [...named, ...this.#deps.disks.baseFilesOf(vm)]
   }
 
   /** Whether this host has nothing left to do for the move. */
@@ -84,7 +84,7 @@ export class Inbound {
 
   feed(event: DestinationEvent): void {
     const { destination } = this
-    const { vms } = this.#around
+    const { vms } = this.#deps
     if (event.kind === 'message') this.#learn(event.message)
     destination.generation = this.#generation()
     const guest = vms.view(destination.vm)
@@ -93,7 +93,7 @@ export class Inbound {
     const isOfThis = arrived !== undefined && moveOfAttempt(arrived) === destination.m
     destination.holds = isOfThis ? numberOfAttempt(arrived) : undefined
     destination.readied = vms.moving.arrivalOf(destination.vm, destination.m)?.readied
-    destination.wallMs = Math.round(this.#around.clock.wallMs())
+    destination.wallMs = Math.round(this.#deps.clock.wallMs())
     const refusal = event.kind === 'message' || event.kind === 'prepared' ? this.#refusal() : undefined
     const next =
       refusal === undefined ? this.#withHost(event) : ({ kind: 'failed', failure: refusal } as const)
@@ -103,7 +103,7 @@ export class Inbound {
   /** The source reports the refusal under its own name, and both hosts have the same paths. */
   #withHost(event: DestinationEvent): DestinationEvent {
     if (event.kind !== 'failed' || event.failure.code !== 'DISK_FULL') return event
-    const { agreement, self } = this.#around
+    const { agreement, self } = this.#deps
     const why = `on ${agreement.mesh.state.peers[self]?.name ?? 'its destination'} ${describeFailure(event.failure)}`
     return { kind: 'failed', failure: { code: 'MOVE_REFUSED', vm: this.destination.vm, why } }
   }
@@ -111,12 +111,12 @@ export class Inbound {
   #learn(message: Message): void {
     if ('scope' in message) this.#scope = message.scope
     if (message.kind === 'seed' && message.engine !== undefined)
-      this.destination.whyCold = whyCold(message.engine, this.#around.platform(), this.#cpuModel())
+      this.destination.whyCold = whyCold(message.engine, this.#deps.platform(), this.#cpuModel())
   }
 
   /** For a source of an earlier version, which does not say what CPU the guest has. */
   #cpuModel(): string | undefined {
-    const { mesh, site } = this.#around.agreement
+    const { mesh, site } = this.#deps.agreement
     const { vm } = this.destination
     const spec = (site.state.vms[vm] ?? site.state.reservations[vm] ?? mesh.state.moves[vm])?.spec
     return spec ? specOf({ spec }).cpuModel : undefined
@@ -124,7 +124,7 @@ export class Inbound {
 
   /** Why this host cannot run the VM. Asked before the first byte and before the take: afterwards the guest would be off here. */
   #refusal(): Failure | undefined {
-    const { agreement, requests } = this.#around
+    const { agreement, requests } = this.#deps
     const { m, offer, phase, vm } = this.destination
     const { mesh, site } = agreement
     const record = site.state.vms[vm]
@@ -145,8 +145,8 @@ export class Inbound {
   /** Agreed state, or the guest, has changed. */
   update(): void {
     const { vm, m } = this.destination
-    const { vms } = this.#around
-    const outcome = outcomeOf(this.#around, vm, m)
+    const { vms } = this.#deps
+    const outcome = outcomeOf(this.#deps, vm, m)
     if (outcome !== undefined) this.feed({ kind: 'outcome', outcome })
     this.feed({ kind: 'guest-changed' })
     if (this.destination.phase !== 'taken' || this.destination.isRunning) return
@@ -156,7 +156,7 @@ export class Inbound {
 
   /** Whether the VM has moved on inside this site. The source, which was cut off, still waits for an answer. */
   #hasPassedOn(): boolean {
-    const { agreement, vms } = this.#around
+    const { agreement, vms } = this.#deps
     const { vm, m } = this.destination
     const move = agreement.mesh.state.moves[vm]
     return move?.m === m && move.state === 'taken' && vms.hasGivenUp(vm, takenEpoch(move))
@@ -168,11 +168,11 @@ export class Inbound {
 
   /** Of the group whose log decides the move, as applied here. */
   #generation(): number {
-    return generationOf(this.#around.agreement[this.#scope].state)
+    return generationOf(this.#deps.agreement[this.#scope].state)
   }
 
   #perform(effect: DestinationEffect): void {
-    const { transport, disks, vms } = this.#around
+    const { transport, disks, vms } = this.#deps
     const { vm } = this.destination
     switch (effect.kind) {
       case 'send':
@@ -186,7 +186,7 @@ export class Inbound {
       case 'take':
         return this.#take(effect.offer)
       case 'discard':
-        return this.#around.discard(effect.images.map(({ image }) => image))
+        return this.#deps.discard(effect.images.map(({ image }) => image))
       case 'drop':
         this.#pull?.cancel()
         disks.unstage(vm, () => {})
@@ -197,7 +197,7 @@ export class Inbound {
   }
 
   #fetch({ images, bytesPerSecond }: DestinationEffect & { kind: 'pull' }): void {
-    this.#pull = this.#around.pull(
+    this.#pull = this.#deps.pull(
       { images, holders: [this.#source], bytesPerSecond, isUrgent: isDown(this.destination) },
       (cost) => this.feed({ kind: 'pulling', cost }),
       (outcome) => {
@@ -213,7 +213,7 @@ export class Inbound {
 
   /** The guest still runs at the source, or has written little since the last round. */
   #stage(images: readonly DiskSource[], cost: Cost): void {
-    const { disks } = this.#around
+    const { disks } = this.#deps
     const { vm } = this.destination
     this.#pull = { cancel: () => disks.unstage(vm, () => {}) }
     const staged: Done<void> = (outcome) => {
@@ -227,7 +227,7 @@ export class Inbound {
 
   #take(offer: Offer): void {
     if (this.#mayHaveTaken()) return
-    const { agreement, self, vms } = this.#around
+    const { agreement, self, vms } = this.#deps
     const { images: disks, scope, generation, rest, wanted } = offer
     const { m, vm } = this.destination
     const arrival = vms.moving.arrivalOf(vm, m)
@@ -259,7 +259,7 @@ export class Inbound {
    * VM's disks here are newer than the offer. Once the group has all grants and promises of this host, its log has such a take.
    */
   #mayHaveTaken(): boolean {
-    const { agreement, self, whyCatchingUp } = this.#around
+    const { agreement, self, whyCatchingUp } = this.#deps
     const { vm, m } = this.destination
     const { mesh, site } = agreement
     const move = this.#scope === 'mesh' ? mesh.state.moves[vm] : site.state.vms[vm]?.move
@@ -278,7 +278,7 @@ export class Inbound {
 
   /** Makes the disks, and starts a machine on them that waits for the guest's memory. */
   #ready(offer: Offer & { kind: 'make-ready' }): void {
-    const { agreement, vms } = this.#around
+    const { agreement, vms } = this.#deps
     const { vm, m, name, epoch, spec, images, attempt, scope } = offer
     // The guest is paused until its take is committed.
     agreement[scope].prepare()
@@ -299,7 +299,7 @@ export class Inbound {
    * after the move has ended is deleted like everything that a cancelled move has made (node/reconcile/plan.ts).
    */
   #makeDisks(offer: Offer, then: (done: () => void) => void): void {
-    const { disks, vms } = this.#around
+    const { disks, vms } = this.#deps
     const { vm, m, phase } = this.destination
     this.#preparing.run(vm, (done) => {
       // The VM is still being set aside, or the group not told of it: the next tick asks again.
@@ -330,7 +330,7 @@ export class Inbound {
         if (vms.moving.isBusy(vm)) return done()
         if (vms.moving.isArriving(vm)) return vms.moving.giveUp(vm, () => disks.remove(vm, expect))
         // Which images have the same content is unknown, so this copy is never evicted for room.
-        const terms = { atMs: this.#around.clock.wallMs(), content: [] }
+        const terms = { atMs: this.#deps.clock.wallMs(), content: [] }
         disks.setAside(vm, `before-${m}`, terms, expect)
       }
       if (offer.scope === 'site') return setAside()
@@ -345,7 +345,7 @@ export class Inbound {
 
   /** Copies cloud-init's user data from the source, before the VM is taken. After a failure the next tick asks again. */
   #fetchUserData({ vm, spec }: Offer, done: Done<void>): void {
-    const { requests, userData } = this.#around
+    const { requests, userData } = this.#deps
     if (!isWithheld(specOf({ spec }))) return done(ok(undefined))
     requests.there(this.#source, 'vm.user-data', { name: vm }, (outcome) => {
       if (outcome.ok) return userData.put(vm, (outcome.value as { userData: string }).userData, done)
@@ -357,7 +357,7 @@ export class Inbound {
   /** Copies what the guest has stored in its firmware, such as its boot entry. After a failure the next tick asks again. */
   #fetchVariables({ vm, spec }: Offer, done: Done<void>): void {
     if (specOf({ spec }).firmware !== 'uefi') return done(ok(undefined))
-    this.#around.requests.there(this.#source, 'vm.variables', { name: vm }, (outcome) => {
+    this.#deps.requests.there(this.#source, 'vm.variables', { name: vm }, (outcome) => {
       if (outcome.ok)
         this.#variables = Buffer.from((outcome.value as { variables: string }).variables, 'base64')
       // An older source does not know the question. The guest gets new variables then.

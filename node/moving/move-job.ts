@@ -17,7 +17,7 @@ import { Checking } from './checking.ts'
 import { opensAtMs, printWindow } from './cutover-window.ts'
 import { MoveFigures } from './move-figures.ts'
 import { expectedDowntime } from './move-times.ts'
-import type { Surroundings } from './outcome.ts'
+import type { Dependencies } from './outcome.ts'
 import { atSource } from './remedies.ts'
 
 /** How long a job waits for the site's log to drop the mark of its move, which refuses the next command. That needs a quorum. */
@@ -35,7 +35,7 @@ export type Destination = {
 }
 
 export class MoveJob {
-  readonly #around: Surroundings
+  readonly #deps: Dependencies
   readonly #source: Readonly<Source>
   readonly #to: Readonly<Destination>
   readonly #figures = new MoveFigures()
@@ -46,11 +46,11 @@ export class MoveJob {
   #checking: Checking | undefined
 
   /** `cancel`: an operator cancels the job. */
-  constructor(around: Surroundings, source: Source, to: Destination, cancel: () => void) {
-    this.#around = around
+  constructor(deps: Dependencies, source: Source, to: Destination, cancel: () => void) {
+    this.#deps = deps
     this.#source = source
     this.#to = to
-    around.jobs.begin(source.m, 'move', source.name, () => {
+    deps.jobs.begin(source.m, 'move', source.name, () => {
       this.#checking?.cancel()
       cancel()
     })
@@ -69,13 +69,13 @@ export class MoveJob {
     this.report()
     if (this.#checking === undefined) return
     this.#checking.tick()
-    this.#around.jobs.progress(this.#source.m, { phase: this.#checking.phase })
+    this.#deps.jobs.progress(this.#source.m, { phase: this.#checking.phase })
   }
 
   /** Called after each event of the move, and when agreed state has changed. */
   report(): void {
     if (!this.#isMoving) return
-    const { agreement, clock, jobs } = this.#around
+    const { agreement, clock, jobs } = this.#deps
     const source = this.#source
     const { m, nowMs, phase, remotePhase, vm } = source
     if (!hasEnded(source))
@@ -88,8 +88,8 @@ export class MoveJob {
     this.#end()
   }
 
-  #progress(): Parameters<Surroundings['jobs']['progress']>[1] {
-    const { jobs, transport } = this.#around
+  #progress(): Parameters<Dependencies['jobs']['progress']>[1] {
+    const { jobs, transport } = this.#deps
     const source = this.#source
     const { downtime, guest, isCarried, isConfirmed, m, rest, whyCold = this.#to.foreseen } = source
     const isLive = (isCarried || hasMemory(guest)) && whyCold === ''
@@ -108,7 +108,7 @@ export class MoveJob {
 
   /** Between which places the VM moves, and whether the link between them is down. */
   #route(): Pick<JobView, 'site' | 'fromPeer' | 'toSite' | 'toPeer' | 'waitsFor' | 'cancelsAt'> {
-    const { agreement, clock, self, site, transport } = this.#around
+    const { agreement, clock, self, site, transport } = this.#deps
     const { peers, sites } = agreement.mesh.state
     const { host, site: to } = this.#to
     const nameOf = (id: string): string => sites[id]?.name ?? id
@@ -126,7 +126,7 @@ export class MoveJob {
 
   /** The hours that were asked for, and when they begin if the move waits for them. */
   #window(): Pick<JobView, 'window' | 'windowOpensAt'> {
-    const { clock, wallTime } = this.#around
+    const { clock, wallTime } = this.#deps
     const window = this.#source.wishes?.window
     if (window === undefined) return {}
     const nowMs = clock.wallMs()
@@ -139,7 +139,7 @@ export class MoveJob {
   }
 
   #end(): void {
-    const { jobs } = this.#around
+    const { jobs } = this.#deps
     const { hasLostMemory, m, phase, rest, wanted, wishes } = this.#source
     const figures = this.#progress()
     const failure = this.#failure()
@@ -162,14 +162,14 @@ export class MoveJob {
     const { failure, hasLostMemory, mayRepeat, name: vm, phase, why } = this.#source
     const host = this.#nameOf(this.#to.host)
     if (failure?.code === 'MOVED_NOT_RUNNING')
-      return { ...failure, host, back: this.#nameOf(this.#around.self) }
+      return { ...failure, host, back: this.#nameOf(this.#deps.self) }
     if (phase === 'done') return hasLostMemory ? { code: 'MOVED_WITHOUT_MEMORY', vm, host } : undefined
     if (failure?.code === 'MOVE_REFUSED' && mayRepeat === true)
       return { ...failure, next: `godwit vm move ${failure.vm} --to ${host}` }
     return atSource(
       failure ?? { code: 'MOVE_CANCELLED', vm, why: heard(why) },
       vm,
-      this.#nameOf(this.#around.self),
+      this.#nameOf(this.#deps.self),
     )
   }
 
@@ -202,11 +202,11 @@ export class MoveJob {
       arrival: hasFailed ? 'failed' : isCarried && !hasLostMemory ? 'carried' : 'booted',
       nameOf: (peer: PeerId) => this.#nameOf(peer),
     } as const
-    this.#checking = new Checking(this.#around, order, end)
+    this.#checking = new Checking(this.#deps, order, end)
   }
 
   #nameOf(peer: PeerId): string {
-    const { peers, sites } = this.#around.agreement.mesh.state
+    const { peers, sites } = this.#deps.agreement.mesh.state
     const known = peers[peer]
     return known === undefined ? peer : `${sites[known.site]?.name ?? known.site}/${known.name}`
   }

@@ -14,7 +14,7 @@ import type { SiteVm } from '../state/site.ts'
 import { Departures } from './departures.ts'
 import { Homes } from './homes.ts'
 import { Inbound } from './inbound.ts'
-import { catchUpWithBoth, outcomeOf, raiseCommand, type Surroundings } from './outcome.ts'
+import { catchUpWithBoth, outcomeOf, raiseCommand, type Dependencies } from './outcome.ts'
 import { type Order, Outbound } from './outbound.ts'
 import { Reservations } from './reservations.ts'
 
@@ -23,7 +23,7 @@ const TICK_MS = 1_000
 
 export class Moves {
   readonly reservations: Reservations
-  readonly #around: Surroundings
+  readonly #deps: Dependencies
   readonly #outbound = new Map<string, Outbound>()
   readonly #inbound = new Map<string, Inbound>()
   readonly #proposals = new SingleFlight()
@@ -34,13 +34,12 @@ export class Moves {
   readonly #forgotten = new Set<string>()
   #stopped = false
 
-  constructor(surroundings: Surroundings) {
-    const around = surroundings
-    this.#around = around
-    this.reservations = new Reservations(around)
-    this.#homes = new Homes(around)
-    this.#departures = new Departures(around)
-    around.transport.serve(PROTOCOL, {
+  constructor(deps: Dependencies) {
+    this.#deps = deps
+    this.reservations = new Reservations(deps)
+    this.#homes = new Homes(deps)
+    this.#departures = new Departures(deps)
+    deps.transport.serve(PROTOCOL, {
       frame: (from, frame) => this.#receive(from, moveMessage.decode(frame)),
     })
   }
@@ -49,7 +48,7 @@ export class Moves {
     const tick = (): void => {
       if (this.#stopped) return
       this.#tick()
-      this.#around.clock.after(TICK_MS, tick)
+      this.#deps.clock.after(TICK_MS, tick)
     }
     tick()
   }
@@ -63,7 +62,7 @@ export class Moves {
 
   /** Starts a move of a VM of this host. */
   begin(m: string, vm: SiteVm, order: Order): void {
-    this.#begin(new Outbound(this.#around, m, vm, order))
+    this.#begin(new Outbound(this.#deps, m, vm, order))
   }
 
   /** Agreed state, or a guest, has changed: moves may have ended. */
@@ -72,7 +71,7 @@ export class Moves {
     for (const outbound of this.#outbound.values()) {
       outbound.update()
       // Its job waits until the site's log has let the VM go.
-      const record = this.#around.agreement.site.state.vms[outbound.source.vm]
+      const record = this.#deps.agreement.site.state.vms[outbound.source.vm]
       if (outbound.source.phase === 'done' && record !== undefined) this.#homes.recordDeparture(record)
     }
     for (const inbound of this.#inbound.values()) inbound.update()
@@ -96,7 +95,7 @@ export class Moves {
 
   /** Whether this peer's copies of the logs have the move as undecided. */
   #isOpen(vm: VmId, m: string): boolean {
-    const { mesh, site } = this.#around.agreement
+    const { mesh, site } = this.#deps.agreement
     const { [vm]: move } = mesh.state.moves
     return (move?.m === m && move.state === 'intended') || site.state.vms[vm]?.move?.m === m
   }
@@ -113,7 +112,7 @@ export class Moves {
     const all = [...this.#outbound.values()].filter(({ ended, source }) => source.vm === vm && !ended)
     const active = all.find(({ source }) => source.phase !== 'cancelling') ?? all[0]
     if (active !== undefined) return active.source.m
-    const promised = this.#around.vms.promisedTo(vm)
+    const promised = this.#deps.vms.promisedTo(vm)
     return promised !== undefined && this.outcomeOf(vm, promised) === undefined ? promised : undefined
   }
 
@@ -130,14 +129,14 @@ export class Moves {
 
   /** Whether a command for a VM still reaches it, should another site turn out to have taken it. */
   canForwardCommands(vm: VmId): boolean {
-    const { agreement, site, vms } = this.#around
+    const { agreement, site, vms } = this.#deps
     const isPromisedAway = vms.promisedTo(vm) !== undefined && vms.promiseOf(vm)?.to?.site !== site
     return !isPromisedAway || agreement.mesh.level >= MOVES_ACROSS_RECOVERIES
   }
 
   /** The images that each move here refers to; undefined while they are not known yet. */
   images(): { readonly name: string; readonly images: readonly string[] | undefined }[] {
-    const { agreement, self } = this.#around
+    const { agreement, self } = this.#deps
     const outbound = [...this.#outbound.values()]
       .filter(({ ended }) => !ended)
       .map(({ source }) => {
@@ -165,7 +164,7 @@ export class Moves {
   }
 
   outcomeOf(vm: VmId, m: string): 'taken' | 'cancelled' | undefined {
-    const outcome = outcomeOf(this.#around, vm, m)
+    const outcome = outcomeOf(this.#deps, vm, m)
     // The log answered the cancel, though it may keep the record of a newer move only.
     return outcome ?? (this.#outbound.get(m)?.source.phase === 'cancelled' ? 'cancelled' : undefined)
   }
@@ -181,7 +180,7 @@ export class Moves {
       known.forceCancel()
       return true
     }
-    const { agreement, self } = this.#around
+    const { agreement, self } = this.#deps
     const move = Object.values(agreement.mesh.state.moves).find(
       (each) => each.m === m && each.source === self,
     )
@@ -205,14 +204,14 @@ export class Moves {
       return message.kind === 'running' ? this.update() : undefined
     }
     // A held guest that is not found yet would be reported as lost. The source asks again.
-    if (!this.#around.vms.isStarted) return
+    if (!this.#deps.vms.isStarted) return
     const { m, vm } = message
     let inbound = this.#inbound.get(m)
     // A move that was cancelled in one generation of its log may stand in the next: then its source offers it again.
     if (inbound === undefined || (inbound.isWithdrawn && this.outcomeOf(vm, m) === undefined)) {
       if (this.outcomeOf(vm, m) === 'cancelled') return
       const shared = { preparing: this.#preparing, reservations: this.reservations }
-      inbound = new Inbound(this.#around, shared, from, message)
+      inbound = new Inbound(this.#deps, shared, from, message)
       this.#inbound.set(m, inbound)
     }
     inbound.feed({ kind: 'message', message })
@@ -226,11 +225,11 @@ export class Moves {
         outbound.job.endChecks()
         this.#outbound.delete(m)
       } else outbound.tick()
-      const isMarked = this.#around.agreement.site.state.vms[outbound.source.vm]?.move?.m === m
-      const isPromised = this.#around.vms.promisedTo(outbound.source.vm) === m
+      const isMarked = this.#deps.agreement.site.state.vms[outbound.source.vm]?.move?.m === m
+      const isPromised = this.#deps.vms.promisedTo(outbound.source.vm) === m
       if (!outbound.job.isOver || isMarked || isPromised) continue
       this.#outbound.delete(m)
-      this.#around.vms.moving.deleteNote(outbound.source.vm, m)
+      this.#deps.vms.moving.deleteNote(outbound.source.vm, m)
     }
     for (const [m, inbound] of this.#inbound) {
       inbound.feed({ kind: 'tick' })
@@ -245,23 +244,23 @@ export class Moves {
     this.#withdrawAbandoned()
     this.#homes.tick()
     this.#departures.tick()
-    this.reservations.tick(this.#around.clock.nowMs())
+    this.reservations.tick(this.#deps.clock.nowMs())
   }
 
   /** VMs that the site's log marks as moving: an ended move is recorded, any other is resumed. */
   #resumeMarked(): void {
-    const { agreement, jobs, self, transport, vms } = this.#around
+    const { agreement, jobs, self, transport, vms } = this.#deps
     const connected = new Set(transport.connected())
     for (const vm of Object.values(agreement.site.state.vms)) {
       // The host of a VM that has left records it; for a host that is out of sight another one does.
       if (vm.host !== self && !connected.has(vm.host)) this.#homes.recordDeparture(vm)
       if (vm.host !== self) continue
       const { id } = vm
-      const raise = raiseCommand(this.#around, id)
+      const raise = raiseCommand(this.#deps, id)
       if (raise !== undefined) this.#propose(`raise ${id}`, (done) => agreement.proposeSite(raise, done))
       if (raise !== undefined || this.#homes.recordDeparture(vm) || vm.move === undefined) continue
       const { m, host } = vm.move
-      const outcome = outcomeOf(this.#around, id, m)
+      const outcome = outcomeOf(this.#deps, id, m)
       const known = this.#outbound.get(m)
       // The VM was away and has come back: its new record is about to be applied.
       if (outcome === 'taken') continue
@@ -281,7 +280,7 @@ export class Moves {
 
   /** Why a move that is only in the site's log is withdrawn; undefined when it goes on. */
   #whyWithdrawn({ id, move }: SiteVm, m: string): string | undefined {
-    const { agreement, doubt, vms } = this.#around
+    const { agreement, doubt, vms } = this.#deps
     const other = this.activeMove(id)
     if (other !== undefined && other !== m) return `it is under move ${other}`
     // A second offer could send the disks as they were when the folder was saved.
@@ -292,14 +291,14 @@ export class Moves {
   }
 
   #resume(vm: SiteVm, to: { m: string; site: string; host: PeerId }, withdrawn: string | undefined): void {
-    const promise = this.#around.vms.promiseOf(vm.id)
+    const promise = this.#deps.vms.promiseOf(vm.id)
     const isPromised = promise?.m === to.m
     const { disks: images, attempt } = isPromised ? promise : {}
     const resumed = { images, attempt, withdrawn }
     const promisedIn =
-      isPromised || this.#around.doubt(vm.id) !== undefined ? (promise?.generation ?? 0) : undefined
+      isPromised || this.#deps.doubt(vm.id) !== undefined ? (promise?.generation ?? 0) : undefined
     const spec = (vm.move?.m === to.m ? vm.move.spec : undefined) ?? vm.spec
-    this.#begin(new Outbound(this.#around, to.m, { ...vm, spec }, to, { ...resumed, promisedIn }))
+    this.#begin(new Outbound(this.#deps, to.m, { ...vm, spec }, to, { ...resumed, promisedIn }))
   }
 
   /**
@@ -307,7 +306,7 @@ export class Moves {
    * log is asked to cancel it, once this peer has caught up with both.
    */
   #resolvePromises(): void {
-    const { self, vms, agreement } = this.#around
+    const { self, vms, agreement } = this.#deps
     const unresolved = (): { vm: SiteVm; m: string; site: string; host: PeerId }[] =>
       vms.promises().flatMap(({ vm: id, m, to }) => {
         const vm = agreement.site.state.vms[id]
@@ -323,7 +322,7 @@ export class Moves {
 
   /** A move to this host that was cancelled while this peer was down may have been followed by others. */
   #resolveArrivals(): void {
-    const { vms } = this.#around
+    const { vms } = this.#deps
     const unresolved = (): string[] => {
       const open = vms.arrivals().filter(({ vm, m }) => !this.isAwaited(vm, m) && !this.outcomeOf(vm, m))
       return open.map(({ m }) => m)
@@ -353,7 +352,7 @@ export class Moves {
 
   /** Intents of this host without a move: it was killed before it marked the VM, or the intent was committed too late. */
   #withdrawAbandoned(): void {
-    const { agreement, self } = this.#around
+    const { agreement, self } = this.#deps
     for (const { m, vm, source, state, epoch } of Object.values(agreement.mesh.state.moves)) {
       if (state !== 'intended' || source !== self || this.#outbound.get(m)?.ended === false) continue
       if (agreement.site.state.vms[vm]?.move?.m === m) continue
@@ -365,15 +364,15 @@ export class Moves {
 
   /** The only generation of a log in which a move of this host can have been taken; 0 when there may be several. */
   #generationOf(vm: VmId, m: string, log: 'mesh' | 'site'): number {
-    const promise = this.#around.vms.promiseOf(vm)
+    const promise = this.#deps.vms.promiseOf(vm)
     if (promise?.m === m) return promise.generation ?? 0
-    return this.#around.doubt(vm) === undefined ? generationOf(this.#around.agreement[log].state) : 0
+    return this.#deps.doubt(vm) === undefined ? generationOf(this.#deps.agreement[log].state) : 0
   }
 
   /** Runs `then` once this peer has caught up with both logs. If it cannot, the next tick asks again. */
   #whenCaughtUp(name: string, then: () => void): void {
     this.#propose(name, (done) =>
-      catchUpWithBoth(this.#around, (isCurrent) => {
+      catchUpWithBoth(this.#deps, (isCurrent) => {
         done()
         if (isCurrent && !this.#stopped) then()
       }),

@@ -2,7 +2,12 @@
 import { describeFailure } from '../../protocols/errors.ts'
 import { attemptName } from '../../migration/move/attempt.ts'
 import type { PeerId } from '../../protocols/ids.ts'
-import { type Message, message as moveMessage, PROTOCOL, type Wishes } from '../../protocols/move/messages.ts'
+import {
+  type Message,
+  message as moveMessage,
+  PROTOCOL,
+  type MoveOptions,
+} from '../../protocols/move/messages.ts'
 import { type Done, failed } from '../../protocols/outcome.ts'
 import {
   holdsGuest,
@@ -28,13 +33,13 @@ import type { BridgeMap } from './bridge-map.ts'
 import { type Destination, MoveJob } from './move-job.ts'
 import { hasChanged, noteOf, resumedFrom } from './move-note.ts'
 import { roomiest, runningSpec } from './running-spec.ts'
-import { outcomeOf, raiseCommand, type Surroundings } from './outcome.ts'
+import { outcomeOf, raiseCommand, type Dependencies } from './outcome.ts'
 import { SingleFlight } from '../base/single-flight.ts'
 import type { ReserveParams } from '../rpc/peer-questions.ts'
 import { followEngine } from './live-checks.ts'
 
 /** A move without progress for this long is withdrawn: most links are back sooner. */
-const PATIENCE_MS = 30 * 60_000
+const TIMEOUT_MS = 30 * 60_000
 
 type Step = 'reserve' | 'intend' | 'mark'
 
@@ -44,7 +49,7 @@ export type Order = {
   /** Empty: the destination's site chooses one. */
   readonly host: PeerId
   readonly bytesPerSecond?: number | undefined
-  readonly wishes?: Wishes | undefined
+  readonly wishes?: MoveOptions | undefined
   readonly bridges?: BridgeMap | undefined
   /** Why the guest will be off, as far as both ends know; empty: it runs on. */
   readonly whyCold?: string
@@ -53,7 +58,7 @@ export type Order = {
 export class Outbound {
   readonly source: Source
   readonly job: MoveJob
-  readonly #around: Surroundings
+  readonly #deps: Dependencies
   readonly #to: Destination
   readonly #bridges: BridgeMap | undefined
   /** In the site's log when the move began. */
@@ -70,31 +75,31 @@ export class Outbound {
 
   /** `recovered`: what logs and promises say about a move that a restart interrupted. */
   constructor(
-    around: Surroundings,
+    deps: Dependencies,
     m: string,
     vm: SiteVm,
     to: Order,
     recovered?: Resumed & { readonly promisedIn: number | undefined },
   ) {
-    const nowMs = around.clock.nowMs()
-    this.#around = around
+    const nowMs = deps.clock.nowMs()
+    this.#deps = deps
     this.#to = { site: to.site, host: to.host, foreseen: to.whyCold, isUncertain: false }
     const { id, name, epoch, spec, wanted, disks } = vm
-    const scope = to.site === around.site ? 'site' : 'mesh'
-    const terms = { m, vm: id, name, scope, from: around.site, epoch, spec, wanted, base: disks } as const
-    const note = around.vms.moving.noteOf(id, m) ?? {}
+    const scope = to.site === deps.site ? 'site' : 'mesh'
+    const terms = { m, vm: id, name, scope, from: deps.site, epoch, spec, wanted, base: disks } as const
+    const note = deps.vms.moving.noteOf(id, m) ?? {}
     const { bridges, bytesPerSecond, wishes } = { ...to, ...note }
     this.#bridges = bridges
-    this.#recordedSpec = recovered === undefined ? around.agreement.site.state.vms[id]?.spec : undefined
+    this.#recordedSpec = recovered === undefined ? deps.agreement.site.state.vms[id]?.spec : undefined
     const { promisedIn } = recovered ?? {}
-    const attempt = around.clock.wallMs()
-    const more = { bytesPerSecond, wishes, attempt, timeoutMs: PATIENCE_MS, nowMs, promisedIn }
+    const attempt = deps.clock.wallMs()
+    const more = { bytesPerSecond, wishes, attempt, timeoutMs: TIMEOUT_MS, nowMs, promisedIn }
     this.source = startSource(
       { ...terms, ...more },
-      recovered && { ...recovered, ...resumedFrom(note, around.clock) },
+      recovered && { ...recovered, ...resumedFrom(note, deps.clock) },
     )
     const cancel = (): void => this.feed({ kind: 'cancel', why: 'cancelled by the operator' })
-    this.job = new MoveJob(around, this.source, this.#to, cancel)
+    this.job = new MoveJob(deps, this.source, this.#to, cancel)
   }
 
   /** Whether the move has stopped the guest, so that nothing else may start it. */
@@ -109,7 +114,7 @@ export class Outbound {
   /** Whether the log that had the take has given way to one without it. */
   get isTakeLost(): boolean {
     const { vm, m, takenIn } = this.source
-    return takenIn !== undefined && takenIn !== this.#generation() && !outcomeOf(this.#around, vm, m)
+    return takenIn !== undefined && takenIn !== this.#generation() && !outcomeOf(this.#deps, vm, m)
   }
 
   /**
@@ -121,8 +126,8 @@ export class Outbound {
    */
   admit(wanted?: Source['wanted']): (() => void) | undefined {
     const { source } = this
-    if (!isPreparing(source) || this.#mayTakeOff() || this.#actions.isRunning('update')) return undefined
-    const isFixed = source.scope === 'mesh' && this.#around.agreement.mesh.level < STOPS_WHILE_WAITING
+    if (!isPreparing(source) || this.#mayCutOver() || this.#actions.isRunning('update')) return undefined
+    const isFixed = source.scope === 'mesh' && this.#deps.agreement.mesh.level < STOPS_WHILE_WAITING
     if (isFixed && (wanted ?? source.wanted) !== source.wanted) return undefined
     this.#commands++
     return () => void this.#commands--
@@ -135,17 +140,17 @@ export class Outbound {
 
   feed(event: SourceEvent): void {
     if (this.ended) return
-    const { agreement, clock, transport, vms } = this.#around
+    const { agreement, clock, transport, vms } = this.#deps
     const { source } = this
     source.nowMs = clock.nowMs()
     source.generation = this.#generation()
-    source.mayTakeOff = this.#mayTakeOff()
+    source.mayCutOver = this.#mayCutOver()
     const record = agreement.site.state.vms[source.vm]
     if (isPreparing(source) && record?.move?.m === source.m) source.wanted = record.wanted
     source.guest = vms.moving.stateOf(source.vm)
     const started = source.wishes?.mode === 'cold' ? undefined : vms.startedSpec(source.vm)
     source.machine = runningSpec(source.spec, started, this.#bridges)
-    followEngine(source, this.#around.engine(source.vm))
+    followEngine(source, this.#deps.engine(source.vm))
     source.rttMs = transport.rttMs(this.#to.host)
     const effects = stepSource(source, event)
     const [old, note] = [vms.moving.noteOf(source.vm, source.m), this.#note()]
@@ -155,15 +160,15 @@ export class Outbound {
   }
 
   #note(): MoveNote {
-    return noteOf(this.source, this.#bridges, this.#around.clock)
+    return noteOf(this.source, this.#bridges, this.#deps.clock)
   }
 
-  #mayTakeOff(): boolean {
+  #mayCutOver(): boolean {
     return this.#commands === 0 && this.#isInWindow() && this.#hasTurn()
   }
 
   #isInWindow(): boolean {
-    const { clock, wallTime } = this.#around
+    const { clock, wallTime } = this.#deps
     const window = this.source.wishes?.window
     return window === undefined || isActive(window, wallTime(clock.wallMs()))
   }
@@ -172,7 +177,7 @@ export class Outbound {
   #hasTurn(): boolean {
     const after = this.source.wishes?.after
     if (after === undefined) return true
-    const { vms } = this.#around.agreement.site.state
+    const { vms } = this.#deps.agreement.site.state
     return !Object.values(vms).some(
       ({ move }) => move !== undefined && move.m !== this.source.m && after.includes(move.m),
     )
@@ -197,17 +202,17 @@ export class Outbound {
   update(): void {
     if (this.ended) return this.job.report()
     const { vm, m, guest } = this.source
-    if (guest !== this.#around.vms.moving.stateOf(vm)) this.feed({ kind: 'guest-changed' })
-    const outcome = outcomeOf(this.#around, vm, m)
+    if (guest !== this.#deps.vms.moving.stateOf(vm)) this.feed({ kind: 'guest-changed' })
+    const outcome = outcomeOf(this.#deps, vm, m)
     if (outcome === undefined) return this.#checkLogs()
-    const { mesh, site } = this.#around.agreement
+    const { mesh, site } = this.#deps.agreement
     const why = mesh.state.moves[vm]?.why || site.state.vms[vm]?.ended?.why || ''
     this.feed({ kind: 'outcome', outcome, why })
   }
 
   /** Withdraws the move when a log was recovered from before it. Such a log reserves nothing for the move. */
   #checkLogs(): void {
-    const { mesh, site } = this.#around.agreement
+    const { mesh, site } = this.#deps.agreement
     const { vm, m, scope } = this.source
     const has = {
       site: site.state.vms[vm]?.move?.m === m,
@@ -231,7 +236,7 @@ export class Outbound {
   }
 
   #perform(effect: SourceEffect): void {
-    const { vms, agreement, transport } = this.#around
+    const { vms, agreement, transport } = this.#deps
     const { vm, m, why } = this.source
     switch (effect.kind) {
       case 'propose': {
@@ -265,14 +270,14 @@ export class Outbound {
             effect.action === 'update' ? vms.moving.captureRunning(vm, done) : vms.moving.capture(vm, done),
           (images) => {
             // Their block lists are made while the destination fetches them.
-            if (effect.action === 'update') this.#around.listed(() => {})
+            if (effect.action === 'update') this.#deps.listed(() => {})
             return { kind: 'captured', images: images.map(({ image, bytes }) => ({ image, bytes })) }
           },
         )
       case 'recall':
         return this.#carrier?.cancel()
       case 'discard':
-        return this.#around.discard(effect.images.map(({ image }) => image))
+        return this.#deps.discard(effect.images.map(({ image }) => image))
       case 'promise':
         return this.#guest<HolderPromise>(
           'promise',
@@ -286,7 +291,7 @@ export class Outbound {
         )
       case 'resume':
         agreement.proposeSite(
-          raiseCommand(this.#around, vm) ?? {
+          raiseCommand(this.#deps, vm) ?? {
             kind: 'vm-move-cancel',
             m,
             vm,
@@ -336,10 +341,10 @@ export class Outbound {
     this.#guest<Sent>(
       'carry',
       (done) => {
-        const { events, vms } = this.#around
+        const { events, vms } = this.#deps
         const progress = (memory: MemoryProgress): void => this.feed({ kind: 'carrying', memory })
         // Pages that are blocks of the disks are found by their lists.
-        this.#around.listed(() => {
+        this.#deps.listed(() => {
           if (this.source.phase !== 'copying') return done(failed({ code: 'BUSY', vm, by: 'its cancel' }))
           this.#carrier = vms.moving.send(vm, order, progress, (outcome) => {
             if (!outcome.ok && outcome.failure.code !== 'BUSY' && this.source.phase === 'copying')
@@ -353,7 +358,7 @@ export class Outbound {
   }
 
   #step(step: Step, done: Done<unknown>): void {
-    const { agreement, requests, self, vms } = this.#around
+    const { agreement, requests, self, vms } = this.#deps
     const { m, vm, name, spec, epoch, wanted, from, base, machine } = this.source
     const host = this.#to.host
     const to = this.#to.site
@@ -393,7 +398,7 @@ export class Outbound {
 
   /** A connected peer of the destination's site, preferably the destination itself. */
   #peerOfDestination(): PeerId | undefined {
-    const { transport, agreement } = this.#around
+    const { transport, agreement } = this.#deps
     const connected = new Set(transport.connected())
     const peers = peersOfSite(agreement.mesh.state, this.#to.site)
     return (
@@ -403,7 +408,7 @@ export class Outbound {
 
   /** Asks the log that decides the move to cancel it. Its answer is the outcome; without one the next tick asks again. */
   #cancel(): void {
-    const { agreement } = this.#around
+    const { agreement } = this.#deps
     const { m, vm, epoch, scope, failure } = this.source
     const why = failure === undefined ? 'cancelled' : describeFailure(failure).slice(0, 300)
     this.#actions.run('cancel', (done) => {
@@ -425,23 +430,23 @@ export class Outbound {
 
   /** Of the group whose log decides the move. */
   #generation(): number {
-    const { mesh, site } = this.#around.agreement
+    const { mesh, site } = this.#deps.agreement
     return generationOf(this.source.scope === 'mesh' ? mesh.state : site.state)
   }
 
   /** The only generation in which the move can have been taken, for the log to check. */
   #onlyGeneration(): ReturnType<typeof onlyIn> {
     const { promisedIn = this.#generation(), scope } = this.source
-    return onlyIn(this.#around.agreement[scope], promisedIn)
+    return onlyIn(this.#deps.agreement[scope], promisedIn)
   }
 
   #destination(log: 'mesh' | 'site'): { host?: PeerId } {
-    const isKnown = this.#to.host !== '' && this.#around.agreement[log].level >= MOVES_ACROSS_RECOVERIES
+    const isKnown = this.#to.host !== '' && this.#deps.agreement[log].level >= MOVES_ACROSS_RECOVERIES
     return isKnown ? { host: this.#to.host } : {}
   }
 }
 
-const limitsOf = ({ ifBusy, mode, pauseMsMax }: Partial<Wishes> = {}): PauseTerms => ({
+const limitsOf = ({ ifBusy, mode, pauseMsMax }: Partial<MoveOptions> = {}): PauseTerms => ({
   isWarm: mode === 'warm',
   ...(ifBusy && { ifBusy }),
   ...(pauseMsMax !== undefined && { pauseMsMax }),

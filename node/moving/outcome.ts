@@ -16,7 +16,7 @@ import { deletedUnder, type SiteCommand } from '../state/site.ts'
 import type { Disks } from '../drivers/disks.ts'
 import type { UserDataFiles } from '../vm/user-data-files.ts'
 
-export type Surroundings = {
+export type Dependencies = {
   readonly self: PeerId
   readonly site: string
   readonly clock: Clock
@@ -50,7 +50,7 @@ export type Surroundings = {
  * within the site. The mesh keeps only the newest move of a VM; that an older one was taken follows from the VM's newer home.
  */
 export function outcomeOf(
-  { agreement, self, vms }: Surroundings,
+  { agreement, self, vms }: Dependencies,
   vm: VmId,
   m: string,
 ): 'taken' | 'cancelled' | undefined {
@@ -78,7 +78,7 @@ export function outcomeOf(
  * The command that raises the epoch of a VM's record to that of a home which a forced cancel gave back to this site; undefined when
  * none is needed.
  */
-export function raiseCommand({ agreement, site }: Surroundings, vm: VmId): SiteCommand | undefined {
+export function raiseCommand({ agreement, site }: Dependencies, vm: VmId): SiteCommand | undefined {
   const home = agreement.mesh.state.homes[vm]
   const record = agreement.site.state.vms[vm]
   if (home?.unsafe !== true || home.site !== site || record === undefined) return undefined
@@ -86,6 +86,6 @@ export function raiseCommand({ agreement, site }: Surroundings, vm: VmId): SiteC
 }
 
 /** Calls `then` once this peer has applied all that the mesh and its site had committed, or with false when it cannot. */
-export function catchUpWithBoth({ caughtUp }: Surroundings, then: (isCurrent: boolean) => void): void {
+export function catchUpWithBoth({ caughtUp }: Dependencies, then: (isCurrent: boolean) => void): void {
   caughtUp('mesh', (mesh) => caughtUp('site', (site) => then(mesh.ok && site.ok)))
 }

@@ -13,7 +13,7 @@ import { type Done, failed, ok } from '../../protocols/outcome.ts'
 import { refusesVms } from '../state/mesh.ts'
 import { hostsForPlacement, requestOf } from '../state/site.ts'
 import { place } from '../placement/place.ts'
-import type { Surroundings } from './outcome.ts'
+import type { Dependencies } from './outcome.ts'
 import { SingleFlight } from '../base/single-flight.ts'
 import type { ReserveParams } from '../rpc/peer-questions.ts'
 
@@ -22,18 +22,18 @@ const RESERVATION_MS = 10 * 60_000
 const REASONS_MAX = 64
 
 export class Reservations {
-  readonly #around: Surroundings
+  readonly #deps: Dependencies
   /** When this leader first saw each reservation, by move. */
   readonly #seenMs = new Map<string, number>()
   readonly #proposals = new SingleFlight()
 
-  constructor(around: Surroundings) {
-    this.#around = around
+  constructor(deps: Dependencies) {
+    this.#deps = deps
   }
 
   /** At the site's leader. */
   reserve(params: ReserveParams, done: Done<{ host: PeerId }>): void {
-    const { agreement } = this.#around
+    const { agreement } = this.#deps
     const { m, vm, name, spec, epoch, bytes } = params
     const { [vm]: known, ...reservations } = agreement.site.state.reservations
     // A reservation of the same VM for an older move does not count against this one.
@@ -58,7 +58,7 @@ export class Reservations {
   }
 
   tick(nowMs: number): void {
-    const { agreement } = this.#around
+    const { agreement } = this.#deps
     const { reservations } = agreement.site.state
     for (const m of this.#seenMs.keys())
       if (!Object.values(reservations).some((each) => each.m === m)) this.#seenMs.delete(m)
@@ -80,7 +80,7 @@ export class Reservations {
 
   /** Releases the name too, if the mesh's log does not have the move after this peer has caught up with it. */
   #release(unreserve: { readonly kind: 'unreserve'; m: string; vm: VmId }, done: () => void): void {
-    const { agreement, caughtUp } = this.#around
+    const { agreement, caughtUp } = this.#deps
     caughtUp('mesh', ({ ok: isCurrent }) => {
       const isKnown = agreement.mesh.state.moves[unreserve.vm]?.m === unreserve.m
       if (isCurrent && !isKnown) agreement.proposeSite(unreserve, done)
@@ -90,7 +90,7 @@ export class Reservations {
 
   /** At the destination of a move: reserves again what has lapsed. */
   renew(params: Omit<ReserveParams, 'host' | 'bytes'>, done: Done<unknown>): void {
-    const { agreement, self } = this.#around
+    const { agreement, self } = this.#deps
     const held = agreement.site.state.reservations[params.vm]
     if (held?.m === params.m && held.lapsed !== true) return done(ok(undefined))
     agreement.proposeSite({ kind: 'reserve', ...params, host: self }, done)

@@ -33,7 +33,7 @@ type Ports = {
   readonly transport: Transport
 }
 
-type Surroundings = {
+type Dependencies = {
   /** Sites whose next digest should have arrived. */
   overdue(): readonly string[]
   /** @returns Whether it is newer than what this peer has. */
@@ -43,13 +43,13 @@ type Surroundings = {
 
 export class MissedDigests {
   readonly #ports: Ports
-  readonly #surroundings: Surroundings
+  readonly #deps: Dependencies
   readonly #timers: Timers
   #pauseMs = MISSED_DIGESTS_MS
 
-  constructor(ports: Ports, surroundings: Surroundings) {
+  constructor(ports: Ports, deps: Dependencies) {
     this.#ports = ports
-    this.#surroundings = surroundings
+    this.#deps = deps
     this.#timers = new Timers(ports.clock)
   }
 
@@ -63,17 +63,17 @@ export class MissedDigests {
   }
 
   #look(): void {
-    const sites = this.#surroundings.overdue()
+    const sites = this.#deps.overdue()
     const peer = this.#anyPeer()
     if (sites.length === 0) this.#pauseMs = MISSED_DIGESTS_MS
     if (sites.length === 0 || peer === undefined) return this.#lookAfter(MISSED_DIGESTS_MS)
     const first = Math.floor(this.#ports.dice() * sites.length)
     const asked = [...sites.slice(first), ...sites.slice(0, first)].slice(0, MISSED_DIGESTS_MAX)
-    this.#surroundings.requests.there(peer, 'digests.read', { sites: asked }, (outcome) => {
+    this.#deps.requests.there(peer, 'digests.read', { sites: asked }, (outcome) => {
       const answer = outcome.ok ? missedAnswer.safeParse(outcome.value) : undefined
       const digests = answer?.success === true ? answer.data.digests : []
       const newer = digests.filter(({ frame, ...digest }) =>
-        this.#surroundings.receive({ ...digest, frame: Buffer.from(frame, 'base64') }),
+        this.#deps.receive({ ...digest, frame: Buffer.from(frame, 'base64') }),
       )
       if (newer.length > 0) {
         this.#pauseMs = MISSED_DIGESTS_MS

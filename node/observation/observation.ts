@@ -88,7 +88,7 @@ type Ports = {
   readonly transport: Transport
 }
 
-type Surroundings = {
+type Dependencies = {
   readonly agreement: Agreement
   readonly counts: Counters
   readonly jobs: Jobs
@@ -99,7 +99,7 @@ type Surroundings = {
 
 export class Observation {
   readonly #config: NodeConfig
-  readonly #around: Surroundings
+  readonly #deps: Dependencies
   readonly #ports: Ports
   readonly #self: PeerId
   readonly #membership: Membership
@@ -120,10 +120,10 @@ export class Observation {
   #digestedFacts = ''
   #stopped = false
 
-  constructor(config: NodeConfig, ports: Ports, around: Surroundings) {
+  constructor(config: NodeConfig, ports: Ports, deps: Dependencies) {
     const self = config.identity.peer
     this.#config = config
-    this.#around = around
+    this.#deps = deps
     this.#ports = ports
     this.#timers = new Timers(ports.clock)
     this.#self = self
@@ -139,7 +139,7 @@ export class Observation {
         const then = { ...arrival, nowMs: arrival.nowMs - ageMs }
         return this.#judge('digest', () => receiveCompactDigest(this.#reports, frame, then)) === 'accept'
       },
-      requests: around.requests,
+      requests: deps.requests,
     })
     // Above the incarnations of earlier starts, so that this peer refutes old rumours about it.
     const incarnation = Math.floor(clock.wallMs() / 1_000)
@@ -171,7 +171,7 @@ export class Observation {
       // A late tick means that the event loop was blocked, and that answers to probes may be late as well.
       if (nowMs - dueMs > TICK_MS) this.#feed({ kind: 'delay', ms: nowMs - dueMs })
       this.#feed({ kind: 'tick', nowMs })
-      const { appliedIndex, leader } = this.#around.agreement.site
+      const { appliedIndex, leader } = this.#deps.agreement.site
       if (leader !== '') this.#ledMs = nowMs
       const isLeader = this.#speaksForSite(nowMs)
       if (isLeader && (appliedIndex !== this.#digestedIndex || leader === '')) this.#siteChanged()
@@ -193,7 +193,7 @@ export class Observation {
 
   /** The peers of the mesh have changed. */
   updateMembers(): void {
-    const { peers } = this.#around.agreement.mesh.state
+    const { peers } = this.#deps.agreement.mesh.state
     // What a site reported ends with its last peer: nothing can change it any more.
     const [ids, sites] = [admittedById(peers), admittedBySite(peers)]
     this.#feed({ kind: 'members', peers: [...ids.keys()] })
@@ -212,7 +212,7 @@ export class Observation {
    * The leader, and while there has been none for a while the first peer in sight: other sites should know that nothing can change there.
    */
   #speaksForSite(nowMs: number): boolean {
-    const { mesh, site } = this.#around.agreement
+    const { mesh, site } = this.#deps.agreement
     if (site.role === 'leader') return true
     if (site.leader !== '' || nowMs - this.#ledMs < LEADERLESS_MS || mesh.level < COMPACT_DIGESTS)
       return false
@@ -272,7 +272,7 @@ export class Observation {
 
   /** Below COMPACT_DIGESTS the next ones follow soon. */
   #overdueSites(): string[] {
-    const { level, state } = this.#around.agreement.mesh
+    const { level, state } = this.#deps.agreement.mesh
     if (level < COMPACT_DIGESTS) return []
     const { site: own } = this.#config.identity
     return overdueSites(
@@ -289,7 +289,7 @@ export class Observation {
 
   /** The number of guests that run on a host of this site; undefined while it has not reported. */
   running(host: PeerId): number | undefined {
-    const { vms } = this.#around
+    const { vms } = this.#deps
     if (host === this.#self) return vms.grants().filter(({ vm }) => vms.runs(vm)).length
     const sampled = this.sample(host)?.sample
     return sampled && (sampled.vmsRunning ?? sampled.vms.filter(({ state }) => state === 'running').length)
@@ -327,7 +327,7 @@ export class Observation {
   versions(): string[] {
     const { identity, version: own } = this.#config
     const counts = new Map([[own, 1]])
-    for (const peer of peersOfSite(this.#around.agreement.mesh.state, identity.site)) {
+    for (const peer of peersOfSite(this.#deps.agreement.mesh.state, identity.site)) {
       const version = peer === this.#self ? undefined : this.sample(peer)?.sample.version
       if (version !== undefined) counts.set(version, (counts.get(version) ?? 0) + 1)
     }
@@ -343,14 +343,14 @@ export class Observation {
       const received = sample.decode(frame)
       const before = this.#reports.samples.get(received.author)?.value
       const verdict = receiveSample(this.#reports, received, { ...this.#arrivalFrom(from), ownSite })
-      const isLeader = this.#around.agreement.site.role === 'leader'
+      const isLeader = this.#deps.agreement.site.role === 'leader'
       if (isLeader && verdict === 'accept' && isNews(before, received)) this.#siteChanged()
       return verdict
     })
   }
 
   #arrivalFrom(from: PeerId): Parameters<typeof receiveDigest>[2] {
-    const { peers } = this.#around.agreement.mesh.state
+    const { peers } = this.#deps.agreement.mesh.state
     return { from, nowMs: this.#ports.clock.nowMs(), siteOf: (peer) => peers[peer]?.site }
   }
 
@@ -363,7 +363,7 @@ export class Observation {
       if (!(error instanceof GodwitError)) throw error
       if (isUnknown(error)) verdict = 'ignore'
     }
-    this.#around.counts.gossip(topic, verdict)
+    this.#deps.counts.gossip(topic, verdict)
     return verdict
   }
 
@@ -376,7 +376,7 @@ export class Observation {
       if (this.#stopped) return
       const used = usage.ok ? usage.value : []
       const links = measure(this.#linkMeter, clock.nowMs(), () => this.#connectedElsewhere())
-      const own = ownSample(this.#config, this.#ports, this.#around, used, links, header())
+      const own = ownSample(this.#config, this.#ports, this.#deps, used, links, header())
       this.#reports.samples.set(this.#self, { value: own, atMs: clock.nowMs() })
       broadcast.publish(siteTopic(mesh, site), frameOfSample(own))
     })
@@ -389,7 +389,7 @@ export class Observation {
     const facts = factsOf(own)
     if (early && facts === this.#digestedFacts) return
     this.#digestedFacts = facts
-    const { level, state } = this.#around.agreement.mesh
+    const { level, state } = this.#deps.agreement.mesh
     // Peers of earlier versions read only whole digests, and take a site for silent after STALE_MS.
     const sites = sitesByName(state.sites).size
     const isCompact = level >= COMPACT_DIGESTS
@@ -403,7 +403,7 @@ export class Observation {
   /** The connected peers of other sites. */
   #connectedElsewhere(): Connected[] {
     const { transport } = this.#ports
-    const { peers } = this.#around.agreement.mesh.state
+    const { peers } = this.#deps.agreement.mesh.state
     return transport.connected().flatMap((peer) => {
       const site = peers[peer]?.site
       if (site === undefined || site === this.#config.identity.site) return []
@@ -413,12 +413,12 @@ export class Observation {
   }
 
   #ownDigest(header: Header): Digest {
-    const { site } = this.#around.agreement
+    const { site } = this.#deps.agreement
     const seen = {
       isAlive: (peer: PeerId): boolean => peer === this.#self || this.peerState(peer) === 'alive',
       stateOf: (vm: VmId, host: PeerId): Pick<Digest['vms'][number], 'state' | keyof VmMarks> => {
         if (host === this.#self) {
-          const view = this.#around.vms.view(vm)
+          const view = this.#deps.vms.view(vm)
           return { state: view?.state ?? 'unknown', ...marksOf(view) }
         }
         const sampled = this.sample(host)?.sample
@@ -430,7 +430,7 @@ export class Observation {
       versions: this.versions(),
       missing: site.leader === '' ? site.contact.missing() : undefined,
     }
-    return ownDigest(this.#config.identity, this.#around.agreement, seen, header)
+    return ownDigest(this.#config.identity, this.#deps.agreement, seen, header)
   }
 
   #feed(event: MembershipEvent): void {
@@ -441,7 +441,7 @@ export class Observation {
       else if (effect.state === 'unreachable' || effect.state === 'lost') {
         if (!this.#silentSince.has(effect.peer))
           this.#silentSince.set(effect.peer, this.#ports.clock.wallMs())
-        this.#around.agreement.forget(effect.peer)
+        this.#deps.agreement.forget(effect.peer)
       } else if (effect.state === 'alive') this.#silentSince.delete(effect.peer)
     }
   }

@@ -25,7 +25,7 @@ import { type MeshCommand, siteNamed } from '../state/mesh.ts'
 import { uniqueName } from '../state/peer-names.ts'
 import type { Network } from './network.ts'
 
-type Surroundings = {
+type Dependencies = {
   readonly network: Pick<Network, 'knownPeers' | 'permissions' | 'requests'>
   /** Made after the groups, whose state it publishes. */
   observation(): Pick<Observation, 'peerState' | 'sight'>
@@ -54,7 +54,7 @@ export class Groups {
   readonly backups: BackupGenerations
   readonly #config: NodeConfig
   readonly #ports: Ports
-  readonly #around: Surroundings
+  readonly #deps: Dependencies
   readonly #events: Events
   readonly #own: Own
   readonly #leadership: Leadership
@@ -63,10 +63,10 @@ export class Groups {
   readonly #copyPlacement: SiteCopyPlacement
   #stopped = false
 
-  constructor(config: NodeConfig, ports: Ports, around: Surroundings, events: Events) {
+  constructor(config: NodeConfig, ports: Ports, deps: Dependencies, events: Events) {
     this.#config = config
     this.#ports = ports
-    this.#around = around
+    this.#deps = deps
     this.#events = events
     this.#own = { ...config.raft, power: () => ports.host.power() }
     this.#leadership = new Leadership({
@@ -82,7 +82,7 @@ export class Groups {
     this.copies = this.#openCopies()
     this.backups = new BackupGenerations([mesh, site], {
       transport: ports.transport,
-      asking: around.network.requests,
+      asking: deps.network.requests,
     })
     this.#rivals = new RivalGenerations(this.agreement, ports)
     this.#voters = this.#selectVoters()
@@ -168,13 +168,13 @@ export class Groups {
   }
 
   #openOwn(): Agreement {
-    const { permissions } = this.#around.network
+    const { permissions } = this.#deps.network
     return new Agreement(this.#config.identity, this.#ports, {
       changed: () => this.#events.changed(),
       agreed: (command) => this.#events.meshChanged(command),
       isReachable: (peer) =>
         this.#ports.transport.connected().includes(peer) &&
-        ANSWERS.has(this.#around.observation().peerState(peer)),
+        ANSWERS.has(this.#deps.observation().peerState(peer)),
       quarantined: (group) => {
         this.#noteDamage(group)
         if (group.name === this.agreement.siteGroup) this.#events.siteLogReplaced()
@@ -199,7 +199,7 @@ export class Groups {
         const own = group === mesh.name ? mesh : site
         return (
           this.backups.isSettled(group) &&
-          this.#around.network.permissions.mayFollow(peer, this.copies.get(group) ?? own)
+          this.#deps.network.permissions.mayFollow(peer, this.copies.get(group) ?? own)
         )
       },
       speaksFor: (group) => group === site.name && site.role === 'leader' && this.backups.isSettled(group),
@@ -209,7 +209,7 @@ export class Groups {
 
   /** Peers that may have a group's log, each with whether it is near. */
   #sourcesOf(group: string): (readonly [PeerId, boolean])[] {
-    const { knownPeers } = this.#around.network
+    const { knownPeers } = this.#deps.network
     const copy = this.copies.get(group)
     if (copy === undefined) return this.#sourcesOfOwn(group).map((id) => [id, this.#isNear(id)])
     // Of a site that is lost, another keeper of its log may have more than this peer.
@@ -222,7 +222,7 @@ export class Groups {
   /** Peers of this site, members, and for the mesh's group all that are connected: not each of the thousands of a mesh. */
   #sourcesOfOwn(group: string): PeerId[] {
     const { mesh, site } = this.agreement
-    const { knownPeers } = this.#around.network
+    const { knownPeers } = this.#deps.network
     const near = admittedOf(mesh.state.peers, this.#config.identity.site).map(({ peer }) => peer)
     const members = membersOf((group === mesh.name ? mesh : site).status().configuration).map(peerOf)
     const connected = group === mesh.name ? this.#ports.transport.connected() : []
@@ -259,7 +259,7 @@ export class Groups {
           const { peers, removed = {} } = mesh.state
           return removed[peer] !== undefined || (peers[peer] !== undefined && !this.#isOfGroup(group, peer))
         },
-        sight: (peer) => this.#around.observation().sight(peer),
+        sight: (peer) => this.#deps.observation().sight(peer),
       },
       this.#ports,
     )
@@ -271,7 +271,7 @@ export class Groups {
       {
         site: this.#config.identity.site,
         peers: () => this.agreement.mesh.state.peers,
-        sight: (peer) => this.#around.observation().sight(peer),
+        sight: (peer) => this.#deps.observation().sight(peer),
         uplink: this.#own.uplink,
         propose: (command, done) => this.agreement.proposeSite(command, done),
       },

@@ -21,13 +21,13 @@ import type { Ports } from '../ports.ts'
 import { GrantPresentation } from '../reconcile/grant-presentation.ts'
 import { UserDataExtraction } from '../reconcile/user-data-extraction.ts'
 import { Vms } from '../reconcile/vms.ts'
-import type { Surroundings as Demands } from '../reconcile/wanted-state.ts'
+import type { Dependencies as Demands } from '../reconcile/wanted-state.ts'
 import { SingleFlight } from '../base/single-flight.ts'
 import { homeOf } from '../state/mesh.ts'
 import { isUnheard } from '../state/recovery.ts'
 import { deletedUnder, type SiteVm } from '../state/site.ts'
 
-type Surroundings = {
+type Dependencies = {
   readonly agreement: Agreement
   readonly requests: Requests
   readonly jobs: Jobs
@@ -55,16 +55,16 @@ export class Guests {
   readonly #userDataExtraction: UserDataExtraction
   readonly #identity: Identity
   readonly #ports: Ports
-  readonly #around: Surroundings
+  readonly #deps: Dependencies
   readonly #proposals = new SingleFlight()
   #stopped = false
 
-  constructor(identity: Identity, ports: Ports, around: Surroundings) {
+  constructor(identity: Identity, ports: Ports, deps: Dependencies) {
     this.#identity = identity
     this.#ports = ports
-    this.#around = around
+    this.#deps = deps
     const { peer: self, site } = identity
-    const { agreement, discard, jobs, pull, requests } = around
+    const { agreement, discard, jobs, pull, requests } = deps
     const { clock, disks, events, transport, userData } = ports
     this.unconfirmedGrants = new UnconfirmedGrants(ports.store, this.#evidence())
     this.vms = new Vms(this.#demands(), ports)
@@ -73,7 +73,7 @@ export class Guests {
       site,
       clock,
       transport,
-      wallTime: around.wallTime,
+      wallTime: deps.wallTime,
       events,
       disks,
       userData,
@@ -82,7 +82,7 @@ export class Guests {
       jobs,
       pull,
       discard,
-      listed: around.listed,
+      listed: deps.listed,
       vms: this.vms,
       engine: (vm) => ports.guestTransfer?.engine(vm),
       platform: () => ports.guestTransfer?.platform(),
@@ -129,7 +129,7 @@ export class Guests {
   }
 
   #demands(): Demands {
-    const { agreement, mismatch, pull } = this.#around
+    const { agreement, mismatch, pull } = this.#deps
     const { site } = agreement
     const { peer: self } = this.#identity
     return {
@@ -164,15 +164,15 @@ export class Guests {
           agreement.proposeSite({ kind: 'vm-gone', vm, epoch }, done),
         ),
       changed: () => {
-        this.#around.observation().publishSoon()
-        this.#around.changed()
+        this.#deps.observation().publishSoon()
+        this.#deps.changed()
       },
     }
   }
 
   /** By which a peer whose data folder was replaced confirms the grants in it. */
   #evidence(): Evidence {
-    const { agreement, changed } = this.#around
+    const { agreement, changed } = this.#deps
     const { peer: self, site } = this.#identity
     return {
       applied: (group) => ({
@@ -198,8 +198,8 @@ export class Guests {
   }
 
   #readPosition(group: 'mesh' | 'site', done: Done<LogPosition>): void {
-    const { [group]: log } = this.#around.agreement
-    this.#around.requests.here('raft.read', { group: log.name }, (outcome) => {
+    const { [group]: log } = this.#deps.agreement
+    this.#deps.requests.here('raft.read', { group: log.name }, (outcome) => {
       // The leader of an older version does not say in which generation its position is.
       const own = { generation: log.generation }
       done(outcome.ok ? ok({ ...own, ...(outcome.value as { index: number }) }) : outcome)
@@ -207,22 +207,22 @@ export class Guests {
   }
 
   #placedHere(): SiteVm[] {
-    const { vms } = this.#around.agreement.site.state
+    const { vms } = this.#deps.agreement.site.state
     return Object.values(vms).filter(({ host }) => host === this.#identity.peer)
   }
 
   /** Whether a VM that another one depends on is not seen running. */
   #isUnmet(name: string): boolean {
-    const vm = Object.values(this.#around.agreement.site.state.vms).find((each) => each.name === name)
+    const vm = Object.values(this.#deps.agreement.site.state.vms).find((each) => each.name === name)
     if (vm === undefined) return false
     if (vm.host === this.#identity.peer) return !this.vms.runs(vm.id)
-    const sample = this.#around.observation().sample(vm.host)?.sample
+    const sample = this.#deps.observation().sample(vm.host)?.sample
     return sample?.vms.find(({ id }) => id === vm.id)?.state !== 'running'
   }
 
   /** Two records end an older grant: a home in another site, and a deletion by another host of this one. */
   #endedUnder(vm: VmId): Epoch | undefined {
-    const { mesh, site } = this.#around.agreement
+    const { mesh, site } = this.#deps.agreement
     const home = homeOf(mesh.state, vm)
     const isElsewhere = home.site !== this.#identity.site && mesh.state.homes[vm] !== undefined
     return isElsewhere ? home.epoch : deletedUnder(site.state, vm)

@@ -16,7 +16,7 @@ import type { Counters } from '../observation/counters.ts'
 import type { Ports } from '../ports.ts'
 import type { Vms } from '../reconcile/vms.ts'
 
-type Surroundings = {
+type Dependencies = {
   readonly agreement: Agreement
   readonly requests: Requests
   readonly jobs: Jobs
@@ -42,9 +42,9 @@ export class Images {
   readonly #houseretention: StoreMaintenance
   readonly #listing: ListUpkeep | undefined
 
-  constructor(config: NodeConfig, ports: Ports, around: Surroundings) {
+  constructor(config: NodeConfig, ports: Ports, deps: Dependencies) {
     const { peer: self, site } = config.identity
-    const { agreement, counts, jobs, requests } = around
+    const { agreement, counts, jobs, requests } = deps
     const { transport } = ports
     const siteOf = (peer: PeerId): string | undefined => agreement.mesh.state.peers[peer]?.site
     const isNear = (peer: PeerId): boolean => siteOf(peer) === site
@@ -69,7 +69,7 @@ export class Images {
       isNear,
     )
     this.retention = new Retention(ports, config.quota, requests, () => {
-      return { self, site, agreement, jobs, ...around.guests() }
+      return { self, site, agreement, jobs, ...deps.guests() }
     })
     this.pull = this.retention.guard(this.downloads.pull)
     this.#houseretention = new StoreMaintenance(

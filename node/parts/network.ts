@@ -12,7 +12,7 @@ import { Removal } from '../peers/removal.ts'
 import type { Identity } from '../../storage/records.ts'
 import type { Ports } from '../ports.ts'
 
-type Surroundings = {
+type Dependencies = {
   /** Made last; no operation is performed before. */
   readonly context: () => Context
   /** Why this peer may change nothing; undefined when its data folder is in order. */
@@ -31,8 +31,8 @@ export class Network {
   readonly permissions: Guard
   readonly requests: Asking
 
-  constructor(identity: Identity, ports: Ports, around: Surroundings, events: Events) {
-    const agreement = (): Agreement => around.groups().agreement
+  constructor(identity: Identity, ports: Ports, deps: Dependencies, events: Events) {
+    const agreement = (): Agreement => deps.groups().agreement
     this.knownPeers = new KnownPeers(() => agreement().mesh.state.peers, ports)
     this.removal = new Removal(identity, ports, () => ({
       agreement: agreement(),
@@ -41,15 +41,15 @@ export class Network {
     this.permissions = new Guard(identity.site, ports, () => ({
       mesh: agreement().mesh,
       site: agreement().site,
-      siteOf: (group) => around.groups().siteOf(group),
+      siteOf: (group) => deps.groups().siteOf(group),
       withCurrentMesh: (run) =>
         withCurrent({ agreement: agreement(), asking: this.requests, ports }, ['mesh'], run),
       vmName: (vm) => agreement().site.state.vms[vm]?.name,
-      refusesEntry: (request) => refusesEntry(around.context(), request),
+      refusesEntry: (request) => refusesEntry(deps.context(), request),
     }))
     this.requests = new Asking(
       ports.transport,
-      handlers(around.context, () => around.refusal ?? this.removal.failure()),
+      handlers(deps.context, () => deps.refusal ?? this.removal.failure()),
       (...question) => this.permissions.question(...question),
       (failure) => agreement().explained(failure),
     )

@@ -22,7 +22,7 @@ import type { MeshState } from '../state/mesh.ts'
 
 type Details = { readonly atMs: number; readonly by: string }
 
-type Surroundings = {
+type Dependencies = {
   readonly agreement: Pick<Agreement, 'mesh'>
   /** This peer has left by its own command, and that is on disk: it should stop. */
   left(): void
@@ -71,7 +71,7 @@ export function farewells(
 export class Removal {
   readonly #identity: Identity
   readonly #ports: Ports
-  readonly #around: () => Surroundings
+  readonly #deps: () => Dependencies
   /** The newest message that another peer refused a connection with. */
   #message: Removed | undefined
   /** `godwit leave` is in progress here. */
@@ -79,10 +79,10 @@ export class Removal {
   #isWritten = false
   #isReported = false
 
-  constructor(identity: Identity, ports: Ports, around: () => Surroundings) {
+  constructor(identity: Identity, ports: Ports, deps: () => Dependencies) {
     this.#identity = identity
     this.#ports = ports
-    this.#around = around
+    this.#deps = deps
     ports.transport.serve(PROTOCOL, {
       frame: (_from, frame) => {
         const message = removedMessage.decode(frame)
@@ -120,7 +120,7 @@ export class Removal {
 
   /** The mesh's state has changed, or another peer has sent a message. */
   update(): void {
-    const { agreement } = this.#around()
+    const { agreement } = this.#deps()
     this.#ports.transport.part(PROTOCOL, farewells(agreement.mesh.state, positionOf(agreement)))
     if (this.#details() === undefined) this.#isReported = false
     else if (this.#isLeaving) this.#leave()
@@ -132,7 +132,7 @@ export class Removal {
     if (this.#isWritten) return
     this.#isWritten = true
     const { clock, store } = this.#ports
-    store.write([leftOp(this.#identity.mesh, clock.wallMs())], true, () => this.#around().left())
+    store.write([leftOp(this.#identity.mesh, clock.wallMs())], true, () => this.#deps().left())
   }
 
   #report(): void {
@@ -143,7 +143,7 @@ export class Removal {
   }
 
   #details(): Details | undefined {
-    const { agreement } = this.#around()
+    const { agreement } = this.#deps()
     return removalOf(agreement.mesh.state, this.#identity.peer, positionOf(agreement), this.#message)
   }
 }

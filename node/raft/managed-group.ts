@@ -37,7 +37,7 @@ export type ManagedPorts = {
 export type AnyGroup = ManagedGroup<Recovering, unknown>
 
 /** What a group needs from the rest of its peer, and tells it. */
-export type Surroundings = {
+export type Dependencies = {
   /** Whether membership and the transport can reach a peer. */
   readonly isReachable: (peer: PeerId) => boolean
   readonly nameOf: (peer: PeerId) => string
@@ -65,7 +65,7 @@ const PREPARE_MS = 2_000
 export class ManagedGroup<State extends Recovering, Command> extends Group<State, Command> {
   readonly contact: LastContact
   readonly #ports: ManagedPorts
-  readonly #surroundings: Surroundings
+  readonly #deps: Dependencies
   readonly #timers: Timers
   readonly #timing: GroupTiming
   readonly #featureLevel: GroupFeatureLevel
@@ -77,7 +77,7 @@ export class ManagedGroup<State extends Recovering, Command> extends Group<State
     terms: GroupTerms<State>,
     machine: Machine<State, Command>,
     ports: ManagedPorts,
-    surroundings: Surroundings,
+    deps: Dependencies,
     changed: (command: Command | undefined) => void,
   ) {
     const { clock } = ports
@@ -89,20 +89,20 @@ export class ManagedGroup<State extends Recovering, Command> extends Group<State
       {
         applied: changed,
         restored: () => changed(undefined),
-        moved: () => surroundings.moved(terms.name),
+        moved: () => deps.moved(terms.name),
         role: () => this.#leaderChanged(),
         // Deferred, because the group is in the middle of a step and must not be asked for another one.
-        quarantined: () => timers.after(0, () => surroundings.quarantined(this)),
-        halted: () => timers.after(0, () => surroundings.halted(this)),
-        writabilityChanged: (unwritable) => surroundings.writabilityChanged(terms.name, unwritable),
+        quarantined: () => timers.after(0, () => deps.quarantined(this)),
+        halted: () => timers.after(0, () => deps.halted(this)),
+        writabilityChanged: (unwritable) => deps.writabilityChanged(terms.name, unwritable),
       },
     )
     this.#ports = ports
-    this.#surroundings = surroundings
+    this.#deps = deps
     this.#timers = timers
-    this.contact = new LastContact(terms.peer, this, clock, surroundings.isReachable)
+    this.contact = new LastContact(terms.peer, this, clock, deps.isReachable)
     this.#timing = new GroupTiming(this, clock)
-    this.#featureLevel = new GroupFeatureLevel(this, this.known, () => surroundings.knownOutside(this.name))
+    this.#featureLevel = new GroupFeatureLevel(this, this.known, () => deps.knownOutside(this.name))
     this.#session = new ClientSession(this, clock, (asked, timeoutMs, done) =>
       this.request(this.#signed(asked), { timeoutMs, hops: 0 }, done),
     )
@@ -130,7 +130,7 @@ export class ManagedGroup<State extends Recovering, Command> extends Group<State
     route: { readonly timeoutMs: number; readonly hops: number },
     done: Done<Outcome<unknown>>,
   ): void {
-    const { nameOf } = this.#surroundings
+    const { nameOf } = this.#deps
     requestLeader(this, asked, route, { transport: this.#ports.transport, nameOf }, done)
   }
 
@@ -179,7 +179,7 @@ export class ManagedGroup<State extends Recovering, Command> extends Group<State
   freshness(): Freshness {
     const heard = this.contact.freshness()
     if (this.heardLeader() !== '') return heard
-    const ageMs = this.#surroundings.followedMs(this.name)
+    const ageMs = this.#deps.followedMs(this.name)
     if (ageMs >= heard.ageMs) return heard
     // What a candidate knows is newer than what other peers report: there may be no leader any more.
     const isCandidate = this.role === 'candidate' || this.role === 'pre-candidate'
@@ -187,7 +187,7 @@ export class ManagedGroup<State extends Recovering, Command> extends Group<State
   }
 
   #send(message: Message): void {
-    if (!this.#surroundings.maySend(this.name)) return
+    if (!this.#deps.maySend(this.name)) return
     const { transport } = this.#ports
     const to = peerOf(message.to)
     if (message.kind === 'MsgPreVote') this.contact.campaigned()
@@ -197,11 +197,11 @@ export class ManagedGroup<State extends Recovering, Command> extends Group<State
 
   #leaderChanged(): void {
     this.#timing.update()
-    this.#surroundings.moved(this.name)
+    this.#deps.moved(this.name)
     // Deferred for the same reason as above.
     this.#timers.after(0, () => {
       if (this.leader !== '') this.#session.leaderChanged()
-      this.#surroundings.leaderChanged(this.name)
+      this.#deps.leaderChanged(this.name)
     })
   }
 

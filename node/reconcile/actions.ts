@@ -19,11 +19,11 @@ import type { Grants } from './grants.ts'
 import type { LocalVm } from './local-vm.ts'
 import type { Operation } from './plan.ts'
 import type { Steps } from './steps.ts'
-import type { Surroundings } from './wanted-state.ts'
+import type { Dependencies } from './wanted-state.ts'
 
 export type ActionPorts = {
   readonly clock: Clock
-  readonly around: Surroundings
+  readonly deps: Dependencies
   readonly hypervisor: Hypervisor
   readonly disks: Disks
   readonly userData: UserDataFiles
@@ -94,7 +94,7 @@ const ACTIONS: { readonly [K in Exclude<Operation['kind'], 'none'>]: Action } = 
     ports.disks.remove(vm, (outcome) => {
       if (!outcome.ok) return done(outcome)
       endGrant(local, ports, (ended) => {
-        if (ended.ok && grant !== undefined) ports.around.proposeGone(vm, grant.epoch)
+        if (ended.ok && grant !== undefined) ports.deps.proposeGone(vm, grant.epoch)
         done(ended)
       })
     })
@@ -158,14 +158,14 @@ export function guestStarted(local: LocalVm, ports: ActionPorts, machine: Machin
 
 export function guestBegan(
   local: LocalVm,
-  { around, clock, grants }: ActionPorts,
+  { deps, clock, grants }: ActionPorts,
   machine: Machine,
   isWoken: boolean,
 ): void {
   local.began ??= { atMs: Math.round(clock.wallMs()), isWoken }
   Object.assign(local, {
     machine,
-    boot: around.boot,
+    boot: deps.boot,
     isStartRequested: false,
     isPoweringOff: false,
     broughtAs: undefined,
@@ -173,8 +173,8 @@ export function guestBegan(
   grants.update(local)
 }
 
-function fetchImages({ vm, grant }: LocalVm, { around, steps }: ActionPorts, done: Done<void>): void {
-  steps.run(vm, 'images.fetch', (own, progressed) => around.fetch(grant?.disks ?? [], own, progressed), done)
+function fetchImages({ vm, grant }: LocalVm, { deps, steps }: ActionPorts, done: Done<void>): void {
+  steps.run(vm, 'images.fetch', (own, progressed) => deps.fetch(grant?.disks ?? [], own, progressed), done)
 }
 
 /** The record goes last: after a crash the rest is deleted. */

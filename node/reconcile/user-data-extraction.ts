@@ -16,7 +16,7 @@ import type { Vms } from './vms.ts'
 /** A file whose VM was never created is deleted after a day. */
 const UNUSED_MS = 86_400_000
 
-type Surroundings = {
+type Dependencies = {
   readonly self: PeerId
   readonly agreement: Agreement
   readonly clock: Clock
@@ -29,15 +29,15 @@ export const withholds = ({ mesh, site }: Pick<Agreement, 'mesh' | 'site'>): boo
   mesh.level >= USER_DATA && site.level >= USER_DATA
 
 export class UserDataExtraction {
-  readonly #around: Surroundings
+  readonly #deps: Dependencies
   readonly #proposals = new SingleFlight()
 
-  constructor(around: Surroundings) {
-    this.#around = around
+  constructor(deps: Dependencies) {
+    this.#deps = deps
   }
 
   start(): void {
-    const { agreement, clock, userData, vms } = this.#around
+    const { agreement, clock, userData, vms } = this.#deps
     const nowMs = clock.wallMs()
     for (const { vm, atMs } of userData.found) {
       const isUsed = vms.grantOf(vm) !== undefined || agreement.site.state.vms[vm] !== undefined
@@ -47,7 +47,7 @@ export class UserDataExtraction {
 
   /** Called every few seconds. */
   update(): void {
-    const { agreement, self, vms } = this.#around
+    const { agreement, self, vms } = this.#deps
     if (!withholds(agreement)) return
     for (const vm of Object.values(agreement.site.state.vms)) {
       if (vm.host !== self || vm.move !== undefined || vms.grantOf(vm.id) === undefined) continue
@@ -58,7 +58,7 @@ export class UserDataExtraction {
   }
 
   #extract(vm: SiteVm, isInMesh: boolean, done: () => void): void {
-    const { agreement, userData: files } = this.#around
+    const { agreement, userData: files } = this.#deps
     const command = { kind: 'vm-withhold', vm: vm.id } as const
     const propose = (): void => {
       if (isInMesh) agreement.proposeMesh(command, done)

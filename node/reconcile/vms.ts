@@ -44,7 +44,7 @@ import { MovingGuests } from './moving-guests.ts'
 import { type Operation, plan } from './plan.ts'
 import { Power } from './power.ts'
 import { type StepName, Steps } from './steps.ts'
-import { awaitsOperator, grantFrom, type Surroundings, waitingSince, wantedOf } from './wanted-state.ts'
+import { awaitsOperator, grantFrom, type Dependencies, waitingSince, wantedOf } from './wanted-state.ts'
 
 type Ports = {
   readonly clock: Clock
@@ -69,7 +69,7 @@ type LocalView = VmMarks & {
 export class Vms {
   readonly power: Power
   readonly moving: MovingGuests
-  readonly #around: Surroundings
+  readonly #deps: Dependencies
   readonly #ports: Ports
   readonly #grants: Grants
   readonly #steps: Steps
@@ -80,7 +80,7 @@ export class Vms {
   #isStarted = false
   #stopped = false
 
-  constructor(around: Surroundings, given: Ports) {
+  constructor(deps: Dependencies, given: Ports) {
     const steps = new Steps(given.clock, (vm, name, outcome) =>
       this.#returned(this.#local(vm), name, outcome),
     )
@@ -92,7 +92,7 @@ export class Vms {
     }
     this.#steps = steps
     this.#search = new GuestSearch(given.clock, given.hypervisor)
-    this.#around = around
+    this.#deps = deps
     this.#ports = ports
     this.#grants = new Grants({
       store: ports.store,
@@ -104,7 +104,7 @@ export class Vms {
         else this.#setFailure(local, outcome.failure)
       },
     })
-    this.#actionPorts = { ...ports, around, steps, grants: this.#grants, plan: (local) => this.#plan(local) }
+    this.#actionPorts = { ...ports, deps, steps, grants: this.#grants, plan: (local) => this.#plan(local) }
     this.power = new Power({
       clock: ports.clock,
       hypervisor: ports.hypervisor,
@@ -118,7 +118,7 @@ export class Vms {
       grants: this.#grants,
       local: (vm) => this.#local(vm),
       busyWith: (local) => this.#busyWith(local),
-      awaitsOperator: (local) => awaitsOperator(local, around),
+      awaitsOperator: (local) => awaitsOperator(local, deps),
       makeDisks: (local, done) => makeDisks(local, this.#actionPorts, this.#isOutdated(local), done),
     })
     recover(ports.store, (vm) => this.#local(vm))
@@ -148,7 +148,7 @@ export class Vms {
     this.#search.start({
       overdue: (why) => {
         isOverdue = true
-        this.#ports.events.record('guests-unknown', { peer: this.#around.self, why })
+        this.#ports.events.record('guests-unknown', { peer: this.#deps.self, why })
         done()
       },
       found: (machines) => {
@@ -158,7 +158,7 @@ export class Vms {
           this.#ports.events.record('vm-found', { ...this.#named(vm), state, epoch: printEpoch(epoch) })
         }
         found()
-        if (isOverdue) this.#around.changed()
+        if (isOverdue) this.#deps.changed()
         else done()
       },
     })
@@ -174,8 +174,8 @@ export class Vms {
   }
 
   reconcile(): void {
-    if (!this.#isStarted || this.#stopped || this.#around.blocked() !== undefined) return
-    for (const record of this.#around.placedHere()) {
+    if (!this.#isStarted || this.#stopped || this.#deps.blocked() !== undefined) return
+    for (const record of this.#deps.placedHere()) {
       this.#updateGrant(record)
       this.#report(record)
     }
@@ -204,7 +204,7 @@ export class Vms {
     if (local !== undefined && slow !== undefined) return this.#viewSlow(local, slow)
     if (local === undefined || (local.grant === undefined && local.machine === undefined))
       return this.#viewUnproven(vm)
-    const why = this.#around.blocked() ?? (this.#plan(local).why || pauseOf(local))
+    const why = this.#deps.blocked() ?? (this.#plan(local).why || pauseOf(local))
     return {
       state: stateOf(local),
       why: local.failure === undefined ? why : reasonOf(local.failure),
@@ -223,14 +223,14 @@ export class Vms {
 
   /** A VM that the site's log places here, though this host may not take a grant for it. */
   #viewUnproven(vm: VmId): LocalView | undefined {
-    const record = this.#around.recordOf(vm)
-    if (record?.host !== this.#around.self) return undefined
+    const record = this.#deps.recordOf(vm)
+    if (record?.host !== this.#deps.self) return undefined
     const isPassedOn = !record.deleting && this.hasGivenUp(vm, record.epoch)
-    if (isPassedOn && compareEpochs(this.#around.endedUnder(vm) ?? record.epoch, record.epoch) > 0)
+    if (isPassedOn && compareEpochs(this.#deps.endedUnder(vm) ?? record.epoch, record.epoch) > 0)
       return { state: 'stopped', why: 'it has left this site', epoch: undefined }
     const why = isPassedOn
       ? 'this host has passed it on, and the host that has it has not reported since a recovery'
-      : this.#around.unproven('site', record.epoch)
+      : this.#deps.unproven('site', record.epoch)
     return why ? { state: 'stopped', why, epoch: undefined } : undefined
   }
 
@@ -314,14 +314,14 @@ export class Vms {
     const local = this.#local(grant.vm)
     const held = local.grant
     if (held !== undefined && compareEpochs(held.epoch, grant.epoch) > 0) return
-    if (hasGivenUp(local, grant.epoch) || this.#around.unproven('mesh', grant.epoch) !== undefined) return
+    if (hasGivenUp(local, grant.epoch) || this.#deps.unproven('mesh', grant.epoch) !== undefined) return
     this.#grants.save(local, grant)
   }
 
   /** Takes a grant from the site's record without further proof: an operator is sure that the VM runs on no other host. */
   claim(record: SiteVm): void {
     const local = this.#local(record.id)
-    const grant = grantFrom(record, local, this.#around.position())
+    const grant = grantFrom(record, local, this.#deps.position())
     this.#ports.events.record('vm-claimed', { vm: record.id, name: record.name })
     if (grant !== undefined) this.#grants.save(local, grant)
   }
@@ -343,7 +343,7 @@ export class Vms {
   }
 
   #plan(local: LocalVm): Operation {
-    const wanted = wantedOf(local, this.#around, this.#ports.clock.nowMs())
+    const wanted = wantedOf(local, this.#deps, this.#ports.clock.nowMs())
     const { machine, hasImages: images } = local
     const disks = this.#ports.disks.has(local.vm)
     return plan(wanted, { machine, disks, outdated: this.#isOutdated(local), images })
@@ -351,8 +351,8 @@ export class Vms {
 
   /** Whether the site's log places the VM here under a newer epoch than that of the grant. */
   #isBehind({ vm, grant }: LocalVm): boolean {
-    const record = this.#around.recordOf(vm)
-    if (grant === undefined || record?.host !== this.#around.self) return false
+    const record = this.#deps.recordOf(vm)
+    if (grant === undefined || record?.host !== this.#deps.self) return false
     return compareEpochs(grant.epoch, record.epoch) < 0
   }
 
@@ -366,15 +366,15 @@ export class Vms {
     if (bases === undefined || grant === undefined || this.#isBehind(local)) return false
     const isSame =
       bases.length === grant.disks.length && grant.disks.every(({ image }, n) => image === bases[n])
-    return !isSame && this.#around.unproven('site', grant.epoch) === undefined
+    return !isSame && this.#deps.unproven('site', grant.epoch) === undefined
   }
 
   #updateGrant(record: SiteVm): void {
     const local = this.#local(record.id)
-    const grant = grantFrom(record, local, this.#around.position())
+    const grant = grantFrom(record, local, this.#deps.position())
     if (grant === undefined) return
     const isHeld = local.grant !== undefined && compareEpochs(local.grant.epoch, grant.epoch) === 0
-    if (isHeld || this.#around.unproven('site', grant.epoch) === undefined) this.#grants.save(local, grant)
+    if (isHeld || this.#deps.unproven('site', grant.epoch) === undefined) this.#grants.save(local, grant)
   }
 
   /** Proposes what the site's log does not have yet: that a deleted VM is gone, or that a guest has shut itself down. */
@@ -382,40 +382,40 @@ export class Vms {
     const { id, epoch } = record
     const local = this.#local(id)
     const isGone = record.deleting && local.grant === undefined && local.machine === undefined
-    if (isGone && hasGivenUp(local, epoch) && !this.#ports.disks.has(id)) this.#around.proposeGone(id, epoch)
+    if (isGone && hasGivenUp(local, epoch) && !this.#ports.disks.has(id)) this.#deps.proposeGone(id, epoch)
     // The record says it now. When it changes to `running` again, an operator wants the VM started.
     if (record.wanted === 'stopped') local.hasPoweredOff = false
-    if (local.hasPoweredOff && record.move === undefined) this.#around.proposeStopped(id)
+    if (local.hasPoweredOff && record.move === undefined) this.#deps.proposeStopped(id)
   }
 
   /** A promise is void once its move is cancelled. */
   #checkPromise(local: LocalVm): void {
     const m = local.promise?.m
-    if (m !== undefined && this.#around.moveOutcome(local.vm, m) === 'cancelled')
+    if (m !== undefined && this.#deps.moveOutcome(local.vm, m) === 'cancelled')
       this.#grants.deletePromise(local)
   }
 
   /** Performs the next operation of a VM, then the one after it. */
   #advance(local: LocalVm): void {
     const isBusy = this.#grants.isWriting(local.vm) || this.power.isHostEnding
-    if (!this.#isStarted || this.#stopped || isBusy || this.#around.blocked() !== undefined) return
+    if (!this.#isStarted || this.#stopped || isBusy || this.#deps.blocked() !== undefined) return
     if (local.operation === 'power-off') return this.#killIfPlanned(local)
     if (local.operation === 'fetch' && local.grant?.wanted === 'stopped') return this.#steps.cancel(local.vm)
     if (local.operation !== undefined) return
     const nowMs = this.#ports.clock.nowMs()
-    local.waitingSinceMs = waitingSince(local, this.#around, nowMs)
+    local.waitingSinceMs = waitingSince(local, this.#deps, nowMs)
     const { kind, why } = this.#plan(local)
     if (kind === 'none' || nowMs < local.retryAtMs) return
     local.operation = kind
     const named = this.#named(local.vm)
     if (kind !== 'fetch') this.#ports.events.record('vm-operation', { ...named, operation: kind, why })
-    this.#around.changed()
+    this.#deps.changed()
     perform(kind, local, this.#actionPorts, (outcome) => {
       local.operation = undefined
       if (outcome.ok) Object.assign(local, NO_FAILURES)
       else if (kind !== 'fetch' || local.grant?.wanted !== 'stopped') this.#setFailure(local, outcome.failure)
       if (outcome.ok && kind === 'start') this.#ports.events.record('vm-started', { ...named, why })
-      this.#around.changed()
+      this.#deps.changed()
       if (outcome.ok) this.#advance(local)
     })
   }
@@ -427,10 +427,10 @@ export class Vms {
     if (outcome.ok && name === 'hypervisor.wake')
       guestBegan(local, this.#actionPorts, outcome.value as Machine, local.machine?.arrived !== undefined)
     if (outcome.ok && name === 'hypervisor.start') {
-      guestStarted(local, this.#actionPorts, outcome.value as Machine, () => this.#around.changed())
+      guestStarted(local, this.#actionPorts, outcome.value as Machine, () => this.#deps.changed())
       this.#ports.events.record('vm-started', { ...this.#named(local.vm), why: 'a late start has ended' })
     }
-    this.#around.changed()
+    this.#deps.changed()
     this.reconcile()
   }
 
@@ -454,14 +454,14 @@ export class Vms {
     const named = this.#named(machine.vm)
     if (machine.state === 'paused') this.#ports.events.record('vm-paused', { ...named, why: pauseOf(local) })
     else this.#ports.events.record('vm-resumed', named)
-    this.#around.changed()
+    this.#deps.changed()
   }
 
   /** The guest's memory is here and at the other end of its move. One that has arrived is new to this host. */
   #guestHeld(machine: Machine): void {
     this.#local(machine.vm).machine = machine
     this.#ports.events.record('vm-held', this.#named(machine.vm))
-    this.#around.changed()
+    this.#deps.changed()
   }
 
   #guestEnded(event: Extract<MachineEvent, { kind: 'exited' }>): void {
@@ -487,7 +487,7 @@ export class Vms {
       const why = isKilledFromOutside ? 'a signal from outside ended the guest' : 'the guest crashed'
       this.#setFailure(local, { code: 'HYPERVISOR', vm: local.grant?.name ?? event.vm, why })
     }
-    this.#around.changed()
+    this.#deps.changed()
     this.reconcile()
   }
 

@@ -15,7 +15,7 @@ import { hasGivenUp, type LocalVm, promisedTo } from './local-vm.ts'
 import type { Wanted } from './plan.ts'
 
 /** What reconciliation needs of the rest of the peer (node/parts/guests.ts). */
-export type Surroundings = {
+export type Dependencies = {
   readonly self: PeerId
   /** Id of this boot of the machine. */
   readonly boot: string
@@ -98,24 +98,22 @@ const sameGrant = (a: Grant, b: Grant): boolean =>
   a.name === b.name
 
 /** The input of plan.ts. */
-export function wantedOf(local: LocalVm, around: Surroundings, nowMs: number): Wanted {
-  const record = around.recordOf(local.vm)
-  const agreed = highestEpoch(record, around.endedUnder(local.vm), around.self)
+export function wantedOf(local: LocalVm, deps: Dependencies, nowMs: number): Wanted {
+  const record = deps.recordOf(local.vm)
+  const agreed = highestEpoch(record, deps.endedUnder(local.vm), deps.self)
   return {
     wanted: local.hasPoweredOff ? 'stopped' : (local.grant?.wanted ?? 'stopped'),
     grant: local.grant?.epoch,
     promised: local.promise?.epoch,
     agreed,
     deleting: local.grant?.deleting ?? false,
-    moving: around.isMoving(local.vm),
-    held: heldFor(local, around, agreed),
-    doubt: around.doubt(local.vm),
+    moving: deps.isMoving(local.vm),
+    held: heldFor(local, deps, agreed),
+    doubt: deps.doubt(local.vm),
     abandoned:
-      local.grant === undefined &&
-      local.arrival !== undefined &&
-      around.isAbandoned(local.vm, local.arrival.m),
+      local.grant === undefined && local.arrival !== undefined && deps.isAbandoned(local.vm, local.arrival.m),
     kill: record?.kill ?? false,
-    wait: waitOf(local, around, nowMs),
+    wait: waitOf(local, deps, nowMs),
   }
 }
 
@@ -123,26 +121,26 @@ export function wantedOf(local: LocalVm, around: Surroundings, nowMs: number): W
  * At the source its promise decides: the guest may run again once that is void, and its memory is kept until the destination confirms
  * that it has the VM. At the destination the take decides, under whose epoch it runs.
  */
-function heldFor(local: LocalVm, around: Surroundings, agreed: Wanted['agreed']): Wanted['held'] {
+function heldFor(local: LocalVm, deps: Dependencies, agreed: Wanted['agreed']): Wanted['held'] {
   const { vm, grant, machine } = local
   if (machine?.state !== 'held') return undefined
   const { arrived } = machine
   if (arrived !== undefined) {
     const m = moveOfAttempt(arrived)
-    const outcome = around.moveOutcome(vm, m)
+    const outcome = deps.moveOutcome(vm, m)
     if (outcome === 'cancelled') return 'void'
     // The grant is written after the take. A wake that a crash interrupted has noted its epoch already.
     if (isTaken(grant, machine)) return 'ours'
     // After a restart the logs are applied again from an older state. That they lack the move does not show that it is over.
-    const isOpen = local.arrival?.m === m ? !around.isAbandoned(vm, m) : around.isAwaited(vm, arrived)
+    const isOpen = local.arrival?.m === m ? !deps.isAbandoned(vm, m) : deps.isAwaited(vm, arrived)
     return outcome === 'taken' || isOpen ? 'waits' : 'void'
   }
   const m = promisedTo(local)
   // The logs keep the newest move only: after later ones the take shows in the epoch.
   const hasLeft = agreed !== undefined && !agreed.here && compareEpochs(agreed.epoch, machine.epoch) > 0
   if (m !== undefined) {
-    const isGone = hasLeft || around.moveOutcome(vm, m) === 'taken'
-    return isGone && !around.isMoving(vm) ? 'void' : 'waits'
+    const isGone = hasLeft || deps.moveOutcome(vm, m) === 'taken'
+    return isGone && !deps.isMoving(vm) ? 'void' : 'waits'
   }
   return grant !== undefined && compareEpochs(grant.epoch, machine.epoch) === 0 ? 'ours' : 'void'
 }
@@ -157,11 +155,11 @@ function highestEpoch(record: SiteVm | undefined, ended: Epoch | undefined, self
 }
 
 /** The first reason to delay a start. */
-function waitOf(local: LocalVm, around: Surroundings, nowMs: number): string | undefined {
+function waitOf(local: LocalVm, deps: Dependencies, nowMs: number): string | undefined {
   const { grant, retryAtMs, waitingSinceMs } = local
   if (grant === undefined) return undefined
-  if (awaitsOperator(local, around)) return 'autostart is off'
-  const unmet = around.unmetDependency(specOf(grant).dependsOn)
+  if (awaitsOperator(local, deps)) return 'autostart is off'
+  const unmet = deps.unmetDependency(specOf(grant).dependsOn)
   if (unmet !== undefined && waitingSinceMs > 0 && nowMs - waitingSinceMs < DEPENDENCY_MS)
     return `it waits for ${unmet} to run`
   if (nowMs < retryAtMs) return `the next attempt is in ${Math.ceil((retryAtMs - nowMs) / 1_000)} s`
@@ -169,17 +167,13 @@ function waitOf(local: LocalVm, around: Surroundings, nowMs: number): string | u
 }
 
 /** After a reboot of the host, a VM without `autostart` stays off until an operator starts it. */
-export function awaitsOperator({ boot, grant, isStartRequested }: LocalVm, around: Surroundings): boolean {
+export function awaitsOperator({ boot, grant, isStartRequested }: LocalVm, deps: Dependencies): boolean {
   if (grant === undefined || isStartRequested || boot !== undefined) return false
-  return grant.boot !== '' && grant.boot !== around.boot && !specOf(grant).autostart
+  return grant.boot !== '' && grant.boot !== deps.boot && !specOf(grant).autostart
 }
 
 /** Since when a VM that it depends on does not run. */
-export function waitingSince(
-  { grant, waitingSinceMs }: LocalVm,
-  around: Surroundings,
-  nowMs: number,
-): number {
-  if (grant === undefined || around.unmetDependency(specOf(grant).dependsOn) === undefined) return 0
+export function waitingSince({ grant, waitingSinceMs }: LocalVm, deps: Dependencies, nowMs: number): number {
+  if (grant === undefined || deps.unmetDependency(specOf(grant).dependsOn) === undefined) return 0
   return waitingSinceMs || nowMs
 }

@@ -148,7 +148,7 @@ export const wishes = record({
   ifBusy: optional(known('wait', 'throttle', 'warm', 'abort')),
   checks: optional(checks),
 })
-export type Wishes = Of<typeof wishes>
+export type MoveOptions = Of<typeof wishes>
 
 /** Number of an attempt to carry the guest while it runs. */
 const attempt = counter

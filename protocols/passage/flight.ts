@@ -56,7 +56,7 @@ export function flightBytesMax(flight: Flight, queueMs: number): number {
 }
 
 /** A frame is sent while nothing else is on its way. */
-export const takeOff = (flight: Flight, nowMs: number): void => startSending(flight.throughput, nowMs)
+export const startFlight = (flight: Flight, nowMs: number): void => startSending(flight.throughput, nowMs)
 
 export function land(flight: Flight, bytes: number, sentMs: number, nowMs: number): void {
   const ms = nowMs - sentMs

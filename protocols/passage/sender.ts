@@ -19,7 +19,7 @@ import {
   PAUSED_FLIGHT_BYTES,
   QUEUE_MS,
   speedOf,
-  takeOff,
+  startFlight,
 } from './flight.ts'
 import { type PassageFrame, type PassageMessage, passageMessage, PROTOCOL } from './messages.ts'
 
@@ -228,14 +228,14 @@ export class PassageSender {
     this.#isOpen = true
     this.#againMs = PASSAGE_AGAIN_MS_MIN
     this.#flight = newFlight()
-    if (this.#kept.length > 0) takeOff(this.#flight, this.#heardMs)
+    if (this.#kept.length > 0) startFlight(this.#flight, this.#heardMs)
     for (const kept of this.#kept) kept.sentMs = this.#heardMs
     for (const kept of this.#kept.slice(arrived - this.#used)) this.#launch(kept)
   }
 
   #launch(kept: Kept): void {
     kept.sentMs = this.#ports.clock.nowMs()
-    if (this.#kept.length === 0) takeOff(this.#flight, kept.sentMs)
+    if (this.#kept.length === 0) startFlight(this.#flight, kept.sentMs)
     this.#channel?.send(EMPTY, kept.frame)
   }
 }

@@ -16,7 +16,7 @@ export const STABLE_MS = 10_000
  */
 export const REPLACE_MS = 30_000
 /** Reasons to replace a voter, the most urgent first, and how long each must last. */
-const PATIENCE_MS = {
+const TIMEOUT_MS = {
   removed: 0,
   draining: 0,
   'no-vote': 0,
@@ -26,8 +26,8 @@ const PATIENCE_MS = {
   spread: 60_000,
   score: 300_000,
 } as const
-type Why = keyof typeof PATIENCE_MS
-const RANK = Object.keys(PATIENCE_MS) as readonly Why[]
+type Why = keyof typeof TIMEOUT_MS
+const RANK = Object.keys(TIMEOUT_MS) as readonly Why[]
 
 type Doubt = { readonly why: Why; readonly sinceMs: number }
 
@@ -255,7 +255,7 @@ function replaceable(
   }
   const whyOf = (member: string): Why => roles.doubts.get(member)?.why ?? 'score'
   return out
-    .filter((member) => nowMs - (roles.doubts.get(member)?.sinceMs ?? nowMs) >= PATIENCE_MS[whyOf(member)])
+    .filter((member) => nowMs - (roles.doubts.get(member)?.sinceMs ?? nowMs) >= TIMEOUT_MS[whyOf(member)])
     .toSorted((a, b) => RANK.indexOf(whyOf(a)) - RANK.indexOf(whyOf(b)) || (a < b ? -1 : 1))
 }
 

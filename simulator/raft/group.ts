@@ -16,7 +16,7 @@ import type { Timeline } from './timeline.ts'
 import type { RaftTrace } from './raft-trace.ts'
 
 /** What a group needs from its simulation. */
-export type Surroundings = {
+export type Dependencies = {
   readonly setup: Setup
   readonly timeline: Timeline
   readonly network: RaftNetwork
@@ -38,13 +38,13 @@ export class Group {
   /** Elected leaders, in order. */
   readonly elected: { readonly atUs: number; readonly id: MemberId; readonly term: number }[] = []
   trace: RaftTrace | undefined
-  readonly #world: Surroundings
+  readonly #world: Dependencies
   readonly #network: RaftNetwork
   #all: Member[] = []
   /** The newest member of each host, and how many it has had. */
   readonly #incarnations = new Map<number, number>()
 
-  constructor(name: string, world: Surroundings) {
+  constructor(name: string, world: Dependencies) {
     this.name = name
     this.setup = world.setup
     this.#world = world

@@ -16,7 +16,7 @@ import { Client } from './client.ts'
 import { RaftDisk } from './disk.ts'
 import { type FaultName, FAULTS } from './faults.ts'
 import type { Stage } from './faults/fault.ts'
-import { Group, type Surroundings } from './group.ts'
+import { Group, type Dependencies } from './group.ts'
 import { History } from './history.ts'
 import { Host } from './host.ts'
 import { linearizable } from './linearizable.ts'
@@ -63,7 +63,7 @@ export class Simulation {
       return host
     })
     const record = (line: () => string): void => this.record(line)
-    const world: Surroundings = {
+    const world: Dependencies = {
       setup,
       timeline,
       network: this.network,

@@ -22,7 +22,7 @@ type Check = (t: ExecutionContext, pair: Pair) => Promise<void>
 const PROTOCOL = '/godwit/contract/1'
 /** A valid peer id that no peer has. */
 const STRANGER = '12D3KooWEyoppNCUx8Yx66oV9fJnriXwCcXwDDUA2kj6vnc6iDEp'
-const PATIENCE_MS = 10_000
+const TIMEOUT_MS = 10_000
 
 const frameOf = (text: string): Uint8Array => new TextEncoder().encode(text)
 const textOf = (frame: Uint8Array): string => new TextDecoder().decode(frame)
@@ -38,7 +38,7 @@ const ask = (
   { a, until }: Pair,
   to: string,
   text: string,
-  timeoutMs = PATIENCE_MS,
+  timeoutMs = TIMEOUT_MS,
 ): Promise<Outcome<Uint8Array>> =>
   outcomeOf<Uint8Array>(until, (done) => a.request(to, PROTOCOL, frameOf(text), timeoutMs, done))
 
@@ -57,7 +57,7 @@ async function channels(t: ExecutionContext, pair: Pair): Promise<{ near: Channe
   })
   const outcome = await openChannel(pair)
   if (!outcome.ok) throw new Error(`no channel: ${outcome.failure.code}`)
-  await pair.until(() => accepted.length === 1, PATIENCE_MS)
+  await pair.until(() => accepted.length === 1, TIMEOUT_MS)
   t.is(outcome.value.peer, pair.b.self)
   return { near: outcome.value, far: accepted[0] as Channel }
 }
@@ -75,7 +75,7 @@ const frames: [what: string, check: Check][] = [
         },
       })
       lengths.forEach((length, n) => a.send(b.self, PROTOCOL, patterned(n, length)))
-      await until(() => heard.length === lengths.length, PATIENCE_MS)
+      await until(() => heard.length === lengths.length, TIMEOUT_MS)
       lengths.forEach((length, n) => t.true(isPatterned(heard[n] as Uint8Array, n, length), `frame ${n}`))
     },
   ],
@@ -86,7 +86,7 @@ const frames: [what: string, check: Check][] = [
       b.serve(PROTOCOL, { frame: (_, frame) => heard.push(textOf(frame)) })
       for (const to of [b.self, b.self, a.self, STRANGER]) a.prepare(to, PROTOCOL)
       for (const text of ['one', 'two']) a.send(b.self, PROTOCOL, frameOf(text))
-      await until(() => heard.length === 2, PATIENCE_MS)
+      await until(() => heard.length === 2, TIMEOUT_MS)
       t.deepEqual(heard, ['one', 'two'])
     },
   ],
@@ -96,7 +96,7 @@ const frames: [what: string, check: Check][] = [
       const lengths: number[] = []
       b.serve(PROTOCOL, { frame: (_, frame) => lengths.push(frame.length) })
       a.send(b.self, PROTOCOL, new Uint8Array(FRAME_BYTES_MAX))
-      await until(() => lengths.length === 1, PATIENCE_MS)
+      await until(() => lengths.length === 1, TIMEOUT_MS)
       t.deepEqual(lengths, [FRAME_BYTES_MAX])
     },
   ],
@@ -110,7 +110,7 @@ const frames: [what: string, check: Check][] = [
       a.send(STRANGER, PROTOCOL, frameOf('x'))
       a.send(b.self, PROTOCOL, frameOf('y'))
       a.send(b.self, `${PROTOCOL}/other`, frameOf('z'))
-      await until(() => heard.length === 2, PATIENCE_MS)
+      await until(() => heard.length === 2, TIMEOUT_MS)
       t.deepEqual(heard.sort(), ['other z', 'y'])
     },
   ],
@@ -130,12 +130,12 @@ const requests: [what: string, check: Check][] = [
         },
       })
       const late: string[] = []
-      a.request(b.self, PROTOCOL, frameOf('late'), PATIENCE_MS, (outcome) => late.push(textOr(outcome)))
+      a.request(b.self, PROTOCOL, frameOf('late'), TIMEOUT_MS, (outcome) => late.push(textOr(outcome)))
       t.is(textOr(await ask(pair, b.self, 'at once')), `at once from ${a.self}`)
-      await until(() => waiting.length === 1, PATIENCE_MS)
+      await until(() => waiting.length === 1, TIMEOUT_MS)
       t.deepEqual(late, [])
       waiting[0]?.()
-      await until(() => late.length === 1, PATIENCE_MS)
+      await until(() => late.length === 1, TIMEOUT_MS)
       t.deepEqual(late, [`late from ${a.self}`])
     },
   ],
@@ -180,20 +180,20 @@ const requests: [what: string, check: Check][] = [
       })
       const heard: string[] = []
       const send = (n: number): void =>
-        a.request(b.self, PROTOCOL, frameOf(String(n)), PATIENCE_MS, (outcome) => heard.push(textOr(outcome)))
+        a.request(b.self, PROTOCOL, frameOf(String(n)), TIMEOUT_MS, (outcome) => heard.push(textOr(outcome)))
       for (let n = 0; n <= REQUESTS_PER_PEER_MAX; n++) send(n)
-      await until(() => waiting.length === REQUESTS_PER_PEER_MAX && heard.length === 1, PATIENCE_MS)
+      await until(() => waiting.length === REQUESTS_PER_PEER_MAX && heard.length === 1, TIMEOUT_MS)
       t.deepEqual(heard, ['PEER_BUSY'])
       waiting.splice(0).forEach((answer) => answer())
-      await until(() => heard.length === REQUESTS_PER_PEER_MAX + 1, PATIENCE_MS)
+      await until(() => heard.length === REQUESTS_PER_PEER_MAX + 1, TIMEOUT_MS)
       t.deepEqual(
         heard.slice(1),
         Array.from({ length: REQUESTS_PER_PEER_MAX }, (_, n) => String(n)),
       )
       send(7)
-      await until(() => waiting.length === 1, PATIENCE_MS)
+      await until(() => waiting.length === 1, TIMEOUT_MS)
       waiting[0]?.()
-      await until(() => heard.at(-1) === '7', PATIENCE_MS)
+      await until(() => heard.at(-1) === '7', TIMEOUT_MS)
     },
   ],
 ]
@@ -212,7 +212,7 @@ const bulk: [what: string, check: Check][] = [
       near.onFrame((frame) => back.push(textOf(frame)))
       const sent = Array.from({ length: 50 }, (_, n) => `frame ${n}`)
       sent.forEach((text) => near.send(frameOf(text)))
-      await pair.until(() => back.length === sent.length, PATIENCE_MS)
+      await pair.until(() => back.length === sent.length, TIMEOUT_MS)
       t.deepEqual(there, sent)
       t.deepEqual(
         back,
@@ -237,7 +237,7 @@ const bulk: [what: string, check: Check][] = [
         [frameOf('last'), patterned(8, 1)],
       ]
       for (const [head, payload] of said) near.send(head, payload)
-      await pair.until(() => heard.length === said.length, PATIENCE_MS)
+      await pair.until(() => heard.length === said.length, TIMEOUT_MS)
       const expected = said.map(([head, payload]) => Buffer.concat([head, payload ?? new Uint8Array(0)]))
       t.true(heard.every((frame, n) => frame.equals(expected[n] as Buffer)))
       t.is(far.arrivingBytes(), 0, 'all of them came whole')
@@ -263,9 +263,9 @@ const bulk: [what: string, check: Check][] = [
       // A late handler misses no frames.
       const heard: boolean[] = []
       far.onFrame((frame) => heard.push(isPatterned(frame, heard.length, length)))
-      await pair.until(() => drained > 0 && heard.length === sent, PATIENCE_MS)
+      await pair.until(() => drained > 0 && heard.length === sent, TIMEOUT_MS)
       near.send(patterned(sent++, length))
-      await pair.until(() => heard.length === sent, PATIENCE_MS)
+      await pair.until(() => heard.length === sent, TIMEOUT_MS)
       t.true(heard.every(Boolean))
     },
   ],
@@ -281,7 +281,7 @@ const bulk: [what: string, check: Check][] = [
       near.send(frameOf('last'))
       near.close()
       near.close()
-      await pair.until(() => said.includes('far closed') && closed > 0, PATIENCE_MS)
+      await pair.until(() => said.includes('far closed') && closed > 0, TIMEOUT_MS)
       far.close()
       far.send(frameOf('too late'))
       t.deepEqual(said, ['last', 'far closed'])
@@ -305,7 +305,7 @@ const peers: [what: string, check: Check][] = [
     async (t, { a, b, until }) => {
       t.deepEqual(a.connected(), [b.self])
       t.deepEqual(b.connected(), [a.self])
-      await until(() => a.rttMs(b.self) !== undefined && b.rttMs(a.self) !== undefined, PATIENCE_MS)
+      await until(() => a.rttMs(b.self) !== undefined && b.rttMs(a.self) !== undefined, TIMEOUT_MS)
       t.true((a.rttMs(b.self) ?? -1) >= 0)
       t.is(a.rttMs(STRANGER), undefined)
       t.is(a.path(b.self), 'direct')
@@ -323,7 +323,7 @@ const peers: [what: string, check: Check][] = [
       b.serve(PROTOCOL, { frame: (_, frame) => heard.push(textOf(frame)) })
       const addresses = b.addresses()
       a.allow(new Map())
-      await until(() => a.connected().length === 0 && b.connected().length === 0, PATIENCE_MS)
+      await until(() => a.connected().length === 0 && b.connected().length === 0, TIMEOUT_MS)
       a.send(b.self, PROTOCOL, frameOf('lost'))
       b.send(a.self, PROTOCOL, frameOf('lost'))
       t.like(await ask({ a, b, until }, b.self, 'lost', 500), { failure: { code: 'PEER_UNREACHABLE' } })
@@ -331,9 +331,9 @@ const peers: [what: string, check: Check][] = [
       await until(() => {
         a.send(b.self, PROTOCOL, frameOf('again'))
         return heard.length > 0
-      }, PATIENCE_MS)
+      }, TIMEOUT_MS)
       t.is(heard[0], 'again')
-      await until(() => seen.length >= 2, PATIENCE_MS)
+      await until(() => seen.length >= 2, TIMEOUT_MS)
       t.deepEqual(seen.slice(0, 2), ['b down', 'b up'])
     },
   ],
@@ -351,7 +351,7 @@ const peers: [what: string, check: Check][] = [
       await until(() => {
         b.send(a.self, PROTOCOL, frameOf('lost'))
         return told.length > 0 && b.connected().length === 0
-      }, PATIENCE_MS)
+      }, TIMEOUT_MS)
       t.like(await ask({ a: b, b: a, until }, a.self, 'lost', 2_500), {
         failure: { code: 'PEER_UNREACHABLE' },
       })
@@ -366,7 +366,7 @@ const peers: [what: string, check: Check][] = [
       const heard: string[] = []
       b.serve(PROTOCOL, { frame: (_, frame) => heard.push(textOf(frame)) })
       a.send(b.self, PROTOCOL, frameOf('on a connection that is there'), { dial: false })
-      await until(() => heard.length === 1, PATIENCE_MS)
+      await until(() => heard.length === 1, TIMEOUT_MS)
       t.is(heard.length, 1)
     },
   ],
@@ -376,7 +376,7 @@ const peers: [what: string, check: Check][] = [
       for (let n = 0; n < 19; n++) a.blame(b.self, 'not a frame')
       t.deepEqual(a.connected(), [b.self])
       for (let n = 0; n < 10; n++) a.blame(b.self, 'not a frame')
-      await until(() => a.connected().length === 0, PATIENCE_MS)
+      await until(() => a.connected().length === 0, TIMEOUT_MS)
       t.like(await ask({ a, b, until }, b.self, 'x', 500), { failure: { code: 'PEER_UNREACHABLE' } })
     },
   ],

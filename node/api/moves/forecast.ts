@@ -8,7 +8,7 @@ import { modeOf } from '../../../migration/move/mode.ts'
 import { expectedRounds } from '../../../migration/move/rounds.ts'
 import { describeFailure, type Failure } from '../../../protocols/errors.ts'
 import type { ImageId, PeerId } from '../../../protocols/ids.ts'
-import type { Wishes } from '../../../protocols/move/messages.ts'
+import type { MoveOptions } from '../../../protocols/move/messages.ts'
 import { type Done, failed, ok } from '../../../protocols/outcome.ts'
 import { votersOf } from '../../../protocols/raft/configuration.ts'
 import { BLANK } from '../../../storage/images/blank.ts'
@@ -52,7 +52,7 @@ type Plan = {
   readonly host: PeerId
   readonly limit: number | undefined
   readonly isRunning: boolean
-  readonly mode: Wishes['mode']
+  readonly mode: MoveOptions['mode']
   /** Why the guest is off meanwhile; empty when it is not. */
   readonly whyCold: string
 }

@@ -2,7 +2,7 @@
 import type { Failure } from '../../../protocols/errors.ts'
 import { CHANGED_SPECS } from '../../../protocols/features.ts'
 import { newUlid } from '../../../protocols/ids.ts'
-import type { Wishes } from '../../../protocols/move/messages.ts'
+import type { MoveOptions } from '../../../protocols/move/messages.ts'
 import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 import { nameOfCheck } from '../../guest-access/checks.ts'
 import { hasMemory, type Known, restOf, whyCold, whyRefused } from '../../../migration/move/mode.ts'
@@ -92,7 +92,7 @@ const withoutDowntime = ({ ranges, ...others }: MoveForecast): MoveForecast => (
 const wishesOf = (
   vm: SiteVm,
   { after, bridges, checks, ifBusy, ifCheckFails, mode, pauseMsMax, window }: Params<'vm.move'>,
-): Wishes => ({
+): MoveOptions => ({
   mode,
   ...(checks && {
     checks: { list: checks, stays: ifCheckFails === 'stay', bridges: wayBack(vm, bridges) ?? {} },

@@ -3,7 +3,7 @@
  * took the move for one that never was, and ran a VM that its operator had deleted and nobody could reach (operators, seed 251).
  */
 import test from 'ava'
-import { type Surroundings, outcomeOf } from '../../../node/moving/outcome.ts'
+import { type Dependencies, outcomeOf } from '../../../node/moving/outcome.ts'
 import { emptyMesh } from '../../../node/state/mesh.ts'
 import { emptySite } from '../../../node/state/site.ts'
 import type { Epoch } from '../../../protocols/epoch.ts'
@@ -17,10 +17,10 @@ for (const [what, deletedUnder, how] of [
 ] as const)
   test(`a VM is gone that was deleted under ${what}`, (t) => {
     const site = { ...emptySite(), tombstones: [{ vm, epoch: [...deletedUnder] as Epoch }] }
-    const around = {
+    const deps = {
       self: 'source',
       agreement: { mesh: { state: emptyMesh() }, site: { state: site } },
       vms: { promiseOf: () => ({ vm, m, epoch: promised, disks: [] }) },
-    } as unknown as Surroundings
-    t.is(outcomeOf(around, vm, m), how)
+    } as unknown as Dependencies
+    t.is(outcomeOf(deps, vm, m), how)
   })

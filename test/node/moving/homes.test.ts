@@ -3,7 +3,7 @@ import test from 'ava'
 import { emptyMesh } from '../../../node/state/mesh.ts'
 import { emptySite, type SiteCommand } from '../../../node/state/site.ts'
 import { applySite } from '../../../node/state/site-machine.ts'
-import type { Surroundings } from '../../../node/moving/outcome.ts'
+import type { Dependencies } from '../../../node/moving/outcome.ts'
 import { Homes } from '../../../node/moving/homes.ts'
 import type { Epoch } from '../../../protocols/epoch.ts'
 
@@ -21,7 +21,7 @@ const forced: Epoch = [7, 2, 0, 0]
 function proposals(promisedTo: string | undefined, site = emptySite()): SiteCommand[] {
   const found: SiteCommand[] = []
   const mesh = { ...emptyMesh(), moves: { [vm]: { m, vm, state: 'cancelled' } } }
-  const around = {
+  const deps = {
     self: 'hill-2',
     site: 'hill',
     vms: { grantOf: () => grant, promisedTo: () => promisedTo, hasGivenUp: () => false },
@@ -30,8 +30,8 @@ function proposals(promisedTo: string | undefined, site = emptySite()): SiteComm
       site: { role: 'follower', level: 99, appliedIndex: 9, state: site },
       proposeSite: (command: SiteCommand) => found.push(command),
     },
-  } as unknown as Surroundings
-  new Homes(around).tick()
+  } as unknown as Dependencies
+  new Homes(deps).tick()
   return found
 }
 

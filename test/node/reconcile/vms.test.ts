@@ -2,7 +2,7 @@ import test from 'ava'
 import type { SiteVm } from '../../../node/state/site.ts'
 import { Vms } from '../../../node/reconcile/vms.ts'
 import type { MachineEvent } from '../../../node/drivers/hypervisor.ts'
-import type { Surroundings } from '../../../node/reconcile/wanted-state.ts'
+import type { Dependencies } from '../../../node/reconcile/wanted-state.ts'
 import type { Epoch } from '../../../protocols/epoch.ts'
 import { SimChunkStore, SimManifestStore } from '../../../simulator/chunk-store.ts'
 import { SimDisks } from '../../../simulator/disks.ts'
@@ -48,7 +48,7 @@ function host(index: number, agreed: Partial<SiteVm>) {
     ...agreed,
   }
   const log = { index }
-  const around: Surroundings = {
+  const deps: Dependencies = {
     self,
     boot: 'boot',
     recordOf: () => record,
@@ -75,7 +75,7 @@ function host(index: number, agreed: Partial<SiteVm>) {
     handlers.push(handler)
     listen(handler)
   }
-  const vms = new Vms(around, {
+  const vms = new Vms(deps, {
     clock: world.clock(),
     store: new SimStore(world, 'a', new Map([[key('grant', id), grant]])),
     hypervisor,

@@ -24,7 +24,7 @@ import { openOne } from './mesh.ts'
 /** As in node/data-folder/init.ts. */
 const JOIN_MS = 20_000
 const PROTOCOL = '/godwit/test/1'
-const PATIENCE_MS = 30_000
+const TIMEOUT_MS = 30_000
 
 async function open(t: ExecutionContext): Promise<Network> {
   const network = await openOne()
@@ -48,7 +48,7 @@ test.serial('addresses that do not answer do not use up the time of a good one',
   b.transport.allow(new Map([[a.transport.self, []]]))
   const addresses = [...(await holesOf(t)), ...b.transport.addresses()]
   a.transport.allow(new Map([[b.transport.self, addresses]]))
-  await until(() => a.transport.connected().length === 1, PATIENCE_MS)
+  await until(() => a.transport.connected().length === 1, TIMEOUT_MS)
   t.is(a.transport.path(b.transport.self), 'direct')
 })
 
@@ -86,13 +86,13 @@ test.serial('the last good address is dialled first, and alone', async (t) => {
   b.transport.allow(new Map([[a.transport.self, []]]))
   a.transport.allow(new Map([[b.transport.self, [`/ip4/127.0.0.1/tcp/${port}`, ...b.transport.addresses()]]]))
   const isUp = (): boolean => a.transport.connected().length === 1
-  await until(isUp, PATIENCE_MS)
+  await until(isUp, TIMEOUT_MS)
   const before = met
   t.true(before > 0)
   b.transport.allow(new Map())
-  await until(() => !isUp(), PATIENCE_MS)
+  await until(() => !isUp(), TIMEOUT_MS)
   b.transport.allow(new Map([[a.transport.self, []]]))
-  await until(isUp, PATIENCE_MS)
+  await until(isUp, TIMEOUT_MS)
   t.is(met, before)
 })
 
@@ -108,14 +108,14 @@ test.serial('no other address is dialled during the handshake with one that answ
     },
     discard: (connection) => discarded.push(connection),
   })
-  await until(() => begun.length === 2, PATIENCE_MS)
+  await until(() => begun.length === 2, TIMEOUT_MS)
   const atMs = performance.now()
-  await until(() => performance.now() > atMs + 2 * NEXT_MS, PATIENCE_MS)
+  await until(() => performance.now() > atMs + 2 * NEXT_MS, TIMEOUT_MS)
   t.deepEqual(begun, ['first', 'second'])
   second.resolve('second')
   t.is(await race, 'second')
   first.resolve('late')
-  await until(() => discarded.length > 0, PATIENCE_MS)
+  await until(() => discarded.length > 0, TIMEOUT_MS)
   t.deepEqual(discarded, ['late'])
 })
 
@@ -124,7 +124,7 @@ test.serial('a peer that is dialled by name has sockets for bulk', async (t) => 
   b.transport.serve(PROTOCOL, { channel: () => {} })
   b.transport.allow(new Map([[a.transport.self, []]]))
   a.transport.allow(new Map([[b.transport.self, [`/dns4/localhost/tcp/${portOf(b)}`]]]))
-  await until(() => a.transport.connected().length === 1, PATIENCE_MS)
+  await until(() => a.transport.connected().length === 1, TIMEOUT_MS)
   const channel = await outcomeOf(until, (done) => a.transport.open(b.transport.self, PROTOCOL, done))
   t.true(channel.ok)
   const { connections } = a.transport as Libp2pTransport
@@ -139,7 +139,7 @@ test.serial('two peers that both changed their address find each other through a
   third.transport.allow(new Map([a, b].map(({ transport }) => [transport.self, []])))
   a.transport.allow(new Map([known, [b.transport.self, old]]))
   b.transport.allow(new Map([known, [a.transport.self, old]]))
-  await until(() => [a, b].every(({ transport }) => transport.connected().length === 2), PATIENCE_MS)
+  await until(() => [a, b].every(({ transport }) => transport.connected().length === 2), TIMEOUT_MS)
   t.is(a.transport.path(b.transport.self), 'direct')
 })
 
@@ -185,7 +185,7 @@ const foundBy = async ({ directory }: Node): Promise<readonly PeerId[]> => {
 /** Asks repeatedly, as a DHT takes time to learn its neighbours. */
 async function untilFound<T>(count: number, ask: () => Promise<readonly T[]>): Promise<readonly T[]> {
   let found: readonly T[] = []
-  const untilMs = performance.now() + PATIENCE_MS
+  const untilMs = performance.now() + TIMEOUT_MS
   while (found.length < count && performance.now() < untilMs) {
     found = await ask()
     await sleep(20)

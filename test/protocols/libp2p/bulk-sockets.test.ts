@@ -23,7 +23,7 @@ import { openMesh } from './mesh.ts'
 
 const PROTOCOL = '/godwit/test/1'
 const HOST = '127.0.0.1'
-const PATIENCE_MS = 10_000
+const TIMEOUT_MS = 10_000
 
 test('a ticket is valid once, for BULK_TICKET_MS, for an admitted peer', (t) => {
   let nowMs = 0
@@ -89,7 +89,7 @@ test('a key opens a channel once', async (t) => {
   const answer = ticketFrom(far)
   const channel = await near.sockets.dial('far', HOST, answer)
   t.not(channel, undefined)
-  await until(() => far.accepted.length === 1, PATIENCE_MS)
+  await until(() => far.accepted.length === 1, TIMEOUT_MS)
   t.is(far.accepted[0]?.peer, 'b')
   t.is(await near.sockets.dial('far', HOST, answer), undefined)
   t.is(far.accepted.length, 1)
@@ -158,10 +158,10 @@ test('a peer that is no longer admitted loses its sockets and tickets', async (t
   const channel = (await near.sockets.dial('far', HOST, ticketFrom(far))) as Channel
   let closed = false
   channel.onClose(() => (closed = true))
-  await until(() => far.accepted.length === 1, PATIENCE_MS)
+  await until(() => far.accepted.length === 1, TIMEOUT_MS)
   const unused = ticketFrom(far)
   far.sockets.drop('b')
-  await until(() => closed, PATIENCE_MS)
+  await until(() => closed, TIMEOUT_MS)
   t.is(await near.sockets.dial('far', HOST, unused), undefined)
   const late = ticketFrom(far)
   far.admitted = false
@@ -169,7 +169,7 @@ test('a peer that is no longer admitted loses its sockets and tickets', async (t
   // The handshake may be done at this end before the other end closes the socket.
   let ended = refused === undefined
   refused?.onClose(() => (ended = true))
-  await until(() => ended, PATIENCE_MS)
+  await until(() => ended, TIMEOUT_MS)
   t.is(far.accepted.length, 1)
 })
 
@@ -185,9 +185,9 @@ test('silent strangers are bounded in number and time', async (t) => {
     await once(socket, 'connect')
     open++
   }
-  await until(() => open === BULK_HANDSHAKES_PER_ADDRESS_MAX, PATIENCE_MS)
+  await until(() => open === BULK_HANDSHAKES_PER_ADDRESS_MAX, TIMEOUT_MS)
   t.is(open, BULK_HANDSHAKES_PER_ADDRESS_MAX)
-  await until(() => open === 0, BULK_HANDSHAKE_MS + PATIENCE_MS)
+  await until(() => open === 0, BULK_HANDSHAKE_MS + TIMEOUT_MS)
   const near = await openEnd(t)
   t.not(await near.sockets.dial('far', HOST, ticketFrom(far)), undefined)
 })
@@ -215,13 +215,13 @@ test.serial('a channel has a socket, and libp2p is left alone', async (t) => {
   })
   const channel = await openChannel(a, b)
   channel.send(new Uint8Array(5), new Uint8Array(300_000))
-  await until(() => heard.length === 1, PATIENCE_MS)
+  await until(() => heard.length === 1, TIMEOUT_MS)
   t.deepEqual(heard, [300_005])
   t.is(streams(a, b), 0)
   let closed = false
   channel.onClose(() => (closed = true))
   b.transport.allow(new Map())
-  await until(() => closed, PATIENCE_MS)
+  await until(() => closed, TIMEOUT_MS)
 })
 
 test.serial(
@@ -233,7 +233,7 @@ test.serial(
     const [a, b] = [networks[0] as Network, other.networks[0] as Network]
     a.transport.allow(new Map([[b.transport.self, b.transport.addresses()]]))
     b.transport.allow(new Map([[a.transport.self, a.transport.addresses()]]))
-    await until(() => a.transport.connected().length === 1, PATIENCE_MS)
+    await until(() => a.transport.connected().length === 1, TIMEOUT_MS)
     const accepted: Channel[] = []
     for (const { transport } of [a, b])
       transport.serve(PROTOCOL, { channel: (_, channel) => accepted.push(channel) })
@@ -243,7 +243,7 @@ test.serial(
     await openChannel(a, b)
     t.true(performance.now() - askedMs < 1_000)
     await openChannel(b, a)
-    await until(() => accepted.length === 3, PATIENCE_MS)
+    await until(() => accepted.length === 3, TIMEOUT_MS)
     t.is(accepted.length, 3)
   },
 )

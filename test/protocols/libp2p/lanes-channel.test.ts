@@ -11,7 +11,7 @@ import { realUntil as until } from '../../contracts/until.ts'
 
 const PROTOCOL = '/godwit/test/1'
 const HOST = '127.0.0.1'
-const PATIENCE_MS = 10_000
+const TIMEOUT_MS = 10_000
 const FRAME_BYTES = 256 * 1024
 
 type End = { readonly sockets: BulkSockets; readonly accepted: Channel[]; readonly invited: BulkInvitation[] }
@@ -44,7 +44,7 @@ async function open(t: ExecutionContext, near: End, far: End, lanes: boolean): P
   const before = far.accepted.length
   const answer = far.sockets.issue('near', PROTOCOL, lanes ? 'lanes' : 'bulk') as BulkAnswer
   const channel = await near.sockets.dial('far', HOST, answer)
-  await until(() => far.accepted.length > before, PATIENCE_MS)
+  await until(() => far.accepted.length > before, TIMEOUT_MS)
   t.not(channel, undefined)
   return [channel as Channel, far.accepted[before] as Channel]
 }
@@ -69,13 +69,13 @@ test('a channel that is slow on an empty link gets more lanes', async (t) => {
   const more = { lanes: 0 }
   source.onFrame(() => {})
   // A busy host may send all frames before enough measurements are made.
-  for (const untilMs = performance.now() + PATIENCE_MS; more.lanes <= 1 && performance.now() < untilMs;) {
+  for (const untilMs = performance.now() + TIMEOUT_MS; more.lanes <= 1 && performance.now() < untilMs;) {
     const arrived = stream(source, sink, 100)
     await until(() => {
       for (const invitation of far.invited.splice(0))
         void near.sockets.openLane('far', invitation).then(() => more.lanes++)
       return arrived() === 100
-    }, PATIENCE_MS)
+    }, TIMEOUT_MS)
     t.is(arrived(), 100)
   }
   t.true(more.lanes > 1)
@@ -85,7 +85,7 @@ test('the end that has dialled sends whole frames, each acknowledged once', asyn
   const [near, far] = [await openEnd(t), await openEnd(t)]
   const [source, sink] = await open(t, near, far, true)
   const arrived = stream(source, sink, 20)
-  await until(() => arrived() === 20, PATIENCE_MS)
+  await until(() => arrived() === 20, TIMEOUT_MS)
   t.is(sink.sentBytes(), 20 * (LENGTH_BYTES + packAck(0, 0).length))
 })
 
@@ -93,14 +93,14 @@ test('an invitation adds a lane to its channel only', async (t) => {
   const [near, far] = [await openEnd(t), await openEnd(t)]
   const answer = far.sockets.issue('near', PROTOCOL, 'lanes') as BulkAnswer
   await near.sockets.dial('far', HOST, answer)
-  await until(() => far.accepted.length === 1, PATIENCE_MS)
+  await until(() => far.accepted.length === 1, TIMEOUT_MS)
   const ticket = far.sockets.issue('near', PROTOCOL) as BulkAnswer
   // From another peer, or for another channel, it is ignored.
   await near.sockets.openLane('other', { channel: answer.identity, ticket })
   await near.sockets.openLane('far', { channel: ticket.identity, ticket })
   t.is(far.accepted.length, 1)
   await near.sockets.openLane('far', { channel: answer.identity, ticket })
-  await until(() => far.accepted.length === 2, PATIENCE_MS)
+  await until(() => far.accepted.length === 2, TIMEOUT_MS)
   t.is(far.accepted.length, 2)
 })
 
@@ -121,12 +121,12 @@ test('a channel survives the loss of a lane', async (t) => {
   let closed = 0
   for (const end of [sink, source]) end.onClose(() => closed++)
   const arrived = stream(source, sink, 100)
-  await until(() => arrived() > 10, PATIENCE_MS)
+  await until(() => arrived() > 10, TIMEOUT_MS)
   pairs[0]?.[0].close()
-  await until(() => arrived() === 100, PATIENCE_MS)
+  await until(() => arrived() === 100, TIMEOUT_MS)
   t.is(closed, 0)
   source.close()
-  await until(() => closed === 2, PATIENCE_MS)
+  await until(() => closed === 2, TIMEOUT_MS)
   t.is(closed, 2)
 })
 
@@ -146,7 +146,7 @@ test('a peer that sends malformed pieces is blamed, and its channel closes', asy
     channel.onClose(() => (closed = true))
     channel.onFrame(() => t.fail())
     raw.send(frame)
-    await until(() => closed, PATIENCE_MS)
+    await until(() => closed, TIMEOUT_MS)
     t.deepEqual(blamed, ['a piece that breaks the protocol of lanes'])
   }
 })

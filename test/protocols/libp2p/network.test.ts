@@ -14,7 +14,7 @@ import { realUntil as until } from '../../contracts/until.ts'
 import { introduce, openMesh, openOne } from './mesh.ts'
 
 const PROTOCOL = '/godwit/test/1'
-const PATIENCE_MS = 15_000
+const TIMEOUT_MS = 15_000
 /** The first window of yamux. */
 const FIRST_WINDOW_BYTES = 256 * 1024
 const text = (frame: Uint8Array): string => new TextDecoder().decode(frame)
@@ -70,7 +70,7 @@ test.serial('a peer that is not admitted is not dialled either', async (t) => {
   a.transport.send(b.transport.self, PROTOCOL, frame('x'))
   a.transport.allow(new Map([[b.transport.self, b.transport.addresses()]]))
   a.transport.send(b.transport.self, PROTOCOL, frame('y'))
-  await until(() => heard.length > 0, PATIENCE_MS)
+  await until(() => heard.length > 0, TIMEOUT_MS)
   t.deepEqual(heard, ['y'])
 })
 
@@ -82,7 +82,7 @@ test.serial('frames that wait for a connection are bounded; the newest are kept'
   introduce([a, b])
   const count = SEND_QUEUE_FRAMES_MAX + 100
   for (let n = 0; n < count; n++) a.transport.send(b.transport.self, PROTOCOL, frame(String(n)))
-  await until(() => heard.at(-1) === count - 1, PATIENCE_MS)
+  await until(() => heard.at(-1) === count - 1, TIMEOUT_MS)
   t.deepEqual(
     heard,
     Array.from({ length: SEND_QUEUE_FRAMES_MAX }, (_, n) => n + 100),
@@ -99,7 +99,7 @@ test.serial('small frames without an answer do not use up the window', async (t)
   b.transport.serve(PROTOCOL, { frame: () => heard++ })
   const small = new Uint8Array(1_024)
   const wanted = (4 * FIRST_WINDOW_BYTES) / small.length
-  for (let sent = 0; sent < wanted; await until(() => heard === sent, PATIENCE_MS))
+  for (let sent = 0; sent < wanted; await until(() => heard === sent, TIMEOUT_MS))
     for (let n = 0; n < SEND_QUEUE_FRAMES_MAX; n++, sent++)
       a.transport.send(b.transport.self, PROTOCOL, small)
   t.true(heard >= wanted)
@@ -140,9 +140,9 @@ for (const [what, send, blamed] of badBytes) {
     for (let n = 1; n <= 21; n++) {
       const stream = await connection.newStream(`${PROTOCOL}/frame`)
       send(stream)
-      await until(() => lines.filter((line) => blamed.test(line)).length === n, PATIENCE_MS)
+      await until(() => lines.filter((line) => blamed.test(line)).length === n, TIMEOUT_MS)
     }
-    await until(() => connection.status !== 'open', PATIENCE_MS)
+    await until(() => connection.status !== 'open', TIMEOUT_MS)
     t.deepEqual(network.transport.connected(), [])
     t.true(lines.some((line) => /dropped, too many bad frames/.test(line)))
   })
@@ -178,13 +178,13 @@ for (const bulkListen of [[], ['/ip4/127.0.0.1/tcp/0']])
       }
       near.onDrain(pump)
       pump()
-      await until(() => accepted.length === 1, PATIENCE_MS)
+      await until(() => accepted.length === 1, TIMEOUT_MS)
       const pausedMs = performance.now() + 500
-      await until(() => performance.now() > pausedMs, PATIENCE_MS)
+      await until(() => performance.now() > pausedMs, TIMEOUT_MS)
       t.true(sent < count, 'a sender is told to stop before everything is in somebody’s memory')
       let received = 0
       accepted[0]?.onFrame((each) => (received += each.length))
-      await until(() => received === count * piece.length, PATIENCE_MS)
+      await until(() => received === count * piece.length, TIMEOUT_MS)
       t.false(closed)
     },
   )
@@ -207,7 +207,7 @@ test.serial('bulk has a separate connection, which later channels share', async 
   const channels = await Promise.all([open(), open(), open()])
   channels.forEach((channel) => channel.send(frame('bulk')))
   a.transport.send(b.transport.self, PROTOCOL, frame('small'))
-  await until(() => lines.length === 4, PATIENCE_MS)
+  await until(() => lines.length === 4, TIMEOUT_MS)
   t.deepEqual(lines.sort(), ['bulk', 'bulk', 'bulk', 'small'])
   t.deepEqual(a.transport.connected(), [b.transport.self])
 })
@@ -242,9 +242,9 @@ test.serial('a rejected message is not forwarded', async (t) => {
     }
     return heard.some((each) => each.startsWith(said.replace('#', '')))
   }
-  await until(say('first #'), PATIENCE_MS)
+  await until(say('first #'), TIMEOUT_MS)
   for (const said of ['bad', 'dull', 'bad']) author.broadcast.publish('t', frame(said))
-  await until(say('then #'), PATIENCE_MS)
+  await until(say('then #'), TIMEOUT_MS)
   t.false(heard.includes('bad'))
   t.false(heard.includes('dull'))
 })

@@ -7,7 +7,7 @@ import { Relays, relayServer, relayTransport } from '../../../protocols/libp2p/r
 import { stack } from '../../../protocols/libp2p/stack.ts'
 import { realUntil as until } from '../../contracts/until.ts'
 
-const PATIENCE_MS = 10_000
+const TIMEOUT_MS = 10_000
 const MINUTE_MS = 60_000
 
 test('a slot is renewed by the clock of the peer that holds it, and taken again after a disconnect', async (t) => {
@@ -35,7 +35,7 @@ test('a slot is renewed by the clock of the peer that holds it, and taken again 
   const slot = (): unknown => circuits.slots()?.getReservation(relay.peerId)
   await peer.dial(relay.getMultiaddrs())
   relays.want([id])
-  await until(() => relays.held().length === 1, PATIENCE_MS)
+  await until(() => relays.held().length === 1, TIMEOUT_MS)
 
   const first = slot()
   nowMs += 9 * MINUTE_MS
@@ -43,14 +43,14 @@ test('a slot is renewed by the clock of the peer that holds it, and taken again 
   t.is(slot(), first)
   nowMs += 2 * MINUTE_MS
   relays.want([id])
-  await until(() => slot() !== first, PATIENCE_MS)
+  await until(() => slot() !== first, TIMEOUT_MS)
   t.deepEqual(relays.held(), [id])
 
   await peer.hangUp(relay.peerId)
-  await until(() => relays.held().length === 0, PATIENCE_MS)
+  await until(() => relays.held().length === 0, TIMEOUT_MS)
   await peer.dial(relay.getMultiaddrs())
   nowMs += MINUTE_MS
   relays.want([id])
-  await until(() => relays.held().length === 1, PATIENCE_MS)
+  await until(() => relays.held().length === 1, TIMEOUT_MS)
   t.deepEqual(log, [`${id}: relays for this peer`, `${id}: relays for this peer`])
 })

@@ -12,7 +12,7 @@
  * In a warm move the guest is paused as soon as its memory has crossed once.
  */
 import { GodwitError } from '../../../../protocols/errors.ts'
-import type { Wishes } from '../../../../protocols/move/messages.ts'
+import type { MoveOptions } from '../../../../protocols/move/messages.ts'
 import type { PauseTerms } from '../../guest-transfer.ts'
 import type { Qmp } from '../qmp.ts'
 
@@ -34,7 +34,7 @@ const PAUSES_MS = { first: 30, last: 1_000, doublesAfter: 3_000 }
 const allowPause = (qmp: Qmp, ms: number): Promise<unknown> =>
   qmp.execute('migrate-set-parameters', { 'downtime-limit': Math.round(ms) })
 
-type IfBusy = NonNullable<Wishes['ifBusy']>
+type IfBusy = NonNullable<MoveOptions['ifBusy']>
 
 const ACTIONS: { readonly [K in IfBusy]?: (qmp: Qmp, vm: string) => Promise<void> } = {
   // Not by `stop`: a guest whose peer dies meanwhile would stay paused.
