@@ -43,7 +43,7 @@ const SCRIBBLED_CHUNK = 12
 /** In virtual ms. Whatever ends a wait is noticed within `step`. */
 const MS = { step: 5, poll: 500, deadline: 60_000, linger: 5_000, whole: 3_600_000 }
 
-const ABILITIES = {
+export const ABILITIES = {
   machines: LAYOUTS,
   uefi: true,
   v2: true,

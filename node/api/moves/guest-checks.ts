@@ -1,15 +1,16 @@
 /** Runs the checks of `vm move --check` for the source, which watches the VM (node/moving/checking.ts). */
 import type { CheckQuestion } from '../../moving/checking.ts'
 import type { Call } from '../../rpc/call.ts'
-import { specOf } from '../../vm/stored-spec.ts'
 import type { Context } from '../context.ts'
 import { refuse } from '../forwarding.ts'
+import { guestOf } from '../vms/access.ts'
 
 /** On the VM's new host. */
 export function answerChecks(
-  { agreement, config, ports, vms }: Context,
+  context: Context,
   { params, done }: Call<CheckQuestion, { results: string[] }>,
 ): void {
+  const { agreement, config, ports, vms } = context
   const { checks, name } = params
   const vm = agreement.site.state.vms[name]
   if (vm === undefined || vm.host !== config.identity.peer)
@@ -21,5 +22,5 @@ export function answerChecks(
     const why = vms.view(name)?.why ?? ''
     return answer(checks.map(() => `its guest does not run${why && `: ${why}`}`))
   }
-  ports.guestAccess.check({ id: vm.id, name: vm.name, spec: specOf(vm) }, checks, answer)
+  ports.guestAccess.check(guestOf(context, vm), checks, answer)
 }

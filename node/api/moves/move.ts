@@ -21,6 +21,7 @@ import { atHost, must, refuse } from '../forwarding.ts'
 import { findPeer, type FoundPeer, nameOfPeer } from '../lookup.ts'
 import type { CallOf, Params } from '../../rpc/operations.ts'
 import type { MoveForecast } from '../../rpc/views.ts'
+import { guestOf } from '../vms/access.ts'
 
 export function moveVm(context: Context, call: CallOf<'vm.move'>): void {
   const { params, done } = call
@@ -184,7 +185,7 @@ function tryHere(
     )
   if (ifCheckFails !== 'stay' && wayBack(vm, bridges) === undefined)
     return end('after a failed check it could not move back: --map-bridge joins two of its bridges to one')
-  ports.guestAccess.check({ id, name, spec: specOf(vm) }, checks, (results) => {
+  ports.guestAccess.check(guestOf({ vms }, vm), checks, (results) => {
     const index = results.findIndex((why) => why !== '')
     if (index === -1) return end(undefined)
     end(

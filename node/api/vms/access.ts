@@ -1,6 +1,6 @@
 /** What an operator sees and types inside a guest. The way in itself is node/guest-access/. */
 import { multiaddrHost } from '../../guest-access/host-address.ts'
-import { guestAddresses } from '../../guest-access/addresses.ts'
+import { type Guest, guestAddresses } from '../../guest-access/addresses.ts'
 import type { Visit } from '../../guest-access/guest-access.ts'
 import { ok } from '../../../protocols/outcome.ts'
 import type { Call } from '../../rpc/call.ts'
@@ -72,6 +72,11 @@ export function connectGuest({ ports }: Context, { params, done }: CallOf<'guest
   ports.guestAccess.connect(params.peer, params.ticket, done)
 }
 
+/** The guest as it runs: a card or a forward that waits for the next start leads nowhere. */
+export function guestOf({ vms }: Pick<Context, 'vms'>, { id, name, spec }: SiteVm): Guest {
+  return { id, name, spec: specOf({ spec: vms.startedSpec(id) ?? spec }) }
+}
+
 /** Keys of the spec that were changed since the guest was started. */
 function atNextStart({ vms }: Context, vm: SiteVm): string[] {
   const spec = vms.startedSpec(vm.id)
@@ -81,9 +86,8 @@ function atNextStart({ vms }: Context, vm: SiteVm): string[] {
 export function showAddresses(context: Context, call: CallOf<'vm.addresses'>): void {
   const { config, ports } = context
   const here = (vm: SiteVm): void => {
-    const guest = { id: vm.id, name: vm.name, spec: specOf(vm) }
     const host = multiaddrHost(ports.transport.addresses()) ?? config.identity.peerName
-    guestAddresses(ports.guestAccess.guests, guest, host, (outcome) =>
+    guestAddresses(ports.guestAccess.guests, guestOf(context, vm), host, (outcome) =>
       call.done(outcome.ok ? ok({ ...outcome.value, atNextStart: atNextStart(context, vm) }) : outcome),
     )
   }

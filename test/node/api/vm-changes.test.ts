@@ -6,6 +6,7 @@ import type { VmView } from '../../../node/rpc/views.ts'
 import { specOf } from '../../../node/vm/stored-spec.ts'
 import type { VmSpec } from '../../../node/vm/spec.ts'
 import { specNamed } from '../../../simulator/operators.ts'
+import { ABILITIES } from '../../pairs/simulated.ts'
 import { Mesh } from '../mesh.ts'
 
 const create = (mesh: Mesh, name: string, more: object = {}): void => {
@@ -39,6 +40,22 @@ test('a changed spec is committed, and the answer says which parts the guest get
         .some(({ spec }) => specOf({ spec }).cpus === 2),
     ),
   )
+})
+
+test('a guest is reached at the forwards that it runs with, until its next start', (t) => {
+  const mesh = new Mesh()
+  for (const host of mesh.cluster.hosts) host.abilities = ABILITIES
+  mesh.run(15_000)
+  create(mesh, 'web', { nics: [{ kind: 'user', forwards: ['2222:22'] }] })
+  mesh.run(3_000)
+  t.like(set(mesh, 'web', { nics: [{ kind: 'user', forwards: ['2223:22'] }] }), { ok: true })
+  mesh.run(1_000)
+  t.like(mesh.value('aa-1', 'vm.addresses', { name: 'web' }), {
+    forwards: [{ port: 2222 }],
+    atNextStart: ['nics'],
+  })
+  mesh.value('aa-1', 'vm.restart', { name: 'web', kill: true })
+  t.like(mesh.value('aa-1', 'vm.addresses', { name: 'web' }), { forwards: [{ port: 2223 }] })
 })
 
 test('a VM gets another name, also in the specs of VMs that depend on it', (t) => {
