@@ -1,12 +1,12 @@
 /** `alert test`: sends one message to each target, once, and tells what came of it. */
-import { z } from 'zod'
+import type { z } from 'zod'
 import { describeFailure } from '../../protocols/errors.ts'
 import { type Done, failed, ok, type Outcome } from '../../protocols/outcome.ts'
 import type { Context } from './context.ts'
 import type { CallOf } from '../rpc/operations.ts'
 import { senderOf } from '../alerts/services.ts'
 import type { AlertMessage, AlertTarget } from '../alerts/target.ts'
-import { deliveryView } from '../rpc/views.ts'
+import type { deliveryView } from '../rpc/views.ts'
 
 export type DeliveryView = z.infer<typeof deliveryView>
 

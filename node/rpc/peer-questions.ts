@@ -35,7 +35,7 @@ export const roomParams = z.strictObject({
     .max(DISKS_MAX),
 })
 
-export const vouchParams = z.strictObject({
+const vouchParams = z.strictObject({
   images: z.array(z.string().regex(/^[0-9a-f]{64}$/)).max(VOUCH_IMAGES_MAX),
 })
 

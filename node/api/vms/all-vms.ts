@@ -7,7 +7,7 @@
  *
  * An answer is used for MORE_MS. Then the next list uses it once more, and asks again; without one the list waits for up to WAIT_MS.
  */
-import { z } from 'zod'
+import type { z } from 'zod'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { PEERS_KEPT_MAX, SITE_VMS_MAX, STALE_MS } from '../../../protocols/limits.ts'
 import { ok } from '../../../protocols/outcome.ts'
@@ -15,7 +15,7 @@ import type { Call } from '../../rpc/call.ts'
 import { peersOfSite } from '../../state/mesh.ts'
 import type { Context } from '../context.ts'
 import type { CallOf } from '../../rpc/operations.ts'
-import { pageParams } from '../../rpc/peer-questions.ts'
+import type { pageParams } from '../../rpc/peer-questions.ts'
 import { type ReportedVm, reportedVm, vmPage } from '../../rpc/views.ts'
 import { showVms, vmViewer } from './list.ts'
 

@@ -3,7 +3,7 @@
  * images that it lacks; if not, the next host is chosen. A host that does not answer, or has an older version, is
  * accepted.
  */
-import { z } from 'zod'
+import type { z } from 'zod'
 import { describeFailure } from '../../../protocols/errors.ts'
 import type { ImageId } from '../../../protocols/ids.ts'
 import { FRAME_SHARE } from '../../../protocols/limits.ts'
@@ -13,7 +13,7 @@ import type { Context } from '../context.ts'
 import type { Host, PlaceRequest } from '../../placement/filters.ts'
 import { place, type Placement } from '../../placement/place.ts'
 import type { Call } from '../../rpc/call.ts'
-import { roomParams } from '../../rpc/peer-questions.ts'
+import type { roomParams } from '../../rpc/peer-questions.ts'
 
 export type RoomParams = z.infer<typeof roomParams>
 
