@@ -3,14 +3,8 @@
  * crash of the peer and a power cut; calls in progress are lost.
  */
 import { hash } from 'node:crypto'
-import type {
-  CapturedDisk,
-  DiskHandle,
-  Disks,
-  DiskSource,
-  KeptCopyDetails,
-  KeptCopy,
-} from '../node/drivers/disks.ts'
+import type { CapturedDisk, DiskHandle, Disks, KeptCopyDetails, KeptCopy } from '../node/drivers/disks.ts'
+import type { DiskState } from '../protocols/disk-state.ts'
 import { GodwitError, failureOf } from '../protocols/errors.ts'
 import type { ChunkId, VmId } from '../protocols/ids.ts'
 import { failed, ok, type Done } from '../protocols/outcome.ts'
@@ -88,7 +82,7 @@ export class SimDisks implements Disks {
     return this.#shelf.vms.get(vm)?.map(({ base }) => base.image)
   }
 
-  prepare(vm: VmId, sources: readonly DiskSource[], done: Done<DiskHandle[]>): void {
+  prepare(vm: VmId, sources: DiskState, done: Done<DiskHandle[]>): void {
     const there = this.#shelf.vms.get(vm)
     if (there !== undefined) return this.#later(CHANGE_MS, done, () => handles(vm, there))
     const staged = this.#staged.get(vm)
@@ -112,7 +106,7 @@ export class SimDisks implements Disks {
     })
   }
 
-  stage(vm: VmId, sources: readonly DiskSource[], done: Done<void>): void {
+  stage(vm: VmId, sources: DiskState, done: Done<void>): void {
     this.#prepareAll(sources, [], (error, disks) => {
       if (error !== undefined) return this.#later(CHANGE_MS, done, () => raise(error))
       const known = new Set((this.#staged.get(vm) ?? []).flatMap(({ base }) => chunkIds(base)))
@@ -130,7 +124,7 @@ export class SimDisks implements Disks {
   }
 
   #prepareAll(
-    sources: readonly DiskSource[],
+    sources: DiskState,
     ready: Disk[],
     then: (error: GodwitError | undefined, disks: Disk[]) => void,
   ): void {
@@ -336,7 +330,7 @@ export class SimDisks implements Disks {
 const handles = (vm: VmId, disks: readonly Disk[]): DiskHandle[] =>
   disks.map((_, index) => ({ path: `sim:${vm}/${index}`, format: 'qcow2' }))
 
-const isMadeFrom = (disks: readonly Disk[], sources: readonly DiskSource[]): boolean =>
+const isMadeFrom = (disks: readonly Disk[], sources: DiskState): boolean =>
   disks.length === sources.length &&
   sources.every(({ image, bytes }, index) => {
     const disk = disks[index]

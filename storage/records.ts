@@ -3,9 +3,10 @@
  * ones. The store adds a checksum to each (checksums.ts), and a digest over all (seal.ts).
  */
 import { codec, type Codec } from '../protocols/codec.ts'
+import { diskState } from '../protocols/disk-state.ts'
 import { epoch } from '../protocols/epoch.ts'
 import { imageId, name, peerId, siteId, ulid, vmId } from '../protocols/ids.ts'
-import { DISKS_MAX, IMAGE_BYTES_MAX, NICS_MAX, SPEC_BYTES_MAX, TRACKERS_MAX } from '../protocols/limits.ts'
+import { DISKS_MAX, NICS_MAX, SPEC_BYTES_MAX, TRACKERS_MAX } from '../protocols/limits.ts'
 import { began, rest, wishes } from '../protocols/move/messages.ts'
 import {
   boolean,
@@ -21,8 +22,6 @@ import {
 } from '../protocols/shape.ts'
 import { key } from './keyspace.ts'
 import type { Op, Store } from './store.ts'
-
-const disks = list(record({ image: imageId, bytes: integer(0, IMAGE_BYTES_MAX) }), DISKS_MAX)
 
 /** `meta/identity`: owner of this data folder. Written once, by init or join. */
 const identityShape = record({
@@ -67,7 +66,7 @@ const grantShape = record({
   epoch,
   terms: oneOf('held'),
   spec: text(SPEC_BYTES_MAX),
-  disks,
+  disks: diskState,
   wanted: oneOf('running', 'stopped'),
   deleting: boolean,
   /** Boot of the machine in which the guest was last started; after another boot `autostart` applies. */
@@ -89,7 +88,7 @@ const promiseShape = record({
   vm: vmId,
   epoch,
   m: optional(ulid),
-  disks,
+  disks: diskState,
   /** The only generation of its owning group in which m was offered. 0 or absent: the first, several, or unknown. */
   generation: optional(integer(0, 2 ** 40)),
   /** Destination of m: the log that names it may be lost. */

@@ -13,6 +13,7 @@
  * take is in the log. Only the log leads to `taken`. This machine proposes the take, and only for an offer that was
  * made in the log's current generation.
  */
+import { type DiskState, hasImages, without } from '../../protocols/disk-state.ts'
 import type { Failure } from '../../protocols/errors.ts'
 import { describeFailure } from '../../protocols/errors.ts'
 import { spelled } from '../../protocols/phrases.ts'
@@ -25,7 +26,6 @@ import {
   NO_COST,
   type MoveOptions,
 } from '../../protocols/move/messages.ts'
-import type { DiskImage } from './source.ts'
 
 /** What the source tells of the VM: to make its machine ready, or to take it, with or without its memory. */
 export type Offer = Message & { kind: 'offer' | 'make-ready' | 'hand-over' }
@@ -41,12 +41,12 @@ export type Destination = {
   /** Limit for this move's downloads. Kept here, because a restarted source does not know it. */
   readonly bytesPerSecond: number | undefined
   /** What it has, or fetches, while the guest runs at the source, with the number of the round. */
-  seeds: readonly DiskImage[]
+  seeds: DiskState
   round: number
   /** What the VM's disks began from. It stays until the move has ended: its chunks make up most of the later images. */
-  readonly base: readonly DiskImage[]
+  readonly base: DiskState
   /** Images of the round before. */
-  older: readonly DiskImage[]
+  older: DiskState
   phase:
     | 'seeding'
     | 'seeded'
@@ -60,13 +60,13 @@ export type Destination = {
   offer: Offer | undefined
   /** As the source named them first. Kept here, because a restarted source does not know them. */
   readonly wishes: MoveOptions | undefined
-  /** Why this host cannot take the guest while it runs; empty when it can; set by the driver before each event. */
+  /** Why this host cannot take the guest while it runs; empty when it can; set by the shell before each event. */
   whyCold?: string | undefined
-  /** The attempt whose memory this host holds; set by the driver before each event. */
+  /** The attempt whose memory this host holds; set by the shell before each event. */
   holds?: number | undefined
-  /** Images on which this host has started a machine for the guest's memory; set by the driver before each event. */
+  /** Images on which this host has started a machine for the guest's memory; set by the shell before each event. */
   readied?: readonly string[] | undefined
-  /** Set by the driver before each event. */
+  /** Set by the shell before each event. */
   wallMs?: number | undefined
   /** Cost of the finished downloads. */
   spent: Cost
@@ -81,9 +81,9 @@ export type Destination = {
   /** The guest was seen running, or is placed if it should not run. */
   isRunning: boolean
   began?: Began | undefined
-  /** Why the guest of a VM that was taken did not start; set by the driver before each event. */
+  /** Why the guest of a VM that was taken did not start; set by the shell before each event. */
   startFailure?: string | undefined
-  /** Generation of the owning group, as this host knows it; set by the driver before each event. */
+  /** Generation of the owning group, as this host knows it; set by the shell before each event. */
   generation?: number | undefined
   /** Generation in which the offer arrived; NO_GENERATION when the offer does not count in the current one. */
   offeredIn?: number | undefined
@@ -107,7 +107,7 @@ export type DestinationEvent =
 export type DestinationEffect =
   | {
       readonly kind: 'pull'
-      readonly images: readonly DiskImage[]
+      readonly images: DiskState
       readonly bytesPerSecond: number | undefined
     }
   | { readonly kind: 'prepare'; readonly offer: Offer }
@@ -116,7 +116,7 @@ export type DestinationEffect =
   | { readonly kind: 'take'; readonly offer: Offer }
   | { readonly kind: 'send'; readonly message: Message }
   /** Images that only this move needed, and needs no more. */
-  | { readonly kind: 'discard'; readonly images: readonly DiskImage[] }
+  | { readonly kind: 'discard'; readonly images: DiskState }
   /** Ends a running download, and removes what was prepared and belongs to no VM. */
   | { readonly kind: 'drop' }
 
@@ -312,8 +312,7 @@ function receive(destination: Destination, message: Message): DestinationEffect[
 const lacksLastWrites = (
   { readied }: Destination,
   { images, isFinal }: Message & { kind: 'offer' },
-): boolean =>
-  isFinal !== true && readied !== undefined && images.every(({ image }, index) => image === readied[index])
+): boolean => isFinal !== true && readied !== undefined && hasImages(images, readied)
 
 function refuse(destination: Destination, why: string): DestinationEffect[] {
   destination.phase = 'dropped'
@@ -363,10 +362,9 @@ function confirm(destination: Destination): DestinationEffect[] {
 }
 
 /** Until the next images are here, those of the last round save most of the download. Those of the first are the VM's base. */
-function replaceSeeds(destination: Destination, images: readonly DiskImage[]): void {
+function replaceSeeds(destination: Destination, images: DiskState): void {
   const { round, seeds } = destination
-  destination.older =
-    round === 0 ? [] : seeds.filter((old) => !images.some(({ image }) => image === old.image))
+  destination.older = round === 0 ? [] : without(seeds, images)
 }
 
 function discard(destination: Destination): DestinationEffect[] {

@@ -2,7 +2,8 @@
  * Rounds of a move: the destination fetches the disks of the running guest, then what it has written meanwhile, and so on,
  * until little is left for its pause.
  */
-import type { DiskImage, Source, SourceEffect } from './source.ts'
+import { type DiskState, without } from '../../protocols/disk-state.ts'
+import type { Source, SourceEffect } from './source.ts'
 
 /** About what an idle server writes in a few seconds. Another round would not leave less. */
 const SMALL_ROUND_BYTES = 1024 ** 2
@@ -36,10 +37,7 @@ export function expectedRounds(bytes: number, bytesPerSecond: number): number {
 }
 
 /** The images of a round are needed until there are newer ones: only what has changed since is read. */
-export function discardSeeds({ base, seeds }: Source, images: readonly DiskImage[]): SourceEffect[] {
-  const old = seeds.filter(({ image }) => ![...base, ...images].some((each) => each.image === image))
+export function discardSeeds({ base, seeds }: Source, images: DiskState): SourceEffect[] {
+  const old = without(seeds, base, images)
   return old.length === 0 ? [] : [{ kind: 'discard', images: old }]
 }
-
-export const isSame = (one: readonly DiskImage[], other: readonly DiskImage[]): boolean =>
-  one.every(({ image }, index) => image === other[index]?.image)

@@ -17,10 +17,11 @@
  * guest is held here, and runs nowhere until the log has decided. The offer may travel with the last of its memory, which saves the pause
  * a round trip; if that part is lost, the move is cancelled. Outside of the operator's hours, and before its turn among
  * several, the move is `waiting` after the rounds, and goes on with `updating`. It also goes back there if the hours end before the pause.
- * Until then operators may start, stop and pause the guest: the driver holds the move back until their command has ended.
+ * Until then operators may start, stop and pause the guest: the shell holds the move back until their command has ended.
  *
  * Messages get lost, so every tick repeats what the current phase waits for.
  */
+import { type DiskState, hasImages, imagesOf } from '../../protocols/disk-state.ts'
 import type { Failure } from '../../protocols/errors.ts'
 import {
   type Engine,
@@ -32,7 +33,7 @@ import {
 import { type Costs, noteCost } from './cost.ts'
 import { compareClocks, type Downtime, endLastPause, endPause } from './downtime.ts'
 import { type GuestState, hasMemory, type Known, restOf, whyCold, whyRefused } from './mode.ts'
-import { discardSeeds, endRound, isSame } from './rounds.ts'
+import { discardSeeds, endRound } from './rounds.ts'
 
 export type Phase =
   | 'reserving'
@@ -65,8 +66,6 @@ export const notBegun = (vm: string, to: string): Failure => ({
   next: `godwit vm move ${vm} --to ${to} again, with the same options; the VM is where it was`,
 })
 
-export type DiskImage = { readonly image: string; readonly bytes: number }
-
 export type Source = Costs & {
   readonly m: string
   readonly vm: string
@@ -76,21 +75,21 @@ export type Source = Costs & {
   readonly from: string
   readonly epoch: readonly [number, number, number, number]
   readonly spec: string
-  /** Follows the VM's record while `isPreparing`; set by the driver before each event. */
+  /** Follows the VM's record while `isPreparing`; set by the shell before each event. */
   wanted: 'running' | 'stopped'
   /** Images from which the disks were made: the destination fetches them while the guest still runs. */
-  readonly base: readonly DiskImage[]
+  readonly base: DiskState
   /** Limit for the destination's downloads. */
   readonly bytesPerSecond?: number | undefined
-  /** What runs guests on this host; undefined when it cannot send running ones. Set by the driver before each event. */
+  /** What runs guests on this host; undefined when it cannot send running ones. Set by the shell before each event. */
   engine?: Engine | undefined
   /** The move is withdrawn after this time without progress. */
   readonly timeoutMs: number
   /** Undefined for a move that an earlier version began: the destination tells them. */
   wishes?: MoveOptions | undefined
-  /** Whether the guest may change hosts now, by `wishes.window`, `wishes.after` and commands in progress; set by the driver before each event. */
+  /** Whether the guest may change hosts now, by `wishes.window`, `wishes.after` and commands in progress; set by the shell before each event. */
   mayCutOver?: boolean | undefined
-  /** Set by the driver before each event, like the next two. */
+  /** Set by the shell before each event, like the next two. */
   guest: GuestState
   /** The spec of the machine that runs, where a change waits for the guest's next start. */
   machine?: string | undefined
@@ -119,14 +118,14 @@ export type Source = Costs & {
   memory: MemoryProgress
   phase: Phase
   /** What the destination fetches while the guest runs: at first `base`, then the disks as they were in each round. */
-  seeds: readonly DiskImage[]
+  seeds: DiskState
   /** Number of `seeds`. */
   round: number
   /** What the destination has received before this round, and in the one before. */
   receivedBytes: number
   lastRoundBytes: number
   /** The disks as they were when the guest had stopped. */
-  images: readonly DiskImage[]
+  images: DiskState
   /** Phase that the destination reported. */
   remotePhase: string
   readonly downtime: Downtime
@@ -145,9 +144,9 @@ export type Source = Costs & {
   mayRepeat?: boolean | undefined
   /** Time of the last progress. */
   progressMs: number
-  /** Set by the driver before each event. */
+  /** Set by the shell before each event. */
   nowMs: number
-  /** Generation of the owning group, as this host knows it; set by the driver before each event. */
+  /** Generation of the owning group, as this host knows it; set by the shell before each event. */
   generation?: number | undefined
   /** The only generation of this move's offers, as the synced promise names it; 0 when it names none. */
   promisedIn?: number | undefined
@@ -160,7 +159,7 @@ export type SourceEvent =
   | { readonly kind: 'refused'; readonly step: Step; readonly failure: Failure }
   | { readonly kind: 'message'; readonly message: Message }
   | { readonly kind: 'stopped' }
-  | { readonly kind: 'captured'; readonly images: readonly DiskImage[] }
+  | { readonly kind: 'captured'; readonly images: DiskState }
   /** `generation`: the one that the promise names now. */
   | { readonly kind: 'promised'; readonly generation?: number }
   /** The guest is held here, and has been paused for this time. With `isInFlight`, `landed` or `failed` follows. */
@@ -169,7 +168,7 @@ export type SourceEvent =
   | { readonly kind: 'landed' }
   /** An attempt has paused the guest for this long, and it runs here again. */
   | { readonly kind: 'paused'; readonly pausedMs: number }
-  /** The driver has set another `guest`. */
+  /** The shell has set another `guest`. */
   | { readonly kind: 'guest-changed' }
   /** Memory crosses. */
   | { readonly kind: 'carrying'; readonly memory: MemoryProgress }
@@ -202,8 +201,8 @@ export type SourceEffect =
   /** Ends `carry`: the guest runs on here. */
   | { readonly kind: 'recall' }
   /** Images that this move has made, and needs no more. */
-  | { readonly kind: 'discard'; readonly images: readonly DiskImage[] }
-  | { readonly kind: 'promise'; readonly images: readonly DiskImage[] }
+  | { readonly kind: 'discard'; readonly images: DiskState }
+  | { readonly kind: 'promise'; readonly images: DiskState }
   /** m is cancelled: the promise is void, and the guest may run here again. */
   | { readonly kind: 'resume' }
   /** m is taken: the grant and the disks here are no longer needed. */
@@ -223,7 +222,7 @@ const FAILING_MS = 10_000
 
 /** A move found in a log or a promise. `images`: this host has promised it. `withdrawn`: why it must be cancelled. */
 export type Resumed = {
-  readonly images: readonly DiskImage[] | undefined
+  readonly images: DiskState | undefined
   /** The attempt that carried the running guest, if one did. */
   readonly attempt?: number | undefined
   readonly withdrawn?: string | undefined
@@ -300,7 +299,7 @@ function phaseOf({ images, withdrawn }: Resumed): Phase {
   return images === undefined ? 'seeding' : 'offering'
 }
 
-/** Advances `source` by one event; returns what the driver must now do, in order. */
+/** Advances `source` by one event; returns what the shell must now do, in order. */
 export function stepSource(source: Source, event: SourceEvent): SourceEffect[] {
   if (source.guest === 'running' && mayRunHere(source)) endPause(source.downtime, source.nowMs)
   switch (event.kind) {
@@ -487,7 +486,7 @@ const limitOf = ({ bytesPerSecond }: Source): { bytesPerSecond?: number } =>
   bytesPerSecond === undefined ? {} : { bytesPerSecond }
 
 /** What the destination has to know to run the VM. */
-function termsOf(source: Source, images: readonly DiskImage[]): Omit<Message & { kind: 'offer' }, 'kind'> {
+function termsOf(source: Source, images: DiskState): Omit<Message & { kind: 'offer' }, 'kind'> {
   const { m, vm, name, scope, from, epoch, readied: spec = source.spec, wanted, generation, rest } = source
   const valid = { ...(generation !== undefined && { generation }), ...(rest && { rest }) }
   return { m, vm, name, scope, from, epoch, spec, wanted, images: [...images], ...limitOf(source), ...valid }
@@ -589,9 +588,9 @@ function cutOver(source: Source): SourceEffect[] {
   )
 }
 
-function seedAgain(source: Source, images: readonly DiskImage[]): SourceEffect[] {
+function seedAgain(source: Source, images: DiskState): SourceEffect[] {
   const discard = discardSeeds(source, images)
-  if (isSame(source.seeds, images))
+  if (hasImages(source.seeds, imagesOf(images)))
     return source.answer?.isOutdated ? enter(source, 'seeding') : cutOver(source)
   source.seeds = images
   source.round++
@@ -630,7 +629,7 @@ function settle(source: Source, outcome: 'taken' | 'cancelled', why: string): So
   return [{ kind: 'release' }]
 }
 
-/** A VM that is wanted running has not arrived before its guest runs. The driver adds the names of the hosts. */
+/** A VM that is wanted running has not arrived before its guest runs. The shell adds the names of the hosts. */
 function endUnconfirmed(source: Source): SourceEffect[] {
   const { name: vm, rest, startFailure, wanted } = source
   const why = startFailure || `no running guest was reported within ${CONFIRM_MS / 1_000} s`

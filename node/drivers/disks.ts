@@ -2,6 +2,7 @@
  * Port: the disks of this host's VMs, and the kept copies of VMs that have moved away. A disk is an overlay on a base
  * file; the base is written once from an image, while guests read it already. Every implementation passes test/contracts/disks.ts.
  */
+import type { DiskImage, DiskState } from '../../protocols/disk-state.ts'
 import type { ImageId, VmId } from '../../protocols/ids.ts'
 import type { Done } from '../../protocols/outcome.ts'
 
@@ -10,7 +11,7 @@ export type Disks = {
    * Creates the disks of a VM in the given order, each from an image and grown to `bytes`. Disks that exist stay as
    * they are, so a restarted VM keeps its data. CHUNK_MISSING when the chunk store lacks a part of an image.
    */
-  prepare(vm: VmId, disks: readonly DiskSource[], done: Done<DiskHandle[]>): void
+  prepare(vm: VmId, disks: DiskState, done: Done<DiskHandle[]>): void
   /**
    * Makes disks ready for a later `prepare` with the same images, which then takes no longer for large ones. Another call
    * brings them to newer images, and writes only the difference. A restart of this peer deletes them. After a failure there are
@@ -18,7 +19,7 @@ export type Disks = {
    *
    * `bytesMax`: a disk that needs more than that gets a base of its own, which is written while guests read it.
    */
-  stage(vm: VmId, disks: readonly DiskSource[], done: Done<void>, bytesMax?: number): void
+  stage(vm: VmId, disks: DiskState, done: Done<void>, bytesMax?: number): void
   /** Deletes what `stage` has made, and ends a call in progress. */
   unstage(vm: VmId, done: Done<void>): void
   /** Whether the VM has disks on this host; kept copies do not count. */
@@ -52,8 +53,6 @@ export type Disks = {
   remove(vm: VmId, done: Done<void>): void
 }
 
-export type DiskSource = { readonly image: string; readonly bytes: number }
-
 /** A prepared disk. Only the hypervisor of the same driver reads the file. */
 export type DiskHandle = {
   readonly path: string
@@ -64,9 +63,7 @@ export type DiskHandle = {
   readonly isDirect?: boolean
 }
 
-export type CapturedDisk = {
-  readonly image: string
-  readonly bytes: number
+export type CapturedDisk = DiskImage & {
   /** Of the chunks that the store did not have. */
   readonly newBytes: number
   /** About how much of the disk is not in its base. */

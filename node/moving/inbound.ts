@@ -1,4 +1,5 @@
 /** A move to this host: performs the effects of migration/move/destination.ts. */
+import type { DiskState } from '../../protocols/disk-state.ts'
 import { describeFailure, type Failure } from '../../protocols/errors.ts'
 import { MOVES_ACROSS_RECOVERIES, STOPS_WHILE_WAITING } from '../../protocols/features.ts'
 import type { PeerId } from '../../protocols/ids.ts'
@@ -18,7 +19,6 @@ import {
 import { SingleFlight } from '../base/single-flight.ts'
 import { takenEpoch } from '../state/mesh.ts'
 import { generationOf, isUnheard } from '../state/recovery.ts'
-import type { DiskSource } from '../drivers/disks.ts'
 import { specOf } from '../vm/stored-spec.ts'
 import { isWithheld } from '../vm/withheld-user-data.ts'
 import { whyCold } from './live-checks.ts'
@@ -212,7 +212,7 @@ export class Inbound {
   }
 
   /** The guest still runs at the source, or has written little since the last round. */
-  #stage(images: readonly DiskSource[], cost: Cost): void {
+  #stage(images: DiskState, cost: Cost): void {
     const { disks } = this.#deps
     const { vm } = this.destination
     this.#pull = { cancel: () => disks.unstage(vm, () => {}) }

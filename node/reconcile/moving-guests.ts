@@ -4,12 +4,13 @@
  */
 import type { GuestState } from '../../migration/move/mode.ts'
 import type { MemoryProgress } from '../../migration/move/source.ts'
+import type { DiskState } from '../../protocols/disk-state.ts'
 import type { Epoch } from '../../protocols/epoch.ts'
 import type { PeerId, VmId } from '../../protocols/ids.ts'
 import { type Done, failed, ok } from '../../protocols/outcome.ts'
 import type { Began } from '../../protocols/move/messages.ts'
 import type { Arrival, HolderPromise, MoveNote } from '../../storage/records.ts'
-import type { CapturedDisk, DiskSource, Disks } from '../drivers/disks.ts'
+import type { CapturedDisk, Disks } from '../drivers/disks.ts'
 import type { GuestTransfer, SendOrder, Sent } from '../drivers/guest-transfer.ts'
 import type { Hypervisor } from '../drivers/hypervisor.ts'
 import { specOf } from '../vm/stored-spec.ts'
@@ -35,7 +36,7 @@ type Ports = {
 /** What a source promises: the disks that the destination has, the destination, and the generation of the log that decides. */
 type Offer = {
   readonly m: string
-  readonly disks: readonly { readonly image: string; readonly bytes: number }[]
+  readonly disks: DiskState
   readonly to: { readonly site: string; readonly host: string }
   readonly generation: number
   /** The attempt that carried the running guest. */
@@ -47,7 +48,7 @@ type Incoming = {
   readonly name: string
   readonly epoch: Epoch
   readonly spec: string
-  readonly disks: readonly DiskSource[]
+  readonly disks: DiskState
   /** Names the attempt. */
   readonly m: string
   readonly from: PeerId

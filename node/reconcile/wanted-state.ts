@@ -2,6 +2,7 @@
  * Derives what is wanted of a VM on this host from the records of the site's group and the mesh's, and from this host's grant. Pure:
  * the rules by which a grant follows the site's log, and the input of plan.ts.
  */
+import type { DiskState } from '../../protocols/disk-state.ts'
 import { compareEpochs, type Epoch } from '../../protocols/epoch.ts'
 import type { PeerId, VmId } from '../../protocols/ids.ts'
 import type { Done } from '../../protocols/outcome.ts'
@@ -42,11 +43,7 @@ export type Dependencies = {
   isAbandoned(vm: VmId, m: string): boolean
   /** The first of these VMs that is not seen running. */
   unmetDependency(names: readonly string[]): string | undefined
-  fetch(
-    images: readonly { image: string; bytes: number }[],
-    done: Done<void>,
-    progressed: () => void,
-  ): { cancel(): void } | void
+  fetch(images: DiskState, done: Done<void>, progressed: () => void): { cancel(): void } | void
   /** The guest has shut itself down, and stays off. Called until that is committed, like `proposeGone`. */
   proposeStopped(vm: VmId): void
   /** A deleted VM has no guest, disks or grant any more. */

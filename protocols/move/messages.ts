@@ -1,16 +1,9 @@
 /** The messages between the two hosts of a move. The contents of disks and memory use other protocols. */
 import { codec } from '../codec.ts'
+import { diskState } from '../disk-state.ts'
 import { epoch } from '../epoch.ts'
-import { imageId, name, siteId, ulid, vmId } from '../ids.ts'
-import {
-  CHECK_LENGTH_MAX,
-  CHECKS_MAX,
-  DISKS_MAX,
-  IMAGE_BYTES_MAX,
-  MOVES_AHEAD_MAX,
-  NICS_MAX,
-  SPEC_BYTES_MAX,
-} from '../limits.ts'
+import { name, siteId, ulid, vmId } from '../ids.ts'
+import { CHECK_LENGTH_MAX, CHECKS_MAX, MOVES_AHEAD_MAX, NICS_MAX, SPEC_BYTES_MAX } from '../limits.ts'
 import { RATE_BYTES_PER_S_MAX, RATE_BYTES_PER_S_MIN } from '../rate/schedule.ts'
 import {
   boolean,
@@ -31,7 +24,6 @@ import {
 export const PROTOCOL = '/godwit/move/1'
 
 const counter = integer(0, 2 ** 52)
-const images = list(record({ image: imageId, bytes: integer(0, IMAGE_BYTES_MAX) }), DISKS_MAX)
 
 /** The most that the destination receives for this move; absent: no limit. Older versions ignore it. */
 const bytesPerSecond = optional(number(RATE_BYTES_PER_S_MIN, RATE_BYTES_PER_S_MAX))
@@ -175,7 +167,7 @@ const terms = {
   spec: text(SPEC_BYTES_MAX),
   wanted: oneOf('running', 'stopped'),
   rest: optional(rest),
-  images,
+  images: diskState,
   bytesPerSecond,
   /**
    * The generation of the owning group, as the source knows it: the offer is valid only in it
@@ -189,7 +181,7 @@ const shape = tagged({
   seed: record({
     m: ulid,
     vm: vmId,
-    images,
+    images: diskState,
     bytesPerSecond,
     round,
     engine: optional(engine),

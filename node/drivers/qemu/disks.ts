@@ -15,6 +15,7 @@ import { mkdir, readdir, readFile, rename, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { zstdCompressSync, zstdDecompressSync } from 'node:zlib'
 import { z } from 'zod'
+import type { DiskState } from '../../../protocols/disk-state.ts'
 import { GodwitError } from '../../../protocols/errors.ts'
 import type { ImageId, VmId } from '../../../protocols/ids.ts'
 import { DISKS_MAX, UEFI_VARIABLES_BYTES_MAX } from '../../../protocols/limits.ts'
@@ -24,7 +25,7 @@ import type { Stores } from '../../../storage/files/ingest.ts'
 import { toPromise } from '../../../storage/images/answer-promise.ts'
 import type { Manifest } from '../../../storage/images/manifest.ts'
 import { jsonWithSum, readJsonWithSum } from '../../../storage/checksums.ts'
-import type { CapturedDisk, DiskHandle, Disks, DiskSource, KeptCopy, KeptCopyDetails } from '../disks.ts'
+import type { CapturedDisk, DiskHandle, Disks, KeptCopy, KeptCopyDetails } from '../disks.ts'
 import { answer } from './answer.ts'
 import { allocatedBytes, BaseFiles } from './base-files.ts'
 import { captureDisks } from './disk-captures.ts'
@@ -174,7 +175,7 @@ class DiskFiles {
     }
   }
 
-  async prepare(vm: VmId, sources: readonly DiskSource[]): Promise<DiskHandle[]> {
+  async prepare(vm: VmId, sources: DiskState): Promise<DiskHandle[]> {
     const folder = join(this.#folders.vms, vm)
     const existing = this.vms.get(vm)
     await this.#checkHeaders(vm)
@@ -208,7 +209,7 @@ class DiskFiles {
     await syncFolder(this.#folders.vms)
   }
 
-  async #createDisks(vm: VmId, folder: string, sources: readonly DiskSource[]): Promise<void> {
+  async #createDisks(vm: VmId, folder: string, sources: DiskState): Promise<void> {
     const partial = `${folder}${PARTIAL}`
     await rm(partial, { recursive: true, force: true })
     await mkdir(partial, { mode: 0o700 })

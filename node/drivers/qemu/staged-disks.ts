@@ -13,6 +13,7 @@
  */
 import { mkdir, rm, statfs } from 'node:fs/promises'
 import { join } from 'node:path'
+import type { DiskState } from '../../../protocols/disk-state.ts'
 import { GodwitError } from '../../../protocols/errors.ts'
 import type { ImageId, VmId } from '../../../protocols/ids.ts'
 import { PARTIAL } from '../../../storage/files/durable.ts'
@@ -20,7 +21,6 @@ import type { Stores } from '../../../storage/files/ingest.ts'
 import { toPromise } from '../../../storage/images/answer-promise.ts'
 import { differenceOf } from '../../../storage/files/image-difference.ts'
 import { dataBytesOf, type Manifest } from '../../../storage/images/manifest.ts'
-import type { DiskSource } from '../disks.ts'
 import { writeChunks } from './chunk-writes.ts'
 import { createOverlay, overlayBytes } from './overlays.ts'
 
@@ -89,7 +89,7 @@ export class StagedDisks {
   }
 
   /** The disks of a VM, if they have the content of these images. */
-  find(vm: VmId, sources: readonly DiskSource[]): Disk[] | undefined {
+  find(vm: VmId, sources: DiskState): Disk[] | undefined {
     const disks = this.#vms.get(vm)?.disks ?? []
     const isEqual = sources.every(({ image, bytes }, index) => {
       const disk = disks[index]
@@ -109,7 +109,7 @@ export class StagedDisks {
   }
 
   /** @throws GodwitError DISK_FULL before anything is written, when there is no room for it. */
-  async stage(vm: VmId, sources: readonly DiskSource[], bytesMax = DIFFERENCE_BYTES_MAX): Promise<void> {
+  async stage(vm: VmId, sources: DiskState, bytesMax = DIFFERENCE_BYTES_MAX): Promise<void> {
     if (this.#vms.get(vm)?.ended.signal.aborted === true) await this.drop(vm)
     const staged = this.#vms.get(vm) ?? {
       disks: [],
@@ -141,7 +141,7 @@ export class StagedDisks {
     })
   }
 
-  async #stage(vm: VmId, staged: Staged, sources: readonly DiskSource[], bytesMax: number): Promise<void> {
+  async #stage(vm: VmId, staged: Staged, sources: DiskState, bytesMax: number): Promise<void> {
     await mkdir(this.folder(vm), { recursive: true, mode: 0o700 })
     for (const [index, { image, bytes }] of sources.entries()) {
       const manifest = await this.#manifest(image)
