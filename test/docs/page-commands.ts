@@ -14,10 +14,14 @@ export type PageCommand = {
   readonly text: string
 }
 
-/** The README first: it founds the mesh that the other pages use. */
-export const PAGES = ['README.md', ...globSync('docs/**/*.md', { cwd: root }).sort()].filter(
-  (page) => !read(page).startsWith('<!-- Printed from'),
+const OPERATIONS = [...read('docs/OPERATIONS.md').matchAll(/\]\((operations\/[\w-]+\.md)\)/g)].map(
+  ([, page]) => `docs/${page}`,
 )
+
+/** The README founds the mesh that the other pages use. The order of the index puts lost hosts and recoveries last. */
+export const PAGES = [
+  ...new Set(['README.md', ...OPERATIONS, ...globSync('docs/**/*.md', { cwd: root }).sort()]),
+].filter((page) => !read(page).startsWith('<!-- Printed from'))
 
 const GODWIT = /(?:^|[|;&(] *|ssh \S+ )godwit /
 /** Commands for the service decide whether the `godwit` commands after them meet a running peer. */

@@ -31,7 +31,7 @@ export const PAGES: Readonly<Record<string, () => string>> = {
   'docs/EVENTS.md': eventsPage,
   'docs/LIMITS.md': limitsPage,
   'docs/METRICS.md': metricsPage,
-  'docs/OPERATIONS.md': operationsPage,
+  'docs/operations/install.md': installPage,
   'docs/PROBLEMS.md': problemsPage,
   'docs/PROTOCOLS.md': protocolsPage,
   'docs/SIMULATOR.md': () => simulatorPage(read('docs/SIMULATOR.md')),
@@ -174,10 +174,10 @@ ${CONFIG_EXAMPLE}\`\`\`
 }
 
 /** The checks of `godwit doctor`, inside a page that is otherwise written by hand. */
-function operationsPage(): string {
+function installPage(): string {
   const rows = CHECKS.map(({ looksAt, name }) => `| \`${name}\` | ${inline(looksAt)} |`)
   const table = ['| check | what it looks at |', '|---|---|', ...rows].join('\n')
-  return read('docs/OPERATIONS.md').replace(
+  return read('docs/operations/install.md').replace(
     /^\| check \| what it looks at \|\n(?:\|.*\n)+/m,
     () => `${table}\n`,
   )

@@ -1,4 +1,4 @@
-/** A machine with a real systemd (systemd-machine.ts) on which a peer is installed as the README says, and its guests. */
+/** A machine with a real systemd (systemd-machine.ts) on which a peer is installed as the manual says, and its guests. */
 import { copyFileSync, mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -36,7 +36,7 @@ export class Host {
     this.#machine = machine
   }
 
-  /** Installs the unit as the README does. */
+  /** Installs the unit as docs/operations/install.md does. */
   install(): void {
     const { root } = this.#machine
     symlinkSync('/opt/godwit/node/godwit.js', join(root, 'usr/local/bin/godwit'))

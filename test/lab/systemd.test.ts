@@ -28,9 +28,9 @@ test('the unit has the settings that leave guests alone', (t) => {
   t.true(lines.includes(`StateDirectory=${folders.map((each) => each.replace('/var/lib/', '')).join(' ')}`))
 })
 
-test('OPERATIONS installs the drop-in that the lab tests', (t) => {
+test('the manual installs the drop-in that the lab tests', (t) => {
   const line = `'${DROP_IN.replaceAll('\n', '\\n')}'`
-  t.true(readFileSync(join(PROJECT, 'docs/OPERATIONS.md'), 'utf8').includes(line))
+  t.true(readFileSync(join(PROJECT, 'docs/operations/install.md'), 'utf8').includes(line))
 })
 
 const hasSystemd = spawnSync('systemd-analyze', ['--version']).status === 0

@@ -1,5 +1,5 @@
 /**
- * `npm run lab:systemd`: the peer under its own unit (node/godwit.service) and a real systemd, installed as the README
+ * `npm run lab:systemd`: the peer under its own unit (node/godwit.service) and a real systemd, installed as the manual
  * says, with a real guest. A restart, a crash, and a stop of the service must leave the guest alone. Each next life of
  * the peer must find it: the same QEMU process, the same boot, a counter that continues. When the machine itself goes
  * down, its guests shut down, those first that depend on others, and start again at the next boot. Exit status: 0 passed,
@@ -58,7 +58,7 @@ async function main(host: Host): Promise<void> {
   assert.notEqual(second.peer, first.peer)
   print(`systemctl restart: main process ${second.peer}; VM running, guest ${guest.pids[1]} counts ${count}`)
 
-  // As a package does it when it was upgraded (docs/OPERATIONS.md).
+  // As a package does it when it was upgraded (docs/operations/upgrade.md).
   const retries = ['Restart=on-failure', 'RestartSec=10min', 'RestartPreventExitStatus=1 2 6']
   const properties = retries.map((each) => `--property=${each}`)
   await host.do(
