@@ -92,7 +92,7 @@ export function composeNode(config: NodeConfig, given: Ports, events: NodeEvents
     },
     ask: (method, params, done) => {
       if (state === 'stopped') return done(failed({ code: 'STOPPING', peer: identity.peerName }))
-      network.requests.here(method, params, done)
+      network.rpc.answer(method, params, done)
     },
     follow: (query, follower) => followEvents(context, query, follower),
     start(done) {
@@ -143,7 +143,7 @@ function partsOf(
   const changed = (): void => upkeep.changed()
   const refusal = mismatch === undefined ? undefined : ({ code: 'DATA_MISMATCH', why: mismatch } as const)
   const network = new Network(config.identity, ports, { context, refusal, groups: () => groups }, events)
-  const { requests } = network
+  const { rpc } = network
   const groups: Groups = new Groups(
     config,
     ports,
@@ -155,10 +155,10 @@ function partsOf(
     },
   )
   const { agreement } = groups
-  const images = new Images(config, ports, { agreement, requests, jobs, counts, guests: () => guests })
+  const images = new Images(config, ports, { agreement, rpc, jobs, counts, guests: () => guests })
   const guests: Guests = new Guests(config.identity, ports, {
     agreement,
-    requests,
+    rpc,
     jobs,
     wallTime: config.limits.wallTime,
     pull: images.pull,
@@ -181,7 +181,7 @@ function partsOf(
     jobs,
     vms: guests.vms,
     loadHistory,
-    requests,
+    rpc,
   })
   const upkeep = new Upkeep(config, ports, { network, groups, guests, observation })
   return { network, groups, images, guests, observation, loadHistory, upkeep }
@@ -281,7 +281,7 @@ function contextOf(
     copies: groups.copies,
     succession: groups.backups,
     meshVoters: () => groups.meshVoters(),
-    asking: network.requests,
+    rpc: network.rpc,
     removal: network.removal,
     vms: guests.vms,
     moves: guests.moves,

@@ -15,10 +15,11 @@ import { REQUEST_MS } from '../../protocols/limits.ts'
 import type { Outcome } from '../../protocols/outcome.ts'
 import { membersOf } from '../../protocols/raft/configuration.ts'
 import type { Transport } from '../../protocols/transport.ts'
-import type { Requests } from '../rpc/requests.ts'
+import type { Rpc } from '../rpc/rpc.ts'
 import { isFromBackup, type Recovering } from '../state/recovery.ts'
 import type { Group } from '../raft/group.ts'
 import { SingleFlight } from '../base/single-flight.ts'
+import type { Answer } from '../rpc/operations.ts'
 
 type Successor = Pick<
   Group<Recovering, never>,
@@ -30,7 +31,7 @@ const NOT_LED = new Set<Code>(['NO_LEADER', 'NO_QUORUM', 'NOT_LEADER', 'TIMEOUT'
 
 type Ports = {
   readonly transport: Pick<Transport, 'connected' | 'self'>
-  readonly asking: Pick<Requests, 'there'>
+  readonly rpc: Pick<Rpc, 'call'>
 }
 
 export class BackupGenerations {
@@ -60,32 +61,29 @@ export class BackupGenerations {
   }
 
   #ask(group: Successor, peer: string, done: () => void): void {
-    const { asking, transport } = this.#ports
+    const { rpc, transport } = this.#ports
     const { generation, name } = group
     const isOver = (): boolean => group.generation !== generation || this.isSettled(name)
     const electable = (): void =>
-      asking.there(
+      rpc.call(
         peer,
         'raft.electable',
         { group: name, without: transport.self },
         (outcome) => {
           done()
           // An older version does not know the question, but has just answered that there is no leader.
-          const isElectable = outcome.ok
-            ? (outcome.value as { electable: boolean }).electable
-            : outcome.failure.code !== 'UNSUPPORTED'
+          const isElectable = outcome.ok ? outcome.value.electable : outcome.failure.code !== 'UNSUPPORTED'
           if (!isElectable && !isOver()) this.#settled.add(name)
         },
-        0,
-        REQUEST_MS,
+        { timeoutMs: REQUEST_MS },
       )
     // A leader answers a read only while a majority follows it.
-    const read = (outcome: Outcome<unknown>): void => {
+    const read = (outcome: Outcome<Answer<'raft.read'>>): void => {
       if (!outcome.ok && NOT_LED.has(outcome.failure.code)) return electable()
       done()
-      if (outcome.ok && !isOver()) group.giveWay((outcome.value as { generation?: number }).generation ?? 0)
+      if (outcome.ok && !isOver()) group.giveWay(outcome.value.generation ?? 0)
     }
-    asking.there(peer, 'raft.read', { group: name }, read, 0, REQUEST_MS)
+    rpc.call(peer, 'raft.read', { group: name }, read, { timeoutMs: REQUEST_MS })
   }
 }
 

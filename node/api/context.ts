@@ -19,7 +19,7 @@ import type { Ports } from '../ports.ts'
 import type { LogFollowers } from '../raft/log-followers.ts'
 import type { Vms } from '../reconcile/vms.ts'
 import type { Jobs } from '../jobs/jobs.ts'
-import type { Requests } from '../rpc/requests.ts'
+import type { Rpc } from '../rpc/rpc.ts'
 import type { SharedAnswers } from './shared-answers.ts'
 
 /** Commands that wait for a VM of this host to start or stop. A move of that VM is refused meanwhile. */
@@ -41,7 +41,7 @@ export type Context = {
   readonly agreement: Agreement
   readonly following: LogFollowers
   readonly copies: SiteCopies
-  readonly asking: Requests
+  readonly rpc: Rpc
   readonly vms: Vms
   readonly moves: Moves
   readonly jobs: Jobs

@@ -11,11 +11,14 @@ import type { CallOf } from '../rpc/operations.ts'
 import type { CutView } from '../rpc/views.ts'
 
 export function showCuts(context: Context, { done, hops }: CallOf<'raft.cuts'>): void {
-  const { agreement, asking } = context
+  const { agreement, rpc } = context
   const { leader, name, role } = agreement.mesh
   if (role !== 'leader') {
     if (leader === '' || hops > 1) return done(failed({ code: 'NO_LEADER', group: name, afterMs: 0 }))
-    return asking.there(leader, 'raft.cuts', {}, done as Parameters<typeof asking.there>[3], hops, PROPOSE_MS)
+    return rpc.call(leader, 'raft.cuts', {}, done, {
+      hops,
+      timeoutMs: PROPOSE_MS,
+    })
   }
   done(ok(cutsOfMesh(context).map(viewOf)))
 }

@@ -5,10 +5,10 @@ import type { Call } from '../rpc/call.ts'
 import type { Context } from './context.ts'
 import { answering } from './forwarding.ts'
 import { withEffect } from './lost-answers.ts'
-import { type Method, type Operation, OPERATIONS } from '../rpc/operations.ts'
+import { isMethod, type Operation, OPERATIONS } from '../rpc/operations.ts'
 import { vmById } from '../rpc/operations/row.ts'
 import type { Handler } from '../rpc/peer-requests.ts'
-import { ANSWERS, type Run, RUNS } from './handlers.ts'
+import { HANDLERS, type Run } from './handlers.ts'
 import { withCurrent } from './raft-handlers.ts'
 import { followVm } from './vms/search.ts'
 
@@ -27,18 +27,15 @@ export function handlers(
       if (failure === undefined) handler(params, done, hops)
       else done(failed(failure))
     }
-  const operations = Object.entries(OPERATIONS).map(([method, row]) => {
-    const handler = handlerOf(context, method, row, RUNS[method as Method])
-    return [method, row.changes ? unlessRefused(handler) : handler] as const
-  })
-  const questions = Object.entries(ANSWERS).map(
-    ([method, run]) =>
-      [
-        method,
-        unlessRefused((params, done, hops) => run(context(), { method, params, done, hops })),
-      ] as const,
+  const handlerFor = (method: string, run: Run): Handler => {
+    if (!isMethod(method))
+      return unlessRefused((params, done, hops) => run(context(), { method, params, done, hops }))
+    const handler = handlerOf(context, method, OPERATIONS[method], run)
+    return OPERATIONS[method].changes ? unlessRefused(handler) : handler
+  }
+  return Object.fromEntries(
+    Object.entries<Run>(HANDLERS).map(([method, run]) => [method, handlerFor(method, run)]),
   )
-  return Object.fromEntries([...operations, ...questions])
 }
 
 function handlerOf(context: () => Context, method: string, row: Operation, answer: Run): Handler {

@@ -68,35 +68,28 @@ export function atHost(
   here: (vm: SiteVm) => void,
   timeoutMs = SETTLE_MS + 5_000,
 ): void {
-  const { asking, config, ports } = context
-  const { method, params, done, hops } = call
+  const { rpc, config, ports } = context
+  const { method, params } = call
   atSite(context, call, (vm) => {
     if (vm.host === config.identity.peer) return here(vm)
     if (!ports.transport.connected().includes(vm.host)) {
       if (method === 'vm.start' || method === 'vm.stop') return here(vm)
       refuse({ code: 'PEER_UNREACHABLE', peer: vm.host, afterMs: 0 })
     }
-    asking.there(vm.host, method, { ...params, name: vm.id }, done, hops, timeoutMs)
+    rpc.forward(vm.host, { ...call, params: { ...params, name: vm.id } }, timeoutMs)
   })
 }
 
-function askSite(
-  { agreement, asking, ports }: Context,
-  { host, id, siteId }: FoundVm,
-  { method, params, done, hops }: Call,
-): void {
+function askSite({ agreement, rpc, ports }: Context, { host, id, siteId }: FoundVm, call: Call): void {
   const connected = new Set(ports.transport.connected())
   const peers = [host, ...peersOfSite(agreement.mesh.state, siteId)]
   const peer = peers.find((each) => connected.has(each)) ?? host
-  asking.there(peer, method, { ...params, name: id }, done, hops, SETTLE_MS + 5_000)
+  rpc.forward(peer, { ...call, params: { ...call.params, name: id } }, SETTLE_MS + 5_000)
 }
 
 /** Answers at the leader of this site's group. */
-export function atLeader(
-  { agreement, asking, ports }: Context,
-  { method, params, done, hops }: Call,
-  here: () => void,
-): void {
+export function atLeader({ agreement, rpc, ports }: Context, call: Call, here: () => void): void {
+  const { done } = call
   const { role, leader } = agreement.site
   if (role === 'leader') return here()
   if (leader === '') return done(failed({ code: 'NO_LEADER', group: agreement.siteGroup, afterMs: 0 }))
@@ -108,5 +101,5 @@ export function atLeader(
     const afterMs = Math.round(ports.clock.nowMs() - startedMs)
     done(failed({ code: 'NO_LEADER', group: agreement.siteGroup, afterMs }))
   }
-  asking.there(leader, method, params, answered, hops, PROPOSE_MS)
+  rpc.forward(leader, { ...call, done: answered }, PROPOSE_MS)
 }

@@ -1,12 +1,8 @@
 /** The function that answers each row of node/rpc/operations.ts and peer-questions.ts. */
-import type { z } from 'zod'
-import type { PeerId } from '../../protocols/ids.ts'
 import { ok } from '../../protocols/outcome.ts'
 import { answerWith } from '../observation/missed-digests.ts'
 import type { Call } from '../rpc/call.ts'
-import type { CallOf, Method } from '../rpc/operations.ts'
-import type { missedParams } from '../rpc/peer-questions.ts'
-import { type Question, type ReserveParams } from '../rpc/peer-questions.ts'
+import type { CallOf, RequestName } from '../rpc/operations.ts'
 import type { Context } from './context.ts'
 import { showCuts } from './cuts.ts'
 import { checkJournals, listJournals } from './events/journal-checks.ts'
@@ -65,7 +61,7 @@ const view =
   (context, { done }) =>
     done(ok(show(context)))
 
-export const RUNS: { readonly [M in Method]: Run<CallOf<M>> } = {
+export const HANDLERS: { readonly [M in RequestName]: Run<CallOf<M>> } = {
   events: listEvents,
   'events.news': listNews,
   'audit.list': listJournals,
@@ -148,25 +144,22 @@ export const RUNS: { readonly [M in Method]: Run<CallOf<M>> } = {
   'vm.forecast': forecastWithoutChecks,
   'vm.rehearse': rehearseMove,
   'vm.plan': view(showPlan),
-}
 
-export const ANSWERS: Readonly<Record<Question, Run>> = {
-  'move.reserve': (context, call: Call<ReserveParams>) =>
+  'move.reserve': (context, call) =>
     atLeader(context, call, () => context.moves.reservations.reserve(call.params, call.done)),
   'move.check': checkAtSite,
   'move.check-host': checkOnHost,
   'guest.check': answerChecks,
   'move.cost': answerCost,
-  'user-data.keep': ({ ports }, { params, done }: Call<{ name: string; userData: string }, void>) =>
-    ports.userData.put(params.name, params.userData, done),
-  'vm.variables': ({ ports }, { params, done }: Call<{ name: string }>) =>
+  'user-data.keep': ({ ports }, { params, done }) => ports.userData.put(params.name, params.userData, done),
+  'vm.variables': ({ ports }, { params, done }) =>
     ports.disks.variables(params.name, (outcome) =>
       done(outcome.ok ? ok({ variables: Buffer.from(outcome.value ?? []).toString('base64') }) : outcome),
     ),
   'job.recorded': answerRecordedMove,
   'vm.find': answerSearch,
   'vm.page': showVmPage,
-  'digests.read': ({ observation }, { params, done }: Call<z.output<typeof missedParams>>) =>
+  'digests.read': ({ observation }, { params, done }) =>
     done(ok(answerWith(observation.forwardable(params.sites)))),
   'history.read': answerHistory,
   'load.read': answerLoad,
@@ -176,7 +169,7 @@ export const ANSWERS: Readonly<Record<Question, Run>> = {
   'image.room': answerQuotaCheck,
   'image.vouch': vouchForImages,
   'raft.read': readPosition,
-  'raft.electable': (context, { params, done }: Call<{ group: string; without: PeerId }>) =>
+  'raft.electable': (context, { params, done }) =>
     done(ok({ electable: isElectable(context, params.group, params.without) })),
   'peer.votes': showPeerVotes,
   'peer.lives': showPeerVms,

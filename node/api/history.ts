@@ -8,7 +8,6 @@ import type { PeerId } from '../../protocols/ids.ts'
 import { type Done, ok } from '../../protocols/outcome.ts'
 import { finestStepMs, type Points } from '../history/points.ts'
 import { floorTo, HOST, type Measure, MEASURES, TIERS } from '../history/tiers.ts'
-import type { Call } from '../rpc/call.ts'
 import type { historyParams, historyQuestion } from '../rpc/history-params.ts'
 import { HOUR_MS, POINTS_MAX } from '../rpc/history-params.ts'
 import { askPeers } from './ask-peers.ts'
@@ -16,7 +15,7 @@ import type { Context } from './context.ts'
 import { findPeer, findVm } from './lookup.ts'
 import type { CallOf } from '../rpc/operations.ts'
 import { VM_ID } from '../rpc/operations/row.ts'
-import { type HistoryView, type SeriesView, seriesView } from '../rpc/views.ts'
+import type { HistoryView, SeriesView } from '../rpc/views.ts'
 
 /** Of each VM and host in an answer with all of them: 50 VMs have 30 KB. */
 const POINTS_OF_ALL_MAX = 112
@@ -29,8 +28,6 @@ const SHARED_MS = 60_000
 type Params = z.output<typeof historyParams>
 
 type Question = z.output<typeof historyQuestion>
-
-const historyAnswer = z.object({ series: z.record(z.string(), seriesView) })
 
 /** @throws GodwitError NOT_FOUND or AMBIGUOUS */
 export function showHistory(context: Context, { params, done }: CallOf<'history'>): void {
@@ -45,10 +42,7 @@ export function showHistory(context: Context, { params, done }: CallOf<'history'
 }
 
 /** The history that this host keeps, for another peer. */
-export function answerHistory(
-  context: Context,
-  { params, done }: Call<Question, z.output<typeof historyAnswer>>,
-): void {
+export function answerHistory(context: Context, { params, done }: CallOf<'history.read'>): void {
   context.loadHistory.points(params, (outcome) =>
     done(outcome.ok ? ok({ series: shown(outcome.value) }) : outcome),
   )
@@ -99,9 +93,8 @@ function collect(
   askPeers(context, 'history.read', question, only, ({ answers, missing }) => {
     const vms: Record<string, SeriesView> = {}
     const hosts: Record<string, SeriesView> = {}
-    for (const [peer, value] of answers) {
-      const answered = historyAnswer.safeParse(value)
-      for (const [subject, series] of Object.entries(answered.data?.series ?? {})) {
+    for (const [peer, answer] of answers) {
+      for (const [subject, series] of Object.entries(answer.series)) {
         if (subject === HOST) hosts[peer] = series
         else vms[subject] = joined(vms[subject] ?? {}, series)
       }

@@ -1,7 +1,7 @@
 /** `job show` and `job cancel`, on the peer that runs the job. A move that no reachable peer runs is read from the logs. */
 import type { Code, Failure } from '../../protocols/errors.ts'
 import { type PeerId, short } from '../../protocols/ids.ts'
-import { failed, ok } from '../../protocols/outcome.ts'
+import { type Done, failed, ok } from '../../protocols/outcome.ts'
 import type { Call } from '../rpc/call.ts'
 import type { Context } from './context.ts'
 import { peersOfSite } from '../state/mesh.ts'
@@ -46,7 +46,7 @@ function withJob(
   { method, params, done, hops }: Call<{ name: string }>,
   here: (job: JobView) => void,
 ): void {
-  const { agreement, asking, config, jobs, ports } = context
+  const { agreement, rpc, config, jobs, ports } = context
   const { name } = params
   const all = jobs.list()
   const named = all.filter(({ id }) => namesJob(name, id))
@@ -71,12 +71,13 @@ function withJob(
   const ask = (index: number): void => {
     const peer = peers[index]
     if (peer === undefined) return findRecorded(context, name, peers, fromRecords)
-    asking.there(peer, method, params, (outcome) => {
+    const answered: Done<unknown> = (outcome) => {
       // It has the job, and refuses.
       if (outcome.ok || REFUSALS.has(outcome.failure.code)) return done(outcome)
       if (SILENCES.has(outcome.failure.code)) silence = outcome.failure
       ask(index + 1)
-    })
+    }
+    rpc.forward(peer, { method, params, done: answered, hops: 0 })
   }
   ask(0)
 }
@@ -88,16 +89,14 @@ function findRecorded(
   connected: readonly PeerId[],
   done: (job: JobView | undefined) => void,
 ): void {
-  const { agreement, asking, config } = context
+  const { agreement, rpc, config } = context
   const bySite = new Map(connected.map((peer) => [agreement.mesh.state.peers[peer]?.site, peer]))
   bySite.delete(config.identity.site)
   const peers = [...bySite.values()]
   const next = (job: JobView | undefined): void => {
     const peer = peers.pop()
     if (job !== undefined || peer === undefined) return done(job)
-    asking.there(peer, 'job.recorded', { name }, (outcome) =>
-      next(outcome.ok ? (outcome.value as { job?: JobView }).job : undefined),
-    )
+    rpc.call(peer, 'job.recorded', { name }, (outcome) => next(outcome.ok ? outcome.value.job : undefined))
   }
   showRecordedMove(context, name, next)
 }

@@ -1,43 +1,27 @@
 /** `top`: the present load of all VMs and hosts of the mesh. Each host knows that of its own VMs, and is asked for it. */
-import { z } from 'zod'
 import type { PeerId, VmId } from '../../protocols/ids.ts'
 import { STALE_MS } from '../../protocols/limits.ts'
 import { ok } from '../../protocols/outcome.ts'
 import { HOST, MEASURES, type Measure, type Values } from '../history/tiers.ts'
-import type { Call } from '../rpc/call.ts'
 import { askPeers } from './ask-peers.ts'
 import { sizeOf } from '../vm/vm-marks.ts'
 import type { Context } from './context.ts'
-import type { CallOf } from '../rpc/operations.ts'
+import type { Answer, CallOf } from '../rpc/operations.ts'
 import { showPeers } from './show.ts'
+import { PEER_QUESTIONS } from '../rpc/peer-questions.ts'
 import type { LoadView } from '../rpc/views.ts'
 import { showVms } from './vms/list.ts'
 
 /** Hosts measure every 10 s. */
 const SHARED_MS = 5_000
 
-const measured = z.partialRecord(z.enum(MEASURES), z.number())
-const count = z.number().min(0)
-/** Since the start of the VM on its host. */
-const counted = z.object({
-  cpuSeconds: count,
-  diskReadBytes: count,
-  diskWrittenBytes: count,
-  receivedBytes: count.optional(),
-  sentBytes: count.optional(),
-})
-const loadAnswer = z.object({
-  ageMs: z.number().min(0),
-  loads: z.record(z.string(), measured),
-  counters: z.record(z.string(), counted),
-})
-type Measured = z.output<typeof measured>
+type Measured = Load['loads'][string]
 /** Of one host and its VMs, by their ids. */
-type Load = z.output<typeof loadAnswer>
+type Load = Answer<'load.read'>
 export type Loads = ReadonlyMap<PeerId, Load>
 
 /** For another peer: the load of this host and its VMs in the last 10 s. */
-export const answerLoad = (context: Context, { done }: Call<object, Load>): void =>
+export const answerLoad = (context: Context, { done }: CallOf<'load.read'>): void =>
   done(ok(loadHere(context)))
 
 export const ownLoad = (context: Context): Loads =>
@@ -48,7 +32,9 @@ function loadHere({ loadHistory }: Context): Load {
   return {
     ageMs: Math.round(latest?.ageMs ?? 0),
     loads: Object.fromEntries([...(latest?.values ?? [])].map(([id, values]) => [id, knownOf(values)])),
-    counters: Object.fromEntries([...loadHistory.counters()].map(([id, each]) => [id, counted.parse(each)])),
+    counters: PEER_QUESTIONS['load.read'].answer.shape.counters.parse(
+      Object.fromEntries(loadHistory.counters()),
+    ),
   }
 }
 
@@ -72,14 +58,7 @@ export function loadOfMesh(context: Context, done: (loads: Loads) => void): void
   context.shared.get<Loads>(
     'load',
     SHARED_MS,
-    (answered) =>
-      askPeers(context, 'load.read', {}, undefined, ({ answers }) => {
-        const loads = [...answers].flatMap(([peer, value]) => {
-          const { data } = loadAnswer.safeParse(value)
-          return data === undefined ? [] : [[peer, data] as const]
-        })
-        answered(ok(new Map(loads)))
-      }),
+    (answered) => askPeers(context, 'load.read', {}, undefined, ({ answers }) => answered(ok(answers))),
     (outcome) => done(outcome.ok ? outcome.value : new Map()),
   )
 }

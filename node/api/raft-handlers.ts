@@ -6,7 +6,7 @@ import { type Failure, GodwitError } from '../../protocols/errors.ts'
 import { FEATURE_LEVEL } from '../../protocols/features.ts'
 import type { PeerId } from '../../protocols/ids.ts'
 import { PROPOSE_MS } from '../../protocols/limits.ts'
-import { type Done, failed, ok, type Outcome } from '../../protocols/outcome.ts'
+import { type Done, failed, ok } from '../../protocols/outcome.ts'
 import { isVoter, membersOf, votersOf } from '../../protocols/raft/configuration.ts'
 import { firstIndex } from '../../protocols/raft/genesis.ts'
 import { type MemberId, peerOf } from '../../protocols/raft/member.ts'
@@ -32,7 +32,7 @@ export function transferLeadership(context: Context, call: CallOf<'raft.transfer
 }
 
 /** Answers a position of the group's log that holds everything that was acknowledged before the question. */
-export function readPosition(context: Context, call: Call<{ readonly group: string }>): void {
+export function readPosition(context: Context, call: CallOf<'raft.read'>): void {
   const { done, hops } = call
   atGroup(context, call, (which) =>
     atLeaderOf(context, which, call, () => {
@@ -63,7 +63,7 @@ function atGroup(
   { method, params, done, hops }: Call<{ readonly group: string }>,
   here: (which: GroupName) => void,
 ): void {
-  const { agreement, asking, ports } = context
+  const { agreement, rpc, ports } = context
   const { group: typed } = params
   const which = ownGroup(context, typed)
   if (which !== undefined) return here(which)
@@ -71,11 +71,11 @@ function atGroup(
   const connected = new Set(ports.transport.connected())
   const peer = peersOfSite(agreement.mesh.state, site?.id ?? '').find((id) => connected.has(id))
   if (peer === undefined) return done(failed({ code: 'PEER_UNREACHABLE', peer: typed, afterMs: 0 }))
-  asking.there(peer, method, params, done, hops, TRANSFER_MS + PROPOSE_MS)
+  rpc.forward(peer, { method, params, done, hops }, TRANSFER_MS + PROPOSE_MS)
 }
 
 function atLeaderOf(
-  { agreement, asking }: Context,
+  { agreement, rpc }: Context,
   which: GroupName,
   { method, params, done, hops }: Call,
   here: () => void,
@@ -85,7 +85,7 @@ function atLeaderOf(
   // A follower may not have heard of a leader after the removed one.
   if (leader === '' || isRemoved(agreement.mesh.state, leader))
     return done(failed({ code: 'NO_LEADER', group: name, afterMs: 0 }))
-  asking.there(leader, method, { ...params, group: name }, done, hops, TRANSFER_MS + PROPOSE_MS)
+  rpc.forward(leader, { method, params: { ...params, group: name }, done, hops }, TRANSFER_MS + PROPOSE_MS)
 }
 
 export function isElectable(
@@ -117,18 +117,17 @@ function health(
   which: GroupName,
   { params: { group: typed }, done, hops }: CallOf<'raft.health'>,
 ): void {
-  const { agreement, asking } = context
+  const { agreement, rpc } = context
   const { leader, name, role } = agreement[which]
   const here = (): void => done(ok(healthOf(context, which)))
   const elsewhere = role !== 'leader' && leader !== '' && agreement[which].contact.missing().length === 0
   if (!elsewhere || hops > 1) return here()
-  asking.there(
+  rpc.call(
     leader,
     'raft.health',
     { group: typed === 'site' ? name : typed },
-    (outcome) => (outcome.ok ? done(outcome as Outcome<HealthView[]>) : here()),
-    hops,
-    PROPOSE_MS,
+    (outcome) => (outcome.ok ? done(outcome) : here()),
+    { hops, timeoutMs: PROPOSE_MS },
   )
 }
 
@@ -305,15 +304,15 @@ export function saveSnapshot(
   })
 }
 
-type Reader = Pick<Context, 'agreement' | 'asking'> & { readonly ports: Pick<Context['ports'], 'clock'> }
+type Reader = Pick<Context, 'agreement' | 'rpc'> & { readonly ports: Pick<Context['ports'], 'clock'> }
 
 /** Calls `done` once this peer's copy has everything that was committed before the call. */
-export function caughtUp({ agreement, asking, ports }: Reader, which: GroupName, done: Done<void>): void {
+export function caughtUp({ agreement, rpc, ports }: Reader, which: GroupName, done: Done<void>): void {
   const group = agreement[which]
   const untilMs = ports.clock.nowMs() + TRANSFER_MS
-  asking.here('raft.read', { group: group.name }, (outcome) => {
+  rpc.callLocal('raft.read', { group: group.name }, (outcome) => {
     if (!outcome.ok) return done(outcome)
-    const { index } = outcome.value as { index: number }
+    const { index } = outcome.value
     const late = failed<void>({
       code: 'TIMEOUT',
       what: `catching up with ${group.name}`,

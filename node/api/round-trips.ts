@@ -2,28 +2,18 @@
  * `round-trips`: how far apart the sites are, measured. Each peer knows the round trips to those that it is connected to, and is asked
  * for them. Of the peers of two sites the quickest pair counts, and the highest loss.
  */
-import { z } from 'zod'
 import type { PeerId } from '../../protocols/ids.ts'
-import { PEERS_MAX } from '../../protocols/limits.ts'
 import { ok } from '../../protocols/outcome.ts'
-import type { Call } from '../rpc/call.ts'
 import { askPeers } from './ask-peers.ts'
 import type { Context } from './context.ts'
-import type { CallOf } from '../rpc/operations.ts'
+import type { Answer, CallOf } from '../rpc/operations.ts'
 import { showLinks } from './show-links.ts'
 import type { RoundTripView } from '../rpc/views.ts'
 
-const measured = z.object({ rttMs: z.number().min(0), loss: z.number().min(0).max(1).optional() })
-const roundTripsAnswer = z.object({
-  peers: z.record(z.string().max(64), measured).refine((peers) => Object.keys(peers).length <= PEERS_MAX),
-})
-type Measured = z.output<typeof measured>
+type Measured = Answer<'round-trips.read'>['peers'][string]
 
 /** For another peer: what this one has measured. */
-export const answerRoundTrips = (
-  { ports }: Context,
-  { done }: Call<object, z.output<typeof roundTripsAnswer>>,
-): void => {
+export const answerRoundTrips = ({ ports }: Context, { done }: CallOf<'round-trips.read'>): void => {
   const { transport } = ports
   const peers = transport.connected().flatMap((peer): [PeerId, Measured][] => {
     const [loss, rttMs] = [transport.packetLoss(peer), transport.rttMs(peer)]
@@ -38,9 +28,7 @@ export function showRoundTrips(context: Context, { done }: CallOf<'round-trips'>
     const siteOf = (peer: PeerId): string => sites[peers[peer]?.site ?? '']?.name ?? ''
     const pairs = new Map<string, RoundTripView>()
     for (const [peer, answer] of answers)
-      for (const [other, { loss, rttMs }] of Object.entries(
-        roundTripsAnswer.safeParse(answer).data?.peers ?? {},
-      )) {
+      for (const [other, { loss, rttMs }] of Object.entries(answer.peers)) {
         const [from, to] = inOrder(siteOf(peer), siteOf(other))
         if (from === '' || from === to) continue
         const known = pairs.get(`${from} ${to}`)

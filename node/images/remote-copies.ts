@@ -11,7 +11,6 @@
  * A missing or unreadable answer counts as no. The list is in memory: after a crash, a peer either still has the image,
  * or has deleted it and answers no.
  */
-import { z } from 'zod'
 import type { Clock } from '../../protocols/clock.ts'
 import type { ImageId, PeerId } from '../../protocols/ids.ts'
 import { VOUCH_IMAGES_MAX, VOUCH_MS, VOUCH_PEERS_MAX, VOUCH_WAIT_MS } from '../../protocols/limits.ts'
@@ -19,7 +18,8 @@ import type { Done } from '../../protocols/outcome.ts'
 import { ok } from '../../protocols/outcome.ts'
 import { missingOf } from '../../migration/holdings/missing-chunks.ts'
 import type { ChunkStore, ManifestStore } from '../../storage/images/chunk-store.ts'
-import type { Requests } from '../rpc/requests.ts'
+import type { Answer } from '../rpc/operations.ts'
+import type { Rpc } from '../rpc/rpc.ts'
 
 type Ports = {
   readonly clock: Clock
@@ -27,19 +27,17 @@ type Ports = {
   readonly manifests: Pick<ManifestStore, 'get' | 'list'>
 }
 
-const vouchAnswer = z.object({ held: z.array(z.boolean()).max(VOUCH_IMAGES_MAX) })
-
 /** For each image a peer that holds a complete copy, and until when this peer may rely on that. */
 export type ConfirmedCopies = ReadonlyMap<ImageId, { readonly peer: PeerId; readonly untilMs: number }>
 
 export class RemoteCopies {
   readonly #ports: Ports
-  readonly #asking: Pick<Requests, 'there'>
+  readonly #rpc: Pick<Rpc, 'call'>
   readonly #deleting = new Set<ImageId>()
 
-  constructor(ports: Ports, asking: Pick<Requests, 'there'>) {
+  constructor(ports: Ports, rpc: Pick<Rpc, 'call'>) {
     this.#ports = ports
-    this.#asking = asking
+    this.#rpc = rpc
   }
 
   /** Lists an image as being deleted; false when another deletion has listed it. */
@@ -61,20 +59,17 @@ export class RemoteCopies {
     for (let at = 0; at < images.length; at += VOUCH_IMAGES_MAX)
       batches.push(images.slice(at, at + VOUCH_IMAGES_MAX))
     const untilMs = this.#ports.clock.nowMs() + VOUCH_MS
-    const requests = peers
-      .slice(0, VOUCH_PEERS_MAX)
-      .flatMap((peer) => batches.map((batch) => ({ peer, batch })))
-    let pending = requests.length
+    const rpc = peers.slice(0, VOUCH_PEERS_MAX).flatMap((peer) => batches.map((batch) => ({ peer, batch })))
+    let pending = rpc.length
     if (pending === 0) return done(copies)
-    for (const { peer, batch } of requests) {
-      const answered: Done<unknown> = (outcome) => {
-        const answer = outcome.ok ? vouchAnswer.safeParse(outcome.value) : undefined
-        if (answer?.success === true)
+    for (const { peer, batch } of rpc) {
+      const answered: Done<Answer<'image.vouch'>> = (outcome) => {
+        if (outcome.ok)
           for (const [index, image] of batch.entries())
-            if (answer.data.held[index] === true && !copies.has(image)) copies.set(image, { peer, untilMs })
+            if (outcome.value.held[index] === true && !copies.has(image)) copies.set(image, { peer, untilMs })
         if (--pending === 0) done(copies)
       }
-      this.#asking.there(peer, 'image.vouch', { images: batch }, answered, 0, VOUCH_WAIT_MS)
+      this.#rpc.call(peer, 'image.vouch', { images: batch }, answered, { timeoutMs: VOUCH_WAIT_MS })
     }
   }
 

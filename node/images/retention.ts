@@ -14,7 +14,7 @@ import type { Transport } from '../../protocols/transport.ts'
 import type { ChunkStore, ManifestStore } from '../../storage/images/chunk-store.ts'
 import type { Store } from '../../storage/store.ts'
 import type { Agreement } from '../agreement/agreement.ts'
-import type { Requests } from '../rpc/requests.ts'
+import type { Rpc } from '../rpc/rpc.ts'
 import type { Quota } from '../config/quota.ts'
 import type { Disks } from '../drivers/disks.ts'
 import type { HostFacts } from '../history/host-facts.ts'
@@ -70,17 +70,12 @@ export class Retention {
   readonly #uses = new Map<ImageId, number>()
 
   /** @param sources Called only after all parts of the peer exist. */
-  constructor(
-    ports: Ports,
-    quota: Quota | undefined,
-    asking: Pick<Requests, 'there'>,
-    sources: () => Sources,
-  ) {
+  constructor(ports: Ports, quota: Quota | undefined, rpc: Pick<Rpc, 'call'>, sources: () => Sources) {
     this.#ports = ports
     this.#sources = sources
     this.pins = new Pins(ports.store)
     this.held = new HeldImages(ports)
-    this.remoteCopies = new RemoteCopies(ports, asking)
+    this.remoteCopies = new RemoteCopies(ports, rpc)
     this.garbage = new GarbageCollection(ports.chunks, ports.manifests, ports.gateway)
     this.pruning = new Pruning(ports, this.#facts(), this.remoteCopies, this.garbage)
     this.keptCopies = new KeptCopies(ports, this.#facts(), this.remoteCopies)

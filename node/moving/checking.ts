@@ -11,10 +11,10 @@
 import { type Failure, describeFailure } from '../../protocols/errors.ts'
 import type { PeerId, VmId } from '../../protocols/ids.ts'
 import type { Checks, MoveOptions } from '../../protocols/move/messages.ts'
-import type { Outcome } from '../../protocols/outcome.ts'
+import type { Done } from '../../protocols/outcome.ts'
 import { type Arrival, judge, startWatch, type Watch } from '../../migration/move/checks.ts'
-import type { JobView } from '../rpc/views.ts'
 import { nameOfCheck, TRY_MS, withoutCheck } from '../guest-access/checks.ts'
+import type { Answer, Asked, RequestName } from '../rpc/operations.ts'
 import type { Dependencies } from './outcome.ts'
 
 /** Between two looks at the VM. */
@@ -25,8 +25,6 @@ const ANSWER_MS = TRY_MS + 4_000
 const RETRY_MS = 60_000
 /** A move back of which nothing was heard for this long. It ends itself after 30 minutes without progress. */
 const LOST_MS = 35 * 60_000
-
-export type CheckQuestion = { readonly name: VmId; readonly checks: readonly string[] }
 
 export type Order = {
   readonly vm: VmId
@@ -97,12 +95,11 @@ export class Checking {
 
   #check(): void {
     const { checks, host, vm: name } = this.#order
-    const question: CheckQuestion = { name, checks: checks.list }
-    this.#ask('guest.check', question, (outcome) => {
+    this.#ask('guest.check', { name, checks: checks.list }, (outcome) => {
       if (this.phase !== 'checking') return
       // An operator has stopped, moved or deleted it meanwhile.
       if (!outcome.ok && ENDS.has(outcome.failure.code)) return this.abandon(describeFailure(outcome.failure))
-      const results = outcome.ok ? (outcome.value as { results: string[] }).results : undefined
+      const results = outcome.ok ? outcome.value.results : undefined
       const verdict = judge(this.#watch, results, this.#deps.clock.nowMs())
       if (verdict.kind === 'good') this.#over(undefined, host)
       else if (verdict.kind === 'unknown') this.abandon('its host does not answer')
@@ -131,10 +128,10 @@ export class Checking {
       mode: mode === 'cold' ? 'cold' : 'auto',
       ...(bytesPerSecond !== undefined && { bwlimit: bytesPerSecond }),
       ...(Object.keys(checks.bridges).length > 0 && { bridges: checks.bridges }),
-    }
+    } as const
     this.#ask('vm.move', terms, (outcome) => {
       if (outcome.ok) {
-        this.#back = (outcome.value as { job: string }).job
+        this.#back = outcome.value.job
         return
       }
       const { code } = outcome.failure
@@ -149,7 +146,7 @@ export class Checking {
     const { host } = this.#order
     this.#ask('job.show', { name: job }, (outcome) => {
       if (this.phase === 'over') return
-      const { error, state = 'running' } = outcome.ok ? (outcome.value as JobView) : ({} as Partial<JobView>)
+      const { error, state } = outcome.ok ? outcome.value : { error: undefined, state: 'running' }
       if (outcome.ok) this.#silentMs = this.#deps.clock.nowMs()
       if (state === 'done') this.#finish(this.#deps.self)
       else if (state !== 'running') this.#finish(host, error)
@@ -168,10 +165,10 @@ export class Checking {
     return this.#deps.clock.nowMs() - this.#silentMs >= ms
   }
 
-  #ask(method: string, params: object, done: (outcome: Outcome<unknown>) => void): void {
-    const { clock, requests } = this.#deps
+  #ask<M extends RequestName>(method: M, params: Asked<M>, done: Done<Answer<M>>): void {
+    const { clock, rpc } = this.#deps
     this.#isWaiting = true
-    requests.there(
+    rpc.call(
       this.#order.host,
       method,
       params,
@@ -180,8 +177,7 @@ export class Checking {
         this.#nextMs = clock.nowMs() + PAUSE_MS
         done(outcome)
       },
-      0,
-      ANSWER_MS,
+      { timeoutMs: ANSWER_MS },
     )
   }
 

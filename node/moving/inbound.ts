@@ -124,7 +124,7 @@ export class Inbound {
 
   /** Why this host cannot run the VM. Asked before the first byte and before the take: afterwards the guest would be off here. */
   #refusal(): Failure | undefined {
-    const { agreement, requests } = this.#deps
+    const { agreement, rpc } = this.#deps
     const { m, offer, phase, vm } = this.destination
     const { mesh, site } = agreement
     const record = site.state.vms[vm]
@@ -136,7 +136,7 @@ export class Inbound {
     if (!spec || !CHECKED.has(phase)) return undefined
     let refusal: Failure | undefined
     // This peer answers itself at once.
-    requests.here('move.check-host', { vm, spec }, (outcome) => {
+    rpc.callLocal('move.check-host', { vm, spec }, (outcome) => {
       if (!outcome.ok && outcome.failure.code === 'MOVE_REFUSED') refusal = outcome.failure
     })
     return refusal
@@ -345,10 +345,10 @@ export class Inbound {
 
   /** Copies cloud-init's user data from the source, before the VM is taken. After a failure the next tick asks again. */
   #fetchUserData({ vm, spec }: Offer, done: Done<void>): void {
-    const { requests, userData } = this.#deps
+    const { rpc, userData } = this.#deps
     if (!isWithheld(specOf({ spec }))) return done(ok(undefined))
-    requests.there(this.#source, 'vm.user-data', { name: vm }, (outcome) => {
-      if (outcome.ok) return userData.put(vm, (outcome.value as { userData: string }).userData, done)
+    rpc.call(this.#source, 'vm.user-data', { name: vm }, (outcome) => {
+      if (outcome.ok) return userData.put(vm, outcome.value.userData, done)
       // The source has lost it. The guest does not need it after its first boot.
       done(outcome.failure.code === 'NOT_FOUND' ? ok(undefined) : outcome)
     })
@@ -357,9 +357,8 @@ export class Inbound {
   /** Copies what the guest has stored in its firmware, such as its boot entry. After a failure the next tick asks again. */
   #fetchVariables({ vm, spec }: Offer, done: Done<void>): void {
     if (specOf({ spec }).firmware !== 'uefi') return done(ok(undefined))
-    this.#deps.requests.there(this.#source, 'vm.variables', { name: vm }, (outcome) => {
-      if (outcome.ok)
-        this.#variables = Buffer.from((outcome.value as { variables: string }).variables, 'base64')
+    this.#deps.rpc.call(this.#source, 'vm.variables', { name: vm }, (outcome) => {
+      if (outcome.ok) this.#variables = Buffer.from(outcome.value.variables, 'base64')
       // An older source does not know the question. The guest gets new variables then.
       done(outcome.ok || outcome.failure.code === 'UNSUPPORTED' ? ok(undefined) : outcome)
     })

@@ -35,7 +35,7 @@ import { hasChanged, noteOf, resumedFrom } from './move-note.ts'
 import { roomiest, runningSpec } from './running-spec.ts'
 import { outcomeOf, raiseCommand, type Dependencies } from './outcome.ts'
 import { SingleFlight } from '../base/single-flight.ts'
-import type { ReserveParams } from '../rpc/peer-questions.ts'
+import type { Params } from '../rpc/operations.ts'
 import { followEngine } from './live-checks.ts'
 
 /** A move without progress for this long is withdrawn: most links are back sooner. */
@@ -358,7 +358,7 @@ export class Outbound {
   }
 
   #step(step: Step, done: Done<unknown>): void {
-    const { agreement, requests, self, vms } = this.#deps
+    const { agreement, rpc, self, vms } = this.#deps
     const { m, vm, name, spec, epoch, wanted, from, base, machine } = this.source
     const host = this.#to.host
     const to = this.#to.site
@@ -381,7 +381,7 @@ export class Outbound {
       return done(failed({ code: 'MOVE_REFUSED', vm: name, why: 'no peer of that site is connected' }))
     }
     const bytes = base.reduce((sum, disk) => sum + disk.bytes, 0)
-    const params: ReserveParams = {
+    const params: Params<'move.reserve'> = {
       m,
       vm,
       name,
@@ -390,8 +390,8 @@ export class Outbound {
       epoch,
       bytes,
     }
-    requests.there(peer, 'move.reserve', params, (outcome) => {
-      if (outcome.ok) this.#to.host = (outcome.value as { host: PeerId }).host
+    rpc.call(peer, 'move.reserve', params, (outcome) => {
+      if (outcome.ok) this.#to.host = outcome.value.host
       done(outcome)
     })
   }

@@ -9,7 +9,7 @@ import type { Transport } from '../../protocols/transport.ts'
 import type { Events } from '../events/event-log.ts'
 import type { Agreement } from '../agreement/agreement.ts'
 import type { Jobs } from '../jobs/jobs.ts'
-import type { Requests } from '../rpc/requests.ts'
+import type { Rpc } from '../rpc/rpc.ts'
 import type { Pull } from '../images/downloads.ts'
 import type { Vms } from '../reconcile/vms.ts'
 import { deletedUnder, type SiteCommand } from '../state/site.ts'
@@ -23,7 +23,7 @@ export type Dependencies = {
   readonly transport: Transport
   readonly wallTime: (ms: number) => WallTime
   readonly agreement: Agreement
-  readonly requests: Requests
+  readonly rpc: Rpc
   readonly vms: Vms
   /** What runs guests here; undefined when running ones cannot move. */
   readonly engine: (vm: VmId) => Engine | undefined

@@ -15,7 +15,7 @@ import { hostsForPlacement, requestOf } from '../state/site.ts'
 import { place } from '../placement/place.ts'
 import type { Dependencies } from './outcome.ts'
 import { SingleFlight } from '../base/single-flight.ts'
-import type { ReserveParams } from '../rpc/peer-questions.ts'
+import type { Params } from '../rpc/operations.ts'
 
 /** The source has not committed its intent in this time, or this site is cut off from the mesh's log. */
 const RESERVATION_MS = 10 * 60_000
@@ -32,7 +32,7 @@ export class Reservations {
   }
 
   /** At the site's leader. */
-  reserve(params: ReserveParams, done: Done<{ host: PeerId }>): void {
+  reserve(params: Params<'move.reserve'>, done: Done<{ host: PeerId }>): void {
     const { agreement } = this.#deps
     const { m, vm, name, spec, epoch, bytes } = params
     const { [vm]: known, ...reservations } = agreement.site.state.reservations
@@ -89,7 +89,7 @@ export class Reservations {
   }
 
   /** At the destination of a move: reserves again what has lapsed. */
-  renew(params: Omit<ReserveParams, 'host' | 'bytes'>, done: Done<unknown>): void {
+  renew(params: Omit<Params<'move.reserve'>, 'host' | 'bytes'>, done: Done<unknown>): void {
     const { agreement, self } = this.#deps
     const held = agreement.site.state.reservations[params.vm]
     if (held?.m === params.m && held.lapsed !== true) return done(ok(undefined))

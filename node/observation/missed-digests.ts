@@ -5,22 +5,16 @@
  *   some are overdue ──ask a connected peer──▶ it had newer ones ──▶ ask for the others at once
  *                                              it had none       ──▶ wait, twice as long each time
  */
-import { z } from 'zod'
 import type { Clock, Dice } from '../../protocols/clock.ts'
 import type { PeerId } from '../../protocols/ids.ts'
 import { DIGEST_MS_MAX, MISSED_DIGESTS_MAX, MISSED_DIGESTS_MS } from '../../protocols/limits.ts'
 import type { Transport } from '../../protocols/transport.ts'
-import type { Requests } from '../rpc/requests.ts'
+import type { Rpc } from '../rpc/rpc.ts'
 import { Timers } from '../base/timers.ts'
+import type { Answer } from '../rpc/operations.ts'
 import type { Forwarded } from './reports.ts'
 
-const missedAnswer = z.object({
-  digests: z
-    .array(z.object({ author: z.string().max(64), ageMs: z.number().min(0), frame: z.base64() }))
-    .max(MISSED_DIGESTS_MAX),
-})
-
-export const answerWith = (digests: readonly Forwarded[]): z.input<typeof missedAnswer> => ({
+export const answerWith = (digests: readonly Forwarded[]): Answer<'digests.read'> => ({
   digests: digests.map(({ frame, ...digest }) => ({
     ...digest,
     frame: Buffer.from(frame).toString('base64'),
@@ -38,7 +32,7 @@ type Dependencies = {
   overdue(): readonly string[]
   /** @returns Whether it is newer than what this peer has. */
   receive(digest: Forwarded): boolean
-  readonly requests: Pick<Requests, 'there'>
+  readonly rpc: Pick<Rpc, 'call'>
 }
 
 export class MissedDigests {
@@ -69,9 +63,8 @@ export class MissedDigests {
     if (sites.length === 0 || peer === undefined) return this.#lookAfter(MISSED_DIGESTS_MS)
     const first = Math.floor(this.#ports.dice() * sites.length)
     const asked = [...sites.slice(first), ...sites.slice(0, first)].slice(0, MISSED_DIGESTS_MAX)
-    this.#deps.requests.there(peer, 'digests.read', { sites: asked }, (outcome) => {
-      const answer = outcome.ok ? missedAnswer.safeParse(outcome.value) : undefined
-      const digests = answer?.success === true ? answer.data.digests : []
+    this.#deps.rpc.call(peer, 'digests.read', { sites: asked }, (outcome) => {
+      const digests = outcome.ok ? outcome.value.digests : []
       const newer = digests.filter(({ frame, ...digest }) =>
         this.#deps.receive({ ...digest, frame: Buffer.from(frame, 'base64') }),
       )

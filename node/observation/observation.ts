@@ -29,7 +29,7 @@ import { type Membership, newMembership } from '../../protocols/membership/state
 import type { Transport } from '../../protocols/transport.ts'
 import type { Agreement } from '../agreement/agreement.ts'
 import type { Jobs } from '../jobs/jobs.ts'
-import type { Requests } from '../rpc/requests.ts'
+import type { Rpc } from '../rpc/rpc.ts'
 import type { ReportedVm } from '../rpc/views.ts'
 import type { NodeConfig } from '../config/node-config.ts'
 import type { LoadHistory } from '../history/history.ts'
@@ -94,7 +94,7 @@ type Dependencies = {
   readonly jobs: Jobs
   readonly vms: Vms
   readonly loadHistory: Pick<LoadHistory, 'disk'>
-  readonly requests: Pick<Requests, 'there'>
+  readonly rpc: Pick<Rpc, 'call'>
 }
 
 export class Observation {
@@ -139,7 +139,7 @@ export class Observation {
         const then = { ...arrival, nowMs: arrival.nowMs - ageMs }
         return this.#judge('digest', () => receiveCompactDigest(this.#reports, frame, then)) === 'accept'
       },
-      requests: deps.requests,
+      rpc: deps.rpc,
     })
     // Above the incarnations of earlier starts, so that this peer refutes old rumours about it.
     const incarnation = Math.floor(clock.wallMs() / 1_000)

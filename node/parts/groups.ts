@@ -26,7 +26,7 @@ import { uniqueName } from '../state/peer-names.ts'
 import type { Network } from './network.ts'
 
 type Dependencies = {
-  readonly network: Pick<Network, 'knownPeers' | 'permissions' | 'requests'>
+  readonly network: Pick<Network, 'knownPeers' | 'permissions' | 'rpc'>
   /** Made after the groups, whose state it publishes. */
   observation(): Pick<Observation, 'peerState' | 'sight'>
 }
@@ -82,7 +82,7 @@ export class Groups {
     this.copies = this.#openCopies()
     this.backups = new BackupGenerations([mesh, site], {
       transport: ports.transport,
-      asking: deps.network.requests,
+      rpc: deps.network.rpc,
     })
     this.#rivals = new RivalGenerations(this.agreement, ports)
     this.#voters = this.#selectVoters()

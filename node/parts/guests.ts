@@ -10,7 +10,7 @@ import type { WallTime } from '../../protocols/rate/schedule.ts'
 import type { Identity } from '../../storage/records.ts'
 import type { Agreement } from '../agreement/agreement.ts'
 import type { Jobs } from '../jobs/jobs.ts'
-import type { Requests } from '../rpc/requests.ts'
+import type { Rpc } from '../rpc/rpc.ts'
 import { caughtUp } from '../api/raft-handlers.ts'
 import { recordMismatch, whyHomeUnproven, whySiteUnproven } from '../data-folder/grant-proof.ts'
 import { type Evidence, type LogPosition, UnconfirmedGrants } from '../data-folder/unconfirmed-grants.ts'
@@ -29,7 +29,7 @@ import { deletedUnder, type SiteVm } from '../state/site.ts'
 
 type Dependencies = {
   readonly agreement: Agreement
-  readonly requests: Requests
+  readonly rpc: Rpc
   readonly jobs: Jobs
   readonly wallTime: (ms: number) => WallTime
   readonly pull: Pull
@@ -64,7 +64,7 @@ export class Guests {
     this.#ports = ports
     this.#deps = deps
     const { peer: self, site } = identity
-    const { agreement, discard, jobs, pull, requests } = deps
+    const { agreement, discard, jobs, pull, rpc } = deps
     const { clock, disks, events, transport, userData } = ports
     this.unconfirmedGrants = new UnconfirmedGrants(ports.store, this.#evidence())
     this.vms = new Vms(this.#demands(), ports)
@@ -78,7 +78,7 @@ export class Guests {
       disks,
       userData,
       agreement,
-      requests,
+      rpc,
       jobs,
       pull,
       discard,
@@ -88,7 +88,7 @@ export class Guests {
       platform: () => ports.guestTransfer?.platform(),
       doubt: (vm) => this.unconfirmedGrants.whyUnconfirmed(vm),
       whyCatchingUp: () => this.unconfirmedGrants.whyCatchingUp(),
-      caughtUp: (group, done) => caughtUp({ agreement, asking: requests, ports }, group, done),
+      caughtUp: (group, done) => caughtUp({ agreement, rpc: rpc, ports }, group, done),
     })
     this.presentation = new GrantPresentation(self, site, agreement, this.vms, this.unconfirmedGrants)
     this.#userDataExtraction = new UserDataExtraction({ self, agreement, clock, userData, vms: this.vms })
@@ -199,11 +199,13 @@ export class Guests {
 
   #readPosition(group: 'mesh' | 'site', done: Done<LogPosition>): void {
     const { [group]: log } = this.#deps.agreement
-    this.#deps.requests.here('raft.read', { group: log.name }, (outcome) => {
-      // The leader of an older version does not say in which generation its position is.
-      const own = { generation: log.generation }
-      done(outcome.ok ? ok({ ...own, ...(outcome.value as { index: number }) }) : outcome)
-    })
+    this.#deps.rpc.callLocal('raft.read', { group: log.name }, (outcome) =>
+      done(
+        outcome.ok
+          ? ok({ index: outcome.value.index, generation: outcome.value.generation ?? log.generation })
+          : outcome,
+      ),
+    )
   }
 
   #placedHere(): SiteVm[] {

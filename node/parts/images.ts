@@ -4,7 +4,7 @@ import { afterListing, type Blocks } from '../../migration/block-dedup/bases.ts'
 import type { PeerId } from '../../protocols/ids.ts'
 import type { Agreement } from '../agreement/agreement.ts'
 import type { Jobs } from '../jobs/jobs.ts'
-import type { Requests } from '../rpc/requests.ts'
+import type { Rpc } from '../rpc/rpc.ts'
 import type { NodeConfig } from '../config/node-config.ts'
 import { type Pull, Downloads } from '../images/downloads.ts'
 import { type Neighbour, neighboursOf } from '../images/neighbours.ts'
@@ -18,7 +18,7 @@ import type { Vms } from '../reconcile/vms.ts'
 
 type Dependencies = {
   readonly agreement: Agreement
-  readonly requests: Requests
+  readonly rpc: Rpc
   readonly jobs: Jobs
   readonly counts: Counters
   /** Made after the images, which they fetch; their references keep an image here. */
@@ -44,7 +44,7 @@ export class Images {
 
   constructor(config: NodeConfig, ports: Ports, deps: Dependencies) {
     const { peer: self, site } = config.identity
-    const { agreement, counts, jobs, requests } = deps
+    const { agreement, counts, jobs, rpc } = deps
     const { transport } = ports
     const siteOf = (peer: PeerId): string | undefined => agreement.mesh.state.peers[peer]?.site
     const isNear = (peer: PeerId): boolean => siteOf(peer) === site
@@ -68,7 +68,7 @@ export class Images {
       () => transport.connected().toSorted((a, b) => Number(isNear(b)) - Number(isNear(a))),
       isNear,
     )
-    this.retention = new Retention(ports, config.quota, requests, () => {
+    this.retention = new Retention(ports, config.quota, rpc, () => {
       return { self, site, agreement, jobs, ...deps.guests() }
     })
     this.pull = this.retention.guard(this.downloads.pull)

@@ -4,7 +4,7 @@ import type { Agreement } from '../agreement/agreement.ts'
 import { refusesEntry } from '../api/closed-guests.ts'
 import type { Context } from '../api/context.ts'
 import { handlers } from '../api/dispatch.ts'
-import { Asking } from '../rpc/peer-requests.ts'
+import { PeerRequests } from '../rpc/peer-requests.ts'
 import { Guard } from '../api/permission-check.ts'
 import { withCurrent } from '../api/raft-handlers.ts'
 import { KnownPeers } from '../peers/known-peers.ts'
@@ -29,7 +29,7 @@ export class Network {
   readonly knownPeers: KnownPeers
   readonly removal: Removal
   readonly permissions: Guard
-  readonly requests: Asking
+  readonly rpc: PeerRequests
 
   constructor(identity: Identity, ports: Ports, deps: Dependencies, events: Events) {
     const agreement = (): Agreement => deps.groups().agreement
@@ -42,12 +42,11 @@ export class Network {
       mesh: agreement().mesh,
       site: agreement().site,
       siteOf: (group) => deps.groups().siteOf(group),
-      withCurrentMesh: (run) =>
-        withCurrent({ agreement: agreement(), asking: this.requests, ports }, ['mesh'], run),
+      withCurrentMesh: (run) => withCurrent({ agreement: agreement(), rpc: this.rpc, ports }, ['mesh'], run),
       vmName: (vm) => agreement().site.state.vms[vm]?.name,
       refusesEntry: (request) => refusesEntry(deps.context(), request),
     }))
-    this.requests = new Asking(
+    this.rpc = new PeerRequests(
       ports.transport,
       handlers(deps.context, () => deps.refusal ?? this.removal.failure()),
       (...question) => this.permissions.question(...question),

@@ -17,6 +17,7 @@ import { VM_ACCESS } from './operations/vm-access.ts'
 import { VM_MACHINE } from './operations/vm-machine.ts'
 import { VM_POWER } from './operations/vm-power.ts'
 import { VMS } from './operations/vms.ts'
+import type { PEER_QUESTIONS } from './peer-questions.ts'
 
 export type { Operation }
 
@@ -34,9 +35,16 @@ const rows = {
 } as const
 
 export type Method = keyof typeof rows
-export type Params<M extends Method> = z.output<(typeof rows)[M]['params']>
-/** A request for one operation. */
-export type CallOf<M extends Method> = Call<Params<M>, z.output<(typeof rows)[M]['answer']>>
+type Rows = typeof rows & typeof PEER_QUESTIONS
+/** Of an operation, or of a question between peers. */
+export type RequestName = keyof Rows
+/** As a handler gets them, with their defaults. */
+export type Params<M extends RequestName> = z.output<Rows[M]['params']>
+/** As a peer sends them. It may be asking itself, where nothing fills in defaults. */
+export type Asked<M extends RequestName> = Frozen<Params<M>>
+export type Answer<M extends RequestName> = z.output<Rows[M]['answer']>
+export type CallOf<M extends RequestName> = Call<Params<M>, Answer<M>>
+type Frozen<T> = T extends object ? { readonly [K in keyof T]: Frozen<T[K]> } : T
 /** What the envelope of an answer says it holds, which the CLI prints by. */
 export type KindOf<M extends Method> = (typeof rows)[M]['kind']
 

@@ -1,89 +1,70 @@
 /** What peers ask each other for themselves, one row each. To an operator these do not exist. */
 import { z } from 'zod'
-import type { PeerId, VmId } from '../../protocols/ids.ts'
 import {
   DISKS_MAX,
   IMAGE_BYTES_MAX,
   MISSED_DIGESTS_MAX,
   NAME_LENGTH_MAX,
+  PEERS_MAX,
   SPEC_BYTES_MAX,
   USER_DATA_LENGTH_MAX,
   VOUCH_IMAGES_MAX,
 } from '../../protocols/limits.ts'
+import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
+import { MEASURES } from '../history/tiers.ts'
 import { type Askers, checkTexts, VM_ID } from './operations/row.ts'
-import type { SiteVm } from '../state/site.ts'
 import { historyQuestion } from './history-params.ts'
+import { type JobView, type KeptView, seriesView, vmPage } from './views.ts'
 
 type PeerQuestion = {
   readonly params: z.ZodType
+  /** Of every version. Fields that it does not name are dropped. */
+  readonly answer: z.ZodType
   readonly askers: Askers
   /** Named in the journal with the peer that asks. */
   readonly changes?: true
 }
 
 const peer = z.strictObject({ name: z.string().min(1).max(64) })
-
-export const roomParams = z.strictObject({
-  what: z.string().max(128),
-  images: z
-    .array(
-      z.strictObject({
-        image: z.string().regex(/^[0-9a-f]{64}$/),
-        dataBytes: z.number().min(0).max(IMAGE_BYTES_MAX),
-      }),
-    )
-    .max(DISKS_MAX),
-})
-
-const vouchParams = z.strictObject({
-  images: z.array(z.string().regex(/^[0-9a-f]{64}$/)).max(VOUCH_IMAGES_MAX),
-})
-
-export const missedParams = z.strictObject({ sites: z.array(z.string().max(64)).max(MISSED_DIGESTS_MAX) })
-
-export const pageParams = z.strictObject({
-  of: z.enum(['host', 'site']),
-  after: z.string().max(64).default(''),
-})
-
-export type ReserveParams = {
-  readonly m: string
-  readonly vm: VmId
-  readonly name: string
-  readonly spec: string
+const count = z.number().min(0)
+const imageId = z.string().regex(/^[0-9a-f]{64}$/)
+const chosenHost = z.object({ host: z.string().max(64) })
+const arriving = {
+  vm: z.string().max(64),
+  name: z.string().min(1).max(NAME_LENGTH_MAX),
+  spec: z.string().max(SPEC_BYTES_MAX),
   /** Null: the leader chooses one. */
-  readonly host: PeerId | null
-  readonly epoch: SiteVm['epoch']
+  host: z.string().max(64).nullable(),
+  epoch: z.tuple([z.int(), z.int(), z.int(), z.int()]).readonly(),
   /** Total size of its disks. */
-  readonly bytes: number
+  bytes: z.number().min(0),
 }
+export const foundImage = z.object({
+  image: imageId,
+  name: z.string(),
+  bytes: z.number(),
+  dataBytes: z.number(),
+})
 
 export const PEER_QUESTIONS = {
   /** Room for a VM that moves to this site. */
   'move.reserve': {
     params: z.strictObject({
       m: z.string().length(26),
-      vm: z.string().max(64),
-      name: z.string().min(1).max(NAME_LENGTH_MAX),
-      spec: z.string().max(SPEC_BYTES_MAX),
-      host: z.string().max(64).nullable(),
-      epoch: z.tuple([z.int(), z.int(), z.int(), z.int()]),
-      bytes: z.number().min(0),
+      ...arriving,
     }),
+    answer: chosenHost,
     askers: 'home',
     changes: true,
   },
   /** Whether a VM can move to this site, and to which host. Nothing changes. */
   'move.check': {
     params: z.strictObject({
-      vm: z.string().max(64),
-      name: z.string().min(1).max(NAME_LENGTH_MAX),
-      spec: z.string().max(SPEC_BYTES_MAX),
-      host: z.string().max(64).nullable(),
+      ...arriving,
+      /** The VM's host, which is not chosen. */
       from: z.string().max(64),
-      epoch: z.tuple([z.int(), z.int(), z.int(), z.int()]),
-      bytes: z.number().min(0),
     }),
+    answer: chosenHost,
     askers: 'home',
   },
   /** Whether a VM can run on this host as it is now. */
@@ -93,11 +74,24 @@ export const PEER_QUESTIONS = {
       spec: z.string().max(SPEC_BYTES_MAX),
       engine: z.strictObject({ driver: z.string().max(16), version: z.string().max(32) }).optional(),
     }),
+    answer: z.object({
+      /** Why the guest has to be off during the move; empty when it can run meanwhile, absent without `engine`. */
+      whyCold: z.string().optional(),
+      /** This host knows `guest.check`. */
+      checks: z.boolean().optional(),
+      /** It leaves a guest paused or off; earlier versions do not. */
+      keepsRest: z.literal(true).optional(),
+      /** Its own on the VM's bridges. */
+      addresses: z.record(z.string(), z.array(z.string()).readonly().optional()).optional(),
+      /** The source checks it, and compares the guest's CPU with it. */
+      platform: z.unknown().optional(),
+    }),
     askers: 'home',
   },
   /** Whether a VM that has moved to this host does its work. */
   'guest.check': {
     params: z.strictObject({ name: z.string().regex(VM_ID), checks: checkTexts }),
+    answer: z.object({ results: z.array(z.string()) }),
     askers: 'source',
   },
   /** What a move of these images to this host would send. */
@@ -108,49 +102,107 @@ export const PEER_QUESTIONS = {
       images: z
         .array(
           z.strictObject({
-            image: z.string().regex(/^[0-9a-f]{64}$/),
+            image: imageId,
             bytes: z.number().min(0).max(IMAGE_BYTES_MAX),
           }),
         )
         .max(DISKS_MAX),
       memoryBytes: z.number().min(0).optional(),
     }),
+    answer: z.object({
+      wireBytes: z.number(),
+      comparedBytes: z.number(),
+      /** Of `wireBytes`, chunks that were not compared in time and count as whole. An older peer does not report it. */
+      unsureBytes: z.number().optional(),
+      bytesPerSecond: z.number().nullable(),
+    }),
     askers: 'home',
   },
   /** The site's leader is about to place a VM on this host. */
   'user-data.keep': {
     params: z.strictObject({ name: z.string().regex(VM_ID), userData: z.string().max(USER_DATA_LENGTH_MAX) }),
+    answer: z.unknown(),
     askers: 'site',
   },
   /** The destination of a move gives them to the disks that it makes. Empty when the VM has none. */
   'vm.variables': {
     params: z.strictObject({ name: z.string().regex(VM_ID) }),
+    answer: z.object({ variables: z.string() }),
     askers: 'destination',
   },
   /** A move that no peer runs, by the id of its job or by its VM. */
   'job.recorded': {
     params: z.strictObject({ name: z.string().min(1).max(256) }),
+    answer: z.object({ job: z.custom<JobView>().optional() }),
     askers: 'mesh',
   },
   /** The VM of this site that a name means, for a peer that has not heard of it yet. */
   'vm.find': {
     params: z.strictObject({ name: z.string().min(1).max(256) }),
+    answer: z.object({
+      vm: z
+        .object({ id: z.string().regex(VM_ID), name: z.string().max(256), host: z.string().max(64) })
+        .optional(),
+    }),
     askers: 'mesh',
   },
   /** VMs that gossip leaves out. */
-  'vm.page': { params: pageParams, askers: 'mesh' },
+  'vm.page': {
+    params: z.strictObject({
+      of: z.enum(['host', 'site']),
+      after: z.string().max(64).default(''),
+    }),
+    answer: vmPage,
+    askers: 'mesh',
+  },
   /** Digests of other sites that the asking peer has missed. */
   'digests.read': {
-    params: missedParams,
+    params: z.strictObject({ sites: z.array(z.string().max(64)).max(MISSED_DIGESTS_MAX) }),
+    answer: z.object({
+      digests: z
+        .array(z.object({ author: z.string().max(64), ageMs: z.number().min(0), frame: z.base64() }))
+        .max(MISSED_DIGESTS_MAX),
+    }),
     askers: 'mesh',
   },
   /** The load of a host and its VMs over time. */
-  'history.read': { params: historyQuestion, askers: 'mesh' },
-  'load.read': { params: z.strictObject({}), askers: 'mesh' },
+  'history.read': {
+    params: historyQuestion,
+    answer: z.object({ series: z.record(z.string(), seriesView) }),
+    askers: 'mesh',
+  },
+  'load.read': {
+    params: z.strictObject({}),
+    answer: z.object({
+      ageMs: count,
+      loads: z.record(z.string(), z.partialRecord(z.enum(MEASURES), z.number())),
+      /** Since the start of the VM on its host. */
+      counters: z.record(
+        z.string(),
+        z.object({
+          cpuSeconds: count,
+          diskReadBytes: count,
+          diskWrittenBytes: count,
+          receivedBytes: count.optional(),
+          sentBytes: count.optional(),
+        }),
+      ),
+    }),
+    askers: 'mesh',
+  },
   /** Between this peer and those that it is connected to. */
-  'round-trips.read': { params: z.strictObject({}), askers: 'mesh' },
+  'round-trips.read': {
+    params: z.strictObject({}),
+    answer: z.object({
+      peers: z
+        .record(z.string().max(64), z.object({ rttMs: count, loss: count.max(1).optional() }))
+        .refine((peers) => Object.keys(peers).length <= PEERS_MAX),
+    }),
+    askers: 'mesh',
+  },
   'image.find': {
     params: z.strictObject({ name: z.string().min(1).max(256) }),
+    answer: z.array(foundImage),
     askers: 'mesh',
   },
   /** Deletes the copy that this peer has kept of a VM that has left it. */
@@ -160,22 +212,59 @@ export const PEER_QUESTIONS = {
       dryRun: z.boolean().default(false),
       force: z.boolean().default(false),
     }),
+    answer: z.custom<KeptView>(),
     askers: 'home',
     changes: true,
   },
-  'image.room': { params: roomParams, askers: 'site' },
-  'image.vouch': { params: vouchParams, askers: 'mesh' },
+  'image.room': {
+    params: z.strictObject({
+      what: z.string().max(128),
+      images: z
+        .array(
+          z.strictObject({
+            image: imageId,
+            dataBytes: z.number().min(0).max(IMAGE_BYTES_MAX),
+          }),
+        )
+        .max(DISKS_MAX),
+    }),
+    answer: z.unknown(),
+    askers: 'site',
+  },
+  'image.vouch': {
+    params: z.strictObject({
+      images: z.array(imageId).max(VOUCH_IMAGES_MAX),
+    }),
+    answer: z.object({ held: z.array(z.boolean()).max(VOUCH_IMAGES_MAX) }),
+    askers: 'mesh',
+  },
   'raft.read': {
     params: z.strictObject({ group: z.string().min(1).max(96) }),
+    answer: z.object({
+      index: z.number(),
+      /** The leader of an older version does not say. */
+      generation: z.number().optional(),
+    }),
     askers: 'mesh',
   },
   /** Whether a group can have a leader while `without` has no vote in it, as far as this peer knows. */
   'raft.electable': {
     params: z.strictObject({ group: z.string().min(1).max(96), without: z.string().min(1).max(64) }),
+    answer: z.object({ electable: z.boolean() }),
     askers: 'mesh',
   },
-  'peer.votes': { params: peer, askers: 'mesh' },
-  'peer.lives': { params: peer, askers: 'mesh' },
+  'peer.votes': {
+    params: peer,
+    answer: z.object({ votes: z.array(z.string()), sole: z.array(z.string()).optional() }),
+    askers: 'mesh',
+  },
+  'peer.lives': { params: peer, answer: z.object({ vms: z.array(z.string()) }), askers: 'mesh' },
 } as const satisfies Record<string, PeerQuestion>
 
-export type Question = keyof typeof PEER_QUESTIONS
+/** The answer of another peer, if it is one to that question. That to an operation passes as it is. */
+export function checkAnswer(method: string, answer: unknown): Outcome<unknown> {
+  const checked = (PEER_QUESTIONS as Record<string, PeerQuestion>)[method]?.answer.safeParse(answer)
+  if (checked?.success === false)
+    return failed({ code: 'FRAME_INVALID', at: method, expected: 'an answer as its schema says' })
+  return ok(checked === undefined ? answer : checked.data)
+}

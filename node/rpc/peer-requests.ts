@@ -9,11 +9,14 @@ import { ASK, ask, FIRST_ASK, HOPS_MAX } from '../../protocols/ask/messages.ts'
 import { type Failure, GodwitError } from '../../protocols/errors.ts'
 import type { PeerId } from '../../protocols/ids.ts'
 import { REQUEST_KEYS_MAX, REQUEST_MS } from '../../protocols/limits.ts'
-import { type Done, failed } from '../../protocols/outcome.ts'
+import { type Done, failed, type Outcome } from '../../protocols/outcome.ts'
 import type { Service, Transport } from '../../protocols/transport.ts'
+import type { Call } from './call.ts'
 import { firstReleaseTakes } from './first-release.ts'
 import { refusesEmptied, type Send, toAnyVersion } from './older-peers.ts'
-import type { Requests } from './requests.ts'
+import type { Answer, Asked, RequestName } from './operations.ts'
+import { checkAnswer } from './peer-questions.ts'
+import type { CallOptions, Rpc } from './rpc.ts'
 import { checkQuestion, isQuestion, leanQuestion } from './request-permissions.ts'
 
 /** `hops`: how often the request was forwarded already. */
@@ -28,7 +31,7 @@ export type CheckPermission = (
   hops: number,
 ) => void
 
-export class Asking implements Requests {
+export class PeerRequests implements Rpc {
   readonly #transport: Transport
   readonly #handlers: Readonly<Record<string, Handler>>
   readonly #explain: (failure: Failure) => Failure
@@ -62,7 +65,7 @@ export class Asking implements Requests {
           checked,
           (refused) =>
             refused === undefined
-              ? this.here(method, checked, done, Math.max(1, hops))
+              ? this.answer(method, checked, done, Math.max(1, hops))
               : reply(failed(refused)),
           hops,
         )
@@ -73,7 +76,7 @@ export class Asking implements Requests {
   }
 
   /** Answers on this peer. A GodwitError that a handler throws becomes the answer. */
-  here(method: string, params: unknown, answer: Done<unknown>, hops = 0): void {
+  answer(method: string, params: unknown, answer: Done<unknown>, hops = 0): void {
     const done: Done<unknown> = (outcome) =>
       answer(outcome.ok ? outcome : failed(this.#explain(outcome.failure)))
     const handler = Object.hasOwn(this.#handlers, method) ? this.#handlers[method] : undefined
@@ -86,22 +89,31 @@ export class Asking implements Requests {
     }
   }
 
-  /** Asks another peer, or this one. */
-  there(
+  callLocal<M extends RequestName>(method: M, params: Asked<M>, done: Done<Answer<M>>): void {
+    this.call(this.#transport.self, method, params, done)
+  }
+
+  call<M extends RequestName>(
     peer: PeerId,
-    method: string,
-    params: unknown,
-    done: Done<unknown>,
-    hops = 0,
-    timeoutMs = REQUEST_MS,
+    method: M,
+    params: Asked<M>,
+    done: Done<Answer<M>>,
+    { hops = 0, timeoutMs }: CallOptions = {},
   ): void {
-    if (peer === this.#transport.self) return this.here(method, params, done, hops)
+    const isLocal = peer === this.#transport.self
+    const answered: Done<unknown> = (outcome) =>
+      done((outcome.ok && !isLocal ? checkAnswer(method, outcome.value) : outcome) as Outcome<Answer<M>>)
+    this.forward(peer, { method, params, done: answered, hops }, timeoutMs)
+  }
+
+  forward(peer: PeerId, { method, params, done, hops }: Call, timeoutMs = REQUEST_MS): void {
+    if (peer === this.#transport.self) return this.answer(method, params, done, hops)
     const send: Send = (...request) => this.#send(timeoutMs, ...request)
     toAnyVersion(send)(peer, method, params, done, hops)
   }
 
   #send(timeoutMs: number, ...[peer, method, params, done, hops]: Parameters<Send>): void {
-    if (peer === this.#transport.self) return this.here(method, params, done, hops)
+    if (peer === this.#transport.self) return this.answer(method, params, done, hops)
     if (hops >= HOPS_MAX)
       return done(
         failed({

@@ -10,8 +10,8 @@ import { REQUEST_KEYS_MAX } from '../../protocols/limits.ts'
 import { homeOf, isRemoved, type MeshState } from '../state/mesh.ts'
 import { specText } from '../state/vm-spec.ts'
 import { omitDefaults } from '../vm/defaults.ts'
-import { type Operation, OPERATIONS } from './operations.ts'
-import { PEER_QUESTIONS, type ReserveParams } from './peer-questions.ts'
+import { type Operation, OPERATIONS, type Params } from './operations.ts'
+import { PEER_QUESTIONS } from './peer-questions.ts'
 
 type Question = Pick<Operation, 'askers' | 'params' | 'passed' | 'reaches' | 'secret'> & {
   readonly changes?: boolean
@@ -55,7 +55,7 @@ export function checkQuestion(method: string, params: unknown): unknown {
   if (checked.success) {
     if (WITH_SPEC.has(method)) {
       const at = `${method}.spec`
-      parseJson(specText((checked.data as ReserveParams).spec, at), at, REQUEST_KEYS_MAX)
+      parseJson(specText((checked.data as Params<'move.reserve'>).spec, at), at, REQUEST_KEYS_MAX)
     }
     return checked.data
   }
@@ -88,6 +88,6 @@ export function refusesAsker(
   if (askers === 'destination' && asker.isDestination) return undefined
   const { name = '' } = params as { readonly name?: string }
   if (askers === 'source' && mesh.moves[name]?.source === id) return undefined
-  const isHome = askers === 'home' && homeOf(mesh, (params as ReserveParams).vm).site === asker.site
+  const isHome = askers === 'home' && homeOf(mesh, (params as Params<'move.reserve'>).vm).site === asker.site
   return isHome ? undefined : { code: 'FORBIDDEN', what: method, peer: id, allowed: askers }
 }

@@ -33,7 +33,7 @@ const transportOf = (peer: string): Transport =>
   peer === 'stranger' ? stranger : (mesh.host(peer).peer?.transport as Transport)
 
 /** @returns For each frame the code of its failure, or ok. */
-function requests(from: string, protocol: string, frames: readonly Uint8Array[]): string[] {
+function rpc(from: string, protocol: string, frames: readonly Uint8Array[]): string[] {
   const answers: string[] = []
   for (const frame of frames)
     transportOf(from).request(aa1 ?? '', protocol, frame, 5_000, (outcome) =>
@@ -43,7 +43,7 @@ function requests(from: string, protocol: string, frames: readonly Uint8Array[])
   return answers
 }
 const request = (from: string, protocol: string, frame: Uint8Array): string =>
-  requests(from, protocol, [frame])[0] ?? ''
+  rpc(from, protocol, [frame])[0] ?? ''
 const question = (method: string, params: object): Uint8Array =>
   ask.encode({ method, params: JSON.stringify(params), hops: 1 })
 const asks = (from: string, method: string, params: object): string =>
@@ -311,7 +311,7 @@ test.serial(
     )
     // Its connections last another second, so that it receives answers to earlier requests.
     const all = Object.entries(SERVED).map(([method, [params]]) => question(method, params))
-    t.deepEqual(new Set(requests('cc-1', ASK, all)), new Set(['NOT_ADMITTED']))
+    t.deepEqual(new Set(rpc('cc-1', ASK, all)), new Set(['NOT_ADMITTED']))
     const drain = meshCommand.encode({ kind: 'peer-drain', peer: victim, draining: true })
     t.is(proposes('cc-1', 'mesh', drain), 'NOT_ADMITTED')
     mesh.run(3_000)

@@ -3,7 +3,7 @@
  * sites, each from a peer that has them. What happened at a site that was cut off is therefore still new once the site is back.
  */
 import type { PeerId } from '../../../protocols/ids.ts'
-import { NEWS_SENT_MAX } from '../../../protocols/limits.ts'
+import { NEWS_SENT_MAX, RECENT_EVENTS_MAX } from '../../../protocols/limits.ts'
 import { ok } from '../../../protocols/outcome.ts'
 import {
   afterTime,
@@ -89,7 +89,7 @@ export function newsElsewhere(
   positions: Positions,
   done: (news: News) => void,
 ): void {
-  const { asking, config, history, ports } = context
+  const { rpc, config, history, ports } = context
   const connected = new Set(ports.transport.connected())
   const copied = new Set(history.copied())
   const isHere = (peer: PeerId): boolean =>
@@ -114,8 +114,8 @@ export function newsElsewhere(
         return [key, positions.get(key) ?? positions.get(OTHERS) ?? atEnd]
       }),
     )
-    const params = { ...query, whole: false, positions: printPositions(asked) }
-    asking.there(
+    const params = { ...query, limit: RECENT_EVENTS_MAX, whole: false, positions: printPositions(asked) }
+    rpc.call(
       source,
       'events.news',
       params,
@@ -133,8 +133,7 @@ export function newsElsewhere(
         }
         if (--waiting === 0) end()
       },
-      0,
-      WAIT_MS,
+      { timeoutMs: WAIT_MS },
     )
   }
 }

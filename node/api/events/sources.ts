@@ -29,7 +29,7 @@ export function askOthers(
   if (waiting === 0) return done(events)
   const params = { ...query, whole: false }
   for (const peer of peers)
-    context.asking.there(
+    context.rpc.call(
       peer,
       'events',
       params,
@@ -38,8 +38,7 @@ export function askOthers(
         if (answer?.success === true) events.push(...answer.data)
         if (--waiting === 0) done(events)
       },
-      0,
-      WAIT_MS,
+      { timeoutMs: WAIT_MS },
     )
 }
 

@@ -15,7 +15,6 @@ import type { SiteImage, SiteState } from '../../state/site.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import type { PublishedNow } from '../../images/publications.ts'
 import { allVersions, nameOf, versionsOf } from '../../images/versions.ts'
-import type { Call } from '../../rpc/call.ts'
 
 /** Fewer characters of an id are not looked up. */
 const PREFIX_MIN = 4
@@ -44,7 +43,7 @@ export function findImage({ agreement }: Context, typed: string): Outcome<SiteIm
 }
 
 /** Answers a peer of another site (search.ts). */
-export function findImages({ agreement }: Context, { params, done }: Call<{ name: string }>): void {
+export function findImages({ agreement }: Context, { params, done }: CallOf<'image.find'>): void {
   done(ok(imagesNamed(agreement.site.state.images, params.name).slice(0, FOUND_MAX)))
 }
 

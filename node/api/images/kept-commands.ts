@@ -1,6 +1,5 @@
 /** `image kept`: lists the kept copies of this peer (kept-copies.ts), and deletes one that an operator names. */
 import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
-import type { Call } from '../../rpc/call.ts'
 import type { Context } from '../context.ts'
 import { must } from '../forwarding.ts'
 import { findPeer } from '../lookup.ts'
@@ -21,18 +20,13 @@ export function deleteKept(context: Context, { params, done }: CallOf<'image.kep
   const { name, peer, ...terms } = params
   if (peer === undefined) return deleteOwn(context, (copies) => findCopy(copies, name), terms, done)
   const { id } = must(findPeer(context, peer))
-  context.asking.there(id, 'kept.delete', { vm: name, ...terms }, (outcome) =>
-    done(outcome as Outcome<KeptView>),
-  )
+  context.rpc.call(id, 'kept.delete', { vm: name, ...terms }, done)
 }
 
 type Terms = { readonly dryRun: boolean; readonly force: boolean }
 
 /** For an operator at another peer. Only the VM's own site may ask: it has the VM, of which this is a copy. */
-export function deleteKeptOfVm(
-  context: Context,
-  { params, done }: Call<Terms & { vm: string }, KeptView>,
-): void {
+export function deleteKeptOfVm(context: Context, { params, done }: CallOf<'kept.delete'>): void {
   const { vm, ...terms } = params
   const find = (copies: readonly KeptView[]): Outcome<KeptView> => {
     const copy = copies.find((each) => each.vm === vm)

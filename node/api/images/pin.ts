@@ -18,14 +18,14 @@ export function pinImage(context: Context, { params, done, hops }: CallOf<'image
   const found = findImage(context, typed)
   if (!found.ok && !IMAGE_ID.test(typed)) return done(found)
   const { image, name } = found.ok ? found.value : { image: typed, name: '' }
-  const { asking, config, ports, retention } = context
+  const { rpc, config, ports, retention } = context
   const { peer: self } = config.identity
   if (peer !== undefined) {
     const target = findPeer(context, peer)
     if (!target.ok) return done(target)
     const { id } = target.value
     const request = { name: image, undo }
-    if (id !== self) return asking.there(id, 'image.pin', request, done as Done<unknown>, hops, PIN_MS)
+    if (id !== self) return rpc.call(id, 'image.pin', request, done, { hops, timeoutMs: PIN_MS })
   }
   const show = (): void =>
     ports.manifests.get(image, (manifest) => {

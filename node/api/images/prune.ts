@@ -1,6 +1,4 @@
 /** `image prune`, and what a peer that prunes asks others (node/images/pruning.ts). */
-import type { ImageId } from '../../../protocols/ids.ts'
-import type { Call } from '../../rpc/call.ts'
 import type { CallOf } from '../../rpc/operations.ts'
 import type { Context } from '../context.ts'
 
@@ -13,9 +11,6 @@ export function pruneImages({ retention }: Context, { params, done }: CallOf<'im
 }
 
 /** Answers `image.vouch` of another peer. */
-export function vouchForImages(
-  { retention }: Context,
-  { params, done }: Call<{ images: readonly ImageId[] }>,
-): void {
+export function vouchForImages({ retention }: Context, { params, done }: CallOf<'image.vouch'>): void {
   retention.remoteCopies.answer(params.images, done)
 }

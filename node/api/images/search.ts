@@ -3,9 +3,10 @@
  * other sites' logs that this peer keeps, then those of other sites, whose peers it asks. `site/name` searches one site
  * only.
  */
-import { z } from 'zod'
 import type { ImageId, PeerId } from '../../../protocols/ids.ts'
 import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
+import type { Answer } from '../../rpc/operations.ts'
+import { foundImage } from '../../rpc/peer-questions.ts'
 import { peersOfSite } from '../../state/mesh.ts'
 import type { Context } from '../context.ts'
 import { siteGroupOf } from '../../state/genesis.ts'
@@ -30,13 +31,7 @@ const PEERS_PER_SITE = 2
 const CHOICES_MAX = 8
 const IMAGE_ID = /^[0-9a-f]{64}$/
 
-const imageSchema = z.object({
-  image: z.string().regex(IMAGE_ID),
-  name: z.string(),
-  bytes: z.number(),
-  dataBytes: z.number(),
-})
-type CatalogEntry = z.infer<typeof imageSchema>
+type CatalogEntry = Answer<'image.find'>[number]
 
 /**
  * Fails with NOT_FOUND when no site has the image, with PEER_UNREACHABLE when a site that may have it does not answer,
@@ -97,7 +92,7 @@ function askSites(
 
 /** Uses the first answer of a peer of that site; undefined when none answers. */
 function askSite(
-  { agreement, asking, ports }: Context,
+  { agreement, rpc, ports }: Context,
   site: string,
   name: string,
   done: (entries: CatalogEntry[] | undefined) => void,
@@ -115,41 +110,36 @@ function askSite(
     done(entries)
   }
   if (pending === 0) return done([])
-  for (const peer of peers) askPeer(asking, peer, name, answered)
+  for (const peer of peers) askPeer(rpc, peer, name, answered)
 }
 
 function askPeer(
-  asking: Context['asking'],
+  rpc: Context['rpc'],
   peer: PeerId,
   name: string,
   answered: (entries: CatalogEntry[] | undefined) => void,
 ): void {
-  asking.there(
+  rpc.call(
     peer,
     'image.find',
     { name },
     (outcome) => {
-      if (outcome.ok) return answered(z.array(imageSchema).safeParse(outcome.value).data)
+      if (outcome.ok) return answered(outcome.value)
       if (outcome.failure.code !== 'UNSUPPORTED') return answered(undefined)
       // Peers of older versions know `image.show` only.
-      asking.there(
+      rpc.call(
         peer,
         'image.show',
         { name },
         (shown) => {
           if (!shown.ok) return answered(shown.failure.code === 'NOT_FOUND' ? [] : undefined)
-          const entry = imageSchema.safeParse({
-            ...(shown.value as object),
-            image: (shown.value as { id?: unknown }).id,
-          })
+          const entry = foundImage.safeParse({ ...shown.value, image: shown.value.id })
           answered(entry.data === undefined ? undefined : [entry.data])
         },
-        0,
-        ANSWER_MS,
+        { timeoutMs: ANSWER_MS },
       )
     },
-    0,
-    ANSWER_MS,
+    { timeoutMs: ANSWER_MS },
   )
 }
 

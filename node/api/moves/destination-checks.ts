@@ -3,8 +3,6 @@
  * what hosts publish; that host then compares the VM with what it has at this moment.
  */
 import { compareEpochs } from '../../../protocols/epoch.ts'
-import type { PeerId } from '../../../protocols/ids.ts'
-import type { Engine, Platform } from '../../../protocols/move/messages.ts'
 import { failed, ok } from '../../../protocols/outcome.ts'
 import type { Words } from '../../../protocols/phrases.ts'
 import { takesChecks } from '../closed-guests.ts'
@@ -25,36 +23,14 @@ import { forModel, whyNoCpu } from '../../moving/cpu-model-checks.ts'
 import { whyCold } from '../../moving/live-checks.ts'
 import type { Addresses } from '../../moving/subnets.ts'
 import { noHostFor, refusedMove, whyPinned } from '../../moving/remedies.ts'
-import type { Call } from '../../rpc/call.ts'
-import type { ReserveParams } from '../../rpc/peer-questions.ts'
-
-/** `from`: the VM's host, which is not chosen. */
-export type SiteQuestion = Omit<ReserveParams, 'm'> & { readonly from: PeerId }
-/** `engine`: what runs the guest now, unless it is to be off during the move. */
-export type HostQuestion = {
-  readonly vm: string
-  readonly spec: string
-  readonly engine?: Engine | undefined
-}
-/**
- * `whyCold`: why the guest has to be off during the move; empty when it can run meanwhile, absent without `engine`. `checks`: this host
- * knows `guest.check`, and `keepsRest`: it leaves a guest paused or off; earlier versions do not. `addresses`: its own on the VM's bridges.
- * `platform`: the source compares the guest's CPU with it.
- */
-export type HostAnswer = {
-  readonly whyCold?: string
-  readonly checks: boolean
-  readonly keepsRest?: true
-  readonly addresses?: Addresses
-  readonly platform?: Platform
-}
+import type { CallOf, Params } from '../../rpc/operations.ts'
 
 /** Hosts in one answer. */
 const REASONS_MAX = 64
 /** Addresses of one bridge in one answer. */
 const ADDRESSES_MAX = 32
 
-export function checkAtSite(context: Context, call: Call<SiteQuestion, { host: PeerId }>): void {
+export function checkAtSite(context: Context, call: CallOf<'move.check'>): void {
   atLeader(context, call, () =>
     learnAbilities(context, (learnt) => {
       const { vm, name, spec, bytes, from } = call.params
@@ -80,7 +56,7 @@ export function checkAtSite(context: Context, call: Call<SiteQuestion, { host: P
 }
 
 /** What keeps the VM from every host of the site. */
-function whyNotHere(state: SiteState, { vm, name, epoch }: SiteQuestion): Words | undefined {
+function whyNotHere(state: SiteState, { vm, name, epoch }: Params<'move.check'>): Words | undefined {
   const others = [...Object.values(state.vms), ...Object.values(state.reservations).map(reserved)]
   if (others.some((each) => each.id !== vm && each.name === name)) return { say: 'name-taken', name }
   const deleted = deletedUnder(state, vm)
@@ -93,7 +69,7 @@ const reserved = ({ vm: id, name }: SiteState['reservations'][string]): { id: st
 })
 
 /** Also asked by the move itself, before it fetches anything and before it takes the VM. */
-export function checkOnHost(context: Context, { params, done }: Call<HostQuestion, HostAnswer>): void {
+export function checkOnHost(context: Context, { params, done }: CallOf<'move.check-host'>): void {
   const { agreement, config, ports, vms } = context
   const { peer: self } = config.identity
   const spec = specOf(params)

@@ -21,23 +21,9 @@ import type { SiteVm } from '../../state/site.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import { figuresOf, type MemoryCost, movesAtOnce, QUICK_BYTES } from '../../moving/move-times.ts'
 import { atSource } from '../../moving/remedies.ts'
-import type { Call } from '../../rpc/call.ts'
+import type { Answer, CallOf } from '../../rpc/operations.ts'
 
 type Images = readonly { readonly image: ImageId; readonly bytes: number }[]
-/** `from`: the source, which has the images. `memoryBytes`: what crosses besides them. */
-export type CostQuestion = {
-  readonly vm: string
-  readonly from: PeerId
-  readonly images: Images
-  readonly memoryBytes?: number | undefined
-}
-export type CostAnswer = {
-  readonly wireBytes: number
-  readonly comparedBytes: number
-  /** Of `wireBytes`, chunks that were not compared in time and count as whole. An older peer does not report it. */
-  readonly unsureBytes?: number | undefined
-  readonly bytesPerSecond: number | null
-}
 
 /** The survey of a terabyte takes 20 s, and an operator waits. */
 const COST_MS = 60_000
@@ -59,7 +45,7 @@ type Plan = {
 
 /** At the source. */
 export function forecast(context: Context, vm: SiteVm, plan: Plan, done: Done<MoveForecast>): void {
-  const { asking, config, ports } = context
+  const { rpc, config, ports } = context
   // Read first: the test of the link's speed fills its queues, and the guest is paused while they are empty.
   const rttMs = ports.transport.rttMs(plan.host)
   capture(context, vm, (captured) => {
@@ -69,14 +55,14 @@ export function forecast(context: Context, vm: SiteVm, plan: Plan, done: Done<Mo
     weighMemory(context, vm, plan, images, (memory) => {
       if (!memory.ok) return done(memory)
       const memoryBytes = memory.value?.wireBytes ?? 0
-      const question: CostQuestion = { vm: vm.id, from: config.identity.peer, images, memoryBytes }
-      const answered: Done<unknown> = (cost) => {
+      const question = { vm: vm.id, from: config.identity.peer, images, memoryBytes }
+      const answered: Done<Answer<'move.cost'>> = (cost) => {
         if (!cost.ok)
           return done(failed(atDestination(cost.failure, vm.name, uniqueNameOf(context, plan.host))))
-        const disks = { ...(cost.value as CostAnswer), overlayBytes }
+        const disks = { ...cost.value, overlayBytes }
         done(ok(forecastOf(context, plan, { disks, memory: memory.value, rttMs })))
       }
-      asking.there(plan.host, 'move.cost', question, answered, 0, COST_MS)
+      rpc.call(plan.host, 'move.cost', question, answered, { timeoutMs: COST_MS })
     })
   })
 }
@@ -109,7 +95,7 @@ function weighMemory(
 }
 
 type Findings = {
-  readonly disks: CostAnswer & { readonly overlayBytes: number }
+  readonly disks: Answer<'move.cost'> & { readonly overlayBytes: number }
   readonly memory: MemoryCost | undefined
   /** Undefined when the hosts were not connected before. */
   readonly rttMs: number | undefined
@@ -160,7 +146,7 @@ function capture(
 }
 
 /** At the destination. */
-export function answerCost(context: Context, { params, done }: Call<CostQuestion, CostAnswer>): void {
+export function answerCost(context: Context, { params, done }: CallOf<'move.cost'>): void {
   const { sites, peers } = context.agreement.mesh.state
   const { from } = params
   const id = peers[from]?.site ?? ''

@@ -1,15 +1,11 @@
 /** Runs the checks of `vm move --check` for the source, which watches the VM (node/moving/checking.ts). */
-import type { CheckQuestion } from '../../moving/checking.ts'
-import type { Call } from '../../rpc/call.ts'
+import type { CallOf } from '../../rpc/operations.ts'
 import type { Context } from '../context.ts'
 import { refuse } from '../forwarding.ts'
 import { guestOf } from '../vms/access.ts'
 
 /** On the VM's new host. */
-export function answerChecks(
-  context: Context,
-  { params, done }: Call<CheckQuestion, { results: string[] }>,
-): void {
+export function answerChecks(context: Context, { params, done }: CallOf<'guest.check'>): void {
   const { agreement, config, ports, vms } = context
   const { checks, name } = params
   const vm = agreement.site.state.vms[name]

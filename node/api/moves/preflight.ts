@@ -19,11 +19,14 @@ import type { Context } from '../context.ts'
 import { peersOfSite } from '../../state/mesh.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { askedEngine, withCpuCompared } from './cpu-comparison.ts'
-import type { HostAnswer, HostQuestion, SiteQuestion } from './destination-checks.ts'
 import { roomiest } from '../../moving/running-spec.ts'
+import type { Answer } from '../../rpc/operations.ts'
 
 /** With the host's answer, once there is one. */
-export type Target = Partial<HostAnswer> & { readonly site: string; readonly host: PeerId | undefined }
+export type Target = Partial<Answer<'move.check-host'>> & {
+  readonly site: string
+  readonly host: PeerId | undefined
+}
 
 /** `running`: the spec of the machine that is to move with its memory, if it is not `spec`. */
 type Moving = SiteVm & { readonly running: string | undefined }
@@ -69,7 +72,7 @@ function checkHost(
   to: Target,
   answer: (outcome: Outcome<Target>, chosen?: PeerId) => void,
 ): void {
-  const { agreement, asking, config, ports } = context
+  const { agreement, rpc, config, ports } = context
   const { id, name, spec, running, epoch, disks, host: from } = vm
   const connected = new Set([config.identity.peer, ...ports.transport.connected()])
   const there = peersOfSite(agreement.mesh.state, to.site).filter((each) => connected.has(each))
@@ -80,7 +83,7 @@ function checkHost(
     return answer(failed({ code: 'MOVE_REFUSED', vm: name, why, next: 'godwit peer list' }))
   }
   const bytes = disks.reduce((sum, disk) => sum + disk.bytes, 0)
-  const question: SiteQuestion = {
+  const question = {
     vm: id,
     name,
     spec: roomiest(spec, running),
@@ -89,22 +92,22 @@ function checkHost(
     bytes,
     from,
   }
-  asking.there(peer, 'move.check', question, (chosen) => {
+  rpc.call(peer, 'move.check', question, (chosen) => {
     if (!chosen.ok) return answer(isUnknown(chosen) ? ok(to) : chosen)
-    const { host } = chosen.value as { host: PeerId }
+    const { host } = chosen.value
     const target = { ...to, host }
     const done: Done<Target> = (outcome) => answer(outcome, host)
     // The move itself asks a host that this one is not connected to.
     if (!connected.has(host)) return done(ok(target))
     const engine = askedEngine(context, id)
-    const asked: HostQuestion = engine === undefined ? { vm: id, spec } : { vm: id, spec, engine }
-    asking.there(host, 'move.check-host', asked, (checked) => {
+    const asked = engine === undefined ? { vm: id, spec } : { vm: id, spec, engine }
+    rpc.call(host, 'move.check-host', asked, (checked) => {
       if (!checked.ok) return done(isUnknown(checked) ? ok(target) : checked)
-      const compared = withCpuCompared(context, vm, { ...target, ...(checked.value as HostAnswer) })
+      const compared = withCpuCompared(context, vm, { ...target, ...checked.value })
       if (!compared.ok) return done(compared)
       const answered = compared.value
       if (running === undefined || answered.whyCold !== '') return done(ok(answered))
-      asking.there(host, 'move.check-host', { vm: id, spec: running }, (asItRuns) => {
+      rpc.call(host, 'move.check-host', { vm: id, spec: running }, (asItRuns) => {
         if (asItRuns.ok) return done(ok(answered))
         const { failure } = asItRuns
         if (failure.code !== 'MOVE_REFUSED') return done(asItRuns)

@@ -15,9 +15,9 @@ import { isPauseOfGuest } from '../../reconcile/local-vm.ts'
 import { fullName } from '../../state/peer-names.ts'
 import type { Context } from '../context.ts'
 import { newJob } from '../../jobs/jobs.ts'
+import type { CallOf } from '../../rpc/operations.ts'
 import { findVm, nameOfPeer } from '../lookup.ts'
 import type { JobView, VmView } from '../../rpc/views.ts'
-import type { Call } from '../../rpc/call.ts'
 
 type Recorded = {
   readonly m: string
@@ -35,7 +35,7 @@ export const namesJob = (typed: string, id: string): boolean =>
   id === typed || (typed.length >= 4 && (id.startsWith(typed) || id.endsWith(typed)))
 
 /** For a peer of another site, which does not have this site's log. */
-export function answerRecordedMove(context: Context, { params, done }: Call<{ name: string }>): void {
+export function answerRecordedMove(context: Context, { params, done }: CallOf<'job.recorded'>): void {
   showRecordedMove(context, params.name, (job) => done(ok({ job })))
 }
 
@@ -57,8 +57,8 @@ export function showRecordedMove(
     return done(ended(job, 'cancelled', notBegun(move.name, `${job.toSite}/${job.toPeer}`)))
   if (move.state === 'cancelled')
     return done(ended(job, 'cancelled', { code: 'MOVE_CANCELLED', vm: move.name, why: heard(move.why) }))
-  context.asking.here('vm.show', { name: move.vm }, (shown) =>
-    done(taken(context, move, job, shown.ok ? (shown.value as { vm: VmView }).vm : undefined)),
+  context.rpc.callLocal('vm.show', { name: move.vm }, (shown) =>
+    done(taken(context, move, job, shown.ok ? shown.value.vm : undefined)),
   )
 }
 

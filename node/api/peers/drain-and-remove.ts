@@ -13,13 +13,12 @@ import type { Failure } from '../../../protocols/errors.ts'
 import { MOVES_ACROSS_RECOVERIES, REMOVED_TOKENS, REMOVERS } from '../../../protocols/features.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
-import type { Call } from '../../rpc/call.ts'
 import { peersOfSite } from '../../state/mesh.ts'
 import type { Context } from '../context.ts'
 import { neededVotesOf, votesOf, withCurrent } from '../raft-handlers.ts'
 import { findPeer, type FoundPeer, namingPeers, uniqueNameOf } from '../lookup.ts'
 import { showPeer } from '../show.ts'
-import type { CallOf, Params } from '../../rpc/operations.ts'
+import type { Answer, Asked, CallOf, Params } from '../../rpc/operations.ts'
 import type { PeerView, RemovalView } from '../../rpc/views.ts'
 
 /** For new voters to catch up, maybe by a snapshot over a slow link, and to be voted in. */
@@ -28,9 +27,6 @@ const POLL_MS = 200
 const ASK_MS = 2_000
 /** VMs in one answer. */
 const NAMED_MAX = 256
-
-type Votes = { readonly votes: string[]; readonly sole?: string[] }
-type PeerVms = { readonly vms: string[] }
 
 export function drainPeer(context: Context, { params, done }: CallOf<'peer.drain'>): void {
   const { name, undo, dryRun } = params
@@ -65,13 +61,13 @@ export function removePeer(context: Context, { params, done }: CallOf<'peer.remo
 }
 
 /** Between peers: the votes of a peer, which only its site knows. */
-export function showPeerVotes(context: Context, { params: { name }, done }: Call<{ name: PeerId }>): void {
-  done(ok({ votes: votesOf(context, name), sole: neededVotesOf(context, name) } satisfies Votes))
+export function showPeerVotes(context: Context, { params: { name }, done }: CallOf<'peer.votes'>): void {
+  done(ok({ votes: votesOf(context, name), sole: neededVotesOf(context, name) }))
 }
 
 /** Between peers: the VMs of a peer, which only its site knows. */
-export function showPeerVms(context: Context, { params: { name }, done }: Call<{ name: PeerId }>): void {
-  withCurrent(context, ['site'], () => done(ok({ vms: vmsOn(context, name) } satisfies PeerVms)))
+export function showPeerVms(context: Context, { params: { name }, done }: CallOf<'peer.lives'>): void {
+  withCurrent(context, ['site'], () => done(ok({ vms: vmsOn(context, name) })))
 }
 
 const peerNamed = (context: Context, typed: string): Outcome<FoundPeer> =>
@@ -112,9 +108,7 @@ function findVmsOf(context: Context, peer: FoundPeer, answer: (vms: string[]) =>
       .filter(({ host }) => host === peer.id)
       .map(({ name }) => name)
       .toSorted()
-  askSiteOf<PeerVms>(context, peer, 'peer.lives', (outcome) =>
-    done(outcome.ok ? outcome.value.vms : published()),
-  )
+  askSiteOf(context, peer, 'peer.lives', (outcome) => done(outcome.ok ? outcome.value.vms : published()))
 }
 
 /** Groups in which a peer votes, as far as connected peers know, without those in which no other peer could vote. */
@@ -126,17 +120,17 @@ function findVotes(context: Context, peer: FoundPeer, done: (groups: string[]) =
   const transferable = (groups: readonly string[]): string[] =>
     [...new Set(groups)].filter((group) => (group === 'mesh' ? Object.keys(mesh.peers).length > 1 : !alone))
   if (peer.siteId === config.identity.site) return done(transferable(here))
-  askSiteOf<Votes>(context, peer, 'peer.votes', (outcome) =>
+  askSiteOf(context, peer, 'peer.votes', (outcome) =>
     done(transferable([...here, ...(outcome.ok ? outcome.value.votes : [])])),
   )
 }
 
 /** Asks the peers of a peer's site one after another, and the peer itself last, because it may be dead. */
-function askSiteOf<T>(
-  { agreement, asking, ports }: Context,
+function askSiteOf<M extends 'peer.votes' | 'peer.lives'>(
+  { agreement, rpc, ports }: Context,
   peer: FoundPeer,
-  method: string,
-  done: Done<T>,
+  method: M,
+  done: Done<Answer<M>>,
 ): void {
   const connected = new Set(ports.transport.connected())
   const peers = peersOfSite(agreement.mesh.state, peer.siteId)
@@ -145,9 +139,8 @@ function askSiteOf<T>(
   const ask = (index: number): void => {
     const to = peers[index]
     if (to === undefined) return done(failed({ code: 'PEER_UNREACHABLE', peer: peer.site, afterMs: 0 }))
-    const next = (outcome: Outcome<unknown>): void =>
-      outcome.ok ? done(outcome as Outcome<T>) : ask(index + 1)
-    asking.there(to, method, { name: peer.id }, next, 0, ASK_MS)
+    const next: Done<Answer<M>> = (outcome) => (outcome.ok ? done(outcome) : ask(index + 1))
+    rpc.call(to, method, { name: peer.id } as Asked<M>, next, { timeoutMs: ASK_MS })
   }
   ask(0)
 }
@@ -286,7 +279,7 @@ function findLeaderless(context: Context, peer: FoundPeer, done: (groups: string
     [...new Set(groups)].filter((group) => group === 'mesh' || others)
   const here = neededVotesOf(context, peer.id)
   if (!others || peer.siteId === config.identity.site) return done(held(here))
-  askSiteOf<Votes>(context, peer, 'peer.votes', (outcome) =>
+  askSiteOf(context, peer, 'peer.votes', (outcome) =>
     done(held([...here, ...(outcome.ok ? (outcome.value.sole ?? []) : [])])),
   )
 }

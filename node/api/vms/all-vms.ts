@@ -7,16 +7,13 @@
  *
  * An answer is used for MORE_MS. Then the next list uses it once more, and asks again; without one the list waits for up to WAIT_MS.
  */
-import type { z } from 'zod'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { PEERS_KEPT_MAX, SITE_VMS_MAX, STALE_MS } from '../../../protocols/limits.ts'
 import { ok } from '../../../protocols/outcome.ts'
-import type { Call } from '../../rpc/call.ts'
 import { peersOfSite } from '../../state/mesh.ts'
 import type { Context } from '../context.ts'
 import type { CallOf } from '../../rpc/operations.ts'
-import type { pageParams } from '../../rpc/peer-questions.ts'
-import { type ReportedVm, reportedVm, vmPage } from '../../rpc/views.ts'
+import { reportedVm, type ReportedVm } from '../../rpc/views.ts'
 import { showVms, vmViewer } from './list.ts'
 
 /** As long as a sample counts: an answer of 1,000 VMs has 300 KB. */
@@ -41,10 +38,7 @@ export function listVms(context: Context, { params, done }: CallOf<'vm.list'>): 
 }
 
 /** For another peer: VMs of this host, or of this site, in the order of their ids. */
-export function showVmPage(
-  context: Context,
-  { params: { of, after }, done }: Call<z.output<typeof pageParams>, z.output<typeof vmPage>>,
-): void {
+export function showVmPage(context: Context, { params: { of, after }, done }: CallOf<'vm.page'>): void {
   const answer = (): void => {
     const { agreement, config } = context
     const all = Object.values(agreement.site.state.vms)
@@ -123,12 +117,11 @@ function ask(context: Context, source: Source, done: () => void): void {
     for (const each of ended) each()
   }
   const page = (after: string): void =>
-    context.asking.there(source.peer, 'vm.page', { of: source.of, after }, (outcome) => {
-      const answered = outcome.ok ? vmPage.safeParse(outcome.value) : undefined
-      if (answered?.success !== true) return end(false)
-      vms.push(...answered.data.vms)
-      const last = answered.data.vms.at(-1)
-      if (!answered.data.more || last === undefined || vms.length >= SITE_VMS_MAX) return end(true)
+    context.rpc.call(source.peer, 'vm.page', { of: source.of, after }, (outcome) => {
+      if (!outcome.ok) return end(false)
+      vms.push(...outcome.value.vms)
+      const last = outcome.value.vms.at(-1)
+      if (!outcome.value.more || last === undefined || vms.length >= SITE_VMS_MAX) return end(true)
       page(last.id)
     })
   page('')

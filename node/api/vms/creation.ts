@@ -50,7 +50,7 @@ function place(context: Context, { params, done }: CallOf<'vm.create'>): void {
           (outcome) => done(outcome.ok ? ok(placement) : outcome),
         )
       if (userData === undefined) return propose()
-      context.asking.there(placed.host, 'user-data.keep', { name: vm, userData }, (kept) =>
+      context.rpc.call(placed.host, 'user-data.keep', { name: vm, userData }, (kept) =>
         kept.ok ? propose() : done(kept),
       )
     })

@@ -1,10 +1,11 @@
 /** What guests can have on the hosts of this site. Hosts publish it with their samples; one that was just started is asked. */
 import { MACHINE_LAYOUT_THREE } from '../../../protocols/features.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
-import { ok } from '../../../protocols/outcome.ts'
+import { type Done, ok } from '../../../protocols/outcome.ts'
 import type { Abilities } from '../../../protocols/telemetry/messages.ts'
+import { all } from '../../base/tasks.ts'
 import type { Context } from '../context.ts'
-import type { CallOf } from '../../rpc/operations.ts'
+import type { Answer, CallOf } from '../../rpc/operations.ts'
 
 /** An operator waits for it. */
 const ANSWER_MS = 1_000
@@ -14,26 +15,20 @@ export function learnAbilities(
   context: Context,
   done: (learnt: ReadonlyMap<PeerId, Abilities | undefined>) => void,
 ): void {
-  const { agreement, asking, config, observation, ports } = context
+  const { agreement, rpc, config, observation, ports } = context
   const learnt = new Map<PeerId, Abilities | undefined>()
   const connected = new Set([config.identity.peer, ...ports.transport.connected()])
   const unheard = Object.keys(agreement.site.state.hosts).filter(
     (host) => connected.has(host) && observation.sample(host) === undefined,
   )
-  let left = unheard.length
-  if (left === 0) return done(learnt)
-  for (const host of unheard)
-    asking.there(
-      host,
-      'host.abilities',
-      {},
-      (outcome) => {
-        if (outcome.ok) learnt.set(host, (outcome.value as { abilities?: Abilities }).abilities)
-        if (--left === 0) done(learnt)
-      },
-      0,
-      ANSWER_MS,
-    )
+  const ask = (host: PeerId, asked: (nothing: void) => void): void => {
+    const answered: Done<Answer<'host.abilities'>> = (outcome) => {
+      if (outcome.ok) learnt.set(host, outcome.value.abilities as Abilities | undefined)
+      asked()
+    }
+    rpc.call(host, 'host.abilities', {}, answered, { timeoutMs: ANSWER_MS })
+  }
+  all(unheard, ask, () => done(learnt))
 }
 
 /** The newest layout that all peers of the mesh know, so that a VM can move to any of them. */

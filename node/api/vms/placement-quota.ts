@@ -3,7 +3,6 @@
  * images that it lacks; if not, the next host is chosen. A host that does not answer, or has an older version, is
  * accepted.
  */
-import type { z } from 'zod'
 import { describeFailure } from '../../../protocols/errors.ts'
 import type { ImageId } from '../../../protocols/ids.ts'
 import { FRAME_SHARE } from '../../../protocols/limits.ts'
@@ -12,16 +11,15 @@ import { missingOf } from '../../../migration/holdings/missing-chunks.ts'
 import type { Context } from '../context.ts'
 import type { Host, PlaceRequest } from '../../placement/filters.ts'
 import { place, type Placement } from '../../placement/place.ts'
-import type { Call } from '../../rpc/call.ts'
-import type { roomParams } from '../../rpc/peer-questions.ts'
+import type { CallOf, Params } from '../../rpc/operations.ts'
 
-export type RoomParams = z.infer<typeof roomParams>
+export type RoomParams = Params<'image.room'>
 
 /** An operator waits for it. A host that answers later is accepted, and may refuse when it downloads the images. */
 const ANSWER_MS = 2_000
 
 export function placeVm(
-  context: Pick<Context, 'asking'>,
+  context: Pick<Context, 'rpc'>,
   request: PlaceRequest,
   hosts: readonly Host[],
   params: RoomParams,
@@ -35,7 +33,7 @@ export function placeVm(
     const others = hosts.map((host) => (host.id === placed.host ? { ...host, available: false, why } : host))
     placeVm(context, request, others, params, done)
   }
-  context.asking.there(placed.host, 'image.room', params, answered, 0, ANSWER_MS)
+  context.rpc.call(placed.host, 'image.room', params, answered, { timeoutMs: ANSWER_MS })
 }
 
 /**
@@ -43,7 +41,7 @@ export function placeVm(
  */
 export function answerQuotaCheck(
   { retention, ports }: Pick<Context, 'retention' | 'ports'>,
-  { params: { what, images }, done }: Call<RoomParams, { room: true }>,
+  { params: { what, images }, done }: CallOf<'image.room'>,
 ): void {
   const next = (index: number, contentBytes: number): void => {
     const each = images[index]

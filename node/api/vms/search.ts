@@ -7,24 +7,20 @@
  *
  * Invariant: a peer repeats a command once at most, and only where the first try has not reached the VM.
  */
-import { z } from 'zod'
 import { describeFailure, type Failure } from '../../../protocols/errors.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { type Done, ok, type Outcome } from '../../../protocols/outcome.ts'
+import { all } from '../../base/tasks.ts'
 import { waitUntil } from '../../base/wait.ts'
 import type { Call, FoundVm } from '../../rpc/call.ts'
+import type { Answer, CallOf } from '../../rpc/operations.ts'
 import type { Context } from '../context.ts'
 import { answering } from '../forwarding.ts'
 import { find, findVm, takenVms } from '../lookup.ts'
-import { VM_ID } from '../../rpc/operations/row.ts'
 import { withCurrent } from '../raft-handlers.ts'
 
 /** Some round trips over a slow link. A typing error waits this long for a site that is silent. */
 const SEARCH_MS = 2_000
-
-const searchAnswer = z.object({
-  vm: z.object({ id: z.string().regex(VM_ID), name: z.string().max(256), host: z.string().max(64) }),
-})
 
 type Named = Call<{ readonly name: string }>
 
@@ -80,7 +76,7 @@ function findTaken(
 }
 
 /** Sites without a connection to this peer are left out, and so are peers of earlier versions, which do not know the question. */
-function askSites({ agreement, asking, config, ports }: Context, typed: string, done: Done<FoundVm>): void {
+function askSites({ agreement, rpc, config, ports }: Context, typed: string, done: Done<FoundVm>): void {
   const { peers, sites } = agreement.mesh.state
   const asked = new Map<string, PeerId>()
   for (const peer of ports.transport.connected()) {
@@ -88,31 +84,27 @@ function askSites({ agreement, asking, config, ports }: Context, typed: string, 
     const isMeant = site !== undefined && (!typed.includes('/') || typed.startsWith(`${site.name}/`))
     if (isMeant && site.id !== config.identity.site) asked.set(site.id, peer)
   }
-  const found: FoundVm[] = []
-  const end = (): void => done(find('vm', typed, found, config.identity.siteName))
-  let left = asked.size
-  if (left === 0) return end()
-  for (const [siteId, peer] of asked) {
-    const answered: Done<unknown> = (outcome) => {
-      const vm = outcome.ok ? searchAnswer.safeParse(outcome.value).data?.vm : undefined
-      if (vm !== undefined) found.push({ ...vm, siteId, site: sites[siteId]?.name ?? siteId })
-      if (--left === 0) end()
+  const ask = ([siteId, peer]: [string, PeerId], found: (vms: FoundVm[]) => void): void => {
+    const answered: Done<Answer<'vm.find'>> = (outcome) => {
+      const vm = outcome.ok ? outcome.value.vm : undefined
+      found(vm === undefined ? [] : [{ ...vm, siteId, site: sites[siteId]?.name ?? siteId }])
     }
-    asking.there(peer, 'vm.find', { name: typed }, answered, 0, SEARCH_MS)
+    rpc.call(peer, 'vm.find', { name: typed }, answered, { timeoutMs: SEARCH_MS })
   }
+  all(asked, ask, (found) => done(find('vm', typed, found.flat(), config.identity.siteName)))
 }
 
 /** For a peer of another site. Without a VM of that name the answer is empty. */
-export function answerSearch(context: Context, { params, done }: Named): void {
+export function answerSearch(context: Context, { params, done }: CallOf<'vm.find'>): void {
   const { siteName: site } = context.config.identity
   withCurrent(context, ['site'], () => {
-    const all = Object.values(context.agreement.site.state.vms).map(({ host, id, name }) => ({
+    const vms = Object.values(context.agreement.site.state.vms).map(({ host, id, name }) => ({
       host,
       id,
       name,
       site,
     }))
-    const found = find('vm', params.name, all, site)
+    const found = find('vm', params.name, vms, site)
     done(ok(found.ok ? { vm: found.value } : {}))
   })
 }

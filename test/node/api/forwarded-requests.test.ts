@@ -3,7 +3,7 @@ import test from 'ava'
 import { type Send, toAnyVersion } from '../../../node/rpc/older-peers.ts'
 import { OPERATIONS } from '../../../node/rpc/operations.ts'
 import { PEER_QUESTIONS } from '../../../node/rpc/peer-questions.ts'
-import { Asking, type Handler } from '../../../node/rpc/peer-requests.ts'
+import { PeerRequests, type Handler } from '../../../node/rpc/peer-requests.ts'
 import { omitDefaults } from '../../../node/vm/defaults.ts'
 import { specOf } from '../../../node/vm/stored-spec.ts'
 import { ask, ASK, HOPS_MAX } from '../../../protocols/ask/messages.ts'
@@ -43,15 +43,15 @@ function echoed(method: string, params: unknown): Outcome<unknown> | undefined {
     request: (_to, _protocol, frame, _timeoutMs, done) => service?.request?.('near', frame, done),
   } as Pick<Transport, 'self' | 'serve' | 'watch' | 'request'> as Transport
   const handler: Handler = (got, done, hops) =>
-    hops > 1 ? done(ok(got)) : asking.there('far', method, got, done, hops)
-  const asking: Asking = new Asking(
+    hops > 1 ? done(ok(got)) : rpc.forward('far', { method, params: got, done, hops })
+  const rpc: PeerRequests = new PeerRequests(
     transport,
     { [method]: handler },
     (_from, _method, _params, done) => done(undefined),
     (failure) => failure,
   )
   let answer: Outcome<unknown> | undefined
-  asking.there('far', method, params, (outcome) => (answer = outcome))
+  rpc.forward('far', { method, params: params as object, done: (outcome) => (answer = outcome), hops: 0 })
   return answer
 }
 

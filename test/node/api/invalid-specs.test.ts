@@ -89,10 +89,11 @@ for (const [what, spec] of specs) {
 }
 
 function answersTo(mesh: Mesh, questions: readonly unknown[]): Outcome<unknown>[] {
-  const { asking } = mesh.context('bb-1')
+  const { rpc } = mesh.context('bb-1')
   const to = mesh.host('aa-1').terms.id
   const answers: Outcome<unknown>[] = []
-  for (const params of questions) asking.there(to, 'move.reserve', params, (outcome) => answers.push(outcome))
+  for (const params of questions)
+    rpc.call(to, 'move.reserve', params as never, (outcome) => answers.push(outcome))
   mesh.until('all are answered', () => answers.length === questions.length)
   return answers
 }

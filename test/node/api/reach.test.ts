@@ -122,7 +122,11 @@ test.serial('another site does not get in through an open peer of the site, nor 
   const [aa2 = '', bb1 = ''] = ['aa-2', 'bb-1'].map((name) => mesh.host(name).terms.id)
   whileClosed('aa-1', () => {
     const answers: Outcome<unknown>[] = []
-    mesh.context('bb-1').asking.there(aa2, 'vm.console', { name: web }, (each) => answers.push(each))
+    mesh
+      .context('bb-1')
+      .rpc.call(aa2, 'vm.console', { name: web, by: '', take: false, watch: false }, (each) =>
+        answers.push(each),
+      )
     mesh.until('it is answered', () => answers.length > 0)
     t.deepEqual(
       answers.map((each) => (each.ok ? '' : describeFailure(each.failure))),

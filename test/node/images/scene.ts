@@ -1,5 +1,5 @@
 /** Peers of one site that hold and delete images, on simulated disks, network and time. */
-import { Asking } from '../../../node/rpc/peer-requests.ts'
+import { PeerRequests } from '../../../node/rpc/peer-requests.ts'
 import { GarbageCollection } from '../../../node/images/garbage-collection.ts'
 import { Pins } from '../../../node/images/pins.ts'
 import { Pruning } from '../../../node/images/pruning.ts'
@@ -89,13 +89,13 @@ export class Scene {
       'image.vouch': ({ images }: { images: ImageId[] }, done: Done<unknown>) =>
         remoteCopies.answer(images, done),
     }
-    const asking = new Asking(
+    const rpc = new PeerRequests(
       transport,
       handlers,
       (_from, _method, _params, judged) => judged(undefined),
       (failure) => failure,
     )
-    const remoteCopies: RemoteCopies = new RemoteCopies({ clock: life.clock, chunks, manifests }, asking)
+    const remoteCopies: RemoteCopies = new RemoteCopies({ clock: life.clock, chunks, manifests }, rpc)
     const facts: RetentionFacts = {
       references: () =>
         new Map(

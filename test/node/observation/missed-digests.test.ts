@@ -11,14 +11,14 @@ function asked(missing: number, known: (site: string) => boolean, ms: number) {
   const world = new World(1)
   const sites = new Set(Array.from({ length: missing }, (_, n) => `site${n}`))
   const questions: { atMs: number; sites: readonly string[] }[] = []
-  const requests = {
-    there: (_: string, __: string, params: unknown, done: (outcome: Outcome<unknown>) => void): void => {
+  const rpc = {
+    call: (_: string, __: string, params: unknown, done: (outcome: Outcome<never>) => void): void => {
       const wanted = (params as { sites: string[] }).sites
       questions.push({ atMs: world.nowMs, sites: wanted })
       const digests = wanted
         .filter(known)
         .map((site): Forwarded => ({ author: PEERS.quay, ageMs: 5_000, frame: Buffer.from(site) }))
-      world.after(50, () => done(ok(JSON.parse(JSON.stringify(answerWith(digests))))))
+      world.after(50, () => done(ok(JSON.parse(JSON.stringify(answerWith(digests))) as never)))
     },
   }
   const clock = { after: (delayMs: number, run: () => void) => world.after(delayMs, run) }
@@ -30,7 +30,7 @@ function asked(missing: number, known: (site: string) => boolean, ms: number) {
   const missed = new MissedDigests(ports as ConstructorParameters<typeof MissedDigests>[0], {
     overdue: () => [...sites],
     receive: ({ frame }) => sites.delete(Buffer.from(frame).toString()),
-    requests,
+    rpc,
   })
   missed.start()
   world.run(ms)

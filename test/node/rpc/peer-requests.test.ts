@@ -1,6 +1,6 @@
 /** Questions to a peer of the first release: what it knows is asked as it knows it, and nothing else is sent. */
 import test from 'ava'
-import { Asking } from '../../../node/rpc/peer-requests.ts'
+import { PeerRequests } from '../../../node/rpc/peer-requests.ts'
 import { answer, ASK, ask, FIRST_ASK } from '../../../protocols/ask/messages.ts'
 import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 import type { Transport } from '../../../protocols/transport.ts'
@@ -26,7 +26,7 @@ function older() {
       done(ok(answer.encode({ json: '"done"' })))
     },
   } as Pick<Transport, 'self' | 'serve' | 'watch' | 'request'> as Transport
-  const asking = new Asking(
+  const rpc = new PeerRequests(
     transport,
     {},
     () => {},
@@ -34,10 +34,10 @@ function older() {
   )
   const asked = (method: string, params: unknown): Outcome<unknown> | undefined => {
     let said: Outcome<unknown> | undefined
-    asking.there('older', method, params, (outcome) => (said = outcome))
+    rpc.forward('older', { method, params: params as object, done: (outcome) => (said = outcome), hops: 0 })
     return said
   }
-  return { asked, peer, sent }
+  return { asked, peer, sent, rpc }
 }
 
 test('options with their default value are not sent', (t) => {
@@ -79,4 +79,12 @@ test('after its upgrade a peer is asked like any other', (t) => {
     sent.map(([protocol]) => protocol),
     [FIRST_ASK, FIRST_ASK, ASK],
   )
+})
+
+test('an answer that its question cannot have is a failure', (t) => {
+  const { rpc, peer } = older()
+  peer.serves.push(ASK)
+  const answers: Outcome<unknown>[] = []
+  rpc.call('older', 'raft.read', { group: 'mesh' }, (outcome) => answers.push(outcome))
+  t.like(answers, [{ failure: { code: 'FRAME_INVALID', at: 'raft.read' } }])
 })
