@@ -22,7 +22,7 @@ fields of their own, beside the ids to search for (\`vm\`, \`job\`, \`group\`, \
 
     journalctl -u godwit -o cat | jq -r 'select(.event == "vm-failed") | [.time, .name, .why] | @tsv'
 
-The journal of the peer keeps all of them, and \`godwit events\` shows them: \`code\` is the event. Entries of 0.1.0 have no code, and are shown
+The journal of the peer keeps all of them, and \`godwit events\` shows them: \`code\` is the event. Entries of the first release have no code, and are shown
 with the kind in the last column in its place.
 
 \`peer\` and \`site\` name the peer that reports an event, which is also where it happened. An event that this peer has only seen, such as

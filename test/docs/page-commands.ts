@@ -14,13 +14,19 @@ export type PageCommand = {
   readonly text: string
 }
 
-const OPERATIONS = [...read('docs/OPERATIONS.md').matchAll(/\]\((operations\/[\w-]+\.md)\)/g)].map(
+const INDEX = 'docs/OPERATIONS.md'
+const OPERATIONS = [...read(INDEX).matchAll(/\]\((operations\/[\w-]+\.md)\)/g)].map(
   ([, page]) => `docs/${page}`,
 )
 
 /** The README founds the mesh that the other pages use. The order of the index puts lost hosts and recoveries last. */
 export const PAGES = [
-  ...new Set(['README.md', ...OPERATIONS, ...globSync('docs/**/*.md', { cwd: root }).sort()]),
+  ...new Set([
+    'README.md',
+    ...globSync('docs/**/*.md', { cwd: root })
+      .sort()
+      .flatMap((page) => (page === INDEX ? [page, ...OPERATIONS] : [page])),
+  ]),
 ].filter((page) => !read(page).startsWith('<!-- Printed from'))
 
 const GODWIT = /(?:^|[|;&(] *|ssh \S+ )godwit /

@@ -233,8 +233,8 @@ function decisionsPage(): string {
   return `${printed('the titles of these pages')}
 # Decisions
 
-Each says in what situation something was decided, what, and what was given up for it. A decision that is changed gets a
-new page that names the old one. Numbers may be missing.
+Each page has a question, the decision that holds today, its reasons, and the alternatives that were rejected. Numbers may be
+missing.
 
 | | |
 |---|---|

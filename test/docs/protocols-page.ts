@@ -26,22 +26,22 @@ export function protocolsPage(): string {
 
 # Protocols
 
-What peers say to each other. Every message of ours is MessagePack of the fields named here and is checked against its
-shape and its size before anything else sees it. A frame that is none costs its sender (BAD_FRAMES_PER_MINUTE_MAX). Bounds by name
+The messages between peers. Each is MessagePack of the fields named here. The receiver checks its shape and size before it
+uses it, and disconnects a peer that sends too many bad frames (BAD_FRAMES_PER_MINUTE_MAX). The named bounds
 are in [LIMITS.md](LIMITS.md).
 
-Peers of several versions work in one mesh. What a newer one says is read as far as it is known:
+Peers of several versions work in one mesh. An older peer reads as much of a message as it knows:
 
 | a newer peer sends | a peer that does not know it |
 |---|---|
 | a field | drops it |
-| a kind of message, a question, an option, a value that a decision rests on | answers UNSUPPORTED, or drops the message; nobody is to blame |
-| a value, a longer text, a longer list that only inform | reads \`unknown\`, or as much as it takes |
+| a kind of message, a question, an option, a value that a decision depends on | answers UNSUPPORTED, or drops the message; that is not counted as a bad frame |
+| a value, a longer text, a longer list that only inform | reads \`unknown\`, or cuts it to its own limit |
 | a failure | shows the sentence that comes with it |
-| an entry of a group's log | never meets one: see [Features](#features) |
+| an entry of a group's log | never gets one: see [Features](#features) |
 
-Peers of the first release (commit f0b43af) take what they do not know for a bad frame, so they are sent nothing of the kind: what came
-later has a protocol id, an optional field or a feature level of its own.
+Peers of the first release (commit f0b43af) count anything unknown as a bad frame. So every later addition has
+its own protocol id, optional field or feature level.
 
 On a stream each frame has its length before it, four bytes, big-endian. *frames*: one long-lived stream for each peer and
 protocol, in order or not at all. *requests*: the same, with an id and one answer each. *channel*: long-lived, with back-pressure, on a socket or a

@@ -49,14 +49,14 @@ export function specPage(): string {
 
 # VM spec, version 1
 
-What \`godwit vm create -f FILE\` reads, as YAML or JSON, and what \`godwit vm show NAME -o yaml\` shows under \`spec\`. A fault is told with its
-file, line, column and key, exit status 2. A size is a number of MiB, or has a unit (MiB, GiB, TiB) under the shorter key.
+What \`godwit vm create -f FILE\` reads, as YAML or JSON, and what \`godwit vm show NAME -o yaml\` shows under \`spec\`. An error names the
+file, line, column and key, and exits with 2. A size is a number of MiB, or has a unit (MiB, GiB, TiB) under the shorter key.
 
 | key | type | what it is | default |
 |---|---|---|---|
 ${rows.join('\n')}
 
-\`failover\` is kept and not acted on yet: [ARCHITECTURE.md](ARCHITECTURE.md#not-provided-yet).
+\`failover\` is stored, and has no effect yet: [ARCHITECTURE.md](ARCHITECTURE.md#not-provided-yet).
 
 \`\`\`yaml
 ${SPEC_EXAMPLE}\`\`\`
