@@ -9,6 +9,7 @@ import type { Clock } from '../../protocols/clock.ts'
 import type { ChunkId, ImageId } from '../../protocols/ids.ts'
 import { BASES_MAX, LISTING_TIMEOUT_MS, LISTING_TIMEOUT_MS_MAX } from '../../protocols/limits.ts'
 import { failed, ok, type Done, type Outcome } from '../../protocols/outcome.ts'
+import { oneByOne } from '../../protocols/tasks.ts'
 import { type BlockLists, LIST_PART_BLOCKS, nextListPart } from '../../storage/images/block-lists.ts'
 import type { BlockWork, StoredChunk } from '../../storage/images/block-work.ts'
 import type { ChunkStore, ManifestStore } from '../../storage/images/chunk-store.ts'
@@ -133,19 +134,11 @@ export class Bases {
   }
 
   #open(images: readonly ImageId[], done: (found: boolean) => void): void {
-    const bases: Manifest[] = []
-    const next = (at: number): void => {
-      const image = images[at]
-      if (image === undefined) {
-        this.#bases = bases
-        return done(bases.length > 0)
-      }
-      this.#ports.manifests.get(image, (manifest) => {
-        if (manifest.ok) bases.push(manifest.value)
-        next(at + 1)
-      })
-    }
-    next(0)
+    const read = (image: ImageId, next: Done<Manifest>): void => this.#ports.manifests.get(image, next)
+    oneByOne(images, read, (manifests) => {
+      this.#bases = manifests.flatMap((each) => (each.ok ? [each.value] : []))
+      done(this.#bases.length > 0)
+    })
   }
 
   /** Plans each chunk with these fingerprints, in their order. */
@@ -178,17 +171,15 @@ export class Bases {
       sameIndex: (index) => this.sameIndex(index, chunkBytes),
     })
     const dictionary: StoredChunk[] = []
-    const next = (at: number): void => {
-      const chunk = chosen[at]
-      if (chunk === undefined) return done(dictionary)
+    const add = (chunk: BaseChunk, next: () => void): void => {
       const id = this.idOf(chunk)
-      if (id === undefined || dictionary.some((each) => each.id === id)) return next(at + 1)
-      this.readFrame(id, (readFrame) => {
-        if (readFrame.ok) dictionary.push(readFrame.value)
-        next(at + 1)
+      if (id === undefined || dictionary.some((each) => each.id === id)) return next()
+      this.readFrame(id, (read) => {
+        if (read.ok) dictionary.push(read.value)
+        next()
       })
     }
-    next(0)
+    oneByOne(chosen, add, () => done(dictionary))
   }
 
   /** The chunk at the same place of the most similar base. */

@@ -6,6 +6,7 @@
  * At most PARALLEL_MAX at once; a caller stops adding while `isFull`, until `hasRoom` is called.
  */
 import type { ChunkId } from '../../protocols/ids.ts'
+import { inOrder } from '../../protocols/tasks.ts'
 import type { BlockWork } from '../../storage/images/block-work.ts'
 import type { Bases } from './bases.ts'
 import type { Planned } from './batch.ts'
@@ -55,7 +56,6 @@ export class ChunkAssembly {
   #assemble(chunk: Planned, literals: Uint8Array): void {
     const { bases, work } = this.#callbacks
     const { copies } = chunk.plan
-    const blocks = new Map<Copy, Uint8Array>()
     const finish = (frame: Uint8Array | 'wrong' | 'failed'): void => {
       this.#busy--
       if (typeof frame === 'string') this.#callbacks.failed(chunk, frame === 'wrong')
@@ -63,24 +63,22 @@ export class ChunkAssembly {
       this.#startNext()
       if (!this.isFull) this.#callbacks.hasRoom()
     }
-    const next = (at: number): void => {
-      const copy = copies[at]
-      if (copy !== undefined)
-        return bases.readCopy(copy, (read) => {
-          if (!read.ok) return finish('failed')
-          blocks.set(copy, read.value)
-          next(at + 1)
-        })
-      const id = this.#callbacks.idAt(chunk.index)
-      const content = assemble(
-        chunk.chunkBytes,
-        chunk.plan,
-        (each) => blocks.get(each) ?? new Uint8Array(),
-        literals,
-      )
-      if (id === undefined || content === undefined) return finish('wrong')
-      work.seal(id, content, (sealed) => finish(sealed.ok ? (sealed.value ?? 'wrong') : 'failed'))
-    }
-    next(0)
+    inOrder<Copy, Uint8Array>(
+      copies,
+      (copy, next) => bases.readCopy(copy, next),
+      (read) => {
+        if (!read.ok) return finish('failed')
+        const blocks = new Map(copies.map((copy, at) => [copy, read.value[at]]))
+        const id = this.#callbacks.idAt(chunk.index)
+        const content = assemble(
+          chunk.chunkBytes,
+          chunk.plan,
+          (each) => blocks.get(each) ?? new Uint8Array(),
+          literals,
+        )
+        if (id === undefined || content === undefined) return finish('wrong')
+        work.seal(id, content, (sealed) => finish(sealed.ok ? (sealed.value ?? 'wrong') : 'failed'))
+      },
+    )
   }
 }

@@ -17,6 +17,7 @@ import {
   LISTING_BYTES_PER_SECOND,
   LISTING_MS,
 } from '../../protocols/limits.ts'
+import { Tasks } from '../../protocols/tasks.ts'
 import type { BlockLists, ListDraft } from '../../storage/images/block-lists.ts'
 import type { BlockWork } from '../../storage/images/block-work.ts'
 import type { ChunkStore, ManifestStore } from '../../storage/images/chunk-store.ts'
@@ -52,14 +53,15 @@ export class ListUpkeep {
   /** Downloads that wait for the lists: they are made without pauses. */
   #waiting: (() => void)[] = []
   #busy = false
-  #stopped = false
+  readonly #tasks: Tasks
 
   constructor(ports: ListUpkeepPorts) {
+    this.#tasks = new Tasks(ports.clock)
     this.#ports = ports
   }
 
   start(): void {
-    this.#timer = this.#ports.clock.after(LISTING_MS, () => this.#makeNext())
+    this.#timer = this.#tasks.after(LISTING_MS, () => this.#makeNext())
   }
 
   /** An image is complete. */
@@ -76,12 +78,11 @@ export class ListUpkeep {
   }
 
   stop(): void {
-    this.#stopped = true
-    this.#timer?.cancel()
+    this.#tasks.stop()
   }
 
   #makeNext(): void {
-    if (this.#busy || this.#stopped) return
+    if (this.#busy || this.#tasks.isStopped) return
     this.#timer?.cancel()
     const { clock, lists, manifests } = this.#ports
     const listed = new Set(lists.list())
@@ -92,7 +93,7 @@ export class ListUpkeep {
     const next = [...held].find((image) => !listed.has(image) && (this.#retryAtMs.get(image) ?? 0) <= nowMs)
     if (next === undefined) {
       for (const done of this.#waiting.splice(0)) done()
-      this.#timer = clock.after(LISTING_MS, () => this.#makeNext())
+      this.#timer = this.#tasks.after(LISTING_MS, () => this.#makeNext())
       return
     }
     this.#busy = true
@@ -117,7 +118,7 @@ export class ListUpkeep {
     const next = (first: number): void => void this.#ports.clock.after(0, () => copy(first + COPIED_CHUNKS))
     const copy = (at: number): void => {
       const first = nextReadable(manifest, at)
-      if (similar === undefined || first >= isCopied.length || this.#stopped)
+      if (similar === undefined || first >= isCopied.length || this.#tasks.isStopped)
         return this.#readChunks(manifest, isCopied, draft, done)
       const shared = sharedChunks(manifest, similar, first)
       if (shared.length === 0) return next(first)
@@ -147,13 +148,13 @@ export class ListUpkeep {
     const at = { index: 0, inProgress: 1, failed: false }
     const next = (): void => {
       at.inProgress--
-      while (!at.failed && !this.#stopped && at.inProgress < LISTING_AT_ONCE) {
+      while (!at.failed && !this.#tasks.isStopped && at.inProgress < LISTING_AT_ONCE) {
         at.index = nextReadable(manifest, at.index)
         if (at.index >= count) break
         start(at.index++)
       }
       if (at.inProgress > 0) return
-      if (!at.failed && !this.#stopped) return draft.finish(manifest, (finished) => done(finished.ok))
+      if (!at.failed && !this.#tasks.isStopped) return draft.finish(manifest, (finished) => done(finished.ok))
       draft.drop()
       done(false)
     }

@@ -1,5 +1,6 @@
 /** Finds earlier versions of a disk by their manifests alone: they have most of its chunks at the same places. */
 import type { ImageId } from '../../protocols/ids.ts'
+import { oneByOne } from '../../protocols/tasks.ts'
 import type { ManifestStore } from '../../storage/images/chunk-store.ts'
 import { chunkCount, type Manifest, nextReadable, readableChunkAt } from '../../storage/images/manifest.ts'
 
@@ -18,16 +19,13 @@ export function findSimilar(
   const samples = samplesOf(manifest)
   let best: Manifest | undefined
   let bestShared = samples.length / 2
-  const next = (at: number): void => {
-    const image = at < COMPARED_MAX ? images[at] : undefined
-    if (image === undefined) return done(best)
+  const compare = (image: ImageId, next: () => void): void =>
     manifests.get(image, (found) => {
       const shared = found.ok ? countShared(manifest, found.value, samples) : 0
       if (found.ok && shared > bestShared) [best, bestShared] = [found.value, shared]
-      next(at + 1)
+      next()
     })
-  }
-  next(0)
+  oneByOne(images.slice(0, COMPARED_MAX), compare, () => done(best))
 }
 
 /** Indexes of chunks that are not zeros, so that a sparse disk has samples too. */

@@ -19,6 +19,7 @@ import {
   TORRENT_BLOCK_BYTES,
   TORRENT_BYTES_MAX,
 } from '../../protocols/limits.ts'
+import { backoffMs } from '../../protocols/tasks.ts'
 import { withoutSecrets } from '../../protocols/url-secrets.ts'
 import { SettingError } from '../../protocols/web/proxies.ts'
 import { describeError } from '../../protocols/web/request.ts'
@@ -57,7 +58,7 @@ export async function fetchUrl(
         if (error instanceof GodwitError || failureOf(error).code === 'DISK_FULL') throw error
         tries = download.doneBytes > before ? 1 : tries + 1
         if (tries >= TRIES || error instanceof SettingError) throw refused(source, describeError(error))
-        await new Promise((resolve) => setTimeout(resolve, 500 * 2 ** tries))
+        await new Promise((resolve) => setTimeout(resolve, backoffMs(500, Infinity, tries)))
       }
     }
   } finally {

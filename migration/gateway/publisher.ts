@@ -1,4 +1,5 @@
 /** Publishes images from one thread, and restarts that thread when it dies: at once, then after growing pauses. */
+import { backoff } from '../../protocols/tasks.ts'
 import type { Manifest } from '../../storage/images/manifest.ts'
 import { parseMetainfo } from '../torrent/metainfo.ts'
 import type { PublicationStatus, Publication } from '../torrent/gateway.ts'
@@ -18,7 +19,7 @@ export class Publisher {
   readonly #entries = new Map<string, Entry>()
   #thread: GatewayThread | undefined
   #restartTimer: NodeJS.Timeout | undefined
-  #restartMs = RESTART_MS_MIN
+  readonly #pauses = backoff(RESTART_MS_MIN, RESTART_MS_MAX)
   #closed = false
 
   /** `capHandlers` apply the rate limits. */
@@ -92,8 +93,7 @@ export class Publisher {
   #restartLater(): void {
     if (this.#closed || this.#entries.size === 0) return
     clearTimeout(this.#restartTimer)
-    this.#restartTimer = setTimeout(() => void this.#publishAll(), this.#restartMs)
-    this.#restartMs = Math.min(this.#restartMs * 2, RESTART_MS_MAX)
+    this.#restartTimer = setTimeout(() => void this.#publishAll(), this.#pauses.next())
   }
 
   async #publishAll(): Promise<void> {

@@ -18,6 +18,7 @@ import {
   PRINTS_CHUNKS_MAX,
 } from '../../protocols/limits.ts'
 import type { CostAnswer } from '../../protocols/swarm/cost-messages.ts'
+import { oneByOne } from '../../protocols/tasks.ts'
 import type { Transport } from '../../protocols/transport.ts'
 import type { Manifest } from '../../storage/images/manifest.ts'
 import { decodeSketch, type Sketch } from '../../storage/images/sketch.ts'
@@ -146,17 +147,16 @@ class BlockCostEstimate {
     done: (planned: Planned[][]) => void,
   ): void {
     const planned: Planned[][] = []
-    const next = (at: number): void => {
-      const window = windows[at]
-      if (window === undefined || this.#ports.clock.nowMs() > untilMs) return done(planned)
+    const plan = (window: readonly number[], next: () => void): void => {
+      if (this.#ports.clock.nowMs() > untilMs) return next()
       this.#print(window, (indexes, prints) =>
         this.#bases.plan(prints, (plans) => {
           planned.push(plannedOf(this.#manifest, indexes, plans))
-          next(at + 1)
+          next()
         }),
       )
     }
-    next(0)
+    oneByOne(windows, plan, () => done(planned))
   }
 
   #print(

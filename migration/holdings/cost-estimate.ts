@@ -8,6 +8,7 @@ import type { PeerId } from '../../protocols/ids.ts'
 import { COST_MS, HOLDINGS_CHUNKS_MAX, HOLDINGS_MS } from '../../protocols/limits.ts'
 import { type Done, ok } from '../../protocols/outcome.ts'
 import { encodeSection } from '../../protocols/swarm/have-map.ts'
+import { all, oneByOne } from '../../protocols/tasks.ts'
 import type { Transport } from '../../protocols/transport.ts'
 import type { ChunkStore, ManifestStore } from '../../storage/images/chunk-store.ts'
 import { chunkCount, chunkLength, type Manifest } from '../../storage/images/manifest.ts'
@@ -118,17 +119,12 @@ function measure(
   const questions = parts
     .filter(({ holder, indexes }) => holder.knows && holder.held !== indexes.length)
     .slice(0, MEASURED_MAX)
-  let working = Math.min(AT_ONCE, questions.length)
-  const work = (): void => {
-    const part = questions.pop()
-    if (part === undefined) return --working > 0 ? undefined : done(parts)
+  const ask = (part: Part, next: () => void): void =>
     storedBytesOf(ports.transport, manifest, part.holder.peer, part.indexes, (outcome) => {
       if (outcome.ok) part.frameBytes = outcome.value
-      work()
+      next()
     })
-  }
-  if (working === 0) return done(parts)
-  for (let begun = working; begun > 0; begun--) work()
+  all(questions.toReversed(), ask, () => done(parts), AT_ONCE)
 }
 
 type Costs = { readonly costs: readonly Measured[] } & Pick<
@@ -149,19 +145,18 @@ function costOf(
   const { blocks } = ports
   const byBlocks = new Map<Part, BlockCost>()
   const far = blocks === undefined ? [] : parts.filter(({ of, holder }) => !of.isSameSite && holder.knows)
-  const all = far.reduce((sum, { indexes }) => sum + indexes.length, 0)
-  const next = (at: number): void => {
-    const part = far[at]
-    if (part === undefined || blocks === undefined) return done(costsOf(manifest, parts, byBlocks))
+  const end = (): void => done(costsOf(manifest, parts, byBlocks))
+  if (blocks === undefined || far.length === 0) return end()
+  const chunks = far.reduce((sum, { indexes }) => sum + indexes.length, 0)
+  const ask = (part: Part, next: () => void): void => {
     const { holder, indexes } = part
-    const asked = { peer: holder.peer, indexes, withinMs: (COST_MS * indexes.length) / all }
+    const asked = { peer: holder.peer, indexes, withinMs: (COST_MS * indexes.length) / chunks }
     costByBlocks({ ...ports, ...blocks }, manifest, asked, (cost) => {
       byBlocks.set(part, cost)
-      next(at + 1)
+      next()
     })
   }
-  if (blocks === undefined || far.length === 0) next(0)
-  else afterListing(blocks, ports.clock, () => next(0))
+  afterListing(blocks, ports.clock, () => oneByOne(far, ask, end))
 }
 
 function costsOf(manifest: Manifest, parts: readonly Part[], byBlocks: ReadonlyMap<Part, BlockCost>): Costs {

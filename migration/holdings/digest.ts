@@ -14,6 +14,7 @@
 import type { Clock } from '../../protocols/clock.ts'
 import type { PeerId } from '../../protocols/ids.ts'
 import { FIND_SOURCES_MS, HOLDINGS_MS } from '../../protocols/limits.ts'
+import type { Tasks } from '../../protocols/tasks.ts'
 import type { Transport } from '../../protocols/transport.ts'
 import { askChunks } from './questions.ts'
 
@@ -22,6 +23,8 @@ type Known = { state: 'asked' | 'holds' | 'none' | 'unable'; atMs: number }
 export type DigestOptions = {
   readonly transport: Pick<Transport, 'request'>
   readonly clock: Clock
+  /** Answers after their end are dropped. */
+  readonly tasks: Tasks
   /** The ids of a sample of the missing chunks; empty when none are missing. */
   readonly sample: () => Uint8Array
   /** Called for a peer that holds missing chunks, or cannot tell: it should get a channel and the list. */
@@ -32,7 +35,6 @@ export class Digest {
   readonly #options: DigestOptions
   /** Bounded by the number of peers that a download knows. */
   readonly #known = new Map<PeerId, Known>()
-  #stopped = false
 
   constructor(options: DigestOptions) {
     this.#options = options
@@ -40,7 +42,7 @@ export class Digest {
 
   /** Asks the peer, unless its last answer is recent; calls `worth` at once if it is known to hold chunks. */
   ask(peer: PeerId): void {
-    const { clock, sample, transport, worth } = this.#options
+    const { clock, sample, tasks, transport, worth } = this.#options
     const nowMs = clock.nowMs()
     const known = this.#known.get(peer)
     if (known?.state === 'holds' || known?.state === 'unable') return worth(peer)
@@ -50,14 +52,10 @@ export class Digest {
     const entry: Known = { state: 'asked', atMs: nowMs }
     this.#known.set(peer, entry)
     askChunks(transport, peer, hashes, HOLDINGS_MS, (outcome) => {
-      if (this.#stopped) return
+      if (tasks.isStopped) return
       if (outcome.ok) entry.state = outcome.value.data.some((byte) => byte !== 0) ? 'holds' : 'none'
       else entry.state = outcome.failure.code === 'UNSUPPORTED' ? 'unable' : 'none'
       if (entry.state === 'holds' || entry.state === 'unable') worth(peer)
     })
-  }
-
-  stop(): void {
-    this.#stopped = true
   }
 }

@@ -1,6 +1,7 @@
 /** Reads chunks of the images that a passage refers to, for its codecs. */
 import { giveBack } from '../../protocols/buffers.ts'
 import type { ChunkId, ImageId } from '../../protocols/ids.ts'
+import { all } from '../../protocols/tasks.ts'
 import type { ChunkStore, ManifestStore } from '../../storage/images/chunk-store.ts'
 import { chunkAt, chunkCount, type Manifest } from '../../storage/images/manifest.ts'
 import type { ChunkPlace } from './image-blocks.ts'
@@ -22,42 +23,29 @@ export function openImages(
   images: readonly ImageId[],
   done: (found: (Manifest | undefined)[]) => void,
 ): void {
-  const found: (Manifest | undefined)[] = images.map(() => undefined)
-  let waiting = images.length
-  if (waiting === 0) return done(found)
-  for (const [at, image] of images.entries())
-    manifests.get(image, (manifest) => {
-      if (manifest.ok) found[at] = manifest.value
-      if (--waiting === 0) done(found)
-    })
+  all(
+    images,
+    (image, next) => manifests.get(image, (found) => next(found.ok ? found.value : undefined)),
+    done,
+  )
 }
 
 export function chunkReader(
   { chunks }: ImagePorts,
   images: readonly (Manifest | undefined)[],
 ): ReadImageChunks {
-  return (places, done) => {
-    const frames: (Uint8Array | undefined)[] = places.map(() => undefined)
-    let waiting = places.length
-    const end = (): void => {
-      if (--waiting === 0) done(frames)
-    }
-    for (const [at, { image, index }] of places.entries()) {
-      const id = idAt(images[image], index)
-      if (id === undefined || id === ZEROS) {
-        if (id === ZEROS) frames[at] = new Uint8Array(0)
-        end()
-      } else
-        chunks.read(id, (frame) => {
-          if (frame.ok) {
-            // The store may keep its frame, and this one is handed to another thread.
-            frames[at] = new Uint8Array(frame.value)
-            giveBack(frame.value)
-          }
-          end()
-        })
-    }
+  const read = ({ image, index }: ChunkPlace, next: (frame: Uint8Array | undefined) => void): void => {
+    const id = idAt(images[image], index)
+    if (id === undefined || id === ZEROS) return next(id === ZEROS ? new Uint8Array(0) : undefined)
+    chunks.read(id, (frame) => {
+      if (!frame.ok) return next(undefined)
+      // The store may keep its frame, and this one is handed to another thread.
+      const copy = new Uint8Array(frame.value)
+      giveBack(frame.value)
+      next(copy)
+    })
   }
+  return (places, done) => all(places, read, done)
 }
 
 const ZEROS = 'zeros'

@@ -24,9 +24,11 @@ import {
   SWARM_PART_BYTES,
   WINDOW_BLOCKS_MAX,
 } from '../../protocols/limits.ts'
+import { type Done, ok } from '../../protocols/outcome.ts'
 import type { BlockRequest } from '../../protocols/swarm/block-messages.ts'
 import type { CostAnswer } from '../../protocols/swarm/cost-messages.ts'
 import { encode, parts } from '../../protocols/swarm/messages.ts'
+import { inOrder, oneByOne } from '../../protocols/tasks.ts'
 import type { StoredChunk } from '../../storage/images/block-work.ts'
 import { BLOCK_BYTES, blockCount, FINGERPRINT_BYTES } from '../../storage/images/fingerprint.ts'
 import { chunkLength, HASH_BYTES, type Manifest } from '../../storage/images/manifest.ts'
@@ -173,19 +175,16 @@ export class BlockServer {
     const { chunks, lists, work } = this.#ports
     const isListed = lists.list().includes(manifest.image)
     const printed: { readonly index: number; readonly list: Uint8Array }[] = []
-    const next = (at: number): void => {
-      const chunk = wanted[at]
-      if (client.closed) return done(false)
-      if (chunk === undefined) return this.#sendPrints(client, wanted, printed, done)
-      const { index, id, bytes } = chunk
+    const print = ({ index, id, bytes }: RequestedChunk, next: () => void): void => {
+      if (client.closed) return next()
       const keep = (list: Uint8Array): void => {
         if (list.length === blockCount(bytes) * FINGERPRINT_BYTES) printed.push({ index, list })
-        next(at + 1)
+        next()
       }
       const printContent = (): void =>
         chunks.read(id, (read) => {
-          if (!read.ok) return next(at + 1)
-          work.fingerprints({ id, frame: read.value }, (made) => (made.ok ? keep(made.value) : next(at + 1)))
+          if (!read.ok) return next()
+          work.fingerprints({ id, frame: read.value }, (made) => (made.ok ? keep(made.value) : next()))
         })
       if (!isListed) return printContent()
       const first = (index * manifest.chunkBytes) / BLOCK_BYTES
@@ -193,7 +192,9 @@ export class BlockServer {
         list.ok ? keep(list.value) : printContent(),
       )
     }
-    next(0)
+    oneByOne(wanted, print, () =>
+      client.closed ? done(false) : this.#sendPrints(client, wanted, printed, done),
+    )
   }
 
   #sendPrints(
@@ -266,10 +267,8 @@ export class BlockServer {
     const literals = new Uint8Array(rows.reduce((sum, { bytes, bits }) => sum + literalBytes(bits, bytes), 0))
     let frameBytes = 0
     let taken = 0
-    const next = (at: number): void => {
-      const row = rows[at]
+    const gather = (row: (typeof rows)[number], next: () => void): void => {
       if (client.closed) return done(undefined)
-      if (row === undefined) return done({ literals, frameBytes })
       this.#ports.chunks.read(row.id, (read) => {
         if (!read.ok) return done(undefined)
         const frame = read.value
@@ -280,11 +279,11 @@ export class BlockServer {
             literals.set(run, taken)
             taken += run.length
           }
-          next(at + 1)
+          next()
         })
       })
     }
-    next(0)
+    oneByOne(rows, gather, () => done(client.closed ? undefined : { literals, frameBytes }))
   }
 
   /** Undefined when one of the chunks is missing here, or none is named. */
@@ -292,17 +291,9 @@ export class BlockServer {
     const named = Array.from({ length: ids.length / HASH_BYTES }, (_, n) =>
       Buffer.from(ids.subarray(n * HASH_BYTES, (n + 1) * HASH_BYTES)).toString('hex'),
     )
-    const dictionary: StoredChunk[] = []
-    const next = (at: number): void => {
-      const id = named[at]
-      if (id === undefined) return done(named.length === 0 ? undefined : dictionary)
-      this.#ports.chunks.read(id, (read) => {
-        if (!read.ok) return done(undefined)
-        dictionary.push({ id, frame: read.value })
-        next(at + 1)
-      })
-    }
-    next(0)
+    const read = (id: string, next: Done<StoredChunk>): void =>
+      this.#ports.chunks.read(id, (frame) => next(frame.ok ? ok({ id, frame: frame.value }) : frame))
+    inOrder(named, read, (chunks) => done(chunks.ok && named.length > 0 ? chunks.value : undefined))
   }
 }
 

@@ -5,6 +5,7 @@
 import { failureOf } from '../../protocols/errors.ts'
 import type { ChunkId } from '../../protocols/ids.ts'
 import { type Done, failed, ok } from '../../protocols/outcome.ts'
+import { all } from '../../protocols/tasks.ts'
 import type { Bases } from '../../storage/images/bases.ts'
 import type { ChunkStore } from '../../storage/images/chunk-store.ts'
 import { chunkAt, chunkCount, chunkLength, type Manifest } from '../../storage/images/manifest.ts'
@@ -65,28 +66,26 @@ function copyChunks(
   rest: Missing,
   done: Done<void>,
 ): void {
-  let working = Math.min(PARALLEL_COPIES, found.length)
   let failure: Parameters<typeof failed>[0] | undefined
-  const end = (): void => {
-    if (--working > 0) return
-    done(failure === undefined ? ok(undefined) : failed(failure))
-  }
-  const work = (): void => {
+  const copy = ({ id, index }: Found, next: () => void): void => {
     if (isStopped()) failure = { code: 'CANCELLED', what: 'taking over what a base holds' }
-    const next = failure === undefined ? found.pop() : undefined
-    if (next === undefined) return end()
-    bases.read(next.id, (frame) => {
+    if (failure !== undefined) return next()
+    bases.read(id, (frame) => {
       if (!frame.ok) {
-        rest.add(next.index)
-        return work()
+        rest.add(index)
+        return next()
       }
-      chunks.write(next.id, frame.value, chunkLength(manifest, next.index), (written) => {
+      chunks.write(id, frame.value, chunkLength(manifest, index), (written) => {
         if (!written.ok && written.failure.code !== 'CHUNK_CORRUPT') failure = written.failure
-        else if (!written.ok) rest.add(next.index)
-        work()
+        else if (!written.ok) rest.add(index)
+        next()
       })
     })
   }
-  if (working === 0) return done(ok(undefined))
-  for (let begun = working; begun > 0; begun--) work()
+  all(
+    found.toReversed(),
+    copy,
+    () => done(failure === undefined ? ok(undefined) : failed(failure)),
+    PARALLEL_COPIES,
+  )
 }

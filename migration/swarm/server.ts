@@ -27,6 +27,7 @@ import {
   PROTOCOL,
 } from '../../protocols/swarm/messages.ts'
 import { isUnknown } from '../../protocols/shape.ts'
+import { Tasks } from '../../protocols/tasks.ts'
 import type { Channel } from '../../protocols/transport.ts'
 import type { Manifest } from '../../storage/images/manifest.ts'
 import { BlockServer } from './block-server.ts'
@@ -44,8 +45,7 @@ export class Server {
   readonly #seeders = new Map<ImageId, Seeder>()
   readonly #blocks: BlockServer | undefined
   #reads = 0
-  #isReportScheduled = false
-  #stopped = false
+  readonly #tasks: Tasks
 
   /**
    * `downloaderChanged`: a peer starts or stops downloading an image from this peer; meanwhile it is a source of it as
@@ -55,6 +55,7 @@ export class Server {
     ports: SwarmPorts,
     downloaderChanged: (peer: PeerId, image: ImageId, isActive: boolean) => void,
   ) {
+    this.#tasks = new Tasks(ports.clock)
     this.#ports = ports
     this.#downloaderChanged = downloaderChanged
     this.#blocks = ports.blocks === undefined ? undefined : new BlockServer({ ...ports, ...ports.blocks })
@@ -76,10 +77,8 @@ export class Server {
   }
 
   #scheduleReport(): void {
-    if (this.#isReportScheduled || !this.#sessions.some(({ reportDueMs }) => reportDueMs < Infinity)) return
-    this.#isReportScheduled = true
-    this.#ports.clock.after(HAVE_MORE_MS, () => {
-      this.#isReportScheduled = false
+    if (!this.#sessions.some(({ reportDueMs }) => reportDueMs < Infinity)) return
+    this.#tasks.soon('report', HAVE_MORE_MS, () => {
       const nowMs = this.#ports.clock.nowMs()
       for (const session of this.#sessions)
         if (session.reportDueMs <= nowMs)
@@ -100,7 +99,7 @@ export class Server {
   }
 
   stop(): void {
-    this.#stopped = true
+    this.#tasks.stop()
     for (const session of this.#sessions.slice()) {
       session.channel.close()
       this.#close(session)
@@ -108,7 +107,7 @@ export class Server {
   }
 
   #open(channel: Channel): void {
-    if (this.#stopped || this.#sessions.length >= SERVED_CHANNELS_MAX) {
+    if (this.#tasks.isStopped || this.#sessions.length >= SERVED_CHANNELS_MAX) {
       channel.send(encode({ kind: 'bye', why: 'too many channels' }))
       return channel.close()
     }

@@ -7,6 +7,7 @@ import { IDLE_SOURCE_MS, RECONNECT_MS_MAX, RECONNECT_MS_MIN, SOURCES_MAX } from 
 import { bucket } from '../../protocols/rate/bucket.ts'
 import { CAP_BURST_MS } from '../../protocols/rate/caps.ts'
 import { PROTOCOL } from '../../protocols/swarm/messages.ts'
+import { backoff, type Backoff } from '../../protocols/tasks.ts'
 import { Conversation, type SourceEvent } from './conversation.ts'
 import type { SwarmPorts } from './ports.ts'
 import type { Report } from './progress.ts'
@@ -34,7 +35,7 @@ export type SourceChannel = {
   calledMs: number
   conversation: Conversation | undefined
   retryAtMs: number
-  backoffMs: number
+  readonly pauses: Backoff
   /** When this peer last asked which chunks it holds; 0 before. */
   helloMs: number
   /** It was asked for the manifest and has not refused. */
@@ -91,7 +92,7 @@ export class SourceChannels {
       calledMs: 0,
       conversation: undefined,
       retryAtMs: 0,
-      backoffMs: RECONNECT_MS_MIN,
+      pauses: backoff(RECONNECT_MS_MIN, RECONNECT_MS_MAX),
       helloMs: 0,
       isAskedForManifest: false,
       lacksManifest: false,
@@ -219,7 +220,7 @@ export class SourceChannels {
 
   /** It sent a good chunk, so after its next loss the waiting time starts from the minimum. */
   resetBackoff(channel: SourceChannel): void {
-    channel.backoffMs = RECONNECT_MS_MIN
+    channel.pauses.reset()
   }
 
   #dial(channel: SourceChannel): void {
@@ -236,7 +237,6 @@ export class SourceChannels {
   }
 
   #retryLater(channel: SourceChannel): void {
-    channel.retryAtMs = this.#ports.clock.nowMs() + channel.backoffMs
-    channel.backoffMs = Math.min(RECONNECT_MS_MAX, channel.backoffMs * 2)
+    channel.retryAtMs = this.#ports.clock.nowMs() + channel.pauses.next()
   }
 }

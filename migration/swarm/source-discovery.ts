@@ -15,6 +15,7 @@ import {
   LISTED_CHUNKS_MAX,
   SOURCES_MAX,
 } from '../../protocols/limits.ts'
+import { backoff, Tasks } from '../../protocols/tasks.ts'
 import { type Manifest, readableChunkAt } from '../../storage/images/manifest.ts'
 import { sampleOf } from '../holdings/questions.ts'
 import { Digest } from '../holdings/digest.ts'
@@ -41,13 +42,14 @@ export class SourceDiscovery {
   /** Peers that download the same image from this peer: they will soon hold what they lack. */
   readonly #downloaders = new Set<PeerId>()
   readonly #startedMs: number
-  #stopped = false
+  readonly #tasks: Tasks
   /** 0 until `start`. */
   #nextMs = 0
-  #pauseMs = FIND_SOURCES_MS_MIN
+  readonly #pauses = backoff(FIND_SOURCES_MS_MIN, FIND_SOURCES_MS)
   #walkAtMs = 0
 
   constructor(image: ImageId, ports: SwarmPorts, callbacks: Callbacks) {
+    this.#tasks = new Tasks(ports.clock)
     this.#image = image
     this.#ports = ports
     this.#callbacks = callbacks
@@ -55,6 +57,7 @@ export class SourceDiscovery {
     this.#digest = new Digest({
       transport: ports.transport,
       clock: ports.clock,
+      tasks: this.#tasks,
       sample: () => this.#sample(),
       worth: (peer) => this.#addHolder(peer),
     })
@@ -78,8 +81,7 @@ export class SourceDiscovery {
   }
 
   stop(): void {
-    this.#stopped = true
-    this.#digest.stop()
+    this.#tasks.stop()
   }
 
   /** A peer starts or stops downloading the same image from this peer. */
@@ -98,8 +100,7 @@ export class SourceDiscovery {
 
   #search(nowMs: number): void {
     const { channels, currentDownload, exclusiveSources } = this.#callbacks
-    this.#nextMs = nowMs + this.#pauseMs
-    this.#pauseMs = Math.min(FIND_SOURCES_MS, this.#pauseMs * 2)
+    this.#nextMs = nowMs + this.#pauses.next()
     const isDue = nowMs >= this.#walkAtMs || currentDownload() === undefined || this.#countUnavailable() > 0
     if (isDue && exclusiveSources() === undefined) this.#walk(nowMs)
     if (currentDownload() === undefined) return
@@ -115,7 +116,7 @@ export class SourceDiscovery {
   #walk(nowMs: number): void {
     this.#walkAtMs = nowMs + Math.max(FIND_SOURCES_MS, nowMs - this.#startedMs)
     this.#ports.directory.find(this.#image, SOURCES_MAX, FIND_SOURCES_TIMEOUT_MS, (outcome) => {
-      if (this.#stopped || !outcome.ok) return
+      if (this.#tasks.isStopped || !outcome.ok) return
       this.#callbacks.found(...outcome.value)
     })
   }

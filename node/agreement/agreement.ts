@@ -24,7 +24,7 @@ import { SITE } from '../state/site-machine.ts'
 import { meshCommand, type MeshCommand, type MeshState } from '../state/mesh.ts'
 import type { Recovering } from '../state/recovery.ts'
 import { siteCommand, type SiteCommand, type SiteState } from '../state/site.ts'
-import { Timers } from '../base/timers.ts'
+import { Tasks } from '../base/tasks.ts'
 import { mendMesh, mendSite } from './repair-from-grants.ts'
 import { uniqueName } from '../state/peer-names.ts'
 
@@ -63,13 +63,13 @@ export class Agreement {
   readonly #ports: ManagedPorts
   readonly #events: Events
   readonly #groups = new Map<string, AnyGroup>()
-  readonly #timers: Timers
+  readonly #tasks: Tasks
 
   constructor(identity: Identity, ports: ManagedPorts, events: Events) {
     this.#identity = identity
     this.#ports = ports
     this.#events = events
-    this.#timers = new Timers(ports.clock)
+    this.#tasks = new Tasks(ports.clock)
     this.siteGroup = siteGroupOf(identity)
     const { store, transport } = ports
     const { peer, site } = identity
@@ -125,16 +125,12 @@ export class Agreement {
   start(): void {
     this.mesh.start()
     this.site.start()
-    const update = (): void => {
+    this.#tasks.nowAndEvery(UPDATE_MS, () => {
       for (const group of this.#groups.values()) group.update()
-      this.#timers.after(UPDATE_MS, update)
-    }
-    update()
-    const announce = (): void => {
+    })
+    this.#tasks.every(ANNOUNCE_MS, () => {
       for (const group of this.#groups.values()) group.announceGeneration()
-      this.#timers.after(ANNOUNCE_MS, announce)
-    }
-    this.#timers.after(ANNOUNCE_MS, announce)
+    })
   }
 
   /** Reads the logs without taking part in the groups. */
@@ -144,7 +140,7 @@ export class Agreement {
   }
 
   stop(): void {
-    this.#timers.stop()
+    this.#tasks.stop()
     for (const group of this.#groups.values()) group.stop()
   }
 
@@ -233,7 +229,7 @@ export class Agreement {
     this.proposeMesh(
       { kind: 'found', mesh, ...first, site, siteName, ...(others.length > 0 && { others }) },
       // On a slow disk it times out, and a single voter sees no other change of leader.
-      ({ ok }) => ok || this.#timers.after(UPDATE_MS, () => this.#found()),
+      ({ ok }) => ok || this.#tasks.after(UPDATE_MS, () => this.#found()),
     )
   }
 }

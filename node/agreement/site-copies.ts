@@ -24,7 +24,7 @@ import type { Store } from '../../storage/store.ts'
 import type { LogFollowers } from '../raft/log-followers.ts'
 import { MESH_GROUP, siteGroupOf } from '../state/genesis.ts'
 import { SITE } from '../state/site-machine.ts'
-import { Timers } from '../base/timers.ts'
+import { Tasks } from '../base/tasks.ts'
 import type { Agreement, SiteGroup } from './agreement.ts'
 import type { Own } from './voter-selection.ts'
 
@@ -51,21 +51,20 @@ export class SiteCopies {
   readonly #ports: Ports
   readonly #deps: () => Dependencies
   readonly #groups = new Map<string, SiteGroup>()
-  readonly #timers: Timers
+  readonly #tasks: Tasks
   readonly #startedMs: number
-  #stopped = false
 
-  /** `surroundings` is complete when `start` is called. */
+  /** `deps` is complete when `start` is called. */
   constructor(identity: Identity, ports: Ports, deps: () => Dependencies) {
     this.#identity = identity
     this.#ports = ports
     this.#deps = deps
-    this.#timers = new Timers(ports.clock)
+    this.#tasks = new Tasks(ports.clock)
     this.#startedMs = ports.clock.nowMs()
     ports.transport.serve(COPY, {
       request: (from, frame, reply) => {
         const { kind, group } = copyAsk.decode(frame)
-        if (this.#stopped) return reply(failed({ code: 'STOPPING', peer: identity.peerName }))
+        if (this.#tasks.isStopped) return reply(failed({ code: 'STOPPING', peer: identity.peerName }))
         if (!this.#deps().isOfGroup(group, from))
           return reply(failed({ code: 'NOT_FOUND', what: 'group', name: group }))
         if (kind === 'keep') this.#open(group)
@@ -78,17 +77,14 @@ export class SiteCopies {
   start(): void {
     const prefix = key('raftMember', '')
     for (const [at] of this.#ports.store.recovered(prefix)) this.#open(at.slice(prefix.length))
-    const clean = (): void => {
+    this.#tasks.nowAndEvery(CLEAN_MS, () => {
       for (const group of this.#groups.values()) if (!this.#isNeeded(group)) this.#delete(group)
-      this.#timers.after(CLEAN_MS, clean)
-    }
-    clean()
+    })
   }
 
   /** The groups themselves stop with all others of this peer. */
   stop(): void {
-    this.#stopped = true
-    this.#timers.stop()
+    this.#tasks.stop()
   }
 
   get(group: string): SiteGroup | undefined {

@@ -21,7 +21,7 @@ import { type Admitted, admittedById, admittedBySite } from '../state/mesh-index
 import type { MeshState } from '../state/mesh.ts'
 import type { Knowledge } from './candidate-survey.ts'
 import type { Group } from '../raft/group.ts'
-import { Timers } from '../base/timers.ts'
+import { Tasks } from '../base/tasks.ts'
 
 type Dependencies = Pick<Knowledge, 'sight'> & {
   /** The id of this peer's site. */
@@ -44,11 +44,10 @@ export class SiteCopyPlacement {
   readonly #deps: Dependencies
   readonly #clock: Clock
   readonly #transport: Transport
-  readonly #timers: Timers
+  readonly #tasks: Tasks
   readonly #answers = new Map<PeerId, Answer>()
   readonly #askedMs = new Map<PeerId, number>()
   #proposing = false
-  #stopped = false
 
   constructor(
     group: Pick<Group<SiteState, SiteCommand>, 'name' | 'role' | 'state'>,
@@ -59,21 +58,15 @@ export class SiteCopyPlacement {
     this.#deps = deps
     this.#clock = clock
     this.#transport = transport
-    this.#timers = new Timers(clock)
+    this.#tasks = new Tasks(clock)
   }
 
   start(): void {
-    const update = (): void => {
-      if (this.#stopped) return
-      this.#update()
-      this.#timers.after(UPDATE_MS, update)
-    }
-    update()
+    this.#tasks.nowAndEvery(UPDATE_MS, () => this.#update())
   }
 
   stop(): void {
-    this.#stopped = true
-    this.#timers.stop()
+    this.#tasks.stop()
   }
 
   #update(): void {
@@ -151,7 +144,7 @@ export class SiteCopyPlacement {
     const ask = copyAsk.encode({ kind: keeps ? 'keep' : 'offer', group: this.#group.name })
     this.#transport.request(peer, COPY, ask, REQUEST_MS, (outcome) => {
       const answer = answerOf(copyAnswer, outcome)
-      if (!answer.ok || this.#stopped) return
+      if (!answer.ok) return
       this.#answers.set(peer, { ...answer.value, atMs: this.#clock.nowMs() })
     })
   }

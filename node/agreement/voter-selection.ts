@@ -7,7 +7,7 @@
  *
  *   leads ──the plan transfers leadership──▶ votes ──the leader replaces it, or cannot──▶ has left
  */
-import type { Clock, Timer } from '../../protocols/clock.ts'
+import type { Clock } from '../../protocols/clock.ts'
 import { answerOf } from '../../protocols/codec.ts'
 import { FIRST_RELEASE_LEVEL } from '../../protocols/features.ts'
 import type { PeerId } from '../../protocols/ids.ts'
@@ -23,7 +23,7 @@ import type { Side } from '../../protocols/roles/sides.ts'
 import type { Kind } from '../../protocols/roles/targets.ts'
 import type { Transport } from '../../protocols/transport.ts'
 import type { Group } from '../raft/group.ts'
-import { Timers } from '../base/timers.ts'
+import { Tasks } from '../base/tasks.ts'
 import { type CandidateAnswer, CandidateSurvey, type Knowledge } from './candidate-survey.ts'
 
 type Selectable = Pick<
@@ -72,9 +72,7 @@ const keepsAll = (kind: Kind): boolean => kind === 'site'
 export class VoterSelection {
   #selections: readonly GroupSelection[]
   readonly #make: (kind: Kind, group: Selectable) => GroupSelection
-  readonly #ports: Ports
-  readonly #timers: Timers
-  #stopped = false
+  readonly #tasks: Tasks
 
   constructor(
     groups: readonly (readonly [kind: Kind, group: Selectable])[],
@@ -82,8 +80,7 @@ export class VoterSelection {
     knowledge: Knowledge,
     ports: Ports,
   ) {
-    this.#ports = ports
-    this.#timers = new Timers(ports.clock)
+    this.#tasks = new Tasks(ports.clock)
     this.#make = (kind, group) => new GroupSelection(kind, group, own, knowledge, ports)
     this.#selections = groups.map(([kind, group]) => this.#make(kind, group))
     ports.transport.serve(ROLES, {
@@ -101,16 +98,13 @@ export class VoterSelection {
   }
 
   start(): void {
-    const update = (): void => {
+    this.#tasks.nowAndEvery(UPDATE_MS, () => {
       for (const each of this.#selections) each.updateIfDue()
-      this.#timers.after(UPDATE_MS, update)
-    }
-    update()
+    })
   }
 
   stop(): void {
-    this.#stopped = true
-    this.#timers.stop()
+    this.#tasks.stop()
     for (const each of this.#selections) each.stop()
   }
 
@@ -138,15 +132,12 @@ export class VoterSelection {
 
   /** Before a planned stop: hands over leadership and votes. `done` after HAND_OVER_MS at the latest. */
   handOver(done: () => void): void {
-    const endMs = this.#ports.clock.nowMs() + HAND_OVER_MS
-    const attempt = (): void => {
-      if (this.#stopped) return
-      const isOver = this.#ports.clock.nowMs() >= endMs
-      if (isOver || this.#selections.every((each) => each.hasLeft())) return done()
+    const leave = (): boolean => {
+      if (this.#selections.every((each) => each.hasLeft())) return true
       for (const each of this.#selections) each.leave()
-      this.#timers.after(LEAVE_AGAIN_MS, attempt)
+      return false
     }
-    attempt()
+    this.#tasks.until(HAND_OVER_MS, leave, () => done(), LEAVE_AGAIN_MS)
   }
 
   #of(group: string): GroupSelection | undefined {
@@ -167,7 +158,6 @@ class GroupSelection {
   /** Members that have announced their stop, first and last time. */
   readonly #leaving = new Map<MemberId, { readonly sinceMs: number; readonly lastMs: number }>()
   readonly #startedMs: number
-  #soon: Timer | undefined
   /** What the newest plan was made of, and when. */
   #planned: { readonly members: unknown; readonly admitted: unknown; readonly atMs: number } | undefined
   /**
@@ -178,7 +168,7 @@ class GroupSelection {
   #answeredMs: number | undefined
   #isAnnouncing = false
   #hasHandedOver = false
-  #stopped = false
+  readonly #tasks: Tasks
 
   constructor(kind: Kind, group: Selectable, own: Own, knowledge: Knowledge, ports: Ports) {
     this.group = group
@@ -186,13 +176,13 @@ class GroupSelection {
     this.#own = own
     this.#knowledge = knowledge
     this.#ports = ports
+    this.#tasks = new Tasks(ports.clock)
     this.#startedMs = ports.clock.nowMs()
     this.#survey = new CandidateSurvey(group, knowledge, ports.transport, () => this.#updateSoon())
   }
 
   stop(): void {
-    this.#stopped = true
-    this.#soon?.cancel()
+    this.#tasks.stop()
   }
 
   /** Called every UPDATE_MS. */
@@ -215,7 +205,7 @@ class GroupSelection {
   }
 
   update(): void {
-    if (this.#stopped) return
+    if (this.#tasks.isStopped) return
     if (this.group.role !== 'leader') return this.#forget()
     const nowMs = this.#ports.clock.nowMs()
     this.#roles ??= newRoles(this.#kind, keepsAll(this.#kind), nowMs)
@@ -318,11 +308,7 @@ class GroupSelection {
   }
 
   #updateSoon(afterMs = 0): void {
-    if (this.#stopped || this.group.role !== 'leader') return
-    this.#soon ??= this.#ports.clock.after(afterMs, () => {
-      this.#soon = undefined
-      this.update()
-    })
+    if (this.group.role === 'leader') this.#tasks.soon('update', afterMs, () => this.update())
   }
 
   #forget(): void {

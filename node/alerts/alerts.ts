@@ -2,7 +2,7 @@
 import type { Clock } from '../../protocols/clock.ts'
 import { describeFailure } from '../../protocols/errors.ts'
 import type { Events } from '../events/event-log.ts'
-import { Timers } from '../base/timers.ts'
+import { Tasks } from '../base/tasks.ts'
 import type { Condition } from './conditions.ts'
 import { newSchedule, type Notice, step } from './schedule.ts'
 import type { AlertMessage, AlertTarget } from './target.ts'
@@ -12,7 +12,7 @@ type Ports = {
   readonly events: Events
   readonly alertTargets?: readonly AlertTarget[]
 }
-type Around = {
+type Dependencies = {
   readonly peerName: string
   readonly siteName: string
   conditions(): Condition[]
@@ -31,40 +31,36 @@ type Delivery = { readonly target: AlertTarget; readonly waiting: AlertMessage[]
 
 export class Alerts {
   readonly #ports: Ports
-  readonly #deps: Around
-  readonly #timers: Timers
+  readonly #deps: Dependencies
+  readonly #tasks: Tasks
   readonly #schedule = newSchedule()
   readonly #deliveries: readonly Delivery[]
-  #stopped = false
 
-  constructor(ports: Ports, deps: Around) {
+  constructor(ports: Ports, deps: Dependencies) {
     this.#ports = ports
     this.#deps = deps
-    this.#timers = new Timers(ports.clock)
+    this.#tasks = new Tasks(ports.clock)
     this.#deliveries = (ports.alertTargets ?? []).map((target) => ({ target, waiting: [], isBusy: false }))
   }
 
   start(): void {
-    if (this.#deliveries.length > 0 && !this.#stopped) this.#timers.after(START_MS, () => this.#look())
+    if (this.#deliveries.length > 0) this.#tasks.every(LOOK_MS, () => this.#look(), START_MS)
   }
 
   stop(): void {
-    this.#stopped = true
-    this.#timers.stop()
+    this.#tasks.stop()
   }
 
   #look(): void {
     const { clock } = this.#ports
     const notices = step(this.#schedule, clock.nowMs(), this.#deps.conditions(), this.#deps.isReporter())
-    if (notices.length > 0) {
-      const message = this.#messageOf(notices)
-      for (const delivery of this.#deliveries) {
-        delivery.waiting.push(message)
-        if (delivery.waiting.length > WAITING_MAX) delivery.waiting.splice(1, 1)
-        this.#deliver(delivery)
-      }
+    if (notices.length === 0) return
+    const message = this.#messageOf(notices)
+    for (const delivery of this.#deliveries) {
+      delivery.waiting.push(message)
+      if (delivery.waiting.length > WAITING_MAX) delivery.waiting.splice(1, 1)
+      this.#deliver(delivery)
     }
-    this.#timers.after(LOOK_MS, () => this.#look())
   }
 
   #messageOf(notices: readonly Notice[]): AlertMessage {
@@ -89,10 +85,10 @@ export class Alerts {
 
   #deliver(delivery: Delivery, tries = 0): void {
     const [message] = delivery.waiting
-    if (message === undefined || (delivery.isBusy && tries === 0) || this.#stopped) return
+    if (message === undefined || (delivery.isBusy && tries === 0)) return
     delivery.isBusy = true
     delivery.target.send(message, (outcome) => {
-      if (this.#stopped) return
+      if (this.#tasks.isStopped) return
       const { events } = this.#ports
       const { peerName: peer } = this.#deps
       const { name: target } = delivery.target
@@ -100,7 +96,7 @@ export class Alerts {
       if (!outcome.ok && tries === 0)
         events.record('alert-undelivered', { peer, target, why: describeFailure(outcome.failure) })
       if (!outcome.ok && againMs !== undefined)
-        return void this.#timers.after(againMs, () => this.#deliver(delivery, tries + 1))
+        return void this.#tasks.after(againMs, () => this.#deliver(delivery, tries + 1))
       if (outcome.ok) events.record('alert-sent', { peer, target, text: message.text })
       delivery.waiting.shift()
       delivery.isBusy = false

@@ -5,7 +5,7 @@
 import { type Failure, GodwitError } from '../../protocols/errors.ts'
 import { PROPOSE_MS } from '../../protocols/limits.ts'
 import { type Done, failed, type Outcome } from '../../protocols/outcome.ts'
-import { waitUntil } from '../base/wait.ts'
+import { until } from '../base/tasks.ts'
 import type { Call, FoundVm } from '../rpc/call.ts'
 import type { Context } from './context.ts'
 import { peersOfSite } from '../state/mesh.ts'
@@ -50,7 +50,7 @@ export function atSite(context: Context, call: Call<Named>, here: (vm: SiteVm) =
   const arriving = findArrivingVm(context, call.params.name)
   if (arriving === undefined) return askSite(context, must(found), call)
   // Its old site would send the request back.
-  waitUntil(
+  until(
     ports.clock,
     ADOPT_MS,
     () => agreement.site.state.vms[arriving],

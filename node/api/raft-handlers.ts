@@ -13,8 +13,8 @@ import { type MemberId, peerOf } from '../../protocols/raft/member.ts'
 import { isQuorum } from '../../protocols/raft/quorum.ts'
 import { shownPath } from '../../storage/pipe-path.ts'
 import { encodeSnapshotFile } from '../../storage/snapshot-file.ts'
+import { until } from '../base/tasks.ts'
 import { isRemoved, peersOfSite, siteNamed } from '../state/mesh.ts'
-import { waitUntil } from '../base/wait.ts'
 import type { Call } from '../rpc/call.ts'
 import type { Context } from './context.ts'
 import { type GroupName, MESH_GROUP } from '../state/genesis.ts'
@@ -319,7 +319,7 @@ export function caughtUp({ agreement, rpc, ports }: Reader, which: GroupName, do
       afterMs: TRANSFER_MS,
     })
     const isCurrent = (): boolean => group.appliedIndex >= index
-    waitUntil(ports.clock, untilMs - ports.clock.nowMs(), isCurrent, (is) => done(is ? ok(undefined) : late))
+    until(ports.clock, untilMs - ports.clock.nowMs(), isCurrent, (is) => done(is ? ok(undefined) : late))
   })
 }
 

@@ -6,6 +6,7 @@ import type { Context } from './context.ts'
 import type { CallOf } from '../rpc/operations.ts'
 import { senderOf } from '../alerts/services.ts'
 import type { AlertMessage, AlertTarget } from '../alerts/target.ts'
+import { all } from '../base/tasks.ts'
 import type { deliveryView } from '../rpc/views.ts'
 
 export type DeliveryView = z.infer<typeof deliveryView>
@@ -38,12 +39,15 @@ export function sendTest(
     at,
     alerts: [{ state: 'firing', rule: 'test', subject, text, since: at }],
   }
-  let waiting = targets.length
-  for (const [index, target] of targets.entries())
-    target.send(message, (outcome) => {
-      deliveries[index] = deliveryOf(target, outcome)
-      if (--waiting === 0) done(ok(deliveries))
-    })
+  all(
+    targets.entries(),
+    ([index, target], next) =>
+      target.send(message, (outcome) => {
+        deliveries[index] = deliveryOf(target, outcome)
+        next()
+      }),
+    () => done(ok(deliveries)),
+  )
   return soFar
 }
 

@@ -5,13 +5,14 @@
  * Both are raised before the peer does anything else, soon after each durable write, and when the peer stops. While the
  * mark cannot be written, the peer runs on, `godwit status` shows its folder as `unbound`, and the raise is repeated.
  */
-import type { Clock, Dice, Timer } from '../../protocols/clock.ts'
+import type { Clock, Dice } from '../../protocols/clock.ts'
 import { describeFailure, type Failure } from '../../protocols/errors.ts'
 import { newUlid } from '../../protocols/ids.ts'
 import { BINDING_RAISE_MS } from '../../protocols/limits.ts'
 import { type Done, failed } from '../../protocols/outcome.ts'
 import { type Binding, bindingIn, bindingOp, type Facts, type Position } from '../../storage/records.ts'
 import type { Op, Store } from '../../storage/store.ts'
+import { Tasks } from '../base/tasks.ts'
 import { checkStore, type FoundMark, isMarkBehind, mergeFacts } from './binding-check.ts'
 
 /** Port: the mark outside the data folder, and the machine and file system that the folder is on. */
@@ -43,12 +44,12 @@ export class FolderBinding {
   #binding: Binding | undefined
   #mark: Position | undefined
   #markFailure: string | undefined = 'its mark is not written yet'
-  #timer: Timer | undefined
   /** Callbacks of the raise in progress; undefined when there is none. */
   #raising: (() => void)[] | undefined
-  #stopped = false
+  readonly #tasks: Tasks
 
   constructor(ports: Ports) {
+    this.#tasks = new Tasks(ports.clock)
     const { store, outside } = ports
     this.#ports = ports
     this.#binding = bindingIn(store)
@@ -69,8 +70,7 @@ export class FolderBinding {
 
   /** Raises once more, so that the stopped folder is the newest. */
   stop(done: () => void): void {
-    this.#timer?.cancel()
-    this.#stopped = true
+    this.#tasks.stop()
     if (this.mismatch !== undefined) return done()
     if (this.#raising === undefined) this.#raise(done)
     else this.#raising.push(() => this.#raise(done))
@@ -92,9 +92,7 @@ export class FolderBinding {
   }
 
   #raiseLater(): void {
-    if (this.#stopped) return
-    this.#timer ??= this.#ports.clock.after(BINDING_RAISE_MS, () => {
-      this.#timer = undefined
+    this.#tasks.soon('raise', BINDING_RAISE_MS, () => {
       if (this.#raising === undefined) this.#raise(() => {})
       else this.#raiseLater()
     })

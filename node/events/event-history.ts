@@ -9,6 +9,7 @@ import { NEWS_ENTRIES_MAX } from '../../protocols/limits.ts'
 import { type Done, ok } from '../../protocols/outcome.ts'
 import type { Transport } from '../../protocols/transport.ts'
 import type { Journal, JournalCopies, JournalEntry, JournalQuery } from '../../storage/journal.ts'
+import { oneByOne } from '../base/tasks.ts'
 import type { EventLog } from './event-log.ts'
 import {
   afterTime,
@@ -149,7 +150,7 @@ export class EventHistory {
     const known = this.#older.get(name)
     if (known !== undefined) return run(known)
     this.#read(limit, { sinceMs, wanted }, (journals) => {
-      const older = inOrder(journals.flatMap(({ events }) => events)).slice(-limit)
+      const older = inOrder(journals.flat()).slice(-limit)
       if (untilMs === this.#olderUntilMs) this.#older.set(name, older)
       const [first] = this.#older.keys()
       if (this.#older.size > OLDER_KEPT && first !== undefined) this.#older.delete(first)
@@ -168,13 +169,11 @@ export class EventHistory {
       const next = new Map(positions)
       let left = limit
       let isWhole = true
-      const take = (at: number): void => {
-        const peer = peers[at]
-        if (peer === undefined) return done({ events: merged(lists, timeOf), positions: next, isWhole })
+      const take = (peer: PeerId, taken: () => void): void => {
         const key = journalKey(peer)
         const position = positions.get(key) ?? positions.get(OTHERS)
         const newest = this.#newest.get(peer)
-        if (newest === undefined || position === undefined || only?.has(key) === false) return take(at + 1)
+        if (newest === undefined || position === undefined || only?.has(key) === false) return taken()
         this.#after(peer, position, recent, (entries) => {
           const list: PeerEvent[] = []
           for (const event of entries) {
@@ -188,10 +187,10 @@ export class EventHistory {
           if (isEnd(position)) next.set(key, positionOf(newest))
           const last = next.get(key)
           if (entries.length > 0 && (last === undefined || !isSame(last, positionOf(newest)))) isWhole = false
-          take(at + 1)
+          taken()
         })
       }
-      take(0)
+      oneByOne(peers, take, () => done({ events: merged(lists, timeOf), positions: next, isWhole }))
     })
   }
 
@@ -272,14 +271,10 @@ export class EventHistory {
     const start = (): void =>
       this.#read(FIRST_ENTRIES, {}, (journals) => {
         const recent = new RecentEvents()
-        for (const { events } of journals)
+        for (const events of journals)
           if (events.length === FIRST_ENTRIES) recent.missesBefore(events[0]?.entry.atMs ?? 0)
-        for (const event of merged(
-          journals.map(({ events }) => events),
-          timeOf,
-        ))
-          recent.add(event)
-        for (const { events } of journals) {
+        for (const event of merged(journals, timeOf)) recent.add(event)
+        for (const events of journals) {
           const newest = events.at(-1)
           if (newest !== undefined && !this.#newest.has(newest.peer)) this.#newest.set(newest.peer, newest)
         }
@@ -301,20 +296,12 @@ export class EventHistory {
   #read(
     limit: number,
     { wanted = () => true, ...query }: Omit<JournalQuery, 'wanted'> & Partial<Pick<EventQuery, 'wanted'>>,
-    done: (journals: { readonly events: PeerEvent[] }[]) => void,
+    done: (journals: PeerEvent[][]) => void,
   ): void {
     const peers = [this.#ports.transport.self, ...this.#copied.keys()]
-    const journals: { events: PeerEvent[] }[] = []
-    const next = (): void => {
-      const peer = peers[journals.length]
-      if (peer === undefined) return done(journals)
-      const matching = { ...query, wanted: (entry: JournalEntry) => wanted(eventOf(peer, entry)) }
-      this.#tail(peer, limit, matching, (events) => {
-        journals.push({ events })
-        next()
-      })
-    }
-    next()
+    const read = (peer: PeerId, found: (events: PeerEvent[]) => void): void =>
+      this.#tail(peer, limit, { ...query, wanted: (entry) => wanted(eventOf(peer, entry)) }, found)
+    oneByOne(peers, read, done)
   }
 
   #tail(peer: PeerId, limit: number, query: JournalQuery, done: (events: PeerEvent[]) => void): void {

@@ -22,7 +22,7 @@ import { JOURNAL_COPY_BYTES_PER_S, JOURNAL_KEEPERS_MAX } from '../../protocols/l
 import { type Done, ok, type Outcome } from '../../protocols/outcome.ts'
 import type { Transport } from '../../protocols/transport.ts'
 import type { CopyState, Journal, JournalCopies, JournalEntry } from '../../storage/journal.ts'
-import { Timers } from '../base/timers.ts'
+import { Tasks } from '../base/tasks.ts'
 import type { EventLog } from './event-log.ts'
 
 /** Events of one cause come together. */
@@ -50,7 +50,7 @@ type Ports = {
   readonly events: Pick<EventLog, 'watch'>
 }
 
-type Around = {
+type Dependencies = {
   /** The other peers of this peer's site. */
   near(): readonly PeerId[]
   /** Entries of another peer's journal have arrived. */
@@ -61,17 +61,16 @@ type Around = {
 
 export class JournalCopying {
   readonly #ports: Ports
-  readonly #deps: Around
-  readonly #timers: Timers
+  readonly #deps: Dependencies
+  readonly #tasks: Tasks
   readonly #keepers = new Map<PeerId, Keeper>()
   #startedMs = 0
-  #isDue = false
   #isRunning = false
 
-  constructor(ports: Ports, deps: Around) {
+  constructor(ports: Ports, deps: Dependencies) {
     this.#ports = ports
     this.#deps = deps
-    this.#timers = new Timers(ports.clock)
+    this.#tasks = new Tasks(ports.clock)
     ports.events.watch(() => this.#soon())
     ports.transport.watch((peer, up) => {
       this.#keepers.delete(peer)
@@ -88,15 +87,13 @@ export class JournalCopying {
 
   stop(): void {
     this.#isRunning = false
-    this.#timers.stop()
+    this.#tasks.stop()
   }
 
   #soon(): void {
-    if (this.#isDue || !this.#isRunning) return
-    this.#isDue = true
+    if (!this.#isRunning) return
     const sinceStartMs = this.#ports.clock.nowMs() - this.#startedMs
-    this.#timers.after(Math.max(SEND_MS, START_MS - sinceStartMs), () => {
-      this.#isDue = false
+    this.#tasks.soon('send', Math.max(SEND_MS, START_MS - sinceStartMs), () => {
       for (const peer of this.#chosen()) this.#send(peer)
     })
   }
@@ -138,7 +135,7 @@ export class JournalCopying {
       if (!this.#isRunning || this.#keepers.get(peer) !== keeper) return
       const pauseMs = this.#answered(keeper, page, answerOf(journalAnswer, outcome))
       if (pauseMs === undefined) return this.#soon()
-      this.#timers.after(pauseMs, () => {
+      this.#tasks.after(pauseMs, () => {
         keeper.isBusy = false
         if (this.#keepers.get(peer) === keeper) this.#send(peer)
       })

@@ -7,6 +7,7 @@
 import type { Clock } from '../../protocols/clock.ts'
 import { describeFailure } from '../../protocols/errors.ts'
 import { type Done, failed, ok, type Outcome } from '../../protocols/outcome.ts'
+import { all, firstOf } from '../base/tasks.ts'
 import { type Guest, guestAddresses } from './addresses.ts'
 import type { CommandResult, GuestPort, ServerAddress } from '../drivers/guest-port.ts'
 
@@ -46,17 +47,12 @@ export function tryChecks(
   checks: readonly string[],
   done: (results: string[]) => void,
 ): void {
-  const results = checks.map(() => '')
-  let left = checks.length
-  for (const [index, check] of checks.entries()) {
-    const end = (why: string): void => {
-      results[index] = why
-      if (--left === 0) done(results)
-    }
+  const run = (check: string, end: (why: string) => void): void => {
     const port = portOf(check)
     if (port === undefined) runCommand({ clock, guests }, guest, check, end)
     else connect(guests, guest, port, end)
   }
+  all(checks, run, done)
 }
 
 function runCommand(
@@ -99,16 +95,17 @@ const lastLine = (bytes: Uint8Array): string =>
 function connect(guests: GuestPort, guest: Guest, port: number, end: (why: string) => void): void {
   serversOf(guests, guest, port, (found) => {
     const servers = found.ok ? found.value : []
-    if (servers.length === 0)
-      return end(`no port of its host leads to port ${port}, and its agent reports no address`)
-    let left = servers.length
-    let isOver = false
-    const answered: Done<void> = (outcome) => {
-      if (isOver || (!outcome.ok && --left > 0)) return
-      isOver = true
-      end(outcome.ok ? '' : describeFailure(outcome.failure))
-    }
-    for (const server of servers) guests.connect(server, TRY_MS, answered)
+    const attempt = (server: ServerAddress, next: Done<void>): void => guests.connect(server, TRY_MS, next)
+    firstOf(
+      servers,
+      attempt,
+      (outcome) => outcome.ok,
+      (outcome) => {
+        if (outcome === undefined)
+          return end(`no port of its host leads to port ${port}, and its agent reports no address`)
+        end(outcome.ok ? '' : describeFailure(outcome.failure))
+      },
+    )
   })
 }
 

@@ -9,7 +9,7 @@ import { type Done, failed, ok } from '../../protocols/outcome.ts'
 import type { HistoryStore } from '../../storage/history-store.ts'
 import type { Events } from '../events/event-log.ts'
 import type { HostFacts } from './host-facts.ts'
-import { Timers } from '../base/timers.ts'
+import { Tasks } from '../base/tasks.ts'
 import type { Hypervisor } from '../drivers/hypervisor.ts'
 import { type Block, decodeBlock, encodeBlock } from './block.ts'
 import { fullInMs, growthOf } from './disk-trend.ts'
@@ -36,7 +36,7 @@ type Ports = {
   /** Without it nothing is kept: only the newest values are known. */
   readonly loadHistory?: HistoryStore
 }
-type Around = {
+type Dependencies = {
   readonly peerName: string
   /** Of the VMs of this host; undefined for others. */
   size(vm: string): { readonly cpus: number; readonly memoryMiB: number } | undefined
@@ -59,20 +59,19 @@ const BLOCKS_AT_ONCE = 32
 
 export class LoadHistory {
   readonly #ports: Ports
-  readonly #deps: Around
-  readonly #timers: Timers
+  readonly #deps: Dependencies
+  readonly #tasks: Tasks
   readonly #rings: Rings
   #counted: Counted | undefined
   #latest: { readonly atMs: number; readonly values: ReadonlyMap<Subject, Values> } | undefined
   #disk: DiskHistory | undefined
   #trendMs = Number.NEGATIVE_INFINITY
   #isWritable = true
-  #stopped = false
 
-  constructor(ports: Ports, deps: Around) {
+  constructor(ports: Ports, deps: Dependencies) {
     this.#ports = ports
     this.#deps = deps
-    this.#timers = new Timers(ports.clock)
+    this.#tasks = new Tasks(ports.clock)
     const keys = ports.loadHistory?.keys ?? []
     this.#rings = newRings(({ name }) =>
       keys.filter((key) => key.startsWith(`${name}/`)).map((key) => Number(key.slice(name.length + 1))),
@@ -80,16 +79,15 @@ export class LoadHistory {
   }
 
   start(): void {
-    if (this.#stopped || this.#ports.loadHistory === undefined) return
+    if (this.#tasks.isStopped || this.#ports.loadHistory === undefined) return
     this.#read()
     this.#next()
   }
 
   /** Writes what the disk lacks; the store is closed after all writes. */
   stop(): void {
-    if (this.#stopped) return
-    this.#stopped = true
-    this.#timers.stop()
+    if (this.#tasks.isStopped) return
+    this.#tasks.stop()
     this.#perform(flush(this.#rings))
   }
 
@@ -127,7 +125,7 @@ export class LoadHistory {
   /** At each full step of the wall clock, so that each step has one reading. A timer that was a little early is not followed at once. */
   #next(): void {
     const leftMs = READ_MS - (this.#ports.clock.wallMs() % READ_MS)
-    this.#timers.after(leftMs < READ_MS / 2 ? leftMs + READ_MS : leftMs, () => {
+    this.#tasks.after(leftMs < READ_MS / 2 ? leftMs + READ_MS : leftMs, () => {
       this.#read()
       this.#next()
     })
@@ -136,7 +134,7 @@ export class LoadHistory {
   #read(): void {
     const { clock, host, hypervisor } = this.#ports
     hypervisor.usage((usage) => {
-      if (this.#stopped) return
+      if (this.#tasks.isStopped) return
       const vms = (usage.ok ? usage.value : []).flatMap((each) => {
         const size = this.#deps.size(each.vm)
         return size === undefined ? [] : [[each.vm, { ...each, ...size }] as const]
@@ -161,7 +159,7 @@ export class LoadHistory {
   #whenThere(atMs: number, run: () => void): void {
     if (!isElsewhere(this.#rings, atMs)) return run()
     this.#blocks(blocksToResume(this.#rings, atMs), (outcome) => {
-      if (this.#stopped) return
+      if (this.#tasks.isStopped) return
       this.#perform(resume(this.#rings, atMs, outcome.ok ? outcome.value : []))
       run()
     })
@@ -209,7 +207,7 @@ export class LoadHistory {
     const used = (stepMs: number, points: number, done: (used: Float64Array) => void): void =>
       this.points({ endMs, stepMs, points, subject: HOST, measures: ['diskUsed'] }, (outcome) => {
         const series = outcome.ok ? outcome.value.get(HOST)?.diskUsed : undefined
-        if (!this.#stopped) done(series ?? new Float64Array())
+        if (!this.#tasks.isStopped) done(series ?? new Float64Array())
       })
     used(DAY_MS, TREND_DAYS, (days) =>
       used(HOUR_MS, 7 * 24, (week) =>

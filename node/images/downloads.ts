@@ -7,6 +7,7 @@ import type { SwarmPorts } from '../../migration/swarm/ports.ts'
 import { BLANK } from '../../storage/images/blank.ts'
 import { LinkSpeeds } from './link-speeds.ts'
 import { openSwarm, type Swarm } from '../../migration/swarm/swarm.ts'
+import { inOrder } from '../base/tasks.ts'
 
 type Wanted = {
   readonly images: readonly { readonly image: ImageId; readonly bytes: number; readonly only?: 'manifest' }[]
@@ -55,12 +56,10 @@ export class Downloads {
     const totalBytes = images.reduce((sum, { bytes }) => sum + bytes, 0)
     let cost: Cost = { ...NO_COST, totalBytes }
     let cancel = (): void => {}
-    const next = (index: number): void => {
-      const image = images[index]
-      if (image === undefined) return done(ok(cost))
+    const fetch = (image: (typeof images)[number], next: Done<void>): void => {
       if (image.image === BLANK.image) {
         cost = addProgress(cost, { ...NO_COST, doneBytes: image.bytes, totalBytes: image.bytes })
-        return this.#ports.manifests.put(BLANK, (kept) => (kept.ok ? next(index + 1) : done(kept)))
+        return this.#ports.manifests.put(BLANK, next)
       }
       const download = this.#start({
         image: image.image,
@@ -71,17 +70,17 @@ export class Downloads {
         isSameSite: this.#isSameSite,
         onProgress: (progress) => onCost(addProgress(cost, progress)),
         done: (outcome) => {
-          if (!outcome.ok) return done(outcome)
+          if (!outcome.ok) return next(outcome)
           const { dedupBytes, compressedBytes, wireBytes, sources } = outcome.value.report
           const whole = { doneBytes: image.bytes, totalBytes: image.bytes }
           cost = addProgress(cost, { ...whole, dedupBytes, compressedBytes, wireBytes, sources })
           onCost(cost)
-          next(index + 1)
+          next(ok(undefined))
         },
       })
       cancel = () => download.cancel()
     }
-    next(0)
+    inOrder(images, fetch, (fetched) => done(fetched.ok ? ok(cost) : fetched))
     return { cancel: () => cancel() }
   }
 

@@ -16,10 +16,11 @@ import type { Clock } from '../../protocols/clock.ts'
 import type { Directory } from '../../protocols/directory.ts'
 import type { ImageId } from '../../protocols/ids.ts'
 import { PRUNE_BYTES_PER_SECOND } from '../../protocols/limits.ts'
-import { type Done, failed, ok } from '../../protocols/outcome.ts'
+import { type Done, ok } from '../../protocols/outcome.ts'
 import type { ChunkNames } from '../../storage/images/chunk-names.ts'
 import type { ChunkStore, Collected, ManifestStore } from '../../storage/images/chunk-store.ts'
 import type { Gateway, UnfinishedImport } from '../../migration/torrent/gateway.ts'
+import { inOrder, oneByOne } from '../base/tasks.ts'
 import type { PruneItem } from '../rpc/views.ts'
 import type { GarbageCollection } from './garbage-collection.ts'
 import type { RetentionFacts } from './references.ts'
@@ -55,27 +56,28 @@ export class Pruning {
   prune({ dryRun, force }: { dryRun: boolean; force: boolean }, done: Done<PruneItem[]>): void {
     const references = this.#facts.references()
     const unreferenced = this.#ports.manifests.list().filter((image) => !references.has(image))
-    const listed = unreferenced.filter((image) => this.#remoteCopies.beginDeletion(image))
-    const endDeletion = (): void => {
-      for (const image of listed) this.#remoteCopies.endDeletion(image)
-    }
+    const deleting = unreferenced.filter((image) => this.#remoteCopies.beginDeletion(image))
     const mustSurvive = this.#facts.mustSurvive()
     this.#remoteCopies.find(
-      listed.filter((image) => mustSurvive.has(image)),
+      deleting.filter((image) => mustSurvive.has(image)),
       this.#facts.otherPeers(),
       (remote) =>
         this.#measure(unreferenced, (sizes) => {
           const items = unreferenced.map((image, index): PruneItem => {
-            const decision = listed.includes(image) ? this.#decide(image, remote, force) : BEING_DELETED
+            const decision = deleting.includes(image) ? this.#decide(image, remote, force) : BEING_DELETED
             const name = this.#facts.imageName(image)
             return { kind: 'image', id: image, name, bytes: sizes[index] ?? 0, ...decision }
           })
           this.#measureFreed(items, (freed) => {
             const measured: Done<PruneItem[]> = (outcome) =>
               done(outcome.ok ? ok(outcome.value.map((item) => withFreed(item, freed))) : outcome)
-            if (!dryRun) return this.#deleteImages(items, remote, force, endDeletion, measured)
-            endDeletion()
-            this.#deleteUnreferenced(items, dryRun, measured)
+            const deleteOne = (item: PruneItem, next: Done<PruneItem>): void =>
+              dryRun || !item.drops ? next(ok(item)) : this.#deleteImage(item, remote, force, next)
+            inOrder(items, deleteOne, (handled) => {
+              for (const image of deleting) this.#remoteCopies.endDeletion(image)
+              if (handled.ok) this.#deleteUnreferenced(handled.value, dryRun, measured)
+              else done(handled)
+            })
           })
         }),
     )
@@ -93,34 +95,15 @@ export class Pruning {
     return { drops: force, why: 'no other copy is known' }
   }
 
-  #deleteImages(
-    items: readonly PruneItem[],
-    remote: ConfirmedCopies,
-    force: boolean,
-    endDeletion: () => void,
-    done: Done<PruneItem[]>,
-  ): void {
-    const handled: PruneItem[] = []
-    const next = (): void => {
-      const item = items[handled.length]
-      if (item === undefined) {
-        endDeletion()
-        return this.#deleteUnreferenced(handled, false, done)
-      }
-      // Decided again: a reference may have been added.
-      const { drops, why } = item.drops ? this.#decide(item.id, remote, force) : item
-      handled.push({ ...item, drops, why })
-      if (!drops) return next()
-      this.#ports.manifests.remove(item.id, (outcome) => {
-        if (!outcome.ok && outcome.failure.code !== 'NOT_FOUND') {
-          endDeletion()
-          return done(failed(outcome.failure))
-        }
-        this.#ports.directory.withdraw(item.id)
-        next()
-      })
-    }
-    next()
+  #deleteImage(item: PruneItem, remote: ConfirmedCopies, force: boolean, done: Done<PruneItem>): void {
+    // Decided again: a reference may have been added.
+    const decided = { ...item, ...this.#decide(item.id, remote, force) }
+    if (!decided.drops) return done(ok(decided))
+    this.#ports.manifests.remove(item.id, (outcome) => {
+      if (!outcome.ok && outcome.failure.code !== 'NOT_FOUND') return done(outcome)
+      this.#ports.directory.withdraw(item.id)
+      done(ok(decided))
+    })
   }
 
   /** Deletes interrupted imports, then chunks that nothing refers to. */
@@ -137,13 +120,11 @@ export class Pruning {
         const dryRunWithout = new Set(all.filter(({ drops }) => drops).map(({ id }) => id))
         return this.#garbage.collect({ ...options, dryRunWithout }, collected)
       }
-      const imports = [...unfinished.value]
-      const next = (): void => {
-        const interrupted = imports.pop()
-        if (interrupted === undefined) return this.#garbage.collect(options, collected)
-        gateway.deleteUnfinished(interrupted.id, (outcome) => (outcome.ok ? next() : done(outcome)))
-      }
-      next()
+      inOrder(
+        unfinished.value,
+        ({ id }, next) => gateway.deleteUnfinished(id, next),
+        (deleted) => (deleted.ok ? this.#garbage.collect(options, collected) : done(deleted)),
+      )
     })
   }
 
@@ -177,20 +158,14 @@ export class Pruning {
    * An unreadable image counts as 0.
    */
   #measure(images: readonly ImageId[], done: (bytes: number[]) => void, counted?: ChunkNames): void {
-    const sizes: number[] = []
-    const next = (): void => {
-      const image = images[sizes.length]
-      if (image === undefined) return done(sizes)
-      const add: Done<StoredChunks> = (stored) => {
-        sizes.push(stored.ok ? stored.value.bytes : 0)
-        next()
-      }
+    const measure = (image: ImageId, next: (bytes: number) => void): void => {
+      const add: Done<StoredChunks> = (stored) => next(stored.ok ? stored.value.bytes : 0)
       const { chunks, manifests } = this.#ports
       manifests.get(image, (found) =>
         found.ok ? countStoredChunks(found.value, chunks, add, undefined, counted) : add(found),
       )
     }
-    next()
+    oneByOne(images, measure, done)
   }
 }
 

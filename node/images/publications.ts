@@ -23,7 +23,7 @@ import { key } from '../../storage/keyspace.ts'
 import { type Publication, publication } from '../../storage/records.ts'
 import type { Store } from '../../storage/store.ts'
 import type { Clock } from '../../protocols/clock.ts'
-import { Timers } from '../base/timers.ts'
+import { inOrder, Tasks } from '../base/tasks.ts'
 
 type Ports = {
   readonly clock: Clock
@@ -51,11 +51,10 @@ export type PublishedNow = Publication & Pick<PublicationStatus, 'address' | 'pe
 export class Publications {
   readonly #ports: Ports
   readonly #listen: string
-  readonly #timers: Timers
+  readonly #tasks: Tasks
   readonly #all = new Map<string, Publication>()
   readonly #use: Use
   readonly #uses = new Map<string, { release(): void }>()
-  #stopped = false
 
   /**
    * @param listen The configured address; may be empty. @param use Keeps an image on this peer until it is released.
@@ -64,7 +63,7 @@ export class Publications {
     this.#ports = ports
     this.#listen = listen
     this.#use = use
-    this.#timers = new Timers(ports.clock)
+    this.#tasks = new Tasks(ports.clock)
     for (const [, value] of ports.store.recovered(key('publication'))) {
       const found = publication.decode(value)
       this.#all.set(found.infoHash, found)
@@ -79,8 +78,7 @@ export class Publications {
   }
 
   stop(): void {
-    this.#stopped = true
-    this.#timers.stop()
+    this.#tasks.stop()
   }
 
   /** The address to publish on, or why this peer cannot publish. */
@@ -136,25 +134,22 @@ export class Publications {
   /** Ends all publications of an image. @returns How many there were. */
   unpublish(image: ImageId, done: Done<number>): void {
     const own = [...this.#all.values()].filter((each) => each.image === image)
-    const next = (index: number): void => {
-      const each = own[index]
-      if (each === undefined) return done(ok(own.length))
-      const { infoHash } = each
+    const end = ({ infoHash }: Publication, next: Done<void>): void => {
       const { gateway, store } = this.#ports
       // The record goes first, so that the image is not served again after a crash.
       store.write([{ kind: 'del', key: key('publication', infoHash) }], true, (written) => {
-        if (!written.ok) return done(written)
+        if (!written.ok) return next(written)
         this.#all.delete(infoHash)
         this.#uses.get(infoHash)?.release()
         this.#uses.delete(infoHash)
         gateway.unserve(infoHash, (ended) => {
-          if (!ended.ok) return done(ended)
+          if (!ended.ok) return next(ended)
           this.#note(image, 'is not published any more')
-          gateway.deleteTorrent(infoHash, () => next(index + 1))
+          gateway.deleteTorrent(infoHash, () => next(ok(undefined)))
         })
       })
     }
-    next(0)
+    inOrder(own, end, (ended) => done(ended.ok ? ok(own.length) : ended))
   }
 
   list(done: Done<PublishedNow[]>): void {
@@ -202,16 +197,16 @@ export class Publications {
   #resume(each: Publication): void {
     const { gateway, manifests } = this.#ports
     const retry = (failure: Failure): void => {
-      if (this.#stopped) return
+      if (this.#tasks.isStopped) return
       this.#note(each.image, `cannot be published on ${each.listen} now: ${describeFailure(failure)}`)
-      this.#timers.after(REPUBLISH_MS, () => this.#resume(each))
+      this.#tasks.after(REPUBLISH_MS, () => this.#resume(each))
     }
-    if (this.#stopped || this.#all.get(each.infoHash) !== each) return
+    if (this.#tasks.isStopped || this.#all.get(each.infoHash) !== each) return
     manifests.get(each.image, (manifest) => {
       if (!manifest.ok) return retry(manifest.failure)
       gateway.readTorrent(each.infoHash, (torrent) => {
         if (!torrent.ok) return retry(torrent.failure)
-        if (this.#stopped || this.#all.get(each.infoHash) !== each) return
+        if (this.#tasks.isStopped || this.#all.get(each.infoHash) !== each) return
         this.#serve(manifest.value, torrent.value, each, (served) => {
           if (!served.ok) retry(served.failure)
         })

@@ -14,6 +14,7 @@ import type { Failure } from '../../protocols/errors.ts'
 import { DISK_RESERVE_SHARE, FRAME_SHARE } from '../../protocols/limits.ts'
 import { type Done, failed, ok } from '../../protocols/outcome.ts'
 import type { ChunkStore } from '../../storage/images/chunk-store.ts'
+import { oneByOne } from '../base/tasks.ts'
 import type { Quota } from '../config/quota.ts'
 import type { RoomView } from '../rpc/views.ts'
 import type { GarbageCollection } from './garbage-collection.ts'
@@ -151,12 +152,14 @@ export class StorageQuota {
       this.#keptCopies.findDeletable((copies, deletableBytes) => {
         // If all of them together free too little, none is deleted.
         if (this.#freeBytes() + deletableBytes < bytes) return end()
-        const next = (index: number): void => {
-          const copy = copies[index]
-          if (copy === undefined || this.#freeBytes() >= bytes) return end()
-          this.#keptCopies.delete(copy, {}, () => this.#garbage.freeSpace(() => next(index + 1)))
-        }
-        next(0)
+        oneByOne(
+          copies,
+          (copy, next) =>
+            this.#freeBytes() >= bytes
+              ? next()
+              : this.#keptCopies.delete(copy, {}, () => this.#garbage.freeSpace(() => next())),
+          end,
+        )
       })
     })
   }

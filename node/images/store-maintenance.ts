@@ -29,7 +29,7 @@ import { imagesWith } from '../../storage/images/mark.ts'
 import type { Events } from '../events/event-log.ts'
 import type { Counters } from '../observation/counters.ts'
 import type { Pull } from './downloads.ts'
-import { Timers } from '../base/timers.ts'
+import { Tasks } from '../base/tasks.ts'
 import type { GarbageCollection } from './garbage-collection.ts'
 
 type Ports = {
@@ -48,45 +48,39 @@ export class StoreMaintenance {
   readonly #garbage: Pick<GarbageCollection, 'collect'>
   readonly #pull: Pull
   readonly #counts: Counters
-  readonly #timers: Timers
+  readonly #tasks: Tasks
   readonly #damagedImages = new Map<ImageId, DamagedImage>()
   /** Number of damaged chunks found since the start of this peer. */
   #damagedChunks = 0
   #collectAtMs: number
   #isFailing = false
-  #stopped = false
 
   constructor(ports: Ports, garbage: Pick<GarbageCollection, 'collect'>, pull: Pull, counts: Counters) {
     this.#ports = ports
     this.#garbage = garbage
     this.#pull = pull
     this.#counts = counts
-    this.#timers = new Timers(ports.clock)
+    this.#tasks = new Tasks(ports.clock)
     this.#collectAtMs = ports.clock.nowMs()
   }
 
   start(): void {
-    this.#timers.after(HOUSEKEEPING_MS, () => this.#scrub())
+    this.#tasks.after(HOUSEKEEPING_MS, () => this.#scrub())
   }
 
   stop(): void {
-    this.#stopped = true
-    this.#timers.stop()
-  }
-
-  #rest(): void {
-    if (!this.#stopped) this.start()
+    this.#tasks.stop()
   }
 
   #scrub(): void {
     const part = { bytesMax: SCRUB_BYTES, bytesPerSecondMax: HOUSEKEEPING_BYTES_PER_SECOND }
     this.#ports.chunks.scrub(part, (outcome) => {
-      if (this.#stopped) return
+      if (this.#tasks.isStopped) return
       if (!outcome.ok) {
         // Noted once, not every minute.
         if (!this.#isFailing) this.#note('chunks', `reading the store again failed: ${outcome.failure.code}`)
         this.#isFailing = true
-        return this.#rest()
+        return this.start()
       }
       this.#isFailing = false
       const { bytes, damaged, wrapped } = outcome.value
@@ -94,12 +88,12 @@ export class StoreMaintenance {
       this.#counts.grow('godwit_store_damaged_chunks_total', damaged.length)
       this.#damagedChunks += damaged.length
       const isDue = wrapped && this.#ports.clock.nowMs() >= this.#collectAtMs
-      const then = (): void => (isDue ? this.#collect() : this.#rest())
+      const then = (): void => (isDue ? this.#collect() : this.start())
       if (damaged.length === 0) return this.#repair(then)
       const chunks = new ChunkNames()
       for (const id of damaged) chunks.add(id)
       imagesWith(chunks, this.#ports.manifests, (found) => {
-        if (this.#stopped) return
+        if (this.#tasks.isStopped) return
         const images = found.ok ? found.value : []
         this.#note('chunks', `the disk has damaged ${damaged.length} chunks, of ${images.length} images`)
         for (const { image, bytes: size } of images) {
@@ -123,10 +117,11 @@ export class StoreMaintenance {
     const due = [...this.#damagedImages].find(([, { retryAtMs }]) => retryAtMs <= nowMs)
     if (due === undefined) return then()
     const [image, damaged] = due
-    if (damaged.bytes === undefined) return this.#fetchManifest(image, damaged, () => this.#repair(then))
+    const fetch = (): void => this.#fetch(image, damaged, () => this.#repair(then))
+    if (damaged.bytes === undefined) return fetch()
     this.#isIncomplete(image, (isIncomplete) => {
-      if (this.#stopped) return
-      if (!isIncomplete) return this.#fetchChunks(image, damaged, () => this.#repair(then))
+      if (this.#tasks.isStopped) return
+      if (!isIncomplete) return fetch()
       this.#damagedImages.delete(image)
       this.#repair(then)
     })
@@ -146,39 +141,27 @@ export class StoreMaintenance {
     })
   }
 
-  #fetchChunks(image: ImageId, damaged: DamagedImage, then: () => void): void {
-    this.#pull(
-      { images: [{ image, bytes: damaged.bytes ?? 0 }] },
-      () => {},
-      (outcome) => {
-        if (this.#stopped) return
-        if (outcome.ok) this.#damagedImages.delete(image)
-        else damaged.retryAtMs = this.#ports.clock.nowMs() + REPAIR_RETRY_MS
-        const result = outcome.ok
-          ? `was repaired with ${outcome.value.dedupBytes} bytes from ${outcome.value.sources} peers`
-          : `stays damaged: ${outcome.failure.code}`
-        this.#note(image, `the image ${result}`)
-        then()
-      },
-    )
-  }
-
-  #fetchManifest(image: ImageId, damaged: DamagedImage, then: () => void): void {
-    this.#pull(
-      { images: [{ image, bytes: 0, only: 'manifest' }] },
-      () => {},
-      (outcome) => {
-        if (this.#stopped) return
+  /** The manifest if that is damaged, else the chunks. */
+  #fetch(image: ImageId, damaged: DamagedImage, then: () => void): void {
+    const { bytes } = damaged
+    const wanted = bytes === undefined ? { image, bytes: 0, only: 'manifest' as const } : { image, bytes }
+    const note = (text: string): void =>
+      this.#note(image, `${bytes === undefined ? 'the manifest of this' : 'the'} image ${text}`)
+    const fetched: Parameters<Pull>[2] = (outcome) => {
+      if (!outcome.ok) {
+        damaged.retryAtMs = this.#ports.clock.nowMs() + REPAIR_RETRY_MS
+        note(`stays damaged: ${outcome.failure.code}`)
+      } else if (bytes === undefined) {
         // Damaged chunks of the image could not be assigned to it without its manifest, so its chunks are checked next.
-        if (outcome.ok) this.#damagedImages.set(image, { bytes: 0, retryAtMs: 0 })
-        else damaged.retryAtMs = this.#ports.clock.nowMs() + REPAIR_RETRY_MS
-        const result = outcome.ok
-          ? `was fetched again, ${outcome.value.wireBytes} bytes`
-          : `stays damaged: ${outcome.failure.code}`
-        this.#note(image, `the manifest of this image ${result}`)
-        then()
-      },
-    )
+        this.#damagedImages.set(image, { bytes: 0, retryAtMs: 0 })
+        note(`was fetched again, ${outcome.value.wireBytes} bytes`)
+      } else {
+        this.#damagedImages.delete(image)
+        note(`was repaired with ${outcome.value.dedupBytes} bytes from ${outcome.value.sources} peers`)
+      }
+      then()
+    }
+    this.#pull({ images: [wanted] }, () => {}, this.#tasks.guard(fetched))
   }
 
   #collect(): void {
@@ -190,7 +173,7 @@ export class StoreMaintenance {
       yields: true,
     }
     this.#garbage.collect(options, (outcome) => {
-      if (this.#stopped) return
+      if (this.#tasks.isStopped) return
       if (outcome.ok) {
         const { bytes, chunks } = outcome.value
         this.#counts.grow('godwit_store_collected_bytes_total', bytes)
@@ -198,7 +181,7 @@ export class StoreMaintenance {
           this.#note('chunks', `${chunks} chunks that no image contains were deleted: ${bytes} bytes`)
       } else if (outcome.failure.code === 'CANCELLED') this.#collectAtMs = this.#ports.clock.nowMs()
       else this.#note('chunks', `collecting garbage failed: ${outcome.failure.code}`)
-      this.#rest()
+      this.start()
     })
   }
 

@@ -9,9 +9,9 @@ import type { Clock, Dice } from '../../protocols/clock.ts'
 import type { PeerId } from '../../protocols/ids.ts'
 import { DIGEST_MS_MAX, MISSED_DIGESTS_MAX, MISSED_DIGESTS_MS } from '../../protocols/limits.ts'
 import type { Transport } from '../../protocols/transport.ts'
-import type { Rpc } from '../rpc/rpc.ts'
-import { Timers } from '../base/timers.ts'
+import { backoff, Tasks } from '../base/tasks.ts'
 import type { Answer } from '../rpc/operations.ts'
+import type { Rpc } from '../rpc/rpc.ts'
 import type { Forwarded } from './reports.ts'
 
 export const answerWith = (digests: readonly Forwarded[]): Answer<'digests.read'> => ({
@@ -38,28 +38,28 @@ type Dependencies = {
 export class MissedDigests {
   readonly #ports: Ports
   readonly #deps: Dependencies
-  readonly #timers: Timers
-  #pauseMs = MISSED_DIGESTS_MS
+  readonly #tasks: Tasks
+  readonly #pauses = backoff(2 * MISSED_DIGESTS_MS, DIGEST_MS_MAX)
 
   constructor(ports: Ports, deps: Dependencies) {
     this.#ports = ports
     this.#deps = deps
-    this.#timers = new Timers(ports.clock)
+    this.#tasks = new Tasks(ports.clock)
   }
 
   /** The first request waits for the connections that a start makes, and for digests that arrive by themselves. */
   start(): void {
-    this.#timers.after(this.#pauseMs * this.#ports.dice(), () => this.#look())
+    this.#lookAfter(MISSED_DIGESTS_MS * this.#ports.dice())
   }
 
   stop(): void {
-    this.#timers.stop()
+    this.#tasks.stop()
   }
 
   #look(): void {
     const sites = this.#deps.overdue()
     const peer = this.#anyPeer()
-    if (sites.length === 0) this.#pauseMs = MISSED_DIGESTS_MS
+    if (sites.length === 0) this.#pauses.reset()
     if (sites.length === 0 || peer === undefined) return this.#lookAfter(MISSED_DIGESTS_MS)
     const first = Math.floor(this.#ports.dice() * sites.length)
     const asked = [...sites.slice(first), ...sites.slice(0, first)].slice(0, MISSED_DIGESTS_MAX)
@@ -68,17 +68,13 @@ export class MissedDigests {
       const newer = digests.filter(({ frame, ...digest }) =>
         this.#deps.receive({ ...digest, frame: Buffer.from(frame, 'base64') }),
       )
-      if (newer.length > 0) {
-        this.#pauseMs = MISSED_DIGESTS_MS
-        return this.#lookAfter(0)
-      }
-      this.#pauseMs = Math.min(2 * this.#pauseMs, DIGEST_MS_MAX)
-      this.#lookAfter(this.#pauseMs)
+      if (newer.length > 0) this.#pauses.reset()
+      this.#lookAfter(newer.length > 0 ? 0 : this.#pauses.next())
     })
   }
 
   #lookAfter(ms: number): void {
-    this.#timers.after(ms, () => this.#look())
+    this.#tasks.after(ms, () => this.#look())
   }
 
   #anyPeer(): PeerId | undefined {

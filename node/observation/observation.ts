@@ -36,7 +36,7 @@ import type { LoadHistory } from '../history/history.ts'
 import type { Vms } from '../reconcile/vms.ts'
 import { admittedById, admittedBySite, sitesByName } from '../state/mesh-index.ts'
 import { peersOfSite } from '../state/mesh.ts'
-import { Timers } from '../base/timers.ts'
+import { Tasks } from '../base/tasks.ts'
 import { clockAheadMs } from '../base/clock-difference.ts'
 import type { Hypervisor } from '../drivers/hypervisor.ts'
 import type { HostFacts } from '../history/host-facts.ts'
@@ -112,20 +112,19 @@ export class Observation {
   readonly #schedule: Schedule
   /** When this process started, by the wall clock: its reports replace those from before. */
   readonly #life: number
-  readonly #timers: Timers
+  readonly #tasks: Tasks
   /** What the last digest was made of: how far the site's log was applied, and what others learn at once. */
   #digestedIndex = -1
   /** When this peer last heard of a leader of its site. */
   #ledMs: number
   #digestedFacts = ''
-  #stopped = false
 
   constructor(config: NodeConfig, ports: Ports, deps: Dependencies) {
     const self = config.identity.peer
     this.#config = config
     this.#deps = deps
     this.#ports = ports
-    this.#timers = new Timers(ports.clock)
+    this.#tasks = new Tasks(ports.clock)
     this.#self = self
     const { clock, dice, transport } = ports
     this.#life = clock.wallMs()
@@ -165,8 +164,7 @@ export class Observation {
     this.updateMembers()
     for (const peer of transport.connected()) this.#feed({ kind: 'connection', peer, up: true })
     let dueMs = clock.nowMs()
-    const tick = (): void => {
-      if (this.#stopped) return
+    this.#tasks.nowAndEvery(TICK_MS, () => {
       const nowMs = clock.nowMs()
       // A late tick means that the event loop was blocked, and that answers to probes may be late as well.
       if (nowMs - dueMs > TICK_MS) this.#feed({ kind: 'delay', ms: nowMs - dueMs })
@@ -179,16 +177,13 @@ export class Observation {
       for (const effect of stepSchedule(this.#schedule, { kind: 'tick', nowMs, isLeader }, dice))
         this.#publish(effect)
       dueMs = nowMs + TICK_MS
-      this.#timers.after(TICK_MS, tick)
-    }
-    tick()
+    })
     this.#missed.start()
   }
 
   stop(): void {
-    this.#stopped = true
     this.#missed.stop()
-    this.#timers.stop()
+    this.#tasks.stop()
   }
 
   /** The peers of the mesh have changed. */
@@ -373,7 +368,7 @@ export class Observation {
     const header = (): Header => ({ life: this.#life, sequence, wallMs: clock.wallMs() })
     if (kind === 'digest') return this.#publishDigest(this.#ownDigest(header()), early)
     hypervisor.usage((usage) => {
-      if (this.#stopped) return
+      if (this.#tasks.isStopped) return
       const used = usage.ok ? usage.value : []
       const links = measure(this.#linkMeter, clock.nowMs(), () => this.#connectedElsewhere())
       const own = ownSample(this.#config, this.#ports, this.#deps, used, links, header())
@@ -434,7 +429,7 @@ export class Observation {
   }
 
   #feed(event: MembershipEvent): void {
-    if (this.#stopped) return
+    if (this.#tasks.isStopped) return
     for (const effect of stepMembership(this.#membership, event, this.#ports.dice)) {
       if (effect.kind === 'send')
         this.#ports.transport.send(effect.to, SWIM, swimMessage.encode(effect.message), { dial: false })

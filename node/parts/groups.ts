@@ -13,6 +13,7 @@ import { RivalGenerations } from '../agreement/rival-generations.ts'
 import { SiteCopies } from '../agreement/site-copies.ts'
 import { SiteCopyPlacement } from '../agreement/site-copy-placement.ts'
 import { type Own, type VoterPlaces, VoterSelection } from '../agreement/voter-selection.ts'
+import { Tasks } from '../base/tasks.ts'
 import type { NodeConfig } from '../config/node-config.ts'
 import type { Observation } from '../observation/observation.ts'
 import type { Ports } from '../ports.ts'
@@ -45,7 +46,6 @@ const ANSWERS: ReadonlySet<string> = new Set(['alive', 'unknown'])
 
 /** A host that boots cut off from its groups is ready all the same, and runs its VMs. */
 const READY_MS = 5_000
-const LEADERS_CHECK_MS = 50
 
 export class Groups {
   readonly agreement: Agreement
@@ -61,9 +61,10 @@ export class Groups {
   readonly #rivals: RivalGenerations
   readonly #voters: VoterSelection
   readonly #copyPlacement: SiteCopyPlacement
-  #stopped = false
+  readonly #tasks: Tasks
 
   constructor(config: NodeConfig, ports: Ports, deps: Dependencies, events: Events) {
+    this.#tasks = new Tasks(ports.clock)
     this.#config = config
     this.#ports = ports
     this.#deps = deps
@@ -104,15 +105,11 @@ export class Groups {
   /** `done` once both groups have a leader, or READY_MS later; never after `stop`. */
   whenLed(done: () => void): void {
     const { mesh, site } = this.agreement
-    const { clock } = this.#ports
-    const endMs = clock.nowMs() + READY_MS
-    const check = (): void => {
-      if (this.#stopped) return
-      const isLed = mesh.leader !== '' && site.leader !== ''
-      if (isLed || clock.nowMs() >= endMs) done()
-      else clock.after(LEADERS_CHECK_MS, check)
-    }
-    check()
+    this.#tasks.until(
+      READY_MS,
+      () => mesh.leader !== '' && site.leader !== '',
+      () => done(),
+    )
   }
 
   /** Hands over what this peer leads and votes in, as far as other peers can take it. */
@@ -121,7 +118,7 @@ export class Groups {
   }
 
   stop(): void {
-    this.#stopped = true
+    this.#tasks.stop()
     this.followers.stop()
     this.#voters.stop()
     this.#copyPlacement.stop()

@@ -23,6 +23,7 @@ import { UserDataExtraction } from '../reconcile/user-data-extraction.ts'
 import { Vms } from '../reconcile/vms.ts'
 import type { Dependencies as Demands } from '../reconcile/wanted-state.ts'
 import { SingleFlight } from '../base/single-flight.ts'
+import { Tasks } from '../base/tasks.ts'
 import { homeOf } from '../state/mesh.ts'
 import { isUnheard } from '../state/recovery.ts'
 import { deletedUnder, type SiteVm } from '../state/site.ts'
@@ -57,9 +58,10 @@ export class Guests {
   readonly #ports: Ports
   readonly #deps: Dependencies
   readonly #proposals = new SingleFlight()
-  #stopped = false
+  readonly #tasks: Tasks
 
   constructor(identity: Identity, ports: Ports, deps: Dependencies) {
+    this.#tasks = new Tasks(ports.clock)
     this.#identity = identity
     this.#ports = ports
     this.#deps = deps
@@ -103,7 +105,7 @@ export class Guests {
   }
 
   stop(): void {
-    this.#stopped = true
+    this.#tasks.stop()
     this.moves.stop()
     this.vms.stop()
   }
@@ -123,9 +125,9 @@ export class Guests {
 
   /** Moves that a crash interrupted go on from the logs, which a replaced peer has to catch up with first. */
   #resumeMoves(): void {
-    if (this.#stopped) return
+    if (this.#tasks.isStopped) return
     if (this.unconfirmedGrants.whyCatchingUp() === undefined) this.moves.start()
-    else this.#ports.clock.after(RESUME_MS, () => this.#resumeMoves())
+    else this.#tasks.after(RESUME_MS, () => this.#resumeMoves())
   }
 
   #demands(): Demands {

@@ -11,6 +11,7 @@ import { Changes } from '../observation/changes.ts'
 import { describeClock } from '../base/clock-difference.ts'
 import type { Observation } from '../observation/observation.ts'
 import { updateDoor } from '../api/peers/join-tokens.ts'
+import { Tasks } from '../base/tasks.ts'
 import { RemovedHosts } from '../peers/removed-hosts.ts'
 import { SelfReport } from '../peers/self-report.ts'
 import type { Ports } from '../ports.ts'
@@ -46,11 +47,11 @@ export class Upkeep {
   readonly #removedHosts: RemovedHosts
   /** What of the mesh's state has changed since the last update; all of it at the start. */
   readonly #changed = { mesh: true, peers: true, tokens: true }
-  #isDue = false
   #isClockOff = false
-  #stopped = false
+  readonly #tasks: Tasks
 
   constructor(config: NodeConfig, ports: Ports, parts: Parts) {
+    this.#tasks = new Tasks(ports.clock)
     this.#config = config
     this.#ports = ports
     this.#parts = parts
@@ -62,11 +63,11 @@ export class Upkeep {
   }
 
   start(): void {
-    this.#tick()
+    this.#tasks.nowAndEvery(UPKEEP_MS, () => this.#tick())
   }
 
   stop(): void {
-    this.#stopped = true
+    this.#tasks.stop()
   }
 
   /** A command of the mesh was applied; undefined: any number of them, by a snapshot. */
@@ -80,11 +81,7 @@ export class Upkeep {
 
   /** Agreed state has changed. Entries come in batches, so the update waits for the end of the turn. */
   changed(): void {
-    if (this.#isDue || this.#stopped) return
-    this.#isDue = true
-    this.#ports.clock.after(0, () => {
-      this.#isDue = false
-      if (this.#stopped) return
+    this.#tasks.soon('update', 0, () => {
       if (this.#changed.mesh) this.#followMesh()
       this.#parts.guests.update()
       this.#parts.groups.updateGenerations()
@@ -93,7 +90,6 @@ export class Upkeep {
   }
 
   #tick(): void {
-    if (this.#stopped) return
     if (this.#parts.network.removal.failure() === undefined) this.#selfReport.update()
     this.#parts.guests.extractUserData()
     this.#updateLimits()
@@ -101,7 +97,6 @@ export class Upkeep {
     this.#report()
     this.#updateDoor()
     this.changed()
-    this.#ports.clock.after(UPKEEP_MS, () => this.#tick())
   }
 
   #report(): void {

@@ -11,6 +11,7 @@ import type { Transport } from '../../protocols/transport.ts'
 import { key } from '../../storage/keyspace.ts'
 import { knownPeer } from '../../storage/records.ts'
 import type { Op, Store } from '../../storage/store.ts'
+import { Tasks } from '../base/tasks.ts'
 import { admittedById } from '../state/mesh-index.ts'
 import type { MeshState } from '../state/mesh.ts'
 
@@ -27,14 +28,14 @@ export class KnownPeers {
   #seen: MeshState['peers'] = {}
   /** Known, and not among those. */
   readonly #others = new Map<PeerId, Addresses>()
-  readonly #parting = new Set<PeerId>()
   /** Their newest addresses are not on disk, nor about to be. */
   readonly #unwritten = new Set<PeerId>()
   /** Whether the transport has the current list. */
   #isAllowed = false
-  #stopped = false
+  readonly #tasks: Tasks
 
   constructor(admitted: () => MeshState['peers'], ports: Ports) {
+    this.#tasks = new Tasks(ports.clock)
     this.#admitted = admitted
     this.#ports = ports
     for (const [, value] of ports.store.recovered(key('peer'))) {
@@ -44,7 +45,7 @@ export class KnownPeers {
   }
 
   stop(): void {
-    this.#stopped = true
+    this.#tasks.stop()
   }
 
   ids(): PeerId[] {
@@ -83,19 +84,15 @@ export class KnownPeers {
   }
 
   #part(): void {
-    for (const id of this.#others.keys()) {
-      if (this.#parting.has(id)) continue
-      this.#parting.add(id)
-      this.#ports.clock.after(PARTING_MS, () => {
-        this.#parting.delete(id)
-        if (this.#stopped || this.#admitted()[id] !== undefined) return
+    for (const id of this.#others.keys())
+      this.#tasks.soon(id, PARTING_MS, () => {
+        if (this.#admitted()[id] !== undefined) return
         // Its record stays on disk. Without it, a damaged log of the mesh would look like one that no other peer had
         // (node/agreement/repair-from-grants.ts).
         this.#others.delete(id)
         this.#isAllowed = false
         this.update()
       })
-    }
   }
 
   #allow(): void {

@@ -14,6 +14,7 @@
  */
 import type { Failure } from '../../protocols/errors.ts'
 import { siteVoters } from '../../protocols/roles/targets.ts'
+import { backoffMs } from '../base/tasks.ts'
 import type { GroupView, HealthView, JobView, PeerView, StatusView, VmView } from '../rpc/views.ts'
 
 /** What this peer answers about itself and its site. */
@@ -180,7 +181,7 @@ function waiting(turn: Turn, sight: Sight | undefined, nowMs: number, dice: numb
     if (nowMs < turn.endMs) return say(turn, `waiting: ${why}`)
     return end(turn, { failure: { code: 'RESTART_HELD', peer: turn.peer, why } })
   }
-  turn.takeMs ??= nowMs + dice * Math.min(SPREAD_MS_MAX, SPREAD_MS * 2 ** turn.attempt)
+  turn.takeMs ??= nowMs + dice * backoffMs(SPREAD_MS, SPREAD_MS_MAX, turn.attempt)
   if (nowMs < turn.takeMs) return []
   turn.takeMs = undefined
   turn.phase = 'taking'

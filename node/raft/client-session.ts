@@ -19,6 +19,7 @@ import { type Done, failed, type Outcome } from '../../protocols/outcome.ts'
 import type { Asked } from '../../protocols/raft/envelope.ts'
 import { spelled } from '../../protocols/phrases.ts'
 import type { RefusalWhy } from '../../protocols/raft/types.ts'
+import { Tasks } from '../base/tasks.ts'
 
 /** Sends a request to the group's leader. A value is the group's answer; a failure means that there is none. */
 export type Reach = (asked: Asked, timeoutMs: number, done: Done<Outcome<unknown>>) => void
@@ -89,9 +90,10 @@ export class ClientSession {
   /** Commands that wait for a session. */
   #waiting: Waiting[] = []
   #opening = false
-  #stopped = false
+  readonly #tasks: Tasks
 
   constructor(group: { readonly name: string; readonly leader: PeerId }, clock: Clock, reach: Reach) {
+    this.#tasks = new Tasks(clock)
     this.#group = group
     this.#clock = clock
     this.#reach = reach
@@ -100,7 +102,7 @@ export class ClientSession {
   /** An encoded command of the group's own. Ends within PROPOSE_MS. */
   propose(command: Uint8Array, done: Done<unknown>): void {
     const waiting = { command, endMs: this.#clock.nowMs() + PROPOSE_MS, done }
-    if (this.#stopped) return done(failed(STOPPING))
+    if (this.#tasks.isStopped) return done(failed(STOPPING))
     if (this.#session !== undefined) return this.#begin(this.#session, waiting)
     if (this.#waiting.length >= SESSION_WINDOW) return done(failed(this.#tooMany()))
     this.#waiting.push(waiting)
@@ -118,7 +120,7 @@ export class ClientSession {
   }
 
   stop(): void {
-    this.#stopped = true
+    this.#tasks.stop()
     for (const each of this.#attempts) {
       each.refused = STOPPING
       this.#giveUp(each)
@@ -132,7 +134,7 @@ export class ClientSession {
   }
 
   #openUntil(endMs: number): void {
-    if (this.#opening || this.#stopped) return
+    if (this.#opening || this.#tasks.isStopped) return
     this.#opening = true
     // If the answer is lost, a second session is opened, and the first one expires unused.
     this.#try(
@@ -183,7 +185,7 @@ export class ClientSession {
       if (outcome.ok) return done(outcome.value)
       if (outcome.failure.code !== 'SESSION_EXPIRED') return done(outcome)
       if (this.#session === session) this.#session = undefined
-      if (this.#stopped) return done(failed(STOPPING))
+      if (this.#tasks.isStopped) return done(failed(STOPPING))
       if (this.#session !== undefined) return this.#begin(this.#session, waiting)
       this.#waiting.push(waiting)
       this.#open()
@@ -195,13 +197,13 @@ export class ClientSession {
    */
   #isDropped(answer: Outcome<unknown>, endMs: number): boolean {
     const isDropped = !answer.ok && answer.failure.code === 'PROPOSAL_DROPPED'
-    return isDropped && !this.#stopped && this.#clock.nowMs() + LEADER_AGAIN_MS < endMs
+    return isDropped && !this.#tasks.isStopped && this.#clock.nowMs() + LEADER_AGAIN_MS < endMs
   }
 
   /** Takes a new serial, because under the old one the group would repeat its answer. */
   #beginLater(waiting: Waiting): void {
     this.#waiting.push(waiting)
-    this.#clock.after(LEADER_AGAIN_MS, () => this.#beginWaiting())
+    this.#tasks.after(LEADER_AGAIN_MS, () => this.#beginWaiting())
   }
 
   #beginWaiting(): void {
@@ -248,7 +250,7 @@ export class ClientSession {
         return isSure ? this.#end(attempts, outcome) : this.#giveUp(attempts)
       if (turn !== attempts.turn) return
       if (this.#clock.nowMs() + LEADER_AGAIN_MS >= attempts.endMs) return this.#giveUp(attempts)
-      attempts.timer = this.#clock.after(LEADER_AGAIN_MS, () => this.#attempt(attempts))
+      attempts.timer = this.#tasks.after(LEADER_AGAIN_MS, () => this.#attempt(attempts))
     })
   }
 

@@ -6,11 +6,11 @@
 import { COMMIT_NOTE_MS } from '../../protocols/limits.ts'
 import { commitOp } from '../../storage/raft-log.ts'
 import type { Store } from '../../storage/store.ts'
-import type { Timers } from '../base/timers.ts'
+import type { Tasks } from '../base/tasks.ts'
 
 type Ports = {
   readonly store: Store
-  readonly timers: Timers
+  readonly tasks: Tasks
   appliedIndex(): number
   /** The commit index in the newest write of the log. */
   written(): number
@@ -20,7 +20,6 @@ export class CommitNote {
   readonly #group: string
   readonly #ports: Ports
   #noted = 0
-  #isScheduled = false
 
   constructor(group: string, ports: Ports) {
     this.#group = group
@@ -29,12 +28,7 @@ export class CommitNote {
 
   /** Called when entries were applied. */
   schedule(): void {
-    if (this.#isScheduled) return
-    this.#isScheduled = true
-    this.#ports.timers.after(COMMIT_NOTE_MS, () => {
-      this.#isScheduled = false
-      this.write()
-    })
+    this.#ports.tasks.soon('commit note', COMMIT_NOTE_MS, () => this.write())
   }
 
   write(): void {

@@ -26,7 +26,7 @@ import { LogWriter } from './log-writer.ts'
 import { type Opened, supersede } from './open-log.ts'
 import { CommitCoalescing } from './commit-coalescing.ts'
 import { Ticker } from './ticker.ts'
-import { Timers } from '../base/timers.ts'
+import { Tasks } from '../base/tasks.ts'
 
 export type DriverTerms = {
   readonly group: string
@@ -66,7 +66,7 @@ export class CoreDriver {
   readonly #ports: GroupPorts
   readonly #hooks: Hooks
   readonly #ticker: Ticker
-  readonly #timers: Timers
+  readonly #tasks: Tasks
   readonly #writer: LogWriter
   readonly #backup: SoleVoterBackup
   readonly #note: CommitNote
@@ -78,7 +78,6 @@ export class CoreDriver {
   #feeding = false
   /** Proposals of this turn of the event loop; PROPOSALS_MAX at most. */
   #gathered: Proposal[] = []
-  #stopped = false
   #peers: { readonly of: readonly MemberId[]; readonly peers: ReadonlySet<PeerId> } = {
     of: [],
     peers: new Set(),
@@ -104,12 +103,11 @@ export class CoreDriver {
       recovered,
     )
     this.raft = raft
-    this.#timers = new Timers(clock)
-    const later = (delayMs: number, run: () => void): void => void this.#timers.after(delayMs, run)
+    this.#tasks = new Tasks(clock)
+    const later = (delayMs: number, run: () => void): void => void this.#tasks.after(delayMs, run)
     const coalescing = new CommitCoalescing({ send: (message) => ports.send(message), later })
-    this.#writer = new LogWriter(store, first, {
+    this.#writer = new LogWriter(store, first, this.#tasks, {
       send: (message) => coalescing.send(message),
-      later,
       stored: (token) => this.feed({ kind: 'stored', token }),
       failed: (failure) => hooks.unwritable(failure),
       writabilityChanged: (unwritable) => hooks.writabilityChanged(unwritable),
@@ -117,13 +115,13 @@ export class CoreDriver {
     })
     this.#backup = new SoleVoterBackup(group, owner, recovered, {
       store,
-      timers: this.#timers,
+      tasks: this.#tasks,
       at: () => ({ index: hooks.appliedIndex(), configuration: raft.configuration }),
       capture: () => hooks.capture(),
     })
     this.#note = new CommitNote(group, {
       store,
-      timers: this.#timers,
+      tasks: this.#tasks,
       appliedIndex: () => hooks.appliedIndex(),
       written: () => raft.writing.handed.commit,
     })
@@ -140,11 +138,10 @@ export class CoreDriver {
 
   /** No event is taken, no message sent and no write started after this. */
   stop(): void {
-    this.#stopped = true
     this.#queue = []
     this.#writer.stop()
     this.#ticker.stop()
-    this.#timers.stop()
+    this.#tasks.stop()
   }
 
   /** The group started `generation` without this log. @returns The log that takes its place. */
@@ -163,12 +160,12 @@ export class CoreDriver {
    */
   propose(proposal: Proposal): void {
     if (this.raft.role !== 'leader') return this.feed({ kind: 'propose', proposals: [proposal] })
-    if (this.#gathered.length === 0) this.#timers.after(0, () => this.#proposeGathered())
+    if (this.#gathered.length === 0) this.#tasks.after(0, () => this.#proposeGathered())
     this.#gathered.push(proposal)
   }
 
   feed(event: RaftEvent): void {
-    if (this.#stopped) return
+    if (this.#tasks.isStopped) return
     this.#queue.push(event)
     if (this.#feeding) return
     this.#feeding = true
@@ -211,7 +208,7 @@ export class CoreDriver {
   /** The leader, if this peer leads, or is a member and has heard from the leader within two election timeouts. */
   heardLeader(): PeerId {
     // The ticker of a member without a vote sleeps.
-    if (!this.#stopped && !this.#feeding) this.#ticker.catchUp()
+    if (!this.#tasks.isStopped && !this.#feeding) this.#ticker.catchUp()
     const { role, leader, electionElapsed, electionTimeout, configuration } = this.raft
     // A removed member hears nothing more, however recent its last contact is. A new member does not know any members
     // yet.
@@ -242,7 +239,7 @@ export class CoreDriver {
 
   #step(event: RaftEvent): void {
     // An effect may end this log; its remaining effects are void.
-    for (const effect of step(this.raft, event)) if (!this.#stopped) this.#perform(effect)
+    for (const effect of step(this.raft, event)) if (!this.#tasks.isStopped) this.#perform(effect)
   }
 
   #perform(effect: RaftEffect): void {

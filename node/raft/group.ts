@@ -29,6 +29,7 @@ import type { Status } from '../../protocols/raft/raft.ts'
 import { DEFAULT_TIMING } from '../../protocols/raft/timing.ts'
 import type { ConfigurationChange, Entry, Role, Snapshot } from '../../protocols/raft/types.ts'
 import { type Reason, quarantineReason } from '../../storage/raft-salvage.ts'
+import { Tasks } from '../base/tasks.ts'
 import { AppliedState } from './applied-state.ts'
 import { type Answer, PendingRequests } from './pending-requests.ts'
 import { CoreDriver, type GroupPorts, type HostEffect } from './core-driver.ts'
@@ -75,6 +76,7 @@ export class Group<State, Command> implements Followable, Gated {
   leader: PeerId = ''
   role: Role = 'follower'
 
+  protected readonly tasks: Tasks
   readonly #cluster: string
   readonly #machine: Machine<State, Command>
   readonly #outranks: (heard: number, own: number) => boolean
@@ -86,7 +88,6 @@ export class Group<State, Command> implements Followable, Gated {
   rival: { readonly generation: number; readonly member: MemberId } | undefined
   #log: CoreDriver
   #hasMoved = false
-  #stopped = false
 
   constructor(
     {
@@ -108,7 +109,8 @@ export class Group<State, Command> implements Followable, Gated {
     this.#outranks = outranks
     this.#ports = ports
     this.#events = events
-    this.#requests = new PendingRequests(name, ports.clock)
+    this.tasks = new Tasks(ports.clock)
+    this.#requests = new PendingRequests(name, this.tasks)
     const { clock, dice, store } = ports
     const found = openLog(store, { group: name, peer, wallMs: clock.wallMs(), dice, mend }, machine)
     this.opened = { how: found.how, why: found.why, reason: quarantineReason(store, name) }
@@ -139,13 +141,13 @@ export class Group<State, Command> implements Followable, Gated {
   /** After this no message is taken or sent, and no client is answered. */
   stop(): void {
     this.#log.writeNotes()
-    this.#stopped = true
+    this.tasks.stop()
     this.#log.stop()
     this.#requests.stop()
   }
 
   hear(message: Message): void {
-    if (this.#stopped) return
+    if (this.tasks.isStopped) return
     const { cluster, generation, from } = message
     if (cluster !== this.#cluster) return
     if (generation === this.generation) return this.#log.feed({ kind: 'message', message })
@@ -176,7 +178,7 @@ export class Group<State, Command> implements Followable, Gated {
 
   /** Replaces this log by that of another generation, or by another log of the same one. */
   giveWay(generation = this.generation): void {
-    if (!this.#stopped) this.#startGeneration(generation)
+    if (!this.tasks.isStopped) this.#startGeneration(generation)
   }
 
   /** Whether a log of that generation must not replace this one. */
@@ -244,7 +246,7 @@ export class Group<State, Command> implements Followable, Gated {
 
   /** Transfers leadership to a voter. Ok as soon as another member leads. */
   transfer(to: MemberId, done: Done<void>): void {
-    if (this.#stopped) return done(failed({ code: 'STOPPING', peer: 'this peer' }))
+    if (this.tasks.isStopped) return done(failed({ code: 'STOPPING', peer: 'this peer' }))
     this.#log.feed({ kind: 'transfer', token: this.#requests.transfer(to, done), to })
   }
 
@@ -255,7 +257,7 @@ export class Group<State, Command> implements Followable, Gated {
 
   /** Answers when the state of this leader holds everything that was acknowledged before the call. */
   read(done: Done<void>): void {
-    if (this.#stopped) return done(failed({ code: 'STOPPING', peer: 'this peer' }))
+    if (this.tasks.isStopped) return done(failed({ code: 'STOPPING', peer: 'this peer' }))
     this.#log.feed({ kind: 'read', token: this.#requests.read(done) })
   }
 
@@ -306,7 +308,7 @@ export class Group<State, Command> implements Followable, Gated {
 
   /** Takes committed entries from another peer's log. @returns Why they cannot be read, if so. */
   learn(entries: readonly Entry[]): string | undefined {
-    if (this.#stopped) return undefined
+    if (this.tasks.isStopped) return undefined
     const why = this.#state.refusalOf(entries)
     if (why === undefined) this.#log.feed({ kind: 'learn', entries })
     return why
@@ -317,7 +319,7 @@ export class Group<State, Command> implements Followable, Gated {
    * so.
    */
   install(generation: number, snapshot: Snapshot): string | undefined {
-    if (this.#stopped) return undefined
+    if (this.tasks.isStopped) return undefined
     const why = this.#state.refusalOfSnapshot(snapshot)
     if (why !== undefined) return why
     // The source is not to blame. The present state stays, because this version can read it.
@@ -328,7 +330,7 @@ export class Group<State, Command> implements Followable, Gated {
   }
 
   #ask(done: Answer, propose: (token: number) => void): void {
-    if (this.#stopped) return done(failed({ code: 'STOPPING', peer: 'this peer' }))
+    if (this.tasks.isStopped) return done(failed({ code: 'STOPPING', peer: 'this peer' }))
     const { unwritable } = this.#log
     if (unwritable !== undefined) return done(failed(unwritable))
     if (this.#requests.isFull)

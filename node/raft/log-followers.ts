@@ -21,6 +21,7 @@ import { type Done, failed, ok } from '../../protocols/outcome.ts'
 import type { Entry, Snapshot } from '../../protocols/raft/types.ts'
 import { isUnknown } from '../../protocols/shape.ts'
 import type { Transport } from '../../protocols/transport.ts'
+import { Tasks } from '../base/tasks.ts'
 
 /** The part of a group that following needs. */
 export type Followable = {
@@ -135,9 +136,10 @@ class LogFollower {
   #rankedMs = -Infinity
   #isOutdated = true
   #isDismissed = false
-  #stopped = false
+  readonly #tasks: Tasks
 
   constructor(cluster: string, group: Followable, knowledge: Knowledge, ports: Ports) {
+    this.#tasks = new Tasks(ports.clock)
     this.#group = group
     this.#knowledge = knowledge
     this.#ports = ports
@@ -146,14 +148,13 @@ class LogFollower {
   }
 
   stop(): void {
-    this.#stopped = true
-    this.#timer?.cancel()
+    this.#tasks.stop()
     for (const reply of this.#replies.values()) reply(failed(STOPPING))
     this.#replies.clear()
   }
 
   answer(from: PeerId, ask: Parameters<typeof followAsk.encode>[0], reply: Done<Uint8Array>): void {
-    if (this.#stopped) return reply(failed(STOPPING))
+    if (this.#tasks.isStopped) return reply(failed(STOPPING))
     const token = ++this.#token
     this.#replies.set(token, reply)
     if (this.#follower.wanted) this.#feed({ kind: 'heard', position: ask })
@@ -169,7 +170,7 @@ class LogFollower {
   /** Called whenever anything may have changed; cheap when nothing has. */
   update(): void {
     // An effect may move the group, which calls this method again in the middle.
-    if (this.#stopped || this.#isUpdating) return
+    if (this.#tasks.isStopped || this.#isUpdating) return
     this.#isUpdating = true
     const nowMs = this.#ports.clock.nowMs()
     const leader = this.#group.heardLeader()
@@ -238,7 +239,7 @@ class LogFollower {
 
   #ask({ to, serial, ask, timeoutMs }: follower.Effect & { kind: 'ask' }): void {
     this.#ports.transport.request(to, FOLLOW, followAsk.encode(ask), timeoutMs, (outcome) => {
-      if (this.#stopped) return
+      if (this.#tasks.isStopped) return
       this.#isDismissed = !outcome.ok && (this.#isDismissed || isFinalRefusal(outcome.failure))
       if (outcome.ok) this.#hear(to, serial, outcome.value)
       else this.#feed({ kind: 'failed', serial })
@@ -278,13 +279,12 @@ class LogFollower {
 
   /** One timer for the next due event of both cores. */
   #schedule(): void {
-    if (this.#stopped) return
     this.#timer?.cancel()
     const nowMs = this.#ports.clock.nowMs()
     const dueMs = Math.min(source.dueMs(this.#source), follower.dueMs(this.#follower))
     // At least 1: a wait below 1 ms is rounded down, and would end before the event is due, again and again.
     const waitMs = Math.max(1, Math.min(FOLLOW_BEAT_MS, dueMs - nowMs))
-    this.#timer = this.#ports.clock.after(waitMs, () => this.update())
+    this.#timer = this.#tasks.after(waitMs, () => this.update())
   }
 }
 

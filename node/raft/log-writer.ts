@@ -7,10 +7,10 @@ import { WRITE_AGAIN_MS } from '../../protocols/limits.ts'
 import type { Message } from '../../protocols/raft/messages.ts'
 import { isStuck, newWatch, STUCK_LOOK_MS } from '../../protocols/raft/stuck-leader.ts'
 import type { Op, Store } from '../../storage/store.ts'
+import type { Tasks } from '../base/tasks.ts'
 
 type Hooks = {
   send(message: Message): void
-  later(delayMs: number, run: () => void): void
   stored(token: number): void
   /** Called at each failed attempt. */
   failed(failure: Failure): void
@@ -28,12 +28,13 @@ export class LogWriter {
   /** Held messages by the token of their write; a token is removed when its write is durable. */
   readonly #held = new Map<number, Message[]>()
   readonly #watch = newWatch()
-  #isWatching = false
-  #stopped = false
+  readonly #tasks: Tasks
   /** Why the newest attempt failed; undefined after a success. */
   unwritable: Failure | undefined
 
-  constructor(store: Store, first: readonly Op[], hooks: Hooks) {
+  /** `tasks` are stopped together with the writer. */
+  constructor(store: Store, first: readonly Op[], tasks: Tasks, hooks: Hooks) {
+    this.#tasks = tasks
     this.#store = store
     this.#first = first
     this.#hooks = hooks
@@ -50,7 +51,6 @@ export class LogWriter {
   }
 
   stop(): void {
-    this.#stopped = true
     this.#held.clear()
   }
 
@@ -64,17 +64,17 @@ export class LogWriter {
     const first = this.#first
     this.#first = []
     this.#held.set(token, [])
-    if (!this.#isWatching) this.#watchWrites()
+    this.#watchWrites()
     this.#try(token, [...first, ...ops])
   }
 
   #try(token: number, ops: readonly Op[]): void {
     this.#store.write(ops, true, (outcome) => {
-      if (this.#stopped) return
+      if (this.#tasks.isStopped) return
       if (!outcome.ok) {
         this.#note(outcome.failure)
         this.#hooks.failed(outcome.failure)
-        return this.#hooks.later(WRITE_AGAIN_MS, () => this.#stopped || this.#try(token, ops))
+        return void this.#tasks.after(WRITE_AGAIN_MS, () => this.#try(token, ops))
       }
       this.#note(undefined)
       const held = this.#held.get(token) ?? []
@@ -92,9 +92,7 @@ export class LogWriter {
 
   /** One timer for all writes: a busy log would set one for each. */
   #watchWrites(): void {
-    this.#isWatching = true
-    this.#hooks.later(STUCK_LOOK_MS, () => {
-      this.#isWatching = false
+    this.#tasks.soon('stuck writes', STUCK_LOOK_MS, () => {
       const [oldest] = this.#held.keys()
       if (isStuck(this.#watch, oldest)) this.#hooks.stuck()
       if (oldest !== undefined) this.#watchWrites()

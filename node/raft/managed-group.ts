@@ -18,7 +18,6 @@ import { type Message, message as raftMessage, PROTOCOL as RAFT } from '../../pr
 import type { Transport } from '../../protocols/transport.ts'
 import type { Store } from '../../storage/store.ts'
 import { type Recovering, silentIn } from '../state/recovery.ts'
-import { Timers } from '../base/timers.ts'
 import { ClientSession } from './client-session.ts'
 import { GroupFeatureLevel } from './feature-level.ts'
 import { Group, type GroupTerms } from './group.ts'
@@ -66,7 +65,6 @@ export class ManagedGroup<State extends Recovering, Command> extends Group<State
   readonly contact: LastContact
   readonly #ports: ManagedPorts
   readonly #deps: Dependencies
-  readonly #timers: Timers
   readonly #timing: GroupTiming
   readonly #featureLevel: GroupFeatureLevel
   readonly #session: ClientSession
@@ -81,7 +79,6 @@ export class ManagedGroup<State extends Recovering, Command> extends Group<State
     changed: (command: Command | undefined) => void,
   ) {
     const { clock } = ports
-    const timers = new Timers(clock)
     super(
       terms,
       machine,
@@ -92,14 +89,13 @@ export class ManagedGroup<State extends Recovering, Command> extends Group<State
         moved: () => deps.moved(terms.name),
         role: () => this.#leaderChanged(),
         // Deferred, because the group is in the middle of a step and must not be asked for another one.
-        quarantined: () => timers.after(0, () => deps.quarantined(this)),
-        halted: () => timers.after(0, () => deps.halted(this)),
+        quarantined: () => this.tasks.after(0, () => deps.quarantined(this)),
+        halted: () => this.tasks.after(0, () => deps.halted(this)),
         writabilityChanged: (unwritable) => deps.writabilityChanged(terms.name, unwritable),
       },
     )
     this.#ports = ports
     this.#deps = deps
-    this.#timers = timers
     this.contact = new LastContact(terms.peer, this, clock, deps.isReachable)
     this.#timing = new GroupTiming(this, clock)
     this.#featureLevel = new GroupFeatureLevel(this, this.known, () => deps.knownOutside(this.name))
@@ -109,7 +105,6 @@ export class ManagedGroup<State extends Recovering, Command> extends Group<State
   }
 
   override stop(): void {
-    this.#timers.stop()
     this.#session.stop()
     super.stop()
   }
@@ -199,7 +194,7 @@ export class ManagedGroup<State extends Recovering, Command> extends Group<State
     this.#timing.update()
     this.#deps.moved(this.name)
     // Deferred for the same reason as above.
-    this.#timers.after(0, () => {
+    this.tasks.after(0, () => {
       if (this.leader !== '') this.#session.leaderChanged()
       this.#deps.leaderChanged(this.name)
     })

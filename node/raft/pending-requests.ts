@@ -3,14 +3,13 @@
  * under its index until that is applied; reads and transfers wait under their tokens. Each client is answered once:
  * with a refusal when its proposal is in no log, with OUTCOME_UNKNOWN when it may be in one.
  */
-import type { Clock } from '../../protocols/clock.ts'
 import { describeFailure, type Failure } from '../../protocols/errors.ts'
 import { ELECTION_TICKS, PROPOSALS_MAX, TICK_MS } from '../../protocols/limits.ts'
 import { type Done, failed, ok, type Outcome } from '../../protocols/outcome.ts'
 import { type Answered, envelopeCommand } from '../../protocols/raft/envelope.ts'
 import { type MemberId, peerOf } from '../../protocols/raft/member.ts'
 import type { Entry, RaftEffect } from '../../protocols/raft/types.ts'
-import { Timers } from '../base/timers.ts'
+import type { Tasks } from '../base/tasks.ts'
 
 /** The core gives up a transfer after an election timeout; the new leader's first message may take a little longer. */
 const TRANSFER_MS = ELECTION_TICKS * TICK_MS + 500
@@ -25,12 +24,12 @@ export class PendingRequests {
   readonly #pending = new Map<number, Pending>()
   readonly #reads = new Map<number, Done<void>>()
   readonly #transfers = new Map<number, Done<void>>()
-  readonly #timers: Timers
+  readonly #tasks: Tasks
   #nextToken = 1
 
-  constructor(group: string, clock: Clock) {
+  constructor(group: string, tasks: Tasks) {
     this.#group = group
-    this.#timers = new Timers(clock)
+    this.#tasks = tasks
   }
 
   /** @returns The token for the core. */
@@ -53,7 +52,7 @@ export class PendingRequests {
     const token = this.#nextToken++
     this.#transfers.set(token, done)
     const late: Failure = { code: 'TIMEOUT', what: `the transfer to ${peerOf(to)}`, afterMs: TRANSFER_MS }
-    this.#timers.after(TRANSFER_MS, () => take(this.#transfers, token)?.(failed(late)))
+    this.#tasks.after(TRANSFER_MS, () => take(this.#transfers, token)?.(failed(late)))
     return token
   }
 
@@ -108,7 +107,6 @@ export class PendingRequests {
   }
 
   stop(): void {
-    this.#timers.stop()
     this.#refuseAll({ code: 'STOPPING', peer: 'this peer' }, unknown(this.#group, 'this peer stops'))
   }
 

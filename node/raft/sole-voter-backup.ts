@@ -9,13 +9,13 @@ import type { Configuration, RaftEffect, Recovered, Snapshot } from '../../proto
 import type { LogOwner } from '../../storage/raft-log.ts'
 import { copyOp, dropCopyOp, invalidatesCopy } from '../../storage/raft-salvage.ts'
 import type { Op, Store } from '../../storage/store.ts'
-import type { Timers } from '../base/timers.ts'
+import type { Tasks } from '../base/tasks.ts'
 
 const MIB = 1024 ** 2
 
 type Ports = {
   readonly store: Store
-  readonly timers: Timers
+  readonly tasks: Tasks
   /** The applied index, and the configuration in force there. */
   at(): { readonly index: number; readonly configuration: Configuration }
   /** Undefined when the state is too large for a snapshot. */
@@ -44,7 +44,7 @@ export class SoleVoterBackup {
   /** Called when entries were applied. */
   schedule(): void {
     if (this.#timer !== undefined || !this.#isDue()) return
-    this.#timer = this.#ports.timers.after(this.#waitMs, () => {
+    this.#timer = this.#ports.tasks.after(this.#waitMs, () => {
       this.#timer = undefined
       this.write()
     })

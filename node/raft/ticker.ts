@@ -8,6 +8,7 @@
  */
 import type { Clock, Timer } from '../../protocols/clock.ts'
 import { HEARTBEAT_TICKS, TICK_MS } from '../../protocols/limits.ts'
+import { Tasks } from '../base/tasks.ts'
 
 /** A timer that is later than this is late because the process was suspended, not because the host is busy. */
 const LATE_MS = (HEARTBEAT_TICKS * TICK_MS) / 2
@@ -27,7 +28,8 @@ export class Ticker {
   #wakesMs = Infinity
   /** Since when a due tick is deferred. */
   #deferredMs: number | undefined
-  #stopped = true
+  /** From `start` on. */
+  #tasks: Tasks | undefined
 
   constructor(clock: Clock, core: Ticked) {
     this.#clock = clock
@@ -36,14 +38,13 @@ export class Ticker {
   }
 
   start(): void {
-    this.#stopped = false
+    this.#tasks = new Tasks(this.#clock)
     this.#countedMs = this.#clock.nowMs()
     this.sleep()
   }
 
   stop(): void {
-    this.#stopped = true
-    this.#timer?.cancel()
+    this.#tasks?.stop()
   }
 
   /** Called before each event: counts the skipped ticks, but leaves the due one to the timer. */
@@ -61,7 +62,7 @@ export class Ticker {
 
   /** Called after each event. A timer that is too early stays: it finds nothing to do. */
   sleep(): void {
-    if (this.#stopped) return
+    if (this.#tasks === undefined) return
     const wakesMs = this.#countedMs + this.#core.due() * TICK_MS
     if (wakesMs < this.#wakesMs) this.#wakeAt(wakesMs)
   }
@@ -71,7 +72,7 @@ export class Ticker {
     this.#wakesMs = wakesMs
     // Rounded up: a timer that fires a fraction of a millisecond early would only be set again.
     const delayMs = Math.max(0, Math.ceil(wakesMs - this.#clock.nowMs()))
-    this.#timer = this.#clock.after(delayMs, () => this.#wake(wakesMs))
+    this.#timer = this.#tasks?.after(delayMs, () => this.#wake(wakesMs))
   }
 
   #wake(wantedMs: number): void {

@@ -5,6 +5,7 @@
  */
 import type { PeerId } from '../ids.ts'
 import { FOLLOW_AGAIN_MS_MAX, FOLLOW_AGAIN_MS_MIN } from '../limits.ts'
+import { backoffMs } from '../tasks.ts'
 
 export type Candidate = {
   readonly peer: PeerId
@@ -18,7 +19,7 @@ export type Candidate = {
 }
 
 /** Peers that had nothing to give, and how long they are not asked again. */
-export type Resting = Map<PeerId, { readonly untilMs: number; readonly waitMs: number }>
+export type Resting = Map<PeerId, { readonly untilMs: number; readonly rests: number }>
 
 /** The best candidate first. */
 export function ranked(self: PeerId, candidates: readonly Candidate[]): Candidate[] {
@@ -48,9 +49,11 @@ const order = (a: Candidate, b: Candidate): number =>
 
 /** The time doubles as long as the peer has nothing to give. */
 export function rest(resting: Resting, peer: PeerId, nowMs: number): void {
-  const before = resting.get(peer)?.waitMs ?? FOLLOW_AGAIN_MS_MIN / 2
-  const waitMs = Math.min(2 * before, FOLLOW_AGAIN_MS_MAX)
-  resting.set(peer, { untilMs: nowMs + waitMs, waitMs })
+  const rests = resting.get(peer)?.rests ?? 0
+  resting.set(peer, {
+    untilMs: nowMs + backoffMs(FOLLOW_AGAIN_MS_MIN, FOLLOW_AGAIN_MS_MAX, rests),
+    rests: rests + 1,
+  })
 }
 
 export const isResting = (resting: Resting, peer: PeerId, nowMs: number): boolean =>

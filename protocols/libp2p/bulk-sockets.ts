@@ -24,6 +24,7 @@ import {
   BULK_LANES_MAX,
   INBOUND_STREAMS_MAX,
 } from '../limits.ts'
+import { backoffMs } from '../tasks.ts'
 import type { Channel } from '../transport.ts'
 import { firstOf } from './address-race.ts'
 import { LanesChannel } from './lanes-channel.ts'
@@ -162,7 +163,7 @@ export class BulkSockets {
 
   noteFailure(peer: PeerId, why: string): void {
     const count = (this.#failures.get(peer)?.count ?? 0) + 1
-    const forMs = Math.min(RETRY_MS_MAX, RETRY_MS_MIN * 2 ** (count - 1))
+    const forMs = backoffMs(RETRY_MS_MIN, RETRY_MS_MAX, count - 1)
     this.#failures.set(peer, { count, untilMs: performance.now() + forMs })
     if (count === 1) this.#log(`${peer}: bulk goes over libp2p, ${why}`)
   }

@@ -17,6 +17,7 @@ import type { Multiaddr } from '@multiformats/multiaddr'
 import { GodwitError } from '../errors.ts'
 import type { PeerId } from '../ids.ts'
 import { DIAL_MS_MAX } from '../limits.ts'
+import { backoffMs } from '../tasks.ts'
 import { type DialTargets, dialTargets } from './dial-targets.ts'
 import type { Dialler } from './dialler.ts'
 import type { Gate } from './gate.ts'
@@ -255,8 +256,8 @@ export class Connections {
     dial.failures++
     dial.failedMs = performance.now()
     dial.lookup ??= firstTurn(dial.failedMs, this.#kept.peers().length, Math.random())
-    const backoffMs = Math.min(DIAL_BACKOFF_MS_MAX, DIAL_BACKOFF_MS_MIN * 2 ** (dial.failures - 1))
-    dial.notBeforeMs = dial.failedMs + backoffMs * (0.75 + Math.random() / 2)
+    const pauseMs = backoffMs(DIAL_BACKOFF_MS_MIN, DIAL_BACKOFF_MS_MAX, dial.failures - 1)
+    dial.notBeforeMs = dial.failedMs + pauseMs * (0.75 + Math.random() / 2)
   }
 
   /** Whichever end has dialled it: earlier failures say nothing about the next dial once a connection has lasted. */
@@ -288,7 +289,7 @@ export class Connections {
       dial.directFailures = 0
       return connection
     } catch {
-      const afterMs = Math.min(DIRECT_RETRY_MS_MAX, DIRECT_RETRY_MS_MIN * 2 ** dial.directFailures++)
+      const afterMs = backoffMs(DIRECT_RETRY_MS_MIN, DIRECT_RETRY_MS_MAX, dial.directFailures++)
       dial.directNotBeforeMs = performance.now() + afterMs
       return undefined
     }

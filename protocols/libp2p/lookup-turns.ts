@@ -2,6 +2,7 @@
  * When the addresses of a peer that cannot be dialled are looked up in the DHT. A lookup asks up to twenty peers, and costs the mesh
  * a fifth of a second of CPU time. It seldom helps: most such peers are off or cut off, and one that has moved dials the others itself.
  */
+import { backoff, type Backoff } from '../tasks.ts'
 
 /** Not sooner: a lookup would delay the election that follows when a leader dies. */
 const FIRST_MS = 5_000
@@ -12,13 +13,13 @@ const AGAIN_MS = { first: 30_000, max: 300_000 }
 /** The least time between two lookups that this peer makes, however many peers are unreachable. */
 const GAP_MS = 10_000
 
-/** When one unreachable peer is looked up next, and how long the wait after that lookup is. */
-export type LookupTurn = { dueMs: number; againMs: number }
+/** When one unreachable peer is looked up next, and the waits after its lookups. */
+export type LookupTurn = { dueMs: number; readonly pauses: Backoff }
 
 /** @param chance 0 to 1 */
 export const firstTurn = (nowMs: number, keptPeers: number, chance: number): LookupTurn => ({
   dueMs: nowMs + FIRST_MS + chance * keptPeers * TURN_MS,
-  againMs: AGAIN_MS.first,
+  pauses: backoff(AGAIN_MS.first, AGAIN_MS.max),
 })
 
 export class LookupTurns {
@@ -28,8 +29,7 @@ export class LookupTurns {
   take(turn: LookupTurn, nowMs: number): boolean {
     if (nowMs < turn.dueMs || nowMs < this.#lastMs + GAP_MS) return false
     this.#lastMs = nowMs
-    turn.dueMs = nowMs + turn.againMs
-    turn.againMs = Math.min(2 * turn.againMs, AGAIN_MS.max)
+    turn.dueMs = nowMs + turn.pauses.next()
     return true
   }
 }

@@ -10,6 +10,7 @@ import { REACH_ASKED_MAX, REACH_DIALS_MAX } from '../limits.ts'
 import { failed, ok, type Done } from '../outcome.ts'
 import { ADDRESSES_MAX, PROTOCOL, reachAnswer, reachAsk, type ReachAnswer } from '../reach/messages.ts'
 import { chooseRelays, isReachable } from '../reach/reachability.ts'
+import { backoffMs } from '../tasks.ts'
 import type { Transport } from '../transport.ts'
 import type { Connections } from './connections.ts'
 import { isRelayed, type Relays } from './relay.ts'
@@ -98,7 +99,7 @@ export class Reachability {
       asked.isAsking = false
       const answer = outcome.ok ? this.#decoded(peer, outcome.value) : undefined
       const isUseless = answer === undefined || !(answer.dialled || answer.relays)
-      const afterMs = isUseless ? Math.min(ASK_AGAIN_MS, RETRY_MS * 2 ** asked.failures++) : ASK_AGAIN_MS
+      const afterMs = isUseless ? backoffMs(RETRY_MS, ASK_AGAIN_MS, asked.failures++) : ASK_AGAIN_MS
       asked.notBeforeMs = performance.now() + afterMs
       if (answer !== undefined && this.#asked.get(peer) === asked) this.#answers.set(peer, answer)
     })

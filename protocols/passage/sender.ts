@@ -10,6 +10,7 @@ import { type Failure, failureOf } from '../errors.ts'
 import { decodeFailure, encodeFailure } from '../failure.ts'
 import type { PeerId } from '../ids.ts'
 import { PASSAGE_AGAIN_MS_MAX, PASSAGE_AGAIN_MS_MIN, PASSAGE_BEAT_MS, PASSAGE_SILENCE_MS } from '../limits.ts'
+import { backoff } from '../tasks.ts'
 import type { Channel, Transport } from '../transport.ts'
 import {
   type Flight,
@@ -69,7 +70,7 @@ export class PassageSender {
   #queueMs: number = QUEUE_MS.long
   #flightBytesMin = 0
   #heardMs = 0
-  #againMs = PASSAGE_AGAIN_MS_MIN
+  readonly #pauses = backoff(PASSAGE_AGAIN_MS_MIN, PASSAGE_AGAIN_MS_MAX)
   #timer: Timer | undefined
   #isClosed = false
   #closedBytes = 0
@@ -155,8 +156,7 @@ export class PassageSender {
 
   #connectLater(): void {
     if (this.#isClosed) return
-    this.#timer = this.#ports.clock.after(this.#againMs, () => this.#connect())
-    this.#againMs = Math.min(PASSAGE_AGAIN_MS_MAX, this.#againMs * 2)
+    this.#timer = this.#ports.clock.after(this.#pauses.next(), () => this.#connect())
   }
 
   #greet(channel: Channel): void {
@@ -226,7 +226,7 @@ export class PassageSender {
 
   #resume(arrived: number): void {
     this.#isOpen = true
-    this.#againMs = PASSAGE_AGAIN_MS_MIN
+    this.#pauses.reset()
     this.#flight = newFlight()
     if (this.#kept.length > 0) startFlight(this.#flight, this.#heardMs)
     for (const kept of this.#kept) kept.sentMs = this.#heardMs

@@ -14,6 +14,7 @@
  * site or uplink that had none before, if the target allows better (`Target.caps`).
  */
 import type { ConfigurationChange } from '../raft/types.ts'
+import { backoffMs } from '../tasks.ts'
 import type { Candidate } from './candidate.ts'
 import { type Event, type Plan, planOf, type Roles } from './plan.ts'
 import { type Placing, placeLeader } from './leader-placement.ts'
@@ -167,7 +168,7 @@ function addLearners(roles: Roles, { look, coming }: Plan): Effect | undefined {
 function giveUp({ chosen, givenUp }: Roles, member: string, nowMs: number): void {
   chosen.delete(member)
   const times = (givenUp.get(member)?.times ?? 0) + 1
-  const forMs = Math.min(GIVEN_UP_MS.min * 2 ** (times - 1), GIVEN_UP_MS.max)
+  const forMs = backoffMs(GIVEN_UP_MS.min, GIVEN_UP_MS.max, times - 1)
   givenUp.set(member, { times, untilMs: nowMs + forMs })
 }
 

@@ -78,7 +78,7 @@ export const PEER_BUGS: readonly Bug[] = [
     by: 'disk-full',
     edits: {
       'node/raft/log-writer.ts': [
-        [`return $hooks.later(WRITE_AGAIN_MS, () => $ended || $try($token, $ops))`, `return`],
+        [`return void $tasks.after(WRITE_AGAIN_MS, () => $try($token, $ops))`, `return`],
       ],
     },
   },

@@ -5,6 +5,7 @@
  */
 import type { ChunkId } from '../../protocols/ids.ts'
 import { type Done, failed, ok } from '../../protocols/outcome.ts'
+import { all } from '../../protocols/tasks.ts'
 import type { ChunkStore } from './chunk-store.ts'
 
 export type Bases = {
@@ -77,17 +78,16 @@ function estimateSizes(bases: Bases, ids: readonly ChunkId[], done: Done<number[
     )
     const sample = there.filter((_, at) => at % Math.ceil(there.length / SAMPLE_MAX) === 0)
     const sum = { content: 0, frames: 0 }
-    let waiting = sample.length
     const end = (): void => {
       const part = sum.content === 0 ? 0 : sum.frames / sum.content
       done(ok(found.value.map((bytes) => Math.ceil(bytes * part))))
     }
-    if (waiting === 0) return end()
-    for (const { id, bytes } of sample)
+    const measure = ({ id, bytes }: (typeof sample)[number], next: () => void): void =>
       bases.read(id, (frame) => {
         if (frame.ok) sum.content += bytes
         if (frame.ok) sum.frames += frame.value.length
-        if (--waiting === 0) end()
+        next()
       })
+    all(sample, measure, end)
   })
 }

@@ -4,6 +4,7 @@
  */
 import type { ImageId } from '../../protocols/ids.ts'
 import { ok, type Done } from '../../protocols/outcome.ts'
+import { inOrder } from '../../protocols/tasks.ts'
 import { ChunkNames } from './chunk-names.ts'
 import type { ManifestStore } from './chunk-store.ts'
 import type { Manifest } from './manifest.ts'
@@ -58,14 +59,10 @@ function eachImage(
   without: ReadonlySet<ImageId> = new Set(),
 ): void {
   const images = manifests.list().filter((image) => !without.has(image))
-  const next = (index: number): void => {
-    const image = images[index]
-    if (image === undefined) return done(ok(undefined))
-    use(image, (outcome) => {
-      // The image may have been removed since it was listed.
-      if (!outcome.ok && outcome.failure.code !== 'NOT_FOUND') return done(outcome)
-      next(index + 1)
-    })
-  }
-  next(0)
+  // An image may have been removed since it was listed.
+  const visit = (image: ImageId, next: Done<void>): void =>
+    use(image, (outcome) =>
+      next(!outcome.ok && outcome.failure.code === 'NOT_FOUND' ? ok(undefined) : outcome),
+    )
+  inOrder(images, visit, (outcome) => done(outcome.ok ? ok(undefined) : outcome))
 }

@@ -9,7 +9,7 @@ import {
   type Positions,
   printPositions,
 } from '../../events/positions.ts'
-import { Timers } from '../../base/timers.ts'
+import { Tasks } from '../../base/tasks.ts'
 import type { Context } from '../context.ts'
 import { matcher } from './list.ts'
 import { type News, newsElsewhere, newsHere, positionsNow } from './since.ts'
@@ -28,9 +28,8 @@ export function followEvents(
   const { after, limit, since: _, ...query } = params
   matcher(context, query)
   const { clock } = context.ports
-  const timers = new Timers(clock)
+  const tasks = new Tasks(clock)
   let positions: Positions = positionsNow(context)
-  let isOver = false
   let isReading = false
   let isNew = false
   let unfollow = (): void => {}
@@ -50,27 +49,27 @@ export function followEvents(
   }
   const look = (): void => {
     isNew = true
-    if (isReading || isOver) return
+    if (isReading || tasks.isStopped) return
     isReading = true
     isNew = false
     const before = positions
     newsHere(context, query, before, { limit }, (news) => {
       isReading = false
-      if (isOver) return
+      if (tasks.isStopped) return
       tell(before, news)
-      if (isNew || !news.isWhole) timers.after(0, look)
+      if (isNew || !news.isWhole) tasks.after(0, look)
     })
   }
   const lookElsewhere = (): void => {
     const before = positions
     newsElsewhere(context, query, before, (news) => {
-      if (isOver) return
+      if (tasks.isStopped) return
       tell(before, news)
-      timers.after(news.isWhole ? OTHERS_MS : 0, lookElsewhere)
+      tasks.after(news.isWhole ? OTHERS_MS : 0, lookElsewhere)
     })
   }
   const begin = (from: Positions): void => {
-    if (isOver) return
+    if (tasks.isStopped) return
     positions = from
     unfollow = context.history.follow(look)
     look()
@@ -80,8 +79,7 @@ export function followEvents(
   if (known === undefined) context.history.positionsAfter(after ?? '', begin)
   else begin(known)
   return () => {
-    isOver = true
-    timers.stop()
+    tasks.stop()
     unfollow()
   }
 }

@@ -1,6 +1,7 @@
 /** `godwit audit`: the journals that this peer has, and whether they are as their peers signed them. */
 import { type Done, ok } from '../../../protocols/outcome.ts'
 import type { JournalCheck } from '../../../storage/journal.ts'
+import { inOrder } from '../../base/tasks.ts'
 import { showJournal } from './view.ts'
 import type { CallOf } from '../../rpc/operations.ts'
 import type { Context } from '../context.ts'
@@ -21,19 +22,13 @@ export function checkJournals(context: Context, call: CallOf<'audit.verify'>): v
     ...call,
     done: (listed) => {
       if (!listed.ok) return call.done(listed)
-      const rows: JournalCheckView[] = []
-      const next = (at: number): void => {
-        const shown = listed.value[at]
-        if (shown === undefined) return call.done(ok(rows))
-        const checked: Done<JournalCheck[]> = (outcome) => {
-          if (!outcome.ok) return call.done(outcome)
-          rows.push(...outcome.value.map((check) => showCheck(shown, check)))
-          next(at + 1)
-        }
+      const check = (shown: JournalView, next: Done<JournalCheckView[]>): void => {
+        const checked: Done<JournalCheck[]> = (outcome) =>
+          next(outcome.ok ? ok(outcome.value.map((each) => showCheck(shown, each))) : outcome)
         if (shown.self) journal.check(checked)
         else copies?.check(shown.peerId, checked)
       }
-      next(0)
+      inOrder(listed.value, check, (rows) => call.done(rows.ok ? ok(rows.value.flat()) : rows))
     },
   })
 }

@@ -10,8 +10,7 @@
 import { describeFailure, type Failure } from '../../../protocols/errors.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { type Done, ok, type Outcome } from '../../../protocols/outcome.ts'
-import { all } from '../../base/tasks.ts'
-import { waitUntil } from '../../base/wait.ts'
+import { all, until } from '../../base/tasks.ts'
 import type { Call, FoundVm } from '../../rpc/call.ts'
 import type { Answer, CallOf } from '../../rpc/operations.ts'
 import type { Context } from '../context.ts'
@@ -64,7 +63,7 @@ function findTaken(
   const taken = (): FoundVm | undefined => takenVms(context).find((vm) => vm.id === id)
   let isCurrent = false
   withCurrent(context, ['mesh'], () => (isCurrent = true))
-  waitUntil(
+  until(
     context.ports.clock,
     SEARCH_MS,
     () => taken() ?? isCurrent,

@@ -1,6 +1,6 @@
 /** Timers that end with their owner, and work on several items. */
 import test from 'ava'
-import { all, backoff, inOrder, Tasks } from '../../../node/base/tasks.ts'
+import { all, backoff, firstOf, inOrder, Tasks } from '../../../node/base/tasks.ts'
 import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 import { World } from '../../../simulator/world.ts'
 
@@ -92,4 +92,51 @@ test('items in order end at the first failure, and may be many', (t) => {
   const many = Array.from({ length: 100_000 }, () => 1)
   inOrder(many, run, (outcome) => ends.push(outcome))
   t.deepEqual(ends, [failure, ok(many)])
+})
+
+test('many causes give one run, for each name', (t) => {
+  const { world, tasks } = begin()
+  const ran: string[] = []
+  const cause = (name: string): void => tasks.soon(name, 10, () => ran.push(`${name} ${world.nowMs}`))
+  for (const name of ['a', 'b', 'a']) cause(name)
+  tasks.after(15, () => cause('a'))
+  world.run(100)
+  t.deepEqual(ran, ['a 10', 'b 10', 'a 25'])
+})
+
+test('a task that begins at once ends with its owner, also from inside', (t) => {
+  const { world, tasks } = begin()
+  const ran: number[] = []
+  tasks.nowAndEvery(10, () => ran.push(world.nowMs) === 3 && tasks.stop())
+  t.deepEqual(ran, [0])
+  world.run(100)
+  tasks.nowAndEvery(10, () => ran.push(-1))
+  t.deepEqual(ran, [0, 10, 20])
+})
+
+test('no more items run at once than allowed, and the end is reported once', (t) => {
+  const { world, tasks } = begin()
+  const ends: number[][] = []
+  const run = (ms: number, done: (startedMs: number) => void): void => {
+    const startedMs = world.nowMs
+    if (ms === 0) done(startedMs)
+    else tasks.after(ms, () => done(startedMs))
+  }
+  all([30, 10, 0, 10, 10, 0], run, (each) => ends.push(each), 2)
+  world.run(100)
+  t.deepEqual(ends, [[0, 0, 10, 10, 20, 30]])
+})
+
+test('the first good result counts, else the last one', (t) => {
+  const { world, tasks } = begin()
+  const ends: unknown[] = []
+  for (const items of [[], [40, 5, 20], [35, 25]])
+    firstOf<number, number>(
+      items,
+      (ms, done) => tasks.after(ms, () => done(ms)),
+      (ms) => ms % 2 === 0,
+      (ms) => ends.push(ms),
+    )
+  world.run(100)
+  t.deepEqual(ends, [undefined, 20, 35])
 })

@@ -1,6 +1,6 @@
 import test from 'ava'
 import { SoleVoterBackup } from '../../../node/raft/sole-voter-backup.ts'
-import { Timers } from '../../../node/base/timers.ts'
+import { Tasks } from '../../../node/base/tasks.ts'
 import { COPY_MS } from '../../../protocols/limits.ts'
 import { NOBODY } from '../../../protocols/raft/configuration.ts'
 import { genesis } from '../../../protocols/raft/genesis.ts'
@@ -24,7 +24,7 @@ function copied() {
         ),
       recovered: () => [],
     },
-    timers: new Timers(world.clock()),
+    tasks: new Tasks(world.clock()),
     at: () => ({ index, configuration }),
     capture: () => {
       said.push(`state at ${index}`)

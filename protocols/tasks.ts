@@ -1,0 +1,185 @@
+/**
+ * What a part does later, again and again, or several at once.
+ *
+ * Invariant: after `stop` no timer of a `Tasks` runs, and no callback that it guards is called. So a part needs no flag of its own.
+ */
+import type { Clock, Timer } from './clock.ts'
+import { type Done, ok } from './outcome.ts'
+
+/** Between two looks of `until`. */
+const LOOK_MS = 50
+const NEVER: Timer = { cancel: () => {} }
+
+export class Tasks {
+  readonly #clock: Clock
+  readonly #open = new Set<Timer>()
+  readonly #soon = new Set<string>()
+  #isStopped = false
+
+  constructor(clock: Clock) {
+    this.#clock = clock
+  }
+
+  get isStopped(): boolean {
+    return this.#isStopped
+  }
+
+  after(delayMs: number, run: () => void): Timer {
+    if (this.#isStopped) return NEVER
+    const cancel = (): void => {
+      this.#open.delete(timer)
+      timer.cancel()
+    }
+    const timer = this.#clock.after(delayMs, () => {
+      this.#open.delete(timer)
+      run()
+    })
+    this.#open.add(timer)
+    return { cancel }
+  }
+
+  /** Like `after`, but does nothing while a task of that name waits: many causes, one run. */
+  soon(name: string, delayMs: number, run: () => void): void {
+    if (this.#soon.has(name)) return
+    this.#soon.add(name)
+    this.after(delayMs, () => {
+      this.#soon.delete(name)
+      run()
+    })
+  }
+
+  /** Calls `run` after `firstMs`, and then with `pauseMs` between two calls. */
+  every(pauseMs: number, run: () => void, firstMs = pauseMs): Timer {
+    const next = (): void => {
+      timer = this.after(pauseMs, next)
+      run()
+    }
+    let timer = this.after(firstMs, next)
+    return { cancel: () => timer.cancel() }
+  }
+
+  /** Calls `run` before it returns, and then with `pauseMs` between two calls. */
+  nowAndEvery(pauseMs: number, run: () => void): void {
+    if (this.#isStopped) return
+    run()
+    this.after(pauseMs, () => this.nowAndEvery(pauseMs, run))
+  }
+
+  /** The function `until` for a wait of the owner itself: after `stop` it never ends. */
+  until<T>(limitMs: number, look: () => T, done: (seen: T) => void, lookMs?: number): void {
+    const clock = { nowMs: () => this.#clock.nowMs(), after: this.after.bind(this) }
+    if (!this.#isStopped) until(clock, limitMs, look, done, lookMs)
+  }
+
+  /** The same callback, which does nothing after `stop`. */
+  guard<A extends unknown[]>(callback: (...args: A) => void): (...args: A) => void {
+    return (...args) => {
+      if (!this.#isStopped) callback(...args)
+    }
+  }
+
+  stop(): void {
+    this.#isStopped = true
+    for (const timer of this.#open) timer.cancel()
+    this.#open.clear()
+  }
+}
+
+/**
+ * For state that changes without an event, such as a copy of a log. Calls `done` with the first result of `look` that is truthy, at
+ * once if there is one; after `limitMs` with its last result. It always ends, so a request that waits with it is answered.
+ */
+export function until<T>(
+  clock: Pick<Clock, 'nowMs' | 'after'>,
+  limitMs: number,
+  look: () => T,
+  done: (seen: T) => void,
+  lookMs = LOOK_MS,
+): void {
+  const endMs = clock.nowMs() + limitMs
+  const next = (): void => {
+    const seen = look()
+    if (seen || clock.nowMs() >= endMs) done(seen)
+    else clock.after(lookMs, next)
+  }
+  next()
+}
+
+/** The pause after `earlier` pauses in a row: each is twice as long as the one before, up to `maxMs`. For state that counts its failures. */
+export const backoffMs = (minMs: number, maxMs: number, earlier: number): number =>
+  Math.min(maxMs, minMs * 2 ** earlier)
+
+export type Backoff = { next(): number; reset(): void }
+
+/** Pauses between attempts, with a count of its own. */
+export function backoff(minMs: number, maxMs: number): Backoff {
+  let earlier = 0
+  return { next: () => backoffMs(minMs, maxMs, earlier++), reset: () => void (earlier = 0) }
+}
+
+/**
+ * Starts `run` for every item, `atOnce` of them at a time. `done` gets the results in the order of the items. Items that answer at once
+ * do not grow the stack.
+ */
+export function all<I, R = void>(
+  items: Iterable<I>,
+  run: (item: I, done: (result: R) => void) => void,
+  done: (results: R[]) => void,
+  atOnce = Infinity,
+): void {
+  const list = [...items]
+  const results: R[] = []
+  let [started, ended, isStarting] = [0, 0, false]
+  const start = (): void => {
+    isStarting = true
+    while (started < list.length && started - ended < atOnce) {
+      const at = started++
+      run(list[at] as I, (result) => {
+        results[at] = result
+        ended++
+        if (!isStarting) start()
+      })
+    }
+    isStarting = false
+    if (ended === list.length) done(results)
+  }
+  start()
+}
+
+/** `all`, one item after the other. */
+export const oneByOne = <I, R = void>(
+  items: Iterable<I>,
+  run: (item: I, done: (result: R) => void) => void,
+  done: (results: R[]) => void,
+): void => all(items, run, done, 1)
+
+/** Starts `run` for every item at once. `done` gets the first result that is good, else the last; undefined without items. */
+export function firstOf<I, R>(
+  items: Iterable<I>,
+  run: (item: I, done: (result: R) => void) => void,
+  isGood: (result: R) => boolean,
+  done: (result: R | undefined) => void,
+): void {
+  const list = [...items]
+  let left = list.length
+  if (left === 0) return done(undefined)
+  for (const item of list)
+    run(item, (result) => {
+      if (left === 0) return
+      left = isGood(result) ? 0 : left - 1
+      if (left === 0) done(result)
+    })
+}
+
+/** `oneByOne` for work that can fail: it ends with the first failure. */
+export function inOrder<I, R = void>(
+  items: Iterable<I>,
+  run: (item: I, done: Done<R>) => void,
+  done: Done<R[]>,
+): void {
+  oneByOne<I, R>(
+    items,
+    (item, next) => run(item, (outcome) => (outcome.ok ? next(outcome.value) : done(outcome))),
+    (results) => done(ok(results)),
+  )
+}
