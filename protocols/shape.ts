@@ -149,9 +149,9 @@ export const since =
   (value, at, level = Infinity) =>
     level < feature ? undefined : shape(value, at, level)
 
-type Fields = Record<string, Shape<unknown>>
+export type Fields = Record<string, Shape<unknown>>
 type OptionalKeys<F extends Fields> = { [K in keyof F]: undefined extends Of<F[K]> ? K : never }[keyof F]
-type RecordOf<F extends Fields> = { [K in Exclude<keyof F, OptionalKeys<F>>]: Of<F[K]> } & {
+export type RecordOf<F extends Fields> = { [K in Exclude<keyof F, OptionalKeys<F>>]: Of<F[K]> } & {
   [K in OptionalKeys<F>]?: Exclude<Of<F[K]>, undefined>
 }
 

@@ -4,8 +4,8 @@
  * machine admits the peers, with the commands of `godwit init`, `token create` and `join`.
  */
 import { foundAlone, groupsFounded, MESH_GROUP } from '../node/state/genesis.ts'
-import type { MeshCommand } from '../node/state/mesh.ts'
-import { type Admission, MESH } from '../node/state/mesh-machine.ts'
+import { type MeshCommand, MESH } from '../node/state/mesh-machine.ts'
+import type { Admission } from '../node/state/mesh-commands/admissions.ts'
 import type { Dice } from '../protocols/clock.ts'
 import { FEATURE_LEVEL } from '../protocols/features.ts'
 import { newSiteId, newUlid, type PeerId } from '../protocols/ids.ts'

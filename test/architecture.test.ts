@@ -148,7 +148,6 @@ const rowOf = (path: string): number =>
 function isAbove(imported: string, file: string): boolean {
   if (![imported, file].every((path) => path.startsWith('node/')) || roomOf(imported) === roomOf(file))
     return false
-  if (file.startsWith('node/state/site') && imported.startsWith('node/placement/')) return false
   return rowOf(imported) >= rowOf(file) && rowOf(file) < ROOMS.length - 1
 }
 

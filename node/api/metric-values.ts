@@ -1,7 +1,7 @@
 /** The values of a peer's metrics at one moment, mostly from the views that operators see (names: observation/metrics.ts). */
 import type { Counters, Vitals } from '../observation/counters.ts'
 import type { MetricValues } from '../observation/metrics.ts'
-import { hostsForPlacement } from '../state/site.ts'
+import { hostsForPlacement } from '../placement/hosts.ts'
 import type { LoadMetric } from './load-metrics.ts'
 import type { Context } from './context.ts'
 import { uniqueNameOf } from './lookup.ts'

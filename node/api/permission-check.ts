@@ -1,5 +1,5 @@
 /**
- * Checks every request and proposal of another peer by the tables of request-permissions.ts and proposal-permissions.ts. The
+ * Checks every request and proposal of another peer by request-permissions.ts and the rows of the commands. The
  * journal names the peers that asked for a change, also when it was refused.
  */
 import type { Clock } from '../../protocols/clock.ts'
@@ -10,14 +10,15 @@ import type { Asked } from '../../protocols/raft/envelope.ts'
 import { peerOf } from '../../protocols/raft/member.ts'
 import { votersOf } from '../../protocols/raft/configuration.ts'
 import type { Events } from '../events/event-log.ts'
-import { isRemoved, type MeshCommand, meshCommand, type MeshState } from '../state/mesh.ts'
-import { type SiteCommand, siteCommand, type SiteState } from '../state/site.ts'
+import { isRemoved, type MeshState } from '../state/mesh.ts'
+import { type MeshCommand, meshCommand, MESH, refusesMeshProposal } from '../state/mesh-machine.ts'
+import { type SiteCommand, siteCommand, refusesSiteProposal, SITE } from '../state/site-machine.ts'
+import type { SiteState } from '../state/site.ts'
 import type { Proposed } from '../agreement/agreement.ts'
 import { MESH_GROUP } from '../state/genesis.ts'
 import type { Group } from '../raft/group.ts'
 import type { Asked as Request } from './closed-guests.ts'
 import { isNoted, refusesAsker } from '../rpc/request-permissions.ts'
-import { isTyped, refusesMeshProposal, refusesSiteProposal } from './proposal-permissions.ts'
 
 type Around = {
   readonly mesh: Pick<Group<MeshState, MeshCommand>, 'state'>
@@ -97,13 +98,16 @@ export class Guard {
     const refusal = passedOn
       ? undefined
       : isMesh
-        ? refusesMeshProposal(command as MeshCommand, known)
+        ? refusesMeshProposal(command as MeshCommand, { ...known, state: mesh.state })
         : refusesSiteProposal(command as SiteCommand, siteOf(name), {
             ...known,
             state: group.state as SiteState,
           })
     const refused = refusal && this.#named(refusal)
-    if (refused !== undefined || isTyped(command.kind)) {
+    const { by } = isMesh
+      ? MESH.rows[(command as MeshCommand).kind]
+      : SITE.rows[(command as SiteCommand).kind]
+    if (refused !== undefined || by.role === 'operator') {
       const { vm = '', peer = '', id = '' } = command as { vm?: string; peer?: PeerId; id?: string }
       this.#note(
         from,

@@ -3,7 +3,7 @@
  * member has, with that member as the only voter. Pure; offline.ts opens and writes the data folder.
  *
  *   kept       every entry that this member knows to be committed, or that the snapshot contains. Later entries may or
- *              may not have been committed: of them only what ends no grant (node/state/uncommitted-proposals.ts)
+ *              may not have been committed: of them only what ends no grant (node/state/commands.ts)
  *   lost       what only other members had. It ends no grant: hosts present their grants to the new generation, and the
  *              highest epoch wins (node/state/recovery.ts)
  *   revoked    open join tokens, because one may have been used in a lost entry
@@ -15,7 +15,7 @@ import type { Dice } from '../../protocols/clock.ts'
 import { nextGeneration, printGeneration } from '../../protocols/epoch.ts'
 import { failureOf, GodwitError } from '../../protocols/errors.ts'
 import type { PeerId } from '../../protocols/ids.ts'
-import { type Envelope, envelopeCodec, type Machine, newEnvelope } from '../../protocols/raft/envelope.ts'
+import { type Envelope, envelopeCodec, newEnvelope } from '../../protocols/raft/envelope.ts'
 import { NOBODY, votersOf } from '../../protocols/raft/configuration.ts'
 import { firstIndex } from '../../protocols/raft/genesis.ts'
 import { memberOf, type MemberId, newIncarnation } from '../../protocols/raft/member.ts'
@@ -28,7 +28,7 @@ import type { Op } from '../../storage/store.ts'
 import { MESH } from '../state/mesh-machine.ts'
 import { SITE } from '../state/site-machine.ts'
 import { type MeshState, peersOfSite, siteNamed } from '../state/mesh.ts'
-import { endingNothing } from '../state/uncommitted-proposals.ts'
+import { endingNothing, type TableMachine } from '../state/commands.ts'
 import { recovered as startRecovery } from '../state/recovery.ts'
 import type { SiteState } from '../state/site.ts'
 import { MESH_GROUP } from '../state/genesis.ts'
@@ -48,8 +48,8 @@ export type SurvivingLog = {
   readonly envelope: Envelope<State>
 }
 
-const machineOf = (group: string): Machine<State, never> =>
-  (group === MESH_GROUP ? MESH : SITE) as unknown as Machine<State, never>
+const machineOf = (group: string): TableMachine<State, never> =>
+  (group === MESH_GROUP ? MESH : SITE) as unknown as TableMachine<State, never>
 
 /** The log in a data folder; undefined when there is none. @throws GodwitError DATA_CORRUPT */
 export function survivingLog(store: Recoverable, group: string): SurvivingLog | undefined {

@@ -12,7 +12,8 @@ import { compareEpochs, compareHomes } from '../../protocols/epoch.ts'
 import { MOVES_ACROSS_RECOVERIES } from '../../protocols/features.ts'
 import { SingleFlight } from '../base/single-flight.ts'
 import { homeOf, takenEpoch } from '../state/mesh.ts'
-import { deletedUnder, type SiteCommand, type SiteVm } from '../state/site.ts'
+import { deletedUnder, type SiteVm } from '../state/site.ts'
+import type { SiteCommand } from '../state/site-machine.ts'
 import type { Dependencies } from './outcome.ts'
 
 export class Homes {

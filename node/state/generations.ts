@@ -18,7 +18,7 @@ import { partsOf, printGeneration } from '../../protocols/epoch.ts'
 import { siteId } from '../../protocols/ids.ts'
 import { RIVALS_MAX, SITES_MAX } from '../../protocols/limits.ts'
 import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
-import { dictionary, list, type Of, optional, record, text } from '../../protocols/shape.ts'
+import { dictionary, list, type Of, optional, record, type RecordOf, text } from '../../protocols/shape.ts'
 import { generation, lineage, member } from './recovery.ts'
 
 /** `member`: the member that recovered the group; empty when it was rebuilt from a host's own records. */
@@ -30,8 +30,8 @@ export type Registered = Of<typeof registeredShape>
 export const generations = optional(dictionary(registeredShape, SITES_MAX))
 
 /** `before`: the generations that it replaces. */
-export const siteGeneration = record({ site: siteId, siteName: text(63), ...begun, before: lineage })
-type Begun = Of<typeof siteGeneration>
+export const siteGeneration = { site: siteId, siteName: text(63), ...begun, before: lineage }
+type Begun = RecordOf<typeof siteGeneration>
 
 type Registry = { generations?: Record<string, Registered> | undefined }
 

@@ -3,31 +3,35 @@
  * for each version of the dictionary.
  */
 import type { PeerId } from '../../protocols/ids.ts'
-import type { MeshState } from './mesh.ts'
+
+type Peers = Readonly<
+  Record<string, { readonly id: PeerId; readonly site: string; readonly draining?: boolean }>
+>
+type Site = { readonly id: string; readonly name: string; readonly founder: PeerId }
 
 export type Admitted = { readonly peer: PeerId; readonly site: string; readonly draining: boolean }
 
 const NONE: readonly Admitted[] = []
 
-export const allAdmitted = derived((peers: MeshState['peers']): readonly Admitted[] =>
+export const allAdmitted = derived((peers: Peers): readonly Admitted[] =>
   Object.values(peers).map(({ id, site, draining }) => ({ peer: id, site, draining: draining === true })),
 )
 
 export const admittedById = derived(
-  (peers: MeshState['peers']): ReadonlyMap<PeerId, Admitted> =>
+  (peers: Peers): ReadonlyMap<PeerId, Admitted> =>
     new Map(allAdmitted(peers).map((each) => [each.peer, each])),
 )
 
 /** By the id of each site that has peers. */
-export const admittedBySite = derived((peers: MeshState['peers']): ReadonlyMap<string, readonly Admitted[]> =>
+export const admittedBySite = derived((peers: Peers): ReadonlyMap<string, readonly Admitted[]> =>
   Map.groupBy(allAdmitted(peers), ({ site }) => site),
 )
 
-export const admittedOf = (peers: MeshState['peers'], site: string): readonly Admitted[] =>
+export const admittedOf = (peers: Peers, site: string): readonly Admitted[] =>
   admittedBySite(peers).get(site) ?? NONE
 
 export const sitesByName = derived(
-  (sites: MeshState['sites']): ReadonlyMap<string, MeshState['sites'][string]> =>
+  (sites: Readonly<Record<string, Site>>): ReadonlyMap<string, Site> =>
     new Map(Object.values(sites).map((site) => [site.name, site])),
 )
 

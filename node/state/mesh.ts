@@ -1,36 +1,26 @@
 /**
  * The replicated state of the mesh's group: admitted peers, sites, join tokens, and the home and newest move of each VM
- * that ever left the site in which it was created (DESIGN section 3). mesh-machine.ts carries out the commands.
- *
- * A move m of one VM:   (none) ─move-intend─▶ intended ─move-take─▶ taken
- *                                                └────move-cancel──▶ cancelled
- * Take and cancel compare (vm, m, generation): the first one wins, and no timeout replaces either (move-offers.ts).
+ * that ever left the site in which it was created (DESIGN section 3). Its commands are in mesh-commands/.
  */
 import { codec } from '../../protocols/codec.ts'
 import { epoch, type Epoch, nextHome } from '../../protocols/epoch.ts'
 import {
-  ENDED_TOKENS,
-  FORCED_CANCELS,
   MOVES_ACROSS_RECOVERIES,
   OPERATORS,
   REPEATED_JOINS,
-  REMOVED_TOKENS,
   REMOVERS,
-  SITE_GENERATIONS,
-  SITE_REMOVALS,
-  STOPS_WHILE_WAITING,
-  USER_DATA,
   VIEWER_TOKENS,
 } from '../../protocols/features.ts'
 import { name, type PeerId, peerId, siteId, siteIdOfVm, ulid, type VmId, vmId } from '../../protocols/ids.ts'
 import {
-  COMMAND_BYTES_MAX,
+  OPERATORS_MAX,
   PEERS_MAX,
   REMOVED_MAX,
   SITES_MAX,
   SPEC_BYTES_MAX,
   STATE_BYTES_MAX,
   TOKENS_MAX,
+  VIEWER_TOKENS_MAX,
   VOTERS_MAX,
 } from '../../protocols/limits.ts'
 import {
@@ -44,23 +34,20 @@ import {
   optional,
   record,
   since,
-  tagged,
   text,
 } from '../../protocols/shape.ts'
-import { generations, siteGeneration } from './generations.ts'
+import { generations } from './generations.ts'
 import { admittedOf, sitesByName } from './mesh-index.ts'
-import { named, offered } from './move-offers.ts'
-import { operatorAdmit, operatorRemove, operators } from './operators.ts'
-import { begun, generation, recovery } from './recovery.ts'
-import { disks, specText } from './vm-spec.ts'
-import { viewerTokenCreate, viewerTokenRevoke, viewerTokens } from './viewer-tokens.ts'
+import { named } from './move-offers.ts'
+import { generation, recovery } from './recovery.ts'
+import { disks, wanted } from './vm-spec.ts'
 
-const addresses = list(text(256), 16)
-const wallMs = integer(0, 2 ** 48)
-const secretHash = matching(/^[0-9a-f]{64}$/, 'a SHA-256 in hex')
+export const addresses = list(text(256), 16)
+export const wallMs = integer(0, 2 ** 48)
+export const secretHash = matching(/^[0-9a-f]{64}$/, 'a SHA-256 in hex')
 
 /** What identifies a move, from its intent on. */
-const hand = {
+export const moveFields = {
   m: ulid,
   vm: vmId,
   name,
@@ -70,126 +57,14 @@ const hand = {
   host: peerId,
   /** The source's epoch; `takenEpoch` is the destination's. */
   epoch,
-  wanted: oneOf('running', 'stopped'),
+  wanted,
 }
 
 /** `atMs`: when it was asked, by the agreed clock of that home's group. */
-const wish = { wanted: oneOf('running', 'stopped'), kill: boolean, atMs: integer(0, 2 ** 52) }
-
-const commandShape = tagged({
-  /**
-   * The first entry of every mesh. `others` found it together with `peer`, in the same site; all are first voters of
-   * both groups.
-   */
-  found: record({
-    mesh: ulid,
-    peer: peerId,
-    peerName: name,
-    site: siteId,
-    siteName: name,
-    addresses,
-    others: optional(list(record({ peer: peerId, peerName: name, addresses }), VOTERS_MAX - 1)),
-  }),
-  /** `issuer` accepts joining peers while the token is open. */
-  'token-create': record({
-    id: ulid,
-    secretHash,
-    siteName: text(63, 0),
-    expiresMs: wallMs,
-    nowMs: wallMs,
-    issuer: peerId,
-    /** When there are TOKENS_MAX, ended tokens are deleted to make room. */
-    makesRoom: since(ENDED_TOKENS, optional(boolean)),
-    /** It admits an operator, and no peer. */
-    operator: since(OPERATORS, optional(boolean)),
-  }),
-  'token-revoke': record({ id: ulid }),
-  /** `newSite` is the id of the site if `siteName` is a new one. */
-  admit: record({
-    tokenId: ulid,
-    secretHash,
-    nowMs: wallMs,
-    peer: peerId,
-    peerName: name,
-    siteName: name,
-    newSite: siteId,
-    addresses,
-    /** The token of an earlier admission of this peer, whose answer it never got. */
-    repeats: since(REPEATED_JOINS, optional(ulid)),
-  }),
-  'peer-update': record({ peer: peerId, addresses }),
-  /** A draining peer gets no votes and no VMs, and its votes go to other peers. */
-  'peer-drain': record({ peer: peerId, draining: boolean }),
-  /**
-   * Ends the admission, but no grant. `orphans`: the number of VMs on the peer; `by`: the peer at which the operator
-   * asked.
-   */
-  'peer-remove': record({
-    peer: peerId,
-    nowMs: wallMs,
-    orphans: integer(0, 2 ** 20),
-    by: since(REMOVERS, optional(peerId)),
-    /** Also revokes the open tokens that the peer issued. */
-    revokes: since(REMOVED_TOKENS, optional(boolean)),
-    /** Refused while a VM is moving to the peer. */
-    idle: since(MOVES_ACROSS_RECOVERIES, optional(boolean)),
-  }),
-  /** `force`: also while removed peers of the site hold VMs, which are given up. */
-  'site-remove': since(SITE_REMOVALS, record({ site: siteId, force: optional(boolean) })),
-  'move-intend': record({
-    ...hand,
-    spec: specText,
-    named,
-  }),
-  'move-take': record({
-    m: ulid,
-    vm: vmId,
-    host: peerId,
-    disks,
-    offered,
-    /** Replaces that of the intent: the VM was started or stopped while its move waited. */
-    wanted: since(STOPS_WHILE_WAITING, optional(hand.wanted)),
-  }),
-  /** `epoch`: that of the intent, so that cancelling a move that is unknown or long over has an answer, too. */
-  'move-cancel': record({
-    m: ulid,
-    vm: vmId,
-    epoch,
-    why: text(300),
-    ...begun,
-    /**
-     * An operator declares that a destination which has not presented its grants is gone for good: DESIGN section 3,
-     * (d).
-     */
-    force: since(FORCED_CANCELS, optional(boolean)),
-    /** The destination as the source knows it, because the log may have lost the intent. */
-    host: since(MOVES_ACROSS_RECOVERIES, optional(peerId)),
-  }),
-  /**
-   * The wanted state, asked at a home that was cancelling move m when m had been taken already; for the VM's present
-   * home.
-   */
-  'move-wish': since(MOVES_ACROSS_RECOVERIES, record({ m: ulid, vm: vmId, ...wish })),
-  /** The VM's home has deleted it under this epoch: the newest move is deleted, the home stays. */
-  'vm-deleted': record({ vm: vmId, epoch }),
-  /** The host that took the VM keeps its user data, so the newest move drops it (node/vm/withheld-user-data.ts). */
-  'vm-withhold': since(USER_DATA, record({ vm: vmId })),
-  /** After a recovery: a grant that a host holds and this log may have lost (recovery.ts). */
-  'present-grant': record({ peer: peerId, generation, vm: vmId, epoch, disks }),
-  presented: record({ peer: peerId, generation }),
-  /** A site's group was recovered (generations.ts). STALE: another generation is registered, and this one gives way. */
-  'site-generation': since(SITE_GENERATIONS, siteGeneration),
-  'viewer-token-create': since(VIEWER_TOKENS, viewerTokenCreate),
-  'viewer-token-revoke': since(VIEWER_TOKENS, viewerTokenRevoke),
-  'operator-admit': since(OPERATORS, operatorAdmit),
-  'operator-remove': since(OPERATORS, operatorRemove),
-})
-
-export type MeshCommand = Of<typeof commandShape>
-export const meshCommand = codec('mesh command', commandShape, COMMAND_BYTES_MAX)
+export const pendingPower = { wanted, kill: boolean, atMs: integer(0, 2 ** 52) }
 
 const moveShape = record({
-  ...hand,
+  ...moveFields,
   /** Empty after a cancel, because no host will start the VM from it. */
   spec: text(SPEC_BYTES_MAX, 0),
   state: oneOf('intended', 'taken', 'cancelled'),
@@ -199,9 +74,16 @@ const moveShape = record({
   generation: optional(generation),
   named,
   /** Asked at an earlier home, which the VM left by move m. */
-  wish: since(MOVES_ACROSS_RECOVERIES, optional(record({ m: ulid, ...wish }))),
+  wish: since(MOVES_ACROSS_RECOVERIES, optional(record({ m: ulid, ...pendingPower }))),
 })
 export type MeshMove = Of<typeof moveShape>
+
+/** `expiresMs` 0: never. */
+export const viewerTokenFields = { id: ulid, name, secretHash, expiresMs: wallMs, issuer: peerId }
+const viewerToken = record({ ...viewerTokenFields, isRevoked: optional(boolean) })
+export type ViewerToken = Of<typeof viewerToken>
+
+const operator = record({ id: peerId, name, sinceMs: wallMs, issuer: peerId })
 
 const stateShape = record({
   mesh: text(26, 0),
@@ -256,8 +138,8 @@ const stateShape = record({
   moves: dictionary(moveShape, 2 ** 20),
   recovery,
   generations,
-  viewerTokens: since(VIEWER_TOKENS, viewerTokens),
-  operators: since(OPERATORS, operators),
+  viewerTokens: since(VIEWER_TOKENS, optional(dictionary(viewerToken, VIEWER_TOKENS_MAX))),
+  operators: since(OPERATORS, optional(dictionary(operator, OPERATORS_MAX))),
 })
 
 type Fields = Of<typeof stateShape>
@@ -282,6 +164,22 @@ export const emptyMesh = (): MeshState => ({
   homes: {},
   moves: {},
 })
+
+type ById<T> = Readonly<Record<string, T>>
+
+export const including = <T extends { readonly id: string }>(all: ById<T>, one: T): ById<T> => ({
+  ...all,
+  [one.id]: one,
+})
+
+export function without<T>(all: ById<T>, id: string): ById<T> {
+  const { [id]: _, ...rest } = all
+  return rest
+}
+
+/** By the clock of the peer that asks. */
+export const hasEnded = ({ expiresMs, isRevoked = false }: ViewerToken, nowMs: number): boolean =>
+  isRevoked || (expiresMs > 0 && expiresMs <= nowMs)
 
 /** The epoch under which the destination of a move runs the VM. */
 export const takenEpoch = (move: Pick<MeshMove, 'epoch' | 'generation'>): Epoch =>

@@ -7,6 +7,7 @@ import {
   integer,
   list,
   type Of,
+  oneOf,
   optional,
   record,
   type Shape,
@@ -52,5 +53,7 @@ export const specText: Shape<string> = (value, at) => {
   specFields(fields, at)
   return checked
 }
+
+export const wanted = oneOf('running', 'stopped')
 
 export const disks = list(record({ image: imageId, bytes: integer(0, IMAGE_BYTES_MAX) }), DISKS_MAX)

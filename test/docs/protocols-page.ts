@@ -1,27 +1,25 @@
 /** docs/PROTOCOLS.md from the catalogue of conversations, and from the comments where their messages are declared. */
-import { existsSync, readFileSync } from 'node:fs'
+import { existsSync, globSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { OPERATIONS } from '../../node/rpc/operations.ts'
 import type { Askers } from '../../node/rpc/operations/row.ts'
 import { PEER_QUESTIONS } from '../../node/rpc/peer-questions.ts'
+import type { AnyRow } from '../../node/state/commands.ts'
+import { MESH } from '../../node/state/mesh-machine.ts'
+import { SITE } from '../../node/state/site-machine.ts'
 import { type Conversation, CONVERSATIONS } from '../../protocols/catalogue.ts'
 import { FEATURE_LEVEL, FEATURES } from '../../protocols/features.ts'
-import { headOf, inline, prose, recordRows, type Row, taggedRows } from './source.ts'
+import { commandRows, headOf, inline, prose, recordRows, type Row, taggedRows } from './source.ts'
 
 const root = join(import.meta.dirname, '../..')
 const read = (path: string): string => readFileSync(join(root, path), 'utf8')
 
-/** What goes into logs, apart from the wire: the commands that groups agree on. */
-const COMMANDS = { 'node/state/mesh.ts': 'The mesh group', 'node/state/site.ts': 'A site group' } as const
-
 export function protocolsPage(): string {
   const spoken = CONVERSATIONS.filter(({ source }) => source !== undefined)
-  const groups = Object.entries(COMMANDS).map(([file, title]) => {
-    const source = read(file)
-    // The first tagged shape of a catalog is its commands.
-    const [commands = []] = taggedRows(source)
-    return `### ${title}\n\n${prose(headOf(source))}\n\n${table('command', commands, () => '')}`
-  })
+  const groups = [
+    groupSection('The mesh group', 'mesh', MESH.rows),
+    groupSection('A site group', 'site', SITE.rows),
+  ]
   return `<!-- Printed from protocols/catalogue.ts, protocols/*/messages.ts and node/state/*.ts by \`npm run docs\`. Change it there. -->
 
 # Protocols
@@ -63,7 +61,9 @@ ${requests()}
 
 ## What groups agree on
 
-The entries of their logs.
+The entries of their logs. *level*: the [feature](#features) that added the command. *proposed by*: \`operator\` is any peer of the group,
+\`itself\` the peer that the command names, \`home\` a peer of the VM's home site, \`host\` the VM's host, \`voter\` a peer that may lead the group.
+*uncommitted*: what a recovery does with an entry that is not known to be committed.
 
 ${groups.join('\n')}
 ## Features
@@ -75,6 +75,25 @@ Source: [protocols/features.ts](../protocols/features.ts). This version knows le
 | level | feature | not there below it | until then |
 |---|---|---|---|
 ${FEATURES.map(({ level, name, gates, until }) => `| ${level} | ${name} | ${gates} | ${until} |\n`).join('')}`
+}
+
+function groupSection<State>(
+  title: string,
+  group: string,
+  rows: Readonly<Record<string, AnyRow<State>>>,
+): string {
+  const sources = globSync(`node/state/${group}-commands/*.ts`, { cwd: root }).sort().map(read)
+  const docs = new Map(sources.flatMap(commandRows).map(({ name, doc }) => [name, doc]))
+  const lines = Object.entries(rows).map(([kind, { fields, level = 0, by, uncommitted }]) => {
+    const names = Object.keys(fields).map((field) => `\`${field}\``)
+    return `| \`${kind}\` | ${names.join(', ')} | ${level} | ${by.role} | ${uncommitted} | ${inline(docs.get(kind) ?? '')} |\n`
+  })
+  const about = [`node/state/${group}.ts`, `node/state/${group}-commands/moves.ts`].map((file) =>
+    prose(headOf(read(file))),
+  )
+  const head =
+    '| command | fields | level | proposed by | uncommitted | what it means |\n|---|---|---|---|---|---|'
+  return `### ${title}\n\n${about.join('\n\n')}\n\n${head}\n${lines.join('')}`
 }
 
 function overview({ name, id, over, between, what, frames, source }: Conversation): string {

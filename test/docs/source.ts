@@ -48,6 +48,15 @@ export function taggedRows(source: string): Row[][] {
   })
 }
 
+/** The rows of replicated commands in a file, with the comment before each. */
+export function commandRows(source: string): Row[] {
+  const opening = /(\/\*\*(?:(?!\*\/)[\s\S])*\*\/\s*)?'?([\w-]+)'?: (?:mesh|site)Row\((\{|\w+)/g
+  return [...source.matchAll(opening)].map(({ index, 0: all, 1: doc = '', 2: name = '', 3: fields }) => {
+    const body = fields === '{' ? source.slice(index + all.length) : `...${fields}`
+    return row(name, commentText(doc), fieldsIn(body, source))
+  })
+}
+
 /** The `codec('name', record({ … }))` of a file, also when the record has a name of its own. */
 export function recordRows(source: string): Row[] {
   return [...source.matchAll(/\bcodec\(\s*'([^']+)',\s*(record\(\{|\w+)/g)].flatMap((match) => {

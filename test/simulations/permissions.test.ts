@@ -3,8 +3,8 @@
  * Frames that a peer of the released version forwards are written out here.
  */
 import test from 'ava'
-import { type MeshCommand, meshCommand } from '../../node/state/mesh.ts'
-import { type SiteCommand, siteCommand } from '../../node/state/site.ts'
+import { type MeshCommand, meshCommand } from '../../node/state/mesh-machine.ts'
+import { type SiteCommand, siteCommand } from '../../node/state/site-machine.ts'
 import { OPERATIONS } from '../../node/rpc/operations.ts'
 import { ask, ASK, PROPOSE, proposal } from '../../protocols/ask/messages.ts'
 import { type Asked, envelopeCommand } from '../../protocols/raft/envelope.ts'
@@ -139,9 +139,12 @@ test.serial(
 const spec = JSON.stringify(specNamed('web'))
 const epoch = [0, 9, 0, 9] as [number, number, number, number]
 const victim = aa1 ?? ''
-/** Commands that bb-1 may not propose: they name another peer, or a VM with its home in another site. */
+/**
+ * Commands that bb-1 may not propose: they name another peer, or a VM with its home in another site. These cover every rule of
+ * node/state/proposers.ts, so a new command needs a line only if its row has a rule of its own.
+ */
 const MESH_LIES: {
-  readonly [K in MeshCommand['kind']]: readonly [Omit<MeshCommand & { kind: K }, 'kind'>, lie: boolean]
+  readonly [K in MeshCommand['kind']]?: readonly [Omit<MeshCommand & { kind: K }, 'kind'>, lie: boolean]
 } = {
   found: [{ mesh: ULID, peer: victim, peerName: 'x', site: aa ?? '', siteName: 'x', addresses: [] }, true],
   'token-create': [
@@ -206,7 +209,7 @@ const disk = { cpus: 1, memoryMiB: 1, diskBytes: 1, driver: 'x', labels: {} }
  * Commands that aa-2 may not propose. It is a peer of the site, does not vote in the site's group, and hosts nothing.
  */
 const SITE_LIES: {
-  readonly [K in SiteCommand['kind']]: readonly [Omit<SiteCommand & { kind: K }, 'kind'>, lie: boolean]
+  readonly [K in SiteCommand['kind']]?: readonly [Omit<SiteCommand & { kind: K }, 'kind'>, lie: boolean]
 } = {
   'host-commit': [{ id: victim, name: 'x', ...disk }, true],
   'image-name': [{ name: 'x', image: IMAGE, bytes: 0, dataBytes: 0 }, false],

@@ -4,7 +4,7 @@ import { levelOf } from '../../../protocols/features.ts'
 import { type Done, failed, ok } from '../../../protocols/outcome.ts'
 import type { Context } from '../context.ts'
 import type { CallOf } from '../../rpc/operations.ts'
-import { siteCommand } from '../../state/site.ts'
+import { siteCommand } from '../../state/site-machine.ts'
 import { findImage, usersOf } from './catalog.ts'
 import { isOlder, nameOf, versionsOf } from '../../images/versions.ts'
 

@@ -8,8 +8,7 @@ import { ok } from '../../../protocols/outcome.ts'
 import type { TokenRule } from '../../config/node-config.ts'
 import type { Context } from '../context.ts'
 import type { CallOf } from '../../rpc/operations.ts'
-import type { MeshState } from '../../state/mesh.ts'
-import { hasEnded } from '../../state/viewer-tokens.ts'
+import { type MeshState, hasEnded } from '../../state/mesh.ts'
 
 /** Names what it is to people and to programs that look for leaked secrets. */
 const PREFIX = 'gwview1.'

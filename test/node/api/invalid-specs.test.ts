@@ -1,7 +1,7 @@
 /** Specs that a peer with other ideas may send: none may enter a log, where every peer would fall over it. */
 import test from 'ava'
-import { meshCommand, type MeshCommand } from '../../../node/state/mesh.ts'
-import { siteCommand, type SiteCommand } from '../../../node/state/site.ts'
+import { meshCommand, type MeshCommand } from '../../../node/state/mesh-machine.ts'
+import { siteCommand, type SiteCommand } from '../../../node/state/site-machine.ts'
 import type { Epoch } from '../../../protocols/epoch.ts'
 import type { Outcome } from '../../../protocols/outcome.ts'
 import { Mesh } from '../mesh.ts'

@@ -1,8 +1,8 @@
 /** A move is cancelled by force after the VM's old site has let it go: its host has the site take the VM back. */
 import test from 'ava'
 import { emptyMesh } from '../../../node/state/mesh.ts'
-import { emptySite, type SiteCommand } from '../../../node/state/site.ts'
-import { applySite } from '../../../node/state/site-machine.ts'
+import { emptySite } from '../../../node/state/site.ts'
+import { type SiteCommand, applySite } from '../../../node/state/site-machine.ts'
 import type { Dependencies } from '../../../node/moving/outcome.ts'
 import { Homes } from '../../../node/moving/homes.ts'
 import type { Epoch } from '../../../protocols/epoch.ts'

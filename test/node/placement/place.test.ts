@@ -1,5 +1,5 @@
 import test from 'ava'
-import { CPU_OVERCOMMIT } from '../../../node/placement/filters.ts'
+import { CPU_OVERCOMMIT } from '../../../node/state/capacity.ts'
 import type { Host, PlaceRequest } from '../../../node/placement/filters.ts'
 import { place } from '../../../node/placement/place.ts'
 import { vmSpec } from '../../../node/vm/spec.ts'

@@ -1,8 +1,8 @@
 /** A rename in the site's state machine: all specs or none, and nothing below its feature level. */
 import test from 'ava'
 import { dependenciesOf } from '../../../node/state/dependencies.ts'
-import { applySite } from '../../../node/state/site-machine.ts'
-import { emptySite, siteCommand, type SiteCommand, type SiteState } from '../../../node/state/site.ts'
+import { applySite, siteCommand, type SiteCommand } from '../../../node/state/site-machine.ts'
+import { emptySite, type SiteState } from '../../../node/state/site.ts'
 import { levelOf, RENAMED_DEPENDENCIES } from '../../../protocols/features.ts'
 import { SPEC_BYTES_MAX } from '../../../protocols/limits.ts'
 

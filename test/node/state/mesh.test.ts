@@ -1,13 +1,6 @@
 import test from 'ava'
-import {
-  emptyMesh,
-  homeOf,
-  type MeshCommand,
-  meshCommand,
-  meshState,
-  type MeshState,
-} from '../../../node/state/mesh.ts'
-import { applyMesh } from '../../../node/state/mesh-machine.ts'
+import { emptyMesh, homeOf, meshState, type MeshState } from '../../../node/state/mesh.ts'
+import { type MeshCommand, meshCommand, applyMesh } from '../../../node/state/mesh-machine.ts'
 import type { Code } from '../../../protocols/errors.ts'
 import { ENDED_TOKENS } from '../../../protocols/features.ts'
 import { TOKENS_MAX } from '../../../protocols/limits.ts'

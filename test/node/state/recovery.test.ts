@@ -1,17 +1,10 @@
 /** What a group that was recovered from one member must not forget, and what it must not believe (DESIGN section 3, Loss). */
 import test from 'ava'
-import {
-  emptyMesh,
-  homeOf,
-  type MeshCommand,
-  meshState,
-  type MeshState,
-  takenEpoch,
-} from '../../../node/state/mesh.ts'
-import { applyMesh } from '../../../node/state/mesh-machine.ts'
+import { emptyMesh, homeOf, meshState, type MeshState, takenEpoch } from '../../../node/state/mesh.ts'
+import { type MeshCommand, applyMesh } from '../../../node/state/mesh-machine.ts'
 import { onlyIn, recovered } from '../../../node/state/recovery.ts'
-import { emptySite, type SiteCommand, type SiteState } from '../../../node/state/site.ts'
-import { applySite } from '../../../node/state/site-machine.ts'
+import { emptySite, type SiteState } from '../../../node/state/site.ts'
+import { type SiteCommand, applySite } from '../../../node/state/site-machine.ts'
 import {
   compareEpochs,
   compareHomes,

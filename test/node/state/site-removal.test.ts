@@ -1,7 +1,7 @@
 /** When the mesh lets go of a site, and how a host that was given up brings it back. */
 import test from 'ava'
-import { emptyMesh, type MeshCommand, type MeshState, siteNamed } from '../../../node/state/mesh.ts'
-import { applyMesh } from '../../../node/state/mesh-machine.ts'
+import { emptyMesh, type MeshState, siteNamed } from '../../../node/state/mesh.ts'
+import { type MeshCommand, applyMesh } from '../../../node/state/mesh-machine.ts'
 import type { Outcome } from '../../../protocols/outcome.ts'
 
 const ulid = (n: number): string => `01J${String(n).padStart(23, '0')}`

@@ -1,13 +1,7 @@
 import test from 'ava'
-import {
-  emptySite,
-  hostsForPlacement,
-  siteCommand,
-  type SiteCommand,
-  siteState,
-  type SiteState,
-} from '../../../node/state/site.ts'
-import { applySite } from '../../../node/state/site-machine.ts'
+import { emptySite, siteState, type SiteState } from '../../../node/state/site.ts'
+import { hostsForPlacement } from '../../../node/placement/hosts.ts'
+import { siteCommand, type SiteCommand, applySite } from '../../../node/state/site-machine.ts'
 import type { Epoch } from '../../../protocols/epoch.ts'
 import { TOMBSTONES_MAX } from '../../../protocols/limits.ts'
 import type { Code } from '../../../protocols/errors.ts'

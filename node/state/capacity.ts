@@ -1,0 +1,113 @@
+/**
+ * Whether a host has room for a VM, as the site's state machine checks it. The proposer has chosen the host (node/placement/); this
+ * check only stops two proposals from taking the same room.
+ *
+ * Frozen: every member runs it on every entry, and keeps its refusals, so a change here makes two versions disagree about one log.
+ * test/fixtures/logs holds each refusal. A new condition for hosts belongs in node/placement/filters.ts, and needs no feature level.
+ */
+import type { Failure } from '../../protocols/errors.ts'
+import type { PeerId } from '../../protocols/ids.ts'
+import type { Words } from '../../protocols/phrases.ts'
+import type { SiteState, SiteVm } from './site.ts'
+import { agreedSpec } from './vm-spec.ts'
+
+type Resources = { cpus: number; memoryMiB: number; diskBytes: number }
+type Labels = Readonly<Record<string, string>>
+
+/** What a VM needs of a host. The host must carry all of `labels`. */
+export type Demand = Readonly<Resources> & { readonly labels: Labels }
+
+export type HostLoad = {
+  readonly id: PeerId
+  readonly name: string
+  readonly capacity: Readonly<Resources> & { readonly driver: string; readonly labels: Labels }
+  /** What VMs take that are placed on the host, are moving to it, or have a reservation there. */
+  readonly committed: Resources
+}
+
+/**
+ * Virtual CPUs that a host may commit per physical CPU. Edge guests are idle most of the time, so a busy host only
+ * slows them down. Memory and disk are never overcommitted: a guest that runs out of them fails.
+ */
+export const CPU_OVERCOMMIT = 4
+const MIB = 1024 ** 2
+
+/** In this order. Each returns why it refuses the host. They compare with what the host has committed, not with current usage. */
+export const CAPACITY = {
+  hypervisor: ({ capacity }) => (capacity.driver === 'none' ? { say: 'no-hypervisor' } : undefined),
+  memory: ({ capacity, committed }, { memoryMiB }) =>
+    shortage('lacks-memory', memoryMiB, committed.memoryMiB, capacity.memoryMiB),
+  cpu: ({ capacity, committed }, { cpus }) =>
+    shortage('lacks-cpus', cpus, committed.cpus, capacity.cpus * CPU_OVERCOMMIT),
+  disk: ({ capacity, committed }, { diskBytes }) => {
+    const freeBytes = capacity.diskBytes - committed.diskBytes
+    if (diskBytes <= freeBytes) return undefined
+    const wanted = Math.ceil(diskBytes / MIB)
+    const free = Math.floor(Math.max(0, freeBytes) / MIB)
+    return { say: 'lacks-disk', wanted, free, all: Math.floor(capacity.diskBytes / MIB) }
+  },
+  labels: ({ capacity }, { labels }) => {
+    for (const [key, value] of Object.entries(labels)) {
+      const own = Object.hasOwn(capacity.labels, key) ? capacity.labels[key] : undefined
+      if (own === undefined) return { say: 'no-label', key, value }
+      if (own !== value) return { say: 'other-label', key, own, value }
+    }
+    return undefined
+  },
+} as const satisfies Record<string, (host: HostLoad, demand: Demand) => Words | undefined>
+
+const shortage = (
+  say: 'lacks-memory' | 'lacks-cpus',
+  wanted: number,
+  used: number,
+  all: number,
+): Words | undefined =>
+  wanted <= all - used ? undefined : { say, wanted, free: Math.max(0, all - used), all }
+
+type Sized = { readonly spec: string; readonly disks?: SiteVm['disks'] }
+
+export function noRoom(
+  state: SiteState,
+  id: PeerId,
+  vm: Sized & { readonly name: string },
+): Failure | undefined {
+  const host = hostLoads(state).find((each) => each.id === id)
+  if (host === undefined)
+    return { code: 'NO_HOST', vm: vm.name, reasons: [{ host: id, why: { say: 'no-capacity' } }] }
+  const demand = demandOf(vm)
+  for (const check of Object.values(CAPACITY)) {
+    const why = check(host, demand)
+    if (why !== undefined) return { code: 'NO_HOST', vm: vm.name, reasons: [{ host: host.name, why }] }
+  }
+  return undefined
+}
+
+export function hostLoads(state: SiteState): HostLoad[] {
+  const hosts = new Map<PeerId, HostLoad>()
+  for (const { id, name, ...capacity } of Object.values(state.hosts))
+    hosts.set(id, { id, name, capacity, committed: { cpus: 0, memoryMiB: 0, diskBytes: 0 } })
+  const commit = (host: PeerId, vm: Sized): void => {
+    const committed = hosts.get(host)?.committed
+    if (committed === undefined) return
+    const { cpus, memoryMiB, diskBytes } = demandOf(vm)
+    committed.cpus += cpus
+    committed.memoryMiB += memoryMiB
+    committed.diskBytes += diskBytes
+  }
+  for (const vm of Object.values(state.vms)) {
+    commit(vm.host, vm)
+    if (vm.move !== undefined) commit(vm.move.host, vm)
+  }
+  for (const each of Object.values(state.reservations)) if (each.lapsed !== true) commit(each.host, each)
+  return [...hosts.values()]
+}
+
+/** A reservation has no `disks`: only the sizes in its spec count. */
+export function demandOf(vm: Sized): Demand {
+  const { cpus, memoryMiB, labels, disks } = agreedSpec(vm)
+  const diskBytes = disks.reduce(
+    (sum, { sizeMiB }, index) => sum + Math.max((sizeMiB ?? 0) * MIB, vm.disks?.[index]?.bytes ?? 0),
+    0,
+  )
+  return { cpus, memoryMiB, diskBytes, labels }
+}

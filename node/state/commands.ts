@@ -1,0 +1,98 @@
+/**
+ * A replicated command is one row, and a group's state machine is a table of rows (mesh-machine.ts, site-machine.ts).
+ *
+ * To add a command, write its row in a file of mesh-commands/ or site-commands/, and give it a level in protocols/features.ts. Codec,
+ * permission check, recovery and docs/PROTOCOLS.md read the row. The order of `fields` is their order in the log.
+ *
+ * Invariant: the same commands in the same order give the same state and answers in every version. test/fixtures/logs holds that.
+ */
+import { codec } from '../../protocols/codec.ts'
+import { FEATURE_LEVEL } from '../../protocols/features.ts'
+import { COMMAND_BYTES_MAX } from '../../protocols/limits.ts'
+import { failed, type Outcome } from '../../protocols/outcome.ts'
+import type { Machine } from '../../protocols/raft/envelope.ts'
+import { type Fields, record, type RecordOf, type Shape, since, tagged } from '../../protocols/shape.ts'
+import type { MeshState } from './mesh.ts'
+import type { Proposer } from './proposers.ts'
+import { answeredAt } from './refusals.ts'
+import type { SiteState } from './site.ts'
+
+/** The group's feature level and agreed time, as of the entry. */
+export type At = { readonly level: number; readonly nowMs: number }
+
+type Row<State, F extends Fields, Answer> = {
+  readonly fields: F
+  /** The feature that added the command. A group below that level refuses it. */
+  readonly level?: number
+  readonly by: Proposer<RecordOf<F>, State>
+  /**
+   * What a recovery does with an entry that may not have been committed. Some were: the leader learns it first, and has acknowledged
+   * them. The rest of the group may have overwritten others. So a command that ends something is `dropped`: a take, a cancel or a
+   * deletion that was never committed would let a VM run twice, or lose it. A command that only adds something is `applied`.
+   */
+  readonly uncommitted: 'applied' | 'dropped'
+  /** Total and deterministic. It changes `state` in place, or answers with a failure. */
+  readonly apply: (state: State, command: RecordOf<F>, at: At) => Outcome<Answer>
+}
+
+/** `meshRow(fields)(rest)`: two calls, so that the compiler knows the fields when it reads `by` and `apply`. */
+const rowOf =
+  <State>() =>
+  <F extends Fields>(fields: F) =>
+  <Answer>(rest: Omit<Row<State, F, Answer>, 'fields'>): Row<State, F, Answer> => ({ fields, ...rest })
+export const meshRow = rowOf<MeshState>()
+export const siteRow = rowOf<SiteState>()
+
+/** A row of any kind. Its command is `never`, because only the codec knows that a command fits its row. */
+export type AnyRow<State, Answer = unknown> = Pick<
+  Row<State, Fields, Answer>,
+  'fields' | 'level' | 'uncommitted'
+> & {
+  readonly by: Proposer<never, State>
+  readonly apply: (state: State, command: never, at: At) => Outcome<Answer>
+}
+
+export type CommandOf<Rows extends Record<string, { readonly fields: Fields }>> = {
+  [Kind in keyof Rows]: { kind: Kind } & RecordOf<Rows[Kind]['fields']>
+}[keyof Rows]
+
+type Kinded = { readonly kind: string }
+
+export type TableMachine<State, Command extends Kinded, Answer = unknown> = Omit<
+  Machine<State, Command>,
+  'apply'
+> & {
+  readonly rows: Readonly<Record<Command['kind'], AnyRow<State, Answer>>>
+  readonly apply: (state: State, command: Command, level?: number, nowMs?: number) => Outcome<Answer>
+}
+
+export function machineOf<State, Command extends Kinded, Answer>(
+  name: string,
+  base: Pick<TableMachine<State, Command, Answer>, 'empty' | 'rows' | 'state'>,
+): TableMachine<State, Command, Answer> {
+  const shapes = Object.entries<AnyRow<State>>(base.rows).map(
+    ([kind, { fields, level }]) =>
+      [kind, level === undefined ? record(fields) : since(level, record(fields))] as const,
+  )
+  return {
+    ...base,
+    command: codec(name, tagged(Object.fromEntries(shapes)) as Shape<Command>, COMMAND_BYTES_MAX),
+    apply: (state, { kind, ...fields }, level = FEATURE_LEVEL, nowMs = 0) =>
+      answeredAt(base.rows[kind as Command['kind']].apply(state, fields as never, { level, nowMs }), level),
+  }
+}
+
+/** The same state machine for entries that may not have been committed. */
+export const endingNothing = <State, Command extends Kinded>(
+  machine: TableMachine<State, Command>,
+): Machine<State, Command> => ({
+  ...machine,
+  apply: (state, command, level, nowMs) =>
+    machine.rows[command.kind as Command['kind']].uncommitted === 'applied'
+      ? machine.apply(state, command, level, nowMs)
+      : failed({
+          code: 'PROPOSAL_DROPPED',
+          group: machine.state.name,
+          why: 'it is not known to be agreed on',
+        }),
+})

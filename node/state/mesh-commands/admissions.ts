@@ -1,0 +1,214 @@
+/** Commands by which peers enter the mesh: its founding, join tokens, and admissions. */
+import { ENDED_TOKENS, OPERATORS, REPEATED_JOINS } from '../../../protocols/features.ts'
+import { name, type PeerId, peerId, siteId, ulid } from '../../../protocols/ids.ts'
+import { PEERS_MAX, SITES_MAX, TOKENS_MAX, VOTERS_MAX } from '../../../protocols/limits.ts'
+import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
+import type { Words } from '../../../protocols/phrases.ts'
+import { boolean, list, optional, record, type RecordOf, since, text } from '../../../protocols/shape.ts'
+import { type At, meshRow } from '../commands.ts'
+import { addresses, including, type MeshState, secretHash, siteNamed, wallMs } from '../mesh.ts'
+import { ISSUER, itself, OPERATOR } from '../proposers.ts'
+import { removedSiteOf } from '../site-removal.ts'
+
+export type Admission = { site: string; founder: boolean; mesh: string }
+
+const admitFields = {
+  tokenId: ulid,
+  secretHash,
+  nowMs: wallMs,
+  peer: peerId,
+  peerName: name,
+  siteName: name,
+  newSite: siteId,
+  addresses,
+  /** The token of an earlier admission of this peer, whose answer it never got. */
+  repeats: since(REPEATED_JOINS, optional(ulid)),
+}
+
+export const ADMISSIONS = {
+  /** The first entry of every mesh. `others` found it together with `peer`, in the same site; all are first voters of both groups. */
+  found: meshRow({
+    mesh: ulid,
+    peer: peerId,
+    peerName: name,
+    site: siteId,
+    siteName: name,
+    addresses,
+    others: optional(list(record({ peer: peerId, peerName: name, addresses }), VOTERS_MAX - 1)),
+  })({
+    by: {
+      role: 'itself',
+      allows: ({ peer, others = [] }, { from }) => peer === from || others.some((each) => each.peer === from),
+    },
+    uncommitted: 'applied',
+    apply(state, { others = [], site, ...command }) {
+      if (state.mesh !== '')
+        return failed({ code: 'STALE', what: { say: 'mesh' }, expected: { say: 'none' }, found: state.mesh })
+      state.mesh = command.mesh
+      state.founder = command.peer
+      state.sites = including(state.sites, { id: site, name: command.siteName, founder: command.peer })
+      if (others.length > 0) state.others = others.map(({ peer }) => peer)
+      for (const each of [command, ...others])
+        state.peers = including(state.peers, {
+          id: each.peer,
+          name: each.peerName,
+          site,
+          addresses: each.addresses,
+        })
+      return ok(undefined)
+    },
+  }),
+
+  /** `issuer` accepts joining peers while the token is open. */
+  'token-create': meshRow({
+    id: ulid,
+    secretHash,
+    siteName: text(63, 0),
+    expiresMs: wallMs,
+    nowMs: wallMs,
+    issuer: peerId,
+    /** When there are TOKENS_MAX, ended tokens are deleted to make room. */
+    makesRoom: since(ENDED_TOKENS, optional(boolean)),
+    /** It admits an operator, and no peer. */
+    operator: since(OPERATORS, optional(boolean)),
+  })({
+    by: itself('issuer'),
+    uncommitted: 'applied',
+    apply(state, { nowMs, makesRoom = false, operator = false, ...made }) {
+      for (const token of Object.values(state.tokens)) {
+        // Kept for a day after the end, so that a peer that still uses the token learns why it is refused.
+        if (token.expiresMs + 86_400_000 < nowMs) delete state.tokens[token.id]
+      }
+      if (makesRoom) forgetEnded(state.tokens, nowMs, TOKENS_MAX - 1)
+      if (Object.keys(state.tokens).length >= TOKENS_MAX) {
+        const firstMs = Math.min(...Object.values(state.tokens).map((token) => token.expiresMs))
+        const retryAfterMs = makesRoom ? Math.max(0, firstMs - nowMs) : 86_400_000
+        return failed({ code: 'RATE_LIMITED', what: { say: 'join-tokens' }, retryAfterMs })
+      }
+      state.tokens[made.id] = { ...made, state: 'open', usedBy: '', ...(operator && { operator }) }
+      return ok(undefined)
+    },
+  }),
+
+  'token-revoke': meshRow({ id: ulid })({
+    by: OPERATOR,
+    uncommitted: 'dropped',
+    apply({ tokens }, { id }) {
+      const token = tokens[id]
+      if (token === undefined) return failed({ code: 'NOT_FOUND', what: 'token', name: id })
+      if (token.state === 'open') token.state = 'revoked'
+      return ok(undefined)
+    },
+  }),
+
+  /** `newSite` is the id of the site if `siteName` is a new one. */
+  admit: meshRow(admitFields)({ by: ISSUER, uncommitted: 'applied', apply: admit }),
+}
+
+/**
+ * Deletes ended tokens until `room` are left. Revoked ones go first, then expired ones by the clock of the client, then
+ * used ones, because a peer that has lost the answer to its admission asks again with its token. Among equals the
+ * oldest goes first, by id.
+ */
+function forgetEnded(tokens: MeshState['tokens'], nowMs: number, room: number): void {
+  const all = Object.values(tokens)
+  const rank = ({ state }: (typeof all)[number]): number =>
+    state === 'revoked' ? 0 : state === 'open' ? 1 : 2
+  const ended = all
+    .filter(({ expiresMs, state }) => expiresMs < nowMs || state !== 'open')
+    .toSorted((a, b) => rank(a) - rank(b) || (a.id < b.id ? -1 : 1))
+  for (const { id } of ended.slice(0, Math.max(0, all.length - room))) delete tokens[id]
+}
+
+function admit(state: MeshState, command: RecordOf<typeof admitFields>, { level }: At): Outcome<Admission> {
+  const { peer, peerName, siteName } = command
+  const token = state.tokens[command.tokenId]
+  const refuse = (why: 'unknown' | 'used' | 'expired' | 'revoked' | 'site'): Outcome<Admission> =>
+    failed({ code: 'TOKEN_REFUSED', why })
+
+  if (token === undefined || token.secretHash !== command.secretHash || token.operator === true)
+    return refuse('unknown')
+  // The peer asks again because it has lost the answer: with the same token, or with another one.
+  const known = state.peers[peer]
+  const earlier = state.tokens[command.repeats ?? '']
+  const founds = earlier?.usedBy === peer && earlier.founds === true
+  const again = (self: NonNullable<typeof known>): Outcome<Admission> =>
+    ok({ site: self.site, founder: founds || isAlone(state, self), mesh: state.mesh })
+  if (token.state === 'used' && token.usedBy === peer && known !== undefined) return again(known)
+  if (token.state !== 'open') return refuse(token.state)
+  if (known !== undefined && earlier?.usedBy === peer) {
+    if (command.nowMs > token.expiresMs) return refuse('expired')
+    if (token.siteName !== '' && token.siteName !== state.sites[known.site]?.name) return refuse('site')
+    Object.assign(token, { state: 'used', usedBy: peer }, founds && { founds })
+    return again(known)
+  }
+  // Joining again would quarantine its log of this mesh, which may be the only one.
+  if (known !== undefined) {
+    return failed({
+      code: 'ILLEGAL_STATE',
+      vm: known.name,
+      state: { say: 'peer-of-mesh' },
+      wanted: { say: 'joined-again' },
+    })
+  }
+  if (command.nowMs > token.expiresMs) return refuse('expired')
+  if (token.siteName !== '' && token.siteName !== siteName) return refuse('site')
+  if (Object.keys(state.peers).length >= PEERS_MAX) return failed(tooMany({ say: 'peers' }))
+
+  const site = siteNamed(state, siteName)
+  // It may hold VMs of a removed site. They belong to the id of that site, which only this peer can bring back.
+  const own = removedSiteOf(state, peer)
+  const newSite = own ?? command.newSite
+  if (site !== undefined && own !== undefined)
+    return failed({ code: 'NAME_TAKEN', what: 'site', name: siteName })
+  if (site === undefined) {
+    if (Object.keys(state.sites).length >= SITES_MAX) return failed(tooMany({ say: 'sites' }))
+    if (state.sites[newSite] !== undefined) {
+      return failed({
+        code: 'STALE',
+        what: { say: 'site-id' },
+        expected: { say: 'new-one' },
+        found: newSite,
+      })
+    }
+    state.sites = including(state.sites, { id: newSite, name: siteName, founder: peer })
+  } else if (hasPeer(state, site.id, (each) => each.name === peerName && each.id !== peer)) {
+    return failed({ code: 'NAME_TAKEN', what: 'peer', name: `${siteName}/${peerName}` })
+  } else if (!hasPeer(state, site.id) && state.removed?.[peer]?.site !== site.id) {
+    // The log of the site's group is lost or elsewhere. A stranger would start a second group under the same name.
+    return failed({
+      code: 'ILLEGAL_STATE',
+      vm: { say: 'site', name: siteName },
+      state: { say: 'without-peers' },
+      wanted: { say: 'joined-by-stranger' },
+    })
+  }
+  const siteOfPeer = site?.id ?? newSite
+  token.state = 'used'
+  token.usedBy = peer
+  if (state.removed !== undefined) delete state.removed[peer]
+  const admitted = { id: peer, name: peerName, site: siteOfPeer, addresses: command.addresses }
+  state.peers = including(state.peers, admitted)
+  const founder = isAlone(state, admitted)
+  if (founder && level >= REPEATED_JOINS) token.founds = true
+  return ok({ site: siteOfPeer, founder, mesh: state.mesh })
+}
+
+/** The only peer of a site has the log of its group, or founds the group. */
+const isAlone = (state: MeshState, { id, site }: { id: PeerId; site: string }): boolean =>
+  !hasPeer(state, site, (each) => each.id !== id)
+
+/** Whether a site has a matching peer. Every peer runs this at every admission, so it allocates nothing. */
+function hasPeer(
+  { peers }: MeshState,
+  site: string,
+  matches: (peer: MeshState['peers'][string]) => boolean = () => true,
+): boolean {
+  for (const id in peers) {
+    const peer = peers[id]
+    if (peer?.site === site && matches(peer)) return true
+  }
+  return false
+}
+
+const tooMany = (what: Words) => ({ code: 'RATE_LIMITED', what, retryAfterMs: 0 }) as const

@@ -1,0 +1,192 @@
+/**
+ * Commands for a move m of a VM to another site:
+ *
+ *   (none) ─move-intend─▶ intended ─move-take─▶ taken
+ *                            └────move-cancel──▶ cancelled
+ *
+ * Take and cancel compare (vm, m, generation): the first one wins, and no timeout replaces either (move-offers.ts).
+ */
+import { compareEpochs, compareHomes, epoch, type Epoch, nextHome } from '../../../protocols/epoch.ts'
+import {
+  FORCED_CANCELS,
+  MOVES_ACROSS_RECOVERIES,
+  STOPS_WHILE_WAITING,
+  USER_DATA,
+} from '../../../protocols/features.ts'
+import { peerId, ulid, type VmId, vmId } from '../../../protocols/ids.ts'
+import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
+import { heard, type Words } from '../../../protocols/phrases.ts'
+import { boolean, optional, since, text } from '../../../protocols/shape.ts'
+import { withheldText } from '../../vm/withheld-user-data.ts'
+import { meshRow } from '../commands.ts'
+import { homeOf, type MeshMove, moveFields, pendingPower, takenEpoch } from '../mesh.ts'
+import { named, offered, staleOffer } from '../move-offers.ts'
+import { HOME, itself, OPERATOR } from '../proposers.ts'
+import { begun, generationOf, isUncertain } from '../recovery.ts'
+import { disks, specText, wanted } from '../vm-spec.ts'
+
+export const MOVES = {
+  'move-intend': meshRow({ ...moveFields, spec: specText, named })({
+    by: {
+      role: 'itself',
+      allows: (intent, { from, site }) => intent.source === from && intent.from === site,
+    },
+    uncommitted: 'applied',
+    apply(state, move) {
+      const newest = state.moves[move.vm]
+      if (newest?.m === move.m)
+        return newest.state === 'intended' ? ok(undefined) : cancelled(move.vm, newest)
+      if (newest?.state === 'intended')
+        return failed({ code: 'BUSY', vm: move.name, by: { say: 'move', m: newest.m } })
+      const home = homeOf(state, move.vm)
+      if (home.site !== move.from) {
+        const what = { say: 'home-of', name: move.name } as const
+        return failed({ code: 'STALE', what, expected: move.from, found: home.site })
+      }
+      if (compareEpochs(move.epoch, home.epoch) < 0)
+        return stale({ say: 'epoch-of', name: move.name }, move.epoch, home.epoch)
+      if (state.peers[move.host]?.site !== move.to) return failed({ code: 'NOT_ADMITTED', peer: move.host })
+      const generation = generationOf(state)
+      state.moves[move.vm] = {
+        ...move,
+        state: 'intended',
+        why: '',
+        disks: [],
+        ...(generation > 0 && { generation }),
+      }
+      return ok(undefined)
+    },
+  }),
+
+  'move-take': meshRow({
+    m: ulid,
+    vm: vmId,
+    host: peerId,
+    disks,
+    offered,
+    /** Replaces that of the intent: the VM was started or stopped while its move waited. */
+    wanted: since(STOPS_WHILE_WAITING, optional(wanted)),
+  })({
+    by: itself('host'),
+    uncommitted: 'dropped',
+    apply(state, command) {
+      const move = state.moves[command.vm]
+      // Repeated by the same host, which may not have had its answer.
+      if (move?.m === command.m && move.state === 'taken' && move.host === command.host) return ok(undefined)
+      if (move?.m !== command.m || move.state !== 'intended') return cancelled(command.vm, move)
+      if (move.host !== command.host) {
+        return failed({ code: 'NOT_GRANTED', vm: move.name, why: { say: 'other-host-named' } })
+      }
+      const refused = staleOffer(state, move, command)
+      if (refused !== undefined) return failed(refused)
+      // That generation gives the epoch: the present one may have given the same epoch to another host.
+      if (command.offered !== undefined && command.offered > 0) move.generation = command.offered
+      move.state = 'taken'
+      move.disks = command.disks
+      move.wanted = command.wanted ?? move.wanted
+      state.homes[command.vm] = { site: move.to, epoch: takenEpoch(move) }
+      return ok(undefined)
+    },
+  }),
+
+  /**
+   * Ok: the move is not taken, and never will be under that epoch. MOVE_TAKEN: the take came first. `epoch`: that of the intent, so that
+   * cancelling a move that is unknown or long over has an answer, too.
+   */
+  'move-cancel': meshRow({
+    m: ulid,
+    vm: vmId,
+    epoch,
+    why: text(300),
+    ...begun,
+    /**
+     * An operator declares that a destination which has not presented its grants is gone for good: DESIGN section 3,
+     * (d).
+     */
+    force: since(FORCED_CANCELS, optional(boolean)),
+    /** The destination as the source knows it, because the log may have lost the intent. */
+    host: since(MOVES_ACROSS_RECOVERIES, optional(peerId)),
+  })({
+    // Any peer may ask about a move that is over; cancelling the current one is for its source.
+    by: {
+      role: 'home',
+      allows: (command, proposal) => {
+        const move = proposal.mesh.moves[command.vm]
+        return move?.m === command.m
+          ? move.source === proposal.from
+          : command.force !== true || HOME.allows(command, proposal)
+      },
+    },
+    uncommitted: 'dropped',
+    apply(state, { m, vm, epoch: under, why, force = false, host, ...said }) {
+      const known = state.moves[vm]?.m === m ? state.moves[vm] : undefined
+      if (known?.state === 'taken') return failed({ code: 'MOVE_TAKEN', vm: known.name, by: known.host })
+      // Only the newest move of a VM is kept. An older one that was taken shows in a higher home.
+      const home = homeOf(state, vm)
+      if (known === undefined && compareHomes(home.epoch, under) > 0)
+        return failed({ code: 'MOVE_TAKEN', vm, by: home.site })
+      if (known?.state === 'cancelled') return ok(undefined)
+      const destination = known?.host ?? host
+      if (isUncertain(state, said, destination)) {
+        if (!force)
+          return failed({ code: 'UNCERTAIN', vm: known?.name ?? vm, group: 'mesh', host: destination ?? '' })
+        // The new epoch is above any that a lost take gave, so that copy of the VM ends as soon as its host hears of this one.
+        state.homes[vm] = { site: home.site, epoch: nextHome(home.epoch, generationOf(state)), unsafe: true }
+      }
+      if (known !== undefined) Object.assign(known, { state: 'cancelled', why, spec: '' })
+      return ok(undefined)
+    },
+  }),
+
+  /** A pending power state for the VM's present home. It was asked at a home that was cancelling move m when m had been taken already. */
+  'move-wish': meshRow({ m: ulid, vm: vmId, ...pendingPower })({
+    level: MOVES_ACROSS_RECOVERIES,
+    by: OPERATOR,
+    uncommitted: 'applied',
+    apply({ moves }, { vm, ...wish }) {
+      const move = moves[vm]
+      if (move === undefined || (move.m === wish.m && move.state !== 'taken')) return cancelled(vm, move)
+      if (move.wish?.m !== wish.m) move.wish = wish
+      return ok(undefined)
+    },
+  }),
+
+  /**
+   * The VM's home has deleted it under this epoch, so its newest move is deleted. The home stays as a tombstone: from it a former home
+   * that was cut off learns that its copy is void, and a source that cancels an old move learns that it was taken.
+   */
+  'vm-deleted': meshRow({ vm: vmId, epoch })({
+    by: HOME,
+    uncommitted: 'dropped',
+    apply(state, { vm, epoch: under }) {
+      const move = state.moves[vm]
+      if (move === undefined) return ok(undefined)
+      if (move.state === 'intended')
+        return failed({ code: 'BUSY', vm: move.name, by: { say: 'move', m: move.m } })
+      const home = homeOf(state, vm)
+      if (compareHomes(under, home.epoch) < 0)
+        return stale({ say: 'home-of', name: move.name }, under, home.epoch)
+      delete state.moves[vm]
+      return ok(undefined)
+    },
+  }),
+
+  /** The host that took the VM keeps its user data, so the newest move drops it (node/vm/withheld-user-data.ts). */
+  'vm-withhold': meshRow({ vm: vmId })({
+    level: USER_DATA,
+    by: HOME,
+    // The VM's host proposes it again.
+    uncommitted: 'dropped',
+    apply({ moves }, { vm }) {
+      const move = moves[vm]
+      if (move?.state === 'taken') move.spec = withheldText(move.spec)
+      return ok(undefined)
+    },
+  }),
+}
+
+const stale = (what: Words, expected: Epoch, found: Epoch): Outcome<never> =>
+  failed({ code: 'STALE', what, expected: expected.join('.'), found: found.join('.') })
+
+const cancelled = (vm: VmId, move: MeshMove | undefined): Outcome<never> =>
+  failed({ code: 'MOVE_CANCELLED', vm: move?.name ?? vm, why: move?.why ? heard(move.why) : { say: 'over' } })

@@ -1,0 +1,45 @@
+/**
+ * People who use the mesh from machines that are no peers, in the state of the mesh's group. An operator is known by the key of such a
+ * machine, and admitted with a token like a peer (admissions.ts), but is none: it is in no group and hosts nothing.
+ */
+import { OPERATORS } from '../../../protocols/features.ts'
+import { name, peerId, ulid } from '../../../protocols/ids.ts'
+import { OPERATORS_MAX } from '../../../protocols/limits.ts'
+import { failed, ok } from '../../../protocols/outcome.ts'
+import { meshRow } from '../commands.ts'
+import { secretHash, wallMs } from '../mesh.ts'
+import { ISSUER, OPERATOR } from '../proposers.ts'
+
+export const OPERATOR_KEYS = {
+  'operator-admit': meshRow({ tokenId: ulid, secretHash, nowMs: wallMs, operator: peerId, name })({
+    level: OPERATORS,
+    by: ISSUER,
+    uncommitted: 'applied',
+    apply(state, { nowMs, operator: id, name: called, ...command }) {
+      const token = state.tokens[command.tokenId]
+      const all = Object.values(state.operators ?? {})
+      const known = state.operators?.[id]
+      if (token?.operator !== true || token.secretHash !== command.secretHash)
+        return failed({ code: 'TOKEN_REFUSED', why: 'unknown' })
+      // It asks again because it has lost the answer.
+      if (token.state === 'used' && token.usedBy === id && known !== undefined) return ok(undefined)
+      if (token.state !== 'open') return failed({ code: 'TOKEN_REFUSED', why: token.state })
+      if (nowMs > token.expiresMs) return failed({ code: 'TOKEN_REFUSED', why: 'expired' })
+      if (all.some((each) => each.name === called && each.id !== id))
+        return failed({ code: 'NAME_TAKEN', what: 'operator', name: called })
+      if (known === undefined && all.length >= OPERATORS_MAX)
+        return failed({ code: 'RATE_LIMITED', what: { say: 'operators' }, retryAfterMs: 0 })
+      Object.assign(token, { state: 'used', usedBy: id })
+      state.operators ??= {}
+      state.operators[id] = { id, name: called, sinceMs: nowMs, issuer: token.issuer }
+      return ok(undefined)
+    },
+  }),
+
+  'operator-remove': meshRow({ operator: peerId })({
+    level: OPERATORS,
+    by: OPERATOR,
+    uncommitted: 'applied',
+    apply: ({ operators = {} }, { operator }) => ok(void delete operators[operator]),
+  }),
+}

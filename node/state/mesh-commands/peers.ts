@@ -1,0 +1,114 @@
+/** Commands that change or remove admitted peers and sites. */
+import {
+  MOVES_ACROSS_RECOVERIES,
+  REMOVED_TOKENS,
+  REMOVERS,
+  SITE_REMOVALS,
+} from '../../../protocols/features.ts'
+import { peerId, siteId } from '../../../protocols/ids.ts'
+import { REMOVED_MAX } from '../../../protocols/limits.ts'
+import { failed, ok } from '../../../protocols/outcome.ts'
+import { boolean, integer, optional, since } from '../../../protocols/shape.ts'
+import { meshRow } from '../commands.ts'
+import { addresses, including, wallMs, without } from '../mesh.ts'
+import { itself, OPERATOR } from '../proposers.ts'
+import { refusesSiteRemoval } from '../site-removal.ts'
+
+/** VMs that a refused removal names; the group keeps the answer. */
+const COMING_NAMED = 32
+
+export const PEERS = {
+  'peer-update': meshRow({ peer: peerId, addresses })({
+    by: itself('peer'),
+    uncommitted: 'applied',
+    apply(state, command) {
+      const peer = state.peers[command.peer]
+      if (peer === undefined) return failed({ code: 'NOT_ADMITTED', peer: command.peer })
+      state.peers = including(state.peers, { ...peer, addresses: command.addresses })
+      return ok(undefined)
+    },
+  }),
+
+  /** A draining peer gets no votes and no VMs, and its votes go to other peers. */
+  'peer-drain': meshRow({ peer: peerId, draining: boolean })({
+    by: OPERATOR,
+    uncommitted: 'applied',
+    apply(state, command) {
+      const peer = state.peers[command.peer]
+      if (peer === undefined) return failed({ code: 'NOT_ADMITTED', peer: command.peer })
+      const { draining: _, ...undrained } = peer
+      state.peers = including(state.peers, command.draining ? { ...peer, draining: true } : undrained)
+      return ok(undefined)
+    },
+  }),
+
+  /**
+   * Ends the admission. Grants and homes stay, and a host that has not presented its grants still has to. `orphans`: the number of VMs
+   * on the peer; `by`: the peer at which the operator asked.
+   */
+  'peer-remove': meshRow({
+    peer: peerId,
+    nowMs: wallMs,
+    orphans: integer(0, 2 ** 20),
+    by: since(REMOVERS, optional(peerId)),
+    /** Also revokes the open tokens that the peer issued. */
+    revokes: since(REMOVED_TOKENS, optional(boolean)),
+    /** Refused while a VM is moving to the peer. */
+    idle: since(MOVES_ACROSS_RECOVERIES, optional(boolean)),
+  })({
+    by: { role: 'operator', allows: ({ by }, { from }) => (by ?? from) === from },
+    uncommitted: 'dropped',
+    apply(state, { peer: id, nowMs: atMs, orphans, by, revokes = false, idle = false }) {
+      const peer = state.peers[id]
+      // Repeated: the first removal stands.
+      if (peer === undefined)
+        return state.removed?.[id] === undefined
+          ? failed({ code: 'NOT_FOUND', what: 'peer', name: id })
+          : ok(undefined)
+      if (Object.keys(state.peers).length === 1) {
+        return failed({
+          code: 'ILLEGAL_STATE',
+          vm: peer.name,
+          state: { say: 'last-peer' },
+          wanted: { say: 'removed' },
+        })
+      }
+      const coming = Object.values(state.moves).filter(
+        ({ host, state: at }) => host === id && at === 'intended',
+      )
+      if (idle && coming.length > 0) {
+        const vms = coming.map(({ name }) => name).toSorted()
+        return failed({ code: 'PEER_IN_USE', peer: peer.name, vms: vms.slice(0, COMING_NAMED) })
+      }
+      state.peers = without(state.peers, id)
+      for (const token of Object.values(state.tokens))
+        if (revokes && token.issuer === id && token.state === 'open') token.state = 'revoked'
+      const removed = Object.values(state.removed ?? {}).toSorted((a, b) => b.atMs - a.atMs)
+      state.removed = Object.fromEntries(removed.slice(0, REMOVED_MAX - 1).map((each) => [each.id, each]))
+      state.removed[id] = {
+        id,
+        name: peer.name,
+        site: peer.site,
+        atMs,
+        orphans,
+        ...(by !== undefined && { by }),
+      }
+      return ok(undefined)
+    },
+  }),
+
+  /** `force`: also while removed peers of the site hold VMs, which are given up. */
+  'site-remove': meshRow({ site: siteId, force: optional(boolean) })({
+    level: SITE_REMOVALS,
+    by: OPERATOR,
+    uncommitted: 'dropped',
+    apply(state, command) {
+      const failure = refusesSiteRemoval(state, command.site, command.force)
+      if (failure !== undefined) return failed(failure)
+      state.sites = without(state.sites, command.site)
+      // A host that brings the site back registers its generation again.
+      if (state.generations !== undefined) delete state.generations[command.site]
+      return ok(undefined)
+    },
+  }),
+}

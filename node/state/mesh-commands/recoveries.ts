@@ -1,0 +1,59 @@
+/** Commands that follow a recovery of the mesh's group (recovery.ts) or of a site's (generations.ts). */
+import { compareHomes, epoch } from '../../../protocols/epoch.ts'
+import { MOVES_ACROSS_RECOVERIES, SITE_GENERATIONS } from '../../../protocols/features.ts'
+import { peerId, vmId } from '../../../protocols/ids.ts'
+import { ok } from '../../../protocols/outcome.ts'
+import { peerOf } from '../../../protocols/raft/member.ts'
+import { meshRow } from '../commands.ts'
+import { register, siteGeneration } from '../generations.ts'
+import { homeOf } from '../mesh.ts'
+import { itself } from '../proposers.ts'
+import { generation, generationOf, heard } from '../recovery.ts'
+import { reasonAt } from '../refusals.ts'
+import { disks } from '../vm-spec.ts'
+
+export const RECOVERIES = {
+  /** A grant that a host holds. It proves a take that this log may have lost. The higher home wins. */
+  'present-grant': meshRow({ peer: peerId, generation, vm: vmId, epoch, disks })({
+    by: itself('peer'),
+    uncommitted: 'applied',
+    apply(state, { peer, vm, epoch: held, disks: captured, ...command }, { level }) {
+      const site = state.peers[peer]?.site
+      if (command.generation !== generationOf(state) || site === undefined) return ok(undefined)
+      if (compareHomes(held, homeOf(state, vm).epoch) <= 0) return ok(undefined)
+      state.homes[vm] = { site, epoch: held }
+      const move = state.moves[vm]
+      if (move === undefined || compareHomes(move.epoch, held) >= 0) return ok(undefined)
+      if (move.state !== 'intended') return ok(undefined)
+      // The peer took this move, or a later one that the log has lost. Either way it is over.
+      if (move.host === peer) {
+        Object.assign(move, { state: 'taken', disks: captured })
+        // A generation of this log that gave way had the take: `takenEpoch` must give the epoch of the grant.
+        if (level >= MOVES_ACROSS_RECOVERIES && held[0] > 0) move.generation = held[0]
+      } else
+        Object.assign(move, { state: 'cancelled', why: reasonAt({ say: 'later-move' }, level), spec: '' })
+      return ok(undefined)
+    },
+  }),
+
+  /** The host has presented all its grants. */
+  presented: meshRow({ peer: peerId, generation })({
+    by: itself('peer'),
+    uncommitted: 'dropped',
+    apply: (state, command) => ok(void heard(state, command.peer, command.generation)),
+  }),
+
+  /** A site's group was recovered. STALE: another generation is registered, and this one gives way. */
+  'site-generation': meshRow(siteGeneration)({
+    level: SITE_GENERATIONS,
+    // The leader of the site's group: a peer of the site, or the one that recovered the group from its copy.
+    by: {
+      role: 'home',
+      allows: ({ site, member }, proposal) =>
+        site === proposal.site || (member !== '' && peerOf(member) === proposal.from),
+    },
+    // The site's leader proposes it again.
+    uncommitted: 'dropped',
+    apply: register,
+  }),
+}

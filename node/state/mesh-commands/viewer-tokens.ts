@@ -1,0 +1,47 @@
+/**
+ * Tokens for the status endpoints of all peers, in the state of the mesh's group. Once a mesh has had one, its endpoints answer no
+ * request without (node/api/peers/viewer-tokens.ts), so revoking the last one does not open them: `viewerTokens` stays, if empty.
+ */
+import { VIEWER_TOKENS } from '../../../protocols/features.ts'
+import { ulid } from '../../../protocols/ids.ts'
+import { VIEWER_TOKENS_MAX } from '../../../protocols/limits.ts'
+import { failed, ok } from '../../../protocols/outcome.ts'
+import { meshRow } from '../commands.ts'
+import { hasEnded, viewerTokenFields, wallMs } from '../mesh.ts'
+import { itself, OPERATOR } from '../proposers.ts'
+
+export const VIEWERS = {
+  /** An ended token makes room for a new one, and leaves it its name. */
+  'viewer-token-create': meshRow({ ...viewerTokenFields, nowMs: wallMs })({
+    level: VIEWER_TOKENS,
+    by: itself('issuer'),
+    uncommitted: 'applied',
+    apply(state, { nowMs, ...token }) {
+      const all = Object.values(state.viewerTokens ?? {})
+      const ended = all.filter((each) => hasEnded(each, nowMs)).toSorted((a, b) => (a.id < b.id ? -1 : 1))
+      const namesake = all.find((each) => each.name === token.name)
+      if (namesake !== undefined && !ended.includes(namesake))
+        return failed({ code: 'NAME_TAKEN', what: 'token', name: token.name })
+      const replaced = namesake ?? (all.length < VIEWER_TOKENS_MAX ? undefined : ended[0])
+      if (replaced === undefined && all.length >= VIEWER_TOKENS_MAX)
+        return failed({ code: 'RATE_LIMITED', what: { say: 'viewer-tokens' }, retryAfterMs: 0 })
+      state.viewerTokens ??= {}
+      if (replaced !== undefined) delete state.viewerTokens[replaced.id]
+      state.viewerTokens[token.id] = token
+      return ok(undefined)
+    },
+  }),
+
+  'viewer-token-revoke': meshRow({ id: ulid })({
+    level: VIEWER_TOKENS,
+    by: OPERATOR,
+    // It ends no grant, and a leaked token must not open anything again.
+    uncommitted: 'applied',
+    apply({ viewerTokens: all = {} }, { id }) {
+      const found = all[id]
+      if (found === undefined) return failed({ code: 'NOT_FOUND', what: 'token', name: id })
+      found.isRevoked = true
+      return ok(undefined)
+    },
+  }),
+}

@@ -1,0 +1,40 @@
+/** What the rows of a site's commands share: checks, and refusals whose bytes the group keeps. */
+import type { Epoch } from '../../../protocols/epoch.ts'
+import type { Failure } from '../../../protocols/errors.ts'
+import type { VmId } from '../../../protocols/ids.ts'
+import { SITE_VMS_MAX } from '../../../protocols/limits.ts'
+import { failed, type Outcome } from '../../../protocols/outcome.ts'
+import type { Words } from '../../../protocols/phrases.ts'
+import type { SiteState, SiteVm } from '../site.ts'
+
+export const noVm = (vm: VmId): Outcome<never> => failed({ code: 'NOT_FOUND', what: 'vm', name: vm })
+
+export const busy = (vm: SiteVm): Outcome<never> =>
+  failed({ code: 'BUSY', vm: vm.name, by: { say: 'move', m: vm.move?.m ?? '' } })
+
+export const beingDeleted = (vm: SiteVm, wanted: Words): Outcome<never> =>
+  failed({ code: 'ILLEGAL_STATE', vm: vm.name, state: { say: 'being-deleted' }, wanted })
+
+export const staleEpoch = (vm: SiteVm, expected: Epoch): Outcome<never> =>
+  failed({
+    code: 'STALE',
+    what: { say: 'epoch-of', name: vm.name },
+    expected: expected.join('.'),
+    found: vm.epoch.join('.'),
+  })
+
+export const hasEpoch = (vm: SiteVm, epoch: Epoch): boolean =>
+  vm.epoch.every((part, at) => part === epoch[at])
+
+export function nameTaken(state: SiteState, vm: VmId, name: string): Failure | undefined {
+  const taken = (other: { name: string; id?: string; vm?: string }): boolean =>
+    other.name === name && (other.id ?? other.vm) !== vm
+  return Object.values(state.vms).some(taken) || Object.values(state.reservations).some(taken)
+    ? { code: 'NAME_TAKEN', what: 'vm', name }
+    : undefined
+}
+
+export const full = (state: SiteState): Failure | undefined =>
+  Object.keys(state.vms).length + Object.keys(state.reservations).length >= SITE_VMS_MAX
+    ? { code: 'RATE_LIMITED', what: { say: 'vms-of-site' }, retryAfterMs: 0 }
+    : undefined

@@ -1,0 +1,65 @@
+/**
+ * The names of a site's images, as its group agrees on them:
+ *
+ *   free ──image-name──▶ stands for an image ──image-name, replaces──▶ stands for another; the one before is an older version
+ *                                 └──image-rename──▶ free, or another name with the same versions, or without one of them
+ */
+import { IMAGE_VERSIONS } from '../../../protocols/features.ts'
+import { imageId } from '../../../protocols/ids.ts'
+import { IMAGE_VERSIONS_MAX } from '../../../protocols/limits.ts'
+import { failed, ok } from '../../../protocols/outcome.ts'
+import { boolean, optional, since } from '../../../protocols/shape.ts'
+import { siteRow } from '../commands.ts'
+import { OPERATOR } from '../proposers.ts'
+import { imageName, imageVersion } from '../site.ts'
+
+export const IMAGES = {
+  'image-name': siteRow({
+    name: imageName,
+    ...imageVersion,
+    /** The name is given to another image, and keeps the one that it had as an older version. */
+    replaces: since(IMAGE_VERSIONS, optional(boolean)),
+  })({
+    by: OPERATOR,
+    uncommitted: 'applied',
+    apply({ images }, { replaces = false, ...named }) {
+      const known = images[named.name]
+      if (known === undefined || known.image === named.image) {
+        images[named.name] = { ...known, ...named }
+        return ok(undefined)
+      }
+      if (!replaces) return failed({ code: 'NAME_TAKEN', what: 'image', name: named.name })
+      const { name: __, older = [], ...before } = known
+      const others = older.filter(({ image }) => image !== named.image)
+      images[named.name] = { ...named, older: [before, ...others].slice(0, IMAGE_VERSIONS_MAX) }
+      return ok(undefined)
+    },
+  }),
+
+  /**
+   * Without a new name the old one is removed, with all versions, or only the older version `image`. VMs keep the images
+   * that they were created from.
+   */
+  'image-rename': siteRow({ name: imageName, becomes: optional(imageName), image: optional(imageId) })({
+    level: IMAGE_VERSIONS,
+    by: OPERATOR,
+    uncommitted: 'dropped',
+    apply({ images }, { name, becomes, image }) {
+      const known = images[name]
+      // Repeated: it was carried out before.
+      if (known === undefined) return ok(undefined)
+      if (image !== undefined) {
+        const { older = [], ...newest } = known
+        const rest = older.filter((each) => each.image !== image)
+        images[name] = { ...newest, ...(rest.length > 0 && { older: rest }) }
+        return ok(undefined)
+      }
+      if (becomes !== undefined) {
+        if (images[becomes] !== undefined) return failed({ code: 'NAME_TAKEN', what: 'image', name: becomes })
+        images[becomes] = { ...known, name: becomes }
+      }
+      delete images[name]
+      return ok(undefined)
+    },
+  }),
+}

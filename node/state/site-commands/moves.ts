@@ -1,0 +1,177 @@
+/**
+ * Commands for a move m of a VM whose home is this site:
+ *
+ *   placed ─vm-move─▶ moving m ─vm-take─▶ placed on the other host          (inside the site)
+ *                        ├──────vm-left──▶ gone: the mesh's log has the take   (to another site)
+ *                        └─vm-move-cancel▶ placed as before
+ *
+ * While `move` is set, no other host gets a grant for the VM, and only a `vm-want` that names m changes it.
+ */
+import { compareEpochs, compareHomes, epoch, nextPlacement } from '../../../protocols/epoch.ts'
+import {
+  CHANGED_SPECS,
+  FORCED_CANCELS,
+  MOVES_ACROSS_RECOVERIES,
+  RENAMED_DEPENDENCIES,
+} from '../../../protocols/features.ts'
+import { peerId, siteId, ulid, vmId } from '../../../protocols/ids.ts'
+import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
+import type { Words } from '../../../protocols/phrases.ts'
+import { boolean, optional, since, text } from '../../../protocols/shape.ts'
+import { noRoom } from '../capacity.ts'
+import { siteRow } from '../commands.ts'
+import { missingDependency } from '../dependencies.ts'
+import { named, offered, staleOffer } from '../move-offers.ts'
+import { HOST, itself } from '../proposers.ts'
+import { begun, generationOf, isUncertain, isUnheard } from '../recovery.ts'
+import { reasonAt } from '../refusals.ts'
+import type { SiteVm } from '../site.ts'
+import { disks, specText, wanted } from '../vm-spec.ts'
+import { beingDeleted, busy, hasEpoch, noVm, staleEpoch } from './checks.ts'
+
+export const MOVES = {
+  /** `epoch` and `wanted` as they were when the move started: refused if either has changed since. */
+  'vm-move': siteRow({
+    m: ulid,
+    vm: vmId,
+    to: siteId,
+    host: peerId,
+    epoch,
+    wanted,
+    named,
+    /** The spec that the VM gets with the take, if its bridges have other names there. */
+    spec: since(CHANGED_SPECS, optional(specText)),
+  })({
+    by: HOST,
+    uncommitted: 'applied',
+    apply(state, { m, to, host, spec, ...command }, { level, nowMs }) {
+      const vm = state.vms[command.vm]
+      if (vm === undefined) return noVm(command.vm)
+      if (vm.move !== undefined) return vm.move.m === m ? ok(vm.epoch) : busy(vm)
+      const refuse = (why: Words): Outcome<never> => failed({ code: 'MOVE_REFUSED', vm: vm.name, why })
+      const isChecked = spec !== undefined && level >= RENAMED_DEPENDENCIES
+      const missing = isChecked ? missingDependency(state, { spec }, vm) : undefined
+      if (missing !== undefined) return refuse({ say: 'dependency-renamed', name: missing })
+      if (vm.deleting) return beingDeleted(vm, { say: 'moved' })
+      if (!hasEpoch(vm, command.epoch)) return staleEpoch(vm, command.epoch)
+      if (vm.wanted !== command.wanted) {
+        const what = { say: 'wanted-state-of', name: vm.name } as const
+        return failed({ code: 'STALE', what, expected: command.wanted, found: vm.wanted })
+      }
+      if (host === vm.host) return refuse({ say: 'there-already' })
+      // Inside the site the move itself takes up the room; another site's group has reserved it.
+      const refused = state.hosts[host] && noRoom(state, host, vm)
+      if (refused !== undefined) return failed(refused)
+      vm.move = { m, to, host, ...(spec !== undefined && { spec }) }
+      if (command.named === true)
+        Object.assign(vm.move, { named: true, generation: generationOf(state), markedMs: nowMs })
+      return ok(vm.epoch)
+    },
+  }),
+
+  'vm-take': siteRow({ m: ulid, vm: vmId, host: peerId, disks, offered })({
+    by: itself('host'),
+    uncommitted: 'dropped',
+    apply(state, { m, host, ...command }) {
+      const vm = state.vms[command.vm]
+      if (vm === undefined) return noVm(command.vm)
+      if (vm.ended?.m === m && vm.ended.how === 'taken' && vm.host === host) return ok(vm.epoch)
+      if (vm.move?.m !== m || vm.move.host !== host) return notMoving(vm, m)
+      const stale = staleOffer(state, { ...vm.move, name: vm.name }, command)
+      if (stale !== undefined) return failed(stale)
+      vm.host = host
+      vm.epoch = nextPlacement(vm.epoch, generationOf(state))
+      vm.disks = command.disks
+      vm.spec = vm.move.spec ?? vm.spec
+      endMove(vm, 'taken', '')
+      return ok(vm.epoch)
+    },
+  }),
+
+  /** Ok: the move is not taken, and never will be under that epoch. MOVE_TAKEN: the take came first. */
+  'vm-move-cancel': siteRow({
+    m: ulid,
+    vm: vmId,
+    epoch,
+    why: text(300),
+    ...begun,
+    /** As in the mesh's `move-cancel`. */
+    force: since(FORCED_CANCELS, optional(boolean)),
+    host: since(MOVES_ACROSS_RECOVERIES, optional(peerId)),
+  })({
+    // Any peer may ask about a move that is over; cancelling the current one is for its source.
+    by: {
+      role: 'host',
+      allows: ({ vm, m, force }, { from, state }) => {
+        const here = state.vms[vm]
+        return here === undefined || here.host === from || (here.move?.m !== m && force !== true)
+      },
+    },
+    uncommitted: 'dropped',
+    apply(state, { m, why, ...command }) {
+      const vm = state.vms[command.vm]
+      if (vm === undefined) return ok(undefined)
+      const marked = vm.move?.m === m ? vm.move : undefined
+      const isTaken = vm.ended?.m === m && vm.ended.how === 'taken'
+      if (isTaken || (marked === undefined && compareEpochs(vm.epoch, command.epoch) > 0))
+        return failed({ code: 'MOVE_TAKEN', vm: vm.name, by: vm.host })
+      // For a move to another site the mesh's log decides whether a lost generation took it: the mark here proves nothing.
+      const leavesSite =
+        marked !== undefined && state.hosts[marked.host] === undefined && !isUnheard(state, marked.host)
+      const host = marked?.host ?? command.host
+      if (vm.ended?.m !== m && !leavesSite && isUncertain(state, command, host)) {
+        if (command.force !== true)
+          return failed({ code: 'UNCERTAIN', vm: vm.name, group: 'site', host: host ?? '' })
+        // The new epoch is above any that a lost take gave, so that copy of the VM ends as soon as its host hears of this one.
+        vm.epoch = nextPlacement(vm.epoch, generationOf(state))
+        delete vm.move
+        vm.ended = { m, how: 'cancelled', why, unsafe: true }
+      } else if (marked !== undefined) endMove(vm, 'cancelled', why)
+      return ok(vm.epoch)
+    },
+  }),
+
+  /** The mesh's log has forced a new epoch for the VM's home: the VM stays, and continues under that epoch. */
+  'vm-raise': siteRow({ vm: vmId, epoch })({
+    level: FORCED_CANCELS,
+    by: HOST,
+    uncommitted: 'applied',
+    apply({ vms }, command, { level }) {
+      const vm = vms[command.vm]
+      if (vm === undefined || compareEpochs(command.epoch, vm.epoch) <= 0) return ok(vm?.epoch)
+      vm.epoch = command.epoch
+      endMove(vm, 'cancelled', reasonAt({ say: 'by-force' }, level))
+      return ok(vm.epoch)
+    },
+  }),
+
+  /** `home`: the epoch of the VM's new home, for a log that was recovered from before the move. */
+  'vm-left': siteRow({ m: ulid, vm: vmId, home: since(MOVES_ACROSS_RECOVERIES, optional(epoch)) })({
+    by: HOST,
+    uncommitted: 'dropped',
+    apply({ vms }, { m, vm: id, home }) {
+      const vm = vms[id]
+      if (vm === undefined) return ok(undefined)
+      const isHomeAbove = home !== undefined && compareHomes(home, vm.epoch) > 0
+      if (vm.move?.m !== m && !isHomeAbove) return notMoving(vm, m)
+      delete vms[id]
+      return ok(undefined)
+    },
+  }),
+}
+
+const notMoving = (vm: SiteVm, m: string): Outcome<never> =>
+  failed({
+    code: 'MOVE_CANCELLED',
+    vm: vm.name,
+    why: vm.ended?.m === m ? howEnded(vm.ended) : { say: 'not-under-move', m },
+  })
+
+const howEnded = ({ how, why }: NonNullable<SiteVm['ended']>): Words =>
+  how === 'taken' ? { say: 'taken' } : why === '' ? { say: 'cancelled' } : { say: 'cancelled-because', why }
+
+function endMove(vm: SiteVm, how: 'taken' | 'cancelled', why: string): void {
+  if (vm.move === undefined) return
+  vm.ended = { m: vm.move.m, how, why }
+  delete vm.move
+}

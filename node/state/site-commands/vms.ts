@@ -1,0 +1,173 @@
+/** Commands that create, change and delete a VM of the site. */
+import { epoch, type Epoch, firstEpoch, nextPlacement } from '../../../protocols/epoch.ts'
+import {
+  CHANGED_SPECS,
+  FORCED_DELETIONS,
+  MOVES_ACROSS_RECOVERIES,
+  RENAMED_DEPENDENCIES,
+  STOPS_WHILE_CANCELLING,
+  USER_DATA,
+} from '../../../protocols/features.ts'
+import { name, peerId, ulid, vmId } from '../../../protocols/ids.ts'
+import { TOMBSTONES_MAX } from '../../../protocols/limits.ts'
+import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
+import { boolean, optional, record, since } from '../../../protocols/shape.ts'
+import { withheldText } from '../../vm/withheld-user-data.ts'
+import { noRoom } from '../capacity.ts'
+import { siteRow } from '../commands.ts'
+import { missingDependency, renamedInDependents } from '../dependencies.ts'
+import { HOST, OPERATOR, VOTER } from '../proposers.ts'
+import { generationOf } from '../recovery.ts'
+import { agreedMs, deletedUnder, type SiteState, type SiteVm } from '../site.ts'
+import { disks, specText as spec, wanted } from '../vm-spec.ts'
+import { beingDeleted, busy, full, hasEpoch, nameTaken, noVm, staleEpoch } from './checks.ts'
+
+export const VMS = {
+  /** The proposer has chosen the host; only its capacity is checked here. */
+  'vm-create': siteRow({ vm: vmId, name, spec, disks, host: peerId, wanted })({
+    by: VOTER,
+    uncommitted: 'applied',
+    apply(state, { vm: id, ...vm }, { level }) {
+      if (state.vms[id] !== undefined) return ok(state.vms[id].epoch)
+      const missing = level >= RENAMED_DEPENDENCIES ? missingDependency(state, vm) : undefined
+      if (missing !== undefined) return noVm(missing)
+      if (deletedUnder(state, id) !== undefined)
+        return failed({
+          code: 'STALE',
+          what: { say: 'id-of', name: vm.name },
+          expected: { say: 'new-one' },
+          found: { say: 'deleted-one' },
+        })
+      const refused = nameTaken(state, id, vm.name) ?? full(state) ?? noRoom(state, vm.host, vm)
+      if (refused !== undefined) return failed(refused)
+      const first = firstEpoch(generationOf(state))
+      state.vms[id] = { id, ...vm, kill: false, epoch: first, deleting: false }
+      return ok(first)
+    },
+  }),
+
+  /** The state that was asked last counts, at whichever home that was. */
+  'vm-want': siteRow({
+    vm: vmId,
+    wanted,
+    kill: boolean,
+    /**
+     * The move that its source is cancelling, or holds back for this command, which does not refuse it. If it was
+     * taken, the VM has left with the old state.
+     */
+    cancelling: since(STOPS_WHILE_CANCELLING, optional(ulid)),
+    /** Set when this was asked at an earlier home, after the VM had left it: the VM's newest move, and the time. */
+    carried: since(MOVES_ACROSS_RECOVERIES, optional(record({ m: ulid, atMs: agreedMs }))),
+  })({
+    by: OPERATOR,
+    uncommitted: 'applied',
+    apply({ vms }, { carried, ...command }, { level, nowMs }) {
+      const vm = vms[command.vm]
+      if (vm === undefined) return noVm(command.vm)
+      if (vm.deleting) return beingDeleted(vm, command.wanted)
+      if (vm.move !== undefined && vm.move.m !== command.cancelling) return busy(vm)
+      if (carried !== undefined) {
+        if (vm.settled === carried.m) return ok(vm.epoch)
+        vm.settled = carried.m
+        if (carried.atMs < (vm.wantedMs ?? 0)) return ok(vm.epoch)
+      }
+      vm.wanted = command.wanted
+      vm.kill = command.kill
+      if (level >= MOVES_ACROSS_RECOVERIES) vm.wantedMs = carried?.atMs ?? nowMs
+      return ok(vm.epoch)
+    },
+  }),
+
+  /** Changes the spec of a VM that stays where it is, and its name. The guest gets both at its next start. */
+  'vm-spec': siteRow({
+    vm: vmId,
+    name,
+    spec,
+    /** The VMs that depend on it get its new name in their specs (dependencies.ts). */
+    dependents: since(RENAMED_DEPENDENCIES, optional(boolean)),
+  })({
+    level: CHANGED_SPECS,
+    by: OPERATOR,
+    uncommitted: 'applied',
+    apply(state, { vm: id, dependents = false, ...next }, { level }) {
+      const { [id]: vm, ...vms } = state.vms
+      if (vm === undefined) return noVm(id)
+      if (vm.move !== undefined) return busy(vm)
+      const missing = level >= RENAMED_DEPENDENCIES ? missingDependency(state, next, vm) : undefined
+      if (missing !== undefined) return noVm(missing)
+      const others = { ...state, vms }
+      const refused =
+        nameTaken(others, id, next.name) ?? noRoom(others, vm.host, { ...next, disks: vm.disks })
+      if (refused !== undefined) return failed(refused)
+      const renamed = dependents && next.name !== vm.name ? renamedInDependents(state, vm, next.name) : ok([])
+      if (!renamed.ok) return renamed
+      for (const [dependent, text] of renamed.value) dependent.spec = text
+      Object.assign(vm, next)
+      return ok(vm.epoch)
+    },
+  }),
+
+  /** Its host keeps its user data, so the spec drops it (node/vm/withheld-user-data.ts). */
+  'vm-withhold': siteRow({ vm: vmId })({
+    level: USER_DATA,
+    by: HOST,
+    // The VM's host proposes it again.
+    uncommitted: 'dropped',
+    apply({ vms }, { vm: id }) {
+      const vm = vms[id]
+      if (vm === undefined) return noVm(id)
+      vm.spec = withheldText(vm.spec)
+      return ok(vm.epoch)
+    },
+  }),
+
+  'vm-delete': siteRow({
+    vm: vmId,
+    /** An operator declares that the VM's host is gone for good. */
+    force: since(FORCED_DELETIONS, optional(boolean)),
+  })({
+    by: OPERATOR,
+    uncommitted: 'dropped',
+    apply(state, { vm: id, force = false }) {
+      const vm = state.vms[id]
+      if (vm === undefined) return noVm(id)
+      if (force) return deleteLost(state, vm)
+      if (vm.move !== undefined) return busy(vm)
+      vm.deleting = true
+      vm.wanted = 'stopped'
+      return ok(vm.epoch)
+    },
+  }),
+
+  /** The host reports that guest, disks and grant are deleted. */
+  'vm-gone': siteRow({ vm: vmId, epoch })({
+    by: HOST,
+    uncommitted: 'dropped',
+    apply(state, command) {
+      const vm = state.vms[command.vm]
+      if (vm === undefined) return ok(undefined)
+      if (!vm.deleting || !hasEpoch(vm, command.epoch)) return staleEpoch(vm, command.epoch)
+      bury(state, { vm: vm.id, epoch: vm.epoch })
+      return ok(undefined)
+    },
+  }),
+}
+
+/**
+ * Its host is gone for good. If that host returns, the higher epoch ends its grant: the guest is stopped, and its disks stay as a
+ * kept copy. A move inside the site ends, too, because its take finds no VM. One to another site may be taken already.
+ */
+function deleteLost(state: SiteState, vm: SiteVm): Outcome<Epoch> {
+  if (vm.move !== undefined && state.hosts[vm.move.host] === undefined) return busy(vm)
+  const last = nextPlacement(vm.epoch, generationOf(state))
+  bury(state, { vm: vm.id, epoch: last, name: vm.name })
+  return ok(last)
+}
+
+/** Replaces the VM's record by a tombstone. The oldest tombstones make room, last those of VMs that a lost host may still have. */
+function bury(state: SiteState, tombstone: NonNullable<SiteState['tombstones']>[number]): void {
+  delete state.vms[tombstone.vm]
+  const all = [...(state.tombstones ?? []), tombstone]
+  const oldest = all.findIndex((each) => each.name === undefined)
+  state.tombstones = all.length > TOMBSTONES_MAX ? all.toSpliced(Math.max(0, oldest), 1) : all
+}
