@@ -39,7 +39,7 @@ export function handlers(
 }
 
 function handlerOf(context: () => Context, method: string, row: Operation, answer: Run): Handler {
-  const run = (call: Call<never>): void => withEffect(context(), call, (own) => answer(context(), own))
+  const run = (call: Call<never>): void => withEffect(context(), row, call, (own) => answer(context(), own))
   const inCurrent = (call: Call<never>): void => {
     try {
       run(call)

@@ -5,33 +5,10 @@
 import { type Failure, GodwitError } from '../../protocols/errors.ts'
 import { type Done, failed, type Outcome } from '../../protocols/outcome.ts'
 import type { Call } from '../rpc/call.ts'
+import type { Operation } from '../rpc/operations.ts'
 import type { Context } from './context.ts'
 import { atLeader } from './forwarding.ts'
 import { findVm } from './lookup.ts'
-
-type Row = {
-  /** The command that shows the result, without the name of its subject. */
-  readonly shows: string
-  /** A second one has the same effect as one. */
-  readonly isRepeatable?: true
-}
-
-const VM: Row = { shows: 'godwit vm show' }
-const RECORDED: Row = { ...VM, isRepeatable: true }
-
-/** Operations that change something, and that another peer may have to answer. */
-const PASSED_ON: Readonly<Record<string, Row>> = {
-  'vm.start': RECORDED,
-  'vm.stop': RECORDED,
-  'vm.delete': RECORDED,
-  'vm.restart': VM,
-  'vm.reset': VM,
-  'vm.pause': VM,
-  'vm.resume': VM,
-  'vm.set': VM,
-  'vm.move': { shows: 'godwit job watch' },
-  'image.pin': { shows: 'godwit image show' },
-}
 
 /** The peer that is gone may have led its site. An election takes less. */
 const ELECTION_MS = 5_000
@@ -39,13 +16,17 @@ const ELECTION_MS = 5_000
 const REFUSED_MS = 500
 
 /** Runs an operation, and adds to its failure what is known of its effect. */
-export function withEffect<C extends Call>(context: Context, call: C, run: (call: C) => void): void {
-  const row = PASSED_ON[call.method]
-  if (row === undefined) return run(call)
+export function withEffect<C extends Call>(
+  context: Context,
+  row: Operation,
+  call: C,
+  run: (call: C) => void,
+): void {
+  if (row.shownBy === undefined) return run(call)
   const { agreement, ports } = context
   const { name } = call.params as { name: string }
   const found = call.method.startsWith('vm.') ? findVm(context, name) : undefined
-  const check = `${row.shows} ${found?.ok === true ? `${found.value.site}/${found.value.name}` : name}`
+  const check = `${row.shownBy} ${found?.ok === true ? `${found.value.site}/${found.value.name}` : name}`
   const connected = new Set(ports.transport.connected())
   const startedMs = ports.clock.nowMs()
   const attempt = (done: Done<unknown>): void => {

@@ -6,10 +6,12 @@ import test from 'ava'
 import { type MeshCommand, meshCommand } from '../../node/state/mesh-machine.ts'
 import { type SiteCommand, siteCommand } from '../../node/state/site-machine.ts'
 import { OPERATIONS } from '../../node/rpc/operations.ts'
+import { vmById } from '../../node/rpc/operations/row.ts'
 import { ask, ASK, PROPOSE, proposal } from '../../protocols/ask/messages.ts'
 import { type Asked, envelopeCommand } from '../../protocols/raft/envelope.ts'
 import type { Transport } from '../../protocols/transport.ts'
 import { specNamed } from '../../simulator/operators.ts'
+import { leastOf } from '../node/api/samples.ts'
 import { Mesh } from '../node/mesh.ts'
 
 const ULID = '01JQ0000000000000000000000'
@@ -62,22 +64,12 @@ const RESERVE = {
 const { m: _, ...terms } = RESERVE
 const CHECK = { ...terms, name: 'newer', from: '' }
 type Questions = Readonly<Record<string, readonly [params: object, answer: string]>>
+/** Whatever is typed about a VM at any peer. */
+const ABOUT_VMS = Object.entries(OPERATIONS).flatMap(([method, { askers, params, passed }]) =>
+  askers === 'mesh' && passed === vmById ? [[method, [leastOf(params, NONE), 'NOT_FOUND']] as const] : [],
+)
 const FROM_ANYWHERE: Questions = {
-  'vm.show': [NONE, 'NOT_FOUND'],
-  'vm.start': [NONE, 'NOT_FOUND'],
-  'vm.stop': [{ ...NONE, kill: true }, 'NOT_FOUND'],
-  'vm.restart': [{ ...NONE, kill: false }, 'NOT_FOUND'],
-  'vm.reset': [NONE, 'NOT_FOUND'],
-  'vm.pause': [NONE, 'NOT_FOUND'],
-  'vm.resume': [NONE, 'NOT_FOUND'],
-  'vm.delete': [NONE, 'NOT_FOUND'],
-  'vm.logs': [{ ...NONE, lines: 10 }, 'NOT_FOUND'],
-  'vm.console': [NONE, 'NOT_FOUND'],
-  'vm.screen': [NONE, 'NOT_FOUND'],
-  'vm.exec': [{ ...NONE, command: ['id'] }, 'NOT_FOUND'],
-  'vm.addresses': [NONE, 'NOT_FOUND'],
-  'vm.move': [{ ...NONE, to: 'bb', mode: 'cold' }, 'NOT_FOUND'],
-  'vm.forecast': [{ ...NONE, to: 'bb' }, 'NOT_FOUND'],
+  ...Object.fromEntries(ABOUT_VMS),
   'vm.rehearse': [{ ...NONE, to: 'bb', checks: ['true'] }, 'NOT_FOUND'],
   'vm.set': [{ ...NONE, changes: { cpus: 2 } }, 'NOT_FOUND'],
   'host.abilities': [{}, 'ok'],

@@ -11,6 +11,7 @@ import type { GroupView, JobView, PeerView, VmView } from '../../node/rpc/views.
 import { FEATURE_LEVEL, FIRST_RELEASE_LEVEL } from '../../protocols/features.ts'
 import { counted, createGuest, finished, guestsOn, importGuest, newest, vmNamed } from '../e2e/guests.ts'
 import { LAUNCHER, Mesh, must, type Peer, until } from '../e2e/support.ts'
+import { leastOf } from '../node/api/samples.ts'
 import { FIRST, launcherOf, released } from './released.ts'
 
 const long = process.env['GODWIT_LONG'] === '1' ? test.serial : test.serial.skip
@@ -64,25 +65,12 @@ type Asked = { readonly params: object; readonly refused?: readonly string[] }
 function questions(
   mesh: Mesh,
   about: { peer: string; vm: string; free: string; n: number },
-): Record<Method, Asked> {
+): Partial<Record<Method, Asked>> {
   const { peer, vm, free, n } = about
   const path = join(mesh.folder, `file-${n}`)
-  const none = { params: {} }
   return {
-    status: none,
-    top: none,
-    history: none,
     'alert.test': { params: {}, refused: ['USAGE'] },
-    'peer.list': none,
     'peer.show': { params: { name: peer } },
-    'peer.dial-backs': none,
-    'site.list': none,
-    problems: none,
-    links: none,
-    'round-trips': none,
-    'raft.cuts': none,
-    'site.remove': { params: { name: `none-${n}` }, refused: ['NOT_FOUND'] },
-    'vm.list': none,
     'vm.show': { params: { name: vm } },
     'vm.user-data': { params: { name: vm }, refused: ['NOT_FOUND', 'FORBIDDEN'] },
     'vm.create': {
@@ -97,9 +85,7 @@ function questions(
     'vm.stop': { params: { name: free, kill: true } },
     'vm.restart': { params: { name: free, kill: true } },
     'vm.reset': { params: { name: vm } },
-    'vm.pause': { params: { name: `none-${n}` }, refused: ['NOT_FOUND'] },
     'vm.resume': { params: { name: vm } },
-    'vm.delete': { params: { name: `none-${n}` }, refused: ['NOT_FOUND'] },
     'vm.move': { params: { name: vm, to: 'nowhere' }, refused: ['NOT_FOUND'] },
     'vm.forecast': { params: { name: vm, to: 'nowhere' }, refused: ['NOT_FOUND'] },
     'vm.rehearse': { params: { name: vm, to: 'nowhere' }, refused: ['NOT_FOUND'] },
@@ -112,12 +98,9 @@ function questions(
       params: { peer: 'none', ticket: '0'.repeat(32) },
       refused: ['PEER_UNREACHABLE'],
     },
-    'vm.plan': none,
     'vm.set': {
       params: { name: free, changes: { cpus: 1 }, dryRun: true },
     },
-    'host.abilities': none,
-    'image.list': none,
     'image.show': { params: { name: 'guest' }, refused: ['NOT_FOUND'] },
     'image.import': { params: { name: `file-${n}`, path: join(mesh.folder, 'guest.raw') } },
     'image.locations': { params: { name: 'guest' } },
@@ -133,17 +116,9 @@ function questions(
       refused: ['NOT_FOUND', 'FEATURE_OFF'],
     },
     'image.remove': { params: { name: 'guest', dryRun: true }, refused: ['NOT_FOUND'] },
-    'image.kept': none,
-    'image.kept.delete': { params: { name: `none-${n}` }, refused: ['NOT_FOUND'] },
     'image.prune': { params: { dryRun: true } },
-    'job.list': none,
-    events: none,
-    'events.news': none,
-    'audit.list': none,
-    'audit.verify': none,
     'job.show': { params: { name: 'nojob' }, refused: ['NOT_FOUND'] },
     'job.cancel': { params: { name: 'nojob' }, refused: ['NOT_FOUND'] },
-    'raft.list': none,
     'raft.health': { params: { group: 'mesh' } },
     'raft.transfer': { params: { group: 'mesh', to: peer, dryRun: true }, refused: ['NOT_VOTER'] },
     'raft.snapshot.save': { params: { group: 'mesh', path: `${path}.snapshot` } },
@@ -152,12 +127,13 @@ function questions(
     'token.create': { params: { expiryMs: 60_000 } },
     'token.create-viewer': { params: { name: `viewer-${n}` }, refused: ['FEATURE_OFF'] },
     'token.create-operator': { params: { expiryMs: 60_000 }, refused: ['FEATURE_OFF'] },
-    'operator.list': none,
-    'operator.places': none,
-    'operator.remove': { params: { name: `none-${n}` }, refused: ['NOT_FOUND'] },
-    'token.list': none,
-    'token.revoke': { params: { name: `none-${n}` }, refused: ['NOT_FOUND'] },
   }
+}
+
+/** For operations without a row: what has no parameters is answered, and what names something does not find it. */
+function aboutNothing(method: Method): Asked {
+  const params = leastOf(OPERATIONS[method].params, { name: 'none' })
+  return { params, refused: 'name' in params ? ['NOT_FOUND', 'FEATURE_OFF'] : [] }
 }
 
 /** Names of what is made are used once. */
@@ -169,7 +145,7 @@ async function askEverything(t: ExecutionContext, mesh: Mesh, vm: string, free: 
     for (const { name: peer } of mesh.peers.filter((each) => each !== asked)) {
       const all = questions(mesh, { peer, vm, free, n: n++ })
       for (const method of Object.keys(OPERATIONS) as Method[]) {
-        const { params, refused = [] } = all[method]
+        const { params, refused = [] } = all[method] ?? aboutNothing(method)
         const outcome = await mesh.try(asked, method, params)
         const known = Object.hasOwn(first.OPERATIONS, method) ? refused : [...refused, 'UNSUPPORTED']
         const isGood = outcome.ok || known.includes(outcome.failure.code)

@@ -94,6 +94,7 @@ export const IMAGES = {
     changes: true,
     askers: 'mesh',
     passed: imageById,
+    shownBy: 'godwit image show',
   },
   'image.rename': {
     params: named.extend({ to: z.string().min(1).max(NAME_LENGTH_MAX) }),

@@ -31,6 +31,10 @@ export type Operation = {
   readonly passed?: z.ZodType
   /** Groups whose state has what `name` means. A name that is not found is looked up again in their leaders' state. */
   readonly foundIn?: readonly GroupName[]
+  /** For a change that another peer may have to answer: the command that shows its result when that answer is lost. */
+  readonly shownBy?: string
+  /** A second one has the same effect as one, so another peer may record it when its answer is lost. */
+  readonly isRepeatable?: true
 }
 
 export const nothing = z.strictObject({})
@@ -74,6 +78,7 @@ export const imageById = z.looseObject({
 })
 /** Typed at any peer, answered at the VM's site or host. */
 export const onVm = { askers: 'mesh', passed: vmById, foundIn: ['site'] } as const
+export const changesVm = { ...onVm, changes: true, shownBy: 'godwit vm show' } as const
 
 /** What each table of operations satisfies. */
 export type Rows = Record<string, Operation>

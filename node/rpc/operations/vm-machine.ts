@@ -1,7 +1,7 @@
 /** Operations that change a VM's spec, or tell what specs a host can run (operations.ts). */
 import { z } from 'zod'
 import { withSite } from '../views.ts'
-import { named, nothing, onVm, type Rows } from './row.ts'
+import { changesVm, named, nothing, type Rows } from './row.ts'
 
 const abilities = z.object({
   machines: z.array(z.number()).describe('layouts of virtual machines'),
@@ -37,8 +37,7 @@ export const VM_MACHINE = {
       withSite,
     }),
     kind: 'vm-changed',
-    changes: true,
-    ...onVm,
+    ...changesVm,
   },
   'host.abilities': {
     params: nothing,

@@ -1,7 +1,7 @@
 /** Operations that start, stop, pause and restart guests (operations.ts). */
 import { z } from 'zod'
 import { vmView } from '../views.ts'
-import { named, onVm, type Rows } from './row.ts'
+import { changesVm, named, type Rows } from './row.ts'
 
 export const VM_POWER = {
   'vm.start': {
@@ -13,24 +13,23 @@ export const VM_POWER = {
     }),
     answer: vmView,
     kind: 'vm',
-    changes: true,
-    ...onVm,
+    ...changesVm,
+    isRepeatable: true,
   },
   'vm.stop': {
     params: named.extend({ kill: z.boolean().default(false) }),
     answer: vmView,
     kind: 'vm',
-    changes: true,
-    ...onVm,
+    ...changesVm,
+    isRepeatable: true,
   },
   'vm.restart': {
     params: named.extend({ kill: z.boolean().default(false) }),
     answer: vmView,
     kind: 'vm',
-    changes: true,
-    ...onVm,
+    ...changesVm,
   },
-  'vm.reset': { params: named, answer: vmView, kind: 'vm', changes: true, ...onVm },
-  'vm.pause': { params: named, answer: vmView, kind: 'vm', changes: true, ...onVm },
-  'vm.resume': { params: named, answer: vmView, kind: 'vm', changes: true, ...onVm },
+  'vm.reset': { params: named, answer: vmView, kind: 'vm', ...changesVm },
+  'vm.pause': { params: named, answer: vmView, kind: 'vm', ...changesVm },
+  'vm.resume': { params: named, answer: vmView, kind: 'vm', ...changesVm },
 } as const satisfies Rows

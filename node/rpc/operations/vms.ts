@@ -4,7 +4,7 @@ import { MOVES_AHEAD_MAX } from '../../../protocols/limits.ts'
 import { newSpec, vmSpec } from '../../vm/spec.ts'
 import { moveForecast, moveWarnings, vmView, withSite } from '../views.ts'
 import { interfaceName } from '../../config/interface-name.ts'
-import { bwlimit, checkTexts, job, named, onVm, nothing, vmById, type Rows } from './row.ts'
+import { bwlimit, changesVm, checkTexts, job, named, nothing, onVm, type Rows, vmById } from './row.ts'
 
 const minuteOfDay = z
   .int()
@@ -96,17 +96,16 @@ export const VMS = {
       withSite,
     }),
     kind: 'vm-deleted',
-    changes: true,
-    ...onVm,
+    ...changesVm,
+    isRepeatable: true,
   },
   'vm.move': {
     params: moveParams,
     answer: job.extend({ warnings: moveWarnings }),
     kind: 'job-started',
-    changes: true,
-    askers: 'mesh',
-    passed: vmById,
+    ...changesVm,
     foundIn: ['mesh', 'site'],
+    shownBy: 'godwit job watch',
   },
   'vm.forecast': {
     params: moveParams,

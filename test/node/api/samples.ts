@@ -48,3 +48,9 @@ function textFor({ minLength = 0, pattern }: Json): string {
   assert(found !== undefined, `no sample matches ${pattern}: add one to TEXTS`)
   return found.padEnd(minLength, 'x')
 }
+
+/** Only what a schema requires. */
+export function leastOf(schema: z.ZodType, given: Readonly<Record<string, unknown>>): object {
+  const { required = [] } = z.toJSONSchema(schema, { io: 'input', unrepresentable: 'any' })
+  return Object.fromEntries(Object.entries(sampleOf(schema, given)).filter(([key]) => required.includes(key)))
+}

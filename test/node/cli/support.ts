@@ -9,7 +9,7 @@ import { runCli } from '../../../node/cli/program.ts'
 import type { Peer } from '../../../node/control/peer.ts'
 import { type ControlServer, serveControl } from '../../../node/control/server.ts'
 import { silentLog } from '../../../node/base/log.ts'
-import type { Method } from '../../../node/rpc/operations.ts'
+import { type Method, OPERATIONS } from '../../../node/rpc/operations.ts'
 import type {
   EventView,
   GroupView,
@@ -27,6 +27,7 @@ import type {
   TokenView,
   VmView,
 } from '../../../node/rpc/views.ts'
+import { sampleOf } from '../api/samples.ts'
 
 export const VERSION = '0.1.0'
 
@@ -557,7 +558,7 @@ export type FakePeer = Peer & {
   token?: string
 }
 
-/** A reply of undefined is never given. */
+/** A reply of undefined is never given. An operation without a reply gets a sample of its answer. */
 export function fakePeer(replies: Replies = {}): FakePeer {
   const asked: Asked[] = []
   const peer: FakePeer = {
@@ -569,7 +570,8 @@ export function fakePeer(replies: Replies = {}): FakePeer {
     ask(method, params, done) {
       asked.push({ method, params })
       const call = asked.filter((each) => each.method === method).length
-      const reply = method in replies ? replies[method] : REPLIES[method]
+      const known = { ...REPLIES, ...replies }
+      const reply = method in known ? known[method] : sampleOf(OPERATIONS[method].answer, {})
       const outcome =
         typeof reply === 'function'
           ? (reply as (params: unknown, call: number) => Outcome<unknown> | undefined)(params, call)
