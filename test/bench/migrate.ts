@@ -15,7 +15,7 @@ import { type Bench, type Row, row } from './bench.ts'
 import { watch } from './migrate/beats-reader.ts'
 import { BUSY_SOURCE, measureBusySource } from './migrate/busy-source.ts'
 import { FIRST_MOVES, measureFirstMoves } from './migrate/first-moves.ts'
-import { FORECASTS, measureForecasts } from './migrate/forecasts.ts'
+import { ForecastCount, FORECASTS, measureForecasts } from './migrate/forecasts.ts'
 import { countingGuest, debianServer, type Guest } from './migrate/guests.ts'
 import { measureLan } from './migrate/lan.ts'
 import { measureOff, measureResent } from './migrate/other-moves.ts'
@@ -158,6 +158,10 @@ async function measure(
       const about = caseOf(rate, subject)
       print(`${about}: godwit: ${described(there)}, back ${described(back)}`)
       print(`${about}: godwit had predicted ${predicted(there)}, back ${predicted(back)}`)
+      const ranges = new ForecastCount(print)
+      ranges.add('there', there)
+      ranges.add('back', back)
+      result.rows.push(...ranges.rows(about))
       if (there.beats.hasBooted)
         result.notes.push(`${about}: godwit shut the guest down: ${there.job.result['powered off'] ?? ''}`)
       const isGoal = rate === GOAL_MBIT && guest.userData !== undefined
@@ -286,7 +290,8 @@ function forecastErrors(name: string, prefix: string, move: OurMove, isGoal: boo
       ...(predicted === null
         ? { value: null, why: 'nothing was predicted: the link could not be measured' }
         : { value: Math.abs(predicted / actual - 1) }),
-      ...(isGoal && GOALS.forecastError),
+      // Time and downtime are given as ranges.
+      ...(isGoal && what === 'bytes' && GOALS.forecastError),
     }),
   )
 }

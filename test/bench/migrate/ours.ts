@@ -39,14 +39,16 @@ export class Ours {
   readonly lab: Lab
   readonly #mesh = new Mesh()
   readonly #peers = new Map<string, Peer>()
+  readonly #together: string | undefined
 
-  private constructor(lab: Lab) {
+  private constructor(lab: Lab, together: string | undefined) {
     this.lab = lab
+    this.#together = together
   }
 
   /** @param sites Of the lab; each has a host. @param together The site of all hosts, if they are in one. */
   static async open(lab: Lab, sites: readonly string[], together?: string): Promise<Ours> {
-    const ours = new Ours(lab)
+    const ours = new Ours(lab, together)
     const mesh = ours.#mesh
     for (const site of sites) {
       const place = { address: lab.address(site, 'host'), prefix: lab.exec(site, 'host') }
@@ -157,7 +159,8 @@ export class Ours {
     { mode = 'auto', meanwhile = () => Promise.resolve() }: Options = {},
   ): Promise<OurMove> {
     const [mesh, peer] = [this.#mesh, this.#peer(from)]
-    const order = { name: vm.name, to, mode }
+    // A name alone may also be that of the site.
+    const order = { name: vm.name, to: this.#together === undefined ? to : `${this.#together}/${to}`, mode }
     const forecast = await mesh.ask<MoveForecast>(peer, 'vm.forecast', order)
     const seen = await watch(vm.guest, [this.log(vm, from), this.log(vm, to)])
     try {
