@@ -7,13 +7,16 @@ import type { JobView } from '../rpc/views.ts'
 import { percentDone, shownOf, stepName } from '../status/page/job-steps.ts'
 import { clean, jsonText } from '../base/text.ts'
 import { humanBytes, humanDuration, humanRange, humanSeconds } from './human.ts'
-import type { Session } from './session.ts'
+import type { Io } from './invocation.ts'
 
 const LINE_MS = 1_000
 
 export type Progress = { show(job: JobView): void; end(): void }
 
-export function progress({ io, output }: Session, quiet: boolean): Progress {
+export function progress(
+  { io, output }: { readonly io: Io; readonly output: { readonly format: string } },
+  quiet: boolean,
+): Progress {
   let best: JobView | undefined
   let shownMs = Number.NEGATIVE_INFINITY
   let shown = ''
