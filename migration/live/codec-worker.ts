@@ -60,9 +60,9 @@ const compress = promisify(zstdCompress)
 /** All of a call that creates a context of zlib happens before this returns. */
 function run({ method, args }: Call): unknown {
   if (method !== 'memory') return codec[method]?.(...args)
-  const [bytes, isLast, level = LEVEL] = args as [Uint8Array, boolean?, number?]
+  const [bytes, isLast, level = LEVEL, looksUp] = args as [Uint8Array, boolean?, number?, boolean?]
   const isPooled = order.kind === 'encoder' && bytes.length >= POOLED_BYTES_MIN
-  const made = codec[method]?.(bytes, isLast, isPooled ? UNPACKED : level)
+  const made = codec[method]?.(bytes, isLast, isPooled ? UNPACKED : level, looksUp)
   // No codec keeps a piece of memory or a frame.
   free(bytes)
   if (!isPooled) return made

@@ -47,6 +47,7 @@ export class GuestEncoder {
   readonly #find: FindBlocks
   readonly #memory: MemoryEncoder
   readonly #disks: DiskEncoder
+  #looksUp = true
 
   constructor(
     { images, known = [], versionBytes }: CodecOrder,
@@ -61,7 +62,11 @@ export class GuestEncoder {
       slot += part.length / BLOCK_BYTES
     }
     this.#find = blockFinder(this.#index, (references) => this.#read(references))
-    this.#memory = new MemoryEncoder(this.#find, this.#versions, (laid) => laid)
+    this.#memory = new MemoryEncoder(
+      (pages) => (this.#looksUp ? this.#find(pages) : []),
+      this.#versions,
+      (laid) => laid,
+    )
     this.#disks = new DiskEncoder((references) => this.#blocks.read(references))
   }
 
@@ -95,8 +100,9 @@ export class GuestEncoder {
     return sharesOf(pages, this.#find)
   }
 
-  /** @param level Of zstd. @returns frames that contain all of the piece, except for a part of a record */
-  memory(piece: Uint8Array, isLast: boolean, level = LEVEL): Uint8Array[] {
+  /** @param level Of zstd; it and `looksUp` are of effort.ts. @returns frames that contain all of the piece, except for a part of a record */
+  memory(piece: Uint8Array, isLast: boolean, level = LEVEL, looksUp = true): Uint8Array[] {
+    this.#looksUp = looksUp
     const frames = [...this.#memory.feed(piece), ...(isLast ? this.#memory.end() : this.#memory.flush())]
     return level === UNPACKED ? frames : frames.map((laid) => packFrame(laid, level))
   }

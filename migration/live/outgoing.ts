@@ -14,7 +14,7 @@ import { CLOSED } from '../../protocols/passage/receiver.ts'
 import { PassageSender } from '../../protocols/passage/sender.ts'
 import type { Transport } from '../../protocols/transport.ts'
 import type { DiskPart, DiskRange } from './disk-difference.ts'
-import { levelFor } from './effort.ts'
+import { effortFor } from './effort.ts'
 import type { GuestEncoder, Remote } from './guest-codec.ts'
 import type { KnownMemory, PassageEnds } from './known-memory.ts'
 import type { OutgoingPassage, PassageOrder } from './passage.ts'
@@ -258,12 +258,14 @@ export class Outgoing implements OutgoingPassage {
     const piece = job.kind === 'end' ? new Uint8Array(0) : job.buffer.subarray(0, job.bytes)
     const { length } = piece
     this.#jobBytes -= length
-    const link = {
+    const { level, looksUp } = effortFor({
+      isDestinationBehind: this.#sender.isDestinationBehind,
+      quickestTripMs: this.#sender.quickestTripMs,
       isLimiting: this.#isLimited,
       bytesPerMs: this.#sender.bytesPerMs,
       isPauseNear: this.#isPauseNear || this.#isPaused,
-    }
-    const frames = await encoder.memory(piece, job.kind === 'end', levelFor(link))
+    })
+    const frames = await encoder.memory(piece, job.kind === 'end', level, looksUp)
     await before
     const wireBytes = frames.reduce((sum, frame) => sum + frame.length, 0)
     for (const data of frames) {

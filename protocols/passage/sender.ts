@@ -62,6 +62,7 @@ export class PassageSender {
   readonly #kept: Kept[] = []
   #keptBytes = 0
   #used = 0
+  #arrived = 0
   #channel: Channel | undefined
   /** The destination has told where to continue. */
   #isOpen = false
@@ -100,6 +101,16 @@ export class PassageSender {
   /** How fast frames may be sent. */
   get bytesPerMs(): number {
     return speedOf(this.#flight, this.#queueMs)
+  }
+
+  /** From sending a frame to the news that it is used. */
+  get quickestTripMs(): number {
+    return this.#flight.quickestMs
+  }
+
+  /** Most of what is not used yet has arrived. */
+  get isDestinationBehind(): boolean {
+    return this.#arrived - this.#used > this.#kept.length / 2
   }
 
   /** Everything that was sent is used. */
@@ -220,6 +231,7 @@ export class PassageSender {
     }
     const isNews = used > this.#used
     this.#used = used
+    this.#arrived = arrived
     if (isFirst) this.#resume(arrived)
     if (isNews) this.#on.used()
   }

@@ -1,10 +1,23 @@
-/** How hard memory is compressed, by the link. */
+/** How much work memory gets, by the link. */
 import test from 'ava'
-import { levelFor } from '../../../migration/live/effort.ts'
+import { effortFor } from '../../../migration/live/effort.ts'
+
+const FAR = { quickestTripMs: 80, isDestinationBehind: false, isPauseNear: false }
 
 test('a link that waits for the codec gets less work, and a slow one more until a pause is near', (t) => {
   const level = (mbit: number, isLimiting: boolean, isPauseNear = false): number =>
-    levelFor({ bytesPerMs: mbit * 125, isLimiting, isPauseNear })
+    effortFor({ ...FAR, bytesPerMs: mbit * 125, isLimiting, isPauseNear }).level
   t.deepEqual([level(400, false), level(400, true)], [1, 3])
   t.deepEqual([level(20, false), level(20, true), level(20, true, true)], [3, 8, 3])
+})
+
+test('pages are searched in images, unless a LAN waits for either host', (t) => {
+  const looksUp = (quickestTripMs: number, isLimiting: boolean, isDestinationBehind: boolean): boolean =>
+    effortFor({ ...FAR, bytesPerMs: 10_000, quickestTripMs, isLimiting, isDestinationBehind }).looksUp
+  t.deepEqual(
+    [looksUp(2, false, false), looksUp(2, true, true), looksUp(2, true, false)],
+    [false, false, true],
+  )
+  // Also before anything was measured.
+  for (const tripMs of [20, Infinity]) t.true(looksUp(tripMs, false, false) && looksUp(tripMs, true, true))
 })
