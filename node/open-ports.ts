@@ -18,12 +18,9 @@ import { openBlockLists } from '../storage/files/block-list-store.ts'
 import { blockWork } from '../storage/files/block-work.ts'
 import { PieceHashes } from '../migration/gateway/piece-hashes.ts'
 import { openGateway } from '../migration/gateway/gateway.ts'
-import { openBases } from '../storage/files/bases.ts'
 import { openChunkStore } from '../storage/files/chunk-store.ts'
 import { readFrameKeys } from '../storage/files/frame-keys.ts'
 import { openManifestStore } from '../storage/files/manifest-store.ts'
-import type { BasesOf } from '../migration/live/base-blocks.ts'
-import { openPassages } from '../migration/live/passages.ts'
 import { openJournalCopies } from '../storage/hypercore/copies.ts'
 import { openJournal } from '../storage/hypercore/journal.ts'
 import { key } from '../storage/keyspace.ts'
@@ -44,17 +41,15 @@ import { imageFiles } from './images/image-files.ts'
 import { eventLog } from './events/event-log.ts'
 import type { Log } from './base/log.ts'
 import { allowBridges } from './network/bridges.ts'
-import { openDisks } from './drivers/qemu/disks.ts'
 import { GuestAccess } from './guest-access/guest-access.ts'
-import { carryingLogs } from './guest-access/log-carrying.ts'
+import { carryLogs } from './guest-access/log-carrying.ts'
 import { MovedLogs } from './guest-access/moved-logs.ts'
-import { openGuestAccess } from './drivers/qemu/guest-access.ts'
+import { openQemu } from './drivers/qemu/driver.ts'
 import { qemuImageReader } from './drivers/qemu/image-reader.ts'
-import { openGuestTransfer } from './drivers/qemu/guest-transfer.ts'
-import { openHypervisor } from './drivers/qemu/hypervisor.ts'
 import { snapshotFiles } from './data-folder/snapshot-files.ts'
 import { openUserData } from './vm/user-data-files.ts'
 import { procFacts } from './observation/proc.ts'
+import { Drivers } from './drivers/drivers.ts'
 
 export type OpenPorts = {
   readonly ports: Ports
@@ -135,28 +130,23 @@ async function openAll(
   })
   closers.push(() => gateway.close())
   if (process.getuid?.() === 0) await allowBridges(config.bridges, note)
-  const hypervisor = await openHypervisor({ folder: folder('machines'), driver: config.driver, note })
-  closers.push(() => hypervisor.close())
-  const qemuOpened = hypervisor.opened()
-  const { runningGuest } = hypervisor
-  const disks = await openDisks({ folder: folder('disks'), runningGuest, ...stores })
+  const connectQemu = await openQemu(
+    { folder: config.dataDir, accelerator: config.driver, note, stores },
+    closers,
+  )
   const outside = openMark(config, identity)
   // The folder may be a copy, and its peer may run on another machine: nothing is sent in its name.
   const isHeld = checkStore(store, outside.found, outside.facts).kind === 'mismatch'
-  await qemuOpened
   const network = isHeld
     ? isolatedPorts(identity.peer, clock)
     : await openNetworkPorts(config, log, { store, identity, privateKey, shaper }, closers)
   const { transport } = network
   const blocks = { lists, work: blockWork }
-  const bases = folder(join('disks', 'bases'))
-  const guests = openGuestAccess(folder('machines'), hypervisor)
-  const basesOf: BasesOf = (vm) =>
-    disks.baseFilesOf(vm).map((image) => ({ image, path: join(bases, `${image}.raw`) }))
-  const passages = openPassages({ transport, clock, dice, chunks, manifests, blocks, basesOf })
-  closers.push(async () => passages.stop())
   const name = `${identity.siteName}/${identity.peerName}`
+  const drivers = new Drivers({ qemu: connectQemu({ transport, clock, dice, blocks }) })
+  const guests = drivers.access
   const logs = new MovedLogs({ transport, guests, name, wallMs: () => clock.wallMs() })
+  carryLogs(drivers.guests, logs)
   const newTicket = (): string => Buffer.from(secrets.make()).toString('hex').slice(0, 32)
   return {
     ...network,
@@ -169,19 +159,16 @@ async function openAll(
     manifests,
     blocks,
     ...(history && { loadHistory: history }),
-    bases: openBases(bases, manifests),
     events,
     journal,
     copies,
-    hypervisor: carryingLogs(hypervisor, logs),
-    guestTransfer: openGuestTransfer(hypervisor, passages),
+    drivers,
     guestAccess: new GuestAccess({ clock, transport, events, guests, logs, newTicket }),
-    disks,
     snapshots: snapshotFiles(),
     userData: openUserData(folder('user-data')),
     images,
     gateway,
-    host: procFacts({ folder: config.dataDir, cpuFeatures: () => hypervisor.platform()?.cpu.features }),
+    host: procFacts({ folder: config.dataDir }),
     vitals: vitalsOf(),
     ...(alertTargets.length > 0 && { alertTargets }),
     secrets,

@@ -5,7 +5,6 @@ import type { Broadcast } from '../protocols/broadcast.ts'
 import type { Clock, Dice } from '../protocols/clock.ts'
 import type { Directory } from '../protocols/directory.ts'
 import type { Transport } from '../protocols/transport.ts'
-import type { Bases } from '../storage/images/bases.ts'
 import type { ChunkStore, ManifestStore } from '../storage/images/chunk-store.ts'
 import type { Journal, JournalCopies } from '../storage/journal.ts'
 import type { HistoryStore } from '../storage/history-store.ts'
@@ -19,10 +18,8 @@ import type { ImageFiles } from './images/image-files.ts'
 import type { Vitals } from './observation/counters.ts'
 import type { HostFacts } from './history/host-facts.ts'
 import type { Door } from './network/join-door.ts'
-import type { Disks } from './drivers/disks.ts'
-import type { GuestTransfer } from './drivers/guest-transfer.ts'
-import type { Hypervisor } from './drivers/hypervisor.ts'
 import type { UserDataFiles } from './vm/user-data-files.ts'
+import type { Drivers } from './drivers/drivers.ts'
 
 export type Ports = {
   readonly clock: Clock
@@ -47,16 +44,11 @@ export type Ports = {
   readonly manifests: ManifestStore
   /** Block lists of images; without them images are fetched in whole chunks only. */
   readonly blocks?: Blocks
-  /** Images under the disks of this host; without them those disks are no source of chunks. */
-  readonly bases?: Bases
   readonly images: ImageFiles
   readonly gateway: Gateway
-  readonly hypervisor: Hypervisor
-  /** Without it guests are shut down for a move. */
-  readonly guestTransfer?: GuestTransfer
+  readonly drivers: Drivers
   /** The ways into the guests of this host. */
   readonly guestAccess: GuestAccess
-  readonly disks: Disks
   readonly userData: UserDataFiles
   readonly snapshots: SnapshotFiles
   readonly host: HostFacts

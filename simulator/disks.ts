@@ -3,7 +3,7 @@
  * crash of the peer and a power cut; calls in progress are lost.
  */
 import { hash } from 'node:crypto'
-import type { CapturedDisk, DiskHandle, Disks, KeptCopyDetails, KeptCopy } from '../node/drivers/disks.ts'
+import type { CapturedDisk, Disks, KeptCopyDetails, KeptCopy } from '../node/drivers/disks.ts'
 import type { DiskState } from '../protocols/disk-state.ts'
 import { GodwitError, failureOf } from '../protocols/errors.ts'
 import type { ChunkId, VmId } from '../protocols/ids.ts'
@@ -21,6 +21,7 @@ import {
 } from '../storage/images/manifest.ts'
 import { COUNTER_CHUNK } from './guest.ts'
 import type { World } from './world.ts'
+import { addedDisks } from '../node/vm/disk-state.ts'
 
 /** To make an overlay or rename a folder. */
 const CHANGE_MS = 8
@@ -78,31 +79,33 @@ export class SimDisks implements Disks {
     return this.#shelf.vms.has(vm)
   }
 
-  basesOf(vm: VmId): string[] | undefined {
+  madeFrom(vm: VmId): string[] | undefined {
     return this.#shelf.vms.get(vm)?.map(({ base }) => base.image)
   }
 
-  prepare(vm: VmId, sources: DiskState, done: Done<DiskHandle[]>): void {
+  prepare(vm: VmId, state: DiskState, done: Done<unknown[]>, variables?: Uint8Array): void {
+    const adopt = (made: Disk[]): unknown[] => {
+      this.#staged.delete(vm)
+      // Of two concurrent calls the first one's disks stay.
+      const there = this.#shelf.vms.get(vm) ?? []
+      const disks = [...there, ...made.slice(there.length)]
+      this.#shelf.vms.set(vm, disks)
+      if (variables !== undefined) this.#shelf.variables.set(vm, variables)
+      return handles(vm, disks)
+    }
     const there = this.#shelf.vms.get(vm)
-    if (there !== undefined) return this.#later(CHANGE_MS, done, () => handles(vm, there))
-    const staged = this.#staged.get(vm)
-    if (staged !== undefined && isMadeFrom(staged, sources))
+    if (there !== undefined && addedDisks(this.madeFrom(vm) ?? [], state).length === 0)
       return this.#later(CHANGE_MS, done, () => {
-        this.#staged.delete(vm)
-        const first = this.#shelf.vms.get(vm) ?? staged
-        this.#shelf.vms.set(vm, first)
-        return handles(vm, first)
+        if (variables !== undefined) this.#shelf.variables.set(vm, variables)
+        return handles(vm, there)
       })
-    this.#prepareAll(sources, [], (error, disks) => {
+    const staged = this.#staged.get(vm)
+    if (staged !== undefined && isMadeFrom(staged, state))
+      return this.#later(CHANGE_MS, done, () => adopt(staged))
+    this.#prepareAll(state, there ?? [], (error, disks) => {
       if (error !== undefined) return this.#later(CHANGE_MS, done, () => raise(error))
       const chunks = disks.reduce((sum, { base }) => sum + chunkCount(base), 0)
-      this.#later(CHANGE_MS + chunks * CHUNK_MS + this.#shelf.prepareMs, done, () => {
-        this.#staged.delete(vm)
-        // Of two concurrent calls the first one's disks stay.
-        const first = this.#shelf.vms.get(vm) ?? disks
-        this.#shelf.vms.set(vm, first)
-        return handles(vm, first)
-      })
+      this.#later(CHANGE_MS + chunks * CHUNK_MS + this.#shelf.prepareMs, done, () => adopt(disks))
     })
   }
 
@@ -119,7 +122,7 @@ export class SimDisks implements Disks {
     this.#later(CHANGE_MS, done, () => void this.#staged.delete(vm))
   }
 
-  baseFilesOf(vm: VmId): string[] {
+  neededImages(vm: VmId): string[] {
     return [...(this.#shelf.vms.get(vm) ?? []), ...(this.#staged.get(vm) ?? [])].map(({ base }) => base.image)
   }
 
@@ -220,11 +223,7 @@ export class SimDisks implements Disks {
     this.#later(CHANGE_MS, done, () => this.#shelf.variables.get(vm))
   }
 
-  putVariables(vm: VmId, compressed: Uint8Array, done: Done<void>): void {
-    this.#later(CHANGE_MS, done, () => void this.#shelf.variables.set(vm, compressed))
-  }
-
-  setAside(vm: VmId, label: string, terms: KeptCopyDetails, done: Done<void>): void {
+  archive(vm: VmId, label: string, terms: KeptCopyDetails, done: Done<void>): void {
     this.#later(CHANGE_MS, done, () => {
       const { vms, kept, open } = this.#shelf
       const disks = vms.get(vm)
@@ -240,8 +239,8 @@ export class SimDisks implements Disks {
 
   keptCopies(): KeptCopy[] {
     const copies = [...this.#shelf.kept].map(([name, { disks, terms }]) => {
-      const bases = [...new Set(disks.map(({ base }) => base.image))]
-      return { name, vm: name.slice(0, name.indexOf('.')), bases, ...terms }
+      const neededImages = [...new Set(disks.map(({ base }) => base.image))]
+      return { name, vm: name.slice(0, name.indexOf('.')), neededImages, ...terms }
     })
     return copies.toSorted((one, other) => one.atMs - other.atMs)
   }
@@ -327,8 +326,7 @@ export class SimDisks implements Disks {
   }
 }
 
-const handles = (vm: VmId, disks: readonly Disk[]): DiskHandle[] =>
-  disks.map((_, index) => ({ path: `sim:${vm}/${index}`, format: 'qcow2' }))
+const handles = (vm: VmId, disks: readonly Disk[]): unknown[] => disks.map((_, index) => `sim:${vm}/${index}`)
 
 const isMadeFrom = (disks: readonly Disk[], sources: DiskState): boolean =>
   disks.length === sources.length &&

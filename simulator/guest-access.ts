@@ -1,6 +1,6 @@
 /** Twin of the devices of guests: a console that says again what is typed, a shell, and logs of the simulated hypervisor. */
 import type { ConsoleWire, GuestPort, GuestVm } from '../node/drivers/guest-port.ts'
-import type { Hypervisor } from '../node/drivers/hypervisor.ts'
+import type { Guests } from '../node/drivers/guests.ts'
 import { type Done, failed, ok } from '../protocols/outcome.ts'
 import type { World } from './world.ts'
 
@@ -8,7 +8,7 @@ const TURN_MS = 1
 
 export function simGuestAccess(
   world: World,
-  hypervisor: () => Hypervisor,
+  hypervisor: () => Guests,
   failing: ReadonlySet<string>,
 ): GuestPort {
   const soon = (run: () => void): void => void world.after(TURN_MS, run)
@@ -29,7 +29,7 @@ export function simGuestAccess(
       soon(() => done(ok({ code, output: nothing, errors: nothing, isCut: false })))
       return () => {}
     },
-    connect: ({ address, port }, _timeoutMs, done) => {
+    connect: (_vm, { address, port }, _timeoutMs, done) => {
       const path = `${address}:${port}`
       const refused = failed({ code: 'IO', path, why: 'connection refused' })
       soon(() => done(failing.has(`tcp:${port}`) ? refused : ok(undefined)))

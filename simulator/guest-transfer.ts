@@ -56,7 +56,7 @@ export function simGuestTransfer(
   return {
     engine: () => ({ cpu: CPU, ...engine }),
     platform: () => ({ cpu: CPU, ...engine, machines: ['pc-q35-7.2'] }),
-    weigh: (_, { memoryBytes }, done) =>
+    estimateMemory: (_, { memoryBytes }, done) =>
       void world.after(0, () =>
         done(
           ok({
@@ -67,11 +67,11 @@ export function simGuestTransfer(
         ),
       ),
     receive: (machine, { m }, done) => hypervisor.receive(machine, m, done),
-    send(vm, { m, to, landed, paused }, progress, done) {
+    send(vm, { m, to, acknowledged, paused }, progress, done) {
       const memoryMs = MEMORY_MS.min + random() * (MEMORY_MS.max - MEMORY_MS.min)
-      const early = random.chance(EARLY_SHARE) ? landed : undefined
+      const early = random.chance(EARLY_SHARE) ? acknowledged : undefined
       return send(
-        { vm, m, to, memoryMs, landed: early, paused },
+        { vm, m, to, memoryMs, acknowledged: early, paused },
         { world, hypervisor, transport },
         progress,
         done,
@@ -102,13 +102,13 @@ type Order = {
   readonly m: string
   readonly to: PeerId
   readonly memoryMs: number
-  readonly landed: Done<void> | undefined
+  readonly acknowledged: Done<void> | undefined
   readonly paused: SendOrder['paused']
 }
 type Ports = { readonly world: World; readonly hypervisor: SimHypervisor; readonly transport: Transport }
 
 function send(
-  { vm, m, to, memoryMs, landed, paused }: Order,
+  { vm, m, to, memoryMs, acknowledged, paused }: Order,
   { world, hypervisor, transport }: Ports,
   progress: (now: MemoryProgress) => void,
   done: Done<Sent>,
@@ -122,7 +122,7 @@ function send(
     isOver = true
     const outcome = failed({ code: 'HYPERVISOR', vm, why })
     if (pausedAtMs === undefined) return done(outcome)
-    if (landed !== undefined) return landed(outcome)
+    if (acknowledged !== undefined) return acknowledged(outcome)
     hypervisor.settle(vm, false)
     if (wasRunning && hypervisor.host.guests.has(vm)) paused?.(pausedMs())
     done(outcome)
@@ -146,14 +146,14 @@ function send(
           pausedAtMs = world.nowMs
           progress(MEMORY)
           channel.send(encode({ kind: 'count', count }))
-          if (landed === undefined) return
+          if (acknowledged === undefined) return
           hypervisor.settle(vm, true)
           done(ok({ pausedMs: pausedMs(), isInFlight: true }))
         })
       if (kind === 'held' && pausedAtMs !== undefined) {
         isOver = true
         channel.close()
-        if (landed !== undefined) return landed(ok(undefined))
+        if (acknowledged !== undefined) return acknowledged(ok(undefined))
         hypervisor.settle(vm, true)
         done(ok({ pausedMs: pausedMs(), isInFlight: false }))
       }

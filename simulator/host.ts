@@ -37,9 +37,8 @@ import { decodeSnapshotFile } from '../storage/snapshot-file.ts'
 import type { Op } from '../storage/store.ts'
 import { SimChunkStore, SimManifestStore } from './chunk-store.ts'
 import { SimDisks } from './disks.ts'
-import { simGuestAccess } from './guest-access.ts'
+import { simDriver } from './driver.ts'
 import type { SimGuestImage } from './guest.ts'
-import { simGuestTransfer } from './guest-transfer.ts'
 import { SimHypervisor } from './hypervisor.ts'
 import { eventLog } from '../node/events/event-log.ts'
 import { silentLog } from '../node/base/log.ts'
@@ -51,6 +50,8 @@ import { SimStore } from './store.ts'
 import { nothingOutside } from './no-gateway.ts'
 import { SimUserData } from './user-data.ts'
 import type { World } from './world.ts'
+import type { Driver } from '../node/drivers/driver.ts'
+import { Drivers } from '../node/drivers/drivers.ts'
 
 /** To write and sync a small file. */
 const MARK_MS = 3
@@ -100,6 +101,8 @@ export class SimHost {
   abilities: Abilities | undefined
   /** Checks (node/guest-access/checks.ts) that fail in guests on this host. */
   readonly failing = new Set<string>()
+  /** Called at each start of the peer. A test may add drivers. */
+  driversOf = (qemu: Driver): Drivers => new Drivers({ qemu })
   journal: SimJournal
   #mark: Position | undefined
   #boots = 1
@@ -307,7 +310,8 @@ export class SimHost {
     const { clock } = life
     const { name, site } = this.terms
     const events = eventLog({ clock, journal: this.journal, log: silentLog })
-    const guests = simGuestAccess(this.#world, () => this.hypervisor, this.failing)
+    const drivers = this.driversOf(simDriver(this.#world, this, transport))
+    const guests = drivers.access
     const logs = new MovedLogs({ transport, guests, name: `${site}/${name}`, wallMs: () => clock.wallMs() })
     let tickets = 0
     const newTicket = (): string => (++tickets).toString(16).padStart(32, '0')
@@ -325,15 +329,8 @@ export class SimHost {
       manifests: this.manifests,
       events,
       journal: this.journal,
-      hypervisor: this.hypervisor,
-      guestTransfer: simGuestTransfer(this.#world, {
-        name: this.terms.name,
-        hypervisor: this.hypervisor,
-        transport,
-        engine: this.engine,
-      }),
+      drivers,
       guestAccess: new GuestAccess({ clock, transport, events, guests, logs, newTicket }),
-      disks: this.disks,
       images: this.#imageFiles(),
       userData: new SimUserData(this.#world, this.userData),
       gateway: nothingOutside(this.#world),
@@ -428,7 +425,7 @@ export class SimHost {
       bootMs: 0,
     }
     return {
-      sample: () => (this.abilities === undefined ? idle : { ...idle, abilities: this.abilities }),
+      sample: () => idle,
       counters: () => ({
         ...idle,
         cpuAll: 0,
@@ -438,7 +435,6 @@ export class SimHost {
         diskWrittenBytes: 0,
       }),
       addresses: () => undefined,
-      abilities: () => this.abilities,
       listeners: () =>
         [...this.hypervisor.host.guests.values()]
           .flatMap(({ machine }) => machine.spec.nics.flatMap(({ forwards = [] }) => forwards))

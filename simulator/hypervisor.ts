@@ -5,13 +5,13 @@
  * stands still.
  */
 import type {
-  Hypervisor,
+  Guests,
   KeptPause,
   Machine,
   MachineConfig,
   MachineEvent,
   MachineUsage,
-} from '../node/drivers/hypervisor.ts'
+} from '../node/drivers/guests.ts'
 import { writeSpec } from '../node/vm/stored-spec.ts'
 import { compareEpochs, printEpoch, type Epoch } from '../protocols/epoch.ts'
 import { GodwitError, failureOf } from '../protocols/errors.ts'
@@ -106,8 +106,8 @@ export type RunningGuest = {
   readonly count: number
 }
 
-export class SimHypervisor implements Hypervisor {
-  readonly driver = 'sim'
+export class SimHypervisor implements Guests {
+  readonly accelerator = 'sim'
   /** While set, every start fails with HYPERVISOR and this text. */
   refuse: string | undefined
   readonly #world: World

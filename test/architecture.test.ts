@@ -105,7 +105,6 @@ const SHELLS: Readonly<Record<string, string>> = {
   'node/start.ts': 'opens, composes and starts a peer',
   'node/vm/user-data-files.ts': 'reads and writes the user data of VMs',
   'node/observation/proc.ts': 'reads /proc',
-  'node/observation/abilities.ts': 'reads /sys and /proc',
   'simulator/cli.ts': 'entry point',
   'simulator/batch.ts': 'spreads seeds over threads',
   'simulator/nightly/main.ts': 'entry point',

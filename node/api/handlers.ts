@@ -153,7 +153,7 @@ export const HANDLERS: { readonly [M in RequestName]: Run<CallOf<M>> } = {
   'move.cost': answerCost,
   'user-data.keep': ({ ports }, { params, done }) => ports.userData.put(params.name, params.userData, done),
   'vm.variables': ({ ports }, { params, done }) =>
-    ports.disks.variables(params.name, (outcome) =>
+    ports.drivers.disks.variables(params.name, (outcome) =>
       done(outcome.ok ? ok({ variables: Buffer.from(outcome.value ?? []).toString('base64') }) : outcome),
     ),
   'job.recorded': answerRecordedMove,

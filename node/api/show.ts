@@ -68,8 +68,8 @@ function peerViewer(context: Context): (id: PeerId) => PeerView {
       path: self ? null : (ports.transport.path(id) ?? null),
       rttMs: self ? 0 : (ports.transport.rttMs(id) ?? null),
       addresses: peer?.addresses ?? (self ? ports.transport.addresses() : []),
-      driver: self ? ports.hypervisor.driver : (host?.driver ?? sample?.driver ?? ''),
-      ...((self ? ports.hypervisor : (sample ?? told))?.lacksKvm === true && { lacksKvm: true }),
+      driver: self ? ports.drivers.guests.accelerator : (host?.driver ?? sample?.driver ?? ''),
+      ...((self ? ports.drivers.guests : (sample ?? told))?.lacksKvm === true && { lacksKvm: true }),
       cpus: host?.cpus ?? sample?.cpus ?? 0,
       memoryMiB: host?.memoryMiB ?? sampledMiB ?? 0,
       cpuLoad: sample?.cpuLoad ?? told?.cpuLoad ?? null,
@@ -203,8 +203,7 @@ export function agreedAge({ agreement }: Context, which: GroupName): { ageMs: nu
 }
 
 /** What the VMs of this host need to reach their wanted state. */
-export const showPlan = ({ vms }: Context): { vm: string; operation: string; why: string }[] =>
-  vms.plans().map(({ name, operation }) => ({ vm: name, operation: operation.kind, why: operation.why }))
+export const showPlan = ({ vms }: Context): { vm: string; operation: string; why: string }[] => vms.plans()
 
 export const showAllGroups = (context: Context): GroupView[] => [
   ...showGroups(context),
@@ -372,7 +371,7 @@ export function showStatus(context: Context): Omit<StatusView, 'problems'> {
     ready: context.isReady(),
     removed: context.removal.text() ?? '',
     folder: showFolder(context),
-    driver: ports.hypervisor.driver,
+    driver: ports.drivers.guests.accelerator,
     uptimeMs: Math.round(ports.clock.nowMs() - startedMs),
     groups,
     ageMs: Math.max(...groups.map(({ ageMs }) => ageMs)),

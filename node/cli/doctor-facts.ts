@@ -7,6 +7,7 @@ import { GodwitError } from '../../protocols/errors.ts'
 import type { DialBack, PeerView, StatusView } from '../rpc/views.ts'
 import type { Config } from '../config/config.ts'
 import type { Facts } from '../doctor/checks.ts'
+import { hostAbilities } from '../drivers/qemu/abilities.ts'
 import { clockState } from '../drivers/qemu/host-clock.ts'
 import { procFacts } from '../observation/proc.ts'
 import { deniedBridges } from '../network/bridges.ts'
@@ -28,16 +29,16 @@ export async function factsOf(session: Session, config: Config): Promise<Facts> 
   const { dataDir } = config
   const known = await askPeer(session)
   const missing = missingTools()
-  const [driver, qemu, isClockSynchronised, names] = await Promise.all([
-    driverOf(config, known?.status),
+  const [accelerator, qemu, isClockSynchronised, names] = await Promise.all([
+    acceleratorOf(config, known?.status),
     missing.length > 0 ? '' : qemuVersion(),
     clockState(),
     resolveNames(config, known?.peers ?? []),
   ])
   const host = procFacts({ folder: existing(dataDir) })
-  const { bridges: found = [], uefi = false } = host.abilities() ?? {}
+  const { bridges: found, uefi } = hostAbilities(undefined)
   const denied = await deniedBridges([...new Set([...found, ...config.bridges])])
-  const canTry = process.getuid?.() === 0 && missing.length === 0 && driver.name !== 'none'
+  const canTry = process.getuid?.() === 0 && missing.length === 0 && accelerator.name !== 'none'
   return {
     dataDir,
     peer: known ?? (existsSync(join(dataDir, 'store')) ? 'stopped' : 'new'),
@@ -45,7 +46,7 @@ export async function factsOf(session: Session, config: Config): Promise<Facts> 
     qemu,
     tooOld: whyTooOld(qemu),
     uefi,
-    driver,
+    accelerator,
     whyRoot: canTry
       ? await reasonsForRoot(existing(dataDir), found.length > 0).catch(() => undefined)
       : undefined,
@@ -88,12 +89,12 @@ async function askDialBacks(session: Session): Promise<DialBack[]> {
   }
 }
 
-async function driverOf(config: Config, status: StatusView | undefined): Promise<Facts['driver']> {
+async function acceleratorOf(config: Config, status: StatusView | undefined): Promise<Facts['accelerator']> {
   if (config.driver === 'none') return { name: 'none', why: '' }
   if (config.driver === 'tcg') return { name: 'tcg', why: 'the configuration says driver: tcg' }
   // The peer keeps the result of its own test there.
   const probed = await probe(join(config.dataDir, 'machines', 'probe.json'))
-  return status?.driver === 'kvm' ? { name: 'kvm', why: '' } : { name: probed.driver, why: probed.why }
+  return status?.driver === 'kvm' ? { name: 'kvm', why: '' } : { name: probed.accelerator, why: probed.why }
 }
 
 async function qemuVersion(): Promise<string> {

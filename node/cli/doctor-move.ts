@@ -101,7 +101,7 @@ class Trial {
         const found = `a guest moved live to ${placeOf(to)}, and kept running: ${paused}${humanBytes(wireBytes)} sent`
         this.found.push({ state: 'ok', found, next: '' })
       }
-      this.found.push(await this.#driver())
+      this.found.push(await this.#accelerator())
     } catch (error) {
       if (this.interrupts > 0)
         return void this.found.push({ state: 'skipped', found: 'it was interrupted', next: '' })
@@ -166,8 +166,8 @@ class Trial {
     return beatAfter(await beatAfter(before))
   }
 
-  /** A running guest moves only between hosts with the same driver. */
-  async #driver(): Promise<Found> {
+  /** A running guest moves only between hosts with the same accelerator. */
+  async #accelerator(): Promise<Found> {
     const { driver } = await this.#ask<PeerView>('peer.show', { name: this.#here.id })
     if (driver === 'kvm') return { state: 'ok', found: 'it ran with KVM on both hosts', next: '' }
     const found = 'it ran without KVM on both hosts, so moves with KVM are not proved'

@@ -26,7 +26,7 @@ export type Facts = {
   readonly tooOld?: string | undefined
   readonly uefi: boolean
   /** `why`: the reason against KVM; empty for KVM, and for `none` by configuration. */
-  readonly driver: { readonly name: string; readonly why: string }
+  readonly accelerator: { readonly name: string; readonly why: string }
   /** Why a start would leave QEMU root. Undefined if that was not tried: it takes root, and QEMU. */
   readonly whyRoot: readonly string[] | undefined
   /** `wanted` by the configuration; `denied`: exist, and guests may not join them. */
@@ -120,8 +120,8 @@ export const CHECKS: readonly Check[] = [
   {
     name: 'qemu',
     looksAt: 'whether the programs that run VMs are installed, and new enough',
-    judge({ driver, missingTools, qemu, tooOld, uefi }) {
-      const fault = driver.name === 'none' && driver.why === '' ? warning : problem
+    judge({ accelerator, missingTools, qemu, tooOld, uefi }) {
+      const fault = accelerator.name === 'none' && accelerator.why === '' ? warning : problem
       const packages = [...new Set(missingTools.map((each) => each.package))]
       if (packages.length > 0) {
         const found = `missing: ${missingTools.map(({ tool }) => tool).join(', ')}`
@@ -136,7 +136,7 @@ export const CHECKS: readonly Check[] = [
   {
     name: 'kvm',
     looksAt: 'whether VMs run with hardware virtualisation, by starting a tiny one',
-    judge({ driver: { name, why } }) {
+    judge({ accelerator: { name, why } }) {
       if (name === 'kvm') return [ok('VMs run with KVM')]
       if (name === 'none' && why === '')
         return [skipped('the configuration says driver: none, so no VM runs here')]

@@ -1,4 +1,4 @@
-/** Port: what reaches into the guests of this host. Real: node/drivers/qemu/guest-access.ts; simulated: simulator/guest-access.ts. */
+/** The parts of a driver (driver.ts) that reach into its guests. */
 import type { VmId } from '../../protocols/ids.ts'
 import type { Done } from '../../protocols/outcome.ts'
 
@@ -64,15 +64,21 @@ export type LogPart = {
   readonly isCut: boolean
 }
 
-export type GuestPort = {
-  console(vm: GuestVm, done: Done<ConsoleWire>): void
-  screen(vm: GuestVm, done: Done<Wire>): void
+export type GuestPort = GuestConsole & GuestHealth
+
+/** What the checks of a move and commands in a guest need. */
+export type GuestHealth = {
   /** Runs a command through the guest's agent. The function ends the wait, not the command. */
   run(vm: GuestVm, command: GuestCommand, done: Done<CommandResult>): () => void
   /** From the guest's agent, if it answers soon, else from the host's neighbour table. */
   addresses(vm: GuestVm, macs: readonly string[], done: Done<GuestAddress[]>): void
   /** Whether that server accepts a connection, which is closed at once. */
-  connect(server: ServerAddress, timeoutMs: number, done: Done<void>): void
+  connect(vm: GuestVm, server: ServerAddress, timeoutMs: number, done: Done<void>): void
+}
+
+export type GuestConsole = {
+  console(vm: GuestVm, done: Done<ConsoleWire>): void
+  screen(vm: GuestVm, done: Done<Wire>): void
   /** The end of the serial log, or with `after` what follows it. Also of a VM that is off. */
   log(vm: VmId, after: string, done: Done<LogPart>): void
   /** Puts the end of the log that the VM had on another host before the one that it has here. */

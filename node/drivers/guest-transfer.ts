@@ -1,9 +1,9 @@
 /**
- * Port: carries a running guest to another host: its memory while it runs, and what is left during a short pause.
+ * The part of a driver (driver.ts) that sends a running guest to another host: its memory while it runs, and what is left during a short pause.
  *
- *   source        running ──send──▶ running ──▶ paused ──▶ held ──▶ Hypervisor.wake or kill
+ *   source        running ──send──▶ running ──▶ paused ──▶ held ──▶ Guests.wake or kill
  *                    ▲───────── failure, cancel ────┘
- *   destination   receive ──▶ waits for memory ──▶ held ──▶ Hypervisor.wake or kill
+ *   destination   receive ──▶ waits for memory ──▶ held ──▶ Guests.wake or kill
  *
  * A guest that is paused or asleep can be sent too, and it may be paused or resumed until the last of its memory is read. The machine
  * that is held at the source tells which it was then. A failure or a cancel leaves the guest as it was: a paused one does not run.
@@ -16,7 +16,7 @@ import type { MemoryShares } from '../../migration/ram/encoder.ts'
 import type { ImageId, PeerId, VmId } from '../../protocols/ids.ts'
 import type { Engine, Platform, MoveOptions } from '../../protocols/move/messages.ts'
 import type { Done } from '../../protocols/outcome.ts'
-import type { MachineConfig } from './hypervisor.ts'
+import type { MachineConfig } from './guests.ts'
 
 /**
  * `m` names one attempt. `images`: what the disks at the destination have; the rest of their content crosses with the
@@ -31,10 +31,10 @@ export type SendOrder = Order &
   PauseTerms & {
     readonly to: PeerId
     /**
-     * If this is given, `send` may call `done` with `isInFlight` before the destination has confirmed the last of the memory. `landed` then
+     * If this is given, `send` may call `done` with `isInFlight` before the destination has confirmed the last of the memory. `acknowledged` then
      * reports that confirmation, or why it did not come. The guest stays held on this host in both cases.
      */
-    readonly landed?: Done<void> | undefined
+    readonly acknowledged?: Done<void> | undefined
     /** Called before `done` with the length of each pause that `send` has caused, and after which the guest runs on here. */
     readonly paused?: ((ms: number) => void) | undefined
   }
@@ -43,7 +43,7 @@ export type Sent = {
   readonly pausedMs: number
   readonly isInFlight: boolean
 }
-type WeighOrder = Omit<Order, 'm'> & { readonly to: PeerId; readonly memoryBytes: number }
+type EstimateOrder = Omit<Order, 'm'> & { readonly to: PeerId; readonly memoryBytes: number }
 /** Factors on the time that work takes on the reference machine (node/moving/move-times.ts). */
 export type HostSpeed = {
   /** Of one CPU. */
@@ -51,9 +51,9 @@ export type HostSpeed = {
   /** On top of that, while guests keep CPUs busy that a move would use. At least 1. */
   readonly crowding: number
 }
-export type Weighed = MemoryShares & { readonly speed: HostSpeed }
+export type MemoryEstimate = MemoryShares & { readonly speed: HostSpeed }
 
-export type GuestTransfer = {
+export type GuestTransfer<Handle = unknown> = {
   /**
    * What runs this guest, and the CPU that it has. For one that does not run: what would, without a CPU. Undefined when this host
    * cannot carry it while it runs.
@@ -62,14 +62,14 @@ export type GuestTransfer = {
   /** What a guest that starts here can have. Undefined when this host runs none, or does not know yet. */
   platform(): Platform | undefined
   /** What it takes to send the memory of a running guest once, by a sample of its pages. */
-  weigh(vm: VmId, order: WeighOrder, done: Done<Weighed>): void
+  estimateMemory(vm: VmId, order: EstimateOrder, done: Done<MemoryEstimate>): void
   /**
    * Starts a machine that waits for the guest's memory. An earlier one of the same VM that was never woken is ended.
    * `done` when it waits; the event `changed` reports it as held once everything is here.
    */
-  receive(machine: MachineConfig, order: ReceiveOrder, done: Done<void>): void
+  receive(machine: MachineConfig<Handle>, order: ReceiveOrder, done: Done<void>): void
   /**
-   * `done` when the guest is held here and there, or earlier with `landed`. After a failure, or `cancel`, it is here as it was. So it is with TIMEOUT
+   * `done` when the guest is held here and there, or earlier with `acknowledged`. After a failure, or `cancel`, it is here as it was. So it is with TIMEOUT
    * when it was paused for `pauseMsMax`. `ifBusy`: what happens when it changes its memory faster than the link carries it.
    * MOVE_REFUSED when QEMU has stopped the guest for a fault; ILLEGAL_STATE when there is no guest.
    */

@@ -95,7 +95,8 @@ const lastLine = (bytes: Uint8Array): string =>
 function connect(guests: GuestPort, guest: Guest, port: number, end: (why: string) => void): void {
   serversOf(guests, guest, port, (found) => {
     const servers = found.ok ? found.value : []
-    const attempt = (server: ServerAddress, next: Done<void>): void => guests.connect(server, TRY_MS, next)
+    const attempt = (server: ServerAddress, next: Done<void>): void =>
+      guests.connect(guest, server, TRY_MS, next)
     firstOf(
       servers,
       attempt,

@@ -1,30 +1,21 @@
-/** A hypervisor that takes the serial logs of its VMs along when they move (moved-logs.ts). */
-import type { Hypervisor } from '../drivers/hypervisor.ts'
+/** Makes the guests of all drivers take their serial logs along when they move (moved-logs.ts). */
+import type { Guests } from '../drivers/guests.ts'
 import type { MovedLogs } from './moved-logs.ts'
 
-export function carryingLogs<T extends Hypervisor>(hypervisor: T, logs: MovedLogs): T {
-  const own: Pick<Hypervisor, 'start' | 'wake' | 'forget'> = {
-    // The guest does not wait for it: the earlier log lies in a file of its own.
-    start: (machine, done) => {
-      hypervisor.start(machine, (outcome) => {
-        done(outcome)
-        if (outcome.ok) logs.fetch(machine.vm, machine.epoch, () => {})
-      })
-    },
-    wake: (vm, epoch, done, paused) => {
-      const woken: typeof done = (outcome) => {
-        done(outcome)
-        if (outcome.ok) logs.fetch(vm, epoch, () => {})
-      }
-      hypervisor.wake(vm, epoch, woken, paused)
-    },
-    forget: (vm, done) => logs.keep(vm, () => hypervisor.forget(vm, done)),
+/** A guest does not wait for its earlier log, which lies in a file of its own. */
+export function carryLogs(guests: Guests, logs: MovedLogs): void {
+  const plain = { ...guests }
+  guests.start = (machine, done) =>
+    plain.start(machine, (outcome) => {
+      done(outcome)
+      if (outcome.ok) logs.fetch(machine.vm, machine.epoch, () => {})
+    })
+  guests.wake = (vm, epoch, done, paused) => {
+    const woken: typeof done = (outcome) => {
+      done(outcome)
+      if (outcome.ok) logs.fetch(vm, epoch, () => {})
+    }
+    plain.wake(vm, epoch, woken, paused)
   }
-  return new Proxy(hypervisor, {
-    get: (target, key) => {
-      if (Object.hasOwn(own, key)) return own[key as keyof typeof own]
-      const value: unknown = Reflect.get(target, key, target)
-      return typeof value === 'function' ? value.bind(target) : value
-    },
-  })
+  guests.forget = (vm, done) => logs.keep(vm, () => plain.forget(vm, done))
 }

@@ -10,7 +10,7 @@ import type { HistoryStore } from '../../storage/history-store.ts'
 import type { Events } from '../events/event-log.ts'
 import type { HostFacts } from './host-facts.ts'
 import { Tasks } from '../base/tasks.ts'
-import type { Hypervisor } from '../drivers/hypervisor.ts'
+import type { Guests } from '../drivers/guests.ts'
 import { type Block, decodeBlock, encodeBlock } from './block.ts'
 import { fullInMs, growthOf } from './disk-trend.ts'
 import { partsOf, type Points, PointsReader, type Query } from './points.ts'
@@ -32,7 +32,7 @@ type Ports = {
   readonly clock: Clock
   readonly events: Events
   readonly host: Pick<HostFacts, 'counters'>
-  readonly hypervisor: Pick<Hypervisor, 'usage'>
+  readonly drivers: { readonly guests: Pick<Guests, 'usage'> }
   /** Without it nothing is kept: only the newest values are known. */
   readonly loadHistory?: HistoryStore
 }
@@ -132,8 +132,8 @@ export class LoadHistory {
   }
 
   #read(): void {
-    const { clock, host, hypervisor } = this.#ports
-    hypervisor.usage((usage) => {
+    const { clock, drivers, host } = this.#ports
+    drivers.guests.usage((usage) => {
       if (this.#tasks.isStopped) return
       const vms = (usage.ok ? usage.value : []).flatMap((each) => {
         const size = this.#deps.size(each.vm)

@@ -1,5 +1,5 @@
 /** Port: measurements of this host. Synchronous and cheap, because a sample is taken every SAMPLE_MS. */
-import type { Abilities, HostSample } from '../../protocols/telemetry/messages.ts'
+import type { HostSample } from '../../protocols/telemetry/messages.ts'
 import type { HostCounters } from './rates.ts'
 import type { Listener } from '../vm/forwards.ts'
 
@@ -7,8 +7,6 @@ export type HostFacts = {
   sample(): HostSample
   /** For the history. */
   counters(): HostCounters
-  /** What guests can have here; also in `sample`, which measures from one call to the next. */
-  abilities(): Abilities | undefined
   /** Ports on which programs of this host listen. */
   listeners(): Listener[]
   /** Addresses with their prefixes, by interface; without link-local ones. Undefined when unknown. */

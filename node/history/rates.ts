@@ -1,5 +1,5 @@
 /** Makes values of the history from two readings of counters. A counter that has decreased began again, as after a restart of the VM. */
-import type { MachineUsage } from '../drivers/hypervisor.ts'
+import type { MachineUsage } from '../drivers/guests.ts'
 import { HOST, MEASURES, type Measure, type Subject, type Values } from './tiers.ts'
 
 /** Of the host, since it booted. CPU time in any unit. */

@@ -3,7 +3,7 @@
  * When space is needed, the oldest are deleted first.
  *
  * Invariant: the only copy of data is never deleted, except by an operator with --force. A kept copy is deletable only
- * while another peer holds all images with the same content as its disks (remote-copies.ts). Disks that were set aside
+ * while another peer holds all images with the same content as its disks (remote-copies.ts). Disks that were archived
  * without being captured have no such images, and stay.
  *
  *   delete a copy: list its images as being deleted ─▶ ask which peers hold them ─▶ delete the disks
@@ -11,14 +11,16 @@
  */
 import type { Clock } from '../../protocols/clock.ts'
 import type { Directory } from '../../protocols/directory.ts'
+import { imagesOf } from '../../protocols/disk-state.ts'
 import type { ImageId, PeerId } from '../../protocols/ids.ts'
 import { type Done, failed, ok } from '../../protocols/outcome.ts'
 import type { ChunkStore, ManifestStore } from '../../storage/images/chunk-store.ts'
 import type { Disks, KeptCopy } from '../drivers/disks.ts'
 import type { KeptView } from '../rpc/views.ts'
-import { keptReference, type RetentionFacts } from './references.ts'
+import { imagesOfCopy, type Owner, type RetentionFacts } from './references.ts'
 import type { ConfirmedCopies, RemoteCopies } from './remote-copies.ts'
 import { countStoredChunks, type StoredChunks } from './stored-chunks.ts'
+import { inOrder } from '../base/tasks.ts'
 
 type Ports = {
   readonly chunks: Pick<ChunkStore, 'sizes'>
@@ -61,18 +63,15 @@ export class KeptCopies {
     const names = this.#ports.disks.keptCopies().map(({ name }) => name)
     for (const name of this.#bytes.keys()) if (!names.includes(name)) this.#bytes.delete(name)
     this.#measuring = true
-    const next = (index: number): void => {
-      const name = names[index]
-      if (name === undefined) {
-        this.#measuring = false
-        return done()
-      }
+    const measureOne = (name: string, next: Done<void>): void =>
       this.#ports.disks.keptCopyBytes(name, (outcome) => {
         this.#bytes.set(name, outcome.ok ? outcome.value : 0)
-        next(index + 1)
+        next(ok(undefined))
       })
-    }
-    next(0)
+    inOrder(names, measureOne, () => {
+      this.#measuring = false
+      done()
+    })
   }
 
   /** All copies, the oldest first, each with the peer that holds the same data. */
@@ -92,7 +91,7 @@ export class KeptCopies {
                 vm,
                 since: new Date(atMs).toISOString(),
                 bytes: this.#bytes.get(name) ?? 0,
-                images: [...content],
+                images: imagesOf(content),
                 elsewhere,
                 ...(unique !== elsewhere && { withSite: { elsewhere: unique } }),
               }
@@ -118,30 +117,27 @@ export class KeptCopies {
   /** What the chunk store has of images to which only these copies refer. */
   #chunkBytes(copies: readonly KeptCopy[], done: (bytes: number) => void): void {
     const references = this.#facts.references()
-    const own = new Set(copies.map(({ vm }) => keptReference(vm)))
-    const images = [...new Set(copies.flatMap(({ bases, content }) => [...bases, ...content]))].filter(
-      (image) => references.get(image)?.every((reference) => own.has(reference)),
+    const isOwn = ({ kind, name }: Owner): boolean => kind === 'kept' && copies.some(({ vm }) => vm === name)
+    const images = [...new Set(copies.flatMap(imagesOfCopy))].filter((image) =>
+      references.get(image)?.every(isOwn),
     )
     const { chunks, manifests } = this.#ports
-    const next = (index: number, sum: number): void => {
-      const image = images[index]
-      if (image === undefined) return done(sum)
-      const add: Done<StoredChunks> = (stored) => next(index + 1, sum + (stored.ok ? stored.value.bytes : 0))
+    const count = (image: ImageId, next: Done<number>): void => {
+      const add: Done<StoredChunks> = (stored) => next(ok(stored.ok ? stored.value.bytes : 0))
       manifests.get(image, (found) => (found.ok ? countStoredChunks(found.value, chunks, add) : add(found)))
     }
-    next(0, 0)
+    inOrder(images, count, (sizes) => done(sizes.ok ? sizes.value.reduce((sum, bytes) => sum + bytes, 0) : 0))
   }
 
   /** Deletes a copy, and manifests that have no reference after that. Fails with ONLY_COPY or BUSY if the copy has to stay. */
   delete(copy: KeptCopy, { dryRun = false, force = false }: Deletion, done: Done<void>): void {
-    const images = [...new Set([...copy.bases, ...copy.content])]
-    const listed = images.filter((image) => this.#remoteCopies.beginDeletion(image))
+    const listed = imagesOfCopy(copy).filter((image) => this.#remoteCopies.beginDeletion(image))
     const end: Done<void> = (outcome) => {
       for (const image of listed) this.#remoteCopies.endDeletion(image)
       done(outcome)
     }
     const busy = (by: string): void => end(failed({ code: 'BUSY', vm: copy.name, by }))
-    if (!copy.content.every((image) => listed.includes(image)))
+    if (!copy.content.every(({ image }) => listed.includes(image)))
       return busy('another command deletes its images')
     this.#remoteCopies.find(listed, this.#facts.otherPeers(), (remote) => {
       const unknown = this.#facts.whyUnknown()
@@ -159,30 +155,28 @@ export class KeptCopies {
 
   /** Except those that have a reference, or that no other peer holds. */
   #deleteManifests(images: readonly ImageId[], remote: ConfirmedCopies, done: Done<void>): void {
-    const next = (index: number): void => {
-      const image = images[index]
-      if (image === undefined) return done(ok(undefined))
+    const deleteOne = (image: ImageId, next: Done<void>): void => {
       const isStored = this.#ports.manifests.list().includes(image)
       const isDeletable = isStored && this.#isRemote(image, remote) && !this.#facts.references().has(image)
-      if (!isDeletable) return next(index + 1)
+      if (!isDeletable) return next(ok(undefined))
       this.#ports.manifests.remove(image, (outcome) => {
-        if (!outcome.ok && outcome.failure.code !== 'NOT_FOUND') return done(outcome)
+        if (!outcome.ok && outcome.failure.code !== 'NOT_FOUND') return next(outcome)
         this.#ports.directory.withdraw(image)
-        next(index + 1)
+        next(ok(undefined))
       })
     }
-    next(0)
+    inOrder(images, deleteOne, (outcome) => done(outcome.ok ? ok(undefined) : outcome))
   }
 
   #findRemote(kept: readonly KeptCopy[], done: (remote: ConfirmedCopies) => void): void {
-    const images = new Set(kept.flatMap(({ content }) => content))
+    const images = new Set(kept.flatMap(({ content }) => imagesOf(content)))
     this.#remoteCopies.find([...images], this.#facts.otherPeers(), done)
   }
 
   /** A peer that holds the same data; undefined when none is known, or when the disks were never captured. */
   #holderOf({ content }: KeptCopy, remote: ConfirmedCopies): PeerId | undefined {
-    return content.every((image) => this.#isRemote(image, remote))
-      ? remote.get(content[0] ?? '')?.peer
+    return content.every(({ image }) => this.#isRemote(image, remote))
+      ? remote.get(content[0]?.image ?? '')?.peer
       : undefined
   }
 

@@ -23,7 +23,7 @@ import type { Gateway, UnfinishedImport } from '../../migration/torrent/gateway.
 import { inOrder, oneByOne } from '../base/tasks.ts'
 import type { PruneItem } from '../rpc/views.ts'
 import type { GarbageCollection } from './garbage-collection.ts'
-import type { RetentionFacts } from './references.ts'
+import { describeOwner, type RetentionFacts } from './references.ts'
 import type { ConfirmedCopies, RemoteCopies } from './remote-copies.ts'
 import { countStoredChunks, type StoredChunks } from './stored-chunks.ts'
 
@@ -87,7 +87,7 @@ export class Pruning {
     const unknown = this.#facts.whyUnknown()
     if (unknown !== undefined) return { drops: false, why: unknown }
     const [reference] = this.#facts.references().get(image) ?? []
-    if (reference !== undefined) return { drops: false, why: reference }
+    if (reference !== undefined) return { drops: false, why: describeOwner(reference) }
     if (!this.#facts.mustSurvive().has(image)) return { drops: true, why: 'nothing refers to it' }
     const copy = remote.get(image)
     if (copy !== undefined && this.#ports.clock.nowMs() < copy.untilMs)

@@ -28,7 +28,15 @@ import { KeptCopies } from './kept-copies.ts'
 import { Pins } from './pins.ts'
 import { Pruning } from './pruning.ts'
 import { type Reservation, StorageQuota } from './quota.ts'
-import { mustSurvive, references, type RetentionFacts } from './references.ts'
+import {
+  describeOwner,
+  keptReference,
+  mustSurvive,
+  type Owner,
+  ownersByImage,
+  type Reference,
+  type RetentionFacts,
+} from './references.ts'
 import { RemoteCopies } from './remote-copies.ts'
 import { allVersions } from './versions.ts'
 import { uniqueName } from '../state/peer-names.ts'
@@ -45,15 +53,13 @@ type Ports = {
   readonly transport: Pick<Transport, 'connected'>
 }
 
-/** Parts of the peer that have references to images. */
+/** Parts of the peer that tell whether all references are known. */
 type Sources = {
   readonly self: PeerId
   readonly site: string
   readonly agreement: Agreement
   readonly jobs: Jobs
-  /** `images`: undefined while they are not known. */
-  readonly moves: { images(): { readonly name: string; readonly images: readonly ImageId[] | undefined }[] }
-  readonly vms: Vms
+  readonly vms: Pick<Vms, 'isSettled'>
 }
 
 export class Retention {
@@ -66,6 +72,7 @@ export class Retention {
   readonly quota: StorageQuota
   readonly #sources: () => Sources
   readonly #ports: Ports
+  readonly #owners: (() => readonly Reference[])[] = []
   /** Number of jobs that use each image. */
   readonly #uses = new Map<ImageId, number>()
 
@@ -147,20 +154,19 @@ export class Retention {
     this.quota.reserve(`image ${name}`, contentBytes * FRAME_SHARE, done)
   }
 
-  /** What refers to each image on this peer, as text. */
-  references(): Map<ImageId, string[]> {
-    const { moves, vms } = this.#sources()
-    return references({
-      grants: vms.grants().map(({ vm, name, disks }) => {
-        const bases = this.#ports.disks.baseFilesOf(vm).map((image) => ({ image, bytes: 0 }))
-        return { name, disks: [...disks, ...bases] }
-      }),
-      moves: moves.images().map(({ name, images }) => ({ name, images: images ?? [] })),
-      promises: vms.promises(),
-      kept: this.#ports.disks.keptCopies(),
-      pins: this.pins.list(),
-      uses: [...this.#uses.keys()],
-    })
+  /** Keeps the images that an owner refers to. It is asked again before each deletion. */
+  register(owner: () => readonly Reference[]): void {
+    this.#owners.push(owner)
+  }
+
+  /** The owners of each image on this peer. */
+  references(): Map<ImageId, Owner[]> {
+    return ownersByImage([
+      ...this.#owners.flatMap((owner) => owner()),
+      ...this.#ports.disks.keptCopies().map(keptReference),
+      { kind: 'pin', images: this.pins.list().map(({ image }) => image) },
+      { kind: 'use', images: [...this.#uses.keys()] },
+    ])
   }
 
   #facts(): RetentionFacts {
@@ -181,11 +187,11 @@ export class Retention {
   }
 
   #whyUnknown(): string | undefined {
-    const { agreement, jobs, moves, vms } = this.#sources()
+    const { agreement, jobs, vms } = this.#sources()
     // Until the site's log is applied, its catalog is empty here.
     if (agreement.site.appliedIndex === 0 || !vms.isSettled) return 'this peer has yet to hear from its site'
-    const move = moves.images().find(({ images }) => images === undefined)
-    if (move !== undefined) return `a move of ${move.name} may need it`
+    const open = this.#owners.flatMap((owner) => owner()).find(({ images }) => images === undefined)
+    if (open !== undefined) return `a ${describeOwner(open)} may need it`
     const isImporting = jobs.list().some(({ kind, state }) => kind === 'image-import' && state === 'running')
     return isImporting ? 'an import that has no name yet may need it' : undefined
   }

@@ -1,5 +1,5 @@
 /** A move to this host: performs the effects of migration/move/destination.ts. */
-import type { DiskState } from '../../protocols/disk-state.ts'
+import { type DiskState, imagesOf } from '../../protocols/disk-state.ts'
 import { describeFailure, type Failure } from '../../protocols/errors.ts'
 import { MOVES_ACROSS_RECOVERIES, STOPS_WHILE_WAITING } from '../../protocols/features.ts'
 import type { PeerId } from '../../protocols/ids.ts'
@@ -44,8 +44,8 @@ export class Inbound {
   readonly #preparing: SingleFlight
   readonly #reservations: Pick<Reservations, 'renew'>
   #scope: Offer['scope']
-  /** The VM's UEFI variables on its earlier host; empty when it has none. */
-  #variables: Uint8Array = new Uint8Array(0)
+  /** The VM's UEFI variables on its earlier host. */
+  #variables: Uint8Array | undefined
 
   /** `preparing` is shared by all moves of this host: only one at a time makes disks for a VM. */
   constructor(
@@ -67,8 +67,8 @@ export class Inbound {
   /** Images that the source has asked this host to fetch. */
   get images(): readonly string[] {
     const { base, offer, older, seeds, vm } = this.destination
-    const named = [...base, ...older, ...seeds, ...(offer?.images ?? [])].map(({ image }) => image)
-    return [...named, ...this.#deps.disks.baseFilesOf(vm)]
+    const named = imagesOf([...base, ...older, ...seeds, ...(offer?.images ?? [])])
+    return [...named, ...this.#deps.drivers.disks.neededImages(vm)]
   }
 
   /** Whether this host has nothing left to do for the move. */
@@ -110,16 +110,16 @@ export class Inbound {
 
   #learn(message: Message): void {
     if ('scope' in message) this.#scope = message.scope
-    if (message.kind === 'seed' && message.engine !== undefined)
-      this.destination.whyCold = whyCold(message.engine, this.#deps.platform(), this.#cpuModel())
-  }
-
-  /** For a source of an earlier version, which does not say what CPU the guest has. */
-  #cpuModel(): string | undefined {
-    const { mesh, site } = this.#deps.agreement
+    const { agreement, drivers, vms } = this.#deps
+    const { mesh, site } = agreement
     const { vm } = this.destination
-    const spec = (site.state.vms[vm] ?? site.state.reservations[vm] ?? mesh.state.moves[vm])?.spec
-    return spec ? specOf({ spec }).cpuModel : undefined
+    const logged = (site.state.vms[vm] ?? site.state.reservations[vm] ?? mesh.state.moves[vm])?.spec
+    const spec = 'spec' in message ? message.spec : logged
+    if (spec) vms.moving.announce(vm, spec)
+    if (message.kind !== 'seed' || message.engine === undefined) return
+    // A source of an earlier version does not say what CPU the guest has.
+    const cpuModel = spec ? specOf({ spec }).cpuModel : undefined
+    this.destination.whyCold = whyCold(message.engine, drivers.of(vm).transfer?.platform(), cpuModel)
   }
 
   /** Why this host cannot run the VM. Asked before the first byte and before the take: afterwards the guest would be off here. */
@@ -172,7 +172,7 @@ export class Inbound {
   }
 
   #perform(effect: DestinationEffect): void {
-    const { transport, disks, vms } = this.#deps
+    const { transport, drivers, vms } = this.#deps
     const { vm } = this.destination
     switch (effect.kind) {
       case 'send':
@@ -186,10 +186,10 @@ export class Inbound {
       case 'take':
         return this.#take(effect.offer)
       case 'discard':
-        return this.#deps.discard(effect.images.map(({ image }) => image))
+        return this.#deps.discard(imagesOf(effect.images))
       case 'drop':
         this.#pull?.cancel()
-        disks.unstage(vm, () => {})
+        drivers.disks.unstage(vm, () => {})
         // A held guest and the disks stay until the log has the cancel: this peer may have proposed the take before a restart.
         if (this.destination.holds === undefined) vms.moving.giveUp(vm, () => {})
         return
@@ -213,7 +213,7 @@ export class Inbound {
 
   /** The guest still runs at the source, or has written little since the last round. */
   #stage(images: DiskState, cost: Cost): void {
-    const { disks } = this.#deps
+    const { disks } = this.#deps.drivers
     const { vm } = this.destination
     this.#pull = { cancel: () => disks.unstage(vm, () => {}) }
     const staged: Done<void> = (outcome) => {
@@ -299,44 +299,43 @@ export class Inbound {
    * after the move has ended is deleted like everything that a cancelled move has made (node/reconcile/plan.ts).
    */
   #makeDisks(offer: Offer, then: (done: () => void) => void): void {
-    const { disks, vms } = this.#deps
+    const { drivers, vms } = this.#deps
+    const { disks } = drivers
     const { vm, m, phase } = this.destination
     this.#preparing.run(vm, (done) => {
-      // The VM is still being set aside, or the group not told of it: the next tick asks again.
+      // The VM is still being archived, or the group not told of it: the next tick asks again.
       if (vms.grantOf(vm) !== undefined || vms.moving.isBusy(vm) || this.#mayHaveTaken()) return done()
       const end = (failure: Failure): void => {
         done()
         this.feed({ kind: 'failed', failure })
       }
-      const makeDisks = (): void =>
-        disks.prepare(vm, offer.images, (outcome) => {
-          if (!outcome.ok) return end(outcome.failure)
-          if (this.destination.phase !== phase) return done()
-          if (this.#variables.length === 0) return then(done)
-          disks.putVariables(vm, this.#variables, (put) => (put.ok ? then(done) : end(put.failure)))
-        })
+      const prepared: Done<unknown> = (outcome) => {
+        if (!outcome.ok) return end(outcome.failure)
+        return this.destination.phase === phase ? then(done) : done()
+      }
+      const makeDisks = (): void => disks.prepare(vm, offer.images, prepared, this.#variables)
       const fetchVariables = (): void =>
         this.#fetchVariables(offer, (fetched) => (fetched.ok ? makeDisks() : done()))
       const fetchUserData = (): void =>
         this.#fetchUserData(offer, (fetched) => (fetched.ok ? fetchVariables() : done()))
       const expect: Done<void> = (outcome) => {
         if (!outcome.ok) return end(outcome.failure)
-        const readied = offer.kind === 'make-ready' && { readied: offer.images.map(({ image }) => image) }
+        const readied = offer.kind === 'make-ready' && { readied: imagesOf(offer.images) }
         const arrival = { vm, m, ...(offer.rest && { rest: offer.rest }), ...readied }
         vms.moving.expect(arrival, (noted) => (noted.ok ? fetchUserData() : end(noted.failure)))
       }
-      const setAside = (): void => {
+      const archive = (): void => {
         if (!disks.has(vm)) return expect(ok(undefined))
         if (vms.moving.isBusy(vm)) return done()
         if (vms.moving.isArriving(vm)) return vms.moving.giveUp(vm, () => disks.remove(vm, expect))
         // Which images have the same content is unknown, so this copy is never evicted for room.
         const terms = { atMs: this.#deps.clock.wallMs(), content: [] }
-        disks.setAside(vm, `before-${m}`, terms, expect)
+        disks.archive(vm, `before-${m}`, terms, expect)
       }
-      if (offer.scope === 'site') return setAside()
+      if (offer.scope === 'site') return archive()
       const { name, spec, epoch } = offer
       this.#reservations.renew({ m, vm, name, spec, epoch }, (outcome) => {
-        if (outcome.ok) return setAside()
+        if (outcome.ok) return archive()
         if (REFUSALS.has(outcome.failure.code)) end(outcome.failure)
         else done()
       })
@@ -358,7 +357,8 @@ export class Inbound {
   #fetchVariables({ vm, spec }: Offer, done: Done<void>): void {
     if (specOf({ spec }).firmware !== 'uefi') return done(ok(undefined))
     this.#deps.rpc.call(this.#source, 'vm.variables', { name: vm }, (outcome) => {
-      if (outcome.ok) this.#variables = Buffer.from(outcome.value.variables, 'base64')
+      if (outcome.ok && outcome.value.variables !== '')
+        this.#variables = Buffer.from(outcome.value.variables, 'base64')
       // An older source does not know the question. The guest gets new variables then.
       done(outcome.ok || outcome.failure.code === 'UNSUPPORTED' ? ok(undefined) : outcome)
     })

@@ -2,7 +2,7 @@
  * Why a guest cannot move to a host while it runs. Its memory fits only a machine like the one that it comes from, and its programs
  * go on using every feature of the CPU that they have found.
  *
- * Earlier versions compare driver and version of QEMU alone. With one of them at either end, a guest runs during its move only if
+ * Earlier versions compare accelerator and version of QEMU alone. With one of them at either end, a guest runs during its move only if
  * its CPU is the same on every host.
  */
 import { isDeepStrictEqual } from 'node:util'
@@ -17,7 +17,7 @@ type Check = (guest: Engine, host: Platform, model: string | undefined) => strin
 const EMULATOR_SINCE = 9
 /** That of all guests of the versions that do not name it. */
 const EARLIER_MACHINE = 'pc-q35-7.2'
-/** Follows the driver's name. An earlier version takes it for another driver, and so takes the guest only when it is off. */
+/** Follows the accelerator's name. An earlier version takes it for another accelerator, and so takes the guest only when it is off. */
 const CHECKED = ' + CPU checks'
 
 const CHECKS: readonly Check[] = [
@@ -81,8 +81,8 @@ const needsChecks = ({ cpu, driver }: Engine): boolean =>
   cpu !== undefined && dependsOnHost(driver, cpu.model)
 
 /** Every version of the emulator has all of the base model. */
-const dependsOnHost = (driver: string, model = BASE_MODEL): boolean =>
-  driver === 'kvm' || (driver === 'tcg' && model !== BASE_MODEL)
+const dependsOnHost = (accelerator: string, model = BASE_MODEL): boolean =>
+  accelerator === 'kvm' || (accelerator === 'tcg' && model !== BASE_MODEL)
 
 /**
  * Tells a move what runs its guest now. A guest that has started again may have another CPU than the destination has agreed to, so

@@ -1,4 +1,5 @@
 /** A move from this host: performs the effects of migration/move/source.ts. Its job (move-job.ts) reports its progress. */
+import { imagesOf } from '../../protocols/disk-state.ts'
 import { describeFailure } from '../../protocols/errors.ts'
 import { attemptName } from '../../migration/move/attempt.ts'
 import type { PeerId } from '../../protocols/ids.ts'
@@ -67,7 +68,7 @@ export class Outbound {
   /** The generation in which each log last had this move. */
   readonly #seenIn: { mesh?: number; site?: number } = {}
   /** Sends the running guest. */
-  #carrier: { cancel(): void } | undefined
+  #sending: { cancel(): void } | undefined
   /** An operator has confirmed that the destination never runs the VM again. */
   #isForced = false
   /** Commands for the guest that are in progress. */
@@ -150,7 +151,7 @@ export class Outbound {
     source.guest = vms.moving.stateOf(source.vm)
     const started = source.wishes?.mode === 'cold' ? undefined : vms.startedSpec(source.vm)
     source.machine = runningSpec(source.spec, started, this.#bridges)
-    followEngine(source, this.#deps.engine(source.vm))
+    followEngine(source, this.#deps.drivers.of(source.vm).transfer?.engine(source.vm))
     source.rttMs = transport.rttMs(this.#to.host)
     const effects = stepSource(source, event)
     const [old, note] = [vms.moving.noteOf(source.vm, source.m), this.#note()]
@@ -261,7 +262,7 @@ export class Outbound {
             (done) => vms.moving.stop(vm, done),
             () => ({ kind: 'stopped' }),
           )
-        if (effect.action === 'carry') return this.#carry()
+        if (effect.action === 'carry') return this.#sendMemory()
         // A QEMU that starts or ends would break the capture. The next tick asks again.
         if (effect.action === 'update' && this.#commands > 0) return
         return this.#guest<CapturedDisk[]>(
@@ -275,9 +276,9 @@ export class Outbound {
           },
         )
       case 'recall':
-        return this.#carrier?.cancel()
+        return this.#sending?.cancel()
       case 'discard':
-        return this.#deps.discard(effect.images.map(({ image }) => image))
+        return this.#deps.discard(imagesOf(effect.images))
       case 'promise':
         return this.#guest<HolderPromise>(
           'promise',
@@ -322,13 +323,13 @@ export class Outbound {
     )
   }
 
-  #carry(): void {
+  #sendMemory(): void {
     const { m, vm, name, attempt, mayOfferEarly, seeds, wishes } = this.source
-    const images = seeds.map(({ image }) => image)
-    const landed: Done<void> = (outcome) =>
+    const images = imagesOf(seeds)
+    const acknowledged: Done<void> = (outcome) =>
       this.feed(outcome.ok ? { kind: 'landed' } : { kind: 'failed', failure: outcome.failure })
     // Only a guest that was not offered can run on here at once when its pause gets longer than the operator allows.
-    const early = mayOfferEarly === true && wishes?.pauseMsMax === undefined && { landed }
+    const early = mayOfferEarly === true && wishes?.pauseMsMax === undefined && { acknowledged }
     const paused = (pausedMs: number): void => this.feed({ kind: 'paused', pausedMs })
     const order = {
       m: attemptName(m, attempt),
@@ -346,7 +347,7 @@ export class Outbound {
         // Pages that are blocks of the disks are found by their lists.
         this.#deps.listed(() => {
           if (this.source.phase !== 'copying') return done(failed({ code: 'BUSY', vm, by: 'its cancel' }))
-          this.#carrier = vms.moving.send(vm, order, progress, (outcome) => {
+          this.#sending = vms.moving.send(vm, order, progress, (outcome) => {
             if (!outcome.ok && outcome.failure.code !== 'BUSY' && this.source.phase === 'copying')
               events.record('move-attempt-failed', { job: m, name, why: describeFailure(outcome.failure) })
             done(outcome)

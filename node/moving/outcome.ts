@@ -2,7 +2,6 @@
 import type { Clock } from '../../protocols/clock.ts'
 import { compareEpochs, compareHomes } from '../../protocols/epoch.ts'
 import type { ImageId, PeerId, VmId } from '../../protocols/ids.ts'
-import type { Engine, Platform } from '../../protocols/move/messages.ts'
 import type { Done } from '../../protocols/outcome.ts'
 import type { WallTime } from '../../protocols/rate/schedule.ts'
 import type { Transport } from '../../protocols/transport.ts'
@@ -14,8 +13,8 @@ import type { Pull } from '../images/downloads.ts'
 import type { Vms } from '../reconcile/vms.ts'
 import { deletedUnder } from '../state/site.ts'
 import type { SiteCommand } from '../state/site-machine.ts'
-import type { Disks } from '../drivers/disks.ts'
 import type { UserDataFiles } from '../vm/user-data-files.ts'
+import type { Drivers } from '../drivers/drivers.ts'
 
 export type Dependencies = {
   readonly self: PeerId
@@ -26,11 +25,8 @@ export type Dependencies = {
   readonly agreement: Agreement
   readonly rpc: Rpc
   readonly vms: Vms
-  /** What runs guests here; undefined when running ones cannot move. */
-  readonly engine: (vm: VmId) => Engine | undefined
-  readonly platform: () => Platform | undefined
   readonly jobs: Jobs
-  readonly disks: Disks
+  readonly drivers: Drivers
   readonly userData: UserDataFiles
   readonly pull: Pull
   /** Deletes images that nothing on this host refers to. */

@@ -38,7 +38,6 @@ import { admittedById, admittedBySite, sitesByName } from '../state/mesh-index.t
 import { peersOfSite } from '../state/mesh.ts'
 import { Tasks } from '../base/tasks.ts'
 import { clockAheadMs } from '../base/clock-difference.ts'
-import type { Hypervisor } from '../drivers/hypervisor.ts'
 import type { HostFacts } from '../history/host-facts.ts'
 import type { Counters } from './counters.ts'
 import { type Connected, type LinkMeter, measure, newLinkMeter } from './link-meter.ts'
@@ -71,6 +70,7 @@ import {
   sampleOf,
   vmsIn,
 } from './reports.ts'
+import type { Drivers } from '../drivers/drivers.ts'
 
 /** The shortest period of membership. */
 const TICK_MS = 250
@@ -84,7 +84,7 @@ type Ports = {
   readonly clock: Clock
   readonly dice: Dice
   readonly host: HostFacts
-  readonly hypervisor: Hypervisor
+  readonly drivers: Drivers
   readonly transport: Transport
 }
 
@@ -363,11 +363,11 @@ export class Observation {
   }
 
   #publish({ early, kind, sequence }: Effect): void {
-    const { broadcast, clock, hypervisor } = this.#ports
+    const { broadcast, clock, drivers } = this.#ports
     const { mesh, site } = this.#config.identity
     const header = (): Header => ({ life: this.#life, sequence, wallMs: clock.wallMs() })
     if (kind === 'digest') return this.#publishDigest(this.#ownDigest(header()), early)
-    hypervisor.usage((usage) => {
+    drivers.guests.usage((usage) => {
       if (this.#tasks.isStopped) return
       const used = usage.ok ? usage.value : []
       const links = measure(this.#linkMeter, clock.nowMs(), () => this.#connectedElsewhere())

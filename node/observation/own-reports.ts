@@ -17,7 +17,8 @@ import type { DiskHistory, LoadHistory } from '../history/history.ts'
 import type { Vms } from '../reconcile/vms.ts'
 import { peersOfSite } from '../state/mesh.ts'
 import { agreedSpec } from '../state/vm-spec.ts'
-import type { Hypervisor, MachineUsage } from '../drivers/hypervisor.ts'
+import type { Drivers } from '../drivers/drivers.ts'
+import type { MachineUsage } from '../drivers/guests.ts'
 import type { HostFacts } from '../history/host-facts.ts'
 import { joinLinks, type SiteLink } from './link-meter.ts'
 import { marksOf, type VmMarks } from '../vm/vm-marks.ts'
@@ -27,7 +28,7 @@ export type Header = Pick<Sample, 'life' | 'sequence' | 'wallMs'>
 
 export function ownSample(
   { alerts, identity, version }: Pick<NodeConfig, 'alerts' | 'identity' | 'version'>,
-  { host, hypervisor }: { readonly host: HostFacts; readonly hypervisor: Hypervisor },
+  { host, drivers }: { readonly host: HostFacts; readonly drivers: Drivers },
   {
     loadHistory,
     jobs,
@@ -39,15 +40,17 @@ export function ownSample(
 ): Sample {
   const grants = vms.grants()
   const measured = host.sample()
+  const abilities = drivers.main.abilities?.()
   const usedBy = new Map(usage.map((each) => [each.vm, each]))
   return {
     author: identity.peer,
     ...header,
     site: identity.site,
     version,
-    driver: hypervisor.driver,
-    ...(hypervisor.lacksKvm === true && { lacksKvm: true }),
+    driver: drivers.guests.accelerator,
+    ...(drivers.guests.lacksKvm === true && { lacksKvm: true }),
     ...measured,
+    ...(abilities && { abilities }),
     links: [...links],
     ...trendOf(loadHistory.disk()),
     ...(alerts !== undefined && { alerts: true }),

@@ -3,7 +3,6 @@ import { readdirSync, readFileSync, statfsSync } from 'node:fs'
 import { availableParallelism, type NetworkInterfaceInfo, networkInterfaces } from 'node:os'
 import { join } from 'node:path'
 import type { HostSample } from '../../protocols/telemetry/messages.ts'
-import { hostAbilities } from './abilities.ts'
 import type { Capacity, HostFacts } from '../history/host-facts.ts'
 import {
   type CpuTimes,
@@ -36,12 +35,10 @@ type Places = {
   readonly folder: string
   readonly proc?: string
   readonly supplies?: string
-  /** Those that guests can have, once QEMU has named them. */
-  readonly cpuFeatures?: () => readonly string[] | undefined
 }
 
 /** `folder`: the data folder. `proc` and `supplies` are for tests. */
-export function procFacts({ folder, proc = '/proc', supplies = SUPPLIES, cpuFeatures }: Places): HostFacts {
+export function procFacts({ folder, proc = '/proc', supplies = SUPPLIES }: Places): HostFacts {
   let before: CpuTimes | undefined
   const read = (file: string): string => {
     try {
@@ -82,7 +79,6 @@ export function procFacts({ folder, proc = '/proc', supplies = SUPPLIES, cpuFeat
         ...(memoryStall && { memoryPressure: memoryStall }),
         ...(io && { ioPressure: io }),
         bootMs: times.bootMs,
-        abilities: hostAbilities(cpuFeatures?.()),
       }
     },
 
@@ -102,8 +98,6 @@ export function procFacts({ folder, proc = '/proc', supplies = SUPPLIES, cpuFeat
         diskFreeBytes: freeBytes,
       }
     },
-
-    abilities: () => hostAbilities(cpuFeatures?.()),
 
     listeners: () => SOCKETS.flatMap(([file, protocol]) => parseListeners(read(`net/${file}`), protocol)),
 

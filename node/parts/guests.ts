@@ -2,6 +2,7 @@
  * The VMs of this host: run as its site's group has agreed, moved from and to other hosts, and shown to a group that was
  * recovered without knowing of them.
  */
+import { imagesOf } from '../../protocols/disk-state.ts'
 import type { Epoch } from '../../protocols/epoch.ts'
 import type { ImageId, VmId } from '../../protocols/ids.ts'
 import type { Cost } from '../../protocols/move/messages.ts'
@@ -16,6 +17,7 @@ import { recordMismatch, whyHomeUnproven, whySiteUnproven } from '../data-folder
 import { type Evidence, type LogPosition, UnconfirmedGrants } from '../data-folder/unconfirmed-grants.ts'
 import { Moves } from '../moving/moves.ts'
 import type { Pull } from '../images/downloads.ts'
+import type { Reference } from '../images/references.ts'
 import type { Observation } from '../observation/observation.ts'
 import type { Ports } from '../ports.ts'
 import { GrantPresentation } from '../reconcile/grant-presentation.ts'
@@ -67,7 +69,7 @@ export class Guests {
     this.#deps = deps
     const { peer: self, site } = identity
     const { agreement, discard, jobs, pull, rpc } = deps
-    const { clock, disks, events, transport, userData } = ports
+    const { clock, drivers, events, transport, userData } = ports
     this.unconfirmedGrants = new UnconfirmedGrants(ports.store, this.#evidence())
     this.vms = new Vms(this.#demands(), ports)
     this.moves = new Moves({
@@ -77,7 +79,7 @@ export class Guests {
       transport,
       wallTime: deps.wallTime,
       events,
-      disks,
+      drivers,
       userData,
       agreement,
       rpc,
@@ -86,8 +88,6 @@ export class Guests {
       discard,
       listed: deps.listed,
       vms: this.vms,
-      engine: (vm) => ports.guestTransfer?.engine(vm),
-      platform: () => ports.guestTransfer?.platform(),
       doubt: (vm) => this.unconfirmedGrants.whyUnconfirmed(vm),
       whyCatchingUp: () => this.unconfirmedGrants.whyCatchingUp(),
       caughtUp: (group, done) => caughtUp({ agreement, rpc: rpc, ports }, group, done),
@@ -108,6 +108,20 @@ export class Guests {
     this.#tasks.stop()
     this.moves.stop()
     this.vms.stop()
+  }
+
+  /** The images that the VMs of this host, and their moves, need. */
+  references(): Reference[] {
+    const { disks } = this.#ports.drivers
+    return [
+      ...this.vms.grants().map(({ vm, name, disks: state }): Reference => {
+        return { kind: 'vm', name, images: [...imagesOf(state), ...disks.neededImages(vm)] }
+      }),
+      ...this.moves.images().map((move): Reference => ({ kind: 'move', ...move })),
+      ...this.vms
+        .promises()
+        .map((each): Reference => ({ kind: 'move', name: each.vm, images: imagesOf(each.disks) })),
+    ]
   }
 
   /** Called every few seconds. */
@@ -153,7 +167,7 @@ export class Guests {
         return pull({ images }, onCost, (outcome) => done(outcome.ok ? ok(undefined) : outcome))
       },
       blocked: () => mismatch ?? this.unconfirmedGrants.whyCatchingUp(),
-      doubt: (vm) => this.unconfirmedGrants.whyUnconfirmed(vm),
+      whyUnconfirmed: (vm) => this.unconfirmedGrants.whyUnconfirmed(vm),
       unproven: (group, epoch) => this.unconfirmedGrants.whyUnproven(group, epoch),
       isMoving: (vm) => this.moves.controlsGuest(vm),
       isAwaited: (vm, attempt) => this.moves.isAwaited(vm, attempt),

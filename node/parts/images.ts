@@ -9,9 +9,9 @@ import type { NodeConfig } from '../config/node-config.ts'
 import { type Pull, Downloads } from '../images/downloads.ts'
 import { type Neighbour, neighboursOf } from '../images/neighbours.ts'
 import { Publications } from '../images/publications.ts'
+import type { Reference } from '../images/references.ts'
 import { Retention } from '../images/retention.ts'
 import { StoreMaintenance } from '../images/store-maintenance.ts'
-import type { Moves } from '../moving/moves.ts'
 import type { Counters } from '../observation/counters.ts'
 import type { Ports } from '../ports.ts'
 import type { Vms } from '../reconcile/vms.ts'
@@ -22,7 +22,7 @@ type Dependencies = {
   readonly jobs: Jobs
   readonly counts: Counters
   /** Made after the images, which they fetch; their references keep an image here. */
-  guests(): { readonly moves: Moves; readonly vms: Vms }
+  guests(): { readonly vms: Vms; references(): Reference[] }
 }
 
 /**
@@ -68,9 +68,10 @@ export class Images {
       () => transport.connected().toSorted((a, b) => Number(isNear(b)) - Number(isNear(a))),
       isNear,
     )
-    this.retention = new Retention(ports, config.quota, rpc, () => {
-      return { self, site, agreement, jobs, ...deps.guests() }
+    this.retention = new Retention({ ...ports, disks: ports.drivers.disks }, config.quota, rpc, () => {
+      return { self, site, agreement, jobs, vms: deps.guests().vms }
     })
+    this.retention.register(() => deps.guests().references())
     this.pull = this.retention.guard(this.downloads.pull)
     this.#houseretention = new StoreMaintenance(
       { ...ports, imageDamaged: (image) => this.retention.held.forget(image) },

@@ -6,14 +6,14 @@ import { isDeepStrictEqual } from 'node:util'
 import type { Transport } from '../../protocols/transport.ts'
 import type { Agreement } from '../agreement/agreement.ts'
 import type { NodeConfig } from '../config/node-config.ts'
-import { type Hypervisor, PROBING } from '../drivers/hypervisor.ts'
+import { type Guests, PROBING } from '../drivers/guests.ts'
 
 /** The bound of the record. */
 const ADDRESSES_MAX = 16
 
 type Ports = {
   readonly transport: Pick<Transport, 'addresses'>
-  readonly hypervisor: Pick<Hypervisor, 'driver'>
+  readonly drivers: { readonly guests: Pick<Guests, 'accelerator'> }
 }
 
 export class SelfReport {
@@ -45,13 +45,13 @@ export class SelfReport {
   #publishCapacity(): void {
     const { capacity, identity, labels } = this.#config
     const record = this.#agreement.site.state.hosts[identity.peer]
-    const { driver } = this.#ports.hypervisor
+    const { accelerator } = this.#ports.drivers.guests
     const host = {
       id: identity.peer,
       name: identity.peerName,
       ...capacity,
-      // The probe of the hypervisor mostly ends with the driver of the last start, so its start is no reason for an entry.
-      driver: driver === PROBING ? (record?.driver ?? driver) : driver,
+      // The probe of the hypervisor mostly ends with the accelerator of the last start, so its start is no reason for an entry.
+      driver: accelerator === PROBING ? (record?.driver ?? accelerator) : accelerator,
       labels: { ...labels },
     }
     if (isDeepStrictEqual(record, host)) return

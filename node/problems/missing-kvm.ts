@@ -1,11 +1,11 @@
-/** The problems (problems.ts) of hosts that have no KVM, although no operator has configured another driver. */
+/** The problems (problems.ts) of hosts that have no KVM, although no operator has configured another accelerator. */
 import { listed } from '../base/text.ts'
 import type { PeerView } from '../rpc/views.ts'
 
 type Peers = readonly [PeerView, ...PeerView[]]
 
-const withDriver =
-  (isWanted: (driver: string) => boolean) =>
+const withAccelerator =
+  (isWanted: (accelerator: string) => boolean) =>
   ({ peers }: { readonly peers: readonly PeerView[] }): PeerView[] =>
     peers.filter(
       ({ driver, lacksKvm, outOfSightSince }) =>
@@ -23,7 +23,7 @@ const DOCTOR = {
 
 export const NO_HYPERVISOR = {
   ...DOCTOR,
-  of: withDriver((driver) => driver === 'none'),
+  of: withAccelerator((accelerator) => accelerator === 'none'),
   title: (peers: Peers) => `No VM can run on ${placesOf(peers)}`,
   text: () =>
     'QEMU is missing there, is older than 7.2, or runs no guest. A host that is to run none says driver: none in its configuration.',
@@ -31,7 +31,7 @@ export const NO_HYPERVISOR = {
 
 export const EMULATION = {
   ...DOCTOR,
-  of: withDriver((driver) => driver !== 'none'),
+  of: withAccelerator((accelerator) => accelerator !== 'none'),
   title: (peers: Peers) => `VMs run without KVM on ${placesOf(peers)}`,
   text(peers: Peers): string {
     const repaired = peers.filter(({ driver }) => driver === 'kvm')

@@ -5,13 +5,16 @@
  * Invariant: a start checks the plan again right before the guest starts.
  */
 import type { Clock } from '../../protocols/clock.ts'
+import type { DiskState } from '../../protocols/disk-state.ts'
 import { compareEpochs, type Epoch, printEpoch } from '../../protocols/epoch.ts'
 import type { VmId } from '../../protocols/ids.ts'
 import { type Done, failed, ok } from '../../protocols/outcome.ts'
 import type { Grant } from '../../storage/records.ts'
+import { type DiskMatch, grownTo } from '../vm/disk-state.ts'
 import { specOf, unsupportedIn } from '../vm/stored-spec.ts'
 import type { Disks, KeptCopyDetails } from '../drivers/disks.ts'
-import type { Hypervisor, Machine } from '../drivers/hypervisor.ts'
+import type { Drivers } from '../drivers/drivers.ts'
+import type { Guests, Machine } from '../drivers/guests.ts'
 import type { VmSpec } from '../vm/spec.ts'
 import type { UserDataFiles } from '../vm/user-data-files.ts'
 import { isWithheld } from '../vm/withheld-user-data.ts'
@@ -20,13 +23,15 @@ import type { LocalVm } from './local-vm.ts'
 import type { Operation } from './plan.ts'
 import type { Steps } from './steps.ts'
 import type { Dependencies } from './wanted-state.ts'
+import { inOrder } from '../base/tasks.ts'
 
 export type ActionPorts = {
   readonly clock: Clock
   readonly deps: Dependencies
-  readonly hypervisor: Hypervisor
+  readonly guests: Guests
   readonly disks: Disks
   readonly userData: UserDataFiles
+  readonly drivers: Pick<Drivers, 'missingFor'>
   readonly grants: Grants
   readonly steps: Pick<Steps, 'run'>
   plan(local: LocalVm): Operation
@@ -41,7 +46,7 @@ function keptCopyDetails(
 ): KeptCopyDetails {
   const isLast =
     grant !== undefined && promise !== undefined && compareEpochs(promise.epoch, grant.epoch) === 0
-  const content = isLast && promise.m !== undefined ? promise.disks.map(({ image }) => image) : []
+  const content = isLast && promise.m !== undefined ? promise.disks : []
   return { atMs: clock.wallMs(), content }
 }
 
@@ -50,7 +55,7 @@ const POWER_OFF_MS = 60_000
 const NO_EPOCH: Epoch = [0, 0, 0, 0]
 
 const ACTIONS: { readonly [K in Exclude<Operation['kind'], 'none'>]: Action } = {
-  kill: (local, { hypervisor }, done) => hypervisor.kill(local.vm, guestEnded(local, done)),
+  kill: (local, { guests }, done) => guests.kill(local.vm, guestEnded(local, done)),
 
   'power-off': (local, ports, done) => powerOff(local, ports, done),
 
@@ -60,7 +65,7 @@ const ACTIONS: { readonly [K in Exclude<Operation['kind'], 'none'>]: Action } = 
       done(outcome)
     }),
 
-  'put-away': keepDisks,
+  'archive-stale-disks': archiveStaleDisks,
 
   prepare: ({ vm, grant }, { disks }, done) =>
     disks.prepare(vm, sourcesOf(grant), (outcome) => done(outcome.ok ? ok(undefined) : outcome)),
@@ -76,15 +81,15 @@ const ACTIONS: { readonly [K in Exclude<Operation['kind'], 'none'>]: Action } = 
       if (outcome.ok) guestBegan(local, ports, outcome.value, isWoken)
       done(outcome.ok ? ok(undefined) : outcome)
     }
-    ports.hypervisor.wake(vm, grant.epoch, woken, isPaused ? 'operator' : local.broughtAs && 'asleep')
+    ports.guests.wake(vm, grant.epoch, woken, isPaused ? 'operator' : local.broughtAs && 'asleep')
   },
 
   clear,
 
-  'set-aside': (local, ports, done) => {
+  'archive-and-release': (local, ports, done) => {
     const { vm, grant } = local
     if (!ports.disks.has(vm)) return endGrant(local, ports, done)
-    ports.disks.setAside(vm, printEpoch(grant?.epoch ?? NO_EPOCH), keptCopyDetails(local, ports), (outcome) =>
+    ports.disks.archive(vm, printEpoch(grant?.epoch ?? NO_EPOCH), keptCopyDetails(local, ports), (outcome) =>
       outcome.ok ? endGrant(local, ports, done) : done(outcome),
     )
   },
@@ -112,12 +117,12 @@ export function perform(
 
 export function powerOff(
   local: LocalVm,
-  { hypervisor }: Pick<ActionPorts, 'hypervisor'>,
+  { guests }: Pick<ActionPorts, 'guests'>,
   done: Done<void>,
   graceMs = POWER_OFF_MS,
 ): void {
   local.isPoweringOff = true
-  hypervisor.powerOff(local.vm, graceMs, guestEnded(local, done))
+  guests.powerOff(local.vm, graceMs, guestEnded(local, done))
 }
 
 export const guestEnded =
@@ -130,7 +135,7 @@ export const guestEnded =
 function start(local: LocalVm, ports: ActionPorts, done: Done<void>): void {
   const { vm, grant } = local
   if (grant === undefined) return done(failed({ code: 'NOT_GRANTED', vm, why: 'this host holds no grant' }))
-  const [unknown] = unsupportedIn(grant)
+  const [unknown] = [...ports.drivers.missingFor(grant), ...unsupportedIn(grant)]
   if (unknown !== undefined)
     return done(failed({ code: 'UNSUPPORTED', what: `${unknown} in the spec of ${grant.name}` }))
   ports.disks.prepare(vm, sourcesOf(grant), (prepared) => {
@@ -142,7 +147,7 @@ function start(local: LocalVm, ports: ActionPorts, done: Done<void>): void {
       if (kind !== 'start')
         return done(failed({ code: 'NOT_GRANTED', vm: grant.name, why: why || 'it is not wanted running' }))
       const config = { vm, name: grant.name, epoch: grant.epoch, spec: spec.value, disks: prepared.value }
-      ports.hypervisor.start(config, (started) =>
+      ports.guests.start(config, (started) =>
         started.ok ? guestStarted(local, ports, started.value, done) : done(started),
       )
     })
@@ -152,7 +157,7 @@ function start(local: LocalVm, ports: ActionPorts, done: Done<void>): void {
 export function guestStarted(local: LocalVm, ports: ActionPorts, machine: Machine, done: Done<void>): void {
   const { broughtAs } = local
   guestBegan(local, ports, machine, false)
-  if (broughtAs === 'paused') ports.hypervisor.pause(local.vm, done)
+  if (broughtAs === 'paused') ports.guests.pause(local.vm, done)
   else done(ok(undefined))
 }
 
@@ -178,62 +183,53 @@ function fetchImages({ vm, grant }: LocalVm, { deps, steps }: ActionPorts, done:
 }
 
 /** The record goes last: after a crash the rest is deleted. */
-function clear(local: LocalVm, { disks, grants, hypervisor, userData }: ActionPorts, done: Done<void>): void {
+function clear(local: LocalVm, { disks, grants, guests, userData }: ActionPorts, done: Done<void>): void {
   const { vm } = local
   const steps: ((next: Done<void>) => void)[] = [
     // Also a machine that still waits for the guest's memory, which is not reported.
-    (next) => hypervisor.kill(vm, guestEnded(local, next)),
+    (next) => guests.kill(vm, guestEnded(local, next)),
     (next) => disks.remove(vm, next),
-    (next) => hypervisor.forget(vm, next),
+    (next) => guests.forget(vm, next),
     (next) => userData.remove(vm, next),
     (next) => grants.deleteArrival(local, next),
   ]
-  const run = (at: number): void => {
-    const step = steps[at]
-    if (step === undefined) return done(ok(undefined))
-    step((outcome) => (outcome.ok ? run(at + 1) : done(outcome)))
-  }
-  run(0)
+  inOrder(
+    steps,
+    (step, next: Done<void>) => step(next),
+    (outcome) => done(outcome.ok ? ok(undefined) : outcome),
+  )
 }
 
-/** Keeps outdated disks as a copy, because their data may exist nowhere else. The VM gets new ones. */
-function keepDisks(
+/** Keeps stale disks as a copy, because their data may exist nowhere else. The VM gets new ones. */
+function archiveStaleDisks(
   { vm, grant }: LocalVm,
   { clock, disks }: Pick<ActionPorts, 'clock' | 'disks'>,
   done: Done<void>,
 ): void {
   const terms = { atMs: clock.wallMs(), content: [] }
-  disks.setAside(vm, `before-${printEpoch(grant?.epoch ?? NO_EPOCH)}`, terms, done)
+  disks.archive(vm, `before-${printEpoch(grant?.epoch ?? NO_EPOCH)}`, terms, done)
 }
 
-/** Makes the disks that the grant names, unless they are here: those of a VM that was never started, or has outdated ones. */
-export function makeDisks(local: LocalVm, ports: ActionPorts, isOutdated: boolean, done: Done<void>): void {
-  if (ports.disks.has(local.vm) && !isOutdated) return done(ok(undefined))
+/** Makes the disks that the grant names, unless they are here: those of a VM that was never started, or has stale ones. */
+export function makeDisks(local: LocalVm, ports: ActionPorts, match: DiskMatch, done: Done<void>): void {
+  if (match === 'current') return done(ok(undefined))
   const prepare: Done<void> = (outcome) =>
     outcome.ok ? perform('prepare', local, ports, done) : done(outcome)
   fetchImages(local, ports, (outcome) => {
-    if (!outcome.ok || !isOutdated) return prepare(outcome)
-    keepDisks(local, ports, prepare)
+    if (!outcome.ok || match !== 'stale') return prepare(outcome)
+    archiveStaleDisks(local, ports, prepare)
   })
 }
 
 /** The grant is deleted last: after a crash it is the only sign that files of the VM are left. */
-function endGrant(local: LocalVm, { grants, hypervisor, userData }: ActionPorts, done: Done<void>): void {
+function endGrant(local: LocalVm, { grants, guests, userData }: ActionPorts, done: Done<void>): void {
   const { vm } = local
-  hypervisor.forget(vm, () =>
+  guests.forget(vm, () =>
     userData.remove(vm, (outcome) => (outcome.ok ? grants.delete(local, done) : done(outcome))),
   )
 }
 
-/** The images that the disks are made from, each with the size in the spec. */
-function sourcesOf(grant: Grant | undefined): { image: string; bytes: number }[] {
-  if (grant === undefined) return []
-  const spec = specOf(grant)
-  return grant.disks.map(({ image, bytes }, index) => ({
-    image,
-    bytes: Math.max(bytes, (spec.disks[index]?.sizeMiB ?? 0) * 1024 ** 2),
-  }))
-}
+const sourcesOf = (grant: Grant | undefined): DiskState => (grant ? grownTo(grant.disks, specOf(grant)) : [])
 
 /** If the user data is lost, the guest starts without it: it needs it only for its first boot. */
 export function withUserData(files: UserDataFiles, vm: VmId, spec: VmSpec, done: Done<VmSpec>): void {

@@ -15,6 +15,7 @@ import { homeOf } from '../state/mesh.ts'
 import { generationOf, isUnheard } from '../state/recovery.ts'
 import { deletedUnder } from '../state/site.ts'
 import type { Vms } from './vms.ts'
+import { inOrder } from '../base/tasks.ts'
 
 /** What the mesh's group has to know, and a site's. */
 type Held = Pick<Grant, 'vm' | 'epoch' | 'disks'>
@@ -146,12 +147,11 @@ export class GrantPresentation {
     const end = (): void => {
       this.#inProgress[group] = false
     }
-    const next = (index: number): void => {
-      const propose = proposals[index]
-      if (propose === undefined) return this.#proposeEnd(group, generation, end)
-      propose(generation, ({ ok }) => (ok ? next(index + 1) : end()))
-    }
-    next(0)
+    inOrder(
+      proposals,
+      (propose, next: Done<unknown>) => propose(generation, next),
+      ({ ok }) => (ok ? this.#proposeEnd(group, generation, end) : end()),
+    )
   }
 
   #toMesh({ vm, epoch, disks }: Held): Proposal {

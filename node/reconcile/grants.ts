@@ -5,6 +5,7 @@
  * did, never more. A grant is deleted only together with a promise that takes its place. It ends the VM's arrival in the same write, so
  * that what a guest has run on never counts as left behind by a move.
  */
+import { hasImages, imagesOf } from '../../protocols/disk-state.ts'
 import { compareEpochs, printEpoch } from '../../protocols/epoch.ts'
 import type { VmId } from '../../protocols/ids.ts'
 import { type Done, ok, type Outcome } from '../../protocols/outcome.ts'
@@ -46,7 +47,7 @@ export function recover(store: Store, local: (vm: VmId) => LocalVm): void {
 
 type Ports = {
   readonly store: Store
-  /** Synced, and with a deadline. */
+  /** Synced, and with a deadline. `done` is not called once the peer has stopped. */
   write(vm: VmId, ops: readonly Op[], done: Done<void>): void
   readonly events: Events
   /** A grant was written, or could not be; or a promise was deleted. */
@@ -56,15 +57,9 @@ type Ports = {
 export class Grants {
   readonly #ports: Ports
   readonly #writing = new Set<VmId>()
-  #stopped = false
 
   constructor(ports: Ports) {
     this.#ports = ports
-  }
-
-  /** The outcome of writes in progress is ignored after this. */
-  stop(): void {
-    this.#stopped = true
   }
 
   /** Whether no grant is being written. */
@@ -107,6 +102,7 @@ export class Grants {
       // Failures and a shutdown under the old grant say nothing about the new one.
       Object.assign(local, { ...NO_FAILURES, hasImages: false, ...keptIn(grant) })
     }
+    if (!hasImages(grant.disks, imagesOf(local.grant?.disks ?? []))) local.hasImages = false
     if (local.arrival !== undefined)
       this.#ports.events.record('vm-arrived', { vm: grant.vm, name: grant.name, job: local.arrival.m })
     Object.assign(local, { grant, arrival: undefined })
@@ -117,7 +113,7 @@ export class Grants {
     const value = arrivalRecord.encode(arrival)
     const isKnown = local.arrival && Buffer.compare(arrivalRecord.encode(local.arrival), value) === 0
     if (isKnown) return done(ok(undefined))
-    this.#write(local.vm, [{ kind: 'put', key: key('arrival', local.vm), value }], (outcome) => {
+    this.#ports.write(local.vm, [{ kind: 'put', key: key('arrival', local.vm), value }], (outcome) => {
       if (outcome.ok) local.arrival = arrival
       done(outcome)
     })
@@ -129,12 +125,12 @@ export class Grants {
     const op: Op = note ? { kind: 'put', key: at, value: moveNote.encode(note) } : { kind: 'del', key: at }
     local.moveNote = note
     if (done === undefined) this.#ports.store.write([op], false, () => {})
-    else this.#write(local.vm, [op], done)
+    else this.#ports.write(local.vm, [op], done)
   }
 
   /** Nothing of it is left. */
   deleteArrival(local: LocalVm, done: Done<void>): void {
-    this.#write(local.vm, [{ kind: 'del', key: key('arrival', local.vm) }], (outcome) => {
+    this.#ports.write(local.vm, [{ kind: 'del', key: key('arrival', local.vm) }], (outcome) => {
       if (outcome.ok) local.arrival = undefined
       done(outcome)
     })
@@ -143,7 +139,7 @@ export class Grants {
   /** Never to run the VM again under this epoch. */
   promise(local: LocalVm, promise: HolderPromise, done: Done<void>): void {
     local.promise = promise
-    this.#write(
+    this.#ports.write(
       local.vm,
       [{ kind: 'put', key: key('promise', local.vm), value: holderPromise.encode(promise) }],
       done,
@@ -171,7 +167,7 @@ export class Grants {
     const promise: HolderPromise | undefined = grant && { vm, epoch: grant.epoch, disks: [] }
     if (promise !== undefined)
       ops.push({ kind: 'put', key: key('promise', vm), value: holderPromise.encode(promise) })
-    this.#write(vm, ops, (outcome) => {
+    this.#ports.write(vm, ops, (outcome) => {
       if (outcome.ok)
         Object.assign(local, {
           grant: undefined,
@@ -186,15 +182,9 @@ export class Grants {
   #writeAlone({ vm }: LocalVm, ops: readonly Op[], done: Done<void>): void {
     if (this.#writing.has(vm)) return
     this.#writing.add(vm)
-    this.#write(vm, ops, (outcome) => {
+    this.#ports.write(vm, ops, (outcome) => {
       this.#writing.delete(vm)
       done(outcome)
-    })
-  }
-
-  #write(vm: VmId, ops: readonly Op[], done: Done<void>): void {
-    this.#ports.write(vm, ops, (outcome: Outcome<void>) => {
-      if (!this.#stopped) done(outcome)
     })
   }
 }

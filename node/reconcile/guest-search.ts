@@ -4,12 +4,15 @@
  *     searching ──SEARCH_MS, or a failure──▶ overdue: the peer goes on without its VMs ──an answer──▶ found
  *         └──────────────────────────────── an answer ─────────────────────────────────────────────▲
  *
+ * A driver may also fail for single VMs. The peer then goes on without those, and searches for them again.
+ *
  * Invariant: no answer is made up. A host that took silence for "no guests" would report a running guest as stopped, and give it away.
  */
-import type { Clock } from '../../protocols/clock.ts'
 import { describeFailure } from '../../protocols/errors.ts'
-import { Timers } from '../base/timers.ts'
-import type { Hypervisor, Machine } from '../drivers/hypervisor.ts'
+import type { VmId } from '../../protocols/ids.ts'
+import type { Done } from '../../protocols/outcome.ts'
+import type { Tasks } from '../base/tasks.ts'
+import type { Guests, Machine } from '../drivers/guests.ts'
 
 /** A guest answers in milliseconds, and one that hangs is waited for 3 s. Well below the time that systemd gives a start. */
 const SEARCH_MS = 30_000
@@ -17,53 +20,78 @@ const SEARCH_MS = 30_000
 const RETRY_MS = 5_000
 
 const SEARCH = "its host's search for running guests"
+const FAILED = `${SEARCH} has failed, and is tried again`
 
 type Listener = {
   found(machines: readonly Machine[]): void
+  /** After `found`: more VMs are known, and these are their guests. */
+  foundLater(machines: readonly Machine[]): void
   /** Called at most once, and before `found`. */
   overdue(why: string): void
 }
 
 export class GuestSearch {
-  /** Why the guests are not known; undefined unless the search is overdue. */
-  whyOverdue: string | undefined
-  readonly #hypervisor: Pick<Hypervisor, 'inspect'>
-  readonly #timers: Timers
+  readonly #guests: Pick<Guests, 'inspect'>
+  readonly #tasks: Tasks
+  #whyOverdue: string | undefined
+  /** Single VMs, with the driver's reason: as the last search has left them, and as the one in progress reports them. */
+  #unknown = new Map<VmId, string>()
+  #reported = new Map<VmId, string>()
 
-  constructor(clock: Clock, hypervisor: Pick<Hypervisor, 'inspect'>) {
-    this.#hypervisor = hypervisor
-    this.#timers = new Timers(clock)
+  constructor(tasks: Tasks, guests: Pick<Guests, 'inspect' | 'onEvent'>) {
+    this.#guests = guests
+    this.#tasks = tasks
+    guests.onEvent((event) => {
+      if (event.kind === 'unknown') this.#reported.set(event.vm, `${FAILED}: ${event.why}`)
+    })
+  }
+
+  /** Why it is not known whether the VM has a guest. */
+  whyUnknown(vm: VmId): string | undefined {
+    return this.#whyOverdue ?? this.#unknown.get(vm)
   }
 
   /** For an operation that is refused meanwhile. */
-  get awaited(): string | undefined {
-    return this.whyOverdue === undefined ? undefined : SEARCH
+  awaitedBy(vm: VmId): string | undefined {
+    return this.whyUnknown(vm) === undefined ? undefined : SEARCH
   }
 
   start(listener: Listener): void {
-    const overdue = (how: string): void => {
-      const isFirst = this.whyOverdue === undefined
-      this.whyOverdue = `${SEARCH} ${how}`
-      if (isFirst) listener.overdue(this.whyOverdue)
+    const overdue = (why: string): void => {
+      const isFirst = this.#whyOverdue === undefined
+      this.#whyOverdue = why
+      if (isFirst) listener.overdue(why)
     }
     const search = (): void => {
-      const deadline = this.#timers.after(SEARCH_MS, () =>
-        overdue(`has taken more than ${SEARCH_MS / 1_000} s`),
+      const deadline = this.#tasks.after(SEARCH_MS, () =>
+        overdue(`${SEARCH} has taken more than ${SEARCH_MS / 1_000} s`),
       )
-      this.#hypervisor.inspect((outcome) => {
-        deadline?.cancel()
+      this.#inspect(listener, (outcome) => {
+        deadline.cancel()
         if (!outcome.ok) {
-          this.#timers.after(RETRY_MS, search)
-          return overdue(`has failed, and is tried again: ${describeFailure(outcome.failure)}`)
+          this.#tasks.after(RETRY_MS, search)
+          return overdue(`${FAILED}: ${describeFailure(outcome.failure)}`)
         }
-        this.whyOverdue = undefined
+        this.#whyOverdue = undefined
         listener.found(outcome.value)
       })
     }
     search()
   }
 
-  stop(): void {
-    this.#timers.stop()
+  #inspect(listener: Listener, done: Done<Machine[]>): void {
+    this.#reported = new Map()
+    this.#guests.inspect((outcome) => {
+      if (outcome.ok) this.#unknown = this.#reported
+      if (this.#unknown.size > 0) this.#tasks.after(RETRY_MS, () => this.#searchAgain(listener))
+      done(outcome)
+    })
+  }
+
+  #searchAgain(listener: Listener): void {
+    const before = this.#unknown
+    this.#inspect(listener, (outcome) => {
+      if (outcome.ok) listener.foundLater(outcome.value.filter(({ vm }) => before.has(vm)))
+    })
   }
 }

@@ -1,14 +1,15 @@
 /**
  * One VM as this host has it: its records on disk, its process, and the state of its operations. Plain data, changed by grants.ts
- * (records), actions.ts (process) and vms.ts (operations).
+ * (records), actions.ts and guest-events.ts (process), and vms.ts (operations).
  */
 import { compareEpochs, type Epoch } from '../../protocols/epoch.ts'
 import type { Failure } from '../../protocols/errors.ts'
 import type { VmId } from '../../protocols/ids.ts'
 import type { Began } from '../../protocols/move/messages.ts'
 import type { Arrival, Grant, HolderPromise, MoveNote } from '../../storage/records.ts'
-import type { Machine, PauseReason } from '../drivers/hypervisor.ts'
+import type { Machine, PauseReason } from '../drivers/guests.ts'
 import type { Operation } from './plan.ts'
+import { specOf } from '../vm/stored-spec.ts'
 
 export type LocalVm = {
   readonly vm: VmId
@@ -21,6 +22,8 @@ export type LocalVm = {
   /** Of the newest move from this host. */
   moveNote: MoveNote | undefined
   machine: Machine | undefined
+  /** As the newest move to this host has named it. It selects the driver until there is a grant. */
+  incoming: { readonly spec: string } | undefined
   /** Every chunk of the images in the grant was fetched. */
   hasImages: boolean
   /** The operation in progress. */
@@ -54,11 +57,6 @@ export type LocalState =
   | 'fetching'
   | 'failed'
 
-/** Doubles with each failure. */
-const BACKOFF_MS = { first: 1_000, last: 60_000 }
-/** More doublings would overflow, and change nothing. */
-const FAILURES_MAX = 16
-
 export const PAUSED_BY_OPERATOR = 'paused by an operator'
 const PAUSED: { readonly [R in PauseReason]: string } = {
   operator: PAUSED_BY_OPERATOR,
@@ -85,6 +83,7 @@ export const newLocalVm = (vm: VmId): LocalVm => ({
   arrival: undefined,
   moveNote: undefined,
   machine: undefined,
+  incoming: undefined,
   hasImages: false,
   operation: undefined,
   ...NO_FAILURES,
@@ -115,21 +114,18 @@ export function keeping(local: LocalVm, { began: _began, rest: _rest, ...grant }
   return { ...grant, boot, ...(rest && { rest }), ...(began && { began }) }
 }
 
-/** A guest that an earlier process of this peer has left. */
-export function setFound(local: LocalVm, machine: Machine): void {
-  local.machine = machine
-  const { moveNote } = local
-  if (machine.state !== 'held') local.broughtAs = undefined
-  const wasStopped = machine.state === 'held' || machine.wasStopped === true
-  if (wasStopped && moveNote?.seenAtMs !== undefined) moveNote.stoppedAtMs ??= moveNote.seenAtMs
-}
+/** The spec under which the VM is on this host. A guest stays with the driver that has started it, whatever its grant says since. */
+export const storedSpecOf = ({ grant, incoming, machine }: LocalVm): { readonly spec: string } | undefined =>
+  hasSpec(machine) ? machine : (grant ?? incoming)
 
-/** An operation has failed, or the guest has crashed. */
-export function setFailure(local: LocalVm, failure: Failure, nowMs: number): void {
-  local.failure = failure
-  local.retryAtMs = nowMs + Math.min(BACKOFF_MS.first * 2 ** local.failures, BACKOFF_MS.last)
-  local.failures = Math.min(local.failures + 1, FAILURES_MAX)
-}
+export const hasSpec = (machine: Machine | undefined): machine is Machine & { spec: string } =>
+  machine?.spec !== undefined
+
+/** For events. A guest that has arrived has no grant until it is taken. */
+export const named = ({ vm, grant, machine }: LocalVm): { vm: VmId; name: string } => ({
+  vm,
+  name: grant?.name ?? (hasSpec(machine) ? specOf(machine).name : vm),
+})
 
 /** Whether this host has given up an epoch for good. Records that still place the VM here under it are outdated. */
 export const hasGivenUp = ({ promise }: LocalVm, epoch: Epoch): boolean =>

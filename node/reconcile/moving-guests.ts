@@ -4,15 +4,16 @@
  */
 import type { GuestState } from '../../migration/move/mode.ts'
 import type { MemoryProgress } from '../../migration/move/source.ts'
-import type { DiskState } from '../../protocols/disk-state.ts'
+import { type DiskState, imagesOf } from '../../protocols/disk-state.ts'
 import type { Epoch } from '../../protocols/epoch.ts'
 import type { PeerId, VmId } from '../../protocols/ids.ts'
 import { type Done, failed, ok } from '../../protocols/outcome.ts'
 import type { Began } from '../../protocols/move/messages.ts'
 import type { Arrival, HolderPromise, MoveNote } from '../../storage/records.ts'
 import type { CapturedDisk, Disks } from '../drivers/disks.ts'
-import type { GuestTransfer, SendOrder, Sent } from '../drivers/guest-transfer.ts'
-import type { Hypervisor } from '../drivers/hypervisor.ts'
+import type { Drivers } from '../drivers/drivers.ts'
+import type { SendOrder, Sent } from '../drivers/guest-transfer.ts'
+import type { Guests } from '../drivers/guests.ts'
 import { specOf } from '../vm/stored-spec.ts'
 import type { UserDataFiles } from '../vm/user-data-files.ts'
 import { guestEnded, powerOff, withUserData } from './actions.ts'
@@ -20,15 +21,16 @@ import type { Grants } from './grants.ts'
 import { type LocalVm, promisedTo } from './local-vm.ts'
 
 type Ports = {
-  readonly hypervisor: Hypervisor
+  readonly guests: Guests
   readonly disks: Disks
   readonly userData: UserDataFiles
-  readonly guestTransfer?: GuestTransfer | undefined
+  readonly drivers: Pick<Drivers, 'capture' | 'of'>
   readonly grants: Grants
   local(vm: VmId): LocalVm
   /** What a move has to wait for. */
   busyWith(local: LocalVm): string | undefined
   awaitsOperator(local: LocalVm): boolean
+  isUnknown(vm: VmId): boolean
   /** Makes the disks that the grant names, unless they are here. */
   makeDisks(local: LocalVm, done: Done<void>): void
 }
@@ -67,7 +69,8 @@ export class MovingGuests {
     const local = this.#ports.local(vm)
     const { grant, hasPoweredOff, machine, operation } = local
     if (grant?.wanted === 'stopped') return 'off'
-    if (operation === 'start') return 'starting'
+    // A guest that is not known may have memory.
+    if (operation === 'start' || this.#ports.isUnknown(vm)) return 'starting'
     if (machine === undefined || machine.state === 'stopped')
       return hasPoweredOff || this.#ports.awaitsOperator(local) ? 'off' : 'down'
     if (operation === 'power-off' || operation === 'kill') return 'down'
@@ -105,14 +108,14 @@ export class MovingGuests {
   /** Captures the disks as they are now, whether or not the guest runs. Nothing waits for that meanwhile. */
   captureRunning(vm: VmId, done: Done<CapturedDisk[]>): void {
     if (this.#ports.local(vm).machine === undefined) return this.capture(vm, done)
-    this.#ports.disks.capture(vm, done)
+    this.#ports.drivers.capture(vm, done)
   }
 
   capture(vm: VmId, done: Done<CapturedDisk[]>): void {
     this.#whileFree(vm, done, (local) => {
       if (local.machine !== undefined)
         return done(failed({ code: 'ILLEGAL_STATE', vm, state: 'running', wanted: 'captured' }))
-      this.#ports.makeDisks(local, (made) => (made.ok ? this.#ports.disks.capture(vm, done) : done(made)))
+      this.#ports.makeDisks(local, (made) => (made.ok ? this.#ports.drivers.capture(vm, done) : done(made)))
     })
   }
 
@@ -149,7 +152,7 @@ export class MovingGuests {
     progress: (now: MemoryProgress) => void,
     done: Done<Sent>,
   ): { cancel(): void } | undefined {
-    const { guestTransfer } = this.#ports
+    const { transfer } = this.#ports.drivers.of(vm)
     const local = this.#ports.local(vm)
     const busy = this.#ports.busyWith(local)
     // A guest that is about to start again can be sent soon.
@@ -157,11 +160,16 @@ export class MovingGuests {
       done(failed({ code: 'BUSY', vm, by: busy }))
       return undefined
     }
-    if (guestTransfer === undefined || local.machine === undefined) {
+    if (transfer === undefined || local.machine === undefined) {
       done(failed({ code: 'ILLEGAL_STATE', vm, state: 'stopped', wanted: 'sent' }))
       return undefined
     }
-    return guestTransfer.send(vm, order, progress, done)
+    return transfer.send(vm, order, progress, done)
+  }
+
+  /** Tells which spec a move brings, before its disks are staged. */
+  announce(vm: VmId, spec: string): void {
+    this.#ports.local(vm).incoming = { spec }
   }
 
   /** Called before a move makes anything here for the VM. If the move is cancelled, all of that is deleted. */
@@ -203,16 +211,16 @@ export class MovingGuests {
 
   /** Starts a machine on disks that are here. It waits for the guest's memory. */
   receive({ vm, name, epoch, spec, disks, ...order }: Incoming, done: Done<void>): void {
-    const { guestTransfer, userData } = this.#ports
-    if (guestTransfer === undefined)
+    const { drivers, userData } = this.#ports
+    const { transfer } = drivers.of(vm)
+    if (transfer === undefined)
       return done(failed({ code: 'UNSUPPORTED', what: 'a guest that moves while it runs' }))
     this.#ports.disks.prepare(vm, disks, (prepared) => {
       if (!prepared.ok) return done(prepared)
       withUserData(userData, vm, specOf({ spec }), (filled) => {
         if (!filled.ok) return done(filled)
         const machine = { vm, name, epoch, spec: filled.value, disks: prepared.value }
-        const images = disks.map(({ image }) => image)
-        guestTransfer.receive(machine, { ...order, images }, done)
+        transfer.receive(machine, { ...order, images: imagesOf(disks) }, done)
       })
     })
   }
@@ -230,7 +238,7 @@ export class MovingGuests {
     if (local.grant !== undefined || isAlive || local.operation !== undefined) return done()
     local.operation = 'kill'
     const ended = guestEnded(local, done)
-    this.#ports.hypervisor.kill(vm, (outcome) => {
+    this.#ports.guests.kill(vm, (outcome) => {
       local.operation = undefined
       ended(outcome)
     })

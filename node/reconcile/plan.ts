@@ -5,6 +5,7 @@
  * Invariant: `start` and `wake` are returned only under a confirmed grant of this host that no promise and no higher epoch has ended.
  */
 import { compareEpochs, type Epoch, printEpoch } from '../../protocols/epoch.ts'
+import type { DiskMatch } from '../vm/disk-state.ts'
 
 /** What is wanted, and by what right this host may run the VM. */
 export type Wanted = {
@@ -21,7 +22,7 @@ export type Wanted = {
   /** What is to become of a machine that holds a guest's memory: its move is undecided, it runs here, or it is of no use. */
   readonly held?: 'waits' | 'ours' | 'void' | undefined
   /** Why the grant may be outdated: it came with a replaced data folder, which may have lost a promise. */
-  readonly doubt?: string | undefined
+  readonly whyUnconfirmed?: string | undefined
   /** A move that was cancelled has made what is here, and this host has no grant. */
   readonly abandoned?: boolean
   /** Stop the guest without a shutdown. */
@@ -35,9 +36,8 @@ export type Actual = {
   readonly machine:
     | { readonly state: 'running' | 'paused' | 'held' | 'stopped'; readonly epoch: Epoch }
     | undefined
-  readonly disks: boolean
-  /** The disks were made from older images than the grant names: a move has brought newer ones. */
-  readonly outdated?: boolean
+  /** Compared with the disk state in the grant. */
+  readonly disks: DiskMatch
   /** Every chunk of the images in the grant is here. */
   readonly images: boolean
 }
@@ -50,9 +50,9 @@ export type Operation = {
     | 'power-off'
     /** Fetches the images of its disks. */
     | 'fetch'
-    /** Keeps outdated disks as a copy. The grant stays. */
-    | 'put-away'
-    /** Makes disks from the images. */
+    /** Keeps stale disks as a copy. The grant stays. */
+    | 'archive-stale-disks'
+    /** Makes the disks that are missing from their images. */
     | 'prepare'
     | 'start'
     /** Lets a guest run on whose memory is held here. */
@@ -62,7 +62,7 @@ export type Operation = {
     /** Deletes what a cancelled move has made. */
     | 'clear'
     /** Keeps the disks as a copy, and ends the grant. */
-    | 'set-aside'
+    | 'archive-and-release'
     | 'none'
   /** The reason, for people. Empty when nothing is left to do. */
   readonly why: string
@@ -101,10 +101,14 @@ const RULES: readonly Rule[] = [
   { when: (w) => w.moving, does: 'none', why: () => 'it is being moved' },
 
   // Only a replicated record ends a grant. A promise does not: if its move is cancelled, the guest continues on these disks.
-  { when: (w) => isPlacedElsewhere(w), does: 'set-aside', why: (w) => lacksRight(w) ?? '' },
+  { when: (w) => isPlacedElsewhere(w), does: 'archive-and-release', why: (w) => lacksRight(w) ?? '' },
   { when: (w) => lacksRight(w) !== undefined, does: 'none', why: (w) => lacksRight(w) ?? '' },
 
-  { when: (w) => w.held === 'ours' && w.doubt !== undefined, does: 'none', why: (w) => w.doubt ?? '' },
+  {
+    when: (w) => w.held === 'ours' && w.whyUnconfirmed !== undefined,
+    does: 'none',
+    why: (w) => w.whyUnconfirmed ?? '',
+  },
   // Also one that is to stop: it can only shut down while it runs.
   { when: (w) => w.held === 'ours', does: 'wake', why: () => 'its move is decided' },
 
@@ -121,15 +125,20 @@ const RULES: readonly Rule[] = [
   { when: (w) => w.wanted === 'stopped', does: 'none', why: () => '' },
 
   { when: (_, a) => isAlive(a), does: 'none', why: () => '' },
-  { when: (w) => w.doubt !== undefined, does: 'none', why: (w) => w.doubt ?? '' },
+  { when: (w) => w.whyUnconfirmed !== undefined, does: 'none', why: (w) => w.whyUnconfirmed ?? '' },
   { when: (w) => w.wait !== undefined, does: 'none', why: (w) => w.wait ?? '' },
   {
-    when: (_, a) => !hasCurrentDisks(a) && !a.images,
+    when: (_, a) => a.disks !== 'current' && !a.images,
     does: 'fetch',
     why: () => 'parts of its images are missing here',
   },
-  { when: (_, a) => isOutdated(a), does: 'put-away', why: () => 'its disks are older than its last move' },
-  { when: (_, a) => !a.disks, does: 'prepare', why: () => 'it has no disks here yet' },
+  {
+    when: (_, a) => a.disks === 'stale',
+    does: 'archive-stale-disks',
+    why: () => 'its disks are older than its last move',
+  },
+  { when: (_, a) => a.disks === 'missing', does: 'prepare', why: () => 'it has no disks here yet' },
+  { when: (_, a) => a.disks === 'incomplete', does: 'prepare', why: () => 'a disk was added to it' },
   { when: () => true, does: 'start', why: () => 'it is wanted running' },
 ]
 
@@ -137,6 +146,10 @@ export function plan(wanted: Wanted, actual: Actual): Operation {
   const rule = RULES.find(({ when }) => when(wanted, actual)) as Rule
   return { kind: rule.does, why: rule.why(wanted, actual) }
 }
+
+/** The name of an operation in `vm plan`, in events and in errors, which scripts read. */
+export const publicName = (kind: Operation['kind']): string =>
+  kind === 'archive-stale-disks' ? 'put-away' : kind === 'archive-and-release' ? 'set-aside' : kind
 
 /** Why this host may not run the VM; undefined when it may. */
 function lacksRight({ grant, promised, agreed }: Wanted): string | undefined {
@@ -161,5 +174,3 @@ const isUnderOlderGrant = ({ grant, held }: Wanted, actual: Actual): boolean =>
   compareEpochs(actual.machine?.epoch ?? grant, grant) !== 0
 
 const isAlive = ({ machine }: Actual): boolean => machine !== undefined && machine.state !== 'stopped'
-const isOutdated = ({ disks, outdated }: Actual): boolean => disks && outdated === true
-const hasCurrentDisks = (actual: Actual): boolean => actual.disks && !isOutdated(actual)

@@ -6,20 +6,21 @@ import type { Clock } from '../../protocols/clock.ts'
 import type { VmId } from '../../protocols/ids.ts'
 import { type Done, failed, ok } from '../../protocols/outcome.ts'
 import { specOf } from '../vm/stored-spec.ts'
-import type { Hypervisor } from '../drivers/hypervisor.ts'
+import type { Guests } from '../drivers/guests.ts'
 import { guestEnded, powerOff } from './actions.ts'
 import type { LocalVm } from './local-vm.ts'
 import { stopOrder } from './stop-order.ts'
+import { all } from '../base/tasks.ts'
 
 type Ports = {
   readonly clock: Clock
-  readonly hypervisor: Hypervisor
+  readonly guests: Guests
   /** The VMs of this host. */
   readonly vms: () => readonly LocalVm[]
   /** What an operator has to wait for. */
   busyWith(local: LocalVm): string | undefined
-  /** What to wait for while it is not known which guests run. */
-  search(): string | undefined
+  /** What to wait for while it is not known whether the VM has a guest. */
+  search(vm: VmId): string | undefined
   readonly reconcile: () => void
 }
 
@@ -44,17 +45,17 @@ export class Power {
   }
 
   pause(vm: VmId, done: Done<void>): void {
-    this.#whileFree(vm, 'paused', done, () => this.#ports.hypervisor.pause(vm, done))
+    this.#whileFree(vm, 'paused', done, () => this.#ports.guests.pause(vm, done))
   }
 
   /** Done at once when the guest is not paused. */
   resume(vm: VmId, done: Done<void>): void {
     if (this.#find(vm)?.machine?.state !== 'paused') return done(ok(undefined))
-    this.#ports.hypervisor.resume(vm, done)
+    this.#ports.guests.resume(vm, done)
   }
 
   reset(vm: VmId, done: Done<void>): void {
-    this.#whileFree(vm, 'reset', done, () => this.#ports.hypervisor.reset(vm, done))
+    this.#whileFree(vm, 'reset', done, () => this.#ports.guests.reset(vm, done))
   }
 
   /** Shuts the guest down, or kills it. Done at once when there is none. Reconciliation starts it again. */
@@ -62,17 +63,17 @@ export class Power {
     const found = this.#find(vm)
     if (found?.machine === undefined) return done(ok(undefined))
     // The shutdown in progress ends with the guest.
-    if (kill && found.operation === 'power-off') return this.#ports.hypervisor.kill(vm, done)
+    if (kill && found.operation === 'power-off') return this.#ports.guests.kill(vm, done)
     this.#whileFree(vm, 'restarted', done, (local) => {
-      const { hypervisor, reconcile } = this.#ports
+      const { guests, reconcile } = this.#ports
       const ended: Done<void> = (outcome) => {
         local.operation = undefined
         done(outcome)
         reconcile()
       }
       local.operation = kill ? 'kill' : 'power-off'
-      if (kill) hypervisor.kill(vm, guestEnded(local, ended))
-      else powerOff(local, { hypervisor }, ended)
+      if (kill) guests.kill(vm, guestEnded(local, ended))
+      else powerOff(local, { guests }, ended)
     })
   }
 
@@ -82,7 +83,7 @@ export class Power {
    */
   shutDownHost({ limitMs, kill }: HostShutdown, done: (running: string[]) => void): void {
     this.#isHostEnding = true
-    const { clock, hypervisor, vms } = this.#ports
+    const { clock, guests, vms } = this.#ports
     const endMs = clock.nowMs() + limitMs
     const running = new Set(vms().filter(({ machine }) => machine !== undefined))
     const groups = stopOrder([...running].map((local) => ({ local, ...dependencies(local) })))
@@ -100,7 +101,7 @@ export class Power {
       for (const local of locals)
         powerOff(
           local,
-          { hypervisor },
+          { guests },
           (outcome) => {
             if (outcome.ok) running.delete(local)
             if (!locals.some((each) => running.has(each))) next()
@@ -121,13 +122,12 @@ export class Power {
     const finish = (): void => {
       if (running.size > 0 && clock.nowMs() < endMs) return void clock.after(POLL_MS, finish)
       const left = [...running]
-      if (!kill || left.length === 0) return done(left.map(nameOf))
-      let killing = left.length
-      for (const local of left)
-        hypervisor.kill(local.vm, (outcome) => {
-          if (outcome.ok) running.delete(local)
-          if (--killing === 0) done([...running].map(nameOf))
-        })
+      if (!kill) return done(left.map(nameOf))
+      all(
+        left,
+        (local, next: Done<void>) => guests.kill(local.vm, next),
+        (ends) => done(left.filter((_, at) => ends[at]?.ok !== true).map(nameOf)),
+      )
     }
     askNext()
   }
@@ -139,7 +139,7 @@ export class Power {
   #whileFree(vm: VmId, wanted: string, done: Done<void>, run: (local: LocalVm) => void): void {
     const local = this.#find(vm)
     const name = nameOf(local ?? { vm, grant: undefined })
-    const busy = local?.machine === undefined ? this.#ports.search() : this.#ports.busyWith(local)
+    const busy = local?.machine === undefined ? this.#ports.search(vm) : this.#ports.busyWith(local)
     if (busy !== undefined) return done(failed({ code: 'BUSY', vm: name, by: busy }))
     if (local?.machine === undefined)
       return done(failed({ code: 'ILLEGAL_STATE', vm: name, state: 'stopped', wanted }))

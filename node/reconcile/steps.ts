@@ -10,7 +10,7 @@
 import type { Clock, Timer } from '../../protocols/clock.ts'
 import type { VmId } from '../../protocols/ids.ts'
 import { type Done, failed, type Outcome } from '../../protocols/outcome.ts'
-import { Timers } from '../base/timers.ts'
+import type { Tasks } from '../base/tasks.ts'
 
 /** What a step does to the guest or its files. */
 type Effect = 'creates' | 'removes' | 'stops' | 'none'
@@ -22,22 +22,22 @@ export const STEPS = {
   'images.fetch': ['the next part of its download', 'none', 300_000],
   // Overlays take seconds at any size, but wait for the changes to the disks of all other VMs.
   'disks.prepare': ['the creation of its disks', 'creates', 120_000],
-  'disks.setAside': ['the renaming of its disks', 'removes', 120_000],
+  'disks.archive': ['the renaming of its disks', 'removes', 120_000],
   // ext4 frees the blocks of a terabyte in minutes.
   'disks.remove': ['the deletion of its disks', 'removes', 600_000],
   // The probe, the lock of an earlier keeper and QEMU's first answer have shorter timeouts, which name the cause.
-  'hypervisor.start': ['the start of its QEMU', 'creates', 60_000],
+  'guests.start': ['the start of its QEMU', 'creates', 60_000],
   // On top of the time that the guest gets to shut down.
-  'hypervisor.powerOff': ['the shutdown of its guest', 'stops', 30_000],
+  'guests.powerOff': ['the shutdown of its guest', 'stops', 30_000],
   // The kernel takes seconds to free the memory of a large guest.
-  'hypervisor.kill': ['the end of its QEMU', 'stops', 60_000],
+  'guests.kill': ['the end of its QEMU', 'stops', 60_000],
   // One command of QMP each, which waits for the guest's writes in progress. Less than the 30 s that `vm pause` waits.
-  'hypervisor.wake': ['the waking of its guest', 'creates', 25_000],
-  'hypervisor.pause': ['the pause of its guest', 'stops', 25_000],
-  'hypervisor.resume': ['the resumption of its guest', 'stops', 25_000],
-  'hypervisor.reset': ['the reset of its guest', 'stops', 25_000],
+  'guests.wake': ['the waking of its guest', 'creates', 25_000],
+  'guests.pause': ['the pause of its guest', 'stops', 25_000],
+  'guests.resume': ['the resumption of its guest', 'stops', 25_000],
+  'guests.reset': ['the reset of its guest', 'stops', 25_000],
   // Small files, on a disk that guests may keep busy.
-  'hypervisor.forget': ['the deletion of its logs', 'removes', 60_000],
+  'guests.forget': ['the deletion of its logs', 'removes', 60_000],
   'userData.get': ['the reading of its user data', 'none', 60_000],
   'userData.remove': ['the deletion of its user data', 'removes', 60_000],
   // The store writes in order, so a late write undoes no later one.
@@ -72,23 +72,23 @@ type Work<T> = (done: Done<T>, progressed: () => void) => { cancel(): void } | v
 
 export class Steps {
   readonly #clock: Clock
-  readonly #timers: Timers
+  readonly #tasks: Tasks
   readonly #returned: (vm: VmId, name: StepName, outcome: Outcome<unknown>) => void
   readonly #open = new Map<VmId, Step[]>()
 
   /** `returned`: gets the outcome of a late step. */
-  constructor(clock: Clock, returned: (vm: VmId, name: StepName, outcome: Outcome<unknown>) => void) {
+  constructor(
+    clock: Clock,
+    tasks: Tasks,
+    returned: (vm: VmId, name: StepName, outcome: Outcome<unknown>) => void,
+  ) {
     this.#clock = clock
-    this.#timers = new Timers(clock)
+    this.#tasks = tasks
     this.#returned = returned
   }
 
-  stop(): void {
-    this.#timers.stop()
-  }
-
   /** The port, with a deadline on each method that has a row. */
-  timed<P extends object>(prefix: 'disks' | 'hypervisor' | 'userData', port: P): P {
+  timed<P extends object>(prefix: 'disks' | 'guests' | 'userData', port: P): P {
     return new Proxy(port, {
       get: (_, key) => {
         const member: unknown = Reflect.get(port, key)
@@ -98,7 +98,7 @@ export class Steps {
         return (subject: VmId | { vm: VmId }, ...rest: unknown[]): void => {
           const at = rest.findIndex((each) => typeof each === 'function')
           const vm = typeof subject === 'string' ? subject : subject.vm
-          const graceMs = name === 'hypervisor.powerOff' ? Number(rest[0]) : 0
+          const graceMs = name === 'guests.powerOff' ? Number(rest[0]) : 0
           const work: Work<unknown> = (own) => void member.call(port, subject, ...rest.with(at, own))
           this.run(vm, name, work, rest[at] as Done<unknown>, graceMs)
         }
@@ -116,7 +116,7 @@ export class Steps {
     let timer: Timer | undefined
     const check = (): void => {
       const leftMs = step.sinceMs + deadlineMs - this.#clock.nowMs()
-      if (leftMs >= 1) return void (timer = this.#timers.after(leftMs, check))
+      if (leftMs >= 1) return void (timer = this.#tasks.after(leftMs, check))
       step.isLate = true
       step.cancel?.()
       done(failed({ code: 'TIMEOUT', what, afterMs: graceMs + deadlineMs }))

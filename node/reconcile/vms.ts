@@ -7,110 +7,105 @@
  *     plan.ts           the difference, as one operation
  *     actions.ts        performs it; grants.ts keeps its records on disk
  *     steps.ts          the deadline of each step; guest-search.ts that of the first one
+ *     guest-events.ts   what a driver reports of a guest; vm-view.ts what this host reports of a VM
  *     moving-guests.ts  what moves do to guests
  */
-import type { Clock, Timer } from '../../protocols/clock.ts'
-import { compareEpochs, type Epoch, printEpoch } from '../../protocols/epoch.ts'
-import { describeFailure, type Failure } from '../../protocols/errors.ts'
+import type { Clock } from '../../protocols/clock.ts'
+import { compareEpochs, type Epoch } from '../../protocols/epoch.ts'
 import type { VmId } from '../../protocols/ids.ts'
-import type { Outcome } from '../../protocols/outcome.ts'
+import type { Done, Outcome } from '../../protocols/outcome.ts'
 import type { Events } from '../events/event-log.ts'
 import type { Grant, HolderPromise } from '../../storage/records.ts'
 import type { Store } from '../../storage/store.ts'
-import type { VmMarks } from '../vm/vm-marks.ts'
 import type { SiteVm } from '../state/site.ts'
-import { agreedSpec } from '../state/vm-spec.ts'
-import type { Disks } from '../drivers/disks.ts'
-import type { GuestTransfer } from '../drivers/guest-transfer.ts'
-import type { Hypervisor, Machine, MachineEvent } from '../drivers/hypervisor.ts'
-import { specOf } from '../vm/stored-spec.ts'
+import type { Drivers } from '../drivers/drivers.ts'
+import type { Machine, MachineEvent } from '../drivers/guests.ts'
+import { compareDisks, type DiskMatch } from '../vm/disk-state.ts'
 import type { UserDataFiles } from '../vm/user-data-files.ts'
 import { type ActionPorts, guestBegan, guestStarted, makeDisks, perform } from './actions.ts'
 import { Grants, recover } from './grants.ts'
+import { noteChange, noteExit, noteFailure, noteFound } from './guest-events.ts'
 import { GuestSearch } from './guest-search.ts'
 import {
   hasGivenUp,
-  type LocalState,
   type LocalVm,
+  named,
   newLocalVm,
   NO_FAILURES,
-  pauseOf,
   promisedTo,
-  setFailure,
-  setFound,
-  stateOf,
+  storedSpecOf,
 } from './local-vm.ts'
 import { MovingGuests } from './moving-guests.ts'
-import { type Operation, plan } from './plan.ts'
+import { plan, type Operation, publicName } from './plan.ts'
 import { Power } from './power.ts'
 import { type StepName, Steps } from './steps.ts'
+import { type LocalView, viewOf } from './vm-view.ts'
 import { awaitsOperator, grantFrom, type Dependencies, waitingSince, wantedOf } from './wanted-state.ts'
+import { Tasks } from '../base/tasks.ts'
 
 type Ports = {
   readonly clock: Clock
   readonly store: Store
-  readonly hypervisor: Hypervisor
-  readonly disks: Disks
+  readonly drivers: Drivers
   readonly userData: UserDataFiles
   readonly events: Events
-  readonly guestTransfer?: GuestTransfer | undefined
 }
 
 /** For what changes without an event: back-offs that end, dependencies that start. */
 const RECONCILE_MS = 1_000
 
-/** With `slow`, `why` names the step. */
-type LocalView = VmMarks & {
-  readonly state: LocalState | 'unknown'
-  readonly why: string
-  readonly epoch: Epoch | undefined
-}
-
 export class Vms {
   readonly power: Power
   readonly moving: MovingGuests
   readonly #deps: Dependencies
-  readonly #ports: Ports
+  readonly #ports: Ports & Pick<ActionPorts, 'disks' | 'guests'>
+  readonly #tasks: Tasks
   readonly #grants: Grants
   readonly #steps: Steps
   readonly #search: GuestSearch
   readonly #actionPorts: ActionPorts
   readonly #vms = new Map<VmId, LocalVm>()
-  #timer: Timer | undefined
   #isStarted = false
-  #stopped = false
 
   constructor(deps: Dependencies, given: Ports) {
-    const steps = new Steps(given.clock, (vm, name, outcome) =>
+    const { drivers } = given
+    const tasks = new Tasks(given.clock)
+    const steps = new Steps(given.clock, tasks, (vm, name, outcome) =>
       this.#returned(this.#local(vm), name, outcome),
     )
     const ports = {
       ...given,
-      hypervisor: steps.timed('hypervisor', given.hypervisor),
-      disks: steps.timed('disks', given.disks),
+      guests: steps.timed('guests', drivers.guests),
+      disks: steps.timed('disks', drivers.disks),
       userData: steps.timed('userData', given.userData),
     }
     this.#steps = steps
-    this.#search = new GuestSearch(given.clock, given.hypervisor)
+    this.#search = new GuestSearch(tasks, drivers.guests)
+    this.#tasks = tasks
     this.#deps = deps
     this.#ports = ports
     this.#grants = new Grants({
       store: ports.store,
       write: (vm, ops, done) =>
-        steps.run(vm, 'grants.write', (own) => ports.store.write(ops, true, own), done),
+        steps.run(
+          vm,
+          'grants.write',
+          (own: Done<void>) => ports.store.write(ops, true, own),
+          tasks.guard(done),
+        ),
       events: ports.events,
       written: (local, outcome) => {
         if (outcome.ok) this.#advance(local)
-        else this.#setFailure(local, outcome.failure)
+        else noteFailure(local, outcome.failure, this.#ports)
       },
     })
     this.#actionPorts = { ...ports, deps, steps, grants: this.#grants, plan: (local) => this.#plan(local) }
     this.power = new Power({
       clock: ports.clock,
-      hypervisor: ports.hypervisor,
+      guests: ports.guests,
       vms: () => [...this.#vms.values()],
       busyWith: (local) => this.#busyWith(local),
-      search: () => this.#search.awaited,
+      search: (vm) => this.#search.awaitedBy(vm),
       reconcile: () => this.reconcile(),
     })
     this.moving = new MovingGuests({
@@ -119,62 +114,57 @@ export class Vms {
       local: (vm) => this.#local(vm),
       busyWith: (local) => this.#busyWith(local),
       awaitsOperator: (local) => awaitsOperator(local, deps),
-      makeDisks: (local, done) => makeDisks(local, this.#actionPorts, this.#isOutdated(local), done),
+      makeDisks: (local, done) => makeDisks(local, this.#actionPorts, this.#compareDisks(local), done),
+      isUnknown: (vm) => this.#search.whyUnknown(vm) !== undefined,
     })
     recover(ports.store, (vm) => this.#local(vm))
-    ports.hypervisor.onEvent((event) => {
-      if (event.kind === 'exited') this.#guestEnded(event)
-      else this.#guestChanged(event.machine)
+    drivers.follow((vm) => {
+      const local = this.#vms.get(vm)
+      return local && storedSpecOf(local)
     })
+    ports.guests.onEvent(tasks.guard((event) => this.#onEvent(event)))
   }
 
   /** `done` once running guests are found and reconciled, or their search is overdue. `started` only once they are. */
   start(started: () => void, done: () => void): void {
     this.find(done, () => {
       this.#isStarted = true
-      const repeat = (): void => {
-        if (this.#stopped) return
-        this.reconcile()
-        this.#timer = this.#ports.clock.after(RECONCILE_MS, repeat)
-      }
-      repeat()
+      this.reconcile()
+      this.#tasks.every(RECONCILE_MS, () => this.reconcile())
       started()
     })
   }
 
   /** Finds the guests that run already, without doing anything to them. `done` after `found`, or when the search is overdue. */
   find(done: () => void, found = (): void => {}): void {
+    const { events } = this.#ports
+    const adopt = (machines: readonly Machine[]): void => {
+      for (const machine of machines) noteFound(this.#local(machine.vm), machine, events)
+    }
     let isOverdue = false
     this.#search.start({
       overdue: (why) => {
         isOverdue = true
-        this.#ports.events.record('guests-unknown', { peer: this.#deps.self, why })
+        events.record('guests-unknown', { peer: this.#deps.self, why })
         done()
       },
       found: (machines) => {
-        for (const machine of machines) {
-          setFound(this.#local(machine.vm), machine)
-          const { vm, state, epoch } = machine
-          this.#ports.events.record('vm-found', { ...this.#named(vm), state, epoch: printEpoch(epoch) })
-        }
+        adopt(machines)
         found()
         if (isOverdue) this.#deps.changed()
         else done()
       },
+      foundLater: adopt,
     })
   }
 
   /** Guests go on. */
   stop(): void {
-    this.#stopped = true
-    this.#grants.stop()
-    this.#steps.stop()
-    this.#search.stop()
-    this.#timer?.cancel()
+    this.#tasks.stop()
   }
 
   reconcile(): void {
-    if (!this.#isStarted || this.#stopped || this.#deps.blocked() !== undefined) return
+    if (!this.#isStarted || this.#tasks.isStopped || this.#deps.blocked() !== undefined) return
     for (const record of this.#deps.placedHere()) {
       this.#updateGrant(record)
       this.#report(record)
@@ -187,51 +177,20 @@ export class Vms {
   }
 
   /** The next operation of each VM, for `vm plan`. */
-  plans(): { vm: VmId; name: string; operation: Operation }[] {
-    return [...this.#vms.values()].map((local) => ({
-      vm: local.vm,
-      name: local.grant?.name ?? local.vm,
-      operation: this.#plan(local),
-    }))
+  plans(): { vm: string; operation: string; why: string }[] {
+    return [...this.#vms.values()].map((local) => {
+      const { kind, why } = this.#plan(local)
+      return { vm: local.grant?.name ?? local.vm, operation: publicName(kind), why }
+    })
   }
 
   view(vm: VmId): LocalView | undefined {
-    const local = this.#vms.get(vm)
-    const { whyOverdue } = this.#search
-    if (whyOverdue !== undefined)
-      return { state: 'unknown', why: whyOverdue, epoch: local?.grant?.epoch, slow: true }
-    const slow = this.#steps.slowOf(vm)
-    if (local !== undefined && slow !== undefined) return this.#viewSlow(local, slow)
-    if (local === undefined || (local.grant === undefined && local.machine === undefined))
-      return this.#viewUnproven(vm)
-    const why = this.#deps.blocked() ?? (this.#plan(local).why || pauseOf(local))
-    return {
-      state: stateOf(local),
-      why: local.failure === undefined ? why : reasonOf(local.failure),
-      epoch: local.grant?.epoch ?? local.machine?.epoch,
-      ...marksOfGuest(local),
-    }
-  }
-
-  /** While a late start may still bring a guest, the VM does not count as stopped. */
-  #viewSlow(local: LocalVm, why: string): LocalView {
-    const state = stateOf(local)
-    const mayStart = state === 'stopped' && this.#steps.isLate(local.vm, 'hypervisor.start')
-    const epoch = local.grant?.epoch ?? local.machine?.epoch
-    return { state: mayStart ? 'failed' : state, why, epoch, slow: true, ...marksOfGuest(local) }
-  }
-
-  /** A VM that the site's log places here, though this host may not take a grant for it. */
-  #viewUnproven(vm: VmId): LocalView | undefined {
-    const record = this.#deps.recordOf(vm)
-    if (record?.host !== this.#deps.self) return undefined
-    const isPassedOn = !record.deleting && this.hasGivenUp(vm, record.epoch)
-    if (isPassedOn && compareEpochs(this.#deps.endedUnder(vm) ?? record.epoch, record.epoch) > 0)
-      return { state: 'stopped', why: 'it has left this site', epoch: undefined }
-    const why = isPassedOn
-      ? 'this host has passed it on, and the host that has it has not reported since a recovery'
-      : this.#deps.unproven('site', record.epoch)
-    return why ? { state: 'stopped', why, epoch: undefined } : undefined
+    return viewOf(vm, this.#vms.get(vm), {
+      deps: this.#deps,
+      steps: this.#steps,
+      search: this.#search,
+      plan: (local) => this.#plan(local),
+    })
   }
 
   grants(): Grant[] {
@@ -259,8 +218,8 @@ export class Vms {
 
   /** VMs whose QEMU runs as root. */
   rootGuests(): { name: string; why: string }[] {
-    return [...this.#vms.values()].flatMap(({ machine, vm }) =>
-      machine?.whyRoot === undefined ? [] : [{ name: this.#named(vm).name, why: machine.whyRoot }],
+    return [...this.#vms.values()].flatMap((local) =>
+      local.machine?.whyRoot === undefined ? [] : [{ name: named(local).name, why: local.machine.whyRoot }],
     )
   }
 
@@ -328,7 +287,10 @@ export class Vms {
 
   /** What a move has to wait for. A promise covers the epoch of the grant alone, so the grant has to be the newest. */
   #busyWith(local: LocalVm): string | undefined {
-    const busy = this.#search.awaited ?? local.operation ?? this.#steps.lateOf(local.vm)
+    const busy =
+      this.#search.awaitedBy(local.vm) ??
+      (local.operation && publicName(local.operation)) ??
+      this.#steps.lateOf(local.vm)
     return busy ?? (this.#isBehind(local) ? 'its next grant' : undefined)
   }
 
@@ -343,10 +305,11 @@ export class Vms {
   }
 
   #plan(local: LocalVm): Operation {
+    const unknown = this.#search.whyUnknown(local.vm)
+    if (unknown !== undefined) return { kind: 'none', why: unknown }
     const wanted = wantedOf(local, this.#deps, this.#ports.clock.nowMs())
     const { machine, hasImages: images } = local
-    const disks = this.#ports.disks.has(local.vm)
-    return plan(wanted, { machine, disks, outdated: this.#isOutdated(local), images })
+    return plan(wanted, { machine, disks: this.#compareDisks(local), images })
   }
 
   /** Whether the site's log places the VM here under a newer epoch than that of the grant. */
@@ -356,17 +319,14 @@ export class Vms {
     return compareEpochs(grant.epoch, record.epoch) < 0
   }
 
-  /**
-   * Whether the disks were made from other images than the grant names, as after a restore of the host from a backup. An unproven record
-   * may itself be older than the disks.
-   */
-  #isOutdated(local: LocalVm): boolean {
+  /** Disks are stale after a restore of the host from a backup. An unproven record may itself be older than the disks. */
+  #compareDisks(local: LocalVm): DiskMatch {
     const { vm, grant } = local
-    const bases = this.#ports.disks.basesOf(vm)
-    if (bases === undefined || grant === undefined || this.#isBehind(local)) return false
-    const isSame =
-      bases.length === grant.disks.length && grant.disks.every(({ image }, n) => image === bases[n])
-    return !isSame && this.#deps.unproven('site', grant.epoch) === undefined
+    const madeFrom = this.#ports.disks.madeFrom(vm)
+    if (madeFrom === undefined) return 'missing'
+    if (grant === undefined || this.#isBehind(local)) return 'current'
+    const match = compareDisks(madeFrom, grant.disks)
+    return match === 'stale' && this.#deps.unproven('site', grant.epoch) !== undefined ? 'current' : match
   }
 
   #updateGrant(record: SiteVm): void {
@@ -398,7 +358,7 @@ export class Vms {
   /** Performs the next operation of a VM, then the one after it. */
   #advance(local: LocalVm): void {
     const isBusy = this.#grants.isWriting(local.vm) || this.power.isHostEnding
-    if (!this.#isStarted || this.#stopped || isBusy || this.#deps.blocked() !== undefined) return
+    if (!this.#isStarted || this.#tasks.isStopped || isBusy || this.#deps.blocked() !== undefined) return
     if (local.operation === 'power-off') return this.#killIfPlanned(local)
     if (local.operation === 'fetch' && local.grant?.wanted === 'stopped') return this.#steps.cancel(local.vm)
     if (local.operation !== undefined) return
@@ -407,14 +367,15 @@ export class Vms {
     const { kind, why } = this.#plan(local)
     if (kind === 'none' || nowMs < local.retryAtMs) return
     local.operation = kind
-    const named = this.#named(local.vm)
-    if (kind !== 'fetch') this.#ports.events.record('vm-operation', { ...named, operation: kind, why })
+    if (kind !== 'fetch')
+      this.#ports.events.record('vm-operation', { ...named(local), operation: publicName(kind), why })
     this.#deps.changed()
     perform(kind, local, this.#actionPorts, (outcome) => {
       local.operation = undefined
       if (outcome.ok) Object.assign(local, NO_FAILURES)
-      else if (kind !== 'fetch' || local.grant?.wanted !== 'stopped') this.#setFailure(local, outcome.failure)
-      if (outcome.ok && kind === 'start') this.#ports.events.record('vm-started', { ...named, why })
+      else if (kind !== 'fetch' || local.grant?.wanted !== 'stopped')
+        noteFailure(local, outcome.failure, this.#ports)
+      if (outcome.ok && kind === 'start') this.#ports.events.record('vm-started', { ...named(local), why })
       this.#deps.changed()
       if (outcome.ok) this.#advance(local)
     })
@@ -422,13 +383,13 @@ export class Vms {
 
   /** A step has ended after its deadline. A guest that it has started is treated like any other: the plan ends it if it is not wanted. */
   #returned(local: LocalVm, name: StepName, outcome: Outcome<unknown>): void {
-    if (this.#stopped) return
+    if (this.#tasks.isStopped) return
     if (outcome.ok) Object.assign(local, NO_FAILURES)
-    if (outcome.ok && name === 'hypervisor.wake')
+    if (outcome.ok && name === 'guests.wake')
       guestBegan(local, this.#actionPorts, outcome.value as Machine, local.machine?.arrived !== undefined)
-    if (outcome.ok && name === 'hypervisor.start') {
+    if (outcome.ok && name === 'guests.start') {
       guestStarted(local, this.#actionPorts, outcome.value as Machine, () => this.#deps.changed())
-      this.#ports.events.record('vm-started', { ...this.#named(local.vm), why: 'a late start has ended' })
+      this.#ports.events.record('vm-started', { ...named(local), why: 'a late start has ended' })
     }
     this.#deps.changed()
     this.reconcile()
@@ -439,85 +400,24 @@ export class Vms {
     const { kind, why } = this.#plan(local)
     if (kind !== 'kill') return
     local.operation = kind
-    this.#ports.events.record('vm-operation', { ...this.#named(local.vm), operation: kind, why })
+    this.#ports.events.record('vm-operation', { ...named(local), operation: kind, why })
     // If it fails, the shutdown times out, and the plan is followed again.
-    this.#ports.hypervisor.kill(local.vm, () => {})
+    this.#ports.guests.kill(local.vm, () => {})
   }
 
-  #guestChanged(machine: Machine): void {
-    if (this.#stopped) return
-    if (machine.state === 'held') return this.#guestHeld(machine)
-    const local = this.#vms.get(machine.vm)
-    if (local?.machine === undefined) return
-    if (compareEpochs(local.machine.epoch, machine.epoch) !== 0) return
-    local.machine = machine
-    const named = this.#named(machine.vm)
-    if (machine.state === 'paused') this.#ports.events.record('vm-paused', { ...named, why: pauseOf(local) })
-    else this.#ports.events.record('vm-resumed', named)
-    this.#deps.changed()
-  }
-
-  /** The guest's memory is here and at the other end of its move. One that has arrived is new to this host. */
-  #guestHeld(machine: Machine): void {
-    this.#local(machine.vm).machine = machine
-    this.#ports.events.record('vm-held', this.#named(machine.vm))
-    this.#deps.changed()
-  }
-
-  #guestEnded(event: Extract<MachineEvent, { kind: 'exited' }>): void {
-    const local = this.#vms.get(event.vm)
-    if (local === undefined || this.#stopped) return
-    const { machine } = local
-    const order = machine === undefined ? 0 : compareEpochs(event.epoch, machine.epoch)
-    // One that ended while it was woken had its new epoch already.
-    if (order !== 0 && !(machine?.state === 'held' && order > 0)) return
-    local.machine = undefined
-    // A copy of the guest's memory that its move has left is not the end of the guest.
-    if (machine?.state !== 'held' || local.operation === undefined)
-      this.#ports.events.record('vm-ended', { ...this.#named(event.vm), why: event.why })
-    // A guest that shuts itself down stays off, like a physical machine. Before this peer has started it cannot tell that from the end of
-    // a move, which only the replicated records show, so the guest is started again.
-    const isOwnWish =
-      event.why === 'shutdown' && local.operation === undefined && !local.isPoweringOff && this.#isStarted
-    if (isOwnWish && local.grant?.wanted === 'running') local.hasPoweredOff = true
-    // Also the host's out-of-memory killer ends guests. What ended before this peer's start may be long gone.
-    const isKilledFromOutside =
-      event.why === 'killed' && local.operation === undefined && this.#isStarted && !this.power.isHostEnding
-    if (event.why === 'crashed' || isKilledFromOutside) {
-      const why = isKilledFromOutside ? 'a signal from outside ended the guest' : 'the guest crashed'
-      this.#setFailure(local, { code: 'HYPERVISOR', vm: local.grant?.name ?? event.vm, why })
+  #onEvent(event: MachineEvent): void {
+    const { clock, events } = this.#ports
+    if (event.kind === 'changed') {
+      const { machine } = event
+      // A guest that has arrived is new to this host.
+      const local = machine.state === 'held' ? this.#local(machine.vm) : this.#vms.get(machine.vm)
+      if (local !== undefined && noteChange(local, machine, events)) this.#deps.changed()
     }
+    if (event.kind !== 'exited') return
+    const local = this.#vms.get(event.vm)
+    const host = { isStarted: this.#isStarted, isEnding: this.power.isHostEnding }
+    if (local === undefined || !noteExit(local, event, host, { clock, events })) return
     this.#deps.changed()
     this.reconcile()
   }
-
-  #setFailure(local: LocalVm, failure: Failure): void {
-    setFailure(local, failure, this.#ports.clock.nowMs())
-    this.#ports.events.record('vm-failed', { ...this.#named(local.vm), why: describeFailure(failure) })
-  }
-
-  #named(vm: VmId): { vm: VmId; name: string } {
-    const { grant, machine } = this.#vms.get(vm) ?? {}
-    // A guest that has arrived has no grant until it is taken.
-    return {
-      vm,
-      name: grant?.name ?? (machine?.spec === undefined ? vm : specOf({ spec: machine.spec }).name),
-    }
-  }
 }
-
-function marksOfGuest({ grant, machine }: LocalVm): VmMarks {
-  const marks = machine?.whyRoot === undefined ? {} : { asRoot: true }
-  if (grant === undefined || !hasSpec(machine) || machine.spec === grant.spec) return marks
-  const [{ cpus, memoryMiB }, next] = [agreedSpec(machine), agreedSpec(grant)]
-  return cpus === next.cpus && memoryMiB === next.memoryMiB
-    ? marks
-    : { ...marks, runsWith: { cpus, memoryMiB } }
-}
-
-const hasSpec = (machine: Machine | undefined): machine is Machine & { spec: string } =>
-  machine?.spec !== undefined
-
-/** Beside the name of the VM, which most sentences begin with. */
-const reasonOf = (failure: Failure): string =>
-  failure.code === 'HYPERVISOR' ? failure.why : describeFailure(failure)

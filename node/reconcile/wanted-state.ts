@@ -31,7 +31,7 @@ export type Dependencies = {
   /** Why no VM may be started or stopped: the data folder is not this peer's, or was replaced and its groups are not heard yet. */
   blocked(): string | undefined
   /** Why this VM may not be started though there is a grant: the grant came with a replaced data folder. */
-  doubt(vm: VmId): string | undefined
+  whyUnconfirmed(vm: VmId): string | undefined
   /** Why no grant may be taken from a group's record with that epoch. */
   unproven(group: 'site' | 'mesh', epoch: Epoch): string | undefined
   /** Whether the outcome of the move that carried a guest here is still open. `attempt`: as the machine names it. */
@@ -90,6 +90,7 @@ function isBefore({ generation, index }: LogPosition, held: Grant): boolean {
 const sameGrant = (a: Grant, b: Grant): boolean =>
   compareEpochs(a.epoch, b.epoch) === 0 &&
   a.spec === b.spec &&
+  a.disks.length === b.disks.length &&
   a.wanted === b.wanted &&
   a.deleting === b.deleting &&
   a.name === b.name
@@ -106,7 +107,7 @@ export function wantedOf(local: LocalVm, deps: Dependencies, nowMs: number): Wan
     deleting: local.grant?.deleting ?? false,
     moving: deps.isMoving(local.vm),
     held: heldFor(local, deps, agreed),
-    doubt: deps.doubt(local.vm),
+    whyUnconfirmed: deps.whyUnconfirmed(local.vm),
     abandoned:
       local.grant === undefined && local.arrival !== undefined && deps.isAbandoned(local.vm, local.arrival.m),
     kill: record?.kill ?? false,
@@ -115,8 +116,8 @@ export function wantedOf(local: LocalVm, deps: Dependencies, nowMs: number): Wan
 }
 
 /**
- * At the source its promise decides: the guest may run again once that is void, and its memory is kept until the destination confirms
- * that it has the VM. At the destination the take decides, under whose epoch it runs.
+ * The source resumes the guest only after the move is cancelled, and keeps its memory until the destination confirms that it has the VM.
+ * The destination resumes it only after the take is committed, under the new epoch.
  */
 function heldFor(local: LocalVm, deps: Dependencies, agreed: Wanted['agreed']): Wanted['held'] {
   const { vm, grant, machine } = local

@@ -1,13 +1,16 @@
-/** The contract of every host's disks (node/drivers/hypervisor.ts). `open` opens a host without any, and one image. */
+/** The contract of every host's disks (node/drivers/disks.ts). `open` opens a host without any, and one image. */
 import { zstdCompressSync } from 'node:zlib'
 import test, { type ExecutionContext } from 'ava'
-import type { CapturedDisk, DiskHandle, Disks } from '../../node/drivers/disks.ts'
+import type { CapturedDisk, Disks as PlainDisks } from '../../node/drivers/disks.ts'
+import type { Capture } from '../../node/drivers/driver.ts'
 import type { ImageId, VmId } from '../../protocols/ids.ts'
 import type { Done, Outcome } from '../../protocols/outcome.ts'
 import type { ChunkStore, ManifestStore } from '../../storage/images/chunk-store.ts'
 import { chunkAt, chunkCount, type Manifest, partsOf } from '../../storage/images/manifest.ts'
 import { vmNumber } from '../node/drivers/qemu/machines.ts'
 import { outcomeOf, type Until } from './until.ts'
+
+type Disks = PlainDisks & { readonly capture: Capture }
 
 export type Opened = {
   readonly disks: Disks
@@ -19,7 +22,7 @@ export type Opened = {
   /** An image of which some chunks are not held. */
   readonly partial: ImageId
   /** Fills the second chunk of a disk with a byte, as a guest would. */
-  write(vm: VmId, handle: DiskHandle, byte: number): Promise<void>
+  write(vm: VmId, handle: unknown, byte: number): Promise<void>
   /** Restarts the peer, with the same disks. */
   reopen(): Promise<Opened>
 }
@@ -44,7 +47,7 @@ class Host {
     return outcomeOf(this.opened.until, (done) => call(this.opened.disks, done))
   }
 
-  prepare = (bytes = 0, image = this.opened.image): Promise<DiskHandle[]> =>
+  prepare = (bytes = 0, image = this.opened.image): Promise<unknown[]> =>
     this.value((disks, done) => disks.prepare(vm, [{ image, bytes }], done))
   capture = (): Promise<CapturedDisk[]> => this.value((disks, done) => disks.capture(vm, done))
 
@@ -66,10 +69,10 @@ export function contract(name: string, open: (t: ExecutionContext) => Promise<Op
     const host = await opened(t)
     const { image, disks } = host.opened
     t.false(disks.has(vm))
-    t.is(disks.basesOf(vm), undefined)
+    t.is(disks.madeFrom(vm), undefined)
     t.is((await host.prepare()).length, 1)
     t.true(disks.has(vm))
-    t.deepEqual(disks.basesOf(vm), [image])
+    t.deepEqual(disks.madeFrom(vm), [image])
     const { bytes } = await host.manifest(image)
     t.deepEqual(exactOf(await host.capture()), [{ image, bytes, newBytes: 0 }])
   })
@@ -79,7 +82,7 @@ export function contract(name: string, open: (t: ExecutionContext) => Promise<Op
     const { image } = host.opened
     const [handle] = await host.prepare()
     const [fresh] = (await host.capture()) as [CapturedDisk]
-    await host.opened.write(vm, handle as DiskHandle, 7)
+    await host.opened.write(vm, handle, 7)
     const [captured] = (await host.capture()) as [CapturedDisk]
     t.true(captured.overlayBytes > fresh.overlayBytes)
     t.not(captured.image, image)
@@ -95,7 +98,7 @@ export function contract(name: string, open: (t: ExecutionContext) => Promise<Op
     t.deepEqual(held, { ok: true, value: [true] })
     t.deepEqual(await host.capture(), [{ ...captured, newBytes: 0 }], 'a second capture finds it held')
 
-    await host.opened.write(vm, handle as DiskHandle, 0)
+    await host.opened.write(vm, handle, 0)
     const [zeroed] = (await host.capture()) as [CapturedDisk]
     t.is(chunkAt(await host.manifest(zeroed.image), WRITTEN_CHUNK), undefined, 'zeros are no chunk')
     t.is(zeroed.newBytes, 0)
@@ -104,11 +107,11 @@ export function contract(name: string, open: (t: ExecutionContext) => Promise<Op
   test(`${name} keeps what a guest wrote, also after a restart`, async (t) => {
     let host = await opened(t)
     const [handle] = await host.prepare()
-    await host.opened.write(vm, handle as DiskHandle, 9)
+    await host.opened.write(vm, handle, 9)
     const captured = await host.capture()
     t.deepEqual(await host.prepare(), [handle])
     host = new Host(await host.opened.reopen())
-    t.deepEqual(host.opened.disks.basesOf(vm), [host.opened.image])
+    t.deepEqual(host.opened.disks.madeFrom(vm), [host.opened.image])
     t.deepEqual(await host.prepare(), [handle])
     t.like(await host.capture(), [{ ...captured[0], newBytes: 0 }])
   })
@@ -120,7 +123,9 @@ export function contract(name: string, open: (t: ExecutionContext) => Promise<Op
     const stored = zstdCompressSync(Buffer.alloc(540_672, 255))
     await host.prepare()
     t.is(await variables(), undefined)
-    await host.value<void>((disks, done) => disks.putVariables(vm, stored, done))
+    await host.value<unknown[]>((disks, done) =>
+      disks.prepare(vm, [{ image: host.opened.image, bytes: 0 }], done, stored),
+    )
     host = new Host(await host.opened.reopen())
     t.deepEqual(Buffer.from((await variables()) ?? []), stored)
     await host.value<void>((disks, done) => disks.remove(vm, done))
@@ -128,12 +133,38 @@ export function contract(name: string, open: (t: ExecutionContext) => Promise<Op
     t.is(await variables(), undefined, 'new disks, new variables')
   })
 
+  test(`${name} adds a disk, and keeps what was written to the others`, async (t) => {
+    let host = await opened(t)
+    const { image, partial } = host.opened
+    const [handle] = await host.prepare()
+    await host.opened.write(vm, handle, 4)
+    const [written] = await host.capture()
+    const prepare = (...images: string[]): Promise<Outcome<unknown[]>> =>
+      host.outcome((disks, done) =>
+        disks.prepare(
+          vm,
+          images.map((each) => ({ image: each, bytes: 0 })),
+          done,
+        ),
+      )
+    t.like(await prepare(image, partial), { failure: { code: 'CHUNK_MISSING' } })
+    t.true((await prepare(partial, image)).ok)
+    t.deepEqual(host.opened.disks.madeFrom(vm), [image], 'nothing is added to the disks of another state')
+    t.like(await prepare(image, image), { value: { length: 2 } })
+    host = new Host(await host.opened.reopen())
+    t.deepEqual(host.opened.disks.madeFrom(vm), [image, image])
+    t.deepEqual(
+      (await host.capture()).map((disk) => disk.image),
+      [written?.image, image],
+    )
+  })
+
   test(`${name} makes a disk larger than its image`, async (t) => {
     const host = await opened(t)
     const { bytes } = await host.manifest(host.opened.image)
     const larger = bytes * 3
     const [handle] = await host.prepare(larger)
-    await host.opened.write(vm, handle as DiskHandle, 5)
+    await host.opened.write(vm, handle, 5)
     const [captured] = (await host.capture()) as [CapturedDisk]
     t.is(captured.bytes, larger)
     const manifest = await host.manifest(captured.image)
@@ -148,7 +179,7 @@ export function contract(name: string, open: (t: ExecutionContext) => Promise<Op
     const images = [image]
     for (const byte of [4, 6]) {
       const [handle] = await host.prepare()
-      await host.opened.write(vm, handle as DiskHandle, byte)
+      await host.opened.write(vm, handle, byte)
       images.push((await host.capture())[0]?.image ?? '')
       await host.value<void>((disks, done) => disks.remove(vm, done))
     }
@@ -157,32 +188,32 @@ export function contract(name: string, open: (t: ExecutionContext) => Promise<Op
     const last = images.at(-1) as ImageId
     for (const each of images) await stage(each)
     t.false(host.opened.disks.has(vm))
-    t.not(host.opened.disks.baseFilesOf(vm).length, 0)
+    t.not(host.opened.disks.neededImages(vm).length, 0)
     await host.prepare(0, last)
-    t.deepEqual(host.opened.disks.basesOf(vm), [last])
+    t.deepEqual(host.opened.disks.madeFrom(vm), [last])
     const { bytes } = await host.manifest(last)
     t.deepEqual(exactOf(await host.capture()), [{ image: last, bytes, newBytes: 0 }])
     host = new Host(await host.opened.reopen())
-    t.deepEqual(host.opened.disks.basesOf(vm), [last])
+    t.deepEqual(host.opened.disks.madeFrom(vm), [last])
     t.like(await host.capture(), [{ image: last }])
     await host.value<void>((disks, done) => disks.remove(vm, done))
 
     await stage(last)
     await host.prepare(bytes * 2, image)
-    t.deepEqual(host.opened.disks.basesOf(vm), [image], 'others than those that were made ready')
+    t.deepEqual(host.opened.disks.madeFrom(vm), [image], 'others than those that were made ready')
     await host.value<void>((disks, done) => disks.remove(vm, done))
     await stage(last)
     await host.value<void>((disks, done) => disks.unstage(vm, done))
-    t.deepEqual(host.opened.disks.baseFilesOf(vm), [])
+    t.deepEqual(host.opened.disks.neededImages(vm), [])
     await stage(last)
     host = new Host(await host.opened.reopen())
-    t.deepEqual(host.opened.disks.baseFilesOf(vm), [])
+    t.deepEqual(host.opened.disks.neededImages(vm), [])
   })
 
   test(`${name} makes no disk of an image that is incomplete or unknown`, async (t) => {
     const host = await opened(t)
     const refused = async (image: ImageId): Promise<unknown> =>
-      host.outcome((disks, done: Done<DiskHandle[]>) => disks.prepare(vm, [{ image, bytes: 0 }], done))
+      host.outcome((disks, done: Done<unknown[]>) => disks.prepare(vm, [{ image, bytes: 0 }], done))
     t.like(await refused(host.opened.partial), { ok: false, failure: { code: 'CHUNK_MISSING' } })
     t.like(await refused('0'.repeat(64)), { ok: false, failure: { code: 'NOT_FOUND' } })
     t.false(host.opened.disks.has(vm))
@@ -192,12 +223,13 @@ export function contract(name: string, open: (t: ExecutionContext) => Promise<Op
   test(`${name} moves disks aside for new ones, and removes them`, async (t) => {
     const host = await opened(t)
     const { image, disks } = host.opened
+    const state = [{ image, bytes: (await host.manifest(image)).bytes }]
     for (let copy = 0; copy < 2; copy++) {
       const [handle] = await host.prepare()
       t.is((await host.capture())[0]?.image, image, 'a new disk')
-      await host.opened.write(vm, handle as DiskHandle, 3)
+      await host.opened.write(vm, handle, 3)
       await host.value<void>((its, done) =>
-        its.setAside(vm, 'before/1.2', { atMs: copy, content: [image] }, done),
+        its.archive(vm, 'before/1.2', { atMs: copy, content: state }, done),
       )
       t.false(disks.has(vm))
     }
@@ -206,8 +238,8 @@ export function contract(name: string, open: (t: ExecutionContext) => Promise<Op
     t.false(disks.has(vm))
     const kept = disks.keptCopies()
     t.deepEqual(
-      kept.map(({ vm, atMs, bases, content }) => ({ vm, atMs, bases, content })),
-      [0, 1].map((atMs) => ({ vm, atMs, bases: [image], content: [image] })),
+      kept.map(({ vm, atMs, neededImages, content }) => ({ vm, atMs, neededImages, content })),
+      [0, 1].map((atMs) => ({ vm, atMs, neededImages: [image], content: state })),
     )
     t.is(new Set(kept.map((copy) => copy.name)).size, 2)
     await host.value<void>((its, done) => its.remove(vm, done))

@@ -1,13 +1,7 @@
 /** The contract of every GuestTransfer (node/drivers/guest-transfer.ts). `open` opens two hosts, with a guest that runs on the first. */
 import test, { type ExecutionContext } from 'ava'
 import type { GuestTransfer, Sent } from '../../node/drivers/guest-transfer.ts'
-import type {
-  Hypervisor,
-  KeptPause,
-  Machine,
-  MachineConfig,
-  MachineEvent,
-} from '../../node/drivers/hypervisor.ts'
+import type { Guests, KeptPause, Machine, MachineConfig, MachineEvent } from '../../node/drivers/guests.ts'
 import { nextPlacement } from '../../protocols/epoch.ts'
 import type { PeerId } from '../../protocols/ids.ts'
 import type { Done, Outcome } from '../../protocols/outcome.ts'
@@ -17,7 +11,7 @@ import { outcomeOf, type Until } from './until.ts'
 
 export type TransferHost = {
   readonly id: PeerId
-  readonly hypervisor: Hypervisor
+  readonly hypervisor: Guests
   readonly transfer: GuestTransfer
   /** The VM on this host, with disks that have the content of `images`. */
   readonly machine: MachineConfig
@@ -61,11 +55,11 @@ class Host {
     return last?.kind === 'changed' ? last.machine.state : last?.kind
   }
 
-  outcome<T>(call: (hypervisor: Hypervisor, done: Done<T>) => void): Promise<Outcome<T>> {
+  outcome<T>(call: (hypervisor: Guests, done: Done<T>) => void): Promise<Outcome<T>> {
     return outcomeOf(this.#pair.until, (done) => call(this.#opened.hypervisor, done))
   }
 
-  async value<T>(call: (hypervisor: Hypervisor, done: Done<T>) => void): Promise<T> {
+  async value<T>(call: (hypervisor: Guests, done: Done<T>) => void): Promise<T> {
     const outcome = await this.outcome(call)
     if (!outcome.ok) throw new Error(JSON.stringify(outcome.failure))
     return outcome.value
@@ -103,13 +97,13 @@ class Host {
   send(
     to: Host,
     m: string,
-    { isCancelled = false, landed }: { isCancelled?: boolean; landed?: Done<void> } = {},
+    { isCancelled = false, acknowledged }: { isCancelled?: boolean; acknowledged?: Done<void> } = {},
   ): Promise<Outcome<Sent>> {
     const order = {
       m,
       images: this.#pair.images,
       to: to.#opened.id,
-      landed,
+      acknowledged,
       paused: (ms: number) => this.pauses.push(ms),
     }
     let sending: { cancel(): void } | undefined
@@ -236,7 +230,9 @@ export function contract(name: string, open: (t: ExecutionContext) => Promise<Op
       valueOf(await destination.receive(source, 'one'))
       const landings: Outcome<void>[] = []
       const release = pair.holdLastFrame()
-      const sent = await source.send(destination, 'one', { landed: (outcome) => void landings.push(outcome) })
+      const sent = await source.send(destination, 'one', {
+        acknowledged: (outcome) => void landings.push(outcome),
+      })
       t.like(sent, { ok: true, value: { isInFlight: true } })
       t.deepEqual([source.state, destination.state, landings], ['held', undefined, []])
       if (fate === 'is lost') await destination.kill()

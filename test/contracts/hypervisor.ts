@@ -1,6 +1,6 @@
-/** The contract of every hypervisor (node/drivers/hypervisor.ts). `open` opens one without guests. */
+/** The contract of every hypervisor (node/drivers/guests.ts). `open` opens one without guests. */
 import test, { type ExecutionContext } from 'ava'
-import type { Hypervisor, Machine, MachineConfig, MachineEvent } from '../../node/drivers/hypervisor.ts'
+import type { Guests, Machine, MachineConfig, MachineEvent } from '../../node/drivers/guests.ts'
 import { firstEpoch, nextPlacement } from '../../protocols/epoch.ts'
 import type { VmId } from '../../protocols/ids.ts'
 import type { Done, Outcome } from '../../protocols/outcome.ts'
@@ -8,7 +8,7 @@ import { heartbeats, type Heartbeat } from '../guest/guest.ts'
 import { outcomeOf, type Until } from './until.ts'
 
 export type Opened = {
-  readonly hypervisor: Hypervisor
+  readonly hypervisor: Guests
   readonly until: Until
   /** A VM with a fresh disk whose guest counts from 0 and answers the power button. */
   machine(): Promise<MachineConfig>
@@ -37,15 +37,15 @@ class Host {
     this.opened = opened
     opened.hypervisor.onEvent((event) => {
       if (event.kind === 'exited') this.events.push(event)
-      else this.changes.push(event.machine)
+      else if (event.kind === 'changed') this.changes.push(event.machine)
     })
   }
 
-  outcome<T>(call: (hypervisor: Hypervisor, done: Done<T>) => void): Promise<Outcome<T>> {
+  outcome<T>(call: (hypervisor: Guests, done: Done<T>) => void): Promise<Outcome<T>> {
     return outcomeOf(this.opened.until, (done) => call(this.opened.hypervisor, done))
   }
 
-  async value<T>(call: (hypervisor: Hypervisor, done: Done<T>) => void): Promise<T> {
+  async value<T>(call: (hypervisor: Guests, done: Done<T>) => void): Promise<T> {
     const outcome = await this.outcome(call)
     if (!outcome.ok) throw new Error(JSON.stringify(outcome.failure))
     return outcome.value

@@ -6,7 +6,7 @@ import { changeRecord, machineFolder, readRecord } from '../../node/drivers/qemu
 import { statusOf } from '../../node/drivers/qemu/run-state.ts'
 import { serveMemory } from '../../node/drivers/qemu/transfer/memory-socket.ts'
 import type { Sent } from '../../node/drivers/guest-transfer.ts'
-import type { Machine } from '../../node/drivers/hypervisor.ts'
+import type { Machine } from '../../node/drivers/guests.ts'
 import { nextPlacement } from '../../protocols/epoch.ts'
 import type { Done, Outcome } from '../../protocols/outcome.ts'
 import { until } from '../e2e/support.ts'

@@ -1,5 +1,4 @@
-import type { DiskHandle } from '../../node/drivers/disks.ts'
-import type { Machine, MachineConfig } from '../../node/drivers/hypervisor.ts'
+import type { Machine, MachineConfig } from '../../node/drivers/guests.ts'
 import { SimChunkStore, SimManifestStore } from '../../simulator/chunk-store.ts'
 import { SimDisks } from '../../simulator/disks.ts'
 import { simGuestTransfer } from '../../simulator/guest-transfer.ts'
@@ -37,10 +36,13 @@ async function openHost(world: World, network: SimNetwork, id: string): Promise<
     return { id, hypervisor, machine, transfer, restart }
   }
   const disks = new SimDisks(world, stores)
-  const prepared = await outcomeOf<DiskHandle[]>(worldUntil(world), (done) =>
+  const prepared = await outcomeOf<unknown[]>(worldUntil(world), (done) =>
     disks.prepare(vm, [manifest], done),
   )
-  return live(disks, new SimHypervisor(world, id, disks), machineConfig({ vm, disks: valueOf(prepared) }))
+  return live(disks, new SimHypervisor(world, id, disks), {
+    ...machineConfig({ vm }),
+    disks: valueOf(prepared),
+  })
 }
 
 contract('the transfer in the simulator', async () => {

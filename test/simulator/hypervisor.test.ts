@@ -4,8 +4,7 @@ import { SimDisks } from '../../simulator/disks.ts'
 import { simGuestImage } from '../../simulator/guest.ts'
 import { COUNT_MS, SimHypervisor } from '../../simulator/hypervisor.ts'
 import { World } from '../../simulator/world.ts'
-import type { DiskHandle } from '../../node/drivers/disks.ts'
-import type { MachineConfig } from '../../node/drivers/hypervisor.ts'
+import type { MachineConfig } from '../../node/drivers/guests.ts'
 import { contract, type Opened } from '../contracts/hypervisor.ts'
 import { outcomeOf, worldUntil } from '../contracts/until.ts'
 import { machineConfig, vmNumber } from '../node/drivers/qemu/machines.ts'
@@ -32,10 +31,8 @@ function newHost(seed = 1): Host {
 async function machineOn({ world, disks }: Host, number: number): Promise<MachineConfig> {
   const vm = vmNumber(number)
   const source = { image: image.manifest.image, bytes: image.manifest.bytes }
-  const prepared = await outcomeOf<DiskHandle[]>(worldUntil(world), (done) =>
-    disks.prepare(vm, [source], done),
-  )
-  return machineConfig({ vm, disks: valueOf(prepared) })
+  const prepared = await outcomeOf<unknown[]>(worldUntil(world), (done) => disks.prepare(vm, [source], done))
+  return { ...machineConfig({ vm }), disks: valueOf(prepared) }
 }
 
 let numbers = 0

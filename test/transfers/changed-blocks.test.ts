@@ -4,12 +4,13 @@ import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import test from 'ava'
-import { openDisks } from '../../node/drivers/qemu/disks.ts'
+import { openDisks, type QemuDisks } from '../../node/drivers/qemu/disks.ts'
 import { freezeDisks, type RunningGuest } from '../../node/drivers/qemu/frozen-disks.ts'
 import { openHypervisor, type QemuHypervisor } from '../../node/drivers/qemu/hypervisor.ts'
 import { qemuImageReader } from '../../node/drivers/qemu/image-reader.ts'
-import type { CapturedDisk, DiskHandle, Disks } from '../../node/drivers/disks.ts'
-import type { Machine } from '../../node/drivers/hypervisor.ts'
+import type { DiskFile } from '../../node/drivers/qemu/machine.ts'
+import type { CapturedDisk } from '../../node/drivers/disks.ts'
+import type { Machine } from '../../node/drivers/guests.ts'
 import { failed } from '../../protocols/outcome.ts'
 import { openChunkStore } from '../../storage/files/chunk-store.ts'
 import { materialise } from '../../storage/files/export.ts'
@@ -65,9 +66,9 @@ test('captures of a running guest read what has changed since the last, also aft
 
   const vm = freshVms()(1)
   let hypervisor: QemuHypervisor
-  let disks: Disks
+  let disks: QemuDisks
   const open = async (): Promise<void> => {
-    hypervisor = await openHypervisor({ folder: join(folder, 'machines'), driver: 'tcg' })
+    hypervisor = await openHypervisor({ folder: join(folder, 'machines'), accelerator: 'tcg' })
     const { runningGuest } = hypervisor
     disks = await openDisks({ folder: join(folder, 'disks'), runningGuest, chunks: observed, manifests })
     await toPromise<Machine[]>((done) => hypervisor.inspect(done))
@@ -81,7 +82,7 @@ test('captures of a running guest read what has changed since the last, also aft
   const disc = { image: 'guest', media: 'cdrom' }
   const spec = { machine: 3, disks: [{ image: 'guest' }, { image: 'guest' }, disc] }
   const start = async (): Promise<void> => {
-    const handles = await toPromise<DiskHandle[]>((done) => disks.prepare(vm, sources, done))
+    const handles = await toPromise<DiskFile[]>((done) => disks.prepare(vm, sources, done))
     await toPromise<Machine>((done) => hypervisor.start(machineConfig({ vm, disks: handles, spec }), done))
   }
   const capture = async (): Promise<{ images: string[]; read: number }> => {

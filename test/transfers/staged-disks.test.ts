@@ -4,9 +4,9 @@ import { open, readdir, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import test, { type ExecutionContext } from 'ava'
-import { openDisks } from '../../node/drivers/qemu/disks.ts'
+import { openDisks, type QemuDisks } from '../../node/drivers/qemu/disks.ts'
 import { qemuImageReader } from '../../node/drivers/qemu/image-reader.ts'
-import type { DiskHandle, Disks } from '../../node/drivers/disks.ts'
+import type { DiskFile } from '../../node/drivers/qemu/machine.ts'
 import type { Done } from '../../protocols/outcome.ts'
 import { openChunkStore } from '../../storage/files/chunk-store.ts'
 import { materialise } from '../../storage/files/export.ts'
@@ -26,9 +26,9 @@ const run = promisify(execFile)
 
 type Host = {
   readonly folder: string
-  readonly disks: Disks
+  readonly disks: QemuDisks
   readonly image: (...writes: readonly string[]) => Promise<Manifest>
-  readonly isSame: (handle: DiskHandle | undefined, manifest: Manifest) => Promise<unknown>
+  readonly isSame: (handle: DiskFile | undefined, manifest: Manifest) => Promise<unknown>
 }
 
 async function hostIn(t: ExecutionContext, bytes: number): Promise<Host> {
@@ -58,10 +58,10 @@ async function hostIn(t: ExecutionContext, bytes: number): Promise<Host> {
 }
 
 const sourceOf = ({ image }: Manifest) => [{ image, bytes: 0 }]
-const stage = (disks: Disks, n: number, manifest: Manifest): Promise<void> =>
+const stage = (disks: QemuDisks, n: number, manifest: Manifest): Promise<void> =>
   toPromise<void>((done) => disks.stage(vmNumber(n), sourceOf(manifest), done))
-const prepare = (disks: Disks, n: number, manifest: Manifest): Promise<DiskHandle[]> =>
-  toPromise((done: Done<DiskHandle[]>) => disks.prepare(vmNumber(n), sourceOf(manifest), done))
+const prepare = (disks: QemuDisks, n: number, manifest: Manifest): Promise<DiskFile[]> =>
+  toPromise((done: Done<DiskFile[]>) => disks.prepare(vmNumber(n), sourceOf(manifest), done))
 
 test.serial('VMs that come from one image share its base, and each has what it wrote', async (t) => {
   const { disks, folder, image, isSame } = await hostIn(t, 48 * MIB + 512)
@@ -79,12 +79,12 @@ test.serial('VMs that come from one image share its base, and each has what it w
   t.deepEqual(await readdir(join(folder, 'disks', 'bases')), [`${base.image}.raw`])
   await t.notThrowsAsync(isSame(one, last))
   await t.notThrowsAsync(isSame(two, other))
-  const taken = async (handle: DiskHandle | undefined): Promise<number> =>
+  const taken = async (handle: DiskFile | undefined): Promise<number> =>
     (await stat(handle?.path ?? '')).blocks * 512
   const [oneBytes, twoBytes] = [await taken(one), await taken(two)]
   t.true(oneBytes < MIB && twoBytes < 2 * MIB, `${oneBytes} and ${twoBytes} bytes`)
-  t.deepEqual(disks.basesOf(vmNumber(1)), [last.image])
-  t.deepEqual(disks.baseFilesOf(vmNumber(1)), [base.image])
+  t.deepEqual(disks.madeFrom(vmNumber(1)), [last.image])
+  t.deepEqual(disks.neededImages(vmNumber(1)), [base.image])
 })
 
 test.serial('the size of a disk hardly changes how long its last step takes', async (t) => {

@@ -14,6 +14,7 @@ import type { ImageView } from '../../rpc/views.ts'
 import type { SiteImage, SiteState } from '../../state/site.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import type { PublishedNow } from '../../images/publications.ts'
+import { describeOwner } from '../../images/references.ts'
 import { allVersions, nameOf, versionsOf } from '../../images/versions.ts'
 
 /** Fewer characters of an id are not looked up. */
@@ -105,7 +106,7 @@ function viewImages(
         dataBytes,
         usedBy: [...(users.get(image) ?? [])],
         pinned: retention.pins.has(image),
-        kept: references.get(image) ?? [],
+        kept: (references.get(image) ?? []).map(describeOwner),
         published: (byImage.get(image) ?? []).map(publicationView),
         ...age,
         chunks,

@@ -49,7 +49,7 @@ function deleteOwn(
       const found = listed.ok ? find(listed.value) : listed
       if (!found.ok) return done(found)
       const view = found.value
-      const copy = context.ports.disks.keptCopies().find((each) => each.name === view.name)
+      const copy = context.ports.drivers.disks.keptCopies().find((each) => each.name === view.name)
       // Another command has deleted it since.
       if (copy === undefined) return done(failed({ code: 'NOT_FOUND', what: 'kept copy', name: view.name }))
       context.retention.keptCopies.delete(copy, terms, (outcome) => done(outcome.ok ? ok(view) : outcome))

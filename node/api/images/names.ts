@@ -6,6 +6,7 @@ import type { Context } from '../context.ts'
 import type { CallOf } from '../../rpc/operations.ts'
 import { siteCommand } from '../../state/site-machine.ts'
 import { findImage, usersOf } from './catalog.ts'
+import { describeOwner } from '../../images/references.ts'
 import { isOlder, nameOf, versionsOf } from '../../images/versions.ts'
 
 /**
@@ -66,7 +67,7 @@ export function removeImage(context: Context, { params, done }: CallOf<'image.re
   const users = usersOf(agreement.site.state)
   const usedBy = [...new Set(versions.flatMap((each) => [...(users.get(each.image) ?? [])]))]
   const references = retention.references()
-  const kept = [...new Set(versions.flatMap((each) => references.get(each.image) ?? []))]
+  const kept = [...new Set(versions.flatMap((each) => references.get(each.image) ?? []).map(describeOwner))]
   const removed = { id: image, name, versions: versions.map((each) => each.name), usedBy, kept }
   if (params.dryRun) return done(ok(removed))
   const command = { kind: 'image-rename', name: nameOf(name), ...(isOne && { image }) } as const

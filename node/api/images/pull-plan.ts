@@ -75,8 +75,8 @@ function withCost(
 ): void {
   withManifest(context, found, only, (known) => {
     if (!known.ok) return done(known)
-    const { bases, chunks: stored } = context.ports
-    const chunks = bases === undefined ? stored : withBases(stored, bases)
+    const { drivers, chunks: stored } = context.ports
+    const chunks = drivers.all.flatMap((driver) => driver.chunks ?? []).reduce(withBases, stored)
     const { manifest, wireBytes: manifestBytes } = known.value
     estimateCost({ ...context.ports, chunks }, manifest, candidates, (cost) =>
       done(cost.ok ? ok({ manifest, manifestBytes, cost: cost.value }) : cost),

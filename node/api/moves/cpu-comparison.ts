@@ -18,14 +18,14 @@ type Answered = { readonly host: PeerId; readonly whyCold?: string | undefined; 
 
 /** As much of the guest's engine as every version can be asked about. */
 export function askedEngine({ ports }: Context, vm: VmId): Engine | undefined {
-  const engine = ports.guestTransfer?.engine(vm)
+  const engine = ports.drivers.of(vm).transfer?.engine(vm)
   return engine && { driver: engine.driver, version: engine.version }
 }
 
 /** The destination's answer with the source's `whyCold`, or the refusal of a move after which the VM would lack its CPU. */
 export function withCpuCompared<T extends Answered>(context: Context, vm: Vm, answer: T): Outcome<T> {
-  const { guestTransfer } = context.ports
-  const engine = guestTransfer?.engine(vm.id)
+  const { transfer } = context.ports.drivers.of(vm.id)
+  const engine = transfer?.engine(vm.id)
   if (answer.platform === undefined) {
     const why = answer.whyCold === '' && engine !== undefined ? whyColdAtOlder(engine) : undefined
     return ok(why === undefined ? answer : { ...answer, whyCold: why })
@@ -33,7 +33,7 @@ export function withCpuCompared<T extends Answered>(context: Context, vm: Vm, an
   try {
     const there = platformShape(answer.platform, 'platform')
     const spec = specOf(vm)
-    const why = whyNoCpu(spec, there, guestTransfer?.platform())
+    const why = whyNoCpu(spec, there, transfer?.platform())
     if (why !== undefined)
       return failed(refusedMove(vm.name, { host: nameOfPeer(context, answer.host), why }))
     return ok(engine === undefined ? answer : { ...answer, whyCold: whyCold(engine, there, spec.cpuModel) })

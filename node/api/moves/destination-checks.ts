@@ -74,9 +74,12 @@ export function checkOnHost(context: Context, { params, done }: CallOf<'move.che
   const { agreement, config, ports, vms } = context
   const { peer: self } = config.identity
   const spec = specOf(params)
-  const platform = ports.guestTransfer?.platform()
+  const { abilities, transfer } = ports.drivers.namedIn(params)
+  const platform = transfer?.platform()
+  const [missing] = ports.drivers.missingFor(params)
   const why =
-    whyUnableHere(params.spec, ports.host.abilities()) ??
+    (missing === undefined ? undefined : ({ say: 'no-key', key: missing } as const)) ??
+    whyUnableHere(params.spec, abilities?.()) ??
     whyNoCpu(spec, platform) ??
     whyPortTaken({ id: params.vm, spec: params.spec }, self, withIncoming(agreement.site.state)) ??
     // The VM's own QEMU listens on its ports while it waits for the guest's memory.

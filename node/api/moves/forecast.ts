@@ -6,8 +6,9 @@
  */
 import { modeOf } from '../../../migration/move/mode.ts'
 import { expectedRounds } from '../../../migration/move/rounds.ts'
+import { type DiskState, imagesOf } from '../../../protocols/disk-state.ts'
 import { describeFailure, type Failure } from '../../../protocols/errors.ts'
-import type { ImageId, PeerId } from '../../../protocols/ids.ts'
+import type { PeerId } from '../../../protocols/ids.ts'
 import type { MoveOptions } from '../../../protocols/move/messages.ts'
 import { type Done, failed, ok } from '../../../protocols/outcome.ts'
 import { votersOf } from '../../../protocols/raft/configuration.ts'
@@ -22,8 +23,6 @@ import { specOf } from '../../vm/stored-spec.ts'
 import { figuresOf, type MemoryCost, movesAtOnce, QUICK_BYTES } from '../../moving/move-times.ts'
 import { atSource } from '../../moving/remedies.ts'
 import type { Answer, CallOf } from '../../rpc/operations.ts'
-
-type Images = readonly { readonly image: ImageId; readonly bytes: number }[]
 
 /** The survey of a terabyte takes 20 s, and an operator waits. */
 const COST_MS = 60_000
@@ -75,17 +74,18 @@ function atDestination(failure: Failure, vm: string, host: string): Failure {
 
 /** Undefined when it does not cross. */
 function weighMemory(
-  { listed, ports: { guestTransfer } }: Context,
+  { listed, ports }: Context,
   vm: SiteVm,
   { host, isRunning, whyCold }: Plan,
-  images: Images,
+  images: DiskState,
   done: Done<MemoryCost | undefined>,
 ): void {
-  if (guestTransfer === undefined || !isRunning || whyCold !== '') return done(ok(undefined))
+  const { transfer } = ports.drivers.of(vm.id)
+  if (transfer === undefined || !isRunning || whyCold !== '') return done(ok(undefined))
   const memoryBytes = specOf(vm).memoryMiB * 1024 ** 2
-  const order = { to: host, images: images.map(({ image }) => image), memoryBytes }
+  const order = { to: host, images: imagesOf(images), memoryBytes }
   listed(() =>
-    guestTransfer.weigh(vm.id, order, (shares) => {
+    transfer.estimateMemory(vm.id, order, (shares) => {
       if (!shares.ok) return done(shares)
       const { used, onWire, speed } = shares.value
       const slowness = speed.slowness * speed.crowding
@@ -127,18 +127,18 @@ const takeTripsOf = (mesh: Context['agreement']['mesh'], host: PeerId): number =
   Number(mesh.leader !== host) + Number(votersOf(mesh.status().configuration).length > 1)
 
 /** They save the move most of its work, if it follows. */
-function discardLater({ ports, retention }: Context, images: Images): void {
-  ports.clock.after(KEPT_MS, () => retention.discard(images.map(({ image }) => image)))
+function discardLater({ ports, retention }: Context, images: DiskState): void {
+  ports.clock.after(KEPT_MS, () => retention.discard(imagesOf(images)))
 }
 
 /** Its disks as they are now. A VM that never ran has none: it moves as the images that it was created from. */
 function capture(
   { ports }: Context,
   { id, disks }: SiteVm,
-  done: Done<{ images: Images; overlayBytes: number }>,
+  done: Done<{ images: DiskState; overlayBytes: number }>,
 ): void {
-  if (!ports.disks.has(id)) return done(ok({ images: disks, overlayBytes: 0 }))
-  ports.disks.capture(id, (outcome) => {
+  if (!ports.drivers.disks.has(id)) return done(ok({ images: disks, overlayBytes: 0 }))
+  ports.drivers.capture(id, (outcome) => {
     if (!outcome.ok) return done(outcome)
     const images = outcome.value.map(({ image, bytes }) => ({ image, bytes }))
     done(ok({ images, overlayBytes: outcome.value.reduce((sum, disk) => sum + disk.overlayBytes, 0) }))

@@ -114,7 +114,7 @@ const knownOf = (
   pauseMsMax,
   guest: vms.moving.stateOf(vm.id),
   wanted: vm.wanted,
-  engine: ports.guestTransfer?.engine(vm.id),
+  engine: ports.drivers.of(vm.id).transfer?.engine(vm.id),
   answered: to.whyCold,
   keepsRest: to.keepsRest,
 })
@@ -194,11 +194,16 @@ function tryHere(
   })
 }
 
-function whyNotNow({ moves, powerCommands, unconfirmedGrants }: Context, vm: SiteVm): Failure | undefined {
+function whyNotNow(
+  { moves, ports, powerCommands, unconfirmedGrants }: Context,
+  vm: SiteVm,
+): Failure | undefined {
   const { id, name, move } = vm
   const m = move?.m ?? moves.activeMove(id)
   const by = m === undefined ? powerCommands.get(id)?.command : `move ${m}`
   if (by !== undefined) return { code: 'BUSY', vm: name, by }
+  if (ports.drivers.namedIn(vm).capture === undefined)
+    return { code: 'MOVE_REFUSED', vm: name, why: 'its driver cannot capture disks' }
   const why = unconfirmedGrants.whyCatchingUp() ?? unconfirmedGrants.whyUnconfirmed(id)
   return why === undefined ? whyPinned(vm) : { code: 'MOVE_REFUSED', vm: name, why }
 }

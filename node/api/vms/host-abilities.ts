@@ -36,6 +36,6 @@ export const latestLayout = ({ agreement }: Context): 2 | 3 =>
   agreement.mesh.level >= MACHINE_LAYOUT_THREE ? 3 : 2
 
 export function answerAbilities(context: Context, { done }: CallOf<'host.abilities'>): void {
-  const abilities = context.ports.host.abilities()
+  const abilities = context.ports.drivers.main.abilities?.()
   done(ok({ ...(abilities && { abilities }), latest: latestLayout(context) }))
 }

@@ -8,11 +8,11 @@
  */
 import { createHash } from 'node:crypto'
 import type { VmId } from '../../../protocols/ids.ts'
-import type { MachineConfig } from '../hypervisor.ts'
 import { layoutOne } from './layouts/one.ts'
 import { escaped } from './layouts/parts.ts'
 import { layoutThree } from './layouts/three.ts'
 import { layoutTwo } from './layouts/two.ts'
+import type { Accelerator, MachinePaths, QemuMachine } from './machine.ts'
 
 /** The oldest QEMU that has the machine type. */
 export const QEMU_MIN = '7.2'
@@ -20,36 +20,14 @@ export const MACHINE_TYPE = 'pc-q35-7.2'
 
 const LAYOUTS = { 1: layoutOne, 2: layoutTwo, 3: layoutThree }
 
-export type Accelerator = 'kvm' | 'tcg'
-
-/** Files of this host that QEMU opens besides the disks. */
-export type MachinePaths = {
-  /** Unix socket that QEMU creates for QMP. */
-  readonly qmp: string
-  /** Unix sockets that QEMU creates for the serial console, the screen (VNC) and the guest agent. */
-  readonly console: string
-  readonly screen: string
-  readonly agent: string
-  readonly serialLog: string
-  readonly pidFile: string
-  /** NoCloud seed, when the spec asks for one. */
-  readonly cloudInit?: string
-  /** UEFI code and the guest's own copy of the variables, when the spec asks for uefi. */
-  readonly firmware?: { readonly code: string; readonly variables: string }
-  /** Whether this host's QEMU can serve the disks from a thread of their own. The guest sees no difference. */
-  readonly hasDiskThread?: boolean
-  /** Set when QEMU inherits the devices of its cards on bridges (taps.pl). */
-  readonly taps?: { readonly hasVhost: boolean }
-}
-
 /** @returns The arguments of qemu-system-x86_64. */
-export function commandLine(machine: MachineConfig, paths: MachinePaths, driver: Accelerator): string[] {
+export function commandLine(machine: QemuMachine, paths: MachinePaths, accelerator: Accelerator): string[] {
   const { spec, vm } = machine
   const layout = LAYOUTS[spec.machine ?? 1]
   const options: string[][] = [
     ['-name', `guest=${escaped(spec.name)}`],
     ['-uuid', uuidOf(vm)],
-    ['-machine', [`type=${MACHINE_TYPE}`, `accel=${driver}`, ...firmwareOf(paths)].join(',')],
+    ['-machine', [`type=${MACHINE_TYPE}`, `accel=${accelerator}`, ...firmwareOf(paths)].join(',')],
     ['-cpu', layout.cpu(spec)],
     ['-smp', `cpus=${spec.cpus}`],
     ['-m', `size=${spec.memoryMiB}M`],
@@ -72,7 +50,7 @@ const serialPort = ({ console, serialLog }: MachinePaths): string =>
   `socket,id=serial0,path=${escaped(console)},server=on,wait=off,logfile=${escaped(serialLog)},logappend=on`
 
 /** QEMU may not start other programs, unless its helper program has to join a bridge. */
-const sandbox = ({ spec }: MachineConfig, { taps }: MachinePaths): string =>
+const sandbox = ({ spec }: QemuMachine, { taps }: MachinePaths): string =>
   taps === undefined && spec.nics.some(({ kind }) => kind === 'bridge')
     ? 'on,obsolete=deny,resourcecontrol=deny'
     : 'on,obsolete=deny,elevateprivileges=deny,spawn=deny,resourcecontrol=deny'

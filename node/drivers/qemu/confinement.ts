@@ -26,9 +26,8 @@ import {
 import { basename, dirname, join, resolve } from 'node:path'
 import { exists } from '../../../storage/files/durable.ts'
 import { parseForward } from '../../vm/forwards.ts'
-import type { MachineConfig } from '../hypervisor.ts'
-import type { MachinePaths } from './command-line.ts'
 import { type Confinement, type MachineFolder, socketFolder } from './machine-folder.ts'
+import type { MachinePaths, QemuMachine } from './machine.ts'
 import { backingOf } from './overlay-header.ts'
 import { programsOf, programViews, type Shown, shown, viewSteps } from './private-view.ts'
 import { lastErrorLine, runTool } from './tools.ts'
@@ -42,14 +41,14 @@ const TRIAL_MS = 15_000
 const SOCKETS = ['qmp', 'console', 'screen', 'agent'] as const
 
 type Start = {
-  readonly machine: MachineConfig
+  readonly machine: QemuMachine
   readonly paths: MachinePaths
 }
 
 type Confined = Start & {
   readonly confinement: Confinement
   /** As this peer sees them. */
-  readonly disks: MachineConfig['disks']
+  readonly disks: QemuMachine['disks']
   /** Runs the program that follows it. */
   readonly launcher: readonly string[]
 }
@@ -104,7 +103,7 @@ export async function tryConfinement(parent: string, program: string): Promise<s
   }
 }
 
-const lentFolder = ({ disks }: MachineConfig, home: string): string =>
+const lentFolder = ({ disks }: QemuMachine, home: string): string =>
   `${disks[0]?.path ?? join(home, 'disks')}.lent`
 
 /** By the path of the program. A trial that has failed is made again at the next start. */
@@ -233,7 +232,7 @@ async function giveTo(path: string, user: number, group: number, mode: number): 
 }
 
 /** A base that is served changes its socket, and gets its file later. Then QEMU sees the lent folder in place of that of the bases. */
-async function baseViews(confinement: Confinement, { disks }: MachineConfig): Promise<Shown[]> {
+async function baseViews(confinement: Confinement, { disks }: QemuMachine): Promise<Shown[]> {
   const views: Shown[] = []
   const bases: string[] = []
   for (const [index, { path, format, served }] of disks.entries()) {
@@ -324,7 +323,7 @@ async function deviceAccess(devices: readonly string[]): Promise<{ groups: numbe
 }
 
 /** QEMU itself listens on forwarded ports, and takes no socket for them. */
-async function hasLowPorts({ spec }: MachineConfig): Promise<boolean> {
+async function hasLowPorts({ spec }: QemuMachine): Promise<boolean> {
   const ports = spec.nics.flatMap(({ forwards = [] }) =>
     forwards.flatMap((text) => parseForward(text)?.port ?? []),
   )

@@ -1,5 +1,5 @@
 /**
- * The port Disks (node/drivers/disks.ts) on QEMU: each disk is a qcow2 overlay on a raw base file, which is written once for
+ * QEMU's disks (node/drivers/disks.ts): each disk is a qcow2 overlay on a raw base file, which is written once for
  * each image (base-files.ts). Disks of VMs that are moving here are made by staged-disks.ts.
  *
  *   bases/<image>.raw          deleted with the last overlay that is based on it
@@ -15,7 +15,7 @@ import { mkdir, readdir, readFile, rename, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { zstdCompressSync, zstdDecompressSync } from 'node:zlib'
 import { z } from 'zod'
-import type { DiskState } from '../../../protocols/disk-state.ts'
+import { type DiskState, imagesOf } from '../../../protocols/disk-state.ts'
 import { GodwitError } from '../../../protocols/errors.ts'
 import type { ImageId, VmId } from '../../../protocols/ids.ts'
 import { DISKS_MAX, UEFI_VARIABLES_BYTES_MAX } from '../../../protocols/limits.ts'
@@ -25,16 +25,19 @@ import type { Stores } from '../../../storage/files/ingest.ts'
 import { toPromise } from '../../../storage/images/answer-promise.ts'
 import type { Manifest } from '../../../storage/images/manifest.ts'
 import { jsonWithSum, readJsonWithSum } from '../../../storage/checksums.ts'
-import type { CapturedDisk, DiskHandle, Disks, KeptCopy, KeptCopyDetails } from '../disks.ts'
+import type { CapturedDisk, Disks, KeptCopy, KeptCopyDetails } from '../disks.ts'
+import type { Capture } from '../driver.ts'
 import { answer } from './answer.ts'
 import { allocatedBytes, BaseFiles } from './base-files.ts'
 import { captureDisks } from './disk-captures.ts'
 import { VARIABLES_FILE } from './firmware.ts'
 import type { RunningGuest } from './frozen-disks.ts'
+import type { DiskFile } from './machine.ts'
 import { checkBacking } from './overlay-header.ts'
 import { backingName, createOverlay, overlayBytes } from './overlays.ts'
 import { type Disk, StagedDisks } from './staged-disks.ts'
 import { runTool } from './tools.ts'
+import { addedDisks } from '../../vm/disk-state.ts'
 
 /** `qemu-img info` reads some KiB. */
 const QEMU_IMG_MS = 30_000
@@ -53,6 +56,7 @@ const recordSchema = z.object({
 const KEYS_WITHOUT_SUM = Object.keys(recordSchema.shape)
 
 type DiskRecord = z.infer<typeof recordSchema>
+type Kept = NonNullable<DiskRecord['kept']>
 type DiskList = Disk[]
 
 export type DisksOptions = {
@@ -61,35 +65,36 @@ export type DisksOptions = {
   readonly runningGuest?: RunningGuests
 } & Stores & { readonly chunks: FileChunkStore }
 
+export type QemuDisks = Disks<DiskFile> & { readonly capture: Capture }
+
 type RunningGuests = (vm: VmId) => Promise<RunningGuest | undefined>
 
 export async function openDisks({
   folder,
   runningGuest = () => Promise.resolve(undefined),
   ...stores
-}: DisksOptions): Promise<Disks> {
+}: DisksOptions): Promise<QemuDisks> {
   const folders = { bases: join(folder, 'bases'), vms: join(folder, 'vms'), kept: join(folder, 'kept') }
   for (const each of Object.values(folders)) await mkdir(each, { recursive: true, mode: 0o700 })
   const files = new DiskFiles(folders, stores, runningGuest)
   await files.load()
   return {
-    prepare: (vm, disks, done) =>
+    prepare: (vm, state, done, variables) =>
       answer(
-        files.inTurn(() => files.prepare(vm, disks)),
+        files.inTurn(() => files.prepare(vm, state, variables)),
         done,
       ),
     has: (vm) => files.vms.has(vm),
     stage: (vm, disks, done, bytesMax) => answer(files.staged.stage(vm, disks, bytesMax), done),
     unstage: (vm, done) => answer(files.staged.drop(vm), done),
-    basesOf: (vm) => files.vms.get(vm)?.map(({ image, madeFrom }) => madeFrom ?? image),
-    baseFilesOf: (vm) => [...(files.vms.get(vm) ?? []).map(({ image }) => image), ...files.staged.bases(vm)],
+    madeFrom: (vm) => files.vms.get(vm)?.map(madeFrom),
+    neededImages: (vm) => [...(files.vms.get(vm) ?? []).map(({ image }) => image), ...files.staged.bases(vm)],
     // Does not wait for changes to the disks of other VMs.
     capture: (vm, done) => answer(files.captureAlone(vm), done),
     variables: (vm, done) => answer(files.variables(vm), done),
-    putVariables: (vm, compressed, done) => answer(files.putVariables(vm, compressed), done),
-    setAside: (vm, label, details, done) =>
+    archive: (vm, label, details, done) =>
       answer(
-        files.inTurn(() => files.setAside(vm, label, details)),
+        files.inTurn(() => files.archive(vm, label, details)),
         done,
       ),
     keptCopies: () => files.keptCopies(),
@@ -112,7 +117,7 @@ type Folders = { readonly bases: string; readonly vms: string; readonly kept: st
 class DiskFiles {
   readonly vms = new Map<VmId, DiskList>()
   readonly staged: StagedDisks
-  readonly #kept = new Map<string, { readonly disks: DiskList; readonly details: KeptCopyDetails }>()
+  readonly #kept = new Map<string, { readonly disks: DiskList; readonly details: Kept }>()
   readonly #folders: Folders
   readonly #stores: Stores
   readonly #bases: BaseFiles
@@ -175,19 +180,21 @@ class DiskFiles {
     }
   }
 
-  async prepare(vm: VmId, sources: DiskState): Promise<DiskHandle[]> {
+  async prepare(vm: VmId, sources: DiskState, variables: Uint8Array | undefined): Promise<DiskFile[]> {
     const folder = join(this.#folders.vms, vm)
     const existing = this.vms.get(vm)
     await this.#checkHeaders(vm)
     const staged = existing === undefined ? this.staged.find(vm, sources) : undefined
-    const disks = existing ?? staged ?? sources
+    const added = existing === undefined ? [] : addedDisks(existing.map(madeFrom), sources)
+    const disks = [...(existing ?? staged ?? sources), ...added]
     const sockets = await Promise.all(disks.map(({ image }) => this.#bases.open(image)))
     if (staged !== undefined) await this.#adopt(vm, folder, staged)
     else if (existing === undefined) {
       await this.#createDisks(vm, folder, sources)
       // Other disks were made ready. They are deleted in another turn.
       void this.staged.drop(vm).catch(() => {})
-    }
+    } else if (added.length > 0) this.vms.set(vm, await this.#createOverlays(folder, existing, added))
+    if (variables !== undefined) await this.#putVariables(vm, variables)
     return (this.vms.get(vm) ?? []).map(({ image }, index) => {
       const socket = sockets[index]
       const served = socket === undefined ? {} : { served: { socket, base: this.#bases.path(image) } }
@@ -214,13 +221,7 @@ class DiskFiles {
     await rm(partial, { recursive: true, force: true })
     await mkdir(partial, { mode: 0o700 })
     try {
-      const disks: DiskList = []
-      for (const [index, { image, bytes }] of sources.entries()) {
-        const size = overlayBytes(bytes, (await this.#manifest(image)).bytes)
-        await createOverlay(diskPath(partial, index), image, size)
-        disks.push({ image, bytes: size })
-      }
-      await writeRecord(partial, { version: 1, disks })
+      const disks = await this.#createOverlays(partial, [], sources)
       await rename(partial, folder)
       await syncFolder(this.#folders.vms)
       this.vms.set(vm, disks)
@@ -228,6 +229,18 @@ class DiskFiles {
       await rm(partial, { recursive: true, force: true })
       throw error
     }
+  }
+
+  /** The record is written last. An overlay that it does not name was left by a crash, and is replaced. */
+  async #createOverlays(folder: string, existing: DiskList, added: DiskState): Promise<DiskList> {
+    const disks = [...existing]
+    for (const { image, bytes } of added) {
+      const size = overlayBytes(bytes, (await this.#manifest(image)).bytes)
+      await createOverlay(diskPath(folder, disks.length), image, size)
+      disks.push({ image, bytes: size })
+    }
+    await writeRecord(folder, { version: 1, disks })
+    return disks
   }
 
   /** Two captures would end each other's access to the disks. */
@@ -266,19 +279,19 @@ class DiskFiles {
     }
   }
 
-  async putVariables(vm: VmId, compressed: Uint8Array): Promise<void> {
+  async #putVariables(vm: VmId, compressed: Uint8Array): Promise<void> {
     const bytes = zstdDecompressSync(compressed, { maxOutputLength: UEFI_VARIABLES_BYTES_MAX })
     await writeWhole(join(this.#folders.vms, vm, VARIABLES_FILE), (file) => file.writeFile(bytes))
   }
 
-  async setAside(vm: VmId, label: string, { atMs, content }: KeptCopyDetails): Promise<void> {
+  async archive(vm: VmId, label: string, { atMs, content }: KeptCopyDetails): Promise<void> {
     const disks = this.vms.get(vm)
     if (disks === undefined) return
     await refuseInUse(vm, join(this.#folders.vms, vm), disks)
     const plain = `${vm}.${label.replaceAll(/[^A-Za-z0-9.:_-]/g, '_').slice(0, 100)}`
     let name = plain
     for (let number = 2; this.#kept.has(name); number++) name = `${plain}.${number}`
-    const details = await this.#writeDetails(vm, disks, { atMs, content: [...content] })
+    const details = await this.#writeDetails(vm, disks, { atMs, content: imagesOf(content) })
     await rename(join(this.#folders.vms, vm), join(this.#folders.kept, name))
     this.vms.delete(vm)
     this.#kept.set(name, { disks, details })
@@ -289,11 +302,7 @@ class DiskFiles {
   /**
    * On a full disk the details cannot be written. The copy is kept without `content`, so it is never deleted for space.
    */
-  async #writeDetails(
-    vm: VmId,
-    disks: DiskList,
-    kept: NonNullable<DiskRecord['kept']>,
-  ): Promise<KeptCopyDetails> {
+  async #writeDetails(vm: VmId, disks: DiskList, kept: Kept): Promise<Kept> {
     try {
       await writeRecord(join(this.#folders.vms, vm), { version: 1, disks, kept })
       return kept
@@ -312,9 +321,10 @@ class DiskFiles {
 
   keptCopies(): KeptCopy[] {
     const copies = [...this.#kept].map(([name, { disks, details }]) => {
-      const bases = [...new Set(disks.map(({ image }) => image))]
+      const neededImages = [...new Set(imagesOf(disks))]
+      const content = details.content.map((image, index) => ({ image, bytes: disks[index]?.bytes ?? 0 }))
       // A VM id contains no dot.
-      return { name, vm: name.slice(0, name.indexOf('.')), bases, ...details }
+      return { name, vm: name.slice(0, name.indexOf('.')), neededImages, atMs: details.atMs, content }
     })
     return copies.toSorted((a, b) => a.atMs - b.atMs)
   }
@@ -364,6 +374,8 @@ class DiskFiles {
     return toPromise<Manifest>((done) => this.#stores.manifests.get(image, done))
   }
 }
+
+const madeFrom = (disk: Disk): ImageId => disk.madeFrom ?? disk.image
 
 const diskPath = (folder: string, index: number): string => join(folder, `disk${index}.qcow2`)
 

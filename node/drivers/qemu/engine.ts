@@ -5,7 +5,8 @@
 import { createInterface } from 'node:readline'
 import { z } from 'zod'
 import { ADDRESS_BITS_MAX, type Engine, type Platform } from '../../../protocols/move/messages.ts'
-import { type Accelerator, MACHINE_TYPE } from './command-line.ts'
+import { MACHINE_TYPE } from './command-line.ts'
+import type { Accelerator } from './machine.ts'
 import type { Qmp } from './qmp.ts'
 import { spawnBriefQemu } from './tools.ts'
 
@@ -59,9 +60,9 @@ export async function engineOf({ execute }: Asked): Promise<Required<Engine>> {
 }
 
 /** Builds a machine with the best CPU of this host, which never runs. @throws Error with QEMU's last line. */
-export async function platformOf(driver: Accelerator): Promise<Platform> {
+export async function platformOf(accelerator: Accelerator): Promise<Platform> {
   const options = [
-    ['-machine', `${MACHINE_TYPE},accel=${driver}`, '-cpu', 'max', '-m', '16M'],
+    ['-machine', `${MACHINE_TYPE},accel=${accelerator}`, '-cpu', 'max', '-m', '16M'],
     ['-S', '-nodefaults', '-no-user-config', '-display', 'none', '-qmp', 'stdio'],
   ]
   const qemu = spawnBriefQemu(options.flat(), PLATFORM_MS)
@@ -86,11 +87,11 @@ export async function platformOf(driver: Accelerator): Promise<Platform> {
     const machines = machinesSchema.parse(await execute('query-machines'))
     const models = modelsSchema.parse(await execute('query-cpu-definitions'))
     return {
-      driver,
+      driver: accelerator,
       version,
       machines: machines.map(({ name }) => name),
       // The emulator has every address, whatever its CPU claims.
-      cpu: driver === 'kvm' ? cpu : { ...cpu, addressBits: ADDRESS_BITS_MAX },
+      cpu: accelerator === 'kvm' ? cpu : { ...cpu, addressBits: ADDRESS_BITS_MAX },
       models: Object.fromEntries(
         models.map((each) => [each.name, [...new Set(each['unavailable-features'])]]),
       ),

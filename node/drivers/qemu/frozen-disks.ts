@@ -187,8 +187,8 @@ const changesOf = (content: NbdExport, since: ImageId): FrozenDisk['changes'] =>
 })
 
 /**
- * Ends what `freeze` has begun, except for the bitmaps. A peer that was killed leaves it, and QEMU would copy every block that
- * the guest overwrites until its end.
+ * Ends what `freeze` has begun, except for the bitmaps. If the peer is killed, the backup job keeps running, and copies every
+ * overwritten block until the guest stops.
  */
 export async function releaseDisks(qmp: Qmp): Promise<void> {
   await qmp.execute('nbd-server-stop').catch(() => {})

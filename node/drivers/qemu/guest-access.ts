@@ -58,7 +58,7 @@ export function openGuestAccess(root: string, hypervisor: Pick<QemuHypervisor, '
         addressesOf(() => agentOf(vm), macs),
         done,
       ),
-    connect: (server, timeoutMs, done) => answer(connectServer(server, timeoutMs), done),
+    connect: (_vm, server, timeoutMs, done) => answer(connectServer(server, timeoutMs), done),
     log: (vm, after, done) => answer(readLog(folderOf(vm), after), done),
     putEarlierLog: (vm, log, done) => answer(writeEarlierLog(folderOf(vm), log), done),
     hasEarlierLog: (vm, done) => answer(hasEarlierLog(folderOf(vm)), done),

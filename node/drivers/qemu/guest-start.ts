@@ -2,7 +2,7 @@
  * Starts a guest. A VM that does not start has failed at one of these steps, in this order:
  *
  *   step                                                                       failure
- *   the probe finds a driver that runs guests on this host (probe.ts)          TOOL_MISSING, or HYPERVISOR with the reason
+ *   the probe finds an accelerator that runs guests on this host (probe.ts)          TOOL_MISSING, or HYPERVISOR with the reason
  *   no keeper or guest of the VM is left from an earlier start                 ILLEGAL_STATE
  *   no QEMU process runs the VM from another data folder                       HYPERVISOR, with the process id
  *   no higher epoch of the VM was started on this host                         STALE
@@ -16,7 +16,7 @@ import { randomUUID } from 'node:crypto'
 import { mkdir } from 'node:fs/promises'
 import { compareEpochs, printEpoch } from '../../../protocols/epoch.ts'
 import { GodwitError } from '../../../protocols/errors.ts'
-import type { Machine, MachineConfig } from '../hypervisor.ts'
+import type { Machine } from '../guests.ts'
 import { writeSpec } from '../../vm/stored-spec.ts'
 import { withoutUserData } from '../../vm/withheld-user-data.ts'
 import { uuidOf } from './command-line.ts'
@@ -35,6 +35,7 @@ import {
 } from './machine-folder.ts'
 import { createMachineFiles } from './machine-files.ts'
 import { findProcess } from '../../base/processes.ts'
+import type { QemuMachine } from './machine.ts'
 import { identityOf, toolMissing } from './tools.ts'
 
 /** QEMU opens its QMP socket before it initialises devices. */
@@ -53,11 +54,11 @@ type StartOptions = {
   readonly onLack: (what: string, why: string) => void
 }
 
-export async function startGuest(machine: MachineConfig, options: StartOptions): Promise<Guest> {
+export async function startGuest(machine: QemuMachine, options: StartOptions): Promise<Guest> {
   const { folder, host, onChange, onLack, arrival: m } = options
   const { vm, name, epoch } = machine
-  const { driver, hasDiskThread, why } = host
-  if (driver === 'none')
+  const { accelerator, hasDiskThread, why } = host
+  if (accelerator === 'none')
     throw identityOf(PROGRAM) === undefined
       ? toolMissing(PROGRAM)
       : new GodwitError({ code: 'HYPERVISOR', vm: name, why })
@@ -74,7 +75,7 @@ export async function startGuest(machine: MachineConfig, options: StartOptions):
       found: printEpoch(epoch),
     })
   const paths = { ...(await createMachineFiles(folder, machine)), hasDiskThread }
-  const { command, recorded } = await launchOf(machine, { folder, paths, driver })
+  const { command, recorded } = await launchOf(machine, { folder, paths, accelerator })
   if (recorded.whyRoot !== undefined) onLack('QEMU runs as root', recorded.whyRoot)
   const token = randomUUID()
   // Named after this start: the keeper of an earlier one may still be removing its own group.
@@ -111,7 +112,7 @@ export async function startGuest(machine: MachineConfig, options: StartOptions):
  * The lock is in the data folder. If that was copied or restored from a backup, a guest that the original folder
  * started is not covered by the lock.
  */
-async function refuseForeignGuest({ vm, name }: MachineConfig): Promise<void> {
+async function refuseForeignGuest({ vm, name }: QemuMachine): Promise<void> {
   const pid = await findProcess(PROGRAM, ['-uuid', uuidOf(vm)])
   if (pid === undefined) return
   const why = `process ${pid} of this host runs it already, started from another data folder: end that process first`

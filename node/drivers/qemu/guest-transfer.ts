@@ -5,26 +5,27 @@
 import type { Passages } from '../../../migration/live/passage.ts'
 import { GodwitError } from '../../../protocols/errors.ts'
 import { ok } from '../../../protocols/outcome.ts'
-import type { GuestTransfer, Weighed } from '../guest-transfer.ts'
+import type { GuestTransfer, MemoryEstimate } from '../guest-transfer.ts'
 import { answer } from './answer.ts'
 import type { QemuHypervisor } from './hypervisor.ts'
+import type { DiskFile } from './machine.ts'
 import { receiveGuest } from './transfer/incoming.ts'
 import { causeOf, endOf } from './transfer/last-words.ts'
 import { sampleMemory } from './transfer/memory-sample.ts'
 import { type Departed, sendGuest } from './transfer/outgoing.ts'
 
-export function openGuestTransfer(hypervisor: QemuHypervisor, passages: Passages): GuestTransfer {
+export function openGuestTransfer(hypervisor: QemuHypervisor, passages: Passages): GuestTransfer<DiskFile> {
   return {
     engine: hypervisor.engineOf,
     platform: hypervisor.platform,
-    weigh(vm, { to: peer, images, memoryBytes }, done) {
-      const weigh = async (): Promise<Weighed> => {
+    estimateMemory(vm, { to: peer, images, memoryBytes }, done) {
+      const estimateMemory = async (): Promise<MemoryEstimate> => {
         const access = await (await hypervisor.guestOf(vm))?.access()
         if (access === undefined) throw notRunning(vm)
         const { pages, speed } = await sampleMemory(access.qmp, memoryBytes)
         return { ...(await passages.weigh({ vm, peer, images }, pages)), speed }
       }
-      answer(weigh(), done)
+      answer(estimateMemory(), done)
     },
     receive(machine, { m, from: peer, images, bytesPerSecond }, done) {
       const receive = async (): Promise<void> => {
@@ -54,14 +55,14 @@ export function openGuestTransfer(hypervisor: QemuHypervisor, passages: Passages
       }
       answer(receive(), done)
     },
-    send(vm, { m, to: peer, images, landed, paused = () => {}, ...pause }, progress, done) {
+    send(vm, { m, to: peer, images, acknowledged, paused = () => {}, ...pause }, progress, done) {
       const stopping = new AbortController()
       const send = async (): Promise<Departed> => {
         const guest = await hypervisor.guestOf(vm)
         if (guest === undefined) throw notRunning(vm)
         const passage = passages.open({ m, vm, peer, images })
         const { name } = guest.record
-        const mayEndEarly = landed !== undefined
+        const mayEndEarly = acknowledged !== undefined
         return sendGuest(guest, {
           name,
           passage,
@@ -79,7 +80,7 @@ export function openGuestTransfer(hypervisor: QemuHypervisor, passages: Passages
         const pausedMs =
           stoppedAtMs === undefined ? 0 : Math.max(1, Math.round(performance.now() - stoppedAtMs))
         done(ok({ pausedMs, isInFlight: landing !== undefined }))
-        if (landing !== undefined && landed !== undefined) answer(landing, landed)
+        if (landing !== undefined && acknowledged !== undefined) answer(landing, acknowledged)
       })
       return {
         cancel: () => stopping.abort(new GodwitError({ code: 'CANCELLED', what: `the move of ${vm}` })),

@@ -1,15 +1,15 @@
 /**
- * One running guest: its processes, its QMP connection, and how it is paused, shut down or killed. `ended` settles only
- * when the guest's process is certainly gone; until then the VM counts as running.
+ * One running guest: its state, and how it is paused, shut down and sent away. guest-process.ts watches its process. Until `ended`
+ * settles the VM counts as running.
  *
  * Invariant: this process may die between a command to QEMU and a write of the record. So the record is written before CPUs are stopped,
  * and after they run: a guest that runs is an ordinary one whatever its record says, and any other is what its record says.
  */
-import { setTimeout as sleep } from 'node:timers/promises'
 import { compareEpochs, type Epoch, printEpoch } from '../../../protocols/epoch.ts'
 import { GodwitError } from '../../../protocols/errors.ts'
-import type { KeptPause, Machine } from '../hypervisor.ts'
-import { lendFile, sealSockets } from './confinement.ts'
+import type { KeptPause, Machine } from '../guests.ts'
+import { lendFile } from './confinement.ts'
+import { GuestProcess } from './guest-process.ts'
 import { whyRootOf } from './launch.ts'
 import { releaseDisks, type RunningGuest } from './frozen-disks.ts'
 import { GuestAgent } from './guest-agent.ts'
@@ -18,12 +18,11 @@ import {
   type MachineFolder,
   type MachineRecord,
   type Processes,
-  readExit,
   syncRecord,
   usedFolder,
 } from './machine-folder.ts'
-import { isAlive, type ProcessId } from '../../base/processes.ts'
-import { connectQmp, type Qmp } from './qmp.ts'
+import { isAlive } from '../../base/processes.ts'
+import type { Qmp } from './qmp.ts'
 import { hasRoom, RUNNING, runStateOf, type RunState, statusOf } from './run-state.ts'
 import { ServedDisks } from './served-disks.ts'
 import { shutDown } from './shutdown.ts'
@@ -31,16 +30,6 @@ import { announce } from './transfer/announcement.ts'
 import { restoreBitmaps } from './transfer/changed-blocks.ts'
 import { cancelMigration } from './transfer/migration.ts'
 
-/**
- * How often the guest's process is checked. Usually its QMP connection closes first, which triggers a check at once.
- */
-const CHECK_MS = 1_000
-/** How often it is checked while something waits for a process to start or end. */
-const POLL_MS = 5
-/** The keeper writes the exit status right after the guest has ended; a killed keeper never does. */
-const EXIT_MS = 2_000
-/** A killed process may still have to write out memory, or wait for a disk. */
-const KILL_MS = 30_000
 /** How often it is tried whether a guest with a full disk can go on. */
 const FULL_DISK_MS = 3_000
 const MOVE = 'its move'
@@ -70,15 +59,11 @@ export class Guest {
   readonly folder: MachineFolder
   readonly processes: Processes
   readonly agent: GuestAgent
-  /**
-   * Settles when the guest's process is gone and its keeper had time to write the exit status. Never settles after
-   * `close`.
-   */
   readonly ended: Promise<void>
   readonly #onChange: GuestOptions['onChange']
   readonly #woken = Promise.withResolvers<void>()
   #record: MachineRecord
-  #qmp: Qmp | undefined
+  readonly #process: GuestProcess
   #state: RunState
   /** What reads or writes the disks besides the guest. */
   #user: string | undefined
@@ -94,8 +79,6 @@ export class Guest {
   /** Disks that read their base from a process, until its file is complete. */
   readonly #served: ServedDisks
   #found: Pick<Machine, 'wasStopped'> = {}
-  #closed = false
-  #wake: () => void = () => {}
 
   constructor({ folder, record, processes, onChange }: GuestOptions) {
     this.folder = usedFolder(folder, record)
@@ -106,7 +89,20 @@ export class Guest {
     this.agent = new GuestAgent(folder.socket('agent'), record.name)
     this.#onChange = onChange
     this.#served = new ServedDisks(record)
-    this.ended = this.#watch()
+    this.#process = new GuestProcess(this.folder, record, processes, {
+      beforeConnecting: () => this.#served.serve().catch(() => {}),
+      check: async () => {
+        await this.#resumeFullDisk().catch(() => {})
+        await this.#switchToFiles().catch(() => {})
+      },
+      runStateChanged: () => void this.#refresh(),
+      unwatched: () => this.#served.close(),
+    })
+    this.ended = this.#process.ended
+  }
+
+  get #qmp(): Qmp | undefined {
+    return this.#process.qmp
   }
 
   get record(): MachineRecord {
@@ -118,19 +114,13 @@ export class Guest {
     return this.#woken.promise
   }
 
-  /** Whether QEMU answers within `timeoutMs`. */
-  async isReady(timeoutMs: number): Promise<boolean> {
-    const deadline = performance.now() + timeoutMs
-    while (this.#qmp === undefined) {
-      if (performance.now() > deadline || !(await isAlive(this.processes.guest))) return false
-      await sleep(POLL_MS)
-    }
-    return true
+  isReady(timeoutMs: number): Promise<boolean> {
+    return this.#process.isReady(timeoutMs)
   }
 
   /** Undefined when it has ended. @throws GodwitError HYPERVISOR when QEMU does not answer. */
   async access(): Promise<RunningGuest | undefined> {
-    const isReady = await this.isReady(CHECK_MS)
+    const isReady = await this.#process.isReady()
     if (this.#qmp !== undefined && isReady)
       return {
         qmp: this.#qmp,
@@ -139,7 +129,7 @@ export class Guest {
         lend: (path, open) => lendFile(this.record.confinement, path, open),
       }
     if (!(await isAlive(this.processes.guest))) return undefined
-    throw this.#silent()
+    throw this.#process.silent()
   }
 
   /** As `access`, for a caller that reads the disks or changes their bitmaps. */
@@ -248,8 +238,8 @@ export class Guest {
    * @throws GodwitError HYPERVISOR when QEMU does not answer.
    */
   async #catchUp(): Promise<RunState> {
-    const state = await runStateOf(await this.#connected(), () => this.record)
-    if (state === undefined) throw this.#silent()
+    const state = await runStateOf(await this.#process.connected(), () => this.record)
+    if (state === undefined) throw this.#process.silent()
     if (this.#isLeaving) return this.#state
     this.#report(state)
     if (state.state !== 'held')
@@ -320,7 +310,7 @@ export class Guest {
 
   /** Lets the CPUs run. */
   async #run(command: 'cont' | 'system_wakeup'): Promise<void> {
-    const qmp = await this.#connected()
+    const qmp = await this.#process.connected()
     await qmp.execute(command)
     // The guest runs also when the disk is full. The next command that stops it makes this write first.
     await this.#change(ORDINARY).catch(() => {})
@@ -334,7 +324,7 @@ export class Guest {
    * at once: the CPUs run while QEMU reads the second one.
    */
   async #stopCpus(first: 'system_wakeup' | 'cont' = 'system_wakeup'): Promise<void> {
-    const qmp = await this.#connected()
+    const qmp = await this.#process.connected()
     this.#isInTransit = true
     // QEMU refuses to wake a guest that is not suspended.
     const passed = qmp.execute(first).catch((error: unknown) => {
@@ -349,7 +339,7 @@ export class Guest {
     if ((await this.#catchUp()).state !== 'paused') return
     await this.#stopCpus('cont')
     await this.#change({ isTakenBack: undefined })
-    await restoreBitmaps(await this.#connected())
+    await restoreBitmaps(await this.#process.connected())
   }
 
   pause(): Promise<void> {
@@ -370,7 +360,7 @@ export class Guest {
   }
 
   async #resume(): Promise<void> {
-    const qmp = await this.#connected()
+    const qmp = await this.#process.connected()
     if (!['running', 'suspended'].includes(await statusOf(qmp))) await this.#run('cont')
     if ((await statusOf(qmp)) === 'suspended') await this.#run('system_wakeup')
   }
@@ -379,7 +369,7 @@ export class Guest {
   reset(): Promise<void> {
     return this.#command(async () => {
       if (this.#state.paused === 'asleep') await this.#resume()
-      await (await this.#connected()).execute('system_reset')
+      await (await this.#process.connected()).execute('system_reset')
     })
   }
 
@@ -399,16 +389,6 @@ export class Guest {
     if (this.#isLeaving) throw new GodwitError({ code: 'BUSY', vm, by: MOVE })
   }
 
-  async #connected(): Promise<Qmp> {
-    if (this.#qmp === undefined) await this.isReady(CHECK_MS)
-    if (this.#qmp === undefined) throw this.#silent()
-    return this.#qmp
-  }
-
-  #silent(): GodwitError {
-    return new GodwitError({ code: 'HYPERVISOR', vm: this.record.name, why: 'its QEMU does not answer' })
-  }
-
   async #refresh(): Promise<void> {
     this.#report(await this.#readState())
   }
@@ -416,7 +396,7 @@ export class Guest {
   /** Reports a change of the state. */
   #report(state: RunState): void {
     const known = this.#state
-    if (this.#closed || (state.state === known.state && state.paused === known.paused)) return
+    if (this.#process.isClosed || (state.state === known.state && state.paused === known.paused)) return
     this.#state = state
     this.#onChange(this.#machine())
   }
@@ -456,71 +436,15 @@ export class Guest {
       })
   }
 
-  /** Resolves when the guest's process is gone. */
-  async kill(): Promise<void> {
-    await killProcess(this.processes.guest)
-    const deadline = performance.now() + KILL_MS
-    while (await isAlive(this.processes.guest)) {
-      if (performance.now() > deadline)
-        throw new GodwitError({ code: 'TIMEOUT', what: `the end of ${this.record.name}`, afterMs: KILL_MS })
-      await sleep(POLL_MS)
-    }
+  kill(): Promise<void> {
+    return this.#process.kill()
   }
 
   /** Stops watching the guest, which keeps running. */
   close(): void {
-    this.#closed = true
-    this.#qmp?.close()
+    this.#process.close()
     this.agent.close()
     this.#served.close()
-    this.#wake()
-  }
-
-  async #watch(): Promise<void> {
-    while (!this.#closed && (await isAlive(this.processes.guest))) {
-      await this.#served.serve().catch(() => {})
-      if (this.#qmp === undefined) await this.#connect()
-      await this.#resumeFullDisk().catch(() => {})
-      await this.#switchToFiles().catch(() => {})
-      await this.#pause(this.#qmp === undefined ? POLL_MS : CHECK_MS)
-    }
-    this.#served.close()
-    if (this.#closed) return new Promise(() => {})
-    const deadline = performance.now() + EXIT_MS
-    while (
-      performance.now() < deadline &&
-      (await isAlive(this.processes.keeper)) &&
-      (await readExit(this.folder)) === undefined
-    )
-      await sleep(POLL_MS)
-  }
-
-  /** Ends early when `close` is called or QEMU closes its connection. The timer does not keep this process alive. */
-  #pause(ms: number): Promise<void> {
-    return new Promise((resolve) => {
-      const timer = setTimeout(resolve, ms).unref()
-      this.#wake = () => {
-        clearTimeout(timer)
-        resolve()
-      }
-    })
-  }
-
-  /** Fails without effect while QEMU does not listen yet, or has ended. */
-  async #connect(): Promise<void> {
-    const { qmp: path, name, confinement } = this.record
-    const qmp = await connectQmp(path, name, CHECK_MS).catch(() => undefined)
-    if (qmp === undefined) return
-    if (confinement !== undefined) await sealSockets(confinement)
-    if (this.#closed) return qmp.close()
-    this.#qmp = qmp
-    qmp.onEvent(({ name }) => {
-      if (['STOP', 'RESUME', 'SUSPEND', 'WAKEUP'].includes(name)) void this.#refresh()
-    })
-    void qmp.closed.then(() => {
-      this.#qmp = undefined
-      this.#wake()
-    })
   }
 }
 
@@ -537,14 +461,4 @@ function cancelOnSuspend(qmp: Qmp): () => void {
     if (isSuspended && (name === 'SUSPEND' || (name === 'MIGRATION' && data['status'] === 'setup')))
       void qmp.execute('migrate_cancel').catch(() => {})
   })
-}
-
-/** Checks first that the pid still belongs to the same process. */
-async function killProcess(id: ProcessId): Promise<void> {
-  if (!(await isAlive(id))) return
-  try {
-    process.kill(id.pid, 'SIGKILL')
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code !== 'ESRCH') throw error
-  }
 }

@@ -1,14 +1,14 @@
 /**
- * What the installed QEMU can do on this host: the driver that runs guests (probe.ts), and what they can have (engine.ts).
+ * What the installed QEMU can do on this host: the accelerator that runs guests (probe.ts), and what they can have (engine.ts).
  *
  * Only KVM is final. A host that boots is busy, and QEMU or a kernel module may come later, so any other result of the probe is
- * tested again: before a guest starts, and now and then, because no VM is placed on a host without a driver.
+ * tested again: before a guest starts, and now and then, because no VM is placed on a host without an accelerator.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Platform } from '../../../protocols/move/messages.ts'
-import { PROBING } from '../hypervisor.ts'
-import type { Accelerator } from './command-line.ts'
+import { PROBING } from '../guests.ts'
 import { platformOf } from './engine.ts'
+import type { Accelerator } from './machine.ts'
 import { probe, type Probed } from './probe.ts'
 import { identityOf } from './tools.ts'
 
@@ -25,7 +25,7 @@ const DISK_THREAD_SINCE = 10
 
 export type HostQemuOptions = {
   /** 'auto' probes the host. Another value is used without a test. */
-  readonly driver: 'auto' | Probed['driver']
+  readonly accelerator: 'auto' | Probed['accelerator']
   /** The file in which the probe keeps its success. */
   readonly cache: string
   /** Receives each new reason against KVM. */
@@ -54,40 +54,41 @@ export class HostQemu {
 
   constructor(options: HostQemuOptions) {
     this.#options = options
-    const { driver } = options
-    if (driver === 'auto') void this.#probe()
-    else this.#probed = { driver, why: driver === 'none' ? 'the configuration says driver: none' : '' }
+    const { accelerator } = options
+    if (accelerator === 'auto') void this.#probe()
+    else
+      this.#probed = { accelerator, why: accelerator === 'none' ? 'the configuration says driver: none' : '' }
   }
 
-  get driver(): Probed['driver'] | typeof PROBING {
-    return this.#probed?.driver ?? PROBING
+  get accelerator(): Probed['accelerator'] | typeof PROBING {
+    return this.#probed?.accelerator ?? PROBING
   }
 
   /** Whether KVM is wanted wherever it works. */
   get isAutomatic(): boolean {
-    return this.#options.driver === 'auto'
+    return this.#options.accelerator === 'auto'
   }
 
-  /** Undefined without a driver, and until QEMU has answered. */
+  /** Undefined without an accelerator, and until QEMU has answered. */
   platform(): Platform | undefined {
     const result = this.#read()?.result
     return result === 'failed' ? undefined : result
   }
 
-  /** Settles when driver and platform are known, or after OPENING_MS. */
+  /** Settles when accelerator and platform are known, or after OPENING_MS. */
   async opened(): Promise<void> {
     const known = Promise.resolve(this.#probing).then(() => this.#read()?.done)
     await Promise.race([known, sleep(OPENING_MS, undefined, { ref: false })])
   }
 
-  /** @param isArriving The guest runs already, and was promised the driver that this host has now. */
+  /** @param isArriving The guest runs already, and was promised the accelerator that this host has now. */
   async forStart(isArriving: boolean): Promise<StartTerms> {
     await this.#probing
-    const isWorthIt = this.driver === 'none' || (!isArriving && this.#misses < STARTS_WAIT_FOR)
-    if (this.isAutomatic && this.driver !== 'kvm' && isWorthIt) await this.#probe()
+    const isWorthIt = this.accelerator === 'none' || (!isArriving && this.#misses < STARTS_WAIT_FOR)
+    if (this.isAutomatic && this.accelerator !== 'kvm' && isWorthIt) await this.#probe()
     await this.#read()?.done
     const hasDiskThread = Number.parseInt(this.platform()?.version ?? '', 10) >= DISK_THREAD_SINCE
-    return { driver: 'none', why: 'its peer is stopping', ...this.#probed, hasDiskThread }
+    return { accelerator: 'none', why: 'its peer is stopping', ...this.#probed, hasDiskThread }
   }
 
   async close(): Promise<void> {
@@ -106,31 +107,31 @@ export class HostQemu {
   }
 
   #learn(probed: Probed): void {
-    const { driver, why } = probed
-    const before = this.#probed?.driver
+    const { accelerator, why } = probed
+    const before = this.#probed?.accelerator
     this.#probed = probed
-    if (driver === 'kvm') return before === undefined ? undefined : this.#options.note('KVM works now')
-    if (driver !== before)
+    if (accelerator === 'kvm') return before === undefined ? undefined : this.#options.note('KVM works now')
+    if (accelerator !== before)
       this.#options.note(
-        driver === 'none' ? `no guest can run: ${why}` : `guests run under ${driver}: ${why}`,
+        accelerator === 'none' ? `no guest can run: ${why}` : `guests run under ${accelerator}: ${why}`,
       )
     const pauseMs = Math.min(PROBE_PAUSE_MS.min * 2 ** this.#misses++, PROBE_PAUSE_MS.max)
     this.#timer = setTimeout(() => void this.#probe(), pauseMs).unref()
   }
 
-  /** Begins another reading when the driver has changed, or QEMU was upgraded. */
+  /** Begins another reading when the accelerator has changed, or QEMU was upgraded. */
   #read(): Reading | undefined {
-    const { driver } = this
-    if (driver === PROBING || driver === 'none') return undefined
-    const of = `${driver} ${identityOf('qemu-system-x86_64')}`
+    const { accelerator } = this
+    if (accelerator === PROBING || accelerator === 'none') return undefined
+    const of = `${accelerator} ${identityOf('qemu-system-x86_64')}`
     const isDue = reading?.result === 'failed' && performance.now() - reading.atMs > ASK_AGAIN_MS
-    if (reading?.of !== of || isDue) reading = beginReading(driver, of)
+    if (reading?.of !== of || isDue) reading = beginReading(accelerator, of)
     return reading
   }
 }
 
-function beginReading(driver: Accelerator, of: string): Reading {
-  const done = platformOf(driver).then(
+function beginReading(accelerator: Accelerator, of: string): Reading {
+  const done = platformOf(accelerator).then(
     (platform) => void (begun.result = platform),
     // A start has the same failure, and reports it.
     () => void (begun.result = 'failed'),

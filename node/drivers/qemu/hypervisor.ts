@@ -1,5 +1,5 @@
 /**
- * The port Hypervisor (node/drivers/hypervisor.ts) on QEMU. Each guest has a keeper process (keeper.sh), so it survives the
+ * QEMU's guests (node/drivers/guests.ts). Each guest has a keeper process (keeper.sh), so it survives the
  * end or crash of this process; `inspect` finds it again:
  *
  *   not running ──start (guest-start.ts)──▶ running ──its process ends──▶ `exited` is sent ──▶ not running
@@ -23,16 +23,14 @@ import { GodwitError } from '../../../protocols/errors.ts'
 import type { VmId } from '../../../protocols/ids.ts'
 import type { Engine, Platform } from '../../../protocols/move/messages.ts'
 import {
-  type Hypervisor,
+  type Guests,
   type KeptPause,
   type Machine,
-  type MachineConfig,
   type MachineEvent,
   type MachineUsage,
   PROBING,
-} from '../hypervisor.ts'
+} from '../guests.ts'
 import { answer } from './answer.ts'
-import type { Accelerator } from './command-line.ts'
 import { removeGroup } from './control-group.ts'
 import type { RunningGuest } from './frozen-disks.ts'
 import { Guest } from './guest.ts'
@@ -53,6 +51,7 @@ import {
 import { GuestEngines } from './guest-engines.ts'
 import { HostQemu } from './host-qemu.ts'
 import { GuestTraffic } from './guest-traffic.ts'
+import type { Accelerator, DiskFile, QemuMachine } from './machine.ts'
 import { isAlive, usageOf } from '../../base/processes.ts'
 
 /** A running guest answers at once. One whose QEMU hangs must not delay the others. */
@@ -65,22 +64,22 @@ export type HypervisorOptions = {
   /** Contains the machine folders (machine-folder.ts); created when it does not exist. */
   readonly folder: string
   /** 'auto' probes the host. Another value is used without a test; 'none' starts no guests. */
-  readonly driver?: 'auto' | Accelerator | 'none'
+  readonly accelerator?: 'auto' | Accelerator | 'none'
   /** Receives reasons why guests run slowly or without isolation, for the journal. */
   readonly note?: (text: string) => void
 }
 
-export type QemuHypervisor = Hypervisor & {
+export type QemuHypervisor = Guests<DiskFile> & {
   /** The QEMU of a VM, for reading its disks; undefined when no guest runs. */
   readonly runningGuest: (vm: VmId) => Promise<RunningGuest | undefined>
   /** The guest of a VM, for its move; undefined when none runs. */
   readonly guestOf: (vm: VmId) => Promise<Guest | undefined>
   /** Starts a machine that waits for the memory of a guest, which comes with move `m`. Ends an earlier one that was never woken. */
-  readonly receive: (machine: MachineConfig, m: string) => Promise<WaitingGuest>
+  readonly receive: (machine: QemuMachine, m: string) => Promise<WaitingGuest>
   /** As in the port GuestTransfer. */
   readonly engineOf: (vm: VmId) => Engine | undefined
   readonly platform: () => Platform | undefined
-  /** Settles when driver and platform are known, or after a few seconds. */
+  /** Settles when accelerator and platform are known, or after a few seconds. */
   opened(): Promise<void>
   /** Stops watching the guests, which keep running. */
   close(): Promise<void>
@@ -93,16 +92,20 @@ type WaitingGuest = {
 }
 
 export async function openHypervisor(options: HypervisorOptions): Promise<QemuHypervisor> {
-  const { folder, driver = 'auto', note = () => {} } = options
+  const { folder, accelerator = 'auto', note = () => {} } = options
   await mkdir(folder, { recursive: true, mode: 0o700 })
-  const host = new HostQemu({ driver, cache: join(folder, 'probe.json'), note })
-  const guests = new Guests(folder, host, note)
+  const host = new HostQemu({ accelerator, cache: join(folder, 'probe.json'), note })
+  const guests = new GuestTable(folder, host, note)
   return {
-    get driver() {
-      return host.driver
+    get accelerator() {
+      return host.accelerator
     },
     get lacksKvm() {
-      return host.isAutomatic && host.driver !== PROBING && (host.driver !== 'kvm' || guests.hasEmulated())
+      return (
+        host.isAutomatic &&
+        host.accelerator !== PROBING &&
+        (host.accelerator !== 'kvm' || guests.hasEmulated())
+      )
     },
     platform: () => host.platform(),
     engineOf: (vm) => guests.engineOf(vm),
@@ -140,7 +143,7 @@ export async function openHypervisor(options: HypervisorOptions): Promise<QemuHy
   }
 }
 
-class Guests {
+class GuestTable {
   readonly handlers: ((event: MachineEvent) => void)[] = []
   readonly #root: string
   readonly #host: HostQemu
@@ -167,9 +170,11 @@ class Guests {
     for (const vm of vms) {
       if (this.#running.has(vm) || this.#waiting.has(vm) || this.#busy.has(vm)) continue
       // One failure must not hide the other guests. The lock prevents a second start of this one.
-      await this.#exclusively(vm, 'adoption', () => this.#adopt(vm)).catch((error: unknown) =>
-        this.#note(`${vm} cannot be adopted: ${(error as Error).message}`),
-      )
+      await this.#exclusively(vm, 'adoption', () => this.#adopt(vm)).catch((error: unknown) => {
+        const why = (error as Error).message
+        this.#noteLack(`${vm} cannot be adopted`, why)
+        this.#send({ kind: 'unknown', vm, why })
+      })
     }
     const guests = [...this.#running.values()].sort((a, b) => (a.record.vm < b.record.vm ? -1 : 1))
     return Promise.all(guests.map((guest) => guest.describe()))
@@ -179,8 +184,13 @@ class Guests {
   async #adopt(vm: VmId): Promise<void> {
     const folder = machineFolder(this.#root, vm)
     const record = await readRecord(folder)
-    if (record === undefined) return
     let processes = await readProcesses(folder)
+    if (record === undefined) {
+      if (processes === undefined || !(await isAlive(processes.guest))) return
+      throw new Error(
+        `its QEMU runs as process ${processes.guest.pid}, but ${folder.file('machine.json')} is damaged`,
+      )
+    }
     // The keeper holds the lock before it writes the processes down.
     const deadline = performance.now() + READY_MS
     while (processes === undefined && !(await revokePermit(folder, 0))) {
@@ -207,7 +217,7 @@ class Guests {
     this.#watch(guest)
   }
 
-  async start(machine: MachineConfig): Promise<Machine> {
+  async start(machine: QemuMachine): Promise<Machine> {
     const { vm, name } = machine
     if (this.#running.has(vm)) throw stillRunning(name, 'started')
     return this.#exclusively(vm, 'start', async () => {
@@ -217,7 +227,7 @@ class Guests {
     })
   }
 
-  async #start(machine: MachineConfig, arrival?: string): Promise<Guest> {
+  async #start(machine: QemuMachine, arrival?: string): Promise<Guest> {
     await this.#endWaiting(machine.vm)
     const guest = await startGuest(machine, {
       folder: machineFolder(this.#root, machine.vm),
@@ -238,7 +248,7 @@ class Guests {
     return [...this.#running.keys()].some((vm) => this.engineOf(vm)?.driver === 'tcg')
   }
 
-  async receive(machine: MachineConfig, m: string): Promise<WaitingGuest> {
+  async receive(machine: QemuMachine, m: string): Promise<WaitingGuest> {
     const { vm, name } = machine
     const earlier = await this.started(vm)
     if (earlier !== undefined) {

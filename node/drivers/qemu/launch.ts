@@ -11,11 +11,11 @@
 import { constants } from 'node:fs'
 import { open, statfs } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { MachineConfig } from '../hypervisor.ts'
-import { type Accelerator, commandLine, type MachinePaths } from './command-line.ts'
+import { commandLine } from './command-line.ts'
 import { type Attempt, confine, tryConfinement } from './confinement.ts'
 import { tapDescriptor } from './layouts/parts.ts'
 import type { MachineFolder, MachineRecord } from './machine-folder.ts'
+import type { Accelerator, MachinePaths, QemuMachine } from './machine.ts'
 import { programsOf } from './private-view.ts'
 import { servedAmong } from './served-disks.ts'
 
@@ -35,9 +35,13 @@ export type Launch = {
   readonly recorded: Pick<MachineRecord, 'confinement' | 'served' | 'whyRoot'>
 }
 
-type Host = { readonly folder: MachineFolder; readonly paths: MachinePaths; readonly driver: Accelerator }
+type Host = {
+  readonly folder: MachineFolder
+  readonly paths: MachinePaths
+  readonly accelerator: Accelerator
+}
 
-export async function launchOf(config: MachineConfig, { folder, driver, ...host }: Host): Promise<Launch> {
+export async function launchOf(config: QemuMachine, { folder, accelerator, ...host }: Host): Promise<Launch> {
   const { spec } = config
   const cards = spec.nics.flatMap(({ bridge, vlan = '' }, index) =>
     bridge === undefined ? [] : [String(tapDescriptor(index)), bridge, String(vlan)],
@@ -45,7 +49,7 @@ export async function launchOf(config: MachineConfig, { folder, driver, ...host 
   const joiner = cards.length === 0 ? [] : await joinerOf(cards)
   const hasTaps = cards.length > 0 && joiner !== undefined
   const hasVhost =
-    hasTaps && driver === 'kvm' && (spec.machine ?? 1) >= 3 && (await opens(VHOST, constants.O_RDWR))
+    hasTaps && accelerator === 'kvm' && (spec.machine ?? 1) >= 3 && (await opens(VHOST, constants.O_RDWR))
   const disks = await Promise.all(
     config.disks.map(async (disk) => ({ ...disk, isDirect: await hasDirectIo(disk.path) })),
   )
@@ -54,7 +58,7 @@ export async function launchOf(config: MachineConfig, { folder, driver, ...host 
     paths: { ...host.paths, ...(hasTaps && { taps: { hasVhost } }) },
   }
 
-  const devices = [...(driver === 'kvm' ? ['/dev/kvm'] : []), ...(hasVhost ? [VHOST] : [])]
+  const devices = [...(accelerator === 'kvm' ? ['/dev/kvm'] : []), ...(hasVhost ? [VHOST] : [])]
   const isRoot = process.getuid?.() === 0
   const { confined, whyRoot }: Attempt = !isRoot
     ? {}
@@ -66,7 +70,7 @@ export async function launchOf(config: MachineConfig, { folder, driver, ...host 
     ...(joiner ?? []),
     ...(confined?.launcher ?? []),
     PROGRAM,
-    ...commandLine(machine, paths, driver),
+    ...commandLine(machine, paths, accelerator),
   ]
   const served = servedAmong(confined?.disks ?? disks)
   return { command, recorded: { confinement: confined?.confinement, served, whyRoot } }

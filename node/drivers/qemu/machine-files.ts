@@ -3,17 +3,16 @@ import { copyFile, rename, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { GodwitError } from '../../../protocols/errors.ts'
 import { exists, PARTIAL } from '../../../storage/files/durable.ts'
-import type { MachineConfig } from '../hypervisor.ts'
 import { checkBridges } from '../../network/bridges.ts'
 import { cloudInitSeed } from './cloud-init.ts'
-import type { MachinePaths } from './command-line.ts'
 import { FIRMWARE, VARIABLES_FILE } from './firmware.ts'
 import type { MachineFolder } from './machine-folder.ts'
+import type { MachinePaths, QemuMachine } from './machine.ts'
 
 /** @throws GodwitError TOOL_MISSING when the spec asks for UEFI and the host has no firmware; HYPERVISOR for a bridge. */
 export async function createMachineFiles(
   folder: MachineFolder,
-  { vm, spec, disks }: MachineConfig,
+  { vm, spec, disks }: QemuMachine,
 ): Promise<MachinePaths> {
   await checkBridges(spec)
   const seed = cloudInitSeed(vm, spec)
@@ -36,7 +35,7 @@ export async function createMachineFiles(
  */
 async function createFirmware(
   folder: MachineFolder,
-  [disk]: MachineConfig['disks'],
+  [disk]: QemuMachine['disks'],
 ): Promise<{ code: string; variables: string }> {
   const earlier = folder.file(VARIABLES_FILE)
   const variables = disk === undefined ? earlier : join(dirname(disk.path), VARIABLES_FILE)

@@ -1,5 +1,5 @@
 /**
- * Finds the driver that runs guests on this host, KVM or TCG, by running a tiny guest under each. Nested and
+ * Finds the accelerator that runs guests on this host, KVM or TCG, by running a tiny guest under each. Nested and
  * paravirtual hosts may have a /dev/kvm that runs no guest, or runs it thirty times slower than TCG. That KVM works is
  * cached for one boot and QEMU version; no other result is, because its cause may pass.
  */
@@ -10,12 +10,13 @@ import { join } from 'node:path'
 import { z } from 'zod'
 import { failureOf } from '../../../protocols/errors.ts'
 import { writeWhole } from '../../../storage/files/durable.ts'
-import { MACHINE_TYPE, type Accelerator, QEMU_MIN } from './command-line.ts'
+import { MACHINE_TYPE, QEMU_MIN } from './command-line.ts'
+import type { Accelerator } from './machine.ts'
 import { lastErrorLine, runTool, spawnBriefQemu } from './tools.ts'
 
 export type Probed = {
-  readonly driver: Accelerator | 'none'
-  /** Why a better driver is not used; empty for KVM. */
+  readonly accelerator: Accelerator | 'none'
+  /** Why a better accelerator is not used; empty for KVM. */
   readonly why: string
 }
 
@@ -26,7 +27,7 @@ const KVM_SLOWER_MAX = 4
 const KVM_MS_MIN = 1_000
 const VERSION_MS = 10_000
 
-/** Earlier versions have kept other drivers there, too. */
+/** Earlier versions have kept other accelerators there, too. */
 const cacheSchema = z.object({ boot: z.string(), version: z.string(), driver: z.literal('kvm') })
 
 /**
@@ -38,20 +39,20 @@ export async function probe(cache: string, signal?: AbortSignal): Promise<Probed
   let version: string
   try {
     const result = await runTool('qemu-system-x86_64', ['--version'], VERSION_MS)
-    if (result.code !== 0) return { driver: 'none', why: lastErrorLine('qemu-system-x86_64', result) }
+    if (result.code !== 0) return { accelerator: 'none', why: lastErrorLine('qemu-system-x86_64', result) }
     version = result.stdout.split('\n')[0] ?? ''
   } catch (error) {
-    return { driver: 'none', why: (error as Error).message }
+    return { accelerator: 'none', why: (error as Error).message }
   }
   const tooOld = whyTooOld(version)
-  if (tooOld !== undefined) return { driver: 'none', why: tooOld }
+  if (tooOld !== undefined) return { accelerator: 'none', why: tooOld }
   const boot = (await readFile('/proc/sys/kernel/random/boot_id', 'utf8')).trim()
   const cached = await readCache(cache)
-  if (cached?.boot === boot && cached.version === version) return { driver: 'kvm', why: '' }
+  if (cached?.boot === boot && cached.version === version) return { accelerator: 'kvm', why: '' }
 
-  const probed = await tryDrivers(signal)
-  if (probed.driver === 'kvm') {
-    const text = JSON.stringify({ boot, version, ...probed })
+  const probed = await tryAccelerators(signal)
+  if (probed.accelerator === 'kvm') {
+    const text = JSON.stringify({ boot, version, driver: 'kvm', why: '' })
     await writeWhole(cache, async (file) => file.writeFile(text)).catch(() => {})
   }
   return probed
@@ -64,25 +65,25 @@ export function whyTooOld(said: string): string | undefined {
   return `QEMU ${found} is installed, and VMs need QEMU ${QEMU_MIN} or later`
 }
 
-async function tryDrivers(signal: AbortSignal | undefined): Promise<Probed> {
+async function tryAccelerators(signal: AbortSignal | undefined): Promise<Probed> {
   let folder: string | undefined
   try {
     folder = await mkdtemp(join(tmpdir(), 'godwit-probe-'))
     const disk = join(folder, 'disk.raw')
     await writeFile(disk, probeDisk())
     const tcg = await bootTime('tcg', disk, TCG_MS, signal)
-    if ('why' in tcg) return { driver: 'none', why: tcg.why }
+    if ('why' in tcg) return { accelerator: 'none', why: tcg.why }
     try {
       await access('/dev/kvm', constants.R_OK | constants.W_OK)
     } catch (error) {
-      return { driver: 'tcg', why: `/dev/kvm: ${(error as NodeJS.ErrnoException).code ?? 'unusable'}` }
+      return { accelerator: 'tcg', why: `/dev/kvm: ${(error as NodeJS.ErrnoException).code ?? 'unusable'}` }
     }
     const kvm = await bootTime('kvm', disk, Math.max(KVM_MS_MIN, tcg.ms * KVM_SLOWER_MAX), signal)
     if ('why' in kvm)
-      return { driver: 'tcg', why: `KVM does not run what TCG boots in ${tcg.ms} ms: ${kvm.why}` }
-    return { driver: 'kvm', why: '' }
+      return { accelerator: 'tcg', why: `KVM does not run what TCG boots in ${tcg.ms} ms: ${kvm.why}` }
+    return { accelerator: 'kvm', why: '' }
   } catch (error) {
-    return { driver: 'none', why: JSON.stringify(failureOf(error)) }
+    return { accelerator: 'none', why: JSON.stringify(failureOf(error)) }
   } finally {
     if (folder !== undefined) await rm(folder, { recursive: true, force: true })
   }
@@ -103,13 +104,13 @@ function probeDisk(): Uint8Array {
 
 /** How long a guest took to write its byte, or why it did not. */
 async function bootTime(
-  driver: Accelerator,
+  accelerator: Accelerator,
   disk: string,
   limitMs: number,
   signal: AbortSignal | undefined,
 ): Promise<{ ms: number } | { why: string }> {
   const options = [
-    ['-machine', `${MACHINE_TYPE},accel=${driver}`, '-cpu', 'qemu64', '-m', '16M'],
+    ['-machine', `${MACHINE_TYPE},accel=${accelerator}`, '-cpu', 'qemu64', '-m', '16M'],
     ['-nodefaults', '-no-user-config', '-display', 'none'],
     ['-drive', `file=${disk},format=raw,if=virtio`],
     ['-chardev', 'stdio,id=serial0,signal=off', '-serial', 'chardev:serial0'],

@@ -5,7 +5,7 @@
 import { statfs } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { z } from 'zod'
-import type { Machine, PauseReason } from '../hypervisor.ts'
+import type { Machine, PauseReason } from '../guests.ts'
 import type { MachineRecord } from './machine-folder.ts'
 import type { Qmp } from './qmp.ts'
 

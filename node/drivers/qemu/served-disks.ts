@@ -7,17 +7,17 @@
  */
 import { basename, dirname } from 'node:path'
 import { exists } from '../../../storage/files/durable.ts'
-import type { MachineConfig } from '../hypervisor.ts'
 import { isListening, serveBase } from './base-server.ts'
 import { lendBase } from './confinement.ts'
 import { nodesOf } from './dirty-bitmaps.ts'
 import { diskNode } from './layouts/parts.ts'
 import { baseSocket, type MachineRecord } from './machine-folder.ts'
+import type { QemuMachine } from './machine.ts'
 import type { Qmp } from './qmp.ts'
 
 type ServedDisk = { readonly index: number; readonly base: string; readonly socket: string }
 
-export const servedAmong = (disks: MachineConfig['disks']): ServedDisk[] =>
+export const servedAmong = (disks: QemuMachine['disks']): ServedDisk[] =>
   disks.flatMap(({ served }, index) => (served === undefined ? [] : [{ index, ...served }]))
 
 export class ServedDisks {

@@ -34,7 +34,7 @@ test('vm delete --force frees the name of a VM whose host is lost; the host ends
   t.deepEqual(mesh.whereRuns(id), [])
   t.is(mesh.whereRuns(next).length, 1)
   t.is(web()?.id, next)
-  const kept = mesh.context('aa-3').ports.disks.keptCopies()
+  const kept = mesh.context('aa-3').ports.drivers.disks.keptCopies()
   t.deepEqual(
     kept.map(({ vm }) => vm),
     [id],
@@ -48,5 +48,5 @@ test('with --force, too, a host in sight deletes the VM itself', (t) => {
   mesh.value('aa-1', 'vm.delete', { name: 'web', force: true })
   mesh.until('it is gone', () => mesh.vm('aa-1', id) === undefined)
   t.deepEqual(mesh.whereRuns(id), [])
-  t.deepEqual(mesh.context('aa-2').ports.disks.keptCopies(), [])
+  t.deepEqual(mesh.context('aa-2').ports.drivers.disks.keptCopies(), [])
 })

@@ -14,15 +14,7 @@ const ALL: Abilities = { machines: [1, 2], uefi: true, v2: true, bridges: ['br0'
 
 /** Hosts publish what they have from now on; those of an older version publish nothing. */
 function publish(mesh: Mesh, has: Readonly<Record<string, Partial<Abilities> | undefined>>): void {
-  for (const [name, own] of Object.entries(has)) {
-    const { host } = mesh.context(name).ports
-    const sample = host.sample.bind(host)
-    const abilities = own && { ...ALL, ...own }
-    Object.assign(host, {
-      sample: () => ({ ...sample(), ...(abilities && { abilities }) }),
-      abilities: () => abilities,
-    })
-  }
+  for (const [name, own] of Object.entries(has)) mesh.host(name).abilities = own && { ...ALL, ...own }
   mesh.run(6_000)
 }
 

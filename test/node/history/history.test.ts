@@ -47,13 +47,21 @@ function host(store = memoryStore(), startMs = START) {
           diskFreeBytes: (1_000 - (wallMs() - START) / HOUR) * GIB,
         }),
       },
-      hypervisor: {
-        usage: (done) =>
-          done(
-            ok([
-              { vm: VM, cpuSeconds: seconds(), memoryBytes: GIB / 2, diskReadBytes: 0, diskWrittenBytes: 0 },
-            ]),
-          ),
+      drivers: {
+        guests: {
+          usage: (done) =>
+            done(
+              ok([
+                {
+                  vm: VM,
+                  cpuSeconds: seconds(),
+                  memoryBytes: GIB / 2,
+                  diskReadBytes: 0,
+                  diskWrittenBytes: 0,
+                },
+              ]),
+            ),
+        },
       },
       loadHistory: store,
     },

@@ -1,7 +1,7 @@
 import test from 'ava'
 import { GarbageCollection } from '../../../node/images/garbage-collection.ts'
 import { KeptCopies } from '../../../node/images/kept-copies.ts'
-import { references, type RetentionFacts } from '../../../node/images/references.ts'
+import { keptReference, ownersByImage, type RetentionFacts } from '../../../node/images/references.ts'
 import type { Quota } from '../../../node/config/quota.ts'
 import { type Reservation, StorageQuota } from '../../../node/images/quota.ts'
 import type { Failure } from '../../../protocols/errors.ts'
@@ -28,19 +28,15 @@ function scene(seed: number, others: readonly Image[], quota: Quota | undefined,
     stage.settle((done) => disks.prepare(vmNumber(at + 1), [{ image: idOf(at), bytes: 0 }], done))
     disks.writeChunk(vmNumber(at + 1), 1, Buffer.alloc(4096, at + 1))
     stage.settle<void>((done) =>
-      disks.setAside(vmNumber(at + 1), '1.1', { atMs: at, content: [idOf(at)] }, done),
+      disks.archive(vmNumber(at + 1), '1.1', { atMs: at, content: [{ image: idOf(at), bytes: 0 }] }, done),
     )
   }
   const facts: RetentionFacts = {
     references: () =>
-      references({
-        grants: [],
-        moves: [],
-        promises: [],
-        kept: disks.keptCopies(),
-        pins: host.pins.list(),
-        uses: [],
-      }),
+      ownersByImage([
+        ...disks.keptCopies().map(keptReference),
+        { kind: 'pin', images: host.pins.list().map(({ image }) => image) },
+      ]),
     mustSurvive: () => new Set(),
     whyUnknown: () => host.whyUnknown,
     otherPeers: () => ['p1'],
@@ -121,7 +117,7 @@ test('a kept copy that was never captured is not deleted', (t) => {
   const { reserve, disks, stage } = scene(7, images, { bytes: 75 * KIB })
   for (const { name } of disks.keptCopies()) stage.settle<void>((done) => disks.dropKeptCopy(name, done))
   stage.settle((done) => disks.prepare(vmNumber(3), [{ image: idOf(0), bytes: 0 }], done))
-  stage.settle<void>((done) => disks.setAside(vmNumber(3), '1.1', { atMs: 0, content: [] }, done))
+  stage.settle<void>((done) => disks.archive(vmNumber(3), '1.1', { atMs: 0, content: [] }, done))
   t.like(reserve(60 * KIB), { ok: false })
   t.is(disks.keptCopies().length, 1)
 })

@@ -99,7 +99,10 @@ export class Scene {
     const facts: RetentionFacts = {
       references: () =>
         new Map(
-          [...referenced, ...pins.list().map(({ image }) => image)].map((image) => [image, ['something']]),
+          [...referenced, ...pins.list().map(({ image }) => image)].map((image) => [
+            image,
+            [{ kind: 'pin' }],
+          ]),
         ),
       mustSurvive: () => this.named,
       whyUnknown: () => (host as ImageHost).whyUnknown,

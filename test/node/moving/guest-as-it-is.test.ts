@@ -98,7 +98,7 @@ test('a guest that falls asleep while its memory crosses arrives asleep', (t) =>
 test('where its memory cannot cross, a paused guest moves only in mode cold', (t) => {
   const mesh = new Mesh()
   mesh.running('web', 'aa-1')
-  Object.assign(mesh.context('bb-1').ports.guestTransfer as object, { platform: () => undefined })
+  Object.assign(mesh.context('bb-1').ports.drivers.main.transfer as object, { platform: () => undefined })
   mesh.value('aa-1', 'vm.pause', { name: 'web' })
   t.regex(
     refusal(mesh, { mode: 'auto' }),

@@ -45,7 +45,7 @@ test('disks that no move has made stay: as they are, and as a copy once a move n
   const id = mesh.running('web', 'aa-1')
   const { disks } = mesh.host('bb-1')
   let images: readonly string[] = []
-  cancelMove(mesh, id, 'live', 'copying', () => (images = disks.basesOf(id) ?? []))
+  cancelMove(mesh, id, 'live', 'copying', () => (images = disks.madeFrom(id) ?? []))
   mesh.until('its disks are gone', () => !disks.has(id))
   disks.prepare(
     id,

@@ -110,7 +110,10 @@ for (const [more, from, to, why] of STARTS)
   })
 
 function equip(mesh: Mesh, name: string, host: Platform, guest: Engine): void {
-  Object.assign(mesh.context(name).ports.guestTransfer ?? {}, { platform: () => host, engine: () => guest })
+  Object.assign(mesh.context(name).ports.drivers.main.transfer ?? {}, {
+    platform: () => host,
+    engine: () => guest,
+  })
 }
 
 test('a move to a lesser CPU is refused when it is to be live, and cold otherwise', (t) => {

@@ -32,7 +32,7 @@ test('it is paused for a moment, and counts on at the destination', (t) => {
 test('its memory keeps to the limit of the move as well', (t) => {
   const mesh = new Mesh()
   mesh.running('web', 'aa-1')
-  const { guestTransfer } = mesh.context('bb-1').ports
+  const { transfer: guestTransfer } = mesh.context('bb-1').ports.drivers.main
   const limits: unknown[] = []
   const receive = guestTransfer?.receive.bind(guestTransfer)
   Object.assign(guestTransfer as object, {

@@ -12,13 +12,8 @@ import { Mesh } from '../mesh.ts'
 const abilities = { machines: [1, 2], uefi: false, v2: true, bridges: ['br0'], vlans: [] }
 
 function equip(mesh: Mesh, name: string, has: Partial<typeof abilities>, listeners: Listener[] = []): void {
-  const { host } = mesh.context(name).ports
-  const sample = host.sample.bind(host)
-  Object.assign(host, {
-    sample: () => ({ ...sample(), abilities: { ...abilities, ...has } }),
-    abilities: () => ({ ...abilities, ...has }),
-    listeners: () => listeners,
-  })
+  mesh.host(name).abilities = { ...abilities, ...has }
+  Object.assign(mesh.context(name).ports.host, { listeners: () => listeners })
 }
 
 /** The text and the next step of a refusal. */
@@ -202,13 +197,13 @@ test('of the hosts of a site, a move takes one that accepts the VM and its runni
   const chosen = (mode: string): string =>
     mesh.value<{ host: string }>('aa-1', 'vm.forecast', { name: 'web', to: 'bb', mode }).host
   const takesNoRunningGuest = (host: string): unknown =>
-    Object.assign(mesh.context(host).ports.guestTransfer as object, { platform: () => undefined })
+    Object.assign(mesh.context(host).ports.drivers.main.transfer as object, { platform: () => undefined })
   const first = chosen('auto')
   takesNoRunningGuest(first)
   const second = chosen('auto')
   t.deepEqual([second === first, chosen('live'), chosen('cold')], [false, second, first])
   // It publishes more than it has now.
-  mesh.context(second).ports.host.abilities = () => ({ ...abilities, machines: [] })
+  mesh.host(second).abilities = { ...abilities, machines: [] }
   const third = chosen('live')
   t.is(new Set([first, second, third]).size, 3)
   takesNoRunningGuest(third)

@@ -136,7 +136,7 @@ test('a pause counts in which the source died before its QEMU had sent the last 
 test('an attempt that is given up adds its pause, and an event with its reason', (t) => {
   const mesh = new Mesh()
   mesh.running('web', 'aa-1')
-  const transfer = mesh.context('aa-1').ports.guestTransfer as GuestTransfer
+  const transfer = mesh.context('aa-1').ports.drivers.main.transfer as GuestTransfer
   const send = transfer.send.bind(transfer)
   const { events } = mesh.context('aa-1').ports
   const record = events.record.bind(events)

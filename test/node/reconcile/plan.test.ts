@@ -15,8 +15,8 @@ const held: Wanted = {
   kill: false,
   wait: undefined,
 }
-const bare: Actual = { machine: undefined, disks: false, images: false }
-const runs: Actual = { machine: { state: 'running', epoch: one }, disks: true, images: true }
+const bare: Actual = { machine: undefined, disks: 'missing', images: false }
+const runs: Actual = { machine: { state: 'running', epoch: one }, disks: 'current', images: true }
 const stopped: Actual = { ...runs, machine: undefined }
 
 const rules: [rule: string, wanted: Partial<Wanted>, actual: Actual, kind: Operation['kind']][] = [
@@ -25,11 +25,18 @@ const rules: [rule: string, wanted: Partial<Wanted>, actual: Actual, kind: Opera
   [
     'fetches what a newer grant names while old disks stay',
     {},
-    { ...stopped, outdated: true, images: false },
+    { ...stopped, disks: 'stale', images: false },
     'fetch',
   ],
-  ['puts disks away that are older than its grant', {}, { ...stopped, outdated: true }, 'put-away'],
-  ['leaves a guest alone whatever its disks were made from', {}, { ...runs, outdated: true }, 'none'],
+  [
+    'puts disks away that are older than its grant',
+    {},
+    { ...stopped, disks: 'stale' },
+    'archive-stale-disks',
+  ],
+  ['leaves a guest alone whatever its disks were made from', {}, { ...runs, disks: 'stale' }, 'none'],
+  ['fetches the image of an added disk', {}, { ...stopped, disks: 'incomplete', images: false }, 'fetch'],
+  ['makes an added disk, and archives none', {}, { ...stopped, disks: 'incomplete' }, 'prepare'],
   ['starts what is prepared', {}, stopped, 'start'],
   ['leaves what runs alone', {}, runs, 'none'],
   ['leaves a paused guest alone', {}, { ...runs, machine: { state: 'paused', epoch: one } }, 'none'],
@@ -55,7 +62,7 @@ const rules: [rule: string, wanted: Partial<Wanted>, actual: Actual, kind: Opera
     'keeps the disks of what went elsewhere out of the way',
     { agreed: { epoch: home, here: false } },
     stopped,
-    'set-aside',
+    'archive-and-release',
   ],
   [
     'keeps the disks of what it promised until a record says who has it (found by the simulator, mesh seed 12)',

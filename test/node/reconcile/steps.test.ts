@@ -5,11 +5,12 @@ import { type StepName, STEPS, Steps } from '../../../node/reconcile/steps.ts'
 import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 import { World } from '../../../simulator/world.ts'
 import { Mesh } from '../mesh.ts'
+import { Tasks } from '../../../node/base/tasks.ts'
 
 function bench() {
   const world = new World(1)
   const late: string[] = []
-  const steps = new Steps(world.clock(), (_, name) => void late.push(name))
+  const steps = new Steps(world.clock(), new Tasks(world.clock()), (_, name) => void late.push(name))
   const begin = (name: StepName, cancel?: () => void) => {
     const step = { outcomes: [] as Outcome<void>[], end: () => {}, progressed: () => {} }
     const work = (done: Done<void>, progressed: () => void) => {
@@ -53,13 +54,13 @@ test('a download has time while it makes progress, and is cancelled without', (t
 
 test('while a step is late, those that it could undo are refused, and it is repeated only once', (t) => {
   const cases: [late: StepName, next: StepName, isRefused: boolean][] = [
-    ['hypervisor.start', 'disks.remove', true],
-    ['hypervisor.start', 'disks.setAside', true],
-    ['hypervisor.start', 'hypervisor.kill', false],
-    ['hypervisor.start', 'hypervisor.start', false],
+    ['guests.start', 'disks.remove', true],
+    ['guests.start', 'disks.archive', true],
+    ['guests.start', 'guests.kill', false],
+    ['guests.start', 'guests.start', false],
     ['disks.remove', 'disks.prepare', true],
-    ['hypervisor.kill', 'hypervisor.start', true],
-    ['userData.get', 'hypervisor.start', false],
+    ['guests.kill', 'guests.start', true],
+    ['userData.get', 'guests.start', false],
   ]
   for (const [first, next, isRefused] of cases) {
     const { begin, run } = bench()

@@ -1,7 +1,8 @@
 import test from 'ava'
 import type { SiteVm } from '../../../node/state/site.ts'
 import { Vms } from '../../../node/reconcile/vms.ts'
-import type { MachineEvent } from '../../../node/drivers/hypervisor.ts'
+import { Drivers } from '../../../node/drivers/drivers.ts'
+import type { MachineEvent } from '../../../node/drivers/guests.ts'
 import type { Dependencies } from '../../../node/reconcile/wanted-state.ts'
 import type { Epoch } from '../../../protocols/epoch.ts'
 import { SimChunkStore, SimManifestStore } from '../../../simulator/chunk-store.ts'
@@ -57,7 +58,7 @@ function host(index: number, agreed: Partial<SiteVm>) {
     unproven: () => undefined,
     endedUnder: () => undefined,
     blocked: () => undefined,
-    doubt: () => undefined,
+    whyUnconfirmed: () => undefined,
     isAwaited: () => false,
     isMoving: () => false,
     moveOutcome: () => undefined,
@@ -78,8 +79,7 @@ function host(index: number, agreed: Partial<SiteVm>) {
   const vms = new Vms(deps, {
     clock: world.clock(),
     store: new SimStore(world, 'a', new Map([[key('grant', id), grant]])),
-    hypervisor,
-    disks,
+    drivers: new Drivers({ qemu: { guests: hypervisor, disks } }),
     userData: new SimUserData(world),
     events: { record: () => {} },
   })

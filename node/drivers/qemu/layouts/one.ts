@@ -3,14 +3,13 @@
  * from before layout 2 keep it until `vm set --machine latest`. It has no screen, no guest agent and no disc drive.
  */
 import { macOf } from '../../../network/mac.ts'
-import type { MachineConfig } from '../../hypervisor.ts'
-import type { MachinePaths } from '../command-line.ts'
 import { cidataBlock, diskBlock, firmwareBlocks, netdev } from './parts.ts'
+import type { MachinePaths, QemuMachine } from '../machine.ts'
 
 export const layoutOne = {
-  cpu: ({ cpuModel }: MachineConfig['spec']): string => cpuModel,
+  cpu: ({ cpuModel }: QemuMachine['spec']): string => cpuModel,
 
-  devices({ disks, spec, vm }: MachineConfig, paths: MachinePaths): string[] {
+  devices({ disks, spec, vm }: QemuMachine, paths: MachinePaths): string[] {
     const drives = disks.flatMap((disk, index) => {
       const device = `virtio-blk-pci,id=virtio-disk${index},drive=disk${index}${index === 0 ? ',bootindex=0' : ''}`
       return [...diskBlock(disk, index), '-device', device]

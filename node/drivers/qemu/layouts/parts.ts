@@ -1,10 +1,7 @@
 /** What the machine layouts share: files and networks of the host, which the guest does not see. */
 import { join } from 'node:path'
 import { parseForward } from '../../../vm/forwards.ts'
-import type { MachineConfig } from '../../hypervisor.ts'
-import type { MachinePaths } from '../command-line.ts'
-
-type Disk = MachineConfig['disks'][number]
+import type { DiskFile, MachinePaths, QemuMachine } from '../machine.ts'
 
 /**
  * How long reads wait for the process that serves a base (base-files.ts): when it ends, the peer starts another one, and the
@@ -22,7 +19,7 @@ export function firmwareBlocks({ firmware }: MachinePaths): string[] {
   return ['-blockdev', JSON.stringify(code), '-blockdev', JSON.stringify(variables)]
 }
 
-export function diskBlock({ path, format, served, isDirect }: Disk, index: number): string[] {
+export function diskBlock({ path, format, served, isDirect }: DiskFile, index: number): string[] {
   const cache = isDirect === true && { cache: { direct: true } }
   const file = {
     driver: 'file',
@@ -40,7 +37,7 @@ export function diskBlock({ path, format, served, isDirect }: Disk, index: numbe
 
 /** The guest's TRIM and blocks of zeros punch holes into the file, so that it takes only the space of its data. */
 export const diskNode = (
-  format: Disk['format'],
+  format: DiskFile['format'],
   index: number,
   file: string | object,
   backing?: string,
@@ -60,7 +57,7 @@ export function cidataBlock(path: string): string[] {
   return ['-blockdev', JSON.stringify(node)]
 }
 
-type Nic = MachineConfig['spec']['nics'][number]
+type Nic = QemuMachine['spec']['nics'][number]
 
 /** QEMU appends the options of its own helper, and runs the line in a shell, whose parent is QEMU. */
 const vlanHelper = (vlan: number): string =>

@@ -8,14 +8,13 @@
  */
 import { addressBitsOf } from '../../../vm/address-bits.ts'
 import { BASE_MODEL, CPU_LEVELS } from '../../../vm/cpu-levels.ts'
-import type { MachineConfig } from '../../hypervisor.ts'
-import type { MachinePaths } from '../command-line.ts'
 import { layoutTwo } from './two.ts'
+import type { MachinePaths, QemuMachine } from '../machine.ts'
 
 const DISK_THREAD = 'disks'
 
 export const layoutThree = {
-  cpu(spec: MachineConfig['spec']): string {
+  cpu(spec: QemuMachine['spec']): string {
     const level = CPU_LEVELS.get(spec.cpuModel)?.map((feature) => `+${feature}`)
     const model = level === undefined ? [layoutTwo.cpu(spec)] : [BASE_MODEL, ...level]
     const bits = addressBitsOf(spec)
@@ -24,7 +23,7 @@ export const layoutThree = {
     return [...model, 'enforce', ...pinned].join(',')
   },
 
-  devices(machine: MachineConfig, paths: MachinePaths): string[] {
+  devices(machine: QemuMachine, paths: MachinePaths): string[] {
     const hasThread = paths.hasDiskThread === true
     return [
       ['-global', 'ICH9-LPC.disable_s3=1'],

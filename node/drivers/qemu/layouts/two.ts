@@ -14,9 +14,8 @@
  */
 import { DISKS_MAX, NICS_MAX } from '../../../../protocols/limits.ts'
 import { macOf } from '../../../network/mac.ts'
-import type { MachineConfig } from '../../hypervisor.ts'
-import type { MachinePaths } from '../command-line.ts'
 import { cidataBlock, diskBlock, escaped, firmwareBlocks, netdev } from './parts.ts'
+import type { MachinePaths, QemuMachine } from '../machine.ts'
 
 /** What x86-64-v2 has beyond `qemu64`: RHEL 9 and others need it, and hosts have had it since 2009. */
 const V2 = 'qemu64,+ssse3,+sse4.1,+sse4.2,+popcnt,+cx16,+lahf-lm'
@@ -32,7 +31,7 @@ export const layoutTwo = {
   cpu: ({ cpuModel }: Spec): string => (cpuModel === 'qemu64' ? V2 : cpuModel),
 
   /** @param diskOptions What later layouts add to the device of each disk. */
-  devices(machine: MachineConfig, paths: MachinePaths, diskOptions = ''): string[] {
+  devices(machine: QemuMachine, paths: MachinePaths, diskOptions = ''): string[] {
     const { spec, vm } = machine
     const boots = bootOrder(spec)
     const drives = machine.disks.slice(0, spec.disks.length).flatMap((disk, index) => {
@@ -95,7 +94,7 @@ const seed = ({ cloudInit }: MachinePaths): string[] =>
     ? []
     : [...cidataBlock(cloudInit), '-device', 'virtio-blk-pci,id=virtio-cidata,bus=seed-port,drive=cidata']
 
-type Spec = MachineConfig['spec']
+type Spec = QemuMachine['spec']
 
 /** Disks in the order in which the guest tries to boot from them. A blank disk does not boot, so the installer's disc follows. */
 function bootOrder({ boot, disks }: Spec): number[] {

@@ -1,8 +1,8 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import test from 'ava'
-import { commandLine, uuidOf, type MachinePaths } from '../../../../node/drivers/qemu/command-line.ts'
-import type { MachineConfig } from '../../../../node/drivers/hypervisor.ts'
+import { commandLine, uuidOf } from '../../../../node/drivers/qemu/command-line.ts'
+import type { MachinePaths, QemuMachine } from '../../../../node/drivers/qemu/machine.ts'
 import { macOf } from '../../../../node/network/mac.ts'
 import { machineConfig, vmNumber } from './machines.ts'
 
@@ -51,7 +51,7 @@ const layoutTwo = machineConfig({
 })
 
 // A change of these files changes the hardware of existing VMs, and breaks their moves.
-const golden: [name: string, machine: MachineConfig, paths: MachinePaths, driver: 'kvm' | 'tcg'][] = [
+const golden: [name: string, machine: QemuMachine, paths: MachinePaths, driver: 'kvm' | 'tcg'][] = [
   ['least', machineConfig(), paths, 'tcg'],
   ['everything', everything, all, 'kvm'],
   ['layout-2', layoutTwo, all, 'kvm'],

@@ -6,7 +6,7 @@ import test, { type ExecutionContext } from 'ava'
 import { openHypervisor, type QemuHypervisor } from '../../../../node/drivers/qemu/hypervisor.ts'
 import { reasonsForRoot } from '../../../../node/drivers/qemu/launch.ts'
 import { checkBacking } from '../../../../node/drivers/qemu/overlay-header.ts'
-import type { Machine, MachineEvent } from '../../../../node/drivers/hypervisor.ts'
+import type { Machine, MachineEvent } from '../../../../node/drivers/guests.ts'
 import { toPromise } from '../../../../storage/images/answer-promise.ts'
 import { realUntil } from '../../../contracts/until.ts'
 import { folderOf } from '../../../storage/folder.ts'
@@ -20,7 +20,7 @@ let vms = 0
 
 async function open(t: ExecutionContext, folder: string, notes: string[] = []): Promise<QemuHypervisor> {
   const note = (text: string): void => void notes.push(text)
-  const hypervisor = await openHypervisor({ folder: join(folder, 'machines'), driver: 'tcg', note })
+  const hypervisor = await openHypervisor({ folder: join(folder, 'machines'), accelerator: 'tcg', note })
   t.teardown(() => hypervisor.close())
   return hypervisor
 }

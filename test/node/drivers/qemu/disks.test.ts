@@ -5,13 +5,14 @@ import { dirname, join } from 'node:path'
 import { promisify } from 'node:util'
 import { zstdCompressSync } from 'node:zlib'
 import test, { type ExecutionContext } from 'ava'
-import type { CapturedDisk, DiskHandle, Disks } from '../../../../node/drivers/disks.ts'
-import type { Machine } from '../../../../node/drivers/hypervisor.ts'
+import type { CapturedDisk } from '../../../../node/drivers/disks.ts'
+import type { Machine } from '../../../../node/drivers/guests.ts'
 import { captureDisks } from '../../../../node/drivers/qemu/disk-captures.ts'
-import { openDisks } from '../../../../node/drivers/qemu/disks.ts'
+import { openDisks, type QemuDisks } from '../../../../node/drivers/qemu/disks.ts'
 import { FIRMWARE } from '../../../../node/drivers/qemu/firmware.ts'
 import { qemuImageReader } from '../../../../node/drivers/qemu/image-reader.ts'
 import { openHypervisor } from '../../../../node/drivers/qemu/hypervisor.ts'
+import type { DiskFile } from '../../../../node/drivers/qemu/machine.ts'
 import type { Done } from '../../../../protocols/outcome.ts'
 import { type FileChunkStore, openChunkStore } from '../../../../storage/files/chunk-store.ts'
 import { materialise } from '../../../../storage/files/export.ts'
@@ -81,8 +82,8 @@ contract('the disks on QEMU', async (t) => {
   return openOn({ folder, stores, ...(await imagesIn(folder, stores)) })
 })
 
-const prepareOn = (disks: Disks, vm: string, image: string): Promise<DiskHandle[]> =>
-  toPromise((done: Done<DiskHandle[]>) => disks.prepare(vm, [{ image, bytes: 0 }], done))
+const prepareOn = (disks: QemuDisks, vm: string, image: string): Promise<DiskFile[]> =>
+  toPromise((done: Done<DiskFile[]>) => disks.prepare(vm, [{ image, bytes: 0 }], done))
 
 test('two VMs share a base, which is deleted with the last of them', async (t) => {
   const folder = await folderOf(t)
@@ -135,7 +136,7 @@ test('the captured disk of a stopped guest has everything that the guest wrote',
   const stores = await storesIn(t, folder)
   const { image } = await importGuest(folder, stores, 32 * MIB, 4 * MIB)
   const disks = await openDisks({ folder: join(folder, 'disks'), ...stores })
-  const hypervisor = await openHypervisor({ folder: join(folder, 'machines'), driver: 'tcg' })
+  const hypervisor = await openHypervisor({ folder: join(folder, 'machines'), accelerator: 'tcg' })
   t.teardown(() => hypervisor.close())
   const vm = vmNumber(7)
   t.teardown(() => new Promise<void>((resolve) => hypervisor.kill(vm, () => resolve())))
@@ -197,7 +198,7 @@ test('a guest starts before its base is written, and survives the process that w
   t.false(isLate)
   t.is(writers.length, 1)
 
-  const hypervisor = await openHypervisor({ folder: join(folder, 'machines'), driver: 'tcg' })
+  const hypervisor = await openHypervisor({ folder: join(folder, 'machines'), accelerator: 'tcg' })
   t.teardown(() => hypervisor.close())
   t.teardown(() => new Promise<void>((resolve) => hypervisor.kill(vm, () => resolve())))
   await realUntil(() => writersIn(bases).some((pid) => !writers.includes(pid)), 10_000)
@@ -223,7 +224,7 @@ withFirmware('the UEFI variables of a guest are kept with its disks, not with it
   const stores = await storesIn(t, folder)
   const { image } = await imagesIn(folder, stores)
   const disks = await openDisks({ folder: join(folder, 'disks'), ...stores })
-  const hypervisor = await openHypervisor({ folder: join(folder, 'machines'), driver: 'tcg' })
+  const hypervisor = await openHypervisor({ folder: join(folder, 'machines'), accelerator: 'tcg' })
   t.teardown(() => hypervisor.close())
   const vm = vmNumber(9)
   const kill = (): Promise<void> => toPromise<void>((done) => hypervisor.kill(vm, done))
@@ -239,7 +240,7 @@ withFirmware('the UEFI variables of a guest are kept with its disks, not with it
   await kill()
   const changed = zstdCompressSync(Buffer.alloc(540_672, 1))
   t.not((await variables())?.length, undefined)
-  await toPromise<void>((done) => disks.putVariables(vm, changed, done))
+  await toPromise<DiskFile[]>((done) => disks.prepare(vm, [{ image, bytes: 0 }], done, changed))
   await toPromise<void>((done) => hypervisor.forget(vm, done))
   t.deepEqual(await variables(), changed)
 })
@@ -250,7 +251,7 @@ test('a capture whose store hangs ends at its deadline, and frees the disk for t
   const { image } = await imagesIn(folder, stores)
   const disks = await openDisks({ folder: join(folder, 'disks'), ...stores })
   const [vm, bytes] = [vmNumber(1), 520 * KIB]
-  const [{ path } = { path: '' }] = await toPromise<DiskHandle[]>((done) =>
+  const [{ path } = { path: '' }] = await toPromise<DiskFile[]>((done) =>
     disks.prepare(vm, [{ image, bytes }], done),
   )
   const hanging = { ...stores, manifests: { ...stores.manifests, get: () => {} } }

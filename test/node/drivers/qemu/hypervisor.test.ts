@@ -1,7 +1,7 @@
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
-import type { Machine } from '../../../../node/drivers/hypervisor.ts'
+import type { Machine } from '../../../../node/drivers/guests.ts'
 import { openHypervisor, type QemuHypervisor } from '../../../../node/drivers/qemu/hypervisor.ts'
 import type { Outcome } from '../../../../protocols/outcome.ts'
 import { contract, type Opened } from '../../../contracts/hypervisor.ts'
@@ -20,7 +20,7 @@ async function openOn(
   vms: { next: number; readonly id: (number: number) => string },
 ): Promise<Opened> {
   const machines = join(folder, 'machines')
-  const hypervisor = await openHypervisor({ folder: machines, driver: 'tcg' })
+  const hypervisor = await openHypervisor({ folder: machines, accelerator: 'tcg' })
   t.teardown(() => endAll(hypervisor))
   return {
     hypervisor,

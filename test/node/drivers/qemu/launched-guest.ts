@@ -6,7 +6,7 @@
 import { readdirSync, readFileSync, readlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { openHypervisor } from '../../../../node/drivers/qemu/hypervisor.ts'
-import type { Machine } from '../../../../node/drivers/hypervisor.ts'
+import type { Machine } from '../../../../node/drivers/guests.ts'
 import { toPromise } from '../../../../storage/images/answer-promise.ts'
 import { realUntil } from '../../../contracts/until.ts'
 import { freshVms, machineConfig } from './machines.ts'
@@ -25,7 +25,7 @@ const notes: string[] = []
 const hypervisor = await openHypervisor({
   note: (text) => void notes.push(text),
   folder: join(folder, 'machines'),
-  driver: driver === 'kvm' ? 'kvm' : 'tcg',
+  accelerator: driver === 'kvm' ? 'kvm' : 'tcg',
 })
 let hasEnded = false
 hypervisor.onEvent(({ kind }) => (hasEnded ||= kind === 'exited'))

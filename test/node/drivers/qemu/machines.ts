@@ -1,9 +1,8 @@
 /** VM ids and configurations for tests. */
 import { randomBytes } from 'node:crypto'
-import type { DiskHandle } from '../../../../node/drivers/disks.ts'
-import type { MachineConfig } from '../../../../node/drivers/hypervisor.ts'
 import { firstEpoch, type Epoch } from '../../../../protocols/epoch.ts'
 import { vmSpec } from '../../../../node/vm/spec.ts'
+import type { DiskFile, QemuMachine } from '../../../../node/drivers/qemu/machine.ts'
 
 /** The id of a VM of site `harbour1`. */
 export const vmNumber = (number: number): string =>
@@ -18,9 +17,9 @@ export function freshVms(): (number: number) => string {
   return (number) => `harbour1-01ARZ${run}${String(number).padStart(6, '0')}`
 }
 
-type Config = { vm?: string; disks?: DiskHandle[]; epoch?: Epoch; spec?: Record<string, unknown> }
+type Config = { vm?: string; disks?: DiskFile[]; epoch?: Epoch; spec?: Record<string, unknown> }
 
-export function machineConfig({ vm = vmNumber(1), disks, epoch, spec }: Config = {}): MachineConfig {
+export function machineConfig({ vm = vmNumber(1), disks, epoch, spec }: Config = {}): QemuMachine {
   const parsed = vmSpec.parse({ name: 'web', memoryMiB: 16, disks: [{ image: 'guest' }], ...spec })
   return {
     vm,

@@ -4,8 +4,8 @@ import { mkdirSync, rmSync, statfsSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
 import { openHypervisor, type QemuHypervisor } from '../../../../node/drivers/qemu/hypervisor.ts'
-import type { DiskHandle } from '../../../../node/drivers/disks.ts'
-import type { Machine, MachineEvent } from '../../../../node/drivers/hypervisor.ts'
+import type { DiskFile } from '../../../../node/drivers/qemu/machine.ts'
+import type { Machine, MachineEvent } from '../../../../node/drivers/guests.ts'
 import { toPromise } from '../../../../storage/images/answer-promise.ts'
 import { realUntil } from '../../../contracts/until.ts'
 import { buildGuestImage } from '../../../guest/guest.ts'
@@ -20,7 +20,7 @@ let vms = 0
 type Host = { hypervisor: QemuHypervisor; events: MachineEvent[] }
 
 async function open(t: ExecutionContext, machines: string, vm: string): Promise<Host> {
-  const hypervisor = await openHypervisor({ folder: machines, driver: 'tcg' })
+  const hypervisor = await openHypervisor({ folder: machines, accelerator: 'tcg' })
   const events: MachineEvent[] = []
   hypervisor.onEvent((event) => events.push(event))
   await toPromise<Machine[]>((done) => hypervisor.inspect(done))
@@ -31,7 +31,7 @@ async function open(t: ExecutionContext, machines: string, vm: string): Promise<
   return { hypervisor, events }
 }
 
-async function started({ hypervisor }: Host, vm: string, disk: DiskHandle): Promise<number> {
+async function started({ hypervisor }: Host, vm: string, disk: DiskFile): Promise<number> {
   const { pid } = await toPromise<Machine>((done) =>
     hypervisor.start(machineConfig({ vm, disks: [disk] }), done),
   )

@@ -8,7 +8,7 @@ import { openHypervisor } from '../../../../node/drivers/qemu/hypervisor.ts'
 import { machineConfig } from './machines.ts'
 
 const [folder = '', disk = '', vm = ''] = process.argv.slice(2)
-const hypervisor = await openHypervisor({ folder, driver: 'tcg' })
+const hypervisor = await openHypervisor({ folder, accelerator: 'tcg' })
 hypervisor.start(machineConfig({ vm, disks: [{ path: disk, format: 'raw' }] }), (outcome) => {
   process.stdout.write(`${JSON.stringify(outcome)}\n`)
 })

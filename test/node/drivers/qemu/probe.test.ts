@@ -10,7 +10,7 @@ import {
   type QemuHypervisor,
 } from '../../../../node/drivers/qemu/hypervisor.ts'
 import { probe, whyTooOld } from '../../../../node/drivers/qemu/probe.ts'
-import { type Machine, PROBING } from '../../../../node/drivers/hypervisor.ts'
+import { type Machine, PROBING } from '../../../../node/drivers/guests.ts'
 import { describeFailure } from '../../../../protocols/errors.ts'
 import type { Outcome } from '../../../../protocols/outcome.ts'
 import { folderOf } from '../../../storage/folder.ts'
@@ -26,9 +26,9 @@ echo 'qemu-system-x86_64: unsupported machine type' >&2; echo 'Use -machine help
 async function open(
   t: ExecutionContext,
   folder: string,
-  driver: HypervisorOptions['driver'] = 'auto',
+  accelerator: HypervisorOptions['accelerator'] = 'auto',
 ): Promise<QemuHypervisor> {
-  const hypervisor = await openHypervisor({ folder: join(folder, 'machines'), driver })
+  const hypervisor = await openHypervisor({ folder: join(folder, 'machines'), accelerator })
   t.teardown(async () => {
     await new Promise((resolve) => hypervisor.kill(vm, resolve))
     await hypervisor.close()
@@ -50,14 +50,14 @@ test.serial('only KVM is cached, until a reboot or another QEMU', async (t) => {
   useStandIn(t, folder, `[ "$1" = --version ] && echo QEMU 9.9 && exit\n${NO_KVM}`)
   const cache = join(folder, 'probe.json')
   const probed = await probe(cache)
-  t.is(probed.driver, 'tcg', probed.why)
+  t.is(probed.accelerator, 'tcg', probed.why)
   t.regex(probed.why, /kvm/i)
   t.false(existsSync(cache))
 
   const boot = (await readFile('/proc/sys/kernel/random/boot_id', 'utf8')).trim()
   const cached = { boot, version: 'QEMU 9.9', driver: 'kvm', why: '' }
   await writeFile(cache, JSON.stringify(cached))
-  t.is((await probe(cache)).driver, 'kvm')
+  t.is((await probe(cache)).accelerator, 'kvm')
   for (const stale of [
     { boot: 'another' },
     { version: 'another' },
@@ -65,7 +65,7 @@ test.serial('only KVM is cached, until a reboot or another QEMU', async (t) => {
   ]) {
     await writeFile(cache, JSON.stringify({ ...cached, ...stale }))
     const again = await probe(cache)
-    t.deepEqual([again.driver, again.why.includes('older')], ['tcg', false])
+    t.deepEqual([again.accelerator, again.why.includes('older')], ['tcg', false])
   }
 })
 
@@ -74,7 +74,7 @@ test.serial(
   async (t) => {
     const folder = await folderOf(t)
     const hypervisor = await openHypervisor({ folder })
-    t.is(hypervisor.driver, PROBING)
+    t.is(hypervisor.accelerator, PROBING)
     await hypervisor.close()
     t.deepEqual(await readdir(folder), [])
   },
@@ -86,11 +86,11 @@ test.serial('a start names the version of QEMU that it needs, and probes again',
   t.regex(await start(await open(t, folder, 'tcg'), folder), /needs QEMU 7.2 or later/)
   const hypervisor = await open(t, folder)
   t.regex(await start(hypervisor, folder), /QEMU 6.2.0 is installed, and VMs need QEMU 7.2 or later/)
-  t.like(hypervisor, { driver: 'none', lacksKvm: true })
+  t.like(hypervisor, { accelerator: 'none', lacksKvm: true })
 
   writeStandIn(folder, NO_KVM)
   t.is(await start(hypervisor, folder), '')
-  t.like(hypervisor, { driver: 'tcg', lacksKvm: true })
+  t.like(hypervisor, { accelerator: 'tcg', lacksKvm: true })
   t.deepEqual(['7.2.0', '7.10.1', '10.0.13'].map(whyTooOld), [undefined, undefined, undefined])
 })
 

@@ -3,7 +3,7 @@ import { once } from 'node:events'
 import { readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
-import type { Machine, MachineEvent } from '../../../../node/drivers/hypervisor.ts'
+import type { Machine, MachineEvent } from '../../../../node/drivers/guests.ts'
 import { startKeeper } from '../../../../node/drivers/qemu/keeper.ts'
 import {
   machineFolder,
@@ -36,7 +36,7 @@ async function setUp(t: ExecutionContext): Promise<Setup> {
 
 /** Opens the hypervisor in this process. It is closed with the test, and the guest is killed. */
 async function openFor(t: ExecutionContext, machines: string, vm: string): Promise<QemuHypervisor> {
-  const hypervisor = await openHypervisor({ folder: machines, driver: 'tcg' })
+  const hypervisor = await openHypervisor({ folder: machines, accelerator: 'tcg' })
   t.teardown(async () => {
     await new Promise((resolve) => hypervisor.inspect(resolve))
     await new Promise((resolve) => hypervisor.kill(vm, resolve))
@@ -78,6 +78,24 @@ test('a guest survives the kill of its peer, and the restarted peer finds it', a
   t.is(beats.filter(({ kind }) => kind === 'boot').length, 1, 'the guest has booted once')
   await toPromise<void>((done) => hypervisor.powerOff(vm, 10_000, done))
   t.deepEqual(events, [{ kind: 'exited', vm, epoch: firstEpoch(0), why: 'shutdown' }])
+})
+
+test('a guest that runs beside a damaged record is reported as unknown, until its record is back', async (t) => {
+  const setup = await setUp(t)
+  const { machines, vm } = setup
+  const peer = await startInAnotherProcess(t, setup)
+  peer.kill('SIGKILL')
+  await once(peer, 'exit')
+  const path = machineFolder(machines, vm).file('machine.json')
+  const record = await readFile(path)
+  await writeFile(path, '{')
+  const hypervisor = await openFor(t, machines, vm)
+  const events: MachineEvent[] = []
+  hypervisor.onEvent((event) => events.push(event))
+  const found = await inspect(hypervisor)
+  await writeFile(path, record)
+  t.like({ found, events }, { found: { length: 0 }, events: [{ kind: 'unknown', vm }] })
+  t.like(await inspect(hypervisor), [{ vm, state: 'running' }])
 })
 
 test('a guest dies with its keeper', async (t) => {

@@ -5,8 +5,8 @@ import { join } from 'node:path'
 import type { ExecutionContext } from 'ava'
 import { openGuestTransfer } from '../../../../node/drivers/qemu/guest-transfer.ts'
 import { openHypervisor, type QemuHypervisor } from '../../../../node/drivers/qemu/hypervisor.ts'
-import type { DiskHandle } from '../../../../node/drivers/disks.ts'
-import type { Machine } from '../../../../node/drivers/hypervisor.ts'
+import type { DiskFile, QemuMachine } from '../../../../node/drivers/qemu/machine.ts'
+import type { Machine } from '../../../../node/drivers/guests.ts'
 import type { Outcome } from '../../../../protocols/outcome.ts'
 import type { OpenedPair, TransferHost } from '../../../contracts/guest-transfer.ts'
 import { outcomeOf, realUntil } from '../../../contracts/until.ts'
@@ -23,7 +23,8 @@ const IMAGE = 'f'.repeat(64)
 const newVm = freshVms()
 let vms = 0
 
-export type QemuHost = Omit<TransferHost, 'restart'> & {
+export type QemuHost = Omit<TransferHost, 'restart' | 'machine'> & {
+  readonly machine: QemuMachine
   readonly hypervisor: QemuHypervisor
   restart(): Promise<QemuHost>
 }
@@ -97,7 +98,7 @@ type Terms = {
 
 async function openHost(t: ExecutionContext, { folder, vm, spec, passages }: Terms): Promise<QemuHost> {
   mkdirSync(folder)
-  const disks = (spec.disks ?? [{}]).map((_, index): DiskHandle => {
+  const disks = (spec.disks ?? [{}]).map((_, index): DiskFile => {
     const path = join(folder, `disk${index}.qcow2`)
     execFileSync('qemu-img', ['create', '-q', '-f', 'qcow2', '-b', '../base.raw', '-F', 'raw', path])
     execFileSync('qemu-img', ['bitmap', '--add', path, `godwit-since-${IMAGE}`])
@@ -110,7 +111,7 @@ async function openHost(t: ExecutionContext, { folder, vm, spec, passages }: Ter
     await living?.close()
   })
   const live = async (): Promise<QemuHost> => {
-    const hypervisor = await openHypervisor({ folder: join(folder, 'machines'), driver: 'tcg' })
+    const hypervisor = await openHypervisor({ folder: join(folder, 'machines'), accelerator: 'tcg' })
     living = hypervisor
     return {
       id: folder,

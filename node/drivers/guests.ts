@@ -1,11 +1,10 @@
 /**
- * Port: starts, finds and ends guests on this host. Every implementation passes test/contracts/hypervisor.ts.
+ * The part of a driver (driver.ts) that starts, finds and ends guests. Every implementation passes test/contracts/hypervisor.ts.
  * It knows nothing of grants: the reconciler (node/reconcile/) checks them before it calls `start`.
  */
 import type { VmId } from '../../protocols/ids.ts'
 import type { Epoch } from '../../protocols/epoch.ts'
 import type { Done } from '../../protocols/outcome.ts'
-import type { DiskHandle } from './disks.ts'
 import type { VmSpec } from '../vm/spec.ts'
 
 /** `held`: it has a guest's memory, and its CPUs do not run (guest-transfer.ts). */
@@ -30,19 +29,19 @@ export type Machine = {
   readonly wasStopped?: true
   /** The guest's process on this host. */
   readonly pid?: number
-  /** As stored, with which it was started. Missing if an older version started it. */
+  /** As stored, with which it was started: it names the guest's driver. Missing if an older version started it. */
   readonly spec?: string
   /** Why its process has the rights of root; missing when it has not. */
   readonly whyRoot?: string
 }
 
-export type MachineConfig = {
+export type MachineConfig<Handle = unknown> = {
   readonly vm: VmId
   readonly name: string
   readonly epoch: Epoch
   readonly spec: VmSpec
   /** What `Disks.prepare` returned, in the order of `spec.disks`. */
-  readonly disks: readonly DiskHandle[]
+  readonly disks: readonly Handle[]
 }
 
 export type MachineEvent =
@@ -55,22 +54,27 @@ export type MachineEvent =
     }
   /** The guest was paused, or goes on. */
   | { readonly kind: 'changed'; readonly machine: Machine }
+  /** `inspect` cannot tell whether the VM has a guest, or cannot take charge of it. */
+  | { readonly kind: 'unknown'; readonly vm: VmId; readonly why: string }
 
-/** The driver while the probe still runs. */
+/** The accelerator while the probe still runs. */
 export const PROBING = 'probing'
 
-export type Hypervisor = {
+export type Guests<Handle = unknown> = {
   /**
    * What runs guests on this host: 'kvm' or 'tcg' (found by running a guest), 'sim' in the simulator, 'none'. PROBING
    * until the probe has ended; `start` waits for that.
    */
-  readonly driver: string
+  readonly accelerator: string
   /** Whether guests are emulated, or cannot run at all, although no operator has configured that. */
   readonly lacksKvm?: boolean
-  /** Guests that run or are paused, also those that an earlier process of this peer started. */
+  /**
+   * Guests that run or are paused, also those that an earlier process of this peer started. A failure means that they are not known.
+   * Where that is so for single VMs, it sends `unknown` for each of them before `done`.
+   */
   inspect(done: Done<Machine[]>): void
   /** Starts a guest, which survives the end of this process. Fails while another guest of the same VM runs. */
-  start(machine: MachineConfig, done: Done<Machine>): void
+  start(machine: MachineConfig<Handle>, done: Done<Machine>): void
   /**
    * Asks the guest to shut down; a paused or sleeping one goes on for that. Done once it has, and `exited` was sent; TIMEOUT when it
    * has not after `graceMs`.

@@ -1,10 +1,10 @@
-/** What guests can have on this host: firmware, CPU features, bridges. Placement goes by it, so it is read again for each sample. */
+/** What QEMU's guests can have on this host: firmware, CPU features, bridges. Placement goes by it, so it is read again for each sample. */
 import { existsSync, readFileSync } from 'node:fs'
-import { HOST_BRIDGES_MAX } from '../../protocols/limits.ts'
-import type { Abilities } from '../../protocols/telemetry/messages.ts'
-import { filtersVlans, hostBridges } from '../network/bridges.ts'
-import { FIRMWARE } from '../drivers/qemu/firmware.ts'
-import { levelsWith } from '../vm/cpu-levels.ts'
+import { HOST_BRIDGES_MAX } from '../../../protocols/limits.ts'
+import type { Abilities } from '../../../protocols/telemetry/messages.ts'
+import { filtersVlans, hostBridges } from '../../network/bridges.ts'
+import { FIRMWARE } from './firmware.ts'
+import { levelsWith } from '../../vm/cpu-levels.ts'
 
 /** By what Linux says of the CPU, until QEMU has answered. */
 function levelsOfHost(): string[] {

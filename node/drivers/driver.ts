@@ -1,0 +1,36 @@
+/**
+ * Port: one way to run VMs. Real: qemu/driver.ts; simulated: simulator/driver.ts. A host reaches its drivers through drivers.ts.
+ *
+ * `Handle` is what the driver's disks give to its guests. Nothing else looks into it.
+ */
+import type { VmId } from '../../protocols/ids.ts'
+import type { Done } from '../../protocols/outcome.ts'
+import type { Abilities } from '../../protocols/telemetry/messages.ts'
+import type { Bases } from '../../storage/images/bases.ts'
+import type { CapturedDisk, Disks } from './disks.ts'
+import type { GuestConsole, GuestHealth } from './guest-port.ts'
+import type { GuestTransfer } from './guest-transfer.ts'
+import type { Guests } from './guests.ts'
+
+export type Driver<Handle = unknown> = {
+  readonly guests: Guests<Handle>
+  /** Several drivers may share them. */
+  readonly disks: Disks<Handle>
+  /** Without it a VM cannot leave its host. */
+  readonly capture?: Capture
+  /** Without it guests are shut down for a move. */
+  readonly transfer?: GuestTransfer<Handle>
+  readonly console?: GuestConsole
+  readonly health?: GuestHealth
+  /** What its guests can have on this host. Without an answer: what the first release knew. */
+  readonly abilities?: () => Abilities | undefined
+  /** Chunks that its disks contain, and that a move to this host therefore need not send. */
+  readonly chunks?: Bases
+}
+
+/**
+ * Stores the content of a VM's disks as images, synced: all disks as they are at one moment, while a guest that runs goes on. Reads only
+ * what was written since the last capture of a running guest, or else since the disks were created. BUSY while another capture of the VM
+ * is in progress.
+ */
+export type Capture = (vm: VmId, done: Done<CapturedDisk[]>) => void

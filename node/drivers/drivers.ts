@@ -1,0 +1,164 @@
+/**
+ * The drivers of this host, by name. A VM's spec names its driver; `guests`, `disks` and `access` pass each call to that one.
+ *
+ * Calls that delete go to every driver: after a restart this host may have what a cancelled move has made, and no spec for it.
+ * Invariant: `inspect` fails if one driver fails. A list without that driver's guests would report them as stopped.
+ */
+import type { VmId } from '../../protocols/ids.ts'
+import { type Done, failed, ok } from '../../protocols/outcome.ts'
+import { inOrder } from '../base/tasks.ts'
+import type { VmSpec } from '../vm/spec.ts'
+import { specOf } from '../vm/stored-spec.ts'
+import type { Disks } from './disks.ts'
+import type { Capture, Driver } from './driver.ts'
+import type { GuestConsole, GuestHealth, GuestPort } from './guest-port.ts'
+import type { Guests, Machine, MachineUsage } from './guests.ts'
+
+/** A record, a grant or an offer. */
+type Stored = { readonly spec: string }
+type NameIn = (spec: VmSpec) => string | undefined
+
+/** The driver of a spec that names none. A host publishes its accelerator and abilities. */
+const DEFAULT = 'qemu'
+
+export class Drivers {
+  readonly all: readonly Driver[]
+  readonly main: Driver
+  readonly guests: Guests
+  readonly disks: Disks
+  readonly access: GuestPort
+  readonly #byName: ReadonlyMap<string, Driver>
+  readonly #nameIn: NameIn | undefined
+  #storedOf: (vm: VmId) => Stored | undefined = () => undefined
+
+  /** @param nameIn The driver that a spec names. Specs have no key for that while QEMU is the only one. */
+  constructor(byName: { readonly [DEFAULT]: Driver; readonly [name: string]: Driver }, nameIn?: NameIn) {
+    this.#byName = new Map(Object.entries(byName))
+    this.#nameIn = nameIn
+    this.all = Object.values(byName)
+    this.main = byName[DEFAULT]
+    this.guests = routedGuests(this)
+    this.disks = routedDisks(this)
+    this.access = routedAccess(this)
+  }
+
+  /** Called once, by reconciliation: it knows the spec under which each VM is on this host. */
+  follow(storedOf: (vm: VmId) => Stored | undefined): void {
+    this.#storedOf = storedOf
+  }
+
+  of(vm: VmId): Driver {
+    return this.namedIn(this.#storedOf(vm))
+  }
+
+  /** The default driver stands in for one that this host lacks. So ask `missingFor` before a guest starts or arrives. */
+  namedIn(stored: Stored | undefined): Driver {
+    return this.#byName.get(this.#nameOf(stored)) ?? this.main
+  }
+
+  /** Like `unsupportedIn`: the driver that the spec names, if this host lacks it. */
+  missingFor(stored: Stored): string[] {
+    const name = this.#nameOf(stored)
+    return this.#byName.has(name) ? [] : [`driver ${name}`]
+  }
+
+  readonly capture: Capture = (vm, done) => (this.of(vm).capture ?? lacking('a capture of disks'))(vm, done)
+
+  #nameOf(stored: Stored | undefined): string {
+    return (stored && this.#nameIn?.(specOf(stored))) ?? DEFAULT
+  }
+}
+
+function routedGuests(drivers: Drivers): Guests {
+  const all = drivers.all.map(({ guests }) => guests)
+  const of = (vm: VmId): Guests => drivers.of(vm).guests
+  return {
+    get accelerator() {
+      return drivers.main.guests.accelerator
+    },
+    get lacksKvm() {
+      return drivers.main.guests.lacksKvm === true
+    },
+    inspect: (done) => inOrder(all, (each, next: Done<Machine[]>) => each.inspect(next), joined(done)),
+    usage: (done) => inOrder(all, (each, next: Done<MachineUsage[]>) => each.usage(next), joined(done)),
+    onEvent: (handler) => all.forEach((each) => each.onEvent(handler)),
+    kill: (vm, done) => inOrder(all, (each, next) => each.kill(vm, next), ended(done)),
+    forget: (vm, done) => inOrder(all, (each, next) => each.forget(vm, next), ended(done)),
+    start: (machine, done) => of(machine.vm).start(machine, done),
+    powerOff: (vm, ...rest) => of(vm).powerOff(vm, ...rest),
+    pause: (vm, done) => of(vm).pause(vm, done),
+    resume: (vm, done) => of(vm).resume(vm, done),
+    wake: (vm, ...rest) => of(vm).wake(vm, ...rest),
+    reset: (vm, done) => of(vm).reset(vm, done),
+    serialLog: (vm, ...rest) => of(vm).serialLog(vm, ...rest),
+  }
+}
+
+function routedDisks(drivers: Drivers): Disks {
+  const all = [...new Set(drivers.all.map(({ disks }) => disks))]
+  const of = (vm: VmId): Disks => drivers.of(vm).disks
+  const keeping = (name: string): Disks =>
+    all.find((each) => each.keptCopies().some((copy) => copy.name === name)) ?? drivers.main.disks
+  return {
+    remove: (vm, done) => inOrder(all, (each, next) => each.remove(vm, next), ended(done)),
+    unstage: (vm, done) => inOrder(all, (each, next) => each.unstage(vm, next), ended(done)),
+    keptCopies: () => all.flatMap((each) => each.keptCopies()).toSorted((a, b) => a.atMs - b.atMs),
+    keptCopyBytes: (name, done) => keeping(name).keptCopyBytes(name, done),
+    dropKeptCopy: (name, done) => keeping(name).dropKeptCopy(name, done),
+    prepare: (vm, ...rest) => of(vm).prepare(vm, ...rest),
+    stage: (vm, ...rest) => of(vm).stage(vm, ...rest),
+    has: (vm) => of(vm).has(vm),
+    madeFrom: (vm) => of(vm).madeFrom(vm),
+    neededImages: (vm) => of(vm).neededImages(vm),
+    variables: (vm, done) => of(vm).variables(vm, done),
+    archive: (vm, ...rest) => of(vm).archive(vm, ...rest),
+  }
+}
+
+function routedAccess(drivers: Drivers): GuestPort {
+  const consoleOf = (vm: VmId): GuestConsole => drivers.of(vm).console ?? NO_CONSOLE
+  const healthOf = (vm: VmId): GuestHealth => drivers.of(vm).health ?? NO_HEALTH
+  return {
+    console: (vm, done) => consoleOf(vm.id).console(vm, done),
+    screen: (vm, done) => consoleOf(vm.id).screen(vm, done),
+    log: (vm, ...rest) => consoleOf(vm).log(vm, ...rest),
+    putEarlierLog: (vm, ...rest) => consoleOf(vm).putEarlierLog(vm, ...rest),
+    hasEarlierLog: (vm, done) => consoleOf(vm).hasEarlierLog(vm, done),
+    run: (vm, ...rest) => healthOf(vm.id).run(vm, ...rest),
+    addresses: (vm, ...rest) => healthOf(vm.id).addresses(vm, ...rest),
+    connect: (vm, ...rest) => healthOf(vm.id).connect(vm, ...rest),
+  }
+}
+
+/** In place of a call that the driver does not have. Like most calls it has `done` last. */
+const lacking =
+  (what: string) =>
+  (...args: [...unknown[], Done<never>]): (() => void) => {
+    const done = args.at(-1) as Done<never>
+    done(failed({ code: 'UNSUPPORTED', what: `${what} with the driver of this VM` }))
+    return () => {}
+  }
+
+const NO_CONSOLE: GuestConsole = {
+  console: lacking('a console'),
+  screen: lacking('a screen'),
+  log: lacking('a log'),
+  putEarlierLog: lacking('a log'),
+  hasEarlierLog: lacking('a log'),
+}
+
+const NO_HEALTH: GuestHealth = {
+  run: lacking('a command in the guest'),
+  addresses: lacking('a list of addresses'),
+  connect: lacking('a check of a port'),
+}
+
+const joined =
+  <T>(done: Done<T[]>): Done<T[][]> =>
+  (outcome) =>
+    done(outcome.ok ? ok(outcome.value.flat()) : outcome)
+
+const ended =
+  (done: Done<void>): Done<unknown> =>
+  (outcome) =>
+    done(outcome.ok ? ok(undefined) : outcome)

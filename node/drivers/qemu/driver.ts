@@ -1,0 +1,56 @@
+/** QEMU as a driver (node/drivers/driver.ts). In the data folder it has `machines/` (machine-folder.ts) and `disks/` (disks.ts). */
+import { join } from 'node:path'
+import { openPassages } from '../../../migration/live/passages.ts'
+import { openBases } from '../../../storage/files/bases.ts'
+import type { Driver } from '../driver.ts'
+import { hostAbilities } from './abilities.ts'
+import { type DisksOptions, openDisks } from './disks.ts'
+import { openGuestAccess } from './guest-access.ts'
+import { openGuestTransfer } from './guest-transfer.ts'
+import { type HypervisorOptions, openHypervisor } from './hypervisor.ts'
+import type { DiskFile } from './machine.ts'
+
+type Options = HypervisorOptions & { readonly stores: Omit<DisksOptions, 'folder'> }
+type Network = Pick<Parameters<typeof openPassages>[0], 'blocks' | 'clock' | 'dice' | 'transport'>
+
+/**
+ * In two steps, so that the peer knows what QEMU can do before it connects to others.
+ *
+ * @param closers Gets what has to be closed, in the reverse order.
+ */
+export async function openQemu(
+  { folder, stores, ...options }: Options,
+  closers: (() => Promise<void>)[],
+): Promise<(network: Network) => Driver<DiskFile>> {
+  const [machines, bases] = [join(folder, 'machines'), join(folder, 'disks', 'bases')]
+  const guests = await openHypervisor({ ...options, folder: machines })
+  closers.push(() => guests.close())
+  const opened = guests.opened()
+  const disks = await openDisks({
+    ...stores,
+    folder: join(folder, 'disks'),
+    runningGuest: guests.runningGuest,
+  })
+  await opened
+  return (network) => {
+    const { chunks, manifests } = stores
+    const passages = openPassages({
+      ...network,
+      chunks,
+      manifests,
+      basesOf: (vm) => disks.neededImages(vm).map((image) => ({ image, path: join(bases, `${image}.raw`) })),
+    })
+    closers.push(async () => passages.stop())
+    const access = openGuestAccess(machines, guests)
+    return {
+      guests,
+      disks,
+      capture: disks.capture,
+      transfer: openGuestTransfer(guests, passages),
+      console: access,
+      health: access,
+      abilities: () => hostAbilities(guests.platform()?.cpu.features),
+      chunks: openBases(bases, manifests),
+    }
+  }
+}

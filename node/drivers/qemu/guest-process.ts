@@ -1,0 +1,152 @@
+/** The QEMU process of one guest: watches it until it is certainly gone, keeps a QMP connection to it, and kills it. */
+import { setTimeout as sleep } from 'node:timers/promises'
+import { GodwitError } from '../../../protocols/errors.ts'
+import { isAlive, type ProcessId } from '../../base/processes.ts'
+import { sealSockets } from './confinement.ts'
+import { type MachineFolder, type MachineRecord, type Processes, readExit } from './machine-folder.ts'
+import { connectQmp, type Qmp } from './qmp.ts'
+
+/**
+ * How often the guest's process is checked. Usually its QMP connection closes first, which triggers a check at once.
+ */
+const CHECK_MS = 1_000
+/** How often it is checked while something waits for a process to start or end. */
+const POLL_MS = 5
+/** The keeper writes the exit status right after the guest has ended; a killed keeper never does. */
+const EXIT_MS = 2_000
+/** A killed process may still have to write out memory, or wait for a disk. */
+const KILL_MS = 30_000
+
+/** What does not change while the process lives. */
+type Started = Pick<MachineRecord, 'confinement' | 'name' | 'qmp'>
+
+type Owner = {
+  /** Both are called at each check of the process, and do not fail. QEMU does not answer before it can open its disks. */
+  beforeConnecting(): Promise<void>
+  check(): Promise<void>
+  runStateChanged(): void
+  /** The process is gone, or `close` was called. */
+  unwatched(): void
+}
+
+export class GuestProcess {
+  /** Settles when the process is gone and its keeper had time to write the exit status. Never settles after `close`. */
+  readonly ended: Promise<void>
+  readonly #folder: MachineFolder
+  readonly #record: Started
+  readonly #processes: Processes
+  readonly #owner: Owner
+  #qmp: Qmp | undefined
+  #closed = false
+  #wake: () => void = () => {}
+
+  constructor(folder: MachineFolder, record: Started, processes: Processes, owner: Owner) {
+    this.#folder = folder
+    this.#record = record
+    this.#processes = processes
+    this.#owner = owner
+    this.ended = this.#watch()
+  }
+
+  get qmp(): Qmp | undefined {
+    return this.#qmp
+  }
+
+  get isClosed(): boolean {
+    return this.#closed
+  }
+
+  /** Whether QEMU answers within `timeoutMs`. */
+  async isReady(timeoutMs = CHECK_MS): Promise<boolean> {
+    const deadline = performance.now() + timeoutMs
+    while (this.#qmp === undefined) {
+      if (performance.now() > deadline || !(await isAlive(this.#processes.guest))) return false
+      await sleep(POLL_MS)
+    }
+    return true
+  }
+
+  async connected(): Promise<Qmp> {
+    if (this.#qmp === undefined) await this.isReady()
+    if (this.#qmp === undefined) throw this.silent()
+    return this.#qmp
+  }
+
+  silent(): GodwitError {
+    return new GodwitError({ code: 'HYPERVISOR', vm: this.#record.name, why: 'its QEMU does not answer' })
+  }
+
+  /** Resolves when the guest's process is gone. */
+  async kill(): Promise<void> {
+    await killProcess(this.#processes.guest)
+    const deadline = performance.now() + KILL_MS
+    while (await isAlive(this.#processes.guest)) {
+      if (performance.now() > deadline)
+        throw new GodwitError({ code: 'TIMEOUT', what: `the end of ${this.#record.name}`, afterMs: KILL_MS })
+      await sleep(POLL_MS)
+    }
+  }
+
+  /** Stops watching the process, which keeps running. */
+  close(): void {
+    this.#closed = true
+    this.#qmp?.close()
+    this.#wake()
+  }
+
+  async #watch(): Promise<void> {
+    while (!this.#closed && (await isAlive(this.#processes.guest))) {
+      await this.#owner.beforeConnecting()
+      if (this.#qmp === undefined) await this.#connect()
+      await this.#owner.check()
+      await this.#pause(this.#qmp === undefined ? POLL_MS : CHECK_MS)
+    }
+    this.#owner.unwatched()
+    if (this.#closed) return new Promise(() => {})
+    const deadline = performance.now() + EXIT_MS
+    while (
+      performance.now() < deadline &&
+      (await isAlive(this.#processes.keeper)) &&
+      (await readExit(this.#folder)) === undefined
+    )
+      await sleep(POLL_MS)
+  }
+
+  /** Ends early when `close` is called or QEMU closes its connection. The timer does not keep this process alive. */
+  #pause(ms: number): Promise<void> {
+    return new Promise((resolve) => {
+      const timer = setTimeout(resolve, ms).unref()
+      this.#wake = () => {
+        clearTimeout(timer)
+        resolve()
+      }
+    })
+  }
+
+  /** Fails without effect while QEMU does not listen yet, or has ended. */
+  async #connect(): Promise<void> {
+    const { qmp: path, name, confinement } = this.#record
+    const qmp = await connectQmp(path, name, CHECK_MS).catch(() => undefined)
+    if (qmp === undefined) return
+    if (confinement !== undefined) await sealSockets(confinement)
+    if (this.#closed) return qmp.close()
+    this.#qmp = qmp
+    qmp.onEvent(({ name }) => {
+      if (['STOP', 'RESUME', 'SUSPEND', 'WAKEUP'].includes(name)) this.#owner.runStateChanged()
+    })
+    void qmp.closed.then(() => {
+      this.#qmp = undefined
+      this.#wake()
+    })
+  }
+}
+
+/** Checks first that the pid still belongs to the same process. */
+async function killProcess(id: ProcessId): Promise<void> {
+  if (!(await isAlive(id))) return
+  try {
+    process.kill(id.pid, 'SIGKILL')
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code !== 'ESRCH') throw error
+  }
+}

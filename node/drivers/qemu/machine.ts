@@ -1,0 +1,36 @@
+/** What QEMU is started with: the VM, its disks, and the files of its host. */
+import type { MachineConfig } from '../guests.ts'
+
+export type QemuMachine = MachineConfig<DiskFile>
+
+/** QEMU's handle of a prepared disk. */
+export type DiskFile = {
+  readonly path: string
+  readonly format: 'raw' | 'qcow2'
+  /** The file `base` under the disk is still being written. Until it exists, its content is read from a socket. */
+  readonly served?: { readonly socket: string; readonly base: string }
+  /** Set at the start: the file is read and written past the host's cache. */
+  readonly isDirect?: boolean
+}
+
+export type Accelerator = 'kvm' | 'tcg'
+
+/** Files of this host that QEMU opens besides the disks. */
+export type MachinePaths = {
+  /** Unix socket that QEMU creates for QMP. */
+  readonly qmp: string
+  /** Unix sockets that QEMU creates for the serial console, the screen (VNC) and the guest agent. */
+  readonly console: string
+  readonly screen: string
+  readonly agent: string
+  readonly serialLog: string
+  readonly pidFile: string
+  /** NoCloud seed, when the spec asks for one. */
+  readonly cloudInit?: string
+  /** UEFI code and the guest's own copy of the variables, when the spec asks for uefi. */
+  readonly firmware?: { readonly code: string; readonly variables: string }
+  /** Whether this host's QEMU can serve the disks from a thread of their own. The guest sees no difference. */
+  readonly hasDiskThread?: boolean
+  /** Set when QEMU inherits the devices of its cards on bridges (taps.pl). */
+  readonly taps?: { readonly hasVhost: boolean }
+}

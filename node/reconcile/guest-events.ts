@@ -1,0 +1,72 @@
+/** Applies what a driver reports of a guest to its VM on this host, and records the events for operators. */
+import type { Clock } from '../../protocols/clock.ts'
+import { compareEpochs, printEpoch } from '../../protocols/epoch.ts'
+import { describeFailure, type Failure } from '../../protocols/errors.ts'
+import type { Machine, MachineEvent } from '../drivers/guests.ts'
+import type { Events } from '../events/event-log.ts'
+import { type LocalVm, named, pauseOf } from './local-vm.ts'
+
+type Ports = { readonly clock: Clock; readonly events: Events }
+
+/** Doubles with each failure. */
+const BACKOFF_MS = { first: 1_000, last: 60_000 }
+/** More doublings would overflow, and change nothing. */
+const FAILURES_MAX = 16
+
+/** A guest that an earlier process of this peer has left. */
+export function noteFound(local: LocalVm, machine: Machine, events: Events): void {
+  local.machine = machine
+  const { moveNote } = local
+  const { state, epoch } = machine
+  if (state !== 'held') local.broughtAs = undefined
+  const wasStopped = state === 'held' || machine.wasStopped === true
+  if (wasStopped && moveNote?.seenAtMs !== undefined) moveNote.stoppedAtMs ??= moveNote.seenAtMs
+  events.record('vm-found', { ...named(local), state, epoch: printEpoch(epoch) })
+}
+
+/** @returns False for a report of another guest than the VM has. */
+export function noteChange(local: LocalVm, machine: Machine, events: Events): boolean {
+  const isKnown = local.machine !== undefined && compareEpochs(local.machine.epoch, machine.epoch) === 0
+  if (!isKnown && machine.state !== 'held') return false
+  local.machine = machine
+  if (machine.state === 'held') events.record('vm-held', named(local))
+  else if (machine.state === 'paused') events.record('vm-paused', { ...named(local), why: pauseOf(local) })
+  else events.record('vm-resumed', named(local))
+  return true
+}
+
+/** @returns False for the end of another guest than the VM has. */
+export function noteExit(
+  local: LocalVm,
+  { epoch, why }: Extract<MachineEvent, { kind: 'exited' }>,
+  host: { readonly isStarted: boolean; readonly isEnding: boolean },
+  ports: Ports,
+): boolean {
+  const { machine, operation } = local
+  const order = machine === undefined ? 0 : compareEpochs(epoch, machine.epoch)
+  // One that ended while it was woken had its new epoch already.
+  if (order !== 0 && !(machine?.state === 'held' && order > 0)) return false
+  local.machine = undefined
+  // A copy of the guest's memory that its move has left is not the end of the guest.
+  if (machine?.state !== 'held' || operation === undefined)
+    ports.events.record('vm-ended', { ...named(local), why })
+  // Before this peer has started it cannot tell why a guest has ended: only the replicated records show the end of a move.
+  const isUnasked = operation === undefined && host.isStarted
+  // A guest that shuts itself down stays off, like a physical machine.
+  if (why === 'shutdown' && isUnasked && !local.isPoweringOff && local.grant?.wanted === 'running')
+    local.hasPoweredOff = true
+  // Also the host's out-of-memory killer ends guests.
+  if (why === 'crashed' || (why === 'killed' && isUnasked && !host.isEnding)) {
+    const cause = why === 'killed' ? 'a signal from outside ended the guest' : 'the guest crashed'
+    noteFailure(local, { code: 'HYPERVISOR', vm: local.grant?.name ?? local.vm, why: cause }, ports)
+  }
+  return true
+}
+
+/** An operation has failed, or the guest has crashed. */
+export function noteFailure(local: LocalVm, failure: Failure, { clock, events }: Ports): void {
+  local.failure = failure
+  local.retryAtMs = clock.nowMs() + Math.min(BACKOFF_MS.first * 2 ** local.failures, BACKOFF_MS.last)
+  local.failures = Math.min(local.failures + 1, FAILURES_MAX)
+  events.record('vm-failed', { ...named(local), why: describeFailure(failure) })
+}

@@ -1,0 +1,73 @@
+/** How this host reports one of its VMs. Pure. */
+import { compareEpochs, type Epoch } from '../../protocols/epoch.ts'
+import { describeFailure, type Failure } from '../../protocols/errors.ts'
+import type { VmId } from '../../protocols/ids.ts'
+import { agreedSpec } from '../state/vm-spec.ts'
+import type { VmMarks } from '../vm/vm-marks.ts'
+import type { GuestSearch } from './guest-search.ts'
+import { hasGivenUp, hasSpec, type LocalState, type LocalVm, pauseOf, stateOf } from './local-vm.ts'
+import type { Operation } from './plan.ts'
+import type { Steps } from './steps.ts'
+import type { Dependencies } from './wanted-state.ts'
+
+/** With `slow`, `why` names the step. */
+export type LocalView = VmMarks & {
+  readonly state: LocalState | 'unknown'
+  readonly why: string
+  readonly epoch: Epoch | undefined
+}
+
+type Sources = {
+  readonly deps: Dependencies
+  readonly search: Pick<GuestSearch, 'whyUnknown'>
+  readonly steps: Pick<Steps, 'isLate' | 'slowOf'>
+  plan(local: LocalVm): Operation
+}
+
+export function viewOf(vm: VmId, local: LocalVm | undefined, sources: Sources): LocalView | undefined {
+  const { deps, search, steps } = sources
+  const unknown = search.whyUnknown(vm)
+  if (unknown !== undefined) return { state: 'unknown', why: unknown, epoch: local?.grant?.epoch, slow: true }
+  const slow = steps.slowOf(vm)
+  const epoch = local?.grant?.epoch ?? local?.machine?.epoch
+  if (local === undefined || (epoch === undefined && slow === undefined)) return viewUnproven(vm, local, deps)
+  const state = stateOf(local)
+  if (slow !== undefined) {
+    // While a late start may still bring a guest, the VM does not count as stopped.
+    const mayStart = state === 'stopped' && steps.isLate(vm, 'guests.start')
+    return { state: mayStart ? 'failed' : state, why: slow, epoch, slow: true, ...marksOfGuest(local) }
+  }
+  const why = deps.blocked() ?? (sources.plan(local).why || pauseOf(local))
+  return {
+    state,
+    why: local.failure === undefined ? why : reasonOf(local.failure),
+    epoch,
+    ...marksOfGuest(local),
+  }
+}
+
+/** A VM that the site's log places here, though this host may not take a grant for it. */
+function viewUnproven(vm: VmId, local: LocalVm | undefined, deps: Dependencies): LocalView | undefined {
+  const record = deps.recordOf(vm)
+  if (record?.host !== deps.self) return undefined
+  const isPassedOn = !record.deleting && local !== undefined && hasGivenUp(local, record.epoch)
+  if (isPassedOn && compareEpochs(deps.endedUnder(vm) ?? record.epoch, record.epoch) > 0)
+    return { state: 'stopped', why: 'it has left this site', epoch: undefined }
+  const why = isPassedOn
+    ? 'this host has passed it on, and the host that has it has not reported since a recovery'
+    : deps.unproven('site', record.epoch)
+  return why ? { state: 'stopped', why, epoch: undefined } : undefined
+}
+
+function marksOfGuest({ grant, machine }: LocalVm): VmMarks {
+  const marks = machine?.whyRoot === undefined ? {} : { asRoot: true }
+  if (grant === undefined || !hasSpec(machine) || machine.spec === grant.spec) return marks
+  const [{ cpus, memoryMiB }, next] = [agreedSpec(machine), agreedSpec(grant)]
+  return cpus === next.cpus && memoryMiB === next.memoryMiB
+    ? marks
+    : { ...marks, runsWith: { cpus, memoryMiB } }
+}
+
+/** Beside the name of the VM, which most sentences begin with. */
+const reasonOf = (failure: Failure): string =>
+  failure.code === 'HYPERVISOR' ? failure.why : describeFailure(failure)

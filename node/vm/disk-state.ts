@@ -1,0 +1,29 @@
+/** The disks of a VM on a host, compared with a disk state (protocols/disk-state.ts). */
+import { type DiskState, hasImages } from '../../protocols/disk-state.ts'
+import type { ImageId } from '../../protocols/ids.ts'
+import type { VmSpec } from './spec.ts'
+
+/**
+ *   missing      the host has no disks of the VM
+ *   incomplete   each of its disks is as the state has it, and the state has more. They stay, and the others are added
+ *   stale        a disk was made from another image, or the state lacks it. All disks are of one moment, so none of them stays
+ */
+export type DiskMatch = 'current' | 'missing' | 'incomplete' | 'stale'
+
+/** @param madeFrom The image that each disk on the host was made from. */
+export function compareDisks(madeFrom: readonly ImageId[] | undefined, state: DiskState): DiskMatch {
+  if (madeFrom === undefined) return 'missing'
+  if (madeFrom.length > state.length || !hasImages(state.slice(0, madeFrom.length), madeFrom)) return 'stale'
+  return madeFrom.length < state.length ? 'incomplete' : 'current'
+}
+
+/** The disks that a host has to add to those that it has. */
+export const addedDisks = (madeFrom: readonly ImageId[], state: DiskState): DiskState =>
+  compareDisks(madeFrom, state) === 'incomplete' ? state.slice(madeFrom.length) : []
+
+/** Each disk with the size in the spec, where that is larger. */
+export const grownTo = (state: DiskState, { disks }: VmSpec): DiskState =>
+  state.map(({ image, bytes }, index) => ({
+    image,
+    bytes: Math.max(bytes, (disks[index]?.sizeMiB ?? 0) * 1024 ** 2),
+  }))

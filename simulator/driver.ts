@@ -1,0 +1,33 @@
+/** Twin of a driver with all parts. Its guests and disks outlive the peer, so the host keeps them. */
+import type { Driver } from '../node/drivers/driver.ts'
+import type { Engine } from '../protocols/move/messages.ts'
+import type { Abilities } from '../protocols/telemetry/messages.ts'
+import type { Transport } from '../protocols/transport.ts'
+import type { SimDisks } from './disks.ts'
+import { simGuestAccess } from './guest-access.ts'
+import { simGuestTransfer } from './guest-transfer.ts'
+import type { SimHypervisor } from './hypervisor.ts'
+import type { World } from './world.ts'
+
+type Host = {
+  readonly terms: { readonly name: string }
+  readonly hypervisor: SimHypervisor
+  readonly disks: SimDisks
+  readonly engine: Engine
+  readonly abilities: Abilities | undefined
+  readonly failing: ReadonlySet<string>
+}
+
+export function simDriver(world: World, host: Host, transport: Transport): Driver {
+  const { disks, engine, hypervisor } = host
+  const access = simGuestAccess(world, () => host.hypervisor, host.failing)
+  return {
+    guests: hypervisor,
+    disks,
+    capture: (vm, done) => disks.capture(vm, done),
+    transfer: simGuestTransfer(world, { name: host.terms.name, hypervisor, transport, engine }),
+    console: access,
+    health: access,
+    abilities: () => host.abilities,
+  }
+}
