@@ -6,7 +6,7 @@
 import type { Shaper } from '../../protocols/libp2p/shaper.ts'
 import { type Bucket, readyMs, take } from '../../protocols/rate/bucket.ts'
 import { OUTSIDE } from '../../protocols/rate/caps.ts'
-import type { Handlers, ThreadCalls } from './thread-calls.ts'
+import type { Handlers, ThreadCalls } from '../../storage/files/thread-calls.ts'
 
 type Transfer = { readonly direction: 'up' | 'down'; readonly bytes: number }
 

@@ -21,7 +21,7 @@ import { nextChunks } from '../torrent/chunk-window.ts'
 import { closeClient, openClient, type Torrent, type TorrentOptions } from '../webtorrent/client.ts'
 import { rateLimiters } from './caps.ts'
 import { type FetchedFile, Intake, type IntakeTerms } from './intake.ts'
-import type { ThreadCalls } from './thread-calls.ts'
+import type { ThreadCalls } from '../../storage/files/thread-calls.ts'
 import { openPieceStore, readChunks } from './piece-store.ts'
 
 export type TorrentRequest = IntakeTerms & {

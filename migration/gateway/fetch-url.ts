@@ -27,7 +27,7 @@ import { chunkLength } from '../../storage/images/manifest.ts'
 import type { Report } from './fetch-torrent.ts'
 import { RateLimiter } from './caps.ts'
 import { type FetchedFile, Intake, type IntakeTerms } from './intake.ts'
-import type { ThreadCalls } from './thread-calls.ts'
+import type { ThreadCalls } from '../../storage/files/thread-calls.ts'
 import { type Answer, requestUrl } from './web-request.ts'
 
 export type UrlRequest = IntakeTerms & { readonly source: string; readonly folder: string }

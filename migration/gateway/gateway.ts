@@ -28,10 +28,11 @@ import type { ImportedImage, FetchFigures, FetchTerms, Gateway } from '../torren
 import { capHandlers } from './caps.ts'
 import { PendingImports } from './pending-imports.ts'
 import type { FetchedFile } from './intake.ts'
-import { type Handlers, ownCopy } from './thread-calls.ts'
+import { type Handlers, ownCopy } from '../../storage/files/thread-calls.ts'
+import type { Thread } from '../../storage/files/thread.ts'
 import type { PieceHashes } from './piece-hashes.ts'
 import { Publisher } from './publisher.ts'
-import { GatewayThread } from './gateway-thread.ts'
+import { startGatewayThread } from './gateway-thread.ts'
 import type { Fetch, Hash } from './thread.ts'
 
 export type GatewayPorts = {
@@ -61,15 +62,15 @@ export async function openGateway(
   const published = join(folder, 'published')
   await mkdir(pending.folder, { recursive: true })
   await mkdir(published, { recursive: true })
-  const threads = new Set<GatewayThread>()
+  const threads = new Set<Thread>()
   const publisher = new Publisher(
     (image, index) => chunkOf(ports.chunks, image, index),
     capHandlers(ports.shaper),
   )
   const torrentOf = (infoHash: string): string => join(published, `${infoHash}.torrent`)
 
-  const run = <T>(done: Done<T>, handlers: Handlers, work: (thread: GatewayThread) => Promise<T>) => {
-    const thread = new GatewayThread(handlers)
+  const run = <T>(done: Done<T>, handlers: Handlers, work: (thread: Thread) => Promise<T>) => {
+    const thread = startGatewayThread(handlers)
     threads.add(thread)
     const ended = (outcome: Outcome<T>): void => {
       threads.delete(thread)

@@ -3,8 +3,9 @@ import { backoff } from '../../protocols/tasks.ts'
 import type { Manifest } from '../../storage/images/manifest.ts'
 import { parseMetainfo } from '../torrent/metainfo.ts'
 import type { PublicationStatus, Publication } from '../torrent/gateway.ts'
-import { GatewayThread } from './gateway-thread.ts'
-import type { CallResult, Handlers } from './thread-calls.ts'
+import { startGatewayThread } from './gateway-thread.ts'
+import type { CallResult, Handlers } from '../../storage/files/thread-calls.ts'
+import type { Thread } from '../../storage/files/thread.ts'
 import type { SeedFigures, SeedTerms } from './seed.ts'
 
 type ReadChunk = (manifest: Manifest, index: number) => Promise<CallResult>
@@ -17,7 +18,7 @@ export class Publisher {
   readonly #read: ReadChunk
   readonly #capHandlers: Handlers
   readonly #entries = new Map<string, Entry>()
-  #thread: GatewayThread | undefined
+  #thread: Thread | undefined
   #restartTimer: NodeJS.Timeout | undefined
   readonly #pauses = backoff(RESTART_MS_MIN, RESTART_MS_MAX)
   #closed = false
@@ -68,11 +69,11 @@ export class Publisher {
     await thread?.end(new Error('nothing is published'))
   }
 
-  #startThread(): GatewayThread {
+  #startThread(): Thread {
     if (this.#thread !== undefined) return this.#thread
     const images = (image: string): Manifest | undefined =>
       [...this.#entries.values()].find(({ terms }) => terms.manifest.image === image)?.terms.manifest
-    const thread = new GatewayThread({
+    const thread = startGatewayThread({
       ...this.#capHandlers,
       chunk: ({ image, index }: { image: string; index: number }) => {
         const manifest = images(image)
@@ -105,7 +106,7 @@ export class Publisher {
     if ([...this.#entries.values()].some(({ address }) => address === '')) this.#restartLater()
   }
 
-  async #seed({ calls }: GatewayThread, { manifest, torrent, listen }: Publication): Promise<string> {
+  async #seed({ calls }: Thread, { manifest, torrent, listen }: Publication): Promise<string> {
     const { image, chunkBytes } = manifest
     const terms: SeedTerms = { image, chunkBytes, torrent: new Uint8Array(torrent), listen }
     return (await calls.call<{ address: string }>('seed', terms)).address

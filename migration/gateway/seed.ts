@@ -9,7 +9,7 @@ import type { Listen } from '../torrent/gateway.ts'
 import { parseMetainfo } from '../torrent/metainfo.ts'
 import { type Client, closeClient, openClient, printListen, type Torrent } from '../webtorrent/client.ts'
 import { type RateLimiters, rateLimiters } from './caps.ts'
-import type { ThreadCalls } from './thread-calls.ts'
+import type { ThreadCalls } from '../../storage/files/thread-calls.ts'
 import { openPieceStore, readChunks } from './piece-store.ts'
 
 export type SeedTerms = {

@@ -3,10 +3,8 @@
  * chunks from the peer by calls (thread-calls.ts), as the peer gives it work; gateway-thread.ts ends a thread that
  * hangs.
  */
-import assert from 'node:assert/strict'
 import { hash } from 'node:crypto'
 import { readFile, stat } from 'node:fs/promises'
-import { parentPort } from 'node:worker_threads'
 import { GodwitError } from '../../protocols/errors.ts'
 import { TORRENT_BYTES_MAX } from '../../protocols/limits.ts'
 import { openPipe } from '../../storage/files/pipe-source.ts'
@@ -19,7 +17,8 @@ import { sourceKind } from '../torrent/source.ts'
 import { type Figures, fetchTorrent, type TorrentRequest } from './fetch-torrent.ts'
 import { fetchUrl } from './fetch-url.ts'
 import type { FetchedFile } from './intake.ts'
-import { ThreadCalls } from './thread-calls.ts'
+import type { ThreadCalls } from '../../storage/files/thread-calls.ts'
+import { serve } from '../../storage/files/thread.ts'
 import { TorrentSeeder, type SeedTerms } from './seed.ts'
 
 /** Request to import an image. */
@@ -32,13 +31,8 @@ export type Hash = {
   readonly pieceBytes: number
 }
 
-const port = parentPort
-assert(port !== null, 'runs as a worker thread')
-
-const calls: ThreadCalls = new ThreadCalls(port, {
+const calls: ThreadCalls = serve({
   ping: () => ({}),
-  // Ends this thread, not the process.
-  exit: () => process.exit(),
   fetch: async (request: Fetch) => {
     const arrived = await fetchAny(request)
     return { value: arrived, transfer: [arrived.hashes.buffer] }

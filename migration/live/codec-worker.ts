@@ -2,52 +2,28 @@
  * The worker thread of codec-thread.ts: one codec of a passage. While it works it may ask the main thread for chunks of
  * images, and waits for the answer without an event loop, because the codecs cannot wait.
  */
-import assert from 'node:assert/strict'
 import { promisify } from 'node:util'
-import { type MessagePort, parentPort, receiveMessageOnPort, workerData } from 'node:worker_threads'
 import { zstdCompress } from 'node:zlib'
 import { free } from '../../protocols/buffers.ts'
-import { type Failure, failureOf } from '../../protocols/errors.ts'
-import { BUSY, ENDED, FREE } from '../../storage/files/worker-state.ts'
+import { callAndWait, serve, threadData } from '../../storage/files/thread.ts'
 import { joinFrame, LEVEL, packing } from '../ram/frame.ts'
 import { baseReader } from './base-blocks.ts'
-import { ANSWER, CLOSED, handOver, NO_ANSWER, STATE } from './codec-calls.ts'
 import { type CodecOrder, GuestDecoder, GuestEncoder, UNPACKED } from './guest-codec.ts'
-import { type ChunkPlace, type ReadChunks, unpackChunk } from './image-blocks.ts'
+import { handOver } from './hand-over.ts'
+import { type ReadChunks, unpackChunk } from './image-blocks.ts'
 
 export type CodecKind = 'encoder' | 'decoder'
 
-export type WorkerOrder = CodecOrder & {
-  readonly kind: CodecKind
-  readonly shared: Int32Array
-  readonly answers: MessagePort
-}
+export type WorkerOrder = CodecOrder & { readonly kind: CodecKind }
 
 export type Call = { readonly method: string; readonly args: readonly unknown[] }
 
-export type Said =
-  | { readonly asks: readonly ChunkPlace[] }
-  | { readonly value: unknown }
-  | { readonly failure: Failure }
-
-const port = parentPort
-assert(port !== null, 'runs as a worker thread')
-const order = workerData as WorkerOrder
-const { shared, answers } = order
-
-const say = (said: Said, transfer: readonly ArrayBuffer[] = []): void => port.postMessage(said, transfer)
-
-/** Asks the main thread, and waits. */
-function ask(places: readonly ChunkPlace[]): (Uint8Array | undefined)[] {
-  say({ asks: places })
-  Atomics.wait(shared, ANSWER, NO_ANSWER)
-  assert(Atomics.load(shared, ANSWER) !== CLOSED, 'the process ends')
-  Atomics.store(shared, ANSWER, NO_ANSWER)
-  return (receiveMessageOnPort(answers) as { message: (Uint8Array | undefined)[] }).message
-}
+const order = threadData() as WorkerOrder
 
 const readChunks: ReadChunks = (places) =>
-  ask(places).map((frame) => (frame === undefined || frame.length === 0 ? frame : unpackChunk(frame)))
+  (callAndWait('chunks', places) as (Uint8Array | undefined)[]).map((frame) =>
+    frame === undefined || frame.length === 0 ? frame : unpackChunk(frame),
+  )
 
 type Methods = Record<string, (...args: readonly unknown[]) => unknown>
 const Codec = order.kind === 'encoder' ? GuestEncoder : GuestDecoder
@@ -72,21 +48,18 @@ function run({ method, args }: Call): unknown {
 }
 
 /** Answers are in the order of the calls. */
-let answered: Promise<void> = Promise.resolve()
+let answered: Promise<unknown> = Promise.resolve()
 
-port.on('message', (call: Call) => {
-  if (Atomics.compareExchange(shared, STATE, FREE, BUSY) === ENDED) return
-  const result = new Promise((resolve) => resolve(run(call)))
-  Atomics.store(shared, STATE, FREE)
-  Atomics.notify(shared, STATE)
-  // It is awaited in its turn.
-  result.catch(() => {})
-  answered = answered.then(async () => {
-    try {
-      const { value, transfer } = handOver(await result)
-      say({ value }, transfer)
-    } catch (error) {
-      say({ failure: failureOf(error) })
-    }
-  })
+serve({
+  codec: (call: Call) => {
+    const result = new Promise((resolve) => resolve(run(call)))
+    // It is awaited in its turn.
+    result.catch(() => {})
+    const answer = answered.then(async () => handOver(await result))
+    answered = answer.then(
+      () => {},
+      () => {},
+    )
+    return answer
+  },
 })

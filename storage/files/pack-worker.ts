@@ -3,10 +3,8 @@
  * import looks them up, and the same worker packs only the new ones. Other results that need every byte of an image
  * (block fingerprints, the hashes of a torrent's pieces) are computed in the same pass.
  */
-import assert from 'node:assert/strict'
 import { createHash, hash } from 'node:crypto'
 import { readSync } from 'node:fs'
-import { parentPort, workerData } from 'node:worker_threads'
 import { constants, zstdCompressSync, type ZstdOptions } from 'node:zlib'
 import type { ChunkId } from '../../protocols/ids.ts'
 import type { DeltaInput, StoredChunk } from '../images/block-work.ts'
@@ -16,7 +14,7 @@ import { fingerprintsOf } from '../images/fingerprint.ts'
 import { free } from '../../protocols/buffers.ts'
 import { CHUNK_FRAME_SLACK } from '../../protocols/limits.ts'
 import { HASH_BYTES } from '../images/manifest.ts'
-import { BUSY, ENDED, FREE } from './worker-state.ts'
+import { serve } from './thread.ts'
 
 type Scan = {
   /** Position of each chunk on the disk, ascending. */
@@ -66,9 +64,6 @@ type Tasks = {
 export type Task = keyof Tasks
 export type Input<T extends Task> = Parameters<Tasks[T]>[0]
 export type Output<T extends Task> = ReturnType<Tasks[T]>
-export type Answer =
-  | { readonly ok: true; readonly value: Output<Task> }
-  | { readonly ok: false; readonly code: string | undefined; readonly why: string }
 
 let contents: Uint8Array[] = []
 let room = Buffer.alloc(0)
@@ -187,19 +182,9 @@ function transferOf(value: Output<Task>): ArrayBuffer[] {
   return value instanceof Uint8Array ? [value.buffer as ArrayBuffer] : []
 }
 
-const port = parentPort
-assert(port !== null, 'runs as a worker thread')
-const state = workerData as Int32Array
-port.on('message', <T extends Task>({ task, input }: { task: T; input: Input<T> }) => {
-  if (Atomics.compareExchange(state, 0, FREE, BUSY) === ENDED) return
-  try {
+serve({
+  task: <T extends Task>({ task, input }: { task: T; input: Input<T> }) => {
     const value = (TASKS[task] as (input: Input<T>) => Output<T>)(input)
-    port.postMessage({ ok: true, value } satisfies Answer, transferOf(value))
-  } catch (error) {
-    const { code, message: why } = error as NodeJS.ErrnoException
-    port.postMessage({ ok: false, code, why } satisfies Answer)
-  } finally {
-    Atomics.store(state, 0, FREE)
-    Atomics.notify(state, 0)
-  }
+    return { value, transfer: transferOf(value) }
+  },
 })

@@ -3,6 +3,7 @@ import { once } from 'node:events'
 import { join } from 'node:path'
 import { zstdDecompressSync } from 'node:zlib'
 import test from 'ava'
+import { failureOf } from '../../../protocols/errors.ts'
 import { chunkIdOf } from '../../../storage/images/chunk-content.ts'
 import { inWorker, withWorker, WORKERS } from '../../../storage/files/pack-pool.ts'
 import { noise } from '../../noise.ts'
@@ -19,7 +20,8 @@ test('queues tasks beyond the number of workers, and answers each', async (t) =>
 test('reports the error of a failed task, and the worker continues', async (t) => {
   await withWorker(async (ask) => {
     const scan = { chunks: [{ position: 0, length: 1 }], from: 9_999, fingerprints: false }
-    await t.throwsAsync(ask('scan', scan), { code: 'EBADF' })
+    const failure = failureOf(await t.throwsAsync(ask('scan', scan)))
+    t.like(failure, { code: 'IO', why: 'EBADF: bad file descriptor, read' })
     const { hashes } = await ask('scan', { ...scan, from: Uint8Array.of(0) })
     t.deepEqual(Buffer.from(hashes), Buffer.alloc(32))
   })

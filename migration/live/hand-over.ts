@@ -1,12 +1,4 @@
-/** How the main thread and the thread of a codec share memory. */
-
-/** Places in `shared`: the state of the worker (storage/files/worker-state.ts), and whether its question is answered. */
-export const STATE = 0
-export const ANSWER = 1
-export const NO_ANSWER = 0
-export const ANSWERED = 1
-/** The process ends. */
-export const CLOSED = 2
+/** Passes the arguments and results of a codec between threads. */
 
 /**
  * The same value, and its buffers, which are handed to the other thread without a copy: they are of no more use here. What is

@@ -1,0 +1,7 @@
+/** The thread of thread.test.ts. */
+import { callAndWait, serve, threadData } from '../../../storage/files/thread.ts'
+
+serve({
+  askBack: (question: unknown) => ({ value: [threadData(), callAndWait('question', question)] }),
+  die: () => process.exit(),
+})
