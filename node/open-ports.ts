@@ -13,7 +13,7 @@ import { openDoor } from '../protocols/libp2p/join-door.ts'
 import { newPrivateKey, peerIdOf, publicKeyIn, seedOf } from '../protocols/libp2p/identity.ts'
 import { openNetwork } from '../protocols/libp2p/node.ts'
 import { Shaper } from '../protocols/libp2p/shaper.ts'
-import { failed, ok, type Outcome } from '../protocols/outcome.ts'
+import { failed, must, ok, type Outcome } from '../protocols/outcome.ts'
 import { openBlockLists } from '../storage/files/block-list-store.ts'
 import { blockWork } from '../storage/files/block-work.ts'
 import { PieceHashes } from '../migration/gateway/piece-hashes.ts'
@@ -33,7 +33,7 @@ import { openMark } from './data-folder/outside-mark.ts'
 import { targetsOf } from './alerts/targets.ts'
 import type { Config } from './config/config.ts'
 import type { Ports } from './ports.ts'
-import { nextBoot, openFolder, privateKeyOf } from './data-folder/open.ts'
+import { nextBoot, privateKeyOf, withOwnFolder } from './data-folder/open.ts'
 import { dice, secrets } from './data-folder/dice.ts'
 import type { Door } from './network/join-door.ts'
 import type { Vitals } from './observation/counters.ts'
@@ -57,23 +57,21 @@ export type OpenPorts = {
   readonly close: () => Promise<void>
 }
 
-export async function openPorts(config: Config, log: Log): Promise<Outcome<OpenPorts>> {
-  const opened = await openFolder(config.dataDir)
-  if (!opened.ok) return opened
-  const { store, identity } = opened.value
-  const closers: (() => Promise<void>)[] = [() => store.close()]
+export function openPorts(config: Config, log: Log): Promise<Outcome<OpenPorts>> {
+  const closers: (() => Promise<void>)[] = []
   const close = async (): Promise<void> => {
     for (const each of closers.splice(0).toReversed()) await each()
   }
-  try {
-    if (identity === undefined) throw new GodwitError({ code: 'DATA_MISSING', folder: config.dataDir })
+  return withOwnFolder(config.dataDir, async (store, identity) => {
     const left = leftMesh(store)
     if (left !== undefined) throw new GodwitError({ code: 'DATA_LEFT', folder: config.dataDir, mesh: left })
-    return ok({ ports: await openAll(config, log, store, identity, closers), identity, close })
-  } catch (error) {
-    await close()
-    return failed(failureOf(error))
-  }
+    const ports = await openAll(config, log, store, identity, closers).catch(async (error: unknown) => {
+      await close()
+      throw error
+    })
+    closers.unshift(() => store.close())
+    return { ports, identity, close }
+  })
 }
 
 async function openAll(
@@ -91,12 +89,12 @@ async function openAll(
       what: folder('identity.key'),
       why: `it is not the key of ${identity.peer}`,
     })
-  const keys = valueOf(await readFrameKeys(config.store.keyFiles))
-  const chunks = valueOf(await openChunkStore(folder('chunks'), { keys }))
+  const keys = must(await readFrameKeys(config.store.keyFiles))
+  const chunks = must(await openChunkStore(folder('chunks'), { keys }))
   closers.push(() => chunks.close())
-  const manifests = valueOf(await openManifestStore(folder('manifests')))
-  const lists = valueOf(await openBlockLists(folder('manifests')))
-  const boot = valueOf(await nextBoot(store))
+  const manifests = must(await openManifestStore(folder('manifests')))
+  const lists = must(await openBlockLists(folder('manifests')))
+  const boot = must(await nextBoot(store))
   const journal = openJournal({ folder: folder('journal'), seed: seedOf(privateKey), boot })
   closers.push(() => journal.close())
   const copies = openJournalCopies({
@@ -324,9 +322,4 @@ function doorOf(config: Config, privateKey: Uint8Array, log: Log, closers: (() =
     close: () => void close(),
     addresses: () => addresses,
   }
-}
-
-function valueOf<T>(outcome: Outcome<T>): T {
-  if (outcome.ok) return outcome.value
-  throw new GodwitError(outcome.failure)
 }

@@ -1,5 +1,6 @@
 /** Starts a real peer from its configuration: opens its ports, composes it, and logs its events. */
-import { describeFailure, GodwitError } from '../protocols/errors.ts'
+import { describeFailure } from '../protocols/errors.ts'
+import { must } from '../protocols/outcome.ts'
 import { openPorts } from './open-ports.ts'
 import { wallTimeIn } from './config/wall-time.ts'
 import { composeNode } from './compose.ts'
@@ -16,9 +17,7 @@ const GIB = 1024 ** 3
 
 /** @throws GodwitError with the reason when the data folder or a port cannot be used. */
 export async function startPeer(config: Config, log: Log): Promise<Starting> {
-  const opened = await openPorts(config, log)
-  if (!opened.ok) throw new GodwitError(opened.failure)
-  const { ports, identity, close } = opened.value
+  const { ports, identity, close } = must(await openPorts(config, log))
   const gone = Promise.withResolvers<string>()
   let httpProblem = ''
   const node = composeNode(

@@ -1,4 +1,4 @@
-import type { Failure } from './errors.ts'
+import { type Failure, GodwitError } from './errors.ts'
 
 /** The result of an operation. Expected failures are values, never exceptions. */
 export type Outcome<T> =
@@ -10,3 +10,9 @@ export type Done<T> = (outcome: Outcome<T>) => void
 
 export const ok = <T>(value: T): Outcome<T> => ({ ok: true, value })
 export const failed = <T = never>(failure: Failure): Outcome<T> => ({ ok: false, failure })
+
+/** @throws GodwitError with the failure. In a handler of an operation that becomes the answer. */
+export function must<T>(outcome: Outcome<T>): T {
+  if (outcome.ok) return outcome.value
+  throw new GodwitError(outcome.failure)
+}

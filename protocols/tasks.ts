@@ -105,6 +105,26 @@ export function until<T>(
   next()
 }
 
+/** Bounds a wait: the returned callback calls `done` once. If it is not called within `limitMs`, `late` runs instead. */
+export function orAfter<A extends unknown[]>(
+  clock: Pick<Clock, 'after'>,
+  limitMs: number,
+  late: () => void,
+  done: (...args: A) => void,
+): (...args: A) => void {
+  let isOver = false
+  const timer = clock.after(limitMs, () => {
+    isOver = true
+    late()
+  })
+  return (...args) => {
+    if (isOver) return
+    isOver = true
+    timer.cancel()
+    done(...args)
+  }
+}
+
 /** The pause after `earlier` pauses in a row: each is twice as long as the one before, up to `maxMs`. For state that counts its failures. */
 export const backoffMs = (minMs: number, maxMs: number, earlier: number): number =>
   Math.min(maxMs, minMs * 2 ** earlier)
@@ -153,22 +173,23 @@ export const oneByOne = <I, R = void>(
   done: (results: R[]) => void,
 ): void => all(items, run, done, 1)
 
-/** Starts `run` for every item at once. `done` gets the first result that is good, else the last; undefined without items. */
-export function firstOf<I, R>(
+/** Starts `run` for every item at once. `done` gets the first result that is defined, or undefined once all have ended without one. */
+export function firstFound<I, R>(
   items: Iterable<I>,
-  run: (item: I, done: (result: R) => void) => void,
-  isGood: (result: R) => boolean,
+  run: (item: I, done: (result: R | undefined) => void) => void,
   done: (result: R | undefined) => void,
 ): void {
-  const list = [...items]
-  let left = list.length
-  if (left === 0) return done(undefined)
-  for (const item of list)
-    run(item, (result) => {
-      if (left === 0) return
-      left = isGood(result) ? 0 : left - 1
-      if (left === 0) done(result)
-    })
+  let isFound = false
+  const end = (result: R | undefined): void => {
+    if (isFound) return
+    isFound = true
+    done(result)
+  }
+  all(
+    items,
+    (item, next) => run(item, (result) => (result === undefined ? next() : end(result))),
+    () => end(undefined),
+  )
 }
 
 /** `oneByOne` for work that can fail: it ends with the first failure. */

@@ -92,6 +92,7 @@ const SHELLS: Readonly<Record<string, string>> = {
   'node/host-shutdown.ts': 'asks systemd, and waits for guests',
   'node/base/systemd.ts': 'runs programs of systemd',
   'node/base/commit.ts': 'asks git',
+  'node/base/files.ts': 'reads files',
   'node/base/processes.ts': 'reads /proc, and signals processes',
   'node/network/bridges.ts': 'reads /sys, and the rules of the helper for bridges',
   'node/base/log.ts': 'writes the log',

@@ -9,7 +9,7 @@ import type { Clock } from '../../protocols/clock.ts'
 import type { ChunkId, ImageId } from '../../protocols/ids.ts'
 import { BASES_MAX, LISTING_TIMEOUT_MS, LISTING_TIMEOUT_MS_MAX } from '../../protocols/limits.ts'
 import { failed, ok, type Done, type Outcome } from '../../protocols/outcome.ts'
-import { oneByOne } from '../../protocols/tasks.ts'
+import { oneByOne, orAfter } from '../../protocols/tasks.ts'
 import { type BlockLists, LIST_PART_BLOCKS, nextListPart } from '../../storage/images/block-lists.ts'
 import type { BlockWork, StoredChunk } from '../../storage/images/block-work.ts'
 import type { ChunkStore, ManifestStore } from '../../storage/images/chunk-store.ts'
@@ -61,15 +61,7 @@ export function afterListing(
   timeoutMs = LISTING_TIMEOUT_MS,
 ): void {
   if (hurryLists === undefined) return done()
-  let isDone = false
-  const finish = (): void => {
-    if (isDone) return
-    isDone = true
-    timer.cancel()
-    done()
-  }
-  const timer = clock.after(timeoutMs, finish)
-  hurryLists(finish)
+  hurryLists(orAfter(clock, timeoutMs, done, done))
 }
 
 type Candidate = { readonly image: ImageId; readonly sketch: Sketch }

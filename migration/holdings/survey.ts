@@ -14,6 +14,7 @@ import {
 } from '../../protocols/limits.ts'
 import { type Done, ok, type Outcome } from '../../protocols/outcome.ts'
 import { decodeSection, encodeSection, isSet, set } from '../../protocols/swarm/have-map.ts'
+import { all, orAfter } from '../../protocols/tasks.ts'
 import type { Transport } from '../../protocols/transport.ts'
 import { chunkCount, type Manifest, readableChunkAt } from '../../storage/images/manifest.ts'
 import { askChunks, askImage, sampleOf } from './questions.ts'
@@ -114,11 +115,7 @@ function gather(
   done: (surveyed: Surveyed) => void,
 ): void {
   const answers = new Map<PeerId, Outcome<Holder | undefined>>()
-  let isDone = false
   const finish = (): void => {
-    if (isDone) return
-    isDone = true
-    timer.cancel()
     const failedWith = (is: (failure: Failure | undefined) => boolean): PeerId[] =>
       candidates.flatMap(({ peer }) => {
         const answer = answers.get(peer)
@@ -133,12 +130,13 @@ function gather(
       unable: failedWith((failure) => failure?.code === 'UNSUPPORTED'),
     })
   }
-  const timer = terms.clock.after(candidates.length === 0 ? 0 : terms.withinMs, finish)
-  for (const candidate of candidates)
+  if (candidates.length === 0) return void terms.clock.after(0, finish)
+  const askFor = (candidate: Candidate, next: () => void): void =>
     ask(candidate, (outcome) => {
       answers.set(candidate.peer, outcome)
-      if (answers.size === candidates.length) finish()
+      next()
     })
+  all(candidates, askFor, orAfter(terms.clock, terms.withinMs, finish, finish))
 }
 
 /** The result is undefined for a peer that holds none of the chunks. */
@@ -227,9 +225,9 @@ function askByIds(
       then(hits)
     })
   }
-  const all = (from: number): void => {
+  const askAll = (from: number): void => {
     if (from >= Math.min(needed.length, LISTED_CHUNKS_MAX)) return done(ok(undefined))
-    ask(needed.slice(from, from + HOLDINGS_SAMPLE_MAX), () => all(from + HOLDINGS_SAMPLE_MAX))
+    ask(needed.slice(from, from + HOLDINGS_SAMPLE_MAX), () => askAll(from + HOLDINGS_SAMPLE_MAX))
   }
   ask(needed, (hits) => {
     if (hits === 0) return done(ok(undefined))
@@ -241,6 +239,6 @@ function askByIds(
     }
     // Starts again from zero, so that no chunk counts twice.
     Object.assign(count, { have: new Uint8Array(count.have.length), held: 0, frameBytes: 0 })
-    all(0)
+    askAll(0)
   })
 }

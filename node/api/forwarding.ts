@@ -4,7 +4,7 @@
  */
 import { type Failure, GodwitError } from '../../protocols/errors.ts'
 import { PROPOSE_MS } from '../../protocols/limits.ts'
-import { type Done, failed, type Outcome } from '../../protocols/outcome.ts'
+import { type Done, failed, must } from '../../protocols/outcome.ts'
 import { until } from '../base/tasks.ts'
 import type { Call, FoundVm } from '../rpc/call.ts'
 import type { Context } from './context.ts'
@@ -19,12 +19,6 @@ export const SETTLE_MS = 90_000
 
 /** A site with a leader records a VM within this time after the take. */
 const ADOPT_MS = 2_000
-
-/** @throws GodwitError the failure, which becomes the answer. */
-export function must<T>(outcome: Outcome<T>): T {
-  if (outcome.ok) return outcome.value
-  throw new GodwitError(outcome.failure)
-}
 
 export const refuse = (failure: Failure): never => {
   throw new GodwitError(failure)

@@ -3,7 +3,6 @@
  * is searched in this site first, then in the mesh.
  */
 import { isDeepStrictEqual } from 'node:util'
-import type { Failure } from '../../protocols/errors.ts'
 import type { PeerId, VmId } from '../../protocols/ids.ts'
 import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
 import type { FoundVm, Named } from '../rpc/call.ts'
@@ -14,7 +13,8 @@ import type { Context } from './context.ts'
 
 export type FoundPeer = Named & { readonly id: PeerId; readonly siteId: string }
 
-const PREFIX_MIN = 4
+/** Fewer characters of an id are not looked up. */
+export const PREFIX_MIN = 4
 const CHOICES_MAX = 8
 
 export function find<T extends Named>(
@@ -33,12 +33,22 @@ export function find<T extends Named>(
     near.filter((each) => each.id === name),
     name.length >= PREFIX_MIN ? near.filter(({ id }) => id.startsWith(name) || id.endsWith(name)) : [],
   ]
+  return theOne(what, typed, tries, (each) => `${each.site}/${each.name}`)
+}
+
+/** The item of the first try that has any; AMBIGUOUS if that has several. Items with the same `keyOf` count as one. */
+export function theOne<T>(
+  what: string,
+  typed: string,
+  tries: readonly (readonly T[])[],
+  nameOf: (each: T) => string,
+  keyOf: (each: T) => unknown = (each) => each,
+): Outcome<T> {
   const found = tries.find((each) => each.length > 0) ?? []
   const [first] = found
   if (first === undefined) return failed({ code: 'NOT_FOUND', what, name: typed })
-  if (found.length === 1) return ok(first)
-  const choices = found.slice(0, CHOICES_MAX).map((each) => `${each.site}/${each.name}`)
-  return failed<T>({ code: 'AMBIGUOUS', what, name: typed, choices } satisfies Failure)
+  if (found.every((each) => keyOf(each) === keyOf(first))) return ok(first)
+  return failed({ code: 'AMBIGUOUS', what, name: typed, choices: found.slice(0, CHOICES_MAX).map(nameOf) })
 }
 
 /** VMs of this site, and those of other sites that this peer has heard of. */

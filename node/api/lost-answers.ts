@@ -7,7 +7,7 @@ import { type Done, failed, type Outcome } from '../../protocols/outcome.ts'
 import type { Call } from '../rpc/call.ts'
 import type { Operation } from '../rpc/operations.ts'
 import type { Context } from './context.ts'
-import { atLeader } from './forwarding.ts'
+import { answering, atLeader } from './forwarding.ts'
 import { findVm } from './lookup.ts'
 
 /** The peer that is gone may have led its site. An election takes less. */
@@ -29,14 +29,7 @@ export function withEffect<C extends Call>(
   const check = `${row.shownBy} ${found?.ok === true ? `${found.value.site}/${found.value.name}` : name}`
   const connected = new Set(ports.transport.connected())
   const startedMs = ports.clock.nowMs()
-  const attempt = (done: Done<unknown>): void => {
-    try {
-      run({ ...call, done })
-    } catch (error) {
-      if (!(error instanceof GodwitError)) throw error
-      done(failed(error.failure))
-    }
-  }
+  const attempt = (done: Done<unknown>): void => answering(done, () => run({ ...call, done }))
   const answered = (outcome: Outcome<unknown>, isAtOnce = false): void => {
     const failure = outcome.ok ? undefined : outcome.failure
     if (failure?.code === 'TIMEOUT' && failure.what === 'the request')

@@ -1,6 +1,7 @@
 /** The values of a peer's metrics at one moment, mostly from the views that operators see (names: observation/metrics.ts). */
 import type { Counters, Vitals } from '../observation/counters.ts'
 import type { MetricValues } from '../observation/metrics.ts'
+import { countBy } from '../observation/vm-facts.ts'
 import { hostsForPlacement } from '../placement/hosts.ts'
 import type { LoadMetric } from './load-metrics.ts'
 import type { Context } from './context.ts'
@@ -65,8 +66,5 @@ export function metricValues(
   }
 }
 
-function tally(states: readonly string[]): { state: string; value: number }[] {
-  const counts = new Map<string, number>()
-  for (const state of states) counts.set(state, (counts.get(state) ?? 0) + 1)
-  return [...counts].map(([state, value]) => ({ state, value }))
-}
+const tally = (states: readonly string[]): { state: string; value: number }[] =>
+  [...countBy(states)].map(([state, value]) => ({ state, value }))

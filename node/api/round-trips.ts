@@ -4,6 +4,7 @@
  */
 import type { PeerId } from '../../protocols/ids.ts'
 import { ok } from '../../protocols/outcome.ts'
+import { compare } from '../base/collections.ts'
 import { askPeers } from './ask-peers.ts'
 import type { Context } from './context.ts'
 import type { Answer, CallOf } from '../rpc/operations.ts'
@@ -51,5 +52,4 @@ export function showRoundTrips(context: Context, { done }: CallOf<'round-trips'>
   })
 }
 
-const compare = (a: string, b: string): number => (a < b ? -1 : a > b ? 1 : 0)
 const inOrder = (a: string, b: string): [string, string] => (a < b ? [a, b] : [b, a])

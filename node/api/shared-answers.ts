@@ -1,6 +1,7 @@
 /** Answers for which other peers have to be asked: requests that come at the same time, or soon after, share one. */
 import type { Clock } from '../../protocols/clock.ts'
 import type { Done, Outcome } from '../../protocols/outcome.ts'
+import { setNewest } from '../base/collections.ts'
 
 /** Different questions of operators and their programs at one peer. */
 const KEPT_MAX = 16
@@ -26,12 +27,7 @@ export class SharedAnswers {
       return
     }
     const shared: Shared = { atMs: nowMs, waiting: [done as Done<unknown>] }
-    this.#answers.delete(question)
-    this.#answers.set(question, shared)
-    for (const oldest of this.#answers.keys()) {
-      if (this.#answers.size <= KEPT_MAX) break
-      this.#answers.delete(oldest)
-    }
+    setNewest(this.#answers, question, shared, KEPT_MAX)
     ask((outcome) => {
       shared.outcome = outcome
       for (const each of shared.waiting.splice(0)) each(outcome)

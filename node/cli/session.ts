@@ -5,7 +5,7 @@ import { GodwitError } from '../../protocols/errors.ts'
 import type { Flags } from '../config/config-keys.ts'
 import type { Answered, ControlClient } from '../control/client.ts'
 import { type Envelope, envelope, type ErrorEnvelope, errorEnvelope } from '../control/envelope.ts'
-import type { Outcome } from '../../protocols/outcome.ts'
+import { must, type Outcome } from '../../protocols/outcome.ts'
 import { clean } from '../base/text.ts'
 import { VERSION } from '../base/version.ts'
 import type { Io, Values, Words } from './invocation.ts'
@@ -212,7 +212,7 @@ export class Session implements Typed {
   }
 
   async #connect(): Promise<ControlClient> {
-    const { connectControl, must } = await import('../control/client.ts')
+    const { connectControl } = await import('../control/client.ts')
     if (this.io.connect !== undefined) return must(this.io.connect())
     const { dataDir, socket, viewerSocket } = await locate(this.flags, this.io)
     const isNamed = this.flags['socket'] !== undefined || (this.io.env['GODWIT_SOCKET'] ?? '') !== ''

@@ -1,6 +1,6 @@
 /** The client of the control socket. Every request ends within its timeout, with a failure of errors.ts. */
 import { connect, type Socket } from 'node:net'
-import { type Failure, failureOf, GodwitError } from '../../protocols/errors.ts'
+import { type Failure, failureOf } from '../../protocols/errors.ts'
 import { failed, type Outcome } from '../../protocols/outcome.ts'
 import { ANSWER_BYTES_MAX, CONTROL_MAJOR, type Hello, lines, parseLine, type Request } from './protocol.ts'
 import { whoMayOpen } from './socket-group.ts'
@@ -120,10 +120,4 @@ function client(
       })
     },
   }
-}
-
-/** @throws GodwitError */
-export function must<T>(outcome: Outcome<T>): T {
-  if (outcome.ok) return outcome.value
-  throw new GodwitError(outcome.failure)
 }

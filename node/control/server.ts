@@ -15,7 +15,7 @@ import { REQUEST_KEYS_MAX } from '../../protocols/limits.ts'
 import type { Channel } from '../../protocols/transport.ts'
 import { closedToViewers, mayAsk, operationOf, type Role } from '../rpc/roles.ts'
 import { isMethod } from '../rpc/operations.ts'
-import { type Log } from '../base/log.ts'
+import type { Log } from '../base/log.ts'
 import { answer } from './answer.ts'
 import { joinChannel } from './frame-socket.ts'
 import type { Peer } from './peer.ts'
@@ -106,7 +106,6 @@ function keepFile(
   { log, socket: path }: Serving,
 ): { close(): Promise<void> } {
   let server = first
-  let closing = false
   let reopening: Promise<void> | undefined
   const reopen = async (): Promise<void> => {
     // Closed first, because closing a server removes the file of that name. Its connections go on.
@@ -123,13 +122,12 @@ function keepFile(
   }
   const timer = setInterval(() => {
     // Without its folder, the whole data folder is gone: a new one would hide that.
-    if (closing || reopening !== undefined || existsSync(path) || !existsSync(dirname(path))) return
+    if (reopening !== undefined || existsSync(path) || !existsSync(dirname(path))) return
     reopening = reopen().finally(() => (reopening = undefined))
   }, LOOK_MS)
   timer.unref()
   return {
     async close() {
-      closing = true
       clearInterval(timer)
       await reopening
       if (server.listening) await new Promise<void>((resolve) => server.close(() => resolve()))

@@ -5,9 +5,10 @@
  * Without a configured group, the socket for operators belongs to the group that may enter its folder, else to the group `godwit` if
  * the host has one; only root can give it away.
  */
-import { chmodSync, chownSync, readFileSync, statSync } from 'node:fs'
+import { chmodSync, chownSync, statSync } from 'node:fs'
 import { dirname } from 'node:path'
 import { describeFailure, failureOf } from '../../protocols/errors.ts'
+import { textOf } from '../base/files.ts'
 
 const GROUP = 'godwit'
 const GROUP_ENTERS = 0o010
@@ -73,14 +74,10 @@ const gidOf = (name: string): number | undefined =>
   /^\d{1,9}$/.test(name) ? Number(name) : groups().find((each) => each.name === name)?.gid
 
 function groups(): { readonly name: string; readonly gid: number }[] {
-  try {
-    return readFileSync('/etc/group', 'utf8')
-      .split('\n')
-      .flatMap((line) => {
-        const [name = '', , gid] = line.split(':')
-        return gid === undefined ? [] : [{ name, gid: Number(gid) }]
-      })
-  } catch {
-    return []
-  }
+  return textOf('/etc/group', 'utf8')
+    .split('\n')
+    .flatMap((line) => {
+      const [name = '', , gid] = line.split(':')
+      return gid === undefined ? [] : [{ name, gid: Number(gid) }]
+    })
 }

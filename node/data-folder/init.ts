@@ -7,9 +7,9 @@ import { newPrivateKey, peerIdOf } from '../../protocols/libp2p/identity.ts'
 import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
 import { key } from '../../storage/keyspace.ts'
 import { type Identity, knownPeer } from '../../storage/records.ts'
-import type { Op, Store } from '../../storage/store.ts'
+import type { Store } from '../../storage/store.ts'
 import type { Config } from '../config/config.ts'
-import { FORMAT, openFolder, privateKeyOf, writeIdentity } from './open.ts'
+import { FORMAT, openFolder, privateKeyOf, write, writeIdentity } from './open.ts'
 import { attemptsIn, attemptsOp, mayHaveAdmitted, withAttempt } from './join-attempts.ts'
 import { dice } from './dice.ts'
 import { initialLogs } from './initial-logs.ts'
@@ -181,9 +181,6 @@ async function withFolder(
     await store.close()
   }
 }
-
-const write = (store: Store, ops: readonly Op[]): Promise<Outcome<void>> =>
-  new Promise((resolve) => store.write(ops, true, resolve))
 
 /**
  * Addresses for other peers: the configured ones, else the listen addresses, except those that stand for any interface.

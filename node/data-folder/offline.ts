@@ -3,8 +3,8 @@
  * does it.
  */
 import { printGeneration } from '../../protocols/epoch.ts'
-import { failureOf, GodwitError } from '../../protocols/errors.ts'
-import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
+import { GodwitError } from '../../protocols/errors.ts'
+import { must, type Outcome } from '../../protocols/outcome.ts'
 import { peerOf } from '../../protocols/raft/member.ts'
 import type { LevelStore } from '../../storage/level/store.ts'
 import { type Recoverable, recoverOwner } from '../../storage/raft-log.ts'
@@ -17,7 +17,7 @@ import type { SiteState } from '../state/site.ts'
 import { checkStore } from './binding-check.ts'
 import { dice } from './dice.ts'
 import { noteOffline } from './offline-note.ts'
-import { openFolder } from './open.ts'
+import { withOwnFolder, write } from './open.ts'
 import { openMark } from './outside-mark.ts'
 import {
   type FoundLog,
@@ -95,16 +95,12 @@ function requireGroup(group: string, identity: Identity, store: Recoverable): vo
   throw new GodwitError({ code: 'NOT_FOUND', what: 'group', name: group })
 }
 
-async function prepare(
+function prepare(
   config: Place,
   kind: string,
   findLog: (folder: Folder) => FoundLog & { readonly group: string },
 ): Promise<Outcome<Prepared>> {
-  const opened = await openFolder(config.dataDir)
-  if (!opened.ok) return opened
-  const { store, identity } = opened.value
-  try {
-    if (identity === undefined) throw new GodwitError({ code: 'DATA_MISSING', folder: config.dataDir })
+  return withOwnFolder(config.dataDir, (store, identity) => {
     const outside = openMark(config, identity)
     const checked = checkStore(store, outside.found, outside.facts)
     if (checked.kind === 'mismatch') throw new GodwitError({ code: 'DATA_MISMATCH', why: checked.why })
@@ -131,16 +127,13 @@ async function prepare(
     const begin = async (here: readonly string[]): Promise<Outcome<void>> => {
       const confirmed = unconfirmed.filter(({ name }) => here.includes(name))
       const ops = [...next.ops, ...confirmOps(store, confirmed)]
-      const written = await new Promise<Outcome<void>>((done) => store.write(ops, true, done))
+      const written = await write(store, ops)
       if (written.ok) await note(config, store, kind, begun, here)
       return written
     }
     const confirmedByMark = replacedIn(store)?.newest === true ? begun.claims : []
-    return ok({ begun, confirmedByMark, begin, close: () => store.close() })
-  } catch (error) {
-    await store.close()
-    return failed(failureOf(error))
-  }
+    return { begun, confirmedByMark, begin, close: () => store.close() }
+  })
 }
 
 function countsOf(state: object): string {
@@ -164,5 +157,5 @@ async function note(
     subject: group,
     text,
   })
-  if (!noted.ok) throw new GodwitError(noted.failure)
+  must(noted)
 }

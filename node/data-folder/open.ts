@@ -10,6 +10,7 @@ import { key } from '../../storage/keyspace.ts'
 import { type LevelStore, openStore } from '../../storage/level/store.ts'
 import { identity, type Identity } from '../../storage/records.ts'
 import { makeFolder } from '../../storage/files/folders.ts'
+import type { Op, Store } from '../../storage/store.ts'
 
 export const FORMAT = 1
 /** The permissions of users who are neither the owner nor in the group. */
@@ -77,6 +78,23 @@ export async function openFolder(folder: string): Promise<Outcome<OpenFolder>> {
   }
 }
 
+/** Opens a folder that belongs to a mesh. If `use` throws, the folder is closed again, and that is the failure. */
+export async function withOwnFolder<T>(
+  folder: string,
+  use: (store: LevelStore, identity: Identity) => T | Promise<T>,
+): Promise<Outcome<T>> {
+  const opened = await openFolder(folder)
+  if (!opened.ok) return opened
+  const { store, identity: known } = opened.value
+  try {
+    if (known === undefined) throw new GodwitError({ code: 'DATA_MISSING', folder })
+    return ok(await use(store, known))
+  } catch (error) {
+    await store.close()
+    return failed(failureOf(error))
+  }
+}
+
 const unreadable = (folder: string): GodwitError =>
   new GodwitError({
     code: 'DATA_CORRUPT',
@@ -85,19 +103,18 @@ const unreadable = (folder: string): GodwitError =>
   })
 
 /** Makes the folder belong to a mesh and a peer. */
-export function writeIdentity(store: LevelStore, to: Identity): Promise<Outcome<void>> {
-  return new Promise((resolve) =>
-    store.write([{ kind: 'put', key: IDENTITY, value: identity.encode(to) }], true, resolve),
-  )
-}
+export const writeIdentity = (store: LevelStore, to: Identity): Promise<Outcome<void>> =>
+  write(store, [{ kind: 'put', key: IDENTITY, value: identity.encode(to) }])
+
+/** Resolves once it is synced. */
+export const write = (store: Store, ops: readonly Op[]): Promise<Outcome<void>> =>
+  new Promise((resolve) => store.write(ops, true, resolve))
 
 /** Counts the starts of this peer. Each start derives the key of its journal from the number, which must not repeat. */
 export async function nextBoot(store: LevelStore): Promise<Outcome<number>> {
   const at = key('meta', 'boots')
   const [found] = store.recovered(at)
   const boot = found === undefined ? 1 : Number(Buffer.from(found[1]).toString('utf8')) + 1
-  const written = await new Promise<Outcome<void>>((done) =>
-    store.write([{ kind: 'put', key: at, value: Buffer.from(String(boot)) }], true, done),
-  )
+  const written = await write(store, [{ kind: 'put', key: at, value: Buffer.from(String(boot)) }])
   return written.ok ? ok(boot) : written
 }

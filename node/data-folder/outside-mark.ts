@@ -12,6 +12,7 @@ import { jsonWithSum, readJsonWithSum } from '../../storage/checksums.ts'
 import type { MarkPort } from './binding.ts'
 import type { FoundMark } from './binding-check.ts'
 import { makeFolder } from '../../storage/files/folders.ts'
+import { textOf } from '../base/files.ts'
 
 type Place = { readonly dataDir: string; readonly markDir: string }
 
@@ -69,13 +70,7 @@ function readFacts(dataDir: string): Facts {
   }
 }
 
-function readText(path: string): string {
-  try {
-    return readFileSync(path, 'utf8').trim().slice(0, 64)
-  } catch {
-    return ''
-  }
-}
+const readText = (path: string): string => textOf(path, 'utf8').trim().slice(0, 64)
 
 /** UUID of the file system, as udev links it to the device. */
 function fileSystemOf(dataDir: string): string {

@@ -9,6 +9,7 @@ import { NEWS_ENTRIES_MAX } from '../../protocols/limits.ts'
 import { type Done, ok } from '../../protocols/outcome.ts'
 import type { Transport } from '../../protocols/transport.ts'
 import type { Journal, JournalCopies, JournalEntry, JournalQuery } from '../../storage/journal.ts'
+import { setNewest } from '../base/collections.ts'
 import { oneByOne } from '../base/tasks.ts'
 import type { EventLog } from './event-log.ts'
 import {
@@ -151,9 +152,7 @@ export class EventHistory {
     if (known !== undefined) return run(known)
     this.#read(limit, { sinceMs, wanted }, (journals) => {
       const older = inOrder(journals.flat()).slice(-limit)
-      if (untilMs === this.#olderUntilMs) this.#older.set(name, older)
-      const [first] = this.#older.keys()
-      if (this.#older.size > OLDER_KEPT && first !== undefined) this.#older.delete(first)
+      if (untilMs === this.#olderUntilMs) setNewest(this.#older, name, older, OLDER_KEPT)
       run(older)
     })
   }

@@ -7,7 +7,7 @@
 import type { Clock } from '../../protocols/clock.ts'
 import { describeFailure } from '../../protocols/errors.ts'
 import { type Done, failed, ok, type Outcome } from '../../protocols/outcome.ts'
-import { all, firstOf } from '../base/tasks.ts'
+import { all, firstFound, orAfter } from '../base/tasks.ts'
 import { type Guest, guestAddresses } from './addresses.ts'
 import type { CommandResult, GuestPort, ServerAddress } from '../drivers/guest-port.ts'
 
@@ -61,19 +61,13 @@ function runCommand(
   text: string,
   end: (why: string) => void,
 ): void {
-  let isOver = false
-  const finish = (why: string): void => {
-    if (isOver) return
-    isOver = true
-    timer.cancel()
-    end(why)
+  const late = (): void => {
+    stop()
+    end(`no answer within ${TRY_MS / 1_000} s`)
   }
+  const finish = orAfter(clock, TRY_MS, late, end)
   const command = { path: '/bin/sh', args: ['-c', text], input: new Uint8Array(0) }
   const stop = guests.run({ id, name }, command, (outcome) => finish(withoutCheck(whyFailed(outcome), text)))
-  const timer = clock.after(TRY_MS, () => {
-    stop()
-    finish(`no answer within ${TRY_MS / 1_000} s`)
-  })
 }
 
 function whyFailed(outcome: Outcome<CommandResult>): string {
@@ -95,18 +89,13 @@ const lastLine = (bytes: Uint8Array): string =>
 function connect(guests: GuestPort, guest: Guest, port: number, end: (why: string) => void): void {
   serversOf(guests, guest, port, (found) => {
     const servers = found.ok ? found.value : []
-    const attempt = (server: ServerAddress, next: Done<void>): void =>
-      guests.connect(guest, server, TRY_MS, next)
-    firstOf(
-      servers,
-      attempt,
-      (outcome) => outcome.ok,
-      (outcome) => {
-        if (outcome === undefined)
-          return end(`no port of its host leads to port ${port}, and its agent reports no address`)
-        end(outcome.ok ? '' : describeFailure(outcome.failure))
-      },
-    )
+    let why = `no port of its host leads to port ${port}, and its agent reports no address`
+    const attempt = (server: ServerAddress, next: (accepting: ServerAddress | undefined) => void): void =>
+      guests.connect(guest, server, TRY_MS, (outcome) => {
+        if (!outcome.ok) why = describeFailure(outcome.failure)
+        next(outcome.ok ? server : undefined)
+      })
+    firstFound(servers, attempt, (accepting) => end(accepting === undefined ? why : ''))
   })
 }
 

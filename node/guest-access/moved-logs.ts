@@ -9,6 +9,8 @@ import type { PeerId, VmId } from '../../protocols/ids.ts'
 import { GUEST_LOG_CARRIED_BYTES_MAX, GUEST_LOGS_LEFT_MAX, REQUEST_MS } from '../../protocols/limits.ts'
 import { type Done, ok } from '../../protocols/outcome.ts'
 import type { Transport } from '../../protocols/transport.ts'
+import { setNewest } from '../base/collections.ts'
+import { firstFound } from '../base/tasks.ts'
 import type { GuestPort } from '../drivers/guest-port.ts'
 
 type Ports = {
@@ -37,11 +39,7 @@ export class MovedLogs {
   /** Called before the files of a VM are deleted on this host. */
   keep(vm: VmId, done: () => void): void {
     this.#read(vm, (log) => {
-      if (log.length > 0) this.#left.set(vm, { log })
-      for (const oldest of this.#left.keys()) {
-        if (this.#left.size <= GUEST_LOGS_LEFT_MAX) break
-        this.#left.delete(oldest)
-      }
+      if (log.length > 0) setNewest(this.#left, vm, { log }, GUEST_LOGS_LEFT_MAX)
       done()
     })
   }
@@ -79,24 +77,14 @@ export class MovedLogs {
   /** Only the host that the VM has left answers with a log. */
   #ask(vm: VmId, done: (log: Uint8Array) => void): void {
     const { transport, wallMs } = this.#ports
-    const peers = transport.connected()
-    let missing = peers.length
-    let isDone = false
-    const end = (log: Uint8Array): void => {
-      if (isDone) return
-      isDone = true
-      done(log)
-    }
-    if (missing === 0) return end(NOTHING)
-    for (const peer of peers)
+    const ask = (peer: PeerId, found: (log: Uint8Array | undefined) => void): void =>
       transport.request(peer, PROTOCOL, guestLogAsk.encode({ vm }), REQUEST_MS, (outcome) => {
-        missing--
         const answer = outcome.ok ? readAnswer(outcome.value) : undefined
-        if (answer !== undefined && answer.log.length > 0) {
-          const moved = `\r\n[godwit: moved here from ${answer.host}, ${new Date(wallMs()).toISOString()}]\r\n`
-          end(Buffer.concat([answer.log, Buffer.from(moved)]))
-        } else if (missing === 0) end(NOTHING)
+        if (answer === undefined || answer.log.length === 0) return found(undefined)
+        const moved = `\r\n[godwit: moved here from ${answer.host}, ${new Date(wallMs()).toISOString()}]\r\n`
+        found(Buffer.concat([answer.log, Buffer.from(moved)]))
       })
+    firstFound(transport.connected(), ask, (log) => done(log ?? NOTHING))
   }
 
   #read(vm: VmId, done: (compressed: Uint8Array) => void): void {

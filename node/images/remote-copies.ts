@@ -18,6 +18,7 @@ import type { Done } from '../../protocols/outcome.ts'
 import { ok } from '../../protocols/outcome.ts'
 import { missingOf } from '../../migration/holdings/missing-chunks.ts'
 import type { ChunkStore, ManifestStore } from '../../storage/images/chunk-store.ts'
+import { all, oneByOne } from '../base/tasks.ts'
 import type { Answer } from '../rpc/operations.ts'
 import type { Rpc } from '../rpc/rpc.ts'
 
@@ -59,43 +60,36 @@ export class RemoteCopies {
     for (let at = 0; at < images.length; at += VOUCH_IMAGES_MAX)
       batches.push(images.slice(at, at + VOUCH_IMAGES_MAX))
     const untilMs = this.#ports.clock.nowMs() + VOUCH_MS
-    const rpc = peers.slice(0, VOUCH_PEERS_MAX).flatMap((peer) => batches.map((batch) => ({ peer, batch })))
-    let pending = rpc.length
-    if (pending === 0) return done(copies)
-    for (const { peer, batch } of rpc) {
+    const requests = peers
+      .slice(0, VOUCH_PEERS_MAX)
+      .flatMap((peer) => batches.map((batch) => ({ peer, batch })))
+    const ask = ({ peer, batch }: (typeof requests)[number], next: () => void): void => {
       const answered: Done<Answer<'image.vouch'>> = (outcome) => {
         if (outcome.ok)
           for (const [index, image] of batch.entries())
             if (outcome.value.held[index] === true && !copies.has(image)) copies.set(image, { peer, untilMs })
-        if (--pending === 0) done(copies)
+        next()
       }
       this.#rpc.call(peer, 'image.vouch', { images: batch }, answered, { timeoutMs: VOUCH_WAIT_MS })
     }
+    all(requests, ask, () => done(copies))
   }
 
   /** Answers another peer that wants to delete these images: which of them this peer holds, complete and synced. */
   answer(images: readonly ImageId[], done: Done<{ held: boolean[] }>): void {
-    const complete: boolean[] = []
     // With the hold, chunks that are checked now are not collected, and `sync` fails if one of them turns out to be
     // lost.
     const hold = this.#ports.chunks.hold()
-    const synced: Done<void> = (outcome) => {
-      hold.release()
-      const held = images.map(
-        (image, index) =>
-          outcome.ok && complete[index] === true && this.#hasManifest(image) && !this.#deleting.has(image),
-      )
-      done(ok({ held }))
-    }
-    const next = (): void => {
-      const image = images[complete.length]
-      if (image === undefined) return this.#ports.chunks.sync(synced, hold)
-      this.#checkComplete(image, (isComplete) => {
-        complete.push(isComplete)
-        next()
-      })
-    }
-    next()
+    const answer = (complete: boolean[]): void =>
+      this.#ports.chunks.sync((outcome) => {
+        hold.release()
+        const held = images.map(
+          (image, index) =>
+            outcome.ok && complete[index] === true && this.#hasManifest(image) && !this.#deleting.has(image),
+        )
+        done(ok({ held }))
+      }, hold)
+    oneByOne<ImageId, boolean>(images, (image, next) => this.#checkComplete(image, next), answer)
   }
 
   #hasManifest(image: ImageId): boolean {

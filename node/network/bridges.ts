@@ -2,10 +2,11 @@
  * Bridges of the host that guests join. A helper program of QEMU does it, for the bridges that /etc/qemu/bridge.conf allows;
  * without the file for none, root's guests included.
  */
-import { existsSync, readdirSync, readFileSync } from 'node:fs'
+import { existsSync, readdirSync } from 'node:fs'
 import { appendFile, mkdir, readFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { GodwitError } from '../../protocols/errors.ts'
+import { textOf } from '../base/files.ts'
 import type { VmSpec } from '../vm/spec.ts'
 
 const BRIDGE_CONF = '/etc/qemu/bridge.conf'
@@ -23,11 +24,7 @@ export function hostBridges(): string[] {
 
 /** Whether a bridge keeps VLANs apart. One that does not sends every tag to every port. */
 export function filtersVlans(bridge: string): boolean {
-  try {
-    return readFileSync(join(NETWORKS, bridge, FILTERING), 'latin1').trim() === '1'
-  } catch {
-    return false
-  }
+  return textOf(join(NETWORKS, bridge, FILTERING)).trim() === '1'
 }
 
 /** Allows the bridges that the configuration of root's peer names. What fails here is explained when a guest starts. */
@@ -36,7 +33,7 @@ export async function allowBridges(
   note: (text: string) => void,
   file: string = BRIDGE_CONF,
 ): Promise<void> {
-  const text = await textOf(file)
+  const text = await ruleTextOf(file)
   const missing = bridges.filter((bridge) => !isAllowed(text ?? '', bridge))
   if (missing.length === 0) return
   const lines = missing.map((bridge) => `allow ${bridge}\n`).join('')
@@ -54,7 +51,7 @@ export async function deniedBridges(
   bridges: readonly string[],
   file: string = BRIDGE_CONF,
 ): Promise<string[]> {
-  const text = await textOf(file)
+  const text = await ruleTextOf(file)
   return text === undefined ? [] : bridges.filter((bridge) => !isAllowed(text, bridge))
 }
 
@@ -65,7 +62,7 @@ export async function checkBridges({ name, nics }: VmSpec, file: string = BRIDGE
   }
   const bridges = nics.flatMap(({ bridge, vlan }) => (bridge === undefined ? [] : [{ bridge, vlan }]))
   if (bridges.length === 0) return
-  const text = await textOf(file)
+  const text = await ruleTextOf(file)
   for (const { bridge, vlan } of bridges) {
     if (text !== undefined && !isAllowed(text, bridge))
       refuse(`QEMU may not join bridge ${bridge}: add the line \`allow ${bridge}\` to ${file}`)
@@ -77,7 +74,7 @@ export async function checkBridges({ name, nics }: VmSpec, file: string = BRIDGE
 }
 
 /** Empty when there is no file; undefined when this user may not read it. */
-async function textOf(file: string): Promise<string | undefined> {
+async function ruleTextOf(file: string): Promise<string | undefined> {
   try {
     return await readFile(file, 'utf8')
   } catch (error) {

@@ -1,8 +1,9 @@
 /** Measurements of a Linux host, from /proc and statfs. A missing file only zeroes its own values. */
-import { readdirSync, readFileSync, statfsSync } from 'node:fs'
+import { readdirSync, statfsSync } from 'node:fs'
 import { availableParallelism, type NetworkInterfaceInfo, networkInterfaces } from 'node:os'
 import { join } from 'node:path'
 import type { HostSample } from '../../protocols/telemetry/messages.ts'
+import { textOf } from '../base/files.ts'
 import type { Capacity, HostFacts } from '../history/host-facts.ts'
 import {
   type CpuTimes,
@@ -40,13 +41,7 @@ type Places = {
 /** `folder`: the data folder. `proc` and `supplies` are for tests. */
 export function procFacts({ folder, proc = '/proc', supplies = SUPPLIES }: Places): HostFacts {
   let before: CpuTimes | undefined
-  const read = (file: string): string => {
-    try {
-      return readFileSync(join(proc, file), 'latin1')
-    } catch {
-      return ''
-    }
-  }
+  const read = (file: string): string => textOf(join(proc, file))
   const disk = (): { totalBytes: number; freeBytes: number } => {
     try {
       const { bsize, blocks, bavail } = statfsSync(folder)
@@ -134,13 +129,7 @@ export function procFacts({ folder, proc = '/proc', supplies = SUPPLIES }: Place
 
 /** Whether a battery of the machine discharges; that of a mouse has the scope `Device`. */
 function isDischarging(supplies: string): boolean {
-  const read = (supply: string, what: string): string => {
-    try {
-      return readFileSync(join(supplies, supply, what), 'latin1').trim()
-    } catch {
-      return ''
-    }
-  }
+  const read = (supply: string, what: string): string => textOf(join(supplies, supply, what)).trim()
   try {
     return readdirSync(supplies).some(
       (supply) =>

@@ -39,7 +39,7 @@ export class Images {
   readonly publications: Publications
   readonly pull: Pull
   readonly downloads: Downloads
-  readonly #houseretention: StoreMaintenance
+  readonly #maintenance: StoreMaintenance
   readonly #listing: ListUpkeep | undefined
 
   constructor(config: NodeConfig, ports: Ports, deps: Dependencies) {
@@ -73,7 +73,7 @@ export class Images {
     })
     this.retention.register(() => deps.guests().references())
     this.pull = this.retention.guard(this.downloads.pull)
-    this.#houseretention = new StoreMaintenance(
+    this.#maintenance = new StoreMaintenance(
       { ...ports, imageDamaged: (image) => this.retention.held.forget(image) },
       this.retention.garbage,
       this.pull,
@@ -83,13 +83,13 @@ export class Images {
   }
 
   start(): void {
-    this.#houseretention.start()
+    this.#maintenance.start()
     this.#listing?.start()
     this.publications.start()
   }
 
   stop(): void {
-    this.#houseretention.stop()
+    this.#maintenance.stop()
     this.#listing?.stop()
     this.publications.stop()
     this.downloads.stop()

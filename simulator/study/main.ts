@@ -5,7 +5,7 @@
 import { availableParallelism } from 'node:os'
 import type { SimAnswer, SimOrder } from '../../node/cli/commands/sim.ts'
 import { failureOf, GodwitError } from '../../protocols/errors.ts'
-import type { Outcome } from '../../protocols/outcome.ts'
+import { must } from '../../protocols/outcome.ts'
 import { describePlan } from '../plan/describe-plan.ts'
 import { EXAMPLE } from '../plan/example.ts'
 import { parsePlan, type ReadPlan, readPlan } from '../plan/read-plan.ts'
@@ -123,11 +123,6 @@ const INTERRUPTED = 130
 
 const usage = (why: string, next?: string): GodwitError =>
   new GodwitError({ code: 'USAGE', why, ...(next !== undefined && { next }) })
-
-function must<T>(outcome: Outcome<T>): T {
-  if (!outcome.ok) throw new GodwitError(outcome.failure)
-  return outcome.value
-}
 
 // Ctrl-C reaches this process as well. The command decides what it means, and sends it.
 process.on('SIGINT', () => {})

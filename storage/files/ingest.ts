@@ -8,7 +8,7 @@ import { setImmediate } from 'node:timers/promises'
 import { GodwitError } from '../../protocols/errors.ts'
 import type { ChunkId } from '../../protocols/ids.ts'
 import { CHUNK_BYTES, IMAGE_BYTES_MAX } from '../../protocols/limits.ts'
-import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
+import { failed, must, ok, type Outcome } from '../../protocols/outcome.ts'
 import { toPromise } from '../images/answer-promise.ts'
 import type { ManifestDraft } from '../images/chunk-store.ts'
 import { ChunkSet } from '../images/chunk-set.ts'
@@ -76,7 +76,7 @@ export async function importImage(
         const given = { ...claimed, stream: source.stream, chunkBytes, isPlain: image.format === 'raw' }
         return told(await ingestStream(given, stores, confirmed, reader.scratch))
       }
-      const opened = valueOf(await reader.open(source))
+      const opened = must(await reader.open(source))
       try {
         const { bytes } = opened
         if (bytes < 1 || bytes > IMAGE_BYTES_MAX)
@@ -242,8 +242,3 @@ async function ingestChunks(
 
 const invalid = (path: string, why: string): GodwitError =>
   new GodwitError({ code: 'IMAGE_INVALID', path, why })
-
-function valueOf<T>(outcome: Outcome<T>): T {
-  if (!outcome.ok) throw new GodwitError(outcome.failure)
-  return outcome.value
-}

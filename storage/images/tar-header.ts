@@ -1,6 +1,9 @@
 /**
  * Headers of tar archives: POSIX, GNU, and the three forms in which GNU tar stores sparse files (image builders of the
  * large clouds pack a sparse disk). Pure.
+ *
+ * No library does this: `tar` skips a sparse member of GNU's format, and neither it nor `tar-stream`, `modern-tar` or `nanotar` reads
+ * the maps of any form.
  */
 import type { Extent } from './image-reader.ts'
 

@@ -2,6 +2,7 @@
 import type { PeerId } from '../../../protocols/ids.ts'
 import { ok } from '../../../protocols/outcome.ts'
 import type { JournalEntry } from '../../../storage/journal.ts'
+import { compare } from '../../base/collections.ts'
 import { parsePositions, type Positions } from '../../events/positions.ts'
 import type { PeerEvent } from '../../events/recent-events.ts'
 import { siteNamed } from '../../state/mesh.ts'
@@ -38,7 +39,7 @@ export function listEvents(context: Context, { params, done, hops }: CallOf<'eve
     askOthers(context, params, ofPeer, (others) => {
       // A copy may lack what the peer itself has told.
       const once = new Map([...others, ...own].map((event) => [event.id, event]))
-      const all = [...once.values()].toSorted((a, b) => (a.at < b.at ? -1 : a.at > b.at ? 1 : 0))
+      const all = [...once.values()].toSorted((a, b) => compare(a.at, b.at))
       done(ok(all.slice(-limit)))
     })
   })

@@ -4,7 +4,8 @@
  */
 import type { PeerId } from '../../../protocols/ids.ts'
 import { NEWS_SENT_MAX, RECENT_EVENTS_MAX } from '../../../protocols/limits.ts'
-import { ok } from '../../../protocols/outcome.ts'
+import { type Done, ok } from '../../../protocols/outcome.ts'
+import { all } from '../../base/tasks.ts'
 import {
   afterTime,
   atEnd,
@@ -100,14 +101,12 @@ export function newsElsewhere(
   const lists: EventView[][] = []
   const next = new Map<string, Position>()
   let isWhole = true
-  let waiting = sources.size
   const end = (): void => {
     // Two keepers of the same journal have the same events.
     const events = new Map(merged(lists, timeOf).map((event) => [event.id, event]))
     done({ events: [...events.values()], positions: next, isWhole })
   }
-  if (waiting === 0) return end()
-  for (const [source, owners] of sources) {
+  const ask = ([source, owners]: [PeerId, PeerId[]], ended: () => void): void => {
     const asked = new Map(
       owners.map((peer) => {
         const key = journalKey(peer)
@@ -115,30 +114,26 @@ export function newsElsewhere(
       }),
     )
     const params = { ...query, limit: RECENT_EVENTS_MAX, whole: false, positions: printPositions(asked) }
-    rpc.call(
-      source,
-      'events.news',
-      params,
-      (outcome) => {
-        const answer = outcome.ok ? newsView.safeParse(outcome.value) : undefined
-        const found = answer?.data && parsePositions(answer.data.positions)
-        if (answer?.data !== undefined && found !== undefined) {
-          lists.push(answer.data.events)
-          isWhole &&= answer.data.whole
-          for (const [key, position] of found) {
-            const before = asked.get(key)
-            if (before === undefined || isSame(position, before)) continue
-            next.set(key, laterOf(next.get(key) ?? position, position))
-          }
+    const answered: Done<unknown> = (outcome) => {
+      const answer = outcome.ok ? newsView.safeParse(outcome.value) : undefined
+      const found = answer?.data && parsePositions(answer.data.positions)
+      if (answer?.data !== undefined && found !== undefined) {
+        lists.push(answer.data.events)
+        isWhole &&= answer.data.whole
+        for (const [key, position] of found) {
+          const before = asked.get(key)
+          if (before === undefined || isSame(position, before)) continue
+          next.set(key, laterOf(next.get(key) ?? position, position))
         }
-        if (--waiting === 0) end()
-      },
-      { timeoutMs: WAIT_MS },
-    )
+      }
+      ended()
+    }
+    rpc.call(source, 'events.news', params, answered, { timeoutMs: WAIT_MS })
   }
+  all(sources, ask, end)
 }
 
-/** Where the journals end. Of a peer that is out of sight, what it does meanwhile is new when it is back. */
+/** Where the journals end. For an unreachable peer, start at the last contact, so that its later events arrive when it reconnects. */
 export function positionsNow({ agreement, observation, ports }: Context): Positions {
   const nowMs = ports.clock.wallMs()
   return new Map([

@@ -5,6 +5,8 @@
 import { z } from 'zod'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { EVENT_SOURCES_MAX } from '../../../protocols/limits.ts'
+import type { Done } from '../../../protocols/outcome.ts'
+import { all } from '../../base/tasks.ts'
 import { byWeight } from '../../events/journal-copying.ts'
 import type { Context } from '../context.ts'
 import type { Params } from '../../rpc/operations.ts'
@@ -24,22 +26,11 @@ export function askOthers(
 ): void {
   const here = new Set([context.config.identity.peer, ...context.history.copied()])
   const peers = [...sourcesOf(context, isWanted, (peer) => here.has(peer)).keys()]
-  const events: EventView[] = []
-  let waiting = peers.length
-  if (waiting === 0) return done(events)
-  const params = { ...query, whole: false }
-  for (const peer of peers)
-    context.rpc.call(
-      peer,
-      'events',
-      params,
-      (outcome) => {
-        const answer = outcome.ok ? z.array(eventView).safeParse(outcome.value) : undefined
-        if (answer?.success === true) events.push(...answer.data)
-        if (--waiting === 0) done(events)
-      },
-      { timeoutMs: WAIT_MS },
-    )
+  const ask = (peer: PeerId, answered: Done<unknown>): void =>
+    context.rpc.call(peer, 'events', { ...query, whole: false }, answered, { timeoutMs: WAIT_MS })
+  all(peers, ask, (outcomes) =>
+    done(outcomes.flatMap((each) => (each.ok && z.array(eventView).safeParse(each.value).data) || [])),
+  )
 }
 
 /** Whom to ask, and for the journals of which peers. `isHere`: whether this peer has the newest events of a peer. */

@@ -3,7 +3,7 @@
  * of them.
  */
 import { compareEpochs, firstEpoch } from '../../../protocols/epoch.ts'
-import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
+import { type Done, ok, type Outcome } from '../../../protocols/outcome.ts'
 import { withoutSecrets } from '../../../protocols/url-secrets.ts'
 import type { ImageId } from '../../../protocols/ids.ts'
 import type { HeldImage } from '../../../storage/records.ts'
@@ -16,12 +16,10 @@ import { specOf } from '../../vm/stored-spec.ts'
 import type { PublishedNow } from '../../images/publications.ts'
 import { describeOwner } from '../../images/references.ts'
 import { allVersions, nameOf, versionsOf } from '../../images/versions.ts'
+import { PREFIX_MIN, theOne } from '../lookup.ts'
 
-/** Fewer characters of an id are not looked up. */
-const PREFIX_MIN = 4
 /** Images in the answer to another peer, when the beginning of an id fits many. */
 const FOUND_MAX = 16
-const CHOICES_MAX = 8
 
 /** The images with that name or id, or whose id begins like that. NAME~1 is the version before NAME. */
 export function imagesNamed(images: Readonly<Record<string, SiteImage>>, typed: string): SiteImage[] {
@@ -36,12 +34,10 @@ export function imagesNamed(images: Readonly<Record<string, SiteImage>>, typed: 
 
 export function findImage({ agreement }: Context, typed: string): Outcome<SiteImage> {
   const found = imagesNamed(agreement.site.state.images, typed)
-  const [first] = found
-  if (first === undefined) return failed({ code: 'NOT_FOUND', what: 'image', name: typed })
-  if (found.every(({ image }) => image === first.image)) return ok(first)
-  const choices = found.slice(0, CHOICES_MAX).map(({ name }) => name)
-  return failed({ code: 'AMBIGUOUS', what: 'image', name: typed, choices })
+  return theOne('image', typed, [found], ({ name }) => name, imageOf)
 }
+
+export const imageOf = ({ image }: { readonly image: ImageId }): ImageId => image
 
 /** Answers a peer of another site (search.ts). */
 export function findImages({ agreement }: Context, { params, done }: CallOf<'image.find'>): void {

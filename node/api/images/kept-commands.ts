@@ -1,14 +1,9 @@
 /** `image kept`: lists the kept copies of this peer (kept-copies.ts), and deletes one that an operator names. */
-import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
+import { type Done, failed, must, ok, type Outcome } from '../../../protocols/outcome.ts'
 import type { Context } from '../context.ts'
-import { must } from '../forwarding.ts'
-import { findPeer } from '../lookup.ts'
+import { findPeer, PREFIX_MIN, theOne } from '../lookup.ts'
 import type { CallOf } from '../../rpc/operations.ts'
 import type { KeptView } from '../../rpc/views.ts'
-
-/** As for ids of VMs (node/api/lookup.ts). */
-const PREFIX_MIN = 4
-const CHOICES_MAX = 8
 
 export function listKept(context: Context, { done }: CallOf<'image.kept'>): void {
   context.retention.keptCopies.list((outcome) =>
@@ -41,19 +36,14 @@ function deleteOwn(
   terms: Terms,
   done: Done<KeptView>,
 ): void {
-  listKept(context, {
-    method: 'image.kept',
-    params: {},
-    hops: 0,
-    done(listed) {
-      const found = listed.ok ? find(listed.value) : listed
-      if (!found.ok) return done(found)
-      const view = found.value
-      const copy = context.ports.drivers.disks.keptCopies().find((each) => each.name === view.name)
-      // Another command has deleted it since.
-      if (copy === undefined) return done(failed({ code: 'NOT_FOUND', what: 'kept copy', name: view.name }))
-      context.retention.keptCopies.delete(copy, terms, (outcome) => done(outcome.ok ? ok(view) : outcome))
-    },
+  context.retention.keptCopies.list((kept) => {
+    const found = kept.ok ? find(kept.value.map((each) => withVmName(context, each))) : kept
+    if (!found.ok) return done(found)
+    const view = found.value
+    const copy = context.ports.drivers.disks.keptCopies().find((each) => each.name === view.name)
+    // Another command has deleted it since.
+    if (copy === undefined) return done(failed({ code: 'NOT_FOUND', what: 'kept copy', name: view.name }))
+    context.retention.keptCopies.delete(copy, terms, (outcome) => done(outcome.ok ? ok(view) : outcome))
   })
 }
 
@@ -69,9 +59,5 @@ function findCopy(copies: readonly KeptView[], typed: string): Outcome<KeptView>
     copies.filter(({ vmName }) => vmName === typed),
     typed.length >= PREFIX_MIN ? copies.filter(({ name }) => name.startsWith(typed)) : [],
   ]
-  const [first, ...others] = tries.find(({ length }) => length > 0) ?? []
-  if (first === undefined) return failed({ code: 'NOT_FOUND', what: 'kept copy', name: typed })
-  if (others.length === 0) return ok(first)
-  const choices = [first, ...others].slice(0, CHOICES_MAX).map(({ name }) => name)
-  return failed({ code: 'AMBIGUOUS', what: 'kept copy', name: typed, choices })
+  return theOne('kept copy', typed, tries, ({ name }) => name)
 }

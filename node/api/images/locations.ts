@@ -13,12 +13,14 @@ import type { Holder } from '../../../migration/holdings/plan.ts'
 import type { ImageId, PeerId } from '../../../protocols/ids.ts'
 import { HOLDINGS_MS, LOCATED_IMAGES_KEPT, LOCATED_PEERS_MAX, STALE_MS } from '../../../protocols/limits.ts'
 import { type Done, ok } from '../../../protocols/outcome.ts'
+import { setNewest } from '../../base/collections.ts'
 import type { Context, Holding } from '../context.ts'
 import { searchImage } from './search.ts'
 import { countStoredChunks, type StoredChunks } from '../../images/stored-chunks.ts'
 import { nameOfPeer } from '../lookup.ts'
 import type { CallOf } from '../../rpc/operations.ts'
 import type { LocationView } from '../../rpc/views.ts'
+import { asCandidates } from './pull.ts'
 
 type Survey = Surveyed & { readonly content: number }
 
@@ -26,16 +28,10 @@ export function locateImage(context: Context, { params, done }: CallOf<'image.lo
   searchImage(context, params.name, (found) => {
     if (!found.ok) return done(found)
     const { image } = found.value
-    locate(context, image, holdingsOf(context.knownHoldings, image), done)
+    const known = context.knownHoldings.get(image) ?? new Map<PeerId, Holding>()
+    setNewest(context.knownHoldings, image, known, LOCATED_IMAGES_KEPT)
+    locate(context, image, known, done)
   })
-}
-
-function holdingsOf(known: Context['knownHoldings'], image: ImageId): Map<PeerId, Holding> {
-  const holdings = known.get(image) ?? new Map<PeerId, Holding>()
-  known.delete(image)
-  known.set(image, holdings)
-  for (const oldest of known.keys()) if (known.size > LOCATED_IMAGES_KEPT) known.delete(oldest)
-  return holdings
 }
 
 function locate(
@@ -80,17 +76,10 @@ function locate(
 }
 
 /** Peers of this site first, then other connected peers. */
-function candidatesOf({ agreement, config, ports }: Context): Candidate[] {
-  const connected = new Set(ports.transport.connected())
-  const { peers, sites } = agreement.mesh.state
+function candidatesOf(context: Context): Candidate[] {
+  const connected = new Set(context.ports.transport.connected())
   const order = (each: Candidate): number => (each.isSameSite ? 0 : connected.has(each.peer) ? 1 : 2)
-  return Object.values(peers)
-    .filter(({ id }) => id !== config.identity.peer)
-    .map(({ id, site }): Candidate => ({
-      peer: id,
-      site: sites[site]?.name ?? site,
-      isSameSite: site === config.identity.site,
-    }))
+  return asCandidates(context, Object.keys(context.agreement.mesh.state.peers))
     .toSorted((a, b) => order(a) - order(b) || a.site.localeCompare(b.site))
     .slice(0, LOCATED_PEERS_MAX)
 }

@@ -11,7 +11,7 @@ import { withBases } from '../../../storage/images/bases.ts'
 import type { Manifest } from '../../../storage/images/manifest.ts'
 import type { Context } from '../context.ts'
 import { type FoundImage, searchImage } from './search.ts'
-import { holdersOf, sourcesOf } from './pull.ts'
+import { asCandidates, holdersOf, sourcesOf } from './pull.ts'
 import { namingPeers } from '../lookup.ts'
 import type { CallOf } from '../../rpc/operations.ts'
 import type { PlanView } from '../../rpc/views.ts'
@@ -91,18 +91,12 @@ function candidatesOf(
   only: readonly PeerId[],
   done: (candidates: Candidate[]) => void,
 ): void {
-  const { agreement, config, ports } = context
-  const { peers, sites } = agreement.mesh.state
-  const candidate = (peer: PeerId): Candidate[] => {
-    const at = peers[peer]?.site
-    if (at === undefined || peer === config.identity.peer) return []
-    return [{ peer, site: sites[at]?.name ?? at, isSameSite: at === config.identity.site }]
-  }
-  if (only.length > 0) return done(only.flatMap(candidate))
+  const { ports } = context
+  if (only.length > 0) return done(asCandidates(context, only))
   ports.directory.find(image, PLANNED_PEERS_MAX, DIRECTORY_MS, (outcome) => {
     const found = outcome.ok ? outcome.value : []
     const all = new Set([...holdersOf(context, site), ...found, ...ports.transport.connected()])
-    const near = [...all].flatMap(candidate).toSorted((a, b) => Number(b.isSameSite) - Number(a.isSameSite))
+    const near = asCandidates(context, all).toSorted((a, b) => Number(b.isSameSite) - Number(a.isSameSite))
     done(near.slice(0, PLANNED_PEERS_MAX))
   })
 }

@@ -6,7 +6,8 @@
  *
  * Downloaded chunks stay when the job fails or is cancelled, so that the same command resumes, unless there is no room.
  */
-import { type Failure } from '../../../protocols/errors.ts'
+import type { Candidate } from '../../../migration/holdings/survey.ts'
+import type { Failure } from '../../../protocols/errors.ts'
 import { newUlid, type PeerId } from '../../../protocols/ids.ts'
 import { type Done, ok, type Outcome } from '../../../protocols/outcome.ts'
 import { dataBytesOf } from '../../../storage/images/manifest.ts'
@@ -50,6 +51,16 @@ export function sourcesOf(context: Context, from: readonly string[]): Outcome<Pe
     peers.push(found.value.id)
   }
   return ok(peers)
+}
+
+/** The other peers of the mesh among these, as sources of an image. */
+export function asCandidates({ agreement, config }: Context, ids: Iterable<PeerId>): Candidate[] {
+  const { peers, sites } = agreement.mesh.state
+  return [...ids].flatMap((peer) => {
+    const site = peers[peer]?.site
+    if (site === undefined || peer === config.identity.peer) return []
+    return [{ peer, site: sites[site]?.name ?? site, isSameSite: site === config.identity.site }]
+  })
 }
 
 function startPull(

@@ -5,13 +5,15 @@
  */
 import type { ImageId, PeerId } from '../../../protocols/ids.ts'
 import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
+import { all, firstFound } from '../../base/tasks.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import { foundImage } from '../../rpc/peer-questions.ts'
 import { peersOfSite } from '../../state/mesh.ts'
 import type { Context } from '../context.ts'
 import { siteGroupOf } from '../../state/genesis.ts'
+import { theOne } from '../lookup.ts'
 import { withCurrent } from '../raft-handlers.ts'
-import { imagesNamed } from './catalog.ts'
+import { imageOf, imagesNamed } from './catalog.ts'
 
 export type FoundImage = {
   readonly image: ImageId
@@ -28,10 +30,10 @@ const ANSWER_MS = 2_000
 /** Sites that are asked at once, and peers of each. */
 const SITES_MAX = 64
 const PEERS_PER_SITE = 2
-const CHOICES_MAX = 8
 const IMAGE_ID = /^[0-9a-f]{64}$/
 
-type CatalogEntry = Answer<'image.find'>[number]
+/** Undefined: there is no answer. */
+type Answered = (entries: Answer<'image.find'> | undefined) => void
 
 /**
  * Fails with NOT_FOUND when no site has the image, with PEER_UNREACHABLE when a site that may have it does not answer,
@@ -55,7 +57,11 @@ export function searchImage(context: Context, typed: string, done: Done<FoundIma
     return copy === undefined ? [] : imagesNamed(copy.state.images, name).map(foundAt(site.name))
   })
   if (inCopies.length > 0) return done(choose(typed, inCopies))
-  askSites(context, otherSites.slice(0, SITES_MAX), name, (found, silent) => {
+  const asked = otherSites.slice(0, SITES_MAX)
+  const ask = ({ id }: { id: string }, answered: Answered): void => askSite(context, id, name, answered)
+  all(asked, ask, (answers) => {
+    const found = asked.flatMap((site, at) => answers[at]?.map(foundAt(site.name)) ?? [])
+    const silent = asked.filter((_, at) => answers[at] === undefined).map((site) => site.name)
     if (found.length > 0) return done(choose(typed, found))
     // A complete id needs no catalog: peers are asked for the image itself.
     if (IMAGE_ID.test(name)) return done(ok({ image: name, name: '', site: '', bytes: 0, dataBytes: 0 }))
@@ -72,75 +78,30 @@ export function searchImage(context: Context, typed: string, done: Done<FoundIma
   })
 }
 
-function askSites(
-  context: Context,
-  sites: readonly { readonly id: string; readonly name: string }[],
-  name: string,
-  done: (found: FoundImage[], silent: string[]) => void,
-): void {
-  const found: FoundImage[] = []
-  const silent: string[] = []
-  let pending = sites.length
-  if (pending === 0) return done(found, silent)
-  for (const site of sites)
-    askSite(context, site.id, name, (entries) => {
-      if (entries === undefined) silent.push(site.name)
-      else found.push(...entries.map(foundAt(site.name)))
-      if (--pending === 0) done(found, silent)
-    })
-}
-
-/** Uses the first answer of a peer of that site; undefined when none answers. */
-function askSite(
-  { agreement, rpc, ports }: Context,
-  site: string,
-  name: string,
-  done: (entries: CatalogEntry[] | undefined) => void,
-): void {
+/** Uses the first answer of a peer of that site. */
+function askSite({ agreement, rpc, ports }: Context, site: string, name: string, done: Answered): void {
   const connected = new Set(ports.transport.connected())
   const peers = peersOfSite(agreement.mesh.state, site)
     .toSorted((a, b) => Number(connected.has(b)) - Number(connected.has(a)))
     .slice(0, PEERS_PER_SITE)
-  let pending = peers.length
-  let isDone = false
-  const answered = (entries: CatalogEntry[] | undefined): void => {
-    pending--
-    if (isDone || (entries === undefined && pending > 0)) return
-    isDone = true
-    done(entries)
-  }
-  if (pending === 0) return done([])
-  for (const peer of peers) askPeer(rpc, peer, name, answered)
+  if (peers.length === 0) return done([])
+  firstFound(peers, (peer, answered: Answered) => askPeer(rpc, peer, name, answered), done)
 }
 
-function askPeer(
-  rpc: Context['rpc'],
-  peer: PeerId,
-  name: string,
-  answered: (entries: CatalogEntry[] | undefined) => void,
-): void {
-  rpc.call(
-    peer,
-    'image.find',
-    { name },
-    (outcome) => {
-      if (outcome.ok) return answered(outcome.value)
-      if (outcome.failure.code !== 'UNSUPPORTED') return answered(undefined)
-      // Peers of older versions know `image.show` only.
-      rpc.call(
-        peer,
-        'image.show',
-        { name },
-        (shown) => {
-          if (!shown.ok) return answered(shown.failure.code === 'NOT_FOUND' ? [] : undefined)
-          const entry = foundImage.safeParse({ ...shown.value, image: shown.value.id })
-          answered(entry.data === undefined ? undefined : [entry.data])
-        },
-        { timeoutMs: ANSWER_MS },
-      )
-    },
-    { timeoutMs: ANSWER_MS },
-  )
+function askPeer(rpc: Context['rpc'], peer: PeerId, name: string, answered: Answered): void {
+  const terms = { timeoutMs: ANSWER_MS }
+  const shown: Done<Answer<'image.show'>> = (outcome) => {
+    if (!outcome.ok) return answered(outcome.failure.code === 'NOT_FOUND' ? [] : undefined)
+    const { data } = foundImage.safeParse({ ...outcome.value, image: outcome.value.id })
+    answered(data && [data])
+  }
+  const found: Done<Answer<'image.find'>> = (outcome) => {
+    if (outcome.ok) return answered(outcome.value)
+    if (outcome.failure.code !== 'UNSUPPORTED') return answered(undefined)
+    // Peers of older versions know `image.show` only.
+    rpc.call(peer, 'image.show', { name }, shown, terms)
+  }
+  rpc.call(peer, 'image.find', { name }, found, terms)
 }
 
 const foundAt =
@@ -153,9 +114,5 @@ const foundAt =
     dataBytes,
   })
 
-function choose(typed: string, found: readonly FoundImage[]): Outcome<FoundImage> {
-  const [first] = found
-  if (first !== undefined && found.every(({ image }) => image === first.image)) return ok(first)
-  const choices = found.slice(0, CHOICES_MAX).map(({ name, site }) => `${site}/${name}`)
-  return failed({ code: 'AMBIGUOUS', what: 'image', name: typed, choices })
-}
+const choose = (typed: string, found: readonly FoundImage[]): Outcome<FoundImage> =>
+  theOne('image', typed, [found], ({ name, site }) => `${site}/${name}`, imageOf)

@@ -8,6 +8,7 @@ import type { Context } from '../context.ts'
 import type { CallOf } from '../../rpc/operations.ts'
 import type { DialBack } from '../../rpc/views.ts'
 import { readable } from '../../../protocols/features.ts'
+import { all } from '../../base/tasks.ts'
 
 /** One of each site first: those of other sites are outside of this peer's firewall. */
 const ASKED_MAX = 4
@@ -28,17 +29,15 @@ export function askDialBacks(
   // Those through relays reach this peer in any case.
   const own = transport.addresses().filter((address) => !address.includes('/p2p-circuit'))
   const addresses = own.slice(0, ADDRESSES_MAX)
-  const answers: DialBack[] = []
-  if (asked.length === 0) return done(ok(answers))
-  for (const { id, name, site } of asked)
+  const ask = ({ id, name, site }: (typeof asked)[number], answered: (answer: DialBack) => void): void =>
     transport.request(id, PROTOCOL, reachAsk.encode({ addresses }), ANSWER_MS, (outcome) => {
       const answer = outcome.ok ? readable(reachAnswer, outcome.value) : undefined
-      answers.push({
+      answered({
         peer: name,
         site: sites[site]?.name ?? site,
         reached: answer?.dialled ?? null,
         addresses: addresses.map((address) => address.replace(/\/p2p\/.*/, '')),
       })
-      if (answers.length === asked.length) done(ok(answers))
     })
+  all(asked, ask, (answers) => done(ok(answers)))
 }

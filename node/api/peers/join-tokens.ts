@@ -5,7 +5,7 @@
  */
 import { ENDED_TOKENS, FIRST_RELEASE_LEVEL, REPEATED_JOINS } from '../../../protocols/features.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
-import { newSiteId, newUlid } from '../../../protocols/ids.ts'
+import { newSiteId } from '../../../protocols/ids.ts'
 import type { JoinHello, JoinWelcome } from '../../../protocols/join/messages.ts'
 import { encodeToken } from '../../../protocols/join/token.ts'
 import type { Failure } from '../../../protocols/errors.ts'
@@ -21,6 +21,7 @@ import { showTokens } from '../show.ts'
 import { caughtUp } from '../raft-handlers.ts'
 import { find } from '../lookup.ts'
 import type { TokenView } from '../../rpc/views.ts'
+import { newToken } from './viewer-tokens.ts'
 
 /** The part of a peer that issues tokens and admits peers. */
 type Issuer = {
@@ -61,19 +62,13 @@ function revoke({ agreement }: Context, token: TokenView, done: Done<TokenView>)
 export function createToken(context: Context, { params, done }: CallOf<'token.create'>): void {
   const { site, expiryMs } = params
   const { agreement, config, ports } = context
-  const nowMs = ports.clock.wallMs()
-  const id = newUlid(nowMs, ports.dice)
-  const secret = ports.secrets.make()
-  const expiresMs = nowMs + expiryMs
-  const { mesh, peer: issuer } = config.identity
+  const { mesh } = config.identity
+  const { secret, ...made } = newToken(context, expiryMs)
+  const { expiresMs, id, issuer } = made
   const command = {
     kind: 'token-create' as const,
-    id,
-    secretHash: ports.secrets.hash(secret),
+    ...made,
     siteName: site,
-    expiresMs,
-    nowMs,
-    issuer,
     ...(agreement.mesh.level >= ENDED_TOKENS && { makesRoom: true }),
   }
   agreement.proposeMesh(command, (outcome) => {

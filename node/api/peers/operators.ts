@@ -3,7 +3,7 @@
  * operator may use every peer.
  */
 import type { Failure } from '../../../protocols/errors.ts'
-import { newUlid, type PeerId } from '../../../protocols/ids.ts'
+import type { PeerId } from '../../../protocols/ids.ts'
 import { encodeToken } from '../../../protocols/join/token.ts'
 import { type Done, failed, ok } from '../../../protocols/outcome.ts'
 import type { Context } from '../context.ts'
@@ -14,6 +14,7 @@ import { agreedAge } from '../show.ts'
 import type { OperatorView } from '../../rpc/operations/operators.ts'
 import { OPERATOR_PORT_ABOVE } from '../../config/config-keys.ts'
 import type { MeshState } from '../../state/mesh.ts'
+import { newToken } from './viewer-tokens.ts'
 
 /** What such a machine says with its token. `secret` in hex. */
 export type Login = { readonly tokenId: string; readonly secret: string; readonly name: string }
@@ -30,8 +31,8 @@ export function createOperatorToken(
   context: Context,
   { params: { expiryMs }, done }: CallOf<'token.create-operator'>,
 ): void {
-  const { agreement, config, ports } = context
-  const { mesh, peer: issuer } = config.identity
+  const { agreement, config } = context
+  const { mesh } = config.identity
   if (config.operatorPort === 0)
     return done(
       failed({
@@ -39,21 +40,9 @@ export function createOperatorToken(
         why: 'operatorListen of this peer is off or has no fixed port: no operator can connect to it',
       }),
     )
-  const nowMs = ports.clock.wallMs()
-  const id = newUlid(nowMs, ports.dice)
-  const secret = ports.secrets.make()
-  const expiresMs = nowMs + expiryMs
-  const command = {
-    kind: 'token-create' as const,
-    id,
-    secretHash: ports.secrets.hash(secret),
-    siteName: '',
-    expiresMs,
-    nowMs,
-    issuer,
-    makesRoom: true,
-    operator: true,
-  }
+  const { secret, ...made } = newToken(context, expiryMs)
+  const { expiresMs, id, issuer } = made
+  const command = { kind: 'token-create' as const, ...made, siteName: '', makesRoom: true, operator: true }
   agreement.proposeMesh(command, (outcome) => {
     if (!outcome.ok) return done(outcome)
     const addresses = placesOf(agreement.mesh.state, issuer, config.operatorPort)
@@ -148,16 +137,10 @@ export function listPlaces({ agreement, config }: Context): Place[] {
 }
 
 export function removeOperator(context: Context, { params, done }: CallOf<'operator.remove'>): void {
-  const found = () =>
-    find(
-      'operator',
-      params.name,
-      showOperators(context).map((each) => ({ ...each, site: '' })),
-      '',
-    )
   // This peer may not have applied the admission yet.
   caughtUp(context, 'mesh', () => {
-    const operator = found()
+    const operators = showOperators(context).map((each) => ({ ...each, site: '' }))
+    const operator = find('operator', params.name, operators, '')
     if (!operator.ok) return done(operator)
     const { site: _, ...view } = operator.value
     context.agreement.proposeMesh({ kind: 'operator-remove', operator: view.id }, (outcome) =>

@@ -15,26 +15,30 @@ const PREFIX = 'gwview1.'
 const NAME_END = 6
 
 export function createViewerToken(context: Context, { params, done }: CallOf<'token.create-viewer'>): void {
-  const { agreement, config, ports } = context
-  const nowMs = ports.clock.wallMs()
-  const id = newUlid(nowMs, ports.dice)
-  const { name = `viewer-${id.slice(-NAME_END).toLowerCase()}`, expiryMs } = params
-  const secret = ports.secrets.make()
-  const expiresMs = expiryMs === undefined ? 0 : nowMs + expiryMs
-  const command = {
-    kind: 'viewer-token-create' as const,
-    id,
-    name,
-    secretHash: ports.secrets.hash(secret),
-    expiresMs,
-    issuer: config.identity.peer,
-    nowMs,
-  }
-  agreement.proposeMesh(command, (outcome) => {
+  const { secret, ...made } = newToken(context, params.expiryMs)
+  const { expiresMs, id } = made
+  const { name = `viewer-${id.slice(-NAME_END).toLowerCase()}` } = params
+  context.agreement.proposeMesh({ kind: 'viewer-token-create', ...made, name }, (outcome) => {
     if (!outcome.ok) return done(outcome)
     const token = PREFIX + Buffer.from(secret).toString('base64url')
     done(ok({ token, id, name, expiresAt: expiryText(expiresMs) }))
   })
+}
+
+/** A token of any role: its secret, and what the mesh's log keeps of it. Without `expiryMs` it does not expire. */
+export function newToken({ config, ports }: Context, expiryMs: number | undefined) {
+  const nowMs = ports.clock.wallMs()
+  const id = newUlid(nowMs, ports.dice)
+  const secret = ports.secrets.make()
+  const expiresMs = expiryMs === undefined ? 0 : nowMs + expiryMs
+  return {
+    secret,
+    id,
+    secretHash: ports.secrets.hash(secret),
+    expiresMs,
+    nowMs,
+    issuer: config.identity.peer,
+  }
 }
 
 export const expiryText = (expiresMs: number): string =>

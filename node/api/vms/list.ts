@@ -5,6 +5,7 @@
 import { printEpoch } from '../../../protocols/epoch.ts'
 import type { PeerId, VmId } from '../../../protocols/ids.ts'
 import { STALE_MS } from '../../../protocols/limits.ts'
+import { compare } from '../../base/collections.ts'
 import { vmsIn } from '../../observation/reports.ts'
 import { marksOf, type VmMarks } from '../../vm/vm-marks.ts'
 import { isPauseOfGuest } from '../../reconcile/local-vm.ts'
@@ -68,7 +69,6 @@ export function showArriving(context: Context, { isHere, move, site }: ArrivingV
 }
 
 /** In the order of bytes, in which names are written. localeCompare takes 20 times as long. */
-export const compare = (a: string, b: string): number => (a < b ? -1 : Number(a > b))
 
 /** Looks up what all VMs share only once: a list may have thousands. */
 export function vmViewer(context: Context): (vm: SiteVm) => VmView {

@@ -4,7 +4,7 @@ import type { Token } from '../../../protocols/join/token.ts'
 import type { Read } from '../../config/config.ts'
 import type { Flags } from '../../config/config-keys.ts'
 import type { Join } from '../../data-folder/init.ts'
-import type { Outcome } from '../../../protocols/outcome.ts'
+import { must, type Outcome } from '../../../protocols/outcome.ts'
 import type { Command } from '../command.ts'
 import { CONFIG_OPTIONS } from '../config-options.ts'
 import { isAtTerminal, isYes } from '../confirmation.ts'
@@ -44,7 +44,7 @@ export const INIT: Command = {
     const read = await configOf(session)
     const { initialise } = await import('../../data-folder/init.ts')
     const { name } = read.config
-    await session.showItem('joined', valueOf(await initialise(read.config, { site, name })))
+    await session.showItem('joined', must(await initialise(read.config, { site, name })))
     const isClosed = read.file === undefined && !read.typed.has('http.tokens')
     const typed: Read['typed'] = isClosed ? new Map([...read.typed, ['http.tokens', 'required']]) : read.typed
     const isWritten = await nameNextStep(session, { ...read, typed })
@@ -79,7 +79,7 @@ export const JOIN: Command = {
     const read = await configOf(session)
     const text = await tokenText(session)
     const { findToken } = await import('../../../protocols/join/pasted-token.ts')
-    const token = valueOf(findToken(text))
+    const token = must(findToken(text))
     const site = siteFor(token, typed)
     const joined = await join(session, read, token, site)
     if (joined === undefined) return 1
@@ -112,13 +112,13 @@ async function join(
     asksAboutSite: isAtTerminal(session) && token.site === undefined,
   })
   if (!first.ok) advise(session, first.failure, `${site}/${config.name}`)
-  if (first.ok || first.failure.code !== 'SITE_NEW') return valueOf(first)
+  if (first.ok || first.failure.code !== 'SITE_NEW') return must(first)
   const { sites } = first.failure
   if (!(await isYes(session, `The mesh has no site named ${site}, only ${sites.join(', ')}. Create it?`))) {
     session.note('nothing was changed, and the token is still valid')
     return undefined
   }
-  const { sitesBefore: _, ...joined } = valueOf(await joinMesh(config, options))
+  const { sitesBefore: _, ...joined } = must(await joinMesh(config, options))
   return joined
 }
 
@@ -156,7 +156,7 @@ function checkName(site: string): void {
 
 async function configOf(session: Session): Promise<Read> {
   const { readConfig } = await import('../../config/config.ts')
-  return valueOf(await readConfig(session.flags, session.io.env))
+  return must(await readConfig(session.flags, session.io.env))
 }
 
 /**
@@ -225,9 +225,4 @@ async function typedToken({ io }: Session): Promise<string> {
     if (line.trim() === '' || findToken(text).ok) break
   }
   return text
-}
-
-function valueOf<T>(outcome: Outcome<T>): T {
-  if (outcome.ok) return outcome.value
-  throw new GodwitError(outcome.failure)
 }

@@ -1,7 +1,8 @@
 /** What QEMU's guests can have on this host: firmware, CPU features, bridges. Placement goes by it, so it is read again for each sample. */
-import { existsSync, readFileSync } from 'node:fs'
+import { existsSync } from 'node:fs'
 import { HOST_BRIDGES_MAX } from '../../../protocols/limits.ts'
 import type { Abilities } from '../../../protocols/telemetry/messages.ts'
+import { textOf } from '../../base/files.ts'
 import { filtersVlans, hostBridges } from '../../network/bridges.ts'
 import { FIRMWARE } from './firmware.ts'
 import { levelsWith } from '../../vm/cpu-levels.ts'
@@ -29,11 +30,3 @@ export function hostAbilities(features: readonly string[] | undefined): Abilitie
   }
 }
 let levels: string[] | undefined
-
-function textOf(path: string): string {
-  try {
-    return readFileSync(path, 'latin1')
-  } catch {
-    return ''
-  }
-}

@@ -1,6 +1,6 @@
 /** Timers that end with their owner, and work on several items. */
 import test from 'ava'
-import { all, backoff, firstOf, inOrder, Tasks } from '../../../node/base/tasks.ts'
+import { all, backoff, firstFound, inOrder, orAfter, Tasks } from '../../../node/base/tasks.ts'
 import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 import { World } from '../../../simulator/world.ts'
 
@@ -127,16 +127,33 @@ test('no more items run at once than allowed, and the end is reported once', (t)
   t.deepEqual(ends, [[0, 0, 10, 10, 20, 30]])
 })
 
-test('the first good result counts, else the last one', (t) => {
+test('the first result that is found counts', (t) => {
   const { world, tasks } = begin()
   const ends: unknown[] = []
+  const run = (ms: number, done: (even: number | undefined) => void): void =>
+    void tasks.after(ms, () => done(ms % 2 === 0 ? ms : undefined))
   for (const items of [[], [40, 5, 20], [35, 25]])
-    firstOf<number, number>(
-      items,
-      (ms, done) => tasks.after(ms, () => done(ms)),
-      (ms) => ms % 2 === 0,
-      (ms) => ends.push(ms),
-    )
+    firstFound(items, run, (ms) => ends.push([world.nowMs, ms]))
   world.run(100)
-  t.deepEqual(ends, [undefined, 20, 35])
+  t.deepEqual(ends, [
+    [0, undefined],
+    [20, 20],
+    [35, undefined],
+  ])
+})
+
+test('a bounded wait ends once, in time or late', (t) => {
+  const { world, tasks } = begin()
+  const ends: string[] = []
+  for (const ms of [10, 30]) {
+    const end = orAfter(
+      tasks,
+      20,
+      () => ends.push(`${ms} is late`),
+      (text: string) => ends.push(text),
+    )
+    tasks.every(ms, () => end(`${ms} is in time`))
+  }
+  world.run(100)
+  t.deepEqual(ends, ['10 is in time', '30 is late'])
 })

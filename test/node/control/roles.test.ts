@@ -4,9 +4,10 @@ import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
 import { type Method, OPERATIONS } from '../../../node/rpc/operations.ts'
 import { closedToViewers } from '../../../node/rpc/roles.ts'
-import { connectControl, must } from '../../../node/control/client.ts'
+import { connectControl } from '../../../node/control/client.ts'
 import { serveControl } from '../../../node/control/server.ts'
 import type { Log } from '../../../node/base/log.ts'
+import { must } from '../../../protocols/outcome.ts'
 import { fakePeer, VERSION } from '../cli/support.ts'
 
 /** Root can give a socket to any group, others to their own. */
