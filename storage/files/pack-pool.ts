@@ -32,38 +32,38 @@ const IDLE_MS = 5_000
 
 /** The last one is taken first, so that the others can end. */
 const free = new Map<Thread, NodeJS.Timeout>()
-const waiting: (() => void)[] = []
+const waiting: ((thread: Thread) => void)[] = []
 let users = 0
 
 /** Runs `use` with a worker of its own, so that a task finds what the previous one left there. */
 export async function withWorker<T>(use: (ask: RunTask) => Promise<T>): Promise<T> {
-  if (users < WORKERS) users++
-  else await new Promise<void>((resolve) => waiting.push(resolve))
-  let thread: Thread | undefined
+  const thread =
+    users < WORKERS ? takeThread() : await new Promise<Thread>((resolve) => waiting.push(resolve))
   try {
-    const { calls } = (thread = takeThread())
-    return await use((task, input, transfer) => calls.call('task', { task, input }, transfer))
+    return await use((task, input, transfer) => thread.calls.call('task', { task, input }, transfer))
   } finally {
-    if (thread !== undefined) park(thread)
     const next = waiting.shift()
-    if (next === undefined) users--
-    else next()
+    if (next === undefined) park(thread)
+    else next(thread.isEnded ? startThread() : thread)
   }
 }
 
 /** Runs one task on the next free worker. */
 export const inWorker: RunTask = (task, input, transfer) => withWorker((ask) => ask(task, input, transfer))
 
+const startThread = (): Thread =>
+  new Thread({ file: new URL('pack-worker.ts', import.meta.url), heapMiB: HEAP_MIB })
+
 function takeThread(): Thread {
-  const thread = [...free.keys()].findLast(({ isEnded }) => !isEnded)
-  if (thread === undefined)
-    return new Thread({ file: new URL('pack-worker.ts', import.meta.url), heapMiB: HEAP_MIB })
+  const thread = [...free.keys()].findLast(({ isEnded }) => !isEnded) ?? startThread()
   clearTimeout(free.get(thread))
   free.delete(thread)
+  users++
   return thread
 }
 
 function park(thread: Thread): void {
+  users--
   const end = (): void => {
     free.delete(thread)
     void thread.end(new Error('the worker was idle'))

@@ -6,7 +6,14 @@
  */
 import assert from 'node:assert/strict'
 import { extname } from 'node:path'
-import { MessageChannel, type MessagePort, parentPort, receiveMessageOnPort, Worker, workerData } from 'node:worker_threads'
+import {
+  MessageChannel,
+  type MessagePort,
+  parentPort,
+  receiveMessageOnPort,
+  Worker,
+  workerData,
+} from 'node:worker_threads'
 import { GodwitError } from '../../protocols/errors.ts'
 import { type Handlers, type Message, ThreadCalls } from './thread-calls.ts'
 
@@ -52,7 +59,13 @@ export class Thread {
   /** Resolves with the reason as soon as the thread takes no more calls. */
   readonly ended = this.#ended.promise
 
-  constructor({ data, errorOf = (why) => new Error(`a thread has failed: ${why}`), file, handlers = {}, heapMiB }: Terms) {
+  constructor({
+    data,
+    errorOf = (why) => new Error(`a thread has failed: ${why}`),
+    file,
+    handlers = {},
+    heapMiB,
+  }: Terms) {
     const flags = this.#flags
     const { port1: blocking, port2: answers } = new MessageChannel()
     const worker = new Worker(new URL(file.href.replace(/\.ts$/, extname(import.meta.filename))), {
@@ -111,12 +124,15 @@ export function serve(handlers: Handlers): ThreadCalls {
   const port = parentPort
   assert(port !== null, 'runs as a worker thread')
   const { flags } = workerData as Start
-  const calls = new ThreadCalls({ send: (message, transfer) => port.postMessage(message, transfer) }, handlers)
+  const calls = new ThreadCalls(
+    { send: (message, transfer) => port.postMessage(message, transfer) },
+    handlers,
+  )
   port.on('message', (message: Message | typeof EXIT) => {
     // Ends this thread, not the process.
     if (message === EXIT) process.exit()
     // Each side sets its own flag before it reads the other's, so one of them always sees both.
-    set(flags, IS_BUSY, 1)
+    Atomics.store(flags, IS_BUSY, 1)
     if (Atomics.load(flags, IS_ENDED) === 0) calls.receive(message)
     set(flags, IS_BUSY, 0)
   })
@@ -126,7 +142,7 @@ export function serve(handlers: Handlers): ThreadCalls {
 /** In a thread, for code that cannot await: makes a call, and blocks until it is answered. */
 export function callAndWait(method: string, params: unknown): unknown {
   const { answers, flags } = workerData as Start
-  set(flags, IS_ANSWERED, 0)
+  Atomics.store(flags, IS_ANSWERED, 0)
   parentPort?.postMessage({ kind: 'ask', id: BLOCKING, method, params } satisfies Message)
   if (Atomics.load(flags, IS_ENDED) === 0) Atomics.wait(flags, IS_ANSWERED, 0)
   const answer = receiveMessageOnPort(answers)?.message as Message | undefined
