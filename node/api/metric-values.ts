@@ -2,7 +2,7 @@
 import type { Counters, Vitals } from '../observation/counters.ts'
 import type { MetricValues } from '../observation/metrics.ts'
 import { countBy } from '../observation/vm-facts.ts'
-import { hostsForPlacement } from '../placement/hosts.ts'
+import { hostLoads } from '../state/capacity.ts'
 import type { LoadMetric } from './load-metrics.ts'
 import type { Context } from './context.ts'
 import { uniqueNameOf } from './lookup.ts'
@@ -19,7 +19,7 @@ export function metricValues(
   const groups = showGroups(context)
   const byGroup = (value: (group: (typeof groups)[number]) => number): { group: string; value: number }[] =>
     groups.map((group) => ({ group: group.group, value: value(group) }))
-  const host = hostsForPlacement(agreement.site.state).find(({ id }) => id === config.identity.peer)
+  const host = hostLoads(agreement.site.state).find(({ id }) => id === config.identity.peer)
   const { mean, p99, max } = vitals.loopDelaySeconds
   return {
     ...counts.values(),

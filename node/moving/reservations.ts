@@ -11,7 +11,7 @@ import type { PeerId, VmId } from '../../protocols/ids.ts'
 import { MOVES_ACROSS_RECOVERIES } from '../../protocols/features.ts'
 import { type Done, failed, ok } from '../../protocols/outcome.ts'
 import { refusesVms } from '../state/mesh.ts'
-import { hostsForPlacement, requestOf } from '../placement/hosts.ts'
+import { hostsOf, requestOf } from '../placement/hosts.ts'
 import { place } from '../placement/place.ts'
 import type { Dependencies } from './outcome.ts'
 import { SingleFlight } from '../base/single-flight.ts'
@@ -34,20 +34,18 @@ export class Reservations {
   /** At the site's leader. */
   reserve(params: Params<'move.reserve'>, done: Done<{ host: PeerId }>): void {
     const { agreement } = this.#deps
-    const { m, vm, name, spec, epoch, bytes } = params
-    const { [vm]: known, ...reservations } = agreement.site.state.reservations
-    // A reservation of the same VM for an older move does not count against this one.
-    const hosts = hostsForPlacement({ ...agreement.site.state, reservations })
+    const { m, vm, name, spec, epoch } = params
+    const known = agreement.site.state.reservations[vm]
+    const hosts = hostsOf(agreement.site.state, vm)
       .filter(({ id }) => params.host === null || id === params.host)
       .map((each) => {
         const why = refusesVms(agreement.mesh.state, each.id)
         return why === '' ? each : { ...each, available: false, why }
       })
-    const asked = requestOf({ spec, disks: [] })
     const placed =
       known?.m === m && known.lapsed !== true
         ? ({ ok: true, host: known.host } as const)
-        : place({ ...asked, vm: name, diskBytes: Math.max(asked.diskBytes, bytes) }, hosts)
+        : place(requestOf(params), hosts)
     if (!placed.ok) {
       return done(failed({ code: 'NO_HOST', vm: name, reasons: placed.reasons.slice(0, REASONS_MAX) }))
     }

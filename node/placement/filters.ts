@@ -1,9 +1,14 @@
 /**
- * The conditions that a host must meet to take a VM: one row each, checked in this order. Only the peer that proposes a placement runs
- * them, so a new row needs no feature level.
+ * The conditions that a host must meet to take a VM: one row each, checked in this order. They hold for `vm create`, `vm set`, every move,
+ * also that of a drain, and the reservation at another site.
+ *
+ * To add one, add a row; its refusal may be a plain sentence. Only the site's leader runs the rows, before it proposes, so a new one needs
+ * no feature level. Two placements at the same moment do not see each other: only capacity is checked again in the log (state/capacity.ts).
  */
+import type { PeerId, VmId } from '../../protocols/ids.ts'
 import type { Words } from '../../protocols/phrases.ts'
 import type { Abilities } from '../../protocols/telemetry/messages.ts'
+import type { VmRecord } from '../../protocols/vm-record.ts'
 import { CAPACITY, type Demand, type HostLoad } from '../state/capacity.ts'
 import { whyUnable } from './needs.ts'
 
@@ -14,8 +19,12 @@ export type PlaceRequest = Demand & {
   readonly spec?: string
 }
 
+export type PlacedVm = VmRecord & { readonly id: VmId; readonly host: PeerId }
+
 export type Host = HostLoad & {
-  /** What it has published. Absent in replicated state, which does not know it, and then not compared. */
+  /** The other VMs that are on it or on their way to it. `specOf` reads a spec. */
+  readonly vms: readonly PlacedVm[]
+  /** What it has published. Absent where it is not compared: at a reservation, whose move was checked before. */
   readonly published?: { readonly abilities: Abilities | undefined }
   /** False while the host drains or cannot be reached; `why` tells which. */
   readonly available: boolean

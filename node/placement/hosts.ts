@@ -1,13 +1,32 @@
-/** The hosts of a site and a VM, as placement takes them. */
+/** Makes the input of placement from a site's state. Every way to place a VM uses these, so a filter sees the same in each. */
+import type { VmId } from '../../protocols/ids.ts'
 import { demandOf, hostLoads } from '../state/capacity.ts'
 import type { SiteState, SiteVm } from '../state/site.ts'
-import type { Host, PlaceRequest } from './filters.ts'
+import type { Host, PlacedVm, PlaceRequest } from './filters.ts'
 
-export const hostsForPlacement = (state: SiteState): Host[] =>
-  hostLoads(state).map((host) => ({ ...host, available: true, why: '' }))
+/** @param vm The VM to place, if it exists. It is in no host's `vms`, and a reservation for an older move takes no room. */
+export function hostsOf(site: SiteState, vm: VmId = ''): Host[] {
+  const { [vm]: _, ...reservations } = site.reservations
+  const state = { ...site, reservations }
+  const others = placedVms(state).filter(({ id }) => id !== vm)
+  const placed = Map.groupBy(others, ({ host }) => host)
+  return hostLoads(state).map((host) => ({ ...host, vms: placed.get(host.id) ?? [], available: true, why: '' }))
+}
 
-export const requestOf = (vm: { name?: string; spec: string; disks: SiteVm['disks'] }): PlaceRequest => ({
-  ...demandOf(vm),
-  vm: vm.name ?? '',
-  spec: vm.spec,
-})
+/** The site's VMs, and once more those that are on their way to one of its hosts. */
+export function placedVms({ reservations, vms }: SiteState): PlacedVm[] {
+  const all = Object.values(vms)
+  return [
+    ...all,
+    ...all.flatMap((vm) => (vm.move === undefined ? [] : [{ ...vm, host: vm.move.host }])),
+    ...Object.values(reservations).flatMap(({ vm: id, lapsed, ...rest }) =>
+      lapsed === true ? [] : [{ ...rest, id, wanted: 'running' as const }],
+    ),
+  ]
+}
+
+/** `bytes`: the size of all disks, of a VM whose `disks` are not known here. */
+export function requestOf(vm: { name: string; spec: string; disks?: SiteVm['disks']; bytes?: number }): PlaceRequest {
+  const demand = demandOf(vm)
+  return { ...demand, diskBytes: Math.max(demand.diskBytes, vm.bytes ?? 0), vm: vm.name, spec: vm.spec }
+}

@@ -1,11 +1,12 @@
 /**
  * Chooses the host of a site that takes a VM: of the hosts that pass every filter (filters.ts), the one with the
- * smallest share of memory committed, then the lowest id. Pure: every peer gets the same result from the same hosts.
+ * smallest share of memory committed, then the lowest id.
  *
- * Invariant (test/node/vm): the chosen host stays within its capacity.
+ * Invariant (test/node/placement): the chosen host stays within its capacity.
  */
 import type { PeerId } from '../../protocols/ids.ts'
 import type { Words } from '../../protocols/phrases.ts'
+import { CAPACITY } from '../state/capacity.ts'
 import { FILTERS, type Host, type PlaceRequest } from './filters.ts'
 
 type Reason = { readonly host: string; readonly why: Words }
@@ -30,8 +31,12 @@ export function place(request: PlaceRequest, hosts: readonly Host[]): Placement 
   return best === undefined ? { ok: false, reasons } : { ok: true, host: best.id, considered: reasons }
 }
 
-function refusalOf(request: PlaceRequest, host: Host): Words | undefined {
-  for (const { refuse } of FILTERS) {
+/** Why a VM cannot stay on its host with a changed spec. The log checks the capacity, in its order with the other checks. */
+export const whyNotStay = (request: PlaceRequest, host: Host): Words | undefined =>
+  refusalOf(request, host, FILTERS.filter(({ name }) => !(name in CAPACITY)))
+
+function refusalOf(request: PlaceRequest, host: Host, filters = FILTERS): Words | undefined {
+  for (const { refuse } of filters) {
     const refusal = refuse(host, request)
     if (refusal !== undefined) return refusal
   }

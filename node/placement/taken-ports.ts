@@ -2,16 +2,12 @@
 import type { PeerId, VmId } from '../../protocols/ids.ts'
 import { hostPort } from '../vm/forwards.ts'
 import { specOf } from '../vm/stored-spec.ts'
+import type { PlacedVm } from './filters.ts'
 
 type Forwarding = { readonly id?: VmId; readonly spec: string }
-type Placed = Required<Forwarding> & {
-  readonly name: string
-  readonly host: PeerId
-  readonly wanted: 'running' | 'stopped'
-}
 
 /** Why the VM would not start on the host beside those that are to run there. One that is stopped does not have its ports. */
-export function whyPortTaken(vm: Forwarding, host: PeerId, all: readonly Placed[]): string | undefined {
+export function whyPortTaken(vm: Forwarding, host: PeerId, all: readonly PlacedVm[]): string | undefined {
   const wanted = new Set(portsOf(vm))
   if (wanted.size === 0) return undefined
   for (const other of all) {

@@ -10,10 +10,10 @@ import type { Context } from '../context.ts'
 import { atLeader } from '../forwarding.ts'
 import { learnAbilities } from '../vms/host-abilities.ts'
 import { nameOfPeer } from '../lookup.ts'
-import { reachableHosts, withFreePorts } from '../vms/creation.ts'
+import { reachableHosts, withFreePorts } from '../vms/reachable-hosts.ts'
 import type { HostFacts } from '../../history/host-facts.ts'
 import { deletedUnder, type SiteState } from '../../state/site.ts'
-import { requestOf } from '../../placement/hosts.ts'
+import { placedVms, requestOf } from '../../placement/hosts.ts'
 import { parseForward, takes } from '../../vm/forwards.ts'
 import { whyUnableHere } from '../../placement/needs.ts'
 import { place } from '../../placement/place.ts'
@@ -34,7 +34,7 @@ const ADDRESSES_MAX = 32
 export function checkAtSite(context: Context, call: CallOf<'move.check'>): void {
   atLeader(context, call, () =>
     learnAbilities(context, (learnt) => {
-      const { vm, name, spec, bytes, from } = call.params
+      const { vm, name, spec, from } = call.params
       const { state } = context.agreement.site
       const { siteName } = context.config.identity
       // A source of an earlier version does not check this.
@@ -42,14 +42,11 @@ export function checkAtSite(context: Context, call: CallOf<'move.check'>): void 
       if (pinned !== undefined) return call.done(failed(pinned))
       const why = whyNotHere(state, call.params)
       if (why !== undefined) return call.done(failed(refusedMove(name, { host: siteName, why })))
-      // A reservation of the same VM for an older move does not count against this one.
-      const { [vm]: _, ...reservations } = state.reservations
-      const reachable = reachableHosts(context, learnt, { ...state, reservations })
+      const reachable = reachableHosts(context, learnt, vm)
       const hosts = withFreePorts(context, reachable, { id: vm, spec }).filter(({ id }) =>
         call.params.host === null ? id !== from : id === call.params.host,
       )
-      const asked = requestOf({ spec, disks: [] })
-      const placed = place({ ...asked, vm: name, diskBytes: Math.max(asked.diskBytes, bytes) }, hosts)
+      const placed = place(requestOf(call.params), hosts)
       if (placed.ok) return call.done(ok({ host: placed.host }))
       call.done(failed(noHostFor(name, placed.reasons.slice(0, REASONS_MAX))))
     }),
@@ -81,7 +78,7 @@ export function checkOnHost(context: Context, { params, done }: CallOf<'move.che
     (missing === undefined ? undefined : ({ say: 'no-key', key: missing } as const)) ??
     whyUnableHere(params.spec, abilities?.()) ??
     whyNoCpu(spec, platform) ??
-    whyPortTaken({ id: params.vm, spec: params.spec }, self, withIncoming(agreement.site.state)) ??
+    whyPortTaken({ id: params.vm, spec: params.spec }, self, placedVms(agreement.site.state)) ??
     // The VM's own QEMU listens on its ports while it waits for the guest's memory.
     whyNoForward(spec, ports.host, vms.moving.mayHaveMachine(params.vm))
   const { engine } = params
@@ -98,18 +95,6 @@ export function checkOnHost(context: Context, { params, done }: CallOf<'move.che
     )
   }
   done(failed(refusedMove(spec.name, { host: nameOfPeer(context, self), why })))
-}
-
-/** The site's VMs, and those that are on their way to one of its hosts. */
-function withIncoming({ reservations, vms }: SiteState): Parameters<typeof whyPortTaken>[2] {
-  const all = Object.values(vms)
-  return [
-    ...all,
-    ...all.flatMap((vm) => (vm.move === undefined ? [] : [{ ...vm, host: vm.move.host }])),
-    ...Object.values(reservations).flatMap(({ vm: id, lapsed, ...rest }) =>
-      lapsed === true ? [] : [{ ...rest, id, wanted: 'running' as const }],
-    ),
-  ]
 }
 
 function whyNoForward({ nics }: VmSpec, host: HostFacts, hasMachine: boolean): Words | undefined {

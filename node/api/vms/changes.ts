@@ -8,7 +8,8 @@ import { missingDependency, renamedInDependents } from '../../state/dependencies
 import type { SiteCommand } from '../../state/site-machine.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { changedKeys, changeSpec } from '../../vm/changed-spec.ts'
-import { whyUnable } from '../../placement/needs.ts'
+import { hostsOf, requestOf } from '../../placement/hosts.ts'
+import { whyNotStay } from '../../placement/place.ts'
 import { specOf, writeSpec } from '../../vm/stored-spec.ts'
 import type { Context } from '../context.ts'
 import { atSite } from '../forwarding.ts'
@@ -44,17 +45,17 @@ function change(
   if (!changed.ok) return done(changed)
   const spec = changed.value
   const { atOnce, atNextStart } = changedKeys(before, spec)
-  if (atNextStart.length > 0) {
-    const abilities = observation.sample(vm.host)?.sample.abilities ?? learnt.get(vm.host)
-    const why = whyUnable(writeSpec(spec), abilities)
-    const reasons = why === undefined ? [] : [{ host: nameOfPeer(context, vm.host), why }]
-    if (why !== undefined) return done(failed({ code: 'NO_HOST', vm: vm.name, reasons }))
-  }
   const { state } = showVm(context, vm)
   const waits = isHostLost(context, vm.host) && namingPeers(context, { waitsFor: vm.host })
   const answer = ok({ id, name: spec.name, state, atOnce, atNextStart, ...waits })
   if (atOnce.length + atNextStart.length === 0) return done(answer)
   const text = writeSpec(spec)
+  const host = hostsOf(agreement.site.state, id).find((each) => each.id === vm.host)
+  const abilities = observation.sample(vm.host)?.sample.abilities ?? learnt.get(vm.host)
+  // What the host can run matters only for other hardware.
+  const published = atNextStart.length > 0 && { published: { abilities } }
+  const why = host && whyNotStay(requestOf({ ...vm, name: spec.name, spec: text }), { ...host, ...published })
+  if (why !== undefined) return done(failed({ code: 'NO_HOST', vm: vm.name, reasons: [{ host: nameOfPeer(context, vm.host), why }] }))
   const missing = missingDependency(agreement.site.state, { spec: text }, vm)
   if (missing !== undefined) return done(failed({ code: 'NOT_FOUND', what: 'vm', name: missing }))
   const isRenamed = spec.name !== vm.name

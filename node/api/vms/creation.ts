@@ -1,21 +1,17 @@
 /** `vm create`: the leader of the site's group checks the spec, places the VM on a host, and commits both to the log. */
-import type { PeerId, VmId } from '../../../protocols/ids.ts'
 import { newUlid } from '../../../protocols/ids.ts'
 import { failed, ok } from '../../../protocols/outcome.ts'
-import type { Abilities } from '../../../protocols/telemetry/messages.ts'
 import type { Context } from '../context.ts'
 import { placeVm } from './placement-quota.ts'
-import { refusesVms } from '../../state/mesh.ts'
-import { hostsForPlacement, requestOf } from '../../placement/hosts.ts'
-import type { SiteImage, SiteState } from '../../state/site.ts'
-import type { Host } from '../../placement/filters.ts'
+import { requestOf } from '../../placement/hosts.ts'
+import type { SiteImage } from '../../state/site.ts'
 import { withMachine } from '../../placement/new-machine.ts'
-import { whyPortTaken } from '../../placement/taken-ports.ts'
 import type { NewSpec } from '../../vm/spec.ts'
 import { writeSpec } from '../../vm/stored-spec.ts'
 import { isWithheld, userDataIn, withoutUserData } from '../../vm/withheld-user-data.ts'
 import { refuse } from '../forwarding.ts'
 import { latestLayout, learnAbilities } from './host-abilities.ts'
+import { reachableHosts, withFreePorts } from './reachable-hosts.ts'
 import { nameOfPeer } from '../lookup.ts'
 import { committedAtLeader } from '../lost-answers.ts'
 import type { CallOf } from '../../rpc/operations.ts'
@@ -88,45 +84,3 @@ function checkedDisks({ agreement }: Context, spec: NewSpec): SiteImage[] {
   return disks
 }
 
-/** Hosts of this site; those that this peer cannot reach are marked as unavailable. */
-export const reachableHosts = (
-  context: Context,
-  learnt: ReadonlyMap<PeerId, Abilities | undefined> = new Map(),
-  state: SiteState = context.agreement.site.state,
-): Host[] =>
-  hostsForPlacement(state).map((host) => {
-    const why = unavailable(context, host.id)
-    const abilities = context.observation.sample(host.id)?.sample.abilities ?? learnt.get(host.id)
-    return { ...host, published: { abilities }, available: why === '', why }
-  })
-
-/** Marks the hosts on which another VM has a port that this one forwards: it would not start there. */
-export const withFreePorts = (
-  { agreement }: Pick<Context, 'agreement'>,
-  hosts: readonly Host[],
-  vm: { readonly id?: VmId; readonly spec: string },
-): Host[] => {
-  const all = Object.values(agreement.site.state.vms)
-  return hosts.map((host) => {
-    const why = host.available ? whyPortTaken(vm, host.id, all) : undefined
-    return why === undefined ? host : { ...host, available: false, why }
-  })
-}
-
-function unavailable(
-  { agreement, config, unconfirmedGrants, observation, succession }: Context,
-  host: PeerId,
-): string {
-  const refusal = refusesVms(agreement.mesh.state, host)
-  if (host === config.identity.peer) {
-    // It takes no grant yet, and its log may give way to one that lacks the VM.
-    return unconfirmedGrants.whyCatchingUp() === undefined
-      ? refusal
-      : 'was replaced, and waits for the logs of its groups'
-  }
-  // This peer recovered the group from a backup. The other hosts follow it only if nobody leads the group that they know.
-  if (!succession.isSettled(agreement.site.name)) return 'does not follow the recovered group yet'
-  if (refusal !== '') return refusal
-  const state = observation.peerState(host)
-  return state === 'alive' || state === 'suspect' ? '' : `is ${state}`
-}

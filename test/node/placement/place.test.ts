@@ -20,6 +20,7 @@ const host = (id: string, { capacity, committed, ...rest }: Change = {}): Host =
   name: `host-${id}`,
   capacity: { cpus: 2, memoryMiB: 4096, diskBytes: 16 * GIB, driver: 'kvm', labels: {}, ...capacity },
   committed: { cpus: 0, memoryMiB: 0, diskBytes: 0, ...committed },
+  vms: [],
   available: true,
   why: '',
   ...rest,

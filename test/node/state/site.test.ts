@@ -1,6 +1,6 @@
 import test from 'ava'
 import { emptySite, siteState, type SiteState } from '../../../node/state/site.ts'
-import { hostsForPlacement } from '../../../node/placement/hosts.ts'
+import { hostLoads } from '../../../node/state/capacity.ts'
 import { siteCommand, type SiteCommand, applySite } from '../../../node/state/site-machine.ts'
 import type { Epoch } from '../../../protocols/epoch.ts'
 import { TOMBSTONES_MAX } from '../../../protocols/limits.ts'
@@ -314,7 +314,7 @@ testProp(
       // The mesh's log names a host only after room was reserved there.
       if (each.kind === 'vm-adopt' && state.reservations[each.vm] === undefined) continue
       applySite(state, each)
-      for (const { capacity, committed } of hostsForPlacement(state))
+      for (const { capacity, committed } of hostLoads(state))
         t.true(committed.memoryMiB <= capacity.memoryMiB)
       for (const { id, epoch } of Object.values(state.vms)) {
         t.true(epoch.join() >= (highest.get(id) ?? ''))

@@ -37,6 +37,7 @@ function hostOf([, name = '', ...rest]: RegExpExecArray, index: number): Host {
       labels: labelsOf(labels),
     },
     committed: { cpus: Number(cpusUsed), memoryMiB: Number(memoryUsed), diskBytes: Number(diskUsed) * GIB },
+    vms: [],
     available: unavailable === undefined,
     why: unavailable === undefined ? '' : `is ${unavailable}`,
   }

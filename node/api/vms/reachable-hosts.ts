@@ -1,0 +1,51 @@
+/** The hosts of this site for placement, with what only this peer knows of them. */
+import type { PeerId, VmId } from '../../../protocols/ids.ts'
+import type { Abilities } from '../../../protocols/telemetry/messages.ts'
+import type { Host } from '../../placement/filters.ts'
+import { hostsOf } from '../../placement/hosts.ts'
+import { whyPortTaken } from '../../placement/taken-ports.ts'
+import { refusesVms } from '../../state/mesh.ts'
+import type { Context } from '../context.ts'
+
+/** Those that this peer cannot reach are marked as unavailable. `vm`: as for `hostsOf`. */
+export const reachableHosts = (
+  context: Context,
+  learnt: ReadonlyMap<PeerId, Abilities | undefined> = new Map(),
+  vm?: VmId,
+): Host[] =>
+  hostsOf(context.agreement.site.state, vm).map((host) => {
+    const why = unavailable(context, host.id)
+    const abilities = context.observation.sample(host.id)?.sample.abilities ?? learnt.get(host.id)
+    return { ...host, published: { abilities }, available: why === '', why }
+  })
+
+/** Marks the hosts on which another VM has a port that this one forwards: it would not start there. */
+export const withFreePorts = (
+  { agreement }: Pick<Context, 'agreement'>,
+  hosts: readonly Host[],
+  vm: { readonly id?: VmId; readonly spec: string },
+): Host[] => {
+  const all = Object.values(agreement.site.state.vms)
+  return hosts.map((host) => {
+    const why = host.available ? whyPortTaken(vm, host.id, all) : undefined
+    return why === undefined ? host : { ...host, available: false, why }
+  })
+}
+
+function unavailable(
+  { agreement, config, unconfirmedGrants, observation, succession }: Context,
+  host: PeerId,
+): string {
+  const refusal = refusesVms(agreement.mesh.state, host)
+  if (host === config.identity.peer) {
+    // It takes no grant yet, and its log may give way to one that lacks the VM.
+    return unconfirmedGrants.whyCatchingUp() === undefined
+      ? refusal
+      : 'was replaced, and waits for the logs of its groups'
+  }
+  // This peer recovered the group from a backup. The other hosts follow it only if nobody leads the group that they know.
+  if (!succession.isSettled(agreement.site.name)) return 'does not follow the recovered group yet'
+  if (refusal !== '') return refusal
+  const state = observation.peerState(host)
+  return state === 'alive' || state === 'suspect' ? '' : `is ${state}`
+}
