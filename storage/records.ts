@@ -6,7 +6,7 @@ import { codec, type Codec } from '../protocols/codec.ts'
 import { diskState } from '../protocols/disk-state.ts'
 import { epoch } from '../protocols/epoch.ts'
 import { imageId, name, peerId, siteId, ulid, vmId } from '../protocols/ids.ts'
-import { DISKS_MAX, NICS_MAX, SPEC_BYTES_MAX, TRACKERS_MAX } from '../protocols/limits.ts'
+import { DISKS_MAX, NICS_MAX, TRACKERS_MAX } from '../protocols/limits.ts'
 import { began, rest, wishes } from '../protocols/move/messages.ts'
 import {
   boolean,
@@ -20,6 +20,7 @@ import {
   record,
   text,
 } from '../protocols/shape.ts'
+import { VM_RECORD, withVmRecord } from '../protocols/vm-record.ts'
 import { key } from './keyspace.ts'
 import type { Op, Store } from './store.ts'
 
@@ -60,26 +61,28 @@ export function leftMesh(store: Pick<Store, 'recovered'>): string | undefined {
  * `grant/<vm>`: entitles this host to run the VM under that epoch (DESIGN section 3), with all that it needs to start
  * it alone.
  */
-const grantShape = record({
-  vm: vmId,
-  name,
-  epoch,
-  terms: oneOf('held'),
-  spec: text(SPEC_BYTES_MAX),
-  disks: diskState,
-  wanted: oneOf('running', 'stopped'),
-  deleting: boolean,
-  /** Boot of the machine in which the guest was last started; after another boot `autostart` applies. */
-  boot: text(64, 0),
-  /** Index of the site's log from which this was taken: an older state of that log changes nothing here. */
-  index: optional(integer(0, 2 ** 52)),
-  /** Generation of that log. */
-  generation: optional(integer(0, 2 ** 52)),
-  /** The guest is to be paused or asleep when it first runs here, or stays off until the site's log has it as stopped. */
-  rest: optional(rest),
-  /** The guest's first run under this epoch, which the source of its move is told. */
-  began: optional(began),
-})
+const grantShape = record(
+  withVmRecord({
+    vm: vmId,
+    name,
+    epoch,
+    terms: oneOf('held'),
+    spec: VM_RECORD.spec,
+    disks: diskState,
+    wanted: VM_RECORD.wanted,
+    deleting: boolean,
+    /** Boot of the machine in which the guest was last started; after another boot `autostart` applies. */
+    boot: text(64, 0),
+    /** Index of the site's log from which this was taken: an older state of that log changes nothing here. */
+    index: optional(integer(0, 2 ** 52)),
+    /** Generation of that log. */
+    generation: optional(integer(0, 2 ** 52)),
+    /** The guest is to be paused or asleep when it first runs here, or stays off until the site's log has it as stopped. */
+    rest: optional(rest),
+    /** The guest's first run under this epoch, which the source of its move is told. */
+    began: optional(began),
+  }),
+)
 export type Grant = Of<typeof grantShape>
 export const grant = codec('grant', grantShape)
 

@@ -30,6 +30,7 @@ import {
   type Rest,
   type MoveOptions,
 } from '../../protocols/move/messages.ts'
+import { recordOf, type VmRecord } from '../../protocols/vm-record.ts'
 import { type Costs, noteCost } from './cost.ts'
 import { compareClocks, type Downtime, endLastPause, endPause } from './downtime.ts'
 import { type GuestState, hasMemory, type Known, restOf, whyCold, whyRefused } from './mode.ts'
@@ -66,91 +67,89 @@ export const notBegun = (vm: string, to: string): Failure => ({
   next: `godwit vm move ${vm} --to ${to} again, with the same options; the VM is where it was`,
 })
 
-export type Source = Costs & {
-  readonly m: string
-  readonly vm: string
-  readonly name: string
-  readonly scope: 'site' | 'mesh'
-  /** Site the VM leaves. */
-  readonly from: string
-  readonly epoch: readonly [number, number, number, number]
-  readonly spec: string
-  /** Follows the VM's record while `isPreparing`; set by the shell before each event. */
-  wanted: 'running' | 'stopped'
-  /** Images from which the disks were made: the destination fetches them while the guest still runs. */
-  readonly base: DiskState
-  /** Limit for the destination's downloads. */
-  readonly bytesPerSecond?: number | undefined
-  /** What runs guests on this host; undefined when it cannot send running ones. Set by the shell before each event. */
-  engine?: Engine | undefined
-  /** The move is withdrawn after this time without progress. */
-  readonly timeoutMs: number
-  /** Undefined for a move that an earlier version began: the destination tells them. */
-  wishes?: MoveOptions | undefined
-  /** Whether the guest may change hosts now, by `wishes.window`, `wishes.after` and commands in progress; set by the shell before each event. */
-  mayCutOver?: boolean | undefined
-  /** Set by the shell before each event, like the next two. */
-  guest: GuestState
-  /** The spec of the machine that runs, where a change waits for the guest's next start. */
-  machine?: string | undefined
-  /** To the destination. */
-  rttMs?: number | undefined
-  /** What the destination has said in `seeded`. `isOutdated`: of a guest with another CPU. */
-  answer: (Pick<Known, 'answered' | 'keepsRest'> & { readonly isOutdated?: true }) | undefined
-  /** Why the guest has to be off during the move; empty when it can run, undefined until the destination has answered. */
-  whyCold: string | undefined
-  /** How the guest is to arrive. */
-  rest: Rest | undefined
-  /** The spec of the machine that the destination was told to make. */
-  readied?: string | undefined
-  /** Number of the newest attempt to carry the running guest. The first one is higher than any before a restart. */
-  attempt: number
-  /** Attempts that have failed. */
-  failures: number
-  /** The guest is held here, and all its memory was sent. After a restart of this host the promise tells it. */
-  isCarried: boolean
-  /** `images` were captured after the guest's end, by this process. */
-  isFinal?: boolean | undefined
-  /** The destination accepts an offer while the last of the memory is in flight. */
-  mayOfferEarly?: boolean | undefined
-  /** The destination has not confirmed the last of the memory yet. */
-  isInFlight?: boolean | undefined
-  memory: MemoryProgress
-  phase: Phase
-  /** What the destination fetches while the guest runs: at first `base`, then the disks as they were in each round. */
-  seeds: DiskState
-  /** Number of `seeds`. */
-  round: number
-  /** What the destination has received before this round, and in the one before. */
-  receivedBytes: number
-  lastRoundBytes: number
-  /** The disks as they were when the guest had stopped. */
-  images: DiskState
-  /** Phase that the destination reported. */
-  remotePhase: string
-  readonly downtime: Downtime
-  /** The destination has reported the guest as it should be there. */
-  isConfirmed: boolean
-  /** The destination received the guest's memory, lost it, and booted the guest. */
-  hasLostMemory: boolean
-  /** When this host learnt that the VM was taken, and the generation of the owning group at that time. */
-  takenAtMs: number
-  takenIn?: number | undefined
-  /** Why the guest did not start at the destination, as that reported it. */
-  startFailure: string
-  why: string
-  failure: Failure | undefined
-  /** The destination could not fetch the disks this time, and would try again. */
-  mayRepeat?: boolean | undefined
-  /** Time of the last progress. */
-  progressMs: number
-  /** Set by the shell before each event. */
-  nowMs: number
-  /** Generation of the owning group, as this host knows it; set by the shell before each event. */
-  generation?: number | undefined
-  /** The only generation of this move's offers, as the synced promise names it; 0 when it names none. */
-  promisedIn?: number | undefined
-}
+/** `wanted` follows the VM's record while `isPreparing`; the shell sets it before each event. */
+export type Source = Costs &
+  VmRecord & {
+    readonly m: string
+    readonly vm: string
+    readonly scope: 'site' | 'mesh'
+    /** Site the VM leaves. */
+    readonly from: string
+    readonly epoch: readonly [number, number, number, number]
+    /** Images from which the disks were made: the destination fetches them while the guest still runs. */
+    readonly base: DiskState
+    /** Limit for the destination's downloads. */
+    readonly bytesPerSecond?: number | undefined
+    /** What runs guests on this host; undefined when it cannot send running ones. Set by the shell before each event. */
+    engine?: Engine | undefined
+    /** The move is withdrawn after this time without progress. */
+    readonly timeoutMs: number
+    /** Undefined for a move that an earlier version began: the destination tells them. */
+    wishes?: MoveOptions | undefined
+    /** Whether the guest may change hosts now, by `wishes.window`, `wishes.after` and commands in progress; set by the shell before each event. */
+    mayCutOver?: boolean | undefined
+    /** Set by the shell before each event, like the next two. */
+    guest: GuestState
+    /** The spec of the machine that runs, where a change waits for the guest's next start. */
+    machine?: string | undefined
+    /** To the destination. */
+    rttMs?: number | undefined
+    /** What the destination has said in `seeded`. `isOutdated`: of a guest with another CPU. */
+    answer: (Pick<Known, 'answered' | 'keepsRest'> & { readonly isOutdated?: true }) | undefined
+    /** Why the guest has to be off during the move; empty when it can run, undefined until the destination has answered. */
+    whyCold: string | undefined
+    /** How the guest is to arrive. */
+    rest: Rest | undefined
+    /** The spec of the machine that the destination was told to make. */
+    readied?: string | undefined
+    /** Number of the newest attempt to carry the running guest. The first one is higher than any before a restart. */
+    attempt: number
+    /** Attempts that have failed. */
+    failures: number
+    /** The guest is held here, and all its memory was sent. After a restart of this host the promise tells it. */
+    isCarried: boolean
+    /** `images` were captured after the guest's end, by this process. */
+    isFinal?: boolean | undefined
+    /** The destination accepts an offer while the last of the memory is in flight. */
+    mayOfferEarly?: boolean | undefined
+    /** The destination has not confirmed the last of the memory yet. */
+    isInFlight?: boolean | undefined
+    memory: MemoryProgress
+    phase: Phase
+    /** What the destination fetches while the guest runs: at first `base`, then the disks as they were in each round. */
+    seeds: DiskState
+    /** Number of `seeds`. */
+    round: number
+    /** What the destination has received before this round, and in the one before. */
+    receivedBytes: number
+    lastRoundBytes: number
+    /** The disks as they were when the guest had stopped. */
+    images: DiskState
+    /** Phase that the destination reported. */
+    remotePhase: string
+    readonly downtime: Downtime
+    /** The destination has reported the guest as it should be there. */
+    isConfirmed: boolean
+    /** The destination received the guest's memory, lost it, and booted the guest. */
+    hasLostMemory: boolean
+    /** When this host learnt that the VM was taken, and the generation of the owning group at that time. */
+    takenAtMs: number
+    takenIn?: number | undefined
+    /** Why the guest did not start at the destination, as that reported it. */
+    startFailure: string
+    why: string
+    failure: Failure | undefined
+    /** The destination could not fetch the disks this time, and would try again. */
+    mayRepeat?: boolean | undefined
+    /** Time of the last progress. */
+    progressMs: number
+    /** Set by the shell before each event. */
+    nowMs: number
+    /** Generation of the owning group, as this host knows it; set by the shell before each event. */
+    generation?: number | undefined
+    /** The only generation of this move's offers, as the synced promise names it; 0 when it names none. */
+    promisedIn?: number | undefined
+  }
 
 export type SourceEvent =
   | { readonly kind: 'start' }
@@ -487,9 +486,20 @@ const limitOf = ({ bytesPerSecond }: Source): { bytesPerSecond?: number } =>
 
 /** What the destination has to know to run the VM. */
 function termsOf(source: Source, images: DiskState): Omit<Message & { kind: 'offer' }, 'kind'> {
-  const { m, vm, name, scope, from, epoch, readied: spec = source.spec, wanted, generation, rest } = source
+  const { m, vm, scope, from, epoch, readied: spec = source.spec, generation, rest } = source
   const valid = { ...(generation !== undefined && { generation }), ...(rest && { rest }) }
-  return { m, vm, name, scope, from, epoch, spec, wanted, images: [...images], ...limitOf(source), ...valid }
+  return {
+    ...recordOf(source),
+    m,
+    vm,
+    scope,
+    from,
+    epoch,
+    spec,
+    images: [...images],
+    ...limitOf(source),
+    ...valid,
+  }
 }
 
 function offerOf(source: Source): Message {

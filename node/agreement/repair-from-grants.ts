@@ -10,6 +10,7 @@
  */
 import { compareEpochs } from '../../protocols/epoch.ts'
 import type { PeerId } from '../../protocols/ids.ts'
+import { recordOf } from '../../protocols/vm-record.ts'
 import { key } from '../../storage/keyspace.ts'
 import { grant as grantRecord, knownPeer } from '../../storage/records.ts'
 import type { Store } from '../../storage/store.ts'
@@ -52,15 +53,16 @@ export function mendSite(
   const elsewhere = (id: PeerId): boolean => (mesh?.peers[id]?.site ?? site) !== site
   if (!othersKnown(store, peer).every(elsewhere)) return undefined
   for (const [, value] of store.recovered(key('grant'))) {
-    const { terms: _terms, boot: _boot, index: _index, vm: id, ...held } = grantRecord.decode(value)
+    const held = grantRecord.decode(value)
+    const { vm: id, epoch, disks, deleting } = held
     const known = state.vms[id]
     // The VM has a new host, or is deleted: this grant is void.
-    if (known !== undefined && compareEpochs(known.epoch, held.epoch) > 0) continue
+    if (known !== undefined && compareEpochs(known.epoch, epoch) > 0) continue
     const gone = state.tombstones?.find((each) => each.vm === id)
-    if (gone !== undefined && compareEpochs(gone.epoch, held.epoch) >= 0) continue
-    const vm: SiteVm = { kill: false, ...known, ...held, id, host: peer }
+    if (gone !== undefined && compareEpochs(gone.epoch, epoch) >= 0) continue
+    const vm: SiteVm = { kill: false, ...known, ...recordOf(held), id, host: peer, epoch, disks, deleting }
     // A move under an older epoch is over. What became of a move under this epoch stands in the move's own logs.
-    if (known !== undefined && compareEpochs(known.epoch, held.epoch) < 0) delete vm.move
+    if (known !== undefined && compareEpochs(known.epoch, epoch) < 0) delete vm.move
     state.vms[id] = vm
   }
   // New epochs are higher than any in a lost entry.

@@ -15,6 +15,7 @@ import {
 } from '../../storage/records.ts'
 import type { Op, Store } from '../../storage/store.ts'
 import type { SiteState, SiteVm } from '../state/site.ts'
+import { newGrant } from '../vm/record.ts'
 
 type Records = Pick<Store, 'recovered'>
 
@@ -33,9 +34,8 @@ export function vmsToConfirm(store: Records, self: PeerId, state: SiteState): Si
 export const confirmOps = (store: Records, vms: readonly SiteVm[]): Op[] =>
   vms.flatMap((vm): Op[] => {
     if (isGranted(store, vm)) return [noDoubtOp(vm.id)]
-    const { id, name, epoch, spec, disks, wanted, deleting } = vm
-    const grant = { vm: id, name, epoch, terms: 'held' as const, spec, disks, wanted, deleting, boot: '' }
-    return [noDoubtOp(id), { kind: 'put', key: key('grant', id), value: grantRecord.encode(grant) }]
+    const value = grantRecord.encode(newGrant(vm.id, vm))
+    return [noDoubtOp(vm.id), { kind: 'put', key: key('grant', vm.id), value }]
   })
 
 function recordOf(store: Records, space: 'grant' | 'promise', vm: VmId): Uint8Array | undefined {

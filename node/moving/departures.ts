@@ -12,6 +12,7 @@
 import { compareHomes } from '../../protocols/epoch.ts'
 import type { PeerId, VmId } from '../../protocols/ids.ts'
 import { message as moveMessage, type Message, PROTOCOL } from '../../protocols/move/messages.ts'
+import { recordOf } from '../../protocols/vm-record.ts'
 import type { Grant, HolderPromise } from '../../storage/records.ts'
 import { presentToSite } from '../reconcile/grant-presentation.ts'
 import { SingleFlight } from '../base/single-flight.ts'
@@ -94,22 +95,20 @@ export class Departures {
   /** The new host answers an offer of what it has taken with `running`. */
   #ask({ grant, promise, m, to }: Departure): void {
     const { site, transport, vms } = this.#deps
-    const { vm, name, epoch, spec, wanted } = grant
+    const { vm, epoch } = grant
     const { attempt, disks: images, generation = 0 } = promise
     const scope = to.site === site ? 'site' : 'mesh'
     const { rest } = vms.moving.noteOf(vm, m) ?? {}
     const offer = {
+      ...recordOf(grant),
       m,
       vm,
-      name,
       scope,
       from: site,
       epoch,
-      spec,
-      wanted,
-      ...(rest && { rest }),
       images,
       generation,
+      ...(rest && { rest }),
     } as const
     // A host that does not know of the take yet must not make disks from the images: they lack what came with the guest's memory.
     const message: Message =

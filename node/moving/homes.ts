@@ -10,11 +10,13 @@
  */
 import { compareEpochs, compareHomes } from '../../protocols/epoch.ts'
 import { MOVES_ACROSS_RECOVERIES } from '../../protocols/features.ts'
+import { recordOf } from '../../protocols/vm-record.ts'
 import { SingleFlight } from '../base/single-flight.ts'
 import { homeOf, takenEpoch } from '../state/mesh.ts'
 import { deletedUnder, type SiteVm } from '../state/site.ts'
 import type { SiteCommand } from '../state/site-machine.ts'
 import type { Dependencies } from './outcome.ts'
+import { newGrant } from '../vm/record.ts'
 
 export class Homes {
   readonly #deps: Dependencies
@@ -101,7 +103,7 @@ export class Homes {
     const { agreement, self, site, vms } = this.#deps
     for (const move of Object.values(agreement.mesh.state.moves)) {
       if (move.state !== 'taken' || move.host !== self || move.to !== site) continue
-      const { vm, name, spec, disks, wanted } = move
+      const { vm, disks } = move
       const epoch = takenEpoch(move)
       const record = agreement.site.state.vms[vm]
       // The site's log has the VM already, or this host has given it up since.
@@ -109,10 +111,9 @@ export class Homes {
         continue
       if (compareEpochs(agreement.mesh.state.homes[vm]?.epoch ?? epoch, epoch) !== 0) continue
       const grant = vms.grantOf(vm)
-      if (grant === undefined || compareEpochs(grant.epoch, epoch) < 0) {
-        vms.take({ vm, name, epoch, terms: 'held', spec, disks, wanted, deleting: false, boot: '' })
-      }
-      this.#adopt({ m: move.m, vm, name, spec, disks, host: self, wanted, epoch })
+      if (grant === undefined || compareEpochs(grant.epoch, epoch) < 0)
+        vms.take(newGrant(vm, { ...move, epoch }))
+      this.#adopt({ ...recordOf(move), m: move.m, vm, disks, host: self, epoch })
     }
   }
 
@@ -127,8 +128,7 @@ export class Homes {
       if (grant === undefined || m === undefined || vms.promisedTo(vm) !== undefined) continue
       if (compareHomes(epoch, grant.epoch) <= 0 || deletedUnder(agreement.site.state, vm) !== undefined)
         continue
-      const { name, spec, disks, wanted } = grant
-      this.#adopt({ m, vm, name, spec, disks, host: self, wanted, epoch })
+      this.#adopt({ ...recordOf(grant), m, vm, disks: grant.disks, host: self, epoch })
     }
   }
 

@@ -24,6 +24,7 @@ import {
 } from '../../migration/move/source.ts'
 import { isActive } from '../../protocols/rate/schedule.ts'
 import { MOVES_ACROSS_RECOVERIES, STOPS_WHILE_WAITING } from '../../protocols/features.ts'
+import { recordOf } from '../../protocols/vm-record.ts'
 import type { HolderPromise, MoveNote } from '../../storage/records.ts'
 import type { CapturedDisk } from '../drivers/disks.ts'
 import { peersOfSite } from '../state/mesh.ts'
@@ -85,9 +86,9 @@ export class Outbound {
     const nowMs = deps.clock.nowMs()
     this.#deps = deps
     this.#to = { site: to.site, host: to.host, foreseen: to.whyCold, isUncertain: false }
-    const { id, name, epoch, spec, wanted, disks } = vm
+    const { id, epoch, disks } = vm
     const scope = to.site === deps.site ? 'site' : 'mesh'
-    const terms = { m, vm: id, name, scope, from: deps.site, epoch, spec, wanted, base: disks } as const
+    const terms = { ...recordOf(vm), m, vm: id, scope, from: deps.site, epoch, base: disks } as const
     const note = deps.vms.moving.noteOf(id, m) ?? {}
     const { bridges, bytesPerSecond, wishes } = { ...to, ...note }
     this.#bridges = bridges
@@ -365,7 +366,7 @@ export class Outbound {
     const to = this.#to.site
     if (step === 'intend') {
       const named = supportsNamed(agreement.mesh)
-      const intent = { m, vm, name, from, to, source: self, host, epoch, spec, wanted, ...named }
+      const intent = { ...recordOf(this.source), m, vm, from, to, source: self, host, epoch, ...named }
       return agreement.proposeMesh({ kind: 'move-intend', ...intent }, done)
     }
     if (step === 'mark') {

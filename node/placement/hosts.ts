@@ -10,7 +10,12 @@ export function hostsOf(site: SiteState, vm: VmId = ''): Host[] {
   const state = { ...site, reservations }
   const others = placedVms(state).filter(({ id }) => id !== vm)
   const placed = Map.groupBy(others, ({ host }) => host)
-  return hostLoads(state).map((host) => ({ ...host, vms: placed.get(host.id) ?? [], available: true, why: '' }))
+  return hostLoads(state).map((host) => ({
+    ...host,
+    vms: placed.get(host.id) ?? [],
+    available: true,
+    why: '',
+  }))
 }
 
 /** The site's VMs, and once more those that are on their way to one of its hosts. */
@@ -26,7 +31,12 @@ export function placedVms({ reservations, vms }: SiteState): PlacedVm[] {
 }
 
 /** `bytes`: the size of all disks, of a VM whose `disks` are not known here. */
-export function requestOf(vm: { name: string; spec: string; disks?: SiteVm['disks']; bytes?: number }): PlaceRequest {
+export function requestOf(vm: {
+  name: string
+  spec: string
+  disks?: SiteVm['disks']
+  bytes?: number
+}): PlaceRequest {
   const demand = demandOf(vm)
   return { ...demand, diskBytes: Math.max(demand.diskBytes, vm.bytes ?? 0), vm: vm.name, spec: vm.spec }
 }

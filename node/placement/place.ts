@@ -33,7 +33,11 @@ export function place(request: PlaceRequest, hosts: readonly Host[]): Placement 
 
 /** Why a VM cannot stay on its host with a changed spec. The log checks the capacity, in its order with the other checks. */
 export const whyNotStay = (request: PlaceRequest, host: Host): Words | undefined =>
-  refusalOf(request, host, FILTERS.filter(({ name }) => !(name in CAPACITY)))
+  refusalOf(
+    request,
+    host,
+    FILTERS.filter(({ name }) => !(name in CAPACITY)),
+  )
 
 function refusalOf(request: PlaceRequest, host: Host, filters = FILTERS): Words | undefined {
   for (const { refuse } of filters) {

@@ -8,6 +8,7 @@
 import { compareEpochs, compareHomes } from '../../protocols/epoch.ts'
 import type { PeerId } from '../../protocols/ids.ts'
 import type { Done } from '../../protocols/outcome.ts'
+import { recordOf, type VmRecord } from '../../protocols/vm-record.ts'
 import type { Grant, HolderPromise } from '../../storage/records.ts'
 import type { Agreement } from '../agreement/agreement.ts'
 import type { UnconfirmedGrants } from '../data-folder/unconfirmed-grants.ts'
@@ -19,7 +20,7 @@ import { inOrder } from '../base/tasks.ts'
 
 /** What the mesh's group has to know, and a site's. */
 type Held = Pick<Grant, 'vm' | 'epoch' | 'disks'>
-type HeldInSite = Held & Pick<Grant, 'name' | 'spec' | 'wanted' | 'deleting'>
+type HeldInSite = Held & VmRecord & Pick<Grant, 'deleting'>
 /** Proposes one grant. */
 type Proposal = (generation: number, done: Done<unknown>) => void
 
@@ -30,8 +31,8 @@ export function presentToSite(
   { host, generation, held }: Presented,
   done: Done<unknown>,
 ): void {
-  const { vm, name, epoch, spec, disks, wanted, deleting } = held
-  const presented = { vm, name, epoch, spec, disks, wanted, deleting, host }
+  const { vm, epoch, disks, deleting } = held
+  const presented = { ...recordOf(held), vm, epoch, disks, deleting, host }
   agreement.proposeSite({ kind: 'present-grant', generation, ...presented }, done)
 }
 

@@ -14,6 +14,7 @@ import type { SiteVm } from '../state/site.ts'
 import { specOf } from '../vm/stored-spec.ts'
 import { hasGivenUp, type LocalVm, promisedTo } from './local-vm.ts'
 import type { Wanted } from './plan.ts'
+import { isSameRecord, newGrant } from '../vm/record.ts'
 
 /** What reconciliation needs of the rest of the peer (node/parts/guests.ts). */
 export type Dependencies = {
@@ -58,18 +59,7 @@ const DEPENDENCY_MS = 300_000
 export function grantFrom(record: SiteVm, local: LocalVm, at: LogPosition): Grant | undefined {
   const { grant: held } = local
   if (hasGivenUp(local, record.epoch)) return undefined
-  const next: Grant = {
-    vm: record.id,
-    name: record.name,
-    epoch: record.epoch,
-    terms: 'held',
-    spec: record.spec,
-    disks: record.disks,
-    wanted: record.wanted,
-    deleting: record.deleting,
-    boot: held?.boot ?? '',
-    ...at,
-  }
+  const next: Grant = { ...newGrant(record.id, record), boot: held?.boot ?? '', ...at }
   if (held === undefined) return next
   const newer = compareEpochs(next.epoch, held.epoch)
   if (newer < 0) return undefined
@@ -89,11 +79,9 @@ function isBefore({ generation, index }: LogPosition, held: Grant): boolean {
 /** A new log position alone is no reason to write. */
 const sameGrant = (a: Grant, b: Grant): boolean =>
   compareEpochs(a.epoch, b.epoch) === 0 &&
-  a.spec === b.spec &&
   a.disks.length === b.disks.length &&
-  a.wanted === b.wanted &&
   a.deleting === b.deleting &&
-  a.name === b.name
+  isSameRecord(a, b)
 
 /** The input of plan.ts. */
 export function wantedOf(local: LocalVm, deps: Dependencies, nowMs: number): Wanted {

@@ -36,6 +36,7 @@ import {
   since,
   text,
 } from '../../protocols/shape.ts'
+import { withVmRecord } from '../../protocols/vm-record.ts'
 import { generations } from './generations.ts'
 import { admittedOf, sitesByName } from './mesh-index.ts'
 import { named } from './move-offers.ts'
@@ -63,19 +64,21 @@ export const moveFields = {
 /** `atMs`: when it was asked, by the agreed clock of that home's group. */
 export const pendingPower = { wanted, kill: boolean, atMs: integer(0, 2 ** 52) }
 
-const moveShape = record({
-  ...moveFields,
-  /** Empty after a cancel, because no host will start the VM from it. */
-  spec: text(SPEC_BYTES_MAX, 0),
-  state: oneOf('intended', 'taken', 'cancelled'),
-  why: text(300, 0),
-  disks,
-  /** The mesh group's generation at the intent; after a take, the one at the take. */
-  generation: optional(generation),
-  named,
-  /** Asked at an earlier home, which the VM left by move m. */
-  wish: since(MOVES_ACROSS_RECOVERIES, optional(record({ m: ulid, ...pendingPower }))),
-})
+const moveShape = record(
+  withVmRecord({
+    ...moveFields,
+    /** Empty after a cancel, because no host will start the VM from it. */
+    spec: text(SPEC_BYTES_MAX, 0),
+    state: oneOf('intended', 'taken', 'cancelled'),
+    why: text(300, 0),
+    disks,
+    /** The mesh group's generation at the intent; after a take, the one at the take. */
+    generation: optional(generation),
+    named,
+    /** Asked at an earlier home, which the VM left by move m. */
+    wish: since(MOVES_ACROSS_RECOVERIES, optional(record({ m: ulid, ...pendingPower }))),
+  }),
+)
 export type MeshMove = Of<typeof moveShape>
 
 /** `expiresMs` 0: never. */

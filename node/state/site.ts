@@ -35,6 +35,7 @@ import {
   text,
 } from '../../protocols/shape.ts'
 import { COPIES } from '../../protocols/roles/copies.ts'
+import { withVmRecord } from '../../protocols/vm-record.ts'
 import { named } from './move-offers.ts'
 import { generation, recovery } from './recovery.ts'
 import { disks, specText as spec, wanted } from './vm-spec.ts'
@@ -81,27 +82,29 @@ const moveShape = record({
   /** The spec that the VM gets when it is taken. */
   spec: since(CHANGED_SPECS, optional(spec)),
 })
-const vmShape = record({
-  id: vmId,
-  name,
-  spec,
-  disks,
-  wanted,
-  /** The next stop may kill the guest. */
-  kill: boolean,
-  host: peerId,
-  epoch,
-  deleting: boolean,
-  move: optional(moveShape),
-  /** The newest move that ended while the VM stayed in the site, so that a repeated command gets the same answer. */
-  ended: optional(
-    record({ m: ulid, how: oneOf('taken', 'cancelled'), why: text(300, 0), unsafe: optional(boolean) }),
-  ),
-  /** When `wanted` was last asked. */
-  wantedMs: since(MOVES_ACROSS_RECOVERIES, optional(agreedMs)),
-  /** The newest move whose earlier home has reported the state that was asked there. */
-  settled: since(MOVES_ACROSS_RECOVERIES, optional(ulid)),
-})
+const vmShape = record(
+  withVmRecord({
+    id: vmId,
+    name,
+    spec,
+    disks,
+    wanted,
+    /** The next stop may kill the guest. */
+    kill: boolean,
+    host: peerId,
+    epoch,
+    deleting: boolean,
+    move: optional(moveShape),
+    /** The newest move that ended while the VM stayed in the site, so that a repeated command gets the same answer. */
+    ended: optional(
+      record({ m: ulid, how: oneOf('taken', 'cancelled'), why: text(300, 0), unsafe: optional(boolean) }),
+    ),
+    /** When `wanted` was last asked. */
+    wantedMs: since(MOVES_ACROSS_RECOVERIES, optional(agreedMs)),
+    /** The newest move whose earlier home has reported the state that was asked there. */
+    settled: since(MOVES_ACROSS_RECOVERIES, optional(ulid)),
+  }),
+)
 export const reservationFields = { m: ulid, vm: vmId, name, spec, host: peerId, epoch }
 const reservationShape = record({
   ...reservationFields,

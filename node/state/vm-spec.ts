@@ -7,12 +7,12 @@ import {
   integer,
   list,
   type Of,
-  oneOf,
   optional,
   record,
   type Shape,
   text,
 } from '../../protocols/shape.ts'
+import { VM_RECORD } from '../../protocols/vm-record.ts'
 
 /**
  * The fields that the state machines read. The whole spec was checked where it was written (node/vm/spec.ts); these
@@ -54,6 +54,6 @@ export const specText: Shape<string> = (value, at) => {
   return checked
 }
 
-export const wanted = oneOf('running', 'stopped')
+export const wanted = VM_RECORD.wanted
 
 export const disks = list(record({ image: imageId, bytes: integer(0, IMAGE_BYTES_MAX) }), DISKS_MAX)

@@ -3,7 +3,7 @@ import { codec } from '../codec.ts'
 import { diskState } from '../disk-state.ts'
 import { epoch } from '../epoch.ts'
 import { name, siteId, ulid, vmId } from '../ids.ts'
-import { CHECK_LENGTH_MAX, CHECKS_MAX, MOVES_AHEAD_MAX, NICS_MAX, SPEC_BYTES_MAX } from '../limits.ts'
+import { CHECK_LENGTH_MAX, CHECKS_MAX, MOVES_AHEAD_MAX, NICS_MAX } from '../limits.ts'
 import { RATE_BYTES_PER_S_MAX, RATE_BYTES_PER_S_MIN } from '../rate/schedule.ts'
 import {
   boolean,
@@ -20,6 +20,7 @@ import {
   tagged,
   text,
 } from '../shape.ts'
+import { VM_RECORD, withVmRecord } from '../vm-record.ts'
 
 export const PROTOCOL = '/godwit/move/1'
 
@@ -157,15 +158,15 @@ export const began = record({ atMs: counter, isWoken: boolean })
 export type Began = Of<typeof began>
 
 /** What a destination needs to run the VM. In `make-ready` and `hand-over`, `spec` describes the machine that runs. */
-const terms = {
+const terms = withVmRecord({
   m: ulid,
   vm: vmId,
   name,
   scope: oneOf('site', 'mesh'),
   from: siteId,
   epoch,
-  spec: text(SPEC_BYTES_MAX),
-  wanted: oneOf('running', 'stopped'),
+  spec: VM_RECORD.spec,
+  wanted: VM_RECORD.wanted,
   rest: optional(rest),
   images: diskState,
   bytesPerSecond,
@@ -174,7 +175,7 @@ const terms = {
    * (node/state/move-offers.ts).
    */
   generation: optional(counter),
-}
+})
 
 const shape = tagged({
   /** Source → destination: fetch these images while the guest still runs. Repeated until `seeded`. */

@@ -50,7 +50,8 @@ export function taggedRows(source: string): Row[][] {
 
 /** The rows of replicated commands in a file, with the comment before each. */
 export function commandRows(source: string): Row[] {
-  const opening = /(\/\*\*(?:(?!\*\/)[\s\S])*\*\/\s*)?'?([\w-]+)'?: (?:mesh|site)Row\((\{|\w+)/g
+  const opening =
+    /(\/\*\*(?:(?!\*\/)[\s\S])*\*\/\s*)?'?([\w-]+)'?: (?:mesh|site)Row\(\s*(?:withVmRecord\()?(\{|\w+)/g
   return [...source.matchAll(opening)].map(({ index, 0: all, 1: doc = '', 2: name = '', 3: fields }) => {
     const body = fields === '{' ? source.slice(index + all.length) : `...${fields}`
     return row(name, commentText(doc), fieldsIn(body, source))
@@ -100,9 +101,10 @@ function fieldsIn(body: string, source: string): Field[] {
     const text = part.replace(comment, '').trim()
     const name = /^('?[\w-]+'?|\.\.\.\w+)/.exec(text)?.[1]?.replaceAll("'", '') ?? ''
     if (name === '') return []
-    const spread = name.startsWith('...') ? `const ${name.slice(3)} = {` : undefined
-    const at = spread === undefined ? -1 : source.indexOf(spread)
-    if (spread !== undefined && at >= 0) return fieldsIn(source.slice(at + spread.length), source)
+    const spread = name.startsWith('...')
+      ? new RegExp(`const ${name.slice(3)} = (?:\\w+\\()?\\{`).exec(source)
+      : null
+    if (spread !== null) return fieldsIn(source.slice(spread.index + spread[0].length), source)
     const inner = text === name ? fieldsOf(named(source, name), source) : []
     const whole = inner.length === 0 ? name : `${name} {${inner.map((each) => each.name).join(', ')}}`
     return [{ name: whole, doc: commentText(comment) }]

@@ -55,7 +55,10 @@ function change(
   // What the host can run matters only for other hardware.
   const published = atNextStart.length > 0 && { published: { abilities } }
   const why = host && whyNotStay(requestOf({ ...vm, name: spec.name, spec: text }), { ...host, ...published })
-  if (why !== undefined) return done(failed({ code: 'NO_HOST', vm: vm.name, reasons: [{ host: nameOfPeer(context, vm.host), why }] }))
+  if (why !== undefined)
+    return done(
+      failed({ code: 'NO_HOST', vm: vm.name, reasons: [{ host: nameOfPeer(context, vm.host), why }] }),
+    )
   const missing = missingDependency(agreement.site.state, { spec: text }, vm)
   if (missing !== undefined) return done(failed({ code: 'NOT_FOUND', what: 'vm', name: missing }))
   const isRenamed = spec.name !== vm.name

@@ -83,4 +83,3 @@ function checkedDisks({ agreement }: Context, spec: NewSpec): SiteImage[] {
   if (dependency !== undefined) refuse({ code: 'NOT_FOUND', what: 'vm', name: dependency })
   return disks
 }
-

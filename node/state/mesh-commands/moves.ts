@@ -17,6 +17,7 @@ import { peerId, ulid, type VmId, vmId } from '../../../protocols/ids.ts'
 import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 import { heard, type Words } from '../../../protocols/phrases.ts'
 import { boolean, optional, since, text } from '../../../protocols/shape.ts'
+import { withVmRecord } from '../../../protocols/vm-record.ts'
 import { withheldText } from '../../vm/withheld-user-data.ts'
 import { meshRow } from '../commands.ts'
 import { homeOf, type MeshMove, moveFields, pendingPower, takenEpoch } from '../mesh.ts'
@@ -26,7 +27,7 @@ import { begun, generationOf, isUncertain } from '../recovery.ts'
 import { disks, specText, wanted } from '../vm-spec.ts'
 
 export const MOVES = {
-  'move-intend': meshRow({ ...moveFields, spec: specText, named })({
+  'move-intend': meshRow(withVmRecord({ ...moveFields, spec: specText, named }))({
     by: {
       role: 'itself',
       allows: (intent, { from, site }) => intent.source === from && intent.from === site,

@@ -4,6 +4,7 @@ import { MOVES_ACROSS_RECOVERIES } from '../../../protocols/features.ts'
 import { name, peerId, ulid, type VmId, vmId } from '../../../protocols/ids.ts'
 import { failed, ok } from '../../../protocols/outcome.ts'
 import { boolean, optional, since } from '../../../protocols/shape.ts'
+import { withVmRecord } from '../../../protocols/vm-record.ts'
 import { noRoom } from '../capacity.ts'
 import { siteRow } from '../commands.ts'
 import { itself, VOTER } from '../proposers.ts'
@@ -45,18 +46,20 @@ export const ARRIVALS = {
   }),
 
   /** The mesh's log has named a host of this site as the VM's new host; its room was reserved before. */
-  'vm-adopt': siteRow({
-    m: ulid,
-    vm: vmId,
-    name,
-    spec,
-    disks,
-    host: peerId,
-    epoch,
-    wanted,
-    /** The VM gets a new name if its own is taken, which can happen after a recovery. */
-    renames: since(MOVES_ACROSS_RECOVERIES, optional(boolean)),
-  })({
+  'vm-adopt': siteRow(
+    withVmRecord({
+      m: ulid,
+      vm: vmId,
+      name,
+      spec,
+      disks,
+      host: peerId,
+      epoch,
+      wanted,
+      /** The VM gets a new name if its own is taken, which can happen after a recovery. */
+      renames: since(MOVES_ACROSS_RECOVERIES, optional(boolean)),
+    }),
+  )({
     by: itself('host'),
     uncommitted: 'applied',
     apply(state, { m, vm: id, renames = false, ...vm }) {
@@ -71,17 +74,19 @@ export const ARRIVALS = {
   }),
 
   /** After a recovery: a grant that a host holds and this log may have lost (recovery.ts). The highest epoch wins. */
-  'present-grant': siteRow({
-    generation,
-    vm: vmId,
-    name,
-    spec,
-    disks,
-    host: peerId,
-    epoch,
-    wanted,
-    deleting: boolean,
-  })({
+  'present-grant': siteRow(
+    withVmRecord({
+      generation,
+      vm: vmId,
+      name,
+      spec,
+      disks,
+      host: peerId,
+      epoch,
+      wanted,
+      deleting: boolean,
+    }),
+  )({
     by: itself('host'),
     uncommitted: 'applied',
     apply(state, { generation: presentedIn, vm: id, ...vm }, { level }) {

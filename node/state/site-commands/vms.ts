@@ -12,6 +12,7 @@ import { name, peerId, ulid, vmId } from '../../../protocols/ids.ts'
 import { TOMBSTONES_MAX } from '../../../protocols/limits.ts'
 import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 import { boolean, optional, record, since } from '../../../protocols/shape.ts'
+import { withVmRecord } from '../../../protocols/vm-record.ts'
 import { withheldText } from '../../vm/withheld-user-data.ts'
 import { noRoom } from '../capacity.ts'
 import { siteRow } from '../commands.ts'
@@ -24,7 +25,7 @@ import { beingDeleted, busy, full, hasEpoch, nameTaken, noVm, staleEpoch } from 
 
 export const VMS = {
   /** The proposer has chosen the host; only its capacity is checked here. */
-  'vm-create': siteRow({ vm: vmId, name, spec, disks, host: peerId, wanted })({
+  'vm-create': siteRow(withVmRecord({ vm: vmId, name, spec, disks, host: peerId, wanted }))({
     by: VOTER,
     uncommitted: 'applied',
     apply(state, { vm: id, ...vm }, { level }) {

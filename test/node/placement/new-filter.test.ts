@@ -21,7 +21,8 @@ const isDatabase = (vm: { spec: string }): boolean => specOf(vm).name.startsWith
   refuse: ({ vms }, { spec }) => (spec && isDatabase({ spec }) && vms.some(isDatabase) ? WHY : undefined),
 })
 
-const isRefused = (outcome: Outcome<unknown>): boolean => !outcome.ok && JSON.stringify(outcome.failure).includes(WHY)
+const isRefused = (outcome: Outcome<unknown>): boolean =>
+  !outcome.ok && JSON.stringify(outcome.failure).includes(WHY)
 const vm = mesh.vm('aa-1', one)!
 
 test.serial('a new VM gets the host that passes it', (t) => {
@@ -33,11 +34,14 @@ test.serial('a new VM gets the host that passes it', (t) => {
 })
 
 test.serial('it refuses a move inside the site and to another one, a reservation, and a change', (t) => {
-  for (const to of ['aa-2', 'bb']) t.true(isRefused(mesh.answer('aa-1', 'vm.move', { name: 'db-1', to, mode: 'cold' })), to)
+  for (const to of ['aa-2', 'bb'])
+    t.true(isRefused(mesh.answer('aa-1', 'vm.move', { name: 'db-1', to, mode: 'cold' })), to)
   const { name, spec, epoch } = vm
   const reserve = { m: '01JQ0000000000000000000000', vm: one, name, spec, epoch, host: null, bytes: 0 }
   const answers: Outcome<unknown>[] = []
-  mesh.context('aa-1').rpc.call(mesh.host('bb-1').terms.id, 'move.reserve', reserve, (outcome) => answers.push(outcome))
+  mesh
+    .context('aa-1')
+    .rpc.call(mesh.host('bb-1').terms.id, 'move.reserve', reserve, (outcome) => answers.push(outcome))
   mesh.until('bb answers', () => answers.length > 0)
   t.true(answers.every(isRefused))
   t.true(isRefused(mesh.answer('aa-1', 'vm.set', { name: 'web', changes: { name: 'db-4' }, dryRun: false })))
@@ -47,7 +51,9 @@ test.serial('it refuses a move inside the site and to another one, a reservation
 test.serial('an entry of a peer without the filter is applied all the same', (t) => {
   const state = structuredClone(mesh.context('aa-1').agreement.site.state)
   const spec = JSON.stringify(specNamed('db-5'))
-  t.true(SITE.apply(state, { ...vm, kind: 'vm-create', vm: `${one.slice(0, -4)}ZZZZ`, name: 'db-5', spec }).ok)
+  t.true(
+    SITE.apply(state, { ...vm, kind: 'vm-create', vm: `${one.slice(0, -4)}ZZZZ`, name: 'db-5', spec }).ok,
+  )
 })
 
 test.serial('a drain, which names only the site, takes the host that passes it', (t) => {

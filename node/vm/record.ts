@@ -1,0 +1,20 @@
+/** A VM's record on its host. Its fields are declared in protocols/vm-record.ts, because messages and the store carry them too. */
+import { isDeepStrictEqual } from 'node:util'
+import type { VmId } from '../../protocols/ids.ts'
+import { recordOf, type VmRecord } from '../../protocols/vm-record.ts'
+import type { Grant } from '../../storage/records.ts'
+
+/** A VM as a log gives it to a host. */
+type Placed = VmRecord & Pick<Grant, 'disks' | 'epoch'> & { readonly deleting?: boolean }
+
+export const newGrant = (vm: VmId, placed: Placed): Grant => ({
+  ...recordOf(placed),
+  vm,
+  epoch: placed.epoch,
+  terms: 'held',
+  disks: placed.disks,
+  deleting: placed.deleting ?? false,
+  boot: '',
+})
+
+export const isSameRecord = (a: VmRecord, b: VmRecord): boolean => isDeepStrictEqual(recordOf(a), recordOf(b))
