@@ -2,11 +2,14 @@
  * VM spec, version 1: what an operator writes (`vm create`) and what the site's group stores.
  *
  * To add a key:
- *   1. Add a row to `storedSpec`, with a description, and a default or `optional()`. The docs, the OpenAPI document,
- *      error messages and the reading of older specs (stored-spec.ts) follow from it. Checks that involve other keys go
- *      into `crossCheck`.
- *   2. Apply it: keys that change the guest's hardware in node/drivers/qemu/command-line.ts.
- *   3. If `vm create` needs a flag for it: node/cli/commands/vm-create.ts.
+ *   1. Add a row to spec-options.ts, if its value is a choice, a number, a text or a switch. `vm create` and `vm set` get a flag for it.
+ *   2. Apply it: keys that change the guest's hardware in node/drivers/qemu/command-line.ts. Then run `npm run docs`.
+ * Logs, offers and grants carry the spec as one text, so the key reaches every host and site, and needs no feature level. A host of an
+ * older version refuses a VM that has it (stored-spec.ts).
+ *
+ * A list or a map is a row of `storedSpec` below instead, with a default or `optional()`, and has flags of its own
+ * (node/cli/commands/vm-flags.ts). Checks that involve other keys go into `crossCheck`. A change counts from the guest's next start, unless
+ * changed-spec.ts lists the key.
  * Never change the default of a released key: stored specs may omit it.
  */
 import { z } from 'zod'
@@ -21,6 +24,7 @@ import {
 import { BASE_MODEL, CPU_LEVELS, DEFAULT_LEVEL, LEVELS_SINCE_LAYOUT, needsLayout } from './cpu-levels.ts'
 import { hostPort } from './forwards.ts'
 import { checkDisk, checkNic, disk, nic } from './spec-devices.ts'
+import { SPEC_OPTIONS, type SpecOption, type ValueOf } from './spec-options.ts'
 import { withSizeAlias } from './spec-size.ts'
 
 const name = z
@@ -44,6 +48,20 @@ const cpuModel = z
   .refine((model) => model !== 'help', 'help is not a CPU model')
   // Proxmox writes x86-64-v2-AES.
   .overwrite((model) => (CPU_LEVELS.has(model.toLowerCase()) ? model.toLowerCase() : model))
+
+function schemaOf(option: SpecOption): z.ZodType {
+  if ('isSwitch' in option) return z.boolean()
+  if ('choices' in option) return z.enum(option.choices)
+  if ('max' in option) return z.int().min(option.min).max(option.max)
+  return z.string().max(option.lengthMax).regex(option.pattern)
+}
+
+const options = Object.fromEntries(
+  Object.entries<SpecOption>(SPEC_OPTIONS).map(([key, option]) => [
+    key,
+    schemaOf(option).optional().describe(option.description),
+  ]),
+) as { [Key in keyof typeof SPEC_OPTIONS]: z.ZodOptional<z.ZodType<ValueOf<(typeof SPEC_OPTIONS)[Key]>>> }
 
 /**
  * Reads specs that are in a log already. They were cross-checked when they were created, so a new check cannot break
@@ -71,10 +89,7 @@ export const storedSpec = z.strictObject({
     .default(512)
     .describe('memory in MiB, or `memory` with a unit'),
   firmware: z.enum(['bios', 'uefi']).default('bios').describe('firmware the guest boots with'),
-  boot: z
-    .enum(['disk', 'cdrom'])
-    .optional()
-    .describe('what the guest boots from first; disk when absent. If it cannot, it tries the other'),
+  ...options,
   disks: z.array(disk).min(1).max(DISKS_MAX).describe('disks, the first is booted from'),
   nics: z.array(nic).max(NICS_MAX).default([]).describe('network cards'),
   cloudInit: z

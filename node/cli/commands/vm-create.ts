@@ -9,7 +9,17 @@ import { withImages } from '../missing-images.ts'
 import type { Session } from '../session.ts'
 import { untilRunning } from '../start-wait.ts'
 import { readBytes } from '../text-input.ts'
-import { cpusOf, labelsOf, MACHINE_FLAGS, machineOf, nicsOf, userDataOf, withForwards } from './vm-flags.ts'
+import {
+  cpusOf,
+  labelsOf,
+  MACHINE_FLAGS,
+  machineOf,
+  nicsOf,
+  OPTION_FLAGS,
+  optionsOf,
+  userDataOf,
+  withForwards,
+} from './vm-flags.ts'
 
 export const vmCreate: Command = {
   name: 'vm create',
@@ -44,7 +54,7 @@ export const vmCreate: Command = {
       repeat: true,
       complete: 'image',
     },
-    MACHINE_FLAGS.boot,
+    ...OPTION_FLAGS,
     MACHINE_FLAGS.memory,
     MACHINE_FLAGS.cpus,
     MACHINE_FLAGS.nic,
@@ -107,7 +117,6 @@ const SPEC_FLAGS = [
   'diskSize',
   'disk',
   'cdrom',
-  'boot',
   'memory',
   'cpus',
   'nic',
@@ -120,7 +129,8 @@ const SPEC_FLAGS = [
 
 async function fromFile(session: Session): Promise<object> {
   const file = session.text('file') ?? ''
-  const both = SPEC_FLAGS.find((flag) => session.values[flag] !== undefined)
+  const both =
+    SPEC_FLAGS.find((flag) => session.values[flag] !== undefined) ?? Object.keys(optionsOf(session))[0]
   if (both !== undefined || session.values['autostart'] === false) {
     usage(`--file takes the whole spec: write ${both ?? 'autostart'} into ${file}`)
   }
@@ -174,7 +184,7 @@ async function fromFlags(session: Session): Promise<object> {
     cpus: cpusOf(session),
     cpuModel: session.text('cpuModel'),
     firmware: session.text('firmware'),
-    boot: session.text('boot'),
+    ...optionsOf(session),
     cloudInit: userData === undefined ? undefined : { userData },
     autostart: session.values['autostart'] === false ? false : undefined,
   }

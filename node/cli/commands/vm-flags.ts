@@ -2,6 +2,7 @@
 import { gunzipSync } from 'node:zlib'
 import { GodwitError } from '../../../protocols/errors.ts'
 import { SPEC_BYTES_MAX } from '../../../protocols/limits.ts'
+import { SPEC_OPTIONS, type SpecOption } from '../../vm/spec-options.ts'
 import { userDataFor } from '../../vm/user-data-format.ts'
 import type { OptionRow } from '../command.ts'
 import { usage } from '../failures.ts'
@@ -28,9 +29,41 @@ export const MACHINE_FLAGS = {
     summary: 'port of the host that leads to the guest: 8022:22, 127.0.0.1:8080:80, 5353:53/udp',
     repeat: true,
   },
-  boot: { flags: '--boot <device>', summary: 'boot from this first', choices: ['disk', 'cdrom'] },
   machine: { flags: '--machine <layout>', summary: 'layout of its virtual devices: latest, or a number' },
 } as const satisfies Record<string, OptionRow>
+
+const OPTIONS = Object.entries<SpecOption>(SPEC_OPTIONS)
+/** `cacheMiB` has `--cache-mib`. */
+const flagOf = (key: string): string => key.replaceAll(/[KMG]iB|[A-Z]/g, (part) => `-${part.toLowerCase()}`)
+
+/** One for each row of spec-options.ts, and two for a switch. */
+export const OPTION_FLAGS = OPTIONS.flatMap(([key, option]): OptionRow[] => {
+  const [flag, { summary }] = [flagOf(key), option]
+  if ('isSwitch' in option)
+    return [
+      { flags: `--${flag}`, summary },
+      { flags: `--no-${flag}`, summary: `turn --${flag} off` },
+    ]
+  return [
+    { flags: `--${flag} <${option.word}>`, summary, ...('choices' in option && { choices: option.choices }) },
+  ]
+})
+
+/** The keys that OPTION_FLAGS have set. The peer checks their values. */
+export function optionsOf({ values }: Session): Record<string, unknown> {
+  const given = OPTIONS.flatMap(([key, option]) => {
+    const value = values[key.replaceAll('iB', 'ib')]
+    if (typeof value !== 'string' || !('max' in option))
+      return value === undefined ? [] : [[key, value] as const]
+    return [
+      [
+        key,
+        /^-?\d+$/.test(value) ? Number(value) : usage(`--${flagOf(key)} ${value}: write a number`),
+      ] as const,
+    ]
+  })
+  return Object.fromEntries(given)
+}
 
 /** What --machine latest stands for at a peer that does not say. */
 const LATEST_OF_OLDER = 2

@@ -6,9 +6,18 @@ import { shownWithSites } from '../../base/text.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { VM, VMS } from './vm-argument.ts'
-import { cpusOf, labelsOf, MACHINE_FLAGS, machineOf, nicsOf, withForwards } from './vm-flags.ts'
+import {
+  cpusOf,
+  labelsOf,
+  MACHINE_FLAGS,
+  machineOf,
+  nicsOf,
+  OPTION_FLAGS,
+  optionsOf,
+  withForwards,
+} from './vm-flags.ts'
 
-const { boot, cpuModel, cpus, forward, machine, memory, nic } = MACHINE_FLAGS
+const { cpuModel, cpus, forward, machine, memory, nic } = MACHINE_FLAGS
 /** Takes away what a VM has: `--nic none`. */
 const NONE = 'none'
 
@@ -27,7 +36,7 @@ export const VM_MACHINE_COMMANDS: readonly Command[] = [
       machine,
       { ...nic, summary: `${nic.summary}; replaces all cards, and \`none\` removes them` },
       { ...forward, summary: `${forward.summary}; replaces all forwards, and \`none\` removes them` },
-      boot,
+      ...OPTION_FLAGS,
       { flags: '--name <name>', summary: 'new name of the VM' },
       {
         flags: '--label <key=value>',
@@ -75,7 +84,7 @@ async function set(session: Session): Promise<number> {
       cpus: cpusOf(session),
       cpuModel: session.text('cpuModel'),
       memory: session.text('memory'),
-      boot: session.text('boot'),
+      ...optionsOf(session),
       autostart: session.values['autostart'],
       policy: session.text('policy'),
       // As a merge patch: null removes a label.

@@ -1,0 +1,37 @@
+/**
+ * Keys of a VM's spec that have one plain value. A row makes the key (spec.ts), its line in the docs, and a flag of its name for `vm create`
+ * and `vm set`. A spec without the key has no value for it, so that older peers can read it. This file needs no zod, which the CLI would
+ * have to load at every start.
+ */
+
+export type SpecOption = {
+  /** For the spec's page and the API. */
+  readonly description: string
+  /** For `--help`. */
+  readonly summary: string
+} & (
+  | { readonly isSwitch: true }
+  /** `word` stands for the value in `--help`. */
+  | ({ readonly word: string } & (
+      | { readonly choices: readonly string[] }
+      | { readonly min: number; readonly max: number }
+      | { readonly pattern: RegExp; readonly lengthMax: number }
+    ))
+)
+
+export const SPEC_OPTIONS = {
+  boot: {
+    description: 'what the guest boots from first; disk when absent. If it cannot, it tries the other',
+    summary: 'boot from this first',
+    word: 'device',
+    choices: ['disk', 'cdrom'],
+  },
+} as const satisfies Record<string, SpecOption>
+
+export type ValueOf<Option> = Option extends { readonly choices: readonly (infer Choice)[] }
+  ? Choice
+  : Option extends { readonly max: number }
+    ? number
+    : Option extends { readonly isSwitch: true }
+      ? boolean
+      : string
