@@ -20,7 +20,7 @@ import type { Group } from '../raft/group.ts'
 import type { Asked as Request } from './closed-guests.ts'
 import { isNoted, refusesAsker } from '../rpc/request-permissions.ts'
 
-type Around = {
+type Dependencies = {
   readonly mesh: Pick<Group<MeshState, MeshCommand>, 'state'>
   readonly site: Pick<Group<SiteState, SiteCommand>, 'isMember' | 'state'>
   /** The site of a group; undefined if it is unknown. */
@@ -38,12 +38,12 @@ const MINUTE_MS = 60_000
 export class Guard {
   readonly #site: string
   readonly #ports: Ports
-  readonly #deps: () => Around
+  readonly #deps: () => Dependencies
   /** Journal lines of this minute, by peer. */
   #noted = new Map<PeerId, number>()
   #minute = 0
 
-  constructor(site: string, ports: Ports, deps: () => Around) {
+  constructor(site: string, ports: Ports, deps: () => Dependencies) {
     this.#site = site
     this.#ports = ports
     this.#deps = deps

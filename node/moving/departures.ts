@@ -16,6 +16,7 @@ import { recordOf } from '../../protocols/vm-record.ts'
 import type { Grant, HolderPromise } from '../../storage/records.ts'
 import { presentToSite } from '../reconcile/grant-presentation.ts'
 import { SingleFlight } from '../base/single-flight.ts'
+import { Tasks } from '../base/tasks.ts'
 import { homeOf } from '../state/mesh.ts'
 import { generationOf } from '../state/recovery.ts'
 import { deletedUnder } from '../state/site.ts'
@@ -37,14 +38,15 @@ export class Departures {
   /** Moves whose new host has confirmed that it has the VM. */
   readonly #confirmed = new Set<string>()
   #askedMs = 0
-  #stopped = false
+  readonly #tasks: Tasks
 
   constructor(deps: Dependencies) {
     this.#deps = deps
+    this.#tasks = new Tasks(deps.clock)
   }
 
   stop(): void {
-    this.#stopped = true
+    this.#tasks.stop()
   }
 
   /** Whether a VM that was taken stays here until its new host confirms that it has it. */
@@ -133,7 +135,7 @@ export class Departures {
     const { agreement, events, self, vms } = this.#deps
     this.#proposals.run('present', (done) =>
       catchUpWithBoth(this.#deps, (isCurrent) => {
-        const next = isCurrent && !this.#stopped && vms.grants().find((each) => this.#isUnknown(each))
+        const next = isCurrent && !this.#tasks.isStopped && vms.grants().find((each) => this.#isUnknown(each))
         if (!next) return done()
         const { vm, name } = next
         const generation = generationOf(agreement.site.state)

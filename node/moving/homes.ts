@@ -12,6 +12,7 @@ import { compareEpochs, compareHomes } from '../../protocols/epoch.ts'
 import { MOVES_ACROSS_RECOVERIES } from '../../protocols/features.ts'
 import { recordOf } from '../../protocols/vm-record.ts'
 import { SingleFlight } from '../base/single-flight.ts'
+import { Tasks } from '../base/tasks.ts'
 import { homeOf, takenEpoch } from '../state/mesh.ts'
 import { deletedUnder, type SiteVm } from '../state/site.ts'
 import type { SiteCommand } from '../state/site-machine.ts'
@@ -23,14 +24,15 @@ export class Homes {
   readonly #proposals = new SingleFlight()
   /** Moves whose VM was deleted at its new home, so that a command for it cannot be forwarded. */
   readonly #undeliverable = new Set<string>()
-  #stopped = false
+  readonly #tasks: Tasks
 
   constructor(deps: Dependencies) {
     this.#deps = deps
+    this.#tasks = new Tasks(deps.clock)
   }
 
   stop(): void {
-    this.#stopped = true
+    this.#tasks.stop()
   }
 
   /** Agreed state has changed. */
@@ -154,6 +156,6 @@ export class Homes {
   }
 
   #propose(name: string, run: (done: () => void) => void): void {
-    if (!this.#stopped) this.#proposals.run(name, run)
+    if (!this.#tasks.isStopped) this.#proposals.run(name, run)
   }
 }

@@ -10,6 +10,7 @@
 import type { PeerId } from '../../../protocols/ids.ts'
 import { PEERS_KEPT_MAX, SITE_VMS_MAX, STALE_MS } from '../../../protocols/limits.ts'
 import { ok } from '../../../protocols/outcome.ts'
+import { all, Tasks } from '../../base/tasks.ts'
 import { peersOfSite } from '../../state/mesh.ts'
 import type { Context } from '../context.ts'
 import type { CallOf } from '../../rpc/operations.ts'
@@ -41,13 +42,13 @@ export function listVms(context: Context, { params, done }: CallOf<'vm.list'>): 
 export function showVmPage(context: Context, { params: { of, after }, done }: CallOf<'vm.page'>): void {
   const answer = (): void => {
     const { agreement, config } = context
-    const all = Object.values(agreement.site.state.vms)
+    const listed = Object.values(agreement.site.state.vms)
       .filter(({ id, host }) => id > after && (of === 'site' || host === config.identity.peer))
       .toSorted((a, b) => (a.id < b.id ? -1 : 1))
     const view = vmViewer(context)
     const vms: ReportedVm[] = []
     let length = 0
-    for (const vm of all) {
+    for (const vm of listed) {
       const reported = reportedVm.parse(view(vm))
       // Released peers refuse a page with a state that they do not know.
       if (reported.state === 'asleep') reported.state = 'paused'
@@ -55,7 +56,7 @@ export function showVmPage(context: Context, { params: { of, after }, done }: Ca
       if (length > PAGE_LENGTH_MAX) break
       vms.push(reported)
     }
-    done(ok({ vms, more: vms.length < all.length }))
+    done(ok({ vms, more: vms.length < listed.length }))
   }
   if (of === 'host') answer()
   else withSources(context, cutHosts(context), HOSTS_WAIT_MS, answer)
@@ -86,20 +87,15 @@ function withSources(context: Context, sources: readonly Source[], waitMs: numbe
   const { observation, ports } = context
   const ageOf = ({ id }: Source): number => observation.moreVms(id)?.ageMs ?? Infinity
   const due = sources.filter((source) => ageOf(source) > MORE_MS).slice(0, PEERS_KEPT_MAX)
-  const awaited = new Set(due.filter((source) => ageOf(source) > STALE_MS).map(({ id }) => id))
-  let isDone = false
-  const finish = (): void => {
-    if (isDone) return
-    isDone = true
-    timer?.cancel()
+  const awaited = due.filter((source) => ageOf(source) > STALE_MS)
+  const tasks = new Tasks(ports.clock)
+  const finish = tasks.guard(() => {
+    tasks.stop()
     run()
-  }
-  const timer = awaited.size === 0 ? undefined : ports.clock.after(waitMs, finish)
-  for (const source of due)
-    ask(context, source, () => {
-      if (awaited.delete(source.id) && awaited.size === 0) finish()
-    })
-  if (awaited.size === 0) finish()
+  })
+  tasks.after(waitMs, finish)
+  for (const source of due) if (!awaited.includes(source)) ask(context, source, () => {})
+  all(awaited, (source, done) => ask(context, source, done), finish)
 }
 
 function ask(context: Context, source: Source, done: () => void): void {

@@ -1,5 +1,6 @@
 /** `vm delete`: the site's log marks the VM, its host deletes guest and disks, and the log forgets it. The answer waits for that. */
 import { failed, ok } from '../../../protocols/outcome.ts'
+import { until } from '../../base/tasks.ts'
 import type { SiteVm } from '../../state/site.ts'
 import type { Context } from '../context.ts'
 import { atSite, SETTLE_MS } from '../forwarding.ts'
@@ -15,7 +16,7 @@ export function deleteVm(context: Context, call: CallOf<'vm.delete'>): void {
 
 function propose(context: Context, vm: SiteVm, call: CallOf<'vm.delete'>): void {
   const { id, name, host } = vm
-  // A host in sight deletes the VM itself, and then nothing of it is left.
+  // A reachable host deletes the VM itself, and then nothing of it is left.
   const force = call.params.force && isHostLost(context, host)
   context.agreement.proposeSite({ kind: 'vm-delete', vm: id, ...(force && { force }) }, (outcome) => {
     if (!outcome.ok) return call.done(outcome)
@@ -25,19 +26,17 @@ function propose(context: Context, vm: SiteVm, call: CallOf<'vm.delete'>): void 
 }
 
 function untilGone(context: Context, { id, name }: SiteVm, call: CallOf<'vm.delete'>): void {
-  const { agreement, ports } = context
-  const endMs = ports.clock.nowMs() + SETTLE_MS
-  const poll = (): void => {
-    const vm = agreement.site.state.vms[id]
+  const { site } = context.agreement
+  const hasEnded = (): boolean =>
+    site.state.vms[id] === undefined || isHostLost(context, site.state.vms[id].host)
+  const answer = (isOver: boolean): void => {
+    const vm = site.state.vms[id]
     if (vm === undefined) return call.done(ok({ id, name, waitsFor: '' }))
-    if (isHostLost(context, vm.host)) {
-      if (call.params.force) return propose(context, vm, call)
-      return call.done(ok({ id, name, ...namingPeers(context, { waitsFor: vm.host }) }))
-    }
-    if (ports.clock.nowMs() < endMs) return void ports.clock.after(POLL_MS, poll)
-    const { site, why } = showVm(context, vm)
-    const next = `godwit vm show ${site}/${name}; the deletion is recorded, and its host goes on with it${why && `: ${why}`}`
+    if (isOver && call.params.force) return propose(context, vm, call)
+    if (isOver) return call.done(ok({ id, name, ...namingPeers(context, { waitsFor: vm.host }) }))
+    const view = showVm(context, vm)
+    const next = `godwit vm show ${view.site}/${name}; the deletion is recorded, and its host goes on with it${view.why && `: ${view.why}`}`
     call.done(failed({ code: 'TIMEOUT', what: `the deletion of ${name}`, afterMs: SETTLE_MS, next }))
   }
-  poll()
+  until(context.ports.clock, SETTLE_MS, hasEnded, answer, POLL_MS)
 }

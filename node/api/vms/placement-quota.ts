@@ -8,6 +8,7 @@ import type { ImageId } from '../../../protocols/ids.ts'
 import { FRAME_SHARE } from '../../../protocols/limits.ts'
 import { ok, type Outcome } from '../../../protocols/outcome.ts'
 import { missingOf } from '../../../migration/holdings/missing-chunks.ts'
+import { oneByOne } from '../../base/tasks.ts'
 import type { Context } from '../context.ts'
 import type { Host, PlaceRequest } from '../../placement/filters.ts'
 import { place, type Placement } from '../../placement/place.ts'
@@ -43,15 +44,14 @@ export function answerQuotaCheck(
   { retention, ports }: Pick<Context, 'retention' | 'ports'>,
   { params: { what, images }, done }: CallOf<'image.room'>,
 ): void {
-  const next = (index: number, contentBytes: number): void => {
-    const each = images[index]
-    if (each === undefined)
-      return retention.quota.canReserve(what, contentBytes * FRAME_SHARE, (outcome) =>
-        done(outcome.ok ? ok({ room: true }) : outcome),
-      )
-    missingBytes(ports, each.image, each.dataBytes, (bytes) => next(index + 1, contentBytes + bytes))
-  }
-  next(0, 0)
+  oneByOne<(typeof images)[number], number>(
+    images,
+    ({ image, dataBytes }, next) => missingBytes(ports, image, dataBytes, next),
+    (missing) => {
+      const bytes = missing.reduce((sum, each) => sum + each, 0) * FRAME_SHARE
+      retention.quota.canReserve(what, bytes, (outcome) => done(outcome.ok ? ok({ room: true }) : outcome))
+    },
+  )
 }
 
 /** Size of the chunks that are missing here; all of the image's data when its manifest is missing. */

@@ -5,7 +5,8 @@
  * Invariant: success means that the VM's host has reported the state after the command. A command that is only recorded is DEFERRED.
  */
 import type { Failure } from '../../../protocols/errors.ts'
-import { type Done, failed, ok } from '../../../protocols/outcome.ts'
+import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
+import { until } from '../../base/tasks.ts'
 import type { Context } from '../context.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { atHost, refuse, SETTLE_MS } from '../forwarding.ts'
@@ -176,35 +177,38 @@ function untilReached(
   // The leader may answer before its entry is applied here: until then this peer's copy shows the state before the command.
   let isApplied = false
   const startedMs = ports.clock.nowMs()
-  const poll = (): void => {
+  const look = (): Outcome<VmView> | undefined => {
     const current = agreement.site.state.vms[vm.id]
     isApplied ||= current === undefined || current.wanted === wanted
-    if (current === undefined) return done(failed({ code: 'NOT_FOUND', what: 'vm', name: vm.name }))
+    if (current === undefined) return failed({ code: 'NOT_FOUND', what: 'vm', name: vm.name })
     const view = showVm(context, current)
     // While its move is being cancelled, a guest that is off is shown as moving.
     const isOff = isCancelling && wanted === 'stopped' && view.state === 'moving' && !vms.runs(vm.id)
     const waitedMs = ports.clock.nowMs() - startedMs
     const isReported = isApplied && (isHost || (!view.stale && view.ageMs < waitedMs))
-    if (isReported && (view.state === wanted || isOff)) return done(ok(view))
+    if (isReported && (view.state === wanted || isOff)) return ok(view)
     if (isApplied && current.wanted !== wanted)
-      return done(
-        failed({
-          code: 'BUSY',
-          vm: vm.name,
-          by: `a later vm ${current.wanted === 'running' ? 'start' : 'stop'}`,
-        }),
-      )
+      return failed({
+        code: 'BUSY',
+        vm: vm.name,
+        by: `a later vm ${current.wanted === 'running' ? 'start' : 'stop'}`,
+      })
     const isPaused = view.state === 'paused' && wanted === 'running'
     if (isReported && (view.state === 'failed' || isPaused))
-      return done(failed({ code: 'HYPERVISOR', vm: vm.name, why: view.why }))
+      return failed({ code: 'HYPERVISOR', vm: vm.name, why: view.why })
     if (!isHost && (isHostLost(context, vm.host) || (waitedMs > RELAYED_MS && view.ageMs > RELAYED_MS))) {
       const host = uniqueNameOf(context, vm.host)
-      return done(failed({ code: 'DEFERRED', vm: `${view.site}/${vm.name}`, host, wanted }))
+      return failed({ code: 'DEFERRED', vm: `${view.site}/${vm.name}`, host, wanted })
     }
-    if (ports.clock.nowMs() > endMs) return done(failed(timeout(vm.name, wanted)))
-    ports.clock.after(POLL_MS, poll)
+    return undefined
   }
-  poll()
+  until(
+    ports.clock,
+    endMs - startedMs,
+    look,
+    (outcome) => done(outcome ?? failed(timeout(vm.name, wanted))),
+    POLL_MS,
+  )
 }
 
 const timeout = (name: string, wanted: 'running' | 'stopped'): Failure =>
