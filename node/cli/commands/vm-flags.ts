@@ -51,18 +51,15 @@ export const OPTION_FLAGS = OPTIONS.flatMap(([key, option]): OptionRow[] => {
 
 /** The keys that OPTION_FLAGS have set. The peer checks their values. */
 export function optionsOf({ values }: Session): Record<string, unknown> {
-  const given = OPTIONS.flatMap(([key, option]) => {
+  const given: Record<string, unknown> = {}
+  for (const [key, option] of OPTIONS) {
     const value = values[key.replaceAll('iB', 'ib')]
-    if (typeof value !== 'string' || !('max' in option))
-      return value === undefined ? [] : [[key, value] as const]
-    return [
-      [
-        key,
-        /^-?\d+$/.test(value) ? Number(value) : usage(`--${flagOf(key)} ${value}: write a number`),
-      ] as const,
-    ]
-  })
-  return Object.fromEntries(given)
+    if (value === undefined) continue
+    const isNumber = 'max' in option && typeof value === 'string'
+    if (isNumber && !/^-?\d+$/.test(value)) usage(`--${flagOf(key)} ${value}: write a number`)
+    given[key] = isNumber ? Number(value) : value
+  }
+  return given
 }
 
 /** What --machine latest stands for at a peer that does not say. */
