@@ -65,7 +65,7 @@ export const isUnheard = ({ recovery: found }: Recovering, host: PeerId): boolea
   found?.unheard[host] === true
 
 /** A host has presented all its grants in this generation. */
-export function heard({ recovery: found }: Recovering, host: PeerId, in_: number): void {
+export function heard({ recovery: found }: Recovering, host: PeerId, in_: number): undefined {
   if (found?.generation === in_) delete found.unheard[host]
 }
 

@@ -40,7 +40,7 @@ export const RECOVERIES = {
   presented: meshRow({ peer: peerId, generation })({
     by: itself('peer'),
     uncommitted: 'dropped',
-    apply: (state, command) => ok(void heard(state, command.peer, command.generation)),
+    apply: (state, command) => ok(heard(state, command.peer, command.generation)),
   }),
 
   /** A site's group was recovered. STALE: another generation is registered, and this one gives way. */

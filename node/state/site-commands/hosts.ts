@@ -34,7 +34,7 @@ export const HOSTS = {
   presented: siteRow({ host: peerId, generation })({
     by: itself('host'),
     uncommitted: 'dropped',
-    apply: (state, command) => ok(void heard(state, command.host, command.generation)),
+    apply: (state, command) => ok(heard(state, command.host, command.generation)),
   }),
 
   /** Peers of other sites that keep a copy of this log (protocols/roles/copies.ts). */

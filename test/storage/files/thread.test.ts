@@ -11,7 +11,8 @@ test('a thread that blocks gets its answer or its failure, although further call
   const thread = start({
     question: (n: number) => (n === 2 ? Promise.reject(new GodwitError(failure)) : { value: n * 10 }),
   })
-  const ask = (n: number): Promise<unknown> => thread.calls.call('askBack', n).catch((error: GodwitError) => error.failure)
+  const ask = (n: number): Promise<unknown> =>
+    thread.calls.call('askBack', n).catch((error: GodwitError) => error.failure)
   t.deepEqual(await Promise.all([1, 2, 3].map(ask)), [['data', 10], failure, ['data', 30]])
   await t.throwsAsync(thread.calls.call('die', undefined), { message: /ended by itself/ })
   t.true(thread.isEnded)
