@@ -11,7 +11,7 @@ import { journalAnswer, journalAsk, PROTOCOL as JOURNAL } from './journal/messag
 import { FRAME_BYTES_MAX, GOSSIP_BYTES_MAX } from './limits.ts'
 import { message as membership, PROTOCOL as SWIM } from './membership/messages.ts'
 import { message as move, PROTOCOL as MOVE } from './move/messages.ts'
-import { passageMessage, PROTOCOL as PASSAGE } from './passage/messages.ts'
+import { streamMessage, PROTOCOL as MIGRATION_STREAM } from './migration-stream/messages.ts'
 import { message as raft, PROTOCOL as RAFT } from './raft/messages.ts'
 import { delayAnswer, delayAsk, PROTOCOL as DELAY, pulse, PULSE } from './rate/messages.ts'
 import { PROTOCOL as REACH, reachAnswer, reachAsk } from './reach/messages.ts'
@@ -189,13 +189,13 @@ export const CONVERSATIONS: readonly Conversation[] = [
   },
   {
     name: 'passage',
-    id: PASSAGE,
+    id: MIGRATION_STREAM,
     version: '1',
     over: 'channel',
     between: 'source host → destination host of a VM that runs while it moves',
     what: "the guest's memory, and the blocks of its disks that have changed since their images",
-    frames: [passageMessage],
-    source: 'protocols/passage/messages.ts',
+    frames: [streamMessage],
+    source: 'protocols/migration-stream/messages.ts',
   },
   {
     name: 'speed',

@@ -438,7 +438,7 @@ export const GUEST_LOGS_LEFT_MAX = 256
 // Guests that move while they run ----------------------------------------------------------------------------------
 
 /** Earlier versions of pages, at either end: a page sent again costs 100 bytes. Covers what a server keeps writing to. */
-export const PASSAGE_VERSIONS_BYTES_MAX = 128 * 1024 ** 2
+export const MIGRATION_STREAM_VERSIONS_BYTES_MAX = 128 * 1024 ** 2
 /**
  * Of these versions, compressed, what a peer keeps for an hour after a move: the way back sends only what has changed. As much as crossed the
  * link, and the host that a guest leaves has its memory to spare.
@@ -446,20 +446,20 @@ export const PASSAGE_VERSIONS_BYTES_MAX = 128 * 1024 ** 2
 export const KNOWN_MEMORY_BYTES_MAX = 64 * 1024 ** 2
 export const KNOWN_MEMORY_MS = 3_600_000
 /** Sent and not used: the last pages of a guest that is paused wait behind it. Fills 10 Gbit/s for 25 ms. */
-export const PASSAGE_FLIGHT_BYTES_MAX = 32 * 1024 ** 2
+export const MIGRATION_STREAM_FLIGHT_BYTES_MAX = 32 * 1024 ** 2
 /** Less would stop and go on hosts that are busy: a tenth of a second at 5 Mbit/s. */
-export const PASSAGE_FLIGHT_BYTES_MIN = 64 * 1024
+export const MIGRATION_STREAM_FLIGHT_BYTES_MIN = 64 * 1024
 /** A test of a link's speed ends after so many bytes, */
 export const SPEED_TEST_BYTES = 16 * 1024 ** 2
 /** or after this time: 6 MB at 20 Mbit/s. TCP needs half of it to fill a link with a round trip of 100 ms. */
 export const SPEED_TEST_MS = 2_500
 /** Between signs of life of a destination. */
-export const PASSAGE_BEAT_MS = 1_000
+export const MIGRATION_STREAM_BEAT_MS = 1_000
 /** Without one the source opens another channel: a link that is cut shows sooner than by TCP. */
-export const PASSAGE_SILENCE_MS = 4_000
-assert(PASSAGE_BEAT_MS * 3 < PASSAGE_SILENCE_MS)
+export const MIGRATION_STREAM_SILENCE_MS = 4_000
+assert(MIGRATION_STREAM_BEAT_MS * 3 < MIGRATION_STREAM_SILENCE_MS)
 /** Between attempts to open a channel; doubles each time. */
-export const PASSAGE_AGAIN_MS_MIN = 100
-export const PASSAGE_AGAIN_MS_MAX = 2_000
-/** Ended passages that a destination remembers, for a source that has not heard of it. */
-export const PASSAGES_KEPT = 64
+export const MIGRATION_STREAM_AGAIN_MS_MIN = 100
+export const MIGRATION_STREAM_AGAIN_MS_MAX = 2_000
+/** Ended migration streams that a destination remembers, for a source that has not heard of it. */
+export const MIGRATION_STREAMS_KEPT = 64

@@ -64,8 +64,8 @@ const ADAPTERS =
 const SHELLS: Readonly<Record<string, string>> = {
   'storage/images/answer-promise.ts': 'lets an adapter await a port',
   'storage/images/chunk-content.ts': 'zstd runs in the thread pool, for adapters',
-  'migration/live/passage.ts': 'a port whose calls are slowed down by their promises',
-  'migration/live/passages.ts': 'opens codecs, which are in threads',
+  'migration/live/migration-stream.ts': 'a port whose calls are slowed down by their promises',
+  'migration/live/migration-streams.ts': 'opens codecs, which are in threads',
   'migration/live/outgoing.ts': 'waits for the codec and for room on the way',
   'migration/live/incoming.ts': 'waits for the codec, QEMU and the disks',
   'migration/live/known-memory.ts': 'waits for the codec, which packs it',

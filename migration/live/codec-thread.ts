@@ -1,5 +1,5 @@
 /**
- * Runs a codec of a passage in a worker thread of its own, which keeps the versions of pages: up to 20 ms of work for a frame
+ * Runs a codec of a migration stream in a worker thread of its own, which keeps the versions of pages: up to 20 ms of work for a frame
  * must not run on a peer's main thread. It asks this thread for chunks of the images, because the chunk store is here.
  */
 import { setFlagsFromString } from 'node:v8'

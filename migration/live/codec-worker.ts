@@ -1,5 +1,5 @@
 /**
- * The worker thread of codec-thread.ts: one codec of a passage. While it works it may ask the main thread for chunks of
+ * The worker thread of codec-thread.ts: one codec of a migration stream. While it works it may ask the main thread for chunks of
  * images, and waits for the answer without an event loop, because the codecs cannot wait.
  */
 import { promisify } from 'node:util'

@@ -1,4 +1,4 @@
-/** Encodes and decodes what a passage carries. Both compute on the calling thread, so they belong in a worker (codec-thread.ts). */
+/** Encodes and decodes what a migration stream carries. Both compute on the calling thread, so they belong in a worker (codec-thread.ts). */
 import { GodwitError } from '../../protocols/errors.ts'
 import { BLOCK_BYTES, fingerprintsOf } from '../../storage/images/fingerprint.ts'
 import type { DiskSize } from '../../storage/images/merkle.ts'
@@ -36,7 +36,7 @@ export type CodecOrder = {
   /** For each image, a raw file of this host that has most of it. */
   readonly bases?: readonly (BaseFile | undefined)[] | undefined
   readonly versionBytes: number
-  /** What both ends know of the guest's memory from an earlier passage. */
+  /** What both ends know of the guest's memory from an earlier migration stream. */
   readonly known?: PackedVersions | undefined
 }
 
@@ -85,7 +85,7 @@ export class GuestEncoder {
     return content
   }
 
-  /** What the other end knows of the memory as well, once the passage has ended. */
+  /** What the other end knows of the memory as well, once the migration stream has ended. */
   known(): PackedVersions {
     return this.#versions.pack()
   }

@@ -1,5 +1,5 @@
 /**
- * Blocks of the images that both ends of a passage hold, for its codecs, which cannot wait. Most come from a base file
+ * Blocks of the images that both ends of a migration stream hold, for its codecs, which cannot wait. Most come from a base file
  * (base-blocks.ts). For the others chunks are read many at once and kept unpacked, as a guest's page cache has most of a file together.
  *
  * Their hashes are not checked: the source compares each block with what it sends, and the destination checks the sum of

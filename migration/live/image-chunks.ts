@@ -1,4 +1,4 @@
-/** Reads chunks of the images that a passage refers to, for its codecs. */
+/** Reads chunks of the images that a migration stream refers to, for its codecs. */
 import { giveBack } from '../../protocols/buffers.ts'
 import type { ChunkId, ImageId } from '../../protocols/ids.ts'
 import { all } from '../../protocols/tasks.ts'

@@ -1,22 +1,22 @@
 /**
- * The destination's end of a passage: decodes what arrives, and hands it over in order.
+ * The destination's end of a migration stream: decodes what arrives, and hands it over in order.
  *
  * Invariant: `memoryEnded` is called only when all of QEMU's stream was handed over, and `finish` only after it.
  */
 import { type Failure, failureOf, GodwitError } from '../../protocols/errors.ts'
-import type { PassageFrame } from '../../protocols/passage/messages.ts'
-import type { PassageReceiver } from '../../protocols/passage/receiver.ts'
+import type { StreamFrame } from '../../protocols/migration-stream/messages.ts'
+import type { StreamReceiver } from '../../protocols/migration-stream/receiver.ts'
 import { answer } from '../../storage/images/answer-promise.ts'
 import type { GuestDecoder, Remote } from './guest-codec.ts'
-import type { KnownMemory, PassageEnds } from './known-memory.ts'
-import type { IncomingPassage, PassageOrder } from './passage.ts'
+import type { KnownMemory, StreamEnds } from './known-memory.ts'
+import type { IncomingStream, StreamOrder } from './migration-stream.ts'
 
-export function receivePassage(
-  receiver: PassageReceiver,
-  order: PassageOrder,
-  incoming: IncomingPassage,
+export function receiveStream(
+  receiver: StreamReceiver,
+  order: StreamOrder,
+  incoming: IncomingStream,
   known: () => KnownMemory | undefined,
-  ends: PassageEnds<GuestDecoder>,
+  ends: StreamEnds<GuestDecoder>,
 ): { close(why?: Failure): void } {
   let decoder: Promise<Remote<GuestDecoder>> | undefined
   let isComplete = false
@@ -24,14 +24,14 @@ export function receivePassage(
   let written: Promise<void> = Promise.resolve()
 
   const end = (isFinished = false): void => {
-    ends.ended(passage)
+    ends.ended(migrationStream)
     decoder?.then(
       (opened) => (isFinished ? ends.finished(opened) : opened.close()),
       () => {},
     )
     decoder = undefined
   }
-  const take = async (frame: PassageFrame): Promise<void> => {
+  const take = async (frame: StreamFrame): Promise<void> => {
     const opened = await decoder
     if (opened === undefined) return refuse('a beginning')
     if (frame.kind === 'memory') {
@@ -68,13 +68,13 @@ export function receivePassage(
       incoming.failed(failure)
     },
   })
-  const passage = {
+  const migrationStream = {
     close(why?: Failure) {
       expected.close(why)
       end()
     },
   }
-  return passage
+  return migrationStream
 }
 
 const refuse = (expected: string): never => {

@@ -1,8 +1,8 @@
 /**
- * What both ends of a passage know of a guest's memory when it has ended: the versions of its pages (migration/ram/versions.ts). The way back
+ * What both ends of a migration stream know of a guest's memory when it has ended: the versions of its pages (migration/ram/versions.ts). The way back
  * begins with them, and sends only what has changed.
  *
- *   passage ended ──PACK_AFTER_MS──▶ packed ──KNOWN_MEMORY_MS, a later passage of the guest, no room──▶ forgotten
+ *   migration stream ended ──PACK_AFTER_MS──▶ packed ──KNOWN_MEMORY_MS, a later migration stream of the guest, no room──▶ forgotten
  *
  * They are never written to a disk, where they could be read later. A restart forgets them.
  */
@@ -15,16 +15,16 @@ import type { Remote } from './guest-codec.ts'
 /** Half a second of work, while the guest begins to run on its new host. */
 const PACK_AFTER_MS = 2_000
 
-/** `m`: the passage that has left it, from or to `peer`. */
-export type KnownMemory = Passage & { readonly versions: PackedVersions }
-type Passage = { readonly m: string; readonly peer: PeerId }
+/** `m`: the migration stream that has left it, from or to `peer`. */
+export type KnownMemory = MigrationStream & { readonly versions: PackedVersions }
+type MigrationStream = { readonly m: string; readonly peer: PeerId }
 
-/** How either end of a passage opens its codec, and hands it back. */
-export type PassageEnds<C> = {
+/** How either end of a migration stream opens its codec, and hands it back. */
+export type StreamEnds<C> = {
   open(versionBytes: number, known: PackedVersions | undefined): Promise<Remote<C>>
   /** Everything was used. */
   finished(codec: Remote<C>): void
-  ended(passage: { close(): void }): void
+  ended(migrationStream: { close(): void }): void
 }
 
 type Codec = { known(): Promise<PackedVersions>; close(): void }
@@ -43,8 +43,8 @@ export class KnownMemories {
     return this.#memories.get(vm)
   }
 
-  /** @param codec Of passage `m`. It is closed. */
-  keep({ vm, m, peer }: Passage & { readonly vm: VmId }, codec: Codec): void {
+  /** @param codec Of migration stream `m`. It is closed. */
+  keep({ vm, m, peer }: MigrationStream & { readonly vm: VmId }, codec: Codec): void {
     const pack = async (): Promise<void> => {
       this.#unpacked.delete(codec)
       try {

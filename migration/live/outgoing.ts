@@ -1,7 +1,7 @@
 /**
- * The source's end of a passage:
+ * The source's end of a migration stream:
  *
- *   memory, blocks ──▶ waiting, PIECE_BYTES_MAX at most ──▶ codec ──▶ PassageSender ──▶ destination
+ *   memory, blocks ──▶ waiting, PIECE_BYTES_MAX at most ──▶ codec ──▶ StreamSender ──▶ destination
  *
  * A piece is encoded when there is room on the way, with all that came meanwhile: so frames are large on a fast link and short on a
  * slow one. Until a pause is near a piece also waits to be full, for PIECE_MS_MAX at most: each frame costs both hosts CPU time.
@@ -9,15 +9,15 @@
 import { free } from '../../protocols/buffers.ts'
 import type { Clock, Dice } from '../../protocols/clock.ts'
 import { type Failure, failureOf, GodwitError } from '../../protocols/errors.ts'
-import { PASSAGE_VERSIONS_BYTES_MAX } from '../../protocols/limits.ts'
-import { CLOSED } from '../../protocols/passage/receiver.ts'
-import { PassageSender } from '../../protocols/passage/sender.ts'
+import { MIGRATION_STREAM_VERSIONS_BYTES_MAX } from '../../protocols/limits.ts'
+import { CLOSED } from '../../protocols/migration-stream/receiver.ts'
+import { StreamSender } from '../../protocols/migration-stream/sender.ts'
 import type { Transport } from '../../protocols/transport.ts'
 import type { DiskPart, DiskRange } from './disk-difference.ts'
 import { effortFor } from './effort.ts'
 import type { GuestEncoder, Remote } from './guest-codec.ts'
-import type { KnownMemory, PassageEnds } from './known-memory.ts'
-import type { OutgoingPassage, PassageOrder } from './passage.ts'
+import type { KnownMemory, StreamEnds } from './known-memory.ts'
+import type { OutgoingStream, StreamOrder } from './migration-stream.ts'
 
 /** What one frame takes (migration/ram/encoder.ts). */
 const PIECE_BYTES_MAX = 960 * 1024
@@ -43,9 +43,9 @@ type Job =
 
 export type OutgoingPorts = { readonly transport: Transport; readonly clock: Clock; readonly dice: Dice }
 
-export class Outgoing implements OutgoingPassage {
+export class Outgoing implements OutgoingStream {
   readonly #clock: Clock
-  readonly #sender: PassageSender
+  readonly #sender: StreamSender
   /** Opened after the destination's first answer, and then filled with the block lists of the images. */
   readonly #encoder: Promise<Remote<GuestEncoder>>
   readonly #met = Promise.withResolvers<boolean>()
@@ -59,28 +59,28 @@ export class Outgoing implements OutgoingPassage {
   /** The last piece had to wait for the link. */
   #isLimited = false
   #failure: Failure | undefined
-  readonly #ends: PassageEnds<GuestEncoder>
+  readonly #ends: StreamEnds<GuestEncoder>
   #isFinished = false
   /** Called at every change: there is room, everything is used, it has failed. */
   #waiting: (() => void)[] = []
 
   constructor(
     { transport, clock, dice }: OutgoingPorts,
-    { m, peer }: PassageOrder,
+    { m, peer }: StreamOrder,
     known: KnownMemory | undefined,
-    ends: PassageEnds<GuestEncoder>,
+    ends: StreamEnds<GuestEncoder>,
   ) {
     this.#ends = ends
     this.#clock = clock
 
-    const versionBytes = PASSAGE_VERSIONS_BYTES_MAX
+    const versionBytes = MIGRATION_STREAM_VERSIONS_BYTES_MAX
     this.#encoder = this.#met.promise.then((isKnown) =>
       ends.open(versionBytes, isKnown ? known?.versions : undefined),
     )
     // Reported where it is used.
     this.#encoder.catch(() => {})
     const order = { m, peer, life: Math.floor(dice() * 2 ** 52), versionBytes, known: known?.m }
-    this.#sender = new PassageSender({ transport, clock }, order, {
+    this.#sender = new StreamSender({ transport, clock }, order, {
       met: this.#met.resolve,
       used: () => this.#changed(),
       failed: (failure) => this.#end(failure),
@@ -129,7 +129,7 @@ export class Outgoing implements OutgoingPassage {
   }
 
   async landsSoon(): Promise<boolean> {
-    // If the passage has ended meanwhile, the answer is false: the caller then awaits `finish`, which tells how it ended.
+    // If the migration stream has ended meanwhile, the answer is false: the caller then awaits `finish`, which tells how it ended.
     const isSent = (): boolean => this.#jobs.length === 0 && !this.#isRunning
     return this.#until(isSent).then(
       () => this.#sender.landsSoon,
@@ -178,7 +178,7 @@ export class Outgoing implements OutgoingPassage {
     return this.#until(() => this.#jobBytes < this.#pieceBytesMax)
   }
 
-  /** @throws GodwitError when the passage has ended */
+  /** @throws GodwitError when the migration stream has ended */
   async #until(isReady: () => boolean): Promise<void> {
     for (;;) {
       if (this.#failure !== undefined) throw new GodwitError(this.#failure)

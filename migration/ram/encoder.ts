@@ -22,7 +22,7 @@ import { PageStream } from './page-stream.ts'
 import { SentPages } from './sent-pages.ts'
 import { toDifference, type Versions } from './versions.ts'
 
-/** The versions that an earlier passage has left, in the place of an image. */
+/** The versions that an earlier migration stream has left, in the place of an image. */
 export const RECALLED = 255
 /** A 4 KiB block of an image that both ends hold. `image` is its number in a list that they have agreed on. */
 export type BlockReference = { readonly image: number; readonly block: number }
@@ -84,7 +84,7 @@ export class MemoryEncoder {
 
   /**
    * @param versions Earlier versions of pages, on either end. For a Debian server with 512 MiB, 128 MiB of them turn 37 MiB on the link into
-   *   31: QEMU sends many pages again that have not changed. Those that are there already belong to an earlier passage.
+   *   31: QEMU sends many pages again that have not changed. Those that are there already belong to an earlier migration stream.
    * @param pack Gets each frame before zstd.
    */
   constructor(find: FindBlocks, versions: Versions, pack: (laid: Uint8Array) => Uint8Array = packFrame) {

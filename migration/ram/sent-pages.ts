@@ -3,7 +3,7 @@
  * Afterwards a page gets one when it is sent again, from the page that was sent longest ago: a guest writes to the same few
  * pages all the time, and those are what is left for the pause.
  *
- * After an earlier passage the slots have pages already, and it is not known which. A page takes the slot that has its content. Pages are sent
+ * After an earlier migration stream the slots have pages already, and it is not known which. A page takes the slot that has its content. Pages are sent
  * in the order of their addresses, so a slot that is passed over has a page that has changed, and is free for another one.
  */
 import { PAGES_MAX } from './page-stream.ts'
@@ -19,7 +19,7 @@ export class SentPages {
   readonly #slots: number
   /** Slots by page, the page that was sent longest ago first. */
   readonly #slotOf = new Map<number, number>()
-  /** Slots of an earlier passage that no page has taken, in ascending order. */
+  /** Slots of an earlier migration stream that no page has taken, in ascending order. */
   readonly #untaken = new Set<number>()
   #unused = 0
   #lastTaken = -1
@@ -32,7 +32,7 @@ export class SentPages {
     this.#slots = slots
   }
 
-  /** The first `count` slots have pages of an earlier passage. */
+  /** The first `count` slots have pages of an earlier migration stream. */
   recall(count: number): void {
     for (let slot = this.#unused; slot < count; slot++) this.#untaken.add(slot)
     this.#unused = count

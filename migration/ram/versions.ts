@@ -1,4 +1,4 @@
-/** Versions of pages that were sent before, in numbered slots. Both ends hold the same ones, also after the passage (migration/live/known-memory.ts). */
+/** Versions of pages that were sent before, in numbered slots. Both ends hold the same ones, also after the migration stream (migration/live/known-memory.ts). */
 import { constants, zstdCompressSync, zstdDecompressSync } from 'node:zlib'
 import { BLOCK_BYTES } from '../../storage/images/fingerprint.ts'
 import { invalidFrame } from './invalid-frame.ts'

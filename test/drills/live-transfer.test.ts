@@ -14,7 +14,7 @@ import { nextPlacement } from '../../protocols/epoch.ts'
 import type { Done, Outcome } from '../../protocols/outcome.ts'
 import { until } from '../e2e/support.ts'
 import { heartbeats } from '../guest/guest.ts'
-import type { Step } from '../node/drivers/qemu/direct-passages.ts'
+import type { Step } from '../node/drivers/qemu/direct-streams.ts'
 import { valueOf } from '../node/drivers/qemu/outcome.ts'
 import { suspend } from '../node/drivers/qemu/suspend.ts'
 import { openPair, type QemuHost, type QemuPair } from '../node/drivers/qemu/transfer-pair.ts'
@@ -66,11 +66,15 @@ const PLACES: readonly (readonly [Step, number])[] = [
 ]
 
 /** Runs `fault` once, before the step reaches the destination. */
-function failAt({ passages }: QemuPair, [step, nth]: readonly [Step, number], fault: () => unknown): void {
+function failAt(
+  { migrationStreams }: QemuPair,
+  [step, nth]: readonly [Step, number],
+  fault: () => unknown,
+): void {
   let calls = 0
-  passages.before = async (now) => {
+  migrationStreams.before = async (now) => {
     if (now !== step || ++calls < nth) return
-    passages.before = () => {}
+    migrationStreams.before = () => {}
     await fault()
   }
 }
@@ -159,14 +163,14 @@ for (const paused of ['operator', 'asleep'] as const)
 
 /** Has QEMU pause the guest with more memory left than its socket takes. @returns When its events came. */
 async function pauseEarly(
-  { source, passages }: QemuPair,
+  { source, migrationStreams }: QemuPair,
   eachPiece: () => Promise<void>,
 ): Promise<Map<string, number>> {
   const qmp = await qmpOf(source)
   const times = new Map<string, number>()
   qmp.onEvent(({ name }) => times.set(name, performance.now()))
   let isHurried = false
-  passages.before = async (step) => {
+  migrationStreams.before = async (step) => {
     if (step !== 'memory') return
     if (!isHurried) await qmp.execute('migrate-set-parameters', { 'downtime-limit': 2_000_000 })
     isHurried = true
@@ -217,7 +221,7 @@ test.serial(
   'space that the guest discards during a move is not read, and is zeros at both ends',
   async (t) => {
     const pair = await openPair(t)
-    const { source, destination, passages } = pair
+    const { source, destination, migrationStreams } = pair
     await countsOn(t, source)
     const qmp = await qmpOf(source)
     const io = async (line: string): Promise<void> =>
@@ -228,7 +232,7 @@ test.serial(
     await io(`write -q -P 7 ${3 * MIB} ${MIB}`)
     failAt(pair, ['memory', 2], () => io(`discard -q ${2 * MIB} ${30 * MIB}`))
     valueOf(await move(pair, 'one'))
-    t.true(passages.sentBytes < 8 * MIB, `${passages.sentBytes} bytes`)
+    t.true(migrationStreams.sentBytes < 8 * MIB, `${migrationStreams.sentBytes} bytes`)
     await kill(source)
     await kill(destination)
     const disks = [source, destination].map(({ machine }) => machine.disks[0]?.path ?? '')
@@ -270,10 +274,14 @@ test.serial('a guest counts on after its peer is killed at any step of a move', 
 })
 
 /** Writes to the guest's disk as the guest would, while its memory crosses. QEMU cannot pause it before it has sent the rest. */
-function writeMeanwhile({ passages }: QemuPair, { hypervisor, machine }: QemuHost, seed: number): void {
+function writeMeanwhile(
+  { migrationStreams }: QemuPair,
+  { hypervisor, machine }: QemuHost,
+  seed: number,
+): void {
   let pieces = 0
   let byte = seed
-  passages.before = async (step) => {
+  migrationStreams.before = async (step) => {
     if (step !== 'memory' || ++pieces < 3 || pieces > 8) return
     const running = await hypervisor.runningGuest(machine.vm)
     const until = performance.now() + 500

@@ -1,6 +1,6 @@
 /** QEMU as a driver (node/drivers/driver.ts). In the data folder it has `machines/` (machine-folder.ts) and `disks/` (disks.ts). */
 import { join } from 'node:path'
-import { openPassages } from '../../../migration/live/passages.ts'
+import { openMigrationStreams } from '../../../migration/live/migration-streams.ts'
 import { openBases } from '../../../storage/files/bases.ts'
 import type { Driver } from '../driver.ts'
 import { hostAbilities } from './abilities.ts'
@@ -11,7 +11,7 @@ import { type HypervisorOptions, openHypervisor } from './hypervisor.ts'
 import type { DiskFile } from './machine.ts'
 
 type Options = HypervisorOptions & { readonly stores: Omit<DisksOptions, 'folder'> }
-type Network = Pick<Parameters<typeof openPassages>[0], 'blocks' | 'clock' | 'dice' | 'transport'>
+type Network = Pick<Parameters<typeof openMigrationStreams>[0], 'blocks' | 'clock' | 'dice' | 'transport'>
 
 /**
  * In two steps, so that the peer knows what QEMU can do before it connects to others.
@@ -34,19 +34,19 @@ export async function openQemu(
   await opened
   return (network) => {
     const { chunks, manifests } = stores
-    const passages = openPassages({
+    const migrationStreams = openMigrationStreams({
       ...network,
       chunks,
       manifests,
       basesOf: (vm) => disks.neededImages(vm).map((image) => ({ image, path: join(bases, `${image}.raw`) })),
     })
-    closers.push(async () => passages.stop())
+    closers.push(async () => migrationStreams.stop())
     const access = openGuestAccess(machines, guests)
     return {
       guests,
       disks,
       capture: disks.capture,
-      transfer: openGuestTransfer(guests, passages),
+      transfer: openGuestTransfer(guests, migrationStreams),
       console: access,
       health: access,
       abilities: () => hostAbilities(guests.platform()?.cpu.features),

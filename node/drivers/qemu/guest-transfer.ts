@@ -1,8 +1,8 @@
 /**
  * The port GuestTransfer (node/drivers/guest-transfer.ts) on QEMU's migration. transfer/outgoing.ts has the source's steps,
- * transfer/incoming.ts those of the destination; Passages carry the bytes between them.
+ * transfer/incoming.ts those of the destination; MigrationStreams carry the bytes between them.
  */
-import type { Passages } from '../../../migration/live/passage.ts'
+import type { MigrationStreams } from '../../../migration/live/migration-stream.ts'
 import { GodwitError } from '../../../protocols/errors.ts'
 import { ok } from '../../../protocols/outcome.ts'
 import type { GuestTransfer, MemoryEstimate } from '../guest-transfer.ts'
@@ -14,7 +14,10 @@ import { causeOf, endOf } from './transfer/last-words.ts'
 import { sampleMemory } from './transfer/memory-sample.ts'
 import { type Departed, sendGuest } from './transfer/outgoing.ts'
 
-export function openGuestTransfer(hypervisor: QemuHypervisor, passages: Passages): GuestTransfer<DiskFile> {
+export function openGuestTransfer(
+  hypervisor: QemuHypervisor,
+  migrationStreams: MigrationStreams,
+): GuestTransfer<DiskFile> {
   return {
     engine: hypervisor.engineOf,
     platform: hypervisor.platform,
@@ -23,7 +26,7 @@ export function openGuestTransfer(hypervisor: QemuHypervisor, passages: Passages
         const access = await (await hypervisor.guestOf(vm))?.access()
         if (access === undefined) throw notRunning(vm)
         const { pages, speed } = await sampleMemory(access.qmp, memoryBytes)
-        return { ...(await passages.weigh({ vm, peer, images }, pages)), speed }
+        return { ...(await migrationStreams.weigh({ vm, peer, images }, pages)), speed }
       }
       answer(estimateMemory(), done)
     },
@@ -44,7 +47,10 @@ export function openGuestTransfer(hypervisor: QemuHypervisor, passages: Passages
             failed: end,
             explain: (error) => causeOf(error, guest, access.qmp, 'destination'),
           })
-          const expected = passages.expect({ m, vm: machine.vm, peer, images, bytesPerSecond }, incoming)
+          const expected = migrationStreams.expect(
+            { m, vm: machine.vm, peer, images, bytesPerSecond },
+            incoming,
+          )
           // Until then the source may ask again whether everything is here.
           void guest.woken.then(() => expected.close())
           void guest.ended.then(async () => expected.close((await endOf(guest, 'destination')).failure))
@@ -60,12 +66,12 @@ export function openGuestTransfer(hypervisor: QemuHypervisor, passages: Passages
       const send = async (): Promise<Departed> => {
         const guest = await hypervisor.guestOf(vm)
         if (guest === undefined) throw notRunning(vm)
-        const passage = passages.open({ m, vm, peer, images })
+        const migrationStream = migrationStreams.open({ m, vm, peer, images })
         const { name } = guest.record
         const mayEndEarly = acknowledged !== undefined
         return sendGuest(guest, {
           name,
-          passage,
+          migrationStream,
           images,
           progress,
           pause,

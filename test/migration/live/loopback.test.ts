@@ -1,11 +1,11 @@
-/** A passage between two real peers on loopback, with its codecs in threads: it is exact, fast, and leaves the peers responsive. */
+/** A migration stream between two real peers on loopback, with its codecs in threads: it is exact, fast, and leaves the peers responsive. */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { monitorEventLoopDelay } from 'node:perf_hooks'
 import { zstdDecompressSync } from 'node:zlib'
 import test from 'ava'
-import { openPassages } from '../../../migration/live/passages.ts'
+import { openMigrationStreams } from '../../../migration/live/migration-streams.ts'
 import { failed, ok } from '../../../protocols/outcome.ts'
 import type { Transport } from '../../../protocols/transport.ts'
 import { SimBlockLists, SimBlockWork } from '../../../simulator/blocks.ts'
@@ -37,8 +37,8 @@ test.after.always(() => rmSync(folder, { recursive: true, force: true }))
 /** Chunks that were read from the stores, by peer. */
 const reads = new Map<string, number>()
 
-function open(transport: Transport): ReturnType<typeof openPassages> {
-  return openPassages({
+function open(transport: Transport): ReturnType<typeof openMigrationStreams> {
+  return openMigrationStreams({
     transport,
     clock: {
       nowMs: () => performance.now(),
@@ -83,8 +83,8 @@ test('carries a guest between two peers', async (t) => {
   const delay = monitorEventLoopDelay({ resolution: 1 })
   delay.enable()
   const [startMs, cpu] = [performance.now(), process.cpuUsage()]
-  const passage = ends.a.open({ ...order, peer: b.self })
-  await send(passage, stream, changed)
+  const migrationStream = ends.a.open({ ...order, peer: b.self })
+  await send(migrationStream, stream, changed)
   const ms = performance.now() - startMs
   const { user, system } = process.cpuUsage(cpu)
   delay.disable()
@@ -93,7 +93,7 @@ test('carries a guest between two peers', async (t) => {
   t.true((reads.get(a.self) ?? 0) > 0)
   t.is(reads.get(b.self), undefined)
   t.log(
-    `${(stream.length / MIB).toFixed(0)} MiB as ${(passage.sentBytes() / MIB).toFixed(1)} in ${ms.toFixed(0)} ms,`,
+    `${(stream.length / MIB).toFixed(0)} MiB as ${(migrationStream.sentBytes() / MIB).toFixed(1)} in ${ms.toFixed(0)} ms,`,
     `${((user + system) / 1_000).toFixed(0)} ms of CPU at both ends,`,
     `event loop late by ${(delay.max / 1e6).toFixed(0)} ms at most, ${(delay.percentile(99) / 1e6).toFixed(0)} in 99 %`,
   )

@@ -1,6 +1,6 @@
-/** A guest's stream and disks, and what arrives of them at the other end of a passage. */
+/** A guest's stream and disks, and what arrives of them at the other end of a migration stream. */
 import { hash } from 'node:crypto'
-import type { IncomingPassage, OutgoingPassage } from '../../../migration/live/passage.ts'
+import type { IncomingStream, OutgoingStream } from '../../../migration/live/migration-stream.ts'
 import type { Failure } from '../../../protocols/errors.ts'
 import { BLOCK_BYTES } from '../../../storage/images/fingerprint.ts'
 import type { Image } from '../swarm/support.ts'
@@ -59,13 +59,13 @@ export type Arrived = {
 export function receiver(
   disk: Uint8Array,
   before: (call: string) => Promise<void> = () => Promise.resolve(),
-): { arrived: Arrived; incoming: IncomingPassage } {
+): { arrived: Arrived; incoming: IncomingStream } {
   const arrived: Arrived = { stream: [], disk: Buffer.from(disk), calls: [], failure: undefined }
   const take = async (call: string): Promise<void> => {
     if (arrived.calls.at(-1) !== call) arrived.calls.push(call)
     await before(call)
   }
-  const incoming: IncomingPassage = {
+  const incoming: IncomingStream = {
     async memory(piece) {
       await take('memory')
       arrived.stream.push(piece)
@@ -83,16 +83,16 @@ export function receiver(
 
 /** As QEMU and its disks are sent: most of the memory, what has changed on the disk, the rest of the memory. */
 export async function send(
-  passage: OutgoingPassage,
+  migrationStream: OutgoingStream,
   stream: Uint8Array,
   changed: Uint8Array,
   pieceBytes = 60_000,
 ): Promise<void> {
   const pause = Math.floor(stream.length * 0.9)
   for (let at = 0; at < pause; at += pieceBytes)
-    await passage.memory(stream.subarray(at, Math.min(pause, at + pieceBytes)))
-  await passage.blocks(0, 0, changed)
-  await passage.memory(stream.subarray(pause))
-  await passage.memoryEnded()
-  await passage.finish()
+    await migrationStream.memory(stream.subarray(at, Math.min(pause, at + pieceBytes)))
+  await migrationStream.blocks(0, 0, changed)
+  await migrationStream.memory(stream.subarray(pause))
+  await migrationStream.memoryEnded()
+  await migrationStream.finish()
 }

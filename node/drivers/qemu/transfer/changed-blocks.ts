@@ -12,7 +12,7 @@
  * the changes since the image (frozen-disks.ts) are noted in memory alone.
  */
 import { rm } from 'node:fs/promises'
-import type { OutgoingPassage } from '../../../../migration/live/passage.ts'
+import type { OutgoingStream } from '../../../../migration/live/migration-stream.ts'
 import { GodwitError } from '../../../../protocols/errors.ts'
 import type { ImageId } from '../../../../protocols/ids.ts'
 import type { ChangedExtent } from '../../../../storage/images/image-reader.ts'
@@ -33,7 +33,7 @@ const PIECE_BYTES = 256 * 1024
 /** Asked for and not yet passed on, of a disk: at most 8 MiB. */
 const AHEAD_PIECES_MAX = 32
 
-type Sink = Pick<OutgoingPassage, 'blocks' | 'zeros'>
+type Sink = Pick<OutgoingStream, 'blocks' | 'zeros'>
 
 export type ChangedBlocks = {
   /** Passes on what has changed since the last round. */

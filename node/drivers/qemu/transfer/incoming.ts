@@ -6,7 +6,7 @@
  *         └──────────────────────┴── a failure: its process is ended, and nothing of it is left
  */
 import { rm } from 'node:fs/promises'
-import type { IncomingPassage } from '../../../../migration/live/passage.ts'
+import type { IncomingStream } from '../../../../migration/live/migration-stream.ts'
 import { GodwitError } from '../../../../protocols/errors.ts'
 import { connectNbd, type NbdExport } from '../../../../storage/nbd/client.ts'
 import type { RunningGuest } from '../frozen-disks.ts'
@@ -35,7 +35,7 @@ type Waiting = {
 export async function receiveGuest(
   { qmp, socket: diskSocket }: RunningGuest,
   waiting: Waiting,
-): Promise<IncomingPassage> {
+): Promise<IncomingStream> {
   const { name, memorySocket, diskCount, arrived, failed, explain } = waiting
   await setCapabilities(qmp, ['events'])
   const loaded = whenLoaded(qmp, name)
@@ -47,7 +47,7 @@ export async function receiveGuest(
   let isHere = false
   const fail = (): void => {
     memory.close()
-    // A second passage cannot take back what the first one has brought.
+    // A second migration stream cannot take back what the first one has brought.
     if (!isHere) failed()
   }
   const explained = (step: Promise<void>): Promise<void> =>

@@ -3,11 +3,11 @@
  *
  *   its memory, and what has changed on its disks ──▶ QEMU pauses it ──▶ the rest of both ──▶ held here, and there once that has landed
  *
- * QEMU writes the memory to a socket of this process, which reads only as fast as the passage takes it. Any failure before `sendGuest`
+ * QEMU writes the memory to a socket of this process, which reads only as fast as the migration stream takes it. Any failure before `sendGuest`
  * resolves leaves the guest here as it was. After that nothing in this file lets it run: it may have been offered.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { OutgoingPassage } from '../../../../migration/live/passage.ts'
+import type { OutgoingStream } from '../../../../migration/live/migration-stream.ts'
 import type { MemoryProgress } from '../../../../migration/move/source.ts'
 import { failureOf, GodwitError } from '../../../../protocols/errors.ts'
 import type { ImageId } from '../../../../protocols/ids.ts'
@@ -31,7 +31,7 @@ const STILL_MS = 10_000
 type Sending = {
   /** Of the guest, for errors. */
   readonly name: string
-  readonly passage: OutgoingPassage
+  readonly migrationStream: OutgoingStream
   readonly images: readonly ImageId[]
   readonly progress: (now: MemoryProgress) => void
   /** The guest runs on here when it has been paused for `pauseMsMax`. */
@@ -52,9 +52,9 @@ export type Departed = {
 }
 
 export async function sendGuest(guest: Guest, sending: Sending): Promise<Departed> {
-  const { passage, paused } = sending
+  const { migrationStream, paused } = sending
   const leaving = await guest.leave().catch((error: unknown) => {
-    passage.close()
+    migrationStream.close()
     throw refusalOf(error, sending.name)
   })
   const { qmp, ended, free } = leaving
@@ -69,7 +69,7 @@ export async function sendGuest(guest: Guest, sending: Sending): Promise<Departe
     void transfer.close().then(free)
     return { stoppedAtMs: pauses.stoppedAtMs, ...sent }
   } catch (error) {
-    passage.close()
+    migrationStream.close()
     // First: QEMU writes the last of the memory under its global lock, and answers no command until that write has failed.
     transfer.hangUp()
     // If its QEMU does not answer, the guest is reported as held.
@@ -118,7 +118,7 @@ class Transfer {
   }
 
   async run(memorySocket: string, diskSocket: string): Promise<Pick<Departed, 'landing'>> {
-    const [qmp, { images, passage }] = [this.#qmp, this.#sending]
+    const [qmp, { images, migrationStream }] = [this.#qmp, this.#sending]
     this.#watchForFailures()
     await setCapabilities(qmp, ['events', 'pause-before-switchover'])
     await setCapabilities(qmp, ['auto-converge'], this.#busy.isThrottled)
@@ -128,11 +128,11 @@ class Transfer {
     const memory = await serveMemory(memorySocket, async (piece) => {
       if (hasEnded) throw this.#failure('it wrote more after its migration had completed')
       this.#memoryBytes += piece.length
-      await passage.memory(piece)
+      await migrationStream.memory(piece)
     })
     this.#socket = memory
     this.#closing.push(() => memory.close())
-    const changes = await trackChanges({ qmp, socket: diskSocket }, images, passage)
+    const changes = await trackChanges({ qmp, socket: diskSocket }, images, migrationStream)
     this.#closing.push(() => changes.close())
     await this.#unbroken(changes.round())
 
@@ -147,7 +147,7 @@ class Transfer {
     const stopAsking = this.#repeat(PROGRESS_MS, () => this.#ask())
     await this.#unbroken(paused)
     await this.#unbroken(this.#seal())
-    passage.paused()
+    migrationStream.paused()
     stopRounds()
     stopAsking()
     const stopReports = this.#repeat(PROGRESS_MS, async () => this.#report())
@@ -161,11 +161,11 @@ class Transfer {
     // Some versions of QEMU close their end only some ms later.
     await this.#unbroken(Promise.race([memory.ended, memory.drained()]))
     hasEnded = true
-    await this.#unbroken(passage.memoryEnded())
-    const finished = passage.finish()
+    await this.#unbroken(migrationStream.memoryEnded())
+    const finished = migrationStream.finish()
     // It is awaited below, or by the caller.
     finished.catch(() => {})
-    const isEarly = this.#sending.mayEndEarly && (await this.#unbroken(passage.landsSoon()))
+    const isEarly = this.#sending.mayEndEarly && (await this.#unbroken(migrationStream.landsSoon()))
     if (!isEarly) await this.#unbroken(finished)
     stopReports()
     this.#totalBytes = this.#memoryBytes
@@ -175,14 +175,14 @@ class Transfer {
   }
 
   /**
-   * Waits for the destination to confirm the last frames. After STILL_MS it fails with TIMEOUT and closes the passage, which has no
+   * Waits for the destination to confirm the last frames. After STILL_MS it fails with TIMEOUT and closes the migration stream, which has no
    * deadline of its own and would keep trying to reconnect.
    */
   #landing(finished: Promise<void>): Promise<void> {
-    const { name, passage } = this.#sending
+    const { name, migrationStream } = this.#sending
     const landing = within(finished, `the pause of ${name}`, STILL_MS)
     // The caller adds its handler later. Until then this one keeps a failure from ending the process as an unhandled rejection.
-    landing.catch(() => passage.close())
+    landing.catch(() => migrationStream.close())
     return landing
   }
 
@@ -220,7 +220,7 @@ class Transfer {
 
   /** Ends a pause that gets longer than the operator allows, or in which nothing moves: the guest has not been offered yet. */
   #limitPause(pausedAt: number): void {
-    const { name, passage, pause } = this.#sending
+    const { name, migrationStream, pause } = this.#sending
     const { pauseMsMax } = pause
     const end = (afterMs: number): void =>
       this.#broken.reject(new GodwitError({ code: 'TIMEOUT', what: `the pause of ${name}`, afterMs }))
@@ -228,9 +228,10 @@ class Transfer {
       const timer = setTimeout(() => end(pauseMsMax), pausedAt + pauseMsMax - performance.now())
       this.#closing.push(() => clearTimeout(timer))
     }
-    let [sentBytes, movedAt] = [passage.sentBytes(), performance.now()]
+    let [sentBytes, movedAt] = [migrationStream.sentBytes(), performance.now()]
     const look = setInterval(() => {
-      if (passage.sentBytes() !== sentBytes) [sentBytes, movedAt] = [passage.sentBytes(), performance.now()]
+      if (migrationStream.sentBytes() !== sentBytes)
+        [sentBytes, movedAt] = [migrationStream.sentBytes(), performance.now()]
       else if (performance.now() - movedAt >= STILL_MS) end(STILL_MS)
     }, PROGRESS_MS)
     this.#closing.push(() => clearInterval(look))
@@ -253,7 +254,7 @@ class Transfer {
   /** QEMU goes over the memory once, and then again and again over what has changed, until that is little enough for a pause. */
   #expectPause(): void {
     const expect = this.#qmp.onEvent(({ name, data }) => {
-      if (name === 'MIGRATION_PASS' && Number(data['pass']) > 1) this.#sending.passage.expectPause()
+      if (name === 'MIGRATION_PASS' && Number(data['pass']) > 1) this.#sending.migrationStream.expectPause()
     })
     this.#closing.push(expect)
   }
@@ -284,10 +285,10 @@ class Transfer {
   }
 
   #report(): void {
-    const { passage, progress } = this.#sending
+    const { migrationStream, progress } = this.#sending
     const memoryBytes = this.#memoryBytes
     progress({
-      wireBytes: passage.sentBytes(),
+      wireBytes: migrationStream.sentBytes(),
       memoryBytes,
       totalBytes: Math.max(memoryBytes, this.#totalBytes),
     })

@@ -12,7 +12,7 @@ import type { OpenedPair, TransferHost } from '../../../contracts/guest-transfer
 import { outcomeOf, realUntil } from '../../../contracts/until.ts'
 import { buildGuestImage } from '../../../guest/guest.ts'
 import { folderOf } from '../../../storage/folder.ts'
-import { DirectPassages } from './direct-passages.ts'
+import { DirectStreams } from './direct-streams.ts'
 import { freshVms, machineConfig } from './machines.ts'
 import { valueOf } from './outcome.ts'
 import { separateHosts } from './separate-hosts.ts'
@@ -29,7 +29,7 @@ export type QemuHost = Omit<TransferHost, 'restart' | 'machine'> & {
   restart(): Promise<QemuHost>
 }
 export type QemuPair = Omit<OpenedPair, 'source' | 'destination'> & {
-  readonly passages: DirectPassages
+  readonly migrationStreams: DirectStreams
   readonly source: QemuHost
   readonly destination: QemuHost
 }
@@ -39,40 +39,40 @@ type Spec = { readonly disks?: readonly object[]; readonly [key: string]: unknow
 export async function openPair(t: ExecutionContext, spec: Spec = {}): Promise<QemuPair> {
   const folder = await folderOf(t)
   await buildGuestImage(join(folder, 'base.raw'), { bytes: 32 * MIB, randomBytes: 0, seed: 1 })
-  const passages = new DirectPassages()
+  const migrationStreams = new DirectStreams()
   const vm = newVm(++vms)
   const [source, destination] = await Promise.all([
-    openHost(t, { folder: join(folder, 'source'), vm, spec, passages }),
-    openHost(t, { folder: join(folder, 'destination'), vm, spec, passages }),
+    openHost(t, { folder: join(folder, 'source'), vm, spec, migrationStreams }),
+    openHost(t, { folder: join(folder, 'destination'), vm, spec, migrationStreams }),
   ])
   // The hypervisor limits how long this takes.
   valueOf(await new Promise<Outcome<Machine>>((done) => source.hypervisor.start(source.machine, done)))
   const cutLink = (): void => {
     let pieces = 0
-    passages.before = (step) => {
+    migrationStreams.before = (step) => {
       if (step !== 'memory' || ++pieces < 3) return
-      passages.before = () => {}
+      migrationStreams.before = () => {}
       throw new Error('the link is cut')
     }
   }
   const cutLinkLate = (): void => {
-    passages.before = (step) => {
+    migrationStreams.before = (step) => {
       if (step !== 'finish') return
-      passages.before = () => {}
+      migrationStreams.before = () => {}
       throw new Error('the link is cut')
     }
   }
   const meanwhile = (start: (done: () => void) => void): void => {
-    const { before } = passages
-    passages.before = (step) => {
+    const { before } = migrationStreams
+    migrationStreams.before = (step) => {
       if (step !== 'memory') return before(step)
-      passages.before = before
+      migrationStreams.before = before
       return new Promise(start)
     }
   }
   const holdLastFrame = (): (() => void) => {
     const released = Promise.withResolvers<void>()
-    passages.before = (step) => (step === 'finish' ? released.promise : undefined)
+    migrationStreams.before = (step) => (step === 'finish' ? released.promise : undefined)
     return released.resolve
   }
   const images = source.machine.disks.map(() => IMAGE)
@@ -85,7 +85,7 @@ export async function openPair(t: ExecutionContext, spec: Spec = {}): Promise<Qe
     cutLinkLate,
     meanwhile,
     holdLastFrame,
-    passages,
+    migrationStreams,
   }
 }
 
@@ -93,10 +93,13 @@ type Terms = {
   readonly folder: string
   readonly vm: string
   readonly spec: Spec
-  readonly passages: DirectPassages
+  readonly migrationStreams: DirectStreams
 }
 
-async function openHost(t: ExecutionContext, { folder, vm, spec, passages }: Terms): Promise<QemuHost> {
+async function openHost(
+  t: ExecutionContext,
+  { folder, vm, spec, migrationStreams }: Terms,
+): Promise<QemuHost> {
   mkdirSync(folder)
   const disks = (spec.disks ?? [{}]).map((_, index): DiskFile => {
     const path = join(folder, `disk${index}.qcow2`)
@@ -116,7 +119,7 @@ async function openHost(t: ExecutionContext, { folder, vm, spec, passages }: Ter
     return {
       id: folder,
       hypervisor,
-      transfer: openGuestTransfer(hypervisor, passages),
+      transfer: openGuestTransfer(hypervisor, migrationStreams),
       machine,
       restart: async () => {
         await hypervisor.close()

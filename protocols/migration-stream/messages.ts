@@ -5,14 +5,19 @@
  *   hello {m, life, known} ────────────▶               first on each channel
  *                   ◀─────────────────── at            continue with frame `arrived`
  *   memory, blocks … finish ───────────▶               numbered from 0, and kept until they are used
- *                   ◀─────────────────── at …          after each, and every PASSAGE_BEAT_MS
- *   bye             ◀──────────────────▶               the passage has ended, and why
+ *                   ◀─────────────────── at …          after each, and every MIGRATION_STREAM_BEAT_MS
+ *   bye             ◀──────────────────▶               the migration stream has ended, and why
  *
- * When a channel closes, the source opens another one and sends again what has not arrived. The passage ends when
+ * When a channel closes, the source opens another one and sends again what has not arrived. The migration stream ends when
  * either process has lost its state.
  */
 import { codec } from '../codec.ts'
-import { DISKS_MAX, FRAME_BYTES_MAX, IMAGE_BYTES_MAX, PASSAGE_VERSIONS_BYTES_MAX } from '../limits.ts'
+import {
+  DISKS_MAX,
+  FRAME_BYTES_MAX,
+  IMAGE_BYTES_MAX,
+  MIGRATION_STREAM_VERSIONS_BYTES_MAX,
+} from '../limits.ts'
 import { boolean, bytes, integer, type Of, optional, record, tagged, text } from '../shape.ts'
 
 export const PROTOCOL = '/godwit/passage/1'
@@ -24,15 +29,15 @@ const shape = tagged({
   hello: record({
     /** Names the attempt. */
     m: text(64, 1),
-    /** Drawn for each passage: another one of the same move cannot continue it. */
+    /** Drawn for each migration stream: another one of the same move cannot continue it. */
     life: number,
     /** Memory for earlier versions of pages, on either end (migration/ram/encoder.ts). */
-    versionBytes: integer(0, PASSAGE_VERSIONS_BYTES_MAX),
-    /** The last passage of this guest that the source has taken part in. */
+    versionBytes: integer(0, MIGRATION_STREAM_VERSIONS_BYTES_MAX),
+    /** The last migration stream of this guest that the source has taken part in. */
     known: optional(text(64, 1)),
   }),
   /**
-   * Frames before `arrived` have arrived, those before `used` are where they belong. `isKnown`: the destination has what the passage
+   * Frames before `arrived` have arrived, those before `used` are where they belong. `isKnown`: the destination has what the migration stream
    * `known` has left, so both ends begin with it.
    */
   at: record({ arrived: number, used: number, isKnown: optional(boolean) }),
@@ -52,7 +57,7 @@ const shape = tagged({
   bye: record({ failure: bytes(FAILURE_BYTES_MAX) }),
 })
 
-export type PassageMessage = Of<typeof shape>
+export type StreamMessage = Of<typeof shape>
 /** What is numbered, and sent again. */
-export type PassageFrame = Extract<PassageMessage, { number: number }>
-export const passageMessage = codec('passage', shape, FRAME_BYTES_MAX)
+export type StreamFrame = Extract<StreamMessage, { number: number }>
+export const streamMessage = codec('passage', shape, FRAME_BYTES_MAX)

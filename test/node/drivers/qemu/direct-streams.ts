@@ -1,17 +1,21 @@
-/** Passages between hypervisors of one process, without a network. */
-import type { IncomingPassage, PassageOrder, Passages } from '../../../../migration/live/passage.ts'
+/** MigrationStreams between hypervisors of one process, without a network. */
+import type {
+  IncomingStream,
+  StreamOrder,
+  MigrationStreams,
+} from '../../../../migration/live/migration-stream.ts'
 import { type Failure, failureOf, GodwitError } from '../../../../protocols/errors.ts'
 
 export type Step = 'memory' | 'memoryEnded' | 'blocks' | 'finish'
 
-export class DirectPassages implements Passages {
-  /** Called before each step reaches the destination. What it throws breaks the passage. */
+export class DirectStreams implements MigrationStreams {
+  /** Called before each step reaches the destination. What it throws breaks the migration stream. */
   before: (step: Step) => void | Promise<void> = () => {}
   sentBytes = 0
-  readonly #expected = new Map<string, IncomingPassage>()
+  readonly #expected = new Map<string, IncomingStream>()
   readonly #closed = new Map<string, Failure>()
 
-  expect({ m }: PassageOrder, incoming: IncomingPassage): { close(why?: Failure): void } {
+  expect({ m }: StreamOrder, incoming: IncomingStream): { close(why?: Failure): void } {
     this.#expected.set(m, incoming)
     return {
       close: (why) => {
@@ -23,9 +27,9 @@ export class DirectPassages implements Passages {
   }
 
   /** Nothing is encoded. */
-  weigh: Passages['weigh'] = () => Promise.resolve({ used: 1, onWire: 1 })
+  weigh: MigrationStreams['weigh'] = () => Promise.resolve({ used: 1, onWire: 1 })
 
-  open({ m }: PassageOrder): ReturnType<Passages['open']> {
+  open({ m }: StreamOrder): ReturnType<MigrationStreams['open']> {
     let failure: GodwitError | undefined
     const failed = Promise.withResolvers<never>()
     failed.promise.catch(() => {})
@@ -36,7 +40,7 @@ export class DirectPassages implements Passages {
       failed.reject(failure)
       this.#expected.get(m)?.failed(failure.failure)
     }
-    const pass = (step: Step, bytes: number, run: (incoming: IncomingPassage) => Promise<void>) => {
+    const pass = (step: Step, bytes: number, run: (incoming: IncomingStream) => Promise<void>) => {
       this.sentBytes += bytes
       const passed = turn.then(async () => {
         try {

@@ -1,5 +1,5 @@
 /**
- * The source's end of a passage: numbers frames, keeps them until they are used, and opens a new channel when one closes.
+ * The source's end of a migration stream: numbers frames, keeps them until they are used, and opens a new channel when one closes.
  *
  *   away ──open, hello──▶ greeting ──at──▶ open ──closed, silent──▶ away
  *
@@ -9,7 +9,12 @@ import type { Clock, Timer } from '../clock.ts'
 import { type Failure, failureOf } from '../errors.ts'
 import { decodeFailure, encodeFailure } from '../failure.ts'
 import type { PeerId } from '../ids.ts'
-import { PASSAGE_AGAIN_MS_MAX, PASSAGE_AGAIN_MS_MIN, PASSAGE_BEAT_MS, PASSAGE_SILENCE_MS } from '../limits.ts'
+import {
+  MIGRATION_STREAM_AGAIN_MS_MAX,
+  MIGRATION_STREAM_AGAIN_MS_MIN,
+  MIGRATION_STREAM_BEAT_MS,
+  MIGRATION_STREAM_SILENCE_MS,
+} from '../limits.ts'
 import { backoff } from '../tasks.ts'
 import type { Channel, Transport } from '../transport.ts'
 import {
@@ -22,7 +27,7 @@ import {
   speedOf,
   startFlight,
 } from './flight.ts'
-import { type PassageFrame, type PassageMessage, passageMessage, PROTOCOL } from './messages.ts'
+import { type StreamFrame, type StreamMessage, streamMessage, PROTOCOL } from './messages.ts'
 
 type Ports = { readonly transport: Transport; readonly clock: Clock }
 
@@ -46,7 +51,7 @@ type Events = {
 type Kept = { readonly frame: Uint8Array; sentMs: number }
 
 /** A frame without its number. */
-type Body<F = PassageFrame> = F extends PassageFrame ? Omit<F, 'number'> : never
+type Body<F = StreamFrame> = F extends StreamFrame ? Omit<F, 'number'> : never
 
 /** Failures of `open` that another attempt does not mend. */
 const FINAL: ReadonlySet<Failure['code']> = new Set(['UNSUPPORTED', 'STOPPING'])
@@ -54,7 +59,7 @@ const FINAL: ReadonlySet<Failure['code']> = new Set(['UNSUPPORTED', 'STOPPING'])
 /** The delay beyond the quickest acknowledgement that `landsSoon` accepts. It allows for a short queue and a busy destination. */
 const MOMENT_MS = 200
 
-export class PassageSender {
+export class StreamSender {
   readonly #ports: Ports
   readonly #order: Order
   readonly #on: Events
@@ -71,7 +76,7 @@ export class PassageSender {
   #queueMs: number = QUEUE_MS.long
   #flightBytesMin = 0
   #heardMs = 0
-  readonly #pauses = backoff(PASSAGE_AGAIN_MS_MIN, PASSAGE_AGAIN_MS_MAX)
+  readonly #pauses = backoff(MIGRATION_STREAM_AGAIN_MS_MIN, MIGRATION_STREAM_AGAIN_MS_MAX)
   #timer: Timer | undefined
   #isClosed = false
   #closedBytes = 0
@@ -132,7 +137,7 @@ export class PassageSender {
 
   send(body: Body): void {
     const number = this.#used + this.#kept.length
-    const frame = passageMessage.encode({ ...body, number })
+    const frame = streamMessage.encode({ ...body, number })
     const kept = { frame, sentMs: 0 }
     if (this.#isOpen) this.#launch(kept)
     this.#kept.push(kept)
@@ -144,7 +149,7 @@ export class PassageSender {
     if (this.#isClosed) return
     this.#isClosed = true
     this.#timer?.cancel()
-    this.#channel?.send(passageMessage.encode({ kind: 'bye', failure: encodeFailure(failure) }))
+    this.#channel?.send(streamMessage.encode({ kind: 'bye', failure: encodeFailure(failure) }))
     this.#leave()
   }
 
@@ -181,14 +186,14 @@ export class PassageSender {
     })
     const { m, life, versionBytes, known } = this.#order
     const hello = { kind: 'hello', m, life, versionBytes } as const
-    channel.send(passageMessage.encode(known === undefined ? hello : { ...hello, known }))
+    channel.send(streamMessage.encode(known === undefined ? hello : { ...hello, known }))
     this.#watch()
   }
 
   /** A cut link may close a channel only after minutes. */
   #watch(): void {
-    this.#timer = this.#ports.clock.after(PASSAGE_BEAT_MS, () => {
-      if (this.#ports.clock.nowMs() - this.#heardMs > PASSAGE_SILENCE_MS) this.#lose()
+    this.#timer = this.#ports.clock.after(MIGRATION_STREAM_BEAT_MS, () => {
+      if (this.#ports.clock.nowMs() - this.#heardMs > MIGRATION_STREAM_SILENCE_MS) this.#lose()
       else this.#watch()
     })
   }
@@ -210,7 +215,7 @@ export class PassageSender {
   #receive(frame: Uint8Array): void {
     this.#heardMs = this.#ports.clock.nowMs()
     try {
-      const message = passageMessage.decode(frame)
+      const message = streamMessage.decode(frame)
       if (message.kind === 'at') this.#continue(message)
       else if (message.kind === 'bye') this.#fail(decodeFailure(message.failure))
     } catch (error) {
@@ -218,7 +223,7 @@ export class PassageSender {
     }
   }
 
-  #continue({ arrived, isKnown = false, used }: PassageMessage & { kind: 'at' }): void {
+  #continue({ arrived, isKnown = false, used }: StreamMessage & { kind: 'at' }): void {
     const sent = this.#used + this.#kept.length
     if (used < this.#used || used > arrived || arrived > sent)
       return this.#fail({ code: 'FRAME_INVALID', at: 'passage.at', expected: 'frames that were sent' })

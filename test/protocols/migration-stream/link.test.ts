@@ -1,9 +1,9 @@
-/** Frames of a passage arrive once and in order, whenever and however often the link is cut. */
+/** Frames of a migration stream arrive once and in order, whenever and however often the link is cut. */
 import test from 'ava'
 import type { Failure } from '../../../protocols/errors.ts'
-import type { PassageFrame } from '../../../protocols/passage/messages.ts'
-import { PassageReceiver } from '../../../protocols/passage/receiver.ts'
-import { PassageSender } from '../../../protocols/passage/sender.ts'
+import type { StreamFrame } from '../../../protocols/migration-stream/messages.ts'
+import { StreamReceiver } from '../../../protocols/migration-stream/receiver.ts'
+import { StreamSender } from '../../../protocols/migration-stream/sender.ts'
 import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 import { type NetworkOptions, SimNetwork, type SimPeer } from '../../../simulator/network.ts'
 import { World } from '../../../simulator/world.ts'
@@ -18,7 +18,7 @@ type Ends = {
   readonly network: SimNetwork
   readonly a: SimPeer
   readonly b: SimPeer
-  readonly receiver: PassageReceiver
+  readonly receiver: StreamReceiver
   readonly used: number[]
   readonly failures: { a?: Failure; b?: Failure }
   expected: { close(): void }
@@ -27,7 +27,7 @@ type Ends = {
 function open(
   seed: number,
   options: Partial<NetworkOptions> = {},
-  use: (frame: PassageFrame) => Outcome<void> = () => ok(undefined),
+  use: (frame: StreamFrame) => Outcome<void> = () => ok(undefined),
   bytesPerSecond?: number,
 ): Ends {
   const world = new World(seed)
@@ -35,7 +35,7 @@ function open(
   const [a, b] = ['a', 'b'].map((id) => network.join(id, id)) as [SimPeer, SimPeer]
   for (const { transport } of [a, b]) transport.allow(everyone)
   const [used, failures]: [number[], Ends['failures']] = [[], {}]
-  const receiver = new PassageReceiver({ transport: b.transport, clock: b.life.clock })
+  const receiver = new StreamReceiver({ transport: b.transport, clock: b.life.clock })
   const expected = receiver.expect(
     { m: M, peer: 'a', bytesPerSecond },
     {
@@ -52,13 +52,13 @@ function open(
 }
 
 /** Sends as much as there is room for, `count` frames in all. */
-function pour({ a, failures }: Ends, count: number, life = 1, untilMs = Infinity): PassageSender {
+function pour({ a, failures }: Ends, count: number, life = 1, untilMs = Infinity): StreamSender {
   let left = count
   const fill = (): void => {
     for (; left > 0 && sender.hasRoom && a.life.clock.nowMs() < untilMs; left--)
       sender.send(left === 1 ? { kind: 'finish' } : { kind: 'memory', data: new Uint8Array(FRAME_BYTES) })
   }
-  const sender = new PassageSender(
+  const sender = new StreamSender(
     { transport: a.transport, clock: a.life.clock },
     { m: M, peer: 'b', life, versionBytes: 0 },
     { met: () => {}, used: fill, failed: (failure) => void (failures.a = failure) },
@@ -94,7 +94,7 @@ test('whatever is cut', (t) => {
 })
 
 test('ends at both ends when one has lost its state, refuses or closes', (t) => {
-  const cases: [what: string, end: (ends: Ends, sender: PassageSender) => void, code: string][] = [
+  const cases: [what: string, end: (ends: Ends, sender: StreamSender) => void, code: string][] = [
     ['the owner at the destination closes it', ({ expected }) => expected.close(), 'CANCELLED'],
     ['the source closes it', (_, sender) => sender.close({ code: 'DISK_FULL', path: 'x' }), 'DISK_FULL'],
     [
@@ -103,7 +103,7 @@ test('ends at both ends when one has lost its state, refuses or closes', (t) => 
         network.crash('b', 'killed')
         const b = network.join('b', 'b')
         b.transport.allow(everyone)
-        t.truthy(new PassageReceiver({ transport: b.transport, clock: b.life.clock }))
+        t.truthy(new StreamReceiver({ transport: b.transport, clock: b.life.clock }))
       },
       'CANCELLED',
     ],

@@ -1,5 +1,5 @@
 /**
- * How much of a passage may be on its way: the throughput times the quickest acknowledgement, and a queue. What a guest leaves for its
+ * How much of a migration stream may be on its way: the throughput times the quickest acknowledgement, and a queue. What a guest leaves for its
  * pause waits behind all of it, so the queue is short when a pause is near; until then it is long, because the link must not run empty while
  * either host works on pages that need nearly no bytes. The channel below may take a MiB at once and knows nothing of this.
  *
@@ -12,7 +12,7 @@ import {
   newCongestionWindow,
   startSending,
 } from '../bulk/congestion-window.ts'
-import { PASSAGE_FLIGHT_BYTES_MAX, PASSAGE_FLIGHT_BYTES_MIN } from '../limits.ts'
+import { MIGRATION_STREAM_FLIGHT_BYTES_MAX, MIGRATION_STREAM_FLIGHT_BYTES_MIN } from '../limits.ts'
 
 export type Flight = {
   readonly throughput: CongestionWindow
@@ -52,7 +52,10 @@ export function speedOf({ throughput: { speeds }, quickestMs, tripMs }: Flight, 
 export function flightBytesMax(flight: Flight, queueMs: number): number {
   const { quickestMs } = flight
   const ms = quickestMs === Infinity ? FIRST_MS : quickestMs * SLACK + queueMs
-  return Math.min(PASSAGE_FLIGHT_BYTES_MAX, Math.max(PASSAGE_FLIGHT_BYTES_MIN, speedOf(flight, queueMs) * ms))
+  return Math.min(
+    MIGRATION_STREAM_FLIGHT_BYTES_MAX,
+    Math.max(MIGRATION_STREAM_FLIGHT_BYTES_MIN, speedOf(flight, queueMs) * ms),
+  )
 }
 
 /** A frame is sent while nothing else is on its way. */

@@ -3,8 +3,8 @@ import type { Failure } from '../../protocols/errors.ts'
 import type { ImageId, PeerId, VmId } from '../../protocols/ids.ts'
 import type { MemoryShares } from '../ram/encoder.ts'
 
-export type OutgoingPassage = {
-  /** A piece of QEMU's migration stream, which is the caller's again when this resolves. Then more may be sent; rejects with GodwitError when the passage has failed. */
+export type OutgoingStream = {
+  /** A piece of QEMU's migration stream, which is the caller's again when this resolves. Then more may be sent; rejects with GodwitError when the migration stream has failed. */
   memory(piece: Uint8Array): Promise<void>
   /** The guest may be paused at any time: from now on as little as possible waits on the way. */
   expectPause(): void
@@ -25,8 +25,8 @@ export type OutgoingPassage = {
   close(): void
 }
 
-/** Called one after the other; the next follows when the promise has resolved. A rejection ends the passage, at both ends. */
-export type IncomingPassage = {
+/** Called one after the other; the next follows when the promise has resolved. A rejection ends the migration stream, at both ends. */
+export type IncomingStream = {
   /** The piece's buffer belongs to the callee. */
   memory(piece: Uint8Array): Promise<void>
   /**
@@ -40,7 +40,7 @@ export type IncomingPassage = {
   failed(failure: Failure): void
 }
 
-export type PassageOrder = {
+export type StreamOrder = {
   readonly m: string
   readonly vm: VmId
   readonly peer: PeerId
@@ -48,12 +48,12 @@ export type PassageOrder = {
   readonly images: readonly ImageId[]
 }
 /** `bytesPerSecond`: the most that arrives. */
-type ArrivalOrder = PassageOrder & { readonly bytesPerSecond?: number | undefined }
+type ArrivalOrder = StreamOrder & { readonly bytesPerSecond?: number | undefined }
 
-export type Passages = {
-  /** What these pages of the guest would take in a passage, by the images and by what both ends remember of an earlier one. */
-  weigh(order: Omit<PassageOrder, 'm'>, pages: Uint8Array): Promise<MemoryShares>
-  open(order: PassageOrder): OutgoingPassage
-  /** Accepts one passage of that move from that peer; a second one ends the first. `close` refuses it from then on, and tells the source `why`. */
-  expect(order: ArrivalOrder, incoming: IncomingPassage): { close(why?: Failure): void }
+export type MigrationStreams = {
+  /** What these pages of the guest would take in a migration stream, by the images and by what both ends remember of an earlier one. */
+  weigh(order: Omit<StreamOrder, 'm'>, pages: Uint8Array): Promise<MemoryShares>
+  open(order: StreamOrder): OutgoingStream
+  /** Accepts one migration stream of that move from that peer; a second one ends the first. `close` refuses it from then on, and tells the source `why`. */
+  expect(order: ArrivalOrder, incoming: IncomingStream): { close(why?: Failure): void }
 }

@@ -1,9 +1,9 @@
-/** The frames of a passage between two hosts. */
-import { type PassageMessage, passageMessage } from '../../../protocols/passage/messages.ts'
+/** The frames of a migration stream between two hosts. */
+import { type StreamMessage, streamMessage } from '../../../protocols/migration-stream/messages.ts'
 import { golden, sturdy } from '../golden.ts'
 
 const data = new Uint8Array(40).fill(7)
-const messages: Record<string, PassageMessage> = {
+const messages: Record<string, StreamMessage> = {
   hello: { kind: 'hello', m: '01JZZZZZZZZZZZZZZZZZZZZZZZ', life: 77, versionBytes: 1_000_000 },
   at: { kind: 'at', arrived: 9, used: 7 },
   'hello-again': {
@@ -20,6 +20,6 @@ const messages: Record<string, PassageMessage> = {
   bye: { kind: 'bye', failure: data },
 }
 for (const [kind, message] of Object.entries(messages)) {
-  golden(`passage-${kind}`, passageMessage, message)
-  sturdy(`passage-${kind}`, passageMessage, message)
+  golden(`passage-${kind}`, streamMessage, message)
+  sturdy(`passage-${kind}`, streamMessage, message)
 }

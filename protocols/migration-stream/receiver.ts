@@ -1,42 +1,47 @@
 /**
- * The destination's end of passages: one for each move that is expected here. Hands over each frame once, in order, and the
+ * The destination's end of migration streams: one for each move that is expected here. Hands over each frame once, in order, and the
  * next one when the last is used.
  *
  *   expected ──hello──▶ begun ⇄ away (the channel closed) ──finish is used──▶ finished
- *       └───────────────────┴──closed, refused, another passage──▶ failed
+ *       └───────────────────┴──closed, refused, another migration stream──▶ failed
  *
- * The last PASSAGES_KEPT that have ended are remembered, because the news of it may be lost with a channel.
+ * The last MIGRATION_STREAMS_KEPT that have ended are remembered, because the news of it may be lost with a channel.
  */
 import type { Clock, Timer } from '../clock.ts'
 import { type Failure, failureOf } from '../errors.ts'
 import { decodeFailure, encodeFailure } from '../failure.ts'
 import type { PeerId } from '../ids.ts'
-import { FRAME_BYTES_MAX, PASSAGE_BEAT_MS, PASSAGE_FLIGHT_BYTES_MAX, PASSAGES_KEPT } from '../limits.ts'
+import {
+  FRAME_BYTES_MAX,
+  MIGRATION_STREAM_BEAT_MS,
+  MIGRATION_STREAM_FLIGHT_BYTES_MAX,
+  MIGRATION_STREAMS_KEPT,
+} from '../limits.ts'
 import type { Done } from '../outcome.ts'
 import { type Bucket, bucket } from '../rate/bucket.ts'
 import { CAP_BURST_MS } from '../rate/caps.ts'
 import type { Channel, Transport } from '../transport.ts'
-import { type PassageFrame, type PassageMessage, passageMessage, PROTOCOL } from './messages.ts'
+import { type StreamFrame, type StreamMessage, streamMessage, PROTOCOL } from './messages.ts'
 
 type Ports = { readonly transport: Transport; readonly clock: Clock }
 
 type Order = { readonly m: string; readonly peer: PeerId; readonly bytesPerSecond?: number | undefined }
 
 type Events = {
-  /** The source has begun. @returns Whether both ends know what the passage `known` has left */
+  /** The source has begun. @returns Whether both ends know what the migration stream `known` has left */
   begun(versionBytes: number, known: string | undefined): boolean
-  /** Call `done` when the frame is used; a failure ends the passage. */
-  frame(frame: PassageFrame, done: Done<void>): void
+  /** Call `done` when the frame is used; a failure ends the migration stream. */
+  frame(frame: StreamFrame, done: Done<void>): void
   /** Called at most once, and not after `close`. */
   failed(failure: Failure): void
 }
 
 /** A source has no more in flight than this, and one frame. */
-const WAITING_BYTES_MAX = 2 * PASSAGE_FLIGHT_BYTES_MAX + 2 * FRAME_BYTES_MAX
+const WAITING_BYTES_MAX = 2 * MIGRATION_STREAM_FLIGHT_BYTES_MAX + 2 * FRAME_BYTES_MAX
 
 export const CLOSED: Failure = { code: 'CANCELLED', what: 'the transfer of the running guest' }
 
-export class PassageReceiver {
+export class StreamReceiver {
   readonly #ports: Ports
   /** By move, the oldest first. */
   readonly #arrivals = new Map<string, Arrival>()
@@ -53,7 +58,7 @@ export class PassageReceiver {
     const arrival = new Arrival(this.#ports, order, on)
     this.#arrivals.set(order.m, arrival)
     const ended = [...this.#arrivals].filter(([, { isOver }]) => isOver)
-    for (const [m] of ended.slice(0, -PASSAGES_KEPT)) this.#arrivals.delete(m)
+    for (const [m] of ended.slice(0, -MIGRATION_STREAMS_KEPT)) this.#arrivals.delete(m)
     return { close: (why = CLOSED) => arrival.close(why) }
   }
 
@@ -61,9 +66,9 @@ export class PassageReceiver {
     let arrival: Arrival | undefined
     channel.onClose(() => arrival?.lose(channel))
     channel.onFrame((frame) => {
-      let message: PassageMessage
+      let message: StreamMessage
       try {
-        message = passageMessage.decode(frame)
+        message = streamMessage.decode(frame)
       } catch (error) {
         const failure = failureOf(error)
         if (failure.code !== 'UNSUPPORTED') this.#ports.transport.blame(channel.peer, failure.code)
@@ -86,9 +91,9 @@ class Arrival {
   #channel: Channel | undefined
   #arrived = 0
   #used = 0
-  readonly #waiting: { readonly frame: PassageFrame; readonly bytes: number }[] = []
+  readonly #waiting: { readonly frame: StreamFrame; readonly bytes: number }[] = []
   #waitingBytes = 0
-  #using: PassageFrame | undefined
+  #using: StreamFrame | undefined
   #isClosed = false
   #isKnown = false
   #isFinished = false
@@ -106,7 +111,7 @@ class Arrival {
     return this.#isFinished || this.#failure !== undefined
   }
 
-  greet(channel: Channel, { life, versionBytes, known }: PassageMessage & { kind: 'hello' }): void {
+  greet(channel: Channel, { life, versionBytes, known }: StreamMessage & { kind: 'hello' }): void {
     const isNew = this.#life === undefined && !this.isOver
     if (!isNew && life !== this.#life) {
       // What has arrived of the first one cannot be taken back.
@@ -123,7 +128,7 @@ class Arrival {
     this.#report()
   }
 
-  receive(channel: Channel, message: PassageMessage): void {
+  receive(channel: Channel, message: StreamMessage): void {
     if (channel !== this.#channel || message.kind === 'hello' || message.kind === 'at') return
     if (message.kind === 'bye') {
       if (!this.#isFinished) this.#end(decodeFailureOf(message.failure))
@@ -147,7 +152,7 @@ class Arrival {
     channel.close()
   }
 
-  /** For the code that expected the passage: `failed` is not called then. A passage whose last frame is in use still finishes. */
+  /** For the code that expected the migration stream: `failed` is not called then. A migration stream whose last frame is in use still finishes. */
   close(why: Failure): void {
     this.#isClosed = true
     if (this.#using?.kind !== 'finish') this.fail(why)
@@ -195,13 +200,13 @@ class Arrival {
     this.#beat?.cancel()
     if (this.#channel === undefined) return
     const at = { kind: 'at', arrived: this.#arrived, used: this.#used } as const
-    this.#channel.send(passageMessage.encode(this.#isKnown ? { ...at, isKnown: true } : at))
-    this.#beat = this.#ports.clock.after(PASSAGE_BEAT_MS, () => this.#report())
+    this.#channel.send(streamMessage.encode(this.#isKnown ? { ...at, isKnown: true } : at))
+    this.#beat = this.#ports.clock.after(MIGRATION_STREAM_BEAT_MS, () => this.#report())
   }
 }
 
 function refuse(channel: Channel, failure: Failure): void {
-  channel.send(passageMessage.encode({ kind: 'bye', failure: encodeFailure(failure) }))
+  channel.send(streamMessage.encode({ kind: 'bye', failure: encodeFailure(failure) }))
   channel.close()
 }
 

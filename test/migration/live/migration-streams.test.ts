@@ -1,11 +1,11 @@
-/** Passages on the simulator's network: what arrives is what was sent, whenever the link is cut. */
+/** MigrationStreams on the simulator's network: what arrives is what was sent, whenever the link is cut. */
 import { setImmediate as turn } from 'node:timers/promises'
 import { zstdDecompressSync } from 'node:zlib'
 import test from 'ava'
 import { GuestDecoder, GuestEncoder } from '../../../migration/live/guest-codec.ts'
 import { type ReadChunks, unpackChunk } from '../../../migration/live/image-blocks.ts'
-import { type Codecs, openPassages } from '../../../migration/live/passages.ts'
-import type { Passages } from '../../../migration/live/passage.ts'
+import { type Codecs, openMigrationStreams } from '../../../migration/live/migration-streams.ts'
+import type { MigrationStreams } from '../../../migration/live/migration-stream.ts'
 import { SimBlockLists, SimBlockWork } from '../../../simulator/blocks.ts'
 import { SimChunkStore, SimManifestStore } from '../../../simulator/chunk-store.ts'
 import { type NetworkOptions, SimNetwork, type SimPeer } from '../../../simulator/network.ts'
@@ -64,10 +64,10 @@ class Stage {
     this.network = new SimNetwork(this.world, { loss: 0, wanMs: { min: 20, max: 20 }, ...options })
   }
 
-  start(id: string): { sim: SimPeer; passages: Passages } {
+  start(id: string): { sim: SimPeer; migrationStreams: MigrationStreams } {
     const sim = this.network.join(id, `site ${id}`)
     sim.transport.allow(new Map(['a', 'b'].map((peer) => [peer, []])))
-    const passages = openPassages(
+    const migrationStreams = openMigrationStreams(
       {
         transport: sim.transport,
         clock: sim.life.clock,
@@ -81,7 +81,7 @@ class Stage {
       },
       codecs,
     )
-    return { sim, passages }
+    return { sim, migrationStreams }
   }
 
   /** Lets time pass until the promise is settled. */
@@ -107,15 +107,15 @@ test('carries memory and changed blocks, and little more than what differs', asy
   const stage = new Stage(1)
   const [a, b] = [stage.start('a'), stage.start('b')]
   const { arrived, incoming } = receiver(disk)
-  b.passages.expect({ ...order, peer: 'a' }, incoming)
-  const passage = a.passages.open({ ...order, peer: 'b' })
-  t.is(await stage.settle(send(passage, stream, changed)), undefined)
+  b.migrationStreams.expect({ ...order, peer: 'a' }, incoming)
+  const migrationStream = a.migrationStreams.open({ ...order, peer: 'b' })
+  t.is(await stage.settle(send(migrationStream, stream, changed)), undefined)
   t.true(Buffer.concat(arrived.stream).equals(stream))
   t.true(arrived.disk.equals(changed))
   t.deepEqual(arrived.calls, ['memory', 'blocks', 'memory', 'ended', 'finish'])
   t.is(arrived.failure, undefined)
-  t.log(`${stream.length} bytes crossed as ${passage.sentBytes()}`)
-  t.true(passage.sentBytes() < stream.length / 4)
+  t.log(`${stream.length} bytes crossed as ${migrationStream.sentBytes()}`)
+  t.true(migrationStream.sentBytes() < stream.length / 4)
 })
 
 test('zeros replace what the destination has, also blocks sent before, and free space costs nothing', async (t) => {
@@ -134,22 +134,26 @@ test('zeros replace what the destination has, also blocks sent before, and free 
   t.is(trimmed.length, 2)
 })
 
-test('the source learns why the destination has closed a passage', async (t) => {
+test('the source learns why the destination has closed a migration stream', async (t) => {
   const stage = new Stage(1)
   const [a, b] = [stage.start('a'), stage.start('b')]
   const failure = { code: 'HYPERVISOR', vm: 'web', why: 'QEMU at the destination has ended' } as const
   const { incoming } = receiver(disk, async () => expected.close(failure))
-  const expected = b.passages.expect({ ...order, peer: 'a' }, incoming)
-  t.like(await stage.settle(send(a.passages.open({ ...order, peer: 'b' }), stream, changed)), { failure })
+  const expected = b.migrationStreams.expect({ ...order, peer: 'a' }, incoming)
+  t.like(await stage.settle(send(a.migrationStreams.open({ ...order, peer: 'b' }), stream, changed)), {
+    failure,
+  })
 })
 
 test('pages weigh what is neither zeros nor a block of the image', async (t) => {
   const stage = new Stage(1)
-  const { passages } = stage.start('a')
+  const { migrationStreams } = stage.start('a')
   const page = 4_096
   const pages = Buffer.concat([Buffer.alloc(4 * page), disk.subarray(0, 3 * page), incompressible(page, 1)])
   let shares = { used: 0, onWire: 0 }
-  await stage.settle(passages.weigh({ ...order, peer: 'b' }, pages).then((found) => void (shares = found)))
+  await stage.settle(
+    migrationStreams.weigh({ ...order, peer: 'b' }, pages).then((found) => void (shares = found)),
+  )
   t.is(shares.used, 0.5)
   t.is(Math.round(shares.onWire * 8), 1)
 })
@@ -160,8 +164,8 @@ test('goes on after every cut', async (t) => {
     const dice = stage.world.random('cuts')
     const [a, b] = [stage.start('a'), stage.start('b')]
     const { arrived, incoming } = receiver(disk)
-    b.passages.expect({ ...order, peer: 'a' }, incoming)
-    const passage = a.passages.open({ ...order, peer: 'b' })
+    b.migrationStreams.expect({ ...order, peer: 'a' }, incoming)
+    const migrationStream = a.migrationStreams.open({ ...order, peer: 'b' })
     const cut = (): void => {
       stage.network.cut('a', 'b')
       stage.world.after(dice() * 12_000, () => {
@@ -170,7 +174,7 @@ test('goes on after every cut', async (t) => {
       })
     }
     stage.world.after(dice() * 1_000, cut)
-    t.is(await stage.settle(send(passage, stream, changed), 600_000), undefined, `seed ${seed}`)
+    t.is(await stage.settle(send(migrationStream, stream, changed), 600_000), undefined, `seed ${seed}`)
     t.true(Buffer.concat(arrived.stream).equals(stream), `seed ${seed}`)
     t.true(arrived.disk.equals(changed))
     t.deepEqual(arrived.calls, ['memory', 'blocks', 'memory', 'ended', 'finish'])
@@ -185,16 +189,16 @@ test('the way back sends only what has changed, while both ends remember the gue
   const carry = async (from: 'a' | 'b', to: 'a' | 'b', content: Buffer): Promise<number> => {
     const { arrived, incoming } = receiver(disk)
     const attempt = { ...order, m: `${M}.${++number}` }
-    ends[to].passages.expect({ ...attempt, peer: from }, incoming)
-    const passage = ends[from].passages.open({ ...attempt, peer: to })
-    t.is(await stage.settle(send(passage, content, disk)), undefined)
+    ends[to].migrationStreams.expect({ ...attempt, peer: from }, incoming)
+    const migrationStream = ends[from].migrationStreams.open({ ...attempt, peer: to })
+    t.is(await stage.settle(send(migrationStream, content, disk)), undefined)
     t.true(Buffer.concat(arrived.stream).equals(content))
     // Both ends pack what they know.
     for (let steps = 0; steps < 30; steps++) {
       await turn()
       stage.world.run(stage.world.nowMs + 100)
     }
-    return passage.sentBytes()
+    return migrationStream.sentBytes()
   }
   const pages = Array.from({ length: 200 }, (_, at) => noise(4_096, at + 1_000))
   const memory = (changedPages: number): Buffer => {
@@ -219,17 +223,17 @@ test('reads that follow each other share a frame, until a pause is near', async 
   const stage = new Stage(1)
   const [a, b] = [stage.start('a'), stage.start('b')]
   const { arrived, incoming } = receiver(disk)
-  b.passages.expect({ ...order, peer: 'a' }, incoming)
-  const passage = a.passages.open({ ...order, peer: 'b' })
+  b.migrationStreams.expect({ ...order, peer: 'a' }, incoming)
+  const migrationStream = a.migrationStreams.open({ ...order, peer: 'b' })
   const wait = (ms: number) => new Promise<void>((resolve) => void a.sim.life.clock.after(ms, resolve))
   const trickle = async (): Promise<void> => {
-    for (let read = 0; read < 3; read++) await passage.memory(noise(1_000, read)).then(() => wait(10))
+    for (let read = 0; read < 3; read++) await migrationStream.memory(noise(1_000, read)).then(() => wait(10))
     await wait(1_000)
   }
-  // The passage opens meanwhile.
+  // The migration stream opens meanwhile.
   await stage.settle(trickle())
   await stage.settle(trickle())
-  passage.expectPause()
+  migrationStream.expectPause()
   await stage.settle(trickle())
   t.deepEqual(
     arrived.stream.map(({ length }) => length),
@@ -246,22 +250,22 @@ test('the end waits for little more than the link', async (t) => {
     const stage = new Stage(1, { uplinkMbit, wanMs: { min: latencyMs, max: latencyMs } })
     const [a, b] = [stage.start('a'), stage.start('b')]
     const { arrived, incoming } = receiver(disk)
-    b.passages.expect({ ...order, peer: 'a' }, incoming)
-    const passage = a.passages.open({ ...order, peer: 'b' })
+    b.migrationStreams.expect({ ...order, peer: 'a' }, incoming)
+    const migrationStream = a.migrationStreams.open({ ...order, peer: 'b' })
     const fresh = noise(uplinkMbit * 150_000, 1)
     const busy = async (): Promise<void> => {
       for (let at = 0; at < fresh.length; at += 60_000) {
-        if (at >= fresh.length / 2) passage.expectPause()
-        await passage.memory(fresh.subarray(at, at + 60_000))
+        if (at >= fresh.length / 2) migrationStream.expectPause()
+        await migrationStream.memory(fresh.subarray(at, at + 60_000))
       }
     }
     t.is(await stage.settle(busy()), undefined)
     const pausedMs = stage.world.nowMs
     const end = async (): Promise<void> => {
-      passage.paused()
-      await passage.blocks(0, 0, changed.subarray(0, 8_192))
-      await passage.memoryEnded()
-      await passage.finish()
+      migrationStream.paused()
+      await migrationStream.blocks(0, 0, changed.subarray(0, 8_192))
+      await migrationStream.memoryEnded()
+      await migrationStream.finish()
     }
     t.is(await stage.settle(end()), undefined)
     t.is(Buffer.concat(arrived.stream).length, fresh.length)
@@ -279,23 +283,24 @@ for (const [what, backlogBytes, isCut, landsSoon] of [
   test(`the end ${landsSoon ? 'lands' : 'does not land'} soon when it is ${what}`, async (t) => {
     const stage = new Stage(1, { uplinkMbit: 5, wanMs: { min: 40, max: 40 } })
     const [a, b] = [stage.start('a'), stage.start('b')]
-    b.passages.expect({ ...order, peer: 'a' }, receiver(disk).incoming)
-    const passage = a.passages.open({ ...order, peer: 'b' })
+    b.migrationStreams.expect({ ...order, peer: 'a' }, receiver(disk).incoming)
+    const migrationStream = a.migrationStreams.open({ ...order, peer: 'b' })
     const pause = (ms: number) => stage.settle(new Promise<void>((resolve) => stage.world.after(ms, resolve)))
-    for (let piece = 0; piece < 20; piece++) await stage.settle(passage.memory(incompressible(30_000, piece)))
+    for (let piece = 0; piece < 20; piece++)
+      await stage.settle(migrationStream.memory(incompressible(30_000, piece)))
     await pause(1_000)
-    passage.paused()
+    migrationStream.paused()
     if (isCut) {
       stage.network.cut('a', 'b')
-      await stage.settle(passage.memory(incompressible(4_096, 'early')))
+      await stage.settle(migrationStream.memory(incompressible(4_096, 'early')))
       await pause(500)
     }
     let found: boolean | undefined
     const end = async (): Promise<void> => {
-      await passage.memory(incompressible(backlogBytes, 'last'))
-      await passage.memoryEnded()
-      passage.finish().catch(() => {})
-      found = await passage.landsSoon()
+      await migrationStream.memory(incompressible(backlogBytes, 'last'))
+      await migrationStream.memoryEnded()
+      migrationStream.finish().catch(() => {})
+      found = await migrationStream.landsSoon()
     }
     await stage.settle(end())
     t.is(found, landsSoon)

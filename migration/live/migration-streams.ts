@@ -1,14 +1,14 @@
 /**
- * Passages of one peer (passage.ts), over its transport. Each has a codec in a thread of its own.
+ * MigrationStreams of one peer (migration-stream.ts), over its transport. Each has a codec in a thread of its own.
  *
- *   const passages = openPassages({ transport, clock, dice, chunks, manifests, blocks })
- *   passages.expect({ m, peer, images }, incoming)        at the destination, first
- *   passages.open({ m, peer, images }).memory(piece)      at the source
+ *   const migration streams = openMigrationStreams({ transport, clock, dice, chunks, manifests, blocks })
+ *   migration streams.expect({ m, peer, images }, incoming)        at the destination, first
+ *   migration streams.open({ m, peer, images }).memory(piece)      at the source
  */
 import type { Clock, Dice } from '../../protocols/clock.ts'
 import type { ImageId, VmId } from '../../protocols/ids.ts'
-import { PASSAGE_VERSIONS_BYTES_MAX } from '../../protocols/limits.ts'
-import { PassageReceiver } from '../../protocols/passage/receiver.ts'
+import { MIGRATION_STREAM_VERSIONS_BYTES_MAX } from '../../protocols/limits.ts'
+import { StreamReceiver } from '../../protocols/migration-stream/receiver.ts'
 import type { Transport } from '../../protocols/transport.ts'
 import { LIST_PART_BLOCKS, nextListPart } from '../../storage/images/block-lists.ts'
 import { toPromise } from '../../storage/images/answer-promise.ts'
@@ -20,12 +20,12 @@ import { type BasesOf, closestBase } from './base-blocks.ts'
 import { decoderThread, encoderThread } from './codec-thread.ts'
 import type { CodecOrder, GuestDecoder, GuestEncoder, Remote } from './guest-codec.ts'
 import { chunkReader, type ImagePorts, openImages, type ReadImageChunks } from './image-chunks.ts'
-import { receivePassage } from './incoming.ts'
-import { KnownMemories, type KnownMemory, type PassageEnds } from './known-memory.ts'
+import { receiveStream } from './incoming.ts'
+import { KnownMemories, type KnownMemory, type StreamEnds } from './known-memory.ts'
 import { Outgoing } from './outgoing.ts'
-import type { PassageOrder, Passages } from './passage.ts'
+import type { StreamOrder, MigrationStreams } from './migration-stream.ts'
 
-export type PassagePorts = ImagePorts & {
+export type StreamPorts = ImagePorts & {
   readonly transport: Transport
   readonly clock: Clock
   readonly dice: Dice
@@ -42,11 +42,14 @@ export type Codecs = {
 
 const THREADS: Codecs = { encoder: encoderThread, decoder: decoderThread }
 
-type Disks = Pick<PassageOrder, 'vm' | 'images'>
+type Disks = Pick<StreamOrder, 'vm' | 'images'>
 type Versions = [versionBytes: number, known: PackedVersions | undefined]
 
-export function openPassages(ports: PassagePorts, codecs: Codecs = THREADS): Passages & { stop(): void } {
-  const receiver = new PassageReceiver(ports)
+export function openMigrationStreams(
+  ports: StreamPorts,
+  codecs: Codecs = THREADS,
+): MigrationStreams & { stop(): void } {
+  const receiver = new StreamReceiver(ports)
 
   const openEncoder = async ({ vm, images }: Disks, ...versions: Versions): Promise<Remote<GuestEncoder>> => {
     const { blocks } = ports
@@ -76,32 +79,32 @@ export function openPassages(ports: PassagePorts, codecs: Codecs = THREADS): Pas
   }
   const running = new Set<{ close(): void }>()
   const memories = new KnownMemories(ports.clock)
-  const endsOf = (order: PassageOrder): Omit<PassageEnds<GuestEncoder | GuestDecoder>, 'open'> => ({
-    ended: (passage) => running.delete(passage),
+  const endsOf = (order: StreamOrder): Omit<StreamEnds<GuestEncoder | GuestDecoder>, 'open'> => ({
+    ended: (migrationStream) => running.delete(migrationStream),
     finished: (codec) => memories.keep(order, codec),
   })
   return {
     async weigh({ vm, peer, images }, pages) {
       const known = memories.find(vm)
       const versions = known?.peer === peer ? known.versions : undefined
-      const encoder = await openEncoder({ vm, images }, PASSAGE_VERSIONS_BYTES_MAX, versions)
+      const encoder = await openEncoder({ vm, images }, MIGRATION_STREAM_VERSIONS_BYTES_MAX, versions)
       return encoder.weigh(pages).finally(() => encoder.close())
     },
     open(order) {
       const open = openEncoder.bind(undefined, order)
-      const passage = new Outgoing(ports, order, memories.find(order.vm), { open, ...endsOf(order) })
-      running.add(passage)
-      return passage
+      const migrationStream = new Outgoing(ports, order, memories.find(order.vm), { open, ...endsOf(order) })
+      running.add(migrationStream)
+      return migrationStream
     },
     expect(order, incoming) {
       const open = openDecoder.bind(undefined, order)
       const known = (): KnownMemory | undefined => memories.find(order.vm)
-      const passage = receivePassage(receiver, order, incoming, known, { open, ...endsOf(order) })
-      running.add(passage)
-      return passage
+      const migrationStream = receiveStream(receiver, order, incoming, known, { open, ...endsOf(order) })
+      running.add(migrationStream)
+      return migrationStream
     },
     stop() {
-      for (const passage of running) passage.close()
+      for (const migrationStream of running) migrationStream.close()
       memories.stop()
     },
   }
