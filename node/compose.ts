@@ -297,7 +297,7 @@ function contextOf(
     speeds: images.downloads.speeds,
     listed: images.listed,
     powerCommands: new Map(),
-    knownHoldings: new Map(),
+    knownAvailability: new Map(),
     startedMs: ports.clock.nowMs(),
     isReady,
   }

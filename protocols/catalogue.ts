@@ -20,7 +20,11 @@ import { copyAnswer, copyAsk, PROTOCOL as COPIES } from './roles/copy-messages.t
 import { PROTOCOL as ROLES, rolesAnswer, rolesAsk } from './roles/messages.ts'
 import { FILLER_BYTES, PROTOCOL as SPEED, speedAsk } from './speed/messages.ts'
 import { costAnswer, costAsk, PROTOCOL as COST } from './swarm/cost-messages.ts'
-import { holdingsAnswer, holdingsAsk, PROTOCOL as HOLDINGS } from './swarm/holdings-messages.ts'
+import {
+  availabilityAnswer,
+  availabilityAsk,
+  PROTOCOL as AVAILABILITY,
+} from './swarm/availability-messages.ts'
 import { PROTOCOL as SWARM } from './swarm/messages.ts'
 import { compactDigest } from './telemetry/compact-digest.ts'
 import { compactTopic, digest, meshTopic, sample, siteTopic } from './telemetry/messages.ts'
@@ -219,13 +223,13 @@ export const CONVERSATIONS: readonly Conversation[] = [
   },
   {
     name: 'holdings',
-    id: HOLDINGS,
+    id: AVAILABILITY,
     version: '1',
     over: 'requests',
     between: 'any peer → peers that may hold chunks that it needs',
     what: 'which chunks of an image a peer holds, and their size; without its manifest, which of a sample',
-    frames: [holdingsAsk, holdingsAnswer],
-    source: 'protocols/swarm/holdings-messages.ts',
+    frames: [availabilityAsk, availabilityAnswer],
+    source: 'protocols/swarm/availability-messages.ts',
   },
   {
     name: 'cost',

@@ -91,20 +91,20 @@ export const LISTED_CHUNKS_MAX = 64 * 1024
 /** Chunks in one section of a have-map, in 128 KiB. */
 export const HAVE_SECTION_CHUNKS = 1024 * 1024
 /** Chunks in one question about what a peer holds: a fifth of a second of look-ups. */
-export const HOLDINGS_CHUNKS_MAX = 64 * 1024
+export const AVAILABILITY_CHUNKS_MAX = 64 * 1024
 /** Chunks in a sample: finds a peer that holds 2 % of the missing chunks with a probability of 99 %. */
-export const HOLDINGS_SAMPLE_MAX = 256
+export const AVAILABILITY_SAMPLE_MAX = 256
 /** Chunks that a peer looks up for one other peer, on average. */
-export const HOLDINGS_CHUNKS_PER_SECOND = 64 * 1024
+export const AVAILABILITY_CHUNKS_PER_SECOND = 64 * 1024
 /** The same in one burst: a terabyte. */
-export const HOLDINGS_CHUNKS_AT_ONCE = 4 * 1024 * 1024
+export const AVAILABILITY_CHUNKS_AT_ONCE = 4 * 1024 * 1024
 /** Cost of a question in addition to its chunks: limits small ones to 64 a second. */
-export const HOLDINGS_QUESTION_CHUNKS = 1_024
-assert(HOLDINGS_CHUNKS_MAX + HOLDINGS_QUESTION_CHUNKS < HOLDINGS_CHUNKS_AT_ONCE)
+export const AVAILABILITY_QUESTION_CHUNKS = 1_024
+assert(AVAILABILITY_CHUNKS_MAX + AVAILABILITY_QUESTION_CHUNKS < AVAILABILITY_CHUNKS_AT_ONCE)
 /** Such questions in progress for all peers; each may hold a manifest in memory. */
-export const HOLDINGS_IN_HAND_MAX = 8
+export const AVAILABILITY_IN_PROGRESS_MAX = 8
 /** Then a peer is shown as silent. */
-export const HOLDINGS_MS = 2_000
+export const AVAILABILITY_MS = 2_000
 /** Indexed chunks of the base images under guests' disks: 256 GiB, in up to 36 MiB of memory. */
 export const BASES_CHUNKS_MAX = 1024 * 1024
 /** Peers that `image locations` asks, those of this site first. */

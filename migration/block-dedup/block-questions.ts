@@ -1,6 +1,6 @@
 /**
  * Requests for blocks, and the meaning of their answers. A download (migration/swarm/block-fetch.ts) and the prediction
- * of its cost (migration/holdings/block-costs.ts) send the same requests, so that the prediction holds.
+ * of its cost (migration/availability/block-costs.ts) send the same requests, so that the prediction holds.
  */
 import { PRINTS_CHUNKS_MAX, WINDOW_BLOCKS_MAX } from '../../protocols/limits.ts'
 import type { BlockRequest } from '../../protocols/swarm/block-messages.ts'

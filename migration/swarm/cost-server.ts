@@ -25,7 +25,7 @@ import {
 import { isUnknown } from '../../protocols/shape.ts'
 import type { Channel } from '../../protocols/transport.ts'
 import { type Manifest, readableChunkAt } from '../../storage/images/manifest.ts'
-import { Allowance } from '../holdings/allowance.ts'
+import { Allowance } from '../availability/allowance.ts'
 import type { BlockClient, BlockServer, DeltaSize } from './block-server.ts'
 import { Outbox } from './outbox.ts'
 import type { SwarmPorts } from './ports.ts'

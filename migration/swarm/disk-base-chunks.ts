@@ -9,7 +9,7 @@ import { all } from '../../protocols/tasks.ts'
 import type { Bases } from '../../storage/images/bases.ts'
 import type { ChunkStore } from '../../storage/images/chunk-store.ts'
 import { chunkAt, chunkCount, chunkLength, type Manifest } from '../../storage/images/manifest.ts'
-import { Missing } from '../holdings/missing-chunks.ts'
+import { Missing } from '../availability/missing-chunks.ts'
 
 type Stores = {
   readonly chunks: Pick<ChunkStore, 'write'>

@@ -17,7 +17,7 @@ import { PICK_MS, SOURCES_MAX } from '../../protocols/limits.ts'
 import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
 import type { Hold } from '../../storage/images/chunks-in-use.ts'
 import { chunkCount, chunkLength, type Manifest, readableChunkAt } from '../../storage/images/manifest.ts'
-import type { Missing } from '../holdings/missing-chunks.ts'
+import type { Missing } from '../availability/missing-chunks.ts'
 import { listingTimeoutMs } from '../block-dedup/bases.ts'
 import { BlockFetch } from './block-fetch.ts'
 import type { SourceEvent } from './conversation.ts'
@@ -225,7 +225,7 @@ export class Download {
     this.#phase = 'fetching'
     this.#blocks = this.#openBlocks(manifest)
     for (const channel of this.#channels.open()) {
-      if (channel.lacksManifest) this.#discovery.askHoldings(channel)
+      if (channel.lacksManifest) this.#discovery.askAvailability(channel)
       else if (channel.helloMs === 0) this.#greet(channel)
     }
     for (const peer of this.#localDownloaders) this.#step({ kind: 'local-downloader', peer, isActive: true })
@@ -264,7 +264,7 @@ export class Download {
       case 'unknown':
         channel.lacksManifest = true
         channel.isAskedForManifest = false
-        if (this.#phase === 'fetching') this.#discovery.askHoldings(channel)
+        if (this.#phase === 'fetching') this.#discovery.askAvailability(channel)
         return
       case 'peers':
         return this.addSources(...event.peers)
@@ -275,7 +275,7 @@ export class Download {
         return this.#lose(channel)
       case 'have':
       case 'have-more':
-        return this.#receiveHoldings(channel, event)
+        return this.#receiveAvailability(channel, event)
       case 'blocks':
         if (event.message.kind === 'blocks') channel.sendsBlocks = event.message
         return this.#blocks?.receive(peer, event.message)
@@ -286,7 +286,7 @@ export class Download {
     }
   }
 
-  #receiveHoldings(
+  #receiveAvailability(
     channel: SourceChannel,
     event: Extract<SourceEvent, { kind: 'have' | 'have-more' }>,
   ): void {

@@ -4,7 +4,7 @@
  */
 import type { Done } from '../../protocols/outcome.ts'
 import type { Manifest } from '../../storage/images/manifest.ts'
-import { type Missing, missingOf } from '../holdings/missing-chunks.ts'
+import { type Missing, missingOf } from '../availability/missing-chunks.ts'
 import { copyFromBases } from './disk-base-chunks.ts'
 import type { SwarmPorts } from './ports.ts'
 

@@ -1,6 +1,6 @@
 /**
  * Finds further sources of a download: the directory knows which peers provide the image, and peers nearby answer
- * whether they hold chunks of it from other images (holdings/digest.ts).
+ * whether they hold chunks of it from other images (availability/digest.ts).
  *
  *   idle ─start─▶ searching, with twice the pause each time ─▶ every FIND_SOURCES_MS, until stop
  *
@@ -17,8 +17,8 @@ import {
 } from '../../protocols/limits.ts'
 import { backoff, Tasks } from '../../protocols/tasks.ts'
 import { type Manifest, readableChunkAt } from '../../storage/images/manifest.ts'
-import { sampleOf } from '../holdings/questions.ts'
-import { Digest } from '../holdings/digest.ts'
+import { sampleOf } from '../availability/questions.ts'
+import { Digest } from '../availability/digest.ts'
 import { type DownloadState, HERE, NEEDED } from './download-state.ts'
 import { KNOWN_MAX, type SourceChannel, type SourceChannels } from './source-channels.ts'
 import type { SwarmPorts } from './ports.ts'
@@ -93,7 +93,7 @@ export class SourceDiscovery {
   }
 
   /** Finds out whether a source without the manifest holds missing chunks. */
-  askHoldings(channel: SourceChannel): void {
+  askAvailability(channel: SourceChannel): void {
     if (this.#downloaders.has(channel.peer)) this.#sendList(channel)
     else this.#digest.ask(channel.peer)
   }

@@ -6,11 +6,11 @@
  *   const pull = swarm.download({ image, sources, isSameSite, onProgress, done })     pull.cancel()
  *   swarm.stop()
  *
- * `openSwarm` starts serving: it registers the swarm's and the holdings' protocols with the transport. Everything runs
+ * `openSwarm` starts serving: it registers the swarm's and the availability protocols with the transport. Everything runs
  * on ports, so the simulator runs the same code on virtual time.
  */
 import { withBases } from '../../storage/images/bases.ts'
-import { answerHoldings } from '../holdings/answers.ts'
+import { answerAvailability } from '../availability/answers.ts'
 import type { DownloadRequest } from './download-requests.ts'
 import { Downloads } from './downloads.ts'
 import type { SwarmPorts } from './ports.ts'
@@ -25,7 +25,7 @@ export type Swarm = {
 
 export function openSwarm(ports: SwarmPorts): Swarm {
   const chunks = ports.bases === undefined ? ports.chunks : withBases(ports.chunks, ports.bases)
-  answerHoldings({ ...ports, chunks })
+  answerAvailability({ ...ports, chunks })
   const server: Server = new Server({ ...ports, chunks }, (peer, image, isActive) =>
     downloads.downloaderChanged(peer, image, isActive),
   )

@@ -64,7 +64,7 @@ export type Context = {
   readonly meshVoters: () => VoterPlaces
   readonly powerCommands: PowerCommands
   /** By image; the one that was asked about longest ago comes first. */
-  readonly knownHoldings: Map<ImageId, Map<PeerId, Holding>>
+  readonly knownAvailability: Map<ImageId, Map<PeerId, Holding>>
   readonly startedMs: number
   readonly isReady: () => boolean
 }

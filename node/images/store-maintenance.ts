@@ -22,7 +22,7 @@ import {
   SCRUB_BYTES,
 } from '../../protocols/limits.ts'
 import type { Clock } from '../../protocols/clock.ts'
-import { missingOf } from '../../migration/holdings/missing-chunks.ts'
+import { missingOf } from '../../migration/availability/missing-chunks.ts'
 import { ChunkNames } from '../../storage/images/chunk-names.ts'
 import type { ChunkStore, ManifestStore } from '../../storage/images/chunk-store.ts'
 import { imagesWith } from '../../storage/images/mark.ts'

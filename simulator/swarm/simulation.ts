@@ -1,5 +1,5 @@
 /**
- * A swarm of the real cores (picker, holdings, super-seeding) on virtual time: one source with an image, and peers
+ * A swarm of the real cores (picker, availability, super-seeding) on virtual time: one source with an image, and peers
  * that all download it, each over a link of its own. Some join late, leave, or freeze. Chunks have no bytes: nothing
  * is made, hashed or stored, so 1000 peers cost a minute and a few hundred MiB.
  *

@@ -1,6 +1,6 @@
 /**
  * `image locations`: asks all peers at once how much of an image they hold. For a peer that does not answer within
- * HOLDINGS_MS its last answer is shown with its age, or `unknown`.
+ * AVAILABILITY_MS its last answer is shown with its age, or `unknown`.
  */
 import {
   type Candidate,
@@ -8,10 +8,15 @@ import {
   survey,
   type Surveyed,
   surveyUnseen,
-} from '../../../migration/holdings/survey.ts'
-import type { Holder } from '../../../migration/holdings/plan.ts'
+} from '../../../migration/availability/survey.ts'
+import type { Holder } from '../../../migration/availability/plan.ts'
 import type { ImageId, PeerId } from '../../../protocols/ids.ts'
-import { HOLDINGS_MS, LOCATED_IMAGES_KEPT, LOCATED_PEERS_MAX, STALE_MS } from '../../../protocols/limits.ts'
+import {
+  AVAILABILITY_MS,
+  LOCATED_IMAGES_KEPT,
+  LOCATED_PEERS_MAX,
+  STALE_MS,
+} from '../../../protocols/limits.ts'
 import { type Done, ok } from '../../../protocols/outcome.ts'
 import { setNewest } from '../../base/collections.ts'
 import type { Context, Holding } from '../context.ts'
@@ -28,8 +33,8 @@ export function locateImage(context: Context, { params, done }: CallOf<'image.lo
   searchImage(context, params.name, (found) => {
     if (!found.ok) return done(found)
     const { image } = found.value
-    const known = context.knownHoldings.get(image) ?? new Map<PeerId, Holding>()
-    setNewest(context.knownHoldings, image, known, LOCATED_IMAGES_KEPT)
+    const known = context.knownAvailability.get(image) ?? new Map<PeerId, Holding>()
+    setNewest(context.knownAvailability, image, known, LOCATED_IMAGES_KEPT)
     locate(context, image, known, done)
   })
 }
@@ -43,7 +48,7 @@ function locate(
   const { ports } = context
   const { clock, dice, transport } = ports
   const candidates = candidatesOf(context)
-  const terms = { transport, clock, dice, exact: false, withinMs: HOLDINGS_MS }
+  const terms = { transport, clock, dice, exact: false, withinMs: AVAILABILITY_MS }
   ports.manifests.get(image, (manifest) => {
     const self = transport.self
     const answer = (own: Holding, surveyed: Survey): void => {
@@ -109,7 +114,7 @@ function view(context: Context, peer: PeerId, known: Map<PeerId, Holding>, surve
     storedBytes: frameBytes,
     manifest: knows,
     why: silent
-      ? `no answer in ${HOLDINGS_MS / 1_000} s; ${observation.peerState(peer)}`
+      ? `no answer in ${AVAILABILITY_MS / 1_000} s; ${observation.peerState(peer)}`
       : unable
         ? 'its version does not support this request'
         : '',

@@ -2,8 +2,8 @@
  * `image pull --dry-run`: estimates how many bytes a pull would send over each link. Only the manifest is downloaded,
  * because without it the missing chunks are not known. It is kept for the pull.
  */
-import { type CostEstimate, estimateCost } from '../../../migration/holdings/cost-estimate.ts'
-import type { Candidate } from '../../../migration/holdings/survey.ts'
+import { type CostEstimate, estimateCost } from '../../../migration/availability/cost-estimate.ts'
+import type { Candidate } from '../../../migration/availability/survey.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { PLANNED_PEERS_MAX } from '../../../protocols/limits.ts'
 import { type Done, ok } from '../../../protocols/outcome.ts'

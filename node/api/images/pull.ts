@@ -6,7 +6,7 @@
  *
  * Downloaded chunks stay when the job fails or is cancelled, so that the same command resumes, unless there is no room.
  */
-import type { Candidate } from '../../../migration/holdings/survey.ts'
+import type { Candidate } from '../../../migration/availability/survey.ts'
 import type { Failure } from '../../../protocols/errors.ts'
 import { newUlid, type PeerId } from '../../../protocols/ids.ts'
 import { type Done, ok, type Outcome } from '../../../protocols/outcome.ts'

@@ -1,7 +1,7 @@
 /** The cost of a download between two real peers: processes in two sites with a slow link between them (test/lab). */
 import { mkdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import type { CostEstimate } from '../../../migration/holdings/cost-estimate.ts'
+import type { CostEstimate } from '../../../migration/availability/cost-estimate.ts'
 import { newPrivateKey } from '../../../protocols/libp2p/identity.ts'
 import { type Lab, openLab } from '../../lab/lab.ts'
 import { Child } from '../child.ts'

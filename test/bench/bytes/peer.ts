@@ -5,7 +5,7 @@
  */
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
-import { estimateCost } from '../../../migration/holdings/cost-estimate.ts'
+import { estimateCost } from '../../../migration/availability/cost-estimate.ts'
 import { openSwarm } from '../../../migration/swarm/swarm.ts'
 import { CHUNK_BYTES } from '../../../protocols/limits.ts'
 import type { Outcome } from '../../../protocols/outcome.ts'

@@ -10,11 +10,11 @@ const two = imageOfBlocks([...range(100, 116), ...range(0, 16).map(() => undefin
 /** A peer with these images, and without their block lists. */
 function stage(images: readonly Image[]) {
   const on = new Stage(1)
-  const holdings = images.map((image) => ({ image }))
+  const availability = images.map((image) => ({ image }))
   const peer = on.peer(
     'a',
     'one',
-    holdings,
+    availability,
     (store) => store,
     () => [],
     { blocks: true, unlisted: images },

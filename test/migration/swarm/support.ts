@@ -156,14 +156,14 @@ export class Stage {
   peer(
     id: PeerId,
     site: string,
-    holdings: readonly Holding[] = [],
+    availability: readonly Holding[] = [],
     wrap: (store: ChunkStore) => ChunkStore = (store) => store,
     neighbours: () => PeerId[] = () => [],
     speaks: Speaks = {},
   ): Peer {
     const frames = new Map<ChunkId, Uint8Array>()
     const manifests = new Map<string, Manifest>()
-    for (const { image, indexes, manifest } of holdings) {
+    for (const { image, indexes, manifest } of availability) {
       for (const chunk of idsOf(image, indexes === undefined ? undefined : [...indexes]))
         frames.set(chunk, image.frames.get(chunk) as Uint8Array)
       if (manifest !== false) manifests.set(image.manifest.image, image.manifest)
@@ -175,17 +175,17 @@ export class Stage {
       new SimManifestStore(this.world, id, manifests),
       wrap,
       neighbours,
-      this.#blocks(holdings, speaks),
+      this.#blocks(availability, speaks),
       speaks.isOlder,
     )
   }
 
   #blocks(
-    holdings: readonly Holding[],
+    availability: readonly Holding[],
     { blocks, unlisted = [], listsMs, wrapWork, wrapLists }: Speaks,
   ): Blocks | undefined {
     if (blocks !== true) return undefined
-    const whole = holdings.filter(
+    const whole = availability.filter(
       ({ image, indexes, manifest }) =>
         indexes === undefined && manifest !== false && !unlisted.includes(image),
     )

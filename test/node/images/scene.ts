@@ -30,9 +30,9 @@ export class Scene {
   readonly named = new Set<ImageId>()
   readonly hosts: ImageHost[] = []
 
-  constructor(seed: number, holdings: readonly (readonly Image[])[]) {
+  constructor(seed: number, availability: readonly (readonly Image[])[]) {
     this.stage = new Stage(seed)
-    for (const [at, images] of holdings.entries()) {
+    for (const [at, images] of availability.entries()) {
       const peer = this.stage.peer(
         `p${at}`,
         'one',

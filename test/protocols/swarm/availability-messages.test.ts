@@ -1,5 +1,5 @@
 /** The frames that ask which chunks a peer holds. */
-import { holdingsAnswer, holdingsAsk } from '../../../protocols/swarm/holdings-messages.ts'
+import { availabilityAnswer, availabilityAsk } from '../../../protocols/swarm/availability-messages.ts'
 import { golden, sturdy } from '../golden.ts'
 
 const image = 'ab'.repeat(32)
@@ -23,15 +23,15 @@ const told = {
   data: Uint8Array.of(0, 16),
 } as const
 
-golden('holdings-ask-image', holdingsAsk, all)
-golden('holdings-ask-image-need', holdingsAsk, some)
-golden('holdings-ask-chunks', holdingsAsk, sample)
-golden('holdings-answer-unknown', holdingsAnswer, { kind: 'unknown' })
-golden('holdings-answer-image', holdingsAnswer, told)
-golden('holdings-answer-chunks', holdingsAnswer, {
+golden('holdings-ask-image', availabilityAsk, all)
+golden('holdings-ask-image-need', availabilityAsk, some)
+golden('holdings-ask-chunks', availabilityAsk, sample)
+golden('holdings-answer-unknown', availabilityAnswer, { kind: 'unknown' })
+golden('holdings-answer-image', availabilityAnswer, told)
+golden('holdings-answer-chunks', availabilityAnswer, {
   kind: 'chunks',
   data: Uint8Array.of(0x80),
   frameBytes: 70_000,
 })
-sturdy('a question about an image', holdingsAsk, some)
-sturdy('what is held of an image', holdingsAnswer, told)
+sturdy('a question about an image', availabilityAsk, some)
+sturdy('what is held of an image', availabilityAnswer, told)

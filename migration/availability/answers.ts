@@ -1,24 +1,24 @@
 /**
- * Answers requests of other peers about the chunks held here (protocols/swarm/holdings-messages.ts), from the index
+ * Answers requests of other peers about the chunks held here (protocols/swarm/availability-messages.ts), from the index
  * alone.
  */
 import type { Clock } from '../../protocols/clock.ts'
 import type { ChunkId } from '../../protocols/ids.ts'
 import {
-  HOLDINGS_CHUNKS_AT_ONCE,
-  HOLDINGS_CHUNKS_PER_SECOND,
-  HOLDINGS_IN_HAND_MAX,
-  HOLDINGS_QUESTION_CHUNKS,
+  AVAILABILITY_CHUNKS_AT_ONCE,
+  AVAILABILITY_CHUNKS_PER_SECOND,
+  AVAILABILITY_IN_PROGRESS_MAX,
+  AVAILABILITY_QUESTION_CHUNKS,
 } from '../../protocols/limits.ts'
 import { type Done, failed, ok } from '../../protocols/outcome.ts'
 import { decodeSection, encodeSection, isSet, set } from '../../protocols/swarm/have-map.ts'
 import {
-  type HoldingsAnswer,
-  holdingsAnswer,
-  type HoldingsAsk,
-  holdingsAsk,
+  type AvailabilityAnswer,
+  availabilityAnswer,
+  type AvailabilityAsk,
+  availabilityAsk,
   PROTOCOL,
-} from '../../protocols/swarm/holdings-messages.ts'
+} from '../../protocols/swarm/availability-messages.ts'
 import type { Transport } from '../../protocols/transport.ts'
 import type { ChunkStore, ManifestStore } from '../../storage/images/chunk-store.ts'
 import {
@@ -31,31 +31,31 @@ import {
 import { Allowance } from './allowance.ts'
 import { LOOKUP_IDS } from './missing-chunks.ts'
 
-export type HoldingsPorts = {
+export type AvailabilityPorts = {
   readonly transport: Transport
   readonly chunks: Pick<ChunkStore, 'sizes'>
   readonly manifests: Pick<ManifestStore, 'get'>
   readonly clock: Clock
 }
 
-export function answerHoldings({ transport, chunks, manifests, clock }: HoldingsPorts): void {
+export function answerAvailability({ transport, chunks, manifests, clock }: AvailabilityPorts): void {
   // Counted in chunks to look up.
   const allowance = new Allowance({
-    atOnce: HOLDINGS_CHUNKS_AT_ONCE,
-    perSecond: HOLDINGS_CHUNKS_PER_SECOND,
+    atOnce: AVAILABILITY_CHUNKS_AT_ONCE,
+    perSecond: AVAILABILITY_CHUNKS_PER_SECOND,
   })
   let inProgress = 0
   transport.serve(PROTOCOL, {
     request(from, frame, reply) {
-      const asked = holdingsAsk.decode(frame)
+      const asked = availabilityAsk.decode(frame)
       const about = asked.kind === 'image' ? asked.count : asked.ids.length / HASH_BYTES
-      const cost = about + HOLDINGS_QUESTION_CHUNKS
-      if (inProgress >= HOLDINGS_IN_HAND_MAX || !allowance.take(from, cost, clock.nowMs()))
+      const cost = about + AVAILABILITY_QUESTION_CHUNKS
+      if (inProgress >= AVAILABILITY_IN_PROGRESS_MAX || !allowance.take(from, cost, clock.nowMs()))
         return reply(failed({ code: 'PEER_BUSY', peer: transport.self, what: 'questions about holdings' }))
       inProgress++
-      const answer: Done<HoldingsAnswer> = (outcome) => {
+      const answer: Done<AvailabilityAnswer> = (outcome) => {
         inProgress--
-        reply(outcome.ok ? ok(holdingsAnswer.encode(outcome.value)) : outcome)
+        reply(outcome.ok ? ok(availabilityAnswer.encode(outcome.value)) : outcome)
       }
       if (asked.kind === 'chunks') return answerChunks(asked.ids, chunks, answer)
       manifests.get(asked.image, (outcome) => {
@@ -66,7 +66,11 @@ export function answerHoldings({ transport, chunks, manifests, clock }: Holdings
   })
 }
 
-function answerChunks(ids: Uint8Array, chunks: HoldingsPorts['chunks'], done: Done<HoldingsAnswer>): void {
+function answerChunks(
+  ids: Uint8Array,
+  chunks: AvailabilityPorts['chunks'],
+  done: Done<AvailabilityAnswer>,
+): void {
   const names: ChunkId[] = []
   for (let at = 0; at + HASH_BYTES <= ids.length; at += HASH_BYTES)
     names.push(Buffer.from(ids.subarray(at, at + HASH_BYTES)).toString('hex'))
@@ -84,9 +88,9 @@ function answerChunks(ids: Uint8Array, chunks: HoldingsPorts['chunks'], done: Do
 
 function answerImage(
   manifest: Manifest,
-  { from, count: most, need }: Extract<HoldingsAsk, { kind: 'image' }>,
-  chunks: HoldingsPorts['chunks'],
-  done: Done<HoldingsAnswer>,
+  { from, count: most, need }: Extract<AvailabilityAsk, { kind: 'image' }>,
+  chunks: AvailabilityPorts['chunks'],
+  done: Done<AvailabilityAnswer>,
 ): void {
   const total = chunkCount(manifest)
   const count = Math.max(0, Math.min(most, total - from))

@@ -1,14 +1,14 @@
 import test from 'ava'
-import { Allowance } from '../../../migration/holdings/allowance.ts'
+import { Allowance } from '../../../migration/availability/allowance.ts'
 import {
   askChunks,
   askImage,
   type ChunksAnswer,
   type ImageAnswer,
   sampleOf,
-} from '../../../migration/holdings/questions.ts'
+} from '../../../migration/availability/questions.ts'
 import type { Failure } from '../../../protocols/errors.ts'
-import { HOLDINGS_CHUNKS_MAX, HOLDINGS_SAMPLE_MAX } from '../../../protocols/limits.ts'
+import { AVAILABILITY_CHUNKS_MAX, AVAILABILITY_SAMPLE_MAX } from '../../../protocols/limits.ts'
 import type { Outcome } from '../../../protocols/outcome.ts'
 import { decodeSection, encodeSection, isSet } from '../../../protocols/swarm/have-map.ts'
 import { chunkAt } from '../../../storage/images/manifest.ts'
@@ -41,7 +41,7 @@ const framesOf = (indexes: readonly number[]): number =>
 test('the answer has a map of the held chunks, and their stored size', (t) => {
   const held = range(10, 45)
   const { stage, asker, holder } = stageOf(held)
-  const about = { image: image.manifest.image, from: 0, count: HOLDINGS_CHUNKS_MAX }
+  const about = { image: image.manifest.image, from: 0, count: AVAILABILITY_CHUNKS_MAX }
   const all = said<ImageAnswer>(stage, (done) => askImage(asker.sim.transport, holder.id, about, MS, done))
   if (all.kind !== 'image') return t.fail(all.kind)
   // Two of the chunks 10 to 44 are zeros, which are never stored.
@@ -103,9 +103,9 @@ test('a sample of few chunks has all of them, one of many is spread evenly', (t)
     range(0, 10_000),
     () => 0.999,
   ).indexes
-  t.is(many.length, HOLDINGS_SAMPLE_MAX)
-  t.is(new Set(many).size, HOLDINGS_SAMPLE_MAX)
-  many.forEach((index, at) => t.is(Math.floor((index * HOLDINGS_SAMPLE_MAX) / 10_000), at))
+  t.is(many.length, AVAILABILITY_SAMPLE_MAX)
+  t.is(new Set(many).size, AVAILABILITY_SAMPLE_MAX)
+  many.forEach((index, at) => t.is(Math.floor((index * AVAILABILITY_SAMPLE_MAX) / 10_000), at))
 })
 
 test('a peer that asks for too much is refused, other peers and later requests are not', (t) => {
@@ -121,7 +121,7 @@ test('a peer that asks for too much is refused, other peers and later requests a
 test('requests over the allowance are refused as busy', (t) => {
   const { stage, asker, holder } = stageOf([])
   const failures: (Failure | undefined)[] = []
-  const about = { image: image.manifest.image, from: 0, count: HOLDINGS_CHUNKS_MAX }
+  const about = { image: image.manifest.image, from: 0, count: AVAILABILITY_CHUNKS_MAX }
   for (let asked = 0; asked < 80; asked++) {
     askImage(asker.sim.transport, holder.id, about, MS, (outcome) =>
       failures.push(outcome.ok ? undefined : outcome.failure),

@@ -1,21 +1,21 @@
-/** Asks a peer which chunks of an image, or of a sample, it holds (protocols/swarm/holdings-messages.ts). */
+/** Asks a peer which chunks of an image, or of a sample, it holds (protocols/swarm/availability-messages.ts). */
 import { answerOf } from '../../protocols/codec.ts'
 import type { ChunkId, ImageId, PeerId } from '../../protocols/ids.ts'
-import { HOLDINGS_SAMPLE_MAX } from '../../protocols/limits.ts'
+import { AVAILABILITY_SAMPLE_MAX } from '../../protocols/limits.ts'
 import { type Done, failed, ok } from '../../protocols/outcome.ts'
 import {
-  type HoldingsAnswer,
-  holdingsAnswer,
-  type HoldingsAsk,
-  holdingsAsk,
+  type AvailabilityAnswer,
+  availabilityAnswer,
+  type AvailabilityAsk,
+  availabilityAsk,
   PROTOCOL,
-} from '../../protocols/swarm/holdings-messages.ts'
+} from '../../protocols/swarm/availability-messages.ts'
 import type { Transport } from '../../protocols/transport.ts'
 import { HASH_BYTES } from '../../storage/images/manifest.ts'
 
 type Requests = Pick<Transport, 'request'>
-export type ImageAnswer = Extract<HoldingsAnswer, { kind: 'image' | 'unknown' }>
-export type ChunksAnswer = Extract<HoldingsAnswer, { kind: 'chunks' }>
+export type ImageAnswer = Extract<AvailabilityAnswer, { kind: 'image' | 'unknown' }>
+export type ChunksAnswer = Extract<AvailabilityAnswer, { kind: 'chunks' }>
 
 /** Fails with UNSUPPORTED if the peer's version does not know the request. */
 export function askImage(
@@ -39,7 +39,7 @@ export function askImage(
   })
 }
 
-/** `hashes`: at most HOLDINGS_SAMPLE_MAX ids of 32 bytes. */
+/** `hashes`: at most AVAILABILITY_SAMPLE_MAX ids of 32 bytes. */
 export function askChunks(
   transport: Requests,
   peer: PeerId,
@@ -64,7 +64,7 @@ export function sampleOf(
   idAt: (index: number) => ChunkId | undefined,
   indexes: readonly number[],
   dice: () => number,
-  most = HOLDINGS_SAMPLE_MAX,
+  most = AVAILABILITY_SAMPLE_MAX,
 ): { readonly sample: Uint8Array; readonly indexes: readonly number[] } {
   const step = Math.max(1, indexes.length / most)
   const chosen: number[] = []
@@ -87,11 +87,11 @@ const wrong = { code: 'FRAME_INVALID', at: 'holdings-answer', expected: 'an answ
 function request(
   transport: Requests,
   peer: PeerId,
-  asked: HoldingsAsk,
+  asked: AvailabilityAsk,
   timeoutMs: number,
-  done: Done<HoldingsAnswer>,
+  done: Done<AvailabilityAnswer>,
 ): void {
-  transport.request(peer, PROTOCOL, holdingsAsk.encode(asked), timeoutMs, (outcome) =>
-    done(answerOf(holdingsAnswer, outcome)),
+  transport.request(peer, PROTOCOL, availabilityAsk.encode(asked), timeoutMs, (outcome) =>
+    done(answerOf(availabilityAnswer, outcome)),
   )
 }

@@ -12,15 +12,15 @@
  * up to 2 MiB for each peer. An answer may be wrong: chunks are requested and verified as usual.
  *
  * A request costs the answering peer look-ups in its index, without reading chunks. Their number is bounded for each
- * request (HOLDINGS_CHUNKS_MAX), and for each peer (HOLDINGS_CHUNKS_PER_SECOND, migration/holdings/allowance.ts).
+ * request (AVAILABILITY_CHUNKS_MAX), and for each peer (AVAILABILITY_CHUNKS_PER_SECOND, migration/availability/allowance.ts).
  */
 import { codec } from '../codec.ts'
 import { imageId } from '../ids.ts'
 import {
   CHUNK_BYTES_MAX,
   CHUNK_FRAME_SLACK,
-  HOLDINGS_CHUNKS_MAX,
-  HOLDINGS_SAMPLE_MAX,
+  AVAILABILITY_CHUNKS_MAX,
+  AVAILABILITY_SAMPLE_MAX,
   IMAGE_BYTES_MAX,
   IMAGE_CHUNKS_MAX,
 } from '../limits.ts'
@@ -30,10 +30,10 @@ export const PROTOCOL = '/godwit/holdings/1'
 
 const HASH_BYTES = 32
 const form = oneOf('bits', 'runs')
-const bits = bytes(HOLDINGS_CHUNKS_MAX / 8)
-const count = integer(0, HOLDINGS_CHUNKS_MAX)
+const bits = bytes(AVAILABILITY_CHUNKS_MAX / 8)
+const count = integer(0, AVAILABILITY_CHUNKS_MAX)
 /** The stored size of the chunks that one request may name. */
-const frameBytes = integer(0, HOLDINGS_CHUNKS_MAX * (CHUNK_BYTES_MAX + CHUNK_FRAME_SLACK))
+const frameBytes = integer(0, AVAILABILITY_CHUNKS_MAX * (CHUNK_BYTES_MAX + CHUNK_FRAME_SLACK))
 
 const ask = tagged({
   /**
@@ -43,11 +43,11 @@ const ask = tagged({
   image: record({
     image: imageId,
     from: integer(0, IMAGE_CHUNKS_MAX - 1),
-    count: integer(1, HOLDINGS_CHUNKS_MAX),
+    count: integer(1, AVAILABILITY_CHUNKS_MAX),
     need: optional(record({ form, data: bits })),
   }),
   /** Asks about chunks of any image, by their ids of 32 bytes. */
-  chunks: record({ ids: bytes(HOLDINGS_SAMPLE_MAX * HASH_BYTES, HASH_BYTES) }),
+  chunks: record({ ids: bytes(AVAILABILITY_SAMPLE_MAX * HASH_BYTES, HASH_BYTES) }),
 })
 
 const answer = tagged({
@@ -60,7 +60,7 @@ const answer = tagged({
     /** The requested chunks that are not all zeros; how many of them are held, and the size of their content. */
     content: count,
     held: count,
-    heldBytes: integer(0, HOLDINGS_CHUNKS_MAX * CHUNK_BYTES_MAX),
+    heldBytes: integer(0, AVAILABILITY_CHUNKS_MAX * CHUNK_BYTES_MAX),
     /** The size of the held chunks as they are stored and sent. */
     frameBytes,
     /** The map of held chunks, up to the end of the image. */
@@ -70,14 +70,14 @@ const answer = tagged({
   }),
   chunks: record({
     /** One bit for each id, in order. */
-    data: bytes(HOLDINGS_SAMPLE_MAX / 8),
+    data: bytes(AVAILABILITY_SAMPLE_MAX / 8),
     frameBytes,
   }),
 })
 
-export type HoldingsAsk = Of<typeof ask>
-export type HoldingsAnswer = Of<typeof answer>
+export type AvailabilityAsk = Of<typeof ask>
+export type AvailabilityAnswer = Of<typeof answer>
 
 const FRAME_MAX = 16 * 1024
-export const holdingsAsk = codec('holdings-ask', ask, FRAME_MAX)
-export const holdingsAnswer = codec('holdings-answer', answer, FRAME_MAX)
+export const availabilityAsk = codec('holdings-ask', ask, FRAME_MAX)
+export const availabilityAnswer = codec('holdings-answer', answer, FRAME_MAX)

@@ -7,9 +7,9 @@ import type { Clock } from '../../protocols/clock.ts'
 import type { Failure } from '../../protocols/errors.ts'
 import type { ImageId, PeerId } from '../../protocols/ids.ts'
 import {
-  HOLDINGS_CHUNKS_MAX,
-  HOLDINGS_MS,
-  HOLDINGS_SAMPLE_MAX,
+  AVAILABILITY_CHUNKS_MAX,
+  AVAILABILITY_MS,
+  AVAILABILITY_SAMPLE_MAX,
   LISTED_CHUNKS_MAX,
 } from '../../protocols/limits.ts'
 import { type Done, ok, type Outcome } from '../../protocols/outcome.ts'
@@ -87,8 +87,8 @@ export function surveyUnseen(
         askImage(
           terms.transport,
           candidate.peer,
-          { image, from, count: HOLDINGS_CHUNKS_MAX },
-          HOLDINGS_MS,
+          { image, from, count: AVAILABILITY_CHUNKS_MAX },
+          AVAILABILITY_MS,
           (outcome) => {
             if (!outcome.ok) return answered(outcome)
             const answer = outcome.value
@@ -96,7 +96,7 @@ export function surveyUnseen(
             content += answer.content
             count.held += answer.held
             count.frameBytes += answer.frameBytes
-            if (answer.count === HOLDINGS_CHUNKS_MAX && from + answer.count < answer.total)
+            if (answer.count === AVAILABILITY_CHUNKS_MAX && from + answer.count < answer.total)
               return ask(from + answer.count)
             most = Math.max(most, content)
             answered(ok(count.held === 0 ? undefined : { ...candidate, knows: true, ...count }))
@@ -156,7 +156,7 @@ function askOne(
       terms.transport,
       candidate.peer,
       { image: manifest.image, ...section },
-      HOLDINGS_MS,
+      AVAILABILITY_MS,
       (outcome) => {
         if (!outcome.ok) return done(outcome)
         const answer = outcome.value
@@ -189,12 +189,12 @@ function eachSection(
 ): void {
   const total = chunkCount(manifest)
   const go = (start: number): void => {
-    for (let from = start; from < total; from += HOLDINGS_CHUNKS_MAX) {
-      const count = Math.min(HOLDINGS_CHUNKS_MAX, total - from)
+    for (let from = start; from < total; from += AVAILABILITY_CHUNKS_MAX) {
+      const count = Math.min(AVAILABILITY_CHUNKS_MAX, total - from)
       const wanted = Array.from({ length: count }, (_, at) => isSet(bits, from + at))
       if (!wanted.includes(true)) continue
       const { form, data } = encodeSection(from, wanted)
-      return ask({ from, count, need: { form, data } }, () => go(from + HOLDINGS_CHUNKS_MAX))
+      return ask({ from, count, need: { form, data } }, () => go(from + AVAILABILITY_CHUNKS_MAX))
     }
     ask(undefined, () => {})
   }
@@ -211,7 +211,7 @@ function askByIds(
 ): void {
   const ask = (indexes: readonly number[], then: (hits: number) => void): void => {
     const { sample, indexes: asked } = sampleOf((index) => readableChunkAt(manifest, index), indexes, dice)
-    askChunks(transport, peer, sample, HOLDINGS_MS, (outcome) => {
+    askChunks(transport, peer, sample, AVAILABILITY_MS, (outcome) => {
       if (!outcome.ok) return done(outcome)
       const { data, frameBytes } = outcome.value
       let hits = 0
@@ -227,12 +227,12 @@ function askByIds(
   }
   const askAll = (from: number): void => {
     if (from >= Math.min(needed.length, LISTED_CHUNKS_MAX)) return done(ok(undefined))
-    ask(needed.slice(from, from + HOLDINGS_SAMPLE_MAX), () => askAll(from + HOLDINGS_SAMPLE_MAX))
+    ask(needed.slice(from, from + AVAILABILITY_SAMPLE_MAX), () => askAll(from + AVAILABILITY_SAMPLE_MAX))
   }
   ask(needed, (hits) => {
     if (hits === 0) return done(ok(undefined))
     if (!exact) {
-      const scale = Math.max(1, needed.length / HOLDINGS_SAMPLE_MAX)
+      const scale = Math.max(1, needed.length / AVAILABILITY_SAMPLE_MAX)
       count.held = Math.round(count.held * scale)
       count.frameBytes = Math.round(count.frameBytes * scale)
       return done(ok(undefined))

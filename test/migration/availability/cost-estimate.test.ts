@@ -3,8 +3,8 @@
  * cases and prints their errors.
  */
 import test from 'ava'
-import { type CostEstimate, estimateCost } from '../../../migration/holdings/cost-estimate.ts'
-import type { Candidate } from '../../../migration/holdings/survey.ts'
+import { type CostEstimate, estimateCost } from '../../../migration/availability/cost-estimate.ts'
+import type { Candidate } from '../../../migration/availability/survey.ts'
 import { chunkCount } from '../../../storage/images/manifest.ts'
 import { fc, testProp } from '../../properties.ts'
 import {
@@ -40,7 +40,7 @@ const setting = fc.record({
   chunks: fc.integer({ min: 120, max: 320 }),
   zeros: fc.integer({ min: 3, max: 40 }),
   own: fc.double({ min: 0, max: 0.7, noNaN: true }),
-  holdings: fc.array(holding, { minLength: 0, maxLength: 5 }),
+  availability: fc.array(holding, { minLength: 0, maxLength: 5 }),
   /** Peers of other sites with the whole image. */
   seeds: fc.integer({ min: 1, max: 2 }),
 })
@@ -83,7 +83,7 @@ const errors: number[] = []
 testProp.serial(
   'the traffic is estimated within 5 %, from this site and from others',
   [setting],
-  (t, { seed, chunks, zeros, own, holdings, seeds }) => {
+  (t, { seed, chunks, zeros, own, availability, seeds }) => {
     const image = imageOf(
       range(0, chunks).map((n) => (n % zeros === 0 ? undefined : COMPRESSIBLE + n)),
       CHUNK,
@@ -91,7 +91,7 @@ testProp.serial(
     const stage = new Stage(seed, { uplinkMbit: 50, lanMbit: 1_000 })
     const sources = [
       ...range(0, seeds).map((n) => stage.peer(`seed-${n}`, `site-${n + 1}`, [{ image }])),
-      ...holdings.map((each, n) =>
+      ...availability.map((each, n) =>
         stage.peer(`part-${n}`, `site-${each.site}`, [
           { image, indexes: indexesOf(each, chunks), manifest: each.manifest },
         ]),

@@ -1,6 +1,6 @@
 /**
  * Finds peers that hold missing chunks of an image from other images, without its manifest. Each peer is asked about a
- * sample of the chunks (protocols/swarm/holdings-messages.ts) before it is sent the list of all ids, which may take 2
+ * sample of the chunks (protocols/swarm/availability-messages.ts) before it is sent the list of all ids, which may take 2
  * MiB.
  *
  *   (unknown) ──ask──▶ asked ──it holds one of the sample──▶ holds
@@ -13,7 +13,7 @@
  */
 import type { Clock } from '../../protocols/clock.ts'
 import type { PeerId } from '../../protocols/ids.ts'
-import { FIND_SOURCES_MS, HOLDINGS_MS } from '../../protocols/limits.ts'
+import { FIND_SOURCES_MS, AVAILABILITY_MS } from '../../protocols/limits.ts'
 import type { Tasks } from '../../protocols/tasks.ts'
 import type { Transport } from '../../protocols/transport.ts'
 import { askChunks } from './questions.ts'
@@ -51,7 +51,7 @@ export class Digest {
     if (hashes.length === 0) return
     const entry: Known = { state: 'asked', atMs: nowMs }
     this.#known.set(peer, entry)
-    askChunks(transport, peer, hashes, HOLDINGS_MS, (outcome) => {
+    askChunks(transport, peer, hashes, AVAILABILITY_MS, (outcome) => {
       if (tasks.isStopped) return
       if (outcome.ok) entry.state = outcome.value.data.some((byte) => byte !== 0) ? 'holds' : 'none'
       else entry.state = outcome.failure.code === 'UNSUPPORTED' ? 'unable' : 'none'

@@ -5,7 +5,7 @@
  */
 import type { Clock } from '../../protocols/clock.ts'
 import type { PeerId } from '../../protocols/ids.ts'
-import { COST_MS, HOLDINGS_CHUNKS_MAX, HOLDINGS_MS } from '../../protocols/limits.ts'
+import { COST_MS, AVAILABILITY_CHUNKS_MAX, AVAILABILITY_MS } from '../../protocols/limits.ts'
 import { type Done, ok } from '../../protocols/outcome.ts'
 import { encodeSection } from '../../protocols/swarm/have-map.ts'
 import { all, oneByOne } from '../../protocols/tasks.ts'
@@ -56,7 +56,7 @@ export type CostEstimatePorts = {
 const SURVEY_MS = 20_000
 /** Requests for the size of a part of a holder's chunks; for further parts the mean of all its chunks is used. */
 const MEASURED_MAX = 64
-/** Of these at once: a source answers HOLDINGS_IN_HAND_MAX for all peers together. */
+/** Of these at once: a source answers AVAILABILITY_IN_PROGRESS_MAX for all peers together. */
 const AT_ONCE = 4
 
 export function estimateCost(
@@ -193,14 +193,14 @@ function storedBytesOf(
   const go = (place: number): void => {
     const first = indexes[place]
     if (first === undefined) return done(ok(sum))
-    const from = first - (first % HOLDINGS_CHUNKS_MAX)
+    const from = first - (first % AVAILABILITY_CHUNKS_MAX)
     let end = place
-    while (end < indexes.length && (indexes[end] as number) < from + HOLDINGS_CHUNKS_MAX) end++
+    while (end < indexes.length && (indexes[end] as number) < from + AVAILABILITY_CHUNKS_MAX) end++
     const wanted = Array.from({ length: (indexes[end - 1] as number) - from + 1 }, () => false)
     for (let at = place; at < end; at++) wanted[(indexes[at] as number) - from] = true
     const { form, data } = encodeSection(from, wanted)
     const about = { image, from, count: wanted.length, need: { form, data } }
-    askImage(transport, peer, about, HOLDINGS_MS, (outcome) => {
+    askImage(transport, peer, about, AVAILABILITY_MS, (outcome) => {
       if (!outcome.ok) return done(outcome)
       if (outcome.value.kind === 'image') sum += outcome.value.frameBytes
       go(end)
