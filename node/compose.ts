@@ -229,12 +229,12 @@ function start(
 
 function stop(
   { network, groups, images, guests, observation, loadHistory, upkeep }: Parts,
-  { door }: Ports,
+  { joinListener }: Ports,
 ): void {
   upkeep.stop()
   loadHistory.stop()
   network.knownPeers.stop()
-  door.close()
+  joinListener.close()
   guests.stop()
   observation.stop()
   images.stop()

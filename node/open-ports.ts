@@ -9,7 +9,7 @@ import { join } from 'node:path'
 import { monitorEventLoopDelay } from 'node:perf_hooks'
 import type { Clock, Timer } from '../protocols/clock.ts'
 import { describeFailure, failureOf, GodwitError } from '../protocols/errors.ts'
-import { openDoor } from '../protocols/libp2p/join-door.ts'
+import { openJoinListener } from '../protocols/libp2p/join-listener.ts'
 import { newPrivateKey, peerIdOf, publicKeyIn, seedOf } from '../protocols/libp2p/identity.ts'
 import { openNetwork } from '../protocols/libp2p/node.ts'
 import { Shaper } from '../protocols/libp2p/shaper.ts'
@@ -35,7 +35,7 @@ import type { Config } from './config/config.ts'
 import type { Ports } from './ports.ts'
 import { nextBoot, privateKeyOf, withOwnFolder } from './data-folder/open.ts'
 import { dice, secrets } from './data-folder/dice.ts'
-import type { Door } from './network/join-door.ts'
+import type { JoinListener } from './network/join-listener.ts'
 import type { Vitals } from './observation/counters.ts'
 import { imageFiles } from './images/image-files.ts'
 import { eventLog } from './events/event-log.ts'
@@ -212,7 +212,7 @@ async function openNetworkPorts(
   })
   closers.push(() => opened.close())
   const { transport, broadcast, directory } = opened
-  return { transport, broadcast, directory, door: doorOf(config, privateKey, log, closers) }
+  return { transport, broadcast, directory, joinListener: joinListenerOf(config, privateKey, log, closers) }
 }
 
 /** Delays of the event loop are since the last call. */
@@ -278,28 +278,33 @@ function nextTurn(run: () => void): Timer {
   return { cancel: () => clearImmediate(immediate) }
 }
 
-/** The join door is announced one port above the peer's address, like its default port. */
-const announcedDoor = (config: Config): string[] =>
+/** The join listener is announced one port above the peer's address, like its default port. */
+const announcedJoinListener = (config: Config): string[] =>
   config.announce.map((address) =>
     address.replace(/\/tcp\/(\d+)/, (_, port: string) => `/tcp/${Number(port) + 1}`),
   )
 
-function doorOf(config: Config, privateKey: Uint8Array, log: Log, closers: (() => Promise<void>)[]): Door {
-  type Opened = Awaited<ReturnType<typeof openDoor>>
-  let door: Promise<Opened> | undefined
+function joinListenerOf(
+  config: Config,
+  privateKey: Uint8Array,
+  log: Log,
+  closers: (() => Promise<void>)[],
+): JoinListener {
+  type Opened = Awaited<ReturnType<typeof openJoinListener>>
+  let joinListener: Promise<Opened> | undefined
   let addresses: string[] = []
   const close = async (): Promise<void> => {
-    const closing = door
-    door = undefined
+    const closing = joinListener
+    joinListener = undefined
     await closing?.then((each) => each.close()).catch(() => {})
   }
   closers.push(close)
   return {
     open(handler, done) {
-      door ??= openDoor({
+      joinListener ??= openJoinListener({
         privateKey,
         listen: config.joinListen,
-        announce: announcedDoor(config),
+        announce: announcedJoinListener(config),
         handler: (from, hello, remoteAddress, reply) => {
           log.info(
             { peer: from, site: hello.site, name: hello.name, from: remoteAddress },
@@ -308,13 +313,13 @@ function doorOf(config: Config, privateKey: Uint8Array, log: Log, closers: (() =
           handler(from, hello, reply)
         },
       })
-      door.then(
+      joinListener.then(
         (opened) => {
           addresses = opened.addresses()
           done(ok(undefined))
         },
         (error: unknown) => {
-          door = undefined
+          joinListener = undefined
           done(failed(failureOf(error)))
         },
       )

@@ -17,7 +17,7 @@ import type { SnapshotFiles } from './data-folder/snapshot-files.ts'
 import type { ImageFiles } from './images/image-files.ts'
 import type { Vitals } from './observation/counters.ts'
 import type { HostFacts } from './history/host-facts.ts'
-import type { Door } from './network/join-door.ts'
+import type { JoinListener } from './network/join-listener.ts'
 import type { UserDataFiles } from './vm/user-data-files.ts'
 import type { Drivers } from './drivers/drivers.ts'
 
@@ -30,7 +30,7 @@ export type Ports = {
   readonly broadcast: Broadcast
   readonly directory: Directory
   /** Open while a join token of this peer is valid. */
-  readonly door: Door
+  readonly joinListener: JoinListener
   readonly store: Store
   /** Without it no history of load is kept. */
   readonly loadHistory?: HistoryStore

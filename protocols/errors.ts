@@ -13,7 +13,7 @@ export type Failure =
   | { code: 'FRAME_INVALID'; at: string; expected: string }
   | { code: 'FRAME_TOO_LARGE'; bytes: number; bytesMax: number }
   /**
-   * `tried`: the addresses of a join door, each with its port and what happened there. `effect`: of the command that was for this peer;
+   * `tried`: the addresses of a join listener, each with its port and what happened there. `effect`: of the command that was for this peer;
    * `check`: the command that shows it.
    */
   | {

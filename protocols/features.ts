@@ -126,7 +126,7 @@ export const FEATURES: readonly Feature[] = [
     level: REMOVED_TOKENS,
     name: 'removals revoke tokens',
     gates: 'field `revokes` of `peer-remove`',
-    until: 'tokens that a removed peer made stay open in the list; its door admits nobody',
+    until: 'tokens that a removed peer made stay open in the list; its join listener admits nobody',
   },
   {
     level: CODED_REFUSALS,

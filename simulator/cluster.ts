@@ -202,10 +202,10 @@ export class Cluster {
       if (!token.ok) throw new Error('a token that does not decode')
       const { id, secret } = token.value
       const { name, site } = host.terms
-      const { door, transport } = host.plug()
+      const { joinListener, transport } = host.plug()
       const terms = { version: 1 as const, level: FEATURE_LEVEL, unanswered: attempts.unanswered }
       const hello = { tokenId: id, secret, name, site, addresses: transport.addresses(), ...terms }
-      door.knock(by.terms.id, hello, KNOCK_MS, (welcome) => {
+      joinListener.knock(by.terms.id, hello, KNOCK_MS, (welcome) => {
         if (!welcome.ok) return again(mayHaveAdmitted(welcome.failure) ? withAttempt(attempts, id) : attempts)
         const { meshId, siteId, founder, peers } = welcome.value
         const known = host.identity

@@ -305,7 +305,7 @@ export class SimHost {
   }
 
   #ports(): Ports {
-    const { life, transport, broadcast, directory, door } = this.plug()
+    const { life, transport, broadcast, directory, joinListener } = this.plug()
     const dice = this.#world.random(`peer ${this.terms.name} ${this.#boots} ${this.#world.nowMs}`)
     const { clock } = life
     const { name, site } = this.terms
@@ -322,7 +322,7 @@ export class SimHost {
       transport,
       broadcast,
       directory,
-      door,
+      joinListener,
       store: this.store,
       outside: this.#outside(life),
       chunks: this.chunks,

@@ -7,7 +7,7 @@ import { DIAL_MS_MAX } from '../protocols/limits.ts'
 import { SimBroadcast, Topics } from './broadcast.ts'
 import { Connection, HANDSHAKE_ROUND_TRIPS, type Wire } from './connection.ts'
 import { Records, SimDirectory } from './directory.ts'
-import { SimDoor } from './join-door.ts'
+import { SimJoinListener } from './join-listener.ts'
 import { type ClockFaults, Life } from './peer-process.ts'
 import { type LinkOptions, LINKS, Links, type Port } from './links.ts'
 import type { Random } from './random.ts'
@@ -28,7 +28,7 @@ export type SimPeer = {
   readonly transport: SimTransport
   readonly broadcast: SimBroadcast
   readonly directory: SimDirectory
-  readonly door: SimDoor
+  readonly joinListener: SimJoinListener
 }
 
 /** When a SYN without an answer is sent again (Linux). */
@@ -75,8 +75,8 @@ export class SimNetwork {
     const transport = new SimTransport(this, port, life)
     const broadcast = new SimBroadcast(this, transport)
     const directory = new SimDirectory(this, transport)
-    const door = new SimDoor(this, port, life)
-    const peer: SimPeer = { id, site, port, life, transport, broadcast, directory, door }
+    const joinListener = new SimJoinListener(this, port, life)
+    const peer: SimPeer = { id, site, port, life, transport, broadcast, directory, joinListener }
     this.#peers.set(id, peer)
     this.world.record(`net ${id} joins ${site}`)
     return peer

@@ -82,7 +82,7 @@ export async function joinMesh(
         ...(before.unanswered.length > 0 && { unanswered: before.unanswered }),
       }
       // Imported here, because `init` needs no network: without these packages it takes half the time.
-      const { requestJoin } = await import('../../protocols/libp2p/join-door.ts')
+      const { requestJoin } = await import('../../protocols/libp2p/join-listener.ts')
       const welcome = await requestJoin({ token, privateKey, hello, timeoutMs: JOIN_MS })
       if (!welcome.ok) {
         if (!mayHaveAdmitted(welcome.failure)) await write(store, [attemptsOp(before)])

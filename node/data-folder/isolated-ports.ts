@@ -8,13 +8,13 @@ import type { Directory } from '../../protocols/directory.ts'
 import type { PeerId } from '../../protocols/ids.ts'
 import { failed, ok } from '../../protocols/outcome.ts'
 import type { Transport } from '../../protocols/transport.ts'
-import type { Door } from '../network/join-door.ts'
+import type { JoinListener } from '../network/join-listener.ts'
 
 export type NetworkPorts = {
   readonly transport: Transport
   readonly broadcast: Broadcast
   readonly directory: Directory
-  readonly door: Door
+  readonly joinListener: JoinListener
 }
 
 export function isolatedPorts(self: PeerId, clock: Pick<Clock, 'after'>): NetworkPorts {
@@ -46,7 +46,7 @@ export function isolatedPorts(self: PeerId, clock: Pick<Clock, 'after'>): Networ
       withdraw: () => {},
       find: (_key, _limit, _timeoutMs, done) => later(() => done(ok([]))),
     },
-    door: {
+    joinListener: {
       open: (_handler, done) => later(() => done(unreachable(self))),
       close: () => {},
       addresses: () => [],

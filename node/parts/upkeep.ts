@@ -10,7 +10,7 @@ import type { NodeConfig } from '../config/node-config.ts'
 import { Changes } from '../observation/changes.ts'
 import { describeClock } from '../base/clock-difference.ts'
 import type { Observation } from '../observation/observation.ts'
-import { updateDoor } from '../api/peers/join-tokens.ts'
+import { updateJoinListener } from '../api/peers/join-tokens.ts'
 import { Tasks } from '../base/tasks.ts'
 import { RemovedHosts } from '../peers/removed-hosts.ts'
 import { SelfReport } from '../peers/self-report.ts'
@@ -95,7 +95,7 @@ export class Upkeep {
     this.#updateLimits()
     this.#checkClock()
     this.#report()
-    this.#updateDoor()
+    this.#updateJoinListener()
     this.changed()
   }
 
@@ -116,12 +116,12 @@ export class Upkeep {
     }
     this.#removedHosts.update()
     if (peers) observation.updateMembers()
-    if (tokens) this.#updateDoor()
+    if (tokens) this.#updateJoinListener()
   }
 
-  /** The door is open until the last token of this peer expires, for which there is no entry. */
-  #updateDoor(): void {
-    updateDoor({ agreement: this.#parts.groups.agreement, config: this.#config, ports: this.#ports })
+  /** The join listener is open until the last token of this peer expires, for which there is no entry. */
+  #updateJoinListener(): void {
+    updateJoinListener({ agreement: this.#parts.groups.agreement, config: this.#config, ports: this.#ports })
   }
 
   #updateLimits(): void {

@@ -1,5 +1,5 @@
 /**
- * A new peer asks the issuer of its token to admit it, at the issuer's join door: one hello, one answer. The connection
+ * A new peer asks the issuer of its token to admit it, at the issuer's join listener: one hello, one answer. The connection
  * proves the peer id of the sender, and the token's secret its permission.
  */
 import { codec } from '../codec.ts'

@@ -1,6 +1,6 @@
 /**
  * Join tokens as text: `gw1.`, then base64url of a record and its checksum. A token names the mesh, its issuer and the
- * addresses of the issuer's join door, so a new host needs nothing else. Its secret is valid for one admission.
+ * addresses of the issuer's join listener, so a new host needs nothing else. Its secret is valid for one admission.
  */
 import { hash } from 'node:crypto'
 import { codec } from '../codec.ts'
@@ -21,7 +21,7 @@ const shape = record({
   id: ulid,
   secret: bytes(SECRET_BYTES, SECRET_BYTES),
   issuer: peerId,
-  /** Multiaddrs of the issuer's join door. */
+  /** Multiaddrs of the issuer's join listener. */
   addresses: list(address, ADDRESSES_MAX),
   /** In ms since 1970, by the wall clock of the issuer, which checks it. */
   expiresMs: integer(0, 2 ** 48),

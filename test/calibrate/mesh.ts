@@ -53,7 +53,7 @@ type Subject = {
 
 async function measure(subject: Subject, { writes, kills, idleMs }: Sizes): Promise<Figures> {
   const peers = SITES.length * HOSTS.length
-  // A peer loads the code of its join door with its first token. Sixteen that do so at once stall each other on a small machine.
+  // A peer loads the code of its join listener with its first token. Sixteen that do so at once stall each other on a small machine.
   for (let peer = 0; peer < peers; peer++) {
     await subject.write(peer)
     await subject.pause(WARM_UP_MS)

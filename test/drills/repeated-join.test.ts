@@ -14,7 +14,7 @@ const ANSWER_MS = 1_000
 test('the first peer of a site repeats its join with a new token, after a second one has joined', async (t) => {
   const mesh = new Mesh()
   t.teardown(() => mesh.close())
-  // Two issuers, because a door hears five attempts a minute from one address.
+  // Two issuers, because a join listener hears five attempts a minute from one address.
   const [crane, heron] = [await mesh.peer('crane', 'harbour'), await mesh.peer('heron', 'harbour')]
   const [gull, tern] = [await mesh.peer('gull', 'moor'), await mesh.peer('tern', 'moor')]
   await mesh.form(crane, heron)

@@ -11,7 +11,7 @@ import { Mesh, must, type Peer, until } from './support.ts'
 type Made = { token: string; id: string }
 
 const mesh = new Mesh()
-/** Two issuers, because a door hears five attempts a minute from one address. */
+/** Two issuers, because a join listener hears five attempts a minute from one address. */
 let crane: Peer
 let heron: Peer
 
@@ -57,7 +57,7 @@ test.serial('doctor has another peer connect back, and finds no problem with thi
   t.is(code, items.some(({ state }) => state === 'problem') ? 1 : 0)
 })
 
-// First, while its issuer has no other token that would keep the door open.
+// First, while its issuer has no other token that would keep the join listener open.
 test.serial('a revoked token is refused', async (t) => {
   const { token, id } = await create(heron)
   must(await mesh.godwit(heron, ['token', 'revoke', id]))
@@ -165,12 +165,12 @@ test('a peer whose admission was never answered joins again with the same token'
   for (const each of [crane, heron, peer]) t.true(await isListed(each, 'gull'))
 })
 
-/** A way to the door on which every answer takes its time, so that who asked can die before it comes. */
+/** A way to the join listener on which every answer takes its time, so that who asked can die before it comes. */
 async function slowAnswers({ addresses }: Token): Promise<{ port: number; close(): Promise<void> }> {
-  const door = Number(/\/tcp\/(\d+)/.exec(addresses[0] ?? '')?.[1])
+  const joinListener = Number(/\/tcp\/(\d+)/.exec(addresses[0] ?? '')?.[1])
   const sockets = new Set<{ destroy(): unknown }>()
   const server = createServer((near) => {
-    const far = connect(door, '127.0.0.1')
+    const far = connect(joinListener, '127.0.0.1')
     for (const each of [near, far]) sockets.add(each.on('error', () => {}))
     near.on('data', (bytes) => far.write(bytes)).on('close', () => far.destroy())
     far

@@ -26,7 +26,7 @@ test.serial('init of a folder in use is refused, and so is a second up', async (
   t.is((await mesh.godwit(crane, ['init', '--site', 'harbour'])).code, 2)
 })
 
-test.serial('a token is not made while something else has the port of the door', async (t) => {
+test.serial('a token is not made while something else has the port of the join listener', async (t) => {
   const holder = await listening(crane.ports.join)
   const ran = await mesh.godwit(crane, ['token', 'create', '-o', 'json'])
   await holder.close()

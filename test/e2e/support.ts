@@ -100,8 +100,8 @@ export class Mesh {
     const { launcher = LAUNCHER, prefix = [] } = options
     const folder = options.folder ?? join(this.folder, name)
     const config = join(this.folder, `${name}.yaml`)
-    const [listen, door, http, operators] = await freePorts(4)
-    const ports = { listen: options.listen ?? listen ?? 0, join: door ?? 0, http: http ?? 0 }
+    const [listen, joinListener, http, operators] = await freePorts(4)
+    const ports = { listen: options.listen ?? listen ?? 0, join: joinListener ?? 0, http: http ?? 0 }
     writeFileSync(
       config,
       [

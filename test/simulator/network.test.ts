@@ -304,14 +304,16 @@ test('the directory finds no provider behind a cut', async (t) => {
   t.deepEqual(found, ok([b.id]))
 })
 
-test('a new peer is heard at an open join door, and nowhere else', async (t) => {
+test('a new peer is heard at an open join listener, and nowhere else', async (t) => {
   const { world, network, peers } = net([1, 1], LOSSLESS)
   const [a, b] = peers as [SimPeer, SimPeer]
   const stranger = network.join('stranger', 's1')
   const hello = { tokenId: 't', secret: Buffer.from('s'), name: 'n', site: 's1', addresses: [], version: 1 }
   const knock = (to: SimPeer): Promise<Outcome<JoinWelcome>> =>
-    outcomeOf<JoinWelcome>(worldUntil(world), (done) => stranger.door.knock(to.id, hello, 2_000, done))
-  a.door.open(
+    outcomeOf<JoinWelcome>(worldUntil(world), (done) =>
+      stranger.joinListener.knock(to.id, hello, 2_000, done),
+    )
+  a.joinListener.open(
     (from, heard, reply) => {
       t.is(from, stranger.id)
       t.deepEqual(heard, hello)
@@ -321,7 +323,7 @@ test('a new peer is heard at an open join door, and nowhere else', async (t) => 
   )
   t.like(await knock(a), { failure: { code: 'TOKEN_REFUSED' } })
   t.like(await knock(b), { failure: { code: 'PEER_UNREACHABLE' } })
-  a.door.close()
+  a.joinListener.close()
   t.like(await knock(a), { failure: { code: 'PEER_UNREACHABLE' } })
   t.deepEqual(stranger.transport.connected(), [])
 })

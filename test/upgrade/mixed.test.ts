@@ -203,7 +203,7 @@ long('a mesh waits for a peer that only follows its group, and admits none that 
   await mesh.form(first)
   for (const peer of others) {
     const { token } = await mesh.ask<{ token: string }>(first, 'token.create', { expiryMs: 600_000 })
-    // A door takes a few newcomers a minute.
+    // A join listener takes a few newcomers a minute.
     const join = async (): Promise<boolean> =>
       (await mesh.godwit(peer, ['join', '--site', peer.site], { input: token })).code === 0
     await until(`${peer.name} to join`, join, 90_000)

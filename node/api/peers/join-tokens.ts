@@ -1,6 +1,6 @@
 /**
  * Join tokens, and the admission of peers that bring one. A token's secret is shown once and stored nowhere: the mesh's group has its
- * hash, and admits one peer for it. The issuer's door stays open until its last token expires, also for tokens that were used or revoked: the
+ * hash, and admits one peer for it. The issuer's join listener stays open until its last token expires, also for tokens that were used or revoked: the
  * peer learns why it is refused, and one whose answer was lost gets it again.
  */
 import { ENDED_TOKENS, FIRST_RELEASE_LEVEL, REPEATED_JOINS } from '../../../protocols/features.ts'
@@ -27,7 +27,7 @@ import { newToken } from './viewer-tokens.ts'
 type Issuer = {
   readonly agreement: Pick<Agreement, 'mesh' | 'proposeMesh'>
   readonly config: Pick<NodeConfig, 'identity'>
-  readonly ports: Pick<Ports, 'clock' | 'dice' | 'door' | 'secrets'>
+  readonly ports: Pick<Ports, 'clock' | 'dice' | 'joinListener' | 'secrets'>
 }
 
 export function revokeToken(context: Context, { params: { name }, done }: CallOf<'token.revoke'>): void {
@@ -73,8 +73,8 @@ export function createToken(context: Context, { params, done }: CallOf<'token.cr
   }
   agreement.proposeMesh(command, (outcome) => {
     if (!outcome.ok) return done(outcome)
-    // The token contains the door's addresses, which are known once it is open.
-    ports.door.open(admit(context), (opened) => {
+    // The token contains the join listener's addresses, which are known once it is open.
+    ports.joinListener.open(admit(context), (opened) => {
       // Its secret was never shown. Unless revoked it would be listed as usable.
       if (!opened.ok) return agreement.proposeMesh({ kind: 'token-revoke', id }, () => done(opened))
       const token = encodeToken({
@@ -82,7 +82,7 @@ export function createToken(context: Context, { params, done }: CallOf<'token.cr
         id,
         secret,
         issuer,
-        addresses: ports.door.addresses(),
+        addresses: ports.joinListener.addresses(),
         expiresMs,
         ...(site !== '' && { site }),
       })
@@ -92,7 +92,7 @@ export function createToken(context: Context, { params, done }: CallOf<'token.cr
 }
 
 /** Called when tokens are created, and every few seconds, because they expire. */
-export function updateDoor(issuer: Issuer): void {
+export function updateJoinListener(issuer: Issuer): void {
   const { agreement, config, ports } = issuer
   const { peers, tokens } = agreement.mesh.state
   // A removed peer cannot admit others.
@@ -103,8 +103,8 @@ export function updateDoor(issuer: Issuer): void {
       ({ expiresMs, issuer: by, operator }) =>
         by === config.identity.peer && operator !== true && expiresMs > ports.clock.wallMs(),
     )
-  if (open) ports.door.open(admit(issuer), () => {})
-  else ports.door.close()
+  if (open) ports.joinListener.open(admit(issuer), () => {})
+  else ports.joinListener.close()
 }
 
 const admit =

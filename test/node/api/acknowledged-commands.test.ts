@@ -131,11 +131,11 @@ test('a stop acknowledged elsewhere before the mark is carried out: the move is 
   t.deepEqual(mesh.whereRuns(id), [])
 })
 
-test('a token whose door cannot open is revoked: its port was busy, and it stood open for hours', (t) => {
+test('a token whose join listener cannot open is revoked: its port was busy, and it stood open for hours', (t) => {
   const mesh = new Mesh()
-  const { door } = mesh.host('aa-1').plug()
+  const { joinListener } = mesh.host('aa-1').plug()
   const busy: Failure = { code: 'ADDRESS_IN_USE', address: '/ip4/0.0.0.0/tcp/4711' }
-  door.open = (_handler, done) => done({ ok: false, failure: busy })
+  joinListener.open = (_handler, done) => done({ ok: false, failure: busy })
   const made = mesh.answer('aa-1', 'token.create', { site: 'aa', expiryMs: 600_000 })
   t.deepEqual(made, { ok: false, failure: busy })
   const tokens = mesh.value<{ state: string; site: string }[]>('aa-1', 'token.list', {})

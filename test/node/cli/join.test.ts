@@ -1,4 +1,4 @@
-/** Messages and questions of `godwit join`. A join door without a mesh answers it. */
+/** Messages and questions of `godwit join`. A join listener without a mesh answers it. */
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -8,7 +8,7 @@ import { doubtsSite } from '../../../node/api/peers/join-tokens.ts'
 import type { JoinHello } from '../../../protocols/join/messages.ts'
 import { encodeToken, hashSecret } from '../../../protocols/join/token.ts'
 import { newPrivateKey, peerIdOf } from '../../../protocols/libp2p/identity.ts'
-import { openDoor, type Door } from '../../../protocols/libp2p/join-door.ts'
+import { openJoinListener, type JoinListener } from '../../../protocols/libp2p/join-listener.ts'
 import { failed, ok } from '../../../protocols/outcome.ts'
 import { type FakeIo, fakeIo } from './support.ts'
 
@@ -17,11 +17,11 @@ const issuer = newPrivateKey()
 const hellos: JoinHello[] = []
 const secret = new Uint8Array(32).fill(3)
 const id = '01JZ0000000000000000000001'
-let door: Door
+let joinListener: JoinListener
 
 /** A mesh that has site harbour. */
 test.before(async () => {
-  door = await openDoor({
+  joinListener = await openJoinListener({
     privateKey: issuer,
     listen: ['/ip4/127.0.0.1/tcp/0'],
     handler: (_from, hello, _address, reply) => {
@@ -34,11 +34,11 @@ test.before(async () => {
   })
 })
 test.after.always(async () => {
-  await door.close()
+  await joinListener.close()
   rmSync(folder, { recursive: true, force: true })
 })
 
-const tokenFor = (site?: string, addresses = door.addresses()): string =>
+const tokenFor = (site?: string, addresses = joinListener.addresses()): string =>
   encodeToken({
     mesh: '01JZ0000000000000000000002',
     id,
@@ -96,7 +96,7 @@ test('the site must be that of the token, and be named by one of both', async (t
   t.regex(none.stderr, /--site is missing/)
 })
 
-test('a join door that does not answer is named with its address and port', async (t) => {
+test('a join listener that does not answer is named with its address and port', async (t) => {
   const silent = await type('f', [], fakeIo({ stdin: tokenFor('hill', ['/ip4/127.0.0.1/tcp/1']) }))
   t.is(silent.exit, 5)
   t.regex(silent.stderr, /127\.0\.0\.1 port 1 refused the connection/)

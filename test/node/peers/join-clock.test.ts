@@ -7,7 +7,7 @@ import { readConfig } from '../../../node/config/config.ts'
 import { joinMesh } from '../../../node/data-folder/init.ts'
 import { describeFailure } from '../../../protocols/errors.ts'
 import { encodeToken } from '../../../protocols/join/token.ts'
-import { openDoor } from '../../../protocols/libp2p/join-door.ts'
+import { openJoinListener } from '../../../protocols/libp2p/join-listener.ts'
 import { newPrivateKey, peerIdOf } from '../../../protocols/libp2p/identity.ts'
 import { ok } from '../../../protocols/outcome.ts'
 import { valueOf } from '../../migration/gateway/support.ts'
@@ -17,7 +17,7 @@ test('a token that has expired by this host’s clock is shown to its issuer, an
   t.teardown(() => rm(folder, { recursive: true, force: true }))
   const issuer = newPrivateKey()
   const mesh = '01JZ0000000000000000000002'
-  const door = await openDoor({
+  const joinListener = await openJoinListener({
     privateKey: issuer,
     listen: ['/ip4/127.0.0.1/tcp/0'],
     handler: (_from, _hello, _address, reply) =>
@@ -28,7 +28,7 @@ test('a token that has expired by this host’s clock is shown to its issuer, an
     id: '01JZ0000000000000000000001',
     secret: new Uint8Array(32),
     issuer: peerIdOf(issuer),
-    addresses: door.addresses(),
+    addresses: joinListener.addresses(),
     expiresMs: Date.UTC(2020, 0, 1),
   })
   const joins = async (name: string): ReturnType<typeof joinMesh> => {
@@ -36,7 +36,7 @@ test('a token that has expired by this host’s clock is shown to its issuer, an
     return joinMesh(config, { token, site: 'hill', name })
   }
   t.like(await joins('early'), { ok: true })
-  await door.close()
+  await joinListener.close()
   const late = await joins('late')
   t.like(late, { ok: false, failure: { code: 'TOKEN_REFUSED', why: 'expired' } })
   t.regex(

@@ -9,7 +9,7 @@ import test, { type ExecutionContext } from 'ava'
 import { createLibp2p, type Libp2p } from 'libp2p'
 import { NEXT_MS, firstOf } from '../../../protocols/libp2p/address-race.ts'
 import { kademlia, KadDirectory, keyOf, providersOf } from '../../../protocols/libp2p/directory.ts'
-import { openDoor, requestJoin } from '../../../protocols/libp2p/join-door.ts'
+import { openJoinListener, requestJoin } from '../../../protocols/libp2p/join-listener.ts'
 import { Gate } from '../../../protocols/libp2p/gate.ts'
 import { loadPrivateKey, newPrivateKey, peerIdOf } from '../../../protocols/libp2p/identity.ts'
 import type { Network } from '../../../protocols/libp2p/node.ts'
@@ -52,17 +52,17 @@ test.serial('addresses that do not answer do not use up the time of a good one',
   t.is(a.transport.path(b.transport.self), 'direct')
 })
 
-test.serial('a new peer finds the join door among unreachable addresses', async (t) => {
+test.serial('a new peer finds the join listener among unreachable addresses', async (t) => {
   const issuer = newPrivateKey()
   const welcome = { meshId: '01JZ0000000000000000000002', siteId: 'abcd1234', founder: false, peers: [] }
-  const door = await openDoor({
+  const joinListener = await openJoinListener({
     privateKey: issuer,
     listen: ['/ip4/127.0.0.1/tcp/0'],
     handler: (_from, _hello, _address, reply) => reply(ok(welcome)),
   })
-  t.teardown(() => door.close())
+  t.teardown(() => joinListener.close())
   const id = '01JZ0000000000000000000001'
-  const [secret, addresses] = [new Uint8Array(32), [...(await holesOf(t)), ...door.addresses()]]
+  const [secret, addresses] = [new Uint8Array(32), [...(await holesOf(t)), ...joinListener.addresses()]]
   const outcome = await requestJoin({
     token: { mesh: welcome.meshId, id, secret, issuer: peerIdOf(issuer), addresses, expiresMs: 0 },
     privateKey: newPrivateKey(),

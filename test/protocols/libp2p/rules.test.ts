@@ -1,9 +1,9 @@
-/** The pure rules of the libp2p adapters: framing, the gate, attempts at the join door, keys. */
+/** The pure rules of the libp2p adapters: framing, the gate, attempts at the join listener, keys. */
 import type { PeerId } from '@libp2p/interface'
 import { peerIdFromString } from '@libp2p/peer-id'
 import test from 'ava'
 import { BAD_FRAMES_PER_MINUTE_MAX, FRAME_BYTES_MAX, REFUSED_MS } from '../../../protocols/limits.ts'
-import { Attempts } from '../../../protocols/libp2p/join-door.ts'
+import { Attempts } from '../../../protocols/libp2p/join-listener.ts'
 import { FrameReader, packFrame } from '../../../protocols/libp2p/frames.ts'
 import { Gate } from '../../../protocols/libp2p/gate.ts'
 import { loadPrivateKey, newPrivateKey, peerIdOf, seedOf } from '../../../protocols/libp2p/identity.ts'
@@ -96,12 +96,12 @@ const attempts: [what: string, address: (n: number) => string, admitted: number]
 ]
 
 for (const [what, address, admitted] of attempts) {
-  test(`the join door takes ${admitted} attempts a minute from ${what}`, (t) => {
-    const door = new Attempts()
-    const waits = Array.from({ length: 40 }, (_, n) => door.refuse(address(n), n))
+  test(`the join listener takes ${admitted} attempts a minute from ${what}`, (t) => {
+    const joinListener = new Attempts()
+    const waits = Array.from({ length: 40 }, (_, n) => joinListener.refuse(address(n), n))
     t.is(waits.filter((ms) => ms === 0).length, admitted)
     t.is(waits[admitted], 60_000 - admitted)
-    t.is(door.refuse(address(0), 60_000), 0, 'the first is forgotten after a minute')
+    t.is(joinListener.refuse(address(0), 60_000), 0, 'the first is forgotten after a minute')
   })
 }
 

@@ -1,4 +1,4 @@
-/** The join door answers peers with a token, and gives strangers few connections and only the join protocol. */
+/** The join listener answers peers with a token, and gives strangers few connections and only the join protocol. */
 import type { Libp2p } from '@libp2p/interface'
 import { multiaddr } from '@multiformats/multiaddr'
 import test, { type ExecutionContext } from 'ava'
@@ -6,7 +6,7 @@ import { createLibp2p } from 'libp2p'
 import type { Failure } from '../../../protocols/errors.ts'
 import type { JoinHello, JoinWelcome } from '../../../protocols/join/messages.ts'
 import type { Token } from '../../../protocols/join/token.ts'
-import { openDoor, requestJoin, type Door } from '../../../protocols/libp2p/join-door.ts'
+import { openJoinListener, requestJoin, type JoinListener } from '../../../protocols/libp2p/join-listener.ts'
 import { loadPrivateKey, newPrivateKey, peerIdOf } from '../../../protocols/libp2p/identity.ts'
 import { stack } from '../../../protocols/libp2p/stack.ts'
 import { failed, ok, type Done, type Outcome } from '../../../protocols/outcome.ts'
@@ -31,10 +31,14 @@ const welcome: JoinWelcome = {
 
 type Handler = (from: string, hello: JoinHello, remoteAddress: string, reply: Done<JoinWelcome>) => void
 
-async function open(t: ExecutionContext, handler: Handler): Promise<Door> {
-  const door = await openDoor({ privateKey: issuer, listen: ['/ip4/127.0.0.1/tcp/0'], handler })
-  t.teardown(() => door.close())
-  return door
+async function open(t: ExecutionContext, handler: Handler): Promise<JoinListener> {
+  const joinListener = await openJoinListener({
+    privateKey: issuer,
+    listen: ['/ip4/127.0.0.1/tcp/0'],
+    handler,
+  })
+  t.teardown(() => joinListener.close())
+  return joinListener
 }
 
 const tokenFor = (addresses: string[], by = peerIdOf(issuer)): Token => ({
@@ -57,12 +61,12 @@ async function openRaw(t: ExecutionContext): Promise<Libp2p> {
 
 test.serial('a new peer is identified by its key, and admitted', async (t) => {
   const asked: [from: string, hello: JoinHello, address: string][] = []
-  const door = await open(t, (from, said, address, reply) => {
+  const joinListener = await open(t, (from, said, address, reply) => {
     asked.push([from, said, address])
     reply(ok(welcome))
   })
   const joiner = newPrivateKey()
-  t.deepEqual(await join(tokenFor(door.addresses()), joiner), ok(welcome))
+  t.deepEqual(await join(tokenFor(joinListener.addresses()), joiner), ok(welcome))
   t.deepEqual(asked, [[peerIdOf(joiner), hello, 'ip4/127.0.0.1']])
 })
 
@@ -74,8 +78,10 @@ const refusals: Failure[] = [
 
 test.serial('a refusal is returned unchanged', async (t) => {
   const next = [...refusals]
-  const door = await open(t, (_from, _hello, _address, reply) => reply(failed(next.shift() as Failure)))
-  for (const failure of refusals) t.deepEqual(await join(tokenFor(door.addresses())), failed(failure))
+  const joinListener = await open(t, (_from, _hello, _address, reply) =>
+    reply(failed(next.shift() as Failure)),
+  )
+  for (const failure of refusals) t.deepEqual(await join(tokenFor(joinListener.addresses())), failed(failure))
 })
 
 test.serial('of a mesh too large for one answer, some peers are named', async (t) => {
@@ -86,40 +92,40 @@ test.serial('of a mesh too large for one answer, some peers are named', async (t
     addresses: ['/ip4/192.0.2.8/tcp/4710'],
   }
   const peers = Array.from({ length: 16_000 }, () => peer)
-  const door = await open(t, (_from, _hello, _address, reply) => reply(ok({ ...welcome, peers })))
-  const outcome = await join(tokenFor(door.addresses()))
+  const joinListener = await open(t, (_from, _hello, _address, reply) => reply(ok({ ...welcome, peers })))
+  const outcome = await join(tokenFor(joinListener.addresses()))
   t.true(outcome.ok && outcome.value.peers.length > 1_000 && outcome.value.peers.length < 16_000)
 })
 
 test.serial('another peer at the address of the issuer is refused', async (t) => {
-  const door = await open(t, () => t.fail('nobody asked'))
-  const outcome = await join(tokenFor(door.addresses(), peerIdOf(newPrivateKey())))
+  const joinListener = await open(t, () => t.fail('nobody asked'))
+  const outcome = await join(tokenFor(joinListener.addresses(), peerIdOf(newPrivateKey())))
   t.like(outcome, { ok: false, failure: { code: 'PEER_UNREACHABLE' } })
 })
 
 test.serial('the sixth attempt in a minute from one address has to wait', async (t) => {
   let asked = 0
-  const door = await open(t, (_from, _hello, _address, reply) => {
+  const joinListener = await open(t, (_from, _hello, _address, reply) => {
     asked++
     reply(failed({ code: 'TOKEN_REFUSED', why: 'unknown' }))
   })
-  for (let n = 0; n < 5; n++) await join(tokenFor(door.addresses()))
-  const sixth = await join(tokenFor(door.addresses()))
+  for (let n = 0; n < 5; n++) await join(tokenFor(joinListener.addresses()))
+  const sixth = await join(tokenFor(joinListener.addresses()))
   t.like(sixth, { ok: false, failure: { code: 'RATE_LIMITED' } })
   t.is(asked, 5)
 })
 
-test.serial('a closed door does not answer', async (t) => {
-  const door = await open(t, () => t.fail('nobody asked'))
-  const addresses = door.addresses()
-  await door.close()
+test.serial('a closed join listener does not answer', async (t) => {
+  const joinListener = await open(t, () => t.fail('nobody asked'))
+  const addresses = joinListener.addresses()
+  await joinListener.close()
   t.like(await join(tokenFor(addresses)), { ok: false, failure: { code: 'PEER_UNREACHABLE' } })
 })
 
 test.serial('only the join protocol is served, and a malformed hello is refused', async (t) => {
-  const door = await open(t, () => t.fail('nobody asked'))
+  const joinListener = await open(t, () => t.fail('nobody asked'))
   const raw = await openRaw(t)
-  const connection = await raw.dial(multiaddr(door.addresses()[0]))
+  const connection = await raw.dial(multiaddr(joinListener.addresses()[0]))
   for (const protocol of ['/ipfs/id/1.0.0', '/ipfs/ping/1.0.0', '/godwit/kad/1', '/meshsub/1.1.0'])
     await t.throwsAsync(connection.newStream(protocol), { name: 'UnsupportedProtocolError' })
   const stream = await connection.newStream('/godwit/join/1')
@@ -131,9 +137,11 @@ test.serial('only the join protocol is served, and a malformed hello is refused'
 })
 
 test.serial('one address cannot use up all connections', async (t) => {
-  const door = await open(t, () => t.fail('nobody asked'))
+  const joinListener = await open(t, () => t.fail('nobody asked'))
   const raws = await Promise.all(Array.from({ length: 6 }, () => openRaw(t)))
-  const dialled = await Promise.allSettled(raws.map((raw) => raw.dial(multiaddr(door.addresses()[0]))))
+  const dialled = await Promise.allSettled(
+    raws.map((raw) => raw.dial(multiaddr(joinListener.addresses()[0]))),
+  )
   const open4 = (): number =>
     dialled.filter((each) => each.status === 'fulfilled' && each.value.status === 'open').length
   await until(() => open4() === 4, 5_000)

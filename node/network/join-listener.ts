@@ -3,10 +3,10 @@ import type { PeerId } from '../../protocols/ids.ts'
 import type { JoinHello, JoinWelcome } from '../../protocols/join/messages.ts'
 import type { Done } from '../../protocols/outcome.ts'
 
-export type Door = {
+export type JoinListener = {
   /** Does nothing when it is open already. */
   open(handler: (from: PeerId, hello: JoinHello, reply: Done<JoinWelcome>) => void, done: Done<void>): void
   close(): void
-  /** Multiaddrs with this peer's id, also while the door is closed. */
+  /** Multiaddrs with this peer's id, also while the join listener is closed. */
   addresses(): string[]
 }

@@ -1,8 +1,8 @@
-/** Twin of the join door on virtual time: a new peer knocks at an address, and is heard while the door is open. */
+/** Twin of the join listener on virtual time: a new peer knocks at an address, and is heard while the join listener is open. */
 import type { PeerId } from '../protocols/ids.ts'
 import type { JoinHello, JoinWelcome } from '../protocols/join/messages.ts'
 import { type Done, failed, ok } from '../protocols/outcome.ts'
-import type { Door } from '../node/network/join-door.ts'
+import type { JoinListener } from '../node/network/join-listener.ts'
 import type { Life } from './peer-process.ts'
 import type { Port } from './links.ts'
 import type { SimNetwork } from './network.ts'
@@ -12,7 +12,7 @@ type Handler = (from: PeerId, hello: JoinHello, reply: Done<JoinWelcome>) => voi
 /** About the size of a hello, or of a welcome with its catalog. */
 const HELLO_BYTES = 2_000
 
-export class SimDoor implements Door {
+export class SimJoinListener implements JoinListener {
   readonly #network: SimNetwork
   readonly #port: Port
   readonly #life: Life
@@ -38,7 +38,7 @@ export class SimDoor implements Door {
     return [`/ip4/10.${site.index & 255}.${index >> 8}.${index & 255}/tcp/4711/p2p/${peer}`]
   }
 
-  /** The side of the new peer: knocks at the door of `to`. A closed door does not answer. */
+  /** The side of the new peer: knocks at the join listener of `to`. A closed join listener does not answer. */
   knock(to: PeerId, hello: JoinHello, timeoutMs: number, done: Done<JoinWelcome>): void {
     const { clock } = this.#life
     let over = false
@@ -50,11 +50,12 @@ export class SimDoor implements Door {
     }
     const unreachable = (): void => end(failed({ code: 'PEER_UNREACHABLE', peer: to, afterMs: timeoutMs }))
     const timer = clock.after(timeoutMs, unreachable)
-    const open = (there: { door: SimDoor }): boolean => there.door.#handler !== undefined
+    const open = (there: { joinListener: SimJoinListener }): boolean =>
+      there.joinListener.#handler !== undefined
     this.#network.dial({ port: this.#port, life: this.#life }, to, open, (connection, there) => {
       if (connection === undefined || there === undefined) return unreachable()
       connection.carry(connection.dialler, HELLO_BYTES, false, () =>
-        there.door.#handler?.(this.#port.peer, hello, (outcome) =>
+        there.joinListener.#handler?.(this.#port.peer, hello, (outcome) =>
           connection.carry(connection.listener, HELLO_BYTES, false, () => {
             connection.close()
             end(outcome)

@@ -1,5 +1,5 @@
 /**
- * The join door: a separate libp2p node on its own port, with the peer's identity, where strangers ask to join. It
+ * The join listener: a separate libp2p node on its own port, with the peer's identity, where strangers ask to join. It
  * serves the join protocol only, so that a stranger never reaches any other. Connections, their duration and the
  * attempts a minute are bounded. It is open until the last token expires. See docs/decisions/0004-join-door.md.
  */
@@ -38,13 +38,13 @@ const CONNECTION_MS_MAX = 10_000
 const ATTEMPTS_PER_MINUTE_MAX = { address: 5, all: 30 }
 const MINUTE_MS = 60_000
 
-export type Door = {
+export type JoinListener = {
   /** Multiaddrs with the peer id, for tokens; at most ADDRESSES_MAX. */
   addresses(): string[]
   close(): Promise<void>
 }
 
-export type DoorConfig = {
+export type JoinListenerConfig = {
   readonly privateKey: Uint8Array
   readonly listen: readonly string[]
   readonly announce?: readonly string[]
@@ -52,7 +52,12 @@ export type DoorConfig = {
 }
 
 /** @throws GodwitError ADDRESS_IN_USE */
-export async function openDoor({ privateKey, listen, announce = [], handler }: DoorConfig): Promise<Door> {
+export async function openJoinListener({
+  privateKey,
+  listen,
+  announce = [],
+  handler,
+}: JoinListenerConfig): Promise<JoinListener> {
   const attempts = new Attempts()
   const open = new Map<string, number>()
   const libp2p = await startedOn(listen, () =>
@@ -111,7 +116,7 @@ function limit(connection: Connection, open: Map<string, number>): void {
   connection.addEventListener('close', closed, { once: true })
   const all = [...open.values()].reduce((sum, each) => sum + each, 0)
   if (count > CONNECTIONS_PER_ADDRESS_MAX || all > CONNECTIONS_MAX)
-    connection.abort(new Error('too many at the door'))
+    connection.abort(new Error('too many peers are joining'))
 }
 
 /** Reads one hello and sends one answer. */
@@ -187,7 +192,7 @@ export type JoinRequest = {
   readonly timeoutMs: number
 }
 
-/** The joiner's side: dials the door that the token names, whose key must match the issuer's id. */
+/** The joiner's side: dials the join listener that the token names, whose key must match the issuer's id. */
 export async function requestJoin({
   token,
   privateKey,
@@ -205,7 +210,7 @@ export async function requestJoin({
   })
   let isConnected = false
   try {
-    const stream = await dialDoor(libp2p.services.dialler, token, signal)
+    const stream = await dialJoinListener(libp2p.services.dialler, token, signal)
     isConnected = true
     const addresses = hello.addresses.slice(0, ADDRESSES_MAX)
     return await answerTo(stream, joinHello.encode({ ...hello, addresses }), signal)
@@ -239,7 +244,7 @@ type DialError = {
   readonly hostname?: string
 }
 
-/** One address of a door, and what came of it: `192.0.2.7 port 4711 did not answer`. */
+/** One address of a join listener, and what came of it: `192.0.2.7 port 4711 did not answer`. */
 function describeDial(address: string, error: unknown): string {
   const [, kind = '', host = '', , port = ''] = address.split('/')
   const errors = (error instanceof AggregateError ? error.errors : [error]) as readonly DialError[]
@@ -251,7 +256,7 @@ function describeDial(address: string, error: unknown): string {
   return `${host} port ${port} ${DIAL_ERRORS[own?.code ?? ''] ?? 'did not answer'}`
 }
 
-async function dialDoor(dialler: Dialler, token: Token, signal: AbortSignal): Promise<Stream> {
+async function dialJoinListener(dialler: Dialler, token: Token, signal: AbortSignal): Promise<Stream> {
   // The issuer must answer, whatever peer id the address names.
   const addresses = token.addresses.map((address) =>
     multiaddr(`${address.replace(/\/p2p\/.*$/, '')}/p2p/${token.issuer}`),
@@ -275,10 +280,12 @@ function answerTo(stream: Stream, hello: Uint8Array, signal: AbortSignal): Promi
       }
     }
     readFrames(stream, { onFrame, onBad: (why) => reject(new Error(why)) })
-    stream.addEventListener('close', () => reject(new Error('the door closed the connection')), {
+    stream.addEventListener('close', () => reject(new Error('the join listener closed the connection')), {
       once: true,
     })
-    stream.addEventListener('end', () => reject(new Error('the door closed the connection')), { once: true })
+    stream.addEventListener('end', () => reject(new Error('the join listener closed the connection')), {
+      once: true,
+    })
     signal.addEventListener('abort', () => reject(new Error('no answer')), { once: true })
     stream.send(packFrame(hello))
   })
