@@ -223,9 +223,9 @@ export const FOLLOW_SNAPSHOTS_KEPT = 2
 // Removed peers --------------------------------------------------------------------------------------------------
 
 /** Before a removed peer that still dials is told again. */
-export const FAREWELL_AGAIN_MS = 30_000
+export const REMOVAL_NOTICE_AGAIN_MS = 30_000
 /** Two round trips over a slow link. */
-export const FAREWELL_MS = 3_000
+export const REMOVAL_NOTICE_MS = 3_000
 
 // Requests of other peers ----------------------------------------------------------------------------------------
 

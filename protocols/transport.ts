@@ -43,9 +43,9 @@ export type Transport = {
 
   /**
    * Sets the removed peers. When one of them connects, it is sent its frame under `protocol`, at most once in
-   * FAREWELL_AGAIN_MS, and then disconnected like every stranger.
+   * REMOVAL_NOTICE_AGAIN_MS, and then disconnected like every stranger.
    */
-  part(protocol: string, farewells: ReadonlyMap<PeerId, Uint8Array>): void
+  part(protocol: string, removalNotices: ReadonlyMap<PeerId, Uint8Array>): void
 
   /** Replaces the caps on bulk. Bulk gives way to all other traffic also without caps. */
   shape(caps: readonly Cap[]): void

@@ -7,7 +7,7 @@ import type { Failure } from '../protocols/errors.ts'
 import type { PeerId } from '../protocols/ids.ts'
 import {
   DIAL_MS_MAX,
-  FAREWELL_AGAIN_MS,
+  REMOVAL_NOTICE_AGAIN_MS,
   FRAME_BYTES_MAX,
   REQUESTS_PER_PEER_MAX,
   SEND_QUEUE_FRAMES_MAX,
@@ -48,7 +48,8 @@ export class SimTransport implements Transport {
   readonly #keeping = new Set<PeerId>()
   readonly #watchers: ((peer: PeerId, up: boolean) => void)[] = []
   #connected: readonly PeerId[] = []
-  #farewells: { readonly protocol: string; readonly frames: ReadonlyMap<PeerId, Uint8Array> } = NOBODY_PARTS
+  #removalNotices: { readonly protocol: string; readonly frames: ReadonlyMap<PeerId, Uint8Array> } =
+    NOBODY_PARTS
   #caps: readonly ActiveCap[] = []
   readonly #toldMs = new Map<PeerId, number>()
 
@@ -159,7 +160,7 @@ export class SimTransport implements Transport {
   }
 
   part(protocol: string, frames: ReadonlyMap<PeerId, Uint8Array>): void {
-    this.#farewells = { protocol, frames }
+    this.#removalNotices = { protocol, frames }
   }
 
   allows(peer: PeerId): boolean {
@@ -323,10 +324,11 @@ export class SimTransport implements Transport {
 
   /** Tells a removed peer that dials that it was removed. */
   #refuseRemoved(to: SimTransport): void {
-    const { protocol, frames } = this.#farewells
+    const { protocol, frames } = this.#removalNotices
     const frame = frames.get(to.self)
     const { nowMs } = this.#network.world
-    if (frame === undefined || nowMs < (this.#toldMs.get(to.self) ?? -Infinity) + FAREWELL_AGAIN_MS) return
+    if (frame === undefined || nowMs < (this.#toldMs.get(to.self) ?? -Infinity) + REMOVAL_NOTICE_AGAIN_MS)
+      return
     this.#toldMs.set(to.self, nowMs)
     const { port, life } = to.#end
     const latencyMs = this.#network.links.latencyMs(this.#end.port, port)

@@ -32,7 +32,7 @@ export function blamingTransport(
     prepare: (to, protocol) => transport.prepare(to, protocol),
     open: (to, protocol, done) => transport.open(to, protocol, done),
     allow: (peers) => transport.allow(peers),
-    part: (protocol, farewells) => transport.part(protocol, farewells),
+    part: (protocol, removalNotices) => transport.part(protocol, removalNotices),
     shape: (caps) => transport.shape(caps),
     connected: () => transport.connected(),
     watch: (handler) => transport.watch(handler),

@@ -55,7 +55,7 @@ export function removalOf(
 }
 
 /** The message for each removed peer that tries to connect. */
-export function farewells(
+export function removalNotices(
   { peers, removed = {} }: Pick<MeshState, 'peers' | 'removed'>,
   position: Position,
 ): ReadonlyMap<PeerId, Uint8Array> {
@@ -121,7 +121,7 @@ export class Removal {
   /** The mesh's state has changed, or another peer has sent a message. */
   update(): void {
     const { agreement } = this.#deps()
-    this.#ports.transport.part(PROTOCOL, farewells(agreement.mesh.state, positionOf(agreement)))
+    this.#ports.transport.part(PROTOCOL, removalNotices(agreement.mesh.state, positionOf(agreement)))
     if (this.#details() === undefined) this.#isReported = false
     else if (this.#isLeaving) this.#leave()
     else this.#report()

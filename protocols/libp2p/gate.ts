@@ -6,7 +6,7 @@
  */
 import type { ConnectionGater } from '@libp2p/interface'
 import type { PeerId } from '../ids.ts'
-import { BAD_FRAMES_PER_MINUTE_MAX, FAREWELL_AGAIN_MS, REFUSED_MS } from '../limits.ts'
+import { BAD_FRAMES_PER_MINUTE_MAX, REMOVAL_NOTICE_AGAIN_MS, REFUSED_MS } from '../limits.ts'
 
 const MINUTE_MS = 60_000
 
@@ -40,14 +40,16 @@ export class Gate {
     for (const [peer, atMs] of parted) this.#toldMs.set(peer, atMs)
   }
 
-  /** Whether this peer should send the removed peer the message that it was removed: at most once in FAREWELL_AGAIN_MS. */
-  owesFarewell(peer: PeerId): boolean {
+  /** Whether this peer should send the removed peer the message that it was removed: at most once in REMOVAL_NOTICE_AGAIN_MS. */
+  owesNotice(peer: PeerId): boolean {
     const toldMs = this.#toldMs.get(peer)
-    return toldMs !== undefined && !this.#allowed.has(peer) && this.#nowMs() >= toldMs + FAREWELL_AGAIN_MS
+    return (
+      toldMs !== undefined && !this.#allowed.has(peer) && this.#nowMs() >= toldMs + REMOVAL_NOTICE_AGAIN_MS
+    )
   }
 
   /** Records that it is told now. */
-  farewell(peer: PeerId): void {
+  notice(peer: PeerId): void {
     this.#toldMs.set(peer, this.#nowMs())
   }
 
@@ -96,7 +98,7 @@ export class Gate {
   gater(): ConnectionGater {
     const deny = (peer: { toString(): string }): boolean => !this.admits(peer.toString())
     const denyInbound = (peer: { toString(): string }): boolean =>
-      deny(peer) && !this.owesFarewell(peer.toString())
+      deny(peer) && !this.owesNotice(peer.toString())
     return {
       denyDialPeer: deny,
       denyDialMultiaddr: () => false,

@@ -33,7 +33,7 @@ import type { BulkSockets } from './bulk-sockets.ts'
 import { StreamChannel } from './channel.ts'
 import { CHANNEL, Connections, FRAME, REQUEST, unreachable } from './connections.ts'
 import type { Dialler } from './dialler.ts'
-import { Farewells } from './farewells.ts'
+import { RemovalNotices } from './removal-notices.ts'
 import { packFrame } from './frames.ts'
 import type { Gate } from './gate.ts'
 import { readFrames } from './inbound.ts'
@@ -79,7 +79,7 @@ export class Libp2pTransport implements Transport {
   readonly #requesters = new Map<string, Requester>()
   readonly #watchers: ((peer: PeerId, up: boolean) => void)[] = []
   readonly #up = new Set<PeerId>()
-  readonly #farewells: Farewells
+  readonly #removalNotices: RemovalNotices
   #closed = false
 
   constructor(libp2p: Libp2p, gate: Gate, log: Log, options: Options) {
@@ -88,7 +88,7 @@ export class Libp2pTransport implements Transport {
     this.#libp2p = libp2p
     this.#gate = gate
     this.#log = log
-    this.#farewells = new Farewells(gate, log)
+    this.#removalNotices = new RemovalNotices(gate, log)
     this.#relayed = relayed
     this.#sockets = sockets
     this.connections = new Connections(libp2p, { gate, dialler, lookUp, log })
@@ -103,7 +103,7 @@ export class Libp2pTransport implements Transport {
     }
     this.#pacer = new BulkPacer({ transport: this, shaper, minRttMs, openPulseSocket })
     if (pacesBulk) this.#pacer.start()
-    libp2p.addEventListener('connection:open', ({ detail }) => this.#farewells.greet(detail))
+    libp2p.addEventListener('connection:open', ({ detail }) => this.#removalNotices.greet(detail))
     libp2p.addEventListener('peer:connect', ({ detail }) => this.#updateConnected(detail.toString(), true))
     libp2p.addEventListener('peer:disconnect', ({ detail }) =>
       this.#updateConnected(detail.toString(), false),
@@ -209,7 +209,7 @@ export class Libp2pTransport implements Transport {
   }
 
   part(protocol: string, frames: ReadonlyMap<PeerId, Uint8Array>): void {
-    this.#farewells.set(protocol, frames)
+    this.#removalNotices.set(protocol, frames)
   }
 
   shape(caps: readonly Cap[]): void {

@@ -1,6 +1,6 @@
 /** Which words make a removed peer of one, and for how long. */
 import test from 'ava'
-import { farewells, removalOf } from '../../../node/peers/removal.ts'
+import { removalNotices, removalOf } from '../../../node/peers/removal.ts'
 import { removed } from '../../../protocols/removal/messages.ts'
 import { golden, sturdy } from '../../protocols/golden.ts'
 
@@ -32,10 +32,10 @@ const words: [what: string, removalBy: string | undefined, ...rest: Parameters<t
 ]
 for (const [what, by, ...args] of words) test(what, (t) => t.is(removalOf(...args)?.by, by))
 
-test('every removed peer that is none again has its farewell', (t) => {
-  t.deepEqual([...farewells(asPeer, own).keys()], [])
+test('every removed peer that is none again has its removal notice', (t) => {
+  t.deepEqual([...removalNotices(asPeer, own).keys()], [])
   const frames = [
-    ...farewells({ ...asRemoved, removed: { ...gone, [anna]: { ...gone[bob], id: anna } } }, own),
+    ...removalNotices({ ...asRemoved, removed: { ...gone, [anna]: { ...gone[bob], id: anna } } }, own),
   ]
   t.deepEqual(
     frames.map(([peer, frame]) => [peer, removed.decode(frame)]),

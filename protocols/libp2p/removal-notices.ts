@@ -5,7 +5,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Connection } from '@libp2p/interface'
 import type { PeerId } from '../ids.ts'
-import { FAREWELL_MS } from '../limits.ts'
+import { REMOVAL_NOTICE_MS } from '../limits.ts'
 import { FRAME } from './connections.ts'
 import { packFrame } from './frames.ts'
 import type { Gate } from './gate.ts'
@@ -14,7 +14,7 @@ import { sendOn } from './message-stream.ts'
 /** How long the connection stays open for the other end to read the frame. */
 const READ_MS = 500
 
-export class Farewells {
+export class RemovalNotices {
   readonly #gate: Gate
   readonly #log: (line: string) => void
   #protocol = ''
@@ -36,14 +36,14 @@ export class Farewells {
   greet(connection: Connection): void {
     const peer = connection.remotePeer.toString()
     const frame = this.#frames.get(peer)
-    if (frame === undefined || !this.#gate.owesFarewell(peer)) return
-    this.#gate.farewell(peer)
+    if (frame === undefined || !this.#gate.owesNotice(peer)) return
+    this.#gate.notice(peer)
     this.#log(`${peer}: told that it was removed`)
     this.#send(connection, frame).catch((error: Error) => connection.abort(error))
   }
 
   async #send(connection: Connection, frame: Uint8Array): Promise<void> {
-    const signal = AbortSignal.timeout(FAREWELL_MS)
+    const signal = AbortSignal.timeout(REMOVAL_NOTICE_MS)
     const stream = await connection.newStream(this.#protocol + FRAME, {
       signal,
       runOnLimitedConnection: true,
