@@ -42,14 +42,14 @@ export const PRUNE_BYTES_PER_SECOND = 64 * 1024 ** 2
 /** On one peer. */
 export const PINS_MAX = 4_096
 /** Images in one question whether another peer has them. */
-export const VOUCH_IMAGES_MAX = 64
+export const CONFIRM_COPY_IMAGES_MAX = 64
 /** Peers that are asked this. */
-export const VOUCH_PEERS_MAX = 32
+export const CONFIRM_COPY_PEERS_MAX = 32
 /** A peer takes seconds to look up the chunks of a terabyte. */
-export const VOUCH_WAIT_MS = 10_000
+export const CONFIRM_COPY_WAIT_MS = 10_000
 /** How long an answer is relied on; a disk may fail later. */
-export const VOUCH_MS = 300_000
-assert(VOUCH_WAIT_MS * 4 <= VOUCH_MS)
+export const CONFIRM_COPY_MS = 300_000
+assert(CONFIRM_COPY_WAIT_MS * 4 <= CONFIRM_COPY_MS)
 /** Before a damaged image is requested again that no peer could repair. */
 export const REPAIR_RETRY_MS = 600_000
 

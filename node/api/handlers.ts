@@ -17,7 +17,7 @@ import { deleteKept, deleteKeptOfVm, listKept } from './images/kept-commands.ts'
 import { locateImage } from './images/locations.ts'
 import { removeImage, renameImage } from './images/names.ts'
 import { pinImage } from './images/pin.ts'
-import { pruneImages, vouchForImages } from './images/prune.ts'
+import { pruneImages, confirmCopies } from './images/prune.ts'
 import { publishImage, unpublishImage } from './images/publish.ts'
 import { planPull } from './images/pull-plan.ts'
 import { pullImage } from './images/pull.ts'
@@ -167,7 +167,7 @@ export const HANDLERS: { readonly [M in RequestName]: Run<CallOf<M>> } = {
   'image.find': findImages,
   'kept.delete': deleteKeptOfVm,
   'image.room': answerQuotaCheck,
-  'image.vouch': vouchForImages,
+  'image.vouch': confirmCopies,
   'raft.read': readPosition,
   'raft.electable': (context, { params, done }) =>
     done(ok({ electable: isElectable(context, params.group, params.without) })),

@@ -3,7 +3,7 @@
  *
  *   A lists the image as being deleted
  *     ── image.vouch ──▶ B answers yes if it has the image completely on disk, and does not list it
- *   A deletes the image within VOUCH_MS of asking, or not at all, and then removes it from its list
+ *   A deletes the image within CONFIRM_COPY_MS of asking, or not at all, and then removes it from its list
  *
  * Invariant: peers that delete the same image at the same time never delete all copies. The one that listed the image
  * last gets no yes from the others, which had listed or deleted it before, so it keeps its copy.
@@ -13,7 +13,12 @@
  */
 import type { Clock } from '../../protocols/clock.ts'
 import type { ImageId, PeerId } from '../../protocols/ids.ts'
-import { VOUCH_IMAGES_MAX, VOUCH_MS, VOUCH_PEERS_MAX, VOUCH_WAIT_MS } from '../../protocols/limits.ts'
+import {
+  CONFIRM_COPY_IMAGES_MAX,
+  CONFIRM_COPY_MS,
+  CONFIRM_COPY_PEERS_MAX,
+  CONFIRM_COPY_WAIT_MS,
+} from '../../protocols/limits.ts'
 import type { Done } from '../../protocols/outcome.ts'
 import { ok } from '../../protocols/outcome.ts'
 import { missingOf } from '../../migration/availability/missing-chunks.ts'
@@ -57,11 +62,11 @@ export class RemoteCopies {
   find(images: readonly ImageId[], peers: readonly PeerId[], done: (copies: ConfirmedCopies) => void): void {
     const copies = new Map<ImageId, { peer: PeerId; untilMs: number }>()
     const batches: ImageId[][] = []
-    for (let at = 0; at < images.length; at += VOUCH_IMAGES_MAX)
-      batches.push(images.slice(at, at + VOUCH_IMAGES_MAX))
-    const untilMs = this.#ports.clock.nowMs() + VOUCH_MS
+    for (let at = 0; at < images.length; at += CONFIRM_COPY_IMAGES_MAX)
+      batches.push(images.slice(at, at + CONFIRM_COPY_IMAGES_MAX))
+    const untilMs = this.#ports.clock.nowMs() + CONFIRM_COPY_MS
     const requests = peers
-      .slice(0, VOUCH_PEERS_MAX)
+      .slice(0, CONFIRM_COPY_PEERS_MAX)
       .flatMap((peer) => batches.map((batch) => ({ peer, batch })))
     const ask = ({ peer, batch }: (typeof requests)[number], next: () => void): void => {
       const answered: Done<Answer<'image.vouch'>> = (outcome) => {
@@ -70,7 +75,7 @@ export class RemoteCopies {
             if (outcome.value.held[index] === true && !copies.has(image)) copies.set(image, { peer, untilMs })
         next()
       }
-      this.#rpc.call(peer, 'image.vouch', { images: batch }, answered, { timeoutMs: VOUCH_WAIT_MS })
+      this.#rpc.call(peer, 'image.vouch', { images: batch }, answered, { timeoutMs: CONFIRM_COPY_WAIT_MS })
     }
     all(requests, ask, () => done(copies))
   }

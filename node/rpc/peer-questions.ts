@@ -8,7 +8,7 @@ import {
   PEERS_MAX,
   SPEC_BYTES_MAX,
   USER_DATA_LENGTH_MAX,
-  VOUCH_IMAGES_MAX,
+  CONFIRM_COPY_IMAGES_MAX,
 } from '../../protocols/limits.ts'
 import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
 import { MEASURES } from '../history/tiers.ts'
@@ -233,9 +233,9 @@ export const PEER_QUESTIONS = {
   },
   'image.vouch': {
     params: z.strictObject({
-      images: z.array(imageId).max(VOUCH_IMAGES_MAX),
+      images: z.array(imageId).max(CONFIRM_COPY_IMAGES_MAX),
     }),
-    answer: z.object({ held: z.array(z.boolean()).max(VOUCH_IMAGES_MAX) }),
+    answer: z.object({ held: z.array(z.boolean()).max(CONFIRM_COPY_IMAGES_MAX) }),
     askers: 'mesh',
   },
   'raft.read': {

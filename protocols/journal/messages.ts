@@ -20,7 +20,7 @@ const ask = record({
 const position = record({
   /** The newest start of the sender of which the copy has entries. */
   boot: integer(0, COUNT_MAX),
-  /** Entries of that start that the sender has vouched for. */
+  /** Entries of that start that the sender has confirmed. */
   length: integer(0, COUNT_MAX),
   /** The first of them that the copy lacks. */
   next: integer(0, COUNT_MAX),

@@ -20,7 +20,7 @@ import { bytes, integer, number, record } from '../../protocols/shape.ts'
 import type { JournalHead, JournalPosition } from '../../protocols/journal/messages.ts'
 import type { AddedPage, CopiedJournal, JournalCheck, JournalCopies, JournalEntry } from '../journal.ts'
 import { checkFolder, hashOf } from './audit.ts'
-import { bootsIn, entryAt, isVouched, newestIn, openCore, pathOf, withCore } from './cores.ts'
+import { bootsIn, entryAt, isConfirmed, newestIn, openCore, pathOf, withCore } from './cores.ts'
 import { entryCodec, linkIn } from './entries.ts'
 import { addPage, OtherHistory, type Page, pageCodec } from './pages.ts'
 
@@ -106,7 +106,7 @@ export function openJournalCopies({
     add: (owner, bytes, done) =>
       answer(done, async () => {
         const page = pageCodec.decode(bytes)
-        if (!isVouched(keyOf(owner), page.boot, page.publicKey, page.signature))
+        if (!isConfirmed(keyOf(owner), page.boot, page.publicKey, page.signature))
           throw new GodwitError({
             code: 'FRAME_INVALID',
             at: 'journal-page',
@@ -216,7 +216,7 @@ const signedKey =
   (identity: Uint8Array) =>
   async (boot: number, core: Hypercore): Promise<Uint8Array> => {
     const note = await noteOf(core)
-    if (note === undefined || !isVouched(identity, boot, note.publicKey, note.signature))
+    if (note === undefined || !isConfirmed(identity, boot, note.publicKey, note.signature))
       throw new Error('the peer has not signed its key')
     return note.publicKey
   }

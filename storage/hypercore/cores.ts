@@ -136,7 +136,7 @@ export const vouch = (seed: Uint8Array, boot: number, publicKey: Uint8Array): Bu
   sign(null, claim(boot, publicKey), privateKey(seed))
 
 /** @param identity The public key of the peer. */
-export function isVouched(
+export function isConfirmed(
   identity: Uint8Array,
   boot: number,
   publicKey: Uint8Array,

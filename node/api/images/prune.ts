@@ -11,6 +11,6 @@ export function pruneImages({ retention }: Context, { params, done }: CallOf<'im
 }
 
 /** Answers `image.vouch` of another peer. */
-export function vouchForImages({ retention }: Context, { params, done }: CallOf<'image.vouch'>): void {
+export function confirmCopies({ retention }: Context, { params, done }: CallOf<'image.vouch'>): void {
   retention.remoteCopies.answer(params.images, done)
 }
