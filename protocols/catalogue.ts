@@ -38,7 +38,7 @@ export type Conversation = {
   readonly id: string
   readonly version: string
   /** How it is transported. */
-  readonly over: 'frames' | 'requests' | 'channel' | 'topic' | 'door' | 'library' | 'multicast'
+  readonly over: 'frames' | 'requests' | 'channel' | 'topic' | 'join-listener' | 'library' | 'multicast'
   /** Which peers use it, and in which direction. */
   readonly between: string
   /** Its purpose, in one line. */
@@ -56,7 +56,7 @@ export const CONVERSATIONS: readonly Conversation[] = [
     name: 'join',
     id: JOIN,
     version: '1',
-    over: 'door',
+    over: 'join-listener',
     between: 'a new peer → the issuer of its token, once',
     what: 'a peer asks to be admitted; on a separate port, which is open until the last token expires',
     frames: [joinHello, joinAnswer],

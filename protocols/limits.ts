@@ -440,8 +440,8 @@ export const GUEST_LOGS_LEFT_MAX = 256
 /** Earlier versions of pages, at either end: a page sent again costs 100 bytes. Covers what a server keeps writing to. */
 export const MIGRATION_STREAM_VERSIONS_BYTES_MAX = 128 * 1024 ** 2
 /**
- * Of these versions, compressed, what a peer keeps for an hour after a move: the way back sends only what has changed. As much as crossed the
- * link, and the host that a guest leaves has its memory to spare.
+ * Of these versions, compressed, what a peer keeps for an hour after a move: the way back sends only what has changed. About the size of one
+ * transfer. The source can afford it, because the guest's memory is free after the move.
  */
 export const KNOWN_MEMORY_BYTES_MAX = 64 * 1024 ** 2
 export const KNOWN_MEMORY_MS = 3_600_000

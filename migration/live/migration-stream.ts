@@ -4,7 +4,7 @@ import type { ImageId, PeerId, VmId } from '../../protocols/ids.ts'
 import type { MemoryShares } from '../ram/encoder.ts'
 
 export type OutgoingStream = {
-  /** A piece of QEMU's migration stream, which is the caller's again when this resolves. Then more may be sent; rejects with GodwitError when the migration stream has failed. */
+  /** A piece of what QEMU writes, which is the caller's again when this resolves. Then more may be sent; rejects with GodwitError when the migration stream has failed. */
   memory(piece: Uint8Array): Promise<void>
   /** The guest may be paused at any time: from now on as little as possible waits on the way. */
   expectPause(): void

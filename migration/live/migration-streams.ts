@@ -1,9 +1,9 @@
 /**
- * MigrationStreams of one peer (migration-stream.ts), over its transport. Each has a codec in a thread of its own.
+ * The migration streams of one peer (migration-stream.ts), over its transport. Each has a codec in a thread of its own.
  *
- *   const migration streams = openMigrationStreams({ transport, clock, dice, chunks, manifests, blocks })
- *   migration streams.expect({ m, peer, images }, incoming)        at the destination, first
- *   migration streams.open({ m, peer, images }).memory(piece)      at the source
+ *   const streams = openMigrationStreams({ transport, clock, dice, chunks, manifests, blocks })
+ *   streams.expect({ m, peer, images }, incoming)        at the destination, first
+ *   streams.open({ m, peer, images }).memory(piece)      at the source
  */
 import type { Clock, Dice } from '../../protocols/clock.ts'
 import type { ImageId, VmId } from '../../protocols/ids.ts'

@@ -23,7 +23,7 @@ import type { OutgoingStream, StreamOrder } from './migration-stream.ts'
 const PIECE_BYTES_MAX = 960 * 1024
 /** A few pages. Less than a read from QEMU's socket, so that on a slow link no second one waits. */
 const PIECE_BYTES_MIN = 16 * 1024
-/** Encoded at once: what the way takes in this time. As much again waits, and both are downtime at the end. */
+/** A piece holds this much link time. One more piece is queued, and both add to the downtime. */
 const PIECE_MS = 12
 /** While the link has room, or no pause is near: threads of a busy host take this long to answer each other. */
 const PIECE_MS_MAX = 50

@@ -3,7 +3,7 @@
  *
  *   away ──open, hello──▶ greeting ──at──▶ open ──closed, silent──▶ away
  *
- * While the way is away nothing fails, and nothing more is taken once the window is full.
+ * While the channel is down, sends do not fail. They block when the window is full.
  */
 import type { Clock, Timer } from '../clock.ts'
 import { type Failure, failureOf } from '../errors.ts'

@@ -1,4 +1,4 @@
-/** What `godwit sim run` prints: the answer, who may be surprised by what, and what nobody has checked. */
+/** What `godwit sim run` prints: the measurements, the findings, and the checks that were skipped. */
 import { styleText } from 'node:util'
 import { table } from '../../node/cli/table.ts'
 import { clean } from '../../node/base/text.ts'

@@ -132,7 +132,7 @@ export function keyPairOf(seed: Uint8Array, boot: number): KeyPair {
 }
 
 /** The peer's signature under the key of one of its boots. */
-export const vouch = (seed: Uint8Array, boot: number, publicKey: Uint8Array): Buffer =>
+export const signBootKey = (seed: Uint8Array, boot: number, publicKey: Uint8Array): Buffer =>
   sign(null, claim(boot, publicKey), privateKey(seed))
 
 /** @param identity The public key of the peer. */

@@ -23,7 +23,7 @@ import { type Done, failed, ok } from '../../protocols/outcome.ts'
 import type { JournalHead, JournalPosition } from '../../protocols/journal/messages.ts'
 import type { Journal, JournalCheck, JournalEntry, JournalQuery } from '../journal.ts'
 import { checkFolder, hashOf } from './audit.ts'
-import { bootsIn, entryAt, keyPairOf, newestIn, openCore, pathOf, vouch, withCore } from './cores.ts'
+import { bootsIn, entryAt, keyPairOf, newestIn, openCore, pathOf, signBootKey, withCore } from './cores.ts'
 import { entryCodec, linkEntry, truncate } from './entries.ts'
 import { makePage, pageCodec } from './pages.ts'
 
@@ -205,7 +205,7 @@ class BootJournal implements HypercoreJournal {
       const owner = {
         boot,
         publicKey: new Uint8Array(publicKey),
-        signature: new Uint8Array(vouch(seed, boot, publicKey)),
+        signature: new Uint8Array(signBootKey(seed, boot, publicKey)),
       }
       const make = (core: Hypercore): ReturnType<typeof makePage> => makePage(core, progress, owner)
       // A damaged journal is left out.

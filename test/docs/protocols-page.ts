@@ -1,15 +1,10 @@
 /** docs/PROTOCOLS.md from the catalogue of conversations, and from the comments where their messages are declared. */
-import { existsSync, globSync, readFileSync } from 'node:fs'
+import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { OPERATIONS } from '../../node/rpc/operations.ts'
-import type { Askers } from '../../node/rpc/operations/row.ts'
-import { PEER_QUESTIONS } from '../../node/rpc/peer-questions.ts'
-import type { AnyRow } from '../../node/state/commands.ts'
 import { MESH } from '../../node/state/mesh-machine.ts'
 import { SITE } from '../../node/state/site-machine.ts'
-import { type Conversation, CONVERSATIONS } from '../../protocols/catalogue.ts'
-import { FEATURE_LEVEL, FEATURES } from '../../protocols/features.ts'
-import { commandRows, headOf, inline, prose, recordRows, type Row, taggedRows } from './source.ts'
+import { CONVERSATIONS } from '../../protocols/catalogue.ts'
+import { inline, type Row } from './source.ts'
 
 const root = join(import.meta.dirname, '../..')
 const read = (path: string): string => readFileSync(join(root, path), 'utf8')
@@ -43,7 +38,7 @@ its own protocol id, optional field or feature level.
 
 On a stream each frame has its length before it, four bytes, big-endian. *frames*: one long-lived stream for each peer and
 protocol, in order or not at all. *requests*: the same, with an id and one answer each. *channel*: long-lived, with back-pressure, on a socket or a
-connection of its own. *topic*: gossip. *door*: a port of its own, see [decisions/](decisions/). *library*: spoken by a
+connection of its own. *topic*: gossip. *join-listener*: a port of its own, see [decisions/](decisions/). *library*: spoken by a
 package, on admitted peers' connections only.
 
 | conversation | id on the wire | carried as | between | what for | frames, and the bytes of the largest |

@@ -28,8 +28,8 @@ import type { Answer, CallOf } from '../../rpc/operations.ts'
 const COST_MS = 60_000
 
 /**
- * How long the disks that were captured for a forecast are kept, because the move needs them too. Who wants to move the VM after reading
- * the forecast does so within minutes.
+ * How long the disks that were captured for a forecast are kept, because the move needs them too. Operators usually start the move within
+ * minutes of the forecast.
  */
 const KEPT_MS = 10 * 60_000
 
