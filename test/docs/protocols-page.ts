@@ -1,10 +1,15 @@
 /** docs/PROTOCOLS.md from the catalogue of conversations, and from the comments where their messages are declared. */
-import { existsSync, readFileSync } from 'node:fs'
+import { existsSync, globSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { OPERATIONS } from '../../node/rpc/operations.ts'
+import type { Askers } from '../../node/rpc/operations/row.ts'
+import { PEER_QUESTIONS } from '../../node/rpc/peer-questions.ts'
+import type { AnyRow } from '../../node/state/commands.ts'
 import { MESH } from '../../node/state/mesh-machine.ts'
 import { SITE } from '../../node/state/site-machine.ts'
-import { CONVERSATIONS } from '../../protocols/catalogue.ts'
-import { inline, type Row } from './source.ts'
+import { type Conversation, CONVERSATIONS } from '../../protocols/catalogue.ts'
+import { FEATURE_LEVEL, FEATURES } from '../../protocols/features.ts'
+import { commandRows, headOf, inline, prose, recordRows, type Row, taggedRows } from './source.ts'
 
 const root = join(import.meta.dirname, '../..')
 const read = (path: string): string => readFileSync(join(root, path), 'utf8')
