@@ -17,7 +17,7 @@
  */
 import { spawn } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
-import { mkdir, readdir, rm, stat, statfs } from 'node:fs/promises'
+import { mkdir, readdir, rm } from 'node:fs/promises'
 import { getCompileCacheDir } from 'node:module'
 import type { Socket } from 'node:net'
 import { dirname, extname, join } from 'node:path'
@@ -31,11 +31,12 @@ import type { FileChunkStore } from '../../../storage/files/chunk-store.ts'
 import { exists } from '../../../storage/files/durable.ts'
 import { materialise } from '../../../storage/files/export.ts'
 import { placesOf } from '../../../storage/files/frame-places.ts'
-import { toPromise } from '../../../storage/images/answer-promise.ts'
 import type { ManifestStore } from '../../../storage/images/chunk-store.ts'
 import { dataBytesOf, type Manifest } from '../../../storage/images/manifest.ts'
 import { isListening } from './base-server.ts'
+import { allocatedBytes, freeBytes, manifestOf } from './host-files.ts'
 import { baseSocket } from './machine-folder.ts'
+import { poll } from './waits.ts'
 
 /** Data that is written before the guest starts: less than half a second. */
 const AT_ONCE_BYTES = 32 * 1024 ** 2
@@ -43,13 +44,9 @@ const AT_ONCE_BYTES = 32 * 1024 ** 2
 const START_MS = 15_000
 /** A missing chunk is found within this time in all but very large images, and then the guest does not start. */
 const PLACES_MS = 500
-const POLL_MS = 5
 /** How often it is checked whether a process still serves its image. */
 const CHECK_MS = 1_000
 const RETRY_MS_MAX = 60_000
-
-/** The unit of `stat().blocks` on every file system. */
-const BLOCK_BYTES = 512
 
 const PARTIAL = '.writing'
 const PROGRAM = join(
@@ -111,14 +108,15 @@ export class BaseFiles {
     if (!(await this.#isServed(image))) {
       // Its process may just have finished it.
       if (await exists(this.path(image))) return undefined
-      const manifest = await toPromise<Manifest>((done) => this.#stores.manifests.get(image, done))
+      const manifest = await manifestOf(image, this.#stores)
       if (dataBytesOf(manifest) <= AT_ONCE_BYTES) {
         const written = await materialise(manifest, this.#stores.chunks, this.path(image))
         if (!written.ok) throw new GodwitError(written.failure)
         return undefined
       }
       for (const partial of await this.#partials(image)) await rm(partial, { force: true })
-      if (needsRoom) await this.#checkRoom(dataBytesOf(manifest))
+      if (needsRoom && (await freeBytes(this.#folder)) < dataBytesOf(manifest))
+        throw new GodwitError({ code: 'DISK_FULL', path: this.#folder })
       await this.#start(manifest)
     }
     this.#watch(image)
@@ -144,11 +142,6 @@ export class BaseFiles {
     return names
       .filter((name) => name.startsWith(`${image}.`) && name.endsWith(PARTIAL))
       .map((name) => join(this.#folder, name))
-  }
-
-  async #checkRoom(bytes: number): Promise<void> {
-    const { bavail, bsize } = await statfs(this.#folder)
-    if (bavail * bsize < bytes) throw new GodwitError({ code: 'DISK_FULL', path: this.#folder })
   }
 
   #socket(image: ImageId): string {
@@ -224,12 +217,10 @@ export class BaseFiles {
       // If the process has ended, it says why.
       if (error instanceof GodwitError) failure ??= error.failure
     })
-    const deadline = performance.now() + START_MS
-    while (failure === undefined && !(await this.#isServed(image)) && !(await exists(order.path))) {
-      if (performance.now() > deadline)
-        failure = { code: 'TIMEOUT', what: `the process that serves image ${image}`, afterMs: START_MS }
-      await sleep(POLL_MS)
-    }
+    const isOver = async (): Promise<boolean> =>
+      failure !== undefined || (await this.#isServed(image)) || exists(order.path)
+    if (!(await poll(START_MS, isOver)))
+      failure = { code: 'TIMEOUT', what: `the process that serves image ${image}`, afterMs: START_MS }
     await Promise.race([told, sleep(PLACES_MS, undefined, { ref: false })])
     if (failure === undefined) return
     child.kill('SIGKILL')
@@ -250,14 +241,5 @@ function failureIn(message: string): Failure {
     return JSON.parse(message.trim().split('\n').at(-1) ?? '') as Failure
   } catch {
     return { code: 'INTERNAL', why: `a process ended: ${message.slice(0, 300)}` }
-  }
-}
-
-/** What a sparse file takes on the file system; 0 when it does not exist. */
-export async function allocatedBytes(path: string): Promise<number> {
-  try {
-    return (await stat(path)).blocks * BLOCK_BYTES
-  } catch {
-    return 0
   }
 }

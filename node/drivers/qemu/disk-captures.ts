@@ -10,8 +10,8 @@ import { describeFailure, failureOf, GodwitError } from '../../../protocols/erro
 import type { ImageId, VmId } from '../../../protocols/ids.ts'
 import { PARTIAL } from '../../../storage/files/durable.ts'
 import { ingestRanges, type Stores } from '../../../storage/files/ingest.ts'
-import { toPromise } from '../../../storage/images/answer-promise.ts'
-import type { Manifest } from '../../../storage/images/manifest.ts'
+import { manifestOf } from './host-files.ts'
+import { within } from './waits.ts'
 import { ALLOCATION, markZeros } from './zeros.ts'
 import type { CapturedDisk } from '../disks.ts'
 import { contextOf } from './dirty-bitmaps.ts'
@@ -113,23 +113,13 @@ async function captureStopped(disks: readonly DiskToCapture[], place: Place): Pr
 }
 
 /** What is late cannot be cancelled, and does no harm: the caller closes the disk, so its next read fails. */
-async function ingestDisk(
+function ingestDisk(
   disk: DiskToCapture,
   frozen: FrozenDisk,
   { stores, stallMs = STALL_MS }: Place,
 ): Promise<CapturedDisk> {
-  const stalled = Promise.withResolvers<never>()
-  const late = new GodwitError({
-    code: 'TIMEOUT',
-    what: `storing the next part of ${disk.path}`,
-    afterMs: stallMs,
-  })
-  const timer = setTimeout(() => stalled.reject(late), stallMs)
-  try {
-    return await Promise.race([ingestChanges(disk, frozen, stores, () => timer.refresh()), stalled.promise])
-  } finally {
-    clearTimeout(timer)
-  }
+  const what = `storing the next part of ${disk.path}`
+  return within(what, stallMs, (progressed) => ingestChanges(disk, frozen, stores, progressed))
 }
 
 /** Without the image of the last capture, which may have been deleted since, all that is in the overlay is read. */
@@ -151,6 +141,3 @@ async function ingestChanges(
   const { manifest, newBytes } = ingested.value
   return { image: manifest.image, bytes, newBytes, overlayBytes: (await stat(path)).size }
 }
-
-const manifestOf = (image: ImageId, { manifests }: Stores): Promise<Manifest> =>
-  toPromise((done) => manifests.get(image, done))

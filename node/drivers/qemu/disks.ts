@@ -19,24 +19,24 @@ import { type DiskState, imagesOf } from '../../../protocols/disk-state.ts'
 import { GodwitError } from '../../../protocols/errors.ts'
 import type { ImageId, VmId } from '../../../protocols/ids.ts'
 import { DISKS_MAX, UEFI_VARIABLES_BYTES_MAX } from '../../../protocols/limits.ts'
+import type { Done } from '../../../protocols/outcome.ts'
 import { PARTIAL, syncFolder, writeWhole } from '../../../storage/files/durable.ts'
 import type { FileChunkStore } from '../../../storage/files/chunk-store.ts'
 import type { Stores } from '../../../storage/files/ingest.ts'
-import { toPromise } from '../../../storage/images/answer-promise.ts'
-import type { Manifest } from '../../../storage/images/manifest.ts'
 import { jsonWithSum, readJsonWithSum } from '../../../storage/checksums.ts'
 import type { CapturedDisk, Disks, KeptCopy, KeptCopyDetails } from '../disks.ts'
 import type { Capture } from '../driver.ts'
-import { answer } from './answer.ts'
-import { allocatedBytes, BaseFiles } from './base-files.ts'
+import { BaseFiles } from './base-files.ts'
 import { captureDisks } from './disk-captures.ts'
 import { VARIABLES_FILE } from './firmware.ts'
 import type { RunningGuest } from './frozen-disks.ts'
+import { allocatedBytes, manifestOf } from './host-files.ts'
 import type { DiskFile } from './machine.ts'
 import { checkBacking } from './overlay-header.ts'
 import { backingName, createOverlay, overlayBytes } from './overlays.ts'
 import { type Disk, StagedDisks } from './staged-disks.ts'
 import { runTool } from './tools.ts'
+import { answer, turns } from './waits.ts'
 import { addedDisks } from '../../vm/disk-state.ts'
 
 /** `qemu-img info` reads some KiB. */
@@ -78,12 +78,9 @@ export async function openDisks({
   for (const each of Object.values(folders)) await mkdir(each, { recursive: true, mode: 0o700 })
   const files = new DiskFiles(folders, stores, runningGuest)
   await files.load()
+  const change = <T>(done: Done<T>, work: () => Promise<T>): void => answer(files.inTurn(work), done)
   return {
-    prepare: (vm, state, done, variables) =>
-      answer(
-        files.inTurn(() => files.prepare(vm, state, variables)),
-        done,
-      ),
+    prepare: (vm, state, done, variables) => change(done, () => files.prepare(vm, state, variables)),
     has: (vm) => files.vms.has(vm),
     stage: (vm, disks, done, bytesMax) => answer(files.staged.stage(vm, disks, bytesMax), done),
     unstage: (vm, done) => answer(files.staged.drop(vm), done),
@@ -92,23 +89,11 @@ export async function openDisks({
     // Does not wait for changes to the disks of other VMs.
     capture: (vm, done) => answer(files.captureAlone(vm), done),
     variables: (vm, done) => answer(files.variables(vm), done),
-    archive: (vm, label, details, done) =>
-      answer(
-        files.inTurn(() => files.archive(vm, label, details)),
-        done,
-      ),
+    archive: (vm, label, details, done) => change(done, () => files.archive(vm, label, details)),
     keptCopies: () => files.keptCopies(),
     keptCopyBytes: (name, done) => answer(files.keptCopyBytes(name), done),
-    dropKeptCopy: (name, done) =>
-      answer(
-        files.inTurn(() => files.dropKeptCopy(name)),
-        done,
-      ),
-    remove: (vm, done) =>
-      answer(
-        files.inTurn(() => files.remove(vm)),
-        done,
-      ),
+    dropKeptCopy: (name, done) => change(done, () => files.dropKeptCopy(name)),
+    remove: (vm, done) => change(done, () => files.remove(vm)),
   }
 }
 
@@ -124,7 +109,8 @@ class DiskFiles {
   readonly #runningGuest: RunningGuests
   /** VMs whose disks are being captured. */
   readonly #captured = new Set<VmId>()
-  #lastChange: Promise<unknown> = Promise.resolve()
+  /** Runs changes one after the other, so that no base is deleted while an overlay is created on it. */
+  readonly inTurn = turns()
   /** A folder with a damaged disks.json may use any base, so no base is deleted while there is one. */
   #hasUnreadable = false
 
@@ -143,15 +129,8 @@ class DiskFiles {
       bases: () => this.#usedBases(),
       openBase: (image) => this.#bases.open(image),
       deleteUnusedBase: (image) => this.#deleteUnusedBase(image),
-      inTurn: (change) => this.inTurn(change),
+      inTurn: this.inTurn,
     })
-  }
-
-  /** Runs changes one after the other, so that no base is deleted while an overlay is created on it. */
-  inTurn<T>(change: () => Promise<T>): Promise<T> {
-    const changed = this.#lastChange.then(change)
-    this.#lastChange = changed.catch(() => {})
-    return changed
   }
 
   /** Reads what is on disk, and deletes files that a crash left incomplete. */
@@ -235,7 +214,7 @@ class DiskFiles {
   async #createOverlays(folder: string, existing: DiskList, added: DiskState): Promise<DiskList> {
     const disks = [...existing]
     for (const { image, bytes } of added) {
-      const size = overlayBytes(bytes, (await this.#manifest(image)).bytes)
+      const size = overlayBytes(bytes, (await manifestOf(image, this.#stores)).bytes)
       await createOverlay(diskPath(folder, disks.length), image, size)
       disks.push({ image, bytes: size })
     }
@@ -368,10 +347,6 @@ class DiskFiles {
     const kept = [...this.#kept].filter(([name]) => name !== exceptKept).map(([, { disks }]) => disks)
     const disks = [...this.vms.values(), ...kept].flat()
     return [...disks.map(({ image }) => image), ...this.staged.bases()]
-  }
-
-  #manifest(image: ImageId): Promise<Manifest> {
-    return toPromise<Manifest>((done) => this.#stores.manifests.get(image, done))
   }
 }
 

@@ -16,11 +16,11 @@
  */
 import { mkdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { setTimeout as sleep } from 'node:timers/promises'
 import { z } from 'zod'
 import { GodwitError } from '../../../protocols/errors.ts'
 import type { ImageId } from '../../../protocols/ids.ts'
 import { connectNbd, type NbdExport } from '../../../storage/nbd/client.ts'
+import { waitFor } from './waits.ts'
 import { ALLOCATION } from './zeros.ts'
 import type { Extents } from '../../../storage/images/image-reader.ts'
 import {
@@ -43,7 +43,6 @@ export const DEPTH = 'qemu:allocation-depth'
 const CREATE_MS = 30_000
 /** A job ends once the writes that it copies are done. */
 const JOB_MS = 30_000
-const POLL_MS = 5
 
 /** The QEMU of a running guest. */
 export type RunningGuest = {
@@ -197,12 +196,7 @@ export async function releaseDisks(qmp: Qmp): Promise<void> {
     return jobs.map(({ id }) => id).filter((id) => IS_COPY.test(id))
   }
   for (const id of await running()) await qmp.execute('job-cancel', { id }).catch(() => {})
-  const deadline = performance.now() + JOB_MS
-  while ((await running()).length > 0) {
-    if (performance.now() > deadline)
-      throw new GodwitError({ code: 'TIMEOUT', what: 'the end of a copy of a disk', afterMs: JOB_MS })
-    await sleep(POLL_MS)
-  }
+  await waitFor('the end of a copy of a disk', JOB_MS, async () => (await running()).length === 0)
   const nodes = await nodesOf(qmp)
   for (const { 'node-name': name } of nodes)
     if (IS_COPY.test(name)) await qmp.execute('blockdev-del', { 'node-name': name })

@@ -1,5 +1,6 @@
 /** The port GuestPort (node/drivers/guest-port.ts) on the sockets that QEMU makes for each guest, and on its serial log. */
 import { execFile } from 'node:child_process'
+import { once } from 'node:events'
 import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { connect, type Socket } from 'node:net'
@@ -15,12 +16,12 @@ import type {
   GuestVm,
   Wire,
 } from '../guest-port.ts'
-import { answer } from './answer.ts'
 import type { GuestAgent } from './guest-agent.ts'
 import { connectServer } from './guest-server.ts'
 import { hasEarlierLog, readLog, writeEarlierLog } from './guest-log.ts'
 import type { QemuHypervisor } from './hypervisor.ts'
 import { machineFolder, type MachineFolder, readRecord } from './machine-folder.ts'
+import { answer } from './waits.ts'
 
 /** Between looks at the log of a guest without a console socket. */
 const WATCH_MS = 200
@@ -142,15 +143,10 @@ async function watchLog(folder: MachineFolder): Promise<ConsoleWire> {
 
 const openWire = async (path: string): Promise<Wire> => wireOf(await opened(path))
 
-function opened(path: string): Promise<Socket> {
-  return new Promise((resolve, reject) => {
-    const socket = connect(path)
-    socket.once('error', reject)
-    socket.once('connect', () => {
-      socket.off('error', reject)
-      resolve(socket)
-    })
-  })
+async function opened(path: string): Promise<Socket> {
+  const socket = connect(path)
+  await once(socket, 'connect')
+  return socket
 }
 
 /** Nothing is read before there is a handler. */

@@ -9,6 +9,7 @@
 import { randomInt } from 'node:crypto'
 import { connect, type Socket } from 'node:net'
 import { GodwitError } from '../../../protocols/errors.ts'
+import { turns } from './waits.ts'
 
 /** The agent cuts what a command prints at 16 MiB; twice that in base64, for output and errors. */
 const LINE_BYTES_MAX = 48 * 1024 * 1024
@@ -29,7 +30,7 @@ export class GuestAgent {
   #connection: Connection | undefined
   /** Of a command that has timed out. The connection of the next command takes its place. */
   #late: Socket | undefined
-  #turn: Promise<unknown> = Promise.resolve()
+  readonly #inTurn = turns()
   #idle: NodeJS.Timeout | undefined
 
   /** @param vm Name of the guest, for errors. */
@@ -44,7 +45,7 @@ export class GuestAgent {
    * @param syncMs How long the agent may take to answer at all.
    */
   execute(command: string, args: object = {}, syncMs = SYNC_MS): Promise<unknown> {
-    const run = async (): Promise<unknown> => {
+    return this.#inTurn(async () => {
       clearTimeout(this.#idle)
       try {
         this.#connection ??= await this.#connect(syncMs)
@@ -58,10 +59,7 @@ export class GuestAgent {
       } finally {
         this.#idle = setTimeout(() => this.#hangUp(), IDLE_MS).unref()
       }
-    }
-    const result = this.#turn.then(run)
-    this.#turn = result.catch(() => {})
-    return result
+    })
   }
 
   /** Takes an answer that the agent may owe to an earlier process of this peer. Nothing waits for it. */

@@ -3,9 +3,10 @@
  * keeper moved to serial.log.1, and serial.log. Files are emptied and the VM moves, so a position in the log is the last bytes before it:
  * they are found again in whichever file they are.
  */
-import { mkdir, open, readFile, stat, writeFile } from 'node:fs/promises'
+import { mkdir, readFile, writeFile } from 'node:fs/promises'
 import { exists } from '../../../storage/files/durable.ts'
 import type { LogPart } from '../guest-port.ts'
+import { readPart } from './host-files.ts'
 import type { MachineFolder } from './machine-folder.ts'
 
 const EARLIER_LOG = 'earlier.log'
@@ -26,20 +27,9 @@ export async function readLog(folder: MachineFolder, after: string): Promise<Log
 /** The usual case: serial.log has grown since. */
 async function following(folder: MachineFolder, { offset, mark }: Position): Promise<LogPart | undefined> {
   if (offset < mark.length) return undefined
-  const file = await open(folder.serialLog, 'r').catch(() => undefined)
-  if (file === undefined) return undefined
-  try {
-    const { size } = await file.stat()
-    const bytes = Buffer.alloc(
-      Math.min(mark.length + PART_BYTES_MAX, Math.max(0, size - offset + mark.length)),
-    )
-    const { bytesRead } = await file.read(bytes, 0, bytes.length, offset - mark.length)
-    const read = bytes.subarray(0, bytesRead)
-    if (!read.subarray(0, mark.length).equals(mark)) return undefined
-    return partOf(read, mark.length, offset - mark.length, size > offset + PART_BYTES_MAX)
-  } finally {
-    await file.close()
-  }
+  const { bytes, size } = await readPart(folder.serialLog, mark.length + PART_BYTES_MAX, offset - mark.length)
+  if (size === undefined || !bytes.subarray(0, mark.length).equals(mark)) return undefined
+  return partOf(bytes, mark.length, offset - mark.length, size > offset + PART_BYTES_MAX)
 }
 
 /** After the keeper has emptied serial.log, or on another host. */
@@ -65,19 +55,11 @@ async function end(folder: MachineFolder, isCut: boolean): Promise<LogPart> {
 async function wholeLog(folder: MachineFolder): Promise<{ bytes: Buffer; serialAt: number }> {
   const read = (path: string): Promise<Buffer> => readFile(path).catch(() => Buffer.alloc(0))
   const older = [await read(folder.file(EARLIER_LOG)), await read(`${folder.serialLog}.1`)]
-  const { size } = await stat(folder.serialLog).catch(() => ({ size: 0 }))
-  const file = size === 0 ? undefined : await open(folder.serialLog, 'r').catch(() => undefined)
-  if (file === undefined) return { bytes: Buffer.concat(older), serialAt: Buffer.concat(older).length }
-  try {
-    const newest = Buffer.alloc(Math.min(size, SERIAL_BYTES_MAX))
-    const { bytesRead } = await file.read(newest, 0, newest.length, size - newest.length)
-    // What lies between the older files and the newest bytes is left out, as if the log began there.
-    const before = newest.length < size ? [] : older
-    const bytes = Buffer.concat([...before, newest.subarray(0, bytesRead)])
-    return { bytes, serialAt: bytes.length - bytesRead - (size - newest.length) }
-  } finally {
-    await file.close()
-  }
+  const { bytes: newest, size = 0 } = await readPart(folder.serialLog, SERIAL_BYTES_MAX)
+  const skipped = Math.max(0, size - SERIAL_BYTES_MAX)
+  // What lies between the older files and the newest bytes is left out, as if the log began there.
+  const bytes = Buffer.concat([...(skipped > 0 ? [] : older), newest])
+  return { bytes, serialAt: bytes.length - newest.length - skipped }
 }
 
 /** The keeper empties the file at 8 MiB; a position further back is of no interest. */

@@ -1,17 +1,13 @@
 /** The QEMU process of one guest: watches it until it is certainly gone, keeps a QMP connection to it, and kills it. */
-import { setTimeout as sleep } from 'node:timers/promises'
 import { GodwitError } from '../../../protocols/errors.ts'
 import { isAlive, type ProcessId } from '../../base/processes.ts'
 import { sealSockets } from './confinement.ts'
 import { type MachineFolder, type MachineRecord, type Processes, readExit } from './machine-folder.ts'
 import { connectQmp, type Qmp } from './qmp.ts'
+import { poll, POLL_MS, waitFor } from './waits.ts'
 
-/**
- * How often the guest's process is checked. Usually its QMP connection closes first, which triggers a check at once.
- */
+/** How often the guest's process is checked. Usually its QMP connection closes first, which triggers a check at once. */
 const CHECK_MS = 1_000
-/** How often it is checked while something waits for a process to start or end. */
-const POLL_MS = 5
 /** The keeper writes the exit status right after the guest has ended; a killed keeper never does. */
 const EXIT_MS = 2_000
 /** A killed process may still have to write out memory, or wait for a disk. */
@@ -58,12 +54,8 @@ export class GuestProcess {
 
   /** Whether QEMU answers within `timeoutMs`. */
   async isReady(timeoutMs = CHECK_MS): Promise<boolean> {
-    const deadline = performance.now() + timeoutMs
-    while (this.#qmp === undefined) {
-      if (performance.now() > deadline || !(await isAlive(this.#processes.guest))) return false
-      await sleep(POLL_MS)
-    }
-    return true
+    await poll(timeoutMs, async () => this.#qmp !== undefined || !(await isAlive(this.#processes.guest)))
+    return this.#qmp !== undefined
   }
 
   async connected(): Promise<Qmp> {
@@ -79,12 +71,11 @@ export class GuestProcess {
   /** Resolves when the guest's process is gone. */
   async kill(): Promise<void> {
     await killProcess(this.#processes.guest)
-    const deadline = performance.now() + KILL_MS
-    while (await isAlive(this.#processes.guest)) {
-      if (performance.now() > deadline)
-        throw new GodwitError({ code: 'TIMEOUT', what: `the end of ${this.#record.name}`, afterMs: KILL_MS })
-      await sleep(POLL_MS)
-    }
+    await waitFor(
+      `the end of ${this.#record.name}`,
+      KILL_MS,
+      async () => !(await isAlive(this.#processes.guest)),
+    )
   }
 
   /** Stops watching the process, which keeps running. */
@@ -103,13 +94,8 @@ export class GuestProcess {
     }
     this.#owner.unwatched()
     if (this.#closed) return new Promise(() => {})
-    const deadline = performance.now() + EXIT_MS
-    while (
-      performance.now() < deadline &&
-      (await isAlive(this.#processes.keeper)) &&
-      (await readExit(this.#folder)) === undefined
-    )
-      await sleep(POLL_MS)
+    const { keeper } = this.#processes
+    await poll(EXIT_MS, async () => !(await isAlive(keeper)) || (await readExit(this.#folder)) !== undefined)
   }
 
   /** Ends early when `close` is called or QEMU closes its connection. The timer does not keep this process alive. */

@@ -26,6 +26,7 @@ import type { Qmp } from './qmp.ts'
 import { hasRoom, RUNNING, runStateOf, type RunState, statusOf } from './run-state.ts'
 import { ServedDisks } from './served-disks.ts'
 import { shutDown } from './shutdown.ts'
+import { turns } from './waits.ts'
 import { announce } from './transfer/announcement.ts'
 import { restoreBitmaps } from './transfer/changed-blocks.ts'
 import { cancelMigration } from './transfer/migration.ts'
@@ -73,8 +74,8 @@ export class Guest {
   #isUnsealed = false
   /** Commands that pass through other states are in progress. */
   #isInTransit = false
-  /** The end of the newest command that changes the state or the record. */
-  #turn: Promise<unknown> = Promise.resolve()
+  /** For commands that change the state or the record. */
+  readonly #inTurn = turns()
   #triedAt = -Infinity
   /** Disks that read their base from a process, until its file is complete. */
   readonly #served: ServedDisks
@@ -274,12 +275,6 @@ export class Guest {
     const isSameEpoch = compareEpochs(record.epoch, this.#record.epoch) === 0
     await (isSameEpoch ? changeRecord : syncRecord)(this.folder, record)
     this.#record = record
-  }
-
-  #inTurn<T>(command: () => Promise<T>): Promise<T> {
-    const result = this.#turn.then(command)
-    this.#turn = result.catch(() => {})
-    return result
   }
 
   /** Makes a held guest an ordinary one, which runs or is paused. */

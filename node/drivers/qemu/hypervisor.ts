@@ -30,7 +30,6 @@ import {
   type MachineUsage,
   PROBING,
 } from '../guests.ts'
-import { answer } from './answer.ts'
 import { removeGroup } from './control-group.ts'
 import type { RunningGuest } from './frozen-disks.ts'
 import { Guest } from './guest.ts'
@@ -52,13 +51,15 @@ import { GuestEngines } from './guest-engines.ts'
 import { HostQemu } from './host-qemu.ts'
 import { GuestTraffic } from './guest-traffic.ts'
 import type { Accelerator, DiskFile, QemuMachine } from './machine.ts'
+import { answer, POLL_MS, waitFor } from './waits.ts'
 import { isAlive, usageOf } from '../../base/processes.ts'
 
 /** A running guest answers at once. One whose QEMU hangs must not delay the others. */
 const ADOPT_MS = 3_000
-const POLL_MS = 5
 /** As the port promises. */
 const LOG_BYTES_MAX = 64 * 1024
+/** For the refusal of each command. */
+const WANTED = { pause: 'paused', resume: 'resumed', reset: 'reset' }
 
 export type HypervisorOptions = {
   /** Contains the machine folders (machine-folder.ts); created when it does not exist. */
@@ -114,22 +115,10 @@ export async function openHypervisor(options: HypervisorOptions): Promise<QemuHy
     start: (machine, done) => answer(guests.start(machine), done),
     powerOff: (vm, graceMs, done) => answer(guests.powerOff(vm, graceMs), done),
     kill: (vm, done) => answer(guests.kill(vm), done),
-    pause: (vm, done) =>
-      answer(
-        guests.command(vm, 'paused', (guest) => guest.pause()),
-        done,
-      ),
-    resume: (vm, done) =>
-      answer(
-        guests.command(vm, 'resumed', (guest) => guest.resume()),
-        done,
-      ),
+    pause: (vm, done) => answer(guests.command(vm, 'pause'), done),
+    resume: (vm, done) => answer(guests.command(vm, 'resume'), done),
+    reset: (vm, done) => answer(guests.command(vm, 'reset'), done),
     wake: (vm, epoch, done, paused) => answer(guests.wake(vm, epoch, paused), done),
-    reset: (vm, done) =>
-      answer(
-        guests.command(vm, 'reset', (guest) => guest.reset()),
-        done,
-      ),
     onEvent: (handler) => void guests.handlers.push(handler),
     serialLog: (vm, lines, done) => answer(guests.serialLog(vm, lines), done),
     usage: (done) => answer(guests.usage(), done),
@@ -192,12 +181,10 @@ class GuestTable {
       )
     }
     // The keeper holds the lock before it writes the processes down.
-    const deadline = performance.now() + READY_MS
-    while (processes === undefined && !(await revokePermit(folder, 0))) {
-      if (performance.now() > deadline)
-        throw new GodwitError({ code: 'TIMEOUT', what: `the start of ${record.name}`, afterMs: READY_MS })
-      processes = await readProcesses(folder)
-    }
+    await waitFor(`the start of ${record.name}`, READY_MS, async () => {
+      processes ??= await readProcesses(folder)
+      return processes !== undefined || revokePermit(folder, 0)
+    })
     const hasArrived = record.arrival?.isComplete !== false
     if (processes === undefined)
       return hasArrived ? this.#reportExit(folder, record) : this.#forgetArrival(folder)
@@ -309,17 +296,18 @@ class GuestTable {
     await this.#exitReported(vm)
   }
 
-  async command(vm: VmId, wanted: string, run: (guest: Guest) => Promise<void>): Promise<void> {
-    const guest = await this.started(vm)
-    if (guest === undefined) throw new GodwitError({ code: 'ILLEGAL_STATE', vm, state: 'stopped', wanted })
-    await run(guest)
+  async command(vm: VmId, name: keyof typeof WANTED): Promise<void> {
+    await (await this.#needed(vm, WANTED[name]))[name]()
   }
 
   async wake(vm: VmId, epoch: Epoch, paused: KeptPause | undefined): Promise<Machine> {
+    return (await this.#needed(vm, 'woken')).wake(epoch, paused)
+  }
+
+  async #needed(vm: VmId, wanted: string): Promise<Guest> {
     const guest = await this.started(vm)
-    if (guest === undefined)
-      throw new GodwitError({ code: 'ILLEGAL_STATE', vm, state: 'stopped', wanted: 'woken' })
-    return guest.wake(epoch, paused)
+    if (guest === undefined) throw new GodwitError({ code: 'ILLEGAL_STATE', vm, state: 'stopped', wanted })
+    return guest
   }
 
   readonly #changed = (machine: Machine): void => this.#send({ kind: 'changed', machine })

@@ -8,11 +8,11 @@ import { GodwitError } from '../../../protocols/errors.ts'
 import type { MachineFolder, Processes } from './machine-folder.ts'
 import { readProcesses, readTail } from './machine-folder.ts'
 import { explained } from './start-messages.ts'
+import { POLL_MS } from './waits.ts'
 
 const KEEPER = join(import.meta.dirname, 'keeper.sh')
 /** The keeper forks twice before it writes its processes; on a busy small host that may take seconds. */
 const KEEPER_MS = 15_000
-const POLL_MS = 5
 
 /** Variables that may hold tokens and passwords of the peer. QEMU can read its environment. */
 const SECRET = /^GODWIT_|_proxy$/i

@@ -11,7 +11,7 @@
  *   qemu/, view/   for a QEMU that is confined (confinement.ts): its sockets, to which the names above link, and a mount point
  */
 import { createHash } from 'node:crypto'
-import { lstat, mkdir, open, readFile, rename, rm, unlink, writeFile } from 'node:fs/promises'
+import { lstat, mkdir, readFile, rename, rm, unlink, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { z } from 'zod'
@@ -21,6 +21,7 @@ import { vmId, type VmId } from '../../../protocols/ids.ts'
 import { syncFolder, writeWhole } from '../../../storage/files/durable.ts'
 import { jsonWithSum, readJsonWithSum } from '../../../storage/checksums.ts'
 import type { ProcessId } from '../../base/processes.ts'
+import { readPart } from './host-files.ts'
 import { runTool } from './tools.ts'
 
 const confinementSchema = z.object({ user: z.int(), sockets: z.string(), lent: z.string() })
@@ -214,22 +215,10 @@ export async function revokePermit(folder: MachineFolder, waitSeconds: number): 
 
 /** The last `bytes` of a log, including what the keeper moved to LOG.1; empty when there is no log. */
 export async function readTail(path: string, bytes: number): Promise<string> {
-  const tail = await tailOf(path, bytes)
-  const older = tail.length < bytes ? await tailOf(`${path}.1`, bytes - tail.length) : Buffer.alloc(0)
+  const tail = (await readPart(path, bytes)).bytes
+  const older =
+    tail.length < bytes ? (await readPart(`${path}.1`, bytes - tail.length)).bytes : Buffer.alloc(0)
   return Buffer.concat([older, tail]).toString('latin1')
-}
-
-async function tailOf(path: string, bytes: number): Promise<Buffer> {
-  const file = await open(path, 'r').catch(() => undefined)
-  if (file === undefined) return Buffer.alloc(0)
-  try {
-    const { size } = await file.stat()
-    const tail = Buffer.alloc(Math.min(bytes, size))
-    const { bytesRead } = await file.read(tail, 0, tail.length, size - tail.length)
-    return tail.subarray(0, bytesRead)
-  } finally {
-    await file.close()
-  }
 }
 
 /** A damaged file counts as missing: the lock and the processes show whether a guest runs. */

@@ -10,10 +10,10 @@ import { GodwitError } from '../../../protocols/errors.ts'
 import { PARTIAL } from '../../../storage/files/durable.ts'
 import { connectNbd, type NbdExport } from '../../../storage/nbd/client.ts'
 import { toolMissing } from './tools.ts'
+import { POLL_MS } from './waits.ts'
 
 /** qemu-nbd listens before it opens the image, and answers after. */
 const OPEN_MS = 15_000
-const POLL_MS = 5
 
 type ExportOptions = {
   /** Tells qemu-nbd which disk to open, and how. */

@@ -1,10 +1,10 @@
 /** The qcow2 files of disks: each has what differs from the raw base file under it. */
 import { randomUUID } from 'node:crypto'
-import { open, rm } from 'node:fs/promises'
+import { rm } from 'node:fs/promises'
 import { join, resolve as absolute } from 'node:path'
 import { GodwitError } from '../../../protocols/errors.ts'
 import type { ImageId } from '../../../protocols/ids.ts'
-import { PARTIAL } from '../../../storage/files/durable.ts'
+import { PARTIAL, syncFolder as syncFile } from '../../../storage/files/durable.ts'
 import type { NbdExport } from '../../../storage/nbd/client.ts'
 import { openExport } from './nbd-export.ts'
 import { lastErrorLine, runTool, type ToolResult } from './tools.ts'
@@ -37,15 +37,6 @@ const createFailure = (result: ToolResult, path: string): GodwitError =>
   /No space left/.test(result.stderr)
     ? new GodwitError({ code: 'DISK_FULL', path })
     : new GodwitError({ code: 'IO', path, why: lastErrorLine('qemu-img', result) })
-
-async function syncFile(path: string): Promise<void> {
-  const file = await open(path, 'r')
-  try {
-    await file.sync()
-  } finally {
-    await file.close()
-  }
-}
 
 type OverlayTerms = Omit<Parameters<typeof openExport>[0], 'at'> & {
   readonly path: string

@@ -2,10 +2,10 @@
  * Whether a guest runs, from what QEMU reports and what its record adds. QEMU pauses a guest that cannot write because its disk is full; this file
  * also tells when such a guest may go on.
  */
-import { statfs } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { z } from 'zod'
 import type { Machine, PauseReason } from '../guests.ts'
+import { freeBytes } from './host-files.ts'
 import type { MachineRecord } from './machine-folder.ts'
 import type { Qmp } from './qmp.ts'
 
@@ -63,15 +63,12 @@ export async function runStateOf(qmp: Qmp, record: () => Recorded): Promise<RunS
   }
 }
 
-export const statusOf = async (qmp: Qmp): Promise<string> =>
-  statusSchema.parse(await qmp.execute('query-status', {}, STATUS_MS)).status
+export const statusOf = async (qmp: Qmp, timeoutMs = STATUS_MS): Promise<string> =>
+  statusSchema.parse(await qmp.execute('query-status', {}, timeoutMs)).status
 
 /** Whether the file systems of the guest's full disks have room again. */
 export async function hasRoom(qmp: Qmp): Promise<boolean> {
-  for (const path of await fullDisks(qmp)) {
-    const { bavail, bsize } = await statfs(dirname(path))
-    if (bavail * bsize < ROOM_BYTES) return false
-  }
+  for (const path of await fullDisks(qmp)) if ((await freeBytes(dirname(path))) < ROOM_BYTES) return false
   return true
 }
 

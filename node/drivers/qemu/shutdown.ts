@@ -7,12 +7,12 @@ import { z } from 'zod'
 import type { GuestAgent } from './guest-agent.ts'
 import { isAlive, type ProcessId } from '../../base/processes.ts'
 import type { Qmp } from './qmp.ts'
+import { POLL_MS } from './waits.ts'
 
 /** A guest ignores its power button until its ACPI driver runs, so the button is pressed again: soon at first, then less often. */
 const PRESS_MS = { min: 250, max: 2_000 }
 /** An agent does not answer a shutdown that it has begun. After this time the button is pressed as well. */
 const AGENT_MS = 10_000
-const POLL_MS = 5
 
 type Asked = {
   readonly process: ProcessId

@@ -11,18 +11,19 @@
  *
  * Invariant: these files are deleted at the next start. So it is only in memory which parts of them are written.
  */
-import { mkdir, rm, statfs } from 'node:fs/promises'
+import { mkdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { DiskState } from '../../../protocols/disk-state.ts'
 import { GodwitError } from '../../../protocols/errors.ts'
 import type { ImageId, VmId } from '../../../protocols/ids.ts'
 import { PARTIAL } from '../../../storage/files/durable.ts'
 import type { Stores } from '../../../storage/files/ingest.ts'
-import { toPromise } from '../../../storage/images/answer-promise.ts'
 import { differenceOf } from '../../../storage/files/image-difference.ts'
 import { dataBytesOf, type Manifest } from '../../../storage/images/manifest.ts'
 import { writeChunks } from './chunk-writes.ts'
+import { freeBytes, manifestOf } from './host-files.ts'
 import { createOverlay, overlayBytes } from './overlays.ts'
+import { turns } from './waits.ts'
 
 /**
  * The most that is written before the destination reports a round: minutes on a slow disk, while a source withdraws a move without
@@ -54,7 +55,7 @@ type Staged = {
   readonly disks: StagedDisk[]
   readonly ended: AbortController
   /** One call after the other. */
-  last: Promise<unknown>
+  readonly inTurn: Ports['inTurn']
 }
 
 type Ports = {
@@ -111,16 +112,10 @@ export class StagedDisks {
   /** @throws GodwitError DISK_FULL before anything is written, when there is no room for it. */
   async stage(vm: VmId, sources: DiskState, bytesMax = DIFFERENCE_BYTES_MAX): Promise<void> {
     if (this.#vms.get(vm)?.ended.signal.aborted === true) await this.drop(vm)
-    const staged = this.#vms.get(vm) ?? {
-      disks: [],
-      ended: new AbortController(),
-      last: Promise.resolve(),
-    }
+    const staged = this.#vms.get(vm) ?? { disks: [], ended: new AbortController(), inTurn: turns() }
     this.#vms.set(vm, staged)
-    const work = staged.last.then(() => this.#stage(vm, staged, sources, bytesMax))
-    staged.last = work.catch(() => {})
     try {
-      await work
+      await staged.inTurn(() => this.#stage(vm, staged, sources, bytesMax))
     } catch (error) {
       await this.drop(vm)
       throw error
@@ -131,7 +126,7 @@ export class StagedDisks {
     const staged = this.#vms.get(vm)
     if (staged === undefined) return
     staged.ended.abort(new GodwitError({ code: 'CANCELLED', what: `the disks of ${vm}` }))
-    await staged.last
+    await staged.inTurn(async () => {})
     await this.#ports.inTurn(async () => {
       // Another call may have dropped it, and a third one may have begun again.
       if (this.#vms.get(vm) !== staged) return
@@ -144,7 +139,7 @@ export class StagedDisks {
   async #stage(vm: VmId, staged: Staged, sources: DiskState, bytesMax: number): Promise<void> {
     await mkdir(this.folder(vm), { recursive: true, mode: 0o700 })
     for (const [index, { image, bytes }] of sources.entries()) {
-      const manifest = await this.#manifest(image)
+      const manifest = await manifestOf(image, this.#ports.stores)
       const place = { path: join(this.folder(vm), `disk${index}.qcow2`), index }
       const size = overlayBytes(bytes, manifest.bytes)
       const old = staged.disks[index]
@@ -191,7 +186,7 @@ export class StagedDisks {
     for (const base of candidates.slice(0, CANDIDATES_MAX)) {
       const limit = best === undefined ? chunksIn(most, manifest) : best.changed.length - 1
       // An earlier version may have deleted the manifest of a base.
-      const changed = await this.#manifest(base)
+      const changed = await manifestOf(base, this.#ports.stores)
         .then((known) => differenceOf(known, manifest, limit))
         .catch(() => undefined)
       if (changed !== undefined) best = { base, changed }
@@ -209,8 +204,7 @@ export class StagedDisks {
     ended.signal.throwIfAborted()
     if (changed.length > 0) {
       disk.content = undefined
-      const { bavail, bsize } = await statfs(this.#ports.folder)
-      if (bavail * bsize < changed.length * manifest.chunkBytes)
+      if ((await freeBytes(this.#ports.folder)) < changed.length * manifest.chunkBytes)
         throw new GodwitError({ code: 'DISK_FULL', path })
       const socket = await this.#ports.openBase(disk.base)
       const { chunks } = this.#ports.stores
@@ -223,10 +217,6 @@ export class StagedDisks {
       )
     }
     disk.content = manifest
-  }
-
-  #manifest(image: ImageId): Promise<Manifest> {
-    return toPromise<Manifest>((done) => this.#ports.stores.manifests.get(image, done))
   }
 }
 

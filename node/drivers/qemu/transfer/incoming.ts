@@ -11,7 +11,7 @@ import { GodwitError } from '../../../../protocols/errors.ts'
 import { connectNbd, type NbdExport } from '../../../../storage/nbd/client.ts'
 import type { RunningGuest } from '../frozen-disks.ts'
 import type { Qmp } from '../qmp.ts'
-import { within } from './deadline.ts'
+import { within } from '../waits.ts'
 import { connectMemory } from './memory-socket.ts'
 import { setCapabilities } from './migration.ts'
 
@@ -57,7 +57,10 @@ export async function receiveGuest(
   const finish = async (): Promise<void> => {
     if (!hasEnded || isHere)
       throw new GodwitError({ code: 'HYPERVISOR', vm: name, why: 'its memory is not complete' })
-    await Promise.all([within(loaded, 'loading the guest', LOAD_MS), ...disks.map((disk) => disk.flush())])
+    await Promise.all([
+      within('loading the guest', LOAD_MS, () => loaded),
+      ...disks.map((disk) => disk.flush()),
+    ])
     // The guest could not write while another writer has its disks.
     for (const disk of disks) await disk.close()
     await qmp.execute('nbd-server-stop')

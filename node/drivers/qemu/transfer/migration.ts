@@ -7,14 +7,15 @@
  * Only `cont` leads out of `postmigrate`. A guest that was paused ends there as well: when its migration completes, and with QEMU 7.2
  * also when it fails from `pre-switchover` on.
  */
-import { setTimeout as sleep } from 'node:timers/promises'
 import { z } from 'zod'
-import { GodwitError } from '../../../../protocols/errors.ts'
 import type { Qmp } from '../qmp.ts'
+import { statusOf } from '../run-state.ts'
+import { waitFor } from '../waits.ts'
 
 /** QEMU first finishes a write to its socket, then takes the disks back. */
 const CANCEL_MS = 30_000
-const POLL_MS = 5
+/** It does so under its global lock, and answers nothing meanwhile. */
+const STATUS_MS = 10_000
 
 const RUNNING = new Set(['setup', 'active', 'pre-switchover', 'device', 'cancelling'])
 
@@ -35,17 +36,12 @@ export async function cancelMigration(qmp: Qmp): Promise<void> {
   const isRunning = async (): Promise<boolean> => RUNNING.has((await migrationOf(qmp)).status)
   if (await isRunning()) await qmp.execute('migrate_cancel')
   // QEMU reports the end of a migration before it has put the guest into its next state.
-  const deadline = performance.now() + CANCEL_MS
-  while ((await isRunning()) || (await statusOf(qmp)) === 'finish-migrate') {
-    if (performance.now() > deadline)
-      throw new GodwitError({ code: 'TIMEOUT', what: 'the end of a migration', afterMs: CANCEL_MS })
-    await sleep(POLL_MS)
-  }
+  await waitFor(
+    'the end of a migration',
+    CANCEL_MS,
+    async () => !(await isRunning()) && (await statusOf(qmp, STATUS_MS)) !== 'finish-migrate',
+  )
 }
-
-/** With more patience than `statusOf` of run-state.ts: QEMU takes the disks back under its global lock. */
-const statusOf = async (qmp: Qmp): Promise<string> =>
-  z.object({ status: z.string() }).parse(await qmp.execute('query-status')).status
 
 /** QEMU reports each state of a migration once. */
 export async function setCapabilities(qmp: Qmp, names: readonly string[], state = true): Promise<void> {

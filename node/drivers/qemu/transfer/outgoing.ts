@@ -14,9 +14,9 @@ import type { ImageId } from '../../../../protocols/ids.ts'
 import type { PauseTerms } from '../../guest-transfer.ts'
 import type { Guest, Leaving } from '../guest.ts'
 import type { Qmp, QmpEvent } from '../qmp.ts'
+import { within } from '../waits.ts'
 import { BusyGuest } from './busy-guest.ts'
 import { restoreBitmaps, trackChanges } from './changed-blocks.ts'
-import { within } from './deadline.ts'
 import { causeOf } from './last-words.ts'
 import { type OutgoingMemory, serveMemory } from './memory-socket.ts'
 import { migrationOf, setCapabilities } from './migration.ts'
@@ -180,7 +180,7 @@ class Transfer {
    */
   #landing(finished: Promise<void>): Promise<void> {
     const { name, migrationStream } = this.#sending
-    const landing = within(finished, `the pause of ${name}`, STILL_MS)
+    const landing = within(`the pause of ${name}`, STILL_MS, () => finished)
     // The caller adds its handler later. Until then this one keeps a failure from ending the process as an unhandled rejection.
     landing.catch(() => migrationStream.close())
     return landing

@@ -1,0 +1,52 @@
+/** How the QEMU driver waits: for its own promises, and for processes that send no event. */
+import { setTimeout as sleep } from 'node:timers/promises'
+import { failureOf, GodwitError } from '../../../protocols/errors.ts'
+import { failed, ok, type Done } from '../../../protocols/outcome.ts'
+
+/** Starts, ends and the pause of a move are prolonged by up to this. */
+export const POLL_MS = 5
+
+/** Calls a port's `done` after the call has returned, and outside the promise, so that an exception in it ends the process. */
+export function answer<T>(work: Promise<T>, done: Done<T>): void {
+  void work.then(
+    (value) => setImmediate(() => done(ok(value))),
+    (error: unknown) => setImmediate(() => done(failed(failureOf(error)))),
+  )
+}
+
+/** @returns Whether `isOver` has become true within `limitMs`. */
+export async function poll(limitMs: number, isOver: () => boolean | Promise<boolean>): Promise<boolean> {
+  const endMs = performance.now() + limitMs
+  while (!(await isOver())) {
+    if (performance.now() > endMs) return false
+    await sleep(POLL_MS)
+  }
+  return true
+}
+
+/** @throws GodwitError TIMEOUT, which names `what`. */
+export async function waitFor(what: string, afterMs: number, isOver: () => Promise<boolean>): Promise<void> {
+  if (!(await poll(afterMs, isOver))) throw new GodwitError({ code: 'TIMEOUT', what, afterMs })
+}
+
+/** Settles as `work` does. @throws GodwitError TIMEOUT when it has made no progress for `afterMs`. The work goes on. */
+export function within<T>(
+  what: string,
+  afterMs: number,
+  work: (progressed: () => void) => Promise<T>,
+): Promise<T> {
+  const late = Promise.withResolvers<never>()
+  const timer = setTimeout(() => late.reject(new GodwitError({ code: 'TIMEOUT', what, afterMs })), afterMs)
+  timer.unref()
+  return Promise.race([work(() => timer.refresh()), late.promise]).finally(() => clearTimeout(timer))
+}
+
+/** A queue: each piece of work begins when the one before has ended, however that was. */
+export function turns(): <T>(work: () => Promise<T>) => Promise<T> {
+  let last: Promise<unknown> = Promise.resolve()
+  return (work) => {
+    const result = last.then(work)
+    last = result.catch(() => {})
+    return result
+  }
+}
