@@ -1,7 +1,7 @@
 /** The parts of a VM that both state machines keep: its spec as text, and the images of its disks. */
+import { diskState } from '../../protocols/disk-state.ts'
 import { GodwitError } from '../../protocols/errors.ts'
-import { imageId } from '../../protocols/ids.ts'
-import { DISKS_MAX, IMAGE_BYTES_MAX, SPEC_BYTES_MAX } from '../../protocols/limits.ts'
+import { DISKS_MAX, SPEC_BYTES_MAX } from '../../protocols/limits.ts'
 import {
   dictionary,
   integer,
@@ -56,4 +56,4 @@ export const specText: Shape<string> = (value, at) => {
 
 export const wanted = VM_RECORD.wanted
 
-export const disks = list(record({ image: imageId, bytes: integer(0, IMAGE_BYTES_MAX) }), DISKS_MAX)
+export const disks = diskState
