@@ -6,6 +6,8 @@ import { failed } from '../protocols/outcome.ts'
 import type { Context } from './api/context.ts'
 import { followEvents } from './api/events/follow.ts'
 import { alertConditions, isAlertReporter, VmStarts } from './api/alert-facts.ts'
+import { resolveInterrupted } from './api/jobs/interrupted.ts'
+import { PlanLeader } from './api/jobs/plans.ts'
 import { Jobs } from './jobs/jobs.ts'
 import { SharedAnswers } from './api/shared-answers.ts'
 import { loadMetrics } from './api/load-metrics.ts'
@@ -70,16 +72,25 @@ export function composeNode(config: NodeConfig, given: Ports, events: NodeEvents
   const shared = {
     binding,
     counts,
-    jobs: new Jobs(ports.clock, identity.peerName, ports.events),
+    jobs: new Jobs(ports, identity.peerName),
     history: new EventHistory(ports),
   }
   let state: 'starting' | 'ready' | 'stopping' | 'stopped' = 'starting'
   const isReady = (): boolean => state === 'ready' && parts.network.removal.failure() === undefined
-  const parts = partsOf(config, ports, shared, () => context, events)
+  const parts = partsOf(
+    config,
+    ports,
+    shared,
+    () => context,
+    () => plans.update(),
+    events,
+  )
   const context = contextOf(config, ports, shared, parts, isReady)
   const copying = copyingOf(identity, ports, shared.history, parts.groups)
   const { groups, guests, network } = parts
   const alerts = alertsOf(context)
+  const plans = new PlanLeader(context)
+  let interrupted: { stop(): void } | undefined
   return {
     context,
     ready: isReady,
@@ -107,6 +118,8 @@ export function composeNode(config: NodeConfig, given: Ports, events: NodeEvents
           if (state === 'starting') {
             state = 'ready'
             alerts.start()
+            interrupted = resolveInterrupted(context)
+            plans.update()
           }
           done()
         })
@@ -118,6 +131,9 @@ export function composeNode(config: NodeConfig, given: Ports, events: NodeEvents
         state = 'stopped'
         copying?.stop()
         alerts.stop()
+        plans.stop()
+        interrupted?.stop()
+        shared.jobs.stop()
         stop(parts, ports)
         // The store writes in order: once this is on disk, everything before it is.
         binding.stop(() => ports.store.write([], true, () => done()))
@@ -138,9 +154,13 @@ function partsOf(
   ports: Ports,
   { binding: { mismatch }, counts, jobs }: Shared,
   context: () => Context,
+  updatePlans: () => void,
   events: NodeEvents,
 ): Parts {
-  const changed = (): void => upkeep.changed()
+  const changed = (): void => {
+    upkeep.changed()
+    updatePlans()
+  }
   const refusal = mismatch === undefined ? undefined : ({ code: 'DATA_MISMATCH', why: mismatch } as const)
   const network = new Network(config.identity, ports, { context, refusal, groups: () => groups }, events)
   const { rpc } = network

@@ -6,7 +6,7 @@ export type Rule<C extends Code> = {
   /** Whether the same request may succeed later without anyone changing anything. */
   readonly retry: boolean
   /** Exit status of the CLI: EXIT_CODES in node/cli/command.ts. */
-  readonly exit: 1 | 2 | 3 | 4 | 5 | 6 | 8
+  readonly exit: 1 | 2 | 3 | 4 | 5 | 6 | 7 | 8
   /** What failed and why, in one line. */
   say(failure: Spelled<Extract<Failure, { code: C }>>): string
   /** What to type next. */
@@ -163,7 +163,7 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
     say: (f) =>
       Object.hasOwn(f, 'check')
         ? `${f.what} ${f.name} has ended with a restart of its peer, and no log has its outcome`
-        : `no ${f.what} named ${f.name}`,
+        : `no ${f.what} named ${f.name}${Array.isArray(f.silent) ? `; not heard from: ${f.silent.join(', ')}` : ''}`,
     next: (f) => (Object.hasOwn(f, 'check') ? f.check : listOf(f.what)),
   },
   JOB_UNWATCHED: {
@@ -171,6 +171,19 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
     exit: 5,
     say: (f) => `${f.peer} does not report job ${f.job}; ${f.meanwhile}`,
     next: (f) => `godwit job watch ${f.job}`,
+  },
+  JOB_INTERRUPTED: {
+    retry: true,
+    exit: 1,
+    say: (f) => `${f.what} was interrupted by a restart of ${f.peer}`,
+    next: (f) => f.next,
+  },
+  STEPS_FAILED: {
+    retry: false,
+    exit: 7,
+    say: (f) =>
+      `the steps for ${f.names.slice(0, 8).join(', ')} have failed, of ${f.steps} in all; the first: ${f.why}`,
+    next: (f) => `godwit job show ${f.job}`,
   },
   AMBIGUOUS: {
     retry: false,

@@ -31,8 +31,10 @@ export type Failure =
   | ({ code: 'CONFIG_INVALID'; why: string } & Place)
   | ({ code: 'SPEC_INVALID'; why: string } & Place)
   /** `check`: of a job that a command has seen before; what to type. */
-  | { code: 'NOT_FOUND'; what: string; name: string; check?: string }
+  | { code: 'NOT_FOUND'; what: string; name: string; check?: string; silent?: string[] }
   | { code: 'JOB_UNWATCHED'; job: string; peer: string; meanwhile: string }
+  | { code: 'JOB_INTERRUPTED'; what: string; peer: string; next: string }
+  | { code: 'STEPS_FAILED'; job: string; names: string[]; steps: number; why: string }
   | { code: 'AMBIGUOUS'; what: string; name: string; choices: string[] }
   | { code: 'NAME_TAKEN'; what: string; name: string }
   | { code: 'UNSUPPORTED'; what: string }

@@ -69,6 +69,7 @@ export const MACHINE_LAYOUT_THREE = 20
 export const REPEATED_JOINS = 21
 export const RENAMED_DEPENDENCIES = 22
 export const STOPS_WHILE_WAITING = 23
+export const PLANS = 24
 
 /** docs/PROTOCOLS.md is printed from this table. */
 export const FEATURES: readonly Feature[] = [
@@ -216,6 +217,12 @@ export const FEATURES: readonly Feature[] = [
     name: 'starts and stops while a move waits',
     gates: 'field `wanted` of `move-take`',
     until: 'a VM that waits to move to another site is started or stopped only after its move is cancelled',
+  },
+  {
+    level: PLANS,
+    name: 'plans',
+    gates: 'commands `plan-start`, `plan-step` and `plan-cancel` of a site group',
+    until: 'the command carries out a drain or a batch of moves itself, and has to keep running',
   },
 ]
 

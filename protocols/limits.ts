@@ -274,7 +274,7 @@ export const NETWORK_CONFIG_LENGTH_MAX = 4_096
 assert(SPEC_BYTES_MAX * 2 < PROPOSAL_BYTES_MAX)
 /** How soon after a synced write an older copy of the data folder is detected. Costs two fsyncs each time. */
 export const BINDING_RAISE_MS = 1_000
-/** Moves that one command has started and that have not ended: it follows each of them. */
+/** Moves of one plan that have started and not ended: its leader follows each of them. */
 export const MOVES_AHEAD_MAX = 16
 /** Checks after one move. A guest's agent runs one command after the other. */
 export const CHECKS_MAX = 8
@@ -284,8 +284,24 @@ export const CHECK_LENGTH_MAX = 1_000
 export const JSON_DEPTH_MAX = 32
 /** Of all maps of one request. A spec with every card, disk and label has 300; a peer that passes a request on tries each for a default. */
 export const REQUEST_KEYS_MAX = 1_024
-/** Finished jobs that a peer remembers. */
-export const JOBS_KEPT = 256
+/** Finished jobs that a peer keeps, at about 1 KiB each: a job every ten minutes for JOB_KEPT_MS. */
+export const JOBS_KEPT = 1_024
+/** After the end of a job: an operator who is back after a weekend, or a week, still reads it. */
+export const JOB_KEPT_MS = 7 * 86_400_000
+/** Of a job's view, and of what was asked for. All checks of a move fit, in any script. */
+export const JOB_RECORD_BYTES_MAX = 64 * 1024
+/** In one list of the whole mesh, besides those that run. */
+export const JOBS_LISTED_MAX = 10_000
+/** Steps of a plan: it fits into one entry of a log, and into one answer. A command carries out a larger one itself. */
+export const PLAN_STEPS_MAX = 256
+/** Steps of all plans in a site's state, at about 1 KiB each. The oldest plans that have ended make room. */
+export const PLAN_STEPS_KEPT = 2_048
+/** The options of a plan, as JSON: all checks of a move fit. */
+export const PLAN_TERMS_LENGTH_MAX = 32 * 1024
+/** A failure, a forecast or the warnings of a step. */
+export const STEP_TEXT_MAX = 1_200
+/** One answer with jobs crosses a link of 1 Mbit/s well within REQUEST_MS. */
+export const JOB_PAGE_LENGTH_MAX = 96 * 1024
 
 // Journal --------------------------------------------------------------------------------------------------------
 

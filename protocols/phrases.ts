@@ -33,6 +33,7 @@ const ROWS = {
   peers: row(() => 'peers'),
   sites: row(() => 'sites'),
   'hosts-of-site': row(() => 'hosts of one site'),
+  'steps-of-plans': row(() => 'moves in the open drains and batches of one site'),
   'vms-of-site': row(() => 'VMs of one site'),
   // ILLEGAL_STATE: what is, and cannot become
   'last-peer': row(() => 'the last peer of the mesh'),

@@ -2,6 +2,7 @@
  * The commands that operators type at running peers, at any moment, on any host and about any VM: a row for each
  * operation that changes something. The only care they take is to leave enough peers for a mesh.
  */
+import { showPlans } from '../node/api/jobs/plans.ts'
 import { type Method, OPERATIONS } from '../node/rpc/operations.ts'
 import type { Outcome } from '../protocols/outcome.ts'
 import type { Acknowledged } from './checkers/acknowledged.ts'
@@ -40,7 +41,9 @@ function pickVm({ acknowledged, dice }: Desk): string | undefined {
 const pickGroup = ({ dice }: Desk): string => dice.pick(['mesh', 'site'])
 
 function pickJob({ cluster, dice }: Desk): string | undefined {
-  const jobs = cluster.hosts.flatMap(({ node }) => node?.context.jobs.list() ?? [])
+  const jobs = cluster.hosts.flatMap(({ node }) =>
+    node === undefined ? [] : [...node.context.jobs.list(), ...showPlans(node.context)],
+  )
   const running = new Set(jobs.filter(({ state }) => state === 'running').map(({ id }) => id))
   return running.size === 0 ? undefined : dice.pick([...running])
 }
@@ -94,12 +97,23 @@ export const COMMANDS: Partial<Record<Method, Command>> = {
     },
   },
   'vm.move': {
-    weight: 12,
+    weight: 11,
     type(desk) {
       const name = pickVm(desk)
       const { name: peer, site } = desk.dice.pick(desk.cluster.hosts).terms
       if (name === undefined) return undefined
       return { params: { name, to: desk.dice.pick([peer, site, 'auto']), mode: desk.dice.pick(MODES) } }
+    },
+  },
+  'vm.move-batch': {
+    weight: 1,
+    type(desk) {
+      const { cluster, dice } = desk
+      const names = [pickVm(desk), pickVm(desk), pickVm(desk)].filter((name) => name !== undefined)
+      const to = dice.pick([dice.pick(cluster.hosts).terms.site, 'auto'])
+      return names.length === 0
+        ? undefined
+        : { params: { names, to, mode: dice.pick(MODES), isEager: dice.chance(0.3) } }
     },
   },
   'job.cancel': {
@@ -111,9 +125,11 @@ export const COMMANDS: Partial<Record<Method, Command>> = {
   },
   'peer.drain': {
     weight: 1,
-    type: ({ cluster, dice }) => ({
-      params: { name: dice.pick(cluster.hosts).terms.name, undo: dice.chance(0.5) },
-    }),
+    type({ cluster, dice }) {
+      const { name } = dice.pick(cluster.hosts).terms
+      const draw = dice()
+      return { params: { name, undo: draw < 0.5, ...(draw > 0.75 && { moveTo: 'auto' }) } }
+    },
   },
   'peer.remove': {
     weight: 1,

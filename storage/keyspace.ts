@@ -39,6 +39,10 @@ export const KEYSPACE = {
     prefix: 'move/',
     what: 'moves from this host, by VM: what the operator asked for, and how long the guest was paused',
   },
+  job: {
+    prefix: 'job/',
+    what: 'jobs of this peer: what was asked for while they run, and their end for a week',
+  },
   doubt: {
     prefix: 'doubt/',
     what: 'VMs whose grant came with a replaced folder, until their group confirms it',

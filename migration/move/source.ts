@@ -54,9 +54,9 @@ export type Phase =
   | 'done'
   | 'cancelled'
 
-/** The phases before the VM's mark is committed. A restart of the source in one of them ends the move. */
+/** The phases before the VM's mark is committed. After a restart of the source in one of them, only its job knows the move. */
 export const UNMARKED: ReadonlySet<string> = new Set<Phase>(['reserving', 'intending', 'marking'])
-/** Why such a move has ended. */
+/** Why such a move has ended, if it cannot begin again. */
 export const NOT_BEGUN = 'its source was restarted before it began'
 
 /** The failure of such a move. @param to As an operator would name it. */

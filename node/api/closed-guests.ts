@@ -52,8 +52,11 @@ function wayIn(context: Context, method: string, params: unknown): string | unde
   // It needs a ticket, and the request for that is checked.
   if (method === 'guest.connect') return undefined
   if (reaches === 'guest' || reaches === 'serial-log') return method.replace('.', ' ')
-  if (method !== 'vm.move' && method !== 'vm.forecast') return undefined
-  const { to } = { ...(params as object) } as { readonly to?: unknown }
+  const { moveTo, to = moveTo } = { ...(params as object) } as {
+    readonly moveTo?: unknown
+    readonly to?: unknown
+  }
+  if (!['vm.move', 'vm.move-batch', 'vm.forecast'].includes(method) && moveTo === undefined) return undefined
   return typeof to === 'string' && isThisSite(context, to) ? undefined : 'a move out of the site'
 }
 

@@ -21,7 +21,9 @@ import { pruneImages, confirmCopies } from './images/prune.ts'
 import { publishImage, unpublishImage } from './images/publish.ts'
 import { planPull } from './images/pull-plan.ts'
 import { pullImage } from './images/pull.ts'
-import { cancelJob, showJob } from './job-handlers.ts'
+import { jobsOfSite, listAllJobs, showJobPage } from './jobs/list.ts'
+import { moveBatch, storePlan } from './jobs/plans.ts'
+import { cancelJob, showJob } from './jobs/show-and-cancel.ts'
 import { answerLoad, showTop } from './load.ts'
 import { checkAtSite, checkOnHost } from './moves/destination-checks.ts'
 import { answerCost } from './moves/forecast.ts'
@@ -39,7 +41,7 @@ import { isElectable, readPosition, saveSnapshot, showHealth, transferLeadership
 import { answerRoundTrips, showRoundTrips } from './round-trips.ts'
 import { showLinks } from './show-links.ts'
 import { showProblems, showStatusWithProblems } from './show-problems.ts'
-import { showAllGroups, showJobs, showNamedPeer, showPeers, showPlan, showSites, showTokens } from './show.ts'
+import { showAllGroups, showNamedPeer, showPeers, showPlan, showSites, showTokens } from './show.ts'
 import { testAlerts } from './test-alert.ts'
 import { connectGuest, openConsole, openScreen, runInGuest, showAddresses, showVmLog } from './vms/access.ts'
 import { listVms, showVmPage } from './vms/all-vms.ts'
@@ -90,7 +92,8 @@ export const HANDLERS: { readonly [M in RequestName]: Run<CallOf<M>> } = {
   'image.kept.delete': deleteKept,
   'image.prune': pruneImages,
 
-  'job.list': view(showJobs),
+  'job.list': view(jobsOfSite),
+  'job.list-all': listAllJobs,
   'job.show': showJob,
   'job.cancel': cancelJob,
 
@@ -141,6 +144,7 @@ export const HANDLERS: { readonly [M in RequestName]: Run<CallOf<M>> } = {
   'vm.create': createVm,
   'vm.delete': deleteVm,
   'vm.move': moveVm,
+  'vm.move-batch': moveBatch,
   'vm.forecast': forecastWithoutChecks,
   'vm.rehearse': rehearseMove,
   'vm.plan': view(showPlan),
@@ -156,6 +160,8 @@ export const HANDLERS: { readonly [M in RequestName]: Run<CallOf<M>> } = {
     ports.drivers.disks.variables(params.name, (outcome) =>
       done(outcome.ok ? ok({ variables: Buffer.from(outcome.value ?? []).toString('base64') }) : outcome),
     ),
+  'job.page': showJobPage,
+  'plan.store': storePlan,
   'job.recorded': answerRecordedMove,
   'vm.find': answerSearch,
   'vm.page': showVmPage,

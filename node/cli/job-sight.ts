@@ -7,10 +7,8 @@
  *   the logs: its guest is starting     is shown                                       until --timeout
  *   the logs: it is undecided           goes on when its source is back                AWAY_MS
  *   no peer has it, and its own is away may go on there, if that peer is only cut off  AWAY_MS
- *   no peer has it, and its own is back has ended with the restart                     FORGOTTEN_MS
- *   not the peer of this command        goes on if it is a move, or runs elsewhere     AWAY_MS
- *
- * A move survives its source only from its mark on, so the command promises that only once it has seen a later phase.
+ *   no peer has it, and its own is back has ended: an older peer keeps no jobs       FORGOTTEN_MS
+ *   not the peer of this command        goes on, or has failed with that peer          AWAY_MS
  */
 import { type Failure, failureOf, GodwitError } from '../../protocols/errors.ts'
 import { notBegun, UNMARKED } from '../../migration/move/source.ts'
@@ -23,6 +21,9 @@ export const ANSWER_MS = 5_000
 export const AWAY_MS = 90_000
 /** A peer that has restarted reads its logs, connects to the others, and resumes its moves. */
 const FORGOTTEN_MS = 10_000
+
+/** Kinds of jobs that go on after a restart of their peer. */
+const LASTING: ReadonlySet<JobView['kind']> = new Set(['move', 'move-batch', 'drain', 'image-pull'])
 
 /** With these the peer of the command does not answer. The last one is that of an operator's machine. */
 export const isPeerAway = ({ code }: Failure): boolean =>
@@ -92,11 +93,6 @@ export class JobSight {
     return (this.#last ?? this.#terms.begun)?.kind
   }
 
-  /** The condition under which a move goes on, as the end of a sentence. */
-  get #ifBegun(): string {
-    return this.#last === undefined || UNMARKED.has(this.#last.phase) ? ', unless it had not begun yet' : ''
-  }
-
   get #watch(): string {
     return `godwit job watch ${this.#id}`
   }
@@ -105,8 +101,8 @@ export class JobSight {
     if (failure.code === 'STOPPING') this.#session.close()
     const isElsewhere = this.#last !== undefined && this.#last.peer !== this.#session.peer
     const meanwhile =
-      this.#kind === 'move'
-        ? `the move goes on, at the latest when this peer is back${this.#ifBegun}`
+      this.#kind !== undefined && LASTING.has(this.#kind)
+        ? `the ${this.#kind.replace(/^\w+-/, '')} goes on, at the latest when this peer is back`
         : isElsewhere
           ? `job ${this.#id} goes on at its own peer`
           : `job ${this.#id} has ended if this peer was running it`
@@ -119,7 +115,7 @@ export class JobSight {
   }
 
   #interrupted({ peer, site, subject }: JobView): Absence {
-    return this.#away(`${site}/${peer}`, `the move of ${subject} goes on when it is back${this.#ifBegun}`)
+    return this.#away(`${site}/${peer}`, `the move of ${subject} goes on when it is back`)
   }
 
   #away(peer: string, meanwhile: string): Absence {
@@ -131,7 +127,7 @@ export class JobSight {
   }
 
   async #withoutJob(): Promise<Absence> {
-    const away = await this.#awayPeer()
+    const away = this.#last?.steps === undefined ? await this.#awayPeer() : `site ${this.#last.site}`
     if (away !== undefined) return this.#away(away, 'the job goes on if that peer is only cut off')
     const { phase = '', subject = 'NAME', toPeer, toSite } = this.#last ?? {}
     if (this.#kind === 'move' && UNMARKED.has(phase)) {
@@ -162,7 +158,7 @@ export class JobSight {
 
   /** The peer of the job, unless it is known to be connected. */
   async #awayPeer(): Promise<string | undefined> {
-    if (this.#last === undefined) return undefined
+    if (!this.#last?.peer) return undefined
     const { peer, site } = this.#last
     const name = site === undefined ? peer : `${site}/${peer}`
     const isConnected = await this.#session.ask('peer.show', { name }, ANSWER_MS).then(

@@ -11,7 +11,7 @@ import { ANSWER_MS, JobSight, type SightTerms } from './job-sight.ts'
 import { progress } from './progress.ts'
 import type { Session } from './session.ts'
 
-const LOOK_MS = 250
+export const LOOK_MS = 250
 /** Within this time, a second Ctrl-C cancels the job. */
 const SECOND_MS = 2_000
 
@@ -24,7 +24,13 @@ export type FollowTerms = SightTerms & {
   readonly needsCommand?: boolean
   readonly timeoutMs?: number
   /** Gets the job each time that it is looked at. */
-  readonly see?: ((job: Pick<JobView, 'id' | 'phase'>) => void) | undefined
+  readonly see?: (job: JobView) => void
+  /** Its progress is not drawn. */
+  readonly isSilent?: boolean
+  /** It is a step of a plan, whose follower takes Ctrl-C. */
+  readonly isPart?: boolean
+  /** Ends the wait as Ctrl-C does, without a word. */
+  readonly isOver?: () => boolean
 }
 
 /** @throws Refused if the job fails; GodwitError TIMEOUT while it continues. */
@@ -36,11 +42,14 @@ export async function follow(
     needsCommand = false,
     timeoutMs = session.timeoutMs,
     see,
+    isSilent = false,
+    isPart = false,
+    isOver,
     ...terms
   }: FollowTerms = {},
 ): Promise<{ job: JobView } | { exit: number }> {
   const { io } = session
-  const drawing = progress(session, session.has('quiet'))
+  const drawing = progress(session, isSilent || session.has('quiet'))
   const sight = new JobSight(session, id, terms, (text) => {
     drawing.end()
     session.note(text)
@@ -50,6 +59,7 @@ export async function follow(
   let detachMs = Number.POSITIVE_INFINITY
   let cancelling = false
   const ignore = io.onInterrupt(() => {
+    if (isPart) return
     interrupts += needsCommand ? 2 : 1
     if (interrupts > 1) return
     drawing.end()
@@ -60,6 +70,7 @@ export async function follow(
     for (;;) {
       const job = await sight.look()
       if (job !== undefined) {
+        see?.(job)
         if (job.state !== 'running') {
           drawing.end()
           if (interrupts > 1 && job.state === 'cancelled') {
@@ -69,9 +80,9 @@ export async function follow(
           if (job.state === 'done' || (isCancelled && job.state === 'cancelled')) return { job }
           throw failureOfJob(job)
         }
-        if (interrupts === 0) see?.(job)
         if (interrupts === 0 || cancelling) drawing.show(job)
       }
+      if (isOver?.() === true) return { exit: INTERRUPTED }
       if (interrupts > 1 && !cancelling) {
         cancelling = true
         session.note('Cancelling.')
@@ -130,6 +141,8 @@ const LABELS: Readonly<Record<string, string>> = { whyCold: 'powered off' }
 
 const DONE: Readonly<Record<JobView['kind'], string>> = {
   move: 'moved',
+  'move-batch': 'moved',
+  drain: 'drained',
   'image-import': 'imported',
   'image-export': 'exported',
   'image-verify': 'verified',

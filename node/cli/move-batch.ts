@@ -1,112 +1,193 @@
 /**
- * Several moves of one command: `vm move web db`, `peer drain --move-vms`. They start in the order of their dependencies, and the next
- * one starts as soon as it slows down none that runs. A move that waits for its hours needs no link, so the next one sends its data.
- *
- * Invariant: a guest changes hosts after those that it depends on. The peers see to that (`after`), also when this command has ended.
+ * Several moves of one command: `vm move web db`, `peer drain --move-vms`. They are the steps of a plan that the site's leader carries
+ * out (node/jobs/plan-runner.ts). The command only follows it, and prints each move as if it had started that.
  */
-import { MOVES_AHEAD_MAX } from '../../protocols/limits.ts'
-import type { JobView } from '../rpc/views.ts'
-import { INTERRUPTED } from './job-wait.ts'
-import { type MovingVm, sortedForMove } from './move-order.ts'
+import { type Failure, failureOf, GodwitError } from '../../protocols/errors.ts'
+import { RULES } from '../../protocols/error-rules.ts'
+import type { Moves } from '../jobs/move-steps.ts'
+import type { JobView, PlanStepView } from '../rpc/views.ts'
+import { finish, showStarted, START_MS } from './commands/job.ts'
+import { failureOfJob, Refused } from './failures.ts'
+import { AWAY_MS } from './job-sight.ts'
+import { follow, type FollowTerms, INTERRUPTED } from './job-wait.ts'
+import { tellForecast } from './move-start.ts'
 import type { Session } from './session.ts'
 import { runEach } from './several.ts'
 
-/** What one move of several is told, and tells. */
-export type Turn = {
-  /**
-   * Resolves when the move may start, with the jobs whose guests change hosts before its own; undefined after Ctrl-C.
-   *
-   * @param atOnce How many moves like it fit side by side. Called while the link is not full, because it measures the link.
-   */
-  wait(atOnce: () => Promise<number>): Promise<string[] | undefined>
-  /** Its job as it is now. */
-  see(job: Pick<JobView, 'id' | 'phase'>): void
-}
-
-type Started = { readonly vm: MovingVm; share: number; job?: string; isWaiting: boolean }
-
 const VM = { name: 'vm', summary: 'VM to move', several: 'at once' } as const
-/** Shares are fractions. */
-const WHOLE = 1.001
+/** For the leader to record the end of the last move. */
+const END_MS = 3_000
 
-export async function moveInTurns(
-  session: Session,
-  typed: readonly string[],
-  move: (session: Session, turn: Turn) => Promise<number>,
-): Promise<number> {
-  const vms = await sortedForMove(session, typed)
-  const batch = new Batch(session)
-  const exit = await runEach(
+export async function moveSeveral(session: Session, moves: Moves): Promise<number> {
+  const started = await unlessOlder(session.ask('vm.move-batch', moves, START_MS))
+  return followMoves(
     session,
-    VM,
-    (each) =>
-      batch.run(vms.find((vm) => vm.typed === each.word('vm')) as MovingVm, (turn) => move(each, turn)),
-    vms.map((vm) => vm.typed),
+    (started?.value as { job: string } | undefined)?.job ?? moves,
+    session.timeoutMs,
+    moves,
   )
-  const left = vms.filter((vm) => !batch.begun.has(vm)).map(({ name }) => name)
-  if (exit === INTERRUPTED && left.length > 0) session.note(`Not started: ${left.join(' ')}`)
-  return exit
 }
 
-class Batch {
-  readonly begun = new Set<MovingVm>()
-  /** Nobody watches these moves, or all wake at the same hour: each guest waits for all before it. */
-  readonly #isStrict: boolean
-  readonly #isDetached: boolean
-  readonly #started = new Set<Started>()
-  /** Resolves when the move before has its job, or has failed. */
-  #last: Promise<void> = Promise.resolve()
-  #changed = Promise.withResolvers<void>()
-  #isInterrupted = false
+/** Undefined if a peer is too old for the request. */
+export const unlessOlder = <T>(answer: Promise<T>): Promise<T | undefined> =>
+  answer.catch((error: unknown) => {
+    if (failureOf(error).code === 'UNSUPPORTED') return undefined
+    throw error
+  })
 
-  constructor(session: Session) {
-    this.#isDetached = session.has('detach')
-    this.#isStrict = this.#isDetached || session.text('cutoverWindow') !== undefined
-  }
-
-  async run(vm: MovingVm, move: (turn: Turn) => Promise<number>): Promise<number> {
-    const [before, begun] = [this.#last, Promise.withResolvers<void>()]
-    this.#last = begun.promise
-    await before
-    const own: Started = { vm, share: 0, isWaiting: false }
-    try {
-      const exit = await move({
-        wait: (atOnce) => this.#wait(own, atOnce),
-        see: ({ id, phase }) => {
-          Object.assign(own, { job: id, isWaiting: phase === 'waiting' })
-          begun.resolve()
-          this.#changed.resolve()
-        },
+/**
+ * @param plan The id of its job; or the moves, if no peer keeps the plan and this command has to carry it out.
+ * @param timeoutMs For each move.
+ */
+export async function followMoves(
+  session: Session,
+  plan: string | Moves,
+  timeoutMs: number,
+  { checks }: Partial<Moves> = {},
+): Promise<number> {
+  const { io } = session
+  const isKept = typeof plan === 'string'
+  const news = new News(session, timeoutMs)
+  let endMs = Infinity
+  const isOver = (): boolean => io.nowMs() >= endMs
+  const ignore = io.onInterrupt(() => news.interrupt())
+  const see = (job: JobView): void => news.see(job)
+  if (isKept) session.note(`The moves are job ${plan}, which goes on without this command.`)
+  const carried = isKept
+    ? follow(session, plan, {
+        begun: { kind: 'move-batch' },
+        timeoutMs: Infinity,
+        isSilent: true,
+        see,
+        isOver,
       })
-      this.#isInterrupted ||= exit === INTERRUPTED
-      return exit
-    } finally {
-      if (!this.#isDetached) this.#started.delete(own)
-      begun.resolve()
-      this.#changed.resolve()
+    : import('./own-plan.ts').then(({ carryOut }) =>
+        carryOut(session, plan, see, () => isOver() || news.isInterrupted),
+      )
+  const ended = carried.then(
+    () => {},
+    (error: unknown) => news.fail(error),
+  )
+  try {
+    const steps = await news.until(({ steps: all }) => all)
+    if (steps === undefined) return INTERRUPTED
+    // Ctrl-C is for the whole plan, if that goes on without this command.
+    const terms = {
+      timeoutMs,
+      isChecked: checks !== undefined,
+      ...(isKept && { isOver: () => news.isInterrupted, isPart: true }),
     }
+    const names = steps.map(({ typed }) => typed)
+    const exit = await runEach(session, VM, (each) => followStep(each, news, terms), names)
+    const left = news.job?.steps?.filter(({ state }) => state === 'pending').map(({ name }) => name) ?? []
+    if (!isKept && left.length > 0) session.note(`Not started: ${left.join(' ')}`)
+    return exit
+  } finally {
+    if (!news.isInterrupted) endMs = io.nowMs() + (session.has('detach') ? 0 : END_MS)
+    await ended
+    ignore()
+  }
+}
+
+async function followStep(session: Session, news: News, terms: FollowTerms): Promise<number> {
+  const isOwn = ({ state, typed }: PlanStepView): boolean =>
+    typed === session.word('vm') && state !== 'pending'
+  const step = await news.until(({ steps }) => steps?.find(isOwn))
+  if (step === undefined) return INTERRUPTED
+  const { forecast, job, name, refusal, state, warnings } = step
+  if (state === 'done' && job === '') return 0
+  if (job === '' && refusal !== undefined && Object.hasOwn(RULES, refusal.code))
+    throw new GodwitError(refusal as Failure)
+  if (job === '') throw failureOfJob({ ...(news.job as JobView), next: '', ...whyWithoutJob(step) })
+  tellForecast(session, name, forecast)
+  session.warn(warnings)
+  if (session.has('detach')) return showStarted(session, { job, ...(warnings && { warnings }) })
+  try {
+    return await finish(session, job, undefined, { ...terms, begun: { kind: 'move' } })
+  } catch (error) {
+    if (!(error instanceof Refused)) throw error
+    // The job has failed. The plan may give the step another one.
+    const isAfter = (each: PlanStepView): boolean =>
+      each.typed === step.typed && (each.job !== job || each.state !== 'running')
+    const after = await news.until(({ steps }) => steps?.find(isAfter)).catch(() => undefined)
+    if (after === undefined || after.job === job) throw error
+    session.note(`${error.message}; the move of ${name} starts again when that has passed`)
+    return followStep(session, news, terms)
+  }
+}
+
+const whyWithoutJob = ({ code, error, name, state }: PlanStepView): Partial<JobView> =>
+  state === 'cancelled'
+    ? { code: 'CANCELLED', error: `the move of ${name} was cancelled before it began` }
+    : { code, error }
+
+/** The plan as it was seen last, for the runs that wait for their step. */
+class News {
+  job: JobView | undefined
+  isInterrupted = false
+  readonly #session: Session
+  readonly #timeoutMs: number
+  #failure: { readonly error: unknown } | undefined
+  #changed = Promise.withResolvers<void>()
+  /** What has to change for the plan to count as going on, and since when it has not. */
+  #standing = { text: '', sinceMs: 0 }
+
+  constructor(session: Session, timeoutMs: number) {
+    this.#session = session
+    this.#timeoutMs = timeoutMs
   }
 
-  async #wait(own: Started, atOnce: () => Promise<number>): Promise<string[] | undefined> {
-    if (!this.#isDetached) {
-      await this.#untilRoom(1 - 1 / MOVES_AHEAD_MAX)
-      if (!this.#isInterrupted) own.share = 1 / (await atOnce())
-      await this.#untilRoom(WHOLE - own.share)
-    }
-    if (this.#isInterrupted) return undefined
-    const ahead = [...this.#started].filter(({ vm }) => this.#isStrict || own.vm.dependsOn.includes(vm.name))
-    this.#started.add(own)
-    this.begun.add(own.vm)
-    return ahead.flatMap(({ job }) => job ?? []).slice(-MOVES_AHEAD_MAX)
+  see(job: JobView): void {
+    const { id, steps = [], waitsFor: peer = '' } = job
+    const nowMs = this.#session.io.nowMs()
+    const text = [peer, ...steps.map(({ state }) => state)].join()
+    if (text !== this.#standing.text) this.#standing = { text, sinceMs: nowMs }
+    const afterMs = nowMs - this.#standing.sinceMs
+    this.job = job
+    this.#failure = undefined
+    if (peer !== '' && afterMs >= AWAY_MS)
+      this.fail(
+        new GodwitError({
+          code: 'JOB_UNWATCHED',
+          job: id,
+          peer,
+          meanwhile: 'the other moves start when it is back',
+        }),
+      )
+    else if (afterMs >= this.#timeoutMs)
+      this.fail(
+        new GodwitError({
+          code: 'TIMEOUT',
+          what: 'the wait for its turn',
+          afterMs: this.#timeoutMs,
+          next: 'godwit job list',
+        }),
+      )
+    else this.#wake()
   }
 
-  /** Until the moves that send take no more than this share of link and CPUs. */
-  async #untilRoom(share: number): Promise<void> {
-    const taken = (): number =>
-      [...this.#started].reduce((sum, each) => sum + (each.isWaiting ? 0 : each.share), 0)
-    while (taken() > share && !this.#isInterrupted) {
-      this.#changed = Promise.withResolvers()
-      await this.#changed.promise
+  fail(error: unknown): void {
+    this.#failure = { error }
+    this.#wake()
+  }
+
+  interrupt(): void {
+    this.isInterrupted = true
+    this.#wake()
+  }
+
+  /** Undefined after Ctrl-C. @throws Why the plan cannot be followed any further. */
+  async until<T>(find: (job: JobView) => T | undefined): Promise<T | undefined> {
+    for (; !this.isInterrupted; await this.#changed.promise) {
+      const found = this.job && find(this.job)
+      if (found !== undefined) return found
+      if (this.#failure !== undefined) throw this.#failure.error
     }
+    return undefined
+  }
+
+  #wake(): void {
+    this.#changed.resolve()
+    this.#changed = Promise.withResolvers()
   }
 }

@@ -1,58 +1,28 @@
-/** Starts one move and follows it: alone, or in its turn among several (move-batch.ts). */
+/** Starts one move and follows it. */
 import { failureOf } from '../../protocols/errors.ts'
 import type { MoveForecast } from '../rpc/views.ts'
 import { start } from './commands/job.ts'
 import { agreed } from './confirmation.ts'
 import { humanBytes, humanRange, humanSeconds } from './human.ts'
-import { INTERRUPTED } from './job-wait.ts'
-import type { Turn } from './move-batch.ts'
 import type { Session } from './session.ts'
 
 /** The move begins then, without a forecast. */
 const FORECAST_MS = 15_000
 
-type Terms = {
-  /** Of the VM, as it is shown. */
-  readonly name: string
-  readonly turn?: Turn | undefined
-  readonly timeoutMs?: number
+export async function startMove(session: Session, params: { readonly name: string }): Promise<number> {
+  const { name } = params
+  const expected = isRead(session) ? await forecast(session, params, FORECAST_MS) : undefined
+  tellForecast(session, name, expected)
+  if (expected?.warnings !== undefined && !(await agreed(session, `Move ${name} all the same?`))) return 1
+  return start(session, 'vm.move', params, undefined, { isChecked: 'checks' in params })
 }
 
-export async function startMove(
-  session: Session,
-  params: object,
-  { name, turn, ...given }: Terms,
-): Promise<number> {
-  const terms = { ...given, isChecked: 'checks' in params }
-  // A person reads it before the move goes on. A script would only wait longer.
-  const isRead = session.io.stderrTty && !session.has('quiet') && !session.has('detach')
-  const predict = async (): Promise<MoveForecast | undefined> => {
-    const expected = await forecast(session, params, FORECAST_MS)
-    if (expected !== undefined && isRead) session.note(forecastLine(name, expected))
-    return expected
-  }
-  if (turn === undefined) {
-    const expected = isRead ? await predict() : undefined
-    if (expected?.warnings !== undefined && !(await agreed(session, `Move ${name} all the same?`))) return 1
-    return start(session, 'vm.move', params, undefined, terms)
-  }
-  const after = await turn.wait(async () => (await predict())?.atOnce ?? 1)
-  if (after === undefined) return INTERRUPTED
-  const watched = { ...terms, see: turn.see.bind(turn) }
-  try {
-    return await start(
-      session,
-      'vm.move',
-      { ...params, ...(after.length > 0 && { after }) },
-      undefined,
-      watched,
-    )
-  } catch (error) {
-    // An older peer keeps no order. It makes no forecast either, so its moves overlap only with --detach.
-    const failure = failureOf(error)
-    if (failure.code !== 'UNSUPPORTED' || after.length === 0) throw error
-    return start(session, 'vm.move', params, undefined, watched)
-  }
+/** A person reads a forecast before the move goes on. A script would only wait longer. */
+const isRead = (session: Session): boolean =>
+  session.io.stderrTty && !session.has('quiet') && !session.has('detach')
+
+export function tellForecast(session: Session, name: string, expected: MoveForecast | undefined): void {
+  if (expected !== undefined && isRead(session)) session.note(forecastLine(name, expected))
 }
 
 /** Undefined if a peer is of an older version, or takes too long. @throws GodwitError why the VM cannot move. */

@@ -62,6 +62,7 @@ function line(job: JobView, nowMs: number): string {
   const { bytesPerSecond, etaSeconds, kind, phase, sources, step, subject, waitsFor, wireBytes } = job
   const { expectedStandstillMs: expected } = job
   const parts = [`${kind} ${subject}: ${phase}`]
+  if (job.steps !== undefined) parts.push(job.result['steps'] ?? '')
   if (waitsFor) parts.push(`waits for ${waitsFor}`)
   if (job.windowOpensAt) parts.push(`changes hosts at ${windowOf(job, nowMs)}`)
   const shown = shownOf(job)

@@ -50,7 +50,10 @@ type Shared = {
 }
 
 /** `failures`: of the other names of the command; part of the JSON. */
-type Answers = Answered & { readonly failures?: readonly ErrorEnvelope[] }
+type Answers = Answered & {
+  readonly failures?: readonly ErrorEnvelope[]
+  readonly warnings?: readonly string[]
+}
 
 /** Takes what a command would print. */
 type Sink = (kind: string, answered: Answered) => void
@@ -146,7 +149,7 @@ export class Session implements Typed {
   /** Prints data to stdout, and warnings to stderr. */
   async show(kind: string, answered: Answers, output: Output = this.output): Promise<void> {
     if (this.#sink !== undefined) return this.#sink(kind, answered)
-    const { asOf, failures = [], value } = answered
+    const { asOf, failures = [], value, warnings = [] } = answered
     const whole = envelope(kind, value, asOf)
     let shown: Envelope = whole
     if (whole.items !== undefined) {
@@ -159,6 +162,7 @@ export class Session implements Typed {
       if (page.nextPageToken !== undefined) this.note(`more items follow: --page-token ${page.nextPageToken}`)
       if (page.items.length === 0 && output.format === 'table') this.note('none')
     }
+    shown = { ...shown, warnings: [...shown.warnings, ...warnings] }
     this.io.out(await render(shown, { ...output, nowMs: this.io.nowMs() }))
     for (const warning of shown.warnings) this.note(`warning: ${warning}`)
   }

@@ -2,6 +2,7 @@
  * `--watch`: redraws a list on a terminal; elsewhere prints each change as one line of JSON.
  */
 import { failureOf, GodwitError } from '../../protocols/errors.ts'
+import type { Answered } from '../control/client.ts'
 import { SCHEMA } from '../control/envelope.ts'
 import { jsonText } from '../base/text.ts'
 import { identity, VIEWS } from './columns/columns.ts'
@@ -14,12 +15,17 @@ export const ANSWER_MS = 5_000
 
 type Item = Readonly<Record<string, unknown>>
 
-export async function watch(session: Session, method: string, kind: string): Promise<number> {
+/** @param method Or a function that asks. */
+export async function watch(
+  session: Session,
+  method: string | (() => Promise<Answered>),
+  kind: string,
+): Promise<number> {
   const { io, output } = session
   const redraw = io.stdoutTty && (output.format === 'table' || output.format === 'wide')
   let before = new Map<string, string>()
   return lookUntilInterrupted(session, async () => {
-    const answered = await session.ask(method, {}, ANSWER_MS)
+    const answered = await (typeof method === 'string' ? session.ask(method, {}, ANSWER_MS) : method())
     if (redraw) {
       io.out('\u001b[H\u001b[2J')
       await session.show(kind, answered)

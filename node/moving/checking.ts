@@ -6,7 +6,7 @@
  *   checking ──bad──▶ returning ──the new move has ended──▶ over
  *       └── good, or no answer ───────────────────────────────▲
  *
- * It is in memory only. A VM whose watch a restart has ended stays where it is.
+ * It is in memory only. A VM whose watch a restart has ended stays where it is, and the job fails.
  */
 import { type Failure, describeFailure } from '../../protocols/errors.ts'
 import type { PeerId, VmId } from '../../protocols/ids.ts'

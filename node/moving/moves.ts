@@ -6,9 +6,10 @@ import { MOVES_ACROSS_RECOVERIES } from '../../protocols/features.ts'
 import type { PeerId, VmId } from '../../protocols/ids.ts'
 import { moveOfAttempt } from '../../migration/move/attempt.ts'
 import { isForDestination } from '../../migration/move/destination.ts'
-import { NOT_BEGUN } from '../../migration/move/source.ts'
+import { NOT_BEGUN, UNMARKED } from '../../migration/move/source.ts'
 import { message as moveMessage, type Message, PROTOCOL } from '../../protocols/move/messages.ts'
 import { SingleFlight } from '../base/single-flight.ts'
+import { Tasks } from '../base/tasks.ts'
 import { generationOf, onlyIn } from '../state/recovery.ts'
 import type { SiteVm } from '../state/site.ts'
 import { Departures } from './departures.ts'
@@ -32,10 +33,11 @@ export class Moves {
   readonly #departures: Departures
   /** Moves to this host of which no log knows any more: each VM's newest one takes the place of the one before. */
   readonly #forgotten = new Set<string>()
-  #stopped = false
+  readonly #tasks: Tasks
 
   constructor(deps: Dependencies) {
     this.#deps = deps
+    this.#tasks = new Tasks(deps.clock)
     this.reservations = new Reservations(deps)
     this.#homes = new Homes(deps)
     this.#departures = new Departures(deps)
@@ -45,16 +47,13 @@ export class Moves {
   }
 
   start(): void {
-    const tick = (): void => {
-      if (this.#stopped) return
-      this.#tick()
-      this.#deps.clock.after(TICK_MS, tick)
-    }
-    tick()
+    if (this.#tasks.isStopped) return
+    this.#tick()
+    this.#tasks.every(TICK_MS, () => this.#tick())
   }
 
   stop(): void {
-    this.#stopped = true
+    this.#tasks.stop()
     this.#homes.stop()
     this.#departures.stop()
     for (const inbound of this.#inbound.values()) inbound.stop()
@@ -67,7 +66,7 @@ export class Moves {
 
   /** Agreed state, or a guest, has changed: moves may have ended. */
   update(): void {
-    if (this.#stopped) return
+    if (this.#tasks.isStopped) return
     for (const outbound of this.#outbound.values()) {
       outbound.update()
       // Its job waits until the site's log has let the VM go.
@@ -252,7 +251,7 @@ export class Moves {
     const { agreement, jobs, self, transport, vms } = this.#deps
     const connected = new Set(transport.connected())
     for (const vm of Object.values(agreement.site.state.vms)) {
-      // The host of a VM that has left records it; for a host that is out of sight another one does.
+      // The host of a VM that has left records it; for a host that is unreachable another one does.
       if (vm.host !== self && !connected.has(vm.host)) this.#homes.recordDeparture(vm)
       if (vm.host !== self) continue
       const { id } = vm
@@ -280,7 +279,9 @@ export class Moves {
 
   /** Why a move that is only in the site's log is withdrawn; undefined when it goes on. */
   #whyWithdrawn({ id, move }: SiteVm, m: string): string | undefined {
-    const { agreement, doubt, vms } = this.#deps
+    const { agreement, doubt, jobs, vms } = this.#deps
+    if (jobs.interrupted(m)?.phase === 'cancelling')
+      return 'it was being cancelled when its source was restarted'
     const other = this.activeMove(id)
     if (other !== undefined && other !== m) return `it is under move ${other}`
     // A second offer could send the disks as they were when the folder was saved.
@@ -350,12 +351,13 @@ export class Moves {
     })
   }
 
-  /** Intents of this host without a move: it was killed before it marked the VM, or the intent was committed too late. */
+  /** Intents of this host without a move: it was killed before it marked the VM and the job cannot begin again, or the intent was committed too late. */
   #withdrawAbandoned(): void {
-    const { agreement, self } = this.#deps
+    const { agreement, jobs, self } = this.#deps
     for (const { m, vm, source, state, epoch } of Object.values(agreement.mesh.state.moves)) {
       if (state !== 'intended' || source !== self || this.#outbound.get(m)?.ended === false) continue
-      if (agreement.site.state.vms[vm]?.move?.m === m) continue
+      if (agreement.site.state.vms[vm]?.move?.m === m || UNMARKED.has(jobs.interrupted(m)?.phase ?? ''))
+        continue
       const when = onlyIn(agreement.mesh, this.#generationOf(vm, m, 'mesh'))
       const cancel = { kind: 'move-cancel', m, vm, epoch, why: NOT_BEGUN, ...when } as const
       this.#propose(`withdraw ${m}`, (done) => agreement.proposeMesh(cancel, done))
@@ -374,12 +376,12 @@ export class Moves {
     this.#propose(name, (done) =>
       catchUpWithBoth(this.#deps, (isCurrent) => {
         done()
-        if (isCurrent && !this.#stopped) then()
+        if (isCurrent && !this.#tasks.isStopped) then()
       }),
     )
   }
 
   #propose(name: string, run: (done: () => void) => void): void {
-    if (!this.#stopped) this.#proposals.run(name, run)
+    if (!this.#tasks.isStopped) this.#proposals.run(name, run)
   }
 }

@@ -290,8 +290,11 @@ function faultOfGroup({ group, halted, stale }: GroupView): string[] {
   return stale ? [`${group} has no leader in sight`] : []
 }
 
-/** A restart breaks off every running job but a move, which continues. One that waits for its hour loses nothing by that. */
+/** A restart ends or delays a running job. A move that waits for its hour loses nothing, and another leader takes a plan over. */
 const isCutShort = ({ kind, phase, state }: JobView): boolean =>
-  state === 'running' && !(kind === 'move' && phase === 'waiting')
+  state === 'running' &&
+  kind !== 'drain' &&
+  kind !== 'move-batch' &&
+  !(kind === 'move' && phase === 'waiting')
 
 const jobText = ({ id, kind, subject }: JobView): string => `${kind} of ${subject} is in progress (job ${id})`

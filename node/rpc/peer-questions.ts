@@ -1,6 +1,7 @@
 /** What peers ask each other for themselves, one row each. To an operator these do not exist. */
 import { z } from 'zod'
 import {
+  COMMAND_BYTES_MAX,
   DISKS_MAX,
   IMAGE_BYTES_MAX,
   MISSED_DIGESTS_MAX,
@@ -12,9 +13,9 @@ import {
 } from '../../protocols/limits.ts'
 import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
 import { MEASURES } from '../history/tiers.ts'
-import { type Askers, checkTexts, VM_ID } from './operations/row.ts'
+import { type Askers, checkTexts, job, VM_ID } from './operations/row.ts'
 import { historyQuestion } from './history-params.ts'
-import { type JobView, type KeptView, seriesView, vmPage } from './views.ts'
+import { type JobView, jobView, type KeptView, seriesView, vmPage } from './views.ts'
 
 type PeerQuestion = {
   readonly params: z.ZodType
@@ -129,6 +130,23 @@ export const PEER_QUESTIONS = {
     params: z.strictObject({ name: z.string().regex(VM_ID) }),
     answer: z.object({ variables: z.string() }),
     askers: 'destination',
+  },
+  /** The jobs of this peer, newest first. `ofSite`: also those that it knows of its site. */
+  'job.page': {
+    params: z.strictObject({
+      ofSite: z.boolean(),
+      before: z.ulid().optional(),
+      subject: z.string().max(256).optional(),
+    }),
+    answer: z.object({ jobs: z.array(jobView), hasMore: z.boolean() }),
+    askers: 'mesh',
+  },
+  /** A plan for VMs of this site that was typed at another, as JSON (node/state/plans.ts). */
+  'plan.store': {
+    params: z.strictObject({ plan: z.string().max(2 * COMMAND_BYTES_MAX) }),
+    answer: job,
+    askers: 'mesh',
+    changes: true,
   },
   /** A move that no peer runs, by the id of its job or by its VM. */
   'job.recorded': {

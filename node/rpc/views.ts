@@ -372,11 +372,34 @@ const jobStep = z.object({
   totalBytes: z.number().describe('0 if unknown; of disks, only what the destination lacks'),
 })
 
+const planStep = z.object({
+  name: z.string().describe('of the VM'),
+  typed: z.string().describe('as the command named it'),
+  state: z.enum(['pending', 'running', 'done', 'failed', 'cancelled']),
+  job: z.string().describe('empty if none has started'),
+  code: z.string(),
+  error: z.string(),
+  forecast: moveForecast.optional(),
+  warnings: moveWarnings,
+  refusal: z.looseObject({ code: z.string() }).optional().describe('the failure with which it did not start'),
+})
+
 export const jobView = z.object({
   id: z.string(),
-  kind: z.enum(['move', 'image-import', 'image-export', 'image-verify', 'image-pull', 'image-publish']),
-  subject: z.string().describe('name of the VM or image'),
-  peer: z.string().describe('name of the peer that runs it'),
+  kind: z.enum([
+    'move',
+    'move-batch',
+    'drain',
+    'image-import',
+    'image-export',
+    'image-verify',
+    'image-pull',
+    'image-publish',
+  ]),
+  subject: z.string().describe('name of the VM, image or drained peer'),
+  peer: z
+    .string()
+    .describe("name of the peer that runs it; of a drain or batch, its site's leader while it runs"),
   state: z.enum(['running', 'done', 'failed', 'cancelled']),
   phase: z.string(),
   error: z.string().describe('why it failed'),
@@ -413,11 +436,15 @@ export const jobView = z.object({
     .optional()
     .describe('of a move: the hours in which the guest changes hosts, with the time zone of its host'),
   windowOpensAt: z.string().nullable().optional().describe('when these hours begin; null during them'),
+  steps: z
+    .array(planStep)
+    .optional()
+    .describe('of a drain or a batch of moves, in their order; not in lists'),
   recorded: z
     .boolean()
     .optional()
     .describe(
-      'a move that is read from the logs, because its peer is away or was restarted: it has no figures and no endedAt',
+      'a move that is read from the logs, because its peer is away or has no record of it: it has no figures and no endedAt',
     ),
   ageMs: age,
 })
@@ -685,6 +712,7 @@ export type PlanView = z.infer<typeof planView>
 export type MoveForecast = z.infer<typeof moveForecast>
 export type Range = z.infer<typeof range>
 export type JobStep = z.infer<typeof jobStep>
+export type PlanStepView = z.infer<typeof planStep>
 export type JobView = z.infer<typeof jobView>
 export type EventView = z.infer<typeof eventView>
 export type JournalView = z.infer<typeof journalView>

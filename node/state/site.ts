@@ -9,12 +9,14 @@ import {
   FORCED_DELETIONS,
   IMAGE_VERSIONS,
   MOVES_ACROSS_RECOVERIES,
+  PLANS,
 } from '../../protocols/features.ts'
 import { imageId, name, peerId, siteId, ulid, vmId } from '../../protocols/ids.ts'
 import {
   IMAGE_BYTES_MAX,
   IMAGE_VERSIONS_MAX,
   NAME_LENGTH_MAX,
+  PLAN_STEPS_KEPT,
   SITE_PEERS_MAX,
   SITE_VMS_MAX,
   STATE_BYTES_MAX,
@@ -37,6 +39,7 @@ import {
 import { COPIES } from '../../protocols/roles/copies.ts'
 import { withVmRecord } from '../../protocols/vm-record.ts'
 import { named } from './move-offers.ts'
+import { planShape } from './plans.ts'
 import { generation, recovery } from './recovery.ts'
 import { disks, specText as spec, wanted } from './vm-spec.ts'
 
@@ -133,6 +136,8 @@ const stateShape = record({
   ),
   /** Peers of other sites that follow this log; they are no members. */
   copies: optional(list(peerId, COPIES)),
+  /** Drains and batches of moves, by the id of their job. */
+  plans: since(PLANS, optional(dictionary(planShape, PLAN_STEPS_KEPT))),
 })
 
 export type SiteVm = Of<typeof vmShape>

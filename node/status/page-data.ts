@@ -49,7 +49,9 @@ export function pageReader(ask: Ask): () => Promise<PageData | undefined> {
       links: links.map(linkOf),
       hosts: peers.map(hostOf),
       vms: vms.map((vm) => vmOf(vm, nowMs)),
-      jobs: jobs.filter(({ state }) => state === 'running').map(jobOf),
+      jobs: jobs
+        .filter(({ kind, state }) => state === 'running' && kind !== 'drain' && kind !== 'move-batch')
+        .map(jobOf),
       events: events
         .filter(({ code }) => !DETAILS.has(code))
         .slice(-EVENTS)

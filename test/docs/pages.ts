@@ -46,6 +46,7 @@ const printed = (source: string): string =>
 
 /** Fields that are lists, and what stands for one of their items. */
 const LISTS: Readonly<Record<string | symbol, string>> = {
+  names: '<name>',
   choices: '<choice>',
   vms: '<vm>',
   members: '<peer>',

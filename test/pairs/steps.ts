@@ -22,7 +22,7 @@ export type Step = {
   /** @returns The command whose exit status counts. */
   run(scene: Scene): Promise<Ran | void>
   /** The VM after exit status 0. Values that may be any are taken from `now`. */
-  after(before: Picture, now: Picture, home: string): Picture
+  after(this: void, before: Picture, now: Picture, home: string): Picture
   /** Whether the command must fail. Every other must succeed. */
   fails?(before: Picture): boolean
   /** The VM after a failure; as before by default. */
@@ -196,7 +196,7 @@ export const moveWhilePeerDies = (to: Target): Step => ({
     const { before, stage, type, whileDown } = scene
     let isOver = false
     const moving = type(...moveWords(scene, to, 'auto'), '--bwlimit', '8Mbit').finally(() => (isOver = true))
-    await stage.until('the move to begin', async () => isOver || (await isMarked(stage, before)))
+    await stage.until('the move to begin', async () => isOver || (await jobOf(stage, before)) !== undefined)
     await whileDown('SIGKILL', async () => {})
     const ran = await moving
     const job = /godwit (?:--peer \S+ )?job watch (\w+)/.exec(ran.err)?.[1]
@@ -213,11 +213,6 @@ async function jobOf(stage: Stage, { vm }: Picture): Promise<JobView | undefined
     : undefined
 }
 
-/** Past its first phases, which a restart of the peer forgets. */
-async function isMarked(stage: Stage, before: Picture): Promise<boolean> {
-  return !['reserving', 'intending', 'marking', undefined].includes((await jobOf(stage, before))?.phase)
-}
-
 /** Without `to`, into the other hosts of its site. */
 export const drain = (to?: string): Step => ({
   name: 'peer drain --move-vms',
@@ -228,6 +223,19 @@ export const drain = (to?: string): Step => ({
   },
   fails: isPinned,
   after: (before, now) => moved(before, now, to ?? before.vm.site, 'auto'),
+})
+
+/** Beside a name that no VM has, so that the command is a batch, and this VM its only move. */
+export const moveInBatch = (to: Target): Step => ({
+  name: 'vm move of several VMs',
+  async run(scene) {
+    const ran = await scene.type(...moveWords(scene, to, 'auto').toSpliced(3, 0, 'no-such-vm'))
+    if (ran.code === 0 || !/The moves are job/.test(ran.err))
+      throw new Error(`no plan that fails: ${ran.err}`)
+    return ran.code === 7 ? { ...ran, code: 0 } : ran
+  },
+  fails: isPinned,
+  after: (before, now, home) => moved(before, now, to(before, home), 'auto'),
 })
 
 // Its peer

@@ -72,6 +72,7 @@ const moves = (['live', 'warm', 'cold', 'auto'] as const).flatMap((mode): [strin
 
 export const ACTIONS: Readonly<Record<string, Action>> = {
   ...Object.fromEntries(moves),
+  'batch of moves to another site': { steps: [step.moveInBatch(away)] },
   'move with --dry-run': { steps: [step.planMove(away)] },
   'cancelled move inside its site': { steps: [step.cancelMove(step.nextHost)] },
   'cancelled move to another site': { steps: [step.cancelMove(away)] },

@@ -73,6 +73,8 @@ const FROM_ANYWHERE: Questions = {
   'vm.rehearse': [{ ...NONE, to: 'bb', checks: ['true'] }, 'NOT_FOUND'],
   'vm.set': [{ ...NONE, changes: { cpus: 2 } }, 'NOT_FOUND'],
   'host.abilities': [{}, 'ok'],
+  'job.page': [{ ofSite: true }, 'ok'],
+  'plan.store': [{ plan: '{}' }, 'FRAME_INVALID'],
   'job.show': [{ name: 'none' }, 'NOT_FOUND'],
   'job.cancel': [{ name: 'none', force: true }, 'NOT_FOUND'],
   'raft.health': [{ group: 'site/aa' }, 'ok'],
@@ -205,6 +207,27 @@ const SITE_LIES: {
 } = {
   'host-commit': [{ id: victim, name: 'x', ...disk }, true],
   'image-name': [{ name: 'x', image: IMAGE, bytes: 0, dataBytes: 0 }, false],
+  'plan-start': [
+    {
+      plan: {
+        id: ULID,
+        kind: 'x',
+        subject: 'x',
+        terms: '',
+        isEager: false,
+        isStrict: false,
+        isForeign: false,
+        steps: [],
+      },
+      atMs: 0,
+    },
+    false,
+  ],
+  'plan-step': [
+    { id: ULID, step: 0, job: ULID, from: 'pending', to: { state: 'done', job: ULID }, atMs: 0 },
+    true,
+  ],
+  'plan-cancel': [{ id: ULID, atMs: 0 }, false],
   'image-rename': [{ name: 'x' }, false],
   'vm-create': [{ vm: web, name: 'web', spec, disks: [], host: victim, wanted: 'running' }, true],
   'vm-want': [{ vm: web, wanted: 'stopped', kill: true }, false],

@@ -87,6 +87,7 @@ function questions(
     'vm.reset': { params: { name: vm } },
     'vm.resume': { params: { name: vm } },
     'vm.move': { params: { name: vm, to: 'nowhere' }, refused: ['NOT_FOUND'] },
+    'vm.move-batch': { params: { names: [vm], to: 'nowhere' }, refused: ['UNSUPPORTED'] },
     'vm.forecast': { params: { name: vm, to: 'nowhere' }, refused: ['NOT_FOUND'] },
     'vm.rehearse': { params: { name: vm, to: 'nowhere' }, refused: ['NOT_FOUND'] },
     'vm.logs': { params: { name: vm } },

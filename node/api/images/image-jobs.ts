@@ -85,5 +85,5 @@ export function runOnImage(
     },
   )
   jobs.begin(job, kind, name, () => (working === undefined ? download : working).cancel())
-  done(ok({ job }))
+  jobs.accept(job, undefined, () => done(ok({ job })))
 }

@@ -16,9 +16,11 @@ import { checkName } from './names.ts'
 import { isFull } from '../../images/quota.ts'
 
 export function importImage(context: Context, { params, done }: CallOf<'image.import'>): void {
-  checkName(context, params.name, params.replace, (outcome) =>
-    done(outcome.ok ? ok({ job: startImport(context, params) }) : outcome),
-  )
+  checkName(context, params.name, params.replace, (outcome) => {
+    if (!outcome.ok) return done(outcome)
+    const job = startImport(context, params)
+    context.jobs.accept(job, undefined, () => done(ok({ job })))
+  })
 }
 
 function startImport(context: Context, params: Params<'image.import'>): string {

@@ -5,6 +5,7 @@
  *   searching (at most 2 s) ─▶ job: pulling ─▶ naming ─▶ done
  *
  * Downloaded chunks stay when the job fails or is cancelled, so that the same command resumes, unless there is no room.
+ * After a restart of this peer the job goes on by itself.
  */
 import type { Candidate } from '../../../migration/availability/survey.ts'
 import type { Failure } from '../../../protocols/errors.ts'
@@ -30,10 +31,13 @@ export function pullImage(context: Context, { params, done }: CallOf<'image.pull
     if (!outcome.ok) return done(outcome)
     const found = outcome.value
     const newName = as === '' ? found.name : as
-    const start = (): void =>
-      done(
-        ok({ job: startPull(context, found, newName, { sources: sources.value, bytesPerSecond: bwlimit }) }),
-      )
+    const start = (): void => {
+      const job = newUlid(context.ports.clock.wallMs(), context.ports.dice)
+      const { image, site } = found
+      const order = { image, site, newName, sources: sources.value, bytesPerSecond: bwlimit }
+      runPull(context, job, order)
+      context.jobs.accept(job, order, () => done(ok({ job })))
+    }
     // It has no name, or has it already.
     const known = context.agreement.site.state.images[newName]?.image === found.image
     if (newName === '' || known || (isOlder(newName) && found.site === context.config.identity.siteName))
@@ -63,15 +67,19 @@ export function asCandidates({ agreement, config }: Context, ids: Iterable<PeerI
   })
 }
 
-function startPull(
+/** What the record of its job keeps of a pull. */
+export type PullOrder = Pick<FoundImage, 'image' | 'site'> & {
+  readonly newName: string
+  readonly sources: readonly PeerId[]
+  readonly bytesPerSecond: number | undefined
+}
+
+export function runPull(
   context: Context,
-  found: FoundImage,
-  newName: string,
-  { sources, bytesPerSecond }: { sources: readonly PeerId[]; bytesPerSecond: number | undefined },
-): string {
-  const { agreement, download, jobs, ports } = context
-  const { image } = found
-  const job = newUlid(ports.clock.wallMs(), ports.dice)
+  job: string,
+  { bytesPerSecond, image, newName, site, sources }: PullOrder,
+): void {
+  const { agreement, download, jobs } = context
   const use = context.retention.use(image)
   let stopped: Failure | undefined
   const space = context.retention.quota.watch(`image ${newName || image.slice(0, 12)}`, (failure) => {
@@ -89,7 +97,7 @@ function startPull(
   const transfer = download(
     image,
     {
-      sources: sources.length > 0 ? sources : holdersOf(context, found.site),
+      sources: sources.length > 0 ? sources : holdersOf(context, site),
       exclusive: sources.length > 0,
       bytesPerSecond,
     },
@@ -126,7 +134,6 @@ function startPull(
     },
   )
   jobs.begin(job, 'image-pull', newName || image.slice(0, 12), () => transfer.cancel())
-  return job
 }
 
 /** Connected peers of the site whose catalog has the image. They probably hold it, so they are asked first. */

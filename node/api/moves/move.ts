@@ -1,7 +1,8 @@
 /** Starts a move, or predicts it, once both ends have checked that it can end well. */
 import type { Failure } from '../../../protocols/errors.ts'
 import { CHANGED_SPECS } from '../../../protocols/features.ts'
-import { newUlid } from '../../../protocols/ids.ts'
+import { compareEpochs } from '../../../protocols/epoch.ts'
+import { newUlid, type VmId } from '../../../protocols/ids.ts'
 import type { MoveOptions } from '../../../protocols/move/messages.ts'
 import { type Done, failed, must, ok, type Outcome } from '../../../protocols/outcome.ts'
 import { nameOfCheck } from '../../guest-access/checks.ts'
@@ -13,7 +14,8 @@ import { preflight, type Target } from './preflight.ts'
 import { runningSpec } from '../../moving/running-spec.ts'
 import { strandedCards } from '../../moving/subnets.ts'
 import { whyPinned } from '../../moving/remedies.ts'
-import { refusesVms, siteNamed } from '../../state/mesh.ts'
+import type { Order } from '../../moving/outbound.ts'
+import { peersOfSite, refusesVms, siteNamed } from '../../state/mesh.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import type { Context } from '../context.ts'
@@ -23,32 +25,66 @@ import type { CallOf, Params } from '../../rpc/operations.ts'
 import type { MoveForecast } from '../../rpc/views.ts'
 import { guestOf } from '../vms/access.ts'
 
+/** What the record of its job keeps of a move, until the logs have it. */
+export type MoveOrder = { readonly vm: VmId; readonly epoch: SiteVm['epoch']; readonly to: Order }
+
 export function moveVm(context: Context, call: CallOf<'vm.move'>): void {
+  const { agreement, config, jobs, moves, ports } = context
   const { params, done } = call
-  atHost(context, call, (vm) =>
+  const { assigned } = params
+  const isRepeated = (): boolean => assigned !== undefined && jobs.get(assigned.job) !== undefined
+  const m = (): string => assigned?.job ?? newUlid(ports.clock.wallMs(), ports.dice)
+  if (isRepeated()) return done(ok({ job: m() }))
+  if (assigned !== undefined && !context.isReady())
+    return done(failed({ code: 'PEER_BUSY', peer: config.identity.peerName, what: 'its start' }))
+  atHost(context, call, (vm) => {
+    if (assigned !== undefined && assigned.host !== vm.host)
+      refuse({ code: 'MOVE_REFUSED', vm: vm.name, why: 'another command has just moved it' })
     check(context, vm, params, (checked) => {
+      if (isRepeated()) return done(ok({ job: m() }))
       if (!checked.ok) return done(checked)
       // Another command may have come first.
-      const now = context.agreement.site.state.vms[vm.id] ?? vm
+      const now = agreement.site.state.vms[vm.id] ?? vm
       const refusal = whyNotNow(context, now)
       if (refusal !== undefined) return done(failed(refusal))
-      const { moves, ports } = context
-      const m = newUlid(ports.clock.wallMs(), ports.dice)
-      const moved = { ...now, spec: withBridges(now, params.bridges) }
+      const job = m()
       const { host = '', site } = checked.value
       const { bridges, bwlimit: bytesPerSecond } = params
       const known = knownOf(context, now, params, checked.value)
-      moves.begin(m, moved, {
+      const to = {
         site,
         host,
         bridges,
         bytesPerSecond,
         wishes: wishesOf(now, params),
         whyCold: whyCold(known),
-      })
-      done(ok({ job: m, ...warningsOf(context, now, params, checked.value, known) }))
-    }),
-  )
+      }
+      moves.begin(job, { ...now, spec: withBridges(now, bridges) }, to)
+      const answer = ok({ job, ...warningsOf(context, now, params, checked.value, known) })
+      jobs.accept(job, { vm: vm.id, epoch: now.epoch, to } satisfies MoveOrder, () => done(answer))
+    })
+  })
+}
+
+/** For a move that a restart has interrupted before its mark. The logs take its repeated entries as the same move. */
+export function beginAgain(
+  context: Context,
+  m: string,
+  { epoch, to, vm: id }: MoveOrder,
+): 'begun' | 'later' | 'changed' {
+  const { agreement, config, moves, ports } = context
+  const vm = agreement.site.state.vms[id]
+  if (vm?.host !== config.identity.peer || compareEpochs(vm.epoch, epoch) !== 0 || vm.deleting)
+    return 'changed'
+  const spec = withBridges(vm, to.bridges)
+  const intent = agreement.mesh.state.moves[id]?.m === m ? agreement.mesh.state.moves[id] : undefined
+  const isOutdated = intent !== undefined && (intent.spec !== spec || intent.wanted !== vm.wanted)
+  if (isOutdated || whyNotNow(context, vm) !== undefined) return 'changed'
+  const there = peersOfSite(agreement.mesh.state, to.site)
+  if (to.site !== config.identity.site && !ports.transport.connected().some((peer) => there.includes(peer)))
+    return 'later'
+  moves.begin(m, { ...vm, spec }, { ...to, host: intent?.host ?? to.host })
+  return 'begun'
 }
 
 export function forecastMove(context: Context, call: CallOf<'vm.forecast'>): void {

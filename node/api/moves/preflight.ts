@@ -16,6 +16,7 @@ import type { PeerId } from '../../../protocols/ids.ts'
 import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 import { spelled } from '../../../protocols/phrases.ts'
 import type { Context } from '../context.ts'
+import { SITE_UNREACHABLE } from '../../jobs/move-steps.ts'
 import { peersOfSite } from '../../state/mesh.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { askedEngine, withCpuCompared } from './cpu-comparison.ts'
@@ -79,8 +80,7 @@ function checkHost(
   const isOwnSite = to.site === config.identity.site
   const peer = isOwnSite ? config.identity.peer : (there.find((each) => each === to.host) ?? there[0])
   if (peer === undefined) {
-    const why = 'no peer of that site is connected'
-    return answer(failed({ code: 'MOVE_REFUSED', vm: name, why, next: 'godwit peer list' }))
+    return answer(failed({ code: 'MOVE_REFUSED', vm: name, why: SITE_UNREACHABLE, next: 'godwit peer list' }))
   }
   const bytes = disks.reduce((sum, disk) => sum + disk.bytes, 0)
   const question = {

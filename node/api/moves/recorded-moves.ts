@@ -1,5 +1,5 @@
 /**
- * The job of a move as the logs have it, for when its source does not answer, or has forgotten the job in a restart. The logs keep the
+ * The job of a move as the logs have it, for when its source does not answer, or was down when the move ended. The logs keep the
  * newest move of each VM, and none of its figures.
  *
  *     undecided: interrupted ──taken──▶ starting ──the destination reports the guest──▶ done, or failed

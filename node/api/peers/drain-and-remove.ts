@@ -18,6 +18,7 @@ import type { Context } from '../context.ts'
 import { neededVotesOf, votesOf, withCurrent } from '../raft-handlers.ts'
 import { findPeer, type FoundPeer, namingPeers, uniqueNameOf } from '../lookup.ts'
 import { showPeer } from '../show.ts'
+import { startMoves } from '../jobs/plans.ts'
 import type { Answer, Asked, CallOf, Params } from '../../rpc/operations.ts'
 import type { PeerView, RemovalView } from '../../rpc/views.ts'
 
@@ -29,7 +30,7 @@ const ASK_MS = 2_000
 const NAMED_MAX = 256
 
 export function drainPeer(context: Context, { params, done }: CallOf<'peer.drain'>): void {
-  const { name, undo, dryRun } = params
+  const { name, undo, dryRun, moveTo } = params
   withCurrent(context, ['mesh'], () => {
     const peer = peerNamed(context, name)
     if (!peer.ok) return done(peer)
@@ -37,7 +38,9 @@ export function drainPeer(context: Context, { params, done }: CallOf<'peer.drain
       done(ok({ ...showPeer(context, peer.value.id), holds: vms.slice(0, NAMED_MAX) }))
     if (dryRun) return findVmsOf(context, peer.value, holding)
     drain(context, peer.value, !undo, (drained) => {
-      if (!drained.ok || undo || !isSiteSilent(context, peer.value)) return done(drained)
+      if (!drained.ok || undo) return done(drained)
+      if (!isSiteSilent(context, peer.value))
+        return moveTo === undefined ? done(drained) : moveVmsAway(context, drained.value, moveTo, done)
       const why =
         'the drain is recorded, but no peer of its site answers; they take its votes over when they are back'
       done(
@@ -48,6 +51,18 @@ export function drainPeer(context: Context, { params, done }: CallOf<'peer.drain
           why,
         }),
       )
+    })
+  })
+}
+
+function moveVmsAway(context: Context, peer: PeerView, to: string, done: Done<Answer<'peer.drain'>>): void {
+  context.rpc.callLocal('vm.list', { whole: true }, (listed) => {
+    if (!listed.ok) return done(listed)
+    const names = listed.value.filter(({ hostId }) => hostId === peer.id).map(({ id }) => id)
+    if (names.length === 0) return done(ok(peer))
+    startMoves(context, { names, to, mode: 'auto', isEager: false, drains: peer }, (started) => {
+      if (started.ok) done(ok({ ...peer, ...started.value }))
+      else done(started.failure.code === 'UNSUPPORTED' ? ok(peer) : started)
     })
   })
 }

@@ -73,6 +73,13 @@ const job: View<JobView> = {
     { key: 'downtime', wide: true, right: true, value: (v) => v.standstillMs, text: downtimeOf },
     { key: 'step', wide: true, value: (v) => v.step?.name ?? null, text: stepOf },
     {
+      key: 'steps',
+      wide: true,
+      value: (v) =>
+        v.steps?.map(({ error, name, state }) => `${name} ${state}${error && ` (${error})`}`).join('; ') ??
+        '',
+    },
+    {
       key: 'window',
       wide: true,
       value: (v) => v.window ?? '',

@@ -1,5 +1,7 @@
 /** Commands for jobs: moves, imports and other long tasks, on any peer. */
-import { GodwitError } from '../../../protocols/errors.ts'
+import { failureOf, GodwitError } from '../../../protocols/errors.ts'
+import type { Answered } from '../../control/client.ts'
+import type { Answer } from '../../rpc/operations.ts'
 import type { JobView } from '../../rpc/views.ts'
 import type { Command } from '../command.ts'
 import { confirmed, YES } from '../confirmation.ts'
@@ -25,15 +27,15 @@ export const JOB_COMMANDS: readonly Command[] = [
   {
     name: 'job list',
     aliases: ['ls'],
-    summary: 'List the jobs of this site, the newest first',
+    summary: 'List the jobs of all sites, the newest first',
+    about: 'Peers keep a job for a week after its end. A warning names the peers that did not answer.',
     examples: [
       ['job list', 'running and finished jobs'],
       ['job list --filter state=running', 'running jobs'],
     ],
     lists: true,
     timeout: '10s',
-    method: 'job.list',
-    kind: 'job',
+    run: list,
   },
   {
     name: 'job show',
@@ -49,8 +51,8 @@ export const JOB_COMMANDS: readonly Command[] = [
     name: 'job watch',
     summary: 'Show the progress of a job until it ends',
     about:
-      'Like every command that waits for a job, it waits 90 s for a peer that is away. A move goes on after a restart of its source, ' +
-      'and its outcome is read from the logs. Other jobs end with their peer.',
+      'Like every command that waits for a job, it waits 90 s for a peer that is away. Moves, pulls, drains and batches of moves go on ' +
+      'after a restart of a peer. Other jobs fail then, and say what to type.',
     arguments: [JOB],
     examples: [
       ['job watch 01JD000000000000000000JOB1', 'with the exit status of the job'],
@@ -73,12 +75,30 @@ export const JOB_COMMANDS: readonly Command[] = [
     ],
     timeout: '1m',
     about:
-      'Waits until the job has ended, and fails if it was done first. ' +
+      'Waits until the job has ended, and fails if it was done first. Of a drain or a batch, the VMs that have moved stay. ' +
       'A move in phase uncertain is not cancelled: its destination may run the VM. If that host is lost for good, use --force. ' +
       'Should the host ever start again, the VM runs twice until the two hosts reach each other.',
     run: (session) => cancel(session, session.word('job')),
   },
 ]
+
+async function list(session: Session): Promise<number> {
+  const read = async (): Promise<Answered & { warnings?: string[] }> => {
+    const answered = await session.ask('job.list-all', {}).catch((error: unknown) => {
+      if (failureOf(error).code !== 'UNSUPPORTED') throw error
+    })
+    if (answered === undefined) return session.ask('job.list', {})
+    const { jobs, missing, omitted } = answered.value as Answer<'job.list-all'>
+    const warnings = [
+      ...(missing.length > 0 ? [`jobs may be missing; not heard from: ${missing.join(', ')}`] : []),
+      ...(omitted > 0 ? [`${omitted} older jobs are left out`] : []),
+    ]
+    return { ...answered, value: jobs, warnings }
+  }
+  if (session.has('watch')) return (await import('../watch.ts')).watch(session, read, 'job')
+  await session.show('job', await read())
+  return 0
+}
 
 /** The name of a VM or image means its running job, so that would not be found once it has ended. */
 async function idOf(session: Session, typed: string): Promise<string> {
@@ -121,25 +141,34 @@ export async function start(
   method: string,
   params: object,
   needs?: Needs,
-  terms: Pick<FollowTerms, 'isChecked' | 'see' | 'timeoutMs'> = {},
+  terms: Pick<FollowTerms, 'isChecked'> = {},
 ): Promise<number> {
   if (needs !== undefined && session.has('detach'))
     return usage('--detach: the job reads or writes through this command, which has to stay')
   const answered = await session.ask(method, params, Math.min(session.timeoutMs, START_MS))
   const { job, warnings } = answered.value as { job: string; warnings?: string[] }
   session.warn(warnings)
-  terms.see?.({ id: job, phase: '' })
   const kind = (method === 'vm.move' ? 'move' : method.replace('.', '-')) as JobView['kind']
   if (!session.has('detach')) return finish(session, job, needs, { ...terms, begun: { kind } })
-  if (session.output.format === 'table' || session.output.format === 'wide') session.io.out(`${job}\n`)
-  else await session.show('job-started', answered)
+  return showStarted(session, answered.value as { job: string })
+}
+
+export async function showStarted(session: Session, started: { readonly job: string }): Promise<number> {
+  const { format } = session.output
+  if (format === 'table' || format === 'wide') session.io.out(`${started.job}\n`)
+  else await session.showItem('job-started', started)
   return 0
 }
 
 /** Until the job exists. */
-const START_MS = 30_000
+export const START_MS = 30_000
 
-async function finish(session: Session, id: string, needs?: Needs, terms?: FollowTerms): Promise<number> {
+export async function finish(
+  session: Session,
+  id: string,
+  needs?: Needs,
+  terms?: FollowTerms,
+): Promise<number> {
   const end = await follow(session, id, { ...terms, needsCommand: needs !== undefined })
   if ('exit' in end) return end.exit
   if (needs === 'standard output') {

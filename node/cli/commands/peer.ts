@@ -2,9 +2,10 @@
 import { GodwitError } from '../../../protocols/errors.ts'
 import { shownWithSites } from '../../base/text.ts'
 import type { PeerView, RemovalView, VmView } from '../../rpc/views.ts'
+import type { Answer } from '../../rpc/operations.ts'
 import type { Command } from '../command.ts'
 import { confirmed, DRY_RUN, YES } from '../confirmation.ts'
-import { moveVmsAway } from '../evacuation.ts'
+import { followMoves, unlessOlder } from '../move-batch.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { REPLACE } from './peer-offline.ts'
@@ -63,7 +64,7 @@ export const PEER_COMMANDS: readonly Command[] = [
     arguments: [PEER_OR_SELF],
     options: [
       { flags: '--undo', summary: 'let it have votes and VMs again' },
-      { flags: '--move-vms', summary: 'move its VMs away' },
+      { flags: '--move-vms', summary: 'move its VMs away, as a job that goes on without this command' },
       {
         flags: '--to <target>',
         summary: 'with --move-vms: to this peer or site, not to other peers of its site',
@@ -122,6 +123,9 @@ const STOP_MS_MAX = 22_000
 const LEFT_MS = 10_000
 const LOOK_MS = 250
 
+/** For each move, unless --timeout says otherwise: a disk over a slow link may take a day. */
+const MOVE_MS = 86_400_000
+
 /** VMs in a line to copy. */
 const NAMED_MAX = 16
 
@@ -131,9 +135,12 @@ async function drain(session: Session): Promise<number> {
   if (movesVms && params.undo) usage('--move-vms and --undo exclude each other')
   const to = session.text('to')
   if (to !== undefined && !movesVms) usage('--to needs --move-vms')
-  const answered = await session.ask('peer.drain', params)
+  const emptying =
+    movesVms && !params.dryRun ? session.ask('peer.drain', { ...params, moveTo: to ?? 'auto' }) : undefined
+  const answered = (emptying && (await unlessOlder(emptying))) ?? (await session.ask('peer.drain', params))
   const peer = answered.value as PeerView
-  if (movesVms && !params.dryRun) return (await moveVmsAway(session, peer)) || confirmEmpty(session, peer)
+  if (movesVms && !params.dryRun)
+    return (await moveVmsAway(session, peer, to ?? 'auto')) || confirmEmpty(session, peer)
   await session.show('peer', answered)
   const { id, vms } = peer
   const name = `${peer.site}/${peer.name}`
@@ -151,6 +158,27 @@ async function drain(session: Session): Promise<number> {
     )
   }
   return 0
+}
+
+/** @returns The exit status: 7 if some VMs stay. */
+async function moveVmsAway(
+  session: Session,
+  { id, job, name }: Answer<'peer.drain'>,
+  to: string,
+): Promise<number> {
+  const all = job === undefined ? ((await session.ask('vm.list', {})).value as VmView[]) : []
+  const names = all.filter(({ hostId }) => hostId === id).map((vm) => vm.id)
+  if (job === undefined && names.length === 0) {
+    session.note(`${name} has no VMs`)
+    return 0
+  }
+  session.note(`${name} is draining, also if a VM cannot move; godwit peer drain ${name} --undo ends that`)
+  const timeoutMs = session.text('timeout') === undefined ? MOVE_MS : session.timeoutMs
+  return followMoves(
+    session,
+    job ?? { names, to, mode: 'auto', isEager: false, drains: { id, name } },
+    timeoutMs,
+  )
 }
 
 /** The moves were chosen from a list that may be old, and a VM may have arrived since. @throws GodwitError */

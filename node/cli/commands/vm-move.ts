@@ -1,12 +1,14 @@
 /** `vm move`: starts the job and follows it, or shows the plan with --dry-run. */
 import type { MoveForecast, PeerView, SiteView, VmView } from '../../rpc/views.ts'
-import { failureOf, GodwitError } from '../../../protocols/errors.ts'
+import { GodwitError } from '../../../protocols/errors.ts'
 import { isCheck } from '../../guest-access/checks.ts'
 import { bwlimitFlag, bwlimitOf } from '../bwlimit.ts'
 import type { Command } from '../command.ts'
 import { DRY_RUN, YES } from '../confirmation.ts'
 import { usage } from '../failures.ts'
-import { moveInTurns, type Turn } from '../move-batch.ts'
+import type { Moves } from '../../jobs/move-steps.ts'
+import { moveSeveral } from '../move-batch.ts'
+import { runEach } from '../several.ts'
 import { forecast, startMove } from '../move-start.ts'
 import { parseTime } from '../../../protocols/rate/schedule.ts'
 import { durationOf, type Session } from '../session.ts'
@@ -20,9 +22,10 @@ export const vmMove: Command = {
   about:
     'The guest runs meanwhile where both hosts can do that; else it is powered off, and starts at the destination. It arrives as it is: ' +
     'paused, asleep or off, and with a change of `vm set` still waiting. A mode that is named is kept or refused. Only data that ' +
-    'the destination site lacks is sent. If the move fails, the VM stays where it was.',
+    'the destination site lacks is sent. If the move fails, the VM stays where it was. Several VMs are one job, which goes on ' +
+    'without this command.',
   arguments: [{ ...VM, several: 'at once' }],
-  runSeveral: (session) => moveInTurns(session, session.names, move),
+  runSeveral: several,
   options: [
     {
       flags: '--to <target>',
@@ -88,28 +91,33 @@ export const vmMove: Command = {
   run: move,
 }
 
-async function move(session: Session, turn?: Turn): Promise<number> {
+function termsOf(session: Session): Omit<Moves, 'names' | 'isEager'> {
   const to = session.text('to') ?? usage('--to is missing: a peer, a site, or auto', 'godwit peer list')
   const bwlimit = bwlimitOf(session)
   const bridges = bridgesOf(session)
   const mapped = Object.keys(bridges).length > 0 && { bridges }
-  const mode = session.text('mode') ?? 'auto'
+  const mode = (session.text('mode') ?? 'auto') as Moves['mode']
   if (mode === 'cold' && session.text('maxDowntime') !== undefined)
     usage('--max-downtime limits the pause of a guest that runs on: it does not go with --mode cold')
-  const params = { name: session.word('vm'), to, mode, bwlimit, ...mapped, ...wishesOf(session) }
-  if (session.has('dryRun')) return plan(session, params)
-  try {
-    return await startMove(session, params, { name: params.name, turn })
-  } catch (error) {
-    const failure = failureOf(error)
-    if ('checks' in params && failure.code === 'NOT_FOUND' && failure.what === 'job') session.note(UNWATCHED)
-    throw error
-  }
+  return { to, mode, bwlimit, ...mapped, ...wishesOf(session) }
 }
 
-/** The list of jobs is in memory. */
-const UNWATCHED =
-  'The peer that checks the VM was restarted, or cannot be reached. If it was restarted, the VM stays where it is now, unchecked.'
+async function several(session: Session): Promise<number> {
+  const moves = { ...termsOf(session), names: [...session.names], isEager: session.has('detach') }
+  if (!session.has('dryRun')) return moveSeveral(session, moves)
+  const { steps } = await (await import('../own-plan.ts')).draft(session, moves)
+  return runEach(
+    session,
+    { ...VM, several: 'in turn' },
+    move,
+    steps.map(({ typed }) => typed),
+  )
+}
+
+function move(session: Session): Promise<number> {
+  const params = { name: session.word('vm'), ...termsOf(session) }
+  return session.has('dryRun') ? plan(session, params) : startMove(session, params)
+}
 
 /** Only what was typed: an older peer does not know the others. */
 function wishesOf(session: Session): object {
@@ -168,7 +176,7 @@ const PLAN_MS = 10_000
 /** Changes nothing, and fails as the move would. */
 async function plan(
   session: Session,
-  params: { mode: string; name: string; to: string; bwlimit: number | undefined },
+  params: { mode: string; name: string; to: string; bwlimit?: number | undefined },
 ): Promise<number> {
   const { mode, name, to, bwlimit } = params
   const list = async <T>(method: string, params: object = {}): Promise<T> =>

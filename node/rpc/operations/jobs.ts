@@ -11,6 +11,16 @@ export const JOBS = {
     changes: false,
     path: '/v1/jobs',
   },
+  'job.list-all': {
+    params: nothing,
+    answer: z.object({
+      jobs: z.array(jobView),
+      missing: z.array(z.string()).describe('peers that did not answer'),
+      omitted: z.number().describe('old jobs beyond the limit of a list'),
+    }),
+    kind: 'job-list',
+    changes: false,
+  },
   'job.show': { params: named, answer: jobView, kind: 'job', changes: false, askers: 'mesh' },
   'job.cancel': {
     params: named.extend({ force: z.boolean().default(false) }),

@@ -88,8 +88,16 @@ export const MESH = {
     foundIn: ['mesh'],
   },
   'peer.drain': {
-    params: named.extend({ undo: z.boolean().default(false), dryRun: z.boolean().default(false) }),
+    params: named.extend({
+      undo: z.boolean().default(false),
+      dryRun: z.boolean().default(false),
+      moveTo: named.shape.name.optional().describe('move its VMs to this peer or site, or auto'),
+    }),
     answer: peerView.extend({
+      job: z
+        .string()
+        .optional()
+        .describe('that moves its VMs; absent if it has none, or its site keeps no plans'),
       holds: z.array(z.string()).optional().describe('of a dry run: VMs on the peer, or moving to it'),
     }),
     kind: 'peer',

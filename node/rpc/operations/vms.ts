@@ -1,6 +1,6 @@
 /** Operations on VMs (operations.ts). */
 import { z } from 'zod'
-import { MOVES_AHEAD_MAX } from '../../../protocols/limits.ts'
+import { MOVES_AHEAD_MAX, SITE_VMS_MAX } from '../../../protocols/limits.ts'
 import { newSpec, vmSpec } from '../../vm/spec.ts'
 import { moveForecast, moveWarnings, vmView, withSite } from '../views.ts'
 import { interfaceName } from '../../config/interface-name.ts'
@@ -99,8 +99,25 @@ export const VMS = {
     ...changesVm,
     isRepeatable: true,
   },
+  'vm.move-batch': {
+    params: moveParams.omit({ name: true, after: true }).extend({
+      names: z.array(named.shape.name).min(1).max(SITE_VMS_MAX),
+      isEager: z
+        .boolean()
+        .default(false)
+        .describe('start all moves at once; their guests change hosts in order'),
+    }),
+    answer: job,
+    kind: 'job-started',
+    changes: true,
+  },
   'vm.move': {
-    params: moveParams,
+    params: moveParams.extend({
+      assigned: z
+        .strictObject({ job: z.ulid(), host: z.string().max(64) })
+        .optional()
+        .describe('of a step of a plan: only this host starts the job, and only once'),
+    }),
     answer: job.extend({ warnings: moveWarnings }),
     kind: 'job-started',
     ...changesVm,

@@ -1,4 +1,5 @@
 /** The end of the `operators` scenario: operators clean up, as the manual tells them to. */
+import { showPlans } from '../../../node/api/jobs/plans.ts'
 import { MESH_GROUP, siteGroupOf } from '../../../node/state/genesis.ts'
 import type { SimHost } from '../../host.ts'
 import { isAdmitted, recordsOf } from './checks.ts'
@@ -34,7 +35,9 @@ export function cleanUp(stage: Stage): void {
   for (let at = 0; at < CANCELS.forMs; at += CANCELS.everyMs)
     world.after(at, () => {
       for (const host of cluster.hosts)
-        for (const { id, state } of host.node?.context.jobs.list() ?? [])
+        for (const { id, state } of host.node
+          ? [...showPlans(host.node.context), ...host.node.context.jobs.list()]
+          : [])
           if (state === 'running') cluster.ask(host, 'job.cancel', { name: id }, () => {})
     })
 }

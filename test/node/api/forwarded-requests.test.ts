@@ -26,6 +26,7 @@ const GIVEN = { name: VM, spec: JSON.stringify(SPEC), positions: undefined, unti
 const EXCEPT: Readonly<Record<string, object>> = {
   'vm.create': { spec: SPEC },
   'vm.move': { window: { from: 60, until: 120 } },
+  'vm.move-batch': { window: { from: 60, until: 120 } },
   'vm.forecast': { window: { from: 60, until: 120 } },
   'vm.rehearse': { window: { from: 60, until: 120 } },
   'image.pin': { name: 'a'.repeat(64), peer: undefined },

@@ -4,7 +4,7 @@ import type { JobView } from '../../../node/rpc/views.ts'
 import { Mesh } from '../mesh.ts'
 
 for (const to of ['aa-2', 'bb-1'])
-  test(`a move to ${to} is shown while its source is away, and after it has forgotten the job`, (t) => {
+  test(`a move to ${to} is shown while its source is away, and when it is back`, (t) => {
     const sites = [
       { name: 'aa', peers: 3 },
       { name: 'bb', peers: 1 },
@@ -27,7 +27,7 @@ for (const to of ['aa-2', 'bb-1'])
     for (let look = 0; look < 300 && shown('aa-1').state === 'running'; look++) mesh.run(100)
     t.deepEqual(mesh.whereRuns(id), [to], 'done means that the guest runs')
     mesh.host('aa-3').start()
-    mesh.run(10_000)
+    mesh.run(15_000)
     const done = { id: job, state: 'done', result: { to: `${to.slice(0, 2)}/${to}` } }
     for (const at of ['aa-1', 'aa-3', 'bb-1']) for (const name of [job, 'web']) t.like(shown(at, name), done)
     t.like(mesh.answer('bb-1', 'job.cancel', { name: job }), { failure: { code: 'ILLEGAL_STATE' } })
@@ -48,8 +48,11 @@ test('a move that was cancelled, or whose guest does not start, is not shown as 
   const first = mesh.move('aa-2', 'web', 'bb-1')
   mesh.phaseIs('aa-2', first, 'stopping')
   mesh.value('aa-2', 'job.cancel', { name: first })
-  t.like(afterRestart(first), { state: 'cancelled', code: 'MOVE_CANCELLED', recorded: true })
+  t.like(afterRestart(first), { state: 'cancelled', code: 'MOVE_CANCELLED', recorded: undefined })
   mesh.host('bb-1').hypervisor.refuse = 'no memory'
   const failed = afterRestart(mesh.move('aa-2', 'web', 'bb-1'))
-  t.like(failed, { error: 'web has moved to bb/bb-1, but does not run there: no memory', recorded: true })
+  t.like(failed, {
+    error: 'web has moved to bb/bb-1, but does not run there: no memory',
+    recorded: undefined,
+  })
 })

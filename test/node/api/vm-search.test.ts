@@ -50,14 +50,22 @@ test('a command at the old site reaches a VM that has moved, while the log there
   t.is(mesh.vm('bb-1', id), undefined)
 })
 
-test('a move whose source was restarted between its intent and its mark says to repeat it', (t) => {
-  const mesh = new Mesh()
-  mesh.running('web', 'aa-1')
-  mesh.context('aa-1').vms.moving.note = () => {}
-  const job = mesh.move('aa-1', 'web', 'bb-1')
-  mesh.phaseIs('aa-1', job, 'marking')
-  mesh.host('aa-1').kill()
-  mesh.host('aa-1').start()
+test('a move whose source was restarted before its mark says to repeat it, if its VM has changed since', (t) => {
+  const mesh = new Mesh(
+    [
+      { name: 'aa', peers: 3 },
+      { name: 'bb', peers: 2 },
+    ],
+    3,
+  )
+  mesh.running('web', 'aa-3')
+  mesh.context('aa-3').vms.moving.note = () => {}
+  const job = mesh.move('aa-3', 'web', 'bb-1')
+  mesh.phaseIs('aa-3', job, 'marking')
+  mesh.host('aa-3').kill()
+  mesh.run(10_000)
+  mesh.answer('aa-1', 'vm.stop', { name: 'web', kill: true })
+  mesh.host('aa-3').start()
   mesh.run(15_000)
   const { error, next, state } = mesh.value<JobView>('bb-2', 'job.show', { name: job })
   t.deepEqual(
@@ -65,5 +73,5 @@ test('a move whose source was restarted between its intent and its mark says to 
     ['cancelled', 'the move of web was cancelled: its source was restarted before it began'],
   )
   t.regex(next ?? '', /^godwit vm move web --to bb\/bb-1 again/)
-  mesh.movesTo('aa-1', 'web', 'bb-1')
+  mesh.movesTo('aa-3', 'web', 'bb-1')
 })

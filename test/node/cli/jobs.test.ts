@@ -292,17 +292,32 @@ test('--watch prints each change once, continues after a restart of the peer, an
   await peer.end()
 })
 
-test('vm move passes its checks on, and says when nobody watches the VM any more', async (t) => {
-  const gone = refusing({ code: 'NOT_FOUND', what: 'job', name: jobView.id })
-  const peer = await served({ 'job.show': gone })
+test('vm move passes its checks on', async (t) => {
+  const peer = await served({ 'job.show': done })
   const checks = ['--check', 'tcp:5432', '--check', 'systemctl is-active postgresql']
-  const said = await type(peer, ['vm', 'move', 'db', '--to', 'hill', ...checks, '--on-failed-check', 'stay'])
-  t.is(said.exit, 8)
-  t.regex(said.stderr, /the VM stays where it is now, unchecked/)
+  await type(peer, ['vm', 'move', 'db', '--to', 'hill', ...checks, '--on-failed-check', 'stay'])
   t.like(peer.peer.asked[0]?.params, {
     checks: ['tcp:5432', 'systemctl is-active postgresql'],
     ifCheckFails: 'stay',
   })
+  await peer.end()
+})
+
+test('job list names the peers that did not answer, and asks an older peer for its site', async (t) => {
+  const peer = await served({
+    'job.list-all': (_: unknown, call: number) =>
+      call === 1
+        ? ok({ jobs: [done], missing: ['heron'], omitted: 0 })
+        : refusing({ code: 'UNSUPPORTED', what: 'job.list-all' })(),
+  })
+  const listed = async (): Promise<unknown> =>
+    JSON.parse((await type(peer, ['job', 'list', '--json'])).stdout)
+  t.like(await listed(), {
+    kind: 'job',
+    items: [done],
+    warnings: ['jobs may be missing; not heard from: heron'],
+  })
+  t.like(await listed(), { kind: 'job', items: [jobView] })
   await peer.end()
 })
 
@@ -350,11 +365,11 @@ const AWAY: [what: string, argv: string[], replies: Replies, exit: number, said:
     /the move goes on.*\n {2}try: godwit job watch 01JD/,
   ],
   [
-    'a move whose peer dies before its mark',
+    'a move whose older peer dies before its mark',
     MOVE,
     looks({ ...jobView, phase: 'reserving', toSite: 'hill', toPeer: '' }, stopping, noJob),
     1,
-    /is back, unless it had not begun yet[^]*restarted before it began\n {2}try: godwit vm move \S+ --to hill again/,
+    /is back[^]*restarted before it began\n {2}try: godwit vm move \S+ --to hill again/,
   ],
   [
     'checks that nobody has made',
@@ -364,7 +379,7 @@ const AWAY: [what: string, argv: string[], replies: Replies, exit: number, said:
     /has moved to hill\/heron, but was not checked/,
   ],
   [
-    'an import that has ended with its peer',
+    'an import that has ended with an older peer',
     ['image', 'import', 'x', 'y'],
     looks(importing, noJob),
     8,

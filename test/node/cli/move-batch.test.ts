@@ -1,12 +1,13 @@
-/** Moves of one command overlap where that slows down none of them. */
+/** Moves of one command overlap where that slows down none of them. An older peer keeps no plan, so the command runs the rule here. */
 import test, { type ExecutionContext } from 'ava'
+import type { PlanStepView } from '../../../node/rpc/views.ts'
 import { ok } from '../../../protocols/outcome.ts'
-import { fakeIo, jobView, served, spec, type, vmView } from './support.ts'
+import { fakeIo, jobView, refusing, served, spec, type, vmView } from './support.ts'
 
 const DEPENDS_ON: Readonly<Record<string, string[]>> = { web: ['db'] }
 const jobOf = (name: string): string => name.toUpperCase().padStart(26, '0')
 /** Each job is looked at so often before it is done. */
-const LOOKS = 30
+const LOOKS = 60
 
 type Scene = {
   readonly atOnce: number
@@ -22,8 +23,9 @@ async function moved(t: ExecutionContext, { atOnce, phase = 'seeding', flags = [
   const namesOf = (jobs: readonly string[]): string => jobs.join().replaceAll('0', '').toLowerCase()
   const io = fakeIo()
   const peer = await served({
+    'vm.move-batch': refusing({ code: 'UNSUPPORTED', what: 'vm.move-batch' }),
     'vm.show': ({ name }: { name: string }) =>
-      ok({ vm: { ...vmView, name }, spec: { ...spec, dependsOn: DEPENDS_ON[name] ?? [] } }),
+      ok({ vm: { ...vmView, name, id: name }, spec: { ...spec, dependsOn: DEPENDS_ON[name] ?? [] } }),
     'vm.forecast': { host: 'heron', wireBytes: 1, bytesPerSecond: 1, seconds: 1, downtimeSeconds: 1, atOnce },
     'vm.move': ({ name, after = [] }: { name: string; after?: string[] }) => {
       const running = [...looks].filter(([, count]) => count < LOOKS).map(([job]) => job)
@@ -79,3 +81,36 @@ test('after Ctrl-C no more moves start, and the command names them', async (t) =
   t.is(starts.length, 1)
   t.regex(stderr, /Not started: web cache/)
 })
+
+const step = (name: string, state: PlanStepView['state']): PlanStepView => ({
+  name,
+  typed: name,
+  state,
+  job: state === 'pending' ? '' : jobOf(name),
+  code: '',
+  error: '',
+})
+
+for (const [presses, said] of [
+  [1, /Job 01JD\w+ continues\. To follow it/],
+  [2, /Job 01JD\w+ was cancelled/],
+] as const)
+  test(`where a peer keeps the plan, Ctrl-C ${presses === 1 ? 'leaves it running' : 'twice cancels it'}`, async (t) => {
+    const io = fakeIo()
+    const cancelled: string[] = []
+    let left: number = presses
+    const peer = await served({
+      'job.cancel': ({ name }: { name: string }) => ok({ ...jobView, id: cancelled.push(name) && name }),
+      'job.show': ({ name: id }: { name: string }) => {
+        if (id !== jobView.id) for (; left > 0; left--) io.interrupt()
+        const steps = id === jobView.id && { steps: [step('db', 'running'), step('web', 'pending')] }
+        return ok({ ...jobView, id, ...steps, state: cancelled.length > 0 ? 'cancelled' : 'running' })
+      },
+    })
+    t.teardown(() => peer.end())
+    const { exit, stderr } = await type(peer, ['vm', 'move', 'web', 'db', '--to', 'hill'], io)
+    t.is(exit, 130)
+    t.regex(stderr, said)
+    t.notRegex(stderr, /Not started/)
+    t.deepEqual(cancelled, presses === 1 ? [] : [jobView.id])
+  })

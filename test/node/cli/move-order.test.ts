@@ -1,7 +1,7 @@
 /** Several VMs move in the order of their dependencies, and each gets its result. */
 import test from 'ava'
 import { ok } from '../../../protocols/outcome.ts'
-import { inMoveOrder } from '../../../node/cli/move-order.ts'
+import { inMoveOrder } from '../../../node/jobs/move-steps.ts'
 import { jobView, peerView, refusing, served, spec, type, vmView } from './support.ts'
 
 const vms = [
@@ -15,6 +15,7 @@ const named = (name: string) => vms.find((each) => name === each.name || name ==
 
 const moved: string[] = []
 const peer = await served({
+  'vm.move-batch': refusing({ code: 'UNSUPPORTED', what: 'vm.move-batch' }),
   'vm.list': () => ok(vms.map(({ name }) => ({ ...vmView, name, id: idOf(name) }))),
   'vm.show': ({ name }: { name: string }) => {
     const vm = named(name)
@@ -45,7 +46,7 @@ test('each VM moves after those that it depends on', (t) => {
 test.serial('vm move of several VMs goes on after a refusal, and says which it was', async (t) => {
   moved.length = 0
   const said = await type(peer, ['vm', 'move', 'web', 'cache', 'db', '--to', 'hill', '-o', 'json'])
-  t.deepEqual(moved, ['db hill', 'cache hill', 'web hill'])
+  t.deepEqual(moved, ['db-id hill', 'cache-id hill', 'web-id hill'])
   t.is(said.exit, 7, said.stderr)
   const { failures, items } = JSON.parse(said.stdout)
   t.is(items.length, 2)

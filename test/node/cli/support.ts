@@ -420,6 +420,7 @@ const REPLIES: Replies = {
   'vm.resume': vmView,
   'vm.delete': { id: vmView.id, name: 'web', waitsFor: '' },
   'vm.set': { id: vmView.id, name: 'web', state: 'running', atOnce: ['name'], atNextStart: [] },
+  'vm.move-batch': { job: jobView.id },
   'vm.move': { job: jobView.id },
   'vm.forecast': {
     host: 'heron',
@@ -505,6 +506,7 @@ const REPLIES: Replies = {
   ],
   'audit.verify': [journalCheck],
   'job.list': [jobView],
+  'job.list-all': { jobs: [jobView], missing: [], omitted: 0 },
   'job.show': jobView,
   'job.cancel': { ...jobView, state: 'cancelled' },
   'raft.list': [groupView],
@@ -660,6 +662,8 @@ export function fakeIo(over: Partial<Io> & { stdin?: string } = {}): FakeIo {
     sleep: async (ms) => {
       passedMs += ms
       await io.onSleep(++sleeps)
+      // Answers arrive meanwhile.
+      await new Promise(setImmediate)
     },
     onInterrupt: (run) => {
       handlers.add(run)

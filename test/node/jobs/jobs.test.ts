@@ -3,10 +3,11 @@ import { Jobs } from '../../../node/jobs/jobs.ts'
 import { World } from '../../../simulator/world.ts'
 
 const MIB = 1024 ** 2
+const NO_STORE = { recovered: () => [], write: () => {} }
 
 function started(): { world: World; jobs: Jobs; at: (ms: number, doneBytes: number) => void } {
   const world = new World(1)
-  const jobs = new Jobs(world.clock(), 'quay', { record: () => {} })
+  const jobs = new Jobs({ clock: world.clock(), store: NO_STORE, events: { record: () => {} } }, 'quay')
   jobs.begin('J', 'move', 'web')
   const at = (ms: number, doneBytes: number): void => {
     world.run(ms)

@@ -5,9 +5,11 @@ import type { SimHost } from '../../../simulator/host.ts'
 import type { World } from '../../../simulator/world.ts'
 import { Mesh } from '../mesh.ts'
 
-test('an intent whose source was killed before its mark is withdrawn, and the VM can move', (t) => {
+test('an intent whose source was killed before its mark, and has no record of it, is withdrawn, and the VM can move', (t) => {
   const mesh = new Mesh()
   const id = mesh.running('web', 'bb-2')
+  // As on a full disk. With its record the job would begin again.
+  mesh.context('bb-2').jobs.accept = (_job, _order, done) => done()
   const job = mesh.move('bb-2', 'web', 'aa')
   mesh.until('the intent is agreed on', () => mesh.handOver('aa-1', id)?.m === job)
   t.is(mesh.vm('bb-1', id)?.move, undefined)

@@ -1,16 +1,27 @@
-/** `job show` and `job cancel`, on the peer that runs the job. A move that no reachable peer runs is read from the logs. */
-import type { Code, Failure } from '../../protocols/errors.ts'
-import { type PeerId, short } from '../../protocols/ids.ts'
-import { type Done, failed, ok } from '../../protocols/outcome.ts'
-import type { Call } from '../rpc/call.ts'
-import type { Context } from './context.ts'
-import { peersOfSite } from '../state/mesh.ts'
-import { refuse } from './forwarding.ts'
-import type { CallOf } from '../rpc/operations.ts'
-import { namesJob, showRecordedMove } from './moves/recorded-moves.ts'
-import type { JobView } from '../rpc/views.ts'
+/**
+ * `job show` and `job cancel`, on the peer that has the job; for a plan, on any peer of its site. A move that no reachable peer has is
+ * read from the logs.
+ */
+import type { Code, Failure } from '../../../protocols/errors.ts'
+import { type PeerId, short } from '../../../protocols/ids.ts'
+import { type Done, failed, ok } from '../../../protocols/outcome.ts'
+import type { Call } from '../../rpc/call.ts'
+import type { Context } from '../context.ts'
+import { peersOfSite } from '../../state/mesh.ts'
+import { refuse } from '../forwarding.ts'
+import type { CallOf } from '../../rpc/operations.ts'
+import { namesJob, showRecordedMove } from '../moves/recorded-moves.ts'
+import type { JobView } from '../../rpc/views.ts'
+import { gatherJobs } from './list.ts'
+import { cancelPlan, showPlans } from './plans.ts'
 
-const REFUSALS: ReadonlySet<string> = new Set<Code>(['ILLEGAL_STATE', 'AMBIGUOUS'])
+const REFUSALS: ReadonlySet<string> = new Set<Code>([
+  'ILLEGAL_STATE',
+  'AMBIGUOUS',
+  'NO_LEADER',
+  'NO_QUORUM',
+  'OUTCOME_UNKNOWN',
+])
 /** A peer that fails with one of these may have the job. */
 const SILENCES: ReadonlySet<string> = new Set<Code>(['TIMEOUT', 'PEER_BUSY'])
 
@@ -21,6 +32,8 @@ export function showJob(context: Context, call: CallOf<'job.show'>): void {
 export function cancelJob(context: Context, call: CallOf<'job.cancel'>): void {
   const { jobs, moves, ports } = context
   withJob(context, call, (job) => {
+    if (job.steps !== undefined && job.state === 'running')
+      return cancelPlan(context, job.id, (outcome) => call.done(outcome.ok ? ok(job) : outcome))
     const isForced = call.params.force && moves.forceCancel(job.id)
     if (isForced) {
       const text = 'cancelled by force: the operator confirms that its destination never runs again'
@@ -39,7 +52,7 @@ function whyNotCancelled({ id, peer, phase, recorded, site, state }: JobView): F
 
 /**
  * Runs `here` if this peer has the job; else asks the other peers one after the other, those of this site first. The name of a VM or
- * image means its running job, and without one the newest that this peer or a log has.
+ * image means its running job, and without one the newest that a peer or a log has.
  */
 function withJob(
   context: Context,
@@ -48,10 +61,11 @@ function withJob(
 ): void {
   const { agreement, rpc, config, jobs, ports } = context
   const { name } = params
-  const all = jobs.list()
+  const all = [...jobs.list(), ...showPlans(context)]
+  const typed = name.slice(name.indexOf('/') + 1)
   const named = all.filter(({ id }) => namesJob(name, id))
-  const concerned = all.filter(({ subject }) => subject === name.slice(name.indexOf('/') + 1))
-  const own = named.length > 0 ? named : concerned.filter(({ state }) => state === 'running')
+  const own =
+    named.length > 0 ? named : all.filter(({ state, subject }) => state === 'running' && subject === typed)
   if (own.length > 1)
     refuse({ code: 'AMBIGUOUS', what: 'job', name, choices: own.slice(0, 8).map(({ id }) => short(id)) })
   const [job] = own
@@ -61,12 +75,15 @@ function withJob(
   const peers = ports.transport.connected().toSorted((a, b) => Number(site.has(b)) - Number(site.has(a)))
   let silence: Failure | undefined
   const fromRecords = (recorded: JobView | undefined): void => {
-    const [ended] = concerned
-    const newest = ended !== undefined && ended.id >= (recorded?.id ?? '') ? ended : recorded
     // The logs know nothing of checks that the silent peer may still make.
-    if (newest === undefined || (newest === recorded && silence !== undefined))
-      return done(failed(silence ?? { code: 'NOT_FOUND', what: 'job', name }))
-    here(newest)
+    if (recorded?.id === name) return silence === undefined ? here(recorded) : done(failed(silence))
+    gatherJobs(context, typed, ({ jobs: found, missing }) => {
+      const ended = found.find(({ state }) => state !== 'running')
+      if (ended !== undefined && ended.id >= (recorded?.id ?? '')) return here(ended)
+      if (recorded !== undefined && silence === undefined) return here(recorded)
+      const silent = missing.length > 0 && { silent: missing.slice(0, 8) }
+      done(failed(silence ?? { code: 'NOT_FOUND', what: 'job', name, ...silent }))
+    })
   }
   const ask = (index: number): void => {
     const peer = peers[index]

@@ -1,0 +1,124 @@
+/**
+ * What becomes of the jobs that a restart of this peer has interrupted.
+ *
+ *   job                            it
+ *   a move with a mark             goes on from the logs (node/moving/moves.ts)
+ *   a move without one             begins again under its id, unless its VM has changed
+ *   a move that a log has decided  ends as that log says; without its checks it has failed
+ *   a pull                         goes on with the chunks that it has
+ *   any other                      has failed: it reads or writes a file, a pipe or a URL that may have changed
+ */
+import { notBegun, UNMARKED } from '../../../migration/move/source.ts'
+import type { Failure } from '../../../protocols/errors.ts'
+import { SingleFlight } from '../../base/single-flight.ts'
+import { Tasks } from '../../base/tasks.ts'
+import type { Interrupted } from '../../jobs/jobs.ts'
+import type { JobView } from '../../rpc/views.ts'
+import type { Context } from '../context.ts'
+import { type PullOrder, runPull } from '../images/pull.ts'
+import { findVm, uniqueNameOf } from '../lookup.ts'
+import { beginAgain, type MoveOrder } from '../moves/move.ts'
+import { showRecordedMove } from '../moves/recorded-moves.ts'
+import { caughtUp } from '../raft-handlers.ts'
+
+const LOOK_MS = 1_000
+/** For the logs and the destination of a move: as long as a move waits for its link. */
+const AWAY_MS = 30 * 60_000
+/** For a guest to run at its destination, as in migration/move/source.ts. */
+const CONFIRM_MS = 60_000
+
+/** Looks at them until none is left, or `stop` is called. */
+export function resolveInterrupted(context: Context): { stop(): void } {
+  const { jobs, ports } = context
+  const tasks = new Tasks(ports.clock)
+  const looks = new SingleFlight()
+  const startedMs = ports.clock.nowMs()
+  const look = (): void => {
+    const left = jobs.list().flatMap(({ id }) => jobs.interrupted(id) ?? [])
+    if (left.length > 0) tasks.after(LOOK_MS, look)
+    for (const job of left)
+      if (job.view.kind !== 'move') resolveImageJob(context, job)
+      else looks.run(job.view.id, (done) => lookAtMove(job.view.id, done))
+  }
+  const lookAtMove = (m: string, done: () => void): void => {
+    const order = jobs.interrupted(m)?.order as MoveOrder | undefined
+    // A move inside the site goes on while the site is cut off.
+    const isInSite = order?.to.site === context.config.identity.site
+    caughtUp(context, 'site', (site) => {
+      const read = (isCurrent: boolean): void =>
+        showRecordedMove(context, m, (recorded) => {
+          done()
+          const job = tasks.isStopped ? undefined : jobs.interrupted(m)
+          if (job !== undefined)
+            resolveMove(context, job, recorded, isCurrent, ports.clock.nowMs() - startedMs)
+        })
+      if (isInSite || !site.ok) read(site.ok)
+      else caughtUp(context, 'mesh', (mesh) => read(mesh.ok))
+    })
+  }
+  look()
+  return tasks
+}
+
+function resolveImageJob(context: Context, { order, phase, view }: Interrupted): void {
+  const { id, kind, subject } = view
+  const verb = kind.replace('image-', '')
+  if (phase === 'cancelling') context.jobs.end(id, { code: 'CANCELLED', what: `the ${verb} of ${subject}` })
+  else if (kind === 'image-pull' && order !== undefined) runPull(context, id, order as PullOrder)
+  else {
+    const next = `godwit image ${verb} ${subject} again, with the same arguments`
+    context.jobs.end(id, {
+      code: 'JOB_INTERRUPTED',
+      what: `the ${verb} of ${subject}`,
+      peer: view.peer,
+      next,
+    })
+  }
+}
+
+/** @param isCurrent Whether this peer has caught up with the logs. */
+function resolveMove(
+  context: Context,
+  job: Interrupted,
+  recorded: JobView | undefined,
+  isCurrent: boolean,
+  waitedMs: number,
+): void {
+  const { agreement, config, jobs } = context
+  const { id, peer, site, subject: vm, toPeer, toSite } = job.view
+  const order = job.order as MoveOrder | undefined
+  const to = [toSite, toPeer].filter(Boolean).join('/') || 'PEER'
+  const moved = (result: JobView['result']): void => {
+    const why = 'its source, which makes the checks, was restarted'
+    const unchecked: Failure = { code: 'CHECK_UNFINISHED', vm, host: result['to'] ?? to, why }
+    jobs.end(id, order?.to.wishes?.checks && unchecked, { result })
+  }
+  if (recorded?.state === 'done') return moved(recorded.result)
+  if (recorded !== undefined && recorded.state !== 'running') {
+    const { code, error, next, result, state } = recorded
+    return jobs.endAs(id, { state, code, error, ...(next !== undefined && { next }) }, { result })
+  }
+  if (recorded?.phase === 'starting') {
+    if (waitedMs < CONFIRM_MS) return
+    const why = 'its new host has not reported it'
+    return jobs.end(id, { code: 'MOVED_NOT_RUNNING', vm, host: to, why, back: `${site}/${peer}` })
+  }
+  const isLate = waitedMs >= AWAY_MS
+  const isMarked = Object.values(agreement.site.state.vms).some(({ move }) => move?.m === id)
+  if (!isLate && (!isCurrent || isMarked)) return
+  const found = order && findVm(context, order.vm)
+  // Later moves have taken its place in the logs. Only this one can have taken the VM from a host that was down.
+  if (found?.ok === true && found.value.host !== config.identity.peer && !UNMARKED.has(job.phase))
+    return moved({ host: found.value.host, vm: found.value.id, to: uniqueNameOf(context, found.value.host) })
+  if (job.phase === 'cancelling')
+    return jobs.end(id, { code: 'MOVE_CANCELLED', vm, why: 'cancelled by the operator' })
+  if (!UNMARKED.has(job.phase))
+    return jobs.end(id, {
+      code: 'JOB_INTERRUPTED',
+      what: `the move of ${vm}`,
+      peer,
+      next: `godwit vm show ${vm}`,
+    })
+  if (isLate || order === undefined || beginAgain(context, id, order) === 'changed')
+    jobs.end(id, notBegun(vm, to))
+}

@@ -1,0 +1,67 @@
+/** Carries out a plan in this command, where a peer is too old to keep it. Moves that have not started end with the command. */
+import { failureOf } from '../../protocols/errors.ts'
+import { newUlid } from '../../protocols/ids.ts'
+import { type Done, failed, ok } from '../../protocols/outcome.ts'
+import { draftMoves, type Moves } from '../jobs/move-steps.ts'
+import { PlanRunner } from '../jobs/plan-runner.ts'
+import { planView } from '../jobs/plan-view.ts'
+import type { Asker } from '../jobs/step-kind.ts'
+import type { JobView } from '../rpc/views.ts'
+import { changeStep, type Plan, type PlanDraft } from '../state/plans.ts'
+import { ANSWER_MS, AWAY_MS } from './job-sight.ts'
+import { LOOK_MS } from './job-wait.ts'
+import { unlessOlder } from './move-batch.ts'
+import type { Session } from './session.ts'
+
+export async function carryOut(
+  session: Session,
+  moves: Moves,
+  see: (plan: JobView) => void,
+  isOver: () => boolean,
+): Promise<void> {
+  const { io } = session
+  const rpc = askerOf(session)
+  const drafted = await draft(session, moves)
+  // An older host starts a move for each request, so none is repeated.
+  const steps = drafted.steps.map((step) => ({ ...step, waits: false }))
+  const plan: Plan = { ...drafted, steps, generation: 0, isCancelled: false }
+  const runner = new PlanRunner({
+    nowMs: () => io.nowMs(),
+    newId: () => newUlid(io.nowMs(), Math.random),
+    rpcFor: () => rpc,
+    commit(change, done) {
+      changeStep(plan, { ...change, atMs: io.nowMs() })
+      done()
+      advance()
+    },
+    timeoutMs: AWAY_MS,
+  })
+  const advance = (): void => {
+    if (!isOver()) runner.advance([plan])
+    see(planView(plan, session.peer))
+  }
+  if (!plan.isEager)
+    session.note('No peer keeps these moves, as while one is not upgraded: leave this command running.')
+  for (advance(); !isOver() && plan.endedMs === undefined; advance()) await io.sleep(LOOK_MS)
+}
+
+export const draft = (session: Session, moves: Moves): Promise<PlanDraft> =>
+  new Promise((resolve) =>
+    draftMoves(askerOf(session), moves, newUlid(session.io.nowMs(), Math.random), resolve),
+  )
+
+/** Every request goes to the peer of the command, which passes it on. */
+function askerOf(session: Session): Asker {
+  const ask = async (method: string, asked: object, timeoutMs: number): Promise<unknown> => {
+    const { after, assigned: _, ...params } = asked as { after?: string[]; assigned?: object }
+    const name = method === 'vm.rehearse' ? 'vm.forecast' : method
+    // An older peer keeps no order. It makes no forecast either, so its moves overlap only with --detach.
+    const ordered = after && (await unlessOlder(session.ask(name, { ...params, after }, timeoutMs)))
+    return (ordered ?? (await session.ask(name, params, timeoutMs))).value
+  }
+  const call: Asker['call'] = (_, method, params, done, { timeoutMs = 2 * ANSWER_MS } = {}) =>
+    void ask(method, params, timeoutMs)
+      .then(ok, (error: unknown) => failed(failureOf(error)))
+      .then(done as Done<unknown>)
+  return { call, callLocal: (method, params, done) => call('', method, params, done) }
+}
