@@ -2,6 +2,7 @@
 import type { Clock } from '../../protocols/clock.ts'
 import { compareEpochs, printEpoch } from '../../protocols/epoch.ts'
 import { describeFailure, type Failure } from '../../protocols/errors.ts'
+import { backoffMs } from '../base/tasks.ts'
 import type { Machine, MachineEvent } from '../drivers/guests.ts'
 import type { Events } from '../events/event-log.ts'
 import { type LocalVm, named, pauseOf } from './local-vm.ts'
@@ -66,7 +67,7 @@ export function noteExit(
 /** An operation has failed, or the guest has crashed. */
 export function noteFailure(local: LocalVm, failure: Failure, { clock, events }: Ports): void {
   local.failure = failure
-  local.retryAtMs = clock.nowMs() + Math.min(BACKOFF_MS.first * 2 ** local.failures, BACKOFF_MS.last)
+  local.retryAtMs = clock.nowMs() + backoffMs(BACKOFF_MS.first, BACKOFF_MS.last, local.failures)
   local.failures = Math.min(local.failures + 1, FAILURES_MAX)
   events.record('vm-failed', { ...named(local), why: describeFailure(failure) })
 }

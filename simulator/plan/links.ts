@@ -26,7 +26,7 @@ export function planLinks(
   return { roundTripMs: fillTimes(file, sites, times, telling), loss }
 }
 
-type Around = {
+type Dependencies = {
   readonly places: Places
   readonly tables: ReadonlyMap<string, Table>
   readonly telling: Telling
@@ -34,7 +34,7 @@ type Around = {
   readonly losses: Pairs
 }
 
-function applyRow(row: LinkRow, path: Path, around: Around): void {
+function applyRow(row: LinkRow, path: Path, around: Dependencies): void {
   const { losses, places, tables, telling, times } = around
   const { between, csv, loss, roundTrip } = row
   if ((between === undefined) === (csv === undefined))
@@ -61,7 +61,7 @@ function applyRow(row: LinkRow, path: Path, around: Around): void {
 }
 
 /** Of a pair that was measured in both directions, or several times, the mean counts. */
-function applyTable(table: Table, { losses, places, telling, times }: Around): void {
+function applyTable(table: Table, { losses, places, telling, times }: Dependencies): void {
   const unknown = new Map<string, number>()
   const pairs = new Map<string, { readonly a: Found; readonly b: Found; readonly all: MeasuredPair[] }>()
   for (const pair of measuredPairs(table, telling)) {

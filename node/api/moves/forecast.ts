@@ -13,6 +13,7 @@ import type { MoveOptions } from '../../../protocols/move/messages.ts'
 import { type Done, failed, ok } from '../../../protocols/outcome.ts'
 import { votersOf } from '../../../protocols/raft/configuration.ts'
 import { BLANK } from '../../../storage/images/blank.ts'
+import { oneByOne } from '../../base/tasks.ts'
 import type { Context } from '../context.ts'
 import { nameOfPeer, uniqueNameOf } from '../lookup.ts'
 import type { MoveForecast } from '../../rpc/views.ts'
@@ -158,13 +159,7 @@ export function answerCost(context: Context, { params, done }: CallOf<'move.cost
     if (isQuick) return done(ok({ ...sum, bytesPerSecond: null }))
     context.speeds.from(from, (speed) => done(ok({ ...sum, bytesPerSecond: speed ?? null })))
   }
-  const next = (at: number): void => {
-    const each = images[at]
-    // What crosses is the least that has to be stored.
-    if (each === undefined)
-      return context.retention.quota.canReserve('its disks', sum.wireBytes - sum.unsureBytes, (room) =>
-        room.ok ? measure() : done(room),
-      )
+  const add = (each: (typeof images)[number], next: () => void): void =>
     costOfImage(context, { ...each, name: '', site, dataBytes: 0 }, from, (cost) => {
       if (!cost.ok) return done(cost)
       // Only a manifest that was fetched for the forecast is in nobody's use.
@@ -172,8 +167,12 @@ export function answerCost(context: Context, { params, done }: CallOf<'move.cost
       sum.wireBytes += cost.value.wireBytes
       sum.unsureBytes += cost.value.unsureBytes
       sum.comparedBytes += cost.value.comparedBytes
-      next(at + 1)
+      next()
     })
-  }
-  next(0)
+  // What crosses is the least that has to be stored.
+  oneByOne(images, add, () =>
+    context.retention.quota.canReserve('its disks', sum.wireBytes - sum.unsureBytes, (room) =>
+      room.ok ? measure() : done(room),
+    ),
+  )
 }

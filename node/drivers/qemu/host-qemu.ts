@@ -6,6 +6,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Platform } from '../../../protocols/move/messages.ts'
+import { backoffMs } from '../../base/tasks.ts'
 import { PROBING } from '../guests.ts'
 import { platformOf } from './engine.ts'
 import type { Accelerator } from './machine.ts'
@@ -115,7 +116,7 @@ export class HostQemu {
       this.#options.note(
         accelerator === 'none' ? `no guest can run: ${why}` : `guests run under ${accelerator}: ${why}`,
       )
-    const pauseMs = Math.min(PROBE_PAUSE_MS.min * 2 ** this.#misses++, PROBE_PAUSE_MS.max)
+    const pauseMs = backoffMs(PROBE_PAUSE_MS.min, PROBE_PAUSE_MS.max, this.#misses++)
     this.#timer = setTimeout(() => void this.#probe(), pauseMs).unref()
   }
 
