@@ -44,7 +44,7 @@ type Parts = {
   readonly images: Images
   /** The VMs of this host, and their moves. */
   readonly guests: Guests
-  /** Which peers are in sight, and what they publish about themselves without Raft. */
+  /** Which peers are reachable, and what they publish about themselves without Raft. */
   readonly observation: Observation
   /** The load of this host and its VMs over time. */
   readonly loadHistory: LoadHistory

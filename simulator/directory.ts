@@ -71,19 +71,19 @@ export class Records {
   /** The providers that `asker` can reach, in order of their ids, without `asker`. */
   find(key: string, asker: PeerId): PeerId[] {
     const { nowMs } = this.#network.world
-    const inSight = this.#network.component(asker)
+    const reachable = this.#network.component(asker)
     const providers = this.#keys.get(key)
     const found: PeerId[] = []
     for (const [peer, record] of providers ?? []) {
       if (peer === asker || record.fromMs > nowMs) continue
-      if (inSight.has(peer)) {
+      if (reachable.has(peer)) {
         record.goneMs = undefined
         found.push(peer)
         continue
       }
       record.goneMs ??= nowMs
       if (nowMs - record.goneMs > STALE_MS) providers?.delete(peer)
-      else if (this.#network.peer(peer) === undefined && inSight.size > 1) found.push(peer)
+      else if (this.#network.peer(peer) === undefined && reachable.size > 1) found.push(peer)
     }
     return found.sort()
   }

@@ -24,7 +24,7 @@ export type Knowledge = {
   /** Whether a peer was removed from the mesh, or belongs to another site than the group. */
   isNoneOf(group: string, peer: PeerId): boolean
   /** Whether membership can reach a peer, and for how long that has been so. */
-  sight(peer: PeerId): { readonly reachable: boolean; readonly forMs: number }
+  reachability(peer: PeerId): { readonly reachable: boolean; readonly forMs: number }
 }
 
 export type CandidateAnswer = Extract<ReturnType<typeof rolesAnswer.decode>, { kind: 'candidate' }>
@@ -86,7 +86,7 @@ export class CandidateSurvey {
       const dueMs =
         (this.#askedMs.get(peer) ?? -Infinity) + (isUrgent || isIncomplete ? ASK_MS : ASK_OTHERS_MS)
       if (peer === this.#transport.self || this.#asking.has(peer) || dueMs > nowMs) continue
-      if (this.#transport.path(peer) === undefined && !this.#knowledge.sight(peer).reachable) continue
+      if (this.#transport.path(peer) === undefined && !this.#knowledge.reachability(peer).reachable) continue
       this.#ask(peer, nowMs)
     }
   }
@@ -96,7 +96,7 @@ export class CandidateSurvey {
     const members = new Set(membersOf(this.#group.status().configuration).map(peerOf))
     const bySite = new Map<string, PeerId[]>()
     for (const { peer, site } of this.#knowledge.peersOf(this.#group.name)) {
-      if (members.has(peer) || !this.#knowledge.sight(peer).reachable) continue
+      if (members.has(peer) || !this.#knowledge.reachability(peer).reachable) continue
       bySite.set(site, [...(bySite.get(site) ?? []), peer])
     }
     const sites = [...bySite.values()].map((peers) => peers.toSorted())

@@ -24,7 +24,7 @@ import type { Knowledge } from './candidate-survey.ts'
 import type { Group } from '../raft/group.ts'
 import { Tasks } from '../base/tasks.ts'
 
-type Dependencies = Pick<Knowledge, 'sight'> & {
+type Dependencies = Pick<Knowledge, 'reachability'> & {
   /** The id of this peer's site. */
   readonly site: string
   peers(): MeshState['peers']
@@ -81,7 +81,7 @@ export class SiteCopyPlacement {
     const { site } = this.#deps
     const admitted = admittedById(this.#deps.peers())
     const current = copies.filter((peer) => (admitted.get(peer)?.site ?? site) !== site)
-    const reachable = current.filter((peer) => this.#deps.sight(peer).reachable)
+    const reachable = current.filter((peer) => this.#deps.reachability(peer).reachable)
     const asked = reachable.length < COPIES ? this.#nearest() : []
     for (const peer of this.#answers.keys())
       if (!current.includes(peer) && !asked.includes(peer)) this.#answers.delete(peer)
@@ -102,7 +102,7 @@ export class SiteCopyPlacement {
   #offer({ peer, site, draining }: Admitted, nowMs: number): Offer {
     const answer = this.#answers.get(peer)
     const isValid = answer !== undefined && nowMs - answer.atMs < VALID_MS
-    const { reachable, forMs } = this.#deps.sight(peer)
+    const { reachable, forMs } = this.#deps.reachability(peer)
     const rttMs = this.#transport.rttMs(peer)
     return {
       peer,
@@ -130,7 +130,7 @@ export class SiteCopyPlacement {
     for (const [site, peers] of ranked(sites, ([id]) => id)) {
       if (nearest.length === COPIES_ASKED_MAX) break
       if (site === this.#deps.site) continue
-      const able = peers.filter(({ peer, draining }) => !draining && this.#deps.sight(peer).reachable)
+      const able = peers.filter(({ peer, draining }) => !draining && this.#deps.reachability(peer).reachable)
       const [first] = ranked(able, ({ peer }) => peer)
       if (first !== undefined) nearest.push(first.peer)
     }

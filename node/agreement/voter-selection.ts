@@ -302,7 +302,7 @@ class GroupSelection {
     const waitedMs = clock.nowMs() - (this.#answeredMs ?? Infinity)
     if (role !== 'leader') return this.#hasHandedOver || waitedMs > LEADERLESS_MS
     const others = this.#knowledge.peersOf(this.group.name).filter(({ peer }) => peer !== transport.self)
-    if (!others.some(({ peer }) => this.#knowledge.sight(peer).reachable)) return true
+    if (!others.some(({ peer }) => this.#knowledge.reachability(peer).reachable)) return true
     const heirs = this.#candidates(clock.nowMs()).filter((each) => each.member !== member && each.reachable)
     return waitedMs > LEADERLESS_MS && heirs.every((each) => each.leaving || each.draining || each.noVote)
   }
@@ -345,7 +345,9 @@ class GroupSelection {
       if (member === undefined) continue
       const known = admitted.get(peer)
       const { state, match, recentActive, level } = progressOf.get(member) ?? NO_PROGRESS
-      const sight = isSelf ? { reachable: true, forMs: nowMs - this.#startedMs } : this.#knowledge.sight(peer)
+      const sight = isSelf
+        ? { reachable: true, forMs: nowMs - this.#startedMs }
+        : this.#knowledge.reachability(peer)
       const isReachable = sight.reachable || recentActive
       // A member that cannot apply the group's entries must neither vote nor lead.
       const canApply = level >= this.group.level

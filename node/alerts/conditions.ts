@@ -23,7 +23,7 @@ export type Facts = {
   readonly peers: readonly Peer[]
   /** VMs of this site, and how often each was started in the last hour. */
   readonly starts: readonly { readonly name: string; readonly count: number }[]
-  /** This site reports when another one is out of sight. */
+  /** This site reports when another one is unreachable. */
   readonly watchesSites: boolean
 }
 

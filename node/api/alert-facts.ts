@@ -1,5 +1,5 @@
 /**
- * What this peer knows for alerts, and whether it is the one that sends those of its site: the first by id of the peers in sight that can.
+ * What this peer knows for alerts, and whether it is the one that sends those of its site: the first by id of the reachable peers that can.
  * Other sites are watched by one site, which is found in the same way.
  */
 import { type Condition, conditionsOf } from '../alerts/conditions.ts'
@@ -62,16 +62,18 @@ export function isAlertReporter({ agreement, config, observation }: Context): bo
   const { peer: self, site } = config.identity
   return peersOfSite(agreement.mesh.state, site).every(
     (peer) =>
-      peer >= self || !observation.sight(peer).reachable || observation.sample(peer)?.sample.alerts !== true,
+      peer >= self ||
+      !observation.reachability(peer).reachable ||
+      observation.sample(peer)?.sample.alerts !== true,
   )
 }
 
 function watchesSites({ agreement, config, observation }: Context): boolean {
   const { mesh } = agreement
   const { site: own } = config.identity
-  const isInSight = (site: string): boolean =>
-    peersOfSite(mesh.state, site).some((peer) => observation.sight(peer).reachable)
+  const isReachable = (site: string): boolean =>
+    peersOfSite(mesh.state, site).some((peer) => observation.reachability(peer).reachable)
   return Object.keys(mesh.state.sites).every(
-    (site) => site >= own || observation.digest(site)?.digest.alerts !== true || !isInSight(site),
+    (site) => site >= own || observation.digest(site)?.digest.alerts !== true || !isReachable(site),
   )
 }

@@ -192,7 +192,7 @@ function healthOf(context: Context, which: GroupName): HealthView[] {
 function healthOfCopy(context: Context, peer: PeerId): HealthView {
   const { agreement, observation, ports } = context
   const { ageMs, stale } = agreement.site.freshness()
-  const { reachable } = observation.sight(peer)
+  const { reachable } = observation.reachability(peer)
   return {
     group: agreement.site.name,
     ...namingPeers(context, { peer }),
@@ -332,7 +332,7 @@ export function withCurrent(context: Reader, groups: readonly GroupName[], run: 
 
 /** Groups of this peer that would lose their quorum without the vote of `peer`. */
 export function neededVotesOf({ agreement, observation, ports }: Context, peer: PeerId): string[] {
-  const others = ports.transport.connected().filter((each) => observation.sight(each).reachable)
+  const others = ports.transport.connected().filter((each) => observation.reachability(each).reachable)
   const seen = new Set([ports.transport.self, ...others])
   seen.delete(peer)
   return (['mesh', 'site'] as const).flatMap((which) => {

@@ -359,7 +359,7 @@ export function showStatus(context: Context): Omit<StatusView, 'problems'> {
   const peers = showPeers(context)
   const sites = showSites(context)
   const alive = peers.filter(({ state }) => state === 'alive')
-  const inSight = new Set(alive.map(({ site }) => site))
+  const reachable = new Set(alive.map(({ site }) => site))
   const groups = showGroups(context)
   const rootGuests = context.vms.rootGuests()
   return {
@@ -381,7 +381,7 @@ export function showStatus(context: Context): Omit<StatusView, 'problems'> {
     vms: sites.reduce((sum, { vms }) => sum + vms, 0),
     vmsRunning: sites.reduce((sum, { vmsRunning }) => sum + vmsRunning, 0),
     jobsRunning: showJobs(context).filter(({ state }) => state === 'running').length,
-    cutOffFrom: [...new Set(peers.map(({ site }) => site))].filter((site) => !inSight.has(site)),
+    cutOffFrom: [...new Set(peers.map(({ site }) => site))].filter((site) => !reachable.has(site)),
     clockAheadMs: context.observation.clockAheadMs() ?? null,
     room: context.retention.quota.view(),
     http: config.http.url,

@@ -204,7 +204,7 @@ export class Observation {
   }
 
   /**
-   * The leader, and while there has been none for a while the first peer in sight: other sites should know that nothing can change there.
+   * The leader, and while there has been none for a while the first reachable peer: other sites should know that nothing can change there.
    */
   #speaksForSite(nowMs: number): boolean {
     const { mesh, site } = this.#deps.agreement
@@ -212,7 +212,7 @@ export class Observation {
     if (site.leader !== '' || nowMs - this.#ledMs < LEADERLESS_MS || mesh.level < COMPACT_DIGESTS)
       return false
     const [first] = peersOfSite(mesh.state, this.#config.identity.site).filter(
-      (peer) => peer === this.#self || this.sight(peer).reachable,
+      (peer) => peer === this.#self || this.reachability(peer).reachable,
     )
     return first === this.#self
   }
@@ -237,7 +237,7 @@ export class Observation {
   }
 
   /** A suspect peer counts as reachable. `forMs`: how long its state has been the same. */
-  sight(peer: PeerId): { reachable: boolean; forMs: number } {
+  reachability(peer: PeerId): { reachable: boolean; forMs: number } {
     const member = memberOf(this.#membership.members, peer)
     if (member === undefined) return { reachable: false, forMs: 0 }
     const { state, sinceMs } = member
@@ -257,7 +257,12 @@ export class Observation {
   }
 
   digest(site: string): SeenDigest | undefined {
-    return digestOf(this.#reports, site, this.#ports.clock.nowMs(), (peer) => this.sight(peer).reachable)
+    return digestOf(
+      this.#reports,
+      site,
+      this.#ports.clock.nowMs(),
+      (peer) => this.reachability(peer).reachable,
+    )
   }
 
   /** For a peer that has missed them. */

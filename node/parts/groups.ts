@@ -30,7 +30,7 @@ import type { Network } from './network.ts'
 type Dependencies = {
   readonly network: Pick<Network, 'knownPeers' | 'permissions' | 'rpc'>
   /** Made after the groups, whose state it publishes. */
-  observation(): Pick<Observation, 'peerState' | 'sight'>
+  observation(): Pick<Observation, 'peerState' | 'reachability'>
 }
 
 type Events = {
@@ -97,7 +97,7 @@ export class Groups {
     this.copies.start()
   }
 
-  /** Takes part in choosing members, once membership can tell which peers are in sight. */
+  /** Takes part in choosing members, once membership can tell which peers are reachable. */
   startSelection(): void {
     this.#voters.start()
     this.#copyPlacement.start()
@@ -257,7 +257,7 @@ export class Groups {
           const { peers, removed = {} } = mesh.state
           return removed[peer] !== undefined || (peers[peer] !== undefined && !this.#isOfGroup(group, peer))
         },
-        sight: (peer) => this.#deps.observation().sight(peer),
+        reachability: (peer) => this.#deps.observation().reachability(peer),
       },
       this.#ports,
     )
@@ -269,7 +269,7 @@ export class Groups {
       {
         site: this.#config.identity.site,
         peers: () => this.agreement.mesh.state.peers,
-        sight: (peer) => this.#deps.observation().sight(peer),
+        reachability: (peer) => this.#deps.observation().reachability(peer),
         uplink: this.#own.uplink,
         propose: (command, done) => this.agreement.proposeSite(command, done),
       },

@@ -98,7 +98,7 @@ export type Turn = {
 /** Peers that waited for the same one take their turns at different moments; the spread doubles with each collision. */
 const SPREAD_MS = 2_000
 const SPREAD_MS_MAX = 32_000
-/** A peer that has returned may vote after 10 s in sight, or 20 s if it was lost before. Some are configured not to vote. */
+/** A peer that has returned may vote once it has been reachable for 10 s, or 20 s if it was lost before. Some are configured not to vote. */
 const VOTERS_MS = 60_000
 /** A peer with a large store and many guests starts within a minute. */
 const RETURN_MS = 300_000

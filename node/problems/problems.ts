@@ -66,7 +66,7 @@ const isOut = ({ outOfSightSince }: SiteView | PeerView): boolean => outOfSightS
 const othersOf = ({ sites }: Known): SiteView[] => sites.filter(({ peers, self }) => !self && peers > 0)
 /** With a single other site, either of the two may be the one that is cut off. */
 const isAlone = (known: Known): boolean => othersOf(known).length > 1 && othersOf(known).every(isOut)
-const isInSight = ({ sites }: Known, name: string): boolean =>
+const isReachable = ({ sites }: Known, name: string): boolean =>
   sites.some((site) => site.name === name && site.peersAlive > 0)
 const isPaused = ({ job, state, wanted }: VmView): boolean =>
   state === 'paused' && wanted === 'running' && job === ''
@@ -246,7 +246,8 @@ const rows = {
   'silent-host': row<PeerView>({
     level: 'act',
     // One that was drained is off for maintenance.
-    of: (known) => known.peers.filter((peer) => isOut(peer) && !peer.draining && isInSight(known, peer.site)),
+    of: (known) =>
+      known.peers.filter((peer) => isOut(peer) && !peer.draining && isReachable(known, peer.site)),
     title: (peers) =>
       peers.length === 1
         ? `Host ${peers[0].name} at ${peers[0].site} does not answer`

@@ -19,7 +19,7 @@ const LOOK_US = 1_000_000
 const GAIN = 0.2
 /** As in the product: a member that lacks this many entries still counts as caught up. */
 const BEHIND_MAX = 256
-/** A peer without an answer for this long is out of sight. */
+/** A peer without an answer for this long is unreachable. */
 const SIGHT_US = 5_000_000
 
 export class Placing {

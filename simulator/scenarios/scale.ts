@@ -117,7 +117,7 @@ function follow(world: World, steps: Step[], moment: (name: string) => void): vo
 /** Peers of which a host has never heard are none that it reaches. */
 const doNotReach = (from: readonly SimHost[], to: readonly SimHost[]): boolean =>
   from.every(({ node }) =>
-    to.every(({ terms }) => node?.context.observation.sight(terms.id).reachable === false),
+    to.every(({ terms }) => node?.context.observation.reachability(terms.id).reachable === false),
   )
 
 function sitesOf(peers: number): { name: string; peers: number }[] {

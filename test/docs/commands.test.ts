@@ -44,7 +44,7 @@ const SITUATIONS: Readonly<Record<string, Situation>> = {
   },
   'godwit vm move web --to hill': {
     before: async () => {
-      await pageMesh.untilInSight('mast')
+      await pageMesh.untilReachable('mast')
       await pageMesh.bring('quay')
     },
   },

@@ -124,7 +124,7 @@ export class PageMesh {
     rmSync(asked)
   }
 
-  async untilInSight(host: Host): Promise<void> {
+  async untilReachable(host: Host): Promise<void> {
     await until(`quay to see ${host}`, async () => {
       const peers = await this.mesh.ask<PeerView[]>(this.peer('quay'), 'peer.list')
       return peers.some(({ name, state }) => name === host && state === 'alive')

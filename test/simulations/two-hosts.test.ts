@@ -1,12 +1,12 @@
 /**
- * In a site of two hosts the second has no vote. While it is in sight, it must hold an entry before the entry is
+ * In a site of two hosts the second has no vote. While it is reachable, it must hold an entry before the entry is
  * acknowledged.
  */
 import test from 'ava'
 import { specNamed } from '../../simulator/operators.ts'
 import { Mesh } from '../node/mesh.ts'
 
-test('an entry that the second host lacks waits until that host is out of sight', (t) => {
+test('an entry that the second host lacks waits until that host is unreachable', (t) => {
   const mesh = new Mesh([{ name: 'aa', peers: 2 }])
   const { configuration } = mesh.context('aa-1').agreement.site.status()
   t.is(configuration.voters.length, 1)
@@ -17,8 +17,8 @@ test('an entry that the second host lacks waits until that host is out of sight'
     t.true(answers[0]?.ok)
     return ms
   }
-  const inSightMs = tookMs('one')
-  t.true(inSightMs < 100, `${inSightMs} ms`)
+  const reachableMs = tookMs('one')
+  t.true(reachableMs < 100, `${reachableMs} ms`)
   mesh.cluster.network.cut(mesh.host('aa-1').terms.id, mesh.host('aa-2').terms.id)
   const cutMs = tookMs('two')
   t.true(cutMs > 500, `acknowledged after ${cutMs} ms, though the second host seemed to be there`)

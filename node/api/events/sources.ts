@@ -14,7 +14,7 @@ import { type EventView, eventView } from '../../rpc/views.ts'
 
 /** Two round trips over a slow link, and an answer of 200 KB at 2 Mbit/s. */
 export const WAIT_MS = 3_000
-/** Which a journal goes to first: the first may have been out of sight of the peer. */
+/** Which a journal goes to first: the first may have been unreachable for the peer. */
 const KEEPERS_ASKED = 2
 
 /** @param isWanted Whether the events of a peer are asked for. */

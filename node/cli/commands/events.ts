@@ -76,7 +76,7 @@ export const EVENT_COMMANDS: readonly Command[] = [
   },
 ]
 
-/** For each peer that is out of sight, how old the copy of its journal is. */
+/** For each peer that is unreachable, how old the copy of its journal is. */
 function staleCopies(events: readonly EventView[], nowMs: number): string[] {
   const copies = new Map(
     events.flatMap(({ copiedAt, peer, site }) => (copiedAt === null ? [] : [[`${site}/${peer}`, copiedAt]])),

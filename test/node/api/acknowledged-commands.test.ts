@@ -69,7 +69,7 @@ test('who removes the only voter of a group by force is told which group that is
   )
 })
 
-test('who removes one of the last two voters in sight by force is told that the other is no majority', (t) => {
+test('who removes one of the last two reachable voters by force is told that the other is no majority', (t) => {
   const mesh = new Mesh([{ name: 'aa', peers: 3 }], 3)
   const leaderless = (name: string): string[] =>
     mesh.value<{ leaderless: string[] }>('aa-1', 'peer.remove', { name, force: true, dryRun: true })
@@ -155,7 +155,7 @@ test('a VM and a peer are found on a peer whose copies of the logs have not come
 })
 
 // Its gate was refused before the entry came: it went on as ready, with the peers that it had, for ever.
-test('a removed peer is told so: at once when it is in sight, and when it comes back', (t) => {
+test('a removed peer is told so: at once when it is reachable, and when it comes back', (t) => {
   const mesh = new Mesh()
   const statusOf = (host: string): StatusView => mesh.value(host, 'status', {})
   mesh.host('bb-2').kill()

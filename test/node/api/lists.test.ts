@@ -20,7 +20,7 @@ const VMS = DIGEST_VMS_MAX + 20
 
 test('every peer lists every VM, with its state and its host', (t) => {
   const mesh = new Mesh(SITES, 1, 64)
-  // The leader places all of them on the host that is in sight.
+  // The leader places all of them on the host that is reachable.
   mesh.value('aa-1', 'peer.drain', { name: 'aa-2', undo: false, dryRun: false })
   for (let n = 0; n < VMS; n++) {
     const spec = { ...specNamed(`vm-${n}`), memoryMiB: 16 }

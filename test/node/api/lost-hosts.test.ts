@@ -42,7 +42,7 @@ test('vm delete --force frees the name of a VM whose host is lost; the host ends
   )
 })
 
-test('with --force, too, a host in sight deletes the VM itself', (t) => {
+test('with --force, too, a reachable host deletes the VM itself', (t) => {
   const mesh = new Mesh()
   const id = mesh.running('web', 'aa-2')
   mesh.value('aa-1', 'vm.delete', { name: 'web', force: true })

@@ -1,4 +1,4 @@
-/** Rules of the core that are of no one conversation: for whom a message is, time, pages of entries, a learner in sight. */
+/** Rules of the core that are of no one conversation: for whom a message is, time, pages of entries, a reachable learner. */
 import test from 'ava'
 import { emptyLog, genesis as genesisOf } from '../../../protocols/raft/genesis.ts'
 import { peerOf, memberOf, newIncarnation } from '../../../protocols/raft/member.ts'
@@ -127,7 +127,7 @@ test('RawNodeCommitPaginationAfterRestart: pages of what is committed, none left
   }
 })
 
-test('held for a learner: what it does not hold is not committed while it is in sight', (t) => {
+test('held for a learner: what it does not hold is not committed while it is reachable', (t) => {
   const [cluster, leader] = led({ heldForLearner: true })
   cluster.tick(2 * HEARTBEAT_TICKS)
   const { commit } = leader.raft.log
@@ -185,7 +185,7 @@ test('held for a learner: one that is heard, and whose disk is stuck, does not s
   t.deepEqual(leader.texts(), ['a', 'b'], 'with everything it is waited for again')
 })
 
-test('held for a learner: one that keeps pace with a busy group is in sight, though never quite level', (t) => {
+test('held for a learner: one that keeps pace with a busy group is reachable, though never quite level', (t) => {
   const [cluster, leader] = led({ heldForLearner: true })
   const { log } = leader.raft
   const hear = (index: number): void => {

@@ -96,7 +96,7 @@ for (const [words, first, declare] of [
       t.true(votesOn(group, main) >= 4, group.voters.join())
       t.true(votesOn(group, main) <= 5 || words.endsWith(' j'))
       t.is(group.run(700_000), 0)
-      // The long link fails: its side is out of sight for an hour, and returns. Votes follow, one side at a time, and rest.
+      // The long link fails: its side is unreachable for an hour, and returns. Votes follow, one side at a time, and rest.
       const others = [...group.hosts.keys()].filter((peer) => !main.includes(peer.slice(0, 1)))
       if (others.includes(group.leader)) return
       for (const peer of others) group.set(peer, { reachable: false })
