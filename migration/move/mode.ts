@@ -72,8 +72,8 @@ export function restOf({ guest, wanted }: Pick<Known, 'guest' | 'wanted'>): Rest
 /** How a guest moves that was asked to move in this mode. */
 export const modeOf = (
   asked: MoveOptions['mode'] | undefined,
-  isCarried: boolean,
-): Exclude<MoveOptions['mode'], 'auto'> => (!isCarried ? 'cold' : asked === 'warm' ? 'warm' : 'live')
+  isMemorySent: boolean,
+): Exclude<MoveOptions['mode'], 'auto'> => (!isMemorySent ? 'cold' : asked === 'warm' ? 'warm' : 'live')
 
 export const refusedPinned = (vm: string): Failure => ({
   code: 'MOVE_REFUSED',

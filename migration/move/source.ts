@@ -107,7 +107,7 @@ export type Source = Costs &
     /** Attempts that have failed. */
     failures: number
     /** The guest is held here, and all its memory was sent. After a restart of this host the promise tells it. */
-    isCarried: boolean
+    isMemorySent: boolean
     /** `images` were captured after the guest's end, by this process. */
     isFinal?: boolean | undefined
     /** The destination accepts an offer while the last of the memory is in flight. */
@@ -161,16 +161,16 @@ export type SourceEvent =
   | { readonly kind: 'captured'; readonly images: DiskState }
   /** `generation`: the one that the promise names now. */
   | { readonly kind: 'promised'; readonly generation?: number }
-  /** The guest is held here, and has been paused for this time. With `isInFlight`, `landed` or `failed` follows. */
-  | { readonly kind: 'carried'; readonly pausedMs: number; readonly isInFlight?: boolean }
+  /** The guest is held here, and has been paused for this time. With `isInFlight`, `acknowledged` or `failed` follows. */
+  | { readonly kind: 'memory-sent'; readonly pausedMs: number; readonly isInFlight?: boolean }
   /** The destination has confirmed the last of the memory. */
-  | { readonly kind: 'landed' }
+  | { readonly kind: 'memory-acknowledged' }
   /** An attempt has paused the guest for this long, and it runs here again. */
   | { readonly kind: 'paused'; readonly pausedMs: number }
   /** The shell has set another `guest`. */
   | { readonly kind: 'guest-changed' }
   /** Memory crosses. */
-  | { readonly kind: 'carrying'; readonly memory: MemoryProgress }
+  | { readonly kind: 'memory-progress'; readonly memory: MemoryProgress }
   /** What an action on the guest has failed with. */
   | { readonly kind: 'failed'; readonly failure: Failure }
   /** The outcome of m in the owning log. */
@@ -196,7 +196,7 @@ export type SourceEffect =
   | { readonly kind: 'propose'; readonly step: Step | 'cancel' }
   | { readonly kind: 'send'; readonly message: Message }
   /** `update` captures the disks while the guest runs, `capture` after its end. `carry` sends its memory. */
-  | { readonly kind: 'guest'; readonly action: 'stop' | 'update' | 'capture' | 'carry' }
+  | { readonly kind: 'guest'; readonly action: 'stop' | 'update' | 'capture' | 'send-memory' }
   /** Ends `carry`: the guest runs on here. */
   | { readonly kind: 'recall' }
   /** Images that this move has made, and needs no more. */
@@ -254,7 +254,7 @@ export function startSource(
     | 'whyCold'
     | 'attempt'
     | 'failures'
-    | 'isCarried'
+    | 'isMemorySent'
     | 'memory'
   > & { readonly attempt?: number },
   recovered?: Resumed,
@@ -284,7 +284,7 @@ export function startSource(
     whyCold: undefined,
     attempt: recovered?.attempt ?? terms.attempt ?? 0,
     failures: 0,
-    isCarried: recovered?.attempt !== undefined,
+    isMemorySent: recovered?.attempt !== undefined,
     memory: NO_MEMORY,
     failure:
       recovered?.withdrawn === undefined
@@ -327,20 +327,20 @@ export function stepSource(source: Source, event: SourceEvent): SourceEffect[] {
     case 'stopped':
       return source.phase === 'stopping' ? enter(source, 'capturing') : []
 
-    case 'carrying':
+    case 'memory-progress':
       if (event.memory.memoryBytes > source.memory.memoryBytes) source.progressMs = source.nowMs
       source.memory = event.memory
       return []
 
-    case 'carried':
+    case 'memory-sent':
       if (restOf(source) === undefined) source.downtime.sinceMs ??= source.nowMs - event.pausedMs
       if (source.phase !== 'copying') return []
-      Object.assign(source, { isCarried: true, images: source.seeds, isInFlight: event.isInFlight })
+      Object.assign(source, { isMemorySent: true, images: source.seeds, isInFlight: event.isInFlight })
       // It may have fallen asleep, or woken up, while its memory crossed.
       source.rest = restOf(source)
       return enter(source, 'promising')
 
-    case 'landed':
+    case 'memory-acknowledged':
       source.isInFlight = false
       return []
 
@@ -380,7 +380,7 @@ export function stepSource(source: Source, event: SourceEvent): SourceEffect[] {
       if (source.phase === 'waiting') return source.mayCutOver === false ? [] : enter(source, 'updating')
       if (source.mayCutOver === false && (source.phase === 'readying' || source.phase === 'copying'))
         return [...recall(source), ...enter(source, 'waiting')]
-      const timeoutMs = source.phase === 'offering' && source.isCarried ? HELD_MS : source.timeoutMs
+      const timeoutMs = source.phase === 'offering' && source.isMemorySent ? HELD_MS : source.timeoutMs
       if (source.nowMs - source.progressMs >= timeoutMs && canCancel(source)) {
         const what = `the move of ${source.name}`
         return giveUp(source, { code: 'TIMEOUT', what, afterMs: timeoutMs })
@@ -466,7 +466,7 @@ function request(source: Source): SourceEffect[] {
       // A guest that has started again since has the changes that waited for that.
       if (source.guest === 'running' && source.readied !== source.machine)
         return [...recall(source), ...enter(source, 'updating')]
-      return [{ kind: 'guest', action: 'carry' }]
+      return [{ kind: 'guest', action: 'send-memory' }]
     case 'promising':
       return [{ kind: 'promise', images }]
     case 'offering':
@@ -503,10 +503,10 @@ function termsOf(source: Source, images: DiskState): Omit<Message & { kind: 'off
 }
 
 function offerOf(source: Source): Message {
-  const { attempt, images, isCarried, isFinal, isInFlight } = source
+  const { attempt, images, isMemorySent, isFinal, isInFlight } = source
   const terms = termsOf(source, images)
   // A message of its own: a peer of an earlier version must not start the VM without its memory.
-  return isCarried
+  return isMemorySent
     ? { kind: 'hand-over', attempt, ...terms, ...(isInFlight && { isInFlight }) }
     : { kind: 'offer', ...terms, ...(isFinal && { isFinal }) }
 }
@@ -559,7 +559,7 @@ function receive(source: Source, message: Message): SourceEffect[] {
       noteCost(source, message.cost)
       endLastPause(source.downtime, message.began, source.nowMs, source.rttMs ?? 0)
       source.isConfirmed = true
-      source.hasLostMemory = source.isCarried && message.began?.isWoken === false
+      source.hasLostMemory = source.isMemorySent && message.began?.isWoken === false
       source.wishes ??= message.wishes
       if (source.phase === 'taken') source.phase = 'done'
       return []

@@ -91,8 +91,8 @@ export class MoveJob {
   #progress(): Parameters<Dependencies['jobs']['progress']>[1] {
     const { jobs, transport } = this.#deps
     const source = this.#source
-    const { downtime, guest, isCarried, isConfirmed, m, rest, whyCold = this.#to.foreseen } = source
-    const isLive = (isCarried || hasMemory(guest)) && whyCold === ''
+    const { downtime, guest, isMemorySent, isConfirmed, m, rest, whyCold = this.#to.foreseen } = source
+    const isLive = (isMemorySent || hasMemory(guest)) && whyCold === ''
     const { memoryMiB } = specOf({ spec: source.machine ?? source.readied ?? source.spec })
     const willPause = !isConfirmed && (rest ?? restOf(source)) === undefined && guest !== 'off'
     this.#bytesPerSecond = jobs.get(m)?.bytesPerSecond || this.#bytesPerSecond
@@ -175,14 +175,18 @@ export class MoveJob {
 
   /** @param host On which the VM is in the end. */
   #result(host: PeerId): JobView['result'] {
-    const { hasLostMemory, isCarried, phase, rest, round, vm, wanted, whyCold, wishes } = this.#source
+    const { hasLostMemory, isMemorySent, phase, rest, round, vm, wanted, whyCold, wishes } = this.#source
     const isSurprising =
-      whyCold !== undefined && wanted === 'running' && rest !== 'off' && !isCarried && wishes?.mode !== 'cold'
+      whyCold !== undefined &&
+      wanted === 'running' &&
+      rest !== 'off' &&
+      !isMemorySent &&
+      wishes?.mode !== 'cold'
     return {
       host,
       vm,
       to: this.#nameOf(host),
-      mode: modeOf(wishes?.mode, isCarried && !hasLostMemory),
+      mode: modeOf(wishes?.mode, isMemorySent && !hasLostMemory),
       rounds: String(round),
       ...(isSurprising && { whyCold: whyCold || 'its guest did not run' }),
       ...(phase === 'done' && rest !== undefined && { guest: rest }),
@@ -190,7 +194,8 @@ export class MoveJob {
   }
 
   #check(checks: Checks, end: (failed: Failure | undefined, host: PeerId) => void): void {
-    const { bytesPerSecond, failure, hasLostMemory, isCarried, name, startFailure, vm, wishes } = this.#source
+    const { bytesPerSecond, failure, hasLostMemory, isMemorySent, name, startFailure, vm, wishes } =
+      this.#source
     const hasFailed = failure !== undefined && startFailure !== ''
     const order = {
       vm,
@@ -199,7 +204,7 @@ export class MoveJob {
       checks,
       mode: wishes?.mode ?? 'auto',
       bytesPerSecond,
-      arrival: hasFailed ? 'failed' : isCarried && !hasLostMemory ? 'carried' : 'booted',
+      arrival: hasFailed ? 'failed' : isMemorySent && !hasLostMemory ? 'carried' : 'booted',
       nameOf: (peer: PeerId) => this.#nameOf(peer),
     } as const
     this.#checking = new Checking(this.#deps, order, end)

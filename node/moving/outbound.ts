@@ -263,7 +263,7 @@ export class Outbound {
             (done) => vms.moving.stop(vm, done),
             () => ({ kind: 'stopped' }),
           )
-        if (effect.action === 'carry') return this.#sendMemory()
+        if (effect.action === 'send-memory') return this.#sendMemory()
         // A QEMU that starts or ends would break the capture. The next tick asks again.
         if (effect.action === 'update' && this.#commands > 0) return
         return this.#guest<CapturedDisk[]>(
@@ -285,9 +285,9 @@ export class Outbound {
           'promise',
           (done) => {
             const to = { site: this.#to.site, host: this.#to.host }
-            const { attempt, isCarried } = this.source
+            const { attempt, isMemorySent } = this.source
             const offer = { m, disks: effect.images, to, generation: this.#generation() }
-            vms.moving.promise(vm, isCarried ? { ...offer, attempt } : offer, done)
+            vms.moving.promise(vm, isMemorySent ? { ...offer, attempt } : offer, done)
           },
           ({ generation = 0 }) => ({ kind: 'promised', generation }),
         )
@@ -328,7 +328,7 @@ export class Outbound {
     const { m, vm, name, attempt, mayOfferEarly, seeds, wishes } = this.source
     const images = imagesOf(seeds)
     const acknowledged: Done<void> = (outcome) =>
-      this.feed(outcome.ok ? { kind: 'landed' } : { kind: 'failed', failure: outcome.failure })
+      this.feed(outcome.ok ? { kind: 'memory-acknowledged' } : { kind: 'failed', failure: outcome.failure })
     // Only a guest that was not offered can run on here at once when its pause gets longer than the operator allows.
     const early = mayOfferEarly === true && wishes?.pauseMsMax === undefined && { acknowledged }
     const paused = (pausedMs: number): void => this.feed({ kind: 'paused', pausedMs })
@@ -341,10 +341,10 @@ export class Outbound {
       ...early,
     }
     this.#guest<Sent>(
-      'carry',
+      'send-memory',
       (done) => {
         const { events, vms } = this.#deps
-        const progress = (memory: MemoryProgress): void => this.feed({ kind: 'carrying', memory })
+        const progress = (memory: MemoryProgress): void => this.feed({ kind: 'memory-progress', memory })
         // Pages that are blocks of the disks are found by their lists.
         this.#deps.listed(() => {
           if (this.source.phase !== 'copying') return done(failed({ code: 'BUSY', vm, by: 'its cancel' }))
@@ -355,7 +355,7 @@ export class Outbound {
           })
         })
       },
-      (sent) => ({ kind: 'carried', ...sent }),
+      (sent) => ({ kind: 'memory-sent', ...sent }),
     )
   }
 
