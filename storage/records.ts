@@ -251,9 +251,13 @@ export function replacedIn(store: Pick<Store, 'recovered'>): Replaced | undefine
 }
 
 /** `doubt/<vm>`: the VM's grant came with a replaced folder, and its group has not confirmed it since. */
-export const doubtOp = (vm: string): Op => ({ kind: 'put', key: key('doubt', vm), value: new Uint8Array() })
-export const noDoubtOp = (vm: string): Op => ({ kind: 'del', key: key('doubt', vm) })
-export const doubtedIn = (store: Pick<Store, 'recovered'>): string[] =>
+export const unconfirmedOp = (vm: string): Op => ({
+  kind: 'put',
+  key: key('doubt', vm),
+  value: new Uint8Array(),
+})
+export const confirmedOp = (vm: string): Op => ({ kind: 'del', key: key('doubt', vm) })
+export const unconfirmedIn = (store: Pick<Store, 'recovered'>): string[] =>
   store.recovered(key('doubt')).map(([at]) => at.slice(key('doubt').length))
 
 /** Whether bytes are exactly what the codec makes of their value. */

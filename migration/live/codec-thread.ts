@@ -18,7 +18,7 @@ export const encoderThread = (order: CodecOrder, read: ReadImageChunks): Remote<
   return {
     list: (...args) => thread.call('list', args),
     zeros: (...args) => thread.call('zeros', args),
-    weigh: (...args) => thread.call('weigh', args),
+    estimateMemory: (...args) => thread.call('estimateMemory', args),
     memory: (...args) => thread.call('memory', args),
     blocks: (...args) => thread.call('blocks', args),
     known: () => thread.call('known', []),

@@ -96,7 +96,7 @@ export class GuestEncoder {
   }
 
   /** What these pages would take. Nothing counts as sent. */
-  weigh(pages: Uint8Array): MemoryShares {
+  estimateMemory(pages: Uint8Array): MemoryShares {
     return sharesOf(pages, this.#find)
   }
 

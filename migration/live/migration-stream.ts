@@ -52,7 +52,7 @@ type ArrivalOrder = StreamOrder & { readonly bytesPerSecond?: number | undefined
 
 export type MigrationStreams = {
   /** What these pages of the guest would take in a migration stream, by the images and by what both ends remember of an earlier one. */
-  weigh(order: Omit<StreamOrder, 'm'>, pages: Uint8Array): Promise<MemoryShares>
+  estimateMemory(order: Omit<StreamOrder, 'm'>, pages: Uint8Array): Promise<MemoryShares>
   open(order: StreamOrder): OutgoingStream
   /** Accepts one migration stream of that move from that peer; a second one ends the first. `close` refuses it from then on, and tells the source `why`. */
   expect(order: ArrivalOrder, incoming: IncomingStream): { close(why?: Failure): void }

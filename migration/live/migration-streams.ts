@@ -84,11 +84,11 @@ export function openMigrationStreams(
     finished: (codec) => memories.keep(order, codec),
   })
   return {
-    async weigh({ vm, peer, images }, pages) {
+    async estimateMemory({ vm, peer, images }, pages) {
       const known = memories.find(vm)
       const versions = known?.peer === peer ? known.versions : undefined
       const encoder = await openEncoder({ vm, images }, MIGRATION_STREAM_VERSIONS_BYTES_MAX, versions)
-      return encoder.weigh(pages).finally(() => encoder.close())
+      return encoder.estimateMemory(pages).finally(() => encoder.close())
     },
     open(order) {
       const open = openEncoder.bind(undefined, order)

@@ -34,7 +34,10 @@ export function syslog(where: string): AlertTarget {
     }),
   )
   return isUdp
-    ? { ...target, doubt: 'it was sent, and UDP confirms nothing: look at the server, or use tcp://' }
+    ? {
+        ...target,
+        whyUnconfirmed: 'it was sent, and UDP confirms nothing: look at the server, or use tcp://',
+      }
     : target
 }
 

@@ -20,7 +20,7 @@ export type AlertTarget = {
   /** Its key in the configuration, whose value may be a secret. */
   readonly name: string
   /** Why a message that was sent without a failure may still be lost; absent where the receiver confirms it. */
-  readonly doubt?: string
+  readonly whyUnconfirmed?: string
   /** Fails when it was not taken, or not in time. The failure holds no part of the URL. */
   send(message: AlertMessage, done: Done<void>): void
 }

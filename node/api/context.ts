@@ -56,7 +56,7 @@ export type Context = {
   readonly download: Downloads['download']
   readonly speeds: Downloads['speeds']
   /** `done` when new images have their block lists, or that takes too long. */
-  readonly listed: (done: () => void) => void
+  readonly whenIndexed: (done: () => void) => void
   readonly publications: Publications
   readonly removal: Removal
   readonly succession: BackupGenerations

@@ -51,8 +51,13 @@ export function sendTest(
   return soFar
 }
 
-function deliveryOf({ doubt, name: target }: AlertTarget, outcome: Outcome<void>): DeliveryView {
-  if (outcome.ok) return { target, result: doubt === undefined ? 'arrived' : 'unconfirmed', why: doubt ?? '' }
+function deliveryOf({ whyUnconfirmed, name: target }: AlertTarget, outcome: Outcome<void>): DeliveryView {
+  if (outcome.ok)
+    return {
+      target,
+      result: whyUnconfirmed === undefined ? 'arrived' : 'unconfirmed',
+      why: whyUnconfirmed ?? '',
+    }
   const { failure } = outcome
   return { target, result: 'failed', why: failure.code === 'IO' ? failure.why : describeFailure(failure) }
 }

@@ -21,7 +21,7 @@ import {
   type Binding,
   bindingIn,
   bindingOp,
-  doubtOp,
+  unconfirmedOp,
   type Facts,
   grant as grantRecord,
   type Identity,
@@ -94,7 +94,7 @@ export function replacement(
     binding,
     ops: [
       ...quarantine,
-      ...grants.map(({ vm }) => doubtOp(vm)),
+      ...grants.map(({ vm }) => unconfirmedOp(vm)),
       ...store.recovered(key('arrival')).map(([at]): Op => ({ kind: 'del', key: at })),
       replacedOp({
         incarnation,

@@ -32,9 +32,9 @@ import type { Epoch } from '../../protocols/epoch.ts'
 import type { Done } from '../../protocols/outcome.ts'
 import { isIndexOf } from '../../protocols/raft/genesis.ts'
 import {
-  doubtedIn,
-  doubtOp,
-  noDoubtOp,
+  unconfirmedIn,
+  unconfirmedOp,
+  confirmedOp,
   type Replaced,
   replacedIn,
   replacedOp,
@@ -80,7 +80,7 @@ export class UnconfirmedGrants {
     this.#store = store
     this.#evidence = evidence
     this.#replaced = replacedIn(store)
-    this.#vms = new Set(doubtedIn(store))
+    this.#vms = new Set(unconfirmedIn(store))
   }
 
   /** Why the peer may not act on any VM yet; undefined once it has caught up. */
@@ -109,7 +109,7 @@ export class UnconfirmedGrants {
   /** An operator has confirmed that the VM runs on no other host. */
   confirm(vm: string): void {
     if (!this.#vms.delete(vm)) return
-    this.#store.write([noDoubtOp(vm)], true, () => this.#evidence.changed())
+    this.#store.write([confirmedOp(vm)], true, () => this.#evidence.changed())
   }
 
   /** Called whenever the groups' states may have changed. */
@@ -125,7 +125,7 @@ export class UnconfirmedGrants {
     if (confirmed.length === 0) return
     for (const vm of confirmed) this.#vms.delete(vm)
     // Not synced: after a crash these grants are confirmed again.
-    this.#store.write(confirmed.map(noDoubtOp), false, () => {})
+    this.#store.write(confirmed.map(confirmedOp), false, () => {})
     this.#evidence.changed()
   }
 
@@ -138,7 +138,7 @@ export class UnconfirmedGrants {
     this.#pending.add('moves')
     const moving = this.#evidence.moving()
     const next = { ...replaced, moves: 'doubted' as const }
-    this.#store.write([replacedOp(next), ...moving.map(doubtOp)], true, (outcome) => {
+    this.#store.write([replacedOp(next), ...moving.map(unconfirmedOp)], true, (outcome) => {
       this.#pending.delete('moves')
       if (!outcome.ok) return
       for (const vm of moving) this.#vms.add(vm)

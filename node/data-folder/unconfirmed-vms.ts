@@ -7,10 +7,10 @@ import { compareEpochs } from '../../protocols/epoch.ts'
 import type { PeerId, VmId } from '../../protocols/ids.ts'
 import { key } from '../../storage/keyspace.ts'
 import {
-  doubtedIn,
+  unconfirmedIn,
   grant as grantRecord,
   holderPromise,
-  noDoubtOp,
+  confirmedOp,
   replacedIn,
 } from '../../storage/records.ts'
 import type { Op, Store } from '../../storage/store.ts'
@@ -22,7 +22,7 @@ type Records = Pick<Store, 'recovered'>
 /** @param state The state that the group starts again from. */
 export function vmsToConfirm(store: Records, self: PeerId, state: SiteState): SiteVm[] {
   if (replacedIn(store) === undefined) return []
-  const unconfirmed = new Set(doubtedIn(store))
+  const unconfirmed = new Set(unconfirmedIn(store))
   return Object.values(state.vms).filter((vm) => {
     // A move in progress is decided by its log, or by `job cancel --force`.
     if (vm.host !== self || vm.deleting || vm.move !== undefined || isPromised(store, vm)) return false
@@ -33,9 +33,9 @@ export function vmsToConfirm(store: Records, self: PeerId, state: SiteState): Si
 /** Grants the confirmed VMs to this host, under the epochs that they have in the group's state. */
 export const confirmOps = (store: Records, vms: readonly SiteVm[]): Op[] =>
   vms.flatMap((vm): Op[] => {
-    if (isGranted(store, vm)) return [noDoubtOp(vm.id)]
+    if (isGranted(store, vm)) return [confirmedOp(vm.id)]
     const value = grantRecord.encode(newGrant(vm.id, vm))
-    return [noDoubtOp(vm.id), { kind: 'put', key: key('grant', vm.id), value }]
+    return [confirmedOp(vm.id), { kind: 'put', key: key('grant', vm.id), value }]
   })
 
 function recordOf(store: Records, space: 'grant' | 'promise', vm: VmId): Uint8Array | undefined {

@@ -120,14 +120,14 @@ export class Departures {
 
   /** Whether no log has a VM of this host any more, neither here nor at another home. */
   #isUnknown({ vm, epoch }: Grant): boolean {
-    const { agreement, doubt, vms } = this.#deps
+    const { agreement, whyUnconfirmed, vms } = this.#deps
     const { appliedIndex, state } = agreement.site
     if (appliedIndex === 0 || state.vms[vm] !== undefined || deletedUnder(state, vm) !== undefined)
       return false
     const m = vms.promisedTo(vm)
     const isTaken = m !== undefined && outcomeOf(this.#deps, vm, m) === 'taken'
     const home = homeOf(agreement.mesh.state, vm)
-    return !isTaken && compareHomes(home.epoch, epoch) <= 0 && doubt(vm) === undefined
+    return !isTaken && compareHomes(home.epoch, epoch) <= 0 && whyUnconfirmed(vm) === undefined
   }
 
   /** Once this peer has caught up with both logs. A promised VM stays off until its move is cancelled there. */

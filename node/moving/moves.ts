@@ -279,13 +279,13 @@ export class Moves {
 
   /** Why a move that is only in the site's log is withdrawn; undefined when it goes on. */
   #whyWithdrawn({ id, move }: SiteVm, m: string): string | undefined {
-    const { agreement, doubt, jobs, vms } = this.#deps
+    const { agreement, jobs, vms, whyUnconfirmed } = this.#deps
     if (jobs.interrupted(m)?.phase === 'cancelling')
       return 'it was being cancelled when its source was restarted'
     const other = this.activeMove(id)
     if (other !== undefined && other !== m) return `it is under move ${other}`
     // A second offer could send the disks as they were when the folder was saved.
-    if (doubt(id) !== undefined) return 'the data folder of its source was replaced'
+    if (whyUnconfirmed(id) !== undefined) return 'the data folder of its source was replaced'
     const current = generationOf(agreement.site.state)
     const isOld = (move?.generation ?? current) !== current
     return isOld && vms.promisedTo(id) !== m ? 'its site was recovered from before it ended' : undefined
@@ -297,7 +297,7 @@ export class Moves {
     const { disks: images, attempt } = isPromised ? promise : {}
     const resumed = { images, attempt, withdrawn }
     const promisedIn =
-      isPromised || this.#deps.doubt(vm.id) !== undefined ? (promise?.generation ?? 0) : undefined
+      isPromised || this.#deps.whyUnconfirmed(vm.id) !== undefined ? (promise?.generation ?? 0) : undefined
     const spec = (vm.move?.m === to.m ? vm.move.spec : undefined) ?? vm.spec
     this.#begin(new Outbound(this.#deps, to.m, { ...vm, spec }, to, { ...resumed, promisedIn }))
   }
@@ -368,7 +368,7 @@ export class Moves {
   #generationOf(vm: VmId, m: string, log: 'mesh' | 'site'): number {
     const promise = this.#deps.vms.promiseOf(vm)
     if (promise?.m === m) return promise.generation ?? 0
-    return this.#deps.doubt(vm) === undefined ? generationOf(this.#deps.agreement[log].state) : 0
+    return this.#deps.whyUnconfirmed(vm) === undefined ? generationOf(this.#deps.agreement[log].state) : 0
   }
 
   /** Runs `then` once this peer has caught up with both logs. If it cannot, the next tick asks again. */

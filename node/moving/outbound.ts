@@ -272,7 +272,7 @@ export class Outbound {
             effect.action === 'update' ? vms.moving.captureRunning(vm, done) : vms.moving.capture(vm, done),
           (images) => {
             // Their block lists are made while the destination fetches them.
-            if (effect.action === 'update') this.#deps.listed(() => {})
+            if (effect.action === 'update') this.#deps.whenIndexed(() => {})
             return { kind: 'captured', images: images.map(({ image, bytes }) => ({ image, bytes })) }
           },
         )
@@ -346,7 +346,7 @@ export class Outbound {
         const { events, vms } = this.#deps
         const progress = (memory: MemoryProgress): void => this.feed({ kind: 'memory-progress', memory })
         // Pages that are blocks of the disks are found by their lists.
-        this.#deps.listed(() => {
+        this.#deps.whenIndexed(() => {
           if (this.source.phase !== 'copying') return done(failed({ code: 'BUSY', vm, by: 'its cancel' }))
           this.#sending = vms.moving.send(vm, order, progress, (outcome) => {
             if (!outcome.ok && outcome.failure.code !== 'BUSY' && this.source.phase === 'copying')

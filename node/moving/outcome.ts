@@ -32,10 +32,10 @@ export type Dependencies = {
   /** Deletes images that nothing on this host refers to. */
   readonly discard: (images: readonly ImageId[]) => void
   /** `done` when new images have their block lists, or that takes too long. */
-  readonly listed: (done: () => void) => void
+  readonly whenIndexed: (done: () => void) => void
   readonly events: Events
   /** Why a grant or promise on disk may be outdated: the data folder was replaced. */
-  readonly doubt: (vm: VmId) => string | undefined
+  readonly whyUnconfirmed: (vm: VmId) => string | undefined
   /** Why this peer may act on no VM yet: its data folder was replaced, and its groups are not heard yet. */
   readonly whyCatchingUp: () => string | undefined
   /** `done` once this peer has applied everything that the group committed before the call. */

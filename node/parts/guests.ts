@@ -38,7 +38,7 @@ type Dependencies = {
   readonly pull: Pull
   readonly discard: (images: readonly ImageId[]) => void
   /** `done` when new images have their block lists, or that takes too long. */
-  readonly listed: (done: () => void) => void
+  readonly whenIndexed: (done: () => void) => void
   /** Why the data folder may not be acted on; undefined when it may. */
   readonly mismatch: string | undefined
   /** Made after the guests, whose state it publishes. */
@@ -86,9 +86,9 @@ export class Guests {
       jobs,
       pull,
       discard,
-      listed: deps.listed,
+      whenIndexed: deps.whenIndexed,
       vms: this.vms,
-      doubt: (vm) => this.unconfirmedGrants.whyUnconfirmed(vm),
+      whyUnconfirmed: (vm) => this.unconfirmedGrants.whyUnconfirmed(vm),
       whyCatchingUp: () => this.unconfirmedGrants.whyCatchingUp(),
       caughtUp: (group, done) => caughtUp({ agreement, rpc: rpc, ports }, group, done),
     })

@@ -29,12 +29,12 @@ type Dependencies = {
  * Half of a guest's memory is blocks of its disks, found by these lists: over a slow link sending them takes longer than this. The guest
  * runs meanwhile.
  */
-const LISTED_MS = 30_000
+const INDEXED_MS = 30_000
 
 export class Images {
   readonly blocks: Blocks | undefined
   /** `done` when new images have their block lists, or that takes too long. */
-  readonly listed: (done: () => void) => void
+  readonly whenIndexed: (done: () => void) => void
   readonly retention: Retention
   readonly publications: Publications
   readonly pull: Pull
@@ -55,7 +55,7 @@ export class Images {
       hurryLists: (done: () => void): void => listing?.hurry(done),
     }
     this.blocks = blocks
-    this.listed = (done) => (blocks ? afterListing(blocks, ports.clock, done, LISTED_MS) : done())
+    this.whenIndexed = (done) => (blocks ? afterListing(blocks, ports.clock, done, INDEXED_MS) : done())
     this.downloads = new Downloads(
       {
         ...ports,

@@ -2,7 +2,7 @@
 import { key } from '../../storage/keyspace.ts'
 import {
   bindingOp,
-  doubtOp,
+  unconfirmedOp,
   grant,
   holderPromise,
   identity,
@@ -80,7 +80,7 @@ export const EVERY_RECORD: readonly Op[] = [
   grantOp(2),
   promiseOp(2),
   promiseOp(3),
-  doubtOp(vmOf(1)),
+  unconfirmedOp(vmOf(1)),
   pinOp({ image: IMAGE, name: 'debian', atMs: 1_800_000_000_000 }),
   put(
     key('publication', 'cd'.repeat(20)),

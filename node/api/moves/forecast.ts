@@ -75,7 +75,7 @@ function atDestination(failure: Failure, vm: string, host: string): Failure {
 
 /** Undefined when it does not cross. */
 function weighMemory(
-  { listed, ports }: Context,
+  { whenIndexed, ports }: Context,
   vm: SiteVm,
   { host, isRunning, whyCold }: Plan,
   images: DiskState,
@@ -85,7 +85,7 @@ function weighMemory(
   if (transfer === undefined || !isRunning || whyCold !== '') return done(ok(undefined))
   const memoryBytes = specOf(vm).memoryMiB * 1024 ** 2
   const order = { to: host, images: imagesOf(images), memoryBytes }
-  listed(() =>
+  whenIndexed(() =>
     transfer.estimateMemory(vm.id, order, (shares) => {
       if (!shares.ok) return done(shares)
       const { used, onWire, speed } = shares.value

@@ -118,10 +118,10 @@ const admit =
     // The newest: the peer may have been removed since an older one.
     const repeats = hello.unanswered?.findLast((id) => state.tokens[id]?.usedBy === from)
     const isRepeated = repeats !== undefined || state.tokens[hello.tokenId]?.usedBy === from
-    const doubt =
+    const refusal =
       (isRepeated ? otherNames(state, from, hello) : undefined) ??
-      doubtsSite(state, hello, ports.secrets.hash(hello.secret))
-    if (doubt !== undefined) return reply(failed(doubt))
+      refusesNewSite(state, hello, ports.secrets.hash(hello.secret))
+    if (refusal !== undefined) return reply(failed(refusal))
     const command = {
       kind: 'admit' as const,
       tokenId: hello.tokenId,
@@ -170,7 +170,7 @@ function otherNames({ peers, sites }: MeshState, from: PeerId, hello: JoinHello)
 const SITES_NAMED_MAX = 32
 
 /** A new site may be a typing mistake, so its operator is asked first. Only a valid token reveals the names of sites. */
-export function doubtsSite(
+export function refusesNewSite(
   state: Pick<MeshState, 'sites' | 'tokens'>,
   hello: JoinHello,
   secretHash: string,

@@ -26,7 +26,7 @@ export function openGuestTransfer(
         const access = await (await hypervisor.guestOf(vm))?.access()
         if (access === undefined) throw notRunning(vm)
         const { pages, speed } = await sampleMemory(access.qmp, memoryBytes)
-        return { ...(await migrationStreams.weigh({ vm, peer, images }, pages)), speed }
+        return { ...(await migrationStreams.estimateMemory({ vm, peer, images }, pages)), speed }
       }
       answer(estimateMemory(), done)
     },

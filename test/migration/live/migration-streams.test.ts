@@ -36,7 +36,7 @@ const codecs: Codecs = {
     const encoder = new GuestEncoder(order, readChunks)
     return {
       list: async (...args) => encoder.list(...args),
-      weigh: async (...args) => encoder.weigh(...args),
+      estimateMemory: async (...args) => encoder.estimateMemory(...args),
       memory: async (...args) => encoder.memory(...args),
       blocks: async (...args) => encoder.blocks(...args),
       zeros: async (...args) => encoder.zeros(...args),
@@ -152,7 +152,7 @@ test('pages weigh what is neither zeros nor a block of the image', async (t) => 
   const pages = Buffer.concat([Buffer.alloc(4 * page), disk.subarray(0, 3 * page), incompressible(page, 1)])
   let shares = { used: 0, onWire: 0 }
   await stage.settle(
-    migrationStreams.weigh({ ...order, peer: 'b' }, pages).then((found) => void (shares = found)),
+    migrationStreams.estimateMemory({ ...order, peer: 'b' }, pages).then((found) => void (shares = found)),
   )
   t.is(shares.used, 0.5)
   t.is(Math.round(shares.onWire * 8), 1)

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import test from 'ava'
 import { runCli } from '../../../node/cli/program.ts'
-import { doubtsSite } from '../../../node/api/peers/join-tokens.ts'
+import { refusesNewSite } from '../../../node/api/peers/join-tokens.ts'
 import type { JoinHello } from '../../../protocols/join/messages.ts'
 import { encodeToken, hashSecret } from '../../../protocols/join/token.ts'
 import { newPrivateKey, peerIdOf } from '../../../protocols/libp2p/identity.ts'
@@ -116,10 +116,10 @@ test('the names of sites are for those who have a valid token', (t) => {
   }
   const state = (over: object) => ({ sites, tokens: { [id]: { ...token, state: 'open' as const, ...over } } })
   const hash = hashSecret(secret)
-  t.like(doubtsSite(state({}), hello, hash), { code: 'SITE_NEW', sites: ['harbour'] })
-  t.is(doubtsSite(state({}), hello, hashSecret(new Uint8Array(32))), undefined)
-  t.is(doubtsSite(state({ state: 'revoked' }), hello, hash), undefined)
-  t.is(doubtsSite(state({ siteName: 'hill' }), hello, hash), undefined)
-  t.is(doubtsSite(state({}), { ...hello, site: 'harbour' }, hash), undefined)
-  t.is(doubtsSite(state({}), { ...hello, asksAboutSite: false }, hash), undefined)
+  t.like(refusesNewSite(state({}), hello, hash), { code: 'SITE_NEW', sites: ['harbour'] })
+  t.is(refusesNewSite(state({}), hello, hashSecret(new Uint8Array(32))), undefined)
+  t.is(refusesNewSite(state({ state: 'revoked' }), hello, hash), undefined)
+  t.is(refusesNewSite(state({ siteName: 'hill' }), hello, hash), undefined)
+  t.is(refusesNewSite(state({}), { ...hello, site: 'harbour' }, hash), undefined)
+  t.is(refusesNewSite(state({}), { ...hello, asksAboutSite: false }, hash), undefined)
 })

@@ -9,7 +9,7 @@ import { recoverOwner } from '../../../storage/raft-log.ts'
 import { quarantineReason } from '../../../storage/raft-salvage.ts'
 import {
   bindingIn,
-  doubtedIn,
+  unconfirmedIn,
   grant,
   type Identity,
   knownPeer,
@@ -167,12 +167,12 @@ test('the grants in the folder are unconfirmed until the site confirms them, and
   t.truthy(grants.whyUnconfirmed(moving))
   grants.update()
   t.truthy(grants.whyUnconfirmed(vm))
-  t.deepEqual(doubtedIn(store), [vm, moving])
+  t.deepEqual(unconfirmedIn(store), [vm, moving])
   groups.confirms = true
   groups.moving = []
   grants.update()
   t.is(grants.whyUnconfirmed(vm), undefined)
-  t.deepEqual(doubtedIn(store), [])
+  t.deepEqual(unconfirmedIn(store), [])
   t.is(openGrants(store).grants.whyUnconfirmed(moving), undefined)
 })
 

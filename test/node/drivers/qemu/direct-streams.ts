@@ -27,7 +27,7 @@ export class DirectStreams implements MigrationStreams {
   }
 
   /** Nothing is encoded. */
-  weigh: MigrationStreams['weigh'] = () => Promise.resolve({ used: 1, onWire: 1 })
+  estimateMemory: MigrationStreams['estimateMemory'] = () => Promise.resolve({ used: 1, onWire: 1 })
 
   open({ m }: StreamOrder): ReturnType<MigrationStreams['open']> {
     let failure: GodwitError | undefined
