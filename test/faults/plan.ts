@@ -39,7 +39,7 @@ export const STEPS: readonly Step[] = [
   { at: 'destination', step: 'migrate-set-capabilities', modes: LIVE, guests: TWICE },
   { at: 'destination', step: 'migrate-incoming', modes: LIVE, guests: TWICE },
   { at: 'destination', step: 'send awaiting', modes: LIVE, guests: TWICE },
-  { at: 'source', step: 'guest carry', modes: LIVE, guests: TWICE },
+  { at: 'source', step: 'guest send-memory', modes: LIVE, guests: TWICE },
   { at: 'source', step: 'migrate-set-parameters', modes: LIVE, guests: TWICE },
   { at: 'source', step: 'migrate', modes: LIVE, guests: TWICE },
   // The guest is paused from here on.
