@@ -35,7 +35,7 @@ export const sitesByName = derived(
     new Map(Object.values(sites).map((site) => [site.name, site])),
 )
 
-function derived<From extends object, T>(make: (from: From) => T): (from: From) => T {
+export function derived<From extends object, T>(make: (from: From) => T): (from: From) => T {
   const made = new WeakMap<From, T>()
   return (from) => {
     let value = made.get(from)

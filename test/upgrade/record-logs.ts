@@ -3,11 +3,15 @@
  * commit: its simulator, its operators and its state machines. A file that is there is never written again.
  *
  * Simulated peers check a command before they propose it, so their logs have few refusals. Each log is therefore also applied
- * disturbed: at another level, with smaller hosts, and with entries that are lost, late or repeated.
+ * disturbed: at another level, with smaller hosts, and with entries that are lost, late or repeated. COMMIT-random.json.br has
+ * commands that no simulated operator gives (random-commands.ts).
  */
-import { mkdirSync, writeFileSync } from 'node:fs'
+import { existsSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { brotliCompressSync, constants } from 'node:zlib'
+import { MESH as MESH_TODAY } from '../../node/state/mesh-machine.ts'
+import { recovered } from '../../node/state/recovery.ts'
+import { SITE as SITE_TODAY } from '../../node/state/site-machine.ts'
 import { World } from '../../simulator/world.ts'
 import type { Random } from '../../simulator/random.ts'
 import type { runSeed as RunSeed } from '../../simulator/scenario.ts'
@@ -20,6 +24,7 @@ import {
   type Machines,
   startOf,
 } from '../node/state/recorded-logs.ts'
+import { GENERATION, PEERS, randomCommand } from './random-commands.ts'
 import { released } from './released.ts'
 
 const [commit = '', seeds = '40', root = released(commit)] = process.argv.slice(2)
@@ -43,6 +48,10 @@ const SMALL_HOSTS = [
   { driver: 'probing', labels: { rack: '2' } },
   { labels: { rack: '1' } },
 ]
+
+/** For the kinds of commands; those that the commit lacks are left out. */
+const TODAY = { MESH: MESH_TODAY, SITE: SITE_TODAY }
+const RANDOM_ENTRIES = 50
 
 let from = ''
 let seen: Log[] = []
@@ -106,23 +115,68 @@ function isReadable({ group }: Log, command: Command, level: number): boolean {
   }
 }
 
-watch('MESH', MESH)
-watch('SITE', SITE)
-const logs: Log[] = []
-for (const [name, share] of Object.entries(SHARES)) {
-  const scenario = scenarioNamed(name)
-  if (scenario === undefined) throw new Error(`${commit} has no scenario ${name}`)
-  for (let seed = 1; seed <= Number(seeds) * share; seed++) {
-    from = `${name} ${seed}`
-    seen = []
-    const { why } = runSeed(scenario, { seed, peers: scenario.peers }, () => 0)
-    const dice = new World(seed).random('disturbances')
-    logs.push(...distinct(seen).flatMap((log) => [log, disturbed(log, dice)]))
-    console.log(`${from}: ${why || 'ok'}`)
+function simulated(): Log[] {
+  watch('MESH', MESH)
+  watch('SITE', SITE)
+  const logs: Log[] = []
+  for (const [name, share] of Object.entries(SHARES)) {
+    const scenario = scenarioNamed(name)
+    if (scenario === undefined) throw new Error(`${commit} has no scenario ${name}`)
+    for (let seed = 1; seed <= Number(seeds) * share; seed++) {
+      from = `${name} ${seed}`
+      seen = []
+      const { why } = runSeed(scenario, { seed, peers: scenario.peers }, () => 0)
+      const dice = new World(seed).random('disturbances')
+      logs.push(...distinct(seen).flatMap((log) => [log, disturbed(log, dice)]))
+      console.log(`${from}: ${why || 'ok'}`)
+    }
   }
+  return logs
 }
-const params = { [constants.BROTLI_PARAM_QUALITY]: 9, [constants.BROTLI_PARAM_LGWIN]: 24 }
-mkdirSync(LOGS_FOLDER, { recursive: true })
-writeFileSync(join(LOGS_FOLDER, `${commit}.json.br`), brotliCompressSync(JSON.stringify(logs), { params }), {
-  flag: 'wx',
-})
+
+/** Every second log is recovered in its middle. */
+function random(group: keyof Machines, seed: number): Log[] {
+  const machine = machines[group]
+  const dice = new World(seed).random(group)
+  const level = dice.chance(0.7) ? FEATURE_LEVEL : dice.below(FEATURE_LEVEL)
+  const state = machine.empty()
+  const first =
+    group === 'SITE'
+      ? ['host-commit', 'host-commit', 'host-commit', 'vm-create']
+      : ['admit', 'found', 'token-create', 'admit']
+  const kinds = Object.keys(TODAY[group].rows)
+  return [first, []].map((opening, half) => {
+    if (half === 1 && seed % 2 === 0) Object.assign(state, { recovery: recovered(GENERATION, PEERS) })
+    const log = {
+      group,
+      from: `random ${seed}`,
+      start: Buffer.from(machine.state.encode(state)).toString('base64'),
+      entries: [],
+    }
+    const entries = [...opening, ...Array.from({ length: RANDOM_ENTRIES }, () => dice.pick(kinds))]
+      .map((kind) => randomCommand(kind, dice))
+      .filter((command) => isReadable(log, command, level))
+      .map((all, nowMs) =>
+        applied(machine, state, {
+          command: machine.command.decode(machine.command.encode(all)),
+          level,
+          nowMs,
+        }),
+      )
+    return { ...log, entries }
+  })
+}
+
+function write(name: string, logs: () => Log[]): void {
+  const file = join(LOGS_FOLDER, `${name}.json.br`)
+  const params = { [constants.BROTLI_PARAM_QUALITY]: 9, [constants.BROTLI_PARAM_LGWIN]: 24 }
+  if (!existsSync(file)) writeFileSync(file, brotliCompressSync(JSON.stringify(logs()), { params }))
+}
+
+write(`${commit}-random`, () =>
+  Array.from({ length: Number(seeds) }, (_, seed) => [
+    ...random('MESH', seed),
+    ...random('SITE', seed),
+  ]).flat(),
+)
+write(commit, simulated)
