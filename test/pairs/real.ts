@@ -105,7 +105,7 @@ class RealStage implements Stage {
     }
     await until('three voters', async () => {
       const groups = await mesh.ask<GroupView[]>(first, 'raft.list')
-      return groups.every(({ voters }) => voters.length >= SITES[0].peers)
+      return groups.every(({ role, voters }) => role === 'copy' || voters.length >= SITES[0].peers)
     })
     const { token } = await mesh.ask<{ token: string }>(first, 'token.create-operator', { expiryMs: 600_000 })
     await until('the login', async () => (await this.#atLaptop(['login'], token)).code === 0)
