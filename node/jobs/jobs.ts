@@ -238,10 +238,11 @@ export class Jobs {
 
   /** @returns The ids of the jobs that are too old, or too many. */
   #forgetOld(): string[] {
-    const ended = [...this.#jobs.values()].flatMap(({ view }) => (view.endedAt === null ? [] : [view]))
-    const old = ended
-      .toSorted((a, b) => Date.parse(b.endedAt ?? '') - Date.parse(a.endedAt ?? ''))
-      .filter((view, at) => at >= JOBS_KEPT || isExpired(view, this.#ports.clock.wallMs()))
+    const wallMs = this.#ports.clock.wallMs()
+    const old = [...this.#jobs.values()]
+      .flatMap(({ view: { endedAt, id } }) => (endedAt === null ? [] : [{ endedAt, id }]))
+      .toSorted((a, b) => Number(a.endedAt > b.endedAt) - Number(a.endedAt < b.endedAt))
+      .filter((job, at, all) => at < all.length - JOBS_KEPT || isExpired(job, wallMs))
     for (const { id } of old) this.#jobs.delete(id)
     return old.map(({ id }) => id)
   }

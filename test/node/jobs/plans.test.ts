@@ -3,6 +3,7 @@ import test, { type ExecutionContext } from 'ava'
 import type { JobView } from '../../../node/rpc/views.ts'
 import type { Plan, Step } from '../../../node/state/plans.ts'
 import { PLANS } from '../../../protocols/features.ts'
+import { long } from '../../tier.ts'
 import { Mesh } from '../mesh.ts'
 
 const SITES = [
@@ -71,7 +72,7 @@ const MOMENTS = [
 ] as const
 
 for (const victim of ['the leader', 'the source', 'the peer where it was typed'])
-  test(`a batch moves each VM once though ${victim} is killed`, (t) => {
+  (victim === 'the leader' ? test : long)(`a batch moves each VM once though ${victim} is killed`, (t) => {
     const { mesh, ids } = meshWith('aa-3')
     for (const [at, state] of MOMENTS) {
       const [source = ''] = mesh.whereRuns(ids[0] ?? '')
@@ -125,7 +126,7 @@ test('a site finishes a drain that another site has typed, also when it is cut o
   t.deepEqual(mesh.whereRuns(ids[1] ?? ''), ['aa-3'])
 })
 
-test('a batch waits for a link that is cut as a move begins, and fails at once if it was cut before', (t) => {
+long('a batch waits for a link that is cut as a move begins, and fails at once if it was cut before', (t) => {
   const { mesh } = meshWith('aa-3')
   const { network } = mesh.cluster
   network.cutSite('bb')
