@@ -2,7 +2,7 @@
  * `history`: the load of VMs and hosts over time. Each host keeps its own, so the peer that is asked collects that of all peers it is
  * connected to. A VM that has moved is in the history of several hosts; its line is put together from them.
  */
-import { z } from 'zod'
+import type { z } from 'zod'
 import { GodwitError } from '../../protocols/errors.ts'
 import type { PeerId } from '../../protocols/ids.ts'
 import { type Done, ok } from '../../protocols/outcome.ts'

@@ -13,7 +13,7 @@ const OTHERS = /\/(drills|e2e|gateway|lab|libp2p|planted|qemu|transfers|upgrade)
 
 /** Words of a file that does so as well, measures, prepares something for all its tests, or changes its process. */
 const NEEDS_PROCESS =
-  /node:(child_process|http|net)\b|\b(performance|cpuUsage|threadCpuUsage|setPriority|chdir)\b|\btest\.(before|after)/
+  /node:(child_process|http|net)\b|\b(performance|cpuUsage|threadCpuUsage|setPriority|chdir)\b|\btest\.(before|after)|^(const [^=]*= )?await /m
 
 /** Files that those two rules would keep out, although they start nothing, and wait for nothing. */
 const LIGHT = [
