@@ -44,6 +44,8 @@ function change(
   const changed = changeSpec(before, params.changes)
   if (!changed.ok) return done(changed)
   const spec = changed.value
+  if (spec.failover === 'automatic' && before.failover !== 'automatic')
+    return done(failed({ code: 'UNSUPPORTED', what: 'automatic failover' }))
   const { atOnce, atNextStart } = changedKeys(before, spec)
   const { state } = showVm(context, vm)
   const waits = isHostLost(context, vm.host) && namingPeers(context, { waitsFor: vm.host })
