@@ -5,7 +5,7 @@ import type { BlockLists } from '../../../storage/images/block-lists.ts'
 import type { BlockWork } from '../../../storage/images/block-work.ts'
 import type { ChunkStore } from '../../../storage/images/chunk-store.ts'
 import { fc, testProp } from '../../properties.ts'
-import { seedsUpTo } from '../../tier.ts'
+import { longUnless, seedsUpTo } from '../../tier.ts'
 import { type Image, holds, imageOfBlocks, type Peer, range, reportOf, Stage } from './support.ts'
 
 const BLOCKS = { blocks: true }
@@ -249,7 +249,7 @@ const HOSTILE: [what: string, source: Speaks, isBanned: boolean][] = [
   ],
 ]
 for (const [what, source, isBanned] of HOSTILE)
-  test(`a source that sends ${what} costs only time`, (t) => {
+  longUnless(what === HOSTILE[0]?.[0])(`a source that sends ${what} costs only time`, (t) => {
     const { stage, source: liar, peer } = pair(5, rebuilt, [base], { source })
     const honest = stage.peer('c', 'three', [{ image: rebuilt }, { image: base }], same, nobody, BLOCKS)
     const fetched = stage.fetch(peer, rebuilt, [liar, honest])

@@ -4,7 +4,7 @@ import { BLOCK_ANSWER_MS, NO_SOURCE_MS, SOURCE_SILENT_MS } from '../../../protoc
 import type { Done } from '../../../protocols/outcome.ts'
 import type { BlockWork } from '../../../storage/images/block-work.ts'
 import { holds, type Image, imageOfBlocks, range, reportOf, type Speaks, Stage } from './support.ts'
-import { long } from '../../tier.ts'
+import { long, longUnless } from '../../tier.ts'
 
 const BLOCK = 4_096
 const imageOf = (blocks: readonly number[]): Image => imageOfBlocks(blocks, 4 * BLOCK)
@@ -68,7 +68,7 @@ const LOADS: [what: string, target: Image, ends: (stage: Stage) => Ends][] = [
   ],
 ]
 for (const [what, target, ends] of LOADS)
-  test(`a download costs the same when ${what}`, (t) => {
+  longUnless(what === LOADS[0]?.[0])(`a download costs the same when ${what}`, (t) => {
     const [idle = 0, busy = 0] = [undefined, ends].map((each) => {
       const { stage, fetched } = start(target, each)
       stage.world.run(MINUTES_10)

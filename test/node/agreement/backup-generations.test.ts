@@ -1,6 +1,7 @@
 /** An operator recovers a group on a host that came back from a backup, while those that joined since are a majority and go on. */
 import test from 'ava'
 import { specNamed } from '../../../simulator/operators.ts'
+import { longUnless } from '../../tier.ts'
 import { Mesh } from '../mesh.ts'
 
 for (const [what, sees] of [
@@ -8,43 +9,47 @@ for (const [what, sees] of [
   ['out of sight at first', []],
   ['out of sight at first, but for a peer that it has lost, too', ['aa-2']],
 ] as const)
-  test(`what a backup says takes nothing from a group that is still led (${what})`, (t) => {
-    const mesh = new Mesh([
-      { name: 'aa', peers: 4 },
-      { name: 'bb', peers: 1 },
-    ])
-    // The founder alone voted then.
-    const host = mesh.host('aa-1')
-    const id = mesh.running('web', 'aa-1')
-    const backup = host.backup()
-    mesh.run(90_000)
-    mesh.movesTo('aa-1', 'web', 'aa-2')
-    host.cutPower()
-    mesh.run(20_000)
-    const made = mesh.answer('aa-2', 'image.import', { name: 'other', path: 'base.raw', format: 'raw' })
-    t.true(made.ok)
-    mesh.run(2_000)
-    host.restore(backup)
-    const side = ['aa-1', ...sees]
-    for (const one of mesh.cluster.hosts)
-      for (const other of mesh.cluster.hosts)
-        if (side.includes(one.terms.name) && !side.includes(other.terms.name))
-          mesh.cluster.network.cut(one.terms.id, other.terms.id)
-    host.replace(() => host.recover('site/aa', () => host.recover('mesh', () => host.start())))
-    mesh.run(20_000)
-    const spec = specNamed('new')
-    const created = mesh.answer<{ id: string }>('aa-1', 'vm.create', { spec, start: true, dryRun: false })
-    mesh.cluster.network.heal()
-    mesh.run(90_000)
-    if (created.ok) t.truthy(mesh.vm('aa-2', created.value.id), 'a VM that was created meanwhile is not lost')
-    for (const name of ['aa-1', 'aa-2', 'aa-3']) {
-      const { mesh: all, site } = mesh.context(name).agreement
-      t.deepEqual([all.generation, site.generation], [0, 0], name)
-      t.truthy(site.state.images['other'], name)
-    }
-    t.deepEqual(mesh.whereRuns(id), ['aa-2'])
-    t.is(mesh.context('aa-1').unconfirmedGrants.whyCatchingUp(), undefined)
-  })
+  longUnless(sees.length === 1)(
+    `what a backup says takes nothing from a group that is still led (${what})`,
+    (t) => {
+      const mesh = new Mesh([
+        { name: 'aa', peers: 4 },
+        { name: 'bb', peers: 1 },
+      ])
+      // The founder alone voted then.
+      const host = mesh.host('aa-1')
+      const id = mesh.running('web', 'aa-1')
+      const backup = host.backup()
+      mesh.run(90_000)
+      mesh.movesTo('aa-1', 'web', 'aa-2')
+      host.cutPower()
+      mesh.run(20_000)
+      const made = mesh.answer('aa-2', 'image.import', { name: 'other', path: 'base.raw', format: 'raw' })
+      t.true(made.ok)
+      mesh.run(2_000)
+      host.restore(backup)
+      const side = ['aa-1', ...sees]
+      for (const one of mesh.cluster.hosts)
+        for (const other of mesh.cluster.hosts)
+          if (side.includes(one.terms.name) && !side.includes(other.terms.name))
+            mesh.cluster.network.cut(one.terms.id, other.terms.id)
+      host.replace(() => host.recover('site/aa', () => host.recover('mesh', () => host.start())))
+      mesh.run(20_000)
+      const spec = specNamed('new')
+      const created = mesh.answer<{ id: string }>('aa-1', 'vm.create', { spec, start: true, dryRun: false })
+      mesh.cluster.network.heal()
+      mesh.run(90_000)
+      if (created.ok)
+        t.truthy(mesh.vm('aa-2', created.value.id), 'a VM that was created meanwhile is not lost')
+      for (const name of ['aa-1', 'aa-2', 'aa-3']) {
+        const { mesh: all, site } = mesh.context(name).agreement
+        t.deepEqual([all.generation, site.generation], [0, 0], name)
+        t.truthy(site.state.images['other'], name)
+      }
+      t.deepEqual(mesh.whereRuns(id), ['aa-2'])
+      t.is(mesh.context('aa-1').unconfirmedGrants.whyCatchingUp(), undefined)
+    },
+  )
 
 test('it replaces the generation of a group whose only voter was removed', (t) => {
   const mesh = new Mesh([
