@@ -50,3 +50,10 @@ export function printError(envelope: ErrorEnvelope, json: boolean): string {
   const hint = next === '' ? '' : `  try: ${next}\n`
   return clean(`godwit: ${where}${message}\n${hint}`)
 }
+
+/** Undefined if a peer is too old for the request. */
+export const unlessOlder = <T>(answer: Promise<T>): Promise<T | undefined> =>
+  answer.catch((error: unknown) => {
+    if (failureOf(error).code === 'UNSUPPORTED') return undefined
+    throw error
+  })

@@ -2,12 +2,12 @@
  * Several moves of one command: `vm move web db`, `peer drain --move-vms`. They are the steps of a plan that the site's leader carries
  * out (node/jobs/plan-runner.ts). The command only follows it, and prints each move as if it had started that.
  */
-import { type Failure, failureOf, GodwitError } from '../../protocols/errors.ts'
+import { type Failure, GodwitError } from '../../protocols/errors.ts'
 import { RULES } from '../../protocols/error-rules.ts'
 import type { Moves } from '../jobs/move-steps.ts'
 import type { JobView, PlanStepView } from '../rpc/views.ts'
 import { finish, showStarted, START_MS } from './commands/job.ts'
-import { failureOfJob, Refused } from './failures.ts'
+import { failureOfJob, Refused, unlessOlder } from './failures.ts'
 import { AWAY_MS } from './job-sight.ts'
 import { follow, type FollowTerms, INTERRUPTED } from './job-wait.ts'
 import { tellForecast } from './move-start.ts'
@@ -27,13 +27,6 @@ export async function moveSeveral(session: Session, moves: Moves): Promise<numbe
     moves,
   )
 }
-
-/** Undefined if a peer is too old for the request. */
-export const unlessOlder = <T>(answer: Promise<T>): Promise<T | undefined> =>
-  answer.catch((error: unknown) => {
-    if (failureOf(error).code === 'UNSUPPORTED') return undefined
-    throw error
-  })
 
 /**
  * @param plan The id of its job; or the moves, if no peer keeps the plan and this command has to carry it out.

@@ -8,9 +8,9 @@ import { planView } from '../jobs/plan-view.ts'
 import type { Asker } from '../jobs/step-kind.ts'
 import type { JobView } from '../rpc/views.ts'
 import { changeStep, type Plan, type PlanDraft } from '../state/plans.ts'
+import { unlessOlder } from './failures.ts'
 import { ANSWER_MS, AWAY_MS } from './job-sight.ts'
 import { LOOK_MS } from './job-wait.ts'
-import { unlessOlder } from './move-batch.ts'
 import type { Session } from './session.ts'
 
 export async function carryOut(

@@ -50,7 +50,7 @@ export const EVENT_COMMANDS: readonly Command[] = [
     name: 'audit list',
     aliases: ['ls'],
     summary: 'List the journals that this peer has: its own, and copies of those of other peers',
-    examples: [['audit list', 'with the age of copies whose peer is out of sight']],
+    examples: [['audit list', 'with the age of copies whose peer is unreachable']],
     lists: true,
     timeout: '30s',
     method: 'audit.list',
