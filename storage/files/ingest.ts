@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict'
 import { open, type FileHandle } from 'node:fs/promises'
 import { setImmediate } from 'node:timers/promises'
-import { GodwitError } from '../../protocols/errors.ts'
+import { type Failure, failureOf, GodwitError } from '../../protocols/errors.ts'
 import type { ChunkId } from '../../protocols/ids.ts'
 import { CHUNK_BYTES, IMAGE_BYTES_MAX } from '../../protocols/limits.ts'
 import { failed, must, ok, type Outcome } from '../../protocols/outcome.ts'
@@ -91,7 +91,7 @@ export async function importImage(
       await claimed.release()
     }
   } catch (error) {
-    const failure = fileFailure(error, path)
+    const failure = readFailure(error, path)
     if (failure.code !== 'IMAGE_INVALID') return failed(failure)
     // A tool names the file that it was given, which may be a copy.
     return failed({ ...failure, path: label, why: withFile(failure.why, label) })
@@ -130,8 +130,14 @@ export async function ingestRanges(
       if (end % chunkBytes !== 0) toRead.add({ start: end - 1, length: 1 })
     return ok(await ingest({ disk: next, toRead, source: { read }, base, zeros }, stores, options))
   } catch (error) {
-    return failed(fileFailure(error, base.image))
+    return failed(readFailure(error, base.image))
   }
+}
+
+/** The disk that fills is the store's, and not that of what is read. */
+function readFailure(error: unknown, source: string): Failure {
+  const failure = failureOf(error)
+  return failure.code === 'DISK_FULL' ? failure : fileFailure(error, source)
 }
 
 async function chunksIn(extents: Extents, disk: DiskSize, { signal }: ImportOptions): Promise<ChunkSet> {

@@ -400,3 +400,13 @@ testProp(
   },
   { numRuns: 12 },
 )
+
+test('an import that fills the store names the store, and not its file', async (t) => {
+  const folder = await folderOf(t)
+  const stores = await storesIn(t, folder)
+  const path = join(folder, 'disk.raw')
+  await writeFile(path, noise(256 * KIB, 'full'))
+  const full = { code: 'DISK_FULL', path: '/store' } as const
+  stores.chunks.put = (_, done) => done(failed(full))
+  t.deepEqual(await importImage({ path, format: 'raw' }, rawReader(), stores), failed(full))
+})
