@@ -12,7 +12,7 @@ import type { Session } from './session.ts'
 /** Fewer than a control socket accepts from one client, and not so many starts that a host has no CPU left. */
 const AT_ONCE_MAX = 16
 /** Exit status if only some runs failed. */
-const PARTIAL = 7
+export const PARTIAL = 7
 
 type Run = {
   readonly exit: number

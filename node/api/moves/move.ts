@@ -258,7 +258,7 @@ function targetOf(context: Context, { host, name }: SiteVm, to: string): Target 
   return { site: peer.siteId, host: peer.id }
 }
 
-function peerToMoveTo(context: Context, to: string): Outcome<FoundPeer> {
+export function peerToMoveTo(context: Context, to: string): Outcome<FoundPeer> {
   const found = findPeer(context, to)
   const isMissing = !found.ok && found.failure.code === 'NOT_FOUND'
   return isMissing ? failed({ code: 'NOT_FOUND', what: 'peer or site', name: to }) : found

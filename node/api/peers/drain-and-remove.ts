@@ -13,7 +13,7 @@ import type { Failure } from '../../../protocols/errors.ts'
 import { MOVES_ACROSS_RECOVERIES, REMOVED_TOKENS, REMOVERS } from '../../../protocols/features.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
-import { peersOfSite } from '../../state/mesh.ts'
+import { peersOfSite, siteNamed } from '../../state/mesh.ts'
 import type { Context } from '../context.ts'
 import { neededVotesOf, votesOf, withCurrent } from '../raft-handlers.ts'
 import { findPeer, type FoundPeer, namingPeers, uniqueNameOf } from '../lookup.ts'
@@ -21,6 +21,7 @@ import { showPeer } from '../show.ts'
 import { startMoves } from '../jobs/plans.ts'
 import type { Answer, Asked, CallOf, Params } from '../../rpc/operations.ts'
 import type { PeerView, RemovalView } from '../../rpc/views.ts'
+import { peerToMoveTo } from '../moves/move.ts'
 
 /** For new voters to catch up, maybe by a snapshot over a slow link, and to be voted in. */
 const HAND_OFF_MS = 60_000
@@ -34,6 +35,8 @@ export function drainPeer(context: Context, { params, done }: CallOf<'peer.drain
   withCurrent(context, ['mesh'], () => {
     const peer = peerNamed(context, name)
     if (!peer.ok) return done(peer)
+    const wrong = moveTo === undefined ? undefined : whyNoTarget(context, peer.value, moveTo)
+    if (wrong !== undefined) return done(failed(wrong))
     const holding = (vms: string[]): void =>
       done(ok({ ...showPeer(context, peer.value.id), holds: vms.slice(0, NAMED_MAX) }))
     if (dryRun) return findVmsOf(context, peer.value, holding)
@@ -53,6 +56,16 @@ export function drainPeer(context: Context, { params, done }: CallOf<'peer.drain
       )
     })
   })
+}
+
+/** Checked before the drain, so that a wrong name changes nothing. */
+function whyNoTarget(context: Context, { id, name }: FoundPeer, to: string): Failure | undefined {
+  if (to === 'auto' || siteNamed(context.agreement.mesh.state, to) !== undefined) return undefined
+  const target = peerToMoveTo(context, to)
+  if (!target.ok) return target.failure
+  return target.value.id === id
+    ? { code: 'USAGE', why: `--to ${to}: the VMs are to leave ${name}` }
+    : undefined
 }
 
 function moveVmsAway(context: Context, peer: PeerView, to: string, done: Done<Answer<'peer.drain'>>): void {

@@ -6,8 +6,9 @@ import type { Answer } from '../../rpc/operations.ts'
 import type { Command } from '../command.ts'
 import { confirmed, DRY_RUN, YES } from '../confirmation.ts'
 import { followMoves } from '../move-batch.ts'
-import { unlessOlder, usage } from '../failures.ts'
+import { envelopeOf, unlessOlder, usage } from '../failures.ts'
 import type { Session } from '../session.ts'
+import { PARTIAL } from '../several.ts'
 import { REPLACE } from './peer-offline.ts'
 import { RESTART } from './peer-restart.ts'
 
@@ -126,6 +127,9 @@ const LOOK_MS = 250
 /** For each move, unless --timeout says otherwise: a disk over a slow link may take a day. */
 const MOVE_MS = 86_400_000
 
+/** A forecast reads what the guest has written. */
+const FORECAST_MS = 120_000
+
 /** VMs in a line to copy. */
 const NAMED_MAX = 16
 
@@ -146,9 +150,8 @@ async function drain(session: Session): Promise<number> {
   const name = `${peer.site}/${peer.name}`
   if (params.undo) return 0
   if (params.dryRun) session.note(`${name} would get no new VMs, and lose its votes`)
-  if (movesVms) {
-    session.note(`${vms === 1 ? '1 VM' : `${vms} VMs`} would be moved to ${to ?? 'other peers of its site'}`)
-  } else if (vms > 0) {
+  if (movesVms) return forecastMoves(session, id, to)
+  if (vms > 0) {
     const all = (await session.ask('vm.list', {})).value as VmView[]
     const here = all.filter(({ hostId }) => hostId === id).map((vm) => `${vm.site}/${vm.name}`)
     const named = here.length === 0 || here.length > NAMED_MAX ? 'VM' : here.join(' ')
@@ -158,6 +161,24 @@ async function drain(session: Session): Promise<number> {
     )
   }
   return 0
+}
+
+/** Asks about each move as `vm move --dry-run` does. @returns The exit status: 7 if some VMs would stay. */
+async function forecastMoves(session: Session, peer: string, to: string | undefined): Promise<number> {
+  const all = (await session.ask('vm.list', {})).value as VmView[]
+  const here = all.filter(({ hostId }) => hostId === peer)
+  let count = here.length
+  for (const { id, name } of here)
+    await unlessOlder(session.ask('vm.forecast', { name: id, to: to ?? 'auto' }, FORECAST_MS)).catch(
+      (error: unknown) => {
+        session.note(`${name} would stay: ${envelopeOf(error, '').message}`)
+        count--
+      },
+    )
+  session.note(
+    `${count === 1 ? '1 VM' : `${count} VMs`} would be moved to ${to ?? 'other peers of its site'}`,
+  )
+  return count === here.length ? 0 : PARTIAL
 }
 
 /** @returns The exit status: 7 if some VMs stay. */

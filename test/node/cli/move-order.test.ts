@@ -29,6 +29,8 @@ const peer = await served({
       return refusing({ code: 'MOVE_REFUSED', vm: 'cache', why, next: 'godwit x' })()
     return ok({ job: jobView.id })
   },
+  'vm.forecast': ({ name }: { name: string }) =>
+    name === idOf('lone') ? refusing({ code: 'MOVE_REFUSED', vm: 'lone', why: 'it is pinned' })() : ok({}),
   'job.show': () => ok({ ...jobView, state: 'done', phase: 'done' }),
   'peer.drain': () => ok({ ...peerView, vms: 4 }),
 })
@@ -70,4 +72,12 @@ test.serial('peer drain --move-vms empties a peer, and says what stays and why',
     said.stderr,
     /lone cannot move: it is pinned to its host\n {2}try: godwit vm set lone --policy autonomous/,
   )
+})
+
+test.serial('a dry run of a drain says which VMs would stay', async (t) => {
+  moved.length = 0
+  const said = await type(peer, ['peer', 'drain', 'crane', '--move-vms', '--dry-run'])
+  t.regex(said.stderr, /lone would stay: .*it is pinned\n3 VMs would be moved/)
+  t.is(said.exit, 7)
+  t.deepEqual(moved, [])
 })

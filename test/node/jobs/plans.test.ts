@@ -205,3 +205,11 @@ test('a site below the level keeps no plan, so that the command carries it out',
     })
   t.is(drain(mesh, 'aa-1', 'aa-3'), undefined as never)
 })
+
+test('a drain to a place that cannot be meant changes nothing', (t) => {
+  const mesh = new Mesh()
+  const drained = (moveTo: string) => mesh.answer('aa-1', 'peer.drain', { name: 'aa-2', moveTo })
+  t.like(drained('nowhere'), { failure: { code: 'NOT_FOUND', what: 'peer or site' } })
+  t.like(drained('aa-2'), { failure: { code: 'USAGE' } })
+  t.like(mesh.value('aa-1', 'peer.show', { name: 'aa-2' }), { draining: false })
+})
