@@ -69,8 +69,8 @@ export async function real<T>(play: (stage: Stage) => Promise<T>): Promise<T> {
   }
 }
 
-/** Of a guest: the counts with which it has booted, and its highest. */
-type Heard = { readonly boots: ReadonlySet<number>; readonly highest: number }
+/** Of a guest: its boots, each by its count and by how many had that count before it, and its highest count. */
+type Heard = { readonly boots: ReadonlySet<string>; readonly highest: number }
 
 class RealStage implements Stage {
   readonly hearsBoots = true
@@ -154,11 +154,18 @@ class RealStage implements Stage {
   #hear(vm: string): Heard {
     const { boots, highest } = this.#heard.get(vm) ?? { boots: new Set(), highest: 0 }
     const lines = this.#mesh.peers.flatMap((peer) => printed(peer, vm))
-    const fresh = lines.flatMap(({ count, kind }) => (kind === 'boot' && !boots.has(count) ? [count] : []))
-    if (fresh.some((count) => count < highest))
-      throw new Error(`it counted to ${highest}, and booted with ${fresh.join()}`)
+    // A guest that is shut down as it wakes has not counted before its next boot.
+    const fresh = lines
+      .filter(({ kind }) => kind === 'boot')
+      .map(({ count }, at, all) => ({
+        count,
+        key: `${count} ${all.slice(0, at).filter((each) => each.count === count).length}`,
+      }))
+      .filter(({ key }) => !boots.has(key))
+    if (fresh.some(({ count }) => count < highest))
+      throw new Error(`it counted to ${highest}, and booted with ${fresh.map(({ count }) => count).join()}`)
     const heard = {
-      boots: new Set([...boots, ...fresh]),
+      boots: new Set([...boots, ...fresh.map(({ key }) => key)]),
       highest: Math.max(highest, ...lines.map(({ count }) => count)),
     }
     this.#heard.set(vm, heard)

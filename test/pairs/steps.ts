@@ -199,7 +199,7 @@ export const moveWhilePeerDies = (to: Target): Step => ({
     await stage.until('the move to begin', async () => isOver || (await jobOf(stage, before)) !== undefined)
     await whileDown('SIGKILL', async () => {})
     const ran = await moving
-    const job = /godwit (?:--peer \S+ )?job watch (\w+)/.exec(ran.err)?.[1]
+    const job = /godwit (?:--peer \S+ )?job watch ([\w/-]+)/.exec(ran.err)?.[1]
     return ran.code === 0 || job === undefined ? ran : type('job', 'watch', job)
   },
   fails: isPinned,
