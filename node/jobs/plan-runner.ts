@@ -25,7 +25,7 @@ const FOLLOW_MS = 200
 /** Between two requests to a peer that is away. */
 const RETRY_MS = 2_000
 
-/** A job that fails this soon has not got past its entries in the logs. One that has waits for its peers by itself. */
+/** A job that fails within this time was still committing its first log entries. After those, a job waits for unreachable peers. */
 const EARLY_MS = 30_000
 /** For such jobs. Each follows a forecast or a check that has succeeded, so more would mean a fault that does not pass. */
 const RETRIES_MAX = 3

@@ -1,5 +1,5 @@
 /**
- * Connections of operators from machines that are no peers: TLS 1.3 on a port of its own, where each end proves its id with the same
+ * Connections of operators from machines that run no peer: TLS 1.3 on a port of its own, where each end proves its id with the same
  * certificate as in libp2p's handshake (certificate.ts). What the connection is for is negotiated as its protocol (ALPN).
  *
  * The handshake accepts any key. So the number and the duration of connections that are not `admitted` yet are limited.

@@ -5,7 +5,7 @@
  *   searching (at most 2 s) ─▶ job: pulling ─▶ naming ─▶ done
  *
  * Downloaded chunks stay when the job fails or is cancelled, so that the same command resumes, unless there is no room.
- * After a restart of this peer the job goes on by itself.
+ * This peer resumes the job after a restart.
  */
 import type { Candidate } from '../../../migration/availability/survey.ts'
 import type { Failure } from '../../../protocols/errors.ts'

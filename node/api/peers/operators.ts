@@ -1,5 +1,5 @@
 /**
- * Operators at machines that are no peers: their tokens, their admission, and the list of them. The mesh's group decides, so an admitted
+ * Operators at machines that run no peer: their tokens, their admission, and the list of them. The mesh's group decides, so an admitted
  * operator may use every peer.
  */
 import type { Failure } from '../../../protocols/errors.ts'

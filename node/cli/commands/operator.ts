@@ -1,4 +1,4 @@
-/** Commands of operators at machines that are no peers. */
+/** Commands of operators at machines that run no peer. */
 import { hostname } from 'node:os'
 import type { Command } from '../command.ts'
 import { usage } from '../failures.ts'

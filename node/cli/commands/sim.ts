@@ -98,7 +98,7 @@ const ROWS: readonly (Omit<Command, 'worksOn'> & { readonly run: (session: Sessi
         { flags: '--report <folder>', summary: 'write a report to this folder', file: 'written' },
       ],
       examples: [
-        ['sim run backbone-cut mesh.yaml', 'what happens when the line between most sites fails'],
+        ['sim run backbone-cut mesh.yaml', 'what happens when the link between most sites fails'],
         ['sim run image-to-all mesh.yaml --report before', 'with a page to show to others'],
         ['sim run idle --peers 40', 'what 40 sites cost when nothing happens'],
       ],

@@ -1,4 +1,4 @@
-/** What QEMU's guests can have on this host: firmware, CPU features, bridges. Placement goes by it, so it is read again for each sample. */
+/** What QEMU's guests can have on this host: firmware, CPU features, bridges. Placement depends on these, so each sample reads them again. */
 import { existsSync } from 'node:fs'
 import { HOST_BRIDGES_MAX } from '../../../protocols/limits.ts'
 import type { Abilities } from '../../../protocols/telemetry/messages.ts'

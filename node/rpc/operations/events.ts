@@ -47,7 +47,7 @@ export const EVENTS = {
     path: '/v1/events',
     takesQuery: true,
   },
-  /** For those who follow: what is new in the journals since their positions (node/api/events/since.ts). */
+  /** The events after the given positions in the journals, for a client that follows events (node/api/events/since.ts). */
   'events.news': {
     params: z.strictObject({
       ...filters,

@@ -1,6 +1,6 @@
 /**
- * People who use the mesh from machines that are no peers, in the state of the mesh's group. An operator is known by the key of such a
- * machine, and admitted with a token like a peer (admissions.ts), but is none: it is in no group and hosts nothing.
+ * The mesh's log records operators: people who use the mesh from machines that run no peer. An operator is known by the key of such a
+ * machine, and admitted with a token like a peer (admissions.ts), but is in no group and hosts nothing.
  */
 import { OPERATORS } from '../../../protocols/features.ts'
 import { name, peerId, ulid } from '../../../protocols/ids.ts'

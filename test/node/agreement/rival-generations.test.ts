@@ -71,7 +71,7 @@ for (const [first, other] of [
       const registered = (name: string): number | undefined =>
         mesh.context(name).agreement.mesh.state.generations?.[site]?.generation
       mesh.until('the mesh has registered one', () => registered('bb-1') === mine, 60_000)
-      // Until who is unreachable is known to be: what a rival places on such a host, nobody holds when its log goes.
+      // Wait until unreachable hosts are detected. A VM that a rival placed on one would be lost with the rival's log.
       run(30_000)
       // Both go on: each creates a VM, and moves one of its own.
       for (const [at, to] of sides) {

@@ -1,4 +1,4 @@
-/** Rules of the core that are of no one conversation: for whom a message is, time, pages of entries, a reachable learner. */
+/** General rules of the Raft core: which member a message is for, time, pages of entries, and a reachable learner. */
 import test from 'ava'
 import { emptyLog, genesis as genesisOf } from '../../../protocols/raft/genesis.ts'
 import { peerOf, memberOf, newIncarnation } from '../../../protocols/raft/member.ts'

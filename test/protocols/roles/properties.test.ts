@@ -39,7 +39,7 @@ function groupOf({ hosts, voters, site, keepsAll }: Terms): ModelGroup {
   return new ModelGroup(site ? 'site' : 'mesh', all, first, keepsAll)
 }
 
-/** The voters' fullest site must not hold a majority when there are three sites to choose from, whoever is reachable. */
+/** With three sites to choose from, no site may have a majority of the voters. This holds whichever peers are reachable. */
 function behindOne(group: ModelGroup): 'site' | 'uplink' | undefined {
   const eligible = [...group.hosts.values()].filter(({ noVote, slow }) => !noVote && !slow)
   const places = group.voters.map((peer) => group.hosts.get(peer) as Host)
