@@ -4,9 +4,8 @@
  */
 import type { Failure } from '../../protocols/errors.ts'
 import type { PeerId, VmId } from '../../protocols/ids.ts'
-import { siteNamed } from '../state/mesh.ts'
 import type { Context } from './context.ts'
-import { findPeer } from './lookup.ts'
+import { findTarget } from './lookup.ts'
 import { isMethod, OPERATIONS } from '../rpc/operations.ts'
 import { hasChecks } from '../rpc/roles.ts'
 
@@ -57,12 +56,8 @@ function wayIn(context: Context, method: string, params: unknown): string | unde
     readonly to?: unknown
   }
   if (!['vm.move', 'vm.move-batch', 'vm.forecast'].includes(method) && moveTo === undefined) return undefined
-  return typeof to === 'string' && isThisSite(context, to) ? undefined : 'a move out of the site'
-}
-
-function isThisSite(context: Context, to: string): boolean {
-  if (to === 'auto') return true
-  const peer = findPeer(context, to)
-  const site = siteNamed(context.agreement.mesh.state, to)?.id ?? (peer.ok ? peer.value.siteId : undefined)
-  return site === context.config.identity.site
+  const target = typeof to === 'string' ? findTarget(context, to) : undefined
+  return target?.ok === true && target.value.site === context.config.identity.site
+    ? undefined
+    : 'a move out of the site'
 }

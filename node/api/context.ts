@@ -21,6 +21,7 @@ import type { Vms } from '../reconcile/vms.ts'
 import type { Jobs } from '../jobs/jobs.ts'
 import type { Rpc } from '../rpc/rpc.ts'
 import type { SharedAnswers } from './shared-answers.ts'
+import type { CallOf, RequestName } from '../rpc/operations.ts'
 
 /** Commands that wait for a VM of this host to start or stop. A move of that VM is refused meanwhile. */
 type PowerCommands = Map<VmId, { readonly command: string }>
@@ -68,3 +69,6 @@ export type Context = {
   readonly startedMs: number
   readonly isReady: () => boolean
 }
+
+/** What a file of this folder answers (handlers.ts). A handler calls `call.done` once; a GodwitError that it throws is the answer, too. */
+export type Handlers = { readonly [M in RequestName]?: (context: Context, call: CallOf<M>) => void }

@@ -6,22 +6,23 @@ import { PROPOSE_MS } from '../../protocols/limits.ts'
 import { failed, ok } from '../../protocols/outcome.ts'
 import { type Cut, cutsOf } from '../../protocols/roles/cuts.ts'
 import { listed } from '../base/text.ts'
-import type { Context } from './context.ts'
-import type { CallOf } from '../rpc/operations.ts'
+import type { Context, Handlers } from './context.ts'
 import type { CutView } from '../rpc/views.ts'
 
-export function showCuts(context: Context, { done, hops }: CallOf<'raft.cuts'>): void {
-  const { agreement, rpc } = context
-  const { leader, name, role } = agreement.mesh
-  if (role !== 'leader') {
-    if (leader === '' || hops > 1) return done(failed({ code: 'NO_LEADER', group: name, afterMs: 0 }))
-    return rpc.call(leader, 'raft.cuts', {}, done, {
-      hops,
-      timeoutMs: PROPOSE_MS,
-    })
-  }
-  done(ok(cutsOfMesh(context).map(viewOf)))
-}
+export const CUTS = {
+  'raft.cuts'(context, { done, hops }) {
+    const { agreement, rpc } = context
+    const { leader, name, role } = agreement.mesh
+    if (role !== 'leader') {
+      if (leader === '' || hops > 1) return done(failed({ code: 'NO_LEADER', group: name, afterMs: 0 }))
+      return rpc.call(leader, 'raft.cuts', {}, done, {
+        hops,
+        timeoutMs: PROPOSE_MS,
+      })
+    }
+    done(ok(cutsOfMesh(context).map(viewOf)))
+  },
+} satisfies Handlers
 
 /** At the leader of the mesh's group; elsewhere there are none. */
 export function cutsOfMesh({ agreement, meshVoters }: Pick<Context, 'agreement' | 'meshVoters'>): Cut[] {

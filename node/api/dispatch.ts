@@ -8,9 +8,11 @@ import { withEffect } from './lost-answers.ts'
 import { isMethod, type Operation, OPERATIONS } from '../rpc/operations.ts'
 import { vmById } from '../rpc/operations/row.ts'
 import type { Handler } from '../rpc/peer-requests.ts'
-import { HANDLERS, type Run } from './handlers.ts'
+import { HANDLERS } from './handlers.ts'
 import { withCurrent } from './raft-handlers.ts'
 import { followVm } from './vms/search.ts'
+
+type Run = (context: Context, call: Call<never>) => void
 
 /**
  * `context` is called at each request: it is complete only after the handlers are made. `refusal` says why this peer may not act:

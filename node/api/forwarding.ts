@@ -8,9 +8,8 @@ import { type Done, failed, must } from '../../protocols/outcome.ts'
 import { until } from '../base/tasks.ts'
 import type { Call, FoundVm } from '../rpc/call.ts'
 import type { Context } from './context.ts'
-import { peersOfSite } from '../state/mesh.ts'
 import type { SiteVm } from '../state/site.ts'
-import { findArrivingVm, findVm } from './lookup.ts'
+import { connectedOf, findArrivingVm, findVm } from './lookup.ts'
 
 type Named = { readonly name: string }
 
@@ -74,10 +73,9 @@ export function atHost(
   })
 }
 
-function askSite({ agreement, rpc, ports }: Context, { host, id, siteId }: FoundVm, call: Call): void {
-  const connected = new Set(ports.transport.connected())
-  const peers = [host, ...peersOfSite(agreement.mesh.state, siteId)]
-  const peer = peers.find((each) => connected.has(each)) ?? host
+function askSite(context: Context, { host, id, siteId }: FoundVm, call: Call): void {
+  const { ports, rpc } = context
+  const peer = ports.transport.connected().includes(host) ? host : (connectedOf(context, siteId)[0] ?? host)
   rpc.forward(peer, { ...call, params: { ...call.params, name: id } }, SETTLE_MS + 5_000)
 }
 

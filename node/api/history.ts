@@ -11,9 +11,8 @@ import { floorTo, HOST, type Measure, MEASURES, TIERS } from '../history/tiers.t
 import type { historyParams, historyQuestion } from '../rpc/history-params.ts'
 import { HOUR_MS, POINTS_MAX } from '../rpc/history-params.ts'
 import { askPeers } from './ask-peers.ts'
-import type { Context } from './context.ts'
+import type { Context, Handlers } from './context.ts'
 import { findPeer, findVm } from './lookup.ts'
-import type { CallOf } from '../rpc/operations.ts'
 import { VM_ID } from '../rpc/operations/row.ts'
 import type { HistoryView, SeriesView } from '../rpc/views.ts'
 
@@ -29,24 +28,26 @@ type Params = z.output<typeof historyParams>
 
 type Question = z.output<typeof historyQuestion>
 
-/** @throws GodwitError NOT_FOUND or AMBIGUOUS */
-export function showHistory(context: Context, { params, done }: CallOf<'history'>): void {
-  const about = subjectOf(context, params.name)
-  const question = questionOf(context.ports.clock.wallMs(), params, about.subject)
-  context.shared.get<HistoryView>(
-    `history ${JSON.stringify({ ...params, ...about })}`,
-    SHARED_MS,
-    (answered) => collect(context, question, about.peer, answered),
-    done,
-  )
-}
+export const HISTORY = {
+  /** @throws GodwitError NOT_FOUND or AMBIGUOUS */
+  history(context, { params, done }) {
+    const about = subjectOf(context, params.name)
+    const question = questionOf(context.ports.clock.wallMs(), params, about.subject)
+    context.shared.get<HistoryView>(
+      `history ${JSON.stringify({ ...params, ...about })}`,
+      SHARED_MS,
+      (answered) => collect(context, question, about.peer, answered),
+      done,
+    )
+  },
 
-/** The history that this host keeps, for another peer. */
-export function answerHistory(context: Context, { params, done }: CallOf<'history.read'>): void {
-  context.loadHistory.points(params, (outcome) =>
-    done(outcome.ok ? ok({ series: shown(outcome.value) }) : outcome),
-  )
-}
+  /** The history that this host keeps, for another peer. */
+  'history.read'(context, { params, done }) {
+    context.loadHistory.points(params, (outcome) =>
+      done(outcome.ok ? ok({ series: shown(outcome.value) }) : outcome),
+    )
+  },
+} satisfies Handlers
 
 type About = { readonly subject?: string; readonly peer?: PeerId }
 

@@ -5,8 +5,8 @@ import { ok } from '../../protocols/outcome.ts'
 import { HOST, MEASURES, type Measure, type Values } from '../history/tiers.ts'
 import { askPeers } from './ask-peers.ts'
 import { sizeOf } from '../vm/vm-marks.ts'
-import type { Context } from './context.ts'
-import type { Answer, CallOf } from '../rpc/operations.ts'
+import type { Context, Handlers } from './context.ts'
+import type { Answer } from '../rpc/operations.ts'
 import { showPeers } from './show.ts'
 import { PEER_QUESTIONS } from '../rpc/peer-questions.ts'
 import type { LoadView } from '../rpc/views.ts'
@@ -20,9 +20,11 @@ type Measured = Load['loads'][string]
 type Load = Answer<'load.read'>
 export type Loads = ReadonlyMap<PeerId, Load>
 
-/** For another peer: the load of this host and its VMs in the last 10 s. */
-export const answerLoad = (context: Context, { done }: CallOf<'load.read'>): void =>
-  done(ok(loadHere(context)))
+export const LOAD = {
+  top: (context, { done }) => loadOfMesh(context, (loads) => done(ok(loadViews(context, loads)))),
+  /** For another peer: the load of this host and its VMs in the last 10 s. */
+  'load.read': (context, { done }) => done(ok(loadHere(context))),
+} satisfies Handlers
 
 export const ownLoad = (context: Context): Loads =>
   new Map([[context.config.identity.peer, loadHere(context)]])
@@ -48,10 +50,6 @@ function knownOf(values: Values): Measured {
         : []
     }),
   )
-}
-
-export function showTop(context: Context, { done }: CallOf<'top'>): void {
-  loadOfMesh(context, (loads) => done(ok(loadViews(context, loads))))
 }
 
 export function loadOfMesh(context: Context, done: (loads: Loads) => void): void {

@@ -10,6 +10,7 @@ import { uniqueName } from '../state/peer-names.ts'
 import { deletedUnder } from '../state/site.ts'
 import { movesHome, onceEach } from './vms/arriving-vms.ts'
 import type { Context } from './context.ts'
+import { peersOfSite, siteNamed } from '../state/mesh.ts'
 
 export type FoundPeer = Named & { readonly id: PeerId; readonly siteId: string }
 
@@ -34,6 +35,17 @@ export function find<T extends Named>(
     name.length >= PREFIX_MIN ? near.filter(({ id }) => id.startsWith(name) || id.endsWith(name)) : [],
   ]
   return theOne(what, typed, tries, (each) => `${each.site}/${each.name}`)
+}
+
+/** `find` for what belongs to no site. An item without a name is shown by its id. */
+export function findInMesh<T extends Omit<Named, 'site'>>(
+  what: string,
+  typed: string,
+  all: readonly T[],
+): Outcome<T> {
+  const rows = all.map((item) => ({ id: item.id, name: item.name || item.id, site: '', item }))
+  const found = find(what, typed, rows, '')
+  return found.ok ? ok(found.value.item) : found
 }
 
 /** The item of the first try that has any; AMBIGUOUS if that has several. Items with the same `keyOf` count as one. */
@@ -70,12 +82,11 @@ function allVms(context: Context): FoundVm[] {
     if (site.id === config.identity.site) return []
     const digested = observation.digest(site.id)?.digest.vms ?? []
     const asked = [...(observation.moreVms(site.id)?.vms.values() ?? [])]
-    const vms = new Map([
-      ...asked.map(({ id, name, hostId: host }) => [id, { id, name, host }] as const),
-      ...digested.map(({ id, name, host }) => [id, { id, name, host }] as const),
-    ])
-    return [...vms.values()].flatMap((vm) =>
-      known.has(vm.id) ? [] : [{ ...vm, site: site.name, siteId: site.id }],
+    const vms = new Map(
+      [...asked.map((vm) => ({ ...vm, host: vm.hostId })), ...digested].map((vm) => [vm.id, vm]),
+    )
+    return [...vms.values()].flatMap(({ id, name, host }) =>
+      known.has(id) ? [] : [{ id, name, host, site: site.name, siteId: site.id }],
     )
   })
   return [...own, ...onceEach(context, others)]
@@ -134,6 +145,24 @@ export function findVm(context: Context, typed: string): Outcome<FoundVm> {
 
 export const findPeer = (context: Context, typed: string): Outcome<FoundPeer> =>
   find('peer', typed, allPeers(context), context.config.identity.siteName)
+
+/** What `--to` names: a site, a peer, or with auto this site. */
+export function findTarget(
+  context: Context,
+  to: string,
+): Outcome<{ site: string; host: PeerId | undefined }> {
+  const site = to === 'auto' ? context.config.identity.site : siteNamed(context.agreement.mesh.state, to)?.id
+  if (site !== undefined) return ok({ site, host: undefined })
+  const peer = findPeer(context, to)
+  if (peer.ok) return ok({ site: peer.value.siteId, host: peer.value.id })
+  return peer.failure.code === 'NOT_FOUND' ? failed({ ...peer.failure, what: 'peer or site' }) : peer
+}
+
+/** The peers of a site that this peer is connected to, by id. */
+export function connectedOf({ agreement, ports }: Context, site: string): PeerId[] {
+  const connected = new Set(ports.transport.connected())
+  return peersOfSite(agreement.mesh.state, site).filter((peer) => connected.has(peer))
+}
 
 /**
  * After `peer replace` the mesh's log is empty here, but this peer knows itself and the hosts of its site. A removed peer may still have VMs.

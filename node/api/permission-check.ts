@@ -19,6 +19,7 @@ import { MESH_GROUP } from '../state/genesis.ts'
 import type { Group } from '../raft/group.ts'
 import type { Asked as Request } from './closed-guests.ts'
 import { isNoted, refusesAsker } from '../rpc/request-permissions.ts'
+import { fullName } from '../state/peer-names.ts'
 
 type Dependencies = {
   readonly mesh: Pick<Group<MeshState, MeshCommand>, 'state'>
@@ -59,14 +60,13 @@ export class Guard {
   ): void {
     const request = { from, isPassedOn: hops > 1, method, params }
     const { mesh, refusesEntry, site, withCurrentMesh, vmName } = this.#deps()
+    const { name = '' } = params as { name?: string }
     const look = (): Failure | undefined => {
-      const { name = '' } = params as { name?: string }
       const isDestination = site.state.vms[name]?.move?.host === from
       const asker = { peer: from, site: this.#siteOf(from, this.#site, site), isDestination }
       return refusesAsker(mesh.state, this.#site, asker, method, params) ?? refusesEntry(request)
     }
     const end = (refusal: Failure | undefined): void => {
-      const { name = '' } = params as { name?: string }
       const refused = refusal && this.#named(refusal)
       if (refused !== undefined || isNoted(method)) this.#note(from, method, vmName(name) ?? name, refused)
       done(refused)
@@ -109,12 +109,8 @@ export class Guard {
       : SITE.rows[(command as SiteCommand).kind]
     if (refused !== undefined || by.role === 'operator') {
       const { vm = '', peer = '', id = '' } = command as { vm?: string; peer?: PeerId; id?: string }
-      this.#note(
-        from,
-        command.kind,
-        vmName(vm) ?? (mesh.state.peers[peer]?.name || vm || peer || id),
-        refused,
-      )
+      const subject = vmName(vm) ?? (mesh.state.peers[peer]?.name || vm || peer || id)
+      this.#note(from, command.kind, subject, refused)
     }
     return refused
   }
@@ -155,9 +151,7 @@ export class Guard {
   }
 
   #nameOf(peer: PeerId): string {
-    const { peers, removed = {}, sites } = this.#deps().mesh.state
-    const known = peers[peer] ?? removed[peer]
-    return known === undefined ? peer : `${sites[known.site]?.name ?? known.site}/${known.name}`
+    return fullName(this.#deps().mesh.state, peer) ?? peer
   }
 
   #note(from: PeerId, what: string, subject: string, refused: Failure | undefined): void {

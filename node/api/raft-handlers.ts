@@ -2,12 +2,12 @@
  * `raft health`, `transfer` and `snapshot save`, and reads that are current. Requests for a group of another site go to a peer there,
  * and those that only the leader can answer go to the leader.
  */
-import { type Failure, GodwitError } from '../../protocols/errors.ts'
+import { GodwitError } from '../../protocols/errors.ts'
 import { FEATURE_LEVEL } from '../../protocols/features.ts'
 import type { PeerId } from '../../protocols/ids.ts'
 import { PROPOSE_MS } from '../../protocols/limits.ts'
-import { type Done, failed, ok } from '../../protocols/outcome.ts'
-import { isVoter, membersOf, votersOf } from '../../protocols/raft/configuration.ts'
+import { type Done, failed, ok, type Outcome } from '../../protocols/outcome.ts'
+import { membersOf, votersOf } from '../../protocols/raft/configuration.ts'
 import { firstIndex } from '../../protocols/raft/genesis.ts'
 import { type MemberId, peerOf } from '../../protocols/raft/member.ts'
 import { isQuorum } from '../../protocols/raft/quorum.ts'
@@ -16,9 +16,9 @@ import { encodeSnapshotFile } from '../../storage/snapshot-file.ts'
 import { until } from '../base/tasks.ts'
 import { isRemoved, peersOfSite, siteNamed } from '../state/mesh.ts'
 import type { Call } from '../rpc/call.ts'
-import type { Context } from './context.ts'
+import type { Context, Handlers } from './context.ts'
 import { type GroupName, MESH_GROUP } from '../state/genesis.ts'
-import { findPeer, namingPeers, uniqueNameOf } from './lookup.ts'
+import { connectedOf, findPeer, namingPeers, uniqueNameOf } from './lookup.ts'
 import type { CallOf } from '../rpc/operations.ts'
 import type { HealthView, TransferView } from '../rpc/views.ts'
 
@@ -27,26 +27,71 @@ const TRANSFER_MS = 6_000
 /** Fewer entries may be in flight at any moment. */
 const BEHIND_ENTRIES = 64
 
-export function transferLeadership(context: Context, call: CallOf<'raft.transfer'>): void {
-  atGroup(context, call, (which) => atLeaderOf(context, which, call, () => transfer(context, which, call)))
-}
+export const RAFT = {
+  'raft.transfer'(context, call) {
+    atGroup(context, call, (which) => atLeaderOf(context, which, call, () => transfer(context, which, call)))
+  },
 
-/** Answers a position of the group's log that holds everything that was acknowledged before the question. */
-export function readPosition(context: Context, call: CallOf<'raft.read'>): void {
-  const { done, hops } = call
-  atGroup(context, call, (which) =>
-    atLeaderOf(context, which, call, () => {
-      const { agreement, succession } = context
-      const raft = agreement[which]
-      // Other peers are not led by a generation that may yet lose to a rival.
-      if (hops > 0 && !succession.isSettled(raft.name))
-        return done(failed({ code: 'NO_LEADER', group: raft.name, afterMs: 0 }))
-      raft.read((outcome) =>
-        done(outcome.ok ? ok({ index: raft.appliedIndex, generation: raft.generation }) : outcome),
-      )
-    }),
-  )
-}
+  /** Answers a position of the group's log that holds everything that was acknowledged before the question. */
+  'raft.read'(context, call) {
+    const { done, hops } = call
+    atGroup(context, call, (which) =>
+      atLeaderOf(context, which, call, () => {
+        const { agreement, succession } = context
+        const raft = agreement[which]
+        // Other peers are not led by a generation that may yet lose to a rival.
+        if (hops > 0 && !succession.isSettled(raft.name))
+          return done(failed({ code: 'NO_LEADER', group: raft.name, afterMs: 0 }))
+        raft.read((outcome) =>
+          done(outcome.ok ? ok({ index: raft.appliedIndex, generation: raft.generation }) : outcome),
+        )
+      }),
+    )
+  },
+
+  /** As the leader sees its members; without a leader, as this peer does. */
+  'raft.health'(context, call) {
+    const { done, hops } = call
+    atGroup(context, call, (which) => {
+      const { contact, leader, name, role } = context.agreement[which]
+      const here = (): void => done(ok(healthOf(context, which)))
+      if (role === 'leader' || leader === '' || contact.missing().length > 0 || hops > 1) return here()
+      const answered: typeof done = (outcome) => (outcome.ok ? done(outcome) : here())
+      context.rpc.call(leader, 'raft.health', { group: name }, answered, { hops, timeoutMs: PROPOSE_MS })
+    })
+  },
+
+  /** Writes this peer's copy to a file once it holds everything that the leader had committed at the request. */
+  'raft.snapshot.save'(context, { params: { group: typed, path }, done }) {
+    const { agreement, config, ports } = context
+    const which = ownGroup(context, typed)
+    if (which === undefined)
+      return done(failed({ code: 'USAGE', why: `${typed} is kept by the peers of its site: save it there` }))
+    const group = agreement[which]
+    caughtUp(context, which, (outcome) => {
+      if (!outcome.ok) return done(outcome)
+      const captured = group.capture()
+      const bytes = encodeSnapshotFile({
+        format: 1,
+        cluster: config.identity.mesh,
+        group: group.name,
+        ...captured,
+        savedMs: ports.clock.wallMs(),
+        by: config.identity.peer,
+      })
+      ports.snapshots.save(path, bytes, (saved) => {
+        if (!saved.ok) return done(saved)
+        const { configuration, generation, index, term } = captured
+        const voters = namingPeers(context, { voters: votersOf(configuration).map(peerOf) })
+        const file = { bytes: bytes.length, path: shownPath(path) }
+        done(ok({ group: group.name, generation, index, term, ...voters, ...file }))
+      })
+    })
+  },
+
+  'raft.electable': (context, { params, done }) =>
+    done(ok({ electable: isElectable(context, params.group, params.without) })),
+} satisfies Handlers
 
 /** One of the two groups of this peer; undefined for the group of another site. @throws GodwitError NOT_FOUND */
 function ownGroup({ agreement }: Context, typed: string): GroupName | undefined {
@@ -60,39 +105,27 @@ function ownGroup({ agreement }: Context, typed: string): GroupName | undefined 
 /** Runs `here` if this peer is in the group; else forwards the request to a peer that is. */
 function atGroup(
   context: Context,
-  { method, params, done, hops }: Call<{ readonly group: string }>,
+  call: Call<{ readonly group: string }>,
   here: (which: GroupName) => void,
 ): void {
-  const { agreement, rpc, ports } = context
-  const { group: typed } = params
+  const { group: typed } = call.params
   const which = ownGroup(context, typed)
   if (which !== undefined) return here(which)
-  const site = siteNamed(agreement.mesh.state, typed.slice(5))
-  const connected = new Set(ports.transport.connected())
-  const peer = peersOfSite(agreement.mesh.state, site?.id ?? '').find((id) => connected.has(id))
-  if (peer === undefined) return done(failed({ code: 'PEER_UNREACHABLE', peer: typed, afterMs: 0 }))
-  rpc.forward(peer, { method, params, done, hops }, TRANSFER_MS + PROPOSE_MS)
+  const [peer] = connectedOf(context, siteNamed(context.agreement.mesh.state, typed.slice(5))?.id ?? '')
+  if (peer === undefined) return call.done(failed({ code: 'PEER_UNREACHABLE', peer: typed, afterMs: 0 }))
+  context.rpc.forward(peer, call, TRANSFER_MS + PROPOSE_MS)
 }
 
-function atLeaderOf(
-  { agreement, rpc }: Context,
-  which: GroupName,
-  { method, params, done, hops }: Call,
-  here: () => void,
-): void {
+function atLeaderOf({ agreement, rpc }: Context, which: GroupName, call: Call, here: () => void): void {
   const { leader, name, role } = agreement[which]
   if (role === 'leader') return here()
   // A follower may not have heard of a leader after the removed one.
   if (leader === '' || isRemoved(agreement.mesh.state, leader))
-    return done(failed({ code: 'NO_LEADER', group: name, afterMs: 0 }))
-  rpc.forward(leader, { method, params: { ...params, group: name }, done, hops }, TRANSFER_MS + PROPOSE_MS)
+    return call.done(failed({ code: 'NO_LEADER', group: name, afterMs: 0 }))
+  rpc.forward(leader, { ...call, params: { ...call.params, group: name } }, TRANSFER_MS + PROPOSE_MS)
 }
 
-export function isElectable(
-  { agreement, copies, succession }: Context,
-  group: string,
-  without: PeerId,
-): boolean {
+function isElectable({ agreement, copies, succession }: Context, group: string, without: PeerId): boolean {
   // This peer's log has replaced the one in question, and no other peer has it.
   if (!succession.isSettled(group)) return false
   const { mesh, site } = agreement
@@ -105,30 +138,6 @@ export function isElectable(
   const votes = (member: MemberId): boolean =>
     peerOf(member) !== without && !isRemoved(mesh.state, peerOf(member))
   return votersOf(configuration).length > 0 && isQuorum(configuration, votes)
-}
-
-/** As the leader sees its members; without a leader, as this peer does. */
-export function showHealth(context: Context, call: CallOf<'raft.health'>): void {
-  atGroup(context, call, (which) => health(context, which, call))
-}
-
-function health(
-  context: Context,
-  which: GroupName,
-  { params: { group: typed }, done, hops }: CallOf<'raft.health'>,
-): void {
-  const { agreement, rpc } = context
-  const { leader, name, role } = agreement[which]
-  const here = (): void => done(ok(healthOf(context, which)))
-  const elsewhere = role !== 'leader' && leader !== '' && agreement[which].contact.missing().length === 0
-  if (!elsewhere || hops > 1) return here()
-  rpc.call(
-    leader,
-    'raft.health',
-    { group: typed === 'site' ? name : typed },
-    (outcome) => (outcome.ok ? done(outcome) : here()),
-    { hops, timeoutMs: PROPOSE_MS },
-  )
 }
 
 function healthOf(context: Context, which: GroupName): HealthView[] {
@@ -251,58 +260,15 @@ function transfer(
     const afterMs = Math.round(group.contact.sinceMs(found.value.id) ?? 0)
     return done(failed({ code: 'PEER_UNREACHABLE', peer: heir, afterMs }))
   }
+  const late = timeout(`the transfer to ${heir}`)
   group.transfer(member, (outcome) => {
-    if (!outcome.ok) return done(outcome.failure.code === 'TIMEOUT' ? failed(noTransfer(heir)) : outcome)
+    if (!outcome.ok) return done(outcome.failure.code === 'TIMEOUT' ? late : outcome)
     // Another voter may have won the election.
-    done(group.leader === found.value.id ? ok(view()) : failed(noTransfer(heir)))
+    done(group.leader === found.value.id ? ok(view()) : late)
   })
 }
 
-const noTransfer = (name: string): Failure => ({
-  code: 'TIMEOUT',
-  what: `the transfer to ${name}`,
-  afterMs: TRANSFER_MS,
-})
-
-/** Writes this peer's copy to a file once it holds everything that the leader had committed at the request. */
-export function saveSnapshot(
-  context: Context,
-  { params: { group: typed, path }, done }: CallOf<'raft.snapshot.save'>,
-): void {
-  const { agreement, config, ports } = context
-  const which = ownGroup(context, typed)
-  if (which === undefined)
-    return done(failed({ code: 'USAGE', why: `${typed} is kept by the peers of its site: save it there` }))
-  const group = agreement[which]
-  caughtUp(context, which, (outcome) => {
-    if (!outcome.ok) return done(outcome)
-    const captured = group.capture()
-    const bytes = encodeSnapshotFile({
-      format: 1,
-      cluster: config.identity.mesh,
-      group: group.name,
-      ...captured,
-      savedMs: ports.clock.wallMs(),
-      by: config.identity.peer,
-    })
-    ports.snapshots.save(path, bytes, (saved) => {
-      if (!saved.ok) return done(saved)
-      const { configuration, generation, index, term } = captured
-      const voters = namingPeers(context, { voters: votersOf(configuration).map(peerOf) })
-      done(
-        ok({
-          group: group.name,
-          generation,
-          index,
-          term,
-          ...voters,
-          bytes: bytes.length,
-          path: shownPath(path),
-        }),
-      )
-    })
-  })
-}
+const timeout = (what: string): Outcome<never> => failed({ code: 'TIMEOUT', what, afterMs: TRANSFER_MS })
 
 type Reader = Pick<Context, 'agreement' | 'rpc'> & { readonly ports: Pick<Context['ports'], 'clock'> }
 
@@ -312,13 +278,8 @@ export function caughtUp({ agreement, rpc, ports }: Reader, which: GroupName, do
   const untilMs = ports.clock.nowMs() + TRANSFER_MS
   rpc.callLocal('raft.read', { group: group.name }, (outcome) => {
     if (!outcome.ok) return done(outcome)
-    const { index } = outcome.value
-    const late = failed<void>({
-      code: 'TIMEOUT',
-      what: `catching up with ${group.name}`,
-      afterMs: TRANSFER_MS,
-    })
-    const isCurrent = (): boolean => group.appliedIndex >= index
+    const late = timeout(`catching up with ${group.name}`)
+    const isCurrent = (): boolean => group.appliedIndex >= outcome.value.index
     until(ports.clock, untilMs - ports.clock.nowMs(), isCurrent, (is) => done(is ? ok(undefined) : late))
   })
 }
@@ -330,27 +291,19 @@ export function withCurrent(context: Reader, groups: readonly GroupName[], run: 
   else caughtUp(context, first, () => withCurrent(context, others, run))
 }
 
-/** Groups of this peer that would lose their quorum without the vote of `peer`. */
-export function neededVotesOf({ agreement, observation, ports }: Context, peer: PeerId): string[] {
+/** The groups of this peer in which `peer` votes, and as `sole` those that would lose their quorum without it. */
+export function votesOf(
+  { agreement, observation, ports }: Context,
+  peer: PeerId,
+): { votes: string[]; sole: string[] } {
   const others = ports.transport.connected().filter((each) => observation.reachability(each).reachable)
   const seen = new Set([ports.transport.self, ...others])
   seen.delete(peer)
-  return (['mesh', 'site'] as const).flatMap((which) => {
-    const { configuration } = agreement[which].status()
-    const votes = votersOf(configuration).map(peerOf).includes(peer)
-    return votes && !isQuorum(configuration, (member) => seen.has(peerOf(member)))
-      ? [agreement[which].name]
-      : []
-  })
-}
-
-/** Groups of this peer in which `peer` votes. */
-export function votesOf({ agreement }: Context, peer: PeerId): string[] {
-  return (['mesh', 'site'] as const).flatMap((which) => {
-    const { configuration } = agreement[which].status()
-    const votes = membersOf(configuration).some(
-      (member) => peerOf(member) === peer && isVoter(configuration, member),
-    )
-    return votes ? [agreement[which].name] : []
-  })
+  const groups = [agreement.mesh, agreement.site]
+    .map((group) => ({ name: group.name, configuration: group.status().configuration }))
+    .filter(({ configuration }) => votersOf(configuration).map(peerOf).includes(peer))
+  const sole = groups.filter(
+    ({ configuration }) => !isQuorum(configuration, (member) => seen.has(peerOf(member))),
+  )
+  return { votes: groups.map(({ name }) => name), sole: sole.map(({ name }) => name) }
 }

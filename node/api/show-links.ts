@@ -6,11 +6,16 @@ import { STALE_MS } from '../../protocols/limits.ts'
 import { isActive, matches } from '../../protocols/rate/schedule.ts'
 import { joinLinks, type SiteLink } from '../observation/link-meter.ts'
 import { peersOfSite } from '../state/mesh.ts'
-import type { Context } from './context.ts'
+import type { Context, Handlers } from './context.ts'
 import { showSites } from './show.ts'
 import type { LinkView, SiteView } from '../rpc/views.ts'
+import { ok } from '../../protocols/outcome.ts'
 
 type Seen = { readonly links: readonly SiteLink[]; readonly ageMs: number; readonly stale: boolean }
+
+export const LINKS = {
+  links: (context, { done }) => done(ok(showLinks(context))),
+} satisfies Handlers
 
 export function showLinks(context: Context): LinkView[] {
   const sites = showSites(context).filter(({ peers }) => peers > 0)
@@ -20,8 +25,7 @@ export function showLinks(context: Context): LinkView[] {
   const views = sites.flatMap((a, at) =>
     sites.slice(at + 1).flatMap((b): LinkView[] => {
       const link = linkBetween(a, b, seen)
-      if (link !== undefined) return [{ ...link, limit: limitOf(context, a, b, link) }]
-      return []
+      return link === undefined ? [] : [{ ...link, limit: limitOf(context, a, b, link) }]
     }),
   )
   const rate = ({ aToB, bToA }: LinkView): number => Math.max(aToB, bToA)

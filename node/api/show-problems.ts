@@ -1,17 +1,17 @@
 /** What this peer knows, for node/problems/problems.ts. */
 import { type Known, problemsOf } from '../problems/problems.ts'
-import type { Context } from './context.ts'
+import type { Context, Handlers } from './context.ts'
 import { showJobs, showPeers, showSites, showStatus } from './show.ts'
-import type { ProblemView, StatusView } from '../rpc/views.ts'
 import { showVms } from './vms/list.ts'
+import { ok } from '../../protocols/outcome.ts'
 
-export const showProblems = (context: Context): ProblemView[] =>
-  problemsOf(knownTo(context, showStatus(context)))
-
-export function showStatusWithProblems(context: Context): StatusView {
-  const status = showStatus(context)
-  return { ...status, problems: problemsOf(knownTo(context, status)) }
-}
+export const STATUS = {
+  status(context, { done }) {
+    const status = showStatus(context)
+    done(ok({ ...status, problems: problemsOf(knownTo(context, status)) }))
+  },
+  problems: (context, { done }) => done(ok(problemsOf(knownTo(context, showStatus(context))))),
+} satisfies Handlers
 
 const knownTo = (context: Context, status: Known['status']): Known => ({
   nowMs: context.ports.clock.wallMs(),

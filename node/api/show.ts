@@ -10,21 +10,31 @@ import { isLoopback } from '../config/loopback.ts'
 import { accessWith, expiryText } from './peers/viewer-tokens.ts'
 import { peersOfSite, siteNamed, hasEnded } from '../state/mesh.ts'
 import type { Group } from '../raft/group.ts'
-import type { Context } from './context.ts'
+import type { Context, Handlers } from './context.ts'
 import { findPeer, nameOfPeer, namingPeers } from './lookup.ts'
-import type { CallOf } from '../rpc/operations.ts'
 import { describeHalt } from '../raft/open-log.ts'
 import { rivalsOf } from '../agreement/rival-generations.ts'
 import { compare } from '../base/collections.ts'
 import { countBy, totalsOf } from '../observation/vm-facts.ts'
-import { showVm } from './vms/list.ts'
 import type { GroupView, JobView, PeerView, SiteView, StatusView, TokenView } from '../rpc/views.ts'
 import type { GroupName } from '../state/genesis.ts'
-
-export { showVm }
+import { answerWith } from '../observation/missed-digests.ts'
 
 /** What was never heard counts as silent once this peer has run for so long. */
 const HEARING_MS = 30_000
+
+export const VIEWS = {
+  'peer.list': (context, { done }) => done(ok(showPeers(context))),
+  'site.list': (context, { done }) => done(ok(showSites(context))),
+  'token.list': (context, { done }) => done(ok(showTokens(context))),
+  'peer.show': (context, { params, done }) =>
+    done(ok(showPeer(context, must(findPeer(context, params.name)).id))),
+  'raft.list': (context, { done }) => done(ok([...showGroups(context), ...showCopies(context)])),
+  /** What the VMs of this host need to reach their wanted state. */
+  'vm.plan': ({ vms }, { done }) => done(ok(vms.plans())),
+  'digests.read': ({ observation }, { params, done }) =>
+    done(ok(answerWith(observation.forwardable(params.sites)))),
+} satisfies Handlers
 
 /** When a peer stopped answering, by the wall clock; undefined while it answers. */
 function silentSince({ config, observation, ports, startedMs }: Context, id: PeerId): number | undefined {
@@ -121,11 +131,6 @@ function digested({ agreement, observation }: Context, id: PeerId, site: string)
   return isAlone ? { id, driver: '', cpus, memoryMiB, vms: vmsTotal, ageMs, stale } : undefined
 }
 
-/** @throws GodwitError NOT_FOUND or AMBIGUOUS */
-export function showNamedPeer(context: Context, { params, done }: CallOf<'peer.show'>): void {
-  done(ok(showPeer(context, must(findPeer(context, params.name)).id)))
-}
-
 export const showPeers = (context: Context): PeerView[] =>
   Object.keys(context.agreement.mesh.state.peers)
     .map(peerViewer(context))
@@ -159,16 +164,15 @@ export function showSites(context: Context): SiteView[] {
       }
       if (self) {
         const { memoryCommittedMiB, memoryMiB } = totalsOf(agreement.site.state)
-        const versions = observation.versions()
-        const agreed = agreedAge(context, 'site')
+        const memory = { memoryMiB, memoryCommittedMiB }
+        const age = agreedAge(context, 'site')
         return {
           ...base,
           ...ownVms(context),
-          memoryMiB,
-          memoryCommittedMiB,
-          versions,
+          ...memory,
+          versions: observation.versions(),
           reported: true,
-          ...agreed,
+          ...age,
         }
       }
       const seen = observation.digest(id)
@@ -201,14 +205,6 @@ export function agreedAge({ agreement }: Context, which: GroupName): { ageMs: nu
   const { ageMs, stale } = agreement[which].freshness()
   return { ageMs: stale ? Math.round(ageMs) : 0, stale }
 }
-
-/** What the VMs of this host need to reach their wanted state. */
-export const showPlan = ({ vms }: Context): { vm: string; operation: string; why: string }[] => vms.plans()
-
-export const showAllGroups = (context: Context): GroupView[] => [
-  ...showGroups(context),
-  ...showCopies(context),
-]
 
 /** The groups that this peer is in. */
 export function showGroups(context: Context): GroupView[] {

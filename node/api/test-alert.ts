@@ -2,8 +2,7 @@
 import type { z } from 'zod'
 import { describeFailure } from '../../protocols/errors.ts'
 import { type Done, failed, ok, type Outcome } from '../../protocols/outcome.ts'
-import type { Context } from './context.ts'
-import type { CallOf } from '../rpc/operations.ts'
+import type { Handlers } from './context.ts'
 import { senderOf } from '../alerts/services.ts'
 import type { AlertMessage, AlertTarget } from '../alerts/target.ts'
 import { all } from '../base/tasks.ts'
@@ -11,10 +10,12 @@ import type { deliveryView } from '../rpc/views.ts'
 
 export type DeliveryView = z.infer<typeof deliveryView>
 
-export function testAlerts({ config, ports }: Context, { done }: CallOf<'alert.test'>): void {
-  const { peerName: peer, siteName: site } = config.identity
-  sendTest(ports.alertTargets ?? [], { peer, site, at: new Date(ports.clock.wallMs()).toISOString() }, done)
-}
+export const ALERT_TEST = {
+  'alert.test'({ config, ports }, { done }) {
+    const { peerName: peer, siteName: site } = config.identity
+    sendTest(ports.alertTargets ?? [], { peer, site, at: new Date(ports.clock.wallMs()).toISOString() }, done)
+  },
+} satisfies Handlers
 
 /** @returns The results so far, for a caller that cannot wait for `done`. */
 export function sendTest(
@@ -53,11 +54,7 @@ export function sendTest(
 
 function deliveryOf({ whyUnconfirmed, name: target }: AlertTarget, outcome: Outcome<void>): DeliveryView {
   if (outcome.ok)
-    return {
-      target,
-      result: whyUnconfirmed === undefined ? 'arrived' : 'unconfirmed',
-      why: whyUnconfirmed ?? '',
-    }
+    return { target, result: whyUnconfirmed ? 'unconfirmed' : 'arrived', why: whyUnconfirmed ?? '' }
   const { failure } = outcome
   return { target, result: 'failed', why: failure.code === 'IO' ? failure.why : describeFailure(failure) }
 }

@@ -2,7 +2,7 @@
  * Everything that can be asked of a running peer, one row each. The control socket serves every row, the status endpoint those
  * with a `path`, other peers those with `askers`. What peers ask each other without an operator is in peer-questions.ts.
  *
- * To add an operation, write its row in operations/, and name the function that answers it in node/api/handlers.ts.
+ * To add an operation, write its row in operations/, and its handler in the table of its subject's file in node/api/.
  */
 import type { z } from 'zod'
 import type { Call } from './call.ts'

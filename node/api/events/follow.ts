@@ -16,7 +16,7 @@ import { type News, newsElsewhere, newsHere, positionsNow } from './since.ts'
 import type { Params } from '../../rpc/operations.ts'
 import type { EventView } from '../../rpc/views.ts'
 
-/** Journals of other sites do not come here by themselves. */
+/** Journals of other sites are not copied here, so this peer polls them. */
 const OTHERS_MS = 10_000
 
 /** Until the returned function is called. @throws GodwitError for a peer, site or VM that is not known. */

@@ -3,34 +3,33 @@ import { type Done, ok } from '../../../protocols/outcome.ts'
 import type { JournalCheck } from '../../../storage/journal.ts'
 import { inOrder } from '../../base/tasks.ts'
 import { showJournal } from './view.ts'
-import type { CallOf } from '../../rpc/operations.ts'
-import type { Context } from '../context.ts'
+import type { Context, Handlers } from '../context.ts'
 import type { JournalCheckView, JournalView } from '../../rpc/views.ts'
 
+export const JOURNALS = {
+  /** One after the other: a copy of the longest takes seconds. */
+  'audit.verify'(context, { done }) {
+    const { copies, journal } = context.ports
+    const check = (shown: JournalView, next: Done<JournalCheckView[]>): void => {
+      const checked: Done<JournalCheck[]> = (outcome) =>
+        next(outcome.ok ? ok(outcome.value.map((each) => showCheck(shown, each))) : outcome)
+      if (shown.self) journal.check(checked)
+      else copies?.check(shown.peerId, checked)
+    }
+    withJournals(context, (all) =>
+      inOrder(all, check, (rows) => done(rows.ok ? ok(rows.value.flat()) : rows)),
+    )
+  },
+
+  'audit.list': (context, { done }) => withJournals(context, (journals) => done(ok(journals))),
+} satisfies Handlers
+
 /** The journals that this peer has: its own, and copies. */
-export function listJournals(context: Context, { done }: CallOf<'audit.list'>): void {
+function withJournals(context: Context, run: (journals: JournalView[]) => void): void {
   const { history, config } = context
   history.load(() =>
-    done(ok([config.identity.peer, ...history.copied()].map((peer) => showJournal(context, peer)))),
+    run([config.identity.peer, ...history.copied()].map((peer) => showJournal(context, peer))),
   )
-}
-
-/** One after the other: a copy of the longest takes seconds. */
-export function checkJournals(context: Context, call: CallOf<'audit.verify'>): void {
-  const { copies, journal } = context.ports
-  listJournals(context, {
-    ...call,
-    done: (listed) => {
-      if (!listed.ok) return call.done(listed)
-      const check = (shown: JournalView, next: Done<JournalCheckView[]>): void => {
-        const checked: Done<JournalCheck[]> = (outcome) =>
-          next(outcome.ok ? ok(outcome.value.map((each) => showCheck(shown, each))) : outcome)
-        if (shown.self) journal.check(checked)
-        else copies?.check(shown.peerId, checked)
-      }
-      inOrder(listed.value, check, (rows) => call.done(rows.ok ? ok(rows.value.flat()) : rows))
-    },
-  })
 }
 
 const showCheck = (journal: JournalView, { bad, boot, entries }: JournalCheck): JournalCheckView => ({

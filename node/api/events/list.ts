@@ -6,12 +6,12 @@ import { compare } from '../../base/collections.ts'
 import { parsePositions, type Positions } from '../../events/positions.ts'
 import type { PeerEvent } from '../../events/recent-events.ts'
 import { siteNamed } from '../../state/mesh.ts'
-import type { Context } from '../context.ts'
+import type { Context, Handlers } from '../context.ts'
 import { askOthers } from './sources.ts'
 import { levelOf, showEvent } from './view.ts'
 import { refuse } from '../forwarding.ts'
 import { findPeer, findVm } from '../lookup.ts'
-import type { CallOf, Params } from '../../rpc/operations.ts'
+import type { Params } from '../../rpc/operations.ts'
 import { EVENT_LEVELS, type EventView } from '../../rpc/views.ts'
 
 type Query = Params<'events'>
@@ -19,31 +19,34 @@ type Query = Params<'events'>
 /** Half of what an answer to another peer may have: texts may need escapes. */
 const ANSWER_LENGTH_MAX = 200 * 1024
 
-/** With `after`, the oldest that follow; else the newest. */
-export function listEvents(context: Context, { params, done, hops }: CallOf<'events'>): void {
-  const { after, limit, since, whole } = params
-  const { matches, ofPeer } = matcher(context, params)
-  const show = (events: readonly PeerEvent[]): EventView[] => events.map((event) => showEvent(context, event))
-  if (after !== undefined) {
-    const continued = (positions: Positions): void =>
-      context.history.news(positions, { limit, wanted: matches }, ({ events }) => done(ok(show(events))))
-    const positions = parsePositions(after)
-    return positions === undefined ? context.history.positionsAfter(after, continued) : continued(positions)
-  }
-  const sinceMs = since === undefined ? 0 : Date.parse(since)
-  context.history.find({ key: keyOf(params), limit, sinceMs, wanted: matches }, (outcome) => {
-    if (!outcome.ok) return done(outcome)
-    const own = show(outcome.value)
-    if (hops > 0) return done(ok(withinAnswer(own)))
-    if (!whole) return done(ok(own))
-    askOthers(context, params, ofPeer, (others) => {
-      // A copy may lack what the peer itself has told.
-      const once = new Map([...others, ...own].map((event) => [event.id, event]))
-      const all = [...once.values()].toSorted((a, b) => compare(a.at, b.at))
-      done(ok(all.slice(-limit)))
+export const EVENT_LIST = {
+  /** With `after`, the oldest that follow; else the newest. */
+  events(context, { params, done, hops }) {
+    const { after, limit, since, whole } = params
+    const { matches, ofPeer } = matcher(context, params)
+    const show = (events: readonly PeerEvent[]): EventView[] =>
+      events.map((event) => showEvent(context, event))
+    if (after !== undefined) {
+      const continued = (positions: Positions): void =>
+        context.history.news(positions, { limit, wanted: matches }, ({ events }) => done(ok(show(events))))
+      const positions = parsePositions(after)
+      return positions === undefined ? context.history.positionsAfter(after, continued) : continued(positions)
+    }
+    const sinceMs = since === undefined ? 0 : Date.parse(since)
+    context.history.find({ key: keyOf(params), limit, sinceMs, wanted: matches }, (outcome) => {
+      if (!outcome.ok) return done(outcome)
+      const own = show(outcome.value)
+      if (hops > 0) return done(ok(withinAnswer(own)))
+      if (!whole) return done(ok(own))
+      askOthers(context, params, ofPeer, (others) => {
+        // A copy may lack what the peer itself has told.
+        const once = new Map([...others, ...own].map((event) => [event.id, event]))
+        const all = [...once.values()].toSorted((a, b) => compare(a.at, b.at))
+        done(ok(all.slice(-limit)))
+      })
     })
-  })
-}
+  },
+} satisfies Handlers
 
 const keyOf = ({ level, peer, site, vm }: Query): string => JSON.stringify([level, peer, site, vm])
 

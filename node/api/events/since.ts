@@ -19,11 +19,11 @@ import {
   printPositions,
 } from '../../events/positions.ts'
 import { merged, type PeerEvent } from '../../events/recent-events.ts'
-import type { Context } from '../context.ts'
+import type { Context, Handlers } from '../context.ts'
 import { matcher } from './list.ts'
 import { sourcesOf, WAIT_MS } from './sources.ts'
 import { showEvent } from './view.ts'
-import type { CallOf, Params } from '../../rpc/operations.ts'
+import type { Params } from '../../rpc/operations.ts'
 import { type EventView, newsView } from '../../rpc/views.ts'
 
 /** An event that comes later than this was held up. Copies take some seconds, and clocks differ. */
@@ -36,29 +36,31 @@ export type News = {
   readonly isWhole: boolean
 }
 
-/** Without positions it says where the journals end now. */
-export function listNews(context: Context, { done, hops, params }: CallOf<'events.news'>): void {
-  const { limit, positions: text, ...query } = params
-  const answer = ({ events, isWhole, positions }: News): void =>
-    done(ok({ events: [...events], positions: printPositions(positions), whole: isWhole }))
-  const known = text === undefined ? undefined : parsePositions(text)
-  // Another peer names the journals that it asks for.
-  if (hops > 0) {
-    const positions = known ?? new Map<string, Position>()
-    const only = new Set(positions.keys())
-    return newsHere(context, query, positions, { limit: Math.min(limit, NEWS_SENT_MAX), only }, answer)
-  }
-  newsHere(context, query, known ?? positionsNow(context), { limit }, (own) => {
-    if (!query.whole) return answer(own)
-    newsElsewhere(context, query, own.positions, (others) =>
-      answer({
-        events: merged([own.events, others.events], timeOf),
-        positions: new Map([...own.positions, ...others.positions]),
-        isWhole: own.isWhole && others.isWhole,
-      }),
-    )
-  })
-}
+export const EVENT_NEWS = {
+  /** Without positions it says where the journals end now. */
+  'events.news'(context, { done, hops, params }) {
+    const { limit, positions: text, ...query } = params
+    const answer = ({ events, isWhole, positions }: News): void =>
+      done(ok({ events: [...events], positions: printPositions(positions), whole: isWhole }))
+    const known = text === undefined ? undefined : parsePositions(text)
+    // Another peer names the journals that it asks for.
+    if (hops > 0) {
+      const positions = known ?? new Map<string, Position>()
+      const only = new Set(positions.keys())
+      return newsHere(context, query, positions, { limit: Math.min(limit, NEWS_SENT_MAX), only }, answer)
+    }
+    newsHere(context, query, known ?? positionsNow(context), { limit }, (own) => {
+      if (!query.whole) return answer(own)
+      newsElsewhere(context, query, own.positions, (others) =>
+        answer({
+          events: merged([own.events, others.events], timeOf),
+          positions: new Map([...own.positions, ...others.positions]),
+          isWhole: own.isWhole && others.isWhole,
+        }),
+      )
+    })
+  },
+} satisfies Handlers
 
 export function newsHere(
   context: Context,

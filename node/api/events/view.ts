@@ -5,6 +5,7 @@ import { EVENTS, type Row } from '../../events/events.ts'
 import type { PeerEvent } from '../../events/recent-events.ts'
 import type { Context } from '../context.ts'
 import { EVENT_LEVELS, type EventView, type JournalView } from '../../rpc/views.ts'
+import { VM_ID } from '../../rpc/operations/row.ts'
 
 export function showEvent(context: Context, { id, peer, entry }: PeerEvent): EventView {
   const { self: _, ...journal } = showJournal(context, peer)
@@ -27,14 +28,13 @@ export function showEvent(context: Context, { id, peer, entry }: PeerEvent): Eve
 const rowOf = ({ code = '' }: JournalEntry): Row<never> | undefined =>
   Object.hasOwn(EVENTS, code) ? EVENTS[code as keyof typeof EVENTS] : undefined
 
-const VM = /^[0-9a-z]{8}-[0-9A-HJKMNP-TV-Z]{26}$/
 /** Of the events whose subject may be anything: their sentence begins with the request. */
 const NOUN = /^(vm|image|peer|site|job|token|raft)\b/
 
 function subjectOf({ agreement }: Context, entry: JournalEntry): EventView['subject'] {
   const { kind, params = {}, subject: id, text } = entry
   const row = rowOf(entry)
-  const what = VM.test(id) ? 'vm' : (row?.subject ?? kind)
+  const what = VM_ID.test(id) ? 'vm' : (row?.subject ?? kind)
   return {
     kind: what === 'subject' ? (NOUN.exec(text)?.[1] ?? kind) : what,
     name: String(params['name'] ?? agreement.site.state.vms[id]?.name ?? id),

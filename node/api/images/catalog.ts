@@ -3,12 +3,11 @@
  * of them.
  */
 import { compareEpochs, firstEpoch } from '../../../protocols/epoch.ts'
-import { type Done, ok, type Outcome } from '../../../protocols/outcome.ts'
+import { type Done, must, ok, type Outcome } from '../../../protocols/outcome.ts'
 import { withoutSecrets } from '../../../protocols/url-secrets.ts'
 import type { ImageId } from '../../../protocols/ids.ts'
 import type { HeldImage } from '../../../storage/records.ts'
-import type { Context } from '../context.ts'
-import type { CallOf } from '../../rpc/operations.ts'
+import type { Context, Handlers } from '../context.ts'
 import { agreedAge } from '../show.ts'
 import type { ImageView } from '../../rpc/views.ts'
 import type { SiteImage, SiteState } from '../../state/site.ts'
@@ -39,26 +38,26 @@ export function findImage({ agreement }: Context, typed: string): Outcome<SiteIm
 
 export const imageOf = ({ image }: { readonly image: ImageId }): ImageId => image
 
-/** Answers a peer of another site (search.ts). */
-export function findImages({ agreement }: Context, { params, done }: CallOf<'image.find'>): void {
-  done(ok(imagesNamed(agreement.site.state.images, params.name).slice(0, FOUND_MAX)))
-}
+export const IMAGE_CATALOG = {
+  /** Answers a peer of another site (search.ts). */
+  'image.find'({ agreement }, { params, done }) {
+    done(ok(imagesNamed(agreement.site.state.images, params.name).slice(0, FOUND_MAX)))
+  },
 
-export function listImages(context: Context, { done }: CallOf<'image.list'>): void {
-  const images = allVersions(context.agreement.site.state.images)
-  context.retention.held.list((held) => viewImages(context, images, held, done))
-}
+  'image.list'(context, { done }) {
+    const images = allVersions(context.agreement.site.state.images)
+    context.retention.held.list((held) => viewImages(context, images, held, done))
+  },
 
-export function showImage(context: Context, { params, done }: CallOf<'image.show'>): void {
-  const found = findImage(context, params.name)
-  if (!found.ok) return done(found)
-  const { image } = found.value
-  context.retention.held.count(image, (held) =>
-    viewImages(context, [found.value], new Map(held.ok ? [[image, held.value]] : []), (outcome) =>
-      done(outcome.ok ? ok(outcome.value[0] as ImageView) : outcome),
-    ),
-  )
-}
+  'image.show'(context, { params, done }) {
+    const found = must(findImage(context, params.name))
+    context.retention.held.count(found.image, (held) =>
+      viewImages(context, [found], new Map(held.ok ? [[found.image, held.value]] : []), (outcome) =>
+        done(outcome.ok ? ok(outcome.value[0] as ImageView) : outcome),
+      ),
+    )
+  },
+} satisfies Handlers
 
 /**
  * The VMs that were made from each image. A move gives a VM images of its disks as they are then, which have no names. Its spec still has

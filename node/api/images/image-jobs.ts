@@ -1,47 +1,48 @@
 /** Jobs that need a whole image on this peer: `image export`, `image verify`, and `image publish` (publish.ts). */
 import { newUlid } from '../../../protocols/ids.ts'
-import { type Done, failed, ok } from '../../../protocols/outcome.ts'
+import { type Done, failed, must, ok } from '../../../protocols/outcome.ts'
 import type { Manifest } from '../../../storage/images/manifest.ts'
-import type { Context } from '../context.ts'
-import type { CallOf } from '../../rpc/operations.ts'
+import type { Context, Handlers } from '../context.ts'
 import type { JobView } from '../../rpc/views.ts'
 import { findImage } from './catalog.ts'
 
-export function exportImage(context: Context, { params, done }: CallOf<'image.export'>): void {
-  const { format, path } = params
-  runOnImage(context, params.name, 'image-export', done, (manifest, end, job) =>
-    context.ports.images.export(
-      manifest,
-      { path, format },
-      (doneBytes, totalBytes) => context.jobs.progress(job, { phase: 'exporting', doneBytes, totalBytes }),
-      end,
-    ),
-  )
-}
+export const IMAGE_JOBS = {
+  'image.export'(context, { params, done }) {
+    const { format, path } = params
+    runOnImage(context, params.name, 'image-export', done, (manifest, end, job) =>
+      context.ports.images.export(
+        manifest,
+        { path, format },
+        (doneBytes, totalBytes) => context.jobs.progress(job, { phase: 'exporting', doneBytes, totalBytes }),
+        end,
+      ),
+    )
+  },
 
-export function verifyImage(context: Context, { params: { name }, done }: CallOf<'image.verify'>): void {
-  runOnImage(context, name, 'image-verify', done, (manifest, end, job) =>
-    context.ports.images.verify(
-      manifest,
-      (doneBytes, totalBytes) => context.jobs.progress(job, { phase: 'verifying', doneBytes, totalBytes }),
-      (outcome) => {
-        if (!outcome.ok) return end(outcome)
-        const { missing, corrupt } = outcome.value
-        if (corrupt > 0) {
-          const why = `${corrupt} chunks are damaged`
-          return end(failed({ code: 'DATA_CORRUPT', what: `image ${name}`, why }))
-        }
-        if (missing > 0) return end(failed({ code: 'CHUNK_MISSING', image: name, chunks: missing }))
-        end(ok(undefined))
-      },
-    ),
-  )
-}
+  'image.verify'(context, { params: { name }, done }) {
+    runOnImage(context, name, 'image-verify', done, (manifest, end, job) =>
+      context.ports.images.verify(
+        manifest,
+        (doneBytes, totalBytes) => context.jobs.progress(job, { phase: 'verifying', doneBytes, totalBytes }),
+        (outcome) => {
+          if (!outcome.ok) return end(outcome)
+          const { missing, corrupt } = outcome.value
+          if (corrupt > 0) {
+            const why = `${corrupt} chunks are damaged`
+            return end(failed({ code: 'DATA_CORRUPT', what: `image ${name}`, why }))
+          }
+          if (missing > 0) return end(failed({ code: 'CHUNK_MISSING', image: name, chunks: missing }))
+          end(ok(undefined))
+        },
+      ),
+    )
+  },
+} satisfies Handlers
 
 /** What a job reports besides the image. */
 type Results = Readonly<Record<string, string>>
 
-/** Starts a job. It downloads what is missing of the image, then calls `work`. */
+/** Starts a job. It downloads what is missing of the image, then calls `work`. @throws GodwitError NOT_FOUND or AMBIGUOUS */
 export function runOnImage(
   context: Context,
   typed: string,
@@ -50,18 +51,13 @@ export function runOnImage(
   work: (manifest: Manifest, end: Done<Results | void>, job: string) => { cancel(): void } | void,
 ): void {
   const { jobs, ports, retention } = context
-  const found = findImage(context, typed)
-  if (!found.ok) return done(found)
-  const { image, bytes, name } = found.value
+  const { image, bytes, name } = must(findImage(context, typed))
   const job = newUlid(ports.clock.wallMs(), ports.dice)
   const use = retention.use(image)
   const end: Done<Results | void> = (outcome) => {
     use.release()
-    jobs.end(
-      job,
-      outcome.ok ? undefined : outcome.failure,
-      outcome.ok ? { result: { image, name, ...outcome.value } } : {},
-    )
+    if (outcome.ok) jobs.end(job, undefined, { result: { image, name, ...outcome.value } })
+    else jobs.end(job, outcome.failure)
   }
   let working: { cancel(): void } | void
   const download = context.pull(

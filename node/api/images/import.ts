@@ -9,19 +9,21 @@ import { withoutSecrets } from '../../../protocols/url-secrets.ts'
 import { isPeerAddress } from '../../../migration/torrent/magnet.ts'
 import { sourceKind } from '../../../migration/torrent/source.ts'
 import { shownPath } from '../../../storage/pipe-path.ts'
-import type { Context } from '../context.ts'
-import type { CallOf, Params } from '../../rpc/operations.ts'
+import type { Context, Handlers } from '../context.ts'
+import type { Params } from '../../rpc/operations.ts'
 import type { Imported } from '../../images/image-files.ts'
 import { checkName } from './names.ts'
 import { isFull } from '../../images/quota.ts'
 
-export function importImage(context: Context, { params, done }: CallOf<'image.import'>): void {
-  checkName(context, params.name, params.replace, (outcome) => {
-    if (!outcome.ok) return done(outcome)
-    const job = startImport(context, params)
-    context.jobs.accept(job, undefined, () => done(ok({ job })))
-  })
-}
+export const IMAGE_IMPORT = {
+  'image.import'(context, { params, done }) {
+    checkName(context, params.name, params.replace, (outcome) => {
+      if (!outcome.ok) return done(outcome)
+      const job = startImport(context, params)
+      context.jobs.accept(job, undefined, () => done(ok({ job })))
+    })
+  },
+} satisfies Handlers
 
 function startImport(context: Context, params: Params<'image.import'>): string {
   const { agreement, jobs, ports, retention } = context

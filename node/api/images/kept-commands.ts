@@ -1,33 +1,36 @@
 /** `image kept`: lists the kept copies of this peer (kept-copies.ts), and deletes one that an operator names. */
 import { type Done, failed, must, ok, type Outcome } from '../../../protocols/outcome.ts'
-import type { Context } from '../context.ts'
+import type { Context, Handlers } from '../context.ts'
 import { findPeer, PREFIX_MIN, theOne } from '../lookup.ts'
-import type { CallOf } from '../../rpc/operations.ts'
 import type { KeptView } from '../../rpc/views.ts'
 
-export function listKept(context: Context, { done }: CallOf<'image.kept'>): void {
-  context.retention.keptCopies.list((outcome) =>
-    done(outcome.ok ? ok(outcome.value.map((each) => withVmName(context, each))) : outcome),
-  )
-}
+export const KEPT_COPIES = {
+  'image.kept.delete'(context, { params, done }) {
+    const { name, peer, ...terms } = params
+    if (peer === undefined) return deleteOwn(context, (copies) => findCopy(copies, name), terms, done)
+    const { id } = must(findPeer(context, peer))
+    context.rpc.call(id, 'kept.delete', { vm: name, ...terms }, done)
+  },
 
-export function deleteKept(context: Context, { params, done }: CallOf<'image.kept.delete'>): void {
-  const { name, peer, ...terms } = params
-  if (peer === undefined) return deleteOwn(context, (copies) => findCopy(copies, name), terms, done)
-  const { id } = must(findPeer(context, peer))
-  context.rpc.call(id, 'kept.delete', { vm: name, ...terms }, done)
-}
+  /** For an operator at another peer. Only the VM's own site may ask: it has the VM, of which this is a copy. */
+  'kept.delete'(context, { params, done }) {
+    const { vm, ...terms } = params
+    const find = (copies: readonly KeptView[]): Outcome<KeptView> => {
+      const copy = copies.find((each) => each.vm === vm)
+      return copy === undefined ? failed({ code: 'NOT_FOUND', what: 'kept copy', name: vm }) : ok(copy)
+    }
+    deleteOwn(context, find, terms, done)
+  },
+
+  'image.kept': (context, { done }) => listKept(context, done),
+} satisfies Handlers
 
 type Terms = { readonly dryRun: boolean; readonly force: boolean }
 
-/** For an operator at another peer. Only the VM's own site may ask: it has the VM, of which this is a copy. */
-export function deleteKeptOfVm(context: Context, { params, done }: CallOf<'kept.delete'>): void {
-  const { vm, ...terms } = params
-  const find = (copies: readonly KeptView[]): Outcome<KeptView> => {
-    const copy = copies.find((each) => each.vm === vm)
-    return copy === undefined ? failed({ code: 'NOT_FOUND', what: 'kept copy', name: vm }) : ok(copy)
-  }
-  deleteOwn(context, find, terms, done)
+function listKept(context: Context, done: Done<KeptView[]>): void {
+  context.retention.keptCopies.list((outcome) =>
+    done(outcome.ok ? ok(outcome.value.map((each) => withVmName(context, each))) : outcome),
+  )
 }
 
 function deleteOwn(
@@ -36,8 +39,8 @@ function deleteOwn(
   terms: Terms,
   done: Done<KeptView>,
 ): void {
-  context.retention.keptCopies.list((kept) => {
-    const found = kept.ok ? find(kept.value.map((each) => withVmName(context, each))) : kept
+  listKept(context, (kept) => {
+    const found = kept.ok ? find(kept.value) : kept
     if (!found.ok) return done(found)
     const view = found.value
     const copy = context.ports.drivers.disks.keptCopies().find((each) => each.name === view.name)

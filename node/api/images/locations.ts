@@ -9,7 +9,6 @@ import {
   type Surveyed,
   surveyUnseen,
 } from '../../../migration/availability/survey.ts'
-import type { Holder } from '../../../migration/availability/plan.ts'
 import type { ImageId, PeerId } from '../../../protocols/ids.ts'
 import {
   AVAILABILITY_MS,
@@ -19,25 +18,26 @@ import {
 } from '../../../protocols/limits.ts'
 import { type Done, ok } from '../../../protocols/outcome.ts'
 import { setNewest } from '../../base/collections.ts'
-import type { Context, Holding } from '../context.ts'
+import type { Context, Handlers, Holding } from '../context.ts'
 import { searchImage } from './search.ts'
 import { countStoredChunks, type StoredChunks } from '../../images/stored-chunks.ts'
 import { nameOfPeer } from '../lookup.ts'
-import type { CallOf } from '../../rpc/operations.ts'
 import type { LocationView } from '../../rpc/views.ts'
 import { asCandidates } from './pull.ts'
 
 type Survey = Surveyed & { readonly content: number }
 
-export function locateImage(context: Context, { params, done }: CallOf<'image.locations'>): void {
-  searchImage(context, params.name, (found) => {
-    if (!found.ok) return done(found)
-    const { image } = found.value
-    const known = context.knownAvailability.get(image) ?? new Map<PeerId, Holding>()
-    setNewest(context.knownAvailability, image, known, LOCATED_IMAGES_KEPT)
-    locate(context, image, known, done)
-  })
-}
+export const IMAGE_LOCATIONS = {
+  'image.locations'(context, { params, done }) {
+    searchImage(context, params.name, (found) => {
+      if (!found.ok) return done(found)
+      const { image } = found.value
+      const known = context.knownAvailability.get(image) ?? new Map<PeerId, Holding>()
+      setNewest(context.knownAvailability, image, known, LOCATED_IMAGES_KEPT)
+      locate(context, image, known, done)
+    })
+  },
+} satisfies Handlers
 
 function locate(
   context: Context,
@@ -51,16 +51,16 @@ function locate(
   const terms = { transport, clock, dice, exact: false, withinMs: AVAILABILITY_MS }
   ports.manifests.get(image, (manifest) => {
     const self = transport.self
-    const answer = (own: Holding, surveyed: Survey): void => {
+    const answer = (own: Omit<Holding, 'atMs'>, surveyed: Survey): void => {
       for (const { peer, held, frameBytes, knows } of surveyed.holders)
         known.set(peer, { held, frameBytes, knows, atMs: clock.nowMs() })
-      known.set(self, own)
+      known.set(self, { ...own, atMs: clock.nowMs() })
       done(
         ok([self, ...candidates.map(({ peer }) => peer)].map((peer) => view(context, peer, known, surveyed))),
       )
     }
     if (!manifest.ok) {
-      const own = { held: 0, frameBytes: 0, knows: false, atMs: clock.nowMs() }
+      const own = { held: 0, frameBytes: 0, knows: false }
       return surveyUnseen(terms, image, candidates, (surveyed) => answer(own, surveyed))
     }
     /** Indexes of the image's chunks, equal ones once. */
@@ -68,12 +68,11 @@ function locate(
     const counted: Done<StoredChunks> = (stored) => {
       if (!stored.ok) return done(stored)
       survey(terms, asMissing(manifest.value, content), candidates, (surveyed) => {
-        const own = {
-          held: content.length - stored.value.missing,
-          frameBytes: stored.value.bytes,
-          knows: true,
-        }
-        answer({ ...own, atMs: clock.nowMs() }, { ...surveyed, content: content.length })
+        const { bytes: frameBytes, missing } = stored.value
+        answer(
+          { held: content.length - missing, frameBytes, knows: true },
+          { ...surveyed, content: content.length },
+        )
       })
     }
     countStoredChunks(manifest.value, ports.chunks, counted, (index) => void content.push(index))
@@ -94,8 +93,8 @@ function view(context: Context, peer: PeerId, known: Map<PeerId, Holding>, surve
   const silent = surveyed.silent.includes(peer)
   const unable = surveyed.unable.includes(peer)
   const holding = known.get(peer)
-  const holdsNothing =
-    holding !== undefined && !silent && !unable && !isHolder(surveyed.holders, peer, ports.transport.self)
+  const self = peer === ports.transport.self
+  const holdsNothing = !self && !silent && !unable && !surveyed.holders.some((each) => each.peer === peer)
   const { held = 0, frameBytes = 0, knows = false } = holdsNothing ? {} : (holding ?? {})
   const of = surveyed.content
   const isUnknown = (silent || unable) && holding === undefined
@@ -105,7 +104,7 @@ function view(context: Context, peer: PeerId, known: Map<PeerId, Holding>, surve
     peer: nameOfPeer(context, peer),
     peerId: peer,
     site: agreement.mesh.state.sites[site]?.name ?? site,
-    self: peer === ports.transport.self,
+    self,
     near: site === config.identity.site,
     holds: isUnknown || of === 0 ? 'unknown' : held === 0 ? 'nothing' : held >= of ? 'all' : 'part',
     chunks: held,
@@ -118,11 +117,8 @@ function view(context: Context, peer: PeerId, known: Map<PeerId, Holding>, surve
       : unable
         ? 'its version does not support this request'
         : '',
-    rttMs: peer === ports.transport.self ? 0 : (ports.transport.rttMs(peer) ?? null),
+    rttMs: self ? 0 : (ports.transport.rttMs(peer) ?? null),
     ageMs: Math.round(ageMs),
     stale: isUnknown || ageMs > STALE_MS,
   }
 }
-
-const isHolder = (holders: readonly Holder[], peer: PeerId, self: PeerId): boolean =>
-  peer === self || holders.some((each) => each.peer === peer)

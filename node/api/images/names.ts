@@ -1,9 +1,8 @@
 /** `image rename` and `image rm`, and which names images can have. */
 import type { Failure } from '../../../protocols/errors.ts'
 import { levelOf } from '../../../protocols/features.ts'
-import { type Done, failed, ok } from '../../../protocols/outcome.ts'
-import type { Context } from '../context.ts'
-import type { CallOf } from '../../rpc/operations.ts'
+import { type Done, failed, must, ok } from '../../../protocols/outcome.ts'
+import type { Context, Handlers } from '../context.ts'
 import { siteCommand } from '../../state/site-machine.ts'
 import { findImage, usersOf } from './catalog.ts'
 import { describeOwner } from '../../images/references.ts'
@@ -41,35 +40,34 @@ const invalidName = (name: string): Failure => ({
   why: `${name} cannot be the name of an image: use a-z, 0-9 and . _ -, and begin and end with a letter or digit`,
 })
 
-export function renameImage(context: Context, { params, done }: CallOf<'image.rename'>): void {
-  const { name, to } = params
-  const found = findImage(context, name)
-  if (!found.ok) return done(found)
-  const { image, name: known } = found.value
-  if (isOlder(known)) return done(failed({ code: 'USAGE', why: `${name} is an older version of an image` }))
-  if (levelOfName(to, false) === undefined) return done(failed(invalidName(to)))
-  context.agreement.proposeSite({ kind: 'image-rename', name: known, becomes: to }, (outcome) =>
-    done(outcome.ok ? ok({ id: image, name: to, before: known }) : outcome),
-  )
-}
+export const IMAGE_NAMES = {
+  'image.rename'(context, { params, done }) {
+    const { name, to } = params
+    const { image, name: known } = must(findImage(context, name))
+    if (isOlder(known)) return done(failed({ code: 'USAGE', why: `${name} is an older version of an image` }))
+    if (levelOfName(to, false) === undefined) return done(failed(invalidName(to)))
+    context.agreement.proposeSite({ kind: 'image-rename', name: known, becomes: to }, (outcome) =>
+      done(outcome.ok ? ok({ id: image, name: to, before: known }) : outcome),
+    )
+  },
 
-/**
- * NAME removes the name with all of its versions, NAME~1 only that one. The data stays until the next `image prune`, and
- * where VMs use it.
- */
-export function removeImage(context: Context, { params, done }: CallOf<'image.remove'>): void {
-  const { agreement, retention } = context
-  const found = findImage(context, params.name)
-  if (!found.ok) return done(found)
-  const { image, name } = found.value
-  const isOne = isOlder(name)
-  const versions = isOne ? [found.value] : versionsOf(found.value)
-  const users = usersOf(agreement.site.state)
-  const usedBy = [...new Set(versions.flatMap((each) => [...(users.get(each.image) ?? [])]))]
-  const references = retention.references()
-  const kept = [...new Set(versions.flatMap((each) => references.get(each.image) ?? []).map(describeOwner))]
-  const removed = { id: image, name, versions: versions.map((each) => each.name), usedBy, kept }
-  if (params.dryRun) return done(ok(removed))
-  const command = { kind: 'image-rename', name: nameOf(name), ...(isOne && { image }) } as const
-  agreement.proposeSite(command, (outcome) => done(outcome.ok ? ok(removed) : outcome))
-}
+  /**
+   * NAME removes the name with all of its versions, NAME~1 only that one. The data stays until the next `image prune`, and
+   * where VMs use it.
+   */
+  'image.remove'(context, { params, done }) {
+    const { agreement, retention } = context
+    const found = must(findImage(context, params.name))
+    const { image, name } = found
+    const isOne = isOlder(name)
+    const versions = isOne ? [found] : versionsOf(found)
+    const users = usersOf(agreement.site.state)
+    const usedBy = [...new Set(versions.flatMap((each) => [...(users.get(each.image) ?? [])]))]
+    const references = retention.references()
+    const kept = [...new Set(versions.flatMap((each) => references.get(each.image) ?? []).map(describeOwner))]
+    const removed = { id: image, name, versions: versions.map((each) => each.name), usedBy, kept }
+    if (params.dryRun) return done(ok(removed))
+    const command = { kind: 'image-rename', name: nameOf(name), ...(isOne && { image }) } as const
+    agreement.proposeSite(command, (outcome) => done(outcome.ok ? ok(removed) : outcome))
+  },
+} satisfies Handlers

@@ -1,47 +1,46 @@
 /** `image pin` and `image unpin`. */
-import { type Done, failed, ok } from '../../../protocols/outcome.ts'
+import { type Done, failed, must, ok } from '../../../protocols/outcome.ts'
 import { chunkCount } from '../../../storage/images/manifest.ts'
 import { countStoredChunks } from '../../images/stored-chunks.ts'
-import type { CallOf } from '../../rpc/operations.ts'
-import type { Context } from '../context.ts'
+import type { Handlers } from '../context.ts'
 import { findPeer, namingPeers, uniqueNameOf } from '../lookup.ts'
 import { findImage } from './catalog.ts'
+import { IMAGE_ID } from '../../rpc/operations/row.ts'
 
-/** A peer of another site knows the image by its id only. */
-const IMAGE_ID = /^[0-9a-f]{64}$/
 /** The other peer counts the stored chunks of the image, which may be a terabyte. */
 const PIN_MS = 20_000
 
-/** `image pin` and `image unpin`, on this peer or another one. */
-export function pinImage(context: Context, { params, done, hops }: CallOf<'image.pin'>): void {
-  const { name: typed, peer, undo } = params
-  const found = findImage(context, typed)
-  if (!found.ok && !IMAGE_ID.test(typed)) return done(found)
-  const { image, name } = found.ok ? found.value : { image: typed, name: '' }
-  const { rpc, config, ports, retention } = context
-  const { peer: self } = config.identity
-  if (peer !== undefined) {
-    const target = findPeer(context, peer)
-    if (!target.ok) return done(target)
-    const { id } = target.value
-    const request = { name: image, undo }
-    if (id !== self) return rpc.call(id, 'image.pin', request, done, { hops, timeoutMs: PIN_MS })
-  }
-  const show = (): void =>
-    ports.manifests.get(image, (manifest) => {
-      const view = { image, name, ...namingPeers(context, { peer: self }), pinned: retention.pins.has(image) }
-      if (!manifest.ok) return done(ok({ ...view, chunks: 0, missing: 0 }))
-      countStoredChunks(manifest.value, ports.chunks, (stored) =>
-        done(
-          stored.ok
-            ? ok({ ...view, chunks: chunkCount(manifest.value), missing: stored.value.missing })
-            : stored,
-        ),
-      )
-    })
-  if (!undo && !ports.manifests.list().includes(image))
-    return done(failed({ code: 'NOT_HELD', image: name || image, peer: uniqueNameOf(context, self) }))
-  const written: Done<void> = (outcome) => (outcome.ok ? show() : done(outcome))
-  if (undo) retention.pins.unpin(image, written)
-  else retention.pins.pin({ image, name, atMs: ports.clock.wallMs() }, written)
-}
+export const IMAGE_PINS = {
+  /** `image pin` and `image unpin`, on this peer or another one. */
+  'image.pin'(context, { params, done, hops }) {
+    const { name: typed, peer, undo } = params
+    const found = findImage(context, typed)
+    // A peer of another site knows the image by its id only.
+    if (!found.ok && !IMAGE_ID.test(typed)) return done(found)
+    const { image, name } = found.ok ? found.value : { image: typed, name: '' }
+    const { rpc, config, ports, retention } = context
+    const { peer: self } = config.identity
+    const id = peer === undefined ? self : must(findPeer(context, peer)).id
+    if (id !== self)
+      return rpc.call(id, 'image.pin', { name: image, undo }, done, { hops, timeoutMs: PIN_MS })
+    const show = (): void =>
+      ports.manifests.get(image, (manifest) => {
+        const view = {
+          image,
+          name,
+          ...namingPeers(context, { peer: self }),
+          pinned: retention.pins.has(image),
+        }
+        if (!manifest.ok) return done(ok({ ...view, chunks: 0, missing: 0 }))
+        const chunks = chunkCount(manifest.value)
+        countStoredChunks(manifest.value, ports.chunks, (stored) =>
+          done(stored.ok ? ok({ ...view, chunks, missing: stored.value.missing }) : stored),
+        )
+      })
+    if (!undo && !ports.manifests.list().includes(image))
+      return done(failed({ code: 'NOT_HELD', image: name || image, peer: uniqueNameOf(context, self) }))
+    const written: Done<void> = (outcome) => (outcome.ok ? show() : done(outcome))
+    if (undo) retention.pins.unpin(image, written)
+    else retention.pins.pin({ image, name, atMs: ports.clock.wallMs() }, written)
+  },
+} satisfies Handlers

@@ -9,32 +9,28 @@ import { PLANNED_PEERS_MAX } from '../../../protocols/limits.ts'
 import { type Done, ok } from '../../../protocols/outcome.ts'
 import { withBases } from '../../../storage/images/bases.ts'
 import type { Manifest } from '../../../storage/images/manifest.ts'
-import type { Context } from '../context.ts'
+import type { Context, Handlers } from '../context.ts'
 import { type FoundImage, searchImage } from './search.ts'
 import { asCandidates, holdersOf, sourcesOf } from './pull.ts'
 import { namingPeers } from '../lookup.ts'
-import type { CallOf } from '../../rpc/operations.ts'
 import type { PlanView } from '../../rpc/views.ts'
 
 /** An operator waits. The pull itself searches the directory for longer. */
 const DIRECTORY_MS = 1_500
 
-export function planPull(context: Context, { params, done }: CallOf<'image.plan'>): void {
-  const { name, from } = params
-  const sources = sourcesOf(context, from)
-  if (!sources.ok) return done(sources)
-  searchImage(context, name, (found) => {
-    if (!found.ok) return done(found)
-    const only = sources.value
-    candidatesOf(context, found.value, only, (candidates) =>
-      withCost(context, found.value, { candidates, only }, (plan) => {
-        if (!plan.ok) return done(plan)
-        const { manifest, manifestBytes, cost } = plan.value
-        done(ok(viewOf(context, found.value, manifest, manifestBytes, cost)))
-      }),
-    )
-  })
-}
+export const PULL_PLAN = {
+  'image.plan'(context, { params, done }) {
+    const only = sourcesOf(context, params.from)
+    searchImage(context, params.name, (found) => {
+      if (!found.ok) return done(found)
+      candidatesOf(context, found.value, only, (candidates) =>
+        withCost(context, found.value, { candidates, only }, (plan) =>
+          done(plan.ok ? ok(viewOf(context, found.value, plan.value)) : plan),
+        ),
+      )
+    })
+  },
+} satisfies Handlers
 
 /** Bytes over the network for an image that another host has, from there or from nearer peers; of them, those of its manifest. `comparedBytes`: of the chunks of which only new blocks are sent. */
 export function costOfImage(
@@ -43,26 +39,17 @@ export function costOfImage(
   holder: PeerId,
   done: Done<Readonly<Record<'wireBytes' | 'manifestBytes' | 'comparedBytes' | 'unsureBytes', number>>>,
 ): void {
-  candidatesOf(context, found, [], (others) =>
-    candidatesOf(context, found, [holder], (first) => {
-      const candidates = [...first, ...others.filter(({ peer }) => peer !== holder)]
-      withCost(context, found, { candidates, only: [holder] }, (plan) => {
-        if (!plan.ok) return done(plan)
-        const { cost, manifest, manifestBytes } = plan.value
-        done(
-          ok({
-            wireBytes: manifestBytes + cost.wireBytes,
-            manifestBytes,
-            comparedBytes: cost.blockChunks * manifest.chunkBytes,
-            unsureBytes: Math.min(
-              cost.wireBytes,
-              (cost.frameBytes * cost.atMostChunks) / Math.max(1, cost.chunks),
-            ),
-          }),
-        )
-      })
-    }),
-  )
+  candidatesOf(context, found, [], (others) => {
+    const candidates = [...asCandidates(context, [holder]), ...others.filter(({ peer }) => peer !== holder)]
+    withCost(context, found, { candidates, only: [holder] }, (plan) => {
+      if (!plan.ok) return done(plan)
+      const { cost, manifest, manifestBytes } = plan.value
+      const comparedBytes = cost.blockChunks * manifest.chunkBytes
+      const uncomparedBytes = (cost.frameBytes * cost.atMostChunks) / Math.max(1, cost.chunks)
+      const unsureBytes = Math.min(cost.wireBytes, uncomparedBytes)
+      done(ok({ wireBytes: manifestBytes + cost.wireBytes, manifestBytes, comparedBytes, unsureBytes }))
+    })
+  })
 }
 
 type Plan = { readonly manifest: Manifest; readonly manifestBytes: number; readonly cost: CostEstimate }
@@ -111,27 +98,16 @@ function withManifest(
     if (held.ok) return done(ok({ manifest: held.value, wireBytes: 0 }))
     const exclusive = only.length > 0
     const sources = exclusive ? only : holdersOf(context, site)
-    context.download(
-      image,
-      { sources, exclusive, only: 'manifest' },
-      {
-        onProgress: () => {},
-        done: (outcome) => {
-          if (!outcome.ok) return done(outcome)
-          const { manifest, report } = outcome.value
-          done(ok({ manifest, wireBytes: report.wireBytes }))
-        },
-      },
-    )
+    const fetched: Parameters<Context['download']>[2]['done'] = (got) =>
+      done(got.ok ? ok({ manifest: got.value.manifest, wireBytes: got.value.report.wireBytes }) : got)
+    context.download(image, { sources, exclusive, only: 'manifest' }, { onProgress: () => {}, done: fetched })
   })
 }
 
 const viewOf = (
   context: Context,
   { image, name, site }: FoundImage,
-  { bytes }: Manifest,
-  manifestBytes: number,
-  { frameBytes, silent, unable, links, ...plan }: CostEstimate,
+  { manifest: { bytes }, manifestBytes, cost: { frameBytes, silent, unable, links, ...plan } }: Plan,
 ): PlanView => ({
   id: image,
   name,

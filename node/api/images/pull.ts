@@ -10,52 +10,45 @@
 import type { Candidate } from '../../../migration/availability/survey.ts'
 import type { Failure } from '../../../protocols/errors.ts'
 import { newUlid, type PeerId } from '../../../protocols/ids.ts'
-import { type Done, ok, type Outcome } from '../../../protocols/outcome.ts'
+import { type Done, must, ok } from '../../../protocols/outcome.ts'
 import { dataBytesOf } from '../../../storage/images/manifest.ts'
 import type { Report } from '../../../migration/swarm/progress.ts'
 import { siteNamed } from '../../state/mesh.ts'
-import type { Context } from '../context.ts'
+import type { Context, Handlers } from '../context.ts'
 import type { Jobs } from '../../jobs/jobs.ts'
 import { checkName } from './names.ts'
 import { isFull } from '../../images/quota.ts'
 import { type FoundImage, searchImage } from './search.ts'
 import { findPeer } from '../lookup.ts'
-import type { CallOf } from '../../rpc/operations.ts'
 import { isOlder } from '../../images/versions.ts'
 
-export function pullImage(context: Context, { params, done }: CallOf<'image.pull'>): void {
-  const { name, from, as, bwlimit } = params
-  const sources = sourcesOf(context, from)
-  if (!sources.ok) return done(sources)
-  searchImage(context, name, (outcome) => {
-    if (!outcome.ok) return done(outcome)
-    const found = outcome.value
-    const newName = as === '' ? found.name : as
-    const start = (): void => {
-      const job = newUlid(context.ports.clock.wallMs(), context.ports.dice)
-      const { image, site } = found
-      const order = { image, site, newName, sources: sources.value, bytesPerSecond: bwlimit }
-      runPull(context, job, order)
-      context.jobs.accept(job, order, () => done(ok({ job })))
-    }
-    // It has no name, or has it already.
-    const known = context.agreement.site.state.images[newName]?.image === found.image
-    if (newName === '' || known || (isOlder(newName) && found.site === context.config.identity.siteName))
-      return start()
-    checkName(context, newName, false, (checked) => (checked.ok ? start() : done(checked)))
-  })
-}
+export const IMAGE_PULL = {
+  'image.pull'(context, { params, done }) {
+    const { name, from, as, bwlimit } = params
+    const sources = sourcesOf(context, from)
+    searchImage(context, name, (outcome) => {
+      if (!outcome.ok) return done(outcome)
+      const found = outcome.value
+      const newName = as === '' ? found.name : as
+      const start = (): void => {
+        const job = newUlid(context.ports.clock.wallMs(), context.ports.dice)
+        const { image, site } = found
+        const order = { image, site, newName, sources, bytesPerSecond: bwlimit }
+        runPull(context, job, order)
+        context.jobs.accept(job, order, () => done(ok({ job })))
+      }
+      // It has no name, or has it already.
+      const known = context.agreement.site.state.images[newName]?.image === found.image
+      if (newName === '' || known || (isOlder(newName) && found.site === context.config.identity.siteName))
+        return start()
+      checkName(context, newName, false, (checked) => (checked.ok ? start() : done(checked)))
+    })
+  },
+} satisfies Handlers
 
-/** The peers given by --from. */
-export function sourcesOf(context: Context, from: readonly string[]): Outcome<PeerId[]> {
-  const peers: PeerId[] = []
-  for (const typed of from) {
-    const found = findPeer(context, typed)
-    if (!found.ok) return found
-    peers.push(found.value.id)
-  }
-  return ok(peers)
-}
+/** The peers given by --from. @throws GodwitError NOT_FOUND or AMBIGUOUS */
+export const sourcesOf = (context: Context, from: readonly string[]): PeerId[] =>
+  from.map((typed) => must(findPeer(context, typed)).id)
 
 /** The other peers of the mesh among these, as sources of an image. */
 export function asCandidates({ agreement, config }: Context, ids: Iterable<PeerId>): Candidate[] {
@@ -102,23 +95,15 @@ export function runPull(
       bytesPerSecond,
     },
     {
-      onProgress: ({ doneBytes, totalBytes, dedupBytes, compressedBytes, wireBytes, sources: count }) => {
+      onProgress: ({ doneBytes, totalBytes, ...progress }) => {
         space.check()
-        jobs.progress(job, {
-          phase: 'pulling',
-          doneBytes,
-          totalBytes,
-          logicalBytes: totalBytes,
-          dedupBytes,
-          compressedBytes,
-          wireBytes,
-          sources: count,
-        })
+        jobs.progress(job, { phase: 'pulling', ...figures(doneBytes, totalBytes, progress) })
       },
       done: (outcome) => {
         if (!outcome.ok) return end(job, stopped ?? outcome.failure)
         const { manifest, report } = outcome.value
-        jobs.progress(job, { phase: 'naming', step: null, ...figures(report) })
+        const { logicalBytes } = report
+        jobs.progress(job, { phase: 'naming', step: null, ...figures(logicalBytes, logicalBytes, report) })
         const named: Done<unknown> = (last) =>
           end(job, last.ok ? undefined : last.failure, {
             result: { image, ...(newName !== '' && { name: newName }) },
@@ -146,12 +131,9 @@ export function holdersOf({ agreement, ports }: Context, site: string): PeerId[]
   )
 }
 
-const figures = ({ logicalBytes, dedupBytes, compressedBytes, wireBytes, sources }: Report): object => ({
-  doneBytes: logicalBytes,
-  totalBytes: logicalBytes,
-  logicalBytes,
-  dedupBytes,
-  compressedBytes,
-  wireBytes,
-  sources,
-})
+type Traffic = Pick<Report, 'dedupBytes' | 'compressedBytes' | 'wireBytes' | 'sources'>
+
+function figures(doneBytes: number, totalBytes: number, traffic: Traffic): object {
+  const { dedupBytes, compressedBytes, wireBytes, sources } = traffic
+  return { doneBytes, totalBytes, logicalBytes: totalBytes, dedupBytes, compressedBytes, wireBytes, sources }
+}

@@ -14,6 +14,7 @@ import { siteGroupOf } from '../../state/genesis.ts'
 import { theOne } from '../lookup.ts'
 import { withCurrent } from '../raft-handlers.ts'
 import { imageOf, imagesNamed } from './catalog.ts'
+import { IMAGE_ID } from '../../rpc/operations/row.ts'
 
 export type FoundImage = {
   readonly image: ImageId
@@ -30,7 +31,6 @@ const ANSWER_MS = 2_000
 /** Sites that are asked at once, and peers of each. */
 const SITES_MAX = 64
 const PEERS_PER_SITE = 2
-const IMAGE_ID = /^[0-9a-f]{64}$/
 
 /** Undefined: there is no answer. */
 type Answered = (entries: Answer<'image.find'> | undefined) => void
@@ -106,13 +106,7 @@ function askPeer(rpc: Context['rpc'], peer: PeerId, name: string, answered: Answ
 
 const foundAt =
   (site: string) =>
-  ({ image, name, bytes, dataBytes }: Omit<FoundImage, 'site'>): FoundImage => ({
-    image,
-    name,
-    site,
-    bytes,
-    dataBytes,
-  })
+  (entry: Omit<FoundImage, 'site'>): FoundImage => ({ ...entry, site })
 
 const choose = (typed: string, found: readonly FoundImage[]): Outcome<FoundImage> =>
   theOne('image', typed, [found], ({ name, site }) => `${site}/${name}`, imageOf)

@@ -63,17 +63,11 @@ export function resolveInterrupted(context: Context): { stop(): void } {
 function resolveImageJob(context: Context, { order, phase, view }: Interrupted): void {
   const { id, kind, subject } = view
   const verb = kind.replace('image-', '')
-  if (phase === 'cancelling') context.jobs.end(id, { code: 'CANCELLED', what: `the ${verb} of ${subject}` })
+  const what = `the ${verb} of ${subject}`
+  const next = `godwit image ${verb} ${subject} again, with the same arguments`
+  if (phase === 'cancelling') context.jobs.end(id, { code: 'CANCELLED', what })
   else if (kind === 'image-pull' && order !== undefined) runPull(context, id, order as PullOrder)
-  else {
-    const next = `godwit image ${verb} ${subject} again, with the same arguments`
-    context.jobs.end(id, {
-      code: 'JOB_INTERRUPTED',
-      what: `the ${verb} of ${subject}`,
-      peer: view.peer,
-      next,
-    })
-  }
+  else context.jobs.end(id, { code: 'JOB_INTERRUPTED', what, peer: view.peer, next })
 }
 
 /** @param isCurrent Whether this peer has caught up with the logs. */

@@ -3,9 +3,9 @@ import type { PeerId } from '../../../protocols/ids.ts'
 import { JOB_PAGE_LENGTH_MAX, JOBS_LISTED_MAX } from '../../../protocols/limits.ts'
 import { ok } from '../../../protocols/outcome.ts'
 import { all } from '../../base/tasks.ts'
-import type { Answer, CallOf } from '../../rpc/operations.ts'
+import type { Answer } from '../../rpc/operations.ts'
 import type { JobView } from '../../rpc/views.ts'
-import type { Context } from '../context.ts'
+import type { Context, Handlers } from '../context.ts'
 import { uniqueNameOf } from '../lookup.ts'
 import { showJobs } from '../show.ts'
 import { showPlans } from './plans.ts'
@@ -21,11 +21,8 @@ function withoutSteps(plan: JobView): JobView {
 }
 
 /** Without a request to another peer. */
-export const jobsOfSite = (context: Context): JobView[] =>
+const jobsOfSite = (context: Context): JobView[] =>
   [...showJobs(context), ...showPlans(context).map(withoutSteps)].toSorted(newestFirst)
-
-export const listAllJobs = (context: Context, { done }: CallOf<'job.list-all'>): void =>
-  gatherJobs(context, undefined, (answer) => done(ok(answer)))
 
 /** @param subject Only the jobs of this VM, image or peer. */
 export function gatherJobs(
@@ -61,15 +58,21 @@ export function gatherJobs(
   })
 }
 
-export function showJobPage(context: Context, { params, done }: CallOf<'job.page'>): void {
-  const { before, ofSite, subject } = params
-  const site = context.config.identity.siteName
-  const wanted = (ofSite ? jobsOfSite(context) : context.jobs.list().toSorted(newestFirst))
-    .filter((job) => (before === undefined || job.id < before) && job.subject === (subject ?? job.subject))
-    .map((job) => ({ site, ...job }))
-  let length = 0
-  const jobs = wanted.filter(
-    (job, at) => (length += JSON.stringify(job).length) <= JOB_PAGE_LENGTH_MAX || at === 0,
-  )
-  done(ok({ jobs, hasMore: jobs.length < wanted.length }))
-}
+export const JOB_LIST = {
+  'job.page'(context, { params, done }) {
+    const { before, ofSite, subject } = params
+    const site = context.config.identity.siteName
+    const wanted = (ofSite ? jobsOfSite(context) : context.jobs.list().toSorted(newestFirst))
+      .filter((job) => (before === undefined || job.id < before) && job.subject === (subject ?? job.subject))
+      .map((job) => ({ site, ...job }))
+    let length = 0
+    const jobs = wanted.filter(
+      (job, at) => (length += JSON.stringify(job).length) <= JOB_PAGE_LENGTH_MAX || at === 0,
+    )
+    done(ok({ jobs, hasMore: jobs.length < wanted.length }))
+  },
+
+  'job.list': (context, { done }) => done(ok(jobsOfSite(context))),
+
+  'job.list-all': (context, { done }) => gatherJobs(context, undefined, (answer) => done(ok(answer))),
+} satisfies Handlers

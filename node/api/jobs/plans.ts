@@ -18,15 +18,14 @@ import { draftMoves, type Moves } from '../../jobs/move-steps.ts'
 import { PlanRunner } from '../../jobs/plan-runner.ts'
 import { planView } from '../../jobs/plan-view.ts'
 import type { Asker } from '../../jobs/step-kind.ts'
-import type { CallOf } from '../../rpc/operations.ts'
 import type { JobView } from '../../rpc/views.ts'
-import { peersOfSite, siteNamed } from '../../state/mesh.ts'
+import { siteNamed } from '../../state/mesh.ts'
 import { isOver, type Plan, type PlanDraft, planDraft } from '../../state/plans.ts'
 import { generationOf } from '../../state/recovery.ts'
 import { type SiteCommand, siteCommand } from '../../state/site-machine.ts'
 import { refusesEntry } from '../closed-guests.ts'
-import type { Context } from '../context.ts'
-import { findPeer, nameOfPeer, uniqueNameOf } from '../lookup.ts'
+import type { Context, Handlers } from '../context.ts'
+import { connectedOf, findTarget, nameOfPeer, uniqueNameOf } from '../lookup.ts'
 import { caughtUp, withCurrent } from '../raft-handlers.ts'
 
 /** Between two looks at the jobs of a plan. */
@@ -105,9 +104,6 @@ export class PlanLeader {
   }
 }
 
-export const moveBatch = (context: Context, { params, done }: CallOf<'vm.move-batch'>): void =>
-  startMoves(context, params, done)
-
 export function startMoves(context: Context, moves: Moves, done: Done<{ job: string }>): void {
   const { agreement, config, ports, rpc } = context
   const id = newUlid(ports.clock.wallMs(), ports.dice)
@@ -123,10 +119,14 @@ export function startMoves(context: Context, moves: Moves, done: Done<{ job: str
   })
 }
 
-/** For a peer of another site. */
-export function storePlan(context: Context, { params, done }: CallOf<'plan.store'>): void {
-  store(context, { ...planDraft(parseJson(params.plan, 'plan'), 'plan'), isForeign: true }, done)
-}
+export const JOB_PLANS = {
+  /** For a peer of another site. */
+  'plan.store'(context, { params, done }) {
+    store(context, { ...planDraft(parseJson(params.plan, 'plan'), 'plan'), isForeign: true }, done)
+  },
+
+  'vm.move-batch': (context, { params, done }) => startMoves(context, params, done),
+} satisfies Handlers
 
 export const cancelPlan = (context: Context, id: string, done: Done<unknown>): void =>
   commit(context, id, { kind: 'plan-cancel', id, atMs: wallMs(context) }, done)
@@ -142,16 +142,10 @@ export function showPlans(context: Context): JobView[] {
       const open = plan.steps.filter((step) => !isOver(step))
       const peers = open.flatMap(({ peer, subject }) => peer ?? state.vms[subject]?.host ?? [])
       const awaited = peers.every(isAway) ? peers[0] : undefined
-      return {
-        ...planView(plan, leader === '' || open.length === 0 ? '' : nameOfPeer(context, leader)),
-        site: config.identity.siteName,
-        waitsFor:
-          open.length > 0 && leader === ''
-            ? config.identity.siteName
-            : awaited
-              ? uniqueNameOf(context, awaited)
-              : '',
-      }
+      const site = config.identity.siteName
+      const view = planView(plan, leader === '' || open.length === 0 ? '' : nameOfPeer(context, leader))
+      if (open.length > 0 && leader === '') return { ...view, site, waitsFor: site }
+      return { ...view, site, waitsFor: awaited ? uniqueNameOf(context, awaited) : '' }
     })
     .filter((view) => !isExpired(view, ports.clock.wallMs()))
 }
@@ -222,13 +216,9 @@ const passingOn = (context: Context): Asker => ({
 
 /** `to`: a peer, a site, or auto for `home`. */
 function isReachable(context: Context, to: string, home: string): boolean {
-  const peer = findPeer(context, to)
-  const site =
-    to === 'auto' ? home : (siteNamed(context.agreement.mesh.state, to)?.id ?? (peer.ok && peer.value.siteId))
+  const target = findTarget(context, to)
+  const site = to === 'auto' ? home : target.ok && target.value.site
   return site === context.config.identity.site || (site !== false && connectedOf(context, site).length > 0)
 }
-
-const connectedOf = ({ agreement, ports }: Context, site: string): PeerId[] =>
-  peersOfSite(agreement.mesh.state, site).filter((peer) => ports.transport.connected().includes(peer))
 
 const wallMs = ({ ports }: Context): number => Math.floor(ports.clock.wallMs())

@@ -6,10 +6,9 @@ import type { Code, Failure } from '../../../protocols/errors.ts'
 import { type PeerId, short } from '../../../protocols/ids.ts'
 import { type Done, failed, ok } from '../../../protocols/outcome.ts'
 import type { Call } from '../../rpc/call.ts'
-import type { Context } from '../context.ts'
+import type { Context, Handlers } from '../context.ts'
 import { peersOfSite } from '../../state/mesh.ts'
 import { refuse } from '../forwarding.ts'
-import type { CallOf } from '../../rpc/operations.ts'
 import { namesJob, showRecordedMove } from '../moves/recorded-moves.ts'
 import type { JobView } from '../../rpc/views.ts'
 import { gatherJobs } from './list.ts'
@@ -25,23 +24,25 @@ const REFUSALS: ReadonlySet<string> = new Set<Code>([
 /** A peer that fails with one of these may have the job. */
 const SILENCES: ReadonlySet<string> = new Set<Code>(['TIMEOUT', 'PEER_BUSY'])
 
-export function showJob(context: Context, call: CallOf<'job.show'>): void {
-  withJob(context, call, (job) => call.done(ok({ site: context.config.identity.siteName, ...job })))
-}
+export const ONE_JOB = {
+  'job.show'(context, call) {
+    withJob(context, call, (job) => call.done(ok({ site: context.config.identity.siteName, ...job })))
+  },
 
-export function cancelJob(context: Context, call: CallOf<'job.cancel'>): void {
-  const { jobs, moves, ports } = context
-  withJob(context, call, (job) => {
-    if (job.steps !== undefined && job.state === 'running')
-      return cancelPlan(context, job.id, (outcome) => call.done(outcome.ok ? ok(job) : outcome))
-    const isForced = call.params.force && moves.forceCancel(job.id)
-    if (isForced) {
-      const text = 'cancelled by force: the operator confirms that its destination never runs again'
-      ports.events.record('move-forced', { job: job.id, text })
-    } else if (!jobs.cancel(job.id)) return call.done(failed(whyNotCancelled(job)))
-    call.done(ok(job))
-  })
-}
+  'job.cancel'(context, call) {
+    const { jobs, moves, ports } = context
+    withJob(context, call, (job) => {
+      if (job.steps !== undefined && job.state === 'running')
+        return cancelPlan(context, job.id, (outcome) => call.done(outcome.ok ? ok(job) : outcome))
+      const isForced = call.params.force && moves.forceCancel(job.id)
+      if (isForced) {
+        const text = 'cancelled by force: the operator confirms that its destination never runs again'
+        ports.events.record('move-forced', { job: job.id, text })
+      } else if (!jobs.cancel(job.id)) return call.done(failed(whyNotCancelled(job)))
+      call.done(ok(job))
+    })
+  },
+} satisfies Handlers
 
 function whyNotCancelled({ id, peer, phase, recorded, site, state }: JobView): Failure {
   if (recorded === true && phase === 'interrupted')

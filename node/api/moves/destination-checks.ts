@@ -6,7 +6,7 @@ import { compareEpochs } from '../../../protocols/epoch.ts'
 import { failed, ok } from '../../../protocols/outcome.ts'
 import type { Words } from '../../../protocols/phrases.ts'
 import { takesChecks } from '../closed-guests.ts'
-import type { Context } from '../context.ts'
+import type { Handlers } from '../context.ts'
 import { atLeader } from '../forwarding.ts'
 import { learnAbilities } from '../vms/host-abilities.ts'
 import { nameOfPeer } from '../lookup.ts'
@@ -24,77 +24,75 @@ import { forModel, whyNoCpu } from '../../moving/cpu-model-checks.ts'
 import { whyCold } from '../../moving/live-checks.ts'
 import type { Addresses } from '../../moving/subnets.ts'
 import { noHostFor, refusedMove, whyPinned } from '../../moving/remedies.ts'
-import type { CallOf, Params } from '../../rpc/operations.ts'
+import type { Params } from '../../rpc/operations.ts'
 
 /** Hosts in one answer. */
 const REASONS_MAX = 64
 /** Addresses of one bridge in one answer. */
 const ADDRESSES_MAX = 32
 
-export function checkAtSite(context: Context, call: CallOf<'move.check'>): void {
-  atLeader(context, call, () =>
-    learnAbilities(context, (learnt) => {
-      const { vm, name, spec, from } = call.params
-      const { state } = context.agreement.site
-      const { siteName } = context.config.identity
-      // A source of an earlier version does not check this.
-      const pinned = whyPinned(call.params)
-      if (pinned !== undefined) return call.done(failed(pinned))
-      const why = whyNotHere(state, call.params)
-      if (why !== undefined) return call.done(failed(refusedMove(name, { host: siteName, why })))
-      const reachable = reachableHosts(context, learnt, vm)
-      const hosts = withFreePorts(context, reachable, { id: vm, spec }).filter(({ id }) =>
-        call.params.host === null ? id !== from : id === call.params.host,
-      )
-      const placed = place(requestOf(call.params), hosts)
-      if (placed.ok) return call.done(ok({ host: placed.host }))
-      call.done(failed(noHostFor(name, placed.reasons.slice(0, REASONS_MAX))))
-    }),
-  )
-}
+export const DESTINATION_CHECKS = {
+  'move.check'(context, call) {
+    atLeader(context, call, () =>
+      learnAbilities(context, (learnt) => {
+        const { vm, name, spec, from } = call.params
+        const { state } = context.agreement.site
+        const { siteName } = context.config.identity
+        // A source of an earlier version does not check this.
+        const pinned = whyPinned(call.params)
+        if (pinned !== undefined) return call.done(failed(pinned))
+        const why = whyNotHere(state, call.params)
+        if (why !== undefined) return call.done(failed(refusedMove(name, { host: siteName, why })))
+        const reachable = reachableHosts(context, learnt, vm)
+        const hosts = withFreePorts(context, reachable, { id: vm, spec }).filter(({ id }) =>
+          call.params.host === null ? id !== from : id === call.params.host,
+        )
+        const placed = place(requestOf(call.params), hosts)
+        if (placed.ok) return call.done(ok({ host: placed.host }))
+        call.done(failed(noHostFor(name, placed.reasons.slice(0, REASONS_MAX))))
+      }),
+    )
+  },
 
-/** What keeps the VM from every host of the site. */
-function whyNotHere(state: SiteState, { vm, name, epoch }: Params<'move.check'>): Words | undefined {
-  const others = [...Object.values(state.vms), ...Object.values(state.reservations).map(reserved)]
-  if (others.some((each) => each.id !== vm && each.name === name)) return { say: 'name-taken', name }
-  const deleted = deletedUnder(state, vm)
-  return deleted !== undefined && compareEpochs(deleted, epoch) >= 0 ? { say: 'deleted-there' } : undefined
-}
-
-const reserved = ({ vm: id, name }: SiteState['reservations'][string]): { id: string; name: string } => ({
-  id,
-  name,
-})
-
-/** Also asked by the move itself, before it fetches anything and before it takes the VM. */
-export function checkOnHost(context: Context, { params, done }: CallOf<'move.check-host'>): void {
-  const { agreement, config, ports, vms } = context
-  const { peer: self } = config.identity
-  const spec = specOf(params)
-  const { abilities, transfer } = ports.drivers.namedIn(params)
-  const platform = transfer?.platform()
-  const [missing] = ports.drivers.missingFor(params)
-  const why =
-    (missing === undefined ? undefined : ({ say: 'no-key', key: missing } as const)) ??
-    whyUnableHere(params.spec, abilities?.()) ??
-    whyNoCpu(spec, platform) ??
-    whyPortTaken({ id: params.vm, spec: params.spec }, self, placedVms(agreement.site.state)) ??
-    // The VM's own QEMU listens on its ports while it waits for the guest's memory.
-    whyNoForward(spec, ports.host, vms.moving.mayHaveMachine(params.vm))
-  const { engine } = params
-  if (why === undefined) {
-    const cold = engine && { whyCold: whyCold(engine, platform, spec.cpuModel) }
-    return done(
+  /** Also asked by the move itself, before it fetches anything and before it takes the VM. */
+  'move.check-host'(context, { params, done }) {
+    const { agreement, config, ports, vms } = context
+    const { peer: self } = config.identity
+    const spec = specOf(params)
+    const { abilities, transfer } = ports.drivers.namedIn(params)
+    const platform = transfer?.platform()
+    const [missing] = ports.drivers.missingFor(params)
+    const why =
+      (missing === undefined ? undefined : ({ say: 'no-key', key: missing } as const)) ??
+      whyUnableHere(params.spec, abilities?.()) ??
+      whyNoCpu(spec, platform) ??
+      whyPortTaken({ id: params.vm, spec: params.spec }, self, placedVms(agreement.site.state)) ??
+      // The VM's own QEMU listens on its ports while it waits for the guest's memory.
+      whyNoForward(spec, ports.host, vms.moving.mayHaveMachine(params.vm))
+    if (why !== undefined)
+      return done(failed(refusedMove(spec.name, { host: nameOfPeer(context, self), why })))
+    done(
       ok({
-        ...cold,
+        ...(params.engine && { whyCold: whyCold(params.engine, platform, spec.cpuModel) }),
         checks: takesChecks(context, params.vm),
         ...(platform && { platform: forModel(platform, spec.cpuModel) }),
         keepsRest: true,
         addresses: addressesOn(spec, ports.host),
       }),
     )
-  }
-  done(failed(refusedMove(spec.name, { host: nameOfPeer(context, self), why })))
+  },
+
+  'move.reserve': (context, call) =>
+    atLeader(context, call, () => context.moves.reservations.reserve(call.params, call.done)),
+} satisfies Handlers
+
+/** What keeps the VM from every host of the site. */
+function whyNotHere(state: SiteState, { vm, name, epoch }: Params<'move.check'>): Words | undefined {
+  const reserved = Object.values(state.reservations).map((each) => ({ id: each.vm, name: each.name }))
+  const others = [...Object.values(state.vms), ...reserved]
+  if (others.some((each) => each.id !== vm && each.name === name)) return { say: 'name-taken', name }
+  const deleted = deletedUnder(state, vm)
+  return deleted !== undefined && compareEpochs(deleted, epoch) >= 0 ? { say: 'deleted-there' } : undefined
 }
 
 function whyNoForward({ nics }: VmSpec, host: HostFacts, hasMachine: boolean): Words | undefined {

@@ -14,7 +14,7 @@ import { type Done, failed, ok } from '../../../protocols/outcome.ts'
 import { votersOf } from '../../../protocols/raft/configuration.ts'
 import { BLANK } from '../../../storage/images/blank.ts'
 import { oneByOne } from '../../base/tasks.ts'
-import type { Context } from '../context.ts'
+import type { Context, Handlers } from '../context.ts'
 import { nameOfPeer, uniqueNameOf } from '../lookup.ts'
 import type { MoveForecast } from '../../rpc/views.ts'
 import { costOfImage } from '../images/pull-plan.ts'
@@ -23,7 +23,7 @@ import type { SiteVm } from '../../state/site.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import { figuresOf, type MemoryCost, movesAtOnce, QUICK_BYTES } from '../../moving/move-times.ts'
 import { atSource } from '../../moving/remedies.ts'
-import type { Answer, CallOf } from '../../rpc/operations.ts'
+import type { Answer } from '../../rpc/operations.ts'
 
 /** The survey of a terabyte takes 20 s, and an operator waits. */
 const COST_MS = 60_000
@@ -146,33 +146,35 @@ function capture(
   })
 }
 
-/** At the destination. */
-export function answerCost(context: Context, { params, done }: CallOf<'move.cost'>): void {
-  const { sites, peers } = context.agreement.mesh.state
-  const { from } = params
-  const id = peers[from]?.site ?? ''
-  const site = sites[id]?.name ?? id
-  const images = params.images.filter(({ image }) => image !== BLANK.image)
-  const sum = { wireBytes: 0, comparedBytes: 0, unsureBytes: 0 }
-  const measure = (): void => {
-    const isQuick = sum.wireBytes + (params.memoryBytes ?? 0) <= QUICK_BYTES
-    if (isQuick) return done(ok({ ...sum, bytesPerSecond: null }))
-    context.speeds.from(from, (speed) => done(ok({ ...sum, bytesPerSecond: speed ?? null })))
-  }
-  const add = (each: (typeof images)[number], next: () => void): void =>
-    costOfImage(context, { ...each, name: '', site, dataBytes: 0 }, from, (cost) => {
-      if (!cost.ok) return done(cost)
-      // Only a manifest that was fetched for the forecast is in nobody's use.
-      if (cost.value.manifestBytes > 0) discardLater(context, [each])
-      sum.wireBytes += cost.value.wireBytes
-      sum.unsureBytes += cost.value.unsureBytes
-      sum.comparedBytes += cost.value.comparedBytes
-      next()
-    })
-  // What crosses is the least that has to be stored.
-  oneByOne(images, add, () =>
-    context.retention.quota.canReserve('its disks', sum.wireBytes - sum.unsureBytes, (room) =>
-      room.ok ? measure() : done(room),
-    ),
-  )
-}
+export const MOVE_COST = {
+  /** At the destination. */
+  'move.cost'(context, { params, done }) {
+    const { sites, peers } = context.agreement.mesh.state
+    const { from } = params
+    const id = peers[from]?.site ?? ''
+    const site = sites[id]?.name ?? id
+    const images = params.images.filter(({ image }) => image !== BLANK.image)
+    const sum = { wireBytes: 0, comparedBytes: 0, unsureBytes: 0 }
+    const measure = (): void => {
+      const isQuick = sum.wireBytes + (params.memoryBytes ?? 0) <= QUICK_BYTES
+      if (isQuick) return done(ok({ ...sum, bytesPerSecond: null }))
+      context.speeds.from(from, (speed) => done(ok({ ...sum, bytesPerSecond: speed ?? null })))
+    }
+    const add = (each: (typeof images)[number], next: () => void): void =>
+      costOfImage(context, { ...each, name: '', site, dataBytes: 0 }, from, (cost) => {
+        if (!cost.ok) return done(cost)
+        // Only a manifest that was fetched for the forecast is in nobody's use.
+        if (cost.value.manifestBytes > 0) discardLater(context, [each])
+        sum.wireBytes += cost.value.wireBytes
+        sum.unsureBytes += cost.value.unsureBytes
+        sum.comparedBytes += cost.value.comparedBytes
+        next()
+      })
+    // What crosses is the least that has to be stored.
+    oneByOne(images, add, () =>
+      context.retention.quota.canReserve('its disks', sum.wireBytes - sum.unsureBytes, (room) =>
+        room.ok ? measure() : done(room),
+      ),
+    )
+  },
+} satisfies Handlers

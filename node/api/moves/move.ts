@@ -4,7 +4,7 @@ import { CHANGED_SPECS } from '../../../protocols/features.ts'
 import { compareEpochs } from '../../../protocols/epoch.ts'
 import { newUlid, type VmId } from '../../../protocols/ids.ts'
 import type { MoveOptions } from '../../../protocols/move/messages.ts'
-import { type Done, failed, must, ok, type Outcome } from '../../../protocols/outcome.ts'
+import { type Done, failed, must, ok } from '../../../protocols/outcome.ts'
 import { nameOfCheck } from '../../guest-access/checks.ts'
 import { hasMemory, type Known, restOf, whyCold, whyRefused } from '../../../migration/move/mode.ts'
 import { wayBack, withBridges } from '../../moving/bridge-map.ts'
@@ -15,12 +15,12 @@ import { runningSpec } from '../../moving/running-spec.ts'
 import { strandedCards } from '../../moving/subnets.ts'
 import { whyPinned } from '../../moving/remedies.ts'
 import type { Order } from '../../moving/outbound.ts'
-import { peersOfSite, refusesVms, siteNamed } from '../../state/mesh.ts'
+import { refusesVms } from '../../state/mesh.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { specOf } from '../../vm/stored-spec.ts'
-import type { Context } from '../context.ts'
+import type { Context, Handlers } from '../context.ts'
 import { atHost, refuse } from '../forwarding.ts'
-import { findPeer, type FoundPeer, nameOfPeer } from '../lookup.ts'
+import { connectedOf, findTarget, nameOfPeer } from '../lookup.ts'
 import type { CallOf, Params } from '../../rpc/operations.ts'
 import type { MoveForecast } from '../../rpc/views.ts'
 import { guestOf } from '../vms/access.ts'
@@ -28,43 +28,56 @@ import { guestOf } from '../vms/access.ts'
 /** What the record of its job keeps of a move, until the logs have it. */
 export type MoveOrder = { readonly vm: VmId; readonly epoch: SiteVm['epoch']; readonly to: Order }
 
-export function moveVm(context: Context, call: CallOf<'vm.move'>): void {
-  const { agreement, config, jobs, moves, ports } = context
-  const { params, done } = call
-  const { assigned } = params
-  const isRepeated = (): boolean => assigned !== undefined && jobs.get(assigned.job) !== undefined
-  const m = (): string => assigned?.job ?? newUlid(ports.clock.wallMs(), ports.dice)
-  if (isRepeated()) return done(ok({ job: m() }))
-  if (assigned !== undefined && !context.isReady())
-    return done(failed({ code: 'PEER_BUSY', peer: config.identity.peerName, what: 'its start' }))
-  atHost(context, call, (vm) => {
-    if (assigned !== undefined && assigned.host !== vm.host)
-      refuse({ code: 'MOVE_REFUSED', vm: vm.name, why: 'another command has just moved it' })
-    check(context, vm, params, (checked) => {
-      if (isRepeated()) return done(ok({ job: m() }))
-      if (!checked.ok) return done(checked)
-      // Another command may have come first.
-      const now = agreement.site.state.vms[vm.id] ?? vm
-      const refusal = whyNotNow(context, now)
-      if (refusal !== undefined) return done(failed(refusal))
-      const job = m()
-      const { host = '', site } = checked.value
-      const { bridges, bwlimit: bytesPerSecond } = params
-      const known = knownOf(context, now, params, checked.value)
-      const to = {
-        site,
-        host,
-        bridges,
-        bytesPerSecond,
-        wishes: wishesOf(now, params),
-        whyCold: whyCold(known),
-      }
-      moves.begin(job, { ...now, spec: withBridges(now, bridges) }, to)
-      const answer = ok({ job, ...warningsOf(context, now, params, checked.value, known) })
-      jobs.accept(job, { vm: vm.id, epoch: now.epoch, to } satisfies MoveOrder, () => done(answer))
+export const MOVES = {
+  'vm.move'(context, call) {
+    const { agreement, config, jobs, moves, ports } = context
+    const { params, done } = call
+    const { assigned } = params
+    const isRepeated = (): boolean => assigned !== undefined && jobs.get(assigned.job) !== undefined
+    const m = (): string => assigned?.job ?? newUlid(ports.clock.wallMs(), ports.dice)
+    if (isRepeated()) return done(ok({ job: m() }))
+    if (assigned !== undefined && !context.isReady())
+      return done(failed({ code: 'PEER_BUSY', peer: config.identity.peerName, what: 'its start' }))
+    atHost(context, call, (vm) => {
+      if (assigned !== undefined && assigned.host !== vm.host)
+        refuse({ code: 'MOVE_REFUSED', vm: vm.name, why: 'another command has just moved it' })
+      check(context, vm, params, (checked) => {
+        if (isRepeated()) return done(ok({ job: m() }))
+        if (!checked.ok) return done(checked)
+        // Another command may have come first.
+        const now = agreement.site.state.vms[vm.id] ?? vm
+        const refusal = whyNotNow(context, now)
+        if (refusal !== undefined) return done(failed(refusal))
+        const job = m()
+        const { host = '', site } = checked.value
+        const { bridges, bwlimit: bytesPerSecond } = params
+        const known = knownOf(context, now, params, checked.value)
+        const to = {
+          site,
+          host,
+          bridges,
+          bytesPerSecond,
+          wishes: wishesOf(now, params),
+          whyCold: whyCold(known),
+        }
+        moves.begin(job, { ...now, spec: withBridges(now, bridges) }, to)
+        const answer = ok({ job, ...warningsOf(context, now, params, checked.value, known) })
+        jobs.accept(job, { vm: vm.id, epoch: now.epoch, to } satisfies MoveOrder, () => done(answer))
+      })
     })
-  })
-}
+  },
+
+  /** Checks come only from older peers, which pass them on for viewers as well as for operators. */
+  'vm.forecast'(context, call) {
+    if (call.params.checks === undefined) return forecastMove(context, call)
+    const why = 'checks of a dry run are for operators, and a peer with an older godwit does not say who asks'
+    const next = `the same command on ${context.config.identity.peerName}, or without --check`
+    call.done(failed({ code: 'USAGE', why, next }))
+  },
+
+  /** A forecast that reaches into the guest, so viewers may not ask for it (roles.ts). */
+  'vm.rehearse': forecastMove,
+} satisfies Handlers
 
 /** For a move that a restart has interrupted before its mark. The logs take its repeated entries as the same move. */
 export function beginAgain(
@@ -72,7 +85,7 @@ export function beginAgain(
   m: string,
   { epoch, to, vm: id }: MoveOrder,
 ): 'begun' | 'later' | 'changed' {
-  const { agreement, config, moves, ports } = context
+  const { agreement, config, moves } = context
   const vm = agreement.site.state.vms[id]
   if (vm?.host !== config.identity.peer || compareEpochs(vm.epoch, epoch) !== 0 || vm.deleting)
     return 'changed'
@@ -80,14 +93,12 @@ export function beginAgain(
   const intent = agreement.mesh.state.moves[id]?.m === m ? agreement.mesh.state.moves[id] : undefined
   const isOutdated = intent !== undefined && (intent.spec !== spec || intent.wanted !== vm.wanted)
   if (isOutdated || whyNotNow(context, vm) !== undefined) return 'changed'
-  const there = peersOfSite(agreement.mesh.state, to.site)
-  if (to.site !== config.identity.site && !ports.transport.connected().some((peer) => there.includes(peer)))
-    return 'later'
+  if (to.site !== config.identity.site && connectedOf(context, to.site).length === 0) return 'later'
   moves.begin(m, { ...vm, spec }, { ...to, host: intent?.host ?? to.host })
   return 'begun'
 }
 
-export function forecastMove(context: Context, call: CallOf<'vm.forecast'>): void {
+function forecastMove(context: Context, call: CallOf<'vm.forecast'>): void {
   const { params, done } = call
   atHost(context, call, (vm) =>
     check(context, vm, params, (checked) => {
@@ -188,18 +199,15 @@ function check(context: Context, vm: SiteVm, params: Params<'vm.move'>, done: Do
   const spec = withBridges(vm, params.bridges)
   if (spec !== vm.spec && agreement.site.level < CHANGED_SPECS)
     refuse({ code: 'UNSUPPORTED', what: '--map-bridge with an older peer in this site' })
-  const decided: Done<Target> = (checked) =>
-    checked.ok && params.checks !== undefined
-      ? tryHere(context, vm, params, checked.value, done)
-      : done(checked)
   const running =
     params.mode === 'cold' ? undefined : runningSpec(spec, context.vms.startedSpec(vm.id), params.bridges)
   const isLiveWanted = params.mode !== 'cold' && hasMemory(context.vms.moving.stateOf(vm.id))
   preflight(context, { ...vm, spec, running }, target, isLiveWanted, (checked) => {
-    const refused = checked.ok
-      ? whyRefused(vm.name, knownOf(context, vm, params, checked.value), params.to)
-      : undefined
-    decided(refused === undefined ? checked : failed(refused))
+    if (!checked.ok) return done(checked)
+    const refused = whyRefused(vm.name, knownOf(context, vm, params, checked.value), params.to)
+    if (refused !== undefined) return done(failed(refused))
+    if (params.checks === undefined) return done(checked)
+    tryHere(context, vm, params, checked.value, done)
   })
 }
 
@@ -244,22 +252,13 @@ function whyNotNow(
   return why === undefined ? whyPinned(vm) : { code: 'MOVE_REFUSED', vm: name, why }
 }
 
-/** `to` is a peer, a site, or auto for another peer of this site. @throws GodwitError */
+/** @throws GodwitError */
 function targetOf(context: Context, { host, name }: SiteVm, to: string): Target {
-  const { agreement, config } = context
-  const mesh = agreement.mesh.state
-  const site = to === 'auto' ? config.identity.site : siteNamed(mesh, to)?.id
-  if (site !== undefined) return { site, host: undefined }
-  const peer = must(peerToMoveTo(context, to))
-  if (peer.id === host) refuse({ code: 'MOVE_REFUSED', vm: name, why: { say: 'there-already' } })
-  const why = refusesVms(mesh, peer.id)
-  if (why !== '')
-    refuse({ code: 'MOVE_REFUSED', vm: name, why: `${peer.name} ${why}`, next: 'godwit peer list' })
-  return { site: peer.siteId, host: peer.id }
-}
-
-export function peerToMoveTo(context: Context, to: string): Outcome<FoundPeer> {
-  const found = findPeer(context, to)
-  const isMissing = !found.ok && found.failure.code === 'NOT_FOUND'
-  return isMissing ? failed({ code: 'NOT_FOUND', what: 'peer or site', name: to }) : found
+  const target = must(findTarget(context, to))
+  if (target.host === undefined) return target
+  if (target.host === host) refuse({ code: 'MOVE_REFUSED', vm: name, why: { say: 'there-already' } })
+  const why = refusesVms(context.agreement.mesh.state, target.host)
+  if (why === '') return target
+  const peer = nameOfPeer(context, target.host)
+  return refuse({ code: 'MOVE_REFUSED', vm: name, why: `${peer} ${why}`, next: 'godwit peer list' })
 }

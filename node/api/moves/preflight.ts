@@ -17,11 +17,11 @@ import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.
 import { spelled } from '../../../protocols/phrases.ts'
 import type { Context } from '../context.ts'
 import { SITE_UNREACHABLE } from '../../jobs/move-steps.ts'
-import { peersOfSite } from '../../state/mesh.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { askedEngine, withCpuCompared } from './cpu-comparison.ts'
 import { roomiest } from '../../moving/running-spec.ts'
 import type { Answer } from '../../rpc/operations.ts'
+import { connectedOf } from '../lookup.ts'
 
 /** With the host's answer, once there is one. */
 export type Target = Partial<Answer<'move.check-host'>> & {
@@ -50,9 +50,8 @@ export function preflight(
   const isGood = (outcome: Outcome<Target>): boolean => outcome.ok && !(isLiveWanted && outcome.value.whyCold)
   checkHost(context, vm, to, (first, chosen) => {
     if (to.host !== undefined || chosen === undefined || isGood(first)) return done(first)
-    const connected = new Set(context.ports.transport.connected())
-    const others = peersOfSite(context.agreement.mesh.state, to.site)
-      .filter((host) => host !== chosen && connected.has(host))
+    const others = connectedOf(context, to.site)
+      .filter((host) => host !== chosen)
       .slice(0, HOSTS_TRIED_MAX)
     const next = (best: Outcome<Target>): void => {
       const host = others.shift()
@@ -73,10 +72,10 @@ function checkHost(
   to: Target,
   answer: (outcome: Outcome<Target>, chosen?: PeerId) => void,
 ): void {
-  const { agreement, rpc, config, ports } = context
+  const { rpc, config, ports } = context
   const { id, name, spec, running, epoch, disks, host: from } = vm
   const connected = new Set([config.identity.peer, ...ports.transport.connected()])
-  const there = peersOfSite(agreement.mesh.state, to.site).filter((each) => connected.has(each))
+  const there = connectedOf(context, to.site)
   const isOwnSite = to.site === config.identity.site
   const peer = isOwnSite ? config.identity.peer : (there.find((each) => each === to.host) ?? there[0])
   if (peer === undefined) {
@@ -111,12 +110,8 @@ function checkHost(
         if (asItRuns.ok) return done(ok(answered))
         const { failure } = asItRuns
         if (failure.code !== 'MOVE_REFUSED') return done(asItRuns)
-        done(
-          ok({
-            ...answered,
-            whyCold: `for the hardware that it has until its next start, ${spelled(failure.why)}`,
-          }),
-        )
+        const whyCold = `for the hardware that it has until its next start, ${spelled(failure.why)}`
+        done(ok({ ...answered, whyCold }))
       })
     })
   })

@@ -13,9 +13,8 @@ import { NOT_BEGUN, notBegun } from '../../../migration/move/source.ts'
 import { timeOfUlid } from '../../base/ulid.ts'
 import { isPauseOfGuest } from '../../reconcile/local-vm.ts'
 import { fullName } from '../../state/peer-names.ts'
-import type { Context } from '../context.ts'
+import type { Context, Handlers } from '../context.ts'
 import { newJob } from '../../jobs/jobs.ts'
-import type { CallOf } from '../../rpc/operations.ts'
 import { findVm, nameOfPeer } from '../lookup.ts'
 import type { JobView, VmView } from '../../rpc/views.ts'
 
@@ -30,14 +29,15 @@ type Recorded = {
   readonly host: PeerId
 }
 
+export const RECORDED_MOVES = {
+  /** For a peer of another site, which does not have this site's log. */
+  'job.recorded': (context, { params, done }) =>
+    showRecordedMove(context, params.name, (job) => done(ok({ job }))),
+} satisfies Handlers
+
 /** Whether what an operator typed is the id of this job, or its beginning or end. */
 export const namesJob = (typed: string, id: string): boolean =>
   id === typed || (typed.length >= 4 && (id.startsWith(typed) || id.endsWith(typed)))
-
-/** For a peer of another site, which does not have this site's log. */
-export function answerRecordedMove(context: Context, { params, done }: CallOf<'job.recorded'>): void {
-  showRecordedMove(context, params.name, (job) => done(ok({ job })))
-}
 
 /** `typed`: the id of the job, or the VM. */
 export function showRecordedMove(
@@ -54,9 +54,9 @@ export function showRecordedMove(
   const job = viewOf(context, move)
   if (move.state === 'intended') return done(job)
   if (move.state === 'cancelled' && move.why === NOT_BEGUN)
-    return done(ended(job, 'cancelled', notBegun(move.name, `${job.toSite}/${job.toPeer}`)))
+    return done(ended(job, notBegun(move.name, `${job.toSite}/${job.toPeer}`), 'cancelled'))
   if (move.state === 'cancelled')
-    return done(ended(job, 'cancelled', { code: 'MOVE_CANCELLED', vm: move.name, why: heard(move.why) }))
+    return done(ended(job, { code: 'MOVE_CANCELLED', vm: move.name, why: heard(move.why) }, 'cancelled'))
   context.rpc.callLocal('vm.show', { name: move.vm }, (shown) =>
     done(taken(context, move, job, shown.ok ? shown.value.vm : undefined)),
   )
@@ -85,13 +85,7 @@ function taken(context: Context, move: Recorded, job: JobView, vm: VmView | unde
   const isThere = vm?.hostId === move.host && vm.job !== move.m && !vm.stale
   if (isThere && vm.state === 'failed' && vm.wanted === 'running') {
     const back = fullName(mesh, move.source) ?? 'PEER'
-    return ended({ ...job, result }, 'failed', {
-      code: 'MOVED_NOT_RUNNING',
-      vm: vm.name,
-      host: to,
-      why: vm.why,
-      back,
-    })
+    return ended({ ...job, result }, { code: 'MOVED_NOT_RUNNING', vm: vm.name, host: to, why: vm.why, back })
   }
   const hasMovedOn =
     vm !== undefined &&
@@ -103,7 +97,7 @@ function taken(context: Context, move: Recorded, job: JobView, vm: VmView | unde
     : { ...job, phase: 'starting' }
 }
 
-const ended = (job: JobView, state: 'failed' | 'cancelled', failure: Failure): JobView => ({
+const ended = (job: JobView, failure: Failure, state: JobView['state'] = 'failed'): JobView => ({
   ...job,
   state,
   phase: state,
@@ -117,17 +111,11 @@ function viewOf(context: Context, { host, m, name, source }: Recorded): JobView 
   const { peers, sites } = agreement.mesh.state
   const siteOf = (peer: PeerId): string => sites[peers[peer]?.site ?? '']?.name ?? config.identity.siteName
   const nameOf = (peer: PeerId): string => (peer === '' ? '' : nameOfPeer(context, peer))
+  const peer = nameOf(source)
   return {
-    ...newJob({
-      id: m,
-      kind: 'move',
-      subject: name,
-      peer: nameOf(source),
-      phase: 'interrupted',
-      startedAt: timeOfUlid(m),
-    }),
+    ...newJob({ id: m, kind: 'move', subject: name, peer, phase: 'interrupted', startedAt: timeOfUlid(m) }),
     site: siteOf(source),
-    fromPeer: nameOf(source),
+    fromPeer: peer,
     toSite: siteOf(host),
     toPeer: nameOf(host),
     recorded: true,

@@ -9,19 +9,17 @@
  * `--force` skips what a dead peer cannot do: its votes are replaced afterwards, and its VMs are listed as orphans. A removed peer keeps its
  * grants and disks (DESIGN section 3), and may join again with a new token.
  */
-import type { Failure } from '../../../protocols/errors.ts'
 import { MOVES_ACROSS_RECOVERIES, REMOVED_TOKENS, REMOVERS } from '../../../protocols/features.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
-import { peersOfSite, siteNamed } from '../../state/mesh.ts'
-import type { Context } from '../context.ts'
-import { neededVotesOf, votesOf, withCurrent } from '../raft-handlers.ts'
-import { findPeer, type FoundPeer, namingPeers, uniqueNameOf } from '../lookup.ts'
+import { peersOfSite } from '../../state/mesh.ts'
+import type { Context, Handlers } from '../context.ts'
+import { votesOf, withCurrent } from '../raft-handlers.ts'
+import { connectedOf, findPeer, findTarget, type FoundPeer, namingPeers, uniqueNameOf } from '../lookup.ts'
 import { showPeer } from '../show.ts'
 import { startMoves } from '../jobs/plans.ts'
-import type { Answer, Asked, CallOf, Params } from '../../rpc/operations.ts'
+import type { Answer, Asked, Params } from '../../rpc/operations.ts'
 import type { PeerView, RemovalView } from '../../rpc/views.ts'
-import { peerToMoveTo } from '../moves/move.ts'
 
 /** For new voters to catch up, maybe by a snapshot over a slow link, and to be voted in. */
 const HAND_OFF_MS = 60_000
@@ -30,43 +28,47 @@ const ASK_MS = 2_000
 /** VMs in one answer. */
 const NAMED_MAX = 256
 
-export function drainPeer(context: Context, { params, done }: CallOf<'peer.drain'>): void {
-  const { name, undo, dryRun, moveTo } = params
-  withCurrent(context, ['mesh'], () => {
-    const peer = peerNamed(context, name)
-    if (!peer.ok) return done(peer)
-    const wrong = moveTo === undefined ? undefined : whyNoTarget(context, peer.value, moveTo)
-    if (wrong !== undefined) return done(failed(wrong))
-    const holding = (vms: string[]): void =>
-      done(ok({ ...showPeer(context, peer.value.id), holds: vms.slice(0, NAMED_MAX) }))
-    if (dryRun) return findVmsOf(context, peer.value, holding)
-    drain(context, peer.value, !undo, (drained) => {
-      if (!drained.ok || undo) return done(drained)
-      if (!isSiteSilent(context, peer.value))
-        return moveTo === undefined ? done(drained) : moveVmsAway(context, drained.value, moveTo, done)
-      const why =
-        'the drain is recorded, but no peer of its site answers; they take its votes over when they are back'
-      done(
-        failed({
-          code: 'VOTES_HELD',
-          peer: uniqueNameOf(context, peer.value.id),
-          groups: [`site/${peer.value.site}`],
-          why,
-        }),
-      )
+export const DRAIN_AND_REMOVE = {
+  'peer.drain'(context, { params, done }) {
+    const { name, undo, dryRun, moveTo } = params
+    withCurrent(context, ['mesh'], () => {
+      const peer = peerNamed(context, name)
+      if (!peer.ok) return done(peer)
+      // Checked before the drain, so that a wrong name changes nothing.
+      const target = moveTo === undefined ? undefined : findTarget(context, moveTo)
+      if (target?.ok === false) return done(target)
+      if (target?.value.host === peer.value.id)
+        return done(failed({ code: 'USAGE', why: `--to ${moveTo}: the VMs are to leave ${peer.value.name}` }))
+      const holding = (vms: string[]): void =>
+        done(ok({ ...showPeer(context, peer.value.id), holds: vms.slice(0, NAMED_MAX) }))
+      if (dryRun) return findVmsOf(context, peer.value, holding)
+      drain(context, peer.value, !undo, (drained) => {
+        if (!drained.ok || undo) return done(drained)
+        if (!isSiteSilent(context, peer.value))
+          return moveTo === undefined ? done(drained) : moveVmsAway(context, drained.value, moveTo, done)
+        const why =
+          'the drain is recorded, but no peer of its site answers; they take its votes over when they are back'
+        done(votesHeld(context, peer.value, [`site/${peer.value.site}`], why))
+      })
     })
-  })
-}
+  },
 
-/** Checked before the drain, so that a wrong name changes nothing. */
-function whyNoTarget(context: Context, { id, name }: FoundPeer, to: string): Failure | undefined {
-  if (to === 'auto' || siteNamed(context.agreement.mesh.state, to) !== undefined) return undefined
-  const target = peerToMoveTo(context, to)
-  if (!target.ok) return target.failure
-  return target.value.id === id
-    ? { code: 'USAGE', why: `--to ${to}: the VMs are to leave ${name}` }
-    : undefined
-}
+  'peer.remove'(context, { params, done }) {
+    withCurrent(context, ['mesh'], () => {
+      const peer = peerNamed(context, params.name)
+      if (!peer.ok) return done(peer)
+      findVmsOf(context, peer.value, (vms) => remove(context, peer.value, vms, params, done))
+    })
+  },
+
+  /** Between peers: the VMs of a peer, which only its site knows. */
+  'peer.lives'(context, { params: { name }, done }) {
+    withCurrent(context, ['site'], () => done(ok({ vms: vmsOn(context, name) })))
+  },
+
+  /** Between peers: the votes of a peer, which only its site knows. */
+  'peer.votes': (context, { params, done }) => done(ok(votesOf(context, params.name))),
+} satisfies Handlers
 
 function moveVmsAway(context: Context, peer: PeerView, to: string, done: Done<Answer<'peer.drain'>>): void {
   context.rpc.callLocal('vm.list', { whole: true }, (listed) => {
@@ -80,33 +82,20 @@ function moveVmsAway(context: Context, peer: PeerView, to: string, done: Done<An
   })
 }
 
-export function removePeer(context: Context, { params, done }: CallOf<'peer.remove'>): void {
-  withCurrent(context, ['mesh'], () => {
-    const peer = peerNamed(context, params.name)
-    if (!peer.ok) return done(peer)
-    findVmsOf(context, peer.value, (vms) => remove(context, peer.value, vms, params, done))
-  })
-}
-
-/** Between peers: the votes of a peer, which only its site knows. */
-export function showPeerVotes(context: Context, { params: { name }, done }: CallOf<'peer.votes'>): void {
-  done(ok({ votes: votesOf(context, name), sole: neededVotesOf(context, name) }))
-}
-
-/** Between peers: the VMs of a peer, which only its site knows. */
-export function showPeerVms(context: Context, { params: { name }, done }: CallOf<'peer.lives'>): void {
-  withCurrent(context, ['site'], () => done(ok({ vms: vmsOn(context, name) })))
-}
-
 const peerNamed = (context: Context, typed: string): Outcome<FoundPeer> =>
   findPeer(context, typed === 'self' ? context.config.identity.peer : typed)
 
+const votesHeld = (context: Context, { id }: FoundPeer, groups: string[], why: string): Outcome<never> =>
+  failed({ code: 'VOTES_HELD', peer: uniqueNameOf(context, id), groups, why })
+
 /** Whether no peer can say that the other peers of a site have taken over the votes of this one. */
-function isSiteSilent({ agreement, config, ports }: Context, { siteId }: FoundPeer): boolean {
-  const peers = peersOfSite(agreement.mesh.state, siteId)
-  const connected = new Set(ports.transport.connected())
-  return siteId !== config.identity.site && peers.length > 1 && !peers.some((id) => connected.has(id))
-}
+const isSiteSilent = (context: Context, peer: FoundPeer): boolean =>
+  peer.siteId !== context.config.identity.site &&
+  hasNeighbours(context, peer) &&
+  connectedOf(context, peer.siteId).length === 0
+
+const hasNeighbours = ({ agreement }: Context, { siteId }: FoundPeer): boolean =>
+  peersOfSite(agreement.mesh.state, siteId).length > 1
 
 /** By the site's log: the VMs of a host, and those that move to it within the site. */
 const vmsOn = ({ agreement }: Context, host: PeerId): string[] =>
@@ -135,40 +124,50 @@ function findVmsOf(context: Context, peer: FoundPeer, answer: (vms: string[]) =>
     (observation.digest(peer.siteId)?.digest.vms ?? [])
       .filter(({ host }) => host === peer.id)
       .map(({ name }) => name)
-      .toSorted()
   askSiteOf(context, peer, 'peer.lives', (outcome) => done(outcome.ok ? outcome.value.vms : published()))
 }
 
 /** Groups in which a peer votes, as far as connected peers know, without those in which no other peer could vote. */
 function findVotes(context: Context, peer: FoundPeer, done: (groups: string[]) => void): void {
-  const { agreement, config } = context
-  const mesh = agreement.mesh.state
-  const alone = peersOfSite(mesh, peer.siteId).length === 1
-  const here = votesOf(context, peer.id)
-  const transferable = (groups: readonly string[]): string[] =>
-    [...new Set(groups)].filter((group) => (group === 'mesh' ? Object.keys(mesh.peers).length > 1 : !alone))
-  if (peer.siteId === config.identity.site) return done(transferable(here))
-  askSiteOf(context, peer, 'peer.votes', (outcome) =>
-    done(transferable([...here, ...(outcome.ok ? outcome.value.votes : [])])),
+  const hasOthers = Object.keys(context.agreement.mesh.state.peers).length > 1
+  findGroups(context, peer, 'votes', (groups) =>
+    done(groups.filter((group) => group !== 'mesh' || hasOthers)),
   )
+}
+
+/**
+ * As far as connected peers know, the groups in which a peer `votes`, or those that lose their majority without it (`sole`). The group of
+ * a site counts only if the site has other peers.
+ */
+function findGroups(
+  context: Context,
+  peer: FoundPeer,
+  which: 'votes' | 'sole',
+  done: (groups: string[]) => void,
+): void {
+  const here = votesOf(context, peer.id)[which]
+  const isShared = hasNeighbours(context, peer)
+  const answer = (there: readonly string[] = []): void =>
+    done([...new Set([...here, ...there])].filter((group) => group === 'mesh' || isShared))
+  if (peer.siteId === context.config.identity.site || (which === 'sole' && !isShared)) return answer()
+  askSiteOf(context, peer, 'peer.votes', (outcome) => answer(outcome.ok ? outcome.value[which] : []))
 }
 
 /** Asks the peers of a peer's site one after another, and the peer itself last, because it may be dead. */
 function askSiteOf<M extends 'peer.votes' | 'peer.lives'>(
-  { agreement, rpc, ports }: Context,
+  context: Context,
   peer: FoundPeer,
   method: M,
   done: Done<Answer<M>>,
 ): void {
-  const connected = new Set(ports.transport.connected())
-  const peers = peersOfSite(agreement.mesh.state, peer.siteId)
-    .filter((id) => connected.has(id))
-    .toSorted((a, b) => Number(a === peer.id) - Number(b === peer.id))
+  const peers = connectedOf(context, peer.siteId).toSorted(
+    (a, b) => Number(a === peer.id) - Number(b === peer.id),
+  )
   const ask = (index: number): void => {
     const to = peers[index]
     if (to === undefined) return done(failed({ code: 'PEER_UNREACHABLE', peer: peer.site, afterMs: 0 }))
     const next: Done<Answer<M>> = (outcome) => (outcome.ok ? done(outcome) : ask(index + 1))
-    rpc.call(to, method, { name: peer.id } as Asked<M>, next, { timeoutMs: ASK_MS })
+    context.rpc.call(to, method, { name: peer.id } as Asked<M>, next, { timeoutMs: ASK_MS })
   }
   ask(0)
 }
@@ -186,23 +185,18 @@ function drain(context: Context, peer: FoundPeer, draining: boolean, done: Done<
     if (!outcome.ok) return done(outcome)
     // The leader answers before this peer has applied the entry.
     if (!draining) return withCurrent(context, ['mesh'], () => done(viewOf(context, peer)))
-    waitForVotes(context, peer, (failure) =>
-      done(failure === undefined ? viewOf(context, peer) : failed(failure)),
-    )
+    waitForVotes(context, peer, done)
   })
 }
 
-function waitForVotes(context: Context, peer: FoundPeer, done: (failure: Failure | undefined) => void): void {
+function waitForVotes(context: Context, peer: FoundPeer, done: Done<PeerView>): void {
   const { ports } = context
   const untilMs = ports.clock.nowMs() + HAND_OFF_MS
   const check = (): void =>
     findVotes(context, peer, (groups) => {
-      if (groups.length === 0) return done(undefined)
-      if (ports.clock.nowMs() >= untilMs) {
-        const why = `no other peer took them over in ${HAND_OFF_MS / 1_000} s`
-        return done({ code: 'VOTES_HELD', peer: uniqueNameOf(context, peer.id), groups, why })
-      }
-      ports.clock.after(POLL_MS, check)
+      if (groups.length === 0) return done(viewOf(context, peer))
+      if (ports.clock.nowMs() < untilMs) ports.clock.after(POLL_MS, check)
+      else done(votesHeld(context, peer, groups, `no other peer took them over in ${HAND_OFF_MS / 1_000} s`))
     })
   check()
 }
@@ -215,49 +209,28 @@ function remove(
   done: Done<RemovalView>,
 ): void {
   const { ports } = context
-  if (vms.length > 0 && !force) {
-    return done(
-      failed({ code: 'PEER_IN_USE', peer: uniqueNameOf(context, peer.id), vms: vms.slice(0, NAMED_MAX) }),
-    )
-  }
-  if (force) {
-    return findLeaderless(context, peer, (leaderless) => {
-      const view = {
-        ...namingPeers(context, { peer: peer.id }),
-        peerId: peer.id,
-        orphans: vms.slice(0, NAMED_MAX),
-        leaderless,
-      }
-      if (dryRun) done(ok(view))
-      else endAdmission(context, peer, { orphans: vms.length, idle: false }, view, done)
+  const inUse = (names: readonly string[]): Outcome<never> =>
+    failed({ code: 'PEER_IN_USE', peer: uniqueNameOf(context, peer.id), vms: names.slice(0, NAMED_MAX) })
+  if (vms.length > 0 && !force) return done(inUse(vms))
+  const orphans = vms.slice(0, NAMED_MAX)
+  const view = { ...namingPeers(context, { peer: peer.id }), peerId: peer.id, orphans, leaderless: [] }
+  if (force)
+    return findGroups(context, peer, 'sole', (leaderless) => {
+      if (dryRun) done(ok({ ...view, leaderless }))
+      else endAdmission(context, peer, { orphans: vms.length, idle: false }, { ...view, leaderless }, done)
     })
-  }
-  const view = {
-    ...namingPeers(context, { peer: peer.id }),
-    peerId: peer.id,
-    orphans: vms.slice(0, NAMED_MAX),
-    leaderless: [],
-  }
   if (dryRun) return done(ok(view))
   const wasDraining = context.agreement.mesh.state.peers[peer.id]?.draining === true
   findVotes(context, peer, (groups) => {
     const isConnected = peer.id === ports.transport.self || ports.transport.connected().includes(peer.id)
-    if (groups.length > 0 && !isConnected) {
-      const why = `${uniqueNameOf(context, peer.id)} is not connected`
-      return done(failed({ code: 'VOTES_HELD', peer: uniqueNameOf(context, peer.id), groups, why }))
-    }
+    if (groups.length > 0 && !isConnected)
+      return done(votesHeld(context, peer, groups, `${uniqueNameOf(context, peer.id)} is not connected`))
     drain(context, peer, true, (drained) => {
       if (!drained.ok) return done(drained)
       // From here on the peer gets no more VMs.
       findVmsOf(context, peer, (left) => {
         if (left.length === 0) return endAdmission(context, peer, { orphans: 0, idle: true }, view, end)
-        end(
-          failed({
-            code: 'PEER_IN_USE',
-            peer: uniqueNameOf(context, peer.id),
-            vms: left.slice(0, NAMED_MAX),
-          }),
-        )
+        end(inUse(left))
       })
     })
   })
@@ -296,18 +269,5 @@ function endAdmission(
       if (isSelf) removal.answered(outcome)
       done(outcome.ok ? ok(view) : outcome)
     },
-  )
-}
-
-/** Groups with other peers that lose their majority without this one, as far as connected peers know. */
-function findLeaderless(context: Context, peer: FoundPeer, done: (groups: string[]) => void): void {
-  const { agreement, config } = context
-  const others = peersOfSite(agreement.mesh.state, peer.siteId).length > 1
-  const held = (groups: readonly string[]): string[] =>
-    [...new Set(groups)].filter((group) => group === 'mesh' || others)
-  const here = neededVotesOf(context, peer.id)
-  if (!others || peer.siteId === config.identity.site) return done(held(here))
-  askSiteOf(context, peer, 'peer.votes', (outcome) =>
-    done(held([...here, ...(outcome.ok ? (outcome.value.sole ?? []) : [])])),
   )
 }

@@ -15,11 +15,10 @@ import type { NodeConfig } from '../../config/node-config.ts'
 import type { Ports } from '../../ports.ts'
 import { type MeshState, siteNamed } from '../../state/mesh.ts'
 import type { Admission } from '../../state/mesh-commands/admissions.ts'
-import type { Context } from '../context.ts'
-import type { CallOf } from '../../rpc/operations.ts'
+import type { Context, Handlers } from '../context.ts'
 import { showTokens } from '../show.ts'
 import { caughtUp } from '../raft-handlers.ts'
-import { find } from '../lookup.ts'
+import { findInMesh } from '../lookup.ts'
 import type { TokenView } from '../../rpc/views.ts'
 import { newToken } from './viewer-tokens.ts'
 
@@ -30,65 +29,57 @@ type Issuer = {
   readonly ports: Pick<Ports, 'clock' | 'dice' | 'joinListener' | 'secrets'>
 }
 
-export function revokeToken(context: Context, { params: { name }, done }: CallOf<'token.revoke'>): void {
-  const here = revocable(context, name)
-  if (here.ok) return revoke(context, here.value, done)
-  // This peer may not have applied the token's entry yet.
-  caughtUp(context, 'mesh', (outcome) => {
-    const there = outcome.ok ? revocable(context, name) : here
-    if (!there.ok) return done(there)
-    revoke(context, there.value, done)
-  })
-}
+export const JOIN_TOKENS = {
+  'token.revoke'(context, { params: { name }, done }) {
+    const find = (): Outcome<TokenView> => findInMesh('token', name, showTokens(context))
+    const here = find()
+    if (here.ok) return revoke(context, here.value, done)
+    // This peer may not have applied the token's entry yet.
+    caughtUp(context, 'mesh', (outcome) => {
+      const there = outcome.ok ? find() : here
+      if (!there.ok) return done(there)
+      revoke(context, there.value, done)
+    })
+  },
 
-const revocable = (context: Context, typed: string): Outcome<TokenView> => {
-  const tokens = showTokens(context)
-  const found = find(
-    'token',
-    typed,
-    tokens.map(({ id, name }) => ({ id, name: name || id, site: '' })),
-    '',
-  )
-  return found.ok ? ok(tokens.find(({ id }) => id === found.value.id) as TokenView) : found
-}
+  'token.create'(context, { params, done }) {
+    const { site, expiryMs } = params
+    const { agreement, config, ports } = context
+    const { mesh } = config.identity
+    const { secret, ...made } = newToken(context, expiryMs)
+    const { expiresMs, id, issuer } = made
+    const command = {
+      kind: 'token-create' as const,
+      ...made,
+      siteName: site,
+      ...(agreement.mesh.level >= ENDED_TOKENS && { makesRoom: true }),
+    }
+    agreement.proposeMesh(command, (outcome) => {
+      if (!outcome.ok) return done(outcome)
+      // The token contains the join listener's addresses, which are known once it is open.
+      ports.joinListener.open(admit(context), (opened) => {
+        // Its secret was never shown. Unless revoked it would be listed as usable.
+        if (!opened.ok) return agreement.proposeMesh({ kind: 'token-revoke', id }, () => done(opened))
+        const token = encodeToken({
+          mesh,
+          id,
+          secret,
+          issuer,
+          addresses: ports.joinListener.addresses(),
+          expiresMs,
+          ...(site !== '' && { site }),
+        })
+        done(ok({ token, id, expiresAt: new Date(expiresMs).toISOString() }))
+      })
+    })
+  },
+} satisfies Handlers
 
 function revoke({ agreement }: Context, token: TokenView, done: Done<TokenView>): void {
   const kind = token.role === 'viewer' ? 'viewer-token-revoke' : 'token-revoke'
   agreement.proposeMesh({ kind, id: token.id }, (outcome) =>
     done(outcome.ok ? ok({ ...token, state: token.state === 'open' ? 'revoked' : token.state }) : outcome),
   )
-}
-
-export function createToken(context: Context, { params, done }: CallOf<'token.create'>): void {
-  const { site, expiryMs } = params
-  const { agreement, config, ports } = context
-  const { mesh } = config.identity
-  const { secret, ...made } = newToken(context, expiryMs)
-  const { expiresMs, id, issuer } = made
-  const command = {
-    kind: 'token-create' as const,
-    ...made,
-    siteName: site,
-    ...(agreement.mesh.level >= ENDED_TOKENS && { makesRoom: true }),
-  }
-  agreement.proposeMesh(command, (outcome) => {
-    if (!outcome.ok) return done(outcome)
-    // The token contains the join listener's addresses, which are known once it is open.
-    ports.joinListener.open(admit(context), (opened) => {
-      // Its secret was never shown. Unless revoked it would be listed as usable.
-      if (!opened.ok) return agreement.proposeMesh({ kind: 'token-revoke', id }, () => done(opened))
-      const token = encodeToken({
-        mesh,
-        id,
-        secret,
-        issuer,
-        addresses: ports.joinListener.addresses(),
-        expiresMs,
-        ...(site !== '' && { site }),
-      })
-      done(ok({ token, id, expiresAt: new Date(expiresMs).toISOString() }))
-    })
-  })
 }
 
 /** Called when tokens are created, and every few seconds, because they expire. */

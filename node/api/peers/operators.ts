@@ -5,59 +5,62 @@
 import type { Failure } from '../../../protocols/errors.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { encodeToken } from '../../../protocols/join/token.ts'
-import { type Done, failed, ok } from '../../../protocols/outcome.ts'
-import type { Context } from '../context.ts'
-import { find, namingPeers } from '../lookup.ts'
-import type { CallOf } from '../../rpc/operations.ts'
+import { type Done, ok } from '../../../protocols/outcome.ts'
+import type { Context, Handlers } from '../context.ts'
+import { findInMesh, namingPeers } from '../lookup.ts'
+import type { Answer } from '../../rpc/operations.ts'
 import { caughtUp } from '../raft-handlers.ts'
 import { agreedAge } from '../show.ts'
 import type { OperatorView } from '../../rpc/operations/operators.ts'
 import { OPERATOR_PORT_ABOVE } from '../../config/config-keys.ts'
 import type { MeshState } from '../../state/mesh.ts'
-import { newToken } from './viewer-tokens.ts'
+import { expiryText, newToken } from './viewer-tokens.ts'
+import { refuse } from '../forwarding.ts'
 
 /** What such a machine says with its token. `secret` in hex. */
 export type Login = { readonly tokenId: string; readonly secret: string; readonly name: string }
 /** Where an operator finds the peers: `host:port` of their ports for operators. */
-export type Place = {
-  readonly id: PeerId
-  readonly name: string
-  readonly site: string
-  readonly addresses: readonly string[]
-}
+export type Place = Answer<'operator.places'>[number]
 export type Welcome = { readonly mesh: string; readonly peers: readonly Place[] }
 
-export function createOperatorToken(
-  context: Context,
-  { params: { expiryMs }, done }: CallOf<'token.create-operator'>,
-): void {
-  const { agreement, config } = context
-  const { mesh } = config.identity
-  if (config.operatorPort === 0)
-    return done(
-      failed({
+export const OPERATORS = {
+  'token.create-operator'(context, { params: { expiryMs }, done }) {
+    const { agreement, config } = context
+    const { mesh } = config.identity
+    if (config.operatorPort === 0)
+      refuse({
         code: 'USAGE',
         why: 'operatorListen of this peer is off or has no fixed port: no operator can connect to it',
-      }),
-    )
-  const { secret, ...made } = newToken(context, expiryMs)
-  const { expiresMs, id, issuer } = made
-  const command = { kind: 'token-create' as const, ...made, siteName: '', makesRoom: true, operator: true }
-  agreement.proposeMesh(command, (outcome) => {
-    if (!outcome.ok) return done(outcome)
-    const addresses = placesOf(agreement.mesh.state, issuer, config.operatorPort)
-      .filter(({ id: each }) => each === issuer)
-      .flatMap((place) => place.addresses)
-    const token = encodeToken({ mesh, id, secret, issuer, addresses, expiresMs, site: undefined })
-    done(
-      ok({
-        token: token.replace(/^gw1\./, OPERATOR_PREFIX),
-        id,
-        expiresAt: new Date(expiresMs).toISOString(),
-      }),
-    )
-  })
-}
+      })
+    const { secret, ...made } = newToken(context, expiryMs)
+    const { expiresMs, id, issuer } = made
+    const command = { kind: 'token-create' as const, ...made, siteName: '', makesRoom: true, operator: true }
+    agreement.proposeMesh(command, (outcome) => {
+      if (!outcome.ok) return done(outcome)
+      const addresses = placesOf(agreement.mesh.state, issuer, config.operatorPort)
+        .filter(({ id: each }) => each === issuer)
+        .flatMap((place) => place.addresses)
+      const token = encodeToken({ mesh, id, secret, issuer, addresses, expiresMs, site: undefined })
+      done(ok({ token: token.replace(/^gw1\./, OPERATOR_PREFIX), id, expiresAt: expiryText(expiresMs) }))
+    })
+  },
+
+  'operator.remove'(context, { params, done }) {
+    // This peer may not have applied the admission yet.
+    caughtUp(context, 'mesh', () => {
+      const found = findInMesh('operator', params.name, showOperators(context))
+      if (!found.ok) return done(found)
+      context.agreement.proposeMesh({ kind: 'operator-remove', operator: found.value.id }, (outcome) =>
+        done(outcome.ok ? found : outcome),
+      )
+    })
+  },
+
+  'operator.list': (context, { done }) => done(ok(showOperators(context))),
+
+  'operator.places': ({ agreement, config }, { done }) =>
+    done(ok(placesOf(agreement.mesh.state, config.identity.peer, config.operatorPort))),
+} satisfies Handlers
 
 /** So that a token for an operator is not taken for one that admits a peer. */
 const OPERATOR_PREFIX = 'gwop1.'
@@ -119,7 +122,7 @@ export function operatorsOf({ agreement, config, ports }: Context): Operators {
   }
 }
 
-export function showOperators(context: Context): OperatorView[] {
+function showOperators(context: Context): OperatorView[] {
   const agreed = agreedAge(context, 'mesh')
   return Object.values(context.agreement.mesh.state.operators ?? {})
     .toSorted((a, b) => (a.name < b.name ? -1 : 1))
@@ -130,21 +133,4 @@ export function showOperators(context: Context): OperatorView[] {
       ...namingPeers(context, { admittedBy: issuer }),
       ...agreed,
     }))
-}
-
-export function listPlaces({ agreement, config }: Context): Place[] {
-  return placesOf(agreement.mesh.state, config.identity.peer, config.operatorPort)
-}
-
-export function removeOperator(context: Context, { params, done }: CallOf<'operator.remove'>): void {
-  // This peer may not have applied the admission yet.
-  caughtUp(context, 'mesh', () => {
-    const operators = showOperators(context).map((each) => ({ ...each, site: '' }))
-    const operator = find('operator', params.name, operators, '')
-    if (!operator.ok) return done(operator)
-    const { site: _, ...view } = operator.value
-    context.agreement.proposeMesh({ kind: 'operator-remove', operator: view.id }, (outcome) =>
-      done(outcome.ok ? ok(view) : outcome),
-    )
-  })
 }

@@ -6,24 +6,25 @@ import { timingSafeEqual } from 'node:crypto'
 import { newUlid } from '../../../protocols/ids.ts'
 import { ok } from '../../../protocols/outcome.ts'
 import type { TokenRule } from '../../config/node-config.ts'
-import type { Context } from '../context.ts'
-import type { CallOf } from '../../rpc/operations.ts'
+import type { Context, Handlers } from '../context.ts'
 import { type MeshState, hasEnded } from '../../state/mesh.ts'
 
 /** Names what it is to people and to programs that look for leaked secrets. */
 const PREFIX = 'gwview1.'
 const NAME_END = 6
 
-export function createViewerToken(context: Context, { params, done }: CallOf<'token.create-viewer'>): void {
-  const { secret, ...made } = newToken(context, params.expiryMs)
-  const { expiresMs, id } = made
-  const { name = `viewer-${id.slice(-NAME_END).toLowerCase()}` } = params
-  context.agreement.proposeMesh({ kind: 'viewer-token-create', ...made, name }, (outcome) => {
-    if (!outcome.ok) return done(outcome)
-    const token = PREFIX + Buffer.from(secret).toString('base64url')
-    done(ok({ token, id, name, expiresAt: expiryText(expiresMs) }))
-  })
-}
+export const VIEWER_TOKENS = {
+  'token.create-viewer'(context, { params, done }) {
+    const { secret, ...made } = newToken(context, params.expiryMs)
+    const { expiresMs, id } = made
+    const { name = `viewer-${id.slice(-NAME_END).toLowerCase()}` } = params
+    context.agreement.proposeMesh({ kind: 'viewer-token-create', ...made, name }, (outcome) => {
+      if (!outcome.ok) return done(outcome)
+      const token = PREFIX + Buffer.from(secret).toString('base64url')
+      done(ok({ token, id, name, expiresAt: expiryText(expiresMs) }))
+    })
+  },
+} satisfies Handlers
 
 /** A token of any role: its secret, and what the mesh's log keeps of it. Without `expiryMs` it does not expire. */
 export function newToken({ config, ports }: Context, expiryMs: number | undefined) {

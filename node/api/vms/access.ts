@@ -7,48 +7,62 @@ import type { Call } from '../../rpc/call.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { changedKeys } from '../../vm/changed-spec.ts'
 import { specOf } from '../../vm/stored-spec.ts'
-import type { Context } from '../context.ts'
+import type { Context, Handlers } from '../context.ts'
 import { atHost } from '../forwarding.ts'
 import { nameOfPeer } from '../lookup.ts'
-import type { CallOf } from '../../rpc/operations.ts'
 
 const ANSWER_MS = 10_000
 
-/** The last lines, or with `after` what the guest has written since. */
-export function showVmLog(context: Context, call: CallOf<'vm.logs'>): void {
-  const { after, lines: count } = call.params
-  const { guests, logs } = context.ports.guestAccess
-  const show = ({ id, epoch }: SiteVm): void =>
-    logs.fetch(id, epoch, () =>
-      guests.log(id, after ?? '', (outcome) => {
-        if (!outcome.ok) return call.done(outcome)
-        const { text, ...part } = outcome.value
-        if (after !== undefined && after !== '') return call.done(ok({ lines: [], text, ...part }))
-        const lines = text.split(/\r?\n/)
-        if (after === undefined) {
-          if (lines.at(-1) === '') lines.pop()
-          return call.done(ok({ lines: lines.slice(-count) }))
-        }
-        // An unfinished line, which may be a question to the user, does not count.
-        call.done(ok({ lines: [], text: lines.slice(-count - 1).join('\n'), ...part }))
-      }),
-    )
-  atHost(context, call, show, ANSWER_MS)
-}
+export const GUEST_ACCESS = {
+  /** The last lines, or with `after` what the guest has written since. */
+  'vm.logs'(context, call) {
+    const { after, lines: count } = call.params
+    const { guests, logs } = context.ports.guestAccess
+    const show = ({ id, epoch }: SiteVm): void =>
+      logs.fetch(id, epoch, () =>
+        guests.log(id, after ?? '', (outcome) => {
+          if (!outcome.ok) return call.done(outcome)
+          const { text, ...part } = outcome.value
+          if (after !== undefined && after !== '') return call.done(ok({ lines: [], text, ...part }))
+          const lines = text.split(/\r?\n/)
+          if (after === undefined) {
+            if (lines.at(-1) === '') lines.pop()
+            return call.done(ok({ lines: lines.slice(-count) }))
+          }
+          // An unfinished line, which may be a question to the user, does not count.
+          call.done(ok({ lines: [], text: lines.slice(-count - 1).join('\n'), ...part }))
+        }),
+      )
+    atHost(context, call, show, ANSWER_MS)
+  },
 
-export function openConsole(context: Context, call: CallOf<'vm.console'>): void {
-  const { take: takes, watch } = call.params
-  admit(context, call, { kind: 'console', takes, mayType: !watch })
-}
+  'vm.console'(context, call) {
+    const { take: takes, watch } = call.params
+    admit(context, call, { kind: 'console', takes, mayType: !watch })
+  },
 
-export function openScreen(context: Context, call: CallOf<'vm.screen'>): void {
-  admit(context, call, { kind: 'screen' })
-}
+  'vm.exec'(context, call) {
+    const [path = '', ...args] = call.params.command
+    admit(context, call, { kind: 'exec', path, args })
+  },
 
-export function runInGuest(context: Context, call: CallOf<'vm.exec'>): void {
-  const [path = '', ...args] = call.params.command
-  admit(context, call, { kind: 'exec', path, args })
-}
+  'vm.addresses'(context, call) {
+    const { config, ports } = context
+    const here = (vm: SiteVm): void => {
+      const host = multiaddrHost(ports.transport.addresses()) ?? config.identity.peerName
+      guestAddresses(ports.guestAccess.guests, guestOf(context, vm), host, (outcome) =>
+        call.done(outcome.ok ? ok({ ...outcome.value, atNextStart: atNextStart(context, vm) }) : outcome),
+      )
+    }
+    atHost(context, call, here, ANSWER_MS)
+  },
+
+  'vm.screen': (context, call) => admit(context, call, { kind: 'screen' }),
+
+  /** The answer is the channel itself: the control socket joins it to the command that asked. */
+  'guest.connect': ({ ports }, { params, done }) =>
+    ports.guestAccess.connect(params.peer, params.ticket, done),
+} satisfies Handlers
 
 type Purpose = Visit extends infer V ? (V extends Visit ? Omit<V, 'vm' | 'by' | 'nameOf'> : never) : never
 
@@ -67,11 +81,6 @@ function admit(context: Context, call: Call<{ name: string; by: string }>, purpo
   atHost(context, call, here, ANSWER_MS)
 }
 
-/** The answer is the channel itself: the control socket joins it to the command that asked. */
-export function connectGuest({ ports }: Context, { params, done }: CallOf<'guest.connect'>): void {
-  ports.guestAccess.connect(params.peer, params.ticket, done)
-}
-
 /** The guest as it runs: a card or a forward that waits for the next start leads nowhere. */
 export function guestOf({ vms }: Pick<Context, 'vms'>, { id, name, spec }: SiteVm): Guest {
   return { id, name, spec: specOf({ spec: vms.startedSpec(id) ?? spec }) }
@@ -81,15 +90,4 @@ export function guestOf({ vms }: Pick<Context, 'vms'>, { id, name, spec }: SiteV
 function atNextStart({ vms }: Context, vm: SiteVm): string[] {
   const spec = vms.startedSpec(vm.id)
   return spec === undefined ? [] : changedKeys(specOf({ spec }), specOf(vm)).atNextStart
-}
-
-export function showAddresses(context: Context, call: CallOf<'vm.addresses'>): void {
-  const { config, ports } = context
-  const here = (vm: SiteVm): void => {
-    const host = multiaddrHost(ports.transport.addresses()) ?? config.identity.peerName
-    guestAddresses(ports.guestAccess.guests, guestOf(context, vm), host, (outcome) =>
-      call.done(outcome.ok ? ok({ ...outcome.value, atNextStart: atNextStart(context, vm) }) : outcome),
-    )
-  }
-  atHost(context, call, here, ANSWER_MS)
 }

@@ -12,8 +12,7 @@ import { PEERS_KEPT_MAX, SITE_VMS_MAX, STALE_MS } from '../../../protocols/limit
 import { ok } from '../../../protocols/outcome.ts'
 import { all, Tasks } from '../../base/tasks.ts'
 import { peersOfSite } from '../../state/mesh.ts'
-import type { Context } from '../context.ts'
-import type { CallOf } from '../../rpc/operations.ts'
+import type { Context, Handlers } from '../context.ts'
 import { reportedVm, type ReportedVm } from '../../rpc/views.ts'
 import { showVms, vmViewer } from './list.ts'
 
@@ -30,37 +29,39 @@ type Source = { readonly id: string; readonly of: 'host' | 'site'; readonly peer
 /** In progress, by source, with what waits for each. */
 const asking = new WeakMap<object, Map<string, (() => void)[]>>()
 
-export function listVms(context: Context, { params, done }: CallOf<'vm.list'>): void {
-  // names-file.ts calls it every few seconds, without parameters.
-  if (!params.whole) return done(ok(showVms(context)))
-  withSources(context, [...cutHosts(context), ...cutSites(context)], WAIT_MS, () =>
-    done(ok(showVms(context))),
-  )
-}
+export const VM_LIST = {
+  'vm.list'(context, { params, done }) {
+    // names-file.ts calls it every few seconds, without parameters.
+    if (!params.whole) return done(ok(showVms(context)))
+    withSources(context, [...cutHosts(context), ...cutSites(context)], WAIT_MS, () =>
+      done(ok(showVms(context))),
+    )
+  },
 
-/** For another peer: VMs of this host, or of this site, in the order of their ids. */
-export function showVmPage(context: Context, { params: { of, after }, done }: CallOf<'vm.page'>): void {
-  const answer = (): void => {
-    const { agreement, config } = context
-    const listed = Object.values(agreement.site.state.vms)
-      .filter(({ id, host }) => id > after && (of === 'site' || host === config.identity.peer))
-      .toSorted((a, b) => (a.id < b.id ? -1 : 1))
-    const view = vmViewer(context)
-    const vms: ReportedVm[] = []
-    let length = 0
-    for (const vm of listed) {
-      const reported = reportedVm.parse(view(vm))
-      // Released peers refuse a page with a state that they do not know.
-      if (reported.state === 'asleep') reported.state = 'paused'
-      length += JSON.stringify(reported).length
-      if (length > PAGE_LENGTH_MAX) break
-      vms.push(reported)
+  /** For another peer: VMs of this host, or of this site, in the order of their ids. */
+  'vm.page'(context, { params: { of, after }, done }) {
+    const answer = (): void => {
+      const { agreement, config } = context
+      const listed = Object.values(agreement.site.state.vms)
+        .filter(({ id, host }) => id > after && (of === 'site' || host === config.identity.peer))
+        .toSorted((a, b) => (a.id < b.id ? -1 : 1))
+      const view = vmViewer(context)
+      const vms: ReportedVm[] = []
+      let length = 0
+      for (const vm of listed) {
+        const reported = reportedVm.parse(view(vm))
+        // Released peers refuse a page with a state that they do not know.
+        if (reported.state === 'asleep') reported.state = 'paused'
+        length += JSON.stringify(reported).length
+        if (length > PAGE_LENGTH_MAX) break
+        vms.push(reported)
+      }
+      done(ok({ vms, more: vms.length < listed.length }))
     }
-    done(ok({ vms, more: vms.length < listed.length }))
-  }
-  if (of === 'host') answer()
-  else withSources(context, cutHosts(context), HOSTS_WAIT_MS, answer)
-}
+    if (of === 'host') answer()
+    else withSources(context, cutHosts(context), HOSTS_WAIT_MS, answer)
+  },
+} satisfies Handlers
 
 function cutHosts({ agreement, config, observation }: Context): Source[] {
   const { peer: self, site } = config.identity

@@ -11,7 +11,7 @@ import { changedKeys, changeSpec } from '../../vm/changed-spec.ts'
 import { hostsOf, requestOf } from '../../placement/hosts.ts'
 import { whyNotStay } from '../../placement/place.ts'
 import { specOf, writeSpec } from '../../vm/stored-spec.ts'
-import type { Context } from '../context.ts'
+import type { Context, Handlers } from '../context.ts'
 import { atSite } from '../forwarding.ts'
 import { learnAbilities } from './host-abilities.ts'
 import { nameOfPeer, namingPeers } from '../lookup.ts'
@@ -22,13 +22,15 @@ import { isHostLost, showVm } from './list.ts'
 /** VMs whose new spec is not committed yet. A second change would start from the old spec, and undo the first. */
 const changing = new WeakMap<Agreement, Set<VmId>>()
 
-export function setVm(context: Context, call: CallOf<'vm.set'>): void {
-  atSite(context, call, ({ id }) =>
-    committedAtLeader(context, { ...call, params: { ...call.params, name: id } }, () =>
-      learnAbilities(context, (learnt) => change(context, id, learnt, call)),
-    ),
-  )
-}
+export const VM_CHANGES = {
+  'vm.set'(context, call) {
+    atSite(context, call, ({ id }) =>
+      committedAtLeader(context, { ...call, params: { ...call.params, name: id } }, () =>
+        learnAbilities(context, (learnt) => change(context, id, learnt, call)),
+      ),
+    )
+  },
+} satisfies Handlers
 
 function change(
   context: Context,

@@ -1,7 +1,7 @@
 /** `vm create`: the leader of the site's group checks the spec, places the VM on a host, and commits both to the log. */
 import { newUlid } from '../../../protocols/ids.ts'
 import { failed, ok } from '../../../protocols/outcome.ts'
-import type { Context } from '../context.ts'
+import type { Context, Handlers } from '../context.ts'
 import { placeVm } from './placement-quota.ts'
 import { requestOf } from '../../placement/hosts.ts'
 import type { SiteImage } from '../../state/site.ts'
@@ -18,9 +18,9 @@ import type { CallOf } from '../../rpc/operations.ts'
 import { BLANK } from '../../../storage/images/blank.ts'
 import { withholds } from '../../reconcile/user-data-extraction.ts'
 
-export function createVm(context: Context, call: CallOf<'vm.create'>): void {
-  committedAtLeader(context, call, () => place(context, call))
-}
+export const VM_CREATION = {
+  'vm.create': (context, call) => committedAtLeader(context, call, () => place(context, call)),
+} satisfies Handlers
 
 function place(context: Context, { params, done }: CallOf<'vm.create'>): void {
   const disks = checkedDisks(context, params.spec)

@@ -2,7 +2,7 @@
 import { failed, ok } from '../../../protocols/outcome.ts'
 import { until } from '../../base/tasks.ts'
 import type { SiteVm } from '../../state/site.ts'
-import type { Context } from '../context.ts'
+import type { Context, Handlers } from '../context.ts'
 import { atSite, SETTLE_MS } from '../forwarding.ts'
 import { namingPeers } from '../lookup.ts'
 import type { CallOf } from '../../rpc/operations.ts'
@@ -10,9 +10,9 @@ import { isHostLost, showVm } from './list.ts'
 
 const POLL_MS = 100
 
-export function deleteVm(context: Context, call: CallOf<'vm.delete'>): void {
-  atSite(context, call, (vm) => propose(context, vm, call))
-}
+export const VM_DELETION = {
+  'vm.delete': (context, call) => atSite(context, call, (vm) => propose(context, vm, call)),
+} satisfies Handlers
 
 function propose(context: Context, vm: SiteVm, call: CallOf<'vm.delete'>): void {
   const { id, name, host } = vm

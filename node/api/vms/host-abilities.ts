@@ -4,8 +4,8 @@ import type { PeerId } from '../../../protocols/ids.ts'
 import { type Done, ok } from '../../../protocols/outcome.ts'
 import type { Abilities } from '../../../protocols/telemetry/messages.ts'
 import { all } from '../../base/tasks.ts'
-import type { Context } from '../context.ts'
-import type { Answer, CallOf } from '../../rpc/operations.ts'
+import type { Context, Handlers } from '../context.ts'
+import type { Answer } from '../../rpc/operations.ts'
 
 /** An operator waits for it. */
 const ANSWER_MS = 1_000
@@ -35,7 +35,9 @@ export function learnAbilities(
 export const latestLayout = ({ agreement }: Context): 2 | 3 =>
   agreement.mesh.level >= MACHINE_LAYOUT_THREE ? 3 : 2
 
-export function answerAbilities(context: Context, { done }: CallOf<'host.abilities'>): void {
-  const abilities = context.ports.drivers.main.abilities?.()
-  done(ok({ ...(abilities && { abilities }), latest: latestLayout(context) }))
-}
+export const HOST_ABILITIES = {
+  'host.abilities'(context, { done }) {
+    const abilities = context.ports.drivers.main.abilities?.()
+    done(ok({ ...(abilities && { abilities }), latest: latestLayout(context) }))
+  },
+} satisfies Handlers

@@ -68,8 +68,6 @@ export function showArriving(context: Context, { isHere, move, site }: ArrivingV
   }
 }
 
-/** In the order of bytes, in which names are written. localeCompare takes 20 times as long. */
-
 /** Looks up what all VMs share only once: a list may have thousands. */
 export function vmViewer(context: Context): (vm: SiteVm) => VmView {
   const { agreement, config, vms } = context

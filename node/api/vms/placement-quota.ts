@@ -9,10 +9,10 @@ import { FRAME_SHARE } from '../../../protocols/limits.ts'
 import { ok, type Outcome } from '../../../protocols/outcome.ts'
 import { missingOf } from '../../../migration/availability/missing-chunks.ts'
 import { oneByOne } from '../../base/tasks.ts'
-import type { Context } from '../context.ts'
+import type { Context, Handlers } from '../context.ts'
 import type { Host, PlaceRequest } from '../../placement/filters.ts'
 import { place, type Placement } from '../../placement/place.ts'
-import type { CallOf, Params } from '../../rpc/operations.ts'
+import type { Params } from '../../rpc/operations.ts'
 
 export type RoomParams = Params<'image.room'>
 
@@ -37,22 +37,21 @@ export function placeVm(
   context.rpc.call(placed.host, 'image.room', params, answered, { timeoutMs: ANSWER_MS })
 }
 
-/**
- * Answers on the chosen host: QUOTA when it has no space for the missing parts of the images, and cannot free enough.
- */
-export function answerQuotaCheck(
-  { retention, ports }: Pick<Context, 'retention' | 'ports'>,
-  { params: { what, images }, done }: CallOf<'image.room'>,
-): void {
-  oneByOne<(typeof images)[number], number>(
-    images,
-    ({ image, dataBytes }, next) => missingBytes(ports, image, dataBytes, next),
-    (missing) => {
-      const bytes = missing.reduce((sum, each) => sum + each, 0) * FRAME_SHARE
-      retention.quota.canReserve(what, bytes, (outcome) => done(outcome.ok ? ok({ room: true }) : outcome))
-    },
-  )
-}
+export const PLACEMENT_QUOTA = {
+  /**
+   * Answers on the chosen host: QUOTA when it has no space for the missing parts of the images, and cannot free enough.
+   */
+  'image.room'({ retention, ports }, { params: { what, images }, done }) {
+    oneByOne<(typeof images)[number], number>(
+      images,
+      ({ image, dataBytes }, next) => missingBytes(ports, image, dataBytes, next),
+      (missing) => {
+        const bytes = missing.reduce((sum, each) => sum + each, 0) * FRAME_SHARE
+        retention.quota.canReserve(what, bytes, (outcome) => done(outcome.ok ? ok({ room: true }) : outcome))
+      },
+    )
+  },
+} satisfies Handlers
 
 /** Size of the chunks that are missing here; all of the image's data when its manifest is missing. */
 function missingBytes(

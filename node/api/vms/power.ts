@@ -4,10 +4,9 @@
  *
  * Invariant: success means that the VM's host has reported the state after the command. A command that is only recorded is DEFERRED.
  */
-import type { Failure } from '../../../protocols/errors.ts'
 import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 import { until } from '../../base/tasks.ts'
-import type { Context } from '../context.ts'
+import type { Context, Handlers } from '../context.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { atHost, refuse, SETTLE_MS } from '../forwarding.ts'
 import type { CallOf } from '../../rpc/operations.ts'
@@ -20,19 +19,53 @@ const POLL_MS = 200
 /** For a host that is not connected to this peer, and whose reports may still come through others. */
 const RELAYED_MS = 15_000
 
-export function startVm(context: Context, call: CallOf<'vm.start'>): void {
-  atHost(context, confirming(call, 'running'), (vm) => {
-    if (call.params.force) claim(context, vm)
-    setWanted(context, vm, { wanted: 'running', kill: false }, call.done)
-  })
-}
+export const VM_POWER = {
+  'vm.start'(context, call) {
+    atHost(context, confirming(call, 'running'), (vm) => {
+      if (call.params.force) claim(context, vm)
+      setWanted(context, vm, { wanted: 'running', kill: false }, call.done)
+    })
+  },
 
-export function stopVm(context: Context, call: CallOf<'vm.stop'>): void {
-  const { kill } = call.params
-  atHost(context, confirming(call, 'stopped'), (vm) =>
-    setWanted(context, vm, { wanted: 'stopped', kill }, call.done),
-  )
-}
+  'vm.stop'(context, call) {
+    const { kill } = call.params
+    atHost(context, confirming(call, 'stopped'), (vm) =>
+      setWanted(context, vm, { wanted: 'stopped', kill }, call.done),
+    )
+  },
+
+  /** A VM that is off is started. */
+  'vm.restart'(context, call) {
+    const { kill } = call.params
+    atHost(context, call, (vm) => {
+      if (vm.wanted === 'stopped')
+        return setWanted(context, vm, { wanted: 'running', kill: false }, call.done)
+      const done = besideMove(context, vm, call.done)
+      const endMs = context.ports.clock.nowMs() + SETTLE_MS
+      context.vms.resetFailures(vm.id)
+      context.vms.power.restart(vm.id, kill, (outcome) => {
+        if (outcome.ok) return untilReached(context, vm, { wanted: 'running', endMs }, done)
+        const isTimeout = outcome.failure.code === 'TIMEOUT'
+        done(
+          isTimeout ? failed({ ...outcome.failure, next: `godwit vm restart ${vm.name} --kill` }) : outcome,
+        )
+      })
+    })
+  },
+
+  /** A paused guest goes on as well: it would not boot otherwise. */
+  'vm.reset'(context, call) {
+    const { power } = context.vms
+    onGuest(context, call, 'reset', (vm, done) =>
+      power.reset(vm, (outcome) => (outcome.ok ? power.resume(vm, done) : done(outcome))),
+    )
+  },
+
+  'vm.pause': (context, call) =>
+    onGuest(context, call, 'paused', (vm, done) => context.vms.power.pause(vm, done)),
+  'vm.resume': (context, call) =>
+    onGuest(context, call, 'resumed', (vm, done) => context.vms.power.resume(vm, done)),
+} satisfies Handlers
 
 /** An older peer answers with success as soon as it has recorded the command. */
 function confirming<C extends CallOf<'vm.start' | 'vm.stop'>>(call: C, wanted: 'running' | 'stopped'): C {
@@ -48,38 +81,6 @@ function confirming<C extends CallOf<'vm.start' | 'vm.stop'>>(call: C, wanted: '
     )
   }
   return { ...call, done }
-}
-
-/** A VM that is off is started. */
-export function restartVm(context: Context, call: CallOf<'vm.restart'>): void {
-  const { kill } = call.params
-  atHost(context, call, (vm) => {
-    if (vm.wanted === 'stopped') return setWanted(context, vm, { wanted: 'running', kill: false }, call.done)
-    const done = besideMove(context, vm, call.done)
-    const endMs = context.ports.clock.nowMs() + SETTLE_MS
-    context.vms.resetFailures(vm.id)
-    context.vms.power.restart(vm.id, kill, (outcome) => {
-      if (outcome.ok) return untilReached(context, vm, { wanted: 'running', endMs }, done)
-      const isTimeout = outcome.failure.code === 'TIMEOUT'
-      done(isTimeout ? failed({ ...outcome.failure, next: `godwit vm restart ${vm.name} --kill` }) : outcome)
-    })
-  })
-}
-
-export function pauseVm(context: Context, call: CallOf<'vm.pause'>): void {
-  onGuest(context, call, 'paused', (vm, done) => context.vms.power.pause(vm, done))
-}
-
-export function resumeVm(context: Context, call: CallOf<'vm.resume'>): void {
-  onGuest(context, call, 'resumed', (vm, done) => context.vms.power.resume(vm, done))
-}
-
-/** A paused guest goes on as well: it would not boot otherwise. */
-export function resetVm(context: Context, call: CallOf<'vm.reset'>): void {
-  const { power } = context.vms
-  onGuest(context, call, 'reset', (vm, done) =>
-    power.reset(vm, (outcome) => (outcome.ok ? power.resume(vm, done) : done(outcome))),
-  )
 }
 
 function onGuest(
@@ -162,16 +163,10 @@ function setWanted(
   })
 }
 
-function untilReached(
-  context: Context,
-  vm: SiteVm,
-  {
-    wanted,
-    endMs,
-    isCancelling = false,
-  }: { wanted: 'running' | 'stopped'; endMs: number; isCancelling?: boolean },
-  done: Done<VmView>,
-): void {
+type Goal = { readonly wanted: SiteVm['wanted']; readonly isCancelling?: boolean; readonly endMs: number }
+
+function untilReached(context: Context, vm: SiteVm, goal: Goal, done: Done<VmView>): void {
+  const { endMs, isCancelling = false, wanted } = goal
   const { agreement, config, ports, vms } = context
   const isHost = vm.host === config.identity.peer
   // The leader may answer before its entry is applied here: until then this peer's copy shows the state before the command.
@@ -187,12 +182,8 @@ function untilReached(
     const waitedMs = ports.clock.nowMs() - startedMs
     const isReported = isApplied && (isHost || (!view.stale && view.ageMs < waitedMs))
     if (isReported && (view.state === wanted || isOff)) return ok(view)
-    if (isApplied && current.wanted !== wanted)
-      return failed({
-        code: 'BUSY',
-        vm: vm.name,
-        by: `a later vm ${current.wanted === 'running' ? 'start' : 'stop'}`,
-      })
+    const by = `a later vm ${wanted === 'running' ? 'stop' : 'start'}`
+    if (isApplied && current.wanted !== wanted) return failed({ code: 'BUSY', vm: vm.name, by })
     const isPaused = view.state === 'paused' && wanted === 'running'
     if (isReported && (view.state === 'failed' || isPaused))
       return failed({ code: 'HYPERVISOR', vm: vm.name, why: view.why })
@@ -202,21 +193,10 @@ function untilReached(
     }
     return undefined
   }
-  until(
-    ports.clock,
-    endMs - startedMs,
-    look,
-    (outcome) => done(outcome ?? failed(timeout(vm.name, wanted))),
-    POLL_MS,
-  )
+  const [what, next] =
+    wanted === 'stopped'
+      ? [`the shutdown of ${vm.name}`, `godwit vm stop ${vm.name} --kill`]
+      : [`the start of ${vm.name}`, `godwit vm logs ${vm.name}`]
+  const late = failed({ code: 'TIMEOUT', what, afterMs: SETTLE_MS, next })
+  until(ports.clock, endMs - startedMs, look, (outcome) => done(outcome ?? late), POLL_MS)
 }
-
-const timeout = (name: string, wanted: 'running' | 'stopped'): Failure =>
-  wanted === 'stopped'
-    ? {
-        code: 'TIMEOUT',
-        what: `the shutdown of ${name}`,
-        afterMs: SETTLE_MS,
-        next: `godwit vm stop ${name} --kill`,
-      }
-    : { code: 'TIMEOUT', what: `the start of ${name}`, afterMs: SETTLE_MS, next: `godwit vm logs ${name}` }

@@ -12,8 +12,8 @@ import type { PeerId } from '../../../protocols/ids.ts'
 import { type Done, ok, type Outcome } from '../../../protocols/outcome.ts'
 import { all, until } from '../../base/tasks.ts'
 import type { Call, FoundVm } from '../../rpc/call.ts'
-import type { Answer, CallOf } from '../../rpc/operations.ts'
-import type { Context } from '../context.ts'
+import type { Answer } from '../../rpc/operations.ts'
+import type { Context, Handlers } from '../context.ts'
 import { answering } from '../forwarding.ts'
 import { find, findVm, takenVms } from '../lookup.ts'
 import { withCurrent } from '../raft-handlers.ts'
@@ -46,7 +46,7 @@ export function followVm<C extends Named>(context: Context, call: C, run: (call:
     }
     if (outcome.ok) return call.done(outcome)
     const { failure } = outcome
-    if (isHere && hasMissed(failure)) return findTaken(context, before, again)
+    if (isHere && hasMissed(failure)) return findTaken(context, before, (vm) => again(vm && ok(vm)))
     if (isMissing(failure) && !isHere && call.hops === 0) return askSites(context, call.params.name, again)
     call.done(outcome)
   }
@@ -55,23 +55,12 @@ export function followVm<C extends Named>(context: Context, call: C, run: (call:
 
 const isMissing = (failure: Failure): boolean => failure.code === 'NOT_FOUND' && failure.what === 'vm'
 
-function findTaken(
-  context: Context,
-  { id }: FoundVm,
-  done: (found: Outcome<FoundVm> | undefined) => void,
-): void {
+function findTaken(context: Context, { id }: FoundVm, done: (vm: FoundVm | undefined) => void): void {
   const taken = (): FoundVm | undefined => takenVms(context).find((vm) => vm.id === id)
   let isCurrent = false
   withCurrent(context, ['mesh'], () => (isCurrent = true))
-  until(
-    context.ports.clock,
-    SEARCH_MS,
-    () => taken() ?? isCurrent,
-    () => {
-      const vm = taken()
-      done(vm && ok(vm))
-    },
-  )
+  const answer = (): void => done(taken())
+  until(context.ports.clock, SEARCH_MS, () => taken() ?? isCurrent, answer)
 }
 
 /** Sites without a connection to this peer are left out, and so are peers of earlier versions, which do not know the question. */
@@ -93,17 +82,19 @@ function askSites({ agreement, rpc, config, ports }: Context, typed: string, don
   all(asked, ask, (found) => done(find('vm', typed, found.flat(), config.identity.siteName)))
 }
 
-/** For a peer of another site. Without a VM of that name the answer is empty. */
-export function answerSearch(context: Context, { params, done }: CallOf<'vm.find'>): void {
-  const { siteName: site } = context.config.identity
-  withCurrent(context, ['site'], () => {
-    const vms = Object.values(context.agreement.site.state.vms).map(({ host, id, name }) => ({
-      host,
-      id,
-      name,
-      site,
-    }))
-    const found = find('vm', params.name, vms, site)
-    done(ok(found.ok ? { vm: found.value } : {}))
-  })
-}
+export const VM_SEARCH = {
+  /** For a peer of another site. Without a VM of that name the answer is empty. */
+  'vm.find'(context, { params, done }) {
+    const { siteName: site } = context.config.identity
+    withCurrent(context, ['site'], () => {
+      const vms = Object.values(context.agreement.site.state.vms).map(({ host, id, name }) => ({
+        host,
+        id,
+        name,
+        site,
+      }))
+      const found = find('vm', params.name, vms, site)
+      done(ok(found.ok ? { vm: found.value } : {}))
+    })
+  },
+} satisfies Handlers

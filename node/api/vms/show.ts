@@ -1,27 +1,26 @@
 /** What operators ask about one VM. */
 import { ok } from '../../../protocols/outcome.ts'
 import { arrivingVms } from './arriving-vms.ts'
-import type { Context } from '../context.ts'
+import type { Context, Handlers } from '../context.ts'
 import type { SiteImage, SiteVm } from '../../state/site.ts'
 import type { VmSpec } from '../../vm/spec.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import { withoutUserData } from '../../vm/withheld-user-data.ts'
-import { atHost, atSite } from '../forwarding.ts'
+import { atSite } from '../forwarding.ts'
 import { find, findReportedVm } from '../lookup.ts'
-import type { CallOf } from '../../rpc/operations.ts'
-import { showVm } from '../show.ts'
-import { readUserData } from './user-data.ts'
 import type { VmView } from '../../rpc/views.ts'
-import { showArriving } from './list.ts'
+import { showArriving, showVm } from './list.ts'
 
-export function showVmDetail(context: Context, call: CallOf<'vm.show'>): void {
-  const arriving = findArriving(context, call.params.name)
-  if (arriving !== undefined) return call.done(ok(arriving))
-  atSite(context, call, (vm) => {
-    const spec = withImageNames(context.agreement.site.state.images, vm)
-    call.done(ok({ vm: showVm(context, vm), spec: withoutUserData(spec) }))
-  })
-}
+export const VM_DETAIL = {
+  'vm.show'(context, call) {
+    const arriving = findArriving(context, call.params.name)
+    if (arriving !== undefined) return call.done(ok(arriving))
+    atSite(context, call, (vm) => {
+      const spec = withImageNames(context.agreement.site.state.images, vm)
+      call.done(ok({ vm: showVm(context, vm), spec: withoutUserData(spec) }))
+    })
+  },
+} satisfies Handlers
 
 /** A VM that has moved, and that no site reports yet. */
 function findArriving(context: Context, name: string): { vm: VmView; spec: VmSpec } | undefined {
@@ -46,8 +45,4 @@ function withImageNames(images: Readonly<Record<string, SiteImage>>, vm: SiteVm)
     return now === undefined ? disk : { ...disk, image: now.name }
   })
   return { ...spec, disks }
-}
-
-export function showVmUserData(context: Context, call: CallOf<'vm.user-data'>): void {
-  atHost(context, call, (vm) => readUserData(context, vm, call.done))
 }

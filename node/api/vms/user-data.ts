@@ -1,11 +1,21 @@
-/** Answers requests for the cloud-init user data of a VM, on its host. node/vm/withheld-user-data.ts explains why it is there. */
+/** What only the host of a VM has: its cloud-init user data (node/vm/withheld-user-data.ts explains why), and its UEFI variables. */
 import { type Done, failed, ok } from '../../../protocols/outcome.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import { userDataIn } from '../../vm/withheld-user-data.ts'
-import type { Context } from '../context.ts'
+import type { Context, Handlers } from '../context.ts'
+import { atHost } from '../forwarding.ts'
 
-export function readUserData({ ports }: Context, vm: SiteVm, done: Done<{ userData: string }>): void {
+export const USER_DATA = {
+  'vm.user-data': (context, call) => atHost(context, call, (vm) => readUserData(context, vm, call.done)),
+  'user-data.keep': ({ ports }, { params, done }) => ports.userData.put(params.name, params.userData, done),
+  'vm.variables': ({ ports }, { params, done }) =>
+    ports.drivers.disks.variables(params.name, (outcome) =>
+      done(outcome.ok ? ok({ variables: Buffer.from(outcome.value ?? []).toString('base64') }) : outcome),
+    ),
+} satisfies Handlers
+
+function readUserData({ ports }: Context, vm: SiteVm, done: Done<{ userData: string }>): void {
   const inSpec = userDataIn(specOf(vm))
   if (inSpec !== undefined) return done(ok({ userData: inSpec }))
   ports.userData.get(vm.id, (outcome) => {

@@ -71,11 +71,9 @@ export const checkTexts = z
 
 /** Other peers name a VM or an image by its id: the peer that passes the request on has looked the name up. */
 export const VM_ID = /^[0-9a-z]{8}-[0-9A-HJKMNP-TV-Z]{26}$/
+export const IMAGE_ID = /^[0-9a-f]{64}$/
 export const vmById = z.looseObject({ name: z.string().regex(VM_ID) })
-export const imageById = z.looseObject({
-  name: z.string().regex(/^[0-9a-f]{64}$/),
-  peer: z.never().optional(),
-})
+export const imageById = z.looseObject({ name: z.string().regex(IMAGE_ID), peer: z.never().optional() })
 /** Typed at any peer, answered at the VM's site or host. */
 export const onVm = { askers: 'mesh', passed: vmById, foundIn: ['site'] } as const
 export const changesVm = { ...onVm, changes: true, shownBy: 'godwit vm show' } as const
