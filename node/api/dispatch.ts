@@ -1,9 +1,8 @@
 /** Answers requests on this peer with the functions of handlers.ts. */
 import { type Failure, GodwitError } from '../../protocols/errors.ts'
 import { failed } from '../../protocols/outcome.ts'
-import type { Call } from '../rpc/call.ts'
+import { answering, type Call } from '../rpc/call.ts'
 import type { Context } from './context.ts'
-import { answering } from './forwarding.ts'
 import { withEffect } from './lost-answers.ts'
 import { isMethod, type Operation, OPERATIONS } from '../rpc/operations.ts'
 import { vmById } from '../rpc/operations/row.ts'

@@ -6,7 +6,7 @@ import { type Failure, GodwitError } from '../../protocols/errors.ts'
 import { PROPOSE_MS } from '../../protocols/limits.ts'
 import { type Done, failed, must } from '../../protocols/outcome.ts'
 import { until } from '../base/tasks.ts'
-import type { Call, FoundVm } from '../rpc/call.ts'
+import { answering, type Call, type FoundVm } from '../rpc/call.ts'
 import type { Context } from './context.ts'
 import type { SiteVm } from '../state/site.ts'
 import { connectedOf, findArrivingVm, findVm } from './lookup.ts'
@@ -21,16 +21,6 @@ const ADOPT_MS = 2_000
 
 export const refuse = (failure: Failure): never => {
   throw new GodwitError(failure)
-}
-
-/** For code that runs later than its handler: a GodwitError that `run` throws becomes the answer. */
-export function answering(done: Done<never>, run: () => void): void {
-  try {
-    run()
-  } catch (error) {
-    if (!(error instanceof GodwitError)) throw error
-    done(failed(error.failure))
-  }
 }
 
 /** Answers at the VM's site. */

@@ -4,10 +4,10 @@
  */
 import { type Failure, GodwitError } from '../../protocols/errors.ts'
 import { type Done, failed, type Outcome } from '../../protocols/outcome.ts'
-import type { Call } from '../rpc/call.ts'
+import { answering, type Call } from '../rpc/call.ts'
 import type { Operation } from '../rpc/operations.ts'
 import type { Context } from './context.ts'
-import { answering, atLeader } from './forwarding.ts'
+import { atLeader } from './forwarding.ts'
 import { findVm } from './lookup.ts'
 
 /** The peer that is gone may have led its site. An election takes less. */

@@ -26,12 +26,21 @@ const row = <P extends Readonly<Record<string, Value>>>(
   example?: string,
 ): Row<P> => ({ level, kind, subject, text, example })
 
+/** The caller makes the sentence, and passes it as `text`. */
+const worded = <S extends string, P extends Record<S, string> = Record<S, string>>(
+  level: Level,
+  kind: string,
+  subject: S,
+  example: string,
+): Row<P & { text: string }> => ({ level, kind, subject, text: ({ text }) => text, example })
+
 const seen = <P>(place: (params: P) => string, made: Row<P>): Row<P> => ({ ...made, place })
 
 type Group = { group: string }
 type Vm = { vm: string; name: string }
 type Peer = { peer: string; name: string; site: string }
 type Many = Group & { peers: number; sites: number }
+type Host = { peer: string }
 type Why = { why: string }
 /** `downtimeMs`: of a move. */
 type Job = Why & {
@@ -44,8 +53,16 @@ type Job = Why & {
   downtimeMs: number
 }
 
-const placeOfPeer = ({ name, site }: Peer): string => `${site}/${name}`
-const placeOfMany = ({ sites }: Many): string => `${sites} other sites`
+/** What this peer has seen of another one, or of many. */
+const ofPeer = <P extends Peer>(level: Level, text: (place: string, params: P) => string): Row<P> => {
+  const place = ({ name, site }: P): string => `${site}/${name}`
+  return { level, kind: 'peer', subject: 'peer', text: (params) => text(place(params), params), place }
+}
+const ofMany = (level: Level, verb: string): Row<Many> =>
+  seen(
+    ({ sites }) => `${sites} other sites`,
+    row<Many>(level, 'peer', 'group', ({ peers, sites }) => `${peers} peers at ${sites} other sites ${verb}`),
+  )
 
 const jobText = ({ kind, name, state, seconds, why }: Job): string =>
   `${kind} ${name}: ${state} after ${seconds} s${why && `: ${why}`}`
@@ -76,20 +93,8 @@ export const EVENTS = {
         `${group} has had no leader for ${seconds} s: changes are refused, running VMs go on`,
     ),
   ),
-  'log-damaged': row<Group & { text: string }>(
-    'warn',
-    'log',
-    'group',
-    ({ text }) => text,
-    'the log of mesh was damaged: …',
-  ),
-  'log-halted': row<Group & { text: string }>(
-    'warn',
-    'log',
-    'group',
-    ({ text }) => text,
-    'this version of godwit cannot apply the log of mesh: …',
-  ),
+  'log-damaged': worded('warn', 'log', 'group', 'the log of mesh was damaged: …'),
+  'log-halted': worded('warn', 'log', 'group', 'this version of godwit cannot apply the log of mesh: …'),
   'log-unwritable': row<Group & Why>(
     'warn',
     'log',
@@ -102,13 +107,7 @@ export const EVENTS = {
     'group',
     ({ group }) => `the log of ${group} can be written again`,
   ),
-  'rival-generation': row<Group & { text: string }>(
-    'warn',
-    'rival',
-    'group',
-    ({ text }) => text,
-    'site/hill was recovered twice: …',
-  ),
+  'rival-generation': worded('warn', 'rival', 'group', 'site/hill was recovered twice: …'),
 
   'vm-started': row<Vm & Why>('info', 'started', 'vm', ({ name, why }) => `${name} runs: ${why}`),
   'vm-arrived': row<Vm & { job: string }>(
@@ -146,13 +145,7 @@ export const EVENTS = {
     'vm',
     ({ name, operation, why }) => `${operation} ${name}: ${why}`,
   ),
-  'guest-entered': row<{ vm: string; name: string; text: string }>(
-    'info',
-    'entered',
-    'vm',
-    ({ text }) => text,
-    'anna at hill/mast types on the console of web',
-  ),
+  'guest-entered': worded<'vm', Vm>('info', 'entered', 'vm', 'anna at hill/mast types on the console of web'),
 
   'move-phase': row<{ job: string; name: string; phase: string }>(
     'info',
@@ -168,13 +161,7 @@ export const EVENTS = {
   ),
   'job-ended': row<Job>('info', 'job', 'job', jobText),
   'job-failed': row<Job>('warn', 'job', 'job', jobText),
-  'move-forced': row<{ job: string; text: string }>(
-    'warn',
-    'unsafe',
-    'job',
-    ({ text }) => text,
-    'cancelled by force: …',
-  ),
+  'move-forced': worded('warn', 'unsafe', 'job', 'cancelled by force: …'),
   'vm-presented': row<Vm>(
     'warn',
     'presented',
@@ -182,58 +169,23 @@ export const EVENTS = {
     ({ name }) =>
       `no log had ${name} any more, as after a recovery: this host has it, and has reported it again`,
   ),
-  'command-dropped': row<{ vm: string; text: string }>(
+  'command-dropped': worded(
     'warn',
     'refused',
     'vm',
-    ({ text }) => text,
     'web was to be stopped, and was deleted where it lives now',
   ),
 
-  'peer-lost': seen(
-    placeOfPeer,
-    row<Peer>('warn', 'peer', 'peer', ({ name, site }) => `${site}/${name} does not answer`),
-  ),
-  'peer-found': seen(
-    placeOfPeer,
-    row<Peer>('info', 'peer', 'peer', ({ name, site }) => `${site}/${name} answers`),
-  ),
-  'peers-lost': seen(
-    placeOfMany,
-    row<Many>(
-      'warn',
-      'peer',
-      'group',
-      ({ peers, sites }) => `${peers} peers at ${sites} other sites do not answer`,
-    ),
-  ),
-  'peers-found': seen(
-    placeOfMany,
-    row<Many>('info', 'peer', 'group', ({ peers, sites }) => `${peers} peers at ${sites} other sites answer`),
-  ),
-  'peer-removed': row<{ peer: string; text: string }>(
+  'peer-lost': ofPeer<Peer>('warn', (peer) => `${peer} does not answer`),
+  'peer-found': ofPeer<Peer>('info', (peer) => `${peer} answers`),
+  'peers-lost': ofMany('warn', 'do not answer'),
+  'peers-found': ofMany('info', 'answer'),
+  'peer-removed': worded('warn', 'mesh', 'peer', 'other peers have removed this one: …'),
+  'journal-replaced': ofPeer<Peer & Why>(
     'warn',
-    'mesh',
-    'peer',
-    ({ text }) => text,
-    'other peers have removed this one: …',
+    (peer, { why }) => `the journal of ${peer} is not the one that was copied here: ${why}`,
   ),
-  'journal-replaced': seen(
-    placeOfPeer,
-    row<Peer & Why>(
-      'warn',
-      'peer',
-      'peer',
-      ({ name, site, why }) => `the journal of ${site}/${name} is not the one that was copied here: ${why}`,
-    ),
-  ),
-  'peer-request': row<{ subject: string; text: string }>(
-    'info',
-    'asked',
-    'subject',
-    ({ text }) => text,
-    'vm.stop web by hill/mast',
-  ),
+  'peer-request': worded('info', 'asked', 'subject', 'vm.stop web by hill/mast'),
 
   'disk-full': row<{ peer: string; freeMiB: number }>(
     'warn',
@@ -247,25 +199,14 @@ export const EVENTS = {
     'peer',
     ({ freeMiB }) => `the disk of the data folder has room again: ${freeMiB} MiB are free`,
   ),
-  'clock-off': row<{ peer: string; text: string }>(
-    'warn',
-    'host',
-    'peer',
-    ({ text }) => text,
-    'the clock of this host is 3 min ahead',
-  ),
-  'history-unwritable': row<{ peer: string } & Why>(
+  'clock-off': worded('warn', 'host', 'peer', 'the clock of this host is 3 min ahead'),
+  'history-unwritable': row<Host & Why>(
     'warn',
     'host',
     'peer',
     ({ why }) => `the history of load is not written until the disk works again: ${why}`,
   ),
-  'history-writable': row<{ peer: string }>(
-    'info',
-    'host',
-    'peer',
-    () => 'the history of load is written again',
-  ),
+  'history-writable': row<Host>('info', 'host', 'peer', () => 'the history of load is written again'),
   'alert-sent': row<{ peer: string; target: string; text: string }>(
     'info',
     'alert',
@@ -279,33 +220,15 @@ export const EVENTS = {
     'peer',
     ({ target, why }) => `an alert was not taken by ${target}, and is tried again: ${why}`,
   ),
-  'guests-unknown': row<{ peer: string } & Why>(
+  'guests-unknown': row<Host & Why>(
     'warn',
     'host',
     'peer',
     ({ why }) => `no VM of this host is started, stopped or moved: ${why}`,
   ),
-  'host-note': row<{ peer: string; text: string }>(
-    'info',
-    'host',
-    'peer',
-    ({ text }) => text,
-    'guests have no control group: …',
-  ),
-  'store-note': row<{ subject: string; text: string }>(
-    'info',
-    'store',
-    'subject',
-    ({ text }) => text,
-    'the disk has changed 3 chunks, of 1 images',
-  ),
-  'image-published': row<{ image: string; text: string }>(
-    'info',
-    'publish',
-    'image',
-    ({ text }) => text,
-    'the image is published on …',
-  ),
+  'host-note': worded('info', 'host', 'peer', 'guests have no control group: …'),
+  'store-note': worded('info', 'store', 'subject', 'the disk has changed 3 chunks, of 1 images'),
+  'image-published': worded('info', 'publish', 'image', 'the image is published on …'),
 } as const
 
 export type EventCode = keyof typeof EVENTS

@@ -20,33 +20,11 @@ import { timeOfUlid } from '../base/ulid.ts'
 import { forgetOp, jobOp, type JobRecord, jobsIn } from './job-records.ts'
 import { Pace } from './pace.ts'
 import type { JobStep, JobView } from '../rpc/views.ts'
+import { compare } from '../base/collections.ts'
 
-type Figures = Partial<
-  Pick<
-    JobView,
-    | 'phase'
-    | 'doneBytes'
-    | 'totalBytes'
-    | 'step'
-    | 'sources'
-    | 'logicalBytes'
-    | 'dedupBytes'
-    | 'compressedBytes'
-    | 'wireBytes'
-    | 'standstillMs'
-    | 'expectedStandstillMs'
-    | 'standstillRangeMs'
-    | 'result'
-    | 'site'
-    | 'fromPeer'
-    | 'toSite'
-    | 'toPeer'
-    | 'waitsFor'
-    | 'cancelsAt'
-    | 'window'
-    | 'windowOpensAt'
-  >
->
+/** What a job reports of itself. Its end and its pace are set here. */
+type Figures = Partial<Omit<JobView, keyof End | keyof Begun | 'endedAt' | 'bytesPerSecond' | 'etaSeconds'>>
+type Begun = Pick<JobView, 'id' | 'kind' | 'subject' | 'peer' | 'startedAt'>
 
 type Job = JobRecord & {
   readonly cancel: (() => void) | undefined
@@ -76,7 +54,7 @@ export const newJob = ({
   peer,
   phase,
   startedAt,
-}: Pick<JobView, 'id' | 'kind' | 'subject' | 'peer' | 'phase' | 'startedAt'>): JobView => ({
+}: Begun & { phase: string }): JobView => ({
   id,
   kind,
   subject,
@@ -241,7 +219,7 @@ export class Jobs {
     const wallMs = this.#ports.clock.wallMs()
     const old = [...this.#jobs.values()]
       .flatMap(({ view: { endedAt, id } }) => (endedAt === null ? [] : [{ endedAt, id }]))
-      .toSorted((a, b) => Number(a.endedAt > b.endedAt) - Number(a.endedAt < b.endedAt))
+      .toSorted((a, b) => compare(a.endedAt, b.endedAt))
       .filter((job, at, all) => at < all.length - JOBS_KEPT || isExpired(job, wallMs))
     for (const { id } of old) this.#jobs.delete(id)
     return old.map(({ id }) => id)

@@ -98,16 +98,8 @@ export class PlanRunner {
     const end: Turn['end'] = (change) => {
       memory.silentMs = undefined
       if (change === undefined) return free(action === 'follow' ? FOLLOW_MS : 0)
-      commit(
-        {
-          id: plan.id,
-          step: at,
-          job: step.job,
-          from: step.state,
-          to: { state: step.state, job: step.job, ...change },
-        },
-        () => free(0),
-      )
+      const { job, state } = step
+      commit({ id: plan.id, step: at, job, from: state, to: { state, job, ...change } }, () => free(0))
     }
     const fail: Turn['fail'] = (failure, waits = step.waits && kind?.isPassing(endOf(failure))) => {
       memory.silentMs ??= nowMs()

@@ -47,7 +47,7 @@ export class MissedDigests {
     this.#tasks = new Tasks(ports.clock)
   }
 
-  /** The first request waits for the connections that a start makes, and for digests that arrive by themselves. */
+  /** The first request waits for the connections that a start makes, and for digests that arrive unasked. */
   start(): void {
     this.#lookAfter(MISSED_DIGESTS_MS * this.#ports.dice())
   }

@@ -42,9 +42,8 @@ import type { HostFacts } from '../history/host-facts.ts'
 import type { Counters } from './counters.ts'
 import { type Connected, type LinkMeter, measure, newLinkMeter } from './link-meter.ts'
 import { MissedDigests } from './missed-digests.ts'
-import { MoreVms } from './more-vms.ts'
-import { coarse, factsOf, type Header, isNews, ownDigest, ownSample } from './own-reports.ts'
-import { marksOf, type VmMarks } from '../vm/vm-marks.ts'
+import { coarse, factsOf, type Header, isNews, ownDigest, ownSample, type Seen } from './own-reports.ts'
+import { marksOf } from '../vm/vm-marks.ts'
 import {
   compactFrameOf,
   type Effect,
@@ -71,6 +70,7 @@ import {
   vmsIn,
 } from './reports.ts'
 import type { Drivers } from '../drivers/drivers.ts'
+import { countBy } from './vm-facts.ts'
 
 /** The shortest period of membership. */
 const TICK_MS = 250
@@ -104,7 +104,11 @@ export class Observation {
   readonly #self: PeerId
   readonly #membership: Membership
   readonly #reports: Reports = newReports()
-  readonly #moreVms = new MoreVms()
+  /** VMs that gossip leaves out, by host of this site or by other site: the newest answer to a list (node/api/vms/all-vms.ts). */
+  readonly #moreVms = new Map<
+    string,
+    { readonly vms: ReadonlyMap<VmId, ReportedVm>; readonly atMs: number }
+  >()
   readonly #missed: MissedDigests
   readonly #linkMeter: LinkMeter
   /** By the wall clock; of peers that do not answer. */
@@ -194,7 +198,8 @@ export class Observation {
     this.#feed({ kind: 'members', peers: [...ids.keys()] })
     for (const peer of this.#silentSince.keys()) if (peers[peer] === undefined) this.#silentSince.delete(peer)
     retain(this.#reports, ids, sites)
-    this.#moreVms.retain({ has: (source) => ids.has(source) || sites.has(source) })
+    for (const source of this.#moreVms.keys())
+      if (!ids.has(source) && !sites.has(source)) this.#moreVms.delete(source)
   }
 
   /** A guest has changed: publishes the next sample sooner. */
@@ -300,12 +305,12 @@ export class Observation {
     const digest = this.digest(source)?.digest
     // An answer from a time when the site had more VMs.
     if (digest !== undefined && digest.vmsTotal <= digest.vms.length) return undefined
-    const answer = this.#moreVms.of(source)
+    const answer = this.#moreVms.get(source)
     return answer && { vms: answer.vms, ageMs: Math.round(this.#ports.clock.nowMs() - answer.atMs) }
   }
 
   addMoreVms(source: string, vms: readonly ReportedVm[]): void {
-    this.#moreVms.put(source, vms, this.#ports.clock.nowMs())
+    this.#moreVms.set(source, { vms: new Map(vms.map((vm) => [vm.id, vm])), atMs: this.#ports.clock.nowMs() })
   }
 
   /** How far this host's wall clock is ahead of most others; undefined while no other is known. */
@@ -326,12 +331,10 @@ export class Observation {
   /** Versions of godwit on the peers of this site, the most common first. */
   versions(): string[] {
     const { identity, version: own } = this.#config
-    const counts = new Map([[own, 1]])
-    for (const peer of peersOfSite(this.#deps.agreement.mesh.state, identity.site)) {
-      const version = peer === this.#self ? undefined : this.sample(peer)?.sample.version
-      if (version !== undefined) counts.set(version, (counts.get(version) ?? 0) + 1)
-    }
-    return [...counts]
+    const others = peersOfSite(this.#deps.agreement.mesh.state, identity.site).filter(
+      (peer) => peer !== this.#self,
+    )
+    return [...countBy([own, ...others.flatMap((peer) => this.sample(peer)?.sample.version ?? [])])]
       .toSorted(([, a], [, b]) => b - a)
       .map(([version]) => version)
       .slice(0, DIGEST_VERSIONS_MAX)
@@ -414,19 +417,19 @@ export class Observation {
 
   #ownDigest(header: Header): Digest {
     const { site } = this.#deps.agreement
-    const seen = {
-      isAlive: (peer: PeerId): boolean => peer === this.#self || this.peerState(peer) === 'alive',
-      stateOf: (vm: VmId, host: PeerId): Pick<Digest['vms'][number], 'state' | keyof VmMarks> => {
+    const seen: Seen = {
+      isAlive: (peer) => peer === this.#self || this.peerState(peer) === 'alive',
+      stateOf: (vm, host) => {
         if (host === this.#self) {
           const view = this.#deps.vms.view(vm)
           return { state: view?.state ?? 'unknown', ...marksOf(view) }
         }
         const sampled = this.sample(host)?.sample
-        const reported = (sampled && vmsIn(sampled).get(vm)) ?? this.#moreVms.of(host)?.vms.get(vm)
+        const reported = (sampled && vmsIn(sampled).get(vm)) ?? this.#moreVms.get(host)?.vms.get(vm)
         return { state: reported?.state ?? 'unknown', ...marksOf(reported) }
       },
-      running: (host: PeerId) => this.running(host) ?? 0,
-      sampleOf: (peer: PeerId) => this.sample(peer)?.sample,
+      running: (host) => this.running(host) ?? 0,
+      sampleOf: (peer) => this.sample(peer)?.sample,
       versions: this.versions(),
       missing: site.leader === '' ? site.contact.missing() : undefined,
     }

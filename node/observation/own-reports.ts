@@ -26,14 +26,12 @@ import { marksOf, type VmMarks } from '../vm/vm-marks.ts'
 /** `life` is later for each start of this peer, as far as its wall clock is right. */
 export type Header = Pick<Sample, 'life' | 'sequence' | 'wallMs'>
 
+type Sampled = { readonly loadHistory: Pick<LoadHistory, 'disk'>; readonly jobs: Jobs; readonly vms: Vms }
+
 export function ownSample(
   { alerts, identity, version }: Pick<NodeConfig, 'alerts' | 'identity' | 'version'>,
   { host, drivers }: { readonly host: HostFacts; readonly drivers: Drivers },
-  {
-    loadHistory,
-    jobs,
-    vms,
-  }: { readonly loadHistory: Pick<LoadHistory, 'disk'>; readonly jobs: Jobs; readonly vms: Vms },
+  { loadHistory, jobs, vms }: Sampled,
   usage: readonly MachineUsage[],
   links: readonly SiteLink[],
   header: Header,
@@ -119,39 +117,11 @@ export function coarse({ hosts = [], links = [], ...digest }: Digest, sites: num
 }
 
 /** What other sites learn at once when it changes. Loads, disks and links follow with the next digest that is due. */
-export const factsOf = ({
-  alerts,
-  hosts = [],
-  missing,
-  term,
-  versions,
-  vms,
-  vmsRunning,
-  vmsTotal,
-  ...site
-}: Digest): string =>
-  JSON.stringify([
-    [
-      alerts,
-      missing,
-      term,
-      versions,
-      vmsRunning,
-      vmsTotal,
-      site.cpus,
-      site.memoryMiB,
-      site.memoryCommittedMiB,
-    ],
-    vms,
-    hosts.map(({ cpus, driver, id, lacksKvm, memoryMiB, version }) => [
-      id,
-      driver,
-      cpus,
-      memoryMiB,
-      version,
-      lacksKvm,
-    ]),
-  ])
+export function factsOf({ alerts, hosts = [], missing, term, versions, vms, ...site }: Digest): string {
+  const totals = [site.vmsRunning, site.vmsTotal, site.cpus, site.memoryMiB, site.memoryCommittedMiB]
+  const machines = hosts.map((it) => [it.id, it.driver, it.cpus, it.memoryMiB, it.version, it.lacksKvm])
+  return JSON.stringify([alerts, missing, term, versions, totals, vms, machines])
+}
 
 /** Whether a sample changes the digest of its site in more than measurements. */
 export function isNews(before: Sample | undefined, after: Sample): boolean {
@@ -161,7 +131,7 @@ export function isNews(before: Sample | undefined, after: Sample): boolean {
 }
 
 /** What the digest needs besides the site's own records. */
-type Seen = {
+export type Seen = {
   readonly isAlive: (peer: PeerId) => boolean
   readonly stateOf: (vm: VmId, host: PeerId) => Pick<Digest['vms'][number], 'state' | keyof VmMarks>
   readonly running: (host: PeerId) => number

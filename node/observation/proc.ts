@@ -50,12 +50,22 @@ export function procFacts({ folder, proc = '/proc', supplies = SUPPLIES }: Place
       return { totalBytes: 0, freeBytes: 0 }
     }
   }
+  /** What both samples and the history have. */
+  const usage = () => {
+    const memory = parseMemory(read('meminfo'))
+    const { totalBytes, freeBytes } = disk()
+    return {
+      memoryTotalBytes: memory.totalBytes,
+      memoryUsedBytes: memory.usedBytes,
+      diskTotalBytes: totalBytes,
+      diskFreeBytes: freeBytes,
+      ...parseNetwork(read('net/dev')),
+    }
+  }
 
   return {
     sample(): HostSample {
       const times = parseStat(read('stat'))
-      const memory = parseMemory(read('meminfo'))
-      const { totalBytes, freeBytes } = disk()
       const cpuLoad = loadBetween(before, times)
       before = times
       const [cpu, memoryStall, io] = ['cpu', 'memory', 'io'].map((of) =>
@@ -65,11 +75,7 @@ export function procFacts({ folder, proc = '/proc', supplies = SUPPLIES }: Place
         cpus: times.cpus,
         cpuLoad,
         loadAverage: parseLoad(read('loadavg')),
-        memoryTotalBytes: memory.totalBytes,
-        memoryUsedBytes: memory.usedBytes,
-        diskTotalBytes: totalBytes,
-        diskFreeBytes: freeBytes,
-        ...parseNetwork(read('net/dev')),
+        ...usage(),
         ...(cpu && { cpuPressure: cpu }),
         ...(memoryStall && { memoryPressure: memoryStall }),
         ...(io && { ioPressure: io }),
@@ -79,19 +85,7 @@ export function procFacts({ folder, proc = '/proc', supplies = SUPPLIES }: Place
 
     counters() {
       const { all, busy, stolen } = parseStat(read('stat'))
-      const memory = parseMemory(read('meminfo'))
-      const { totalBytes, freeBytes } = disk()
-      return {
-        cpuAll: all,
-        cpuBusy: busy,
-        cpuStolen: stolen,
-        memoryTotalBytes: memory.totalBytes,
-        memoryUsedBytes: memory.usedBytes,
-        ...parseDisks(read('diskstats')),
-        ...parseNetwork(read('net/dev')),
-        diskTotalBytes: totalBytes,
-        diskFreeBytes: freeBytes,
-      }
+      return { cpuAll: all, cpuBusy: busy, cpuStolen: stolen, ...usage(), ...parseDisks(read('diskstats')) }
     },
 
     listeners: () => SOCKETS.flatMap(([file, protocol]) => parseListeners(read(`net/${file}`), protocol)),

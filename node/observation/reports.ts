@@ -127,7 +127,7 @@ function compare(a: readonly number[], b: readonly number[]): number {
   return 0
 }
 
-export type Some = { has(id: string): boolean }
+type Some = { has(id: string): boolean }
 
 /** Drops the reports of all other peers and sites. */
 export function retain(reports: Reports, peers: Some, sites: Some): void {

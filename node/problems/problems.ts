@@ -7,9 +7,7 @@
 import type { GroupView, JobView, PeerView, ProblemView, SiteView, StatusView, VmView } from '../rpc/views.ts'
 import { describeClock } from '../base/clock-difference.ts'
 import { PAUSED_BY_OPERATOR } from '../reconcile/local-vm.ts'
-import { EMULATION, NO_HYPERVISOR } from './missing-kvm.ts'
 import { listed, shownWithSites } from '../base/text.ts'
-import { capitalised, many } from './phrases.ts'
 
 export type Known = {
   readonly nowMs: number
@@ -106,12 +104,34 @@ const fillsUp =
 
 const row = <C>(made: Row<C>): Row<C> => made
 
-/** A reason may begin with a name that an operator gave. */
-const sentence = (text: string, { jobs, peers, sites, vms }: Known): string =>
-  capitalised(text, [
+/** With a capital and a full stop. The name of a program stays as it is (`qemu-img: …`), and so does one that an operator gave. */
+function sentence(text: string, { jobs, peers, sites, vms }: Known): string {
+  const names = [
     ...[...vms, ...peers, ...sites].map(({ name }) => name),
     ...jobs.map(({ subject }) => subject),
-  ])
+  ]
+  const [word] = /^[a-z]+(?=\s|$)/.exec(text) ?? []
+  const isWord = word !== undefined && !names.includes(word)
+  return `${isWord ? text.charAt(0).toUpperCase() : text.charAt(0)}${text.slice(1)}${/[.!?…]$/.test(text) ? '' : '.'}`
+}
+
+/** The title of a problem of VMs, from what one of them does and what several do. */
+const vmsThat =
+  (one: string, several: string) =>
+  (vms: Cases<VmView>): string =>
+    vms.length === 1
+      ? `${vms[0].name} at ${vms[0].site} ${one}`
+      : `${vms.length} VMs ${several}: ${placesOf(vms)}`
+const reasonsOf = (vms: Cases<VmView>): string =>
+  `${listed(vms.map((vm) => (vm.why === '' ? placeOf(vm) : `${placeOf(vm)}: ${vm.why}`)))}.`
+const resume = (vms: Cases<VmView>): string[] => ['godwit', 'vm', 'resume', ...vms.slice(0, 8).map(placeOf)]
+
+const PRUNE = { next: () => ['godwit', 'image', 'prune', '--dry-run'], does: () => 'see which images can go' }
+const DOCTOR = { next: () => ['godwit', 'doctor'], does: () => 'see why, and what to do' }
+
+/** Hosts that have no KVM, although no operator has configured another accelerator. */
+const withoutKvm = ({ peers }: Known): PeerView[] =>
+  peers.filter((peer) => peer.lacksKvm === true && !isOut(peer))
 
 const gib = (bytes: number): string =>
   bytes < 1024 ** 3
@@ -144,8 +164,7 @@ const disk = (level: Level): Row<PeerView> => ({
     `${listed(peers.map((peer) => roomOf(peer, peers.length > 1)))}. VMs whose disks cannot grow are paused.`,
   due: fullAt,
   on: ([peer]) => peer,
-  next: () => ['godwit', 'image', 'prune', '--dry-run'],
-  does: () => 'see which images can go',
+  ...PRUNE,
 })
 
 const rows = {
@@ -175,8 +194,7 @@ const rows = {
     text: ([{ unwritable }], known) =>
       `${sentence(unwritable, known)} VMs that run go on; this peer accepts no changes.`,
     on: thisPeer,
-    next: () => ['godwit', 'image', 'prune', '--dry-run'],
-    does: () => 'see which images can go',
+    ...PRUNE,
   }),
   'old-version': row<GroupView>({
     level: 'act',
@@ -268,16 +286,13 @@ const rows = {
   'failed-vm': row<VmView>({
     level: 'act',
     of: ({ vms }) => vms.filter((vm) => hasFailed(vm) && !isLost(vm)),
-    title: (vms) =>
-      vms.length === 1
-        ? `${vms[0].name} at ${vms[0].site} does not run`
-        : `${vms.length} VMs do not run: ${placesOf(vms)}`,
+    title: vmsThat('does not run', 'do not run'),
     text: (vms, known) =>
       vms.length === 1
         ? vms[0].why === ''
           ? `Its host, ${vms[0].site}/${vms[0].host}, has the reason.`
           : sentence(vms[0].why, known)
-        : `${listed(vms.map((vm) => (vm.why === '' ? placeOf(vm) : `${placeOf(vm)}: ${vm.why}`)))}.`,
+        : reasonsOf(vms),
     next: (vms) =>
       vms.length > 1
         ? ['godwit', 'vm', 'list', '--filter', 'state=failed']
@@ -294,7 +309,7 @@ const rows = {
         : `${vms[0].name} at ${vms[0].site} ${PASSING.has(vms[0].state) ? `stays ${vms[0].state}` : 'is held up by its host'}`,
     text: (vms, known) =>
       vms.length > 1
-        ? `${listed(vms.map((vm) => (vm.why === '' ? placeOf(vm) : `${placeOf(vm)}: ${vm.why}`)))}.`
+        ? reasonsOf(vms)
         : sentence(
             vms[0].why || `Its host, ${vms[0].site}/${vms[0].host}, knows which step takes so long`,
             known,
@@ -303,17 +318,22 @@ const rows = {
     does: () => 'see the step and the host',
   }),
   'full-disk': disk('act'),
-  'no-hypervisor': row<PeerView>({ level: 'act', ...NO_HYPERVISOR }),
+  'no-hypervisor': row<PeerView>({
+    level: 'act',
+    of: (known) => withoutKvm(known).filter(({ driver }) => driver === 'none'),
+    title: (peers) => `No VM can run on ${placesOf(peers)}`,
+    text: () =>
+      'QEMU is missing there, is older than 7.2, or runs no guest. A host that is to run none says driver: none in its configuration.',
+    on: ([peer]) => peer,
+    ...DOCTOR,
+  }),
 
   'stuck-vm': row<VmView>({
     level: 'act',
     of: ({ vms }) => vms.filter((vm) => isPaused(vm) && vm.why !== '' && vm.why !== PAUSED_BY_OPERATOR),
-    title: (vms) =>
-      vms.length === 1
-        ? `${vms[0].name} at ${vms[0].site} is paused`
-        : `${vms.length} VMs are paused: ${placesOf(vms)}`,
+    title: vmsThat('is paused', 'are paused'),
     text: ([{ why }], known) => `${sentence(why, known)} Nothing in its memory is lost.`,
-    next: (vms) => ['godwit', 'vm', 'resume', ...vms.slice(0, 8).map(placeOf)],
+    next: resume,
     does: () => 'let it go on, once that is repaired',
   }),
 
@@ -329,28 +349,33 @@ const rows = {
   'paused-vm': row<VmView>({
     level: 'watch',
     of: ({ vms }) => vms.filter((vm) => isPaused(vm) && (vm.why === '' || vm.why === PAUSED_BY_OPERATOR)),
-    title: (vms) =>
-      vms.length === 1
-        ? `${vms[0].name} at ${vms[0].site} is paused`
-        : `${vms.length} VMs are paused: ${placesOf(vms)}`,
+    title: vmsThat('is paused', 'are paused'),
     text: ([{ why }], known) =>
       why === '' ? 'It keeps its memory, and does nothing.' : sentence(why, known),
-    next: (vms) => ['godwit', 'vm', 'resume', ...vms.slice(0, 8).map(placeOf)],
+    next: resume,
     does: (vms) => (vms.length === 1 ? 'let it go on' : 'let them go on'),
   }),
   'sleeping-vm': row<VmView>({
     level: 'watch',
     of: ({ vms }) =>
       vms.filter(({ job, state, wanted }) => state === 'asleep' && wanted === 'running' && job === ''),
-    title: (vms) =>
-      vms.length === 1
-        ? `${vms[0].name} at ${vms[0].site} is asleep`
-        : `${vms.length} VMs are asleep: ${placesOf(vms)}`,
+    title: vmsThat('is asleep', 'are asleep'),
     text: () => 'Its operating system has suspended itself. It keeps its memory, and does not answer.',
-    next: (vms) => ['godwit', 'vm', 'resume', ...vms.slice(0, 8).map(placeOf)],
+    next: resume,
     does: (vms) => (vms.length === 1 ? 'wake it' : 'wake them'),
   }),
-  emulation: row<PeerView>({ level: 'watch', ...EMULATION }),
+  emulation: row<PeerView>({
+    level: 'watch',
+    of: (known) => withoutKvm(known).filter(({ driver }) => driver !== 'none'),
+    title: (peers) => `VMs run without KVM on ${placesOf(peers)}`,
+    text: (peers) => {
+      const repaired = placesOf(peers.filter(({ driver }) => driver === 'kvm'))
+      const restart = repaired && ` KVM works on ${repaired} now: a VM gets it when it is restarted.`
+      return `They are emulated, and many times slower.${restart} A host that is to emulate says driver: tcg in its configuration.`
+    },
+    on: ([peer]) => peer,
+    ...DOCTOR,
+  }),
   'root-qemu': row<VmView>({
     level: 'watch',
     of: ({ vms }) => vms.filter((vm) => vm.asRoot === true && !isLost(vm)),
@@ -360,8 +385,7 @@ const rows = {
         : `The QEMUs of ${vms.length} VMs run as root: ${placesOf(vms)}`,
     text: () => 'A guest that breaks out of such a QEMU can read and change all files of its host.',
     on: ([{ host, site }]) => ({ site, name: host }),
-    next: () => ['godwit', 'doctor'],
-    does: () => 'see why, and what to do',
+    ...DOCTOR,
   }),
   'filling-disk': disk('watch'),
   'full-quota': row<number>({
@@ -374,8 +398,7 @@ const rows = {
     text: ([share]) =>
       `${Math.min(100, Math.round(share * 100))} % of their quota are in use. Moves to this host may be refused.`,
     on: thisPeer,
-    next: () => ['godwit', 'image', 'prune', '--dry-run'],
-    does: () => 'see which images can go',
+    ...PRUNE,
   }),
   'failed-move': row<JobView>({
     level: 'watch',
@@ -486,6 +509,6 @@ function cutOffText(sites: Cases<SiteView>): string {
         : `${peers === 2 ? 'Neither' : 'None'} of its ${peers} hosts answers: most likely its line.`
   if (running === 0) return hosts
   const whose = sites.length > 1 ? 'Their' : 'Its'
-  const whom = running === 1 ? `${whose} VM` : `${whose} ${many(running, 'VM')}`
+  const whom = running === 1 ? `${whose} VM` : `${whose} ${running} VMs`
   return `${hosts} ${whom} ran when last seen, and ${running === 1 ? 'runs' : 'run'} on without us.`
 }

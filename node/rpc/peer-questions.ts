@@ -13,7 +13,7 @@ import {
 } from '../../protocols/limits.ts'
 import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
 import { MEASURES } from '../history/tiers.ts'
-import { type Askers, checkTexts, job, VM_ID } from './operations/row.ts'
+import { type Askers, checkTexts, flag, IMAGE_ID, job, named, nothing, VM_ID } from './operations/row.ts'
 import { historyQuestion } from './history-params.ts'
 import { type JobView, jobView, type KeptView, seriesView, vmPage } from './views.ts'
 
@@ -28,7 +28,8 @@ type PeerQuestion = {
 
 const peer = z.strictObject({ name: z.string().min(1).max(64) })
 const count = z.number().min(0)
-const imageId = z.string().regex(/^[0-9a-f]{64}$/)
+const imageId = z.string().regex(IMAGE_ID)
+const imageBytes = count.max(IMAGE_BYTES_MAX)
 const chosenHost = z.object({ host: z.string().max(64) })
 const arriving = {
   vm: z.string().max(64),
@@ -100,14 +101,7 @@ export const PEER_QUESTIONS = {
     params: z.strictObject({
       vm: z.string().max(64),
       from: z.string().max(64),
-      images: z
-        .array(
-          z.strictObject({
-            image: imageId,
-            bytes: z.number().min(0).max(IMAGE_BYTES_MAX),
-          }),
-        )
-        .max(DISKS_MAX),
+      images: z.array(z.strictObject({ image: imageId, bytes: imageBytes })).max(DISKS_MAX),
       memoryBytes: z.number().min(0).optional(),
     }),
     answer: z.object({
@@ -150,13 +144,13 @@ export const PEER_QUESTIONS = {
   },
   /** A move that no peer runs, by the id of its job or by its VM. */
   'job.recorded': {
-    params: z.strictObject({ name: z.string().min(1).max(256) }),
+    params: named,
     answer: z.object({ job: z.custom<JobView>().optional() }),
     askers: 'mesh',
   },
   /** The VM of this site that a name means, for a peer that has not heard of it yet. */
   'vm.find': {
-    params: z.strictObject({ name: z.string().min(1).max(256) }),
+    params: named,
     answer: z.object({
       vm: z
         .object({ id: z.string().regex(VM_ID), name: z.string().max(256), host: z.string().max(64) })
@@ -190,7 +184,7 @@ export const PEER_QUESTIONS = {
     askers: 'mesh',
   },
   'load.read': {
-    params: z.strictObject({}),
+    params: nothing,
     answer: z.object({
       ageMs: count,
       loads: z.record(z.string(), z.partialRecord(z.enum(MEASURES), z.number())),
@@ -210,7 +204,7 @@ export const PEER_QUESTIONS = {
   },
   /** Between this peer and those that it is connected to. */
   'round-trips.read': {
-    params: z.strictObject({}),
+    params: nothing,
     answer: z.object({
       peers: z
         .record(z.string().max(64), z.object({ rttMs: count, loss: count.max(1).optional() }))
@@ -219,7 +213,7 @@ export const PEER_QUESTIONS = {
     askers: 'mesh',
   },
   'image.find': {
-    params: z.strictObject({ name: z.string().min(1).max(256) }),
+    params: named,
     answer: z.array(foundImage),
     askers: 'mesh',
   },
@@ -227,8 +221,8 @@ export const PEER_QUESTIONS = {
   'kept.delete': {
     params: z.strictObject({
       vm: z.string().regex(VM_ID),
-      dryRun: z.boolean().default(false),
-      force: z.boolean().default(false),
+      dryRun: flag,
+      force: flag,
     }),
     answer: z.custom<KeptView>(),
     askers: 'home',
@@ -237,14 +231,7 @@ export const PEER_QUESTIONS = {
   'image.room': {
     params: z.strictObject({
       what: z.string().max(128),
-      images: z
-        .array(
-          z.strictObject({
-            image: imageId,
-            dataBytes: z.number().min(0).max(IMAGE_BYTES_MAX),
-          }),
-        )
-        .max(DISKS_MAX),
+      images: z.array(z.strictObject({ image: imageId, dataBytes: imageBytes })).max(DISKS_MAX),
     }),
     answer: z.unknown(),
     askers: 'site',

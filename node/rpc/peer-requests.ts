@@ -6,12 +6,12 @@
  */
 import { decodeAnswer, encodeAnswer, parseJson } from '../../protocols/ask/answers.ts'
 import { ASK, ask, FIRST_ASK, HOPS_MAX } from '../../protocols/ask/messages.ts'
-import { type Failure, GodwitError } from '../../protocols/errors.ts'
+import type { Failure } from '../../protocols/errors.ts'
 import type { PeerId } from '../../protocols/ids.ts'
 import { REQUEST_KEYS_MAX, REQUEST_MS } from '../../protocols/limits.ts'
 import { type Done, failed, type Outcome } from '../../protocols/outcome.ts'
 import type { Service, Transport } from '../../protocols/transport.ts'
-import type { Call } from './call.ts'
+import { answering, type Call } from './call.ts'
 import { firstReleaseTakes } from './first-release.ts'
 import { refusesEmptied, type Send, toAnyVersion } from './older-peers.ts'
 import type { Answer, Asked, RequestName } from './operations.ts'
@@ -59,16 +59,11 @@ export class PeerRequests implements Rpc {
         const done: Done<unknown> = (outcome) => reply(outcome.ok ? encodeAnswer(outcome.value) : outcome)
         const emptied = refusesEmptied(method, checked)
         if (emptied !== undefined) return reply(failed(emptied))
-        checkPermission(
-          from,
-          method,
-          checked,
-          (refused) =>
-            refused === undefined
-              ? this.answer(method, checked, done, Math.max(1, hops))
-              : reply(failed(refused)),
-          hops,
-        )
+        const decided = (refused: Failure | undefined): void =>
+          refused === undefined
+            ? this.answer(method, checked, done, Math.max(1, hops))
+            : reply(failed(refused))
+        checkPermission(from, method, checked, decided, hops)
       },
     }
     transport.serve(ASK, service)
@@ -81,12 +76,7 @@ export class PeerRequests implements Rpc {
       answer(outcome.ok ? outcome : failed(this.#explain(outcome.failure)))
     const handler = Object.hasOwn(this.#handlers, method) ? this.#handlers[method] : undefined
     if (handler === undefined) return done(failed({ code: 'UNSUPPORTED', what: method }))
-    try {
-      handler(params as never, done, hops)
-    } catch (error) {
-      if (!(error instanceof GodwitError)) throw error
-      done(failed(error.failure))
-    }
+    answering(done, () => handler(params as never, done, hops))
   }
 
   callLocal<M extends RequestName>(method: M, params: Asked<M>, done: Done<Answer<M>>): void {
@@ -127,14 +117,9 @@ export class PeerRequests implements Rpc {
     const frame = ask.encode({ method, params: JSON.stringify(short), hops: hops + 1 })
     const told: Done<Uint8Array> = (outcome) => done(outcome.ok ? decodeAnswer(outcome.value) : outcome)
     const askFirst = (): void => {
+      const what = `${method} with these options on ${peer}, which runs an older godwit,`
       if (firstReleaseTakes(method, short)) this.#transport.request(peer, FIRST_ASK, frame, timeoutMs, told)
-      else
-        done(
-          failed({
-            code: 'UNSUPPORTED',
-            what: `${method} with these options on ${peer}, which runs an older godwit,`,
-          }),
-        )
+      else done(failed({ code: 'UNSUPPORTED', what }))
     }
     if (this.#first.has(peer)) return askFirst()
     this.#transport.request(peer, ASK, frame, timeoutMs, (outcome) => {

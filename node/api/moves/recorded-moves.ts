@@ -17,6 +17,7 @@ import type { Context, Handlers } from '../context.ts'
 import { newJob } from '../../jobs/jobs.ts'
 import { findVm, nameOfPeer } from '../lookup.ts'
 import type { JobView, VmView } from '../../rpc/views.ts'
+import { compare } from '../../base/collections.ts'
 
 type Recorded = {
   readonly m: string
@@ -49,7 +50,7 @@ export function showRecordedMove(
   // Stable: for a move between sites the record of the mesh's log, which decides it, comes first.
   const [move] = recordedMoves(context)
     .filter((each) => namesJob(typed, each.m) || (vm.ok && each.vm === vm.value.id))
-    .toSorted((a, b) => Number(a.m < b.m) - Number(a.m > b.m))
+    .toSorted((a, b) => compare(b.m, a.m))
   if (move === undefined) return done(undefined)
   const job = viewOf(context, move)
   if (move.state === 'intended') return done(job)

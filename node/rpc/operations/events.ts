@@ -4,10 +4,10 @@ import { RECENT_EVENTS_MAX } from '../../../protocols/limits.ts'
 import { timeOfEvent } from '../../../storage/journal.ts'
 import { parsePositions } from '../../events/positions.ts'
 import { EVENT_LEVELS, eventView, journalCheckView, journalView, newsView } from '../views.ts'
-import { nothing, type Rows } from './row.ts'
+import { flag, listOf, type Rows, typedName } from './row.ts'
 
 const isPosition = (id: string): boolean => (timeOfEvent(id) ?? parsePositions(id)) !== undefined
-const name = z.string().min(1).max(256).optional()
+const name = typedName.optional()
 
 const filters = {
   vm: name.describe('events of this VM'),
@@ -56,23 +56,13 @@ export const EVENTS = {
         .string()
         .refine((text) => parsePositions(text) !== undefined, 'must be positions')
         .optional(),
-      whole: z.boolean().default(false),
+      whole: flag,
     }),
     answer: newsView,
     kind: 'events-news',
     changes: false,
     askers: 'mesh',
   },
-  'audit.list': {
-    params: nothing,
-    answer: z.array(journalView),
-    kind: 'journal',
-    changes: false,
-  },
-  'audit.verify': {
-    params: nothing,
-    answer: z.array(journalCheckView),
-    kind: 'journal-check',
-    changes: false,
-  },
+  'audit.list': listOf('journal', journalView),
+  'audit.verify': listOf('journal-check', journalCheckView),
 } as const satisfies Rows

@@ -1,15 +1,10 @@
 /** Operations on Raft groups (operations.ts). */
 import { z } from 'zod'
 import { cutView, groupView, healthView, snapshotView, transferView } from '../views.ts'
-import { group, nothing, type Rows } from './row.ts'
+import { flag, group, listOf, type Rows, typedName } from './row.ts'
 
 export const GROUPS = {
-  'raft.list': {
-    params: nothing,
-    answer: z.array(groupView),
-    kind: 'group',
-    changes: false,
-  },
+  'raft.list': listOf('group', groupView),
   'raft.health': {
     params: z.strictObject({ group }),
     answer: z.array(healthView),
@@ -17,15 +12,9 @@ export const GROUPS = {
     changes: false,
     askers: 'mesh',
   },
-  'raft.cuts': {
-    params: nothing,
-    answer: z.array(cutView),
-    kind: 'raft-cut',
-    changes: false,
-    askers: 'mesh',
-  },
+  'raft.cuts': { ...listOf('raft-cut', cutView), askers: 'mesh' },
   'raft.transfer': {
-    params: z.strictObject({ group, to: z.string().min(1).max(256), dryRun: z.boolean().default(false) }),
+    params: z.strictObject({ group, to: typedName, dryRun: flag }),
     answer: transferView,
     kind: 'raft-transfer',
     changes: true,

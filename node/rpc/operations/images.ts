@@ -3,16 +3,10 @@ import { z } from 'zod'
 import { NAME_LENGTH_MAX, TORRENT_PEERS_NAMED_MAX, TRACKERS_MAX } from '../../../protocols/limits.ts'
 import { EXPORT_FORMATS, IMAGE_FORMATS } from '../../../storage/images/image-reader.ts'
 import { imageView, keptView, locationView, pinView, planView, pruneItem } from '../views.ts'
-import { bwlimit, imageById, job, named, nothing, sources, type Rows } from './row.ts'
+import { bwlimit, flag, imageById, listOf, named, type Rows, sources, startsJob, typedName } from './row.ts'
 
 export const IMAGES = {
-  'image.list': {
-    params: nothing,
-    answer: z.array(imageView),
-    kind: 'image',
-    changes: false,
-    path: '/v1/images',
-  },
+  'image.list': { ...listOf('image', imageView), path: '/v1/images' },
   'image.show': { params: named, answer: imageView, kind: 'image', changes: false },
   'image.import': {
     params: named.extend({
@@ -22,18 +16,16 @@ export const IMAGES = {
         .default('auto')
         .describe('raw takes any bytes'),
       file: z.string().max(4096).default('').describe('which file of a torrent or archive that has several'),
-      replace: z.boolean().default(false).describe('make a new version of an image that has the name'),
+      replace: flag.describe('make a new version of an image that has the name'),
       peers: z.array(z.string().max(64)).max(TORRENT_PEERS_NAMED_MAX).default([]),
-      dht: z.boolean().default(false),
+      dht: flag,
       checksum: z
         .string()
         .regex(/^(|sha256:[0-9a-fA-F]{64}|sha512:[0-9a-fA-F]{128})$/, 'must be sha256:HEX or sha512:HEX')
         .default(''),
       bwlimit,
     }),
-    answer: job,
-    kind: 'job-started',
-    changes: true,
+    ...startsJob,
     reaches: 'files',
   },
   'image.locations': {
@@ -54,20 +46,16 @@ export const IMAGES = {
       as: z.string().max(NAME_LENGTH_MAX).default('').describe('name at this site; empty: the same name'),
       bwlimit,
     }),
-    answer: job,
-    kind: 'job-started',
-    changes: true,
+    ...startsJob,
   },
   'image.publish': {
     params: named.extend({
       path: z.string().min(1).max(4096).describe('where to write the .torrent'),
       listen: z.string().max(64).default('').describe('ADDRESS:PORT; empty: torrent.listen'),
       trackers: z.array(z.string().max(1_024)).max(TRACKERS_MAX).default([]),
-      private: z.boolean().default(false),
+      private: flag,
     }),
-    answer: job,
-    kind: 'job-started',
-    changes: true,
+    ...startsJob,
     reaches: 'files',
   },
   'image.unpublish': {
@@ -81,14 +69,12 @@ export const IMAGES = {
       path: z.string().min(1).max(4096),
       format: z.enum(EXPORT_FORMATS).default('raw'),
     }),
-    answer: job,
-    kind: 'job-started',
-    changes: true,
+    ...startsJob,
     reaches: 'files',
   },
-  'image.verify': { params: named, answer: job, kind: 'job-started', changes: true },
+  'image.verify': { params: named, ...startsJob },
   'image.pin': {
-    params: named.extend({ peer: z.string().min(1).max(256).optional(), undo: z.boolean().default(false) }),
+    params: named.extend({ peer: typedName.optional(), undo: flag }),
     answer: pinView,
     kind: 'image-pin',
     changes: true,
@@ -103,7 +89,7 @@ export const IMAGES = {
     changes: true,
   },
   'image.remove': {
-    params: named.extend({ dryRun: z.boolean().default(false) }),
+    params: named.extend({ dryRun: flag }),
     answer: z.object({
       id: z.string(),
       name: z.string(),
@@ -114,32 +100,19 @@ export const IMAGES = {
     kind: 'image-removed',
     changes: true,
   },
-  'image.kept': {
-    params: nothing,
-    answer: z.array(keptView),
-    kind: 'kept-copy',
-    changes: false,
-  },
+  'image.kept': listOf('kept-copy', keptView),
   'image.kept.delete': {
     params: named.extend({
-      dryRun: z.boolean().default(false),
-      force: z
-        .boolean()
-        .default(false)
-        .describe('also if no other peer is known to have the same data, which may be lost then'),
-      peer: z
-        .string()
-        .min(1)
-        .max(256)
-        .optional()
-        .describe('another peer that keeps it; `name` is then the id of its VM'),
+      dryRun: flag,
+      force: flag.describe('also if no other peer is known to have the same data, which may be lost then'),
+      peer: typedName.optional().describe('another peer that keeps it; `name` is then the id of its VM'),
     }),
     answer: keptView,
     kind: 'kept-copy',
     changes: true,
   },
   'image.prune': {
-    params: z.strictObject({ dryRun: z.boolean().default(false), force: z.boolean().default(false) }),
+    params: z.strictObject({ dryRun: flag, force: flag }),
     answer: z.array(pruneItem),
     kind: 'prune-item',
     changes: true,

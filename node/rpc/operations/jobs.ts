@@ -1,16 +1,10 @@
 /** Operations on jobs (operations.ts). */
 import { z } from 'zod'
 import { jobView } from '../views.ts'
-import { named, nothing, type Rows } from './row.ts'
+import { flag, listOf, named, nothing, type Rows } from './row.ts'
 
 export const JOBS = {
-  'job.list': {
-    params: nothing,
-    answer: z.array(jobView),
-    kind: 'job',
-    changes: false,
-    path: '/v1/jobs',
-  },
+  'job.list': { ...listOf('job', jobView), path: '/v1/jobs' },
   'job.list-all': {
     params: nothing,
     answer: z.object({
@@ -23,7 +17,7 @@ export const JOBS = {
   },
   'job.show': { params: named, answer: jobView, kind: 'job', changes: false, askers: 'mesh' },
   'job.cancel': {
-    params: named.extend({ force: z.boolean().default(false) }),
+    params: named.extend({ force: flag }),
     answer: jobView,
     kind: 'job',
     changes: true,

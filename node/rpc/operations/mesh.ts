@@ -16,7 +16,7 @@ import {
   tokenView,
 } from '../views.ts'
 import { historyParams } from '../history-params.ts'
-import { createdToken, named, nothing, type Rows, tokenOrder } from './row.ts'
+import { createdToken, flag, listOf, named, nothing, type Rows, tokenOrder, typedName } from './row.ts'
 
 export const MESH = {
   status: {
@@ -27,27 +27,16 @@ export const MESH = {
     path: '/v1/status',
   },
   problems: {
-    params: nothing,
-    answer: z.array(problemView),
-    kind: 'problem',
-    changes: false,
+    ...listOf('problem', problemView),
     path: '/v1/problems',
     summary: 'what an operator should look at, the worst first; part of godwit status -o json',
   },
   links: {
-    params: nothing,
-    answer: z.array(linkView),
-    kind: 'link',
-    changes: false,
+    ...listOf('link', linkView),
     path: '/v1/links',
     summary: 'the links between sites, the busiest first',
   },
-  'round-trips': {
-    params: nothing,
-    answer: z.array(roundTripView),
-    kind: 'round-trip',
-    changes: false,
-  },
+  'round-trips': listOf('round-trip', roundTripView),
 
   'alert.test': {
     params: nothing,
@@ -65,21 +54,9 @@ export const MESH = {
     takesQuery: true,
   },
 
-  top: {
-    params: nothing,
-    answer: z.array(loadView),
-    kind: 'load',
-    changes: false,
-    path: '/v1/top',
-  },
+  top: { ...listOf('load', loadView), path: '/v1/top' },
 
-  'peer.list': {
-    params: nothing,
-    answer: z.array(peerView),
-    kind: 'peer',
-    changes: false,
-    path: '/v1/peers',
-  },
+  'peer.list': { ...listOf('peer', peerView), path: '/v1/peers' },
   'peer.show': {
     params: named,
     answer: peerView,
@@ -89,9 +66,9 @@ export const MESH = {
   },
   'peer.drain': {
     params: named.extend({
-      undo: z.boolean().default(false),
-      dryRun: z.boolean().default(false),
-      moveTo: named.shape.name.optional().describe('move its VMs to this peer or site, or auto'),
+      undo: flag,
+      dryRun: flag,
+      moveTo: typedName.optional().describe('move its VMs to this peer or site, or auto'),
     }),
     answer: peerView.extend({
       job: z
@@ -104,29 +81,18 @@ export const MESH = {
     changes: true,
   },
   'peer.remove': {
-    params: named.extend({ force: z.boolean().default(false), dryRun: z.boolean().default(false) }),
+    params: named.extend({ force: flag, dryRun: flag }),
     answer: removalView,
     kind: 'peer-removal',
     changes: true,
   },
 
-  'peer.dial-backs': {
-    params: nothing,
-    answer: z.array(dialBack),
-    kind: 'dial-back',
-    changes: false,
-  },
+  'peer.dial-backs': listOf('dial-back', dialBack),
 
-  'site.list': {
-    params: nothing,
-    answer: z.array(siteView),
-    kind: 'site',
-    changes: false,
-    path: '/v1/sites',
-  },
+  'site.list': { ...listOf('site', siteView), path: '/v1/sites' },
 
   'site.remove': {
-    params: named.extend({ force: z.boolean().default(false), dryRun: z.boolean().default(false) }),
+    params: named.extend({ force: flag, dryRun: flag }),
     answer: siteView,
     kind: 'site',
     changes: true,
@@ -156,11 +122,6 @@ export const MESH = {
     kind: 'token-created',
     changes: true,
   },
-  'token.list': {
-    params: nothing,
-    answer: z.array(tokenView),
-    kind: 'token',
-    changes: false,
-  },
+  'token.list': listOf('token', tokenView),
   'token.revoke': { params: named, answer: tokenView, kind: 'token', changes: true },
 } as const satisfies Rows

@@ -1,6 +1,6 @@
 /** Operations on operators at other machines (operations.ts). */
 import { z } from 'zod'
-import { createdToken, named, nothing, type Rows, tokenOrder } from './row.ts'
+import { createdToken, listOf, named, type Rows, tokenOrder } from './row.ts'
 import { withSite } from '../views.ts'
 
 const operatorView = z.object({
@@ -14,6 +14,13 @@ const operatorView = z.object({
 })
 export type OperatorView = z.infer<typeof operatorView>
 
+const place = z.object({
+  id: z.string(),
+  name: z.string(),
+  site: z.string(),
+  addresses: z.array(z.string()).describe('host:port for operators'),
+})
+
 export const OPERATORS = {
   'token.create-operator': {
     params: z.strictObject(tokenOrder),
@@ -21,29 +28,12 @@ export const OPERATORS = {
     kind: 'token-created',
     changes: true,
   },
-  'operator.list': {
-    params: nothing,
-    answer: z.array(operatorView),
-    kind: 'operator',
-    changes: false,
-  },
+  'operator.list': listOf('operator', operatorView),
   'operator.remove': {
     params: named,
     answer: operatorView,
     kind: 'operator',
     changes: true,
   },
-  'operator.places': {
-    params: nothing,
-    answer: z.array(
-      z.object({
-        id: z.string(),
-        name: z.string(),
-        site: z.string(),
-        addresses: z.array(z.string()).describe('host:port for operators'),
-      }),
-    ),
-    kind: 'place',
-    changes: false,
-  },
+  'operator.places': listOf('place', place),
 } as const satisfies Rows

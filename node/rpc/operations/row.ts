@@ -38,7 +38,11 @@ export type Operation = {
 }
 
 export const nothing = z.strictObject({})
-export const named = z.strictObject({ name: z.string().min(1).max(256) })
+/** What an operator typed for a VM, an image, a peer or the like. */
+export const typedName = z.string().min(1).max(256)
+export const named = z.strictObject({ name: typedName })
+/** Off unless it is given. */
+export const flag = z.boolean().default(false)
 /** Of a token that is used once. */
 export const tokenOrder = {
   expiryMs: z
@@ -52,7 +56,7 @@ export const createdToken = z.object({ token: z.string(), id: z.string(), expire
 export const group = z.string().min(1).max(96).default('mesh')
 export const job = z.object({ job: z.string() })
 export const sources = z
-  .array(z.string().min(1).max(256))
+  .array(typedName)
   .max(SOURCES_MAX)
   .default([])
   .describe('fetch from these peers only; empty: from every peer that has it')
@@ -74,6 +78,10 @@ export const VM_ID = /^[0-9a-z]{8}-[0-9A-HJKMNP-TV-Z]{26}$/
 export const IMAGE_ID = /^[0-9a-f]{64}$/
 export const vmById = z.looseObject({ name: z.string().regex(VM_ID) })
 export const imageById = z.looseObject({ name: z.string().regex(IMAGE_ID), peer: z.never().optional() })
+/** Lists everything of a kind. */
+export const listOf = <const K extends string, V extends z.ZodType>(kind: K, view: V) =>
+  ({ params: nothing, answer: z.array(view), kind, changes: false }) as const
+export const startsJob = { answer: job, kind: 'job-started', changes: true } as const
 /** Typed at any peer, answered at the VM's site or host. */
 export const onVm = { askers: 'mesh', passed: vmById, foundIn: ['site'] } as const
 export const changesVm = { ...onVm, changes: true, shownBy: 'godwit vm show' } as const

@@ -1,7 +1,7 @@
 /** Operations that reach into a guest (operations.ts). */
 import { z } from 'zod'
 import type { Channel } from '../../../protocols/transport.ts'
-import { named, nothing, onVm, type Rows } from './row.ts'
+import { flag, named, nothing, onVm, type Rows } from './row.ts'
 
 /** `by`: the operator, as others read it. */
 const visit = named.extend({ by: z.string().max(64).default('') })
@@ -12,6 +12,13 @@ const ticket = z.object({
   vm: z.string(),
   ticket: z.string(),
 })
+const entersGuest = {
+  answer: ticket,
+  kind: 'guest-ticket',
+  changes: true,
+  reaches: 'guest',
+  ...onVm,
+} as const
 
 export const VM_ACCESS = {
   'vm.logs': {
@@ -33,28 +40,13 @@ export const VM_ACCESS = {
     ...onVm,
   },
   'vm.console': {
-    params: visit.extend({ take: z.boolean().default(false), watch: z.boolean().default(false) }),
-    answer: ticket,
-    kind: 'guest-ticket',
-    changes: true,
-    reaches: 'guest',
-    ...onVm,
+    params: visit.extend({ take: flag, watch: flag }),
+    ...entersGuest,
   },
-  'vm.screen': {
-    params: visit,
-    answer: ticket,
-    kind: 'guest-ticket',
-    changes: true,
-    reaches: 'guest',
-    ...onVm,
-  },
+  'vm.screen': { params: visit, ...entersGuest },
   'vm.exec': {
     params: visit.extend({ command: z.array(z.string().max(16_384)).min(1).max(256) }),
-    answer: ticket,
-    kind: 'guest-ticket',
-    changes: true,
-    reaches: 'guest',
-    ...onVm,
+    ...entersGuest,
   },
   'vm.addresses': {
     params: named,

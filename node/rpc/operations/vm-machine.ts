@@ -1,7 +1,7 @@
 /** Operations that change a VM's spec, or tell what specs a host can run (operations.ts). */
 import { z } from 'zod'
 import { withSite } from '../views.ts'
-import { changesVm, named, nothing, type Rows } from './row.ts'
+import { changesVm, flag, named, nothing, type Rows } from './row.ts'
 
 const abilities = z.object({
   machines: z.array(z.number()).describe('layouts of virtual machines'),
@@ -20,7 +20,7 @@ export const VM_MACHINE = {
       changes: z
         .record(z.string().max(64), z.unknown())
         .describe('merge patch (RFC 7396) for the spec: null removes a key'),
-      dryRun: z.boolean().default(false),
+      dryRun: flag,
       /** Between peers (older-peers.ts). */
       intact: z.literal(true).optional(),
     }),

@@ -1,35 +1,23 @@
 /** Operations that start, stop, pause and restart guests (operations.ts). */
-import { z } from 'zod'
 import { vmView } from '../views.ts'
-import { changesVm, named, type Rows } from './row.ts'
+import { changesVm, flag, named, type Rows } from './row.ts'
+
+const power = { params: named, answer: vmView, kind: 'vm', ...changesVm } as const
+const ending = { ...power, params: named.extend({ kill: flag }) } as const
 
 export const VM_POWER = {
   'vm.start': {
+    ...power,
     params: named.extend({
-      force: z
-        .boolean()
-        .default(false)
-        .describe('the operator is certain that the VM runs on no other host, although no log confirms it'),
+      force: flag.describe(
+        'the operator is certain that the VM runs on no other host, although no log confirms it',
+      ),
     }),
-    answer: vmView,
-    kind: 'vm',
-    ...changesVm,
     isRepeatable: true,
   },
-  'vm.stop': {
-    params: named.extend({ kill: z.boolean().default(false) }),
-    answer: vmView,
-    kind: 'vm',
-    ...changesVm,
-    isRepeatable: true,
-  },
-  'vm.restart': {
-    params: named.extend({ kill: z.boolean().default(false) }),
-    answer: vmView,
-    kind: 'vm',
-    ...changesVm,
-  },
-  'vm.reset': { params: named, answer: vmView, kind: 'vm', ...changesVm },
-  'vm.pause': { params: named, answer: vmView, kind: 'vm', ...changesVm },
-  'vm.resume': { params: named, answer: vmView, kind: 'vm', ...changesVm },
+  'vm.stop': { ...ending, isRepeatable: true },
+  'vm.restart': ending,
+  'vm.reset': power,
+  'vm.pause': power,
+  'vm.resume': power,
 } as const satisfies Rows

@@ -4,7 +4,19 @@ import { MOVES_AHEAD_MAX, SITE_VMS_MAX } from '../../../protocols/limits.ts'
 import { newSpec, vmSpec } from '../../vm/spec.ts'
 import { moveForecast, moveWarnings, vmView, withSite } from '../views.ts'
 import { interfaceName } from '../../config/interface-name.ts'
-import { bwlimit, changesVm, checkTexts, job, named, nothing, onVm, type Rows, vmById } from './row.ts'
+import {
+  bwlimit,
+  changesVm,
+  checkTexts,
+  flag,
+  job,
+  listOf,
+  named,
+  onVm,
+  type Rows,
+  startsJob,
+  typedName,
+} from './row.ts'
 
 const minuteOfDay = z
   .int()
@@ -12,7 +24,7 @@ const minuteOfDay = z
   .max(24 * 60)
 
 const moveParams = named.extend({
-  to: z.string().min(1).max(256).describe('a peer, a site, or auto'),
+  to: typedName.describe('a peer, a site, or auto'),
   mode: z.enum(['auto', 'live', 'warm', 'cold']).default('auto'),
   after: z
     .array(z.ulid())
@@ -44,6 +56,15 @@ const moveParams = named.extend({
   ifCheckFails: z.enum(['return', 'stay']).optional().describe('what the VM does after a failed check'),
 })
 
+const forecast = {
+  params: moveParams,
+  answer: moveForecast,
+  kind: 'move-forecast',
+  changes: false,
+  ...onVm,
+  foundIn: ['mesh', 'site'],
+} as const
+
 export const VMS = {
   'vm.list': {
     params: z.strictObject({
@@ -67,15 +88,14 @@ export const VMS = {
     kind: 'user-data',
     changes: false,
     secret: true,
+    ...onVm,
     askers: 'destination',
-    passed: vmById,
-    foundIn: ['site'],
   },
   'vm.create': {
     params: z.strictObject({
       spec: newSpec,
       start: z.boolean().default(true),
-      dryRun: z.boolean().default(false),
+      dryRun: flag,
     }),
     answer: z.object({ id: z.string(), name: z.string(), host: z.string(), epoch: z.string() }),
     kind: 'vm-placement',
@@ -84,10 +104,7 @@ export const VMS = {
   },
   'vm.delete': {
     params: named.extend({
-      force: z
-        .boolean()
-        .default(false)
-        .describe('if its host is unreachable, delete the VM without it: the host is gone for good'),
+      force: flag.describe('if its host is unreachable, delete the VM without it: the host is gone for good'),
     }),
     answer: z.object({
       id: z.string(),
@@ -101,15 +118,10 @@ export const VMS = {
   },
   'vm.move-batch': {
     params: moveParams.omit({ name: true, after: true }).extend({
-      names: z.array(named.shape.name).min(1).max(SITE_VMS_MAX),
-      isEager: z
-        .boolean()
-        .default(false)
-        .describe('start all moves at once; their guests change hosts in order'),
+      names: z.array(typedName).min(1).max(SITE_VMS_MAX),
+      isEager: flag.describe('start all moves at once; their guests change hosts in order'),
     }),
-    answer: job,
-    kind: 'job-started',
-    changes: true,
+    ...startsJob,
   },
   'vm.move': {
     params: moveParams.extend({
@@ -124,30 +136,8 @@ export const VMS = {
     foundIn: ['mesh', 'site'],
     shownBy: 'godwit job watch',
   },
-  'vm.forecast': {
-    params: moveParams,
-    answer: moveForecast,
-    kind: 'move-forecast',
-    changes: false,
-    askers: 'mesh',
-    passed: vmById,
-    foundIn: ['mesh', 'site'],
-  },
+  'vm.forecast': forecast,
   /** A forecast that tries the checks too. */
-  'vm.rehearse': {
-    params: moveParams,
-    answer: moveForecast,
-    kind: 'move-forecast',
-    changes: false,
-    reaches: 'guest',
-    askers: 'mesh',
-    passed: vmById,
-    foundIn: ['mesh', 'site'],
-  },
-  'vm.plan': {
-    params: nothing,
-    answer: z.array(z.object({ vm: z.string(), operation: z.string(), why: z.string() })),
-    kind: 'operation',
-    changes: false,
-  },
+  'vm.rehearse': { ...forecast, reaches: 'guest' },
+  'vm.plan': listOf('operation', z.object({ vm: z.string(), operation: z.string(), why: z.string() })),
 } as const satisfies Rows
