@@ -244,7 +244,9 @@ class Trial {
   #ended(id: string, limitMs: number): Promise<JobView> {
     return this.#until(`job ${id}`, limitMs, async () => {
       // Another site reports a new job a moment later.
-      const job = await this.#askUnless<JobView>(['NOT_FOUND', 'TIMEOUT'], 'job.show', { name: id })
+      const job = await this.#askUnless<JobView>(['NOT_FOUND', 'JOB_UNWATCHED', 'TIMEOUT'], 'job.show', {
+        name: id,
+      })
       return job?.state === 'running' ? undefined : job
     })
   }

@@ -81,7 +81,7 @@ export class JobSight {
       const failure = failureOf(error)
       if (failure.code === 'TIMEOUT' || failure.code === 'PEER_BUSY') return undefined
       if (isPeerAway(failure)) return this.#withoutOwnPeer(failure)
-      if (failure.code !== 'NOT_FOUND' || this.#kind === undefined) throw error
+      if (!['NOT_FOUND', 'JOB_UNWATCHED'].includes(failure.code) || this.#kind === undefined) throw error
       return this.#withoutJob()
     }
     if (job.recorded !== true) return (this.#last = job)

@@ -159,8 +159,9 @@ const ACTIONS: Readonly<Record<Action, (turn: Turn) => void>> = {
     }
     const answered: Done<JobView> = (outcome) => {
       if (outcome.ok && outcome.value.recorded !== true) return seen(outcome.value)
-      if (!outcome.ok && outcome.failure.code === 'NOT_FOUND' && step.state === 'asked')
-        return end({ state: 'cancelled' })
+      // Where this peer asks itself, it also asks the others, and some may not answer.
+      const isMissing = !outcome.ok && ['NOT_FOUND', 'JOB_UNWATCHED'].includes(outcome.failure.code)
+      if (isMissing && step.state === 'asked') return end({ state: 'cancelled' })
       // The logs may have the end of the job, but not that of its checks.
       rpc.callLocal('job.show', { name }, (logged) => {
         const isKnown = logged.ok && isOver(logged.value) && !('checks' in JSON.parse(plan.terms || '{}'))

@@ -13,6 +13,8 @@ import { namesJob, showRecordedMove } from '../moves/recorded-moves.ts'
 import type { JobView } from '../../rpc/views.ts'
 import { gatherJobs } from './list.ts'
 import { cancelPlan, showPlans } from './plans.ts'
+import { listed } from '../../base/text.ts'
+import { uniqueNameOf } from '../lookup.ts'
 
 const REFUSALS: ReadonlySet<string> = new Set<Code>([
   'ILLEGAL_STATE',
@@ -23,6 +25,7 @@ const REFUSALS: ReadonlySet<string> = new Set<Code>([
 ])
 /** A peer that fails with one of these may have the job. */
 const SILENCES: ReadonlySet<string> = new Set<Code>(['TIMEOUT', 'PEER_BUSY'])
+const ABSENCES: ReadonlySet<string> = new Set<Code>(['PEER_UNREACHABLE', 'STOPPING'])
 
 export const ONE_JOB = {
   'job.show'(context, call) {
@@ -75,6 +78,8 @@ function withJob(
   const site = new Set(peersOfSite(agreement.mesh.state, config.identity.site))
   const peers = ports.transport.connected().toSorted((a, b) => Number(site.has(b)) - Number(site.has(a)))
   let silence: Failure | undefined
+  const absent = new Set(Object.keys(agreement.mesh.state.peers))
+  absent.delete(config.identity.peer)
   const fromRecords = (recorded: JobView | undefined): void => {
     // The logs know nothing of checks that the silent peer may still make.
     if (recorded?.id === name) return silence === undefined ? here(recorded) : done(failed(silence))
@@ -82,6 +87,7 @@ function withJob(
       const ended = found.find(({ state }) => state !== 'running')
       if (ended !== undefined && ended.id >= (recorded?.id ?? '')) return here(ended)
       if (recorded !== undefined && silence === undefined) return here(recorded)
+      if (absent.size > 0) return done(failed(silence ?? unanswered(context, name, absent)))
       const silent = missing.length > 0 && { silent: missing.slice(0, 8) }
       done(failed(silence ?? { code: 'NOT_FOUND', what: 'job', name, ...silent }))
     })
@@ -93,11 +99,19 @@ function withJob(
       // It has the job, and refuses.
       if (outcome.ok || REFUSALS.has(outcome.failure.code)) return done(outcome)
       if (SILENCES.has(outcome.failure.code)) silence = outcome.failure
+      if (!ABSENCES.has(outcome.failure.code)) absent.delete(peer)
       ask(index + 1)
     }
     rpc.forward(peer, { method, params, done: answered, hops: 0 })
   }
   ask(0)
+}
+
+/** A job is not found only if every peer has said so. */
+function unanswered(context: Context, job: string, absent: ReadonlySet<PeerId>): Failure {
+  const [peer = '', ...others] = [...absent].map((id) => uniqueNameOf(context, id)).toSorted()
+  const who = others.length === 0 ? 'it does' : `${listed(['it', ...others])} do`
+  return { code: 'JOB_UNWATCHED', job, peer, meanwhile: `${who} not answer, and no other peer has that job` }
 }
 
 /** In this peer's logs, else in those of the other sites: a move inside a site is in that site's log alone. */

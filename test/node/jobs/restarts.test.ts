@@ -84,9 +84,15 @@ test('a pull goes on, another job says what to type, and every peer lists both',
   )
   t.deepEqual(missing, ['aa-2'])
   t.is(shown(mesh, 'aa-1', 'base').id, exported)
-  t.like(mesh.answer('aa-1', 'job.show', { name: 'nothing' }), {
-    failure: { code: 'NOT_FOUND', silent: ['aa-2'] },
-  })
+  for (const at of ['aa-1', 'bb-1'])
+    for (const method of ['job.show', 'job.cancel'] as const)
+      t.like(mesh.answer(at, method, { name: 'nothing' }), {
+        failure: {
+          code: 'JOB_UNWATCHED',
+          peer: 'aa-2',
+          meanwhile: 'it does not answer, and no other peer has that job',
+        },
+      })
 
   const many = mesh.context('bb-1').jobs
   for (let at = 0; at < 500; at++) many.begin(`01JD${String(at).padStart(22, '0')}`, 'image-verify', 'base')
