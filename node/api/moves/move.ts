@@ -21,9 +21,10 @@ import { specOf } from '../../vm/stored-spec.ts'
 import type { Context, Handlers } from '../context.ts'
 import { atHost, refuse } from '../forwarding.ts'
 import { connectedOf, findTarget, nameOfPeer } from '../lookup.ts'
-import type { CallOf, Params } from '../../rpc/operations.ts'
+import type { Params } from '../../rpc/operations.ts'
 import type { MoveForecast } from '../../rpc/views.ts'
 import { guestOf } from '../vms/access.ts'
+import type { Call } from '../../rpc/call.ts'
 
 /** What the record of its job keeps of a move, until the logs have it. */
 export type MoveOrder = { readonly vm: VmId; readonly epoch: SiteVm['epoch']; readonly to: Order }
@@ -98,7 +99,7 @@ export function beginAgain(
   return 'begun'
 }
 
-function forecastMove(context: Context, call: CallOf<'vm.forecast'>): void {
+function forecastMove(context: Context, call: Call<Params<'vm.forecast'>, MoveForecast>): void {
   const { params, done } = call
   atHost(context, call, (vm) =>
     check(context, vm, params, (checked) => {

@@ -344,6 +344,13 @@ const AWAY: [what: string, argv: string[], replies: Replies, exit: number, said:
     /goes on when it is back[^]*in sight again[^]*moved web in/,
   ],
   [
+    'a move whose source does not answer for a while',
+    MOVE,
+    looks(jobView, refusing({ code: 'JOB_UNWATCHED', job: jobView.id, peer: 'crane', meanwhile: '' }), done),
+    0,
+    /moved web in/,
+  ],
+  [
     'a move that was taken meanwhile',
     MOVE,
     looks(jobView, stopping, noJob, recordedDone),
