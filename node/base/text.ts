@@ -67,3 +67,6 @@ export function listed(names: readonly string[]): string {
   const shown = rest > 1 ? [...names.slice(0, NAMES_MAX), `${rest} more`] : names
   return shown.length < 2 ? (shown[0] ?? '') : `${shown.slice(0, -1).join(', ')} and ${shown.at(-1)}`
 }
+
+/** Makes the message of a library a part of a sentence. */
+export const lowerFirst = (text: string): string => text.charAt(0).toLowerCase() + text.slice(1)

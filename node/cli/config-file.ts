@@ -7,7 +7,7 @@ import { dirname } from 'node:path'
 import { stringify } from 'yaml'
 import { writeWhole } from '../../storage/files/durable.ts'
 import type { Read, Typed } from '../config/config.ts'
-import { CONFIG_KEYS, defaultConfigFile, type Flags, type Key } from '../config/config-keys.ts'
+import { CONFIG_KEYS, defaultConfigFile, type Flags, type Key, nested } from '../config/config-keys.ts'
 import type { Io } from './invocation.ts'
 import { makeFolder } from '../../storage/files/folders.ts'
 
@@ -40,12 +40,6 @@ const HEAD = `# Options of this peer, as godwit init or godwit join got them. Af
 
 /** The keys in the order of the manual; empty for none. */
 function yamlOf(typed: Typed): string {
-  const file: Record<string, unknown> = {}
-  for (const { key } of CONFIG_KEYS) {
-    if (!typed.has(key) || KEPT_ELSEWHERE.has(key)) continue
-    const [outer, inner] = key.split('.') as [string, string?]
-    if (inner === undefined) file[outer] = typed.get(key)
-    else file[outer] = { ...(file[outer] as object | undefined), [inner]: typed.get(key) }
-  }
-  return Object.keys(file).length === 0 ? '' : stringify(file)
+  const keys = CONFIG_KEYS.filter(({ key }) => typed.has(key) && !KEPT_ELSEWHERE.has(key))
+  return keys.length === 0 ? '' : stringify(nested(keys.map(({ key }) => [key, typed.get(key)] as const)))
 }

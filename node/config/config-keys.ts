@@ -4,12 +4,13 @@
  */
 import { join } from 'node:path'
 
-export type ConfigKey = {
+type Row = {
   /** In the file; a dot separates levels. */
   readonly key: string
-  readonly env: string
-  /** Without its dashes. */
-  readonly flag: string
+  /** Only if it does not follow from the key: `http.certFile` has GODWIT_HTTP_CERT_FILE. */
+  readonly env?: string
+  /** Without its dashes; only if it does not follow from the key: `http.certFile` has --http-cert-file. */
+  readonly flag?: string
   /** How the text of a flag or variable is read; commas separate lists. */
   readonly kind: 'text' | 'path' | 'list' | 'number' | 'boolean' | 'labels' | 'limits'
   /** Of a boolean: what the peer does when it is true. */
@@ -18,43 +19,33 @@ export type ConfigKey = {
   readonly otherwise: string
 }
 
-export const CONFIG_KEYS = [
+const ROWS = [
   {
     key: 'dataDir',
-    env: 'GODWIT_DATA_DIR',
-    flag: 'data-dir',
     kind: 'path',
     summary: 'data folder of this peer',
     otherwise: '/var/lib/godwit for root, ~/.local/share/godwit for others',
   },
   {
     key: 'markDir',
-    env: 'GODWIT_MARK_DIR',
-    flag: 'mark-dir',
     kind: 'path',
     summary: 'folder of the mark that detects an old copy of dataDir; keep it out of backups of dataDir',
     otherwise: '/var/lib/godwit-marks for root, ~/.local/state/godwit/marks for others',
   },
   {
     key: 'socket',
-    env: 'GODWIT_SOCKET',
-    flag: 'socket',
     kind: 'path',
     summary: 'Unix socket for commands',
     otherwise: 'control.sock in dataDir',
   },
   {
     key: 'operatorGroup',
-    env: 'GODWIT_OPERATOR_GROUP',
-    flag: 'operator-group',
     kind: 'text',
     summary: 'Unix group, by name or number, whose members may use every command',
     otherwise: 'godwit, if the host has it and the peer runs as root',
   },
   {
     key: 'viewerGroup',
-    env: 'GODWIT_VIEWER_GROUP',
-    flag: 'viewer-group',
     kind: 'text',
     summary:
       'Unix group, by name or number, whose members may use commands that change nothing and show no secret',
@@ -62,16 +53,12 @@ export const CONFIG_KEYS = [
   },
   {
     key: 'viewerSocket',
-    env: 'GODWIT_VIEWER_SOCKET',
-    flag: 'viewer-socket',
     kind: 'path',
     summary: 'Unix socket for the commands of that group',
     otherwise: '/run/godwit/viewer.sock',
   },
   {
     key: 'guestAccess',
-    env: 'GODWIT_GUEST_ACCESS',
-    flag: 'guest-access',
     kind: 'text',
     summary:
       'who may use exec, console, screen, logs and checks on the guests of this host, and move them to other sites: mesh, or site for its own site alone',
@@ -79,63 +66,48 @@ export const CONFIG_KEYS = [
   },
   {
     key: 'name',
-    env: 'GODWIT_NAME',
-    flag: 'name',
     kind: 'text',
     summary: 'name of this peer',
     otherwise: 'the host name',
   },
   {
     key: 'listen',
-    env: 'GODWIT_LISTEN',
-    flag: 'listen',
     kind: 'list',
     summary: 'multiaddrs to listen on for other peers',
     otherwise: '/ip4/0.0.0.0/tcp/4710, and /ip6/::/tcp/4710 unless the kernel lacks IPv6',
   },
   {
     key: 'announce',
-    env: 'GODWIT_ANNOUNCE',
-    flag: 'announce',
     kind: 'list',
     summary: 'multiaddrs that other peers dial, if they differ from listen',
     otherwise: 'none',
   },
   {
     key: 'joinListen',
-    env: 'GODWIT_JOIN_LISTEN',
-    flag: 'join-listen',
     kind: 'list',
     summary: 'multiaddrs to listen on for new peers, while a join token is valid',
     otherwise: 'listen with the next port',
   },
   {
     key: 'bulkListen',
-    env: 'GODWIT_BULK_LISTEN',
-    flag: 'bulk-listen',
     kind: 'list',
     summary: 'multiaddrs to listen on for bulk transfers, or off; if the port is in use, a free one is taken',
     otherwise: 'listen with the port after that',
   },
   {
     key: 'operatorListen',
-    env: 'GODWIT_OPERATOR_LISTEN',
-    flag: 'operator-listen',
     kind: 'list',
     summary: 'multiaddrs to listen on for operators at other machines, while the mesh has any, or off',
     otherwise: 'listen with the port after that',
   },
   {
     key: 'mdns',
-    env: 'GODWIT_MDNS',
-    flag: 'mdns',
     kind: 'boolean',
     summary: 'find peers on the LAN by multicast DNS',
     otherwise: 'true',
   },
   {
     key: 'http.listen',
-    env: 'GODWIT_HTTP_LISTEN',
     flag: 'http',
     kind: 'text',
     summary: 'address:port of the status endpoint, or off',
@@ -143,8 +115,6 @@ export const CONFIG_KEYS = [
   },
   {
     key: 'http.tokens',
-    env: 'GODWIT_HTTP_TOKENS',
-    flag: 'http-tokens',
     kind: 'text',
     summary:
       'whether the status endpoint asks for a token of `godwit token create --role viewer`: required, off, or auto',
@@ -152,7 +122,6 @@ export const CONFIG_KEYS = [
   },
   {
     key: 'http.hosts',
-    env: 'GODWIT_HTTP_HOSTS',
     flag: 'http-host',
     kind: 'list',
     summary:
@@ -161,23 +130,18 @@ export const CONFIG_KEYS = [
   },
   {
     key: 'http.certFile',
-    env: 'GODWIT_HTTP_CERT_FILE',
-    flag: 'http-cert-file',
     kind: 'path',
     summary: 'certificate of the status endpoint, with its chain, as PEM; it is read again when it changes',
     otherwise: 'none: plain HTTP',
   },
   {
     key: 'http.keyFile',
-    env: 'GODWIT_HTTP_KEY_FILE',
-    flag: 'http-key-file',
     kind: 'path',
     summary: 'private key of that certificate, as PEM',
     otherwise: 'the file of the certificate',
   },
   {
     key: 'capacity.cpus',
-    env: 'GODWIT_CAPACITY_CPUS',
     flag: 'cpus',
     kind: 'number',
     summary: 'virtual CPUs for VMs',
@@ -185,7 +149,6 @@ export const CONFIG_KEYS = [
   },
   {
     key: 'capacity.memoryMiB',
-    env: 'GODWIT_CAPACITY_MEMORY_MIB',
     flag: 'memory-mib',
     kind: 'number',
     summary: 'memory for VMs, in MiB',
@@ -193,7 +156,6 @@ export const CONFIG_KEYS = [
   },
   {
     key: 'capacity.diskGiB',
-    env: 'GODWIT_CAPACITY_DISK_GIB',
     flag: 'disk-gib',
     kind: 'number',
     summary: 'disk space for VMs, in GiB',
@@ -201,8 +163,6 @@ export const CONFIG_KEYS = [
   },
   {
     key: 'store.quota',
-    env: 'GODWIT_STORE_QUOTA',
-    flag: 'store-quota',
     kind: 'text',
     summary:
       'disk space for images and kept copies of moved VMs: 200GiB, 80% of the disk, or off; a number alone is a percentage; 2 % of the disk stay free in any case',
@@ -210,7 +170,6 @@ export const CONFIG_KEYS = [
   },
   {
     key: 'store.keyFiles',
-    env: 'GODWIT_STORE_KEY_FILES',
     flag: 'store-key-file',
     kind: 'list',
     summary:
@@ -219,15 +178,12 @@ export const CONFIG_KEYS = [
   },
   {
     key: 'store.level',
-    env: 'GODWIT_STORE_LEVEL',
-    flag: 'store-level',
     kind: 'number',
     summary: 'zstd level of imported images, 1 to 19; levels above 9 take much more CPU for a few percent',
     otherwise: '3',
   },
   {
     key: 'labels',
-    env: 'GODWIT_LABELS',
     flag: 'label',
     kind: 'labels',
     summary: 'labels of this host that a VM may require, as key=value',
@@ -235,24 +191,18 @@ export const CONFIG_KEYS = [
   },
   {
     key: 'raft.vote',
-    env: 'GODWIT_RAFT_VOTE',
-    flag: 'raft-vote',
     kind: 'boolean',
     summary: 'vote in Raft groups',
     otherwise: 'true',
   },
   {
     key: 'raft.uplink',
-    env: 'GODWIT_RAFT_UPLINK',
-    flag: 'raft-uplink',
     kind: 'text',
     summary: 'name of the uplink of this host; the voters behind one uplink never form a majority',
     otherwise: 'the uplink of its site',
   },
   {
     key: 'torrent.listen',
-    env: 'GODWIT_TORRENT_LISTEN',
-    flag: 'torrent-listen',
     kind: 'text',
     summary: 'address:port for published images, or off',
     otherwise: 'off',
@@ -284,7 +234,6 @@ export const CONFIG_KEYS = [
   },
   {
     key: 'bridges',
-    env: 'GODWIT_BRIDGES',
     flag: 'bridge',
     kind: 'list',
     summary: 'bridges of this host that guests may join: a peer of root allows them in /etc/qemu/bridge.conf',
@@ -292,32 +241,24 @@ export const CONFIG_KEYS = [
   },
   {
     key: 'driver',
-    env: 'GODWIT_DRIVER',
-    flag: 'driver',
     kind: 'text',
     summary: 'hypervisor: auto, kvm, tcg or none',
     otherwise: 'auto: KVM if a test guest runs with it, else TCG',
   },
   {
     key: 'hostShutdown.seconds',
-    env: 'GODWIT_HOST_SHUTDOWN_SECONDS',
-    flag: 'host-shutdown-seconds',
     kind: 'number',
     summary: 'when the host goes down, time for its VMs to shut down, all together; 0: they are not asked',
     otherwise: '180',
   },
   {
     key: 'hostShutdown.kill',
-    env: 'GODWIT_HOST_SHUTDOWN_KILL',
-    flag: 'host-shutdown-kill',
     kind: 'boolean',
     summary: 'kill VMs that still run after that; otherwise they run until the host ends their processes',
     otherwise: 'false',
   },
   {
     key: 'alerts.webhook',
-    env: 'GODWIT_ALERTS_WEBHOOK',
-    flag: 'alerts-webhook',
     kind: 'text',
     summary:
       'URL to which alerts are posted as JSON, or off; other users of the host can read flags, so keep a secret one in the file',
@@ -325,48 +266,36 @@ export const CONFIG_KEYS = [
   },
   {
     key: 'alerts.slack',
-    env: 'GODWIT_ALERTS_SLACK',
-    flag: 'alerts-slack',
     kind: 'text',
     summary: 'URL of an incoming webhook of Slack, or off',
     otherwise: 'off',
   },
   {
     key: 'alerts.discord',
-    env: 'GODWIT_ALERTS_DISCORD',
-    flag: 'alerts-discord',
     kind: 'text',
     summary: 'URL of a webhook of Discord, or off',
     otherwise: 'off',
   },
   {
     key: 'alerts.ntfy',
-    env: 'GODWIT_ALERTS_NTFY',
-    flag: 'alerts-ntfy',
     kind: 'text',
     summary: 'URL of a topic of ntfy, optionally with USER:PASSWORD@ or :TOKEN@ before the host, or off',
     otherwise: 'off',
   },
   {
     key: 'alerts.gotify',
-    env: 'GODWIT_ALERTS_GOTIFY',
-    flag: 'alerts-gotify',
     kind: 'text',
     summary: 'URL of Gotify with the token of an application, https://HOST/message?token=TOKEN, or off',
     otherwise: 'off',
   },
   {
     key: 'alerts.mailTo',
-    env: 'GODWIT_ALERTS_MAIL_TO',
-    flag: 'alerts-mail-to',
     kind: 'list',
     summary: 'mail addresses that get alerts',
     otherwise: 'none',
   },
   {
     key: 'alerts.mailServer',
-    env: 'GODWIT_ALERTS_MAIL_SERVER',
-    flag: 'alerts-mail-server',
     kind: 'text',
     summary:
       'mail server, as smtp://[USER:PASSWORD@]HOST[:PORT], optionally with ?starttls=on or off, or as smtps://',
@@ -374,16 +303,12 @@ export const CONFIG_KEYS = [
   },
   {
     key: 'alerts.mailFrom',
-    env: 'GODWIT_ALERTS_MAIL_FROM',
-    flag: 'alerts-mail-from',
     kind: 'text',
     summary: 'sender of those mails',
     otherwise: 'the user of the mail server if that is an address, else godwit@ and the host name',
   },
   {
     key: 'alerts.syslog',
-    env: 'GODWIT_ALERTS_SYSLOG',
-    flag: 'alerts-syslog',
     kind: 'text',
     summary:
       'syslog that gets alerts: /dev/log, tcp://HOST[:PORT], tls://HOST[:PORT], udp://HOST[:PORT], or off',
@@ -391,8 +316,6 @@ export const CONFIG_KEYS = [
   },
   {
     key: 'alerts.command',
-    env: 'GODWIT_ALERTS_COMMAND',
-    flag: 'alerts-command',
     kind: 'list',
     summary:
       'program that gets alerts, and its arguments: the text in GODWIT_ALERT_TEXT, all of it as JSON on standard input; no shell runs',
@@ -400,47 +323,58 @@ export const CONFIG_KEYS = [
   },
   {
     key: 'alerts.diskFullDays',
-    env: 'GODWIT_ALERTS_DISK_FULL_DAYS',
-    flag: 'alerts-disk-full-days',
     kind: 'number',
     summary: 'alert when a disk will be full within so many days by its trend; 0: never',
     otherwise: '3',
   },
   {
     key: 'alerts.vmStarts',
-    env: 'GODWIT_ALERTS_VM_STARTS',
-    flag: 'alerts-vm-starts',
     kind: 'number',
     summary: 'alert when a VM was started so often within an hour; 0: never',
     otherwise: '3',
   },
   {
     key: 'alerts.lostMinutes',
-    env: 'GODWIT_ALERTS_LOST_MINUTES',
-    flag: 'alerts-lost-minutes',
     kind: 'number',
     summary: 'alert when a peer, or another site, has not answered for so long; 0: never',
     otherwise: '5',
   },
   {
     key: 'alerts.clockMinutes',
-    env: 'GODWIT_ALERTS_CLOCK_MINUTES',
-    flag: 'alerts-clock-minutes',
     kind: 'number',
     summary: 'alert when the clock of a host differs so much from most others; 0: never',
     otherwise: '2',
   },
   {
     key: 'log.level',
-    env: 'GODWIT_LOG_LEVEL',
-    flag: 'log-level',
     kind: 'text',
     summary: 'detail of the log: debug, info, warn or error',
     otherwise: 'info',
   },
-] as const satisfies readonly ConfigKey[]
+] as const satisfies readonly Row[]
 
-export type Key = (typeof CONFIG_KEYS)[number]['key']
+export type Key = (typeof ROWS)[number]['key']
+export type ConfigKey = Required<Row> & { readonly key: Key }
+
+/** `cacheMiB` has `--cache-mib`. */
+export const flagOf = (key: string): string =>
+  key.replaceAll(/[KMG]iB|[A-Z]/g, (part) => `-${part.toLowerCase()}`).replaceAll('.', '-')
+
+export const CONFIG_KEYS: readonly ConfigKey[] = ROWS.map((row) => {
+  const flag = flagOf(row.key)
+  return { flag, env: `GODWIT_${flag.toUpperCase().replaceAll('-', '_')}`, ...row }
+})
+
+/** Values by their keys, in the form of the file: `http.listen` becomes `listen` in `http`. */
+export function nested<T>(values: Iterable<readonly [string, T]>): Record<string, T | Record<string, T>> {
+  const file: Record<string, T | Record<string, T>> = {}
+  for (const [key, value] of values) {
+    const [outer = '', inner] = key.split('.')
+    file[outer] = inner === undefined ? value : { ...(file[outer] as object | undefined), [inner]: value }
+  }
+  return file
+}
+
 /** Values by the name of their flag. */
 export type Flags = Readonly<Record<string, string | readonly string[] | boolean | undefined>>
 export type Environment = Readonly<Record<string, string | undefined>>

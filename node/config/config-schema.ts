@@ -5,7 +5,7 @@ import { parseListen } from '../../migration/torrent/gateway.ts'
 import { HOST_BRIDGES_MAX, LABELS_MAX, NAME_LENGTH_MAX } from '../../protocols/limits.ts'
 import { parseDays, parseRate, parseTime, type Rule } from '../../protocols/rate/schedule.ts'
 import { PLAIN } from '../../storage/files/frame-keys.ts'
-import type { Key } from './config-keys.ts'
+import { type Key, nested } from './config-keys.ts'
 import { interfaceName } from './interface-name.ts'
 import { parseBytes, parseQuota } from './quota.ts'
 import { isTimeZone } from './wall-time.ts'
@@ -24,17 +24,16 @@ const listOf = <S extends z.ZodType>(schema: S) =>
     schema,
   )
 /** A size may have a unit, whatever the unit of the key: `memoryMiB: 16GiB`. */
-const sizeIn = (unitBytes: number, schema: z.ZodInt) =>
+const sizeIn = (unitBytes: number, max: number) =>
   z.preprocess((value) => {
     const bytes = typeof value === 'string' ? parseBytes(value) : undefined
     return bytes === undefined ? value : Math.floor(bytes / unitBytes)
-  }, schema)
+  }, z.int().min(0).max(max))
 
 const ADDRESSES_MAX = 16
 /** The current key, and earlier ones. */
 const KEY_FILES_MAX = 8
 
-const optional = <S extends z.ZodType>(schema: S) => schema.optional()
 const path = z.string().min(1).max(4_096)
 /** YAML reads the number of a group as a number. */
 const unixGroup = z.preprocess(
@@ -64,29 +63,21 @@ const RECIPIENTS_MAX = 16
 
 /** Each rule is evaluated every few seconds. */
 const LIMITS_MAX = 32
-const rate = z.string().transform((text, context) => {
-  const bytesPerS = parseRate(text)
-  if (bytesPerS !== undefined) return bytesPerS
-  context.addIssue('must be a rate of at least 64kbit: 20Mbit, 5MB or 4.5MiB')
-  return z.NEVER
-})
-const time = z.string().transform((text, context) => {
-  const minute = parseTime(text)
-  if (minute !== undefined) return minute
-  context.addIssue("must be a time, in quotes: '08:00'")
-  return z.NEVER
-})
-const days = z.string().transform((text, context) => {
-  const list = parseDays(text)
-  if (list !== undefined) return list
-  context.addIssue('must be days: mon-fri, or sat,sun')
-  return z.NEVER
-})
+const parsed = <T>(parse: (text: string) => T | undefined, otherwise: string) =>
+  z.string().transform((text, context) => {
+    const value = parse(text)
+    if (value !== undefined) return value
+    context.addIssue(otherwise)
+    return z.NEVER
+  })
+const rate = parsed(parseRate, 'must be a rate of at least 64kbit: 20Mbit, 5MB or 4.5MiB')
+const time = parsed(parseTime, "must be a time, in quotes: '08:00'")
+const days = parsed(parseDays, 'must be days: mon-fri, or sat,sun')
 const transferLimit = z
   .strictObject({
-    rate: optional(rate),
-    up: optional(rate),
-    down: optional(rate),
+    rate: rate.optional(),
+    up: rate.optional(),
+    down: rate.optional(),
     to: z
       .string()
       .regex(
@@ -94,9 +85,9 @@ const transferLimit = z
         'must be other-sites, outside, *, a site, or site/peer',
       )
       .default('other-sites'),
-    from: optional(time),
-    until: optional(time),
-    days: optional(days),
+    from: time.optional(),
+    until: time.optional(),
+    days: days.optional(),
   })
   .refine((limit) => (limit.from === undefined) === (limit.until === undefined), 'from and until go together')
   .refine(
@@ -105,7 +96,7 @@ const transferLimit = z
   )
   .transform(({ rate: both, up = both, down = both, ...rest }): Rule => ({ ...rest, up, down }))
 
-/** Schemas of single keys, for flags and variables. */
+/** Schemas of single keys, for flags and variables. The form of the file and the type `Config` follow from them. */
 export const SCHEMAS = {
   dataDir: path,
   markDir: path,
@@ -138,20 +129,8 @@ export const SCHEMAS = {
   'http.certFile': path,
   'http.keyFile': path,
   'capacity.cpus': z.int().min(0).max(4_096),
-  'capacity.memoryMiB': sizeIn(
-    1024 ** 2,
-    z
-      .int()
-      .min(0)
-      .max(64 * 1024 ** 2),
-  ),
-  'capacity.diskGiB': sizeIn(
-    1024 ** 3,
-    z
-      .int()
-      .min(0)
-      .max(1024 ** 2),
-  ),
+  'capacity.memoryMiB': sizeIn(1024 ** 2, 64 * 1024 ** 2),
+  'capacity.diskGiB': sizeIn(1024 ** 3, 1024 ** 2),
   'store.quota': orOff(
     z
       .string()
@@ -218,95 +197,24 @@ export const SCHEMAS = {
 } as const satisfies Record<Key, z.ZodType>
 
 /** `http: off` means `http: { listen: off }`, like the flag. */
-const listenAlone = <S extends z.ZodType>(schema: S) =>
-  z.preprocess((value) => (typeof value === 'string' || value === false ? { listen: value } : value), schema)
+const listenAlone = (value: unknown): unknown =>
+  typeof value === 'string' || value === false ? { listen: value } : value
 
-/** Every key is optional. */
+/** A map of the file. Every key is optional. */
+function section(keys: Readonly<Record<string, z.ZodType | Record<string, z.ZodType>>>): z.ZodType<object> {
+  const shape = Object.entries(keys).map(([key, inner]) => {
+    if (inner instanceof z.ZodType) return [key, inner.optional()] as const
+    return [
+      key,
+      ('listen' in inner ? z.preprocess(listenAlone, section(inner)) : section(inner)).optional(),
+    ] as const
+  })
+  return z.strictObject(Object.fromEntries(shape))
+}
+
 export const fileSchema = z.preprocess(
   (value) => value ?? {},
-  z.strictObject({
-    dataDir: optional(SCHEMAS.dataDir),
-    markDir: optional(SCHEMAS.markDir),
-    socket: optional(SCHEMAS.socket),
-    operatorGroup: optional(SCHEMAS.operatorGroup),
-    viewerGroup: optional(SCHEMAS.viewerGroup),
-    viewerSocket: optional(SCHEMAS.viewerSocket),
-    guestAccess: optional(SCHEMAS.guestAccess),
-    name: optional(SCHEMAS.name),
-    listen: optional(SCHEMAS.listen),
-    announce: optional(SCHEMAS.announce),
-    joinListen: optional(SCHEMAS.joinListen),
-    bulkListen: optional(SCHEMAS.bulkListen),
-    operatorListen: optional(SCHEMAS.operatorListen),
-    mdns: optional(SCHEMAS.mdns),
-    http: optional(
-      listenAlone(
-        z.strictObject({
-          listen: optional(SCHEMAS['http.listen']),
-          tokens: optional(SCHEMAS['http.tokens']),
-          hosts: optional(SCHEMAS['http.hosts']),
-          certFile: optional(SCHEMAS['http.certFile']),
-          keyFile: optional(SCHEMAS['http.keyFile']),
-        }),
-      ),
-    ),
-    capacity: optional(
-      z.strictObject({
-        cpus: optional(SCHEMAS['capacity.cpus']),
-        memoryMiB: optional(SCHEMAS['capacity.memoryMiB']),
-        diskGiB: optional(SCHEMAS['capacity.diskGiB']),
-      }),
-    ),
-    store: optional(
-      z.strictObject({
-        quota: optional(SCHEMAS['store.quota']),
-        keyFiles: optional(SCHEMAS['store.keyFiles']),
-        level: optional(SCHEMAS['store.level']),
-      }),
-    ),
-    labels: optional(SCHEMAS.labels),
-    raft: optional(
-      z.strictObject({
-        vote: optional(SCHEMAS['raft.vote']),
-        uplink: optional(SCHEMAS['raft.uplink']),
-      }),
-    ),
-    torrent: optional(listenAlone(z.strictObject({ listen: optional(SCHEMAS['torrent.listen']) }))),
-    transfer: optional(
-      z.strictObject({
-        limits: optional(SCHEMAS['transfer.limits']),
-        timeZone: optional(SCHEMAS['transfer.timeZone']),
-        yield: optional(SCHEMAS['transfer.yield']),
-      }),
-    ),
-    bridges: optional(SCHEMAS.bridges),
-    driver: optional(SCHEMAS.driver),
-    hostShutdown: optional(
-      z.strictObject({
-        seconds: optional(SCHEMAS['hostShutdown.seconds']),
-        kill: optional(SCHEMAS['hostShutdown.kill']),
-      }),
-    ),
-    alerts: optional(
-      z.strictObject({
-        webhook: optional(SCHEMAS['alerts.webhook']),
-        slack: optional(SCHEMAS['alerts.slack']),
-        discord: optional(SCHEMAS['alerts.discord']),
-        ntfy: optional(SCHEMAS['alerts.ntfy']),
-        gotify: optional(SCHEMAS['alerts.gotify']),
-        mailTo: optional(SCHEMAS['alerts.mailTo']),
-        mailServer: optional(SCHEMAS['alerts.mailServer']),
-        mailFrom: optional(SCHEMAS['alerts.mailFrom']),
-        syslog: optional(SCHEMAS['alerts.syslog']),
-        command: optional(SCHEMAS['alerts.command']),
-        diskFullDays: optional(SCHEMAS['alerts.diskFullDays']),
-        vmStarts: optional(SCHEMAS['alerts.vmStarts']),
-        lostMinutes: optional(SCHEMAS['alerts.lostMinutes']),
-        clockMinutes: optional(SCHEMAS['alerts.clockMinutes']),
-      }),
-    ),
-    log: optional(z.strictObject({ level: optional(SCHEMAS['log.level']) })),
-  }),
+  section(nested(Object.entries<z.ZodType>(SCHEMAS))),
 )
 
 function isMultiaddr(text: string): boolean {

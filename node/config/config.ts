@@ -10,7 +10,6 @@ import { failureOf } from '../../protocols/errors.ts'
 import { NAME_LENGTH_MAX } from '../../protocols/limits.ts'
 import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
 import { LEVEL } from '../../storage/images/chunk-content.ts'
-import type { Rule } from '../../protocols/rate/schedule.ts'
 import {
   CONFIG_KEYS,
   type ConfigKey,
@@ -20,56 +19,23 @@ import {
   type Environment,
   type Flags,
   type Key,
+  nested,
   OPERATOR_PORT_ABOVE,
   SOCKET_NAME,
   VIEWER_SOCKET,
   withHome,
 } from './config-keys.ts'
 import { fileSchema, SCHEMAS } from './config-schema.ts'
-import type { AlertLimits, Service, TokenRule } from './node-config.ts'
+import { lowerFirst } from '../base/text.ts'
 
-export type Config = {
-  readonly dataDir: string
-  readonly markDir: string
-  readonly socket: string
-  /** Unix groups; empty: none is named. */
-  readonly operatorGroup: string
-  readonly viewerGroup: string
-  readonly viewerSocket: string
-  readonly name: string
-  readonly listen: readonly string[]
-  readonly announce: readonly string[]
-  readonly joinListen: readonly string[]
-  /** `off` alone: none. */
-  readonly bulkListen: readonly string[]
-  /** `off` alone: none. */
-  readonly operatorListen: readonly string[]
-  readonly mdns: boolean
-  /** `listen`: `address:port`, or `off`; the files are empty without TLS. */
-  readonly http: {
-    readonly listen: string
-    readonly tokens: TokenRule
-    readonly hosts: readonly string[]
-    readonly certFile: string
-    readonly keyFile: string
-  }
-  readonly capacity: { readonly cpus: number; readonly memoryMiB: number; readonly diskGiB: number }
-  readonly store: { readonly quota: string; readonly keyFiles: readonly string[]; readonly level: number }
-  readonly labels: Readonly<Record<string, string>>
-  readonly raft: { readonly vote: boolean; readonly uplink: string }
-  /** `address:port`, or `off`. */
-  readonly torrent: { readonly listen: string }
-  readonly transfer: { readonly limits: readonly Rule[]; readonly timeZone: string; readonly yield: boolean }
-  readonly bridges: readonly string[]
-  readonly guestAccess: 'mesh' | 'site'
-  readonly driver: 'auto' | 'kvm' | 'tcg' | 'none'
-  readonly hostShutdown: { readonly seconds: number; readonly kill: boolean }
-  /** A target that is not used is `off`, or an empty list. */
-  readonly alerts: AlertLimits &
-    Readonly<Record<Service | 'syslog' | 'mailServer' | 'mailFrom', string>> &
-    Readonly<Record<'mailTo' | 'command', readonly string[]>>
-  readonly log: { readonly level: 'debug' | 'info' | 'warn' | 'error' }
+/** By key. A text that names nothing is empty; an address or a target that is not used is `off`, in a list alone. */
+type Values = { readonly [K in Key]: Readonly<z.output<(typeof SCHEMAS)[K]>> }
+type Outer<K> = K extends `${infer Section}.${string}` ? Section : K
+type Section<S extends string> = {
+  readonly [K in Key as K extends `${S}.${infer Inner}` ? Inner : never]: Values[K]
 }
+/** All values, nested as in the file. */
+export type Config = { readonly [S in Outer<Key>]: S extends Key ? Values[S] : Section<S> }
 
 /** The origin of each value: `flag --name`, `env GODWIT_NAME`, `file /etc/godwit/config.yaml`, `default`. */
 type Origins = Readonly<Record<Key, string>>
@@ -98,6 +64,7 @@ export type Machine = {
 const FILE_BYTES_MAX = 64 * 1024
 /** `sun_path` has 108 bytes with the closing zero. A longer path would be truncated. */
 const SOCKET_PATH_BYTES_MAX = 107
+
 export async function readConfig(
   flags: Flags,
   env: Environment,
@@ -127,7 +94,7 @@ export async function readConfig(
       origins[row.key] = 'default'
     }
   }
-  const config = complete(values, env, machine)
+  const config = complete(Object.fromEntries(values), env, machine)
   const longest =
     Buffer.byteLength(config.socket) < Buffer.byteLength(config.viewerSocket)
       ? config.viewerSocket
@@ -140,7 +107,7 @@ export async function readConfig(
   return ok({ config, origins, file, typed: asTyped })
 }
 
-export async function readConfigFile(file: string): Promise<Outcome<z.output<typeof fileSchema>>> {
+export async function readConfigFile(file: string): Promise<Outcome<object>> {
   let text: Uint8Array
   try {
     text = readFileSync(file)
@@ -197,7 +164,7 @@ function configFile(flags: Flags, env: Environment, machine: Machine): string | 
 
 /** The value of the flag, else of the variable. */
 function typedValue(
-  row: ConfigKey & { readonly key: Key },
+  row: ConfigKey,
   flags: Flags,
   env: Environment,
   machine: Machine,
@@ -205,20 +172,17 @@ function typedValue(
   const typed = flags[row.flag]
   const said = typed ?? env[row.env]
   if (said === undefined || said === '') return ok(undefined)
-  const origin = typed === undefined ? `env ${row.env}` : `flag --${row.flag}`
+  const name = typed === undefined ? row.env : `--${row.flag}`
+  const refuse = (why: string): Outcome<never> => failed({ code: 'USAGE', why: `${name}: ${why}` })
   const twice = row.kind === 'labels' && typeof said !== 'boolean' ? keyGivenTwice(said) : undefined
-  if (twice !== undefined)
-    return failed({
-      code: 'USAGE',
-      why: `${origin.split(' ')[1]}: ${twice} is given twice: a label has one value`,
-    })
+  if (twice !== undefined) return refuse(`${twice} is given twice: a label has one value`)
   const value = fromText(row.kind, said, machine, env)
   const checked = SCHEMAS[row.key].safeParse(value)
-  if (checked.success) return ok({ value: checked.data, written: value, origin })
-  const [issue] = checked.error.issues
-  return failed({
-    code: 'USAGE',
-    why: `${origin.split(' ')[1]}: ${lowerFirst(issue?.message ?? 'is refused')}`,
+  if (!checked.success) return refuse(lowerFirst(checked.error.issues[0]?.message ?? 'is refused'))
+  return ok({
+    value: checked.data,
+    written: value,
+    origin: `${typed === undefined ? 'env' : 'flag'} ${name}`,
   })
 }
 
@@ -234,6 +198,7 @@ function fromText(
   const last = texts.at(-1) ?? ''
   switch (kind) {
     case 'text':
+    case 'boolean':
       return last
     case 'path':
       return resolve(machine.cwd, withHome(last, env))
@@ -241,8 +206,6 @@ function fromText(
       return words.filter((text) => text !== '')
     case 'number':
       return /^\d{1,15}$/.test(last) ? Number(last) : last
-    case 'boolean':
-      return last
     case 'limits':
       return words.filter((text) => text !== '').map((rate) => ({ rate }))
     case 'labels':
@@ -267,84 +230,67 @@ function split(word: string): [string, unknown] {
   return at < 0 ? [word, undefined] : [word.slice(0, at), word.slice(at + 1)]
 }
 
-function complete(values: ReadonlyMap<Key, unknown>, env: Environment, machine: Machine): Config {
-  const value = <T>(key: Key, otherwise: () => T): T =>
-    values.has(key) ? (values.get(key) as T) : otherwise()
-  const dataDir = value('dataDir', () => defaultDataDir(env, machine.root))
+/** Adds the defaults. */
+function complete(given: Partial<Values>, env: Environment, machine: Machine): Config {
+  const dataDir = given.dataDir ?? defaultDataDir(env, machine.root)
   // Both families, whatever addresses the host has: they may come after the peer has started.
-  const listen = value('listen', () => [
-    '/ip4/0.0.0.0/tcp/4710',
-    ...(machine.hasIpv6 ? ['/ip6/::/tcp/4710'] : []),
-  ])
-  return {
+  const listen = given.listen ?? ['/ip4/0.0.0.0/tcp/4710', ...(machine.hasIpv6 ? ['/ip6/::/tcp/4710'] : [])]
+  const values: Values = {
     dataDir,
-    markDir: value('markDir', () => defaultMarkDir(env, machine.root)),
-    socket: value('socket', () => join(dataDir, SOCKET_NAME)),
-    operatorGroup: value('operatorGroup', () => ''),
-    viewerGroup: value('viewerGroup', () => ''),
-    viewerSocket: value('viewerSocket', () => VIEWER_SOCKET),
-    name: value('name', () => labelOf(machine.hostname)),
+    markDir: defaultMarkDir(env, machine.root),
+    socket: join(dataDir, SOCKET_NAME),
+    operatorGroup: '',
+    viewerGroup: '',
+    viewerSocket: VIEWER_SOCKET,
+    name: labelOf(machine.hostname),
     listen,
-    announce: value('announce', () => []),
-    joinListen: value('joinListen', () => listen.map((address) => higher(address, 1))),
-    bulkListen: value('bulkListen', () => listen.map((address) => higher(address, 2))),
-    operatorListen: value('operatorListen', () =>
-      listen.map((address) => higher(address, OPERATOR_PORT_ABOVE)),
-    ),
-    mdns: value('mdns', () => true),
-    http: {
-      listen: value('http.listen', () => '127.0.0.1:4780'),
-      tokens: value('http.tokens', () => 'auto'),
-      hosts: value('http.hosts', () => []),
-      certFile: value('http.certFile', () => ''),
-      keyFile: value('http.keyFile', () => value('http.certFile', () => '')),
-    },
-    capacity: {
-      cpus: value('capacity.cpus', () => machine.cpus),
-      memoryMiB: value('capacity.memoryMiB', () => machine.memoryMiB),
-      diskGiB: value('capacity.diskGiB', () => machine.diskGiB(dataDir)),
-    },
-    store: {
-      quota: value('store.quota', () => '80%'),
-      keyFiles: value('store.keyFiles', (): string[] => []).map((file) => withHome(file, env)),
-      level: value('store.level', () => LEVEL),
-    },
-    labels: value('labels', () => ({})),
-    raft: {
-      vote: value('raft.vote', () => true),
-      uplink: value('raft.uplink', () => ''),
-    },
-    torrent: { listen: value('torrent.listen', () => 'off') },
-    transfer: {
-      limits: value('transfer.limits', () => []),
-      timeZone: value('transfer.timeZone', () => ''),
-      yield: value('transfer.yield', () => true),
-    },
-    bridges: value('bridges', () => []),
-    guestAccess: value('guestAccess', () => 'mesh'),
-    driver: value('driver', () => 'auto'),
-    hostShutdown: {
-      seconds: value('hostShutdown.seconds', () => 180),
-      kill: value('hostShutdown.kill', () => false),
-    },
-    alerts: {
-      webhook: value('alerts.webhook', () => 'off'),
-      slack: value('alerts.slack', () => 'off'),
-      discord: value('alerts.discord', () => 'off'),
-      ntfy: value('alerts.ntfy', () => 'off'),
-      gotify: value('alerts.gotify', () => 'off'),
-      mailTo: value('alerts.mailTo', () => []),
-      mailServer: value('alerts.mailServer', () => 'smtp://localhost'),
-      mailFrom: value('alerts.mailFrom', () => ''),
-      syslog: value('alerts.syslog', () => 'off'),
-      command: value('alerts.command', () => []),
-      diskFullDays: value('alerts.diskFullDays', () => 3),
-      vmStarts: value('alerts.vmStarts', () => 3),
-      lostMinutes: value('alerts.lostMinutes', () => 5),
-      clockMinutes: value('alerts.clockMinutes', () => 2),
-    },
-    log: { level: value('log.level', () => 'info') },
+    announce: [],
+    joinListen: listen.map((address) => higher(address, 1)),
+    bulkListen: listen.map((address) => higher(address, 2)),
+    operatorListen: listen.map((address) => higher(address, OPERATOR_PORT_ABOVE)),
+    mdns: true,
+    'http.listen': '127.0.0.1:4780',
+    'http.tokens': 'auto',
+    'http.hosts': [],
+    'http.certFile': '',
+    'http.keyFile': given['http.certFile'] ?? '',
+    'capacity.cpus': machine.cpus,
+    'capacity.memoryMiB': machine.memoryMiB,
+    'capacity.diskGiB': given['capacity.diskGiB'] ?? machine.diskGiB(dataDir),
+    'store.quota': '80%',
+    'store.keyFiles': [],
+    'store.level': LEVEL,
+    labels: {},
+    'raft.vote': true,
+    'raft.uplink': '',
+    'torrent.listen': 'off',
+    'transfer.limits': [],
+    'transfer.timeZone': '',
+    'transfer.yield': true,
+    bridges: [],
+    guestAccess: 'mesh',
+    driver: 'auto',
+    'hostShutdown.seconds': 180,
+    'hostShutdown.kill': false,
+    'alerts.webhook': 'off',
+    'alerts.slack': 'off',
+    'alerts.discord': 'off',
+    'alerts.ntfy': 'off',
+    'alerts.gotify': 'off',
+    'alerts.mailTo': [],
+    'alerts.mailServer': 'smtp://localhost',
+    'alerts.mailFrom': '',
+    'alerts.syslog': 'off',
+    'alerts.command': [],
+    'alerts.diskFullDays': 3,
+    'alerts.vmStarts': 3,
+    'alerts.lostMinutes': 5,
+    'alerts.clockMinutes': 2,
+    'log.level': 'info',
+    ...given,
   }
+  const keyFiles = values['store.keyFiles'].map((file) => withHome(file, env))
+  return nested(Object.entries<unknown>({ ...values, 'store.keyFiles': keyFiles })) as Config
 }
 
 /** Port 0 means any free port. It stays 0, and follows the last port. */
@@ -365,5 +311,3 @@ function diskOf(folder: string): number {
     }
   }
 }
-
-const lowerFirst = (text: string): string => text.charAt(0).toLowerCase() + text.slice(1)

@@ -17,7 +17,7 @@ import {
 import type { z } from 'zod'
 import type { Failure } from '../../protocols/errors.ts'
 import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
-import { decodeText } from '../base/text.ts'
+import { decodeText, lowerFirst } from '../base/text.ts'
 import { faultIn, parseBounded } from './yaml-bounds.ts'
 
 export type Parse<S extends z.ZodType> = {
@@ -76,7 +76,7 @@ export function parseYaml<S extends z.ZodType>(parse: Parse<S>): Outcome<z.outpu
   if (pasted !== undefined) return fault({ key: 'yaml', offset: text.search(pasted[0]) }, pasted[1])
   if (broken?.code === 'BLOCK_AS_IMPLICIT_KEY')
     return fault({ key: 'yaml', offset: broken.pos[0] }, KEY_IN_VALUE)
-  if (broken !== undefined) return fault({ key: 'yaml', offset: broken.pos[0] }, lowerFirst(broken.message))
+  if (broken !== undefined) return fault({ key: 'yaml', offset: broken.pos[0] }, firstLine(broken.message))
   const unbounded = faultIn(document, bytesMax)
   if (unbounded !== undefined) return fault({ key: 'yaml', offset: unbounded.offset }, unbounded.why)
 
@@ -95,7 +95,7 @@ export function parseYaml<S extends z.ZodType>(parse: Parse<S>): Outcome<z.outpu
   } catch (error) {
     return fault(
       { key: 'yaml', offset: 0 },
-      lowerFirst(error instanceof Error ? error.message : String(error)),
+      firstLine(error instanceof Error ? error.message : String(error)),
     )
   }
   const at = parse.within?.(value) ?? []
@@ -229,7 +229,7 @@ function explain(issue: Issue, found: unknown): string {
     case 'invalid_key':
       return issue.issues[0]?.message ?? issue.message
     default:
-      return lowerFirst(issue.message)
+      return firstLine(issue.message)
   }
 }
 
@@ -254,10 +254,7 @@ function kindOf(value: unknown): string {
   return typeof value === 'object' ? 'a map' : KINDS[typeof value] === undefined ? typeof value : 'text'
 }
 
-const lowerFirst = (text: string): string => {
-  const line = text.split('\n')[0] ?? ''
-  return line.charAt(0).toLowerCase() + line.slice(1)
-}
+const firstLine = (text: string): string => lowerFirst(text.split('\n')[0] ?? '')
 
 /** The keys that `schema` knows at `path`, for a hint. */
 function knownKeys(schema: z.core.$ZodType, path: Path): string[] {

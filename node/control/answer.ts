@@ -9,6 +9,7 @@ import { spelled } from '../../protocols/phrases.ts'
 import type { Log } from '../base/log.ts'
 import { isMethod, type Method, OPERATIONS } from '../rpc/operations.ts'
 import type { Peer } from './peer.ts'
+import { lowerFirst } from '../base/text.ts'
 
 export function answer(peer: Peer, log: Log, method: string, params: unknown): Promise<Outcome<unknown>> {
   if (!isMethod(method)) return Promise.resolve(failed({ code: 'UNSUPPORTED', what: method.slice(0, 64) }))
@@ -39,7 +40,6 @@ export function checkParams(method: Method, params: unknown): Outcome<unknown> {
 /** The first invalid parameter. */
 function misuse(method: string, issue: z.core.$ZodIssue | undefined): Failure {
   const at = issue?.path.map(String).join('.') ?? ''
-  const message = issue?.message ?? 'is invalid'
-  const text = message.charAt(0).toLowerCase() + message.slice(1)
+  const text = lowerFirst(issue?.message ?? 'is invalid')
   return { code: 'USAGE', why: `${method}: ${at === '' ? '' : `${at}: `}${text}`.slice(0, 300) }
 }
