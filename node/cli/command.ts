@@ -124,6 +124,9 @@ export const LIST_OPTIONS: readonly OptionRow[] = [
   { flags: '-w, --watch', summary: 'show changes until Ctrl-C' },
 ]
 
+export const optionsOf = ({ lists, options = [] }: Command): readonly OptionRow[] =>
+  lists === true ? [...options, ...LIST_OPTIONS] : options
+
 export const EXIT_CODES: readonly (readonly [code: number, meaning: string])[] = [
   [0, 'done'],
   [1, 'failed'],

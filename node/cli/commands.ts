@@ -14,19 +14,17 @@ import { INIT, JOIN } from './commands/join.ts'
 import { LEAVE, PEER_COMMANDS } from './commands/peer.ts'
 import { RAFT_COMMANDS } from './commands/raft.ts'
 import { TOKEN_COMMANDS } from './commands/token.ts'
-import { TOOL_COMMANDS } from './commands/tools.ts'
+import { TOOL_COMMANDS, UP } from './commands/tools.ts'
 import { VM_COMMANDS } from './commands/vm.ts'
 import { VM_ACCESS_COMMANDS } from './commands/vm-access.ts'
 import { VM_MACHINE_COMMANDS } from './commands/vm-machine.ts'
 import { VM_POWER_COMMANDS } from './commands/vm-power.ts'
 import { OPERATOR_COMMANDS } from './commands/operator.ts'
 
-const named = (name: string): Command[] => TOOL_COMMANDS.filter((command) => command.name === name)
-
 const ROWS: readonly Command[] = [
   INIT,
   JOIN,
-  ...named('up'),
+  UP,
   LEAVE,
   STATUS,
   DOCTOR,
@@ -46,7 +44,7 @@ const ROWS: readonly Command[] = [
   ...TOKEN_COMMANDS,
   ...OPERATOR_COMMANDS,
   ...SIM_COMMANDS,
-  ...TOOL_COMMANDS.filter(({ name }) => name !== 'up'),
+  ...TOOL_COMMANDS,
 ]
 
 /** For each `show`. That of the configuration is about no object. */

@@ -16,6 +16,8 @@ import { probe, whyTooOld } from '../drivers/qemu/probe.ts'
 import { missingTools, runTool } from '../drivers/qemu/tools.ts'
 import { takes } from '../vm/forwards.ts'
 import type { Session } from './session.ts'
+import { within } from '../control/deadline.ts'
+import { unlessOlder } from './failures.ts'
 
 const TOOL_MS = 5_000
 /** Name servers that do not answer are asked several times by the system. */
@@ -70,21 +72,12 @@ type Known = {
 /** Undefined if no peer runs here. */
 async function askPeer(session: Session): Promise<Known | undefined> {
   try {
-    const status = (await session.ask('status', {})).value as StatusView
-    const peers = (await session.ask('peer.list', {})).value as PeerView[]
-    return { status, peers, dialBacks: await askDialBacks(session) }
+    const status = await session.get('status')
+    const peers = await session.get('peer.list')
+    // A peer that was not restarted after an upgrade does not know the question.
+    return { status, peers, dialBacks: (await unlessOlder(session.get('peer.dial-backs'))) ?? [] }
   } catch (error) {
     if (error instanceof GodwitError && error.failure.code === 'DAEMON_UNREACHABLE') return undefined
-    throw error
-  }
-}
-
-async function askDialBacks(session: Session): Promise<DialBack[]> {
-  try {
-    return (await session.ask('peer.dial-backs', {})).value as DialBack[]
-  } catch (error) {
-    // A peer that was not restarted after an upgrade does not know the question.
-    if (error instanceof GodwitError && error.failure.code === 'UNSUPPORTED') return []
     throw error
   }
 }
@@ -129,16 +122,9 @@ async function resolveNames({ announce }: Config, peers: readonly PeerView[]): P
   return Promise.all([...named].map(async ([name, of]) => ({ name, of, isResolved: await resolves(name) })))
 }
 
-async function resolves(name: string): Promise<boolean> {
-  let timer: NodeJS.Timeout | undefined
-  const late = new Promise<boolean>((resolve) => (timer = setTimeout(resolve, LOOKUP_MS, false)))
-  const found = lookup(name).then(
-    () => true,
-    () => false,
-  )
-  const isResolved = await Promise.race([found, late])
-  clearTimeout(timer)
-  return isResolved
+function resolves(name: string): Promise<boolean> {
+  const found = lookup(name).then(Boolean, () => false)
+  return within(LOOKUP_MS, found, () => false)
 }
 
 /** The nearest folder that exists. */

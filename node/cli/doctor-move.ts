@@ -18,6 +18,7 @@ import { envelopeOf, failureOfJob, usage } from './failures.ts'
 import { humanBytes, humanSeconds } from './human.ts'
 import type { Session } from './session.ts'
 import { withSocket } from './standard-streams.ts'
+import type { Answer, Method } from '../rpc/operations.ts'
 
 const LOOK_MS = 250
 /** One answer over a slow link, or a proposal that waits for an election. */
@@ -39,10 +40,10 @@ export async function tryMove(
   session: Session,
   typed: string,
 ): Promise<{ findings: Finding[]; isInterrupted: boolean }> {
-  const there = (await session.ask('peer.show', { name: typed })).value as PeerView
+  const there = await session.get('peer.show', { name: typed })
   if (there.self) usage(`--move ${typed}: that is this peer; name another`, 'godwit peer list')
-  const { peerId } = (await session.ask('status', {})).value as { peerId: string }
-  const here = (await session.ask('peer.show', { name: peerId })).value as PeerView
+  const { peerId } = await session.get('status')
+  const here = await session.get('peer.show', { name: peerId })
   const trial = new Trial(session, here, there)
   const ignore = session.io.onInterrupt(() => trial.interrupt())
   // Ctrl-C arrives here as well.
@@ -73,11 +74,13 @@ class Trial {
   /** Names of the hosts that the VM has left, by their ids. */
   readonly #left = new Map<string, string>()
   #isRemoving = false
+  readonly #stepMs: number
 
   constructor(session: Session, here: PeerView, there: PeerView) {
     this.#session = session
     this.#here = here
     this.#there = there
+    this.#stepMs = session.timeoutOr(STEP_MS)
   }
 
   interrupt(): void {
@@ -134,11 +137,11 @@ class Trial {
   /** The site chooses the host, so the VM may have to be fetched before it starts. */
   async #create(): Promise<void> {
     const spec = { name: this.#name, memory: MEMORY, disks: [{ image: this.#name }], autostart: false }
-    this.#vm = (await this.#ask<{ id: string }>('vm.create', { spec, start: false })).id
-    const placed = await this.#until('its placement', this.#stepMs(), () => this.#show())
+    this.#vm = (await this.#ask('vm.create', { spec, start: false })).id
+    const placed = await this.#until('its placement', this.#stepMs, () => this.#show())
     if (placed.hostId !== this.#here.id)
       await this.#move(this.#here, 'cold', { id: placed.hostId, name: placed.host })
-    await this.#until('its start', this.#stepMs(), () => this.#askWhenFree('vm.start', { name: this.#vm }))
+    await this.#until('its start', this.#stepMs, () => this.#askWhenFree('vm.start', { name: this.#vm }))
   }
 
   #move(to: PeerView, mode: 'live' | 'cold', from: Pick<PeerView, 'id' | 'name'>): Promise<JobView> {
@@ -151,9 +154,7 @@ class Trial {
     const beatAfter = (earlier: Beat | undefined): Promise<Beat> =>
       this.#until(`a line of the guest on ${placeOf(host)}`, BEAT_MS, async () => {
         if ((await this.#show())?.hostId !== host.id) return undefined
-        const beat = lastBeat(
-          (await this.#ask<{ lines: string[] }>('vm.logs', { name: this.#vm, lines: 10 })).lines,
-        )
+        const beat = lastBeat((await this.#ask('vm.logs', { name: this.#vm, lines: 10 })).lines)
         if (beat !== undefined && before !== undefined && beat.boot !== before.boot)
           throw new GodwitError({
             code: 'HYPERVISOR',
@@ -168,7 +169,7 @@ class Trial {
 
   /** A running guest moves only between hosts with the same accelerator. */
   async #accelerator(): Promise<Found> {
-    const { driver } = await this.#ask<PeerView>('peer.show', { name: this.#here.id })
+    const { driver } = await this.#ask('peer.show', { name: this.#here.id })
     if (driver === 'kvm') return { state: 'ok', found: 'it ran with KVM on both hosts', next: '' }
     const found = 'it ran without KVM on both hosts, so moves with KVM are not proved'
     return { state: 'warning', found, next: 'get KVM to work on both hosts, then check again' }
@@ -230,12 +231,10 @@ class Trial {
   }
 
   /** Starts a job, and waits until it is done. */
-  async #perform(method: string, params: object): Promise<JobView> {
-    const { job: id } = await this.#until(method, this.#stepMs(), () =>
-      this.#askWhenFree<{ job: string }>(method, params),
-    )
+  async #perform(method: 'image.import' | 'vm.move', params: object): Promise<JobView> {
+    const { job: id } = await this.#until(method, this.#stepMs, () => this.#askWhenFree(method, params))
     this.#job = id
-    const job = await this.#ended(id, this.#stepMs())
+    const job = await this.#ended(id, this.#stepMs)
     this.#job = undefined
     if (job.state !== 'done') throw failureOfJob(job)
     return job
@@ -244,36 +243,38 @@ class Trial {
   #ended(id: string, limitMs: number): Promise<JobView> {
     return this.#until(`job ${id}`, limitMs, async () => {
       // Another site reports a new job a moment later.
-      const job = await this.#askUnless<JobView>(['NOT_FOUND', 'JOB_UNWATCHED', 'TIMEOUT'], 'job.show', {
-        name: id,
-      })
+      const job = await this.#askUnless(['NOT_FOUND', 'JOB_UNWATCHED', 'TIMEOUT'], 'job.show', { name: id })
       return job?.state === 'running' ? undefined : job
     })
   }
 
   async #show(): Promise<VmView | undefined> {
-    return (await this.#askUnless<{ vm: VmView }>(['NOT_FOUND'], 'vm.show', { name: this.#vm }))?.vm
+    return (await this.#askUnless(['NOT_FOUND'], 'vm.show', { name: this.#vm }))?.vm
   }
 
   /** The move before may still be ending at its source. */
-  #askWhenFree<T>(method: string, params: object): Promise<T | undefined> {
-    return this.#askUnless<T>(['BUSY'], method, params)
+  #askWhenFree<M extends Method>(method: M, params: object): Promise<Answer<M> | undefined> {
+    return this.#askUnless(['BUSY'], method, params)
   }
 
   /** Undefined after a failure with one of these codes. */
-  async #askUnless<T>(codes: readonly string[], method: string, params: object): Promise<T | undefined> {
+  async #askUnless<M extends Method>(
+    codes: readonly string[],
+    method: M,
+    params: object,
+  ): Promise<Answer<M> | undefined> {
     try {
-      return await this.#ask<T>(method, params)
+      return await this.#ask(method, params)
     } catch (error) {
       if (codes.includes(failureOf(error).code)) return undefined
       throw error
     }
   }
 
-  async #ask<T>(method: string, params: object): Promise<T> {
+  async #ask<M extends Method>(method: M, params: object): Promise<Answer<M>> {
     if (this.interrupts > (this.#isRemoving ? 1 : 0))
       throw new GodwitError({ code: 'CANCELLED', what: 'the check' })
-    return (await this.#session.ask(method, params, ANSWER_MS)).value as T
+    return await this.#session.get(method, params, ANSWER_MS)
   }
 
   async #until<T>(what: string, limitMs: number, look: () => Promise<T | undefined>): Promise<T> {
@@ -285,9 +286,5 @@ class Trial {
       if (io.nowMs() >= untilMs) throw new GodwitError({ code: 'TIMEOUT', what, afterMs: limitMs })
       await io.sleep(LOOK_MS)
     }
-  }
-
-  #stepMs(): number {
-    return this.#session.text('timeout') === undefined ? STEP_MS : this.#session.timeoutMs
   }
 }

@@ -5,41 +5,34 @@
 import type { EventView } from '../rpc/views.ts'
 import { SCHEMA } from '../control/envelope.ts'
 import { clean, jsonText } from '../base/text.ts'
-import { VIEWS } from './columns/columns.ts'
 import { eventText } from './columns/events.ts'
 import { humanDuration } from './human.ts'
 import { select } from './selection.ts'
 import type { Session } from './session.ts'
 import { ANSWER_MS, lookUntilInterrupted } from './watch.ts'
 
-/** Between looks at other sites, whose events do not come to this peer by themselves. */
+/** Between looks at other sites, whose events are not sent to this peer. */
 const OTHERS_MS = 10_000
 /** Earlier events that are printed first. */
 const EARLIER = 10
 
-type Filters = {
-  readonly level?: string
-  readonly peer?: string
-  readonly site?: string
-  readonly vm?: string
-}
-type News = { readonly events: readonly EventView[]; readonly positions: string; readonly whole: boolean }
-
-export async function followEvents(session: Session, query: Filters & object): Promise<number> {
+export async function followEvents(
+  session: Session,
+  query: Partial<Record<'level' | 'peer' | 'site' | 'vm', string | undefined>>,
+): Promise<number> {
   const { io } = session
   const { level, peer, site, vm } = query
   const filters = { level, peer, site, vm }
   let positions: string | undefined
   let earlier: ReadonlySet<string> = new Set()
   let othersMs = -Infinity
-  const news = async (params: object): Promise<News> =>
-    (await session.ask('events.news', { ...filters, ...params }, ANSWER_MS)).value as News
+  const news = (params: object) => session.get('events.news', { ...filters, ...params }, ANSWER_MS)
   return lookUntilInterrupted(session, async () => {
     if (positions === undefined) {
       const start = await news({ whole: true })
-      const asked = { limit: EARLIER, ...query, whole: true }
-      const events = (await session.ask('events', asked, ANSWER_MS)).value as EventView[]
-      print(session, events)
+      const asked = { ...query, limit: session.selection().limit ?? EARLIER, whole: true }
+      const events = await session.get('events', asked, ANSWER_MS)
+      await print(session, events)
       // What happened between the two answers is new as well.
       earlier = new Set(events.map(({ id }) => id))
       positions = start.positions
@@ -47,20 +40,20 @@ export async function followEvents(session: Session, query: Filters & object): P
     }
     const whole = io.nowMs() >= othersMs + OTHERS_MS
     const found = await news({ positions, whole })
-    print(
-      session,
-      found.events.filter(({ id }) => !earlier.has(id)),
-    )
+    const fresh = found.events.filter(({ id }) => !earlier.has(id))
+    await print(session, fresh)
     positions = found.positions
     if (whole && found.whole) othersMs = io.nowMs()
   })
 }
 
-function print(session: Session, events: readonly EventView[]): void {
-  const { io, output } = session
-  const isText = output.format === 'table' || output.format === 'wide'
-  const view = VIEWS['event'] ?? { columns: [], name: String }
-  const { items } = select(events, view, { ...session.selection(), limit: undefined, pageToken: undefined })
+async function print(session: Session, events: readonly EventView[]): Promise<void> {
+  const { io, isText } = session
+  const { items } = await select('event', events, {
+    ...session.selection(),
+    limit: undefined,
+    pageToken: undefined,
+  })
   for (const event of items as readonly EventView[])
     io.out(
       isText

@@ -5,6 +5,11 @@ import { type ErrorEnvelope, errorEnvelope, SCHEMA } from '../control/envelope.t
 import type { JobView } from '../rpc/views.ts'
 import { clean, jsonText } from '../base/text.ts'
 
+/** Exit status if only a part of the answer is there, or of the work is done. */
+export const PARTIAL = 7
+/** Exit status after Ctrl-C. */
+export const INTERRUPTED = 130
+
 /** A failure that arrives as an envelope, as that of a job on another peer. */
 export class Refused extends Error {
   override readonly name = 'Refused'
@@ -30,16 +35,8 @@ export function failureOfJob(job: JobView): Refused {
   const exit = Object.hasOwn(RULES, code) ? exitOf({ code } as Failure) : 1
   const message = job.error || `job ${job.id} was ${job.state}`
   const next = job.next || `godwit job show ${job.id}`
-  return new Refused({
-    schema: SCHEMA,
-    kind: 'error',
-    code,
-    exit,
-    message,
-    peer: job.peer,
-    next,
-    details: { job },
-  })
+  const { peer } = job
+  return new Refused({ schema: SCHEMA, kind: 'error', code, exit, message, peer, next, details: { job } })
 }
 
 export function printError(envelope: ErrorEnvelope, json: boolean): string {

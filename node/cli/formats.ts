@@ -4,8 +4,8 @@ import type { Envelope } from '../control/envelope.ts'
 import { csvText } from '../base/csv.ts'
 import { clean, escapeControls, hasControls, jsonText, shownWithSites } from '../base/text.ts'
 import { FORMATS } from './invocation.ts'
-import type { Column, View } from './columns/column.ts'
-import { VIEWS } from './columns/columns.ts'
+import type { Column } from './columns/column.ts'
+import { viewOf } from './columns/columns.ts'
 import { columnsOf } from './selection.ts'
 import { table, type TableCell } from './table.ts'
 
@@ -90,8 +90,6 @@ async function yamlText(value: object): Promise<string> {
 
 const forPeople = (item: unknown): unknown =>
   typeof item === 'object' && item !== null && 'withSite' in item ? shownWithSites(item) : item
-
-const viewOf = (kind: string): View => VIEWS[kind] ?? { columns: [], name: String }
 
 function list(items: readonly unknown[], columns: readonly Column[], output: Output): Promise<string> {
   const titles = columns.map(({ key }) => key.toUpperCase().replaceAll('-', ' '))

@@ -46,8 +46,7 @@ export function humanTime(iso: string, nowMs: number): string {
   return at > nowMs ? `in ${humanDuration(at - nowMs)}` : humanAge(nowMs - at)
 }
 
-export const humanShare = (share: number | null): string =>
-  share === null ? '-' : `${Math.round(share * 100)}%`
+export const humanShare = (share: number): string => `${Math.round(share * 100)}%`
 
 const SIZES: Readonly<Record<string, number>> = { ms: 1, s: 1_000, m: 60_000, h: 3_600_000, d: 86_400_000 }
 

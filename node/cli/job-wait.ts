@@ -1,13 +1,13 @@
 /**
  * Follows a job until it ends. The job does not depend on this command: Ctrl-C ends only the command, a second Ctrl-C cancels the
- * job, and after a restart of a peer the command continues (job-sight.ts).
+ * job, and after a restart of a peer the command continues (job-poller.ts).
  */
 import { describeFailure, failureOf, GodwitError } from '../../protocols/errors.ts'
 import { clean } from '../base/text.ts'
 import type { JobView } from '../rpc/views.ts'
-import { failureOfJob } from './failures.ts'
+import { failureOfJob, INTERRUPTED } from './failures.ts'
 import { humanBytes, humanSeconds } from './human.ts'
-import { ANSWER_MS, JobSight, type SightTerms } from './job-sight.ts'
+import { ANSWER_MS, JobPoller, type PollTerms } from './job-poller.ts'
 import { progress } from './progress.ts'
 import type { Session } from './session.ts'
 
@@ -15,9 +15,7 @@ export const LOOK_MS = 250
 /** Within this time, a second Ctrl-C cancels the job. */
 const SECOND_MS = 2_000
 
-export const INTERRUPTED = 130
-
-export type FollowTerms = SightTerms & {
+export type FollowTerms = PollTerms & {
   /** It was asked to cancel, so that is no failure. */
   readonly isCancelled?: boolean
   /** The job reads or writes the streams of this command, so Ctrl-C cancels it. */
@@ -27,9 +25,9 @@ export type FollowTerms = SightTerms & {
   readonly see?: (job: JobView) => void
   /** Its progress is not drawn. */
   readonly isSilent?: boolean
-  /** It is a step of a plan, whose follower takes Ctrl-C. */
-  readonly isPart?: boolean
-  /** Ends the wait as Ctrl-C does, without a word. */
+  /** Id of the job of which it is a step. Ctrl-C is for that one. */
+  readonly batch?: string
+  /** Ends the wait as Ctrl-C does, silently. */
   readonly isOver?: () => boolean
 }
 
@@ -43,14 +41,14 @@ export async function follow(
     timeoutMs = session.timeoutMs,
     see,
     isSilent = false,
-    isPart = false,
+    batch,
     isOver,
     ...terms
   }: FollowTerms = {},
 ): Promise<{ job: JobView } | { exit: number }> {
   const { io } = session
   const drawing = progress(session, isSilent || session.has('quiet'))
-  const sight = new JobSight(session, id, terms, (text) => {
+  const poller = new JobPoller(session, id, terms, (text) => {
     drawing.end()
     session.note(text)
   })
@@ -59,7 +57,7 @@ export async function follow(
   let detachMs = Number.POSITIVE_INFINITY
   let cancelling = false
   const ignore = io.onInterrupt(() => {
-    if (isPart) return
+    if (batch !== undefined) return
     interrupts += needsCommand ? 2 : 1
     if (interrupts > 1) return
     drawing.end()
@@ -68,7 +66,7 @@ export async function follow(
   })
   try {
     for (;;) {
-      const job = await sight.look()
+      const job = await poller.look()
       if (job !== undefined) {
         see?.(job)
         if (job.state !== 'running') {
@@ -125,7 +123,7 @@ export function summary(job: JobView): string {
     void lines.push(`  ${name.padEnd(14)}${text.padStart(10)}`)
   if (kind === 'move' || kind === 'image-pull') {
     figure('logical', humanBytes(job.logicalBytes))
-    figure('deduplicated', humanBytes(job.dedupBytes))
+    figure('new data', humanBytes(job.dedupBytes))
     figure('compressed', humanBytes(job.compressedBytes))
     figure('on the wire', humanBytes(job.wireBytes))
   }

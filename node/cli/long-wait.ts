@@ -5,6 +5,7 @@
 import { type Failure, GodwitError } from '../../protocols/errors.ts'
 import type { Answered } from '../control/client.ts'
 import type { Session } from './session.ts'
+import type { Method } from '../rpc/operations.ts'
 
 type Timeout = Extract<Failure, { code: 'TIMEOUT' }>
 
@@ -14,7 +15,7 @@ const PEER_WAIT_MS_MIN = 60_000
 /** @throws GodwitError as `Session.ask` does. A TIMEOUT names what the peer waited for, and the whole time. */
 export async function askUntilTimeout(
   session: Session,
-  { method, params, ifSlow }: { method: string; params: object; ifSlow: string | undefined },
+  { method, params, ifSlow }: { method: Method; params: object; ifSlow: string | undefined },
 ): Promise<Answered> {
   let first: Timeout | undefined
   let leftMs = session.timeoutMs

@@ -3,8 +3,6 @@
  * at a terminal is asked first.
  */
 import { describeFailure, failureOf, GodwitError } from '../../protocols/errors.ts'
-import type { PlanView } from '../rpc/views.ts'
-import type { Answered } from '../control/client.ts'
 import { agreed, isAtTerminal } from './confirmation.ts'
 import { humanBytes } from './human.ts'
 import { follow, summary } from './job-wait.ts'
@@ -19,11 +17,11 @@ const [PLAN_MS, PULL_MS] = [60_000, 24 * 3_600_000]
  * Calls `create` again after each image that was missing, with the names that the images have here. Returns an exit
  * status if the operator wants no download.
  */
-export async function withImages(
+export async function withImages<T extends object>(
   session: Session,
   spec: object,
-  create: (spec: object) => Promise<Answered>,
-): Promise<Answered | number> {
+  create: (spec: object) => Promise<T>,
+): Promise<T | number> {
   const pulled = new Set<string>()
   for (let wanted: Spec = spec; ;) {
     try {
@@ -45,25 +43,23 @@ export async function withImages(
 
 /** @throws `notFound` if no other site has the image. */
 async function pull(session: Session, name: string, notFound: unknown): Promise<number> {
-  const plan = await session.ask('image.plan', { name }, PLAN_MS).then(
-    ({ value }) => value as PlanView,
-    (error: unknown) => {
-      const failure = failureOf(error)
-      const isSilent = failure.code === 'PEER_UNREACHABLE'
-      if (isSilent) session.note(`${describeFailure(failure)}; image ${name} may be there`)
-      throw isSilent || failure.code === 'NOT_FOUND' ? notFound : error
-    },
-  )
+  const plan = await session.get('image.plan', { name }, PLAN_MS).catch((error: unknown) => {
+    const failure = failureOf(error)
+    const isSilent = failure.code === 'PEER_UNREACHABLE'
+    if (isSilent) session.note(`${describeFailure(failure)}; image ${name} may be there`)
+    throw isSilent || failure.code === 'NOT_FOUND' ? notFound : error
+  })
   const cost = `image ${name} is at site ${plan.site}: downloading it sends ${humanBytes(plan.wireBytes)}`
   if (plan.nowhere > 0) throw new GodwitError({ code: 'CHUNK_MISSING', image: name, chunks: plan.nowhere })
   const isAsked = isAtTerminal(session) && !session.has('yes')
   if (session.has('dryRun') || !isAsked) session.note(cost)
   if (session.has('dryRun')) throw notFound
   if (!(await agreed(session, `${cost}. Download it?`))) return 1
-  const started = await session.ask('image.pull', { name })
-  const { job } = started.value as { job: string }
-  const timeoutMs = session.text('timeout') === undefined ? PULL_MS : session.timeoutMs
-  const end = await follow(session, job, { timeoutMs, begun: { kind: 'image-pull' } })
+  const { job } = await session.get('image.pull', { name })
+  const end = await follow(session, job, {
+    timeoutMs: session.timeoutOr(PULL_MS),
+    begun: { kind: 'image-pull' },
+  })
   if ('exit' in end) return end.exit
   session.note(summary(end.job).trimEnd())
   return 0

@@ -7,9 +7,9 @@ import { RULES } from '../../protocols/error-rules.ts'
 import type { Moves } from '../jobs/move-steps.ts'
 import type { JobView, PlanStepView } from '../rpc/views.ts'
 import { finish, showStarted, START_MS } from './commands/job.ts'
-import { failureOfJob, Refused, unlessOlder } from './failures.ts'
-import { AWAY_MS } from './job-sight.ts'
-import { follow, type FollowTerms, INTERRUPTED } from './job-wait.ts'
+import { failureOfJob, INTERRUPTED, PARTIAL, Refused, unlessOlder } from './failures.ts'
+import { AWAY_MS } from './job-poller.ts'
+import { follow, type FollowTerms } from './job-wait.ts'
 import { tellForecast } from './move-start.ts'
 import type { Session } from './session.ts'
 import { runEach } from './several.ts'
@@ -19,13 +19,8 @@ const VM = { name: 'vm', summary: 'VM to move', several: 'at once' } as const
 const END_MS = 3_000
 
 export async function moveSeveral(session: Session, moves: Moves): Promise<number> {
-  const started = await unlessOlder(session.ask('vm.move-batch', moves, START_MS))
-  return followMoves(
-    session,
-    (started?.value as { job: string } | undefined)?.job ?? moves,
-    session.timeoutMs,
-    moves,
-  )
+  const started = await unlessOlder(session.get('vm.move-batch', moves, START_MS))
+  return followMoves(session, started?.job ?? moves, session.timeoutMs, moves)
 }
 
 /**
@@ -40,11 +35,11 @@ export async function followMoves(
 ): Promise<number> {
   const { io } = session
   const isKept = typeof plan === 'string'
-  const news = new News(session, timeoutMs)
+  const watcher = new PlanWatcher(session, timeoutMs)
   let endMs = Infinity
   const isOver = (): boolean => io.nowMs() >= endMs
-  const ignore = io.onInterrupt(() => news.interrupt())
-  const see = (job: JobView): void => news.see(job)
+  const ignore = io.onInterrupt(() => watcher.interrupt())
+  const see = (job: JobView): void => watcher.see(job)
   if (isKept) session.note(`The moves are job ${plan}, which goes on without this command.`)
   const carried = isKept
     ? follow(session, plan, {
@@ -55,46 +50,48 @@ export async function followMoves(
         isOver,
       })
     : import('./own-plan.ts').then(({ carryOut }) =>
-        carryOut(session, plan, see, () => isOver() || news.isInterrupted),
+        carryOut(session, plan, see, () => isOver() || watcher.isInterrupted),
       )
   const ended = carried.then(
     () => {},
-    (error: unknown) => news.fail(error),
+    (error: unknown) => watcher.fail(error),
   )
   try {
-    const steps = await news.until(({ steps: all }) => all)
+    const steps = await watcher.until(({ steps: all }) => all)
     if (steps === undefined) return INTERRUPTED
     // Ctrl-C is for the whole plan, if that goes on without this command.
     const terms = {
       timeoutMs,
       isChecked: checks !== undefined,
-      ...(isKept && { isOver: () => news.isInterrupted, isPart: true }),
+      ...(isKept && { isOver: () => watcher.isInterrupted, batch: plan }),
     }
     const names = steps.map(({ typed }) => typed)
-    const exit = await runEach(session, VM, (each) => followStep(each, news, terms), names)
-    const left = news.job?.steps?.filter(({ state }) => state === 'pending').map(({ name }) => name) ?? []
+    const exit = await runEach(session, VM, (each) => followStep(each, watcher, terms), names)
+    const left = watcher.job?.steps?.filter(({ state }) => state === 'pending').map(({ name }) => name) ?? []
     if (!isKept && left.length > 0) session.note(`Not started: ${left.join(' ')}`)
+    // Last, so that the lines before it are those of the VMs.
+    if (isKept && session.has('detach') && session.isText && [0, PARTIAL].includes(exit)) io.out(`${plan}\n`)
     return exit
   } finally {
-    if (!news.isInterrupted) endMs = io.nowMs() + (session.has('detach') ? 0 : END_MS)
+    if (!watcher.isInterrupted) endMs = io.nowMs() + (session.has('detach') ? 0 : END_MS)
     await ended
     ignore()
   }
 }
 
-async function followStep(session: Session, news: News, terms: FollowTerms): Promise<number> {
+async function followStep(session: Session, watcher: PlanWatcher, terms: FollowTerms): Promise<number> {
   const isOwn = ({ state, typed }: PlanStepView): boolean =>
     typed === session.word('vm') && state !== 'pending'
-  const step = await news.until(({ steps }) => steps?.find(isOwn))
+  const step = await watcher.until(({ steps }) => steps?.find(isOwn))
   if (step === undefined) return INTERRUPTED
   const { forecast, job, name, refusal, state, warnings } = step
   if (state === 'done' && job === '') return 0
   if (job === '' && refusal !== undefined && Object.hasOwn(RULES, refusal.code))
     throw new GodwitError(refusal as Failure)
-  if (job === '') throw failureOfJob({ ...(news.job as JobView), next: '', ...whyWithoutJob(step) })
+  if (job === '') throw failureOfJob({ ...(watcher.job as JobView), next: '', ...whyWithoutJob(step) })
   tellForecast(session, name, forecast)
   session.warn(warnings)
-  if (session.has('detach')) return showStarted(session, { job, ...(warnings && { warnings }) })
+  if (session.has('detach')) return showStarted(session, { job, warnings, batch: terms.batch })
   try {
     return await finish(session, job, undefined, { ...terms, begun: { kind: 'move' } })
   } catch (error) {
@@ -102,10 +99,10 @@ async function followStep(session: Session, news: News, terms: FollowTerms): Pro
     // The job has failed. The plan may give the step another one.
     const isAfter = (each: PlanStepView): boolean =>
       each.typed === step.typed && (each.job !== job || each.state !== 'running')
-    const after = await news.until(({ steps }) => steps?.find(isAfter)).catch(() => undefined)
+    const after = await watcher.until(({ steps }) => steps?.find(isAfter)).catch(() => undefined)
     if (after === undefined || after.job === job) throw error
     session.note(`${error.message}; the move of ${name} starts again when that has passed`)
-    return followStep(session, news, terms)
+    return followStep(session, watcher, terms)
   }
 }
 
@@ -114,8 +111,8 @@ const whyWithoutJob = ({ code, error, name, state }: PlanStepView): Partial<JobV
     ? { code: 'CANCELLED', error: `the move of ${name} was cancelled before it began` }
     : { code, error }
 
-/** The plan as it was seen last, for the runs that wait for their step. */
-class News {
+/** Keeps the last state of the plan, for the runs that wait for their step. */
+class PlanWatcher {
   job: JobView | undefined
   isInterrupted = false
   readonly #session: Session
@@ -138,24 +135,11 @@ class News {
     const afterMs = nowMs - this.#standing.sinceMs
     this.job = job
     this.#failure = undefined
+    const meanwhile = 'the other moves start when it is back'
+    const late = { what: 'the wait for its turn', afterMs: this.#timeoutMs, next: 'godwit job list' }
     if (peer !== '' && afterMs >= AWAY_MS)
-      this.fail(
-        new GodwitError({
-          code: 'JOB_UNWATCHED',
-          job: id,
-          peer,
-          meanwhile: 'the other moves start when it is back',
-        }),
-      )
-    else if (afterMs >= this.#timeoutMs)
-      this.fail(
-        new GodwitError({
-          code: 'TIMEOUT',
-          what: 'the wait for its turn',
-          afterMs: this.#timeoutMs,
-          next: 'godwit job list',
-        }),
-      )
+      this.fail(new GodwitError({ code: 'JOB_UNWATCHED', job: id, peer, meanwhile }))
+    else if (afterMs >= this.#timeoutMs) this.fail(new GodwitError({ code: 'TIMEOUT', ...late }))
     else this.#wake()
   }
 

@@ -5,6 +5,7 @@ import { start } from './commands/job.ts'
 import { agreed } from './confirmation.ts'
 import { humanBytes, humanRange, humanSeconds } from './human.ts'
 import type { Session } from './session.ts'
+import { many } from '../status/page/phrases.ts'
 
 /** The move begins then, without a forecast. */
 const FORECAST_MS = 15_000
@@ -32,7 +33,7 @@ export async function forecast(
   timeoutMs: number,
 ): Promise<MoveForecast | undefined> {
   try {
-    const expected = (await session.ask('vm.forecast', params, timeoutMs)).value as MoveForecast
+    const expected = await session.get('vm.forecast', params, timeoutMs)
     session.warn(expected.warnings)
     return expected
   } catch (error) {
@@ -49,7 +50,7 @@ function forecastLine(name: string, expected: MoveForecast): string {
   if (seconds === null || downtimeSeconds === null) return `${sent}; the speed of the link is not known`
   const state = mode === 'live' || mode === 'warm' ? 'paused' : 'off'
   const why = whyCold ? ` (${whyCold})` : ''
-  const inRounds = rounds === 0 ? '' : ` and ${rounds} ${rounds === 1 ? 'round' : 'rounds'}`
+  const inRounds = rounds === 0 ? '' : ` and ${many(rounds, 'round')}`
   const off =
     downtimeSeconds === 0
       ? ''

@@ -9,9 +9,10 @@ import type { Asker } from '../jobs/step-kind.ts'
 import type { JobView } from '../rpc/views.ts'
 import { changeStep, type Plan, type PlanDraft } from '../state/plans.ts'
 import { unlessOlder } from './failures.ts'
-import { ANSWER_MS, AWAY_MS } from './job-sight.ts'
+import { ANSWER_MS, AWAY_MS } from './job-poller.ts'
 import { LOOK_MS } from './job-wait.ts'
 import type { Session } from './session.ts'
+import type { Method } from '../rpc/operations.ts'
 
 export async function carryOut(
   session: Session,
@@ -54,7 +55,7 @@ export const draft = (session: Session, moves: Moves): Promise<PlanDraft> =>
 function askerOf(session: Session): Asker {
   const ask = async (method: string, asked: object, timeoutMs: number): Promise<unknown> => {
     const { after, assigned: _, ...params } = asked as { after?: string[]; assigned?: object }
-    const name = method === 'vm.rehearse' ? 'vm.forecast' : method
+    const name = (method === 'vm.rehearse' ? 'vm.forecast' : method) as Method
     // An older peer keeps no order. It makes no forecast either, so its moves overlap only with --detach.
     const ordered = after && (await unlessOlder(session.ask(name, { ...params, after }, timeoutMs)))
     return (ordered ?? (await session.ask(name, params, timeoutMs))).value

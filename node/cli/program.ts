@@ -6,11 +6,11 @@ import { clean } from '../base/text.ts'
 import { VERSION } from '../base/version.ts'
 import {
   type Command,
-  placeholder,
   EXIT_CODES,
   GLOBAL_OPTIONS,
-  LIST_OPTIONS,
   type OptionRow,
+  optionsOf,
+  placeholder,
 } from './command.ts'
 import type { Io, Values } from './invocation.ts'
 import { COMMANDS, NOUN_ALIASES, NOUNS } from './commands.ts'
@@ -42,7 +42,7 @@ export async function runCli(typed: readonly string[], machine: Io): Promise<num
     return exit
   } catch (error) {
     if (error instanceof CommanderError && error.exitCode === 0) return 0
-    const json = session === undefined ? wantsJson(own) : isJson(session.output.format)
+    const json = session === undefined ? wantsJson(own) : session.isJson
     const failure = envelopeOf(error, session?.peer ?? '')
     const envelope =
       io === machine ? failure : { ...failure, next: nextAtPeer(failure.next, io.env['GODWIT_PEER'] ?? '') }
@@ -179,14 +179,14 @@ function exampleText(examples: Command['examples'], columns: number): string {
 }
 
 function add(parent: Parser, command: Command, columns: number, dispatch: Dispatch): void {
-  const { about, aliases = [], arguments: words = [], examples, lists, name, options = [], summary } = command
+  const { about, aliases = [], arguments: words = [], examples, name, summary } = command
   const parser = parent.command(name.split(' ').at(-1) ?? name)
   parser
     .aliases([...aliases])
     .summary(summary)
     .description(about === undefined ? summary : `${summary}.\n\n${about}`)
   for (const row of words) parser.argument(placeholder(row), row.summary)
-  for (const row of [...options, ...(lists === true ? LIST_OPTIONS : [])]) parser.addOption(optionOf(row))
+  for (const row of optionsOf(command)) parser.addOption(optionOf(row))
   parser.addHelpText('after', () => `\nExamples:\n${exampleText(examples, columns)}`)
   parser.action(() => dispatch(command, parser))
   guard(parser)
@@ -201,6 +201,9 @@ function optionOf({ choices, flags, otherwise, repeat, summary }: OptionRow): Op
   return option
 }
 
+const NO_TOKEN_FLAG =
+  'a join token is not an argument, because all users of the host can read those; use standard input, --token-file or GODWIT_TOKEN'
+
 /** Turns errors of commander into failures that list the choices. */
 function guard(parser: Parser): void {
   parser.exitOverride((error) => {
@@ -208,25 +211,17 @@ function guard(parser: Parser): void {
     const why = (error.message.split('\n')[0] ?? '').replace(/^error: /, '')
     const next = `${pathOf(parser)} --help`
     // Without the superfluous argument, which may be a secret.
-    if (error.code === 'commander.excessArguments') {
-      throw new GodwitError({ code: 'USAGE', why: why.replace(/ but got.*/s, ''), next })
-    }
+    if (error.code === 'commander.excessArguments') usage(why.replace(/ but got.*/s, ''), next)
     if (error.code === 'commander.help') throw new Incomplete(parser, next)
     if (error.code === 'commander.unknownCommand') unknown(parser, parser.args[0] ?? '')
     // Without its value, which may be a secret.
     const flag = /^unknown option '(--?[^'=]*)/.exec(why)?.[1]
-    if (flag === undefined) throw new GodwitError({ code: 'USAGE', why, next })
-    if (flag === '--token' && parser.name() === 'join') {
-      throw new GodwitError({
-        code: 'USAGE',
-        why: 'a join token is not an argument, because all users of the host can read those; use standard input, --token-file or GODWIT_TOKEN',
-        next,
-      })
-    }
+    if (flag === undefined) return usage(why, next)
+    if (flag === '--token' && parser.name() === 'join') usage(NO_TOKEN_FLAG, next)
     const known = parser.options.flatMap(({ long }) => (long === undefined || long === null ? [] : [long]))
     const near = /Did you mean (.*)\?/.exec(error.message)?.[1]
     const hint = near === undefined ? '' : `; did you mean ${near}?`
-    throw new GodwitError({ code: 'USAGE', why: `unknown option ${flag}${hint} (${known.join(', ')})`, next })
+    return usage(`unknown option ${flag}${hint} (${known.join(', ')})`, next)
   })
 }
 
@@ -235,11 +230,7 @@ function unknown(parser: Parser, word: string): never {
   const hint = near === undefined ? '' : `; did you mean ${near}?`
   const where = pathOf(parser)
   const why = `${where} has no command ${word.slice(0, 64)}${hint} (${verbs(parser)})`
-  throw new GodwitError({
-    code: 'USAGE',
-    why,
-    next: near === undefined ? `${where} --help` : `${where} ${near.replace(/ --.*/, '')} --help`,
-  })
+  return usage(why, near === undefined ? `${where} --help` : `${where} ${near.replace(/ --.*/, '')} --help`)
 }
 
 /** `godwit vm` alone. People get the list of its commands, and programs an error. */
@@ -301,21 +292,15 @@ function schemaless(argv: readonly string[]): string[] {
   return argv.map((word) => {
     const schema = /^--json=(.*)$/.exec(word)?.[1]
     if (schema === undefined) return word
-    if (schema !== '1')
-      throw new GodwitError({
-        code: 'USAGE',
-        why: `--json=${schema.slice(0, 16)}: the only version of the schema is 1`,
-      })
+    if (schema !== '1') usage(`--json=${schema.slice(0, 16)}: the only version of the schema is 1`)
     return '--json'
   })
 }
-
-const isJson = (format: string): boolean => format === 'json' || format === 'jsonl'
 
 /** For errors before the arguments are parsed. */
 const wantsJson = (argv: readonly string[]): boolean =>
   argv.some(
     (word, at) =>
       /^(--json(=.*)?|(-o|--output=)jsonl?)$/.test(word) ||
-      (/^(-o|--output)$/.test(word) && isJson(argv[at + 1] ?? '')),
+      (/^(-o|--output)$/.test(word) && /^jsonl?$/.test(argv[at + 1] ?? '')),
   )

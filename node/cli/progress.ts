@@ -8,6 +8,7 @@ import { percentDone, shownOf, stepName } from '../status/page/job-steps.ts'
 import { clean, jsonText } from '../base/text.ts'
 import { humanBytes, humanDuration, humanRange, humanSeconds } from './human.ts'
 import type { Io } from './invocation.ts'
+import { many } from '../status/page/phrases.ts'
 
 const LINE_MS = 1_000
 
@@ -75,7 +76,7 @@ function line(job: JobView, nowMs: number): string {
   if (typeof expected === 'number')
     parts.push(`expected downtime ${humanRange(job.standstillRangeMs, expected, humanSeconds)}`)
   if (wireBytes > 0) parts.push(`${humanBytes(wireBytes)} on the wire`)
-  if (sources > 0) parts.push(`${sources} ${sources === 1 ? 'source' : 'sources'}`)
+  if (sources > 0) parts.push(many(sources, 'source'))
   return clean(parts.join(', '))
 }
 

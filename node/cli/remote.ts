@@ -6,11 +6,10 @@
 import { chmodSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
 import type { Socket } from 'node:net'
 import { dirname, join } from 'node:path'
-import { failureOf, type Failure, GodwitError } from '../../protocols/errors.ts'
+import { failureOf, GodwitError } from '../../protocols/errors.ts'
 import { decodeToken } from '../../protocols/join/token.ts'
 import type { Purpose } from '../../protocols/libp2p/operator-port.ts'
-import { connectControl } from '../control/client.ts'
-import { parseLine } from '../control/protocol.ts'
+import { connectControl, onlyAnswer } from '../control/client.ts'
 import type { Place, Welcome } from '../api/peers/operators.ts'
 import { VERSION } from '../base/version.ts'
 import { usage } from './failures.ts'
@@ -33,7 +32,6 @@ const DIAL_MS_MAX = 5_000
 const LOGIN_MS_MAX = 15_000
 /** Peers that are asked for the present list, one after the other. */
 const ASKED_MAX = 3
-const LINE_BYTES_MAX = 1024 * 1024
 const LOGIN_FIRST = 'godwit login, with a token of: godwit token create --role operator'
 
 export const operatorFile = ({ env }: Io): string =>
@@ -77,42 +75,38 @@ export async function logIn(
       'GODWIT_OPERATOR_FILE=FILE godwit login, and the same for later commands',
     )
   const { newPrivateKey } = await import('../../protocols/libp2p/identity.ts')
-  const privateKey = before === undefined ? newPrivateKey() : Buffer.from(before.privateKey, 'base64')
-  const { id, socket } = await dial(privateKey, token.addresses, 'login', LOGIN_MS_MAX)
+  const privateKey = before?.privateKey ?? Buffer.from(newPrivateKey()).toString('base64')
+  const socket = await dial(privateKey, token.addresses, [token.issuer], 'login')
   try {
-    if (id !== token.issuer) throw new GodwitError(stranger(token.addresses.join(', ')))
     const secret = Buffer.from(token.secret).toString('hex')
     socket.write(`${JSON.stringify({ tokenId: token.id, secret, name })}\n`)
     const { mesh, peers } = (await firstAnswer(socket, LOGIN_MS_MAX)) as Welcome
     // The issuer was just reached at these.
-    const places = peers.map((each) => (each.id === id ? { ...each, addresses: token.addresses } : each))
-    writeKnown(io, {
-      version: 1,
-      mesh,
-      name,
-      privateKey: Buffer.from(privateKey).toString('base64'),
-      peers: places,
-    })
+    const places = peers.map((each) =>
+      each.id === token.issuer ? { ...each, addresses: token.addresses } : each,
+    )
+    writeKnown(io, { version: 1, mesh, name, privateKey, peers: places })
     return { mesh, name, peers: peers.length }
   } finally {
     socket.destroy()
   }
 }
 
+/** @param expected Ids of the peers that may answer. @throws GodwitError PEER_STRANGE if another one does. */
 async function dial(
-  privateKey: Uint8Array,
+  key: string,
   addresses: readonly string[],
+  expected: readonly string[],
   purpose: Purpose,
-  timeoutMs: number,
-): Promise<{ socket: Socket; id: string }> {
+): Promise<Socket> {
   const { dialOperatorPort } = await import('../../protocols/libp2p/operator-port.ts')
-  return dialOperatorPort({ privateKey, addresses, purpose, timeoutMs })
+  const privateKey = Buffer.from(key, 'base64')
+  const timeoutMs = purpose === 'login' ? LOGIN_MS_MAX : DIAL_MS_MAX
+  const { id, socket } = await dialOperatorPort({ privateKey, addresses, purpose, timeoutMs })
+  if (expected.includes(id)) return socket
+  socket.destroy()
+  throw new GodwitError({ code: 'PEER_STRANGE', address: addresses.join(', ') })
 }
-
-const stranger = (address: string): Failure => ({
-  code: 'PEER_STRANGE',
-  address,
-})
 
 /** One peer, as commands reach it from this machine. */
 export class Remote {
@@ -145,29 +139,17 @@ export class Remote {
         choices: named.map(({ name, site }) => `${site}/${name}`),
       })
     const [peer] = named
-    const addresses = peer?.addresses ?? [withPort(this.name)]
-    const { id, socket } = await dial(Buffer.from(privateKey, 'base64'), addresses, purpose, DIAL_MS_MAX)
-    if (peer === undefined ? peers.some((each) => each.id === id) : peer.id === id) return socket
-    socket.destroy()
-    throw new GodwitError(stranger(addresses.join(', ')))
+    if (peer !== undefined) return dial(privateKey, peer.addresses, [peer.id], purpose)
+    const ids = peers.map(({ id }) => id)
+    return dial(privateKey, [withPort(this.name)], ids, purpose)
   }
 
   /** The peers as the mesh has them now; undefined if no other one answers, or nothing has changed. */
   async #refreshed(known: Known): Promise<Known | undefined> {
     const others = known.peers.filter(({ name }) => name !== this.name).slice(0, ASKED_MAX)
-    for (const { addresses, id: expected } of others) {
-      const open = async (): Promise<Socket> => {
-        const { id, socket } = await dial(
-          Buffer.from(known.privateKey, 'base64'),
-          addresses,
-          'control',
-          DIAL_MS_MAX,
-        )
-        if (id === expected) return socket
-        socket.destroy()
-        throw new GodwitError(stranger(addresses.join(', ')))
-      }
-      const client = await connectControl({ name: expected, open }, VERSION)
+    for (const { addresses, id } of others) {
+      const open = (): Promise<Socket> => dial(known.privateKey, addresses, [id], 'control')
+      const client = await connectControl({ name: id, open }, VERSION)
       if (!client.ok) continue
       const answered = await client.value.ask('operator.places', {}, DIAL_MS_MAX)
       client.value.close()
@@ -180,7 +162,7 @@ export class Remote {
     return undefined
   }
 
-  /** A way for the bytes of a file. The peer reads and writes it under `path`. */
+  /** A connection for the bytes of a file. The peer reads and writes it under `path`. */
   async openFile(): Promise<{ path: string; socket: Socket }> {
     const socket = await this.open('file')
     return { path: String(await firstAnswer(socket, DIAL_MS_MAX)), socket }
@@ -192,37 +174,9 @@ const withPort = (host: string): string => {
   return host.includes(':') && !host.startsWith('[') ? `[${host}]:${PORT}` : `${host}:${PORT}`
 }
 
-/** The line with which the peer answers. What follows it stays in the socket, which is paused. */
-function firstAnswer(socket: Socket, timeoutMs: number): Promise<unknown> {
-  return new Promise((resolve, reject) => {
-    let bytes = Buffer.alloc(0)
-    const fail = (failure: Failure): void => reject(new GodwitError(failure))
-    const timer = setTimeout(() => {
-      fail({ code: 'TIMEOUT', what: 'the answer of the peer', afterMs: timeoutMs })
-      socket.destroy()
-    }, timeoutMs)
-    const closed = (): void => {
-      clearTimeout(timer)
-      fail({ code: 'PEER_UNREACHABLE', peer: 'the peer', afterMs: 0 })
-    }
-    const read = (data: Buffer): void => {
-      bytes = Buffer.concat([bytes, data])
-      const end = bytes.indexOf(0x0a)
-      if (end < 0) return bytes.length > LINE_BYTES_MAX ? void socket.destroy() : undefined
-      clearTimeout(timer)
-      socket.off('data', read).off('close', closed).pause()
-      const said = parseLine(bytes.subarray(0, end).toString())
-      if (said?.['ok'] !== true)
-        return fail(
-          (said?.['failure'] as Failure | undefined) ?? {
-            code: 'FRAME_INVALID',
-            at: 'the answer',
-            expected: 'JSON',
-          },
-        )
-      if (end + 1 < bytes.length) socket.unshift(bytes.subarray(end + 1))
-      resolve(said['value'])
-    }
-    socket.on('data', read).on('close', closed)
+const firstAnswer = (socket: Socket, timeoutMs: number): Promise<unknown> =>
+  onlyAnswer(socket, 'the answer of the peer', timeoutMs, {
+    code: 'PEER_UNREACHABLE',
+    peer: 'the peer',
+    afterMs: 0,
   })
-}

@@ -1,7 +1,8 @@
 /** Filters, sorts and pages the items of a list. */
 import { GodwitError } from '../../protocols/errors.ts'
 import type { Cell, Column, View } from './columns/column.ts'
-import { identity } from './columns/columns.ts'
+import { identity, viewOf } from './columns/columns.ts'
+import { usage } from './failures.ts'
 
 export type Selection = {
   readonly filters: readonly string[]
@@ -12,19 +13,38 @@ export type Selection = {
 }
 
 type Item = Readonly<Record<string, unknown>>
+type Reader = (item: Item) => Cell
 export type Page = { readonly items: readonly unknown[]; readonly nextPageToken: string | undefined }
 
-const usage = (why: string): never => {
-  throw new GodwitError({ code: 'USAGE', why })
-}
-
-/** @throws GodwitError USAGE for an unknown key, with the known ones. */
-export function select(all: readonly unknown[], view: View, selection: Selection): Page {
+/** @throws GodwitError USAGE for an unknown key, with the known ones; also if the list is empty. */
+export async function select(kind: string, all: readonly unknown[], selection: Selection): Promise<Page> {
   const { filters, labels, limit, pageToken, sortBy } = selection
+  const view = viewOf(kind)
+  const isField = async (key: string): Promise<boolean> =>
+    all.some((item) => Object.hasOwn(item as Item, key)) || (await fieldsOf(kind)).includes(key)
+  /** Reads a column, or a field as in JSON. */
+  const reader = async (key: string): Promise<Reader> => {
+    const column = columnNamed(view, key)
+    if (column !== undefined) return (item) => column.value(item as never)
+    if (!(await isField(key))) usage(`no column or field ${key}; use ${keysOf(view)}`)
+    return ({ [key]: value = null }) =>
+      typeof value === 'object' && value !== null ? JSON.stringify(value) : (value as Cell)
+  }
   let items = all as readonly Item[]
-  for (const filter of filters) items = items.filter(matcher(view, filter, items[0]))
-  for (const label of labels) items = carrying(items, label)
-  if (sortBy !== undefined) items = sorted(items, view, sortBy)
+  for (const filter of filters) {
+    const [, key = '', not, wanted = ''] =
+      /^([A-Za-z0-9-]+)(!)?=(.*)$/.exec(filter) ?? usage(`--filter ${filter}: write key=value`)
+    const read = await reader(key)
+    items = items.filter((item) => wanted.split(',').includes(String(read(item))) === (not === undefined))
+  }
+  for (const label of labels) {
+    const [, key = '', wanted] = /^([^=]+)=(.*)$/s.exec(label) ?? usage(`--label ${label}: write label=value`)
+    if (!(await isField('labels')))
+      throw new GodwitError({ code: 'UNSUPPORTED', what: '--label for this list' })
+    items = items.filter((item) => (item['labels'] as Item | undefined)?.[key] === wanted)
+  }
+  if (sortBy !== undefined)
+    items = sorted(items, await reader(sortBy.replace(/^-/, '')), sortBy.startsWith('-'))
   if (pageToken !== undefined) {
     const at = items.findIndex((item) => tokenOf(view, item) === pageToken)
     if (at < 0) usage('--page-token: the list has changed; start again without it')
@@ -40,49 +60,24 @@ export function columnsOf(view: View, names: string | undefined, wide: boolean):
   if (names === undefined) return view.columns.filter((column) => wide || column.wide !== true)
   return names.split(',').map((name) => {
     const column = columnNamed(view, name.trim().toLowerCase())
-    return column ?? usage(`no column ${name}; use ${keysOf(view).join(', ')}`)
+    return column ?? usage(`no column ${name}; use ${keysOf(view)}`)
   })
 }
 
 const columnNamed = (view: View, name: string): Column | undefined =>
   view.columns.find(({ key }) => key === name) ?? view.columns.find(({ formerly }) => formerly === name)
 
-const keysOf = (view: View): string[] => view.columns.map(({ key }) => key)
+const keysOf = (view: View): string => view.columns.map(({ key }) => key).join(', ')
 
-/** Reads a column, or a field as in JSON. */
-function reader(view: View, key: string, sample: Item | undefined): (item: Item) => Cell {
-  const column = columnNamed(view, key)
-  if (column !== undefined) return (item) => column.value(item as never)
-  if (sample === undefined || Object.hasOwn(sample, key)) {
-    return (item) => {
-      const value = item[key]
-      return typeof value === 'object' && value !== null ? JSON.stringify(value) : (value as Cell)
-    }
-  }
-  return usage(`no column or field ${key}; use ${keysOf(view).join(', ')}`)
+/** The fields that items of a list can have. Loads all schemas, so it is asked only about a key that no item has. */
+async function fieldsOf(kind: string): Promise<string[]> {
+  const { OPERATIONS } = await import('../rpc/operations.ts')
+  return Object.values(OPERATIONS)
+    .filter((operation) => operation.kind === kind)
+    .flatMap(({ answer }) => Object.keys((answer as { element?: { shape?: object } }).element?.shape ?? {}))
 }
 
-function matcher(view: View, filter: string, sample: Item | undefined): (item: Item) => boolean {
-  const [, key = '', not, wanted = ''] =
-    /^([A-Za-z0-9-]+)(!)?=(.*)$/.exec(filter) ?? usage(`--filter ${filter}: write key=value`)
-  const read = reader(view, key, sample)
-  const values = new Set(wanted.split(','))
-  return (item) => values.has(String(read(item))) === (not === undefined)
-}
-
-function carrying(items: readonly Item[], label: string): readonly Item[] {
-  const at = label.indexOf('=')
-  if (at < 1) usage(`--label ${label}: write label=value`)
-  if (items.length > 0 && items.every((item) => item['labels'] === undefined)) {
-    throw new GodwitError({ code: 'UNSUPPORTED', what: '--label for this list' })
-  }
-  const [key, wanted] = [label.slice(0, at), label.slice(at + 1)]
-  return items.filter((item) => (item['labels'] as Item | undefined)?.[key] === wanted)
-}
-
-function sorted(items: readonly Item[], view: View, by: string): readonly Item[] {
-  const down = by.startsWith('-')
-  const read = reader(view, down ? by.slice(1) : by, items[0])
+function sorted(items: readonly Item[], read: Reader, down: boolean): readonly Item[] {
   const compare = (a: Item, b: Item): number => {
     const [x, y] = [read(a), read(b)]
     // Unknown values come last in either order.

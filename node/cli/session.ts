@@ -15,7 +15,8 @@ import { parseDuration } from './human.ts'
 import { askOlder } from './older-peer.ts'
 import { locate } from './socket-path.ts'
 import { type Selection, select } from './selection.ts'
-import { VIEWS } from './columns/columns.ts'
+import type { Read } from '../config/config.ts'
+import type { Answer, Method } from '../rpc/operations.ts'
 
 /** The maximum of setTimeout. */
 const TIMEOUT_MS_MAX = 2 ** 31 - 1
@@ -65,23 +66,26 @@ export class Session implements Typed {
   readonly values: Values
   readonly flags: Flags
   readonly output: Output
+  /** The output is a table for people. */
+  readonly isText: boolean
+  /** Failures are printed as JSON, too. */
+  readonly isJson: boolean
   readonly timeoutMs: number
-  readonly #typed: Typed
   readonly #timeout: string
   readonly #shared: Shared
   readonly #sink: Sink | undefined
   #peer = ''
 
-  constructor(typed: Typed, timeout: string, shared?: Shared, sink?: Sink) {
-    const { io, words, names, values, flags } = typed
+  constructor({ io, words, names, values, flags }: Typed, timeout: string, shared?: Shared, sink?: Sink) {
     this.io = io
     this.words = words
     this.names = names
     this.values = values
     this.flags = flags
     this.output = outputOf(io, values)
+    this.isText = ['table', 'wide'].includes(this.output.format)
+    this.isJson = ['json', 'jsonl'].includes(this.output.format)
     this.timeoutMs = durationOf('--timeout', this.text('timeout') ?? timeout)
-    this.#typed = typed
     this.#timeout = timeout
     this.#shared = shared ?? { client: undefined, warned: false, answers: new Map(), warnings: new Set() }
     this.#sink = sink
@@ -89,8 +93,9 @@ export class Session implements Typed {
 
   /** The same command for one of its names. */
   each(argument: string, name: string, sink: Sink): Session {
-    const typed = { ...this.#typed, words: { ...this.words, [argument]: name } }
-    return new Session(typed, this.#timeout, this.#shared, sink)
+    const { io, names, values, flags } = this
+    const words = { ...this.words, [argument]: name }
+    return new Session({ io, words, names, values, flags }, this.#timeout, this.#shared, sink)
   }
 
   /** Name of the connected peer; empty before the connection. */
@@ -111,6 +116,14 @@ export class Session implements Typed {
     return typeof value === 'string' ? value : undefined
   }
 
+  count(name: string): number | undefined {
+    const text = this.text(name)
+    if (text === undefined) return undefined
+    return /^[1-9]\d{0,8}$/.test(text)
+      ? Number(text)
+      : usage(`--${name} ${text}: write a number of 1 or more`)
+  }
+
   word(name: string): string {
     return this.words[name] ?? usage(`${name} is missing`)
   }
@@ -119,11 +132,46 @@ export class Session implements Typed {
     return this.values[name] === true
   }
 
+  /** For a wait that the default of --timeout is too short for. */
+  timeoutOr(otherwiseMs: number): number {
+    return this.text('timeout') === undefined ? otherwiseMs : this.timeoutMs
+  }
+
+  /** The configuration of this host. Its code is loaded only here. */
+  async readConfig(flags: Flags = this.flags): Promise<Read> {
+    const { readConfig } = await import('../config/config.ts')
+    return must(await readConfig(flags, this.io.env))
+  }
+
+  /** As `ask`, without the time of the answer. */
+  async get<M extends Method>(method: M, params: object = {}, timeoutMs?: number): Promise<Answer<M>> {
+    return (await this.ask(method, params, timeoutMs)).value
+  }
+
+  /** As `get`, and prints the answer. */
+  async print<M extends Method>(
+    kind: string,
+    method: M,
+    params: object = {},
+    timeoutMs?: number,
+  ): Promise<Answer<M>> {
+    const answered = await this.ask(method, params, timeoutMs)
+    await this.show(kind, answered)
+    return answered.value
+  }
+
   /**
+   * Parameters that are undefined are not sent, so an older peer need not know them.
+   *
    * @param ifSlow What to type when the answer takes long.
    * @throws GodwitError the peer's failure, TIMEOUT, or DAEMON_UNREACHABLE.
    */
-  async ask(method: string, params: object, timeoutMs = this.timeoutMs, ifSlow?: string): Promise<Answered> {
+  async ask<M extends Method>(
+    method: M,
+    params: object,
+    timeoutMs = this.timeoutMs,
+    ifSlow?: string,
+  ): Promise<Answered<Answer<M>>> {
     const begun = this.io.nowMs()
     const client = await this.#connected()
     const hint =
@@ -133,7 +181,7 @@ export class Session implements Typed {
     const outcome = answered.ok ? answered : ((await askOlder(client, request, answered.failure)) ?? answered)
     clearTimeout(hint)
     if (this.has('verbose')) this.note(`${method}: ${this.peer} answered in ${this.io.nowMs() - begun} ms`)
-    if (outcome.ok) return outcome.value
+    if (outcome.ok) return outcome.value as Answered<Answer<M>>
     if (outcome.failure.code === 'DAEMON_UNREACHABLE') {
       // The run for another name may have connected again already.
       if ((await this.#shared.client?.catch(() => undefined)) === client) this.close()
@@ -153,7 +201,7 @@ export class Session implements Typed {
     const whole = envelope(kind, value, asOf)
     let shown: Envelope = whole
     if (whole.items !== undefined) {
-      const page = select(whole.items, VIEWS[kind] ?? { columns: [], name: String }, this.selection())
+      const page = await select(kind, whole.items, this.selection())
       shown = {
         ...envelope(kind, page.items, asOf),
         ...(page.nextPageToken && { nextPageToken: page.nextPageToken }),
@@ -167,9 +215,9 @@ export class Session implements Typed {
     for (const warning of shown.warnings) this.note(`warning: ${warning}`)
   }
 
-  /** Prints an item that does not come from a peer. */
-  showItem(kind: string, value: unknown): Promise<void> {
-    return this.show(kind, { value, asOf: new Date(this.io.nowMs()).toISOString() })
+  /** Prints a value that does not come from a peer. */
+  showItem(kind: string, value: unknown, output?: Output): Promise<void> {
+    return this.show(kind, { value, asOf: new Date(this.io.nowMs()).toISOString() }, output)
   }
 
   note(text: string): void {
@@ -250,14 +298,11 @@ export class Session implements Typed {
   }
 
   selection(): Selection {
-    const limit = this.text('limit')
-    if (limit !== undefined && !/^[1-9]\d{0,8}$/.test(limit))
-      usage(`--limit ${limit}: write a number of 1 or more`)
     return {
       filters: this.list('filter'),
       labels: this.list('label'),
       sortBy: this.text('sortBy'),
-      limit: limit === undefined ? undefined : Number(limit),
+      limit: this.count('limit'),
       pageToken: this.text('pageToken'),
     }
   }

@@ -5,14 +5,11 @@
 import type { Answered } from '../control/client.ts'
 import type { ErrorEnvelope } from '../control/envelope.ts'
 import type { ArgumentRow } from './command.ts'
-import { envelopeOf, printError } from './failures.ts'
-import { INTERRUPTED } from './job-wait.ts'
+import { envelopeOf, INTERRUPTED, PARTIAL, printError } from './failures.ts'
 import type { Session } from './session.ts'
 
 /** Fewer than a control socket accepts from one client, and not so many starts that a host has no CPU left. */
 const AT_ONCE_MAX = 16
-/** Exit status if only some runs failed. */
-export const PARTIAL = 7
 
 type Run = {
   readonly exit: number
@@ -27,7 +24,6 @@ export async function runEach(
   names: readonly string[] = session.names,
 ): Promise<number> {
   if (argument === undefined) return run(session)
-  const { output } = session
   const runs: (Run | undefined)[] = names.map(() => undefined)
   const rest = [...names.entries()]
   let interrupted = false
@@ -37,8 +33,7 @@ export async function runEach(
       const done = await runFor(session, argument.name, name, run)
       runs[at] = done
       interrupted ||= done.exit === INTERRUPTED
-      const isJson = output.format === 'json' || output.format === 'jsonl'
-      if (done.failure !== undefined) session.io.err(printError(done.failure, isJson))
+      if (done.failure !== undefined) session.io.err(printError(done.failure, session.isJson))
     }
   }
   const workers = argument.several === 'in turn' ? 1 : AT_ONCE_MAX

@@ -1,7 +1,6 @@
 /** Finds the control socket and the data folder. Loads the configuration code only if a file may name them. */
 import { existsSync, readFileSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
-import { GodwitError } from '../../protocols/errors.ts'
 import {
   defaultConfigFile,
   defaultDataDir,
@@ -13,6 +12,7 @@ import {
 import type { Endpoint } from '../control/client.ts'
 import type { Io } from './invocation.ts'
 import type { Remote } from './remote.ts'
+import { must } from '../../protocols/outcome.ts'
 
 type Place = {
   readonly socket: Endpoint
@@ -54,12 +54,7 @@ async function locateHere(flags: Flags, { cwd, env }: Io): Promise<Place> {
   const { readConfig } = await import('../config/config.ts')
   // Other flags do not matter: the running peer has its own configuration.
   const { config, 'data-dir': folder } = flags
-  const read = await readConfig(
-    { ...(config !== undefined && { config }), ...(folder !== undefined && { 'data-dir': folder }) },
-    env,
-  )
-  if (!read.ok) throw new GodwitError(read.failure)
-  return read.value.config
+  return must(await readConfig({ config, 'data-dir': folder }, env)).config
 }
 
 /** The configuration code takes 0.1 s of CPU, so it is loaded only for a file that may name a socket or a data folder. */

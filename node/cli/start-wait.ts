@@ -1,7 +1,7 @@
 /** Waits until a VM that was just created runs. Every failure says that the VM exists. */
 import { failureOf, GodwitError } from '../../protocols/errors.ts'
 import type { VmView } from '../rpc/views.ts'
-import { AWAY_MS, isPeerAway } from './job-sight.ts'
+import { AWAY_MS, isPeerAway } from './job-poller.ts'
 import type { Session } from './session.ts'
 
 /** One answer over a slow link. */
@@ -28,8 +28,8 @@ export async function untilRunning(session: Session, id: string, name: string, e
       session.note(`${name}: ${state}${why === '' ? '' : `, ${why}`}`)
     said = now
     if (io.nowMs() >= endMs) {
-      session.note(`${name} was created and is still starting: godwit vm show ${name}`)
       const next = `godwit vm show ${name}`
+      session.note(`${name} was created and is still starting: ${next}`)
       throw new GodwitError({
         code: 'TIMEOUT',
         what: `the start of ${name}`,
@@ -47,7 +47,7 @@ async function look(session: Session, id: string, name: string, endMs: number): 
   const untilMs = Math.min(endMs, io.nowMs() + AWAY_MS)
   for (let wasAway = false; ; wasAway = true) {
     try {
-      return ((await session.ask('vm.show', { name: id }, ANSWER_MS)).value as { vm: VmView }).vm
+      return (await session.get('vm.show', { name: id }, ANSWER_MS)).vm
     } catch (error) {
       const failure = failureOf(error)
       // A peer that has just restarted may not have applied its log yet.

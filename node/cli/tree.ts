@@ -4,8 +4,8 @@ import {
   type Command,
   EXIT_CODES,
   GLOBAL_OPTIONS,
-  LIST_OPTIONS,
   type OptionRow,
+  optionsOf,
   placeholder,
 } from './command.ts'
 import { COMMANDS } from './commands.ts'
@@ -41,9 +41,6 @@ function synopsis(command: Command): string {
   const options = optionsOf(command).length > 0 ? ['[options]'] : []
   return ['godwit', command.name, ...options, ...words].join(' ')
 }
-
-const optionsOf = ({ lists, options = [] }: Command): readonly OptionRow[] =>
-  lists === true ? [...options, ...LIST_OPTIONS] : options
 
 const described = ({ choices, flags, otherwise, repeat, summary }: OptionRow): object => ({
   flags,

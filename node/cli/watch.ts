@@ -5,64 +5,83 @@ import { failureOf, GodwitError } from '../../protocols/errors.ts'
 import type { Answered } from '../control/client.ts'
 import { SCHEMA } from '../control/envelope.ts'
 import { jsonText } from '../base/text.ts'
-import { identity, VIEWS } from './columns/columns.ts'
-import { INTERRUPTED } from './job-wait.ts'
+import { identity, viewOf } from './columns/columns.ts'
 import { select } from './selection.ts'
 import type { Session } from './session.ts'
+import type { Method } from '../rpc/operations.ts'
+import { INTERRUPTED } from './failures.ts'
 
-const LOOK_MS = 1_000
 export const ANSWER_MS = 5_000
 
 type Item = Readonly<Record<string, unknown>>
 
 /** @param method Or a function that asks. */
-export async function watch(
+export function watch(
   session: Session,
-  method: string | (() => Promise<Answered>),
+  method: Method | (() => Promise<Answered>),
   kind: string,
 ): Promise<number> {
-  const { io, output } = session
-  const redraw = io.stdoutTty && (output.format === 'table' || output.format === 'wide')
   let before = new Map<string, string>()
   return lookUntilInterrupted(session, async () => {
     const answered = await (typeof method === 'string' ? session.ask(method, {}, ANSWER_MS) : method())
-    if (redraw) {
-      io.out('\u001b[H\u001b[2J')
+    if (session.io.stdoutTty && session.isText) {
+      session.io.out('\u001b[H\u001b[2J')
       await session.show(kind, answered)
-    } else {
-      before = changes(session, kind, answered.value as Item[], before)
-    }
+    } else before = await changes(session, kind, answered.value as Item[], before)
   })
 }
 
-/** Calls `look` every second until Ctrl-C, or until `--timeout` is over. Continues after a restart of the peer. */
-export async function lookUntilInterrupted(session: Session, look: () => Promise<void>): Promise<number> {
+/** How a command asks again and again. */
+type Polling = {
+  /** For the message of a timeout. */
+  readonly what: string
+  readonly pauseMs: number
+  readonly notes: { readonly lost: string; readonly back: string }
+  /** Whether to go on after a failure. `lostMs`: since when requests fail. */
+  readonly mayPass: (code: string, lostMs: number) => boolean
+}
+
+const WATCH: Polling = {
+  what: 'the watch',
+  pauseMs: 1_000,
+  notes: { lost: 'the peer does not answer; trying again', back: 'the peer answers again' },
+  mayPass: (code) => code === 'DAEMON_UNREACHABLE' || code === 'STOPPING' || code === 'TIMEOUT',
+}
+
+/**
+ * Calls `look` until Ctrl-C, or until `--timeout` is over. Continues after a restart of the peer.
+ *
+ * @param look Returns `more` to be called again without a pause.
+ */
+export async function lookUntilInterrupted(
+  session: Session,
+  look: () => Promise<'more' | void>,
+  { mayPass, notes, pauseMs, what }: Polling = WATCH,
+): Promise<number> {
   const { io } = session
-  const endMs =
-    session.text('timeout') === undefined ? Number.POSITIVE_INFINITY : io.nowMs() + session.timeoutMs
+  const endMs = io.nowMs() + session.timeoutOr(Infinity)
   const interrupted = Promise.withResolvers<void>()
   const looking = { on: true }
   const ignore = io.onInterrupt(() => {
     looking.on = false
     interrupted.resolve()
   })
-  let isLost = false
+  let lostMs: number | undefined
   try {
     while (looking.on) {
       try {
-        await look()
-        if (isLost) session.note('the peer answers again')
-        isLost = false
+        const rest = await look()
+        if (lostMs !== undefined) session.note(notes.back)
+        lostMs = undefined
+        if (rest === 'more') continue
       } catch (error) {
-        const { code } = failureOf(error)
-        if (code !== 'DAEMON_UNREACHABLE' && code !== 'STOPPING' && code !== 'TIMEOUT') throw error
-        if (!isLost) session.note('the peer does not answer; trying again')
-        isLost = true
+        if (!mayPass(failureOf(error).code, lostMs ?? io.nowMs())) throw error
+        if (lostMs === undefined) session.note(notes.lost)
+        lostMs ??= io.nowMs()
         session.close()
       }
-      if (io.nowMs() >= endMs)
-        throw new GodwitError({ code: 'TIMEOUT', what: 'the watch', afterMs: session.timeoutMs })
-      await Promise.race([io.sleep(LOOK_MS), interrupted.promise])
+      if (io.nowMs() >= endMs) throw new GodwitError({ code: 'TIMEOUT', what, afterMs: session.timeoutMs })
+      await Promise.race([io.sleep(pauseMs), interrupted.promise])
     }
     return INTERRUPTED
   } finally {
@@ -71,19 +90,18 @@ export async function lookUntilInterrupted(session: Session, look: () => Promise
 }
 
 /** Prints the changes since `before`, except changes of ages. */
-function changes(
+async function changes(
   session: Session,
   kind: string,
   all: Item[],
   before: Map<string, string>,
-): Map<string, string> {
-  const view = VIEWS[kind] ?? { columns: [], name: String }
-  const { items } = select(all, view, session.selection())
+): Promise<Map<string, string>> {
+  const { items } = await select(kind, all, session.selection())
   const say = (change: string, item: unknown): void =>
     session.io.out(`${jsonText({ schema: SCHEMA, kind, change, item })}\n`)
   const now = new Map<string, string>()
   for (const item of items as readonly Item[]) {
-    const id = identity(view, item)
+    const id = identity(viewOf(kind), item)
     const { ageMs: _, rttMs: __, ...rest } = item
     const text = JSON.stringify(rest)
     now.set(id, text)

@@ -1,11 +1,11 @@
 /** The client of the control socket. Every request ends within its timeout, with a failure of errors.ts. */
 import { connect, type Socket } from 'node:net'
-import { type Failure, failureOf } from '../../protocols/errors.ts'
-import { failed, type Outcome } from '../../protocols/outcome.ts'
+import { type Failure, failureOf, GodwitError } from '../../protocols/errors.ts'
+import { type Done, failed, ok, type Outcome } from '../../protocols/outcome.ts'
 import { ANSWER_BYTES_MAX, CONTROL_MAJOR, type Hello, lines, parseLine, type Request } from './protocol.ts'
 import { whoMayOpen } from './socket-group.ts'
 
-export type Answered = { readonly value: unknown; readonly asOf: string }
+export type Answered<T = unknown> = { readonly value: T; readonly asOf: string }
 
 export type ControlClient = {
   readonly hello: Hello
@@ -19,12 +19,10 @@ export type ControlClient = {
 /** A local socket answers at once, unless the host is overloaded. */
 const CONNECT_MS_MAX = 5_000
 
-type Waiting = { end(outcome: Outcome<Answered>): void; readonly timer: NodeJS.Timeout }
-
-/** Where a peer takes commands: the path of its socket, or a way to it from another machine. */
+/** Where a peer takes commands: the path of its socket, or a connection from another machine. */
 export type Endpoint = string | { readonly name: string; open(): Promise<Socket> }
 
-/** @throws GodwitError if the way cannot be opened. */
+/** @throws GodwitError if the connection cannot be opened. */
 export const openEndpoint = (endpoint: Endpoint): Socket | Promise<Socket> =>
   typeof endpoint === 'string' ? connect(endpoint) : endpoint.open()
 
@@ -40,14 +38,14 @@ export async function connectControl(endpoint: Endpoint, version: string): Promi
 
 function greet(socket: Socket, path: string, version: string): Promise<Outcome<ControlClient>> {
   return new Promise((resolve) => {
-    const waiting = new Map<number, Waiting>()
+    const waiting = new Map<number, Done<Answered>>()
     let lost: Failure = { code: 'DAEMON_UNREACHABLE', socket: path }
-    let greeted = false
     const end = (failure: Failure): void => {
       clearTimeout(timer)
       socket.destroy()
-      for (const [, each] of waiting) each.end(failed(failure))
-      if (!greeted) resolve(failed(failure))
+      for (const finish of waiting.values()) finish(failed(failure))
+      // Without effect after the hello.
+      resolve(failed(failure))
     }
     const timer = setTimeout(() => end(lost), CONNECT_MS_MAX)
     socket.on('error', (error: NodeJS.ErrnoException) => {
@@ -68,21 +66,15 @@ function greet(socket: Socket, path: string, version: string): Promise<Outcome<C
             what: `control protocol ${hello.protocol} of godwit ${hello.version}`,
           })
         }
-        greeted = true
-        return resolve({ ok: true, value: client(socket, hello, waiting, () => lost) })
+        return resolve(ok(client(socket, hello, waiting, () => lost)))
       }
       // A failure with id 0 is for the whole connection.
       if (said['id'] === 0 && said['ok'] === false) {
         lost = said['failure'] as Failure
         return end(lost)
       }
-      const asked = waiting.get(Number(said['id']))
-      if (asked === undefined) return
-      if (said['ok'] === true) {
-        asked.end({ ok: true, value: { value: said['value'], asOf: String(said['asOf']) } })
-      } else {
-        asked.end(failed(said['failure'] as Failure))
-      }
+      const answered = ok({ value: said['value'], asOf: String(said['asOf']) })
+      waiting.get(Number(said['id']))?.(said['ok'] === true ? answered : failed(said['failure'] as Failure))
     }
     const tooLong = (): void =>
       end({ code: 'FRAME_TOO_LARGE', bytes: ANSWER_BYTES_MAX + 1, bytesMax: ANSWER_BYTES_MAX })
@@ -94,7 +86,7 @@ function greet(socket: Socket, path: string, version: string): Promise<Outcome<C
 function client(
   socket: Socket,
   hello: Hello,
-  waiting: Map<number, Waiting>,
+  waiting: Map<number, Done<Answered>>,
   lost: () => Failure,
 ): ControlClient {
   let last = 0
@@ -115,9 +107,45 @@ function client(
           () => finish(failed({ code: 'TIMEOUT', what: method, afterMs: timeoutMs })),
           timeoutMs,
         )
-        waiting.set(id, { end: finish, timer })
+        waiting.set(id, finish)
         socket.write(`${JSON.stringify({ id, method, params } satisfies Request)}\n`)
       })
     },
   }
 }
+
+/** The lines before frames or the bytes of a file are short. The longest lists the peers of a mesh. */
+const FIRST_BYTES_MAX = 1024 * 1024
+
+/**
+ * The value of the only answer on a connection. What follows it stays in the socket, which is paused.
+ *
+ * @throws GodwitError the peer's failure, `lost` if the connection ends first, or TIMEOUT
+ */
+export function onlyAnswer(socket: Socket, what: string, timeoutMs: number, lost: Failure): Promise<unknown> {
+  const { promise, reject, resolve } = Promise.withResolvers<unknown>()
+  const fail = (failure: Failure): void => {
+    reject(new GodwitError(failure))
+    socket.destroy()
+  }
+  const closed = (): void => fail(lost)
+  const timer = setTimeout(() => fail({ code: 'TIMEOUT', what, afterMs: timeoutMs }), timeoutMs)
+  let bytes = Buffer.alloc(0)
+  const read = (data: Buffer): void => {
+    bytes = Buffer.concat([bytes, data])
+    for (let end = bytes.indexOf(0x0a); end >= 0; end = bytes.indexOf(0x0a)) {
+      const said = parseLine(bytes.subarray(0, end).toString())
+      bytes = bytes.subarray(end + 1)
+      if (said?.['hello'] !== undefined) continue
+      if (said?.['ok'] !== true) return fail((said?.['failure'] as Failure | undefined) ?? NOT_JSON)
+      socket.off('data', read).off('close', closed).pause()
+      if (bytes.length > 0) socket.unshift(bytes)
+      return resolve(said['value'])
+    }
+    if (bytes.length > FIRST_BYTES_MAX) fail(lost)
+  }
+  socket.on('data', read).on('error', closed).on('close', closed)
+  return promise.finally(() => clearTimeout(timer))
+}
+
+const NOT_JSON: Failure = { code: 'FRAME_INVALID', at: 'the answer', expected: 'JSON' }

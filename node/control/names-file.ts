@@ -4,8 +4,7 @@
  */
 import { readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import type { ImageView, JobView, PeerView, SiteView, TokenView, VmView } from '../rpc/views.ts'
-import type { Method } from '../rpc/operations.ts'
+import type { Answer, Method } from '../rpc/operations.ts'
 import type { Peer } from './peer.ts'
 
 const NOUNS = ['peer', 'site', 'vm', 'image', 'job', 'token', 'group'] as const
@@ -44,7 +43,7 @@ export function readNames(dataDir: string): Names | undefined {
       const names: unknown = value?.[noun]
       return Array.isArray(names) ? names.filter((name) => typeof name === 'string') : []
     }
-    return Object.fromEntries(NOUNS.map((noun) => [noun, list(noun)])) as Record<Noun, string[]>
+    return byNoun(list)
   } catch {
     return undefined
   }
@@ -54,21 +53,21 @@ export function readNames(dataDir: string): Names | undefined {
 type Images = { names: string[]; after: string | undefined }
 
 async function gather(peer: Peer, images: Images): Promise<Names> {
-  const list = <T>(method: Method): Promise<T[]> =>
-    new Promise((resolve) => {
-      peer.ask(method, {}, (outcome) => resolve(outcome.ok ? (outcome.value as T[]) : []))
-    })
-  const sites = await list<SiteView>('site.list')
+  const list = <M extends Method & `${string}.list`>(method: M): Promise<Answer<M>> =>
+    new Promise((resolve) =>
+      peer.ask(method, {}, (outcome) => resolve((outcome.ok ? outcome.value : []) as Answer<M>)),
+    )
+  const sites = await list('site.list')
   const own = sites.find(({ self }) => self)?.name
-  const vms = await list<VmView>('vm.list')
-  const jobs = await list<JobView>('job.list')
+  const vms = await list('vm.list')
+  const jobs = await list('job.list')
   const imports = jobs.filter(({ kind, state }) => kind === 'image-import' && state === 'done')
   const after = imports.map(({ id }) => id).join()
   if (images.after !== after) {
-    images.names = (await list<ImageView>('image.list')).map(({ name }) => name)
+    images.names = (await list('image.list')).map(({ name }) => name)
     images.after = after
   }
-  const peers = await list<PeerView>('peer.list')
+  const peers = await list('peer.list')
   const named = Map.groupBy(peers, ({ name }) => name)
   const names = {
     peer: peers.map(({ name, site }) =>
@@ -80,13 +79,13 @@ async function gather(peer: Peer, images: Images): Promise<Names> {
     vm: vms.map(({ name, site }) => (site === own ? name : `${site}/${name}`)),
     image: images.names,
     job: jobs.map(({ id }) => id),
-    token: (await list<TokenView>('token.list')).flatMap(({ id, state }) => (state === 'open' ? [id] : [])),
+    token: (await list('token.list')).flatMap(({ id, state }) => (state === 'open' ? [id] : [])),
   }
-  return Object.fromEntries(NOUNS.map((noun) => [noun, names[noun].slice(0, NAMES_MAX)])) as Record<
-    Noun,
-    string[]
-  >
+  return byNoun((noun) => names[noun].slice(0, NAMES_MAX))
 }
+
+const byNoun = (list: (noun: Noun) => readonly string[]): Names =>
+  Object.fromEntries(NOUNS.map((noun) => [noun, list(noun)])) as Names
 
 function write(file: string, text: string): boolean {
   try {

@@ -26,7 +26,7 @@ export type Peer = {
   httpProblem(text: string): void
   /** Why the peer does not become ready without help. */
   unready?(): string | undefined
-  /** Resolves with the reason when the peer wants to stop by itself. */
+  /** Resolves with the reason when the peer decides to stop. */
   readonly gone?: Promise<string>
   readonly follow: Follow
   /** In the text format of Prometheus. `ofMesh`: with the hosts and VMs of all peers. */

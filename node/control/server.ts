@@ -6,6 +6,7 @@
  * A client that asks nothing gives way to a new one when there are CLIENTS_MAX: commands that hang elsewhere must not keep
  * an operator out. One that waits for an answer stays.
  */
+import { once } from 'node:events'
 import { chmodSync, existsSync, rmSync } from 'node:fs'
 import { connect, createServer, type Server, type Socket } from 'node:net'
 import { dirname } from 'node:path'
@@ -38,7 +39,7 @@ export type ControlServer = {
   /** Refuses new requests, and still answers earlier ones. */
   drain(): void
   close(): Promise<void>
-  /** Serves a client who came another way. `refuses` is asked about each request first. */
+  /** Serves a client that has connected over the network. `refuses` is asked about each request first. */
   adopt(socket: Socket, refuses: Refuses): void
 }
 
@@ -138,7 +139,7 @@ function keepFile(
 function accept(socket: Socket, serving: Serving, connections: Connections): void {
   const { clients, streams } = connections
   const idle = clients.size < CLIENTS_MAX ? undefined : longestIdle(clients.values())
-  // Without a word: its next request finds the connection closed, and opens another.
+  // Silently: its next request finds the connection closed, and opens another.
   if (idle !== undefined) {
     clients.delete(idle.socket)
     idle.socket.destroy()
@@ -239,29 +240,23 @@ async function refuseWhenLive(path: string): Promise<void> {
   if (live) throw new GodwitError({ code: 'DATA_LOCKED', folder: dirname(path) })
 }
 
-function listen(server: Server, { group = '', log, socket: path }: Serving): Promise<void> {
-  return new Promise((resolve, reject) => {
-    const refuse = (error: unknown): void => reject(new GodwitError(failureOf(error), { cause: error }))
-    server.once('error', refuse)
+async function listen(server: Server, { group = '', log, socket: path }: Serving): Promise<void> {
+  try {
+    makeFolder(dirname(path), 0o700)
+    rmSync(path, { force: true })
+    // The umask is set because any user could connect between bind and chmod.
+    const umask = process.umask(OTHERS)
     try {
-      makeFolder(dirname(path), 0o700)
-      rmSync(path, { force: true })
-      // The umask is set because any user could connect between bind and chmod.
-      const umask = process.umask(OTHERS)
-      try {
-        server.listen(path, () => {
-          server.off('error', refuse)
-          resolve()
-        })
-      } finally {
-        process.umask(umask)
-      }
-      chmodSync(path, SOCKET_MODE)
-      const problem = group === '' ? shareWithGroup(path) : giveToGroup(path, group)
-      if (problem !== undefined)
-        log.warn({ socket: path, group }, `the members of the group cannot use the socket: ${problem}`)
-    } catch (error) {
-      refuse(error)
+      server.listen(path)
+    } finally {
+      process.umask(umask)
     }
-  })
+    await once(server, 'listening')
+    chmodSync(path, SOCKET_MODE)
+    const problem = group === '' ? shareWithGroup(path) : giveToGroup(path, group)
+    if (problem !== undefined)
+      log.warn({ socket: path, group }, `the members of the group cannot use the socket: ${problem}`)
+  } catch (error) {
+    throw new GodwitError(failureOf(error), { cause: error })
+  }
 }

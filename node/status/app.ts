@@ -20,6 +20,7 @@ import { SCHEMA_VERSION } from '../rpc/views.ts'
 import { EventStreams } from './event-stream.ts'
 import { HEADERS } from './headers.ts'
 import { servePage } from './page-routes.ts'
+import { within } from '../control/deadline.ts'
 
 type Serving = { readonly peer: Peer; readonly log: Log }
 
@@ -154,17 +155,17 @@ const sendJson = (c: Context, value: object, status: 200 | 400 | 404 | 500 | 503
 
 /** Refuses writes, and requests above REQUESTS_MAX. */
 function guard(fail: (c: Context, failure: Failure) => Response) {
-  let inHand = 0
+  let inProgress = 0
   return async (c: Context, next: Next): Promise<Response | undefined> => {
     if (c.req.method !== 'GET' && c.req.method !== 'HEAD') {
       return c.text('read-only\n', 405, { allow: 'GET, HEAD' })
     }
-    if (inHand >= REQUESTS_MAX) return fail(c, { code: 'PEER_BUSY', peer: 'this peer', what: 'requests' })
-    inHand++
+    if (inProgress >= REQUESTS_MAX) return fail(c, { code: 'PEER_BUSY', peer: 'this peer', what: 'requests' })
+    inProgress++
     try {
       await next()
     } finally {
-      inHand--
+      inProgress--
     }
     for (const [name, value] of Object.entries(HEADERS)) c.header(name, value)
     return undefined
@@ -201,17 +202,5 @@ const plain = (path: string, summary: string) => ({
   responses: { 200: { description: summary, content: { 'text/plain': { schema: z.string() } } } },
 })
 
-async function bounded<T>(what: string, answer: Promise<Outcome<T>>): Promise<Outcome<T>> {
-  let timer: NodeJS.Timeout | undefined
-  const late = new Promise<Outcome<T>>((resolve) => {
-    timer = setTimeout(
-      () => resolve(failed({ code: 'TIMEOUT', what, afterMs: ANSWER_MS_MAX })),
-      ANSWER_MS_MAX,
-    )
-  })
-  try {
-    return await Promise.race([answer, late])
-  } finally {
-    clearTimeout(timer)
-  }
-}
+const bounded = <T>(what: string, answer: Promise<Outcome<T>>): Promise<Outcome<T>> =>
+  within(ANSWER_MS_MAX, answer, () => failed({ code: 'TIMEOUT', what, afterMs: ANSWER_MS_MAX }))

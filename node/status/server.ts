@@ -2,6 +2,7 @@
  * The HTTP server of the status endpoint. It answers health checks itself, to anyone. Other requests need a token where the peer says
  * so; app.ts is loaded at the first of them, to save the memory on peers that only a supervisor watches.
  */
+import { once } from 'node:events'
 import {
   createServer,
   type IncomingMessage,
@@ -43,7 +44,7 @@ const OPTIONS = {
   requestTimeout: REQUEST_MS_MAX,
   connectionsCheckingInterval: LOOK_MS,
 }
-/** Between looks at the tokens of answers that go on. */
+/** Between looks at the tokens of answers in progress. */
 const ACCESS_LOOK_MS = 2_000
 /** Between lines about requests with an invalid token. */
 const REFUSALS_MS = 60_000
@@ -102,6 +103,8 @@ export async function serveStatus({ address, hosts = [], peer, log, tls }: Servi
   server.setTimeout(REQUEST_MS_MAX)
   const closeConnections = boundConnections(server, CONNECTIONS_MAX)
   const bound = await listen(server, host, Number(port), address)
+  // A connection that cannot be accepted must not end the peer.
+  server.on('error', (error) => log.warn({ why: error.message }, 'the status endpoint has lost a connection'))
   const certificate =
     tls &&
     keepCertificate({
@@ -172,7 +175,7 @@ function misdirected(res: ServerResponse, host: string): void {
     )
 }
 
-/** Logs who brings invalid tokens, and never the token. */
+/** Logs the address that sends invalid tokens, and never the token. */
 function refusalNotes(log: Log): (from: string) => void {
   let count = 0
   let loggedMs = -Infinity
@@ -191,15 +194,13 @@ const hostOf = ({ headers }: IncomingMessage): string =>
     .replace(/\.?(:\d+)?$/, '')
     .replace(/^\[(.*)\]$/, '$1')
 
-function listen(server: Server, host: string, port: number, address: string): Promise<AddressInfo> {
-  return new Promise((resolve, reject) => {
-    server.once('error', (error: NodeJS.ErrnoException) => {
-      const failure =
-        error.code === 'EADDRINUSE'
-          ? { code: 'ADDRESS_IN_USE' as const, address }
-          : { ...failureOf(error), path: address }
-      reject(new GodwitError(failure, { cause: error }))
-    })
-    server.listen(port, host, () => resolve(server.address() as AddressInfo))
+async function listen(server: Server, host: string, port: number, address: string): Promise<AddressInfo> {
+  await once(server.listen(port, host), 'listening').catch((error: NodeJS.ErrnoException) => {
+    const failure =
+      error.code === 'EADDRINUSE'
+        ? { code: 'ADDRESS_IN_USE' as const, address }
+        : { ...failureOf(error), path: address }
+    throw new GodwitError(failure, { cause: error })
   })
+  return server.address() as AddressInfo
 }

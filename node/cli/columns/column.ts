@@ -1,5 +1,5 @@
-/** The form of a column, and columns of several kinds of answers. */
-import { humanAge, humanBytes } from '../human.ts'
+/** The form of a column, a function for each type of value, and columns that several kinds of answers have. */
+import { humanAge, humanBytes, humanShare, humanTime } from '../human.ts'
 
 export type Cell = string | number | boolean | null
 export type Column<T = never> = {
@@ -25,7 +25,51 @@ export type View<T = never> = {
 }
 
 export const MIB = 1024 ** 2
-export const view = <T>(made: View<T>): View => made
+
+/** The name of a field stands for a column that shows it as it is. */
+type Field<T> = { [K in keyof T & string]: T[K] extends Cell ? K : never }[keyof T & string]
+
+export const view = <T>(
+  name: NoInfer<Field<T>> | View<T>['name'],
+  columns: readonly (NoInfer<Field<T>> | Column<T>)[],
+  more?: View<T>['more'],
+): View<T> => ({
+  name: typeof name === 'function' ? name : (item) => String(item[name]),
+  columns: columns.map((key) =>
+    typeof key === 'object' ? key : { key, value: (item) => item[key] as Cell },
+  ),
+  ...(more && { more }),
+})
+
+type Layout = Pick<Column, 'wide' | 'narrow' | 'right'>
+export const WIDE = { wide: true }
+
+/** Makes columns for one type of value. An unknown value is shown as a dash. */
+export const shownAs =
+  <V extends Cell>(text: (value: V, nowMs: number) => string, usual?: Layout) =>
+  <T>(
+    key: string,
+    value: (item: T) => V | null,
+    layout?: Layout,
+  ): Column<T> & Pick<Required<Column<T>>, 'text'> => ({
+    key,
+    value,
+    text: (item, nowMs) => {
+      const known = value(item)
+      return known === null ? '-' : text(known, nowMs)
+    },
+    ...usual,
+    ...layout,
+  })
+
+export const count = shownAs<number>(String, { right: true })
+export const bytes = shownAs(humanBytes, { right: true })
+export const rate = shownAs((value: number) => `${humanBytes(value)}/s`, { right: true })
+export const share = shownAs(humanShare, { right: true })
+export const time = shownAs(humanTime)
+export const yesNo = shownAs((value: boolean) => (value ? 'yes' : 'no'))
+export const shortId = shownAs((id: string) => id.slice(0, 12))
+
 export const mark = (text: string, { stale }: { stale: boolean }): string =>
   stale ? `${text} (stale)` : text
 /** The age of information that came from other peers. */
@@ -40,16 +84,8 @@ export const seen = {
 /** For what was not reported: JSON has 0 there. */
 export const ifReported = (text: string, { reported }: { reported?: boolean }, otherwise = '-'): string =>
   reported === false ? otherwise : text
-export const rtt = {
-  key: 'rtt',
-  right: true,
-  value: ({ rttMs }: { rttMs: number | null }) => rttMs,
-  text: ({ rttMs }: { rttMs: number | null }) => (rttMs === null ? '-' : `${rttMs.toFixed(1)} ms`),
-}
-export const memory = {
-  key: 'memory',
-  right: true,
-  value: ({ memoryMiB }: { memoryMiB: number }) => memoryMiB * MIB,
-  text: ({ memoryMiB }: { memoryMiB: number }) => humanBytes(memoryMiB * MIB),
-}
+export const rtt = shownAs((ms: number) => `${ms.toFixed(1)} ms`, { right: true })(
+  'rtt',
+  (v: { rttMs: number | null }) => v.rttMs,
+)
 export const list = (texts: readonly string[]): string => texts.join(',')

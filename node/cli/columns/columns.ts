@@ -10,7 +10,7 @@ import { VMS } from './vms.ts'
 import { WORK } from './work.ts'
 
 /** By the `kind` of an envelope. */
-export const VIEWS: Readonly<Record<string, View>> = {
+const VIEWS: Readonly<Record<string, View>> = {
   ...VMS,
   ...PEERS,
   ...OPERATORS,
@@ -20,6 +20,8 @@ export const VIEWS: Readonly<Record<string, View>> = {
   ...EVENTS,
   ...LOADS,
 }
+
+export const viewOf = (kind: string): View => VIEWS[kind] ?? { columns: [], name: String }
 
 /** Identifies an item of a list. */
 export const identity = (view: View, item: unknown): string =>

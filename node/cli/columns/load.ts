@@ -1,7 +1,6 @@
 /** Columns of `top` and `history`. */
 import type { LoadView } from '../../rpc/views.ts'
-import { humanBytes } from '../human.ts'
-import { type Column, mark, memory, seen, type View, view } from './column.ts'
+import { bytes, mark, MIB, rate, seen, shownAs, type View, view } from './column.ts'
 
 /** A VM or a host over some time. */
 export type LoadLine = {
@@ -28,22 +27,8 @@ const RATES = [
   ['sent', 'sent'],
 ] as const
 
-const percentText = (value: number | null): string => (value === null ? '-' : `${Math.round(value)}%`)
-const rateText = (value: number | null): string => (value === null ? '-' : `${humanBytes(value)}/s`)
-
-const percent = <T>(key: string, of: (item: T) => number | null): Column<T> => ({
-  key,
-  right: true,
-  value: of,
-  text: (item) => percentText(of(item)),
-})
-const rate = <T>(key: string, of: (item: T) => number | null, narrow?: number): Column<T> => ({
-  key,
-  right: true,
-  value: of,
-  text: (item) => rateText(of(item)),
-  ...(narrow !== undefined && { narrow }),
-})
+const percent = shownAs((value: number) => `${Math.round(value)}%`, { right: true })
+const cpu = percent<LoadView>('cpu', (v) => v.cpu)
 
 const BARS = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'] as const
 /** Percent as a line of bars; a space for what is unknown. */
@@ -65,33 +50,33 @@ const mean = (values: readonly (number | null)[]): number | null => {
 
 /** By the `kind` of an envelope. */
 export const LOADS: Readonly<Record<string, View>> = {
-  load: view<LoadView>({
-    name: ({ name, site }) => `${site}/${name}`,
-    columns: [
-      { key: 'kind', value: (v) => v.kind },
-      { key: 'name', value: (v) => v.name },
-      { key: 'site', value: (v) => v.site },
+  load: view<LoadView>(
+    ({ name, site }) => `${site}/${name}`,
+    [
+      'kind',
+      'name',
+      'site',
       { key: 'host', value: (v) => v.host, narrow: 4 },
       { key: 'state', value: (v) => v.state, narrow: 5 },
-      { ...percent('cpu', (v) => v.cpu), text: (v) => mark(percentText(v.cpu), v) },
+      { ...cpu, text: (v, nowMs) => mark(cpu.text(v, nowMs), v) },
       { key: 'cpus', right: true, value: (v) => v.cpus, narrow: 6 },
       percent('mem', (v) => v.memory),
-      { ...memory, narrow: 7 },
-      { ...percent('steal', (v) => v.steal), narrow: 2 },
-      rate('disk-read', (v) => v.diskReadBytesPerSecond, 3),
-      rate('disk-written', (v) => v.diskWrittenBytesPerSecond, 3),
-      rate('received', (v) => v.receivedBytesPerSecond, 3),
-      rate('sent', (v) => v.sentBytesPerSecond, 3),
+      bytes('memory', (v) => v.memoryMiB * MIB, { narrow: 7 }),
+      percent('steal', (v) => v.steal, { narrow: 2 }),
+      rate('disk-read', (v) => v.diskReadBytesPerSecond, { narrow: 3 }),
+      rate('disk-written', (v) => v.diskWrittenBytesPerSecond, { narrow: 3 }),
+      rate('received', (v) => v.receivedBytesPerSecond, { narrow: 3 }),
+      rate('sent', (v) => v.sentBytesPerSecond, { narrow: 3 }),
       { ...seen, narrow: 1 },
       { key: 'id', wide: true, value: (v) => v.id },
     ],
-  }),
-  'load-line': view<LoadLine>({
-    name: ({ name, site }) => `${site}/${name}`,
-    columns: [
-      { key: 'kind', value: (v) => v.kind },
-      { key: 'name', value: (v) => v.name },
-      { key: 'site', value: (v) => v.site },
+  ),
+  'load-line': view<LoadLine>(
+    ({ name, site }) => `${site}/${name}`,
+    [
+      'kind',
+      'name',
+      'site',
       percent('cpu', (v) => last(v.cpu)),
       percent('cpu-mean', (v) => mean(v.cpu)),
       percent('cpu-max', (v) => most(v.cpu)),
@@ -99,13 +84,10 @@ export const LOADS: Readonly<Record<string, View>> = {
       { key: 'cpu-over-time', value: (v) => chart(v.cpu), narrow: 1 },
       { key: 'id', wide: true, value: (v) => v.id },
     ],
-  }),
-  'load-at': view<LoadAt>({
-    name: ({ at }) => at,
-    columns: [
-      { key: 'time', value: (v) => v.at },
-      ...SHARES.map(([measure, key]) => percent<LoadAt>(key, (v) => v[measure])),
-      ...RATES.map(([measure, key]) => rate<LoadAt>(key, (v) => v[measure])),
-    ],
-  }),
+  ),
+  'load-at': view<LoadAt>('at', [
+    { key: 'time', value: (v) => v.at },
+    ...SHARES.map(([measure, key]) => percent<LoadAt>(key, (v) => v[measure])),
+    ...RATES.map(([measure, key]) => rate<LoadAt>(key, (v) => v[measure])),
+  ]),
 }

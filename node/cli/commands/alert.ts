@@ -2,11 +2,14 @@
 import { stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { GodwitError } from '../../../protocols/errors.ts'
-import { ok, type Outcome } from '../../../protocols/outcome.ts'
+import { must, type Outcome } from '../../../protocols/outcome.ts'
 import type { DeliveryView } from '../../api/test-alert.ts'
 import type { Command } from '../command.ts'
 import { remoteOf } from '../socket-path.ts'
 import type { Session } from '../session.ts'
+import type { Answered } from '../../control/client.ts'
+import { within } from '../../control/deadline.ts'
+import { PARTIAL } from '../failures.ts'
 
 export const ALERT_TEST: Command = {
   name: 'alert test',
@@ -22,8 +25,6 @@ export const ALERT_TEST: Command = {
   run: test,
 }
 
-type Answered = { readonly value: unknown; readonly asOf: string }
-
 async function test(session: Session): Promise<number> {
   const answered = await session.ask('alert.test', {}).catch(async (error: unknown) => {
     const isAbsent =
@@ -33,30 +34,22 @@ async function test(session: Session): Promise<number> {
   })
   // The reasons must not be cut on a narrow terminal.
   await session.show('alert-delivery', answered, { ...session.output, width: undefined })
-  const results = (answered.value as DeliveryView[]).map(({ result }) => result)
-  return results.includes('failed') ? 1 : results.includes('unconfirmed') ? 7 : 0
+  const results = answered.value.map(({ result }) => result)
+  return results.includes('failed') ? 1 : results.includes('unconfirmed') ? PARTIAL : 0
 }
 
-async function sendHere(session: Session): Promise<Answered> {
-  const [{ readConfig }, { targetsOf }, { sendTest }] = await Promise.all([
-    import('../../config/config.ts'),
+async function sendHere(session: Session): Promise<Answered<DeliveryView[]>> {
+  const [{ targetsOf }, { sendTest }] = await Promise.all([
     import('../../alerts/targets.ts'),
     import('../../api/test-alert.ts'),
   ])
-  const read = await readConfig(session.flags, session.io.env)
-  if (!read.ok) throw new GodwitError(read.failure)
-  const { alerts, dataDir, name } = read.value.config
+  const { alerts, dataDir, name } = (await session.readConfig()).config
   const sender = (await senderIn(dataDir)) ?? { peer: name, site: '' }
   session.note('no peer runs here, so this command sends the test; real alerts need a running peer')
   const at = new Date(session.io.nowMs()).toISOString()
-  let timer: NodeJS.Timeout | undefined
-  const sent = await new Promise<Outcome<DeliveryView[]>>((done) => {
-    const soFar = sendTest(targetsOf(alerts), { ...sender, at }, done)
-    timer = setTimeout(() => done(ok(soFar())), session.timeoutMs)
-  })
-  clearTimeout(timer)
-  if (!sent.ok) throw new GodwitError(sent.failure)
-  return { value: sent.value, asOf: at }
+  const sent = Promise.withResolvers<Outcome<DeliveryView[]>>()
+  const soFar = sendTest(targetsOf(alerts), { ...sender, at }, sent.resolve)
+  return { value: await within(session.timeoutMs, sent.promise.then(must), soFar), asOf: at }
 }
 
 /** The names that `init` or `join` gave the stopped peer. Undefined if the folder has none, or this user cannot read them. */

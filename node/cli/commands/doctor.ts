@@ -1,10 +1,9 @@
 /** `doctor`: what is wrong with this host, and what to do about it. */
-import { GodwitError } from '../../../protocols/errors.ts'
 import type { Facts, Finding } from '../../doctor/checks.ts'
 import type { Command } from '../command.ts'
 import { CONFIG_OPTIONS } from '../config-options.ts'
-import { INTERRUPTED } from '../job-wait.ts'
 import type { Session } from '../session.ts'
+import { INTERRUPTED } from '../failures.ts'
 
 export const DOCTOR: Command = {
   name: 'doctor',
@@ -33,20 +32,17 @@ export const DOCTOR: Command = {
 }
 
 async function diagnose(session: Session): Promise<number> {
-  const { readConfig } = await import('../../config/config.ts')
-  const read = await readConfig(session.flags, session.io.env)
-  if (!read.ok) throw new GodwitError(read.failure)
+  const { config } = await session.readConfig()
   const [{ findingsOf }, { factsOf }] = await Promise.all([
     import('../../doctor/checks.ts'),
     import('../doctor-facts.ts'),
   ])
-  const facts = await factsOf(session, read.value.config)
+  const facts = await factsOf(session, config)
   const moved = await moveTo(session, facts.peer)
   const findings = [...findingsOf(facts), ...moved.findings]
   // The reasons must not be cut on a narrow terminal.
   const output = { ...session.output, width: undefined }
-  const asOf = new Date(session.io.nowMs()).toISOString()
-  await session.show('finding', { value: findings, asOf }, output)
+  await session.showItem('finding', findings, output)
   if (output.format === 'table')
     for (const { check, next } of findings) if (next !== '') session.note(`${check}: ${next}`)
   if (moved.isInterrupted) return INTERRUPTED

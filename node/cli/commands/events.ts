@@ -1,5 +1,5 @@
 /** `godwit events`: lists events, and follows them. */
-import type { EventView, JournalCheckView } from '../../rpc/views.ts'
+import type { EventView } from '../../rpc/views.ts'
 import type { Command } from '../command.ts'
 import { followEvents } from '../event-follow.ts'
 import { usage } from '../failures.ts'
@@ -40,9 +40,8 @@ export const EVENT_COMMANDS: readonly Command[] = [
     async run(session) {
       const query = queryOf(session)
       if (session.has('follow') || session.has('watch')) return followEvents(session, query)
-      const answered = await session.ask('events', { ...query, whole: true })
-      await session.show('event', answered)
-      for (const note of staleCopies(answered.value as EventView[], session.io.nowMs())) session.note(note)
+      const events = await session.print('event', 'events', { ...query, whole: true })
+      for (const note of staleCopies(events, session.io.nowMs())) session.note(note)
       return 0
     },
   },
@@ -69,9 +68,8 @@ export const EVENT_COMMANDS: readonly Command[] = [
     lists: true,
     timeout: '10m',
     async run(session) {
-      const answered = await session.ask('audit.verify', {})
-      await session.show('journal-check', answered)
-      return (answered.value as JournalCheckView[]).every(({ ok }) => ok) ? 0 : 1
+      const checks = await session.print('journal-check', 'audit.verify')
+      return checks.every(({ ok }) => ok) ? 0 : 1
     },
   },
 ]
@@ -86,20 +84,12 @@ function staleCopies(events: readonly EventView[], nowMs: number): string[] {
   )
 }
 
-function queryOf(session: Session): object {
-  const since = session.text('since')
-  const limit = session.selection().limit
-  const named = Object.fromEntries(
-    ['vm', 'peer', 'site', 'level'].flatMap((name) => {
-      const value = session.text(name)
-      return value === undefined ? [] : [[name, value]]
-    }),
+function queryOf(session: Session) {
+  const [vm, peer, site, level, typed] = ['vm', 'peer', 'site', 'level', 'since'].map((name) =>
+    session.text(name),
   )
-  return {
-    ...named,
-    ...(limit !== undefined && { limit }),
-    ...(since !== undefined && { since: timeOf(since, session.io.nowMs()) }),
-  }
+  const since = typed === undefined ? undefined : timeOf(typed, session.io.nowMs())
+  return { vm, peer, site, level, since, limit: session.selection().limit }
 }
 
 function timeOf(text: string, nowMs: number): string {

@@ -2,8 +2,7 @@
 import type { Command } from '../command.ts'
 import { confirmed, DRY_RUN, YES } from '../confirmation.ts'
 import type { Session } from '../session.ts'
-
-const IMAGE = { name: 'image', summary: 'name or id of the image', complete: 'image' } as const
+import { IMAGE } from './arguments.ts'
 
 export const IMAGE_NAMES: readonly Command[] = [
   {
@@ -44,7 +43,7 @@ async function remove(session: Session): Promise<number> {
       ? `Remove image ${name}${name.includes('~') ? '' : ', with its older versions'}?`
       : `Remove images ${names}?`
   if (!dryRun && !(await confirmed(session, `image rm ${names}`, question))) return 1
-  await session.show('image-removed', await session.ask('image.remove', { name, dryRun }))
+  await session.print('image-removed', 'image.remove', { name, dryRun })
   if (dryRun) session.note('these would be removed')
   return 0
 }

@@ -1,13 +1,14 @@
 /** Commands that keep images on a peer, or delete unused ones. */
-import type { KeptView, PinView, PruneItem } from '../../rpc/views.ts'
+import type { PruneItem } from '../../rpc/views.ts'
 import type { Command } from '../command.ts'
 import { confirmed, DRY_RUN, YES } from '../confirmation.ts'
 import { usage } from '../failures.ts'
 import { humanBytes } from '../human.ts'
 import type { Session } from '../session.ts'
 import { shownWithSites } from '../../base/text.ts'
+import { IMAGE } from './arguments.ts'
+import { watch } from '../watch.ts'
 
-const IMAGE = { name: 'image', summary: 'name or id of the image', complete: 'image' } as const
 const PEER = {
   flags: '--peer <peer>',
   summary: 'another peer than this one',
@@ -87,11 +88,12 @@ export const IMAGE_PIN_COMMANDS: readonly Command[] = [
 ]
 
 async function pin(session: Session, undo: boolean): Promise<number> {
-  const peer = session.text('peer')
-  const params = { name: session.word('image'), undo, ...(peer !== undefined && { peer }) }
-  const answered = await session.ask('image.pin', params)
-  await session.show('image-pin', answered)
-  const { missing, chunks, peer: where } = shownWithSites(answered.value as PinView)
+  const params = { name: session.word('image'), undo, peer: session.text('peer') }
+  const {
+    missing,
+    chunks,
+    peer: where,
+  } = shownWithSites(await session.print('image-pin', 'image.pin', params))
   if (!undo && missing > 0)
     session.note(`warning: ${where} lacks ${missing} of its ${chunks} chunks; to get them: godwit image pull`)
   return 0
@@ -106,11 +108,8 @@ async function kept(session: Session): Promise<number> {
   }
   if (name !== undefined || session.has('force') || session.has('dryRun') || session.has('yes'))
     return usage('names, --force, --dry-run and --yes need --delete', 'godwit image kept --help')
-  if (session.has('watch')) {
-    const { watch } = await import('../watch.ts')
-    return watch(session, 'image.kept', 'kept-copy')
-  }
-  await session.show('kept-copy', await session.ask('image.kept', {}))
+  if (session.has('watch')) return watch(session, 'image.kept', 'kept-copy')
+  await session.print('kept-copy', 'image.kept')
   return 0
 }
 
@@ -118,7 +117,7 @@ async function deleteKept(session: Session, name: string): Promise<number> {
   const params = { name, force: session.has('force') }
   const planned = await session.ask('image.kept.delete', { ...params, dryRun: true })
   const names = session.names.join(' ')
-  const { bytes } = planned.value as KeptView
+  const { bytes } = planned.value
   if (session.has('dryRun')) {
     await session.show('kept-copy', planned)
     session.note(`${humanBytes(bytes)} would be freed`)
@@ -126,7 +125,7 @@ async function deleteKept(session: Session, name: string): Promise<number> {
   }
   const question = `Delete what this peer keeps of ${names}?`
   if (!(await confirmed(session, `image kept --delete ${names}`, question))) return 1
-  await session.show('kept-copy', await session.ask('image.kept.delete', { ...params, dryRun: false }))
+  await session.print('kept-copy', 'image.kept.delete', { ...params, dryRun: false })
   session.note(`freed ${humanBytes(bytes)}`)
   return 0
 }
@@ -134,15 +133,10 @@ async function deleteKept(session: Session, name: string): Promise<number> {
 async function prune(session: Session): Promise<number> {
   const params = { force: session.has('force') }
   const planned = await session.ask('image.prune', { ...params, dryRun: true })
-  const plan = planned.value as PruneItem[]
-  if (session.has('dryRun')) {
+  const plan = planned.value
+  if (session.has('dryRun') || !plan.some(({ drops }) => drops)) {
     await session.show('prune-item', planned)
-    session.note(`${room(plan)} would be freed`)
-    return 0
-  }
-  if (!plan.some(({ drops }) => drops)) {
-    await session.show('prune-item', planned)
-    session.note('nothing to delete')
+    session.note(session.has('dryRun') ? `${room(plan)} would be freed` : 'nothing to delete')
     return 0
   }
   const going = plan.filter(({ kind, drops }) => kind !== 'chunks' && drops)
@@ -151,9 +145,8 @@ async function prune(session: Session): Promise<number> {
   const what = going.length === 0 ? 'unused chunks' : `${named.join(', ')}${more}`
   const question = `Delete ${what} from this peer? This frees ${room(plan)}.`
   if (!(await confirmed(session, 'image prune', question))) return 1
-  const done = await session.ask('image.prune', { ...params, dryRun: false })
-  await session.show('prune-item', done)
-  session.note(`freed ${room(done.value as PruneItem[])}`)
+  const done = await session.print('prune-item', 'image.prune', { ...params, dryRun: false })
+  session.note(`freed ${room(done)}`)
   return 0
 }
 

@@ -1,17 +1,14 @@
 /** `image pull` and `image locations`. */
-import type { LocationView, PlanView } from '../../rpc/views.ts'
 import { bwlimitFlag, bwlimitOf } from '../bwlimit.ts'
 import type { Command } from '../command.ts'
 import { DRY_RUN } from '../confirmation.ts'
 import type { Session } from '../session.ts'
 import { DETACH, JOB_TIMEOUT, start } from './job.ts'
 import { shownWithSites } from '../../base/text.ts'
+import { IMAGE } from './arguments.ts'
+import { PARTIAL } from '../failures.ts'
 
-const IMAGE = {
-  name: 'image',
-  summary: 'name, site/name or id of the image',
-  complete: 'image',
-} as const
+const ANY_IMAGE = { ...IMAGE, summary: 'name, site/name or id of the image' }
 const FROM = {
   flags: '--from <peers>',
   summary: 'download only from these peers, separated by commas',
@@ -23,7 +20,7 @@ export const IMAGE_PULL: Command = {
   summary: 'Download an image to this peer from the other peers of the mesh',
   about:
     'Data that this peer has from any image is not downloaded again. To continue an interrupted download, repeat the command.',
-  arguments: [IMAGE],
+  arguments: [ANY_IMAGE],
   options: [
     FROM,
     bwlimitFlag('limit the download: 40Mbit, 5MB'),
@@ -51,9 +48,8 @@ export const IMAGE_PULL: Command = {
 }
 
 async function plan(session: Session, params: object): Promise<number> {
-  const answered = await session.ask('image.plan', params, PLAN_MS)
-  await session.show('image-plan', answered)
-  const { nowhere, silent, unable } = shownWithSites(answered.value as PlanView)
+  const planned = await session.print('image-plan', 'image.plan', params, PLAN_MS)
+  const { nowhere, silent, unable } = shownWithSites(planned)
   const unheard = [...silent, ...unable]
   if (unheard.length > 0)
     session.note(`warning: these peers did not answer, and may have parts of it: ${unheard.join(', ')}`)
@@ -76,16 +72,15 @@ export const IMAGE_LOCATIONS: Command = {
   summary: 'Show which peers have an image, or parts of it',
   about:
     'Peers that do not answer within 2 s are shown as last known, with the age of that. The exit status is 7 then.',
-  arguments: [IMAGE],
+  arguments: [ANY_IMAGE],
   examples: [
     ['image locations debian-12', 'peers of this site first'],
     ['image locations debian-12 -o json', 'with exact counts of chunks and bytes'],
   ],
   timeout: '15s',
   run: async (session) => {
-    const answered = await session.ask('image.locations', { name: session.word('image') })
-    await session.show('image-location', answered)
-    const silent = (answered.value as LocationView[]).filter(({ why }) => why !== '')
+    const all = await session.print('image-location', 'image.locations', { name: session.word('image') })
+    const silent = all.filter(({ why }) => why !== '')
     if (silent.length === 0) return 0
     session.note(
       `warning: no current answer from ${silent.map(({ peer, site }) => `${site}/${peer}`).join(', ')}`,
@@ -93,6 +88,3 @@ export const IMAGE_LOCATIONS: Command = {
     return PARTIAL
   },
 }
-
-/** Exit status: a part of the answer is missing. */
-const PARTIAL = 7

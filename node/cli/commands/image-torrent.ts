@@ -4,8 +4,7 @@ import type { Command } from '../command.ts'
 import { usage } from '../failures.ts'
 import { writtenByPeer } from '../named-files.ts'
 import { DETACH, JOB_TIMEOUT, start } from './job.ts'
-
-const IMAGE = { name: 'image', summary: 'name or id of the image', complete: 'image' } as const
+import { IMAGE } from './arguments.ts'
 
 export const IMAGE_PUBLISH: readonly Command[] = [
   {

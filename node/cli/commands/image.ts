@@ -14,8 +14,7 @@ import { IMAGE_NAMES } from './image-names.ts'
 import { IMAGE_LOCATIONS, IMAGE_PULL } from './image-pull.ts'
 import { IMAGE_PUBLISH } from './image-torrent.ts'
 import { DETACH, JOB_TIMEOUT, type Needs, start } from './job.ts'
-
-const IMAGE = { name: 'image', summary: 'name or id of the image', complete: 'image' } as const
+import { IMAGE } from './arguments.ts'
 
 export const IMAGE_COMMANDS: readonly Command[] = [
   {

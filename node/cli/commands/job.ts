@@ -1,13 +1,14 @@
 /** Commands for jobs: moves, imports and other long tasks, on any peer. */
-import { failureOf, GodwitError } from '../../../protocols/errors.ts'
+import { GodwitError } from '../../../protocols/errors.ts'
 import type { Answered } from '../../control/client.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import type { JobView } from '../../rpc/views.ts'
 import type { Command } from '../command.ts'
 import { confirmed, YES } from '../confirmation.ts'
-import { usage } from '../failures.ts'
+import { unlessOlder, usage } from '../failures.ts'
 import { follow, type FollowTerms, summary } from '../job-wait.ts'
 import type { Session } from '../session.ts'
+import { watch } from '../watch.ts'
 
 const JOB = {
   name: 'job',
@@ -84,18 +85,16 @@ export const JOB_COMMANDS: readonly Command[] = [
 
 async function list(session: Session): Promise<number> {
   const read = async (): Promise<Answered & { warnings?: string[] }> => {
-    const answered = await session.ask('job.list-all', {}).catch((error: unknown) => {
-      if (failureOf(error).code !== 'UNSUPPORTED') throw error
-    })
+    const answered = await unlessOlder(session.ask('job.list-all', {}))
     if (answered === undefined) return session.ask('job.list', {})
-    const { jobs, missing, omitted } = answered.value as Answer<'job.list-all'>
+    const { jobs, missing, omitted } = answered.value
     const warnings = [
       ...(missing.length > 0 ? [`jobs may be missing; not heard from: ${missing.join(', ')}`] : []),
       ...(omitted > 0 ? [`${omitted} older jobs are left out`] : []),
     ]
     return { ...answered, value: jobs, warnings }
   }
-  if (session.has('watch')) return (await import('../watch.ts')).watch(session, read, 'job')
+  if (session.has('watch')) return watch(session, read, 'job')
   await session.show('job', await read())
   return 0
 }
@@ -103,14 +102,14 @@ async function list(session: Session): Promise<number> {
 /** The name of a VM or image means its running job, so that would not be found once it has ended. */
 async function idOf(session: Session, typed: string): Promise<string> {
   if (/^[0-9A-Z]{26}$/.test(typed)) return typed
-  return ((await session.ask('job.show', { name: typed }, START_MS)).value as JobView).id
+  return (await session.get('job.show', { name: typed }, START_MS)).id
 }
 
 async function cancel(session: Session, job: string): Promise<number> {
   const force = session.has('force')
   const question = `Is the destination of job ${job} lost for good? If it ever starts again, the VM may run twice.`
   if (force && !(await confirmed(session, `job cancel ${job} --force`, question))) return 1
-  const asked = (await session.ask('job.cancel', { name: job, ...(force && { force }) })).value as JobView
+  const asked = await session.get('job.cancel', { name: job, ...(force && { force }) })
   const end =
     asked.state === 'running'
       ? await follow(session, asked.id, { begun: asked, isCancelled: true })
@@ -138,24 +137,25 @@ export type Needs = 'command' | 'standard output'
  */
 export async function start(
   session: Session,
-  method: string,
+  method: `image.${'import' | 'export' | 'verify' | 'pull' | 'publish'}` | 'vm.move',
   params: object,
   needs?: Needs,
   terms: Pick<FollowTerms, 'isChecked'> = {},
 ): Promise<number> {
   if (needs !== undefined && session.has('detach'))
     return usage('--detach: the job reads or writes through this command, which has to stay')
-  const answered = await session.ask(method, params, Math.min(session.timeoutMs, START_MS))
-  const { job, warnings } = answered.value as { job: string; warnings?: string[] }
-  session.warn(warnings)
+  const started: Started = await session.get(method, params, Math.min(session.timeoutMs, START_MS))
+  session.warn(started.warnings)
   const kind = (method === 'vm.move' ? 'move' : method.replace('.', '-')) as JobView['kind']
-  if (!session.has('detach')) return finish(session, job, needs, { ...terms, begun: { kind } })
-  return showStarted(session, answered.value as { job: string })
+  if (!session.has('detach')) return finish(session, started.job, needs, { ...terms, begun: { kind } })
+  return showStarted(session, started)
 }
 
-export async function showStarted(session: Session, started: { readonly job: string }): Promise<number> {
-  const { format } = session.output
-  if (format === 'table' || format === 'wide') session.io.out(`${started.job}\n`)
+/** `batch`: the job of which it is a step. */
+type Started = Answer<'vm.move'> & { readonly batch?: string | undefined }
+
+export async function showStarted(session: Session, started: Started): Promise<number> {
+  if (session.isText) session.io.out(`${started.job}\n`)
   else await session.showItem('job-started', started)
   return 0
 }
@@ -171,12 +171,8 @@ export async function finish(
 ): Promise<number> {
   const end = await follow(session, id, { ...terms, needsCommand: needs !== undefined })
   if ('exit' in end) return end.exit
-  if (needs === 'standard output') {
-    session.note(summary(end.job).trimEnd())
-    return 0
-  }
-  const { format } = session.output
-  if (format === 'table' || format === 'wide') session.io.out(summary(end.job))
+  if (needs === 'standard output') session.note(summary(end.job).trimEnd())
+  else if (session.isText) session.io.out(summary(end.job))
   else await session.showItem('job', end.job)
   return 0
 }

@@ -10,12 +10,8 @@ import { CONFIG_OPTIONS } from '../config-options.ts'
 import { isAtTerminal, isYes } from '../confirmation.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
-import { readBytes, textOf } from '../text-input.ts'
-
-/** A token is a few hundred characters. */
-const TOKEN_BYTES_MAX = 8 * 1024
-/** Lines of a token that a mail has wrapped and an operator pastes. */
-const TOKEN_LINES_MAX = 64
+import { shellWords } from '../../status/page/markup.ts'
+import { checkName, readToken, TOKEN_FILE } from './credentials.ts'
 
 const KEEPS =
   'It keeps its options in /etc/godwit/config.yaml, or ~/.config/godwit/config.yaml without root, unless that file exists, or ' +
@@ -40,8 +36,8 @@ export const INIT: Command = {
     const site =
       session.text('site') ??
       usage('--site is missing: the name of the site of this peer', 'godwit init --site NAME')
-    checkName(site)
-    const read = await configOf(session)
+    checkName('--site', site)
+    const read = await session.readConfig()
     const { initialise } = await import('../../data-folder/init.ts')
     const { name } = read.config
     await session.showItem('joined', must(await initialise(read.config, { site, name })))
@@ -66,7 +62,7 @@ export const JOIN: Command = {
       flags: '--site <name>',
       summary: 'site of this peer; the peers of a site share a LAN; default: the site that the token names',
     },
-    { flags: '--token-file <file>', summary: 'file that contains the token', file: 'read' },
+    TOKEN_FILE,
     ...CONFIG_OPTIONS,
   ],
   examples: [
@@ -75,11 +71,12 @@ export const JOIN: Command = {
   ],
   async run(session) {
     const typed = session.text('site')
-    if (typed !== undefined) checkName(typed)
-    const read = await configOf(session)
-    const text = await tokenText(session)
+    if (typed !== undefined) checkName('--site', typed)
+    const read = await session.readConfig()
     const { findToken } = await import('../../../protocols/join/pasted-token.ts')
-    const token = must(findToken(text))
+    const next = 'godwit token create, on a peer of the mesh'
+    const isWhole = (text: string): boolean => findToken(text).ok
+    const token = must(findToken(await readToken(session, { what: 'join token', next, isWhole })))
     const site = siteFor(token, typed)
     const joined = await join(session, read, token, site)
     if (joined === undefined) return 1
@@ -149,16 +146,6 @@ function siteFor(token: Token, typed: string | undefined): string {
   return typed
 }
 
-function checkName(site: string): void {
-  if (!/^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/.test(site))
-    usage(`--site ${site}: use up to 63 of a-z, 0-9 and -, with no - at either end`)
-}
-
-async function configOf(session: Session): Promise<Read> {
-  const { readConfig } = await import('../../config/config.ts')
-  return must(await readConfig(session.flags, session.io.env))
-}
-
 /**
  * Keeps the options, and says how to run the peer with them. A file that cannot be written does not undo the rest.
  *
@@ -189,40 +176,7 @@ function up(flags: Flags): string {
   const words = Object.entries(flags).flatMap(([flag, value]) => {
     if (value === undefined || flag === 'name') return []
     if (typeof value === 'boolean') return [value ? `--${flag}` : `--no-${flag}`]
-    return [value].flat().map((each) => `--${flag} ${/^[\w./:=,%@+-]+$/.test(each) ? each : quoted(each)}`)
+    return [value].flat().map((each) => `--${flag} ${shellWords([each])}`)
   })
   return ['godwit up', ...words].join(' ')
-}
-
-/** For a shell. */
-const quoted = (text: string): string => `'${text.replaceAll("'", String.raw`'\''`)}'`
-
-async function tokenText(session: Session): Promise<string> {
-  const { io } = session
-  const file = session.text('tokenFile')
-  const said = file !== undefined ? textOf(readBytes(io, file), file) : io.env['GODWIT_TOKEN']
-  const text = said ?? (await typedToken(session))
-  if (text.trim() === '')
-    usage(
-      'no join token: give it on standard input, in --token-file or in GODWIT_TOKEN',
-      'godwit token create, on a peer of the mesh',
-    )
-  if (text.length > TOKEN_BYTES_MAX) throw new GodwitError({ code: 'TOKEN_REFUSED', why: 'malformed' })
-  return text
-}
-
-async function typedToken({ io }: Session): Promise<string> {
-  if (!io.stdinTty) {
-    const bytes = await io.readAll(TOKEN_BYTES_MAX)
-    return bytes === undefined ? 'x'.repeat(TOKEN_BYTES_MAX + 1) : textOf(bytes, 'stdin')
-  }
-  io.err('join token: ')
-  const { findToken } = await import('../../../protocols/join/pasted-token.ts')
-  let text = ''
-  for (let lines = 0; lines < TOKEN_LINES_MAX; lines++) {
-    const line = await io.readLine()
-    text += `${line}\n`
-    if (line.trim() === '' || findToken(text).ok) break
-  }
-  return text
 }

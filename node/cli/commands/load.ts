@@ -1,5 +1,5 @@
 /** `top` and `history`: the load of VMs and hosts, now and earlier. */
-import type { HistoryView, PeerView, SeriesView, VmView } from '../../rpc/views.ts'
+import type { HistoryView, SeriesView } from '../../rpc/views.ts'
 import type { LoadAt, LoadLine } from '../columns/load.ts'
 import type { Command } from '../command.ts'
 import { usage } from '../failures.ts'
@@ -54,26 +54,28 @@ export const LOAD_COMMANDS: readonly Command[] = [
 ]
 
 async function top(session: Session): Promise<number> {
-  const { format } = session.output
-  const isPicture = session.io.stdoutTty && (format === 'table' || format === 'wide')
+  const isPicture = session.io.stdoutTty && session.isText
   if (session.has('watch') || (isPicture && !session.has('once'))) return watch(session, 'top', 'load')
-  await session.show('load', await session.ask('top', {}))
+  await session.print('load', 'top')
   return 0
 }
 
 async function history(session: Session): Promise<number> {
   if (session.has('watch')) usage('--watch: type godwit top to follow the load')
+  const isWhole = session.isJson || session.output.format === 'yaml'
+  const { filters, labels } = session.selection()
+  if (isWhole && filters.length + labels.length > 0)
+    usage('--filter and --label select rows, and JSON and YAML have the whole history: use -o csv')
   const name = session.words['name'] ?? ''
   const [since, until, step] = ['since', 'until', 'step'].map((option) => session.text(option))
   const answered = await session.ask('history', {
     ...(name !== '' && { name }),
     hours: durationOf('--since', since ?? '24h') / 3_600_000,
-    ...(until !== undefined && { until }),
+    until,
     ...(step !== undefined && { stepSeconds: Math.ceil(durationOf('--step', step) / 1_000) }),
   })
-  const { format } = session.output
-  const view = answered.value as HistoryView
-  if (format === 'json' || format === 'jsonl' || format === 'yaml') await session.show('history', answered)
+  const view = answered.value
+  if (isWhole) await session.show('history', answered)
   else if (name !== '') await session.show('load-at', { ...answered, value: valuesOf(view) })
   else await session.show('load-line', { ...answered, value: await linesOf(session, view) })
   if (view.missing.length > 0)
@@ -103,10 +105,8 @@ function valuesOf({ endsAt, hosts, stepSeconds, vms }: HistoryView): LoadAt[] {
 
 /** Deleted VMs have no name any more. */
 async function linesOf(session: Session, { hosts, vms }: HistoryView): Promise<LoadLine[]> {
-  const [peers, machines] = [
-    (await session.ask('peer.list', {})).value as PeerView[],
-    (await session.ask('vm.list', { whole: true })).value as VmView[],
-  ]
+  const peers = await session.get('peer.list')
+  const machines = await session.get('vm.list', { whole: true })
   const lines = (
     kind: LoadLine['kind'],
     known: readonly { readonly id: string; readonly name: string; readonly site: string }[],

@@ -3,9 +3,7 @@ import { hostname } from 'node:os'
 import type { Command } from '../command.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
-import { readBytes, textOf } from '../text-input.ts'
-
-const NAME = /^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/
+import { checkName, readToken, TOKEN_FILE } from './credentials.ts'
 
 export const OPERATOR_COMMANDS: readonly Command[] = [
   {
@@ -15,7 +13,7 @@ export const OPERATOR_COMMANDS: readonly Command[] = [
       'Reads a token of `godwit token create --role operator` from standard input, --token-file or GODWIT_TOKEN. Then every command ' +
       'works as on a peer: godwit --peer HOST COMMAND. Files that it names are those of this machine.',
     options: [
-      { flags: '--token-file <file>', summary: 'file that contains the token', file: 'read' },
+      TOKEN_FILE,
       {
         flags: '--name <name>',
         summary: 'name of this machine in the list of operators; default: user-host',
@@ -35,7 +33,7 @@ export const OPERATOR_COMMANDS: readonly Command[] = [
           .toLowerCase()
           .replaceAll(/[^a-z0-9]+/g, '-')
           .replaceAll(/^-+|-+$/g, '')
-      if (!NAME.test(name)) usage(`--name ${name}: use up to 63 of a-z, 0-9 and -, with no - at either end`)
+      checkName('--name', name)
       const { logIn, operatorFile } = await import('../remote.ts')
       await session.showItem('operator-login', await logIn(session.io, await operatorToken(session), name))
       session.note(
@@ -67,27 +65,12 @@ export const OPERATOR_COMMANDS: readonly Command[] = [
   },
 ]
 
-/** A token is a few hundred characters. */
-const TOKEN_BYTES_MAX = 8 * 1024
-
-/** From standard input, a file or the environment, and never from an argument. */
 async function operatorToken(session: Session): Promise<string> {
-  const { io } = session
-  const file = session.text('tokenFile')
-  const said = file !== undefined ? textOf(readBytes(io, file), file) : io.env['GODWIT_TOKEN']
-  if (said === undefined && io.stdinTty) io.err('token: ')
-  const read =
-    said ??
-    (io.stdinTty
-      ? await io.readLine()
-      : textOf((await io.readAll(TOKEN_BYTES_MAX)) ?? new Uint8Array(), 'stdin'))
+  const next = 'godwit token create --role operator, on a peer of the mesh'
   // A terminal or a mail breaks it into lines.
-  const token = read.replaceAll(/\s+/g, '')
-  if (token.startsWith('gwop1.') && token.length <= TOKEN_BYTES_MAX) return token
-  return usage(
-    token === ''
-      ? 'no token: give it on standard input, in --token-file or in GODWIT_TOKEN'
-      : 'this is no token for an operator',
-    'godwit token create --role operator, on a peer of the mesh',
+  const token = (await readToken(session, { what: 'token', next, isWhole: () => true })).replaceAll(
+    /\s+/g,
+    '',
   )
+  return token.startsWith('gwop1.') ? token : usage('this is no token for an operator', next)
 }

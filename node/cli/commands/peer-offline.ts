@@ -1,9 +1,9 @@
 /** `peer replace`, on the data folder of a stopped peer. */
-import { GodwitError } from '../../../protocols/errors.ts'
 import type { Replacement } from '../../data-folder/replace.ts'
 import type { Command } from '../command.ts'
 import { confirmed, DRY_RUN, YES } from '../confirmation.ts'
 import type { Session } from '../session.ts'
+import { must } from '../../../protocols/outcome.ts'
 
 export const REPLACE: Command = {
   name: 'peer replace',
@@ -23,15 +23,9 @@ export const REPLACE: Command = {
 }
 
 async function replace(session: Session): Promise<number> {
-  const [{ readConfig }, { prepareReplacement }] = await Promise.all([
-    import('../../config/config.ts'),
-    import('../../data-folder/replace-offline.ts'),
-  ])
-  const read = await readConfig(session.flags, session.io.env)
-  if (!read.ok) throw new GodwitError(read.failure)
-  const prepared = await prepareReplacement(read.value.config)
-  if (!prepared.ok) throw new GodwitError(prepared.failure)
-  const { replacement } = prepared.value
+  const { prepareReplacement } = await import('../../data-folder/replace-offline.ts')
+  const prepared = must(await prepareReplacement((await session.readConfig()).config))
+  const { replacement } = prepared
   try {
     explain(session, replacement)
     if (session.has('dryRun')) {
@@ -40,8 +34,7 @@ async function replace(session: Session): Promise<number> {
     }
     const question = `Does no other copy of ${replacement.peer} run, on any machine, and shall this folder replace it?`
     if (!(await confirmed(session, 'peer replace', question))) return 1
-    const done = await prepared.value.replace()
-    if (!done.ok) throw new GodwitError(done.failure)
+    must(await prepared.replace())
     await session.showItem('peer-replacement', replacement)
     const stopped = replacement.groups.filter(({ fate }) => fate === 'stopped')
     for (const { group } of stopped)
@@ -49,7 +42,7 @@ async function replace(session: Session): Promise<number> {
     session.note(`${stopped.length > 0 ? 'then' : 'next'}: godwit up`)
     return 0
   } finally {
-    await prepared.value.close()
+    await prepared.close()
   }
 }
 

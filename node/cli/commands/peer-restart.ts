@@ -6,15 +6,13 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import type { Clock } from '../../../protocols/clock.ts'
 import { GodwitError } from '../../../protocols/errors.ts'
 import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
-import type { PeerView } from '../../rpc/views.ts'
 import { readHolder, removeHolder, writeHolder } from '../../control/restart-file.ts'
 import { type End, reasonToWait } from '../../peers/restart-turn.ts'
 import { look, Restart, type RestartPorts } from '../../peers/restart.ts'
 import { isAlive } from '../../base/processes.ts'
 import type { Command } from '../command.ts'
 import { DRY_RUN } from '../confirmation.ts'
-import { Refused, usage } from '../failures.ts'
-import { INTERRUPTED } from '../job-wait.ts'
+import { INTERRUPTED, Refused, usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { locate } from '../socket-path.ts'
 
@@ -82,10 +80,9 @@ async function restart(session: Session): Promise<number> {
 
 /** The command may have replaced the files of this program, so a table, whose code is loaded late, is not printed. */
 async function showBack(session: Session): Promise<number> {
-  const { format } = session.output
   const peers = await session.ask('peer.list', {})
-  if (format === 'table' || format === 'wide') session.note(`${session.peer} is back`)
-  else await session.show('peer', { ...peers, value: (peers.value as PeerView[]).find(({ self }) => self) })
+  if (session.isText) session.note(`${session.peer} is back`)
+  else await session.show('peer', { ...peers, value: peers.value.find(({ self }) => self) })
   return 0
 }
 
@@ -135,8 +132,8 @@ async function tryOut(session: Session, ask: RestartPorts['ask']): Promise<numbe
 const asking =
   (session: Session): RestartPorts['ask'] =>
   (method, params, done) => {
-    session.ask(method, params, ASK_MS).then(
-      ({ value }) => done(ok(value)),
+    session.get(method, params, ASK_MS).then(
+      (value) => done(ok(value)),
       (error: unknown) => done(failureIn(error)),
     )
   }

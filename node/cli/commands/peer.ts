@@ -1,16 +1,16 @@
 /** Commands for peers: list, drain, remove. */
 import { GodwitError } from '../../../protocols/errors.ts'
 import { shownWithSites } from '../../base/text.ts'
-import type { PeerView, RemovalView, VmView } from '../../rpc/views.ts'
+import type { PeerView, VmView } from '../../rpc/views.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import type { Command } from '../command.ts'
 import { confirmed, DRY_RUN, YES } from '../confirmation.ts'
 import { followMoves } from '../move-batch.ts'
-import { envelopeOf, unlessOlder, usage } from '../failures.ts'
+import { envelopeOf, PARTIAL, unlessOlder, usage } from '../failures.ts'
 import type { Session } from '../session.ts'
-import { PARTIAL } from '../several.ts'
 import { REPLACE } from './peer-offline.ts'
 import { RESTART } from './peer-restart.ts'
+import { many } from '../../status/page/phrases.ts'
 
 const PEER = { name: 'peer', summary: 'name, site/name or id', complete: 'peer' } as const
 const PEER_OR_SELF = { ...PEER, summary: 'name, site/name or id; self for this peer' } as const
@@ -142,7 +142,7 @@ async function drain(session: Session): Promise<number> {
   const emptying =
     movesVms && !params.dryRun ? session.ask('peer.drain', { ...params, moveTo: to ?? 'auto' }) : undefined
   const answered = (emptying && (await unlessOlder(emptying))) ?? (await session.ask('peer.drain', params))
-  const peer = answered.value as PeerView
+  const peer = answered.value
   if (movesVms && !params.dryRun)
     return (await moveVmsAway(session, peer, to ?? 'auto')) || confirmEmpty(session, peer)
   await session.show('peer', answered)
@@ -152,21 +152,22 @@ async function drain(session: Session): Promise<number> {
   if (params.dryRun) session.note(`${name} would get no new VMs, and lose its votes`)
   if (movesVms) return forecastMoves(session, id, to)
   if (vms > 0) {
-    const all = (await session.ask('vm.list', {})).value as VmView[]
-    const here = all.filter(({ hostId }) => hostId === id).map((vm) => `${vm.site}/${vm.name}`)
+    const here = (await vmsOn(session, id)).map((vm) => `${vm.site}/${vm.name}`)
     const named = here.length === 0 || here.length > NAMED_MAX ? 'VM' : here.join(' ')
     session.note(
-      `${name} still has ${vms} ${vms === 1 ? 'VM' : 'VMs'}. Next: godwit vm move ${named} --to PEER, or a site; ` +
+      `${name} still has ${many(vms, 'VM')}. Next: godwit vm move ${named} --to PEER, or a site; ` +
         `--move-vms moves them inside their site`,
     )
   }
   return 0
 }
 
+const vmsOn = async (session: Session, peer: string): Promise<VmView[]> =>
+  (await session.get('vm.list')).filter(({ hostId }) => hostId === peer)
+
 /** Asks about each move as `vm move --dry-run` does. @returns The exit status: 7 if some VMs would stay. */
 async function forecastMoves(session: Session, peer: string, to: string | undefined): Promise<number> {
-  const all = (await session.ask('vm.list', {})).value as VmView[]
-  const here = all.filter(({ hostId }) => hostId === peer)
+  const here = await vmsOn(session, peer)
   let count = here.length
   for (const { id, name } of here)
     await unlessOlder(session.ask('vm.forecast', { name: id, to: to ?? 'auto' }, FORECAST_MS)).catch(
@@ -175,9 +176,7 @@ async function forecastMoves(session: Session, peer: string, to: string | undefi
         count--
       },
     )
-  session.note(
-    `${count === 1 ? '1 VM' : `${count} VMs`} would be moved to ${to ?? 'other peers of its site'}`,
-  )
+  session.note(`${many(count, 'VM')} would be moved to ${to ?? 'other peers of its site'}`)
   return count === here.length ? 0 : PARTIAL
 }
 
@@ -187,19 +186,14 @@ async function moveVmsAway(
   { id, job, name }: Answer<'peer.drain'>,
   to: string,
 ): Promise<number> {
-  const all = job === undefined ? ((await session.ask('vm.list', {})).value as VmView[]) : []
-  const names = all.filter(({ hostId }) => hostId === id).map((vm) => vm.id)
+  const names = job === undefined ? (await vmsOn(session, id)).map((vm) => vm.id) : []
   if (job === undefined && names.length === 0) {
     session.note(`${name} has no VMs`)
     return 0
   }
   session.note(`${name} is draining, also if a VM cannot move; godwit peer drain ${name} --undo ends that`)
-  const timeoutMs = session.text('timeout') === undefined ? MOVE_MS : session.timeoutMs
-  return followMoves(
-    session,
-    job ?? { names, to, mode: 'auto', isEager: false, drains: { id, name } },
-    timeoutMs,
-  )
+  const plan = job ?? { names, to, mode: 'auto' as const, isEager: false, drains: { id, name } }
+  return followMoves(session, plan, session.timeoutOr(MOVE_MS))
 }
 
 /** The moves were chosen from a list that may be old, and a VM may have arrived since. @throws GodwitError */
@@ -207,9 +201,9 @@ async function confirmEmpty(session: Session, { id, name, site }: PeerView): Pro
   const peer = `${site}/${name}`
   const endMs = session.io.nowMs() + LEFT_MS
   for (;;) {
-    const { value } = await session.ask('peer.drain', { name: id, dryRun: true })
-    // An older peer does not send `holds`.
-    const { holds = [], reported = true } = value as Partial<PeerView> & { holds?: string[] }
+    const answer = await session.get('peer.drain', { name: id, dryRun: true })
+    // An older peer sends neither.
+    const { holds = [], reported = true }: Partial<typeof answer> = answer
     if (holds.length === 0 && reported) return 0
     if (session.io.nowMs() >= endMs)
       throw new GodwitError(
@@ -226,16 +220,15 @@ async function remove(session: Session, name: string): Promise<number> {
   const own = name === 'self'
   const command = own ? 'leave' : `peer remove ${name}`
   if (session.has('dryRun')) {
-    const answered = await session.ask('peer.remove', { ...params, dryRun: true })
-    await session.show('peer-removal', answered)
-    session.note(`${shownWithSites(answered.value as RemovalView).peer} would be removed from the mesh`)
+    const removal = await session.print('peer-removal', 'peer.remove', { ...params, dryRun: true })
+    session.note(`${shownWithSites(removal).peer} would be removed from the mesh`)
     return 0
   }
   const question = own ? 'Take this peer out of its mesh?' : `Remove peer ${name} from the mesh?`
   if (!(await confirmed(session, command, question))) return 1
-  const answered = await session.ask('peer.remove', params)
-  await session.show('peer-removal', answered)
-  const { leaderless, orphans, peer } = shownWithSites(answered.value as RemovalView)
+  const { leaderless, orphans, peer } = shownWithSites(
+    await session.print('peer-removal', 'peer.remove', params),
+  )
   if (orphans.length > 0) {
     session.note(`warning: these VMs exist only on ${peer}: ${orphans.join(', ')}`)
     if (!own)

@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { failureOf, GodwitError } from '../../../protocols/errors.ts'
-import type { Outcome } from '../../../protocols/outcome.ts'
+import { must, type Outcome } from '../../../protocols/outcome.ts'
 import { confirmed, isYes } from '../confirmation.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
@@ -32,12 +32,8 @@ async function perform(
   command: string,
   prepare: (config: Place) => Promise<Outcome<Prepared>>,
 ): Promise<number> {
-  const { readConfig } = await import('../../config/config.ts')
-  const read = await readConfig(session.flags, session.io.env)
-  if (!read.ok) throw new GodwitError(read.failure)
-  const prepared = await prepare(read.value.config)
-  if (!prepared.ok) throw new GodwitError(prepared.failure)
-  const { begun } = prepared.value
+  const prepared = must(await prepare((await session.readConfig()).config))
+  const { begun } = prepared
   try {
     if (session.has('dryRun')) {
       await session.showItem('raft-generation', begun)
@@ -47,19 +43,18 @@ async function perform(
     explain(session, begun, 'begins')
     if (!(await confirmed(session, command, `Begin generation ${begun.generationName} of ${begun.group}?`)))
       return 1
-    const here = await claimed(session, prepared.value)
-    const done = await prepared.value.begin(here)
-    if (!done.ok) throw new GodwitError(done.failure)
+    const here = await claimed(session, prepared)
+    must(await prepared.begin(here))
     await session.showItem('raft-generation', begun)
     const left = begun.claims.filter((name) => !here.includes(name))
     if (left.length > 0)
       session.note(
         `not started here: ${left.join(', ')}. If one runs on no other host: godwit ${command} --here ${left[0]}`,
       )
-    session.note('next: godwit up, on this peer first; the other peers join the new generation by themselves')
+    session.note('next: godwit up, on this peer first; the other peers join the new generation automatically')
     return 0
   } finally {
-    await prepared.value.close()
+    await prepared.close()
   }
 }
 

@@ -1,13 +1,14 @@
 /** Commands for Raft groups: their members, their leaders, and their recovery. */
 import { resolve } from 'node:path'
 import { describeFailure, GodwitError, nextStep } from '../../../protocols/errors.ts'
-import type { HealthView, TransferView } from '../../rpc/views.ts'
+import type { HealthView } from '../../rpc/views.ts'
 import type { Command } from '../command.ts'
 import { DRY_RUN, YES } from '../confirmation.ts'
 import { writtenByPeer } from '../named-files.ts'
 import type { Session } from '../session.ts'
 import { recoverGroup, restoreGroup } from './raft-offline.ts'
 import { shownWithSites } from '../../base/text.ts'
+import { usage } from '../failures.ts'
 
 const GROUP = {
   flags: '--group <group>',
@@ -16,9 +17,7 @@ const GROUP = {
   complete: 'group',
 } as const
 
-const groupOf = (values: Readonly<Record<string, unknown>>): { group: string } => ({
-  group: typeof values['group'] === 'string' ? values['group'] : 'mesh',
-})
+const groupOf = (session: Session): string => session.text('group') ?? 'mesh'
 
 /** VM specs may contain secrets. */
 const SECRET_MODE = 0o600
@@ -102,9 +101,8 @@ export const RAFT_COMMANDS: readonly Command[] = [
     ],
     timeout: '30s',
     run(session) {
-      const group = groupOf(session.values)
       const save = async (path: string): Promise<number> => {
-        await session.show('raft-snapshot', await session.ask('raft.snapshot.save', { ...group, path }))
+        await session.print('raft-snapshot', 'raft.snapshot.save', { group: groupOf(session), path })
         return 0
       }
       return writtenByPeer(session, resolve(session.io.cwd, session.word('file')), save, SECRET_MODE)
@@ -150,13 +148,10 @@ export const RAFT_COMMANDS: readonly Command[] = [
 ]
 
 async function health(session: Session): Promise<number> {
-  const params = groupOf(session.values)
-  const answered = await session.ask('raft.health', params)
-  const members = answered.value as HealthView[]
-  const failure = quorumLost(members)
-  const { format } = session.output
+  const answered = await session.ask('raft.health', { group: groupOf(session) })
+  const failure = quorumLost(answered.value)
   // With JSON a failure is one line on stderr and nothing else.
-  if (failure !== undefined && (format === 'json' || format === 'jsonl')) throw new GodwitError(failure)
+  if (failure !== undefined && session.isJson) throw new GodwitError(failure)
   await session.show('raft-health', answered)
   if (failure === undefined) return 0
   session.note(`godwit: ${describeFailure(failure)}`)
@@ -188,19 +183,9 @@ function quorumLost(members: readonly HealthView[]) {
 }
 
 async function transfer(session: Session): Promise<number> {
-  const to = session.text('to')
-  if (to === undefined) {
-    throw new GodwitError({
-      code: 'USAGE',
-      why: '--to is missing: the new leader',
-      next: 'godwit raft health',
-    })
-  }
-  const group = groupOf(session.values)
-  const dryRun = session.has('dryRun')
-  const answered = await session.ask('raft.transfer', { ...group, to, dryRun })
-  await session.show('raft-transfer', answered)
-  const { from, to: heir } = shownWithSites(answered.value as TransferView)
-  if (dryRun) session.note(`${heir} would become the leader of ${group.group}, in place of ${from}`)
+  const to = session.text('to') ?? usage('--to is missing: the new leader', 'godwit raft health')
+  const [group, dryRun] = [groupOf(session), session.has('dryRun')]
+  const shown = shownWithSites(await session.print('raft-transfer', 'raft.transfer', { group, to, dryRun }))
+  if (dryRun) session.note(`${shown.to} would become the leader of ${group}, in place of ${shown.from}`)
   return 0
 }

@@ -45,87 +45,86 @@ export type SimAnswer =
 const SEEDS_MAX = 10_000
 const FILE: ArgumentRow = { name: 'file', summary: 'description of your network', file: 'read' }
 
-const ROWS: readonly (Omit<Command, 'worksOn'> & { readonly run: (session: Session) => Promise<number> })[] =
-  [
-    {
-      name: 'sim list',
-      summary: 'List the questions that the simulator answers',
-      examples: [['sim list', 'each question with what is done to the mesh']],
-      run: (session) => simulate(session, { command: 'list', terminal: terminalOf(session) }),
-    },
-    {
-      name: 'sim example',
-      summary: 'Print the description of a network to start from',
-      examples: [['sim example > mesh.yaml', 'then change it to your sites, links and VMs']],
-      run: (session) => simulate(session, { command: 'example' }),
-    },
-    {
-      name: 'sim check',
-      summary: 'Check the description of a network, and show how it was understood',
-      arguments: [FILE],
-      examples: [['sim check mesh.yaml', 'name the line and key of the first mistake']],
-      run: (session) =>
-        simulate(session, {
-          command: 'check',
-          cwd: session.io.cwd,
-          file: session.word('file'),
-          isText: terminalOf(session) !== undefined,
-        }),
-    },
-    {
-      name: 'sim run',
-      summary: 'Answer a question about your network',
-      about:
-        'Simulates the mesh with real peers on virtual time, once for each seed, and shows the median and the worst run. It needs no ' +
-        'running peer. Exit status 1 means that a check failed.',
-      arguments: [
-        { name: 'question', summary: 'one of `godwit sim list`' },
-        {
-          ...FILE,
-          summary: 'description of your network; without it, sites with a peer each',
-          optional: true,
-        },
-      ],
-      options: [
-        { flags: '--target <name>', summary: 'the line, site or image that the question is about' },
-        { flags: '--peers <count>', summary: 'number of sites without a description (default: 16)' },
-        {
-          flags: '--seeds <count>',
-          summary: 'number of runs',
-          otherwise: '20, or 4 for questions with long runs',
-        },
-        { flags: '--seed <number>', summary: 'seed of the first run', otherwise: '1' },
-        { flags: '--report <folder>', summary: 'write a report to this folder', file: 'written' },
-      ],
-      examples: [
-        ['sim run backbone-cut mesh.yaml', 'what happens when the link between most sites fails'],
-        ['sim run image-to-all mesh.yaml --report before', 'with a page to show to others'],
-        ['sim run idle --peers 40', 'what 40 sites cost when nothing happens'],
-      ],
-      run: runQuestion,
-    },
-    {
-      name: 'sim compare',
-      summary: 'Compare two reports on the same question',
-      arguments: [
-        { name: 'a', summary: 'folder of a report', file: 'read' },
-        { name: 'b', summary: 'folder of another one', file: 'read' },
-      ],
-      options: [{ flags: '--report <folder>', summary: 'write a page to this folder', file: 'written' }],
-      examples: [
-        ['sim compare before after', 'what differs by more than chance'],
-        ['sim compare before after --report difference', 'with a page to show to others'],
-      ],
-      run: (session) =>
-        simulate(session, {
-          command: 'compare',
-          a: resolve(session.io.cwd, session.word('a')),
-          b: resolve(session.io.cwd, session.word('b')),
-          report: reportOf(session),
-          terminal: terminalOf(session),
-        }),
-    },
-  ]
+const ROWS: readonly Command[] = [
+  {
+    name: 'sim list',
+    summary: 'List the questions that the simulator answers',
+    examples: [['sim list', 'each question with what is done to the mesh']],
+    run: (session) => simulate(session, { command: 'list', terminal: terminalOf(session) }),
+  },
+  {
+    name: 'sim example',
+    summary: 'Print the description of a network to start from',
+    examples: [['sim example > mesh.yaml', 'then change it to your sites, links and VMs']],
+    run: (session) => simulate(session, { command: 'example' }),
+  },
+  {
+    name: 'sim check',
+    summary: 'Check the description of a network, and show how it was understood',
+    arguments: [FILE],
+    examples: [['sim check mesh.yaml', 'name the line and key of the first mistake']],
+    run: (session) =>
+      simulate(session, {
+        command: 'check',
+        cwd: session.io.cwd,
+        file: session.word('file'),
+        isText: session.isText,
+      }),
+  },
+  {
+    name: 'sim run',
+    summary: 'Answer a question about your network',
+    about:
+      'Simulates the mesh with real peers on virtual time, once for each seed, and shows the median and the worst run. It needs no ' +
+      'running peer. Exit status 1 means that a check failed.',
+    arguments: [
+      { name: 'question', summary: 'one of `godwit sim list`' },
+      {
+        ...FILE,
+        summary: 'description of your network; without it, sites with a peer each',
+        optional: true,
+      },
+    ],
+    options: [
+      { flags: '--target <name>', summary: 'the line, site or image that the question is about' },
+      { flags: '--peers <count>', summary: 'number of sites without a description (default: 16)' },
+      {
+        flags: '--seeds <count>',
+        summary: 'number of runs',
+        otherwise: '20, or 4 for questions with long runs',
+      },
+      { flags: '--seed <number>', summary: 'seed of the first run', otherwise: '1' },
+      { flags: '--report <folder>', summary: 'write a report to this folder', file: 'written' },
+    ],
+    examples: [
+      ['sim run backbone-cut mesh.yaml', 'what happens when the link between most sites fails'],
+      ['sim run image-to-all mesh.yaml --report before', 'with a page to show to others'],
+      ['sim run idle --peers 40', 'what 40 sites cost when nothing happens'],
+    ],
+    run: runQuestion,
+  },
+  {
+    name: 'sim compare',
+    summary: 'Compare two reports on the same question',
+    arguments: [
+      { name: 'a', summary: 'folder of a report', file: 'read' },
+      { name: 'b', summary: 'folder of another one', file: 'read' },
+    ],
+    options: [{ flags: '--report <folder>', summary: 'write a page to this folder', file: 'written' }],
+    examples: [
+      ['sim compare before after', 'what differs by more than chance'],
+      ['sim compare before after --report difference', 'with a page to show to others'],
+    ],
+    run: (session) =>
+      simulate(session, {
+        command: 'compare',
+        a: resolve(session.io.cwd, session.word('a')),
+        b: resolve(session.io.cwd, session.word('b')),
+        report: reportOf(session),
+        terminal: terminalOf(session),
+      }),
+  },
+]
 
 export const SIM_COMMANDS: readonly Command[] = ROWS.map((row) => ({
   ...row,
@@ -134,7 +133,7 @@ export const SIM_COMMANDS: readonly Command[] = ROWS.map((row) => ({
 
 function runQuestion(session: Session): Promise<number> {
   const { io, words } = session
-  const peers = session.text('peers') === undefined ? undefined : countOf(session, 'peers', 1)
+  const [peers, seeds] = [session.count('peers'), session.count('seeds')]
   if (peers !== undefined && words['file'] !== undefined)
     usage('the file says which peers there are: leave out --peers', 'godwit sim run --help')
   return simulate(session, {
@@ -144,9 +143,8 @@ function runQuestion(session: Session): Promise<number> {
     file: words['file'],
     peers,
     target: session.text('target'),
-    seed: countOf(session, 'seed', 1),
-    seeds:
-      session.text('seeds') === undefined ? undefined : Math.min(SEEDS_MAX, countOf(session, 'seeds', 1)),
+    seed: session.count('seed') ?? 1,
+    seeds: seeds && Math.min(SEEDS_MAX, seeds),
     report: reportOf(session),
     terminal: terminalOf(session),
   })
@@ -157,17 +155,9 @@ function reportOf(session: Session): string | undefined {
   return typed === undefined ? undefined : resolve(session.io.cwd, typed)
 }
 
-function countOf(session: Session, flag: string, otherwise: number): number {
-  const typed = session.text(flag) ?? String(otherwise)
-  return /^[1-9]\d{0,8}$/.test(typed)
-    ? Number(typed)
-    : usage(`--${flag} ${typed}: write a number of 1 or more`)
-}
-
 /** undefined when the answer is for a program. */
-function terminalOf({ output: { colour, format, width } }: Session): Terminal | undefined {
-  return format === 'table' || format === 'wide' ? { colour, width } : undefined
-}
+const terminalOf = ({ isText, output: { colour, width } }: Session): Terminal | undefined =>
+  isText ? { colour, width } : undefined
 
 function simulate(session: Session, order: SimOrder): Promise<number> {
   // The same file in a checkout and, compiled, in a package.

@@ -1,5 +1,4 @@
 /** Commands for sites: list, remove. */
-import type { SiteView } from '../../rpc/views.ts'
 import type { Command } from '../command.ts'
 import { confirmed, DRY_RUN, YES } from '../confirmation.ts'
 import type { Session } from '../session.ts'
@@ -46,8 +45,7 @@ async function remove(session: Session): Promise<number> {
   const dryRun = session.has('dryRun')
   if (!dryRun && !(await confirmed(session, `site remove ${name}`, `Remove site ${name} from the mesh?`)))
     return 1
-  const answered = await session.ask('site.remove', { ...params, dryRun })
-  await session.show('site', answered)
-  session.note(`site ${(answered.value as SiteView).name} ${dryRun ? 'would be' : 'was'} removed`)
+  const site = await session.print('site', 'site.remove', { ...params, dryRun })
+  session.note(`site ${site.name} ${dryRun ? 'would be' : 'was'} removed`)
   return 0
 }

@@ -21,8 +21,7 @@ async function status(session: Session): Promise<number> {
   const { io, output } = session
   // An older peer does not send them.
   const { problems } = answered.value as Partial<StatusView>
-  if (problems !== undefined && (output.format === 'table' || output.format === 'wide'))
-    io.out(problemsText(problems, io.nowMs(), output.colour))
+  if (problems !== undefined && session.isText) io.out(problemsText(problems, io.nowMs(), output.colour))
   await session.show('status', answered)
   return 0
 }

@@ -5,13 +5,6 @@ import { usage } from '../failures.ts'
 import { parseDuration } from '../human.ts'
 import type { Session } from '../session.ts'
 
-type Created = {
-  readonly expiresAt: string
-  readonly id: string
-  readonly name?: string
-  readonly token: string
-}
-
 export const TOKEN_COMMANDS: readonly Command[] = [
   {
     name: 'token create',
@@ -86,8 +79,8 @@ async function createForPeer(session: Session): Promise<number> {
   if (session.text('name') !== undefined) usage('--name is for tokens of viewers: add --role viewer')
   const site = session.text('site')
   const expiryMs = expiryOf(session.text('expiry') ?? '3h')
-  const answered = await session.ask('token.create', { ...(site !== undefined && { site }), expiryMs })
-  const { expiresAt, id } = answered.value as Created
+  const answered = await session.ask('token.create', { site, expiryMs })
+  const { expiresAt, id } = answered.value
   return print(session, answered, [
     `token ${id} admits one peer${site === undefined ? '' : ` to site ${site}`} until ${expiresAt}`,
     `on the new peer: godwit join --site ${site ?? 'NAME'}, with the token on standard input`,
@@ -99,7 +92,7 @@ async function createForOperator(session: Session): Promise<number> {
     usage('--role operator has neither --name nor --site: the machine names itself at godwit login')
   const expiryMs = expiryOf(session.text('expiry') ?? '3h')
   const answered = await session.ask('token.create-operator', { expiryMs })
-  const { expiresAt, id } = answered.value as Created
+  const { expiresAt, id } = answered.value
   return print(session, answered, [
     `token ${id} admits one operator until ${expiresAt}`,
     'on the other machine: godwit login, with the token on standard input; then godwit --peer HOST COMMAND',
@@ -109,13 +102,10 @@ async function createForOperator(session: Session): Promise<number> {
 async function createForViewer(session: Session): Promise<number> {
   if (session.text('site') !== undefined)
     usage('--site is for tokens that admit a peer; a viewer reads all sites')
-  const [name, expiry] = [session.text('name'), session.text('expiry')]
-  const params = {
-    ...(name !== undefined && { name }),
-    ...(expiry !== undefined && { expiryMs: expiryOf(expiry) }),
-  }
-  const answered = await session.ask('token.create-viewer', params)
-  const { expiresAt, name: called = '' } = answered.value as Created
+  const expiry = session.text('expiry')
+  const expiryMs = expiry === undefined ? undefined : expiryOf(expiry)
+  const answered = await session.ask('token.create-viewer', { name: session.text('name'), expiryMs })
+  const { expiresAt, name: called } = answered.value
   const until = expiresAt === '' ? `until godwit token revoke ${called}` : `until ${expiresAt}`
   return print(session, answered, [
     `token ${called} opens the status endpoints of all peers ${until}; without a token they refuse requests from now on`,
@@ -123,13 +113,16 @@ async function createForViewer(session: Session): Promise<number> {
   ])
 }
 
-async function print(session: Session, answered: Answered, notes: readonly string[]): Promise<number> {
-  const { format } = session.output
-  if (format !== 'table' && format !== 'wide' && format !== 'name') {
+async function print(
+  session: Session,
+  answered: Answered<{ token: string }>,
+  notes: readonly string[],
+): Promise<number> {
+  if (!session.isText && session.output.format !== 'name') {
     await session.show('token-created', answered)
     return 0
   }
-  session.io.out(`${(answered.value as Created).token}\n`)
+  session.io.out(`${answered.value.token}\n`)
   for (const note of notes) session.note(note)
   return 0
 }

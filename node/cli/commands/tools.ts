@@ -1,5 +1,4 @@
 /** `up`, configuration, completion and help. */
-import { GodwitError } from '../../../protocols/errors.ts'
 import { CONFIG_KEYS } from '../../config/config-keys.ts'
 import { redacted } from '../../base/secrets.ts'
 import { VERSION } from '../../base/version.ts'
@@ -8,23 +7,24 @@ import { CONFIG_OPTIONS } from '../config-options.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import type { Log } from '../../base/log.ts'
+import { scriptOf, SHELLS } from '../completion/shells.ts'
+import { must } from '../../../protocols/outcome.ts'
 
-export const SHELLS = ['bash', 'zsh', 'fish'] as const
+export const UP: Command = {
+  name: 'up',
+  worksOn: 'the host whose peer it runs',
+  summary: 'Run the peer in the foreground',
+  about:
+    'SIGTERM and Ctrl-C stop the peer within 20 s. Its VMs keep running, and the next `godwit up` manages them again.',
+  options: CONFIG_OPTIONS,
+  examples: [
+    ['up', 'with the configuration file, or with the defaults'],
+    ['up --config /etc/godwit/config.yaml --log-level debug', 'with another file and a detailed log'],
+  ],
+  run: runPeer,
+}
 
 export const TOOL_COMMANDS: readonly Command[] = [
-  {
-    name: 'up',
-    worksOn: 'the host whose peer it runs',
-    summary: 'Run the peer in the foreground',
-    about:
-      'SIGTERM and Ctrl-C stop the peer within 20 s. Its VMs keep running, and the next `godwit up` manages them again.',
-    options: CONFIG_OPTIONS,
-    examples: [
-      ['up', 'with the configuration file, or with the defaults'],
-      ['up --config /etc/godwit/config.yaml --log-level debug', 'with another file and a detailed log'],
-    ],
-    run: runPeer,
-  },
   {
     name: 'config show',
     worksOn: 'the configuration of a host',
@@ -73,13 +73,12 @@ export const TOOL_COMMANDS: readonly Command[] = [
       ['completion zsh > "${fpath[1]}/_godwit"', 'for zsh'],
       ['completion fish > ~/.config/fish/completions/godwit.fish', 'for fish'],
     ],
-    async run(session) {
+    run(session) {
       const shell = SHELLS.find((each) => each === session.word('shell'))
       if (shell === undefined)
         return usage(`no completion for ${session.word('shell')}; use ${SHELLS.join(', ')}`)
-      const { scriptOf } = await import('../completion/completion.ts')
       session.io.out(scriptOf(shell))
-      return 0
+      return Promise.resolve(0)
     },
   },
   {
@@ -99,18 +98,14 @@ export const TOOL_COMMANDS: readonly Command[] = [
 ]
 
 async function runPeer(session: Session): Promise<number> {
-  const { readConfig } = await import('../../config/config.ts')
-  const read = await readConfig(session.flags, session.io.env)
-  if (!read.ok) throw new GodwitError(read.failure)
-  const { config } = read.value
+  const { config } = await session.readConfig()
   // They hold secrets, and QEMU and every other program of the peer would inherit them.
   for (const name of Object.keys(process.env)) if (name.startsWith('GODWIT_ALERTS_')) delete process.env[name]
   const [{ openLog }, { up }] = await Promise.all([import('../../base/log.ts'), import('../../peer.ts')])
   const log = openLog(config.log.level)
   logBugs(log)
   const { startPeer } = await import('../../start.ts')
-  const outcome = await up(config, log, startPeer, session.io.stopped())
-  if (!outcome.ok) throw new GodwitError(outcome.failure)
+  must(await up(config, log, startPeer, session.io.stopped()))
   return 0
 }
 
@@ -128,10 +123,8 @@ function logBugs(log: Log): void {
 }
 
 async function showConfig(session: Session): Promise<number> {
-  const { pick, readConfig } = await import('../../config/config.ts')
-  const read = await readConfig(session.flags, session.io.env)
-  if (!read.ok) throw new GodwitError(read.failure)
-  const { config, origins } = read.value
+  const { pick } = await import('../../config/config.ts')
+  const { config, origins } = await session.readConfig()
   const origin = session.has('origin')
   const rows = CONFIG_KEYS.map(({ key }) => ({
     key,
@@ -140,18 +133,13 @@ async function showConfig(session: Session): Promise<number> {
   }))
   const { format } = session.output
   const shown = origin && format === 'table' ? { ...session.output, format: 'wide' as const } : session.output
-  await session.show('setting', { value: rows, asOf: new Date(session.io.nowMs()).toISOString() }, shown)
+  await session.showItem('setting', rows, shown)
   return 0
 }
 
 async function validate(session: Session): Promise<number> {
-  const { readConfig } = await import('../../config/config.ts')
-  const { file } = session.words
-  const read = await readConfig(
-    file === undefined ? session.flags : { ...session.flags, config: file },
-    session.io.env,
-  )
-  if (!read.ok) throw new GodwitError(read.failure)
-  session.note(`${read.value.file ?? 'the defaults'}: ok`)
+  const config = session.words['file'] ?? session.flags['config']
+  const { file = 'the defaults' } = await session.readConfig({ ...session.flags, config })
+  session.note(`${file}: ok`)
   return 0
 }

@@ -3,7 +3,7 @@ import { clean } from '../../base/text.ts'
 import type { Command } from '../command.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
-import { VM } from './vm-argument.ts'
+import { VM } from './arguments.ts'
 
 export const VM_ACCESS_COMMANDS: readonly Command[] = [
   {
@@ -24,7 +24,10 @@ export const VM_ACCESS_COMMANDS: readonly Command[] = [
       ['vm console web --vnc', 'the screen, as for an installer; Ctrl-C ends it'],
     ],
     timeout: '30s',
-    run: console,
+    run: async (session) =>
+      session.has('vnc')
+        ? (await import('../guest/screen.ts')).runScreen(session)
+        : (await import('../guest/console.ts')).runConsole(session),
   },
   {
     name: 'vm exec',
@@ -41,7 +44,7 @@ export const VM_ACCESS_COMMANDS: readonly Command[] = [
       ["vm exec web 'df -h | tail -n 3'", 'a line for the shell'],
     ],
     timeout: '1h',
-    run: exec,
+    run: async (session) => (await import('../guest/exec.ts')).runExec(session, session.names),
   },
   {
     name: 'vm logs',
@@ -63,35 +66,16 @@ export const VM_ACCESS_COMMANDS: readonly Command[] = [
   },
 ]
 
-async function console(session: Session): Promise<number> {
-  if (session.has('vnc')) {
-    const { runScreen } = await import('../guest/screen.ts')
-    return runScreen(session)
-  }
-  const { runConsole } = await import('../guest/console.ts')
-  return runConsole(session)
-}
-
-async function exec(session: Session): Promise<number> {
-  const { runExec } = await import('../guest/exec.ts')
-  return runExec(session, session.names)
-}
-
 async function logs(session: Session): Promise<number> {
   const count = session.text('lines') ?? '100'
   if (!/^\d{1,4}$/.test(count)) usage(`--lines ${count}: write a number from 1 to 1000`)
-  if (session.has('follow')) {
-    const { followLogs } = await import('../guest/logs.ts')
-    return followLogs(session, Number(count))
-  }
-  const answered = await session.ask('vm.logs', { name: session.word('vm'), lines: Number(count) })
-  const { lines } = answered.value as { lines: string[] }
+  if (session.has('follow')) return (await import('../guest/logs.ts')).followLogs(session, Number(count))
   const name = session.word('vm')
+  const answered = await session.ask('vm.logs', { name, lines: Number(count) })
+  const { lines } = answered.value
   if (lines.length === 0) session.note(`${name} has printed nothing there. Its state: godwit vm show ${name}`)
-  const { format } = session.output
   // A terminal would execute control characters that a guest writes.
-  if (format === 'table' || format === 'wide')
-    session.io.out(lines.map((line) => `${clean(line)}\n`).join(''))
+  if (session.isText) session.io.out(lines.map((line) => `${clean(line)}\n`).join(''))
   else await session.show('log', answered)
   return 0
 }

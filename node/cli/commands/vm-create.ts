@@ -20,6 +20,7 @@ import {
   userDataOf,
   withForwards,
 } from './vm-flags.ts'
+import { must } from '../../../protocols/outcome.ts'
 
 export const vmCreate: Command = {
   name: 'vm create',
@@ -104,7 +105,7 @@ async function create(session: Session): Promise<number> {
     return session.ask('vm.create', { spec: wanted, start: startIt, dryRun }, AGREE_MS)
   })
   if (typeof answered === 'number') return answered
-  const { host, id, name } = answered.value as { host: string; id: string; name: string }
+  const { host, id, name } = answered.value
   if (dryRun) session.note(`${name} would be placed on ${host}`)
   else if (startIt && !session.has('detach')) await untilRunning(session, id, name, begun + session.timeoutMs)
   await session.show('vm-placement', answered)
@@ -139,9 +140,7 @@ async function fromFile(session: Session): Promise<object> {
     throw new GodwitError({ code: 'FRAME_TOO_LARGE', bytes: SPEC_BYTES_MAX + 1, bytesMax: SPEC_BYTES_MAX })
   const { name } = session.words
   const { parseSpec, shownVm } = await import('../../vm/spec-text.ts')
-  const parsed = parseSpec(text, file === '-' ? 'stdin' : file, name)
-  if (!parsed.ok) throw new GodwitError(parsed.failure)
-  const spec = parsed.value
+  const spec = must(parseSpec(text, file === '-' ? 'stdin' : file, name))
   if (name !== undefined && name !== spec.name) usage(`${file} is the spec of ${spec.name}, not of ${name}`)
   const userData = await userDataOf(session)
   const { isWithheld } = await import('../../vm/withheld-user-data.ts')
@@ -155,8 +154,8 @@ async function fromFile(session: Session): Promise<object> {
 async function withUserDataOf(session: Session, spec: NewSpec, shown: string | undefined): Promise<object> {
   if (shown === undefined) return spec
   try {
-    const { value } = await session.ask('vm.user-data', { name: shown })
-    return { ...spec, cloudInit: { ...spec.cloudInit, ...(value as { userData: string }) } }
+    const { userData } = await session.get('vm.user-data', { name: shown })
+    return { ...spec, cloudInit: { ...spec.cloudInit, userData } }
   } catch (error) {
     if (!(error instanceof GodwitError)) throw error
     // The peer refuses the spec, and says where to get it.
@@ -167,18 +166,15 @@ async function withUserDataOf(session: Session, spec: NewSpec, shown: string | u
 
 async function fromFlags(session: Session): Promise<object> {
   const name = session.words['name'] ?? usage('a VM needs a name, or --file', 'godwit vm create --help')
-  const [images, blank, discs] = ['image', 'disk', 'cdrom'].map((flag) => session.list(flag)) as [
-    readonly string[],
-    readonly string[],
-    readonly string[],
-  ]
+  const [images, blank, discs] = [session.list('image'), session.list('disk'), session.list('cdrom')]
   if (images.length + blank.length === 0)
     usage('--image is missing: a VM needs a disk, or --disk 20GiB for a blank one', 'godwit image list')
   const sizes = session.list('diskSize')
   if (sizes.length > images.length)
     usage('there are more --disk-size than --image: each size is for one image')
   const userData = await userDataOf(session)
-  const given = {
+  return {
+    name,
     machine: await machineOf(session),
     memory: session.text('memory'),
     cpus: cpusOf(session),
@@ -187,16 +183,12 @@ async function fromFlags(session: Session): Promise<object> {
     ...optionsOf(session),
     cloudInit: userData === undefined ? undefined : { userData },
     autostart: session.values['autostart'] === false ? false : undefined,
-  }
-  return {
-    name,
     disks: [
-      ...images.map((image, at) => ({ image, ...(sizes[at] !== undefined && { size: sizes[at] }) })),
+      ...images.map((image, at) => ({ image, size: sizes[at] })),
       ...blank.map((size) => ({ size })),
       ...discs.map((image) => ({ image, media: 'cdrom' })),
     ],
     nics: withForwards(nicsOf(session) ?? [], session.list('forward')),
     labels: labelsOf(session),
-    ...Object.fromEntries(Object.entries(given).filter(([, value]) => value !== undefined)),
   }
 }

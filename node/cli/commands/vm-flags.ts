@@ -9,6 +9,7 @@ import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { readBytes, textOf } from '../text-input.ts'
 import { type Nic, nicOf } from './nic-flag.ts'
+import { flagOf } from '../../config/config-keys.ts'
 
 /** Flags that both commands have. */
 export const MACHINE_FLAGS = {
@@ -33,8 +34,6 @@ export const MACHINE_FLAGS = {
 } as const satisfies Record<string, OptionRow>
 
 const OPTIONS = Object.entries<SpecOption>(SPEC_OPTIONS)
-/** `cacheMiB` has `--cache-mib`. */
-const flagOf = (key: string): string => key.replaceAll(/[KMG]iB|[A-Z]/g, (part) => `-${part.toLowerCase()}`)
 
 /** One for each row of spec-options.ts, and two for a switch. */
 export const OPTION_FLAGS = OPTIONS.flatMap(([key, option]): OptionRow[] => {
@@ -70,8 +69,7 @@ export async function machineOf(session: Session): Promise<number | undefined> {
   if (text === undefined) return undefined
   if (text !== 'latest')
     return /^[123]$/.test(text) ? Number(text) : usage(`--machine ${text}: write latest, 1, 2 or 3`)
-  const { value } = await session.ask('host.abilities', {})
-  return (value as { latest?: number }).latest ?? LATEST_OF_OLDER
+  return (await session.get('host.abilities')).latest ?? LATEST_OF_OLDER
 }
 
 export function cpusOf(session: Session): number | undefined {

@@ -1,11 +1,10 @@
 /** Commands that change a VM's spec. */
-import type { VmSpec } from '../../vm/spec.ts'
 import type { Command } from '../command.ts'
 import { DRY_RUN } from '../confirmation.ts'
 import { shownWithSites } from '../../base/text.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
-import { VM, VMS } from './vm-argument.ts'
+import { VM, VMS } from './arguments.ts'
 import {
   cpusOf,
   labelsOf,
@@ -95,11 +94,7 @@ async function set(session: Session): Promise<number> {
   if (Object.keys(changes).length === 0) usage('nothing to change', 'godwit vm set --help')
   const dryRun = session.has('dryRun')
   const answered = await session.ask('vm.set', { name, changes, dryRun })
-  const { atNextStart, atOnce, state } = answered.value as {
-    atNextStart: string[]
-    atOnce: string[]
-    state: string
-  }
+  const { atNextStart, atOnce, state } = answered.value
   const isOn = state !== 'stopped' && state !== 'failed'
   if (atNextStart.length + atOnce.length === 0) session.note(`${name} has these values already`)
   else if (dryRun) session.note(`${name} would be changed`)
@@ -114,7 +109,7 @@ async function set(session: Session): Promise<number> {
     session.note(
       `with machine layout 1 or 2 cloud-init sets up cards at the first boot alone: then change them inside ${name} as well`,
     )
-  const { waitsFor } = shownWithSites(answered.value as { waitsFor?: string })
+  const { waitsFor } = shownWithSites(answered.value)
   if (waitsFor !== undefined && !dryRun)
     session.note(
       `warning: its host ${waitsFor} does not answer, and goes by the old spec until it has reached its site again`,
@@ -129,7 +124,7 @@ async function cardsOf(session: Session, name: string): Promise<readonly object[
   const isWithout = session.list('nic').join() === NONE
   const written = isWithout ? [] : nicsOf(session)
   if (forwards.length === 0) return written
-  const nics = written ?? ((await session.ask('vm.show', { name })).value as { spec: VmSpec }).spec.nics
+  const nics = written ?? (await session.get('vm.show', { name })).spec.nics
   if (forwards.join() !== NONE) return withForwards(nics, forwards)
   return nics.map((card) => ({ ...card, forwards: undefined }))
 }

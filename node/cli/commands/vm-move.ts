@@ -1,5 +1,5 @@
 /** `vm move`: starts the job and follows it, or shows the plan with --dry-run. */
-import type { MoveForecast, PeerView, SiteView, VmView } from '../../rpc/views.ts'
+import type { MoveForecast, VmView } from '../../rpc/views.ts'
 import { GodwitError } from '../../../protocols/errors.ts'
 import { isCheck } from '../../guest-access/checks.ts'
 import { bwlimitFlag, bwlimitOf } from '../bwlimit.ts'
@@ -13,7 +13,7 @@ import { forecast, startMove } from '../move-start.ts'
 import { parseTime } from '../../../protocols/rate/schedule.ts'
 import { durationOf, type Session } from '../session.ts'
 import { DETACH, JOB_TIMEOUT } from './job.ts'
-import { VM } from './vm-argument.ts'
+import { VM } from './arguments.ts'
 
 export const vmMove: Command = {
   name: 'vm move',
@@ -99,7 +99,7 @@ function termsOf(session: Session): Omit<Moves, 'names' | 'isEager'> {
   const mode = (session.text('mode') ?? 'auto') as Moves['mode']
   if (mode === 'cold' && session.text('maxDowntime') !== undefined)
     usage('--max-downtime limits the pause of a guest that runs on: it does not go with --mode cold')
-  return { to, mode, bwlimit, ...mapped, ...wishesOf(session) }
+  return { to, mode, bwlimit, ...mapped, ...typedOptionsOf(session) }
 }
 
 async function several(session: Session): Promise<number> {
@@ -120,7 +120,7 @@ function move(session: Session): Promise<number> {
 }
 
 /** Only what was typed: an older peer does not know the others. */
-function wishesOf(session: Session): object {
+function typedOptionsOf(session: Session): object {
   const [hours, pause, ifBusy] = ['cutoverWindow', 'maxDowntime', 'onNonconverge'].map((flag) =>
     session.text(flag),
   )
@@ -179,24 +179,14 @@ async function plan(
   params: { mode: string; name: string; to: string; bwlimit?: number | undefined },
 ): Promise<number> {
   const { mode, name, to, bwlimit } = params
-  const list = async <T>(method: string, params: object = {}): Promise<T> =>
-    (await session.ask(method, params, PLAN_MS)).value as T
-  const { vm } = await list<{ vm: VmView }>('vm.show', { name })
-  const site = (await list<SiteView[]>('site.list')).find((each) => each.name === to)
+  const { vm } = await session.get('vm.show', { name }, PLAN_MS)
+  const site = (await session.get('site.list', {}, PLAN_MS)).find((each) => each.name === to)
   const peer =
-    site === undefined && to !== 'auto' ? await list<PeerView>('peer.show', { name: to }) : undefined
+    site === undefined && to !== 'auto' ? await session.get('peer.show', { name: to }, PLAN_MS) : undefined
   if (peer !== undefined && peer.id === vm.hostId) {
     throw new GodwitError({ code: 'MOVE_REFUSED', vm: name, why: `it already runs on ${peer.name}` })
   }
   const expected = await forecast(session, params, WHOLE_FORECAST_MS)
-  const {
-    wireBytes = null,
-    bytesPerSecond = null,
-    rounds = null,
-    seconds = null,
-    downtimeSeconds = null,
-    ranges = null,
-  } = expected ?? {}
   await session.showItem('move-plan', {
     vm: `${vm.site}/${vm.name}`,
     from: `${vm.site}/${vm.host}`,
@@ -206,12 +196,12 @@ async function plan(
     limit: bwlimit ?? null,
     guest: whatHappens(vm, expected),
     ...(expected?.window !== undefined && { window: expected.window }),
-    wireBytes,
-    bytesPerSecond,
-    rounds,
-    seconds,
-    downtimeSeconds,
-    ranges,
+    wireBytes: expected?.wireBytes ?? null,
+    bytesPerSecond: expected?.bytesPerSecond ?? null,
+    rounds: expected?.rounds ?? null,
+    seconds: expected?.seconds ?? null,
+    downtimeSeconds: expected?.downtimeSeconds ?? null,
+    ranges: expected?.ranges ?? null,
   })
   return 0
 }

@@ -1,6 +1,6 @@
 /** Commands that start, stop, pause and restart guests. */
 import type { Command } from '../command.ts'
-import { VMS } from './vm-argument.ts'
+import { VMS } from './arguments.ts'
 
 const HOST_AWAY =
   'While its host does not answer, the command is recorded for when the host is back, and the exit status is 5.'

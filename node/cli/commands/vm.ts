@@ -1,11 +1,10 @@
 /** Commands for VMs, except `vm create` and `vm move`. */
 import { failureOf, GodwitError } from '../../../protocols/errors.ts'
-import type { VmView } from '../../rpc/views.ts'
 import type { Command } from '../command.ts'
 import { confirmed, DRY_RUN, YES } from '../confirmation.ts'
 import { clean, shownWithSites } from '../../base/text.ts'
 import type { Session } from '../session.ts'
-import { VMS } from './vm-argument.ts'
+import { VMS } from './arguments.ts'
 import { vmCreate } from './vm-create.ts'
 import { vmMove } from './vm-move.ts'
 
@@ -84,26 +83,18 @@ const ACCESS_MS = 4_000
 async function show(session: Session): Promise<number> {
   const name = session.word('vm')
   if (!session.has('userData')) {
-    const [shown, access] = await Promise.all([session.ask('vm.show', { name }), accessOf(session, name)])
-    await session.show('vm-detail', { ...shown, value: { ...(shown.value as object), ...access } })
+    // Only the VM's host knows the addresses of its guest, and the rest is shown without them.
+    const addresses = session.get('vm.addresses', { name }, ACCESS_MS).catch(() => undefined)
+    const [shown, access] = await Promise.all([session.ask('vm.show', { name }), addresses])
+    await session.show('vm-detail', { ...shown, value: { ...shown.value, ...(access && { access }) } })
     return 0
   }
   const answered = await session.ask('vm.user-data', { name })
-  const { userData } = answered.value as { userData: string }
-  const { format } = session.output
-  if (format !== 'table' && format !== 'wide') await session.show('user-data', answered)
+  const { userData } = answered.value
+  if (!session.isText) await session.show('user-data', answered)
   // Unchanged for a file. A terminal would execute its control characters.
   else session.io.out(session.io.stdoutTty ? `${userData.split('\n').map(clean).join('\n')}\n` : userData)
   return 0
-}
-
-/** Only the VM's host knows the addresses of its guest, and the rest is shown without it. */
-async function accessOf(session: Session, name: string): Promise<object> {
-  const asked = session.ask('vm.addresses', { name }, ACCESS_MS)
-  return asked.then(
-    ({ value }) => ({ access: value }),
-    () => ({}),
-  )
 }
 
 async function remove(session: Session): Promise<number> {
@@ -126,7 +117,7 @@ async function removeOne(session: Session): Promise<number> {
   if (isDryRun || isForced) {
     const answered = await session.ask('vm.show', { name })
     if (isDryRun) await session.show('vm-detail', answered)
-    const { vm } = answered.value as { vm: VmView }
+    const { vm } = answered.value
     const [host, hostState] = [`${vm.site}/${vm.host}`, vm.hostState]
     const isLost = !['alive', 'suspect', undefined].includes(hostState)
     if (isForced && isLost) session.note(`${host} is ${hostState}. ${afterForce(name, host)}`)
@@ -146,8 +137,9 @@ async function removeOne(session: Session): Promise<number> {
     undefined,
     goesOn,
   )
-  const { waitsFor: host = '' } = shownWithSites(answered.value as { waitsFor?: string })
-  if (host !== '') throw new GodwitError({ code: 'DEFERRED', vm: name, host, wanted: 'deleted' })
+  // An older peer does not send it.
+  const { waitsFor: host } = shownWithSites(answered.value)
+  if (host) throw new GodwitError({ code: 'DEFERRED', vm: name, host, wanted: 'deleted' })
   await session.show('vm-deleted', answered)
   return 0
 }

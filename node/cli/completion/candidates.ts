@@ -1,6 +1,6 @@
 /** Completion candidates: commands and options from their tables, names from names.json. The shell completes file names. */
 import type { Names } from '../../control/names-file.ts'
-import { type ArgumentRow, type Command, GLOBAL_OPTIONS, LIST_OPTIONS, type OptionRow } from '../command.ts'
+import { type ArgumentRow, type Command, GLOBAL_OPTIONS, type OptionRow, optionsOf } from '../command.ts'
 import { COMMANDS, NOUN_ALIASES, NOUNS } from '../commands.ts'
 
 export type Offer = { readonly value: string; readonly summary: string }
@@ -12,7 +12,7 @@ export function offersFor(words: readonly string[], names: Names | undefined): r
   const valued = option ?? (typed.includes('=') ? optionNamed(command, typed) : undefined)
   if (valued?.file !== undefined) return 'files'
   if (valued !== undefined) return valuesOf(valued.choices ?? valued.complete, names)
-  if (typed.startsWith('-')) return optionsOf(command).flatMap(flagsOf)
+  if (typed.startsWith('-')) return allOptions(command).flatMap(flagsOf)
   const next = given === 0 ? nextWords(path, typed) : []
   const last = command?.arguments?.at(-1)
   const argument = command?.arguments?.[given] ?? (last?.several === undefined ? undefined : last)
@@ -86,9 +86,8 @@ function nextWords(path: readonly string[], typed: string): Offer[] {
   return [...found].map(([value, summary]) => ({ value, summary }))
 }
 
-const optionsOf = (command: Command | undefined): readonly OptionRow[] => [
-  ...(command?.options ?? []),
-  ...(command?.lists === true ? LIST_OPTIONS : []),
+const allOptions = (command: Command | undefined): readonly OptionRow[] => [
+  ...(command ? optionsOf(command) : []),
   ...GLOBAL_OPTIONS,
 ]
 
@@ -97,7 +96,7 @@ const flagsOf = ({ flags, summary }: OptionRow): Offer[] =>
   (flags.match(/(?<!\S)--?[A-Za-z][A-Za-z-]*/g) ?? []).map((value) => ({ value, summary }))
 
 const optionNamed = (command: Command | undefined, typed: string): OptionRow | undefined =>
-  optionsOf(command).find((row) => flagsOf(row).some(({ value }) => value === typed.split('=')[0]))
+  allOptions(command).find((row) => flagsOf(row).some(({ value }) => value === typed.split('=')[0]))
 
 function valuesOf(what: ArgumentRow['complete'], names: Names | undefined): readonly Offer[] {
   const listed = (values: readonly string[]): Offer[] => values.map((value) => ({ value, summary: '' }))

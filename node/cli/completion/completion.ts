@@ -2,17 +2,14 @@
  * Shell completion. At each Tab the script of the shell runs `godwit complete --shell=SHELL -- words…`, whose last word is incomplete.
  * The answer is a line `value<tab>summary` for each candidate, or `:files`. It never waits for the peer.
  */
-import { readdirSync, readFileSync } from 'node:fs'
+import { readdirSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
 import { type Names, readNames } from '../../control/names-file.ts'
 import type { Io } from '../invocation.ts'
-import { SHELLS } from '../commands/tools.ts'
+import { SHELLS } from './shells.ts'
 import { locate } from '../socket-path.ts'
 import { hasControls } from '../../base/text.ts'
 import { type Offer, offersFor } from './candidates.ts'
-
-export const scriptOf = (shell: (typeof SHELLS)[number]): string =>
-  readFileSync(new URL(`godwit.${shell}`, import.meta.url), 'utf8')
 
 export async function complete(argv: readonly string[], io: Io): Promise<void> {
   const shell = SHELLS.find((each) => argv[0] === `--shell=${each}`)

@@ -6,10 +6,10 @@ import { type Failure, failureOf, GodwitError } from '../../../protocols/errors.
 import type { GuestControl, GuestStream } from '../../../protocols/guest/stream.ts'
 import { clean } from '../../base/text.ts'
 import { humanBytes } from '../human.ts'
-import { INTERRUPTED } from '../job-wait.ts'
 import type { Session } from '../session.ts'
 import { openTerminal, type Terminal } from './terminal.ts'
 import { askForTicket, lostPeer, mayReturn, PASSING, type Ticket, visit } from './visit.ts'
+import { INTERRUPTED } from '../failures.ts'
 
 /** Ctrl-], as in telnet and virsh. */
 const LEAVE = 0x1d
@@ -149,12 +149,8 @@ class Visitor {
 
   async #isShutDown(): Promise<boolean> {
     const name = this.#session.word('vm')
-    const asked = this.#session.ask('vm.show', { name }, PAUSE_MS)
-    const vm = await asked.then(
-      ({ value }) => (value as { vm: { wanted: string } }).vm,
-      () => undefined,
-    )
-    return vm?.wanted === 'stopped'
+    const shown = await this.#session.get('vm.show', { name }, PAUSE_MS).catch(() => undefined)
+    return shown?.vm.wanted === 'stopped'
   }
 
   #type(bytes: Uint8Array): void {
@@ -231,6 +227,6 @@ function asFailure(error: unknown): GodwitError {
 const hasEnded = ({ failure }: GodwitError): boolean =>
   failure.code === 'GUEST_UNREACHABLE' && failure.why === 'ended'
 
-/** Whether the guest may come back by itself. */
+/** Whether the guest may become reachable again. */
 const passes = ({ failure }: GodwitError): boolean =>
   PASSING.has(failure.code) || (failure.code === 'GUEST_UNREACHABLE' && failure.why !== 'layout')

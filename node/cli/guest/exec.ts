@@ -1,17 +1,13 @@
 /** `godwit vm exec`: a command in a guest, through its QEMU agent. */
 import { GodwitError } from '../../../protocols/errors.ts'
 import { EXEC_INPUT_BYTES_MAX } from '../../../protocols/limits.ts'
-import { usage } from '../failures.ts'
+import { INTERRUPTED, usage } from '../failures.ts'
 import { humanBytes } from '../human.ts'
-import { INTERRUPTED } from '../job-wait.ts'
 import type { Session } from '../session.ts'
 import { askForTicket, lostPeer, visit } from './visit.ts'
+import type { GuestControl } from '../../../protocols/guest/stream.ts'
 
-type Result = {
-  readonly code: number
-  readonly signal?: number | undefined
-  readonly isCut?: boolean | undefined
-}
+type Result = Extract<GuestControl, { kind: 'exit' }>
 type End = Result | { readonly failure: GodwitError | undefined } | { readonly interrupted: true }
 
 /** A script may have a standard input that never ends. */
@@ -26,18 +22,12 @@ export async function runExec(session: Session, words: readonly string[]): Promi
   const command = words.length === 1 && /\s/.test(line) ? ['/bin/sh', '-c', line] : words
   const input = await readInput(session)
   const ticket = await askForTicket(session, 'vm.exec', { command })
-  const { io, output } = session
-  const isRaw = output.format === 'table' || output.format === 'wide'
+  const { io, timeoutMs } = session
   const parts = { out: [] as Uint8Array[], err: [] as Uint8Array[] }
   const ended = Promise.withResolvers<End>()
   const ignore = io.onInterrupt(() => ended.resolve({ interrupted: true }))
-  const timer = setTimeout(
-    () =>
-      ended.resolve({
-        failure: new GodwitError({ code: 'TIMEOUT', what: line, afterMs: session.timeoutMs }),
-      }),
-    session.timeoutMs,
-  )
+  const late = new GodwitError({ code: 'TIMEOUT', what: line, afterMs: timeoutMs })
+  const timer = setTimeout(() => ended.resolve({ failure: late }), timeoutMs)
   const stream = await visit(session, ticket, {
     data(bytes, isError) {
       parts[isError ? 'err' : 'out'].push(Uint8Array.from(bytes))
@@ -62,7 +52,7 @@ export async function runExec(session: Session, words: readonly string[]): Promi
   const [stdout, stderr] = [Buffer.concat(parts.out), Buffer.concat(parts.err)]
   const { code, isCut = false, signal } = end
   if (isCut) session.note(`warning: the end of the output is missing: a guest agent keeps the first 16 MiB`)
-  if (isRaw) {
+  if (session.isText) {
     write(session, 'out', stdout)
     write(session, 'err', stderr)
   } else {

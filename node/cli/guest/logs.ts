@@ -2,65 +2,39 @@
  * `godwit vm logs -f`: what a guest writes on its serial console, until Ctrl-C. It asks again and again, so it goes on over a restart of a
  * peer, a cut link and a move of the VM.
  */
-import { failureOf, GodwitError } from '../../../protocols/errors.ts'
 import { SCHEMA } from '../../control/envelope.ts'
 import { clean, jsonText } from '../../base/text.ts'
-import { INTERRUPTED } from '../job-wait.ts'
 import type { Session } from '../session.ts'
 import { mayReturn, PASSING } from './visit.ts'
-
-type Part = {
-  readonly text: string
-  readonly cursor: string
-  readonly hasMore: boolean
-  readonly isCut: boolean
-}
+import { ANSWER_MS, lookUntilInterrupted } from '../watch.ts'
 
 const LOOK_MS = 500
-const ANSWER_MS = 5_000
 
 export async function followLogs(session: Session, lines: number): Promise<number> {
-  const { io } = session
   const name = session.word('vm')
-  const endMs =
-    session.text('timeout') === undefined ? Number.POSITIVE_INFINITY : io.nowMs() + session.timeoutMs
-  const interrupted = Promise.withResolvers<void>()
-  const state = { isOn: true }
-  const ignore = io.onInterrupt(() => {
-    state.isOn = false
-    interrupted.resolve()
-  })
   const printer = linePrinter(session)
   let after = ''
-  let lostMs: number | undefined
-  try {
-    while (state.isOn) {
-      try {
-        const { value } = await session.ask('vm.logs', { name, lines, after }, ANSWER_MS)
-        const part = value as Part
-        if (lostMs !== undefined) session.note(`${name} answers again`)
-        lostMs = undefined
-        if (part.isCut) session.note('some output is missing here: the log was shortened')
-        printer.take(part.text)
-        after = part.cursor
-        if (part.hasMore) continue
-      } catch (error) {
-        const { code } = failureOf(error)
-        if (after === '' ? !PASSING.has(code) : !mayReturn(code, lostMs ?? io.nowMs(), io.nowMs()))
-          throw error
-        if (lostMs === undefined) session.note(`${name} does not answer now; trying again`)
-        lostMs ??= io.nowMs()
-        session.close()
-      }
-      if (io.nowMs() >= endMs)
-        throw new GodwitError({ code: 'TIMEOUT', what: 'following the log', afterMs: session.timeoutMs })
-      await Promise.race([io.sleep(LOOK_MS), interrupted.promise])
-    }
-    printer.end()
-    return INTERRUPTED
-  } finally {
-    ignore()
+  const look = async (): Promise<'more' | void> => {
+    const {
+      cursor = '',
+      hasMore,
+      isCut,
+      text = '',
+    } = await session.get('vm.logs', { name, lines, after }, ANSWER_MS)
+    if (isCut) session.note('some output is missing here: the log was shortened')
+    printer.take(text)
+    after = cursor
+    return hasMore ? 'more' : undefined
   }
+  const exit = await lookUntilInterrupted(session, look, {
+    what: 'following the log',
+    pauseMs: LOOK_MS,
+    notes: { lost: `${name} does not answer now; trying again`, back: `${name} answers again` },
+    mayPass: (code, lostMs) =>
+      after === '' ? PASSING.has(code) : mayReturn(code, lostMs, session.io.nowMs()),
+  })
+  printer.end()
+  return exit
 }
 
 /**
@@ -68,7 +42,7 @@ export async function followLogs(session: Session, lines: number): Promise<numbe
  * since the last look, such as a question, is printed as far as it is there.
  */
 function linePrinter(session: Session): { take(text: string): void; end(): void } {
-  const isText = session.output.format === 'table' || session.output.format === 'wide'
+  const { isText } = session
   let line = ''
   let printed = ''
   const print = (whole: string): void => {

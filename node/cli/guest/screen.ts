@@ -1,9 +1,9 @@
 /** `godwit vm console --vnc`: a port on this machine that leads to a guest's screen, for a VNC viewer. */
+import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
 import { type AddressInfo, createServer, type Server, type Socket } from 'node:net'
 import type { GuestStream } from '../../../protocols/guest/stream.ts'
-import { envelopeOf, printError } from '../failures.ts'
-import { INTERRUPTED } from '../job-wait.ts'
+import { envelopeOf, INTERRUPTED, printError } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { askForTicket, lostPeer, visit } from './visit.ts'
 
@@ -89,19 +89,12 @@ async function listen(server: Server): Promise<number> {
   return (server.address() as AddressInfo).port
 }
 
-function opens(server: Server, port: number): Promise<boolean> {
-  return new Promise((resolve, reject) => {
-    const refuse = (error: NodeJS.ErrnoException): void => {
-      server.off('listening', accept)
-      if (error.code === 'EADDRINUSE' || error.code === 'EACCES') resolve(false)
-      else reject(error)
-    }
-    const accept = (): void => {
-      server.off('error', refuse)
-      resolve(true)
-    }
-    server.once('error', refuse)
-    server.once('listening', accept)
-    server.listen(port, '127.0.0.1')
-  })
+async function opens(server: Server, port: number): Promise<boolean> {
+  try {
+    await once(server.listen(port, '127.0.0.1'), 'listening')
+    return true
+  } catch (error) {
+    if (['EADDRINUSE', 'EACCES'].includes((error as NodeJS.ErrnoException).code ?? '')) return false
+    throw error
+  }
 }

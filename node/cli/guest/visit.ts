@@ -1,17 +1,13 @@
-/** Opens a way into a guest: asks for a ticket as for anything else, then connects to the host through the local peer. */
+/** Opens a stream to a guest: asks for a ticket as for anything else, then connects to the host through the local peer. */
 import { decodeFailure } from '../../../protocols/failure.ts'
 import { GodwitError } from '../../../protocols/errors.ts'
 import type { GuestControl, GuestStream } from '../../../protocols/guest/stream.ts'
 import { VERSION } from '../../base/version.ts'
 import type { Session } from '../session.ts'
 import { locate } from '../socket-path.ts'
+import type { Answer } from '../../rpc/operations.ts'
 
-export type Ticket = {
-  readonly peer: string
-  readonly host: string
-  readonly vm: string
-  readonly ticket: string
-}
+export type Ticket = Answer<'vm.console'>
 
 type Events = {
   data(bytes: Uint8Array, isError: boolean): void
@@ -23,7 +19,7 @@ type Events = {
 
 const ANSWER_MS = 15_000
 
-/** Failures that pass by themselves. */
+/** Temporary failures. */
 export const PASSING: ReadonlySet<string> = new Set([
   'DAEMON_UNREACHABLE',
   'STOPPING',
@@ -40,16 +36,14 @@ const UNKNOWN_MS_MAX = 60_000
 export const mayReturn = (code: string, lostMs: number, nowMs: number): boolean =>
   PASSING.has(code) || (code === 'NOT_FOUND' && nowMs < lostMs + UNKNOWN_MS_MAX)
 
-/** @param method `vm.console`, `vm.screen` or `vm.exec`. */
-export async function askForTicket(session: Session, method: string, params: object): Promise<Ticket> {
+export function askForTicket(
+  session: Session,
+  method: 'vm.console' | 'vm.screen' | 'vm.exec',
+  params: object,
+): Promise<Ticket> {
   const { SUDO_USER, USER } = session.io.env
   const by = (SUDO_USER || USER || '').slice(0, 64)
-  const answered = await session.ask(method, {
-    name: session.word('vm'),
-    ...(by !== '' && { by }),
-    ...params,
-  })
-  return answered.value as Ticket
+  return session.get(method, { name: session.word('vm'), ...(by !== '' && { by }), ...params })
 }
 
 export async function visit(
@@ -74,7 +68,7 @@ export async function visit(
   )
 }
 
-/** The connection was lost without a word of the host. @returns whose it was. */
+/** The connection was lost and the host gave no reason. @returns which peer was lost. */
 export async function lostPeer(session: Session, { host }: Ticket): Promise<GodwitError> {
   try {
     // This peer answers it without asking others.

@@ -1,70 +1,13 @@
 /** What the page shows: the answers of the peer without what the page does not need. Every list has an id for each of its items. */
-import type { JobView, LinkView, PeerView, ProblemView, SiteView, VmView } from '../../rpc/views.ts'
+import type { ProblemView } from '../../rpc/views.ts'
+import type { eventOf, hostOf, jobOf, linkOf, siteOf, vmOf } from '../page-items.ts'
 
-export type Site = Pick<
-  SiteView,
-  'id' | 'name' | 'self' | 'peers' | 'peersAlive' | 'vms' | 'outOfSightSince' | 'missingVoters'
->
-export type Link = Pick<
-  LinkView,
-  'a' | 'b' | 'state' | 'since' | 'rttMs' | 'loss' | 'aToB' | 'bToA' | 'limit'
-> & {
-  readonly id: string
-}
-export type Host = Pick<
-  PeerView,
-  | 'id'
-  | 'name'
-  | 'site'
-  | 'cpuLoad'
-  | 'memoryUsed'
-  | 'diskFreeBytes'
-  | 'diskBytes'
-  | 'diskUsedDaily'
-  | 'diskFullAt'
-  | 'vms'
-  | 'draining'
-  | 'outOfSightSince'
->
-export type Vm = Pick<
-  VmView,
-  'id' | 'name' | 'site' | 'host' | 'wanted' | 'state' | 'why' | 'job' | 'cpus' | 'memoryMiB'
-> & {
-  /** When its state was last heard; null while that is current. */
-  readonly seenAt: string | null
-}
-export type Job = Pick<
-  JobView,
-  | 'id'
-  | 'kind'
-  | 'subject'
-  | 'peer'
-  | 'phase'
-  | 'doneBytes'
-  | 'totalBytes'
-  | 'step'
-  | 'bytesPerSecond'
-  | 'etaSeconds'
-  | 'expectedStandstillMs'
-  | 'standstillRangeMs'
-  | 'site'
-  | 'fromPeer'
-  | 'toSite'
-  | 'toPeer'
-  | 'waitsFor'
-  | 'cancelsAt'
->
-export type Happened = {
-  readonly id: string
-  readonly at: string
-  /** Of the peer that reports it. */
-  readonly site: string
-  readonly peer?: string
-  /** It happened elsewhere. */
-  readonly isSeen?: boolean
-  readonly text: string
-  readonly cause: string
-}
+export type Site = ReturnType<typeof siteOf>
+export type Link = ReturnType<typeof linkOf>
+export type Host = ReturnType<typeof hostOf>
+export type Vm = ReturnType<typeof vmOf>
+export type Job = ReturnType<typeof jobOf>
+export type Happened = ReturnType<typeof eventOf>
 /** Percent over time, the newest last; null where nothing was heard. */
 type Line = readonly (number | null)[]
 export type History = Readonly<

@@ -4,8 +4,8 @@ import { html, type Markup, name } from './markup.ts'
 import { when } from './phrases.ts'
 
 /** Tells the peer that saw something from the one on which it happened. */
-export const reportedBy = ({ isSeen, peer, site }: Pick<Happened, 'isSeen' | 'peer' | 'site'>): Markup =>
-  html`${isSeen === true ? 'as seen by' : 'on'} ${name(peer === undefined ? site : `${site}/${peer}`)}`
+export const reportedBy = ({ isSeen, peer, site }: Happened): Markup =>
+  html`${isSeen ? 'as seen by' : 'on'} ${name(`${site}/${peer}`)}`
 
 export function events({ asOf, events: all }: PageData): Markup | '' {
   if (all === undefined || all.length === 0) return ''
@@ -20,13 +20,13 @@ export function events({ asOf, events: all }: PageData): Markup | '' {
       </thead>
       <tbody>
         ${all.map(
-          ({ at, cause, id, text, ...reporter }) =>
-            html`<tr data-key="${id}">
-              <td><time datetime="${at}">${when(at, nowMs)}</time></td>
+          (event) =>
+            html`<tr data-key="${event.id}">
+              <td><time datetime="${event.at}">${when(event.at, nowMs)}</time></td>
               <td class="text">
-                ${text}
-                <span class="soft">${reportedBy(reporter)}</span
-                >${cause !== '' && html`<br /><span class="soft">${cause}</span>`}
+                ${event.text}
+                <span class="soft">${reportedBy(event)}</span
+                >${event.cause !== '' && html`<br /><span class="soft">${event.cause}</span>`}
               </td>
             </tr>`,
         )}

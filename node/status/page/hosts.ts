@@ -49,7 +49,7 @@ function row(host: Host, nowMs: number, isFilling: boolean, isMore: boolean): Ma
   const gone =
     outOfSightSince !== null &&
     html`<span class="${draining ? 'soft' : 'bad'}"
-      >out of sight for ${span(nowMs - Date.parse(outOfSightSince))}</span
+      >unreachable for ${span(nowMs - Date.parse(outOfSightSince))}</span
     >`
   const share = (value: number | null, warn: number, bad: number): Markup | '' =>
     value === null ? '' : html`${bar(value, warn, bad)}${percent(value)}`

@@ -1,8 +1,8 @@
 /** How far a job is, in the same words on the page and on the command line. */
-import type { Job } from './data.ts'
+import type { JobView } from '../../rpc/views.ts'
 
-type Counts = Pick<Job, 'doneBytes' | 'totalBytes'>
-type Progress = Counts & Pick<Job, 'kind' | 'phase' | 'step'>
+type Counts = Pick<JobView, 'doneBytes' | 'totalBytes'>
+type Progress = Counts & Pick<JobView, 'kind' | 'phase' | 'step'>
 
 /** The steps of a move are parts of one whole. Those of other jobs each go over the whole image. */
 export const shownOf = (job: Progress): Counts => (job.kind === 'move' ? job : (job.step ?? job))
@@ -15,7 +15,7 @@ export function percentDone(job: Progress): number {
 }
 
 /** `memory`, `changes (round 3, disk 1)` */
-export function stepName({ disk, name, round = 1 }: NonNullable<Job['step']>): string {
+export function stepName({ disk, name, round = 1 }: NonNullable<JobView['step']>): string {
   const which = [round > 1 && `round ${round}`, disk !== undefined && `disk ${disk}`].filter(Boolean)
   return which.length === 0 ? name : `${name} (${which.join(', ')})`
 }

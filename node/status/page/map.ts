@@ -39,7 +39,7 @@ export function mesh(data: PageData, look: Look): Markup {
       ({ kind, link }) => !plan.crowd || TOLD.has(kind) || link.a === self?.name || link.b === self?.name,
     )
     .toSorted((one, two) => busy(one.link) - busy(two.link))
-  const told = gone.size > 0 ? `cut off: ${[...gone].join(', ')}` : 'all in sight'
+  const told = gone.size > 0 ? `cut off: ${[...gone].join(', ')}` : 'all reachable'
   return html`<h2 id="mesh-title">Sites and links</h2>
     ${
       sites.length > 1 &&
@@ -168,7 +168,7 @@ function drawSite(site: Site, plan: Plan): Markup | '' {
     data-find="${site.name}"
     data-key="${site.id}"
     ><title>
-      ${site.name}: ${site.peersAlive} of ${many(site.peers, 'host')} in sight,
+      ${site.name}: ${site.peersAlive} of ${many(site.peers, 'host')} reachable,
       ${many(site.vms, 'VM')}${link !== undefined && link.state === 'up' && `, ${load(link)}`}${link !== undefined && kindOf(link) === 'lossy' && `, ${lost(link)}`}</title
     ><circle
       cx="${x}"

@@ -68,7 +68,7 @@ const silence = ({ asOf, peer }: PageData): ProblemView => ({
   level: 'act',
   kind: 'silent-peer',
   title: `${peer} does not answer this page`,
-  text: `What you see below is old. Either ${peer} is off, or the connection from here to it is down. The page goes on by itself.`,
+  text: `What you see below is old. Either ${peer} is off, or the connection from here to it is down. The page keeps trying.`,
   since: asOf,
   due: null,
   on: peer,
@@ -90,7 +90,7 @@ export function facts(data: PageData): Markup {
     some === all
       ? html`<b>${all}</b> ${all === 1 ? one : `${one}s`} ${what}`
       : html`<b class="warn">${some} of ${all}</b> ${one}s ${what}`
-  const inSight = (all: readonly { readonly outOfSightSince: string | null }[]): number =>
+  const reachable = (all: readonly { readonly outOfSightSince: string | null }[]): number =>
     all.filter(({ outOfSightSince }) => outOfSightSince === null).length
   const wanted = vms.filter((vm) => vm.wanted === 'running')
   const running = wanted.filter((vm) => vm.state === 'running' && vm.seenAt === null).length
@@ -101,8 +101,8 @@ export function facts(data: PageData): Markup {
     .toSorted((a, b) => (a.etaSeconds ?? 0) - (b.etaSeconds ?? 0))[0]
   const busiest = links.toSorted((a, b) => busy(b) - busy(a))[0]
   const [last] = events ?? []
-  return html`<a href="#mesh">${seen(inSight(sites), sites.length, 'site', 'in sight')}</a>
-    <a href="#hosts">${seen(inSight(hosts), hosts.length, 'host', 'in sight')}</a>
+  return html`<a href="#mesh">${seen(reachable(sites), sites.length, 'site', 'reachable')}</a>
+    <a href="#hosts">${seen(reachable(hosts), hosts.length, 'host', 'reachable')}</a>
     <a href="#vms">${seen(running, wanted.length, 'VM', isCrowded(sites) ? 'running' : 'seen running')}</a>
     <a href="#moves"
       ><b>${count || 'no'}</b>

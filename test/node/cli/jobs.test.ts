@@ -40,7 +40,7 @@ test('vm move shows its progress, and prints the result', async (t) => {
     said.stdout,
     'moved web in 12.5 s\n' +
       '  logical          256 MiB\n' +
-      '  deduplicated      32 MiB\n' +
+      '  new data          32 MiB\n' +
       '  compressed        30 MiB\n' +
       '  on the wire       31 MiB\n' +
       '  downtime           3.2 s\n' +
@@ -341,7 +341,7 @@ const AWAY: [what: string, argv: string[], replies: Replies, exit: number, said:
     MOVE,
     looks(jobView, noJob, interrupted, jobView, done),
     0,
-    /goes on when it is back[^]*in sight again[^]*moved web in/,
+    /goes on when it is back[^]*is reported again[^]*moved web in/,
   ],
   [
     'a move whose source does not answer for a while',

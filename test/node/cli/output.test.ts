@@ -183,6 +183,33 @@ test('--label selects items, and is refused for images', async (t) => {
   t.regex(said.stderr, /--label for this list is not supported/)
 })
 
+test('every list refuses a misspelt key, also when it is empty', async (t) => {
+  const lists = Object.entries(OPERATIONS).filter(([, { answer }]) => 'element' in answer)
+  const empty = await served({
+    ...Object.fromEntries(lists.map(([method]) => [method, []])),
+    'job.list-all': { jobs: [], missing: [], omitted: 0 },
+  })
+  t.teardown(() => empty.end())
+  for (const { name } of COMMANDS.filter((command) => command.lists === true))
+    for (const flags of [
+      ['--filter', 'stat=running'],
+      ['--sort-by', 'stat'],
+    ]) {
+      const { exit, stderr } = await type(empty, [...name.split(' '), ...flags])
+      t.is(exit, 2, name)
+      t.regex(stderr, /no column or field stat;/, name)
+    }
+  const exitOf = async (line: string, at = empty): Promise<number> => (await type(at, line.split(' '))).exit
+  t.is(await exitOf('job list --watch --filter stat=running'), 2)
+  t.is(await exitOf('events --follow --filter stat=running'), 2)
+  t.is(await exitOf('history -o json --filter kind=vm'), 2)
+  t.is(await exitOf('image list --label disk=ssd'), 2)
+  t.is(await exitOf('vm list --label disk=ssd --filter hostId=x'), 0)
+  t.is(await exitOf('job list --filter state=failed --filter stat=running', peer), 2)
+  // A field that the items of this answer lack.
+  t.is(await exitOf('job list --filter toSite=hill', peer), 0)
+})
+
 test('an unknown column or format is refused with the known ones', async (t) => {
   const rows: [argv: string[], said: RegExp][] = [
     [['--filter', 'colour=red'], /no column or field colour; use name, site, host/],

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import test from 'ava'
 import { namesFile } from '../../../node/control/names-file.ts'
-import { SHELLS } from '../../../node/cli/commands/tools.ts'
+import { SHELLS } from '../../../node/cli/completion/shells.ts'
 
 const LAUNCHER = join(import.meta.dirname, '../../../node/godwit.js')
 const home = mkdtempSync(join(tmpdir(), 'godwit-shells-'))

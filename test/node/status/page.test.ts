@@ -34,13 +34,21 @@ test('names stay text, whatever they hold', async (t) => {
     change: (vm) => ({ ...vm, name, host: name, state: 'failed', why: name }),
     jobs: [move({ subject: name, site: name, toSite: name, fromPeer: name, toPeer: name, waitsFor: name })],
   })
-  const events = [{ id: '1', at: data.asOf, site: name, text: name, cause: name }]
+  const events = [{ id: '1', at: data.asOf, site: name, peer: name, isSeen: true, text: name, cause: name }]
   const sites = data.sites.map((site) => ({ ...site, name }))
   for (const each of [
     { ...data, events },
     { ...data, sites },
   ])
     t.notRegex(all(each), /<script|[^\P{Cc}\n]|[\p{Bidi_Control}\u200b]/u)
+})
+
+test('hosts and sites are called reachable, as in the glossary', async (t) => {
+  const data = await pageOf()
+  const hosts = data.hosts.map((host) => ({ ...host, outOfSightSince: data.asOf }))
+  const page = all({ ...data, hosts })
+  t.regex(page, /sites reachable[^]*unreachable for/)
+  t.notRegex(page, /sight/)
 })
 
 test('a command is pasted as it is meant', (t) => {

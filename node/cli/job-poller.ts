@@ -1,5 +1,5 @@
 /**
- * Looks at a job for a command that waits for it, also while a peer is away. Says once what is missing, and gives up with what goes on
+ * Polls a job for a command that waits for it, also while a peer is away. Says once what is missing, and gives up with what goes on
  * and how to watch it.
  *
  *   what answers                        the job                                        the command waits
@@ -12,7 +12,7 @@
  */
 import { type Failure, failureOf, GodwitError } from '../../protocols/errors.ts'
 import { notBegun, UNMARKED } from '../../migration/move/source.ts'
-import type { JobView, PeerView } from '../rpc/views.ts'
+import type { JobView } from '../rpc/views.ts'
 import type { Session } from './session.ts'
 
 /** The job may run on another peer, over a slow link. */
@@ -29,7 +29,7 @@ const LASTING: ReadonlySet<JobView['kind']> = new Set(['move', 'move-batch', 'dr
 export const isPeerAway = ({ code }: Failure): boolean =>
   code === 'DAEMON_UNREACHABLE' || code === 'STOPPING' || code === 'PEER_UNREACHABLE'
 
-export type SightTerms = {
+export type PollTerms = {
   /** What is known of the job before the first look. Without it, a job that no peer has is a typing error. */
   readonly begun?: Pick<JobView, 'kind'> | undefined
   /** The move has checks, of which only its source knows the result. */
@@ -38,29 +38,29 @@ export type SightTerms = {
 
 type Absence = { readonly note: string; readonly limitMs: number; readonly failure: Failure }
 
-export class JobSight {
+export class JobPoller {
   readonly #session: Session
   readonly #id: string
-  readonly #terms: SightTerms
+  readonly #terms: PollTerms
   readonly #say: (text: string) => void
   #last: JobView | undefined
   #absent: { readonly note: string; readonly sinceMs: number } | undefined
 
-  constructor(session: Session, id: string, terms: SightTerms, say: (text: string) => void) {
+  constructor(session: Session, id: string, terms: PollTerms, say: (text: string) => void) {
     this.#session = session
     this.#id = id
     this.#terms = terms
     this.#say = say
   }
 
-  /** Undefined while the job is out of sight. @throws GodwitError when that has lasted too long. */
+  /** Undefined while no peer reports the job. @throws GodwitError when that has lasted too long. */
   async look(): Promise<JobView | undefined> {
     const seen = await this.#ask()
     const nowMs = this.#session.io.nowMs()
     if (seen === undefined) return undefined
     if ('id' in seen) {
       if (this.#absent !== undefined && seen.recorded !== true)
-        this.#say(`Job ${this.#id} is in sight again.`)
+        this.#say(`Job ${this.#id} is reported again.`)
       this.#absent = undefined
       return seen
     }
@@ -76,7 +76,7 @@ export class JobSight {
   async #ask(): Promise<JobView | Absence | undefined> {
     let job: JobView
     try {
-      job = (await this.#session.ask('job.show', { name: this.#id }, ANSWER_MS)).value as JobView
+      job = await this.#session.get('job.show', { name: this.#id }, ANSWER_MS)
     } catch (error) {
       const failure = failureOf(error)
       if (failure.code === 'TIMEOUT' || failure.code === 'PEER_BUSY') return undefined
@@ -161,8 +161,8 @@ export class JobSight {
     if (!this.#last?.peer) return undefined
     const { peer, site } = this.#last
     const name = site === undefined ? peer : `${site}/${peer}`
-    const isConnected = await this.#session.ask('peer.show', { name }, ANSWER_MS).then(
-      ({ value }) => (value as PeerView).connected,
+    const isConnected = await this.#session.get('peer.show', { name }, ANSWER_MS).then(
+      ({ connected }) => connected,
       () => false,
     )
     return isConnected ? undefined : name

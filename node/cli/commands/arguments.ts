@@ -1,4 +1,4 @@
-/** The arguments that name VMs. */
+/** Arguments that several commands have. */
 export const VM = {
   name: 'vm',
   summary: 'name, site/name, or id; the first characters of an id suffice',
@@ -7,3 +7,5 @@ export const VM = {
 
 /** For commands that take several VMs: `vm stop web db`. */
 export const VMS = { ...VM, several: 'at once' } as const
+
+export const IMAGE = { name: 'image', summary: 'name or id of the image', complete: 'image' } as const

@@ -1,0 +1,60 @@
+/** What `join` and `login` read: a name, and a token. A token is never an argument, because all users of a host can read those. */
+import { GodwitError } from '../../../protocols/errors.ts'
+import { usage } from '../failures.ts'
+import type { Session } from '../session.ts'
+import { readBytes, textOf } from '../text-input.ts'
+
+/** A token is a few hundred characters. */
+const TOKEN_BYTES_MAX = 8 * 1024
+/** Lines of a token that a mail has wrapped and an operator pastes. */
+const TOKEN_LINES_MAX = 64
+
+export const TOKEN_FILE = {
+  flags: '--token-file <file>',
+  summary: 'file that contains the token',
+  file: 'read',
+} as const
+
+export function checkName(flag: string, name: string): void {
+  if (!/^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/.test(name))
+    usage(`${flag} ${name}: use up to 63 of a-z, 0-9 and -, with no - at either end`)
+}
+
+type Wanted = {
+  readonly what: string
+  /** The command that makes one. */
+  readonly next: string
+  /** Whether the lines that were typed so far are all of it. */
+  readonly isWhole: (text: string) => boolean
+}
+
+/** From --token-file, GODWIT_TOKEN or standard input. */
+export async function readToken(session: Session, wanted: Wanted): Promise<string> {
+  const { io } = session
+  const file = session.text('tokenFile')
+  const given = file !== undefined ? textOf(readBytes(io, file), file) : io.env['GODWIT_TOKEN']
+  const text = given ?? (await fromInput(session, wanted))
+  if (text === undefined || text.length > TOKEN_BYTES_MAX)
+    throw new GodwitError({ code: 'TOKEN_REFUSED', why: 'malformed' })
+  if (text.trim() !== '') return text
+  return usage(
+    `no ${wanted.what}: give it on standard input, in --token-file or in GODWIT_TOKEN`,
+    wanted.next,
+  )
+}
+
+/** Undefined if the input is too long. */
+async function fromInput({ io }: Session, { isWhole, what }: Wanted): Promise<string | undefined> {
+  if (!io.stdinTty) {
+    const bytes = await io.readAll(TOKEN_BYTES_MAX)
+    return bytes && textOf(bytes, 'stdin')
+  }
+  io.err(`${what}: `)
+  let text = ''
+  for (let lines = 0; lines < TOKEN_LINES_MAX; lines++) {
+    const line = await io.readLine()
+    text += `${line}\n`
+    if (line.trim() === '' || isWhole(text)) break
+  }
+  return text
+}
