@@ -23,10 +23,9 @@ import { readFrameKeys } from '../storage/files/frame-keys.ts'
 import { openManifestStore } from '../storage/files/manifest-store.ts'
 import { openJournalCopies } from '../storage/hypercore/copies.ts'
 import { openJournal } from '../storage/hypercore/journal.ts'
-import { key } from '../storage/keyspace.ts'
 import { type LevelHistory, openHistory } from '../storage/level/history-store.ts'
 import type { LevelStore } from '../storage/level/store.ts'
-import { type Identity, knownPeer, leftMesh } from '../storage/records.ts'
+import { type Identity, leftMesh, knownPeersIn } from '../storage/records.ts'
 import { checkStore } from './data-folder/binding-check.ts'
 import { type NetworkPorts, isolatedPorts } from './data-folder/isolated-ports.ts'
 import { openMark } from './data-folder/outside-mark.ts'
@@ -135,9 +134,25 @@ async function openAll(
   const outside = openMark(config, identity)
   // The folder may be a copy, and its peer may run on another machine: nothing is sent in its name.
   const isHeld = checkStore(store, outside.found, outside.facts).kind === 'mismatch'
-  const network = isHeld
-    ? isolatedPorts(identity.peer, clock)
-    : await openNetworkPorts(config, log, { store, identity, privateKey, shaper }, closers)
+  const openNetworkPorts = async (): Promise<NetworkPorts> => {
+    const opened = await openNetwork({
+      privateKey,
+      listen: config.listen,
+      bulkListen: config.bulkListen.filter((address) => address !== 'off'),
+      announce: config.announce,
+      meshId: identity.mesh,
+      mdns: config.mdns,
+      shaper,
+      pacesBulk: config.transfer.yield,
+      peers: new Map(knownPeersIn(store).map(({ id, addresses }) => [id, addresses])),
+      log: (text: string) => log.debug({}, text),
+    })
+    closers.push(() => opened.close())
+    const { broadcast, directory } = opened
+    const joinListener = joinListenerOf(config, privateKey, log, closers)
+    return { transport: opened.transport, broadcast, directory, joinListener }
+  }
+  const network = isHeld ? isolatedPorts(identity.peer, clock) : await openNetworkPorts()
   const { transport } = network
   const blocks = { lists, work: blockWork }
   const name = `${identity.siteName}/${identity.peerName}`
@@ -183,36 +198,6 @@ async function historyIn(folder: string, note: (text: string) => void): Promise<
   const { damaged } = opened.value
   if (damaged !== undefined) note(`the history of load was damaged, and starts again: ${damaged}`)
   return opened.value
-}
-
-async function openNetworkPorts(
-  config: Config,
-  log: Log,
-  peer: {
-    readonly store: LevelStore
-    readonly identity: Identity
-    readonly privateKey: Uint8Array
-    readonly shaper: Shaper
-  },
-  closers: (() => Promise<void>)[],
-): Promise<NetworkPorts> {
-  const { store, identity, privateKey, shaper } = peer
-  const known = store.recovered(key('peer')).map(([, value]) => knownPeer.decode(value))
-  const opened = await openNetwork({
-    privateKey,
-    listen: config.listen,
-    bulkListen: config.bulkListen.filter((address) => address !== 'off'),
-    announce: config.announce,
-    meshId: identity.mesh,
-    mdns: config.mdns,
-    shaper,
-    pacesBulk: config.transfer.yield,
-    peers: new Map(known.map(({ id, addresses }) => [id, addresses])),
-    log: (text: string) => log.debug({}, text),
-  })
-  closers.push(() => opened.close())
-  const { transport, broadcast, directory } = opened
-  return { transport, broadcast, directory, joinListener: joinListenerOf(config, privateKey, log, closers) }
 }
 
 /** Delays of the event loop are since the last call. */

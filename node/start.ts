@@ -3,7 +3,7 @@ import { describeFailure } from '../protocols/errors.ts'
 import { must } from '../protocols/outcome.ts'
 import { openPorts } from './open-ports.ts'
 import { wallTimeIn } from './config/wall-time.ts'
-import { composeNode } from './compose.ts'
+import { Node } from './compose.ts'
 import type { Config } from './config/config.ts'
 import type { Starting } from './peer.ts'
 import { parseQuota, type Quota } from './config/quota.ts'
@@ -20,7 +20,7 @@ export async function startPeer(config: Config, log: Log): Promise<Starting> {
   const { ports, identity, close } = must(await openPorts(config, log))
   const gone = Promise.withResolvers<string>()
   let httpProblem = ''
-  const node = composeNode(
+  const node = new Node(
     {
       identity,
       version: VERSION,
@@ -40,9 +40,9 @@ export async function startPeer(config: Config, log: Log): Promise<Starting> {
       http: { url: urlOf(config), tokens: config.http.tokens, problem: () => httpProblem },
     },
     ports,
-    { left: () => gone.resolve(`it has left mesh ${identity.mesh}`) },
+    () => gone.resolve(`it has left mesh ${identity.mesh}`),
   )
-  const { binding } = node.context
+  const { agreement, binding } = node.context
   if (binding.mismatch !== undefined)
     log.error({ folder: config.dataDir }, describeFailure({ code: 'DATA_MISMATCH', why: binding.mismatch }))
   const started = new Promise<void>((resolve) => node.start(resolve)).then(() => {
@@ -59,24 +59,18 @@ export async function startPeer(config: Config, log: Log): Promise<Starting> {
     name: identity.peerName,
     started,
     peer: {
-      ask: (method, params, done) => node.ask(method, params, done),
+      ask: node.ask,
       gone: gone.promise,
-      ready: () => node.ready(),
+      ready: node.ready,
       operators: { ...operatorsOf(node.context), refusesEntry: refusesOperator(node.context) },
       httpProblem: (text) => {
         httpProblem = text
       },
       access: (token) =>
-        accessWith(
-          token,
-          config.http.tokens,
-          node.context.agreement.mesh.state,
-          ports.secrets,
-          ports.clock.wallMs(),
-        ),
-      unready: () => node.unready(),
-      metrics: (done, ofMesh) => node.metrics(done, ofMesh),
-      follow: (query, follower) => node.follow(query, follower),
+        accessWith(token, config.http.tokens, agreement.mesh.state, ports.secrets, ports.clock.wallMs()),
+      unready: node.unready,
+      metrics: node.metrics,
+      follow: node.follow,
       shutDownGuests: (limits, done) => node.context.vms.power.shutDownHost(limits, done),
       stop: (done) => {
         node.stop(() => void close().then(done, done))

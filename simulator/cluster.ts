@@ -2,7 +2,7 @@
  * Hosts with peers, in sites. The mesh forms as operators form it (init, tokens, joins), or with three founders, which
  * only a simulation can have. Then a scenario takes over. After every event `one-owner` is checked.
  */
-import type { Node } from '../node/node.ts'
+import type { Node } from '../node/compose.ts'
 import { FEATURE_LEVEL } from '../protocols/features.ts'
 import { firstMembers, foundingOps, MESH_GROUP, siteGroupOf } from '../node/state/genesis.ts'
 import type { Failure } from '../protocols/errors.ts'

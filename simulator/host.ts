@@ -1,14 +1,13 @@
 /**
  * A simulated host: the state on its disks, which outlives its peer, and the peer that runs on it, if any. The peer is
- * the product's own (`composeNode`), on twins of its ports.
+ * the product's own (`Node`), on twins of its ports.
  */
 import { wallTimeIn } from '../node/config/wall-time.ts'
 import type { MarkPort } from '../node/data-folder/binding.ts'
 import { confirmOps, vmsToConfirm } from '../node/data-folder/unconfirmed-vms.ts'
 import type { FoundMark } from '../node/data-folder/binding-check.ts'
 import { replacement } from '../node/data-folder/replace.ts'
-import type { Node } from '../node/node.ts'
-import { composeNode } from '../node/compose.ts'
+import { Node } from '../node/compose.ts'
 import type { Ports } from '../node/ports.ts'
 import { GuestAccess } from '../node/guest-access/guest-access.ts'
 import { MovedLogs } from '../node/guest-access/moved-logs.ts'
@@ -16,7 +15,6 @@ import type { ImageFiles } from '../node/images/image-files.ts'
 import {
   meshStateIn,
   newestLog,
-  ifUndamaged,
   type SurvivingLog,
   survivingLog,
   logOfSnapshot,
@@ -52,6 +50,7 @@ import { SimUserData } from './user-data.ts'
 import type { World } from './world.ts'
 import type { Driver } from '../node/drivers/driver.ts'
 import { Drivers } from '../node/drivers/drivers.ts'
+import { ifUndamaged } from '../node/raft/open-log.ts'
 
 /** To write and sync a small file. */
 const MARK_MS = 3
@@ -136,7 +135,7 @@ export class SimHost {
     if (this.node !== undefined || this.identity === undefined) return
     const { cpus, memoryMiB, diskBytes } = this.terms
     this.#world.record(`host ${this.terms.name} starts its peer`)
-    this.node = composeNode(
+    this.node = new Node(
       {
         identity: this.identity,
         version: 'sim',

@@ -85,6 +85,8 @@ const grantShape = record(
 )
 export type Grant = Of<typeof grantShape>
 export const grant = codec('grant', grantShape)
+export const grantsIn = (store: Pick<Store, 'recovered'>): Grant[] =>
+  store.recovered(key('grant')).map(([, value]) => grant.decode(value))
 
 /** `promise/<vm>`: this host never runs the VM again under this epoch, unless move m is cancelled in its log. */
 const promiseShape = record({
@@ -170,6 +172,13 @@ export const heldIn = (store: Pick<Store, 'recovered'>): HeldImage[] =>
 /** `peer/<id>`: last known addresses of a peer, so that this one can start without any other. */
 const knownPeerShape = record({ id: peerId, addresses: list(text(256), 16) })
 export const knownPeer = codec('known peer', knownPeerShape)
+export const knownPeerOp = (id: string, addresses: readonly string[]): Op => ({
+  kind: 'put',
+  key: key('peer', id),
+  value: knownPeer.encode({ id, addresses: [...addresses] }),
+})
+export const knownPeersIn = (store: Pick<Store, 'recovered'>): Of<typeof knownPeerShape>[] =>
+  store.recovered(key('peer')).map(([, value]) => knownPeer.decode(value))
 
 /**
  * `publication/<info hash>`: an image that this peer publishes to BitTorrent clients whenever it runs. Its .torrent is

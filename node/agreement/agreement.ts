@@ -166,12 +166,10 @@ export class Agreement {
       const name = uniqueName(this.mesh.state, failure.peer) ?? this.site.state.hosts[failure.peer]?.name
       return name === undefined ? failure : { ...failure, peer: name }
     }
-    if (failure.code === 'NOT_LEADER')
-      return { ...failure, leader: uniqueName(this.mesh.state, failure.leader) ?? failure.leader }
-    if (failure.code === 'MOVE_TAKEN')
-      return { ...failure, by: uniqueName(this.mesh.state, failure.by) ?? failure.by }
-    if (failure.code === 'FEATURE_OFF')
-      return { ...failure, lacking: failure.lacking.map((peer) => uniqueName(this.mesh.state, peer) ?? peer) }
+    const named = (peer: PeerId): string => uniqueName(this.mesh.state, peer) ?? peer
+    if (failure.code === 'NOT_LEADER') return { ...failure, leader: named(failure.leader) }
+    if (failure.code === 'MOVE_TAKEN') return { ...failure, by: named(failure.by) }
+    if (failure.code === 'FEATURE_OFF') return { ...failure, lacking: failure.lacking.map(named) }
     const pending = failure.code === 'OUTCOME_UNKNOWN'
     if (!pending && failure.code !== 'NO_LEADER') return failure
     const group = [this.mesh, this.site].find(({ name }) => name === failure.group)

@@ -29,13 +29,18 @@ export type Knowledge = {
 
 export type CandidateAnswer = Extract<ReturnType<typeof rolesAnswer.decode>, { kind: 'candidate' }>
 
+/** A peer that names no uplink uses its site's own. */
+export const uplinkOf = (named: string, site: string): string => (named === '' ? `site ${site}` : named)
+
+type Surveyed = Pick<Group<unknown, never>, 'name' | 'role' | 'status'>
+
 /** How often voters are asked, and members that may soon vote; and how often all others are. */
 const ASK_MS = 5_000
 const ASK_OTHERS_MS = 20_000
 
 export class CandidateSurvey {
   readonly answers = new Map<PeerId, CandidateAnswer>()
-  readonly #group: Pick<Group<unknown, never>, 'name' | 'role' | 'status'>
+  readonly #group: Surveyed
   readonly #knowledge: Knowledge
   readonly #transport: Transport
   readonly #changed: () => void
@@ -46,19 +51,14 @@ export class CandidateSurvey {
   readonly #askedAbout = new Map<PeerId, number>()
 
   /** `changed`: an answer differs from the one before in more than its measurements. */
-  constructor(
-    group: Pick<Group<unknown, never>, 'name' | 'role' | 'status'>,
-    knowledge: Knowledge,
-    transport: Transport,
-    changed: () => void,
-  ) {
+  constructor(group: Surveyed, knowledge: Knowledge, transport: Transport, changed: () => void) {
     this.#group = group
     this.#knowledge = knowledge
     this.#transport = transport
     this.#changed = changed
   }
 
-  /** Forgets all answers, so that everybody is asked again at once. */
+  /** Forgets all answers, so that every peer is asked again at once. */
   clear(): void {
     this.answers.clear()
     this.#askedMs.clear()
@@ -91,7 +91,7 @@ export class CandidateSurvey {
     }
   }
 
-  /** Reachable peers that are no members, from as many sites as possible. */
+  /** Reachable peers that are not members, from as many sites as possible. */
   spares(): PeerId[] {
     const members = new Set(membersOf(this.#group.status().configuration).map(peerOf))
     const bySite = new Map<string, PeerId[]>()

@@ -11,20 +11,16 @@
 import { compareEpochs } from '../../protocols/epoch.ts'
 import type { PeerId } from '../../protocols/ids.ts'
 import { recordOf } from '../../protocols/vm-record.ts'
-import { key } from '../../storage/keyspace.ts'
-import { grant as grantRecord, knownPeer } from '../../storage/records.ts'
+import { grantsIn, knownPeersIn } from '../../storage/records.ts'
 import type { Store } from '../../storage/store.ts'
 import { recovered } from '../state/recovery.ts'
-import type { MeshState } from '../state/mesh.ts'
+import { type MeshState, revokeOpenTokens } from '../state/mesh.ts'
 import type { SiteState, SiteVm } from '../state/site.ts'
 
 type Recovered = Pick<Store, 'recovered'>
 
 const othersKnown = (store: Recovered, self: PeerId): PeerId[] =>
-  store
-    .recovered(key('peer'))
-    .map(([, value]) => knownPeer.decode(value).id)
-    .filter((id) => id !== self)
+  knownPeersIn(store).flatMap(({ id }) => (id === self ? [] : [id]))
 
 export function mendMesh(
   store: Recovered,
@@ -33,27 +29,23 @@ export function mendMesh(
   generation: number,
 ): MeshState | undefined {
   if (othersKnown(store, self).length > 0) return undefined
-  // Any of them may have been used in a lost entry.
-  for (const token of Object.values(state.tokens)) if (token.state === 'open') token.state = 'revoked'
+  revokeOpenTokens(state)
   state.recovery = recovered(generation, [self], state.recovery)
   return state
 }
 
 /** `mesh`: the newest mesh state on this host, if there is one; it tells the sites of the recorded peers. */
+type Host = { readonly peer: PeerId; readonly site: string; readonly mesh: MeshState | undefined }
+
 export function mendSite(
   store: Recovered,
-  {
-    peer,
-    site,
-    mesh,
-  }: { readonly peer: PeerId; readonly site: string; readonly mesh: MeshState | undefined },
+  { peer, site, mesh }: Host,
   state: SiteState,
   generation: number,
 ): SiteState | undefined {
   const elsewhere = (id: PeerId): boolean => (mesh?.peers[id]?.site ?? site) !== site
   if (!othersKnown(store, peer).every(elsewhere)) return undefined
-  for (const [, value] of store.recovered(key('grant'))) {
-    const held = grantRecord.decode(value)
+  for (const held of grantsIn(store)) {
     const { vm: id, epoch, disks, deleting } = held
     const known = state.vms[id]
     // The VM has a new host, or is deleted: this grant is void.

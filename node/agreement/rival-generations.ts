@@ -6,23 +6,21 @@ import { printGeneration } from '../../protocols/epoch.ts'
 import { peerOf } from '../../protocols/raft/member.ts'
 import type { Events } from '../events/event-log.ts'
 import type { Agreement, SiteGroup } from './agreement.ts'
-import { isRival } from '../state/generations.ts'
+import { isRival, isBegun } from '../state/generations.ts'
 import type { MeshState } from '../state/mesh.ts'
 import { generationOf } from '../state/recovery.ts'
 import type { Group } from '../raft/group.ts'
 import { SingleFlight } from '../base/single-flight.ts'
 
-type Ports = { readonly events: Events }
-
 export class RivalGenerations {
   readonly #agreement: Pick<Agreement, 'mesh' | 'proposeMesh'>
-  readonly #ports: Ports
+  readonly #events: Events
   readonly #proposals = new SingleFlight()
   readonly #noted = new Map<string, string>()
 
-  constructor(agreement: Pick<Agreement, 'mesh' | 'proposeMesh'>, ports: Ports) {
+  constructor(agreement: Pick<Agreement, 'mesh' | 'proposeMesh'>, events: Events) {
     this.#agreement = agreement
-    this.#ports = ports
+    this.#events = events
   }
 
   /** Called often. `group`: the own site's group, or a copy of another site's. */
@@ -33,8 +31,7 @@ export class RivalGenerations {
     this.#note(group.name, rivalsOf(mesh.state, group, site))
     if (of === 0 || mesh.state.sites[site] === undefined) return
     const { by = '', before = [0] } = group.state.recovery ?? {}
-    const isSame = (each: { generation: number; member: string }): boolean =>
-      each.generation === of && each.member === by
+    const isSame = isBegun(of, by)
     if (registered !== undefined && (isSame(registered) || registered.rivals.some(isSame))) {
       // Two recoveries drew the same number, so their entries cannot be told apart: the one that is not registered
       // starts empty.
@@ -57,8 +54,7 @@ export class RivalGenerations {
   #note(group: string, text: string): void {
     if ((this.#noted.get(group) ?? '') === text) return
     this.#noted.set(group, text)
-    if (text === '') return
-    this.#ports.events.record('rival-generation', { group, text })
+    if (text !== '') this.#events.record('rival-generation', { group, text })
   }
 }
 

@@ -26,7 +26,7 @@ import { MESH_GROUP, siteGroupOf } from '../state/genesis.ts'
 import { SITE } from '../state/site-machine.ts'
 import { Tasks } from '../base/tasks.ts'
 import type { Agreement, SiteGroup } from './agreement.ts'
-import type { Own } from './voter-selection.ts'
+import type { Own, VoterSelection } from './voter-selection.ts'
 
 type Dependencies = {
   readonly agreement: Pick<Agreement, 'open' | 'close'>
@@ -36,9 +36,8 @@ type Dependencies = {
   /** Whether a peer belongs to the site of a group. */
   isOfGroup(group: string, peer: PeerId): boolean
   readonly following: Pick<LogFollowers, 'add' | 'drop' | 'followed'>
-  /** A copy was opened, which may come to lead its group. */
-  opened(group: SiteGroup): void
-  dropped(group: string): void
+  /** A copy may come to lead its group. */
+  readonly voters: Pick<VoterSelection, 'add' | 'drop'>
 }
 
 type Ports = { readonly clock: Clock; readonly store: Store; readonly transport: Transport }
@@ -49,13 +48,12 @@ const CLEAN_MS = 10_000
 export class SiteCopies {
   readonly #identity: Identity
   readonly #ports: Ports
-  readonly #deps: () => Dependencies
+  readonly #deps: Dependencies
   readonly #groups = new Map<string, SiteGroup>()
   readonly #tasks: Tasks
   readonly #startedMs: number
 
-  /** `deps` is complete when `start` is called. */
-  constructor(identity: Identity, ports: Ports, deps: () => Dependencies) {
+  constructor(identity: Identity, ports: Ports, deps: Dependencies) {
     this.#identity = identity
     this.#ports = ports
     this.#deps = deps
@@ -65,7 +63,7 @@ export class SiteCopies {
       request: (from, frame, reply) => {
         const { kind, group } = copyAsk.decode(frame)
         if (this.#tasks.isStopped) return reply(failed({ code: 'STOPPING', peer: identity.peerName }))
-        if (!this.#deps().isOfGroup(group, from))
+        if (!this.#deps.isOfGroup(group, from))
           return reply(failed({ code: 'NOT_FOUND', what: 'group', name: group }))
         if (kind === 'keep') this.#open(group)
         reply(ok(copyAnswer.encode(this.#answer(group))))
@@ -96,7 +94,7 @@ export class SiteCopies {
   }
 
   #answer(group: string): Parameters<typeof copyAnswer.encode>[0] {
-    const { uplink, power } = this.#deps().own
+    const { uplink, power } = this.#deps.own
     return {
       keeps: this.#groups.has(group),
       hasRoom: this.#groups.size < COPIES_KEPT_MAX,
@@ -109,13 +107,13 @@ export class SiteCopies {
   #open(name: string): void {
     const isOwn = name === MESH_GROUP || name === siteGroupOf(this.#identity)
     if (isOwn || this.#groups.has(name) || this.#groups.size >= COPIES_KEPT_MAX) return
-    const deps = this.#deps()
+    const deps = this.#deps
     const outranks = (heard: number, own: number): boolean => deps.outranks(name, heard, own)
     const group = deps.agreement.open(name, SITE, { outranks }, () => {})
     this.#groups.set(name, group)
     group.start()
     deps.following.add(group)
-    deps.opened(group)
+    deps.voters.add('site', group)
   }
 
   /**
@@ -125,16 +123,16 @@ export class SiteCopies {
   #isNeeded(group: SiteGroup): boolean {
     const { peer } = this.#identity
     if (group.isMember(peer)) return true
-    const { ageMs, isDismissed } = this.#deps().following.followed(group.name)
+    const { ageMs, isDismissed } = this.#deps.following.followed(group.name)
     if (ageMs >= FOLLOW_ADRIFT_MS) return !isDismissed
     return group.appliedIndex === 0 || group.state.copies?.includes(peer) === true
   }
 
   #delete({ name }: SiteGroup): void {
-    const deps = this.#deps()
+    const deps = this.#deps
     this.#groups.delete(name)
     deps.following.drop(name)
-    deps.dropped(name)
+    deps.voters.drop(name)
     deps.agreement.close(name)
     this.#ports.store.write(clearOps(name), false, () => {})
   }

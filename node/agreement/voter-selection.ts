@@ -24,7 +24,7 @@ import type { Kind } from '../../protocols/roles/targets.ts'
 import type { Transport } from '../../protocols/transport.ts'
 import type { Group } from '../raft/group.ts'
 import { Tasks } from '../base/tasks.ts'
-import { type CandidateAnswer, CandidateSurvey, type Knowledge } from './candidate-survey.ts'
+import { type CandidateAnswer, CandidateSurvey, type Knowledge, uplinkOf } from './candidate-survey.ts'
 
 type Selectable = Pick<
   Group<unknown, never>,
@@ -63,30 +63,19 @@ const REPLACE_MS = 1_000
 const LEADERLESS_MS = 1_500
 /** A joint configuration is left within a few round trips. */
 const JOINT_UPDATE_MS = 25
-/**
- * All hosts of a site are members, at least as learners. Of the mesh's group only candidates are
- * (node/raft/log-followers.ts).
- */
-const keepsAll = (kind: Kind): boolean => kind === 'site'
 
 export class VoterSelection {
-  #selections: readonly GroupSelection[]
+  readonly #selections = new Map<string, GroupSelection>()
   readonly #make: (kind: Kind, group: Selectable) => GroupSelection
   readonly #tasks: Tasks
 
-  constructor(
-    groups: readonly (readonly [kind: Kind, group: Selectable])[],
-    own: Own,
-    knowledge: Knowledge,
-    ports: Ports,
-  ) {
+  constructor(own: Own, knowledge: Knowledge, ports: Ports) {
     this.#tasks = new Tasks(ports.clock)
     this.#make = (kind, group) => new GroupSelection(kind, group, own, knowledge, ports)
-    this.#selections = groups.map(([kind, group]) => this.#make(kind, group))
     ports.transport.serve(ROLES, {
       request: (from, frame, reply) => {
         const ask = rolesAsk.decode(frame)
-        const selection = this.#of(ask.group)
+        const selection = this.#selections.get(ask.group)
         if (selection === undefined)
           return reply(failed({ code: 'NOT_FOUND', what: 'group', name: ask.group }))
         if (ask.kind === 'candidate') return reply(ok(rolesAnswer.encode(selection.candidate(ask.to))))
@@ -99,49 +88,42 @@ export class VoterSelection {
 
   start(): void {
     this.#tasks.nowAndEvery(UPDATE_MS, () => {
-      for (const each of this.#selections) each.updateIfDue()
+      for (const each of this.#selections.values()) each.updateIfDue()
     })
   }
 
   stop(): void {
     this.#tasks.stop()
-    for (const each of this.#selections) each.stop()
+    for (const each of this.#selections.values()) each.stop()
   }
 
-  /** Another group that this peer may come to lead. */
+  /** A group that this peer may come to lead. */
   add(kind: Kind, group: Selectable): void {
-    this.#selections = [...this.#selections, this.#make(kind, group)]
+    this.#selections.set(group.name, this.#make(kind, group))
   }
 
   drop(group: string): void {
-    this.#of(group)?.stop()
-    this.#selections = this.#selections.filter((each) => each.group.name !== group)
+    this.#selections.get(group)?.stop()
+    this.#selections.delete(group)
   }
 
-  /**
-   * At the leader: the newest feature level that all reachable peers know which are no members; 0 until each has
-   * answered.
-   */
+  /** At the leader: the newest feature level that all reachable non-members know; 0 until each has answered. */
   knownOutside(group: string): number {
-    return this.#of(group)?.knownOutside() ?? 0
+    return this.#selections.get(group)?.knownOutside() ?? 0
   }
 
   places(group: string): VoterPlaces {
-    return this.#of(group)?.places() ?? { voters: [], sides: [] }
+    return this.#selections.get(group)?.places() ?? { voters: [], sides: [] }
   }
 
   /** Before a planned stop: hands over leadership and votes. `done` after HAND_OVER_MS at the latest. */
   handOver(done: () => void): void {
     const leave = (): boolean => {
-      if (this.#selections.every((each) => each.hasLeft())) return true
-      for (const each of this.#selections) each.leave()
+      if (this.#selections.values().every((each) => each.hasLeft())) return true
+      for (const each of this.#selections.values()) each.leave()
       return false
     }
     this.#tasks.until(HAND_OVER_MS, leave, () => done(), LEAVE_AGAIN_MS)
-  }
-
-  #of(group: string): GroupSelection | undefined {
-    return this.#selections.find((each) => each.group.name === group)
   }
 }
 
@@ -208,7 +190,8 @@ class GroupSelection {
     if (this.#tasks.isStopped) return
     if (this.group.role !== 'leader') return this.#forget()
     const nowMs = this.#ports.clock.nowMs()
-    this.#roles ??= newRoles(this.#kind, keepsAll(this.#kind), nowMs)
+    // All hosts of a site are members, at least as learners. Of the mesh's group only candidates are (node/raft/log-followers.ts).
+    this.#roles ??= newRoles(this.#kind, this.#kind === 'site', nowMs)
     this.#survey.update(nowMs)
     const { configuration: members } = this.group.status()
     if (members.votersOutgoing.length > 0) this.#updateSoon(JOINT_UPDATE_MS)
@@ -345,10 +328,10 @@ class GroupSelection {
       if (member === undefined) continue
       const known = admitted.get(peer)
       const { state, match, recentActive, level } = progressOf.get(member) ?? NO_PROGRESS
-      const sight = isSelf
+      const seen = isSelf
         ? { reachable: true, forMs: nowMs - this.#startedMs }
         : this.#knowledge.reachability(peer)
-      const isReachable = sight.reachable || recentActive
+      const isReachable = seen.reachable || recentActive
       // A member that cannot apply the group's entries must neither vote nor lead.
       const canApply = level >= this.group.level
       const site = known?.site ?? ''
@@ -356,11 +339,11 @@ class GroupSelection {
         member,
         peer,
         site,
-        uplink: answer?.uplink === undefined || answer.uplink === '' ? `site ${site}` : answer.uplink,
+        uplink: uplinkOf(answer?.uplink ?? '', site),
         uptimeMs: answer?.uptimeMs ?? 0,
         // A peer that has not answered may be configured not to vote.
         reachable: isReachable && (answer !== undefined || isVoter(configuration, member)),
-        standingMs: sight.forMs,
+        standingMs: seen.forMs,
         power: answer?.power ?? 'mains',
         rttMs: answer?.rttMs ?? {},
         noVote: answer?.noVote ?? false,

@@ -9,3 +9,10 @@ export function setNewest<K, V>(map: Map<K, V>, key: K, value: V, sizeMax: numbe
   map.set(key, value)
   for (const oldest of map.keys()) if (map.size > sizeMax) map.delete(oldest)
 }
+
+/** The first result that is defined, as of a table of checks. Later rows are not asked. */
+export const firstDefined = <T, R>(rows: readonly T[], ask: (row: T) => R | undefined): R | undefined =>
+  rows
+    .values()
+    .map(ask)
+    .find((result) => result !== undefined)

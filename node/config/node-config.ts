@@ -1,4 +1,4 @@
-/** The configuration of a peer as composeNode takes it: checked, and in the units of the code. */
+/** The configuration of a peer as node/compose.ts takes it: checked, and in the units of the code. */
 import type { Identity } from '../../storage/records.ts'
 import type { Limits } from './bandwidth-limits.ts'
 import type { Quota } from './quota.ts'

@@ -38,71 +38,16 @@ export type BindingResult =
   | { readonly kind: 'first' }
   | { readonly kind: 'mismatch'; readonly why: string }
 
-type Rule = {
-  readonly when: (binding: Binding | undefined, found: FoundMark, facts: Facts) => boolean
-  /** A function makes the reason of a mismatch. */
-  readonly result: 'bound' | 'first' | ((binding: Binding, found: FoundMark, facts: Facts) => string)
-}
-
-/**
- * The folder is on another machine or file system than when it was bound. An empty fact could not be read: it is
- * ignored.
- */
-const moved = (fact: keyof Facts, what: string): Rule => ({
-  when: (binding, _, facts) =>
-    binding !== undefined && binding[fact] !== '' && facts[fact] !== '' && binding[fact] !== facts[fact],
-  result: (binding, _, facts) => `it was bound to ${what} ${binding[fact]}, and this is ${facts[fact]}`,
-})
-
-const markIn = (found: FoundMark): Position | undefined => (found.kind === 'mark' ? found.mark : undefined)
-
 /** Characters of a reason, which goes into messages and the journal. */
 const WHY_MAX = 400
 
-/** The first rule that applies decides. */
-const RULES: readonly Rule[] = [
-  // Without a readable place for the mark the folder is used all the same; `godwit status` shows it as unbound.
-  {
-    when: (binding, found) => binding === undefined && (found.kind === 'none' || found.kind === 'unusable'),
-    result: 'first',
-  },
-  {
-    when: (binding, found) => binding === undefined && found.kind === 'mark',
-    result: (_, found) =>
-      `it has no binding, and its mark has counter ${markIn(found)?.counter}: it is older than its mark`,
-  },
-  {
-    when: (_, found) => found.kind === 'damaged',
-    result: (_, found) => `its mark cannot be read: ${found.kind === 'damaged' ? found.why : ''}`,
-  },
-  moved('machine', 'machine'),
-  moved('product', 'the hardware with product uuid'),
-  moved('fileSystem', 'file system'),
-  moved('folder', 'the folder with'),
-  // The first raise of a binding was interrupted, or the mark could never be written.
-  { when: (binding, found) => isFirstRaise(binding, markIn(found)), result: 'bound' },
-  {
-    when: (_, found) => found.kind === 'unusable',
-    result: (_, found) => `its mark cannot be read: ${found.kind === 'unusable' ? found.why : ''}`,
-  },
-  { when: (_, found) => found.kind === 'none', result: () => 'its mark is missing' },
-  {
-    when: (binding, found) => binding?.id !== markIn(found)?.id,
-    result: (binding, found) =>
-      `it has incarnation ${binding.incarnation}, and its mark has incarnation ${markIn(found)?.incarnation}: the peer was replaced since`,
-  },
-  {
-    when: (binding, found) => (binding?.counter ?? 0) < (markIn(found)?.counter ?? 0),
-    result: (binding, found) =>
-      `it is older than its mark: its counter is ${binding.counter}, that of the mark ${markIn(found)?.counter}`,
-  },
-  {
-    when: (binding, found) => (binding?.counter ?? 0) > (markIn(found)?.counter ?? 0) + 1,
-    result: (binding, found) =>
-      `its mark is older than the folder: its counter is ${binding.counter}, that of the mark ${markIn(found)?.counter}`,
-  },
-  { when: () => true, result: 'bound' },
-]
+/** What a folder is bound to, and how a reason names it. */
+const FACTS = [
+  ['machine', 'machine'],
+  ['product', 'the hardware with product uuid'],
+  ['fileSystem', 'file system'],
+  ['folder', 'the folder with'],
+] as const
 
 /** Checks the binding of an opened store, and that the disk has not damaged its records. */
 export function checkStore(
@@ -116,17 +61,41 @@ export function checkStore(
 }
 
 export function checkBinding(binding: Binding | undefined, found: FoundMark, facts: Facts): BindingResult {
-  const { result } = RULES.find(({ when }) => when(binding, found, facts)) as Rule
-  if (typeof result === 'string') return { kind: result }
-  return { kind: 'mismatch', why: result(binding as Binding, found, facts).slice(0, WHY_MAX) }
+  const why = whyMismatch(binding, found, facts)
+  if (why !== undefined) return { kind: 'mismatch', why: why.slice(0, WHY_MAX) }
+  return { kind: binding === undefined ? 'first' : 'bound' }
 }
+
+function whyMismatch(binding: Binding | undefined, found: FoundMark, facts: Facts): string | undefined {
+  const mark = markIn(found)
+  if (found.kind === 'damaged') return `its mark cannot be read: ${found.why}`
+  // Without a readable place for the mark a new folder is used all the same; `godwit status` shows it as unbound.
+  if (binding === undefined)
+    return mark && `it has no binding, and its mark has counter ${mark.counter}: it is older than its mark`
+  // An empty fact could not be read: it is ignored.
+  for (const [fact, what] of FACTS)
+    if (binding[fact] !== '' && facts[fact] !== '' && binding[fact] !== facts[fact])
+      return `it was bound to ${what} ${binding[fact]}, and this is ${facts[fact]}`
+  // The first raise of a binding was interrupted, or the mark could never be written.
+  if (isFirstRaise(binding, mark)) return undefined
+  if (found.kind === 'unusable') return `its mark cannot be read: ${found.why}`
+  if (mark === undefined) return 'its mark is missing'
+  if (binding.id !== mark.id)
+    return `it has incarnation ${binding.incarnation}, and its mark has incarnation ${mark.incarnation}: the peer was replaced since`
+  const counters = `its counter is ${binding.counter}, that of the mark ${mark.counter}`
+  if (binding.counter < mark.counter) return `it is older than its mark: ${counters}`
+  return binding.counter > mark.counter + 1 ? `its mark is older than the folder: ${counters}` : undefined
+}
+
+export const markIn = (found: FoundMark): Position | undefined =>
+  found.kind === 'mark' ? found.mark : undefined
 
 /**
  * Counter 1 is that of a new incarnation, whose mark may not be written yet: there is none, or that of the previous
  * one.
  */
-const isFirstRaise = (binding: Binding | undefined, mark: Position | undefined): boolean =>
-  binding?.counter === 1 && (mark === undefined || mark.incarnation < binding.incarnation)
+const isFirstRaise = (binding: Binding, mark: Position | undefined): boolean =>
+  binding.counter === 1 && (mark === undefined || mark.incarnation < binding.incarnation)
 
 /** Whether the mark must be written before the binding is raised again. */
 export const isMarkBehind = (mark: Position | undefined, { id, counter }: Position): boolean =>

@@ -13,7 +13,7 @@ import { type Done, failed } from '../../protocols/outcome.ts'
 import { type Binding, bindingIn, bindingOp, type Facts, type Position } from '../../storage/records.ts'
 import type { Op, Store } from '../../storage/store.ts'
 import { Tasks } from '../base/tasks.ts'
-import { checkStore, type FoundMark, isMarkBehind, mergeFacts } from './binding-check.ts'
+import { checkStore, type FoundMark, isMarkBehind, markIn, mergeFacts } from './binding-check.ts'
 
 /** Port: the mark outside the data folder, and the machine and file system that the folder is on. */
 export type MarkPort = {
@@ -53,7 +53,7 @@ export class FolderBinding {
     const { store, outside } = ports
     this.#ports = ports
     this.#binding = bindingIn(store)
-    this.#mark = outside.found.kind === 'mark' ? outside.found.mark : undefined
+    this.#mark = markIn(outside.found)
     const result = checkStore(store, outside.found, outside.facts)
     this.mismatch = result.kind === 'mismatch' ? result.why : undefined
     this.isFirst = result.kind === 'first'

@@ -14,6 +14,7 @@ import type { PeerId } from '../../protocols/ids.ts'
 import { type MeshState, peersOfSite } from '../state/mesh.ts'
 import { generationOf, isUnknownHost, silentIn } from '../state/recovery.ts'
 import type { SiteState, SiteVm } from '../state/site.ts'
+import { nameOrId } from '../state/peer-names.ts'
 
 export type Records = {
   readonly self: PeerId
@@ -57,8 +58,7 @@ export function whyHomeUnproven(
   return silent === undefined ? undefined : describeSilent(mesh, silent, 'mesh')
 }
 
-function describeSilent({ peers, removed = {} }: MeshState, peer: PeerId, group: 'site' | 'mesh'): string {
-  const name = peers[peer]?.name ?? removed[peer]?.name ?? peer.slice(-8)
-  const host = isUnknownHost(peer) ? 'a host that the recovered log does not know' : name
+function describeSilent(mesh: MeshState, peer: PeerId, group: 'site' | 'mesh'): string {
+  const host = isUnknownHost(peer) ? 'a host that the recovered log does not know' : nameOrId(mesh, peer)
   return `${host} may hold the VM, and has not reported all its VMs since the ${group}'s group was recovered. If it certainly does not hold it: vm start --force`
 }

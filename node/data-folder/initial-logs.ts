@@ -6,16 +6,14 @@ import { type Identity, notLeftOp } from '../../storage/records.ts'
 import type { Op, Store } from '../../storage/store.ts'
 import { foundAlone, groupsFounded, MESH_GROUP, siteGroupOf } from '../state/genesis.ts'
 
+type Terms = { readonly dice: Dice; readonly foundsSite: boolean; readonly wallMs: number }
+
 /** `known`: the identity that the folder had before. A peer that joins again as the only one of its site keeps the log of that site's group. */
 export function initialLogs(
   store: Pick<Store, 'recovered'>,
   known: Identity | undefined,
   identity: Identity,
-  {
-    dice,
-    foundsSite,
-    wallMs,
-  }: { readonly dice: Dice; readonly foundsSite: boolean; readonly wallMs: number },
+  { dice, foundsSite, wallMs }: Terms,
 ): Op[] {
   const found = (founds: boolean): Op[] => foundAlone(groupsFounded(identity, founds), identity.peer, dice)
   if (known === undefined) return found(foundsSite)

@@ -1,11 +1,15 @@
 /**
- * Runs `raft recover` and `raft snapshot restore` on the data folder of a stopped peer: first shows what they do, then
- * does it.
+ * Runs `raft recover`, `raft snapshot restore` and `peer replace` on the data folder of a stopped peer: first shows what they do,
+ * then does it.
  */
+import { join } from 'node:path'
 import { printGeneration } from '../../protocols/epoch.ts'
 import { GodwitError } from '../../protocols/errors.ts'
-import { must, type Outcome } from '../../protocols/outcome.ts'
+import { must, type Outcome, ok } from '../../protocols/outcome.ts'
+import { newPrivateKey, seedOf } from '../../protocols/libp2p/identity.ts'
 import { peerOf } from '../../protocols/raft/member.ts'
+import { openJournal } from '../../storage/hypercore/journal.ts'
+import type { JournalEntry } from '../../storage/journal.ts'
 import type { LevelStore } from '../../storage/level/store.ts'
 import { type Recoverable, recoverOwner } from '../../storage/raft-log.ts'
 import { type Identity, replacedIn } from '../../storage/records.ts'
@@ -16,12 +20,10 @@ import type { MeshState } from '../state/mesh.ts'
 import type { SiteState } from '../state/site.ts'
 import { checkStore } from './binding-check.ts'
 import { dice } from './dice.ts'
-import { noteOffline } from './offline-note.ts'
-import { withOwnFolder, write } from './open.ts'
+import { withOwnFolder, write, nextBoot, privateKeyOf } from './open.ts'
 import { openMark } from './outside-mark.ts'
 import {
   type FoundLog,
-  ifUndamaged,
   logOfSnapshot,
   meshStateIn,
   newestLog,
@@ -29,6 +31,8 @@ import {
   survivingLog,
 } from './recover.ts'
 import { confirmOps, vmsToConfirm } from './unconfirmed-vms.ts'
+import { ifUndamaged } from '../raft/open-log.ts'
+import { type Replacement, replacement } from './replace.ts'
 
 /** Printed by the commands, as JSON too: the names of the fields are released. */
 export type Begun = {
@@ -128,7 +132,8 @@ function prepare(
       const confirmed = unconfirmed.filter(({ name }) => here.includes(name))
       const ops = [...next.ops, ...confirmOps(store, confirmed)]
       const written = await write(store, ops)
-      if (written.ok) await note(config, store, kind, begun, here)
+      if (written.ok)
+        must(await note(config, store, { kind, subject: group, text: describeBegun(begun, here) }))
       return written
     }
     const confirmedByMark = replacedIn(store)?.newest === true ? begun.claims : []
@@ -142,20 +147,48 @@ function countsOf(state: object): string {
   return ` (${count('hosts')} hosts, ${count('vms')} VMs, ${count('images')} images)`
 }
 
-async function note(
-  config: Place,
-  store: LevelStore,
-  kind: string,
-  { group, generationName, index, lost, peer }: Begun,
-  here: readonly string[],
-): Promise<void> {
+function describeBegun({ generationName, index, lost, peer }: Begun, here: readonly string[]): string {
   const confirmed = here.length === 0 ? '' : `; confirmed to run on no other host: ${here.join(', ')}`
-  const text = `generation ${generationName} begins with ${peer} alone, from entry ${index}; without ${lost.join(', ') || 'nobody'}${confirmed}`
-  const noted = await noteOffline(config.dataDir, store, {
-    atMs: Date.now(),
-    kind,
-    subject: group,
-    text,
+  return `generation ${generationName} begins with ${peer} alone, from entry ${index}; without ${lost.join(', ') || 'nobody'}${confirmed}`
+}
+
+type PreparedReplacement = {
+  readonly replacement: Replacement
+  /** Writes the folder and its mark, synced, and an entry in the journal. */
+  replace(): Promise<Outcome<void>>
+  close(): Promise<void>
+}
+
+export function prepareReplacement(config: Place): Promise<Outcome<PreparedReplacement>> {
+  return withOwnFolder(config.dataDir, (store, identity) => {
+    const outside = openMark(config, identity)
+    const { found, facts } = outside
+    const prepared = replacement(store, identity, { outside: found, facts, wallMs: Date.now() }, dice)
+    const replace = async (): Promise<Outcome<void>> => {
+      const written = await write(store, prepared.ops)
+      if (!written.ok) return written
+      // The next start writes a missing mark. But it would refuse a damaged one, which therefore must be overwritten now.
+      const marked = await new Promise<Outcome<void>>((done) => outside.write(prepared.binding, done))
+      if (!marked.ok && found.kind === 'damaged') return marked
+      const { peer, incarnation, why, vms } = prepared.replacement
+      const text = `incarnation ${incarnation} begins; grants to confirm: ${vms.join(', ') || 'none'}. ${why}`
+      return note(config, store, { kind: 'replace', subject: peer, text })
+    }
+    return { replacement: prepared.replacement, replace, close: () => store.close() }
   })
-  must(noted)
+}
+
+/** Writes a warning into the journal. Like each start of the peer, it uses a journal of its own. */
+async function note(
+  { dataDir }: Place,
+  store: LevelStore,
+  entry: Omit<JournalEntry, 'atMs'>,
+): Promise<Outcome<void>> {
+  const boot = await nextBoot(store)
+  if (!boot.ok) return boot
+  const seed = seedOf(privateKeyOf(dataDir, newPrivateKey))
+  const journal = openJournal({ folder: join(dataDir, 'journal'), seed, boot: boot.value })
+  journal.append({ level: 'warn', atMs: Date.now(), ...entry })
+  await journal.close()
+  return ok(undefined)
 }

@@ -13,11 +13,10 @@
  */
 import type { Dice } from '../../protocols/clock.ts'
 import { nextGeneration, printGeneration } from '../../protocols/epoch.ts'
-import { failureOf, GodwitError } from '../../protocols/errors.ts'
+import { GodwitError } from '../../protocols/errors.ts'
 import type { PeerId } from '../../protocols/ids.ts'
-import { type Envelope, envelopeCodec, newEnvelope } from '../../protocols/raft/envelope.ts'
-import { NOBODY, votersOf } from '../../protocols/raft/configuration.ts'
-import { firstIndex } from '../../protocols/raft/genesis.ts'
+import { type Envelope, envelopeCodec } from '../../protocols/raft/envelope.ts'
+import { votersOf } from '../../protocols/raft/configuration.ts'
 import { memberOf, type MemberId, newIncarnation } from '../../protocols/raft/member.ts'
 import type { Configuration, Recovered } from '../../protocols/raft/types.ts'
 import { initialOps, type LogOwner, recover, type Recoverable, recoverOwner } from '../../storage/raft-log.ts'
@@ -27,12 +26,12 @@ import type { SnapshotFile } from '../../storage/snapshot-file.ts'
 import type { Op } from '../../storage/store.ts'
 import { MESH } from '../state/mesh-machine.ts'
 import { SITE } from '../state/site-machine.ts'
-import { type MeshState, peersOfSite, siteNamed } from '../state/mesh.ts'
+import { type MeshState, peersOfSite, revokeOpenTokens, siteOfGroup } from '../state/mesh.ts'
 import { endingNothing, type TableMachine } from '../state/commands.ts'
 import { recovered as startRecovery } from '../state/recovery.ts'
 import type { SiteState } from '../state/site.ts'
 import { MESH_GROUP } from '../state/genesis.ts'
-import { committedIn, replay, replayed } from '../raft/open-log.ts'
+import { committedIn, replay, replayed, firstLogOf, ifUndamaged } from '../raft/open-log.ts'
 
 type State = MeshState | SiteState
 
@@ -124,16 +123,6 @@ function salvagedLog(store: Recoverable, group: string): SurvivingLog | undefine
 export const meshStateIn = (store: Recoverable): MeshState | undefined =>
   ifUndamaged(() => survivingLog(store, MESH_GROUP))?.envelope.state as MeshState | undefined
 
-/** Undefined when `read` finds damaged records: these must not prevent the recovery that replaces them. */
-export function ifUndamaged<T>(read: () => T): T | undefined {
-  try {
-    return read()
-  } catch (error) {
-    if (failureOf(error).code !== 'DATA_CORRUPT') throw error
-    return undefined
-  }
-}
-
 export type NewGeneration = {
   readonly generation: number
   readonly index: number
@@ -160,13 +149,12 @@ export function newGeneration(
   { mesh, floor, kind, wallMs, isQuarantined = false }: Options,
   dice: Dice,
 ): NewGeneration {
-  const groupSite = siteOf(group, mesh, site)
+  // This peer's own site, or one whose log it keeps a copy of.
+  const groupSite = group === MESH_GROUP ? '' : ((mesh && siteOfGroup(mesh, group)) ?? site)
   // The new generation names the registered one that it replaces. Without that the mesh takes it for a rival.
-  const registered = mesh?.generations?.[groupSite ?? '']?.generation ?? 0
+  const registered = mesh?.generations?.[groupSite]?.generation ?? 0
   const generation = nextGeneration(Math.max(log.owner?.generation ?? 0, floor, registered), dice)
   const member = memberOf(peer, newIncarnation(dice))
-  const index = firstIndex(generation)
-  const term = log.term + 1
   const { envelope } = log
   const state = envelope.state
   state.recovery = startRecovery(generation, hostsOf(group, state, mesh, groupSite), state.recovery, {
@@ -174,31 +162,14 @@ export function newGeneration(
     over: registered,
     from: kind === 'restore' ? 'file' : isQuarantined && isFromBackup(store, group) ? 'backup' : undefined,
   })
-  if ('tokens' in state)
-    for (const token of Object.values(state.tokens)) if (token.state === 'open') token.state = 'revoked'
-  const configuration = { ...NOBODY, voters: [member] }
-  // Without the sessions of the old generation: clients open new ones.
-  const { clockMs, timing, level } = envelope
-  const data = envelopeCodec(machineOf(group)).encode({
-    ...newEnvelope<State>(state),
-    clockMs,
-    timing,
-    level,
-  })
+  if ('tokens' in state) revokeOpenTokens(state)
+  const first = firstLogOf({ member, generation }, log.term + 1, machineOf(group), envelope)
   const why = `${kind}: generation ${printGeneration(generation)} begins without it`
   const reason = { atMs: wallMs, why, member: log.owner?.member ?? '' }
   const quarantine = isQuarantined ? [] : quarantineOps(store, group, reason)
-  const begin = initialOps(
-    group,
-    { member, generation },
-    {
-      hardState: { term, vote: '', commit: index },
-      snapshot: { index, term, configuration, data },
-      entries: [],
-    },
-  )
+  const ops = [...quarantine, ...initialOps(group, { member, generation }, first)]
   const lost = votersOf(log.configuration).filter((each) => each !== log.owner?.member)
-  return { generation, index, member, lost, ops: [...quarantine, ...begin] }
+  return { generation, index: first.snapshot.index, member, lost, ops }
 }
 
 /**
@@ -210,14 +181,8 @@ function isFromBackup(store: Recoverable, group: string): boolean {
   return floors !== undefined && floors[group === MESH_GROUP ? 'mesh' : 'site'] === 0
 }
 
-/** The site of a group: this peer's own, or one whose log it keeps a copy of. Undefined for the mesh's group. */
-function siteOf(group: string, mesh: MeshState | undefined, own: string): string | undefined {
-  if (group === MESH_GROUP) return undefined
-  return (mesh && siteNamed(mesh, group.slice('site/'.length))?.id) ?? own
-}
-
 /** Every host that may hold a grant from the group: those in its state, and those that the mesh has admitted. */
-function hostsOf(group: string, state: State, mesh: MeshState | undefined, site = ''): PeerId[] {
+function hostsOf(group: string, state: State, mesh: MeshState | undefined, site: string): PeerId[] {
   if (group === MESH_GROUP) return Object.keys((state as MeshState).peers)
   const admitted = mesh === undefined ? [] : peersOfSite(mesh, site)
   return [...new Set([...Object.keys((state as SiteState).hosts), ...admitted])].toSorted()

@@ -1,10 +1,10 @@
 /**
  * `peer replace`: makes a data folder usable again after a binding mismatch (binding-check.ts), as a new incarnation of
- * its peer. Pure; replace-offline.ts opens and writes the folder.
+ * its peer. Pure; offline.ts opens and writes the folder.
  *
  *   binding     a new one, with the next incarnation. Other copies of the old folder have a mismatch from now on
  *   logs        quarantined. This peer may have voted since the folder was saved, so it returns to each group as a new
- *               member, to which the other members send the log. No group starts again by itself, even if this peer had
+ *               member, to which the other members send the log. No group starts again automatically, even if this peer had
  *               the only vote: others may have joined since. An operator decides that, by `raft recover`
  *   grants      unconfirmed, until the site's log or an operator confirms them (unconfirmed-grants.ts)
  *   promises    kept: they only forbid
@@ -23,16 +23,17 @@ import {
   bindingOp,
   unconfirmedOp,
   type Facts,
-  grant as grantRecord,
   type Identity,
   replacedIn,
   replacedOp,
+  grantsIn,
 } from '../../storage/records.ts'
 import { resealOp } from '../../storage/seal.ts'
 import type { Op, Store } from '../../storage/store.ts'
 import { MESH_GROUP, siteGroupOf } from '../state/genesis.ts'
 import { checkStore, type FoundMark, isAsNewAsMark } from './binding-check.ts'
-import { ifUndamaged, survivingLog } from './recover.ts'
+import { survivingLog } from './recover.ts'
+import { ifUndamaged } from '../raft/open-log.ts'
 
 type GroupFate = {
   readonly group: string
@@ -77,7 +78,7 @@ export function replacement(
   const mark = outside.kind === 'mark' ? outside.mark.incarnation : 1
   const incarnation = Math.max(before?.incarnation ?? 1, mark, replacedIn(store)?.incarnation ?? 1) + 1
   const binding = { id: newUlid(wallMs, dice), incarnation, counter: 1, ...facts }
-  const grants = store.recovered(key('grant')).map(([, value]) => grantRecord.decode(value))
+  const grants = grantsIn(store)
   const groups = logsIn(store, identity).map((group) => ({ group, fate: fateOf(store, group) }))
   const reason = { atMs: wallMs, why: 'this peer was replaced', member: '' }
   const quarantine = groups.flatMap(({ group, fate }) =>
@@ -123,13 +124,8 @@ function logsIn(store: Recoverable, identity: Identity): string[] {
 }
 
 function fateOf(store: Recoverable, group: string): GroupFate['fate'] {
-  if (ifUndamaged(() => recoverOwner(store, group)) === undefined && !hasLog(store, group)) return 'none'
+  const hasOwner = store.recovered(key('raftMember', group)).length > 0
+  if (ifUndamaged(() => recoverOwner(store, group)) === undefined && !hasOwner) return 'none'
   const log = ifUndamaged(() => survivingLog(store, group))
-  const member = log?.owner?.member
-  return log !== undefined && member !== undefined && isSoleVoter(log.configuration, member)
-    ? 'stopped'
-    : 'filled'
+  return log?.owner !== undefined && isSoleVoter(log.configuration, log.owner.member) ? 'stopped' : 'filled'
 }
-
-const hasLog = (store: Recoverable, group: string): boolean =>
-  store.recovered(key('raftMember', group)).length > 0

@@ -9,13 +9,14 @@
  * It is in memory only. A VM whose watch a restart has ended stays where it is, and the job fails.
  */
 import { type Failure, describeFailure } from '../../protocols/errors.ts'
-import type { PeerId, VmId } from '../../protocols/ids.ts'
-import type { Checks, MoveOptions } from '../../protocols/move/messages.ts'
+import type { PeerId } from '../../protocols/ids.ts'
+import type { Checks } from '../../protocols/move/messages.ts'
 import type { Done } from '../../protocols/outcome.ts'
-import { type Arrival, judge, startWatch, type Watch } from '../../migration/move/checks.ts'
+import { judge, startWatch, type Watch } from '../../migration/move/checks.ts'
 import { nameOfCheck, TRY_MS, withoutCheck } from '../guest-access/checks.ts'
 import type { Answer, Asked, RequestName } from '../rpc/operations.ts'
-import type { Dependencies } from './outcome.ts'
+import { type Dependencies, nameOf } from './outcome.ts'
+import type { Source } from '../../migration/move/source.ts'
 
 /** Between two looks at the VM. */
 const PAUSE_MS = 3_000
@@ -26,26 +27,16 @@ const RETRY_MS = 60_000
 /** A move back of which nothing was heard for this long. It ends itself after 30 minutes without progress. */
 const LOST_MS = 35 * 60_000
 
-export type Order = {
-  readonly vm: VmId
-  readonly name: string
-  /** The VM's new host. */
-  readonly host: PeerId
-  readonly checks: Checks
-  readonly mode: MoveOptions['mode']
-  readonly bytesPerSecond: number | undefined
-  readonly arrival: Arrival
-  /** `site/name`, for people. */
-  readonly nameOf: (peer: PeerId) => string
-}
-
 /** How it ended, and on which host the VM is. */
 type End = (failure: Failure | undefined, host: PeerId) => void
 
 export class Checking {
   phase: 'checking' | 'returning' | 'over' = 'checking'
   readonly #deps: Dependencies
-  readonly #order: Order
+  readonly #move: Readonly<Source>
+  readonly #checks: Checks
+  /** The VM's new host. */
+  readonly #host: PeerId
   readonly #end: End
   readonly #watch: Watch
   /** The check that failed, and why. */
@@ -60,11 +51,16 @@ export class Checking {
   /** Since when the way back is not known to go on. */
   #silentMs = 0
 
-  constructor(deps: Dependencies, order: Order, end: End) {
+  constructor(deps: Dependencies, move: Source, checks: Checks, host: PeerId, end: End) {
     this.#deps = deps
-    this.#order = order
+    this.#move = move
+    this.#checks = checks
+    this.#host = host
     this.#end = end
-    this.#watch = startWatch(order.checks.list, order.arrival, deps.clock.nowMs())
+    const { failure, hasLostMemory, isMemorySent, startFailure } = move
+    const hasFailed = failure !== undefined && startFailure !== ''
+    const arrival = hasFailed ? 'failed' : isMemorySent && !hasLostMemory ? 'carried' : 'booted'
+    this.#watch = startWatch(checks.list, arrival, deps.clock.nowMs())
   }
 
   /** Called every second. */
@@ -78,30 +74,24 @@ export class Checking {
 
   /** The VM stays where it is. */
   cancel(): void {
-    const { host, name, nameOf } = this.#order
-    if (this.phase === 'checking')
-      return this.#over(
-        { code: 'CANCELLED', what: `the check of ${name}, which stays on ${nameOf(host)},` },
-        host,
-      )
+    const what = `the check of ${this.#move.name}, which stays on ${nameOf(this.#deps, this.#host)},`
+    if (this.phase === 'checking') return this.#over({ code: 'CANCELLED', what })
     if (this.#back !== undefined) this.#ask('job.cancel', { name: this.#back, force: false }, () => {})
   }
 
   /** Ends the watch without a result. The VM stays where it is. */
   abandon(why: string): void {
-    const { host, name: vm, nameOf } = this.#order
-    this.#over({ code: 'CHECK_UNFINISHED', vm, host: nameOf(host), why }, host)
+    this.#over({ code: 'CHECK_UNFINISHED', vm: this.#move.name, host: nameOf(this.#deps, this.#host), why })
   }
 
   #check(): void {
-    const { checks, host, vm: name } = this.#order
-    this.#ask('guest.check', { name, checks: checks.list }, (outcome) => {
+    this.#ask('guest.check', { name: this.#move.vm, checks: this.#checks.list }, (outcome) => {
       if (this.phase !== 'checking') return
       // An operator has stopped, moved or deleted it meanwhile.
       if (!outcome.ok && ENDS.has(outcome.failure.code)) return this.abandon(describeFailure(outcome.failure))
       const results = outcome.ok ? outcome.value.results : undefined
       const verdict = judge(this.#watch, results, this.#deps.clock.nowMs())
-      if (verdict.kind === 'good') this.#over(undefined, host)
+      if (verdict.kind === 'good') this.#over(undefined)
       else if (verdict.kind === 'unknown') this.abandon('its host does not answer')
       else if (verdict.kind === 'bad') this.#fail(verdict)
     })
@@ -110,24 +100,25 @@ export class Checking {
   #fail({ check, why }: { readonly check: string; readonly why: string }): void {
     // An older host hides nothing.
     this.#failed = {
-      check: nameOfCheck(check, this.#order.checks.list.indexOf(check)),
+      check: nameOfCheck(check, this.#checks.list.indexOf(check)),
       why: withoutCheck(why, check),
     }
-    if (this.#order.checks.stays) return this.#finish(this.#order.host)
+    if (this.#checks.stays) return this.#finish(this.#host)
     this.phase = 'returning'
     this.#silentMs = this.#deps.clock.nowMs()
     this.#nextMs = 0
   }
 
   #moveBack(): void {
-    const { bytesPerSecond, checks, host, mode, vm } = this.#order
+    const { bytesPerSecond, vm, wishes } = this.#move
+    const { bridges } = this.#checks
     const terms = {
       name: vm,
       to: this.#deps.self,
       // It has failed already: a power-off is no worse.
-      mode: mode === 'cold' ? 'cold' : 'auto',
+      mode: wishes?.mode === 'cold' ? 'cold' : 'auto',
       ...(bytesPerSecond !== undefined && { bwlimit: bytesPerSecond }),
-      ...(Object.keys(checks.bridges).length > 0 && { bridges: checks.bridges }),
+      ...(Object.keys(bridges).length > 0 && { bridges }),
     } as const
     this.#ask('vm.move', terms, (outcome) => {
       if (outcome.ok) {
@@ -138,27 +129,26 @@ export class Checking {
       this.#mayBeMoving ||= code === 'TIMEOUT' || code === 'PEER_UNREACHABLE'
       // An operator moves it already, and a second request would fetch it from there.
       const timeoutMs = this.#mayBeMoving ? LOST_MS : code === 'BUSY' ? 0 : RETRY_MS
-      if (this.#isSilentFor(timeoutMs)) this.#finish(host, describeFailure(outcome.failure))
+      if (this.#isSilentFor(timeoutMs)) this.#finish(this.#host, describeFailure(outcome.failure))
     })
   }
 
   #follow(job: string): void {
-    const { host } = this.#order
     this.#ask('job.show', { name: job }, (outcome) => {
       if (this.phase === 'over') return
       const { error, state } = outcome.ok ? outcome.value : { error: undefined, state: 'running' }
       if (outcome.ok) this.#silentMs = this.#deps.clock.nowMs()
       if (state === 'done') this.#finish(this.#deps.self)
-      else if (state !== 'running') this.#finish(host, error)
-      else if (this.#isSilentFor(LOST_MS)) this.#finish(host, 'nothing is known of its move back')
+      else if (state !== 'running') this.#finish(this.#host, error)
+      else if (this.#isSilentFor(LOST_MS)) this.#finish(this.#host, 'nothing is known of its move back')
     })
   }
 
   /** Also when its new host, which has the job of the move back, was restarted or is gone. */
   #isHome(): boolean {
     const { agreement, self, vms } = this.#deps
-    const record = agreement.site.state.vms[this.#order.vm]
-    return record?.host === self && record.move === undefined && vms.runs(this.#order.vm)
+    const record = agreement.site.state.vms[this.#move.vm]
+    return record?.host === self && record.move === undefined && vms.runs(this.#move.vm)
   }
 
   #isSilentFor(ms: number): boolean {
@@ -169,7 +159,7 @@ export class Checking {
     const { clock, rpc } = this.#deps
     this.#isWaiting = true
     rpc.call(
-      this.#order.host,
+      this.#host,
       method,
       params,
       (outcome) => {
@@ -183,12 +173,12 @@ export class Checking {
 
   /** @param stuck Why the VM has not moved back, although it should have. */
   #finish(now: PeerId, stuck = ''): void {
-    const { host, name: vm, nameOf } = this.#order
-    const places = { host: nameOf(host), now: nameOf(now), back: nameOf(this.#deps.self) }
-    this.#over({ code: 'CHECK_FAILED', vm, ...this.#failed, ...places, stuck }, now)
+    const deps = this.#deps
+    const places = { host: nameOf(deps, this.#host), now: nameOf(deps, now), back: nameOf(deps, deps.self) }
+    this.#over({ code: 'CHECK_FAILED', vm: this.#move.name, ...this.#failed, ...places, stuck }, now)
   }
 
-  #over(failure: Failure | undefined, host: PeerId): void {
+  #over(failure: Failure | undefined, host = this.#host): void {
     if (this.phase === 'over') return
     this.phase = 'over'
     this.#end(failure, host)

@@ -16,7 +16,7 @@ import { recordOf } from '../../protocols/vm-record.ts'
 import type { Grant, HolderPromise } from '../../storage/records.ts'
 import { presentToSite } from '../reconcile/grant-presentation.ts'
 import { SingleFlight } from '../base/single-flight.ts'
-import { Tasks } from '../base/tasks.ts'
+import type { Tasks } from '../base/tasks.ts'
 import { homeOf } from '../state/mesh.ts'
 import { generationOf } from '../state/recovery.ts'
 import { deletedUnder } from '../state/site.ts'
@@ -40,13 +40,9 @@ export class Departures {
   #askedMs = 0
   readonly #tasks: Tasks
 
-  constructor(deps: Dependencies) {
+  constructor(deps: Dependencies, tasks: Tasks) {
     this.#deps = deps
-    this.#tasks = new Tasks(deps.clock)
-  }
-
-  stop(): void {
-    this.#tasks.stop()
+    this.#tasks = tasks
   }
 
   /** Whether a VM that was taken stays here until its new host confirms that it has it. */
@@ -101,17 +97,8 @@ export class Departures {
     const { attempt, disks: images, generation = 0 } = promise
     const scope = to.site === site ? 'site' : 'mesh'
     const { rest } = vms.moving.noteOf(vm, m) ?? {}
-    const offer = {
-      ...recordOf(grant),
-      m,
-      vm,
-      scope,
-      from: site,
-      epoch,
-      images,
-      generation,
-      ...(rest && { rest }),
-    } as const
+    const terms = { m, vm, scope, from: site, epoch, images, generation } as const
+    const offer = { ...recordOf(grant), ...terms, ...(rest && { rest }) }
     // A host that does not know of the take yet must not make disks from the images: they lack what came with the guest's memory.
     const message: Message =
       attempt === undefined ? { kind: 'offer', ...offer } : { kind: 'hand-over', attempt, ...offer }

@@ -12,7 +12,6 @@ import { compareEpochs, compareHomes } from '../../protocols/epoch.ts'
 import { MOVES_ACROSS_RECOVERIES } from '../../protocols/features.ts'
 import { recordOf } from '../../protocols/vm-record.ts'
 import { SingleFlight } from '../base/single-flight.ts'
-import { Tasks } from '../base/tasks.ts'
 import { homeOf, takenEpoch } from '../state/mesh.ts'
 import { deletedUnder, type SiteVm } from '../state/site.ts'
 import type { SiteCommand } from '../state/site-machine.ts'
@@ -24,24 +23,13 @@ export class Homes {
   readonly #proposals = new SingleFlight()
   /** Moves whose VM was deleted at its new home, so that a command for it cannot be forwarded. */
   readonly #undeliverable = new Set<string>()
-  readonly #tasks: Tasks
 
   constructor(deps: Dependencies) {
     this.#deps = deps
-    this.#tasks = new Tasks(deps.clock)
-  }
-
-  stop(): void {
-    this.#tasks.stop()
-  }
-
-  /** Agreed state has changed. */
-  update(): void {
-    this.#adoptNamed()
   }
 
   tick(): void {
-    this.#adoptNamed()
+    this.adoptNamed()
     this.#adoptReturned()
     this.#applyForwarded()
     this.#forgetDeleted()
@@ -59,7 +47,7 @@ export class Homes {
     const m = move?.m ?? agreement.mesh.state.moves[id]?.m
     if (m === undefined || (move === undefined && !isSupported)) return false
     const left = { kind: 'vm-left', m, vm: id, ...(isSupported && { home: home.epoch }) } as const
-    this.#propose(`left ${id}`, (done) => agreement.proposeSite(left, done))
+    this.#proposals.run(`left ${id}`, (done) => agreement.proposeSite(left, done))
     return true
   }
 
@@ -73,7 +61,7 @@ export class Homes {
     const { m } = move
     const isForwarded = agreement.mesh.state.moves[id]?.wish?.m === m || this.#undeliverable.has(m)
     if (isForwarded || agreement.mesh.level < MOVES_ACROSS_RECOVERIES) return false
-    this.#propose(`wish ${m}`, (done) =>
+    this.#proposals.run(`wish ${m}`, (done) =>
       agreement.proposeMesh({ kind: 'move-wish', m, vm: id, wanted, kill, atMs }, (outcome) => {
         done()
         if (outcome.ok || outcome.failure.code !== 'MOVE_CANCELLED') return
@@ -96,12 +84,12 @@ export class Homes {
       if (record.settled === m || record.move !== undefined || record.deleting) continue
       const { wanted, kill, atMs } = wish
       const want = { kind: 'vm-want', vm, wanted, kill, carried: { m, atMs } } as const
-      this.#propose(`wish ${m}`, (done) => agreement.proposeSite(want, done))
+      this.#proposals.run(`wish ${m}`, (done) => agreement.proposeSite(want, done))
     }
   }
 
   /** VMs for which the mesh's log names this host: it runs them by that record, also while its site has no leader. */
-  #adoptNamed(): void {
+  adoptNamed(): void {
     const { agreement, self, site, vms } = this.#deps
     for (const move of Object.values(agreement.mesh.state.moves)) {
       if (move.state !== 'taken' || move.host !== self || move.to !== site) continue
@@ -141,7 +129,9 @@ export class Homes {
     for (const { vm, epoch } of agreement.site.state.tombstones ?? []) {
       const move = agreement.mesh.state.moves[vm]
       if (move === undefined || move.state === 'intended') continue
-      this.#propose(`forget ${vm}`, (done) => agreement.proposeMesh({ kind: 'vm-deleted', vm, epoch }, done))
+      this.#proposals.run(`forget ${vm}`, (done) =>
+        agreement.proposeMesh({ kind: 'vm-deleted', vm, epoch }, done),
+      )
     }
   }
 
@@ -150,12 +140,8 @@ export class Homes {
     // An empty log, which waits for a new generation, does not tell the group's level, nor whether it has the VM.
     if (site.appliedIndex === 0) return
     const renames = site.level >= MOVES_ACROSS_RECOVERIES && { renames: true }
-    this.#propose(`adopt ${record.m}`, (done) =>
+    this.#proposals.run(`adopt ${record.m}`, (done) =>
       this.#deps.agreement.proposeSite({ kind: 'vm-adopt', ...record, ...renames }, done),
     )
-  }
-
-  #propose(name: string, run: (done: () => void) => void): void {
-    if (!this.#tasks.isStopped) this.#proposals.run(name, run)
   }
 }

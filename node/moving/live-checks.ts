@@ -9,6 +9,7 @@ import { isDeepStrictEqual } from 'node:util'
 import type { Source } from '../../migration/move/source.ts'
 import type { Engine, Platform } from '../../protocols/move/messages.ts'
 import { BASE_MODEL, listFeatures } from '../vm/cpu-levels.ts'
+import { firstDefined } from '../base/collections.ts'
 
 /** `model`: the guest's CPU model, where it is known. */
 type Check = (guest: Engine, host: Platform, model: string | undefined) => string | undefined
@@ -60,11 +61,7 @@ const CHECKS: readonly Check[] = [
 export function whyCold(guest: Engine, host: Platform | undefined, model?: string): string {
   if (host === undefined) return 'this host cannot take a running guest'
   const plain = { ...guest, driver: guest.driver.replace(CHECKED, '') }
-  for (const check of CHECKS) {
-    const why = check(plain, host, model)
-    if (why !== undefined) return why
-  }
-  return ''
+  return firstDefined(CHECKS, (check) => check(plain, host, model)) ?? ''
 }
 
 /** Why a guest cannot move to a host of an earlier version while it runs; undefined when that host's own checks are enough. */

@@ -5,7 +5,6 @@
  */
 import type { Failure } from '../../protocols/errors.ts'
 import type { PeerId } from '../../protocols/ids.ts'
-import type { Checks } from '../../protocols/move/messages.ts'
 import { heard } from '../../protocols/phrases.ts'
 import { isActive } from '../../protocols/rate/schedule.ts'
 import { hasMemory, modeOf, restOf } from '../../migration/move/mode.ts'
@@ -17,7 +16,7 @@ import { Checking } from './checking.ts'
 import { opensAtMs, printWindow } from './cutover-window.ts'
 import { MoveFigures } from './move-figures.ts'
 import { expectedDowntime } from './move-times.ts'
-import type { Dependencies } from './outcome.ts'
+import { type Dependencies, nameOf } from './outcome.ts'
 import { atSource } from './remedies.ts'
 
 /** How long a job waits for the site's log to drop the mark of its move, which refuses the next command. That needs a quorum. */
@@ -111,15 +110,15 @@ export class MoveJob {
     const { agreement, clock, self, site, transport } = this.#deps
     const { peers, sites } = agreement.mesh.state
     const { host, site: to } = this.#to
-    const nameOf = (id: string): string => sites[id]?.name ?? id
+    const siteName = (id: string): string => sites[id]?.name ?? id
     const isWaiting = host !== '' && !hasEnded(this.#source) && !transport.connected().includes(host)
     const leftMs = this.#source.progressMs + this.#source.timeoutMs - clock.nowMs()
     return {
-      site: nameOf(site),
+      site: siteName(site),
       fromPeer: peers[self]?.name ?? '',
-      toSite: nameOf(to),
+      toSite: siteName(to),
       toPeer: peers[host]?.name ?? '',
-      waitsFor: isWaiting ? nameOf(to) : '',
+      waitsFor: isWaiting ? siteName(to) : '',
       cancelsAt: isWaiting ? new Date(clock.wallMs() + leftMs).toISOString() : null,
     }
   }
@@ -150,7 +149,7 @@ export class MoveJob {
       return finish(failure, this.#to.host)
     jobs.progress(m, { ...figures, phase: 'checking' })
     // A guest that was late to start has done no harm if its checks succeed. One that has lost its memory has.
-    this.#check(checks, (failed, host) =>
+    this.#checking = new Checking(this.#deps, this.#source, checks, this.#to.host, (failed, host) =>
       finish(failed ?? (hasLostMemory ? failure : undefined), host, {
         checked: checks.list.map(nameOfCheck).join(', '),
       }),
@@ -160,17 +159,14 @@ export class MoveJob {
   /** The rules of a move know no names of hosts. */
   #failure(): Failure | undefined {
     const { failure, hasLostMemory, mayRepeat, name: vm, phase, why } = this.#source
-    const host = this.#nameOf(this.#to.host)
+    const host = nameOf(this.#deps, this.#to.host)
     if (failure?.code === 'MOVED_NOT_RUNNING')
-      return { ...failure, host, back: this.#nameOf(this.#deps.self) }
+      return { ...failure, host, back: nameOf(this.#deps, this.#deps.self) }
     if (phase === 'done') return hasLostMemory ? { code: 'MOVED_WITHOUT_MEMORY', vm, host } : undefined
     if (failure?.code === 'MOVE_REFUSED' && mayRepeat === true)
       return { ...failure, next: `godwit vm move ${failure.vm} --to ${host}` }
-    return atSource(
-      failure ?? { code: 'MOVE_CANCELLED', vm, why: heard(why) },
-      vm,
-      this.#nameOf(this.#deps.self),
-    )
+    const cancelled = failure ?? { code: 'MOVE_CANCELLED', vm, why: heard(why) }
+    return atSource(cancelled, vm, nameOf(this.#deps, this.#deps.self))
   }
 
   /** @param host On which the VM is in the end. */
@@ -185,35 +181,12 @@ export class MoveJob {
     return {
       host,
       vm,
-      to: this.#nameOf(host),
+      to: nameOf(this.#deps, host),
       mode: modeOf(wishes?.mode, isMemorySent && !hasLostMemory),
       rounds: String(round),
       ...(isSurprising && { whyCold: whyCold || 'its guest did not run' }),
       ...(phase === 'done' && rest !== undefined && { guest: rest }),
     }
-  }
-
-  #check(checks: Checks, end: (failed: Failure | undefined, host: PeerId) => void): void {
-    const { bytesPerSecond, failure, hasLostMemory, isMemorySent, name, startFailure, vm, wishes } =
-      this.#source
-    const hasFailed = failure !== undefined && startFailure !== ''
-    const order = {
-      vm,
-      name,
-      host: this.#to.host,
-      checks,
-      mode: wishes?.mode ?? 'auto',
-      bytesPerSecond,
-      arrival: hasFailed ? 'failed' : isMemorySent && !hasLostMemory ? 'carried' : 'booted',
-      nameOf: (peer: PeerId) => this.#nameOf(peer),
-    } as const
-    this.#checking = new Checking(this.#deps, order, end)
-  }
-
-  #nameOf(peer: PeerId): string {
-    const { peers, sites } = this.#deps.agreement.mesh.state
-    const known = peers[peer]
-    return known === undefined ? peer : `${sites[known.site]?.name ?? known.site}/${known.name}`
   }
 }
 

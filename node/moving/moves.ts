@@ -18,6 +18,7 @@ import { Inbound } from './inbound.ts'
 import { catchUpWithBoth, outcomeOf, raiseCommand, type Dependencies } from './outcome.ts'
 import { type Order, Outbound } from './outbound.ts'
 import { Reservations } from './reservations.ts'
+import type { MeshMove } from '../state/mesh.ts'
 
 /** How often unanswered messages and proposals are repeated. */
 const TICK_MS = 1_000
@@ -40,7 +41,7 @@ export class Moves {
     this.#tasks = new Tasks(deps.clock)
     this.reservations = new Reservations(deps)
     this.#homes = new Homes(deps)
-    this.#departures = new Departures(deps)
+    this.#departures = new Departures(deps, this.#tasks)
     deps.transport.serve(PROTOCOL, {
       frame: (from, frame) => this.#receive(from, moveMessage.decode(frame)),
     })
@@ -54,8 +55,6 @@ export class Moves {
 
   stop(): void {
     this.#tasks.stop()
-    this.#homes.stop()
-    this.#departures.stop()
     for (const inbound of this.#inbound.values()) inbound.stop()
   }
 
@@ -74,7 +73,7 @@ export class Moves {
       if (outbound.source.phase === 'done' && record !== undefined) this.#homes.recordDeparture(record)
     }
     for (const inbound of this.#inbound.values()) inbound.update()
-    this.#homes.update()
+    this.#homes.adoptNamed()
   }
 
   /** Whether a move has stopped the guest, so that nothing else may start it, or end the grant. */
@@ -184,10 +183,7 @@ export class Moves {
       (each) => each.m === m && each.source === self,
     )
     if (move?.state !== 'intended') return false
-    const { vm, epoch } = move
-    const when = onlyIn(agreement.mesh, this.#generationOf(vm, m, 'mesh'))
-    const cancel = { kind: 'move-cancel', m, vm, epoch, why: 'by force', force: true, ...when } as const
-    this.#propose(`withdraw ${m}`, (done) => agreement.proposeMesh(cancel, done))
+    this.#withdraw(move, { why: 'by force', force: true })
     return true
   }
 
@@ -256,7 +252,8 @@ export class Moves {
       if (vm.host !== self) continue
       const { id } = vm
       const raise = raiseCommand(this.#deps, id)
-      if (raise !== undefined) this.#propose(`raise ${id}`, (done) => agreement.proposeSite(raise, done))
+      if (raise !== undefined)
+        this.#proposals.run(`raise ${id}`, (done) => agreement.proposeSite(raise, done))
       if (raise !== undefined || this.#homes.recordDeparture(vm) || vm.move === undefined) continue
       const { m, host } = vm.move
       const outcome = outcomeOf(this.#deps, id, m)
@@ -270,7 +267,7 @@ export class Moves {
           outcome === 'cancelled' ? generationOf(agreement.site.state) : this.#generationOf(id, m, 'site')
         const when = onlyIn(agreement.site, generation)
         const cancel = { kind: 'vm-move-cancel', m, vm: id, epoch: vm.epoch, why, ...when } as const
-        this.#propose(`cancel ${m}`, (done) => agreement.proposeSite(cancel, done))
+        this.#proposals.run(`cancel ${m}`, (done) => agreement.proposeSite(cancel, done))
       } else if (known === undefined && vms.grantOf(id) !== undefined) {
         this.#resume(vm, { m, site: vm.move.to, host }, this.#whyWithdrawn(vm, m))
       }
@@ -354,14 +351,20 @@ export class Moves {
   /** Intents of this host without a move: it was killed before it marked the VM and the job cannot begin again, or the intent was committed too late. */
   #withdrawAbandoned(): void {
     const { agreement, jobs, self } = this.#deps
-    for (const { m, vm, source, state, epoch } of Object.values(agreement.mesh.state.moves)) {
+    for (const move of Object.values(agreement.mesh.state.moves)) {
+      const { m, vm, source, state } = move
       if (state !== 'intended' || source !== self || this.#outbound.get(m)?.ended === false) continue
       if (agreement.site.state.vms[vm]?.move?.m === m || UNMARKED.has(jobs.interrupted(m)?.phase ?? ''))
         continue
-      const when = onlyIn(agreement.mesh, this.#generationOf(vm, m, 'mesh'))
-      const cancel = { kind: 'move-cancel', m, vm, epoch, why: NOT_BEGUN, ...when } as const
-      this.#propose(`withdraw ${m}`, (done) => agreement.proposeMesh(cancel, done))
+      this.#withdraw(move, { why: NOT_BEGUN })
     }
+  }
+
+  #withdraw({ m, vm, epoch }: MeshMove, how: { readonly why: string; readonly force?: true }): void {
+    const { agreement } = this.#deps
+    const when = onlyIn(agreement.mesh, this.#generationOf(vm, m, 'mesh'))
+    const cancel = { kind: 'move-cancel', m, vm, epoch, ...how, ...when } as const
+    this.#proposals.run(`withdraw ${m}`, (done) => agreement.proposeMesh(cancel, done))
   }
 
   /** The only generation of a log in which a move of this host can have been taken; 0 when there may be several. */
@@ -373,15 +376,11 @@ export class Moves {
 
   /** Runs `then` once this peer has caught up with both logs. If it cannot, the next tick asks again. */
   #whenCaughtUp(name: string, then: () => void): void {
-    this.#propose(name, (done) =>
+    this.#proposals.run(name, (done) =>
       catchUpWithBoth(this.#deps, (isCurrent) => {
         done()
         if (isCurrent && !this.#tasks.isStopped) then()
       }),
     )
-  }
-
-  #propose(name: string, run: (done: () => void) => void): void {
-    if (!this.#tasks.isStopped) this.#proposals.run(name, run)
   }
 }

@@ -15,6 +15,7 @@ import { deletedUnder } from '../state/site.ts'
 import type { SiteCommand } from '../state/site-machine.ts'
 import type { UserDataFiles } from '../vm/user-data-files.ts'
 import type { Drivers } from '../drivers/drivers.ts'
+import { fullName } from '../state/peer-names.ts'
 
 export type Dependencies = {
   readonly self: PeerId
@@ -81,6 +82,10 @@ export function raiseCommand({ agreement, site }: Dependencies, vm: VmId): SiteC
   if (home?.unsafe !== true || home.site !== site || record === undefined) return undefined
   return compareHomes(home.epoch, record.epoch) > 0 ? { kind: 'vm-raise', vm, epoch: home.epoch } : undefined
 }
+
+/** `site/name` of a host, for people. */
+export const nameOf = ({ agreement }: Dependencies, peer: PeerId): string =>
+  fullName(agreement.mesh.state, peer) ?? peer
 
 /** Calls `then` once this peer has applied all that the mesh and its site had committed, or with false when it cannot. */
 export function catchUpWithBoth({ caughtUp }: Dependencies, then: (isCurrent: boolean) => void): void {

@@ -15,7 +15,7 @@ const withoutLabel = ({ key }: { readonly key: string }, { vm }: Asked): string 
 const portableCpu = (_: unknown, { vm }: Asked): string => `godwit vm set ${vm} --cpu-model qemu64`
 const peers = (): string => 'godwit peer list'
 
-export const WAYS_OUT: Rows = {
+export const REMEDIES: Rows = {
   'name-taken': (_, { vm }) => `godwit vm rename ${vm} NEW-NAME`,
   'deleted-there': peers,
   'out-of-sight': peers,
@@ -43,17 +43,11 @@ export const WAYS_OUT: Rows = {
   'other-label': withoutLabel,
 }
 
-function wayOut(why: Words, asked: Asked): string | undefined {
-  if (typeof why === 'string') return vmsThere(why, asked)
-  const row = WAYS_OUT[why.say] as ((reason: Phrase, asked: Asked) => string) | undefined
-  return row?.(why, asked)
-}
-
 type Reason = { readonly host: string; readonly why: Words }
 
-const nextFor = (vm: string, { host, why }: Reason): { next?: string } => {
-  const next = wayOut(why, { vm, host })
-  return next === undefined ? {} : { next }
+function nextFor(vm: string, { host, why }: Reason): { next?: string } {
+  const row = typeof why === 'string' ? vmsThere : (REMEDIES[why.say] as typeof vmsThere | undefined)
+  return row === undefined ? {} : { next: row(why, { vm, host }) }
 }
 
 export function whyPinned(vm: { readonly name: string; readonly spec: string }): Failure | undefined {

@@ -4,10 +4,9 @@
  */
 import { imagesOf } from '../../protocols/disk-state.ts'
 import type { Epoch } from '../../protocols/epoch.ts'
-import type { ImageId, VmId } from '../../protocols/ids.ts'
+import type { VmId } from '../../protocols/ids.ts'
 import type { Cost } from '../../protocols/move/messages.ts'
 import { type Done, ok } from '../../protocols/outcome.ts'
-import type { WallTime } from '../../protocols/rate/schedule.ts'
 import type { Identity } from '../../storage/records.ts'
 import type { Agreement } from '../agreement/agreement.ts'
 import type { Jobs } from '../jobs/jobs.ts'
@@ -16,7 +15,6 @@ import { caughtUp } from '../api/raft-handlers.ts'
 import { recordMismatch, whyHomeUnproven, whySiteUnproven } from '../data-folder/grant-proof.ts'
 import { type Evidence, type LogPosition, UnconfirmedGrants } from '../data-folder/unconfirmed-grants.ts'
 import { Moves } from '../moving/moves.ts'
-import type { Pull } from '../images/downloads.ts'
 import type { Reference } from '../images/references.ts'
 import type { Observation } from '../observation/observation.ts'
 import type { Ports } from '../ports.ts'
@@ -29,16 +27,14 @@ import { Tasks } from '../base/tasks.ts'
 import { homeOf } from '../state/mesh.ts'
 import { isUnheard } from '../state/recovery.ts'
 import { deletedUnder, type SiteVm } from '../state/site.ts'
+import type { Images } from './images.ts'
+import type { NodeConfig } from '../config/node-config.ts'
 
 type Dependencies = {
   readonly agreement: Agreement
   readonly rpc: Rpc
   readonly jobs: Jobs
-  readonly wallTime: (ms: number) => WallTime
-  readonly pull: Pull
-  readonly discard: (images: readonly ImageId[]) => void
-  /** `done` when new images have their block lists, or that takes too long. */
-  readonly whenIndexed: (done: () => void) => void
+  readonly images: Pick<Images, 'pull' | 'retention' | 'whenIndexed'>
   /** Why the data folder may not be acted on; undefined when it may. */
   readonly mismatch: string | undefined
   /** Made after the guests, whose state it publishes. */
@@ -55,52 +51,48 @@ export class Guests {
   readonly vms: Vms
   readonly moves: Moves
   readonly presentation: GrantPresentation
-  readonly #userDataExtraction: UserDataExtraction
+  readonly userDataExtraction: UserDataExtraction
   readonly #identity: Identity
   readonly #ports: Ports
   readonly #deps: Dependencies
   readonly #proposals = new SingleFlight()
   readonly #tasks: Tasks
 
-  constructor(identity: Identity, ports: Ports, deps: Dependencies) {
+  constructor({ identity, limits }: NodeConfig, ports: Ports, deps: Dependencies) {
     this.#tasks = new Tasks(ports.clock)
     this.#identity = identity
     this.#ports = ports
     this.#deps = deps
     const { peer: self, site } = identity
-    const { agreement, discard, jobs, pull, rpc } = deps
-    const { clock, drivers, events, transport, userData } = ports
+    const { agreement, images, jobs, rpc } = deps
+    const { clock, userData } = ports
     this.unconfirmedGrants = new UnconfirmedGrants(ports.store, this.#evidence())
     this.vms = new Vms(this.#demands(), ports)
     this.moves = new Moves({
+      ...ports,
       self,
       site,
-      clock,
-      transport,
-      wallTime: deps.wallTime,
-      events,
-      drivers,
-      userData,
+      wallTime: limits.wallTime,
       agreement,
       rpc,
       jobs,
-      pull,
-      discard,
-      whenIndexed: deps.whenIndexed,
+      pull: images.pull,
+      discard: (unused) => images.retention.discard(unused),
+      whenIndexed: images.whenIndexed,
       vms: this.vms,
       whyUnconfirmed: (vm) => this.unconfirmedGrants.whyUnconfirmed(vm),
       whyCatchingUp: () => this.unconfirmedGrants.whyCatchingUp(),
-      caughtUp: (group, done) => caughtUp({ agreement, rpc: rpc, ports }, group, done),
+      caughtUp: (group, done) => caughtUp({ agreement, rpc, ports }, group, done),
     })
     this.presentation = new GrantPresentation(self, site, agreement, this.vms, this.unconfirmedGrants)
-    this.#userDataExtraction = new UserDataExtraction({ self, agreement, clock, userData, vms: this.vms })
+    this.userDataExtraction = new UserDataExtraction({ self, agreement, clock, userData, vms: this.vms })
   }
 
   /** `done` once the guests that run already are found, or their search is overdue. */
   start(done: () => void): void {
     this.vms.start(() => {
       this.#resumeMoves()
-      this.#userDataExtraction.start()
+      this.userDataExtraction.start()
     }, done)
   }
 
@@ -124,11 +116,6 @@ export class Guests {
     ]
   }
 
-  /** Called every few seconds. */
-  extractUserData(): void {
-    this.#userDataExtraction.update()
-  }
-
   /** Agreed state, or a guest, has changed. */
   update(): void {
     this.unconfirmedGrants.update()
@@ -145,7 +132,7 @@ export class Guests {
   }
 
   #demands(): Demands {
-    const { agreement, mismatch, pull } = this.#deps
+    const { agreement, images, mismatch } = this.#deps
     const { site } = agreement
     const { peer: self } = this.#identity
     return {
@@ -158,13 +145,15 @@ export class Guests {
       moveOutcome: (vm, m) => this.moves.outcomeOf(vm, m),
       isAbandoned: (vm, m) => this.moves.isAbandoned(vm, m),
       unmetDependency: (names) => names.find((name) => this.#isUnmet(name)),
-      fetch: (images, done, progressed) => {
+      fetch: (needed, done, progressed) => {
         let lastBytes = 0
         const onCost = ({ doneBytes, wireBytes }: Cost): void => {
           if (doneBytes + wireBytes !== lastBytes) progressed()
           lastBytes = doneBytes + wireBytes
         }
-        return pull({ images }, onCost, (outcome) => done(outcome.ok ? ok(undefined) : outcome))
+        return images.pull({ images: needed }, onCost, (outcome) =>
+          done(outcome.ok ? ok(undefined) : outcome),
+        )
       },
       blocked: () => mismatch ?? this.unconfirmedGrants.whyCatchingUp(),
       whyUnconfirmed: (vm) => this.unconfirmedGrants.whyUnconfirmed(vm),

@@ -48,6 +48,13 @@ export class Images {
     const { transport } = ports
     const siteOf = (peer: PeerId): string | undefined => agreement.mesh.state.peers[peer]?.site
     const isNear = (peer: PeerId): boolean => siteOf(peer) === site
+    // Of this site every peer, of other sites those that are connected: a question is no reason to dial over a WAN.
+    const neighbours = (): Neighbour[] => {
+      const connected = new Set(transport.connected())
+      return Object.values(agreement.mesh.state.peers)
+        .filter(({ id }) => id !== self && (connected.has(id) || isNear(id)))
+        .map(({ id, site: of }) => ({ peer: id, site: of, rttMs: transport.rttMs(id) }))
+    }
     const listing = ports.blocks && new ListUpkeep({ ...ports, ...ports.blocks })
     this.#listing = listing
     const blocks = ports.blocks && {
@@ -63,7 +70,7 @@ export class Images {
         imageStored: (image) => listing?.imageStored(image),
         reserveRoom: (image, contentBytes, done) => this.retention.reserveFor(image, contentBytes, done),
         siteOf,
-        neighbours: () => neighboursOf(site, neighbours(self, site, agreement, ports)),
+        neighbours: () => neighboursOf(site, neighbours()),
       },
       () => transport.connected().toSorted((a, b) => Number(isNear(b)) - Number(isNear(a))),
       isNear,
@@ -94,19 +101,4 @@ export class Images {
     this.publications.stop()
     this.downloads.stop()
   }
-}
-
-/** Of this site every peer, of other sites those that are connected: a question is no reason to dial over a WAN. */
-function neighbours(
-  self: PeerId,
-  ownSite: string,
-  { mesh }: Pick<Agreement, 'mesh'>,
-  { transport }: Pick<Ports, 'transport'>,
-): Neighbour[] {
-  const connected = new Set(transport.connected())
-  return Object.values(mesh.state.peers).flatMap(({ id, site }) =>
-    id !== self && (connected.has(id) || site === ownSite)
-      ? [{ peer: id, site, rttMs: transport.rttMs(id) }]
-      : [],
-  )
 }

@@ -1,5 +1,4 @@
 /** This peer among the peers of its mesh: which of them it knows, what they may ask and propose, and what it asks them. */
-import type { Failure } from '../../protocols/errors.ts'
 import type { Agreement } from '../agreement/agreement.ts'
 import { refusesEntry } from '../api/closed-guests.ts'
 import type { Context } from '../api/context.ts'
@@ -15,14 +14,11 @@ import type { Ports } from '../ports.ts'
 type Dependencies = {
   /** Made last; no operation is performed before. */
   readonly context: () => Context
-  /** Why this peer may change nothing; undefined when its data folder is in order. */
-  readonly refusal: Failure | undefined
+  /** Why the data folder may not be acted on; undefined when it may. */
+  readonly mismatch: string | undefined
+  readonly left: () => void
   /** Made after the network, because groups talk through it. */
   groups(): { readonly agreement: Agreement; siteOf(group: string): string | undefined }
-}
-
-type Events = {
-  left?(): void
 }
 
 export class Network {
@@ -31,13 +27,12 @@ export class Network {
   readonly permissions: Guard
   readonly rpc: PeerRequests
 
-  constructor(identity: Identity, ports: Ports, deps: Dependencies, events: Events) {
+  constructor(identity: Identity, ports: Ports, deps: Dependencies) {
+    const { mismatch: why } = deps
+    const refusal = why === undefined ? undefined : ({ code: 'DATA_MISMATCH', why } as const)
     const agreement = (): Agreement => deps.groups().agreement
     this.knownPeers = new KnownPeers(() => agreement().mesh.state.peers, ports)
-    this.removal = new Removal(identity, ports, () => ({
-      agreement: agreement(),
-      left: () => events.left?.(),
-    }))
+    this.removal = new Removal(identity, ports, () => agreement().mesh, deps.left)
     this.permissions = new Guard(identity.site, ports, () => ({
       mesh: agreement().mesh,
       site: agreement().site,
@@ -48,7 +43,7 @@ export class Network {
     }))
     this.rpc = new PeerRequests(
       ports.transport,
-      handlers(deps.context, () => deps.refusal ?? this.removal.failure()),
+      handlers(deps.context, () => refusal ?? this.removal.failure()),
       (...question) => this.permissions.question(...question),
       (failure) => agreement().explained(failure),
     )

@@ -12,18 +12,19 @@ import { describeClock } from '../base/clock-difference.ts'
 import type { Observation } from '../observation/observation.ts'
 import { updateJoinListener } from '../api/peers/join-tokens.ts'
 import { Tasks } from '../base/tasks.ts'
-import { RemovedHosts } from '../peers/removed-hosts.ts'
-import { SelfReport } from '../peers/self-report.ts'
+import { SingleFlight } from '../base/single-flight.ts'
+import { publishAddresses, publishCapacity } from '../peers/self-report.ts'
 import type { Ports } from '../ports.ts'
 import type { MeshCommand } from '../state/mesh-machine.ts'
 import type { Groups } from './groups.ts'
 import type { Guests } from './guests.ts'
 import type { Network } from './network.ts'
+import { isRemoved } from '../state/mesh.ts'
 
 type Parts = {
   readonly network: Pick<Network, 'knownPeers' | 'removal'>
   readonly groups: Pick<Groups, 'agreement' | 'reportLeaders' | 'updateGenerations'>
-  readonly guests: Pick<Guests, 'extractUserData' | 'update'>
+  readonly guests: Pick<Guests, 'update' | 'userDataExtraction'>
   readonly observation: Pick<Observation, 'clockAheadMs' | 'silent' | 'updateMembers'>
 }
 
@@ -43,8 +44,7 @@ export class Upkeep {
   readonly #parts: Parts
   readonly #changes: Changes
   readonly #limits: Limiting
-  readonly #selfReport: SelfReport
-  readonly #removedHosts: RemovedHosts
+  readonly #proposals = new SingleFlight()
   /** What of the mesh's state has changed since the last update; all of it at the start. */
   readonly #changed = { mesh: true, peers: true, tokens: true }
   #isClockOff = false
@@ -56,10 +56,7 @@ export class Upkeep {
     this.#ports = ports
     this.#parts = parts
     this.#changes = new Changes(config.identity, ports.events)
-    const { agreement } = parts.groups
     this.#limits = new Limiting(config.limits, (caps) => ports.transport.shape(caps))
-    this.#selfReport = new SelfReport(config, agreement, ports)
-    this.#removedHosts = new RemovedHosts(config.identity.peer, agreement)
   }
 
   start(): void {
@@ -90,19 +87,19 @@ export class Upkeep {
   }
 
   #tick(): void {
-    if (this.#parts.network.removal.failure() === undefined) this.#selfReport.update()
-    this.#parts.guests.extractUserData()
+    const { groups, guests, network, observation } = this.#parts
+    const { drivers, host, transport } = this.#ports
+    if (network.removal.failure() === undefined) {
+      publishAddresses(groups.agreement, transport)
+      publishCapacity(groups.agreement, this.#config, drivers.guests.accelerator)
+    }
+    guests.userDataExtraction.update()
     this.#updateLimits()
     this.#checkClock()
-    this.#report()
+    this.#changes.peers(groups.agreement.mesh.state, observation.silent)
+    this.#changes.disk(host)
     this.#updateJoinListener()
     this.changed()
-  }
-
-  #report(): void {
-    const { groups, observation } = this.#parts
-    this.#changes.peers(groups.agreement.mesh.state, observation.silent)
-    this.#changes.disk(this.#ports.host)
   }
 
   #followMesh(): void {
@@ -114,9 +111,18 @@ export class Upkeep {
       this.#updateLimits()
       network.removal.update()
     }
-    this.#removedHosts.update()
+    this.#dropRemovedHosts()
     if (peers) observation.updateMembers()
     if (tokens) this.#updateJoinListener()
+  }
+
+  /** The site's leader takes removed peers off its hosts. A removed peer keeps its own VMs, so it does not take itself off. */
+  #dropRemovedHosts(): void {
+    const { agreement } = this.#parts.groups
+    if (agreement.site.role !== 'leader') return
+    for (const host of Object.keys(agreement.site.state.hosts))
+      if (isRemoved(agreement.mesh.state, host) && host !== this.#config.identity.peer)
+        this.#proposals.run(host, (done) => agreement.proposeSite({ kind: 'host-leave', host }, done))
   }
 
   /** The join listener is open until the last token of this peer expires, for which there is no entry. */

@@ -5,12 +5,12 @@
  *
  *   admitted ─▶ known, allowed to connect, on disk       removed ─PARTING_MS─▶ neither known nor allowed; its record stays on disk
  */
+import { isDeepStrictEqual } from 'node:util'
 import type { Clock } from '../../protocols/clock.ts'
 import type { PeerId } from '../../protocols/ids.ts'
 import type { Transport } from '../../protocols/transport.ts'
-import { key } from '../../storage/keyspace.ts'
-import { knownPeer } from '../../storage/records.ts'
-import type { Op, Store } from '../../storage/store.ts'
+import { knownPeerOp, knownPeersIn } from '../../storage/records.ts'
+import type { Store } from '../../storage/store.ts'
 import { Tasks } from '../base/tasks.ts'
 import { admittedById } from '../state/mesh-index.ts'
 import type { MeshState } from '../state/mesh.ts'
@@ -38,10 +38,7 @@ export class KnownPeers {
     this.#tasks = new Tasks(ports.clock)
     this.#admitted = admitted
     this.#ports = ports
-    for (const [, value] of ports.store.recovered(key('peer'))) {
-      const { id, addresses } = knownPeer.decode(value)
-      this.#others.set(id, addresses)
-    }
+    for (const { id, addresses } of knownPeersIn(ports.store)) this.#others.set(id, addresses)
   }
 
   stop(): void {
@@ -74,7 +71,7 @@ export class KnownPeers {
     for (const { id, addresses } of Object.values(peers)) {
       const before = this.#addressesOf(id)
       this.#others.delete(id)
-      if (before !== undefined && isSame(before, addresses)) continue
+      if (isDeepStrictEqual(before, addresses)) continue
       this.#unwritten.add(id)
       this.#isAllowed = false
     }
@@ -107,15 +104,9 @@ export class KnownPeers {
     if (this.#unwritten.size === 0) return
     const written = [...this.#unwritten]
     this.#unwritten.clear()
-    const ops = written.map((id): Op => {
-      const value = knownPeer.encode({ id, addresses: [...(this.#addressesOf(id) ?? [])] })
-      return { kind: 'put', key: key('peer', id), value }
-    })
+    const ops = written.map((id) => knownPeerOp(id, this.#addressesOf(id) ?? []))
     this.#ports.store.write(ops, false, ({ ok }) => {
       if (!ok) for (const id of written) this.#unwritten.add(id)
     })
   }
 }
-
-const isSame = (one: Addresses, other: Addresses): boolean =>
-  one === other || (one.length === other.length && one.every((each, n) => each === other[n]))

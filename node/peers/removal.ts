@@ -17,16 +17,14 @@ import type { Transport } from '../../protocols/transport.ts'
 import type { Events } from '../events/event-log.ts'
 import { type Identity, leftOp } from '../../storage/records.ts'
 import type { Store } from '../../storage/store.ts'
-import type { Agreement } from '../agreement/agreement.ts'
 import type { MeshState } from '../state/mesh.ts'
+import type { Group } from '../raft/group.ts'
+import { nameOrId } from '../state/peer-names.ts'
 
+type Peers = Pick<MeshState, 'peers' | 'removed'>
 type Details = { readonly atMs: number; readonly by: string }
 
-type Dependencies = {
-  readonly agreement: Pick<Agreement, 'mesh'>
-  /** This peer has left by its own command, and that is on disk: it should stop. */
-  left(): void
-}
+type MeshLog = Pick<Group<MeshState, never>, 'state' | 'generation' | 'appliedIndex'>
 
 type Ports = {
   readonly clock: Clock
@@ -43,27 +41,24 @@ const isAhead = (one: Position, other: Position): boolean =>
 
 /** From this peer's log, or from a message of another peer whose log is newer. */
 export function removalOf(
-  { peers, removed = {} }: Pick<MeshState, 'peers' | 'removed'>,
+  mesh: Peers,
   self: PeerId,
   own: Position,
   message: Removed | undefined,
 ): Details | undefined {
-  const record = peers[self] === undefined ? removed[self] : undefined
-  if (record !== undefined) return { atMs: record.atMs, by: nameIn(peers, removed, record.by) }
+  const record = mesh.peers[self] === undefined ? mesh.removed?.[self] : undefined
+  if (record !== undefined) return { atMs: record.atMs, by: nameIn(mesh, record.by) }
   if (message === undefined || !isAhead(message, own)) return undefined
   return { atMs: message.atMs, by: message.by }
 }
 
 /** The message for each removed peer that tries to connect. */
-export function removalNotices(
-  { peers, removed = {} }: Pick<MeshState, 'peers' | 'removed'>,
-  position: Position,
-): ReadonlyMap<PeerId, Uint8Array> {
-  const parted = Object.values(removed).filter(({ id }) => peers[id] === undefined)
+export function removalNotices(mesh: Peers, position: Position): ReadonlyMap<PeerId, Uint8Array> {
+  const parted = Object.values(mesh.removed ?? {}).filter(({ id }) => mesh.peers[id] === undefined)
   return new Map(
     parted.map(({ id, atMs, by }) => [
       id,
-      removedMessage.encode({ ...position, atMs, by: nameIn(peers, removed, by) }),
+      removedMessage.encode({ ...position, atMs, by: nameIn(mesh, by) }),
     ]),
   )
 }
@@ -71,7 +66,8 @@ export function removalNotices(
 export class Removal {
   readonly #identity: Identity
   readonly #ports: Ports
-  readonly #deps: () => Dependencies
+  readonly #mesh: () => MeshLog
+  readonly #left: () => void
   /** The newest message that another peer refused a connection with. */
   #message: Removed | undefined
   /** `godwit leave` is in progress here. */
@@ -79,10 +75,12 @@ export class Removal {
   #isWritten = false
   #isReported = false
 
-  constructor(identity: Identity, ports: Ports, deps: () => Dependencies) {
+  /** `left`: this peer has left by its own command, and that is on disk: it should stop. */
+  constructor(identity: Identity, ports: Ports, mesh: () => MeshLog, left: () => void) {
     this.#identity = identity
     this.#ports = ports
-    this.#deps = deps
+    this.#mesh = mesh
+    this.#left = left
     ports.transport.serve(PROTOCOL, {
       frame: (_from, frame) => {
         const message = removedMessage.decode(frame)
@@ -120,8 +118,8 @@ export class Removal {
 
   /** The mesh's state has changed, or another peer has sent a message. */
   update(): void {
-    const { agreement } = this.#deps()
-    this.#ports.transport.part(PROTOCOL, removalNotices(agreement.mesh.state, positionOf(agreement)))
+    const mesh = this.#mesh()
+    this.#ports.transport.part(PROTOCOL, removalNotices(mesh.state, positionOf(mesh)))
     if (this.#details() === undefined) this.#isReported = false
     else if (this.#isLeaving) this.#leave()
     else this.#report()
@@ -132,7 +130,7 @@ export class Removal {
     if (this.#isWritten) return
     this.#isWritten = true
     const { clock, store } = this.#ports
-    store.write([leftOp(this.#identity.mesh, clock.wallMs())], true, () => this.#deps().left())
+    store.write([leftOp(this.#identity.mesh, clock.wallMs())], true, () => this.#left())
   }
 
   #report(): void {
@@ -143,18 +141,12 @@ export class Removal {
   }
 
   #details(): Details | undefined {
-    const { agreement } = this.#deps()
-    return removalOf(agreement.mesh.state, this.#identity.peer, positionOf(agreement), this.#message)
+    const mesh = this.#mesh()
+    return removalOf(mesh.state, this.#identity.peer, positionOf(mesh), this.#message)
   }
 }
 
-const positionOf = ({ mesh }: Pick<Agreement, 'mesh'>): Position => ({
-  generation: mesh.generation,
-  index: mesh.appliedIndex,
-})
+const positionOf = ({ appliedIndex: index, generation }: MeshLog): Position => ({ generation, index })
 
-const nameIn = (
-  peers: MeshState['peers'],
-  removed: NonNullable<MeshState['removed']>,
-  peer: PeerId | undefined,
-): string => (peer === undefined ? '' : (peers[peer]?.name ?? removed[peer]?.name ?? peer.slice(-8)))
+const nameIn = (mesh: Peers, peer: PeerId | undefined): string =>
+  peer === undefined ? '' : nameOrId(mesh, peer)

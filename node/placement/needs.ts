@@ -8,6 +8,7 @@ import type { Abilities } from '../../protocols/telemetry/messages.ts'
 import { BASE_MODEL, CPU_LEVELS } from '../vm/cpu-levels.ts'
 import type { VmSpec } from '../vm/spec.ts'
 import { keysOfNewer, specOf, unsupportedIn } from '../vm/stored-spec.ts'
+import { firstDefined } from '../base/collections.ts'
 
 type Need = (spec: VmSpec, has: Abilities) => Words | undefined
 
@@ -44,11 +45,7 @@ export function whyUnable(spec: string, has: Abilities | undefined): Words | und
     return key === undefined ? undefined : { say: 'not-announced', key }
   }
   const parsed = specOf({ spec })
-  for (const need of NEEDS) {
-    const why = need(parsed, has)
-    if (why !== undefined) return why
-  }
-  return undefined
+  return firstDefined(NEEDS, (need) => need(parsed, has))
 }
 
 /** The same on the host itself, which knows its own version. */

@@ -8,6 +8,7 @@ import type { PeerId } from '../../protocols/ids.ts'
 import type { Words } from '../../protocols/phrases.ts'
 import { CAPACITY } from '../state/capacity.ts'
 import { FILTERS, type Host, type PlaceRequest } from './filters.ts'
+import { compare, firstDefined } from '../base/collections.ts'
 
 type Reason = { readonly host: string; readonly why: Words }
 
@@ -18,12 +19,12 @@ export type Placement =
 
 export function place(request: PlaceRequest, hosts: readonly Host[]): Placement {
   const checked = hosts
-    .toSorted((a, b) => compareIds(a.id, b.id))
-    .map((host) => ({ host, refusal: refusalOf(request, host) }))
+    .toSorted((a, b) => compare(a.id, b.id))
+    .map((host) => ({ host, refusal: firstDefined(FILTERS, ({ refuse }) => refuse(host, request)) }))
   const [best] = checked
     .filter(({ refusal }) => refusal === undefined)
     .map(({ host }) => host)
-    .sort((a, b) => committedShare(a) - committedShare(b) || compareIds(a.id, b.id))
+    .sort((a, b) => committedShare(a) - committedShare(b))
   const reasons = checked.map(({ host, refusal }) => ({
     host: host.name,
     why: refusal ?? describeShare(host, host === best),
@@ -33,19 +34,7 @@ export function place(request: PlaceRequest, hosts: readonly Host[]): Placement 
 
 /** Why a VM cannot stay on its host with a changed spec. The log checks the capacity, in its order with the other checks. */
 export const whyNotStay = (request: PlaceRequest, host: Host): Words | undefined =>
-  refusalOf(
-    request,
-    host,
-    FILTERS.filter(({ name }) => !(name in CAPACITY)),
-  )
-
-function refusalOf(request: PlaceRequest, host: Host, filters = FILTERS): Words | undefined {
-  for (const { refuse } of filters) {
-    const refusal = refuse(host, request)
-    if (refusal !== undefined) return refusal
-  }
-  return undefined
-}
+  firstDefined(FILTERS, ({ name, refuse }) => (name in CAPACITY ? undefined : refuse(host, request)))
 
 function describeShare(host: Host, isChosen: boolean): string {
   const share = `${Math.round(committedShare(host) * 100)} % of its memory is committed`
@@ -54,5 +43,3 @@ function describeShare(host: Host, isChosen: boolean): string {
 
 const committedShare = ({ capacity, committed }: Host): number =>
   committed.memoryMiB / Math.max(1, capacity.memoryMiB)
-
-const compareIds = (a: PeerId, b: PeerId): number => (a < b ? -1 : a > b ? 1 : 0)

@@ -8,7 +8,6 @@
  */
 import type { Codec } from '../../protocols/codec.ts'
 import { GodwitError } from '../../protocols/errors.ts'
-import type { PeerId } from '../../protocols/ids.ts'
 import { SNAPSHOT_EVERY_ENTRIES } from '../../protocols/limits.ts'
 import {
   type Answered,
@@ -27,13 +26,14 @@ type Hooks<Command> = {
   feed(event: RaftEvent): void
   /** `applied` is undefined for Raft's own entries: a configuration change, or a leader's first entry. */
   applied(entry: Entry, applied: Answered<Command> | undefined): void
-  halted(): void
+  halted(level: number): void
 }
 
 export class AppliedState<State, Command> {
   readonly #machine: Machine<State, Command>
   readonly #snapshots: Codec<Envelope<State>>
-  #envelope: Envelope<State>
+  /** Only this class changes it. */
+  envelope: Envelope<State>
   /** The applied index. */
   index = 0
   #term = 0
@@ -52,9 +52,9 @@ export class AppliedState<State, Command> {
     const envelope = this.#decoded(snapshot.data)
     if (typeof envelope === 'number') {
       this.halted = envelope
-      this.#envelope = newEnvelope(machine.empty())
+      this.envelope = newEnvelope(machine.empty())
     } else {
-      this.#envelope = envelope
+      this.envelope = envelope
       this.#moveTo(snapshot)
     }
   }
@@ -71,44 +71,25 @@ export class AppliedState<State, Command> {
     const envelope = this.#decoded(snapshot.data)
     if (typeof envelope === 'number') return this.#halt(envelope)
     this.halted = undefined
-    this.#envelope = envelope
+    this.envelope = envelope
     this.#moveTo(snapshot)
     this.#applyTiming()
   }
 
   apply(entries: readonly Entry[]): void {
-    const { timing } = this
+    const { timing } = this.envelope
     for (const entry of entries) if (this.halted === undefined) this.#apply(entry)
     if (this.halted !== undefined) return
-    if (this.timing !== timing) this.#applyTiming()
+    if (this.envelope.timing !== timing) this.#applyTiming()
     this.#hooks.feed({ kind: 'applied', index: this.index })
     this.#compact()
-  }
-
-  get state(): State {
-    return this.#envelope.state
-  }
-
-  /** Undefined for an unknown session, or one that an older version opened. */
-  ownerOf(session: number): PeerId | undefined {
-    return this.#envelope.sessions.get(session)?.by
-  }
-
-  /** The agreed feature level. */
-  get level(): number {
-    return this.#envelope.level
-  }
-
-  /** The agreed timing; undefined while the defaults apply. */
-  get timing(): Envelope<State>['timing'] {
-    return this.#envelope.timing
   }
 
   /** The state as a snapshot. @throws GodwitError FRAME_TOO_LARGE */
   capture(): Snapshot {
     const { index } = this
     const configuration = this.#hooks.configuration()
-    return { index, term: this.#term, configuration, data: this.#snapshots.encode(this.#envelope) }
+    return { index, term: this.#term, configuration, data: this.#snapshots.encode(this.envelope) }
   }
 
   /** Undefined when the state is too large: the log then stays uncompacted, which only slows the next start down. */
@@ -147,9 +128,7 @@ export class AppliedState<State, Command> {
   #apply(entry: Entry): void {
     const { index, term, kind, data } = entry
     const isCommand = kind === 'normal' && data.length > 0
-    const applied = isCommand
-      ? applyEntry(this.#envelope, this.#machine, index, data, this.#known)
-      : undefined
+    const applied = isCommand ? applyEntry(this.envelope, this.#machine, index, data, this.#known) : undefined
     if (applied?.kind === 'unknown') return this.#halt(applied.level)
     this.index = index
     this.#term = term
@@ -159,12 +138,12 @@ export class AppliedState<State, Command> {
   #halt(level: number): void {
     this.halted = level
     this.#hooks.feed({ kind: 'halt' })
-    this.#hooks.halted()
+    this.#hooks.halted(level)
   }
 
   /** Passes the agreed timing to the core; the defaults apply until there is one. */
   #applyTiming(): void {
-    const { timing } = this
+    const { timing } = this.envelope
     if (timing !== undefined) this.#hooks.feed({ kind: 'timing', ...timing })
   }
 

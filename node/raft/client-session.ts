@@ -20,6 +20,7 @@ import type { Asked } from '../../protocols/raft/envelope.ts'
 import { spelled } from '../../protocols/phrases.ts'
 import type { RefusalWhy } from '../../protocols/raft/types.ts'
 import { Tasks } from '../base/tasks.ts'
+import { STOPPING } from './pending-requests.ts'
 
 /** Sends a request to the group's leader. A value is the group's answer; a failure means that there is none. */
 export type Reach = (asked: Asked, timeoutMs: number, done: Done<Outcome<unknown>>) => void
@@ -32,17 +33,16 @@ type Attempts = {
   readonly asked: () => Asked
   readonly done: Done<Outcome<unknown>>
   /** Why the last attempt failed that may have been carried out. */
-  unknown: Failure | undefined
+  unknown?: Failure
   /** Why the last attempt failed that was surely not carried out. */
-  refused: Failure | undefined
+  refused?: Failure
   /** Attempts that have not ended. */
   unanswered: number
   /** The number of the newest attempt; only its failure leads to another one. */
   turn: number
   /** The leader to which the newest attempt went. */
   leader: PeerId
-  timer: Timer | undefined
-  over: boolean
+  timer?: Timer
 }
 
 type Waiting = { readonly command: Uint8Array; readonly endMs: number; readonly done: Done<unknown> }
@@ -85,6 +85,7 @@ export class ClientSession {
   readonly #group: { readonly name: string; readonly leader: PeerId }
   readonly #clock: Clock
   readonly #reach: Reach
+  /** Those that have not ended. */
   readonly #attempts = new Set<Attempts>()
   #session: Session | undefined
   /** Commands that wait for a session. */
@@ -212,24 +213,13 @@ export class ClientSession {
   }
 
   #try(endMs: number, asked: () => Asked, done: Done<Outcome<unknown>>): void {
-    const attempts: Attempts = {
-      endMs,
-      asked,
-      done,
-      unknown: undefined,
-      refused: undefined,
-      unanswered: 0,
-      turn: 0,
-      leader: '',
-      timer: undefined,
-      over: false,
-    }
+    const attempts: Attempts = { endMs, asked, done, unanswered: 0, turn: 0, leader: '' }
     this.#attempts.add(attempts)
     this.#attempt(attempts)
   }
 
   #attempt(attempts: Attempts): void {
-    if (attempts.over) return
+    if (!this.#attempts.has(attempts)) return
     attempts.timer?.cancel()
     const turn = ++attempts.turn
     const leftMs = attempts.endMs - this.#clock.nowMs()
@@ -238,7 +228,7 @@ export class ClientSession {
     attempts.unanswered++
     this.#reach(attempts.asked(), Math.min(leftMs, ATTEMPT_MS), (outcome) => {
       attempts.unanswered--
-      if (attempts.over) return
+      if (!this.#attempts.has(attempts)) return
       if (outcome.ok) return this.#end(attempts, outcome)
       const { failure } = outcome
       if (isNotDone(failure)) attempts.refused = failure
@@ -266,7 +256,6 @@ export class ClientSession {
   }
 
   #end(attempts: Attempts, outcome: Outcome<Outcome<unknown>>): void {
-    attempts.over = true
     attempts.timer?.cancel()
     this.#attempts.delete(attempts)
     attempts.done(outcome)
@@ -276,8 +265,6 @@ export class ClientSession {
     return { code: 'PROPOSAL_DROPPED', group: this.#group.name, why: 'too many proposals wait' }
   }
 }
-
-const STOPPING: Failure = { code: 'STOPPING', peer: 'this peer' }
 
 /** The lowest open serial: serials are ascending, and a Set keeps their order. */
 function acknowledgedOf({ next, open }: Session): number {

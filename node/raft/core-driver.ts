@@ -9,7 +9,7 @@
 import type { Clock, Dice } from '../../protocols/clock.ts'
 import type { Failure } from '../../protocols/errors.ts'
 import type { PeerId } from '../../protocols/ids.ts'
-import { APPEND_BYTES_MAX } from '../../protocols/limits.ts'
+import { APPEND_BYTES_MAX, COMMIT_NOTE_MS } from '../../protocols/limits.ts'
 import { membersOf } from '../../protocols/raft/configuration.ts'
 import type { Timing } from '../../protocols/raft/envelope.ts'
 import { entryBytes } from '../../protocols/raft/log.ts'
@@ -18,9 +18,8 @@ import type { Message } from '../../protocols/raft/messages.ts'
 import { create, dueInTicks, type Raft, type Status, status, step } from '../../protocols/raft/raft.ts'
 import { successorOf } from '../../protocols/raft/stuck-leader.ts'
 import type { Proposal, RaftEffect, RaftEvent, Snapshot } from '../../protocols/raft/types.ts'
-import { type LogOwner, storeOps } from '../../storage/raft-log.ts'
+import { type LogOwner, storeOps, commitOp } from '../../storage/raft-log.ts'
 import type { Store } from '../../storage/store.ts'
-import { CommitNote } from './commit-note.ts'
 import { SoleVoterBackup } from './sole-voter-backup.ts'
 import { LogWriter } from './log-writer.ts'
 import { type Opened, supersede } from './open-log.ts'
@@ -54,8 +53,8 @@ type Hooks = {
   unwritable(failure: Failure): void
   /** The disk refuses the log, or accepts it again. */
   writabilityChanged(unwritable: Failure | undefined): void
-  /** The state; undefined when it is too large for a snapshot. */
   appliedIndex(): number
+  /** The state; undefined when it is too large for a snapshot. */
   capture(): Snapshot | undefined
 }
 
@@ -69,7 +68,8 @@ export class CoreDriver {
   readonly #tasks: Tasks
   readonly #writer: LogWriter
   readonly #backup: SoleVoterBackup
-  readonly #note: CommitNote
+  /** The newest commit index that was noted on disk. */
+  #notedIndex = 0
   /**
    * Events that the core has not taken yet. One event's effects cause only a few: two or three by the group itself, and
    * one for each answered client that asks again, of which there are PROPOSALS_MAX and READS_MAX at most.
@@ -118,12 +118,6 @@ export class CoreDriver {
       tasks: this.#tasks,
       at: () => ({ index: hooks.appliedIndex(), configuration: raft.configuration }),
       capture: () => hooks.capture(),
-    })
-    this.#note = new CommitNote(group, {
-      store,
-      tasks: this.#tasks,
-      appliedIndex: () => hooks.appliedIndex(),
-      written: () => raft.writing.handed.commit,
     })
     this.#ticker = new Ticker(clock, {
       due: () => dueInTicks(raft),
@@ -187,13 +181,13 @@ export class CoreDriver {
   /** Called when entries were applied: the notes on disk follow a little later. */
   scheduleNotes(): void {
     this.#backup.schedule()
-    this.#note.schedule()
+    this.#tasks.soon('commit note', COMMIT_NOTE_MS, () => this.#noteCommit())
   }
 
   /** Called before this peer stops. */
   writeNotes(): void {
     this.#backup.write()
-    this.#note.write()
+    this.#noteCommit()
   }
 
   /** Why the newest write failed; undefined once one succeeded. */
@@ -223,6 +217,17 @@ export class CoreDriver {
     // Asked for every peer again and again, while the configuration hardly ever changes.
     if (this.#peers.of !== members) this.#peers = { of: members, peers: new Set(members.map(peerOf)) }
     return this.#peers.peers.has(peer)
+  }
+
+  /**
+   * Lets a restarted peer know its newest state without a leader. Invariant: a noted index was applied here, so it is committed, and
+   * its entries were handed to the disk before the note.
+   */
+  #noteCommit(): void {
+    const index = this.#hooks.appliedIndex()
+    if (index <= Math.max(this.#notedIndex, this.raft.writing.handed.commit)) return
+    this.#notedIndex = index
+    this.#ports.store.write([commitOp(this.#group, index)], false, () => {})
   }
 
   #proposeGathered(): void {

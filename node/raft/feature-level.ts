@@ -16,13 +16,9 @@ export class GroupFeatureLevel {
 
   /**
    * `known`: the level of this version; simulations set others. `knownOutside`: what reachable followers know that are
-   * no members.
+   * not members.
    */
-  constructor(
-    group: Levelled,
-    known: number = FEATURE_LEVEL,
-    knownOutside: () => number = () => Number.POSITIVE_INFINITY,
-  ) {
+  constructor(group: Levelled, known = FEATURE_LEVEL, knownOutside: () => number = () => Infinity) {
     this.#group = group
     this.#known = known
     this.#knownOutside = knownOutside

@@ -9,10 +9,9 @@
  *
  * Long: one object for all that a peer does with a group.
  */
-import type { Codec } from '../../protocols/codec.ts'
 import { partsOf } from '../../protocols/epoch.ts'
 import type { Failure } from '../../protocols/errors.ts'
-import { FEATURE_LEVEL } from '../../protocols/features.ts'
+import { FEATURE_LEVEL, featureName, levelOf } from '../../protocols/features.ts'
 import type { PeerId } from '../../protocols/ids.ts'
 import { type Done, failed, ok, type Outcome } from '../../protocols/outcome.ts'
 import {
@@ -31,11 +30,11 @@ import type { ConfigurationChange, Entry, Role, Snapshot } from '../../protocols
 import { type Reason, quarantineReason } from '../../storage/raft-salvage.ts'
 import { Tasks } from '../base/tasks.ts'
 import { AppliedState } from './applied-state.ts'
-import { type Answer, PendingRequests } from './pending-requests.ts'
+import { type Answer, PendingRequests, STOPPING } from './pending-requests.ts'
 import { CoreDriver, type GroupPorts, type HostEffect } from './core-driver.ts'
-import type { Followable } from './log-followers.ts'
-import { featureOff, type Gated } from './feature-gate.ts'
 import { type Mend, openLog, type Opened } from './open-log.ts'
+import { lacking } from '../../protocols/raft/feature-level.ts'
+import type { View } from '../../protocols/follow/source.ts'
 
 export type GroupTerms<State> = {
   readonly name: string
@@ -60,13 +59,13 @@ export type GroupEvents<Command> = {
   role(role: Role, leader: PeerId): void
   /** The log was quarantined while this peer ran; `opened` says why. */
   quarantined(): void
-  /** The group is at a feature level that this version does not know; `halted` is that level. */
-  halted(): void
+  /** The group is at a feature level that this version does not know. */
+  halted(level: number): void
   /** The disk refuses the log, or accepts it again. */
   writabilityChanged(unwritable: Failure | undefined): void
 }
 
-export class Group<State, Command> implements Followable, Gated {
+export class Group<State, Command> {
   readonly name: string
   /** Feature level of this version. */
   readonly known: number
@@ -118,7 +117,7 @@ export class Group<State, Command> implements Followable, Gated {
       configuration: () => this.#log.raft.configuration,
       feed: (event) => this.#log.feed(event),
       applied: (entry, applied) => this.#answer(entry, applied),
-      halted: () => this.#events.halted(),
+      halted: (level) => this.#events.halted(level),
     })
     this.#log = this.#drive(found)
   }
@@ -170,10 +169,9 @@ export class Group<State, Command> implements Followable, Gated {
       group: this.name,
       generation: this.generation,
       from: this.member,
-      to,
     }
     const nothing = { index: 0, reject: false, rejectHint: 0, logTerm: 0 }
-    this.#ports.send({ kind: 'MsgAppResp', ...header, term: 0, ...nothing })
+    this.#ports.send({ kind: 'MsgAppResp', ...header, to, term: 0, ...nothing })
   }
 
   /** Replaces this log by that of another generation, or by another log of the same one. */
@@ -192,17 +190,17 @@ export class Group<State, Command> implements Followable, Gated {
 
   /** The state of the group's own state machine. */
   get state(): State {
-    return this.#state.state
+    return this.#state.envelope.state
   }
 
-  /** The peer that a session belongs to, where that is known. */
+  /** The peer that a session belongs to; undefined for an unknown session, or one that an older version opened. */
   ownerOf(session: number): PeerId | undefined {
-    return this.#state.ownerOf(session)
+    return this.#state.envelope.sessions.get(session)?.by
   }
 
   /** The agreed feature level. */
   get level(): number {
-    return this.#state.level
+    return this.#state.envelope.level
   }
 
   /** The group's feature level when this version does not know it; nothing more is applied then. */
@@ -210,14 +208,9 @@ export class Group<State, Command> implements Followable, Gated {
     return this.#state.halted
   }
 
-  /** The codec of the state machine's commands. */
-  get command(): Codec<Command> {
-    return this.#machine.command
-  }
-
   /** The agreed timing; undefined while the defaults apply. */
   get timing(): Timing | undefined {
-    return this.#state.timing
+    return this.#state.envelope.timing
   }
 
   /**
@@ -225,11 +218,20 @@ export class Group<State, Command> implements Followable, Gated {
    * NOT_LEADER and NO_LEADER come at once when this peer does not lead, OUTCOME_UNKNOWN when the next leader decides.
    */
   submit(asked: Asked, done: Done<Outcome<unknown>>): void {
-    const off = this.role === 'leader' ? featureOff(this, asked) : undefined
+    const off = this.role === 'leader' ? this.featureOff(asked) : undefined
     if (off !== undefined) return done(failed(off))
     const command = { ...asked, nowMs: this.#ports.clock.wallMs() } as EnvelopeCommand
     const { level } = this
     this.#ask(done, (token) => this.#log.propose({ token, data: envelopeCommand.encode(command, level) }))
+  }
+
+  /** Refuses a command that some member is too old to read (protocols/features.ts). */
+  featureOff(asked: Asked): Failure | undefined {
+    if (this.level >= this.known || asked.kind !== 'do') return undefined
+    const needed = levelOf(this.#machine.command, asked.command)
+    if (needed <= this.level) return undefined
+    const lacks = lacking(this.status(), needed).map(peerOf)
+    return { code: 'FEATURE_OFF', feature: featureName(needed), group: this.name, lacking: lacks }
   }
 
   change(change: ConfigurationChange, done: Done<void>): void {
@@ -246,7 +248,7 @@ export class Group<State, Command> implements Followable, Gated {
 
   /** Transfers leadership to a voter. Ok as soon as another member leads. */
   transfer(to: MemberId, done: Done<void>): void {
-    if (this.tasks.isStopped) return done(failed({ code: 'STOPPING', peer: 'this peer' }))
+    if (this.tasks.isStopped) return done(failed(STOPPING))
     this.#log.feed({ kind: 'transfer', token: this.#requests.transfer(to, done), to })
   }
 
@@ -257,7 +259,7 @@ export class Group<State, Command> implements Followable, Gated {
 
   /** Answers when the state of this leader holds everything that was acknowledged before the call. */
   read(done: Done<void>): void {
-    if (this.tasks.isStopped) return done(failed({ code: 'STOPPING', peer: 'this peer' }))
+    if (this.tasks.isStopped) return done(failed(STOPPING))
     this.#log.feed({ kind: 'read', token: this.#requests.read(done) })
   }
 
@@ -280,7 +282,7 @@ export class Group<State, Command> implements Followable, Gated {
   }
 
   /** The log, for peers that follow it. */
-  held(): ReturnType<Followable['held']> {
+  held(): Pick<View, 'generation' | 'log' | 'snapshot'> & { readonly term: number } {
     const { log, snapshot, term, config } = this.#log.raft
     return { generation: config.generation, log, snapshot, term }
   }
@@ -306,7 +308,7 @@ export class Group<State, Command> implements Followable, Gated {
     this.#events.role(this.role, leader)
   }
 
-  /** Takes committed entries from another peer's log. @returns Why they cannot be read, if so. */
+  /** Takes committed entries from another peer's log; known ones change nothing. @returns Why they cannot be read, if so. */
   learn(entries: readonly Entry[]): string | undefined {
     if (this.tasks.isStopped) return undefined
     const why = this.#state.refusalOf(entries)
@@ -330,7 +332,7 @@ export class Group<State, Command> implements Followable, Gated {
   }
 
   #ask(done: Answer, propose: (token: number) => void): void {
-    if (this.tasks.isStopped) return done(failed({ code: 'STOPPING', peer: 'this peer' }))
+    if (this.tasks.isStopped) return done(failed(STOPPING))
     const { unwritable } = this.#log
     if (unwritable !== undefined) return done(failed(unwritable))
     if (this.#requests.isFull)

@@ -11,10 +11,9 @@ import { votersOf } from '../../protocols/raft/configuration.ts'
 import { type Asked, envelopeCommand } from '../../protocols/raft/envelope.ts'
 import { peerOf } from '../../protocols/raft/member.ts'
 import type { Transport } from '../../protocols/transport.ts'
-import { featureOff, type Gated } from './feature-gate.ts'
 import type { Group } from './group.ts'
 
-type Requested = Gated & Pick<Group<unknown, never>, 'role' | 'leader' | 'submit'>
+type Requested = Pick<Group<unknown, never>, 'name' | 'role' | 'leader' | 'status' | 'featureOff' | 'submit'>
 
 type Ports = {
   readonly transport: Pick<Transport, 'self' | 'connected' | 'request'>
@@ -35,7 +34,7 @@ export function requestLeader(
   if (to === '' || to === transport.self || hops >= HOPS_MAX)
     return done(failed({ code: 'NO_LEADER', group: group.name, afterMs: 0 }))
   // A leader that runs an older version would take the newer fields for a damaged frame.
-  const off = featureOff(group, asked)
+  const off = group.featureOff(asked)
   if (off !== undefined) return done(failed(off))
   const command = envelopeCommand.encode({ ...asked, nowMs: 0 })
   const frame = proposal.encode({ group: group.name, command, hops: hops + 1 })

@@ -18,31 +18,17 @@ import * as source from '../../protocols/follow/source.ts'
 import type { PeerId } from '../../protocols/ids.ts'
 import { FOLLOW_AFTER_MS, FOLLOW_BEAT_MS } from '../../protocols/limits.ts'
 import { type Done, failed, ok } from '../../protocols/outcome.ts'
-import type { Entry, Snapshot } from '../../protocols/raft/types.ts'
 import { isUnknown } from '../../protocols/shape.ts'
 import type { Transport } from '../../protocols/transport.ts'
 import { Tasks } from '../base/tasks.ts'
+import { STOPPING } from './pending-requests.ts'
+import type { Group } from './group.ts'
 
-/** The part of a group that following needs. */
-export type Followable = {
-  readonly name: string
-  /** Set while this version cannot apply the log: the peer then neither follows nor serves it. */
-  readonly halted: number | undefined
-  /** The log itself. */
-  held(): Pick<source.View, 'generation' | 'log' | 'snapshot'> & { readonly term: number }
-  /** The leader, if this peer leads or hears from it. */
-  heardLeader(): PeerId
-  isMember(peer: PeerId): boolean
-  /**
-   * `learn` and `install` return why the data cannot be read, if so. Entries that the log has already change nothing.
-   */
-  learn(entries: readonly Entry[]): string | undefined
-  install(generation: number, snapshot: Snapshot): string | undefined
-  /** Whether a log of that generation must not replace this one. */
-  declines(generation: number): boolean
-  /** The leader as other peers report it. */
-  hint(leader: PeerId): void
-}
+/** A halted group is neither followed nor served. */
+type Followable = Pick<
+  Group<unknown, never>,
+  'name' | 'halted' | 'held' | 'heardLeader' | 'isMember' | 'learn' | 'install' | 'declines' | 'hint'
+>
 
 export type Knowledge = {
   /** Every peer that may have the group's log, and whether it is preferred: of this peer's site, or of the group's. */
@@ -296,7 +282,6 @@ const AGE_MS_MAX = 365 * 86_400_000
  */
 const RANK_MS_MIN = 250
 const RANK_MS_MAX = 2_000
-const STOPPING: Failure = { code: 'STOPPING', peer: 'this peer' }
 
 const isFinalRefusal = (failure: Failure): boolean => failure.code === 'FORBIDDEN' && failure.isFinal === true
 

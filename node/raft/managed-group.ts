@@ -7,7 +7,7 @@
  *   propose()           the client session retries until the leader, here or elsewhere, has answered
  */
 import type { Clock, Dice } from '../../protocols/clock.ts'
-import type { Failure } from '../../protocols/errors.ts'
+import { describeFailure } from '../../protocols/errors.ts'
 import type { PeerId } from '../../protocols/ids.ts'
 import { FOLLOW_ADRIFT_MS } from '../../protocols/limits.ts'
 import type { Done, Outcome } from '../../protocols/outcome.ts'
@@ -24,12 +24,15 @@ import { Group, type GroupTerms } from './group.ts'
 import { type Freshness, LastContact } from './last-contact.ts'
 import { requestLeader } from './leader-requests.ts'
 import { GroupTiming } from './timing.ts'
+import { describeHalt } from './open-log.ts'
+import type { Events } from '../events/event-log.ts'
 
 export type ManagedPorts = {
   readonly clock: Clock
   readonly dice: Dice
   readonly store: Store
   readonly transport: Transport
+  readonly events: Events
 }
 
 /** Of any group, as those see it that manage several. */
@@ -44,18 +47,14 @@ export type Dependencies = {
   maySend(group: string): boolean
   /** How old the state is, as reported by the peer from which the log is followed. */
   followedMs(group: string): number
-  /** At the leader: the newest feature level that all reachable followers know which are no members. */
+  /** At the leader: the newest feature level that all reachable followers know that are not members. */
   knownOutside(group: string): number
   /** Entries were applied, or the role or the leader has changed. */
   moved(group: string): void
   /** The group has another leader, or none, or this peer another role in it. */
   leaderChanged(group: string): void
   /** The group's log was quarantined while this peer ran. */
-  quarantined(group: AnyGroup): void
-  /** The group is at a feature level that this version does not know. */
-  halted(group: AnyGroup): void
-  /** This peer's disk refuses the group's log, or accepts it again. */
-  writabilityChanged(group: string, unwritable: Failure | undefined): void
+  quarantined(group: string): void
 }
 
 /** How soon a new voter, or one that has connected again, is ready for an election. */
@@ -78,7 +77,8 @@ export class ManagedGroup<State extends Recovering, Command> extends Group<State
     deps: Dependencies,
     changed: (command: Command | undefined) => void,
   ) {
-    const { clock } = ports
+    const { clock, events } = ports
+    const { name: group } = terms
     super(
       terms,
       machine,
@@ -86,12 +86,20 @@ export class ManagedGroup<State extends Recovering, Command> extends Group<State
       {
         applied: changed,
         restored: () => changed(undefined),
-        moved: () => deps.moved(terms.name),
+        moved: () => deps.moved(group),
         role: () => this.#leaderChanged(),
         // Deferred, because the group is in the middle of a step and must not be asked for another one.
-        quarantined: () => this.tasks.after(0, () => deps.quarantined(this)),
-        halted: () => this.tasks.after(0, () => deps.halted(this)),
-        writabilityChanged: (unwritable) => deps.writabilityChanged(terms.name, unwritable),
+        quarantined: () =>
+          this.tasks.after(0, () => {
+            this.#reportDamage()
+            deps.quarantined(group)
+          }),
+        halted: (level) =>
+          this.tasks.after(0, () => events.record('log-halted', { group, text: describeHalt(group, level) })),
+        writabilityChanged: (failure) =>
+          failure === undefined
+            ? events.record('log-writable', { group })
+            : events.record('log-unwritable', { group, why: describeFailure(failure) }),
       },
     )
     this.#ports = ports
@@ -102,6 +110,7 @@ export class ManagedGroup<State extends Recovering, Command> extends Group<State
     this.#session = new ClientSession(this, clock, (asked, timeoutMs, done) =>
       this.request(this.#signed(asked), { timeoutMs, hops: 0 }, done),
     )
+    this.#reportDamage()
   }
 
   override stop(): void {
@@ -179,6 +188,13 @@ export class ManagedGroup<State extends Recovering, Command> extends Group<State
     // What a candidate knows is newer than what other peers report: there may be no leader any more.
     const isCandidate = this.role === 'candidate' || this.role === 'pre-candidate'
     return { ageMs, stale: isCandidate || ageMs > FOLLOW_ADRIFT_MS || this.contact.missing().length > 0 }
+  }
+
+  #reportDamage(): void {
+    const { how, why } = this.opened
+    if (how === 'found' || how === 'new') return
+    const text = `the log of group ${this.name} is ${how}: ${why}`.slice(0, 500)
+    this.#ports.events.record('log-damaged', { group: this.name, text })
   }
 
   #send(message: Message): void {

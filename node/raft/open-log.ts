@@ -16,7 +16,7 @@
  */
 import type { Dice } from '../../protocols/clock.ts'
 import { nextGeneration, printGeneration } from '../../protocols/epoch.ts'
-import { GodwitError } from '../../protocols/errors.ts'
+import { GodwitError, failureOf } from '../../protocols/errors.ts'
 import { FEATURE_LEVEL } from '../../protocols/features.ts'
 import type { PeerId } from '../../protocols/ids.ts'
 import { changed } from '../../protocols/raft/confchange.ts'
@@ -65,12 +65,6 @@ export type Opened = {
   readonly why: string
 }
 
-/** For the journal and the log; undefined when the log was intact. */
-export function describeDamage(group: string, { how, why }: Pick<Opened, 'how' | 'why'>): string | undefined {
-  if (how === 'found' || how === 'new') return undefined
-  return `the log of group ${group} is ${how}: ${why}`.slice(0, 500)
-}
-
 /** For the journal, the log and `status`. */
 export const describeHalt = (group: string, level: number): string =>
   `group ${group} is at feature level ${level}, this godwit knows levels up to ${FEATURE_LEVEL}: it applies nothing more of it, ` +
@@ -116,17 +110,12 @@ function damaged<State, Command>(
   const aside = quarantineOps(store, group, reason)
   const mended = remains === undefined ? undefined : mend(terms, machine, remains)
   if (mended !== undefined) {
-    const { owner, recovered } = mended
-    const first = [...aside, ...initialOps(group, owner, recovered)]
-    return {
-      owner,
-      recovered,
-      first,
-      how: 'rebuilt',
-      why: `${why}; its newest entries are lost, and what this host's grants say was put in their place`,
-    }
+    const first = [...aside, ...initialOps(group, mended.owner, mended.recovered)]
+    const lost = "its newest entries are lost, and what this host's grants say was put in their place"
+    return { ...mended, first, how: 'rebuilt', why: `${why}; ${lost}` }
   }
-  const generation = remains?.owner.generation ?? generationOf(store, group)
+  const generation =
+    remains?.owner.generation ?? ifUndamaged(() => recoverOwner(store, group))?.generation ?? 0
   const then =
     remains === undefined
       ? `it comes back empty, and is filled by the others; if nobody else votes in it: ${without(group)}`
@@ -146,14 +135,12 @@ export function recoveredState<State, Command>(
   group: string,
   machine: Machine<State, Command>,
 ): State | undefined {
-  try {
+  return ifUndamaged(() => {
     const found = recover(store, group)
-    if (found === undefined) return undefined
-    return replayed(machine, found.snapshot, committedIn(recoverOwner(store, group), found).entries).state
-  } catch (error) {
-    if (error instanceof GodwitError && error.failure.code === 'DATA_CORRUPT') return undefined
-    throw error
-  }
+    return (
+      found && replayed(machine, found.snapshot, committedIn(recoverOwner(store, group), found).entries).state
+    )
+  })
 }
 
 /**
@@ -212,22 +199,22 @@ function mend<State, Command>(
   const generation = nextGeneration(owner.generation, dice)
   const state = mended(envelope.state, generation)
   if (state === undefined) return undefined
-  const { clockMs, timing, level } = envelope
   const member = memberOf(peer, newIncarnation(dice))
+  const next = { member, generation }
+  return { owner: next, recovered: firstLogOf(next, term + 1, machine, { ...envelope, state }) }
+}
+
+/** The log with which a new generation starts: a snapshot with one voter. It has no sessions: clients open new ones. */
+export function firstLogOf<State, Command>(
+  { generation, member }: LogOwner,
+  term: number,
+  machine: Machine<State, Command>,
+  { clockMs, level, state, timing }: Envelope<State>,
+): Recovered {
   const index = firstIndex(generation)
-  return {
-    owner: { member, generation },
-    recovered: {
-      hardState: { term: term + 1, vote: '', commit: index },
-      snapshot: {
-        index,
-        term: term + 1,
-        configuration: { ...NOBODY, voters: [member] },
-        data: envelopeCodec(machine).encode({ ...newEnvelope(state), clockMs, timing, level }),
-      },
-      entries: [],
-    },
-  }
+  const data = envelopeCodec(machine).encode({ ...newEnvelope(state), clockMs, timing, level })
+  const snapshot = { index, term, configuration: { ...NOBODY, voters: [member] }, data }
+  return { hardState: { term, vote: '', commit: index }, snapshot, entries: [] }
 }
 
 /**
@@ -260,10 +247,12 @@ function begun(
   return { owner, recovered, first: [...before, ...initialOps(group, owner, recovered)], ...said }
 }
 
-function generationOf(store: Store, group: string): number {
+/** Undefined when `read` finds damaged records: these must not prevent the recovery that replaces them. */
+export function ifUndamaged<T>(read: () => T): T | undefined {
   try {
-    return recoverOwner(store, group)?.generation ?? 0
-  } catch {
-    return 0
+    return read()
+  } catch (error) {
+    if (failureOf(error).code !== 'DATA_CORRUPT') throw error
+    return undefined
   }
 }

@@ -14,6 +14,8 @@ import type { Tasks } from '../base/tasks.ts'
 /** The core gives up a transfer after an election timeout; the new leader's first message may take a little longer. */
 const TRANSFER_MS = ELECTION_TICKS * TICK_MS + 500
 
+export const STOPPING: Failure = { code: 'STOPPING', peer: 'this peer' }
+
 export type Answer = Done<Outcome<unknown>>
 type Pending = { readonly term: number; readonly done: Answer }
 type EffectOf<K extends RaftEffect['kind']> = Extract<RaftEffect, { kind: K }>
@@ -71,7 +73,7 @@ export class PendingRequests {
     done?.(failed(refusal(this.#group, effect)))
   }
 
-  /** Another member leads. That ends every transfer, whoever the new leader is. */
+  /** Another member leads. That ends every transfer, also one to another member. */
   leaderChanged(): void {
     for (const done of takeAll(this.#transfers)) done(ok(undefined))
   }
@@ -107,7 +109,7 @@ export class PendingRequests {
   }
 
   stop(): void {
-    this.#refuseAll({ code: 'STOPPING', peer: 'this peer' }, unknown(this.#group, 'this peer stops'))
+    this.#refuseAll(STOPPING, unknown(this.#group, 'this peer stops'))
   }
 
   /** `failure` for requests that are in no log, `open` for proposals that may be in one. */

@@ -35,11 +35,16 @@ type Begun = RecordOf<typeof siteGeneration>
 
 type Registry = { generations?: Record<string, Registered> | undefined }
 
+/** Whether a record names that generation, started by that member. */
+export const isBegun =
+  (of: number, by: string) =>
+  (each: RecordOf<typeof begun>): boolean =>
+    each.generation === of && each.member === by
+
 export function register(state: Registry, command: Begun): Outcome<undefined> {
   const { site, siteName, generation: next, member: by, before } = command
   const known = state.generations?.[site]
-  const isSame = (each: { generation: number; member: string }): boolean =>
-    each.generation === next && each.member === by
+  const isSame = isBegun(next, by)
   if (known !== undefined && isSame(known)) return ok(undefined)
   if (known === undefined || (known.generation < next && before.includes(known.generation))) {
     const rivals = known?.rivals.filter((each) => each.generation !== next) ?? []

@@ -180,6 +180,11 @@ export function without<T>(all: ById<T>, id: string): ById<T> {
   return rest
 }
 
+/** After entries were lost, in one of which any of them may have been used. */
+export function revokeOpenTokens({ tokens }: MeshState): void {
+  for (const token of Object.values(tokens)) if (token.state === 'open') token.state = 'revoked'
+}
+
 /** By the clock of the peer that asks. */
 export const hasEnded = ({ expiresMs, isRevoked = false }: ViewerToken, nowMs: number): boolean =>
   isRevoked || (expiresMs > 0 && expiresMs <= nowMs)
@@ -207,6 +212,10 @@ export const siteNamed = (
   { sites }: Pick<MeshState, 'sites'>,
   siteName: string,
 ): MeshState['sites'][string] | undefined => sitesByName(sites).get(siteName)
+
+/** The id of the site whose group that is. */
+export const siteOfGroup = (mesh: Pick<MeshState, 'sites'>, group: string): string | undefined =>
+  siteNamed(mesh, group.slice('site/'.length))?.id
 
 export const peersOfSite = ({ peers }: Pick<MeshState, 'peers'>, site: string): PeerId[] =>
   admittedOf(peers, site)

@@ -7,6 +7,10 @@ type Mesh = Pick<MeshState, 'peers' | 'sites' | 'removed'>
 
 const byName = derived((peers: Mesh['peers']) => Map.groupBy(Object.values(peers), ({ name }) => name))
 
+/** The name within its site, or the end of the id of a peer that the mesh's log does not have. */
+export const nameOrId = ({ peers, removed }: Omit<Mesh, 'sites'>, id: PeerId): string =>
+  (peers[id] ?? removed?.[id])?.name ?? id.slice(-8)
+
 /** `site/name`; undefined for a peer that the mesh's log does not have. */
 export function fullName({ peers, removed, sites }: Mesh, id: PeerId): string | undefined {
   const peer = peers[id] ?? removed?.[id]

@@ -91,8 +91,8 @@ export const PEER_BUGS: readonly Bug[] = [
     edits: {
       'node/data-folder/binding-check.ts': [
         [
-          `if (typeof $result === 'string') return { kind: $result }`,
-          `if (typeof $result === 'string' || found.kind === 'mark') return { kind: 'bound' }`,
+          `if ($why !== undefined) return { kind: 'mismatch',`,
+          `if ($why !== undefined && found.kind !== 'mark') return { kind: 'mismatch',`,
         ],
       ],
     },

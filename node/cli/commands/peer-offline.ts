@@ -23,7 +23,7 @@ export const REPLACE: Command = {
 }
 
 async function replace(session: Session): Promise<number> {
-  const { prepareReplacement } = await import('../../data-folder/replace-offline.ts')
+  const { prepareReplacement } = await import('../../data-folder/offline.ts')
   const prepared = must(await prepareReplacement((await session.readConfig()).config))
   const { replacement } = prepared
   try {

@@ -25,6 +25,7 @@ function keeperOf(network: SimNetwork, index: 0 | 1): SiteCopies {
     dice: world.random(peer),
     store: new SimStore(world, peer, records),
     transport,
+    events: { record: () => {} },
   }
   const identity = {
     format: 1,
@@ -44,12 +45,10 @@ function keeperOf(network: SimNetwork, index: 0 | 1): SiteCopies {
     knownOutside: () => Infinity,
     moved: () => {},
     quarantined: () => {},
-    halted: () => {},
-    writabilityChanged: () => {},
     mayVote: () => true,
     refuses: () => undefined,
   })
-  const copies = new SiteCopies(identity, ports, () => ({
+  const copies = new SiteCopies(identity, ports, {
     agreement,
     own: { uplink: '', noVote: false, power: () => 'mains' },
     outranks: (_group, heard, own) => heard > own,
@@ -59,9 +58,8 @@ function keeperOf(network: SimNetwork, index: 0 | 1): SiteCopies {
       drop: () => {},
       followed: () => ({ source: '', ageMs: Infinity, isDismissed: false }),
     },
-    opened: () => {},
-    dropped: () => {},
-  }))
+    voters: { add: () => {}, drop: () => {} },
+  })
   transport.allow(new Map(PEERS.map((each) => [each, []])))
   agreement.start()
   copies.start()

@@ -5,7 +5,7 @@ import { describeFailure, nextStep } from '../../../protocols/errors.ts'
 import { specNamed } from '../../../simulator/operators.ts'
 import { FILTERS } from '../../../node/placement/filters.ts'
 import { specOf } from '../../../node/vm/stored-spec.ts'
-import { WAYS_OUT } from '../../../node/moving/remedies.ts'
+import { REMEDIES } from '../../../node/moving/remedies.ts'
 import { type Listener, parseForward, takes } from '../../../node/vm/forwards.ts'
 import { Mesh } from '../mesh.ts'
 
@@ -133,7 +133,7 @@ test('whatever keeps a VM from a host has a way out', (t) => {
   for (const { name, refuse } of FILTERS) {
     const why = refuse(host, request)
     // A row with a plain sentence says the way out in it.
-    if (typeof why === 'object') t.true(why.say in WAYS_OUT, name)
+    if (typeof why === 'object') t.true(why.say in REMEDIES, name)
   }
 })
 
