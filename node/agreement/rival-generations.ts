@@ -72,7 +72,7 @@ export function rivalsOf(
   const own = printGeneration(generation)
   if (registered !== undefined && isRival(registered, generation)) {
     const first = `${printGeneration(registered.generation)}, begun on ${who(registered.member)}`
-    return `${own} is a rival of ${first}, which the mesh has registered: it is put aside when that one is heard; if nobody has that one any more, stop this peer and godwit raft recover --group ${name}`
+    return `${own} is a rival of ${first}, which the mesh has registered: its log is quarantined when the registered one is heard; if no peer has that one any more, stop this peer and godwit raft recover --group ${name}`
   }
   const others = registered === undefined ? (rival === undefined ? [] : [rival]) : registered.rivals
   return others
@@ -80,8 +80,8 @@ export function rivalsOf(
     .map((each) => {
       const which = `${printGeneration(each.generation)}, begun on or heard from ${who(each.member)}`
       return registered === undefined
-        ? `${which}, is a rival of ${own}: the one that gives way puts its log aside when it hears the other`
-        : `${which}, is a rival of ${own}, which the mesh has registered: it gives way by itself, and what only it agreed on is lost`
+        ? `${which}, is a rival of ${own}: the one that gives way quarantines its log when it hears the other`
+        : `${which}, is a rival of ${own}, which the mesh has registered: it gives way automatically, and what only it agreed on is lost`
     })
     .join('; ')
 }

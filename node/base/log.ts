@@ -33,7 +33,7 @@ export function openLog(
       write(journal ? `<${PRIORITY[this.lastLevel] ?? 6}>${text}` : text)
     },
   }
-  const logger = pino(
+  return pino(
     {
       level,
       base: null,
@@ -45,15 +45,9 @@ export function openLog(
     },
     destination,
   )
-  return {
-    debug: (fields, text) => logger.debug(fields, text),
-    info: (fields, text) => logger.info(fields, text),
-    warn: (fields, text) => logger.warn(fields, text),
-    error: (fields, text) => logger.error(fields, text),
-  }
 }
 
-/** A log that says nothing, for tests and for commands that are no peer. */
+/** A log that says nothing, for tests and for commands that run no peer. */
 export const silentLog: Log = { debug: () => {}, info: () => {}, warn: () => {}, error: () => {} }
 
 /** JOURNAL_STREAM names the device and inode of journald's socket; a stderr that was redirected is another. */

@@ -84,10 +84,4 @@ const numberAfter = (text: string, key: string): number =>
   Number(new RegExp(`^${key}:\\s*(\\d+)`, 'm').exec(text)?.[1] ?? 0)
 
 /** Undefined when the process has ended, or belongs to another user. */
-async function read(path: string): Promise<string | undefined> {
-  try {
-    return await readFile(path, 'latin1')
-  } catch {
-    return undefined
-  }
-}
+const read = (path: string): Promise<string | undefined> => readFile(path, 'latin1').catch(() => undefined)

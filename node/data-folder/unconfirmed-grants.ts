@@ -40,8 +40,9 @@ import {
   replacedOp,
 } from '../../storage/records.ts'
 import type { Store } from '../../storage/store.ts'
+import { SingleFlight } from '../base/single-flight.ts'
+import type { GroupName } from '../state/genesis.ts'
 
-type GroupKind = 'mesh' | 'site'
 const GROUPS = ['site', 'mesh'] as const
 /** A position in the log of one generation. */
 export type LogPosition = { readonly generation: number; readonly index: number }
@@ -49,20 +50,20 @@ export type LogPosition = { readonly generation: number; readonly index: number 
 /** What the groups know, by which grants are confirmed. */
 export type Evidence = {
   /** How far this peer has applied the group's log. */
-  applied(group: GroupKind): LogPosition
+  applied(group: GroupName): LogPosition
   /** Asks the group's leader for a position that includes everything committed before this call. */
-  read(group: GroupKind, done: Done<LogPosition>): void
+  read(group: GroupName, done: Done<LogPosition>): void
   /**
    * Why the site's log does not confirm the grant of a VM. Undefined when the log places the VM here under the epoch of
    * the grant and no move is in progress, or when there is neither a record nor a grant.
    */
   unconfirmed(vm: string): string | undefined
   /** Why the group's record that a VM is here under `epoch` is no proof; undefined when it is. */
-  unproven(group: GroupKind, epoch: Epoch): string | undefined
+  unproven(group: GroupName, epoch: Epoch): string | undefined
   /** VMs that the site's log places here while a move of theirs is in progress. */
   moving(): string[]
   /** Whether the group's log contains every grant that this host ever took, and this host has them all. */
-  isComplete(group: GroupKind): boolean
+  isComplete(group: GroupName): boolean
   /** The peer may do something that it could not do before. */
   changed(): void
 }
@@ -73,8 +74,7 @@ export class UnconfirmedGrants {
   /** Undefined when the folder was never replaced; then nothing is restricted. */
   #replaced: Replaced | undefined
   readonly #vms: Set<string>
-  /** Asking and writes in progress. */
-  readonly #pending = new Set<GroupKind | 'moves'>()
+  readonly #pending = new SingleFlight()
 
   constructor(store: Store, evidence: Evidence) {
     this.#store = store
@@ -97,12 +97,12 @@ export class UnconfirmedGrants {
   }
 
   /** Why this host must not take a new grant from that record of a group; undefined when it may. */
-  whyUnproven(group: GroupKind, epoch: Epoch): string | undefined {
+  whyUnproven(group: GroupName, epoch: Epoch): string | undefined {
     return this.#replaced && this.#evidence.unproven(group, epoch)
   }
 
   /** Whether this host can know of every VM that it had taken before the group was recovered. */
-  knowsAll(group: GroupKind): boolean {
+  knowsAll(group: GroupName): boolean {
     return this.#replaced === undefined || this.#replaced.newest === true || this.#isComplete(group)
   }
 
@@ -115,11 +115,13 @@ export class UnconfirmedGrants {
   /** Called whenever the groups' states may have changed. */
   update(): void {
     if (this.#replaced === undefined) return
-    for (const group of GROUPS) if (!this.#hasFloor(group)) this.#readFloor(group)
+    for (const group of GROUPS)
+      if (!this.#hasFloor(group)) this.#pending.run(group, (done) => this.#readFloor(group, done))
     // Read again: a leader on this peer answers at once.
     const replaced = this.#replaced
     if (replaced === undefined || this.#groupBehind() !== undefined) return
-    if (replaced.moves !== 'doubted') return this.#addMoving(replaced)
+    if (replaced.moves !== 'doubted')
+      return this.#pending.run('moves', (done) => this.#addMoving(replaced, done))
     for (const group of GROUPS) if (!this.#isComplete(group)) this.#complete(group)
     const confirmed = [...this.#vms].filter((vm) => this.#evidence.unconfirmed(vm) === undefined)
     if (confirmed.length === 0) return
@@ -133,13 +135,11 @@ export class UnconfirmedGrants {
    * Runs once, before the peer acts on any VM. So every offer that this host has forgotten is among the moves known
    * now.
    */
-  #addMoving(replaced: Replaced): void {
-    if (this.#pending.has('moves')) return
-    this.#pending.add('moves')
+  #addMoving(replaced: Replaced, done: () => void): void {
     const moving = this.#evidence.moving()
     const next = { ...replaced, moves: 'doubted' as const }
     this.#store.write([replacedOp(next), ...moving.map(unconfirmedOp)], true, (outcome) => {
-      this.#pending.delete('moves')
+      done()
       if (!outcome.ok) return
       for (const vm of moving) this.#vms.add(vm)
       this.#replaced = next
@@ -147,11 +147,11 @@ export class UnconfirmedGrants {
     })
   }
 
-  #isComplete(group: GroupKind): boolean {
+  #isComplete(group: GroupName): boolean {
     return this.#replaced?.complete?.[group] === true
   }
 
-  #complete(group: GroupKind): void {
+  #complete(group: GroupName): void {
     const replaced = this.#replaced
     if (replaced === undefined || !this.#evidence.isComplete(group)) return
     const known = replaced.complete ?? { mesh: false, site: false }
@@ -161,7 +161,7 @@ export class UnconfirmedGrants {
   }
 
   /** A group whose log is not applied far enough. */
-  #groupBehind(): GroupKind | undefined {
+  #groupBehind(): GroupName | undefined {
     const floors = this.#replaced?.floors
     if (floors === undefined) return undefined
     return GROUPS.find(
@@ -170,7 +170,7 @@ export class UnconfirmedGrants {
   }
 
   /** Whether the position to reach is known, in the generation that this peer follows now. */
-  #hasFloor(group: GroupKind): boolean {
+  #hasFloor(group: GroupName): boolean {
     const { floors, generations } = this.#replaced as Replaced
     const { generation } = this.#evidence.applied(group)
     if (floors[group] === 0) return false
@@ -179,11 +179,9 @@ export class UnconfirmedGrants {
       : generations[group] === generation
   }
 
-  #readFloor(group: GroupKind): void {
-    if (this.#pending.has(group)) return
-    this.#pending.add(group)
+  #readFloor(group: GroupName, done: () => void): void {
     this.#evidence.read(group, (outcome) => {
-      this.#pending.delete(group)
+      done()
       const replaced = this.#replaced
       // While two generations of the group exist, the leader may be of the other one.
       const isSame = outcome.ok && outcome.value.generation === this.#evidence.applied(group).generation

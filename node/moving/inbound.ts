@@ -264,8 +264,8 @@ export class Inbound {
     const { mesh, site } = agreement
     const move = this.#scope === 'mesh' ? mesh.state.moves[vm] : site.state.vms[vm]?.move
     const begunIn = move?.m === m ? (move.generation ?? 0) : undefined
-    const isUntold = isUnheard(agreement[this.#scope].state, self) && begunIn !== this.#generation()
-    return isUntold || whyCatchingUp() !== undefined
+    const isUnreported = isUnheard(agreement[this.#scope].state, self) && begunIn !== this.#generation()
+    return isUnreported || whyCatchingUp() !== undefined
   }
 
   /** Makes the disks for an offer, and takes it. */

@@ -37,7 +37,6 @@ import { hasChanged, noteOf, resumedFrom } from './move-note.ts'
 import { roomiest, runningSpec } from './running-spec.ts'
 import { outcomeOf, raiseCommand, type Dependencies } from './outcome.ts'
 import { SingleFlight } from '../base/single-flight.ts'
-import type { Params } from '../rpc/operations.ts'
 import { followEngine } from './live-checks.ts'
 
 /** A move without progress for this long is withdrawn: most links are back sooner. */
@@ -383,15 +382,7 @@ export class Outbound {
       return done(failed({ code: 'MOVE_REFUSED', vm: name, why: 'no peer of that site is connected' }))
     }
     const bytes = base.reduce((sum, disk) => sum + disk.bytes, 0)
-    const params: Params<'move.reserve'> = {
-      m,
-      vm,
-      name,
-      spec: roomiest(spec, machine),
-      host: host === '' ? null : host,
-      epoch,
-      bytes,
-    }
+    const params = { m, vm, name, spec: roomiest(spec, machine), host: host || null, epoch, bytes }
     rpc.call(peer, 'move.reserve', params, (outcome) => {
       if (outcome.ok) this.#to.host = outcome.value.host
       done(outcome)
@@ -432,8 +423,7 @@ export class Outbound {
 
   /** Of the group whose log decides the move. */
   #generation(): number {
-    const { mesh, site } = this.#deps.agreement
-    return generationOf(this.source.scope === 'mesh' ? mesh.state : site.state)
+    return generationOf(this.#deps.agreement[this.source.scope].state)
   }
 
   /** The only generation in which the move can have been taken, for the log to check. */

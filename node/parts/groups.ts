@@ -168,7 +168,6 @@ export class Groups {
     const { mesh, site } = this.agreement
     const knowledge: ConstructorParameters<typeof LogFollowers>[2] = {
       peers: (group) => this.#sourcesOf(group),
-      isWide: (group) => group === mesh.name,
       mayFollow: (group, peer) =>
         this.backups.isSettled(group) && this.#deps.network.permissions.mayFollow(peer, this.#logOf(group)),
       speaksFor: (group) => group === site.name && site.role === 'leader' && this.backups.isSettled(group),

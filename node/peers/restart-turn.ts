@@ -287,7 +287,7 @@ export function sightOf({ status, peers, health, jobs, vms }: Answers): Sight {
 
 function faultOfGroup({ group, halted, stale }: GroupView): string[] {
   if (halted !== '') return [`${group}: ${halted}`]
-  return stale ? [`${group} has no leader in sight`] : []
+  return stale ? [`${group} has no reachable leader`] : []
 }
 
 /** A restart ends or delays a running job. A move that waits for its hour loses nothing, and another leader takes a plan over. */

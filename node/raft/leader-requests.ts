@@ -21,11 +21,14 @@ type Ports = {
   readonly nameOf: (peer: PeerId) => string
 }
 
-/** `hops`: how often the request was passed on before. A value is the group's answer; a failure, that there is none. */
+/** `hops`: how often the request was passed on before. */
+export type Route = { readonly timeoutMs: number; readonly hops: number }
+
+/** A value is the group's answer; a failure, that there is none. */
 export function requestLeader(
   group: Requested,
   asked: Asked,
-  { timeoutMs, hops }: { readonly timeoutMs: number; readonly hops: number },
+  { timeoutMs, hops }: Route,
   { transport, nameOf }: Ports,
   done: Done<Outcome<unknown>>,
 ): void {

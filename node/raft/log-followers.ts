@@ -32,9 +32,7 @@ type Followable = Pick<
 
 export type Knowledge = {
   /** Every peer that may have the group's log, and whether it is preferred: of this peer's site, or of the group's. */
-  peers(group: string): Iterable<readonly [peer: PeerId, near: boolean]>
-  /** Whether peers of other sites may have the log. */
-  isWide(group: string): boolean
+  peers(group: string): (readonly [peer: PeerId, near: boolean])[]
   /** Whether a peer may read the group's log from this peer. */
   mayFollow(group: string, peer: PeerId): boolean
   /** Whether this peer leads the group with a log that is known not to be from a backup. */
@@ -190,14 +188,10 @@ class LogFollower {
   #candidates(): Candidate[] {
     const { transport } = this.#ports
     const connected = new Set(transport.connected())
-    const wide = this.#knowledge.isWide(this.#group.name)
-    const candidates: Candidate[] = []
-    for (const [peer, near] of this.#knowledge.peers(this.#group.name)) {
+    return this.#knowledge.peers(this.#group.name).map(([peer, near]) => {
       const member = this.#group.isMember(peer)
-      if (!near && !member && !(wide && connected.has(peer))) continue
-      candidates.push({ peer, near, member, connected: connected.has(peer), rttMs: transport.rttMs(peer) })
-    }
-    return candidates
+      return { peer, near, member, connected: connected.has(peer), rttMs: transport.rttMs(peer) }
+    })
   }
 
   #feed(event: follower.Event): void {

@@ -22,7 +22,7 @@ import { ClientSession } from './client-session.ts'
 import { GroupFeatureLevel } from './feature-level.ts'
 import { Group, type GroupTerms } from './group.ts'
 import { type Freshness, LastContact } from './last-contact.ts'
-import { requestLeader } from './leader-requests.ts'
+import { requestLeader, type Route } from './leader-requests.ts'
 import { GroupTiming } from './timing.ts'
 import { describeHalt } from './open-log.ts'
 import type { Events } from '../events/event-log.ts'
@@ -35,7 +35,7 @@ export type ManagedPorts = {
   readonly events: Events
 }
 
-/** Of any group, as those see it that manage several. */
+/** A group of any kind, for code that manages several. */
 export type AnyGroup = ManagedGroup<Recovering, unknown>
 
 /** What a group needs from the rest of its peer, and tells it. */
@@ -129,11 +129,7 @@ export class ManagedGroup<State extends Recovering, Command> extends Group<State
   }
 
   /** Another peer's, or this peer's own: to the leader, if one is known. */
-  request(
-    asked: Asked,
-    route: { readonly timeoutMs: number; readonly hops: number },
-    done: Done<Outcome<unknown>>,
-  ): void {
+  request(asked: Asked, route: Route, done: Done<Outcome<unknown>>): void {
     const { nameOf } = this.#deps
     requestLeader(this, asked, route, { transport: this.#ports.transport, nameOf }, done)
   }

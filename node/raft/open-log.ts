@@ -3,7 +3,7 @@
  * its place. The result counts at once. Its first records go into the same batch as the log's first write, so they are
  * durable before any message that depends on them.
  *
- * A damaged log of several voters is quarantined: the other voters have its entries, and nobody counts on the new
+ * A damaged log of several voters is quarantined: the other voters have its entries, and no quorum counts the new
  * member's vote. A damaged log of a sole voter is rebuilt from its backup (storage/raft-salvage.ts):
  *
  *   no entry is missing   the same member continues, with the entries behind the backup

@@ -55,7 +55,7 @@ export class SoleVoterBackup {
     if (snapshot === undefined) return
     this.#backedUpIndex = snapshot.index
     this.#waitMs = COPY_MS * Math.max(1, Math.ceil(snapshot.data.length / MIB))
-    // Not synced by itself: the next synced write carries it, and an older backup does no harm.
+    // Not synced: the next synced write carries it, and an older backup does no harm.
     this.#ports.store.write([copyOp(this.#group, this.#owner, snapshot)], false, () => {})
   }
 

@@ -4,6 +4,9 @@
  * To add a command, write its row in a file of mesh-commands/ or site-commands/, and give it a level in protocols/features.ts. Codec,
  * permission check, recovery and docs/PROTOCOLS.md read the row. The order of `fields` is their order in the log.
  *
+ * The row cannot be the only place. Levels are one order that both groups share with features that are not commands, and the code that
+ * reports and raises them lies below node/.
+ *
  * Invariant: the same commands in the same order give the same state and answers in every version. test/fixtures/logs holds that.
  */
 import { codec } from '../../protocols/codec.ts'

@@ -26,10 +26,9 @@ export const foundingOps = (group: string, member: MemberId, voters: readonly Me
 
 /** The first records of a peer that founds its groups alone. */
 export const foundAlone = (groups: readonly string[], peer: PeerId, dice: Dice): Op[] =>
-  groups.flatMap((group) => {
-    const member = memberOf(peer, newIncarnation(dice))
-    return foundingOps(group, member, [member])
-  })
+  groups.flatMap((group) =>
+    firstMembers([peer], dice).flatMap((member) => foundingOps(group, member, [member])),
+  )
 
 /** Which of the two groups that this peer is in. */
 export type GroupName = 'mesh' | 'site'

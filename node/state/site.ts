@@ -42,6 +42,7 @@ import { named } from './move-offers.ts'
 import { planShape } from './plans.ts'
 import { generation, recovery } from './recovery.ts'
 import { disks, specText as spec, wanted } from './vm-spec.ts'
+import { derived } from './mesh-index.ts'
 
 /** A time by the group's agreed clock (protocols/raft/envelope.ts). */
 export const agreedMs = integer(0, 2 ** 52)
@@ -134,7 +135,7 @@ const stateShape = record({
   tombstones: optional(
     list(record({ vm: vmId, epoch, name: since(FORCED_DELETIONS, optional(name)) }), TOMBSTONES_MAX),
   ),
-  /** Peers of other sites that follow this log; they are no members. */
+  /** Peers of other sites that follow this log; they are not members. */
   copies: optional(list(peerId, COPIES)),
   /** Drains and batches of moves, by the id of their job. */
   plans: since(PLANS, optional(dictionary(planShape, PLAN_STEPS_KEPT))),
@@ -147,13 +148,11 @@ export const siteState = codec('site state', stateShape, STATE_BYTES_MAX)
 
 export const emptySite = (): SiteState => ({ hosts: {}, vms: {}, images: {}, reservations: {} })
 
-type Tombstones = NonNullable<SiteState['tombstones']>
-const deleted = new WeakMap<Tombstones, ReadonlyMap<string, Epoch>>()
+/** Each host looks up all its VMs every second, so there is an index. */
+const epochsByVm = derived(
+  (all: NonNullable<SiteState['tombstones']>) => new Map(all.map((each) => [each.vm, each.epoch])),
+)
 
-/** The epoch under which a VM was deleted here. Each host looks up all its VMs every second, so there is an index. */
-export function deletedUnder({ tombstones }: SiteState, vm: string): Epoch | undefined {
-  if (tombstones === undefined) return undefined
-  const index = deleted.get(tombstones) ?? new Map(tombstones.map((each) => [each.vm, each.epoch]))
-  deleted.set(tombstones, index)
-  return index.get(vm)
-}
+/** The epoch under which a VM was deleted here. */
+export const deletedUnder = ({ tombstones }: SiteState, vm: string): Epoch | undefined =>
+  tombstones && epochsByVm(tombstones).get(vm)

@@ -216,7 +216,7 @@ test('what a peer answers tells whether its site is whole', (t) => {
     [{ jobs: [job] }, 'move of web is in progress (job 7)'],
     [
       { status: { ...answers.status, groups: [group('mesh', { stale: true })] } },
-      'mesh has no leader in sight',
+      'mesh has no reachable leader',
     ],
   ]
   for (const [more, obstacle] of unwell) t.deepEqual(sightOf({ ...answers, ...more }).obstacles, [obstacle])
