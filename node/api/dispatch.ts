@@ -21,26 +21,23 @@ export function handlers(
   context: () => Context,
   refusal: () => Failure | undefined,
 ): Record<string, Handler> {
-  const unlessRefused =
-    (handler: Handler): Handler =>
-    (params, done, hops) => {
-      const failure = refusal()
-      if (failure === undefined) handler(params, done, hops)
-      else done(failed(failure))
-    }
   const handlerFor = (method: string, run: Run): Handler => {
-    if (!isMethod(method))
-      return unlessRefused((params, done, hops) => run(context(), { method, params, done, hops }))
-    const handler = handlerOf(context, method, OPERATIONS[method], run)
-    return OPERATIONS[method].changes ? unlessRefused(handler) : handler
+    const row = isMethod(method) ? OPERATIONS[method] : undefined
+    return (params, done, hops) => {
+      const failure = row?.changes === false ? undefined : refusal()
+      if (failure !== undefined) return done(failed(failure))
+      const call = { method, params, done, hops }
+      if (row === undefined) run(context(), call)
+      else perform(context(), row, run, call)
+    }
   }
   return Object.fromEntries(
     Object.entries<Run>(HANDLERS).map(([method, run]) => [method, handlerFor(method, run)]),
   )
 }
 
-function handlerOf(context: () => Context, method: string, row: Operation, answer: Run): Handler {
-  const run = (call: Call<never>): void => withEffect(context(), row, call, (own) => answer(context(), own))
+function perform(context: Context, row: Operation, answer: Run, asked: Call<never>): void {
+  const run = (call: Call<never>): void => withEffect(context, row, call, (own) => answer(context, own))
   const inCurrent = (call: Call<never>): void => {
     try {
       run(call)
@@ -48,12 +45,9 @@ function handlerOf(context: () => Context, method: string, row: Operation, answe
       const isMissing = error instanceof GodwitError && error.failure.code === 'NOT_FOUND'
       if (!isMissing || row.foundIn === undefined) throw error
       // It may have been created a moment ago, on any peer: this peer's copy of the log follows the leader's.
-      withCurrent(context(), row.foundIn, () => answering(call.done, () => run(call)))
+      withCurrent(context, row.foundIn, () => answering(call.done, () => run(call)))
     }
   }
-  return (params, done, hops) => {
-    const call = { method, params, done, hops }
-    if (row.passed === vmById) followVm(context(), call, inCurrent)
-    else inCurrent(call)
-  }
+  if (row.passed === vmById) followVm(context, asked, inCurrent)
+  else inCurrent(asked)
 }

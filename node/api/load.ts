@@ -85,30 +85,17 @@ export function loadViews(context: Context, loads: Loads): LoadView[] {
       stale: known === undefined ? peer.stale : ageMs > STALE_MS,
     }
   })
-  const byVm = new Map<VmId, { readonly known: Measured; readonly ageMs: number }>(
+  const byVm = new Map<VmId, Pick<LoadView, 'ageMs' | 'stale'> & { readonly known?: Measured }>(
     [...loads.values()].flatMap(({ ageMs, loads: each }) =>
-      Object.entries(each).map(([id, known]) => [id, { known, ageMs }] as const),
+      Object.entries(each).map(([id, known]) => [id, { known, ageMs, stale: ageMs > STALE_MS }] as const),
     ),
   )
   const vms = showVms(context)
     .filter(({ state }) => state !== 'stopped')
     .map((vm): LoadView => {
-      const load = byVm.get(vm.id)
       const { host, id, name, site, state } = vm
-      const ageMs = load?.ageMs ?? vm.ageMs
-      const stale = load === undefined ? vm.stale : ageMs > STALE_MS
-      return {
-        kind: 'vm',
-        id,
-        name,
-        site,
-        host,
-        state,
-        ...sizeOf(vm),
-        ...shown(load?.known ?? {}),
-        ageMs,
-        stale,
-      }
+      const { ageMs, known = {}, stale } = byVm.get(id) ?? { ageMs: vm.ageMs, stale: vm.stale }
+      return { kind: 'vm', id, name, site, host, state, ...sizeOf(vm), ...shown(known), ageMs, stale }
     })
   const byCpu = (a: LoadView, b: LoadView): number => (b.cpu ?? -1) * b.cpus - (a.cpu ?? -1) * a.cpus
   return [...hosts.toSorted(byCpu), ...vms.toSorted(byCpu)]

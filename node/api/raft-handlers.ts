@@ -145,10 +145,10 @@ function healthOf(context: Context, which: GroupName): HealthView[] {
   const group = agreement[which]
   const { configuration, progress, role, lastIndex } = group.status()
   const connected = new Set(ports.transport.connected())
-  const { ageMs, stale } = agreement[which].freshness()
+  const { ageMs, stale } = group.freshness()
   const leads = role === 'leader'
   // A voter that hangs stays connected for a while: what refuses writes is said here as well.
-  const missing = agreement[which].contact.missing()
+  const missing = group.contact.missing()
   const voters = new Set(votersOf(configuration))
   const ordered = membersOf(configuration).toSorted((a, b) => Number(voters.has(b)) - Number(voters.has(a)))
   const members = ordered.map((member): HealthView => {

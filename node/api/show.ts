@@ -176,7 +176,6 @@ export function showSites(context: Context): SiteView[] {
         }
       }
       const seen = observation.digest(id)
-      const ageMs = seen?.ageMs ?? 0
       return {
         ...base,
         vms: seen?.digest.vmsTotal ?? 0,
@@ -185,7 +184,7 @@ export function showSites(context: Context): SiteView[] {
         memoryCommittedMiB: seen?.digest.memoryCommittedMiB ?? 0,
         versions: seen?.digest.versions ?? [],
         reported: seen !== undefined,
-        ageMs,
+        ageMs: seen?.ageMs ?? 0,
         // All its peers were removed: nothing of it can change.
         stale: own.length > 0 && (seen?.stale ?? true),
       }

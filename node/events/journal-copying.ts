@@ -142,7 +142,7 @@ export class JournalCopying {
     })
   }
 
-  /** How long to wait before the next page; undefined if this keeper is none. */
+  /** How long to wait before the next page; undefined if the peer cannot keep the journal. */
   #answered(
     keeper: Keeper,
     page: Uint8Array | undefined,

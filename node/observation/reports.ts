@@ -19,7 +19,7 @@ export type Reports = {
   /** The digest before the newest, by site. */
   readonly earlierDigests: Map<string, Report>
 }
-/** A digest as it arrived. A compact one is opened when somebody wants to read it. */
+/** A digest as it arrived. A compact one is opened when it is first read. */
 type Report = Pick<Digest, 'author' | 'life' | 'sequence' | 'site' | 'term' | 'wallMs'> & {
   readonly everyMs: number
   readonly leaderless?: boolean

@@ -127,7 +127,7 @@ export const roundTripView = z.object({
 })
 
 export const problemView = z.object({
-  level: z.enum(['act', 'watch']).describe('act: to be done now; watch: it passes by itself, or can wait'),
+  level: z.enum(['act', 'watch']).describe('act: to be done now; watch: it needs no action, or can wait'),
   kind: z.string().describe('the same for all problems of this kind'),
   title: z.string(),
   text: z.string(),
@@ -476,7 +476,7 @@ export const eventView = z.object({
   copiedAt: z
     .string()
     .nullable()
-    .describe('for a peer that is out of sight: when its journal was last copied; later events are missing'),
+    .describe('for an unreachable peer: when its journal was last copied; later events are missing'),
   lateSeconds: z
     .number()
     .optional()
@@ -490,7 +490,7 @@ export const journalView = z.object({
   peerId: z.string(),
   site: z.string(),
   self: z.boolean(),
-  copiedAt: z.string().nullable().describe('null for the own journal, and for peers in sight'),
+  copiedAt: z.string().nullable().describe('null for this peer, and for connected ones'),
 })
 
 export const journalCheckView = journalView.extend({
@@ -683,7 +683,7 @@ export const statusView = z.object({
   http: z.string().describe('address of the status endpoint; empty if it is off'),
   httpReaders: z
     .enum(['nobody', 'this-host', 'everyone', 'tokens'])
-    .describe('who can read the status endpoint; everyone: whoever reaches its address'),
+    .describe('who can read the status endpoint; everyone: any client that reaches its address'),
   httpProblem: z.string().describe('what is wrong with the certificate of the status endpoint; or empty'),
   rootGuests: z
     .array(z.object({ name: z.string(), why: z.string() }))

@@ -43,7 +43,7 @@ function startImport(context: Context, params: Params<'image.import'>): string {
         space.release()
         const failure = stopped ?? outcome.failure
         const end = (): void => jobs.end(job, failure)
-        // Nothing was stored of a file that is no image.
+        // Nothing was stored of a file that is not an image.
         if (ports.chunks.bytes() === storeBytes) end()
         else cleanUp(context, path, failure, end)
       })

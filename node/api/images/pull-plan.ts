@@ -32,7 +32,10 @@ export const PULL_PLAN = {
   },
 } satisfies Handlers
 
-/** Bytes over the network for an image that another host has, from there or from nearer peers; of them, those of its manifest. `comparedBytes`: of the chunks of which only new blocks are sent. */
+/**
+ * Bytes over the network for an image that another host has, from there or from nearer peers; of them, those of its manifest.
+ * `comparedBytes`: of the chunks of which only new blocks are sent.
+ */
 export function costOfImage(
   context: Context,
   found: FoundImage,

@@ -163,7 +163,7 @@ export const MOVE_COST = {
     const add = (each: (typeof images)[number], next: () => void): void =>
       costOfImage(context, { ...each, name: '', site, dataBytes: 0 }, from, (cost) => {
         if (!cost.ok) return done(cost)
-        // Only a manifest that was fetched for the forecast is in nobody's use.
+        // Only a manifest that was fetched for the forecast has no other use.
         if (cost.value.manifestBytes > 0) discardLater(context, [each])
         sum.wireBytes += cost.value.wireBytes
         sum.unsureBytes += cost.value.unsureBytes

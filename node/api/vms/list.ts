@@ -62,7 +62,7 @@ export function showArriving(context: Context, { isHere, move, site }: ArrivingV
     labels,
     job: isHere ? '' : move.m,
     createdAt: createdAt(move.vm),
-    hostState: hostId === context.config.identity.peer ? 'alive' : hostState(context, hostId),
+    hostState: hostState(context, hostId),
     ageMs: stale ? Math.round(ageMs) : 0,
     stale,
   }
@@ -133,14 +133,13 @@ function whyLost({ deleting }: SiteVm, { name, state }: Host): string {
 
 function lookUp(context: Context, id: PeerId): Host {
   const { observation } = context
-  const here = id === context.config.identity.peer
   const seen = observation.sample(id)
   const byId = seen && vmsIn(seen.sample)
   const more = observation.moreVms(id)
   return {
     name: nameOfPeer(context, id),
-    state: here ? 'alive' : hostState(context, id),
-    here,
+    state: hostState(context, id),
+    here: id === context.config.identity.peer,
     reported(vm) {
       const sampled = byId?.get(vm)
       if (sampled !== undefined && seen !== undefined) return { ...sampled, ageMs: seen.ageMs }
@@ -150,14 +149,14 @@ function lookUp(context: Context, id: PeerId): Host {
   }
 }
 
-const hostState = ({ agreement, observation }: Context, id: PeerId): VmView['hostState'] =>
-  isRemoved(agreement.mesh.state, id) ? 'removed' : observation.peerState(id)
+function hostState({ agreement, config, observation }: Context, id: PeerId): VmView['hostState'] {
+  if (id === config.identity.peer) return 'alive'
+  return isRemoved(agreement.mesh.state, id) ? 'removed' : observation.peerState(id)
+}
 
 /** Whether a host of this site does not answer, as far as this peer sees. */
-export function isHostLost(context: Context, id: PeerId): boolean {
-  const state = id === context.config.identity.peer ? 'alive' : hostState(context, id)
-  return state !== 'alive' && state !== 'suspect'
-}
+export const isHostLost = (context: Context, id: PeerId): boolean =>
+  !['alive', 'suspect'].includes(hostState(context, id))
 
 /** VMs of other sites. A digest is newer than an answer, or names what the answer has as well. */
 function vmsElsewhere(context: Context): VmView[] {

@@ -43,7 +43,7 @@ function unavailable(
       ? refusal
       : 'was replaced, and waits for the logs of its groups'
   }
-  // This peer recovered the group from a backup. The other hosts follow it only if nobody leads the group that they know.
+  // This peer recovered the group from a backup. The other hosts follow it only if the group that they know has no leader.
   if (!succession.isSettled(agreement.site.name)) return 'does not follow the recovered group yet'
   if (refusal !== '') return refusal
   const state = observation.peerState(host)
