@@ -1,14 +1,14 @@
 /** Twin of the devices of guests: a console that says again what is typed, a shell, and logs of the simulated hypervisor. */
 import type { ConsoleWire, GuestPort, GuestVm } from '../node/drivers/guest-port.ts'
-import type { Guests } from '../node/drivers/guests.ts'
 import { type Done, failed, ok } from '../protocols/outcome.ts'
+import type { SimHypervisor } from './hypervisor.ts'
 import type { World } from './world.ts'
 
 const TURN_MS = 1
 
 export function simGuestAccess(
   world: World,
-  hypervisor: () => Guests,
+  hypervisor: () => SimHypervisor,
   failing: ReadonlySet<string>,
 ): GuestPort {
   const soon = (run: () => void): void => void world.after(TURN_MS, run)

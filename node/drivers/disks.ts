@@ -1,6 +1,6 @@
 /**
- * The part of a driver (driver.ts) that keeps the disks of this host's VMs, and the kept copies of VMs that have moved away. How it
- * stores them is its own business. Every implementation passes test/contracts/disks.ts.
+ * The part of a driver (driver.ts) that keeps the disks of this host's VMs, and the kept copies of VMs that have moved away. Each driver
+ * chooses how it stores them. Every implementation passes test/contracts/disks.ts.
  */
 import type { DiskImage, DiskState } from '../../protocols/disk-state.ts'
 import type { ImageId, VmId } from '../../protocols/ids.ts'

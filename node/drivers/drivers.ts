@@ -2,8 +2,9 @@
  * The drivers of this host, by name. A VM's spec names its driver; `guests`, `disks` and `access` pass each call to that one.
  *
  * Calls that delete go to every driver: after a restart this host may have what a cancelled move has made, and no spec for it.
- * Invariant: `inspect` fails if one driver fails. A list without that driver's guests would report them as stopped.
+ * Invariant: a VM whose driver cannot list its guests is reported as unknown. A list that only left it out would report it as stopped.
  */
+import { describeFailure } from '../../protocols/errors.ts'
 import type { VmId } from '../../protocols/ids.ts'
 import { type Done, failed, ok } from '../../protocols/outcome.ts'
 import { inOrder } from '../base/tasks.ts'
@@ -12,7 +13,7 @@ import { specOf } from '../vm/stored-spec.ts'
 import type { Disks } from './disks.ts'
 import type { Capture, Driver } from './driver.ts'
 import type { GuestConsole, GuestHealth, GuestPort } from './guest-port.ts'
-import type { Guests, Machine, MachineUsage } from './guests.ts'
+import type { Guests, Machine, MachineEvent, MachineUsage } from './guests.ts'
 
 /** A record, a grant or an offer. */
 type Stored = { readonly spec: string }
@@ -29,6 +30,7 @@ export class Drivers {
   readonly access: GuestPort
   readonly #byName: ReadonlyMap<string, Driver>
   readonly #nameIn: NameIn | undefined
+  #vms: ReadonlyMap<VmId, unknown> = new Map()
   #storedOf: (vm: VmId) => Stored | undefined = () => undefined
 
   /** @param nameIn The driver that a spec names. Specs have no key for that while QEMU is the only one. */
@@ -42,9 +44,15 @@ export class Drivers {
     this.access = routedAccess(this)
   }
 
-  /** Called once, by reconciliation: it knows the spec under which each VM is on this host. */
-  follow(storedOf: (vm: VmId) => Stored | undefined): void {
-    this.#storedOf = storedOf
+  /** Called once, by reconciliation: it knows the VMs of this host, and the spec under which each is here. */
+  follow<V>(vms: ReadonlyMap<VmId, V>, storedOf: (local: V) => Stored | undefined): void {
+    this.#vms = vms
+    this.#storedOf = (vm) => (vms.has(vm) ? storedOf(vms.get(vm) as V) : undefined)
+  }
+
+  /** The VMs for which a driver may have a guest: those that name it, and those that did when it made their disks. */
+  vmsOf(driver: Driver): VmId[] {
+    return [...this.#vms.keys()].filter((vm) => this.of(vm) === driver || driver.disks.has(vm))
   }
 
   of(vm: VmId): Driver {
@@ -72,6 +80,16 @@ export class Drivers {
 function routedGuests(drivers: Drivers): Guests {
   const all = drivers.all.map(({ guests }) => guests)
   const of = (vm: VmId): Guests => drivers.of(vm).guests
+  const handlers: ((event: MachineEvent) => void)[] = []
+  const inspect = (driver: Driver, done: Done<Machine[]>): void =>
+    driver.guests.inspect((outcome) => {
+      // The default driver may have a guest of any VM, also of one that this host has no spec for.
+      if (outcome.ok || driver === drivers.main) return done(outcome)
+      const why = describeFailure(outcome.failure)
+      for (const vm of drivers.vmsOf(driver))
+        handlers.forEach((handler) => handler({ kind: 'unknown', vm, why }))
+      done(ok([]))
+    })
   return {
     get accelerator() {
       return drivers.main.guests.accelerator
@@ -79,9 +97,12 @@ function routedGuests(drivers: Drivers): Guests {
     get lacksKvm() {
       return drivers.main.guests.lacksKvm === true
     },
-    inspect: (done) => inOrder(all, (each, next: Done<Machine[]>) => each.inspect(next), joined(done)),
+    inspect: (done) => inOrder(drivers.all, inspect, joined(done)),
     usage: (done) => inOrder(all, (each, next: Done<MachineUsage[]>) => each.usage(next), joined(done)),
-    onEvent: (handler) => all.forEach((each) => each.onEvent(handler)),
+    onEvent(handler) {
+      handlers.push(handler)
+      for (const each of all) each.onEvent(handler)
+    },
     kill: (vm, done) => inOrder(all, (each, next) => each.kill(vm, next), ended(done)),
     forget: (vm, done) => inOrder(all, (each, next) => each.forget(vm, next), ended(done)),
     start: (machine, done) => of(machine.vm).start(machine, done),
@@ -90,7 +111,6 @@ function routedGuests(drivers: Drivers): Guests {
     resume: (vm, done) => of(vm).resume(vm, done),
     wake: (vm, ...rest) => of(vm).wake(vm, ...rest),
     reset: (vm, done) => of(vm).reset(vm, done),
-    serialLog: (vm, ...rest) => of(vm).serialLog(vm, ...rest),
   }
 }
 

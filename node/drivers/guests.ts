@@ -5,12 +5,13 @@
 import type { VmId } from '../../protocols/ids.ts'
 import type { Epoch } from '../../protocols/epoch.ts'
 import type { Done } from '../../protocols/outcome.ts'
+import type { ProcessUsage } from '../base/processes.ts'
 import type { VmSpec } from '../vm/spec.ts'
 
 /** `held`: it has a guest's memory, and its CPUs do not run (guest-transfer.ts). */
-type MachineState = 'running' | 'paused' | 'held' | 'stopped'
+type MachineState = 'running' | 'paused' | 'held'
 
-/** Pauses that a guest keeps when it moves. `operator`: somebody typed `vm pause`. `asleep`: the guest has suspended itself. */
+/** Pauses that a guest keeps when it moves. `operator`: an operator has run `vm pause`. `asleep`: the guest has suspended itself. */
 export type KeptPause = 'operator' | 'asleep'
 
 /** Why a guest is paused. Once there is room on the disk, a `disk-full` guest is resumed by this peer. */
@@ -96,22 +97,14 @@ export type Guests<Handle = unknown> = {
   /** Restarts the guest as its reset button would, without a shutdown. ILLEGAL_STATE when none runs. */
   reset(vm: VmId, done: Done<void>): void
   onEvent(handler: (event: MachineEvent) => void): void
-  /** The newest `lines` lines of the guest's serial port, at most 64 KiB of text. */
-  serialLog(vm: VmId, lines: number, done: Done<string[]>): void
   /** CPU time, memory and disk traffic of each running guest. */
   usage(done: Done<MachineUsage[]>): void
   /** Deletes the logs and sockets of a guest that has ended. */
   forget(vm: VmId, done: Done<void>): void
 }
 
-export type MachineUsage = {
+export type MachineUsage = ProcessUsage & {
   readonly vm: VmId
-  readonly cpuSeconds: number
-  readonly memoryBytes: number
-  readonly diskReadBytes: number
-  readonly diskWrittenBytes: number
-  /** Time for which its threads waited for a CPU of the host. */
-  readonly waitedSeconds?: number
   /** Over its network cards on bridges; absent without one, since QEMU does not count the others. */
   readonly receivedBytes?: number
   readonly sentBytes?: number

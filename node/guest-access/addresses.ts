@@ -1,7 +1,6 @@
 /** Where a guest of this host can be reached, and what to type for that. */
 import type { VmId } from '../../protocols/ids.ts'
-import { type Done, ok } from '../../protocols/outcome.ts'
-import { type Forward, parseForward } from '../vm/forwards.ts'
+import { type Forward, forwardsOf } from '../vm/forwards.ts'
 import type { VmSpec } from '../vm/spec.ts'
 import type { GuestAddress, GuestPort } from '../drivers/guest-port.ts'
 import { macOf } from '../network/mac.ts'
@@ -11,7 +10,7 @@ export type GuestAddresses = {
   readonly addresses: GuestAddress[]
   /** Ports of the host that lead to the guest. */
   readonly forwards: Forward[]
-  /** Logs in to the guest; empty when no way is known. `USER` is an account in the guest. */
+  /** Logs in to the guest; empty when no address is known. `USER` is an account in the guest. */
   readonly ssh: string
 }
 
@@ -22,18 +21,15 @@ export function guestAddresses(
   port: GuestPort,
   { id, name, spec }: Guest,
   hostAddress: string,
-  done: Done<GuestAddresses>,
+  done: (found: GuestAddresses) => void,
 ): void {
-  const forwards = spec.nics
-    .flatMap((nic) => nic.forwards ?? [])
-    .flatMap((text) => parseForward(text) ?? [])
-    .map((forward) => ({ ...forward, address: forward.address || hostAddress }))
+  const forwards = forwardsOf(spec.nics).map((each) => ({ ...each, address: each.address || hostAddress }))
   const macs = spec.nics.flatMap((nic, index) =>
     nic.kind === 'bridge' ? [(nic.mac ?? macOf(id, index)).toLowerCase()] : [],
   )
   const end = (found: readonly GuestAddress[]): void => {
     const addresses = found.filter(({ address }) => !isLinkLocal(address)).toSorted(ipv4First)
-    done(ok({ addresses, forwards, ssh: sshLine(forwards, addresses) }))
+    done({ addresses, forwards, ssh: sshLine(forwards, addresses) })
   }
   if (macs.length === 0) return end([])
   port.addresses({ id, name }, macs, (outcome) => end(outcome.ok ? outcome.value : []))

@@ -6,17 +6,19 @@
  */
 import type { Clock } from '../../protocols/clock.ts'
 import { describeFailure } from '../../protocols/errors.ts'
-import { type Done, failed, ok, type Outcome } from '../../protocols/outcome.ts'
+import type { Outcome } from '../../protocols/outcome.ts'
 import { all, firstFound, orAfter } from '../base/tasks.ts'
-import { type Guest, guestAddresses } from './addresses.ts'
+import { type Guest, guestAddresses, type GuestAddresses } from './addresses.ts'
 import type { CommandResult, GuestPort, ServerAddress } from '../drivers/guest-port.ts'
+
+type Ports = { readonly clock: Clock; readonly guests: GuestPort }
 
 /** For each check, agents of busy guests included. */
 export const TRY_MS = 8_000
 
 export const isCommand = (check: string): boolean => !check.startsWith('tcp:')
 
-/** Undefined if it is no TCP check, or has no valid port. */
+/** Undefined if it is not a TCP check, or has no valid port. */
 function portOf(check: string): number | undefined {
   const port = Number(/^tcp:(\d{1,5})$/.exec(check)?.[1])
   return port >= 1 && port <= 65_535 ? port : undefined
@@ -42,7 +44,7 @@ const WORD = /[\p{L}\p{N}]+/gu
 
 /** `done` gets for each check why it failed, or an empty text. */
 export function tryChecks(
-  { clock, guests }: { readonly clock: Clock; readonly guests: GuestPort },
+  { clock, guests }: Ports,
   guest: Guest,
   checks: readonly string[],
   done: (results: string[]) => void,
@@ -55,19 +57,14 @@ export function tryChecks(
   all(checks, run, done)
 }
 
-function runCommand(
-  { clock, guests }: { readonly clock: Clock; readonly guests: GuestPort },
-  { id, name }: Guest,
-  text: string,
-  end: (why: string) => void,
-): void {
+function runCommand({ clock, guests }: Ports, guest: Guest, text: string, end: (why: string) => void): void {
   const late = (): void => {
     stop()
     end(`no answer within ${TRY_MS / 1_000} s`)
   }
   const finish = orAfter(clock, TRY_MS, late, end)
   const command = { path: '/bin/sh', args: ['-c', text], input: new Uint8Array(0) }
-  const stop = guests.run({ id, name }, command, (outcome) => finish(withoutCheck(whyFailed(outcome), text)))
+  const stop = guests.run(guest, command, (outcome) => finish(withoutCheck(whyFailed(outcome), text)))
 }
 
 function whyFailed(outcome: Outcome<CommandResult>): string {
@@ -87,15 +84,14 @@ const lastLine = (bytes: Uint8Array): string =>
     .slice(0, LINE_LENGTH_MAX)
 
 function connect(guests: GuestPort, guest: Guest, port: number, end: (why: string) => void): void {
-  serversOf(guests, guest, port, (found) => {
-    const servers = found.ok ? found.value : []
+  guestAddresses(guests, guest, '127.0.0.1', (found) => {
     let why = `no port of its host leads to port ${port}, and its agent reports no address`
     const attempt = (server: ServerAddress, next: (accepting: ServerAddress | undefined) => void): void =>
       guests.connect(guest, server, TRY_MS, (outcome) => {
         if (!outcome.ok) why = describeFailure(outcome.failure)
         next(outcome.ok ? server : undefined)
       })
-    firstFound(servers, attempt, (accepting) => end(accepting === undefined ? why : ''))
+    firstFound(serversOf(found, port), attempt, (accepting) => end(accepting === undefined ? why : ''))
   })
 }
 
@@ -103,14 +99,9 @@ function connect(guests: GuestPort, guest: Guest, port: number, end: (why: strin
 const ADDRESSES_MAX = 8
 
 /** A port forward where there is one, else the addresses that its agent reports. A host learns others only when the guest has sent something. */
-function serversOf(guests: GuestPort, guest: Guest, port: number, done: Done<ServerAddress[]>): void {
-  guestAddresses(guests, guest, '127.0.0.1', (outcome) => {
-    if (!outcome.ok) return done(failed(outcome.failure))
-    const { addresses, forwards } = outcome.value
-    const forward = forwards.find(({ guestPort, protocol }) => guestPort === port && protocol === 'tcp')
-    if (forward !== undefined)
-      return done(ok([{ address: forward.address, port: forward.port, isForward: true }]))
-    const reported = addresses.filter(({ source }) => source === 'agent').slice(0, ADDRESSES_MAX)
-    done(ok(reported.map(({ address }) => ({ address, port, isForward: false }))))
-  })
+function serversOf({ addresses, forwards }: GuestAddresses, port: number): ServerAddress[] {
+  const forward = forwards.find(({ guestPort, protocol }) => guestPort === port && protocol === 'tcp')
+  if (forward !== undefined) return [{ address: forward.address, port: forward.port, isForward: true }]
+  const reported = addresses.filter(({ source }) => source === 'agent').slice(0, ADDRESSES_MAX)
+  return reported.map(({ address }) => ({ address, port, isForward: false }))
 }

@@ -1,5 +1,5 @@
 /**
- * The serial console of one guest, for everybody who watches it. QEMU takes one connection, and a guest stands still when that one does
+ * The serial console of one guest, for all its watchers. QEMU takes one connection, and a guest hangs when that one does
  * not read: so the hub always reads, and gives each watcher what its link takes. A slow watcher misses output; the log has all of it.
  *
  * One watcher types: the first that may, until it leaves or another takes over.
@@ -162,10 +162,7 @@ export class ConsoleHub {
 
   #end(failure: Failure): void {
     if (this.#isClosed) return
-    for (const { stream } of this.#seats) {
-      stream.control({ kind: 'bye', failure: encodeFailure(failure) })
-      stream.close()
-    }
+    for (const { stream } of this.#seats) endWith(stream, failure)
     this.#seats = []
     this.#close()
   }
@@ -176,4 +173,10 @@ export class ConsoleHub {
     this.#wire?.close()
     this.#onEmpty()
   }
+}
+
+/** Closes a stream, and tells the operator why. */
+export function endWith(stream: GuestStream, failure: Failure): void {
+  stream.control({ kind: 'bye', failure: encodeFailure(failure) })
+  stream.close()
 }

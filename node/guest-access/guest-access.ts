@@ -1,5 +1,5 @@
 /**
- * The way into the guests of this host, for operators at any peer of the mesh. The operator's peer asks for a ticket as it asks for
+ * Access to the guests of this host, for operators at any peer of the mesh. The operator's peer asks for a ticket as it asks for
  * everything else (node/api/vms/access.ts), so the same rules and the same journal apply. With the ticket it opens a channel to the host,
  * which has the device.
  */
@@ -20,7 +20,7 @@ import type { Channel, Transport } from '../../protocols/transport.ts'
 import type { Events } from '../events/event-log.ts'
 import type { Guest } from './addresses.ts'
 import { isCommand, tryChecks } from './checks.ts'
-import { ConsoleHub, type Watcher } from './console-hub.ts'
+import { ConsoleHub, endWith, type Watcher } from './console-hub.ts'
 import type { GuestPort, GuestVm, Wire } from '../drivers/guest-port.ts'
 import { localChannels } from './local-channel.ts'
 import type { MovedLogs } from './moved-logs.ts'
@@ -48,7 +48,10 @@ export type GuestAccessPorts = {
   readonly newTicket: () => string
 }
 
-/** More than one host checks at a time. */
+/** Records what the operator does in the guest. */
+type Note = (does: string) => void
+
+/** More guests than a host checks at a time. */
 const GUESTS_NOTED_MAX = 64
 
 export class GuestAccess {
@@ -145,35 +148,28 @@ export class GuestAccess {
       return () => {}
     }
     const { visit } = found
-    const note = (does: string): void => {
-      const { id, name } = visit.vm
-      const who = [visit.by, visit.nameOf(from)].filter((each) => each !== '').join(' at ')
+    const who = [visit.by, visit.nameOf(from)].filter((each) => each !== '').join(' at ')
+    const { id, name } = visit.vm
+    const note: Note = (does) =>
       this.#ports.events.record('guest-entered', { vm: id, name, text: `${who} ${does} ${name}` })
-    }
     const stream =
       visit.kind === 'console'
-        ? this.#console(visit, from, channel, note)
+        ? this.#console(visit, who, channel, note)
         : visit.kind === 'screen'
           ? this.#screen(visit, channel, note)
           : this.#exec(visit, channel, note)
     return (frame) => stream.receive(frame)
   }
 
-  #console(
-    visit: Extract<Visit, { kind: 'console' }>,
-    from: PeerId,
-    channel: Channel,
-    note: (does: string) => void,
-  ): GuestStream {
-    const { vm, by, mayType, nameOf, takes } = visit
-    const stream: GuestStream = new GuestStream(linkOf(channel), {
+  #console(visit: Visit & { kind: 'console' }, name: string, channel: Channel, note: Note): GuestStream {
+    const { vm, mayType, takes } = visit
+    const stream: GuestStream = new GuestStream(channel, {
       data: (bytes) => hub.typed(watcher, bytes),
       drained: () => hub.pump(watcher),
       control: ({ kind }) => {
         if (kind === 'take') hub.take(watcher)
       },
     })
-    const name = by === '' ? nameOf(from) : `${by} at ${nameOf(from)}`
     const watcher: Watcher = { stream, name, mayType, takes, onTyped: () => note('types on the console of') }
     const hub = this.#hubs.get(vm.id) ?? this.#newHub(vm)
     channel.onClose(() => hub.leave(watcher))
@@ -189,10 +185,10 @@ export class GuestAccess {
     return hub
   }
 
-  #screen({ vm }: Visit, channel: Channel, note: (does: string) => void): GuestStream {
+  #screen({ vm }: Visit, channel: Channel, note: Note): GuestStream {
     let wire: Wire | undefined
     let unused = 0
-    const stream: GuestStream = new GuestStream(linkOf(channel), {
+    const stream: GuestStream = new GuestStream(channel, {
       data: (bytes) => {
         if (wire?.write(bytes) === true) stream.used(bytes.length)
         else unused += bytes.length
@@ -205,7 +201,7 @@ export class GuestAccess {
       wire?.close()
     })
     this.guests.screen(vm, (outcome) => {
-      if (!outcome.ok) return leave(stream, outcome.failure)
+      if (!outcome.ok) return endWith(stream, outcome.failure)
       if (isClosed) return outcome.value.close()
       wire = outcome.value
       note('opens the screen of')
@@ -222,16 +218,11 @@ export class GuestAccess {
   }
 
   /** The agent takes standard input as a whole, so the command starts when that has ended. */
-  #exec(
-    visit: Extract<Visit, { kind: 'exec' }>,
-    channel: Channel,
-    note: (does: string) => void,
-  ): GuestStream {
-    const { vm, path, args } = visit
+  #exec({ vm, path, args }: Visit & { kind: 'exec' }, channel: Channel, note: Note): GuestStream {
     const input: Uint8Array[] = []
     let inputBytes = 0
     let stop = (): void => {}
-    const stream: GuestStream = new GuestStream(linkOf(channel), {
+    const stream: GuestStream = new GuestStream(channel, {
       data: (bytes) => {
         inputBytes += bytes.length
         // The command line checks it before.
@@ -243,7 +234,7 @@ export class GuestAccess {
         note(`runs ${path.slice(0, 100)} in`)
         const command = { path, args, input: Buffer.concat(input) }
         stop = this.guests.run(vm, command, (outcome) => {
-          if (!outcome.ok) return leave(stream, outcome.failure)
+          if (!outcome.ok) return endWith(stream, outcome.failure)
           const { code, errors, isCut, output, signal } = outcome.value
           stream.write(output)
           stream.write(errors, true)
@@ -254,14 +245,4 @@ export class GuestAccess {
     channel.onClose(() => stop())
     return stream
   }
-}
-
-const linkOf = (channel: Channel) => ({
-  send: (frame: Uint8Array) => void channel.send(frame),
-  close: () => channel.close(),
-})
-
-function leave(stream: GuestStream, failure: Failure): void {
-  stream.control({ kind: 'bye', failure: encodeFailure(failure) })
-  stream.close()
 }

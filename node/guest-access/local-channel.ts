@@ -3,85 +3,51 @@ import type { Clock } from '../../protocols/clock.ts'
 import type { PeerId } from '../../protocols/ids.ts'
 import type { Channel } from '../../protocols/transport.ts'
 
-export function localChannels(self: PeerId, clock: Pick<Clock, 'after'>): [Channel, Channel] {
-  const one = new LocalChannel(self, clock)
-  const other = new LocalChannel(self, clock)
-  one.other = other
-  other.other = one
-  return [one, other]
+/** One direction. `early`: frames from before there was a handler. */
+type Pipe = {
+  readonly early: Uint8Array[]
+  onFrame?: (frame: Uint8Array) => void
+  sent: number
+  received: number
 }
 
-class LocalChannel implements Channel {
-  readonly peer: PeerId
-  readonly #clock: Pick<Clock, 'after'>
-  other: LocalChannel | undefined
-  #onFrame: ((frame: Uint8Array) => void) | undefined
-  /** Frames from before there was a handler. */
-  #early: Uint8Array[] = []
-  readonly #closeHandlers: (() => void)[] = []
-  #isClosed = false
-  #sent = 0
-  #received = 0
-
-  constructor(peer: PeerId, clock: Pick<Clock, 'after'>) {
-    this.peer = peer
-    this.#clock = clock
+export function localChannels(peer: PeerId, clock: Pick<Clock, 'after'>): [Channel, Channel] {
+  const closeHandlers: (() => void)[] = []
+  let isClosed = false
+  const ended = (): void => {
+    isClosed = true
+    for (const handler of closeHandlers.splice(0)) handler()
   }
-
-  send(head: Uint8Array, payload: Uint8Array = new Uint8Array(0)): boolean {
-    if (this.#isClosed) return false
-    const frame = new Uint8Array(head.length + payload.length)
-    frame.set(head)
-    frame.set(payload, head.length)
-    this.#sent += frame.length
-    this.#clock.after(0, () => this.other?.receive(frame))
-    return true
+  const deliver = (pipe: Pipe, frame: Uint8Array): void => {
+    if (isClosed) return
+    pipe.received += frame.length
+    if (pipe.onFrame === undefined) pipe.early.push(frame)
+    else pipe.onFrame(frame)
   }
-
-  receive(frame: Uint8Array): void {
-    if (this.#isClosed) return
-    this.#received += frame.length
-    if (this.#onFrame === undefined) this.#early.push(frame)
-    else this.#onFrame(frame)
-  }
-
-  onFrame(handler: (frame: Uint8Array) => void): void {
-    this.#onFrame = handler
-    for (const frame of this.#early.splice(0)) handler(frame)
-  }
-
-  /** It never fills: both ends acknowledge what they have used. */
-  onDrain(): void {}
-
-  onClose(handler: () => void): void {
-    this.#closeHandlers.push(handler)
-  }
-
-  close(): void {
+  const channel = (incoming: Pipe, outgoing: Pipe): Channel => ({
+    peer,
+    send(head, payload = new Uint8Array(0)) {
+      if (isClosed) return false
+      const frame = new Uint8Array(Buffer.concat([head, payload]))
+      outgoing.sent += frame.length
+      clock.after(0, () => deliver(outgoing, frame))
+      return true
+    },
+    onFrame(handler) {
+      incoming.onFrame = handler
+      for (const frame of incoming.early.splice(0)) handler(frame)
+    },
+    // It never fills: both ends acknowledge what they have used.
+    onDrain: () => {},
+    onClose: (handler) => void closeHandlers.push(handler),
     // After the frames that were sent before.
-    this.#clock.after(0, () => {
-      this.ended()
-      this.other?.ended()
-    })
-  }
-
-  ended(): void {
-    if (this.#isClosed) return
-    this.#isClosed = true
-    for (const handler of this.#closeHandlers.splice(0)) handler()
-  }
-
-  limit(): void {}
-
-  sentBytes(): number {
-    return this.#sent
-  }
-
-  receivedBytes(): number {
-    return this.#received
-  }
-
-  arrivingBytes(): number {
-    return 0
-  }
+    close: () => void clock.after(0, ended),
+    limit: () => {},
+    sentBytes: () => outgoing.sent,
+    receivedBytes: () => incoming.received,
+    arrivingBytes: () => 0,
+  })
+  const newPipe = (): Pipe => ({ early: [], sent: 0, received: 0 })
+  const [there, back] = [newPipe(), newPipe()]
+  return [channel(back, there), channel(there, back)]
 }

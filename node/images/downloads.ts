@@ -37,20 +37,6 @@ export class Downloads {
     this.speeds = new LinkSpeeds(ports)
   }
 
-  #start(request: DownloadRequest): { cancel(): void } {
-    const { clock } = this.#ports
-    const startedMs = clock.nowMs()
-    return this.#swarm.download({
-      ...request,
-      done: (outcome) => {
-        // A limit says nothing about the link.
-        if (outcome.ok && request.bytesPerSecond === undefined)
-          this.speeds.note(outcome.value.report, clock.nowMs() - startedMs)
-        request.done(outcome)
-      },
-    })
-  }
-
   /** Several images, one after the other. Their costs are added up. */
   readonly pull: Pull = ({ images, holders = [], bytesPerSecond, isUrgent }, onCost, done) => {
     const totalBytes = images.reduce((sum, { bytes }) => sum + bytes, 0)
@@ -61,13 +47,8 @@ export class Downloads {
         cost = addProgress(cost, { ...NO_COST, doneBytes: image.bytes, totalBytes: image.bytes })
         return this.#ports.manifests.put(BLANK, next)
       }
-      const download = this.#start({
-        image: image.image,
-        ...(image.only && { only: image.only }),
-        sources: [...holders, ...this.#sources().filter((peer) => !holders.includes(peer))],
-        bytesPerSecond,
-        isUrgent,
-        isSameSite: this.#isSameSite,
+      const terms = { sources: holders, bytesPerSecond, isUrgent, ...(image.only && { only: image.only }) }
+      const download = this.download(image.image, terms, {
         onProgress: (progress) => onCost(addProgress(cost, progress)),
         done: (outcome) => {
           if (!outcome.ok) return next(outcome)
@@ -87,12 +68,23 @@ export class Downloads {
   /** One image, from `sources` first; with `exclusive` from no other peer. */
   readonly download = (
     image: ImageId,
-    { sources, ...terms }: Pick<DownloadRequest, 'sources' | 'exclusive' | 'only' | 'bytesPerSecond'>,
+    {
+      sources,
+      ...terms
+    }: Pick<DownloadRequest, 'sources' | 'exclusive' | 'only' | 'bytesPerSecond' | 'isUrgent'>,
     on: Pick<DownloadRequest, 'onProgress' | 'done'>,
   ): { cancel(): void } => {
     const others = terms.exclusive === true ? [] : this.#sources().filter((peer) => !sources.includes(peer))
-    const request = { image, ...terms, sources: [...sources, ...others], isSameSite: this.#isSameSite, ...on }
-    return this.#start(request)
+    const { clock } = this.#ports
+    const startedMs = clock.nowMs()
+    const done: DownloadRequest['done'] = (outcome) => {
+      // A limit says nothing about the link.
+      if (outcome.ok && terms.bytesPerSecond === undefined)
+        this.speeds.note(outcome.value.report, clock.nowMs() - startedMs)
+      on.done(outcome)
+    }
+    const peers = { sources: [...sources, ...others], isSameSite: this.#isSameSite }
+    return this.#swarm.download({ image, ...terms, ...peers, ...on, done })
   }
 
   stop(): void {

@@ -21,17 +21,19 @@ type Options = {
   readonly dryRunWithout?: ReadonlySet<string>
 }
 
+type Ports = {
+  readonly chunks: Pick<ChunkStore, 'collect'>
+  readonly manifests: ManifestStore
+  readonly gateway: Pick<Gateway, 'mark'>
+}
+
 export class GarbageCollection {
-  readonly #chunks: Pick<ChunkStore, 'collect'>
-  readonly #manifests: ManifestStore
-  readonly #gateway: Pick<Gateway, 'mark'>
+  readonly #ports: Ports
   readonly #waiting: (() => void)[] = []
   #running = false
 
-  constructor(chunks: Pick<ChunkStore, 'collect'>, manifests: ManifestStore, gateway: Pick<Gateway, 'mark'>) {
-    this.#chunks = chunks
-    this.#manifests = manifests
-    this.#gateway = gateway
+  constructor(ports: Ports) {
+    this.#ports = ports
   }
 
   collect({ dryRunWithout, yields = false, ...rest }: Options, done: Done<Collected>): void {
@@ -40,7 +42,7 @@ export class GarbageCollection {
       const mark = (marked: Done<ChunkNames>): void => this.mark(dryRunWithout, marked)
       const isCancelled = (): boolean => yields && this.#waiting.length > 0
       const terms = { mark, ...rest, isCancelled, dryRun: dryRunWithout !== undefined }
-      this.#chunks.collect(terms, (outcome) => {
+      this.#ports.chunks.collect(terms, (outcome) => {
         this.#running = false
         done(outcome)
         // `done` may have started another collection.
@@ -51,20 +53,18 @@ export class GarbageCollection {
     else run()
   }
 
-  /** Gives back what a failed import or download has left, or what somebody waits for. */
+  /** Frees garbage at full speed: after a failed import or download, or for a reservation that waits. */
   freeSpace(done: () => void): void {
     this.collect({ liveMax: COLLECT_LIVE_MAX, bytesPerSecondMax: PRUNE_BYTES_PER_SECOND }, () => done())
   }
 
   /** Collects the names of all chunks that are referred to, except by the images and unfinished imports in `without`. */
   mark(without: ReadonlySet<string> | undefined, done: Done<ChunkNames>): void {
-    markChunks(
-      this.#manifests,
-      (named) => {
-        if (!named.ok) return done(named)
-        this.#gateway.mark(named.value, without ?? new Set(), (marked) => done(marked.ok ? named : marked))
-      },
-      without,
-    )
+    const { gateway, manifests } = this.#ports
+    const addImports: Done<ChunkNames> = (named) => {
+      if (!named.ok) return done(named)
+      gateway.mark(named.value, without ?? new Set(), (marked) => done(marked.ok ? named : marked))
+    }
+    markChunks(manifests, addImports, without)
   }
 }

@@ -2,15 +2,15 @@
  * Port and adapter: imports image files of this host into the chunk store, exports and verifies them. storage/files
  * does the work, and QEMU's tools read the formats.
  */
-import { failureOf, GodwitError } from '../../protocols/errors.ts'
+import { GodwitError } from '../../protocols/errors.ts'
 import { CHUNK_BYTES } from '../../protocols/limits.ts'
-import { type Done, failed, ok, type Outcome } from '../../protocols/outcome.ts'
+import { type Done, must } from '../../protocols/outcome.ts'
 import type { SourceTerms } from '../../storage/files/image-source.ts'
 import { verifyImage } from '../../storage/files/export.ts'
 import { exportImage } from '../../storage/files/image-stream.ts'
 import type { PieceHashes } from '../../migration/gateway/piece-hashes.ts'
 import { importImage, type Stores, type ImportOptions } from '../../storage/files/ingest.ts'
-import { toPromise } from '../../storage/images/answer-promise.ts'
+import { answer, toPromise } from '../../storage/images/answer-promise.ts'
 import type { BlockLists } from '../../storage/images/block-lists.ts'
 import type { ExportFormat, ImageFormat, ImageReader } from '../../storage/images/image-reader.ts'
 import type { Manifest } from '../../storage/images/manifest.ts'
@@ -77,25 +77,20 @@ export function imageFiles(
         else await toPromise<void>((over) => draft.finish(imported.value.manifest, over)).catch(() => {})
         // Publishing computes hashes that are missing.
         if (imported.ok) await hashes?.finish(imported.value.manifest).catch(() => {})
-        return imported
+        return must(imported)
       })
       return { cancel: () => abort.abort() }
     },
     export(manifest, to, onProgress, done) {
       const abort = new AbortController()
-      answer(done, () => exportImage(manifest, stores.chunks, to, { onProgress, signal: abort.signal }))
+      const options = { onProgress, signal: abort.signal }
+      answer(done, async () => must(await exportImage(manifest, stores.chunks, to, options)))
       return { cancel: () => abort.abort(new GodwitError({ code: 'CANCELLED', what: 'the export' })) }
     },
     verify: (manifest, onProgress, done) =>
       answer(done, async () => {
-        const verified = await verifyImage(manifest, stores.chunks, { onProgress })
-        return verified.ok
-          ? ok({ missing: verified.value.missing, corrupt: verified.value.corrupt })
-          : verified
+        const { missing, corrupt } = must(await verifyImage(manifest, stores.chunks, { onProgress }))
+        return { missing, corrupt }
       }),
   }
-}
-
-function answer<T>(done: Done<T>, work: () => Promise<Outcome<T>>): void {
-  work().then(done, (error: unknown) => done(failed(failureOf(error))))
 }

@@ -17,10 +17,11 @@ import { type Done, failed, ok } from '../../protocols/outcome.ts'
 import type { ChunkStore, ManifestStore } from '../../storage/images/chunk-store.ts'
 import type { Disks, KeptCopy } from '../drivers/disks.ts'
 import type { KeptView } from '../rpc/views.ts'
+import { deleteImage } from './pruning.ts'
 import { imagesOfCopy, type Owner, type RetentionFacts } from './references.ts'
 import type { ConfirmedCopies, RemoteCopies } from './remote-copies.ts'
-import { countStoredChunks, type StoredChunks } from './stored-chunks.ts'
-import { inOrder } from '../base/tasks.ts'
+import { measureImages } from './stored-chunks.ts'
+import { inOrder, oneByOne } from '../base/tasks.ts'
 
 type Ports = {
   readonly chunks: Pick<ChunkStore, 'sizes'>
@@ -63,12 +64,12 @@ export class KeptCopies {
     const names = this.#ports.disks.keptCopies().map(({ name }) => name)
     for (const name of this.#bytes.keys()) if (!names.includes(name)) this.#bytes.delete(name)
     this.#measuring = true
-    const measureOne = (name: string, next: Done<void>): void =>
+    const measureOne = (name: string, next: () => void): void =>
       this.#ports.disks.keptCopyBytes(name, (outcome) => {
         this.#bytes.set(name, outcome.ok ? outcome.value : 0)
-        next(ok(undefined))
+        next()
       })
-    inOrder(names, measureOne, () => {
+    oneByOne(names, measureOne, () => {
       this.#measuring = false
       done()
     })
@@ -76,57 +77,38 @@ export class KeptCopies {
 
   /** All copies, the oldest first, each with the peer that holds the same data. */
   list(done: Done<KeptView[]>): void {
-    this.measure(() => {
-      const kept = this.#ports.disks.keptCopies()
-      this.#findRemote(kept, (remote) =>
-        done(
-          ok(
-            kept.map((copy) => {
-              const { name, vm, atMs, content } = copy
-              const holder = this.#holderOf(copy, remote)
-              const unique = holder === undefined ? '' : this.#facts.peerName(holder)
-              const elsewhere = unique.slice(unique.indexOf('/') + 1)
-              return {
-                name,
-                vm,
-                since: new Date(atMs).toISOString(),
-                bytes: this.#bytes.get(name) ?? 0,
-                images: imagesOf(content),
-                elsewhere,
-                ...(unique !== elsewhere && { withSite: { elsewhere: unique } }),
-              }
-            }),
-          ),
-        ),
-      )
-    })
+    this.#survey((kept, remote) => done(ok(kept.map((copy) => this.#viewOf(copy, remote)))))
+  }
+
+  #viewOf(copy: KeptCopy, remote: ConfirmedCopies): KeptView {
+    const { name, vm, atMs, content } = copy
+    const holder = this.#holderOf(copy, remote)
+    const unique = holder === undefined ? '' : this.#facts.peerName(holder)
+    const elsewhere = unique.slice(unique.indexOf('/') + 1)
+    const withSite = unique !== elsewhere && { withSite: { elsewhere: unique } }
+    const [since, bytes] = [new Date(atMs).toISOString(), this.#bytes.get(name) ?? 0]
+    return { name, vm, since, bytes, images: imagesOf(content), elsewhere, ...withSite }
   }
 
   /** Copies that can be deleted now, the oldest first, and how much space all of them would free at most. */
   findDeletable(done: (copies: readonly KeptCopy[], bytes: number) => void): void {
-    this.measure(() => {
-      const kept = this.#ports.disks.keptCopies()
-      this.#findRemote(kept, (remote) => {
-        const copies = kept.filter((copy) => this.#holderOf(copy, remote) !== undefined)
-        const diskBytes = copies.reduce((sum, { name }) => sum + (this.#bytes.get(name) ?? 0), 0)
-        this.#chunkBytes(copies, (chunkBytes) => done(copies, diskBytes + chunkBytes))
-      })
+    this.#survey((kept, remote) => {
+      const copies = kept.filter((copy) => this.#holderOf(copy, remote) !== undefined)
+      const diskBytes = copies.reduce((sum, { name }) => sum + (this.#bytes.get(name) ?? 0), 0)
+      const references = this.#facts.references()
+      const isOwn = ({ kind, name }: Owner): boolean =>
+        kind === 'kept' && copies.some(({ vm }) => vm === name)
+      // The chunks of images to which only these copies refer are freed as well.
+      const images = [...new Set(copies.flatMap(imagesOfCopy))].filter((image) =>
+        references.get(image)?.every(isOwn),
+      )
+      measureImages(this.#ports, images, (sizes) =>
+        done(
+          copies,
+          sizes.reduce((sum, bytes) => sum + bytes, diskBytes),
+        ),
+      )
     })
-  }
-
-  /** What the chunk store has of images to which only these copies refer. */
-  #chunkBytes(copies: readonly KeptCopy[], done: (bytes: number) => void): void {
-    const references = this.#facts.references()
-    const isOwn = ({ kind, name }: Owner): boolean => kind === 'kept' && copies.some(({ vm }) => vm === name)
-    const images = [...new Set(copies.flatMap(imagesOfCopy))].filter((image) =>
-      references.get(image)?.every(isOwn),
-    )
-    const { chunks, manifests } = this.#ports
-    const count = (image: ImageId, next: Done<number>): void => {
-      const add: Done<StoredChunks> = (stored) => next(ok(stored.ok ? stored.value.bytes : 0))
-      manifests.get(image, (found) => (found.ok ? countStoredChunks(found.value, chunks, add) : add(found)))
-    }
-    inOrder(images, count, (sizes) => done(sizes.ok ? sizes.value.reduce((sum, bytes) => sum + bytes, 0) : 0))
   }
 
   /** Deletes a copy, and manifests that have no reference after that. Fails with ONLY_COPY or BUSY if the copy has to stay. */
@@ -158,19 +140,19 @@ export class KeptCopies {
     const deleteOne = (image: ImageId, next: Done<void>): void => {
       const isStored = this.#ports.manifests.list().includes(image)
       const isDeletable = isStored && this.#isRemote(image, remote) && !this.#facts.references().has(image)
-      if (!isDeletable) return next(ok(undefined))
-      this.#ports.manifests.remove(image, (outcome) => {
-        if (!outcome.ok && outcome.failure.code !== 'NOT_FOUND') return next(outcome)
-        this.#ports.directory.withdraw(image)
-        next(ok(undefined))
-      })
+      if (isDeletable) deleteImage(this.#ports, image, next)
+      else next(ok(undefined))
     }
     inOrder(images, deleteOne, (outcome) => done(outcome.ok ? ok(undefined) : outcome))
   }
 
-  #findRemote(kept: readonly KeptCopy[], done: (remote: ConfirmedCopies) => void): void {
-    const images = new Set(kept.flatMap(({ content }) => imagesOf(content)))
-    this.#remoteCopies.find([...images], this.#facts.otherPeers(), done)
+  /** Measures all copies, and asks which peers hold their images. */
+  #survey(done: (kept: readonly KeptCopy[], remote: ConfirmedCopies) => void): void {
+    this.measure(() => {
+      const kept = this.#ports.disks.keptCopies()
+      const images = new Set(kept.flatMap(({ content }) => imagesOf(content)))
+      this.#remoteCopies.find([...images], this.#facts.otherPeers(), (remote) => done(kept, remote))
+    })
   }
 
   /** A peer that holds the same data; undefined when none is known, or when the disks were never captured. */

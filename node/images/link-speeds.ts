@@ -48,13 +48,9 @@ export class LinkSpeeds {
   ): void {
     // Much of the time of a download by blocks is work at its ends.
     if (matchedBytes > 0 || wireBytes < MEASURED_BYTES_MIN || ms <= 0) return
-    const bytes = new Map<string, number>()
-    for (const link of links) {
-      const site = this.#siteOf(link.peer)
-      bytes.set(site, (bytes.get(site) ?? 0) + link.wireBytes)
-    }
-    for (const [site, part] of bytes)
-      if (part >= SHARE_MIN * wireBytes) this.#keep(site, (wireBytes * 1_000) / ms)
+    for (const [site, own] of Map.groupBy(links, ({ peer }) => this.#siteOf(peer)))
+      if (own.reduce((sum, link) => sum + link.wireBytes, 0) >= SHARE_MIN * wireBytes)
+        this.#keep(site, (wireBytes * 1_000) / ms)
   }
 
   #keep(site: string, bytesPerSecond: number): void {

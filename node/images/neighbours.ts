@@ -22,14 +22,9 @@ export type Neighbour = {
 export function neighboursOf(ownSite: string, peers: readonly Neighbour[]): PeerId[] {
   const byDistance = peers.toSorted((a, b) => (a.rttMs ?? Infinity) - (b.rttMs ?? Infinity))
   const sameSite = byDistance.filter(({ site }) => site === ownSite)
-  const bySite = new Map<string, PeerId[]>()
-  for (const { peer, rttMs, site } of byDistance) {
-    if (site === ownSite || rttMs === undefined) continue
-    const chosen = bySite.get(site)
-    if (chosen !== undefined && chosen.length < PEERS_PER_SITE) chosen.push(peer)
-    else if (chosen === undefined && bySite.size < NEIGHBOUR_SITES_MAX) bySite.set(site, [peer])
-  }
-  const otherSites = [...bySite.values()].flat()
+  const measured = byDistance.filter(({ rttMs, site }) => site !== ownSite && rttMs !== undefined)
+  const sites = [...Map.groupBy(measured, ({ site }) => site).values()].slice(0, NEIGHBOUR_SITES_MAX)
+  const otherSites = sites.flatMap((each) => each.slice(0, PEERS_PER_SITE))
   const sameSiteMax = NEIGHBOURS_MAX - otherSites.length
-  return [...sameSite.slice(0, sameSiteMax).map(({ peer }) => peer), ...otherSites]
+  return [...sameSite.slice(0, sameSiteMax), ...otherSites].map(({ peer }) => peer)
 }

@@ -17,17 +17,19 @@ import type { Directory } from '../../protocols/directory.ts'
 import type { ImageId } from '../../protocols/ids.ts'
 import { PRUNE_BYTES_PER_SECOND } from '../../protocols/limits.ts'
 import { type Done, ok } from '../../protocols/outcome.ts'
-import type { ChunkNames } from '../../storage/images/chunk-names.ts'
 import type { ChunkStore, Collected, ManifestStore } from '../../storage/images/chunk-store.ts'
 import type { Gateway, UnfinishedImport } from '../../migration/torrent/gateway.ts'
-import { inOrder, oneByOne } from '../base/tasks.ts'
+import { inOrder } from '../base/tasks.ts'
 import type { PruneItem } from '../rpc/views.ts'
 import type { GarbageCollection } from './garbage-collection.ts'
 import { describeOwner, type RetentionFacts } from './references.ts'
 import type { ConfirmedCopies, RemoteCopies } from './remote-copies.ts'
-import { countStoredChunks, type StoredChunks } from './stored-chunks.ts'
+import { measureImages } from './stored-chunks.ts'
 
 type Ports = {
+  readonly facts: RetentionFacts
+  readonly remoteCopies: RemoteCopies
+  readonly garbage: GarbageCollection
   readonly clock: Clock
   readonly chunks: Pick<ChunkStore, 'sizes'>
   readonly directory: Pick<Directory, 'withdraw'>
@@ -41,57 +43,55 @@ const BEING_DELETED: Decision = { drops: false, why: 'another command is deletin
 
 export class Pruning {
   readonly #ports: Ports
-  readonly #facts: RetentionFacts
-  readonly #remoteCopies: RemoteCopies
-  readonly #garbage: GarbageCollection
 
-  constructor(ports: Ports, facts: RetentionFacts, remoteCopies: RemoteCopies, garbage: GarbageCollection) {
+  constructor(ports: Ports) {
     this.#ports = ports
-    this.#facts = facts
-    this.#remoteCopies = remoteCopies
-    this.#garbage = garbage
   }
 
   /** Lists what is deleted and what stays, and last the freed chunks. With `dryRun` nothing is deleted. */
   prune({ dryRun, force }: { dryRun: boolean; force: boolean }, done: Done<PruneItem[]>): void {
-    const references = this.#facts.references()
-    const unreferenced = this.#ports.manifests.list().filter((image) => !references.has(image))
-    const deleting = unreferenced.filter((image) => this.#remoteCopies.beginDeletion(image))
-    const mustSurvive = this.#facts.mustSurvive()
-    this.#remoteCopies.find(
-      deleting.filter((image) => mustSurvive.has(image)),
-      this.#facts.otherPeers(),
-      (remote) =>
-        this.#measure(unreferenced, (sizes) => {
-          const items = unreferenced.map((image, index): PruneItem => {
-            const decision = deleting.includes(image) ? this.#decide(image, remote, force) : BEING_DELETED
-            const name = this.#facts.imageName(image)
-            return { kind: 'image', id: image, name, bytes: sizes[index] ?? 0, ...decision }
+    const { facts, manifests, remoteCopies } = this.#ports
+    const [references, mustSurvive] = [facts.references(), facts.mustSurvive()]
+    const unreferenced = manifests.list().filter((image) => !references.has(image))
+    const deleting = unreferenced.filter((image) => remoteCopies.beginDeletion(image))
+    const surviving = deleting.filter((image) => mustSurvive.has(image))
+    remoteCopies.find(surviving, facts.otherPeers(), (remote) =>
+      measureImages(this.#ports, unreferenced, (sizes) => {
+        const items = unreferenced.map((image, index): PruneItem => {
+          const decision = deleting.includes(image) ? this.#decide(image, remote, force) : BEING_DELETED
+          return {
+            kind: 'image',
+            id: image,
+            name: facts.imageName(image),
+            bytes: sizes[index] ?? 0,
+            ...decision,
+          }
+        })
+        this.#measureFreed(items, (freed) => {
+          const measured: Done<PruneItem[]> = (outcome) =>
+            done(outcome.ok ? ok(outcome.value.map((item) => withFreed(item, freed))) : outcome)
+          const deleteOne = (item: PruneItem, next: Done<PruneItem>): void =>
+            dryRun || !item.drops ? next(ok(item)) : this.#deleteImage(item, remote, force, next)
+          inOrder(items, deleteOne, (handled) => {
+            for (const image of deleting) remoteCopies.endDeletion(image)
+            if (handled.ok) this.#deleteUnreferenced(handled.value, dryRun, measured)
+            else done(handled)
           })
-          this.#measureFreed(items, (freed) => {
-            const measured: Done<PruneItem[]> = (outcome) =>
-              done(outcome.ok ? ok(outcome.value.map((item) => withFreed(item, freed))) : outcome)
-            const deleteOne = (item: PruneItem, next: Done<PruneItem>): void =>
-              dryRun || !item.drops ? next(ok(item)) : this.#deleteImage(item, remote, force, next)
-            inOrder(items, deleteOne, (handled) => {
-              for (const image of deleting) this.#remoteCopies.endDeletion(image)
-              if (handled.ok) this.#deleteUnreferenced(handled.value, dryRun, measured)
-              else done(handled)
-            })
-          })
-        }),
+        })
+      }),
     )
   }
 
   #decide(image: ImageId, remote: ConfirmedCopies, force: boolean): Decision {
-    const unknown = this.#facts.whyUnknown()
+    const { clock, facts } = this.#ports
+    const unknown = facts.whyUnknown()
     if (unknown !== undefined) return { drops: false, why: unknown }
-    const [reference] = this.#facts.references().get(image) ?? []
+    const [reference] = facts.references().get(image) ?? []
     if (reference !== undefined) return { drops: false, why: describeOwner(reference) }
-    if (!this.#facts.mustSurvive().has(image)) return { drops: true, why: 'nothing refers to it' }
+    if (!facts.mustSurvive().has(image)) return { drops: true, why: 'nothing refers to it' }
     const copy = remote.get(image)
-    if (copy !== undefined && this.#ports.clock.nowMs() < copy.untilMs)
-      return { drops: true, why: `${this.#facts.peerName(copy.peer)} holds it` }
+    if (copy !== undefined && clock.nowMs() < copy.untilMs)
+      return { drops: true, why: `${facts.peerName(copy.peer)} holds it` }
     return { drops: force, why: 'no other copy is known' }
   }
 
@@ -99,16 +99,12 @@ export class Pruning {
     // Decided again: a reference may have been added.
     const decided = { ...item, ...this.#decide(item.id, remote, force) }
     if (!decided.drops) return done(ok(decided))
-    this.#ports.manifests.remove(item.id, (outcome) => {
-      if (!outcome.ok && outcome.failure.code !== 'NOT_FOUND') return done(outcome)
-      this.#ports.directory.withdraw(item.id)
-      done(ok(decided))
-    })
+    deleteImage(this.#ports, item.id, (outcome) => done(outcome.ok ? ok(decided) : outcome))
   }
 
   /** Deletes interrupted imports, then chunks that nothing refers to. */
   #deleteUnreferenced(items: readonly PruneItem[], dryRun: boolean, done: Done<PruneItem[]>): void {
-    const { gateway } = this.#ports
+    const { garbage, gateway } = this.#ports
     const options = { liveMax: 1, bytesPerSecondMax: PRUNE_BYTES_PER_SECOND }
     gateway.unfinished((unfinished) => {
       if (!unfinished.ok) return done(unfinished)
@@ -118,55 +114,49 @@ export class Pruning {
         done(outcome.ok ? ok([...all, chunksItem(outcome.value, fileBytes)]) : outcome)
       if (dryRun) {
         const dryRunWithout = new Set(all.filter(({ drops }) => drops).map(({ id }) => id))
-        return this.#garbage.collect({ ...options, dryRunWithout }, collected)
+        return garbage.collect({ ...options, dryRunWithout }, collected)
       }
       inOrder(
         unfinished.value,
         ({ id }, next) => gateway.deleteUnfinished(id, next),
-        (deleted) => (deleted.ok ? this.#garbage.collect(options, collected) : done(deleted)),
+        (deleted) => (deleted.ok ? garbage.collect(options, collected) : done(deleted)),
       )
     })
   }
 
   /** By id, what deleting each image and interrupted import frees: its chunks that nothing else contains, once. */
   #measureFreed(items: readonly PruneItem[], done: (freed: ReadonlyMap<string, number>) => void): void {
-    const { gateway } = this.#ports
+    const { garbage, gateway } = this.#ports
     const images = items.filter(({ drops }) => drops).map(({ id }) => id)
     gateway.unfinished((unfinished) => {
       const imports = unfinished.ok ? unfinished.value.map(({ id }) => id) : []
       if (images.length + imports.length === 0) return done(new Map())
-      this.#garbage.mark(new Set([...images, ...imports]), (used) => {
+      garbage.mark(new Set([...images, ...imports]), (used) => {
         // The collection fails for the same reason, and reports it.
         if (!used.ok) return done(new Map())
         const addImports = (sizes: readonly number[]): void =>
           gateway.unfinished((rest) => {
-            const own = rest.ok ? rest.value : []
-            done(
-              new Map([
-                ...images.map((image, index) => [image, sizes[index] ?? 0] as const),
-                ...own.map(({ id, fileBytes, storeBytes }) => [id, fileBytes + storeBytes] as const),
-              ]),
-            )
+            const freed = new Map(images.map((image, index) => [image, sizes[index] ?? 0]))
+            for (const { id, bytes } of rest.ok ? rest.value.map(importItem) : []) freed.set(id, bytes)
+            done(freed)
           }, used.value)
-        this.#measure(images, addImports, used.value)
+        measureImages(this.#ports, images, addImports, used.value)
       })
     })
   }
+}
 
-  /**
-   * What each image takes in the store. Chunks that images share count for each, or with `counted` only for the first.
-   * An unreadable image counts as 0.
-   */
-  #measure(images: readonly ImageId[], done: (bytes: number[]) => void, counted?: ChunkNames): void {
-    const measure = (image: ImageId, next: (bytes: number) => void): void => {
-      const add: Done<StoredChunks> = (stored) => next(stored.ok ? stored.value.bytes : 0)
-      const { chunks, manifests } = this.#ports
-      manifests.get(image, (found) =>
-        found.ok ? countStoredChunks(found.value, chunks, add, undefined, counted) : add(found),
-      )
-    }
-    oneByOne(images, measure, done)
-  }
+/** Deletes the manifest, which makes its chunks garbage, and stops offering the image to other peers. */
+export function deleteImage(
+  { directory, manifests }: Pick<Ports, 'directory' | 'manifests'>,
+  image: ImageId,
+  done: Done<void>,
+): void {
+  manifests.remove(image, (outcome) => {
+    if (!outcome.ok && outcome.failure.code !== 'NOT_FOUND') return done(outcome)
+    directory.withdraw(image)
+    done(ok(undefined))
+  })
 }
 
 function withFreed(item: PruneItem, freed: ReadonlyMap<string, number>): PruneItem {

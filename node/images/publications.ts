@@ -9,8 +9,7 @@
  * Invariants: a recorded publication has its .torrent on disk, and only recorded publications are served after a
  * restart. They are announced to the given trackers only.
  */
-import type { Failure } from '../../protocols/errors.ts'
-import { describeFailure } from '../../protocols/errors.ts'
+import { describeFailure, type Failure } from '../../protocols/errors.ts'
 import type { ImageId } from '../../protocols/ids.ts'
 import { PUBLICATIONS_MAX, REPUBLISH_MS } from '../../protocols/limits.ts'
 import { type Done, failed, ok } from '../../protocols/outcome.ts'
@@ -179,17 +178,12 @@ export class Publications {
   }
 
   #record(record: Publication, done: Done<void>): void {
-    const op = {
-      kind: 'put',
-      key: key('publication', record.infoHash),
-      value: publication.encode(record),
-    } as const
-    this.#ports.store.write([op], true, (written) => {
-      if (written.ok) {
-        const { image, infoHash } = record
-        this.#all.set(infoHash, record)
-        if (!this.#uses.has(infoHash)) this.#uses.set(infoHash, this.#use(image))
-      }
+    const { image, infoHash } = record
+    const value = publication.encode(record)
+    this.#ports.store.write([{ kind: 'put', key: key('publication', infoHash), value }], true, (written) => {
+      if (!written.ok) return done(written)
+      this.#all.set(infoHash, record)
+      if (!this.#uses.has(infoHash)) this.#uses.set(infoHash, this.#use(image))
       done(written)
     })
   }

@@ -100,8 +100,9 @@ export class StorageQuota {
       state = 'over'
     }
     const check = (): void => {
-      const exceeded = this.#exceeded(what, size)
-      if (exceeded !== undefined) end(exceeded)
+      const overBytes = this.#usedBytes() - (this.#quotaBytes() ?? Infinity)
+      // The content did not compress as estimated, so the refusal names its full size.
+      if (overBytes > 0) end(this.#refusal(what, Math.max(size, overBytes)))
     }
     return {
       check,
@@ -128,12 +129,6 @@ export class StorageQuota {
         reservation?.release()
       },
     }
-  }
-
-  #exceeded(what: string, contentBytes: number): Failure | undefined {
-    const overBytes = this.#usedBytes() - (this.#quotaBytes() ?? Infinity)
-    // The content did not compress as estimated, so the refusal names its full size.
-    return overBytes > 0 ? this.#refusal(what, Math.max(contentBytes, overBytes)) : undefined
   }
 
   /** Whether `reserve` would succeed now. Nothing is reserved or deleted. */

@@ -26,7 +26,7 @@ import { GarbageCollection } from './garbage-collection.ts'
 import { HeldImages } from './held-images.ts'
 import { KeptCopies } from './kept-copies.ts'
 import { Pins } from './pins.ts'
-import { Pruning } from './pruning.ts'
+import { deleteImage, Pruning } from './pruning.ts'
 import { type Reservation, StorageQuota } from './quota.ts'
 import {
   describeOwner,
@@ -73,8 +73,8 @@ export class Retention {
   readonly #sources: () => Sources
   readonly #ports: Ports
   readonly #owners: (() => readonly Reference[])[] = []
-  /** Number of jobs that use each image. */
-  readonly #uses = new Map<ImageId, number>()
+  /** One for each job that uses an image. */
+  readonly #uses = new Set<{ readonly image: ImageId }>()
 
   /** @param sources Called only after all parts of the peer exist. */
   constructor(ports: Ports, quota: Quota | undefined, rpc: Pick<Rpc, 'call'>, sources: () => Sources) {
@@ -83,42 +83,29 @@ export class Retention {
     this.pins = new Pins(ports.store)
     this.held = new HeldImages(ports)
     this.remoteCopies = new RemoteCopies(ports, rpc)
-    this.garbage = new GarbageCollection(ports.chunks, ports.manifests, ports.gateway)
-    this.pruning = new Pruning(ports, this.#facts(), this.remoteCopies, this.garbage)
-    this.keptCopies = new KeptCopies(ports, this.#facts(), this.remoteCopies)
+    this.garbage = new GarbageCollection(ports)
+    const { garbage, remoteCopies } = this
+    this.pruning = new Pruning({ ...ports, facts: this.#facts, remoteCopies, garbage })
+    this.keptCopies = new KeptCopies(ports, this.#facts, this.remoteCopies)
     const disk = (): { totalBytes: number; freeBytes: number } => ports.host.disk()
     this.quota = new StorageQuota({ chunks: ports.chunks, disk, quota }, this.keptCopies, this.garbage)
   }
 
   /** Keeps the image on this peer until `release` is called. */
   use(image: ImageId): { release(): void } {
-    this.#uses.set(image, (this.#uses.get(image) ?? 0) + 1)
-    let released = false
-    return {
-      release: () => {
-        if (released) return
-        released = true
-        const left = (this.#uses.get(image) ?? 1) - 1
-        if (left > 0) this.#uses.set(image, left)
-        else this.#uses.delete(image)
-      },
-    }
+    const use = { image }
+    this.#uses.add(use)
+    return { release: () => void this.#uses.delete(use) }
   }
 
   /** Deletes images that nothing refers to. Others stay: `image prune` deletes them later. */
   discard(images: readonly ImageId[]): void {
-    const { directory, manifests } = this.#ports
-    const facts = this.#facts()
+    const facts = this.#facts
     if (facts.whyUnknown() !== undefined) return
     const [references, surviving] = [facts.references(), facts.mustSurvive()]
-    for (const image of images) {
-      if (references.has(image) || surviving.has(image)) continue
-      manifests.remove(image, (outcome) => {
-        if (!outcome.ok) return
-        directory.withdraw(image)
-        this.held.forgetDeleted()
-      })
-    }
+    for (const image of images)
+      if (!references.has(image) && !surviving.has(image))
+        deleteImage(this.#ports, image, () => this.held.forgetDeleted())
   }
 
   /** The same download, but its images count as used while it runs, and it is stopped when it exceeds the quota. */
@@ -150,7 +137,7 @@ export class Retention {
    * Reserves space for the parts of an image that are missing here. @param contentBytes Their size without compression.
    */
   reserveFor(image: ImageId, contentBytes: number, done: Done<Reservation>): void {
-    const name = this.#facts().imageName(image) || image.slice(0, 12)
+    const name = this.#facts.imageName(image) || image.slice(0, 12)
     this.quota.reserve(`image ${name}`, contentBytes * FRAME_SHARE, done)
   }
 
@@ -165,25 +152,23 @@ export class Retention {
       ...this.#owners.flatMap((owner) => owner()),
       ...this.#ports.disks.keptCopies().map(keptReference),
       { kind: 'pin', images: this.pins.list().map(({ image }) => image) },
-      { kind: 'use', images: [...this.#uses.keys()] },
+      { kind: 'use', images: [...this.#uses].map(({ image }) => image) },
     ])
   }
 
-  #facts(): RetentionFacts {
-    return {
-      references: () => this.references(),
-      mustSurvive: () => {
-        const { images, vms } = this.#sources().agreement.site.state
-        return mustSurvive(allVersions(images), Object.values(vms), this.#ports.disks.keptCopies())
-      },
-      whyUnknown: () => this.#whyUnknown(),
-      otherPeers: () => this.#otherPeers(),
-      imageName: (image) => {
-        const images = allVersions(this.#sources().agreement.site.state.images)
-        return images.find((each) => each.image === image)?.name ?? ''
-      },
-      peerName: (peer) => uniqueName(this.#sources().agreement.mesh.state, peer) ?? peer,
-    }
+  readonly #facts: RetentionFacts = {
+    references: () => this.references(),
+    mustSurvive: () => {
+      const { images, vms } = this.#sources().agreement.site.state
+      return mustSurvive(allVersions(images), Object.values(vms), this.#ports.disks.keptCopies())
+    },
+    whyUnknown: () => this.#whyUnknown(),
+    otherPeers: () => this.#otherPeers(),
+    imageName: (image) => {
+      const images = allVersions(this.#sources().agreement.site.state.images)
+      return images.find((each) => each.image === image)?.name ?? ''
+    },
+    peerName: (peer) => uniqueName(this.#sources().agreement.mesh.state, peer) ?? peer,
   }
 
   #whyUnknown(): string | undefined {

@@ -117,26 +117,17 @@ export class StoreMaintenance {
     const due = [...this.#damagedImages].find(([, { retryAtMs }]) => retryAtMs <= nowMs)
     if (due === undefined) return then()
     const [image, damaged] = due
-    const fetch = (): void => this.#fetch(image, damaged, () => this.#repair(then))
+    const fetch = this.#tasks.guard(() => this.#fetch(image, damaged, () => this.#repair(then)))
     if (damaged.bytes === undefined) return fetch()
-    this.#isIncomplete(image, (isIncomplete) => {
-      if (this.#tasks.isStopped) return
-      if (!isIncomplete) return fetch()
+    const skip = this.#tasks.guard(() => {
       this.#damagedImages.delete(image)
       this.#repair(then)
     })
-  }
-
-  /**
-   * Whether more chunks are missing than were damaged. Then the image was never complete here, and is not completed
-   * now.
-   */
-  #isIncomplete(image: ImageId, done: (isIncomplete: boolean) => void): void {
-    const { chunks, manifests } = this.#ports
-    manifests.get(image, (manifest) => {
-      if (!manifest.ok) return done(true)
-      missingOf(manifest.value, chunks, (missing) =>
-        done(missing.ok && missing.value.count > this.#damagedChunks),
+    this.#ports.manifests.get(image, (manifest) => {
+      if (!manifest.ok) return skip()
+      missingOf(manifest.value, this.#ports.chunks, (missing) =>
+        // If more chunks are missing than were damaged, the image was never complete here, and is not completed now.
+        missing.ok && missing.value.count > this.#damagedChunks ? skip() : fetch(),
       )
     })
   }

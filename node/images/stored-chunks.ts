@@ -1,10 +1,11 @@
 /** Counts how much of an image the chunk store of this peer has. Equal chunks of an image count once. */
 import { failureOf } from '../../protocols/errors.ts'
-import type { ChunkId } from '../../protocols/ids.ts'
+import type { ChunkId, ImageId } from '../../protocols/ids.ts'
 import { type Done, failed, ok } from '../../protocols/outcome.ts'
 import { ChunkNames } from '../../storage/images/chunk-names.ts'
-import type { ChunkStore } from '../../storage/images/chunk-store.ts'
+import type { ChunkStore, ManifestStore } from '../../storage/images/chunk-store.ts'
 import { chunkAt, chunkCount, type Manifest, nextContent, pauseAfter } from '../../storage/images/manifest.ts'
+import { oneByOne } from '../base/tasks.ts'
 
 export type StoredChunks = {
   /** Number of chunks that are not stored. */
@@ -49,6 +50,25 @@ export function countStoredChunks(
     })
   }
   countFrom(0)
+}
+
+/**
+ * What each image takes in the store. Chunks that images share count for each, or with `counted` only for the first.
+ * An unreadable image counts as 0.
+ */
+export function measureImages(
+  { chunks, manifests }: { readonly chunks: Pick<ChunkStore, 'sizes'>; readonly manifests: ManifestStore },
+  images: readonly ImageId[],
+  done: (bytes: number[]) => void,
+  counted?: ChunkNames,
+): void {
+  const measure = (image: ImageId, next: (bytes: number) => void): void => {
+    const add: Done<StoredChunks> = (stored) => next(stored.ok ? stored.value.bytes : 0)
+    manifests.get(image, (found) =>
+      found.ok ? countStoredChunks(found.value, chunks, add, undefined, counted) : add(found),
+    )
+  }
+  oneByOne(images, measure, done)
 }
 
 function batchOf(

@@ -19,7 +19,11 @@ import type { Reference } from '../images/references.ts'
 import type { Observation } from '../observation/observation.ts'
 import type { Ports } from '../ports.ts'
 import { GrantPresentation } from '../reconcile/grant-presentation.ts'
-import { UserDataExtraction } from '../reconcile/user-data-extraction.ts'
+import {
+  deleteUnusedUserData,
+  extractUserData,
+  type UserDataDependencies,
+} from '../reconcile/user-data-extraction.ts'
 import { Vms } from '../reconcile/vms.ts'
 import type { Dependencies as Demands } from '../reconcile/wanted-state.ts'
 import { SingleFlight } from '../base/single-flight.ts'
@@ -51,7 +55,7 @@ export class Guests {
   readonly vms: Vms
   readonly moves: Moves
   readonly presentation: GrantPresentation
-  readonly userDataExtraction: UserDataExtraction
+  readonly #userData: UserDataDependencies
   readonly #identity: Identity
   readonly #ports: Ports
   readonly #deps: Dependencies
@@ -84,15 +88,16 @@ export class Guests {
       whyCatchingUp: () => this.unconfirmedGrants.whyCatchingUp(),
       caughtUp: (group, done) => caughtUp({ agreement, rpc, ports }, group, done),
     })
-    this.presentation = new GrantPresentation(self, site, agreement, this.vms, this.unconfirmedGrants)
-    this.userDataExtraction = new UserDataExtraction({ self, agreement, clock, userData, vms: this.vms })
+    const { unconfirmedGrants, vms } = this
+    this.presentation = new GrantPresentation({ self, site, agreement, vms, unconfirmedGrants })
+    this.#userData = { self, agreement, clock, userData, vms }
   }
 
   /** `done` once the guests that run already are found, or their search is overdue. */
   start(done: () => void): void {
     this.vms.start(() => {
       this.#resumeMoves()
-      this.userDataExtraction.start()
+      deleteUnusedUserData(this.#userData)
     }, done)
   }
 
@@ -114,6 +119,11 @@ export class Guests {
         .promises()
         .map((each): Reference => ({ kind: 'move', name: each.vm, images: imagesOf(each.disks) })),
     ]
+  }
+
+  /** Called every few seconds. */
+  extractUserData(): void {
+    extractUserData(this.#userData, this.#proposals)
   }
 
   /** Agreed state, or a guest, has changed. */

@@ -24,7 +24,7 @@ import { isRemoved } from '../state/mesh.ts'
 type Parts = {
   readonly network: Pick<Network, 'knownPeers' | 'removal'>
   readonly groups: Pick<Groups, 'agreement' | 'reportLeaders' | 'updateGenerations'>
-  readonly guests: Pick<Guests, 'update' | 'userDataExtraction'>
+  readonly guests: Pick<Guests, 'update' | 'extractUserData'>
   readonly observation: Pick<Observation, 'clockAheadMs' | 'silent' | 'updateMembers'>
 }
 
@@ -93,7 +93,7 @@ export class Upkeep {
       publishAddresses(groups.agreement, transport)
       publishCapacity(groups.agreement, this.#config, drivers.guests.accelerator)
     }
-    guests.userDataExtraction.update()
+    guests.extractUserData()
     this.#updateLimits()
     this.#checkClock()
     this.#changes.peers(groups.agreement.mesh.state, observation.silent)

@@ -7,15 +7,13 @@
 import type { Clock } from '../../protocols/clock.ts'
 import type { DiskState } from '../../protocols/disk-state.ts'
 import { compareEpochs, type Epoch, printEpoch } from '../../protocols/epoch.ts'
-import type { VmId } from '../../protocols/ids.ts'
 import { type Done, failed, ok } from '../../protocols/outcome.ts'
 import type { Grant } from '../../storage/records.ts'
 import { type DiskMatch, grownTo } from '../vm/disk-state.ts'
 import { specOf, unsupportedIn } from '../vm/stored-spec.ts'
 import type { Disks, KeptCopyDetails } from '../drivers/disks.ts'
 import type { Drivers } from '../drivers/drivers.ts'
-import type { Guests, Machine } from '../drivers/guests.ts'
-import type { VmSpec } from '../vm/spec.ts'
+import type { Guests, Machine, MachineConfig } from '../drivers/guests.ts'
 import type { UserDataFiles } from '../vm/user-data-files.ts'
 import { isWithheld } from '../vm/withheld-user-data.ts'
 import type { Grants } from './grants.ts'
@@ -40,10 +38,7 @@ export type ActionPorts = {
 type Action = (local: LocalVm, ports: ActionPorts, done: Done<void>) => void
 
 /** Disks that were captured for a move under this grant have not changed since: the images of the promise are their content. */
-function keptCopyDetails(
-  { grant, promise }: LocalVm,
-  { clock }: Pick<ActionPorts, 'clock'>,
-): KeptCopyDetails {
+function keptCopyDetails({ grant, promise }: LocalVm, { clock }: ActionPorts): KeptCopyDetails {
   const isLast =
     grant !== undefined && promise !== undefined && compareEpochs(promise.epoch, grant.epoch) === 0
   const content = isLast && promise.m !== undefined ? promise.disks : []
@@ -54,10 +49,10 @@ function keptCopyDetails(
 const POWER_OFF_MS = 60_000
 const NO_EPOCH: Epoch = [0, 0, 0, 0]
 
-const ACTIONS: { readonly [K in Exclude<Operation['kind'], 'none'>]: Action } = {
+export const ACTIONS: { readonly [K in Exclude<Operation['kind'], 'none'>]: Action } = {
   kill: (local, { guests }, done) => guests.kill(local.vm, guestEnded(local, done)),
 
-  'power-off': (local, ports, done) => powerOff(local, ports, done),
+  'power-off': (local, { guests }, done) => powerOff(local, guests, done),
 
   fetch: (local, ports, done) =>
     fetchImages(local, ports, (outcome) => {
@@ -106,26 +101,23 @@ const ACTIONS: { readonly [K in Exclude<Operation['kind'], 'none'>]: Action } = 
   },
 }
 
-export function perform(
-  kind: Exclude<Operation['kind'], 'none'>,
-  local: LocalVm,
-  ports: ActionPorts,
-  done: Done<void>,
-): void {
-  ACTIONS[kind](local, ports, done)
-}
-
-export function powerOff(
-  local: LocalVm,
-  { guests }: Pick<ActionPorts, 'guests'>,
-  done: Done<void>,
-  graceMs = POWER_OFF_MS,
-): void {
+export function powerOff(local: LocalVm, guests: Guests, done: Done<void>, graceMs = POWER_OFF_MS): void {
   local.isPoweringOff = true
   guests.powerOff(local.vm, graceMs, guestEnded(local, done))
 }
 
-export const guestEnded =
+/** Ends the guest for an operator or a move. Reconciliation leaves the VM alone meanwhile. */
+export function endGuest(local: LocalVm, kind: 'kill' | 'power-off', guests: Guests, done: Done<void>): void {
+  const ended: Done<void> = (outcome) => {
+    local.operation = undefined
+    done(outcome)
+  }
+  local.operation = kind
+  if (kind === 'kill') guests.kill(local.vm, guestEnded(local, ended))
+  else powerOff(local, guests, ended)
+}
+
+const guestEnded =
   (local: LocalVm, done: Done<void>): Done<void> =>
   (outcome) => {
     if (outcome.ok) local.machine = undefined
@@ -138,19 +130,15 @@ function start(local: LocalVm, ports: ActionPorts, done: Done<void>): void {
   const [unknown] = [...ports.drivers.missingFor(grant), ...unsupportedIn(grant)]
   if (unknown !== undefined)
     return done(failed({ code: 'UNSUPPORTED', what: `${unknown} in the spec of ${grant.name}` }))
-  ports.disks.prepare(vm, sourcesOf(grant), (prepared) => {
-    if (!prepared.ok) return done(prepared)
-    withUserData(ports.userData, vm, specOf(grant), (spec) => {
-      if (!spec.ok) return done(spec)
-      // A record that was applied in the meantime may have ended the grant.
-      const { kind, why } = ports.plan(local)
-      if (kind !== 'start')
-        return done(failed({ code: 'NOT_GRANTED', vm: grant.name, why: why || 'it is not wanted running' }))
-      const config = { vm, name: grant.name, epoch: grant.epoch, spec: spec.value, disks: prepared.value }
-      ports.guests.start(config, (started) =>
-        started.ok ? guestStarted(local, ports, started.value, done) : done(started),
-      )
-    })
+  prepareMachine(ports, { ...grant, disks: sourcesOf(grant) }, (config) => {
+    if (!config.ok) return done(config)
+    // A record that was applied in the meantime may have ended the grant.
+    const { kind, why } = ports.plan(local)
+    if (kind !== 'start')
+      return done(failed({ code: 'NOT_GRANTED', vm: grant.name, why: why || 'it is not wanted running' }))
+    ports.guests.start(config.value, (started) =>
+      started.ok ? guestStarted(local, ports, started.value, done) : done(started),
+    )
   })
 }
 
@@ -201,11 +189,7 @@ function clear(local: LocalVm, { disks, grants, guests, userData }: ActionPorts,
 }
 
 /** Keeps stale disks as a copy, because their data may exist nowhere else. The VM gets new ones. */
-function archiveStaleDisks(
-  { vm, grant }: LocalVm,
-  { clock, disks }: Pick<ActionPorts, 'clock' | 'disks'>,
-  done: Done<void>,
-): void {
+function archiveStaleDisks({ vm, grant }: LocalVm, { clock, disks }: ActionPorts, done: Done<void>): void {
   const terms = { atMs: clock.wallMs(), content: [] }
   disks.archive(vm, `before-${printEpoch(grant?.epoch ?? NO_EPOCH)}`, terms, done)
 }
@@ -213,8 +197,7 @@ function archiveStaleDisks(
 /** Makes the disks that the grant names, unless they are here: those of a VM that was never started, or has stale ones. */
 export function makeDisks(local: LocalVm, ports: ActionPorts, match: DiskMatch, done: Done<void>): void {
   if (match === 'current') return done(ok(undefined))
-  const prepare: Done<void> = (outcome) =>
-    outcome.ok ? perform('prepare', local, ports, done) : done(outcome)
+  const prepare: Done<void> = (outcome) => (outcome.ok ? ACTIONS.prepare(local, ports, done) : done(outcome))
   fetchImages(local, ports, (outcome) => {
     if (!outcome.ok || match !== 'stale') return prepare(outcome)
     archiveStaleDisks(local, ports, prepare)
@@ -231,11 +214,23 @@ function endGrant(local: LocalVm, { grants, guests, userData }: ActionPorts, don
 
 const sourcesOf = (grant: Grant | undefined): DiskState => (grant ? grownTo(grant.disks, specOf(grant)) : [])
 
-/** If the user data is lost, the guest starts without it: it needs it only for its first boot. */
-export function withUserData(files: UserDataFiles, vm: VmId, spec: VmSpec, done: Done<VmSpec>): void {
-  const { cloudInit } = spec
-  if (cloudInit === undefined || !isWithheld(spec)) return done(ok(spec))
-  files.get(vm, (outcome) =>
-    done(outcome.ok ? ok({ ...spec, cloudInit: { ...cloudInit, userData: outcome.value ?? '' } }) : outcome),
-  )
+export type MachineTerms = Pick<Grant, 'vm' | 'name' | 'epoch' | 'spec'> & { readonly disks: DiskState }
+
+/** Makes the disks, and reads the user data. If that is lost, the guest starts without it: it needs it only for its first boot. */
+export function prepareMachine(
+  ports: Pick<ActionPorts, 'disks' | 'userData'>,
+  terms: MachineTerms,
+  done: Done<MachineConfig>,
+): void {
+  const { vm, name, epoch } = terms
+  const spec = specOf(terms)
+  ports.disks.prepare(vm, terms.disks, (prepared) => {
+    if (!prepared.ok) return done(prepared)
+    const config = { vm, name, epoch, spec, disks: prepared.value }
+    if (!isWithheld(spec)) return done(ok(config))
+    ports.userData.get(vm, (read) => {
+      if (!read.ok) return done(read)
+      done(ok({ ...config, spec: { ...spec, cloudInit: { ...spec.cloudInit, userData: read.value ?? '' } } }))
+    })
+  })
 }

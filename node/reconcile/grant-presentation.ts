@@ -6,7 +6,7 @@
  * Invariant: nothing is presented while a grant is being written, so none that the old log gave can follow.
  */
 import { compareEpochs, compareHomes } from '../../protocols/epoch.ts'
-import type { PeerId } from '../../protocols/ids.ts'
+import type { PeerId, VmId } from '../../protocols/ids.ts'
 import type { Done } from '../../protocols/outcome.ts'
 import { recordOf, type VmRecord } from '../../protocols/vm-record.ts'
 import type { Grant, HolderPromise } from '../../storage/records.ts'
@@ -21,8 +21,6 @@ import { inOrder } from '../base/tasks.ts'
 /** What the mesh's group has to know, and a site's. */
 type Held = Pick<Grant, 'vm' | 'epoch' | 'disks'>
 type HeldInSite = Held & VmRecord & Pick<Grant, 'deleting'>
-/** Proposes one grant. */
-type Proposal = (generation: number, done: Done<unknown>) => void
 
 type Presented = { readonly host: PeerId; readonly generation: number; readonly held: HeldInSite }
 
@@ -36,12 +34,16 @@ export function presentToSite(
   agreement.proposeSite({ kind: 'present-grant', generation, ...presented }, done)
 }
 
+type Dependencies = {
+  readonly self: PeerId
+  readonly site: string
+  readonly agreement: Agreement
+  readonly vms: Vms
+  readonly unconfirmedGrants: UnconfirmedGrants
+}
+
 export class GrantPresentation {
-  readonly #self: PeerId
-  readonly #site: string
-  readonly #agreement: Agreement
-  readonly #vms: Vms
-  readonly #unconfirmedGrants: UnconfirmedGrants
+  readonly #deps: Dependencies
   readonly #inProgress = { mesh: false, site: false }
   /** The generation to which this host has presented what it has, without being able to say that it was all. */
   readonly #incomplete = { mesh: 0, site: 0 }
@@ -51,34 +53,25 @@ export class GrantPresentation {
    */
   #repetition: 'started' | 'replaced' | undefined = 'started'
 
-  constructor(
-    self: PeerId,
-    site: string,
-    agreement: Agreement,
-    vms: Vms,
-    unconfirmedGrants: UnconfirmedGrants,
-  ) {
-    this.#unconfirmedGrants = unconfirmedGrants
-    this.#self = self
-    this.#site = site
-    this.#agreement = agreement
-    this.#vms = vms
+  constructor(deps: Dependencies) {
+    this.#deps = deps
   }
 
   /** Called until the groups have everything. */
   update(): void {
-    const { site } = this.#agreement
-    if (!this.#vms.isSettled || this.#unconfirmedGrants.whyCatchingUp() !== undefined) return
-    if (!this.#inProgress.mesh && this.#isAwaited('mesh')) {
-      const unknown = this.#unknownToMesh().map((each) => this.#toMesh(each))
-      this.#present('mesh', unknown)
-    }
+    const { agreement, self, unconfirmedGrants, vms } = this.#deps
+    if (!vms.isSettled || unconfirmedGrants.whyCatchingUp() !== undefined) return
+    if (!this.#inProgress.mesh && this.#isAwaited('mesh'))
+      this.#present('mesh', this.#unknownToMesh(), ({ vm, epoch, disks }, generation, done) =>
+        agreement.proposeMesh({ kind: 'present-grant', peer: self, vm, epoch, disks, generation }, done),
+      )
     const isRepeated =
-      this.#repetition === 'replaced' || (this.#repetition === 'started' && generationOf(site.state) > 0)
-    if (!this.#inProgress.site && (isRepeated || this.#isAwaited('site'))) {
-      const unknown = this.#unknownToSite().map((each) => this.#toSite(each))
-      this.#present('site', unknown)
-    }
+      this.#repetition === 'replaced' ||
+      (this.#repetition === 'started' && generationOf(agreement.site.state) > 0)
+    if (!this.#inProgress.site && (isRepeated || this.#isAwaited('site')))
+      this.#present('site', this.#unknownToSite(), (held, generation, done) =>
+        presentToSite(agreement, { host: self, generation, held }, done),
+      )
   }
 
   repeat(): void {
@@ -86,12 +79,12 @@ export class GrantPresentation {
   }
 
   #isAwaited(group: 'mesh' | 'site'): boolean {
-    const { state } = this.#agreement[group]
-    return isUnheard(state, this.#self) && this.#incomplete[group] !== generationOf(state)
+    const { state } = this.#deps.agreement[group]
+    return isUnheard(state, this.#deps.self) && this.#incomplete[group] !== generationOf(state)
   }
 
   #unknownToMesh(): Held[] {
-    const { state } = this.#agreement.mesh
+    const { state } = this.#deps.agreement.mesh
     return [...this.#grants(), ...this.#givenUp()].filter(
       ({ vm, epoch }) => compareHomes(epoch, homeOf(state, vm).epoch) > 0,
     )
@@ -102,18 +95,19 @@ export class GrantPresentation {
    * group would let an earlier holder run the VM again.
    */
   #givenUp(): HolderPromise[] {
-    return this.#vms.promises().filter(({ vm, m }) => m === undefined && this.#vms.grantOf(vm) === undefined)
+    const { vms } = this.#deps
+    return vms.promises().filter(({ vm, m }) => m === undefined && vms.grantOf(vm) === undefined)
   }
 
   /**
-   * A VM whose home is in another site by now is that site's business. A group that was never recovered has lost nothing: it lacks only
+   * A VM whose home is in another site by now is left to that site. A group that was never recovered has lost nothing: it lacks only
    * VMs that were created in the generation that gave way to it.
    */
   #unknownToSite(): HeldInSite[] {
-    const { mesh, site } = this.#agreement
+    const { mesh, site } = this.#deps.agreement
     const passedOn = this.#givenUp().flatMap(({ vm, epoch }) => {
       const { [vm]: record } = site.state.vms
-      return record === undefined || record.host === this.#self ? [] : [{ ...record, vm, epoch }]
+      return record === undefined || record.host === this.#deps.self ? [] : [{ ...record, vm, epoch }]
     })
     return [...this.#grants(), ...passedOn].filter(({ vm, epoch }) => {
       const record = site.state.vms[vm]
@@ -121,7 +115,7 @@ export class GrantPresentation {
       if (generationOf(site.state) === 0 && isKnown) return false
       if (record !== undefined && compareEpochs(record.epoch, epoch) >= 0) return false
       const home = homeOf(mesh.state, vm)
-      return home.site === this.#site || compareHomes(epoch, home.epoch) > 0
+      return home.site === this.#deps.site || compareHomes(epoch, home.epoch) > 0
     })
   }
 
@@ -130,50 +124,36 @@ export class GrantPresentation {
    * is not presented.
    */
   #grants(): Grant[] {
-    const { vms } = this.#agreement.site.state
-    return this.#vms
-      .grants()
-      .filter(
-        ({ vm }) =>
-          this.#unconfirmedGrants.whyUnconfirmed(vm) === undefined ||
-          this.#vms.runs(vm) ||
-          vms[vm] !== undefined,
-      )
+    const { agreement, unconfirmedGrants, vms } = this.#deps
+    const isKnown = (vm: VmId): boolean => vms.runs(vm) || agreement.site.state.vms[vm] !== undefined
+    return vms.grants().filter(({ vm }) => unconfirmedGrants.whyUnconfirmed(vm) === undefined || isKnown(vm))
   }
 
   /** One after another; the end only after all of them were accepted. */
-  #present(group: 'mesh' | 'site', proposals: readonly Proposal[]): void {
-    const generation = generationOf(this.#agreement[group].state)
+  #present<H>(
+    group: 'mesh' | 'site',
+    grants: readonly H[],
+    propose: (held: H, generation: number, done: Done<unknown>) => void,
+  ): void {
+    const generation = generationOf(this.#deps.agreement[group].state)
     this.#inProgress[group] = true
-    const end = (): void => {
-      this.#inProgress[group] = false
-    }
+    const end = (): void => void (this.#inProgress[group] = false)
     inOrder(
-      proposals,
-      (propose, next: Done<unknown>) => propose(generation, next),
+      grants,
+      (held, next: Done<unknown>) => propose(held, generation, next),
       ({ ok }) => (ok ? this.#proposeEnd(group, generation, end) : end()),
     )
   }
 
-  #toMesh({ vm, epoch, disks }: Held): Proposal {
-    const presented = { kind: 'present-grant', peer: this.#self, vm, epoch, disks } as const
-    return (generation, done) => this.#agreement.proposeMesh({ ...presented, generation }, done)
-  }
-
-  #toSite(held: HeldInSite): Proposal {
-    return (generation, done) => presentToSite(this.#agreement, { host: this.#self, generation, held }, done)
-  }
-
   #proposeEnd(group: 'mesh' | 'site', generation: number, done: () => void): void {
-    const agreement = this.#agreement
-    if (isUnheard(agreement[group].state, this.#self) && !this.#unconfirmedGrants.knowsAll(group)) {
+    const { agreement, self, unconfirmedGrants } = this.#deps
+    if (isUnheard(agreement[group].state, self) && !unconfirmedGrants.knowsAll(group)) {
       this.#incomplete[group] = generation
       if (group === 'site') this.#repetition = undefined
       return done()
     }
-    if (group === 'mesh')
-      return agreement.proposeMesh({ kind: 'presented', peer: this.#self, generation }, done)
-    agreement.proposeSite({ kind: 'presented', host: this.#self, generation }, (outcome) => {
+    if (group === 'mesh') return agreement.proposeMesh({ kind: 'presented', peer: self, generation }, done)
+    agreement.proposeSite({ kind: 'presented', host: self, generation }, (outcome) => {
       if (outcome.ok && generation === generationOf(agreement.site.state)) this.#repetition = undefined
       done()
     })

@@ -39,7 +39,7 @@ export type LocalVm = {
   began: Began | undefined
   /** The boot of the machine in which this process has started or woken the guest. */
   boot: string | undefined
-  /** This host asked the guest to shut down, so its end is no wish of its own, however late it comes. */
+  /** This host asked the guest to shut down, so its end, however late, does not count as its own shutdown. */
   isPoweringOff: boolean
   /** An operator asked for a start since this machine booted, which overrides `autostart: false`. */
   isStartRequested: boolean

@@ -5,27 +5,18 @@
 import type { GuestState } from '../../migration/move/mode.ts'
 import type { MemoryProgress } from '../../migration/move/source.ts'
 import { type DiskState, imagesOf } from '../../protocols/disk-state.ts'
-import type { Epoch } from '../../protocols/epoch.ts'
 import type { PeerId, VmId } from '../../protocols/ids.ts'
 import { type Done, failed, ok } from '../../protocols/outcome.ts'
 import type { Began } from '../../protocols/move/messages.ts'
 import type { Arrival, HolderPromise, MoveNote } from '../../storage/records.ts'
-import type { CapturedDisk, Disks } from '../drivers/disks.ts'
+import type { CapturedDisk } from '../drivers/disks.ts'
 import type { Drivers } from '../drivers/drivers.ts'
 import type { SendOrder, Sent } from '../drivers/guest-transfer.ts'
-import type { Guests } from '../drivers/guests.ts'
-import { specOf } from '../vm/stored-spec.ts'
-import type { UserDataFiles } from '../vm/user-data-files.ts'
-import { guestEnded, powerOff, withUserData } from './actions.ts'
-import type { Grants } from './grants.ts'
+import { type ActionPorts, endGuest, type MachineTerms, prepareMachine } from './actions.ts'
 import { type LocalVm, promisedTo } from './local-vm.ts'
 
-type Ports = {
-  readonly guests: Guests
-  readonly disks: Disks
-  readonly userData: UserDataFiles
+type Ports = Pick<ActionPorts, 'disks' | 'grants' | 'guests' | 'userData'> & {
   readonly drivers: Pick<Drivers, 'capture' | 'of'>
-  readonly grants: Grants
   local(vm: VmId): LocalVm
   /** What a move has to wait for. */
   busyWith(local: LocalVm): string | undefined
@@ -45,12 +36,7 @@ type Offer = {
   readonly attempt?: number | undefined
 }
 
-type Incoming = {
-  readonly vm: VmId
-  readonly name: string
-  readonly epoch: Epoch
-  readonly spec: string
-  readonly disks: DiskState
+type Incoming = MachineTerms & {
   /** Names the attempt. */
   readonly m: string
   readonly from: PeerId
@@ -71,8 +57,7 @@ export class MovingGuests {
     if (grant?.wanted === 'stopped') return 'off'
     // A guest that is not known may have memory.
     if (operation === 'start' || this.#ports.isUnknown(vm)) return 'starting'
-    if (machine === undefined || machine.state === 'stopped')
-      return hasPoweredOff || this.#ports.awaitsOperator(local) ? 'off' : 'down'
+    if (machine === undefined) return hasPoweredOff || this.#ports.awaitsOperator(local) ? 'off' : 'down'
     if (operation === 'power-off' || operation === 'kill') return 'down'
     if (machine.paused === 'operator') return 'paused'
     if (machine.paused === 'asleep') return 'asleep'
@@ -97,11 +82,7 @@ export class MovingGuests {
   stop(vm: VmId, done: Done<void>): void {
     this.#whileFree(vm, done, (local) => {
       if (local.machine === undefined) return done(ok(undefined))
-      local.operation = 'power-off'
-      powerOff(local, this.#ports, (outcome) => {
-        local.operation = undefined
-        done(outcome)
-      })
+      endGuest(local, 'power-off', this.#ports.guests, done)
     })
   }
 
@@ -153,18 +134,12 @@ export class MovingGuests {
     done: Done<Sent>,
   ): { cancel(): void } | undefined {
     const { transfer } = this.#ports.drivers.of(vm)
-    const local = this.#ports.local(vm)
-    const busy = this.#ports.busyWith(local)
     // A guest that is about to start again can be sent soon.
-    if (busy !== undefined) {
-      done(failed({ code: 'BUSY', vm, by: busy }))
-      return undefined
-    }
-    if (transfer === undefined || local.machine === undefined) {
+    return this.#whileFree(vm, done, ({ machine }) => {
+      if (transfer !== undefined && machine !== undefined) return transfer.send(vm, order, progress, done)
       done(failed({ code: 'ILLEGAL_STATE', vm, state: 'stopped', wanted: 'sent' }))
       return undefined
-    }
-    return transfer.send(vm, order, progress, done)
+    })
   }
 
   /** Tells which spec a move brings, before its disks are staged. */
@@ -210,19 +185,14 @@ export class MovingGuests {
   }
 
   /** Starts a machine on disks that are here. It waits for the guest's memory. */
-  receive({ vm, name, epoch, spec, disks, ...order }: Incoming, done: Done<void>): void {
-    const { drivers, userData } = this.#ports
-    const { transfer } = drivers.of(vm)
+  receive({ m, from, bytesPerSecond, ...terms }: Incoming, done: Done<void>): void {
+    const { transfer } = this.#ports.drivers.of(terms.vm)
     if (transfer === undefined)
       return done(failed({ code: 'UNSUPPORTED', what: 'a guest that moves while it runs' }))
-    this.#ports.disks.prepare(vm, disks, (prepared) => {
-      if (!prepared.ok) return done(prepared)
-      withUserData(userData, vm, specOf({ spec }), (filled) => {
-        if (!filled.ok) return done(filled)
-        const machine = { vm, name, epoch, spec: filled.value, disks: prepared.value }
-        transfer.receive(machine, { ...order, images: imagesOf(disks) }, done)
-      })
-    })
+    const order = { m, from, bytesPerSecond, images: imagesOf(terms.disks) }
+    prepareMachine(this.#ports, terms, (config) =>
+      config.ok ? transfer.receive(config.value, order, done) : done(config),
+    )
   }
 
   /** The attempt whose guest is held here and was never woken. */
@@ -236,18 +206,14 @@ export class MovingGuests {
     const local = this.#ports.local(vm)
     const isAlive = local.machine !== undefined && local.machine.state !== 'held'
     if (local.grant !== undefined || isAlive || local.operation !== undefined) return done()
-    local.operation = 'kill'
-    const ended = guestEnded(local, done)
-    this.#ports.guests.kill(vm, (outcome) => {
-      local.operation = undefined
-      ended(outcome)
-    })
+    endGuest(local, 'kill', this.#ports.guests, done)
   }
 
-  #whileFree<T>(vm: VmId, done: Done<T>, run: (local: LocalVm) => void): void {
+  #whileFree<T, R>(vm: VmId, done: Done<T>, run: (local: LocalVm) => R): R | undefined {
     const local = this.#ports.local(vm)
     const busy = this.#ports.busyWith(local)
-    if (busy !== undefined) return done(failed({ code: 'BUSY', vm, by: busy }))
-    run(local)
+    if (busy === undefined) return run(local)
+    done(failed({ code: 'BUSY', vm, by: busy }))
+    return undefined
   }
 }

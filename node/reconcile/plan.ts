@@ -33,9 +33,7 @@ export type Wanted = {
 
 /** What is on this host. */
 export type Actual = {
-  readonly machine:
-    | { readonly state: 'running' | 'paused' | 'held' | 'stopped'; readonly epoch: Epoch }
-    | undefined
+  readonly machine: { readonly state: 'running' | 'paused' | 'held'; readonly epoch: Epoch } | undefined
   /** Compared with the disk state in the grant. */
   readonly disks: DiskMatch
   /** Every chunk of the images in the grant is here. */
@@ -71,7 +69,7 @@ export type Operation = {
 type Rule = {
   readonly when: (wanted: Wanted, actual: Actual) => boolean
   readonly does: Operation['kind']
-  readonly why: (wanted: Wanted, actual: Actual) => string
+  readonly why: string | ((wanted: Wanted) => string | undefined)
 }
 
 /** Read from the top: the first row that applies is the result. */
@@ -79,72 +77,60 @@ const RULES: readonly Rule[] = [
   {
     when: (w) => w.abandoned === true && w.grant === undefined,
     does: 'clear',
-    why: () => 'its move to this host was cancelled',
+    why: 'its move to this host was cancelled',
   },
-  { when: (w) => w.held === 'waits', does: 'none', why: () => 'it is held until its move is decided' },
+  { when: (w) => w.held === 'waits', does: 'none', why: 'it is held until its move is decided' },
 
   // This host may not run the VM, or not under this epoch: another host may be about to.
-  {
-    when: (w, a) => isAlive(a) && lacksRight(w) !== undefined,
-    does: 'kill',
-    why: (w) => lacksRight(w) ?? '',
-  },
-  {
-    when: (w, a) => isUnderOlderGrant(w, a) && !w.moving,
-    does: 'kill',
-    why: () => 'it runs under an older grant',
-  },
-  { when: (w) => w.held === 'void', does: 'kill', why: () => 'its memory is older than its grant' },
+  { when: (w, a) => isAlive(a) && lacksRight(w) !== undefined, does: 'kill', why: lacksRight },
+  { when: (w, a) => isUnderOlderGrant(w, a) && !w.moving, does: 'kill', why: 'it runs under an older grant' },
+  { when: (w) => w.held === 'void', does: 'kill', why: 'its memory is older than its grant' },
 
-  { when: (w, a) => w.deleting && isAlive(a), does: 'kill', why: () => 'it is being deleted' },
-  { when: (w) => w.deleting, does: 'remove', why: () => 'it is being deleted' },
-  { when: (w) => w.moving, does: 'none', why: () => 'it is being moved' },
+  { when: (w, a) => w.deleting && isAlive(a), does: 'kill', why: 'it is being deleted' },
+  { when: (w) => w.deleting, does: 'remove', why: 'it is being deleted' },
+  { when: (w) => w.moving, does: 'none', why: 'it is being moved' },
 
   // Only a replicated record ends a grant. A promise does not: if its move is cancelled, the guest continues on these disks.
-  { when: (w) => isPlacedElsewhere(w), does: 'archive-and-release', why: (w) => lacksRight(w) ?? '' },
-  { when: (w) => lacksRight(w) !== undefined, does: 'none', why: (w) => lacksRight(w) ?? '' },
+  { when: (w) => isPlacedElsewhere(w), does: 'archive-and-release', why: lacksRight },
+  { when: (w) => lacksRight(w) !== undefined, does: 'none', why: lacksRight },
 
   {
     when: (w) => w.held === 'ours' && w.whyUnconfirmed !== undefined,
     does: 'none',
-    why: (w) => w.whyUnconfirmed ?? '',
+    why: (w) => w.whyUnconfirmed,
   },
   // Also one that is to stop: it can only shut down while it runs.
-  { when: (w) => w.held === 'ours', does: 'wake', why: () => 'its move is decided' },
+  { when: (w) => w.held === 'ours', does: 'wake', why: 'its move is decided' },
 
   {
     when: (w, a) => w.wanted === 'stopped' && isAlive(a) && w.kill,
     does: 'kill',
-    why: () => 'it is to stop at once',
+    why: 'it is to stop at once',
   },
-  {
-    when: (w, a) => w.wanted === 'stopped' && isAlive(a),
-    does: 'power-off',
-    why: () => 'it is wanted stopped',
-  },
-  { when: (w) => w.wanted === 'stopped', does: 'none', why: () => '' },
+  { when: (w, a) => w.wanted === 'stopped' && isAlive(a), does: 'power-off', why: 'it is wanted stopped' },
+  { when: (w) => w.wanted === 'stopped', does: 'none', why: '' },
 
-  { when: (_, a) => isAlive(a), does: 'none', why: () => '' },
-  { when: (w) => w.whyUnconfirmed !== undefined, does: 'none', why: (w) => w.whyUnconfirmed ?? '' },
-  { when: (w) => w.wait !== undefined, does: 'none', why: (w) => w.wait ?? '' },
+  { when: (_, a) => isAlive(a), does: 'none', why: '' },
+  { when: (w) => w.whyUnconfirmed !== undefined, does: 'none', why: (w) => w.whyUnconfirmed },
+  { when: (w) => w.wait !== undefined, does: 'none', why: (w) => w.wait },
   {
     when: (_, a) => a.disks !== 'current' && !a.images,
     does: 'fetch',
-    why: () => 'parts of its images are missing here',
+    why: 'parts of its images are missing here',
   },
   {
     when: (_, a) => a.disks === 'stale',
     does: 'archive-stale-disks',
-    why: () => 'its disks are older than its last move',
+    why: 'its disks are older than its last move',
   },
-  { when: (_, a) => a.disks === 'missing', does: 'prepare', why: () => 'it has no disks here yet' },
-  { when: (_, a) => a.disks === 'incomplete', does: 'prepare', why: () => 'a disk was added to it' },
-  { when: () => true, does: 'start', why: () => 'it is wanted running' },
+  { when: (_, a) => a.disks === 'missing', does: 'prepare', why: 'it has no disks here yet' },
+  { when: (_, a) => a.disks === 'incomplete', does: 'prepare', why: 'a disk was added to it' },
+  { when: () => true, does: 'start', why: 'it is wanted running' },
 ]
 
 export function plan(wanted: Wanted, actual: Actual): Operation {
-  const rule = RULES.find(({ when }) => when(wanted, actual)) as Rule
-  return { kind: rule.does, why: rule.why(wanted, actual) }
+  const { does, why } = RULES.find(({ when }) => when(wanted, actual)) as Rule
+  return { kind: does, why: typeof why === 'string' ? why : (why(wanted) ?? '') }
 }
 
 /** The name of an operation in `vm plan`, in events and in errors, which scripts read. */
@@ -167,10 +153,10 @@ function lacksRight({ grant, promised, agreed }: Wanted): string | undefined {
 const isPlacedElsewhere = ({ grant, agreed }: Wanted): boolean =>
   grant !== undefined && agreed !== undefined && !agreed.here && compareEpochs(agreed.epoch, grant) > 0
 
-const isUnderOlderGrant = ({ grant, held }: Wanted, actual: Actual): boolean =>
-  isAlive(actual) &&
+const isUnderOlderGrant = ({ grant, held }: Wanted, { machine }: Actual): boolean =>
+  machine !== undefined &&
   held === undefined &&
   grant !== undefined &&
-  compareEpochs(actual.machine?.epoch ?? grant, grant) !== 0
+  compareEpochs(machine.epoch, grant) !== 0
 
-const isAlive = ({ machine }: Actual): boolean => machine !== undefined && machine.state !== 'stopped'
+const isAlive = ({ machine }: Actual): boolean => machine !== undefined

@@ -7,10 +7,10 @@ import type { VmId } from '../../protocols/ids.ts'
 import { type Done, failed, ok } from '../../protocols/outcome.ts'
 import { specOf } from '../vm/stored-spec.ts'
 import type { Guests } from '../drivers/guests.ts'
-import { guestEnded, powerOff } from './actions.ts'
+import { endGuest, powerOff } from './actions.ts'
 import type { LocalVm } from './local-vm.ts'
 import { stopOrder } from './stop-order.ts'
-import { all } from '../base/tasks.ts'
+import { all, orAfter, until } from '../base/tasks.ts'
 
 type Ports = {
   readonly clock: Clock
@@ -64,17 +64,12 @@ export class Power {
     if (found?.machine === undefined) return done(ok(undefined))
     // The shutdown in progress ends with the guest.
     if (kill && found.operation === 'power-off') return this.#ports.guests.kill(vm, done)
-    this.#whileFree(vm, 'restarted', done, (local) => {
-      const { guests, reconcile } = this.#ports
-      const ended: Done<void> = (outcome) => {
-        local.operation = undefined
+    this.#whileFree(vm, 'restarted', done, (local) =>
+      endGuest(local, kill ? 'kill' : 'power-off', this.#ports.guests, (outcome) => {
         done(outcome)
-        reconcile()
-      }
-      local.operation = kill ? 'kill' : 'power-off'
-      if (kill) guests.kill(vm, guestEnded(local, ended))
-      else powerOff(local, { guests }, ended)
-    })
+        this.#ports.reconcile()
+      }),
+    )
   }
 
   /**
@@ -87,40 +82,20 @@ export class Power {
     const endMs = clock.nowMs() + limitMs
     const running = new Set(vms().filter(({ machine }) => machine !== undefined))
     const groups = stopOrder([...running].map((local) => ({ local, ...dependencies(local) })))
-    /** Asks a group, and `then` goes on when it is down, or its time is over. */
-    const ask = (locals: readonly LocalVm[], waitMs: number, then: () => void): void => {
-      let isOver = false
-      const next = (): void => {
-        if (isOver) return
-        isOver = true
-        timer.cancel()
-        then()
-      }
-      const timer = clock.after(waitMs, next)
-      if (locals.length === 0) return next()
-      for (const local of locals)
-        powerOff(
-          local,
-          { guests },
-          (outcome) => {
-            if (outcome.ok) running.delete(local)
-            if (!locals.some((each) => running.has(each))) next()
-          },
-          Math.max(0, endMs - clock.nowMs()),
-        )
-    }
+    const leftMs = (): number => Math.max(0, endMs - clock.nowMs())
     const askNext = (): void => {
-      const group = groups.shift()
-      if (group === undefined) return finish()
-      const shareMs = (endMs - clock.nowMs()) / (groups.length + 1)
-      ask(
-        group.map(({ local }) => local),
-        Math.max(0, shareMs),
-        askNext,
-      )
+      const group = groups.shift()?.map(({ local }) => local)
+      if (group === undefined) return until(clock, leftMs(), () => running.size === 0, finish, POLL_MS)
+      const next = orAfter(clock, leftMs() / (groups.length + 1), askNext, askNext)
+      for (const local of group) {
+        const ended: Done<void> = (outcome) => {
+          if (outcome.ok) running.delete(local)
+          if (!group.some((each) => running.has(each))) next()
+        }
+        powerOff(local, guests, ended, leftMs())
+      }
     }
     const finish = (): void => {
-      if (running.size > 0 && clock.nowMs() < endMs) return void clock.after(POLL_MS, finish)
       const left = [...running]
       if (!kill) return done(left.map(nameOf))
       all(

@@ -13,7 +13,7 @@
 import type { Clock } from '../../protocols/clock.ts'
 import { compareEpochs, type Epoch } from '../../protocols/epoch.ts'
 import type { VmId } from '../../protocols/ids.ts'
-import type { Done, Outcome } from '../../protocols/outcome.ts'
+import type { Outcome } from '../../protocols/outcome.ts'
 import type { Events } from '../events/event-log.ts'
 import type { Grant, HolderPromise } from '../../storage/records.ts'
 import type { Store } from '../../storage/store.ts'
@@ -22,7 +22,7 @@ import type { Drivers } from '../drivers/drivers.ts'
 import type { Machine, MachineEvent } from '../drivers/guests.ts'
 import { compareDisks, type DiskMatch } from '../vm/disk-state.ts'
 import type { UserDataFiles } from '../vm/user-data-files.ts'
-import { type ActionPorts, guestBegan, guestStarted, makeDisks, perform } from './actions.ts'
+import { type ActionPorts, ACTIONS, guestBegan, guestStarted, makeDisks } from './actions.ts'
 import { Grants, recover } from './grants.ts'
 import { noteChange, noteExit, noteFailure, noteFound } from './guest-events.ts'
 import { GuestSearch } from './guest-search.ts'
@@ -87,12 +87,7 @@ export class Vms {
     this.#grants = new Grants({
       store: ports.store,
       write: (vm, ops, done) =>
-        steps.run(
-          vm,
-          'grants.write',
-          (own: Done<void>) => ports.store.write(ops, true, own),
-          tasks.guard(done),
-        ),
+        steps.run<void>(vm, 'grants.write', (own) => ports.store.write(ops, true, own), tasks.guard(done)),
       events: ports.events,
       written: (local, outcome) => {
         if (outcome.ok) this.#advance(local)
@@ -118,10 +113,7 @@ export class Vms {
       isUnknown: (vm) => this.#search.whyUnknown(vm) !== undefined,
     })
     recover(ports.store, (vm) => this.#local(vm))
-    drivers.follow((vm) => {
-      const local = this.#vms.get(vm)
-      return local && storedSpecOf(local)
-    })
+    drivers.follow(this.#vms, storedSpecOf)
     ports.guests.onEvent(tasks.guard((event) => this.#onEvent(event)))
   }
 
@@ -194,7 +186,7 @@ export class Vms {
   }
 
   grants(): Grant[] {
-    return [...this.#vms.values()].flatMap(({ grant }) => (grant === undefined ? [] : [grant]))
+    return [...this.#vms.values()].flatMap(({ grant }) => grant ?? [])
   }
 
   /** Whether the guests that ran before this peer's start are known. */
@@ -245,7 +237,7 @@ export class Vms {
 
   /** All promises of this host, also for VMs that left it long ago. */
   promises(): HolderPromise[] {
-    return [...this.#vms.values()].flatMap(({ promise }) => (promise === undefined ? [] : [promise]))
+    return [...this.#vms.values()].flatMap(({ promise }) => promise ?? [])
   }
 
   /** Moves that have made something here, and have not brought the VM. */
@@ -370,7 +362,7 @@ export class Vms {
     if (kind !== 'fetch')
       this.#ports.events.record('vm-operation', { ...named(local), operation: publicName(kind), why })
     this.#deps.changed()
-    perform(kind, local, this.#actionPorts, (outcome) => {
+    ACTIONS[kind](local, this.#actionPorts, (outcome) => {
       local.operation = undefined
       if (outcome.ok) Object.assign(local, NO_FAILURES)
       else if (kind !== 'fetch' || local.grant?.wanted !== 'stopped')

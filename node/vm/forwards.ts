@@ -12,21 +12,19 @@ export type Forward = {
 /** A socket of the host that listens. */
 export type Listener = Pick<Forward, 'protocol' | 'address' | 'port'>
 
-/** Undefined when the text is no forward. QEMU 7.2 listens on IPv4 addresses only. */
+/** Undefined when the text is not a forward. QEMU 7.2 listens on IPv4 addresses only. */
 export function parseForward(text: string): Forward | undefined {
   const found = /^(?:([\d.]+):)?(\d{1,5}):(\d{1,5})(?:\/(tcp|udp))?$/i.exec(text)
   if (found === null) return undefined
   const [, address = '', port, guestPort, protocol = 'tcp'] = found
-  const ports = [Number(port), Number(guestPort)]
-  if (ports.some((each) => each < 1 || each > 65_535)) return undefined
+  const ports = { port: Number(port), guestPort: Number(guestPort) }
+  if (Object.values(ports).some((each) => each < 1 || each > 65_535)) return undefined
   if (address !== '' && !z.ipv4().safeParse(address).success) return undefined
-  return {
-    protocol: protocol.toLowerCase() as 'tcp' | 'udp',
-    address,
-    port: Number(port),
-    guestPort: Number(guestPort),
-  }
+  return { protocol: protocol.toLowerCase() as 'tcp' | 'udp', address, ...ports }
 }
+
+export const forwardsOf = (cards: readonly { readonly forwards?: string[] | undefined }[]): Forward[] =>
+  cards.flatMap(({ forwards = [] }) => forwards.flatMap((text) => parseForward(text) ?? []))
 
 /** Whether a listener keeps QEMU from listening for a forward. */
 export const takes = (listener: Listener, { protocol, address, port }: Forward): boolean =>

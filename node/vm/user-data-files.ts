@@ -2,10 +2,10 @@
 import { mkdirSync, readdirSync, statSync } from 'node:fs'
 import { readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { failureOf } from '../../protocols/errors.ts'
 import type { VmId } from '../../protocols/ids.ts'
-import { type Done, failed, ok } from '../../protocols/outcome.ts'
+import type { Done } from '../../protocols/outcome.ts'
 import { PARTIAL, writeWhole } from '../../storage/files/durable.ts'
+import { answer } from '../../storage/images/answer-promise.ts'
 
 export type UserDataFiles = {
   /** Done once the file is synced. */
@@ -22,26 +22,13 @@ const MODE = 0o600
 export function openUserData(folder: string): UserDataFiles {
   mkdirSync(folder, { recursive: true, mode: 0o700 })
   const pathOf = (vm: VmId): string => join(folder, vm)
-  const answer = <T>(work: Promise<T>, done: Done<T>): void =>
-    void work.then(
-      (value) => done(ok(value)),
-      (error: unknown) => done(failed(failureOf(error))),
-    )
+  const ifMissing = (error: NodeJS.ErrnoException): undefined => {
+    if (error.code !== 'ENOENT') throw error
+  }
   return {
-    put: (vm, text, done) =>
-      answer(
-        writeWhole(pathOf(vm), (file) => file.writeFile(text), MODE),
-        done,
-      ),
-    get: (vm, done) =>
-      answer(
-        readFile(pathOf(vm), 'utf8').catch((error: NodeJS.ErrnoException) => {
-          if (error.code === 'ENOENT') return undefined
-          throw error
-        }),
-        done,
-      ),
-    remove: (vm, done) => answer(rm(pathOf(vm), { force: true }), done),
+    put: (vm, text, done) => answer(done, () => writeWhole(pathOf(vm), (file) => file.writeFile(text), MODE)),
+    get: (vm, done) => answer(done, () => readFile(pathOf(vm), 'utf8').catch(ifMissing)),
+    remove: (vm, done) => answer(done, () => rm(pathOf(vm), { force: true })),
     found: readdirSync(folder).flatMap((vm) =>
       vm.endsWith(PARTIAL) ? [] : [{ vm, atMs: statSync(pathOf(vm)).mtimeMs }],
     ),

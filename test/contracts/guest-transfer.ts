@@ -15,6 +15,7 @@ export type TransferHost = {
   readonly transfer: GuestTransfer
   /** The VM on this host, with disks that have the content of `images`. */
   readonly machine: MachineConfig
+  serialLog(done: Done<string[]>): void
   /** Crashes the peer, and starts it again. The guests continue to run. */
   restart(): Promise<TransferHost>
 }
@@ -79,7 +80,7 @@ class Host {
   async counts(more = 0): Promise<number[]> {
     let least: number | undefined
     for (;;) {
-      const lines = await this.value<string[]>((it, done) => it.serialLog(this.machine.vm, 1_000, done))
+      const lines = await this.value<string[]>((_, done) => this.#opened.serialLog(done))
       const counts = heartbeats(lines).flatMap(({ kind, count }) => (kind === 'count' ? [count] : []))
       least ??= counts.length + more
       if (counts.length >= least) return counts

@@ -12,6 +12,7 @@ export type Opened = {
   readonly until: Until
   /** A VM with a fresh disk whose guest counts from 0 and answers the power button. */
   machine(): Promise<MachineConfig>
+  serialLog(vm: VmId, done: Done<string[]>): void
   /** Kills the guest's process, without the hypervisor. */
   crashGuest(vm: VmId): Promise<void>
   /** Makes the guest suspend itself. */
@@ -57,7 +58,7 @@ class Host {
   kill = (vm: VmId): Promise<void> => this.value((it, done) => it.kill(vm, done))
 
   async said(vm: VmId): Promise<Heartbeat[]> {
-    return heartbeats(await this.value((it, done) => it.serialLog(vm, 1_000, done)))
+    return heartbeats(await this.value((_, done) => this.opened.serialLog(vm, done)))
   }
 
   /** Waits until the guest has counted to `least`; returns its output. */

@@ -10,6 +10,7 @@ import type { Machine } from '../../node/drivers/guests.ts'
 import { nextPlacement } from '../../protocols/epoch.ts'
 import type { Done, Outcome } from '../../protocols/outcome.ts'
 import { until } from '../e2e/support.ts'
+import { serialLines } from '../node/drivers/qemu/counted.ts'
 import { valueOf } from '../node/drivers/qemu/outcome.ts'
 import { suspend } from '../node/drivers/qemu/suspend.ts'
 import { openPair, type QemuHost } from '../node/drivers/qemu/transfer-pair.ts'
@@ -20,9 +21,7 @@ const inspect = ({ hypervisor }: QemuHost): Promise<Machine[]> => asked((done) =
 const hasCounted =
   ({ hypervisor, machine }: QemuHost, count: number) =>
   async () =>
-    (await asked<string[]>((done) => hypervisor.serialLog(machine.vm, 1_000, done)))
-      .join('\n')
-      .includes(`count=${count}`)
+    (await serialLines(hypervisor, machine.vm)).join('\n').includes(`count=${count}`)
 
 test.serial('an operator can pause a guest whose wake was interrupted', async (t) => {
   const { source, destination, images } = await openPair(t)

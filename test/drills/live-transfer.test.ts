@@ -14,6 +14,7 @@ import { nextPlacement } from '../../protocols/epoch.ts'
 import type { Done, Outcome } from '../../protocols/outcome.ts'
 import { until } from '../e2e/support.ts'
 import { heartbeats } from '../guest/guest.ts'
+import { serialLines } from '../node/drivers/qemu/counted.ts'
 import type { Step } from '../node/drivers/qemu/direct-streams.ts'
 import { valueOf } from '../node/drivers/qemu/outcome.ts'
 import { suspend } from '../node/drivers/qemu/suspend.ts'
@@ -26,7 +27,7 @@ const answer = <T>(call: (done: Done<T>) => unknown): Promise<Outcome<T>> =>
   new Promise((resolve) => void call(resolve))
 
 async function counts({ hypervisor, machine }: QemuHost): Promise<number[]> {
-  const lines = valueOf(await answer<string[]>((done) => hypervisor.serialLog(machine.vm, 1_000, done)))
+  const lines = await serialLines(hypervisor, machine.vm)
   return heartbeats(lines).flatMap(({ kind, count }) => (kind === 'count' ? [count] : []))
 }
 

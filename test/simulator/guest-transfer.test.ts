@@ -33,7 +33,14 @@ async function openHost(world: World, network: SimNetwork, id: string): Promise<
       return host
     }
     const transfer = simGuestTransfer(world, { name: id, engine, hypervisor, transport })
-    return { id, hypervisor, machine, transfer, restart }
+    return {
+      id,
+      hypervisor,
+      machine,
+      transfer,
+      restart,
+      serialLog: (done) => hypervisor.serialLog(machine.vm, 1_000, done),
+    }
   }
   const disks = new SimDisks(world, stores)
   const prepared = await outcomeOf<unknown[]>(worldUntil(world), (done) =>

@@ -41,6 +41,7 @@ const lives = (host: Host): Opened => ({
   hypervisor: host.hypervisor,
   until: worldUntil(host.world),
   machine: () => machineOn(host, ++numbers),
+  serialLog: (vm, done) => host.hypervisor.serialLog(vm, 1_000, done),
   crashGuest: async (vm) => host.hypervisor.crashGuest(vm),
   suspendGuest: async (vm) => host.hypervisor.suspendGuest(vm),
   end: async () => {

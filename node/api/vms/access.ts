@@ -50,8 +50,8 @@ export const GUEST_ACCESS = {
     const { config, ports } = context
     const here = (vm: SiteVm): void => {
       const host = multiaddrHost(ports.transport.addresses()) ?? config.identity.peerName
-      guestAddresses(ports.guestAccess.guests, guestOf(context, vm), host, (outcome) =>
-        call.done(outcome.ok ? ok({ ...outcome.value, atNextStart: atNextStart(context, vm) }) : outcome),
+      guestAddresses(ports.guestAccess.guests, guestOf(context, vm), host, (found) =>
+        call.done(ok({ ...found, atNextStart: atNextStart(context, vm) })),
       )
     }
     atHost(context, call, here, ANSWER_MS)

@@ -1,10 +1,9 @@
 /** What QEMU's guests can have on this host: firmware, CPU features, bridges. Placement depends on these, so each sample reads them again. */
-import { existsSync } from 'node:fs'
 import { HOST_BRIDGES_MAX } from '../../../protocols/limits.ts'
 import type { Abilities } from '../../../protocols/telemetry/messages.ts'
 import { textOf } from '../../base/files.ts'
 import { filtersVlans, hostBridges } from '../../network/bridges.ts'
-import { FIRMWARE } from './firmware.ts'
+import { installedFirmware } from './firmware.ts'
 import { levelsWith } from '../../vm/cpu-levels.ts'
 
 /** By what Linux says of the CPU, until QEMU has answered. */
@@ -22,7 +21,7 @@ export function hostAbilities(features: readonly string[] | undefined): Abilitie
     features === undefined ? (levels ??= levelsOfHost()) : levelsWith((each) => features.includes(each))
   return {
     machines: [1, 2, 3],
-    uefi: FIRMWARE.some(({ code, variables }) => existsSync(code) && existsSync(variables)),
+    uefi: installedFirmware() !== undefined,
     v2: cpuLevels.length > 0,
     cpuLevels,
     bridges,

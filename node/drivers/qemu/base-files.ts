@@ -23,7 +23,6 @@ import type { Socket } from 'node:net'
 import { dirname, extname, join } from 'node:path'
 import { Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
-import { setTimeout as sleep } from 'node:timers/promises'
 import { type Failure, failureOf, GodwitError } from '../../../protocols/errors.ts'
 import type { ImageId } from '../../../protocols/ids.ts'
 import type { Order } from '../../../storage/files/base-process.ts'
@@ -33,10 +32,10 @@ import { materialise } from '../../../storage/files/export.ts'
 import { placesOf } from '../../../storage/files/frame-places.ts'
 import type { ManifestStore } from '../../../storage/images/chunk-store.ts'
 import { dataBytesOf, type Manifest } from '../../../storage/images/manifest.ts'
-import { isListening } from './base-server.ts'
 import { allocatedBytes, freeBytes, manifestOf } from './host-files.ts'
 import { baseSocket } from './machine-folder.ts'
-import { poll } from './waits.ts'
+import { isListening } from './sockets.ts'
+import { idle, poll } from './waits.ts'
 
 /** Data that is written before the guest starts: less than half a second. */
 const AT_ONCE_BYTES = 32 * 1024 ** 2
@@ -92,11 +91,7 @@ export class BaseFiles {
    *
    * @throws GodwitError CHUNK_MISSING; DISK_FULL when there is no room for the file.
    */
-  open(image: ImageId): Promise<string | undefined> {
-    return this.#once(image, true)
-  }
-
-  #once(image: ImageId, needsRoom: boolean): Promise<string | undefined> {
+  open(image: ImageId, needsRoom = true): Promise<string | undefined> {
     const opening =
       this.#opening.get(image) ?? this.#open(image, needsRoom).finally(() => this.#opening.delete(image))
     this.#opening.set(image, opening)
@@ -155,7 +150,7 @@ export class BaseFiles {
     const watch = async (): Promise<void> => {
       let waitMs = 0
       while (!(await exists(this.path(image)))) {
-        await sleep(waitMs, undefined, { ref: false })
+        await idle(waitMs)
         // A folder that cannot be read now is looked at again.
         if (await this.#isServed(image).catch(() => false)) {
           waitMs = CHECK_MS
@@ -164,7 +159,7 @@ export class BaseFiles {
         if (!this.#isUsed(image)) return
         waitMs = Math.min(Math.max(CHECK_MS, 2 * waitMs), RETRY_MS_MAX)
         // Guests that run already need no room.
-        await this.#once(image, false).catch(() => {})
+        await this.open(image, false).catch(() => {})
       }
     }
     void watch().finally(() => this.#watched.delete(image))
@@ -221,7 +216,7 @@ export class BaseFiles {
       failure !== undefined || (await this.#isServed(image)) || exists(order.path)
     if (!(await poll(START_MS, isOver)))
       failure = { code: 'TIMEOUT', what: `the process that serves image ${image}`, afterMs: START_MS }
-    await Promise.race([told, sleep(PLACES_MS, undefined, { ref: false })])
+    await Promise.race([told, idle(PLACES_MS)])
     if (failure === undefined) return
     child.kill('SIGKILL')
     throw new GodwitError(failure)

@@ -4,20 +4,9 @@
  */
 import { randomBytes } from 'node:crypto'
 import { mkdir, open, rename } from 'node:fs/promises'
-import { connect, createServer, type Socket } from 'node:net'
+import { createServer, type Socket } from 'node:net'
 import { dirname } from 'node:path'
 import { answerReads } from '../../../storage/files/base-connection.ts'
-
-export function isListening(path: string): Promise<boolean> {
-  return new Promise((resolve) => {
-    const socket = connect(path)
-    socket.on('connect', () => {
-      socket.destroy()
-      resolve(true)
-    })
-    socket.on('error', () => resolve(false))
-  })
-}
 
 /** @returns Ends the server. Its socket stays, because another server may have replaced it. */
 export async function serveBase(base: string, path: string): Promise<() => void> {

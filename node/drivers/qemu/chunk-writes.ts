@@ -5,7 +5,7 @@ import { contentOf } from '../../../storage/files/export.ts'
 import type { ChunkStore } from '../../../storage/images/chunk-store.ts'
 import { chunkAt, type Manifest } from '../../../storage/images/manifest.ts'
 import type { NbdExport } from '../../../storage/nbd/client.ts'
-import { openOverlay } from './overlays.ts'
+import { openOverlay, type Overlay } from './overlays.ts'
 
 /** Chunks read, unpacked and written at once: enough for two cores and a disk, with 8 MiB of memory. */
 const PARALLEL_CHUNKS = 8
@@ -13,57 +13,36 @@ const PARALLEL_CHUNKS = 8
 const CLUSTER_BYTES = 64 * 1024
 const ZEROS = Buffer.alloc(CLUSTER_BYTES)
 
-type Overlay = {
-  readonly path: string
-  readonly bytes: number
-  /** What serves its base until the file is complete. */
-  readonly socket: string | undefined
-  /** For temporary files. */
-  readonly place: string
-}
-
-/** Returns when they are on disk. `chunks` has what is not zeros. */
+/** Returns when they are on disk. `chunks` has what is not zeros. `place` is for temporary files. */
 export async function writeChunks(
-  overlay: Overlay,
+  { place, ...overlay }: Overlay & { readonly place: string },
   manifest: Manifest,
   indexes: readonly number[],
   chunks: ChunkStore,
   signal: AbortSignal,
 ): Promise<void> {
-  const { path } = overlay
-  const hold = chunks.hold()
-  const disk = await openOverlay({
-    ...overlay,
+  await using stack = new AsyncDisposableStack()
+  stack.adopt(chunks.hold(), (hold) => hold.release())
+  const disk = await openOverlay(overlay, {
     args: ['--discard=unmap', '--detect-zeroes=unmap'],
     contexts: [],
     isWritable: true,
-    inUse: () => new GodwitError({ code: 'IO', path, why: 'another process uses it' }),
-    refused: (why) => new GodwitError({ code: 'IO', path, why }),
-  }).catch((error: unknown) => {
-    hold.release()
-    throw error
+    place,
+    inUse: () => new GodwitError({ code: 'IO', path: overlay.path, why: 'another process uses it' }),
   })
-  try {
-    let next = 0
-    const work = async (): Promise<void> => {
-      while (next < indexes.length) {
-        signal.throwIfAborted()
-        await writeChunk(disk, manifest, indexes[next++] as number, chunks)
-      }
+  stack.defer(() => disk.close())
+  // The workers share it. A worker that fails closes it, which ends the others.
+  const left = indexes.values().map((index) => () => writeChunk(disk, manifest, index, chunks))
+  const workers = Array.from({ length: PARALLEL_CHUNKS }, async () => {
+    for (const write of left) {
+      signal.throwIfAborted()
+      await write()
     }
-    const workers = Array.from({ length: PARALLEL_CHUNKS }, () =>
-      work().catch((error: unknown) => {
-        next = indexes.length
-        throw error
-      }),
-    )
-    const fault = (await Promise.allSettled(workers)).find((each) => each.status === 'rejected')
-    if (fault !== undefined) throw fault.reason
-    await disk.flush()
-  } finally {
-    await disk.close()
-    hold.release()
-  }
+  })
+  // All of them end before the disk is closed.
+  await Promise.allSettled(workers)
+  await Promise.all(workers)
+  await disk.flush()
 }
 
 async function writeChunk(

@@ -55,8 +55,8 @@ function isoImage(volume: string, files: readonly File[]): Uint8Array {
   const image = Buffer.alloc(sectors * SECTOR)
   volumeDescriptor(image.subarray(AT.volume * SECTOR), volume, sectors)
   image.write('\xffCD001\x01', AT.end * SECTOR, 'latin1')
-  pathTable(image.subarray(AT.pathsLittle * SECTOR), 'little')
-  pathTable(image.subarray(AT.pathsBig * SECTOR), 'big')
+  image.set(PATH_TABLE.little, AT.pathsLittle * SECTOR)
+  image.set(PATH_TABLE.big, AT.pathsBig * SECTOR)
 
   const directory = { at: AT.root, bytes: SECTOR, directory: true }
   const records = [
@@ -86,7 +86,7 @@ function volumeDescriptor(out: Buffer, volume: string, sectors: number): void {
   both16(out, 120, 1) // Number of discs in the set.
   both16(out, 124, 1) // Number of this disc.
   both16(out, 128, SECTOR)
-  both32(out, 132, pathTable(Buffer.alloc(SECTOR), 'little'))
+  both32(out, 132, PATH_TABLE.little.length)
   out.writeUInt32LE(AT.pathsLittle, 140)
   out.writeUInt32BE(AT.pathsBig, 148)
   record({ at: AT.root, bytes: SECTOR, directory: true, identifier: '\0', system: [] }).copy(out, 156)
@@ -96,15 +96,8 @@ function volumeDescriptor(out: Buffer, volume: string, sectors: number): void {
   out.writeUInt8(1, 881)
 }
 
-/** Has one entry, for the root directory. @returns Its size in bytes. */
-function pathTable(out: Buffer, order: 'little' | 'big'): number {
-  out.writeUInt8(1, 0)
-  if (order === 'little') out.writeUInt32LE(AT.root, 2)
-  else out.writeUInt32BE(AT.root, 2)
-  if (order === 'little') out.writeUInt16LE(1, 6)
-  else out.writeUInt16BE(1, 6)
-  return 10
-}
+/** In both byte orders. Its one entry is the root directory: the length of its name, its sector, its parent, and its name. */
+const PATH_TABLE = { little: [1, 0, AT.root, 0, 0, 0, 1, 0, 0, 0], big: [1, 0, 0, 0, 0, AT.root, 0, 1, 0, 0] }
 
 type Entry = {
   readonly at: number

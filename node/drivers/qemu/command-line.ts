@@ -45,7 +45,7 @@ export function commandLine(machine: QemuMachine, paths: MachinePaths, accelerat
   return options.flat()
 }
 
-/** Everything goes into the log, whether or not somebody is connected. The keeper truncates the log while QEMU appends to it. */
+/** Everything goes into the log, whether or not a client is connected. The keeper truncates the log while QEMU appends to it. */
 const serialPort = ({ console, serialLog }: MachinePaths): string =>
   `socket,id=serial0,path=${escaped(console)},server=on,wait=off,logfile=${escaped(serialLog)},logappend=on`
 

@@ -8,6 +8,7 @@
  * Invariant: QEMU can change no folder in which the keeper or the peer open files, so it cannot redirect them by a symbolic link.
  */
 import { createHash } from 'node:crypto'
+import { existsSync } from 'node:fs'
 import {
   appendFile,
   chmod,
@@ -16,7 +17,7 @@ import {
   link,
   lstat,
   mkdir,
-  mkdtemp,
+  mkdtempDisposable,
   readFile,
   realpath,
   rm,
@@ -24,13 +25,12 @@ import {
   symlink,
 } from 'node:fs/promises'
 import { basename, dirname, join, resolve } from 'node:path'
-import { exists } from '../../../storage/files/durable.ts'
-import { parseForward } from '../../vm/forwards.ts'
+import { forwardsOf } from '../../vm/forwards.ts'
 import { type Confinement, type MachineFolder, socketFolder } from './machine-folder.ts'
-import type { MachinePaths, QemuMachine } from './machine.ts'
+import type { MachinePaths, QemuMachine, ServedDisk } from './machine.ts'
 import { backingOf } from './overlay-header.ts'
-import { programsOf, programViews, type Shown, shown, viewSteps } from './private-view.ts'
-import { lastErrorLine, runTool } from './tools.ts'
+import { programViews, type Shown, shown, viewSteps } from './private-view.ts'
+import { lastErrorLine, programsOf, runTool } from './tools.ts'
 
 const SCRIPT = join(import.meta.dirname, 'confine.sh')
 /** Ids that neither distributions nor systemd's containers use. The first is the group of all guests, which may read bases. */
@@ -86,8 +86,8 @@ function whyNotGiven(error: unknown): string {
 
 /** Why `confine` would fail for a guest with its files in `parent`. Leaves nothing there. */
 export async function tryConfinement(parent: string, program: string): Promise<string[]> {
-  const path = await mkdtemp(join(parent, '.godwit-trial-'))
-  const file = (name: string): string => join(path, name)
+  await using trial = await mkdtempDisposable(join(parent, '.godwit-trial-'))
+  const file = (name: string): string => join(trial.path, name)
   try {
     // Without the user ids no file can be given to them either.
     const why = await whyUnconfined({ file }, program)
@@ -98,8 +98,6 @@ export async function tryConfinement(parent: string, program: string): Promise<s
     return []
   } catch (error) {
     return [whyNotGiven(error)]
-  } finally {
-    await rm(path, { recursive: true, force: true })
   }
 }
 
@@ -114,7 +112,7 @@ async function whyUnconfined(
   folder: Pick<MachineFolder, 'file'>,
   program: string,
 ): Promise<string | undefined> {
-  const programs = await programsOf(program)
+  const programs = programsOf(program)
   const [first] = programs
   if (first === undefined) return `${program} is not installed`
   const run = async (): Promise<string | undefined> => {
@@ -127,11 +125,7 @@ async function whyUnconfined(
   }
   const trial = trials.get(first) ?? run()
   trials.set(first, trial)
-  const hasFailed = await trial.then(
-    (why) => why !== undefined,
-    () => true,
-  )
-  if (hasFailed) trials.delete(first)
+  if ((await trial.catch(String)) !== undefined) trials.delete(first)
   return trial
 }
 
@@ -154,7 +148,7 @@ async function giveFiles(start: Start, { folder, program, devices }: Terms): Pro
   const logs = [paths.serialLog, paths.pidFile]
   for (const path of logs) await appendFile(path, '', { mode: 0o600 })
   const others = [paths.cloudInit, paths.firmware?.variables].filter((path) => path !== undefined)
-  const own = await present([...logs, ...others, ...machine.disks.map(({ path }) => path)])
+  const own = present([...logs, ...others, ...machine.disks.map(({ path }) => path)])
   for (const path of own) await giveTo(path, user, user, 0o600)
   const views = [
     shown('folder', sockets),
@@ -165,7 +159,7 @@ async function giveFiles(start: Start, { folder, program, devices }: Terms): Pro
     ...(await baseViews(confinement, machine)),
   ]
   const access = await deviceAccess(devices)
-  const steps = await viewSteps([...(await programViews(await programsOf(program), views)), ...views])
+  const steps = await viewSteps([...(await programViews(programsOf(program), views)), ...views])
   const capabilities = (await hasLowPorts(machine)) ? ['net_bind_service'] : []
   const disks = machine.disks.map((disk, index) => {
     const { served } = disk
@@ -212,10 +206,7 @@ async function withoutLinks({ machine, paths }: Start): Promise<Start> {
 const realPlace = async (path: string): Promise<string> => join(await realpath(dirname(path)), basename(path))
 
 /** QEMU says which of its files is missing. */
-async function present(paths: readonly string[]): Promise<string[]> {
-  const found = await Promise.all(paths.map((path) => exists(path)))
-  return paths.filter((_, index) => found[index])
-}
+const present = (paths: readonly string[]): string[] => paths.filter((path) => existsSync(path))
 
 async function emptyFolder(path: string, group: number, mode: number): Promise<void> {
   await rm(path, { recursive: true, force: true })
@@ -244,7 +235,7 @@ async function baseViews(confinement: Confinement, { disks }: QemuMachine): Prom
     const backing = format === 'qcow2' ? await backingOf(path) : undefined
     if (backing !== undefined) bases.push(resolve(dirname(path), backing))
   }
-  for (const base of await present(bases)) {
+  for (const base of present(bases)) {
     await giveTo(base, 0, IDS.first, 0o640)
     if (views.some(({ to }) => to === dirname(base)))
       await linkTo(base, join(confinement.lent, basename(base)))
@@ -253,12 +244,10 @@ async function baseViews(confinement: Confinement, { disks }: QemuMachine): Prom
   return views
 }
 
-type Served = { readonly index: number; readonly base: string; readonly socket: string }
-
 /** Where its hard link is, and where QEMU sees that. A link needs the file system of the socket, which is /tmp where paths are long. */
 function lentSocket(
   { lent, sockets }: Confinement,
-  { index, base, socket }: Served,
+  { index, base, socket }: ServedDisk,
 ): { at: string; seen: string } {
   const at = join(sockets, `base${index}.sock`)
   return dirname(socket) === dirname(base)
@@ -267,7 +256,7 @@ function lentSocket(
 }
 
 /** Lends what a served base has now: the socket of its newest server, and its file. */
-export async function lendBase(confinement: Confinement, disk: Served): Promise<void> {
+export async function lendBase(confinement: Confinement, disk: ServedDisk): Promise<void> {
   const links = [
     [disk.socket, lentSocket(confinement, disk).at, 0o660],
     [disk.base, join(confinement.lent, basename(disk.base)), 0o640],
@@ -324,9 +313,7 @@ async function deviceAccess(devices: readonly string[]): Promise<{ groups: numbe
 
 /** QEMU itself listens on forwarded ports, and takes no socket for them. */
 async function hasLowPorts({ spec }: QemuMachine): Promise<boolean> {
-  const ports = spec.nics.flatMap(({ forwards = [] }) =>
-    forwards.flatMap((text) => parseForward(text)?.port ?? []),
-  )
+  const ports = forwardsOf(spec.nics).map(({ port }) => port)
   if (ports.length === 0) return false
   const first = await readFile('/proc/sys/net/ipv4/ip_unprivileged_port_start', 'latin1').catch(() => '1024')
   return ports.some((port) => port < Number(first))

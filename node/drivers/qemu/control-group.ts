@@ -3,9 +3,10 @@
  * hierarchy. Where that is not possible, the guest runs in the peer's own group.
  */
 import { constants } from 'node:fs'
-import { access, mkdir, readFile, rmdir } from 'node:fs/promises'
+import { access, mkdir, rmdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { textOf } from '../../base/files.ts'
 
 /** A killed process leaves its group within milliseconds. After a second the empty group stays until the next boot. */
 const REMOVE_ATTEMPTS = 20
@@ -30,17 +31,13 @@ export function ownGroups(mountinfo: string, cgroup: string): string[] {
     const [left = '', right = ''] = line.split(' - ')
     const [type = '', , options = ''] = right.split(' ')
     const point = left.split(' ')[4]
-    return point !== undefined && type.startsWith('cgroup') ? [{ type, options, point }] : []
-  })
-  const folders = mounts.flatMap(({ type, options, point }) => {
-    const controllers =
-      type === 'cgroup2' ? '' : [...groups.keys()].find((key) => key !== '' && hasAll(key, options))
+    const isV2 = type === 'cgroup2'
+    const controllers = isV2 ? '' : groups.keys().find((key) => key !== '' && hasAll(key, options))
     const path = controllers === undefined ? undefined : groups.get(controllers)
-    return path === undefined ? [] : [{ type, folder: join(point, path) }]
+    if (point === undefined || path === undefined || !type.startsWith('cgroup')) return []
+    return [{ isV2, folder: join(point, path) }]
   })
-  const v2 = folders.filter(({ type }) => type === 'cgroup2')
-  const v1 = folders.filter(({ type }) => type !== 'cgroup2')
-  return [...v2, ...v1].map(({ folder }) => folder)
+  return mounts.toSorted((a, b) => Number(b.isV2) - Number(a.isV2)).map(({ folder }) => folder)
 }
 
 /** Whether the options of a mount contain all of the controllers. */
@@ -54,10 +51,7 @@ export async function makeGroup(
   name: string,
 ): Promise<{ readonly folder: string } | { readonly why: string }> {
   let why = 'this host has no control groups'
-  const [mountinfo, cgroup] = await Promise.all(
-    ['mountinfo', 'cgroup'].map((file) => readFile(`/proc/self/${file}`, 'utf8').catch(() => '')),
-  )
-  for (const own of ownGroups(mountinfo ?? '', cgroup ?? '')) {
+  for (const own of ownGroups(textOf('/proc/self/mountinfo', 'utf8'), textOf('/proc/self/cgroup', 'utf8'))) {
     const folder = join(own, name)
     try {
       // The group of this process exists, unless another mount hides its hierarchy.

@@ -9,6 +9,7 @@ const IS_DIRTY = 1
 const nodesSchema = z.array(
   z.object({
     'node-name': z.string(),
+    file: z.string(),
     image: z.object({ 'virtual-size': z.number() }),
     'dirty-bitmaps': z
       .array(z.object({ name: z.string(), inconsistent: z.boolean().default(false) }))
@@ -18,8 +19,8 @@ const nodesSchema = z.array(
 type DiskNode = z.infer<typeof nodesSchema>[number]
 
 /** QEMU's disks and the files under them, with their bitmaps. */
-export const nodesOf = async (qmp: Qmp): Promise<DiskNode[]> =>
-  nodesSchema.parse(await qmp.execute('query-named-block-nodes', { flat: true }))
+export const nodesOf = async (qmp: Qmp, timeoutMs?: number): Promise<DiskNode[]> =>
+  nodesSchema.parse(await qmp.execute('query-named-block-nodes', { flat: true }, timeoutMs))
 
 /** Part of a transaction. */
 export type Action = { readonly type: string; readonly data: Readonly<Record<string, unknown>> }

@@ -10,6 +10,7 @@ import { describeFailure, failureOf, GodwitError } from '../../../protocols/erro
 import type { ImageId, VmId } from '../../../protocols/ids.ts'
 import { PARTIAL } from '../../../storage/files/durable.ts'
 import { ingestRanges, type Stores } from '../../../storage/files/ingest.ts'
+import { wrongState } from './failures.ts'
 import { manifestOf } from './host-files.ts'
 import { within } from './waits.ts'
 import { ALLOCATION, markZeros } from './zeros.ts'
@@ -23,22 +24,14 @@ import {
   storedBitmap,
   storedDisk,
 } from './frozen-disks.ts'
-import { openOverlay } from './overlays.ts'
-import { runTool } from './tools.ts'
+import { openOverlay, type Overlay } from './overlays.ts'
+import { qemuImg } from './tools.ts'
 
-/** `qemu-img info` reads some KiB. */
-const QEMU_IMG_MS = 30_000
 /** Between two reads the store writes some MiB, or the manifest of the image, on a disk that guests may keep busy. */
 const STALL_MS = 300_000
 
-export type DiskToCapture = {
-  readonly path: string
-  /** The image under the overlay. */
-  readonly image: ImageId
-  readonly bytes: number
-  /** What serves the base while its file is being written. */
-  readonly socket: string | undefined
-}
+/** `image`: the image under the overlay. */
+type DiskToCapture = Overlay & { readonly image: ImageId }
 
 type Place = {
   readonly vm: VmId
@@ -88,20 +81,15 @@ async function captureStopped(disks: readonly DiskToCapture[], place: Place): Pr
   const { vm, folder } = place
   const captured: CapturedDisk[] = []
   for (const disk of disks) {
-    const { path, bytes, socket } = disk
     // A disk that is in use is refused below.
-    const info = await runTool('qemu-img', ['info', '-f', 'qcow2', '--output=json', path], QEMU_IMG_MS)
+    const info = await qemuImg('info', '-f', 'qcow2', '--output=json', disk.path)
     const bitmap = info.code === 0 ? storedBitmap(info.stdout) : undefined
     const noted = bitmap === undefined ? [] : [`--bitmap=${bitmap}`]
-    const content = await openOverlay({
-      path,
-      bytes,
-      socket,
+    const content = await openOverlay(disk, {
       args: ['--allocation-depth', ...noted],
       contexts: [ALLOCATION, DEPTH, ...(bitmap === undefined ? [] : [contextOf(bitmap)])],
       place: folder,
-      inUse: () => new GodwitError({ code: 'ILLEGAL_STATE', vm, state: 'running', wanted: 'read' }),
-      refused: (why) => new GodwitError({ code: 'IO', path, why }),
+      inUse: () => wrongState(vm, 'running', 'read'),
     })
     try {
       captured.push(await ingestDisk(disk, storedDisk(content, bitmap), place))

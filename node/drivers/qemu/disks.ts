@@ -28,19 +28,17 @@ import type { CapturedDisk, Disks, KeptCopy, KeptCopyDetails } from '../disks.ts
 import type { Capture } from '../driver.ts'
 import { BaseFiles } from './base-files.ts'
 import { captureDisks } from './disk-captures.ts'
+import { wrongState } from './failures.ts'
 import { VARIABLES_FILE } from './firmware.ts'
 import type { RunningGuest } from './frozen-disks.ts'
-import { allocatedBytes, manifestOf } from './host-files.ts'
+import { allocatedBytes, manifestOf, readJson } from './host-files.ts'
 import type { DiskFile } from './machine.ts'
 import { checkBacking } from './overlay-header.ts'
 import { backingName, createOverlay, overlayBytes } from './overlays.ts'
 import { type Disk, StagedDisks } from './staged-disks.ts'
-import { runTool } from './tools.ts'
+import { qemuImg } from './tools.ts'
 import { answer, turns } from './waits.ts'
 import { addedDisks } from '../../vm/disk-state.ts'
-
-/** `qemu-img info` reads some KiB. */
-const QEMU_IMG_MS = 30_000
 
 /** disks.json */
 const recordSchema = z.object({
@@ -59,24 +57,17 @@ type DiskRecord = z.infer<typeof recordSchema>
 type Kept = NonNullable<DiskRecord['kept']>
 type DiskList = Disk[]
 
-export type DisksOptions = {
+export type DisksOptions = Stores & {
   readonly folder: string
+  readonly chunks: FileChunkStore
   /** The guest of a VM, if it runs. Without this only the disks of stopped VMs can be captured. */
-  readonly runningGuest?: RunningGuests
-} & Stores & { readonly chunks: FileChunkStore }
+  readonly runningGuest?: (vm: VmId) => Promise<RunningGuest | undefined>
+}
 
 export type QemuDisks = Disks<DiskFile> & { readonly capture: Capture }
 
-type RunningGuests = (vm: VmId) => Promise<RunningGuest | undefined>
-
-export async function openDisks({
-  folder,
-  runningGuest = () => Promise.resolve(undefined),
-  ...stores
-}: DisksOptions): Promise<QemuDisks> {
-  const folders = { bases: join(folder, 'bases'), vms: join(folder, 'vms'), kept: join(folder, 'kept') }
-  for (const each of Object.values(folders)) await mkdir(each, { recursive: true, mode: 0o700 })
-  const files = new DiskFiles(folders, stores, runningGuest)
+export async function openDisks(options: DisksOptions): Promise<QemuDisks> {
+  const files = new DiskFiles(options)
   await files.load()
   const change = <T>(done: Done<T>, work: () => Promise<T>): void => answer(files.inTurn(work), done)
   return {
@@ -97,16 +88,14 @@ export async function openDisks({
   }
 }
 
-type Folders = { readonly bases: string; readonly vms: string; readonly kept: string }
-
 class DiskFiles {
   readonly vms = new Map<VmId, DiskList>()
   readonly staged: StagedDisks
   readonly #kept = new Map<string, { readonly disks: DiskList; readonly details: Kept }>()
-  readonly #folders: Folders
+  readonly #folders: Readonly<Record<'bases' | 'vms' | 'kept', string>>
   readonly #stores: Stores
   readonly #bases: BaseFiles
-  readonly #runningGuest: RunningGuests
+  readonly #runningGuest: DisksOptions['runningGuest']
   /** VMs whose disks are being captured. */
   readonly #captured = new Set<VmId>()
   /** Runs changes one after the other, so that no base is deleted while an overlay is created on it. */
@@ -114,11 +103,8 @@ class DiskFiles {
   /** A folder with a damaged disks.json may use any base, so no base is deleted while there is one. */
   #hasUnreadable = false
 
-  constructor(
-    folders: Folders,
-    stores: Stores & { readonly chunks: FileChunkStore },
-    runningGuest: RunningGuests,
-  ) {
+  constructor({ folder, runningGuest, ...stores }: DisksOptions) {
+    const folders = { bases: join(folder, 'bases'), vms: join(folder, 'vms'), kept: join(folder, 'kept') }
     this.#folders = folders
     this.#stores = stores
     this.#runningGuest = runningGuest
@@ -135,27 +121,25 @@ class DiskFiles {
 
   /** Reads what is on disk, and deletes files that a crash left incomplete. */
   async load(): Promise<void> {
-    for (const folder of Object.values(this.#folders))
+    for (const folder of Object.values(this.#folders)) {
+      await mkdir(folder, { recursive: true, mode: 0o700 })
       for (const name of await readdir(folder))
         if (name.includes(PARTIAL)) await rm(join(folder, name), { recursive: true, force: true })
-    await this.#readRecords(this.#folders.vms, async (vm, { disks }) => void this.vms.set(vm, disks))
-    await this.#readRecords(this.#folders.kept, async (name, { disks, kept }) => {
+    }
+    for await (const [vm, { disks }] of this.#recordsIn(this.#folders.vms)) this.vms.set(vm, disks)
+    for await (const [name, { disks, kept }] of this.#recordsIn(this.#folders.kept)) {
       const atMs = kept?.atMs ?? (await stat(join(this.#folders.kept, name))).mtimeMs
       this.#kept.set(name, { disks, details: { atMs, content: kept?.content ?? [] } })
-    })
-    const kept = [...this.#kept.values()].map(({ disks }) => disks)
-    await this.#bases.load(new Set([...this.vms.values(), ...kept].flat().map(({ image }) => image)))
+    }
+    await this.#bases.load(new Set(this.#usedBases()))
   }
 
   /** A VM whose disks.json is damaged does not start, because its folder exists already; other VMs are not affected. */
-  async #readRecords(
-    folder: string,
-    add: (name: string, record: DiskRecord) => Promise<void>,
-  ): Promise<void> {
+  async *#recordsIn(folder: string): AsyncGenerator<[name: string, record: DiskRecord]> {
     for (const name of await readdir(folder)) {
       const record = await readRecord(join(folder, name))
       if (record === undefined) this.#hasUnreadable = true
-      else await add(name, record)
+      else yield [name, record]
     }
   }
 
@@ -240,13 +224,12 @@ class DiskFiles {
     await this.#checkHeaders(vm)
     const folder = this.#folders.vms
     const sockets = await Promise.all(disks.map(({ image }) => this.#bases.open(image)))
-    const all = disks.map((disk, index) => ({
+    const all = disks.map((disk, at) => ({
       ...disk,
-      path: diskPath(join(folder, vm), index),
-      socket: sockets[index],
+      path: diskPath(join(folder, vm), at),
+      socket: sockets[at],
     }))
-    const place = { vm, folder, stores: this.#stores }
-    return captureDisks(await this.#runningGuest(vm), all, place)
+    return captureDisks(await this.#runningGuest?.(vm), all, { vm, folder, stores: this.#stores })
   }
 
   async variables(vm: VmId): Promise<Uint8Array | undefined> {
@@ -270,7 +253,11 @@ class DiskFiles {
     const plain = `${vm}.${label.replaceAll(/[^A-Za-z0-9.:_-]/g, '_').slice(0, 100)}`
     let name = plain
     for (let number = 2; this.#kept.has(name); number++) name = `${plain}.${number}`
-    const details = await this.#writeDetails(vm, disks, { atMs, content: imagesOf(content) })
+    const details = { atMs, content: imagesOf(content) }
+    // On a full disk the details cannot be written. The copy is kept without `content`, so it is never deleted for space.
+    await writeRecord(join(this.#folders.vms, vm), { version: 1, disks, kept: details }).catch(
+      () => (details.content = []),
+    )
     await rename(join(this.#folders.vms, vm), join(this.#folders.kept, name))
     this.vms.delete(vm)
     this.#kept.set(name, { disks, details })
@@ -278,24 +265,11 @@ class DiskFiles {
     await syncFolder(this.#folders.vms)
   }
 
-  /**
-   * On a full disk the details cannot be written. The copy is kept without `content`, so it is never deleted for space.
-   */
-  async #writeDetails(vm: VmId, disks: DiskList, kept: Kept): Promise<Kept> {
-    try {
-      await writeRecord(join(this.#folders.vms, vm), { version: 1, disks, kept })
-      return kept
-    } catch {
-      return { ...kept, content: [] }
-    }
-  }
-
   async remove(vm: VmId): Promise<void> {
     const disks = this.vms.get(vm)
     if (disks === undefined) return
     await refuseInUse(vm, join(this.#folders.vms, vm), disks)
-    await this.#deleteFolder(this.#folders.vms, vm, () => this.vms.delete(vm))
-    for (const { image } of disks) await this.#deleteUnusedBase(image)
+    await this.#deleteFolder(this.#folders.vms, vm, disks, this.vms)
   }
 
   keptCopies(): KeptCopy[] {
@@ -320,18 +294,22 @@ class DiskFiles {
 
   async dropKeptCopy(name: string): Promise<void> {
     const kept = this.#kept.get(name)
-    if (kept === undefined) return
-    await this.#deleteFolder(this.#folders.kept, name, () => this.#kept.delete(name))
-    for (const { image } of kept.disks) await this.#deleteUnusedBase(image)
+    if (kept !== undefined) await this.#deleteFolder(this.#folders.kept, name, kept.disks, this.#kept)
   }
 
   /** Renames the folder first, so that a crash never leaves a part of the disks under the old name. */
-  async #deleteFolder(parent: string, name: string, forget: () => void): Promise<void> {
+  async #deleteFolder(
+    parent: string,
+    name: string,
+    disks: DiskList,
+    list: Map<string, unknown>,
+  ): Promise<void> {
     const renamed = join(parent, `${name}${PARTIAL}`)
     await rename(join(parent, name), renamed)
-    forget()
+    list.delete(name)
     await syncFolder(parent)
     await rm(renamed, { recursive: true, force: true })
+    for (const { image } of disks) await this.#deleteUnusedBase(image)
   }
 
   async #deleteUnusedBase(image: ImageId): Promise<void> {
@@ -354,15 +332,8 @@ const madeFrom = (disk: Disk): ImageId => disk.madeFrom ?? disk.image
 
 const diskPath = (folder: string, index: number): string => join(folder, `disk${index}.qcow2`)
 
-/** Undefined when the file is missing or damaged. */
-async function readRecord(folder: string): Promise<DiskRecord | undefined> {
-  try {
-    const text = await readFile(join(folder, 'disks.json'), 'utf8')
-    return recordSchema.parse(readJsonWithSum(text, KEYS_WITHOUT_SUM))
-  } catch {
-    return undefined
-  }
-}
+const readRecord = (folder: string): Promise<DiskRecord | undefined> =>
+  readJson(join(folder, 'disks.json'), recordSchema, (text) => readJsonWithSum(text, KEYS_WITHOUT_SUM))
 
 const writeRecord = (folder: string, record: DiskRecord): Promise<void> =>
   writeWhole(join(folder, 'disks.json'), (file) => file.writeFile(jsonWithSum(record)))
@@ -370,8 +341,7 @@ const writeRecord = (folder: string, record: DiskRecord): Promise<void> =>
 /** The QEMU of a running guest locks the disks. */
 async function refuseInUse(vm: VmId, folder: string, disks: DiskList): Promise<void> {
   for (const index of disks.keys()) {
-    const result = await runTool('qemu-img', ['info', '-f', 'qcow2', diskPath(folder, index)], QEMU_IMG_MS)
-    if (/Failed to get .* lock/.test(result.stderr))
-      throw new GodwitError({ code: 'ILLEGAL_STATE', vm, state: 'running', wanted: 'set aside or deleted' })
+    const { stderr } = await qemuImg('info', '-f', 'qcow2', diskPath(folder, index))
+    if (/Failed to get .* lock/.test(stderr)) throw wrongState(vm, 'running', 'set aside or deleted')
   }
 }

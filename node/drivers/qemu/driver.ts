@@ -22,10 +22,10 @@ export async function openQemu(
   { folder, stores, ...options }: Options,
   closers: (() => Promise<void>)[],
 ): Promise<(network: Network) => Driver<DiskFile>> {
-  const [machines, bases] = [join(folder, 'machines'), join(folder, 'disks', 'bases')]
-  const guests = await openHypervisor({ ...options, folder: machines })
+  const bases = join(folder, 'disks', 'bases')
+  const guests = await openHypervisor({ ...options, folder: join(folder, 'machines') })
   closers.push(() => guests.close())
-  const opened = guests.opened()
+  const opened = guests.host.opened()
   const disks = await openDisks({
     ...stores,
     folder: join(folder, 'disks'),
@@ -41,7 +41,7 @@ export async function openQemu(
       basesOf: (vm) => disks.neededImages(vm).map((image) => ({ image, path: join(bases, `${image}.raw`) })),
     })
     closers.push(async () => migrationStreams.stop())
-    const access = openGuestAccess(machines, guests)
+    const access = openGuestAccess(guests)
     return {
       guests,
       disks,
@@ -49,7 +49,7 @@ export async function openQemu(
       transfer: openGuestTransfer(guests, migrationStreams),
       console: access,
       health: access,
-      abilities: () => hostAbilities(guests.platform()?.cpu.features),
+      abilities: () => hostAbilities(guests.host.platform()?.cpu.features),
       chunks: openBases(bases, manifests),
     }
   }

@@ -19,7 +19,9 @@ import { join } from 'node:path'
 import { z } from 'zod'
 import { GodwitError } from '../../../protocols/errors.ts'
 import type { ImageId } from '../../../protocols/ids.ts'
-import { connectNbd, type NbdExport } from '../../../storage/nbd/client.ts'
+import type { NbdExport } from '../../../storage/nbd/client.ts'
+import { startNbdServer } from './nbd-server.ts'
+import { createQcow2 } from './overlays.ts'
 import { waitFor } from './waits.ts'
 import { ALLOCATION } from './zeros.ts'
 import type { Extents } from '../../../storage/images/image-reader.ts'
@@ -33,14 +35,11 @@ import {
   nodesOf,
 } from './dirty-bitmaps.ts'
 import type { Qmp } from './qmp.ts'
-import { lastErrorLine, runTool } from './tools.ts'
 
 export const SINCE = 'godwit-since-'
 const NEXT = 'godwit-next'
 /** NBD context that tells which file holds an extent: 0 none, 1 the topmost one. */
 export const DEPTH = 'qemu:allocation-depth'
-/** `qemu-img create` writes some KiB. */
-const CREATE_MS = 30_000
 /** A job ends once the writes that it copies are done. */
 const JOB_MS = 30_000
 
@@ -107,15 +106,11 @@ export async function freezeDisks(
     for (const [index, disk] of disks.entries())
       await addCopy({ qmp, lend }, disk, join(folder, `disk${index}.qcow2`))
     await qmp.execute('transaction', { actions: freezing(disks) })
-    await rm(socket, { force: true })
-    await qmp.execute('nbd-server-start', { addr: { type: 'unix', data: { path: socket } } })
+    const open = await startNbdServer(qmp, socket)
     for (const { node, since } of disks) {
-      const id = copyOf(node)
       const bitmaps = since === undefined ? [] : [SINCE + since]
-      const terms = { type: 'nbd', id, 'node-name': id, name: node, writable: false }
-      await qmp.execute('block-export-add', { ...terms, bitmaps, 'allocation-depth': true })
       const contexts = [ALLOCATION, DEPTH, ...bitmaps.map(contextOf)]
-      opened.push(await connectNbd({ at: node, socketPath: socket, name: node, contexts }))
+      opened.push(await open(copyOf(node), node, contexts, { bitmaps, 'allocation-depth': true }))
     }
   } catch (error) {
     await close().catch(() => {})
@@ -151,8 +146,7 @@ async function addCopy(
   { node, bytes }: Disk,
   path: string,
 ): Promise<void> {
-  const created = await runTool('qemu-img', ['create', '-q', '-f', 'qcow2', path, String(bytes)], CREATE_MS)
-  if (created.code !== 0) throw new GodwitError({ code: 'IO', path, why: lastErrorLine('qemu-img', created) })
+  await createQcow2(path, bytes)
   const copy = { driver: 'qcow2', 'node-name': copyOf(node), backing: node }
   await lend(path, (filename) => qmp.execute('blockdev-add', { ...copy, file: { driver: 'file', filename } }))
 }

@@ -1,10 +1,9 @@
 /** The port GuestPort (node/drivers/guest-port.ts) on the sockets that QEMU makes for each guest, and on its serial log. */
 import { execFile } from 'node:child_process'
-import { once } from 'node:events'
 import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
-import { connect, type Socket } from 'node:net'
-import { setTimeout as sleep } from 'node:timers/promises'
+import type { Socket } from 'node:net'
+import { promisify } from 'node:util'
 import { GodwitError } from '../../../protocols/errors.ts'
 import type { VmId } from '../../../protocols/ids.ts'
 import type {
@@ -20,8 +19,9 @@ import type { GuestAgent } from './guest-agent.ts'
 import { connectServer } from './guest-server.ts'
 import { hasEarlierLog, readLog, writeEarlierLog } from './guest-log.ts'
 import type { QemuHypervisor } from './hypervisor.ts'
-import { machineFolder, type MachineFolder, readRecord } from './machine-folder.ts'
-import { answer } from './waits.ts'
+import { type MachineFolder, readRecord } from './machine-folder.ts'
+import { connectTo } from './sockets.ts'
+import { answer, idle } from './waits.ts'
 
 /** Between looks at the log of a guest without a console socket. */
 const WATCH_MS = 200
@@ -34,9 +34,8 @@ const POLL_MS = { min: 30, max: 1_000 }
 /** Addresses are wanted at once: an agent that runs answers in a few ms. */
 const ADDRESSES_MS = 1_000
 
-/** @param root Contains the machine folders. */
-export function openGuestAccess(root: string, hypervisor: Pick<QemuHypervisor, 'guestOf'>): GuestPort {
-  const folderOf = (vm: VmId): MachineFolder => machineFolder(root, vm)
+export function openGuestAccess(hypervisor: QemuHypervisor): GuestPort {
+  const folderOf = (vm: VmId): MachineFolder => hypervisor.folderOf(vm)
   const agentOf = async (vm: GuestVm): Promise<GuestAgent> => {
     await deviceOf(folderOf(vm.id), vm, 'agent')
     const guest = await hypervisor.guestOf(vm.id)
@@ -45,20 +44,13 @@ export function openGuestAccess(root: string, hypervisor: Pick<QemuHypervisor, '
   }
   return {
     console: (vm, done) => answer(openConsole(folderOf(vm.id), vm), done),
-    screen: (vm, done) => answer(deviceOf(folderOf(vm.id), vm, 'screen').then(openWire), done),
+    screen: (vm, done) => answer(deviceOf(folderOf(vm.id), vm, 'screen').then(connectTo).then(wireOf), done),
     run(vm, command, done) {
       const stopping = new AbortController()
-      answer(
-        agentOf(vm).then((agent) => runCommand(agent, command, stopping.signal)),
-        done,
-      )
+      answer(runCommand(agentOf(vm), command, stopping.signal), done)
       return () => stopping.abort()
     },
-    addresses: (vm, macs, done) =>
-      answer(
-        addressesOf(() => agentOf(vm), macs),
-        done,
-      ),
+    addresses: (vm, macs, done) => answer(addressesOf(agentOf(vm), macs), done),
     connect: (_vm, server, timeoutMs, done) => answer(connectServer(server, timeoutMs), done),
     log: (vm, after, done) => answer(readLog(folderOf(vm), after), done),
     putEarlierLog: (vm, log, done) => answer(writeEarlierLog(folderOf(vm), log), done),
@@ -82,7 +74,7 @@ async function deviceOf(
 async function openConsole(folder: MachineFolder, vm: GuestVm): Promise<ConsoleWire> {
   const isOlder = (await readRecord(folder)) !== undefined && !existsSync(folder.socket('console'))
   if (isOlder) return watchLog(folder)
-  const socket = await opened(await deviceOf(folder, vm, 'console'))
+  const socket = await connectTo(await deviceOf(folder, vm, 'console'))
   // What the guest writes from now on waits in the socket, and is in the log as well.
   const recent = Buffer.from((await readLog(folder, '')).text)
   const wire = wireOf(socket)
@@ -124,7 +116,7 @@ async function watchLog(folder: MachineFolder): Promise<ConsoleWire> {
       const part = await readLog(folder, cursor)
       cursor = part.cursor
       if (part.text !== '' && state.isOpen) handler(Buffer.from(part.text))
-      if (!part.hasMore) await sleep(WATCH_MS, undefined, { ref: false })
+      if (!part.hasMore) await idle(WATCH_MS)
     }
     state.onClose()
   }
@@ -141,18 +133,8 @@ async function watchLog(folder: MachineFolder): Promise<ConsoleWire> {
   }
 }
 
-const openWire = async (path: string): Promise<Wire> => wireOf(await opened(path))
-
-async function opened(path: string): Promise<Socket> {
-  const socket = connect(path)
-  await once(socket, 'connect')
-  return socket
-}
-
 /** Nothing is read before there is a handler. */
 function wireOf(socket: Socket): Wire {
-  // 'close' follows.
-  socket.on('error', () => {})
   return {
     write: (bytes) => socket.write(Uint8Array.from(bytes)),
     onData: (handler) => void socket.on('data', handler),
@@ -175,10 +157,11 @@ type Status = {
 }
 
 async function runCommand(
-  agent: GuestAgent,
+  agentOfGuest: Promise<GuestAgent>,
   { args, input, path }: GuestCommand,
   stopping: AbortSignal,
 ): Promise<CommandResult> {
+  const agent = await agentOfGuest
   const execution = agent.execute('guest-exec', {
     path,
     arg: args,
@@ -198,7 +181,7 @@ async function runCommand(
         errors: Buffer.from(status['err-data'] ?? '', 'base64'),
         isCut: status['out-truncated'] === true || status['err-truncated'] === true,
       }
-    await sleep(pauseMs, undefined, { signal: stopping, ref: false }).catch(() => {})
+    await idle(pauseMs, stopping)
   }
   throw new GodwitError({ code: 'CANCELLED', what: `waiting for ${path}` })
 }
@@ -213,40 +196,30 @@ function notFound(error: unknown): CommandResult {
   return { code: 127, output: new Uint8Array(0), errors, isCut: false }
 }
 
-async function addressesOf(
-  agentOf: () => Promise<GuestAgent>,
-  macs: readonly string[],
-): Promise<GuestAddress[]> {
-  const asked = agentOf().then((agent) => agent.execute('guest-network-get-interfaces', {}, ADDRESSES_MS))
-  const interfaces = await asked.catch(() => undefined)
-  const own = new Set(macs)
-  if (Array.isArray(interfaces)) {
-    const cards = interfaces as readonly { 'hardware-address'?: string; 'ip-addresses'?: readonly object[] }[]
-    return cards.flatMap((card) => {
-      const mac = (card['hardware-address'] ?? '').toLowerCase()
-      if (!own.has(mac)) return []
-      return (card['ip-addresses'] ?? []).map((each) => {
-        const { 'ip-address': said } = each as { 'ip-address'?: unknown }
-        const address = typeof said === 'string' ? said : ''
-        return { address, mac, source: 'agent' as const }
-      })
-    })
-  }
-  const neighbours = await neighbourTable()
-  return neighbours.filter(({ mac }) => own.has(mac)).map((each) => ({ ...each, source: 'neighbour' }))
+type Card = { 'hardware-address'?: string; 'ip-addresses'?: { 'ip-address'?: unknown }[] }
+
+async function addressesOf(agent: Promise<GuestAgent>, macs: readonly string[]): Promise<GuestAddress[]> {
+  const asked = agent.then((each) => each.execute('guest-network-get-interfaces', {}, ADDRESSES_MS))
+  const cards = await asked.catch(() => undefined)
+  const found = Array.isArray(cards) ? cards.flatMap(addressesOfCard) : await neighbourTable()
+  return found.filter(({ mac }) => macs.includes(mac))
 }
 
+const addressesOfCard = (card: Card): GuestAddress[] =>
+  (card['ip-addresses'] ?? []).map(({ 'ip-address': address }) => ({
+    address: typeof address === 'string' ? address : '',
+    mac: (card['hardware-address'] ?? '').toLowerCase(),
+    source: 'agent',
+  }))
+
 /** ARP and NDP; without iproute2 only ARP. */
-async function neighbourTable(): Promise<{ address: string; mac: string }[]> {
-  const text = await new Promise<string>((resolve) =>
-    execFile('ip', ['neighbour', 'show'], { timeout: ADDRESSES_MS }, (error, stdout) =>
-      resolve(error === null ? stdout : ''),
-    ),
-  )
+async function neighbourTable(): Promise<GuestAddress[]> {
+  const shown = promisify(execFile)('ip', ['neighbour', 'show'], { timeout: ADDRESSES_MS })
+  const { stdout: text } = await shown.catch(() => ({ stdout: '' }))
   const lines = text === '' ? await readFile('/proc/net/arp', 'utf8').catch(() => '') : text
   return lines.split('\n').flatMap((line) => {
     const [address = ''] = line.split(' ')
     const mac = /\b([0-9a-f]{2}(?::[0-9a-f]{2}){5})\b/i.exec(line)?.[1]?.toLowerCase()
-    return mac === undefined || line.trim().endsWith(' FAILED') ? [] : [{ address, mac }]
+    return mac === undefined || line.trim().endsWith(' FAILED') ? [] : [{ address, mac, source: 'neighbour' }]
   })
 }

@@ -9,7 +9,9 @@
 import { randomInt } from 'node:crypto'
 import { connect, type Socket } from 'node:net'
 import { GodwitError } from '../../../protocols/errors.ts'
-import { turns } from './waits.ts'
+import { qemuFailure } from './failures.ts'
+import { readLines } from './sockets.ts'
+import { idle, turns } from './waits.ts'
 
 /** The agent cuts what a command prints at 16 MiB; twice that in base64, for output and errors. */
 const LINE_BYTES_MAX = 48 * 1024 * 1024
@@ -55,7 +57,7 @@ export class GuestAgent {
         if (typeof desc !== 'string') return answer['return']
         // As distributions ship it, among them RHEL.
         if (/has been disabled|not allowed/.test(desc)) throw this.#unreachable('blocked')
-        throw new GodwitError({ code: 'HYPERVISOR', vm: this.#vm, why: desc.slice(0, 300) })
+        throw qemuFailure(this.#vm, desc)
       } finally {
         this.#idle = setTimeout(() => this.#hangUp(), IDLE_MS).unref()
       }
@@ -95,27 +97,17 @@ export class GuestAgent {
   #open(): Connection {
     const socket = connect(this.#path)
     const lines: string[] = []
-    let parts: Buffer[] = []
-    let length = 0
-    let wake = (): void => {}
     let heardMs = 0
-    socket.on('data', (data: Buffer) => {
-      heardMs = performance.now()
-      length += data.length
-      if (length > LINE_BYTES_MAX) return void socket.destroy()
-      parts.push(data)
-      if (!data.includes(0x0a)) return
-      const text = Buffer.concat(parts).toString()
-      const ended = text.lastIndexOf('\n')
-      lines.push(...text.slice(0, ended).split('\n'))
-      parts = [Buffer.from(text.slice(ended + 1))]
-      length = parts[0]?.length ?? 0
-      wake()
+    let wait = new AbortController()
+    socket.on('data', () => (heardMs = performance.now()))
+    readLines(socket, LINE_BYTES_MAX, (line) => {
+      lines.push(line)
+      wait.abort()
     })
     socket.on('error', () => {})
     socket.on('close', () => {
       if (this.#connection?.socket === socket) this.#connection = undefined
-      wake()
+      wait.abort()
     })
     const next = async (timeoutMs: number): Promise<Record<string, unknown>> => {
       const askedMs = performance.now()
@@ -126,13 +118,8 @@ export class GuestAgent {
           this.#awaitLateAnswer(socket)
           throw this.#unreachable('silent')
         }
-        await new Promise<void>((resolve) => {
-          const timer = setTimeout(resolve, leftMs)
-          wake = () => {
-            clearTimeout(timer)
-            resolve()
-          }
-        })
+        wait = new AbortController()
+        await idle(leftMs, wait.signal)
       }
       return parse(lines.shift() ?? '')
     }
@@ -152,7 +139,7 @@ export class GuestAgent {
   }
 }
 
-/** An answer to `guest-sync-delimited` begins with 0xff, which is no UTF-8. */
+/** An answer to `guest-sync-delimited` begins with 0xff, which is not UTF-8. */
 function parse(line: string): Record<string, unknown> {
   try {
     const value: unknown = JSON.parse(line.slice(Math.max(0, line.indexOf('{'))))

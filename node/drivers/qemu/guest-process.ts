@@ -1,10 +1,13 @@
-/** The QEMU process of one guest: watches it until it is certainly gone, keeps a QMP connection to it, and kills it. */
-import { GodwitError } from '../../../protocols/errors.ts'
+/** The QEMU process of one guest: watches it until it is certainly gone, keeps a QMP connection to it, knows its engine, and kills it. */
+import type { GodwitError } from '../../../protocols/errors.ts'
+import type { Engine } from '../../../protocols/move/messages.ts'
 import { isAlive, type ProcessId } from '../../base/processes.ts'
 import { sealSockets } from './confinement.ts'
+import { engineOf } from './engine.ts'
+import { qemuFailure } from './failures.ts'
 import { type MachineFolder, type MachineRecord, type Processes, readExit } from './machine-folder.ts'
 import { connectQmp, type Qmp } from './qmp.ts'
-import { poll, POLL_MS, waitFor } from './waits.ts'
+import { idle, poll, POLL_MS, waitFor } from './waits.ts'
 
 /** How often the guest's process is checked. Usually its QMP connection closes first, which triggers a check at once. */
 const CHECK_MS = 1_000
@@ -12,6 +15,8 @@ const CHECK_MS = 1_000
 const EXIT_MS = 2_000
 /** A killed process may still have to write out memory, or wait for a disk. */
 const KILL_MS = 30_000
+/** QEMU tells its engine in some milliseconds. One that hangs must not hold up the adoption of other guests. */
+const ENGINE_MS = 5_000
 
 /** What does not change while the process lives. */
 type Started = Pick<MachineRecord, 'confinement' | 'name' | 'qmp'>
@@ -34,7 +39,10 @@ export class GuestProcess {
   readonly #owner: Owner
   #qmp: Qmp | undefined
   #closed = false
-  #wake: () => void = () => {}
+  /** Ends the pause between two checks early. */
+  #pause = new AbortController()
+  #engine: Required<Engine> | undefined
+  #learning: Promise<void> | undefined
 
   constructor(folder: MachineFolder, record: Started, processes: Processes, owner: Owner) {
     this.#folder = folder
@@ -52,6 +60,19 @@ export class GuestProcess {
     return this.#closed
   }
 
+  /** What runs the guest, and its CPU. A QEMU that has not told that yet is asked again; until then its guest moves only when it is off. */
+  get engine(): Required<Engine> | undefined {
+    if (this.#engine === undefined) void this.learnEngine()
+    return this.#engine
+  }
+
+  /** Never fails. */
+  learnEngine(): Promise<void> {
+    return (this.#learning ??= this.connected()
+      .then(async (qmp) => void (this.#engine = await engineOf(qmp, ENGINE_MS)))
+      .catch(() => (this.#learning = undefined)))
+  }
+
   /** Whether QEMU answers within `timeoutMs`. */
   async isReady(timeoutMs = CHECK_MS): Promise<boolean> {
     await poll(timeoutMs, async () => this.#qmp !== undefined || !(await isAlive(this.#processes.guest)))
@@ -65,24 +86,21 @@ export class GuestProcess {
   }
 
   silent(): GodwitError {
-    return new GodwitError({ code: 'HYPERVISOR', vm: this.#record.name, why: 'its QEMU does not answer' })
+    return qemuFailure(this.#record.name, 'its QEMU does not answer')
   }
 
   /** Resolves when the guest's process is gone. */
   async kill(): Promise<void> {
-    await killProcess(this.#processes.guest)
-    await waitFor(
-      `the end of ${this.#record.name}`,
-      KILL_MS,
-      async () => !(await isAlive(this.#processes.guest)),
-    )
+    const { guest } = this.#processes
+    await killProcess(guest)
+    await waitFor(`the end of ${this.#record.name}`, KILL_MS, async () => !(await isAlive(guest)))
   }
 
   /** Stops watching the process, which keeps running. */
   close(): void {
     this.#closed = true
     this.#qmp?.close()
-    this.#wake()
+    this.#pause.abort()
   }
 
   async #watch(): Promise<void> {
@@ -90,23 +108,13 @@ export class GuestProcess {
       await this.#owner.beforeConnecting()
       if (this.#qmp === undefined) await this.#connect()
       await this.#owner.check()
-      await this.#pause(this.#qmp === undefined ? POLL_MS : CHECK_MS)
+      this.#pause = new AbortController()
+      await idle(this.#qmp === undefined ? POLL_MS : CHECK_MS, this.#pause.signal)
     }
     this.#owner.unwatched()
     if (this.#closed) return new Promise(() => {})
     const { keeper } = this.#processes
     await poll(EXIT_MS, async () => !(await isAlive(keeper)) || (await readExit(this.#folder)) !== undefined)
-  }
-
-  /** Ends early when `close` is called or QEMU closes its connection. The timer does not keep this process alive. */
-  #pause(ms: number): Promise<void> {
-    return new Promise((resolve) => {
-      const timer = setTimeout(resolve, ms).unref()
-      this.#wake = () => {
-        clearTimeout(timer)
-        resolve()
-      }
-    })
   }
 
   /** Fails without effect while QEMU does not listen yet, or has ended. */
@@ -122,7 +130,7 @@ export class GuestProcess {
     })
     void qmp.closed.then(() => {
       this.#qmp = undefined
-      this.#wake()
+      this.#pause.abort()
     })
   }
 }

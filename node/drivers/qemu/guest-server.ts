@@ -14,25 +14,23 @@ const REASONS: Readonly<Record<string, string>> = {
   EHOSTUNREACH: 'nothing answers at that address',
 }
 
+const familyOf = (address: string): 'ipv4' | 'ipv6' => (isIP(address) === 6 ? 'ipv6' : 'ipv4')
+
 /**
- * Addresses that cannot be a guest's. Its agent reports what it likes, and this host must not be sent to its own servers. A list for each
+ * Addresses that cannot be a guest's. Its agent can report any address, and this host must not be sent to its own servers. A list for each
  * family, because a BlockList finds every IPv4 address in `::ffff:0:0/96`.
  */
-const NEVER_GUESTS = { ipv4: new BlockList(), ipv6: new BlockList() }
-for (const [network, bits] of [
-  ['0.0.0.0', 8],
-  ['127.0.0.0', 8],
-  ['169.254.0.0', 16],
-  ['224.0.0.0', 3],
-] as const)
-  NEVER_GUESTS.ipv4.addSubnet(network, bits, 'ipv4')
-for (const [network, bits] of [
-  ['::', 96],
-  ['::ffff:0:0', 96],
-  ['fe80::', 10],
-  ['ff00::', 8],
-] as const)
-  NEVER_GUESTS.ipv6.addSubnet(network, bits, 'ipv6')
+const NEVER_GUESTS = {
+  ipv4: listOf(['0.0.0.0/8', '127.0.0.0/8', '169.254.0.0/16', '224.0.0.0/3']),
+  ipv6: listOf(['::/96', '::ffff:0:0/96', 'fe80::/10', 'ff00::/8']),
+}
+
+function listOf(subnets: readonly string[]): BlockList {
+  const list = new BlockList()
+  for (const [network = '', bits] of subnets.map((each) => each.split('/')))
+    list.addSubnet(network, Number(bits), familyOf(network))
+  return list
+}
 
 /** `own`: the addresses of this host, such as that of a bridge, which a guest may report as well (`docker0`). */
 export function mayBeGuest(address: string, own: readonly string[]): boolean {
@@ -42,8 +40,6 @@ export function mayBeGuest(address: string, own: readonly string[]): boolean {
   const family = familyOf(address)
   return !NEVER_GUESTS[family].check(address, family) && !host.check(address, family)
 }
-
-const familyOf = (address: string): 'ipv4' | 'ipv6' => (isIP(address) === 6 ? 'ipv6' : 'ipv4')
 
 const ownAddresses = (): string[] =>
   Object.values(networkInterfaces()).flatMap((all = []) => all.map(({ address }) => address))
@@ -60,29 +56,24 @@ export function connectServer({ address, isForward, port }: ServerAddress, timeo
     if (family === 0 || (!isForward && !mayBeGuest(address, ownAddresses())))
       return reject(refused('is no address of a guest'))
     const socket = connect({ host: address, port, allowHalfOpen: true })
-    let hasAsked = false
     let asking: NodeJS.Timeout | undefined
-    const end = (settle: () => void): void => {
+    /** Without `why` the server has accepted the connection. */
+    const end = (why?: string): void => {
       clearTimeout(asking)
       clearTimeout(timer)
       socket.destroy()
-      settle()
+      if (why === undefined) resolve()
+      else reject(refused(why))
     }
-    const timer = setTimeout(
-      () => end(() => reject(refused(`no answer within ${timeoutMs / 1_000} s`))),
-      timeoutMs,
-    )
-    socket.on('error', (error: NodeJS.ErrnoException) =>
-      end(() => reject(refused(REASONS[error.code ?? ''] ?? error.code ?? error.message))),
+    const timer = setTimeout(() => end(`no answer within ${timeoutMs / 1_000} s`), timeoutMs)
+    socket.on('error', ({ code, message }: NodeJS.ErrnoException) =>
+      end(REASONS[code ?? ''] ?? code ?? message),
     )
     socket.on('connect', () => {
-      if (!isForward) return end(resolve)
-      asking = setTimeout(() => {
-        hasAsked = true
-        socket.end()
-      }, REFUSAL_MS)
+      if (isForward) asking = setTimeout(() => socket.end(), REFUSAL_MS)
+      else end()
     })
-    socket.on('data', () => end(resolve))
-    socket.on('end', () => end(() => (hasAsked ? resolve() : reject(refused('connection refused')))))
+    socket.on('data', () => end())
+    socket.on('end', () => end(socket.writableEnded ? undefined : 'connection refused'))
   })
 }

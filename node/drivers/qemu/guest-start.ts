@@ -14,25 +14,18 @@
  */
 import { randomUUID } from 'node:crypto'
 import { mkdir } from 'node:fs/promises'
-import { compareEpochs, printEpoch } from '../../../protocols/epoch.ts'
-import { GodwitError } from '../../../protocols/errors.ts'
+import { compareEpochs } from '../../../protocols/epoch.ts'
 import type { Machine } from '../guests.ts'
 import { writeSpec } from '../../vm/stored-spec.ts'
 import { withoutUserData } from '../../vm/withheld-user-data.ts'
 import { uuidOf } from './command-line.ts'
 import { makeGroup, removeGroup } from './control-group.ts'
+import { qemuFailure, staleEpoch, wrongState } from './failures.ts'
 import { Guest } from './guest.ts'
 import type { StartTerms } from './host-qemu.ts'
 import { startFailure, startKeeper } from './keeper.ts'
 import { launchOf, PROGRAM } from './launch.ts'
-import {
-  closeRecord,
-  newestEpoch,
-  revokePermit,
-  writeRecord,
-  type MachineFolder,
-  type MachineRecord,
-} from './machine-folder.ts'
+import { closeRecord, newestEpoch, revokePermit, writeRecord, type MachineFolder } from './machine-folder.ts'
 import { createMachineFiles } from './machine-files.ts'
 import { findProcess } from '../../base/processes.ts'
 import type { QemuMachine } from './machine.ts'
@@ -49,7 +42,7 @@ type StartOptions = {
   /** The guest was paused, or goes on. */
   readonly onChange: (machine: Machine) => void
   /** The move with which the guest's memory comes. Without it the guest boots. */
-  readonly arrival?: string
+  readonly arrival: string | undefined
   /** Called when this host cannot isolate the guest as it should: with what guests lack, and why. */
   readonly onLack: (what: string, why: string) => void
 }
@@ -59,21 +52,13 @@ export async function startGuest(machine: QemuMachine, options: StartOptions): P
   const { vm, name, epoch } = machine
   const { accelerator, hasDiskThread, why } = host
   if (accelerator === 'none')
-    throw identityOf(PROGRAM) === undefined
-      ? toolMissing(PROGRAM)
-      : new GodwitError({ code: 'HYPERVISOR', vm: name, why })
+    throw identityOf(PROGRAM) === undefined ? toolMissing(PROGRAM) : qemuFailure(name, why)
   await mkdir(folder.path, { recursive: true, mode: 0o700 })
-  if (!(await revokePermit(folder, LOCK_SECONDS))) throw stillRunning(name, 'started')
+  if (!(await revokePermit(folder, LOCK_SECONDS))) throw wrongState(name, 'running', 'started')
   // A guest that comes with its memory may run on this machine, under another peer: it runs here once that one has let it go.
   if (m === undefined) await refuseForeignGuest(machine)
   const newest = await newestEpoch(folder)
-  if (newest !== undefined && compareEpochs(newest, epoch) > 0)
-    throw new GodwitError({
-      code: 'STALE',
-      what: `the epoch of ${name}`,
-      expected: printEpoch(newest),
-      found: printEpoch(epoch),
-    })
+  if (newest !== undefined && compareEpochs(newest, epoch) > 0) throw staleEpoch(name, newest, epoch)
   const paths = { ...(await createMachineFiles(folder, machine)), hasDiskThread }
   const { command, recorded } = await launchOf(machine, { folder, paths, accelerator })
   if (recorded.whyRoot !== undefined) onLack('QEMU runs as root', recorded.whyRoot)
@@ -100,7 +85,13 @@ export async function startGuest(machine: QemuMachine, options: StartOptions): P
   await writeRecord(folder, record, token)
   try {
     const waits = arrival === undefined ? [] : ['-S', '-incoming', 'defer']
-    return await startQemu({ folder, record, token, onChange }, [...command, ...waits])
+    const [program = PROGRAM, ...args] = [...command, ...waits]
+    const { processes, ended } = await startKeeper({ folder, name, token, cgroup, program, args })
+    const guest = new Guest({ folder, record, processes, onChange })
+    if (await Promise.race([guest.process.isReady(READY_MS), ended.then(() => false)])) return guest
+    guest.close()
+    await guest.process.kill()
+    throw await startFailure(folder, name, `QEMU did not answer within ${READY_MS / 1_000} s`)
   } catch (error) {
     if (await revokePermit(folder, LOCK_SECONDS)) await closeRecord(folder)
     void removeGroup(cgroup)
@@ -116,27 +107,5 @@ async function refuseForeignGuest({ vm, name }: QemuMachine): Promise<void> {
   const pid = await findProcess(PROGRAM, ['-uuid', uuidOf(vm)])
   if (pid === undefined) return
   const why = `process ${pid} of this host runs it already, started from another data folder: end that process first`
-  throw new GodwitError({ code: 'HYPERVISOR', vm: name, why })
+  throw qemuFailure(name, why)
 }
-
-type QemuStart = Pick<StartOptions, 'folder' | 'onChange'> & {
-  readonly record: MachineRecord
-  readonly token: string
-}
-
-async function startQemu(
-  { folder, record, token, onChange }: QemuStart,
-  [program = PROGRAM, ...args]: readonly string[],
-): Promise<Guest> {
-  const { name, cgroup } = record
-  const { processes, ended } = await startKeeper({ folder, name, token, cgroup, program, args })
-  const guest = new Guest({ folder, record, processes, onChange })
-  const isReady = await Promise.race([guest.isReady(READY_MS), ended.then(() => false)])
-  if (isReady) return guest
-  guest.close()
-  await guest.kill()
-  throw await startFailure(folder, name, `QEMU did not answer within ${READY_MS / 1_000} s`)
-}
-
-export const stillRunning = (vm: string, wanted: string): GodwitError =>
-  new GodwitError({ code: 'ILLEGAL_STATE', vm, state: 'running', wanted })

@@ -4,44 +4,20 @@
  */
 import { readdir, readFile } from 'node:fs/promises'
 import type { ProcessId } from '../../base/processes.ts'
+import type { MachineUsage } from '../guests.ts'
 
-export type Traffic = { readonly receivedBytes: number; readonly sentBytes: number }
+/** Names of the devices, which are made at the start of the process. */
+const devices = new WeakMap<ProcessId, readonly string[]>()
 
-export class GuestTraffic {
-  /** Names of the devices, by process: they are made at its start. */
-  #devices = new Map<string, readonly string[]>()
-
-  /** In the order of `guests`; undefined for one without a card on a bridge. */
-  async of(guests: readonly ProcessId[]): Promise<(Traffic | undefined)[]> {
-    const found = await Promise.all(
-      guests.map(async ({ pid, startTime }) => {
-        const id = `${pid} ${startTime}`
-        return [id, this.#devices.get(id) ?? (await devicesOf(pid))] as const
-      }),
-    )
-    this.#devices = new Map(found)
-    if (found.every(([, devices]) => devices.length === 0)) return guests.map(() => undefined)
-    const counted = parseTraffic(await readFile('/proc/net/dev', 'latin1').catch(() => ''))
-    return found.map(([, devices]) => {
-      const each = devices.flatMap((device) => counted.get(device) ?? [])
-      if (each.length === 0) return undefined
-      return {
-        receivedBytes: each.reduce((sum, { receivedBytes }) => sum + receivedBytes, 0),
-        sentBytes: each.reduce((sum, { sentBytes }) => sum + sentBytes, 0),
-      }
-    })
-  }
-}
-
-/** As the guest behind each device sees it. */
-function parseTraffic(text: string): Map<string, Traffic> {
-  const lines = text.matchAll(/^ *([^\s:]+): *(.*)$/gm)
-  return new Map(
-    Array.from(lines, ([, name = '', rest = '']) => {
-      const columns = rest.trim().split(/\s+/).map(Number)
-      return [name, { receivedBytes: columns[8] ?? 0, sentBytes: columns[0] ?? 0 }]
-    }),
+/** Empty for a guest without a card on a bridge. @param counters Content of /proc/net/dev. */
+export async function trafficOf(guest: ProcessId, counters: string): Promise<Partial<MachineUsage>> {
+  const own = devices.get(guest) ?? (await devicesOf(guest.pid))
+  devices.set(guest, own)
+  const rows = [...counters.matchAll(/^ *([^\s:]+): *(.*)$/gm)].flatMap(([, name = '', columns = '']) =>
+    own.includes(name) ? [columns.split(/\s+/)] : [],
   )
+  const sumOf = (column: number): number => rows.reduce((sum, row) => sum + Number(row[column] ?? 0), 0)
+  return rows.length === 0 ? {} : { receivedBytes: sumOf(8), sentBytes: sumOf(0) }
 }
 
 async function devicesOf(pid: number): Promise<string[]> {

@@ -6,25 +6,26 @@ import type { MigrationStreams } from '../../../migration/live/migration-stream.
 import { GodwitError } from '../../../protocols/errors.ts'
 import { ok } from '../../../protocols/outcome.ts'
 import type { GuestTransfer, MemoryEstimate } from '../guest-transfer.ts'
+import { wrongState } from './failures.ts'
 import type { QemuHypervisor } from './hypervisor.ts'
 import type { DiskFile } from './machine.ts'
 import { answer } from './waits.ts'
 import { receiveGuest } from './transfer/incoming.ts'
-import { causeOf, endOf } from './transfer/last-words.ts'
+import { endOf } from './transfer/last-words.ts'
 import { sampleMemory } from './transfer/memory-sample.ts'
-import { type Departed, sendGuest } from './transfer/outgoing.ts'
+import { sendGuest } from './transfer/outgoing.ts'
 
 export function openGuestTransfer(
   hypervisor: QemuHypervisor,
   migrationStreams: MigrationStreams,
 ): GuestTransfer<DiskFile> {
   return {
-    engine: hypervisor.engineOf,
-    platform: hypervisor.platform,
+    engine: (vm) => hypervisor.engineOf(vm),
+    platform: () => hypervisor.host.platform(),
     estimateMemory(vm, { to: peer, images, memoryBytes }, done) {
       const estimateMemory = async (): Promise<MemoryEstimate> => {
         const access = await (await hypervisor.guestOf(vm))?.access()
-        if (access === undefined) throw notRunning(vm)
+        if (access === undefined) throw wrongState(vm, 'stopped', 'moved')
         const { pages, speed } = await sampleMemory(access.qmp, memoryBytes)
         return { ...(await migrationStreams.estimateMemory({ vm, peer, images }, pages)), speed }
       }
@@ -32,21 +33,9 @@ export function openGuestTransfer(
     },
     receive(machine, { m, from: peer, images, bytesPerSecond }, done) {
       const receive = async (): Promise<void> => {
-        const { name } = machine
         const { guest, arrived } = await hypervisor.receive(machine, m)
-        const end = (): void => void guest.kill().catch(() => {})
         try {
-          const access = await guest.access()
-          if (access === undefined)
-            throw new GodwitError({ code: 'HYPERVISOR', vm: name, why: 'its QEMU has ended' })
-          const incoming = await receiveGuest(access, {
-            name,
-            memorySocket: guest.folder.socket('memory'),
-            diskCount: images.length,
-            arrived,
-            failed: end,
-            explain: (error) => causeOf(error, guest, access.qmp, 'destination'),
-          })
+          const incoming = await receiveGuest(guest, images.length, arrived)
           const expected = migrationStreams.expect(
             { m, vm: machine.vm, peer, images, bytesPerSecond },
             incoming,
@@ -55,32 +44,21 @@ export function openGuestTransfer(
           void guest.woken.then(() => expected.close())
           void guest.ended.then(async () => expected.close((await endOf(guest, 'destination')).failure))
         } catch (error) {
-          end()
+          guest.process.kill().catch(() => {})
           throw error
         }
       }
       answer(receive(), done)
     },
-    send(vm, { m, to: peer, images, acknowledged, paused = () => {}, ...pause }, progress, done) {
+    send(vm, order, progress, done) {
+      const { m, to: peer, images, acknowledged } = order
       const stopping = new AbortController()
-      const send = async (): Promise<Departed> => {
-        const guest = await hypervisor.guestOf(vm)
-        if (guest === undefined) throw notRunning(vm)
+      const sent = hypervisor.needed(vm, 'moved').then((guest) => {
         const migrationStream = migrationStreams.open({ m, vm, peer, images })
         const { name } = guest.record
-        const mayEndEarly = acknowledged !== undefined
-        return sendGuest(guest, {
-          name,
-          migrationStream,
-          images,
-          progress,
-          pause,
-          paused,
-          mayEndEarly,
-          stopping: stopping.signal,
-        })
-      }
-      answer(send(), (outcome) => {
+        return sendGuest(guest, { ...order, name, migrationStream, progress, stopping: stopping.signal })
+      })
+      answer(sent, (outcome) => {
         if (!outcome.ok) return done(outcome)
         const { stoppedAtMs, landing } = outcome.value
         const pausedMs =
@@ -94,6 +72,3 @@ export function openGuestTransfer(
     },
   }
 }
-
-const notRunning = (vm: string): GodwitError =>
-  new GodwitError({ code: 'ILLEGAL_STATE', vm, state: 'stopped', wanted: 'moved' })

@@ -5,10 +5,11 @@
  * Invariant: this process may die between a command to QEMU and a write of the record. So the record is written before CPUs are stopped,
  * and after they run: a guest that runs is an ordinary one whatever its record says, and any other is what its record says.
  */
-import { compareEpochs, type Epoch, printEpoch } from '../../../protocols/epoch.ts'
+import { compareEpochs, type Epoch } from '../../../protocols/epoch.ts'
 import { GodwitError } from '../../../protocols/errors.ts'
 import type { KeptPause, Machine } from '../guests.ts'
 import { lendFile } from './confinement.ts'
+import { staleEpoch, wrongState } from './failures.ts'
 import { GuestProcess } from './guest-process.ts'
 import { whyRootOf } from './launch.ts'
 import { releaseDisks, type RunningGuest } from './frozen-disks.ts'
@@ -34,7 +35,6 @@ import { cancelMigration } from './transfer/migration.ts'
 /** How often it is tried whether a guest with a full disk can go on. */
 const FULL_DISK_MS = 3_000
 const MOVE = 'its move'
-const STOPPED: RunState = { state: 'stopped' }
 /** The record of a guest that runs. */
 const ORDINARY = { arrival: undefined, paused: undefined, isTakenBack: undefined }
 
@@ -59,12 +59,12 @@ export type Leaving = {
 export class Guest {
   readonly folder: MachineFolder
   readonly processes: Processes
+  readonly process: GuestProcess
   readonly agent: GuestAgent
   readonly ended: Promise<void>
   readonly #onChange: GuestOptions['onChange']
   readonly #woken = Promise.withResolvers<void>()
   #record: MachineRecord
-  readonly #process: GuestProcess
   #state: RunState
   /** What reads or writes the disks besides the guest. */
   #user: string | undefined
@@ -90,7 +90,7 @@ export class Guest {
     this.agent = new GuestAgent(folder.socket('agent'), record.name)
     this.#onChange = onChange
     this.#served = new ServedDisks(record)
-    this.#process = new GuestProcess(this.folder, record, processes, {
+    this.process = new GuestProcess(this.folder, record, processes, {
       beforeConnecting: () => this.#served.serve().catch(() => {}),
       check: async () => {
         await this.#resumeFullDisk().catch(() => {})
@@ -99,11 +99,11 @@ export class Guest {
       runStateChanged: () => void this.#refresh(),
       unwatched: () => this.#served.close(),
     })
-    this.ended = this.#process.ended
+    this.ended = this.process.ended
   }
 
   get #qmp(): Qmp | undefined {
-    return this.#process.qmp
+    return this.process.qmp
   }
 
   get record(): MachineRecord {
@@ -115,13 +115,9 @@ export class Guest {
     return this.#woken.promise
   }
 
-  isReady(timeoutMs: number): Promise<boolean> {
-    return this.#process.isReady(timeoutMs)
-  }
-
   /** Undefined when it has ended. @throws GodwitError HYPERVISOR when QEMU does not answer. */
   async access(): Promise<RunningGuest | undefined> {
-    const isReady = await this.#process.isReady()
+    const isReady = await this.process.isReady()
     if (this.#qmp !== undefined && isReady)
       return {
         qmp: this.#qmp,
@@ -130,7 +126,7 @@ export class Guest {
         lend: (path, open) => lendFile(this.record.confinement, path, open),
       }
     if (!(await isAlive(this.processes.guest))) return undefined
-    throw this.#process.silent()
+    throw this.process.silent()
   }
 
   /** As `access`, for a caller that reads the disks or changes their bitmaps. */
@@ -155,10 +151,10 @@ export class Guest {
   leave(): Promise<Leaving> {
     return this.#inTurn(async () => {
       const access = await this.access()
-      const { state, paused } = access === undefined ? STOPPED : await this.#catchUp()
+      if (access === undefined) throw wrongState(this.record.name, 'stopped', 'moved')
+      const { state, paused } = await this.#catchUp()
       const isKept = paused === undefined || paused === 'operator' || paused === 'asleep'
-      if (access === undefined || state === 'held' || !isKept)
-        throw new GodwitError({ code: 'ILLEGAL_STATE', vm: this.record.name, state, wanted: 'moved' })
+      if (state === 'held' || !isKept) throw wrongState(this.record.name, state, 'moved')
       const { qmp } = access
       const free = access.use(MOVE)
       const endWatch = cancelOnSuspend(qmp)
@@ -239,8 +235,8 @@ export class Guest {
    * @throws GodwitError HYPERVISOR when QEMU does not answer.
    */
   async #catchUp(): Promise<RunState> {
-    const state = await runStateOf(await this.#process.connected(), () => this.record)
-    if (state === undefined) throw this.#process.silent()
+    const state = await runStateOf(await this.process.connected(), () => this.record)
+    if (state === undefined) throw this.process.silent()
     if (this.#isLeaving) return this.#state
     this.#report(state)
     if (state.state !== 'held')
@@ -284,12 +280,8 @@ export class Guest {
       const { arrival, epoch: earlier, name: vm } = this.record
       const order = compareEpochs(epoch, earlier)
       // An earlier peer, or the call before, may have done it.
-      if (state !== 'held' && order !== 0)
-        throw new GodwitError({ code: 'ILLEGAL_STATE', vm, state, wanted: 'woken' })
-      if (order < 0) {
-        const terms = { expected: printEpoch(earlier), found: printEpoch(epoch) }
-        throw new GodwitError({ code: 'STALE', what: `the epoch of ${vm}`, ...terms })
-      }
+      if (state !== 'held' && order !== 0) throw wrongState(vm, state, 'woken')
+      if (order < 0) throw staleEpoch(vm, earlier, epoch)
       const paused = asked ?? (before === 'asleep' ? before : undefined)
       if (state === 'held' && paused !== undefined)
         await this.#change({ epoch, paused, arrival: undefined, isTakenBack: arrival === undefined })
@@ -305,7 +297,7 @@ export class Guest {
 
   /** Lets the CPUs run. */
   async #run(command: 'cont' | 'system_wakeup'): Promise<void> {
-    const qmp = await this.#process.connected()
+    const qmp = await this.process.connected()
     await qmp.execute(command)
     // The guest runs also when the disk is full. The next command that stops it makes this write first.
     await this.#change(ORDINARY).catch(() => {})
@@ -319,7 +311,7 @@ export class Guest {
    * at once: the CPUs run while QEMU reads the second one.
    */
   async #stopCpus(first: 'system_wakeup' | 'cont' = 'system_wakeup'): Promise<void> {
-    const qmp = await this.#process.connected()
+    const qmp = await this.process.connected()
     this.#isInTransit = true
     // QEMU refuses to wake a guest that is not suspended.
     const passed = qmp.execute(first).catch((error: unknown) => {
@@ -334,17 +326,15 @@ export class Guest {
     if ((await this.#catchUp()).state !== 'paused') return
     await this.#stopCpus('cont')
     await this.#change({ isTakenBack: undefined })
-    await restoreBitmaps(await this.#process.connected())
+    await restoreBitmaps(await this.process.connected())
   }
 
   pause(): Promise<void> {
     return this.#command(async () => {
       const { paused } = await this.#catchUp()
       // QEMU would ignore it, and the guest would go on when there is room.
-      if (paused === 'disk-full') {
-        const state = 'paused because its disk is full'
-        throw new GodwitError({ code: 'ILLEGAL_STATE', vm: this.record.name, state, wanted: 'paused' })
-      }
+      if (paused === 'disk-full')
+        throw wrongState(this.record.name, 'paused because its disk is full', 'paused')
       await this.#change({ paused: this.#isLeaving ? 'operator' : undefined })
       await this.#stopCpus()
     }, true)
@@ -355,7 +345,7 @@ export class Guest {
   }
 
   async #resume(): Promise<void> {
-    const qmp = await this.#process.connected()
+    const qmp = await this.process.connected()
     if (!['running', 'suspended'].includes(await statusOf(qmp))) await this.#run('cont')
     if ((await statusOf(qmp)) === 'suspended') await this.#run('system_wakeup')
   }
@@ -364,7 +354,7 @@ export class Guest {
   reset(): Promise<void> {
     return this.#command(async () => {
       if (this.#state.paused === 'asleep') await this.#resume()
-      await (await this.#process.connected()).execute('system_reset')
+      await (await this.process.connected()).execute('system_reset')
     })
   }
 
@@ -379,8 +369,7 @@ export class Guest {
 
   #refuseDuringMove(): void {
     const { name: vm } = this.record
-    if (this.#state.state === 'held')
-      throw new GodwitError({ code: 'ILLEGAL_STATE', vm, state: 'held', wanted: 'changed' })
+    if (this.#state.state === 'held') throw wrongState(vm, 'held', 'changed')
     if (this.#isLeaving) throw new GodwitError({ code: 'BUSY', vm, by: MOVE })
   }
 
@@ -391,7 +380,7 @@ export class Guest {
   /** Reports a change of the state. */
   #report(state: RunState): void {
     const known = this.#state
-    if (this.#process.isClosed || (state.state === known.state && state.paused === known.paused)) return
+    if (this.process.isClosed || (state.state === known.state && state.paused === known.paused)) return
     this.#state = state
     this.#onChange(this.#machine())
   }
@@ -423,21 +412,13 @@ export class Guest {
       qmp: () => this.#qmp,
       wakeUp: async () => (this.#state.paused === 'asleep' ? this.resume() : undefined),
     })
-    if (!isDown)
-      throw new GodwitError({
-        code: 'TIMEOUT',
-        what: `the power-off of ${this.record.name}`,
-        afterMs: graceMs,
-      })
-  }
-
-  kill(): Promise<void> {
-    return this.#process.kill()
+    const what = `the power-off of ${this.record.name}`
+    if (!isDown) throw new GodwitError({ code: 'TIMEOUT', what, afterMs: graceMs })
   }
 
   /** Stops watching the guest, which keeps running. */
   close(): void {
-    this.#process.close()
+    this.process.close()
     this.agent.close()
     this.#served.close()
   }

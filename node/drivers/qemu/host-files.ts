@@ -1,5 +1,6 @@
 /** What the QEMU driver reads of files and stores of its host. */
-import { open, stat, statfs } from 'node:fs/promises'
+import { open, readFile, stat, statfs } from 'node:fs/promises'
+import type { z } from 'zod'
 import type { ImageId } from '../../../protocols/ids.ts'
 import { toPromise } from '../../../storage/images/answer-promise.ts'
 import type { ManifestStore } from '../../../storage/images/chunk-store.ts'
@@ -24,18 +25,24 @@ export async function readPart(
   length: number,
   position?: number,
 ): Promise<{ bytes: Buffer; size?: number }> {
-  const file = await open(path, 'r').catch(() => undefined)
+  await using file = await open(path, 'r').catch(() => undefined)
   if (file === undefined) return { bytes: Buffer.alloc(0) }
-  try {
-    const { size } = await file.stat()
-    const start = position ?? Math.max(0, size - length)
-    const bytes = Buffer.alloc(Math.max(0, Math.min(length, size - start)))
-    const { bytesRead } = await file.read(bytes, 0, bytes.length, start)
-    return { bytes: bytes.subarray(0, bytesRead), size }
-  } finally {
-    await file.close()
-  }
+  const { size } = await file.stat()
+  const start = position ?? Math.max(0, size - length)
+  const bytes = Buffer.alloc(Math.max(0, Math.min(length, size - start)))
+  const { bytesRead } = await file.read(bytes, 0, bytes.length, start)
+  return { bytes: bytes.subarray(0, bytesRead), size }
 }
+
+/** Undefined when the file is missing or damaged. @param parse Also checks the checksum of a file that has one. */
+export const readJson = <T>(
+  path: string,
+  schema: z.ZodType<T>,
+  parse: (text: string) => unknown = JSON.parse,
+): Promise<T | undefined> =>
+  readFile(path, 'utf8')
+    .then((text) => schema.parse(parse(text)))
+    .catch(() => undefined)
 
 export const manifestOf = (
   image: ImageId,

@@ -4,7 +4,6 @@
  * Only KVM is final. A host that boots is busy, and QEMU or a kernel module may come later, so any other result of the probe is
  * tested again: before a guest starts, and now and then, because no VM is placed on a host without an accelerator.
  */
-import { setTimeout as sleep } from 'node:timers/promises'
 import type { Platform } from '../../../protocols/move/messages.ts'
 import { backoffMs } from '../../base/tasks.ts'
 import { PROBING } from '../guests.ts'
@@ -12,6 +11,7 @@ import { platformOf } from './engine.ts'
 import type { Accelerator } from './machine.ts'
 import { probe, type Probed } from './probe.ts'
 import { identityOf } from './tools.ts'
+import { idle } from './waits.ts'
 
 /** The pause between two probes doubles from `min` to `max`. */
 const PROBE_PAUSE_MS = { min: 5_000, max: 600_000 }
@@ -79,7 +79,7 @@ export class HostQemu {
   /** Settles when accelerator and platform are known, or after OPENING_MS. */
   async opened(): Promise<void> {
     const known = Promise.resolve(this.#probing).then(() => this.#read()?.done)
-    await Promise.race([known, sleep(OPENING_MS, undefined, { ref: false })])
+    await Promise.race([known, idle(OPENING_MS)])
   }
 
   /** @param isArriving The guest runs already, and was promised the accelerator that this host has now. */

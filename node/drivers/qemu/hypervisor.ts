@@ -15,13 +15,14 @@
  * Invariant: a VM never has two guests on this host. The keeper and its guest hold a lock in the VM's folder while they
  * live.
  */
-import { mkdir, readdir, rm } from 'node:fs/promises'
+import { mkdir, readdir, readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Epoch } from '../../../protocols/epoch.ts'
 import { GodwitError } from '../../../protocols/errors.ts'
 import type { VmId } from '../../../protocols/ids.ts'
-import type { Engine, Platform } from '../../../protocols/move/messages.ts'
+import type { Engine } from '../../../protocols/move/messages.ts'
+import type { Done } from '../../../protocols/outcome.ts'
 import {
   type Guests,
   type KeptPause,
@@ -31,10 +32,12 @@ import {
   PROBING,
 } from '../guests.ts'
 import { removeGroup } from './control-group.ts'
+import { withReachableBits } from './engine.ts'
+import { qemuFailure, wrongState } from './failures.ts'
 import type { RunningGuest } from './frozen-disks.ts'
 import { Guest } from './guest.ts'
 import { wasTerminated } from './keeper.ts'
-import { LOCK_SECONDS, READY_MS, startGuest, stillRunning } from './guest-start.ts'
+import { LOCK_SECONDS, READY_MS, startGuest } from './guest-start.ts'
 import {
   closeRecord,
   isVmId,
@@ -42,24 +45,18 @@ import {
   readExit,
   readProcesses,
   readRecord,
-  readTail,
   revokePermit,
   type MachineFolder,
   type MachineRecord,
 } from './machine-folder.ts'
-import { GuestEngines } from './guest-engines.ts'
 import { HostQemu } from './host-qemu.ts'
-import { GuestTraffic } from './guest-traffic.ts'
+import { trafficOf } from './guest-traffic.ts'
 import type { Accelerator, DiskFile, QemuMachine } from './machine.ts'
-import { answer, POLL_MS, waitFor } from './waits.ts'
+import { answer, POLL_MS, waitFor, withDone } from './waits.ts'
 import { isAlive, usageOf } from '../../base/processes.ts'
 
 /** A running guest answers at once. One whose QEMU hangs must not delay the others. */
 const ADOPT_MS = 3_000
-/** As the port promises. */
-const LOG_BYTES_MAX = 64 * 1024
-/** For the refusal of each command. */
-const WANTED = { pause: 'paused', resume: 'resumed', reset: 'reset' }
 
 export type HypervisorOptions = {
   /** Contains the machine folders (machine-folder.ts); created when it does not exist. */
@@ -68,22 +65,6 @@ export type HypervisorOptions = {
   readonly accelerator?: 'auto' | Accelerator | 'none'
   /** Receives reasons why guests run slowly or without isolation, for the journal. */
   readonly note?: (text: string) => void
-}
-
-export type QemuHypervisor = Guests<DiskFile> & {
-  /** The QEMU of a VM, for reading its disks; undefined when no guest runs. */
-  readonly runningGuest: (vm: VmId) => Promise<RunningGuest | undefined>
-  /** The guest of a VM, for its move; undefined when none runs. */
-  readonly guestOf: (vm: VmId) => Promise<Guest | undefined>
-  /** Starts a machine that waits for the memory of a guest, which comes with move `m`. Ends an earlier one that was never woken. */
-  readonly receive: (machine: QemuMachine, m: string) => Promise<WaitingGuest>
-  /** As in the port GuestTransfer. */
-  readonly engineOf: (vm: VmId) => Engine | undefined
-  readonly platform: () => Platform | undefined
-  /** Settles when accelerator and platform are known, or after a few seconds. */
-  opened(): Promise<void>
-  /** Stops watching the guests, which keep running. */
-  close(): Promise<void>
 }
 
 type WaitingGuest = {
@@ -95,51 +76,19 @@ type WaitingGuest = {
 export async function openHypervisor(options: HypervisorOptions): Promise<QemuHypervisor> {
   const { folder, accelerator = 'auto', note = () => {} } = options
   await mkdir(folder, { recursive: true, mode: 0o700 })
-  const host = new HostQemu({ accelerator, cache: join(folder, 'probe.json'), note })
-  const guests = new GuestTable(folder, host, note)
-  return {
-    get accelerator() {
-      return host.accelerator
-    },
-    get lacksKvm() {
-      return (
-        host.isAutomatic &&
-        host.accelerator !== PROBING &&
-        (host.accelerator !== 'kvm' || guests.hasEmulated())
-      )
-    },
-    platform: () => host.platform(),
-    engineOf: (vm) => guests.engineOf(vm),
-    opened: () => host.opened(),
-    inspect: (done) => answer(guests.inspect(), done),
-    start: (machine, done) => answer(guests.start(machine), done),
-    powerOff: (vm, graceMs, done) => answer(guests.powerOff(vm, graceMs), done),
-    kill: (vm, done) => answer(guests.kill(vm), done),
-    pause: (vm, done) => answer(guests.command(vm, 'pause'), done),
-    resume: (vm, done) => answer(guests.command(vm, 'resume'), done),
-    reset: (vm, done) => answer(guests.command(vm, 'reset'), done),
-    wake: (vm, epoch, done, paused) => answer(guests.wake(vm, epoch, paused), done),
-    onEvent: (handler) => void guests.handlers.push(handler),
-    serialLog: (vm, lines, done) => answer(guests.serialLog(vm, lines), done),
-    usage: (done) => answer(guests.usage(), done),
-    forget: (vm, done) => answer(guests.forget(vm), done),
-    runningGuest: async (vm) => (await guests.started(vm))?.accessDisks(),
-    guestOf: (vm) => guests.started(vm),
-    receive: (machine, m) => guests.receive(machine, m),
-    close: async () => {
-      await Promise.all([host.close(), guests.close()])
-    },
-  }
+  return new QemuHypervisor(
+    folder,
+    new HostQemu({ accelerator, cache: join(folder, 'probe.json'), note }),
+    note,
+  )
 }
 
-class GuestTable {
-  readonly handlers: ((event: MachineEvent) => void)[] = []
+export class QemuHypervisor implements Guests<DiskFile> {
+  readonly host: HostQemu
   readonly #root: string
-  readonly #host: HostQemu
-  readonly #engines = new GuestEngines()
+  readonly #handlers: ((event: MachineEvent) => void)[] = []
   readonly #note: (text: string) => void
   readonly #running = new Map<VmId, Guest>()
-  readonly #traffic = new GuestTraffic()
   /** Machines that wait for a guest's memory. */
   readonly #waiting = new Map<VmId, { readonly guest: Guest; readonly ended: Promise<void> }>()
   /** VMs that are being started, adopted or forgotten, with which of these it is. */
@@ -150,11 +99,33 @@ class GuestTable {
 
   constructor(root: string, host: HostQemu, note: (text: string) => void) {
     this.#root = root
-    this.#host = host
+    this.host = host
     this.#note = note
   }
 
-  async inspect(): Promise<Machine[]> {
+  get accelerator(): string {
+    return this.host.accelerator
+  }
+
+  get lacksKvm(): boolean {
+    const { accelerator, isAutomatic } = this.host
+    const isEmulated = (vm: VmId): boolean => this.engineOf(vm)?.driver === 'tcg'
+    return (
+      isAutomatic &&
+      accelerator !== PROBING &&
+      (accelerator !== 'kvm' || this.#running.keys().some(isEmulated))
+    )
+  }
+
+  onEvent(handler: (event: MachineEvent) => void): void {
+    this.#handlers.push(handler)
+  }
+
+  folderOf(vm: VmId): MachineFolder {
+    return machineFolder(this.#root, vm)
+  }
+
+  readonly inspect = withDone(async (): Promise<Machine[]> => {
     const vms = (await readdir(this.#root)).filter(isVmId).sort()
     for (const vm of vms) {
       if (this.#running.has(vm) || this.#waiting.has(vm) || this.#busy.has(vm)) continue
@@ -167,11 +138,11 @@ class GuestTable {
     }
     const guests = [...this.#running.values()].sort((a, b) => (a.record.vm < b.record.vm ? -1 : 1))
     return Promise.all(guests.map((guest) => guest.describe()))
-  }
+  })
 
   /** Watches a guest that an earlier process of this peer started, or sends `exited` when it has ended. */
   async #adopt(vm: VmId): Promise<void> {
-    const folder = machineFolder(this.#root, vm)
+    const folder = this.folderOf(vm)
     const record = await readRecord(folder)
     let processes = await readProcesses(folder)
     if (record === undefined) {
@@ -191,56 +162,57 @@ class GuestTable {
     const guest = new Guest({ folder, record, processes, onChange: this.#changed })
     // Nothing brings the rest of its memory.
     if (!hasArrived) {
-      await guest.kill()
+      await guest.process.kill()
       await guest.ended
       return this.#forgetArrival(folder)
     }
-    if (!(await guest.isReady(ADOPT_MS)) && !(await isAlive(processes.guest))) {
+    if (!(await guest.process.isReady(ADOPT_MS)) && !(await isAlive(processes.guest))) {
       await guest.ended
       return this.#reportExit(folder, record)
     }
     await guest.release().catch((error: unknown) => this.#note(`${record.name}: ${(error as Error).message}`))
-    await this.#engines.learn(guest)
+    await guest.process.learnEngine()
     this.#watch(guest)
   }
 
-  async start(machine: QemuMachine): Promise<Machine> {
+  readonly start = withDone(async (machine: QemuMachine): Promise<Machine> => {
     const { vm, name } = machine
-    if (this.#running.has(vm)) throw stillRunning(name, 'started')
+    if (this.#running.has(vm)) throw wrongState(name, 'running', 'started')
     return this.#exclusively(vm, 'start', async () => {
       const guest = await this.#start(machine)
       this.#watch(guest)
       return guest.describe()
     })
-  }
+  })
 
   async #start(machine: QemuMachine, arrival?: string): Promise<Guest> {
     await this.#endWaiting(machine.vm)
     const guest = await startGuest(machine, {
-      folder: machineFolder(this.#root, machine.vm),
-      host: await this.#host.forStart(arrival !== undefined),
+      folder: this.folderOf(machine.vm),
+      host: await this.host.forStart(arrival !== undefined),
       onChange: this.#changed,
       onLack: (what, why) => this.#noteLack(what, why),
-      ...(arrival !== undefined && { arrival }),
+      arrival,
     })
-    await this.#engines.learn(guest)
+    await guest.process.learnEngine()
     return guest
   }
 
+  /** As in the port GuestTransfer. */
   engineOf(vm: VmId): Engine | undefined {
-    return this.#engines.of(this.#running.get(vm), this.#host.platform())
+    const [guest, host] = [this.#running.get(vm), this.host.platform()]
+    if (guest === undefined) return host && { driver: host.driver, version: host.version }
+    const { engine } = guest.process
+    return engine && withReachableBits(engine, host)
   }
 
-  hasEmulated(): boolean {
-    return [...this.#running.keys()].some((vm) => this.engineOf(vm)?.driver === 'tcg')
-  }
-
+  /** Starts a machine that waits for the memory of a guest, which comes with move `m`. Ends an earlier one that was never woken. */
   async receive(machine: QemuMachine, m: string): Promise<WaitingGuest> {
     const { vm, name } = machine
-    const earlier = await this.started(vm)
+    const earlier = await this.guestOf(vm)
     if (earlier !== undefined) {
-      if ((await earlier.describe()).arrived === undefined) throw stillRunning(name, 'received')
-      await this.kill(vm)
+      if ((await earlier.describe()).arrived === undefined) throw wrongState(name, 'running', 'received')
+      await this.#kill(vm)
     }
     return this.#exclusively(vm, 'arrival', async () => {
       const guest = await this.#start(machine, m)
@@ -258,8 +230,7 @@ class GuestTable {
   async #arrived(guest: Guest): Promise<void> {
     const { vm, name } = guest.record
     await guest.completeArrival()
-    if (this.#waiting.get(vm)?.guest !== guest)
-      throw new GodwitError({ code: 'HYPERVISOR', vm: name, why: 'it ended while its memory arrived' })
+    if (this.#waiting.get(vm)?.guest !== guest) throw qemuFailure(name, 'it ended while its memory arrived')
     this.#waiting.delete(vm)
     this.#watch(guest)
     this.#changed(await guest.describe())
@@ -267,7 +238,7 @@ class GuestTable {
 
   async #endWaiting(vm: VmId): Promise<void> {
     const waiting = this.#waiting.get(vm)
-    await waiting?.guest.kill()
+    await waiting?.guest.process.kill()
     await waiting?.ended
   }
 
@@ -282,42 +253,49 @@ class GuestTable {
     this.#lacks.add(what)
   }
 
-  async powerOff(vm: VmId, graceMs: number): Promise<void> {
-    const guest = await this.started(vm)
+  readonly powerOff = withDone(async (vm: VmId, graceMs: number) => {
+    const guest = await this.guestOf(vm)
     if (guest === undefined) return
     await guest.powerOff(graceMs)
     await this.#exitReported(vm)
-  }
+  })
 
-  async kill(vm: VmId): Promise<void> {
-    const guest = await this.started(vm)
+  async #kill(vm: VmId): Promise<void> {
+    const guest = await this.guestOf(vm)
     if (guest === undefined) return this.#endWaiting(vm)
-    await guest.kill()
+    await guest.process.kill()
     await this.#exitReported(vm)
   }
 
-  async command(vm: VmId, name: keyof typeof WANTED): Promise<void> {
-    await (await this.#needed(vm, WANTED[name]))[name]()
+  readonly kill = withDone((vm: VmId) => this.#kill(vm))
+  readonly pause = withDone(async (vm: VmId) => (await this.needed(vm, 'paused')).pause())
+  readonly resume = withDone(async (vm: VmId) => (await this.needed(vm, 'resumed')).resume())
+  readonly reset = withDone(async (vm: VmId) => (await this.needed(vm, 'reset')).reset())
+
+  wake(vm: VmId, epoch: Epoch, done: Done<Machine>, paused?: KeptPause): void {
+    const woken = this.needed(vm, 'woken').then((guest) => guest.wake(epoch, paused))
+    answer(woken, done)
   }
 
-  async wake(vm: VmId, epoch: Epoch, paused: KeptPause | undefined): Promise<Machine> {
-    return (await this.#needed(vm, 'woken')).wake(epoch, paused)
-  }
+  /** The QEMU of a VM, for reading its disks; undefined when no guest runs. */
+  readonly runningGuest = async (vm: VmId): Promise<RunningGuest | undefined> =>
+    (await this.guestOf(vm))?.accessDisks()
 
-  async #needed(vm: VmId, wanted: string): Promise<Guest> {
-    const guest = await this.started(vm)
-    if (guest === undefined) throw new GodwitError({ code: 'ILLEGAL_STATE', vm, state: 'stopped', wanted })
+  /** @throws GodwitError ILLEGAL_STATE when no guest runs. */
+  async needed(vm: VmId, wanted: string): Promise<Guest> {
+    const guest = await this.guestOf(vm)
+    if (guest === undefined) throw wrongState(vm, 'stopped', wanted)
     return guest
   }
 
   readonly #changed = (machine: Machine): void => this.#send({ kind: 'changed', machine })
 
   #send(event: MachineEvent): void {
-    for (const handler of this.handlers) handler(event)
+    for (const handler of this.#handlers) handler(event)
   }
 
   /** The running guest, after a start in progress has ended; each start has a timeout. */
-  async started(vm: VmId): Promise<Guest | undefined> {
+  async guestOf(vm: VmId): Promise<Guest | undefined> {
     while (this.#busy.has(vm)) await sleep(POLL_MS)
     return this.#running.get(vm)
   }
@@ -326,42 +304,32 @@ class GuestTable {
     while (this.#running.has(vm) && !this.#closed) await sleep(1)
   }
 
-  async serialLog(vm: VmId, lines: number): Promise<string[]> {
-    const text = await readTail(machineFolder(this.#root, vm).serialLog, LOG_BYTES_MAX)
-    const all = text.split(/\r?\n/)
-    // The log is longer than what was read, so the first line is cut.
-    if (Buffer.byteLength(text, 'latin1') === LOG_BYTES_MAX) all.shift()
-    if (all.at(-1) === '') all.pop()
-    return all.slice(-lines)
-  }
+  readonly usage = withDone(async (): Promise<MachineUsage[]> => {
+    const counters = await readFile('/proc/net/dev', 'latin1').catch(() => '')
+    const usages = [...this.#running].map(async ([vm, { processes }]) => {
+      const usage = await usageOf(processes.guest)
+      return usage === undefined ? [] : [{ vm, ...usage, ...(await trafficOf(processes.guest, counters)) }]
+    })
+    return (await Promise.all(usages)).flat()
+  })
 
-  async usage(): Promise<MachineUsage[]> {
-    const running = [...this.#running]
-    const traffic = await this.#traffic.of(running.map(([, { processes }]) => processes.guest))
-    const usages = await Promise.all(
-      running.map(async ([vm, { processes }], at) => {
-        const usage = await usageOf(processes.guest)
-        return usage === undefined ? [] : [{ vm, ...usage, ...traffic[at] }]
-      }),
-    )
-    return usages.flat()
-  }
-
-  async forget(vm: VmId): Promise<void> {
+  readonly forget = withDone(async (vm: VmId) => {
     const guest = this.#running.get(vm)
-    if (guest !== undefined) throw stillRunning(guest.record.name, 'forgotten')
+    if (guest !== undefined) throw wrongState(guest.record.name, 'running', 'forgotten')
     await this.#exclusively(vm, 'forgetting', async () => {
-      const folder = machineFolder(this.#root, vm)
+      const folder = this.folderOf(vm)
       const record = await readRecord(folder)
       if (record !== undefined && !(await revokePermit(folder, LOCK_SECONDS)))
-        throw stillRunning(record.name, 'forgotten')
+        throw wrongState(record.name, 'running', 'forgotten')
       await rm(folder.qmp, { force: true })
       await rm(folder.path, { recursive: true, force: true })
     })
-  }
+  })
 
+  /** Stops watching the guests, which keep running. */
   async close(): Promise<void> {
     this.#closed = true
+    const probed = this.host.close()
     const close = (): void => {
       for (const guest of this.#running.values()) guest.close()
       for (const { guest } of this.#waiting.values()) guest.close()
@@ -370,6 +338,7 @@ class GuestTable {
     while (this.#busy.size > 0) await sleep(POLL_MS)
     // A start that was in progress has added its guest meanwhile.
     close()
+    await probed
   }
 
   #watch(guest: Guest): void {

@@ -2,11 +2,13 @@
  * Starts keepers (keeper.sh). Each is the parent of one guest, in a session of its own, so it outlives this process.
  */
 import { spawn } from 'node:child_process'
+import { once } from 'node:events'
 import { open } from 'node:fs/promises'
 import { join } from 'node:path'
-import { GodwitError } from '../../../protocols/errors.ts'
-import type { MachineFolder, Processes } from './machine-folder.ts'
-import { readProcesses, readTail } from './machine-folder.ts'
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { GodwitError } from '../../../protocols/errors.ts'
+import { qemuFailure, wrongState } from './failures.ts'
+import { LOCK_HELD, type MachineFolder, type Processes, readProcesses, readTail } from './machine-folder.ts'
 import { explained } from './start-messages.ts'
 import { POLL_MS } from './waits.ts'
 
@@ -17,8 +19,8 @@ const KEEPER_MS = 15_000
 /** Variables that may hold tokens and passwords of the peer. QEMU can read its environment. */
 const SECRET = /^GODWIT_|_proxy$/i
 
-/** Exit status of a keeper that found the VM's lock held. */
-const LOCK_HELD = 75
+/** In place of the exit status of a keeper whose shell cannot be started. */
+const NOT_STARTED = 71
 /** Begins the line in keeper.log that separates the messages of a start from those of earlier ones. */
 const START = '--- start '
 
@@ -47,43 +49,31 @@ export type Keeper = {
  */
 export async function startKeeper(options: KeeperOptions): Promise<Keeper> {
   const { folder, name, token, cgroup, program, args } = options
-  const log = await open(folder.keeperLog, 'a', 0o600)
+  await using log = await open(folder.keeperLog, 'a', 0o600)
+  await log.write(`${START}${new Date().toISOString()}\n`)
+  const keeper = spawn('/bin/sh', [KEEPER, folder.path, token, cgroup, program, ...args], {
+    detached: true,
+    stdio: ['ignore', log.fd, log.fd],
+    cwd: '/',
+    env: Object.fromEntries(Object.entries(process.env).filter(([name]) => !SECRET.test(name))),
+  })
+  keeper.unref()
   let status: number | undefined
-  let pid: number | undefined
-  const ended = Promise.withResolvers<void>()
-  try {
-    await log.write(`${START}${new Date().toISOString()}\n`)
-    const keeper = spawn('/bin/sh', [KEEPER, folder.path, token, cgroup, program, ...args], {
-      detached: true,
-      stdio: ['ignore', log.fd, log.fd],
-      cwd: '/',
-      env: Object.fromEntries(Object.entries(process.env).filter(([name]) => !SECRET.test(name))),
-    })
-    keeper.on('error', () => {
-      status = 71
-      ended.resolve()
-    })
-    keeper.on('exit', (code) => {
-      status = code ?? 128
-      ended.resolve()
-    })
-    pid = keeper.pid
-    keeper.unref()
-  } finally {
-    await log.close()
-  }
+  const ended = once(keeper, 'exit').then(
+    () => void (status = keeper.exitCode ?? 128),
+    () => void (status = NOT_STARTED),
+  )
 
   const deadline = performance.now() + KEEPER_MS
   for (;;) {
     const processes = await readProcesses(folder)
     // While another keeper holds the lock, the file names that keeper's processes.
-    if (processes !== undefined && processes.keeper.pid === pid) return { processes, ended: ended.promise }
-    if (status === LOCK_HELD)
-      throw new GodwitError({ code: 'ILLEGAL_STATE', vm: name, state: 'running', wanted: 'started' })
+    if (processes !== undefined && processes.keeper.pid === keeper.pid) return { processes, ended }
+    if (status === LOCK_HELD) throw wrongState(name, 'running', 'started')
     if (status !== undefined) throw await startFailure(folder, name, `its keeper ended with ${status}`)
     if (performance.now() > deadline)
       throw await startFailure(folder, name, `its keeper started no guest within ${KEEPER_MS / 1_000} s`)
-    await new Promise((resolve) => setTimeout(resolve, POLL_MS))
+    await sleep(POLL_MS)
   }
 }
 
@@ -95,11 +85,7 @@ export async function startFailure(
 ): Promise<GodwitError> {
   const lines = await messages(folder)
   const lastLine = lines.findLast((line) => !line.includes('warning:')) ?? ''
-  return new GodwitError({
-    code: 'HYPERVISOR',
-    vm,
-    why: (explained(lastLine, vm, lines) || otherwise).slice(0, 300),
-  })
+  return qemuFailure(vm, explained(lastLine, vm, lines) || otherwise)
 }
 
 /**

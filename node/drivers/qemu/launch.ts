@@ -16,8 +16,8 @@ import { type Attempt, confine, tryConfinement } from './confinement.ts'
 import { tapDescriptor } from './layouts/parts.ts'
 import type { MachineFolder, MachineRecord } from './machine-folder.ts'
 import type { Accelerator, MachinePaths, QemuMachine } from './machine.ts'
-import { programsOf } from './private-view.ts'
 import { servedAmong } from './served-disks.ts'
+import { programsOf } from './tools.ts'
 
 export const PROGRAM = 'qemu-system-x86_64'
 const VHOST = '/dev/vhost-net'
@@ -46,7 +46,7 @@ export async function launchOf(config: QemuMachine, { folder, accelerator, ...ho
   const cards = spec.nics.flatMap(({ bridge, vlan = '' }, index) =>
     bridge === undefined ? [] : [String(tapDescriptor(index)), bridge, String(vlan)],
   )
-  const joiner = cards.length === 0 ? [] : await joinerOf(cards)
+  const joiner = cards.length === 0 ? [] : joinerOf(cards)
   const hasTaps = cards.length > 0 && joiner !== undefined
   const hasVhost =
     hasTaps && accelerator === 'kvm' && (spec.machine ?? 1) >= 3 && (await opens(VHOST, constants.O_RDWR))
@@ -86,20 +86,17 @@ export const whyRootOf = ({ confinement, whyRoot }: MachineRecord): string | und
 
 /** Why a peer of root would leave QEMU root on this host: tried as a start does, in a temporary folder in `dataDir`. */
 export async function reasonsForRoot(dataDir: string, hasBridges: boolean): Promise<string[]> {
-  const lacksPerl = hasBridges && (await joinerOf([])) === undefined
+  const lacksPerl = hasBridges && joinerOf([]) === undefined
   return [...(await tryConfinement(dataDir, PROGRAM)), ...(lacksPerl ? [NO_PERL] : [])]
 }
 
 /** Undefined when this host cannot run it. */
-async function joinerOf(cards: readonly string[]): Promise<string[] | undefined> {
-  const [perl] = await programsOf('perl')
+function joinerOf(cards: readonly string[]): string[] | undefined {
+  const [perl] = programsOf('perl')
   const recvmsg = RECVMSG[process.arch]
   if (perl === undefined || recvmsg === undefined) return undefined
-  const [script, bridger] = [
-    join(import.meta.dirname, 'taps.pl'),
-    join(import.meta.dirname, 'bridge-vlan.sh'),
-  ]
-  return [perl, script, String(recvmsg), bridger, ...cards, '--']
+  const beside = (name: string): string => join(import.meta.dirname, name)
+  return [perl, beside('taps.pl'), String(recvmsg), beside('bridge-vlan.sh'), ...cards, '--']
 }
 
 async function hasDirectIo(path: string): Promise<boolean> {
@@ -109,7 +106,6 @@ async function hasDirectIo(path: string): Promise<boolean> {
 }
 
 async function opens(path: string, flags: number): Promise<boolean> {
-  const file = await open(path, flags).catch(() => undefined)
-  await file?.close()
+  await using file = await open(path, flags).catch(() => undefined)
   return file !== undefined
 }

@@ -5,7 +5,7 @@ import { GodwitError } from '../../../protocols/errors.ts'
 import { exists, PARTIAL } from '../../../storage/files/durable.ts'
 import { checkBridges } from '../../network/bridges.ts'
 import { cloudInitSeed } from './cloud-init.ts'
-import { FIRMWARE, VARIABLES_FILE } from './firmware.ts'
+import { installedFirmware, VARIABLES_FILE } from './firmware.ts'
 import type { MachineFolder } from './machine-folder.ts'
 import type { MachinePaths, QemuMachine } from './machine.ts'
 
@@ -39,13 +39,12 @@ async function createFirmware(
 ): Promise<{ code: string; variables: string }> {
   const earlier = folder.file(VARIABLES_FILE)
   const variables = disk === undefined ? earlier : join(dirname(disk.path), VARIABLES_FILE)
-  for (const installed of FIRMWARE) {
-    if (!(await exists(installed.code)) || !(await exists(installed.variables))) continue
-    if (!(await exists(variables))) {
-      await copyFile((await exists(earlier)) ? earlier : installed.variables, `${variables}${PARTIAL}`)
-      await rename(`${variables}${PARTIAL}`, variables)
-    }
-    return { code: installed.code, variables }
+  const installed = installedFirmware()
+  if (installed === undefined)
+    throw new GodwitError({ code: 'TOOL_MISSING', tool: 'OVMF, the UEFI firmware', package: 'ovmf' })
+  if (!(await exists(variables))) {
+    await copyFile((await exists(earlier)) ? earlier : installed.variables, `${variables}${PARTIAL}`)
+    await rename(`${variables}${PARTIAL}`, variables)
   }
-  throw new GodwitError({ code: 'TOOL_MISSING', tool: 'OVMF, the UEFI firmware', package: 'ovmf' })
+  return { code: installed.code, variables }
 }

@@ -21,7 +21,7 @@ import { vmId, type VmId } from '../../../protocols/ids.ts'
 import { syncFolder, writeWhole } from '../../../storage/files/durable.ts'
 import { jsonWithSum, readJsonWithSum } from '../../../storage/checksums.ts'
 import type { ProcessId } from '../../base/processes.ts'
-import { readPart } from './host-files.ts'
+import { readJson, readPart } from './host-files.ts'
 import { runTool } from './tools.ts'
 
 const confinementSchema = z.object({ user: z.int(), sockets: z.string(), lent: z.string() })
@@ -65,8 +65,8 @@ export type MachineRecord = z.infer<typeof recordSchema>
 const SOCKET_PATH_BYTES_MAX = 107
 /** A busy host may need seconds to start a process. */
 const LOCK_MS = 10_000
-/** The exit status that flock is told to use when another process holds the lock. */
-const LOCK_HELD = 75
+/** The exit status of a keeper, and of flock, when another process holds the lock. */
+export const LOCK_HELD = 75
 
 export type MachineFolder = {
   readonly path: string
@@ -133,11 +133,11 @@ function shortPath(folder: string, name: string): string {
 
 /** The record of a guest that was started and is not known to have ended. */
 export const readRecord = (folder: MachineFolder): Promise<MachineRecord | undefined> =>
-  readJson(folder.file('machine.json'))
+  recordIn(folder.file('machine.json'))
 
 /** The epoch of the newest start on this host, whether that guest has ended or not. */
 export async function newestEpoch(folder: MachineFolder): Promise<Epoch | undefined> {
-  return ((await readRecord(folder)) ?? (await readJson(folder.file('last.json'))))?.epoch
+  return ((await readRecord(folder)) ?? (await recordIn(folder.file('last.json'))))?.epoch
 }
 
 /** Writes the record of a guest that is about to start, synced, and the permit that its keeper needs. */
@@ -149,7 +149,7 @@ export async function writeRecord(
   for (const stale of ['process', 'exit']) await rm(folder.file(stale), { force: true })
   await mkdir(dirname(record.qmp), { recursive: true, mode: 0o700 })
   await writeFile(folder.file('permit'), `${token}\n`)
-  await writeWhole(folder.file('machine.json'), (file) => file.writeFile(jsonWithSum(record)))
+  await syncRecord(folder, record)
   await syncFolder(join(folder.path, '..'))
 }
 
@@ -160,7 +160,7 @@ export async function changeRecord(folder: MachineFolder, record: MachineRecord)
   await rename(changed, folder.file('machine.json'))
 }
 
-/** Replaces it under another epoch, synced like that of a start. */
+/** Writes the record synced, as each new epoch needs. */
 export const syncRecord = (folder: MachineFolder, record: MachineRecord): Promise<void> =>
   writeWhole(folder.file('machine.json'), (file) => file.writeFile(jsonWithSum(record)))
 
@@ -222,13 +222,8 @@ export async function readTail(path: string, bytes: number): Promise<string> {
 }
 
 /** A damaged file counts as missing: the lock and the processes show whether a guest runs. */
-async function readJson(path: string): Promise<MachineRecord | undefined> {
-  try {
-    return recordSchema.parse(readJsonWithSum(await readFile(path, 'utf8'), KEYS_WITHOUT_SUM))
-  } catch {
-    return undefined
-  }
-}
+const recordIn = (path: string): Promise<MachineRecord | undefined> =>
+  readJson(path, recordSchema, (text) => readJsonWithSum(text, KEYS_WITHOUT_SUM))
 
 const readText = (path: string): Promise<string | undefined> => readFile(path, 'utf8').catch(() => undefined)
 

@@ -13,6 +13,9 @@ export type DiskFile = {
   readonly isDirect?: boolean
 }
 
+/** A disk with `served`, and its place among those of its VM. */
+export type ServedDisk = NonNullable<DiskFile['served']> & { readonly index: number }
+
 export type Accelerator = 'kvm' | 'tcg'
 
 /** Files of this host that QEMU opens besides the disks. */

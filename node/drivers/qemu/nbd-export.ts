@@ -2,20 +2,18 @@
  * Opens a disk through a qemu-nbd process of its own, for reading unless the caller wants to write. The process ends when the export is
  * closed, or with this process. The NBD client is storage/nbd/client.ts.
  */
-import { spawn } from 'node:child_process'
 import { mkdtemp, open, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { setTimeout as sleep } from 'node:timers/promises'
-import { GodwitError } from '../../../protocols/errors.ts'
+import type { GodwitError } from '../../../protocols/errors.ts'
 import { PARTIAL } from '../../../storage/files/durable.ts'
 import { connectNbd, type NbdExport } from '../../../storage/nbd/client.ts'
-import { toolMissing } from './tools.ts'
-import { POLL_MS } from './waits.ts'
+import { spawnTool, toolMissing } from './tools.ts'
+import { idle, waitFor } from './waits.ts'
 
 /** qemu-nbd listens before it opens the image, and answers after. */
 const OPEN_MS = 15_000
 
-type ExportOptions = {
+export type ExportOptions = {
   /** Tells qemu-nbd which disk to open, and how. */
   readonly args: readonly string[]
   /** Names the disk in errors. */
@@ -39,48 +37,34 @@ export async function openExport(options: ExportOptions): Promise<NbdExport> {
   const socketPath = `/proc/self/fd/${folderHandle.fd}/nbd`
   const access = options.isWritable === true ? [] : ['--read-only']
   const args = [...access, '--socket=/proc/self/cwd/nbd', ...options.args]
-  const server = spawn('setpriv', ['--pdeathsig', 'KILL', 'qemu-nbd', ...args], {
-    cwd: folder,
-    stdio: ['ignore', 'ignore', 'pipe'],
-    env: { ...process.env, LC_ALL: 'C' },
-  })
-  let stderr = ''
-  let hasEnded = false
-  const ended = new Promise<void>((resolve) => {
-    server.on('close', () => {
-      hasEnded = true
-      resolve()
-    })
-  })
-  server.on('error', (error) => (stderr = error.message))
-  server.stderr.on('data', (data: Buffer) => (stderr = `${stderr}${data.toString()}`.slice(-2000)))
+  const { child, stderr } = spawnTool('qemu-nbd', args, { cwd: folder })
+  /** Defined once it has ended. */
+  let message: string | undefined
+  const ended = stderr.then((text) => (message = text))
 
   let opened: NbdExport | undefined
   const close = async (): Promise<void> => {
     await opened?.close()
-    server.kill('SIGKILL')
+    child.kill('SIGKILL')
     await ended
     await folderHandle.close()
     await rm(folder, { recursive: true, force: true })
   }
-  try {
-    const deadline = performance.now() + OPEN_MS
-    while (opened === undefined) {
-      if (hasEnded) throw openFailure(stderr, options)
-      if (performance.now() > deadline)
-        throw new GodwitError({ code: 'TIMEOUT', what: 'qemu-nbd', afterMs: OPEN_MS })
-      opened = await connectNbd({ at, socketPath, name: '', contexts }).catch(async (error: unknown) => {
-        if (isNotListeningYet(error)) return sleep(POLL_MS, undefined)
-        // qemu-nbd closes the connection when it cannot open the image, and writes the reason to stderr.
-        await Promise.race([ended, sleep(OPEN_MS, undefined, { ref: false })])
-        throw hasEnded && stderr !== '' ? openFailure(stderr, options) : error
-      })
-    }
-    return { ...opened, close }
-  } catch (error) {
+  const isOpen = async (): Promise<boolean> => {
+    if (message !== undefined) throw openFailure(message, options)
+    opened = await connectNbd({ at, socketPath, name: '', contexts }).catch(async (error: unknown) => {
+      if (isNotListeningYet(error)) return undefined
+      // qemu-nbd closes the connection when it cannot open the image, and writes the reason to stderr.
+      const why = await Promise.race([ended, idle(OPEN_MS)])
+      throw why ? openFailure(why, options) : error
+    })
+    return opened !== undefined
+  }
+  await waitFor('qemu-nbd', OPEN_MS, isOpen).catch(async (error: unknown) => {
     await close()
     throw error
-  }
+  })
+  return { ...(opened as NbdExport), close }
 }
 
 const isNotListeningYet = (error: unknown): boolean =>
@@ -90,7 +74,7 @@ function openFailure(stderr: string, options: ExportOptions): GodwitError {
   if (/ENOENT|No such file or directory\b.*qemu-nbd|failed to execute/.test(stderr))
     return toolMissing('qemu-nbd')
   if (/Failed to get .* lock/.test(stderr)) return options.inUse()
-  const said = (stderr.trim().split('\n').at(-1) ?? '').replace('qemu-nbd: ', '')
+  const said = (stderr.split('\n').at(-1) ?? '').replace('qemu-nbd: ', '')
   // The disk is given in JSON, which tells an operator nothing.
   const why = said.replace(/^Failed to blk_new_open 'json:.*?}': /, '')
   return options.refused((why || 'qemu-nbd cannot open it').slice(0, 300))

@@ -1,5 +1,5 @@
 /**
- * The header of a qcow2 file names other files, which whoever opens the disk opens too. A QEMU that its guest has taken over can write
+ * The header of a qcow2 file names other files, and a program that opens the disk opens them too. A QEMU that its guest has taken over can write
  * that header, so it is checked before a program of root reads the disk, and before a QEMU is given the base that it names.
  */
 import { open } from 'node:fs/promises'
@@ -31,18 +31,14 @@ export async function checkBacking(path: string, base: string): Promise<void> {
   })
 }
 
-/** Undefined for a file that QEMU will refuse: one that is missing, or no qcow2 file. */
+/** Undefined for a file that QEMU will refuse: one that is missing, or is not a qcow2 file. */
 async function headerOf(path: string): Promise<Header | undefined> {
-  const file = await open(path, 'r').catch((error: NodeJS.ErrnoException) => {
+  await using file = await open(path, 'r').catch((error: NodeJS.ErrnoException): undefined => {
     if (error.code !== 'ENOENT') throw error
   })
   if (file === undefined) return undefined
   const buffer = Buffer.alloc(CLUSTER_BYTES)
-  try {
-    await file.read(buffer, 0, CLUSTER_BYTES, 0)
-  } finally {
-    await file.close()
-  }
+  await file.read(buffer, 0, CLUSTER_BYTES, 0)
   if (buffer.readUInt32BE(0) !== MAGIC) return undefined
   const isOld = buffer.readUInt32BE(AT.version) < 3
   const from = Number(buffer.readBigUInt64BE(AT.baseOffset))

@@ -6,12 +6,10 @@ import { GodwitError } from '../../../protocols/errors.ts'
 import type { ImageId } from '../../../protocols/ids.ts'
 import { PARTIAL, syncFolder as syncFile } from '../../../storage/files/durable.ts'
 import type { NbdExport } from '../../../storage/nbd/client.ts'
-import { openExport } from './nbd-export.ts'
-import { lastErrorLine, runTool, type ToolResult } from './tools.ts'
+import { type ExportOptions, openExport } from './nbd-export.ts'
+import { lastErrorLine, qemuImg } from './tools.ts'
 
 const SECTOR_BYTES = 512
-/** `qemu-img create` writes some KiB. */
-const CREATE_MS = 30_000
 
 /** Of a disk that has at least the size of its image. */
 export const overlayBytes = (wanted: number, imageBytes: number): number =>
@@ -22,37 +20,37 @@ export const backingName = (base: ImageId): string => `../../bases/${base}.raw`
 
 /** An empty overlay, two folders below that of the bases. The base file may not exist yet. */
 export async function createOverlay(path: string, base: ImageId, bytes: number): Promise<void> {
-  await createQcow2(path, backingName(base), bytes)
+  await createQcow2(path, bytes, backingName(base))
   await syncFile(path)
 }
 
-async function createQcow2(path: string, backing: string, bytes: number): Promise<void> {
+export async function createQcow2(path: string, bytes: number, base?: string): Promise<void> {
   // The base may not exist yet (-u).
-  const args = ['create', '-q', '-f', 'qcow2', '-u', '-b', backing, '-F', 'raw', path, String(bytes)]
-  const result = await runTool('qemu-img', args, CREATE_MS)
-  if (result.code !== 0) throw createFailure(result, path)
+  const backing = base === undefined ? [] : ['-u', '-b', base, '-F', 'raw']
+  const result = await qemuImg('create', '-q', '-f', 'qcow2', ...backing, path, String(bytes))
+  if (/No space left/.test(result.stderr)) throw new GodwitError({ code: 'DISK_FULL', path })
+  if (result.code !== 0) throw new GodwitError({ code: 'IO', path, why: lastErrorLine('qemu-img', result) })
 }
 
-const createFailure = (result: ToolResult, path: string): GodwitError =>
-  /No space left/.test(result.stderr)
-    ? new GodwitError({ code: 'DISK_FULL', path })
-    : new GodwitError({ code: 'IO', path, why: lastErrorLine('qemu-img', result) })
-
-type OverlayTerms = Omit<Parameters<typeof openExport>[0], 'at'> & {
+export type Overlay = {
   readonly path: string
+  readonly bytes: number
   /** What serves its base until the file is complete. */
   readonly socket: string | undefined
-  readonly bytes: number
 }
 
 /** Opens the disk of a guest that is off. */
-export async function openOverlay({ path, bytes, socket, args, ...terms }: OverlayTerms): Promise<NbdExport> {
+export async function openOverlay(
+  { path, bytes, socket }: Overlay,
+  { args, ...terms }: Omit<ExportOptions, 'at' | 'refused'>,
+): Promise<NbdExport> {
   const file = { driver: 'file', filename: absolute(path) }
   const open = (backing: object): Promise<NbdExport> =>
     // In JSON, so that QEMU guesses no format.
     openExport({
       ...terms,
       at: path,
+      refused: (why) => new GodwitError({ code: 'IO', path, why }),
       args: [...args, `json:${JSON.stringify({ driver: 'qcow2', file, ...backing })}`],
     })
   if (socket === undefined) return open({})
@@ -60,7 +58,7 @@ export async function openOverlay({ path, bytes, socket, args, ...terms }: Overl
   const link = join(terms.place, `served${PARTIAL}-${randomUUID()}`)
   try {
     const served = `nbd+unix:///?socket=${encodeURIComponent(socket)}`
-    await createQcow2(link, served, bytes)
+    await createQcow2(link, bytes, served)
     return await open({ backing: { driver: 'qcow2', file: { driver: 'file', filename: absolute(link) } } })
   } finally {
     await rm(link, { force: true })

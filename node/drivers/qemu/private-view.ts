@@ -3,8 +3,7 @@
  * of them is covered by an empty folder, in which the files that it needs have their usual paths. It sees all else as any user does.
  */
 import { lstat, readdir, readlink, realpath, stat } from 'node:fs/promises'
-import { basename, delimiter, dirname, isAbsolute, join } from 'node:path'
-import { exists } from '../../../storage/files/durable.ts'
+import { basename, dirname, join } from 'node:path'
 
 /** A folder of PATH that is closed has a few wrappers. Each takes a mount. */
 const PROGRAMS_MAX = 32
@@ -34,14 +33,6 @@ async function firstClosed(folder: string): Promise<string | undefined> {
 }
 
 const isOpen = async (folder: string): Promise<boolean> => ((await stat(folder)).mode & 1) !== 0
-
-/** Each file of that name in a folder of PATH, in their order. */
-export async function programsOf(name: string): Promise<string[]> {
-  const folders = (process.env['PATH'] ?? '').split(delimiter).filter((folder) => isAbsolute(folder))
-  const paths = [...new Set(folders.map((folder) => join(folder, name)))]
-  const found = await Promise.all(paths.map((path) => exists(path).catch(() => false)))
-  return paths.filter((_, index) => found[index])
-}
 
 /**
  * What these programs may need to run: a wrapper calls the next one, and a QEMU in PREFIX/bin has its libraries and firmware in PREFIX.

@@ -4,15 +4,16 @@
  * cached for one boot and QEMU version; no other result is, because its cause may pass.
  */
 import { constants } from 'node:fs'
-import { access, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
+import { access, mkdtempDisposable, readFile, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { z } from 'zod'
 import { failureOf } from '../../../protocols/errors.ts'
 import { writeWhole } from '../../../storage/files/durable.ts'
 import { MACHINE_TYPE, QEMU_MIN } from './command-line.ts'
+import { readJson } from './host-files.ts'
 import type { Accelerator } from './machine.ts'
-import { lastErrorLine, runTool, spawnBriefQemu } from './tools.ts'
+import { lastErrorLine, runTool, spawnTool } from './tools.ts'
 
 export type Probed = {
   readonly accelerator: Accelerator | 'none'
@@ -47,7 +48,7 @@ export async function probe(cache: string, signal?: AbortSignal): Promise<Probed
   const tooOld = whyTooOld(version)
   if (tooOld !== undefined) return { accelerator: 'none', why: tooOld }
   const boot = (await readFile('/proc/sys/kernel/random/boot_id', 'utf8')).trim()
-  const cached = await readCache(cache)
+  const cached = await readJson(cache, cacheSchema)
   if (cached?.boot === boot && cached.version === version) return { accelerator: 'kvm', why: '' }
 
   const probed = await tryAccelerators(signal)
@@ -66,10 +67,9 @@ export function whyTooOld(said: string): string | undefined {
 }
 
 async function tryAccelerators(signal: AbortSignal | undefined): Promise<Probed> {
-  let folder: string | undefined
   try {
-    folder = await mkdtemp(join(tmpdir(), 'godwit-probe-'))
-    const disk = join(folder, 'disk.raw')
+    await using folder = await mkdtempDisposable(join(tmpdir(), 'godwit-probe-'))
+    const disk = join(folder.path, 'disk.raw')
     await writeFile(disk, probeDisk())
     const tcg = await bootTime('tcg', disk, TCG_MS, signal)
     if ('why' in tcg) return { accelerator: 'none', why: tcg.why }
@@ -84,8 +84,6 @@ async function tryAccelerators(signal: AbortSignal | undefined): Promise<Probed>
     return { accelerator: 'kvm', why: '' }
   } catch (error) {
     return { accelerator: 'none', why: JSON.stringify(failureOf(error)) }
-  } finally {
-    if (folder !== undefined) await rm(folder, { recursive: true, force: true })
   }
 }
 
@@ -116,21 +114,13 @@ async function bootTime(
     ['-chardev', 'stdio,id=serial0,signal=off', '-serial', 'chardev:serial0'],
   ]
   const began = performance.now()
-  const guest = spawnBriefQemu(options.flat(), limitMs, signal)
+  const { child, stderr } = spawnTool('qemu-system-x86_64', options.flat(), { timeout: limitMs, signal })
   let booted: { ms: number } | undefined
-  guest.process.stdout.on('data', (data: Buffer) => {
+  child.stdout.on('data', (data: Buffer) => {
     if (!data.includes('!')) return
     booted ??= { ms: Math.round(performance.now() - began) }
-    guest.process.kill('SIGKILL')
+    child.kill('SIGKILL')
   })
-  const line = await guest.lastLine
+  const line = (await stderr).split('\n').findLast((each) => !each.includes('warning:'))
   return booted ?? { why: line || `the test guest wrote nothing within ${limitMs} ms` }
-}
-
-async function readCache(path: string): Promise<z.infer<typeof cacheSchema> | undefined> {
-  try {
-    return cacheSchema.parse(JSON.parse(await readFile(path, 'utf8')))
-  } catch {
-    return undefined
-  }
 }

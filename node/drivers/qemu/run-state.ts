@@ -5,6 +5,7 @@
 import { dirname } from 'node:path'
 import { z } from 'zod'
 import type { Machine, PauseReason } from '../guests.ts'
+import { nodesOf } from './dirty-bitmaps.ts'
 import { freeBytes } from './host-files.ts'
 import type { MachineRecord } from './machine-folder.ts'
 import type { Qmp } from './qmp.ts'
@@ -25,7 +26,6 @@ const blocksSchema = z.array(
     inserted: z.object({ 'node-name': z.string() }).optional(),
   }),
 )
-const nodesSchema = z.array(z.object({ 'node-name': z.string(), file: z.string() }))
 
 /** By QEMU's name of the state. A state that is not listed lasts until a command ends it. */
 const REASONS: Readonly<Record<string, PauseReason>> = {
@@ -79,6 +79,7 @@ async function fullDisks(qmp: Qmp): Promise<string[]> {
     status === 'nospace' && inserted !== undefined ? [`${inserted['node-name']}-file`] : [],
   )
   if (full.length === 0) return []
-  const nodes = await qmp.execute('query-named-block-nodes', { flat: true }, STATUS_MS)
-  return nodesSchema.parse(nodes).flatMap((node) => (full.includes(node['node-name']) ? [node.file] : []))
+  return (await nodesOf(qmp, STATUS_MS)).flatMap((node) =>
+    full.includes(node['node-name']) ? [node.file] : [],
+  )
 }

@@ -7,15 +7,14 @@
  */
 import { basename, dirname } from 'node:path'
 import { exists } from '../../../storage/files/durable.ts'
-import { isListening, serveBase } from './base-server.ts'
+import { serveBase } from './base-server.ts'
 import { lendBase } from './confinement.ts'
 import { nodesOf } from './dirty-bitmaps.ts'
 import { diskNode } from './layouts/parts.ts'
 import { baseSocket, type MachineRecord } from './machine-folder.ts'
-import type { QemuMachine } from './machine.ts'
+import type { QemuMachine, ServedDisk } from './machine.ts'
 import type { Qmp } from './qmp.ts'
-
-type ServedDisk = { readonly index: number; readonly base: string; readonly socket: string }
+import { isListening } from './sockets.ts'
 
 export const servedAmong = (disks: QemuMachine['disks']): ServedDisk[] =>
   disks.flatMap(({ served }, index) => (served === undefined ? [] : [{ index, ...served }]))

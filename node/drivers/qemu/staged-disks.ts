@@ -45,11 +45,15 @@ export type Disk = {
 }
 
 type StagedDisk = {
+  readonly path: string
   readonly base: ImageId
   readonly bytes: number
   /** Undefined while it is being written. */
   content: Manifest | undefined
 }
+
+/** A base, and the chunks in which an image differs from it. */
+type Difference = { readonly base: ImageId; readonly changed: readonly number[] }
 
 type Staged = {
   readonly disks: StagedDisk[]
@@ -140,49 +144,36 @@ export class StagedDisks {
     await mkdir(this.folder(vm), { recursive: true, mode: 0o700 })
     for (const [index, { image, bytes }] of sources.entries()) {
       const manifest = await manifestOf(image, this.#ports.stores)
-      const place = { path: join(this.folder(vm), `disk${index}.qcow2`), index }
       const size = overlayBytes(bytes, manifest.bytes)
       const old = staged.disks[index]
       const known = old?.bytes === size ? old.content : undefined
       // The earlier manifest may have been deleted.
-      const changed =
+      let changed: readonly number[] | undefined =
         known && (await differenceOf(known, manifest, chunksIn(bytesMax, manifest)).catch(() => undefined))
-      if (changed === undefined) await this.#create(staged, place, manifest, { bytes: size, bytesMax })
-      else await this.#write(staged, place, manifest, changed)
+      if (changed === undefined) {
+        const near = await this.#nearest(manifest, bytesMax)
+        const path = join(this.folder(vm), `disk${index}.qcow2`)
+        changed = await this.#ports.inTurn(async () => {
+          // The last disk on that base may have been deleted meanwhile.
+          const isThere = near !== undefined && this.#ports.bases().includes(near.base)
+          const base = isThere ? near.base : manifest.image
+          staged.disks[index] = { path, base, bytes: size, content: undefined }
+          await this.#ports.openBase(base)
+          await createOverlay(path, base, size)
+          if (old !== undefined && old.base !== base) await this.#ports.deleteUnusedBase(old.base)
+          return isThere ? near.changed : []
+        })
+      }
+      await this.#write(staged.disks[index] as StagedDisk, manifest, changed, staged.ended.signal)
     }
   }
 
-  async #create(
-    staged: Staged,
-    place: { readonly path: string; readonly index: number },
-    manifest: Manifest,
-    { bytes, bytesMax }: { readonly bytes: number; readonly bytesMax: number },
-  ): Promise<void> {
-    const { inTurn, openBase, deleteUnusedBase } = this.#ports
-    const near = await this.#nearest(manifest, bytesMax)
-    const old = staged.disks[place.index]
-    const changed = await inTurn(async () => {
-      // The last disk on that base may have been deleted meanwhile.
-      const isThere = near !== undefined && this.#ports.bases().includes(near.base)
-      const base = isThere ? near.base : manifest.image
-      staged.disks[place.index] = { base, bytes, content: undefined }
-      await openBase(base)
-      await createOverlay(place.path, base, bytes)
-      if (old !== undefined && old.base !== base) await deleteUnusedBase(old.base)
-      return isThere ? near.changed : []
-    })
-    await this.#write(staged, place, manifest, changed)
-  }
-
   /** The base in use from which the image differs least. */
-  async #nearest(
-    manifest: Manifest,
-    bytesMax: number,
-  ): Promise<{ readonly base: ImageId; readonly changed: readonly number[] } | undefined> {
+  async #nearest(manifest: Manifest, bytesMax: number): Promise<Difference | undefined> {
     const candidates = [...new Set(this.#ports.bases())]
     if (candidates.includes(manifest.image)) return { base: manifest.image, changed: [] }
     const most = Math.min(bytesMax, DIFFERENCE_SHARE_MAX * dataBytesOf(manifest))
-    let best: { readonly base: ImageId; readonly changed: readonly number[] } | undefined
+    let best: Difference | undefined
     for (const base of candidates.slice(0, CANDIDATES_MAX)) {
       const limit = best === undefined ? chunksIn(most, manifest) : best.changed.length - 1
       // An earlier version may have deleted the manifest of a base.
@@ -195,26 +186,19 @@ export class StagedDisks {
   }
 
   async #write(
-    { disks, ended }: Staged,
-    { path, index }: { readonly path: string; readonly index: number },
+    disk: StagedDisk,
     manifest: Manifest,
     changed: readonly number[],
+    signal: AbortSignal,
   ): Promise<void> {
-    const disk = disks[index] as StagedDisk
-    ended.signal.throwIfAborted()
+    const { folder, openBase, stores } = this.#ports
+    signal.throwIfAborted()
     if (changed.length > 0) {
       disk.content = undefined
-      if ((await freeBytes(this.#ports.folder)) < changed.length * manifest.chunkBytes)
-        throw new GodwitError({ code: 'DISK_FULL', path })
-      const socket = await this.#ports.openBase(disk.base)
-      const { chunks } = this.#ports.stores
-      await writeChunks(
-        { path, bytes: disk.bytes, socket, place: this.#ports.folder },
-        manifest,
-        changed,
-        chunks,
-        ended.signal,
-      )
+      if ((await freeBytes(folder)) < changed.length * manifest.chunkBytes)
+        throw new GodwitError({ code: 'DISK_FULL', path: disk.path })
+      const socket = await openBase(disk.base)
+      await writeChunks({ ...disk, socket, place: folder }, manifest, changed, stores.chunks, signal)
     }
     disk.content = manifest
   }

@@ -3,6 +3,9 @@
 import { listFeatures } from '../../vm/cpu-levels.ts'
 import { QEMU_MIN } from './command-line.ts'
 
+/** A line of QEMU may begin with the names of the VM and of its program. */
+export const LINE_PREFIX = /^(?:\S+: )?qemu-system-x86_64: /
+
 type Explain = (found: readonly string[], vm: string, log: readonly string[]) => string
 
 const ROWS: readonly (readonly [RegExp, Explain])[] = [
@@ -32,14 +35,11 @@ const ROWS: readonly (readonly [RegExp, Explain])[] = [
   ],
 ]
 
-/**
- * @param line A line of QEMU, which may begin with the names of the VM and of its program.
- * @param log All lines of this start.
- */
+/** @param log All lines of this start. */
 export function explained(line: string, vm: string, log: readonly string[] = []): string {
   for (const [pattern, explain] of ROWS) {
     const found = pattern.exec(line)
     if (found !== null) return explain(found, vm, log)
   }
-  return line.replace(/^(?:\S+: )?qemu-system-x86_64: /, '')
+  return line.replace(LINE_PREFIX, '')
 }

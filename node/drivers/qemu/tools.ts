@@ -1,7 +1,7 @@
 /** Runs the command-line tools that the QEMU driver needs, each with a timeout and bounded output. */
-import { type ChildProcessWithoutNullStreams, execFile, spawn } from 'node:child_process'
-import { statSync } from 'node:fs'
-import { delimiter, join } from 'node:path'
+import { execFile, spawn, type SpawnOptionsWithoutStdio } from 'node:child_process'
+import { existsSync, statSync } from 'node:fs'
+import { delimiter, isAbsolute, join } from 'node:path'
 import { GodwitError } from '../../../protocols/errors.ts'
 
 /** Each tool with the Debian package that contains it. */
@@ -16,17 +16,17 @@ const PACKAGES = {
 
 export type Tool = keyof typeof PACKAGES
 
+/** Each file of that name in a folder of PATH, in their order. */
+export function programsOf(name: string): string[] {
+  const folders = (process.env['PATH'] ?? '').split(delimiter).filter((folder) => isAbsolute(folder))
+  return [...new Set(folders.map((folder) => join(folder, name)))].filter((path) => existsSync(path))
+}
+
 /** Changes when the tool is upgraded. Undefined when it is in no folder of PATH. */
 export function identityOf(tool: Tool): string | undefined {
-  for (const folder of (process.env['PATH'] ?? '').split(delimiter)) {
-    try {
-      const { ino, mtimeMs } = statSync(join(folder, tool))
-      return `${folder} ${ino} ${mtimeMs}`
-    } catch {
-      // Not in this folder.
-    }
-  }
-  return undefined
+  const [path = ''] = programsOf(tool)
+  const found = statSync(path, { throwIfNoEntry: false })
+  return found && `${path} ${found.ino} ${found.mtimeMs}`
 }
 
 export const missingTools = (): { tool: Tool; package: string }[] =>
@@ -41,6 +41,11 @@ export type ToolResult = { readonly code: number; readonly stdout: string; reado
 
 /** `qemu-img map` prints about 150 bytes for each extent: enough for 400,000 extents. */
 const OUTPUT_BYTES_MAX = 64 * 1024 * 1024
+
+/** For the commands of qemu-img that read or write some KiB, such as `info` and `create`. */
+const QEMU_IMG_MS = 30_000
+
+export const qemuImg = (...args: string[]): Promise<ToolResult> => runTool('qemu-img', args, QEMU_IMG_MS)
 
 /**
  * Runs a tool until it exits. `code` is its exit status, or 128 when a signal ended it.
@@ -76,30 +81,14 @@ export function lastErrorLine(tool: Tool, { stderr, code }: ToolResult): string 
   return (line.replace(`${tool}: `, '') || `${tool} ended with ${code}`).slice(0, 300)
 }
 
-type BriefQemu = {
-  readonly process: ChildProcessWithoutNullStreams
-  /** Settles when it has ended: its last message that is no warning, or nothing. */
-  readonly lastLine: Promise<string>
-}
-
-/** Starts a QEMU that runs no VM. It is killed after `limitMs`, when `signal` aborts, and when this process dies. */
-export function spawnBriefQemu(args: readonly string[], limitMs: number, signal?: AbortSignal): BriefQemu {
-  const line = ['--pdeathsig', 'KILL', 'qemu-system-x86_64', ...args]
-  const child = spawn('setpriv', line, { signal, timeout: limitMs, killSignal: 'SIGKILL' })
-  let said = ''
-  child.stderr.on('data', (data: Buffer) => (said = `${said}${data.toString()}`.slice(-1_000)))
+/** Starts a tool that is killed when this process dies. `stderr` settles when it has ended, with the last of what it wrote there. */
+export function spawnTool(tool: Tool, args: readonly string[], options: SpawnOptionsWithoutStdio) {
+  const terms = { ...options, killSignal: 'SIGKILL', env: { ...process.env, LC_ALL: 'C' } } as const
+  const child = spawn('setpriv', ['--pdeathsig', 'KILL', tool, ...args], terms)
+  let text = ''
+  child.stderr.on('data', (data: Buffer) => (text = `${text}${data.toString()}`.slice(-2_000)))
   // It may end before it has read its input.
   child.stdin.on('error', () => {})
-  child.on('error', (error) => (said = signal?.aborted === true ? said : error.message))
-  const lastLine = new Promise<string>((resolve) => {
-    child.on('close', () =>
-      resolve(
-        said
-          .trim()
-          .split('\n')
-          .findLast((each) => !each.includes('warning:')) ?? '',
-      ),
-    )
-  })
-  return { process: child, lastLine }
+  child.on('error', (error) => (text = options.signal?.aborted === true ? text : error.message))
+  return { child, stderr: new Promise<string>((resolve) => child.on('close', () => resolve(text.trim()))) }
 }

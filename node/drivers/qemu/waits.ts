@@ -14,6 +14,16 @@ export function answer<T>(work: Promise<T>, done: Done<T>): void {
   )
 }
 
+/** The same function as a method of a port, which takes `done` last. */
+export const withDone =
+  <A extends unknown[], T>(work: (...args: A) => Promise<T>) =>
+  (...args: [...A, Done<T>]): void =>
+    answer(work(...(args.slice(0, -1) as A)), args.at(-1) as Done<T>)
+
+/** Sleeps without keeping this process alive. Ends early when `signal` aborts. */
+export const idle = (ms: number, signal?: AbortSignal): Promise<void> =>
+  sleep(ms, undefined, { ref: false, signal }).catch(() => {})
+
 /** @returns Whether `isOver` has become true within `limitMs`. */
 export async function poll(limitMs: number, isOver: () => boolean | Promise<boolean>): Promise<boolean> {
   const endMs = performance.now() + limitMs

@@ -87,7 +87,7 @@ export async function open(t: Pick<ExecutionContext, 'teardown'>, place?: string
     await chunks.close()
   }
   t.teardown(close)
-  const collecting = new GarbageCollection(chunks, manifests, gateway)
+  const collecting = new GarbageCollection({ chunks, manifests, gateway })
   return {
     gateway,
     collect: () => toPromise((done) => collecting.collect({ liveMax: 1, bytesPerSecondMax: Infinity }, done)),

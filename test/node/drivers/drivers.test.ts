@@ -101,12 +101,14 @@ test('a host that lacks the driver does not start the VM with another', (t) => {
   t.regex(mesh.context('aa-1').vms.view(id)?.why ?? '', /driver box/)
 })
 
-test('while one driver cannot list its guests, no VM counts as stopped', (t) => {
+test('while one driver cannot list its guests, its VMs are unknown, and those of the other are not', (t) => {
   const { here, id, mesh, web } = scene('required', 'none')
   here.isSilent = true
   restart(mesh, 'aa-1')
-  t.deepEqual([stateOf(mesh, id), stateOf(mesh, web)], ['unknown', 'unknown'])
+  t.deepEqual([stateOf(mesh, id), stateOf(mesh, web)], ['unknown', 'running'])
+  t.regex(mesh.context('aa-1').vms.view(id)?.why ?? '', /no answer/)
+  mesh.value('aa-1', 'vm.pause', { name: 'web' })
   here.isSilent = false
   mesh.run(10_000)
-  t.deepEqual([stateOf(mesh, id), stateOf(mesh, web)], ['running', 'running'])
+  t.deepEqual([stateOf(mesh, id), stateOf(mesh, web), guestsOf(here)], ['running', 'paused', [id]])
 })

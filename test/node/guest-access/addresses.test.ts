@@ -15,9 +15,7 @@ function found(nics: object[], known: GuestAddress[] = []): GuestAddresses | und
   } as unknown as GuestPort
   const spec = vmSpec.parse({ name: 'web', disks: [{ image: 'debian' }], nics })
   let answer: GuestAddresses | undefined
-  guestAddresses(port, { id: 'harbour1-x', name: 'web', spec }, '192.0.2.1', (outcome) => {
-    if (outcome.ok) answer = outcome.value
-  })
+  guestAddresses(port, { id: 'harbour1-x', name: 'web', spec }, '192.0.2.1', (each) => (answer = each))
   return answer
 }
 

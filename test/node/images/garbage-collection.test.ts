@@ -15,7 +15,7 @@ function slowStore() {
     collect: (collection, done) => void running.push({ collection, done }),
   }
   const manifests = { list: () => [] } as unknown as ManifestStore
-  const garbage = new GarbageCollection(chunks, manifests, nothingOutside(new World(1)))
+  const garbage = new GarbageCollection({ chunks, manifests, gateway: nothingOutside(new World(1)) })
   return { running, garbage }
 }
 

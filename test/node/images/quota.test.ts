@@ -46,7 +46,7 @@ function scene(seed: number, others: readonly Image[], quota: Quota | undefined,
   const ports = { chunks, manifests, disks, clock: sim.life.clock, directory: sim.directory }
   const kept = new KeptCopies(ports, facts, host.remoteCopies)
   const disk = () => ({ totalBytes: diskBytes, freeBytes: diskBytes - chunks.bytes() })
-  const garbage = new GarbageCollection(chunks, manifests, nothingOutside(stage.stage.world))
+  const garbage = new GarbageCollection({ chunks, manifests, gateway: nothingOutside(stage.stage.world) })
   const storage = new StorageQuota({ chunks, disk, quota }, kept, garbage)
   const reserve = (bytes: number): Outcome<Reservation> | undefined => {
     const answers: Outcome<Reservation>[] = []

@@ -112,7 +112,7 @@ export class Scene {
     }
     const gateway = nothingOutside(this.stage.world)
     const ports = { clock: life.clock, chunks, directory, gateway, manifests }
-    const pruning = new Pruning(ports, facts, remoteCopies, new GarbageCollection(chunks, manifests, gateway))
+    const pruning = new Pruning({ ...ports, facts, remoteCopies, garbage: new GarbageCollection(ports) })
     return { pins, pruning, remoteCopies }
   }
 }

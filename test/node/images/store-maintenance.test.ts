@@ -43,7 +43,7 @@ function scene(seed: number) {
   const { chunks, manifests } = peer
   const maintenance = new StoreMaintenance(
     { clock, chunks, manifests, events: eventLog({ clock, journal, log: silentLog }) },
-    new GarbageCollection(chunks, manifests, nothingOutside(stage.world)),
+    new GarbageCollection({ chunks, manifests, gateway: nothingOutside(stage.world) }),
     pull,
     counts,
   )

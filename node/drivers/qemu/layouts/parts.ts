@@ -1,6 +1,6 @@
 /** What the machine layouts share: files and networks of the host, which the guest does not see. */
 import { join } from 'node:path'
-import { parseForward } from '../../../vm/forwards.ts'
+import { forwardsOf } from '../../../vm/forwards.ts'
 import type { DiskFile, MachinePaths, QemuMachine } from '../machine.ts'
 
 /**
@@ -74,12 +74,9 @@ export function netdev(
 ): string[] {
   if (kind === 'bridge' && taps !== undefined)
     return ['-netdev', `tap,id=net${index},fd=${tapDescriptor(index)}${taps.hasVhost ? ',vhost=on' : ''}`]
-  const ports = (forwards ?? []).flatMap((text) => {
-    const forward = parseForward(text)
-    if (forward === undefined) return []
-    const { protocol, address, port, guestPort } = forward
-    return [`,hostfwd=${protocol}:${address}:${port}-:${guestPort}`]
-  })
+  const ports = forwardsOf([{ forwards }]).map(
+    ({ protocol, address, port, guestPort }) => `,hostfwd=${protocol}:${address}:${port}-:${guestPort}`,
+  )
   // vmSpec guarantees that a nic of kind bridge has a bridge.
   const joined = `bridge,br=${escaped(bridge ?? '')}${vlan === undefined ? '' : vlanHelper(vlan)}`
   const backend = kind === 'user' ? 'user' : joined

@@ -36,12 +36,6 @@ const allowPause = (qmp: Qmp, ms: number): Promise<unknown> =>
 
 type IfBusy = NonNullable<MoveOptions['ifBusy']>
 
-const ACTIONS: { readonly [K in IfBusy]?: (qmp: Qmp, vm: string) => Promise<void> } = {
-  // Not by `stop`: a guest whose peer dies meanwhile would stay paused.
-  warm: async (qmp) => void (await allowPause(qmp, PAUSE_MS_MAX)),
-  abort: (_, vm) => Promise.reject(tooBusy(vm, '')),
-}
-
 const tooBusy = (vm: string, more: string): GodwitError =>
   new GodwitError({
     code: 'MOVE_REFUSED',
@@ -90,7 +84,9 @@ export class BusyGuest {
     const busyMs = nowMs - this.#changesSince
     if (busyMs >= this.#busyMs) {
       this.#hasActed = true
-      await ACTIONS[this.#ifBusy]?.(qmp, this.#vm)
+      if (this.#ifBusy === 'abort') throw tooBusy(this.#vm, '')
+      // Not by `stop`: a guest whose peer dies meanwhile would stay paused.
+      if (this.#ifBusy === 'warm') await allowPause(qmp, PAUSE_MS_MAX)
       return
     }
     const pauseMs = PAUSES_MS.first * 2 ** Math.floor(busyMs / PAUSES_MS.doublesAfter)

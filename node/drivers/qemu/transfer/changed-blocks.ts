@@ -11,16 +11,16 @@
  * When QEMU hands a disk over it writes the bitmaps that are stored with it, and waits for the disk several times. So during a transfer
  * the changes since the image (frozen-disks.ts) are noted in memory alone.
  */
-import { rm } from 'node:fs/promises'
 import type { OutgoingStream } from '../../../../migration/live/migration-stream.ts'
 import { GodwitError } from '../../../../protocols/errors.ts'
 import type { ImageId } from '../../../../protocols/ids.ts'
 import type { ChangedExtent } from '../../../../storage/images/image-reader.ts'
-import { connectNbd, type NbdExport } from '../../../../storage/nbd/client.ts'
+import type { NbdExport } from '../../../../storage/nbd/client.ts'
+import { type OpenNode, startNbdServer } from '../nbd-server.ts'
 import { ALLOCATION, markZeros } from '../zeros.ts'
 import { type Action, bitmapAction, changedIn, contextOf, mergeAction, nodesOf } from '../dirty-bitmaps.ts'
 import { SINCE } from '../frozen-disks.ts'
-import type { Qmp } from '../qmp.ts'
+import { nextEvent, type Qmp } from '../qmp.ts'
 
 const ROUND = 'godwit-moving-'
 /** Followed by the image: what `godwit-since-<image>` has outside of a transfer. */
@@ -35,15 +35,6 @@ const AHEAD_PIECES_MAX = 32
 
 type Sink = Pick<OutgoingStream, 'blocks' | 'zeros'>
 
-export type ChangedBlocks = {
-  /** Passes on what has changed since the last round. */
-  round(): Promise<void>
-  /** Of a paused guest. */
-  lastRound(): Promise<void>
-  /** Ends the access to the disks. */
-  close(): Promise<void>
-}
-
 type Disk = {
   readonly index: number
   readonly node: string
@@ -57,12 +48,10 @@ export async function trackChanges(
   { qmp, socket }: { readonly qmp: Qmp; readonly socket: string },
   images: readonly ImageId[],
   sink: Sink,
-): Promise<ChangedBlocks> {
+): Promise<Pick<Rounds, 'round' | 'lastRound' | 'close'>> {
   await restoreBitmaps(qmp)
   const nodes = await nodesOf(qmp)
-  await rm(socket, { force: true })
-  await qmp.execute('nbd-server-start', { addr: { type: 'unix', data: { path: socket } } })
-  const rounds = new Rounds(qmp, socket, sink)
+  const rounds = new Rounds(qmp, await startNbdServer(qmp, socket), sink)
   try {
     for (const [index, image] of images.entries()) {
       const disk = nodes.find((node) => node['node-name'] === `disk${index}`)
@@ -113,9 +102,9 @@ async function change(
   if (actions.length > 0) await qmp.execute('transaction', { actions })
 }
 
-class Rounds implements ChangedBlocks {
+class Rounds {
   readonly #qmp: Qmp
-  readonly #socket: string
+  readonly #open: OpenNode
   readonly #sink: Sink
   readonly #disks: Disk[] = []
   #number = 0
@@ -123,9 +112,9 @@ class Rounds implements ChangedBlocks {
   #current: readonly Changes[] = []
   #running: Promise<void> = Promise.resolve()
 
-  constructor(qmp: Qmp, socket: string, sink: Sink) {
+  constructor(qmp: Qmp, open: OpenNode, sink: Sink) {
     this.#qmp = qmp
-    this.#socket = socket
+    this.#open = open
     this.#sink = sink
   }
 
@@ -133,7 +122,7 @@ class Rounds implements ChangedBlocks {
     const node = `disk${index}`
     const empty = { driver: 'null-co', 'node-name': EMPTY + node, size: bytes, 'read-only': true }
     await this.#qmp.execute('blockdev-add', empty)
-    this.#disks.push({ index, node, content: await this.#open(node, node) })
+    this.#disks.push({ index, node, content: await this.#open(node, node, [ALLOCATION], {}) })
   }
 
   async begin(images: readonly ImageId[]): Promise<void> {
@@ -155,26 +144,16 @@ class Rounds implements ChangedBlocks {
       ...more(disk),
     ])
     await this.#qmp.execute('transaction', { actions })
-    return Promise.all(
-      this.#disks.map(async (disk) => ({
-        disk,
-        bitmap,
-        status: await this.#open(EMPTY + disk.node, `${disk.node}-${bitmap}`, {
-          node: disk.node,
-          name: bitmap,
-        }),
-      })),
-    )
+    const changes = this.#disks.map(async (disk) => {
+      const { node } = disk
+      const bitmaps = [{ node, name: bitmap }]
+      const status = await this.#open(EMPTY + node, `${node}-${bitmap}`, [contextOf(bitmap)], { bitmaps })
+      return { disk, bitmap, status }
+    })
+    return Promise.all(changes)
   }
 
-  async #open(node: string, name: string, bitmap?: { node: string; name: string }): Promise<NbdExport> {
-    const bitmaps = bitmap === undefined ? [] : [bitmap]
-    const terms = { type: 'nbd', id: name, name, writable: false, bitmaps }
-    await this.#qmp.execute('block-export-add', { ...terms, 'node-name': node })
-    const contexts = [bitmap === undefined ? ALLOCATION : contextOf(bitmap.name)]
-    return connectNbd({ at: name, socketPath: this.#socket, name, contexts })
-  }
-
+  /** Passes on what has changed since the last round. */
   round(): Promise<void> {
     this.#running = this.#round()
     return this.#running
@@ -192,17 +171,12 @@ class Rounds implements ChangedBlocks {
 
   /** Resolves when its bitmap is free. */
   async #deleteExport(id: string): Promise<void> {
-    const deleted = new Promise<void>((resolve) => {
-      const stop = this.#qmp.onEvent(({ name, data }) => {
-        if (name !== 'BLOCK_EXPORT_DELETED' || data['id'] !== id) return
-        stop()
-        resolve()
-      })
-    })
+    const deleted = nextEvent(this.#qmp, 'BLOCK_EXPORT_DELETED', { id })
     await this.#qmp.execute('block-export-del', { id, mode: 'hard' })
     await Promise.race([deleted, this.#qmp.closed])
   }
 
+  /** Of a paused guest. */
   async lastRound(): Promise<void> {
     // What it has not read yet is in no other bitmap.
     await this.#running
@@ -226,6 +200,7 @@ class Rounds implements ChangedBlocks {
     await ahead.at(-1)
   }
 
+  /** Ends the access to the disks. */
   async close(): Promise<void> {
     await this.#running.catch(() => {})
     for (const { content } of this.#disks) await content.close()

@@ -8,38 +8,40 @@
 import { rm } from 'node:fs/promises'
 import type { IncomingStream } from '../../../../migration/live/migration-stream.ts'
 import { GodwitError } from '../../../../protocols/errors.ts'
-import { connectNbd, type NbdExport } from '../../../../storage/nbd/client.ts'
-import type { RunningGuest } from '../frozen-disks.ts'
-import type { Qmp } from '../qmp.ts'
+import type { NbdExport } from '../../../../storage/nbd/client.ts'
+import { qemuFailure } from '../failures.ts'
+import type { Guest } from '../guest.ts'
+import { startNbdServer } from '../nbd-server.ts'
+import { nextEvent, type Qmp } from '../qmp.ts'
 import { within } from '../waits.ts'
+import { causeOf } from './last-words.ts'
 import { connectMemory } from './memory-socket.ts'
 import { setCapabilities } from './migration.ts'
 
 /** QEMU has read everything by then, and restores the devices. */
 const LOAD_MS = 30_000
 
-type Waiting = {
-  /** Of the guest, for errors. */
-  readonly name: string
-  /** Where QEMU listens for the memory. */
-  readonly memorySocket: string
-  readonly diskCount: number
-  /** The guest is here. */
-  readonly arrived: () => Promise<void>
-  readonly failed: () => void
-  /** Replaces an error by its cause. */
-  readonly explain: (error: unknown) => Promise<unknown>
-}
-
-/** Prepares a QEMU that was started with `-incoming defer`. */
+/**
+ * Prepares a QEMU that was started with `-incoming defer`.
+ *
+ * @param arrived Called when the guest is here.
+ */
 export async function receiveGuest(
-  { qmp, socket: diskSocket }: RunningGuest,
-  waiting: Waiting,
+  guest: Guest,
+  diskCount: number,
+  arrived: () => Promise<void>,
 ): Promise<IncomingStream> {
-  const { name, memorySocket, diskCount, arrived, failed, explain } = waiting
+  const { name } = guest.record
+  const access = await guest.access()
+  if (access === undefined) throw qemuFailure(name, 'its QEMU has ended')
+  const { qmp } = access
   await setCapabilities(qmp, ['events'])
   const loaded = whenLoaded(qmp, name)
-  const disks = await openDisks(qmp, diskSocket, diskCount)
+  const open = await startNbdServer(qmp, access.socket)
+  const disks: NbdExport[] = []
+  for (let index = 0; index < diskCount; index++)
+    disks.push(await open(`disk${index}`, `disk${index}`, [], { writable: true }))
+  const memorySocket = guest.folder.socket('memory')
   await rm(memorySocket, { force: true })
   await qmp.execute('migrate-incoming', { uri: `unix:${memorySocket}` })
   const memory = await connectMemory(memorySocket, name)
@@ -48,15 +50,14 @@ export async function receiveGuest(
   const fail = (): void => {
     memory.close()
     // A second migration stream cannot take back what the first one has brought.
-    if (!isHere) failed()
+    if (!isHere) guest.process.kill().catch(() => {})
   }
   const explained = (step: Promise<void>): Promise<void> =>
     step.catch(async (error: unknown) => {
-      throw await explain(error)
+      throw await causeOf(error, guest, qmp, 'destination')
     })
   const finish = async (): Promise<void> => {
-    if (!hasEnded || isHere)
-      throw new GodwitError({ code: 'HYPERVISOR', vm: name, why: 'its memory is not complete' })
+    if (!hasEnded || isHere) throw qemuFailure(name, 'its memory is not complete')
     await Promise.all([
       within('loading the guest', LOAD_MS, () => loaded),
       ...disks.map((disk) => disk.flush()),
@@ -81,26 +82,10 @@ export async function receiveGuest(
 
 /** QEMU ends when it cannot use what it has read. */
 function whenLoaded(qmp: Qmp, vm: string): Promise<void> {
-  const loaded = new Promise<void>((resolve, reject) => {
-    qmp.onEvent(({ name, data }) => {
-      if (name === 'MIGRATION' && data['status'] === 'completed') resolve()
-    })
-    const why = 'QEMU could not load the guest'
-    void qmp.closed.then(() => reject(new GodwitError({ code: 'HYPERVISOR', vm, why })))
-  })
+  const ended = qmp.closed.then(() => Promise.reject(qemuFailure(vm, 'QEMU could not load the guest')))
+  const loaded = Promise.race([nextEvent(qmp, 'MIGRATION', { status: 'completed' }), ended])
   loaded.catch(() => {})
   return loaded
-}
-
-async function openDisks(qmp: Qmp, socketPath: string, count: number): Promise<NbdExport[]> {
-  await qmp.execute('nbd-server-start', { addr: { type: 'unix', data: { path: socketPath } } })
-  const disks: NbdExport[] = []
-  for (let index = 0; index < count; index++) {
-    const name = `disk${index}`
-    await qmp.execute('block-export-add', { type: 'nbd', id: name, 'node-name': name, name, writable: true })
-    disks.push(await connectNbd({ at: name, socketPath, name, contexts: [] }))
-  }
-  return disks
 }
 
 function diskOf(disks: readonly NbdExport[], index: number): NbdExport {

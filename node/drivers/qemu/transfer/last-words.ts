@@ -1,11 +1,14 @@
 /** Why a QEMU has ended during a transfer. It tells that only on its standard error, which its keeper logs. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { constants } from 'node:os'
-import { failureOf, GodwitError } from '../../../../protocols/errors.ts'
+import { failureOf, type GodwitError } from '../../../../protocols/errors.ts'
+import { qemuFailure, WHY_CHARS_MAX } from '../failures.ts'
 import type { Guest } from '../guest.ts'
 import { messages } from '../keeper.ts'
 import { readExit } from '../machine-folder.ts'
 import type { Qmp } from '../qmp.ts'
+import { LINE_PREFIX } from '../start-messages.ts'
+import { idle } from '../waits.ts'
 
 export type Side = 'source' | 'destination'
 
@@ -13,20 +16,16 @@ export type Side = 'source' | 'destination'
 const CLOSE_MS = 1_000
 /** Until its keeper has written the exit status. */
 const EXIT_MS = 3_000
-/** What a failure has room for. */
-const WHY_CHARS_MAX = 300
-/** A line may begin with the names of the VM and of its program. */
-const PROGRAM = /^(?:\S+: )?qemu-system-x86_64: /
 
 /** The failure of a transfer whose QEMU has ended. */
 export async function endOf(guest: Guest, side: Side): Promise<GodwitError> {
-  await Promise.race([guest.ended, sleep(EXIT_MS, undefined, { ref: false })])
+  await Promise.race([guest.ended, idle(EXIT_MS)])
   const { folder, record } = guest
   const [log, status] = await Promise.all([
     messages(folder).catch(() => []),
     readExit(folder).catch(() => undefined),
   ])
-  return new GodwitError({ code: 'HYPERVISOR', vm: record.name, why: lastWords(side, log, status) })
+  return qemuFailure(record.name, lastWords(side, log, status))
 }
 
 /** `thrown`, unless it only follows from the end of QEMU, as that of a closed socket does. */
@@ -53,7 +52,7 @@ export async function causeOf(thrown: unknown, guest: Guest, qmp: Qmp, side: Sid
 export function lastWords(side: Side, log: readonly string[], status: number | undefined): string {
   const lines = log
     .filter((line) => line !== '' && !line.includes('warning:'))
-    .map((line) => line.replace(PROGRAM, ''))
+    .map((line) => line.replace(LINE_PREFIX, ''))
   const signal = Object.entries(constants.signals).find(([, number]) => 128 + number === status)?.[0]
   const head = `QEMU at the ${side} ${signal === undefined ? 'has ended' : `was ended by ${signal}`}`
   const told = (count: number): string => `${head}: ${lines.slice(-count).join('; ')}`

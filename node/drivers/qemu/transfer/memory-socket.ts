@@ -1,9 +1,11 @@
 /** The sockets through which QEMU writes a guest's memory at its source, and reads it at its destination. */
+import { once } from 'node:events'
 import { rm } from 'node:fs/promises'
-import { connect, createServer } from 'node:net'
+import { createServer } from 'node:net'
 import { setImmediate } from 'node:timers/promises'
 import { free } from '../../../../protocols/buffers.ts'
-import { GodwitError } from '../../../../protocols/errors.ts'
+import { qemuFailure } from '../failures.ts'
+import { connectTo } from '../sockets.ts'
 
 export type OutgoingMemory = {
   /** Resolves when QEMU has closed its end, and every piece was taken. Rejects with the first error of `take`. */
@@ -43,11 +45,8 @@ export async function serveMemory(
   let taken: Promise<void> = Promise.resolve()
   ended.promise.catch(() => {})
   await rm(path, { force: true })
-  await new Promise<void>((resolve, reject) => {
-    server.once('error', reject)
-    // QEMU may run as another user. The folder keeps all others out.
-    server.listen({ path, writableAll: true }, resolve)
-  })
+  // QEMU may run as another user. The folder keeps all others out.
+  await once(server.listen({ path, writableAll: true }), 'listening')
   return {
     ended: ended.promise,
     async drained() {
@@ -73,21 +72,14 @@ export type IncomingMemory = {
 
 /** Connects to a QEMU that waits for a guest's memory at `path`. @param vm Name of the guest, for errors. */
 export async function connectMemory(path: string, vm: string): Promise<IncomingMemory> {
-  const socket = connect(path)
+  const socket = await connectTo(path)
   const closed = new Promise<void>((resolve) => void socket.once('close', () => resolve()))
-  await new Promise<void>((resolve, reject) => {
-    socket.once('error', reject)
-    socket.once('connect', resolve)
-  })
-  // 'close' follows.
-  socket.on('error', () => {})
   return {
     async write(piece) {
       if (!socket.destroyed && socket.write(piece, () => free(piece))) return
       const drained = new Promise<void>((resolve) => void socket.once('drain', () => resolve()))
       if (!socket.destroyed) await Promise.race([drained, closed])
-      if (socket.destroyed)
-        throw new GodwitError({ code: 'HYPERVISOR', vm, why: 'QEMU does not accept the memory of the guest' })
+      if (socket.destroyed) throw qemuFailure(vm, 'QEMU does not accept the memory of the guest')
     },
     end: () => void socket.end(),
     close: () => void socket.destroy(),

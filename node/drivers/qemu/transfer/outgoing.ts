@@ -6,15 +6,14 @@
  * QEMU writes the memory to a socket of this process, which reads only as fast as the migration stream takes it. Any failure before `sendGuest`
  * resolves leaves the guest here as it was. After that nothing in this file lets it run: it may have been offered.
  */
-import { setTimeout as sleep } from 'node:timers/promises'
 import type { OutgoingStream } from '../../../../migration/live/migration-stream.ts'
 import type { MemoryProgress } from '../../../../migration/move/source.ts'
 import { failureOf, GodwitError } from '../../../../protocols/errors.ts'
-import type { ImageId } from '../../../../protocols/ids.ts'
-import type { PauseTerms } from '../../guest-transfer.ts'
+import type { SendOrder } from '../../guest-transfer.ts'
+import { qemuFailure } from '../failures.ts'
 import type { Guest, Leaving } from '../guest.ts'
-import type { Qmp, QmpEvent } from '../qmp.ts'
-import { within } from '../waits.ts'
+import { nextEvent, type Qmp } from '../qmp.ts'
+import { idle, within } from '../waits.ts'
 import { BusyGuest } from './busy-guest.ts'
 import { restoreBitmaps, trackChanges } from './changed-blocks.ts'
 import { causeOf } from './last-words.ts'
@@ -28,23 +27,16 @@ const PROGRESS_MS = 1_000
 /** Without a byte on the link for so long a paused guest runs on here. Loading its devices at the other end takes milliseconds. */
 const STILL_MS = 10_000
 
-type Sending = {
+type Sending = SendOrder & {
   /** Of the guest, for errors. */
   readonly name: string
   readonly migrationStream: OutgoingStream
-  readonly images: readonly ImageId[]
   readonly progress: (now: MemoryProgress) => void
-  /** The guest runs on here when it has been paused for `pauseMsMax`. */
-  readonly pause: PauseTerms
-  /** Called with the length of a pause after which the guest runs on here. */
-  readonly paused: (ms: number) => void
-  /** Whether to resolve before the destination has confirmed the last frames. */
-  readonly mayEndEarly: boolean
   /** Its reason is a GodwitError. */
   readonly stopping: AbortSignal
 }
 
-export type Departed = {
+type Departed = {
   /** Since when the move keeps the guest from running, as `performance.now` counts. Undefined for one that would not run anyway. */
   readonly stoppedAtMs: number | undefined
   /** The confirmation of the last frames, when they are still in flight. */
@@ -52,7 +44,7 @@ export type Departed = {
 }
 
 export async function sendGuest(guest: Guest, sending: Sending): Promise<Departed> {
-  const { migrationStream, paused } = sending
+  const { migrationStream, paused = () => {} } = sending
   const leaving = await guest.leave().catch((error: unknown) => {
     migrationStream.close()
     throw refusalOf(error, sending.name)
@@ -101,6 +93,7 @@ class Transfer {
   readonly #broken = Promise.withResolvers<never>()
   /** Called at the end. */
   readonly #closing: (() => unknown)[] = []
+  readonly #closed = new AbortController()
   readonly #busy: BusyGuest
   #socket: OutgoingMemory | undefined
   /** Read from QEMU's socket. */
@@ -113,7 +106,7 @@ class Transfer {
     this.#seal = seal
     this.#pauses = pauses
     this.#sending = sending
-    this.#busy = new BusyGuest(sending.name, sending.pause)
+    this.#busy = new BusyGuest(sending.name, sending)
     this.#broken.promise.catch(() => {})
   }
 
@@ -126,7 +119,7 @@ class Transfer {
     await this.#busy.begin(qmp)
     let hasEnded = false
     const memory = await serveMemory(memorySocket, async (piece) => {
-      if (hasEnded) throw this.#failure('it wrote more after its migration had completed')
+      if (hasEnded) throw qemuFailure(this.#sending.name, 'it wrote more after its migration had completed')
       this.#memoryBytes += piece.length
       await migrationStream.memory(piece)
     })
@@ -139,8 +132,8 @@ class Transfer {
     this.#expectPause()
     // From the stop on: QEMU writes out its disks between that and `pre-switchover`.
     void this.#pauses.began.then((atMs) => this.#limitPause(atMs))
-    const paused = this.#reached('pre-switchover')
-    const completed = this.#reached('completed')
+    const paused = this.#next('MIGRATION', { status: 'pre-switchover' })
+    const completed = this.#next('MIGRATION', { status: 'completed' })
     await qmp.execute('migrate', { uri: `unix:${memorySocket}` })
     memory.ended.catch(this.#broken.reject)
     const stopRounds = this.#repeat(ROUND_MS, () => changes.round())
@@ -165,7 +158,8 @@ class Transfer {
     const finished = migrationStream.finish()
     // It is awaited below, or by the caller.
     finished.catch(() => {})
-    const isEarly = this.#sending.mayEndEarly && (await this.#unbroken(migrationStream.landsSoon()))
+    const isEarly =
+      this.#sending.acknowledged !== undefined && (await this.#unbroken(migrationStream.landsSoon()))
     if (!isEarly) await this.#unbroken(finished)
     stopReports()
     this.#totalBytes = this.#memoryBytes
@@ -191,6 +185,7 @@ class Transfer {
   }
 
   async close(): Promise<void> {
+    this.#closed.abort()
     // The next attempt deletes what is left in QEMU.
     await Promise.allSettled(this.#closing.map(async (close) => close()))
   }
@@ -204,24 +199,20 @@ class Transfer {
     const stop = (): void => this.#broken.reject(stopping.reason)
     if (stopping.aborted) stop()
     stopping.addEventListener('abort', stop)
-    void this.#qmp.closed.then(() => this.#broken.reject(this.#failure('it has ended')))
-    const onSuspend = ({ name }: QmpEvent): void => {
-      if (name === 'SUSPEND') this.#broken.reject(this.#failure('it has suspended itself meanwhile'))
-    }
-    this.#closing.push(this.#qmp.onEvent(onSuspend))
-    void this.#reached('cancelled').then(() =>
-      this.#broken.reject(this.#failure('its migration was cancelled')),
+    void this.#qmp.closed.then(() => this.#fail('it has ended'))
+    void this.#next('SUSPEND', {}).then(() => this.#fail('it has suspended itself meanwhile'))
+    void this.#next('MIGRATION', { status: 'cancelled' }).then(() =>
+      this.#fail('its migration was cancelled'),
     )
-    void this.#reached('failed')
+    void this.#next('MIGRATION', { status: 'failed' })
       .then(() => migrationOf(this.#qmp))
-      .then(({ 'error-desc': why }) => this.#broken.reject(this.#failure(why ?? 'its migration has failed')))
+      .then(({ 'error-desc': why }) => this.#fail(why ?? 'its migration has failed'))
       .catch(this.#broken.reject)
   }
 
   /** Ends a pause that gets longer than the operator allows, or in which nothing moves: the guest has not been offered yet. */
   #limitPause(pausedAt: number): void {
-    const { name, migrationStream, pause } = this.#sending
-    const { pauseMsMax } = pause
+    const { name, migrationStream, pauseMsMax } = this.#sending
     const end = (afterMs: number): void =>
       this.#broken.reject(new GodwitError({ code: 'TIMEOUT', what: `the pause of ${name}`, afterMs }))
     if (pauseMsMax !== undefined) {
@@ -237,18 +228,13 @@ class Transfer {
     this.#closing.push(() => clearInterval(look))
   }
 
-  #failure(why: string): GodwitError {
-    return new GodwitError({ code: 'HYPERVISOR', vm: this.#sending.name, why: why.slice(0, 300) })
+  #fail(why: string): void {
+    this.#broken.reject(qemuFailure(this.#sending.name, why))
   }
 
-  /** When QEMU reports this state of the migration. */
-  #reached(wanted: string): Promise<void> {
-    return new Promise((resolve) => {
-      const stop = this.#qmp.onEvent(({ name, data }) => {
-        if (name === 'MIGRATION' && data['status'] === wanted) resolve()
-      })
-      this.#closing.push(stop)
-    })
+  /** After `close` it never resolves. */
+  #next(event: string, values: object): Promise<void> {
+    return nextEvent(this.#qmp, event, values, this.#closed.signal)
   }
 
   /** QEMU goes over the memory once, and then again and again over what has changed, until that is little enough for a pause. */
@@ -262,18 +248,16 @@ class Transfer {
   /** Calls `work` again and again, with pauses. A failure ends the transfer. @returns Ends that. */
   #repeat(pauseMs: number, work: () => Promise<void>): () => void {
     const stopping = new AbortController()
-    const { signal } = stopping
+    const signal = AbortSignal.any([stopping.signal, this.#closed.signal])
     const run = async (): Promise<void> => {
       for (;;) {
-        await sleep(pauseMs, undefined, { signal, ref: false }).catch(() => {})
+        await idle(pauseMs, signal)
         if (signal.aborted) return
         await work()
       }
     }
     run().catch(this.#broken.reject)
-    const stop = (): void => stopping.abort()
-    this.#closing.push(stop)
-    return stop
+    return () => stopping.abort()
   }
 
   async #ask(): Promise<void> {

@@ -1,15 +1,19 @@
-/** Waits until the test guest has counted. */
+/** Reads what the test guest has written. */
 import assert from 'node:assert/strict'
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { Guests } from '../../../../node/drivers/guests.ts'
-import { toPromise } from '../../../../storage/images/answer-promise.ts'
+import { readLog } from '../../../../node/drivers/qemu/guest-log.ts'
+import type { QemuHypervisor } from '../../../../node/drivers/qemu/hypervisor.ts'
 import { heartbeats, type Heartbeat } from '../../../guest/guest.ts'
 
+/** The whole lines at the end of its serial log. */
+export const serialLines = async (hypervisor: QemuHypervisor, vm: string): Promise<string[]> =>
+  (await readLog(hypervisor.folderOf(vm), '')).text.split(/\r?\n/).slice(0, -1)
+
 /** The guest's serial output, once it has counted to `least`. */
-export async function countedTo(hypervisor: Guests, vm: string, least: number): Promise<Heartbeat[]> {
+export async function countedTo(hypervisor: QemuHypervisor, vm: string, least: number): Promise<Heartbeat[]> {
   const deadline = performance.now() + 15_000
   for (;;) {
-    const beats = heartbeats(await toPromise<string[]>((done) => hypervisor.serialLog(vm, 1_000, done)))
+    const beats = heartbeats(await serialLines(hypervisor, vm))
     if (beats.some(({ kind, count }) => kind === 'count' && count >= least)) return beats
     assert(
       performance.now() < deadline,

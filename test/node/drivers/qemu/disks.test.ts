@@ -24,7 +24,7 @@ import { contract, type Opened } from '../../../contracts/disks.ts'
 import { realUntil } from '../../../contracts/until.ts'
 import { buildGuestImage, heartbeats, readCounter } from '../../../guest/guest.ts'
 import { folderOf } from '../../../storage/folder.ts'
-import { countedTo } from './counted.ts'
+import { countedTo, serialLines } from './counted.ts'
 import { machineConfig, vmNumber } from './machines.ts'
 import { failureOf, valueOf } from './outcome.ts'
 
@@ -150,7 +150,7 @@ test('the captured disk of a stopped guest has everything that the guest wrote',
     t.is(refused, 'ILLEGAL_STATE', call)
   }
   await toPromise<void>((done) => hypervisor.powerOff(vm, 10_000, done))
-  const off = heartbeats(await toPromise<string[]>((done) => hypervisor.serialLog(vm, 1, done)))[0]
+  const off = heartbeats(await serialLines(hypervisor, vm)).at(-1)
 
   const [captured] = await toPromise<CapturedDisk[]>((done) => disks.capture(vm, done))
   t.is(captured?.newBytes, 256 * KIB, 'counting changes one chunk')

@@ -3,11 +3,13 @@ import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
 import type { Machine } from '../../../../node/drivers/guests.ts'
 import { openHypervisor, type QemuHypervisor } from '../../../../node/drivers/qemu/hypervisor.ts'
+import { answer } from '../../../../node/drivers/qemu/waits.ts'
 import type { Outcome } from '../../../../protocols/outcome.ts'
 import { contract, type Opened } from '../../../contracts/hypervisor.ts'
 import { realUntil } from '../../../contracts/until.ts'
 import { buildGuestImage } from '../../../guest/guest.ts'
 import { folderOf } from '../../../storage/folder.ts'
+import { serialLines } from './counted.ts'
 import { freshVms, machineConfig } from './machines.ts'
 import { suspend } from './suspend.ts'
 
@@ -35,6 +37,7 @@ async function openOn(
       const [, , guest] = (await readFile(join(machines, vm, 'process'), 'utf8')).split(' ')
       process.kill(Number(guest), 'SIGABRT')
     },
+    serialLog: (vm, done) => answer(serialLines(hypervisor, vm), done),
     suspendGuest: (vm) => suspend(hypervisor, vm),
     end: () => hypervisor.close(),
     reopen: () => openOn(t, folder, vms),

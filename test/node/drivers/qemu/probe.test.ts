@@ -102,12 +102,12 @@ test.serial('an adopted guest has the CPU of its own QEMU, not that of the insta
 
   useStandIn(t, folder, withCpuOptions('-aes'))
   const second = await open(t, folder, 'tcg')
-  await Promise.all([second.opened(), new Promise((resolve) => second.inspect(resolve))])
+  await Promise.all([second.host.opened(), new Promise((resolve) => second.inspect(resolve))])
   const engine = second.engineOf(vm)
   t.like(engine, { driver: 'tcg', machine: 'pc-q35-7.2', cpu: { model: 'max', addressBits: 40 } })
   t.false(second.lacksKvm)
   t.is(
-    engine && whyCold({ ...engine, version: '10.0' }, second.platform()),
+    engine && whyCold({ ...engine, version: '10.0' }, second.host.platform()),
     'the CPU of the destination lacks aes',
   )
 })

@@ -159,7 +159,9 @@ test('a keeper records how its guest ended, and prevents a second guest of the V
   await writeFile(folder.file('permit'), 'two\n')
   await t.throwsAsync(keep('two', 'exit 0'), undefined, 'the first still runs')
   await writeFile(folder.file('go'), '')
-  await first.ended
+  // A keeper does not keep this process alive.
+  const alive = setInterval(() => {}, 1_000)
+  await first.ended.finally(() => clearInterval(alive))
   t.is(await readExit(folder), 3)
   t.false(await isAlive(first.processes.guest))
   await rm(folder.file('go'))

@@ -7,11 +7,13 @@ import { openGuestTransfer } from '../../../../node/drivers/qemu/guest-transfer.
 import { openHypervisor, type QemuHypervisor } from '../../../../node/drivers/qemu/hypervisor.ts'
 import type { DiskFile, QemuMachine } from '../../../../node/drivers/qemu/machine.ts'
 import type { Machine } from '../../../../node/drivers/guests.ts'
+import { answer } from '../../../../node/drivers/qemu/waits.ts'
 import type { Outcome } from '../../../../protocols/outcome.ts'
 import type { OpenedPair, TransferHost } from '../../../contracts/guest-transfer.ts'
 import { outcomeOf, realUntil } from '../../../contracts/until.ts'
 import { buildGuestImage } from '../../../guest/guest.ts'
 import { folderOf } from '../../../storage/folder.ts'
+import { serialLines } from './counted.ts'
 import { DirectStreams } from './direct-streams.ts'
 import { freshVms, machineConfig } from './machines.ts'
 import { valueOf } from './outcome.ts'
@@ -119,6 +121,7 @@ async function openHost(
     return {
       id: folder,
       hypervisor,
+      serialLog: (done) => answer(serialLines(hypervisor, machine.vm), done),
       transfer: openGuestTransfer(hypervisor, migrationStreams),
       machine,
       restart: async () => {

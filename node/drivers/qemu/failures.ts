@@ -1,0 +1,17 @@
+/** The failures that many parts of the QEMU driver report. `vm` is the name of the guest, where it is known. */
+import { type Epoch, printEpoch } from '../../../protocols/epoch.ts'
+import { GodwitError } from '../../../protocols/errors.ts'
+
+/** What a failure has room for. */
+export const WHY_CHARS_MAX = 300
+
+export const qemuFailure = (vm: string, why: string): GodwitError =>
+  new GodwitError({ code: 'HYPERVISOR', vm, why: why.slice(0, WHY_CHARS_MAX) })
+
+export const wrongState = (vm: string, state: string, wanted: string): GodwitError =>
+  new GodwitError({ code: 'ILLEGAL_STATE', vm, state, wanted })
+
+export function staleEpoch(vm: string, newest: Epoch, found: Epoch): GodwitError {
+  const what = `the epoch of ${vm}`
+  return new GodwitError({ code: 'STALE', what, expected: printEpoch(newest), found: printEpoch(found) })
+}
