@@ -16,12 +16,16 @@ export const BREAKPOINTS: Pick<Bug, 'id' | 'edits'> = {
         `#perform(effect: DestinationEffect): void {\natStep(effect)\n`,
       ],
     ],
+    // Only a guest's QEMU has a socket.
     'node/drivers/qemu/qmp.ts': [
       [
-        `if (socket.destroyed) return reject(hypervisor(vm, fault))`,
-        `atStep(command)\nif (socket.destroyed) return reject(hypervisor(vm, fault))`,
+        `if (socket.destroyed) return Promise.reject(`,
+        `if (typeof to === 'string') atStep(command)\nif (socket.destroyed) return Promise.reject(`,
       ],
-      [`return {\n execute,`, `atStep.connected?.(path, execute)\nreturn {\n execute,`],
+      [
+        `return {\n execute,`,
+        `if (typeof to === 'string') atStep.connected?.(to, execute)\nreturn {\n execute,`,
+      ],
     ],
     'node/drivers/qemu/machine-folder.ts': [
       [
