@@ -55,7 +55,7 @@ export type Command = {
   readonly lists?: boolean
   /** Runs it for several names, if they depend on each other. */
   readonly runSeveral?: (session: Session) => Promise<number>
-  /** What it works on, if that is no peer that runs: then it cannot be sent to one with --peer. */
+  /** What it works on, unless that is a running peer. Such a command is refused with --peer. */
   readonly worksOn?: string
   /** Default of --timeout; absent if the command does not wait. */
   readonly timeout?: string

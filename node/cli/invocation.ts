@@ -25,7 +25,7 @@ export type Io = {
   onInterrupt(run: () => void): () => void
   /** For the console of a guest, in place of this process's terminal. */
   readonly terminal?: () => Terminal
-  /** For output that is no text, in place of this process's streams. */
+  /** For binary output, in place of this process's streams. */
   readonly bytes?: (stream: 'out' | 'err', bytes: Uint8Array) => void
   /** For a simulated peer, in place of its control socket. */
   readonly connect?: () => Outcome<ControlClient>

@@ -16,7 +16,7 @@ export const LOOK_MS = 250
 const SECOND_MS = 2_000
 
 export type FollowTerms = PollTerms & {
-  /** It was asked to cancel, so that is no failure. */
+  /** The command has cancelled the job, so that end is not a failure. */
   readonly isCancelled?: boolean
   /** The job reads or writes the streams of this command, so Ctrl-C cancels it. */
   readonly needsCommand?: boolean

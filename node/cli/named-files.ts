@@ -57,7 +57,9 @@ export async function writtenByPeer(
   mode?: number,
 ): Promise<number> {
   if (OF_THE_PROCESS.test(file))
-    usage(`${file} is no file to write: name one. godwit image export takes - for standard output`)
+    usage(
+      `${file} is not a file that can be written: name one. godwit image export takes - for standard output`,
+    )
   const user = await userOfPeer(session)
   if (user === 'same' || (user === 'other' && session.has('detach'))) return run(file)
   if (user === 'root' && session.has('detach')) return intoOwnFile(file, run)

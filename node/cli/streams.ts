@@ -1,6 +1,6 @@
 /**
  * Ends the process after its output is written. A pipe buffers 64 KiB; process.exit would discard the rest. A closed pipe
- * (`| head`) is no failure, a full disk is one.
+ * (`| head`) is not a failure; a full disk is.
  */
 
 /** Must be called before anything is written. */

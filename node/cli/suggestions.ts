@@ -1,4 +1,4 @@
-/** Finds the command that an operator meant by a word that is none. */
+/** Finds the command that an operator meant by an unknown word. */
 import type { Command as Parser } from 'commander'
 
 /**

@@ -2,7 +2,7 @@
  * Serves operators at machines that run no peer. Their port is open while the mesh has any, or a token for one. Over it they use the
  * protocol of the control socket, with every command. What a command reads or writes as a file is on their machine:
  *
- *   the command asks for a way ──file──▶ this peer names a socket of this host ──▶ the command passes that on as the path
+ *   the command asks for a path ──file──▶ this peer names a socket of this host ──▶ the command passes that on as the path
  *
  * so the peer opens it like standard input (storage/files/pipe-source.ts). No other path of the host is accepted from them.
  */

@@ -24,7 +24,7 @@ export const ANSWER_BYTES_MAX = 64 * 1024 * 1024
 export const CLIENTS_MAX = 64
 /** The operation that turns a connection into one of frames. */
 export const CONNECT = 'guest.connect'
-/** Connections of frames. They are no clients: a console may stay open for days. */
+/** Connections of frames. They do not count as clients: a console may stay open for days. */
 export const STREAMS_MAX = 64
 /** Unanswered requests of one client. */
 export const REQUESTS_MAX = 64

@@ -1,7 +1,7 @@
 /**
  * `restart.json` in the data folder: the process that has this peer drained while it restarts it (node/peers/restart-turn.ts). If that
  * process is gone, for example because the whole host restarted, the peer ends the turn itself, so that the other peers of its site do
- * not wait for ever. A restart that went wrong leaves `failed` instead: then the others shall wait for an operator.
+ * not wait indefinitely. A restart that went wrong leaves `failed` instead: then the other peers wait for an operator.
  */
 import { readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'

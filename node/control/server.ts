@@ -61,7 +61,7 @@ type Serving = {
 
 type Client = { readonly socket: Socket; waiting: number; idleSinceMs: number }
 
-/** All connections. A stream is no client any more: it must neither keep one out nor give way to one. */
+/** All connections. A stream does not count as a client: it neither keeps one out nor is closed for one. */
 type Connections = {
   readonly clients: Map<Socket, Client>
   readonly streams: Set<Socket>

@@ -230,7 +230,7 @@ export const CHECKS: readonly Check[] = [
       if (cannot.length === 0) return [ok(`${can.join(', ')} can connect to this peer`)]
       const tried = answers[0]?.addresses.join(', ') ?? ''
       const next =
-        'let them through the firewall, or forward the port and name the outer address in announce; until then data takes a way through other peers'
+        'let them through the firewall, or forward the port and name the outer address in announce; until then other peers relay its data'
       return [
         warning(
           `${cannot.join(', ')} cannot connect to ${tried || 'this peer, which announces no address'}`,

@@ -83,7 +83,7 @@ function policyOf(html: string): string {
   ].join('; ')
 }
 
-/** The same answer for all who ask within this time. */
+/** Calls within this time share one answer. */
 function shared<T>(read: () => Promise<T>, forMs: number): () => Promise<T> {
   let last: { readonly atMs: number; readonly value: Promise<T> } | undefined
   return () => {

@@ -68,6 +68,7 @@ export const EVENT_COMMANDS: readonly Command[] = [
     lists: true,
     timeout: '10m',
     async run(session) {
+      if (session.has('watch')) usage('--watch: this command reads all journals, so it runs only once')
       const checks = await session.print('journal-check', 'audit.verify')
       return checks.every(({ ok }) => ok) ? 0 : 1
     },

@@ -72,5 +72,5 @@ async function operatorToken(session: Session): Promise<string> {
     /\s+/g,
     '',
   )
-  return token.startsWith('gwop1.') ? token : usage('this is no token for an operator', next)
+  return token.startsWith('gwop1.') ? token : usage('this is not a token for an operator', next)
 }

@@ -103,7 +103,7 @@ function checkProgram({ io }: Session, program: string): void {
       'this host has no systemd: write the command that restarts the peer',
       'godwit peer restart -- COMMAND',
     )
-  usage(`${program} is no program of this host; the peer of another host is restarted there`)
+  usage(`${program} is not a program of this host; the peer of another host is restarted there`)
 }
 
 /** Another such command on this host goes first. @returns Whether one has left its turn behind. */
@@ -145,7 +145,7 @@ function failureIn(error: unknown): Outcome<never> {
   return failed({ code: 'NEWER', of: code, sentence: message, next })
 }
 
-/** Its output is no data of this command, so it goes to stderr. */
+/** Its output is not data of this command, so it goes to stderr. */
 function run([program = '', ...args]: readonly string[], done: (why: string) => void): void {
   const line = [program, ...args].join(' ')
   const child = spawn(program, args, { stdio: ['ignore', process.stderr, process.stderr] })

@@ -9,6 +9,7 @@ import type { Session } from '../session.ts'
 import { recoverGroup, restoreGroup } from './raft-offline.ts'
 import { shownWithSites } from '../../base/text.ts'
 import { usage } from '../failures.ts'
+import { watch } from '../watch.ts'
 
 const GROUP = {
   flags: '--group <group>',
@@ -148,7 +149,9 @@ export const RAFT_COMMANDS: readonly Command[] = [
 ]
 
 async function health(session: Session): Promise<number> {
-  const answered = await session.ask('raft.health', { group: groupOf(session) })
+  const read = () => session.ask('raft.health', { group: groupOf(session) })
+  if (session.has('watch')) return watch(session, read, 'raft-health')
+  const answered = await read()
   const failure = quorumLost(answered.value)
   // With JSON a failure is one line on stderr and nothing else.
   if (failure !== undefined && session.isJson) throw new GodwitError(failure)

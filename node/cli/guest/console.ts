@@ -208,7 +208,7 @@ class Visitor {
     else if (this.#typist !== '')
       this.#note(`[${this.#typist} types, you watch; to take over: godwit vm console ${vm} --take]`)
     else if (!this.#session.has('watchOnly'))
-      this.#note('[this guest was started by an older version: it can be watched only, until it starts anew]')
+      this.#note('[this guest was started by an older version: it can be watched only, until its next start]')
   }
 
   /** On a line of its own; a terminal in raw mode needs the carriage return. */

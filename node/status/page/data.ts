@@ -25,8 +25,8 @@ export type PageData = {
   readonly vms: readonly Vm[]
   /** Those that run. */
   readonly jobs: readonly Job[]
-  /** The newest first; absent where the peer has none to tell. */
-  readonly events?: readonly Happened[]
+  /** The newest first. */
+  readonly events: readonly Happened[]
   /** The newest event that needed a look. */
   readonly lastTrouble?: Happened
   /** By VM. */

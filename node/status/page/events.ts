@@ -8,7 +8,7 @@ export const reportedBy = ({ isSeen, peer, site }: Happened): Markup =>
   html`${isSeen ? 'as seen by' : 'on'} ${name(`${site}/${peer}`)}`
 
 export function events({ asOf, events: all }: PageData): Markup | '' {
-  if (all === undefined || all.length === 0) return ''
+  if (all.length === 0) return ''
   const nowMs = Date.parse(asOf)
   return html`<h2 id="events-title">What happened last</h2>
     <table>

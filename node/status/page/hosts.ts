@@ -12,7 +12,7 @@ const used = ({ diskBytes, diskFreeBytes }: Host): number | undefined =>
   diskBytes !== null && diskBytes > 0 && diskFreeBytes !== null ? 1 - diskFreeBytes / diskBytes : undefined
 const fullMs = ({ diskFullAt }: Host): number => (diskFullAt === null ? Infinity : Date.parse(diskFullAt))
 
-/** Infinity less itself is no number. */
+/** Infinity - Infinity is NaN. */
 const compare = (a: number, b: number): number => (a === b ? 0 : a - b)
 
 export function hosts(data: PageData, { isStill, whole }: Look): Markup {

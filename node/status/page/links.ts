@@ -4,9 +4,9 @@ import { html, type Markup, name } from './markup.ts'
 import { measured, rate, span } from './phrases.ts'
 import { bar } from './signs.ts'
 
-/** Less is no load, whatever was seen before. */
+/** A link that carries less is shown as idle, whatever its limit. */
 const QUIET_BITS = 100_000
-/** From here on TCP is much slower over a long way. */
+/** From here on TCP is much slower over a long path. */
 const LOSSY = 0.02
 const ROWS = 5
 /** From so many sites on, the map shows the links of this site, and only busy ones of others. */

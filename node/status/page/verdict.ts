@@ -63,7 +63,7 @@ function item(problem: ProblemView, isFirst: boolean, nowMs: number): Markup {
   </li>`
 }
 
-/** A screen on a wall that stands still must not say that all is well. */
+/** A page that gets no updates must not say that all is well. */
 const silence = ({ asOf, peer }: PageData): ProblemView => ({
   level: 'act',
   kind: 'silent-peer',
@@ -100,7 +100,7 @@ export function facts(data: PageData): Markup {
     .filter((job) => leftMs(job) !== undefined)
     .toSorted((a, b) => (a.etaSeconds ?? 0) - (b.etaSeconds ?? 0))[0]
   const busiest = links.toSorted((a, b) => busy(b) - busy(a))[0]
-  const [last] = events ?? []
+  const [last] = events
   return html`<a href="#mesh">${seen(reachable(sites), sites.length, 'site', 'reachable')}</a>
     <a href="#hosts">${seen(reachable(hosts), hosts.length, 'host', 'reachable')}</a>
     <a href="#vms">${seen(running, wanted.length, 'VM', isCrowded(sites) ? 'running' : 'seen running')}</a>

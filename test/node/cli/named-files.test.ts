@@ -40,7 +40,7 @@ test('a peer of the same user opens files itself, but not the streams of the com
   t.is(await writtenByPeer(session, file, (path) => Promise.resolve(path === file ? 0 : 1)), 0)
   await t.throwsAsync(
     writtenByPeer(session, '/dev/stdout', () => Promise.resolve(0)),
-    { message: /no file to write/ },
+    { message: /not a file that can be written/ },
   )
 })
 

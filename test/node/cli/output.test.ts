@@ -210,6 +210,13 @@ test('every list refuses a misspelt key, also when it is empty', async (t) => {
   t.is(await exitOf('job list --filter toSite=hill', peer), 0)
 })
 
+test('no list ignores --watch', async (t) => {
+  for (const { name } of COMMANDS.filter(({ lists }) => lists === true)) {
+    const { exit } = await type(peer, [...name.split(' '), '--watch', '--timeout', '1s'])
+    t.is(exit, ['history', 'audit verify'].includes(name) ? 2 : 5, name)
+  }
+})
+
 test('an unknown column or format is refused with the known ones', async (t) => {
   const rows: [argv: string[], said: RegExp][] = [
     [['--filter', 'colour=red'], /no column or field colour; use name, site, host/],
