@@ -5,6 +5,7 @@ import { votersOf } from '../../protocols/raft/configuration.ts'
 import { meshState } from '../../node/state/mesh.ts'
 import type { SimHost } from '../../simulator/host.ts'
 import { Mesh } from '../node/mesh.ts'
+import { long } from '../tier.ts'
 
 const SITES = [
   { name: 'aa', peers: 10 },
@@ -83,7 +84,7 @@ function propose(t: ExecutionContext, mesh: Mesh, name: string, port: number): v
   t.deepEqual(answers, [true])
 }
 
-test('of thirty peers a few vote and the others follow, and a log crosses the WAN to each site once', (t) => {
+long('of thirty peers a few vote and the others follow, and a log crosses the WAN to each site once', (t) => {
   const mesh = new Mesh(SITES, 3)
   const watch = new Watch(mesh)
   watch.run(60_000)

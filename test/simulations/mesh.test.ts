@@ -25,6 +25,6 @@ test('seeds of twenty peers hold, and reach every moment', (t) => {
 })
 
 test('one seed always gives the same history', (t) => {
-  const batch = { scenario: 'mesh', peers: 12, firstSeed: 5, seeds: 1 }
+  const batch = { scenario: 'mesh', peers: LONG ? 12 : 6, firstSeed: 5, seeds: 1 }
   t.is(runHere(PEERS, batch, 5).hash, runHere(PEERS, batch, 5).hash)
 })

@@ -12,7 +12,7 @@ import type { Channel } from '../../../protocols/transport.ts'
 import { buildManifest, HASH_BYTES, verifyManifest } from '../../../storage/images/manifest.ts'
 import { encodeManifest } from '../../../storage/images/manifest-form.ts'
 import { type Fetched, type Image, type Peer, range, Stage } from './support.ts'
-import { longUnless } from '../../tier.ts'
+import { long, longUnless } from '../../tier.ts'
 
 const GROUPS = 6
 const GROUP_BYTES = MANIFEST_GROUP_CHUNKS * HASH_BYTES
@@ -114,7 +114,7 @@ for (const seed of process.env['GODWIT_LONG'] === '1' ? [1, 2, 3, 4, 5, 6] : [1]
     t.deepEqual([...groups, ...came].toSorted(ascending), range(0, GROUPS))
   })
 
-test('requests the groups of a lost source from another', (t) => {
+long('requests the groups of a lost source from another', (t) => {
   const stage = new Stage(4, { uplinkMbit: 40 })
   const sources = ['a', 'b'].map((id) => stage.peer(id, id, [MANIFEST]))
   const peer = stage.peer('c', 'here')

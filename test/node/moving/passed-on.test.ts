@@ -4,6 +4,7 @@
  */
 import test from 'ava'
 import { Mesh } from '../mesh.ts'
+import { longUnless } from '../../tier.ts'
 
 type Scene = {
   readonly group: string
@@ -26,7 +27,7 @@ for (const [what, scene, isCancelled] of [
   ['between sites, when its source offers it again', BETWEEN_SITES, false],
   ['inside a site', IN_A_SITE, true],
 ] as const)
-  test(`a VM that was passed on to a silent host runs nowhere else: ${what}`, (t) => {
+  longUnless(isCancelled)(`a VM that was passed on to a silent host runs nowhere else: ${what}`, (t) => {
     const { group, hosts, sites } = scene
     const [source, first, second, old] = hosts
     const mesh = new Mesh(sites, 3)

@@ -6,6 +6,7 @@
 import test from 'ava'
 import { votersOf } from '../../../protocols/raft/configuration.ts'
 import { Mesh } from '../mesh.ts'
+import { long } from '../../tier.ts'
 
 const SITES = [
   { name: 'aa', peers: 2 },
@@ -52,7 +53,7 @@ test('a take of an offer that was withdrawn in a lost generation is refused', (t
   )
 })
 
-test('nor does it run beside a third site that took the VM since, under the same epoch', (t) => {
+long('nor does it run beside a third site that took the VM since, under the same epoch', (t) => {
   const { mesh, id } = cutOffWhileTaking()
   mesh.movesTo('aa-1', 'web', 'cc-1')
   t.deepEqual(mesh.whereRuns(id), ['cc-1'])

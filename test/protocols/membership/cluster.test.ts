@@ -1,5 +1,5 @@
 import test from 'ava'
-import { seedsUpTo } from '../../tier.ts'
+import { LONG, seedsUpTo } from '../../tier.ts'
 import { Cluster } from './cluster.ts'
 
 const LOSS = 0.05
@@ -94,7 +94,7 @@ test('overloaded peers cause no false reports elsewhere', (t) => {
     cluster.world.after(1_600, starve)
   }
   starve()
-  cluster.run(300_000)
+  cluster.run(LONG ? 300_000 : 100_000)
   const convictions = cluster.changes.filter(({ at, state }) => state === 'unreachable' && !slow.has(at))
   t.deepEqual(convictions, [])
   // What the slow ones believe themselves is theirs to bear: wrong now and then, and rare.

@@ -7,7 +7,7 @@ import { StreamSender } from '../../../protocols/migration-stream/sender.ts'
 import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 import { type NetworkOptions, SimNetwork, type SimPeer } from '../../../simulator/network.ts'
 import { World } from '../../../simulator/world.ts'
-import { seedsUpTo } from '../../tier.ts'
+import { LONG, seedsUpTo } from '../../tier.ts'
 
 const M = '01JZZZZZZZZZZZZZZZZZZZZZZZ'
 const FRAME_BYTES = 10_000
@@ -131,11 +131,12 @@ test('ends at both ends when one has lost its state, refuses or closes', (t) => 
 })
 
 test('fills the link, with a short queue when a pause is near', (t) => {
-  for (const [uplinkMbit, ms] of [
+  const links = [
+    [5, 100],
     [20, 20],
     [100, 5],
-    [5, 100],
-  ] as const) {
+  ] as const
+  for (const [uplinkMbit, ms] of LONG ? links : links.slice(0, 1)) {
     const ends = open(1, { uplinkMbit, wanMs: { min: ms, max: ms } })
     const sender = pour(ends, 100_000, 1, 15_000)
     ends.world.run(5_000)

@@ -2,6 +2,7 @@ import test from 'ava'
 import { MBIT } from '../../../simulator/swarm/fluid-bound.ts'
 import { SETTING, type Setting, SHARED } from '../../../simulator/swarm/setting.ts'
 import { simulate } from '../../../simulator/swarm/simulation.ts'
+import { longUnless } from '../../tier.ts'
 
 /** The limits: time of the last peer over the bound, and copies that the source sends. */
 const CASES: readonly [name: string, last: number, egress: number, setting: Partial<Setting>][] = [
@@ -96,7 +97,7 @@ for (const [mbit, chunks] of [
   [12.5, 512],
   [2, 256],
 ] as const)
-  test(`sites with ${mbit} Mbit/s: each site receives each chunk once`, (t) => {
+  longUnless(mbit === 2)(`sites with ${mbit} Mbit/s: each site receives each chunk once`, (t) => {
     const lines = { upMbit: mbit, downMbit: mbit, source: { upMbit: mbit } }
     const kinds = Array.from({ length: 12 }, (_, at) => ({ joinMs: at * 30 }))
     const setting = { ...SETTING, ...SHARED, ...lines, peers: 12, sites: 3, chunks, kinds }
