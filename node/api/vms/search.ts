@@ -8,17 +8,19 @@
  * Invariant: a peer repeats a command once at most, and only where the first try has not reached the VM.
  */
 import { describeFailure, type Failure } from '../../../protocols/errors.ts'
-import type { PeerId } from '../../../protocols/ids.ts'
-import { type Done, ok, type Outcome } from '../../../protocols/outcome.ts'
+import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 import { all, until } from '../../base/tasks.ts'
 import { answering, type Call, type FoundVm } from '../../rpc/call.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import type { Context, Handlers } from '../context.ts'
-import { find, findVm, takenVms } from '../lookup.ts'
+import { connectedOf, find, findVm, takenVms } from '../lookup.ts'
 import { withCurrent } from '../raft-handlers.ts'
 
 /** Some round trips over a slow link. A typing error waits this long for a site that is silent. */
 const SEARCH_MS = 2_000
+/** Sites that one line names. */
+const SILENT_MAX = 8
+const SILENCE: ReadonlySet<string> = new Set(['TIMEOUT', 'PEER_UNREACHABLE'])
 
 type Named = Call<{ readonly name: string }>
 
@@ -41,7 +43,7 @@ export function followVm<C extends Named>(context: Context, call: C, run: (call:
       const isNew =
         found?.ok === true && (found.value.id !== before?.id || found.value.siteId !== before.siteId)
       if (isNew) answering(call.done, () => run({ ...call, found: found.value }))
-      else call.done(outcome)
+      else call.done(found?.ok === false && 'silent' in found.failure ? found : outcome)
     }
     if (outcome.ok) return call.done(outcome)
     const { failure } = outcome
@@ -62,23 +64,28 @@ function findTaken(context: Context, { id }: FoundVm, done: (vm: FoundVm | undef
   until(context.ports.clock, SEARCH_MS, () => taken() ?? isCurrent, answer)
 }
 
-/** Sites without a connection to this peer are left out, and so are peers of earlier versions, which do not know the question. */
-function askSites({ agreement, rpc, config, ports }: Context, typed: string, done: Done<FoundVm>): void {
-  const { peers, sites } = agreement.mesh.state
-  const asked = new Map<string, PeerId>()
-  for (const peer of ports.transport.connected()) {
-    const site = sites[peers[peer]?.site ?? '']
-    const isMeant = site !== undefined && (!typed.includes('/') || typed.startsWith(`${site.name}/`))
-    if (isMeant && site.id !== config.identity.site) asked.set(site.id, peer)
-  }
-  const ask = ([siteId, peer]: [string, PeerId], found: (vms: FoundVm[]) => void): void => {
+/** NOT_FOUND names the sites that have not answered. Peers of earlier versions do not know the question, which counts as an answer. */
+function askSites(context: Context, typed: string, done: Done<FoundVm>): void {
+  const { agreement, config, rpc } = context
+  const meant = Object.values(agreement.mesh.state.sites).filter(
+    ({ id, name }) => id !== config.identity.site && (!typed.includes('/') || typed.startsWith(`${name}/`)),
+  )
+  const ask = ({ id, name }: (typeof meant)[number], found: (vms: FoundVm[] | undefined) => void): void => {
+    const peer = connectedOf(context, id).at(-1)
+    if (peer === undefined) return found(undefined)
     const answered: Done<Answer<'vm.find'>> = (outcome) => {
-      const vm = outcome.ok ? outcome.value.vm : undefined
-      found(vm === undefined ? [] : [{ ...vm, siteId, site: sites[siteId]?.name ?? siteId }])
+      if (!outcome.ok) return found(SILENCE.has(outcome.failure.code) ? undefined : [])
+      found(outcome.value.vm === undefined ? [] : [{ ...outcome.value.vm, siteId: id, site: name }])
     }
     rpc.call(peer, 'vm.find', { name: typed }, answered, { timeoutMs: SEARCH_MS })
   }
-  all(asked, ask, (found) => done(find('vm', typed, found.flat(), config.identity.siteName)))
+  all(meant, ask, (answers) => {
+    const vms = answers.flatMap((each) => each ?? [])
+    const found = find('vm', typed, vms, config.identity.siteName)
+    const silent = meant.flatMap(({ name }, at) => (answers[at] === undefined ? [`site ${name}`] : []))
+    if (found.ok || found.failure.code !== 'NOT_FOUND' || silent.length === 0) return done(found)
+    done(failed({ ...found.failure, silent: silent.slice(0, SILENT_MAX) }))
+  })
 }
 
 export const VM_SEARCH = {

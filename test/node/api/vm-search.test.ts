@@ -23,11 +23,13 @@ test('another site finds a VM that was just created, renamed, or deleted and cre
   for (const name of ['wwx', 'bb/www']) t.like(shown(name), { failure: { code: 'NOT_FOUND', name } })
 })
 
-test('a typing error is answered within seconds while another site is silent', (t) => {
+test('a name that is not found is answered within seconds, with the sites that are silent', (t) => {
   const mesh = new Mesh()
   mesh.cluster.network.cutSite('aa')
   const startedMs = mesh.world.nowMs
-  t.like(mesh.answer('bb-2', 'vm.show', { name: 'web' }), { failure: { code: 'NOT_FOUND' } })
+  t.like(mesh.answer('bb-2', 'vm.show', { name: 'web' }), {
+    failure: { code: 'NOT_FOUND', silent: ['site aa'] },
+  })
   t.true(mesh.world.nowMs - startedMs < 2_500)
 })
 

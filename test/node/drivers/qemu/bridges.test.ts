@@ -1,10 +1,12 @@
 /** Guests on bridges of the host. The bridges, and the list of those that QEMU may join, are in a namespace of the test. */
-import { execFile } from 'node:child_process'
+import { execFile, spawn } from 'node:child_process'
+import { once } from 'node:events'
 import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import test from 'ava'
 import { allowBridges, checkBridges } from '../../../../node/network/bridges.ts'
+import { trafficOf } from '../../../../node/drivers/qemu/guest-traffic.ts'
 import { netdev } from '../../../../node/drivers/qemu/layouts/parts.ts'
 import { folderOf } from '../../../storage/folder.ts'
 import { machineConfig } from './machines.ts'
@@ -107,4 +109,20 @@ test('a card of a VLAN is in that VLAN alone before the guest starts', async (t)
     'vlan del dev tap1 vid 1',
     'vlan add dev tap1 vid 10 pvid untagged',
   ])
+})
+
+test('the traffic of a guest is that of its own cards, as the guest sees it', async (t) => {
+  if (process.getuid?.() !== 0) return t.pass('needs root')
+  const cards = ['tap7', 'tap8'].flatMap((name) => ['-netdev', `tap,id=${name},ifname=${name},script=no`])
+  const idle = ['-M', 'none', '-nodefaults', '-display', 'none', '-qmp', 'stdio']
+  const qemu = spawn('unshare', ['-n', 'qemu-system-x86_64', ...idle, ...cards], { timeout: 20_000 })
+  t.teardown(() => void qemu.kill('SIGKILL'))
+  qemu.stdin.write('{"execute": "qmp_capabilities"}\n')
+  // The greeting may come before the cards are open.
+  while (!String(await once(qemu.stdout, 'data')).includes('return'));
+  const row = (name: string, bytesIn: number, bytesOut: number): string =>
+    `${name.padStart(6)}: ${bytesIn} 1 0 0 0 0 0 0 ${bytesOut} 1 0 0 0 0 0 0\n`
+  const counters = row('tap7', 1, 20) + row('tap70', 5_000, 5_000) + row('tap8', 3, 40)
+  t.deepEqual(await trafficOf({ pid: qemu.pid }, counters), { receivedBytes: 60, sentBytes: 4 })
+  t.deepEqual(await trafficOf({ pid: process.pid }, counters), {})
 })
