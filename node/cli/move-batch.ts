@@ -7,7 +7,7 @@ import { RULES } from '../../protocols/error-rules.ts'
 import type { Moves } from '../jobs/move-steps.ts'
 import type { JobView, PlanStepView } from '../rpc/views.ts'
 import { finish, showStarted, START_MS } from './commands/job.ts'
-import { failureOfJob, INTERRUPTED, PARTIAL, Refused, unlessOlder } from './failures.ts'
+import { failureOfJob, INTERRUPTED, Refused, unlessOlder } from './failures.ts'
 import { AWAY_MS } from './job-poller.ts'
 import { follow, type FollowTerms } from './job-wait.ts'
 import { tellForecast } from './move-start.ts'
@@ -69,8 +69,6 @@ export async function followMoves(
     const exit = await runEach(session, VM, (each) => followStep(each, watcher, terms), names)
     const left = watcher.job?.steps?.filter(({ state }) => state === 'pending').map(({ name }) => name) ?? []
     if (!isKept && left.length > 0) session.note(`Not started: ${left.join(' ')}`)
-    // Last, so that the lines before it are those of the VMs.
-    if (isKept && session.has('detach') && session.isText && [0, PARTIAL].includes(exit)) io.out(`${plan}\n`)
     return exit
   } finally {
     if (!watcher.isInterrupted) endMs = io.nowMs() + (session.has('detach') ? 0 : END_MS)

@@ -91,13 +91,13 @@ const step = (name: string, state: PlanStepView['state']): PlanStepView => ({
   error: '',
 })
 
-test('--detach prints the id of each move, and that of their batch', async (t) => {
+test('--detach prints one id for each VM, and in JSON that of their batch', async (t) => {
   const peer = await served({
     'job.show': { ...jobView, steps: [step('db', 'running'), step('web', 'running')] },
   })
   t.teardown(() => peer.end())
   const line = ['vm', 'move', 'web', 'db', '--to', 'hill', '--detach']
-  t.like(await type(peer, line), { exit: 0, stdout: `${jobOf('db')}\n${jobOf('web')}\n${jobView.id}\n` })
+  t.like(await type(peer, line), { exit: 0, stdout: `${jobOf('db')}\n${jobOf('web')}\n` })
   t.like(JSON.parse((await type(peer, [...line, '--json'])).stdout), {
     items: ['db', 'web'].map((name) => ({ job: jobOf(name), batch: jobView.id })),
   })
