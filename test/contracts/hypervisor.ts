@@ -91,10 +91,11 @@ function neverBack(t: ExecutionContext, said: readonly Heartbeat[]): void {
   }
 }
 
+/** One after the other: eight starts of QEMU at once take longer than a test waits, on two busy cores. */
 export function contract(name: string, open: (t: ExecutionContext) => Promise<Opened>): void {
   const opened = async (t: ExecutionContext): Promise<Host> => new Host(t, await open(t))
 
-  test(`${name} has no guests at first, and reports a stop of none at once`, async (t) => {
+  test.serial(`${name} has no guests at first, and reports a stop of none at once`, async (t) => {
     const host = await opened(t)
     const { vm } = await host.opened.machine()
     t.deepEqual(await host.inspect(), [])
@@ -106,7 +107,7 @@ export function contract(name: string, open: (t: ExecutionContext) => Promise<Op
     t.deepEqual(host.events, [])
   })
 
-  test(`${name} runs a guest once, under its epoch, until it is powered off`, async (t) => {
+  test.serial(`${name} runs a guest once, under its epoch, until it is powered off`, async (t) => {
     const host = await opened(t)
     const machine = await host.opened.machine()
     const { vm, epoch } = machine
@@ -140,7 +141,7 @@ export function contract(name: string, open: (t: ExecutionContext) => Promise<Op
     t.deepEqual(await host.said(vm), [])
   })
 
-  test(`${name} keeps the counters of a guest over power-offs and kills`, async (t) => {
+  test.serial(`${name} keeps the counters of a guest over power-offs and kills`, async (t) => {
     const host = await opened(t)
     const machine = await host.opened.machine()
     const { vm } = machine
@@ -161,7 +162,7 @@ export function contract(name: string, open: (t: ExecutionContext) => Promise<Op
     t.like(older, { ok: false, failure: { code: 'STALE' } })
   })
 
-  test(`${name} reports in time that a guest does not power off, and later that it did`, async (t) => {
+  test.serial(`${name} reports in time that a guest does not power off, and later that it did`, async (t) => {
     const host = await opened(t)
     const machine = await host.opened.machine()
     await host.start(machine)
@@ -172,7 +173,7 @@ export function contract(name: string, open: (t: ExecutionContext) => Promise<Op
     t.is(host.events.length, 1)
   })
 
-  test(`${name} reports a guest that stops by itself`, async (t) => {
+  test.serial(`${name} reports a guest that stops by itself`, async (t) => {
     const host = await opened(t)
     const machine = await host.opened.machine()
     const { vm, epoch } = machine
@@ -187,7 +188,7 @@ export function contract(name: string, open: (t: ExecutionContext) => Promise<Op
     await host.kill(vm)
   })
 
-  test(`${name} pauses a guest until it is resumed, also over a restart of the peer`, async (t) => {
+  test.serial(`${name} pauses a guest until it is resumed, also over a restart of the peer`, async (t) => {
     const before = await opened(t)
     const machine = await before.opened.machine()
     const { vm } = machine
@@ -219,7 +220,7 @@ export function contract(name: string, open: (t: ExecutionContext) => Promise<Op
     t.is((await after.said(vm)).filter(({ kind }) => kind === 'boot').length, 2)
   })
 
-  test(`${name} reports a guest that is asleep, wakes it, and shuts it down`, async (t) => {
+  test.serial(`${name} reports a guest that is asleep, wakes it, and shuts it down`, async (t) => {
     const before = await opened(t)
     const machine = await before.opened.machine()
     const { vm } = machine
@@ -243,7 +244,7 @@ export function contract(name: string, open: (t: ExecutionContext) => Promise<Op
     t.like(after.events, [{ vm, why: 'shutdown' }])
   })
 
-  test(`${name} leaves guests running when the peer stops, and finds them again`, async (t) => {
+  test.serial(`${name} leaves guests running when the peer stops, and finds them again`, async (t) => {
     const before = await opened(t)
     const machines = [await before.opened.machine(), await before.opened.machine()]
     const [stays, goes] = machines.map(({ vm }) => vm) as [VmId, VmId]

@@ -20,7 +20,7 @@ for (const busy of [undefined, 'memory', 'disk'] as const) {
 
 test('an image is sparse, and the same for the same seed', async (t) => {
   const folder = await folderOf(t)
-  const image = { bytes: 8 * MIB, randomBytes: MIB + 512, seed: 5, count: 41 }
+  const image = { bytes: 64 * MIB, randomBytes: MIB + 512, seed: 5, count: 41 }
   const [a, b, c] = ['a', 'b', 'c'].map((name) => join(folder, name)) as [string, string, string]
   await Promise.all([
     buildGuestImage(a, image),

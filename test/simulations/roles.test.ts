@@ -3,11 +3,11 @@ import { PEERS } from '../../simulator/peers.ts'
 import { LONG, longUnless } from '../tier.ts'
 
 // Goal: voters are chosen, spread, replaced and handed over automatically, and clients do not notice a planned stop.
-// Method: the `role/` scenarios on whole peers, two of them in `npm test`. `npm run test:voters` runs many seeds of each.
+// Method: the `role/` scenarios on whole peers, one of them in `npm test`. `npm run test:voters` runs many seeds of each.
 for (const [name, peers, isKept] of [
   ['voter-lost-promote-standby', 8, true],
   ['site-lost-2-of-5-voters', 9, false],
-  ['no-two-voters-same-site', 12, true],
+  ['no-two-voters-same-site', 12, false],
   ['handover-rolling-restart', 9, false],
   ['flap-does-not-churn', 7, false],
   ['join-storm-200', 200, false],

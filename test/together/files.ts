@@ -32,8 +32,41 @@ export const sharing = (): string[] =>
 /** What AVA starts for them, a process each. */
 export const processes = (): string[] => globSync('test/together/process-*.ts', { cwd: root }).toSorted()
 
-/** Every so-manieth, because neighbours often take equally long. */
+/** Seconds of CPU, where they are 3 or more. They only balance the processes, so they may be rough. */
+const SECONDS: Readonly<Record<string, number>> = {
+  'pairs/simulated': 28,
+  'simulator/raft/scenarios': 13,
+  'node/moving/live': 9,
+  'migration/swarm/swarm': 7,
+  'migration/swarm/manifest': 6,
+  'simulations/mesh': 6,
+  'node/moving/moves': 5,
+  'migration/swarm/blocks': 5,
+  'node/jobs/plans': 5,
+  'node/state/recorded-logs': 5,
+  'node/moving/checking': 4,
+  'node/data-folder/restored-host': 4,
+  'simulations/log-followers': 4,
+  'simulator/swarm/simulation': 4,
+  'simulator/study/questions': 4,
+  'migration/live/migration-streams': 4,
+  'migration/swarm/busy-peers': 4,
+  'storage/hypercore/copies': 4,
+  'node/agreement/commands-under-rival': 3,
+  'protocols/rate/delay-based-rate': 3,
+  'protocols/roles/roles': 3,
+  'protocols/membership/cluster': 3,
+  'simulations/founders': 3,
+}
+const secondsOf = (file: string): number => SECONDS[file.slice('test/'.length, -'.test.ts'.length)] ?? 0.4
+
+/** The longest first, each to the process that has least to do. The others alternate, and neighbours often take equally long. */
 export function filesOf(process: string): string[] {
-  const all = processes()
-  return sharing().filter((_, index) => index % all.length === all.indexOf(process))
+  const shares = processes().map((name) => ({ name, seconds: 0, files: [] as string[] }))
+  for (const file of sharing().toSorted((a, b) => secondsOf(b) - secondsOf(a))) {
+    const least = shares.reduce((a, b) => (b.seconds < a.seconds ? b : a))
+    least.files.push(file)
+    least.seconds += secondsOf(file)
+  }
+  return shares.find(({ name }) => name === process)?.files ?? []
 }

@@ -95,7 +95,7 @@ test('without a sketch from the source, the earlier version of a disk is a base 
   t.is(reportOf(t, fetched).matchedBytes, 3 * BLOCK)
 })
 
-test('chunks that are nearly all new do not end the search for blocks in the others', (t) => {
+long('chunks that are nearly all new do not end the search for blocks in the others', (t) => {
   const grown = imageOf([...BASE.slice(0, 352), ...range(20_000, 21_203), ...BASE.slice(352)])
   const { stage, fetched } = start(grown)
   stage.world.run(30_000)

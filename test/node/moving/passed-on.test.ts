@@ -2,7 +2,6 @@
  * A VM is offered, taken and moved on to a third host. Then the mesh's group is recovered from before all that, and the third host is
  * silent. The first destination has nothing of the VM any more, which is no proof that it never took it.
  */
-import test from 'ava'
 import { Mesh } from '../mesh.ts'
 import { longUnless } from '../../tier.ts'
 

@@ -4,6 +4,7 @@ import type { MeshPlan } from '../../../simulator/plan/mesh-plan.ts'
 import { QUESTIONS } from '../../../simulator/study/questions.ts'
 import { Scene } from '../../../simulator/study/scene.ts'
 import { type SeedAnswer, STUDY, type StudyJob } from '../../../simulator/study/seed.ts'
+import { long } from '../../tier.ts'
 
 const site = { area: '', peers: 1, upMbit: 10, downMbit: 50, cpus: 4, memoryMiB: 4_096 }
 const PLAN: MeshPlan = {
@@ -68,7 +69,7 @@ test('failover takes as long as the links make it, not as long as in a new mesh'
   t.true(Number(far) >= 1 && Number(far) <= 2, `${far} s`)
 })
 
-test('a formed mesh has the timing that it would find by itself within minutes', (t) => {
+long('a formed mesh has the timing that it would find by itself within minutes', (t) => {
   const [fitted, found] = [['mesh' as const], []].map((groups) => {
     const scene = new Scene(apart(120), 1)
     scene.form(groups)

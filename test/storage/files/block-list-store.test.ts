@@ -24,6 +24,7 @@ import {
 import { outcomeOf, realUntil, worldUntil } from '../../contracts/until.ts'
 import { fc, testProp } from '../../properties.ts'
 import { folderOf } from '../folder.ts'
+import { LONG } from '../../tier.ts'
 
 const FORM =
   '4757424c01060000' +
@@ -98,6 +99,8 @@ test('refuses a cut or changed list, and removes it', async (t) => {
     ]),
   ])
   for (const [at, changed] of damages.flat().entries()) {
+    // Every fifth leaves both kinds of damage in each part of the file.
+    if (!LONG && at % 5 !== 0) continue
     await writeFile(path, changed)
     const { lists } = await lives(t, folder)
     const failures: (string | undefined)[] = []

@@ -2,7 +2,7 @@ import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
 import type { Machine } from '../../../../node/drivers/guests.ts'
-import { openHypervisor, type QemuHypervisor } from '../../../../node/drivers/qemu/hypervisor.ts'
+import { openHypervisor } from '../../../../node/drivers/qemu/hypervisor.ts'
 import { answer } from '../../../../node/drivers/qemu/waits.ts'
 import type { Outcome } from '../../../../protocols/outcome.ts'
 import { contract, type Opened } from '../../../contracts/hypervisor.ts'
@@ -23,7 +23,7 @@ async function openOn(
 ): Promise<Opened> {
   const machines = join(folder, 'machines')
   const hypervisor = await openHypervisor({ folder: machines, accelerator: 'tcg' })
-  t.teardown(() => endAll(hypervisor))
+  t.teardown(() => hypervisor.close().then(() => endAll(machines)))
   return {
     hypervisor,
     until: realUntil,
@@ -44,8 +44,9 @@ async function openOn(
   }
 }
 
-/** A failed test may leave guests running. */
-async function endAll(hypervisor: QemuHypervisor): Promise<void> {
+/** A failed test may leave guests running, also one whose start has ended only since. */
+async function endAll(folder: string): Promise<void> {
+  const hypervisor = await openHypervisor({ folder, accelerator: 'tcg' })
   const found = await new Promise<string[]>((resolve) => {
     hypervisor.inspect((outcome) => resolve(outcome.ok ? outcome.value.map(({ vm }) => vm) : []))
   })
