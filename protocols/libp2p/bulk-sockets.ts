@@ -72,8 +72,8 @@ export class BulkSockets {
   readonly #tickets = new Tickets()
   /** The ticket of each handshake. */
   readonly #ticketOf = new WeakMap<TLSSocket, Ticket>()
-  /** Handshakes in progress: the remote address of each, by address and port. */
-  readonly #handshakes = new Map<string, string>()
+  /** Handshakes in progress: the TCP socket of each, by remote address and port. */
+  readonly #handshakes = new Map<string, Socket>()
   readonly #sockets = new Map<PeerId, Set<TLSSocket>>()
   /** Channels that may get more lanes, by the identity of their first key. */
   readonly #wideChannels = new Map<
@@ -105,6 +105,8 @@ export class BulkSockets {
 
   async close(): Promise<void> {
     for (const peer of this.#sockets.keys()) this.drop(peer)
+    // A server waits for all of its connections, also for one whose handshake would end only now.
+    for (const socket of this.#handshakes.values()) socket.destroy()
     await Promise.all(
       this.#servers.splice(0).map((server) => new Promise<void>((resolve) => server.close(() => resolve()))),
     )
@@ -283,12 +285,13 @@ export class BulkSockets {
 
   /** Bounds the handshakes in progress, in all and by remote address, as anybody can start one. */
   #limit(socket: Socket): void {
-    const { remoteAddress: address = '' } = socket
-    const own = [...this.#handshakes.values()].filter((each) => each === address).length
+    const own = [...this.#handshakes.values()].filter(
+      (each) => each.remoteAddress === socket.remoteAddress,
+    ).length
     if (this.#handshakes.size >= BULK_HANDSHAKES_MAX || own >= BULK_HANDSHAKES_PER_ADDRESS_MAX)
       return void socket.destroy()
     const end = endOf(socket)
-    this.#handshakes.set(end, address)
+    this.#handshakes.set(end, socket)
     socket.once('close', () => this.#handshakes.delete(end))
   }
 

@@ -122,6 +122,17 @@ test('a port that does not answer does not use up the time of the next', async (
   t.not(await near.sockets.dial('far', HOST, { ...answer, ports }), undefined)
 })
 
+test('closing does not wait for a handshake that is about to end', async (t) => {
+  const [near, far] = [await openEnd(t), await openEnd(t)]
+  // The dialling end is done one message before the accepting end.
+  const channel = (await near.sockets.dial('far', HOST, ticketFrom(far))) as Channel
+  let isClosed = false
+  channel.onClose(() => (isClosed = true))
+  void far.sockets.close()
+  await until(() => isClosed, TIMEOUT_MS)
+  t.deepEqual(far.accepted, [])
+})
+
 const impostors: [what: string, change: (answer: BulkAnswer) => BulkAnswer][] = [
   ['another key', (answer) => ({ ...answer, key: new Uint8Array(32) })],
   ['an identity that was never issued', (answer) => ({ ...answer, identity: '0'.repeat(32) })],
