@@ -4,24 +4,8 @@
  */
 import { globSync } from 'node:fs'
 import { join, relative } from 'node:path'
-import { processes, sharing } from './test/together/files.ts'
+import { LONG_ONLY, processes, sharing } from './test/together/files.ts'
 
-/** Whole files of the long tier, which `GODWIT_LONG=1` runs. */
-const LONG_ONLY = [
-  'test/drills/**',
-  'test/transfers/**',
-  'test/upgrade/**',
-  'test/docs/commands.test.ts',
-  // Real peers for what other files test with fewer processes.
-  'test/e2e/{acknowledged,disk-full,first-release,images,join,replaced-alone,startup}.test.ts',
-  'test/lab/{lab,nat}.test.ts',
-  'test/migration/gateway/gateway.test.ts',
-  // They measure, with large inputs or for seconds.
-  'test/migration/live/loopback.test.ts',
-  'test/node/api/scale.test.ts',
-  'test/node/images/event-loop.test.ts',
-  'test/protocols/libp2p/rates.test.ts',
-]
 const isLong = process.env['GODWIT_LONG'] === '1'
 
 /** `npm test` names no files. Those that someone names run in a process each. */

@@ -8,6 +8,27 @@ import { join } from 'node:path'
 
 const root = join(import.meta.dirname, '../..')
 
+/** Whole files of the long tier, which `GODWIT_LONG=1` runs. */
+export const LONG_ONLY = [
+  'test/drills/**',
+  'test/transfers/**',
+  'test/upgrade/**',
+  'test/docs/commands.test.ts',
+  // Real peers for what other files test with fewer processes.
+  'test/e2e/{acknowledged,disk-full,first-release,images,join,replaced-alone,startup}.test.ts',
+  'test/lab/{lab,nat}.test.ts',
+  'test/migration/gateway/gateway.test.ts',
+  // Further cases of two recoveries of one log. rival-generations.test.ts, and the scenarios `recover` and `restore`, stay.
+  'test/node/{agreement/commands,data-folder/replaced,moving/offer}-under-rival.test.ts',
+  // Further tools and shells for what launcher.test.ts and storage/files/images.test.ts test.
+  'test/node/{cli/shells,images/image-forms}.test.ts',
+  // They measure, with large inputs or for seconds.
+  'test/migration/live/loopback.test.ts',
+  'test/node/api/scale.test.ts',
+  'test/node/images/event-loop.test.ts',
+  'test/protocols/libp2p/rates.test.ts',
+]
+
 /** Folders whose tests start other programs or open connections, and those of the long tier. */
 const OTHERS = /\/(drills|e2e|gateway|lab|libp2p|planted|qemu|transfers|upgrade)\//
 
@@ -24,7 +45,7 @@ const LIGHT = [
 
 /** Relative to the repository, as all paths here. */
 export const sharing = (): string[] =>
-  globSync('test/**/*.test.ts', { cwd: root })
+  globSync('test/**/*.test.ts', { cwd: root, exclude: LONG_ONLY })
     .filter((file) => !OTHERS.test(file) && !NEEDS_PROCESS.test(readFileSync(join(root, file), 'utf8')))
     .concat(globSync(LIGHT, { cwd: root }))
     .toSorted()
@@ -52,7 +73,6 @@ const SECONDS: Readonly<Record<string, number>> = {
   'migration/live/migration-streams': 4,
   'migration/swarm/busy-peers': 4,
   'storage/hypercore/copies': 4,
-  'node/agreement/commands-under-rival': 3,
   'protocols/rate/delay-based-rate': 3,
   'protocols/roles/roles': 3,
   'protocols/membership/cluster': 3,

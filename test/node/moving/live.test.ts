@@ -4,6 +4,7 @@ import type { GuestTransfer } from '../../../node/drivers/guest-transfer.ts'
 import { checkLeftovers } from '../../../simulator/checkers/leftovers.ts'
 import type { Mesh as AnyMesh } from '../mesh.ts'
 import { Mesh } from '../mesh.ts'
+import { longUnless } from '../../tier.ts'
 
 const countOf = (mesh: AnyMesh, id: string): number => mesh.guests().find(({ vm }) => vm === id)?.count ?? -1
 
@@ -145,30 +146,34 @@ const FAULTS: Readonly<Record<string, Fault>> = {
 
 const PHASES = ['seeding', 'updating', 'readying', 'copying', 'promising', 'taking'] as const
 
-for (const [what, fault] of Object.entries(FAULTS))
-  for (const phase of PHASES)
-    test(`${what} while it is ${phase}: the guest runs once, and counts on`, (t) => {
-      const mesh = new Mesh()
-      const id = mesh.running('web', 'aa-1')
-      mesh.run(5_000)
-      const before = countOf(mesh, id)
-      const job = begin(mesh)
-      mesh.phaseIs('aa-1', job, phase)
-      fault(mesh, job)
-      mesh.until(
-        'it is decided',
-        () => mesh.vm('aa-1', id)?.move === undefined && mesh.guests().length === 1,
-        120_000,
-      )
-      mesh.run(10_000)
-      const [host] = mesh.whereRuns(id)
-      t.is(mesh.guests().length, 1)
-      t.true(countOf(mesh, id) > before)
-      const machines = mesh.cluster.hosts.flatMap(({ hypervisor }) => [...hypervisor.host.guests.values()])
-      t.is(machines.length, 1, 'no machine waits or is held')
-      t.notThrows(() => checkLeftovers(mesh.cluster.hosts))
-      t.log(`it runs on ${host}`)
-    })
+// `npm test` has each fault in every other phase.
+for (const [row, [what, fault]] of Object.entries(FAULTS).entries())
+  for (const [column, phase] of PHASES.entries())
+    longUnless((row + column) % 2 === 0)(
+      `${what} while it is ${phase}: the guest runs once, and counts on`,
+      (t) => {
+        const mesh = new Mesh()
+        const id = mesh.running('web', 'aa-1')
+        mesh.run(5_000)
+        const before = countOf(mesh, id)
+        const job = begin(mesh)
+        mesh.phaseIs('aa-1', job, phase)
+        fault(mesh, job)
+        mesh.until(
+          'it is decided',
+          () => mesh.vm('aa-1', id)?.move === undefined && mesh.guests().length === 1,
+          120_000,
+        )
+        mesh.run(10_000)
+        const [host] = mesh.whereRuns(id)
+        t.is(mesh.guests().length, 1)
+        t.true(countOf(mesh, id) > before)
+        const machines = mesh.cluster.hosts.flatMap(({ hypervisor }) => [...hypervisor.host.guests.values()])
+        t.is(machines.length, 1, 'no machine waits or is held')
+        t.notThrows(() => checkLeftovers(mesh.cluster.hosts))
+        t.log(`it runs on ${host}`)
+      },
+    )
 
 test('when the last of the memory is lost after the offer, the guest runs on at the source within a second', (t) => {
   const mesh = new Mesh()

@@ -4,6 +4,7 @@ import { GuestCounters } from '../../../simulator/checkers/guest-counters.ts'
 import type { SimHost } from '../../../simulator/host.ts'
 import type { World } from '../../../simulator/world.ts'
 import { Mesh } from '../mesh.ts'
+import { longUnless } from '../../tier.ts'
 
 test('an intent whose source was killed before its mark, and has no record of it, is withdrawn, and the VM can move', (t) => {
   const mesh = new Mesh()
@@ -31,19 +32,22 @@ test('an intent whose source was killed before its mark, and has no record of it
 })
 
 for (const afterMs of [0, 10, 30, 60, 100, 160]) {
-  test(`a cancel ${afterMs} ms after the room was reserved ends the move, one way or the other`, (t) => {
-    const mesh = new Mesh()
-    const id = mesh.running('web', 'bb-2')
-    const job = mesh.move('bb-2', 'web', 'aa-1')
-    mesh.until('room is reserved', () => mesh.job('bb-2', job)?.phase !== 'reserving')
-    mesh.run(afterMs)
-    mesh.ask('bb-2', 'job.cancel', { name: job })
-    mesh.run(20_000)
-    const taken = mesh.job('bb-2', job)?.state === 'done'
-    if (!taken) t.is(mesh.job('bb-2', job)?.state, 'cancelled')
-    t.not(mesh.handOver('aa-1', id)?.state, 'intended')
-    t.deepEqual(mesh.whereRuns(id), [taken ? 'aa-1' : 'bb-2'])
-  })
+  longUnless([0, 60].includes(afterMs))(
+    `a cancel ${afterMs} ms after the room was reserved ends the move, one way or the other`,
+    (t) => {
+      const mesh = new Mesh()
+      const id = mesh.running('web', 'bb-2')
+      const job = mesh.move('bb-2', 'web', 'aa-1')
+      mesh.until('room is reserved', () => mesh.job('bb-2', job)?.phase !== 'reserving')
+      mesh.run(afterMs)
+      mesh.ask('bb-2', 'job.cancel', { name: job })
+      mesh.run(20_000)
+      const taken = mesh.job('bb-2', job)?.state === 'done'
+      if (!taken) t.is(mesh.job('bb-2', job)?.state, 'cancelled')
+      t.not(mesh.handOver('aa-1', id)?.state, 'intended')
+      t.deepEqual(mesh.whereRuns(id), [taken ? 'aa-1' : 'bb-2'])
+    },
+  )
 }
 
 test('disks that come after their move was cancelled are not taken for those of the next', (t) => {
