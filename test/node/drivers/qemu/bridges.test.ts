@@ -123,6 +123,9 @@ test('the traffic of a guest is that of its own cards, as the guest sees it', as
   const row = (name: string, bytesIn: number, bytesOut: number): string =>
     `${name.padStart(6)}: ${bytesIn} 1 0 0 0 0 0 0 ${bytesOut} 1 0 0 0 0 0 0\n`
   const counters = row('tap7', 1, 20) + row('tap70', 5_000, 5_000) + row('tap8', 3, 40)
-  t.deepEqual(await trafficOf({ pid: qemu.pid }, counters), { receivedBytes: 60, sentBytes: 4 })
-  t.deepEqual(await trafficOf({ pid: process.pid }, counters), {})
+  t.deepEqual(await trafficOf({ pid: Number(qemu.pid), startTime: 0 }, counters), {
+    receivedBytes: 60,
+    sentBytes: 4,
+  })
+  t.deepEqual(await trafficOf({ pid: process.pid, startTime: 0 }, counters), {})
 })
