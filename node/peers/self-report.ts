@@ -9,7 +9,7 @@ import type { NodeConfig } from '../config/node-config.ts'
 import { PROBING } from '../drivers/guests.ts'
 
 /** The bound of the record. */
-const ADDRESSES_MAX = 16
+export const ADDRESSES_MAX = 16
 
 export function publishAddresses(
   agreement: Agreement,

@@ -21,12 +21,13 @@ import { caughtUp } from '../raft-handlers.ts'
 import { findInMesh } from '../lookup.ts'
 import type { TokenView } from '../../rpc/views.ts'
 import { newToken } from './viewer-tokens.ts'
+import { ADDRESSES_MAX } from '../../peers/self-report.ts'
 
 /** The part of a peer that issues tokens and admits peers. */
 type Issuer = {
   readonly agreement: Pick<Agreement, 'mesh' | 'proposeMesh'>
   readonly config: Pick<NodeConfig, 'identity'>
-  readonly ports: Pick<Ports, 'clock' | 'dice' | 'joinListener' | 'secrets'>
+  readonly ports: Pick<Ports, 'clock' | 'dice' | 'joinListener' | 'secrets' | 'transport'>
 }
 
 export const JOIN_TOKENS = {
@@ -129,6 +130,8 @@ const admit =
       if (!outcome.ok) return reply(outcome)
       const admission = outcome.value as Admission
       const { peers, sites } = agreement.mesh.state
+      // The log gets a new address of this peer some seconds late, and the new peer may have no other way into the mesh.
+      const own = ports.transport.addresses().slice(0, ADDRESSES_MAX)
       reply(
         ok({
           meshId: admission.mesh,
@@ -138,7 +141,7 @@ const admit =
             id,
             name,
             site: sites[site]?.name ?? site,
-            addresses,
+            addresses: id === ports.transport.self && own.length > 0 ? own : addresses,
           })),
         }),
       )
