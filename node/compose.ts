@@ -117,6 +117,7 @@ export class Node {
       removal: network.removal,
       vms: guests.vms,
       moves: guests.moves,
+      points: guests.points,
       jobs,
       history,
       observation,

@@ -12,7 +12,8 @@ import { integer, list, record } from './shape.ts'
 export type DiskImage = { readonly image: ImageId; readonly bytes: number }
 export type DiskState = readonly DiskImage[]
 
-export const diskState = list(record({ image: imageId, bytes: integer(0, IMAGE_BYTES_MAX) }), DISKS_MAX)
+export const diskImage = record({ image: imageId, bytes: integer(0, IMAGE_BYTES_MAX) })
+export const diskState = list(diskImage, DISKS_MAX)
 
 export const imagesOf = (state: DiskState): ImageId[] => state.map(({ image }) => image)
 

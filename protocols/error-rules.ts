@@ -166,6 +166,13 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
         : `no ${f.what} named ${f.name}${Array.isArray(f.silent) ? `; not heard from: ${f.silent.join(', ')}` : ''}`,
     next: (f) => (Object.hasOwn(f, 'check') ? f.check : listOf(f.what)),
   },
+  NO_POINT: {
+    retry: false,
+    exit: 8,
+    say: (f) =>
+      `${f.vm} has no recovery point ${f.which}${Array.isArray(f.silent) ? `; not heard from: ${f.silent.join(', ')}` : ''}`,
+    next: (f) => `godwit vm points ${f.vm}`,
+  },
   JOB_UNWATCHED: {
     retry: true,
     exit: 5,

@@ -70,6 +70,7 @@ export const REPEATED_JOINS = 21
 export const RENAMED_DEPENDENCIES = 22
 export const STOPS_WHILE_WAITING = 23
 export const PLANS = 24
+export const POINTS = 25
 
 /** docs/PROTOCOLS.md is printed from this table. */
 export const FEATURES: readonly Feature[] = [
@@ -223,6 +224,12 @@ export const FEATURES: readonly Feature[] = [
     name: 'plans',
     gates: 'commands `plan-start`, `plan-step` and `plan-cancel` of a site group',
     until: 'the command carries out a drain or a batch of moves itself, and has to keep running',
+  },
+  {
+    level: POINTS,
+    name: 'recovery points',
+    gates: 'commands `vm-restore` and `site-protect`, field `origin` of `vm-create`, key `protect` of a spec',
+    until: 'snapshots are made, but no VM is restored, copied or protected by a rule',
   },
 ]
 

@@ -303,6 +303,19 @@ export const STEP_TEXT_MAX = 1_200
 /** One answer with jobs crosses a link of 1 Mbit/s well within REQUEST_MS. */
 export const JOB_PAGE_LENGTH_MAX = 96 * 1024
 
+// Recovery points ------------------------------------------------------------------------------------------------
+
+/** Of one VM. They are listed as one tree. */
+export const SNAPSHOTS_MAX = 256
+/** Ancestors that a point names. If all of them are deleted, it is shown without a parent. */
+export const POINT_LINEAGE_MAX = 8
+/** One line of a list. */
+export const POINT_DESCRIPTION_MAX = 200
+/** One answer with points crosses a link of 1 Mbit/s well within REQUEST_MS. */
+export const POINTS_PAGE = 200
+/** Of one VM at one peer: a week of a point every 10 s. A peer that reports more counts as silent. */
+export const POINTS_LISTED_MAX = 65_536
+
 // Journal --------------------------------------------------------------------------------------------------------
 
 /** Entries that wait for the disk; beyond it the oldest are dropped and counted. */

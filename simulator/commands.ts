@@ -170,6 +170,12 @@ export const COMMANDS: Partial<Record<Method, Command>> = {
       return tokens.length === 0 ? undefined : { params: { name: dice.pick(tokens) } }
     },
   },
+  // The scenario `points` types these: the checkers of this one do not expect a guest to go back.
+  'vm.snapshot': { weight: 0, type: about({}) },
+  'vm.snapshot.delete': { weight: 0, type: about({ point: 'snap1' }) },
+  'vm.restore': { weight: 0, type: about({}) },
+  'vm.copy': { weight: 0, type: about({ as: 'copy' }) },
+  'site.protect': { weight: 0, type: always({ changes: { every: '10s' } }) },
   'image.import': { weight: 1, type: always({ name: 'base', path: 'base.raw', format: 'raw' }) },
   'image.pull': { weight: 0.5, type: always({ name: 'base' }) },
   'image.verify': { weight: 0.2, type: always({ name: 'base' }) },

@@ -39,7 +39,11 @@ type Disk = {
 
 type Shelf = {
   readonly vms: Map<VmId, Disk[]>
-  readonly kept: Map<string, { readonly disks: Disk[]; readonly terms: KeptCopyDetails }>
+  readonly kept: Map<
+    string,
+    { readonly disks: Disk[]; readonly terms: KeptCopyDetails; readonly variables: Uint8Array | undefined }
+  >
+  readonly origins: Map<VmId, string | undefined>
   /** UEFI variables, compressed. */
   readonly variables: Map<VmId, Uint8Array>
   /** VMs whose guest has opened the disks, each with what writes the guest's count to them. */
@@ -64,6 +68,7 @@ export class SimDisks implements Disks {
     this.#shelf = found?.shelf ?? {
       vms: new Map(),
       kept: new Map(),
+      origins: new Map(),
       variables: new Map(),
       open: new Map(),
       prepareMs: 0,
@@ -83,12 +88,17 @@ export class SimDisks implements Disks {
     return this.#shelf.vms.get(vm)?.map(({ base }) => base.image)
   }
 
-  prepare(vm: VmId, state: DiskState, done: Done<unknown[]>, variables?: Uint8Array): void {
+  originOf(vm: VmId): string | undefined {
+    return this.has(vm) ? this.#shelf.origins.get(vm) : undefined
+  }
+
+  prepare(vm: VmId, state: DiskState, done: Done<unknown[]>, variables?: Uint8Array, origin?: string): void {
     const adopt = (made: Disk[]): unknown[] => {
       this.#staged.delete(vm)
       // Of two concurrent calls the first one's disks stay.
       const there = this.#shelf.vms.get(vm) ?? []
       const disks = [...there, ...made.slice(there.length)]
+      if (there.length === 0) this.#shelf.origins.set(vm, origin)
       this.#shelf.vms.set(vm, disks)
       if (variables !== undefined) this.#shelf.variables.set(vm, variables)
       return handles(vm, disks)
@@ -166,6 +176,19 @@ export class SimDisks implements Disks {
     if (disks === undefined)
       return this.#fail(done, new GodwitError({ code: 'NOT_FOUND', what: 'disk', name: vm }))
     this.#shelf.open.get(vm)?.()
+    this.#captureAll(disks, done)
+  }
+
+  captureKept(name: string, done: Parameters<Disks['captureKept']>[1]): void {
+    const kept = this.#shelf.kept.get(name)
+    if (kept === undefined)
+      return this.#fail(done, new GodwitError({ code: 'NOT_FOUND', what: 'kept copy', name }))
+    this.#captureAll(kept.disks, (made) =>
+      done(made.ok ? ok({ disks: made.value, variables: kept.variables }) : made),
+    )
+  }
+
+  #captureAll(disks: readonly Disk[], done: Done<CapturedDisk[]>): void {
     const captured: CapturedDisk[] = []
     const hold = this.#stores.chunks.hold()
     const next = (): void => {
@@ -232,8 +255,8 @@ export class SimDisks implements Disks {
       let name = `${vm}.${label}`
       for (let again = 2; kept.has(name); again++) name = `${vm}.${label}.${again}`
       vms.delete(vm)
+      kept.set(name, { disks, terms, variables: this.#shelf.variables.get(vm) })
       this.#shelf.variables.delete(vm)
-      kept.set(name, { disks, terms })
     })
   }
 

@@ -47,6 +47,11 @@ export const KEYSPACE = {
     prefix: 'doubt/',
     what: 'VMs whose grant came with a replaced folder, until their group confirms it',
   },
+  point: { prefix: 'point/', what: 'recovery points that this peer holds, by VM, each with its lifetime' },
+  pointTime: {
+    prefix: 'point-time',
+    what: 'for how long this peer has run with points: their ages are counted by it',
+  },
   pin: { prefix: 'pin/', what: 'images that an operator has pinned on this peer' },
   publication: { prefix: 'publication/', what: 'images published for BitTorrent clients, by info hash' },
   held: { prefix: 'held/', what: 'how much of each image this peer has, as last counted' },

@@ -23,6 +23,7 @@ import {
 import { VM_RECORD, withVmRecord } from '../protocols/vm-record.ts'
 import { key } from './keyspace.ts'
 import type { Op, Store } from './store.ts'
+import { origin } from '../protocols/points.ts'
 
 /** `meta/identity`: owner of this data folder. Written once, by init or join. */
 const identityShape = record({
@@ -81,6 +82,7 @@ const grantShape = record(
     rest: optional(rest),
     /** The guest's first run under this epoch, which the source of its move is told. */
     began: optional(began),
+    origin: optional(origin),
   }),
 )
 export type Grant = Of<typeof grantShape>

@@ -22,6 +22,7 @@ import type { Jobs } from '../jobs/jobs.ts'
 import type { Rpc } from '../rpc/rpc.ts'
 import type { SharedAnswers } from './shared-answers.ts'
 import type { CallOf, RequestName } from '../rpc/operations.ts'
+import type { Points } from '../points/points.ts'
 
 /** Commands that wait for a VM of this host to start or stop. A move of that VM is refused meanwhile. */
 type PowerCommands = Map<VmId, { readonly command: string }>
@@ -45,6 +46,7 @@ export type Context = {
   readonly rpc: Rpc
   readonly vms: Vms
   readonly moves: Moves
+  readonly points: Points
   readonly jobs: Jobs
   readonly history: EventHistory
   readonly observation: Observation

@@ -31,6 +31,11 @@ import { JOIN_TOKENS } from './peers/join-tokens.ts'
 import { OPERATORS } from './peers/operators.ts'
 import { SITE_REMOVAL } from './peers/remove-site.ts'
 import { VIEWER_TOKENS } from './peers/viewer-tokens.ts'
+import { POINT_CATALOG } from './points/catalog.ts'
+import { COPY } from './points/copy.ts'
+import { RESTORE } from './points/restore.ts'
+import { SITE_RULE } from './points/site-rule.ts'
+import { SNAPSHOTS } from './points/snapshots.ts'
 import { RAFT } from './raft-handlers.ts'
 import { ROUND_TRIPS } from './round-trips.ts'
 import { LINKS } from './show-links.ts'
@@ -81,6 +86,11 @@ export const HANDLERS: Required<Handlers> = {
   ...OPERATORS,
   ...SITE_REMOVAL,
   ...VIEWER_TOKENS,
+  ...POINT_CATALOG,
+  ...COPY,
+  ...RESTORE,
+  ...SITE_RULE,
+  ...SNAPSHOTS,
   ...RAFT,
   ...ROUND_TRIPS,
   ...LINKS,

@@ -20,6 +20,9 @@ import { VM_ACCESS_COMMANDS } from './commands/vm-access.ts'
 import { VM_MACHINE_COMMANDS } from './commands/vm-machine.ts'
 import { VM_POWER_COMMANDS } from './commands/vm-power.ts'
 import { OPERATOR_COMMANDS } from './commands/operator.ts'
+import { PROTECT_COMMANDS } from './commands/vm-protect.ts'
+import { VM_RESTORE_COMMANDS } from './commands/vm-restore.ts'
+import { VM_SNAPSHOT_COMMANDS } from './commands/vm-snapshot.ts'
 
 const ROWS: readonly Command[] = [
   INIT,
@@ -38,6 +41,9 @@ const ROWS: readonly Command[] = [
   ...VM_POWER_COMMANDS,
   ...VM_MACHINE_COMMANDS,
   ...VM_ACCESS_COMMANDS,
+  ...VM_SNAPSHOT_COMMANDS,
+  ...PROTECT_COMMANDS,
+  ...VM_RESTORE_COMMANDS,
   ...IMAGE_COMMANDS,
   ...IMAGE_PIN_COMMANDS,
   ...JOB_COMMANDS,
@@ -66,6 +72,7 @@ export const NOUNS: Readonly<Record<string, string>> = {
   raft: 'Manage the Raft groups of the mesh and its sites',
   'raft snapshot': 'Back up and restore a Raft group',
   vm: 'Manage virtual machines',
+  'vm snapshot': 'Save the state of a VM under a name, and go back to it',
   image: 'Manage disk images',
   job: 'Follow and cancel long tasks',
   alert: 'Check that alerts arrive',

@@ -146,4 +146,7 @@ const DONE: Readonly<Record<JobView['kind'], string>> = {
   'image-verify': 'verified',
   'image-pull': 'pulled',
   'image-publish': 'published',
+  snapshot: 'made a snapshot of',
+  restore: 'restored',
+  copy: 'copied',
 }

@@ -5,15 +5,19 @@
 import type { DiskImage, DiskState } from '../../protocols/disk-state.ts'
 import type { ImageId, VmId } from '../../protocols/ids.ts'
 import type { Done } from '../../protocols/outcome.ts'
+import type { Point } from '../../protocols/points.ts'
 
 export type Disks<Handle = unknown> = {
   /**
    * Creates the disks of a VM, each from its image and grown to `bytes`. Disks that exist keep their data, and those that the state has
    * after them are added (node/vm/disk-state.ts). CHUNK_MISSING when the chunk store lacks a part of an image.
    *
-   * `variables`: the UEFI variables of that state, as `variables` returned them on the VM's earlier host.
+   * `variables`: the UEFI variables of that state, as `variables` returned them on the VM's earlier host. `origin`: what
+   * `originOf` returns for new disks; they get it and their variables in one step.
    */
-  prepare(vm: VmId, state: DiskState, done: Done<Handle[]>, variables?: Uint8Array): void
+  prepare(vm: VmId, state: DiskState, done: Done<Handle[]>, variables?: Uint8Array, origin?: string): void
+  /** The id of the restore for which the VM's disks were made (protocols/points.ts). */
+  originOf(vm: VmId): string | undefined
   /**
    * Makes disks ready for a later `prepare` with the same images, which then takes no longer for large ones. Another call
    * brings them to newer images, and writes only the difference. A restart of this peer deletes them. After a failure there are
@@ -36,6 +40,8 @@ export type Disks<Handle = unknown> = {
   archive(vm: VmId, label: string, details: KeptCopyDetails, done: Done<void>): void
   /** The oldest first. */
   keptCopies(): KeptCopy[]
+  /** Stores the disks of a kept copy as images, synced, and reads its UEFI variables. */
+  captureKept(name: string, done: Done<{ disks: DiskState; variables: Uint8Array | undefined }>): void
   /** Bytes that `dropKeptCopy` would free. */
   keptCopyBytes(name: string, done: Done<number>): void
   /** Deletes a kept copy. Done at once when it does not exist. */
@@ -56,6 +62,8 @@ export type KeptCopyDetails = {
   readonly atMs: number
   /** The state of the disks; empty when they were never captured. */
   readonly content: DiskState
+  /** The recovery point that the disks are to become. */
+  readonly point?: Pick<Point, 'epoch' | 'id' | 'name' | 'spec'> | undefined
 }
 
 export type KeptCopy = KeptCopyDetails & {

@@ -124,6 +124,8 @@ function routedDisks(drivers: Drivers): Disks {
     unstage: (vm, done) => inOrder(all, (each, next) => each.unstage(vm, next), ended(done)),
     keptCopies: () => all.flatMap((each) => each.keptCopies()).toSorted((a, b) => a.atMs - b.atMs),
     keptCopyBytes: (name, done) => keeping(name).keptCopyBytes(name, done),
+    captureKept: (name, done) => keeping(name).captureKept(name, done),
+    originOf: (vm) => of(vm).originOf(vm),
     dropKeptCopy: (name, done) => keeping(name).dropKeptCopy(name, done),
     prepare: (vm, ...rest) => of(vm).prepare(vm, ...rest),
     stage: (vm, ...rest) => of(vm).stage(vm, ...rest),

@@ -120,6 +120,30 @@ export const EVENTS = {
   'vm-paused': row<Vm & Why>('info', 'paused', 'vm', ({ name, why }) => `${name} is paused: ${why}`),
   'vm-held': row<Vm>('info', 'held', 'vm', ({ name }) => `${name} waits for the outcome of its move`),
   'vm-resumed': row<Vm>('info', 'resumed', 'vm', ({ name }) => `${name} goes on`),
+  'vm-restored': row<Vm & { point: string; job: string }>(
+    'info',
+    'restored',
+    'vm',
+    ({ name, point }) => `${name} goes back to ${point}`,
+  ),
+  'protection-paused': row<Vm & Why>(
+    'warn',
+    'protection',
+    'vm',
+    ({ name, why }) => `no recovery points of ${name} are made: ${why}`,
+  ),
+  'protection-resumed': row<Vm>(
+    'info',
+    'protection',
+    'vm',
+    ({ name }) => `recovery points of ${name} are made again`,
+  ),
+  'disks-not-stored': row<Why & { vm: string; copy: string }>(
+    'warn',
+    'protection',
+    'vm',
+    ({ copy, why }) => `the disks that a restore has replaced stay as kept copy ${copy}: ${why}`,
+  ),
   'vm-failed': row<Vm & Why>('warn', 'failed', 'vm', ({ name, why }) => `${name} failed: ${why}`),
   'vm-found': row<Vm & { state: string; epoch: string }>(
     'debug',

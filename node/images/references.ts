@@ -4,6 +4,7 @@
  *   vm      a VM that this host holds a grant for: its disks are based on the image
  *   move    a move in progress, to or from this host: base images, captured disks, and disks that were promised
  *   kept    a kept copy of a VM that has moved away: what its driver needs, and the state of its disks
+ *   point   a recovery point that this peer holds
  *   pin     an operator has pinned the image
  *   use     a job reads or downloads the image, or it is published
  *
@@ -30,7 +31,7 @@ export type RetentionFacts = {
 
 /** `name`: of the VM, or its id where this host has no name for it. */
 export type Owner =
-  | { readonly kind: 'vm' | 'move' | 'kept'; readonly name: string }
+  | { readonly kind: 'vm' | 'move' | 'kept' | 'point'; readonly name: string }
   | { readonly kind: 'pin' | 'use'; readonly name?: undefined }
 
 /** `images`: undefined while the owner does not know them yet, and may need any. */
@@ -59,7 +60,14 @@ export const keptReference = (copy: KeptCopy): Reference => ({
   images: imagesOfCopy(copy),
 })
 
-const WORDS = { vm: 'vm', move: 'move of', kept: 'kept copy of', pin: 'pin', use: 'in use' } as const
+const WORDS = {
+  vm: 'vm',
+  move: 'move of',
+  kept: 'kept copy of',
+  point: 'recovery point of',
+  pin: 'pin',
+  use: 'in use',
+} as const
 
 /** For operators. */
 export const describeOwner = ({ kind, name }: Owner): string =>

@@ -6,7 +6,7 @@ import { MOVES_ACROSS_RECOVERIES } from '../../protocols/features.ts'
 import type { PeerId, VmId } from '../../protocols/ids.ts'
 import { moveOfAttempt } from '../../migration/move/attempt.ts'
 import { isForDestination } from '../../migration/move/destination.ts'
-import { NOT_BEGUN, UNMARKED } from '../../migration/move/source.ts'
+import { isPreparing, NOT_BEGUN, UNMARKED } from '../../migration/move/source.ts'
 import { message as moveMessage, type Message, PROTOCOL } from '../../protocols/move/messages.ts'
 import { SingleFlight } from '../base/single-flight.ts'
 import { Tasks } from '../base/tasks.ts'
@@ -112,6 +112,13 @@ export class Moves {
     if (active !== undefined) return active.source.m
     const promised = this.#deps.vms.promisedTo(vm)
     return promised !== undefined && this.outcomeOf(vm, promised) === undefined ? promised : undefined
+  }
+
+  /** Whether a move of the VM has gone beyond sending its disks in rounds. */
+  isHandingOver(vm: VmId): boolean {
+    const m = this.activeMove(vm)
+    const source = m === undefined ? undefined : this.#outbound.get(m)?.source
+    return m !== undefined && (source === undefined || !isPreparing(source))
   }
 
   /** Holds move `m` back for a command, as `Outbound.admit` does. */

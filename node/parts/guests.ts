@@ -33,6 +33,8 @@ import { isUnheard } from '../state/recovery.ts'
 import { deletedUnder, type SiteVm } from '../state/site.ts'
 import type { Images } from './images.ts'
 import type { NodeConfig } from '../config/node-config.ts'
+import { contentOf } from '../../protocols/points.ts'
+import { Points } from '../points/points.ts'
 
 type Dependencies = {
   readonly agreement: Agreement
@@ -54,6 +56,7 @@ export class Guests {
   readonly unconfirmedGrants: UnconfirmedGrants
   readonly vms: Vms
   readonly moves: Moves
+  readonly points: Points
   readonly presentation: GrantPresentation
   readonly #userData: UserDataDependencies
   readonly #identity: Identity
@@ -89,6 +92,13 @@ export class Guests {
       caughtUp: (group, done) => caughtUp({ agreement, rpc, ports }, group, done),
     })
     const { unconfirmedGrants, vms } = this
+    this.points = new Points({
+      ...ports,
+      agreement,
+      vms,
+      use: (image) => images.retention.use(image),
+      discard: (unused) => images.retention.discard(unused),
+    })
     this.presentation = new GrantPresentation({ self, site, agreement, vms, unconfirmedGrants })
     this.#userData = { self, agreement, clock, userData, vms }
   }
@@ -97,23 +107,30 @@ export class Guests {
   start(done: () => void): void {
     this.vms.start(() => {
       this.#resumeMoves()
+      this.points.start()
       deleteUnusedUserData(this.#userData)
     }, done)
   }
 
   stop(): void {
     this.#tasks.stop()
+    this.points.stop()
     this.moves.stop()
     this.vms.stop()
   }
 
-  /** The images that the VMs of this host, and their moves, need. */
+  /** The images that the VMs of this host, their moves and its recovery points need. */
   references(): Reference[] {
     const { disks } = this.#ports.drivers
     return [
-      ...this.vms.grants().map(({ vm, name, disks: state }): Reference => {
-        return { kind: 'vm', name, images: [...imagesOf(state), ...disks.neededImages(vm)] }
+      ...this.vms.grants().map(({ vm, name, disks: state, origin }): Reference => {
+        return {
+          kind: 'vm',
+          name,
+          images: [...imagesOf(contentOf(state, origin)), ...disks.neededImages(vm)],
+        }
       }),
+      ...this.points.holdings.references(),
       ...this.moves.images().map((move): Reference => ({ kind: 'move', ...move })),
       ...this.vms
         .promises()
@@ -169,6 +186,8 @@ export class Guests {
       whyUnconfirmed: (vm) => this.unconfirmedGrants.whyUnconfirmed(vm),
       unproven: (group, epoch) => this.unconfirmedGrants.whyUnproven(group, epoch),
       isMoving: (vm) => this.moves.controlsGuest(vm),
+      isHandedOver: (vm) => this.moves.isHandingOver(vm),
+      prepareOrigin: (grant, origin, done) => this.points.capturer.prepare(grant, origin, done),
       isAwaited: (vm, attempt) => this.moves.isAwaited(vm, attempt),
       proposeStopped: (vm) =>
         this.#proposals.run(`stopped ${vm}`, (done) =>

@@ -41,7 +41,8 @@ const NEEDS: readonly Need[] = [
  */
 export function whyUnable(spec: string, has: Abilities | undefined): Words | undefined {
   if (has === undefined) {
-    const [key] = keysOfNewer({ spec })
+    // A site takes `protect` only once all of its hosts know it.
+    const key = keysOfNewer({ spec }).find((each) => each !== 'protect')
     return key === undefined ? undefined : { say: 'not-announced', key }
   }
   const parsed = specOf({ spec })

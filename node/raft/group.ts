@@ -228,7 +228,11 @@ export class Group<State, Command> {
   /** Refuses a command that some member is too old to read (protocols/features.ts). */
   featureOff(asked: Asked): Failure | undefined {
     if (this.level >= this.known || asked.kind !== 'do') return undefined
-    const needed = levelOf(this.#machine.command, asked.command)
+    return this.lacks(levelOf(this.#machine.command, asked.command))
+  }
+
+  /** Why the group cannot use a feature. Only its leader knows which members lack it. */
+  lacks(needed: number): Failure | undefined {
     if (needed <= this.level) return undefined
     const lacks = lacking(this.status(), needed).map(peerOf)
     return { code: 'FEATURE_OFF', feature: featureName(needed), group: this.name, lacking: lacks }

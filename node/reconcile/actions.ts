@@ -22,9 +22,12 @@ import type { Operation } from './plan.ts'
 import type { Steps } from './steps.ts'
 import type { Dependencies } from './wanted-state.ts'
 import { inOrder } from '../base/tasks.ts'
+import { newUlid } from '../../protocols/ids.ts'
+import { contentOf } from '../../protocols/points.ts'
 
 export type ActionPorts = {
   readonly clock: Clock
+  readonly dice: () => number
   readonly deps: Dependencies
   readonly guests: Guests
   readonly disks: Disks
@@ -62,8 +65,7 @@ export const ACTIONS: { readonly [K in Exclude<Operation['kind'], 'none'>]: Acti
 
   'archive-stale-disks': archiveStaleDisks,
 
-  prepare: ({ vm, grant }, { disks }, done) =>
-    disks.prepare(vm, sourcesOf(grant), (outcome) => done(outcome.ok ? ok(undefined) : outcome)),
+  prepare: prepareDisks,
 
   start,
 
@@ -167,7 +169,12 @@ export function guestBegan(
 }
 
 function fetchImages({ vm, grant }: LocalVm, { deps, steps }: ActionPorts, done: Done<void>): void {
-  steps.run(vm, 'images.fetch', (own, progressed) => deps.fetch(grant?.disks ?? [], own, progressed), done)
+  steps.run(
+    vm,
+    'images.fetch',
+    (own, progressed) => deps.fetch(contentOf(grant?.disks ?? [], grant?.origin), own, progressed),
+    done,
+  )
 }
 
 /** The record goes last: after a crash the rest is deleted. */
@@ -189,9 +196,28 @@ function clear(local: LocalVm, { disks, grants, guests, userData }: ActionPorts,
 }
 
 /** Keeps stale disks as a copy, because their data may exist nowhere else. The VM gets new ones. */
-function archiveStaleDisks({ vm, grant }: LocalVm, { clock, disks }: ActionPorts, done: Done<void>): void {
-  const terms = { atMs: clock.wallMs(), content: [] }
+function archiveStaleDisks(
+  { vm, grant }: LocalVm,
+  { clock, dice, disks }: ActionPorts,
+  done: Done<void>,
+): void {
+  const [atMs, replaced] = [clock.wallMs(), grant?.origin?.replaced]
+  const point = grant && replaced && { ...replaced, id: newUlid(atMs, dice), name: grant.name }
+  const terms = { atMs, content: [], ...(point && { point }) }
   disks.archive(vm, `before-${printEpoch(grant?.epoch ?? NO_EPOCH)}`, terms, done)
+}
+
+function prepareDisks({ vm, grant }: LocalVm, { deps, disks, steps }: ActionPorts, done: Done<void>): void {
+  const made: Done<unknown> = (outcome) => done(outcome.ok ? ok(undefined) : outcome)
+  const origin = grant?.origin
+  if (grant === undefined || origin === undefined || disks.has(vm))
+    return disks.prepare(vm, sourcesOf(grant), made)
+  steps.run<Uint8Array | undefined>(
+    vm,
+    'origin.prepare',
+    (own) => deps.prepareOrigin(grant, origin, own),
+    (read) => (read.ok ? disks.prepare(vm, sourcesOf(grant), made, read.value, origin.id) : done(read)),
+  )
 }
 
 /** Makes the disks that the grant names, unless they are here: those of a VM that was never started, or has stale ones. */
@@ -199,7 +225,7 @@ export function makeDisks(local: LocalVm, ports: ActionPorts, match: DiskMatch, 
   if (match === 'current') return done(ok(undefined))
   const prepare: Done<void> = (outcome) => (outcome.ok ? ACTIONS.prepare(local, ports, done) : done(outcome))
   fetchImages(local, ports, (outcome) => {
-    if (!outcome.ok || match !== 'stale') return prepare(outcome)
+    if (!outcome.ok || (match !== 'stale' && match !== 'replaced')) return prepare(outcome)
     archiveStaleDisks(local, ports, prepare)
   })
 }

@@ -28,6 +28,8 @@ export type LocalVm = {
   hasImages: boolean
   /** The operation in progress. */
   operation: Operation['kind'] | undefined
+  /** Its disks are read for a recovery point while it is off. No operation begins meanwhile. */
+  isRead: boolean
   failures: number
   failure: Failure | undefined
   retryAtMs: number
@@ -86,6 +88,7 @@ export const newLocalVm = (vm: VmId): LocalVm => ({
   incoming: undefined,
   hasImages: false,
   operation: undefined,
+  isRead: false,
   ...NO_FAILURES,
   hasPoweredOff: false,
   broughtAs: undefined,

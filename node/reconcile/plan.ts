@@ -25,6 +25,8 @@ export type Wanted = {
   readonly whyUnconfirmed?: string | undefined
   /** A move that was cancelled has made what is here, and this host has no grant. */
   readonly abandoned?: boolean
+  /** Its disks are to be made from a recovery point. */
+  readonly hasOrigin?: boolean
   /** Stop the guest without a shutdown. */
   readonly kill: boolean
   /** Why a start has to wait: for a VM it depends on, for an operator, or after a failure. */
@@ -108,11 +110,16 @@ const RULES: readonly Rule[] = [
     why: 'it is to stop at once',
   },
   { when: (w, a) => w.wanted === 'stopped' && isAlive(a), does: 'power-off', why: 'it is wanted stopped' },
-  { when: (w) => w.wanted === 'stopped', does: 'none', why: '' },
+  // The disks of a stopped VM are made at its next start. Those of a restore are made at once, which records both states as points.
+  {
+    when: (w, a) => w.wanted === 'stopped' && (w.hasOrigin !== true || a.disks === 'current'),
+    does: 'none',
+    why: '',
+  },
 
   { when: (_, a) => isAlive(a), does: 'none', why: '' },
   { when: (w) => w.whyUnconfirmed !== undefined, does: 'none', why: (w) => w.whyUnconfirmed },
-  { when: (w) => w.wait !== undefined, does: 'none', why: (w) => w.wait },
+  { when: (w) => w.wait !== undefined && w.wanted === 'running', does: 'none', why: (w) => w.wait },
   {
     when: (_, a) => a.disks !== 'current' && !a.images,
     does: 'fetch',
@@ -122,6 +129,11 @@ const RULES: readonly Rule[] = [
     when: (_, a) => a.disks === 'stale',
     does: 'archive-stale-disks',
     why: 'its disks are older than its last move',
+  },
+  {
+    when: (_, a) => a.disks === 'replaced',
+    does: 'archive-stale-disks',
+    why: 'it goes back to a recovery point',
   },
   { when: (_, a) => a.disks === 'missing', does: 'prepare', why: 'it has no disks here yet' },
   { when: (_, a) => a.disks === 'incomplete', does: 'prepare', why: 'a disk was added to it' },

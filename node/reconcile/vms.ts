@@ -13,7 +13,8 @@
 import type { Clock } from '../../protocols/clock.ts'
 import { compareEpochs, type Epoch } from '../../protocols/epoch.ts'
 import type { VmId } from '../../protocols/ids.ts'
-import type { Outcome } from '../../protocols/outcome.ts'
+import { type Done, failed, ok, type Outcome } from '../../protocols/outcome.ts'
+import type { DiskState } from '../../protocols/disk-state.ts'
 import type { Events } from '../events/event-log.ts'
 import type { Grant, HolderPromise } from '../../storage/records.ts'
 import type { Store } from '../../storage/store.ts'
@@ -45,6 +46,7 @@ import { Tasks } from '../base/tasks.ts'
 
 type Ports = {
   readonly clock: Clock
+  readonly dice: () => number
   readonly store: Store
   readonly drivers: Drivers
   readonly userData: UserDataFiles
@@ -219,6 +221,52 @@ export class Vms {
     return this.#vms.get(vm)?.machine?.state === 'running'
   }
 
+  /** Whether a guest of the VM exists here, or may. */
+  hasGuest(vm: VmId): boolean {
+    const local = this.#vms.get(vm)
+    return local?.machine !== undefined || local?.operation === 'start'
+  }
+
+  /** Whether the VM has the disks of its grant, and its guest runs under that grant if it is wanted. */
+  isAsGranted(vm: VmId): boolean {
+    const local = this.#vms.get(vm)
+    if (local?.grant === undefined || local.operation !== undefined) return false
+    if (this.#compareDisks(local) !== 'current') return false
+    const { grant, machine } = local
+    return machine === undefined
+      ? grant.wanted === 'stopped' || local.hasPoweredOff
+      : compareEpochs(machine.epoch, grant.epoch) === 0
+  }
+
+  /** Stores the disks for a recovery point. BUSY while they, or the guest, are about to change. A guest that is off starts afterwards. */
+  capture(vm: VmId, done: Done<{ disks: DiskState; guest: 'off' | 'running' }>): void {
+    const local = this.#local(vm)
+    const { machine, grant } = local
+    const isLeaving =
+      this.#deps.isHandedOver(vm) || promisedTo(local) !== undefined || machine?.state === 'held'
+    const { kind, why } = this.#plan(local)
+    const planned = kind === 'none' || local.failure !== undefined ? undefined : why
+    const busy = this.#deps.blocked() ?? this.#busyWith(local) ?? (isLeaving ? 'its move' : planned)
+    if (busy !== undefined) return done(failed({ code: 'BUSY', vm: grant?.name ?? vm, by: busy }))
+    local.isRead = machine === undefined
+    this.moving.captureRunning(vm, (outcome) => {
+      local.isRead = false
+      // A guest that was ended meanwhile has taken its disks away.
+      const isGone =
+        !outcome.ok &&
+        machine !== undefined &&
+        (local.machine?.pid !== machine.pid || local.operation !== undefined)
+      if (isGone) done(failed({ code: 'BUSY', vm: grant?.name ?? vm, by: 'the end of its guest' }))
+      else
+        done(
+          outcome.ok
+            ? ok({ disks: outcome.value, guest: machine === undefined ? 'off' : 'running' })
+            : outcome,
+        )
+      this.#advance(local)
+    })
+  }
+
   /** Whether this host has given up an epoch of the VM for good. */
   hasGivenUp(vm: VmId, epoch: Epoch): boolean {
     const local = this.#vms.get(vm)
@@ -299,6 +347,7 @@ export class Vms {
   #plan(local: LocalVm): Operation {
     const unknown = this.#search.whyUnknown(local.vm)
     if (unknown !== undefined) return { kind: 'none', why: unknown }
+    if (local.isRead) return { kind: 'none', why: 'its disks are being stored as a recovery point' }
     const wanted = wantedOf(local, this.#deps, this.#ports.clock.nowMs())
     const { machine, hasImages: images } = local
     return plan(wanted, { machine, disks: this.#compareDisks(local), images })
@@ -317,8 +366,11 @@ export class Vms {
     const madeFrom = this.#ports.disks.madeFrom(vm)
     if (madeFrom === undefined) return 'missing'
     if (grant === undefined || this.#isBehind(local)) return 'current'
-    const match = compareDisks(madeFrom, grant.disks)
-    return match === 'stale' && this.#deps.unproven('site', grant.epoch) !== undefined ? 'current' : match
+    const isReplaced = grant.origin !== undefined && grant.origin.id !== this.#ports.disks.originOf(vm)
+    const match = isReplaced ? 'replaced' : compareDisks(madeFrom, grant.disks)
+    return (match === 'stale' || isReplaced) && this.#deps.unproven('site', grant.epoch) !== undefined
+      ? 'current'
+      : match
   }
 
   #updateGrant(record: SiteVm): void {
@@ -352,21 +404,22 @@ export class Vms {
     const isBusy = this.#grants.isWriting(local.vm) || this.power.isHostEnding
     if (!this.#isStarted || this.#tasks.isStopped || isBusy || this.#deps.blocked() !== undefined) return
     if (local.operation === 'power-off') return this.#killIfPlanned(local)
-    if (local.operation === 'fetch' && local.grant?.wanted === 'stopped') return this.#steps.cancel(local.vm)
+    if (local.operation === 'fetch' && needsNoImages(local)) return this.#steps.cancel(local.vm)
     if (local.operation !== undefined) return
     const nowMs = this.#ports.clock.nowMs()
     local.waitingSinceMs = waitingSince(local, this.#deps, nowMs)
     const { kind, why } = this.#plan(local)
     if (kind === 'none' || nowMs < local.retryAtMs) return
     local.operation = kind
+    const origin = local.grant?.origin?.id
     if (kind !== 'fetch')
       this.#ports.events.record('vm-operation', { ...named(local), operation: publicName(kind), why })
     this.#deps.changed()
     ACTIONS[kind](local, this.#actionPorts, (outcome) => {
       local.operation = undefined
-      if (outcome.ok) Object.assign(local, NO_FAILURES)
-      else if (kind !== 'fetch' || local.grant?.wanted !== 'stopped')
-        noteFailure(local, outcome.failure, this.#ports)
+      // What has failed before a restore says nothing about the VM after it.
+      if (outcome.ok || origin !== local.grant?.origin?.id) Object.assign(local, NO_FAILURES)
+      else if (kind !== 'fetch' || !needsNoImages(local)) noteFailure(local, outcome.failure, this.#ports)
       if (outcome.ok && kind === 'start') this.#ports.events.record('vm-started', { ...named(local), why })
       this.#deps.changed()
       if (outcome.ok) this.#advance(local)
@@ -413,3 +466,6 @@ export class Vms {
     this.reconcile()
   }
 }
+
+const needsNoImages = ({ grant }: LocalVm): boolean =>
+  grant?.wanted === 'stopped' && grant.origin === undefined

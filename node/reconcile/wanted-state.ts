@@ -15,6 +15,7 @@ import { specOf } from '../vm/stored-spec.ts'
 import { hasGivenUp, type LocalVm, promisedTo } from './local-vm.ts'
 import type { Wanted } from './plan.ts'
 import { isSameRecord, newGrant } from '../vm/record.ts'
+import type { Origin } from '../../protocols/points.ts'
 
 /** What reconciliation needs of the rest of the peer (node/parts/guests.ts). */
 export type Dependencies = {
@@ -45,6 +46,10 @@ export type Dependencies = {
   /** The first of these VMs that is not seen running. */
   unmetDependency(names: readonly string[]): string | undefined
   fetch(images: DiskState, done: Done<void>, progressed: () => void): { cancel(): void } | void
+  /** Before disks are made from a recovery point. `done` with their UEFI variables. */
+  prepareOrigin(grant: Grant, origin: Origin, done: Done<Uint8Array | undefined>): void
+  /** Whether a move needs the guest and its disks for itself. */
+  isHandedOver(vm: VmId): boolean
   /** The guest has shut itself down, and stays off. Called until that is committed, like `proposeGone`. */
   proposeStopped(vm: VmId): void
   /** A deleted VM has no guest, disks or grant any more. */
@@ -98,6 +103,7 @@ export function wantedOf(local: LocalVm, deps: Dependencies, nowMs: number): Wan
     whyUnconfirmed: deps.whyUnconfirmed(local.vm),
     abandoned:
       local.grant === undefined && local.arrival !== undefined && deps.isAbandoned(local.vm, local.arrival.m),
+    hasOrigin: local.grant?.origin !== undefined,
     kill: record?.kill ?? false,
     wait: waitOf(local, deps, nowMs),
   }

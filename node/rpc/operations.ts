@@ -12,6 +12,7 @@ import { IMAGES } from './operations/images.ts'
 import { JOBS } from './operations/jobs.ts'
 import { MESH } from './operations/mesh.ts'
 import { OPERATORS } from './operations/operators.ts'
+import { POINTS } from './operations/points.ts'
 import type { Operation } from './operations/row.ts'
 import { VM_ACCESS } from './operations/vm-access.ts'
 import { VM_MACHINE } from './operations/vm-machine.ts'
@@ -28,6 +29,7 @@ const rows = {
   ...VM_POWER,
   ...VM_MACHINE,
   ...VM_ACCESS,
+  ...POINTS,
   ...IMAGES,
   ...JOBS,
   ...GROUPS,

@@ -395,6 +395,9 @@ export const jobView = z.object({
     'image-verify',
     'image-pull',
     'image-publish',
+    'snapshot',
+    'restore',
+    'copy',
   ]),
   subject: z.string().describe('name of the VM, image or drained peer'),
   peer: z

@@ -10,6 +10,7 @@ import {
   IMAGE_VERSIONS,
   MOVES_ACROSS_RECOVERIES,
   PLANS,
+  POINTS,
 } from '../../protocols/features.ts'
 import { imageId, name, peerId, siteId, ulid, vmId } from '../../protocols/ids.ts'
 import {
@@ -41,8 +42,9 @@ import { withVmRecord } from '../../protocols/vm-record.ts'
 import { named } from './move-offers.ts'
 import { planShape } from './plans.ts'
 import { generation, recovery } from './recovery.ts'
-import { disks, specText as spec, wanted } from './vm-spec.ts'
+import { disks, protectionText, specText as spec, wanted } from './vm-spec.ts'
 import { derived } from './mesh-index.ts'
+import { origin } from '../../protocols/points.ts'
 
 /** A time by the group's agreed clock (protocols/raft/envelope.ts). */
 export const agreedMs = integer(0, 2 ** 52)
@@ -107,6 +109,7 @@ const vmShape = record(
     wantedMs: since(MOVES_ACROSS_RECOVERIES, optional(agreedMs)),
     /** The newest move whose earlier home has reported the state that was asked there. */
     settled: since(MOVES_ACROSS_RECOVERIES, optional(ulid)),
+    origin: since(POINTS, optional(origin)),
   }),
 )
 export const reservationFields = { m: ulid, vm: vmId, name, spec, host: peerId, epoch }
@@ -139,6 +142,8 @@ const stateShape = record({
   copies: optional(list(peerId, COPIES)),
   /** Drains and batches of moves, by the id of their job. */
   plans: since(PLANS, optional(dictionary(planShape, PLAN_STEPS_KEPT))),
+  /** The rule for VMs whose spec has none. */
+  protect: since(POINTS, optional(protectionText)),
 })
 
 export type SiteVm = Of<typeof vmShape>

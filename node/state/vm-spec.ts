@@ -3,6 +3,7 @@ import { diskState } from '../../protocols/disk-state.ts'
 import { GodwitError } from '../../protocols/errors.ts'
 import { DISKS_MAX, SPEC_BYTES_MAX } from '../../protocols/limits.ts'
 import {
+  matching,
   dictionary,
   integer,
   list,
@@ -57,3 +58,6 @@ export const specText: Shape<string> = (value, at) => {
 export const wanted = VM_RECORD.wanted
 
 export const disks = diskState
+
+/** JSON of a rule (node/vm/spec-protection.ts). No state machine looks into it, so it may get new keys. */
+export const protectionText: Shape<string> = matching(/^\{.{0,4094}\}$/, 'a rule of protection')

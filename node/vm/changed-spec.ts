@@ -22,6 +22,7 @@ const AT_ONCE: ReadonlySet<string> = new Set([
   'labels',
   'policy',
   'failover',
+  'protect',
 ])
 
 /** Fails with USAGE, which names the key. */
@@ -75,7 +76,16 @@ export function asRunning(present: VmSpec, started: VmSpec): VmSpec {
   return Object.fromEntries([...others, ...Object.entries(started).filter(isHardware)]) as VmSpec
 }
 
-function merge(target: unknown, patch: unknown): unknown {
+/** The spec of a VM that goes back to an earlier one: the disks and hardware of that time, and the present values of all other keys. */
+export function restoredSpec(present: VmSpec, earlier: VmSpec): VmSpec {
+  const kept = Object.entries(present).filter(([key]) => AT_ONCE.has(key))
+  return Object.fromEntries([
+    ...Object.entries(earlier).filter(([key]) => !AT_ONCE.has(key)),
+    ...kept,
+  ]) as VmSpec
+}
+
+export function merge(target: unknown, patch: unknown): unknown {
   if (!isMap(patch)) return patch
   const result = new Map(Object.entries(isMap(target) ? target : {}))
   for (const [key, value] of Object.entries(patch)) {

@@ -7,8 +7,9 @@ import type { VmSpec } from './spec.ts'
  *   missing      the host has no disks of the VM
  *   incomplete   each of its disks is as the state has it, and the state has more. They stay, and the others are added
  *   stale        a disk was made from another image, or the state lacks it. All disks are of one moment, so none of them stays
+ *   replaced     a restore has given the VM other disks, perhaps from the same images
  */
-export type DiskMatch = 'current' | 'missing' | 'incomplete' | 'stale'
+export type DiskMatch = 'current' | 'missing' | 'incomplete' | 'stale' | 'replaced'
 
 /** @param madeFrom The image that each disk on the host was made from. */
 export function compareDisks(madeFrom: readonly ImageId[] | undefined, state: DiskState): DiskMatch {

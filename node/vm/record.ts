@@ -5,7 +5,7 @@ import { recordOf, type VmRecord } from '../../protocols/vm-record.ts'
 import type { Grant } from '../../storage/records.ts'
 
 /** A VM as a log gives it to a host. */
-type Placed = VmRecord & Pick<Grant, 'disks' | 'epoch'> & { readonly deleting?: boolean }
+type Placed = VmRecord & Pick<Grant, 'disks' | 'epoch' | 'origin'> & { readonly deleting?: boolean }
 
 export const newGrant = (vm: VmId, placed: Placed): Grant => ({
   ...recordOf(placed),
@@ -15,6 +15,7 @@ export const newGrant = (vm: VmId, placed: Placed): Grant => ({
   disks: placed.disks,
   deleting: placed.deleting ?? false,
   boot: '',
+  ...(placed.origin && { origin: placed.origin }),
 })
 
 export const isSameRecord = (a: VmRecord, b: VmRecord): boolean => isDeepStrictEqual(recordOf(a), recordOf(b))

@@ -4,8 +4,8 @@
  * To add a key:
  *   1. Add a row to spec-options.ts, if its value is a choice, a number, a text or a switch. `vm create` and `vm set` get a flag for it.
  *   2. Apply it: keys that change the guest's hardware in node/drivers/qemu/command-line.ts. Then run `npm run docs`.
- * Logs, offers and grants carry the spec as one text, so the key reaches every host and site, and needs no feature level. A host of an
- * older version refuses a VM that has it (stored-spec.ts).
+ * Logs, offers and grants carry the spec as one text, so the key reaches every host and site. A host of an older version does not
+ * start a VM that has it (stored-spec.ts), so a site takes it only from a feature level on (spec-levels.ts).
  *
  * A list or a map is a row of `storedSpec` below instead, with a default or `optional()`, and has flags of its own
  * (node/cli/commands/vm-flags.ts). Checks that involve other keys go into `crossCheck`. A change counts from the guest's next start, unless
@@ -26,8 +26,9 @@ import { hostPort } from './forwards.ts'
 import { checkDisk, checkNic, disk, nic } from './spec-devices.ts'
 import { SPEC_OPTIONS, type SpecOption, type ValueOf } from './spec-options.ts'
 import { withSizeAlias } from './spec-size.ts'
+import { protection } from './spec-protection.ts'
 
-const name = z
+export const vmName = z
   .string()
   .max(NAME_LENGTH_MAX)
   .regex(
@@ -69,7 +70,7 @@ const options = Object.fromEntries(
  */
 export const storedSpec = z.strictObject({
   version: z.literal(1).default(1).describe('version of this schema'),
-  name: name.describe('unique in its site'),
+  name: vmName.describe('unique in its site'),
   machine: z
     .literal([1, 2, 3])
     .optional()
@@ -108,7 +109,7 @@ export const storedSpec = z.strictObject({
     .optional()
     .describe('NoCloud seed'),
   autostart: z.boolean().default(true).describe('start when the host boots, if it was wanted running'),
-  dependsOn: z.array(name).max(32).default([]).describe('VMs of this site that must run first'),
+  dependsOn: z.array(vmName).max(32).default([]).describe('VMs of this site that must run first'),
   labels: z
     .record(label, z.string().max(NAME_LENGTH_MAX))
     .default({})
@@ -122,6 +123,11 @@ export const storedSpec = z.strictObject({
     .enum(['manual', 'automatic'])
     .default('manual')
     .describe('automatic needs a site with three voters'),
+  protect: protection
+    .optional()
+    .describe(
+      "recovery points: how often they are made, and how long they stay; the site's rule when absent",
+    ),
 })
 
 const crossChecks = (spec: Written, context: z.RefinementCtx): void =>

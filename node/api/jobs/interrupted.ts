@@ -21,6 +21,13 @@ import { beginAgain, type MoveOrder } from '../moves/move.ts'
 import { showRecordedMove } from '../moves/recorded-moves.ts'
 import { caughtUp } from '../raft-handlers.ts'
 
+/** For jobs that may have taken effect before the restart. */
+const SHOWN_BY: Partial<Record<JobView['kind'], (vm: string) => string>> = {
+  snapshot: (vm) => `godwit vm snapshot list ${vm}: the snapshot is whole if it is there`,
+  restore: (vm) => `godwit vm points ${vm}: a restore that was committed goes on, and is listed there`,
+  copy: () => 'godwit vm list: the copy is whole if it is there',
+}
+
 const LOOK_MS = 1_000
 /** For the logs and the destination of a move: as long as a move waits for its link. */
 const AWAY_MS = 30 * 60_000
@@ -37,7 +44,7 @@ export function resolveInterrupted(context: Context): { stop(): void } {
     const left = jobs.list().flatMap(({ id }) => jobs.interrupted(id) ?? [])
     if (left.length > 0) tasks.after(LOOK_MS, look)
     for (const job of left)
-      if (job.view.kind !== 'move') resolveImageJob(context, job)
+      if (job.view.kind !== 'move') resolveOtherJob(context, job)
       else looks.run(job.view.id, (done) => lookAtMove(job.view.id, done))
   }
   const lookAtMove = (m: string, done: () => void): void => {
@@ -60,11 +67,11 @@ export function resolveInterrupted(context: Context): { stop(): void } {
   return tasks
 }
 
-function resolveImageJob(context: Context, { order, phase, view }: Interrupted): void {
+function resolveOtherJob(context: Context, { order, phase, view }: Interrupted): void {
   const { id, kind, subject } = view
   const verb = kind.replace('image-', '')
   const what = `the ${verb} of ${subject}`
-  const next = `godwit image ${verb} ${subject} again, with the same arguments`
+  const next = SHOWN_BY[kind]?.(subject) ?? `godwit image ${verb} ${subject} again, with the same arguments`
   if (phase === 'cancelling') context.jobs.end(id, { code: 'CANCELLED', what })
   else if (kind === 'image-pull' && order !== undefined) runPull(context, id, order as PullOrder)
   else context.jobs.end(id, { code: 'JOB_INTERRUPTED', what, peer: view.peer, next })

@@ -18,6 +18,7 @@ import { nameOfPeer, namingPeers } from '../lookup.ts'
 import { committedAtLeader } from '../lost-answers.ts'
 import type { CallOf } from '../../rpc/operations.ts'
 import { isHostLost, showVm } from './list.ts'
+import { levelOfSpec } from '../../vm/spec-levels.ts'
 
 /** VMs whose new spec is not committed yet. A second change would start from the old spec, and undo the first. */
 const changing = new WeakMap<Agreement, Set<VmId>>()
@@ -48,6 +49,8 @@ function change(
   const spec = changed.value
   if (spec.failover === 'automatic' && before.failover !== 'automatic')
     return done(failed({ code: 'UNSUPPORTED', what: 'automatic failover' }))
+  const off = agreement.site.lacks(levelOfSpec(spec))
+  if (off !== undefined) return done(failed(off))
   const { atOnce, atNextStart } = changedKeys(before, spec)
   const { state } = showVm(context, vm)
   const waits = isHostLost(context, vm.host) && namingPeers(context, { waitsFor: vm.host })

@@ -1,13 +1,16 @@
 /** `vm create`: the leader of the site's group checks the spec, places the VM on a host, and commits both to the log. */
-import { newUlid } from '../../../protocols/ids.ts'
+import { newUlid, type PeerId } from '../../../protocols/ids.ts'
 import { failed, ok } from '../../../protocols/outcome.ts'
 import type { Context, Handlers } from '../context.ts'
 import { placeVm } from './placement-quota.ts'
 import { requestOf } from '../../placement/hosts.ts'
 import type { SiteImage } from '../../state/site.ts'
 import { withMachine } from '../../placement/new-machine.ts'
-import type { NewSpec } from '../../vm/spec.ts'
-import { writeSpec } from '../../vm/stored-spec.ts'
+import type { Origin } from '../../../protocols/points.ts'
+import { place } from '../../placement/place.ts'
+import { levelOfSpec } from '../../vm/spec-levels.ts'
+import type { NewSpec, VmSpec } from '../../vm/spec.ts'
+import { specOf, unsupportedIn, writeSpec } from '../../vm/stored-spec.ts'
 import { isWithheld, userDataIn, withoutUserData } from '../../vm/withheld-user-data.ts'
 import { refuse } from '../forwarding.ts'
 import { latestLayout, learnAbilities } from './host-abilities.ts'
@@ -17,33 +20,69 @@ import { committedAtLeader } from '../lost-answers.ts'
 import type { CallOf } from '../../rpc/operations.ts'
 import { BLANK } from '../../../storage/images/blank.ts'
 import { withholds } from '../../reconcile/user-data-extraction.ts'
+import type { Host } from '../../placement/filters.ts'
+
+type Order = {
+  readonly spec: (hosts: readonly Host[]) => VmSpec
+  readonly disks: readonly Pick<SiteImage, 'bytes' | 'dataBytes' | 'image'>[]
+  readonly origin?: Origin
+  /** The VM goes to another host only if it does not fit this one. */
+  readonly preferred?: PeerId
+  readonly start: boolean
+  readonly dryRun?: boolean
+}
 
 export const VM_CREATION = {
-  'vm.create': (context, call) => committedAtLeader(context, call, () => place(context, call)),
+  'vm.create'(context, call) {
+    const { spec, ...params } = call.params
+    committedAtLeader(context, call, () => {
+      const disks = checkedDisks(context, spec)
+      const complete = (hosts: readonly Host[]): VmSpec => withMachine(spec, hosts, latestLayout(context))
+      create(context, { ...params, spec: complete, disks }, call.done)
+    })
+  },
+
+  'vm.create-from'(context, call) {
+    const { disks, host, origin, spec, start } = call.params
+    committedAtLeader(context, call, () => {
+      const [unknown] = unsupportedIn({ spec })
+      if (unknown !== undefined) refuse({ code: 'UNSUPPORTED', what: `${unknown} in the spec of the point` })
+      const images = disks.map((disk) => ({ ...disk, dataBytes: 0 }))
+      create(
+        context,
+        { spec: () => specOf({ spec }), disks: images, origin, preferred: host, start },
+        call.done,
+      )
+    })
+  },
 } satisfies Handlers
 
-function place(context: Context, { params, done }: CallOf<'vm.create'>): void {
-  const disks = checkedDisks(context, params.spec)
+function create(context: Context, order: Order, done: CallOf<'vm.create'>['done']): void {
+  const { agreement, config, ports } = context
+  const { disks, origin, preferred, start } = order
   learnAbilities(context, (abilities) => {
     const reachable = reachableHosts(context, abilities)
-    const spec = withMachine(params.spec, reachable, latestLayout(context))
-    const hosts = params.start ? withFreePorts(context, reachable, { spec: writeSpec(spec) }) : reachable
-    const { agreement, config, ports } = context
+    const spec = order.spec(reachable)
+    const off = agreement.site.lacks(levelOfSpec(spec))
+    if (off !== undefined) return done(failed(off))
+    const free = start ? withFreePorts(context, reachable, { spec: writeSpec(spec) }) : reachable
     const userData = withholds(agreement) ? userDataIn(spec) : undefined
     const text = writeSpec(userData === undefined ? spec : withoutUserData(spec))
     const sized = disks.map(({ image, bytes }) => ({ image, bytes }))
     const images = disks.map(({ image, dataBytes }) => ({ image, dataBytes }))
     const request = requestOf({ name: spec.name, spec: text, disks: sized })
+    const near = free.filter(({ id }) => id === preferred)
+    const hosts = near.length > 0 && place(request, near).ok ? near : free
     placeVm(context, request, hosts, { what: `vm ${spec.name}`, images }, (placed) => {
       if (!placed.ok)
         return done(failed({ code: 'NO_HOST', vm: spec.name, reasons: placed.reasons.slice(0, 64) }))
       const vm = `${config.identity.site}-${newUlid(ports.clock.wallMs(), ports.dice)}`
       const placement = { id: vm, name: spec.name, host: nameOfPeer(context, placed.host), epoch: '1.1' }
-      if (params.dryRun) return done(ok(placement))
-      const wanted = params.start ? 'running' : 'stopped'
+      if (order.dryRun === true) return done(ok(placement))
+      const record = { name: spec.name, spec: text, wanted: start ? 'running' : 'stopped' } as const
       const propose = (): void =>
         agreement.proposeSite(
-          { kind: 'vm-create', vm, name: spec.name, spec: text, disks: sized, host: placed.host, wanted },
+          { kind: 'vm-create', vm, ...record, disks: sized, host: placed.host, ...(origin && { origin }) },
           (outcome) => done(outcome.ok ? ok(placement) : outcome),
         )
       if (userData === undefined) return propose()

@@ -17,7 +17,9 @@ export const VM_DETAIL = {
     if (arriving !== undefined) return call.done(ok(arriving))
     atSite(context, call, (vm) => {
       const spec = withImageNames(context.agreement.site.state.images, vm)
-      call.done(ok({ vm: showVm(context, vm), spec: withoutUserData(spec) }))
+      call.done(
+        ok({ vm: showVm(context, vm), spec: withoutUserData(spec), protect: context.points.ruleOf(vm) }),
+      )
     })
   },
 } satisfies Handlers

@@ -8,10 +8,12 @@ import { OPERATORS } from './operators.ts'
 import { PEERS } from './peers.ts'
 import { VMS } from './vms.ts'
 import { WORK } from './work.ts'
+import { POINTS } from './points.ts'
 
 /** By the `kind` of an envelope. */
 const VIEWS: Readonly<Record<string, View>> = {
   ...VMS,
+  ...POINTS,
   ...PEERS,
   ...OPERATORS,
   ...GROUPS,

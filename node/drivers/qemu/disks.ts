@@ -40,6 +40,9 @@ import { qemuImg } from './tools.ts'
 import { answer, turns } from './waits.ts'
 import { addedDisks } from '../../vm/disk-state.ts'
 
+/** Of disks that are made from a point: about a second of writing. One that differs more from every base gets a base of its own. */
+const NEAR_BYTES_MAX = 256 * 1024 ** 2
+
 /** disks.json */
 const recordSchema = z.object({
   version: z.literal(1),
@@ -47,7 +50,21 @@ const recordSchema = z.object({
     .array(z.object({ image: z.string(), bytes: z.int().min(1), madeFrom: z.string().optional() }))
     .max(DISKS_MAX),
   /** Written just before the folder moves to `kept/`. Older versions did not write it. */
-  kept: z.object({ atMs: z.number().min(0), content: z.array(z.string()).max(DISKS_MAX) }).optional(),
+  kept: z
+    .object({
+      atMs: z.number().min(0),
+      content: z.array(z.string()).max(DISKS_MAX),
+      point: z
+        .object({
+          id: z.string(),
+          name: z.string(),
+          spec: z.string(),
+          epoch: z.tuple([z.int(), z.int(), z.int(), z.int()]).readonly(),
+        })
+        .optional(),
+    })
+    .optional(),
+  origin: z.string().optional(),
 })
 
 /** Older versions wrote disks.json without a checksum. */
@@ -56,6 +73,7 @@ const KEYS_WITHOUT_SUM = Object.keys(recordSchema.shape)
 type DiskRecord = z.infer<typeof recordSchema>
 type Kept = NonNullable<DiskRecord['kept']>
 type DiskList = Disk[]
+type Extras = { readonly variables: Uint8Array | undefined; readonly origin: string | undefined }
 
 export type DisksOptions = Stores & {
   readonly folder: string
@@ -71,7 +89,13 @@ export async function openDisks(options: DisksOptions): Promise<QemuDisks> {
   await files.load()
   const change = <T>(done: Done<T>, work: () => Promise<T>): void => answer(files.inTurn(work), done)
   return {
-    prepare: (vm, state, done, variables) => change(done, () => files.prepare(vm, state, variables)),
+    prepare(vm, state, done, variables, origin) {
+      const prepare = (): void => change(done, () => files.prepare(vm, state, { variables, origin }))
+      if (origin === undefined || files.vms.has(vm)) return prepare()
+      // After a failure `prepare` makes them, or names the cause.
+      void files.staged.stage(vm, state, NEAR_BYTES_MAX).then(prepare, prepare)
+    },
+    originOf: (vm) => (files.vms.has(vm) ? files.origins.get(vm) : undefined),
     has: (vm) => files.vms.has(vm),
     stage: (vm, disks, done, bytesMax) => answer(files.staged.stage(vm, disks, bytesMax), done),
     unstage: (vm, done) => answer(files.staged.drop(vm), done),
@@ -79,9 +103,10 @@ export async function openDisks(options: DisksOptions): Promise<QemuDisks> {
     neededImages: (vm) => [...(files.vms.get(vm) ?? []).map(({ image }) => image), ...files.staged.bases(vm)],
     // Does not wait for changes to the disks of other VMs.
     capture: (vm, done) => answer(files.captureAlone(vm), done),
-    variables: (vm, done) => answer(files.variables(vm), done),
+    variables: (vm, done) => answer(variablesIn(join(options.folder, 'vms', vm)), done),
     archive: (vm, label, details, done) => change(done, () => files.archive(vm, label, details)),
     keptCopies: () => files.keptCopies(),
+    captureKept: (name, done) => answer(files.captureKept(name), done),
     keptCopyBytes: (name, done) => answer(files.keptCopyBytes(name), done),
     dropKeptCopy: (name, done) => change(done, () => files.dropKeptCopy(name)),
     remove: (vm, done) => change(done, () => files.remove(vm)),
@@ -90,6 +115,7 @@ export async function openDisks(options: DisksOptions): Promise<QemuDisks> {
 
 class DiskFiles {
   readonly vms = new Map<VmId, DiskList>()
+  readonly origins = new Map<VmId, string | undefined>()
   readonly staged: StagedDisks
   readonly #kept = new Map<string, { readonly disks: DiskList; readonly details: Kept }>()
   readonly #folders: Readonly<Record<'bases' | 'vms' | 'kept', string>>
@@ -126,10 +152,13 @@ class DiskFiles {
       for (const name of await readdir(folder))
         if (name.includes(PARTIAL)) await rm(join(folder, name), { recursive: true, force: true })
     }
-    for await (const [vm, { disks }] of this.#recordsIn(this.#folders.vms)) this.vms.set(vm, disks)
+    for await (const [vm, { disks, origin }] of this.#recordsIn(this.#folders.vms)) {
+      this.vms.set(vm, disks)
+      this.origins.set(vm, origin)
+    }
     for await (const [name, { disks, kept }] of this.#recordsIn(this.#folders.kept)) {
       const atMs = kept?.atMs ?? (await stat(join(this.#folders.kept, name))).mtimeMs
-      this.#kept.set(name, { disks, details: { atMs, content: kept?.content ?? [] } })
+      this.#kept.set(name, { disks, details: { content: [], ...kept, atMs } })
     }
     await this.#bases.load(new Set(this.#usedBases()))
   }
@@ -143,21 +172,24 @@ class DiskFiles {
     }
   }
 
-  async prepare(vm: VmId, sources: DiskState, variables: Uint8Array | undefined): Promise<DiskFile[]> {
+  async prepare(vm: VmId, sources: DiskState, extras: Extras): Promise<DiskFile[]> {
     const folder = join(this.#folders.vms, vm)
     const existing = this.vms.get(vm)
-    await this.#checkHeaders(vm)
+    await checkHeaders(folder, existing ?? [])
     const staged = existing === undefined ? this.staged.find(vm, sources) : undefined
     const added = existing === undefined ? [] : addedDisks(existing.map(madeFrom), sources)
     const disks = [...(existing ?? staged ?? sources), ...added]
     const sockets = await Promise.all(disks.map(({ image }) => this.#bases.open(image)))
-    if (staged !== undefined) await this.#adopt(vm, folder, staged)
+    if (staged !== undefined) await this.#adopt(vm, folder, staged, extras)
     else if (existing === undefined) {
-      await this.#createDisks(vm, folder, sources)
+      await this.#createDisks(vm, folder, sources, extras)
       // Other disks were made ready. They are deleted in another turn.
       void this.staged.drop(vm).catch(() => {})
-    } else if (added.length > 0) this.vms.set(vm, await this.#createOverlays(folder, existing, added))
-    if (variables !== undefined) await this.#putVariables(vm, variables)
+    } else {
+      await putVariables(folder, extras.variables)
+      if (added.length > 0)
+        this.vms.set(vm, await this.#createOverlays(folder, existing, added, this.origins.get(vm)))
+    }
     return (this.vms.get(vm) ?? []).map(({ image }, index) => {
       const socket = sockets[index]
       const served = socket === undefined ? {} : { served: { socket, base: this.#bases.path(image) } }
@@ -165,27 +197,31 @@ class DiskFiles {
     })
   }
 
-  async #checkHeaders(vm: VmId): Promise<void> {
-    for (const [index, { image }] of (this.vms.get(vm) ?? []).entries())
-      await checkBacking(diskPath(join(this.#folders.vms, vm), index), backingName(image))
-  }
-
-  async #adopt(vm: VmId, folder: string, disks: DiskList): Promise<void> {
+  async #adopt(vm: VmId, folder: string, disks: DiskList, { origin, variables }: Extras): Promise<void> {
     const staged = this.staged.folder(vm)
-    await writeRecord(staged, { version: 1, disks })
+    await putVariables(staged, variables)
+    await writeRecord(staged, { version: 1, disks, origin })
     await rename(staged, folder)
+    this.origins.set(vm, origin)
     this.staged.release(vm)
     this.vms.set(vm, disks)
     await syncFolder(this.#folders.vms)
   }
 
-  async #createDisks(vm: VmId, folder: string, sources: DiskState): Promise<void> {
+  async #createDisks(
+    vm: VmId,
+    folder: string,
+    sources: DiskState,
+    { origin, variables }: Extras,
+  ): Promise<void> {
     const partial = `${folder}${PARTIAL}`
     await rm(partial, { recursive: true, force: true })
     await mkdir(partial, { mode: 0o700 })
     try {
-      const disks = await this.#createOverlays(partial, [], sources)
+      await putVariables(partial, variables)
+      const disks = await this.#createOverlays(partial, [], sources, origin)
       await rename(partial, folder)
+      this.origins.set(vm, origin)
       await syncFolder(this.#folders.vms)
       this.vms.set(vm, disks)
     } catch (error) {
@@ -195,14 +231,19 @@ class DiskFiles {
   }
 
   /** The record is written last. An overlay that it does not name was left by a crash, and is replaced. */
-  async #createOverlays(folder: string, existing: DiskList, added: DiskState): Promise<DiskList> {
+  async #createOverlays(
+    folder: string,
+    existing: DiskList,
+    added: DiskState,
+    origin: string | undefined,
+  ): Promise<DiskList> {
     const disks = [...existing]
     for (const { image, bytes } of added) {
       const size = overlayBytes(bytes, (await manifestOf(image, this.#stores)).bytes)
       await createOverlay(diskPath(folder, disks.length), image, size)
       disks.push({ image, bytes: size })
     }
-    await writeRecord(folder, { version: 1, disks })
+    await writeRecord(folder, { version: 1, disks, origin })
     return disks
   }
 
@@ -221,39 +262,40 @@ class DiskFiles {
   async #capture(vm: VmId): Promise<CapturedDisk[]> {
     const disks = this.vms.get(vm)
     if (disks === undefined) throw new GodwitError({ code: 'NOT_FOUND', what: 'disk', name: vm })
-    await this.#checkHeaders(vm)
-    const folder = this.#folders.vms
+    return this.#captureIn(join(this.#folders.vms, vm), vm, disks, await this.#runningGuest?.(vm))
+  }
+
+  async captureKept(name: string): Promise<{ disks: DiskState; variables: Uint8Array | undefined }> {
+    const kept = this.#kept.get(name)
+    if (kept === undefined) throw new GodwitError({ code: 'NOT_FOUND', what: 'kept copy', name })
+    const folder = join(this.#folders.kept, name)
+    return { disks: await this.#captureIn(folder, name, kept.disks), variables: await variablesIn(folder) }
+  }
+
+  async #captureIn(
+    folder: string,
+    vm: string,
+    disks: DiskList,
+    guest?: RunningGuest,
+  ): Promise<CapturedDisk[]> {
+    await checkHeaders(folder, disks)
     const sockets = await Promise.all(disks.map(({ image }) => this.#bases.open(image)))
     const all = disks.map((disk, at) => ({
       ...disk,
-      path: diskPath(join(folder, vm), at),
+      path: diskPath(folder, at),
       socket: sockets[at],
     }))
-    return captureDisks(await this.#runningGuest?.(vm), all, { vm, folder, stores: this.#stores })
+    return captureDisks(guest, all, { vm, folder: this.#folders.vms, stores: this.#stores })
   }
 
-  async variables(vm: VmId): Promise<Uint8Array | undefined> {
-    try {
-      return zstdCompressSync(await readFile(join(this.#folders.vms, vm, VARIABLES_FILE)))
-    } catch (error) {
-      if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined
-      throw error
-    }
-  }
-
-  async #putVariables(vm: VmId, compressed: Uint8Array): Promise<void> {
-    const bytes = zstdDecompressSync(compressed, { maxOutputLength: UEFI_VARIABLES_BYTES_MAX })
-    await writeWhole(join(this.#folders.vms, vm, VARIABLES_FILE), (file) => file.writeFile(bytes))
-  }
-
-  async archive(vm: VmId, label: string, { atMs, content }: KeptCopyDetails): Promise<void> {
+  async archive(vm: VmId, label: string, { atMs, content, point }: KeptCopyDetails): Promise<void> {
     const disks = this.vms.get(vm)
     if (disks === undefined) return
     await refuseInUse(vm, join(this.#folders.vms, vm), disks)
     const plain = `${vm}.${label.replaceAll(/[^A-Za-z0-9.:_-]/g, '_').slice(0, 100)}`
     let name = plain
     for (let number = 2; this.#kept.has(name); number++) name = `${plain}.${number}`
-    const details = { atMs, content: imagesOf(content) }
+    const details = { atMs, content: imagesOf(content), point }
     // On a full disk the details cannot be written. The copy is kept without `content`, so it is never deleted for space.
     await writeRecord(join(this.#folders.vms, vm), { version: 1, disks, kept: details }).catch(
       () => (details.content = []),
@@ -277,7 +319,7 @@ class DiskFiles {
       const neededImages = [...new Set(imagesOf(disks))]
       const content = details.content.map((image, index) => ({ image, bytes: disks[index]?.bytes ?? 0 }))
       // A VM id contains no dot.
-      return { name, vm: name.slice(0, name.indexOf('.')), neededImages, atMs: details.atMs, content }
+      return { name, vm: name.slice(0, name.indexOf('.')), neededImages, ...details, content }
     })
     return copies.toSorted((a, b) => a.atMs - b.atMs)
   }
@@ -344,4 +386,24 @@ async function refuseInUse(vm: VmId, folder: string, disks: DiskList): Promise<v
     const { stderr } = await qemuImg('info', '-f', 'qcow2', diskPath(folder, index))
     if (/Failed to get .* lock/.test(stderr)) throw wrongState(vm, 'running', 'set aside or deleted')
   }
+}
+
+async function checkHeaders(folder: string, disks: DiskList): Promise<void> {
+  for (const [index, { image }] of disks.entries())
+    await checkBacking(diskPath(folder, index), backingName(image))
+}
+
+async function variablesIn(folder: string): Promise<Uint8Array | undefined> {
+  try {
+    return zstdCompressSync(await readFile(join(folder, VARIABLES_FILE)))
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined
+    throw error
+  }
+}
+
+async function putVariables(folder: string, compressed: Uint8Array | undefined): Promise<void> {
+  if (compressed === undefined) return
+  const bytes = zstdDecompressSync(compressed, { maxOutputLength: UEFI_VARIABLES_BYTES_MAX })
+  await writeWhole(join(folder, VARIABLES_FILE), (file) => file.writeFile(bytes))
 }

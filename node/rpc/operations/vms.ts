@@ -17,6 +17,7 @@ import {
   startsJob,
   typedName,
 } from './row.ts'
+import { protection } from '../../vm/spec-protection.ts'
 
 const minuteOfDay = z
   .int()
@@ -77,7 +78,11 @@ export const VMS = {
   },
   'vm.show': {
     params: named,
-    answer: z.object({ vm: vmView, spec: vmSpec }),
+    answer: z.object({
+      vm: vmView,
+      spec: vmSpec,
+      protect: protection.optional().describe("the rule in force: the spec's, or else the site's"),
+    }),
     kind: 'vm-detail',
     changes: false,
     ...onVm,

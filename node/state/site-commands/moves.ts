@@ -82,6 +82,7 @@ export const MOVES = {
       vm.host = host
       vm.epoch = nextPlacement(vm.epoch, generationOf(state))
       vm.disks = command.disks
+      delete vm.origin
       vm.spec = vm.move.spec ?? vm.spec
       endMove(vm, 'taken', '')
       return ok(vm.epoch)

@@ -4,6 +4,7 @@ import {
   CHANGED_SPECS,
   FORCED_DELETIONS,
   MOVES_ACROSS_RECOVERIES,
+  POINTS,
   RENAMED_DEPENDENCIES,
   STOPS_WHILE_CANCELLING,
   USER_DATA,
@@ -22,10 +23,21 @@ import { generationOf } from '../recovery.ts'
 import { agreedMs, deletedUnder, type SiteState, type SiteVm } from '../site.ts'
 import { disks, specText as spec, wanted } from '../vm-spec.ts'
 import { beingDeleted, busy, full, hasEpoch, nameTaken, noVm, staleEpoch } from './checks.ts'
+import { origin } from '../../../protocols/points.ts'
 
 export const VMS = {
   /** The proposer has chosen the host; only its capacity is checked here. */
-  'vm-create': siteRow(withVmRecord({ vm: vmId, name, spec, disks, host: peerId, wanted }))({
+  'vm-create': siteRow(
+    withVmRecord({
+      vm: vmId,
+      name,
+      spec,
+      disks,
+      host: peerId,
+      wanted,
+      origin: since(POINTS, optional(origin)),
+    }),
+  )({
     by: VOTER,
     uncommitted: 'applied',
     apply(state, { vm: id, ...vm }, { level }) {

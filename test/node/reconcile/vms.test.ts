@@ -59,6 +59,8 @@ function host(index: number, agreed: Partial<SiteVm>) {
     endedUnder: () => undefined,
     blocked: () => undefined,
     whyUnconfirmed: () => undefined,
+    prepareOrigin: () => {},
+    isHandedOver: () => false,
     isAwaited: () => false,
     isMoving: () => false,
     moveOutcome: () => undefined,
@@ -77,6 +79,7 @@ function host(index: number, agreed: Partial<SiteVm>) {
     listen(handler)
   }
   const vms = new Vms(deps, {
+    dice: () => 0,
     clock: world.clock(),
     store: new SimStore(world, 'a', new Map([[key('grant', id), grant]])),
     drivers: new Drivers({ qemu: { guests: hypervisor, disks } }),

@@ -1,0 +1,105 @@
+/**
+ * `vm copy` and `vm restore --as`: a new VM from a point. It shares the point's images, and goes to the peer that has them if it fits there.
+ * That is the VM's host, or the peer at which the command is typed when the VM is gone or its host is unreachable.
+ */
+import { POINTS } from '../../../protocols/features.ts'
+import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
+import type { Point } from '../../../protocols/points.ts'
+import { until } from '../../base/tasks.ts'
+import type { CallOf } from '../../rpc/operations.ts'
+import type { JobView } from '../../rpc/views.ts'
+import { copiedSpec } from '../../vm/copied-spec.ts'
+import { vmName } from '../../vm/spec.ts'
+import { specOf, writeSpec } from '../../vm/stored-spec.ts'
+import type { Context, Handlers } from '../context.ts'
+import { atHost, SETTLE_MS } from '../forwarding.ts'
+import { findVm, uniqueNameOf } from '../lookup.ts'
+import { showVm } from '../vms/list.ts'
+import { choose, findPoints } from './catalog.ts'
+import { cancelled, captureSoon, describePoint, fetchPoint, type PointJob, runJob } from './point-jobs.ts'
+import { originOf } from './restore.ts'
+
+/** Of the point from which a VM is copied. The copy keeps its images by itself from then on. */
+const SOURCE_KEEP_MS = 3_600_000
+/** For a copy on another host, which downloads the point first. */
+const START_MS = 40 * SETTLE_MS
+
+export const COPY = {
+  'vm.copy'(context, call) {
+    const { atMs, name, point } = call.params
+    if (point === undefined && atMs === undefined)
+      return atHost(context, call, ({ id, name: subject }) =>
+        begin(context, call, subject, (job, done) =>
+          captureSoon(context, job, id, { cause: 'copy', keepMs: SOURCE_KEEP_MS }, done),
+        ),
+      )
+    const vm = findVm(context, name)
+    if (vm.ok && context.ports.transport.connected().includes(vm.value.host) && call.hops === 0)
+      return context.rpc.forward(vm.value.host, { ...call, params: { ...call.params, name: vm.value.id } })
+    findPoints(context, name, false, (found) => {
+      const chosen = found.ok ? choose(found.value, call.params) : found
+      if (!chosen.ok) return call.done(chosen)
+      begin(context, call, chosen.value.name, (job, done) => fetchPoint(context, job, chosen.value, done))
+    })
+  },
+} satisfies Handlers
+
+function begin(
+  context: Context,
+  { done, params }: CallOf<'vm.copy'>,
+  subject: string,
+  get: (job: PointJob, done: Done<Point>) => void,
+): void {
+  const refused = context.agreement.site.lacks(POINTS) ?? whyNotNamed(context, params.as)
+  if (refused !== undefined) return done(failed(refused))
+  runJob(context, { kind: 'copy', subject }, done, (job) =>
+    get(job, (point) => (point.ok ? createFrom(context, job, point.value, params) : job.end(point))),
+  )
+}
+
+export function whyNotNamed({ agreement }: Context, name: string) {
+  const [issue] = vmName.safeParse(name).error?.issues ?? []
+  if (issue !== undefined) return { code: 'USAGE', why: `${name}: ${issue.message}` } as const
+  const isTaken = Object.values(agreement.site.state.vms).some((vm) => vm.name === name)
+  return isTaken ? ({ code: 'NAME_TAKEN', what: 'vm', name } as const) : undefined
+}
+
+/** Ends the job once the new VM runs, or exists if it is not to start. All of the point is on this peer. */
+export function createFrom(
+  context: Context,
+  job: PointJob,
+  point: Point,
+  { as, isolated, start }: Pick<CallOf<'vm.copy'>['params'], 'as' | 'isolated' | 'start'>,
+): void {
+  const { agreement, config, ports, rpc } = context
+  if (job.isCancelled()) return job.end(cancelled(`the copy of ${point.name}`))
+  const spec = copiedSpec(specOf(point), as, isolated)
+  const { userData, ...origin } = { ...originOf(job.id, point), lineage: [] }
+  const terms = {
+    spec: writeSpec(spec),
+    disks: point.disks,
+    origin: { ...origin, ...(spec.cloudInit && userData && { userData }) },
+  }
+  job.phase('starting')
+  rpc.callLocal('vm.create-from', { ...terms, host: config.identity.peer, start }, (created) => {
+    if (!created.ok) return job.end(created)
+    const { id } = created.value
+    let isSeen = false
+    const look = (): Outcome<JobView['result']> | undefined => {
+      const vm = agreement.site.state.vms[id]
+      if (vm === undefined) return isSeen ? failed({ code: 'NOT_FOUND', what: 'vm', name: as }) : undefined
+      isSeen = true
+      const { state, why } = showVm(context, vm)
+      if (state === 'failed') return failed({ code: 'HYPERVISOR', vm: as, why })
+      if (vm.wanted === 'running' && state !== 'running') return undefined
+      return ok({ ...describePoint(point), copy: as, id, on: uniqueNameOf(context, vm.host) })
+    }
+    const late = failed({
+      code: 'TIMEOUT',
+      what: `the start of ${as}`,
+      afterMs: START_MS,
+      next: `godwit vm show ${as}`,
+    })
+    until(ports.clock, START_MS, look, (result) => job.end(result ?? late))
+  })
+}

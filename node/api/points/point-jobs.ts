@@ -1,0 +1,104 @@
+/** What the jobs on recovery points share: their record, the wait for a VM's disks, and the download of a point. */
+import { newUlid, type VmId } from '../../../protocols/ids.ts'
+import { type Done, failed, ok } from '../../../protocols/outcome.ts'
+import { contentOf, type Point } from '../../../protocols/points.ts'
+import type { Order } from '../../points/capturer.ts'
+import { imagesIn } from '../../points/holdings.ts'
+import { answering } from '../../rpc/call.ts'
+import type { JobView } from '../../rpc/views.ts'
+import type { Context } from '../context.ts'
+import { type Found, readPoint } from './catalog.ts'
+
+export type PointJob = {
+  readonly id: string
+  /** Whether an operator has cancelled it. It ends at its next step. */
+  readonly isCancelled: () => boolean
+  /** Called at its end, and when it is cancelled. */
+  readonly atEnd: (undo: () => void) => void
+  readonly phase: (phase: string) => void
+  readonly end: Done<JobView['result']>
+}
+
+/** A start, a shutdown or the hand-over of a move takes less, and so does the capture of a disk that has changed much. */
+const BUSY_MS = 30 * 60_000
+const AGAIN_MS = 250
+
+/** Answers with the id of a new job once that is on disk, then runs `work`. A GodwitError that it throws ends the job. */
+export function runJob(
+  { jobs, ports }: Context,
+  { kind, subject }: Pick<JobView, 'kind' | 'subject'>,
+  done: Done<{ job: string }>,
+  work: (job: PointJob) => void,
+): void {
+  const id = newUlid(ports.clock.wallMs(), ports.dice)
+  const undos: (() => void)[] = []
+  const undo = (): void => undos.splice(0).forEach((each) => each())
+  let isCancelled = false
+  const end: PointJob['end'] = (outcome) => {
+    jobs.end(id, outcome.ok ? undefined : outcome.failure, outcome.ok ? { result: outcome.value } : {})
+    undo()
+  }
+  jobs.begin(id, kind, subject, () => {
+    isCancelled = true
+    undo()
+  })
+  jobs.accept(id, undefined, () => {
+    done(ok({ job: id }))
+    const phase = (name: string): void => jobs.progress(id, { phase: name, step: null })
+    answering(end, () =>
+      work({ id, isCancelled: () => isCancelled, atEnd: (each) => undos.push(each), phase, end }),
+    )
+  })
+}
+
+export const cancelled = (what: string): Parameters<Done<never>>[0] => failed({ code: 'CANCELLED', what })
+
+/** Makes a point of a VM of this host, as soon as nothing else works on its disks. */
+export function captureSoon(
+  { points, ports }: Context,
+  job: PointJob,
+  vm: VmId,
+  order: Order,
+  done: Done<Point>,
+): void {
+  const endMs = ports.clock.nowMs() + BUSY_MS
+  const attempt = (): void => {
+    if (job.isCancelled()) return done(cancelled('the recovery point'))
+    points.capturer.capture(vm, order, (outcome) => {
+      const isBusy = !outcome.ok && outcome.failure.code === 'BUSY' && ports.clock.nowMs() < endMs
+      if (isBusy) ports.clock.after(AGAIN_MS, attempt)
+      else done(outcome)
+    })
+  }
+  job.phase('capturing')
+  attempt()
+}
+
+/** Brings all of a point to this peer, where it stays until the job ends. */
+export function fetchPoint(context: Context, job: PointJob, found: Found, done: Done<Point>): void {
+  const { config, jobs, retention } = context
+  readPoint(context, found, (read) => {
+    if (!read.ok) return done(read)
+    if (job.isCancelled()) return done(cancelled('the download of the recovery point'))
+    const point = read.value
+    const holders = found.holders.map(({ peer }) => peer).filter((peer) => peer !== config.identity.peer)
+    for (const use of imagesIn(point).map((image) => retention.use(image))) job.atEnd(() => use.release())
+    let isRunning = true
+    const download = context.pull(
+      { images: contentOf(point.disks, point), holders },
+      (cost) => jobs.progress(job.id, { ...cost, phase: 'pulling' }),
+      (pulled) => {
+        isRunning = false
+        done(pulled.ok ? ok(point) : pulled)
+      },
+    )
+    job.atEnd(() => void (isRunning && download.cancel()))
+  })
+}
+
+/** For the result of a job. */
+export const describePoint = ({ atMs, id, snapshot }: Point): JobView['result'] => ({
+  point: id,
+  ...(snapshot && { snapshot }),
+  time: new Date(atMs).toISOString(),
+})

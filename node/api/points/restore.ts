@@ -1,0 +1,110 @@
+/**
+ * `vm restore`: a VM goes back to a recovery point, on its host.
+ *
+ *   download the point ─▶ commit `vm-restore` ─▶ the host ends the guest, sets its disks aside, and makes new ones (node/reconcile/plan.ts)
+ *                                             ─▶ the disks that were set aside become a snapshot (node/points/capturer.ts)
+ *
+ * Invariant: the guest runs until all of the point is on its host. After the commit nothing depends on the job.
+ */
+import { compareEpochs, type Epoch } from '../../../protocols/epoch.ts'
+import type { VmId } from '../../../protocols/ids.ts'
+import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
+import { attachedTo, lineageAfter, type Origin, type Point } from '../../../protocols/points.ts'
+import { until } from '../../base/tasks.ts'
+import type { JobView } from '../../rpc/views.ts'
+import { restoredSpec } from '../../vm/changed-spec.ts'
+import { specOf, unsupportedIn, writeSpec } from '../../vm/stored-spec.ts'
+import type { Context, Handlers } from '../context.ts'
+import { atHost } from '../forwarding.ts'
+import { choose, findPoints } from './catalog.ts'
+import { cancelled, describePoint, fetchPoint, type PointJob, runJob } from './point-jobs.ts'
+import { POINTS } from '../../../protocols/features.ts'
+
+/** Each step of a start has a shorter deadline. Storing the earlier disks takes as long as they have changed. */
+const FINISH_MS = 24 * 3_600_000
+
+export const RESTORE = {
+  'vm.restore'(context, call) {
+    const { done, params } = call
+    atHost(context, call, ({ id, name }) => {
+      const refused = context.agreement.site.lacks(POINTS) ?? moving(context, id, name)
+      if (refused !== undefined) return done(failed(refused))
+      findPoints(context, id, false, (found) => {
+        const chosen = found.ok ? choose(found.value, params) : found
+        if (!chosen.ok) return done(chosen)
+        runJob(context, { kind: 'restore', subject: name }, done, (job) =>
+          fetchPoint(context, job, chosen.value, (point) =>
+            point.ok ? commit(context, job, point.value) : job.end(point),
+          ),
+        )
+      })
+    })
+  },
+} satisfies Handlers
+
+export const originOf = (id: string, point: Point): Origin => ({
+  id,
+  lineage: lineageAfter(point),
+  ...attachedTo(point),
+})
+
+function moving({ moves }: Context, vm: VmId, name: string) {
+  const m = moves.activeMove(vm)
+  return m === undefined ? undefined : ({ code: 'BUSY', vm: name, by: `move ${m}` } as const)
+}
+
+function commit(context: Context, job: PointJob, point: Point): void {
+  const { agreement, config, ports, vms } = context
+  const vm = agreement.site.state.vms[point.vm]
+  if (job.isCancelled()) return job.end(cancelled(`the restore of ${point.name}`))
+  if (vm?.host !== config.identity.peer)
+    return job.end(
+      failed({ code: 'ILLEGAL_STATE', vm: point.name, state: 'gone from this host', wanted: 'restored' }),
+    )
+  const [unknown] = unsupportedIn(point)
+  if (unknown !== undefined)
+    return job.end(failed({ code: 'UNSUPPORTED', what: `${unknown} in the spec of the point` }))
+  const busy = moving(context, vm.id, vm.name)
+  if (busy !== undefined) return job.end(failed(busy))
+  const spec = writeSpec(restoredSpec(specOf(vm), specOf(point)))
+  const terms = { vm: vm.id, epoch: vm.epoch, spec, disks: point.disks, origin: originOf(job.id, point) }
+  job.phase('starting')
+  agreement.proposeSite({ kind: 'vm-restore', ...terms }, (outcome) => {
+    if (!outcome.ok) return job.end(outcome)
+    vms.resetFailures(vm.id)
+    ports.events.record('vm-restored', {
+      vm: vm.id,
+      name: vm.name,
+      point: point.snapshot ?? point.id,
+      job: job.id,
+    })
+    const late = failed({ code: 'TIMEOUT', what: `the restore of ${vm.name}`, afterMs: FINISH_MS })
+    const look = (): Outcome<JobView['result']> | undefined => resultOf(context, job, point, terms.epoch)
+    until(ports.clock, FINISH_MS, look, (result) => job.end(result ?? late))
+  })
+}
+
+/** Undefined until the guest runs, if it is to, and the earlier state is a point. @param replaced The epoch before the restore. */
+function resultOf(
+  { agreement, points, vms }: Context,
+  job: PointJob,
+  point: Point,
+  replaced: Epoch,
+): Outcome<JobView['result']> | undefined {
+  const { name, vm } = point
+  const [record, grant, view] = [agreement.site.state.vms[vm], vms.grantOf(vm), vms.view(vm)]
+  if (record === undefined) return failed({ code: 'NOT_FOUND', what: 'vm', name })
+  if (grant === undefined || compareEpochs(grant.epoch, replaced) <= 0) return undefined
+  if (view?.state === 'failed') return failed({ code: 'HYPERVISOR', vm: record.name, why: view.why })
+  if (!vms.isAsGranted(vm)) return undefined
+  points.update()
+  const conversion = points.conversionOf(vm)
+  job.phase('storing the earlier state')
+  if (conversion === 'running') return undefined
+  const snapshot = points.holdings
+    .of(vm)
+    .findLast((each) => each.point.cause === 'replaced' && compareEpochs(each.point.epoch, replaced) === 0)
+    ?.point.snapshot
+  const before = conversion === undefined ? snapshot : `a kept copy, because ${conversion.why}`
+  return ok({ ...describePoint(point), ...(before && { before }) })
+}

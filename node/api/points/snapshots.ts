@@ -1,0 +1,72 @@
+/** `vm snapshot create` and `delete`. Both concern the holders alone, so they need no quorum. */
+import { SNAPSHOTS_MAX } from '../../../protocols/limits.ts'
+import { type Done, failed, ok } from '../../../protocols/outcome.ts'
+import { all } from '../../base/tasks.ts'
+import type { Context, Handlers } from '../context.ts'
+import { atHost } from '../forwarding.ts'
+import { choose, findPoints, viewing } from './catalog.ts'
+import { captureSoon, describePoint, runJob } from './point-jobs.ts'
+
+/** Names of snapshots that are being made, with the id of their VM. */
+const reserved = new WeakMap<Context['points'], Set<string>>()
+
+export const SNAPSHOTS = {
+  'vm.snapshot'(context, call) {
+    const { done, params } = call
+    atHost(context, call, (vm) =>
+      findPoints(context, vm.id, true, (found) => {
+        if (!found.ok) return done(found)
+        const making = reserved.get(context.points) ?? new Set()
+        reserved.set(context.points, making)
+        const known = [...found.value.points, ...context.points.holdings.of(vm.id).map(({ point }) => point)]
+        const taken = new Set(known.flatMap(({ snapshot }) => snapshot ?? []))
+        const isFree = (name: string): boolean => !taken.has(name) && !making.has(`${vm.id} ${name}`)
+        const { description, snapshot = firstFree(isFree) } = params
+        if (!isFree(snapshot)) return done(failed({ code: 'NAME_TAKEN', what: 'snapshot', name: snapshot }))
+        if (taken.size >= SNAPSHOTS_MAX) {
+          const why = `${vm.name} has ${SNAPSHOTS_MAX} snapshots, and no VM has more`
+          return done(failed({ code: 'USAGE', why, next: `godwit vm snapshot list ${vm.name}` }))
+        }
+        making.add(`${vm.id} ${snapshot}`)
+        runJob(context, { kind: 'snapshot', subject: vm.name }, done, (job) => {
+          const order = { cause: 'snapshot', snapshot, ...(description && { description }) } as const
+          captureSoon(context, job, vm.id, order, (made) => {
+            making.delete(`${vm.id} ${snapshot}`)
+            job.end(made.ok ? ok(describePoint(made.value)) : made)
+          })
+        })
+      }),
+    )
+  },
+
+  'vm.snapshot.delete'(context, { params, done }) {
+    findPoints(context, params.name, false, (found) => {
+      if (!found.ok) return done(found)
+      const chosen = choose(found.value, params)
+      if (!chosen.ok) return done(chosen)
+      const { holders, id, vm } = chosen.value
+      all(
+        holders,
+        ({ peer }, next: Done<unknown>) => context.rpc.call(peer, 'point.delete', { name: vm, id }, next),
+        (outcomes) =>
+          done(outcomes.find((each) => !each.ok) ?? ok(viewing(context, found.value)(chosen.value))),
+      )
+    })
+  },
+
+  'point.delete'({ points: { holdings } }, { params: { id, name }, done }) {
+    const own = holdings.of(name).filter(({ point, role }) => point.id === id && role === 'own')
+    holdings.remove(
+      name,
+      own.map(({ point }) => point),
+      (outcome) => done(outcome.ok ? ok({}) : outcome),
+    )
+  },
+} satisfies Handlers
+
+/** snap1, snap2, … */
+function firstFree(isFree: (name: string) => boolean): string {
+  let number = 1
+  while (!isFree(`snap${number}`)) number++
+  return `snap${number}`
+}

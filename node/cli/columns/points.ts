@@ -1,0 +1,43 @@
+/** Columns of recovery points, and of the rules that make them. */
+import type { PointView } from '../../rpc/operations/points.ts'
+import type { Answer } from '../../rpc/operations.ts'
+import { DEFAULT_KEEP } from '../../vm/protection.ts'
+import { localTime } from '../times.ts'
+import { bytes, list, shownAs, view, type View, WIDE, yesNo } from './column.ts'
+
+const at = shownAs(localTime)('time', (v: PointView) => v.at)
+const holders = { key: 'holders', value: (v: PointView) => list(v.holders) }
+const size = bytes('size', (v: PointView) => v.bytes, WIDE)
+
+/** By the `kind` of an envelope. */
+export const POINTS: Readonly<Record<string, View>> = {
+  point: view<PointView>('id', [
+    'id',
+    at,
+    'cause',
+    'snapshot',
+    'guest',
+    holders,
+    size,
+    { key: 'epoch', wide: true, value: (v) => v.epoch },
+  ]),
+  snapshot: view<PointView & { readonly branch?: string }>('snapshot', [
+    { key: 'snapshot', value: (v) => v.snapshot, text: (v) => `${v.branch ?? ''}${v.snapshot || v.id}` },
+    yesNo('current', (v) => v.isCurrent),
+    at,
+    'guest',
+    holders,
+    'description',
+    size,
+    { key: 'parent', wide: true, value: (v) => v.parent },
+    { key: 'id', wide: true, value: (v) => v.id },
+  ]),
+  protection: view<Partial<Answer<'site.protect'>> & { readonly vm?: string }>(
+    (v) => v.vm ?? v.site ?? '',
+    [
+      { key: 'for', value: (v) => v.vm ?? `site ${v.site}` },
+      { key: 'every', value: (v) => v.every ?? null },
+      { key: 'keep', value: (v) => v.keep ?? (v.every === undefined ? null : DEFAULT_KEEP) },
+    ],
+  ),
+}

@@ -1,0 +1,127 @@
+/** Commands that list the recovery points of a VM, and make a VM of one. */
+import type { Choice, PointView } from '../../rpc/operations/points.ts'
+import type { Command, OptionRow } from '../command.ts'
+import { agreed, YES } from '../confirmation.ts'
+import { usage } from '../failures.ts'
+import type { Session } from '../session.ts'
+import { localTime, momentOf } from '../times.ts'
+import { watch } from '../watch.ts'
+import { VM } from './arguments.ts'
+import { finish, showStarted } from './job.ts'
+
+export const DETACH = { flags: '--detach', summary: 'print the id of the job, and return at once' } as const
+
+/** Read by `choiceOf`. */
+export const CHOICE_OPTIONS: readonly OptionRow[] = [
+  {
+    flags: '--at <time>',
+    summary: 'the newest point until then: 10:42, "2026-12-24 08:00", or 2h for two hours ago',
+  },
+  { flags: '--point <point>', summary: 'name of a snapshot, or id of a point' },
+]
+
+export const RESTORE_OPTIONS: readonly OptionRow[] = [
+  {
+    flags: '--as <name>',
+    summary: 'leave the VM as it is, and start a copy under this name, without a network',
+  },
+  YES,
+  DETACH,
+]
+
+export const VM_RESTORE_COMMANDS: readonly Command[] = [
+  {
+    name: 'vm points',
+    summary: 'List the recovery points of a VM',
+    about: 'Every peer that can be reached is asked for those that it holds.',
+    arguments: [VM],
+    examples: [['vm points web', 'the oldest first']],
+    lists: true,
+    timeout: '30s',
+    run: (session) => listPoints(session, 'point'),
+  },
+  {
+    name: 'vm restore',
+    summary: 'Take a VM back to an earlier time',
+    about:
+      'The guest is ended, and starts again if it ran. The state that it had becomes a snapshot. It gets the disks and the hardware ' +
+      'of that time; its name, labels and protection stay.',
+    arguments: [VM],
+    options: [...CHOICE_OPTIONS, ...RESTORE_OPTIONS],
+    examples: [
+      ['vm restore web --at 10:42', 'as it was then, after a question'],
+      ['vm restore web --at 2h --as web-old', 'a copy beside it, to look at'],
+    ],
+    timeout: '2h',
+    run: (session) =>
+      restore(
+        session,
+        choiceOf(session) ??
+          usage('say when, with --at or --point', `godwit vm points ${session.word('vm')}`),
+      ),
+  },
+  {
+    name: 'vm copy',
+    aliases: ['clone'],
+    summary: 'Make a new VM with the disks of another',
+    about:
+      'Both share the data that they have in common. The copy gets new MAC addresses and a new instance id, so cloud-init sets it up ' +
+      'again. It has no forwarded ports and no fixed addresses.',
+    arguments: [VM, { name: 'name', summary: 'of the new VM' }],
+    options: [...CHOICE_OPTIONS, { flags: '--no-start', summary: 'leave it off' }, DETACH],
+    examples: [['vm copy web web-2', 'as it is now, also while it runs']],
+    timeout: '2h',
+    run: (session) =>
+      runJob(session, 'vm.copy', {
+        name: session.word('vm'),
+        ...choiceOf(session),
+        as: session.word('name'),
+        start: session.values['start'] !== false,
+      }),
+  },
+]
+
+export function choiceOf(session: Session): Choice | undefined {
+  const [at, point] = [session.text('at'), session.text('point')]
+  if (at === undefined) return point === undefined ? undefined : { point }
+  if (point !== undefined) usage('--at and --point each name a point: leave one out')
+  return { atMs: momentOf('--at', at, session.io.nowMs()) }
+}
+
+export async function restore(session: Session, choice: Choice): Promise<number> {
+  const [name, as] = [session.word('vm'), session.text('as')]
+  const { at, id: point, snapshot } = await session.get('point.show', { name, ...choice })
+  if (as !== undefined) return runJob(session, 'vm.copy', { name, point, as, isolated: true })
+  const to = snapshot === '' ? localTime(at) : `${snapshot} of ${localTime(at)}`
+  if (!(await agreed(session, `End the guest of ${name}, and take it back to ${to}?`))) return 1
+  return runJob(session, 'vm.restore', { name, point })
+}
+
+export async function runJob(
+  session: Session,
+  method: 'vm.copy' | 'vm.restore' | 'vm.snapshot',
+  params: object,
+): Promise<number> {
+  const started = await session.get(method, params)
+  return session.has('detach') ? showStarted(session, started) : finish(session, started.job)
+}
+
+export async function listPoints(
+  session: Session,
+  kind: 'point' | 'snapshot',
+  arrange = (points: readonly PointView[]): readonly PointView[] => points,
+): Promise<number> {
+  const read = async (): Promise<{ value: unknown; asOf: string; warnings: string[] }> => {
+    const { asOf, value } = await session.ask('point.list', {
+      name: session.word('vm'),
+      snapshots: kind === 'snapshot',
+    })
+    const { missing, points } = value
+    const warnings =
+      missing.length > 0 ? [`points may be missing; not heard from: ${missing.join(', ')}`] : []
+    return { asOf, value: arrange(points), warnings }
+  }
+  if (session.has('watch')) return watch(session, read, kind)
+  await session.show(kind, await read())
+  return 0
+}

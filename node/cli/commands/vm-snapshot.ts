@@ -1,0 +1,101 @@
+/** `vm snapshot`: recovery points with a name. */
+import type { PointView } from '../../rpc/operations/points.ts'
+import type { Command } from '../command.ts'
+import { confirmed, YES } from '../confirmation.ts'
+import type { Session } from '../session.ts'
+import { VM } from './arguments.ts'
+import { DETACH, listPoints, restore, RESTORE_OPTIONS, runJob } from './vm-restore.ts'
+
+const SNAPSHOT = { name: 'snapshot', summary: 'its name or id' } as const
+
+export const VM_SNAPSHOT_COMMANDS: readonly Command[] = [
+  {
+    name: 'vm snapshot create',
+    summary: 'Save the disks and spec of a VM under a name',
+    about:
+      'The guest keeps running. A snapshot takes the room of what has changed, and stays until it is deleted.',
+    arguments: [
+      VM,
+      { name: 'snapshot', summary: 'its name; snap1, snap2 and so on by default', optional: true },
+    ],
+    options: [{ flags: '--description <text>', summary: 'what it is for' }, DETACH],
+    examples: [['vm snapshot create web before-upgrade', 'to go back if the upgrade fails']],
+    timeout: '2h',
+    run: (session) =>
+      runJob(session, 'vm.snapshot', {
+        name: session.word('vm'),
+        snapshot: session.words['snapshot'],
+        description: session.text('description'),
+      }),
+  },
+  {
+    name: 'vm snapshot list',
+    aliases: ['ls'],
+    summary: 'List the snapshots of a VM as a tree',
+    about: 'Each stands below the one from which it descends. The VM itself descends from the current one.',
+    arguments: [VM],
+    examples: [['vm snapshot list web', 'with the peers that hold each']],
+    lists: true,
+    timeout: '30s',
+    run: (session) =>
+      listPoints(session, 'snapshot', (points) => (isWhole(session) ? asTree(points) : points)),
+  },
+  {
+    name: 'vm snapshot restore',
+    aliases: ['rollback', 'revert'],
+    summary: 'Take a VM back to a snapshot',
+    about: 'The guest is ended, and starts again if it ran. The state that it had becomes another snapshot.',
+    arguments: [VM, SNAPSHOT],
+    options: RESTORE_OPTIONS,
+    examples: [['vm snapshot restore web before-upgrade', 'after a question']],
+    timeout: '2h',
+    run: (session) => restore(session, { point: session.word('snapshot') }),
+  },
+  {
+    name: 'vm snapshot delete',
+    aliases: ['rm'],
+    summary: 'Delete snapshots of a VM',
+    about: 'The VM and its other snapshots stay as they are.',
+    arguments: [VM, { ...SNAPSHOT, several: 'in turn' }],
+    options: [YES],
+    examples: [['vm snapshot delete web before-upgrade --yes', 'without a question, for scripts']],
+    timeout: '30s',
+    run: remove,
+  },
+]
+
+async function remove(session: Session): Promise<number> {
+  const params = { name: session.word('vm'), point: session.word('snapshot') }
+  await session.get('point.show', params)
+  const names = session.names.join(' ')
+  if (
+    !(await confirmed(
+      session,
+      `vm snapshot delete ${params.name} ${names}`,
+      `Delete ${names} of ${params.name}?`,
+    ))
+  )
+    return 1
+  await session.print('snapshot', 'vm.snapshot.delete', params)
+  return 0
+}
+
+/** Lines that are sorted or filtered would not form a tree. */
+const isWhole = (session: Session): boolean =>
+  session.isText && session.text('sortBy') === undefined && session.list('filter').length === 0
+
+/** Each after its parent, with the lines before its name. An only child is not indented further, so a long chain stays narrow. */
+function asTree(points: readonly PointView[]): (PointView & { branch: string })[] {
+  const children = Map.groupBy(points, ({ parent }) => parent)
+  const below = (parent: string, indent: string): (PointView & { branch: string })[] => {
+    const own = children.get(parent) ?? []
+    // Two holders that could not reach each other may have given one name twice.
+    children.delete(parent)
+    return own.flatMap((point, at) => {
+      const [line, next] =
+        own.length === 1 ? ['', ''] : at === own.length - 1 ? ['`- ', '   '] : ['|- ', '|  ']
+      return [{ ...point, branch: indent + line }, ...below(point.snapshot, indent + next)]
+    })
+  }
+  return below('', '')
+}

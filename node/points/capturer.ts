@@ -1,0 +1,181 @@
+/**
+ * Makes recovery points: of a VM of this host, of disks that a restore has replaced, and of the state to which a VM goes back. It reads
+ * disks through the same capture as moves do, so each continues from the changes that the other has stored.
+ *
+ *   capture the disks ─▶ store variables and user data ─▶ check that all images are still here ─▶ sync the record
+ *
+ * Invariant: a point that is answered is whole. A crash before that leaves only images without a reference.
+ */
+import type { Clock } from '../../protocols/clock.ts'
+import type { DiskState } from '../../protocols/disk-state.ts'
+import { compareEpochs } from '../../protocols/epoch.ts'
+import { newUlid, type VmId } from '../../protocols/ids.ts'
+import { type Done, failed, ok } from '../../protocols/outcome.ts'
+import { attachedTo, type Cause, lineageAfter, type Origin, type Point } from '../../protocols/points.ts'
+import type { Grant } from '../../storage/records.ts'
+import { inOrder } from '../base/tasks.ts'
+import type { KeptCopy } from '../drivers/disks.ts'
+import type { Drivers } from '../drivers/drivers.ts'
+import type { Vms } from '../reconcile/vms.ts'
+import type { UserDataFiles } from '../vm/user-data-files.ts'
+import { readBytes, storeBytes, type Stores } from './attachments.ts'
+import { type Holdings, imagesIn } from './holdings.ts'
+
+export type CapturerPorts = Stores & {
+  readonly clock: Clock
+  readonly dice: () => number
+  readonly drivers: Drivers
+  readonly userData: UserDataFiles
+  readonly vms: Pick<Vms, 'capture' | 'grantOf'>
+  /** Keeps an image until `release`. */
+  use(image: string): { release(): void }
+}
+
+/** `keepMs` absent: until an operator deletes it. */
+export type Order = Pick<Point, 'snapshot' | 'description'> & {
+  readonly cause: Cause
+  readonly keepMs?: number
+}
+
+type Draft = Omit<Point, 'disks' | 'lineage' | 'number'> & {
+  readonly disks: DiskState
+  readonly lineage?: Point['lineage']
+}
+
+/** Of the point that marks a restore in the history of a VM. */
+const RESTORE_KEEP_MS = 86_400_000
+
+export class Capturer {
+  readonly #ports: CapturerPorts
+  readonly #holdings: Holdings
+  readonly #inProgress = new Set<VmId>()
+
+  constructor(ports: CapturerPorts, holdings: Holdings) {
+    this.#ports = ports
+    this.#holdings = holdings
+  }
+
+  /** BUSY while the VM is started, stopped, captured or handed over. */
+  capture(vm: VmId, { keepMs, ...order }: Order, answer: Done<Point>): void {
+    const { clock, dice, drivers, vms } = this.#ports
+    const grant = vms.grantOf(vm)
+    if (grant === undefined)
+      return answer(failed({ code: 'NOT_GRANTED', vm, why: 'this host holds no grant' }))
+    const { epoch, name, spec } = grant
+    if (this.#inProgress.has(vm))
+      return answer(failed({ code: 'BUSY', vm: name, by: 'another recovery point' }))
+    this.#inProgress.add(vm)
+    const done: Done<Point> = (outcome) => {
+      this.#inProgress.delete(vm)
+      answer(outcome)
+    }
+    // Before the capture: all that the guest has written by this time is in the point.
+    const atMs = Math.round(clock.wallMs())
+    vms.capture(vm, (captured) => {
+      if (!captured.ok) return done(captured)
+      const { disks, guest } = captured.value
+      const draft = { id: newUlid(atMs, dice), vm, name, epoch, atMs, guest, spec, disks, ...order }
+      drivers.disks.variables(vm, (read) =>
+        read.ok ? this.#attach(draft, read.value, keepMs, done) : done(read),
+      )
+    })
+  }
+
+  /** The disks that a restore has replaced become a snapshot. Their files are deleted once it is on disk. */
+  convert({ atMs, name: copy, point, vm }: KeptCopy, done: Done<void>): void {
+    const { drivers } = this.#ports
+    if (point === undefined) return done(ok(undefined))
+    const drop: Done<unknown> = (outcome) =>
+      outcome.ok ? drivers.disks.dropKeptCopy(copy, done) : done(outcome)
+    if (this.#holdings.has(vm, point.id)) return drop(ok(undefined))
+    drivers.disks.captureKept(copy, (captured) => {
+      if (!captured.ok) return done(captured)
+      const { disks, variables } = captured.value
+      const named = { cause: 'replaced', snapshot: this.#freeName(vm, atMs), guest: 'running' } as const
+      this.#attach({ ...point, ...named, vm, atMs: Math.round(atMs), disks }, variables, undefined, drop)
+    })
+  }
+
+  /**
+   * Before disks are made from an origin: stores the user data, and records the state as the VM's newest point, so that later points
+   * descend from it. May be repeated. `done` with the UEFI variables.
+   */
+  prepare(grant: Grant, origin: Origin, done: Done<Uint8Array | undefined>): void {
+    const { clock, userData } = this.#ports
+    const { disks, epoch, name, spec, vm } = grant
+    const { id, lineage } = origin
+    const atMs = Math.round(clock.wallMs())
+    const draft = { id, vm, name, epoch, atMs, cause: 'restore', guest: 'off', spec, disks, lineage } as const
+    const steps: ((next: Done<unknown>) => void)[] = [
+      (next) =>
+        readBytes(this.#ports, origin.userData, (read) =>
+          read.ok && read.value ? userData.put(vm, Buffer.from(read.value).toString(), next) : next(read),
+        ),
+      (next) =>
+        this.#holdings.has(vm, id)
+          ? next(ok(undefined))
+          : this.#hold({ ...draft, ...attachedTo(origin) }, RESTORE_KEEP_MS, next),
+    ]
+    inOrder(
+      steps,
+      (step, next: Done<unknown>) => step(next),
+      (outcome) => (outcome.ok ? readBytes(this.#ports, origin.variables, done) : done(outcome)),
+    )
+  }
+
+  #attach(
+    draft: Draft,
+    variables: Uint8Array | undefined,
+    keepMs: number | undefined,
+    done: Done<Point>,
+  ): void {
+    this.#ports.userData.get(draft.vm, (text) => {
+      if (!text.ok) return done(text)
+      inOrder(
+        [variables, text.value === undefined ? undefined : Buffer.from(text.value)],
+        (bytes, next: Parameters<typeof storeBytes>[2]) => storeBytes(this.#ports, bytes, next),
+        (stored) => {
+          if (!stored.ok) return done(stored)
+          const [first, second] = stored.value
+          const attached = { ...(first && { variables: first }), ...(second && { userData: second }) }
+          this.#hold({ ...draft, ...attached }, keepMs, done)
+        },
+      )
+    })
+  }
+
+  #hold(draft: Draft, keepMs: number | undefined, answer: Done<Point>): void {
+    const earlier = this.#holdings.of(draft.vm).map((each) => each.point)
+    const before = earlier.findLast(({ epoch }) => compareEpochs(epoch, draft.epoch) <= 0)
+    const point = {
+      lineage: lineageAfter(before),
+      ...draft,
+      disks: sized(draft.disks),
+      number: (before?.number ?? 0) + 1,
+    }
+    const uses = imagesIn(point).map((image) => this.#ports.use(image))
+    const done: Done<unknown> = (outcome) => {
+      for (const each of uses) each.release()
+      answer(outcome.ok ? ok(point) : outcome)
+    }
+    // Until now the images had no reference, so `image prune` may have deleted one.
+    inOrder(
+      imagesIn(point),
+      (image, next: Done<unknown>) => this.#ports.manifests.get(image, next),
+      (found) => {
+        if (found.ok)
+          this.#holdings.add({ point, role: 'own', ...(keepMs !== undefined && { keepMs }) }, done)
+        else if (found.failure.code !== 'NOT_FOUND') done(found)
+        else done(failed({ code: 'BUSY', vm: point.name, by: 'the deletion of unused images' }))
+      },
+    )
+  }
+
+  #freeName(vm: VmId, atMs: number): string {
+    const plain = `before-${new Date(atMs).toISOString().slice(0, 19).replaceAll(/[-:]/g, '').replace('T', '-')}`
+    const same = this.#holdings.of(vm).filter(({ point }) => point.snapshot?.startsWith(plain))
+    return same.length === 0 ? plain : `${plain}.${same.length + 1}`
+  }
+}
+
+const sized = (disks: DiskState): Point['disks'] => disks.map(({ image, bytes }) => ({ image, bytes }))

@@ -1,0 +1,128 @@
+/**
+ * The recovery points of this peer (protocols/points.ts), and what it does for them without being asked.
+ *
+ *     holdings.ts   which points it holds          schedule.ts   when it makes one
+ *     capturer.ts   how it makes one               expiry.ts     when it deletes one
+ */
+import { describeFailure } from '../../protocols/errors.ts'
+import type { ImageId, VmId } from '../../protocols/ids.ts'
+import type { Grant } from '../../storage/records.ts'
+import type { Store } from '../../storage/store.ts'
+import type { Agreement } from '../agreement/agreement.ts'
+import { SingleFlight } from '../base/single-flight.ts'
+import { Tasks } from '../base/tasks.ts'
+import type { Events } from '../events/event-log.ts'
+import type { Vms } from '../reconcile/vms.ts'
+import { DEFAULT_KEEP } from '../vm/protection.ts'
+import { protection, type Protection } from '../vm/spec-protection.ts'
+import { specOf } from '../vm/stored-spec.ts'
+import { Capturer, type CapturerPorts } from './capturer.ts'
+import { expired } from './expiry.ts'
+import { Holdings } from './holdings.ts'
+import { Schedule } from './schedule.ts'
+
+type Ports = Omit<CapturerPorts, 'vms'> & {
+  readonly store: Store
+  readonly events: Events
+  readonly agreement: Pick<Agreement, 'site'>
+  readonly vms: Vms
+  readonly discard: (images: readonly ImageId[]) => void
+}
+
+const TICK_MS = 1_000
+/** Between two deletions of expired points. Each reads all references of this peer. */
+const PRUNE_MS = 30_000
+/** Until disks that could not be stored are tried again. They stay as a kept copy meanwhile. */
+const CONVERT_AGAIN_MS = 300_000
+
+export class Points {
+  readonly holdings: Holdings
+  readonly capturer: Capturer
+  readonly schedule: Schedule
+  readonly #ports: Ports
+  readonly #tasks: Tasks
+  readonly #work = new SingleFlight()
+  /** Kept copies that could not be stored as points, by name. */
+  readonly #unconverted = new Map<string, string>()
+
+  constructor(ports: Ports) {
+    this.#ports = ports
+    this.#tasks = new Tasks(ports.clock)
+    this.holdings = new Holdings(ports)
+    this.capturer = new Capturer(ports, this.holdings)
+    this.schedule = new Schedule({ ...ports, ruleOf: (vm) => this.ruleOf(vm) }, this.holdings, this.capturer)
+  }
+
+  /** Called once the guests that run already are known. */
+  start(): void {
+    this.#tasks.every(TICK_MS, () => this.update())
+    this.#tasks.every(PRUNE_MS, () => this.#prune())
+  }
+
+  stop(): void {
+    this.#tasks.stop()
+  }
+
+  update(): void {
+    if (this.#tasks.isStopped) return
+    this.schedule.update()
+    this.#convert()
+  }
+
+  /** The VM's own rule, also an empty one, or else that of its site. */
+  ruleOf(vm: Pick<Grant, 'spec'>): Protection {
+    return specOf(vm).protect ?? siteRule(this.#ports.agreement.site.state.protect)
+  }
+
+  /** Whether disks that a restore has replaced are yet to become a point, or why they have not. */
+  conversionOf(vm: VmId): 'running' | { readonly why: string } | undefined {
+    const copy = this.#ports.drivers.disks.keptCopies().find((each) => each.vm === vm && each.point)
+    if (copy === undefined) return undefined
+    const why = this.#unconverted.get(copy.name)
+    return why === undefined ? 'running' : { why }
+  }
+
+  #convert(): void {
+    const { drivers, events } = this.#ports
+    const copy = drivers.disks.keptCopies().find(({ name, point }) => point && !this.#unconverted.has(name))
+    if (copy === undefined) return
+    this.#work.run('convert', (done) =>
+      this.capturer.convert(copy, (outcome) => {
+        done()
+        if (outcome.ok || outcome.failure.code === 'BUSY') return
+        const why = describeFailure(outcome.failure)
+        events.record('disks-not-stored', { vm: copy.vm, copy: copy.name, why })
+        this.#unconverted.set(copy.name, why)
+        this.#tasks.after(CONVERT_AGAIN_MS, () => this.#unconverted.delete(copy.name))
+      }),
+    )
+  }
+
+  #prune(): void {
+    const { holdings } = this
+    const vms = holdings.vms()
+    if (vms.length > 0) holdings.saveUptime()
+    for (const vm of vms) {
+      const grant = this.#ports.vms.grantOf(vm)
+      const rule = grant && this.ruleOf(grant)
+      const keep = rule?.keep ?? (rule?.every && DEFAULT_KEEP)
+      const own = holdings.of(vm).flatMap(({ point, role }) => (role === 'own' ? [point] : []))
+      const points = this.#isDeleted(vm) ? own : expired(holdings.of(vm), holdings.uptimeMs(), keep)
+      if (points.length > 0) this.#work.run(`prune ${vm}`, (done) => holdings.remove(vm, points, done))
+    }
+  }
+
+  /** A VM that was deleted without its host has a name in its tombstone. Its points stay, as its disks do. */
+  #isDeleted(vm: VmId): boolean {
+    const { tombstones = [] } = this.#ports.agreement.site.state
+    return tombstones.some((each) => each.vm === vm && each.name === undefined)
+  }
+}
+
+let parsed: { readonly text: string; readonly rule: Protection } = { text: '{}', rule: {} }
+
+/** Keys of later versions are left out. */
+export function siteRule(text = '{}'): Protection {
+  if (parsed.text !== text) parsed = { text, rule: protection.strip().safeParse(JSON.parse(text)).data ?? {} }
+  return parsed.rule
+}

@@ -1,0 +1,160 @@
+/** Operations on recovery points (operations.ts), and what peers ask each other about them (peer-questions.ts). */
+import { z } from 'zod'
+import { POINT_DESCRIPTION_MAX, POINTS_PAGE, SPEC_BYTES_MAX } from '../../../protocols/limits.ts'
+import { diskState } from '../../../protocols/disk-state.ts'
+import { epoch } from '../../../protocols/epoch.ts'
+import { origin, point, SNAPSHOT_NAME } from '../../../protocols/points.ts'
+import type { Shape } from '../../../protocols/shape.ts'
+import { protection } from '../../vm/spec-protection.ts'
+import { changesVm, flag, named, type Rows, startsJob, typedName, VM_ID } from './row.ts'
+
+/** A shape of protocols/ as a part of a request. Fields that it does not know are dropped. */
+export const shaped = <T>(shape: Shape<T>): z.ZodType<T> =>
+  z.unknown().transform((value, context) => {
+    try {
+      return shape(value, 'value')
+    } catch (error) {
+      context.addIssue({ code: 'custom', message: String(error) })
+      return z.NEVER
+    }
+  })
+
+export const pointView = z.object({
+  id: z.string(),
+  vm: z.string(),
+  name: z.string().describe('of the VM at that time'),
+  at: z.string(),
+  epoch: z.string(),
+  cause: z.string().describe('why it was made'),
+  snapshot: z.string().describe('its name; empty for a point that is no snapshot'),
+  description: z.string(),
+  parent: z.string().describe('the snapshot from which it descends; empty if there is none'),
+  isCurrent: z.boolean().describe("the snapshot from which the VM's present state descends"),
+  guest: z.string().describe('off, running or frozen when it was made'),
+  bytes: z.number().describe('size of its disks'),
+  holders: z.array(z.string()).describe('peers that have all of it'),
+})
+export type PointView = z.infer<typeof pointView>
+
+const snapshotName = z
+  .string()
+  .regex(
+    SNAPSHOT_NAME,
+    'the name of a snapshot has up to 63 letters, digits and . _ -, and begins with neither sign',
+  )
+
+/** Without either, the newest point. */
+const CHOICE = {
+  point: typedName.optional().describe('name of a snapshot, or id of a point'),
+  atMs: z.number().min(0).optional().describe('the newest point that is not after this time'),
+}
+export type Choice = z.infer<z.ZodObject<typeof CHOICE>>
+
+export const POINTS = {
+  'point.list': {
+    params: named.extend({ snapshots: flag }),
+    answer: z.object({
+      points: z.array(pointView).describe('the oldest first'),
+      missing: z.array(z.string()).describe('peers that did not answer'),
+    }),
+    kind: 'point-list',
+    changes: false,
+  },
+  'point.show': { params: named.extend(CHOICE), answer: pointView, kind: 'point', changes: false },
+  'vm.snapshot': {
+    params: named.extend({
+      snapshot: snapshotName.optional(),
+      description: z.string().min(1).max(POINT_DESCRIPTION_MAX).optional(),
+    }),
+    ...changesVm,
+    ...startsJob,
+    shownBy: 'godwit vm snapshot list',
+  },
+  'vm.snapshot.delete': {
+    params: named.extend({ point: typedName }),
+    answer: pointView,
+    kind: 'snapshot',
+    changes: true,
+  },
+  'vm.restore': { params: named.extend(CHOICE), ...changesVm, ...startsJob },
+  /** Of a point, or without one of the VM as it is now. */
+  'vm.copy': {
+    params: named.extend({
+      ...CHOICE,
+      as: z.string().max(256),
+      isolated: flag.describe('without network cards and cloud-init, to look at it'),
+      start: z.boolean().default(true),
+    }),
+    ...changesVm,
+    ...startsJob,
+    shownBy: 'godwit job list',
+  },
+  'site.protect': {
+    params: z.strictObject({
+      changes: z
+        .record(z.string().max(64), z.unknown())
+        .nullable()
+        .describe('merge patch; null removes the rule'),
+    }),
+    answer: protection.extend({ site: z.string() }),
+    kind: 'protection',
+    changes: true,
+  },
+} as const satisfies Rows
+
+const vm = z.string().regex(VM_ID)
+
+/** A point without its spec and images, of which a page has many. */
+const summary = z.object({
+  id: z.string().max(26),
+  vm,
+  name: z.string().max(256),
+  epoch: shaped(epoch),
+  number: z.number(),
+  atMs: z
+    .number()
+    .min(0)
+    .max(2 ** 48),
+  cause: z.string().max(32),
+  snapshot: z.string().max(64).optional(),
+  description: z.string().max(POINT_DESCRIPTION_MAX).optional(),
+  lineage: z.array(z.string().max(26)).readonly(),
+  guest: z.string().max(16),
+  bytes: z.number(),
+  role: z.string().max(16),
+})
+export type Summary = z.infer<typeof summary>
+
+export const POINT_QUESTIONS = {
+  /** The points that this peer holds, by their ids. `name`: the id of a VM, or the name of one that was deleted. */
+  'point.page': {
+    params: named.extend({ snapshots: flag, after: z.string().max(26).default('') }),
+    answer: z.object({ points: z.array(summary).max(POINTS_PAGE), hasMore: z.boolean() }),
+    askers: 'mesh',
+  },
+  'point.read': {
+    params: z.strictObject({ name: vm, id: z.ulid() }),
+    answer: shaped(point),
+    askers: 'mesh',
+  },
+  /** Deletes a point that this peer has made as the VM's host. */
+  'point.delete': {
+    params: z.strictObject({ name: vm, id: z.ulid() }),
+    answer: z.unknown(),
+    askers: 'mesh',
+    changes: true,
+  },
+  /** At the site's leader: a new VM from a point, on `host` if it fits there. */
+  'vm.create-from': {
+    params: z.strictObject({
+      spec: z.string().max(SPEC_BYTES_MAX),
+      disks: shaped(diskState),
+      origin: shaped(origin),
+      host: z.string().max(64),
+      start: z.boolean(),
+    }),
+    answer: z.object({ id: z.string(), name: z.string(), host: z.string(), epoch: z.string() }),
+    askers: 'site',
+    changes: true,
+  },
+} as const

@@ -1,0 +1,49 @@
+/** Commands about recovery points. The points themselves are in no log (protocols/points.ts). */
+import { epoch, nextPlacement } from '../../../protocols/epoch.ts'
+import { POINTS } from '../../../protocols/features.ts'
+import { vmId } from '../../../protocols/ids.ts'
+import { failed, ok } from '../../../protocols/outcome.ts'
+import { origin } from '../../../protocols/points.ts'
+import { optional } from '../../../protocols/shape.ts'
+import { noRoom } from '../capacity.ts'
+import { siteRow } from '../commands.ts'
+import { OPERATOR } from '../proposers.ts'
+import { generationOf } from '../recovery.ts'
+import { disks, protectionText, specText as spec } from '../vm-spec.ts'
+import { beingDeleted, busy, hasEpoch, noVm, staleEpoch } from './checks.ts'
+
+export const POINT_COMMANDS = {
+  /** The VM gets other disks on its host. The new epoch ends its guest, and the new origin makes its disks stale. */
+  'vm-restore': siteRow({ vm: vmId, epoch, spec, disks, origin })({
+    level: POINTS,
+    by: OPERATOR,
+    uncommitted: 'dropped',
+    apply(state, command) {
+      const { [command.vm]: vm, ...vms } = state.vms
+      if (vm === undefined) return noVm(command.vm)
+      if (vm.origin?.id === command.origin.id) return ok(vm.epoch)
+      if (vm.deleting) return beingDeleted(vm, 'restored')
+      if (vm.move !== undefined) return busy(vm)
+      if (!hasEpoch(vm, command.epoch)) return staleEpoch(vm, command.epoch)
+      const refused = noRoom({ ...state, vms }, vm.host, { ...command, name: vm.name })
+      if (refused !== undefined) return failed(refused)
+      vm.origin = { ...command.origin, replaced: { epoch: vm.epoch, spec: vm.spec } }
+      vm.epoch = nextPlacement(vm.epoch, generationOf(state))
+      vm.spec = command.spec
+      vm.disks = command.disks
+      return ok(vm.epoch)
+    },
+  }),
+
+  /** The rule for VMs whose spec has none. */
+  'site-protect': siteRow({ protect: optional(protectionText) })({
+    level: POINTS,
+    by: OPERATOR,
+    uncommitted: 'applied',
+    apply(state, { protect }) {
+      if (protect === undefined) delete state.protect
+      else state.protect = protect
+      return ok(undefined)
+    },
+  }),
+}

@@ -1,0 +1,34 @@
+/** The spec of a VM that is made from a point of another one, and may run beside it. */
+import type { VmSpec } from './spec.ts'
+
+/**
+ * A copy loses what only one VM can have: MAC and IP addresses, forwarded ports, and the meta data with its instance id. So cloud-init sets
+ * it up as a new machine. An isolated one is there to be looked at: without cards and without cloud-init, which could change its data.
+ */
+export function copiedSpec(
+  { cloudInit, protect, ...spec }: VmSpec,
+  name: string,
+  isIsolated: boolean,
+): VmSpec {
+  if (isIsolated) return { ...spec, name, nics: [], dependsOn: [], autostart: false, protect: {} }
+  return {
+    ...spec,
+    name,
+    nics: spec.nics.map((nic) =>
+      Object.fromEntries(Object.entries(nic).filter(([key]) => !ADDRESSES.has(key))),
+    ) as VmSpec['nics'],
+    dependsOn: [],
+    ...(protect && { protect }),
+    ...(cloudInit && { cloudInit: { userData: cloudInit.userData } }),
+  }
+}
+
+const ADDRESSES: ReadonlySet<string> = new Set([
+  'mac',
+  'forwards',
+  'address',
+  'address6',
+  'gateway',
+  'gateway6',
+  'nameServers',
+])

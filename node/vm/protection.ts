@@ -1,0 +1,53 @@
+/**
+ * How a VM is protected: the key `protect` of its spec, or the default of its site. Durations are stored as operators write them. The CLI
+ * reads this file at every start, so the schema is in spec-protection.ts.
+ */
+
+const [HOUR_MS, DAY_MS] = [3_600_000, 86_400_000]
+/** A month and a year are rounded up, so that nothing is deleted early. */
+const UNIT_MS = {
+  s: 1_000,
+  m: 60_000,
+  h: HOUR_MS,
+  d: DAY_MS,
+  w: 7 * DAY_MS,
+  mo: 31 * DAY_MS,
+  y: 366 * DAY_MS,
+} as const
+
+export type Unit = keyof typeof UNIT_MS
+export type Span = { readonly unit: Unit; readonly ms: number }
+
+/** A point takes some tenths of a second of CPU. */
+export const EVERY_MS_MIN = 5_000
+export const DEFAULT_KEEP = '24h,7d,4w'
+
+/** `90s`, `6mo`; undefined for any other text. */
+export function parseSpan(text: string): Span | undefined {
+  const [, count, unit] = /^([1-9]\d{0,4}) ?(s|mo|m|h|d|w|y)$/.exec(text.trim()) ?? []
+  return unit === undefined ? undefined : { unit: unit as Unit, ms: Number(count) * UNIT_MS[unit as Unit] }
+}
+
+/** `24h,7d,4w`: all points for the first span, then the first of each day for 7 days, and so on. Undefined for any other text. */
+export function parseKeep(text: string): Span[] | undefined {
+  const spans = text.split(/[,;]/).map(parseSpan)
+  return spans.every((span) => span !== undefined) ? spans : undefined
+}
+
+/** The number of the hour, day, week, month or year of a time, in UTC. Weeks begin on Monday. */
+export function periodOf(unit: Unit, atMs: number): number {
+  const date = new Date(atMs)
+  if (unit === 'y') return date.getUTCFullYear()
+  if (unit === 'mo') return date.getUTCFullYear() * 12 + date.getUTCMonth()
+  // The first of January 1970 was a Thursday.
+  return Math.floor((atMs + (unit === 'w' ? 3 * DAY_MS : 0)) / UNIT_MS[unit])
+}
+
+/** How long a point stays under a rule. @param beforeMs The time of the point before it at the same holder. */
+export function lifetimeMs(keep: string, atMs: number, beforeMs: number | undefined): number {
+  const isFirstOf = (unit: Unit): boolean =>
+    beforeMs === undefined || periodOf(unit, beforeMs) !== periodOf(unit, atMs)
+  // A later version may write a rule that this one cannot read.
+  const spans = parseKeep(keep) ?? [{ unit: 's', ms: Infinity }]
+  return Math.max(...spans.map(({ ms, unit }, at) => (at === 0 || isFirstOf(unit) ? ms : 0)))
+}

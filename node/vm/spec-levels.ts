@@ -1,0 +1,11 @@
+/** The feature level that a site needs for a spec. A peer does not start a VM whose spec has a key that it does not know. */
+import { POINTS } from '../../protocols/features.ts'
+import type { NewSpec } from './spec.ts'
+
+/** Each key that the last release lacks, as a test of a spec. */
+const KEYS: readonly (readonly [level: number, isUsed: (spec: NewSpec) => boolean])[] = [
+  [POINTS, ({ protect }) => protect !== undefined],
+]
+
+export const levelOfSpec = (spec: NewSpec): number =>
+  Math.max(0, ...KEYS.flatMap(([level, isUsed]) => (isUsed(spec) ? [level] : [])))

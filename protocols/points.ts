@@ -1,0 +1,81 @@
+/**
+ * A recovery point: the disks, spec, UEFI variables and user data of a VM at one moment. It never changes. All of its data are images, so
+ * the swarm carries it and retention keeps it like any other. No log has points: each peer records those that it holds (node/points/).
+ *
+ * The points of a VM are ordered by epoch, then by number. Their times are for people, because clocks jump.
+ */
+import { type DiskImage, diskImage, type DiskState, diskState } from './disk-state.ts'
+import { compareEpochs, epoch } from './epoch.ts'
+import { name, ulid, vmId } from './ids.ts'
+import { POINT_DESCRIPTION_MAX, POINT_LINEAGE_MAX, SPEC_BYTES_MAX } from './limits.ts'
+import { integer, list, matching, type Of, oneOf, optional, record, text } from './shape.ts'
+
+/** Small files of a VM, each stored as an image (node/points/attachments.ts). */
+const ATTACHMENTS = { variables: optional(diskImage), userData: optional(diskImage) }
+
+export const SNAPSHOT_NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$/
+const spec = text(SPEC_BYTES_MAX)
+/** The snapshots from which a state descends, the nearest first. Its parent is the first of them that still exists. */
+const lineage = list(ulid, POINT_LINEAGE_MAX)
+
+export const point = record({
+  id: ulid,
+  vm: vmId,
+  /** Of the VM at that time. */
+  name,
+  epoch,
+  number: integer(0, 2 ** 48),
+  atMs: integer(0, 2 ** 48),
+  /** Why it was made, for people. A text, so that later versions may add causes to those of `Cause`. */
+  cause: text(32),
+  /** A point with this name is a snapshot. */
+  snapshot: optional(matching(SNAPSHOT_NAME, 'the name of a snapshot')),
+  description: optional(text(POINT_DESCRIPTION_MAX)),
+  lineage,
+  /** `running`: its disks are as after a power cut. */
+  guest: oneOf('off', 'running', 'frozen'),
+  spec,
+  disks: diskState,
+  ...ATTACHMENTS,
+})
+export type Point = Of<typeof point>
+/** `restore`: the state to which a VM went back, or from which it was created. `replaced`: the state that a restore has replaced. */
+export type Cause = 'snapshot' | 'schedule' | 'copy' | 'restore' | 'replaced'
+
+/**
+ * In the record and the grant of a VM whose disks are to be made from a point. Disks that were made for another `id` are stale, also when
+ * they were made from the same images. A move to another host ends it.
+ */
+export const origin = record({
+  id: ulid,
+  lineage,
+  ...ATTACHMENTS,
+  /** What the VM had before, for the point that its earlier disks become. */
+  replaced: optional(record({ epoch, spec })),
+})
+export type Origin = Of<typeof origin>
+
+type Attached = Pick<Point, keyof typeof ATTACHMENTS>
+
+export const attachedTo = (from: Attached): Attached =>
+  Object.fromEntries(Object.entries(from).filter(([key, image]) => key in ATTACHMENTS && image !== undefined))
+
+/** All images of a point, or of disks with their origin. */
+export const contentOf = (disks: DiskState, attached: Attached = {}): DiskState => [
+  ...disks,
+  ...(Object.values(attachedTo(attached)) as DiskImage[]),
+]
+
+/** The older first. */
+export const comparePoints = (a: Pick<Point, 'epoch' | 'number'>, b: typeof a): number =>
+  compareEpochs(a.epoch, b.epoch) || a.number - b.number
+
+/** The lineage of a state that follows this point. */
+export const lineageAfter = (
+  before:
+    | { readonly id: string; readonly lineage: readonly string[]; readonly snapshot?: string | undefined }
+    | undefined,
+): string[] =>
+  before?.snapshot === undefined
+    ? [...(before?.lineage ?? [])]
+    : [before.id, ...before.lineage].slice(0, POINT_LINEAGE_MAX)
