@@ -10,7 +10,13 @@ import { openSwarm, type Swarm } from '../../migration/swarm/swarm.ts'
 import { inOrder } from '../base/tasks.ts'
 
 type Wanted = {
-  readonly images: readonly { readonly image: ImageId; readonly bytes: number; readonly only?: 'manifest' }[]
+  readonly images: readonly {
+    readonly image: ImageId
+    readonly bytes: number
+    readonly only?: 'manifest'
+    /** The same disk in an earlier point that this peer holds: only the differences are fetched and stored. */
+    readonly like?: ImageId | undefined
+  }[]
   /** Peers that hold them, which are asked first. */
   readonly holders?: readonly PeerId[]
   readonly bytesPerSecond?: number | undefined
