@@ -15,7 +15,8 @@ const ATTACHMENTS = { variables: optional(diskImage), userData: optional(diskIma
 
 export const SNAPSHOT_NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$/
 const spec = text(SPEC_BYTES_MAX)
-/** The snapshots from which a state descends, the nearest first. Its parent is the first of them that still exists. */
+/** The snapshots from which a state descends, the nearest first. Its parent is the first of them that still exists. Empty: it
+ * descends from the last point of an earlier epoch, which another host may hold. */
 const lineage = list(ulid, POINT_LINEAGE_MAX)
 
 export const point = record({
@@ -39,8 +40,8 @@ export const point = record({
   ...ATTACHMENTS,
 })
 export type Point = Of<typeof point>
-/** `restore`: the state to which a VM went back, or from which it was created. `replaced`: the state that a restore has replaced. */
-export type Cause = 'snapshot' | 'schedule' | 'copy' | 'restore' | 'replaced'
+/** `restore`: the state to which a VM went back, or from which it was created. `replaced`: the state that a restore has replaced. `move`, `kept`: disks that a host has kept when the VM left it. */
+export type Cause = 'snapshot' | 'schedule' | 'copy' | 'restore' | 'replaced' | 'move' | 'kept'
 
 /**
  * In the record and the grant of a VM whose disks are to be made from a point. Disks that were made for another `id` are stale, also when

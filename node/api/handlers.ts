@@ -34,6 +34,7 @@ import { VIEWER_TOKENS } from './peers/viewer-tokens.ts'
 import { POINT_CATALOG } from './points/catalog.ts'
 import { COPY } from './points/copy.ts'
 import { RESTORE } from './points/restore.ts'
+import { POINT_ROOM } from './points/room.ts'
 import { SITE_RULE } from './points/site-rule.ts'
 import { SNAPSHOTS } from './points/snapshots.ts'
 import { RAFT } from './raft-handlers.ts'
@@ -89,6 +90,7 @@ export const HANDLERS: Required<Handlers> = {
   ...POINT_CATALOG,
   ...COPY,
   ...RESTORE,
+  ...POINT_ROOM,
   ...SITE_RULE,
   ...SNAPSHOTS,
   ...RAFT,

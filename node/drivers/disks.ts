@@ -41,7 +41,10 @@ export type Disks<Handle = unknown> = {
   /** The oldest first. */
   keptCopies(): KeptCopy[]
   /** Stores the disks of a kept copy as images, synced, and reads its UEFI variables. */
-  captureKept(name: string, done: Done<{ disks: DiskState; variables: Uint8Array | undefined }>): void
+  captureKept(
+    name: string,
+    done: Done<{ disks: DiskState; variables: Uint8Array | undefined; writtenAtMs?: number }>,
+  ): void
   /** Bytes that `dropKeptCopy` would free. */
   keptCopyBytes(name: string, done: Done<number>): void
   /** Deletes a kept copy. Done at once when it does not exist. */
@@ -62,8 +65,10 @@ export type KeptCopyDetails = {
   readonly atMs: number
   /** The state of the disks; empty when they were never captured. */
   readonly content: DiskState
-  /** The recovery point that the disks are to become. */
-  readonly point?: Pick<Point, 'epoch' | 'id' | 'name' | 'spec'> | undefined
+  /** The recovery point that the disks are to become. `atMs`: when its guest was stopped, if that is known. */
+  readonly point?:
+    | (Pick<Point, 'cause' | 'epoch' | 'name' | 'spec'> & { readonly atMs?: number | undefined })
+    | undefined
 }
 
 export type KeptCopy = KeptCopyDetails & {

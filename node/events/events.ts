@@ -142,7 +142,7 @@ export const EVENTS = {
     'warn',
     'protection',
     'vm',
-    ({ copy, why }) => `the disks that a restore has replaced stay as kept copy ${copy}: ${why}`,
+    ({ copy, why }) => `kept copy ${copy} stays as it is, and is not stored as a recovery point: ${why}`,
   ),
   'vm-failed': row<Vm & Why>('warn', 'failed', 'vm', ({ name, why }) => `${name} failed: ${why}`),
   'vm-found': row<Vm & { state: string; epoch: string }>(

@@ -96,7 +96,11 @@ export class Guests {
       ...ports,
       agreement,
       vms,
+      self,
+      rpc,
+      pull: images.pull,
       use: (image) => images.retention.use(image),
+      reserve: (what, bytes, done) => images.retention.quota.reserve(what, bytes, done),
       discard: (unused) => images.retention.discard(unused),
     })
     this.presentation = new GrantPresentation({ self, site, agreement, vms, unconfirmedGrants })
@@ -130,7 +134,7 @@ export class Guests {
           images: [...imagesOf(contentOf(state, origin)), ...disks.neededImages(vm)],
         }
       }),
-      ...this.points.holdings.references(),
+      ...this.points.holdings.references(disks.keptCopies().map(({ name }) => name)),
       ...this.moves.images().map((move): Reference => ({ kind: 'move', ...move })),
       ...this.vms
         .promises()

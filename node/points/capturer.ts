@@ -1,5 +1,5 @@
 /**
- * Makes recovery points: of a VM of this host, of disks that a restore has replaced, and of the state to which a VM goes back. It reads
+ * Makes recovery points: of a VM of this host, of disks that were set aside, and of the state to which a VM goes back. It reads
  * disks through the same capture as moves do, so each continues from the changes that the other has stored.
  *
  *   capture the disks ─▶ store variables and user data ─▶ check that all images are still here ─▶ sync the record
@@ -19,7 +19,7 @@ import type { Drivers } from '../drivers/drivers.ts'
 import type { Vms } from '../reconcile/vms.ts'
 import type { UserDataFiles } from '../vm/user-data-files.ts'
 import { readBytes, storeBytes, type Stores } from './attachments.ts'
-import { type Holdings, imagesIn } from './holdings.ts'
+import { type Holding, type Holdings, imagesIn } from './holdings.ts'
 
 export type CapturerPorts = Stores & {
   readonly clock: Clock
@@ -29,6 +29,8 @@ export type CapturerPorts = Stores & {
   readonly vms: Pick<Vms, 'capture' | 'grantOf'>
   /** Keeps an image until `release`. */
   use(image: string): { release(): void }
+  /** Frees room in the store if necessary, or fails with QUOTA. */
+  reserve(what: string, bytes: number, done: Done<{ release(): void }>): void
 }
 
 /** `keepMs` absent: until an operator deletes it. */
@@ -42,6 +44,10 @@ type Draft = Omit<Point, 'disks' | 'lineage' | 'number'> & {
   readonly lineage?: Point['lineage']
 }
 
+type Terms = Omit<Holding, 'point' | 'storedMs'>
+
+/** What a point is expected to take. The store leaves a share of the disk to guests (node/images/quota.ts). */
+const POINT_BYTES = 1024 ** 2
 /** Of the point that marks a restore in the history of a VM. */
 const RESTORE_KEEP_MS = 86_400_000
 
@@ -65,35 +71,44 @@ export class Capturer {
     if (this.#inProgress.has(vm))
       return answer(failed({ code: 'BUSY', vm: name, by: 'another recovery point' }))
     this.#inProgress.add(vm)
-    const done: Done<Point> = (outcome) => {
+    const end: Done<Point> = (outcome) => {
       this.#inProgress.delete(vm)
       answer(outcome)
     }
-    // Before the capture: all that the guest has written by this time is in the point.
-    const atMs = Math.round(clock.wallMs())
-    vms.capture(vm, (captured) => {
-      if (!captured.ok) return done(captured)
-      const { disks, guest } = captured.value
-      const draft = { id: newUlid(atMs, dice), vm, name, epoch, atMs, guest, spec, disks, ...order }
-      drivers.disks.variables(vm, (read) =>
-        read.ok ? this.#attach(draft, read.value, keepMs, done) : done(read),
-      )
+    this.#withRoom(name, end, (done) => {
+      // Before the capture: all that the guest has written by this time is in the point.
+      const atMs = Math.round(clock.wallMs())
+      vms.capture(vm, (captured) => {
+        if (!captured.ok) return done(captured)
+        const { disks, guest } = captured.value
+        const draft = { id: newUlid(atMs, dice), vm, name, epoch, atMs, guest, spec, disks, ...order }
+        drivers.disks.variables(vm, (read) =>
+          read.ok
+            ? this.#attach(draft, read.value, { role: 'own', ...(keepMs !== undefined && { keepMs }) }, done)
+            : done(read),
+        )
+      })
     })
   }
 
-  /** The disks that a restore has replaced become a snapshot. Their files are deleted once it is on disk. */
-  convert({ atMs, name: copy, point, vm }: KeptCopy, done: Done<void>): void {
-    const { drivers } = this.#ports
-    if (point === undefined) return done(ok(undefined))
-    const drop: Done<unknown> = (outcome) =>
-      outcome.ok ? drivers.disks.dropKeptCopy(copy, done) : done(outcome)
-    if (this.#holdings.has(vm, point.id)) return drop(ok(undefined))
-    drivers.disks.captureKept(copy, (captured) => {
-      if (!captured.ok) return done(captured)
-      const { disks, variables } = captured.value
-      const named = { cause: 'replaced', snapshot: this.#freeName(vm, atMs), guest: 'running' } as const
-      this.#attach({ ...point, ...named, vm, atMs: Math.round(atMs), disks }, variables, undefined, drop)
-    })
+  /** Disks that a restore has replaced become a snapshot, all others a point of role `kept`. */
+  captureKept(
+    copy: KeptCopy,
+    record: NonNullable<KeptCopy['point']> & { id: string },
+    answer: Done<Point>,
+  ): void {
+    const { vm } = copy
+    this.#withRoom(record.name, answer, (done) =>
+      this.#ports.drivers.disks.captureKept(copy.name, (captured) => {
+        if (!captured.ok) return done(captured)
+        const { disks, variables, writtenAtMs = Infinity } = captured.value
+        const atMs = Math.round(Math.min(record.atMs ?? copy.atMs, writtenAtMs))
+        const draft = { ...record, vm, atMs, disks, guest: 'running' } as const
+        if (record.cause !== 'replaced')
+          return this.#attach(draft, variables, { role: 'kept', copy: copy.name }, done)
+        this.#attach({ ...draft, snapshot: this.#freeName(vm, copy.atMs) }, variables, { role: 'own' }, done)
+      }),
+    )
   }
 
   /**
@@ -103,7 +118,9 @@ export class Capturer {
   prepare(grant: Grant, origin: Origin, done: Done<Uint8Array | undefined>): void {
     const { clock, userData } = this.#ports
     const { disks, epoch, name, spec, vm } = grant
-    const { id, lineage } = origin
+    const { id } = origin
+    // Not empty: the state does not descend from the epoch before it.
+    const lineage = origin.lineage.length === 0 ? [id] : origin.lineage
     const atMs = Math.round(clock.wallMs())
     const draft = { id, vm, name, epoch, atMs, cause: 'restore', guest: 'off', spec, disks, lineage } as const
     const steps: ((next: Done<unknown>) => void)[] = [
@@ -114,7 +131,7 @@ export class Capturer {
       (next) =>
         this.#holdings.has(vm, id)
           ? next(ok(undefined))
-          : this.#hold({ ...draft, ...attachedTo(origin) }, RESTORE_KEEP_MS, next),
+          : this.#hold({ ...draft, ...attachedTo(origin) }, { role: 'own', keepMs: RESTORE_KEEP_MS }, next),
     ]
     inOrder(
       steps,
@@ -123,12 +140,17 @@ export class Capturer {
     )
   }
 
-  #attach(
-    draft: Draft,
-    variables: Uint8Array | undefined,
-    keepMs: number | undefined,
-    done: Done<Point>,
-  ): void {
+  #withRoom(name: string, answer: Done<Point>, run: (done: Done<Point>) => void): void {
+    this.#ports.reserve(`a recovery point of ${name}`, POINT_BYTES, (room) => {
+      if (!room.ok) return answer(room)
+      run((outcome) => {
+        room.value.release()
+        answer(outcome)
+      })
+    })
+  }
+
+  #attach(draft: Draft, variables: Uint8Array | undefined, terms: Terms, done: Done<Point>): void {
     this.#ports.userData.get(draft.vm, (text) => {
       if (!text.ok) return done(text)
       inOrder(
@@ -138,15 +160,15 @@ export class Capturer {
           if (!stored.ok) return done(stored)
           const [first, second] = stored.value
           const attached = { ...(first && { variables: first }), ...(second && { userData: second }) }
-          this.#hold({ ...draft, ...attached }, keepMs, done)
+          this.#hold({ ...draft, ...attached }, terms, done)
         },
       )
     })
   }
 
-  #hold(draft: Draft, keepMs: number | undefined, answer: Done<Point>): void {
+  #hold(draft: Draft, terms: Terms, answer: Done<Point>): void {
     const earlier = this.#holdings.of(draft.vm).map((each) => each.point)
-    const before = earlier.findLast(({ epoch }) => compareEpochs(epoch, draft.epoch) <= 0)
+    const before = earlier.findLast(({ epoch }) => compareEpochs(epoch, draft.epoch) === 0)
     const point = {
       lineage: lineageAfter(before),
       ...draft,
@@ -163,8 +185,7 @@ export class Capturer {
       imagesIn(point),
       (image, next: Done<unknown>) => this.#ports.manifests.get(image, next),
       (found) => {
-        if (found.ok)
-          this.#holdings.add({ point, role: 'own', ...(keepMs !== undefined && { keepMs }) }, done)
+        if (found.ok) this.#holdings.add({ point, ...terms }, done)
         else if (found.failure.code !== 'NOT_FOUND') done(found)
         else done(failed({ code: 'BUSY', vm: point.name, by: 'the deletion of unused images' }))
       },

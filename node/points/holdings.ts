@@ -11,7 +11,7 @@ import { imagesOf } from '../../protocols/disk-state.ts'
 import type { ImageId, VmId } from '../../protocols/ids.ts'
 import type { Done } from '../../protocols/outcome.ts'
 import { comparePoints, contentOf, point, type Point } from '../../protocols/points.ts'
-import { integer, type Of, oneOf, optional, record } from '../../protocols/shape.ts'
+import { integer, type Of, oneOf, optional, record, text } from '../../protocols/shape.ts'
 import { key } from '../../storage/keyspace.ts'
 import type { Op, Store } from '../../storage/store.ts'
 import type { Reference } from '../images/references.ts'
@@ -20,12 +20,13 @@ const milliseconds = integer(0, 2 ** 52)
 
 const holdingShape = record({
   point,
-  /** `own`: the VM's host has made it. It is deleted with the VM. */
-  role: oneOf('own'),
+  /** `own`: the VM's host has made it. It is deleted with the VM. `kept`: it ends with the kept copy named `copy`. */
+  role: oneOf('own', 'kept'),
   /** By `uptimeMs`. */
   storedMs: milliseconds,
   /** Absent: until an operator deletes it. */
   keepMs: optional(milliseconds),
+  copy: optional(text(256)),
 })
 export type Holding = Of<typeof holdingShape>
 const holdingRecord = codec('point', holdingShape)
@@ -108,13 +109,20 @@ export class Holdings {
     })
   }
 
-  references(): Reference[] {
-    const held = [...this.#byVm.values()].flat().map((each) => each.point)
-    return [...held, ...this.#inProgress].map((each) => ({
-      kind: 'point',
-      name: each.name,
-      images: imagesIn(each),
-    }))
+  /** Those of role `kept`. */
+  ofCopies(): Holding[] {
+    return [...this.#byVm.values()].flatMap((all) => all.filter(({ copy }) => copy !== undefined))
+  }
+
+  /** The point of a kept copy counts as a part of it, so that the deletion of the copy frees both. */
+  references(copies: readonly string[]): Reference[] {
+    const all: Pick<Holding, 'copy' | 'point'>[] = [...this.#byVm.values()].flat()
+    return [...all, ...[...this.#inProgress].map((each) => ({ point: each, copy: undefined }))].flatMap(
+      ({ copy, point: each }): Reference[] => {
+        if (copy === undefined) return [{ kind: 'point', name: each.name, images: imagesIn(each) }]
+        return copies.includes(copy) ? [{ kind: 'kept', name: each.vm, images: imagesIn(each) }] : []
+      },
+    )
   }
 
   #write(points: readonly Point[], ops: readonly Op[], done: Done<void>): void {

@@ -3,9 +3,9 @@
  *
  *     holdings.ts   which points it holds          schedule.ts   when it makes one
  *     capturer.ts   how it makes one               expiry.ts     when it deletes one
+ *     kept-points.ts   of disks that were set aside   following.ts   where snapshots go after a move
  */
-import { describeFailure } from '../../protocols/errors.ts'
-import type { ImageId, VmId } from '../../protocols/ids.ts'
+import type { ImageId, PeerId, VmId } from '../../protocols/ids.ts'
 import type { Grant } from '../../storage/records.ts'
 import type { Store } from '../../storage/store.ts'
 import type { Agreement } from '../agreement/agreement.ts'
@@ -20,36 +20,43 @@ import { Capturer, type CapturerPorts } from './capturer.ts'
 import { expired } from './expiry.ts'
 import { Holdings } from './holdings.ts'
 import { Schedule } from './schedule.ts'
+import type { Pull } from '../images/downloads.ts'
+import type { Rpc } from '../rpc/rpc.ts'
+import { Following } from './following.ts'
+import { KeptPoints } from './kept-points.ts'
 
 type Ports = Omit<CapturerPorts, 'vms'> & {
   readonly store: Store
   readonly events: Events
   readonly agreement: Pick<Agreement, 'site'>
   readonly vms: Vms
+  readonly self: PeerId
+  readonly rpc: Rpc
+  readonly pull: Pull
   readonly discard: (images: readonly ImageId[]) => void
 }
 
 const TICK_MS = 1_000
 /** Between two deletions of expired points. Each reads all references of this peer. */
 const PRUNE_MS = 30_000
-/** Until disks that could not be stored are tried again. They stay as a kept copy meanwhile. */
-const CONVERT_AGAIN_MS = 300_000
 
 export class Points {
   readonly holdings: Holdings
   readonly capturer: Capturer
   readonly schedule: Schedule
+  readonly kept: KeptPoints
+  readonly following: Following
   readonly #ports: Ports
   readonly #tasks: Tasks
   readonly #work = new SingleFlight()
-  /** Kept copies that could not be stored as points, by name. */
-  readonly #unconverted = new Map<string, string>()
 
   constructor(ports: Ports) {
     this.#ports = ports
     this.#tasks = new Tasks(ports.clock)
     this.holdings = new Holdings(ports)
     this.capturer = new Capturer(ports, this.holdings)
+    this.kept = new KeptPoints(ports, this.holdings, this.capturer)
+    this.following = new Following(ports, this.holdings)
     this.schedule = new Schedule({ ...ports, ruleOf: (vm) => this.ruleOf(vm) }, this.holdings, this.capturer)
   }
 
@@ -66,36 +73,13 @@ export class Points {
   update(): void {
     if (this.#tasks.isStopped) return
     this.schedule.update()
-    this.#convert()
+    this.kept.update()
+    this.following.update()
   }
 
   /** The VM's own rule, also an empty one, or else that of its site. */
   ruleOf(vm: Pick<Grant, 'spec'>): Protection {
     return specOf(vm).protect ?? siteRule(this.#ports.agreement.site.state.protect)
-  }
-
-  /** Whether disks that a restore has replaced are yet to become a point, or why they have not. */
-  conversionOf(vm: VmId): 'running' | { readonly why: string } | undefined {
-    const copy = this.#ports.drivers.disks.keptCopies().find((each) => each.vm === vm && each.point)
-    if (copy === undefined) return undefined
-    const why = this.#unconverted.get(copy.name)
-    return why === undefined ? 'running' : { why }
-  }
-
-  #convert(): void {
-    const { drivers, events } = this.#ports
-    const copy = drivers.disks.keptCopies().find(({ name, point }) => point && !this.#unconverted.has(name))
-    if (copy === undefined) return
-    this.#work.run('convert', (done) =>
-      this.capturer.convert(copy, (outcome) => {
-        done()
-        if (outcome.ok || outcome.failure.code === 'BUSY') return
-        const why = describeFailure(outcome.failure)
-        events.record('disks-not-stored', { vm: copy.vm, copy: copy.name, why })
-        this.#unconverted.set(copy.name, why)
-        this.#tasks.after(CONVERT_AGAIN_MS, () => this.#unconverted.delete(copy.name))
-      }),
-    )
   }
 
   #prune(): void {

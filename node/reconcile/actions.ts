@@ -22,12 +22,10 @@ import type { Operation } from './plan.ts'
 import type { Steps } from './steps.ts'
 import type { Dependencies } from './wanted-state.ts'
 import { inOrder } from '../base/tasks.ts'
-import { newUlid } from '../../protocols/ids.ts'
 import { contentOf } from '../../protocols/points.ts'
 
 export type ActionPorts = {
   readonly clock: Clock
-  readonly dice: () => number
   readonly deps: Dependencies
   readonly guests: Guests
   readonly disks: Disks
@@ -41,11 +39,13 @@ export type ActionPorts = {
 type Action = (local: LocalVm, ports: ActionPorts, done: Done<void>) => void
 
 /** Disks that were captured for a move under this grant have not changed since: the images of the promise are their content. */
-function keptCopyDetails({ grant, promise }: LocalVm, { clock }: ActionPorts): KeptCopyDetails {
+function keptCopyDetails({ grant, moveNote, promise }: LocalVm, { clock }: ActionPorts): KeptCopyDetails {
   const isLast =
     grant !== undefined && promise !== undefined && compareEpochs(promise.epoch, grant.epoch) === 0
   const content = isLast && promise.m !== undefined ? promise.disks : []
-  return { atMs: clock.wallMs(), content }
+  const terms = content.length > 0 ? { cause: 'move', atMs: moveNote?.stoppedAtMs } : { cause: 'kept' }
+  const point = grant && { ...terms, epoch: grant.epoch, name: grant.name, spec: grant.spec }
+  return { atMs: clock.wallMs(), content, ...(point && { point }) }
 }
 
 /** A guest that takes longer is reported as a failure. It may still shut down later. */
@@ -196,13 +196,9 @@ function clear(local: LocalVm, { disks, grants, guests, userData }: ActionPorts,
 }
 
 /** Keeps stale disks as a copy, because their data may exist nowhere else. The VM gets new ones. */
-function archiveStaleDisks(
-  { vm, grant }: LocalVm,
-  { clock, dice, disks }: ActionPorts,
-  done: Done<void>,
-): void {
+function archiveStaleDisks({ vm, grant }: LocalVm, { clock, disks }: ActionPorts, done: Done<void>): void {
   const [atMs, replaced] = [clock.wallMs(), grant?.origin?.replaced]
-  const point = grant && replaced && { ...replaced, id: newUlid(atMs, dice), name: grant.name }
+  const point = grant && replaced && { ...replaced, cause: 'replaced', name: grant.name }
   const terms = { atMs, content: [], ...(point && { point }) }
   disks.archive(vm, `before-${printEpoch(grant?.epoch ?? NO_EPOCH)}`, terms, done)
 }

@@ -46,7 +46,6 @@ import { Tasks } from '../base/tasks.ts'
 
 type Ports = {
   readonly clock: Clock
-  readonly dice: () => number
   readonly store: Store
   readonly drivers: Drivers
   readonly userData: UserDataFiles

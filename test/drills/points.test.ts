@@ -37,7 +37,7 @@ test('a guest goes back to a snapshot and to a time, and a copy of it counts on'
   t.true((await bootAfter(`vm snapshot restore web ${items.at(-1)?.snapshot}`)) >= late)
   t.log(await typed('vm snapshot list web'))
 
-  t.regex(await typed('vm protect web --every 5s'), /5s +24h,7d,4w/)
+  t.regex(await typed('vm protect web --every 5s'), /every: +5s\nkeep: +24h,7d,4w/)
   const scheduled = async (): Promise<PointView[]> =>
     (JSON.parse(await typed('vm points web --filter cause=schedule --json')) as { items: PointView[] }).items
   await until('a point', async () => (await scheduled()).length > 0)

@@ -1,5 +1,5 @@
 /** Finds the recovery points of a VM. No log has them, so each peer that is connected is asked for those that it holds. */
-import { printEpoch } from '../../../protocols/epoch.ts'
+import { compareEpochs, printEpoch } from '../../../protocols/epoch.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { POINTS_LISTED_MAX, POINTS_PAGE } from '../../../protocols/limits.ts'
 import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
@@ -10,6 +10,7 @@ import type { Choice, PointView, Summary } from '../../rpc/operations/points.ts'
 import type { Context, Handlers } from '../context.ts'
 import { findVm, PREFIX_MIN, theOne, uniqueNameOf } from '../lookup.ts'
 import { compare } from '../../base/collections.ts'
+import { askFreed } from './room.ts'
 
 export type Found = Summary & {
   /** This peer first. */
@@ -32,7 +33,11 @@ export const POINT_CATALOG = {
       const { missing, points } = found.value
       const view = viewing(context, found.value)
       const shown = points.filter(({ snapshot }) => !snapshots || snapshot !== undefined)
-      done(ok({ points: shown.map(view), missing: [...missing] }))
+      if (!snapshots) return done(ok({ points: shown.map(view), missing: [...missing] }))
+      askFreed(context, shown, (freed) => {
+        const counted = shown.map((each) => ({ ...view(each), freesBytes: freed.get(each.id) ?? null }))
+        done(ok({ points: counted, missing: [...missing] }))
+      })
     })
   },
 
@@ -97,8 +102,22 @@ export function findPoints(context: Context, typed: string, snapshots: boolean, 
           (each) => each.vm,
           (each) => each.vm,
         )
-    done(one.ok ? ok({ name: one.value.name, points: points.sort(comparePoints), missing }) : one)
+    done(
+      one.ok ? ok({ name: one.value.name, points: withLineages(points.sort(comparePoints)), missing }) : one,
+    )
   })
+}
+
+/** A host does not know from which snapshot a VM descends that has moved to it. The last point of an earlier epoch does. */
+function withLineages(points: readonly Found[]): Found[] {
+  const whole: Found[] = []
+  let inherited: string[] = []
+  for (const point of points) {
+    const last = whole.at(-1)
+    if (last !== undefined && compareEpochs(last.epoch, point.epoch) < 0) inherited = lineageAfter(last)
+    whole.push(point.lineage.length === 0 ? { ...point, lineage: inherited } : point)
+  }
+  return whole
 }
 
 /** Undefined if the peer does not answer. One of an earlier version holds none. */

@@ -2,7 +2,7 @@
  * `vm restore`: a VM goes back to a recovery point, on its host.
  *
  *   download the point ─▶ commit `vm-restore` ─▶ the host ends the guest, sets its disks aside, and makes new ones (node/reconcile/plan.ts)
- *                                             ─▶ the disks that were set aside become a snapshot (node/points/capturer.ts)
+ *                                             ─▶ the disks that were set aside become a snapshot (node/points/kept-points.ts)
  *
  * Invariant: the guest runs until all of the point is on its host. After the commit nothing depends on the job.
  */
@@ -97,8 +97,8 @@ function resultOf(
   if (grant === undefined || compareEpochs(grant.epoch, replaced) <= 0) return undefined
   if (view?.state === 'failed') return failed({ code: 'HYPERVISOR', vm: record.name, why: view.why })
   if (!vms.isAsGranted(vm)) return undefined
-  points.update()
-  const conversion = points.conversionOf(vm)
+  points.kept.update()
+  const conversion = points.kept.conversionOf(vm)
   job.phase('storing the earlier state')
   if (conversion === 'running') return undefined
   const snapshot = points.holdings

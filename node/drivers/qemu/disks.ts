@@ -56,7 +56,8 @@ const recordSchema = z.object({
       content: z.array(z.string()).max(DISKS_MAX),
       point: z
         .object({
-          id: z.string(),
+          cause: z.string(),
+          atMs: z.number().min(0).optional(),
           name: z.string(),
           spec: z.string(),
           epoch: z.tuple([z.int(), z.int(), z.int(), z.int()]).readonly(),
@@ -265,11 +266,19 @@ class DiskFiles {
     return this.#captureIn(join(this.#folders.vms, vm), vm, disks, await this.#runningGuest?.(vm))
   }
 
-  async captureKept(name: string): Promise<{ disks: DiskState; variables: Uint8Array | undefined }> {
+  async captureKept(
+    name: string,
+  ): Promise<{ disks: DiskState; variables: Uint8Array | undefined; writtenAtMs: number }> {
     const kept = this.#kept.get(name)
     if (kept === undefined) throw new GodwitError({ code: 'NOT_FOUND', what: 'kept copy', name })
     const folder = join(this.#folders.kept, name)
-    return { disks: await this.#captureIn(folder, name, kept.disks), variables: await variablesIn(folder) }
+    const files = await Promise.all(kept.disks.map((_, index) => stat(diskPath(folder, index))))
+    const writtenAtMs = Math.max(...files.map(({ mtimeMs }) => mtimeMs))
+    return {
+      disks: await this.#captureIn(folder, name, kept.disks),
+      variables: await variablesIn(folder),
+      writtenAtMs,
+    }
   }
 
   async #captureIn(

@@ -1,6 +1,11 @@
 /** Operations on recovery points (operations.ts), and what peers ask each other about them (peer-questions.ts). */
 import { z } from 'zod'
-import { POINT_DESCRIPTION_MAX, POINTS_PAGE, SPEC_BYTES_MAX } from '../../../protocols/limits.ts'
+import {
+  POINT_DESCRIPTION_MAX,
+  POINTS_PAGE,
+  SNAPSHOTS_MAX,
+  SPEC_BYTES_MAX,
+} from '../../../protocols/limits.ts'
 import { diskState } from '../../../protocols/disk-state.ts'
 import { epoch } from '../../../protocols/epoch.ts'
 import { origin, point, SNAPSHOT_NAME } from '../../../protocols/points.ts'
@@ -32,6 +37,11 @@ export const pointView = z.object({
   isCurrent: z.boolean().describe("the snapshot from which the VM's present state descends"),
   guest: z.string().describe('off, running or frozen when it was made'),
   bytes: z.number().describe('size of its disks'),
+  freesBytes: z
+    .number()
+    .nullable()
+    .optional()
+    .describe('in a list of snapshots: the most that its deletion frees'),
   holders: z.array(z.string()).describe('peers that have all of it'),
 })
 export type PointView = z.infer<typeof pointView>
@@ -143,6 +153,22 @@ export const POINT_QUESTIONS = {
     answer: z.unknown(),
     askers: 'mesh',
     changes: true,
+  },
+  /** By the id of each snapshot that this peer holds, the most that its deletion frees there. */
+  'point.frees': {
+    params: z.strictObject({ name: vm }),
+    answer: z.record(z.string().max(26), z.number().min(0)),
+    askers: 'mesh',
+  },
+  /** Passed on to the VM's host, which takes these snapshots over from an earlier one. */
+  'point.follow': {
+    params: z.strictObject({
+      name: vm,
+      holder: z.string().max(64),
+      ids: z.array(z.ulid()).max(2 * SNAPSHOTS_MAX),
+    }),
+    answer: z.unknown(),
+    askers: 'mesh',
   },
   /** At the site's leader: a new VM from a point, on `host` if it fits there. */
   'vm.create-from': {

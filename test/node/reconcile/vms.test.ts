@@ -79,7 +79,6 @@ function host(index: number, agreed: Partial<SiteVm>) {
     listen(handler)
   }
   const vms = new Vms(deps, {
-    dice: () => 0,
     clock: world.clock(),
     store: new SimStore(world, 'a', new Map([[key('grant', id), grant]])),
     drivers: new Drivers({ qemu: { guests: hypervisor, disks } }),
