@@ -56,6 +56,8 @@ class SimDisk {
   readonly world: World
   readonly name: string
   readonly random: Random
+  /** Rises whenever something may have been deleted, so that a checker need not look each time. */
+  losses = 0
   protected dead = false
   #freeAtMs = 0
 
@@ -186,6 +188,7 @@ export class SimChunkStore extends SimDisk implements ChunkStore {
         if (!marked.ok) throw new GodwitError(marked.failure)
         if (collection.isCancelled?.() === true)
           throw new GodwitError({ code: 'CANCELLED', what: 'the collection of garbage' })
+        this.losses++
         if (collection.dryRun !== true) for (const [id] of gone) this.#held.delete(id)
         return { chunks: gone.length, bytes: gone.reduce((sum, [, frame]) => sum + frame.length, 0) }
       }),
@@ -224,6 +227,7 @@ export class SimChunkStore extends SimDisk implements ChunkStore {
   crash(): void {
     if (this.dead) return
     this.dead = true
+    this.losses++
     const kept = this.random.below(this.#unsynced.length + 1)
     for (const id of this.#unsynced.slice(kept)) this.#held.delete(id)
   }
@@ -258,6 +262,11 @@ export class SimManifestStore extends SimDisk implements ManifestStore {
 
   list(): ImageId[] {
     return [...this.#held.keys()].filter((image) => !this.#leaving.has(image)).sort()
+  }
+
+  /** For checkers. */
+  peek(image: ImageId): Manifest | undefined {
+    return this.#held.get(image)
   }
 
   damaged(): ImageId[] {
@@ -362,6 +371,7 @@ export class SimManifestStore extends SimDisk implements ManifestStore {
       done(outcome)
     }
     this.answer(SYNC_MS, settle, () => {
+      this.losses++
       if (!this.#held.delete(image)) throw new GodwitError({ code: 'NOT_FOUND', what: 'image', name: image })
     })
   }

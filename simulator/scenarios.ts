@@ -6,6 +6,7 @@ import { links } from './scenarios/links.ts'
 import { live } from './scenarios/live.ts'
 import { mesh } from './scenarios/mesh.ts'
 import { operators } from './scenarios/operators.ts'
+import { points } from './scenarios/points.ts'
 import { recover } from './scenarios/recover.ts'
 import { restore } from './scenarios/restore.ts'
 import { ROLES } from './scenarios/roles.ts'
@@ -15,6 +16,7 @@ export const SCENARIOS: readonly Scenario[] = [
   mesh,
   links,
   live,
+  points,
   recover,
   follow,
   diskFull,

@@ -5,7 +5,7 @@
  *   earlier host ──`point.follow`, each minute──▶ the VM's host: reads the snapshot, downloads it, syncs its record
  *   earlier host ◀─────────`point.delete`──────── the VM's host
  *
- * Invariant: the earlier host deletes a snapshot only after the VM's host holds it.
+ * Invariant: the earlier host deletes a snapshot only after a later one holds it, so two hosts never delete each other's.
  */
 import type { Clock } from '../../protocols/clock.ts'
 import type { PeerId, VmId } from '../../protocols/ids.ts'
@@ -72,10 +72,10 @@ export class Following {
   #takeOne(vm: VmId, holder: PeerId, id: string, answer: Done<unknown>): void {
     const { pull, rpc, vms } = this.#ports
     const named = { name: vm, id }
+    const takenUnder = vms.grantOf(vm)?.epoch
+    if (takenUnder === undefined) return answer(ok(undefined))
     const release: Done<unknown> = (held) =>
-      held.ok ? rpc.call(holder, 'point.delete', named, answer) : answer(held)
-    // Otherwise two hosts that a VM has left could each delete the other's.
-    if (vms.grantOf(vm) === undefined) return answer(ok(undefined))
+      held.ok ? rpc.call(holder, 'point.delete', { ...named, takenUnder }, answer) : answer(held)
     if (this.#holdings.has(vm, id))
       return this.#holdings.of(vm).some(({ point, role }) => point.id === id && role === 'own')
         ? release(ok(undefined))
@@ -87,8 +87,7 @@ export class Following {
       const uses = imagesIn(point).map((image) => this.#ports.use(image))
       const done: Done<unknown> = (outcome) => {
         for (const each of uses) each.release()
-        if (outcome.ok && vms.grantOf(vm) === undefined) answer(outcome)
-        else release(outcome)
+        release(outcome)
       }
       const wanted = { images: contentOf(point.disks, point), holders: [holder] }
       pull(

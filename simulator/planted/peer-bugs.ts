@@ -1,4 +1,4 @@
-/** Bugs outside the Raft core: J13 to J18 are those that other systems had, B1 to B8 concern moves, backups and recoveries. */
+/** Bugs outside the Raft core: J13 to J18 are those that other systems had, B1 to B8 concern moves, backups and recoveries, P1 to P3 recovery points. */
 import type { Bug } from './planted.ts'
 
 export const PEER_BUGS: readonly Bug[] = [
@@ -198,5 +198,43 @@ export const PEER_BUGS: readonly Bug[] = [
         ],
       ],
     },
+  },
+  {
+    id: 'P1',
+    name: 'shared-image-deleted',
+    seenIn: 'deduplicating stores that count no references',
+    what: 'an image is deleted with one point, although a snapshot has it too',
+    by: 'points',
+    edits: {
+      'node/points/holdings.ts': [
+        [
+          `if ($copy === undefined) return [{`,
+          `if (each.snapshot !== undefined) return []\nif ($copy === undefined) return [{`,
+        ],
+      ],
+    },
+  },
+  {
+    id: 'P2',
+    name: 'released-before-stored',
+    seenIn: 'moves of data that delete the source first',
+    what: "a snapshot is deleted at an earlier host before the VM's host has its record on disk",
+    by: 'points',
+    edits: {
+      'node/points/following.ts': [
+        [
+          `read(() => this.#holdings.add({ point, role: 'own' }, done), done)`,
+          `rpc.call(holder, 'point.delete', named, () => this.#holdings.add({ point, role: 'own' }, answer))`,
+        ],
+      ],
+    },
+  },
+  {
+    id: 'P3',
+    name: 'newest-expires',
+    seenIn: 'retention by age alone, which deletes the last backup of a machine that is gone',
+    what: "a holder's newest point is deleted when its lifetime is over",
+    by: 'points',
+    edits: { 'node/points/expiry.ts': [[`holdings.slice(0, -1)`, `holdings.slice(0)`]] },
   },
 ]

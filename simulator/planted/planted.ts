@@ -17,6 +17,7 @@ export const SIMULATIONS = {
   restore: ['restore'],
   operators: ['operators'],
   live: ['live'],
+  points: ['points'],
 } as const
 
 export type Bug = {

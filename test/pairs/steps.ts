@@ -130,6 +130,24 @@ export const rename: Step = {
   }),
 }
 
+// Recovery points
+
+export const snapshot: Step = {
+  name: 'vm snapshot create',
+  run: ({ before, type }) => type('vm', 'snapshot', 'create', before.vm.name, 'saved'),
+  after: same,
+}
+
+/** Follows `snapshot` and `setMemory`, which it undoes. */
+export const restore: Step = {
+  name: 'vm snapshot restore',
+  run: ({ before, type }) => type('vm', 'snapshot', 'restore', before.vm.name, 'saved'),
+  after(before, now) {
+    const earlier = withSpec(before, { memoryMiB: before.spec.memoryMiB - 16 })
+    return isOff(before) ? earlier : booted(earlier, now)
+  },
+}
+
 // Moves
 
 export type Mode = 'live' | 'warm' | 'cold' | 'auto'

@@ -41,6 +41,7 @@ export const TRAITS: Readonly<Record<string, Trait>> = {
   },
   'a dependant': { slots: ['neighbour'], neighbour: (name) => ({ dependsOn: [name] }) },
   'a pending change': { steps: [step.setMemory] },
+  protected: { spec: () => ({ protect: { every: '5s' } }) },
   pinned: { masks: true, spec: () => ({ policy: 'pinned' }) },
   paused: { masks: true, slots: ['state'], steps: [step.pause] },
   // Guests of later layouts cannot sleep, nor can the test guest with UEFI.
@@ -90,6 +91,7 @@ export const ACTIONS: Readonly<Record<string, Action>> = {
   'set, and restart': {
     steps: [step.setMemory, step.set(['--no-autostart'], { autostart: false }), step.restart],
   },
+  'snapshot, set, and restore': { steps: [step.snapshot, step.setMemory, step.restore] },
   rename: { steps: [step.rename] },
   'stop and start': { steps: [step.stop, step.start] },
   'start and kill': { steps: [step.start, step.kill] },

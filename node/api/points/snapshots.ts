@@ -6,6 +6,7 @@ import type { Context, Handlers } from '../context.ts'
 import { atHost } from '../forwarding.ts'
 import { choose, findPoints, viewing } from './catalog.ts'
 import { captureSoon, describePoint, runJob } from './point-jobs.ts'
+import { compareEpochs } from '../../../protocols/epoch.ts'
 
 /** Names of snapshots that are being made, with the id of their VM. */
 const reserved = new WeakMap<Context['points'], Set<string>>()
@@ -54,7 +55,9 @@ export const SNAPSHOTS = {
     })
   },
 
-  'point.delete'({ points: { holdings } }, { params: { id, name }, done }) {
+  'point.delete'({ points: { holdings }, vms }, { params: { id, name, takenUnder }, done }) {
+    const last = (vms.grantOf(name) ?? vms.promiseOf(name))?.epoch
+    if (takenUnder && last && compareEpochs(last, takenUnder) >= 0) return done(ok({}))
     const own = holdings.of(name).filter(({ point, role }) => point.id === id && role === 'own')
     holdings.remove(
       name,

@@ -149,7 +149,12 @@ export const POINT_QUESTIONS = {
   },
   /** Deletes a point that this peer has made as the VM's host. */
   'point.delete': {
-    params: z.strictObject({ name: vm, id: z.ulid() }),
+    params: z.strictObject({
+      name: vm,
+      id: z.ulid(),
+      /** The asking peer has taken it over as the VM's host under this epoch. A later host keeps it: the request is late. */
+      takenUnder: shaped(epoch).optional(),
+    }),
     answer: z.unknown(),
     askers: 'mesh',
     changes: true,

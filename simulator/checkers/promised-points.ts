@@ -1,0 +1,89 @@
+/**
+ * No chunk of a promised point is gone. A peer promises a point by listing it. The promise ends when an operator deletes the point or its
+ * kept copy, when its lifetime is over and it is not the holder's newest, or when another peer has taken it over.
+ */
+import { type Holding, imagesIn } from '../../node/points/holdings.ts'
+import { comparePoints } from '../../protocols/points.ts'
+import { chunkAt, chunkCount } from '../../storage/images/manifest.ts'
+import type { Cluster } from '../cluster.ts'
+import type { SimHost } from '../host.ts'
+import { Violation } from '../scenario.ts'
+
+type Promised = Map<string, { readonly holding: Holding; readonly sinceMs: number }>
+
+export class PromisedPoints {
+  /** Ids of points whose deletion an operator has asked for. */
+  readonly deleted = new Set<string>()
+  readonly #cluster: Cluster
+  readonly #shortestMs: number
+  readonly #byHost = new Map<SimHost, Promised>()
+  /** What was there at the last check of each host. While it is the same, so is the result. */
+  readonly #seen = new Map<SimHost, readonly unknown[]>()
+
+  /** @param shortestMs The least lifetime that any rule of the scenario gives. */
+  constructor(cluster: Cluster, shortestMs: number) {
+    this.#cluster = cluster
+    this.#shortestMs = shortestMs
+  }
+
+  /** @throws Violation */
+  check(): void {
+    for (const host of this.#cluster.hosts) {
+      const holdings = host.node?.context.points.holdings
+      const lists = holdings?.vms().map((vm) => holdings.of(vm)) ?? []
+      const now = [host.chunks, host.chunks.losses, host.manifests, host.manifests.losses, holdings, ...lists]
+      const before = this.#seen.get(host)
+      if (before?.length === now.length && now.every((each, at) => each === before[at])) continue
+      this.#seen.set(host, now)
+      if (holdings !== undefined) this.#update(host, lists.flat())
+      for (const { holding } of this.#byHost.get(host)?.values() ?? []) checkWhole(host, holding)
+    }
+  }
+
+  #update(host: SimHost, listed: readonly Holding[]): void {
+    const { nowMs } = this.#cluster.world
+    const before = this.#byHost.get(host) ?? new Map()
+    const after: Promised = new Map(
+      listed.map((holding) => [
+        holding.point.id,
+        { holding, sinceMs: before.get(holding.point.id)?.sinceMs ?? nowMs },
+      ]),
+    )
+    this.#byHost.set(host, after)
+    for (const [id, { holding, sinceMs }] of before as Promised) {
+      if (after.has(id) || this.deleted.has(id) || holding.role === 'kept') continue
+      const { cause, name, vm } = holding.point
+      const isTakenOver =
+        holding.role === 'own' &&
+        [...this.#byHost.values()].some((other) => other.get(id)?.holding.role === 'own')
+      const isOver = holding.keepMs !== undefined && nowMs - sinceMs >= this.#shortestMs - SLACK_MS
+      const hasNewer = listed.some(({ point }) => point.vm === vm && isAfter(point, holding.point))
+      if (!isTakenOver && !(isOver && hasNewer))
+        throw new Violation(
+          'promised',
+          `${host.terms.name} has dropped a point of ${name} (${cause}) after ${Math.round(nowMs - sinceMs)} ms`,
+        )
+    }
+  }
+}
+
+/** Between the time that a record names and its sync. */
+const SLACK_MS = 1_000
+
+const isAfter = (a: Holding['point'], b: Holding['point']): boolean => comparePoints(a, b) > 0
+
+function checkWhole({ chunks, disks, manifests, terms }: SimHost, { copy, point }: Holding): void {
+  if (copy !== undefined && !disks.keptCopies().some(({ name }) => name === copy)) return
+  const held = chunks.held()
+  for (const image of imagesIn(point)) {
+    const manifest = manifests.peek(image)
+    const ids =
+      manifest && Array.from({ length: chunkCount(manifest) }, (_, index) => chunkAt(manifest, index))
+    if (ids?.every((id) => id === undefined || held.has(id)) === true) continue
+    const what = manifest === undefined ? 'a manifest' : 'a chunk'
+    throw new Violation(
+      'promised',
+      `${terms.name} lacks ${what} of a point of ${point.name} (${point.cause})`,
+    )
+  }
+}

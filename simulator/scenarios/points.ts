@@ -1,0 +1,197 @@
+/**
+ * Protected VMs get snapshots, go back to them and move, while operators prune images, peers are killed or lose power, and the link between
+ * the sites flaps. After every event no VM runs twice, and no chunk of a promised point is gone. A guest that goes back to a snapshot has
+ * all that it had counted before that snapshot was asked for.
+ */
+import type { PointView } from '../../node/rpc/operations/points.ts'
+import { type Method, OPERATIONS } from '../../node/rpc/operations.ts'
+import type { JobView } from '../../node/rpc/views.ts'
+import { Guests } from '../checkers/guests.ts'
+import { PromisedPoints } from '../checkers/promised-points.ts'
+import { Cluster } from '../cluster.ts'
+import { simGuestImage } from '../guest.ts'
+import type { SimHost } from '../host.ts'
+import { specNamed } from '../operators.ts'
+import type { Random } from '../random.ts'
+import { type Scenario, Violation } from '../scenario.ts'
+
+const CHUNK_BYTES = 4_096
+const VMS = ['web', 'db']
+/** It stays off, so its only point outlives its rule. */
+const IDLE = 'archive'
+/** In virtual ms. */
+const AT = { images: 6_000, vms: 10_000, commands: 14_000, faultsEnd: 110_000, end: 150_000 }
+const COMMAND_MS = { least: 300, range: 2_500 }
+const FAULT_MS = { least: 4_000, range: 8_000 }
+const AWAY_MS = [200, 1_500, 13_000]
+const POLL_MS = 20
+const KEEP_MS = 20_000
+const PROTECT = { every: '5s', keep: `${KEEP_MS / 1_000}s` }
+
+type Desk = {
+  readonly cluster: Cluster
+  readonly dice: Random
+  readonly promised: PromisedPoints
+  readonly moment: (name: string) => void
+  /** By the id of a snapshot, what its guest had counted when it was asked for. */
+  readonly counted: Map<string, number>
+}
+
+/** @param name Of a VM. */
+type Command = (desk: Desk, name: string) => void
+
+const COMMANDS: readonly Command[] = [
+  (desk, name) => {
+    const before = guestOf(desk, name)
+    runJob(desk, 'vm.snapshot', { name }, ({ result }) => {
+      desk.moment('snapshot')
+      const after = guestOf(desk, name)
+      // Otherwise it has gone back meanwhile, or lost what it had not flushed.
+      if (before !== undefined && before.boot === after?.boot)
+        desk.counted.set(result['point'] ?? '', before.count)
+    })
+  },
+  (desk, name) =>
+    withSnapshot(desk, name, ({ id }) =>
+      runJob(desk, 'vm.restore', { name, point: id }, () => {
+        desk.moment('restored')
+        const { count = Infinity, boot = '' } = guestOf(desk, name) ?? {}
+        const least = desk.counted.get(id) ?? 0
+        const isFromIt = desk.cluster.hosts.some(({ node }) =>
+          node?.context.vms
+            .grants()
+            .some(
+              (grant) =>
+                grant.name === name && grant.origin?.lineage[0] === id && String(grant.epoch) === boot,
+            ),
+        )
+        if (isFromIt && count < least)
+          throw new Violation('restored', `${name} had counted ${least}, and went back to ${count}`)
+      }),
+    ),
+  (desk, name) =>
+    withSnapshot(desk, name, ({ id }) => {
+      desk.promised.deleted.add(id)
+      ask(desk, 'vm.snapshot.delete', { name, point: id }, () => desk.moment('deleted'))
+    }),
+  (desk, name) => {
+    const terms = {
+      name,
+      to: desk.dice.pick(desk.cluster.hosts).terms.name,
+      mode: desk.dice.pick(['live', 'cold']),
+    }
+    runJob(desk, 'vm.move', terms, () => desk.moment('moved'))
+  },
+  (desk) => ask(desk, 'image.prune', { force: true }, () => desk.moment('pruned')),
+]
+
+/** @returns What repairs it. */
+const FAULTS: Readonly<Record<string, (cluster: Cluster, host: SimHost) => () => void>> = {
+  'peer killed'(_, host) {
+    host.kill()
+    return () => host.start()
+  },
+  'host without power'(_, host) {
+    host.cutPower()
+    return () => host.start()
+  },
+  'site cut off'({ network }, { terms }) {
+    network.cutSite(terms.site)
+    return () => network.heal(terms.site)
+  },
+}
+
+export const points: Scenario = {
+  name: 'points',
+  summary: 'recovery points are made, pruned and restored, beside moves and faults',
+  virtualMs: AT.end,
+  peers: 4,
+  moments: ['snapshot', 'restored', 'deleted', 'moved', 'pruned', ...Object.keys(FAULTS)],
+
+  run(world, peers, moment) {
+    const sites = [
+      { name: 'harbour', peers: Math.max(1, peers - 2) },
+      { name: 'hill', peers: 2 },
+    ]
+    const image = simGuestImage({
+      seed: world.seed,
+      bytes: 64 * CHUNK_BYTES,
+      chunkBytes: CHUNK_BYTES,
+      dataChunks: 8,
+    })
+    const cluster = new Cluster(world, { sites, memoryMiB: 16_384, images: new Map([['base.raw', image]]) })
+    const dice = world.random('points')
+    const promised = new PromisedPoints(cluster, KEEP_MS)
+    const desk = { cluster, dice, promised, moment, counted: new Map<string, number>() }
+    const [first] = cluster.hosts as [SimHost]
+    cluster.form(() => {})
+    world.after(AT.images, () =>
+      cluster.ask(first, 'image.import', { name: 'base', path: 'base.raw', format: 'raw' }, () => {}),
+    )
+    for (const name of [...VMS, IDLE]) {
+      const spec = { ...specNamed(name), protect: PROTECT }
+      world.after(AT.vms, () => cluster.ask(first, 'vm.create', { spec, start: name !== IDLE }, () => {}))
+    }
+    const repeat = ({ least, range }: typeof FAULT_MS, run: () => void): void => {
+      if (world.nowMs >= AT.faultsEnd) return
+      run()
+      world.after(least + dice.below(range), () => repeat({ least, range }, run))
+    }
+    const strike = (): void => {
+      const [host, [name, fault]] = [dice.pick(cluster.hosts), dice.pick(Object.entries(FAULTS))]
+      if (!host.running) return
+      moment(name)
+      world.after(dice.pick(AWAY_MS), fault(cluster, host))
+    }
+    world.after(AT.commands, () => repeat(COMMAND_MS, () => dice.pick(COMMANDS)(desk, dice.pick(VMS))))
+    world.after(AT.commands + FAULT_MS.least, () => repeat(FAULT_MS, strike))
+    // A guest that goes back counts less than before.
+    const guests = new Guests(cluster, undefined, () => true)
+    return {
+      check() {
+        guests.check()
+        promised.check()
+      },
+      end() {
+        const stopped = VMS.find((name) => guestOf(desk, name) === undefined)
+        if (stopped !== undefined) throw new Violation('running', `${stopped} does not run at the end`)
+      },
+    }
+  },
+}
+
+/** `boot`: its epoch. */
+function guestOf({ cluster }: Desk, name: string): { count: number; boot: string } | undefined {
+  for (const { hypervisor, node } of cluster.hosts) {
+    const guest = hypervisor.runningGuests().find(({ vm }) => node?.context.vms.grantOf(vm)?.name === name)
+    if (guest !== undefined) return { count: guest.count, boot: String(guest.epoch) }
+  }
+  return undefined
+}
+
+/** At any peer that runs. `then` only after a success. */
+function ask<T>({ cluster, dice }: Desk, method: Method, params: object, then: (answer: T) => void): void {
+  const up = cluster.hosts.filter(({ running }) => running)
+  if (up.length === 0) return
+  const filled = OPERATIONS[method].params.parse(params) as object
+  cluster.ask<T>(dice.pick(up), method, filled, (outcome) => outcome.ok && then(outcome.value))
+}
+
+function withSnapshot(desk: Desk, name: string, then: (snapshot: PointView) => void): void {
+  ask<{ points: PointView[] }>(desk, 'point.list', { name, snapshots: true }, (list) => {
+    if (list.points.length > 0) then(desk.dice.pick(list.points))
+  })
+}
+
+/** `then` if the job is done. */
+function runJob(desk: Desk, method: Method, params: object, then: (job: JobView) => void): void {
+  const { hosts, world } = desk.cluster
+  ask<{ job: string }>(desk, method, params, ({ job }) => {
+    const poll = (): void => {
+      const view = hosts.map(({ node }) => node?.context.jobs.get(job)).find(Boolean)
+      if (view?.state === 'done') then(view)
+      if (view?.state === 'running') world.after(POLL_MS, poll)
+    }
+    poll()
+  })
+}
