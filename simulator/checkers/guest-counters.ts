@@ -5,6 +5,11 @@ import { Violation } from '../scenario.ts'
 export class GuestCounters {
   readonly #newest = new Map<string, RunningGuest>()
 
+  /** The VM has gone back to a recovery point. */
+  forget(vm: string): void {
+    this.#newest.delete(vm)
+  }
+
   /** @throws Violation */
   check(guests: Iterable<RunningGuest>): void {
     for (const guest of guests) {

@@ -15,6 +15,8 @@ export class Guests {
   readonly #owner: OneOwner
   readonly #counting = new GuestCounters()
   readonly #isAnew: (vm: string) => boolean
+  /** Those whose guest was seen. Only a restore may take a count back. */
+  readonly #restores = new Set<string>()
   #nextCountMs = 0
 
   /** @param isForced See OneOwner. @param isAnew Whether the guest of a VM may start again from 0. */
@@ -47,6 +49,12 @@ export class Guests {
 
   /** @throws Violation */
   count(): void {
+    for (const { host, vm } of this.running()) {
+      const origin = this.#cluster.host(host).disks.originOf(vm)
+      if (origin === undefined || this.#restores.has(origin)) continue
+      this.#restores.add(origin)
+      this.#counting.forget(vm)
+    }
     this.#counting.check(this.running().filter(({ vm }) => !this.#isAnew(vm)))
   }
 

@@ -69,8 +69,13 @@ export async function real<T>(play: (stage: Stage) => Promise<T>): Promise<T> {
   }
 }
 
-/** Of a guest: its boots, each by its count and by how many had that count before it, and its highest count. */
-type Heard = { readonly boots: ReadonlySet<string>; readonly highest: number }
+/** Of a guest: its boots, each by its count and by how many had that count before it, and its highest count. `from`: its first line after `restore`. */
+type Heard = {
+  readonly boots: ReadonlySet<string>
+  readonly highest: number
+  readonly restore?: string | undefined
+  readonly from?: number
+}
 
 class RealStage implements Stage {
   readonly hearsBoots = true
@@ -152,7 +157,10 @@ class RealStage implements Stage {
 
   /** @throws Error when the guest has booted from a disk that lacks a count which it had printed. */
   #hear(vm: string): Heard {
-    const { boots, highest } = this.#heard.get(vm) ?? { boots: new Set(), highest: 0 }
+    const before: Heard = this.#heard.get(vm) ?? { boots: new Set(), highest: 0 }
+    const [restore] = this.#mesh.peers.flatMap((peer) => restoreAt(peer, vm))
+    const isRestored = restore !== undefined && restore !== before.restore
+    const { boots, highest } = isRestored ? { ...before, highest: 0 } : before
     const lines = this.#mesh.peers.flatMap((peer) => printed(peer, vm))
     // A guest that is shut down as it wakes has not counted before its next boot.
     const fresh = lines
@@ -164,9 +172,13 @@ class RealStage implements Stage {
       .filter(({ key }) => !boots.has(key))
     if (fresh.some(({ count }) => count < highest))
       throw new Error(`it counted to ${highest}, and booted with ${fresh.map(({ count }) => count).join()}`)
+    const lastBoot = fresh.length > 0 ? lines.findLastIndex(({ kind }) => kind === 'boot') : lines.length
+    const from = isRestored ? lastBoot : (before.from ?? 0)
     const heard = {
+      restore,
+      from,
       boots: new Set([...boots, ...fresh.map(({ key }) => key)]),
-      highest: Math.max(highest, ...lines.map(({ count }) => count)),
+      highest: Math.max(highest, ...lines.slice(from).map(({ count }) => count)),
     }
     this.#heard.set(vm, heard)
     return heard
@@ -300,4 +312,10 @@ async function contentOf(folder: string, scratch: string): Promise<Pick<Truth, '
   if (variables !== undefined)
     disks.push(`boot entries: ${variables.includes(Buffer.from('Boot0001', 'utf16le'))}`)
   return { count, disks }
+}
+
+/** The id of the restore for which a peer has made the VM's disks. */
+function restoreAt(peer: Peer, vm: string): string[] {
+  const file = join(disksAt(peer, vm), 'disks.json')
+  return (existsSync(file) && /"origin": ?"(\w+)"/.exec(readFileSync(file, 'utf8'))?.slice(1)) || []
 }

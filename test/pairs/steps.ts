@@ -143,7 +143,7 @@ export const restore: Step = {
   name: 'vm snapshot restore',
   run: ({ before, type }) => type('vm', 'snapshot', 'restore', before.vm.name, 'saved'),
   after(before, now) {
-    const earlier = withSpec(before, { memoryMiB: before.spec.memoryMiB - 16 })
+    const earlier = { ...withSpec(before, { memoryMiB: before.spec.memoryMiB - 16 }), count: now.count }
     return isOff(before) ? earlier : booted(earlier, now)
   },
 }
