@@ -307,6 +307,8 @@ export const JOB_PAGE_LENGTH_MAX = 96 * 1024
 
 /** Of one VM. They are listed as one tree. */
 export const SNAPSHOTS_MAX = 256
+/** That share one snapshot. All are held until the slowest is. */
+export const SNAPSHOT_VMS_MAX = 16
 /** Ancestors that a point names. If all of them are deleted, it is shown without a parent. */
 export const POINT_LINEAGE_MAX = 8
 /** One line of a list. */

@@ -8,10 +8,15 @@ import { type DiskImage, diskImage, type DiskState, diskState } from './disk-sta
 import { compareEpochs, epoch } from './epoch.ts'
 import { name, ulid, vmId } from './ids.ts'
 import { POINT_DESCRIPTION_MAX, POINT_LINEAGE_MAX, SPEC_BYTES_MAX } from './limits.ts'
+import { engine } from './move/messages.ts'
 import { integer, list, matching, type Of, oneOf, optional, record, text } from './shape.ts'
 
-/** Small files of a VM, each stored as an image (node/points/attachments.ts). */
-const ATTACHMENTS = { variables: optional(diskImage), userData: optional(diskImage) }
+/** Each is stored as an image: small files of a VM (node/points/attachments.ts), and its guest's memory (migration/ram/memory-image.ts). */
+const ATTACHMENTS = {
+  variables: optional(diskImage),
+  userData: optional(diskImage),
+  memory: optional(diskImage),
+}
 
 export const SNAPSHOT_NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$/
 const spec = text(SPEC_BYTES_MAX)
@@ -38,6 +43,8 @@ export const point = record({
   spec,
   disks: diskState,
   ...ATTACHMENTS,
+  /** What ran the guest, if the point has its memory. */
+  engine: optional(engine),
 })
 export type Point = Of<typeof point>
 /** `restore`: the state to which a VM went back, or from which it was created. `replaced`: the state that a restore has replaced. `move`, `kept`: disks that a host has kept when the VM left it. */
@@ -60,6 +67,9 @@ type Attached = Pick<Point, keyof typeof ATTACHMENTS>
 
 export const attachedTo = (from: Attached): Attached =>
   Object.fromEntries(Object.entries(from).filter(([key, image]) => key in ATTACHMENTS && image !== undefined))
+
+/** For a guest that is to boot. */
+export const withoutMemory = <T extends Attached>({ memory: _, ...rest }: T): Omit<T, 'memory'> => rest
 
 /** All images of a point, or of disks with their origin. */
 export const contentOf = (disks: DiskState, attached: Attached = {}): DiskState => [

@@ -172,6 +172,10 @@ export const COMMANDS: Partial<Record<Method, Command>> = {
   },
   // The scenario `points` types these: the checkers of this one do not expect a guest to go back.
   'vm.snapshot': { weight: 0, type: about({}) },
+  'vm.snapshot.group': {
+    weight: 0,
+    type: (desk) => ({ params: { names: [pickVm(desk) ?? 'web', pickVm(desk) ?? 'db'] } }),
+  },
   'vm.snapshot.delete': { weight: 0, type: about({ point: 'snap1' }) },
   'vm.restore': { weight: 0, type: about({}) },
   'vm.copy': { weight: 0, type: about({ as: 'copy' }) },

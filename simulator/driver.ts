@@ -1,5 +1,8 @@
 /** Twin of a driver with all parts. Its guests and disks outlive the peer, so the host keeps them. */
 import type { Driver } from '../node/drivers/driver.ts'
+import { STAGES } from '../node/drivers/moment.ts'
+import { failed } from '../protocols/outcome.ts'
+import { inOrder } from '../protocols/tasks.ts'
 import type { Engine } from '../protocols/move/messages.ts'
 import type { Abilities } from '../protocols/telemetry/messages.ts'
 import type { Transport } from '../protocols/transport.ts'
@@ -24,7 +27,11 @@ export function simDriver(world: World, host: Host, transport: Transport): Drive
   return {
     guests: hypervisor,
     disks,
-    capture: (vm, done) => disks.capture(vm, done),
+    capture: (vm, done, { meet, memory } = {}) => {
+      if (memory) return done(failed({ code: 'UNSUPPORTED', what: 'the memory of a simulated guest' }))
+      if (meet === undefined) return disks.capture(vm, done)
+      inOrder(STAGES, meet, (met) => (met.ok ? disks.capture(vm, done) : done(met)))
+    },
     transfer: simGuestTransfer(world, { name: host.terms.name, hypervisor, transport, engine }),
     console: access,
     health: access,

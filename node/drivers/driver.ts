@@ -11,6 +11,7 @@ import type { CapturedDisk, Disks } from './disks.ts'
 import type { GuestConsole, GuestHealth } from './guest-port.ts'
 import type { GuestTransfer } from './guest-transfer.ts'
 import type { Guests } from './guests.ts'
+import type { Moment, ResumeFrom } from './moment.ts'
 
 export type Driver<Handle = unknown> = {
   readonly guests: Guests<Handle>
@@ -18,6 +19,8 @@ export type Driver<Handle = unknown> = {
   readonly disks: Disks<Handle>
   /** Without it a VM cannot leave its host. */
   readonly capture?: Capture
+  /** Without it no guest goes on from the memory of a snapshot. */
+  readonly resumeFrom?: ResumeFrom
   /** Without it guests are shut down for a move. */
   readonly transfer?: GuestTransfer<Handle>
   readonly console?: GuestConsole
@@ -32,5 +35,7 @@ export type Driver<Handle = unknown> = {
  * Stores the content of a VM's disks as images, synced: all disks as they are at one moment, while a guest that runs goes on. Reads only
  * what was written since the last capture of a running guest, or else since the disks were created. BUSY while another capture of the VM
  * is in progress.
+ *
+ * `moment`: of a recovery point. Such a capture ends with BUSY when a move needs the disks or the guest.
  */
-export type Capture = (vm: VmId, done: Done<CapturedDisk[]>) => void
+export type Capture = (vm: VmId, done: Done<CapturedDisk[]>, moment?: Moment) => void

@@ -70,7 +70,11 @@ export class Drivers {
     return this.#byName.has(name) ? [] : [`driver ${name}`]
   }
 
-  readonly capture: Capture = (vm, done) => (this.of(vm).capture ?? lacking('a capture of disks'))(vm, done)
+  readonly capture: Capture = (vm, done, moment) => {
+    const { capture } = this.of(vm)
+    if (capture === undefined) lacking('a capture of disks')(done)
+    else capture(vm, done, moment)
+  }
 
   #nameOf(stored: Stored | undefined): string {
     return (stored && this.#nameIn?.(specOf(stored))) ?? DEFAULT

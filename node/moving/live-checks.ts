@@ -21,15 +21,17 @@ const EARLIER_MACHINE = 'pc-q35-7.2'
 /** Follows the accelerator's name. An earlier version takes it for another accelerator, and so takes the guest only when it is off. */
 const CHECKED = ' + CPU checks'
 
+const losesWrites: Check = ({ driver, version }) =>
+  driver === 'tcg' && Number.parseInt(version, 10) < EMULATOR_SINCE
+    ? `without KVM, QEMU ${version} loses memory of a running guest; ${EMULATOR_SINCE}.0 does not`
+    : undefined
+
 const CHECKS: readonly Check[] = [
   (guest, host) =>
     guest.driver === host.driver
       ? undefined
       : `its host runs guests with ${guest.driver}, this one with ${host.driver}`,
-  ({ driver, version }) =>
-    driver === 'tcg' && Number.parseInt(version, 10) < EMULATOR_SINCE
-      ? `without KVM, QEMU ${version} loses memory of a running guest; ${EMULATOR_SINCE}.0 does not`
-      : undefined,
+  losesWrites,
   ({ machine = EARLIER_MACHINE }, { machines, version }) =>
     machines.includes(machine)
       ? undefined
@@ -62,6 +64,13 @@ export function whyCold(guest: Engine, host: Platform | undefined, model?: strin
   if (host === undefined) return 'this host cannot take a running guest'
   const plain = { ...guest, driver: guest.driver.replace(CHECKED, '') }
   return firstDefined(CHECKS, (check) => check(plain, host, model)) ?? ''
+}
+
+/** As `whyCold`, for the memory of a snapshot, which was saved while the guest was stopped. */
+export function whyNotResumed(guest: Engine, host: Platform | undefined): string {
+  if (host === undefined) return 'it cannot take a running guest'
+  const checks = CHECKS.filter((check) => check !== losesWrites)
+  return firstDefined(checks, (check) => check(guest, host, undefined)) ?? ''
 }
 
 /** Why a guest cannot move to a host of an earlier version while it runs; undefined when that host's own checks are enough. */

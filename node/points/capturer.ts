@@ -7,15 +7,25 @@
  * Invariant: a point that is answered is whole. A crash before that leaves only images without a reference.
  */
 import type { Clock } from '../../protocols/clock.ts'
-import type { DiskState } from '../../protocols/disk-state.ts'
+import { type DiskState, imagesOf } from '../../protocols/disk-state.ts'
 import { compareEpochs } from '../../protocols/epoch.ts'
 import { newUlid, type VmId } from '../../protocols/ids.ts'
 import { type Done, failed, ok } from '../../protocols/outcome.ts'
-import { attachedTo, type Cause, lineageAfter, type Origin, type Point } from '../../protocols/points.ts'
+import {
+  attachedTo,
+  type Cause,
+  lineageAfter,
+  type Origin,
+  type Point,
+  withoutMemory,
+} from '../../protocols/points.ts'
 import type { Grant } from '../../storage/records.ts'
 import { inOrder } from '../base/tasks.ts'
 import type { KeptCopy } from '../drivers/disks.ts'
 import type { Drivers } from '../drivers/drivers.ts'
+import type { Moment, Taken } from '../drivers/moment.ts'
+import { asRunning } from '../vm/changed-spec.ts'
+import { specOf, writeSpec } from '../vm/stored-spec.ts'
 import type { Vms } from '../reconcile/vms.ts'
 import type { UserDataFiles } from '../vm/user-data-files.ts'
 import { readBytes, storeBytes, type Stores } from './attachments.ts'
@@ -26,9 +36,10 @@ export type CapturerPorts = Stores & {
   readonly dice: () => number
   readonly drivers: Drivers
   readonly userData: UserDataFiles
-  readonly vms: Pick<Vms, 'capture' | 'grantOf'>
+  readonly vms: Pick<Vms, 'capture' | 'grantOf' | 'startedSpec'>
   /** Keeps an image until `release`. */
   use(image: string): { release(): void }
+  readonly discard: (images: readonly string[]) => void
   /** Frees room in the store if necessary, or fails with QUOTA. */
   reserve(what: string, bytes: number, done: Done<{ release(): void }>): void
 }
@@ -37,6 +48,7 @@ export type CapturerPorts = Stores & {
 export type Order = Pick<Point, 'snapshot' | 'description'> & {
   readonly cause: Cause
   readonly keepMs?: number
+  readonly moment?: Moment
 }
 
 type Draft = Omit<Point, 'disks' | 'lineage' | 'number'> & {
@@ -62,7 +74,7 @@ export class Capturer {
   }
 
   /** BUSY while the VM is started, stopped, captured or handed over. */
-  capture(vm: VmId, { keepMs, ...order }: Order, answer: Done<Point>): void {
+  capture(vm: VmId, { keepMs, moment, ...order }: Order, answer: Done<Point>): void {
     const { clock, dice, drivers, vms } = this.#ports
     const grant = vms.grantOf(vm)
     if (grant === undefined)
@@ -71,23 +83,50 @@ export class Capturer {
     if (this.#inProgress.has(vm))
       return answer(failed({ code: 'BUSY', vm: name, by: 'another recovery point' }))
     this.#inProgress.add(vm)
+    let taken: Taken = {}
+    const note = (now: Taken): void => {
+      taken = now
+      moment?.taken?.(now)
+    }
     const end: Done<Point> = (outcome) => {
       this.#inProgress.delete(vm)
+      if (taken.unused !== undefined) this.#ports.discard(imagesOf(taken.unused))
       answer(outcome)
     }
     this.#withRoom(name, end, (done) => {
       // Before the capture: all that the guest has written by this time is in the point.
       const atMs = Math.round(clock.wallMs())
-      vms.capture(vm, (captured) => {
-        if (!captured.ok) return done(captured)
-        const { disks, guest } = captured.value
-        const draft = { id: newUlid(atMs, dice), vm, name, epoch, atMs, guest, spec, disks, ...order }
-        drivers.disks.variables(vm, (read) =>
-          read.ok
-            ? this.#attach(draft, read.value, { role: 'own', ...(keepMs !== undefined && { keepMs }) }, done)
-            : done(read),
-        )
-      })
+      const started = vms.startedSpec(vm)
+      vms.capture(
+        vm,
+        (captured) => {
+          if (!captured.ok) return done(captured)
+          const { disks, guest } = captured.value
+          const draft = {
+            id: newUlid(atMs, dice),
+            vm,
+            name,
+            epoch,
+            atMs,
+            guest,
+            spec,
+            disks,
+            ...order,
+            ...partsOf(taken, spec, started),
+          }
+          drivers.disks.variables(vm, (read) =>
+            read.ok
+              ? this.#attach(
+                  draft,
+                  read.value,
+                  { role: 'own', ...(keepMs !== undefined && { keepMs }) },
+                  done,
+                )
+              : done(read),
+          )
+        },
+        { ...moment, taken: note },
+      )
     })
   }
 
@@ -123,7 +162,10 @@ export class Capturer {
     const lineage = origin.lineage.length === 0 ? [id] : origin.lineage
     const atMs = Math.round(clock.wallMs())
     const draft = { id, vm, name, epoch, atMs, cause: 'restore', guest: 'off', spec, disks, lineage } as const
+    const { resumeFrom } = this.#ports.drivers.of(vm)
+    const saved = origin.memory && { image: origin.memory.image, spec }
     const steps: ((next: Done<unknown>) => void)[] = [
+      (next) => (resumeFrom === undefined ? next(ok(undefined)) : resumeFrom(vm, saved, next)),
       (next) =>
         readBytes(this.#ports, origin.userData, (read) =>
           read.ok && read.value ? userData.put(vm, Buffer.from(read.value).toString(), next) : next(read),
@@ -131,7 +173,11 @@ export class Capturer {
       (next) =>
         this.#holdings.has(vm, id)
           ? next(ok(undefined))
-          : this.#hold({ ...draft, ...attachedTo(origin) }, { role: 'own', keepMs: RESTORE_KEEP_MS }, next),
+          : this.#hold(
+              { ...draft, ...attachedTo(withoutMemory(origin)) },
+              { role: 'own', keepMs: RESTORE_KEEP_MS },
+              next,
+            ),
     ]
     inOrder(
       steps,
@@ -196,6 +242,16 @@ export class Capturer {
     const plain = `before-${new Date(atMs).toISOString().slice(0, 19).replaceAll(/[-:]/g, '').replace('T', '-')}`
     const same = this.#holdings.of(vm).filter(({ point }) => point.snapshot?.startsWith(plain))
     return same.length === 0 ? plain : `${plain}.${same.length + 1}`
+  }
+}
+
+/** Memory fits the machine that runs, which lacks the changes that wait for its next start. */
+function partsOf({ engine, isFrozen, memory }: Taken, spec: string, started = spec): Partial<Draft> {
+  if (memory === undefined) return isFrozen ? { guest: 'frozen' } : {}
+  return {
+    memory,
+    ...(engine && { engine }),
+    spec: writeSpec(asRunning(specOf({ spec }), specOf({ spec: started }))),
   }
 }
 

@@ -10,6 +10,7 @@ import { type Done, failed, ok } from '../../protocols/outcome.ts'
 import type { Began } from '../../protocols/move/messages.ts'
 import type { Arrival, HolderPromise, MoveNote } from '../../storage/records.ts'
 import type { CapturedDisk } from '../drivers/disks.ts'
+import type { Moment } from '../drivers/moment.ts'
 import type { Drivers } from '../drivers/drivers.ts'
 import type { SendOrder, Sent } from '../drivers/guest-transfer.ts'
 import { type ActionPorts, endGuest, type MachineTerms, prepareMachine } from './actions.ts'
@@ -87,16 +88,18 @@ export class MovingGuests {
   }
 
   /** Captures the disks as they are now, whether or not the guest runs. Nothing waits for that meanwhile. */
-  captureRunning(vm: VmId, done: Done<CapturedDisk[]>): void {
-    if (this.#ports.local(vm).machine === undefined) return this.capture(vm, done)
-    this.#ports.drivers.capture(vm, done)
+  captureRunning(vm: VmId, done: Done<CapturedDisk[]>, moment?: Moment): void {
+    if (this.#ports.local(vm).machine === undefined) return this.capture(vm, done, moment)
+    this.#ports.drivers.capture(vm, done, moment)
   }
 
-  capture(vm: VmId, done: Done<CapturedDisk[]>): void {
+  capture(vm: VmId, done: Done<CapturedDisk[]>, moment?: Moment): void {
     this.#whileFree(vm, done, (local) => {
       if (local.machine !== undefined)
         return done(failed({ code: 'ILLEGAL_STATE', vm, state: 'running', wanted: 'captured' }))
-      this.#ports.makeDisks(local, (made) => (made.ok ? this.#ports.drivers.capture(vm, done) : done(made)))
+      this.#ports.makeDisks(local, (made) =>
+        made.ok ? this.#ports.drivers.capture(vm, done, moment) : done(made),
+      )
     })
   }
 

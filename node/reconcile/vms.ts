@@ -20,6 +20,7 @@ import type { Grant, HolderPromise } from '../../storage/records.ts'
 import type { Store } from '../../storage/store.ts'
 import type { SiteVm } from '../state/site.ts'
 import type { Drivers } from '../drivers/drivers.ts'
+import type { Moment } from '../drivers/moment.ts'
 import type { Machine, MachineEvent } from '../drivers/guests.ts'
 import { compareDisks, type DiskMatch } from '../vm/disk-state.ts'
 import type { UserDataFiles } from '../vm/user-data-files.ts'
@@ -238,7 +239,7 @@ export class Vms {
   }
 
   /** Stores the disks for a recovery point. BUSY while they, or the guest, are about to change. A guest that is off starts afterwards. */
-  capture(vm: VmId, done: Done<{ disks: DiskState; guest: 'off' | 'running' }>): void {
+  capture(vm: VmId, done: Done<{ disks: DiskState; guest: 'off' | 'running' }>, moment: Moment = {}): void {
     const local = this.#local(vm)
     const { machine, grant } = local
     const isLeaving =
@@ -248,7 +249,7 @@ export class Vms {
     const busy = this.#deps.blocked() ?? this.#busyWith(local) ?? (isLeaving ? 'its move' : planned)
     if (busy !== undefined) return done(failed({ code: 'BUSY', vm: grant?.name ?? vm, by: busy }))
     local.isRead = machine === undefined
-    this.moving.captureRunning(vm, (outcome) => {
+    const captured: Done<DiskState> = (outcome) => {
       local.isRead = false
       // A guest that was ended meanwhile has taken its disks away.
       const isGone =
@@ -263,7 +264,9 @@ export class Vms {
             : outcome,
         )
       this.#advance(local)
-    })
+    }
+    const isBesideMove = this.#deps.recordOf(vm)?.move !== undefined
+    this.moving.captureRunning(vm, captured, { ...moment, isBesideMove })
   }
 
   /** Whether this host has given up an epoch of the VM for good. */

@@ -94,7 +94,7 @@ const cpu = record({
  * What runs the guest on the source; absent when that cannot send it while it runs. `machine`, QEMU's machine type, and `cpu` are as
  * the guest has them; both are absent in earlier versions.
  */
-const engine = record({
+export const engine = record({
   driver: clipped(16),
   version: clipped(32),
   machine: optional(text(64)),

@@ -180,6 +180,7 @@ export function viewing(context: Context, { points }: Catalog): (point: Found) =
     description = '',
     epoch,
     guest,
+    hasMemory = false,
     holders,
     id,
     lineage,
@@ -198,6 +199,7 @@ export function viewing(context: Context, { points }: Catalog): (point: Found) =
     parent: lineage.map((each) => snapshots.get(each)).find(Boolean) ?? '',
     isCurrent: id === current,
     guest,
+    hasMemory,
     bytes,
     holders: holders.map(({ peer }) => uniqueNameOf(context, peer)),
   })
@@ -206,7 +208,11 @@ export function viewing(context: Context, { points }: Catalog): (point: Found) =
 function summaryOf({ point, role }: Holding): Summary {
   const { atMs, cause, description, disks, epoch, guest, id, lineage, name, number, snapshot, vm } = point
   const bytes = disks.reduce((sum, disk) => sum + disk.bytes, 0)
-  const named = { ...(snapshot && { snapshot }), ...(description && { description }) }
+  const named = {
+    ...(snapshot && { snapshot }),
+    ...(description && { description }),
+    ...(point.memory && { hasMemory: true }),
+  }
   return { id, vm, name, epoch, number, atMs, cause, lineage, guest, bytes, role, ...named }
 }
 

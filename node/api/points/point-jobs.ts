@@ -55,19 +55,28 @@ export const cancelled = (what: string): Parameters<Done<never>>[0] => failed({ 
 
 /** Makes a point of a VM of this host, as soon as nothing else works on its disks. */
 export function captureSoon(
-  { points, ports }: Context,
+  { points, ports, vms }: Context,
   job: PointJob,
   vm: VmId,
   order: Order,
   done: Done<Point>,
 ): void {
   const endMs = ports.clock.nowMs() + BUSY_MS
+  const name = vms.grantOf(vm)?.name
   const attempt = (): void => {
     if (job.isCancelled()) return done(cancelled('the recovery point'))
     points.capturer.capture(vm, order, (outcome) => {
       const isBusy = !outcome.ok && outcome.failure.code === 'BUSY' && ports.clock.nowMs() < endMs
       if (isBusy) ports.clock.after(AGAIN_MS, attempt)
-      else done(outcome)
+      else if (outcome.ok || outcome.failure.code !== 'NOT_GRANTED' || name === undefined) done(outcome)
+      else
+        done(
+          failed({
+            code: 'BUSY',
+            vm: name,
+            by: 'a move or deletion, which has taken it from its host meanwhile',
+          }),
+        )
     })
   }
   job.phase('capturing')

@@ -9,8 +9,15 @@
 import { compareEpochs, type Epoch } from '../../../protocols/epoch.ts'
 import type { VmId } from '../../../protocols/ids.ts'
 import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
-import { attachedTo, lineageAfter, type Origin, type Point } from '../../../protocols/points.ts'
+import {
+  attachedTo,
+  lineageAfter,
+  type Origin,
+  type Point,
+  withoutMemory,
+} from '../../../protocols/points.ts'
 import { until } from '../../base/tasks.ts'
+import { whyNotResumed } from '../../moving/live-checks.ts'
 import type { JobView } from '../../rpc/views.ts'
 import { restoredSpec } from '../../vm/changed-spec.ts'
 import { specOf, unsupportedIn, writeSpec } from '../../vm/stored-spec.ts'
@@ -34,7 +41,9 @@ export const RESTORE = {
         if (!chosen.ok) return done(chosen)
         runJob(context, { kind: 'restore', subject: name }, done, (job) =>
           fetchPoint(context, job, chosen.value, (point) =>
-            point.ok ? commit(context, job, point.value) : job.end(point),
+            point.ok
+              ? commit(context, job, params.memory ? point.value : withoutMemory(point.value))
+              : job.end(point),
           ),
         )
       })
@@ -42,15 +51,29 @@ export const RESTORE = {
   },
 } satisfies Handlers
 
+/** Without the point's memory, which fits only the VM that it is of. */
 export const originOf = (id: string, point: Point): Origin => ({
   id,
   lineage: lineageAfter(point),
-  ...attachedTo(point),
+  ...attachedTo(withoutMemory(point)),
 })
 
 function moving({ moves }: Context, vm: VmId, name: string) {
   const m = moves.activeMove(vm)
   return m === undefined ? undefined : ({ code: 'BUSY', vm: name, by: `move ${m}` } as const)
+}
+
+function whyNotLoaded({ ports }: Context, { engine, id, memory, snapshot = id, vm }: Point, name: string) {
+  if (memory === undefined || engine === undefined) return undefined
+  const why = whyNotResumed(engine, ports.drivers.of(vm).transfer?.platform())
+  const next = `godwit vm snapshot restore ${name} ${snapshot} --no-memory`
+  return why === ''
+    ? undefined
+    : ({
+        code: 'USAGE',
+        why: `the host of ${name} cannot load the memory of ${snapshot}: ${why}`,
+        next,
+      } as const)
 }
 
 function commit(context: Context, job: PointJob, point: Point): void {
@@ -64,10 +87,16 @@ function commit(context: Context, job: PointJob, point: Point): void {
   const [unknown] = unsupportedIn(point)
   if (unknown !== undefined)
     return job.end(failed({ code: 'UNSUPPORTED', what: `${unknown} in the spec of the point` }))
-  const busy = moving(context, vm.id, vm.name)
+  const busy = moving(context, vm.id, vm.name) ?? whyNotLoaded(context, point, vm.name)
   if (busy !== undefined) return job.end(failed(busy))
   const spec = writeSpec(restoredSpec(specOf(vm), specOf(point)))
-  const terms = { vm: vm.id, epoch: vm.epoch, spec, disks: point.disks, origin: originOf(job.id, point) }
+  const terms = {
+    vm: vm.id,
+    epoch: vm.epoch,
+    spec,
+    disks: point.disks,
+    origin: { ...originOf(job.id, point), ...(point.memory && { memory: point.memory }) },
+  }
   job.phase('starting')
   agreement.proposeSite({ kind: 'vm-restore', ...terms }, (outcome) => {
     if (!outcome.ok) return job.end(outcome)
@@ -106,5 +135,9 @@ function resultOf(
     .findLast((each) => each.point.cause === 'replaced' && compareEpochs(each.point.epoch, replaced) === 0)
     ?.point.snapshot
   const before = conversion === undefined ? snapshot : `a kept copy, because ${conversion.why}`
-  return ok({ ...describePoint(point), ...(before && { before }) })
+  return ok({
+    ...describePoint(point),
+    ...(point.memory && { memory: record.wanted === 'running' ? 'resumed' : 'resumed at its next start' }),
+    ...(before && { before }),
+  })
 }

@@ -2,16 +2,20 @@
 import { SNAPSHOTS_MAX } from '../../../protocols/limits.ts'
 import { type Done, failed, ok } from '../../../protocols/outcome.ts'
 import { all } from '../../base/tasks.ts'
+import type { Taken } from '../../drivers/moment.ts'
 import type { Context, Handlers } from '../context.ts'
 import { atHost } from '../forwarding.ts'
 import { choose, findPoints, viewing } from './catalog.ts'
 import { captureSoon, describePoint, runJob } from './point-jobs.ts'
 import { compareEpochs } from '../../../protocols/epoch.ts'
+import { join, SHARED_MOMENT } from './shared-moment.ts'
 
 /** Names of snapshots that are being made, with the id of their VM. */
 const reserved = new WeakMap<Context['points'], Set<string>>()
 
 export const SNAPSHOTS = {
+  ...SHARED_MOMENT,
+
   'vm.snapshot'(context, call) {
     const { done, params } = call
     atHost(context, call, (vm) =>
@@ -22,18 +26,29 @@ export const SNAPSHOTS = {
         const known = [...found.value.points, ...context.points.holdings.of(vm.id).map(({ point }) => point)]
         const taken = new Set(known.flatMap(({ snapshot }) => snapshot ?? []))
         const isFree = (name: string): boolean => !taken.has(name) && !making.has(`${vm.id} ${name}`)
-        const { description, snapshot = firstFree(isFree) } = params
+        const { description, freeze, group, memory, snapshot = firstFree(isFree) } = params
         if (!isFree(snapshot)) return done(failed({ code: 'NAME_TAKEN', what: 'snapshot', name: snapshot }))
         if (taken.size >= SNAPSHOTS_MAX) {
           const why = `${vm.name} has ${SNAPSHOTS_MAX} snapshots, and no VM has more`
           return done(failed({ code: 'USAGE', why, next: `godwit vm snapshot list ${vm.name}` }))
         }
+        if (memory && !context.vms.runs(vm.id)) {
+          const state = context.vms.hasGuest(vm.id) ? 'paused' : 'stopped'
+          return done(failed({ code: 'ILLEGAL_STATE', vm: vm.name, state, wanted: 'saved with its memory' }))
+        }
+        const member = group === undefined ? undefined : join(context, vm.id, group)
         making.add(`${vm.id} ${snapshot}`)
         runJob(context, { kind: 'snapshot', subject: vm.name }, done, (job) => {
-          const order = { cause: 'snapshot', snapshot, ...(description && { description }) } as const
+          let why: string | undefined
+          const taken = (now: Taken): void => void (why = now.whyNotFrozen)
+          const moment = { freeze, memory, taken, ...(member && { meet: member.meet }) }
+          const order = { cause: 'snapshot', snapshot, moment, ...(description && { description }) } as const
           captureSoon(context, job, vm.id, order, (made) => {
             making.delete(`${vm.id} ${snapshot}`)
-            job.end(made.ok ? ok(describePoint(made.value)) : made)
+            member?.end(made)
+            if (!made.ok) return job.end(made)
+            const guest = `${made.value.guest}${memory ? ', with its memory' : ''}`
+            job.end(ok({ ...describePoint(made.value), guest, ...(why && { notFrozen: why }) }))
           })
         })
       }),

@@ -26,6 +26,7 @@ export const POINTS: Readonly<Record<string, View>> = {
     yesNo('current', (v) => v.isCurrent),
     at,
     'guest',
+    yesNo('memory', (v) => v.hasMemory),
     bytes('frees', (v) => v.freesBytes ?? null),
     holders,
     'description',

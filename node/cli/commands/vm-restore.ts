@@ -25,6 +25,7 @@ export const RESTORE_OPTIONS: readonly OptionRow[] = [
     flags: '--as <name>',
     summary: 'leave the VM as it is, and start a copy under this name, without a network',
   },
+  { flags: '--no-memory', summary: 'boot the guest, also if the snapshot has its memory' },
   YES,
   DETACH,
 ]
@@ -94,12 +95,12 @@ export async function restore(session: Session, choice: Choice): Promise<number>
   if (as !== undefined) return runJob(session, 'vm.copy', { name, point, as, isolated: true })
   const to = snapshot === '' ? localTime(at) : `${snapshot} of ${localTime(at)}`
   if (!(await agreed(session, `End the guest of ${name}, and take it back to ${to}?`))) return 1
-  return runJob(session, 'vm.restore', { name, point })
+  return runJob(session, 'vm.restore', { name, point, memory: session.values['memory'] !== false })
 }
 
 export async function runJob(
   session: Session,
-  method: 'vm.copy' | 'vm.restore' | 'vm.snapshot',
+  method: 'vm.copy' | 'vm.restore' | 'vm.snapshot' | 'vm.snapshot.group',
   params: object,
 ): Promise<number> {
   const started = await session.get(method, params)

@@ -1,7 +1,9 @@
 /** `vm snapshot`: recovery points with a name. */
+import { SNAPSHOT_VMS_MAX } from '../../../protocols/limits.ts'
 import type { PointView } from '../../rpc/operations/points.ts'
 import type { Command } from '../command.ts'
 import { confirmed, YES } from '../confirmation.ts'
+import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { VM } from './arguments.ts'
 import { DETACH, listPoints, restore, RESTORE_OPTIONS, runJob } from './vm-restore.ts'
@@ -13,20 +15,27 @@ export const VM_SNAPSHOT_COMMANDS: readonly Command[] = [
     name: 'vm snapshot create',
     summary: 'Save the disks and spec of a VM under a name',
     about:
-      'The guest keeps running. A snapshot takes the room of what has changed, and stays until it is deleted.',
+      'The guest keeps running. A snapshot takes the room of what has changed, and stays until it is deleted. ' +
+      'If an agent runs in the guest, its file systems are frozen for a moment. Several VMs are held together for a moment, on any hosts.',
     arguments: [
-      VM,
+      { ...VM, summary: 'name or id; several with commas between them' },
       { name: 'snapshot', summary: 'its name; snap1, snap2 and so on by default', optional: true },
     ],
-    options: [{ flags: '--description <text>', summary: 'what it is for' }, DETACH],
-    examples: [['vm snapshot create web before-upgrade', 'to go back if the upgrade fails']],
+    options: [
+      { flags: '--description <text>', summary: 'what it is for' },
+      {
+        flags: '--memory',
+        summary: 'save its memory too, so that a restore resumes it; it is paused meanwhile',
+      },
+      { flags: '--no-freeze', summary: 'do not ask its agent to freeze its file systems' },
+      DETACH,
+    ],
+    examples: [
+      ['vm snapshot create web before-upgrade', 'to go back if the upgrade fails'],
+      ['vm snapshot create web,db before-upgrade', 'both at one moment'],
+    ],
     timeout: '2h',
-    run: (session) =>
-      runJob(session, 'vm.snapshot', {
-        name: session.word('vm'),
-        snapshot: session.words['snapshot'],
-        description: session.text('description'),
-      }),
+    run: create,
   },
   {
     name: 'vm snapshot list',
@@ -63,6 +72,21 @@ export const VM_SNAPSHOT_COMMANDS: readonly Command[] = [
     run: remove,
   },
 ]
+
+function create(session: Session): Promise<number> {
+  const names = session.word('vm').split(',')
+  if (names.includes('')) usage('a name is missing beside a comma')
+  if (names.length > SNAPSHOT_VMS_MAX) usage(`at most ${SNAPSHOT_VMS_MAX} VMs share a snapshot`)
+  const terms = {
+    snapshot: session.words['snapshot'],
+    description: session.text('description'),
+    memory: session.has('memory'),
+    freeze: session.values['freeze'] !== false,
+  }
+  return names.length === 1
+    ? runJob(session, 'vm.snapshot', { name: names[0], ...terms })
+    : runJob(session, 'vm.snapshot.group', { names, ...terms })
+}
 
 async function remove(session: Session): Promise<number> {
   const params = { name: session.word('vm'), point: session.word('snapshot') }

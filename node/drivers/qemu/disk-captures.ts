@@ -4,16 +4,20 @@
  *
  * A large disk takes hours, so the deadline of a capture counts from its last read. QMP, NBD and qemu-img have shorter ones of their own.
  */
-import { stat } from 'node:fs/promises'
+import { open, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describeFailure, failureOf, GodwitError } from '../../../protocols/errors.ts'
 import type { ImageId, VmId } from '../../../protocols/ids.ts'
 import { PARTIAL } from '../../../storage/files/durable.ts'
-import { ingestRanges, type Stores } from '../../../storage/files/ingest.ts'
+import { type ImportOptions, ingestRanges, type Stores } from '../../../storage/files/ingest.ts'
 import { wrongState } from './failures.ts'
 import { manifestOf } from './host-files.ts'
 import { within } from './waits.ts'
 import { ALLOCATION, markZeros } from './zeros.ts'
+import { STAGES } from '../moment.ts'
+import type { Turn } from './capture-turns.ts'
+import { meet } from './hold.ts'
+import { checkRoom, saveMemory, storeMemory } from './saved-memory.ts'
 import type { CapturedDisk } from '../disks.ts'
 import { contextOf } from './dirty-bitmaps.ts'
 import {
@@ -38,6 +42,8 @@ type Place = {
   /** For temporary files. After a crash they are found by PARTIAL in their name. */
   readonly folder: string
   readonly stores: Stores
+  /** Of a recovery point. */
+  readonly turn?: Turn | undefined
   /** STALL_MS by default. */
   readonly stallMs?: number
 }
@@ -48,8 +54,15 @@ export async function captureDisks(
   disks: readonly DiskToCapture[],
   place: Place,
 ): Promise<CapturedDisk[]> {
+  const { turn } = place
   try {
-    return await (guest === undefined ? captureStopped(disks, place) : captureRunning(guest, disks, place))
+    if (guest === undefined) return await captureStopped(disks, place)
+    if (turn === undefined) return await captureRunning(guest, disks, place)
+    const end = guest.yields(turn.preempt)
+    return await (turn.moment.memory ? captureWithMemory : capturePoint)(guest, disks, {
+      ...place,
+      turn,
+    }).finally(end)
   } catch (error) {
     // QEMU and its tools report a full disk as text.
     const isFull = /No space left|Disk quota exceeded/.test(describeFailure(failureOf(error)))
@@ -57,15 +70,61 @@ export async function captureDisks(
   }
 }
 
+type PointPlace = Place & { readonly turn: Turn }
+
+/** The guest is held only until the moment is fixed, not while the disks are stored. */
+function capturePoint(
+  guest: RunningGuest,
+  disks: readonly DiskToCapture[],
+  place: PointPlace,
+): Promise<CapturedDisk[]> {
+  const { turn } = place
+  if (!turn.moment.freeze && !turn.moment.meet) return captureRunning(guest, disks, place)
+  return captureRunning(guest, disks, place, async (fix) => {
+    await meet(turn, 'ready')
+    const taken = await guest.hold(turn, fix)
+    turn.moment.taken?.(taken)
+  })
+}
+
+/**
+ * QEMU gives up the disks when it has written the memory, so they are stored before that, while the guest is stopped. A capture of the
+ * running guest goes first, which leaves little for then.
+ */
+async function captureWithMemory(
+  guest: RunningGuest,
+  disks: readonly DiskToCapture[],
+  place: PointPlace,
+): Promise<CapturedDisk[]> {
+  const { folder, turn, vm } = place
+  await checkRoom(guest.qmp, folder)
+  const unused = await captureRunning(guest, disks, place)
+  const path = join(folder, `${vm}.memory${PARTIAL}`)
+  await using file = await open(path, 'w+', 0o600)
+  await rm(path)
+  let captured: CapturedDisk[] = []
+  await meet(turn, 'ready')
+  await guest.hold(turn, async () => {
+    captured = await captureRunning(guest, disks, place)
+    await saveMemory(guest, file, turn.signal)
+  })
+  const memory = await storeMemory(file, place, turn.signal)
+  turn.moment.taken?.({ memory, unused, ...(guest.engine && { engine: guest.engine }) })
+  return captured
+}
+
 /** As they were at one moment. */
 async function captureRunning(
   guest: RunningGuest,
   disks: readonly DiskToCapture[],
   place: Place,
+  around?: (fix: () => Promise<void>) => Promise<void>,
 ): Promise<CapturedDisk[]> {
   const { vm, folder } = place
   const copies = join(folder, `${vm}.frozen${PARTIAL}`)
-  const frozen = await freezeDisks(guest, { count: disks.length, folder: copies })
+  const isBesideMove = place.turn?.moment.isBesideMove === true
+  const terms = { count: disks.length, folder: copies, isBesideMove, ...(around && { around }) }
+  const frozen = await freezeDisks(guest, terms)
   try {
     const captured: CapturedDisk[] = []
     for (const [index, disk] of disks.entries())
@@ -78,7 +137,9 @@ async function captureRunning(
 }
 
 async function captureStopped(disks: readonly DiskToCapture[], place: Place): Promise<CapturedDisk[]> {
-  const { vm, folder } = place
+  const { vm, folder, turn } = place
+  if (turn?.moment.memory) throw wrongState(vm, 'stopped', 'saved with its memory')
+  if (turn) for (const stage of STAGES) await meet(turn, stage)
   const captured: CapturedDisk[] = []
   for (const disk of disks) {
     // A disk that is in use is refused below.
@@ -104,10 +165,12 @@ async function captureStopped(disks: readonly DiskToCapture[], place: Place): Pr
 function ingestDisk(
   disk: DiskToCapture,
   frozen: FrozenDisk,
-  { stores, stallMs = STALL_MS }: Place,
+  { stores, stallMs = STALL_MS, turn }: Place,
 ): Promise<CapturedDisk> {
   const what = `storing the next part of ${disk.path}`
-  return within(what, stallMs, (progressed) => ingestChanges(disk, frozen, stores, progressed))
+  return within(what, stallMs, (onProgress) =>
+    ingestChanges(disk, frozen, stores, { onProgress, ...(turn && { signal: turn.signal }) }),
+  )
 }
 
 /** Without the image of the last capture, which may have been deleted since, all that is in the overlay is read. */
@@ -115,16 +178,19 @@ async function ingestChanges(
   { image, bytes, path }: DiskToCapture,
   { content, changes, written }: FrozenDisk,
   stores: Stores,
-  onProgress: () => void,
+  options: Pick<ImportOptions, 'onProgress' | 'signal'>,
 ): Promise<CapturedDisk> {
   const last = changes && (await manifestOf(changes.since, stores).catch(() => undefined))
   const isKnown = changes !== undefined && last !== undefined
   const part = isKnown
     ? { base: last, changed: markZeros(content, changes.extents) }
     : { base: await manifestOf(image, stores), changed: markZeros(content, written) }
-  const ingested = await ingestRanges({ bytes, ...part }, (at, into) => content.read(at, into), stores, {
-    onProgress,
-  })
+  const ingested = await ingestRanges(
+    { bytes, ...part },
+    (at, into) => content.read(at, into),
+    stores,
+    options,
+  )
   if (!ingested.ok) throw new GodwitError(ingested.failure)
   const { manifest, newBytes } = ingested.value
   return { image: manifest.image, bytes, newBytes, overlayBytes: (await stat(path)).size }

@@ -27,6 +27,7 @@ import { jsonWithSum, readJsonWithSum } from '../../../storage/checksums.ts'
 import type { CapturedDisk, Disks, KeptCopy, KeptCopyDetails } from '../disks.ts'
 import type { Capture } from '../driver.ts'
 import { BaseFiles } from './base-files.ts'
+import { CaptureTurns, type Turn } from './capture-turns.ts'
 import { captureDisks } from './disk-captures.ts'
 import { wrongState } from './failures.ts'
 import { VARIABLES_FILE } from './firmware.ts'
@@ -88,6 +89,7 @@ export type QemuDisks = Disks<DiskFile> & { readonly capture: Capture }
 export async function openDisks(options: DisksOptions): Promise<QemuDisks> {
   const files = new DiskFiles(options)
   await files.load()
+  const captures = new CaptureTurns()
   const change = <T>(done: Done<T>, work: () => Promise<T>): void => answer(files.inTurn(work), done)
   return {
     prepare(vm, state, done, variables, origin) {
@@ -103,7 +105,11 @@ export async function openDisks(options: DisksOptions): Promise<QemuDisks> {
     madeFrom: (vm) => files.vms.get(vm)?.map(madeFrom),
     neededImages: (vm) => [...(files.vms.get(vm) ?? []).map(({ image }) => image), ...files.staged.bases(vm)],
     // Does not wait for changes to the disks of other VMs.
-    capture: (vm, done) => answer(files.captureAlone(vm), done),
+    capture: (vm, done, moment) =>
+      answer(
+        captures.run(vm, moment, (turn) => files.capture(vm, turn)),
+        done,
+      ),
     variables: (vm, done) => answer(variablesIn(join(options.folder, 'vms', vm)), done),
     archive: (vm, label, details, done) => change(done, () => files.archive(vm, label, details)),
     keptCopies: () => files.keptCopies(),
@@ -123,8 +129,6 @@ class DiskFiles {
   readonly #stores: Stores
   readonly #bases: BaseFiles
   readonly #runningGuest: DisksOptions['runningGuest']
-  /** VMs whose disks are being captured. */
-  readonly #captured = new Set<VmId>()
   /** Runs changes one after the other, so that no base is deleted while an overlay is created on it. */
   readonly inTurn = turns()
   /** A folder with a damaged disks.json may use any base, so no base is deleted while there is one. */
@@ -248,22 +252,10 @@ class DiskFiles {
     return disks
   }
 
-  /** Two captures would end each other's access to the disks. */
-  async captureAlone(vm: VmId): Promise<CapturedDisk[]> {
-    if (this.#captured.has(vm))
-      throw new GodwitError({ code: 'BUSY', vm, by: 'another capture of its disks' })
-    this.#captured.add(vm)
-    try {
-      return await this.#capture(vm)
-    } finally {
-      this.#captured.delete(vm)
-    }
-  }
-
-  async #capture(vm: VmId): Promise<CapturedDisk[]> {
+  async capture(vm: VmId, turn: Turn | undefined): Promise<CapturedDisk[]> {
     const disks = this.vms.get(vm)
     if (disks === undefined) throw new GodwitError({ code: 'NOT_FOUND', what: 'disk', name: vm })
-    return this.#captureIn(join(this.#folders.vms, vm), vm, disks, await this.#runningGuest?.(vm))
+    return this.#captureIn(join(this.#folders.vms, vm), vm, disks, await this.#runningGuest?.(vm), turn)
   }
 
   async captureKept(
@@ -286,6 +278,7 @@ class DiskFiles {
     vm: string,
     disks: DiskList,
     guest?: RunningGuest,
+    turn?: Turn,
   ): Promise<CapturedDisk[]> {
     await checkHeaders(folder, disks)
     const sockets = await Promise.all(disks.map(({ image }) => this.#bases.open(image)))
@@ -294,7 +287,7 @@ class DiskFiles {
       path: diskPath(folder, at),
       socket: sockets[at],
     }))
-    return captureDisks(guest, all, { vm, folder: this.#folders.vms, stores: this.#stores })
+    return captureDisks(guest, all, { vm, folder: this.#folders.vms, stores: this.#stores, turn })
   }
 
   async archive(vm: VmId, label: string, { atMs, content, point }: KeptCopyDetails): Promise<void> {

@@ -9,6 +9,8 @@ import { openGuestAccess } from './guest-access.ts'
 import { openGuestTransfer } from './guest-transfer.ts'
 import { type HypervisorOptions, openHypervisor } from './hypervisor.ts'
 import type { DiskFile } from './machine.ts'
+import { expectMemory } from './saved-memory.ts'
+import { answer } from './waits.ts'
 
 type Options = HypervisorOptions & { readonly stores: Omit<DisksOptions, 'folder'> }
 type Network = Pick<Parameters<typeof openMigrationStreams>[0], 'blocks' | 'clock' | 'dice' | 'transport'>
@@ -23,7 +25,7 @@ export async function openQemu(
   closers: (() => Promise<void>)[],
 ): Promise<(network: Network) => Driver<DiskFile>> {
   const bases = join(folder, 'disks', 'bases')
-  const guests = await openHypervisor({ ...options, folder: join(folder, 'machines') })
+  const guests = await openHypervisor({ ...options, stores, folder: join(folder, 'machines') })
   closers.push(() => guests.close())
   const opened = guests.host.opened()
   const disks = await openDisks({
@@ -46,6 +48,7 @@ export async function openQemu(
       guests,
       disks,
       capture: disks.capture,
+      resumeFrom: (vm, saved, done) => answer(expectMemory(guests.folderOf(vm), saved), done),
       transfer: openGuestTransfer(guests, migrationStreams),
       console: access,
       health: access,

@@ -4,6 +4,7 @@
  *
  *   godwit-since-<image>   what was written since the disk had the content of that image
  *   godwit-next            what was written since the last `freeze`
+ *   godwit-sent-<image>    in memory only: `since` of the image that a move has sent, once a recovery point has taken its place
  *
  *   since-A ──freeze──▶ since-A (ended), next ──keep(B)──▶ since-B
  *                                  └──────────close──────▶ since-A, with what `next` had
@@ -21,7 +22,7 @@ import { GodwitError } from '../../../protocols/errors.ts'
 import type { ImageId } from '../../../protocols/ids.ts'
 import type { NbdExport } from '../../../storage/nbd/client.ts'
 import { startNbdServer } from './nbd-server.ts'
-import { createQcow2 } from './overlays.ts'
+import { createScratch } from './overlays.ts'
 import { waitFor } from './waits.ts'
 import { ALLOCATION } from './zeros.ts'
 import type { Extents } from '../../../storage/images/image-reader.ts'
@@ -34,9 +35,13 @@ import {
   mergeAction,
   nodesOf,
 } from './dirty-bitmaps.ts'
+import type { Taken } from '../moment.ts'
+import type { Preempt, Turn } from './capture-turns.ts'
+import type { Engine } from '../../../protocols/move/messages.ts'
 import type { Qmp } from './qmp.ts'
 
 export const SINCE = 'godwit-since-'
+export const SENT = 'godwit-sent-'
 const NEXT = 'godwit-next'
 /** NBD context that tells which file holds an extent: 0 none, 1 the topmost one. */
 export const DEPTH = 'qemu:allocation-depth'
@@ -52,6 +57,14 @@ export type RunningGuest = {
   readonly use: (by: string) => () => void
   /** Lets QEMU open a file for writing, under the path that `open` gets. */
   readonly lend: (path: string, open: (path: string) => Promise<unknown>) => Promise<void>
+  /** Where QEMU may connect to this process. */
+  readonly memorySocket: string
+  readonly name: string
+  readonly engine: Engine | undefined
+  /** A move or a shutdown of the guest calls `preempt` first, until the returned function is called. */
+  readonly yields: (preempt: Preempt) => () => void
+  /** As in hold.ts. */
+  readonly hold: (turn: Turn, work: () => Promise<void>) => Promise<Taken>
 }
 
 export type FrozenDisk = {
@@ -72,11 +85,27 @@ export type FrozenDisks = {
 
 const jobsSchema = z.array(z.object({ id: z.string() }))
 
-type Disk = { readonly node: string; readonly bytes: number; readonly since: ImageId | undefined }
-/** @param folder For the temporary files; deleted by `close`. */
+type Disk = {
+  readonly node: string
+  readonly bytes: number
+  readonly since: ImageId | undefined
+  /** Names of its bitmaps that begin with SENT. */
+  readonly sent: readonly string[]
+}
+
+type Terms = {
+  readonly count: number
+  /** For the temporary files; deleted by `close`. */
+  readonly folder: string
+  /** `keep` also keeps the changes since the image that a move has sent. */
+  readonly isBesideMove?: boolean
+  /** Calls `fix`, which sets the moment, once all else is prepared. */
+  readonly around?: (fix: () => Promise<void>) => Promise<void>
+}
+
 export async function freezeDisks(
   { qmp, socket, use, lend }: RunningGuest,
-  { count, folder }: { readonly count: number; readonly folder: string },
+  { count, folder, isBesideMove = false, around = (fix) => fix() }: Terms,
 ): Promise<FrozenDisks> {
   const end = use('a capture of its disks')
   const disks = await releaseDisks(qmp)
@@ -105,7 +134,7 @@ export async function freezeDisks(
     await mkdir(folder, { mode: 0o700 })
     for (const [index, disk] of disks.entries())
       await addCopy({ qmp, lend }, disk, join(folder, `disk${index}.qcow2`))
-    await qmp.execute('transaction', { actions: freezing(disks) })
+    await around(async () => void (await qmp.execute('transaction', { actions: freezing(disks) })))
     const open = await startNbdServer(qmp, socket)
     for (const { node, since } of disks) {
       const bitmaps = since === undefined ? [] : [SINCE + since]
@@ -127,9 +156,10 @@ export async function freezeDisks(
     async keep(images) {
       for (const each of opened.splice(0)) await each.close()
       await releaseDisks(qmp)
-      const actions = disks.flatMap(({ node, since }, index) =>
-        keeping(node, since, images[index] as ImageId),
-      )
+      const actions = disks.flatMap((disk, index) => [
+        ...keepingSent(disk, isBesideMove),
+        ...keeping(disk.node, disk.since, images[index] as ImageId),
+      ])
       await qmp.execute('transaction', { actions })
       isKept = true
     },
@@ -146,8 +176,9 @@ async function addCopy(
   { node, bytes }: Disk,
   path: string,
 ): Promise<void> {
-  await createQcow2(path, bytes)
-  const copy = { driver: 'qcow2', 'node-name': copyOf(node), backing: node }
+  await createScratch(path, bytes)
+  // It is useless after a crash, and a guest's write would wait for each flush.
+  const copy = { driver: 'qcow2', 'node-name': copyOf(node), backing: node, cache: { 'no-flush': true } }
   await lend(path, (filename) => qmp.execute('blockdev-add', { ...copy, file: { driver: 'file', filename } }))
 }
 
@@ -162,6 +193,13 @@ const freezing = (disks: readonly Disk[]): Action[] => [
     data: { 'job-id': copyOf(node), device: node, target: copyOf(node), sync: 'none' },
   })),
 ]
+
+/** The first point after a round of a move copies `since`. The move's next round deletes the copy, and so does a point after the move. */
+function keepingSent({ node, sent, since }: Disk, isBesideMove: boolean): Action[] {
+  if (!isBesideMove) return sent.map((name) => bitmapAction('remove', node, name))
+  if (sent.length > 0 || since === undefined) return []
+  return [bitmapAction('add', node, SENT + since), mergeAction(node, SENT + since, [SINCE + since, NEXT])]
+}
 
 function keeping(node: string, since: ImageId | undefined, image: ImageId): Action[] {
   const name = SINCE + image
@@ -214,7 +252,8 @@ async function repairBitmaps(qmp: Qmp, count: number): Promise<Disk[]> {
     for (const { name } of own)
       if (!isKnown || name === NEXT) actions.push(bitmapAction('remove', node, name))
     const bytes = found.image['virtual-size']
-    disks.push({ node, bytes, since: isKnown ? since.slice(SINCE.length) : undefined })
+    const sent = found['dirty-bitmaps'].map(({ name }) => name).filter((name) => name.startsWith(SENT))
+    disks.push({ node, bytes, sent, since: isKnown ? since.slice(SINCE.length) : undefined })
   }
   if (actions.length > 0) await qmp.execute('transaction', { actions })
   return disks

@@ -47,21 +47,30 @@ export class GuestAgent {
    * @param syncMs How long the agent may take to answer at all.
    */
   execute(command: string, args: object = {}, syncMs = SYNC_MS): Promise<unknown> {
-    return this.#inTurn(async () => {
-      clearTimeout(this.#idle)
-      try {
-        this.#connection ??= await this.#connect(syncMs)
-        this.#connection.socket.write(`${JSON.stringify({ execute: command, arguments: args })}\n`)
-        const answer = await this.#connection.next(ANSWER_MS)
-        const { desc } = (answer['error'] ?? {}) as { desc?: unknown }
-        if (typeof desc !== 'string') return answer['return']
-        // As distributions ship it, among them RHEL.
-        if (/has been disabled|not allowed/.test(desc)) throw this.#unreachable('blocked')
-        throw qemuFailure(this.#vm, desc)
-      } finally {
-        this.#idle = setTimeout(() => this.#hangUp(), IDLE_MS).unref()
-      }
-    })
+    return this.#inTurn(() => this.#execute(command, args, syncMs))
+  }
+
+  /** Other commands wait until `work` has ended. Between its own the socket is free, for another process that may have to step in. */
+  alone<T>(work: (agent: Pick<GuestAgent, 'execute'>) => Promise<T>): Promise<T> {
+    const execute = (command: string): Promise<unknown> =>
+      this.#execute(command, {}, SYNC_MS).finally(() => this.#hangUp())
+    return this.#inTurn(() => work({ execute }))
+  }
+
+  async #execute(command: string, args: object, syncMs: number): Promise<unknown> {
+    clearTimeout(this.#idle)
+    try {
+      this.#connection ??= await this.#connect(syncMs)
+      this.#connection.socket.write(`${JSON.stringify({ execute: command, arguments: args })}\n`)
+      const answer = await this.#connection.next(ANSWER_MS)
+      const { desc } = (answer['error'] ?? {}) as { desc?: unknown }
+      if (typeof desc !== 'string') return answer['return']
+      // As distributions ship it, among them RHEL.
+      if (/has been disabled|not allowed/.test(desc)) throw this.#unreachable('blocked')
+      throw qemuFailure(this.#vm, desc)
+    } finally {
+      this.#idle = setTimeout(() => this.#hangUp(), IDLE_MS).unref()
+    }
   }
 
   /** Takes an answer that the agent may owe to an earlier process of this peer. Nothing waits for it. */

@@ -103,7 +103,7 @@ export async function startGuest(machine: QemuMachine, options: StartOptions): P
  * The lock is in the data folder. If that was copied or restored from a backup, a guest that the original folder
  * started is not covered by the lock.
  */
-async function refuseForeignGuest({ vm, name }: QemuMachine): Promise<void> {
+export async function refuseForeignGuest({ vm, name }: QemuMachine): Promise<void> {
   const pid = await findProcess(PROGRAM, ['-uuid', uuidOf(vm)])
   if (pid === undefined) return
   const why = `process ${pid} of this host runs it already, started from another data folder: end that process first`

@@ -13,6 +13,10 @@ import { staleEpoch, wrongState } from './failures.ts'
 import { GuestProcess } from './guest-process.ts'
 import { whyRootOf } from './launch.ts'
 import { releaseDisks, type RunningGuest } from './frozen-disks.ts'
+import type { Taken } from '../moment.ts'
+import type { Preempt, Turn } from './capture-turns.ts'
+import { hold } from './hold.ts'
+import { continueCpus, type Order, thaw } from './hold-marks.ts'
 import { GuestAgent } from './guest-agent.ts'
 import {
   changeRecord,
@@ -68,6 +72,10 @@ export class Guest {
   #state: RunState
   /** What reads or writes the disks besides the guest. */
   #user: string | undefined
+  /** Ends the capture of a recovery point. */
+  #preempt: Preempt | undefined
+  /** A snapshot freezes or stops it for a moment. It is reported as it was before. */
+  #isInSnapshot = false
   /** It is being sent to another host. */
   #isLeaving = false
   /** It is being sent, and may still be paused and resumed. */
@@ -124,6 +132,14 @@ export class Guest {
         socket: this.folder.socket('nbd'),
         use: this.#use,
         lend: (path, open) => lendFile(this.record.confinement, path, open),
+        memorySocket: this.folder.socket('memory'),
+        name: this.record.name,
+        engine: this.process.engine,
+        yields: (preempt) => {
+          this.#preempt = preempt
+          return () => (this.#preempt = undefined)
+        },
+        hold: (turn, work) => this.#hold(turn, work),
       }
     if (!(await isAlive(this.processes.guest))) return undefined
     throw this.process.silent()
@@ -134,6 +150,30 @@ export class Guest {
     const access = await this.access()
     if (access !== undefined && this.record.isTakenBack === true) await this.#inTurn(() => this.#activate())
     return access
+  }
+
+  async #hold(turn: Turn, work: () => Promise<void>): Promise<Taken> {
+    const { cgroup, name } = this.record
+    this.#isInSnapshot = true
+    try {
+      // Commands that came before end first. Later ones end the hold.
+      const qmp = await this.#inTurn(() => this.process.connected())
+      return await hold({ name, qmp, agent: this.agent, cgroup, order: this.#holdOrder() }, turn, work)
+    } finally {
+      this.#isInSnapshot = false
+      await this.#refresh()
+      // Its clock has stood still meanwhile.
+      if (turn.moment.memory || turn.moment.meet) this.#announce()
+    }
+  }
+
+  #announce(): void {
+    if (this.#qmp !== undefined && this.#state.state === 'running') announce(this.#qmp, this.agent)
+  }
+
+  #holdOrder(): Order {
+    const [{ pid }, { path, qmp }] = [this.processes.guest, this.folder]
+    return { folder: path, token: `${pid} `, pid, qmp, agent: this.folder.socket('agent') }
   }
 
   readonly #use = (by: string): (() => void) => {
@@ -148,7 +188,8 @@ export class Guest {
    *
    * @throws GodwitError ILLEGAL_STATE, BUSY
    */
-  leave(): Promise<Leaving> {
+  async leave(): Promise<Leaving> {
+    await this.#preempt?.(MOVE)
     return this.#inTurn(async () => {
       const access = await this.access()
       if (access === undefined) throw wrongState(this.record.name, 'stopped', 'moved')
@@ -192,13 +233,15 @@ export class Guest {
   }
 
   /**
-   * Ends a move, a wake, a capture and a command to the agent that an earlier peer has begun. One whose QEMU does not answer is left as it
+   * Ends a move, a wake, a capture, a hold and a command to the agent that an earlier peer has begun. One whose QEMU does not answer is left as it
    * is.
    */
   async release(): Promise<void> {
     const qmp = this.#qmp
     if (qmp === undefined) return
     this.agent.collectAnswer()
+    await continueCpus(qmp, this.#holdOrder())
+    void thaw(this.agent, this.#holdOrder()).catch(() => {})
     const wasStopped = (await statusOf(qmp).catch(() => '')) === 'finish-migrate'
     await cancelMigration(qmp)
     this.#found = wasStopped ? { wasStopped } : {}
@@ -222,7 +265,7 @@ export class Guest {
   }
 
   async #readState(): Promise<RunState> {
-    if (this.#qmp === undefined || this.#isInTransit) return this.#state
+    if (this.#qmp === undefined || this.#isInTransit || this.#isInSnapshot) return this.#state
     const state = (await runStateOf(this.#qmp, () => this.record)) ?? this.#state
     if (!this.#isLeaving || state.state !== 'held') return state
     // The guest is the source's until the transfer has ended.
@@ -359,7 +402,8 @@ export class Guest {
   }
 
   /** The new state is known, and was reported, when this resolves. */
-  #command(run: () => Promise<void>, isCarried = false): Promise<void> {
+  async #command(run: () => Promise<void>, isCarried = false): Promise<void> {
+    if (this.#isInSnapshot) await this.#preempt?.('a command for its guest')
     return this.#inTurn(async () => {
       if (!isCarried || !this.#isUnsealed) this.#refuseDuringMove()
       await run()
@@ -398,12 +442,14 @@ export class Guest {
 
   async #switchToFiles(): Promise<void> {
     // The disks of a held guest are inactive, or still written to.
-    if (this.#qmp !== undefined && this.#hasDisks() && !this.#isLeaving) await this.#served.switch(this.#qmp)
+    if (this.#qmp !== undefined && this.#hasDisks() && !this.#isLeaving && !this.#isInSnapshot)
+      await this.#served.switch(this.#qmp)
   }
 
   /** Resolves when the guest has shut down. @throws GodwitError TIMEOUT when it has not after `graceMs`. */
   async powerOff(graceMs: number): Promise<void> {
     this.#refuseDuringMove()
+    await this.#preempt?.('its shutdown')
     // A paused guest cannot react.
     if (this.#state.state === 'paused') await this.resume().catch(() => {})
     const isDown = await shutDown(graceMs, {

@@ -37,7 +37,7 @@ import { qemuFailure, wrongState } from './failures.ts'
 import type { RunningGuest } from './frozen-disks.ts'
 import { Guest } from './guest.ts'
 import { wasTerminated } from './keeper.ts'
-import { LOCK_SECONDS, READY_MS, startGuest } from './guest-start.ts'
+import { LOCK_SECONDS, READY_MS, refuseForeignGuest, startGuest } from './guest-start.ts'
 import {
   closeRecord,
   isVmId,
@@ -49,6 +49,8 @@ import {
   type MachineFolder,
   type MachineRecord,
 } from './machine-folder.ts'
+import type { Stores } from '../../../storage/files/ingest.ts'
+import { expectedMemory, resumeGuest } from './saved-memory.ts'
 import { HostQemu } from './host-qemu.ts'
 import { trafficOf } from './guest-traffic.ts'
 import type { Accelerator, DiskFile, QemuMachine } from './machine.ts'
@@ -65,6 +67,8 @@ export type HypervisorOptions = {
   readonly accelerator?: 'auto' | Accelerator | 'none'
   /** Receives reasons why guests run slowly or without isolation, for the journal. */
   readonly note?: (text: string) => void
+  /** Without them no guest goes on from the memory of a snapshot. */
+  readonly stores?: Stores
 }
 
 type WaitingGuest = {
@@ -80,12 +84,14 @@ export async function openHypervisor(options: HypervisorOptions): Promise<QemuHy
     folder,
     new HostQemu({ accelerator, cache: join(folder, 'probe.json'), note }),
     note,
+    options.stores,
   )
 }
 
 export class QemuHypervisor implements Guests<DiskFile> {
   readonly host: HostQemu
   readonly #root: string
+  readonly #stores: Stores | undefined
   readonly #handlers: ((event: MachineEvent) => void)[] = []
   readonly #note: (text: string) => void
   readonly #running = new Map<VmId, Guest>()
@@ -97,7 +103,8 @@ export class QemuHypervisor implements Guests<DiskFile> {
   readonly #lacks = new Set<string>()
   #closed = false
 
-  constructor(root: string, host: HostQemu, note: (text: string) => void) {
+  constructor(root: string, host: HostQemu, note: (text: string) => void, stores?: Stores) {
+    this.#stores = stores
     this.#root = root
     this.host = host
     this.#note = note
@@ -179,11 +186,25 @@ export class QemuHypervisor implements Guests<DiskFile> {
     const { vm, name } = machine
     if (this.#running.has(vm)) throw wrongState(name, 'running', 'started')
     return this.#exclusively(vm, 'start', async () => {
-      const guest = await this.#start(machine)
+      const guest = (await this.#resume(machine)) ?? (await this.#start(machine))
       this.#watch(guest)
       return guest.describe()
     })
   })
+
+  /** Undefined if the guest is to boot. */
+  async #resume(machine: QemuMachine): Promise<Guest | undefined> {
+    const image = await expectedMemory(this.folderOf(machine.vm), machine)
+    if (image === undefined || this.#stores === undefined) return undefined
+    await refuseForeignGuest(machine)
+    const guest = await this.#start(machine, 'snapshot')
+    await resumeGuest(guest, this.#stores, image).catch(async (error: unknown) => {
+      await guest.ended
+      await this.#forgetArrival(guest.folder)
+      throw error
+    })
+    return guest
+  }
 
   async #start(machine: QemuMachine, arrival?: string): Promise<Guest> {
     await this.#endWaiting(machine.vm)

@@ -1,7 +1,8 @@
 /** The qcow2 files of disks: each has what differs from the raw base file under it. */
 import { randomUUID } from 'node:crypto'
-import { rm } from 'node:fs/promises'
+import { readFile, rm, writeFile } from 'node:fs/promises'
 import { join, resolve as absolute } from 'node:path'
+import { zstdCompressSync, zstdDecompressSync } from 'node:zlib'
 import { GodwitError } from '../../../protocols/errors.ts'
 import type { ImageId } from '../../../protocols/ids.ts'
 import { PARTIAL, syncFolder as syncFile } from '../../../storage/files/durable.ts'
@@ -30,6 +31,19 @@ export async function createQcow2(path: string, bytes: number, base?: string): P
   const result = await qemuImg('create', '-q', '-f', 'qcow2', ...backing, path, String(bytes))
   if (/No space left/.test(result.stderr)) throw new GodwitError({ code: 'DISK_FULL', path })
   if (result.code !== 0) throw new GodwitError({ code: 'IO', path, why: lastErrorLine('qemu-img', result) })
+}
+
+/** Empty qcow2 files by the size of their disk, compressed. */
+const empty = new Map<number, Buffer>()
+const EMPTY_FILES_MAX = 256
+
+/** As `createQcow2`, and not synced. A VM may need one every few seconds, so qemu-img runs once for each size. */
+export async function createScratch(path: string, bytes: number): Promise<void> {
+  const known = empty.get(bytes)
+  if (known !== undefined) return writeFile(path, zstdDecompressSync(known), { mode: 0o600 })
+  await createQcow2(path, bytes)
+  if (empty.size >= EMPTY_FILES_MAX) empty.clear()
+  empty.set(bytes, zstdCompressSync(await readFile(path)))
 }
 
 export type Overlay = {

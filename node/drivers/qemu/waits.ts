@@ -51,6 +51,15 @@ export function within<T>(
   return Promise.race([work(() => timer.refresh()), late.promise]).finally(() => clearTimeout(timer))
 }
 
+/** Settles as `work` does, or rejects with the signal's reason. The work goes on. */
+export function unlessAborted<T>(signal: AbortSignal, work: Promise<T>): Promise<T> {
+  const aborted = Promise.withResolvers<never>()
+  const abort = (): void => aborted.reject(signal.reason)
+  if (signal.aborted) abort()
+  signal.addEventListener('abort', abort)
+  return Promise.race([aborted.promise, work]).finally(() => signal.removeEventListener('abort', abort))
+}
+
 /** A queue: each piece of work begins when the one before has ended, however that was. */
 export function turns(): <T>(work: () => Promise<T>) => Promise<T> {
   let last: Promise<unknown> = Promise.resolve()

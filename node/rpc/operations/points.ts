@@ -4,6 +4,7 @@ import {
   POINT_DESCRIPTION_MAX,
   POINTS_PAGE,
   SNAPSHOTS_MAX,
+  SNAPSHOT_VMS_MAX,
   SPEC_BYTES_MAX,
 } from '../../../protocols/limits.ts'
 import { diskState } from '../../../protocols/disk-state.ts'
@@ -36,6 +37,7 @@ export const pointView = z.object({
   parent: z.string().describe('the snapshot from which it descends; empty if there is none'),
   isCurrent: z.boolean().describe("the snapshot from which the VM's present state descends"),
   guest: z.string().describe('off, running or frozen when it was made'),
+  hasMemory: z.boolean().describe('a restore resumes the guest'),
   bytes: z.number().describe('size of its disks'),
   freesBytes: z
     .number()
@@ -52,6 +54,13 @@ const snapshotName = z
     SNAPSHOT_NAME,
     'the name of a snapshot has up to 63 letters, digits and . _ -, and begins with neither sign',
   )
+
+const SNAPSHOT = {
+  snapshot: snapshotName.optional(),
+  description: z.string().min(1).max(POINT_DESCRIPTION_MAX).optional(),
+  memory: flag.describe("with the guest's memory"),
+  freeze: z.boolean().default(true).describe("freeze the guest's file systems, if its agent answers"),
+}
 
 /** Without either, the newest point. */
 const CHOICE = {
@@ -73,12 +82,17 @@ export const POINTS = {
   'point.show': { params: named.extend(CHOICE), answer: pointView, kind: 'point', changes: false },
   'vm.snapshot': {
     params: named.extend({
-      snapshot: snapshotName.optional(),
-      description: z.string().min(1).max(POINT_DESCRIPTION_MAX).optional(),
+      ...SNAPSHOT,
+      group: z.ulid().optional().describe('set by vm.snapshot.group: its job'),
     }),
     ...changesVm,
     ...startsJob,
     shownBy: 'godwit vm snapshot list',
+  },
+  /** Of several VMs at one moment. */
+  'vm.snapshot.group': {
+    params: z.strictObject({ names: z.array(typedName).min(2).max(SNAPSHOT_VMS_MAX), ...SNAPSHOT }),
+    ...startsJob,
   },
   'vm.snapshot.delete': {
     params: named.extend({ point: typedName }),
@@ -86,7 +100,14 @@ export const POINTS = {
     kind: 'snapshot',
     changes: true,
   },
-  'vm.restore': { params: named.extend(CHOICE), ...changesVm, ...startsJob },
+  'vm.restore': {
+    params: named.extend({
+      ...CHOICE,
+      memory: z.boolean().default(true).describe('resume the guest, if the point has its memory'),
+    }),
+    ...changesVm,
+    ...startsJob,
+  },
   /** Of a point, or without one of the VM as it is now. */
   'vm.copy': {
     params: named.extend({
@@ -130,6 +151,7 @@ const summary = z.object({
   description: z.string().max(POINT_DESCRIPTION_MAX).optional(),
   lineage: z.array(z.string().max(26)).readonly(),
   guest: z.string().max(16),
+  hasMemory: z.boolean().optional(),
   bytes: z.number(),
   role: z.string().max(16),
 })
@@ -145,6 +167,17 @@ export const POINT_QUESTIONS = {
   'point.read': {
     params: z.strictObject({ name: vm, id: z.ulid() }),
     answer: shaped(point),
+    askers: 'mesh',
+  },
+  /** Lets a VM's part of a shared snapshot go on after `passed` stages (shared-moment.ts). `guest`: as in the point, once that is made. */
+  'point.meet': {
+    params: z.strictObject({
+      name: vm,
+      group: z.ulid(),
+      passed: z.int().min(0).max(16),
+      isAborted: z.boolean(),
+    }),
+    answer: z.object({ reached: z.int().min(0).max(16), guest: z.string().max(16).optional() }),
     askers: 'mesh',
   },
   /** Deletes a point that this peer has made as the VM's host. */

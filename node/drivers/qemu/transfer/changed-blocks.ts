@@ -19,7 +19,7 @@ import type { NbdExport } from '../../../../storage/nbd/client.ts'
 import { type OpenNode, startNbdServer } from '../nbd-server.ts'
 import { ALLOCATION, markZeros } from '../zeros.ts'
 import { type Action, bitmapAction, changedIn, contextOf, mergeAction, nodesOf } from '../dirty-bitmaps.ts'
-import { SINCE } from '../frozen-disks.ts'
+import { SENT, SINCE } from '../frozen-disks.ts'
 import { nextEvent, type Qmp } from '../qmp.ts'
 
 const ROUND = 'godwit-moving-'
@@ -40,6 +40,8 @@ type Disk = {
   readonly node: string
   readonly content: NbdExport
 }
+/** Of a disk before the transfer. `first`: the changes since the image that was sent; a recovery point may have made a newer one. */
+type Bitmaps = { readonly first: string; readonly all: readonly string[] }
 /** One disk in one round. */
 type Changes = { readonly disk: Disk; readonly bitmap: string; readonly status: NbdExport }
 
@@ -52,19 +54,22 @@ export async function trackChanges(
   await restoreBitmaps(qmp)
   const nodes = await nodesOf(qmp)
   const rounds = new Rounds(qmp, await startNbdServer(qmp, socket), sink)
+  const bitmaps: Bitmaps[] = []
   try {
     for (const [index, image] of images.entries()) {
       const disk = nodes.find((node) => node['node-name'] === `disk${index}`)
-      const since = disk?.['dirty-bitmaps'].find(({ name }) => name === SINCE + image)
-      if (disk === undefined || since?.inconsistent !== false)
+      const all = (disk?.['dirty-bitmaps'] ?? []).filter((each) => !each.inconsistent).map(({ name }) => name)
+      const first = [SINCE + image, SENT + image].find((name) => all.includes(name))
+      if (disk === undefined || first === undefined)
         throw new GodwitError({
           code: 'NOT_FOUND',
           what: `record of changes of disk ${index} since image`,
           name: image,
         })
+      bitmaps.push({ first, all })
       await rounds.add(index, disk.image['virtual-size'])
     }
-    await rounds.begin(images)
+    await rounds.begin(bitmaps)
   } catch (error) {
     await rounds.close()
     throw error
@@ -125,16 +130,21 @@ class Rounds {
     this.#disks.push({ index, node, content: await this.#open(node, node, [ALLOCATION], {}) })
   }
 
-  async begin(images: readonly ImageId[]): Promise<void> {
+  async begin(bitmaps: readonly Bitmaps[]): Promise<void> {
     const bitmap = `${ROUND}0`
     this.#current = await this.#note(bitmap, ({ index, node }) => {
-      const [since, kept] = [SINCE + images[index], KEPT + images[index]]
-      return [
-        mergeAction(node, bitmap, [since]),
-        bitmapAction('add', node, kept),
-        mergeAction(node, kept, [since]),
-        bitmapAction('remove', node, since),
-      ]
+      const { all, first } = bitmaps[index] as Bitmaps
+      const setAside = (name: string): Action[] => {
+        if (name.startsWith(SENT)) return [bitmapAction('remove', node, name)]
+        if (!name.startsWith(SINCE)) return []
+        const kept = KEPT + name.slice(SINCE.length)
+        return [
+          bitmapAction('add', node, kept),
+          mergeAction(node, kept, [name]),
+          bitmapAction('remove', node, name),
+        ]
+      }
+      return [mergeAction(node, bitmap, [first]), ...all.flatMap(setAside)]
     })
   }
 

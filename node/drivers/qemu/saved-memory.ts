@@ -1,0 +1,168 @@
+/**
+ * The memory of a snapshot: QEMU's migration of a stopped guest, stored as an image (migration/ram/memory-image.ts), and loaded again.
+ *
+ * Invariant: memory is loaded only over the disks that it was saved with. `resume.json` in the machine folder asks for it. That file is
+ * written while the VM has no disks, and is deleted, synced, before any guest runs on them.
+ */
+import { type FileHandle, mkdir, rm } from 'node:fs/promises'
+import { pipeline } from 'node:stream/promises'
+import { z } from 'zod'
+import { MemoryImageWriter, memoryStream, type Write } from '../../../migration/ram/memory-image.ts'
+import type { DiskImage } from '../../../protocols/disk-state.ts'
+import { describeFailure, failureOf, GodwitError } from '../../../protocols/errors.ts'
+import { CHUNK_BYTES } from '../../../protocols/limits.ts'
+import { ByteStream } from '../../../storage/files/byte-stream.ts'
+import { exists, syncFolder, writeWhole } from '../../../storage/files/durable.ts'
+import type { Stores } from '../../../storage/files/ingest.ts'
+import { ingestStream } from '../../../storage/files/stream-import.ts'
+import { openContent } from '../../../storage/images/image-content.ts'
+import { changedKeys } from '../../vm/changed-spec.ts'
+import { specOf } from '../../vm/stored-spec.ts'
+import type { ResumeFrom } from '../moment.ts'
+import { qemuFailure } from './failures.ts'
+import type { Guest } from './guest.ts'
+import { freeBytes, readJson } from './host-files.ts'
+import { type MachineFolder, newestEpoch } from './machine-folder.ts'
+import type { QemuMachine } from './machine.ts'
+import { nextEvent, type Qmp } from './qmp.ts'
+import { connectTo } from './sockets.ts'
+import { causeOf } from './transfer/last-words.ts'
+import { serveMemory } from './transfer/memory-socket.ts'
+import { migrationOf, setCapabilities } from './transfer/migration.ts'
+import { unlessAborted, within } from './waits.ts'
+
+/** Without a byte from or to QEMU. */
+const STALL_MS = 30_000
+/** Stays free beside the memory, so that no guest is paused for a full disk. */
+const SPARE_BYTES = 256 * 1024 ** 2
+const RESUME = 'resume.json'
+
+const sizeSchema = z.object({ 'base-memory': z.number(), 'plugged-memory': z.number().default(0) })
+
+/** @throws GodwitError DISK_FULL unless the folder has room for the memory, in a temporary file and in the store. */
+export async function checkRoom(qmp: Qmp, folder: string): Promise<void> {
+  const size = sizeSchema.parse(await qmp.execute('query-memory-size-summary'))
+  if ((await freeBytes(folder)) < 2 * (size['base-memory'] + size['plugged-memory']) + SPARE_BYTES)
+    throw new GodwitError({ code: 'DISK_FULL', path: folder })
+}
+
+type Source = { readonly name: string; readonly qmp: Qmp; readonly memorySocket: string }
+
+/** Into a file first, because the guest is stopped meanwhile, and the store compresses. The caller ends a migration that is left. */
+export async function saveMemory(
+  { memorySocket, name, qmp }: Source,
+  file: FileHandle,
+  signal: AbortSignal,
+): Promise<void> {
+  const writer = new MemoryImageWriter()
+  const write = async (writes: readonly Write[]): Promise<void> => {
+    for (const { content, position } of writes)
+      for (let at = 0; at < content.length;)
+        at += (await file.write(content, at, content.length - at, position + at)).bytesWritten
+  }
+  await setCapabilities(qmp, ['events'])
+  await setCapabilities(qmp, ['pause-before-switchover', 'auto-converge'], false)
+  await qmp.execute('migrate-set-parameters', { 'max-bandwidth': 0 })
+  let progressed = (): void => {}
+  const memory = await serveMemory(memorySocket, (piece) => {
+    progressed()
+    return write(writer.feed(piece))
+  })
+  const ending = new AbortController()
+  const next = (status: string): Promise<void> => nextEvent(qmp, 'MIGRATION', { status }, ending.signal)
+  const migrate = async (): Promise<void> => {
+    const ended = Promise.race([next('completed'), next('failed'), next('cancelled'), qmp.closed])
+    await qmp.execute('migrate', { uri: `unix:${memorySocket}` })
+    await Promise.race([ended, memory.ended.then(() => ended)])
+    const { status, 'error-desc': why = status } = await migrationOf(qmp)
+    if (status !== 'completed') throw qemuFailure(name, `its memory was not saved: ${why}`)
+    await memory.ended
+  }
+  try {
+    await within(`saving the memory of ${name}`, STALL_MS, (each) => {
+      progressed = each
+      return unlessAborted(signal, migrate())
+    })
+    await write(writer.end())
+  } finally {
+    ending.abort()
+    await memory.close()
+  }
+}
+
+export async function storeMemory(
+  file: FileHandle,
+  { folder, stores }: { readonly folder: string; readonly stores: Stores },
+  signal: AbortSignal,
+): Promise<DiskImage> {
+  const parts = file.createReadStream({ start: 0, autoClose: false, highWaterMark: 4 * CHUNK_BYTES })
+  const given = { stream: new ByteStream(parts), chunkBytes: CHUNK_BYTES, isPlain: true }
+  const { manifest } = await ingestStream(given, stores, { signal }, folder).finally(() => parts.destroy())
+  return { image: manifest.image, bytes: manifest.bytes }
+}
+
+/** `after`: the newest start on this host by then. An earlier version starts guests without deleting the file. */
+const resumeSchema = z.object({ image: z.string(), spec: z.string(), after: z.string() })
+
+const newestStart = async (folder: MachineFolder): Promise<string> => String(await newestEpoch(folder))
+
+export async function expectMemory(folder: MachineFolder, saved: Parameters<ResumeFrom>[1]): Promise<void> {
+  if (saved === undefined) return forgetMemory(folder)
+  const text = JSON.stringify({ ...saved, after: await newestStart(folder) })
+  await mkdir(folder.path, { recursive: true, mode: 0o700 })
+  await writeWhole(folder.file(RESUME), (file) => file.writeFile(text))
+}
+
+/** The image from which this start goes on. Undefined if the guest boots, as it does with other hardware. */
+export async function expectedMemory(
+  folder: MachineFolder,
+  machine: QemuMachine,
+): Promise<string | undefined> {
+  const saved = await readJson(folder.file(RESUME), resumeSchema, (text) => JSON.parse(text))
+  // The machine has the user data, which a stored spec only names.
+  const changed = saved && changedKeys(specOf(saved), { ...machine.spec, cloudInit: specOf(saved).cloudInit })
+  if (changed?.atNextStart.length === 0 && saved?.after === (await newestStart(folder))) return saved.image
+  await forgetMemory(folder)
+  return undefined
+}
+
+async function forgetMemory(folder: MachineFolder): Promise<void> {
+  if (!(await exists(folder.file(RESUME)))) return
+  await rm(folder.file(RESUME))
+  await syncFolder(folder.path)
+}
+
+/** Lets a guest that waits for its memory go on. After a failure its process has ended, and the next start boots. */
+export async function resumeGuest(guest: Guest, stores: Stores, image: string): Promise<void> {
+  const { folder, record } = guest
+  try {
+    await load(guest, stores, image).finally(() => forgetMemory(folder))
+    await guest.completeArrival()
+    await guest.wake(record.epoch)
+  } catch (error) {
+    await guest.process.kill()
+    const failure = failureOf(error)
+    const why = failure.code === 'HYPERVISOR' ? failure.why : describeFailure(failure)
+    throw qemuFailure(record.name, `this host cannot load the memory of the snapshot, so it boots: ${why}`)
+  }
+}
+
+async function load(guest: Guest, stores: Stores, image: string): Promise<void> {
+  const [qmp, path, { name }] = [await guest.process.connected(), guest.folder.socket('memory'), guest.record]
+  const content = await openContent(stores, image)
+  const feed = async (progressed: () => void): Promise<void> => {
+    await setCapabilities(qmp, ['events'])
+    const loaded = nextEvent(qmp, 'MIGRATION', { status: 'completed' }).then(() => true)
+    await rm(path, { force: true })
+    await qmp.execute('migrate-incoming', { uri: `unix:${path}` })
+    const socket = (await connectTo(path)).on('drain', progressed)
+    let fault: unknown
+    // QEMU may close its end once it has the devices: it does not need their description, which follows.
+    pipeline(memoryStream(content), socket).catch((error: unknown) => (fault = error))
+    if (await Promise.race([loaded, qmp.closed]).finally(() => socket.destroy())) return
+    throw fault instanceof GodwitError ? fault : qemuFailure(name, 'its QEMU has ended')
+  }
+  await within(`loading the memory of ${name}`, STALL_MS, feed).catch(async (error: unknown) => {
+    throw await causeOf(error, guest, qmp, 'destination')
+  })
+}

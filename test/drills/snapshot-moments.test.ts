@@ -1,0 +1,104 @@
+/** Snapshots with memory, of several VMs, and during a live move: real guests that count, on two hosts with QEMU 10. */
+import { execFileSync } from 'node:child_process'
+import { existsSync } from 'node:fs'
+import { join } from 'node:path'
+import test from 'ava'
+import { poll } from '../../node/drivers/qemu/waits.ts'
+import type { PointView } from '../../node/rpc/operations/points.ts'
+import { counted, createGuest, finished, importGuest, newest, printed } from '../e2e/guests.ts'
+import { Mesh, must, type Peer, until } from '../e2e/support.ts'
+
+const QEMU_10 = execFileSync(join(import.meta.dirname, '../guest/qemu-10.sh'), { encoding: 'utf8' }).trim()
+process.env['PATH'] = `${QEMU_10}:${process.env['PATH']}`
+
+const mesh = new Mesh()
+let crane: Peer
+let mast: Peer
+let web: string
+let db: string
+
+const typed = async (line: string, at = crane): Promise<string> =>
+  must(await mesh.godwit(at, line.split(' '))).out
+const boots = (peer: Peer, vm: string): number =>
+  printed(peer, vm).filter(({ kind }) => kind === 'boot').length
+const snapshots = async (name: string): Promise<PointView[]> =>
+  (await mesh.ask<{ points: PointView[] }>(crane, 'point.list', { name, snapshots: true })).points
+
+test.before('a guest at each of two sites', async (t) => {
+  t.timeout(600_000)
+  crane = await mesh.peer('crane', 'harbour', { driver: 'tcg' })
+  mast = await mesh.peer('mast', 'hill', { driver: 'tcg' })
+  await mesh.form(crane, mast)
+  await importGuest(mesh, crane, 'guest')
+  await importGuest(mesh, mast, 'other', { seed: 2 })
+  web = (await createGuest(mesh, crane, 'web', 'guest')).id
+  db = (await createGuest(mesh, mast, 'db', 'other')).id
+  await until('crane to know db', async () => (await mesh.try(crane, 'point.list', { name: 'db' })).ok)
+})
+test.after.always(() => mesh.close())
+
+test.serial('a restore resumes the guest from its memory once', async (t) => {
+  t.timeout(600_000)
+  const least = newest(crane, web)
+  t.log(await typed('vm snapshot create web live --memory'))
+  const most = newest(crane, web) + 1
+  await counted(crane, web, most + 20)
+  const lines = printed(crane, web).length
+  t.log(await typed('vm snapshot restore web live'))
+  const back = (): number | undefined =>
+    printed(crane, web)
+      .slice(lines)
+      .find(({ count }) => count <= most + 1)?.count
+  await until('the guest to count from there', () => back() !== undefined)
+  t.true((back() ?? 0) >= least)
+  t.is(boots(crane, web), 1)
+  await typed('vm stop web --kill')
+  await typed('vm start web')
+  await until('the guest to boot', () => boots(crane, web) === 2)
+  await typed('vm snapshot restore web live --no-memory')
+  await until('the guest to boot again', () => boots(crane, web) === 3)
+  await typed('vm snapshot create web again --memory')
+  t.log(await typed('vm snapshot list web'))
+})
+
+test.serial('a guest that is stopped for a snapshot goes on while its peer stays dead', async (t) => {
+  t.timeout(600_000)
+  const mark = join(crane.folder, 'machines', web, 'snapshot-stopped')
+  await mesh.ask(crane, 'vm.snapshot.group', { names: ['web', 'db'], snapshot: 'lost', memory: true })
+  t.true(await poll(60_000, () => existsSync(mark)))
+  await mesh.kill(crane)
+  await until('the guard to act', () => !existsSync(mark))
+  await counted(crane, web, newest(crane, web) + 5)
+  await counted(mast, db, newest(mast, db) + 5)
+  await mesh.up(crane)
+  await until('crane to reach mast', async () => (await mesh.try(crane, 'vm.logs', { name: 'db' })).ok)
+})
+
+test.serial('two VMs of two sites share a snapshot', async (t) => {
+  t.timeout(600_000)
+  t.log(await typed('vm snapshot create web,db both', mast))
+  for (const name of ['web', 'db']) t.is((await snapshots(name)).at(-1)?.snapshot, 'both')
+})
+
+test.serial('a guest moves live at the first attempt while one snapshot follows the other', async (t) => {
+  t.timeout(600_000)
+  const { job } = await mesh.ask<{ job: string }>(crane, 'vm.move', { name: 'web', to: 'mast', mode: 'live' })
+  const moved = finished(mesh, crane, job)
+  let isMoving = true
+  void moved.finally(() => (isMoving = false))
+  let made = 0
+  await until(
+    'the move to end',
+    async () => {
+      const started = await mesh.try<{ job: string }>(crane, 'vm.snapshot', { name: 'web' })
+      if (started.ok && isMoving) made++
+      return !isMoving
+    },
+    300_000,
+  )
+  t.like(await moved, { error: '', result: { mode: 'live' } })
+  t.true(made > 1)
+  t.notRegex(await typed('events --json'), /move-attempt-failed/)
+  await counted(mast, web, newest(crane, web) + 5)
+  t.log(`${made} snapshots were asked for`)
+})
