@@ -317,6 +317,16 @@ export const POINT_DESCRIPTION_MAX = 200
 export const POINTS_PAGE = 200
 /** Of one VM at one peer: a week of a point every 10 s. A peer that reports more counts as silent. */
 export const POINTS_LISTED_MAX = 65_536
+/** Holders that one rule names. Each downloads the points from the VM's host. */
+export const REPLICA_TARGETS_MAX = 4
+/** Of one VM at one holder, which then refuses more. Half of what can be listed. */
+export const REPLICAS_KEPT_MAX = 32_768
+/** Replicas that a holder downloads at once, one for each VM. Further hosts offer theirs again. */
+export const REPLICA_DOWNLOADS_MAX = 16
+/** For how long a holder delays its answer to an offer, so that the host learns at once when the point is stored. */
+export const REPLICA_ANSWER_MS = 5_000
+/** Why a VM is not protected as its rule says. Gossip carries it for each such VM. */
+export const UNPROTECTED_WHY_MAX = 120
 
 // Journal --------------------------------------------------------------------------------------------------------
 

@@ -52,6 +52,10 @@ export const KEYSPACE = {
     prefix: 'point-time',
     what: 'for how long this peer has run with points: their ages are counted by it',
   },
+  receipt: {
+    prefix: 'receipt/',
+    what: 'the newest point of each VM of this host that a holder of its replicas has stored',
+  },
   pin: { prefix: 'pin/', what: 'images that an operator has pinned on this peer' },
   publication: { prefix: 'publication/', what: 'images published for BitTorrent clients, by info hash' },
   held: { prefix: 'held/', what: 'how much of each image this peer has, as last counted' },

@@ -1,5 +1,5 @@
 /** What operators are alerted of: a row for each rule. Its limits come from the configuration; 0 turns a rule off. */
-import type { PeerView } from '../rpc/views.ts'
+import type { PeerView, VmView } from '../rpc/views.ts'
 import { describeClock } from '../base/clock-difference.ts'
 import type { AlertLimits } from '../config/node-config.ts'
 
@@ -23,11 +23,15 @@ export type Facts = {
   readonly peers: readonly Peer[]
   /** VMs of this site, and how often each was started in the last hour. */
   readonly starts: readonly { readonly name: string; readonly count: number }[]
+  /** VMs of this site whose host answers. */
+  readonly vms: readonly Pick<VmView, 'name' | 'unprotected'>[]
   /** This site reports when another one is unreachable. */
   readonly watchesSites: boolean
 }
 
 const MINUTE = 60_000
+/** One slow transfer, or one attempt that fails, is not worth a message. */
+const UNPROTECTED_MS = 30_000
 const DAY = 24 * 60 * MINUTE
 
 type Rule = keyof typeof rules
@@ -36,6 +40,13 @@ type Found = readonly [subject: string, text: string]
 const placeOf = ({ name, site }: Peer): string => `${site}/${name}`
 const isLost = ({ state }: Peer): boolean => state === 'unreachable' || state === 'lost'
 const ownOf = ({ peers, site }: Facts): Peer[] => peers.filter((peer) => peer.site === site)
+
+const unprotected =
+  (kind: 'late' | 'paused', say: (vm: string) => string) =>
+  ({ site, vms }: Facts): Found[] =>
+    vms.flatMap(({ name, unprotected: how }) =>
+      how?.kind === kind ? [[`${site}/${name}`, `${say(`${site}/${name}`)}: ${how.why}`]] : [],
+    )
 
 const rules = {
   'disk-full': (facts: Facts, { diskFullDays }: AlertLimits): Found[] =>
@@ -67,10 +78,12 @@ const rules = {
       const how = Math.abs(clockAheadMs) >= clockMinutes * MINUTE ? describeClock(clockAheadMs) : undefined
       return how === undefined ? [] : [[placeOf(peer), `the clock of ${placeOf(peer)} is ${how}`]]
     }),
+  'replica-late': unprotected('late', (vm) => `a replica of VM ${vm} is late`),
+  'protection-paused': unprotected('paused', (vm) => `no recovery points of VM ${vm} are made`),
 } as const
 
-/** The limit that turns a rule off, and the one that says how long it has to last. */
-const LIMIT_OF: Readonly<Record<Rule, keyof AlertLimits>> = {
+/** The limit that turns a rule off, and the one that says how long it has to last. The others have their limit in the rule of a VM. */
+const LIMIT_OF: Readonly<Partial<Record<Rule, keyof AlertLimits>>> = {
   'disk-full': 'diskFullDays',
   'vm-restarts': 'vmStarts',
   'peer-lost': 'lostMinutes',
@@ -80,8 +93,8 @@ const LIMIT_OF: Readonly<Record<Rule, keyof AlertLimits>> = {
 
 export const conditionsOf = (facts: Facts, limits: AlertLimits): Condition[] =>
   (Object.keys(rules) as Rule[]).flatMap((rule) => {
-    const limit = limits[LIMIT_OF[rule]]
-    if (limit === 0) return []
-    const holdMs = LIMIT_OF[rule] === 'lostMinutes' ? limit * MINUTE : 0
+    const key = LIMIT_OF[rule]
+    if (key !== undefined && limits[key] === 0) return []
+    const holdMs = key === undefined ? UNPROTECTED_MS : key === 'lostMinutes' ? limits[key] * MINUTE : 0
     return rules[rule](facts, limits).map(([subject, text]) => ({ rule, subject, text, holdMs }))
   })

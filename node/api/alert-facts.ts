@@ -6,6 +6,7 @@ import { type Condition, conditionsOf } from '../alerts/conditions.ts'
 import { peersOfSite } from '../state/mesh.ts'
 import type { Context } from './context.ts'
 import { showPeers } from './show.ts'
+import { vmViewer } from './vms/list.ts'
 
 const HOUR_MS = 3_600_000
 
@@ -52,6 +53,9 @@ export function alertConditions(context: Context, starts: VmStarts): Condition[]
       site: siteName,
       peers: showPeers(context).map((peer) => ({ ...peer, clockAheadMs: aheadOf(peer.id) })),
       starts: starts.since(nowMs - HOUR_MS, (peer) => near.has(peer)),
+      vms: Object.values(agreement.site.state.vms)
+        .map(vmViewer(context))
+        .filter(({ hostState }) => hostState === 'alive' || hostState === 'suspect'),
       watchesSites: watchesSites(context),
     },
     config.alerts,

@@ -33,6 +33,7 @@ import { SITE_REMOVAL } from './peers/remove-site.ts'
 import { VIEWER_TOKENS } from './peers/viewer-tokens.ts'
 import { POINT_CATALOG } from './points/catalog.ts'
 import { COPY } from './points/copy.ts'
+import { REPLICAS } from './points/replicas.ts'
 import { RESTORE } from './points/restore.ts'
 import { POINT_ROOM } from './points/room.ts'
 import { SITE_RULE } from './points/site-rule.ts'
@@ -89,6 +90,7 @@ export const HANDLERS: Required<Handlers> = {
   ...VIEWER_TOKENS,
   ...POINT_CATALOG,
   ...COPY,
+  ...REPLICAS,
   ...RESTORE,
   ...POINT_ROOM,
   ...SITE_RULE,

@@ -3,6 +3,7 @@ import type { MetricName, MetricValues } from '../observation/metrics.ts'
 import type { Context } from './context.ts'
 import { type Loads, loadViews } from './load.ts'
 import { showPeers } from './show.ts'
+import { showVms } from './vms/list.ts'
 
 export type LoadMetric = Extract<
   MetricName,
@@ -19,6 +20,7 @@ export function loadMetrics(context: Context, loads: Loads): Pick<MetricValues, 
   const hosts = views.filter(({ kind }) => kind === 'host')
   const vms = views.filter(({ kind }) => kind === 'vm')
   const counters = new Map([...loads.values()].flatMap((load) => Object.entries(load.counters)))
+  const listed = new Map(showVms(context).map((vm) => [vm.id, vm]))
   type View = (typeof views)[number]
   const ofHosts = (value: (host: View) => number | null | undefined) =>
     hosts.map((each) => ({ host: each.host, site: each.site, value: value(each) ?? Number.NaN }))
@@ -33,6 +35,11 @@ export function loadMetrics(context: Context, loads: Loads): Pick<MetricValues, 
     godwit_host_disk_size_bytes: ofHosts(({ id }) => peers.get(id)?.diskBytes),
     godwit_host_age_seconds: ofHosts(({ ageMs }) => ageMs / 1_000),
     godwit_vm_up: ofVms(({ state }) => Number(state === 'running')),
+    godwit_vm_replica_age_seconds: ofVms(
+      ({ id }) =>
+        Math.max(0, context.ports.clock.wallMs() - Date.parse(listed.get(id)?.safeAt ?? '')) / 1_000,
+    ),
+    godwit_vm_unprotected: ofVms(({ id }) => Number(listed.get(id)?.unprotected !== undefined)),
     godwit_vm_cpu_ratio: ofVms(({ cpu }) => ratio(cpu)),
     godwit_vm_steal_ratio: ofVms(({ steal }) => ratio(steal)),
     godwit_vm_memory_ratio: ofVms(({ memory }) => ratio(memory)),

@@ -20,6 +20,7 @@ import { VM_ACCESS_COMMANDS } from './commands/vm-access.ts'
 import { VM_MACHINE_COMMANDS } from './commands/vm-machine.ts'
 import { VM_POWER_COMMANDS } from './commands/vm-power.ts'
 import { OPERATOR_COMMANDS } from './commands/operator.ts'
+import { REPLICA_COMMANDS } from './commands/vm-replica.ts'
 import { PROTECT_COMMANDS } from './commands/vm-protect.ts'
 import { VM_RESTORE_COMMANDS } from './commands/vm-restore.ts'
 import { VM_SNAPSHOT_COMMANDS } from './commands/vm-snapshot.ts'
@@ -43,6 +44,7 @@ const ROWS: readonly Command[] = [
   ...VM_ACCESS_COMMANDS,
   ...VM_SNAPSHOT_COMMANDS,
   ...PROTECT_COMMANDS,
+  ...REPLICA_COMMANDS,
   ...VM_RESTORE_COMMANDS,
   ...IMAGE_COMMANDS,
   ...IMAGE_PIN_COMMANDS,
@@ -72,6 +74,7 @@ export const NOUNS: Readonly<Record<string, string>> = {
   raft: 'Manage the Raft groups of the mesh and its sites',
   'raft snapshot': 'Back up and restore a Raft group',
   vm: 'Manage virtual machines',
+  'vm replica': 'Look after the replicas that this peer holds',
   'vm snapshot': 'Save the state of a VM under a name, and go back to it',
   image: 'Manage disk images',
   job: 'Follow and cancel long tasks',

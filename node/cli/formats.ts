@@ -57,6 +57,7 @@ export async function render(envelope: Envelope, output: Output): Promise<string
         viewOf(kind),
         names,
         format === 'wide' || (items === undefined && names === undefined),
+        items,
       )
       if (items !== undefined) return list(items.map(forPeople), columns, output)
       const { more } = viewOf(kind)

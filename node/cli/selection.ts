@@ -56,8 +56,16 @@ export async function select(kind: string, all: readonly unknown[], selection: S
 }
 
 /** The columns to show, by name, or the view's own. */
-export function columnsOf(view: View, names: string | undefined, wide: boolean): readonly Column[] {
-  if (names === undefined) return view.columns.filter((column) => wide || column.wide !== true)
+export function columnsOf(
+  view: View,
+  names: string | undefined,
+  wide: boolean,
+  items: readonly unknown[] = [],
+): readonly Column[] {
+  const isUsed = ({ isSparse, value }: Column): boolean =>
+    isSparse === true && items.some((each) => value(each as never) !== null)
+  if (names === undefined)
+    return view.columns.filter((column) => wide || column.wide !== true || isUsed(column))
   return names.split(',').map((name) => {
     const column = columnNamed(view, name.trim().toLowerCase())
     return column ?? usage(`no column ${name}; use ${keysOf(view)}`)

@@ -167,6 +167,12 @@ function refusal(
   method: string,
   params: unknown,
 ): Failure | undefined {
+  if (isMethod(method) && OPERATIONS[method].isLocal)
+    return {
+      code: 'USAGE',
+      why: `${method}: a command from another machine cannot do this`,
+      next: 'the same command on the peer',
+    }
   const { path } = { ...(params as object) } as { path?: unknown }
   if (typeof path !== 'string' || files.get(barePipePath(path)) === id) return undefined
   if (method === 'image.import' && ['magnet', 'url'].includes(sourceKind(path))) return undefined

@@ -138,6 +138,30 @@ export const EVENTS = {
     'vm',
     ({ name }) => `recovery points of ${name} are made again`,
   ),
+  'replica-late': row<Vm & Why & { rpo: string }>(
+    'warn',
+    'protection',
+    'vm',
+    ({ name, rpo, why }) => `a replica of ${name} is more than ${rpo} behind: ${why}`,
+  ),
+  'replica-current': row<Vm & { target: string }>(
+    'info',
+    'protection',
+    'vm',
+    ({ name, target }) => `the replica of ${name} at ${target} has caught up`,
+  ),
+  'replica-stored': row<Vm>(
+    'info',
+    'protection',
+    'vm',
+    ({ name }) => `this peer holds replicas of ${name} from now on`,
+  ),
+  'replicas-deleted': row<Vm & { points: number }>(
+    'warn',
+    'protection',
+    'vm',
+    ({ name, points }) => `an operator has deleted ${points} of the replicas of ${name} on this peer`,
+  ),
   'disks-not-stored': row<Why & { vm: string; copy: string }>(
     'warn',
     'protection',

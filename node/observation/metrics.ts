@@ -56,6 +56,16 @@ const rows = {
   godwit_host_disk_size_bytes: gauge('bytes', OF_HOST, 'Size of that file system.'),
   godwit_host_age_seconds: gauge('seconds', OF_HOST, 'Age of what is known of a host and its VMs.'),
   godwit_vm_up: gauge('', OF_VM, '1 while the VM runs, else 0.'),
+  godwit_vm_replica_age_seconds: gauge(
+    'seconds',
+    OF_VM,
+    'Age of the newest recovery point of a VM that another peer holds.',
+  ),
+  godwit_vm_unprotected: gauge(
+    '',
+    OF_VM,
+    '1 while a replica of the VM is late, or its recovery points are not made, else 0.',
+  ),
   godwit_vm_cpu_ratio: gauge(
     'ratio',
     OF_VM,

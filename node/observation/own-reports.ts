@@ -120,13 +120,20 @@ export function coarse({ hosts = [], links = [], ...digest }: Digest, sites: num
 export function factsOf({ alerts, hosts = [], missing, term, versions, vms, ...site }: Digest): string {
   const totals = [site.vmsRunning, site.vmsTotal, site.cpus, site.memoryMiB, site.memoryCommittedMiB]
   const machines = hosts.map((it) => [it.id, it.driver, it.cpus, it.memoryMiB, it.version, it.lacksKvm])
-  return JSON.stringify([alerts, missing, term, versions, totals, vms, machines])
+  return JSON.stringify([alerts, missing, term, versions, totals, vms, machines], withoutMeasures)
 }
+
+/** These change with each replica, and with each attempt. */
+const withoutMeasures = (key: string, value: unknown): unknown =>
+  key === 'safeAt' || key === 'why' ? undefined : value
 
 /** Whether a sample changes the digest of its site in more than measurements. */
 export function isNews(before: Sample | undefined, after: Sample): boolean {
   const factsOf = ({ alerts, version, vms, vmsRunning }: Sample): string =>
-    JSON.stringify([alerts, version, vmsRunning, vms.map((vm) => [vm.id, vm.epoch, vm.state, marksOf(vm)])])
+    JSON.stringify(
+      [alerts, version, vmsRunning, vms.map((vm) => [vm.id, vm.epoch, vm.state, marksOf(vm)])],
+      withoutMeasures,
+    )
   return before === undefined || factsOf(before) !== factsOf(after)
 }
 

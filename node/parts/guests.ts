@@ -94,6 +94,7 @@ export class Guests {
     const { unconfirmedGrants, vms } = this
     this.points = new Points({
       ...ports,
+      site,
       agreement,
       vms,
       self,
@@ -191,6 +192,7 @@ export class Guests {
       unproven: (group, epoch) => this.unconfirmedGrants.whyUnproven(group, epoch),
       isMoving: (vm) => this.moves.controlsGuest(vm),
       isHandedOver: (vm) => this.moves.isHandingOver(vm),
+      protectionOf: (vm) => this.points.marksOf(vm),
       prepareOrigin: (grant, origin, done) => this.points.capturer.prepare(grant, origin, done),
       isAwaited: (vm, attempt) => this.moves.isAwaited(vm, attempt),
       proposeStopped: (vm) =>

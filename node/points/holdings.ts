@@ -9,7 +9,7 @@ import type { Clock } from '../../protocols/clock.ts'
 import { codec } from '../../protocols/codec.ts'
 import { imagesOf } from '../../protocols/disk-state.ts'
 import type { ImageId, VmId } from '../../protocols/ids.ts'
-import type { Done } from '../../protocols/outcome.ts'
+import { type Done, ok } from '../../protocols/outcome.ts'
 import { comparePoints, contentOf, point, type Point } from '../../protocols/points.ts'
 import { integer, type Of, oneOf, optional, record, text } from '../../protocols/shape.ts'
 import { key } from '../../storage/keyspace.ts'
@@ -20,8 +20,8 @@ const milliseconds = integer(0, 2 ** 52)
 
 const holdingShape = record({
   point,
-  /** `own`: the VM's host has made it. It is deleted with the VM. `kept`: it ends with the kept copy named `copy`. */
-  role: oneOf('own', 'kept'),
+  /** `own`: the VM's host has made it. It is deleted with the VM. `kept`: it ends with the kept copy named `copy`. `replica`: see replica-receiver.ts. */
+  role: oneOf('own', 'replica', 'kept'),
   /** By `uptimeMs`. */
   storedMs: milliseconds,
   /** Absent: until an operator deletes it. */
@@ -82,10 +82,12 @@ export class Holdings {
     return this.of(vm).some((each) => each.point.id === id)
   }
 
-  /** Replaces a holding of the same point. */
+  /** Replaces a holding of the same point, but a replica only by a replica. */
   add(terms: Omit<Holding, 'storedMs'>, done: Done<void>): void {
     const holding = { ...terms, storedMs: this.uptimeMs() }
     const { id, vm } = holding.point
+    const isReplica = this.of(vm).some((each) => each.point.id === id && each.role === 'replica')
+    if (isReplica && terms.role !== 'replica') return done(ok(undefined))
     const op: Op = { kind: 'put', key: key('point', vm, id), value: holdingRecord.encode(holding) }
     this.#write([holding.point], [op], (outcome) => {
       if (outcome.ok) this.#set(vm, [...this.of(vm).filter((each) => each.point.id !== id), holding])

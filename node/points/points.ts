@@ -3,8 +3,10 @@
  *
  *     holdings.ts   which points it holds          schedule.ts   when it makes one
  *     capturer.ts   how it makes one               expiry.ts     when it deletes one
+ *     replica-sender.ts, replica-receiver.ts   how one gets to another peer
  *     kept-points.ts   of disks that were set aside   following.ts   where snapshots go after a move
  */
+import { describeFailure } from '../../protocols/errors.ts'
 import type { ImageId, PeerId, VmId } from '../../protocols/ids.ts'
 import type { Grant } from '../../storage/records.ts'
 import type { Store } from '../../storage/store.ts'
@@ -13,28 +15,34 @@ import { SingleFlight } from '../base/single-flight.ts'
 import { Tasks } from '../base/tasks.ts'
 import type { Events } from '../events/event-log.ts'
 import type { Vms } from '../reconcile/vms.ts'
-import { DEFAULT_KEEP } from '../vm/protection.ts'
+import { UNPROTECTED_WHY_MAX } from '../../protocols/limits.ts'
+import type { VmMarks } from '../vm/vm-marks.ts'
+import { captureMsOf, DEFAULT_KEEP, historyMsOf } from '../vm/protection.ts'
 import { protection, type Protection } from '../vm/spec-protection.ts'
 import { specOf } from '../vm/stored-spec.ts'
 import { Capturer, type CapturerPorts } from './capturer.ts'
 import { expired } from './expiry.ts'
 import { Holdings } from './holdings.ts'
+import { type ReceiverPorts, ReplicaReceiver } from './replica-receiver.ts'
+import { ReplicaSender, type SenderPorts } from './replica-sender.ts'
 import { Schedule } from './schedule.ts'
 import type { Pull } from '../images/downloads.ts'
 import type { Rpc } from '../rpc/rpc.ts'
 import { Following } from './following.ts'
 import { KeptPoints } from './kept-points.ts'
 
-type Ports = Omit<CapturerPorts, 'vms'> & {
-  readonly store: Store
-  readonly events: Events
-  readonly agreement: Pick<Agreement, 'site'>
-  readonly vms: Vms
-  readonly self: PeerId
-  readonly rpc: Rpc
-  readonly pull: Pull
-  readonly discard: (images: readonly ImageId[]) => void
-}
+type Ports = Omit<CapturerPorts, 'vms'> &
+  ReceiverPorts &
+  Omit<SenderPorts, 'ruleOf' | 'vms'> & {
+    readonly store: Store
+    readonly events: Events
+    readonly agreement: Pick<Agreement, 'site'>
+    readonly vms: Vms
+    readonly self: PeerId
+    readonly rpc: Rpc
+    readonly pull: Pull
+    readonly discard: (images: readonly ImageId[]) => void
+  }
 
 const TICK_MS = 1_000
 /** Between two deletions of expired points. Each reads all references of this peer. */
@@ -44,6 +52,8 @@ export class Points {
   readonly holdings: Holdings
   readonly capturer: Capturer
   readonly schedule: Schedule
+  readonly receiver: ReplicaReceiver
+  readonly #sender: ReplicaSender
   readonly kept: KeptPoints
   readonly following: Following
   readonly #ports: Ports
@@ -56,8 +66,14 @@ export class Points {
     this.holdings = new Holdings(ports)
     this.capturer = new Capturer(ports, this.holdings)
     this.kept = new KeptPoints(ports, this.holdings, this.capturer)
-    this.following = new Following(ports, this.holdings)
     this.schedule = new Schedule({ ...ports, ruleOf: (vm) => this.ruleOf(vm) }, this.holdings, this.capturer)
+    this.receiver = new ReplicaReceiver(ports, this.holdings)
+    this.#sender = new ReplicaSender(
+      { ...ports, ruleOf: (vm) => this.ruleOf(vm) },
+      this.holdings,
+      this.schedule,
+    )
+    this.following = new Following(ports, this.holdings)
   }
 
   /** Called once the guests that run already are known. */
@@ -68,13 +84,23 @@ export class Points {
 
   stop(): void {
     this.#tasks.stop()
+    this.receiver.stop()
+    this.#sender.stop()
   }
 
   update(): void {
     if (this.#tasks.isStopped) return
     this.schedule.update()
+    this.#sender.update()
     this.kept.update()
     this.following.update()
+  }
+
+  /** What operators see of the protection of a VM of this host. Without new points its replicas are late too, so that cause goes first. */
+  marksOf(vm: VmId): VmMarks {
+    const failure = this.schedule.failureOf(vm)
+    const why = failure && describeFailure(failure).slice(0, UNPROTECTED_WHY_MAX)
+    return { ...this.#sender.marksOf(vm), ...(why && { unprotected: { kind: 'paused', why } }) }
   }
 
   /** The VM's own rule, also an empty one, or else that of its site. */
@@ -89,9 +115,11 @@ export class Points {
     for (const vm of vms) {
       const grant = this.#ports.vms.grantOf(vm)
       const rule = grant && this.ruleOf(grant)
-      const keep = rule?.keep ?? (rule?.every && DEFAULT_KEEP)
+      const keep = rule?.keep ?? (rule && captureMsOf(rule) !== undefined ? DEFAULT_KEEP : undefined)
       const own = holdings.of(vm).flatMap(({ point, role }) => (role === 'own' ? [point] : []))
-      const points = this.#isDeleted(vm) ? own : expired(holdings.of(vm), holdings.uptimeMs(), keep)
+      const points = this.#isDeleted(vm)
+        ? own
+        : expired(holdings.of(vm), holdings.uptimeMs(), keep, rule && historyMsOf(rule))
       if (points.length > 0) this.#work.run(`prune ${vm}`, (done) => holdings.remove(vm, points, done))
     }
   }

@@ -10,7 +10,7 @@ import type { Grant } from '../../storage/records.ts'
 import { backoffMs } from '../base/tasks.ts'
 import type { Events } from '../events/event-log.ts'
 import type { Vms } from '../reconcile/vms.ts'
-import { DEFAULT_KEEP, lifetimeMs, parseSpan } from '../vm/protection.ts'
+import { captureMsOf, DEFAULT_KEEP, historyMsOf, lifetimeMs } from '../vm/protection.ts'
 import type { Protection } from '../vm/spec-protection.ts'
 import type { Capturer } from './capturer.ts'
 import type { Holdings } from './holdings.ts'
@@ -59,12 +59,17 @@ export class Schedule {
     return this.#turns.get(vm)?.failure
   }
 
+  /** Whether the VM has been off since its newest scheduled point. */
+  isUnchanged(vm: VmId): boolean {
+    return this.#turns.get(vm)?.isUnchanged === true
+  }
+
   /** Called each second. The VM that has waited longest goes first. */
   update(): void {
     const { vms } = this.#ports
     const all = vms.grants().flatMap((grant) => {
       const rule = this.#ports.ruleOf(grant)
-      const everyMs = everyMsOf(rule)
+      const everyMs = captureMsOf(rule)
       return everyMs === undefined || grant.deleting
         ? []
         : [{ grant, rule, everyMs, turn: this.#turnOf(grant.vm) }]
@@ -80,10 +85,14 @@ export class Schedule {
     }
   }
 
-  #capture({ name, vm }: Grant, { keep = DEFAULT_KEEP }: Protection, turn: Turn): void {
+  #capture({ name, vm }: Grant, rule: Protection, turn: Turn): void {
+    const { keep = DEFAULT_KEEP } = rule
     const { clock, events } = this.#ports
     const beganMs = this.#holdings.uptimeMs()
-    const keepMs = Math.min(KEEP_MS_MAX, lifetimeMs(keep, clock.wallMs(), this.#newest(vm)?.point.atMs))
+    const keepMs = Math.min(
+      KEEP_MS_MAX,
+      lifetimeMs(keep, clock.wallMs(), this.#newest(vm)?.point.atMs, historyMsOf(rule)),
+    )
     this.#running.add(vm)
     this.#capturer.capture(vm, { cause: 'schedule', keepMs }, (outcome) => {
       this.#running.delete(vm)
@@ -115,7 +124,7 @@ export class Schedule {
   }
 
   #newest(vm: VmId): ReturnType<Holdings['of']>[number] | undefined {
-    return this.#holdings.of(vm).findLast(({ point }) => point.cause === 'schedule')
+    return this.#holdings.of(vm).findLast(({ point, role }) => role === 'own' && point.cause === 'schedule')
   }
 
   #isOfNewest({ epoch, spec, vm }: Grant): boolean {
@@ -123,5 +132,3 @@ export class Schedule {
     return newest?.spec === spec && compareEpochs(newest.epoch, epoch) === 0
   }
 }
-
-const everyMsOf = ({ every = '' }: Protection): number | undefined => parseSpan(every)?.ms

@@ -71,6 +71,11 @@ const isPaused = ({ job, state, wanted }: VmView): boolean =>
 const hasFailed = ({ state, wanted }: VmView): boolean => state === 'failed' && wanted === 'running'
 const isLost = ({ hostState }: VmView): boolean => hostState === 'unreachable' || hostState === 'lost'
 
+const unprotected =
+  (kind: 'late' | 'paused') =>
+  ({ vms }: Known): VmView[] =>
+    vms.filter((vm) => vm.unprotected?.kind === kind && !isLost(vm))
+
 const ownGroup = (known: Known, isMesh: boolean): GroupView[] =>
   known.status.groups.filter(
     ({ ageMs, group, missing, stale }) =>
@@ -335,6 +340,30 @@ const rows = {
     text: ([{ why }], known) => `${sentence(why, known)} Nothing in its memory is lost.`,
     next: resume,
     does: () => 'let it go on, once that is repaired',
+  }),
+
+  'paused-protection': row<VmView>({
+    level: 'act',
+    of: unprotected('paused'),
+    title: (vms) =>
+      `No recovery points are made of ${vms.length === 1 ? `${vms[0].name} at ${vms[0].site}` : `${vms.length} VMs: ${placesOf(vms)}`}`,
+    text: ([vm], known) =>
+      `${sentence(vm.unprotected?.why ?? '', known)} Guests and earlier points are not affected.`,
+    on: ([{ host, site }]) => ({ site, name: host }),
+    ...PRUNE,
+  }),
+  'late-replica': row<VmView>({
+    level: 'act',
+    of: unprotected('late'),
+    title: (vms) =>
+      vms.length === 1
+        ? `A replica of ${vms[0].name} at ${vms[0].site} is late`
+        : `Replicas of ${vms.length} VMs are late: ${placesOf(vms)}`,
+    text: ([vm], known) =>
+      `${sentence(vm.unprotected?.why ?? '', known)} More than the rule allows would be lost with the host.`,
+    since: ({ safeAt }) => timeOf(safeAt),
+    next: ([vm]) => ['godwit', 'vm', 'points', placeOf(vm)],
+    does: () => 'see which peer has which point',
   }),
 
   'undecided-mesh': row<GroupView>({

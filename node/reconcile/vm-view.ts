@@ -32,17 +32,18 @@ export function viewOf(vm: VmId, local: LocalVm | undefined, sources: Sources): 
   const epoch = local?.grant?.epoch ?? local?.machine?.epoch
   if (local === undefined || (epoch === undefined && slow === undefined)) return viewUnproven(vm, local, deps)
   const state = stateOf(local)
+  const marks = { ...marksOfGuest(local), ...deps.protectionOf(vm) }
   if (slow !== undefined) {
     // While a late start may still bring a guest, the VM does not count as stopped.
     const mayStart = state === 'stopped' && steps.isLate(vm, 'guests.start')
-    return { state: mayStart ? 'failed' : state, why: slow, epoch, slow: true, ...marksOfGuest(local) }
+    return { state: mayStart ? 'failed' : state, why: slow, epoch, slow: true, ...marks }
   }
   const why = deps.blocked() ?? (sources.plan(local).why || pauseOf(local))
   return {
     state,
     why: local.failure === undefined ? why : reasonOf(local.failure),
     epoch,
-    ...marksOfGuest(local),
+    ...marks,
   }
 }
 

@@ -15,6 +15,7 @@ import { specOf } from '../vm/stored-spec.ts'
 import { hasGivenUp, type LocalVm, promisedTo } from './local-vm.ts'
 import type { Wanted } from './plan.ts'
 import { isSameRecord, newGrant } from '../vm/record.ts'
+import type { VmMarks } from '../vm/vm-marks.ts'
 import type { Origin } from '../../protocols/points.ts'
 
 /** What reconciliation needs of the rest of the peer (node/parts/guests.ts). */
@@ -46,6 +47,8 @@ export type Dependencies = {
   /** The first of these VMs that is not seen running. */
   unmetDependency(names: readonly string[]): string | undefined
   fetch(images: DiskState, done: Done<void>, progressed: () => void): { cancel(): void } | void
+  /** How well the VM's recovery points protect it, for its view. */
+  protectionOf(vm: VmId): VmMarks
   /** Before disks are made from a recovery point. `done` with their UEFI variables. */
   prepareOrigin(grant: Grant, origin: Origin, done: Done<Uint8Array | undefined>): void
   /** Whether a move needs the guest and its disks for itself. */

@@ -13,6 +13,7 @@ import { JOBS } from './operations/jobs.ts'
 import { MESH } from './operations/mesh.ts'
 import { OPERATORS } from './operations/operators.ts'
 import { POINTS } from './operations/points.ts'
+import { REPLICAS } from './operations/replicas.ts'
 import type { Operation } from './operations/row.ts'
 import { VM_ACCESS } from './operations/vm-access.ts'
 import { VM_MACHINE } from './operations/vm-machine.ts'
@@ -30,6 +31,7 @@ const rows = {
   ...VM_MACHINE,
   ...VM_ACCESS,
   ...POINTS,
+  ...REPLICAS,
   ...IMAGES,
   ...JOBS,
   ...GROUPS,

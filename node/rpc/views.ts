@@ -162,6 +162,14 @@ export const vmView = z.object({
   why: z.string().describe('why it is not in the wanted state'),
   slow: z.boolean().optional().describe('a step of its host takes much longer than it should; why names it'),
   asRoot: z.boolean().optional().describe('its QEMU runs as root; `godwit doctor` on its host says why'),
+  safeAt: z
+    .string()
+    .optional()
+    .describe('time of its newest recovery point that a holder of its replicas has'),
+  unprotected: z
+    .object({ kind: z.enum(['late', 'paused']), why: z.string() })
+    .optional()
+    .describe('late: a replica is older than its rpo; paused: no recovery points are made'),
   cpus: z.number(),
   memoryMiB: z.number().describe('as in its spec, like cpus'),
   runsWith: z

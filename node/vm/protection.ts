@@ -21,6 +21,32 @@ export type Span = { readonly unit: Unit; readonly ms: number }
 /** A point takes some tenths of a second of CPU. */
 export const EVERY_MS_MIN = 5_000
 export const DEFAULT_KEEP = '24h,7d,4w'
+export const DEFAULT_RPO = '1m'
+/** A replica is as old as the time between two points, and a transfer. */
+export const RPO_MS_MIN = 2 * EVERY_MS_MIN
+/** Of the points that are made for the rpo, one stays for each `every`, or for each hour. The others stay this long at most. */
+const BETWEEN_KEEP_MS = HOUR_MS
+
+type Rule = {
+  readonly every?: string | undefined
+  readonly rpo?: string | undefined
+  readonly replicas?: readonly string[] | undefined
+}
+
+export const rpoMsOf = ({ rpo = DEFAULT_RPO }: Rule): number => parseSpan(rpo)?.ms ?? Infinity
+
+/** The time between two points; undefined if none are made. Two thirds of the rpo are left for the transfer. */
+export function captureMsOf(rule: Rule): number | undefined {
+  const everyMs = parseSpan(rule.every ?? '')?.ms
+  if ((rule.replicas ?? []).length === 0) return everyMs
+  return Math.min(everyMs ?? Infinity, Math.max(EVERY_MS_MIN, Math.floor(rpoMsOf(rule) / 3)))
+}
+
+/** The time between the points that `keep` applies to; undefined if it applies to all. */
+export function historyMsOf(rule: Rule): number | undefined {
+  const everyMs = parseSpan(rule.every ?? '')?.ms ?? HOUR_MS
+  return (captureMsOf(rule) ?? Infinity) < everyMs ? everyMs : undefined
+}
 
 /** `90s`, `6mo`; undefined for any other text. */
 export function parseSpan(text: string): Span | undefined {
@@ -43,11 +69,26 @@ export function periodOf(unit: Unit, atMs: number): number {
   return Math.floor((atMs + (unit === 'w' ? 3 * DAY_MS : 0)) / UNIT_MS[unit])
 }
 
-/** How long a point stays under a rule. @param beforeMs The time of the point before it at the same holder. */
-export function lifetimeMs(keep: string, atMs: number, beforeMs: number | undefined): number {
+/**
+ * How long a point stays under a rule.
+ *
+ * @param beforeMs The time of the point before it at the same holder.
+ * @param everyMs From `historyMsOf`.
+ */
+export function lifetimeMs(
+  keep: string,
+  atMs: number,
+  beforeMs: number | undefined,
+  everyMs?: number,
+): number {
   const isFirstOf = (unit: Unit): boolean =>
     beforeMs === undefined || periodOf(unit, beforeMs) !== periodOf(unit, atMs)
   // A later version may write a rule that this one cannot read.
   const spans = parseKeep(keep) ?? [{ unit: 's', ms: Infinity }]
-  return Math.max(...spans.map(({ ms, unit }, at) => (at === 0 || isFirstOf(unit) ? ms : 0)))
+  const isBetween =
+    everyMs !== undefined &&
+    beforeMs !== undefined &&
+    Math.floor(beforeMs / everyMs) === Math.floor(atMs / everyMs)
+  const [first = 0, ...others] = spans.map(({ ms, unit }, at) => (at === 0 || isFirstOf(unit) ? ms : 0))
+  return Math.max(isBetween ? Math.min(first, BETWEEN_KEEP_MS) : first, ...others)
 }

@@ -4,12 +4,20 @@ export type VmMarks = {
   readonly slow?: boolean | undefined
   readonly asRoot?: boolean | undefined
   readonly runsWith?: { readonly cpus: number; readonly memoryMiB: number } | undefined
+  readonly safeAt?: string | undefined
+  readonly unprotected?: { readonly kind: 'late' | 'paused'; readonly why: string } | undefined
 }
 
 /** Those that are set, without the other fields of `vm`. */
 export function marksOf(vm: VmMarks | undefined) {
-  const { asRoot, runsWith, slow } = vm ?? {}
-  return { ...(slow && { slow }), ...(asRoot && { asRoot }), ...(runsWith && { runsWith }) }
+  const { asRoot, runsWith, safeAt, slow, unprotected } = vm ?? {}
+  return {
+    ...(slow && { slow }),
+    ...(asRoot && { asRoot }),
+    ...(runsWith && { runsWith }),
+    ...(safeAt && { safeAt }),
+    ...(unprotected && { unprotected }),
+  }
 }
 
 /** Of the guest while one runs, else of the next start. */

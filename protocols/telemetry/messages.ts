@@ -19,6 +19,7 @@ import {
   SITE_LINKS_MAX,
   SITE_PEERS_MAX,
   TREND_DAYS,
+  UNPROTECTED_WHY_MAX,
   VOTERS_MAX,
 } from '../limits.ts'
 import {
@@ -129,6 +130,10 @@ const vmMarks = {
   asRoot: optional(boolean),
   /** The size of its guest, while another one waits for the next start. */
   runsWith: optional(record({ cpus: integer(0, 65_536), memoryMiB: counter })),
+  /** The time of its newest recovery point that another peer holds, by its host's clock. ISO 8601. */
+  safeAt: optional(text(32)),
+  /** A replica is late, or no points are made. */
+  unprotected: optional(record({ kind: known('late', 'paused'), why: clipped(UNPROTECTED_WHY_MAX) })),
 }
 
 const sampledVm = record({

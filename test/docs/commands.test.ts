@@ -32,6 +32,15 @@ const inGuest: Situation = { lacks: 'PostgreSQL, systemd and an agent in the gue
 /** By command, without its comment. */
 const SITUATIONS: Readonly<Record<string, Situation>> = {
   'godwit doctor --move mast': { lacks: 'KVM, or QEMU 9.0; test/drills/doctor-move.test.ts runs it' },
+  'godwit vm protect web --replica hill --rpo 30s': webHere,
+  'godwit vm replica delete web --dry-run': {
+    at: 'mast',
+    before: async () =>
+      void (await pageMesh.run(
+        'mast',
+        `timeout 60 sh -c 'until godwit vm replica list | grep -q web; do sleep 1; done'`,
+      )),
+  },
   'godwit peer restart': {
     before: async () => void pageMesh.restartWhenAsked('quay'),
   },

@@ -1,6 +1,7 @@
 /** `site protect`: the rule for the VMs of this site whose spec has none. */
 import { failed, ok } from '../../../protocols/outcome.ts'
 import { siteRule } from '../../points/points.ts'
+import { whyNoReplicas } from '../../points/replica-targets.ts'
 import { merge } from '../../vm/changed-spec.ts'
 import { protection } from '../../vm/spec-protection.ts'
 import type { Handlers } from '../context.ts'
@@ -15,6 +16,8 @@ export const SITE_RULE = {
       const [issue] = parsed.error?.issues ?? []
       if (issue !== undefined)
         return done(failed({ code: 'USAGE', why: `${issue.path.join('.')}: ${issue.message}` }))
+      const refused = whyNoReplicas(agreement.mesh.state, config.identity, parsed.data, siteRule(before))
+      if (refused !== undefined) return done(failed(refused))
       const answer = ok({ ...parsed.data, site: config.identity.siteName })
       const text = JSON.stringify(parsed.data)
       if (text === (before ?? '{}')) return done(answer)

@@ -70,9 +70,16 @@ export const SNAPSHOTS = {
     })
   },
 
-  'point.delete'({ points: { holdings }, vms }, { params: { id, name, takenUnder }, done }) {
+  'point.delete'({ config, points: { holdings }, vms }, { params: { id, name, takenUnder }, done }) {
     const last = (vms.grantOf(name) ?? vms.promiseOf(name))?.epoch
     if (takenUnder && last && compareEpochs(last, takenUnder) >= 0) return done(ok({}))
+    if (holdings.of(name).some(({ point, role }) => point.id === id && role === 'replica')) {
+      const { peerName } = config.identity
+      const next = `godwit vm replica delete ${name} --point ${id}, on ${peerName}`
+      return done(
+        failed({ code: 'USAGE', why: `the point stays on ${peerName}, which holds it as a replica`, next }),
+      )
+    }
     const own = holdings.of(name).filter(({ point, role }) => point.id === id && role === 'own')
     holdings.remove(
       name,

@@ -18,6 +18,7 @@ import { nameOfPeer, namingPeers } from '../lookup.ts'
 import { committedAtLeader } from '../lost-answers.ts'
 import type { CallOf } from '../../rpc/operations.ts'
 import { isHostLost, showVm } from './list.ts'
+import { whyNoReplicas } from '../../points/replica-targets.ts'
 import { levelOfSpec } from '../../vm/spec-levels.ts'
 
 /** VMs whose new spec is not committed yet. A second change would start from the old spec, and undo the first. */
@@ -49,7 +50,10 @@ function change(
   const spec = changed.value
   if (spec.failover === 'automatic' && before.failover !== 'automatic')
     return done(failed({ code: 'UNSUPPORTED', what: 'automatic failover' }))
-  const off = agreement.site.lacks(levelOfSpec(spec))
+  const place = { site: context.config.identity.site, host: vm.host }
+  const off =
+    agreement.site.lacks(levelOfSpec(spec)) ??
+    whyNoReplicas(agreement.mesh.state, place, spec.protect, before.protect)
   if (off !== undefined) return done(failed(off))
   const { atOnce, atNextStart } = changedKeys(before, spec)
   const { state } = showVm(context, vm)

@@ -8,6 +8,7 @@ import type { SiteImage } from '../../state/site.ts'
 import { withMachine } from '../../placement/new-machine.ts'
 import type { Origin } from '../../../protocols/points.ts'
 import { place } from '../../placement/place.ts'
+import { whyNoReplicas } from '../../points/replica-targets.ts'
 import { levelOfSpec } from '../../vm/spec-levels.ts'
 import type { NewSpec, VmSpec } from '../../vm/spec.ts'
 import { specOf, unsupportedIn, writeSpec } from '../../vm/stored-spec.ts'
@@ -37,6 +38,8 @@ export const VM_CREATION = {
     const { spec, ...params } = call.params
     committedAtLeader(context, call, () => {
       const disks = checkedDisks(context, spec)
+      const unnamed = whyNoReplicas(context.agreement.mesh.state, context.config.identity, spec.protect)
+      if (unnamed !== undefined) refuse(unnamed)
       const complete = (hosts: readonly Host[]): VmSpec => withMachine(spec, hosts, latestLayout(context))
       create(context, { ...params, spec: complete, disks }, call.done)
     })

@@ -7,6 +7,8 @@ export type Column<T = never> = {
   readonly key: string
   /** Shown only with `-o wide` or --columns. */
   readonly wide?: boolean
+  /** A wide column that a table also has when one of its rows has a value there. */
+  readonly isSparse?: true
   /** Left out when the terminal is too narrow; the lowest number first. */
   readonly narrow?: number
   /** An earlier name, which --columns and --sort-by still accept. */

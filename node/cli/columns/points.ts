@@ -1,9 +1,10 @@
 /** Columns of recovery points, and of the rules that make them. */
 import type { PointView } from '../../rpc/operations/points.ts'
 import type { Answer } from '../../rpc/operations.ts'
-import { DEFAULT_KEEP } from '../../vm/protection.ts'
+import { captureMsOf, DEFAULT_KEEP, DEFAULT_RPO } from '../../vm/protection.ts'
+import type { ReplicaView } from '../../rpc/operations/replicas.ts'
 import { localTime } from '../times.ts'
-import { bytes, list, shownAs, view, type View, WIDE, yesNo } from './column.ts'
+import { bytes, count, list, shownAs, view, type View, WIDE, yesNo } from './column.ts'
 
 const at = shownAs(localTime)('time', (v: PointView) => v.at)
 const holders = { key: 'holders', value: (v: PointView) => list(v.holders) }
@@ -34,12 +35,22 @@ export const POINTS: Readonly<Record<string, View>> = {
     { key: 'parent', wide: true, value: (v) => v.parent },
     { key: 'id', wide: true, value: (v) => v.id },
   ]),
+  replica: view<ReplicaView>('vm', [
+    'name',
+    'site',
+    count('points', (v) => v.points),
+    shownAs(localTime)('oldest', (v) => v.oldest),
+    shownAs(localTime)('newest', (v) => v.newest),
+    { key: 'id', wide: true, value: (v) => v.vm },
+  ]),
   protection: view<Partial<Answer<'site.protect'>> & { readonly vm?: string }>(
     (v) => v.vm ?? v.site ?? '',
     [
       { key: 'for', value: (v) => v.vm ?? `site ${v.site}` },
       { key: 'every', value: (v) => v.every ?? null },
-      { key: 'keep', value: (v) => v.keep ?? (v.every === undefined ? null : DEFAULT_KEEP) },
+      { key: 'keep', value: (v) => v.keep ?? (captureMsOf(v) === undefined ? null : DEFAULT_KEEP) },
+      { key: 'replicas', value: (v) => list(v.replicas ?? []) || null },
+      { key: 'rpo', value: (v) => v.rpo ?? (v.replicas?.length ? DEFAULT_RPO : null) },
     ],
   ),
 }

@@ -34,6 +34,16 @@ const vm = view<VmView>(
     tenths('cpu-seconds', (v) => v.cpuSeconds, WIDE),
     bytes('resident', (v) => v.memoryBytes, WIDE),
     { key: 'host-id', wide: true, value: (v) => v.hostId },
+    {
+      key: 'safe',
+      wide: true,
+      isSparse: true,
+      value: (v) => v.safeAt ?? v.unprotected?.kind ?? null,
+      text: ({ safeAt, unprotected }, nowMs) =>
+        [safeAt && `${humanDuration(nowMs - Date.parse(safeAt))} ago`, unprotected?.kind]
+          .filter(Boolean)
+          .join(', ') || '-',
+    },
   ],
 )
 

@@ -27,6 +27,8 @@ export type Operation = {
   readonly summary?: string
   /** Which other peers may ask for it; absent: none, as for all that take a path of this host or an address to connect to. */
   readonly askers?: Askers
+  /** For the control socket alone. Any peer can admit an operator at another machine, so such an operator is refused too. */
+  readonly isLocal?: true
   /** What other peers may send, where `params` allows more. */
   readonly passed?: z.ZodType
   /** Groups whose state has what `name` means. A name that is not found is looked up again in their leaders' state. */

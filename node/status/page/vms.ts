@@ -7,7 +7,7 @@ import { plot, sign } from './signs.ts'
 const FEW = 60
 
 /** It needs an operator's attention, or a job changes it. */
-const isOdd = (vm: Vm): boolean => vm.state !== vm.wanted || vm.job !== ''
+const isOdd = (vm: Vm): boolean => vm.state !== vm.wanted || vm.job !== '' || vm.unprotected !== undefined
 
 const ONLY: Readonly<Record<string, (vm: Vm) => boolean>> = {
   all: () => true,
@@ -141,6 +141,17 @@ function stateOf(data: PageData, vm: Vm): Markup {
   return html`<span class="soft">${vm.state}</span>`
 }
 
+function safetyOf({ asOf }: PageData, { safeAt, unprotected }: Vm): Markup | '' {
+  const age =
+    safeAt === undefined ? [] : [`replica ${span(Math.max(0, Date.parse(asOf) - Date.parse(safeAt)))} old`]
+  const trouble = unprotected === undefined ? [] : [unprotected === 'late' ? 'late' : 'protection paused']
+  const text = [...age, ...trouble].join(', ')
+  if (text === '') return ''
+  return html`<br /><small class="${unprotected === undefined ? 'soft' : 'warn'}"
+      >${text === 'late' ? 'no replica yet' : text}</small
+    >`
+}
+
 function row(data: PageData, vm: Vm, isFlat: boolean, isMore = false): Markup {
   const history = data.history
   const load = (of: 'cpu' | 'memory'): Markup | '' => {
@@ -156,7 +167,7 @@ function row(data: PageData, vm: Vm, isFlat: boolean, isMore = false): Markup {
           ><br />${name(vm.host)}</small
         >
       </th>
-      <td>${stateOf(data, vm)}</td>
+      <td>${stateOf(data, vm)}${safetyOf(data, vm)}</td>
       <td class="wide">${name(vm.host)}</td>
       <td class="wide soft">${many(vm.cpus, 'CPU')}, ${size(vm.memoryMiB * 1_024 ** 2)}</td>
       ${

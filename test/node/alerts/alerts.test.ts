@@ -15,7 +15,7 @@ const NOW = Date.parse('2026-11-21T12:00:00Z')
 const limits = { diskFullDays: 3, vmStarts: 3, lostMinutes: 5, clockMinutes: 2 }
 const peer = { name: 'quay', site: 'harbour', state: 'alive', draining: false, diskFullAt: null } as const
 const far = { ...peer, name: 'mast', site: 'hill', state: 'lost' } as const
-const facts: Facts = { nowMs: NOW, site: 'harbour', peers: [peer], starts: [], watchesSites: true }
+const facts: Facts = { nowMs: NOW, site: 'harbour', peers: [peer], starts: [], vms: [], watchesSites: true }
 
 const rules: [what: string, given: Partial<Facts>, found: string[]][] = [
   ['nothing', {}, []],

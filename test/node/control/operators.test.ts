@@ -115,6 +115,8 @@ test('a machine logs in, gives commands, and is refused once it was removed', as
   const params = { group: 'mesh', path: '/etc/hostname' }
   const saved = await client.value.ask('raft.snapshot.save', params, 5_000)
   t.regex(JSON.stringify(saved), /cannot name a file of the peer/)
+  const deleted = await client.value.ask('replica.delete', { name: 'web' }, 5_000)
+  t.regex(JSON.stringify(deleted), /another machine cannot do this/)
   client.value.close()
   known.clear()
   t.like(await type(['--peer', 'crane', 'status']), { exit: 3 })

@@ -43,6 +43,13 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
   'full-disk': peer({ diskBytes: 893 * GIB, diskFreeBytes: GIB }),
   'no-hypervisor': peer({ driver: 'none', lacksKvm: true }),
   'stuck-vm': known(vmWith({ state: 'paused', why: 'disk full' })),
+  'paused-protection': known(vmWith({ unprotected: { kind: 'paused', why: 'the disk of /srv is full' } })),
+  'late-replica': known(
+    vmWith({
+      safeAt: '2026-11-21T11:00:00.000Z',
+      unprotected: { kind: 'late', why: 'the transfer to hill takes too long' },
+    }),
+  ),
   'undecided-mesh': status({
     groups: [{ ...groupView, missing: ['crane', 'heron'], stale: true, ageMs: 60_000 }],
   }),

@@ -61,6 +61,7 @@ function host(index: number, agreed: Partial<SiteVm>) {
     whyUnconfirmed: () => undefined,
     prepareOrigin: () => {},
     isHandedOver: () => false,
+    protectionOf: () => ({}),
     isAwaited: () => false,
     isMoving: () => false,
     moveOutcome: () => undefined,

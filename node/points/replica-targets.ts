@@ -1,0 +1,57 @@
+/** Which peers may hold the replica that a rule names. Pure. */
+import { createHash } from 'node:crypto'
+import type { Failure } from '../../protocols/errors.ts'
+import type { PeerId, VmId } from '../../protocols/ids.ts'
+import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
+import { compare } from '../base/collections.ts'
+import { type MeshState, peersOfSite, siteNamed } from '../state/mesh.ts'
+import type { Protection } from '../vm/spec-protection.ts'
+
+/** Where a VM is. A site's rule, and a VM that is not placed yet, have no host. */
+type Place = { readonly site: string; readonly host?: PeerId }
+
+/** @param target A site, `site/peer`, or a peer; one of the VM's site goes first. Never the VM's host. */
+export function holdersFor(mesh: MeshState, target: string, { host, site }: Place): Outcome<PeerId[]> {
+  const fullName = (peer: PeerId): string =>
+    `${mesh.sites[mesh.peers[peer]?.site ?? '']?.name}/${mesh.peers[peer]?.name}`
+  const named = (): PeerId[] => {
+    const all = Object.keys(mesh.peers).filter((id) => [mesh.peers[id]?.name, fullName(id)].includes(target))
+    const near = all.filter((id) => mesh.peers[id]?.site === site)
+    return near.length > 0 ? near : all
+  }
+  const whole = siteNamed(mesh, target)
+  const peers = whole === undefined ? named() : peersOfSite(mesh, whole.id)
+  if (peers.length === 0) return failed({ code: 'NOT_FOUND', what: 'peer or site', name: target })
+  if (whole === undefined && peers.length > 1)
+    return failed({ code: 'AMBIGUOUS', what: 'peer', name: target, choices: peers.slice(0, 8).map(fullName) })
+  const others = peers.filter((peer) => peer !== host)
+  if (others.length > 0) return ok(others)
+  const why = `the replica at ${target} would be on the VM's own host`
+  return failed({
+    code: 'USAGE',
+    why,
+    next: 'godwit vm protect VM --replica PEER, with another peer or site',
+  })
+}
+
+/** The same order on every peer, and another one for each VM, so that the replicas of many VMs spread over a site. */
+export function inOrderFor(vm: VmId, peers: readonly PeerId[]): PeerId[] {
+  const rank = (peer: PeerId): string => createHash('sha256').update(`${vm} ${peer}`).digest('hex')
+  return peers.toSorted((a, b) => compare(rank(a), rank(b)))
+}
+
+/** Why a new rule is refused. A name that the rule had before may be of a peer that has left since. */
+export function whyNoReplicas(
+  mesh: MeshState,
+  place: Place,
+  after: Protection | undefined,
+  before?: Protection,
+): Failure | undefined {
+  const { replicas = [], rpo } = after ?? {}
+  if (rpo !== undefined && replicas.length === 0)
+    return { code: 'USAGE', why: 'an rpo needs a replica', next: '--replica PEER, or --replica SITE' }
+  return replicas
+    .filter((target) => before?.replicas?.includes(target) !== true)
+    .map((target) => holdersFor(mesh, target, place))
+    .find((each) => !each.ok)?.failure
+}

@@ -1,0 +1,46 @@
+/** Operations on the replicas that a peer holds (operations.ts), and the offer of one (peer-questions.ts). */
+import { z } from 'zod'
+import { point } from '../../../protocols/points.ts'
+import { shaped } from './points.ts'
+import { listOf, named, type Rows, typedName, VM_ID } from './row.ts'
+
+const replicaView = z.object({
+  vm: z.string().describe('id of the VM'),
+  name: z.string().describe('of the VM in its newest point'),
+  site: z.string().describe('home of the VM'),
+  points: z.number(),
+  oldest: z.string(),
+  newest: z.string(),
+})
+export type ReplicaView = z.infer<typeof replicaView>
+
+export const REPLICAS = {
+  'replica.list': listOf('replica', replicaView),
+  /** Answers with what it has deleted. Without `point` and `beforeMs`, all replicas of the VM. */
+  'replica.delete': {
+    params: named.extend({
+      point: typedName.optional(),
+      beforeMs: z.number().min(0).optional().describe('those that are older; the newest stays'),
+      dryRun: z.boolean().default(false),
+    }),
+    answer: replicaView,
+    kind: 'replica',
+    changes: true,
+    isLocal: true,
+  },
+} as const satisfies Rows
+
+export const REPLICA_QUESTIONS = {
+  /** Repeated until the point is stored. `keep` and `everyMs`: as for `lifetimeMs` (node/vm/protection.ts). */
+  'replica.offer': {
+    params: z.strictObject({
+      vm: z.string().regex(VM_ID),
+      host: z.string().max(64),
+      point: shaped(point),
+      keep: z.string().max(64),
+      everyMs: z.int().min(1).optional(),
+    }),
+    answer: z.object({ isStored: z.boolean() }),
+    askers: 'home',
+  },
+} as const
