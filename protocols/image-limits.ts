@@ -31,6 +31,8 @@ export const SCRUB_BYTES = 256 * 1024 ** 2
 export const HOUSEKEEPING_BYTES_PER_SECOND = 8 * 1024 ** 2
 /** Between collections of chunks that no manifest names. */
 export const COLLECT_MS = 24 * 3_600_000
+/** The same after images were deleted. A collection reads the whole index, and expired points are deleted all the time. */
+export const COLLECT_SOON_MS = 600_000
 /** A segment is rewritten when less of it is in use. */
 export const COLLECT_LIVE_MAX = 0.75
 /** Estimated size of compressed chunks, as a part of their content. File systems take 0.36 (measured). */
@@ -80,6 +82,18 @@ export const MANIFEST_GROUPS_MAX = IMAGE_CHUNKS_MAX / MANIFEST_GROUP_CHUNKS
 export const MANIFEST_GROUP_BYTES_MAX = MANIFEST_GROUP_CHUNKS * 32 + 16
 /** Groups requested from one source and not received. */
 export const MANIFEST_GROUPS_AHEAD = 2
+/** Hashes that are sent together where a manifest differs from an earlier one. More need fewer sums, and send more that is equal. */
+export const MANIFEST_SLICE_CHUNKS = 8
+/** Such slices in one message. */
+export const MANIFEST_SLICES_MAX = SWARM_PART_BYTES / (MANIFEST_SLICE_CHUNKS * 32)
+/** Groups that are compared with a source at once: a terabyte takes 16 round trips. */
+export const MANIFEST_CHANGES_AHEAD = 8
+/** Differences are fetched again after an interruption, groups are not. So beyond this a manifest is fetched in groups: 13 s at 5 Mbit/s. */
+export const MANIFEST_CHANGES_BYTES_MAX = 8 * 1024 ** 2
+/** For how long a downloaded image counts as complete without a look-up of all its chunks. */
+export const COMPLETE_MS = 900_000
+/** Images that are remembered as complete: the newest of each replicated disk is enough. */
+export const COMPLETE_IMAGES_MAX = 4_096
 /** Sources of one manifest. */
 export const MANIFEST_SOURCES_MAX = 4
 /** Incomplete manifests kept for the next attempt: 128 MiB each for a terabyte. */

@@ -26,7 +26,9 @@ import {
   invalidImage,
   type Manifest,
   partsOf,
+  type Seen,
   sizeFault,
+  unseenPartsOf,
   verifyManifest,
 } from '../storage/images/manifest.ts'
 import {
@@ -269,6 +271,13 @@ export class SimManifestStore extends SimDisk implements ManifestStore {
     return this.#held.get(image)
   }
 
+  has(image: ImageId): boolean {
+    return this.#held.has(image) && !this.#leaving.has(image)
+  }
+
+  /** Manifests in memory have one form. */
+  shareWhile(): void {}
+
   damaged(): ImageId[] {
     return [...this.#damaged]
   }
@@ -298,11 +307,11 @@ export class SimManifestStore extends SimDisk implements ManifestStore {
     })
   }
 
-  walk(image: ImageId, take: (part: Uint8Array) => void, done: Done<void>): void {
+  walk(image: ImageId, take: (part: Uint8Array) => void, done: Done<void>, seen?: Seen): void {
     this.get(image, (found) => {
       if (!found.ok) return done(found)
       try {
-        for (const part of partsOf(found.value)) take(part)
+        for (const part of seen ? unseenPartsOf(found.value, seen) : partsOf(found.value)) take(part)
       } catch (error) {
         return done(failed(failureOf(error)))
       }
@@ -311,10 +320,21 @@ export class SimManifestStore extends SimDisk implements ManifestStore {
   }
 
   begin(size: DiskSize, image: ImageId | undefined, done: Done<ManifestDraft>): void {
+    this.derive(undefined, size, image, done)
+  }
+
+  derive(
+    base: Manifest | undefined,
+    size: DiskSize,
+    image: ImageId | undefined,
+    done: Done<ManifestDraft>,
+  ): void {
     this.answer(CHUNK_MS, done, () => {
       const fault = sizeFault(size)
       if (fault !== undefined) throw invalidImage('a new image', fault)
       const hashes = Buffer.alloc(chunkCount(size) * HASH_BYTES)
+      let at = 0
+      for (const part of base === undefined ? [] : partsOf(base)) at += part.copy(hashes, at)
       return {
         set: (index, some) => hashes.set(some, index * HASH_BYTES),
         finish: (finished) => this.#finish(size, image, hashes, finished),

@@ -150,7 +150,7 @@ class BlockCostEstimate {
     const plan = (window: readonly number[], next: () => void): void => {
       if (this.#ports.clock.nowMs() > untilMs) return next()
       this.#print(window, (indexes, prints) =>
-        this.#bases.plan(prints, (plans) => {
+        this.#bases.plan(indexes, prints, (plans) => {
           planned.push(plannedOf(this.#manifest, indexes, plans))
           next()
         }),

@@ -3,8 +3,10 @@ import { failureOf } from '../../protocols/errors.ts'
 import type { ChunkId } from '../../protocols/ids.ts'
 import { type Done, failed, ok } from '../../protocols/outcome.ts'
 import { isSet, set } from '../../protocols/swarm/have-map.ts'
+import { changedIn } from '../../storage/images/changes.ts'
 import type { ChunkStore } from '../../storage/images/chunk-store.ts'
 import { chunkAt, chunkCount, type Manifest, nextContent, pauseAfter } from '../../storage/images/manifest.ts'
+import { GROUP_CHUNKS } from '../../storage/images/merkle.ts'
 import { DistinctChunks } from './distinct-chunks.ts'
 
 /** Ids in one look-up, so that other users of the store do not wait long. */
@@ -26,15 +28,24 @@ export class Missing {
 
   /** The indexes, in order. */
   *[Symbol.iterator](): Generator<number> {
-    for (const [byte, bits] of this.#bits.entries()) {
-      if (bits === 0) continue
+    for (let byte = 0; byte < this.#bits.length; byte++) {
+      if (this.#bits[byte] === 0) continue
       for (let index = byte * 8; index < byte * 8 + 8; index++) if (isSet(this.#bits, index)) yield index
     }
   }
 }
 
-/** Fails with DATA_CORRUPT when the manifest is damaged. */
-export function missingOf(manifest: Manifest, chunks: Pick<ChunkStore, 'has'>, done: Done<Missing>): void {
+/**
+ * Fails with DATA_CORRUPT when a manifest is damaged.
+ *
+ * @param complete An image of the same size that is held completely: only the chunks that differ from it are looked up.
+ */
+export function missingOf(
+  manifest: Manifest,
+  chunks: Pick<ChunkStore, 'has'>,
+  done: Done<Missing>,
+  complete?: Manifest,
+): void {
   const count = chunkCount(manifest)
   const missing = new Missing(count)
   const seen = new DistinctChunks((index) => chunkAt(manifest, index))
@@ -43,6 +54,14 @@ export function missingOf(manifest: Manifest, chunks: Pick<ChunkStore, 'has'>, d
     const ids: ChunkId[] = []
     let at = from
     const wasRead = guarded(done, () => {
+      if (complete !== undefined) {
+        const group = Math.floor(from / GROUP_CHUNKS)
+        const changed = changedIn(manifest, complete, group).filter((index) => index >= from)
+        indexes.push(...changed.slice(0, LOOKUP_IDS))
+        ids.push(...indexes.map((index) => chunkAt(manifest, index) as ChunkId))
+        at = changed[LOOKUP_IDS] ?? pauseAfter(from)
+        return
+      }
       at = nextContent(manifest, at)
       const end = Math.min(count, pauseAfter(at))
       while (at < end && ids.length < LOOKUP_IDS) {

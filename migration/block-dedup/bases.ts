@@ -1,6 +1,7 @@
 /**
  * Images on this peer that resemble the image being downloaded ("bases"): found by their sketches, searched for wanted
- * blocks through their block lists, and read where blocks are copied.
+ * blocks through their block lists, and read where blocks are copied. An earlier image of the same disk needs no list:
+ * only its chunks at the wanted places are searched.
  *
  * Bounds: the sketches of CANDIDATES_MAX and BASES_MAX images; one part of a block list; CACHE_BYTES of unpacked
  * chunks. So memory does not grow with the number of images.
@@ -25,6 +26,8 @@ export type Blocks = {
   readonly work: BlockWork
   /** Makes the block lists of new images at once (list-upkeep.ts). */
   readonly hurryLists?: (done: () => void) => void
+  /** Complete images without a list that may be earlier images of a wanted disk: the newest recovery points. */
+  readonly unlisted?: () => readonly ImageId[]
 }
 
 export type BasePorts = Blocks & {
@@ -70,6 +73,8 @@ export class Bases {
   readonly #ports: BasePorts
   readonly #target: Manifest
   #bases: readonly Manifest[] = []
+  /** The first base, if it is searched without a list. */
+  #earlier: Manifest | undefined
   readonly #contents = new Map<string, Uint8Array>()
   #contentBytes = 0
   readonly #reading = new Map<string, Done<Uint8Array>[]>()
@@ -79,9 +84,16 @@ export class Bases {
     this.#target = target
   }
 
-  /** Whether any other image has a block list. */
-  static haveLists({ lists }: Blocks, target: ImageId): boolean {
-    return lists.list().some((image) => image !== target)
+  /** Whether any other image can be a base. */
+  static haveLists({ lists, unlisted }: Blocks, target: ImageId): boolean {
+    const isOther = (image: ImageId): boolean => image !== target
+    return lists.list().some(isOther) || unlisted?.().some(isOther) === true
+  }
+
+  /** Makes an image with chunks of the same size the first base. */
+  useEarlier(earlier: Manifest): void {
+    this.#earlier = earlier
+    this.#bases = [earlier, ...this.#bases].slice(0, BASES_MAX)
   }
 
   /** Opens the images that are most similar by a sketch of the whole target, BASES_MAX at most; false when there are none. */
@@ -129,12 +141,17 @@ export class Bases {
     const read = (image: ImageId, next: Done<Manifest>): void => this.#ports.manifests.get(image, next)
     oneByOne(images, read, (manifests) => {
       this.#bases = manifests.flatMap((each) => (each.ok ? [each.value] : []))
-      done(this.#bases.length > 0)
+      const unlisted = this.#ports.unlisted?.().filter((image) => image !== this.#target.image) ?? []
+      if (unlisted.length === 0) return done(this.#bases.length > 0)
+      findSimilar(this.#ports.manifests, this.#target, [...images, ...unlisted], (similar) => {
+        if (similar !== undefined && !images.includes(similar.image)) this.useEarlier(similar)
+        done(this.#bases.length > 0)
+      })
     })
   }
 
   /** Plans each chunk with these fingerprints, in their order. */
-  plan(prints: readonly Uint8Array[], done: (plans: Plan[]) => void): void {
+  plan(indexes: readonly number[], prints: readonly Uint8Array[], done: (plans: Plan[]) => void): void {
     const window = windowOf(prints)
     const readCopy = (base: number, part: number): void => {
       const manifest = this.#bases[base]
@@ -150,7 +167,19 @@ export class Bases {
         readCopy(base, next + 1)
       })
     }
-    readCopy(0, 0)
+    if (this.#earlier === undefined) return readCopy(0, 0)
+    const seekAt = (index: number, next: () => void): void => {
+      const id = this.idOf({ base: 0, index })
+      if (id === undefined) return next()
+      this.readFrame(id, (read) => {
+        if (!read.ok) return next()
+        this.#ports.work.fingerprints(read.value, (list) => {
+          if (list.ok) seek(window, 0, list.value, index * this.blocksOfChunk(0))
+          next()
+        })
+      })
+    }
+    oneByOne(indexes, seekAt, () => readCopy(1, 0))
   }
 
   /**

@@ -5,6 +5,8 @@
  *
  * What an image shares with a listed one, as a disk does with itself a minute ago, is copied from that list.
  *
+ * Images of recovery points get none: a list takes 1.5 MiB for each GiB, and the next point needs none (bases.ts).
+ *
  * An import makes the list itself; this file handles images that came from other peers or from a move, and lost lists.
  * It makes one list at a time, with LISTING_AT_ONCE chunks in progress and at LISTING_BYTES_PER_SECOND, unless a
  * download waits. An incomplete image is tried again when it is reported as stored, or after LISTING_AGAIN_MS.
@@ -43,6 +45,8 @@ export type ListUpkeepPorts = {
   readonly manifests: Pick<ManifestStore, 'list' | 'get'>
   readonly lists: BlockLists
   readonly work: BlockWork
+  /** Images that get no list; and those of them whose list is removed, if they have one. */
+  readonly exempt?: () => { readonly unwanted: ReadonlySet<ImageId>; readonly outdated: ReadonlySet<ImageId> }
 }
 
 export class ListUpkeep {
@@ -87,10 +91,18 @@ export class ListUpkeep {
     const { clock, lists, manifests } = this.#ports
     const listed = new Set(lists.list())
     const held = new Set(manifests.list())
-    for (const image of listed) if (!held.has(image)) lists.remove(image, () => {})
+    const { unwanted, outdated } = this.#ports.exempt?.() ?? {}
+    for (const image of listed) {
+      if (held.has(image) && outdated?.has(image) !== true) continue
+      listed.delete(image)
+      lists.remove(image, () => {})
+    }
     for (const image of this.#retryAtMs.keys()) if (!held.has(image)) this.#retryAtMs.delete(image)
     const nowMs = clock.nowMs()
-    const next = [...held].find((image) => !listed.has(image) && (this.#retryAtMs.get(image) ?? 0) <= nowMs)
+    const next = [...held].find(
+      (image) =>
+        !listed.has(image) && unwanted?.has(image) !== true && (this.#retryAtMs.get(image) ?? 0) <= nowMs,
+    )
     if (next === undefined) {
       for (const done of this.#waiting.splice(0)) done()
       this.#timer = this.#tasks.after(LISTING_MS, () => this.#makeNext())

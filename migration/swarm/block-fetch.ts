@@ -102,10 +102,13 @@ export class BlockFetch {
   matchedBytes = 0
   #closed = false
 
-  /** @param patienceMs How long each end may take to make missing block lists. */
+  /**
+   * `patienceMs`: how long each end may take to make missing block lists. `earlier`: an earlier image of the disk, which is then
+   * the only base; neither end needs a list.
+   */
   constructor(
     manifest: Manifest,
-    patienceMs: number,
+    { patienceMs, earlier }: { readonly patienceMs: number; readonly earlier: Manifest | undefined },
     ports: BasePorts & { readonly clock: Clock },
     callbacks: Callbacks,
   ) {
@@ -115,6 +118,11 @@ export class BlockFetch {
     this.#bases = new Bases(ports, manifest)
     this.#patienceMs = patienceMs
     this.#tick = { atMs: ports.clock.nowMs(), lateMs: 0 }
+    if (earlier !== undefined) {
+      this.#bases.useEarlier(earlier)
+      this.#search = 'found'
+      return
+    }
     const listed = (): void => {
       if (this.#closed) return
       this.#search = Bases.haveLists(ports, manifest.image) ? 'none' : 'nothing'
@@ -289,7 +297,7 @@ export class BlockFetch {
 
   #plan(source: BlockSource, indexes: readonly number[], prints: readonly Uint8Array[]): void {
     if (!this.#has(source)) return
-    this.#bases.plan(prints, (plans) => {
+    this.#bases.plan(indexes, prints, (plans) => {
       if (!this.#has(source)) return
       source.planning = []
       this.#addPlanned(source, plannedOf(this.#manifest, indexes, plans))

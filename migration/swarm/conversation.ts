@@ -8,7 +8,16 @@ import { SWARM_PART_BYTES } from '../../protocols/limits.ts'
 import type { BlockAnswer, BlockRequest } from '../../protocols/swarm/block-messages.ts'
 import { decodeSection, isSet, type Section } from '../../protocols/swarm/have-map.ts'
 import { isUnknown } from '../../protocols/shape.ts'
-import { decode, encode, type Message, parts, type Piece } from '../../protocols/swarm/messages.ts'
+import {
+  type ChangeAnswer,
+  type ChangeRequest,
+  decode,
+  encode,
+  type Hello,
+  type Message,
+  parts,
+  type Piece,
+} from '../../protocols/swarm/messages.ts'
 import type { Channel } from '../../protocols/transport.ts'
 import { HASH_BYTES } from '../../storage/images/manifest.ts'
 import { Outbox } from './outbox.ts'
@@ -19,7 +28,9 @@ export type ManifestEvent =
       readonly bytes: number
       readonly chunkBytes: number
       readonly tops: Uint8Array
+      readonly changes?: boolean | undefined
     }
+  | ChangeAnswer
   /** A part of a group; more of it follows. */
   | { readonly kind: 'group-part' }
   | { readonly kind: 'group'; readonly group: number; readonly encoded: Uint8Array }
@@ -94,13 +105,14 @@ export class Conversation {
   }
 
   /** `group`: also asks for the manifest, this group first. `blocks`: this peer can receive blocks. */
-  hello(image: ImageId, blocks: boolean, group?: number): void {
-    const manifest = group !== undefined
-    const more = { ...(manifest && { group }), ...(blocks && { blocks }) }
-    this.#outbox.send(encode({ kind: 'hello', image, manifest, gains: true, ...more }))
+  hello(image: ImageId, blocks: boolean, terms: Pick<Hello, 'group' | 'changes' | 'need'> = {}): void {
+    const manifest = terms.group !== undefined
+    this.#outbox.send(
+      encode({ kind: 'hello', image, manifest, gains: true, ...terms, ...(blocks && { blocks }) }),
+    )
   }
 
-  ask(request: BlockRequest): void {
+  ask(request: BlockRequest | ChangeRequest): void {
     this.#outbox.send(encode(request))
   }
 
@@ -172,6 +184,8 @@ export class Conversation {
       case 'peers':
         return message
       case 'tree':
+      case 'leaves':
+      case 'slices':
         return message
       case 'group':
         return this.#groupPart(message)

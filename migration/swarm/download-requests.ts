@@ -23,6 +23,11 @@ export type DownloadRequest = {
   readonly isUrgent?: boolean | undefined
   /** End when the manifest is here: fetch no chunks, and do not publish this peer as a provider. */
   readonly only?: 'manifest'
+  /**
+   * An earlier image of the same disk, as for a recovery point. If this peer holds it, the download costs what differs. The new image
+   * is not published in the directory. Only the first request of a download can name one.
+   */
+  readonly like?: ImageId | undefined
   /** Whether a peer belongs to this site: its chunks are taken before those of other sites. */
   readonly isSameSite: (peer: PeerId) => boolean
   /** Called up to four times a second while something changes, and at the end. */

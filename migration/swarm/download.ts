@@ -13,13 +13,16 @@
  */
 import { giveBack } from '../../protocols/buffers.ts'
 import type { ChunkId, ImageId, PeerId } from '../../protocols/ids.ts'
-import { PICK_MS, SOURCES_MAX } from '../../protocols/limits.ts'
+import { INDEXES_MAX, PICK_MS, SOURCES_MAX } from '../../protocols/limits.ts'
 import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
+import type { Hello } from '../../protocols/swarm/messages.ts'
+import { isSameSize } from '../../storage/images/changes.ts'
 import type { Hold } from '../../storage/images/chunks-in-use.ts'
 import { chunkCount, chunkLength, type Manifest, readableChunkAt } from '../../storage/images/manifest.ts'
 import type { Missing } from '../availability/missing-chunks.ts'
 import { listingTimeoutMs } from '../block-dedup/bases.ts'
 import { BlockFetch } from './block-fetch.ts'
+import type { CompleteImages } from './complete-images.ts'
 import type { SourceEvent } from './conversation.ts'
 import { DownloadReports } from './download-reports.ts'
 import { type DownloadRequest, DownloadRequests } from './download-requests.ts'
@@ -41,6 +44,7 @@ const EARLY_EVENTS_MAX = 4_096
 const NOTHING_FETCHED = { dedupBytes: 0, compressedBytes: 0, matchedBytes: 0, duplicateBytes: 0, sources: 0 }
 
 type Callbacks = {
+  readonly complete: CompleteImages
   /** `isCopy`: the chunk came from a peer of this site. */
   chunkStored(index: number, id: ChunkId, isCopy: boolean): void
   isBanned(peer: PeerId): boolean
@@ -62,6 +66,12 @@ export class Download {
   #room: { release(): void } | undefined
   #phase: 'finding' | 'preparing' | 'fetching' | 'syncing' | 'ended' = 'finding'
   #manifest: Manifest | undefined
+  /** An earlier image of the same disk that is here. */
+  #like: Manifest | undefined
+  /** The missing chunks, if there is an earlier image and they are few: then no step reads the whole image. */
+  #need: number[] | undefined
+  /** When the chunks that are not fetched were looked up. */
+  #checkedMs = 0
   #state: DownloadState | undefined
   /** Undefined where chunks come whole only. */
   #blocks: BlockFetch | undefined
@@ -72,7 +82,11 @@ export class Download {
   /** Peers that sent at least one chunk. */
   readonly #senders = new Set<PeerId>()
 
-  constructor(image: ImageId, ports: SwarmPorts, callbacks: Callbacks) {
+  constructor(
+    { image, like }: Pick<DownloadRequest, 'image' | 'like'>,
+    ports: SwarmPorts,
+    callbacks: Callbacks,
+  ) {
     this.#image = image
     this.#ports = ports
     this.#callbacks = callbacks
@@ -84,7 +98,7 @@ export class Download {
     })
     this.#reports = new DownloadReports(ports.clock, this.#channels)
     this.#manifestSearch = new ManifestSearch(image, this.#channels, ports.manifests, {
-      askManifest: (channel, group) => this.#hello(channel, group),
+      askManifest: (channel, terms) => this.#hello(channel, terms),
       found: (manifest) => this.#prepare(manifest),
       bad: (channel, why) => this.#ban(channel, why),
       redundant: (channel) => this.#lose(channel),
@@ -96,13 +110,24 @@ export class Download {
       exclusiveSources: () => this.#requests.exclusiveSources,
       found: (...peers) => this.addSources(...peers),
     })
-    ports.manifests.get(image, (outcome) => {
+    if (like === undefined) this.#findManifest()
+    else
+      ports.manifests.get(like, (outcome) => {
+        if (outcome.ok) this.#like = outcome.value
+        this.#findManifest()
+      })
+    this.#scheduleTick()
+  }
+
+  #findManifest(): void {
+    this.#ports.manifests.get(this.#image, (outcome) => {
       if (this.#phase === 'ended') return
+      // It may have been deleted and its chunks collected; or this download repairs it.
+      this.#callbacks.complete.forget(this.#image)
       if (outcome.ok) this.#prepare(outcome.value)
       // Whatever the failure, other peers may have the manifest.
-      else this.#manifestSearch.resume(() => this.#callSources())
+      else this.#manifestSearch.resume(this.#like, () => this.#callSources())
     })
-    this.#scheduleTick()
   }
 
   join(request: DownloadRequest): { cancel(): void } {
@@ -208,10 +233,24 @@ export class Download {
       if (isStopped()) room.release()
       else this.#room = room
     }
-    prepare(manifest, this.#ports, { isStopped, reserved }, (outcome) => {
-      if (outcome.ok) this.#fetch(manifest, outcome.value)
-      else this.#finish(outcome)
-    })
+    prepare(
+      { manifest, complete: this.#completeLike(manifest) },
+      this.#ports,
+      { isStopped, reserved },
+      (outcome) => {
+        if (outcome.ok) this.#fetch(manifest, outcome.value)
+        else this.#finish(outcome)
+      },
+    )
+  }
+
+  /** Both manifests are stored at this moment, so no collection can have missed the chunks that they share. */
+  #completeLike(manifest: Manifest): Manifest | undefined {
+    const [like, nowMs] = [this.#like, this.#ports.clock.nowMs()]
+    const isUsable = like !== undefined && isSameSize(like, manifest) && this.#ports.manifests.has(like.image)
+    const checkedMs = isUsable ? this.#callbacks.complete.checkedMs(like.image, nowMs) : undefined
+    this.#checkedMs = checkedMs ?? nowMs
+    return checkedMs === undefined ? undefined : like
   }
 
   #answerManifestRequests(manifest: Manifest): void {
@@ -223,10 +262,13 @@ export class Download {
     this.#state = startDownload(manifest, missing, dice, clock.nowMs(), transport.self)
     if (missing.count === 0) return this.#sync()
     this.#phase = 'fetching'
+    if (this.#like?.chunkBytes === manifest.chunkBytes && missing.count <= INDEXES_MAX)
+      this.#need = [...missing]
     this.#blocks = this.#openBlocks(manifest)
     for (const channel of this.#channels.open()) {
       if (channel.lacksManifest) this.#discovery.askAvailability(channel)
-      else if (channel.helloMs === 0) this.#greet(channel)
+      // A source that was asked for differences sends its map only on request.
+      else if (channel.helloMs === 0 || this.#like !== undefined) this.#greet(channel)
     }
     for (const peer of this.#localDownloaders) this.#step({ kind: 'local-downloader', peer, isActive: true })
     for (const { channel, event } of this.#earlyEvents.splice(0)) this.#receive(channel, event)
@@ -243,12 +285,14 @@ export class Download {
   #greet(channel: SourceChannel): void {
     const nowMs = this.#ports.clock.nowMs()
     if (this.#manifest === undefined) return this.#manifestSearch.connected(channel, nowMs)
+    // It is greeted when the missing chunks are known.
+    if (this.#like !== undefined && this.#phase === 'preparing') return
     channel.helloMs = nowMs
-    this.#hello(channel)
+    this.#hello(channel, this.#need && { need: this.#need })
   }
 
-  #hello(channel: SourceChannel, group?: number): void {
-    channel.conversation?.hello(this.#image, this.#ports.blocks !== undefined, group)
+  #hello(channel: SourceChannel, terms?: Pick<Hello, 'group' | 'changes' | 'need'>): void {
+    channel.conversation?.hello(this.#image, this.#ports.blocks !== undefined, terms)
   }
 
   #receive(channel: SourceChannel, event: SourceEvent): void {
@@ -256,6 +300,8 @@ export class Download {
     if (this.#phase === 'ended' || (channel.conversation === undefined && event.kind !== 'closed')) return
     switch (event.kind) {
       case 'tree':
+      case 'leaves':
+      case 'slices':
       case 'group':
       case 'group-part':
       case 'manifest-part':
@@ -336,7 +382,10 @@ export class Download {
     if (blocks === undefined) return undefined
     return new BlockFetch(
       manifest,
-      listingTimeoutMs(this.#state?.meter.dedupBytes ?? 0, this.#requests.isUrgent),
+      {
+        patienceMs: listingTimeoutMs(this.#state?.meter.dedupBytes ?? 0, this.#requests.isUrgent),
+        earlier: this.#need && this.#like,
+      },
       { ...this.#ports, ...blocks },
       {
         send: (peer, request) => this.#channels.get(peer)?.conversation?.ask(request),
@@ -431,8 +480,12 @@ export class Download {
     this.#ports.chunks.sync((outcome) => {
       if (this.#phase === 'ended') return
       if (!outcome.ok) return this.#finish(outcome)
-      this.#ports.directory.provide(this.#image)
-      this.#ports.imageStored?.(this.#image)
+      this.#callbacks.complete.add(this.#image, this.#checkedMs)
+      // A peer may hold thousands of points, and their holders are known from the points' records.
+      if (this.#like === undefined) {
+        this.#ports.directory.provide(this.#image)
+        this.#ports.imageStored?.(this.#image)
+      }
       const manifest = this.#manifest as Manifest
       const { dedupBytes, compressedBytes, duplicateBytes } = (this.#state as DownloadState).meter
       const matchedBytes = this.#blocks?.matchedBytes ?? 0

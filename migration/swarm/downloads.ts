@@ -2,6 +2,7 @@
 import type { ChunkId, ImageId, PeerId } from '../../protocols/ids.ts'
 import { BAN_MS, DOWNLOADS_MAX } from '../../protocols/limits.ts'
 import { failed } from '../../protocols/outcome.ts'
+import { CompleteImages } from './complete-images.ts'
 import { Download } from './download.ts'
 import type { DownloadRequest } from './download-requests.ts'
 import type { SwarmPorts } from './ports.ts'
@@ -11,6 +12,7 @@ export class Downloads {
   readonly #chunkStored: (image: ImageId, index: number, id: ChunkId, isCopy: boolean) => void
   readonly #downloadersOf: (image: ImageId) => PeerId[]
   readonly #downloads = new Map<ImageId, Download>()
+  readonly complete = new CompleteImages()
   /** With the end of the ban. */
   readonly #banned = new Map<PeerId, number>()
 
@@ -34,7 +36,8 @@ export class Downloads {
         this.#ports.clock.after(0, () => request.done(failed({ code: 'PEER_BUSY', peer, what: 'downloads' })))
         return { cancel: () => {} }
       }
-      const fresh: Download = new Download(image, this.#ports, {
+      const fresh: Download = new Download(request, this.#ports, {
+        complete: this.complete,
         chunkStored: (index, id, isCopy) => this.#chunkStored(image, index, id, isCopy),
         isBanned: (peer) => this.#isBanned(peer),
         ban: (peer) => this.#banned.set(peer, this.#ports.clock.nowMs() + BAN_MS),

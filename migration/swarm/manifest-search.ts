@@ -2,6 +2,7 @@
  * Fetches the manifest of an image from the sources that hold it.
  *
  *   asking one source ─tree─▶ receiving groups from several ─every group is here─▶ done
+ *          ├─ this peer holds an earlier image of the disk: only the differences come (manifest-changes.ts) ─▶ done
  *          └─ a source of the first version sends the whole manifest as one stream ─▶ done
  *
  * One source is asked first, another when that one is silent for MANIFEST_MS. The tree is verified by the image's name,
@@ -15,6 +16,8 @@
 import { failureOf, type Failure } from '../../protocols/errors.ts'
 import type { ImageId, PeerId } from '../../protocols/ids.ts'
 import { MANIFEST_GROUPS_AHEAD, MANIFEST_SOURCES_MAX, NO_SOURCE_MS } from '../../protocols/limits.ts'
+import type { Hello } from '../../protocols/swarm/messages.ts'
+import { isSameSize } from '../../storage/images/changes.ts'
 import type { ManifestDraft, ManifestStore } from '../../storage/images/chunk-store.ts'
 import { type Manifest, sizeFault } from '../../storage/images/manifest.ts'
 import { decodeGroup } from '../../storage/images/manifest-form.ts'
@@ -28,6 +31,7 @@ import {
 } from '../../storage/images/merkle.ts'
 import type { ManifestEvent } from './conversation.ts'
 import type { SourceChannel, SourceChannels } from './source-channels.ts'
+import { ManifestChanges } from './manifest-changes.ts'
 import { ManifestStream } from './manifest-stream.ts'
 
 /** After this silence another source is asked as well. */
@@ -36,8 +40,8 @@ const MANIFEST_MS = 1_000
 const MANIFEST_TURN_MS = 5_000
 
 type Callbacks = {
-  /** Ask the source for the manifest, starting with this group. */
-  askManifest(channel: SourceChannel, group: number): void
+  /** Ask the source for the manifest, starting with this group or as differences. */
+  askManifest(channel: SourceChannel, terms: Pick<Hello, 'group' | 'changes'>): void
   found(manifest: Manifest): void
   bad(channel: SourceChannel, why: string): void
   /** The source sends the whole manifest although others send the missing groups. */
@@ -52,6 +56,7 @@ type Fetch = {
   sendsGroups: boolean
   readonly requested: Set<number>
   stream: ManifestStream | undefined
+  changes?: ManifestChanges
 }
 
 export class ManifestSearch {
@@ -63,6 +68,7 @@ export class ManifestSearch {
   /** When any source last sent a part of the manifest, and when one was last asked. */
   #lastDataMs = 0
   #lastRequestMs = 0
+  #like: Manifest | undefined
   #tree: Tree | undefined
   #draft: ManifestDraft | undefined
   /** Groups that are not on disk. */
@@ -82,8 +88,9 @@ export class ManifestSearch {
     this.#callbacks = callbacks
   }
 
-  /** Continues an earlier attempt; `then` may ask sources for the rest. */
-  resume(then: () => void): void {
+  /** Continues an earlier attempt; `then` may ask sources for the rest. `like`: an earlier image of the same disk. */
+  resume(like: Manifest | undefined, then: () => void): void {
+    this.#like = like
     this.#manifests.pending(this.#image, (outcome) => {
       const tree = outcome.ok ? outcome.value : undefined
       if (tree === undefined || this.#ended) return then()
@@ -130,11 +137,17 @@ export class ManifestSearch {
     switch (event.kind) {
       case 'tree':
         fetch.sendsGroups = true
+        // Then the group that was named with the request does not come.
+        if (event.changes === true) fetch.requested.clear()
         return this.#receiveTree(channel, { image: this.#image, ...event }, nowMs)
       case 'group':
         return this.#receiveGroup(channel, event.group, event.encoded, nowMs)
       case 'group-part':
         return
+      case 'leaves':
+      case 'slices':
+        if (fetch.changes === undefined) return this.#callbacks.bad(channel, 'changes of a manifest, unasked')
+        return fetch.changes.receive(event)
       case 'manifest-part':
         this.#firstVersion.add(channel.peer)
         if (
@@ -153,13 +166,17 @@ export class ManifestSearch {
 
   lost(channel: SourceChannel): void {
     this.#fetches.get(channel)?.stream?.stop()
+    this.#fetches.get(channel)?.changes?.stop()
     this.#fetches.delete(channel)
     this.#early = this.#early.filter((early) => early.channel !== channel)
   }
 
   stop(): void {
     this.#ended = true
-    for (const { stream } of this.#fetches.values()) stream?.stop()
+    for (const { stream, changes } of this.#fetches.values()) {
+      stream?.stop()
+      changes?.stop()
+    }
     this.#fetches.clear()
     this.#early = []
     this.#draft?.drop()
@@ -177,7 +194,7 @@ export class ManifestSearch {
     // The number of groups is unknown before the tree arrives, but the first always exists.
     const group = this.#nextGroup(nowMs) ?? 0
     fetch.requested.add(group)
-    this.#callbacks.askManifest(channel, group)
+    this.#callbacks.askManifest(channel, { group, ...(this.#like && !this.#tree && { changes: true }) })
   }
 
   #requestGroups(channel: SourceChannel, nowMs: number): void {
@@ -230,11 +247,22 @@ export class ManifestSearch {
 
   // Answers --------------------------------------------------------------------------------------------------------
 
-  #receiveTree(channel: SourceChannel, tree: Tree, nowMs: number): void {
+  #receiveTree(channel: SourceChannel, tree: Tree & Pick<Hello, 'changes'>, nowMs: number): void {
     if (sizeFault(tree) !== undefined || !isTree(tree))
       return this.#callbacks.bad(channel, 'a tree of another image')
-    if (this.#tree === undefined) this.#openDraft(tree, nowMs)
-    else this.#requestGroups(channel, nowMs)
+    const [like, fetch] = [this.#like, this.#fetchOf(channel, nowMs)]
+    const byGroups = (): void => {
+      if (this.#tree === undefined) this.#openDraft(tree, Math.max(nowMs, this.#lastDataMs))
+      else this.#requestGroups(channel, Math.max(nowMs, this.#lastDataMs))
+    }
+    if (tree.changes !== true || this.#tree !== undefined || like === undefined || !isSameSize(like, tree))
+      return byGroups()
+    fetch.changes ??= new ManifestChanges(tree, like, this.#manifests, {
+      ask: (request) => channel.conversation?.ask(request),
+      found: (manifest) => this.#end(manifest),
+      givenUp: byGroups,
+      bad: (why) => this.#callbacks.bad(channel, why),
+    })
   }
 
   #openDraft(tree: Tree, nowMs: number, then: () => void = () => {}): void {

@@ -15,9 +15,9 @@ type Callbacks = {
   readonly reserved: (room: { release(): void }) => void
 }
 
-/** Ends with the chunks that have to be fetched. */
+/** Ends with the chunks that have to be fetched. `complete`: as for `missingOf`. */
 export function prepare(
-  manifest: Manifest,
+  { manifest, complete }: { readonly manifest: Manifest; readonly complete: Manifest | undefined },
   { bases, chunks, reserveRoom }: Pick<SwarmPorts, 'bases' | 'chunks' | 'reserveRoom'>,
   { isStopped, reserved }: Callbacks,
   done: Done<Missing>,
@@ -25,7 +25,7 @@ export function prepare(
   const finish: Done<Missing> = (outcome) => {
     if (!isStopped()) done(outcome)
   }
-  missingOf(manifest, chunks, (found) => {
+  const reserve: Done<Missing> = (found) => {
     if (isStopped() || !found.ok || found.value.count === 0) return finish(found)
     const { value: missing } = found
     const copy = (): void => {
@@ -38,5 +38,6 @@ export function prepare(
       reserved(room.value)
       if (!isStopped()) copy()
     })
-  })
+  }
+  missingOf(manifest, chunks, reserve, complete)
 }

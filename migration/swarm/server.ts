@@ -163,12 +163,14 @@ export class Server {
         // Before all other answers: the downloader may ask for blocks as soon as it knows the image's chunks.
         if (message.blocks === true && this.#blocks !== undefined)
           session.outbox.send(encode({ kind: 'blocks', heartbeat: true }))
-        if (!session.hello(message.image, message.manifest, message.gains === true, message.group))
-          return this.#protocolError(session, 'another image')
+        if (!session.hello(message)) return this.#protocolError(session, 'another image')
         this.#introduce(session, message.image)
         return this.#downloaderChanged(session.channel.peer, message.image, true)
       case 'groups':
         return session.groups(message.groups) ? undefined : this.#protocolError(session, 'groups out of turn')
+      case 'leaves-of':
+      case 'slices-of':
+        return session.changes(message) ? undefined : this.#protocolError(session, 'changes out of turn')
       case 'list':
         if (this.#sessions.filter((other) => other !== session && other.hasList).length >= SERVED_LISTS_MAX) {
           session.outbox.send(encode({ kind: 'bye', why: 'too many lists' }))

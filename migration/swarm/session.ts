@@ -4,12 +4,13 @@ import {
   CHUNK_BYTES,
   HAVE_SECTION_CHUNKS,
   MANIFEST_BYTES_MAX,
+  MANIFEST_CHANGES_AHEAD,
   MANIFEST_GROUPS_AHEAD,
   SERVE_AHEAD_BYTES_MAX,
   SWARM_PART_BYTES,
 } from '../../protocols/limits.ts'
 import { emptySection, encodeSection, type Section } from '../../protocols/swarm/have-map.ts'
-import { encode, gather } from '../../protocols/swarm/messages.ts'
+import { type ChangeRequest, encode, gather, type Hello } from '../../protocols/swarm/messages.ts'
 import type { Channel } from '../../protocols/transport.ts'
 import {
   chunkCount,
@@ -21,6 +22,7 @@ import {
 import type { Hold } from '../../storage/images/chunks-in-use.ts'
 import { encodeGroup, encodeManifest, formBytes } from '../../storage/images/manifest-form.ts'
 import { groupCount } from '../../storage/images/merkle.ts'
+import { changeFrames, isChangeOf } from './manifest-changes.ts'
 import { Outbox } from './outbox.ts'
 import type { SwarmPorts } from './ports.ts'
 
@@ -53,7 +55,11 @@ export class Session {
   #manifestWanted = false
   /** Requested groups of the manifest that are not sent yet. */
   #groupsWanted = 0
+  /** Requests for differences of the manifest that are not answered yet. */
+  #changesWanted = 0
   #chunks: Chunks | undefined
+  /** The downloader was told which chunks this peer holds, or is being told. */
+  #isReported = false
   /** Index of each id in the list that the downloader sent. */
   #listPlaces: Map<ChunkId, number> | undefined
   #listParts: Uint8Array[] = []
@@ -87,15 +93,15 @@ export class Session {
    * False when this channel is about another image. `group`: send the manifest by groups, starting with this one;
    * undefined: send it as one stream.
    */
-  hello(image: ImageId, manifestWanted: boolean, gains: boolean, group: number | undefined): boolean {
+  hello(hello: Hello): boolean {
+    const { image, manifest: manifestWanted, gains = false, group } = hello
     if (this.image !== undefined && this.image !== image) return false
-    const first = this.image === undefined
     this.image = image
     this.#reportsGains = gains
     // A second request while the manifest is being sent changes nothing.
     if (this.#manifestWanted && manifestWanted) return true
     this.#manifestWanted = manifestWanted
-    if (this.#manifest !== undefined) this.#sendManifest(this.#manifest, group)
+    if (this.#manifest !== undefined) this.#answer(this.#manifest, hello)
     else
       this.#ports.manifests.get(image, (outcome) => {
         if (this.closed) return
@@ -105,20 +111,51 @@ export class Session {
           this.#manifestWanted = false
           return this.outbox.send(encode({ kind: 'unknown' }))
         }
-        const manifest = outcome.value
-        this.#manifest = manifest
-        this.#sendManifest(manifest, group)
-        if (!first && this.#chunks !== undefined) return
-        this.#serve(
-          {
-            count: chunkCount(manifest),
-            idAt: (index) => readableChunkAt(manifest, index),
-            next: (index) => nextReadable(manifest, index),
-          },
-          manifest,
-        )
+        this.#manifest = outcome.value
+        this.#answer(outcome.value, hello)
       })
     return true
+  }
+
+  #answer(manifest: Manifest, hello: Hello): void {
+    this.#sendManifest(manifest, hello)
+    if (this.#isReported) return
+    const chunks = (this.#chunks ??= {
+      count: chunkCount(manifest),
+      idAt: (index) => readableChunkAt(manifest, index),
+      next: (index) => nextReadable(manifest, index),
+    })
+    if (hello.need !== undefined) this.#sendHeld(hello.need)
+    else if (hello.changes !== true) this.#serve(chunks, manifest)
+  }
+
+  /** Reports which of these chunks are held. */
+  #sendHeld(wanted: readonly number[]): void {
+    this.#isReported = true
+    const named = wanted.flatMap((index) => {
+      const id = this.idAt(index)
+      return id === undefined ? [] : [{ index, id }]
+    })
+    const ids = named.map(({ id }) => id)
+    this.#ports.chunks.has(ids, (held) => {
+      const indexes = named.flatMap(({ index }, at) => (held.ok && held.value[at] === true ? [index] : []))
+      if (!this.closed) this.outbox.send(encode({ kind: 'have-more', indexes }))
+    })
+  }
+
+  /** Answers a request for differences of the manifest; false when the channel may not ask it. */
+  changes(request: ChangeRequest): boolean {
+    const manifest = this.#manifest
+    if (manifest === undefined || this.#changesWanted >= 2 * MANIFEST_CHANGES_AHEAD) return false
+    if (!isChangeOf(manifest, request)) return false
+    this.#changesWanted++
+    this.outbox.stream(this.#changeFrames(manifest, request))
+    return true
+  }
+
+  *#changeFrames(manifest: Manifest, request: ChangeRequest): Generator<Uint8Array> {
+    yield* this.#untilDamaged(() => changeFrames(manifest, request))
+    this.#changesWanted--
   }
 
   /** Sends more groups of the manifest; false when the channel may not ask for them. */
@@ -186,14 +223,16 @@ export class Session {
     while (this.#gains.length > 0) yield this.#gains.splice(0, max)
   }
 
-  #sendManifest(manifest: Manifest, group: number | undefined): void {
+  #sendManifest(manifest: Manifest, { group, changes }: Hello): void {
     if (!this.#manifestWanted) return
     if (group === undefined) return this.outbox.stream(this.#manifestFrames(manifest))
     this.#manifestWanted = false
     const { bytes, chunkBytes, hashes } = manifest
-    this.outbox.send(encode({ kind: 'tree', bytes, chunkBytes, tops: hashes.tops }))
+    this.outbox.send(
+      encode({ kind: 'tree', bytes, chunkBytes, tops: hashes.tops, ...(changes && { changes }) }),
+    )
     // A downloader that knows only the image's name cannot know how many groups there are.
-    if (group < groupCount(manifest)) this.groups([group])
+    if (changes !== true && group < groupCount(manifest)) this.groups([group])
   }
 
   *#manifestFrames(manifest: Manifest): Generator<Uint8Array> {
@@ -225,6 +264,7 @@ export class Session {
 
   #serve(chunks: Chunks, manifest?: Manifest): void {
     this.#chunks = chunks
+    this.#isReported = true
     if (manifest === undefined || !this.#reportsGains || chunks.count > HAVE_SECTION_CHUNKS)
       return this.#sendHave(chunks, 0)
     this.#checkWhole(chunks, 0, (whole) => (whole ? this.#whole(manifest) : this.#sendHave(chunks, 0)))

@@ -9,6 +9,7 @@
  * `openSwarm` starts serving: it registers the swarm's and the availability protocols with the transport. Everything runs
  * on ports, so the simulator runs the same code on virtual time.
  */
+import type { ImageId } from '../../protocols/ids.ts'
 import { withBases } from '../../storage/images/bases.ts'
 import { answerAvailability } from '../availability/answers.ts'
 import type { DownloadRequest } from './download-requests.ts'
@@ -19,6 +20,8 @@ import { Server } from './server.ts'
 export type Swarm = {
   /** Requests for the same image share one download. */
   download(request: DownloadRequest): { cancel(): void }
+  /** The store has lost chunks of this image. */
+  damaged(image: ImageId): void
   /** Ends all downloads and closes all channels. */
   stop(): void
 }
@@ -36,6 +39,7 @@ export function openSwarm(ports: SwarmPorts): Swarm {
   )
   return {
     download: (request) => downloads.start(request),
+    damaged: (image) => downloads.complete.forget(image),
     stop() {
       downloads.stop()
       server.stop()

@@ -33,6 +33,8 @@ export class Downloads {
   readonly #sources: () => readonly PeerId[]
   readonly #isSameSite: (peer: PeerId) => boolean
   readonly speeds: LinkSpeeds
+  /** The pulls in progress. */
+  readonly #pulls = new Set<Wanted['images']>()
 
   /** @param sources Peers to ask for any image, the nearest first. */
   constructor(ports: SwarmPorts, sources: () => readonly PeerId[], isSameSite: (peer: PeerId) => boolean) {
@@ -53,7 +55,13 @@ export class Downloads {
         cost = addProgress(cost, { ...NO_COST, doneBytes: image.bytes, totalBytes: image.bytes })
         return this.#ports.manifests.put(BLANK, next)
       }
-      const terms = { sources: holders, bytesPerSecond, isUrgent, ...(image.only && { only: image.only }) }
+      const terms = {
+        sources: holders,
+        bytesPerSecond,
+        isUrgent,
+        like: image.like,
+        ...(image.only && { only: image.only }),
+      }
       const download = this.download(image.image, terms, {
         onProgress: (progress) => onCost(addProgress(cost, progress)),
         done: (outcome) => {
@@ -67,7 +75,12 @@ export class Downloads {
       })
       cancel = () => download.cancel()
     }
-    inOrder(images, fetch, (fetched) => done(fetched.ok ? ok(cost) : fetched))
+    const own = [...images]
+    this.#pulls.add(own)
+    inOrder(images, fetch, (fetched) => {
+      this.#pulls.delete(own)
+      done(fetched.ok ? ok(cost) : fetched)
+    })
     return { cancel: () => cancel() }
   }
 
@@ -77,7 +90,7 @@ export class Downloads {
     {
       sources,
       ...terms
-    }: Pick<DownloadRequest, 'sources' | 'exclusive' | 'only' | 'bytesPerSecond' | 'isUrgent'>,
+    }: Pick<DownloadRequest, 'sources' | 'exclusive' | 'only' | 'like' | 'bytesPerSecond' | 'isUrgent'>,
     on: Pick<DownloadRequest, 'onProgress' | 'done'>,
   ): { cancel(): void } => {
     const others = terms.exclusive === true ? [] : this.#sources().filter((peer) => !sources.includes(peer))
@@ -91,6 +104,16 @@ export class Downloads {
     }
     const peers = { sources: [...sources, ...others], isSameSite: this.#isSameSite }
     return this.#swarm.download({ image, ...terms, ...peers, ...on, done })
+  }
+
+  /** Images that are being pulled as changes of earlier ones. */
+  derived(): ImageId[] {
+    return [...this.#pulls].flat().flatMap(({ image, like }) => (like === undefined ? [] : [image]))
+  }
+
+  /** The store has lost chunks of this image. */
+  damaged(image: ImageId): void {
+    this.#swarm.damaged(image)
   }
 
   stop(): void {

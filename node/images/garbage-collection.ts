@@ -31,6 +31,8 @@ export class GarbageCollection {
   readonly #ports: Ports
   readonly #waiting: (() => void)[] = []
   #running = false
+  /** An image was deleted since the last background collection began (store-maintenance.ts). */
+  hasGarbage = false
 
   constructor(ports: Ports) {
     this.#ports = ports

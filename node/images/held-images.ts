@@ -17,7 +17,7 @@ import { countStoredChunks } from './stored-chunks.ts'
 type Ports = {
   readonly chunks: Pick<ChunkStore, 'bytes' | 'sizes'>
   readonly clock: Clock
-  readonly manifests: Pick<ManifestStore, 'get' | 'list'>
+  readonly manifests: Pick<ManifestStore, 'get' | 'has' | 'list'>
   readonly store: Store
 }
 
@@ -37,10 +37,15 @@ export class HeldImages {
     this.#held = new Map(heldIn(ports.store).map((held) => [held.image, held]))
   }
 
-  /** Counts what is not known yet. What takes longer than WAIT_MS is missing in the answer, or may be outdated there. */
-  list(done: (held: ReadonlyMap<ImageId, HeldImage>) => void): void {
+  /**
+   * Counts what is not known yet. What takes longer than WAIT_MS is missing in the answer, or may be outdated there.
+   *
+   * @param images Those to count. A peer may hold thousands of others, for recovery points.
+   */
+  list(done: (held: ReadonlyMap<ImageId, HeldImage>) => void, images = this.#ports.manifests.list()): void {
     this.forgetDeleted()
-    for (const image of this.#ports.manifests.list()) if (!this.#isCurrent(image)) this.#queue.add(image)
+    for (const image of images)
+      if (this.#ports.manifests.has(image) && !this.#isCurrent(image)) this.#queue.add(image)
     this.#countNext()
     if (!this.#isCounting) return done(this.#held)
     const timer = this.#ports.clock.after(WAIT_MS, () => end())
@@ -68,8 +73,7 @@ export class HeldImages {
   }
 
   forgetDeleted(): void {
-    const here = new Set(this.#ports.manifests.list())
-    for (const image of this.#held.keys()) if (!here.has(image)) this.forget(image)
+    for (const image of this.#held.keys()) if (!this.#ports.manifests.has(image)) this.forget(image)
   }
 
   forget(image: ImageId): void {

@@ -138,7 +138,7 @@ export class KeptCopies {
   /** Except those that have a reference, or that no other peer holds. */
   #deleteManifests(images: readonly ImageId[], remote: ConfirmedCopies, done: Done<void>): void {
     const deleteOne = (image: ImageId, next: Done<void>): void => {
-      const isStored = this.#ports.manifests.list().includes(image)
+      const isStored = this.#ports.manifests.has(image)
       const isDeletable = isStored && this.#isRemote(image, remote) && !this.#facts.references().has(image)
       if (isDeletable) deleteImage(this.#ports, image, next)
       else next(ok(undefined))

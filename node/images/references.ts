@@ -50,6 +50,25 @@ export function ownersByImage(references: readonly Reference[]): Map<ImageId, Ow
   return found
 }
 
+/**
+ * The images that only recovery points refer to: those of each VM's newest point, and the others.
+ *
+ * @param references Those of a VM's points in their order, the oldest first
+ */
+export function pointImages(references: readonly Reference[]): { newest: Set<ImageId>; older: Set<ImageId> } {
+  const points = references.filter(({ kind }) => kind === 'point')
+  const last = new Map(points.map(({ name, images = [] }) => [name, images]))
+  const newest = new Set([...last.values()].flat())
+  const older = new Set(points.flatMap(({ images = [] }) => images).filter((image) => !newest.has(image)))
+  for (const { kind, images = [] } of references)
+    // A job uses an image for a moment.
+    for (const image of kind === 'point' || kind === 'use' ? [] : images) {
+      newest.delete(image)
+      older.delete(image)
+    }
+  return { newest, older }
+}
+
 export const imagesOfCopy = ({ content, neededImages }: KeptCopy): ImageId[] => [
   ...new Set([...neededImages, ...imagesOf(content)]),
 ]

@@ -30,7 +30,7 @@ import type { Rpc } from '../rpc/rpc.ts'
 type Ports = {
   readonly clock: Clock
   readonly chunks: Pick<ChunkStore, 'has' | 'hold' | 'sync'>
-  readonly manifests: Pick<ManifestStore, 'get' | 'list'>
+  readonly manifests: Pick<ManifestStore, 'get' | 'has'>
 }
 
 /** For each image a peer that holds a complete copy, and until when this peer may rely on that. */
@@ -98,7 +98,7 @@ export class RemoteCopies {
   }
 
   #hasManifest(image: ImageId): boolean {
-    return this.#ports.manifests.list().includes(image)
+    return this.#ports.manifests.has(image)
   }
 
   #checkComplete(image: ImageId, done: (isComplete: boolean) => void): void {

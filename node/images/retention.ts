@@ -34,6 +34,7 @@ import {
   mustSurvive,
   type Owner,
   ownersByImage,
+  pointImages,
   type Reference,
   type RetentionFacts,
 } from './references.ts'
@@ -75,6 +76,8 @@ export class Retention {
   readonly #owners: (() => readonly Reference[])[] = []
   /** One for each job that uses an image. */
   readonly #uses = new Set<{ readonly image: ImageId }>()
+  /** Discarded while references were unknown: at most one entry for each manifest. */
+  readonly #toDiscard = new Set<ImageId>()
 
   /** @param sources Called only after all parts of the peer exist. */
   constructor(ports: Ports, quota: Quota | undefined, rpc: Pick<Rpc, 'call'>, sources: () => Sources) {
@@ -98,14 +101,22 @@ export class Retention {
     return { release: () => void this.#uses.delete(use) }
   }
 
-  /** Deletes images that nothing refers to. Others stay: `image prune` deletes them later. */
+  /**
+   * Deletes images that nothing refers to, and soon their chunks. Others stay: `image prune` deletes them later. While references
+   * are unknown the images wait for the next call.
+   */
   discard(images: readonly ImageId[]): void {
+    for (const image of images) if (this.#ports.manifests.has(image)) this.#toDiscard.add(image)
     const facts = this.#facts
-    if (facts.whyUnknown() !== undefined) return
+    if (this.#toDiscard.size === 0 || facts.whyUnknown() !== undefined) return
     const [references, surviving] = [facts.references(), facts.mustSurvive()]
-    for (const image of images)
+    for (const image of this.#toDiscard)
       if (!references.has(image) && !surviving.has(image))
-        deleteImage(this.#ports, image, () => this.held.forgetDeleted())
+        deleteImage(this.#ports, image, () => {
+          this.held.forget(image)
+          this.garbage.hasGarbage = true
+        })
+    this.#toDiscard.clear()
   }
 
   /** The same download, but its images count as used while it runs, and it is stopped when it exceeds the quota. */
@@ -148,12 +159,22 @@ export class Retention {
 
   /** The owners of each image on this peer. */
   references(): Map<ImageId, Owner[]> {
-    return ownersByImage([
+    return ownersByImage(this.#allReferences())
+  }
+
+  /** Images that this peer holds only for recovery points, and that have no name. */
+  pointImages(): ReturnType<typeof pointImages> {
+    const named = allVersions(this.#sources().agreement.site.state.images).map(({ image }) => image)
+    return pointImages([...this.#allReferences(), { kind: 'pin', images: named }])
+  }
+
+  #allReferences(): Reference[] {
+    return [
       ...this.#owners.flatMap((owner) => owner()),
       ...this.#ports.disks.keptCopies().map(keptReference),
       { kind: 'pin', images: this.pins.list().map(({ image }) => image) },
       { kind: 'use', images: [...this.#uses].map(({ image }) => image) },
-    ])
+    ]
   }
 
   readonly #facts: RetentionFacts = {

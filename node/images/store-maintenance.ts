@@ -5,6 +5,7 @@
  *   resting ──HOUSEKEEPING_MS──▶ scrubbing (SCRUB_BYTES) ──▶ repairing ──▶ resting
  *                                                                │
  *                 the whole store was read, and COLLECT_MS passed └──▶ collecting garbage ──▶ resting
+ *                 or images were deleted, and COLLECT_SOON_MS passed
  *
  * One of these runs at a time, so maintenance reads at most HOUSEKEEPING_BYTES_PER_SECOND.
  *
@@ -16,6 +17,7 @@ import type { ImageId } from '../../protocols/ids.ts'
 import {
   COLLECT_LIVE_MAX,
   COLLECT_MS,
+  COLLECT_SOON_MS,
   HOUSEKEEPING_BYTES_PER_SECOND,
   HOUSEKEEPING_MS,
   REPAIR_RETRY_MS,
@@ -37,6 +39,8 @@ type Ports = {
   readonly chunks: Pick<ChunkStore, 'has' | 'scrub'>
   readonly manifests: ManifestStore
   readonly events: Events
+  /** Called before each turn. */
+  readonly tidy?: () => void
   readonly imageDamaged?: (image: ImageId) => void
 }
 
@@ -45,7 +49,7 @@ type DamagedImage = { readonly bytes: number | undefined; retryAtMs: number }
 
 export class StoreMaintenance {
   readonly #ports: Ports
-  readonly #garbage: Pick<GarbageCollection, 'collect'>
+  readonly #garbage: Pick<GarbageCollection, 'collect' | 'hasGarbage'>
   readonly #pull: Pull
   readonly #counts: Counters
   readonly #tasks: Tasks
@@ -53,9 +57,16 @@ export class StoreMaintenance {
   /** Number of damaged chunks found since the start of this peer. */
   #damagedChunks = 0
   #collectAtMs: number
+  /** The earliest time to collect what deleted images have left. */
+  #collectSoonMs = 0
   #isFailing = false
 
-  constructor(ports: Ports, garbage: Pick<GarbageCollection, 'collect'>, pull: Pull, counts: Counters) {
+  constructor(
+    ports: Ports,
+    garbage: Pick<GarbageCollection, 'collect' | 'hasGarbage'>,
+    pull: Pull,
+    counts: Counters,
+  ) {
     this.#ports = ports
     this.#garbage = garbage
     this.#pull = pull
@@ -73,6 +84,7 @@ export class StoreMaintenance {
   }
 
   #scrub(): void {
+    this.#ports.tidy?.()
     const part = { bytesMax: SCRUB_BYTES, bytesPerSecondMax: HOUSEKEEPING_BYTES_PER_SECOND }
     this.#ports.chunks.scrub(part, (outcome) => {
       if (this.#tasks.isStopped) return
@@ -87,8 +99,10 @@ export class StoreMaintenance {
       this.#counts.grow('godwit_store_scrubbed_bytes_total', bytes)
       this.#counts.grow('godwit_store_damaged_chunks_total', damaged.length)
       this.#damagedChunks += damaged.length
-      const isDue = wrapped && this.#ports.clock.nowMs() >= this.#collectAtMs
-      const then = (): void => (isDue ? this.#collect() : this.start())
+      const nowMs = this.#ports.clock.nowMs()
+      const isDaily = wrapped && nowMs >= this.#collectAtMs
+      const isDue = isDaily || (this.#garbage.hasGarbage && nowMs >= this.#collectSoonMs)
+      const then = (): void => (isDue ? this.#collect(isDaily) : this.start())
       if (damaged.length === 0) return this.#repair(then)
       const chunks = new ChunkNames()
       for (const id of damaged) chunks.add(id)
@@ -155,23 +169,29 @@ export class StoreMaintenance {
     this.#pull({ images: [wanted] }, () => {}, this.#tasks.guard(fetched))
   }
 
-  #collect(): void {
-    this.#collectAtMs = this.#ports.clock.nowMs() + COLLECT_MS
+  #collect(isDaily: boolean): void {
+    if (isDaily) this.#collectAtMs = this.#ports.clock.nowMs() + COLLECT_MS
+    const { hasGarbage } = this.#garbage
+    this.#garbage.hasGarbage = false
     const options = {
       liveMax: COLLECT_LIVE_MAX,
       bytesPerSecondMax: HOUSEKEEPING_BYTES_PER_SECOND,
-      renew: true,
+      renew: isDaily,
       yields: true,
     }
     this.#garbage.collect(options, (outcome) => {
       if (this.#tasks.isStopped) return
+      this.#collectSoonMs = this.#ports.clock.nowMs() + COLLECT_SOON_MS
       if (outcome.ok) {
         const { bytes, chunks } = outcome.value
         this.#counts.grow('godwit_store_collected_bytes_total', bytes)
-        if (chunks > 0)
+        // Expired points would fill the journal with these notes.
+        if (chunks > 0 && isDaily)
           this.#note('chunks', `${chunks} chunks that no image contains were deleted: ${bytes} bytes`)
-      } else if (outcome.failure.code === 'CANCELLED') this.#collectAtMs = this.#ports.clock.nowMs()
-      else this.#note('chunks', `collecting garbage failed: ${outcome.failure.code}`)
+      } else if (outcome.failure.code === 'CANCELLED') {
+        if (isDaily) this.#collectAtMs = this.#ports.clock.nowMs()
+        this.#garbage.hasGarbage ||= hasGarbage
+      } else this.#note('chunks', `collecting garbage failed: ${outcome.failure.code}`)
       this.start()
     })
   }

@@ -1,7 +1,8 @@
 /** Images on this peer: fetched from others, kept as long as something needs them, checked, and published. */
 import { ListUpkeep } from '../../migration/block-dedup/list-upkeep.ts'
 import { afterListing, type Blocks } from '../../migration/block-dedup/bases.ts'
-import type { PeerId } from '../../protocols/ids.ts'
+import { POINTS } from '../../protocols/features.ts'
+import type { ImageId, PeerId } from '../../protocols/ids.ts'
 import type { Agreement } from '../agreement/agreement.ts'
 import type { Jobs } from '../jobs/jobs.ts'
 import type { Rpc } from '../rpc/rpc.ts'
@@ -55,11 +56,18 @@ export class Images {
         .filter(({ id }) => id !== self && (connected.has(id) || isNear(id)))
         .map(({ id, site: of }) => ({ peer: id, site: of, rttMs: transport.rttMs(id) }))
     }
-    const listing = ports.blocks && new ListUpkeep({ ...ports, ...ports.blocks })
+    // Until then the peer may be rolled back to a version that cannot read shared manifests.
+    ports.manifests.shareWhile(() => agreement.site.level >= POINTS)
+    const exempt = (): { unwanted: Set<ImageId>; outdated: Set<ImageId> } => {
+      const { newest, older } = this.retention.pointImages()
+      return { unwanted: new Set([...newest, ...older, ...this.downloads.derived()]), outdated: older }
+    }
+    const listing = ports.blocks && new ListUpkeep({ ...ports, ...ports.blocks, exempt })
     this.#listing = listing
     const blocks = ports.blocks && {
       ...ports.blocks,
       hurryLists: (done: () => void): void => listing?.hurry(done),
+      unlisted: (): ImageId[] => [...this.retention.pointImages().newest],
     }
     this.blocks = blocks
     this.whenIndexed = (done) => (blocks ? afterListing(blocks, ports.clock, done, INDEXED_MS) : done())
@@ -81,7 +89,14 @@ export class Images {
     this.retention.register(() => deps.guests().references())
     this.pull = this.retention.guard(this.downloads.pull)
     this.#maintenance = new StoreMaintenance(
-      { ...ports, imageDamaged: (image) => this.retention.held.forget(image) },
+      {
+        ...ports,
+        tidy: () => this.retention.discard([]),
+        imageDamaged: (image) => {
+          this.retention.held.forget(image)
+          this.downloads.damaged(image)
+        },
+      },
       this.retention.garbage,
       this.pull,
       counts,

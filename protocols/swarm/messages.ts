@@ -21,6 +21,10 @@
  * first group. Downloaders of the first version name none, and get the manifest as one stream: manifest {total, at,
  * data}; sources of that version always send this stream.
  *
+ * A downloader that holds an earlier image of the disk says `changes`. A source that knows this answers with the tree alone, and
+ * sends no map. The two find the hashes that differ (leaves-of, leaves, slices-of, slices: migration/swarm/manifest-changes.ts).
+ * A second `hello` then names the chunks that are needed, and is answered with `have-more`; or it names none, and gets the map.
+ *
  * A source without the manifest answers `unknown`. It may still hold chunks of the image from other images: the
  * downloader sends the ids of the chunks that it lacks in `list`, and from then on an index on this channel is a
  * position in that list. It has at most LISTED_CHUNKS_MAX ids, so that neither end has to hold or send a whole manifest
@@ -45,7 +49,10 @@ import {
   MANIFEST_BYTES_MAX,
   MANIFEST_GROUP_BYTES_MAX,
   MANIFEST_GROUPS_AHEAD,
+  MANIFEST_GROUP_CHUNKS,
   MANIFEST_GROUPS_MAX,
+  MANIFEST_SLICE_CHUNKS,
+  MANIFEST_SLICES_MAX,
   SOURCES_MAX,
   SWARM_PART_BYTES,
 } from '../limits.ts'
@@ -57,6 +64,8 @@ export const PROTOCOL = '/godwit/swarm/1'
 const index = integer(0, IMAGE_CHUNKS_MAX - 1)
 const indexes = list(index, INDEXES_MAX)
 const group = integer(0, MANIFEST_GROUPS_MAX - 1)
+const GROUP_PARTS = 256
+const GROUP_SLICES = MANIFEST_GROUP_CHUNKS / MANIFEST_SLICE_CHUNKS
 const LIST_BYTES_MAX = LISTED_CHUNKS_MAX * 32
 const FRAME_MAX = CHUNK_BYTES_MAX + CHUNK_FRAME_SLACK
 
@@ -65,7 +74,7 @@ const shape = tagged({
   /**
    * Downloader → source: the first message; sent again to request the manifest later. `gains`: it supports
    * super-seeding. `blocks`: it supports blocks (block-messages.ts). `group`: it takes the manifest in groups, this one
-   * first.
+   * first. `changes`: it prefers the differences from a manifest that it holds. `need`: it asks about these chunks only.
    */
   hello: record({
     image: imageId,
@@ -73,6 +82,8 @@ const shape = tagged({
     gains: optional(boolean),
     blocks: optional(boolean),
     group: optional(group),
+    changes: optional(boolean),
+    need: optional(indexes),
   }),
   /** Source → downloader: it does not have the manifest; send a `list` of chunks. */
   unknown: record({}),
@@ -82,11 +93,32 @@ const shape = tagged({
     at: integer(0, MANIFEST_BYTES_MAX),
     data: bytes(SWARM_PART_BYTES, 1),
   }),
-  /** Source → downloader: the size of the image, and the top hashes of its manifest (storage/images/merkle.ts). */
+  /**
+   * Source → downloader: the size of the image, and the top hashes of its manifest (storage/images/merkle.ts).
+   * `changes`: no group follows until one is requested.
+   */
   tree: record({
     bytes: integer(1, IMAGE_BYTES_MAX),
     chunkBytes: integer(CHUNK_BYTES_MIN, CHUNK_BYTES_MAX),
     tops: bytes(MANIFEST_GROUPS_MAX * 32, 32),
+    changes: optional(boolean),
+  }),
+  /** Downloader → source, after a tree with `changes`. */
+  'leaves-of': record({ group }),
+  /** Source → downloader: 4 bytes for each part of the group (storage/images/changes.ts). */
+  leaves: record({ group, sums: bytes(GROUP_PARTS * 4, 4) }),
+  /** Downloader → source: the parts that differ, ascending, and 4 bytes for each of their slices as the downloader has them. */
+  'slices-of': record({
+    group,
+    parts: list(integer(0, GROUP_PARTS - 1), GROUP_PARTS),
+    sums: bytes(GROUP_SLICES * 4),
+  }),
+  /** Source → downloader: the slices of the group that differ, ascending, and their hashes. */
+  slices: record({
+    group,
+    slices: list(integer(0, GROUP_SLICES - 1), MANIFEST_SLICES_MAX),
+    data: bytes(SWARM_PART_BYTES),
+    last: boolean,
   }),
   /** Downloader → source, after the tree: requests further groups. */
   groups: record({ groups: list(group, MANIFEST_GROUPS_AHEAD) }),
@@ -130,6 +162,9 @@ const shape = tagged({
 })
 
 export type Message = Of<typeof shape>
+export type Hello = Extract<Message, { kind: 'hello' }>
+export type ChangeRequest = Extract<Message, { kind: 'leaves-of' | 'slices-of' }>
+export type ChangeAnswer = Extract<Message, { kind: 'leaves' | 'slices' }>
 const message = codec('swarm', shape, FRAME_BYTES_MAX)
 
 /** Bytes [at, at + data) of chunk `index` as it is stored. The parts of a chunk follow each other. */

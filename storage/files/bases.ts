@@ -23,7 +23,7 @@ const FILE = /^([0-9a-f]{64})\.raw$/
 /** The same compression level as for imports. */
 const LEVEL = 3
 
-type Manifests = Pick<ManifestStore, 'get' | 'list' | 'walk'>
+type Manifests = Pick<ManifestStore, 'get' | 'has' | 'walk'>
 type Index = { readonly places: ChunkPlaces; readonly bases: readonly Base[] }
 type Place = { readonly path: string; readonly at: number; readonly bytes: number }
 /** Its chunks have the places from `first` on. */
@@ -35,9 +35,8 @@ export function openBases(folder: string, manifests: Manifests): Bases {
 
   const describe = (error: unknown): Failure => fileFailure(error, folder)
   const current = async (): Promise<Index> => {
-    const known = new Set(manifests.list())
     const files = (await readdir(folder)).flatMap((name) => FILE.exec(name)?.[1] ?? [])
-    const images = files.filter((image) => known.has(image)).sort()
+    const images = files.filter((image) => manifests.has(image)).sort()
     if (index !== undefined && of === images.join()) return index
     of = images.join()
     index = indexOf(images, manifests)

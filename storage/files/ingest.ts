@@ -16,14 +16,15 @@ import type { Hold } from '../images/chunks-in-use.ts'
 import { withFile } from '../images/file-kinds.ts'
 import type { ChangedExtents, Content, Extent, Extents, ImageReader, Read } from '../images/image-reader.ts'
 import {
+  chunkAt,
+  chunkCount,
   chunkLength,
   dataBytesOf,
-  groupOf,
   HASH_BYTES,
   type Manifest,
-  isZeroGroup,
+  nextContent,
 } from '../images/manifest.ts'
-import { type DiskSize, GROUP_CHUNKS, groupChunks, groupCount } from '../images/merkle.ts'
+import { type DiskSize, GROUP_CHUNKS } from '../images/merkle.ts'
 import { fileFailure } from './durable.ts'
 import { claim, type SourceTerms } from './image-source.ts'
 import { JOB_BYTES, type JobOptions, runJob, type Stores } from './ingest-job.ts'
@@ -53,6 +54,9 @@ export type ImportOptions = JobOptions & {
 
 /** A job consists of whole pieces, and each worker reads one job at once. */
 const PIECE_BYTES_MAX = 16 * 1024 * 1024
+
+/** Ids in one look-up, so that other users of the store do not wait long. */
+const LOOKUP_IDS = 4_096
 
 type Wanted = SourceTerms & { readonly path: string; readonly chunkBytes?: number }
 
@@ -128,6 +132,8 @@ export async function ingestRanges(
     // If the old or the new disk ends inside a chunk, that chunk differs between them.
     for (const end of base.bytes === bytes ? [] : [base.bytes, bytes])
       if (end % chunkBytes !== 0) toRead.add({ start: end - 1, length: 1 })
+    if (base.bytes === bytes && toRead.count + zeros.length === 0 && stores.manifests.has(base.image))
+      return ok({ manifest: base, dataBytes: dataBytesOf(base), newBytes: 0 })
     return ok(await ingest({ disk: next, toRead, source: { read }, base, zeros }, stores, options))
   } catch (error) {
     return failed(readFailure(error, base.image))
@@ -167,12 +173,19 @@ async function ingest(
 ): Promise<Ingested> {
   // Known chunks are not stored again, and no manifest names them before the import ends.
   const hold = stores.chunks.hold()
+  const { manifests } = stores
   try {
-    const draft = await toPromise<ManifestDraft>((done) => stores.manifests.begin(disk, undefined, done))
+    const draft = await toPromise<ManifestDraft>((done) =>
+      base === undefined
+        ? manifests.begin(disk, undefined, done)
+        : manifests.derive(base, disk, undefined, done),
+    )
     try {
-      if (base !== undefined) await copyHashes(base, disk, draft)
       for (const run of zeros) await clearHashes(run, draft)
-      return await ingestChunks({ ...disk, draft }, toRead, source, stores, options, hold)
+      const ingested = await ingestChunks({ ...disk, draft }, toRead, source, stores, options, hold)
+      if (base !== undefined && !manifests.has(base.image))
+        await confirmChunks(ingested.manifest, stores.chunks)
+      return ingested
     } catch (error) {
       draft.drop()
       throw error
@@ -182,14 +195,16 @@ async function ingest(
   }
 }
 
-/** Up to the end of the new disk. */
-async function copyHashes(base: Manifest, disk: DiskSize, draft: ManifestDraft): Promise<void> {
-  for (let group = 0; group < Math.min(groupCount(base), groupCount(disk)); group++) {
-    const chunks = groupChunks(disk, group)
-    // They are zeros already.
-    if (isZeroGroup(base.hashes.tops, group)) continue
-    draft.set(group * GROUP_CHUNKS, groupOf(base, group).subarray(0, chunks * HASH_BYTES))
-    await setImmediate()
+/** The base was deleted, so a collection may have taken the chunks that were not read. @throws GodwitError CHUNK_MISSING */
+async function confirmChunks(manifest: Manifest, chunks: Stores['chunks']): Promise<void> {
+  const count = chunkCount(manifest)
+  for (let at = nextContent(manifest, 0); at < count;) {
+    const ids: ChunkId[] = []
+    for (; at < count && ids.length < LOOKUP_IDS; at = nextContent(manifest, at + 1))
+      ids.push(chunkAt(manifest, at) as ChunkId)
+    const missing = (await toPromise<boolean[]>((done) => chunks.has(ids, done))).filter((has) => !has)
+    if (missing.length > 0)
+      throw new GodwitError({ code: 'CHUNK_MISSING', image: manifest.image, chunks: missing.length })
   }
 }
 

@@ -1,10 +1,9 @@
 /**
  * An incomplete manifest: a file in its final format (manifest-file.ts). Hashes arrive in any order; at the end the
- * tree is computed from the file, a group at a time. The file is renamed once all of it is on disk.
+ * tree is computed from the file, a group at a time. The store renames the file once all of it is on disk.
  */
 import { writeSync } from 'node:fs'
-import { type FileHandle, open, rename, unlink } from 'node:fs/promises'
-import { dirname } from 'node:path'
+import { type FileHandle, open, unlink } from 'node:fs/promises'
 import { GodwitError } from '../../protocols/errors.ts'
 import type { ImageId } from '../../protocols/ids.ts'
 import { invalidImage } from '../images/manifest.ts'
@@ -19,17 +18,17 @@ import {
   nodeOver,
   PART_BYTES,
   type Tree,
+  zeroLeaves,
+  zeroTop,
 } from '../images/merkle.ts'
 import { RunCount } from '../images/runs.ts'
-import { fileFailure, syncFolder } from './durable.ts'
+import { fileFailure } from './durable.ts'
 import { encodeHead, type ManifestHead, placesOf, readAt } from './manifest-file.ts'
 
 const ZERO_PART = Buffer.alloc(PART_BYTES)
 /** Most groups of a large sparse disk: known without hashing 2 MiB for each. */
 const ZERO_GROUP = Buffer.alloc(GROUP_CHUNKS * HASH_BYTES)
 let leavesOfZeros: Buffer | undefined
-const zeroLeaves = (): Buffer => (leavesOfZeros ??= leavesOf(ZERO_GROUP))
-let topOfZeros: Uint8Array | undefined
 
 export class DraftFile {
   readonly path: string
@@ -68,11 +67,11 @@ export class DraftFile {
   }
 
   /**
-   * Computes the tree, and renames the file to `pathOf(image)`.
+   * Computes the tree, and syncs and closes the file.
    *
    * @throws GodwitError IMAGE_INVALID when the result is not `image`
    */
-  async finish(image: ImageId | undefined, pathOf: (image: ImageId) => string): Promise<ManifestHead> {
+  async seal(image: ImageId | undefined): Promise<ManifestHead> {
     const places = placesOf(this.size)
     const runs = new RunCount()
     const tops: Uint8Array[] = []
@@ -85,8 +84,8 @@ export class DraftFile {
       const isZero = hashes.length === ZERO_GROUP.length && (isUnwritten || ZERO_GROUP.compare(hashes) === 0)
       if (isZero) runs.addZeros(GROUP_CHUNKS)
       else runs.add(hashes)
-      const leaves = isZero ? zeroLeaves() : leavesOf(hashes)
-      tops.push(isZero ? (topOfZeros ??= nodeOver(leaves)) : nodeOver(leaves))
+      const leaves = isZero ? (leavesOfZeros ??= zeroLeaves(this.size, readGroup)) : leavesOf(hashes)
+      tops.push(isZero ? zeroTop(this.size, readGroup) : nodeOver(leaves))
       this.#write(leaves, places.leaves + readGroup * PART_BYTES)
     }
     const top = Buffer.concat(tops)
@@ -100,8 +99,6 @@ export class DraftFile {
     await this.#file.sync()
     this.isDoubtful = false
     await this.#file.close()
-    await rename(this.path, pathOf(named))
-    await syncFolder(dirname(this.path))
     return head
   }
 

@@ -21,6 +21,7 @@ import { type Hashes, sizeFault } from '../images/manifest.ts'
 import {
   chunkCount,
   type DiskSize,
+  GROUP_PARTS,
   groupCount,
   HASH_BYTES,
   imageOf,
@@ -28,6 +29,7 @@ import {
   nodeOver,
   PART_BYTES,
   PART_CHUNKS,
+  partChunks,
   partCount,
 } from '../images/merkle.ts'
 import type { Runs } from '../images/runs.ts'
@@ -38,7 +40,7 @@ const MAGIC = 0x47574d46
 const VERSION = 2
 const BLOCK = 4096
 const CRC_AT = 56
-const HEAD_BYTES = 60
+export const HEAD_BYTES = 60
 
 export type ManifestHead = {
   readonly size: DiskSize
@@ -54,10 +56,10 @@ export function placesOf(size: DiskSize): { tops: number; leaves: number; hashes
   return { tops: BLOCK, leaves, hashes, end: hashes + chunkCount(size) * HASH_BYTES }
 }
 
-export function encodeHead({ size, image, runs }: ManifestHead): Uint8Array {
+export function encodeHead({ size, image, runs }: ManifestHead, version = VERSION): Uint8Array {
   const head = Buffer.alloc(HEAD_BYTES)
   head.writeUInt32BE(MAGIC)
-  head.writeUInt8(VERSION, 4)
+  head.writeUInt8(version, 4)
   head.writeUInt8(Math.log2(size.chunkBytes), 5)
   head.writeBigUInt64BE(BigInt(size.bytes), 8)
   head.write(image, 16, 'hex')
@@ -67,25 +69,31 @@ export function encodeHead({ size, image, runs }: ManifestHead): Uint8Array {
   return head
 }
 
-/** The verified head and tops of a file, or why it has none. */
-export async function readHead(
-  file: FileHandle,
-): Promise<ManifestHead | { version: number } | { why: string }> {
-  const head = await readAt(file, HEAD_BYTES, 0)
+type NoHead = { version: number } | { why: string }
+
+/** The first HEAD_BYTES of a file of this version, or why they are not that. */
+export function decodeHead(head: Buffer, wanted: number): Omit<ManifestHead, 'tops'> | NoHead {
   if (head.length < 5 || head.readUInt32BE() !== MAGIC) return { why: 'it is no manifest' }
   const version = head.readUInt8(4)
-  if (version !== VERSION) return { version }
+  if (version !== wanted) return { version }
   if (head.length < HEAD_BYTES || crc32(head.subarray(0, CRC_AT)) !== head.readUInt32BE(CRC_AT))
     return { why: 'its head is damaged' }
   const size = { bytes: Number(head.readBigUInt64BE(8)), chunkBytes: 2 ** head.readUInt8(5) }
   const fault = sizeFault(size)
   if (fault !== undefined) return { why: fault }
-  const image = head.toString('hex', 16, 48)
+  const runs = { runs: head.readUInt32BE(48), content: head.readUInt32BE(52) }
+  return { size, image: head.toString('hex', 16, 48), runs }
+}
+
+/** The verified head and tops of a file, or why it has none. */
+export async function readHead(file: FileHandle): Promise<ManifestHead | NoHead> {
+  const head = decodeHead(await readAt(file, HEAD_BYTES, 0), VERSION)
+  if (!('image' in head)) return head
+  const { size, image } = head
   const tops = await readAt(file, groupCount(size) * HASH_BYTES, placesOf(size).tops)
   if (tops.length < groupCount(size) * HASH_BYTES || imageOf(size, tops) !== image)
     return { why: 'it is not what its name says' }
-  const runs = { runs: head.readUInt32BE(48), content: head.readUInt32BE(52) }
-  return { size, image, tops, runs }
+  return { ...head, tops }
 }
 
 /** Reads up to `length` bytes from `position` on, less at the file's end. Uses `buffer` if one is given. */
@@ -104,87 +112,97 @@ export async function readAt(
   return buffer.subarray(0, at)
 }
 
-const GROUP_PARTS = PART_BYTES / HASH_BYTES
+/** Reads the pages of one manifest, without verifying them. */
+export type Pages = {
+  readonly path: string
+  leaves(group: number, into: Buffer): void
+  part(part: number, into: Buffer): void
+}
+
+export function filePages(path: string, size: DiskSize, cache: PageCache): Pages {
+  const places = placesOf(size)
+  const read = (into: Buffer, position: number): void => {
+    const fd = cache.descriptor(path)
+    for (let at = 0; at < into.length;) {
+      const bytes = readSync(fd, into, at, into.length - at, position + at)
+      if (bytes === 0) throw new GodwitError({ code: 'DATA_CORRUPT', what: path, why: 'it ends early' })
+      at += bytes
+    }
+  }
+  return {
+    path,
+    leaves: (group, into) => read(into, places.leaves + group * PART_BYTES),
+    part: (part, into) => read(into, places.hashes + part * PART_BYTES),
+  }
+}
+
 const ZERO_PART = Buffer.alloc(PART_BYTES)
 const ZERO_LEAF = leafOf(ZERO_PART)
 
 export class FileHashes implements Hashes {
   readonly tops: Uint8Array
   readonly runs: Runs
-  readonly #path: string
+  readonly #pages: Pages
   readonly #size: DiskSize
-  readonly #pages: PageCache
+  readonly #cache: PageCache
   readonly #damaged: () => void
   /** Cache key of the first part; the groups' leaves have the keys after all parts. */
   readonly #key: number
 
-  /** `damaged` is called when the file has changed. */
-  constructor(path: string, head: ManifestHead, pages: PageCache, damaged: () => void) {
+  /** `damaged` is called when a page has changed, or cannot be read. */
+  constructor(pages: Pages, head: ManifestHead, cache: PageCache, damaged: () => void) {
     this.tops = head.tops
     this.runs = head.runs
-    this.#path = path
-    this.#size = head.size
     this.#pages = pages
+    this.#size = head.size
+    this.#cache = cache
     this.#damaged = damaged
-    this.#key = pages.keys(partCount(head.size) + groupCount(head.size))
+    this.#key = cache.keys(partCount(head.size) + groupCount(head.size))
   }
 
   part(part: number): Buffer {
-    return this.#pages.get(this.#key + part) ?? this.#load(part)
+    return this.#cache.get(this.#key + part) ?? this.#loadPart(part)
   }
 
-  #load(part: number): Buffer {
-    const found = this.#leaf(part)
-    const chunks = Math.min(PART_CHUNKS, chunkCount(this.#size) - part * PART_CHUNKS)
+  leaves(group: number): Buffer {
+    const key = this.#key + partCount(this.#size) + group
+    return this.#cache.get(key) ?? this.#loadLeaves(key, group)
+  }
+
+  #loadPart(part: number): Buffer {
+    const at = (part % GROUP_PARTS) * HASH_BYTES
+    const found = this.leaves(Math.floor(part / GROUP_PARTS)).subarray(at, at + HASH_BYTES)
+    const chunks = partChunks(this.#size, part)
     // Most parts of a sparse disk: known without reading them.
     if (chunks === PART_CHUNKS && Buffer.compare(ZERO_LEAF, found) === 0) return ZERO_PART
     // A copy, because loading the part may evict the page of its leaf.
     const leaf = new Uint8Array(found)
-    const position = placesOf(this.#size).hashes + part * PART_BYTES
-    return this.#pages.fill(this.#key + part, chunks * HASH_BYTES, (into) => {
-      this.#read(into, position)
+    return this.#load(this.#key + part, chunks, (into) => {
+      this.#pages.part(part, into)
       if (Buffer.compare(leafOf(into), leaf) === 0) return
       this.#refuse(`the hashes of chunks ${part * PART_CHUNKS} and after are not what they were`)
     })
   }
 
-  #leaf(part: number): Uint8Array {
-    const group = Math.floor(part / GROUP_PARTS)
-    const key = this.#key + partCount(this.#size) + group
-    const leaves = this.#pages.get(key) ?? this.#loadLeaves(key, group)
-    const at = (part % GROUP_PARTS) * HASH_BYTES
-    return leaves.subarray(at, at + HASH_BYTES)
-  }
-
   #loadLeaves(key: number, group: number): Buffer {
-    const first = group * GROUP_PARTS
-    const count = Math.min(GROUP_PARTS, partCount(this.#size) - first)
-    return this.#pages.fill(key, count * HASH_BYTES, (into) => {
-      this.#read(into, placesOf(this.#size).leaves + first * HASH_BYTES)
+    return this.#load(key, Math.min(GROUP_PARTS, partCount(this.#size) - group * GROUP_PARTS), (into) => {
+      this.#pages.leaves(group, into)
       const top = this.tops.subarray(group * HASH_BYTES, (group + 1) * HASH_BYTES)
       if (Buffer.compare(top, nodeOver(into)) !== 0)
         this.#refuse(`the tree of group ${group} is not what it was`)
     })
   }
 
-  #read(into: Buffer, position: number): void {
-    let at = 0
+  #load(key: number, hashes: number, read: (into: Buffer) => void): Buffer {
     try {
-      const fd = this.#pages.descriptor(this.#path)
-      while (at < into.length) {
-        const bytes = readSync(fd, into, at, into.length - at, position + at)
-        if (bytes === 0) break
-        at += bytes
-      }
+      return this.#cache.fill(key, hashes * HASH_BYTES, read)
     } catch (error) {
       this.#damaged()
-      throw new GodwitError(fileFailure(error, this.#path), { cause: error })
+      throw new GodwitError(fileFailure(error, this.#pages.path), { cause: error })
     }
-    if (at < into.length) this.#refuse('it ends early')
   }
 
   #refuse(why: string): never {
-    this.#damaged()
-    throw new GodwitError({ code: 'DATA_CORRUPT', what: this.#path, why })
+    throw new GodwitError({ code: 'DATA_CORRUPT', what: this.#pages.path, why })
   }
 }

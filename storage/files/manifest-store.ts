@@ -1,9 +1,12 @@
 /**
  * Stores manifests in files named by their images. Each page is verified against that name when it is read
  * (manifest-file.ts). Files of version 1 (manifest-form.ts) are read as well: small ones into memory, larger ones are
- * rewritten.
+ * rewritten. A manifest that is derived from another has version 3, and shares its pages (shared-manifests.ts).
+ *
+ * Invariants: the pages of a manifest are synced before its file gets its name, and are freed only after the deletion of that file
+ * is synced. The file of one image is replaced or deleted by one call at a time.
  */
-import { type FileHandle, open, readdir, stat, unlink } from 'node:fs/promises'
+import { type FileHandle, open, readdir, rename, stat, unlink } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setImmediate } from 'node:timers/promises'
 import { failureOf, GodwitError } from '../../protocols/errors.ts'
@@ -11,6 +14,7 @@ import type { ImageId } from '../../protocols/ids.ts'
 import { MANIFEST_DRAFTS_KEPT } from '../../protocols/limits.ts'
 import { failed, ok, type Done, type Outcome } from '../../protocols/outcome.ts'
 import { answer } from '../images/answer-promise.ts'
+import { isSameSize } from '../images/changes.ts'
 import type { ManifestDraft, ManifestStore, IncompleteManifest } from '../images/chunk-store.ts'
 import {
   buildManifest,
@@ -20,24 +24,39 @@ import {
   partsOf,
   sizeFault,
   isZeroGroup,
+  type Seen,
+  unseenPartsOf,
 } from '../images/manifest.ts'
 import { decodeHead, HEAD_BYTES, RunsDecoder } from '../images/manifest-form.ts'
 import {
   chunkCount,
   type DiskSize,
   GROUP_CHUNKS,
+  groupChunks,
   groupCount,
   HASH_BYTES,
   isGroup,
   type Tree,
 } from '../images/merkle.ts'
-import { exists, fileFailure, namesIn, PARTIAL, syncFolder } from './durable.ts'
+import { exists, fileFailure, namesIn, PARTIAL, syncFolder, writeWhole } from './durable.ts'
 import { type DraftFile, openDraft } from './manifest-draft.ts'
-import { FileHashes, type ManifestHead, readAt, readHead } from './manifest-file.ts'
+import { FileHashes, filePages, type ManifestHead, readAt, readHead } from './manifest-file.ts'
 import { PageCache } from './page-cache.ts'
+import { PartFile } from './part-file.ts'
+import { SharedDraft } from './shared-draft.ts'
+import {
+  encodeShared,
+  readShared,
+  releaseTables,
+  retainTables,
+  type SharedHead,
+  sharedPages,
+} from './shared-manifests.ts'
 
 /** Suffix of incomplete manifests. */
 const DRAFT = '.draft'
+/** The file of shared pages. */
+const PARTS = 'parts'
 const FILE = /^([0-9a-f]{64})\.manifest$/
 /** Manifests kept open, 2 KiB each for a terabyte. */
 const OPENED_MAX = 64
@@ -52,7 +71,9 @@ export async function openManifestStore(folder: string): Promise<Outcome<Manifes
   try {
     const images = await namesIn(folder, FILE, (file) => file.endsWith(PARTIAL))
     await removeOldDrafts(folder)
-    return ok(new FileManifestStore(folder, images))
+    const store = new FileManifestStore(folder, images)
+    await store.countReferences()
+    return ok(store)
   } catch (error) {
     return failed(fileFailure(error, folder))
   }
@@ -66,11 +87,45 @@ class FileManifestStore implements ManifestStore {
   readonly #opened = new Map<ImageId, Manifest>()
   /** Manifests that changed on disk: unusable until they are stored again. */
   readonly #damaged = new Set<ImageId>()
+  readonly #parts: PartFile
+  /** All manifests of version 3 whose tables are intact: 300 bytes each, and 40 for each group. */
+  readonly #shared = new Map<ImageId, SharedHead>()
+  /** The last change of each image's file, while there is one. */
+  readonly #changes = new Map<ImageId, Promise<unknown>>()
+  #isSharing = (): boolean => true
   #drafts = 0
 
   constructor(folder: string, images: Set<ImageId>) {
     this.#folder = folder
     this.#images = images
+    this.#parts = new PartFile(join(folder, PARTS))
+  }
+
+  /** Called once, before anything else. */
+  async countReferences(): Promise<void> {
+    let isUncertain = false
+    for (const [at, image] of [...this.#images].entries()) {
+      if (at % WALK_PARTS === 0) await setImmediate()
+      try {
+        const head = readShared(this.#pathOf(image), image)
+        if (head === undefined) continue
+        retainTables(this.#parts, head.tables)
+        this.#shared.set(image, head)
+      } catch (error) {
+        // A file that cannot be read now may be intact, and any slot may be one of its own.
+        if (failureOf(error).code !== 'DATA_CORRUPT') isUncertain = true
+      }
+    }
+    if (isUncertain) this.#parts.retainAll()
+    this.#parts.trim()
+  }
+
+  shareWhile(isAllowed: () => boolean): void {
+    this.#isSharing = isAllowed
+  }
+
+  has(image: ImageId): boolean {
+    return this.#images.has(image)
   }
 
   list(): ImageId[] {
@@ -104,35 +159,64 @@ class FileManifestStore implements ManifestStore {
 
   remove(image: ImageId, done: Done<void>): void {
     this.#answer(done, async () => {
-      if (!this.#images.delete(image))
-        throw new GodwitError({ code: 'NOT_FOUND', what: 'image', name: image })
+      if (!this.#images.delete(image)) throw notFound(image)
       this.#opened.delete(image)
       this.#damaged.delete(image)
-      // Current readers continue with the open file.
-      await unlink(this.#pathOf(image))
-      await syncFolder(this.#folder)
+      await this.#change(image, async () => {
+        // A change that ended meanwhile has listed it again.
+        this.#images.delete(image)
+        this.#opened.delete(image)
+        // Current readers continue for as long as their pages exist.
+        await unlink(this.#pathOf(image))
+        await syncFolder(this.#folder)
+        this.#setShared(image, undefined)
+      })
     })
   }
 
-  walk(image: ImageId, take: (part: Uint8Array) => void, done: Done<void>): void {
+  walk(image: ImageId, take: (part: Uint8Array) => void, done: Done<void>, seen?: Seen): void {
     this.#answer(done, async () => {
+      await setImmediate()
+      const manifest = await this.#get(image)
       let read = 0
-      for (const part of partsOf(await this.#get(image))) {
-        take(part)
-        if (++read % WALK_PARTS === 0) await setImmediate()
+      try {
+        for (const part of seen === undefined ? partsOf(manifest) : unseenPartsOf(manifest, seen)) {
+          take(part)
+          if (++read % WALK_PARTS === 0) await setImmediate()
+        }
+      } catch (error) {
+        throw this.#images.has(image) ? error : notFound(image)
       }
+    })
+  }
+
+  derive(base: Manifest, size: DiskSize, image: ImageId | undefined, done: Done<ManifestDraft>): void {
+    this.#answer(done, async () => {
+      if (!this.#isSharing()) return copyHashes(base, size, await this.#begin(size, image))
+      const head = isSameSize(base, size) ? this.#shared.get(base.image) : undefined
+      const shared = head && { tables: head.tables, hashes: this.#open(head).hashes }
+      const draft = new SharedDraft(this.#parts, checked(size), shared)
+      const derived: ManifestDraft = {
+        set: (index, hashes) => draft.set(index, hashes),
+        finish: (finished) =>
+          this.#answer(finished, () => this.#finishShared(draft, image).finally(() => draft.release())),
+        drop: () => draft.release(),
+      }
+      return shared === undefined ? copyHashes(base, size, derived) : derived
     })
   }
 
   begin(size: DiskSize, image: ImageId | undefined, done: Done<ManifestDraft>): void {
-    this.#answer(done, async () => {
-      const draft = await this.#newDraft(size)
-      return {
-        set: (index, hashes) => draft.set(index, hashes),
-        finish: (finished) => this.#answer(finished, () => this.#finish(draft, image)),
-        drop: () => void draft.remove().catch(() => {}),
-      }
-    })
+    this.#answer(done, () => this.#begin(size, image))
+  }
+
+  async #begin(size: DiskSize, image: ImageId | undefined): Promise<ManifestDraft> {
+    const draft = await this.#newDraft(size)
+    return {
+      set: (index, hashes) => draft.set(index, hashes),
+      finish: (finished) => this.#answer(finished, () => this.#finish(draft, image)),
+      drop: () => void draft.remove().catch(() => {}),
+    }
   }
 
   receive(tree: Tree, done: Done<IncompleteManifest>): void {
@@ -201,15 +285,23 @@ class FileManifestStore implements ManifestStore {
   }
 
   async #newDraft(size: DiskSize): Promise<DraftFile> {
-    const fault = sizeFault(size)
-    if (fault !== undefined) throw invalidImage('a new image', fault)
-    return openDraft(join(this.#folder, `${process.pid}-${++this.#drafts}${PARTIAL}`), size, true)
+    return openDraft(join(this.#folder, `${process.pid}-${++this.#drafts}${PARTIAL}`), checked(size), true)
   }
 
   async #finish(draft: DraftFile, image: ImageId | undefined): Promise<Manifest> {
-    let head: ManifestHead
     try {
-      head = await draft.finish(image, (named) => this.#pathOf(named))
+      const head = await draft.seal(image)
+      return await this.#change(head.image, async () => {
+        // Its readers rely on its slots.
+        if (this.#shared.has(head.image) && this.#isIntact(head.image)) {
+          await unlink(draft.path)
+          return this.#get(head.image)
+        }
+        await rename(draft.path, this.#pathOf(head.image))
+        await syncFolder(this.#folder)
+        this.#setShared(head.image, undefined)
+        return this.#add(head)
+      })
     } catch (error) {
       // Keep the groups that arrived for another attempt, once the disk has space.
       const keeps =
@@ -217,6 +309,44 @@ class FileManifestStore implements ManifestStore {
       await (keeps ? draft.close() : draft.remove()).catch(() => {})
       throw error
     }
+  }
+
+  async #finishShared(draft: SharedDraft, image: ImageId | undefined): Promise<Manifest> {
+    const head = await draft.seal(image)
+    return this.#change(head.image, async () => {
+      const held = await this.#get(head.image).catch(() => undefined)
+      if (held !== undefined) return held
+      // If writing fails the file may exist all the same, so its slots stay in use until the next start.
+      retainTables(this.#parts, head.tables)
+      await writeWhole(this.#pathOf(head.image), (file) => file.writeFile(encodeShared(head)))
+      this.#setShared(head.image, head)
+      return this.#add(head)
+    })
+  }
+
+  #isIntact(image: ImageId): boolean {
+    return this.#images.has(image) && !this.#damaged.has(image)
+  }
+
+  /** The earlier file of the image is gone for good. */
+  #setShared(image: ImageId, head: SharedHead | undefined): void {
+    const earlier = this.#shared.get(image)
+    if (head === undefined) this.#shared.delete(image)
+    else this.#shared.set(image, head)
+    if (earlier !== undefined) releaseTables(this.#parts, earlier.tables)
+  }
+
+  #change<T>(image: ImageId, run: () => Promise<T>): Promise<T> {
+    const result = (this.#changes.get(image) ?? Promise.resolve()).then(run)
+    const forget = (): void => {
+      if (this.#changes.get(image) === ended) this.#changes.delete(image)
+    }
+    const ended = result.then(forget, forget)
+    this.#changes.set(image, ended)
+    return result
+  }
+
+  #add(head: ManifestHead): Manifest {
     // Readers of this image use the new file from now on.
     this.#pages.close(this.#pathOf(head.image))
     this.#damaged.delete(head.image)
@@ -225,15 +355,18 @@ class FileManifestStore implements ManifestStore {
   }
 
   async #get(image: ImageId): Promise<Manifest> {
-    if (!this.#images.has(image)) throw new GodwitError({ code: 'NOT_FOUND', what: 'image', name: image })
+    if (!this.#images.has(image)) throw notFound(image)
     if (this.#damaged.has(image)) throw this.#corrupt(image, 'the disk has changed it')
     const opened = this.#opened.get(image)
     if (opened !== undefined) return opened
+    const shared = this.#shared.get(image)
+    if (shared !== undefined) return this.#open(shared)
     const file = await open(this.#pathOf(image), 'r')
     try {
       const head = await readHead(file)
       if ('image' in head && head.image === image) return this.#open(head)
       if ('version' in head && head.version === 1) return await this.#readVersion1(image, file)
+      if ('version' in head && head.version === 3) throw this.#corrupt(image, 'the disk has changed it')
       const version = 'version' in head ? `its version is ${head.version}` : undefined
       throw this.#corrupt(image, 'why' in head ? head.why : (version ?? 'it is not what its name says'))
     } finally {
@@ -241,11 +374,18 @@ class FileManifestStore implements ManifestStore {
     }
   }
 
-  #open({ image, size, ...head }: ManifestHead): Manifest {
+  #open(head: ManifestHead): Manifest {
+    const { image, size } = head
+    const shared = this.#shared.get(image)
     const damaged = (): void => {
-      if (this.#images.has(image)) this.#damaged.add(image)
+      // Otherwise it has read pages that the image no longer has.
+      if (this.#images.has(image) && this.#shared.get(image) === shared) this.#damaged.add(image)
     }
-    const hashes = new FileHashes(this.#pathOf(image), { image, size, ...head }, this.#pages, damaged)
+    const pages =
+      shared === undefined
+        ? filePages(this.#pathOf(image), size, this.#pages)
+        : sharedPages(this.#parts, shared)
+    const hashes = new FileHashes(pages, head, this.#pages, damaged)
     const manifest = { image, ...size, hashes }
     this.#opened.delete(image)
     this.#opened.set(image, manifest)
@@ -292,6 +432,31 @@ class FileManifestStore implements ManifestStore {
 
   #answer<T>(done: Done<T>, run: () => Promise<T>): void {
     answer(done, run, (error) => fileFailure(error, this.#folder))
+  }
+}
+
+const notFound = (image: ImageId): GodwitError =>
+  new GodwitError({ code: 'NOT_FOUND', what: 'image', name: image })
+
+function checked({ bytes, chunkBytes }: DiskSize): DiskSize {
+  const fault = sizeFault({ bytes, chunkBytes })
+  if (fault !== undefined) throw invalidImage('a new image', fault)
+  return { bytes, chunkBytes }
+}
+
+/** Up to the end of the new disk. Drops the draft if it fails. */
+async function copyHashes(base: Manifest, size: DiskSize, draft: ManifestDraft): Promise<ManifestDraft> {
+  try {
+    for (let group = 0; group < Math.min(groupCount(base), groupCount(size)); group++) {
+      // They are zeros already.
+      if (isZeroGroup(base.hashes.tops, group)) continue
+      draft.set(group * GROUP_CHUNKS, groupOf(base, group).subarray(0, groupChunks(size, group) * HASH_BYTES))
+      await setImmediate()
+    }
+    return draft
+  } catch (error) {
+    draft.drop()
+    throw error
   }
 }
 

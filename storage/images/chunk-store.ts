@@ -8,7 +8,7 @@ import type { ChunkId, ImageId } from '../../protocols/ids.ts'
 import type { Done } from '../../protocols/outcome.ts'
 import type { ChunkNames } from './chunk-names.ts'
 import type { Hold } from './chunks-in-use.ts'
-import type { Manifest } from './manifest.ts'
+import type { Manifest, Seen } from './manifest.ts'
 import type { DiskSize, Tree } from './merkle.ts'
 
 export type ChunkStore = {
@@ -94,6 +94,8 @@ export type Scrubbed = {
 export type ManifestStore = {
   /** Images with a manifest here, whether or not all of their chunks are, in order. */
   list(): ImageId[]
+  /** Whether `list` has the image. */
+  has(image: ImageId): boolean
   /** Images whose manifest changed on disk; unusable until it is stored or received again. */
   damaged(): ImageId[]
   /** DATA_CORRUPT when the manifest changed on disk. Later reads of its hashes are verified as well (manifest.ts). */
@@ -103,14 +105,21 @@ export type ManifestStore = {
   remove(image: ImageId, done: Done<void>): void
   /**
    * Passes the hashes of an image to `take`, a part at a time, with pauses for other work. Fails with what `take`
-   * throws.
+   * throws. With `seen` it leaves out the parts that earlier walks have passed on.
    */
-  walk(image: ImageId, take: (part: Uint8Array) => void, done: Done<void>): void
+  walk(image: ImageId, take: (part: Uint8Array) => void, done: Done<void>, seen?: Seen): void
   /**
    * Starts a manifest whose hashes arrive bit by bit. IMAGE_INVALID at its end unless it is that of `image`, where one
    * is given.
    */
   begin(size: DiskSize, image: ImageId | undefined, done: Done<ManifestDraft>): void
+  /**
+   * As `begin`, but chunks that are not set are those of `base`, as far as both disks reach. Between disks of one size it costs what
+   * is set. The base may be deleted at any time.
+   */
+  derive(base: Manifest, size: DiskSize, image: ImageId | undefined, done: Done<ManifestDraft>): void
+  /** While this is false `derive` copies its base, in the format that earlier versions read. */
+  shareWhile(isAllowed: () => boolean): void
   /**
    * Starts or continues the manifest of a tree. Groups of an earlier attempt are kept, also across restarts. The caller
    * verifies new ones.

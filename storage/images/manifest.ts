@@ -17,6 +17,7 @@ import {
   chunkCount,
   type DiskSize,
   GROUP_CHUNKS,
+  GROUP_PARTS,
   groupCount,
   HASH_BYTES,
   imageOf,
@@ -42,6 +43,8 @@ export type Hashes = {
    * @throws GodwitError DATA_CORRUPT when they changed on disk, IO or NOT_FOUND when they cannot be read
    */
   part(part: number): Buffer
+  /** The leaves of a group's parts, 32 bytes each. Valid and throws as `part`. */
+  leaves(group: number): Buffer
 }
 
 export type Manifest = DiskSize & {
@@ -134,6 +137,27 @@ export function* partsOf(manifest: Manifest): Generator<Buffer> {
       : hashes.part(part)
 }
 
+/** Groups and parts that a scan of several manifests has finished, by the first half of their digests. */
+export type Seen = Set<string>
+
+/** The parts that are not in `seen`. Each is added when the caller asks for the next. Throws as `Hashes.part` does. */
+export function* unseenPartsOf({ hashes }: Manifest, seen: Seen): Generator<Buffer> {
+  const keysOf = (digests: Buffer): string[] =>
+    Array.from({ length: digests.length / HASH_BYTES }, (_, at) =>
+      digests.toString('latin1', at * HASH_BYTES, (at + 0.5) * HASH_BYTES),
+    )
+  for (const [group, top] of keysOf(Buffer.from(hashes.tops)).entries()) {
+    // The top of a group with one part is its leaf, so the top is added last.
+    if (seen.has(top)) continue
+    for (const [at, leaf] of keysOf(hashes.leaves(group)).entries()) {
+      if (seen.has(leaf)) continue
+      yield hashes.part(group * GROUP_PARTS + at)
+      seen.add(leaf)
+    }
+    seen.add(top)
+  }
+}
+
 /** A copy of the hashes of one group. Throws as `Hashes.part` does. */
 export function groupOf(manifest: Manifest, group: number): Buffer {
   const first = (group * GROUP_CHUNKS) / PART_CHUNKS
@@ -194,14 +218,18 @@ export const invalidImage = (path: string, why: string): GodwitError =>
 class MemoryHashes implements Hashes {
   readonly bytes: Buffer
   readonly tops: Uint8Array
+  readonly #leaves: Buffer[] = []
   #runs: Runs | undefined
 
   constructor(hashes: Uint8Array) {
     this.bytes = Buffer.from(hashes.buffer, hashes.byteOffset, hashes.length)
-    const tops: Uint8Array[] = []
     for (let at = 0; at < hashes.length; at += GROUP_BYTES)
-      tops.push(nodeOver(leavesOf(this.bytes.subarray(at, at + GROUP_BYTES))))
-    this.tops = Buffer.concat(tops)
+      this.#leaves.push(leavesOf(this.bytes.subarray(at, at + GROUP_BYTES)))
+    this.tops = Buffer.concat(this.#leaves.map(nodeOver))
+  }
+
+  leaves(group: number): Buffer {
+    return this.#leaves[group] as Buffer
   }
 
   get runs(): Runs {

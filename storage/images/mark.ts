@@ -1,13 +1,14 @@
 /**
  * Reads the chunk names in all manifests: to mark them before a collection (chunk-store.ts), and to find the images of
- * lost chunks.
+ * lost chunks. A part that several manifests have is read once.
  */
+import { GodwitError } from '../../protocols/errors.ts'
 import type { ImageId } from '../../protocols/ids.ts'
-import { ok, type Done } from '../../protocols/outcome.ts'
+import { ok, type Done, type Outcome } from '../../protocols/outcome.ts'
 import { inOrder } from '../../protocols/tasks.ts'
 import { ChunkNames } from './chunk-names.ts'
 import type { ManifestStore } from './chunk-store.ts'
-import type { Manifest } from './manifest.ts'
+import type { Manifest, Seen } from './manifest.ts'
 
 /**
  * Collects the names of all chunks in use, except those of the images in `without`. Holds one part of a manifest in
@@ -19,12 +20,18 @@ export function markChunks(
   without: ReadonlySet<ImageId> = new Set(),
 ): void {
   const marked = new ChunkNames()
-  eachImage(
-    manifests,
-    (image, next) => manifests.walk(image, (hashes) => marked.addHashes(hashes), next),
-    (outcome) => done(outcome.ok ? ok(marked) : outcome),
-    without,
-  )
+  const seen: Seen = new Set()
+  let damage: Outcome<never> | undefined
+  const mark = (image: ImageId, next: Done<void>): void => {
+    const walked: Done<void> = (outcome) => {
+      if (outcome.ok || outcome.failure.code !== 'DATA_CORRUPT') return next(outcome)
+      // The other manifests that share the damaged page must be found too, so that all are fetched again.
+      damage ??= outcome
+      next(ok(undefined))
+    }
+    manifests.walk(image, (hashes) => marked.addHashes(hashes), walked, seen)
+  }
+  eachImage(manifests, mark, (outcome) => done(outcome.ok ? (damage ?? ok(marked)) : outcome), without)
 }
 
 /** Images that contain one of these chunks. Skips manifests that are damaged. */
@@ -34,35 +41,45 @@ export function imagesWith(
   done: Done<Pick<Manifest, 'image' | 'bytes'>[]>,
 ): void {
   const found: Pick<Manifest, 'image' | 'bytes'>[] = []
+  /** Only parts without such a chunk: the walk ends at the first other one. */
+  const seen: Seen = new Set()
+  const take = (hashes: Uint8Array): void => {
+    if (chunks.hasAny(hashes)) throw new GodwitError({ code: 'CANCELLED', what: 'the search in an image' })
+  }
   const check = (image: ImageId, next: Done<void>): void => {
-    let names = false
-    const take = (hashes: Uint8Array): void => {
-      names ||= chunks.hasAny(hashes)
-    }
-    manifests.walk(image, take, (walked) => {
-      if (!walked.ok && walked.failure.code === 'DATA_CORRUPT') return next(ok(undefined))
-      if (!walked.ok || !names) return next(walked)
+    const walked: Done<void> = (outcome) => {
+      if (outcome.ok || outcome.failure.code === 'DATA_CORRUPT') return next(ok(undefined))
+      if (outcome.failure.code !== 'CANCELLED') return next(outcome)
       manifests.get(image, (manifest) => {
         if (!manifest.ok) return next(manifest)
         found.push({ image, bytes: manifest.value.bytes })
         next(ok(undefined))
       })
-    })
+    }
+    manifests.walk(image, take, walked, seen)
   }
   eachImage(manifests, check, (outcome) => done(outcome.ok ? ok(found) : outcome))
 }
 
+/** Also images that are stored meanwhile: one may have taken over the chunks of an image that is deleted before its turn. */
 function eachImage(
   manifests: ManifestStore,
   use: (image: ImageId, next: Done<void>) => void,
   done: Done<void>,
   without: ReadonlySet<ImageId> = new Set(),
 ): void {
-  const images = manifests.list().filter((image) => !without.has(image))
-  // An image may have been removed since it was listed.
+  const visited = new Set(without)
+  // An image may have been removed since it was listed, and may be stored again.
   const visit = (image: ImageId, next: Done<void>): void =>
-    use(image, (outcome) =>
-      next(!outcome.ok && outcome.failure.code === 'NOT_FOUND' ? ok(undefined) : outcome),
-    )
-  inOrder(images, visit, (outcome) => done(outcome.ok ? ok(undefined) : outcome))
+    use(image, (outcome) => {
+      const isRemoved = !outcome.ok && outcome.failure.code === 'NOT_FOUND'
+      if (!isRemoved) visited.add(image)
+      next(isRemoved && !manifests.has(image) ? ok(undefined) : outcome)
+    })
+  const visitRest = (): void => {
+    const images = manifests.list().filter((image) => !visited.has(image))
+    if (images.length === 0) return done(ok(undefined))
+    inOrder(images, visit, (outcome) => (outcome.ok ? visitRest() : done(outcome)))
+  }
+  visitRest()
 }

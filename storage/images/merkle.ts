@@ -24,7 +24,7 @@ export const HASH_BYTES = 32
  */
 export const PART_CHUNKS = 256
 export const PART_BYTES = PART_CHUNKS * HASH_BYTES
-const GROUP_PARTS = 256
+export const GROUP_PARTS = 256
 /** Chunks of one group: 2 MiB of hashes, 16 GiB of an image. The tops of a terabyte take 2 KiB. */
 export const GROUP_CHUNKS = MANIFEST_GROUP_CHUNKS
 assert(GROUP_CHUNKS === GROUP_PARTS * PART_CHUNKS)
@@ -50,6 +50,26 @@ export const groupCount = (size: DiskSize): number => Math.ceil(chunkCount(size)
 /** Number of chunks in group `group`. */
 export const groupChunks = (size: DiskSize, group: number): number =>
   Math.min(GROUP_CHUNKS, chunkCount(size) - group * GROUP_CHUNKS)
+
+/** Number of chunks in part `part`. */
+export const partChunks = (size: DiskSize, part: number): number =>
+  Math.min(PART_CHUNKS, chunkCount(size) - part * PART_CHUNKS)
+
+/** The leaves of a group that has only zeros, without hashing 2 MiB. */
+export function zeroLeaves(size: DiskSize, group: number): Buffer {
+  const parts = Math.ceil(groupChunks(size, group) / PART_CHUNKS)
+  const leaves = Buffer.alloc(parts * HASH_BYTES, leafOf(Buffer.alloc(PART_BYTES)))
+  const last = Buffer.alloc(partChunks(size, group * GROUP_PARTS + parts - 1) * HASH_BYTES)
+  leaves.set(leafOf(last), leaves.length - HASH_BYTES)
+  return leaves
+}
+
+let topOfZeros: Uint8Array | undefined
+
+export const zeroTop = (size: DiskSize, group: number): Uint8Array =>
+  groupChunks(size, group) === GROUP_CHUNKS
+    ? (topOfZeros ??= nodeOver(zeroLeaves(size, group)))
+    : nodeOver(zeroLeaves(size, group))
 
 export function leafOf(part: Uint8Array): Uint8Array {
   LEAF.set(part, 1)

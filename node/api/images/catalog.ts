@@ -46,7 +46,7 @@ export const IMAGE_CATALOG = {
 
   'image.list'(context, { done }) {
     const images = allVersions(context.agreement.site.state.images)
-    context.retention.held.list((held) => viewImages(context, images, held, done))
+    context.retention.held.list((held) => viewImages(context, images, held, done), images.map(imageOf))
   },
 
   'image.show'(context, { params, done }) {
@@ -86,7 +86,6 @@ function viewImages(
   const { agreement, config, ports, publications, retention } = context
   const age = agreedAge(context, 'site')
   const references = retention.references()
-  const manifests = new Set(ports.manifests.list())
   const users = usersOf(agreement.site.state)
   publications.list((published) => {
     const byImage = Map.groupBy(published.ok ? published.value : [], ({ image }) => image)
@@ -108,7 +107,7 @@ function viewImages(
         missing,
         heldBytes,
         share: chunks === 0 ? 0 : (chunks - missing) / chunks,
-        ...(!held.has(image) && manifests.has(image) && { counting: true }),
+        ...(!held.has(image) && ports.manifests.has(image) && { counting: true }),
       }
     })
     done(ok(views.toSorted((a, b) => a.name.localeCompare(b.name))))

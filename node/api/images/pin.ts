@@ -37,7 +37,7 @@ export const IMAGE_PINS = {
           done(stored.ok ? ok({ ...view, chunks, missing: stored.value.missing }) : stored),
         )
       })
-    if (!undo && !ports.manifests.list().includes(image))
+    if (!undo && !ports.manifests.has(image))
       return done(failed({ code: 'NOT_HELD', image: name || image, peer: uniqueNameOf(context, self) }))
     const written: Done<void> = (outcome) => (outcome.ok ? show() : done(outcome))
     if (undo) retention.pins.unpin(image, written)

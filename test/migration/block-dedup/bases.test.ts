@@ -64,7 +64,7 @@ test('reads only the block lists of the most similar images, in parts, with 100 
     prints(7, 500, BLOCKS),
   ]
   let copies = 0
-  bases.plan(wanted, (plans) => {
+  bases.plan([], wanted, (plans) => {
     for (const plan of plans) copies += plan.copies.reduce((sum, { count }) => sum + count, 0)
   })
   world.run(60_000)

@@ -1,6 +1,6 @@
 import test from 'ava'
 import { outcomeOf, worldUntil } from '../../contracts/until.ts'
-import { ListUpkeep } from '../../../migration/block-dedup/list-upkeep.ts'
+import { ListUpkeep, type ListUpkeepPorts } from '../../../migration/block-dedup/list-upkeep.ts'
 import { LISTING_AGAIN_MS, LISTING_MS } from '../../../protocols/limits.ts'
 import { idsOf, type Image, imageOfBlocks, listOf, range, Stage } from '../swarm/support.ts'
 
@@ -8,7 +8,7 @@ const one = imageOfBlocks(range(0, 64))
 const two = imageOfBlocks([...range(100, 116), ...range(0, 16).map(() => undefined), ...range(116, 140)])
 
 /** A peer with these images, and without their block lists. */
-function stage(images: readonly Image[]) {
+function stage(images: readonly Image[], more: Partial<ListUpkeepPorts> = {}) {
   const on = new Stage(1)
   const availability = images.map((image) => ({ image }))
   const peer = on.peer(
@@ -21,7 +21,7 @@ function stage(images: readonly Image[]) {
   )
   const { lists, work } = peer.blocks as NonNullable<typeof peer.blocks>
   const { chunks, manifests } = peer
-  const listing = new ListUpkeep({ clock: peer.sim.life.clock, chunks, manifests, lists, work })
+  const listing = new ListUpkeep({ clock: peer.sim.life.clock, chunks, manifests, lists, work, ...more })
   return { world: on.world, peer, lists, listing }
 }
 
@@ -37,6 +37,17 @@ test('makes missing block lists, and removes those of deleted images', (t) => {
   peer.manifests.remove(two.manifest.image, () => {})
   world.run(4 * LISTING_MS)
   t.deepEqual(lists.list(), names(one))
+})
+
+test('makes no list for a recovery point, and removes one when the point is outdated', (t) => {
+  const exempt = { unwanted: new Set(names(one)), outdated: new Set<string>() }
+  const { world, lists, listing } = stage([one, two], { exempt: () => exempt })
+  listing.start()
+  world.run(2 * LISTING_MS)
+  t.deepEqual(lists.list(), names(two))
+  for (const each of [exempt.unwanted, exempt.outdated]) each.add(two.manifest.image)
+  world.run(4 * LISTING_MS)
+  t.deepEqual(lists.list(), [])
 })
 
 test('lists a new image at once, and notifies a waiting download', (t) => {

@@ -131,6 +131,8 @@ export type Fetched = {
 export type Speaks = {
   readonly blocks?: boolean
   readonly unlisted?: readonly Image[]
+  /** Images of its newest recovery points. */
+  readonly points?: readonly Image[]
   /** The lists of `unlisted` are made in this time, once a download waits for them. */
   readonly listsMs?: number
   /** As a source it sends no heartbeats. */
@@ -182,7 +184,7 @@ export class Stage {
 
   #blocks(
     availability: readonly Holding[],
-    { blocks, unlisted = [], listsMs, wrapWork, wrapLists }: Speaks,
+    { blocks, unlisted = [], points = [], listsMs, wrapWork, wrapLists }: Speaks,
   ): Blocks | undefined {
     if (blocks !== true) return undefined
     const whole = availability.filter(
@@ -203,7 +205,12 @@ export class Stage {
         }
       })
     const made = listsMs !== undefined && { hurryLists }
-    return { lists: wrapLists?.(lists) ?? lists, work: wrapWork?.(work) ?? work, ...made }
+    return {
+      lists: wrapLists?.(lists) ?? lists,
+      work: wrapWork?.(work) ?? work,
+      unlisted: () => points.map(({ manifest }) => manifest.image),
+      ...made,
+    }
   }
 
   /** A power cut, then the next life on what its disk kept. */

@@ -3,6 +3,7 @@ import {
   describeOwner,
   keptReference,
   mustSurvive,
+  pointImages,
   ownersByImage,
   type Reference,
 } from '../../../node/images/references.ts'
@@ -45,4 +46,16 @@ test('images in the catalog, and those that disks consist of, must survive', (t)
     [{ content: [disk('c')] }],
   )
   t.deepEqual([...all].sort(), ['a', 'b', 'c'])
+})
+
+test('tells the newest point of each VM from older ones, and leaves out images with other owners', (t) => {
+  const { newest, older } = pointImages([
+    { kind: 'point', name: 'web', images: ['w1', 'data'] },
+    { kind: 'point', name: 'web', images: ['w2', 'data'] },
+    { kind: 'point', name: 'web', images: ['w3', 'data'] },
+    { kind: 'point', name: 'db', images: ['d1'] },
+    { kind: 'vm', name: 'web-old', images: ['w2'] },
+    { kind: 'use', images: ['w1'] },
+  ])
+  t.deepEqual([[...newest], [...older]], [['w3', 'data', 'd1'], ['w1']])
 })

@@ -41,9 +41,10 @@ function scene(seed: number) {
   }
   const { clock } = peer.sim.life
   const { chunks, manifests } = peer
+  const garbage = new GarbageCollection({ chunks, manifests, gateway: nothingOutside(stage.world) })
   const maintenance = new StoreMaintenance(
     { clock, chunks, manifests, events: eventLog({ clock, journal, log: silentLog }) },
-    new GarbageCollection({ chunks, manifests, gateway: nothingOutside(stage.world) }),
+    garbage,
     pull,
     counts,
   )
@@ -53,7 +54,7 @@ function scene(seed: number) {
     stage.world.run(stage.world.nowMs + 10)
     return texts
   }
-  return { image, other, stage, source, peer, maintenance, counts, asked, notes }
+  return { image, other, stage, source, peer, maintenance, garbage, counts, asked, notes }
 }
 
 test('a damaged chunk is found, and fetched from a peer that has it', (t) => {
@@ -126,6 +127,17 @@ test('chunks that no manifest refers to are deleted, others stay', (t) => {
   t.is(peer.chunks.held().size, 50)
   t.true(holds(peer, image) && holds(peer, other))
   t.true(counts.values().godwit_store_collected_bytes_total > 0)
+})
+
+test('chunks of deleted images are collected within minutes, but not after each deletion', (t) => {
+  const { other, stage, peer, maintenance, garbage } = scene(8)
+  maintenance.start()
+  stage.world.run(2 * MINUTE)
+  peer.manifests.remove(other.manifest.image, () => (garbage.hasGarbage = true))
+  stage.world.run(8 * MINUTE)
+  t.is(peer.chunks.held().size, 50)
+  stage.world.run(14 * MINUTE)
+  t.is(peer.chunks.held().size, 40)
 })
 
 test('no chunk is deleted while a manifest cannot be read', (t) => {

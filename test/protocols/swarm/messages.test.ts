@@ -18,6 +18,8 @@ const FRAMES: (Message | Piece)[] = [
   { kind: 'tree', bytes: 2 ** 40, chunkBytes: 2 ** 18, tops: new Uint8Array(64).fill(9) },
   { kind: 'groups', groups: [1, 63] },
   { kind: 'group', group: 63, total: 70, at: 64, data: Uint8Array.of(1, 2, 3) },
+  { kind: 'leaves-of', group: 63 },
+  { kind: 'slices', group: 63, slices: [8_191], data: new Uint8Array(32).fill(3), last: true },
   { kind: 'manifest', total: 70, at: 64, data: Uint8Array.of(1, 2, 3) },
   { kind: 'list', total: 64, at: 0, data: new Uint8Array(32).fill(7) },
   { kind: 'have', total: 4096, from: 0, count: 4096, form: 'runs', data: Uint8Array.of(0, 0x80, 0x20) },
@@ -35,6 +37,11 @@ const folder = new URL('../../fixtures/frames/', import.meta.url)
 /** Fields of later versions have fixtures of their own; without them a frame has its first form. */
 const LATER: [name: string, said: Message][] = [
   ['hello-group', { kind: 'hello', image: 'ab'.repeat(32), manifest: true, gains: true, group: 1 }],
+  ['hello-changes', { kind: 'hello', image: 'ab'.repeat(32), manifest: true, group: 0, changes: true }],
+  ['hello-need', { kind: 'hello', image: 'ab'.repeat(32), manifest: false, need: [5, 70_000] }],
+  ['tree-changes', { kind: 'tree', bytes: 9, chunkBytes: 2 ** 18, tops: new Uint8Array(32), changes: true }],
+  ['leaves', { kind: 'leaves', group: 63, sums: Uint8Array.of(1, 2, 3, 4) }],
+  ['slices-of', { kind: 'slices-of', group: 63, parts: [255], sums: new Uint8Array(128).fill(5) }],
   ['hello-gains', { kind: 'hello', image: 'ab'.repeat(32), manifest: false, gains: true }],
   [
     'have-gains',

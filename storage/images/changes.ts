@@ -1,0 +1,79 @@
+/**
+ * Compares two images of one size by their trees (merkle.ts), so that the work follows what differs.
+ *
+ * Between peers a *sum* of 4 bytes stands for a leaf or for a *slice*, which is 8 hashes of a part. Sums only guide the transfer:
+ * the image's name verifies the result.
+ */
+import { crc32 } from 'node:zlib'
+import { MANIFEST_SLICE_CHUNKS } from '../../protocols/limits.ts'
+import type { Manifest } from './manifest.ts'
+import {
+  chunkCount,
+  type DiskSize,
+  GROUP_CHUNKS,
+  GROUP_PARTS,
+  HASH_BYTES,
+  PART_BYTES,
+  PART_CHUNKS,
+} from './merkle.ts'
+import { isZeros } from './runs.ts'
+
+export const SUM_BYTES = 4
+export const SLICE_BYTES = MANIFEST_SLICE_CHUNKS * HASH_BYTES
+export const PART_SLICES = PART_CHUNKS / MANIFEST_SLICE_CHUNKS
+
+export const isSameSize = (one: DiskSize, other: DiskSize): boolean =>
+  one.bytes === other.bytes && one.chunkBytes === other.chunkBytes
+
+/** Whether item `at` of two lists is the same. */
+export const isSameAt = (one: Uint8Array, other: Uint8Array, at: number, bytes = HASH_BYTES): boolean =>
+  Buffer.compare(one.subarray(at * bytes, (at + 1) * bytes), other.subarray(at * bytes, (at + 1) * bytes)) ===
+  0
+
+/** A page of one image is valid only until a page of the other is read. */
+const [LEAVES, PART] = [Buffer.alloc(PART_BYTES), Buffer.alloc(PART_BYTES)]
+
+/** The chunks of a group that have content, and not that of `earlier`. Throws as `Hashes.part` does. */
+export function changedIn({ hashes }: Manifest, earlier: Manifest, group: number): number[] {
+  if (isSameAt(hashes.tops, earlier.hashes.tops, group)) return []
+  earlier.hashes.leaves(group).copy(LEAVES)
+  const changed: number[] = []
+  for (const inGroup of differentIn(hashes.leaves(group), LEAVES)) {
+    const part = group * GROUP_PARTS + inGroup
+    earlier.hashes.part(part).copy(PART)
+    const page = hashes.part(part)
+    for (const at of differentIn(page, PART))
+      if (!isZeros(page, at * HASH_BYTES)) changed.push(part * PART_CHUNKS + at)
+  }
+  return changed
+}
+
+function differentIn(page: Buffer, other: Buffer): number[] {
+  const different: number[] = []
+  for (let at = 0; at < page.length; at += HASH_BYTES)
+    if (page.compare(other, at, at + HASH_BYTES, at, at + HASH_BYTES) !== 0) different.push(at / HASH_BYTES)
+  return different
+}
+
+/** The sum of each leaf of a group: its first bytes. Throws as `Hashes.part` does. */
+export function leafSums({ hashes }: Manifest, group: number): Buffer {
+  const leaves = hashes.leaves(group)
+  const sums = Buffer.alloc((leaves.length / HASH_BYTES) * SUM_BYTES)
+  for (let at = 0; at * HASH_BYTES < leaves.length; at++)
+    sums.writeUInt32BE(leaves.readUInt32BE(at * HASH_BYTES), at * SUM_BYTES)
+  return sums
+}
+
+/** The CRC-32 of each of the PART_SLICES slices of a part; 0 beyond the end of the image. */
+export function sliceSums(page: Uint8Array): Buffer {
+  const sums = Buffer.alloc(PART_SLICES * SUM_BYTES)
+  for (let at = 0; at * SLICE_BYTES < page.length; at++)
+    sums.writeUInt32BE(crc32(page.subarray(at * SLICE_BYTES, (at + 1) * SLICE_BYTES)), at * SUM_BYTES)
+  return sums
+}
+
+/** The first chunk and the number of chunks of a group's slice. None lies beyond the end of the image. */
+export function sliceAt(size: DiskSize, group: number, slice: number): { first: number; chunks: number } {
+  const first = group * GROUP_CHUNKS + slice * MANIFEST_SLICE_CHUNKS
+  return { first, chunks: Math.max(0, Math.min(MANIFEST_SLICE_CHUNKS, chunkCount(size) - first)) }
+}
