@@ -28,7 +28,7 @@ export type ManifestEvent =
       readonly bytes: number
       readonly chunkBytes: number
       readonly tops: Uint8Array
-      readonly changes?: boolean | undefined
+      readonly changes?: boolean
     }
   | ChangeAnswer
   /** A part of a group; more of it follows. */

@@ -12,6 +12,7 @@ import { join } from 'node:path'
 import { setTimeout } from 'node:timers/promises'
 import type { Report } from '../../../migration/swarm/progress.ts'
 import { openSwarm } from '../../../migration/swarm/swarm.ts'
+import { newPrivateKey } from '../../../protocols/libp2p/identity.ts'
 import { CHUNK_BYTES } from '../../../protocols/limits.ts'
 import { openBlockLists } from '../../../storage/files/block-list-store.ts'
 import { blockWork } from '../../../storage/files/block-work.ts'
@@ -49,7 +50,7 @@ export type RoundFigures = {
 }
 
 /** Compares 16 GiB of data with 1 GiB. The default change is that of a busy database in 10 s. */
-export async function measureRound({ changedPages = 24, rounds = 15 } = {}): Promise<RoundFigures> {
+export async function measureRound({ changedPages = 24, rounds = 9 } = {}): Promise<RoundFigures> {
   const folder = await mkdtemp(join(tmpdir(), 'godwit-round-'))
   const pairs: Pair[] = []
   try {
@@ -136,7 +137,7 @@ async function openPeer(folder: string) {
   const chunks = valueOf(await openChunkStore(join(folder, 'chunks')))
   const manifests = valueOf(await openManifestStore(manifestFolder))
   const blocks = { lists: valueOf(await openBlockLists(manifestFolder)), work: blockWork }
-  const network = await networkAt('127.0.0.1', randomBytes(32).toString('hex'))
+  const network = await networkAt('127.0.0.1', Buffer.from(newPrivateKey()).toString('hex'))
   const { transport, directory } = network
   const swarm = openSwarm({ transport, directory, chunks, manifests, blocks, clock, dice: Math.random })
   const close = async (): Promise<void> => {

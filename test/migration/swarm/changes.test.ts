@@ -2,7 +2,7 @@
 import { hash } from 'node:crypto'
 import test, { type ExecutionContext } from 'ava'
 import { CHUNK_BYTES_MIN, COMPLETE_MS, MANIFEST_GROUP_CHUNKS } from '../../../protocols/limits.ts'
-import { decode, encode, type Message, type Piece } from '../../../protocols/swarm/messages.ts'
+import { decode, encode, type Hello, type Message, type Piece } from '../../../protocols/swarm/messages.ts'
 import type { ChunkStore } from '../../../storage/images/chunk-store.ts'
 import { buildManifest, HASH_BYTES } from '../../../storage/images/manifest.ts'
 import {
@@ -95,10 +95,10 @@ const lose = ({ holder }: Scene): void => {
   holder.chunks.damage(id)
   holder.chunks.read(id, () => {})
 }
+const withoutChanges = ({ changes: _changes, need: _need, ...hello }: Hello): Hello => hello
 const CASES: Record<string, (given: Scene) => void> = {
   'the source knows no differences': ({ filters }) => {
-    filters.heard = (heard) =>
-      heard.kind === 'hello' ? { ...heard, changes: undefined, need: undefined } : heard
+    filters.heard = (heard) => (heard.kind === 'hello' ? withoutChanges(heard) : heard)
   },
   'equal sums hide a difference': ({ filters }) => {
     filters.heard = (heard) =>
