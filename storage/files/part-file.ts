@@ -95,8 +95,9 @@ export class PartFile {
 
   /** What lies beyond the end of the file is read as zeros; the caller verifies the page. */
   read(slot: number, into: Buffer, offset = 0): Buffer {
+    if (slot === 0) return into.fill(0)
     let at = 0
-    while (slot !== 0 && at < into.length) {
+    while (at < into.length) {
       const bytes = this.#io((fd) => readSync(fd, into, at, into.length - at, placeOf(slot) + offset + at))
       if (bytes === 0) break
       at += bytes
