@@ -4,7 +4,7 @@
  *
  * A large disk takes hours, so the deadline of a capture counts from its last read. QMP, NBD and qemu-img have shorter ones of their own.
  */
-import { open, rm, stat } from 'node:fs/promises'
+import { open, rm, stat, statfs } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describeFailure, failureOf, GodwitError } from '../../../protocols/errors.ts'
 import type { ImageId, VmId } from '../../../protocols/ids.ts'
@@ -30,6 +30,7 @@ import {
 } from './frozen-disks.ts'
 import { openOverlay, type Overlay } from './overlays.ts'
 import { qemuImg } from './tools.ts'
+import type { Read } from '../../../storage/images/image-reader.ts'
 
 /** Between two reads the store writes some MiB, or the manifest of the image, on a disk that guests may keep busy. */
 const STALL_MS = 300_000
@@ -44,6 +45,8 @@ type Place = {
   readonly stores: Stores
   /** Of a recovery point. */
   readonly turn?: Turn | undefined
+  /** The capture ends with DISK_FULL when no more than this share of the file system is free: guests write there too. */
+  readonly reserveShare?: number
   /** STALL_MS by default. */
   readonly stallMs?: number
 }
@@ -165,11 +168,16 @@ async function captureStopped(disks: readonly DiskToCapture[], place: Place): Pr
 function ingestDisk(
   disk: DiskToCapture,
   frozen: FrozenDisk,
-  { stores, stallMs = STALL_MS, turn }: Place,
+  { folder, reserveShare = 0, stores, stallMs = STALL_MS, turn }: Place,
 ): Promise<CapturedDisk> {
   const what = `storing the next part of ${disk.path}`
+  const read: Read = async (at, into) => {
+    const { bavail, blocks } = await statfs(folder)
+    if (bavail < reserveShare * blocks) throw new GodwitError({ code: 'DISK_FULL', path: folder })
+    return frozen.content.read(at, into)
+  }
   return within(what, stallMs, (onProgress) =>
-    ingestChanges(disk, frozen, stores, { onProgress, ...(turn && { signal: turn.signal }) }),
+    ingestChanges(disk, frozen, read, stores, { onProgress, ...(turn && { signal: turn.signal }) }),
   )
 }
 
@@ -177,6 +185,7 @@ function ingestDisk(
 async function ingestChanges(
   { image, bytes, path }: DiskToCapture,
   { content, changes, written }: FrozenDisk,
+  read: Read,
   stores: Stores,
   options: Pick<ImportOptions, 'onProgress' | 'signal'>,
 ): Promise<CapturedDisk> {
@@ -185,12 +194,7 @@ async function ingestChanges(
   const part = isKnown
     ? { base: last, changed: markZeros(content, changes.extents) }
     : { base: await manifestOf(image, stores), changed: markZeros(content, written) }
-  const ingested = await ingestRanges(
-    { bytes, ...part },
-    (at, into) => content.read(at, into),
-    stores,
-    options,
-  )
+  const ingested = await ingestRanges({ bytes, ...part }, read, stores, options)
   if (!ingested.ok) throw new GodwitError(ingested.failure)
   const { manifest, newBytes } = ingested.value
   return { image: manifest.image, bytes, newBytes, overlayBytes: (await stat(path)).size }

@@ -18,7 +18,7 @@ import { z } from 'zod'
 import { type DiskState, imagesOf } from '../../../protocols/disk-state.ts'
 import { GodwitError } from '../../../protocols/errors.ts'
 import type { ImageId, VmId } from '../../../protocols/ids.ts'
-import { DISKS_MAX, UEFI_VARIABLES_BYTES_MAX } from '../../../protocols/limits.ts'
+import { DISK_RESERVE_SHARE, DISKS_MAX, UEFI_VARIABLES_BYTES_MAX } from '../../../protocols/limits.ts'
 import type { Done } from '../../../protocols/outcome.ts'
 import { PARTIAL, syncFolder, writeWhole } from '../../../storage/files/durable.ts'
 import type { FileChunkStore } from '../../../storage/files/chunk-store.ts'
@@ -287,7 +287,15 @@ class DiskFiles {
       path: diskPath(folder, at),
       socket: sockets[at],
     }))
-    return captureDisks(guest, all, { vm, folder: this.#folders.vms, stores: this.#stores, turn })
+    // A move may be how a VM leaves a disk that fills.
+    const reserveShare = turn === undefined && this.vms.has(vm) ? 0 : DISK_RESERVE_SHARE
+    return captureDisks(guest, all, {
+      vm,
+      folder: this.#folders.vms,
+      stores: this.#stores,
+      turn,
+      reserveShare,
+    })
   }
 
   async archive(vm: VmId, label: string, { atMs, content, point }: KeptCopyDetails): Promise<void> {

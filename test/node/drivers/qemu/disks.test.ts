@@ -245,7 +245,7 @@ withFirmware('the UEFI variables of a guest are kept with its disks, not with it
   t.deepEqual(await variables(), changed)
 })
 
-test('a capture whose store hangs ends at its deadline, and frees the disk for the next one', async (t) => {
+test('a capture ends when its store hangs or the reserve of the file system is reached, and frees the disk for the next one', async (t) => {
   const folder = await folderOf(t)
   const stores = await storesIn(t, folder)
   const { image } = await imagesIn(folder, stores)
@@ -258,6 +258,11 @@ test('a capture whose store hangs ends at its deadline, and frees the disk for t
   const place = { vm, folder, stores: hanging, stallMs: 50 }
   await t.throwsAsync(captureDisks(undefined, [{ path, image, bytes, socket: undefined }], place), {
     message: /storing the next part of .*disk0/,
+  })
+  // Its new last chunk has to be read.
+  const grown = [{ path, image, bytes: bytes - 512, socket: undefined }]
+  await t.throwsAsync(captureDisks(undefined, grown, { vm, folder, stores, reserveShare: 1 }), {
+    message: /is full|no space/i,
   })
   t.like(await toPromise<CapturedDisk[]>((done) => disks.capture(vm, done)), [{ image }])
 })
