@@ -16,7 +16,7 @@ export const BRIDGES: Readonly<Record<string, string>> = { crane: 'br0', mast: '
 const LINK = { rateMbit: 20, rttMs: 80 }
 /** While the image crosses. */
 const PREPARING_MBIT = 500
-const SERVER = '192.168.77.10'
+export const SERVER = '192.168.77.10'
 /** Under TCG, and to import the image. */
 const BOOT_MS = 15 * 60_000
 
