@@ -173,6 +173,18 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
       `${f.vm} has no recovery point ${f.which}${Array.isArray(f.silent) ? `; not heard from: ${f.silent.join(', ')}` : ''}`,
     next: (f) => `godwit vm points ${f.vm}`,
   },
+  NO_FILE: {
+    retry: false,
+    exit: 8,
+    say: (f) => `${f.vm} has no ${f.path} in this recovery point`,
+    next: (f) => `godwit vm points ${f.vm}`,
+  },
+  FILES_UNREADABLE: {
+    retry: false,
+    exit: 1,
+    say: (f) => `libguestfs cannot read the files: ${f.why}`,
+    next: () => 'run libguestfs-test-tool on the peer that holds the point',
+  },
   JOB_UNWATCHED: {
     retry: true,
     exit: 5,

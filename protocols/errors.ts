@@ -34,6 +34,8 @@ export type Failure =
   | { code: 'NOT_FOUND'; what: string; name: string; check?: string; silent?: string[] }
   /** `which`: ends the sentence "the VM has no recovery point …". */
   | { code: 'NO_POINT'; vm: string; which: string; silent?: string[] }
+  | { code: 'NO_FILE'; vm: string; path: string }
+  | { code: 'FILES_UNREADABLE'; why: string }
   | { code: 'JOB_UNWATCHED'; job: string; peer: string; meanwhile: string }
   | { code: 'JOB_INTERRUPTED'; what: string; peer: string; next: string }
   | { code: 'STEPS_FAILED'; job: string; names: string[]; steps: number; why: string }

@@ -32,6 +32,7 @@ import { OPERATORS } from './peers/operators.ts'
 import { SITE_REMOVAL } from './peers/remove-site.ts'
 import { VIEWER_TOKENS } from './peers/viewer-tokens.ts'
 import { POINT_CATALOG } from './points/catalog.ts'
+import { POINT_FILES } from './points/files.ts'
 import { COPY } from './points/copy.ts'
 import { REPLICAS } from './points/replicas.ts'
 import { RESTORE } from './points/restore.ts'
@@ -89,6 +90,7 @@ export const HANDLERS: Required<Handlers> = {
   ...SITE_REMOVAL,
   ...VIEWER_TOKENS,
   ...POINT_CATALOG,
+  ...POINT_FILES,
   ...COPY,
   ...REPLICAS,
   ...RESTORE,

@@ -22,6 +22,7 @@ import { VM_POWER_COMMANDS } from './commands/vm-power.ts'
 import { OPERATOR_COMMANDS } from './commands/operator.ts'
 import { REPLICA_COMMANDS } from './commands/vm-replica.ts'
 import { PROTECT_COMMANDS } from './commands/vm-protect.ts'
+import { VM_FILES_COMMANDS } from './commands/vm-files.ts'
 import { VM_RESTORE_COMMANDS } from './commands/vm-restore.ts'
 import { VM_SNAPSHOT_COMMANDS } from './commands/vm-snapshot.ts'
 
@@ -46,6 +47,7 @@ const ROWS: readonly Command[] = [
   ...PROTECT_COMMANDS,
   ...REPLICA_COMMANDS,
   ...VM_RESTORE_COMMANDS,
+  ...VM_FILES_COMMANDS,
   ...IMAGE_COMMANDS,
   ...IMAGE_PIN_COMMANDS,
   ...JOB_COMMANDS,

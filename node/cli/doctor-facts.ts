@@ -13,6 +13,7 @@ import { procFacts } from '../observation/proc.ts'
 import { deniedBridges } from '../network/bridges.ts'
 import { reasonsForRoot } from '../drivers/qemu/launch.ts'
 import { probe, whyTooOld } from '../drivers/qemu/probe.ts'
+import { hasGuestfish } from '../drivers/qemu/guestfish.ts'
 import { missingTools, runTool } from '../drivers/qemu/tools.ts'
 import { takes } from '../vm/forwards.ts'
 import type { Session } from './session.ts'
@@ -48,6 +49,7 @@ export async function factsOf(session: Session, config: Config): Promise<Facts> 
     qemu,
     tooOld: whyTooOld(qemu),
     uefi,
+    hasGuestfish: hasGuestfish(),
     accelerator,
     whyRoot: canTry
       ? await reasonsForRoot(existing(dataDir), found.length > 0).catch(() => undefined)

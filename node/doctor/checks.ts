@@ -25,6 +25,7 @@ export type Facts = {
   /** Why that QEMU is too old. */
   readonly tooOld?: string | undefined
   readonly uefi: boolean
+  readonly hasGuestfish: boolean
   /** `why`: the reason against KVM; empty for KVM, and for `none` by configuration. */
   readonly accelerator: { readonly name: string; readonly why: string }
   /** Why a start would leave QEMU root. Undefined if that was not tried: it takes root, and QEMU. */
@@ -120,7 +121,7 @@ export const CHECKS: readonly Check[] = [
   {
     name: 'qemu',
     looksAt: 'whether the programs that run VMs are installed, and new enough',
-    judge({ accelerator, missingTools, qemu, tooOld, uefi }) {
+    judge({ accelerator, hasGuestfish, missingTools, qemu, tooOld, uefi }) {
       const fault = accelerator.name === 'none' && accelerator.why === '' ? warning : problem
       const packages = [...new Set(missingTools.map((each) => each.package))]
       if (packages.length > 0) {
@@ -130,7 +131,12 @@ export const CHECKS: readonly Check[] = [
       }
       if (tooOld !== undefined)
         return [fault(tooOld, 'upgrade this host: Debian 12, Ubuntu 24.04 and Proxmox VE 8 have such a QEMU')]
-      return [ok(qemu), ...(uefi ? [] : [warning('no firmware for VMs with UEFI', 'apt-get install ovmf')])]
+      // No warning: most hosts never need it.
+      const files = hasGuestfish ? '' : '; `godwit vm files` needs the package guestfish'
+      return [
+        ok(qemu + files),
+        ...(uefi ? [] : [warning('no firmware for VMs with UEFI', 'apt-get install ovmf')]),
+      ]
     },
   },
   {

@@ -12,6 +12,7 @@ import type { GuestConsole, GuestHealth } from './guest-port.ts'
 import type { GuestTransfer } from './guest-transfer.ts'
 import type { Guests } from './guests.ts'
 import type { Moment, ResumeFrom } from './moment.ts'
+import type { ReadFiles } from './point-files.ts'
 
 export type Driver<Handle = unknown> = {
   readonly guests: Guests<Handle>
@@ -23,6 +24,7 @@ export type Driver<Handle = unknown> = {
   readonly resumeFrom?: ResumeFrom
   /** Without it guests are shut down for a move. */
   readonly transfer?: GuestTransfer<Handle>
+  readonly files?: ReadFiles
   readonly console?: GuestConsole
   readonly health?: GuestHealth
   /** What its guests can have on this host. Without an answer: what the first release knew. */

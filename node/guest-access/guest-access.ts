@@ -22,6 +22,7 @@ import type { Guest } from './addresses.ts'
 import { isCommand, tryChecks } from './checks.ts'
 import { ConsoleHub, endWith, type Watcher } from './console-hub.ts'
 import type { GuestPort, GuestVm, Wire } from '../drivers/guest-port.ts'
+import type { Reading } from '../drivers/point-files.ts'
 import { localChannels } from './local-channel.ts'
 import type { MovedLogs } from './moved-logs.ts'
 
@@ -36,6 +37,10 @@ export type Visit = {
   | { readonly kind: 'console'; readonly mayType: boolean; readonly takes: boolean }
   | { readonly kind: 'screen' }
   | { readonly kind: 'exec'; readonly path: string; readonly args: readonly string[] }
+  | {
+      readonly kind: 'files'
+      readonly read: (take: (bytes: Uint8Array) => boolean, done: Done<void>) => Reading
+    }
 )
 
 export type GuestAccessPorts = {
@@ -157,7 +162,9 @@ export class GuestAccess {
         ? this.#console(visit, who, channel, note)
         : visit.kind === 'screen'
           ? this.#screen(visit, channel, note)
-          : this.#exec(visit, channel, note)
+          : visit.kind === 'files'
+            ? this.#files(visit, channel, note)
+            : this.#exec(visit, channel, note)
     return (frame) => stream.receive(frame)
   }
 
@@ -214,6 +221,18 @@ export class GuestAccess {
       })
       wire.onClose(() => stream.close())
     })
+    return stream
+  }
+
+  /** `exit` says that nothing is missing. */
+  #files({ read }: Visit & { kind: 'files' }, channel: Channel, note: Note): GuestStream {
+    const stream = new GuestStream(channel, { data: () => {}, drained: () => reading.resume() })
+    note('reads files of a recovery point of')
+    const reading: Reading = read(
+      (bytes) => stream.write(bytes),
+      (outcome) => (outcome.ok ? stream.end({ kind: 'exit', code: 0 }) : endWith(stream, outcome.failure)),
+    )
+    channel.onClose(() => reading.cancel())
     return stream
   }
 

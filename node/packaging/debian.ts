@@ -134,6 +134,7 @@ Maintainer: Godwit <godwit@localhost>
 Installed-Size: ${installedKiB}
 Depends: ${DEPENDS.join(', ')}
 Recommends: ${RECOMMENDS.join(', ')}
+Suggests: guestfish
 Section: admin
 Priority: optional
 Description: ${about().description}

@@ -87,18 +87,15 @@ test.serial('a guest moves live at the first attempt while one snapshot follows 
   let isMoving = true
   void moved.finally(() => (isMoving = false))
   let made = 0
-  await until(
-    'the move to end',
-    async () => {
-      const started = await mesh.try<{ job: string }>(crane, 'vm.snapshot', { name: 'web' })
-      if (started.ok && isMoving) made++
-      return !isMoving
-    },
-    300_000,
-  )
+  const isOver = async (): Promise<boolean> => {
+    const started = await mesh.try<{ job: string }>(crane, 'vm.snapshot', { name: 'web' })
+    if (started.ok && isMoving && (await finished(mesh, crane, started.value.job)).state === 'done') made++
+    return !isMoving
+  }
+  await until('the move to end', isOver, 300_000)
   t.like(await moved, { error: '', result: { mode: 'live' } })
-  t.true(made > 1)
-  t.notRegex(await typed('events --json'), /move-attempt-failed/)
+  t.true(made > 0)
+  t.notRegex(JSON.stringify(await mesh.ask(crane, 'events', { limit: 1_000 })), /move-attempt-failed/)
   await counted(mast, web, newest(crane, web) + 5)
-  t.log(`${made} snapshots were asked for`)
+  t.log(`${made} snapshots were made meanwhile`)
 })

@@ -4,6 +4,7 @@ import { type Guest, guestAddresses } from '../../guest-access/addresses.ts'
 import type { Visit } from '../../guest-access/guest-access.ts'
 import { ok } from '../../../protocols/outcome.ts'
 import type { Call } from '../../rpc/call.ts'
+import type { Answer } from '../../rpc/operations.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { changedKeys } from '../../vm/changed-spec.ts'
 import { specOf } from '../../vm/stored-spec.ts'
@@ -68,17 +69,29 @@ type Purpose = Visit extends infer V ? (V extends Visit ? Omit<V, 'vm' | 'by' | 
 
 /** At the guest's host: a ticket for the channel that follows. */
 function admit(context: Context, call: Call<{ name: string; by: string }>, purpose: Purpose): void {
+  const here = ({ id, name }: SiteVm): void =>
+    call.done(ok(ticketFor(context, { id, name }, call.params.by, purpose)))
+  atHost(context, call, here, ANSWER_MS)
+}
+
+export function ticketFor(
+  context: Context,
+  vm: Visit['vm'],
+  by: string,
+  purpose: Purpose,
+): Answer<'vm.exec'> {
   const { config, ports } = context
   const { peer, peerName, siteName } = config.identity
   const nameOf = (id: string): string => {
     const { peers, sites } = context.agreement.mesh.state
     return `${sites[peers[id]?.site ?? '']?.name ?? siteName}/${nameOfPeer(context, id)}`
   }
-  const here = ({ id, name }: SiteVm): void => {
-    const visit = { ...purpose, vm: { id, name }, by: call.params.by, nameOf } as Visit
-    call.done(ok({ peer, host: peerName, vm: name, ticket: ports.guestAccess.admit(visit) }))
+  return {
+    peer,
+    host: peerName,
+    vm: vm.name,
+    ticket: ports.guestAccess.admit({ ...purpose, vm, by, nameOf }),
   }
-  atHost(context, call, here, ANSWER_MS)
 }
 
 /** The guest as it runs: a card or a forward that waits for the next start leads nowhere. */

@@ -1,4 +1,5 @@
 /** Columns of recovery points, and of the rules that make them. */
+import type { FileEntry } from '../../drivers/point-files.ts'
 import type { PointView } from '../../rpc/operations/points.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import { captureMsOf, DEFAULT_KEEP, DEFAULT_RPO } from '../../vm/protection.ts'
@@ -43,6 +44,16 @@ export const POINTS: Readonly<Record<string, View>> = {
     shownAs(localTime)('newest', (v) => v.newest),
     { key: 'id', wide: true, value: (v) => v.vm },
   ]),
+  file: view<FileEntry>('name', [
+    'type',
+    'mode',
+    'owner',
+    bytes('size', (v) => v.bytes),
+    shownAs(localTime)('modified', (v) => v.modified),
+    'name',
+    'target',
+  ]),
+  'saved-file': view<{ path: string; bytes: number }>('path', ['path', bytes('size', (v) => v.bytes)]),
   protection: view<Partial<Answer<'site.protect'>> & { readonly vm?: string }>(
     (v) => v.vm ?? v.site ?? '',
     [

@@ -38,7 +38,7 @@ export const mayReturn = (code: string, lostMs: number, nowMs: number): boolean 
 
 export function askForTicket(
   session: Session,
-  method: 'vm.console' | 'vm.screen' | 'vm.exec',
+  method: 'vm.console' | 'vm.screen' | 'vm.exec' | 'vm.files',
   params: object,
 ): Promise<Ticket> {
   const { SUDO_USER, USER } = session.io.env

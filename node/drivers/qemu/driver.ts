@@ -9,6 +9,7 @@ import { openGuestAccess } from './guest-access.ts'
 import { openGuestTransfer } from './guest-transfer.ts'
 import { type HypervisorOptions, openHypervisor } from './hypervisor.ts'
 import type { DiskFile } from './machine.ts'
+import { openPointFiles } from './point-files.ts'
 import { expectMemory } from './saved-memory.ts'
 import { answer } from './waits.ts'
 
@@ -51,6 +52,7 @@ export async function openQemu(
       resumeFrom: (vm, saved, done) => answer(expectMemory(guests.folderOf(vm), saved), done),
       transfer: openGuestTransfer(guests, migrationStreams),
       console: access,
+      files: openPointFiles(stores, () => guests.accelerator),
       health: access,
       abilities: () => hostAbilities(guests.host.platform()?.cpu.features),
       chunks: openBases(bases, manifests),

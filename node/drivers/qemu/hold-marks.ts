@@ -35,7 +35,11 @@ export async function continueCpus(qmp: Qmp, marks: Marks): Promise<void> {
 /** @returns The number of file systems that were frozen. */
 export async function thaw(agent: Pick<GuestAgent, 'execute'>, marks: Marks): Promise<number> {
   if (!(await isMarked(marks, 'frozen'))) return 0
-  const count = Number(await agent.execute('guest-fsfreeze-thaw'))
+  const count = await agent.execute('guest-fsfreeze-thaw').then(Number, async (error: unknown) => {
+    // An agent that refuses to thaw may have refused to freeze, too.
+    if ((await agent.execute('guest-fsfreeze-status')) === 'thawed') return 0
+    throw error
+  })
   await rm(markPath(marks, 'frozen'), { force: true })
   return count
 }

@@ -82,7 +82,11 @@ export function lastErrorLine(tool: Tool, { stderr, code }: ToolResult): string 
 }
 
 /** Starts a tool that is killed when this process dies. `stderr` settles when it has ended, with the last of what it wrote there. */
-export function spawnTool(tool: Tool, args: readonly string[], options: SpawnOptionsWithoutStdio) {
+export function spawnTool(
+  tool: Tool | 'guestfish',
+  args: readonly string[],
+  options: SpawnOptionsWithoutStdio,
+) {
   const terms = { ...options, killSignal: 'SIGKILL', env: { ...process.env, LC_ALL: 'C' } } as const
   const child = spawn('setpriv', ['--pdeathsig', 'KILL', tool, ...args], terms)
   let text = ''

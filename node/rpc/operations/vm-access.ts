@@ -1,7 +1,7 @@
 /** Operations that reach into a guest (operations.ts). */
 import { z } from 'zod'
 import type { Channel } from '../../../protocols/transport.ts'
-import { flag, named, nothing, onVm, type Rows } from './row.ts'
+import { flag, named, nothing, onVm, type Rows, typedName } from './row.ts'
 
 /** `by`: the operator, as others read it. */
 const visit = named.extend({ by: z.string().max(64).default('') })
@@ -46,6 +46,20 @@ export const VM_ACCESS = {
   'vm.screen': { params: visit, ...entersGuest },
   'vm.exec': {
     params: visit.extend({ command: z.array(z.string().max(16_384)).min(1).max(256) }),
+    ...entersGuest,
+  },
+  /** Answered by a holder of the point; without `point` of the newest. */
+  'vm.files': {
+    params: visit.extend({
+      point: typedName.optional(),
+      action: z.enum(['ls', 'get']),
+      // A zero would end the path early.
+      path: z
+        .string()
+        .max(4_096)
+        .regex(/^\/[^\0]*$/),
+      filesystem: typedName.optional(),
+    }),
     ...entersGuest,
   },
   'vm.addresses': {

@@ -11,6 +11,7 @@ const fresh: Facts = {
   missingTools: [],
   qemu: 'QEMU 9.2.0',
   uefi: true,
+  hasGuestfish: true,
   accelerator: { name: 'kvm', why: '' },
   whyRoot: [],
   bridges: { wanted: [], found: [], denied: [] },

@@ -1,0 +1,100 @@
+/** The shell of libguestfs, as a process that takes one command after the other. It ends at the first that fails, unless that begins with `-`. */
+import { randomUUID } from 'node:crypto'
+import { GodwitError } from '../../../protocols/errors.ts'
+import { programsOf, spawnTool } from './tools.ts'
+import { turns, within } from './waits.ts'
+
+const GUESTFISH = { tool: 'guestfish', package: 'guestfish' } as const
+
+/** Its first start builds its VM, which takes minutes on a small host without KVM. */
+const COMMAND_MS = 600_000
+/** Of one answer: the names of a directory with a million files. */
+const ANSWER_BYTES_MAX = 64 * 1024 ** 2
+
+export const hasGuestfish = (): boolean => programsOf(GUESTFISH.tool).length > 0
+
+/** One argument. Each byte is written as a number, so no name can be read as a command, an option or a pipe. */
+export const quoted = (text: string | Buffer): string =>
+  `"${Buffer.from(text).toString('hex').replaceAll(/../g, '\\x$&')}"`
+
+export class Guestfish {
+  readonly #process: ReturnType<typeof spawnTool>
+  readonly #output: AsyncIterator<Buffer>
+  readonly #exited: Promise<number | null>
+  readonly #inTurn = turns()
+  /** Follows each answer. No file can contain it. */
+  readonly #end = randomUUID()
+
+  /** @throws GodwitError TOOL_MISSING */
+  constructor(signal: AbortSignal) {
+    if (!hasGuestfish()) throw new GodwitError({ code: 'TOOL_MISSING', ...GUESTFISH })
+    this.#process = spawnTool(GUESTFISH.tool, ['--no-progress-bars', '--no-sync'], { signal, cwd: '/' })
+    const { child } = this.#process
+    this.#output = child.stdout[Symbol.asyncIterator]()
+    this.#exited = new Promise((resolve) => void child.on('exit', resolve).on('error', () => resolve(null)))
+  }
+
+  /** What the command prints. */
+  bytes(command: string): Promise<Buffer> {
+    const read = async (): Promise<Buffer> => {
+      this.#process.child.stdin.write(`${command}\necho ${this.#end}\n`)
+      const [parts, end] = [[] as Buffer[], `${this.#end}\n`]
+      for (let [bytes, tail] = [0, '']; tail !== end;) {
+        const part = (await this.#next()) ?? (await this.#fail())
+        parts.push(part)
+        tail = (tail + part.subarray(-end.length).toString('latin1')).slice(-end.length)
+        if ((bytes += part.length) > ANSWER_BYTES_MAX) throw failure('its answer is too long')
+      }
+      return Buffer.concat(parts).subarray(0, -end.length)
+    }
+    return this.#inTurn(() => within('libguestfs', COMMAND_MS, read))
+  }
+
+  async run(...commands: string[]): Promise<void> {
+    await this.bytes(commands.join('\n'))
+  }
+
+  async lines(command: string): Promise<string[]> {
+    return (await this.bytes(command)).toString().split('\n').slice(0, -1)
+  }
+
+  async holds(command: string): Promise<boolean> {
+    return (await this.lines(command))[0] === 'true'
+  }
+
+  /** Of lines as `key: value`. */
+  async pairs(command: string): Promise<[string, string][]> {
+    return (await this.lines(command)).map((line) => {
+      const at = line.indexOf(': ')
+      return [line.slice(0, at), line.slice(at + 2)]
+    })
+  }
+
+  /** Passes on what the command prints, as fast as `write` takes it. No other command may follow. */
+  async last(command: string, write: (bytes: Uint8Array) => Promise<void>): Promise<void> {
+    this.#process.child.stdin.end(`${command}\n`)
+    const next = (): Promise<Buffer | undefined> => within('libguestfs', COMMAND_MS, () => this.#next())
+    for (let part = await next(); part !== undefined; part = await next()) await write(part)
+    if ((await this.#exited) !== 0) await this.#fail()
+  }
+
+  /** Its VM is ended by a process that watches it. */
+  async close(): Promise<void> {
+    const { child } = this.#process
+    child.kill('SIGKILL')
+    child.stdout.destroy()
+    await this.#exited
+  }
+
+  async #next(): Promise<Buffer | undefined> {
+    const { done, value } = await this.#output.next()
+    return done ? undefined : value
+  }
+
+  async #fail(): Promise<never> {
+    const errors = (await this.#process.stderr).split('\n').filter((line) => line.includes('error'))
+    throw failure(errors.at(-1)?.replace('libguestfs: error: ', '').slice(0, 300) ?? 'it has ended')
+  }
+}
+
+const failure = (why: string): GodwitError => new GodwitError({ code: 'FILES_UNREADABLE', why })

@@ -1,0 +1,183 @@
+/**
+ * Reads files from the disks of a recovery point. The kernel of this host never sees their file systems, which a guest may have forged:
+ * libguestfs mounts them in a small VM of its own. That VM reads the disks from the chunk store, through this process.
+ *
+ *   chunk store ──NBD, read-only──▶ the VM of libguestfs ──▶ guestfish ──its standard output──▶ `write`
+ */
+import { once } from 'node:events'
+import { mkdtempDisposable } from 'node:fs/promises'
+import { createServer, type Server } from 'node:net'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { GodwitError } from '../../../protocols/errors.ts'
+import { answerReads } from '../../../storage/files/base-connection.ts'
+import type { Stores } from '../../../storage/files/ingest.ts'
+import { type ImageContent, openContent } from '../../../storage/images/image-content.ts'
+import type { FileEntry, FilesOrder, ReadFiles } from '../point-files.ts'
+import { Guestfish, quoted } from './guestfish.ts'
+import { answer } from './waits.ts'
+
+/** Each runs a VM with MEMORY_MIB, beside the guests of this host. */
+const AT_ONCE_MAX = 2
+const MEMORY_MIB = 768
+/** Names whose details are asked for at once. */
+const BATCH = 64
+/** By the upper four bits of a mode. */
+const TYPES: Readonly<Record<number, string>> = {
+  1: 'pipe',
+  2: 'device',
+  4: 'directory',
+  6: 'device',
+  8: 'file',
+  10: 'link',
+  12: 'socket',
+}
+
+type Write = (bytes: Uint8Array) => Promise<void>
+
+/** @param accelerator Of this host. libguestfs would take a /dev/kvm that runs no guest, and hang. */
+export function openPointFiles(stores: Stores, accelerator: () => string): ReadFiles {
+  let running = 0
+  return (order, take, done) => {
+    const stopping = new AbortController()
+    let room = Promise.withResolvers<void>()
+    const write: Write = async (bytes) => {
+      stopping.signal.throwIfAborted()
+      room = Promise.withResolvers()
+      if (!take(bytes)) await room.promise
+    }
+    const run = async (): Promise<void> => {
+      if (running >= AT_ONCE_MAX)
+        throw new GodwitError({
+          code: 'BUSY',
+          vm: order.name,
+          by: `${AT_ONCE_MAX} other readers of files on this host`,
+        })
+      running++
+      await read({ stores, hasKvm: accelerator() === 'kvm' }, order, write, stopping).finally(() => running--)
+    }
+    answer(run(), done)
+    return {
+      resume: () => room.resolve(),
+      cancel() {
+        stopping.abort(new GodwitError({ code: 'CANCELLED', what: 'the reading of files' }))
+        room.resolve()
+      },
+    }
+  }
+}
+
+async function read(
+  { hasKvm, stores }: { readonly stores: Stores; readonly hasKvm: boolean },
+  order: FilesOrder,
+  write: Write,
+  stopping: AbortController,
+): Promise<void> {
+  await using folder = await mkdtempDisposable(join(tmpdir(), 'godwit-files-'))
+  const fish = new Guestfish(stopping.signal)
+  const servers: Server[] = []
+  try {
+    await fish.run('set-backend direct', `set-memsize ${MEMORY_MIB}`, `set-tmpdir ${quoted(folder.path)}`)
+    if (!hasKvm) await fish.run('set-backend-setting force_tcg 1')
+    for (const [index, { bytes, image }] of order.disks.entries()) {
+      const path = join(folder.path, `disk${index}`)
+      const content = await openContent(stores, image)
+      const server = serve({ ...content, bytes: Math.max(bytes, content.bytes) }, image, stopping)
+      servers.push(server)
+      await once(server.listen(path), 'listening')
+      await fish.run(`add "" format:raw protocol:nbd ${quoted(`server:unix:${path}`)} readonly:true`)
+    }
+    await fish.run('run')
+    await mount(fish, order)
+    await (order.action === 'ls' ? list : get)(fish, order, write)
+  } catch (error) {
+    throw stopping.signal.aborted ? stopping.signal.reason : error
+  } finally {
+    await fish.close()
+    for (const server of servers) server.close()
+  }
+}
+
+/** A part that cannot be read ends the work with its own failure. */
+const serve = (content: ImageContent, path: string, stopping: AbortController): Server =>
+  createServer((socket) =>
+    answerReads(socket, { ...content, path, failed: (error) => stopping.abort(error) }),
+  )
+
+/** The file system that was named, else those of the operating system as it mounts them, else the only one. */
+async function mount(fish: Guestfish, { filesystem, name }: FilesOrder): Promise<void> {
+  const [root, ...others] = filesystem === undefined ? await fish.lines('inspect-os') : []
+  if (root !== undefined && others.length === 0) {
+    const places = (await fish.pairs(`inspect-get-mountpoints ${quoted(root)}`)).filter(([at]) => at !== '/')
+    await fish.run(`mount-ro ${quoted(root)} /`)
+    // Its table may name disks that the VM no longer had.
+    for (const [at, device] of places.toSorted(([a], [b]) => a.length - b.length))
+      await fish.run(`-mount-ro ${quoted(device)} ${quoted(at)}`)
+    return
+  }
+  const found = (await fish.pairs('list-filesystems')).filter(
+    ([, type]) => !['swap', 'unknown'].includes(type),
+  )
+  const [device] =
+    (filesystem === undefined && found.length === 1
+      ? found[0]
+      : found.find(([each]) => each === filesystem)) ?? []
+  if (device !== undefined) return fish.run(`mount-ro ${quoted(device)} /`)
+  const all = found.slice(0, 16).map(([each, type]) => `${each} (${type})`)
+  throw refused(
+    all.length === 0
+      ? `the disks of ${name} have no file system that libguestfs can read`
+      : `name a file system of ${name} with --filesystem: ${all.join(', ')}`,
+  )
+}
+
+async function get(fish: Guestfish, order: FilesOrder, write: Write): Promise<void> {
+  const path = quoted(order.path)
+  if (!(await fish.holds(`is-file ${path} followsymlinks:true`))) {
+    if (!(await fish.holds(`exists ${path}`))) throw missing(order)
+    throw refused(`${order.path} is not a regular file; ls lists a directory`)
+  }
+  await fish.last(`download ${path} -`, write)
+}
+
+async function list(fish: Guestfish, order: FilesOrder, write: Write): Promise<void> {
+  const { path } = order
+  const isDirectory = await fish.holds(`is-dir ${quoted(path)} followsymlinks:true`)
+  if (!isDirectory && !(await fish.holds(`exists ${quoted(path)}`))) throw missing(order)
+  // Latin-1 keeps the bytes of a name that is not UTF-8.
+  const names = isDirectory
+    ? (await fish.bytes(`ls0 ${quoted(path)} -`)).toString('latin1').split('\0').slice(0, -1).sort()
+    : [Buffer.from(path).toString('latin1')]
+  const folder = Buffer.from(isDirectory ? `${path}/` : '')
+  const entryOf = async (text: string): Promise<FileEntry> => {
+    const name = Buffer.from(text, 'latin1')
+    const whole = quoted(Buffer.concat([folder, name]))
+    const stat = new Map(await fish.pairs(`-lstatns ${whole}`))
+    const [mode = 0, bytes = 0, modifiedS = 0] = ['st_mode', 'st_size', 'st_mtime_sec'].map((key) =>
+      Number(stat.get(key) ?? 0),
+    )
+    const type = TYPES[mode >> 12] ?? 'unknown'
+    const target = type === 'link' ? (await fish.bytes(`-readlink ${whole}`)).toString().slice(0, -1) : ''
+    const owner = `${stat.get('st_uid') ?? ''}:${stat.get('st_gid') ?? ''}`
+    // Null for a time that no date has.
+    const modified = new Date(modifiedS * 1_000).toJSON() as string | null
+    return {
+      name: name.toString(),
+      type,
+      mode: (mode & 0o7777).toString(8).padStart(4, '0'),
+      owner,
+      bytes,
+      modified,
+      target,
+    }
+  }
+  for (let at = 0; at < names.length; at += BATCH) {
+    const entries = await Promise.all(names.slice(at, at + BATCH).map(entryOf))
+    await write(Buffer.from(entries.map((entry) => `${JSON.stringify(entry)}\n`).join('')))
+  }
+}
+
+const refused = (why: string): GodwitError => new GodwitError({ code: 'USAGE', why })
+
+const missing = ({ name, path }: FilesOrder): GodwitError =>
+  new GodwitError({ code: 'NO_FILE', vm: name, path })
