@@ -33,6 +33,11 @@ export function simDriver(world: World, host: Host, transport: Transport): Drive
       inOrder(STAGES, meet, (met) => (met.ok ? disks.capture(vm, done) : done(met)))
     },
     transfer: simGuestTransfer(world, { name: host.terms.name, hypervisor, transport, engine }),
+    files({ name, path }, _, done) {
+      // Its disks have no file systems.
+      world.after(0, () => done(failed({ code: 'NO_FILE', vm: name, path })))
+      return { resume() {}, cancel() {} }
+    },
     console: access,
     health: access,
     abilities: () => host.abilities,

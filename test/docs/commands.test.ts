@@ -28,6 +28,9 @@ const kill = async (...hosts: readonly Host[]): Promise<void> =>
 
 const webHere: Situation = { before: () => pageMesh.bring('quay') }
 const inGuest: Situation = { lacks: 'PostgreSQL, systemd and an agent in the guest' }
+const withFiles: Situation = {
+  lacks: 'a file system in the guest; test/drills/server-snapshots.test.ts runs it',
+}
 
 /** By command, without its comment. */
 const SITUATIONS: Readonly<Record<string, Situation>> = {
@@ -75,6 +78,12 @@ const SITUATIONS: Readonly<Record<string, Situation>> = {
       await pageMesh.run('quay', login)
     },
   },
+  'godwit vm snapshot create web,db together': {
+    before: async () =>
+      void (await pageMesh.run('quay', 'godwit vm create db --image debian-12 --memory 64MiB')),
+  },
+  'godwit vm files web --point warm ls /etc': withFiles,
+  'godwit vm files web --point warm get /etc/hosts --to hosts': withFiles,
   'godwit vm console web --vnc': { isEndless: true },
   'godwit peer remove heron --force --yes': {
     before: async () => {

@@ -80,6 +80,7 @@ test.serial('a viewer keeps forecasts; with checks they are another operation, f
 
 const WAYS_IN: readonly (readonly [Method, object])[] = [
   ['vm.exec', { command: ['id'] }],
+  ['vm.files', { action: 'ls', path: '/' }],
   ['vm.console', {}],
   ['vm.screen', {}],
   ['vm.logs', {}],
@@ -107,6 +108,9 @@ test.serial('a host that is closed to other sites lets its own site in, and no o
       WAYS_IN.some(([tried]) => tried === method),
       method,
     )
+  typed('aa-1', 'vm.snapshot', {})
+  mesh.until('web has a point', () => mesh.context('aa-1').points.holdings.of(web).length > 0)
+  reached.splice(0)
   whileClosed('aa-1', () => {
     for (const [method, params] of [...WAYS_IN, ...moves])
       t.is(codeOf(typed('bb-2', method, params)), 'GUESTS_CLOSED', method)

@@ -1,4 +1,6 @@
 /** `vm exec` and `vm console` against a guest of our own making, through the real control socket. */
+import { readdir, readFile } from 'node:fs/promises'
+import { join } from 'node:path'
 import test from 'ava'
 import { runCli } from '../../../node/cli/program.ts'
 import type { Terminal } from '../../../node/cli/guest/terminal.ts'
@@ -6,8 +8,10 @@ import { localChannels } from '../../../node/guest-access/local-channel.ts'
 import { encodeFailure } from '../../../protocols/failure.ts'
 import type { Failure } from '../../../protocols/errors.ts'
 import { type GuestEvents, GuestStream } from '../../../protocols/guest/stream.ts'
+import { GUEST_WINDOW_BYTES } from '../../../protocols/limits.ts'
 import { ok } from '../../../protocols/outcome.ts'
 import type { Channel } from '../../../protocols/transport.ts'
+import { folderOf } from '../../storage/folder.ts'
 import { fakeIo, type Replies, served, vmView } from './support.ts'
 
 const TICKET = { peer: 'p', host: 'crane', vm: 'web', ticket: 'a'.repeat(32) }
@@ -63,6 +67,34 @@ test('vm exec passes on all words behind `--`, and gives back both streams and t
     asked.map(({ params }) => (params as { command: string[] }).command),
     [command, command],
   )
+  await peer.end()
+})
+
+test('vm files get writes a file that is longer than the window, and none that was cut off', async (t) => {
+  const content = Buffer.alloc(3 * GUEST_WINDOW_BYTES, 'file')
+  const folder = await folderOf(t)
+  const failure: Failure = { code: 'FILES_UNREADABLE', why: 'a damaged block' }
+  let isWhole = true
+  const holder = guest((stream) => {
+    setImmediate(() => {
+      stream.write(content)
+      if (isWhole) return stream.end({ kind: 'exit', code: 0 })
+      stream.control({ kind: 'bye', failure: encodeFailure(failure) })
+      stream.close()
+    })
+    return { data() {} }
+  })
+  const point = { id: 'P', at: '2026-01-01T00:00:00Z', snapshot: '' }
+  const peer = await served({ ...holder, 'vm.files': TICKET, 'point.show': point })
+  const io = fakeIo()
+  const get = (name: string): Promise<number> =>
+    runCli(['--socket', peer.socket, 'vm', 'files', 'web', 'get', '/a', '--to', join(folder, name)], io)
+  t.is(await get('whole'), 0, io.stderr)
+  t.true(content.equals(await readFile(join(folder, 'whole'))))
+  isWhole = false
+  t.is(await get('cut'), 1)
+  t.regex(io.stderr, /a damaged block/)
+  t.deepEqual(await readdir(folder), ['whole'])
   await peer.end()
 })
 
