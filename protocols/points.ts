@@ -11,7 +11,7 @@ import { POINT_DESCRIPTION_MAX, POINT_LINEAGE_MAX, SPEC_BYTES_MAX } from './limi
 import { engine } from './move/messages.ts'
 import { integer, list, matching, type Of, oneOf, optional, record, text } from './shape.ts'
 
-/** Each is stored as an image: small files of a VM (node/points/attachments.ts), and its guest's memory (migration/ram/memory-image.ts). */
+/** Each is stored as an image: small files of a VM (node/points/attachments.ts), and its guest's memory (node/drivers/qemu/memory-image.ts). */
 const ATTACHMENTS = {
   variables: optional(diskImage),
   userData: optional(diskImage),

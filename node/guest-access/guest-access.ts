@@ -224,13 +224,16 @@ export class GuestAccess {
     return stream
   }
 
-  /** `exit` says that nothing is missing. */
+  /** `exit` says that nothing is missing. The operator's end closes the channel: with data in flight, a close from here could lose `bye`. */
   #files({ read }: Visit & { kind: 'files' }, channel: Channel, note: Note): GuestStream {
     const stream = new GuestStream(channel, { data: () => {}, drained: () => reading.resume() })
     note('reads files of a recovery point of')
     const reading: Reading = read(
       (bytes) => stream.write(bytes),
-      (outcome) => (outcome.ok ? stream.end({ kind: 'exit', code: 0 }) : endWith(stream, outcome.failure)),
+      (outcome) =>
+        stream.end(
+          outcome.ok ? { kind: 'exit', code: 0 } : { kind: 'bye', failure: encodeFailure(outcome.failure) },
+        ),
     )
     channel.onClose(() => reading.cancel())
     return stream

@@ -55,9 +55,9 @@ async function receive(
   const stream = await visit(session, ticket, {
     data: (bytes) => void content.write(Uint8Array.from(bytes), () => stream.used(bytes.length)),
     control: ({ kind }) => void (kind === 'exit' && content.end()),
-    closed(failure) {
-      if (failure !== undefined) fail(failure)
-      else if (!content.writableEnded && !content.destroyed) lostPeer(session, ticket).then(fail, fail)
+    failed: fail,
+    closed() {
+      if (!content.writableEnded && !content.destroyed) lostPeer(session, ticket).then(fail, fail)
     },
   })
   const ignore = io.onInterrupt(() => fail(new GodwitError({ code: 'CANCELLED', what: 'vm files' })))

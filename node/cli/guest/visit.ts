@@ -13,6 +13,8 @@ type Events = {
   data(bytes: Uint8Array, isError: boolean): void
   drained?(): void
   control?(message: GuestControl): void
+  /** The host has said why it gives up. */
+  failed?(failure: GodwitError): void
   /** Once; `failure`: why the host has closed it, undefined when a connection was lost. */
   closed(failure: GodwitError | undefined): void
 }
@@ -60,8 +62,9 @@ export async function visit(
       data: (bytes, isError) => events.data(bytes, isError),
       drained: () => events.drained?.(),
       control(message) {
-        if (message.kind === 'bye') failure = new GodwitError(decodeFailure(message.failure))
-        else events.control?.(message)
+        if (message.kind !== 'bye') return events.control?.(message)
+        failure = new GodwitError(decodeFailure(message.failure))
+        events.failed?.(failure)
       },
       closed: () => events.closed(failure),
     },

@@ -1,5 +1,5 @@
 /**
- * The memory of a snapshot: QEMU's migration of a stopped guest, stored as an image (migration/ram/memory-image.ts), and loaded again.
+ * The memory of a snapshot: QEMU's migration of a stopped guest, stored as an image (memory-image.ts), and loaded again.
  *
  * Invariant: memory is loaded only over the disks that it was saved with. `resume.json` in the machine folder asks for it. That file is
  * written while the VM has no disks, and is deleted, synced, before any guest runs on them.
@@ -7,7 +7,7 @@
 import { type FileHandle, mkdir, rm } from 'node:fs/promises'
 import { pipeline } from 'node:stream/promises'
 import { z } from 'zod'
-import { MemoryImageWriter, memoryStream, type Write } from '../../../migration/ram/memory-image.ts'
+import { MemoryImageWriter, memoryStream, type Write } from './memory-image.ts'
 import type { DiskImage } from '../../../protocols/disk-state.ts'
 import { describeFailure, failureOf, GodwitError } from '../../../protocols/errors.ts'
 import { CHUNK_BYTES } from '../../../protocols/limits.ts'
@@ -15,7 +15,7 @@ import { ByteStream } from '../../../storage/files/byte-stream.ts'
 import { exists, syncFolder, writeWhole } from '../../../storage/files/durable.ts'
 import type { Stores } from '../../../storage/files/ingest.ts'
 import { ingestStream } from '../../../storage/files/stream-import.ts'
-import { openContent } from '../../../storage/images/image-content.ts'
+import { openContent } from '../../../storage/files/image-content.ts'
 import { changedKeys } from '../../vm/changed-spec.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import type { ResumeFrom } from '../moment.ts'

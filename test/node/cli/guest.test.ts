@@ -78,14 +78,13 @@ test('vm files get writes a file that is longer than the window, and none that w
   const holder = guest((stream) => {
     setImmediate(() => {
       stream.write(content)
-      if (isWhole) return stream.end({ kind: 'exit', code: 0 })
-      stream.control({ kind: 'bye', failure: encodeFailure(failure) })
-      stream.close()
+      stream.end(isWhole ? { kind: 'exit', code: 0 } : { kind: 'bye', failure: encodeFailure(failure) })
     })
     return { data() {} }
   })
   const point = { id: 'P', at: '2026-01-01T00:00:00Z', snapshot: '' }
   const peer = await served({ ...holder, 'vm.files': TICKET, 'point.show': point })
+  t.teardown(() => peer.end())
   const io = fakeIo()
   const get = (name: string): Promise<number> =>
     runCli(['--socket', peer.socket, 'vm', 'files', 'web', 'get', '/a', '--to', join(folder, name)], io)
@@ -95,7 +94,6 @@ test('vm files get writes a file that is longer than the window, and none that w
   t.is(await get('cut'), 1)
   t.regex(io.stderr, /a damaged block/)
   t.deepEqual(await readdir(folder), ['whole'])
-  await peer.end()
 })
 
 test('a guest without an agent is a failure with a next step', async (t) => {

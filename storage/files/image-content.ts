@@ -1,10 +1,10 @@
 /** Reads any part of an image from the chunk store. */
 import { GodwitError } from '../../protocols/errors.ts'
 import type { ImageId } from '../../protocols/ids.ts'
-import { toPromise } from './answer-promise.ts'
-import { contentOf } from './chunk-content.ts'
-import type { ChunkStore, ManifestStore } from './chunk-store.ts'
-import { chunkAt, chunkCount, type Manifest } from './manifest.ts'
+import { toPromise } from '../images/answer-promise.ts'
+import { contentOf } from '../images/chunk-content.ts'
+import type { ChunkStore, ManifestStore } from '../images/chunk-store.ts'
+import { chunkAt, chunkCount, type Manifest } from '../images/manifest.ts'
 
 export type ImageContent = {
   readonly bytes: number

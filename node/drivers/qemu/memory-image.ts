@@ -5,16 +5,16 @@
  *   4 KiB for each record of a page, in their order │ the parts │ zeros │ footer of 512 bytes
  *
  *   part     4 numbers of 32 bits: records, and bytes of layout, of the rest, and of this part of the stream;
- *            a byte for each record, 1 if it has a page; the layout (layout.ts); the rest
+ *            a byte for each record, 1 if it has a page; the layout (migration/ram/layout.ts); the rest
  *   footer   MAGIC; 2 numbers of 48 bits: where the parts begin, and their bytes
  *
  * Numbers are big-endian.
  */
-import { GodwitError } from '../../protocols/errors.ts'
-import { BLOCK_BYTES } from '../../storage/images/fingerprint.ts'
-import type { ImageContent } from '../../storage/images/image-content.ts'
-import { LayoutWriter, weave } from './layout.ts'
-import { PageStream } from './page-stream.ts'
+import { GodwitError } from '../../../protocols/errors.ts'
+import { BLOCK_BYTES } from '../../../storage/images/fingerprint.ts'
+import type { ImageContent } from '../../../storage/files/image-content.ts'
+import { LayoutWriter, weave } from '../../../migration/ram/layout.ts'
+import { PageStream } from '../../../migration/ram/page-stream.ts'
 
 const MAGIC = Buffer.from('godwit memory 1\n')
 const FOOTER_BYTES = 512

@@ -1,7 +1,7 @@
 /** The memory of a snapshot as an image. */
 import test from 'ava'
-import { MemoryImageWriter, memoryStream } from '../../../migration/ram/memory-image.ts'
-import { head, part, section } from './guest-stream.ts'
+import { MemoryImageWriter, memoryStream } from '../../../node/drivers/qemu/memory-image.ts'
+import { head, part, section } from '../../migration/ram/guest-stream.ts'
 
 const PAGE = 4_096
 
