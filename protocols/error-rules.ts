@@ -185,6 +185,19 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
     say: (f) => `libguestfs cannot read the files: ${f.why}`,
     next: () => 'run libguestfs-test-tool on the peer that holds the point',
   },
+  HOST_ALIVE: {
+    retry: true,
+    exit: 4,
+    say: (f) => `${f.vm} needs no failover: its host ${f.host} answers, or did until a moment ago`,
+    next: (f) => `godwit vm move ${f.vm} --to PEER, which loses nothing`,
+  },
+  FAILOVER_UNSAFE: {
+    retry: false,
+    exit: 4,
+    say: (f) => `${f.vm} may still run on ${f.host}: a host that is cut off looks like one that is off`,
+    next: (f) =>
+      `godwit vm failover ${f.vm} --force, once you know that it does not; or --as NAME for a fork`,
+  },
   JOB_UNWATCHED: {
     retry: true,
     exit: 5,

@@ -36,6 +36,8 @@ export type Failure =
   | { code: 'NO_POINT'; vm: string; which: string; silent?: string[] }
   | { code: 'NO_FILE'; vm: string; path: string }
   | { code: 'FILES_UNREADABLE'; why: string }
+  | { code: 'HOST_ALIVE'; vm: string; host: string }
+  | { code: 'FAILOVER_UNSAFE'; vm: string; host: string }
   | { code: 'JOB_UNWATCHED'; job: string; peer: string; meanwhile: string }
   | { code: 'JOB_INTERRUPTED'; what: string; peer: string; next: string }
   | { code: 'STEPS_FAILED'; job: string; names: string[]; steps: number; why: string }

@@ -179,6 +179,7 @@ export const COMMANDS: Partial<Record<Method, Command>> = {
   'vm.snapshot.delete': { weight: 0, type: about({ point: 'snap1' }) },
   'vm.restore': { weight: 0, type: about({}) },
   'vm.copy': { weight: 0, type: about({ as: 'copy' }) },
+  'vm.failover': { weight: 0, type: about({}) },
   'replica.delete': { weight: 0, type: about({}) },
   'site.protect': { weight: 0, type: always({ changes: { every: '10s' } }) },
   'image.import': { weight: 1, type: always({ name: 'base', path: 'base.raw', format: 'raw' }) },

@@ -34,6 +34,8 @@ import { VIEWER_TOKENS } from './peers/viewer-tokens.ts'
 import { POINT_CATALOG } from './points/catalog.ts'
 import { POINT_FILES } from './points/files.ts'
 import { COPY } from './points/copy.ts'
+import { FAILOVER_PLAN } from './points/failover-plan.ts'
+import { FAILOVER } from './points/failover.ts'
 import { REPLICAS } from './points/replicas.ts'
 import { RESTORE } from './points/restore.ts'
 import { POINT_ROOM } from './points/room.ts'
@@ -92,6 +94,8 @@ export const HANDLERS: Required<Handlers> = {
   ...POINT_CATALOG,
   ...POINT_FILES,
   ...COPY,
+  ...FAILOVER,
+  ...FAILOVER_PLAN,
   ...REPLICAS,
   ...RESTORE,
   ...POINT_ROOM,

@@ -20,6 +20,7 @@ import { VM_ACCESS_COMMANDS } from './commands/vm-access.ts'
 import { VM_MACHINE_COMMANDS } from './commands/vm-machine.ts'
 import { VM_POWER_COMMANDS } from './commands/vm-power.ts'
 import { OPERATOR_COMMANDS } from './commands/operator.ts'
+import { FAILOVER_COMMAND } from './commands/vm-failover.ts'
 import { REPLICA_COMMANDS } from './commands/vm-replica.ts'
 import { PROTECT_COMMANDS } from './commands/vm-protect.ts'
 import { VM_FILES_COMMANDS } from './commands/vm-files.ts'
@@ -46,6 +47,7 @@ const ROWS: readonly Command[] = [
   ...VM_SNAPSHOT_COMMANDS,
   ...PROTECT_COMMANDS,
   ...REPLICA_COMMANDS,
+  FAILOVER_COMMAND,
   ...VM_RESTORE_COMMANDS,
   ...VM_FILES_COMMANDS,
   ...IMAGE_COMMANDS,

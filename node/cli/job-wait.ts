@@ -147,6 +147,7 @@ const DONE: Readonly<Record<JobView['kind'], string>> = {
   'image-pull': 'pulled',
   'image-publish': 'published',
   snapshot: 'made a snapshot of',
+  failover: 'brought back',
   restore: 'restored',
   copy: 'copied',
 }

@@ -138,6 +138,19 @@ export const EVENTS = {
     'vm',
     ({ name }) => `recovery points of ${name} are made again`,
   ),
+  'vm-taken-over': row<Vm & { from: string; point: string; job: string }>(
+    'warn',
+    'failover',
+    'vm',
+    ({ from, name, point }) =>
+      `${name} was taken from ${from} by force, which is unsafe, and goes on from point ${point}`,
+  ),
+  'vm-forked': row<Vm & { of: string; job: string }>(
+    'warn',
+    'failover',
+    'vm',
+    ({ name, of }) => `${name} is a fork of VM ${of}, whose host is lost`,
+  ),
   'replica-late': row<Vm & Why & { rpo: string }>(
     'warn',
     'protection',

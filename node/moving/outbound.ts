@@ -87,7 +87,9 @@ export class Outbound {
     this.#to = { site: to.site, host: to.host, foreseen: to.whyCold, isUncertain: false }
     const { id, epoch, disks } = vm
     const scope = to.site === deps.site ? 'site' : 'mesh'
-    const terms = { ...recordOf(vm), m, vm: id, scope, from: deps.site, epoch, base: disks } as const
+    // A holder of replicas lacks what the guest has overwritten of its first images, and does not need it.
+    const base = deps.sharedDisks(id, to) ?? disks
+    const terms = { ...recordOf(vm), m, vm: id, scope, from: deps.site, epoch, base } as const
     const note = deps.vms.moving.noteOf(id, m) ?? {}
     const { bridges, bytesPerSecond, wishes } = { ...to, ...note }
     this.#bridges = bridges

@@ -1,4 +1,5 @@
 /** What the logs say about the end of a move, and what the files of this folder need of the rest of the peer. */
+import type { DiskState } from '../../protocols/disk-state.ts'
 import type { Clock } from '../../protocols/clock.ts'
 import { compareEpochs, compareHomes } from '../../protocols/epoch.ts'
 import type { ImageId, PeerId, VmId } from '../../protocols/ids.ts'
@@ -30,6 +31,11 @@ export type Dependencies = {
   readonly drivers: Drivers
   readonly userData: UserDataFiles
   readonly pull: Pull
+  /** The disks of a point of the VM that both this host and the destination have: that host, or another site. */
+  readonly sharedDisks: (
+    vm: VmId,
+    to: { readonly site: string; readonly host: PeerId },
+  ) => DiskState | undefined
   /** Deletes images that nothing on this host refers to. */
   readonly discard: (images: readonly ImageId[]) => void
   /** `done` when new images have their block lists, or that takes too long. */

@@ -85,6 +85,7 @@ export class Guests {
       jobs,
       pull: images.pull,
       discard: (unused) => images.retention.discard(unused),
+      sharedDisks: (vm, to) => this.points.sender.sharedDisks(vm, to),
       whenIndexed: images.whenIndexed,
       vms: this.vms,
       whyUnconfirmed: (vm) => this.unconfirmedGrants.whyUnconfirmed(vm),

@@ -53,7 +53,7 @@ export class Points {
   readonly capturer: Capturer
   readonly schedule: Schedule
   readonly receiver: ReplicaReceiver
-  readonly #sender: ReplicaSender
+  readonly sender: ReplicaSender
   readonly kept: KeptPoints
   readonly following: Following
   readonly #ports: Ports
@@ -68,7 +68,7 @@ export class Points {
     this.kept = new KeptPoints(ports, this.holdings, this.capturer)
     this.schedule = new Schedule({ ...ports, ruleOf: (vm) => this.ruleOf(vm) }, this.holdings, this.capturer)
     this.receiver = new ReplicaReceiver(ports, this.holdings)
-    this.#sender = new ReplicaSender(
+    this.sender = new ReplicaSender(
       { ...ports, ruleOf: (vm) => this.ruleOf(vm) },
       this.holdings,
       this.schedule,
@@ -85,13 +85,13 @@ export class Points {
   stop(): void {
     this.#tasks.stop()
     this.receiver.stop()
-    this.#sender.stop()
+    this.sender.stop()
   }
 
   update(): void {
     if (this.#tasks.isStopped) return
     this.schedule.update()
-    this.#sender.update()
+    this.sender.update()
     this.kept.update()
     this.following.update()
   }
@@ -100,7 +100,7 @@ export class Points {
   marksOf(vm: VmId): VmMarks {
     const failure = this.schedule.failureOf(vm)
     const why = failure && describeFailure(failure).slice(0, UNPROTECTED_WHY_MAX)
-    return { ...this.#sender.marksOf(vm), ...(why && { unprotected: { kind: 'paused', why } }) }
+    return { ...this.sender.marksOf(vm), ...(why && { unprotected: { kind: 'paused', why } }) }
   }
 
   /** The VM's own rule, also an empty one, or else that of its site. */

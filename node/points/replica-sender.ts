@@ -6,6 +6,7 @@
  */
 import type { Clock } from '../../protocols/clock.ts'
 import { codec } from '../../protocols/codec.ts'
+import type { DiskState } from '../../protocols/disk-state.ts'
 import { compareEpochs } from '../../protocols/epoch.ts'
 import { describeFailure, type Failure } from '../../protocols/errors.ts'
 import { type ImageId, type PeerId, peerId, ulid, type VmId, vmId } from '../../protocols/ids.ts'
@@ -129,6 +130,17 @@ export class ReplicaSender {
       ...(safeMs >= 0 && { safeAt: new Date(safeMs).toISOString() }),
       ...(late && { unprotected: { kind: 'late', why: whyLate(late).slice(0, UNPROTECTED_WHY_MAX) } }),
     }
+  }
+
+  /** Of a point that both this host and a holder have: that host, or a peer of that site if it is another one. */
+  sharedDisks(vm: VmId, to: { readonly site: string; readonly host: PeerId }): DiskState | undefined {
+    const { agreement, site } = this.#ports
+    const isThere = (holder: PeerId): boolean =>
+      holder === to.host || (to.site !== site && agreement.mesh.state.peers[holder]?.site === to.site)
+    const ids = (this.#streams.get(vm) ?? []).flatMap(({ receipt }) =>
+      receipt && isThere(receipt.holder) ? [receipt.point] : [],
+    )
+    return this.#holdings.of(vm).findLast(({ point }) => ids.includes(point.id))?.point.disks
   }
 
   /** Gives the VM one stream for each target. */

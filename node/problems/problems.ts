@@ -227,7 +227,11 @@ const rows = {
       sites.length === 1
         ? `Site ${sites[0].name} is cut off`
         : `${sites.length} sites are cut off: ${namesOf(sites)}`,
-    text: cutOffText,
+    text: (sites, known) =>
+      cutOffText(sites) +
+      failoverOf(known, sites.length === 1 ? 'the site' : 'a site', (vm) =>
+        sites.some(({ name }) => name === vm.site),
+      ),
     since: ({ outOfSightSince }) => timeOf(outOfSightSince),
     next: (sites) =>
       sites.length === 1
@@ -275,13 +279,16 @@ const rows = {
       peers.length === 1
         ? `Host ${peers[0].name} at ${peers[0].site} does not answer`
         : `${peers.length} hosts do not answer: ${placesOf(peers)}`,
-    text: (peers) => {
+    text: (peers, known) => {
+      const failover = failoverOf(known, peers.length === 1 ? 'the host' : 'a host', (vm) =>
+        peers.some(({ id }) => id === vm.hostId),
+      )
       const vms = peers.reduce((sum, peer) => sum + peer.vms, 0)
       const what =
         peers.length === 1 ? 'It is off, or its link is down.' : 'They are off, or their links are down.'
       return vms === 0
         ? what
-        : `${what} No other host starts ${vms === 1 ? 'the VM' : `the ${vms} VMs`} there.`
+        : `${what} No other host starts ${vms === 1 ? 'the VM' : `the ${vms} VMs`} there.${failover}`
     },
     since: ({ outOfSightSince }) => timeOf(outOfSightSince),
     next: (peers) =>
@@ -526,6 +533,14 @@ const isRepeated = ({ peers }: Known, name: string): boolean =>
   peers.filter((peer) => peer.name === name).length > 1
 
 const isCases = (all: readonly unknown[]): all is Cases<unknown> => all.length > 0
+
+/** Names the command for the first of the VMs that are lost with a host or a site: one that has a replica, if any has. */
+function failoverOf({ vms }: Known, what: string, isThere: (vm: VmView) => boolean): string {
+  const lost = vms.filter(isThere)
+  const vm = lost.find(({ safeAt }) => safeAt !== undefined) ?? lost[0]
+  if (vm === undefined) return ''
+  return ` If ${what} is lost, godwit vm failover ${placeOf(vm)} brings ${lost.length === 1 ? 'its' : 'a'} VM back from a recovery point.`
+}
 
 function cutOffText(sites: Cases<SiteView>): string {
   const [{ peers }] = sites

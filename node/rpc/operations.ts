@@ -7,6 +7,7 @@
 import type { z } from 'zod'
 import type { Call } from './call.ts'
 import { EVENTS } from './operations/events.ts'
+import { FAILOVER } from './operations/failover.ts'
 import { GROUPS } from './operations/groups.ts'
 import { IMAGES } from './operations/images.ts'
 import { JOBS } from './operations/jobs.ts'
@@ -32,6 +33,7 @@ const rows = {
   ...VM_ACCESS,
   ...POINTS,
   ...REPLICAS,
+  ...FAILOVER,
   ...IMAGES,
   ...JOBS,
   ...GROUPS,

@@ -16,6 +16,7 @@ import { MEASURES } from '../history/tiers.ts'
 import { type Askers, checkTexts, flag, IMAGE_ID, job, named, nothing, VM_ID } from './operations/row.ts'
 import { historyQuestion } from './history-params.ts'
 import { type JobView, jobView, type KeptView, seriesView, vmPage } from './views.ts'
+import { FAILOVER_QUESTIONS } from './operations/failover.ts'
 import { REPLICA_QUESTIONS } from './operations/replicas.ts'
 import { POINT_QUESTIONS } from './operations/points.ts'
 
@@ -53,6 +54,7 @@ export const foundImage = z.object({
 export const PEER_QUESTIONS = {
   ...POINT_QUESTIONS,
   ...REPLICA_QUESTIONS,
+  ...FAILOVER_QUESTIONS,
   /** Room for a VM that moves to this site. */
   'move.reserve': {
     params: z.strictObject({

@@ -404,6 +404,7 @@ export const jobView = z.object({
     'image-pull',
     'image-publish',
     'snapshot',
+    'failover',
     'restore',
     'copy',
   ]),

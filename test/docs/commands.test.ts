@@ -44,6 +44,8 @@ const SITUATIONS: Readonly<Record<string, Situation>> = {
         `timeout 60 sh -c 'until godwit vm replica list | grep -q web; do sleep 1; done'`,
       )),
   },
+  'godwit vm failover web --dry-run': { lacks: 'a lost host; test/drills/replicas.test.ts runs it' },
+  'godwit vm failover web --force': { lacks: 'a lost host; test/drills/replicas.test.ts runs it' },
   'godwit peer restart': {
     before: async () => void pageMesh.restartWhenAsked('quay'),
   },

@@ -24,6 +24,7 @@ import { caughtUp } from '../raft-handlers.ts'
 /** For jobs that may have taken effect before the restart. */
 const SHOWN_BY: Partial<Record<JobView['kind'], (vm: string) => string>> = {
   snapshot: (vm) => `godwit vm snapshot list ${vm}: the snapshot is whole if it is there`,
+  failover: () => 'godwit vm list: a failover that was committed goes on, and the VM has its new host there',
   restore: (vm) => `godwit vm points ${vm}: a restore that was committed goes on, and is listed there`,
   copy: () => 'godwit vm list: the copy is whole if it is there',
 }

@@ -7,6 +7,7 @@ import { comparePoints, lineageAfter, type Point } from '../../../protocols/poin
 import { all, firstFound } from '../../base/tasks.ts'
 import type { Holding } from '../../points/holdings.ts'
 import type { Choice, PointView, Summary } from '../../rpc/operations/points.ts'
+import { homeOf } from '../../state/mesh.ts'
 import type { Context, Handlers } from '../context.ts'
 import { findVm, PREFIX_MIN, theOne, uniqueNameOf } from '../lookup.ts'
 import { compare } from '../../base/collections.ts'
@@ -82,12 +83,20 @@ export function findPoints(context: Context, typed: string, snapshots: boolean, 
   const vm = findVm(context, typed)
   if (!vm.ok && vm.failure.code !== 'NOT_FOUND') return done(vm)
   const asked = vm.ok ? vm.value.id : typed.slice(typed.indexOf('/') + 1)
+  const isOfSite = (point: Summary): boolean => {
+    const { state } = agreement.mesh
+    return (
+      vm.ok || !typed.includes('/') || typed.startsWith(`${state.sites[homeOf(state, point.vm).site]?.name}/`)
+    )
+  }
   const peers = [...new Set([config.identity.peer, ...Object.keys(agreement.mesh.state.peers)])]
   const connected = new Set([config.identity.peer, ...ports.transport.connected()])
   const read = (peer: PeerId, next: (points: Summary[] | undefined) => void): void =>
     connected.has(peer) ? readPages(context, peer, { name: asked, snapshots }, [], next) : next(undefined)
   all(peers, read, (answers) => {
-    const held = peers.flatMap((peer, at) => answers[at]?.map((point) => ({ peer, point })) ?? [])
+    const held = peers.flatMap(
+      (peer, at) => answers[at]?.filter(isOfSite).map((point) => ({ peer, point })) ?? [],
+    )
     const points = [...Map.groupBy(held, ({ point }) => point.id).values()].map((same) => ({
       ...(same[0]?.point as Summary),
       holders: same.map(({ peer, point }) => ({ peer, role: point.role })),

@@ -70,10 +70,10 @@ export function createFrom(
   job: PointJob,
   point: Point,
   { as, isolated, start }: Pick<CallOf<'vm.copy'>['params'], 'as' | 'isolated' | 'start'>,
+  spec = copiedSpec(specOf(point), as, isolated),
 ): void {
   const { agreement, config, ports, rpc } = context
   if (job.isCancelled()) return job.end(cancelled(`the copy of ${point.name}`))
-  const spec = copiedSpec(specOf(point), as, isolated)
   const { userData, ...origin } = { ...originOf(job.id, point), lineage: [] }
   const terms = {
     spec: writeSpec(spec),

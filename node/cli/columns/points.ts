@@ -4,6 +4,7 @@ import type { PointView } from '../../rpc/operations/points.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import { captureMsOf, DEFAULT_KEEP, DEFAULT_RPO } from '../../vm/protection.ts'
 import type { ReplicaView } from '../../rpc/operations/replicas.ts'
+import { humanDuration } from '../human.ts'
 import { localTime } from '../times.ts'
 import { bytes, count, list, shownAs, view, type View, WIDE, yesNo } from './column.ts'
 
@@ -35,6 +36,17 @@ export const POINTS: Readonly<Record<string, View>> = {
     size,
     { key: 'parent', wide: true, value: (v) => v.parent },
     { key: 'id', wide: true, value: (v) => v.id },
+  ]),
+  failover: view<Answer<'vm.failover.plan'>>('name', [
+    'name',
+    'site',
+    'host',
+    'mode',
+    'to',
+    { key: 'point', value: (v) => v.point.id },
+    shownAs(localTime)('time', (v) => v.point.at),
+    { key: 'holders', value: (v) => list(v.point.holders) },
+    shownAs(humanDuration)('lost', (v) => v.lostMs),
   ]),
   replica: view<ReplicaView>('vm', [
     'name',

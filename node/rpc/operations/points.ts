@@ -63,7 +63,7 @@ const SNAPSHOT = {
 }
 
 /** Without either, the newest point. */
-const CHOICE = {
+export const CHOICE = {
   point: typedName.optional().describe('name of a snapshot, or id of a point'),
   atMs: z.number().min(0).optional().describe('the newest point that is not after this time'),
 }

@@ -1,13 +1,13 @@
 /** Commands about recovery points. The points themselves are in no log (protocols/points.ts). */
 import { epoch, nextPlacement } from '../../../protocols/epoch.ts'
 import { POINTS } from '../../../protocols/features.ts'
-import { vmId } from '../../../protocols/ids.ts'
+import { peerId, vmId } from '../../../protocols/ids.ts'
 import { failed, ok } from '../../../protocols/outcome.ts'
 import { origin } from '../../../protocols/points.ts'
 import { optional } from '../../../protocols/shape.ts'
 import { noRoom } from '../capacity.ts'
 import { siteRow } from '../commands.ts'
-import { OPERATOR } from '../proposers.ts'
+import { itself, OPERATOR } from '../proposers.ts'
 import { generationOf } from '../recovery.ts'
 import { disks, protectionText, specText as spec } from '../vm-spec.ts'
 import { beingDeleted, busy, hasEpoch, noVm, staleEpoch } from './checks.ts'
@@ -29,6 +29,34 @@ export const POINT_COMMANDS = {
       if (refused !== undefined) return failed(refused)
       vm.origin = { ...command.origin, replaced: { epoch: vm.epoch, spec: vm.spec } }
       vm.epoch = nextPlacement(vm.epoch, generationOf(state))
+      vm.spec = command.spec
+      vm.disks = command.disks
+      return ok(vm.epoch)
+    },
+  }),
+
+  /**
+   * An operator takes the VM from its host by force, which is unsafe: that host may still run it. When it returns, the higher epoch ends
+   * its guest, and its disks stay as a kept copy. A move inside the site ends. One to another site may be taken already.
+   */
+  'vm-failover': siteRow({ vm: vmId, epoch, host: peerId, spec, disks, origin })({
+    level: POINTS,
+    by: itself('host'),
+    uncommitted: 'dropped',
+    apply(state, command) {
+      const { [command.vm]: vm, ...vms } = state.vms
+      if (vm === undefined) return noVm(command.vm)
+      if (vm.origin?.id === command.origin.id) return ok(vm.epoch)
+      if (vm.deleting) return beingDeleted(vm, 'taken over')
+      if (vm.move !== undefined && state.hosts[vm.move.host] === undefined) return busy(vm)
+      if (!hasEpoch(vm, command.epoch)) return staleEpoch(vm, command.epoch)
+      const refused = noRoom({ ...state, vms }, command.host, { ...command, name: vm.name })
+      if (refused !== undefined) return failed(refused)
+      if (vm.move !== undefined) vm.ended = { m: vm.move.m, how: 'cancelled', why: '', unsafe: true }
+      delete vm.move
+      vm.host = command.host
+      vm.epoch = nextPlacement(vm.epoch, generationOf(state))
+      vm.origin = command.origin
       vm.spec = command.spec
       vm.disks = command.disks
       return ok(vm.epoch)

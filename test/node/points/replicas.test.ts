@@ -155,7 +155,8 @@ long(
     t.is(shown(mesh).unprotected, undefined)
     mesh.value('aa-1', 'vm.stop', { name: 'web', kill: true })
     const isOff = (): boolean => held(mesh, id, holders(first)[0]).at(-1)?.point.guest === 'off'
-    t.log(mesh.until('its last state is safe', isOff, 30_000))
+    mesh.until('its last state is safe', isOff)
+    mesh.run(1_000)
     const job = mesh.move('aa-1', 'web', holders(first)[0] as string)
     mesh.until('the move ends', () => mesh.job('aa-1', job)?.state !== 'running')
     t.like(mesh.job('aa-1', job), { state: 'done', dedupBytes: 0 })

@@ -1,0 +1,73 @@
+/** `vm failover` (operations.ts), and what peers ask each other for it (peer-questions.ts). */
+import { z } from 'zod'
+import { PEERS_MAX } from '../../../protocols/limits.ts'
+import { point } from '../../../protocols/points.ts'
+import { CHOICE, pointView, shaped } from './points.ts'
+import { flag, job, named, type Rows, startsJob, typedName, VM_ID } from './row.ts'
+
+const order = named.extend({
+  ...CHOICE,
+  to: typedName.optional().describe('peer or site that is to run it'),
+  as: z.string().max(256).optional().describe('make a fork with this name'),
+})
+
+const planView = z.object({
+  name: z.string(),
+  site: z.string().describe('home of the VM'),
+  host: z.string().describe('the host that is lost; empty if it is unknown'),
+  mode: z.enum(['takeover', 'fork']).describe('a takeover keeps the id of the VM, and needs force'),
+  why: z.string().describe('why it is a fork'),
+  as: z.string().describe('its name afterwards'),
+  to: z.string().describe('the peer that gets it'),
+  toId: z.string(),
+  start: z.boolean(),
+  point: pointView,
+  silentSince: z.string().nullable().describe('since when its host has not answered'),
+  lostMs: z.number().describe('from the point until then, or else until now'),
+  missing: z.array(z.string()).describe('other peers that did not answer, and may hold a newer point'),
+})
+export type FailoverPlan = z.infer<typeof planView>
+
+export const FAILOVER = {
+  'vm.failover.plan': { params: order, answer: planView, kind: 'failover', changes: false },
+  'vm.failover': { params: order.extend({ force: flag }), ...startsJob, shownBy: 'godwit job list' },
+} as const satisfies Rows
+
+const vm = z.string().regex(VM_ID)
+const peer = z.string().max(64)
+
+export const FAILOVER_QUESTIONS = {
+  /** At the VM's site: whether its log can be written, and what it has of the VM. */
+  'failover.check': {
+    params: z.strictObject({ name: vm }),
+    answer: z.object({
+      isWritable: z.boolean(),
+      vm: z
+        .object({ name: z.string().max(256), host: peer, isHostLost: z.boolean(), start: z.boolean() })
+        .optional(),
+    }),
+    askers: 'mesh',
+  },
+  /** At the VM's site: the host that takes it over. `only` or no other; else one of `holders`, if it fits there. */
+  'failover.place': {
+    params: z.strictObject({
+      point: shaped(point),
+      holders: z.array(peer).max(PEERS_MAX),
+      only: peer.optional(),
+    }),
+    answer: z.object({ host: peer }),
+    askers: 'mesh',
+  },
+  /** At the peer that gets the VM. `fork`: the name of the new VM. */
+  'failover.run': {
+    params: z.strictObject({
+      name: vm,
+      point: z.ulid(),
+      fork: z.string().max(256).optional(),
+      start: z.boolean(),
+    }),
+    answer: job,
+    askers: 'mesh',
+    changes: true,
+  },
+} as const
