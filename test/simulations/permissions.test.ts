@@ -85,6 +85,10 @@ const FROM_ANYWHERE: Questions = {
   'image.pin': [{ name: IMAGE, undo: true }, 'ok'],
   'image.find': [{ name: 'base' }, 'ok'],
   'image.vouch': [{ images: [IMAGE] }, 'ok'],
+  'point.page': [NONE, 'ok'],
+  'point.read': [{ ...NONE, id: ULID }, 'NOT_FOUND'],
+  'point.delete': [{ ...NONE, id: ULID }, 'ok'],
+  'failover.check': [NONE, 'ok'],
   'peer.votes': [{ name: aa2 }, 'ok'],
   'peer.lives': [{ name: aa2 }, 'ok'],
 }

@@ -23,7 +23,27 @@ const SPEC = {
   labels: { rack: 'a' },
 }
 const GIVEN = { name: VM, spec: JSON.stringify(SPEC), positions: undefined, until: undefined }
+const EPOCH = [0, 1, 0, 2]
+const DISKS = [{ image: 'a'.repeat(64), bytes: 512 }]
+const POINT = {
+  id: ULID,
+  vm: VM,
+  name: 'web',
+  epoch: EPOCH,
+  number: 1,
+  atMs: 1,
+  cause: 'schedule',
+  lineage: [],
+  guest: 'off',
+  spec: GIVEN.spec,
+  disks: DISKS,
+}
 const EXCEPT: Readonly<Record<string, object>> = {
+  'point.delete': { takenUnder: EPOCH },
+  'vm.snapshot.group': { names: ['web', 'db'] },
+  'vm.create-from': { disks: DISKS, origin: { id: ULID, lineage: [ULID], variables: DISKS[0] } },
+  'replica.offer': { point: POINT },
+  'failover.place': { point: POINT },
   'vm.create': { spec: SPEC },
   'vm.move': { window: { from: 60, until: 120 } },
   'vm.move-batch': { window: { from: 60, until: 120 } },

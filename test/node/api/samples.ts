@@ -11,6 +11,7 @@ const TEXTS = [
   'a'.repeat(64),
   `harbour1-${ULID}`,
   '2026-01-01T00:00:00Z',
+  '/etc',
   `sha256:${'a'.repeat(64)}`,
 ]
 /** For what a schema does not look into. */
