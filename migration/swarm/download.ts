@@ -108,6 +108,7 @@ export class Download {
       channels: this.#channels,
       currentDownload: () => this.#current(),
       exclusiveSources: () => this.#requests.exclusiveSources,
+      provide: () => this.#provide(),
       found: (...peers) => this.addSources(...peers),
     })
     if (like === undefined) this.#findManifest()
@@ -481,11 +482,8 @@ export class Download {
       if (this.#phase === 'ended') return
       if (!outcome.ok) return this.#finish(outcome)
       this.#callbacks.complete.add(this.#image, this.#checkedMs)
-      // A peer may hold thousands of points, and their holders are known from the points' records.
-      if (this.#like === undefined) {
-        this.#ports.directory.provide(this.#image)
-        this.#ports.imageStored?.(this.#image)
-      }
+      this.#provide()
+      if (this.#like === undefined) this.#ports.imageStored?.(this.#image)
       const manifest = this.#manifest as Manifest
       const { dedupBytes, compressedBytes, duplicateBytes } = (this.#state as DownloadState).meter
       const matchedBytes = this.#blocks?.matchedBytes ?? 0
@@ -493,6 +491,11 @@ export class Download {
       const fetched = { dedupBytes, compressedBytes, matchedBytes, duplicateBytes, sources }
       this.#finish(ok({ manifest, report: this.#report(manifest, fetched) }))
     }, this.#hold)
+  }
+
+  /** Not for later points of a disk: a peer may hold thousands, and is asked for them by its points' records. */
+  #provide(): void {
+    if (this.#like === undefined) this.#ports.directory.provide(this.#image)
   }
 
   #report(manifest: Manifest, fetched: typeof NOTHING_FETCHED): Report {

@@ -31,6 +31,8 @@ type Callbacks = {
     | undefined
   /** The only peers to ask; undefined: any peer. */
   readonly exclusiveSources: () => ReadonlySet<PeerId> | undefined
+  /** Publishes this peer as a provider of the image. */
+  readonly provide: () => void
   readonly found: (...peers: readonly PeerId[]) => void
 }
 
@@ -105,7 +107,7 @@ export class SourceDiscovery {
     if (isDue && exclusiveSources() === undefined) this.#walk(nowMs)
     if (currentDownload() === undefined) return
     // Other peers can fetch what is here already.
-    if (isDue) this.#ports.directory.provide(this.#image)
+    if (isDue) this.#callbacks.provide()
     // A source without the manifest may hold chunks of the image by now, and other peers have not been asked yet.
     for (const channel of channels.open())
       if (channel.lacksManifest && !channel.hasList) this.#digest.ask(channel.peer)
@@ -154,7 +156,7 @@ export class SourceDiscovery {
   #addHolder(peer: PeerId): void {
     if (this.#callbacks.currentDownload() === undefined) return
     // Other peers can fetch what is here already.
-    this.#ports.directory.provide(this.#image)
+    this.#callbacks.provide()
     this.#callbacks.found(peer)
     const channel = this.#callbacks.channels.get(peer)
     if (channel?.lacksManifest === true) this.#sendList(channel)

@@ -24,9 +24,12 @@ import {
   SCRUB_BYTES,
 } from '../../protocols/limits.ts'
 import type { Clock } from '../../protocols/clock.ts'
-import { missingOf } from '../../migration/availability/missing-chunks.ts'
+import type { Done } from '../../protocols/outcome.ts'
+import { type Missing, missingOf } from '../../migration/availability/missing-chunks.ts'
+import { isSameSize } from '../../storage/images/changes.ts'
 import { ChunkNames } from '../../storage/images/chunk-names.ts'
 import type { ChunkStore, ManifestStore } from '../../storage/images/chunk-store.ts'
+import type { Manifest } from '../../storage/images/manifest.ts'
 import { imagesWith } from '../../storage/images/mark.ts'
 import type { Events } from '../events/event-log.ts'
 import type { Counters } from '../observation/counters.ts'
@@ -119,8 +122,11 @@ export class StoreMaintenance {
     })
   }
 
-  /** Repairs one image after the other. The store has dropped the damaged chunks, so a download fetches them. */
-  #repair(then: () => void): void {
+  /**
+   * Repairs one image after the other. The store has dropped the damaged chunks, so a download fetches them. Thousands of points may
+   * share a chunk, so each is compared with `complete`, the last image that was found to lack nothing.
+   */
+  #repair(then: () => void, complete?: Manifest): void {
     const nowMs = this.#ports.clock.nowMs()
     for (const image of this.#ports.manifests.damaged()) {
       const known = this.#damagedImages.get(image)
@@ -133,15 +139,24 @@ export class StoreMaintenance {
     const [image, damaged] = due
     const fetch = this.#tasks.guard(() => this.#fetch(image, damaged, () => this.#repair(then)))
     if (damaged.bytes === undefined) return fetch()
-    const skip = this.#tasks.guard(() => {
+    const skip = (known = complete): void => {
+      if (this.#tasks.isStopped) return
       this.#damagedImages.delete(image)
-      this.#repair(then)
-    })
-    this.#ports.manifests.get(image, (manifest) => {
-      if (!manifest.ok) return skip()
-      missingOf(manifest.value, this.#ports.chunks, (missing) =>
+      this.#repair(then, known)
+    }
+    this.#ports.manifests.get(image, (found) => {
+      if (!found.ok) return skip()
+      const manifest = found.value
+      const checked: Done<Missing> = (missing) => {
+        if (missing.ok && missing.value.count === 0) return skip(manifest)
         // If more chunks are missing than were damaged, the image was never complete here, and is not completed now.
-        missing.ok && missing.value.count > this.#damagedChunks ? skip() : fetch(),
+        return missing.ok && missing.value.count > this.#damagedChunks ? skip() : fetch()
+      }
+      missingOf(
+        manifest,
+        this.#ports.chunks,
+        checked,
+        complete && isSameSize(complete, manifest) ? complete : undefined,
       )
     })
   }

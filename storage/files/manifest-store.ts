@@ -92,6 +92,8 @@ class FileManifestStore implements ManifestStore {
   readonly #shared = new Map<ImageId, SharedHead>()
   /** The last change of each image's file, while there is one. */
   readonly #changes = new Map<ImageId, Promise<unknown>>()
+  /** One at a time: the syncs for thousands of points would keep Raft's from a thread. */
+  #removals: Promise<unknown> = Promise.resolve()
   #isSharing = (): boolean => true
   #drafts = 0
 
@@ -167,8 +169,12 @@ class FileManifestStore implements ManifestStore {
         this.#images.delete(image)
         this.#opened.delete(image)
         // Current readers continue for as long as their pages exist.
-        await unlink(this.#pathOf(image))
-        await syncFolder(this.#folder)
+        const removed = this.#removals.then(async () => {
+          await unlink(this.#pathOf(image))
+          await syncFolder(this.#folder)
+        })
+        this.#removals = removed.catch(() => {})
+        await removed
         this.#setShared(image, undefined)
       })
     })

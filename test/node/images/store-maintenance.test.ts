@@ -74,6 +74,18 @@ test('a damaged chunk is found, and fetched from a peer that has it', (t) => {
   t.like(read, { ok: true })
 })
 
+test('a damaged chunk that several images share is fetched for one of them', (t) => {
+  const { image, stage, peer, source, maintenance, asked } = scene(9)
+  for (const last of [0, 1, 2])
+    for (const { manifests } of [peer, source])
+      manifests.put(imageOf([...range(0, 39), last]).manifest, () => {})
+  peer.chunks.damage(idsOf(image, [17])[0] as ChunkId)
+  maintenance.start()
+  stage.world.run(3 * MINUTE)
+  t.true(holds(peer, image))
+  t.is(asked.length, 1)
+})
+
 test('damage that no peer can repair is tried again until one can', (t) => {
   const { other, stage, peer, source, maintenance, asked, notes } = scene(2)
   peer.chunks.damage(idsOf(other, [3])[0] as ChunkId)
