@@ -69,7 +69,9 @@ export const attachedTo = (from: Attached): Attached =>
   Object.fromEntries(Object.entries(from).filter(([key, image]) => key in ATTACHMENTS && image !== undefined))
 
 /** For a guest that is to boot. */
-export const withoutMemory = <T extends Attached>({ memory: _, ...rest }: T): Omit<T, 'memory'> => rest
+export function withoutMemory<T extends Attached>(from: T): Omit<T, 'memory'> {
+  return Object.fromEntries(Object.entries(from).filter(([key]) => key !== 'memory')) as T
+}
 
 /** All images of a point, or of disks with their origin. */
 export const contentOf = (disks: DiskState, attached: Attached = {}): DiskState => [

@@ -35,7 +35,10 @@ test('a move sends what was written since its last round, whatever points were m
   const { manifest } = valueOf(await importImage({ path, format: 'raw' }, qemuImageReader(folder), stores))
   const vm = freshVms()(1)
   const hypervisor = await openHypervisor({ folder: join(folder, 'machines'), accelerator: 'tcg' })
-  t.teardown(() => toPromise<void>((done) => hypervisor.kill(vm, done)).finally(() => hypervisor.close()))
+  t.teardown(async () => {
+    await toPromise<void>((done) => hypervisor.kill(vm, done))
+    await hypervisor.close()
+  })
   const { runningGuest } = hypervisor
   const disks = await openDisks({ folder: join(folder, 'disks'), runningGuest, ...stores })
   const sources = [0, 1].map(() => ({ image: manifest.image, bytes: 0 }))

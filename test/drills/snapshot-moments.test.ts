@@ -1,6 +1,6 @@
 /** Snapshots with memory, of several VMs, and during a live move: real guests that count, on two hosts with QEMU 10. */
 import { execFileSync } from 'node:child_process'
-import { existsSync } from 'node:fs'
+import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import test from 'ava'
 import { poll } from '../../node/drivers/qemu/waits.ts'
@@ -61,11 +61,25 @@ test.serial('a restore resumes the guest from its memory once', async (t) => {
   t.log(await typed('vm snapshot list web'))
 })
 
+test.serial('a guest whose memory cannot be loaded says so, and boots', async (t) => {
+  t.timeout(600_000)
+  await typed('vm stop web --kill')
+  t.regex(await typed('vm snapshot restore web live'), /resumed at its next start/)
+  // Its disk stands in for memory of an unknown format.
+  const path = join(crane.folder, 'machines', web, 'resume.json')
+  const { id: image } = await mesh.ask<{ id: string }>(crane, 'image.show', { name: 'guest' })
+  writeFileSync(path, JSON.stringify({ ...(JSON.parse(readFileSync(path, 'utf8')) as object), image }))
+  const before = boots(crane, web)
+  t.log((await mesh.godwit(crane, ['vm', 'start', 'web'])).err)
+  await until('the guest to boot', () => boots(crane, web) > before)
+  t.regex(JSON.stringify(await mesh.ask(crane, 'events', { limit: 1_000 })), /cannot load the memory/)
+})
+
 test.serial('a guest that is stopped for a snapshot goes on while its peer stays dead', async (t) => {
   t.timeout(600_000)
   const mark = join(crane.folder, 'machines', web, 'snapshot-stopped')
   await mesh.ask(crane, 'vm.snapshot.group', { names: ['web', 'db'], snapshot: 'lost', memory: true })
-  t.true(await poll(60_000, () => existsSync(mark)))
+  t.true(await poll(60_000, () => existsSync(mark) && readFileSync(mark).length > 0))
   await mesh.kill(crane)
   await until('the guard to act', () => !existsSync(mark))
   await counted(crane, web, newest(crane, web) + 5)

@@ -136,11 +136,13 @@ async function forgetMemory(folder: MachineFolder): Promise<void> {
 export async function resumeGuest(guest: Guest, stores: Stores, image: string): Promise<void> {
   const { folder, record } = guest
   try {
-    await load(guest, stores, image).finally(() => forgetMemory(folder))
+    await load(guest, stores, image)
+    await forgetMemory(folder)
     await guest.completeArrival()
     await guest.wake(record.epoch)
   } catch (error) {
     await guest.process.kill()
+    await forgetMemory(folder)
     const failure = failureOf(error)
     const why = failure.code === 'HYPERVISOR' ? failure.why : describeFailure(failure)
     throw qemuFailure(record.name, `this host cannot load the memory of the snapshot, so it boots: ${why}`)
