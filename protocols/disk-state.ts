@@ -1,5 +1,5 @@
 /**
- * A disk state: the image and size of each disk of a VM at one moment, in the order of its spec. Logs, grants, promises, the messages of
+ * A disk state: the image and size of each disk of a VM at one moment, by slot (node/vm/disk-slots.ts). Logs, grants, promises, the messages of
  * a move and captures all have this one shape. node/vm/disk-state.ts compares one with the disks of a host.
  *
  * The guest's UEFI variables belong to it, but are too large for a log. They stay beside the disks, and a host asks for them when it makes

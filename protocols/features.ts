@@ -229,7 +229,7 @@ export const FEATURES: readonly Feature[] = [
     level: POINTS,
     name: 'recovery points',
     gates:
-      'commands `vm-restore`, `vm-failover` and `site-protect`, field `origin` of `vm-create`, key `protect` of a spec; manifest files of version 3',
+      'commands `vm-restore`, `vm-failover` and `site-protect`, field `origin` of `vm-create`, keys `protect`, `removedDisks`, `slot` and `source` of a spec; manifest files of version 3',
     until: 'snapshots are made, but no VM is restored, copied or protected by a rule',
   },
 ]

@@ -178,6 +178,12 @@ export const COMMANDS: Partial<Record<Method, Command>> = {
   },
   'vm.snapshot.delete': { weight: 0, type: about({ point: 'snap1' }) },
   'vm.restore': { weight: 0, type: about({}) },
+  'vm.export': { weight: 0, type: about({}) },
+  'point.export': { weight: 0, type: about({ point: 'snap1', slot: 0, path: 'disk0.raw', format: 'raw' }) },
+  'vm.import': {
+    weight: 0,
+    type: always({ spec: { name: 'imported', disks: [{ image: 'base' }] }, variables: '' }),
+  },
   'vm.copy': { weight: 0, type: about({ as: 'copy' }) },
   'vm.failover': { weight: 0, type: about({}) },
   'replica.delete': { weight: 0, type: about({}) },

@@ -22,6 +22,7 @@ import {
 import { COUNTER_CHUNK } from './guest.ts'
 import type { World } from './world.ts'
 import { addedDisks } from '../node/vm/disk-state.ts'
+import type { DiskChange } from '../node/vm/disk-slots.ts'
 
 /** To make an overlay or rename a folder. */
 const CHANGE_MS = 8
@@ -35,6 +36,8 @@ type Disk = {
   readonly counter: Uint8Array | undefined
   /** Chunks written since. */
   readonly written: Map<number, Uint8Array>
+  /** Of a disk that `change` has made: what `madeFrom` has in its place. */
+  readonly standsFor?: readonly string[]
 }
 
 type Shelf = {
@@ -85,7 +88,29 @@ export class SimDisks implements Disks {
   }
 
   madeFrom(vm: VmId): string[] | undefined {
-    return this.#shelf.vms.get(vm)?.map(({ base }) => base.image)
+    return this.#shelf.vms.get(vm)?.flatMap(({ base, standsFor }) => standsFor ?? base.image)
+  }
+
+  stateOf(vm: VmId): DiskState | undefined {
+    return this.#shelf.vms.get(vm)?.map(({ base, bytes }) => ({ image: base.image, bytes }))
+  }
+
+  change(vm: VmId, changes: readonly DiskChange[], done: Done<void>): void {
+    const sources = changes.flatMap(({ image, bytes }) => (image === undefined ? [] : [{ image, bytes }]))
+    this.#prepareAll(sources, [], (error, made) =>
+      this.#later(CHANGE_MS, done, () => {
+        const disks =
+          this.#shelf.vms.get(vm) ?? raise(new GodwitError({ code: 'NOT_FOUND', what: 'disk', name: vm }))
+        if (error !== undefined) throw error
+        if (this.#shelf.open.has(vm)) throw inUse(vm, 'changed')
+        for (const { bytes, image, slot } of changes) {
+          const old = disks[slot]
+          const standsFor = old === undefined ? [] : (old.standsFor ?? [old.base.image])
+          disks[slot] =
+            image === undefined ? { ...(old as Disk), bytes } : { ...(made.shift() as Disk), standsFor }
+        }
+      }),
+    )
   }
 
   originOf(vm: VmId): string | undefined {

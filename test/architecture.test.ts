@@ -50,7 +50,10 @@ const OWNERS: readonly [name: string, files: RegExp][] = [
   ['@hono/', /^node\/status\//],
   ['prom-client', /^node\/(observation\/metrics\.ts$|status\/)/],
   ['pino', /^node\/base\/log\.ts$/],
-  ['yaml', /^(node\/(config\/(yaml|yaml-bounds|config)\.ts$|vm\/|cli\/)|test\/node\/vm\/spec-text\.)/],
+  [
+    'yaml',
+    /^(node\/(config\/(yaml|yaml-bounds|config)\.ts$|vm\/|cli\/)|test\/node\/vm\/(spec-text|ssh-keys)\.)/,
+  ],
   ['zod', /^((test\/)?node|simulator\/plan)\//],
   ['ava', /^test\//],
   ['@fast-check/ava', /^test\/properties\.ts$/],

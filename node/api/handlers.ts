@@ -58,6 +58,7 @@ import { VM_POWER } from './vms/power.ts'
 import { VM_SEARCH } from './vms/search.ts'
 import { VM_DETAIL } from './vms/show.ts'
 import { USER_DATA } from './vms/user-data.ts'
+import { VM_EXPORT } from './vms/export.ts'
 
 export const HANDLERS: Required<Handlers> = {
   ...CUTS,
@@ -97,6 +98,7 @@ export const HANDLERS: Required<Handlers> = {
   ...FAILOVER,
   ...FAILOVER_PLAN,
   ...REPLICAS,
+  ...VM_EXPORT,
   ...RESTORE,
   ...POINT_ROOM,
   ...SITE_RULE,

@@ -26,6 +26,8 @@ import { PROTECT_COMMANDS } from './commands/vm-protect.ts'
 import { VM_FILES_COMMANDS } from './commands/vm-files.ts'
 import { VM_RESTORE_COMMANDS } from './commands/vm-restore.ts'
 import { VM_SNAPSHOT_COMMANDS } from './commands/vm-snapshot.ts'
+import { vmEdit } from './commands/vm-edit.ts'
+import { VM_EXPORT_COMMANDS } from './commands/vm-export.ts'
 
 const ROWS: readonly Command[] = [
   INIT,
@@ -43,6 +45,8 @@ const ROWS: readonly Command[] = [
   ...VM_COMMANDS,
   ...VM_POWER_COMMANDS,
   ...VM_MACHINE_COMMANDS,
+  vmEdit,
+  ...VM_EXPORT_COMMANDS,
   ...VM_ACCESS_COMMANDS,
   ...VM_SNAPSHOT_COMMANDS,
   ...PROTECT_COMMANDS,

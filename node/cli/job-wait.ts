@@ -150,4 +150,5 @@ const DONE: Readonly<Record<JobView['kind'], string>> = {
   failover: 'brought back',
   restore: 'restored',
   copy: 'copied',
+  export: 'exported',
 }

@@ -6,6 +6,7 @@ import type { DiskImage, DiskState } from '../../protocols/disk-state.ts'
 import type { ImageId, VmId } from '../../protocols/ids.ts'
 import type { Done } from '../../protocols/outcome.ts'
 import type { Point } from '../../protocols/points.ts'
+import type { DiskChange } from '../vm/disk-slots.ts'
 
 export type Disks<Handle = unknown> = {
   /**
@@ -16,6 +17,13 @@ export type Disks<Handle = unknown> = {
    * `originOf` returns for new disks; they get it and their variables in one step.
    */
   prepare(vm: VmId, state: DiskState, done: Done<Handle[]>, variables?: Uint8Array, origin?: string): void
+  /**
+   * Grows, replaces and adds disks of a guest that is off (node/vm/disk-slots.ts). `madeFrom` stays as it is, so they are not stale
+   * afterwards. After a crash each disk is whole, with or without its change.
+   */
+  change(vm: VmId, changes: readonly DiskChange[], done: Done<void>): void
+  /** The size of each disk, and the image that was its content when it was made or replaced. Undefined when it has no disks here. */
+  stateOf(vm: VmId): DiskState | undefined
   /** The id of the restore for which the VM's disks were made (protocols/points.ts). */
   originOf(vm: VmId): string | undefined
   /**

@@ -133,6 +133,8 @@ function routedDisks(drivers: Drivers): Disks {
     dropKeptCopy: (name, done) => keeping(name).dropKeptCopy(name, done),
     prepare: (vm, ...rest) => of(vm).prepare(vm, ...rest),
     stage: (vm, ...rest) => of(vm).stage(vm, ...rest),
+    change: (vm, ...rest) => of(vm).change(vm, ...rest),
+    stateOf: (vm) => of(vm).stateOf(vm),
     has: (vm) => of(vm).has(vm),
     madeFrom: (vm) => of(vm).madeFrom(vm),
     neededImages: (vm) => of(vm).neededImages(vm),

@@ -41,7 +41,7 @@ export type MachineConfig<Handle = unknown> = {
   readonly name: string
   readonly epoch: Epoch
   readonly spec: VmSpec
-  /** What `Disks.prepare` returned, in the order of `spec.disks`. */
+  /** What `Disks.prepare` returned, by slot (node/vm/disk-slots.ts). */
   readonly disks: readonly Handle[]
 }
 

@@ -120,6 +120,19 @@ export const EVENTS = {
   'vm-paused': row<Vm & Why>('info', 'paused', 'vm', ({ name, why }) => `${name} is paused: ${why}`),
   'vm-held': row<Vm>('info', 'held', 'vm', ({ name }) => `${name} waits for the outcome of its move`),
   'vm-resumed': row<Vm>('info', 'resumed', 'vm', ({ name }) => `${name} goes on`),
+  'vm-disk-removed': row<Vm & { disks: string; snapshot: string }>(
+    'info',
+    'disk-removed',
+    'vm',
+    ({ name, disks, snapshot }) => `disk ${disks} of ${name} is removed; snapshot ${snapshot} still has it`,
+  ),
+  'vm-disk-kept': row<Vm & Why & { disks: string }>(
+    'warn',
+    'disk-kept',
+    'vm',
+    ({ name, disks, why }) =>
+      `${name} starts without disk ${disks}, which stays on its host because no snapshot could be made: ${why}`,
+  ),
   'vm-restored': row<Vm & { point: string; job: string }>(
     'info',
     'restored',

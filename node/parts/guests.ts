@@ -35,6 +35,8 @@ import type { Images } from './images.ts'
 import type { NodeConfig } from '../config/node-config.ts'
 import { contentOf } from '../../protocols/points.ts'
 import { Points } from '../points/points.ts'
+import { sourcesIn } from '../vm/disk-slots.ts'
+import { specOf } from '../vm/stored-spec.ts'
 
 type Dependencies = {
   readonly agreement: Agreement
@@ -129,11 +131,15 @@ export class Guests {
   references(): Reference[] {
     const { disks } = this.#ports.drivers
     return [
-      ...this.vms.grants().map(({ vm, name, disks: state, origin }): Reference => {
+      ...this.vms.grants().map(({ vm, name, disks: state, origin, spec }): Reference => {
         return {
           kind: 'vm',
           name,
-          images: [...imagesOf(contentOf(state, origin)), ...disks.neededImages(vm)],
+          images: [
+            ...imagesOf(contentOf(state, origin)),
+            ...imagesOf(sourcesIn(specOf({ spec }))),
+            ...disks.neededImages(vm),
+          ],
         }
       }),
       ...this.points.holdings.references(disks.keptCopies().map(({ name }) => name)),
@@ -194,6 +200,7 @@ export class Guests {
       isMoving: (vm) => this.moves.controlsGuest(vm),
       isHandedOver: (vm) => this.moves.isHandingOver(vm),
       protectionOf: (vm) => this.points.marksOf(vm),
+      keepSnapshot: (...args) => this.points.capturer.keep(...args),
       prepareOrigin: (grant, origin, done) => this.points.capturer.prepare(grant, origin, done),
       isAwaited: (vm, attempt) => this.moves.isAwaited(vm, attempt),
       proposeStopped: (vm) =>

@@ -30,6 +30,7 @@ import type { Vms } from '../reconcile/vms.ts'
 import type { UserDataFiles } from '../vm/user-data-files.ts'
 import { readBytes, storeBytes, type Stores } from './attachments.ts'
 import { type Holding, type Holdings, imagesIn } from './holdings.ts'
+import { describing } from '../vm/disk-slots.ts'
 
 export type CapturerPorts = Stores & {
   readonly clock: Clock
@@ -130,6 +131,20 @@ export class Capturer {
     })
   }
 
+  /** Makes a snapshot of disks that reconciliation has captured while the guest is off. `done` with its name. */
+  keep({ epoch, name, spec, vm }: Grant, disks: DiskState, description: string, done: Done<string>): void {
+    const { clock, dice, drivers } = this.#ports
+    const atMs = Math.round(clock.wallMs())
+    const snapshot = this.#freeName(vm, atMs)
+    const named = { id: newUlid(atMs, dice), cause: 'snapshot', snapshot, description, guest: 'off' } as const
+    drivers.disks.variables(vm, (read) => {
+      if (!read.ok) return done(read)
+      this.#attach({ ...named, vm, name, epoch, atMs, spec, disks }, read.value, { role: 'own' }, (made) =>
+        done(made.ok ? ok(snapshot) : made),
+      )
+    })
+  }
+
   /** Disks that a restore has replaced become a snapshot, all others a point of role `kept`. */
   captureKept(
     copy: KeptCopy,
@@ -219,6 +234,7 @@ export class Capturer {
       lineage: lineageAfter(before),
       ...draft,
       disks: sized(draft.disks),
+      spec: specFor(draft),
       number: (before?.number ?? 0) + 1,
     }
     const uses = imagesIn(point).map((image) => this.#ports.use(image))
@@ -256,3 +272,10 @@ function partsOf({ engine, isFrozen, memory }: Taken, spec: string, started = sp
 }
 
 const sized = (disks: DiskState): Point['disks'] => disks.map(({ image, bytes }) => ({ image, bytes }))
+
+/** A change of disks that waits for the next start is no part of a point. */
+function specFor(draft: Draft): string {
+  const spec = specOf(draft)
+  const own = draft.cause === 'restore' ? spec : describing(sized(draft.disks), spec)
+  return own === spec ? draft.spec : writeSpec(own)
+}

@@ -11,7 +11,7 @@ import { type Done, failed, ok } from '../../protocols/outcome.ts'
 import type { Grant } from '../../storage/records.ts'
 import { type DiskMatch, grownTo } from '../vm/disk-state.ts'
 import { specOf, unsupportedIn } from '../vm/stored-spec.ts'
-import type { Disks, KeptCopyDetails } from '../drivers/disks.ts'
+import type { KeptCopyDetails } from '../drivers/disks.ts'
 import type { Drivers } from '../drivers/drivers.ts'
 import type { Guests, Machine, MachineConfig } from '../drivers/guests.ts'
 import type { UserDataFiles } from '../vm/user-data-files.ts'
@@ -19,20 +19,16 @@ import { isWithheld } from '../vm/withheld-user-data.ts'
 import type { Grants } from './grants.ts'
 import type { LocalVm } from './local-vm.ts'
 import type { Operation } from './plan.ts'
-import type { Steps } from './steps.ts'
-import type { Dependencies } from './wanted-state.ts'
+import { changeDisks, type DiskChangePorts } from './disk-changes.ts'
 import { inOrder } from '../base/tasks.ts'
 import { contentOf } from '../../protocols/points.ts'
 
-export type ActionPorts = {
+export type ActionPorts = DiskChangePorts & {
   readonly clock: Clock
-  readonly deps: Dependencies
   readonly guests: Guests
-  readonly disks: Disks
   readonly userData: UserDataFiles
   readonly drivers: Pick<Drivers, 'missingFor'>
   readonly grants: Grants
-  readonly steps: Pick<Steps, 'run'>
   plan(local: LocalVm): Operation
 }
 
@@ -132,6 +128,10 @@ function start(local: LocalVm, ports: ActionPorts, done: Done<void>): void {
   const [unknown] = [...ports.drivers.missingFor(grant), ...unsupportedIn(grant)]
   if (unknown !== undefined)
     return done(failed({ code: 'UNSUPPORTED', what: `${unknown} in the spec of ${grant.name}` }))
+  changeDisks(grant, ports, (changed) => (changed.ok ? startGuest(local, grant, ports, done) : done(changed)))
+}
+
+function startGuest(local: LocalVm, grant: Grant, ports: ActionPorts, done: Done<void>): void {
   prepareMachine(ports, { ...grant, disks: sourcesOf(grant) }, (config) => {
     if (!config.ok) return done(config)
     // A record that was applied in the meantime may have ended the grant.

@@ -51,6 +51,8 @@ export type Dependencies = {
   protectionOf(vm: VmId): VmMarks
   /** Before disks are made from a recovery point. `done` with their UEFI variables. */
   prepareOrigin(grant: Grant, origin: Origin, done: Done<Uint8Array | undefined>): void
+  /** Records disks that were just captured, while the guest is off. `done` with the name of the snapshot. */
+  keepSnapshot(grant: Grant, disks: DiskState, description: string, done: Done<string>): void
   /** Whether a move needs the guest and its disks for itself. */
   isHandedOver(vm: VmId): boolean
   /** The guest has shut itself down, and stays off. Called until that is committed, like `proposeGone`. */

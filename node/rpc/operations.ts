@@ -21,6 +21,7 @@ import { VM_MACHINE } from './operations/vm-machine.ts'
 import { VM_POWER } from './operations/vm-power.ts'
 import { VMS } from './operations/vms.ts'
 import type { PEER_QUESTIONS } from './peer-questions.ts'
+import { VM_EXPORT } from './operations/vm-export.ts'
 
 export type { Operation }
 
@@ -30,6 +31,7 @@ const rows = {
   ...VMS,
   ...VM_POWER,
   ...VM_MACHINE,
+  ...VM_EXPORT,
   ...VM_ACCESS,
   ...POINTS,
   ...REPLICAS,

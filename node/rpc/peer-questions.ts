@@ -125,6 +125,18 @@ export const PEER_QUESTIONS = {
     answer: z.unknown(),
     askers: 'site',
   },
+  /** The disks that this host has of a VM. Absent while it has none, is changing them, or goes by another spec than this one. */
+  'vm.disks': {
+    params: z.strictObject({ name: z.string().regex(VM_ID), spec: z.string().max(SPEC_BYTES_MAX) }),
+    answer: z.object({
+      disks: z
+        .array(z.object({ image: imageId, bytes: imageBytes }))
+        .max(DISKS_MAX)
+        .readonly()
+        .optional(),
+    }),
+    askers: 'site',
+  },
   /** The destination of a move gives them to the disks that it makes. Empty when the VM has none. */
   'vm.variables': {
     params: z.strictObject({ name: z.string().regex(VM_ID) }),

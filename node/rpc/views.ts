@@ -407,6 +407,7 @@ export const jobView = z.object({
     'failover',
     'restore',
     'copy',
+    'export',
   ]),
   subject: z.string().describe('name of the VM, image or drained peer'),
   peer: z

@@ -11,8 +11,8 @@ import { type VmSpec, vmSpec } from './spec.ts'
 
 export type Changes = Readonly<Record<string, unknown>>
 
-/** A VM keeps its disks, and cloud-init reads its user data at the first boot alone. */
-const KEPT = ['version', 'disks', 'cloudInit']
+/** cloud-init reads its user data at the first boot alone. */
+const KEPT = ['version', 'cloudInit']
 
 /** Keys that only Godwit reads: their new values count at once. The others describe the guest's machine, which is made at each start. */
 const AT_ONCE: ReadonlySet<string> = new Set([
@@ -25,11 +25,13 @@ const AT_ONCE: ReadonlySet<string> = new Set([
   'protect',
 ])
 
-/** Fails with USAGE, which names the key. */
+/** Fails with USAGE, which names the key. Changed disks are as they were written: changed-disks.ts completes them. */
 export function changeSpec(spec: VmSpec, changes: Changes): Outcome<VmSpec> {
   const kept = KEPT.find((key) => Object.hasOwn(changes, key))
   if (kept !== undefined)
     return failed({ code: 'USAGE', why: `${kept} of an existing VM cannot be changed: create another VM` })
+  if (Object.hasOwn(changes, 'removedDisks'))
+    return failed({ code: 'USAGE', why: 'removedDisks follows from disks, and cannot be set' })
   const before = { ...spec } as Record<string, unknown>
   const layout = changes['machine'] === null ? 1 : Number(changes['machine'])
   // The level came with the layout, and goes with it.
@@ -62,6 +64,7 @@ export function changeSpec(spec: VmSpec, changes: Changes): Outcome<VmSpec> {
 /** Keys that differ, by when the change reaches the guest. */
 export function changedKeys(before: VmSpec, after: VmSpec): { atOnce: string[]; atNextStart: string[] } {
   const keys = new Set([...Object.keys(before), ...Object.keys(after)]) as Set<keyof VmSpec>
+  keys.delete('removedDisks')
   const changed = [...keys].filter((key) => JSON.stringify(before[key]) !== JSON.stringify(after[key]))
   return {
     atOnce: changed.filter((key) => AT_ONCE.has(key)),

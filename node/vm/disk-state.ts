@@ -2,6 +2,7 @@
 import { type DiskState, hasImages } from '../../protocols/disk-state.ts'
 import type { ImageId } from '../../protocols/ids.ts'
 import type { VmSpec } from './spec.ts'
+import { diskIn, isGap, MIB } from './disk-slots.ts'
 
 /**
  *   missing      the host has no disks of the VM
@@ -23,8 +24,12 @@ export const addedDisks = (madeFrom: readonly ImageId[], state: DiskState): Disk
   compareDisks(madeFrom, state) === 'incomplete' ? state.slice(madeFrom.length) : []
 
 /** Each disk with the size in the spec, where that is larger. */
-export const grownTo = (state: DiskState, { disks }: VmSpec): DiskState =>
-  state.map(({ image, bytes }, index) => ({
-    image,
-    bytes: Math.max(bytes, (disks[index]?.sizeMiB ?? 0) * 1024 ** 2),
-  }))
+export const grownTo = (state: DiskState, spec: VmSpec): DiskState =>
+  state.map(({ image, bytes }, slot) => {
+    const { sizeMiB = 0, source } = diskIn(spec, slot) ?? {}
+    // A gap that grew would pass for the disk that is still to be made from its source.
+    return {
+      image,
+      bytes: source !== undefined && isGap({ image, bytes }) ? bytes : Math.max(bytes, sizeMiB * MIB),
+    }
+  })

@@ -1,6 +1,6 @@
 /** The disks and network cards of a VM spec (spec.ts). */
 import { z } from 'zod'
-import { FORWARDS_MAX, IMAGE_BYTES_MAX, NAME_SERVERS_MAX } from '../../protocols/limits.ts'
+import { DISKS_MAX, FORWARDS_MAX, IMAGE_BYTES_MAX, NAME_SERVERS_MAX } from '../../protocols/limits.ts'
 import { interfaceName } from '../config/interface-name.ts'
 import { parseForward } from './forwards.ts'
 import { withSizeAlias } from './spec-size.ts'
@@ -24,6 +24,18 @@ export const disk = withSizeAlias(
       .enum(['disk', 'cdrom'])
       .optional()
       .describe('cdrom: a disc that the guest can only read, such as an installer; disk when absent'),
+    slot: z
+      .int()
+      .min(0)
+      .max(DISKS_MAX - 1)
+      .optional()
+      .describe(
+        'number of the disk, which gives it its PCI address and its serial number; its position when absent',
+      ),
+    source: z
+      .strictObject({ image: z.string().regex(/^[0-9a-f]{64}$/), bytes: z.int().min(0).max(IMAGE_BYTES_MAX) })
+      .optional()
+      .describe('written by `vm set`: what `image` meant when the disk was added'),
   }),
 )
 

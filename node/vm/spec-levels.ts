@@ -4,6 +4,11 @@ import type { NewSpec } from './spec.ts'
 
 /** Each key that the last release lacks, as a test of a spec. */
 const KEYS: readonly (readonly [level: number, isUsed: (spec: NewSpec) => boolean])[] = [
+  [
+    POINTS,
+    ({ disks, removedDisks }) =>
+      removedDisks !== undefined || disks.some(({ slot, source }) => (slot ?? source) !== undefined),
+  ],
   [POINTS, ({ protect }) => protect !== undefined],
 ]
 

@@ -55,6 +55,18 @@ export function parseSpec(text: string | Uint8Array, file: string, copy?: string
   return bytes <= bytesMax ? parsed : fault(`${bytes} bytes as JSON with all defaults, over ${bytesMax}`)
 }
 
+/** The spec in the folder of `vm export`. Its user data is what the VM had, whichever program reads it. */
+export const parseExportedSpec = (text: Uint8Array, file: string): Outcome<NewSpec> =>
+  // YAML indents each line of the user data.
+  parseYaml({
+    code: 'SPEC_INVALID',
+    file,
+    text,
+    bytesMax: 4 * SPEC_BYTES_MAX,
+    schema: newSpec,
+    aliases: SPEC_ALIASES,
+  })
+
 /** Text from web pages may hold spaces that YAML takes for letters, and that look like any other. */
 function withNoBreakSpace<T extends Outcome<never>>(parsed: T, text: string): T | Outcome<never> {
   if (parsed.ok || parsed.failure.code !== 'SPEC_INVALID') return parsed

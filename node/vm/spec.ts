@@ -92,6 +92,11 @@ export const storedSpec = z.strictObject({
   firmware: z.enum(['bios', 'uefi']).default('bios').describe('firmware the guest boots with'),
   ...options,
   disks: z.array(disk).min(1).max(DISKS_MAX).describe('disks, the first is booted from'),
+  removedDisks: z
+    .array(disk)
+    .max(DISKS_MAX)
+    .optional()
+    .describe('written by `vm set`: the disks that were removed, for recovery points that still have them'),
   nics: z.array(nic).max(NICS_MAX).default([]).describe('network cards'),
   cloudInit: z
     .strictObject({
@@ -155,6 +160,11 @@ type Refuse = (path: (string | number)[], message: string) => void
 function crossCheck(spec: Written, refuse: Refuse): void {
   for (const [index, each] of spec.disks.entries())
     checkDisk(each, (path, message) => refuse(['disks', index, ...path], message))
+  const slots = spec.disks.map(({ slot }) => slot)
+  const twice = slots.findIndex((slot, index) => slot !== undefined && slots.indexOf(slot) < index)
+  if (twice >= 0) refuse(['disks', twice, 'slot'], 'another disk has this slot')
+  if (spec.machine === 1 && slots.some((slot, index) => (slot ?? index) !== index))
+    refuse(['machine'], 'a disk in another slot than its position needs machine layout 2')
   const discs = spec.disks.filter(({ media }) => media === 'cdrom')
   const needs = discs.length > 0 ? 'a cdrom' : spec.boot === undefined ? undefined : 'boot'
   if (spec.machine === 1 && needs !== undefined) refuse(['machine'], `${needs} needs machine layout 2`)

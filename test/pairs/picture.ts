@@ -7,6 +7,7 @@ import { changedKeys } from '../../node/vm/changed-spec.ts'
 import type { VmSpec } from '../../node/vm/spec.ts'
 import { withoutUserData } from '../../node/vm/withheld-user-data.ts'
 import type { Stage, Truth } from './stage.ts'
+import { withoutDiskHistory } from '../../node/vm/disk-slots.ts'
 
 /** They change by themselves, or repeat the host, the machine or the spec. */
 const UNCOMPARED = [
@@ -65,7 +66,7 @@ export async function shownAt(stage: Stage, peer: string, id: string): Promise<S
 
 /** The keys that a guest gets only when it starts. */
 export function hardwareOf(spec: VmSpec): Partial<VmSpec> {
-  return without(withoutUserData(spec), changedKeys({} as VmSpec, spec).atOnce)
+  return without(withoutUserData(withoutDiskHistory(spec)), changedKeys({} as VmSpec, spec).atOnce)
 }
 
 const without = (whole: object, keys: readonly string[]): object =>

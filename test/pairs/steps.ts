@@ -4,6 +4,15 @@ import type { JobView, VmView } from '../../node/rpc/views.ts'
 import type { VmSpec } from '../../node/vm/spec.ts'
 import { hardwareOf, type Picture } from './picture.ts'
 import { HOME, type Order, peersOf, type Ran, siteOf, type Stage } from './stage.ts'
+import {
+  GAP,
+  MIB,
+  plainly,
+  slotCount,
+  slotted,
+  type SlottedDisk,
+  type SpecDisk,
+} from '../../node/vm/disk-slots.ts'
 
 export type Scene = {
   readonly stage: Stage
@@ -119,6 +128,46 @@ export const setMemory: Step = {
 export const set = (flags: readonly string[], changes: Partial<VmSpec>): Step => ({
   ...command('set', ...flags),
   after: (before) => withSpec(before, changes),
+})
+
+/** Changes one disk, and restarts the guest. `change` returns the flags, the slot, and the disk that is in it afterwards. */
+const diskChange = (
+  name: string,
+  change: (disks: SlottedDisk[]) => [flags: string[], slot: number, disk?: SpecDisk],
+): Step => ({
+  name,
+  async run({ before: { spec }, type }) {
+    const ran = await type('vm', 'set', spec.name, ...change(slotted(spec))[0])
+    return ran.code === 0 ? type('vm', 'restart', spec.name) : ran
+  },
+  after(before, now) {
+    const own = slotted(before.spec)
+    const [, slot, disk] = change(own)
+    const all = [...own.filter((each) => each.slot !== slot), ...(disk ? [{ ...disk, slot }] : [])]
+    const after = booted(withSpec(before, { disks: plainly(all.toSorted((a, b) => a.slot - b.slot)) }), now)
+    const bytes = disk?.sizeMiB === undefined ? GAP.bytes : disk.sizeMiB * MIB
+    const content = now.disks[slot]?.startsWith(`${bytes} bytes`) ? now.disks[slot] : `${bytes} bytes`
+    return { ...after, disks: before.disks.toSpliced(slot, slot < slotCount(own) ? 1 : 0, content ?? '') }
+  },
+})
+
+/** The size by which these steps know the disk of their trait. */
+export const [GROWING_MIB, LEAVING_MIB] = [3, 5]
+const slotOfSize = (disks: SlottedDisk[], size: number): number =>
+  disks.find(({ sizeMiB }) => sizeMiB === size)?.slot ?? -1
+
+export const growDisk = diskChange('vm set --disk-size', (disks) => {
+  const slot = slotOfSize(disks, GROWING_MIB)
+  return [['--disk-size', `${slot}=4MiB`], slot, { sizeMiB: 4 }]
+})
+export const addDisk = diskChange('vm set --add-disk', (disks) => [
+  ['--add-disk', '1MiB'],
+  slotCount(disks),
+  { sizeMiB: 1 },
+])
+export const removeDisk = diskChange('vm set --remove-disk', (disks) => {
+  const slot = slotOfSize(disks, LEAVING_MIB)
+  return [['--remove-disk', String(slot)], slot]
 })
 
 export const rename: Step = {

@@ -40,6 +40,14 @@ export const TRAITS: Readonly<Record<string, Trait>> = {
     spec: (_, neighbour) => ({ dependsOn: [neighbour] }),
   },
   'a dependant': { slots: ['neighbour'], neighbour: (name) => ({ dependsOn: [name] }) },
+  'a grown disk': { spec: () => ({ disks: [{ sizeMiB: step.GROWING_MIB }] }), steps: [step.growDisk] },
+  // Layout 1 keeps the number of its disks.
+  'an added disk': { slots: ['layout'], steps: [step.addDisk] },
+  'a removed disk': {
+    slots: ['layout'],
+    spec: () => ({ disks: [{ sizeMiB: step.LEAVING_MIB }, { image: 'data' }] }),
+    steps: [step.removeDisk],
+  },
   'a pending change': { steps: [step.setMemory] },
   protected: { spec: () => ({ protect: { every: '5s' } }) },
   pinned: { masks: true, spec: () => ({ policy: 'pinned' }) },

@@ -16,6 +16,7 @@ import type { PublishedNow } from '../../images/publications.ts'
 import { describeOwner } from '../../images/references.ts'
 import { allVersions, nameOf, versionsOf } from '../../images/versions.ts'
 import { PREFIX_MIN, theOne } from '../lookup.ts'
+import { slotted } from '../../vm/disk-slots.ts'
 
 /** Images in the answer to another peer, when the beginning of an id fits many. */
 const FOUND_MAX = 16
@@ -67,9 +68,10 @@ export function usersOf({ images, vms }: Pick<SiteState, 'images' | 'vms'>): Map
   const named = new Set(allVersions(images).map(({ image }) => image))
   const users = new Map<ImageId, Set<string>>()
   for (const vm of Object.values(vms))
-    for (const [index, disk] of vm.disks.entries()) {
+    for (const { image: written, slot, source } of slotted(specOf(vm))) {
+      const disk = vm.disks[slot]?.image
       const hasStayed = compareEpochs(vm.epoch, firstEpoch(vm.epoch[2])) === 0
-      const origin = hasStayed || named.has(disk.image) ? disk.image : specOf(vm).disks[index]?.image
+      const origin = source?.image ?? (disk !== undefined && (hasStayed || named.has(disk)) ? disk : written)
       if (origin === undefined) continue
       const image = Object.hasOwn(images, origin) ? (images[origin]?.image ?? origin) : origin
       users.set(image, (users.get(image) ?? new Set()).add(vm.name))

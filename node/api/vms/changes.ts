@@ -1,8 +1,8 @@
 /** Changes the spec of a VM that stays on its host. */
-import { RENAMED_DEPENDENCIES } from '../../../protocols/features.ts'
+import { POINTS, RENAMED_DEPENDENCIES } from '../../../protocols/features.ts'
 import type { PeerId, VmId } from '../../../protocols/ids.ts'
 import type { Abilities } from '../../../protocols/telemetry/messages.ts'
-import { type Done, failed, ok } from '../../../protocols/outcome.ts'
+import { type Done, failed, must, ok } from '../../../protocols/outcome.ts'
 import type { Agreement } from '../../agreement/agreement.ts'
 import { missingDependency, renamedInDependents } from '../../state/dependencies.ts'
 import type { SiteCommand } from '../../state/site-machine.ts'
@@ -12,7 +12,7 @@ import { hostsOf, requestOf } from '../../placement/hosts.ts'
 import { whyNotStay } from '../../placement/place.ts'
 import { specOf, writeSpec } from '../../vm/stored-spec.ts'
 import type { Context, Handlers } from '../context.ts'
-import { atSite } from '../forwarding.ts'
+import { atSite, refuse } from '../forwarding.ts'
 import { learnAbilities } from './host-abilities.ts'
 import { nameOfPeer, namingPeers } from '../lookup.ts'
 import { committedAtLeader } from '../lost-answers.ts'
@@ -20,34 +20,109 @@ import type { CallOf } from '../../rpc/operations.ts'
 import { isHostLost, showVm } from './list.ts'
 import { whyNoReplicas } from '../../points/replica-targets.ts'
 import { levelOfSpec } from '../../vm/spec-levels.ts'
+import type { DiskState } from '../../../protocols/disk-state.ts'
+import { answering } from '../../rpc/call.ts'
+import { changeDisks, type DiskFacts } from '../../vm/changed-disks.ts'
+import { digestOf } from '../../vm/spec-digest.ts'
+import type { VmSpec } from '../../vm/spec.ts'
+import { imageNamed } from './creation.ts'
+import { shownSpec } from './show.ts'
 
 /** VMs whose new spec is not committed yet. A second change would start from the old spec, and undo the first. */
 const changing = new WeakMap<Agreement, Set<VmId>>()
 
 export const VM_CHANGES = {
   'vm.set'(context, call) {
-    atSite(context, call, ({ id }) =>
+    const hasDisks = Object.hasOwn(call.params.changes, 'disks')
+    atSite(context, call, ({ id }) => {
+      // Here too, because the leader may be the older peer.
+      const off = hasDisks ? context.agreement.site.lacks(POINTS) : undefined
+      if (off !== undefined) return call.done(failed(off))
       committedAtLeader(context, { ...call, params: { ...call.params, name: id } }, () =>
-        learnAbilities(context, (learnt) => change(context, id, learnt, call)),
-      ),
-    )
+        learnAbilities(context, (abilities) =>
+          learnDisks(context, hasDisks ? context.agreement.site.state.vms[id] : undefined, (disks) =>
+            answering(call.done, () => change(context, id, { abilities, disks }, call)),
+          ),
+        ),
+      )
+    })
+  },
+
+  'vm.disks'({ ports, vms }, { params: { name, spec }, done }) {
+    const isSettled = vms.grantOf(name)?.spec === spec && vms.isAsGranted(name)
+    const disks = isSettled ? ports.drivers.disks.stateOf(name) : undefined
+    done(ok({ ...(disks && { disks }) }))
   },
 } satisfies Handlers
 
-function change(
-  context: Context,
-  id: VmId,
-  learnt: ReadonlyMap<PeerId, Abilities | undefined>,
-  call: CallOf<'vm.set'>,
-): void {
+/** What hosts have answered. `disks` holds for the spec that it names. */
+type Learnt = {
+  readonly abilities: ReadonlyMap<PeerId, Abilities | undefined>
+  readonly disks: { readonly spec: string; readonly state: DiskState | undefined } | undefined
+}
+
+/** An operator waits for it. Without the answer a new disk gets a slot that was never used. */
+const DISKS_MS = 2_000
+
+function learnDisks({ rpc }: Context, vm: SiteVm | undefined, done: (disks: Learnt['disks']) => void): void {
+  if (vm === undefined) return done(undefined)
+  const { host, id: name, spec } = vm
+  rpc.call(
+    host,
+    'vm.disks',
+    { name, spec },
+    (told) => done({ spec, state: told.ok ? told.value.disks : undefined }),
+    {
+      timeoutMs: DISKS_MS,
+    },
+  )
+}
+
+/** @throws GodwitError when the changes are refused. */
+function nextSpec(
+  { agreement }: Context,
+  vm: SiteVm,
+  { disks }: Learnt,
+  params: CallOf<'vm.set'>['params'],
+): VmSpec {
+  const { images } = agreement.site.state
+  const [before, shown] = [specOf(vm), shownSpec(images, vm)]
+  if (params.ifDigest !== undefined && params.ifDigest !== digestOf(shown))
+    refuse({
+      code: 'USAGE',
+      why: `the spec of ${vm.name} has changed since it was read, so nothing was changed`,
+      next: `godwit vm show ${vm.name}`,
+    })
+  const written = must(changeSpec(before, params.changes))
+  const facts: DiskFacts = {
+    shown,
+    recorded: vm.disks,
+    present: disks?.spec === vm.spec ? disks.state : undefined,
+    image(name) {
+      const { image, bytes } = imageNamed(images, name)
+      return { image, bytes }
+    },
+  }
+  // Read again, which gives its keys the order of a stored one.
+  const spec = Object.hasOwn(params.changes, 'disks')
+    ? specOf({ spec: writeSpec(changeDisks(before, written, facts)) })
+    : written
+  if ((spec.machine ?? 1) === 1 && spec.disks.some(({ slot }) => slot !== undefined))
+    refuse({
+      code: 'USAGE',
+      why: 'with machine layout 1 disks are neither added nor removed: that would move the network cards of the guest',
+      next: `godwit vm set ${vm.name} --machine latest`,
+    })
+  return spec
+}
+
+function change(context: Context, id: VmId, learnt: Learnt, call: CallOf<'vm.set'>): void {
   const { params, done } = call
   const { agreement, observation } = context
   const vm = agreement.site.state.vms[id]
   if (vm === undefined) return done(failed({ code: 'NOT_FOUND', what: 'vm', name: id }))
   const before = specOf(vm)
-  const changed = changeSpec(before, params.changes)
-  if (!changed.ok) return done(changed)
-  const spec = changed.value
+  const spec = nextSpec(context, vm, learnt, params)
   if (spec.failover === 'automatic' && before.failover !== 'automatic')
     return done(failed({ code: 'UNSUPPORTED', what: 'automatic failover' }))
   const place = { site: context.config.identity.site, host: vm.host }
@@ -62,7 +137,7 @@ function change(
   if (atOnce.length + atNextStart.length === 0) return done(answer)
   const text = writeSpec(spec)
   const host = hostsOf(agreement.site.state, id).find((each) => each.id === vm.host)
-  const abilities = observation.sample(vm.host)?.sample.abilities ?? learnt.get(vm.host)
+  const abilities = observation.sample(vm.host)?.sample.abilities ?? learnt.abilities.get(vm.host)
   // What the host can run matters only for other hardware.
   const published = atNextStart.length > 0 && { published: { abilities } }
   const why = host && whyNotStay(requestOf({ ...vm, name: spec.name, spec: text }), { ...host, ...published })
@@ -90,7 +165,7 @@ function change(
     // A VM that it depends on was renamed meanwhile.
     const isOutdated =
       !outcome.ok && outcome.failure.code === 'NOT_FOUND' && agreement.site.state.vms[id]?.spec !== read
-    if (isOutdated) change(context, id, learnt, call)
+    if (isOutdated) answering(done, () => change(context, id, learnt, call))
     else done(outcome.ok ? answer : outcome)
   })
 }

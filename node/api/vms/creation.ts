@@ -1,6 +1,6 @@
 /** `vm create`: the leader of the site's group checks the spec, places the VM on a host, and commits both to the log. */
 import { newUlid, type PeerId } from '../../../protocols/ids.ts'
-import { failed, ok } from '../../../protocols/outcome.ts'
+import { failed, must, ok } from '../../../protocols/outcome.ts'
 import type { Context, Handlers } from '../context.ts'
 import { placeVm } from './placement-quota.ts'
 import { requestOf } from '../../placement/hosts.ts'
@@ -16,12 +16,13 @@ import { isWithheld, userDataIn, withoutUserData } from '../../vm/withheld-user-
 import { refuse } from '../forwarding.ts'
 import { latestLayout, learnAbilities } from './host-abilities.ts'
 import { reachableHosts, withFreePorts } from './reachable-hosts.ts'
-import { nameOfPeer } from '../lookup.ts'
+import { findPeer, nameOfPeer } from '../lookup.ts'
 import { committedAtLeader } from '../lost-answers.ts'
 import type { CallOf } from '../../rpc/operations.ts'
 import { BLANK } from '../../../storage/images/blank.ts'
 import { withholds } from '../../reconcile/user-data-extraction.ts'
 import type { Host } from '../../placement/filters.ts'
+import { diskIn, slotCount, slotted, withoutDiskHistory } from '../../vm/disk-slots.ts'
 
 type Order = {
   readonly spec: (hosts: readonly Host[]) => VmSpec
@@ -29,19 +30,23 @@ type Order = {
   readonly origin?: Origin
   /** The VM goes to another host only if it does not fit this one. */
   readonly preferred?: PeerId
+  /** The VM goes to no other host. */
+  readonly required?: PeerId
   readonly start: boolean
   readonly dryRun?: boolean
 }
 
 export const VM_CREATION = {
   'vm.create'(context, call) {
-    const { spec, ...params } = call.params
+    const { host, spec: written, ...params } = call.params
+    const spec = withoutDiskHistory(written)
     committedAtLeader(context, call, () => {
+      const required = host === undefined ? {} : { required: hostOfSite(context, host) }
       const disks = checkedDisks(context, spec)
       const unnamed = whyNoReplicas(context.agreement.mesh.state, context.config.identity, spec.protect)
       if (unnamed !== undefined) refuse(unnamed)
       const complete = (hosts: readonly Host[]): VmSpec => withMachine(spec, hosts, latestLayout(context))
-      create(context, { ...params, spec: complete, disks }, call.done)
+      create(context, { ...params, ...required, spec: complete, disks }, call.done)
     })
   },
 
@@ -64,7 +69,7 @@ function create(context: Context, order: Order, done: CallOf<'vm.create'>['done'
   const { agreement, config, ports } = context
   const { disks, origin, preferred, start } = order
   learnAbilities(context, (abilities) => {
-    const reachable = reachableHosts(context, abilities)
+    const reachable = reachableHosts(context, abilities).filter(({ id }) => id === (order.required ?? id))
     const spec = order.spec(reachable)
     const off = agreement.site.lacks(levelOfSpec(spec))
     if (off !== undefined) return done(failed(off))
@@ -96,8 +101,22 @@ function create(context: Context, order: Order, done: CallOf<'vm.create'>['done'
   })
 }
 
-/** The images of its disks. @throws GodwitError when this site cannot create a VM from the spec. */
-function checkedDisks({ agreement }: Context, spec: NewSpec): SiteImage[] {
+function hostOfSite(context: Context, typed: string): PeerId {
+  const { id } = must(findPeer(context, typed))
+  if (Object.hasOwn(context.agreement.site.state.hosts, id)) return id
+  const why = `${typed} is not a host of site ${context.config.identity.siteName}, and a VM is created in the site where the command is typed`
+  return refuse({ code: 'USAGE', why, next: `the same command on ${typed}` })
+}
+
+const NO_IMAGE = { image: BLANK.image, name: 'blank', bytes: BLANK.bytes, dataBytes: 0 }
+
+/** @throws GodwitError NOT_FOUND */
+export const imageNamed = (images: Readonly<Record<string, SiteImage>>, name: string): SiteImage =>
+  (Object.hasOwn(images, name) ? images[name] : Object.values(images).find(({ image }) => image === name)) ??
+  refuse({ code: 'NOT_FOUND', what: 'image', name })
+
+/** The images of its disks, by slot. @throws GodwitError when this site cannot create a VM from the spec. */
+export function checkedDisks({ agreement }: Context, spec: NewSpec): SiteImage[] {
   const { images, vms } = agreement.site.state
   // The schema accepts it for later versions.
   if (spec.failover === 'automatic') refuse({ code: 'UNSUPPORTED', what: 'automatic failover' })
@@ -109,13 +128,12 @@ function checkedDisks({ agreement }: Context, spec: NewSpec): SiteImage[] {
       next,
     })
   }
-  const disks = spec.disks.map(({ image }) => {
-    if (image === undefined) return { image: BLANK.image, name: 'blank', bytes: BLANK.bytes, dataBytes: 0 }
-    const found = images[image] ?? Object.values(images).find((each) => each.image === image)
-    return found ?? refuse({ code: 'NOT_FOUND', what: 'image', name: image })
+  const disks = Array.from({ length: slotCount(slotted(spec)) }, (_, slot) => {
+    const image = diskIn(spec, slot)?.image
+    return image === undefined ? NO_IMAGE : imageNamed(images, image)
   })
   for (const [index, disk] of disks.entries()) {
-    const sizeMiB = spec.disks[index]?.sizeMiB
+    const sizeMiB = diskIn(spec, index)?.sizeMiB
     if (sizeMiB !== undefined && sizeMiB * 1024 ** 2 < disk.bytes) {
       refuse({ code: 'USAGE', why: `disk ${index}: ${sizeMiB} MiB is less than image ${disk.name} holds` })
     }

@@ -10,16 +10,15 @@ import { atSite } from '../forwarding.ts'
 import { find, findReportedVm } from '../lookup.ts'
 import type { VmView } from '../../rpc/views.ts'
 import { showArriving, showVm } from './list.ts'
+import { slotted, withoutDiskHistory } from '../../vm/disk-slots.ts'
 
 export const VM_DETAIL = {
   'vm.show'(context, call) {
     const arriving = findArriving(context, call.params.name)
     if (arriving !== undefined) return call.done(ok(arriving))
     atSite(context, call, (vm) => {
-      const spec = withImageNames(context.agreement.site.state.images, vm)
-      call.done(
-        ok({ vm: showVm(context, vm), spec: withoutUserData(spec), protect: context.points.ruleOf(vm) }),
-      )
+      const spec = shownSpec(context.agreement.site.state.images, vm)
+      call.done(ok({ vm: showVm(context, vm), spec, protect: context.points.ruleOf(vm) }))
     })
   },
 } satisfies Handlers
@@ -35,16 +34,18 @@ function findArriving(context: Context, name: string): { vm: VmView; spec: VmSpe
   const found = find('vm', name, all, context.config.identity.siteName)
   if (!found.ok) return undefined
   const { move, ...vm } = found.value
-  return { vm, spec: withoutUserData(specOf(move)) }
+  return { vm, spec: withoutUserData(withoutDiskHistory(specOf(move))) }
 }
 
-/** Its spec with the names that renamed images have now, so that another VM can be created from it. */
-function withImageNames(images: Readonly<Record<string, SiteImage>>, vm: SiteVm): VmSpec {
+/** Its spec as operators see it. Renamed images have their present names, so that another VM can be created from it. */
+export function shownSpec(images: Readonly<Record<string, SiteImage>>, vm: SiteVm): VmSpec {
   const spec = specOf(vm)
-  const disks = spec.disks.map((disk, index) => {
+  const disks = slotted(spec).map((disk) => {
     if (disk.image === undefined || Object.hasOwn(images, disk.image)) return disk
-    const now = Object.values(images).find(({ image }) => image === vm.disks[index]?.image)
+    const now = Object.values(images).find(
+      ({ image }) => image === (disk.source ?? vm.disks[disk.slot])?.image,
+    )
     return now === undefined ? disk : { ...disk, image: now.name }
   })
-  return { ...spec, disks }
+  return withoutUserData(withoutDiskHistory({ ...spec, disks }))
 }

@@ -8,7 +8,7 @@ import { usage } from '../failures.ts'
 import { withImages } from '../missing-images.ts'
 import type { Session } from '../session.ts'
 import { untilRunning } from '../start-wait.ts'
-import { readBytes } from '../text-input.ts'
+import { readBytes, textOf } from '../text-input.ts'
 import {
   cpusOf,
   labelsOf,
@@ -74,6 +74,17 @@ export const vmCreate: Command = {
       summary: 'user data for another program in the guest: its format is not checked',
       file: 'read',
     },
+    {
+      flags: '--ssh-key <file>',
+      summary: "public keys for the image's default user, added to the user data: ~/.ssh/id_ed25519.pub",
+      repeat: true,
+      file: 'read',
+    },
+    {
+      flags: '--host <peer>',
+      summary: 'host of this site that gets it; refused if it does not fit there',
+      complete: 'peer',
+    },
     { flags: '--no-autostart', summary: 'leave it off after a reboot of its host' },
     { flags: '--no-start', summary: 'create it without starting it' },
     { ...YES, summary: 'download an image that only another site has without a question' },
@@ -83,6 +94,7 @@ export const vmCreate: Command = {
   examples: [
     ['vm create web --image debian-12 --memory 2GiB --cpus 2', 'from flags'],
     ['vm create web --image debian-12 --forward 8022:22', 'with a way in: ssh -p 8022 to its host'],
+    ['vm create web --image debian-12 --host crane', 'on this host'],
     ['vm create shop --disk 20GiB --cdrom debian-installer', 'to install a system from a disc'],
     ['vm create -f web.yaml', 'from a file'],
     ['vm create web2 -f web.yaml', 'another one like web, from the output of vm show web -o yaml'],
@@ -97,12 +109,19 @@ const AGREE_MS = 30_000
 
 async function create(session: Session): Promise<number> {
   const startIt = session.values['start'] !== false
-  const spec = session.text('file') === undefined ? await fromFlags(session) : await fromFile(session)
+  const spec = await withKeys(
+    session,
+    await (session.text('file') === undefined ? fromFlags : fromFile)(session),
+  )
   const dryRun = session.has('dryRun')
   let begun = 0
   const answered = await withImages(session, spec, (wanted) => {
     begun = session.io.nowMs()
-    return session.ask('vm.create', { spec: wanted, start: startIt, dryRun }, AGREE_MS)
+    return session.ask(
+      'vm.create',
+      { spec: wanted, start: startIt, dryRun, host: session.text('host') },
+      AGREE_MS,
+    )
   })
   if (typeof answered === 'number') return answered
   const { host, id, name } = answered.value
@@ -110,6 +129,25 @@ async function create(session: Session): Promise<number> {
   else if (startIt && !session.has('detach')) await untilRunning(session, id, name, begun + session.timeoutMs)
   await session.show('vm-placement', answered)
   return 0
+}
+
+async function withKeys(session: Session, spec: Partial<Pick<NewSpec, 'cloudInit'>>): Promise<object> {
+  const files = session.list('sshKey')
+  if (files.length === 0) return spec
+  const { keysIn, withSshKeys } = await import('../../vm/ssh-keys.ts')
+  const keys = files.flatMap((file) => {
+    // The key itself, as other programs take it.
+    const isKey = /\sAAAA|PRIVATE KEY/.test(file)
+    const read = keysIn(isKey ? file : textOf(readBytes(session.io, file), file))
+    return 'why' in read ? usage(`${isKey ? '--ssh-key' : file}: ${read.why}`) : read
+  })
+  const merged = withSshKeys(spec.cloudInit?.userData, keys)
+  if ('why' in merged) return usage(`--ssh-key: ${merged.why}`)
+  if (merged.hasNoDefaultUser === true)
+    session.note(
+      "warning: the keys are for the image's default user, and `users` in the user data lacks `default`",
+    )
+  return { ...spec, cloudInit: { ...spec.cloudInit, userData: merged.text } }
 }
 
 /** Flags that a spec file replaces. */

@@ -15,6 +15,8 @@ import {
   optionsOf,
   withForwards,
 } from './vm-flags.ts'
+import { withImages } from '../missing-images.ts'
+import { changesDisks, DISK_FLAGS, disksOf } from './vm-disk-flags.ts'
 
 const { cpuModel, cpus, forward, machine, memory, nic } = MACHINE_FLAGS
 /** Takes away what a VM has: `--nic none`. */
@@ -23,9 +25,9 @@ const NONE = 'none'
 export const VM_MACHINE_COMMANDS: readonly Command[] = [
   {
     name: 'vm set',
-    summary: 'Change the memory, CPUs, network cards or name of VMs',
+    summary: 'Change the memory, CPUs, disks, network cards or name of VMs',
     about:
-      'The guest gets its new hardware when it starts next. Its disks stay as they are. A VM keeps the layout of its virtual ' +
+      'The guest gets its new hardware when it starts next. Disks are numbered from 0, keep their numbers, and never shrink. A VM keeps the layout of its virtual ' +
       'devices until --machine latest, after which a guest may name its disks and network cards differently.',
     arguments: [VMS],
     options: [
@@ -35,6 +37,7 @@ export const VM_MACHINE_COMMANDS: readonly Command[] = [
       machine,
       { ...nic, summary: `${nic.summary}; replaces all cards, and \`none\` removes them` },
       { ...forward, summary: `${forward.summary}; replaces all forwards, and \`none\` removes them` },
+      ...DISK_FLAGS,
       ...OPTION_FLAGS,
       { flags: '--name <name>', summary: 'new name of the VM' },
       {
@@ -53,6 +56,7 @@ export const VM_MACHINE_COMMANDS: readonly Command[] = [
     ],
     examples: [
       ['vm set web --memory 4GiB --cpus 2', 'for its next start'],
+      ['vm set web --disk-size 40GiB --add-disk 100GiB', 'a larger first disk, and one more'],
       ['vm set web --machine latest', 'to have a screen, a guest agent and disc drives'],
       ['vm set web --forward 8022:22', 'with a way in: ssh -p 8022 to its host'],
     ],
@@ -91,9 +95,33 @@ async function set(session: Session): Promise<number> {
       nics: await cardsOf(session, name),
     }).filter(([, value]) => value !== undefined),
   )
+  if (changesDisks(session)) {
+    const [{ spec }, { digestOf }] = await Promise.all([
+      session.get('vm.show', { name }),
+      import('../../vm/spec-digest.ts'),
+    ])
+    // A disk that was added meanwhile would be missing from this list, and so be removed.
+    return sendChanges(session, {
+      name,
+      changes: { ...changes, disks: disksOf(session, spec) },
+      ifDigest: digestOf(spec),
+    })
+  }
   if (Object.keys(changes).length === 0) usage('nothing to change', 'godwit vm set --help')
+  return sendChanges(session, { name, changes })
+}
+
+/** Says when they take effect. Images that only other sites have are downloaded first. */
+export async function sendChanges(
+  session: Session,
+  params: { readonly name: string; readonly changes: object; readonly ifDigest?: string },
+): Promise<number> {
   const dryRun = session.has('dryRun')
-  const answered = await session.ask('vm.set', { name, changes, dryRun })
+  const answered = await withImages(session, params.changes, (changes) =>
+    session.ask('vm.set', { ...params, changes, dryRun }),
+  )
+  if (typeof answered === 'number') return answered
+  const name = params.name === answered.value.id ? answered.value.name : params.name
   const { atNextStart, atOnce, state } = answered.value
   const isOn = state !== 'stopped' && state !== 'failed'
   if (atNextStart.length + atOnce.length === 0) session.note(`${name} has these values already`)

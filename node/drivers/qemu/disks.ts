@@ -11,6 +11,7 @@
  * Invariant: each of these files and folders is complete or does not exist. It is written under another name, which
  * contains PARTIAL, then renamed.
  */
+import { randomUUID } from 'node:crypto'
 import { mkdir, readdir, readFile, rename, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { zstdCompressSync, zstdDecompressSync } from 'node:zlib'
@@ -40,6 +41,8 @@ import { type Disk, StagedDisks } from './staged-disks.ts'
 import { qemuImg } from './tools.ts'
 import { answer, turns } from './waits.ts'
 import { addedDisks } from '../../vm/disk-state.ts'
+import type { DiskChange } from '../../vm/disk-slots.ts'
+import { finishSwap, growOverlay, nextPath } from './changed-overlays.ts'
 
 /** Of disks that are made from a point: about a second of writing. One that differs more from every base gets a base of its own. */
 const NEAR_BYTES_MAX = 256 * 1024 ** 2
@@ -48,7 +51,14 @@ const NEAR_BYTES_MAX = 256 * 1024 ** 2
 const recordSchema = z.object({
   version: z.literal(1),
   disks: z
-    .array(z.object({ image: z.string(), bytes: z.int().min(1), madeFrom: z.string().optional() }))
+    .array(
+      z.object({
+        image: z.string(),
+        bytes: z.int().min(1),
+        madeFrom: z.string().optional(),
+        later: z.enum(['added', 'replaced']).optional(),
+      }),
+    )
     .max(DISKS_MAX),
   /** Written just before the folder moves to `kept/`. Older versions did not write it. */
   kept: z
@@ -67,6 +77,8 @@ const recordSchema = z.object({
     })
     .optional(),
   origin: z.string().optional(),
+  /** Of overlays that may still have to be renamed (changed-overlays.ts). */
+  swap: z.string().optional(),
 })
 
 /** Older versions wrote disks.json without a checksum. */
@@ -82,6 +94,13 @@ export type DisksOptions = Stores & {
   readonly chunks: FileChunkStore
   /** The guest of a VM, if it runs. Without this only the disks of stopped VMs can be captured. */
   readonly runningGuest?: (vm: VmId) => Promise<RunningGuest | undefined>
+}
+
+/** Changes the disks that the QEMU of a running guest has open (hot-plug.ts). */
+export type OpenDisks = {
+  /** Returns the size that it has afterwards. */
+  grow(slot: number, bytes: number): Promise<number>
+  replace(slot: number, overlay: string, base: string): Promise<void>
 }
 
 export type QemuDisks = Disks<DiskFile> & { readonly capture: Capture }
@@ -102,7 +121,17 @@ export async function openDisks(options: DisksOptions): Promise<QemuDisks> {
     has: (vm) => files.vms.has(vm),
     stage: (vm, disks, done, bytesMax) => answer(files.staged.stage(vm, disks, bytesMax), done),
     unstage: (vm, done) => answer(files.staged.drop(vm), done),
-    madeFrom: (vm) => files.vms.get(vm)?.map(madeFrom),
+    madeFrom: (vm) =>
+      files.vms
+        .get(vm)
+        ?.filter(({ later }) => later !== 'added')
+        .map(madeFrom),
+    change: (vm, changes, done) =>
+      change(done, () => captures.run(vm, undefined, () => files.change(vm, changes))),
+    stateOf: (vm) =>
+      files.vms
+        .get(vm)
+        ?.map((disk) => ({ image: disk.later ? disk.image : madeFrom(disk), bytes: disk.bytes })),
     neededImages: (vm) => [...(files.vms.get(vm) ?? []).map(({ image }) => image), ...files.staged.bases(vm)],
     // Does not wait for changes to the disks of other VMs.
     capture: (vm, done, moment) =>
@@ -157,7 +186,8 @@ class DiskFiles {
       for (const name of await readdir(folder))
         if (name.includes(PARTIAL)) await rm(join(folder, name), { recursive: true, force: true })
     }
-    for await (const [vm, { disks, origin }] of this.#recordsIn(this.#folders.vms)) {
+    for await (const [vm, { disks, origin, swap }] of this.#recordsIn(this.#folders.vms)) {
+      await finishSwap(join(this.#folders.vms, vm), swap)
       this.vms.set(vm, disks)
       this.origins.set(vm, origin)
     }
@@ -250,6 +280,36 @@ class DiskFiles {
     }
     await writeRecord(folder, { version: 1, disks, origin })
     return disks
+  }
+
+  /** @param open Absent while the guest is off. */
+  async change(vm: VmId, changes: readonly DiskChange[], open?: OpenDisks): Promise<void> {
+    const [folder, old] = [join(this.#folders.vms, vm), this.vms.get(vm)]
+    if (old === undefined) throw new GodwitError({ code: 'NOT_FOUND', what: 'disk', name: vm })
+    if (open === undefined) await refuseInUse(vm, folder, old, 'changed')
+    const [disks, swap] = [[...old], randomUUID()]
+    for (const { bytes: wanted, image, slot } of changes) {
+      const [path, before] = [diskPath(folder, slot), old[slot]]
+      if (image === undefined) {
+        if (before !== undefined)
+          disks[slot] = { ...before, bytes: await (open?.grow(slot, wanted) ?? growOverlay(path, wanted)) }
+        continue
+      }
+      const bytes = overlayBytes(wanted, (await manifestOf(image, this.#stores)).bytes)
+      await createOverlay(nextPath(path, swap), image, bytes)
+      await open?.replace(slot, nextPath(path, swap), this.#bases.path(image))
+      const isAdded = before === undefined || before.later === 'added'
+      disks[slot] = {
+        image,
+        bytes,
+        ...(isAdded ? { later: 'added' } : { later: 'replaced', madeFrom: madeFrom(before) }),
+      }
+    }
+    await syncFolder(folder)
+    await writeRecord(folder, { version: 1, disks, origin: this.origins.get(vm), swap })
+    this.vms.set(vm, disks)
+    await finishSwap(folder, swap)
+    for (const { image } of old) await this.#deleteUnusedBase(image)
   }
 
   async capture(vm: VmId, turn: Turn | undefined): Promise<CapturedDisk[]> {
@@ -391,10 +451,15 @@ const writeRecord = (folder: string, record: DiskRecord): Promise<void> =>
   writeWhole(join(folder, 'disks.json'), (file) => file.writeFile(jsonWithSum(record)))
 
 /** The QEMU of a running guest locks the disks. */
-async function refuseInUse(vm: VmId, folder: string, disks: DiskList): Promise<void> {
+async function refuseInUse(
+  vm: VmId,
+  folder: string,
+  disks: DiskList,
+  wanted = 'set aside or deleted',
+): Promise<void> {
   for (const index of disks.keys()) {
     const { stderr } = await qemuImg('info', '-f', 'qcow2', diskPath(folder, index))
-    if (/Failed to get .* lock/.test(stderr)) throw wrongState(vm, 'running', 'set aside or deleted')
+    if (/Failed to get .* lock/.test(stderr)) throw wrongState(vm, 'running', wanted)
   }
 }
 

@@ -42,6 +42,8 @@ export type Disk = {
   readonly bytes: number
   /** The image that the disk had as its content when it was made; absent if it was that of the base. */
   readonly madeFrom?: ImageId | undefined
+  /** It was made from `image` after the others. One that has replaced a disk keeps the `madeFrom` of that disk. */
+  readonly later?: 'added' | 'replaced' | undefined
 }
 
 type StagedDisk = {

@@ -21,6 +21,11 @@ export const VM_MACHINE = {
         .record(z.string().max(64), z.unknown())
         .describe('merge patch (RFC 7396) for the spec: null removes a key'),
       dryRun: flag,
+      ifDigest: z
+        .string()
+        .max(64)
+        .optional()
+        .describe('SHA-256 of the spec that the changes were made for; they are refused if it has changed'),
       /** Between peers (older-peers.ts). */
       intact: z.literal(true).optional(),
     }),

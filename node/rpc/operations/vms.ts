@@ -99,6 +99,7 @@ export const VMS = {
   'vm.create': {
     params: z.strictObject({
       spec: newSpec,
+      host: typedName.optional().describe('the only host that may get it'),
       start: z.boolean().default(true),
       dryRun: flag,
     }),

@@ -60,6 +60,7 @@ function host(index: number, agreed: Partial<SiteVm>) {
     blocked: () => undefined,
     whyUnconfirmed: () => undefined,
     prepareOrigin: () => {},
+    keepSnapshot: () => {},
     isHandedOver: () => false,
     protectionOf: () => ({}),
     isAwaited: () => false,

@@ -38,7 +38,7 @@ test('a VM of layout 1 gets the newest, and what needs it', (t) => {
 })
 
 const refused: [changes: Record<string, unknown>, why: RegExp][] = [
-  [{ disks: [{ image: 'other' }] }, /"why":"disks of an existing VM cannot be changed/],
+  [{ removedDisks: [] }, /"why":"removedDisks follows from disks/],
   [{ cloudInit: null }, /"why":"cloudInit of an existing VM cannot be changed/],
   [{ machine: 1 }, /"why":"machine: a cdrom needs machine layout 2/],
   [{ memory: '2PB' }, /"why":"memory: a size is a number of MiB/],

@@ -16,6 +16,7 @@ import { DISKS_MAX, NICS_MAX } from '../../../../protocols/limits.ts'
 import { macOf } from '../../../network/mac.ts'
 import { cidataBlock, diskBlock, escaped, firmwareBlocks, netdev } from './parts.ts'
 import type { MachinePaths, QemuMachine } from '../machine.ts'
+import { slotted } from '../../../vm/disk-slots.ts'
 
 /** What x86-64-v2 has beyond `qemu64`: RHEL 9 and others need it, and hosts have had it since 2009. */
 const V2 = 'qemu64,+ssse3,+sse4.1,+sse4.2,+popcnt,+cx16,+lahf-lm'
@@ -34,10 +35,14 @@ export const layoutTwo = {
   devices(machine: QemuMachine, paths: MachinePaths, diskOptions = ''): string[] {
     const { spec, vm } = machine
     const boots = bootOrder(spec)
-    const drives = machine.disks.slice(0, spec.disks.length).flatMap((disk, index) => {
-      const boot = `drive=disk${index},bootindex=${boots.indexOf(index)}`
-      const isDisc = spec.disks[index]?.media === 'cdrom'
-      const drive = discsBefore(spec, index)
+    const slots = slotted(spec).map(({ slot }) => slot)
+    const drives = machine.disks.flatMap((disk, index) => {
+      const position = slots.indexOf(index)
+      // A gap has a node, so that captures and moves find each disk under its number.
+      if (position < 0) return diskBlock(disk, index)
+      const boot = `drive=disk${index},bootindex=${boots.indexOf(position)}`
+      const isDisc = spec.disks[position]?.media === 'cdrom'
+      const drive = discsBefore(spec, position)
       const device = isDisc
         ? `ide-cd,id=cd${drive},bus=ide.${drive},${boot}`
         : `virtio-blk-pci,id=virtio-disk${index},bus=disk-port${index},serial=disk${index},${boot}${diskOptions}`
@@ -49,7 +54,7 @@ export const layoutTwo = {
       return [...netdev(nic, index, paths, spec.machine), '-device', device]
     })
     return [
-      ...ports(spec, paths),
+      ...ports(machine, paths),
       ...builtIn(paths).flat(),
       ...firmwareBlocks(paths),
       ...drives,
@@ -72,7 +77,7 @@ const builtIn = ({ agent, screen }: MachinePaths): string[][] => [
   ['-device', 'virtio-tablet-pci,id=pointer,bus=pcie.0,addr=9'],
 ]
 
-function ports({ disks, nics }: Spec, { cloudInit }: MachinePaths): string[] {
+function ports({ disks, spec }: QemuMachine, { cloudInit }: MachinePaths): string[] {
   const port = (id: string, number: number, slot: number, place: number): string[] => {
     const address = `addr=${(slot + Math.floor(place / FUNCTIONS)).toString(16)}.${place % FUNCTIONS}`
     const first = place % FUNCTIONS === 0 ? ',multifunction=on' : ''
@@ -80,8 +85,8 @@ function ports({ disks, nics }: Spec, { cloudInit }: MachinePaths): string[] {
     const numbers = `chassis=${number},slot=${number},io-reserve=0`
     return ['-device', `pcie-root-port,id=${id},bus=pcie.0,${address}${first},${numbers}`]
   }
-  const cards = Math.max(PORTS_MIN.cards, nics.length)
-  const drives = Math.max(PORTS_MIN.disks, disks.length)
+  const cards = Math.max(PORTS_MIN.cards, spec.nics.length)
+  const drives = Math.max(PORTS_MIN.disks, disks.length, spec.disks.length)
   return [
     ...Array.from({ length: cards }, (_, at) => port(`nic-port${at}`, 1 + DISKS_MAX + at, SLOT.cards, at)),
     ...Array.from({ length: drives }, (_, at) => port(`disk-port${at}`, 1 + at, SLOT.disks, at)),

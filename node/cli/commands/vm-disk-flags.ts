@@ -1,0 +1,74 @@
+/** Flags of `vm set` that change disks. They become the whole list of disks, in which each that stays has its slot. */
+import type { VmSpec } from '../../vm/spec.ts'
+import type { OptionRow } from '../command.ts'
+import { usage } from '../failures.ts'
+import type { Session } from '../session.ts'
+
+export const DISK_FLAGS: readonly OptionRow[] = [
+  {
+    flags: '--disk-size <[disk=]size>',
+    summary: 'grow a disk: 40GiB for the first, 1=40GiB for disk 1',
+    repeat: true,
+  },
+  {
+    flags: '--add-disk <size|image>',
+    summary: 'new disk: 20GiB for a blank one, or the name of an image',
+    repeat: true,
+    complete: 'image',
+  },
+  {
+    flags: '--remove-disk <disk>',
+    summary: 'number of a disk to remove; a snapshot is made before it goes',
+    repeat: true,
+  },
+  {
+    flags: '--cdrom <image>',
+    summary: 'disc in its first drive, which is added if it has none; `none` removes all drives',
+    complete: 'image',
+  },
+]
+
+type Disk = Partial<VmSpec['disks'][number]> & { readonly size?: string }
+
+export const changesDisks = (session: Session): boolean =>
+  ['diskSize', 'addDisk', 'removeDisk', 'cdrom'].some((flag) => session.values[flag] !== undefined)
+
+/** A disk of a shown spec that names no slot has that of its position. */
+export const withSlots = ({ disks }: VmSpec): VmSpec['disks'] =>
+  disks.map((disk, index) => ({ slot: index, ...disk }))
+
+export function disksOf(session: Session, spec: VmSpec): Disk[] {
+  const own = withSlots(spec)
+  const slotOf = (flag: string, text: string): number =>
+    own.find(({ slot }) => String(slot) === text)?.slot ??
+    usage(`${flag}: ${spec.name} has no disk ${text}; it has ${own.map(described).join(', ')}`)
+  const removed = session.list('removeDisk').map((text) => slotOf('--remove-disk', text))
+  const sizes = new Map<number | undefined, string>()
+  for (const text of session.list('diskSize')) {
+    const [, disk, size = ''] = /^(?:([^=]*)=)?(.*)$/s.exec(text) ?? []
+    const slot =
+      disk === undefined ? own.find(({ media }) => media !== 'cdrom')?.slot : slotOf('--disk-size', disk)
+    if (slot === undefined) return usage(`--disk-size: ${spec.name} has only discs`)
+    if (sizes.has(slot) || removed.includes(slot)) usage(`disk ${slot} is named twice`)
+    sizes.set(slot, size)
+  }
+  const disc = session.text('cdrom')
+  const kept = own.filter(
+    ({ media, slot = 0 }) => !removed.includes(slot) && (media !== 'cdrom' || disc !== 'none'),
+  )
+  if (kept.length === 0) usage(`${spec.name} has to keep one of its disks`)
+  const drive = kept.find(({ media }) => media === 'cdrom')
+  const changed = kept.map((disk): Disk => {
+    const size = sizes.get(disk.slot)
+    if (size !== undefined) return { ...disk, sizeMiB: undefined, size }
+    return disk === drive && disc !== undefined ? { ...disk, image: disc } : disk
+  })
+  const added = session.list('addDisk').map((text) => (IS_SIZE.test(text) ? { size: text } : { image: text }))
+  const isNewDrive = disc !== undefined && disc !== 'none' && drive === undefined
+  return [...changed, ...added, ...(isNewDrive ? [{ image: disc, media: 'cdrom' } as const] : [])]
+}
+
+const IS_SIZE = /^[\d.]+ ?([kmgt]i?b?)?$/i
+
+const described = ({ image = 'blank', media, slot }: Disk): string =>
+  `${slot} (${image}${media === 'cdrom' ? ', a disc' : ''})`

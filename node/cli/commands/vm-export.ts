@@ -1,0 +1,250 @@
+/**
+ * `vm export` and `vm import`: a VM as a folder of files that other programs read too.
+ *
+ *   vm.yaml              its spec with the user data; `image` of each disk names a file of the folder. Written last
+ *   disk0.qcow2 …        by slot, or .raw; a disc is an .iso
+ *   uefi-variables.fd    if it has any
+ */
+import { lstat, mkdir, readdir, readFile, rm, rmdir, stat, writeFile } from 'node:fs/promises'
+import { basename, dirname, extname, join, resolve } from 'node:path'
+import { zstdCompressSync, zstdDecompressSync } from 'node:zlib'
+import { GodwitError } from '../../../protocols/errors.ts'
+import { NAME_LENGTH_MAX, UEFI_VARIABLES_BYTES_MAX } from '../../../protocols/limits.ts'
+import { must } from '../../../protocols/outcome.ts'
+import { fileFailure, writeWhole } from '../../../storage/files/durable.ts'
+import { EXPORT_FORMATS } from '../../../storage/images/image-reader.ts'
+import type { JobView } from '../../rpc/views.ts'
+import type { NewSpec, VmSpec } from '../../vm/spec.ts'
+import type { Command } from '../command.ts'
+import { usage } from '../failures.ts'
+import { follow } from '../job-wait.ts'
+import { readByPeer, writtenByPeer } from '../named-files.ts'
+import type { Session } from '../session.ts'
+import { untilRunning } from '../start-wait.ts'
+import { readBytes } from '../text-input.ts'
+import { VM } from './arguments.ts'
+import { JOB_TIMEOUT, START_MS } from './job.ts'
+import { withSlots } from './vm-disk-flags.ts'
+import { CHOICE_OPTIONS, choiceOf } from './vm-restore.ts'
+
+const SPEC_FILE = 'vm.yaml'
+const VARIABLES_FILE = 'uefi-variables.fd'
+/** The files hold all secrets of the guest. */
+const PRIVATE = { file: 0o600, folder: 0o700 }
+
+export const VM_EXPORT_COMMANDS: readonly Command[] = [
+  {
+    name: 'vm export',
+    summary: 'Write the disks and the spec of a VM to a folder',
+    about:
+      'All disks are of one moment, and the guest runs on. The folder also gets the user data and the UEFI variables. It has to be new or empty.',
+    arguments: [VM, { name: 'folder', summary: 'folder to write', file: 'written' }],
+    options: [
+      {
+        flags: '--format <format>',
+        summary: 'format of the disks',
+        choices: EXPORT_FORMATS,
+        otherwise: 'qcow2',
+      },
+      ...CHOICE_OPTIONS,
+    ],
+    examples: [
+      ['vm export web ./web', 'as it is now'],
+      ['vm export web ./web --at 10:42 --format raw', 'as it was then'],
+    ],
+    timeout: JOB_TIMEOUT,
+    run: exportVm,
+  },
+  {
+    name: 'vm import',
+    summary: 'Create a VM from a folder that vm export has written',
+    about:
+      'Its disks become the images NAME-disk0 and so on. Under another name it is a copy, without the fixed addresses, forwarded ports ' +
+      'and dependencies of the spec.',
+    arguments: [
+      { name: 'folder', summary: `folder with a ${SPEC_FILE}`, file: 'read' },
+      { name: 'name', summary: 'of the new VM; that of the spec by default', optional: true },
+    ],
+    options: [{ flags: '--no-start', summary: 'leave it off' }],
+    examples: [
+      ['vm import ./web', 'under its own name'],
+      ['vm import ./web web-2', 'beside the original'],
+    ],
+    timeout: JOB_TIMEOUT,
+    run: importVm,
+  },
+]
+
+async function exportVm(session: Session): Promise<number> {
+  const folder = resolve(session.io.cwd, session.word('folder'))
+  const choice = choiceOf(session)
+  const isNew = await onFile(folder, async () => {
+    const made = await mkdir(folder, { recursive: true, mode: PRIVATE.folder })
+    if ((await readdir(folder)).length > 0) usage(`${session.word('folder')} is not empty: name a new folder`)
+    return made !== undefined
+  })
+  const files: string[] = []
+  let exit = 1
+  try {
+    exit = await writeFiles(session, choice, (name) => {
+      files.push(name)
+      return join(folder, name)
+    })
+    return exit
+  } finally {
+    if (exit !== 0) for (const name of files) await rm(join(folder, name), { force: true })
+    if (exit !== 0 && isNew) await rmdir(folder).catch(() => {})
+  }
+}
+
+/** @param place Returns the path of a file that is about to be written. */
+async function writeFiles(
+  session: Session,
+  choice: object | undefined,
+  place: (name: string) => string,
+): Promise<number> {
+  const name = session.word('vm')
+  const made = choice === undefined ? await runJob(session, 'vm.export', { name }) : undefined
+  if (typeof made === 'number') return made
+  const shown = await session.ask('point.show', { name, ...(choice ?? { point: made?.result?.['point'] }) })
+  const of = { name: shown.value.vm, point: shown.value.id }
+  const contents = await session.get('point.contents', of)
+  const spec = JSON.parse(contents.spec) as VmSpec
+  const disks = []
+  for (const [index, { media, slot }] of withSlots(spec).entries()) {
+    const format = media === 'cdrom' ? 'raw' : (session.text('format') ?? 'qcow2')
+    const image = `disk${slot}.${media === 'cdrom' ? 'iso' : format}`
+    const write = (path: string): Promise<number> =>
+      exitOf(runJob(session, 'point.export', { ...of, slot, path, format }))
+    const exit = await writtenByPeer(session, place(image), write, PRIVATE.file)
+    if (exit !== 0) return exit
+    disks.push({ ...spec.disks[index], image })
+  }
+  if (contents.variables !== '') {
+    const path = place(VARIABLES_FILE)
+    const variables = zstdDecompressSync(Buffer.from(contents.variables, 'base64'), {
+      maxOutputLength: UEFI_VARIABLES_BYTES_MAX,
+    })
+    await onFile(path, () => writeFile(path, variables, { mode: PRIVATE.file, flush: true }))
+  }
+  const { stringify } = await import('yaml')
+  // A spec without a layout asks for the newest.
+  const text = stringify({ ...spec, machine: spec.machine ?? 1, disks }, { lineWidth: 0 })
+  const path = place(SPEC_FILE)
+  await onFile(path, () => writeWhole(path, (file) => file.writeFile(text), PRIVATE.file))
+  if (session.isText) session.io.out(`exported ${spec.name} to ${session.word('folder')}\n`)
+  else await session.show('point', shown)
+  return 0
+}
+
+async function importVm(session: Session): Promise<number> {
+  const typed = resolve(session.io.cwd, session.word('folder'))
+  const folder = basename(typed) === SPEC_FILE ? dirname(typed) : typed
+  const spec = await specIn(session, folder)
+  const variables = spec.firmware === 'uefi' ? await variablesIn(folder) : undefined
+  const start = session.values['start'] !== false
+  // All that can be refused is, before hours of reading.
+  const files = await Promise.all(spec.disks.map(({ image }) => diskFile(folder, image)))
+  await session.get('vm.create', { spec: withoutImages(spec), start, dryRun: true })
+  const { site } = await session.get('status')
+  if ((await session.get('vm.list')).some((vm) => vm.name === spec.name && vm.site === site))
+    throw new GodwitError({ code: 'NAME_TAKEN', what: 'vm', name: spec.name })
+  const disks = []
+  for (const [index, disk] of spec.disks.entries()) {
+    const [file, image] = [
+      files[index],
+      `${spec.name.slice(0, NAME_LENGTH_MAX - 7)}-disk${disk.slot ?? index}`,
+    ]
+    disks.push(file === undefined ? disk : { ...disk, image })
+    if (file === undefined) continue
+    // A guest may have written anything to the start of a raw disk, also what looks like another format.
+    const format = /^\.(raw|iso)$/i.test(extname(file)) ? 'raw' : 'auto'
+    const read = (path: string): Promise<number> =>
+      exitOf(runJob(session, 'image.import', { name: image, path, format, replace: true }))
+    const exit = await readByPeer(session, file, read)
+    if (exit !== 0) return exit
+  }
+  const terms = { spec: { ...spec, disks }, start }
+  const answered = await (variables === undefined
+    ? session.ask('vm.create', terms, START_MS)
+    : session.ask('vm.import', { ...terms, variables }, START_MS))
+  if (start) await untilRunning(session, answered.value.id, spec.name, session.io.nowMs() + session.timeoutMs)
+  await session.show('vm-placement', answered)
+  return 0
+}
+
+async function specIn(session: Session, folder: string): Promise<NewSpec> {
+  const file = join(folder, SPEC_FILE)
+  if (!(await onFile(folder, () => stat(folder))).isDirectory())
+    usage(
+      `${session.word('folder')} is not a folder; a disk alone becomes an image`,
+      'godwit image import --help',
+    )
+  if ((await stat(file).catch(() => undefined)) === undefined)
+    usage(
+      `${session.word('folder')} has no ${SPEC_FILE}: it is no export of a VM, or one that was interrupted`,
+    )
+  const [{ parseExportedSpec }, { copiedSpec }] = await Promise.all([
+    import('../../vm/spec-text.ts'),
+    import('../../vm/copied-spec.ts'),
+  ])
+  const spec = must(parseExportedSpec(readBytes(session.io, file), file))
+  const { name = spec.name } = session.words
+  return name === spec.name ? spec : copiedSpec(spec as VmSpec, name, false)
+}
+
+/** For a trial of the rest of the spec. */
+const withoutImages = (spec: NewSpec): NewSpec => ({
+  ...spec,
+  disks: spec.disks.map(({ sizeMiB = 1 }) => ({ sizeMiB })),
+})
+
+/** Undefined for a blank disk. A spec from elsewhere names no file outside its folder. */
+async function diskFile(folder: string, image: string | undefined): Promise<string | undefined> {
+  if (image === undefined) return undefined
+  if (basename(image) !== image)
+    usage(`${SPEC_FILE}: image ${image} must be the name of a file in the same folder`)
+  const file = join(folder, image)
+  if (!(await onFile(file, () => lstat(file))).isFile()) usage(`${file} is not a plain file`)
+  return file
+}
+
+async function variablesIn(folder: string): Promise<string | undefined> {
+  const file = join(folder, VARIABLES_FILE)
+  const found = await lstat(file).catch(() => undefined)
+  if (found === undefined) return undefined
+  const bytes =
+    found.isFile() && found.size <= UEFI_VARIABLES_BYTES_MAX
+      ? await onFile(file, () => readFile(file))
+      : undefined
+  // The signature of a firmware volume, whose header also has its length.
+  if (bytes?.toString('latin1', 40, 44) !== '_FVH' || bytes.readBigUInt64LE(32) > bytes.length)
+    return usage(`${file} is not a whole file of UEFI variables; without it the guest gets new ones`)
+  return zstdCompressSync(bytes).toString('base64')
+}
+
+/** @returns The job, or the exit status after Ctrl-C, which cancels it. */
+async function runJob(
+  session: Session,
+  method: 'image.import' | 'point.export' | 'vm.export',
+  params: object,
+): Promise<JobView | number> {
+  const { job } = await session.get(method, params, START_MS)
+  const end = await follow(session, job, { needsCommand: true })
+  return 'exit' in end ? end.exit : end.job
+}
+
+const exitOf = async (ended: Promise<JobView | number>): Promise<number> => {
+  const end = await ended
+  return typeof end === 'number' ? end : 0
+}
+
+async function onFile<T>(path: string, run: () => Promise<T>): Promise<T> {
+  try {
+    return await run()
+  } catch (error) {
+    throw (error as NodeJS.ErrnoException).syscall === undefined
+      ? error
+      : new GodwitError(fileFailure(error, path))
+  }
+}

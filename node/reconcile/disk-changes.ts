@@ -1,0 +1,73 @@
+/**
+ * Brings the disks of a VM to its spec, before its guest starts (node/vm/disk-slots.ts).
+ *
+ *   download the images of new disks ─▶ if a disk is to go: make a snapshot ─▶ change the disks
+ *
+ * Invariant: a disk goes only after a snapshot has all that the guest wrote to it. If none can be made, the disk stays on the host until
+ * the next start, and the guest starts without it: a full store never stops a guest.
+ */
+import { describeFailure } from '../../protocols/errors.ts'
+import { type Done, ok } from '../../protocols/outcome.ts'
+import type { Grant } from '../../storage/records.ts'
+import { changesFor, type DiskChange, diskIn, GAP, leavingSlots } from '../vm/disk-slots.ts'
+import { specOf } from '../vm/stored-spec.ts'
+import type { Disks } from '../drivers/disks.ts'
+import type { Drivers } from '../drivers/drivers.ts'
+import type { Events } from '../events/event-log.ts'
+import type { Steps } from './steps.ts'
+import type { Dependencies } from './wanted-state.ts'
+
+export type DiskChangePorts = {
+  readonly deps: Dependencies
+  readonly disks: Disks
+  readonly drivers: Pick<Drivers, 'capture'>
+  readonly events: Events
+  readonly steps: Pick<Steps, 'run'>
+}
+
+export function changeDisks(grant: Grant, ports: DiskChangePorts, done: Done<void>): void {
+  const { deps, disks, steps } = ports
+  const { vm } = grant
+  const [state, spec] = [disks.stateOf(vm), specOf(grant)]
+  const changes = state === undefined ? [] : changesFor(state, spec)
+  if (state === undefined || changes.length === 0) return done(ok(undefined))
+  const leaving = leavingSlots(state, spec)
+  const images = changes.flatMap(({ image, slot }) => {
+    const source = diskIn(spec, slot)?.source
+    return image === undefined ? [] : [source ?? GAP]
+  })
+  const change = (only: readonly DiskChange[]): void => disks.change(vm, only, done)
+  steps.run<void>(
+    vm,
+    'images.fetch',
+    (own, progressed) => deps.fetch(images, own, progressed),
+    (fetched) => {
+      if (!fetched.ok) return done(fetched)
+      if (leaving.length === 0) return change(changes)
+      saveDisks(grant, leaving, ports, (isSaved) =>
+        change(isSaved ? changes : changes.filter(({ slot }) => !leaving.includes(slot))),
+      )
+    },
+  )
+}
+
+/** The capture has deadlines of its own. */
+function saveDisks(
+  grant: Grant,
+  leaving: readonly number[],
+  { deps, drivers, events }: DiskChangePorts,
+  done: (isSaved: boolean) => void,
+): void {
+  const { name, vm } = grant
+  const disks = leaving.join(', ')
+  const saved: Done<string> = (outcome) => {
+    if (outcome.ok) events.record('vm-disk-removed', { vm, name, disks, snapshot: outcome.value })
+    else events.record('vm-disk-kept', { vm, name, disks, why: describeFailure(outcome.failure) })
+    done(outcome.ok)
+  }
+  drivers.capture(vm, (captured) =>
+    captured.ok
+      ? deps.keepSnapshot(grant, captured.value, `before the removal of disk ${disks}`, saved)
+      : saved(captured),
+  )
+}

@@ -1,0 +1,105 @@
+/**
+ * Turns the list of disks that an operator has written for an existing VM into that of its next spec (disk-slots.ts). Pure.
+ *
+ * A disk with a slot is the VM's disk in that slot, and one without is new. A list that names no slot goes by position, and may not be
+ * shorter than the VM's: it would not tell which disk is to go.
+ */
+import type { DiskImage, DiskState } from '../../protocols/disk-state.ts'
+import { GodwitError } from '../../protocols/errors.ts'
+import { DISKS_MAX } from '../../protocols/limits.ts'
+import {
+  diskIn,
+  isGap,
+  MIB,
+  plainly,
+  slotCount,
+  slotted,
+  type SlottedDisk,
+  type SpecDisk,
+} from './disk-slots.ts'
+import type { VmSpec } from './spec.ts'
+
+export type DiskFacts = {
+  /** The spec as `vm show` has it, in which renamed images have their new names. */
+  readonly shown: VmSpec
+  /** The state in the VM's record. */
+  readonly recorded: DiskState
+  /** The disks on its host, if that has answered. */
+  readonly present: DiskState | undefined
+  /** @throws GodwitError NOT_FOUND */
+  readonly image: (name: string) => DiskImage
+}
+
+/** @param after With the disks as they were written. @throws GodwitError USAGE; NOT_FOUND for an image */
+export function changeDisks(before: VmSpec, after: VmSpec, facts: DiskFacts): VmSpec {
+  const own = slotted(before)
+  const former = slotted({ disks: before.removedDisks ?? [] })
+  const isByPosition = after.disks.every(({ slot }) => slot === undefined)
+  if (isByPosition && after.disks.length < own.length)
+    refuse('say which disks stay by their `slot`, or use --remove-disk')
+  const free = freeSlots(own, former, facts)
+  const disks = after.disks.map((disk, index) => {
+    const slot = isByPosition ? own[index]?.slot : disk.slot
+    if (slot === undefined) return added(disk, free.shift(), facts)
+    const old = diskIn(before, slot) ?? refuse(`${before.name} has no disk ${slot}: a new disk names no slot`)
+    return kept(old, disk, facts)
+  })
+  const isGone = ({ slot }: SlottedDisk): boolean => disks.every((disk) => disk.slot !== slot)
+  const removedDisks = [...former, ...own].filter(isGone)
+  const { removedDisks: _, ...rest } = after
+  if (removedDisks.length > 0) return { ...rest, disks, removedDisks }
+  // A host of an older version knows no slots, and so refuses a VM whose new disk it would not make.
+  const hasSlots = disks.length > own.length || before.disks.some(({ slot }) => slot !== undefined)
+  return { ...rest, disks: hasSlots ? disks : plainly(disks) }
+}
+
+/** The lowest first. One that a removed disk had is free once the host has let that disk go. */
+function freeSlots(own: SlottedDisk[], former: SlottedDisk[], { present, recorded }: DiskFacts): number[] {
+  const used = Math.max(slotCount([...own, ...former]), recorded.length)
+  return Array.from({ length: DISKS_MAX }, (_, slot) => slot).filter(
+    (slot) =>
+      own.every((disk) => disk.slot !== slot) &&
+      (present === undefined ? slot >= used : isGap(present[slot])),
+  )
+}
+
+function added({ source: _, ...disk }: SpecDisk, slot: number | undefined, facts: DiskFacts): SlottedDisk {
+  if (slot === undefined)
+    return refuse(
+      `all ${DISKS_MAX} slots for disks are taken; that of a removed disk is free after the next start`,
+    )
+  if (disk.image === undefined) return { ...disk, slot }
+  const source = facts.image(disk.image)
+  if (disk.media === 'cdrom') return { ...disk, slot, source }
+  // Placement counts the size in the spec.
+  const { sizeMiB = Math.ceil(source.bytes / MIB) } = disk
+  if (sizeMiB * MIB < source.bytes) refuse(`${sizeMiB} MiB is less than image ${disk.image} holds`)
+  return { ...disk, sizeMiB, slot, source }
+}
+
+function kept(old: SlottedDisk, disk: SpecDisk, facts: DiskFacts): SlottedDisk {
+  const { slot } = old
+  const instead = 'remove it and add another'
+  if ((disk.media ?? 'disk') !== (old.media ?? 'disk')) refuse(`disk ${slot} keeps its media: ${instead}`)
+  const isSameImage = disk.image === old.image || disk.image === diskIn(facts.shown, slot)?.image
+  if (old.media === 'cdrom') return isSameImage ? old : added(disk, slot, facts)
+  if (!isSameImage) refuse(`disk ${slot} keeps its data, so it cannot get another image: ${instead}`)
+  const { sizeMiB = old.sizeMiB } = disk
+  if (sizeMiB === undefined || sizeMiB === old.sizeMiB) return old
+  const bytes = sizeOf(old, facts)
+  if (sizeMiB * MIB < bytes)
+    refuse(
+      `disk ${slot} has ${Math.ceil(bytes / MIB)} MiB and cannot shrink to ${sizeMiB} MiB: that would cut off the end of its file systems`,
+    )
+  return { ...old, sizeMiB }
+}
+
+/** A size that only waits for the next start can be taken back, if the host tells what the disk has. */
+function sizeOf({ sizeMiB = 0, slot, source }: SlottedDisk, { present, recorded }: DiskFacts): number {
+  if (present !== undefined) return Math.max(present[slot]?.bytes ?? 0, source?.bytes ?? 0)
+  return Math.max(sizeMiB * MIB, (source ?? recorded[slot])?.bytes ?? 0)
+}
+
+function refuse(why: string): never {
+  throw new GodwitError({ code: 'USAGE', why })
+}

@@ -1,0 +1,115 @@
+/**
+ * How the disks of a spec relate to a disk state (protocols/disk-state.ts) once disks have been added and removed. Pure.
+ *
+ * A disk keeps its *slot* for life: its place in every state, its file, its node in QEMU, its PCI address and its serial number. Where
+ * a disk has gone the state has a *gap*, one blank sector that no guest sees. So a state tells by itself which changes of the spec it
+ * still lacks, on whichever host and in whichever point it is found, and `vm set` changes nothing but the spec:
+ *
+ *   the spec has      the state has         before the guest starts
+ *   a disk            a gap, or nothing     the disk is made, blank or from its `source`
+ *   a disk            a smaller one         it grows
+ *   a disc            another image         it is made from its `source`
+ *   nothing           a disk                a snapshot is made, and the disk becomes a gap
+ *
+ * Invariant: a slot is given to a new disk only when it is known to be a gap, or was never used (changed-disks.ts).
+ */
+import type { DiskImage, DiskState } from '../../protocols/disk-state.ts'
+import type { ImageId } from '../../protocols/ids.ts'
+import { BLANK } from '../../storage/images/blank.ts'
+import type { VmSpec } from './spec.ts'
+
+export const MIB = 1024 ** 2
+
+export type SpecDisk = VmSpec['disks'][number]
+export type SlottedDisk = SpecDisk & { readonly slot: number }
+type WithDisks = Pick<VmSpec, 'disks' | 'removedDisks'>
+
+/** With `image` the slot gets a new disk. Without it its disk grows. */
+export type DiskChange = { readonly slot: number; readonly bytes: number; readonly image?: ImageId }
+
+export const GAP: DiskImage = { image: BLANK.image, bytes: BLANK.bytes }
+
+export const isGap = (disk: DiskImage | undefined): boolean =>
+  disk === undefined || (disk.image === GAP.image && disk.bytes === GAP.bytes)
+
+/** Disks that name no slot get the lowest free ones. */
+export function slotted({ disks }: Pick<VmSpec, 'disks'>): SlottedDisk[] {
+  const taken = new Set(disks.map(({ slot }) => slot))
+  return disks.map((disk) => {
+    let slot = disk.slot ?? 0
+    while (disk.slot === undefined && taken.has(slot)) slot++
+    taken.add(slot)
+    return { ...disk, slot }
+  })
+}
+
+/** Leaves the slots out where they are the positions. */
+export const plainly = (disks: readonly SlottedDisk[]): SpecDisk[] =>
+  disks.every(({ slot }, index) => slot === index) ? disks.map(({ slot: _, ...disk }) => disk) : [...disks]
+
+export const diskIn = (spec: Pick<VmSpec, 'disks'>, slot: number): SlottedDisk | undefined =>
+  slotted(spec).find((disk) => disk.slot === slot)
+
+export const slotCount = (disks: readonly SlottedDisk[]): number =>
+  Math.max(0, ...disks.map(({ slot }) => slot + 1))
+
+/** The images that disks were given after the VM's creation. */
+export const sourcesIn = ({ disks }: Pick<VmSpec, 'disks'>): DiskState =>
+  disks.flatMap(({ source }) => source ?? [])
+
+/** Without what only the VM's hosts need. Another VM can be created from it. */
+export function withoutDiskHistory<S extends WithDisks>({ removedDisks: _, ...spec }: S): S {
+  return { ...spec, disks: plainly(slotted(spec).map(({ source: _source, ...disk }) => disk)) } as S
+}
+
+/** The table above. New slots follow each other from the end of the state. */
+export function changesFor(state: DiskState, spec: VmSpec): DiskChange[] {
+  const slots = Math.max(state.length, slotCount(slotted(spec)))
+  return Array.from({ length: slots }, (_, slot): DiskChange[] => {
+    const [present, wanted] = [state[slot], diskIn(spec, slot)]
+    if (wanted === undefined) return present !== undefined && isGap(present) ? [] : [{ slot, ...GAP }]
+    const { image, bytes: least } = wanted.source ?? GAP
+    const bytes = Math.max(least, (wanted.sizeMiB ?? 0) * MIB)
+    if (present === undefined || isOtherDisc(wanted, present)) return [{ slot, image, bytes }]
+    if (isGap(present))
+      return bytes === present.bytes && image === present.image ? [] : [{ slot, image, bytes }]
+    return bytes > present.bytes ? [{ slot, bytes }] : []
+  }).flat()
+}
+
+const isOtherDisc = ({ media, source }: SpecDisk, present: DiskImage): boolean =>
+  media === 'cdrom' && source !== undefined && source.image !== present.image
+
+/** The slots whose data is lost when the state is brought to the spec. A guest cannot write to a disc. */
+export const leavingSlots = (state: DiskState, spec: VmSpec): number[] =>
+  [...state.keys()].filter(
+    (slot) =>
+      !isGap(state[slot]) &&
+      diskIn(spec, slot) === undefined &&
+      spec.removedDisks?.find((disk) => disk.slot === slot)?.media !== 'cdrom',
+  )
+
+/** The spec without the changes of its disks that still wait: what a recovery point of this state has. */
+export function describing(state: DiskState, spec: VmSpec): VmSpec {
+  if (changesFor(state, spec).length === 0) return spec
+  const known = [...slotted(spec), ...slotted({ disks: spec.removedDisks ?? [] })]
+  const disks = state.flatMap((present, slot): SlottedDisk[] => {
+    if (isGap(present)) return []
+    const sizeMiB = Math.floor(present.bytes / MIB)
+    const disk = known.find((each) => each.slot === slot) ?? { slot, image: present.image }
+    if (isOtherDisc(disk, present)) return [{ ...disk, image: present.image, source: present }]
+    if ((disk.sizeMiB ?? 0) <= sizeMiB) return [disk]
+    const { sizeMiB: _, ...unsized } = disk
+    return [sizeMiB > 0 ? { ...disk, sizeMiB } : unsized]
+  })
+  if (disks.length === 0) return spec
+  // The order of the spec is that in which the guest boots. A disk that was removed is assumed to have been in its slot's place.
+  const place = ({ slot }: SlottedDisk): number => known.findIndex((each) => each.slot === slot)
+  const isComplete = disks.every(({ slot }) => diskIn(spec, slot) !== undefined)
+  const ordered = isComplete ? disks.toSorted((a, b) => place(a) - place(b)) : disks
+  const { removedDisks = [], ...rest } = spec
+  const gone = removedDisks.filter(({ slot = 0 }) => slot < state.length && isGap(state[slot]))
+  return gone.length === 0
+    ? { ...rest, disks: plainly(ordered) }
+    : { ...rest, disks: ordered, removedDisks: gone }
+}
