@@ -15,7 +15,7 @@ const UNIT_MS = {
   y: 366 * DAY_MS,
 } as const
 
-export type Unit = keyof typeof UNIT_MS
+type Unit = keyof typeof UNIT_MS
 export type Span = { readonly unit: Unit; readonly ms: number }
 
 /** A point takes some tenths of a second of CPU. */
@@ -61,7 +61,7 @@ export function parseKeep(text: string): Span[] | undefined {
 }
 
 /** The number of the hour, day, week, month or year of a time, in UTC. Weeks begin on Monday. */
-export function periodOf(unit: Unit, atMs: number): number {
+function periodOf(unit: Unit, atMs: number): number {
   const date = new Date(atMs)
   if (unit === 'y') return date.getUTCFullYear()
   if (unit === 'mo') return date.getUTCFullYear() * 12 + date.getUTCMonth()

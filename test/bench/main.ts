@@ -38,6 +38,10 @@ const BENCHES: Readonly<Record<string, { readonly what: string; load(): Promise<
     what: 'running guests to another host over a slow link, compared with stock QEMU: bytes, time, downtime',
     load: async () => (await import('./migrate.ts')).migrate,
   },
+  protect: {
+    what: 'recovery points: the cost of one, the age of a replica, backups beside restic and borg',
+    load: async () => (await import('./protect.ts')).protect,
+  },
   partial: {
     what: 'a swarm with slow uplinks and 0 to 4 peers that have a part, over slow links in namespaces',
     load: async () => (await import('./swarm.ts')).partial,

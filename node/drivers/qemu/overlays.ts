@@ -25,7 +25,7 @@ export async function createOverlay(path: string, base: ImageId, bytes: number):
   await syncFile(path)
 }
 
-export async function createQcow2(path: string, bytes: number, base?: string): Promise<void> {
+async function createQcow2(path: string, bytes: number, base?: string): Promise<void> {
   // The base may not exist yet (-u).
   const backing = base === undefined ? [] : ['-u', '-b', base, '-F', 'raw']
   const result = await qemuImg('create', '-q', '-f', 'qcow2', ...backing, path, String(bytes))

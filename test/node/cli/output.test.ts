@@ -183,6 +183,12 @@ test('--label selects items, and is refused for images', async (t) => {
   t.regex(said.stderr, /--label for this list is not supported/)
 })
 
+/** Each with the words that type it: a path will also do for the name of a VM. */
+const LISTS = COMMANDS.filter(({ lists }) => lists === true).map(({ name, arguments: given = [] }) => ({
+  name,
+  words: [...name.split(' '), ...given.flatMap(({ optional }) => (optional === true ? [] : ['/x']))],
+}))
+
 test('every list refuses a misspelt key, also when it is empty', async (t) => {
   const lists = Object.entries(OPERATIONS).filter(([, { answer }]) => 'element' in answer)
   const empty = await served({
@@ -190,12 +196,12 @@ test('every list refuses a misspelt key, also when it is empty', async (t) => {
     'job.list-all': { jobs: [], missing: [], omitted: 0 },
   })
   t.teardown(() => empty.end())
-  for (const { name } of COMMANDS.filter((command) => command.lists === true))
+  for (const { name, words } of LISTS)
     for (const flags of [
       ['--filter', 'stat=running'],
       ['--sort-by', 'stat'],
     ]) {
-      const { exit, stderr } = await type(empty, [...name.split(' '), ...flags])
+      const { exit, stderr } = await type(empty, [...words, ...flags])
       t.is(exit, 2, name)
       t.regex(stderr, /no column or field stat;/, name)
     }
@@ -211,8 +217,8 @@ test('every list refuses a misspelt key, also when it is empty', async (t) => {
 })
 
 test('no list ignores --watch', async (t) => {
-  for (const { name } of COMMANDS.filter(({ lists }) => lists === true)) {
-    const { exit } = await type(peer, [...name.split(' '), '--watch', '--timeout', '1s'])
+  for (const { name, words } of LISTS) {
+    const { exit } = await type(peer, [...words, '--watch', '--timeout', '1s'])
     t.is(exit, ['history', 'audit verify'].includes(name) ? 2 : 5, name)
   }
 })

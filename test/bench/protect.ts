@@ -1,0 +1,52 @@
+/** Recovery points: what one costs, how old the one at another site is, and how long a restore takes. */
+import { type Bench, type Row, row } from './bench.ts'
+import { measurePause } from './protect/pause.ts'
+import { replica } from './protect/replica.ts'
+import { measureRound } from './protect/round.ts'
+
+type Options = Parameters<Bench>[0]
+
+const lower = (
+  name: string,
+  metric: string,
+  value: number | null,
+  unit: string,
+  more: Pick<Row, 'aim' | 'must'> = {},
+): Row => row({ case: name, metric, value, unit, better: 'lower', ...more })
+
+const CASES: Readonly<Record<string, (options: Options) => Promise<Row[]>>> = {
+  async round() {
+    const { large, ratios } = await measureRound()
+    const terms = { must: 1.2, aim: 1.05 }
+    return [
+      lower('round', 'bytes on the wire, 16 GiB over 1 GiB', ratios.wire, 'x', terms),
+      lower('round', 'stored bytes, 16 GiB over 1 GiB', ratios.stored, 'x', terms),
+      lower('round', 'CPU, 16 GiB over 1 GiB', ratios.cpu, 'x', terms),
+      lower('round', 'CPU with 16 GiB', large.cpuMs, 'ms'),
+    ]
+  },
+  async guest() {
+    const { copyMs, idlePauseMs, longestPauseMs, pauseMs, restoreMs } = await measurePause()
+    return [
+      lower('guest', 'pause for a point', pauseMs / 1_000, 's', { must: 0.3, aim: 0.05 }),
+      lower('guest', 'longest pause for a point', longestPauseMs / 1_000, 's'),
+      lower('guest', 'pause without a point', idlePauseMs / 1_000, 's'),
+      lower('guest', 'restore to the first tick', restoreMs / 1_000, 's', { must: 3, aim: 1 }),
+      lower('guest', 'copy to the first tick', copyMs / 1_000, 's', { must: 3, aim: 1 }),
+    ]
+  },
+  replica: ({ print, quick }) => replica(quick ? 60 : 300, print),
+}
+
+export const protect: Bench = async (options) => {
+  const rows: Row[] = []
+  for (const [name, measure] of Object.entries(CASES)) {
+    if (!name.startsWith(options.only ?? '')) continue
+    options.print(name)
+    rows.push(...(await measure(options)))
+  }
+  return {
+    rows,
+    note: 'Guests run under TCG. Only the case replica has a Debian server; it needs root and psql.',
+  }
+}
