@@ -3,6 +3,7 @@
  * adapter. A real peer gets real ports (open-ports.ts), a simulated one gets twins of them; everything else is the same code.
  */
 import { type Done, failed } from '../protocols/outcome.ts'
+import { askForBackups } from './api/backups/schedule.ts'
 import type { Context } from './api/context.ts'
 import { followEvents } from './api/events/follow.ts'
 import { alertConditions, isAlertReporter, VmStarts } from './api/alert-facts.ts'
@@ -51,6 +52,7 @@ export class Node {
   readonly #alerts: ReturnType<typeof alertsOf>
   readonly #plans: PlanLeader
   #interrupted: { stop(): void } | undefined
+  #backups: { stop(): void } | undefined
   #state: 'starting' | 'ready' | 'stopping' | 'stopped' = 'starting'
 
   /**
@@ -202,6 +204,7 @@ export class Node {
     this.#state = 'ready'
     this.#alerts.start()
     this.#interrupted = resolveInterrupted(this.context)
+    this.#backups = askForBackups(this.context)
     this.#plans.update()
   }
 
@@ -212,6 +215,7 @@ export class Node {
     this.#alerts.stop()
     this.#plans.stop()
     this.#interrupted?.stop()
+    this.#backups?.stop()
     jobs.stop()
     this.#upkeep.stop()
     loadHistory.stop()

@@ -14,6 +14,7 @@ import { newPrivateKey, peerIdOf, publicKeyIn, seedOf } from '../protocols/libp2
 import { openNetwork } from '../protocols/libp2p/node.ts'
 import { Shaper } from '../protocols/libp2p/shaper.ts'
 import { failed, must, ok, type Outcome } from '../protocols/outcome.ts'
+import { openBackups } from '../storage/backup/peer-backups.ts'
 import { openBlockLists } from '../storage/files/block-list-store.ts'
 import { blockWork } from '../storage/files/block-work.ts'
 import { PieceHashes } from '../migration/gateway/piece-hashes.ts'
@@ -126,6 +127,8 @@ async function openAll(
     importFile: (...file) => images.import(...file),
   })
   closers.push(() => gateway.close())
+  const backups = openBackups(folder('backup-places'), identity.peer, stores)
+  closers.push(() => backups.close())
   if (process.getuid?.() === 0) await allowBridges(config.bridges, note)
   const connectQemu = await openQemu(
     { folder: config.dataDir, accelerator: config.driver, note, stores },
@@ -181,6 +184,7 @@ async function openAll(
     userData: openUserData(folder('user-data')),
     images,
     gateway,
+    backups,
     host: procFacts({ folder: config.dataDir }),
     vitals: vitalsOf(),
     ...(alertTargets.length > 0 && { alertTargets }),

@@ -1,4 +1,5 @@
 /** All of the world that a peer touches: real in open-ports.ts, simulated in simulator/host.ts. */
+import type { Backups } from '../storage/backup/backups.ts'
 import type { Blocks } from '../migration/block-dedup/bases.ts'
 import type { Gateway } from '../migration/torrent/gateway.ts'
 import type { Broadcast } from '../protocols/broadcast.ts'
@@ -46,6 +47,8 @@ export type Ports = {
   readonly blocks?: Blocks
   readonly images: ImageFiles
   readonly gateway: Gateway
+  /** Folders and buckets outside the mesh. A simulated peer has none. */
+  readonly backups?: Backups
   readonly drivers: Drivers
   /** The ways into the guests of this host. */
   readonly guestAccess: GuestAccess

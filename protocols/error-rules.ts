@@ -171,7 +171,33 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
     exit: 8,
     say: (f) =>
       `${f.vm} has no recovery point ${f.which}${Array.isArray(f.silent) ? `; not heard from: ${f.silent.join(', ')}` : ''}`,
-    next: (f) => `godwit vm points ${f.vm}`,
+    next: (f) =>
+      f.place === undefined ? `godwit vm points ${f.vm}` : `godwit backup list ${f.place} ${f.vm}`,
+  },
+  BACKUP_PLACE: {
+    retry: false,
+    exit: 1,
+    say: (f) => `cannot use ${f.place}: ${f.why}`,
+    next: (f) => f.next,
+  },
+  BACKUP_KEY: {
+    retry: false,
+    exit: 3,
+    say: (f) =>
+      `the backups in ${f.place} are encrypted, ${f.isWrong ? 'with another key' : 'and this peer lacks their key'}`,
+    next: (f) => `add --key-file; godwit backup key ${f.place} prints the key on a peer that has it`,
+  },
+  BACKUP_DAMAGED: {
+    retry: false,
+    exit: 1,
+    say: (f) => `backups in ${f.place} are damaged: ${f.why}`,
+    next: (f) => `godwit backup verify ${f.place}, then a new backup: it writes again what is damaged`,
+  },
+  DRILL_FAILED: {
+    retry: false,
+    exit: 1,
+    say: (f) => `the backup of ${f.vm} was started, but ${f.why}`,
+    next: (f) => `godwit backup restore PLACE ${f.vm} --as NAME, to look at it`,
   },
   NO_FILE: {
     retry: false,

@@ -32,8 +32,12 @@ export type Failure =
   | ({ code: 'SPEC_INVALID'; why: string } & Place)
   /** `check`: of a job that a command has seen before; what to type. */
   | { code: 'NOT_FOUND'; what: string; name: string; check?: string; silent?: string[] }
+  | { code: 'BACKUP_PLACE'; place: string; why: string; next?: string }
+  | { code: 'BACKUP_KEY'; place: string; isWrong: boolean }
+  | { code: 'BACKUP_DAMAGED'; place: string; why: string }
+  | { code: 'DRILL_FAILED'; vm: string; why: string }
   /** `which`: ends the sentence "the VM has no recovery point …". */
-  | { code: 'NO_POINT'; vm: string; which: string; silent?: string[] }
+  | { code: 'NO_POINT'; vm: string; which: string; silent?: string[]; place?: string }
   | { code: 'NO_FILE'; vm: string; path: string }
   | { code: 'FILES_UNREADABLE'; why: string }
   | { code: 'HOST_ALIVE'; vm: string; host: string }

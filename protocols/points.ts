@@ -48,7 +48,16 @@ export const point = record({
 })
 export type Point = Of<typeof point>
 /** `restore`: the state to which a VM went back, or from which it was created. `replaced`: the state that a restore has replaced. `move`, `kept`: disks that a host has kept when the VM left it. */
-export type Cause = 'snapshot' | 'schedule' | 'copy' | 'export' | 'restore' | 'replaced' | 'move' | 'kept'
+export type Cause =
+  | 'backup'
+  | 'snapshot'
+  | 'schedule'
+  | 'copy'
+  | 'export'
+  | 'restore'
+  | 'replaced'
+  | 'move'
+  | 'kept'
 
 /**
  * In the record and the grant of a VM whose disks are to be made from a point. Disks that were made for another `id` are stale, also when

@@ -188,6 +188,13 @@ export const COMMANDS: Partial<Record<Method, Command>> = {
   'vm.failover': { weight: 0, type: about({}) },
   'replica.delete': { weight: 0, type: about({}) },
   'site.protect': { weight: 0, type: always({ changes: { every: '10s' } }) },
+  // A simulated peer has no folders and buckets.
+  'backup.open': { weight: 0, type: always({ path: '/mnt/usb' }) },
+  'backup.create': { weight: 0, type: about({ path: '/mnt/usb' }) },
+  'backup.restore': { weight: 0, type: about({ path: '/mnt/usb' }) },
+  'backup.verify': { weight: 0, type: always({ path: '/mnt/usb' }) },
+  'backup.prune': { weight: 0, type: always({ path: '/mnt/usb' }) },
+  'backup.drill': { weight: 0, type: about({ path: '/mnt/usb' }) },
   'image.import': { weight: 1, type: always({ name: 'base', path: 'base.raw', format: 'raw' }) },
   'image.pull': { weight: 0.5, type: always({ name: 'base' }) },
   'image.verify': { weight: 0.2, type: always({ name: 'base' }) },

@@ -24,7 +24,7 @@ export type Facts = {
   /** VMs of this site, and how often each was started in the last hour. */
   readonly starts: readonly { readonly name: string; readonly count: number }[]
   /** VMs of this site whose host answers. */
-  readonly vms: readonly Pick<VmView, 'name' | 'unprotected'>[]
+  readonly vms: readonly Pick<VmView, 'backupFault' | 'name' | 'unprotected'>[]
   /** This site reports when another one is unreachable. */
   readonly watchesSites: boolean
 }
@@ -79,6 +79,10 @@ const rules = {
       return how === undefined ? [] : [[placeOf(peer), `the clock of ${placeOf(peer)} is ${how}`]]
     }),
   'replica-late': unprotected('late', (vm) => `a replica of VM ${vm} is late`),
+  'backup-failed': ({ site, vms }: Facts): Found[] =>
+    vms.flatMap(({ backupFault: fault, name }) =>
+      fault ? [[`${site}/${name}`, `a ${fault.kind} of VM ${site}/${name} has failed: ${fault.why}`]] : [],
+    ),
   'protection-paused': unprotected('paused', (vm) => `no recovery points of VM ${vm} are made`),
 } as const
 

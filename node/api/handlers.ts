@@ -1,4 +1,9 @@
 /** The handlers of all rows of node/rpc/operations.ts and peer-questions.ts. Each subject's file has a table of its own. */
+import { BACKUP_CREATION } from './backups/create.ts'
+import { BACKUP_DRILL } from './backups/drill.ts'
+import { BACKUP_RESTORE } from './backups/restore.ts'
+import { BACKUP_SCHEDULE } from './backups/schedule.ts'
+import { BACKUP_UPKEEP } from './backups/upkeep.ts'
 import type { Handlers } from './context.ts'
 import { CUTS } from './cuts.ts'
 import { JOURNALS } from './events/journal-checks.ts'
@@ -61,6 +66,11 @@ import { USER_DATA } from './vms/user-data.ts'
 import { VM_EXPORT } from './vms/export.ts'
 
 export const HANDLERS: Required<Handlers> = {
+  ...BACKUP_CREATION,
+  ...BACKUP_DRILL,
+  ...BACKUP_RESTORE,
+  ...BACKUP_SCHEDULE,
+  ...BACKUP_UPKEEP,
   ...CUTS,
   ...JOURNALS,
   ...EVENT_LIST,

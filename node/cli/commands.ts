@@ -22,6 +22,7 @@ import { VM_POWER_COMMANDS } from './commands/vm-power.ts'
 import { OPERATOR_COMMANDS } from './commands/operator.ts'
 import { FAILOVER_COMMAND } from './commands/vm-failover.ts'
 import { REPLICA_COMMANDS } from './commands/vm-replica.ts'
+import { BACKUP_COMMANDS } from './commands/backup.ts'
 import { PROTECT_COMMANDS } from './commands/vm-protect.ts'
 import { VM_FILES_COMMANDS } from './commands/vm-files.ts'
 import { VM_RESTORE_COMMANDS } from './commands/vm-restore.ts'
@@ -54,6 +55,7 @@ const ROWS: readonly Command[] = [
   FAILOVER_COMMAND,
   ...VM_RESTORE_COMMANDS,
   ...VM_FILES_COMMANDS,
+  ...BACKUP_COMMANDS,
   ...IMAGE_COMMANDS,
   ...IMAGE_PIN_COMMANDS,
   ...JOB_COMMANDS,
@@ -84,6 +86,7 @@ export const NOUNS: Readonly<Record<string, string>> = {
   vm: 'Manage virtual machines',
   'vm replica': 'Look after the replicas that this peer holds',
   'vm snapshot': 'Save the state of a VM under a name, and go back to it',
+  backup: 'Restore, check and prune backups in a folder or a bucket',
   image: 'Manage disk images',
   job: 'Follow and cancel long tasks',
   alert: 'Check that alerts arrive',

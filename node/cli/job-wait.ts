@@ -131,11 +131,13 @@ export function summary(job: JobView): string {
   // The names that `to` has are for people, the ids for programs.
   const ids = result['to'] === undefined ? [] : ['host', 'vm']
   for (const [name, text] of Object.entries(result))
-    if (!ids.includes(name)) lines.push(`  ${(LABELS[name] ?? name).padEnd(14)}${text}`)
+    if (name.endsWith('Bytes'))
+      lines.push(`  ${name.slice(0, -'Bytes'.length).padEnd(14)}${humanBytes(Number(text))}`)
+    else if (!ids.includes(name)) lines.push(`  ${(LABELS[name] ?? name).padEnd(14)}${text}`)
   return clean(`${lines.join('\n')}\n`)
 }
 
-const LABELS: Readonly<Record<string, string>> = { whyCold: 'powered off' }
+const LABELS: Readonly<Record<string, string>> = { wouldDelete: 'would delete', whyCold: 'powered off' }
 
 const DONE: Readonly<Record<JobView['kind'], string>> = {
   move: 'moved',
@@ -146,6 +148,11 @@ const DONE: Readonly<Record<JobView['kind'], string>> = {
   'image-verify': 'verified',
   'image-pull': 'pulled',
   'image-publish': 'published',
+  backup: 'backed up',
+  'backup-restore': 'restored',
+  'backup-verify': 'verified',
+  'backup-prune': 'went through',
+  drill: 'tried the backup of',
   snapshot: 'made a snapshot of',
   failover: 'brought back',
   restore: 'restored',

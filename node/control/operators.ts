@@ -175,6 +175,7 @@ function refusal(
     }
   const { path } = { ...(params as object) } as { path?: unknown }
   if (typeof path !== 'string' || files.get(barePipePath(path)) === id) return undefined
+  if (method.startsWith('backup.') && path.startsWith('s3://')) return undefined
   if (method === 'image.import' && ['magnet', 'url'].includes(sourceKind(path))) return undefined
   return {
     code: 'USAGE',

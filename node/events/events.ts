@@ -194,6 +194,30 @@ export const EVENTS = {
     'vm',
     ({ copy, why }) => `kept copy ${copy} stays as it is, and is not stored as a recovery point: ${why}`,
   ),
+  'backup-failed': row<Vm & Why & { place: string }>(
+    'warn',
+    'backup',
+    'vm',
+    ({ name, place, why }) => `the backups of ${name} to ${place} fail: ${why}`,
+  ),
+  'backup-resumed': row<Vm & { place: string }>(
+    'info',
+    'backup',
+    'vm',
+    ({ name, place }) => `the backups of ${name} to ${place} work again`,
+  ),
+  'drill-passed': row<Vm & { place: string; point: string }>(
+    'info',
+    'drill',
+    'vm',
+    ({ name, place, point }) => `backup ${point} of ${name} in ${place} has passed its drill`,
+  ),
+  'drill-failed': row<Vm & Why & { place: string; point: string }>(
+    'warn',
+    'drill',
+    'vm',
+    ({ name, place, point, why }) => `backup ${point} of ${name} in ${place} has failed its drill: ${why}`,
+  ),
   'vm-failed': row<Vm & Why>('warn', 'failed', 'vm', ({ name, why }) => `${name} failed: ${why}`),
   'vm-found': row<Vm & { state: string; epoch: string }>(
     'debug',

@@ -20,6 +20,7 @@ import type { VmMarks } from '../vm/vm-marks.ts'
 import { captureMsOf, DEFAULT_KEEP, historyMsOf } from '../vm/protection.ts'
 import { protection, type Protection } from '../vm/spec-protection.ts'
 import { specOf } from '../vm/stored-spec.ts'
+import { BackupTurns } from './backup-turns.ts'
 import { Capturer, type CapturerPorts } from './capturer.ts'
 import { expired } from './expiry.ts'
 import { Holdings } from './holdings.ts'
@@ -49,6 +50,7 @@ const TICK_MS = 1_000
 const PRUNE_MS = 30_000
 
 export class Points {
+  readonly backups: BackupTurns
   readonly holdings: Holdings
   readonly capturer: Capturer
   readonly schedule: Schedule
@@ -63,6 +65,7 @@ export class Points {
   constructor(ports: Ports) {
     this.#ports = ports
     this.#tasks = new Tasks(ports.clock)
+    this.backups = new BackupTurns(ports)
     this.holdings = new Holdings(ports)
     this.capturer = new Capturer(ports, this.holdings)
     this.kept = new KeptPoints(ports, this.holdings, this.capturer)
@@ -100,7 +103,11 @@ export class Points {
   marksOf(vm: VmId): VmMarks {
     const failure = this.schedule.failureOf(vm)
     const why = failure && describeFailure(failure).slice(0, UNPROTECTED_WHY_MAX)
-    return { ...this.sender.marksOf(vm), ...(why && { unprotected: { kind: 'paused', why } }) }
+    return {
+      ...this.sender.marksOf(vm),
+      ...this.backups.marksOf(vm),
+      ...(why && { unprotected: { kind: 'paused', why } }),
+    }
   }
 
   /** The VM's own rule, also an empty one, or else that of its site. */

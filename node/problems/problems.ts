@@ -76,6 +76,15 @@ const unprotected =
   ({ vms }: Known): VmView[] =>
     vms.filter((vm) => vm.unprotected?.kind === kind && !isLost(vm))
 
+const backupFault = (kind: 'backup' | 'drill', title: Row<VmView>['title']): Row<VmView> => ({
+  level: 'act',
+  of: ({ vms }) => vms.filter((vm) => vm.backupFault?.kind === kind && !isLost(vm)),
+  title,
+  text: ([vm], known) => sentence(vm.backupFault?.why ?? '', known),
+  next: ([vm]) => ['godwit', 'vm', 'show', placeOf(vm), '-o', 'yaml'],
+  does: () => 'see under protect.backups where they go, and which peer writes them',
+})
+
 const ownGroup = (known: Known, isMesh: boolean): GroupView[] =>
   known.status.groups.filter(
     ({ ageMs, group, missing, stale }) =>
@@ -372,6 +381,11 @@ const rows = {
     next: ([vm]) => ['godwit', 'vm', 'points', placeOf(vm)],
     does: () => 'see which peer has which point',
   }),
+  'failed-backup': backupFault('backup', vmsThat('is not backed up', 'are not backed up')),
+  'failed-drill': backupFault(
+    'drill',
+    vmsThat('has a backup that failed its drill', 'have backups that failed their drills'),
+  ),
 
   'undecided-mesh': row<GroupView>({
     level: 'watch',

@@ -13,6 +13,7 @@ import { IMAGES } from './operations/images.ts'
 import { JOBS } from './operations/jobs.ts'
 import { MESH } from './operations/mesh.ts'
 import { OPERATORS } from './operations/operators.ts'
+import { BACKUPS } from './operations/backups.ts'
 import { POINTS } from './operations/points.ts'
 import { REPLICAS } from './operations/replicas.ts'
 import type { Operation } from './operations/row.ts'
@@ -36,6 +37,7 @@ const rows = {
   ...POINTS,
   ...REPLICAS,
   ...FAILOVER,
+  ...BACKUPS,
   ...IMAGES,
   ...JOBS,
   ...GROUPS,

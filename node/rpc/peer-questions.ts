@@ -18,6 +18,7 @@ import { historyQuestion } from './history-params.ts'
 import { type JobView, jobView, type KeptView, seriesView, vmPage } from './views.ts'
 import { FAILOVER_QUESTIONS } from './operations/failover.ts'
 import { REPLICA_QUESTIONS } from './operations/replicas.ts'
+import { BACKUP_QUESTIONS } from './operations/backups.ts'
 import { POINT_QUESTIONS } from './operations/points.ts'
 
 type PeerQuestion = {
@@ -55,6 +56,7 @@ export const PEER_QUESTIONS = {
   ...POINT_QUESTIONS,
   ...REPLICA_QUESTIONS,
   ...FAILOVER_QUESTIONS,
+  ...BACKUP_QUESTIONS,
   /** Room for a VM that moves to this site. */
   'move.reserve': {
     params: z.strictObject({

@@ -166,6 +166,10 @@ export const vmView = z.object({
     .string()
     .optional()
     .describe('time of its newest recovery point that a holder of its replicas has'),
+  backupFault: z
+    .object({ kind: z.enum(['backup', 'drill']), why: z.string() })
+    .optional()
+    .describe('its scheduled backups fail, or the last drill of one has'),
   unprotected: z
     .object({ kind: z.enum(['late', 'paused']), why: z.string() })
     .optional()
@@ -403,6 +407,11 @@ export const jobView = z.object({
     'image-verify',
     'image-pull',
     'image-publish',
+    'backup',
+    'backup-restore',
+    'backup-verify',
+    'backup-prune',
+    'drill',
     'snapshot',
     'failover',
     'restore',

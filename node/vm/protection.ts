@@ -21,6 +21,7 @@ export type Span = { readonly unit: Unit; readonly ms: number }
 /** A point takes some tenths of a second of CPU. */
 export const EVERY_MS_MIN = 5_000
 export const DEFAULT_KEEP = '24h,7d,4w'
+export const DEFAULT_BACKUP_KEEP = '24h,7d,4w,6mo'
 export const DEFAULT_RPO = '1m'
 /** A replica is as old as the time between two points, and a transfer. */
 export const RPO_MS_MIN = 2 * EVERY_MS_MIN

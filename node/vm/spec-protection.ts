@@ -1,7 +1,16 @@
 /** The schema of `protect`, in a spec and as the default of a site (protection.ts). */
 import { z } from 'zod'
-import { REPLICA_TARGETS_MAX } from '../../protocols/limits.ts'
-import { DEFAULT_KEEP, DEFAULT_RPO, EVERY_MS_MIN, parseKeep, parseSpan, RPO_MS_MIN } from './protection.ts'
+import { CHECK_LENGTH_MAX, REPLICA_TARGETS_MAX } from '../../protocols/limits.ts'
+import {
+  DEFAULT_BACKUP_KEEP,
+  DEFAULT_KEEP,
+  DEFAULT_RPO,
+  EVERY_MS_MIN,
+  parseKeep,
+  parseSpan,
+  RPO_MS_MIN,
+} from './protection.ts'
+import { backupPlace } from './spec-backups.ts'
 
 export const interval = z
   .string()
@@ -18,6 +27,26 @@ export const keepRule = z
     (text) => parseKeep(text) !== undefined,
     'write durations in s, m, h, d, w, mo or y, such as 24h,7d,4w,6mo',
   )
+
+export const drillCheck = z
+  .string()
+  .max(CHECK_LENGTH_MAX)
+  .regex(/^(?!tcp:)\s*\S/, 'write a command for the guest: a drill has no network')
+
+export const backupRule = z.strictObject({
+  to: backupPlace.describe('a folder on the host of `via`, or s3://bucket/path'),
+  via: z.string().min(1).max(256).describe('the peer that writes them, and has their key, as site/name'),
+  every: interval.describe('time between two backups'),
+  keep: keepRule.optional().describe(`as above; ${DEFAULT_BACKUP_KEEP} when absent`),
+  drill: interval.optional().describe('time between two starts of the newest without a network'),
+  check: drillCheck
+    .optional()
+    .describe("command that a drill runs through the guest's agent; every peer may read it"),
+})
+export type BackupRule = z.infer<typeof backupRule>
+
+/** A copy on site, one off site, and two to spare. */
+const BACKUP_RULES_MAX = 4
 
 export const protection = z.strictObject({
   every: interval
@@ -42,6 +71,7 @@ export const protection = z.strictObject({
     )
     .optional()
     .describe(`the age from which a replica is late; ${DEFAULT_RPO} when absent`),
+  backups: z.array(backupRule).max(BACKUP_RULES_MAX).optional().describe('regular backups outside the mesh'),
 })
 
 export type Protection = z.infer<typeof protection>

@@ -4,17 +4,19 @@ export type VmMarks = {
   readonly slow?: boolean | undefined
   readonly asRoot?: boolean | undefined
   readonly runsWith?: { readonly cpus: number; readonly memoryMiB: number } | undefined
+  readonly backupFault?: { readonly kind: 'backup' | 'drill'; readonly why: string } | undefined
   readonly safeAt?: string | undefined
   readonly unprotected?: { readonly kind: 'late' | 'paused'; readonly why: string } | undefined
 }
 
 /** Those that are set, without the other fields of `vm`. */
 export function marksOf(vm: VmMarks | undefined) {
-  const { asRoot, runsWith, safeAt, slow, unprotected } = vm ?? {}
+  const { asRoot, backupFault, runsWith, safeAt, slow, unprotected } = vm ?? {}
   return {
     ...(slow && { slow }),
     ...(asRoot && { asRoot }),
     ...(runsWith && { runsWith }),
+    ...(backupFault && { backupFault }),
     ...(safeAt && { safeAt }),
     ...(unprotected && { unprotected }),
   }

@@ -132,6 +132,8 @@ const vmMarks = {
   runsWith: optional(record({ cpus: integer(0, 65_536), memoryMiB: counter })),
   /** The time of its newest recovery point that another peer holds, by its host's clock. ISO 8601. */
   safeAt: optional(text(32)),
+  /** Its scheduled backups fail, or the last drill of one has. */
+  backupFault: optional(record({ kind: known('backup', 'drill'), why: clipped(UNPROTECTED_WHY_MAX) })),
   /** A replica is late, or no points are made. */
   unprotected: optional(record({ kind: known('late', 'paused'), why: clipped(UNPROTECTED_WHY_MAX) })),
 }

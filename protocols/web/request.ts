@@ -11,8 +11,9 @@ import { bareHost, describeProxy, type Proxy, proxyFor, SettingError } from './p
 export type WebRequest = {
   readonly settings: WebSettings
   readonly headers: Readonly<Record<string, string>>
-  /** With a body it is a POST. */
-  readonly body?: string
+  /** Without it, a POST if there is a body, else a GET. */
+  readonly method?: string
+  readonly body?: Uint8Array | string
   /** Aborts the request and the rest of the answer. */
   readonly signal: AbortSignal
   /** For a connection without a proxy. */
@@ -42,9 +43,9 @@ export async function request(url: URL, terms: WebRequest): Promise<IncomingMess
 }
 
 async function send(url: URL, terms: WebRequest, proxy: Proxy | undefined): Promise<IncomingMessage> {
-  const { body, headers, signal } = terms
+  const { body, headers, method = body === undefined ? 'GET' : 'POST', signal } = terms
   const path = proxy === undefined ? { agent: false, lookup: terms.lookup } : await through(proxy, url)
-  const options = { method: body === undefined ? 'GET' : 'POST', headers, signal, ...path }
+  const options = { method, headers, signal, ...path }
   return new Promise((resolve, reject) => {
     const open = url.protocol === 'https:' ? tlsRequest : plainRequest
     open(url, options, resolve).on('error', reject).end(body)

@@ -89,7 +89,7 @@ export class PageMesh {
 
   /** @returns The exit status and the output of a command that failed; undefined when it succeeded. */
   async run(host: Host, text: string): Promise<string | undefined> {
-    const here = text.replaceAll(ADDRESS.inPages, ADDRESS.here)
+    const here = text.replaceAll(ADDRESS.inPages, ADDRESS.here).replaceAll('/var/backups/', `${this.#cwd}/`)
     const env = {
       ...process.env,
       PATH: `${this.#bin}:${process.env['PATH']}`,

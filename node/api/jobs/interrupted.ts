@@ -17,12 +17,19 @@ import type { JobView } from '../../rpc/views.ts'
 import type { Context } from '../context.ts'
 import { type PullOrder, runPull } from '../images/pull.ts'
 import { findVm, uniqueNameOf } from '../lookup.ts'
+import { deleteDrillVm, drillName } from '../backups/drill.ts'
 import { beginAgain, type MoveOrder } from '../moves/move.ts'
 import { showRecordedMove } from '../moves/recorded-moves.ts'
 import { caughtUp } from '../raft-handlers.ts'
 
 /** For jobs that may have taken effect before the restart. */
 const SHOWN_BY: Partial<Record<JobView['kind'], (vm: string) => string>> = {
+  backup: (vm) => `godwit vm backup ${vm} again: it goes on from what was written`,
+  'backup-restore': (vm) =>
+    `godwit vm list; if ${vm} is not there, godwit backup restore again: it goes on from what was read`,
+  'backup-verify': (place) => `godwit backup verify ${place}`,
+  'backup-prune': (place) => `godwit backup prune ${place} again`,
+  drill: (vm) => `godwit backup drill PLACE ${vm}`,
   snapshot: (vm) => `godwit vm snapshot list ${vm}: the snapshot is whole if it is there`,
   failover: () => 'godwit vm list: a failover that was committed goes on, and the VM has its new host there',
   restore: (vm) => `godwit vm points ${vm}: a restore that was committed goes on, and is listed there`,
@@ -45,9 +52,15 @@ export function resolveInterrupted(context: Context): { stop(): void } {
     const left = jobs.list().flatMap(({ id }) => jobs.interrupted(id) ?? [])
     if (left.length > 0) tasks.after(LOOK_MS, look)
     for (const job of left)
-      if (job.view.kind !== 'move') resolveOtherJob(context, job)
+      if (job.view.kind === 'drill') looks.run(job.view.id, (done) => endDrill(job, done))
+      else if (job.view.kind !== 'move') resolveOtherJob(context, job)
       else looks.run(job.view.id, (done) => lookAtMove(job.view.id, done))
   }
+  const endDrill = (job: Interrupted, done: () => void): void =>
+    deleteDrillVm(context, drillName(job.view), (deleted) => {
+      if (deleted.ok) resolveOtherJob(context, job)
+      done()
+    })
   const lookAtMove = (m: string, done: () => void): void => {
     const order = jobs.interrupted(m)?.order as MoveOrder | undefined
     // A move inside the site goes on while the site is cut off.

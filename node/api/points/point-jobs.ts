@@ -56,7 +56,7 @@ export const cancelled = (what: string): Parameters<Done<never>>[0] => failed({ 
 /** Makes a point of a VM of this host, as soon as nothing else works on its disks. */
 export function captureSoon(
   { points, ports, vms }: Context,
-  job: PointJob,
+  job: Pick<PointJob, 'isCancelled' | 'phase'>,
   vm: VmId,
   order: Order,
   done: Done<Point>,

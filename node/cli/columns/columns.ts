@@ -1,4 +1,5 @@
 /** The columns of each kind of answer. node/rpc/views.ts has the schemas. */
+import { BACKUPS } from './backups.ts'
 import type { View } from './column.ts'
 import { EVENTS } from './events.ts'
 import { GROUPS } from './groups.ts'
@@ -14,6 +15,7 @@ import { POINTS } from './points.ts'
 const VIEWS: Readonly<Record<string, View>> = {
   ...VMS,
   ...POINTS,
+  ...BACKUPS,
   ...PEERS,
   ...OPERATORS,
   ...GROUPS,

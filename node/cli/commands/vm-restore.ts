@@ -89,12 +89,12 @@ export function choiceOf(session: Session): Choice | undefined {
   return { atMs: momentOf('--at', at, session.io.nowMs()) }
 }
 
-export async function restore(session: Session, choice: Choice): Promise<number> {
-  const [name, as] = [session.word('vm'), session.text('as')]
+export async function restore(session: Session, choice: Choice, id?: string): Promise<number> {
+  const [name, as] = [id ?? session.word('vm'), session.text('as')]
   const { at, id: point, snapshot } = await session.get('point.show', { name, ...choice })
   if (as !== undefined) return runJob(session, 'vm.copy', { name, point, as, isolated: true })
   const to = snapshot === '' ? localTime(at) : `${snapshot} of ${localTime(at)}`
-  if (!(await agreed(session, `End the guest of ${name}, and take it back to ${to}?`))) return 1
+  if (!(await agreed(session, `End the guest of ${session.word('vm')}, and take it back to ${to}?`))) return 1
   return runJob(session, 'vm.restore', { name, point, memory: session.values['memory'] !== false })
 }
 

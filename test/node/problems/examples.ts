@@ -50,6 +50,14 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
       unprotected: { kind: 'late', why: 'the transfer to hill takes too long' },
     }),
   ),
+  'failed-backup': known(
+    vmWith({ backupFault: { kind: 'backup', why: 'cannot use /mnt/usb: its disk is full' } }),
+  ),
+  'failed-drill': known(
+    vmWith({
+      backupFault: { kind: 'drill', why: 'the backup of web was started, but its guest is stopped' },
+    }),
+  ),
   'undecided-mesh': status({
     groups: [{ ...groupView, missing: ['crane', 'heron'], stale: true, ageMs: 60_000 }],
   }),

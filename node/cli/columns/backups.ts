@@ -1,0 +1,29 @@
+/** Columns of backups, and of the rules that make them. */
+import type { BackupView } from '../../rpc/operations/backups.ts'
+import { DEFAULT_BACKUP_KEEP } from '../../vm/protection.ts'
+import type { BackupRule } from '../../vm/spec-protection.ts'
+import { localTime } from '../times.ts'
+import { bytes, shownAs, view, type View, yesNo } from './column.ts'
+
+/** By the `kind` of an envelope. */
+export const BACKUPS: Readonly<Record<string, View>> = {
+  backup: view<BackupView>('id', [
+    'id',
+    'name',
+    shownAs(localTime)('time', (v: BackupView) => v.at),
+    'snapshot',
+    'guest',
+    yesNo('scheduled', (v) => v.isScheduled),
+    bytes('size', (v) => v.bytes),
+    bytes('added', (v) => v.addedBytes),
+    { key: 'vm', wide: true, value: (v) => v.vm },
+  ]),
+  'backup-rule': view<BackupRule & { readonly vm: string }>('to', [
+    'vm',
+    'to',
+    'via',
+    'every',
+    { key: 'keep', value: (v) => v.keep ?? DEFAULT_BACKUP_KEEP },
+    { key: 'drill', value: (v) => v.drill ?? null },
+  ]),
+}

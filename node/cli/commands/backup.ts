@@ -1,0 +1,277 @@
+/** `vm backup`, and the commands on the backups in a folder or a bucket. */
+import { resolve } from 'node:path'
+import type { Answer } from '../../rpc/operations.ts'
+import { DEFAULT_BACKUP_KEEP } from '../../vm/protection.ts'
+import type { ArgumentRow, Command, OptionRow } from '../command.ts'
+import { agreed, YES } from '../confirmation.ts'
+import { usage } from '../failures.ts'
+import { follow } from '../job-wait.ts'
+import type { Session } from '../session.ts'
+import { readBytes, textOf } from '../text-input.ts'
+import { watch } from '../watch.ts'
+import { VMS } from './arguments.ts'
+import { finish, showStarted } from './job.ts'
+import { CHOICE_OPTIONS, choiceOf, DETACH, restore } from './vm-restore.ts'
+
+const WHERE = 'a folder on the host of the peer, or s3://bucket/path'
+const PLACE: ArgumentRow = { name: 'place', summary: WHERE, file: 'host' }
+const SAVED_VM: ArgumentRow = { name: 'vm', summary: 'name or id that the VM had' }
+const ANY_VM: ArgumentRow = {
+  name: 'vm',
+  summary: 'name or id that a VM had; all without it',
+  optional: true,
+}
+const CHECK: OptionRow = {
+  flags: '--check <command>',
+  summary: "what a drill runs through the guest's agent; without it the guest only has to keep running",
+}
+
+/** The peer remembers all of these. */
+const ACCESS: readonly OptionRow[] = [
+  { flags: '--key-file <file>', summary: 'file with the key; needed once on each peer', file: 'read' },
+  { flags: '--plain', summary: 'the backups are not encrypted' },
+  { flags: '--endpoint <url>', summary: 'server of the bucket, unless it is at AWS (AWS_ENDPOINT_URL)' },
+]
+
+export const BACKUP_COMMANDS: readonly Command[] = [
+  {
+    name: 'vm backup',
+    summary: 'Write a backup of VMs to a folder or a bucket, now or regularly',
+    about:
+      'Only what the place lacks is written. The first backup prints a key: keep it outside the mesh. ' +
+      'A bucket needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY once, and this peer remembers them.',
+    arguments: [{ ...VMS, several: 'in turn' }],
+    options: [
+      { flags: '--to <place>', summary: WHERE, file: 'host' },
+      ...CHOICE_OPTIONS,
+      { flags: '--every <duration>', summary: 'have this peer write one this often: 4h, 1d' },
+      {
+        flags: '--keep <durations>',
+        summary: `with --every, as in vm protect; ${DEFAULT_BACKUP_KEEP} by default`,
+      },
+      { flags: '--drill <duration>', summary: 'with --every: start the newest without a network this often' },
+      CHECK,
+      { flags: '--off', summary: 'end the regular backups to this place; those that exist stay' },
+      ...ACCESS,
+      { flags: '--new', summary: 'start new backups where earlier ones are gone, or no disk is mounted' },
+      DETACH,
+    ],
+    examples: [
+      ['vm backup web --to /mnt/usb', 'once'],
+      ['vm backup web --to s3://acme/godwit --every 1d --drill 1w', 'each day, and try it each week'],
+    ],
+    timeout: '24h',
+    run: backUp,
+  },
+  {
+    name: 'backup list',
+    summary: 'List the backups in a folder or a bucket',
+    arguments: [PLACE, ANY_VM],
+    options: ACCESS,
+    examples: [['backup list /mnt/usb', 'of all VMs, the oldest first']],
+    lists: true,
+    timeout: '5m',
+    run: list,
+  },
+  {
+    name: 'backup restore',
+    summary: 'Bring a VM back from a backup',
+    about:
+      'A VM that the mesh has goes back as with vm restore. Any other is created with its name, its MAC addresses and its instance id, ' +
+      'so make sure that it does not run in another mesh.',
+    arguments: [PLACE, SAVED_VM],
+    options: [
+      ...CHOICE_OPTIONS,
+      { flags: '--as <name>', summary: 'make a copy under this name, without a network' },
+      { flags: '--no-start', summary: 'leave a new VM off' },
+      ...ACCESS,
+      YES,
+    ],
+    examples: [['backup restore /mnt/usb web --key-file backup.key', 'the newest, also in a new mesh']],
+    timeout: '24h',
+    run: restoreBackup,
+  },
+  {
+    name: 'backup verify',
+    summary: 'Read backups in full, and check them',
+    arguments: [PLACE, ANY_VM],
+    options: [...ACCESS, DETACH],
+    examples: [['backup verify /mnt/usb', 'all of them']],
+    timeout: '24h',
+    run: (session) => runJob(session, 'backup.verify', {}),
+  },
+  {
+    name: 'backup prune',
+    summary: 'Delete old backups, and free their space',
+    about:
+      "Ages count back from each VM's newest backup. That one and snapshots are deleted only with --point. " +
+      'Without --keep and --point it only frees space.',
+    arguments: [PLACE, ANY_VM],
+    options: [
+      {
+        flags: '--keep <durations>',
+        summary: 'all for the first duration, then one of each unit for the others',
+      },
+      { flags: '--point <point>', summary: 'delete this one backup: its id, or the name of its snapshot' },
+      { flags: '--dry-run', summary: 'only say what would be deleted' },
+      ...ACCESS,
+      YES,
+      DETACH,
+    ],
+    examples: [['backup prune /mnt/usb --keep 7d,4w,6mo --dry-run', 'what this rule would delete']],
+    timeout: '24h',
+    async run(session) {
+      const [keep, point, dryRun] = [session.text('keep'), session.text('point'), session.has('dryRun')]
+      const question = `Delete ${point === undefined ? `the backups that ${keep} does not keep` : `backup ${point}`}?`
+      if ((keep ?? point) !== undefined && !dryRun && !(await agreed(session, question))) return 1
+      return runJob(session, 'backup.prune', { keep, point, dryRun })
+    },
+  },
+  {
+    name: 'backup drill',
+    summary: 'Start a backup without a network, check it, and delete it again',
+    arguments: [PLACE, SAVED_VM],
+    options: [...CHOICE_OPTIONS, CHECK, ...ACCESS, DETACH],
+    examples: [
+      ['backup drill /mnt/usb db --check pg_isready', 'whether the database of the newest comes up'],
+    ],
+    timeout: '24h',
+    run: (session) => runJob(session, 'backup.drill', { ...choiceOf(session), check: session.text('check') }),
+  },
+  {
+    name: 'backup key',
+    summary: 'Print the key of the backups in a folder or a bucket',
+    arguments: [PLACE],
+    options: ACCESS,
+    examples: [['backup key /mnt/usb', 'for --key-file on another peer']],
+    timeout: '5m',
+    async run(session) {
+      const path = placeOf(session, session.word('place'))
+      const { key } = await open(session, path, false)
+      if (key === '') usage(`the backups in ${path} are not encrypted`)
+      if (session.isText) session.io.out(`${key}\n`)
+      else await session.showItem('backup-key', { place: path, key })
+      return 0
+    },
+  },
+]
+
+/** Any URL is passed on as it is, and the peer refuses all but s3://. */
+const placeOf = ({ io }: Session, typed: string): string =>
+  /^\w+:\/\//.test(typed) ? typed.replace(/^s3/i, 's3').replace(/\/+$/, '') : resolve(io.cwd, typed)
+
+/** Gives the peer what it needs for the place. A new key is printed also with --quiet. */
+async function open(session: Session, path: string, writes: boolean): Promise<Answer<'backup.open'>> {
+  const { io } = session
+  const variable = (...names: string[]): string | undefined =>
+    names.map((name) => io.env[name]?.trim()).find(Boolean)
+  const file = session.text('keyFile')
+  const isBucket = path.startsWith('s3://')
+  if (file !== undefined && session.has('plain')) usage('--plain takes no key')
+  if (!isBucket && session.text('endpoint') !== undefined)
+    usage('--endpoint is for a place such as s3://bucket/path')
+  if (isBucket && variable('AWS_SESSION_TOKEN') !== undefined)
+    usage(
+      'AWS_SESSION_TOKEN is set, and a peer cannot renew temporary credentials: use an access key without one',
+    )
+  const login = {
+    endpoint: session.text('endpoint') ?? variable('AWS_ENDPOINT_URL_S3', 'AWS_ENDPOINT_URL'),
+    region: variable('AWS_REGION', 'AWS_DEFAULT_REGION'),
+    accessKeyId: variable('AWS_ACCESS_KEY_ID'),
+    secretAccessKey: variable('AWS_SECRET_ACCESS_KEY'),
+  }
+  const opened = await session.get('backup.open', {
+    path,
+    key: file && textOf(readBytes(io, file), file),
+    login: isBucket ? login : undefined,
+    plain: session.has('plain'),
+    isNew: session.has('new'),
+    writes,
+  })
+  if (opened.isFresh)
+    io.err(
+      `The backups in ${path} are encrypted with this key:\n\n  ${opened.key}\n\nKeep it outside the mesh and apart from the backups. Without it they cannot be restored.\n`,
+    )
+  return opened
+}
+
+async function runJob(
+  session: Session,
+  method: 'backup.drill' | 'backup.prune' | 'backup.verify',
+  params: object,
+): Promise<number> {
+  const path = placeOf(session, session.word('place'))
+  await open(session, path, false)
+  const started = await session.get(method, { path, name: session.words['vm'], ...params })
+  return session.has('detach') ? showStarted(session, started) : finish(session, started.job)
+}
+
+async function backUp(session: Session): Promise<number> {
+  const name = session.word('vm')
+  const path = placeOf(
+    session,
+    session.text('to') ?? usage('say where, with --to', `godwit vm backup ${name} --to /mnt/usb`),
+  )
+  const [every, keep, drill, check] = ['every', 'keep', 'drill', 'check'].map((option) =>
+    session.text(option),
+  )
+  const choice = choiceOf(session)
+  if (every === undefined && (keep ?? drill) !== undefined) usage('--keep and --drill need --every')
+  if (drill === undefined && check !== undefined) usage('--check needs --drill')
+  if ([every !== undefined, session.has('off'), choice !== undefined].filter(Boolean).length > 1)
+    usage('--every, --off, and --at or --point exclude each other')
+  if (every !== undefined || session.has('off'))
+    return setRule(session, path, every && { every, keep, drill, check })
+  // A mistyped name should not leave a repository behind.
+  await (choice === undefined
+    ? session.get('vm.show', { name })
+    : session.get('point.show', { name, ...choice }))
+  await open(session, path, true)
+  const started = await session.get('backup.create', { path, name, ...choice })
+  return session.has('detach') ? showStarted(session, started) : finish(session, started.job)
+}
+
+/** A VM has one rule for each place. */
+async function setRule(session: Session, to: string, terms: object | '' | undefined): Promise<number> {
+  const name = session.word('vm')
+  const { protect, spec, vm } = await session.get('vm.show', { name })
+  const others = (protect?.backups ?? []).filter((each) => each.to !== to)
+  if (!terms && others.length === (protect?.backups ?? []).length)
+    usage(`${vm.name} has no regular backups to ${to}`, `godwit vm show ${name} -o yaml`)
+  const added = terms ? [{ to, via: (await open(session, to, true)).via, ...terms }] : []
+  const backups = [...others, ...added]
+  // A VM's first rule starts from that of its site, which it replaces.
+  const changes = {
+    protect: { ...(spec.protect === undefined && protect), backups: backups.length > 0 ? backups : null },
+  }
+  await session.get('vm.set', { name, changes })
+  await session.showItem(
+    'backup-rule',
+    backups.map((rule) => ({ vm: vm.name, ...rule })),
+  )
+  if (terms) session.note(`godwit status says so if one fails; to see them: godwit backup list ${to}`)
+  return 0
+}
+
+async function list(session: Session): Promise<number> {
+  const path = placeOf(session, session.word('place'))
+  await open(session, path, false)
+  const read = async (): Promise<{ value: unknown; asOf: string; warnings: string[] }> => {
+    const { asOf, value } = await session.ask('backup.list', { path, name: session.words['vm'] })
+    return { asOf, value: value.backups, warnings: value.unreadable.map((name) => `${name} is damaged`) }
+  }
+  if (session.has('watch')) return watch(session, read, 'backup')
+  await session.show('backup', await read())
+  return 0
+}
+
+async function restoreBackup(session: Session): Promise<number> {
+  const path = placeOf(session, session.word('place'))
+  await open(session, path, false)
+  const terms = { ...choiceOf(session), as: session.text('as'), start: session.values['start'] !== false }
+  const { job } = await session.get('backup.restore', { path, name: session.word('vm'), ...terms })
+  const end = await follow(session, job, { needsCommand: false })
+  if ('exit' in end) return end.exit
+  const { of: vm, point } = end.job.result
+  return vm === undefined ? finish(session, job) : restore(session, { point }, vm)
+}

@@ -1,0 +1,45 @@
+/** The spec of a VM that comes back from a backup under a new id, when the VM itself is gone. */
+import type { VmId } from '../../protocols/ids.ts'
+import { metaDataOf } from './meta-data.ts'
+import type { VmSpec } from './spec.ts'
+
+type Mesh = {
+  /** The MAC address that a card had without one in its spec. */
+  macOf(index: number): string
+  /** Whether the guest had a seed of cloud-init. */
+  readonly hadSeed: boolean
+  readonly hasVm: (name: string) => boolean
+  readonly hasHolder: (name: string) => boolean
+  hasPeer(name: string): boolean
+}
+
+/**
+ * The guest is the same machine: what came from the old id is written into the spec, so it keeps its MAC addresses, and cloud-init sees
+ * no new instance. `dropped`: what it loses, because this mesh lacks what that names.
+ */
+export function revivedSpec(vm: VmId, before: VmSpec, mesh: Mesh): { spec: VmSpec; dropped: string[] } {
+  const { cloudInit, nics, protect } = before
+  const dropped: string[] = []
+  const present = <T>(all: readonly T[], has: (each: T) => boolean, say: (each: T) => string): T[] => {
+    dropped.push(...all.filter((each) => !has(each)).map(say))
+    return all.filter(has)
+  }
+  const dependsOn = present(before.dependsOn, mesh.hasVm, (name) => `its dependency on ${name}`)
+  const { backups: rules = [], replicas: holders = [], ...rule } = protect ?? {}
+  const backups = present(
+    rules,
+    ({ via }) => mesh.hasPeer(via),
+    ({ to, via }) => `its backups to ${to} via ${via}`,
+  )
+  const replicas = present(holders, mesh.hasHolder, (name) => `its replicas at ${name}`)
+  const spec = {
+    ...before,
+    nics: nics.map((nic, index) => ({ ...nic, mac: nic.mac ?? mesh.macOf(index) })),
+    dependsOn,
+    ...(mesh.hadSeed && { cloudInit: { userData: '', ...cloudInit, metaData: metaDataOf(vm, before) } }),
+    ...(protect && {
+      protect: { ...rule, ...(backups.length > 0 && { backups }), ...(replicas.length > 0 && { replicas }) },
+    }),
+  }
+  return { spec, dropped }
+}

@@ -1,0 +1,13 @@
+/** The schema of a place of backups, which specs and requests share. Its messages never repeat the text: it may be a URL with a secret. */
+import { z } from 'zod'
+
+const FOLDER = /^(\/(?!\.\.?(\/|$))[^/\p{Cc}]+)+$/u
+const BUCKET = /^s3:\/\/[a-z0-9][a-z0-9.-]{1,61}[a-z0-9](\/(?!\.\.?(\/|$))[\w.=-]+)*$/
+
+export const backupPlace = z
+  .string()
+  .max(512)
+  .refine(
+    (text) => FOLDER.test(text) || BUCKET.test(text),
+    'write the absolute path of a folder, or s3://bucket/path with letters, digits and . _ = - in the path; without / at the end',
+  )

@@ -1,0 +1,153 @@
+/**
+ * What this peer knows of the places of its backups: their keys and credentials, in one file each that only its user can read.
+ *
+ * Invariants: a key is on disk before anything is encrypted with it, and is never deleted. A repository is made only for an operator's
+ * command, and where this peer has seen one before only with `isNew`.
+ */
+import { hash } from 'node:crypto'
+import { mkdir, readFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { GodwitError } from '../../protocols/errors.ts'
+import { writeWhole } from '../files/durable.ts'
+import type { Login, Opened, Opening } from './backups.ts'
+import { folderObjects, whyUnmounted } from './folder.ts'
+import { type Objects, unusable } from './objects.ts'
+import { createRepository, noRepository, openRepository, readMarker, type Repository } from './repository.ts'
+import { encrypting, keyIn, newKey } from './sealing.ts'
+
+type Known = {
+  readonly place: string
+  /** Several where disks take turns at one mount point. The newest first. */
+  readonly keys: readonly string[]
+  readonly login?: Login | undefined
+  /** An operator has allowed plain backups there. */
+  readonly plain: boolean
+  /** It has had a repository. */
+  readonly isUsed: boolean
+}
+
+export class Places {
+  readonly #folder: string
+  #last: Promise<unknown> = Promise.resolve()
+
+  constructor(folder: string) {
+    this.#folder = folder
+  }
+
+  /** One at a time, because each may rewrite the file. */
+  open(place: string, opening: Opening): Promise<Opened> {
+    const opened = this.#last.then(() => this.#open(place, opening))
+    this.#last = opened.catch(() => {})
+    return opened
+  }
+
+  async connect(place: string, writes: boolean, signal?: AbortSignal): Promise<Repository> {
+    const known = await this.#read(place)
+    if (known?.isUsed !== true)
+      throw unusable(place, 'this peer has never used it', `godwit vm backup VM --to ${place}`)
+    const objects = await objectsAt(known, signal)
+    const marker = await readMarker(objects)
+    if (marker === undefined) throw noRepository(place)
+    return openRepository(objects, keyFor(marker, known, writes))
+  }
+
+  async #open(place: string, { isNew, key: typed, login, plain, writes }: Opening): Promise<Opened> {
+    const given =
+      typed === undefined
+        ? undefined
+        : (keyIn(typed) ?? refuse('the file has no key of backups, or a digit of the key is wrong'))
+    const before = (await this.#read(place)) ?? { place, keys: [], plain: false, isUsed: false }
+    const keys = [...new Set([given ?? [], before.keys].flat())]
+    // Credentials with which an operator only reads do not replace those that a schedule needs.
+    const keepsLogin =
+      !writes && login !== undefined && isSameServer(before, login) && (await isReachable(before))
+    let known: Known = {
+      ...before,
+      keys,
+      plain: before.plain || plain,
+      login: keepsLogin ? before.login : { ...before.login, ...login },
+    }
+    const objects = await objectsAt(known)
+    let marker = await readMarker(objects)
+    if (marker === undefined) {
+      if (!writes) throw noRepository(place)
+      if (!isNew) await refuseUnmounted(known)
+      if (!plain && keys.length === 0) known = { ...known, keys: [newKey()] }
+      await this.#write(known)
+      await createRepository(objects, plain ? undefined : known.keys[0])
+      marker = (await readMarker(objects)) ?? {}
+    }
+    if (plain && marker.fingerprint !== undefined)
+      refuse(`the backups in ${place} are encrypted: leave --plain out`)
+    const key = keyFor(marker, known, writes)
+    if (key !== undefined && given !== undefined && key !== given)
+      throw new GodwitError({ code: 'BACKUP_KEY', place, isWrong: true })
+    await openRepository(objects, key)
+    known = { ...known, isUsed: true }
+    if (JSON.stringify(known) !== JSON.stringify(before)) await this.#write(known)
+    const isFresh = key !== undefined && key !== given && !(before.isUsed && before.keys.includes(key))
+    return { ...(key && { key }), isFresh }
+  }
+
+  async #read(place: string): Promise<Known | undefined> {
+    const path = this.#pathOf(place)
+    try {
+      return JSON.parse(await readFile(path, 'utf8')) as Known
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined
+      // The message of JSON.parse would quote the secrets.
+      throw error instanceof SyntaxError
+        ? new GodwitError({ code: 'DATA_CORRUPT', what: path, why: 'it is not JSON' })
+        : error
+    }
+  }
+
+  async #write(known: Known): Promise<void> {
+    await mkdir(this.#folder, { recursive: true, mode: 0o700 })
+    await writeWhole(this.#pathOf(known.place), (file) => file.writeFile(JSON.stringify(known)), 0o600)
+  }
+
+  #pathOf(place: string): string {
+    return join(this.#folder, `${hash('sha256', place).slice(0, 32)}.json`)
+  }
+}
+
+/** The client of S3 is loaded only by a peer that has a bucket. */
+async function objectsAt({ login, place }: Known, signal?: AbortSignal): Promise<Objects> {
+  if (!place.startsWith('s3://')) return folderObjects(place)
+  const { bucketObjects } = await import('./bucket.ts')
+  return bucketObjects(place, login, signal)
+}
+
+const isSameServer = ({ login }: Known, { endpoint = login?.endpoint }: Login): boolean =>
+  endpoint === login?.endpoint
+
+const isReachable = (known: Known): Promise<boolean> =>
+  objectsAt(known)
+    .then(readMarker)
+    .then(Boolean, () => false)
+
+/**
+ * The key to open it with; any other makes `openRepository` say why not. Someone who can write to the place can replace the marker, so a
+ * plain one is accepted only if an operator has said so, or only reads and has no key.
+ */
+function keyFor(
+  { fingerprint }: { fingerprint?: string },
+  { keys, plain }: Known,
+  writes: boolean,
+): string | undefined {
+  if (fingerprint !== undefined)
+    return keys.find((key) => encrypting(key).fingerprint === fingerprint) ?? keys[0]
+  return plain ? undefined : (keys[0] ?? (writes ? newKey() : undefined))
+}
+
+async function refuseUnmounted({ isUsed, place }: Known): Promise<void> {
+  const isFolder = place.startsWith('/')
+  const next = `${isFolder ? 'mount the disk; ' : ''}to start new backups there, add --new`
+  const why = isUsed ? 'the backups that it had are gone' : isFolder ? await whyUnmounted(place) : undefined
+  if (why !== undefined) throw unusable(place, why, next)
+}
+
+function refuse(why: string): never {
+  throw new GodwitError({ code: 'USAGE', why })
+}

@@ -1,0 +1,73 @@
+/** The key of a repository, and how it encrypts and authenticates what is stored (docs/BACKUP-FORMAT.md). */
+import { createCipheriv, createDecipheriv, createHash, hash, hkdfSync, randomBytes } from 'node:crypto'
+
+export type Sealer = {
+  /** Tells keys apart, and reveals nothing of them. Absent in a plain repository. */
+  readonly fingerprint?: string
+  /** By which sealed bytes are longer than their content. */
+  readonly addedBytes: number
+  /** `label`: what the content is. Sealed bytes that are moved to another label do not open. */
+  seal(label: string, content: Uint8Array): Buffer
+  /** Undefined if a byte has changed. */
+  open(label: string, sealed: Buffer): Buffer | undefined
+}
+
+const [KEY_BYTES, NONCE_BYTES, TAG_BYTES] = [32, 12, 16]
+const PREFIX = 'godwit-key-'
+
+export const newKey = (): string => printKey(randomBytes(KEY_BYTES))
+
+/** In groups and with a checksum, so that it can be typed from paper. */
+function printKey(key: Buffer): string {
+  const digits = key.toString('hex') + hash('sha256', key).slice(0, 8)
+  return PREFIX + digits.replaceAll(/.{8}(?!$)/g, '$&-')
+}
+
+/** The key in a text, whatever its case, spaces and line ends. Undefined if there is none, or a digit is wrong. */
+export function keyIn(text: string): string | undefined {
+  const digits = /godwitkey([0-9a-f]{72})/.exec(text.toLowerCase().replaceAll(/[^0-9a-z]/g, ''))?.[1]
+  const printed = digits && printKey(Buffer.from(digits.slice(0, 2 * KEY_BYTES), 'hex'))
+  return printed && digitsOf(printed) === digits ? printed : undefined
+}
+
+const digitsOf = (key: string): string => key.slice(PREFIX.length).replaceAll('-', '')
+
+export function encrypting(key: string): Sealer {
+  const bytes = Buffer.from(digitsOf(key), 'hex').subarray(0, KEY_BYTES)
+  const derive = (use: string, length: number): Buffer =>
+    Buffer.from(hkdfSync('sha256', bytes, '', `godwit backup 1 ${use}`, length))
+  const secret = derive('encryption', KEY_BYTES)
+  return {
+    fingerprint: derive('fingerprint', 8).toString('hex'),
+    addedBytes: NONCE_BYTES + TAG_BYTES,
+    seal(label, content) {
+      const nonce = randomBytes(NONCE_BYTES)
+      const cipher = createCipheriv('aes-256-gcm', secret, nonce).setAAD(Buffer.from(label))
+      return Buffer.concat([nonce, cipher.update(content), cipher.final(), cipher.getAuthTag()])
+    },
+    open(label, sealed) {
+      if (sealed.length < NONCE_BYTES + TAG_BYTES) return undefined
+      const cipher = createDecipheriv('aes-256-gcm', secret, sealed.subarray(0, NONCE_BYTES))
+      cipher.setAAD(Buffer.from(label)).setAuthTag(sealed.subarray(-TAG_BYTES))
+      const content = cipher.update(sealed.subarray(NONCE_BYTES, -TAG_BYTES))
+      try {
+        cipher.final()
+        return content
+      } catch {
+        return undefined
+      }
+    },
+  }
+}
+
+const checksum = (label: string, content: Uint8Array): Buffer =>
+  createHash('sha256').update(label).update(content).digest().subarray(0, TAG_BYTES)
+
+export const PLAIN: Sealer = {
+  addedBytes: TAG_BYTES,
+  seal: (label, content) => Buffer.concat([content, checksum(label, content)]),
+  open(label, sealed) {
+    const content = sealed.subarray(0, -TAG_BYTES)
+    return checksum(label, content).equals(sealed.subarray(-TAG_BYTES)) ? content : undefined
+  },
+}

@@ -1,0 +1,111 @@
+/**
+ * Frees the space of blobs that no backup needs.
+ *
+ *   lock ─▶ mark what the records need ─▶ copy it out of packs that are much unused ─▶ new index ─▶ delete the old index and packs
+ *
+ * Invariant: a pack is deleted only after all that is needed of it was written to another and read back. Nothing is deleted if a record,
+ * a group or a part cannot be read, because what it needs is not known.
+ */
+import { PARTIAL } from '../files/durable.ts'
+import type { Task } from './backups.ts'
+import type { Blob } from './blob-table.ts'
+import { type Lock, lockToSweep, type Owner } from './locks.ts'
+import { damaged, mapAtOnce } from './objects.ts'
+import { type Pack, Packer, packName, readBlobs, readIndex, suspectName, writeIndex } from './packs.ts'
+import { readBackups, type Repository } from './repository.ts'
+import { changed, idsIn, type Reader, readParts, rowOf } from './trees.ts'
+
+/** A pack of which less is needed is copied. So a repository is at most a fifth larger than it has to be. */
+const NEEDED_SHARE_MIN = 5 / 6
+/** Packs that are deleted after one look at the lock. */
+const DELETE_BATCH = 64
+/** Packs that are copied before they are deleted, which bounds the room that a sweep needs: 256 MiB. */
+const COPY_BATCH = 32
+
+/** @returns the bytes that it has freed; undefined if the repository is in use. */
+export async function sweep(repository: Repository, owner: Owner, task: Task): Promise<number | undefined> {
+  const lock = await lockToSweep(repository.objects, owner)
+  if (lock === undefined) return undefined
+  const packer = new Packer(repository)
+  try {
+    return await sweepLocked(repository, lock, packer, task)
+  } finally {
+    await packer.settled()
+    await lock.release()
+  }
+}
+
+async function sweepLocked(repository: Repository, lock: Lock, packer: Packer, task: Task): Promise<number> {
+  const { objects } = repository
+  task.progress({ phase: 'pruning' })
+  const index = await readIndex(repository)
+  const reader = { repository, index }
+  const isNeeded = await mark(reader, task)
+  const uses = index.packs.map((pack) => ({ pack, rows: [] as number[], bytes: pack.table?.length ?? 0 }))
+  for (const [row, needed] of isNeeded.entries()) {
+    const blob = needed ? index.blobs.at(row) : undefined
+    const use = blob && uses[blob.pack]
+    if (blob && use) use.rows.push(row)
+    if (blob && use) use.bytes += blob.length
+  }
+  const gone = new Set<Pack>()
+  const remove = async (packs: readonly Pack[]): Promise<void> => {
+    for (let at = 0; at < packs.length; at += DELETE_BATCH) {
+      task.signal.throwIfAborted()
+      await lock.confirm()
+      await mapAtOnce(packs.slice(at, at + DELETE_BATCH), async (pack) => {
+        await objects.remove(packName(pack.id))
+        if (pack.isSuspect) await objects.remove(suspectName(pack.id))
+        gone.add(pack)
+      })
+    }
+  }
+  // First, because the disk may be full.
+  await remove(uses.flatMap(({ pack, rows }) => (rows.length === 0 ? [pack] : [])))
+  const sparse = uses.filter(
+    ({ bytes, pack, rows }) => rows.length > 0 && !pack.isSuspect && bytes < NEEDED_SHARE_MIN * pack.bytes,
+  )
+  for (let at = 0; at < sparse.length; at += COPY_BATCH) {
+    const batch = sparse.slice(at, at + COPY_BATCH)
+    const blobs = batch.flatMap(({ rows }) => rows.map((row): Blob => index.blobs.at(row)))
+    for await (const run of readBlobs(repository, index, blobs))
+      for (const { blob, frame } of run) {
+        if (frame === undefined) throw changed(reader, blob)
+        await packer.add(blob.id, frame)
+      }
+    await packer.finish()
+    await remove(batch.map(({ pack }) => pack))
+  }
+  if (gone.size > 0 || index.objects.length > 1) {
+    await writeIndex(repository, [...index.packs.filter((pack) => !gone.has(pack)), ...packer.written])
+    await mapAtOnce(index.objects, (name) => objects.remove(name))
+  }
+  const files = await mapAtOnce(['packs/', 'index/', 'points/'], (folder) => objects.list(folder))
+  const left = files.flat().filter(({ name }) => LEFT.test(name) && name.endsWith(PARTIAL))
+  await mapAtOnce(left, ({ name }) => objects.remove(name))
+  const bytesOf = (all: readonly { bytes: number }[]): number =>
+    all.reduce((sum, { bytes }) => sum + bytes, 0)
+  return bytesOf([...gone, ...left]) - bytesOf(packer.written)
+}
+
+/** Files that a kill has left. The folder may also have files of the operator. */
+const LEFT = /\/([0-9a-f]{32}|[0-9A-Z]{26})\.\d+-\d+\./
+
+/** For each row of the index whether a backup needs it. */
+async function mark(reader: Reader, task: Task): Promise<Uint8Array> {
+  const { index, repository } = reader
+  const { backups, unreadable } = await readBackups(repository)
+  if (unreadable.length > 0)
+    throw damaged(repository.objects.place, `${unreadable[0]} has changed, so no space is freed`)
+  const isNeeded = new Uint8Array(index.blobs.size)
+  const isRead = new Uint8Array(index.blobs.size)
+  for (const group of new Set(backups.flatMap(({ images }) => images.flatMap(({ groups }) => groups)))) {
+    task.signal.throwIfAborted()
+    isNeeded[rowOf(reader, Buffer.from(group, 'hex'))] = 1
+    for (const { part, row } of await readParts(reader, group, (each) => isRead[each] === 1)) {
+      isNeeded[row] = isRead[row] = 1
+      for (const { id } of idsIn(part)) isNeeded[rowOf(reader, id)] = 1
+    }
+  }
+  return isNeeded
+}

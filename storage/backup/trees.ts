@@ -1,0 +1,85 @@
+/**
+ * The manifest of an image as blobs, so that backups share the parts that have not changed. A *part* has the ids of 256 chunks, a *group*
+ * those of 256 parts, and the record those of the groups. 32 zero bytes stand for a chunk or a part of zeros.
+ */
+import { hash } from 'node:crypto'
+import { contentOf } from '../images/chunk-content.ts'
+import { HASH_BYTES } from '../images/merkle.ts'
+import { isZeros } from '../images/runs.ts'
+import type { Blob } from './blob-table.ts'
+import { damaged } from './objects.ts'
+import { type Index, packName, type Read, readBlobs } from './packs.ts'
+import type { Repository } from './repository.ts'
+
+export const GROUP_PARTS = 256
+
+export const blobIdOf = (content: Uint8Array): Buffer => hash('sha256', content, 'buffer')
+
+/** The ids in a part or a group that are not zeros, with their positions. */
+export function idsIn(node: Buffer): { readonly id: Buffer; readonly at: number }[] {
+  const ids = []
+  for (let at = 0; at + HASH_BYTES <= node.length; at += HASH_BYTES)
+    if (!isZeros(node, at)) ids.push({ id: node.subarray(at, at + HASH_BYTES), at: at / HASH_BYTES })
+  return ids
+}
+
+export type Reader = {
+  readonly repository: Repository
+  readonly index: Index
+  /** Called with each blob that has changed. */
+  readonly onChanged?: (blob: Blob) => void
+}
+
+/** @throws GodwitError BACKUP_DAMAGED if no pack has it. */
+export function rowOf({ index, repository }: Reader, id: Buffer): number {
+  const row = index.blobs.find(id)
+  if (row === -1) throw damaged(repository.objects.place, `no pack has blob ${id.toString('hex', 0, 8)}`)
+  return row
+}
+
+/** The content of parts or groups, by their ids in hex. @throws GodwitError BACKUP_DAMAGED */
+async function readNodes(reader: Reader, ids: readonly Buffer[]): Promise<Map<string, Buffer>> {
+  const { index, repository } = reader
+  const blobs = [...new Set(ids.map((id) => rowOf(reader, id)))].map((row) => index.blobs.at(row))
+  const nodes = new Map<string, Buffer>()
+  for await (const run of readBlobs(repository, index, blobs))
+    for (const read of run) {
+      const content = checkedContent(read)
+      if (content === undefined) throw changed(reader, read.blob)
+      nodes.set(read.blob.id.toString('hex'), Buffer.from(content))
+    }
+  return nodes
+}
+
+/** Undefined unless the content matches the id. */
+export function checkedContent({ blob, frame }: Read): Uint8Array | undefined {
+  try {
+    return frame && contentOf({ id: blob.id.toString('hex'), frame })
+  } catch {
+    return undefined
+  }
+}
+
+export function changed({ index, onChanged, repository }: Reader, blob: Blob): Error {
+  onChanged?.(blob)
+  return damaged(repository.objects.place, `${packName(index.packs[blob.pack]?.id ?? '')} has changed`)
+}
+
+/** The parts of a group with their positions in it, but for those that `isKnown` skips. @throws GodwitError BACKUP_DAMAGED */
+export async function readParts(
+  reader: Reader,
+  group: string,
+  isKnown: (row: number) => boolean = () => false,
+): Promise<{ readonly row: number; readonly at: number; readonly part: Buffer }[]> {
+  const node = (await readNodes(reader, [Buffer.from(group, 'hex')])).get(group) as Buffer
+  const wanted = idsIn(node).filter(({ id }) => !isKnown(rowOf(reader, id)))
+  const parts = await readNodes(
+    reader,
+    wanted.map(({ id }) => id),
+  )
+  return wanted.map(({ at, id }) => ({
+    row: rowOf(reader, id),
+    at,
+    part: parts.get(id.toString('hex')) as Buffer,
+  }))
+}

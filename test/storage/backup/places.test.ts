@@ -1,0 +1,63 @@
+/** Real folders, and what a peer remembers of them. */
+import { mkdirSync, readdirSync, renameSync, statSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import test from 'ava'
+import type { Backup, Opened, Opening } from '../../../storage/backup/backups.ts'
+import { folderObjects, whyUnmounted } from '../../../storage/backup/folder.ts'
+import { openBackups } from '../../../storage/backup/peer-backups.ts'
+import { keyIn, newKey } from '../../../storage/backup/sealing.ts'
+import { toPromise } from '../../../storage/images/answer-promise.ts'
+import { newHost, pointOf, TASK, wordsOf } from './support.ts'
+
+test('the mount point of a disk that was pulled out stays empty, and another peer reads the disk with its key', async (t) => {
+  const [host, other] = [await newHost(t), await newHost(t)]
+  const [usb, pulled] = [join(host.folder, 'usb'), join(other.folder, 'usb')]
+  const [crane, heron] = [host, other].map((each) => openBackups(join(each.folder, 'places'), 'peer', each))
+  const open = (at: typeof crane, place: string, terms: Partial<Opening>): Promise<Opened> =>
+    toPromise((done) => at?.open(place, { plain: false, writes: true, isNew: false, ...terms }, done))
+  const point = await pointOf(host, ['a', '', 'b'])
+  const save = (): Promise<Backup> =>
+    toPromise((done) => crane?.save(usb, { point, storedMs: 1 }, TASK, done))
+
+  await t.throwsAsync(save(), { message: /never used it/ })
+  const { isFresh, key } = await open(crane, usb, {})
+  t.deepEqual([isFresh, await open(crane, usb, {})], [true, { key, isFresh: false }])
+  t.is(statSync(join(host.folder, 'places')).mode & 0o077, 0)
+  const backup = await save()
+  renameSync(usb, pulled)
+  mkdirSync(usb)
+  await t.throwsAsync(save(), { message: /is its disk mounted/ })
+  await t.throwsAsync(open(crane, usb, {}), { message: /are gone/ })
+  await t.throwsAsync(folderObjects(usb).put('packs/00/00', Buffer.alloc(1)), { message: /pulled out/ })
+  t.deepEqual(readdirSync(usb), [])
+  t.deepEqual(await open(crane, usb, { isNew: true }), { key, isFresh: false })
+
+  await t.throwsAsync(open(heron, pulled, { writes: false }), { message: /lacks their key/ })
+  await t.throwsAsync(open(heron, pulled, { plain: true }), { message: /leave --plain out/ })
+  await open(heron, pulled, { writes: false, key })
+  await toPromise<void>((done) => heron?.load(pulled, backup, TASK, done))
+  t.deepEqual(await wordsOf(other, point), ['a', '', 'b'])
+
+  const plain = join(host.folder, 'plain')
+  t.deepEqual(await open(crane, plain, { plain: true }), { isFresh: false })
+  await open(heron, plain, { writes: false })
+  await t.throwsAsync(open(heron, plain, {}), { message: /not encrypted/ })
+
+  const fstab = join(host.folder, 'fstab')
+  writeFileSync(fstab, `# ${host.folder}\nUUID=1 / ext4 defaults\nUUID=2 ${usb} ext4 nofail\n`)
+  t.regex((await whyUnmounted(join(usb, 'godwit'), fstab)) ?? '', /is not mounted/)
+  t.is(await whyUnmounted(plain, fstab), undefined)
+})
+
+test('a key is read however it was copied, and not with a wrong digit', (t) => {
+  const key = newKey()
+  for (const text of [
+    `\uFEFF${key}\r\n`,
+    key.toUpperCase(),
+    key.replaceAll('-', ' \n'),
+    `The key:\n\n  ${key}\n\nKeep it`,
+  ])
+    t.is(keyIn(text), key)
+  t.is(keyIn(key.replace(/key-./, (old) => (old === 'key-0' ? 'key-1' : 'key-0'))), undefined)
+  t.is(keyIn(key.slice(0, -1)), undefined)
+})

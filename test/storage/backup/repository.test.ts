@@ -1,0 +1,200 @@
+/** The format of backups: what is written, what comes back, and what a kill, a rival or damage does to it. */
+import test, { type ExecutionContext } from 'ava'
+import type { Point } from '../../../protocols/points.ts'
+import type { Backup } from '../../../storage/backup/backups.ts'
+import { load } from '../../../storage/backup/load.ts'
+import { STALE_MS } from '../../../storage/backup/locks.ts'
+import { MARKER } from '../../../storage/backup/objects.ts'
+import { readIndex } from '../../../storage/backup/packs.ts'
+import {
+  createRepository,
+  nameOf,
+  openRepository,
+  readBackups,
+  type Repository,
+} from '../../../storage/backup/repository.ts'
+import { save } from '../../../storage/backup/save.ts'
+import { newKey } from '../../../storage/backup/sealing.ts'
+import { sweep } from '../../../storage/backup/sweep.ts'
+import { verify } from '../../../storage/backup/verify.ts'
+import { longUnless } from '../../tier.ts'
+import { type Host, MemoryObjects, newHost, numbered, pointOf, TASK, wordsOf } from './support.ts'
+
+const KEY = newKey()
+const [CRANE, HERON] = [
+  { peer: 'crane', run: '1' },
+  { peer: 'heron', run: '1' },
+]
+type InMemory = Repository & { readonly objects: MemoryObjects }
+
+async function made(t: ExecutionContext, isPlain = false): Promise<{ host: Host; repository: InMemory }> {
+  const [objects, key] = [new MemoryObjects(), isPlain ? undefined : KEY]
+  await createRepository(objects, key)
+  return { host: await newHost(t), repository: { ...(await openRepository(objects, key)), objects } }
+}
+
+const copyOf = ({ objects, sealer }: InMemory): InMemory => ({ sealer, objects: new MemoryObjects(objects) })
+
+const saved = (
+  repository: Repository,
+  host: Host,
+  point: Point,
+  owner = CRANE,
+  task = TASK,
+): Promise<Backup> => save(repository, host, { point, storedMs: 1 }, owner, task)
+
+/** The numbers of the points that can be restored. */
+async function whole(repository: Repository): Promise<number[]> {
+  const { backups } = await readBackups(repository)
+  const { faults } = await verify({ repository, index: await readIndex(repository) }, backups, TASK)
+  return backups
+    .filter((each) => !faults.some(({ backup }) => backup === each))
+    .map(({ point }) => point.number)
+}
+
+/** Two backups, of which the first is deleted: half of its pack is still needed. */
+async function halfUnused(t: ExecutionContext): ReturnType<typeof made> {
+  const { host, repository } = await made(t)
+  const first = await saved(
+    repository,
+    host,
+    await pointOf(host, [...numbered('a', 4), ...numbered('b', 4)], 1),
+  )
+  await saved(repository, host, await pointOf(host, [...numbered('a', 4), ...numbered('c', 4)], 2))
+  await repository.objects.remove(nameOf(first))
+  return { host, repository }
+}
+
+for (const isPlain of [false, true])
+  longUnless(isPlain)(
+    `${isPlain ? 'a plain' : 'an encrypted'} backup comes back on another host, and the next adds only what has changed`,
+    async (t) => {
+      const { host, repository } = await made(t, isPlain)
+      // Over two groups, with a short last part.
+      const words = [...numbered('a', 40), ...Array<string>(isPlain ? 300 : 65_600).fill(''), 'a0', 'last']
+      const first = await saved(repository, host, await pointOf(host, words, 1))
+      const changed = words.with(7, 'secret')
+      const read: string[] = []
+      const chunks = { read: (id: string, done: never) => (read.push(id), host.chunks.read(id, done)) }
+      const second = await saved(repository, { ...host, chunks } as Host, await pointOf(host, changed, 2))
+      t.is(read.length, 1)
+      t.true(second.addedBytes < first.addedBytes / 15, `${second.addedBytes} of ${first.addedBytes}`)
+      const other = await newHost(t)
+      const [, listed] = (await readBackups(repository)).backups as [Backup, Backup]
+      t.deepEqual(listed, second)
+      await load({ repository, index: await readIndex(repository) }, other, listed, TASK)
+      t.is((await wordsOf(other, listed.point)).join(), changed.join())
+      t.is(
+        [...repository.objects.all.values()].some(({ content }) => content.includes('secret')),
+        isPlain,
+      )
+    },
+  )
+
+test('a kill at any step of a backup or a sweep leaves every earlier backup whole, and the next one succeeds', async (t) => {
+  const { host, repository: before } = await halfUnused(t)
+  const third = await pointOf(host, [...numbered('b', 4), ...numbered('d', 4)], 3)
+  const works = [(at: Repository) => saved(at, host, third), (at: Repository) => sweep(at, CRANE, TASK)]
+  for (const work of works)
+    for (let steps = 0, isKilled = true; isKilled; steps++) {
+      const repository = copyOf(before)
+      repository.objects.stepsLeft = steps
+      await work(repository).catch(() => {})
+      isKilled = repository.objects.stepsLeft < 0
+      repository.objects.stepsLeft = Infinity
+      const listed = (await readBackups(repository)).backups.map(({ point }) => point.number)
+      t.deepEqual([listed[0], await whole(repository)], [2, listed], `after ${steps} steps`)
+      const restarted = { ...CRANE, run: '2' }
+      await saved(repository, host, third, restarted)
+      t.not(await sweep(repository, restarted, TASK), undefined)
+      t.deepEqual([await whole(repository), repository.objects.names('locks/')], [[2, 3], []])
+    }
+})
+
+test('a sweep frees what no backup needs', async (t) => {
+  const { repository } = await halfUnused(t)
+  const before = repository.objects.bytes()
+  t.true(((await sweep(repository, CRANE, TASK)) ?? 0) > 4 * 2_048)
+  t.true(repository.objects.bytes() < before - 4 * 2_048)
+  t.deepEqual([await whole(repository), repository.objects.names('index/').length], [[2], 1])
+})
+
+test('a sweep gives way to a backup of another host, and a backup waits for a sweep', async (t) => {
+  const { host, repository } = await halfUnused(t)
+  const { objects } = repository
+  const third = await pointOf(host, numbered('b', 4), 3)
+  const beside = copyOf(repository)
+  beside.objects.beforePut = async (name) => {
+    if (name.startsWith('points/')) t.is(await sweep(beside, HERON, TASK), undefined)
+  }
+  await saved(beside, host, third)
+  t.deepEqual(await whole(beside), [2, 3])
+
+  let waiting: Promise<Backup> | undefined
+  objects.beforePut = (name) =>
+    new Promise((resolve) => {
+      if (!name.startsWith('packs/') || waiting !== undefined) return resolve()
+      waiting = saved(repository, host, third, CRANE, {
+        ...TASK,
+        progress: ({ phase }) => void (phase?.startsWith('waiting') && resolve()),
+      })
+    })
+  t.not(await sweep(repository, HERON, TASK), undefined)
+  await waiting
+  t.deepEqual(await whole(repository), [2, 3])
+})
+
+test('a backup that stands still until another host has swept fails, and leaves no record', async (t) => {
+  const { host, repository } = await halfUnused(t)
+  repository.objects.beforePut = async (name) => {
+    if (!name.startsWith('points/')) return
+    repository.objects.nowMs += STALE_MS + 1
+    t.not(await sweep(repository, HERON, TASK), undefined)
+  }
+  await t.throwsAsync(saved(repository, host, await pointOf(host, numbered('b', 4), 3)), {
+    message: /lock of this peer is gone/,
+  })
+  t.is((await readBackups(repository)).backups.length, 1)
+})
+
+test('damage is found, deletes nothing else, and is repaired by the next backup', async (t) => {
+  const { host, repository: before } = await made(t)
+  const words = numbered('a', 8)
+  await saved(before, host, await pointOf(host, words, 1))
+  const second = await pointOf(host, words, 2)
+  const flipped = (at: number) => (content: Buffer) =>
+    Buffer.from(content.with(at, (content.at(at) ?? 0) ^ 1))
+  const cases: [folder: string, change: (content: Buffer) => Buffer | undefined, isLost: boolean][] = [
+    ['packs/', flipped(5_000), true],
+    ['packs/', flipped(-1), true],
+    ['packs/', (content) => content.subarray(0, 5_000), true],
+    ['packs/', () => undefined, true],
+    ['packs/', flipped(20), false],
+    ['index/', flipped(20), false],
+    ['index/', () => undefined, false],
+  ]
+  for (const [folder, change, isLost] of cases) {
+    const repository = copyOf(before)
+    const [name = ''] = repository.objects.names(folder)
+    const content = change((await repository.objects.get(name)) as Buffer)
+    await (content ? repository.objects.put(name, content) : repository.objects.remove(name))
+    t.deepEqual(await whole(repository), isLost ? [] : [1], `${folder} ${String(change)}`)
+    await saved(repository, host, second)
+    await sweep(repository, CRANE, TASK)
+    t.deepEqual([await whole(repository), repository.objects.names('damaged/')], [[1, 2], []])
+  }
+  const [record = ''] = before.objects.names('points/')
+  await before.objects.put(record, Buffer.from('?'))
+  t.deepEqual(await readBackups(before), { backups: [], unreadable: [record] })
+  await t.throwsAsync(sweep(before, CRANE, TASK), { message: /no space is freed/ })
+})
+
+test('another key, a marker that was made plain, and a later version are refused', async (t) => {
+  const { objects } = (await made(t)).repository
+  await t.throwsAsync(openRepository(objects, newKey()), { message: /with another key/ })
+  await t.throwsAsync(openRepository(objects, undefined), { message: /lacks their key/ })
+  await objects.put(MARKER, Buffer.from('{"format":"godwit-backup","version":1,"encryption":"none"}'))
+  await t.throwsAsync(openRepository(objects, KEY), { message: /not encrypted/ })
+  await objects.put(MARKER, Buffer.from('{"format":"godwit-backup","version":2}'))
+  await t.throwsAsync(openRepository(objects, KEY), { message: /version 2 of the format/ })
+})
