@@ -64,6 +64,7 @@ import { VM_SEARCH } from './vms/search.ts'
 import { VM_DETAIL } from './vms/show.ts'
 import { USER_DATA } from './vms/user-data.ts'
 import { VM_EXPORT } from './vms/export.ts'
+import { VM_PLUG } from './vms/plug.ts'
 
 export const HANDLERS: Required<Handlers> = {
   ...BACKUP_CREATION,
@@ -109,6 +110,7 @@ export const HANDLERS: Required<Handlers> = {
   ...FAILOVER_PLAN,
   ...REPLICAS,
   ...VM_EXPORT,
+  ...VM_PLUG,
   ...RESTORE,
   ...POINT_ROOM,
   ...SITE_RULE,

@@ -10,9 +10,10 @@ import type { Bases } from '../../storage/images/bases.ts'
 import type { CapturedDisk, Disks } from './disks.ts'
 import type { GuestConsole, GuestHealth } from './guest-port.ts'
 import type { GuestTransfer } from './guest-transfer.ts'
-import type { Guests } from './guests.ts'
+import type { Guests, Machine } from './guests.ts'
 import type { Moment, ResumeFrom } from './moment.ts'
 import type { ReadFiles } from './point-files.ts'
+import type { Plugs } from '../vm/plugging.ts'
 
 export type Driver<Handle = unknown> = {
   readonly guests: Guests<Handle>
@@ -22,6 +23,8 @@ export type Driver<Handle = unknown> = {
   readonly capture?: Capture
   /** Without it no guest goes on from the memory of a snapshot. */
   readonly resumeFrom?: ResumeFrom
+  /** Changes the devices of a guest that runs. May be repeated after a failure. Without it every change waits for the next start. */
+  readonly plug?: (vm: VmId, plugs: Plugs, done: Done<Machine>) => void
   /** Without it guests are shut down for a move. */
   readonly transfer?: GuestTransfer<Handle>
   readonly files?: ReadFiles

@@ -11,10 +11,13 @@ import { endGuest, powerOff } from './actions.ts'
 import type { LocalVm } from './local-vm.ts'
 import { stopOrder } from './stop-order.ts'
 import { all, orAfter, until } from '../base/tasks.ts'
+import type { Drivers } from '../drivers/drivers.ts'
+import type { Plugs } from '../vm/plugging.ts'
 
 type Ports = {
   readonly clock: Clock
   readonly guests: Guests
+  readonly drivers: Pick<Drivers, 'of'>
   /** The VMs of this host. */
   readonly vms: () => readonly LocalVm[]
   /** What an operator has to wait for. */
@@ -56,6 +59,19 @@ export class Power {
 
   reset(vm: VmId, done: Done<void>): void {
     this.#whileFree(vm, 'reset', done, () => this.#ports.guests.reset(vm, done))
+  }
+
+  /** Each command to QEMU has a deadline of its own. */
+  plug(vm: VmId, plugs: Plugs, done: Done<void>): void {
+    const { plug } = this.#ports.drivers.of(vm)
+    if (plug === undefined)
+      return done(failed({ code: 'UNSUPPORTED', what: 'a change of a guest that runs' }))
+    this.#whileFree(vm, 'changed', done, (local) =>
+      plug(vm, plugs, (outcome) => {
+        if (outcome.ok && local.machine?.pid === outcome.value.pid) local.machine = outcome.value
+        done(outcome.ok ? ok(undefined) : outcome)
+      }),
+    )
   }
 
   /** Shuts the guest down, or kills it. Done at once when there is none. Reconciliation starts it again. */

@@ -100,6 +100,7 @@ export class Vms {
     this.power = new Power({
       clock: ports.clock,
       guests: ports.guests,
+      drivers,
       vms: () => [...this.#vms.values()],
       busyWith: (local) => this.#busyWith(local),
       search: (vm) => this.#search.awaitedBy(vm),

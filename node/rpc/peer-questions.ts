@@ -139,6 +139,16 @@ export const PEER_QUESTIONS = {
     }),
     askers: 'site',
   },
+  /** Fails, with the reason, unless the VM's guest is off or can get these keys of the spec while it runs. */
+  'vm.pluggable': {
+    params: z.strictObject({
+      name: z.string().regex(VM_ID),
+      spec: z.string().max(SPEC_BYTES_MAX),
+      keys: z.array(z.string().max(64)).max(64),
+    }),
+    answer: z.unknown(),
+    askers: 'site',
+  },
   /** The destination of a move gives them to the disks that it makes. Empty when the VM has none. */
   'vm.variables': {
     params: z.strictObject({ name: z.string().regex(VM_ID) }),

@@ -63,7 +63,11 @@ function freeSlots(own: SlottedDisk[], former: SlottedDisk[], { present, recorde
   )
 }
 
-function added({ source: _, ...disk }: SpecDisk, slot: number | undefined, facts: DiskFacts): SlottedDisk {
+function added(
+  { source: _source, ...disk }: SpecDisk,
+  slot: number | undefined,
+  facts: DiskFacts,
+): SlottedDisk {
   if (slot === undefined)
     return refuse(
       `all ${DISKS_MAX} slots for disks are taken; that of a removed disk is free after the next start`,

@@ -45,7 +45,9 @@ export function slotted({ disks }: Pick<VmSpec, 'disks'>): SlottedDisk[] {
 
 /** Leaves the slots out where they are the positions. */
 export const plainly = (disks: readonly SlottedDisk[]): SpecDisk[] =>
-  disks.every(({ slot }, index) => slot === index) ? disks.map(({ slot: _, ...disk }) => disk) : [...disks]
+  disks.every(({ slot }, index) => slot === index)
+    ? disks.map(({ slot: _slot, ...disk }) => disk)
+    : [...disks]
 
 export const diskIn = (spec: Pick<VmSpec, 'disks'>, slot: number): SlottedDisk | undefined =>
   slotted(spec).find((disk) => disk.slot === slot)
@@ -58,7 +60,7 @@ export const sourcesIn = ({ disks }: Pick<VmSpec, 'disks'>): DiskState =>
   disks.flatMap(({ source }) => source ?? [])
 
 /** Without what only the VM's hosts need. Another VM can be created from it. */
-export function withoutDiskHistory<S extends WithDisks>({ removedDisks: _, ...spec }: S): S {
+export function withoutDiskHistory<S extends WithDisks>({ removedDisks: _removed, ...spec }: S): S {
   return { ...spec, disks: plainly(slotted(spec).map(({ source: _source, ...disk }) => disk)) } as S
 }
 

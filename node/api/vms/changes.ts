@@ -36,12 +36,12 @@ export const VM_CHANGES = {
     const hasDisks = Object.hasOwn(call.params.changes, 'disks')
     atSite(context, call, ({ id }) => {
       // Here too, because the leader may be the older peer.
-      const off = hasDisks ? context.agreement.site.lacks(POINTS) : undefined
+      const off = hasDisks || call.params.ifPluggable ? context.agreement.site.lacks(POINTS) : undefined
       if (off !== undefined) return call.done(failed(off))
       committedAtLeader(context, { ...call, params: { ...call.params, name: id } }, () =>
         learnAbilities(context, (abilities) =>
           learnDisks(context, hasDisks ? context.agreement.site.state.vms[id] : undefined, (disks) =>
-            answering(call.done, () => change(context, id, { abilities, disks }, call)),
+            answering(call.done, () => ifPluggable(context, id, { abilities, disks }, call)),
           ),
         ),
       )
@@ -114,6 +114,19 @@ function nextSpec(
       next: `godwit vm set ${vm.name} --machine latest`,
     })
   return spec
+}
+
+/** Asks the VM's host first, if the change is to count now. */
+function ifPluggable(context: Context, id: VmId, learnt: Learnt, call: CallOf<'vm.set'>): void {
+  const { done, params } = call
+  const vm = context.agreement.site.state.vms[id]
+  if (vm === undefined || params.ifPluggable !== true) return change(context, id, learnt, call)
+  const spec = nextSpec(context, vm, learnt, params)
+  const keys = changedKeys(specOf(vm), spec).atNextStart
+  if (keys.length === 0) return change(context, id, learnt, call)
+  context.rpc.call(vm.host, 'vm.pluggable', { name: id, spec: writeSpec(spec), keys }, (told) =>
+    told.ok ? answering(done, () => change(context, id, learnt, call)) : done(told),
+  )
 }
 
 function change(context: Context, id: VmId, learnt: Learnt, call: CallOf<'vm.set'>): void {

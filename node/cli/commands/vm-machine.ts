@@ -17,6 +17,8 @@ import {
 } from './vm-flags.ts'
 import { withImages } from '../missing-images.ts'
 import { changesDisks, DISK_FLAGS, disksOf } from './vm-disk-flags.ts'
+import type { Answered } from '../../control/client.ts'
+import type { Answer } from '../../rpc/operations.ts'
 
 const { cpuModel, cpus, forward, machine, memory, nic } = MACHINE_FLAGS
 /** Takes away what a VM has: `--nic none`. */
@@ -27,7 +29,7 @@ export const VM_MACHINE_COMMANDS: readonly Command[] = [
     name: 'vm set',
     summary: 'Change the memory, CPUs, disks, network cards or name of VMs',
     about:
-      'The guest gets its new hardware when it starts next. Disks are numbered from 0, keep their numbers, and never shrink. A VM keeps the layout of its virtual ' +
+      'The guest gets its new hardware when it starts next, or with --now at once. Disks are numbered from 0, keep their numbers, and never shrink. A VM keeps the layout of its virtual ' +
       'devices until --machine latest, after which a guest may name its disks and network cards differently.',
     arguments: [VMS],
     options: [
@@ -52,6 +54,7 @@ export const VM_MACHINE_COMMANDS: readonly Command[] = [
         summary: 'pinned: every move of the VM is refused',
         choices: ['autonomous', 'pinned'],
       },
+      { flags: '--now', summary: 'give it to the running guest, or refuse it; alone, the changes that wait' },
       DRY_RUN,
     ],
     examples: [
@@ -107,7 +110,8 @@ async function set(session: Session): Promise<number> {
       ifDigest: digestOf(spec),
     })
   }
-  if (Object.keys(changes).length === 0) usage('nothing to change', 'godwit vm set --help')
+  if (Object.keys(changes).length === 0 && (!session.has('now') || session.has('dryRun')))
+    usage('nothing to change', 'godwit vm set --help')
   return sendChanges(session, { name, changes })
 }
 
@@ -117,10 +121,11 @@ export async function sendChanges(
   params: { readonly name: string; readonly changes: object; readonly ifDigest?: string },
 ): Promise<number> {
   const dryRun = session.has('dryRun')
-  const answered = await withImages(session, params.changes, (changes) =>
-    session.ask('vm.set', { ...params, changes, dryRun }),
+  const changed = await withImages(session, params.changes, (changes) =>
+    session.ask('vm.set', { ...params, changes, dryRun, ...(session.has('now') && { ifPluggable: true }) }),
   )
-  if (typeof answered === 'number') return answered
+  if (typeof changed === 'number') return changed
+  const answered = session.has('now') && !dryRun ? await plugged(session, changed, params.changes) : changed
   const name = params.name === answered.value.id ? answered.value.name : params.name
   const { atNextStart, atOnce, state } = answered.value
   const isOn = state !== 'stopped' && state !== 'failed'
@@ -144,6 +149,30 @@ export async function sendChanges(
     )
   await session.show('vm-changed', answered)
   return 0
+}
+
+/** The host waits a minute for a recovery point in progress. */
+const PLUG_MS = 120_000
+
+/** Also keys whose values the spec had already: they may still wait for the next start. */
+async function plugged(
+  session: Session,
+  changed: Answered<Answer<'vm.set'>>,
+  changes: object,
+): Promise<typeof changed> {
+  const { atNextStart, atOnce, id, name } = changed.value
+  const asked = Object.keys(changes).map((key) => (key === 'memory' ? 'memoryMiB' : key))
+  const { keys } = await session
+    .get('vm.plug', { name: id, keys: asked }, session.timeoutOr(PLUG_MS))
+    .catch((error: unknown) => {
+      if (atNextStart.length > 0)
+        session.note(
+          `the spec is changed, and ${name} gets it at its next start; \`godwit vm set ${name} --now\` tries again`,
+        )
+      throw error
+    })
+  const waiting = atNextStart.filter((key) => !keys.includes(key))
+  return { ...changed, value: { ...changed.value, atOnce: [...atOnce, ...keys], atNextStart: waiting } }
 }
 
 /** Forwards belong to a card, so those of the VM are read when only --forward is given. */

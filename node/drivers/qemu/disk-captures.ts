@@ -183,12 +183,14 @@ function ingestDisk(
 
 /** Without the image of the last capture, which may have been deleted since, all that is in the overlay is read. */
 async function ingestChanges(
-  { image, bytes, path }: DiskToCapture,
+  { image, path }: DiskToCapture,
   { content, changes, written }: FrozenDisk,
   read: Read,
   stores: Stores,
   options: Pick<ImportOptions, 'onProgress' | 'signal'>,
 ): Promise<CapturedDisk> {
+  // A crash may have come between the growth of a disk and its record.
+  const { bytes } = content
   const last = changes && (await manifestOf(changes.since, stores).catch(() => undefined))
   const isKnown = changes !== undefined && last !== undefined
   const part = isKnown

@@ -39,13 +39,16 @@ import { checkBacking } from './overlay-header.ts'
 import { backingName, createOverlay, overlayBytes } from './overlays.ts'
 import { type Disk, StagedDisks } from './staged-disks.ts'
 import { qemuImg } from './tools.ts'
-import { answer, turns } from './waits.ts'
+import { answer, turns, waitFor } from './waits.ts'
 import { addedDisks } from '../../vm/disk-state.ts'
 import type { DiskChange } from '../../vm/disk-slots.ts'
 import { finishSwap, growOverlay, nextPath } from './changed-overlays.ts'
 
 /** Of disks that are made from a point: about a second of writing. One that differs more from every base gets a base of its own. */
 const NEAR_BYTES_MAX = 256 * 1024 ** 2
+
+/** A slow disk writes the largest installer in less. */
+const BASE_MS = 600_000
 
 /** disks.json */
 const recordSchema = z.object({
@@ -103,7 +106,11 @@ export type OpenDisks = {
   replace(slot: number, overlay: string, base: string): Promise<void>
 }
 
-export type QemuDisks = Disks<DiskFile> & { readonly capture: Capture }
+export type QemuDisks = Disks<DiskFile> & {
+  readonly capture: Capture
+  /** As `change`, while the guest runs. */
+  changeOpen(vm: VmId, changes: readonly DiskChange[], open: OpenDisks): Promise<void>
+}
 
 export async function openDisks(options: DisksOptions): Promise<QemuDisks> {
   const files = new DiskFiles(options)
@@ -128,6 +135,10 @@ export async function openDisks(options: DisksOptions): Promise<QemuDisks> {
         .map(madeFrom),
     change: (vm, changes, done) =>
       change(done, () => captures.run(vm, undefined, () => files.change(vm, changes))),
+    changeOpen: (vm, changes, open) =>
+      files.withBases(changes, () =>
+        files.inTurn(() => captures.run(vm, undefined, () => files.change(vm, changes, open))),
+      ),
     stateOf: (vm) =>
       files.vms
         .get(vm)
@@ -156,6 +167,8 @@ class DiskFiles {
   readonly #kept = new Map<string, { readonly disks: DiskList; readonly details: Kept }>()
   readonly #folders: Readonly<Record<'bases' | 'vms' | 'kept', string>>
   readonly #stores: Stores
+  /** Bases of disks that are about to be plugged in. */
+  readonly #expected = new Set<readonly ImageId[]>()
   readonly #bases: BaseFiles
   readonly #runningGuest: DisksOptions['runningGuest']
   /** Runs changes one after the other, so that no base is deleted while an overlay is created on it. */
@@ -280,6 +293,24 @@ class DiskFiles {
     }
     await writeRecord(folder, { version: 1, disks, origin })
     return disks
+  }
+
+  /** Waits until the files of new bases are complete: a QEMU that runs cannot be given the socket of one that is not. */
+  async withBases(changes: readonly DiskChange[], work: () => Promise<void>): Promise<void> {
+    const images = changes.flatMap(({ image }) => image ?? [])
+    this.#expected.add(images)
+    try {
+      for (const image of images)
+        await waitFor(
+          `the copy of image ${image}`,
+          BASE_MS,
+          async () => (await this.#bases.open(image)) === undefined,
+        )
+      await work()
+    } finally {
+      this.#expected.delete(images)
+      for (const image of images) await this.inTurn(() => this.#deleteUnusedBase(image))
+    }
   }
 
   /** @param open Absent while the guest is off. */
@@ -436,7 +467,7 @@ class DiskFiles {
   #usedBases(exceptKept?: string): ImageId[] {
     const kept = [...this.#kept].filter(([name]) => name !== exceptKept).map(([, { disks }]) => disks)
     const disks = [...this.vms.values(), ...kept].flat()
-    return [...disks.map(({ image }) => image), ...this.staged.bases()]
+    return [...disks.map(({ image }) => image), ...this.staged.bases(), ...[...this.#expected].flat()]
   }
 }
 

@@ -12,6 +12,7 @@ import type { DiskFile } from './machine.ts'
 import { openPointFiles } from './point-files.ts'
 import { expectMemory } from './saved-memory.ts'
 import { answer } from './waits.ts'
+import { plug } from './hot-plug.ts'
 
 type Options = HypervisorOptions & { readonly stores: Omit<DisksOptions, 'folder'> }
 type Network = Pick<Parameters<typeof openMigrationStreams>[0], 'blocks' | 'clock' | 'dice' | 'transport'>
@@ -49,6 +50,11 @@ export async function openQemu(
       guests,
       disks,
       capture: disks.capture,
+      plug: (vm, plugs, done) =>
+        answer(
+          guests.needed(vm, 'changed').then((guest) => plug(guest, disks, plugs)),
+          done,
+        ),
       resumeFrom: (vm, saved, done) => answer(expectMemory(guests.folderOf(vm), saved), done),
       transfer: openGuestTransfer(guests, migrationStreams),
       console: access,

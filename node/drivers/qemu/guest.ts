@@ -301,6 +301,14 @@ export class Guest {
     }
   }
 
+  /** Devices were plugged in. */
+  noteSpec(spec: string): Promise<Machine> {
+    return this.#inTurn(async () => {
+      await this.#change({ spec })
+      return this.#machine()
+    })
+  }
+
   /** Its memory and its disks are here. */
   async completeArrival(): Promise<void> {
     const { arrival } = this.record

@@ -99,7 +99,7 @@ function joinerOf(cards: readonly string[]): string[] | undefined {
   return [perl, beside('taps.pl'), String(recvmsg), beside('bridge-vlan.sh'), ...cards, '--']
 }
 
-async function hasDirectIo(path: string): Promise<boolean> {
+export async function hasDirectIo(path: string): Promise<boolean> {
   return (
     (await opens(path, constants.O_RDONLY | constants.O_DIRECT)) && !CACHED.has((await statfs(path)).type)
   )

@@ -43,7 +43,7 @@ const recordSchema = z.object({
   confinement: confinementSchema.optional(),
   /** Why a peer of root could not confine it. */
   whyRoot: z.string().optional(),
-  /** Of the start, without user data. */
+  /** Of the start and of what was plugged in since, without user data. */
   spec: z.string().optional(),
   /**
    * The guest comes from another host with move `m`, and is not known to have run here. `isComplete`: its memory and its disks are here.

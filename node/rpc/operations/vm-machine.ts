@@ -21,6 +21,10 @@ export const VM_MACHINE = {
         .record(z.string().max(64), z.unknown())
         .describe('merge patch (RFC 7396) for the spec: null removes a key'),
       dryRun: flag,
+      ifPluggable: z
+        .literal(true)
+        .optional()
+        .describe('refuse what `vm.plug` could not give to a guest that runs'),
       ifDigest: z
         .string()
         .max(64)
@@ -42,6 +46,15 @@ export const VM_MACHINE = {
       withSite,
     }),
     kind: 'vm-changed',
+    ...changesVm,
+  },
+  /** Gives a running guest the changes that wait for its next start. */
+  'vm.plug': {
+    params: named.extend({
+      keys: z.array(z.string().max(64)).max(64).default([]).describe('of the spec; empty for all'),
+    }),
+    answer: z.object({ keys: keys.describe('those that the guest has got; none if it is off') }),
+    kind: 'vm-plugged',
     ...changesVm,
   },
   'host.abilities': {

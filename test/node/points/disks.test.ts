@@ -1,4 +1,5 @@
 /** Disks that are grown, added and removed, beside restarts, moves and restores. */
+import { zstdCompressSync } from 'node:zlib'
 import test from 'ava'
 import { digestOf } from '../../../node/vm/spec-digest.ts'
 import type { VmSpec } from '../../../node/vm/spec.ts'
@@ -83,4 +84,12 @@ test('changes of disks wait through a reboot of the peer, a snapshot and moves, 
   t.deepEqual(shown().disks, spec.disks)
   t.deepEqual(sizes(), before)
   t.is(disksOf()[1]?.base.image, marked[1]?.image)
+
+  // UEFI variables come with an import, and leave with an export at another site.
+  const variables = zstdCompressSync('boot entries').toString('base64')
+  const imported = { name: 'uefi', firmware: 'uefi', disks: [{ image: 'base' }] }
+  t.true(mesh.typed('aa-2', 'vm.import', { spec: imported, variables }).ok)
+  mesh.run(13_000)
+  const { point } = mesh.done('bb-1', 'vm.export', { name: 'uefi' })
+  t.like(mesh.value('bb-1', 'point.contents', { name: 'uefi', point }), { variables })
 })

@@ -17,6 +17,7 @@ import { macOf } from '../../../network/mac.ts'
 import { cidataBlock, diskBlock, escaped, firmwareBlocks, netdev } from './parts.ts'
 import type { MachinePaths, QemuMachine } from '../machine.ts'
 import { slotted } from '../../../vm/disk-slots.ts'
+import { PORTS_MIN } from '../../../vm/plugging.ts'
 
 /** What x86-64-v2 has beyond `qemu64`: RHEL 9 and others need it, and hosts have had it since 2009. */
 const V2 = 'qemu64,+ssse3,+sse4.1,+sse4.2,+popcnt,+cx16,+lahf-lm'
@@ -24,8 +25,6 @@ const V2 = 'qemu64,+ssse3,+sse4.1,+sse4.2,+popcnt,+cx16,+lahf-lm'
 /** Functions of one PCI slot. */
 const FUNCTIONS = 8
 const SLOT = { cards: 2, disks: 3, seed: 5 }
-/** Ports that exist in any case. */
-const PORTS_MIN = { cards: 2, disks: 2 }
 
 export const layoutTwo = {
   /** The default model stands for x86-64-v2. */

@@ -1,0 +1,137 @@
+/**
+ * Gives a running guest larger disks, other discs, and more disks and network cards (node/vm/plugging.ts).
+ *
+ *   QEMU opens or grows the disk ─▶ disks.json ─▶ QEMU shows the device to the guest ─▶ machine.json gets the spec
+ *
+ * Each step may be repeated, so a second call completes one that a crash has ended. Until then the guest has written only to disks that
+ * disks.json names, and a capture goes by the size that QEMU reports.
+ */
+import { basename, join } from 'node:path'
+import { z } from 'zod'
+import { GodwitError } from '../../../protocols/errors.ts'
+import type { VmId } from '../../../protocols/ids.ts'
+import { diskIn, slotted } from '../../vm/disk-slots.ts'
+import type { Plugs } from '../../vm/plugging.ts'
+import { writeSpec } from '../../vm/stored-spec.ts'
+import type { Machine } from '../guests.ts'
+import { macOf } from '../../network/mac.ts'
+import { lendBase } from './confinement.ts'
+import { nodesOf } from './dirty-bitmaps.ts'
+import type { OpenDisks, QemuDisks } from './disks.ts'
+import { wrongState } from './failures.ts'
+import type { RunningGuest } from './frozen-disks.ts'
+import type { Guest } from './guest.ts'
+import { hasDirectIo } from './launch.ts'
+import { diskNode, netdev } from './layouts/parts.ts'
+import type { Qmp } from './qmp.ts'
+
+const names = z.array(z.object({ name: z.string() }))
+const threads = z.array(z.object({ id: z.string() }))
+const drives = z.array(z.object({ qdev: z.string().optional(), inserted: z.unknown().optional() }))
+
+export async function plug(guest: Guest, disks: QemuDisks, plugs: Plugs): Promise<Machine> {
+  const { name, vm } = guest.record
+  const access = await guest.accessDisks()
+  if (access === undefined) throw wrongState(name, 'stopped', 'changed')
+  const { qmp } = access
+  const end = access.use('a change of its devices')
+  try {
+    if (plugs.changes.length > 0) await disks.changeOpen(vm, plugs.changes, openDisks(guest, access, plugs))
+    const present = names.parse(await qmp.execute('qom-list', { path: '/machine/peripheral' }))
+    const has = (id: string): boolean => present.some((each) => each.name === id)
+    for (const slot of plugs.slots) {
+      const drive = driveOf(plugs, slot)
+      if (drive !== undefined) await insertDisc(qmp, drive, slot)
+      else if (!has(`virtio-disk${slot}`)) await addDisk(qmp, slot)
+    }
+    for (const index of plugs.cards) if (!has(`nic${index}`)) await addCard(qmp, vm, plugs, index)
+    return await guest.noteSpec(writeSpec(plugs.spec))
+  } finally {
+    end()
+  }
+}
+
+/** Undefined for a disk that is no disc. */
+function driveOf({ spec }: Plugs, slot: number): string | undefined {
+  if (diskIn(spec, slot)?.media !== 'cdrom') return undefined
+  const discs = slotted(spec).filter(({ media }) => media === 'cdrom')
+  return `cd${discs.findIndex((disc) => disc.slot === slot)}`
+}
+
+function openDisks({ record }: Guest, { lend, qmp }: RunningGuest, plugs: Plugs): OpenDisks {
+  const { confinement, name } = record
+  return {
+    async grow(slot, bytes) {
+      const node = (await nodesOf(qmp)).find((each) => each['node-name'] === `disk${slot}`)
+      const present = node?.image['virtual-size'] ?? 0
+      if (present < bytes) await qmp.execute('block_resize', { 'node-name': `disk${slot}`, size: bytes })
+      return Math.max(present, bytes)
+    },
+
+    async replace(slot, path, base) {
+      const nodes = (await nodesOf(qmp)).map((each) => each['node-name'])
+      // served-disks.ts would put the old base under the new disk.
+      if (nodes.includes(`disk${slot}-served`))
+        throw new GodwitError({ code: 'BUSY', vm: name, by: `the first copy of disk ${slot}` })
+      const id = driveOf(plugs, slot)
+      if (id !== undefined) {
+        await qmp.execute('blockdev-open-tray', { id, force: true })
+        await qmp.execute('blockdev-remove-medium', { id })
+      }
+      for (const node of [`disk${slot}`, `disk${slot}-base`])
+        if (nodes.includes(node)) await qmp.execute('blockdev-del', { 'node-name': node })
+      const seen = confinement === undefined ? base : join(confinement.lent, basename(base))
+      if (confinement !== undefined)
+        await lendBase(confinement, { index: slot, base, socket: `${base}.none` })
+      const cache = { direct: await hasDirectIo(path) }
+      const backing = { driver: 'raw', 'read-only': true, file: { driver: 'file', filename: seen } }
+      await lend(path, (filename) => {
+        const file = { driver: 'file', 'node-name': `disk${slot}-file`, filename, discard: 'unmap', cache }
+        return qmp.execute('blockdev-add', { ...diskNode('qcow2', slot, file), backing })
+      })
+    },
+  }
+}
+
+async function insertDisc(qmp: Qmp, id: string, slot: number): Promise<void> {
+  const drive = drives.parse(await qmp.execute('query-block')).find(({ qdev }) => qdev === id)
+  if (drive?.inserted === undefined) {
+    // The guest may have closed it.
+    await qmp.execute('blockdev-open-tray', { id, force: true })
+    await qmp.execute('blockdev-insert-medium', { id, 'node-name': `disk${slot}` })
+  }
+  await qmp.execute('blockdev-close-tray', { id })
+}
+
+/** As layouts/two.ts has it. It gets its place in the boot order at the next start. */
+async function addDisk(qmp: Qmp, slot: number): Promise<void> {
+  const [thread] = threads.parse(await qmp.execute('query-iothreads'))
+  await qmp.execute('device_add', {
+    driver: 'virtio-blk-pci',
+    id: `virtio-disk${slot}`,
+    bus: `disk-port${slot}`,
+    serial: `disk${slot}`,
+    drive: `disk${slot}`,
+    ...(thread && { iothread: thread.id }),
+  })
+}
+
+async function addCard(qmp: Qmp, vm: VmId, { spec }: Plugs, index: number): Promise<void> {
+  const nic = spec.nics[index]
+  if (nic === undefined) return
+  const id = `net${index}`
+  await qmp.execute('netdev_del', { id }).catch(() => {})
+  // QMP has other names and types for the options of the command line.
+  const [, options] = netdev(nic, index, {}, spec.machine)
+  const said = await qmp.execute('human-monitor-command', { 'command-line': `netdev_add ${options}` })
+  if (said !== '') throw new GodwitError({ code: 'HYPERVISOR', vm: spec.name, why: String(said).trim() })
+  const mac = nic.mac ?? macOf(vm, index)
+  await qmp.execute('device_add', {
+    driver: 'virtio-net-pci',
+    id: `nic${index}`,
+    bus: `nic-port${index}`,
+    netdev: id,
+    mac,
+    romfile: '',
+  })
+}

@@ -1,0 +1,82 @@
+/** Which changes of a spec a guest can get while it runs. Pure. */
+import { isDeepStrictEqual } from 'node:util'
+import type { DiskState } from '../../protocols/disk-state.ts'
+import { changedKeys } from './changed-spec.ts'
+import { changesFor, type DiskChange, diskIn, slotted } from './disk-slots.ts'
+import type { VmSpec } from './spec.ts'
+
+/** Ports that a machine of layout 2 or later has in any case. */
+export const PORTS_MIN = { cards: 2, disks: 2 }
+
+export type Plugs = {
+  /** Of the machine afterwards. A live move builds the same machine from it. */
+  readonly spec: VmSpec
+  /** The keys that differ from those of the machine before. */
+  readonly keys: readonly string[]
+  readonly changes: readonly DiskChange[]
+  /** Slots of the disks and discs that the guest gets. */
+  readonly slots: readonly number[]
+  /** Positions of the network cards that it gets. */
+  readonly cards: readonly number[]
+}
+
+type Refused = { readonly why: string }
+
+const NO_SOCKETS = 'its machine has no empty sockets for'
+
+/** @param asked The keys that are to take effect; all that wait if it is empty. */
+export function plugsFor(
+  running: VmSpec,
+  next: VmSpec,
+  state: DiskState,
+  asked: readonly string[],
+): Plugs | Refused {
+  const keys = changedKeys(running, next).atNextStart.filter(
+    (key) => key !== 'cloudInit' && (asked.length === 0 || asked.includes(key)),
+  )
+  const other = keys.find((key) => key !== 'disks' && key !== 'nics')
+  if (other === 'cpus') return { why: `${NO_SOCKETS} CPUs, and none can be taken out` }
+  if (other === 'memoryMiB') return { why: `${NO_SOCKETS} memory, and none can be taken out` }
+  if (other !== undefined) return { why: `${other} is fixed when its machine starts` }
+  const disks = keys.includes('disks')
+    ? diskPlugs(running, next, state)
+    : { spec: running, changes: [], slots: [] }
+  if ('why' in disks) return disks
+  if (!keys.includes('nics')) return { ...disks, keys, cards: [] }
+  const cards = [...next.nics.keys()].slice(running.nics.length)
+  const why = whyNoCards(running, next)
+  return why === undefined ? { ...disks, spec: { ...disks.spec, nics: next.nics }, keys, cards } : { why }
+}
+
+function diskPlugs(running: VmSpec, next: VmSpec, state: DiskState): Omit<Plugs, 'cards' | 'keys'> | Refused {
+  const [own, wanted] = [slotted(running), slotted(next)]
+  const gone = own.find(({ slot }) => diskIn(next, slot) === undefined)
+  if (gone !== undefined)
+    return { why: `disk ${gone.slot} goes only while the guest is off, so that the snapshot has all of it` }
+  const added = wanted.filter(({ slot }) => diskIn(running, slot) === undefined)
+  if (added.some(({ media }) => media === 'cdrom'))
+    return { why: 'a disc drive cannot be plugged in, only its disc changed' }
+  const portless = added.find(({ slot }) => slot >= Math.max(PORTS_MIN.disks, state.length))
+  if (portless !== undefined) return { why: `its machine has no free port for disk ${portless.slot}` }
+  // The order gives each disc its drive.
+  if (own.some(({ slot }, at) => wanted.filter((disk) => !added.includes(disk))[at]?.slot !== slot))
+    return { why: 'the order of its disks is fixed when its machine starts' }
+  const discs = own.filter(({ slot, source }) => !isDeepStrictEqual(source, diskIn(next, slot)?.source))
+  const { removedDisks: _, ...rest } = running
+  return {
+    spec: { ...rest, disks: next.disks, ...(next.removedDisks && { removedDisks: next.removedDisks }) },
+    changes: changesFor(state, next).filter(({ slot }) => diskIn(next, slot) !== undefined),
+    slots: [...discs, ...added].map(({ slot }) => slot),
+  }
+}
+
+function whyNoCards(running: VmSpec, { nics }: VmSpec): string | undefined {
+  const count = running.nics.length
+  if (!isDeepStrictEqual(nics.slice(0, count), running.nics))
+    return 'its network cards can only be added to, not changed or removed'
+  if ((running.machine ?? 1) === 1 || nics.length > PORTS_MIN.cards)
+    return 'its machine has no free port for another network card'
+  return nics.slice(count).some(({ kind }) => kind === 'bridge')
+    ? 'its QEMU gets cards on bridges only when it starts'
+    : undefined
+}

@@ -1,0 +1,53 @@
+/** What a running guest can get. */
+import test from 'ava'
+import { GAP, MIB } from '../../../node/vm/disk-slots.ts'
+import { plugsFor } from '../../../node/vm/plugging.ts'
+import { vmSpec } from '../../../node/vm/spec.ts'
+
+const [system, disc, other] = ['a', 'b', 'c'].map((digit) => ({ image: digit.repeat(64), bytes: MIB }))
+const first = { slot: 0, image: 'system' }
+const drive = { slot: 2, image: 'disc', media: 'cdrom' }
+const running = { name: 'web', machine: 3, disks: [first, drive], nics: [{}] }
+const plugs = (changes: object, keys: string[] = []): object =>
+  plugsFor(
+    vmSpec.parse(running),
+    vmSpec.parse({ ...running, ...changes }),
+    [system ?? GAP, GAP, disc ?? GAP],
+    keys,
+  )
+
+test('a disk grows, a disc is changed, and a gap and a free port are filled', (t) => {
+  const disks = [
+    { ...first, sizeMiB: 2 },
+    { ...drive, image: 'other', source: other },
+    { slot: 1, sizeMiB: 3 },
+  ]
+  const { spec, ...rest } = plugs({ disks, nics: [{}, {}], cpus: 2 }, ['disks', 'nics']) as { spec: object }
+  t.deepEqual(rest, {
+    keys: ['disks', 'nics'],
+    changes: [
+      { slot: 0, bytes: 2 * MIB },
+      { slot: 1, image: GAP.image, bytes: 3 * MIB },
+      { slot: 2, ...other },
+    ],
+    slots: [2, 1],
+    cards: [1],
+  })
+  t.deepEqual(spec, vmSpec.parse({ ...running, disks, nics: [{}, {}] }))
+})
+
+test('all else is refused with its reason', (t) => {
+  const cases: [object, RegExp][] = [
+    [{ cpus: 2 }, /no empty sockets for CPUs/],
+    [{ memoryMiB: 1024 }, /no empty sockets for memory/],
+    [{ firmware: 'uefi' }, /firmware is fixed/],
+    [{ disks: [first] }, /disk 2 goes only while the guest is off/],
+    [{ disks: [drive, first] }, /order of its disks/],
+    [{ disks: [first, drive, { slot: 3, sizeMiB: 1 }] }, /no free port for disk 3/],
+    [{ disks: [first, drive, { ...drive, slot: 1 }] }, /disc drive cannot/],
+    [{ nics: [] }, /not changed or removed/],
+    [{ nics: [{}, {}, {}] }, /no free port/],
+    [{ nics: [{}, { kind: 'bridge', bridge: 'br0' }] }, /bridges/],
+  ]
+  for (const [changes, why] of cases) t.regex((plugs(changes) as { why: string }).why, why)
+})
