@@ -118,7 +118,8 @@ async function writeFiles(
       exitOf(runJob(session, 'point.export', { ...of, slot, path, format }))
     const exit = await writtenByPeer(session, place(image), write, PRIVATE.file)
     if (exit !== 0) return exit
-    disks.push({ ...spec.disks[index], image })
+    const { image: _, ...rest } = spec.disks[index] ?? {}
+    disks.push({ image, ...rest })
   }
   if (contents.variables !== '') {
     const path = place(VARIABLES_FILE)
