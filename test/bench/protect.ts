@@ -1,5 +1,6 @@
 /** Recovery points: what one costs, how old the one at another site is, and how long a restore takes. */
 import { type Bench, type Row, row } from './bench.ts'
+import { measureBackup } from './protect/backup.ts'
 import { measurePause } from './protect/pause.ts'
 import { replica } from './protect/replica.ts'
 import { measureRound } from './protect/round.ts'
@@ -33,6 +34,22 @@ const CASES: Readonly<Record<string, (options: Options) => Promise<Row[]>>> = {
       lower('guest', 'pause without a point', idlePauseMs / 1_000, 's'),
       lower('guest', 'restore to the first tick', restoreMs / 1_000, 's', { must: 3, aim: 1 }),
       lower('guest', 'copy to the first tick', copyMs / 1_000, 's', { must: 3, aim: 1 }),
+    ]
+  },
+  async backup({ quick }) {
+    const { files, pages } = await measureBackup(quick ? { mib: 256 } : {})
+    const ofSecond = (name: string, { bytesRatio, timeRatio }: typeof files): Row[] => [
+      lower(name, 'second backup: time over the faster of restic and borg', timeRatio, 'x', {
+        must: 0.2,
+        aim: 0.05,
+      }),
+      lower(name, 'second backup: bytes over the smaller of theirs', bytesRatio, 'x', { must: 1, aim: 0.5 }),
+    ]
+    return [
+      ...ofSecond('backup, files', files),
+      lower('backup, files', '30 daily points over the first', files.daysRatio, 'x', { must: 1.5, aim: 1.3 }),
+      ...ofSecond('backup, pages', pages),
+      lower('backup, pages', '30 daily points over the first', pages.daysRatio, 'x', { aim: 2 }),
     ]
   },
   replica: ({ print, quick }) => replica(quick ? 60 : 300, print),

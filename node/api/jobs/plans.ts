@@ -151,6 +151,11 @@ export function showPlans(context: Context): JobView[] {
 }
 
 function store(context: Context, plan: PlanDraft, done: Done<{ job: string }>): void {
+  // The same drain may have been typed at another peer a moment ago.
+  withCurrent(context, plan.drains === undefined ? [] : ['site'], () => storeOnce(context, plan, done))
+}
+
+function storeOnce(context: Context, plan: PlanDraft, done: Done<{ job: string }>): void {
   const { site } = context.agreement
   if (site.level < PLANS || !fits(context, plan)) return done(NOT_KEPT)
   const same = Object.values(site.state.plans ?? {}).find(

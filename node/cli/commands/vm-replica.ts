@@ -15,10 +15,8 @@ export const REPLICA_COMMANDS: readonly Command[] = [
     examples: [['vm replica list', 'with the times of the oldest and the newest point']],
     lists: true,
     timeout: '30s',
-    async run(session) {
-      await session.print('replica', 'replica.list')
-      return 0
-    },
+    method: 'replica.list',
+    kind: 'replica',
   },
   {
     name: 'vm replica delete',
