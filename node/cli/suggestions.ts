@@ -7,12 +7,9 @@ import type { Command as Parser } from 'commander'
  */
 const OTHER_TOOLS: Readonly<Record<string, string>> = {
   attach: 'console',
-  clone: 'create',
-  copy: 'create',
   cordon: 'drain',
-  cp: 'create',
+  cp: 'copy',
   destroy: 'delete',
-  edit: 'set',
   get: 'list',
   kill: 'stop --kill',
   launch: 'create',

@@ -66,7 +66,10 @@ test('the page follows a mesh', async (t) => {
   const slow = ['vm', 'move', 'web', '--to', 'hill', '--mode', 'cold', '--bwlimit', '20KB', '--detach']
   const job = must(await mesh.godwit(crane, slow)).out.trim()
   await shows('moves', 'then down for')
-  t.regex(must(await mesh.godwit(crane, ['job', 'list', '-o', 'wide'])).out, /DOWNTIME[\s\S]* \d[\d.]* m?s to \d/)
+  t.regex(
+    must(await mesh.godwit(crane, ['job', 'list', '-o', 'wide'])).out,
+    /DOWNTIME[\s\S]* \d[\d.]* m?s to \d/,
+  )
   await pictures('move')
   must(await mesh.godwit(crane, ['job', 'cancel', job]))
   await shows('moves', 'No VM is being moved')

@@ -203,7 +203,7 @@ async function confirmEmpty(session: Session, { id, name, site }: PeerView): Pro
   for (;;) {
     const answer = await session.get('peer.drain', { name: id, dryRun: true })
     // An older peer sends neither.
-    const { holds = [], reported = true }: Partial<typeof answer> = answer
+    const { holds = [], reported = true } = answer as Partial<typeof answer>
     if (holds.length === 0 && reported) return 0
     if (session.io.nowMs() >= endMs)
       throw new GodwitError(

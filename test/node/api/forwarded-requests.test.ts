@@ -45,6 +45,7 @@ const EXCEPT: Readonly<Record<string, object>> = {
   'replica.offer': { point: POINT },
   'failover.place': { point: POINT },
   'vm.create': { spec: SPEC },
+  'vm.import': { spec: SPEC },
   'vm.move': { window: { from: 60, until: 120 } },
   'vm.move-batch': { window: { from: 60, until: 120 } },
   'vm.forecast': { window: { from: 60, until: 120 } },

@@ -52,7 +52,7 @@ test('a full store pauses the points of a VM, and not its guest', (t) => {
   mesh.value('aa-1', 'site.protect', { changes: { every: '5s' } })
   mesh.run(7_000)
   const { points, ports } = mesh.context('aa-1')
-  const { disk } = ports.host
+  const disk = ports.host.disk.bind(ports.host)
   Object.assign(ports.host, { disk: () => ({ totalBytes: 2 ** 40, freeBytes: 2 ** 20 }) })
   const [made, counted] = [points.holdings.of(id).length, mesh.count(id)]
   mesh.run(8_000)
