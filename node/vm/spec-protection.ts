@@ -12,7 +12,7 @@ import {
 } from './protection.ts'
 import { backupPlace } from './spec-backups.ts'
 
-export const interval = z
+const interval = z
   .string()
   .max(16)
   .refine(

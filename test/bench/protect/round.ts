@@ -32,7 +32,7 @@ const DISTINCT_CHUNKS = 64
 const WARM_ROUNDS = 3
 
 /** Of one round: the median of the CPU time, the mean of the bytes. */
-export type RoundCost = {
+type RoundCost = {
   readonly wireBytes: number
   /** At both peers: chunks, manifests and block lists. */
   readonly storedBytes: number

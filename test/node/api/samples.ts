@@ -12,6 +12,7 @@ const TEXTS = [
   `harbour1-${ULID}`,
   '2026-01-01T00:00:00Z',
   '/etc',
+  'https://localhost',
   `sha256:${'a'.repeat(64)}`,
 ]
 /** For what a schema does not look into. */
