@@ -22,7 +22,14 @@ const SPEC = {
   nics: [CARD],
   labels: { rack: 'a' },
 }
-const GIVEN = { name: VM, spec: JSON.stringify(SPEC), positions: undefined, until: undefined }
+const GIVEN = {
+  name: VM,
+  path: '/etc',
+  keep: '7d',
+  spec: JSON.stringify(SPEC),
+  positions: undefined,
+  until: undefined,
+}
 const EPOCH = [0, 1, 0, 2]
 const DISKS = [{ image: 'a'.repeat(64), bytes: 512 }]
 const POINT = {
@@ -46,6 +53,7 @@ const EXCEPT: Readonly<Record<string, object>> = {
   'failover.place': { point: POINT },
   'vm.create': { spec: SPEC },
   'vm.import': { spec: SPEC },
+  'backup.tend': { rule: { to: '/mnt/usb', via: 'x', every: '1d' } },
   'vm.move': { window: { from: 60, until: 120 } },
   'vm.move-batch': { window: { from: 60, until: 120 } },
   'vm.forecast': { window: { from: 60, until: 120 } },
