@@ -396,7 +396,7 @@ class DiskFiles {
     const plain = `${vm}.${label.replaceAll(/[^A-Za-z0-9.:_-]/g, '_').slice(0, 100)}`
     let name = plain
     for (let number = 2; this.#kept.has(name); number++) name = `${plain}.${number}`
-    const details = { atMs, content: imagesOf(content), point }
+    const details = { atMs, content: imagesOf(content), ...(point && { point }) }
     // On a full disk the details cannot be written. The copy is kept without `content`, so it is never deleted for space.
     await writeRecord(join(this.#folders.vms, vm), { version: 1, disks, kept: details }).catch(
       () => (details.content = []),

@@ -149,7 +149,7 @@ test('each path that can be typed is said to be here or on the host', (t) => {
     for (const { file, flags } of [...options, ...GLOBAL_OPTIONS])
       t.is(
         file !== undefined,
-        /<(path|folder|file)>/.test(flags) && !flags.startsWith('--file'),
+        /<(path|folder|file|place)>/.test(flags) && !flags.startsWith('--file'),
         `${name} ${flags}`,
       )
   }

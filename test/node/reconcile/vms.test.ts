@@ -13,6 +13,7 @@ import { SimUserData } from '../../../simulator/user-data.ts'
 import { World } from '../../../simulator/world.ts'
 import { key } from '../../../storage/keyspace.ts'
 import { grant as grantRecord } from '../../../storage/records.ts'
+import { BLANK } from '../../../storage/images/blank.ts'
 
 const id = `harbour1-01J${'0'.repeat(22)}1`
 const self = 'anna11111111111111'
@@ -24,6 +25,7 @@ function host(index: number, agreed: Partial<SiteVm>) {
   const world = new World(1)
   const stores = { chunks: new SimChunkStore(world, 'a'), manifests: new SimManifestStore(world, 'a') }
   const disks = new SimDisks(world, stores)
+  stores.manifests.put(BLANK, () => {})
   const grant = grantRecord.encode({
     vm: id,
     name: 'web',

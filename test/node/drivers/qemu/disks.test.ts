@@ -259,10 +259,10 @@ test('a capture ends when its store hangs or the reserve of the file system is r
   await t.throwsAsync(captureDisks(undefined, [{ path, image, bytes, socket: undefined }], place), {
     message: /storing the next part of .*disk0/,
   })
-  // Its new last chunk has to be read.
-  const grown = [{ path, image, bytes: bytes - 512, socket: undefined }]
-  await t.throwsAsync(captureDisks(undefined, grown, { vm, folder, stores, reserveShare: 1 }), {
+  t.like(await toPromise<CapturedDisk[]>((done) => disks.capture(vm, done)), [{ image }])
+  execFileSync('qemu-io', ['-f', 'qcow2', '-c', 'write -q -P 2 0 4k', path])
+  const reserved = { vm, folder, stores, reserveShare: 1 }
+  await t.throwsAsync(captureDisks(undefined, [{ path, image, bytes, socket: undefined }], reserved), {
     message: /is full|no space/i,
   })
-  t.like(await toPromise<CapturedDisk[]>((done) => disks.capture(vm, done)), [{ image }])
 })
