@@ -1,15 +1,16 @@
-/** Where each blob of a repository is, by its id. It takes 52 to 104 bytes for each, outside of the heap: a Map would take 200. */
+/** Where each blob of a repository is, by its id. It takes 56 to 112 bytes for each, outside of the heap: a Map would take 200. */
 import { HASH_BYTES } from '../images/merkle.ts'
 
-/** `pack`: its number in the index. `start`: from the beginning of the pack. */
+/** `pack`: its number in the index. `start`: from the beginning of the pack. `base`: of a patch, the row of its base, which is a lower one. */
 export type Blob = {
   readonly id: Buffer
   readonly pack: number
   readonly start: number
   readonly length: number
+  readonly base?: number | undefined
 }
 
-const ROW_BYTES = HASH_BYTES + 12
+const ROW_BYTES = HASH_BYTES + 16
 
 export class BlobTable {
   size = 0
@@ -24,16 +25,13 @@ export class BlobTable {
 
   at(row: number): Blob {
     const at = row * ROW_BYTES + HASH_BYTES
-    const [pack, start, length] = [0, 4, 8].map((field) => this.#rows.readUInt32BE(at + field)) as [
-      number,
-      number,
-      number,
-    ]
-    return { id: this.#idAt(row), pack, start, length }
+    const field = (offset: number): number => this.#rows.readInt32BE(at + offset)
+    const base = field(12) === -1 ? undefined : field(12)
+    return { id: this.#idAt(row), pack: field(0), start: field(4), length: field(8), base }
   }
 
   /** The first place of a blob counts. */
-  add({ id, length, pack, start }: Blob): void {
+  add({ base = -1, id, length, pack, start }: Blob): void {
     if (this.size * ROW_BYTES === this.#rows.length) this.#grow()
     const slot = this.#slotOf(id)
     if (this.#slots[slot] !== 0) return
@@ -42,6 +40,7 @@ export class BlobTable {
     this.#rows.writeUInt32BE(pack, at + HASH_BYTES)
     this.#rows.writeUInt32BE(start, at + HASH_BYTES + 4)
     this.#rows.writeUInt32BE(length, at + HASH_BYTES + 8)
+    this.#rows.writeInt32BE(base, at + HASH_BYTES + 12)
     this.#slots[slot] = ++this.size
   }
 

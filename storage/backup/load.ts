@@ -5,10 +5,11 @@ import { chunkLength, type Manifest, sizeFault } from '../images/manifest.ts'
 import { PART_CHUNKS } from '../images/merkle.ts'
 import { GodwitError } from '../../protocols/errors.ts'
 import type { Stores, Task } from './backups.ts'
+import { readChains, rebuild } from './chains.ts'
 import { damaged, mapAtOnce } from './objects.ts'
-import { readBlobs } from './packs.ts'
+import type { Reader } from './packs.ts'
 import type { Backup, StoredImage } from './repository.ts'
-import { changed, GROUP_PARTS, idsIn, type Reader, readParts, rowOf } from './trees.ts'
+import { changed, GROUP_PARTS, idsIn, readParts, rowOf } from './trees.ts'
 
 export async function load(reader: Reader, stores: Stores, { images }: Backup, task: Task): Promise<void> {
   const hold = stores.chunks.hold()
@@ -51,19 +52,17 @@ async function loadChunks(
   { first, image, part }: Part,
   task: Task,
 ): Promise<void> {
-  const { index, repository } = reader
   const lengths = new Map(
     idsIn(part).map(({ at, id }) => [id.toString('hex'), chunkLength(image, first + at)]),
   )
   const ids = [...lengths.keys()]
   const held = await toPromise<boolean[]>((done) => chunks.has(ids, done))
-  const blobs = ids
-    .filter((_, at) => !held[at])
-    .map((id) => index.blobs.at(rowOf(reader, Buffer.from(id, 'hex'))))
-  for await (const run of readBlobs(repository, index, blobs)) {
+  const rows = ids.filter((_, at) => !held[at]).map((id) => rowOf(reader, Buffer.from(id, 'hex')))
+  for await (const batch of readChains(reader, rows)) {
     task.signal.throwIfAborted()
-    await mapAtOnce(run, async ({ blob, frame }) => {
+    await mapAtOnce(batch, async ({ blob, chain }) => {
       const id = blob.id.toString('hex')
+      const frame = chain && (chain.length === 1 ? chain[0] : await rebuild(id, chain, true))
       if (frame === undefined) throw changed(reader, blob)
       await toPromise<void>((done) => chunks.write(id, frame, lengths.get(id) as number, done)).catch(
         (error: unknown) => {

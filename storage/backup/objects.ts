@@ -36,6 +36,10 @@ export const damaged = (place: string, why: string): GodwitError =>
 export const isDamage = (error: unknown): error is GodwitError =>
   error instanceof GodwitError && error.failure.code === 'BACKUP_DAMAGED'
 
+export function ifDamaged(error: unknown): undefined {
+  if (!isDamage(error)) throw error
+}
+
 /** Hides the round trips to a bucket. */
 const AT_ONCE = 8
 

@@ -4,7 +4,7 @@
  */
 import { HASH_BYTES } from '../images/merkle.ts'
 import { type Blob, BlobTable } from './blob-table.ts'
-import { damaged, isDamage, mapAtOnce, type Range } from './objects.ts'
+import { damaged, ifDamaged, mapAtOnce, type Range } from './objects.ts'
 import { randomName, type Repository } from './repository.ts'
 
 /** `isSuspect`: it was found damaged, so new backups use nothing of it. `table`: absent if it cannot be read. */
@@ -17,11 +17,20 @@ export type Pack = {
 
 export type Index = {
   readonly blobs: BlobTable
+  /** The rows from this one on need a suspect pack. */
+  readonly soundRows: number
   readonly packs: Pack[]
   /** Names of the index objects. */
   readonly objects: readonly string[]
   /** Packs that no index object has. */
   readonly unindexed: readonly Pack[]
+}
+
+export type Reader = {
+  readonly repository: Repository
+  readonly index: Index
+  /** Called with each blob that has changed. */
+  readonly onChanged?: (blob: Blob) => void
 }
 
 /** Three are in memory while one is written. A terabyte makes 131,072 objects. */
@@ -30,8 +39,9 @@ const PACK_BYTES = 8 * 1024 ** 2
 const PACK_BLOBS = 8_192
 const INDEX_BYTES = 8 * 1024 ** 2
 const ID_BYTES = 16
-/** Of a table: the id of a blob, and its sealed length. */
+/** Of a table: the id of a blob, and its sealed length. The id of its base follows if the length has the bit IS_PATCH. */
 const ENTRY_BYTES = HASH_BYTES + 4
+const IS_PATCH = 2 ** 31
 /** Reading this much that is not wanted is cheaper than another request. */
 const GAP_BYTES = 256 * 1024
 
@@ -65,19 +75,69 @@ export async function readIndex(repository: Repository): Promise<Index> {
       if (pack !== undefined) pack.table = content.subarray(start, at)
     }
   })
-  // Of two places of a blob the first counts.
-  const packs = [...byId.values()].sort((a, b) => Number(a.isSuspect) - Number(b.isSuspect))
+  const packs = [...byId.values()]
   const unindexed = packs.filter(({ table }) => table === undefined)
   await mapAtOnce(unindexed, (pack) => readTable(repository, pack))
   const blobs = new BlobTable()
-  for (const [number, pack] of packs.entries())
-    for (const blob of blobsOf(repository, pack, number)) blobs.add(blob)
-  return { blobs, packs, objects: names, unindexed }
+  const waiting = addBlobs(repository, blobs, packs, false, [])
+  const soundRows = blobs.size
+  addBlobs(repository, blobs, packs, true, waiting)
+  return { blobs, soundRows, packs, objects: names, unindexed }
 }
 
-function ifDamaged(error: unknown): undefined {
-  if (!isDamage(error)) throw error
+/** A patch: its pack, the place of its entry in the table, and its start. */
+type Waiting = readonly [pack: number, at: number, start: number]
+
+/**
+ * Of two places of a blob the first counts. Whole blobs come first, and a patch only after its base. So no chain is a circle, although two
+ * hosts may have patched two chunks against each other, and a patch without a base counts as missing. So does what a pack has lost because
+ * it was cut short.
+ *
+ * @returns the patches that have no base.
+ */
+function addBlobs(
+  { sealer }: Repository,
+  blobs: BlobTable,
+  packs: readonly Pack[],
+  ofSuspects: boolean,
+  earlier: readonly Waiting[],
+): Waiting[] {
+  let waiting = [...earlier]
+  for (const [pack, { bytes, isSuspect, table }] of packs.entries()) {
+    if (table === undefined || isSuspect !== ofSuspects) continue
+    for (let [at, start] = [0, 4 + table.length + sealer.addedBytes]; at + ENTRY_BYTES <= table.length;) {
+      const { base, id, length } = entryAt(table, at)
+      if (start + length > bytes) break
+      if (base === undefined) blobs.add({ id, pack, start, length })
+      else waiting.push([pack, at, start])
+      at += ENTRY_BYTES + (base?.length ?? 0)
+      start += length
+    }
+  }
+  for (let before = Infinity; waiting.length < before;) {
+    before = waiting.length
+    waiting = waiting.filter(([pack, at, start]) => {
+      const entry = entryAt(packs[pack]?.table as Buffer, at)
+      const base = blobs.find(entry.base as Buffer)
+      if (base !== -1) blobs.add({ ...entry, pack, start, base })
+      return base === -1
+    })
+  }
+  return waiting
 }
+
+function entryAt(table: Buffer, at: number): { id: Buffer; length: number; base: Buffer | undefined } {
+  const field = table.readUInt32BE(at + HASH_BYTES)
+  const base = field < IS_PATCH ? undefined : table.subarray(at + ENTRY_BYTES, at + ENTRY_BYTES + HASH_BYTES)
+  return { id: table.subarray(at, at + HASH_BYTES), length: field % IS_PATCH, base }
+}
+
+/** Undefined for a whole blob. */
+export const baseIdOf = ({ blobs }: Index, { base }: Blob): Buffer | undefined =>
+  base === undefined ? undefined : blobs.at(base).id
+
+const labelOf = (id: Buffer, base: Buffer | undefined): string =>
+  id.toString('hex') + (base?.toString('hex') ?? '')
 
 async function readTable({ objects, sealer }: Repository, pack: Pack): Promise<void> {
   const name = packName(pack.id)
@@ -87,18 +147,6 @@ async function readTable({ objects, sealer }: Repository, pack: Pack): Promise<v
   const sealed = await objects.get(name, { start: 4, length })
   const table = sealed && sealer.open(name, sealed)
   if (table !== undefined) pack.table = table
-}
-
-/** Without those that a pack has lost because it was cut short. */
-function* blobsOf({ sealer }: Repository, { bytes, table }: Pack, pack: number): Generator<Blob> {
-  if (table === undefined) return
-  let start = 4 + table.length + sealer.addedBytes
-  for (let at = 0; at + ENTRY_BYTES <= table.length; at += ENTRY_BYTES) {
-    const length = table.readUInt32BE(at + HASH_BYTES)
-    if (start + length > bytes) return
-    yield { id: table.subarray(at, at + HASH_BYTES), pack, start, length }
-    start += length
-  }
 }
 
 /** @returns the bytes that it has written. */
@@ -117,12 +165,12 @@ export async function writeIndex({ objects, sealer }: Repository, packs: readonl
 }
 
 /** `frame`: undefined if the blob has changed. */
-export type Read = { readonly blob: Blob; readonly frame: Buffer | undefined }
+type Read = { readonly blob: Blob; readonly frame: Buffer | undefined }
 
 /** Reads blobs in the order of their places, neighbours with one request. */
 export async function* readBlobs(
   { objects, sealer }: Repository,
-  { packs }: Index,
+  index: Index,
   blobs: readonly Blob[],
 ): AsyncGenerator<Read[]> {
   const runs: { blobs: Blob[]; pack: number; range: Range }[] = []
@@ -137,10 +185,11 @@ export async function* readBlobs(
     let bytes = 0
     const end = runs.findIndex(({ range }, at) => (bytes += range.length) > 2 * PACK_BYTES && at > 0)
     yield* await mapAtOnce(runs.splice(0, end === -1 ? runs.length : end), async (run) => {
-      const content = await objects.get(packName((packs[run.pack] as Pack).id), run.range)
+      const content = await objects.get(packName((index.packs[run.pack] as Pack).id), run.range)
       return run.blobs.map((blob) => {
         const at = blob.start - run.range.start
-        const frame = content && sealer.open(blob.id.toString('hex'), content.subarray(at, at + blob.length))
+        const label = labelOf(blob.id, baseIdOf(index, blob))
+        const frame = content && sealer.open(label, content.subarray(at, at + blob.length))
         return { blob, frame }
       })
     })
@@ -160,9 +209,12 @@ export class Packer {
     this.#repository = repository
   }
 
-  async add(id: Buffer, frame: Uint8Array): Promise<void> {
-    const sealed = this.#repository.sealer.seal(id.toString('hex'), frame)
-    this.#entries.push(Buffer.concat([id, u32(sealed.length)]))
+  /** @param base The id of the chunk against which `frame` is a patch. */
+  async add(id: Buffer, frame: Uint8Array, base?: Buffer): Promise<void> {
+    const sealed = this.#repository.sealer.seal(labelOf(id, base), frame)
+    this.#entries.push(
+      Buffer.concat(base ? [id, u32(IS_PATCH + sealed.length), base] : [id, u32(sealed.length)]),
+    )
     this.#sealed.push(sealed)
     this.#bytes += sealed.length
     if (this.#bytes >= PACK_BYTES || this.#sealed.length >= PACK_BLOBS) await this.#close()

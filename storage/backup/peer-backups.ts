@@ -5,12 +5,11 @@ import { answer } from '../images/answer-promise.ts'
 import type { Backups, Stores, Task } from './backups.ts'
 import { load } from './load.ts'
 import { isDamage, mapAtOnce } from './objects.ts'
-import { type Index, packName, readIndex } from './packs.ts'
+import { type Index, packName, type Reader, readIndex } from './packs.ts'
 import { Places } from './places.ts'
 import { nameOf, randomName, readBackups, readDrill, type Repository, writeDrill } from './repository.ts'
 import { save } from './save.ts'
 import { sweep } from './sweep.ts'
-import type { Reader } from './trees.ts'
 import { verify } from './verify.ts'
 
 /** Of a read during which sweeps move what it needs. */

@@ -14,7 +14,7 @@ import {
   type Shape,
   text,
 } from '../../protocols/shape.ts'
-import { damaged, isDamage, mapAtOnce, MARKER, type Objects, unusable } from './objects.ts'
+import { damaged, ifDamaged, isDamage, mapAtOnce, MARKER, type Objects, unusable } from './objects.ts'
 import { encrypting, PLAIN, type Sealer } from './sealing.ts'
 
 export type Repository = { readonly objects: Objects; readonly sealer: Sealer }
@@ -135,15 +135,22 @@ export async function readBackups(repository: Repository, vm?: string): Promise<
   return { backups, unreadable }
 }
 
+/** The newest of a VM by the ids of its points; undefined if it has none, or that record is damaged. */
+export async function readLastBackup(repository: Repository, vm: string): Promise<Backup | undefined> {
+  const names = (await repository.objects.list(`points/${vm}/`)).map(({ name }) => name)
+  const last = names
+    .filter((name) => RECORD.test(name))
+    .sort()
+    .at(-1)
+  return last === undefined ? undefined : readRecord(repository, last, backup).catch(ifDamaged)
+}
+
 export const writeDrill = (repository: Repository, vm: string, made: Drill): Promise<void> =>
   writeRecord(repository, `drills/${vm}`, made)
 
 /** One that is damaged counts as none, so the next drill replaces it. */
 export const readDrill = (repository: Repository, vm: string): Promise<Drill | undefined> =>
-  readRecord(repository, `drills/${vm}`, drill).catch((error: unknown) => {
-    if (!isDamage(error)) throw error
-    return undefined
-  })
+  readRecord(repository, `drills/${vm}`, drill).catch(ifDamaged)
 
 const writeRecord = ({ objects, sealer }: Repository, name: string, value: object): Promise<void> =>
   objects.put(name, sealer.seal(name, zstdCompressSync(JSON.stringify(value))))

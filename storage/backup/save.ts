@@ -1,5 +1,6 @@
 /**
- * Writes a recovery point into a repository. Only chunks and parts of manifests that the repository lacks are read and written.
+ * Writes a recovery point into a repository. Only chunks and parts of manifests that the repository lacks are read and written, and a chunk
+ * of which little has changed as a patch (patches.ts).
  *
  *   lock ─▶ packs, each read back ─▶ index ─▶ record ─▶ check that the lock has held
  *
@@ -7,6 +8,7 @@
  */
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { contentOf } from '../../protocols/points.ts'
+import { WORKERS } from '../files/pack-pool.ts'
 import { toPromise } from '../images/answer-promise.ts'
 import { pack } from '../images/chunk-content.ts'
 import { dataBytesOf, type Manifest, partsOf } from '../images/manifest.ts'
@@ -16,11 +18,21 @@ import { BlobTable } from './blob-table.ts'
 import { lockToWrite, type Owner } from './locks.ts'
 import { mapAtOnce } from './objects.ts'
 import { Packer, readIndex, writeIndex } from './packs.ts'
-import { type Backup, nameOf, type Repository, type StoredImage, writeBackup } from './repository.ts'
+import { type BaseAt, basesIn, blobsFor, type NewBlob } from './patches.ts'
+import {
+  type Backup,
+  nameOf,
+  readLastBackup,
+  type Repository,
+  type StoredImage,
+  writeBackup,
+} from './repository.ts'
 import { blobIdOf, GROUP_PARTS, idsIn } from './trees.ts'
 
 /** Chunks that are read from the store together. */
 const BATCH = 16
+/** Batches in progress: while the workers compare some, the next are read. */
+const AHEAD = WORKERS + 2
 
 export async function save(
   repository: Repository,
@@ -38,16 +50,24 @@ export async function save(
   const waits = (): void => task.progress({ phase: 'waiting for a prune' })
   const lock = await lockToWrite(objects, owner, task.signal, waits)
   const packer = new Packer(repository)
+  const batches: Promise<NewBlob[]>[] = []
+  const packBatches = async (left: number): Promise<void> => {
+    while (batches.length > left)
+      for (const { base, frame, id } of (await batches.shift()) ?? []) await packer.add(id, frame, base)
+  }
   try {
-    const index = await readIndex(repository)
+    const [index, last] = await Promise.all([
+      readIndex(repository),
+      readLastBackup(repository, order.point.vm),
+    ])
+    const reader = { repository, index }
     const added = new BlobTable()
     let doneBytes = 0
 
     /** Whether the caller has to add the blob. */
     const claim = (id: Buffer): boolean => {
       const row = index.blobs.find(id)
-      if ((row !== -1 && !index.packs[index.blobs.at(row).pack]?.isSuspect) || added.find(id) !== -1)
-        return false
+      if ((row !== -1 && row < index.soundRows) || added.find(id) !== -1) return false
       added.add({ id, pack: 0, start: 0, length: 0 })
       return true
     }
@@ -60,17 +80,23 @@ export async function save(
     }
 
     /** @returns a copy of the part; undefined if it has only zeros. */
-    const addChunks = async (borrowed: Buffer, chunkBytes: number): Promise<Buffer | undefined> => {
+    const addChunks = async (
+      borrowed: Buffer,
+      chunkBytes: number,
+      bases: () => Promise<BaseAt>,
+    ): Promise<Buffer | undefined> => {
       const part = Buffer.from(borrowed)
-      const ids = idsIn(part).map(({ id }) => id)
-      const missing = ids.filter(claim)
-      for (let at = 0; at < missing.length; at += BATCH) {
+      const ids = idsIn(part)
+      const missing = ids.filter(({ id }) => claim(id))
+      const baseAt = missing.length === 0 ? undefined : await bases()
+      for (let first = 0; first < missing.length; first += BATCH) {
         task.signal.throwIfAborted()
-        const batch = missing.slice(at, at + BATCH)
-        const frames = await mapAtOnce(batch, (id) =>
-          toPromise<Uint8Array>((done) => stores.chunks.read(id.toString('hex'), done)),
-        )
-        for (const [each, id] of batch.entries()) await packer.add(id, frames[each] as Uint8Array)
+        const chunks = missing.slice(first, first + BATCH).map(({ at, id }) => ({ id, base: baseAt?.(at) }))
+        const batch = blobsFor(reader, stores, chunks)
+        // Its failure is thrown when its turn comes.
+        batch.catch(() => {})
+        batches.push(batch)
+        await packBatches(AHEAD - 1)
       }
       doneBytes = Math.min(totalBytes, doneBytes + ids.length * chunkBytes)
       if (missing.length > 0) task.progress({ phase: 'writing', doneBytes, totalBytes })
@@ -82,10 +108,16 @@ export async function save(
       const { bytes, chunkBytes, image } = manifest
       const groups: string[] = []
       const parts: (Buffer | undefined)[] = []
+      const before = last?.point.disks[order.point.disks.findIndex((disk) => disk.image === image)]
+      const bases = basesIn(
+        reader,
+        last?.images.find((each) => each.image === before?.image),
+      )
       for (const part of partsOf(manifest)) {
-        parts.push(await addChunks(part, chunkBytes))
-        if (parts.length < GROUP_PARTS && groups.length * GROUP_PARTS + parts.length < partCount(manifest))
-          continue
+        const number = groups.length * GROUP_PARTS + parts.length
+        parts.push(await addChunks(part, chunkBytes, () => bases(number)))
+        if (parts.length < GROUP_PARTS && number + 1 < partCount(manifest)) continue
+        await packBatches(0)
         // One after the other in a pack, so that one request reads them.
         const ids: Buffer[] = []
         for (const each of parts.splice(0)) ids.push(await addNode(each))
@@ -109,6 +141,7 @@ export async function save(
     task.progress({ doneBytes: totalBytes, totalBytes })
     return backup
   } finally {
+    await Promise.allSettled(batches)
     await packer.settled()
     await lock.release()
   }

@@ -11,9 +11,19 @@ import type { Task } from './backups.ts'
 import type { Blob } from './blob-table.ts'
 import { type Lock, lockToSweep, type Owner } from './locks.ts'
 import { damaged, mapAtOnce } from './objects.ts'
-import { type Pack, Packer, packName, readBlobs, readIndex, suspectName, writeIndex } from './packs.ts'
+import {
+  baseIdOf,
+  type Pack,
+  Packer,
+  packName,
+  readBlobs,
+  type Reader,
+  readIndex,
+  suspectName,
+  writeIndex,
+} from './packs.ts'
 import { readBackups, type Repository } from './repository.ts'
-import { changed, idsIn, type Reader, readParts, rowOf } from './trees.ts'
+import { changed, idsIn, readParts, rowOf } from './trees.ts'
 
 /** A pack of which less is needed is copied. So a repository is at most a fifth larger than it has to be. */
 const NEEDED_SHARE_MIN = 5 / 6
@@ -71,7 +81,7 @@ async function sweepLocked(repository: Repository, lock: Lock, packer: Packer, t
     for await (const run of readBlobs(repository, index, blobs))
       for (const { blob, frame } of run) {
         if (frame === undefined) throw changed(reader, blob)
-        await packer.add(blob.id, frame)
+        await packer.add(blob.id, frame, baseIdOf(index, blob))
       }
     await packer.finish()
     await remove(batch.map(({ pack }) => pack))
@@ -91,7 +101,7 @@ async function sweepLocked(repository: Repository, lock: Lock, packer: Packer, t
 /** Files that a kill has left. The folder may also have files of the operator. */
 const LEFT = /\/([0-9a-f]{32}|[0-9A-Z]{26})\.\d+-\d+\./
 
-/** For each row of the index whether a backup needs it. */
+/** For each row of the index whether a backup needs it, if only as the base of a patch. */
 async function mark(reader: Reader, task: Task): Promise<Uint8Array> {
   const { index, repository } = reader
   const { backups, unreadable } = await readBackups(repository)
@@ -106,6 +116,11 @@ async function mark(reader: Reader, task: Task): Promise<Uint8Array> {
       isNeeded[row] = isRead[row] = 1
       for (const { id } of idsIn(part)) isNeeded[rowOf(reader, id)] = 1
     }
+  }
+  // Downwards, because a base has a lower row than its patches.
+  for (let row = isNeeded.length - 1; row >= 0; row--) {
+    const base = isNeeded[row] === 1 ? index.blobs.at(row).base : undefined
+    if (base !== undefined) isNeeded[base] = 1
   }
   return isNeeded
 }

@@ -3,13 +3,13 @@
  * those of 256 parts, and the record those of the groups. 32 zero bytes stand for a chunk or a part of zeros.
  */
 import { hash } from 'node:crypto'
-import { contentOf } from '../images/chunk-content.ts'
 import { HASH_BYTES } from '../images/merkle.ts'
+import { rebuilt } from '../images/patch.ts'
 import { isZeros } from '../images/runs.ts'
 import type { Blob } from './blob-table.ts'
+import { readChains } from './chains.ts'
 import { damaged } from './objects.ts'
-import { type Index, packName, type Read, readBlobs } from './packs.ts'
-import type { Repository } from './repository.ts'
+import { packName, type Reader } from './packs.ts'
 
 export const GROUP_PARTS = 256
 
@@ -23,42 +23,31 @@ export function idsIn(node: Buffer): { readonly id: Buffer; readonly at: number 
   return ids
 }
 
-export type Reader = {
-  readonly repository: Repository
-  readonly index: Index
-  /** Called with each blob that has changed. */
-  readonly onChanged?: (blob: Blob) => void
-}
-
 /** @throws GodwitError BACKUP_DAMAGED if no pack has it. */
 export function rowOf({ index, repository }: Reader, id: Buffer): number {
   const row = index.blobs.find(id)
-  if (row === -1) throw damaged(repository.objects.place, `no pack has blob ${id.toString('hex', 0, 8)}`)
+  if (row === -1)
+    throw damaged(repository.objects.place, `no pack has blob ${id.toString('hex', 0, 8)}, or its base`)
   return row
 }
 
 /** The content of parts or groups, by their ids in hex. @throws GodwitError BACKUP_DAMAGED */
 async function readNodes(reader: Reader, ids: readonly Buffer[]): Promise<Map<string, Buffer>> {
-  const { index, repository } = reader
-  const blobs = [...new Set(ids.map((id) => rowOf(reader, id)))].map((row) => index.blobs.at(row))
   const nodes = new Map<string, Buffer>()
-  for await (const run of readBlobs(repository, index, blobs))
-    for (const read of run) {
-      const content = checkedContent(read)
-      if (content === undefined) throw changed(reader, read.blob)
-      nodes.set(read.blob.id.toString('hex'), Buffer.from(content))
+  // A guest may have written a chunk with the bytes of a part, so this too may be a patch.
+  for await (const batch of readChains(reader, new Set(ids.map((id) => rowOf(reader, id)))))
+    for (const { blob, chain } of batch) {
+      const id = blob.id.toString('hex')
+      const content = chain && rebuilt(id, chain)
+      if (content === undefined) throw changed(reader, blob)
+      nodes.set(id, Buffer.from(content))
     }
   return nodes
 }
 
-/** Undefined unless the content matches the id. */
-export function checkedContent({ blob, frame }: Read): Uint8Array | undefined {
-  try {
-    return frame && contentOf({ id: blob.id.toString('hex'), frame })
-  } catch {
-    return undefined
-  }
-}
+/** @throws GodwitError BACKUP_DAMAGED */
+export const readNode = async (reader: Reader, id: Buffer): Promise<Buffer> =>
+  (await readNodes(reader, [id])).get(id.toString('hex')) as Buffer
 
 export function changed({ index, onChanged, repository }: Reader, blob: Blob): Error {
   onChanged?.(blob)
@@ -71,7 +60,7 @@ export async function readParts(
   group: string,
   isKnown: (row: number) => boolean = () => false,
 ): Promise<{ readonly row: number; readonly at: number; readonly part: Buffer }[]> {
-  const node = (await readNodes(reader, [Buffer.from(group, 'hex')])).get(group) as Buffer
+  const node = await readNode(reader, Buffer.from(group, 'hex'))
   const wanted = idsIn(node).filter(({ id }) => !isKnown(rowOf(reader, id)))
   const parts = await readNodes(
     reader,

@@ -1,10 +1,11 @@
-/** Reads all that some backups need, each blob once, and checks it against its id. */
+/** Reads all that some backups need, and checks each chunk against its id. */
 import type { Task, Verified } from './backups.ts'
 import type { Blob } from './blob-table.ts'
-import { isDamage } from './objects.ts'
-import { type Pack, readBlobs, suspectName } from './packs.ts'
+import { readChains, rebuild } from './chains.ts'
+import { isDamage, mapAtOnce } from './objects.ts'
+import { type Index, type Pack, type Reader, suspectName } from './packs.ts'
 import type { Backup } from './repository.ts'
-import { changed, checkedContent, idsIn, type Reader, readParts, rowOf } from './trees.ts'
+import { changed, idsIn, readParts, rowOf } from './trees.ts'
 
 /** Packs that are damaged get a mark if the place can be written, so that the next backup stores their content again. */
 export async function verify(
@@ -15,51 +16,80 @@ export async function verify(
   const suspects = new Set<Pack>()
   const onChanged = ({ pack }: Blob): void => void suspects.add(index.packs[pack] as Pack)
   const reader = { index, repository, onChanged }
-  /** For a part: with all of its chunks. A chunk of a guest may have the bytes of a part. */
-  const [isWholePart, isWholeChunk] = [new Uint8Array(index.blobs.size), new Uint8Array(index.blobs.size)]
+  const isNeeded = new Uint8Array(index.blobs.size)
+  let faults = await walk(reader, backups, task, (row) => void (isNeeded[row] = 1))
+  /** For each chunk that cannot be read, the row of the blob at fault plus one. */
+  const culprits = new Uint32Array(index.blobs.size)
+  const isCounted = new Uint8Array(index.blobs.size)
   let bytes = 0
-
-  /** @returns the first fault. It reads on, to find every pack that is damaged. */
-  async function checkPart(part: Buffer): Promise<Error | undefined> {
-    let fault: Error | undefined
-    const rows = new Set<number>()
-    for (const { id } of idsIn(part))
-      try {
-        rows.add(rowOf(reader, id))
-      } catch (error) {
-        fault ??= error as Error
-      }
-    const blobs = [...rows].filter((row) => !isWholeChunk[row]).map((row) => index.blobs.at(row))
-    for await (const run of readBlobs(repository, index, blobs)) {
+  for await (const batch of readChains(reader, byFamily(index, isNeeded))) {
+    await mapAtOnce(batch, async ({ blob, chain, row }) => {
       task.signal.throwIfAborted()
-      for (const read of run) {
-        bytes += read.blob.length
-        if (checkedContent(read) === undefined) fault = changed(reader, read.blob)
-        else isWholeChunk[index.blobs.find(read.blob.id)] = 1
+      if (chain === undefined || (await rebuild(blob.id.toString('hex'), chain, false)) === undefined)
+        culprits[row] = index.blobs.find(blob.id) + 1
+      for (let link: number | undefined = row; link !== undefined && isCounted[link] === 0;) {
+        isCounted[link] = 1
+        const { base, length }: Blob = index.blobs.at(link)
+        bytes += length
+        link = base
       }
-      task.progress({ phase: 'verifying', doneBytes: bytes })
-    }
-    return fault
+    })
+    task.progress({ phase: 'verifying', doneBytes: bytes })
   }
-
-  const faults: { backup: Backup; why: string }[] = []
-  for (const backup of backups) {
-    let fault: unknown
-    for (const group of backup.images.flatMap(({ groups }) => groups))
-      try {
-        for (const { part, row } of await readParts(reader, group, (each) => isWholePart[each] === 1)) {
-          const found = await checkPart(part)
-          if (found === undefined) isWholePart[row] = 1
-          fault ??= found
-        }
-      } catch (error) {
-        if (!isDamage(error)) throw error
-        fault ??= error
-      }
-    if (isDamage(fault) && fault.failure.code === 'BACKUP_DAMAGED')
-      faults.push({ backup, why: fault.failure.why })
-  }
+  if (culprits.some(Boolean))
+    faults = await walk(reader, backups, task, (row) => {
+      if (culprits[row] !== 0) throw changed(reader, index.blobs.at((culprits[row] as number) - 1))
+    })
   for (const { id } of suspects)
     await repository.objects.put(suspectName(id), Buffer.from('\n')).catch(() => {})
   return { bytes, faults }
+}
+
+/** Passes the row of each chunk to `visit`. It goes on after a fault, to find every pack that is damaged. */
+async function walk(
+  reader: Reader,
+  backups: readonly Backup[],
+  task: Task,
+  visit: (row: number) => void,
+): Promise<Verified['faults']> {
+  const isWholePart = new Uint8Array(reader.index.blobs.size)
+  const faults: { backup: Backup; why: string }[] = []
+  for (const backup of backups) {
+    let fault: unknown
+    const note = (error: unknown): never[] => {
+      if (!isDamage(error)) throw error
+      fault ??= error
+      return []
+    }
+    for (const group of backup.images.flatMap(({ groups }) => groups)) {
+      task.signal.throwIfAborted()
+      const parts = await readParts(reader, group, (each) => isWholePart[each] === 1).catch(note)
+      for (const { part, row } of parts) {
+        isWholePart[row] = 1
+        for (const { id } of idsIn(part))
+          try {
+            visit(rowOf(reader, id))
+          } catch (error) {
+            note(error)
+            isWholePart[row] = 0
+          }
+      }
+    }
+    if (isDamage(fault) && fault.failure.code === 'BACKUP_DAMAGED')
+      faults.push({ backup, why: fault.failure.why })
+  }
+  return faults
+}
+
+/** The needed rows, each whole chunk next to all that is patched from it, so that it is read once. */
+function byFamily({ blobs }: Index, isNeeded: Uint8Array): Uint32Array {
+  const roots = new Uint32Array(blobs.size)
+  for (let row = 0; row < blobs.size; row++) {
+    const { base } = blobs.at(row)
+    roots[row] = base === undefined ? row : (roots[base] as number)
+  }
+  return roots
+    .map((_, row) => row)
+    .filter((row) => isNeeded[row] === 1)
+    .sort((a, b) => (roots[a] as number) - (roots[b] as number))
 }

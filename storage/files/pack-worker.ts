@@ -14,6 +14,7 @@ import { fingerprintsOf } from '../images/fingerprint.ts'
 import { free } from '../../protocols/buffers.ts'
 import { CHUNK_FRAME_SLACK } from '../../protocols/limits.ts'
 import { HASH_BYTES } from '../images/manifest.ts'
+import { type Chain, patchBetween, rebuilt } from '../images/patch.ts'
 import { serve } from './thread.ts'
 
 type Scan = {
@@ -59,6 +60,14 @@ type Tasks = {
   readonly fingerprints: (chunk: StoredChunk) => Uint8Array
   readonly seal: (chunk: { readonly id: ChunkId; readonly content: Uint8Array }) => readonly Uint8Array[]
   readonly press: (pressed: DeltaInput) => Uint8Array
+  /** Tasks for backups (images/patch.ts). The last frame of each of these chains is the whole chunk to make a patch of. */
+  readonly patch: (chains: readonly Chain[]) => readonly (Uint8Array | undefined)[]
+  /** The chunk as one frame, which is empty without `packs`; no frame if the chain does not lead to `id`. */
+  readonly rebuild: (chunk: {
+    readonly id: ChunkId
+    readonly chain: Chain
+    readonly packs: boolean
+  }) => readonly Uint8Array[]
 }
 
 export type Task = keyof Tasks
@@ -110,6 +119,14 @@ const TASKS: Tasks = {
   seal: ({ id, content }) => (chunkIdOf(content) === id ? [new Uint8Array(pack(content))] : []),
   press: ({ literals, level, dictionary }) =>
     new Uint8Array(encodeDelta([literals], level, dictionary.map(contentOf))),
+  patch(chains) {
+    const patches = chains.map((chain) => patchBetween(chain.slice(0, -1), chain.at(-1) as Uint8Array))
+    return patches.map((patch) => patch && new Uint8Array(patch))
+  },
+  rebuild({ id, chain, packs }) {
+    const content = rebuilt(id, chain)
+    return content === undefined ? [] : [new Uint8Array(packs ? pack(content) : [])]
+  },
 }
 
 function contentsOf({ chunks, from }: Scan): Uint8Array[] {

@@ -1,56 +1,16 @@
 /** The format of backups: what is written, what comes back, and what a kill, a rival or damage does to it. */
 import test, { type ExecutionContext } from 'ava'
-import type { Point } from '../../../protocols/points.ts'
 import type { Backup } from '../../../storage/backup/backups.ts'
 import { load } from '../../../storage/backup/load.ts'
 import { STALE_MS } from '../../../storage/backup/locks.ts'
 import { MARKER } from '../../../storage/backup/objects.ts'
 import { readIndex } from '../../../storage/backup/packs.ts'
-import {
-  createRepository,
-  nameOf,
-  openRepository,
-  readBackups,
-  type Repository,
-} from '../../../storage/backup/repository.ts'
-import { save } from '../../../storage/backup/save.ts'
+import { nameOf, openRepository, readBackups, type Repository } from '../../../storage/backup/repository.ts'
 import { newKey } from '../../../storage/backup/sealing.ts'
 import { sweep } from '../../../storage/backup/sweep.ts'
-import { verify } from '../../../storage/backup/verify.ts'
 import { longUnless } from '../../tier.ts'
-import { type Host, MemoryObjects, newHost, numbered, pointOf, TASK, wordsOf } from './support.ts'
-
-const KEY = newKey()
-const [CRANE, HERON] = [
-  { peer: 'crane', run: '1' },
-  { peer: 'heron', run: '1' },
-]
-type InMemory = Repository & { readonly objects: MemoryObjects }
-
-async function made(t: ExecutionContext, isPlain = false): Promise<{ host: Host; repository: InMemory }> {
-  const [objects, key] = [new MemoryObjects(), isPlain ? undefined : KEY]
-  await createRepository(objects, key)
-  return { host: await newHost(t), repository: { ...(await openRepository(objects, key)), objects } }
-}
-
-const copyOf = ({ objects, sealer }: InMemory): InMemory => ({ sealer, objects: new MemoryObjects(objects) })
-
-const saved = (
-  repository: Repository,
-  host: Host,
-  point: Point,
-  owner = CRANE,
-  task = TASK,
-): Promise<Backup> => save(repository, host, { point, storedMs: 1 }, owner, task)
-
-/** The numbers of the points that can be restored. */
-async function whole(repository: Repository): Promise<number[]> {
-  const { backups } = await readBackups(repository)
-  const { faults } = await verify({ repository, index: await readIndex(repository) }, backups, TASK)
-  return backups
-    .filter((each) => !faults.some(({ backup }) => backup === each))
-    .map(({ point }) => point.number)
-}
+import { copyOf, CRANE, HERON, KEY, made, saved, whole } from './repositories.ts'
+import { type Host, newHost, numbered, pointOf, TASK, wordsOf } from './support.ts'
 
 /** Two backups, of which the first is deleted: half of its pack is still needed. */
 async function halfUnused(t: ExecutionContext): ReturnType<typeof made> {

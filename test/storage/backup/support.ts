@@ -39,21 +39,30 @@ const chunkOf = (word: string): Buffer =>
   )
 
 /** A point of one disk with a chunk for each word; an empty word stands for zeros. */
-export async function pointOf(
+export function pointOf(stores: Stores, words: readonly string[], atMs = 1): Promise<Point> {
+  const contents = words.map((word) => (word === '' ? undefined : chunkOf(word)))
+  return pointWith(stores, contents, CHUNK_BYTES_MIN, atMs)
+}
+
+/** A point of one disk with these chunks, of which the last may be short; undefined stands for zeros. */
+export async function pointWith(
   { chunks, manifests }: Stores,
-  words: readonly string[],
-  atMs = 1,
+  contents: readonly (Buffer | undefined)[],
+  chunkBytes: number,
+  atMs: number,
 ): Promise<Point> {
-  const contents = new Map([...new Set(words)].filter(Boolean).map((word) => [word, chunkOf(word)]))
-  const packed = new Map(
-    [...contents].map(([word, content]) => [
-      word,
-      { id: chunkIdOf(content), frame: pack(content), chunkBytes: content.length },
-    ]),
+  const packed = contents.map(
+    (content) => content && { id: chunkIdOf(content), frame: pack(content), chunkBytes: content.length },
   )
-  const hashes = Buffer.from(words.map((word) => packed.get(word)?.id ?? '0'.repeat(64)).join(''), 'hex')
-  const manifest = buildManifest(words.length * CHUNK_BYTES_MIN, CHUNK_BYTES_MIN, hashes)
-  await toPromise<void>((done) => chunks.put([...packed.values()], done))
+  const hashes = Buffer.from(packed.map((each) => each?.id ?? '0'.repeat(64)).join(''), 'hex')
+  const bytes = contents.reduce((sum, content) => sum + (content?.length ?? chunkBytes), 0)
+  const manifest = buildManifest(bytes, chunkBytes, hashes)
+  await toPromise<void>((done) =>
+    chunks.put(
+      packed.filter((each) => each !== undefined),
+      done,
+    ),
+  )
   await toPromise<void>((done) => manifests.put(manifest, done))
   const disks = [{ image: manifest.image, bytes: manifest.bytes }]
   const state = {
@@ -67,18 +76,26 @@ export async function pointOf(
   return { id: newUlid(atMs, Math.random), vm: VM, name: 'web', atMs, disks, ...state }
 }
 
-/** The words of a point's disk, read from the store. */
-export async function wordsOf({ chunks, manifests }: Stores, { disks }: Point): Promise<string[]> {
+/** The chunks of a point's disk, read from the store. */
+export async function chunksOf(
+  { chunks, manifests }: Stores,
+  { disks }: Point,
+): Promise<(Buffer | undefined)[]> {
   const manifest = await toPromise<Manifest>((done) => manifests.get(disks[0]?.image ?? '', done))
-  const words: string[] = []
+  const contents: (Buffer | undefined)[] = []
   for (let at = 0; at < chunkCount(manifest); at++) {
     const id = chunkAt(manifest, at)
-    const content =
-      id && contentOf({ id, frame: await toPromise<Uint8Array>((done) => chunks.read(id, done)) })
-    words.push(content ? (Buffer.from(content).toString('latin1', 0, 64).split('\n')[0] as string) : '')
+    contents.push(
+      id === undefined
+        ? undefined
+        : Buffer.from(contentOf({ id, frame: await toPromise<Uint8Array>((done) => chunks.read(id, done)) })),
+    )
   }
-  return words
+  return contents
 }
+
+export const wordsOf = async (stores: Stores, point: Point): Promise<string[]> =>
+  (await chunksOf(stores, point)).map((content) => content?.toString('latin1', 0, 64).split('\n')[0] ?? '')
 
 export const numbered = (word: string, count: number): string[] =>
   Array.from({ length: count }, (_, at) => `${word}${at}`)

@@ -1,0 +1,72 @@
+/** Reads chunks with the bases of their patches (storage/images/patch.ts). */
+import { inWorker } from '../files/pack-pool.ts'
+import type { Chain } from '../images/patch.ts'
+import type { Blob } from './blob-table.ts'
+import { type Index, readBlobs, type Reader } from './packs.ts'
+
+/** Of the blobs that are in memory together. */
+const BATCH_BYTES = 16 * 1024 ** 2
+const BATCH_CHAINS = 4_096
+
+/** The blobs that make the chunk of a row: a whole one first, and its own last. */
+export function linksOf({ blobs }: Index, row: number): Blob[] {
+  const links = [blobs.at(row)]
+  for (let base = links[0]?.base; base !== undefined; base = links[0]?.base) links.unshift(blobs.at(base))
+  return links
+}
+
+/** `chain`: undefined if a blob has changed, which `blob` then is. Otherwise `blob` is that of the row. */
+type ReadChain = { readonly row: number; readonly blob: Blob; readonly chain: Chain | undefined }
+
+/** In the order of `rows`. A base that neighbours share is read once. */
+export async function* readChains(reader: Reader, rows: Iterable<number>): AsyncGenerator<ReadChain[]> {
+  let [batch, blobs, bytes] = [new Map<number, Blob[]>(), new Map<string, Blob>(), 0]
+  for (const row of rows) {
+    const links = linksOf(reader.index, row)
+    batch.set(row, links)
+    for (const blob of links) {
+      if (!blobs.has(keyOf(blob))) bytes += blob.length
+      blobs.set(keyOf(blob), blob)
+    }
+    if (bytes < BATCH_BYTES && batch.size < BATCH_CHAINS) continue
+    yield await readBatch(reader, batch, [...blobs.values()])
+    ;[batch, blobs, bytes] = [new Map(), new Map(), 0]
+  }
+  if (batch.size > 0) yield await readBatch(reader, batch, [...blobs.values()])
+}
+
+async function readBatch(
+  { index, onChanged, repository }: Reader,
+  batch: ReadonlyMap<number, readonly Blob[]>,
+  blobs: readonly Blob[],
+): Promise<ReadChain[]> {
+  const frames = new Map<string, Uint8Array>()
+  for await (const run of readBlobs(repository, index, blobs))
+    for (const { blob, frame } of run)
+      if (frame === undefined) onChanged?.(blob)
+      else frames.set(keyOf(blob), frame)
+  return [...batch].map(([row, links]) => {
+    const bad = links.find((blob) => !frames.has(keyOf(blob)))
+    const chain = bad ? undefined : links.map((blob) => frames.get(keyOf(blob)) as Uint8Array)
+    return { row, blob: bad ?? (links.at(-1) as Blob), chain }
+  })
+}
+
+const keyOf = ({ pack, start }: Blob): string => `${pack}/${start}`
+
+/** The chunk as one frame, which is empty without `packs`. Undefined unless the chain leads to `id`. */
+export async function rebuild(id: string, chain: Chain, packs: boolean): Promise<Uint8Array | undefined> {
+  const { chains, transfer } = movable([chain])
+  return (await inWorker('rebuild', { id, chain: chains.flat(), packs }, transfer))[0]
+}
+
+/** For a worker: a message would copy all of the buffer that a frame is a part of. */
+export function movable(chains: readonly Chain[]): { chains: Chain[]; transfer: ArrayBuffer[] } {
+  const room = Buffer.allocUnsafeSlow(chains.flat().reduce((sum, { length }) => sum + length, 0))
+  let at = 0
+  const copy = (frame: Uint8Array): Uint8Array => {
+    room.set(frame, at)
+    return room.subarray(at, (at += frame.length))
+  }
+  return { chains: chains.map((chain) => chain.map(copy)), transfer: [room.buffer] }
+}

@@ -1,0 +1,107 @@
+/**
+ * Decides how a new chunk is stored: as a patch against the chunk that the VM's last backup has at its place, or whole.
+ *
+ * Invariant: a base is in the repository, and no pack of its chain is known to be damaged.
+ */
+import { inWorker } from '../files/pack-pool.ts'
+import { toPromise } from '../images/answer-promise.ts'
+import { HASH_BYTES } from '../images/merkle.ts'
+import type { Chain } from '../images/patch.ts'
+import { isZeros } from '../images/runs.ts'
+import type { Stores } from './backups.ts'
+import { linksOf, movable, readChains } from './chains.ts'
+import { ifDamaged } from './objects.ts'
+import type { Reader } from './packs.ts'
+import type { StoredImage } from './repository.ts'
+import { GROUP_PARTS, readNode } from './trees.ts'
+
+/** Patches in one chain. Each may cost a restore a request. */
+export const DEPTH_MAX = 16
+/** A smaller frame is not worth reading a base. */
+const FRAME_BYTES_MIN = 4_096
+
+/** `base`: a row of the index. */
+type NewChunk = { readonly id: Buffer; readonly base: number | undefined }
+/** With `base`, the frame is a patch against the chunk with that id. */
+export type NewBlob = { readonly id: Buffer; readonly frame: Uint8Array; readonly base?: Buffer }
+
+/** The row against which the chunk at a place of a part may be patched. */
+export type BaseAt = (at: number) => number | undefined
+
+/** The bases for each part of the image that follows `earlier`. Damage only means that there is none. */
+export function basesIn(reader: Reader, earlier: StoredImage | undefined): (part: number) => Promise<BaseAt> {
+  const { index } = reader
+  const read = async (id: Buffer | undefined): Promise<Buffer | undefined> =>
+    id && readNode(reader, id).catch(ifDamaged)
+  let last: { readonly name: string | undefined; readonly group: Buffer | undefined } | undefined
+  return async (number) => {
+    const name = earlier?.groups[Math.floor(number / GROUP_PARTS)]
+    if (last === undefined || last.name !== name)
+      last = { name, group: await read(name === undefined ? undefined : Buffer.from(name, 'hex')) }
+    const part = await read(idAt(last.group, number % GROUP_PARTS))
+    return (at) => {
+      const id = idAt(part, at)
+      const row = id === undefined ? -1 : index.blobs.find(id)
+      return row !== -1 && row < index.soundRows && linksOf(index, row).length <= DEPTH_MAX ? row : undefined
+    }
+  }
+}
+
+function idAt(node: Buffer | undefined, place: number): Buffer | undefined {
+  const at = place * HASH_BYTES
+  if (node === undefined || at + HASH_BYTES > node.length || isZeros(node, at)) return undefined
+  return node.subarray(at, at + HASH_BYTES)
+}
+
+/** Reads chunks from this peer's store, and makes a patch of each for which that pays. */
+export async function blobsFor(
+  reader: Reader,
+  stores: Stores,
+  chunks: readonly NewChunk[],
+): Promise<NewBlob[]> {
+  const { index } = reader
+  const blobs: NewBlob[] = await Promise.all(
+    chunks.map(async ({ id }) => ({ id, frame: await frameOf(stores, id) })),
+  )
+  const wanted = chunks.flatMap(({ base }, at) => {
+    const blob = blobs[at] as NewBlob
+    return base !== undefined && blob.frame.length >= FRAME_BYTES_MIN ? [{ ...blob, at, row: base }] : []
+  })
+  const bases = await readBases(reader, stores, new Set(wanted.map(({ row }) => row)))
+  const tried = wanted.filter(({ row }) => bases.has(row))
+  if (tried.length === 0) return blobs
+  const { chains, transfer } = movable(tried.map(({ frame, row }) => [...(bases.get(row) as Chain), frame]))
+  const patches = await inWorker('patch', chains, transfer)
+  for (const [each, { at, frame, id, row }] of tried.entries()) {
+    const patch = patches[each]
+    const [, ...earlier] = linksOf(index, row)
+    // The patches of a chain stay smaller than the chunk, which bounds what a restore reads and a prune has to keep.
+    if (patch && earlier.reduce((sum, { length }) => sum + length, patch.length) < frame.length)
+      blobs[at] = { id, frame: patch, base: index.blobs.at(row).id }
+  }
+  return blobs
+}
+
+/** From this peer's store if it still has them, which saves a download. Without those that are damaged. */
+async function readBases(
+  reader: Reader,
+  stores: Stores,
+  rows: ReadonlySet<number>,
+): Promise<Map<number, Chain>> {
+  const bases = new Map<number, Chain>()
+  await Promise.all(
+    [...rows].map((row) =>
+      frameOf(stores, reader.index.blobs.at(row).id).then(
+        (frame) => bases.set(row, [frame]),
+        () => {},
+      ),
+    ),
+  )
+  const others = [...rows].filter((row) => !bases.has(row))
+  for await (const batch of readChains(reader, others))
+    for (const { chain, row } of batch) if (chain !== undefined) bases.set(row, chain)
+  return bases
+}
+
+const frameOf = ({ chunks }: Stores, id: Buffer): Promise<Uint8Array> =>
+  toPromise((done) => chunks.read(id.toString('hex'), done))
