@@ -19,6 +19,7 @@ import {
   statSync,
   writeSync,
 } from 'node:fs'
+import { enableCompileCache } from 'node:module'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
@@ -55,6 +56,8 @@ export type ChangeFigures = {
 
 /** Needs Debian's `restic` and `borgbackup` for the ratios. */
 export async function measureBackup({ mib = 1_024, days = 30 } = {}): Promise<Record<Change, ChangeFigures>> {
+  // As node/godwit.js does: the second backup has to start its worker threads again.
+  enableCompileCache(join(import.meta.dirname, '../../../node_modules/.cache/godwit'))
   return { files: await measure('files', mib * MIB, days), pages: await measure('pages', mib * MIB, days) }
 }
 
