@@ -3,6 +3,7 @@
  *
  * Invariant: a base is in the repository, and no pack of its chain is known to be damaged.
  */
+import { giveBack } from '../../protocols/buffers.ts'
 import { inWorker } from '../files/pack-pool.ts'
 import { toPromise } from '../images/answer-promise.ts'
 import { HASH_BYTES } from '../images/merkle.ts'
@@ -71,13 +72,16 @@ export async function blobsFor(
   const tried = wanted.filter(({ row }) => bases.has(row))
   if (tried.length === 0) return blobs
   const { chains, transfer } = movable(tried.map(({ frame, row }) => [...(bases.get(row) as Chain), frame]))
+  for (const frame of [...bases.values()].flat()) giveBack(frame)
   const patches = await inWorker('patch', chains, transfer)
   for (const [each, { at, frame, id, row }] of tried.entries()) {
     const patch = patches[each]
     const [, ...earlier] = linksOf(index, row)
     // The patches of a chain stay smaller than the chunk, which bounds what a restore reads and a prune has to keep.
-    if (patch && earlier.reduce((sum, { length }) => sum + length, patch.length) < frame.length)
+    if (patch && earlier.reduce((sum, { length }) => sum + length, patch.length) < frame.length) {
       blobs[at] = { id, frame: patch, base: index.blobs.at(row).id }
+      giveBack(frame)
+    }
   }
   return blobs
 }
