@@ -20,6 +20,7 @@ export class Life {
   readonly clock: Clock
   readonly #world: World
   #alive = true
+  #jumpedMs = 0
   #late: (() => void)[] | undefined
 
   constructor(world: World, { drift = 0, wallSkewMs = 0 }: ClockFaults = {}) {
@@ -28,7 +29,7 @@ export class Life {
     this.clock = {
       // In whole microseconds as well: the difference of two times has a remainder.
       nowMs: () => Math.round((world.nowMs - bootMs) * (1 + drift) * 1_000) / 1_000,
-      wallMs: () => Math.floor(WALL_START_MS + wallSkewMs + world.nowMs * (1 + drift)),
+      wallMs: () => Math.floor(WALL_START_MS + wallSkewMs + this.#jumpedMs + world.nowMs * (1 + drift)),
       after: (delayMs, run) => this.#after(delayMs / (1 + drift), run),
     }
   }
@@ -42,6 +43,11 @@ export class Life {
     if (!this.#alive) return
     if (this.#late === undefined) run()
     else this.#late.push(run)
+  }
+
+  /** Sets the wall clock forward, or back. */
+  jump(ms: number): void {
+    this.#jumpedMs += ms
   }
 
   pause(): void {

@@ -1,6 +1,6 @@
 /**
  * No chunk of a promised point is gone. A peer promises a point by listing it. The promise ends when an operator deletes the point or its
- * kept copy, when its lifetime is over and it is not the holder's newest, or when another peer has taken it over.
+ * kept copy, when its lifetime is over and it is neither the holder's newest point nor its newest replica, or when another peer has taken it over.
  */
 import { type Holding, imagesIn } from '../../node/points/holdings.ts'
 import { comparePoints } from '../../protocols/points.ts'
@@ -57,7 +57,12 @@ export class PromisedPoints {
         holding.role === 'own' &&
         [...this.#byHost.values()].some((other) => other.get(id)?.holding.role === 'own')
       const isOver = holding.keepMs !== undefined && nowMs - sinceMs >= this.#shortestMs - SLACK_MS
-      const hasNewer = listed.some(({ point }) => point.vm === vm && isAfter(point, holding.point))
+      const hasNewer = listed.some(
+        ({ point, role }) =>
+          point.vm === vm &&
+          isAfter(point, holding.point) &&
+          (holding.role !== 'replica' || role === 'replica'),
+      )
       if (!isTakenOver && !(isOver && hasNewer))
         throw new Violation(
           'promised',

@@ -235,6 +235,11 @@ export const PEER_BUGS: readonly Bug[] = [
     seenIn: 'retention by age alone, which deletes the last backup of a machine that is gone',
     what: "a holder's newest point is deleted when its lifetime is over",
     by: 'points',
-    edits: { 'node/points/expiry.ts': [[`holdings.slice(0, -1)`, `holdings.slice(0)`]] },
+    edits: {
+      'node/points/expiry.ts': [
+        [`holdings.slice(0, -1)`, `holdings.slice(0)`],
+        [`!$newest.includes($point)`, `true`],
+      ],
+    },
   },
 ]

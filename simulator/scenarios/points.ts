@@ -1,8 +1,9 @@
 /**
- * Protected VMs get snapshots, go back to them and move, while operators prune images, peers are killed or lose power, and the link between
- * the sites flaps. After every event no VM runs twice, and no chunk of a promised point is gone. A guest that goes back to a snapshot has
- * all that it had counted before that snapshot was asked for.
+ * Protected VMs are replicated, get snapshots, go back to both and move, while operators prune images, peers are killed or lose power, clocks
+ * jump, and the link between the sites flaps. After every event no VM runs twice, and no chunk of a promised point is gone. A guest that
+ * goes back to a point has all that it had counted before that point was made.
  */
+import type { Holding } from '../../node/points/holdings.ts'
 import type { PointView } from '../../node/rpc/operations/points.ts'
 import { type Method, OPERATIONS } from '../../node/rpc/operations.ts'
 import type { JobView } from '../../node/rpc/views.ts'
@@ -26,14 +27,17 @@ const FAULT_MS = { least: 4_000, range: 8_000 }
 const AWAY_MS = [200, 1_500, 13_000]
 const POLL_MS = 20
 const KEEP_MS = 20_000
-const PROTECT = { every: '5s', keep: `${KEEP_MS / 1_000}s` }
+const PROTECT = { every: '5s', keep: `${KEEP_MS / 1_000}s`, replicas: ['hill'], rpo: '15s' }
+/** Between two looks at what the guests have counted. */
+const SAMPLE_MS = 250
+const JUMPS_MS = [-400, -2, 2, 400].map((days) => days * 86_400_000)
 
 type Desk = {
   readonly cluster: Cluster
   readonly dice: Random
   readonly promised: PromisedPoints
   readonly moment: (name: string) => void
-  /** By the id of a snapshot, what its guest had counted when it was asked for. */
+  /** By the id of a point, what its guest had counted before it. */
   readonly counted: Map<string, number>
 }
 
@@ -51,24 +55,15 @@ const COMMANDS: readonly Command[] = [
         desk.counted.set(result['point'] ?? '', before.count)
     })
   },
-  (desk, name) =>
-    withSnapshot(desk, name, ({ id }) =>
-      runJob(desk, 'vm.restore', { name, point: id }, () => {
-        desk.moment('restored')
-        const { count = Infinity, boot = '' } = guestOf(desk, name) ?? {}
-        const least = desk.counted.get(id) ?? 0
-        const isFromIt = desk.cluster.hosts.some(({ node }) =>
-          node?.context.vms
-            .grants()
-            .some(
-              (grant) =>
-                grant.name === name && grant.origin?.lineage[0] === id && String(grant.epoch) === boot,
-            ),
-        )
-        if (isFromIt && count < least)
-          throw new Violation('restored', `${name} had counted ${least}, and went back to ${count}`)
-      }),
-    ),
+  (desk, name) => withSnapshot(desk, name, ({ id }) => restore(desk, name, id, 'restored')),
+  (desk, name) => {
+    const replicas = desk.cluster.hosts.flatMap((host) =>
+      holdingsOn(host).filter(
+        ({ point, role }) => role === 'replica' && point.name === name && desk.counted.has(point.id),
+      ),
+    )
+    if (replicas.length > 0) restore(desk, name, desk.dice.pick(replicas).point.id, 'replica restored')
+  },
   (desk, name) =>
     withSnapshot(desk, name, ({ id }) => {
       desk.promised.deleted.add(id)
@@ -86,7 +81,7 @@ const COMMANDS: readonly Command[] = [
 ]
 
 /** @returns What repairs it. */
-const FAULTS: Readonly<Record<string, (cluster: Cluster, host: SimHost) => () => void>> = {
+const FAULTS: Readonly<Record<string, (cluster: Cluster, host: SimHost, dice: Random) => () => void>> = {
   'peer killed'(_, host) {
     host.kill()
     return () => host.start()
@@ -99,14 +94,19 @@ const FAULTS: Readonly<Record<string, (cluster: Cluster, host: SimHost) => () =>
     network.cutSite(terms.site)
     return () => network.heal(terms.site)
   },
+  'clock jumped'(_, { peer }, dice) {
+    const ms = dice.pick(JUMPS_MS)
+    peer?.life.jump(ms)
+    return () => peer?.life.jump(-ms)
+  },
 }
 
 export const points: Scenario = {
   name: 'points',
-  summary: 'recovery points are made, pruned and restored, beside moves and faults',
+  summary: 'recovery points are made, replicated, pruned and restored, beside moves and faults',
   virtualMs: AT.end,
   peers: 4,
-  moments: ['snapshot', 'restored', 'deleted', 'moved', 'pruned', ...Object.keys(FAULTS)],
+  moments: ['snapshot', 'restored', 'replica restored', 'deleted', 'moved', 'pruned', ...Object.keys(FAULTS)],
 
   run(world, peers, moment) {
     const sites = [
@@ -141,10 +141,11 @@ export const points: Scenario = {
       const [host, [name, fault]] = [dice.pick(cluster.hosts), dice.pick(Object.entries(FAULTS))]
       if (!host.running) return
       moment(name)
-      world.after(dice.pick(AWAY_MS), fault(cluster, host))
+      world.after(dice.pick(AWAY_MS), fault(cluster, host, dice))
     }
     world.after(AT.commands, () => repeat(COMMAND_MS, () => dice.pick(COMMANDS)(desk, dice.pick(VMS))))
     world.after(AT.commands + FAULT_MS.least, () => repeat(FAULT_MS, strike))
+    for (const host of cluster.hosts) noteCounts(desk, host)
     // A guest that goes back counts less than before.
     const guests = new Guests(cluster, undefined, () => true)
     return {
@@ -158,6 +159,44 @@ export const points: Scenario = {
       },
     }
   },
+}
+
+function restore(desk: Desk, name: string, point: string, moment: string): void {
+  runJob(desk, 'vm.restore', { name, point }, (job) => {
+    const { count = Infinity, boot = '' } = guestOf(desk, name) ?? {}
+    const least = desk.counted.get(point) ?? 0
+    const isFromIt = desk.cluster.hosts.some(({ node }) =>
+      node?.context.vms.grants().some(({ epoch, origin }) => origin?.id === job.id && String(epoch) === boot),
+    )
+    if (!isFromIt) return
+    desk.moment(moment)
+    if (count < least)
+      throw new Violation('restored', `${name} had counted ${least}, and went back to ${count}`)
+  })
+}
+
+/** Notes what a guest had counted just before each scheduled point of this host. Times that a jump has parted are days apart. */
+function noteCounts({ cluster: { world }, counted }: Desk, host: SimHost): void {
+  const samples: { vm: string; epoch: string; count: number; atMs: number }[] = []
+  const look = (): void => {
+    const atMs = host.peer?.life.clock.wallMs() ?? 0
+    for (const { count, epoch, vm } of host.hypervisor.runningGuests())
+      samples.push({ vm, epoch: String(epoch), count, atMs })
+    for (const { point, role } of holdingsOn(host)) {
+      if (role !== 'own' || point.cause !== 'schedule' || counted.has(point.id)) continue
+      const before = samples.findLast(
+        (each) => each.vm === point.vm && each.atMs < point.atMs && point.atMs - each.atMs <= SAMPLE_MS,
+      )
+      counted.set(point.id, before?.epoch === String(point.epoch) ? before.count : 0)
+    }
+    world.after(SAMPLE_MS, look)
+  }
+  world.after(AT.vms, look)
+}
+
+function holdingsOn({ node }: SimHost): Holding[] {
+  const holdings = node?.context.points.holdings
+  return holdings?.vms().flatMap((vm) => holdings.of(vm)) ?? []
 }
 
 /** `boot`: its epoch. */
