@@ -7,8 +7,9 @@ import { existsSync, mkdirSync, renameSync, rmSync } from 'node:fs'
 import { tmpdir, userInfo } from 'node:os'
 import { join } from 'node:path'
 
-/** The commit that counts as the first release. */
+/** The commits that count as releases. */
 export const FIRST = 'f0b43af'
+export const SECOND = '04a358a3'
 
 const ROOT = join(import.meta.dirname, '../..')
 /** Hundreds of packages over a slow line. */

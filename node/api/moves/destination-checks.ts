@@ -19,6 +19,7 @@ import { whyUnableHere } from '../../placement/needs.ts'
 import { place } from '../../placement/place.ts'
 import { whyPortTaken } from '../../placement/taken-ports.ts'
 import type { VmSpec } from '../../vm/spec.ts'
+import { levelOfSpec } from '../../vm/spec-levels.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import { forModel, whyNoCpu } from '../../moving/cpu-model-checks.ts'
 import { whyCold } from '../../moving/live-checks.ts'
@@ -41,6 +42,8 @@ export const DESTINATION_CHECKS = {
         // A source of an earlier version does not check this.
         const pinned = whyPinned(call.params)
         if (pinned !== undefined) return call.done(failed(pinned))
+        const off = context.agreement.site.lacks(levelOfSpec(specOf(call.params)))
+        if (off !== undefined) return call.done(failed(off))
         const why = whyNotHere(state, call.params)
         if (why !== undefined) return call.done(failed(refusedMove(name, { host: siteName, why })))
         const reachable = reachableHosts(context, learnt, vm)

@@ -10,8 +10,10 @@
  * The site chooses by what hosts publish. If the operator has named no host, and the chosen one refuses the VM or cannot take its
  * running guest, the site's other hosts are asked in turn.
  *
- * A peer of an earlier version does not know the questions. The move then finds out when it reserves room.
+ * A peer of an earlier version does not know the questions. The move then finds out when it reserves room. Such a peer
+ * would take a VM with a key that it does not know, and never start it, so that move is refused here.
  */
+import { featureName } from '../../../protocols/features.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 import { spelled } from '../../../protocols/phrases.ts'
@@ -21,6 +23,8 @@ import type { SiteVm } from '../../state/site.ts'
 import { askedEngine, withCpuCompared } from './cpu-comparison.ts'
 import { roomiest } from '../../moving/running-spec.ts'
 import type { Answer } from '../../rpc/operations.ts'
+import { levelOfSpec } from '../../vm/spec-levels.ts'
+import { specOf } from '../../vm/stored-spec.ts'
 import { connectedOf } from '../lookup.ts'
 
 /** With the host's answer, once there is one. */
@@ -92,7 +96,7 @@ function checkHost(
     from,
   }
   rpc.call(peer, 'move.check', question, (chosen) => {
-    if (!chosen.ok) return answer(isUnknown(chosen) ? ok(to) : chosen)
+    if (!chosen.ok) return answer(isUnknown(chosen) ? unasked(context, vm, to, peer) : chosen)
     const { host } = chosen.value
     const target = { ...to, host }
     const done: Done<Target> = (outcome) => answer(outcome, host)
@@ -101,7 +105,7 @@ function checkHost(
     const engine = askedEngine(context, id)
     const asked = engine === undefined ? { vm: id, spec } : { vm: id, spec, engine }
     rpc.call(host, 'move.check-host', asked, (checked) => {
-      if (!checked.ok) return done(isUnknown(checked) ? ok(target) : checked)
+      if (!checked.ok) return done(isUnknown(checked) ? unasked(context, vm, target, host) : checked)
       const compared = withCpuCompared(context, vm, { ...target, ...checked.value })
       if (!compared.ok) return done(compared)
       const answered = compared.value
@@ -115,6 +119,13 @@ function checkHost(
       })
     })
   })
+}
+
+function unasked({ agreement }: Context, vm: Moving, to: Target, older: PeerId): Outcome<Target> {
+  const level = levelOfSpec(specOf(vm))
+  if (level === 0) return ok(to)
+  const group = `site/${agreement.mesh.state.sites[to.site]?.name ?? to.site}`
+  return failed({ code: 'FEATURE_OFF', feature: featureName(level), group, lacking: [older] })
 }
 
 const isUnknown = (outcome: Outcome<unknown>): boolean =>
