@@ -110,6 +110,41 @@ test('replicas resume after a cut, and only their holder deletes them', (t) => {
   mesh.done('bb-1', 'vm.copy', { name: 'web', as: 'web', atMs: 2 ** 47 })
 })
 
+long('a flood of points with a short rule and false times ends no earlier replica', (t) => {
+  const mesh = new PointMesh(SITES)
+  const id = mesh.running('web', 'aa-1')
+  protect(mesh, { replicas: ['bb'], rpo: '15s', every: '5s', keep: '10m' })
+  mesh.run(30_000)
+  protect(mesh, { replicas: null, rpo: null, every: null })
+  mesh.run(10_000)
+  const before = held(mesh, id).map(({ point }) => point)
+  const last = before.at(-1) as Point
+  const { rpc, config } = mesh.context('aa-1')
+  for (let n = 1; n <= 100; n++) {
+    const point = {
+      ...last,
+      id: String(n).padStart(26, '0'),
+      number: 2 ** 40 + n,
+      atMs: last.atMs + n * DAY_MS,
+    }
+    const params = { vm: id, host: config.identity.peer, point, keep: '1s' }
+    let answer: Outcome<unknown> | undefined
+    rpc.call(mesh.context('bb-1').config.identity.peer, 'replica.offer', params, (each) => (answer = each))
+    mesh.until('the holder answers', () => answer !== undefined)
+    t.like(answer, { value: { isStored: true } })
+  }
+  mesh.value('bb-1', 'image.prune', { force: true, dryRun: false })
+  mesh.run(90_000)
+  t.true(before.length > 3)
+  t.deepEqual(
+    held(mesh, id)
+      .slice(0, -1)
+      .map(({ point }) => point),
+    before,
+  )
+  mesh.done('bb-1', 'vm.copy', { name: 'aa/web', as: 'old', point: before[0]?.id })
+})
+
 long('a VM that is off is not late, also after a cut, a reboot and its start', (t) => {
   const mesh = new PointMesh(SITES)
   const id = mesh.running('web', 'aa-1')
