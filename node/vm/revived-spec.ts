@@ -25,7 +25,7 @@ export function revivedSpec(vm: VmId, before: VmSpec, mesh: Mesh): { spec: VmSpe
     return all.filter(has)
   }
   const dependsOn = present(before.dependsOn, mesh.hasVm, (name) => `its dependency on ${name}`)
-  const { backups: rules = [], replicas: holders = [], ...rule } = protect ?? {}
+  const { backups: rules = [], replicas: holders = [], rpo, ...rule } = protect ?? {}
   const backups = present(
     rules,
     ({ via }) => mesh.hasPeer(via),
@@ -38,7 +38,12 @@ export function revivedSpec(vm: VmId, before: VmSpec, mesh: Mesh): { spec: VmSpe
     dependsOn,
     ...(mesh.hadSeed && { cloudInit: { userData: '', ...cloudInit, metaData: metaDataOf(vm, before) } }),
     ...(protect && {
-      protect: { ...rule, ...(backups.length > 0 && { backups }), ...(replicas.length > 0 && { replicas }) },
+      // `vm set` refuses a spec with an rpo and no replica.
+      protect: {
+        ...rule,
+        ...(backups.length > 0 && { backups }),
+        ...(replicas.length > 0 && { replicas, ...(rpo !== undefined && { rpo }) }),
+      },
     }),
   }
   return { spec, dropped }

@@ -65,6 +65,15 @@ test('a VM that comes back under a new id is the same machine for its guest', (t
   t.deepEqual(dropped, ['its dependency on dns', 'its backups to /mnt/usb via old/crane'])
 })
 
+test('a revived VM keeps its rpo only with a replica', (t) => {
+  const protect = { every: '1h', replicas: ['hill'], rpo: '30s' }
+  const before = { name: 'web', nics: [], dependsOn: [], protect } as unknown as VmSpec
+  const mesh = { macOf: () => '', hadSeed: false, hasVm: () => true, hasPeer: () => true }
+  const ruleIn = (hasHill: boolean) =>
+    revivedSpec('old', before, { ...mesh, hasHolder: () => hasHill }).spec.protect
+  t.deepEqual([ruleIn(true), ruleIn(false)], [protect, { every: '1h' }])
+})
+
 test('a place is a folder or a bucket, and has no room for a secret', (t) => {
   for (const place of ['/mnt/usb', '/mnt/Mein Stick/.godwit', 's3://acme', 's3://acme.example/a/b-1'])
     t.true(backupPlace.safeParse(place).success, place)
