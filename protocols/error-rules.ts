@@ -113,6 +113,8 @@ const LISTED_BY: Readonly<Record<string, string | undefined>> = {
   publication: 'godwit image list',
   'peer or site': 'godwit peer list',
   'kept copy': 'godwit image kept',
+  snapshot: 'godwit vm snapshot list VM',
+  'recovery point': 'godwit vm points VM',
   'user data of vm': undefined,
   disk: undefined,
   page: undefined,
@@ -161,7 +163,7 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
     retry: false,
     exit: 8,
     say: (f) =>
-      Object.hasOwn(f, 'check')
+      Object.hasOwn(f, 'check') && f.what === 'job'
         ? `${f.what} ${f.name} has ended with a restart of its peer, and no log has its outcome`
         : `no ${f.what} named ${f.name}${Array.isArray(f.silent) ? `; not heard from: ${f.silent.join(', ')}` : ''}`,
     next: (f) => (Object.hasOwn(f, 'check') ? f.check : listOf(f.what)),

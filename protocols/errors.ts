@@ -30,7 +30,7 @@ export type Failure =
   | { code: 'USAGE'; why: string; next?: string }
   | ({ code: 'CONFIG_INVALID'; why: string } & Place)
   | ({ code: 'SPEC_INVALID'; why: string } & Place)
-  /** `check`: of a job that a command has seen before; what to type. */
+  /** `check`: what to type. A job has it when a command has seen that job before. */
   | { code: 'NOT_FOUND'; what: string; name: string; check?: string; silent?: string[] }
   | { code: 'BACKUP_PLACE'; place: string; why: string; next?: string }
   | { code: 'BACKUP_KEY'; place: string; isWrong: boolean }

@@ -26,7 +26,10 @@ export function withEffect<C extends Call>(
   const { agreement, ports } = context
   const { name } = call.params as { name: string }
   const found = call.method.startsWith('vm.') ? findVm(context, name) : undefined
-  const check = `${row.shownBy} ${found?.ok === true ? `${found.value.site}/${found.value.name}` : name}`
+  const vm = found?.ok === true ? found.value : undefined
+  const check = row.shownBy.endsWith('=')
+    ? `${row.shownBy}${vm?.name ?? name}`
+    : `${row.shownBy} ${vm === undefined ? name : `${vm.site}/${vm.name}`}`
   const connected = new Set(ports.transport.connected())
   const startedMs = ports.clock.nowMs()
   const attempt = (done: Done<unknown>): void => answering(done, () => run({ ...call, done }))

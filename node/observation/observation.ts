@@ -296,6 +296,8 @@ export class Observation {
   running(host: PeerId): number | undefined {
     const { vms } = this.#deps
     if (host === this.#self) return vms.grants().filter(({ vm }) => vms.runs(vm)).length
+    // Its last sample says only what ran before it fell silent.
+    if (this.#silentSince.has(host)) return undefined
     const sampled = this.sample(host)?.sample
     return sampled && (sampled.vmsRunning ?? sampled.vms.filter(({ state }) => state === 'running').length)
   }

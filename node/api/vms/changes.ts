@@ -4,6 +4,7 @@ import type { PeerId, VmId } from '../../../protocols/ids.ts'
 import type { Abilities } from '../../../protocols/telemetry/messages.ts'
 import { type Done, failed, must, ok } from '../../../protocols/outcome.ts'
 import type { Agreement } from '../../agreement/agreement.ts'
+import { until } from '../../base/tasks.ts'
 import { missingDependency, renamedInDependents } from '../../state/dependencies.ts'
 import type { SiteCommand } from '../../state/site-machine.ts'
 import type { SiteVm } from '../../state/site.ts'
@@ -34,11 +35,13 @@ const changing = new WeakMap<Agreement, Set<VmId>>()
 export const VM_CHANGES = {
   'vm.set'(context, call) {
     const hasDisks = Object.hasOwn(call.params.changes, 'disks')
-    atSite(context, call, ({ id }) => {
+    atSite(context, call, (vm) => {
+      const { id } = vm
       // Here too, because the leader may be the older peer.
       const off = hasDisks || call.params.ifPluggable ? context.agreement.site.lacks(POINTS) : undefined
       if (off !== undefined) return call.done(failed(off))
-      committedAtLeader(context, { ...call, params: { ...call.params, name: id } }, () =>
+      const done = onceApplied(context, vm, call)
+      committedAtLeader(context, { ...call, done, params: { ...call.params, name: id } }, () =>
         learnAbilities(context, (abilities) =>
           learnDisks(context, hasDisks ? context.agreement.site.state.vms[id] : undefined, (disks) =>
             answering(call.done, () => ifPluggable(context, id, { abilities, disks }, call)),
@@ -54,6 +57,23 @@ export const VM_CHANGES = {
     done(ok({ ...(disks && { disks }) }))
   },
 } satisfies Handlers
+
+/** A follower hears of a commit with the leader's next message. One that takes longer has lost its leader. */
+const APPLY_MS = 1_000
+
+/** Passes the leader's answer on once this peer has the new spec: the next command reads it here, and may build a change on it. */
+function onceApplied(
+  { agreement, ports }: Context,
+  { id, spec }: SiteVm,
+  { done, params }: CallOf<'vm.set'>,
+): CallOf<'vm.set'>['done'] {
+  return (outcome) => {
+    if (!outcome.ok || params.dryRun) return done(outcome)
+    if (outcome.value.atOnce.length + outcome.value.atNextStart.length === 0) return done(outcome)
+    const isApplied = (): true | undefined => agreement.site.state.vms[id]?.spec !== spec || undefined
+    until(ports.clock, APPLY_MS, isApplied, () => done(outcome))
+  }
+}
 
 /** What hosts have answered. `disks` holds for the spec that it names. */
 type Learnt = {

@@ -102,7 +102,7 @@ export function vmViewer(context: Context): (vm: SiteVm) => VmView {
       labels,
       job: vm.move?.m ?? '',
       cpuSeconds: told?.cpuSeconds ?? null,
-      memoryBytes: told?.memoryBytes ?? null,
+      memoryBytes: state === 'stopped' ? null : (told?.memoryBytes ?? null),
       createdAt: createdAt(vm.id),
       hostState: host.state,
       ageMs,

@@ -10,7 +10,7 @@ import { atSite } from '../forwarding.ts'
 import { find, findReportedVm } from '../lookup.ts'
 import type { VmView } from '../../rpc/views.ts'
 import { showArriving, showVm } from './list.ts'
-import { slotted, withoutDiskHistory } from '../../vm/disk-slots.ts'
+import { MIB, slotted, withoutDiskHistory } from '../../vm/disk-slots.ts'
 
 export const VM_DETAIL = {
   'vm.show'(context, call) {
@@ -18,10 +18,22 @@ export const VM_DETAIL = {
     if (arriving !== undefined) return call.done(ok(arriving))
     atSite(context, call, (vm) => {
       const spec = shownSpec(context.agreement.site.state.images, vm)
-      call.done(ok({ vm: showVm(context, vm), spec, protect: context.points.ruleOf(vm) }))
+      call.done(
+        ok({
+          vm: showVm(context, vm),
+          spec,
+          protect: context.points.ruleOf(vm),
+          diskSizesMiB: diskSizesOf(vm),
+        }),
+      )
     })
   },
 } satisfies Handlers
+
+const diskSizesOf = (vm: SiteVm): number[] =>
+  slotted(specOf(vm)).map(
+    ({ sizeMiB, slot, source }) => sizeMiB ?? Math.ceil(((source ?? vm.disks[slot])?.bytes ?? 0) / MIB),
+  )
 
 /** A VM that has moved, and that no site reports yet. */
 function findArriving(context: Context, name: string): { vm: VmView; spec: VmSpec } | undefined {

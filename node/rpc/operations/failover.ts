@@ -30,7 +30,11 @@ export type FailoverPlan = z.infer<typeof planView>
 
 export const FAILOVER = {
   'vm.failover.plan': { params: order, answer: planView, kind: 'failover', changes: false },
-  'vm.failover': { params: order.extend({ force: flag }), ...startsJob, shownBy: 'godwit job list' },
+  'vm.failover': {
+    params: order.extend({ force: flag }),
+    ...startsJob,
+    shownBy: 'godwit job list --filter subject=',
+  },
 } as const satisfies Rows
 
 const vm = z.string().regex(VM_ID)

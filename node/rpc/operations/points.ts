@@ -118,7 +118,7 @@ export const POINTS = {
     }),
     ...changesVm,
     ...startsJob,
-    shownBy: 'godwit job list',
+    shownBy: 'godwit job list --filter subject=',
   },
   'site.protect': {
     params: z.strictObject({

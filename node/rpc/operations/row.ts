@@ -33,7 +33,10 @@ export type Operation = {
   readonly passed?: z.ZodType
   /** Groups whose state has what `name` means. A name that is not found is looked up again in their leaders' state. */
   readonly foundIn?: readonly GroupName[]
-  /** For a change that another peer may have to answer: the command that shows its result when that answer is lost. */
+  /**
+   * For a change that another peer may have to answer: the command that shows its result when that answer is lost. The subject is added as
+   * its last argument, or as the value of a filter that ends in `=`.
+   */
   readonly shownBy?: string
   /** A second one has the same effect as one, so another peer may record it when its answer is lost. */
   readonly isRepeatable?: true

@@ -9,7 +9,7 @@ const ofPoint = named.extend({ point: typedName })
 
 export const VM_EXPORT = {
   /** Makes the point of a VM as it is now. */
-  'vm.export': { params: named, ...changesVm, ...startsJob, shownBy: 'godwit job list' },
+  'vm.export': { params: named, ...changesVm, ...startsJob, shownBy: 'godwit job list --filter subject=' },
   /** All of a point but its disks. */
   'point.contents': {
     params: ofPoint,

@@ -82,6 +82,10 @@ export const VMS = {
       vm: vmView,
       spec: vmSpec,
       protect: protection.optional().describe("the rule in force: the spec's, or else the site's"),
+      diskSizesMiB: z
+        .array(z.number())
+        .optional()
+        .describe('of each disk of the spec, also where that has the size of its image'),
     }),
     kind: 'vm-detail',
     changes: false,
