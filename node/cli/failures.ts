@@ -45,8 +45,12 @@ export function printError(envelope: ErrorEnvelope, json: boolean): string {
   const { site } = (envelope.details['job'] ?? {}) as Partial<JobView>
   const where = peer === '' ? '' : `${site === undefined ? '' : `${site}/`}${peer}: `
   const hint = next === '' ? '' : `  try: ${next}\n`
-  return clean(`godwit: ${where}${message}\n${hint}`)
+  return clean(`godwit: ${where}${withoutSystemCall(message)}\n${hint}`)
 }
+
+/** Node's text names the file a second time: `a.pub: ENOENT: no such file or directory, open 'a.pub'`. */
+const withoutSystemCall = (message: string): string =>
+  message.replace(/^(.+): E[A-Z]+: ([^,]+), \w+ '\1'$/, '$1: $2')
 
 /** Undefined if a peer is too old for the request. */
 export const unlessOlder = <T>(answer: Promise<T>): Promise<T | undefined> =>

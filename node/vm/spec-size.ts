@@ -29,7 +29,7 @@ export function withSizeAlias<S extends z.ZodType>(alias: keyof typeof SPEC_ALIA
  * In MiB; undefined when the text is not a size, or not a whole number of MiB. G and GB mean GiB, as for all sizes of
  * memory and disks here: `2G` is 2,048 MiB, not 1,907.
  */
-function parseSize(text: string): number | undefined {
+export function parseSize(text: string): number | undefined {
   const [, number, unit = 'm'] = /^(\d{1,9}(?:\.\d{1,3})?) ?(?:([mgt])i?b?)?$/i.exec(text.trim()) ?? []
   const sizeMiB = Number(number) * 1024 ** ['m', 'g', 't'].indexOf(unit.toLowerCase())
   return Number.isInteger(sizeMiB) ? sizeMiB : undefined

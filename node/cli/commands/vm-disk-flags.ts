@@ -1,4 +1,5 @@
 /** Flags of `vm set` that change disks. They become the whole list of disks, in which each that stays has its slot. */
+import type { Answer } from '../../rpc/operations.ts'
 import type { VmSpec } from '../../vm/spec.ts'
 import type { OptionRow } from '../command.ts'
 import { usage } from '../failures.ts'
@@ -7,7 +8,7 @@ import type { Session } from '../session.ts'
 export const DISK_FLAGS: readonly OptionRow[] = [
   {
     flags: '--disk-size <[disk=]size>',
-    summary: 'grow a disk: 40GiB for the first, 1=40GiB for disk 1',
+    summary: 'grow a disk: 40GiB for the first, 1=40GiB for disk 1, +10GiB by that much',
     repeat: true,
   },
   {
@@ -37,7 +38,7 @@ export const changesDisks = (session: Session): boolean =>
 export const withSlots = ({ disks }: VmSpec): VmSpec['disks'] =>
   disks.map((disk, index) => ({ slot: index, ...disk }))
 
-export function disksOf(session: Session, spec: VmSpec): Disk[] {
+export async function disksOf(session: Session, { diskSizesMiB, spec }: Answer<'vm.show'>): Promise<Disk[]> {
   const own = withSlots(spec)
   const slotOf = (flag: string, text: string): number =>
     own.find(({ slot }) => String(slot) === text)?.slot ??
@@ -50,7 +51,8 @@ export function disksOf(session: Session, spec: VmSpec): Disk[] {
       disk === undefined ? own.find(({ media }) => media !== 'cdrom')?.slot : slotOf('--disk-size', disk)
     if (slot === undefined) return usage(`--disk-size: ${spec.name} has only discs`)
     if (sizes.has(slot) || removed.includes(slot)) usage(`disk ${slot} is named twice`)
-    sizes.set(slot, size)
+    const at = own.findIndex((each) => each.slot === slot)
+    sizes.set(slot, size.startsWith('+') ? await grown(own[at]?.sizeMiB ?? diskSizesMiB?.[at], size) : size)
   }
   const disc = session.text('cdrom')
   const kept = own.filter(
@@ -63,12 +65,28 @@ export function disksOf(session: Session, spec: VmSpec): Disk[] {
     if (size !== undefined) return { ...disk, sizeMiB: undefined, size }
     return disk === drive && disc !== undefined ? { ...disk, image: disc } : disk
   })
-  const added = session.list('addDisk').map((text) => (IS_SIZE.test(text) ? { size: text } : { image: text }))
+  const added = session
+    .list('addDisk')
+    .map((text) => (IS_SIZE.test(text) ? { size: withUnit('--add-disk', text) } : { image: text }))
   const isNewDrive = disc !== undefined && disc !== 'none' && drive === undefined
   return [...changed, ...added, ...(isNewDrive ? [{ image: disc, media: 'cdrom' } as const] : [])]
 }
 
 const IS_SIZE = /^[\d.]+ ?([kmgt]i?b?)?$/i
+
+/** A spec reads a number alone as MiB, and nobody who types `--add-disk 20` means that. */
+const withUnit = (flag: string, size: string): string =>
+  /\d$/.test(size) ? usage(`${flag} ${size}: write a unit, as in ${size}GiB`) : size
+
+async function grown(sizeMiB: number | undefined, by: string): Promise<string> {
+  const { parseSize } = await import('../../vm/spec-size.ts')
+  const moreMiB =
+    parseSize(withUnit('--disk-size', by).slice(1)) ??
+    usage(`--disk-size ${by}: write an amount, as in +10GiB`)
+  if (sizeMiB === undefined)
+    return usage(`--disk-size ${by}: the VM's site does not tell the size of that disk; write the new size`)
+  return `${sizeMiB + moreMiB}MiB`
+}
 
 const described = ({ image = 'blank', media, slot }: Disk): string =>
   `${slot} (${image}${media === 'cdrom' ? ', a disc' : ''})`

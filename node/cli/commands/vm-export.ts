@@ -11,12 +11,12 @@ import { zstdCompressSync, zstdDecompressSync } from 'node:zlib'
 import { GodwitError } from '../../../protocols/errors.ts'
 import { NAME_LENGTH_MAX, UEFI_VARIABLES_BYTES_MAX } from '../../../protocols/limits.ts'
 import { must } from '../../../protocols/outcome.ts'
-import { fileFailure, writeWhole } from '../../../storage/files/durable.ts'
+import { fileFailure, PARTIAL, writeWhole } from '../../../storage/files/durable.ts'
 import { EXPORT_FORMATS } from '../../../storage/images/image-reader.ts'
 import type { JobView } from '../../rpc/views.ts'
 import type { NewSpec, VmSpec } from '../../vm/spec.ts'
 import type { Command } from '../command.ts'
-import { usage } from '../failures.ts'
+import { envelopeOf, Refused, usage } from '../failures.ts'
 import { follow } from '../job-wait.ts'
 import { readByPeer, writtenByPeer } from '../named-files.ts'
 import type { Session } from '../session.ts'
@@ -79,6 +79,8 @@ async function exportVm(session: Session): Promise<number> {
   const folder = resolve(session.io.cwd, session.word('folder'))
   const choice = choiceOf(session)
   const isNew = await onFile(folder, async () => {
+    if ((await stat(folder).catch(() => undefined))?.isDirectory() === false)
+      usage(`${session.word('folder')} is a file: name a new folder`)
     const made = await mkdir(folder, { recursive: true, mode: PRIVATE.folder })
     if ((await readdir(folder)).length > 0) usage(`${session.word('folder')} is not empty: name a new folder`)
     return made !== undefined
@@ -91,10 +93,27 @@ async function exportVm(session: Session): Promise<number> {
       return join(folder, name)
     })
     return exit
+  } catch (error) {
+    throw inFolder(error, folder)
   } finally {
-    if (exit !== 0) for (const name of files) await rm(join(folder, name), { force: true })
+    if (exit !== 0) await removeFiles(folder, files)
     if (exit !== 0 && isNew) await rmdir(folder).catch(() => {})
   }
+}
+
+/** The usual advice for a full disk frees space in the data folder, which is no help here. */
+function inFolder(error: unknown, folder: string): unknown {
+  const envelope = envelopeOf(error, '')
+  if (envelope.code !== 'DISK_FULL' || !envelope.message.includes(`${folder}/`)) return error
+  return new Refused({ ...envelope, next: 'the same command with a folder that has more room' })
+}
+
+/** Also what a peer was writing when it was killed: the next export would refuse the folder for it. */
+async function removeFiles(folder: string, names: readonly string[]): Promise<void> {
+  const isOwn = (file: string): boolean =>
+    names.some((name) => file === name || (file.startsWith(`${name}.`) && file.endsWith(PARTIAL)))
+  for (const file of (await readdir(folder).catch(() => [])).filter(isOwn))
+    await rm(join(folder, file), { force: true })
 }
 
 /** @param place Returns the path of a file that is about to be written. */

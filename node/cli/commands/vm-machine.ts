@@ -99,15 +99,15 @@ async function set(session: Session): Promise<number> {
     }).filter(([, value]) => value !== undefined),
   )
   if (changesDisks(session)) {
-    const [{ spec }, { digestOf }] = await Promise.all([
+    const [shown, { digestOf }] = await Promise.all([
       session.get('vm.show', { name }),
       import('../../vm/spec-digest.ts'),
     ])
     // A disk that was added meanwhile would be missing from this list, and so be removed.
     return sendChanges(session, {
       name,
-      changes: { ...changes, disks: disksOf(session, spec) },
-      ifDigest: digestOf(spec),
+      changes: { ...changes, disks: await disksOf(session, shown) },
+      ifDigest: digestOf(shown.spec),
     })
   }
   if (Object.keys(changes).length === 0 && (!session.has('now') || session.has('dryRun')))
