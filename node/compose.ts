@@ -120,6 +120,7 @@ export class Node {
       vms: guests.vms,
       moves: guests.moves,
       points: guests.points,
+      pairs: guests.pairs,
       jobs,
       history,
       observation,
@@ -170,9 +171,9 @@ export class Node {
   /** Guests go on. `done` once the peer does nothing any more and all it wrote is on disk. */
   stop(done: () => void): void {
     this.#state = 'stopping'
-    // This peer goes on while others take over what it leads and votes in.
-    if (this.context.binding.mismatch === undefined) this.#groups.voters.handOver(() => this.#end(done))
-    else this.#end(done)
+    if (this.context.binding.mismatch !== undefined) return this.#end(done)
+    // This peer goes on until its guests need no lease, and others have taken over what it leads and votes in.
+    this.#guests.pairs.host.disarm(() => this.#groups.voters.handOver(() => this.#end(done)))
   }
 
   readonly ready = (): boolean => this.#state === 'ready' && this.#network.removal.failure() === undefined

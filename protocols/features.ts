@@ -71,6 +71,7 @@ export const RENAMED_DEPENDENCIES = 22
 export const STOPS_WHILE_WAITING = 23
 export const PLANS = 24
 export const POINTS = 25
+export const PAIRS = 26
 
 /** docs/PROTOCOLS.md is printed from this table. */
 export const FEATURES: readonly Feature[] = [
@@ -231,6 +232,13 @@ export const FEATURES: readonly Feature[] = [
     gates:
       'commands `vm-restore`, `vm-failover` and `site-protect`, field `origin` of `vm-create`, keys `protect`, `removedDisks`, `slot` and `source` of a spec; manifest files of version 3',
     until: 'snapshots are made, but no VM is restored, copied or protected by a rule',
+  },
+  {
+    level: PAIRS,
+    name: 'synchronous copies and failover',
+    gates:
+      'commands `pair-set` and `pair-take`, field `pair` of VMs and `isCopy` of their origin; `rpo: 0` and `remoteRpo` in a rule',
+    until: 'no VM has a synchronous copy, and none fails over by itself',
   },
 ]
 

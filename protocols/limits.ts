@@ -328,6 +328,29 @@ export const REPLICA_ANSWER_MS = 5_000
 /** Why a VM is not protected as its rule says. Gossip carries it for each such VM. */
 export const UNPROTECTED_WHY_MAX = 120
 
+// Synchronous copies and failover -----------------------------------------------------------------------------------
+
+/** Between two renewals of a lease. A peer that is back from a crash within 5 s renews it in time. */
+export const LEASE_RENEW_MS = 1_000
+/** The keeper freezes an armed guest this long after the last confirmed renewal was sent. */
+export const LEASE_MS = 8_000
+/** Without a confirmation for this long the host disarms the VM. The rest of the lease is for an election and a commit. */
+export const LEASE_DISARM_MS = 4_000
+assert(LEASE_DISARM_MS + PROPOSE_MS < LEASE_MS)
+/** The standby takes a VM this long after it last confirmed a renewal. That covers clocks that drift by 10 % each, and a second more. */
+export const TAKE_MS = 11_000
+assert(TAKE_MS / 1.1 >= LEASE_MS / 0.9 + 1_000)
+/** For how long the site's group must have had a leader before a take: a host that returns with the majority can disarm first. */
+export const TAKE_LED_MS = 3_000
+/** For how long nothing must have stood against it before a VM is armed, so that a flapping link does not fill the log. */
+export const ARM_AFTER_MS = 3_000
+/** How long a peer that stops waits until its VMs are disarmed. */
+export const DISARM_STOP_MS = 5_000
+/** A standby that is away or fails for this long is replaced, if another host can serve. A reboot takes less. */
+export const STANDBY_AWAY_MS = 300_000
+/** For how long a standby delays its answer while it makes a copy, so that the VM's host learns at once when it is open. */
+export const COPY_OPEN_MS = 5_000
+
 // Journal --------------------------------------------------------------------------------------------------------
 
 /** Entries that wait for the disk; beyond it the oldest are dropped and counted. */

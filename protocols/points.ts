@@ -6,10 +6,11 @@
  */
 import { type DiskImage, diskImage, type DiskState, diskState } from './disk-state.ts'
 import { compareEpochs, epoch } from './epoch.ts'
+import { PAIRS } from './features.ts'
 import { name, ulid, vmId } from './ids.ts'
 import { POINT_DESCRIPTION_MAX, POINT_LINEAGE_MAX, SPEC_BYTES_MAX } from './limits.ts'
 import { engine } from './move/messages.ts'
-import { integer, list, matching, type Of, oneOf, optional, record, text } from './shape.ts'
+import { boolean, integer, list, matching, type Of, oneOf, optional, record, since, text } from './shape.ts'
 
 /** Each is stored as an image: small files of a VM (node/points/attachments.ts), and its guest's memory (node/drivers/qemu/memory-image.ts). */
 const ATTACHMENTS = {
@@ -47,12 +48,13 @@ export const point = record({
   engine: optional(engine),
 })
 export type Point = Of<typeof point>
-/** `restore`: the state to which a VM went back, or from which it was created. `replaced`: the state that a restore has replaced. `move`, `kept`: disks that a host has kept when the VM left it. */
+/** `pair`: a synchronous copy was made from it. `restore`: the state to which a VM went back, or from which it was created. `replaced`: the state that a restore has replaced. `move`, `kept`: disks that a host has kept when the VM left it. */
 export type Cause =
   | 'backup'
   | 'snapshot'
   | 'schedule'
   | 'copy'
+  | 'pair'
   | 'export'
   | 'restore'
   | 'replaced'
@@ -69,6 +71,8 @@ export const origin = record({
   ...ATTACHMENTS,
   /** What the VM had before, for the point that its earlier disks become. */
   replaced: optional(record({ epoch, spec })),
+  /** The disks are those of the synchronous copy with this id, which has more than the point that it was made from. */
+  isCopy: since(PAIRS, optional(boolean)),
 })
 export type Origin = Of<typeof origin>
 

@@ -29,7 +29,7 @@ const CHANGE_MS = 8
 /** To materialise a base, for each chunk that is not zeros. */
 const CHUNK_MS = 0.05
 
-type Disk = {
+export type Disk = {
   readonly base: Manifest
   readonly bytes: number
   /** The chunk of the base where guests count. Nothing reads the rest of the base. */
@@ -161,6 +161,17 @@ export class SimDisks implements Disks {
     return [...(this.#shelf.vms.get(vm) ?? []), ...(this.#staged.get(vm) ?? [])].map(({ base }) => base.image)
   }
 
+  /** Disks of no VM yet. */
+  make(sources: DiskState, done: Done<Disk[]>): void {
+    this.#prepareAll(sources, [], (error, disks) => done(error ? failed(error.failure) : ok(disks)))
+  }
+
+  adopt(vm: VmId, disks: Disk[], origin: string, variables: Uint8Array | undefined): void {
+    this.#shelf.vms.set(vm, disks)
+    this.#shelf.origins.set(vm, origin)
+    if (variables !== undefined) this.#shelf.variables.set(vm, variables)
+  }
+
   #prepareAll(
     sources: DiskState,
     ready: Disk[],
@@ -201,19 +212,19 @@ export class SimDisks implements Disks {
     if (disks === undefined)
       return this.#fail(done, new GodwitError({ code: 'NOT_FOUND', what: 'disk', name: vm }))
     this.#shelf.open.get(vm)?.()
-    this.#captureAll(disks, done)
+    this.captureAll(disks, done)
   }
 
   captureKept(name: string, done: Parameters<Disks['captureKept']>[1]): void {
     const kept = this.#shelf.kept.get(name)
     if (kept === undefined)
       return this.#fail(done, new GodwitError({ code: 'NOT_FOUND', what: 'kept copy', name }))
-    this.#captureAll(kept.disks, (made) =>
+    this.captureAll(kept.disks, (made) =>
       done(made.ok ? ok({ disks: made.value, variables: kept.variables }) : made),
     )
   }
 
-  #captureAll(disks: readonly Disk[], done: Done<CapturedDisk[]>): void {
+  captureAll(disks: readonly Disk[], done: Done<CapturedDisk[]>): void {
     const captured: CapturedDisk[] = []
     const hold = this.#stores.chunks.hold()
     const next = (): void => {

@@ -51,6 +51,7 @@ import type { World } from './world.ts'
 import type { Driver } from '../node/drivers/driver.ts'
 import { Drivers } from '../node/drivers/drivers.ts'
 import { ifUndamaged } from '../node/raft/open-log.ts'
+import { SimPairing } from './pairing.ts'
 
 /** To write and sync a small file. */
 const MARK_MS = 3
@@ -86,6 +87,7 @@ export class SimHost {
   chunks: SimChunkStore
   manifests: SimManifestStore
   disks: SimDisks
+  readonly pairing: SimPairing
   /** User data of the host's VMs, by VM id. */
   readonly userData = new Map<string, string>()
   /** Files that `raft snapshot save` wrote here, by path. */
@@ -124,6 +126,7 @@ export class SimHost {
     this.disks = new SimDisks(world, { chunks: this.chunks, manifests: this.manifests })
     this.hypervisor = new SimHypervisor(world, terms.name, this.disks)
     this.journal = new SimJournal(world, terms.name)
+    this.pairing = new SimPairing(world, this, network.lan)
   }
 
   get running(): boolean {
@@ -279,6 +282,7 @@ export class SimHost {
     this.#world.record(`host ${this.terms.name} loses power`)
     this.#end('power')
     this.#boots++
+    this.pairing.powerCut()
     this.store.crash()
     this.chunks.crash()
     this.manifests.crash()
@@ -309,7 +313,10 @@ export class SimHost {
     const { clock } = life
     const { name, site } = this.terms
     const events = eventLog({ clock, journal: this.journal, log: silentLog })
-    const drivers = this.driversOf(simDriver(this.#world, this, transport))
+    const drivers = this.driversOf({
+      ...simDriver(this.#world, this, transport),
+      pairing: this.pairing.of(life),
+    })
     const guests = drivers.access
     const logs = new MovedLogs({ transport, guests, name: `${site}/${name}`, wallMs: () => clock.wallMs() })
     let tickets = 0

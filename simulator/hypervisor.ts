@@ -68,6 +68,9 @@ type Guest = {
   pausedMs: number | undefined
   /** Why it is paused, or was before it was held. */
   paused: KeptPause | undefined
+  /** What keeps it from counting besides a pause, and since when: a copy that takes no write, or a fence, which freezes it. */
+  readonly stalls: Set<'copy' | 'fence'>
+  stalledMs: number | undefined
   /** The life of the peer that started or found it. A later life learns of its end by `inspect`. */
   knownTo: number
   readonly onEnd: (() => void)[]
@@ -86,6 +89,7 @@ type Host = {
   life: number
   listener: ((event: MachineEvent) => void) | undefined
   pids: number
+  readonly onEnd: ((vm: VmId, why: Ended['why']) => void)[]
 }
 
 const newHost = (): Host => ({
@@ -97,6 +101,7 @@ const newHost = (): Host => ({
   life: 0,
   listener: undefined,
   pids: 1_000,
+  onEnd: [],
 })
 
 export type RunningGuest = {
@@ -182,6 +187,8 @@ export class SimHypervisor implements Guests {
       hangs: false,
       pausedMs: undefined,
       paused: undefined,
+      stalls: new Set(),
+      stalledMs: undefined,
       knownTo: this.#life,
       onEnd: [],
     }
@@ -353,10 +360,45 @@ export class SimHypervisor implements Guests {
 
   #continue(guest: Guest): void {
     if (guest.pausedMs === undefined) return
-    guest.bootedMs += this.#world.nowMs - guest.pausedMs
-    guest.pausedMs = undefined
+    this.#keepingCount(guest, () => (guest.pausedMs = undefined))
     guest.paused = undefined
     this.#tell(guest, { kind: 'changed', machine: describe(guest) })
+  }
+
+  /** The guest goes on counting from where it has stopped. */
+  #keepingCount(guest: Guest, change: () => void): void {
+    const beforeMs = this.#countedMs(guest)
+    change()
+    guest.bootedMs += this.#countedMs(guest) - beforeMs
+  }
+
+  // For synchronous copies (pairing.ts)
+
+  stall(vm: VmId, by: 'copy' | 'fence', isStalled: boolean): void {
+    const guest = this.#host.guests.get(vm)
+    if (guest === undefined || guest.stalls.has(by) === isStalled) return
+    if (isStalled) guest.stalls.add(by)
+    else guest.stalls.delete(by)
+    const sinceMs = guest.stalls.size === 0 ? undefined : (guest.stalledMs ?? this.#world.nowMs)
+    this.#keepingCount(guest, () => (guest.stalledMs = sinceMs))
+    if (by === 'copy') return
+    this.#world.changes++
+    this.#world.record(`${this.#name}: ${vm} is ${isStalled ? 'frozen' : 'thawed'}`)
+    this.#tell(guest, { kind: 'changed', machine: describe(guest) })
+  }
+
+  isFrozen(vm: VmId): boolean {
+    return this.#host.guests.get(vm)?.stalls.has('fence') === true
+  }
+
+  /** Whether this life of the peer has started or found the guest. */
+  knows(vm: VmId): boolean {
+    return this.#host.guests.get(vm)?.knownTo === this.#life
+  }
+
+  countOf(vm: VmId): number {
+    const guest = this.#host.guests.get(vm)
+    return guest === undefined ? 0 : this.#count(guest)
   }
 
   onEvent(handler: (event: MachineEvent) => void): void {
@@ -397,7 +439,7 @@ export class SimHypervisor implements Guests {
   /** The guests whose processes run now, whatever the peers believe. */
   runningGuests(): RunningGuest[] {
     return [...this.#host.guests.values()]
-      .filter(({ state }) => state === 'running')
+      .filter(({ stalls, state }) => state === 'running' && !stalls.has('fence'))
       .map((guest) => {
         const { vm, epoch } = guest.machine
         return { host: this.#name, vm, epoch, count: this.#count(guest) }
@@ -447,8 +489,11 @@ export class SimHypervisor implements Guests {
   }
 
   #count(guest: Guest): number {
-    const nowMs = guest.pausedMs ?? this.#world.nowMs
-    return guest.base + Math.max(0, Math.floor((nowMs - guest.bootedMs) / COUNT_MS))
+    return guest.base + Math.max(0, Math.floor((this.#countedMs(guest) - guest.bootedMs) / COUNT_MS))
+  }
+
+  #countedMs({ pausedMs = Infinity, stalledMs = Infinity }: Guest): number {
+    return Math.min(pausedMs, stalledMs, this.#world.nowMs)
   }
 
   #end(guest: Guest, why: Ended['why']): void {
@@ -460,7 +505,7 @@ export class SimHypervisor implements Guests {
     this.#disks.release(vm)
     this.#world.record(`${this.#name}: ${vm} ended (${why}) under ${printEpoch(epoch)}, count=${count}`)
     this.#tell(guest, { kind: 'exited', vm, epoch, why })
-    for (const run of guest.onEnd) run()
+    for (const run of [...this.#host.onEnd, ...guest.onEnd]) run(vm, why)
   }
 
   /** Its count is on its disk, and in its log. */
@@ -527,9 +572,10 @@ const describe = (guest: Guest): Machine => {
   return { vm, epoch, ...stateOf(guest), pid, spec: writeSpec(spec) }
 }
 
-function stateOf({ arrived, paused, state }: Guest): Pick<Machine, 'state' | 'paused' | 'arrived'> {
+function stateOf({ arrived, paused, stalls, state }: Guest): Pick<Machine, 'state' | 'paused' | 'arrived'> {
   if (state === 'held' || state === 'awaiting')
     return arrived === undefined ? { state: 'held', ...(paused && { paused }) } : { state: 'held', arrived }
+  if (stalls.has('fence')) return { state: 'paused', paused: 'fenced' }
   return paused === undefined ? { state: 'running' } : { state: 'paused', paused }
 }
 

@@ -13,6 +13,7 @@ import { type LinkOptions, LINKS, Links, type Port } from './links.ts'
 import type { Random } from './random.ts'
 import { SimTransport } from './transport.ts'
 import type { World } from './world.ts'
+import type { Lan } from './pairing.ts'
 
 export type NetworkOptions = LinkOptions & {
   /** Peers keep connections to all allowed peers, as DHT and gossip do. Off in tests of dialling. */
@@ -47,6 +48,8 @@ export class SimNetwork {
   readonly counts = { frames: 0, bytes: 0, blames: 0 }
   /** While true, one failed dial makes a peer wait its longest time between dials. A cut of seconds then ends like one of hours. */
   isCutLong = false
+  /** For what passes between hosts without their peers. */
+  readonly lan: Lan = { hosts: new Map(), reaches: (a, b) => this.#hostsReach(a, b) }
   readonly #peers = new Map<PeerId, SimPeer>()
   /** Hosts without power, which do not even refuse a connection. */
   readonly #dark = new Set<PeerId>()
@@ -148,6 +151,11 @@ export class SimNetwork {
     if (site === undefined) this.links.heal()
     else this.links.healSite(site)
     this.#look()
+  }
+
+  #hostsReach(a: PeerId, b: PeerId): boolean {
+    const [from, to] = [this.#peers.get(a), this.#peers.get(b)]
+    return from !== undefined && to !== undefined && !this.#dark.has(b) && this.reaches(from.port, to.port)
   }
 
   reaches(a: Port, b: Port): boolean {

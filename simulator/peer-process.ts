@@ -18,6 +18,8 @@ const WALL_START_MS = 1_800_000_000_000
 
 export class Life {
   readonly clock: Clock
+  /** The virtual time at which this clock shows a time. */
+  readonly worldMs: (nowMs: number) => number
   readonly #world: World
   #alive = true
   #jumpedMs = 0
@@ -26,6 +28,7 @@ export class Life {
   constructor(world: World, { drift = 0, wallSkewMs = 0 }: ClockFaults = {}) {
     this.#world = world
     const bootMs = world.nowMs
+    this.worldMs = (nowMs) => bootMs + nowMs / (1 + drift)
     this.clock = {
       // In whole microseconds as well: the difference of two times has a remainder.
       nowMs: () => Math.round((world.nowMs - bootMs) * (1 + drift) * 1_000) / 1_000,

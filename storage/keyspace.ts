@@ -56,6 +56,14 @@ export const KEYSPACE = {
     prefix: 'receipt/',
     what: 'the newest point of each VM of this host that a holder of its replicas has stored',
   },
+  pair: {
+    prefix: 'pair/',
+    what: 'VMs of this host with a synchronous copy: whether it is in sync, and the lease of an armed VM',
+  },
+  standby: {
+    prefix: 'standby/',
+    what: 'synchronous copies on this host: for which epoch, and which leases it no longer renews',
+  },
   pin: { prefix: 'pin/', what: 'images that an operator has pinned on this peer' },
   publication: { prefix: 'publication/', what: 'images published for BitTorrent clients, by info hash' },
   held: { prefix: 'held/', what: 'how much of each image this peer has, as last counted' },

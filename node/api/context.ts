@@ -23,6 +23,7 @@ import type { Rpc } from '../rpc/rpc.ts'
 import type { SharedAnswers } from './shared-answers.ts'
 import type { CallOf, RequestName } from '../rpc/operations.ts'
 import type { Points } from '../points/points.ts'
+import type { Pairs } from '../pairing/pairs.ts'
 
 /** Commands that wait for a VM of this host to start or stop. A move of that VM is refused meanwhile. */
 type PowerCommands = Map<VmId, { readonly command: string }>
@@ -47,6 +48,7 @@ export type Context = {
   readonly vms: Vms
   readonly moves: Moves
   readonly points: Points
+  readonly pairs: Pairs
   readonly jobs: Jobs
   readonly history: EventHistory
   readonly observation: Observation

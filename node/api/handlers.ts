@@ -65,6 +65,7 @@ import { VM_DETAIL } from './vms/show.ts'
 import { USER_DATA } from './vms/user-data.ts'
 import { VM_EXPORT } from './vms/export.ts'
 import { VM_PLUG } from './vms/plug.ts'
+import { STANDBY } from './pairs/standby.ts'
 
 export const HANDLERS: Required<Handlers> = {
   ...BACKUP_CREATION,
@@ -109,6 +110,7 @@ export const HANDLERS: Required<Handlers> = {
   ...FAILOVER,
   ...FAILOVER_PLAN,
   ...REPLICAS,
+  ...STANDBY,
   ...VM_EXPORT,
   ...VM_PLUG,
   ...RESTORE,

@@ -14,6 +14,7 @@ import type { Guests, Machine } from './guests.ts'
 import type { Moment, ResumeFrom } from './moment.ts'
 import type { ReadFiles } from './point-files.ts'
 import type { Plugs } from '../vm/plugging.ts'
+import type { Pairing } from './pairing.ts'
 
 export type Driver<Handle = unknown> = {
   readonly guests: Guests<Handle>
@@ -27,6 +28,8 @@ export type Driver<Handle = unknown> = {
   readonly plug?: (vm: VmId, plugs: Plugs, done: Done<Machine>) => void
   /** Without it guests are shut down for a move. */
   readonly transfer?: GuestTransfer<Handle>
+  /** Without it a VM gets no synchronous copy. */
+  readonly pairing?: Pairing
   readonly files?: ReadFiles
   readonly console?: GuestConsole
   readonly health?: GuestHealth

@@ -14,6 +14,7 @@ import type { Disks } from './disks.ts'
 import type { Capture, Driver } from './driver.ts'
 import type { GuestConsole, GuestHealth, GuestPort } from './guest-port.ts'
 import type { Guests, Machine, MachineEvent, MachineUsage } from './guests.ts'
+import type { Pairing } from './pairing.ts'
 
 /** A record, a grant or an offer. */
 type Stored = { readonly spec: string }
@@ -28,6 +29,8 @@ export class Drivers {
   readonly guests: Guests
   readonly disks: Disks
   readonly access: GuestPort
+  /** Of the default driver: a standby knows no spec for its copies. */
+  readonly pairing: Pairing
   readonly #byName: ReadonlyMap<string, Driver>
   readonly #nameIn: NameIn | undefined
   #vms: ReadonlyMap<VmId, unknown> = new Map()
@@ -42,6 +45,7 @@ export class Drivers {
     this.guests = routedGuests(this)
     this.disks = routedDisks(this)
     this.access = routedAccess(this)
+    this.pairing = this.main.pairing ?? NO_PAIRING
   }
 
   /** Called once, by reconciliation: it knows the VMs of this host, and the spec under which each is here. */
@@ -179,6 +183,29 @@ const NO_HEALTH: GuestHealth = {
   run: lacking('a command in the guest'),
   addresses: lacking('a list of addresses'),
   connect: lacking('a check of a port'),
+}
+
+const lackingCopy = lacking('a synchronous copy')
+const NO_PAIRING: Pairing = {
+  links: {
+    of: () => undefined,
+    onChange() {},
+    track: lackingCopy,
+    pair: lackingCopy,
+    unpair: lackingCopy,
+    fence: lackingCopy,
+  },
+  copies: {
+    of: () => undefined,
+    all: () => [],
+    create: lackingCopy,
+    open: lackingCopy,
+    settle: lackingCopy,
+    close: lackingCopy,
+    promote: lackingCopy,
+    capture: lackingCopy,
+    remove: lackingCopy,
+  },
 }
 
 const joined =

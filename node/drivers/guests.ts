@@ -14,8 +14,9 @@ type MachineState = 'running' | 'paused' | 'held'
 /** Pauses that a guest keeps when it moves. `operator`: an operator has run `vm pause`. `asleep`: the guest has suspended itself. */
 export type KeptPause = 'operator' | 'asleep'
 
-/** Why a guest is paused. Once there is room on the disk, a `disk-full` guest is resumed by this peer. */
-export type PauseReason = KeptPause | 'disk-full' | 'disk-error' | 'crashed'
+/** Why a guest is paused. Once there is room on the disk, a `disk-full` guest is resumed by this peer. `fenced`: its lease
+ * has ended (pairing.ts). */
+export type PauseReason = KeptPause | 'disk-full' | 'disk-error' | 'crashed' | 'fenced'
 
 /** A guest that runs or is paused on this host. */
 export type Machine = {

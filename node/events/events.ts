@@ -38,6 +38,7 @@ const seen = <P>(place: (params: P) => string, made: Row<P>): Row<P> => ({ ...ma
 
 type Group = { group: string }
 type Vm = { vm: string; name: string }
+type Paired = Vm & { standby: string; why: string }
 type Peer = { peer: string; name: string; site: string }
 type Many = Group & { peers: number; sites: number }
 type Host = { peer: string }
@@ -157,6 +158,62 @@ export const EVENTS = {
     'vm',
     ({ from, name, point }) =>
       `${name} was taken from ${from} by force, which is unsafe, and goes on from point ${point}`,
+  ),
+  'vm-armed': row<Paired>(
+    'info',
+    'failover',
+    'vm',
+    ({ name, standby }) => `${name} is armed: ${standby} takes it over if its host is lost`,
+  ),
+  'vm-disarming': row<Paired>(
+    'info',
+    'failover',
+    'vm',
+    ({ name, why }) => `${name} is being disarmed; ${why}`,
+  ),
+  'vm-lease-forced': row<Vm & { standby: string }>(
+    'warn',
+    'failover',
+    'vm',
+    ({ name, standby }) => `${name} was released by force, which is unsafe: ${standby} may run it too`,
+  ),
+  'vm-failed-over': row<Vm & { from: string }>(
+    'warn',
+    'failover',
+    'vm',
+    ({ from, name }) =>
+      `${name} was taken over from ${from}, whose lease has ended; no flushed write is lost`,
+  ),
+  'vm-copy-forced': row<Vm & { from: string; at: string }>(
+    'warn',
+    'failover',
+    'vm',
+    ({ at, from, name }) =>
+      `${name} was taken from ${from} by force, which is unsafe, and goes on from its synchronous copy of ${at}`,
+  ),
+  'copy-in-sync': row<Paired>(
+    'info',
+    'copy',
+    'vm',
+    ({ name, standby, why }) => `the copy of ${name} on ${standby} is in sync; the VM is not armed: ${why}`,
+  ),
+  'copy-behind': row<Paired>(
+    'info',
+    'copy',
+    'vm',
+    ({ name, standby, why }) => `the copy of ${name} on ${standby} is behind: ${why}`,
+  ),
+  'copy-out-of-sync': row<Paired>(
+    'warn',
+    'copy',
+    'vm',
+    ({ name, why }) => `${name} has no copy in sync: ${why}`,
+  ),
+  'copy-caught-up': row<Vm & { bytes: number }>(
+    'debug',
+    'copy',
+    'vm',
+    ({ bytes, name }) => `the copy of ${name} has caught up with ${bytes} bytes`,
   ),
   'vm-forked': row<Vm & { of: string; job: string }>(
     'warn',

@@ -37,6 +37,9 @@ import { contentOf } from '../../protocols/points.ts'
 import { Points } from '../points/points.ts'
 import { sourcesIn } from '../vm/disk-slots.ts'
 import { specOf } from '../vm/stored-spec.ts'
+import type { Pairs } from '../pairing/pairs.ts'
+import { pairsOf } from './pairs.ts'
+import { imagesIn } from '../points/holdings.ts'
 
 type Dependencies = {
   readonly agreement: Agreement
@@ -46,7 +49,7 @@ type Dependencies = {
   /** Why the data folder may not be acted on; undefined when it may. */
   readonly mismatch: string | undefined
   /** Made after the guests, whose state it publishes. */
-  observation(): Pick<Observation, 'publishSoon' | 'sample'>
+  observation(): Pick<Observation, 'peerState' | 'publishSoon' | 'sample'>
   /** A guest, or what is known of it, has changed. */
   readonly changed: () => void
 }
@@ -59,6 +62,7 @@ export class Guests {
   readonly vms: Vms
   readonly moves: Moves
   readonly points: Points
+  readonly pairs: Pairs
   readonly presentation: GrantPresentation
   readonly #userData: UserDataDependencies
   readonly #identity: Identity
@@ -107,12 +111,26 @@ export class Guests {
       reserve: (what, bytes, done) => images.retention.quota.reserve(what, bytes, done),
       discard: (unused) => images.retention.discard(unused),
     })
+    const { blocked, changed, endedUnder, isHandedOver } = this.#demands()
+    this.pairs = pairsOf(ports, {
+      ...deps,
+      self,
+      site,
+      vms,
+      points: this.points,
+      isBlocked: () => blocked() !== undefined,
+      isHandedOver,
+      endedUnder,
+      changed,
+    })
     this.presentation = new GrantPresentation({ self, site, agreement, vms, unconfirmedGrants })
     this.#userData = { self, agreement, clock, userData, vms }
   }
 
   /** `done` once the guests that run already are found, or their search is overdue. */
   start(done: () => void): void {
+    this.pairs.host.start()
+    this.pairs.standby.start()
     this.vms.start(() => {
       this.#resumeMoves()
       this.points.start()
@@ -122,6 +140,8 @@ export class Guests {
 
   stop(): void {
     this.#tasks.stop()
+    this.pairs.host.stop()
+    this.pairs.standby.stop()
     this.points.stop()
     this.moves.stop()
     this.vms.stop()
@@ -143,6 +163,9 @@ export class Guests {
         }
       }),
       ...this.points.holdings.references(disks.keptCopies().map(({ name }) => name)),
+      ...this.pairs.copies.all().map(({ neededImages, point }): Reference => {
+        return { kind: 'point', name: point.name, images: [...imagesIn(point), ...neededImages] }
+      }),
       ...this.moves.images().map((move): Reference => ({ kind: 'move', ...move })),
       ...this.vms
         .promises()
@@ -160,6 +183,7 @@ export class Guests {
     this.unconfirmedGrants.update()
     if (this.unconfirmedGrants.whyCatchingUp() === undefined) this.moves.update()
     this.vms.reconcile()
+    this.pairs.host.update()
     this.presentation.update()
   }
 
@@ -199,7 +223,11 @@ export class Guests {
       unproven: (group, epoch) => this.unconfirmedGrants.whyUnproven(group, epoch),
       isMoving: (vm) => this.moves.controlsGuest(vm),
       isHandedOver: (vm) => this.moves.isHandingOver(vm),
-      protectionOf: (vm) => this.points.marksOf(vm),
+      protectionOf: (vm) => ({ ...this.points.marksOf(vm), copy: this.pairs.host.markOf(vm) }),
+      whyPaired: (grant) => this.pairs.host.whyNoStart(grant),
+      whileAlone: (...args) => this.pairs.host.whileAlone(...args),
+      hasTakenCopy: (grant) => this.pairs.standby.hasTaken(grant),
+      promoteCopy: (grant, done) => this.pairs.standby.promote(grant, done),
       keepSnapshot: (...args) => this.points.capturer.keep(...args),
       prepareOrigin: (grant, origin, done) => this.points.capturer.prepare(grant, origin, done),
       isAwaited: (vm, attempt) => this.moves.isAwaited(vm, attempt),

@@ -10,7 +10,7 @@ export function hostsOf(site: SiteState, vm: VmId = ''): Host[] {
   const state = { ...site, reservations }
   const others = placedVms(state).filter(({ id }) => id !== vm)
   const placed = Map.groupBy(others, ({ host }) => host)
-  return hostLoads(state).map((host) => ({
+  return hostLoads(state, vm).map((host) => ({
     ...host,
     vms: placed.get(host.id) ?? [],
     available: true,

@@ -48,7 +48,7 @@ export function whyNoReplicas(
   before?: Protection,
 ): Failure | undefined {
   const { replicas = [], rpo } = after ?? {}
-  if (rpo !== undefined && replicas.length === 0)
+  if (rpo !== undefined && rpo !== '0' && replicas.length === 0)
     return { code: 'USAGE', why: 'an rpo needs a replica', next: '--replica PEER, or --replica SITE' }
   return replicas
     .filter((target) => before?.replicas?.includes(target) !== true)

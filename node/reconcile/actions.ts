@@ -206,6 +206,9 @@ function archiveStaleDisks({ vm, grant }: LocalVm, { clock, disks }: ActionPorts
 function prepareDisks({ vm, grant }: LocalVm, { deps, disks, steps }: ActionPorts, done: Done<void>): void {
   const made: Done<unknown> = (outcome) => done(outcome.ok ? ok(undefined) : outcome)
   const origin = grant?.origin
+  // The images of such a grant lack what the guest has written since the copy was made.
+  if (grant !== undefined && !disks.has(vm) && (origin?.isCopy === true || deps.hasTakenCopy(grant)))
+    return steps.run<void>(vm, 'copy.promote', (own) => deps.promoteCopy(grant, own), done)
   if (grant === undefined || origin === undefined || disks.has(vm))
     return disks.prepare(vm, sourcesOf(grant), made)
   steps.run<Uint8Array | undefined>(

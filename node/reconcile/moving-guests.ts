@@ -15,6 +15,7 @@ import type { Drivers } from '../drivers/drivers.ts'
 import type { SendOrder, Sent } from '../drivers/guest-transfer.ts'
 import { type ActionPorts, endGuest, type MachineTerms, prepareMachine } from './actions.ts'
 import { type LocalVm, promisedTo } from './local-vm.ts'
+import type { Dependencies } from './wanted-state.ts'
 
 type Ports = Pick<ActionPorts, 'disks' | 'grants' | 'guests' | 'userData'> & {
   readonly drivers: Pick<Drivers, 'capture' | 'of'>
@@ -23,6 +24,7 @@ type Ports = Pick<ActionPorts, 'disks' | 'grants' | 'guests' | 'userData'> & {
   busyWith(local: LocalVm): string | undefined
   awaitsOperator(local: LocalVm): boolean
   isUnknown(vm: VmId): boolean
+  readonly whileAlone: Dependencies['whileAlone']
   /** Makes the disks that the grant names, unless they are here. */
   makeDisks(local: LocalVm, done: Done<void>): void
 }
@@ -90,7 +92,8 @@ export class MovingGuests {
   /** Captures the disks as they are now, whether or not the guest runs. Nothing waits for that meanwhile. */
   captureRunning(vm: VmId, done: Done<CapturedDisk[]>, moment?: Moment): void {
     if (this.#ports.local(vm).machine === undefined) return this.capture(vm, done, moment)
-    this.#ports.drivers.capture(vm, done, moment)
+    const captured = moment?.memory ? this.#ports.whileAlone(vm, 'its memory is being saved', done) : done
+    if (captured !== undefined) this.#ports.drivers.capture(vm, captured, moment)
   }
 
   capture(vm: VmId, done: Done<CapturedDisk[]>, moment?: Moment): void {
@@ -139,9 +142,10 @@ export class MovingGuests {
     const { transfer } = this.#ports.drivers.of(vm)
     // A guest that is about to start again can be sent soon.
     return this.#whileFree(vm, done, ({ machine }) => {
-      if (transfer !== undefined && machine !== undefined) return transfer.send(vm, order, progress, done)
-      done(failed({ code: 'ILLEGAL_STATE', vm, state: 'stopped', wanted: 'sent' }))
-      return undefined
+      if (transfer === undefined || machine === undefined)
+        return void done(failed({ code: 'ILLEGAL_STATE', vm, state: 'stopped', wanted: 'sent' }))
+      const sent = this.#ports.whileAlone(vm, 'it is being moved', done)
+      return sent && transfer.send(vm, order, progress, sent)
     })
   }
 

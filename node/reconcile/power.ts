@@ -13,6 +13,7 @@ import { stopOrder } from './stop-order.ts'
 import { all, orAfter, until } from '../base/tasks.ts'
 import type { Drivers } from '../drivers/drivers.ts'
 import type { Plugs } from '../vm/plugging.ts'
+import type { Dependencies } from './wanted-state.ts'
 
 type Ports = {
   readonly clock: Clock
@@ -24,6 +25,7 @@ type Ports = {
   busyWith(local: LocalVm): string | undefined
   /** What to wait for while it is not known whether the VM has a guest. */
   search(vm: VmId): string | undefined
+  readonly whileAlone: Dependencies['whileAlone']
   readonly reconcile: () => void
 }
 
@@ -66,12 +68,14 @@ export class Power {
     const { plug } = this.#ports.drivers.of(vm)
     if (plug === undefined)
       return done(failed({ code: 'UNSUPPORTED', what: 'a change of a guest that runs' }))
-    this.#whileFree(vm, 'changed', done, (local) =>
+    this.#whileFree(vm, 'changed', done, (local) => {
+      const end = plugs.changes.length > 0 ? this.#ports.whileAlone(vm, 'its disks are changed', done) : done
+      if (end === undefined) return
       plug(vm, plugs, (outcome) => {
         if (outcome.ok && local.machine?.pid === outcome.value.pid) local.machine = outcome.value
-        done(outcome.ok ? ok(undefined) : outcome)
-      }),
-    )
+        end(outcome.ok ? ok(undefined) : outcome)
+      })
+    })
   }
 
   /** Shuts the guest down, or kills it. Done at once when there is none. Reconciliation starts it again. */

@@ -25,6 +25,8 @@ export const STEPS = {
   'disks.change': ['the change of its disks', 'removes', 120_000],
   // Two small files, and one record.
   'origin.prepare': ['the reading of its recovery point', 'creates', 60_000],
+  // A copy that was catching up goes back to its last whole content.
+  'copy.promote': ['the takeover of its synchronous copy', 'creates', 120_000],
   'disks.archive': ['the renaming of its disks', 'removes', 120_000],
   // ext4 frees the blocks of a terabyte in minutes.
   'disks.remove': ['the deletion of its disks', 'removes', 600_000],

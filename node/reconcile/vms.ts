@@ -104,6 +104,7 @@ export class Vms {
       vms: () => [...this.#vms.values()],
       busyWith: (local) => this.#busyWith(local),
       search: (vm) => this.#search.awaitedBy(vm),
+      whileAlone: (...args) => deps.whileAlone(...args),
       reconcile: () => this.reconcile(),
     })
     this.moving = new MovingGuests({
@@ -113,6 +114,7 @@ export class Vms {
       busyWith: (local) => this.#busyWith(local),
       awaitsOperator: (local) => awaitsOperator(local, deps),
       makeDisks: (local, done) => makeDisks(local, this.#actionPorts, this.#compareDisks(local), done),
+      whileAlone: (...args) => deps.whileAlone(...args),
       isUnknown: (vm) => this.#search.whyUnknown(vm) !== undefined,
     })
     recover(ports.store, (vm) => this.#local(vm))
@@ -220,6 +222,11 @@ export class Vms {
 
   runs(vm: VmId): boolean {
     return this.#vms.get(vm)?.machine?.state === 'running'
+  }
+
+  /** Whether its guest is held for a move. */
+  isHeld(vm: VmId): boolean {
+    return this.#vms.get(vm)?.machine?.state === 'held'
   }
 
   /** Whether a guest of the VM exists here, or may. */

@@ -49,6 +49,13 @@ export type Dependencies = {
   fetch(images: DiskState, done: Done<void>, progressed: () => void): { cancel(): void } | void
   /** How well the VM's recovery points protect it, for its view. */
   protectionOf(vm: VmId): VmMarks
+  /** Why no guest may start: it would write without its synchronous copy (node/pairing/). */
+  whyPaired(grant: Grant): string | undefined
+  /** For work that needs the guest without that copy. @returns What to call in place of `done`; undefined after `done` has got BUSY. */
+  whileAlone<T>(vm: VmId, why: string, done: Done<T>): Done<T> | undefined
+  /** Whether this host has taken the VM with a synchronous copy, which `promoteCopy` turns into its disks. */
+  hasTakenCopy(grant: Grant): boolean
+  promoteCopy(grant: Grant, done: Done<void>): void
   /** Before disks are made from a recovery point. `done` with their UEFI variables. */
   prepareOrigin(grant: Grant, origin: Origin, done: Done<Uint8Array | undefined>): void
   /** Records disks that were just captured, while the guest is off. `done` with the name of the snapshot. */
@@ -156,6 +163,8 @@ function waitOf(local: LocalVm, deps: Dependencies, nowMs: number): string | und
   const { grant, retryAtMs, waitingSinceMs } = local
   if (grant === undefined) return undefined
   if (awaitsOperator(local, deps)) return 'autostart is off'
+  const paired = deps.whyPaired(grant)
+  if (paired !== undefined) return paired
   const unmet = deps.unmetDependency(specOf(grant).dependsOn)
   if (unmet !== undefined && waitingSinceMs > 0 && nowMs - waitingSinceMs < DEPENDENCY_MS)
     return `it waits for ${unmet} to run`

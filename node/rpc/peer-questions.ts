@@ -20,6 +20,7 @@ import { FAILOVER_QUESTIONS } from './operations/failover.ts'
 import { REPLICA_QUESTIONS } from './operations/replicas.ts'
 import { BACKUP_QUESTIONS } from './operations/backups.ts'
 import { POINT_QUESTIONS } from './operations/points.ts'
+import { PAIR_QUESTIONS } from './operations/pairs.ts'
 
 type PeerQuestion = {
   readonly params: z.ZodType
@@ -57,6 +58,7 @@ export const PEER_QUESTIONS = {
   ...REPLICA_QUESTIONS,
   ...FAILOVER_QUESTIONS,
   ...BACKUP_QUESTIONS,
+  ...PAIR_QUESTIONS,
   /** Room for a VM that moves to this site. */
   'move.reserve': {
     params: z.strictObject({

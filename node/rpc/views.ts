@@ -5,6 +5,7 @@
 import { z } from 'zod'
 import { STALE_MS } from '../../protocols/limits.ts'
 import { MEASURES } from '../history/tiers.ts'
+import { COPY_STATES } from '../../protocols/pairs.ts'
 
 export const SCHEMA_VERSION = 1
 
@@ -174,6 +175,10 @@ export const vmView = z.object({
     .object({ kind: z.enum(['late', 'paused']), why: z.string() })
     .optional()
     .describe('late: a replica is older than its rpo; paused: no recovery points are made'),
+  copy: z
+    .object({ state: z.enum(COPY_STATES), at: z.string(), why: z.string() })
+    .optional()
+    .describe('its synchronous copy, the host that has it, and why the VM is not armed'),
   cpus: z.number(),
   memoryMiB: z.number().describe('as in its spec, like cpus'),
   runsWith: z

@@ -10,6 +10,7 @@ import type { PeerId } from '../../protocols/ids.ts'
 import type { Words } from '../../protocols/phrases.ts'
 import type { SiteState, SiteVm } from './site.ts'
 import { agreedSpec } from './vm-spec.ts'
+import { standbyOf } from './pairs.ts'
 
 type Resources = { cpus: number; memoryMiB: number; diskBytes: number }
 type Labels = Readonly<Record<string, string>>
@@ -21,7 +22,7 @@ export type HostLoad = {
   readonly id: PeerId
   readonly name: string
   readonly capacity: Readonly<Resources> & { readonly driver: string; readonly labels: Labels }
-  /** What VMs take that are placed on the host, are moving to it, or have a reservation there. */
+  /** What VMs take that are placed on the host, are moving to it, have their synchronous copy or a reservation there. */
   readonly committed: Resources
 }
 
@@ -69,9 +70,9 @@ type Sized = { readonly spec: string; readonly disks?: SiteVm['disks'] }
 export function noRoom(
   state: SiteState,
   id: PeerId,
-  vm: Sized & { readonly name: string },
+  vm: Sized & { readonly id?: string; readonly name: string },
 ): Failure | undefined {
-  const host = hostLoads(state).find((each) => each.id === id)
+  const host = hostLoads(state, vm.id).find((each) => each.id === id)
   if (host === undefined)
     return { code: 'NO_HOST', vm: vm.name, reasons: [{ host: id, why: { say: 'no-capacity' } }] }
   const demand = demandOf(vm)
@@ -82,21 +83,26 @@ export function noRoom(
   return undefined
 }
 
-export function hostLoads(state: SiteState): HostLoad[] {
+/** @param except A VM whose synchronous copy does not count, because the VM would take its place. */
+export function hostLoads(state: SiteState, except = ''): HostLoad[] {
   const hosts = new Map<PeerId, HostLoad>()
   for (const { id, name, ...capacity } of Object.values(state.hosts))
     hosts.set(id, { id, name, capacity, committed: { cpus: 0, memoryMiB: 0, diskBytes: 0 } })
-  const commit = (host: PeerId, vm: Sized): void => {
+  const commit = (host: PeerId, vm: Sized, runs = true): void => {
     const committed = hosts.get(host)?.committed
     if (committed === undefined) return
     const { cpus, memoryMiB, diskBytes } = demandOf(vm)
+    committed.diskBytes += diskBytes
+    if (!runs) return
     committed.cpus += cpus
     committed.memoryMiB += memoryMiB
-    committed.diskBytes += diskBytes
   }
   for (const vm of Object.values(state.vms)) {
     commit(vm.host, vm)
     if (vm.move !== undefined) commit(vm.move.host, vm)
+    const standby = standbyOf(vm)
+    if (standby !== undefined && standby !== vm.move?.host && vm.id !== except)
+      commit(standby, vm, vm.pair?.reserves === true)
   }
   for (const each of Object.values(state.reservations)) if (each.lapsed !== true) commit(each.host, each)
   return [...hosts.values()]

@@ -8,12 +8,22 @@ import { ARRIVALS } from './site-commands/arrivals.ts'
 import { HOSTS } from './site-commands/hosts.ts'
 import { IMAGES } from './site-commands/images.ts'
 import { MOVES } from './site-commands/moves.ts'
+import { PAIR_COMMANDS } from './site-commands/pairs.ts'
 import { PLAN_COMMANDS } from './site-commands/plans.ts'
 import { POINT_COMMANDS } from './site-commands/points.ts'
 import { VMS } from './site-commands/vms.ts'
 import { emptySite, siteState, type SiteState } from './site.ts'
 
-const rows = { ...HOSTS, ...IMAGES, ...VMS, ...MOVES, ...ARRIVALS, ...PLAN_COMMANDS, ...POINT_COMMANDS }
+const rows = {
+  ...HOSTS,
+  ...IMAGES,
+  ...VMS,
+  ...MOVES,
+  ...ARRIVALS,
+  ...PAIR_COMMANDS,
+  ...PLAN_COMMANDS,
+  ...POINT_COMMANDS,
+}
 
 export type SiteCommand = CommandOf<typeof rows>
 

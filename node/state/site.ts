@@ -9,6 +9,7 @@ import {
   FORCED_DELETIONS,
   IMAGE_VERSIONS,
   MOVES_ACROSS_RECOVERIES,
+  PAIRS,
   PLANS,
   POINTS,
 } from '../../protocols/features.ts'
@@ -45,6 +46,7 @@ import { generation, recovery } from './recovery.ts'
 import { disks, protectionText, specText as spec, wanted } from './vm-spec.ts'
 import { derived } from './mesh-index.ts'
 import { origin } from '../../protocols/points.ts'
+import { pair } from '../../protocols/pairs.ts'
 
 /** A time by the group's agreed clock (protocols/raft/envelope.ts). */
 export const agreedMs = integer(0, 2 ** 52)
@@ -110,6 +112,8 @@ const vmShape = record(
     /** The newest move whose earlier home has reported the state that was asked there. */
     settled: since(MOVES_ACROSS_RECOVERIES, optional(ulid)),
     origin: since(POINTS, optional(origin)),
+    /** Read it with pairs.ts. */
+    pair: since(PAIRS, optional(pair)),
   }),
 )
 export const reservationFields = { m: ulid, vm: vmId, name, spec, host: peerId, epoch }

@@ -34,7 +34,11 @@ type Rule = {
   readonly replicas?: readonly string[] | undefined
 }
 
-export const rpoMsOf = ({ rpo = DEFAULT_RPO }: Rule): number => parseSpan(rpo)?.ms ?? Infinity
+/** Whether each flushed write is to be on two hosts of the site. */
+export const isSynchronous = ({ rpo }: Rule): boolean => rpo === '0'
+
+export const rpoMsOf = ({ rpo = DEFAULT_RPO }: Rule): number =>
+  parseSpan(rpo === '0' ? DEFAULT_RPO : rpo)?.ms ?? Infinity
 
 /** The time between two points; undefined if none are made. Two thirds of the rpo are left for the transfer. */
 export function captureMsOf(rule: Rule): number | undefined {

@@ -1,5 +1,5 @@
 /** The feature level that a site needs for a spec. A peer does not start a VM whose spec has a key that it does not know. */
-import { POINTS } from '../../protocols/features.ts'
+import { PAIRS, POINTS } from '../../protocols/features.ts'
 import type { NewSpec } from './spec.ts'
 
 /** Each key that the last release lacks, as a test of a spec. */
@@ -10,6 +10,7 @@ const KEYS: readonly (readonly [level: number, isUsed: (spec: NewSpec) => boolea
       removedDisks !== undefined || disks.some(({ slot, source }) => (slot ?? source) !== undefined),
   ],
   [POINTS, ({ protect }) => protect !== undefined],
+  [PAIRS, ({ protect }) => protect?.rpo === '0'],
 ]
 
 export const levelOfSpec = (spec: NewSpec): number =>

@@ -66,8 +66,8 @@ export const protection = z.strictObject({
     .string()
     .max(16)
     .refine(
-      (text) => (parseSpan(text)?.ms ?? 0) >= RPO_MS_MIN,
-      `write a duration of ${RPO_MS_MIN / 1_000}s or more, such as 30s, 5m or 1h`,
+      (text) => text === '0' || (parseSpan(text)?.ms ?? 0) >= RPO_MS_MIN,
+      `write 0, or a duration of ${RPO_MS_MIN / 1_000}s or more, such as 30s, 5m or 1h`,
     )
     .optional()
     .describe(`the age from which a replica is late; ${DEFAULT_RPO} when absent`),

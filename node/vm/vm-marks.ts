@@ -1,6 +1,15 @@
 /** What is unusual about a VM. Its host knows it, and samples, digests and views pass it on. */
+import type { COPY_STATES } from '../../protocols/pairs.ts'
+
+/** `at`: the name of its standby, empty without one. `why`: why the VM is not armed. */
+export type CopyMark = {
+  readonly state: (typeof COPY_STATES)[number]
+  readonly at: string
+  readonly why: string
+}
 
 export type VmMarks = {
+  readonly copy?: CopyMark | undefined
   readonly slow?: boolean | undefined
   readonly asRoot?: boolean | undefined
   readonly runsWith?: { readonly cpus: number; readonly memoryMiB: number } | undefined
@@ -11,12 +20,13 @@ export type VmMarks = {
 
 /** Those that are set, without the other fields of `vm`. */
 export function marksOf(vm: VmMarks | undefined) {
-  const { asRoot, backupFault, runsWith, safeAt, slow, unprotected } = vm ?? {}
+  const { asRoot, backupFault, copy, runsWith, safeAt, slow, unprotected } = vm ?? {}
   return {
     ...(slow && { slow }),
     ...(asRoot && { asRoot }),
     ...(runsWith && { runsWith }),
     ...(backupFault && { backupFault }),
+    ...(copy && { copy }),
     ...(safeAt && { safeAt }),
     ...(unprotected && { unprotected }),
   }

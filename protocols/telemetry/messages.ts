@@ -35,6 +35,7 @@ import {
   record,
   text,
 } from '../shape.ts'
+import { COPY_STATES } from '../pairs.ts'
 
 export const siteTopic = (mesh: string, site: string): string => `/godwit/${mesh}/site/${site}/1`
 export const meshTopic = (mesh: string): string => `/godwit/${mesh}/sites/1`
@@ -136,6 +137,10 @@ const vmMarks = {
   backupFault: optional(record({ kind: known('backup', 'drill'), why: clipped(UNPROTECTED_WHY_MAX) })),
   /** A replica is late, or no points are made. */
   unprotected: optional(record({ kind: known('late', 'paused'), why: clipped(UNPROTECTED_WHY_MAX) })),
+  /** Its synchronous copy, the host of that, and why it is not armed. */
+  copy: optional(
+    record({ state: known(...COPY_STATES), at: text(64, 0), why: clipped(UNPROTECTED_WHY_MAX) }),
+  ),
 }
 
 const sampledVm = record({

@@ -156,8 +156,6 @@ function change(context: Context, id: VmId, learnt: Learnt, call: CallOf<'vm.set
   if (vm === undefined) return done(failed({ code: 'NOT_FOUND', what: 'vm', name: id }))
   const before = specOf(vm)
   const spec = nextSpec(context, vm, learnt, params)
-  if (spec.failover === 'automatic' && before.failover !== 'automatic')
-    return done(failed({ code: 'UNSUPPORTED', what: 'automatic failover' }))
   const place = { site: context.config.identity.site, host: vm.host }
   const off =
     agreement.site.lacks(levelOfSpec(spec)) ??

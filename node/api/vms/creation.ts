@@ -118,8 +118,6 @@ export const imageNamed = (images: Readonly<Record<string, SiteImage>>, name: st
 /** The images of its disks, by slot. @throws GodwitError when this site cannot create a VM from the spec. */
 export function checkedDisks({ agreement }: Context, spec: NewSpec): SiteImage[] {
   const { images, vms } = agreement.site.state
-  // The schema accepts it for later versions.
-  if (spec.failover === 'automatic') refuse({ code: 'UNSUPPORTED', what: 'automatic failover' })
   if (isWithheld(spec)) {
     const next = '`--user-data FILE`; `godwit vm show NAME --user-data` prints that of a VM that still exists'
     refuse({

@@ -1,0 +1,36 @@
+/** When a VM with a copy in sync is armed: only while a takeover is really possible. Pure. */
+import { ARM_AFTER_MS, LEASE_DISARM_MS } from '../../protocols/limits.ts'
+
+export type Conditions = {
+  readonly isAutomatic: boolean
+  readonly isStopping: boolean
+  readonly isMoving: boolean
+  readonly standby: string
+  /** After the name of the VM's host, and after that of its standby. */
+  readonly whyHostAway: string | undefined
+  readonly whyStandbyAway: string | undefined
+  readonly hasRoom: boolean
+  readonly whyNoMajority: string | undefined
+  /** For how long no renewal of its lease was confirmed. */
+  readonly silentMs: number
+}
+
+export const NOT_AUTOMATIC = 'its failover is not automatic'
+export const SOON = `it is armed after ${ARM_AFTER_MS / 1_000} s without a fault`
+
+/** The first reason counts. */
+const OBSTACLES: readonly ((c: Conditions) => string | false | undefined)[] = [
+  (c) => !c.isAutomatic && NOT_AUTOMATIC,
+  (c) => c.isStopping && 'the peer of its host is stopping',
+  (c) => c.isMoving && 'it is being moved',
+  (c) => c.whyHostAway && `its host ${c.whyHostAway}`,
+  (c) => c.whyStandbyAway && `${c.standby} ${c.whyStandbyAway}`,
+  (c) => !c.hasRoom && `${c.standby} has no room to run it`,
+  (c) => c.whyNoMajority,
+  (c) => c.silentMs >= LEASE_DISARM_MS && `${c.standby} does not renew its lease`,
+]
+
+export const whyNotArmed = (conditions: Conditions): string | undefined =>
+  OBSTACLES.values()
+    .map((obstacle) => obstacle(conditions))
+    .find((why) => typeof why === 'string')

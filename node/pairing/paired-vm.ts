@@ -1,0 +1,154 @@
+/** One VM of this host that has, or is to have, a synchronous copy: what host-rules.ts sees of it, and what operators see. */
+import { compareEpochs } from '../../protocols/epoch.ts'
+import { describeFailure } from '../../protocols/errors.ts'
+import { ARM_AFTER_MS, UNPROTECTED_WHY_MAX } from '../../protocols/limits.ts'
+import type { Pair } from '../../protocols/pairs.ts'
+import type { PairNote } from '../../storage/pair-records.ts'
+import type { Grant } from '../../storage/records.ts'
+import { pairOf } from '../state/pairs.ts'
+import { generationOf } from '../state/recovery.ts'
+import type { SiteState, SiteVm } from '../state/site.ts'
+import type { CopyMark } from '../vm/vm-marks.ts'
+import { SOON, whyNotArmed } from './arming.ts'
+import { CatchUp } from './catch-up.ts'
+import type { Sight } from './host-rules.ts'
+import type { Leases } from './leases.ts'
+import type { HostPorts, Wish } from './ports.ts'
+import { StandbyChoice } from './standby-choice.ts'
+
+/** A caller that finds the guest paired asks again within this time. */
+const ASK_AGAIN_MS = 5_000
+
+export class PairedVm {
+  readonly catchUp: CatchUp
+  /** As of the newest `look`. */
+  sight: Sight | undefined
+  readonly #ports: HostPorts
+  readonly #choice: StandbyChoice
+  /** Work that needs the guest without its copy: how much of it is in progress, and until when more is expected. */
+  readonly #alone = { why: '', count: 0, untilMs: 0 }
+  #calmSinceMs = Infinity
+  /** Why the copy fell behind, until it has caught up. */
+  #whyBroken: string | undefined
+
+  constructor(ports: HostPorts, note: PairNote | undefined) {
+    this.#ports = ports
+    this.catchUp = new CatchUp(ports, note)
+    this.#choice = new StandbyChoice(ports, note?.standby)
+  }
+
+  askAlone(why: string): void {
+    Object.assign(this.#alone, { why, untilMs: this.#ports.clock.nowMs() + ASK_AGAIN_MS })
+  }
+
+  /** @returns What ends it. */
+  keepAlone(why: string): () => void {
+    Object.assign(this.#alone, { why, count: this.#alone.count + 1, untilMs: 0 })
+    return () => void this.#alone.count--
+  }
+
+  look(grant: Grant, note: PairNote | undefined, leases: Leases, isStopping: boolean): Sight {
+    const { incarnation, links, self, site } = this.#ports
+    const { catchUp } = this
+    const { epoch, vm } = grant
+    const [record, link, wish] = [placedBy(site.state, grant, self), links.of(vm), this.#ports.wishOf(grant)]
+    if (record !== undefined && this.#choice.update(record, wish, catchUp.failure?.sinceMs))
+      catchUp.forgetFailures()
+    if (link?.state !== 'paired') catchUp.isSettled = false
+    if (link?.state === 'broken') this.#whyBroken = link.why
+    else if (link?.state === 'paired') this.#whyBroken = undefined
+    const hasRoom =
+      wish?.isAutomatic === true && (record ? this.#choice.hasRoom(record) : note?.reserves === true)
+    const held = leases.of(vm)
+    this.sight = {
+      vm,
+      epoch,
+      incarnation,
+      note,
+      generation: generationOf(site.state),
+      isPlaced: record !== undefined,
+      agreed: record && pairOf(record),
+      link,
+      standby: this.#choice.host,
+      copy: catchUp.copy,
+      reserves: hasRoom,
+      whyAlone: this.#whyAlone(grant, note, wish),
+      whyNotArmed: this.#whyNotArmed(
+        record,
+        wish,
+        { hasRoom, isStopping, silentMs: leases.silentMs(vm) },
+        note,
+      ),
+      isSettled: catchUp.isSettled,
+      isFenced: held?.isFenced === true,
+      isWaived: held?.isWaived === true,
+    }
+    return this.sight
+  }
+
+  /** Undefined for a VM that is to have no copy. */
+  mark(): CopyMark | undefined {
+    const { sight } = this
+    if (sight === undefined || (sight.whyAlone === NOT_WANTED && sight.note?.lease === undefined))
+      return undefined
+    const { agreed, link, note, standby = note?.lease?.standby } = sight
+    const at = standby === undefined ? '' : this.#ports.nameOf(standby)
+    const mark = (state: CopyMark['state'], why: string): CopyMark => ({
+      state,
+      at,
+      why: why.slice(0, UNPROTECTED_WHY_MAX),
+    })
+    if (note?.state === 'armed' && isSame(note, agreed)) return mark('armed', '')
+    if (note?.lease !== undefined && note.state !== 'armed')
+      return mark('disarming', `it needs ${at} or a majority of its site`)
+    if (note !== undefined && note.state !== 'behind') return mark('in-sync', sight.whyNotArmed ?? SOON)
+    if (link === undefined) return mark('off', 'its guest does not run')
+    if (standby === undefined) return mark('out-of-sync', this.#choice.why)
+    const [away, failure] = [this.#ports.whyAway(standby), this.catchUp.failure?.failure]
+    const fault = sight.whyAlone ?? (away && `${at} ${away}`) ?? (failure && describeFailure(failure))
+    if (fault !== undefined && link.state !== 'catching-up') return mark('out-of-sync', fault)
+    return mark('catching-up', this.#whyBroken ?? 'its copy is catching up')
+  }
+
+  #whyAlone({ vm }: Grant, note: PairNote | undefined, wish: Wish | undefined): string | undefined {
+    const { clock, links } = this.#ports
+    const link = links.of(vm)
+    if (wish === undefined) return NOT_WANTED
+    if (this.#alone.count > 0 || clock.nowMs() < this.#alone.untilMs) return this.#alone.why
+    const isUnsettled = link?.state === 'paired' && note?.state === 'behind'
+    if (isUnsettled && this.catchUp.session === undefined) return 'its copy is opened again'
+    return link?.whyUnable ?? this.#ports.whyAlone(vm)
+  }
+
+  #whyNotArmed(
+    record: SiteVm | undefined,
+    wish: Wish | undefined,
+    known: { readonly hasRoom: boolean; readonly isStopping: boolean; readonly silentMs: number },
+    note: PairNote | undefined,
+  ): string | undefined {
+    const { clock, self } = this.#ports
+    const { host } = this.#choice
+    const why = whyNotArmed({
+      ...known,
+      isAutomatic: wish?.isAutomatic === true,
+      isMoving: record?.move !== undefined,
+      standby: host === undefined ? 'no host' : this.#ports.nameOf(host),
+      whyHostAway: this.#ports.whyAway(self),
+      whyStandbyAway: host === undefined ? undefined : this.#ports.whyAway(host),
+      whyNoMajority: this.#ports.whyNoMajority(),
+    })
+    const nowMs = clock.nowMs()
+    this.#calmSinceMs = why === undefined ? Math.min(this.#calmSinceMs, nowMs) : Infinity
+    return why ?? (note?.state === 'armed' || nowMs - this.#calmSinceMs >= ARM_AFTER_MS ? undefined : SOON)
+  }
+}
+
+const NOT_WANTED = 'it is to have no synchronous copy'
+
+/** The VM's record, if it names this host under the epoch of the grant. */
+export function placedBy({ vms }: SiteState, { epoch, vm }: Grant, self: string): SiteVm | undefined {
+  const record = vms[vm]
+  return record?.host === self && compareEpochs(record.epoch, epoch) === 0 ? record : undefined
+}
+
+const isSame = (note: PairNote, agreed: Pair | undefined): boolean => agreed?.n === note.n

@@ -1,0 +1,72 @@
+/** Which host has the copy of one VM. A standby stays until it has been away or failing for STANDBY_AWAY_MS, and another one can serve. */
+import type { PeerId } from '../../protocols/ids.ts'
+import { STANDBY_AWAY_MS } from '../../protocols/limits.ts'
+import { noRoom } from '../state/capacity.ts'
+import { standbyOf } from '../state/pairs.ts'
+import type { SiteVm } from '../state/site.ts'
+import type { HostPorts, Wish } from './ports.ts'
+
+/** Between two searches for a host. Each reads all VMs of the site. */
+const SEARCH_MS = 5_000
+
+export class StandbyChoice {
+  host: PeerId | undefined
+  /** Why there is none. */
+  why = ''
+  readonly #ports: HostPorts
+  #awaySinceMs: number | undefined
+  #searchMs = 0
+  #room = { key: '', hasRoom: false }
+
+  constructor(ports: HostPorts, host: PeerId | undefined) {
+    this.#ports = ports
+    this.host = host
+  }
+
+  /** @returns Whether the standby is a new one, or back. */
+  update(record: SiteVm, wish: Wish | undefined, failingSinceMs: number | undefined): boolean {
+    const { clock } = this.#ports
+    const [before, wasAway, nowMs] = [this.host, this.#awaySinceMs !== undefined, clock.nowMs()]
+    this.host = wish && (before ?? standbyOf(record))
+    const isAway = this.host !== undefined && this.#ports.whyAway(this.host) !== undefined
+    this.#awaySinceMs = isAway ? (this.#awaySinceMs ?? nowMs) : undefined
+    const isUseless = nowMs - Math.min(this.#awaySinceMs ?? nowMs, failingSinceMs ?? nowMs) >= STANDBY_AWAY_MS
+    if (wish !== undefined && nowMs >= this.#searchMs) this.#search(record, wish, isUseless)
+    return this.host !== before || (wasAway && !isAway)
+  }
+
+  /** Whether the standby has room to run the VM. */
+  hasRoom(record: SiteVm): boolean {
+    const { appliedIndex, state } = this.#ports.site
+    const key = `${appliedIndex} ${this.host}`
+    if (this.#room.key !== key)
+      this.#room = { key, hasRoom: this.host !== undefined && noRoom(state, this.host, record) === undefined }
+    return this.#room.hasRoom
+  }
+
+  #search(record: SiteVm, wish: Wish, isUseless: boolean): void {
+    const { clock, self, site } = this.#ports
+    const { host } = this
+    const isLost = host === undefined || site.state.hosts[host] === undefined
+    const isUnnamed = host !== undefined && wish.preferred.length > 0 && !wish.preferred.includes(host)
+    const isSmall = wish.isAutomatic && !this.hasRoom(record)
+    if (!isLost && !isUseless && !isUnnamed && !isSmall) return
+    this.#searchMs = clock.nowMs() + SEARCH_MS
+    const found = this.#ports.choose(record.id, wish, host === undefined ? [self] : [self, host])
+    if ('why' in found) {
+      this.why = found.why
+      if (isLost) this.host = undefined
+      return
+    }
+    const isNamed = wish.preferred.includes(found.host)
+    const isLarger = isSmall && noRoom(site.state, found.host, record) === undefined
+    if (
+      !isLost &&
+      !isUseless &&
+      !(isUnnamed ? isNamed : isLarger && (isNamed || wish.preferred.length === 0))
+    )
+      return
+    this.host = found.host
+    this.#awaySinceMs = undefined
+  }
+}

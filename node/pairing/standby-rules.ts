@@ -1,0 +1,73 @@
+/**
+ * What a standby may do for one VM. Pure: standby.ts acts on the answers.
+ *
+ * Only the standby can take a VM by itself, so it is the standby that renews the lease of the VM's host: no election delays a renewal.
+ * Invariant: it proposes a take only TAKE_MS after the last renewal that it confirmed, and after a bar on its disk refuses further ones.
+ */
+import { compareEpochs, type Epoch } from '../../protocols/epoch.ts'
+import type { PeerId } from '../../protocols/ids.ts'
+import { TAKE_LED_MS, TAKE_MS } from '../../protocols/limits.ts'
+import type { StandbyNote } from '../../storage/pair-records.ts'
+import { isArmed, pairOf } from '../state/pairs.ts'
+import { generationOf } from '../state/recovery.ts'
+import type { SiteState, SiteVm } from '../state/site.ts'
+
+export type Arming = { readonly epoch: Epoch; readonly n: number }
+
+export type Sight = {
+  readonly self: PeerId
+  readonly site: Pick<SiteState, 'recovery'>
+  /** How far the site's log is applied. */
+  readonly index: number
+  readonly record: SiteVm | undefined
+  /** Undefined also when it is from before the data folder was replaced. */
+  readonly note: StandbyNote | undefined
+  /** The id of this host's copy. */
+  readonly copy: string | undefined
+  /** Since the last renewal that this host has confirmed, or else since its peer started. */
+  readonly silentMs: number
+  /** For how long the site's group has had a leader. */
+  readonly ledMs: number
+}
+
+const compare = (a: Arming, b: Arming): number => compareEpochs(a.epoch, b.epoch) || a.n - b.n
+
+export const isBarred = (bar: Arming | undefined, arming: Arming): boolean =>
+  bar !== undefined && compare(arming, bar) <= 0
+
+/** Without a note for that epoch this host may have taken the VM long ago. */
+export const mayRenew = (note: StandbyNote | undefined, arming: Arming): boolean =>
+  note !== undefined && compareEpochs(note.epoch, arming.epoch) === 0 && !isBarred(note.bar, arming)
+
+export function isTakeDue({ copy, ledMs, note, record, self, silentMs, site }: Sight): boolean {
+  const pair = record && isArmed(site, record) ? record.pair : undefined
+  if (pair?.standby !== self || note === undefined || copy === undefined || pair.copy !== copy) return false
+  const isOwnBar = note.bar?.takes === copy && compare(note.bar, pair) === 0
+  return (isOwnBar || mayRenew(note, pair)) && silentMs >= TAKE_MS && ledMs >= TAKE_LED_MS
+}
+
+/**
+ * Whether this host can promise never to take the VM under these terms. A take that it has proposed is void once it has left that
+ * generation of the log without a grant.
+ *
+ * @param highest The highest epoch of the VM in this host's log, grant and promise.
+ */
+export function mayWaive({ note, site }: Sight, arming: Arming, highest: Epoch | undefined): boolean {
+  const bar = note?.bar
+  if (bar?.takes !== undefined && bar.generation === generationOf(site) && isBarred(bar, arming)) return false
+  return highest === undefined || compareEpochs(highest, arming.epoch) <= 0
+}
+
+/**
+ * Whether the copy may be deleted. A log that lacks the VM, or its terms, may have lost them in a recovery.
+ *
+ * @param isGone The VM was deleted, or has left the site; or it is on this host, and has its disks.
+ */
+export function isNeedless({ index, ledMs, note, record, self, site }: Sight, isGone: boolean): boolean {
+  if (ledMs < TAKE_LED_MS || (note?.generation === generationOf(site) && index < note.index)) return false
+  if (isGone || record === undefined || record.host === self) return isGone
+  const pair = pairOf(record)
+  return (
+    pair !== undefined && pair.standby !== self && (pair.standby === undefined || pair.state !== 'behind')
+  )
+}

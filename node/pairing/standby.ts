@@ -1,0 +1,263 @@
+/**
+ * The half of a pair that runs on the standby: it keeps the copy, renews the lease of the VM's host, and takes the VM when that has ended.
+ * standby-rules.ts decides.
+ *
+ *   bar further renewals, synced ─▶ close the copy ─▶ commit `pair-take` ─▶ the copy becomes the VM's disks (node/reconcile/actions.ts)
+ *
+ * Invariant: the copy is closed before the take is proposed, so the earlier guest completes no write after it, whatever its clock says.
+ */
+import { hasImages, imagesOf } from '../../protocols/disk-state.ts'
+import { compareEpochs } from '../../protocols/epoch.ts'
+import type { VmId } from '../../protocols/ids.ts'
+import { type Done, failed, ok } from '../../protocols/outcome.ts'
+import { attachedTo, withoutMemory } from '../../protocols/points.ts'
+import { standbyNote, type StandbyNote } from '../../storage/pair-records.ts'
+import type { Grant } from '../../storage/records.ts'
+import { SingleFlight } from '../base/single-flight.ts'
+import { inOrder, oneByOne, Tasks } from '../base/tasks.ts'
+import type { Copy } from '../drivers/pairing.ts'
+import type { Answer, Params } from '../rpc/operations.ts'
+import { pairOf } from '../state/pairs.ts'
+import { generationOf } from '../state/recovery.ts'
+import type { SiteVm } from '../state/site.ts'
+import { specOf } from '../vm/stored-spec.ts'
+import { NewCopies } from './new-copies.ts'
+import { Notes } from './notes.ts'
+import type { StandbyPorts } from './ports.ts'
+import {
+  type Arming,
+  isBarred,
+  isNeedless,
+  isTakeDue,
+  mayRenew,
+  mayWaive,
+  type Sight,
+} from './standby-rules.ts'
+
+/** Adds to the time of a failover. */
+const LOOK_MS = 250
+
+export class Standby {
+  readonly #ports: StandbyPorts
+  readonly #tasks: Tasks
+  readonly #notes: Notes<StandbyNote>
+  readonly #new: NewCopies
+  readonly #work = new SingleFlight()
+  readonly #renewedMs = new Map<VmId, number>()
+  /** In force at once, before it is on disk. */
+  readonly #bars = new Map<VmId, Arming>()
+  readonly #startedMs: number
+  #ledSinceMs = Infinity
+  #isLooking = false
+
+  constructor(ports: StandbyPorts) {
+    this.#ports = ports
+    this.#tasks = new Tasks(ports.clock)
+    this.#notes = new Notes(ports.store, 'standby', standbyNote)
+    this.#new = new NewCopies(ports, this.#tasks)
+    this.#startedMs = ports.clock.nowMs()
+  }
+
+  start(): void {
+    this.#watch()
+  }
+
+  stop(): void {
+    this.#tasks.stop()
+  }
+
+  /** @returns The VMs whose leases it has renewed. */
+  renew(leases: Params<'pair.renew'>['leases']): VmId[] {
+    const renewed = leases.filter(
+      (lease) => mayRenew(this.#noteOf(lease.vm), lease) && !isBarred(this.#bars.get(lease.vm), lease),
+    )
+    for (const { vm } of renewed) this.#renewedMs.set(vm, this.#ports.clock.nowMs())
+    return renewed.map(({ vm }) => vm)
+  }
+
+  /** `done` with whether this host will never take the VM under these terms. */
+  waive({ vm, ...arming }: Params<'pair.waive'>, done: Done<boolean>): void {
+    const [sight, note] = [this.#look(vm), this.#notes.of(vm)]
+    const isFree = this.#ports.isReady() && !this.#notes.isWriting(vm)
+    if (!isFree || !mayWaive({ ...sight, note }, arming, this.#ports.highestEpoch(vm))) return done(ok(false))
+    if (note === undefined) return done(ok(true))
+    const { epoch, n } = note.bar !== undefined && isBarred(note.bar, arming) ? note.bar : arming
+    const bar = { epoch, n, generation: generationOf(sight.site) }
+    this.#notes.write(vm, { ...note, bar }, (outcome) => done(outcome.ok ? ok(true) : outcome))
+  }
+
+  /** Opens the copy, which is first made from the point if it is missing. The VM's host asks again until it has an address. */
+  open(order: Params<'pair.open'>, done: Done<Answer<'pair.open'>>): void {
+    const { copies, incarnation, self, site } = this.#ports
+    const { copy, epoch, n, point, vm } = order
+    const record = site.state.vms[vm]
+    const pair = record && pairOf(record)
+    const isAgreed = pair?.n === n && pair.standby === self && pair.copy === copy && pair.state === 'behind'
+    if (record === undefined || !isAgreed || compareEpochs(pair.epoch, epoch) !== 0)
+      return done(failed({ code: 'STALE', what: `the pair of ${vm}`, expected: `${n}`, found: `${pair?.n}` }))
+    if (!this.#ports.isReady() || this.#work.isRunning(vm))
+      return done(failed({ code: 'BUSY', vm: record.name, by: 'other work on its copy' }))
+    const isTrusted = this.#noteOf(vm) !== undefined || this.#new.hasMade(vm, copy)
+    if (copies.of(vm)?.id !== copy || !isTrusted) {
+      this.#watch()
+      return this.#new.make(vm, copy, point, record.host, (made) =>
+        made.ok && made.value === 'made'
+          ? this.open(order, done)
+          : done(made.ok ? ok({ isMissing: made.value === 'missing' }) : made),
+      )
+    }
+    // Later terms have made the take void that the bar was for.
+    const { takes: _, ...bar } = this.#notes.of(vm)?.bar ?? { epoch, n: 0, generation: 0 }
+    const position = { generation: generationOf(site.state), index: site.appliedIndex }
+    const forced = this.#notes.of(vm)?.bar
+    const kept = forced?.takes !== undefined && isBarred(forced, order) ? forced : bar
+    this.#work.run(vm, (end) =>
+      this.#notes.write(vm, { vm, epoch, incarnation, ...position, bar: kept }, (written) => {
+        const opened: Done<Answer<'pair.open'>['address']> = (outcome) => {
+          end()
+          done(outcome.ok ? ok({ isMissing: false, address: outcome.value }) : outcome)
+        }
+        this.#watch()
+        if (written.ok) copies.open(vm, record.host, opened)
+        else opened(written)
+      }),
+    )
+  }
+
+  /** An operator takes the VM from its host, whatever its pair says. `done` once the log has it. */
+  takeByForce(vm: VmId, done: Done<void>): void {
+    const [record, copy] = [this.#ports.site.state.vms[vm], this.#ports.copies.of(vm)]
+    if (record === undefined || copy === undefined)
+      return done(failed({ code: 'NOT_FOUND', what: 'synchronous copy', name: vm }))
+    if (this.#work.isRunning(vm))
+      return done(failed({ code: 'BUSY', vm: record.name, by: 'other work on its copy' }))
+    this.#take(record, copy, true, done)
+  }
+
+  /** Whether the disks of this grant are to be made from a copy. A recovery may have lost its origin. */
+  hasTaken({ disks, origin, vm }: Grant): boolean {
+    const [copy, bar] = [this.#ports.copies.of(vm), this.#notes.of(vm)?.bar]
+    if (copy === undefined || bar?.takes !== copy.id) return false
+    if (origin !== undefined) return origin.id === copy.id
+    return (
+      bar.generation !== generationOf(this.#ports.site.state) && hasImages(disks, imagesOf(copy.point.disks))
+    )
+  }
+
+  /** Turns the copy that was taken into the VM's disks. */
+  promote(grant: Grant, done: Done<void>): void {
+    const { copies } = this.#ports
+    const { name, vm } = grant
+    const copy = copies.of(vm)
+    if (copy === undefined || !this.hasTaken(grant)) {
+      const why = `the synchronous copy from which ${name} was to go on is not on this host`
+      return done(failed({ code: 'USAGE', why, next: `godwit vm restore ${name}` }))
+    }
+    this.#ports.unpack(copy.point, (read) => (read.ok ? copies.promote(vm, read.value, done) : done(read)))
+  }
+
+  /** A host without copies has no timer. */
+  #watch(): void {
+    if (this.#isLooking) return
+    this.#isLooking = true
+    const timer = this.#tasks.every(LOOK_MS, () => {
+      this.#update()
+      if (this.#notes.all().length > 0 || this.#ports.copies.all().length > 0 || this.#new.isBusy) return
+      timer.cancel()
+      this.#isLooking = false
+      this.#ledSinceMs = Infinity
+    })
+  }
+
+  #update(): void {
+    const { clock, copies, site } = this.#ports
+    this.#ledSinceMs = site.heardLeader() === '' ? Infinity : Math.min(this.#ledSinceMs, clock.nowMs())
+    if (!this.#ports.isReady()) return
+    this.#new.endAbandoned()
+    const due = copies.all().flatMap(({ vm }) => {
+      const sight = this.#look(vm)
+      if (isNeedless(sight, this.#ports.isGone(vm))) this.#work.run(vm, (end) => copies.remove(vm, end))
+      return sight.record !== undefined && isTakeDue(sight) ? [sight.record] : []
+    })
+    if (due.length > 0)
+      this.#work.run('takes', (end) =>
+        oneByOne(inStartOrder(due), ({ id }, next) => this.#takeIfDue(id, next), end),
+      )
+    for (const { vm } of this.#notes.all()) if (copies.of(vm) === undefined) this.#forget(vm)
+  }
+
+  #takeIfDue(vm: VmId, done: () => void): void {
+    const [sight, copy] = [this.#look(vm), this.#ports.copies.of(vm)]
+    if (sight.record === undefined || copy === undefined || !isTakeDue(sight) || this.#work.isRunning(vm))
+      return done()
+    this.#take(sight.record, copy, false, done)
+  }
+
+  #take(record: SiteVm, copy: Copy, force: boolean, done: Done<void>): void {
+    const { copies, events, incarnation, self, site } = this.#ports
+    const { epoch, host, id: vm, name } = record
+    const [n, generation] = [pairOf(record)?.n ?? 0, generationOf(site.state)]
+    const note = this.#notes.of(vm) ?? { vm, epoch, incarnation, generation, index: site.appliedIndex }
+    const bar = { epoch, n, generation, takes: copy.id }
+    const origin = { id: copy.id, lineage: [], ...attachedTo(withoutMemory(copy.point)), isCopy: true }
+    const take = { vm, epoch, n, host: self, disks: copy.point.disks, origin, ...(force && { force }) }
+    const steps: ((next: Done<unknown>) => void)[] = [
+      (next) => this.#notes.write(vm, { ...note, bar }, next),
+      (next) => copies.close(vm, next),
+      (next) => this.#ports.propose({ kind: 'pair-take', ...take }, next),
+    ]
+    this.#bars.set(vm, bar)
+    this.#work.run(vm, (end) =>
+      inOrder(
+        steps,
+        (step, next: Done<unknown>) => step(this.#tasks.guard(next)),
+        (outcome) => {
+          end()
+          const terms = { vm, name, from: this.#ports.nameOf(host) }
+          if (outcome.ok && force)
+            events.record('vm-copy-forced', { ...terms, at: new Date(copy.atMs).toISOString() })
+          else if (outcome.ok) events.record('vm-failed-over', terms)
+          done(outcome.ok ? ok(undefined) : outcome)
+        },
+      ),
+    )
+  }
+
+  #forget(vm: VmId): void {
+    if (this.#work.isRunning(vm)) return
+    this.#notes.write(vm, undefined, (outcome) => {
+      if (outcome.ok) for (const each of [this.#renewedMs, this.#bars]) each.delete(vm)
+    })
+  }
+
+  #noteOf(vm: VmId): StandbyNote | undefined {
+    const note = this.#notes.of(vm)
+    return note?.incarnation === this.#ports.incarnation ? note : undefined
+  }
+
+  #look(vm: VmId): Sight {
+    const { clock, copies, self, site } = this.#ports
+    const nowMs = clock.nowMs()
+    return {
+      self,
+      site: site.state,
+      index: site.appliedIndex,
+      record: site.state.vms[vm],
+      note: this.#noteOf(vm),
+      copy: copies.of(vm)?.id,
+      silentMs: nowMs - (this.#renewedMs.get(vm) ?? this.#startedMs),
+      ledMs: nowMs - this.#ledSinceMs,
+    }
+  }
+}
+
+/** Each VM after those that it depends on: until the log has their takes, they count as running on the lost host. */
+function inStartOrder(vms: readonly SiteVm[]): SiteVm[] {
+  const left = new Map(vms.map((vm) => [vm.name, vm]))
+  const visit = (name: string): SiteVm[] => {
+    const vm = left.get(name)
+    left.delete(name)
+    return vm === undefined ? [] : [...specOf(vm).dependsOn.flatMap(visit), vm]
+  }
+  return vms.flatMap(({ name }) => visit(name))
+}

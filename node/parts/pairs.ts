@@ -1,0 +1,173 @@
+/** Connects synchronous copies and failover (node/pairing/) with the rest of the peer. */
+import { imagesOf } from '../../protocols/disk-state.ts'
+import { compareEpochs, type Epoch } from '../../protocols/epoch.ts'
+import { PAIRS } from '../../protocols/features.ts'
+import type { PeerId, VmId } from '../../protocols/ids.ts'
+import { type Done, ok } from '../../protocols/outcome.ts'
+import { contentOf, type Point } from '../../protocols/points.ts'
+import { votersOf } from '../../protocols/raft/configuration.ts'
+import { peerOf } from '../../protocols/raft/member.ts'
+import { type Grant, replacedIn } from '../../storage/records.ts'
+import type { Agreement } from '../agreement/agreement.ts'
+import type { Observation } from '../observation/observation.ts'
+import { PairHost } from '../pairing/host.ts'
+import type { Pairs } from '../pairing/pairs.ts'
+import type { HostPorts, StandbyPorts, Wish } from '../pairing/ports.ts'
+import { Standby } from '../pairing/standby.ts'
+import { hostsOf } from '../placement/hosts.ts'
+import { placeCopy } from '../placement/place-copy.ts'
+import { readBytes } from '../points/attachments.ts'
+import type { Points } from '../points/points.ts'
+import { holdersFor } from '../points/replica-targets.ts'
+import type { Ports } from '../ports.ts'
+import type { Vms } from '../reconcile/vms.ts'
+import type { Rpc } from '../rpc/rpc.ts'
+import { refusesVms } from '../state/mesh.ts'
+import { isSynchronous } from '../vm/protection.ts'
+import { specOf } from '../vm/stored-spec.ts'
+import type { Images } from './images.ts'
+import { placedBy } from '../pairing/paired-vm.ts'
+
+type Dependencies = {
+  readonly self: PeerId
+  readonly site: string
+  readonly agreement: Agreement
+  readonly rpc: Rpc
+  readonly images: Pick<Images, 'pull' | 'retention'>
+  readonly vms: Vms
+  readonly points: Points
+  observation(): Pick<Observation, 'peerState' | 'sample'>
+  isBlocked(): boolean
+  /** Whether a move needs the guest for itself. */
+  isHandedOver(vm: VmId): boolean
+  /** The epoch under which a VM is at home in another site, or was deleted. */
+  endedUnder(vm: VmId): Epoch | undefined
+  changed(): void
+}
+
+/** Of the point from which a copy is made, at the VM's host. The standby keeps its images for as long as the copy. */
+const SEED_KEEP_MS = 86_400_000
+
+export function pairsOf(ports: Ports, deps: Dependencies): Pairs {
+  const { agreement, self, vms } = deps
+  const { copies, links } = ports.drivers.pairing
+  const shared = {
+    ...ports,
+    self,
+    incarnation: replacedIn(ports.store)?.incarnation ?? 0,
+    site: agreement.site,
+    propose: agreement.proposeSite.bind(agreement),
+    nameOf: (peer: PeerId) => nameOf(deps, peer),
+    changed: () => deps.changed(),
+  }
+  const host = new PairHost({
+    ...shared,
+    isReady: () => vms.isStarted && !deps.isBlocked(),
+    links,
+    ...forHost(ports, deps),
+  })
+  ports.transport.watch((peer, isUp) => {
+    if (isUp && agreement.site.state.hosts[peer] !== undefined) host.renew()
+  })
+  // A grant that is being written may be that of a take.
+  const isReady = (): boolean => vms.isSettled && !deps.isBlocked()
+  return { host, standby: new Standby({ ...shared, isReady, copies, ...forStandby(ports, deps) }), copies }
+}
+
+type OfHost = 'choose' | 'grants' | 'rpc' | 'seed' | 'whyAlone' | 'whyAway' | 'whyNoMajority' | 'wishOf'
+
+function forHost(ports: Ports, deps: Dependencies): Pick<HostPorts, OfHost> {
+  const { agreement, points, rpc, self, vms } = deps
+  const whySilent = (peer: PeerId): string | undefined => {
+    const state = peer === self ? 'alive' : deps.observation().peerState(peer)
+    return state === 'alive' || state === 'suspect' ? undefined : `is ${state}`
+  }
+  const whyAway = (host: PeerId): string | undefined =>
+    refusesVms(agreement.mesh.state, host) || whySilent(host)
+  return {
+    rpc,
+    whyAway,
+    grants: () => vms.grants(),
+    wishOf: (grant) => (ports.drivers.of(grant.vm).pairing ? wishOf(deps, grant) : undefined),
+    whyAlone: (vm) => (deps.isHandedOver(vm) || vms.isHeld(vm) ? 'it is being moved' : undefined),
+    seed: (vm, done) => points.capturer.capture(vm, { cause: 'pair', keepMs: SEED_KEEP_MS }, done),
+    choose(vm, wish, except) {
+      const record = agreement.site.state.vms[vm]
+      const hosts = hostsOf(agreement.site.state, vm)
+        .filter(({ id }) => !except.includes(id))
+        .map((host) => {
+          const why = whyAway(host.id) ?? ''
+          const published = { abilities: deps.observation().sample(host.id)?.sample.abilities }
+          return { ...host, published, available: why === '', why }
+        })
+      return record === undefined ? { why: 'its site does not know it' } : placeCopy(record, hosts, wish)
+    },
+    whyNoMajority() {
+      const voters = votersOf(agreement.site.status().configuration).map(peerOf)
+      const others = voters.filter((peer) => peer !== self)
+      const silent = others.filter((peer) => whySilent(peer) !== undefined)
+      if (2 * (others.length - silent.length) > voters.length) return undefined
+      if (silent.length > 0) return `${silent.map((peer) => nameOf(deps, peer)).join(', ')} cannot vote now`
+      return voters.length > 1 || agreement.site.state.hosts[self] === undefined
+        ? 'its site has no majority without its host'
+        : 'its site has no witness'
+    },
+  }
+}
+
+function wishOf({ agreement, points, self, site }: Dependencies, grant: Grant): Wish | undefined {
+  const rule = points.ruleOf(grant)
+  if (!isSynchronous(rule) || grant.deleting || agreement.site.level < PAIRS) return undefined
+  const preferred = (rule.replicas ?? []).flatMap((target) => {
+    const holders = holdersFor(agreement.mesh.state, target, { site, host: self })
+    return holders.ok ? holders.value.filter((peer) => agreement.site.state.hosts[peer] !== undefined) : []
+  })
+  return { isAutomatic: specOf(grant).failover === 'automatic', preferred }
+}
+
+function forStandby(
+  ports: Ports,
+  { agreement, images, vms, ...deps }: Dependencies,
+): Pick<StandbyPorts, 'fetch' | 'highestEpoch' | 'isGone' | 'unpack'> {
+  return {
+    fetch(point, from, done) {
+      const content = contentOf(point.disks, point)
+      const uses = imagesOf(content).map((image) => images.retention.use(image))
+      const pulled: Done<unknown> = (outcome) => done(outcome.ok ? ok(undefined) : outcome)
+      const download = images.pull({ images: content, holders: [from] }, () => {}, pulled)
+      return {
+        release() {
+          download.cancel()
+          for (const use of uses) use.release()
+        },
+      }
+    },
+    unpack: (point, done) => unpack(ports, point, done),
+    highestEpoch: (vm) =>
+      [agreement.site.state.vms[vm]?.epoch, vms.grantOf(vm)?.epoch, vms.promiseOf(vm)?.epoch]
+        .filter((epoch) => epoch !== undefined)
+        .toSorted(compareEpochs)
+        .at(-1),
+    isGone(vm) {
+      const record = agreement.site.state.vms[vm]
+      if (record === undefined) return deps.endedUnder(vm) !== undefined
+      const grant = vms.grantOf(vm)
+      return (
+        grant !== undefined &&
+        placedBy(agreement.site.state, grant, deps.self) !== undefined &&
+        vms.isAsGranted(vm) &&
+        ports.drivers.disks.has(vm)
+      )
+    },
+  }
+}
+
+function unpack(ports: Ports, { userData, variables, vm }: Point, done: Done<Uint8Array | undefined>): void {
+  const next: Done<unknown> = (outcome) => (outcome.ok ? readBytes(ports, variables, done) : done(outcome))
+  readBytes(ports, userData, (read) =>
+    read.ok && read.value ? ports.userData.put(vm, Buffer.from(read.value).toString(), next) : next(read),
+  )
+}
+
+const nameOf = ({ agreement: { mesh, site } }: Dependencies, peer: PeerId): string =>
+  site.state.hosts[peer]?.name ?? mesh.state.peers[peer]?.name ?? peer.slice(-8)

@@ -1,0 +1,41 @@
+/** What the host of a VM asks the standby that has its synchronous copy (peer-questions.ts). */
+import { z } from 'zod'
+import { epoch } from '../../../protocols/epoch.ts'
+import { SITE_VMS_MAX } from '../../../protocols/limits.ts'
+import { point } from '../../../protocols/points.ts'
+import { shaped } from './points.ts'
+import { VM_ID } from './row.ts'
+
+const vm = z.string().regex(VM_ID)
+const session = z.string().max(64)
+/** The terms of a pair, by their number (protocols/pairs.ts). */
+const terms = z.strictObject({ vm, epoch: shaped(epoch), n: z.int().min(0) })
+
+export const PAIR_QUESTIONS = {
+  /** The standby takes none of the confirmed VMs within TAKE_MS. */
+  'pair.renew': {
+    params: z.strictObject({ leases: z.array(terms).max(SITE_VMS_MAX) }),
+    answer: z.object({ confirmed: z.array(vm).max(SITE_VMS_MAX) }),
+    askers: 'site',
+  },
+  /** After a recovery: whether the standby promises never to take the VM under these terms. */
+  'pair.waive': { params: terms, answer: z.object({ isWaived: z.boolean() }), askers: 'site' },
+  /** Repeated until the answer has an address. `isMissing`: the standby needs a point to make the copy from. */
+  'pair.open': {
+    params: terms.extend({ copy: z.ulid(), point: shaped(point).optional() }),
+    answer: z.object({
+      isMissing: z.boolean(),
+      address: z
+        .object({
+          host: z.string().regex(/^[\w.:%-]{1,64}$/),
+          port: z.int().min(1).max(65_535),
+          session,
+          key: z.hex().max(128),
+        })
+        .optional(),
+    }),
+    askers: 'site',
+  },
+  /** The copy has caught up in this session. */
+  'pair.settle': { params: z.strictObject({ vm, session }), answer: z.unknown(), askers: 'site' },
+} as const

@@ -1,0 +1,43 @@
+/**
+ * A pair: the host of a VM, and the *standby* that holds a synchronous copy of its disks (docs/DESIGN.md, Failover). The VM's host is the
+ * only writer of a pair's terms. It numbers them, writes them to its own disk, and then proposes them to the site's log.
+ *
+ *   behind ──the copy has caught up──▶ synced ──a takeover is possible──▶ armed
+ *      ◀─────── the copy fails ────────   ◀────────── no longer ──────────
+ */
+import { epoch } from './epoch.ts'
+import { peerId, ulid } from './ids.ts'
+import { boolean, integer, type Of, oneOf, optional, record } from './shape.ts'
+
+export const pairNumber = integer(0, 2 ** 48)
+export const siteGeneration = integer(0, 2 ** 40)
+
+export const PAIR_TERMS = {
+  /** Of the VM. Under a later epoch the copy is behind, whatever these terms say. */
+  epoch,
+  /** Terms with a higher number replace these, so a late proposal is void. */
+  n: pairNumber,
+  state: oneOf('behind', 'synced', 'armed'),
+  standby: optional(peerId),
+  /** Names the copy that the standby has, or is to make. */
+  copy: optional(ulid),
+  /** The VM's memory and CPUs are reserved at the standby. Its disks always are. */
+  reserves: boolean,
+}
+
+/** In the site's log. `generation`: of that log when the terms were set. No take follows from terms of another one. */
+export const pair = record({ ...PAIR_TERMS, generation: siteGeneration })
+export type Pair = Of<typeof pair>
+
+/**
+ * How operators see the synchronous copy of a VM.
+ *
+ *   armed        in sync, and the standby takes the VM when its host is lost
+ *   in-sync      each flushed write is on both hosts
+ *   disarming    it was armed, and its site has not recorded that it no longer is. Its guest may be waiting
+ *   catching-up, out-of-sync, off   the copy is behind; `off`: because no guest runs
+ */
+export const COPY_STATES = ['out-of-sync', 'armed', 'in-sync', 'disarming', 'catching-up', 'off'] as const
+
+/** Names one time for which a VM was armed. */
+export const ARMING = { epoch, n: pairNumber }
