@@ -75,7 +75,10 @@ export type KeptCopyDetails = {
   readonly content: DiskState
   /** The recovery point that the disks are to become. `atMs`: when its guest was stopped, if that is known. */
   readonly point?:
-    | (Pick<Point, 'cause' | 'epoch' | 'name' | 'spec'> & { readonly atMs?: number | undefined })
+    | (Pick<Point, 'cause' | 'epoch' | 'name' | 'spec'> & {
+        readonly guest?: 'off'
+        readonly atMs?: number | undefined
+      })
     | undefined
 }
 

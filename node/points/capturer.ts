@@ -157,7 +157,7 @@ export class Capturer {
         if (!captured.ok) return done(captured)
         const { disks, variables, writtenAtMs = Infinity } = captured.value
         const atMs = Math.round(Math.min(record.atMs ?? copy.atMs, writtenAtMs))
-        const draft = { ...record, vm, atMs, disks, guest: 'running' } as const
+        const draft = { guest: 'running', ...record, vm, atMs, disks } as const
         if (record.cause !== 'replaced')
           return this.#attach(draft, variables, { role: 'kept', copy: copy.name }, done)
         this.#attach({ ...draft, snapshot: this.#freeName(vm, copy.atMs) }, variables, { role: 'own' }, done)

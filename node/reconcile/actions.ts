@@ -198,7 +198,8 @@ function clear(local: LocalVm, { disks, grants, guests, userData }: ActionPorts,
 /** Keeps stale disks as a copy, because their data may exist nowhere else. The VM gets new ones. */
 function archiveStaleDisks({ vm, grant }: LocalVm, { clock, disks }: ActionPorts, done: Done<void>): void {
   const [atMs, replaced] = [clock.wallMs(), grant?.origin?.replaced]
-  const point = grant && replaced && { ...replaced, cause: 'replaced', name: grant.name }
+  const guest = grant?.wanted === 'stopped' && ({ guest: 'off' } as const)
+  const point = grant && replaced && { ...replaced, ...guest, cause: 'replaced', name: grant.name }
   const terms = { atMs, content: [], ...(point && { point }) }
   disks.archive(vm, `before-${printEpoch(grant?.epoch ?? NO_EPOCH)}`, terms, done)
 }

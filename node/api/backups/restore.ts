@@ -35,6 +35,10 @@ export const BACKUP_RESTORE = {
         const isInPlace = as === undefined && findVm(context, point.vm).ok
         const refused =
           whyNotRestored(context, point) ?? (isInPlace ? undefined : whyNotNamed(context, as ?? point.name))
+        if (refused?.code === 'NAME_TAKEN' && as === undefined) {
+          const why = `another VM is named ${point.name}, perhaps one that was made from these backups`
+          return done(failed({ code: 'USAGE', why, next: 'the same command with --as NAME' }))
+        }
         if (refused !== undefined) return done(failed(refused))
         runJob(context, { kind: 'backup-restore', subject: point.name }, done, (job) =>
           read(

@@ -35,7 +35,11 @@ export const COPY = {
       )
     const vm = findVm(context, name)
     if (vm.ok && context.ports.transport.connected().includes(vm.value.host) && call.hops === 0)
-      return context.rpc.forward(vm.value.host, { ...call, params: { ...call.params, name: vm.value.id } })
+      return context.rpc.forward(
+        vm.value.host,
+        { ...call, params: { ...call.params, name: vm.value.id } },
+        SETTLE_MS,
+      )
     findPoints(context, name, false, (found) => {
       const chosen = found.ok ? choose(found.value, call.params) : found
       if (!chosen.ok) return call.done(chosen)

@@ -6,6 +6,7 @@ import type { CallOf } from '../../rpc/operations.ts'
 import type { Context, Handlers } from '../context.ts'
 import { ticketFor } from '../vms/access.ts'
 import { choose, findPoints } from './catalog.ts'
+import { SETTLE_MS } from '../forwarding.ts'
 
 export const POINT_FILES = {
   'vm.files'(context, call) {
@@ -22,7 +23,7 @@ export const POINT_FILES = {
       if (point !== undefined) return admit(context, call, point)
       const holder = holders.find(({ peer }) => peer !== context.config.identity.peer)
       if (holder === undefined) return done(failed({ code: 'NO_POINT', vm: name, which: `named ${id}` }))
-      context.rpc.forward(holder.peer, { ...call, params: { ...params, name: vm, point: id } })
+      context.rpc.forward(holder.peer, { ...call, params: { ...params, name: vm, point: id } }, SETTLE_MS)
     })
   },
 } satisfies Handlers

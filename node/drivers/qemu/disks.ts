@@ -71,6 +71,7 @@ const recordSchema = z.object({
       point: z
         .object({
           cause: z.string(),
+          guest: z.literal('off').exactOptional(),
           atMs: z.number().min(0).optional(),
           name: z.string(),
           spec: z.string(),
