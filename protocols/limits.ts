@@ -346,6 +346,8 @@ export const TAKE_LED_MS = 3_000
 export const ARM_AFTER_MS = 3_000
 /** How long a peer that stops waits until its VMs are disarmed. */
 export const DISARM_STOP_MS = 5_000
+/** For how long `status` tells of a takeover: one at night is still there the next day. */
+export const TAKEOVER_NOTICE_MS = 86_400_000
 /** A standby that is away or fails for this long is replaced, if another host can serve. A reboot takes less. */
 export const STANDBY_AWAY_MS = 300_000
 /** For how long a standby delays its answer while it makes a copy, so that the VM's host learns at once when it is open. */

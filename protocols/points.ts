@@ -61,6 +61,17 @@ export type Cause =
   | 'move'
   | 'kept'
 
+/** `lease`: by itself, with every flushed write. `copy`, `point`: by force, from a synchronous copy or a recovery point. */
+export const TAKEOVER_KINDS = ['point', 'copy', 'lease'] as const
+
+/** For operators. `from`: the name of the lost host. `stateMs`: the time of the state from which the VM goes on. */
+const takeover = record({
+  from: text(128, 0),
+  how: oneOf(...TAKEOVER_KINDS),
+  atMs: integer(0, 2 ** 48),
+  stateMs: integer(0, 2 ** 48),
+})
+
 /**
  * In the record and the grant of a VM whose disks are to be made from a point. Disks that were made for another `id` are stale, also when
  * they were made from the same images. A move to another host ends it.
@@ -73,6 +84,8 @@ export const origin = record({
   replaced: optional(record({ epoch, spec })),
   /** The disks are those of the synchronous copy with this id, which has more than the point that it was made from. */
   isCopy: since(PAIRS, optional(boolean)),
+  /** The VM was taken from a lost host. */
+  takeover: since(PAIRS, optional(takeover)),
 })
 export type Origin = Of<typeof origin>
 

@@ -199,7 +199,10 @@ export class Standby {
     const [n, generation] = [pairOf(record)?.n ?? 0, generationOf(site.state)]
     const note = this.#notes.of(vm) ?? { vm, epoch, incarnation, generation, index: site.appliedIndex }
     const bar = { epoch, n, generation, takes: copy.id }
-    const origin = { id: copy.id, lineage: [], ...attachedTo(withoutMemory(copy.point)), isCopy: true }
+    const times = { atMs: Math.round(this.#ports.clock.wallMs()), stateMs: Math.round(copy.atMs) }
+    const takeover = { from: this.#ports.nameOf(host), how: force ? 'copy' : 'lease', ...times } as const
+    const attached = attachedTo(withoutMemory(copy.point))
+    const origin = { id: copy.id, lineage: [], ...attached, isCopy: true, takeover }
     const take = { vm, epoch, n, host: self, disks: copy.point.disks, origin, ...(force && { force }) }
     const steps: ((next: Done<unknown>) => void)[] = [
       (next) => this.#notes.write(vm, { ...note, bar }, next),

@@ -37,6 +37,7 @@ import { contentOf } from '../../protocols/points.ts'
 import { Points } from '../points/points.ts'
 import { sourcesIn } from '../vm/disk-slots.ts'
 import { specOf } from '../vm/stored-spec.ts'
+import { takeoverMark } from '../vm/takeover.ts'
 import type { Pairs } from '../pairing/pairs.ts'
 import { pairsOf } from './pairs.ts'
 import { imagesIn } from '../points/holdings.ts'
@@ -223,7 +224,11 @@ export class Guests {
       unproven: (group, epoch) => this.unconfirmedGrants.whyUnproven(group, epoch),
       isMoving: (vm) => this.moves.controlsGuest(vm),
       isHandedOver: (vm) => this.moves.isHandingOver(vm),
-      protectionOf: (vm) => ({ ...this.points.marksOf(vm), copy: this.pairs.host.markOf(vm) }),
+      protectionOf: (vm) => ({
+        ...this.points.marksOf(vm),
+        ...takeoverMark(this.vms.grantOf(vm)?.origin, this.#ports.clock.wallMs()),
+        copy: this.pairs.host.markOf(vm),
+      }),
       whyPaired: (grant) => this.pairs.host.whyNoStart(grant),
       whileAlone: (...args) => this.pairs.host.whileAlone(...args),
       hasTakenCopy: (grant) => this.pairs.standby.hasTaken(grant),

@@ -8,6 +8,7 @@ import type { GroupView, JobView, PeerView, ProblemView, SiteView, StatusView, V
 import { describeClock } from '../base/clock-difference.ts'
 import { PAUSED_BY_OPERATOR } from '../reconcile/local-vm.ts'
 import { listed, shownWithSites } from '../base/text.ts'
+import { isTaken, type TakenVm, takeoverText } from './takeovers.ts'
 
 export type Known = {
   readonly nowMs: number
@@ -272,7 +273,7 @@ const rows = {
         ? `Site ${sites[0].name} cannot change its VMs`
         : `${sites.length} sites cannot change their VMs: ${namesOf(sites)}`,
     text: (sites) =>
-      `${sites.length === 1 ? without(sites[0].missing, 'the site') : 'They have no majority.'} VMs that run go on; none can be started, stopped or moved.`,
+      `${sites.length === 1 ? without(sites[0].missing, 'the site') : 'They have no majority.'} VMs that run go on, and each host starts and stops its own; none can be created, changed or moved.`,
     since: ({ ageMs }, { nowMs }) => (ageMs > 0 ? nowMs - ageMs : undefined),
     on: ([{ name }], { peers, status }) =>
       name === status.site ? undefined : peers.find((peer) => peer.site === name && !isOut(peer)),
@@ -387,6 +388,15 @@ const rows = {
     vmsThat('has a backup that failed its drill', 'have backups that failed their drills'),
   ),
 
+  'taken-over': row<TakenVm>({
+    level: 'watch',
+    of: ({ vms }) => vms.filter(isTaken),
+    title: vmsThat('was taken over from a lost host', 'were taken over from lost hosts'),
+    text: (vms, { peers }) => takeoverText(vms, peers),
+    since: ({ takeover }) => timeOf(takeover.at),
+    next: ([vm]) => ['godwit', 'vm', 'move', placeOf(vm), '--to', vm.takeover.from],
+    does: ([{ name, takeover }]) => `move ${name} back, if you want to, once ${takeover.from} answers`,
+  }),
   'undecided-mesh': row<GroupView>({
     level: 'watch',
     of: (known) => (isAlone(known) ? [] : ownGroup(known, true)),

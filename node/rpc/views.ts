@@ -6,6 +6,7 @@ import { z } from 'zod'
 import { STALE_MS } from '../../protocols/limits.ts'
 import { MEASURES } from '../history/tiers.ts'
 import { COPY_STATES } from '../../protocols/pairs.ts'
+import { TAKEOVER_KINDS } from '../../protocols/points.ts'
 
 export const SCHEMA_VERSION = 1
 
@@ -175,6 +176,10 @@ export const vmView = z.object({
     .object({ kind: z.enum(['late', 'paused']), why: z.string() })
     .optional()
     .describe('late: a replica is older than its rpo; paused: no recovery points are made'),
+  takeover: z
+    .object({ from: z.string(), how: z.enum(TAKEOVER_KINDS), at: z.string(), stateAt: z.string() })
+    .optional()
+    .describe('it was taken from a lost host in the last day, and goes on from its state of stateAt'),
   copy: z
     .object({ state: z.enum(COPY_STATES), at: z.string(), why: z.string() })
     .optional()

@@ -1,5 +1,6 @@
 /** What is unusual about a VM. Its host knows it, and samples, digests and views pass it on. */
 import type { COPY_STATES } from '../../protocols/pairs.ts'
+import type { TAKEOVER_KINDS } from '../../protocols/points.ts'
 
 /** `at`: the name of its standby, empty without one. `why`: why the VM is not armed. */
 export type CopyMark = {
@@ -8,7 +9,15 @@ export type CopyMark = {
   readonly why: string
 }
 
+type TakeoverMark = {
+  readonly from: string
+  readonly how: (typeof TAKEOVER_KINDS)[number]
+  readonly at: string
+  readonly stateAt: string
+}
+
 export type VmMarks = {
+  readonly takeover?: TakeoverMark | undefined
   readonly copy?: CopyMark | undefined
   readonly slow?: boolean | undefined
   readonly asRoot?: boolean | undefined
@@ -20,13 +29,14 @@ export type VmMarks = {
 
 /** Those that are set, without the other fields of `vm`. */
 export function marksOf(vm: VmMarks | undefined) {
-  const { asRoot, backupFault, copy, runsWith, safeAt, slow, unprotected } = vm ?? {}
+  const { asRoot, backupFault, copy, runsWith, safeAt, slow, takeover, unprotected } = vm ?? {}
   return {
     ...(slow && { slow }),
     ...(asRoot && { asRoot }),
     ...(runsWith && { runsWith }),
     ...(backupFault && { backupFault }),
     ...(copy && { copy }),
+    ...(takeover && { takeover }),
     ...(safeAt && { safeAt }),
     ...(unprotected && { unprotected }),
   }

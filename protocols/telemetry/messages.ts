@@ -36,6 +36,7 @@ import {
   text,
 } from '../shape.ts'
 import { COPY_STATES } from '../pairs.ts'
+import { TAKEOVER_KINDS } from '../points.ts'
 
 export const siteTopic = (mesh: string, site: string): string => `/godwit/${mesh}/site/${site}/1`
 export const meshTopic = (mesh: string): string => `/godwit/${mesh}/sites/1`
@@ -137,6 +138,10 @@ const vmMarks = {
   backupFault: optional(record({ kind: known('backup', 'drill'), why: clipped(UNPROTECTED_WHY_MAX) })),
   /** A replica is late, or no points are made. */
   unprotected: optional(record({ kind: known('late', 'paused'), why: clipped(UNPROTECTED_WHY_MAX) })),
+  /** It was taken from a lost host a short time ago. Times in ISO 8601. */
+  takeover: optional(
+    record({ from: text(128, 0), how: known(...TAKEOVER_KINDS), at: text(32), stateAt: text(32) }),
+  ),
   /** Its synchronous copy, the host of that, and why it is not armed. */
   copy: optional(
     record({ state: known(...COPY_STATES), at: text(64, 0), why: clipped(UNPROTECTED_WHY_MAX) }),

@@ -7,7 +7,7 @@
  *
  * Invariant: the old grant ends only by an entry in the log of its site. Nothing on the lost host is deleted.
  */
-import { POINTS } from '../../../protocols/features.ts'
+import { PAIRS, POINTS } from '../../../protocols/features.ts'
 import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 import type { Point } from '../../../protocols/points.ts'
 import { until } from '../../base/tasks.ts'
@@ -76,7 +76,14 @@ function takeOver(context: Context, job: PointJob, point: Point): void {
   const { epoch, id, name } = vm
   const from = uniqueNameOf(context, vm.host)
   const spec = writeSpec(restoredSpec(specOf(vm), specOf(point)))
-  const terms = { vm: id, epoch, host: self, spec, disks: point.disks, origin: originOf(job.id, point) }
+  const takeover = {
+    from,
+    how: 'point',
+    atMs: Math.round(ports.clock.wallMs()),
+    stateMs: point.atMs,
+  } as const
+  const origin = { ...originOf(job.id, point), ...(agreement.site.level >= PAIRS && { takeover }) }
+  const terms = { vm: id, epoch, host: self, spec, disks: point.disks, origin }
   job.phase('starting')
   agreement.proposeSite({ kind: 'vm-failover', ...terms }, (outcome) => {
     if (!outcome.ok) return job.end(outcome)

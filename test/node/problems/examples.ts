@@ -58,6 +58,11 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
       backupFault: { kind: 'drill', why: 'the backup of web was started, but its guest is stopped' },
     }),
   ),
+  'taken-over': known(
+    vmWith({
+      takeover: { from: 'heron', how: 'copy', at: '2026-11-21T11:40:00Z', stateAt: '2026-11-21T11:37:58Z' },
+    }),
+  ),
   'undecided-mesh': status({
     groups: [{ ...groupView, missing: ['crane', 'heron'], stale: true, ageMs: 60_000 }],
   }),
