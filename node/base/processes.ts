@@ -25,11 +25,25 @@ export const statFields = (stat: string): string[] =>
     .split(' ')
 
 /** A zombie counts as ended. */
-export async function isAlive({ pid, startTime }: ProcessId): Promise<boolean> {
-  const stat = await read(`/proc/${pid}/stat`)
-  if (stat === undefined) return false
-  const fields = statFields(stat)
-  return Number(fields[19]) === startTime && fields[0] !== 'Z' && fields[0] !== 'X'
+export const isAlive = async (id: ProcessId): Promise<boolean> => !'ZX'.includes(await stateOf(id))
+
+/** By a signal. */
+export const isStopped = async (id: ProcessId): Promise<boolean> => (await stateOf(id)) === 'T'
+
+/** Its letter in ps(1); X when it is gone. */
+async function stateOf({ pid, startTime }: ProcessId): Promise<string> {
+  const fields = statFields((await read(`/proc/${pid}/stat`)) ?? '')
+  return Number(fields[19]) === startTime ? (fields[0] ?? 'X') : 'X'
+}
+
+/** Checks first that the pid still belongs to the same process. */
+export async function signalProcess(id: ProcessId, signal: NodeJS.Signals): Promise<void> {
+  if (!(await isAlive(id))) return
+  try {
+    process.kill(id.pid, signal)
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code !== 'ESRCH') throw error
+  }
 }
 
 /** The pid of a process of `program` that has `args` one after the other in its command line. */

@@ -11,6 +11,8 @@ import { type HypervisorOptions, openHypervisor } from './hypervisor.ts'
 import type { DiskFile } from './machine.ts'
 import { openPointFiles } from './point-files.ts'
 import { expectMemory } from './saved-memory.ts'
+import { openFences } from './pairing/fence.ts'
+import { NO_PAIRING } from '../drivers.ts'
 import { answer } from './waits.ts'
 import { plug } from './hot-plug.ts'
 
@@ -46,6 +48,7 @@ export async function openQemu(
     })
     closers.push(async () => migrationStreams.stop())
     const access = openGuestAccess(guests)
+    const fences = openFences(guests)
     return {
       guests,
       disks,
@@ -57,6 +60,7 @@ export async function openQemu(
         ),
       resumeFrom: (vm, saved, done) => answer(expectMemory(guests.folderOf(vm), saved), done),
       transfer: openGuestTransfer(guests, migrationStreams),
+      pairing: { links: { ...NO_PAIRING.links, fence: fences.fence }, copies: NO_PAIRING.copies },
       console: access,
       files: openPointFiles(stores, () => guests.accelerator),
       health: access,

@@ -1,13 +1,14 @@
 /** The QEMU process of one guest: watches it until it is certainly gone, keeps a QMP connection to it, knows its engine, and kills it. */
 import type { GodwitError } from '../../../protocols/errors.ts'
 import type { Engine } from '../../../protocols/move/messages.ts'
-import { isAlive, type ProcessId } from '../../base/processes.ts'
+import { isAlive, signalProcess } from '../../base/processes.ts'
 import { sealSockets } from './confinement.ts'
 import { engineOf } from './engine.ts'
 import { qemuFailure } from './failures.ts'
 import { type MachineFolder, type MachineRecord, type Processes, readExit } from './machine-folder.ts'
+import { type FenceState, readFence, UNFENCED } from './pairing/fence-files.ts'
 import { connectQmp, type Qmp } from './qmp.ts'
-import { idle, poll, POLL_MS, waitFor } from './waits.ts'
+import { idle, poll, POLL_MS, turns, waitFor } from './waits.ts'
 
 /** How often the guest's process is checked. Usually its QMP connection closes first, which triggers a check at once. */
 const CHECK_MS = 1_000
@@ -43,6 +44,8 @@ export class GuestProcess {
   #pause = new AbortController()
   #engine: Required<Engine> | undefined
   #learning: Promise<void> | undefined
+  #fence = UNFENCED
+  readonly #inTurn = turns()
 
   constructor(folder: MachineFolder, record: Started, processes: Processes, owner: Owner) {
     this.#folder = folder
@@ -54,6 +57,22 @@ export class GuestProcess {
 
   get qmp(): Qmp | undefined {
     return this.#qmp
+  }
+
+  /** As of the last `readFence`. A frozen QEMU answers nothing, and carries out at its thaw what was sent to it. */
+  get fence(): FenceState {
+    return this.#fence
+  }
+
+  /** Never fails. */
+  readFence(): Promise<void> {
+    return this.#inTurn(async () => {
+      const wasFrozen = this.#fence.isFrozen
+      this.#fence = await readFence(this.#folder, this.#processes)
+      if (this.#fence.isFrozen === wasFrozen) return
+      this.#pause.abort()
+      this.#owner.runStateChanged()
+    })
   }
 
   get isClosed(): boolean {
@@ -75,25 +94,31 @@ export class GuestProcess {
 
   /** Whether QEMU answers within `timeoutMs`. */
   async isReady(timeoutMs = CHECK_MS): Promise<boolean> {
-    await poll(timeoutMs, async () => this.#qmp !== undefined || !(await isAlive(this.#processes.guest)))
-    return this.#qmp !== undefined
+    const isKnown = (): boolean => this.#qmp !== undefined || this.#fence.isFrozen
+    await poll(timeoutMs, async () => isKnown() || !(await isAlive(this.#processes.guest)))
+    return this.#qmp !== undefined && !this.#fence.isFrozen
   }
 
   async connected(): Promise<Qmp> {
     if (this.#qmp === undefined) await this.isReady()
-    if (this.#qmp === undefined) throw this.silent()
+    if (this.#qmp === undefined || this.#fence.isFrozen) throw this.silent()
     return this.#qmp
   }
 
   silent(): GodwitError {
-    return qemuFailure(this.#record.name, 'its QEMU does not answer')
+    const why = this.#fence.isFrozen
+      ? 'it is frozen, because its lease has ended'
+      : 'its QEMU does not answer'
+    return qemuFailure(this.#record.name, why)
   }
 
   /** Resolves when the guest's process is gone. */
   async kill(): Promise<void> {
     const { guest } = this.#processes
-    await killProcess(guest)
+    await signalProcess(guest, 'SIGKILL')
     await waitFor(`the end of ${this.#record.name}`, KILL_MS, async () => !(await isAlive(guest)))
+    // No connection closes when a guest ends that was found frozen.
+    this.#pause.abort()
   }
 
   /** Stops watching the process, which keeps running. */
@@ -104,12 +129,14 @@ export class GuestProcess {
   }
 
   async #watch(): Promise<void> {
+    await this.readFence()
     while (!this.#closed && (await isAlive(this.#processes.guest))) {
+      if (this.#fence.isFenced) await this.readFence()
       await this.#owner.beforeConnecting()
-      if (this.#qmp === undefined) await this.#connect()
-      await this.#owner.check()
+      if (this.#qmp === undefined && !this.#fence.isFrozen) await this.#connect()
+      if (!this.#fence.isFrozen) await this.#owner.check()
       this.#pause = new AbortController()
-      await idle(this.#qmp === undefined ? POLL_MS : CHECK_MS, this.#pause.signal)
+      await idle(this.#qmp === undefined && !this.#fence.isFrozen ? POLL_MS : CHECK_MS, this.#pause.signal)
     }
     this.#owner.unwatched()
     if (this.#closed) return new Promise(() => {})
@@ -132,15 +159,5 @@ export class GuestProcess {
       this.#qmp = undefined
       this.#pause.abort()
     })
-  }
-}
-
-/** Checks first that the pid still belongs to the same process. */
-async function killProcess(id: ProcessId): Promise<void> {
-  if (!(await isAlive(id))) return
-  try {
-    process.kill(id.pid, 'SIGKILL')
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code !== 'ESRCH') throw error
   }
 }

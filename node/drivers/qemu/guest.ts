@@ -85,6 +85,8 @@ export class Guest {
   /** For commands that change the state or the record. */
   readonly #inTurn = turns()
   #triedAt = -Infinity
+  /** Its QEMU did not answer when this process found it. */
+  #isUnreleased = false
   /** Disks that read their base from a process, until its file is complete. */
   readonly #served: ServedDisks
   #found: Pick<Machine, 'wasStopped'> = {}
@@ -101,6 +103,7 @@ export class Guest {
     this.process = new GuestProcess(this.folder, record, processes, {
       beforeConnecting: () => this.#served.serve().catch(() => {}),
       check: async () => {
+        if (this.#isUnreleased) await this.release().catch(() => {})
         await this.#resumeFullDisk().catch(() => {})
         await this.#switchToFiles().catch(() => {})
       },
@@ -233,11 +236,13 @@ export class Guest {
   }
 
   /**
-   * Ends a move, a wake, a capture, a hold and a command to the agent that an earlier peer has begun. One whose QEMU does not answer is left as it
-   * is.
+   * Ends a move, a wake, a capture, a hold and a command to the agent that an earlier peer has begun. For one whose QEMU does not answer, that
+   * happens when it does.
    */
   async release(): Promise<void> {
-    const qmp = this.#qmp
+    const qmp = this.process.fence.isFrozen ? undefined : this.#qmp
+    const isLate = this.#isUnreleased
+    this.#isUnreleased = qmp === undefined
     if (qmp === undefined) return
     this.agent.collectAnswer()
     await continueCpus(qmp, this.#holdOrder())
@@ -248,7 +253,7 @@ export class Guest {
     await releaseDisks(qmp)
     const hasArrived = this.record.arrival !== undefined
     // The state in which a guest is found is no change.
-    const { state } = await this.describe()
+    const { state } = isLate ? await this.#readState() : await this.describe()
     await this.#inTurn(() => this.#catchUp())
     if (hasArrived && state === 'running') announce(qmp, this.agent)
     if (this.#hasDisks()) await restoreBitmaps(qmp)
@@ -265,6 +270,9 @@ export class Guest {
   }
 
   async #readState(): Promise<RunState> {
+    if (this.process.fence.isFrozen && this.#state.state !== 'held')
+      return { state: 'paused', paused: 'fenced' }
+    if (this.process.fence.isFrozen) return this.#state
     if (this.#qmp === undefined || this.#isInTransit || this.#isInSnapshot) return this.#state
     const state = (await runStateOf(this.#qmp, () => this.record)) ?? this.#state
     if (!this.#isLeaving || state.state !== 'held') return state

@@ -315,6 +315,11 @@ export class QemuHypervisor implements Guests<DiskFile> {
     for (const handler of this.#handlers) handler(event)
   }
 
+  /** The running guest, if this process has started or found it. */
+  watched(vm: VmId): Guest | undefined {
+    return this.#running.get(vm)
+  }
+
   /** The running guest, after a start in progress has ended; each start has a timeout. */
   async guestOf(vm: VmId): Promise<Guest | undefined> {
     while (this.#busy.has(vm)) await sleep(POLL_MS)

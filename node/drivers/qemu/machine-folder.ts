@@ -4,6 +4,7 @@
  *   machine.json   which epoch was started; synced before the keeper starts
  *   last.json      what machine.json is renamed to when the guest has ended
  *   permit, process, exit, lock, keeper.log, serial.log      written by the keeper or for it: see keeper.sh
+ *   keeper, fence, watcher                                   the same
  *   snapshot-frozen, snapshot-stopped, resume.json           see hold-marks.ts and saved-memory.ts
  *   cidata.iso                                               opened by QEMU besides the disks: see machine-files.ts
  *   qmp.sock, console.sock, screen.sock, agent.sock,         created by QEMU, and memory.sock at the source of a live move by

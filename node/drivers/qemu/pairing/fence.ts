@@ -1,0 +1,82 @@
+/**
+ * `Links.fence` for QEMU. The peer only writes a time; the keeper's watcher freezes and thaws the guest by signal (keeper.sh):
+ *
+ *   no watcher ──a time, and SIGUSR1──▶ running ◀──a later time── frozen
+ *        ▲◀─────────── lifted ──────────┘    └──the time is over──▶
+ *
+ * `Clock.nowMs` and the watcher both count as /proc/uptime does. The first may lag by up to a second, which only shortens a lease.
+ */
+import { uptime } from 'node:os'
+import type { VmId } from '../../../../protocols/ids.ts'
+import { isAlive, signalProcess } from '../../../base/processes.ts'
+import type { Links } from '../../pairing.ts'
+import { qemuFailure } from '../failures.ts'
+import type { QemuHypervisor } from '../hypervisor.ts'
+import { type MachineFolder, readProcesses } from '../machine-folder.ts'
+import { programsOf } from '../tools.ts'
+import { answer, turns, waitFor } from '../waits.ts'
+import { readFence, writeFence } from './fence-files.ts'
+
+/** The watcher starts within milliseconds and looks ten times a second; a busy host may need seconds. */
+const WATCHER_MS = 5_000
+
+const EARLIER = 'an earlier version of godwit has started it; restart or move it'
+const NO_PERL = 'its host has no Perl; install the package perl-base'
+
+export type Fences = Pick<Links, 'fence'> & {
+  /** As in `Link`. */
+  readonly isFenced: (vm: VmId) => boolean
+  readonly whyUnable: (vm: VmId) => string | undefined
+}
+
+export function openFences(guests: QemuHypervisor): Fences {
+  const queues = new Map<VmId, { readonly inTurn: ReturnType<typeof turns>; waiting: number }>()
+  let hasPerl = false
+  const whyNot = (canFence: boolean): string | undefined =>
+    canFence ? ((hasPerl ||= programsOf('perl').length > 0) ? undefined : NO_PERL) : EARLIER
+
+  async function fence(vm: VmId, untilMs: number | undefined): Promise<void> {
+    await moveFence(vm, guests.folderOf(vm), untilMs, whyNot)
+    const guest = guests.watched(vm)
+    if (guest !== undefined) return guest.process.readFence()
+    // It may be in the middle of its adoption, for which a renewal does not wait.
+    void guests.guestOf(vm).then((found) => found?.process.readFence())
+  }
+
+  return {
+    isFenced: (vm) => guests.watched(vm)?.process.fence.isFenced === true,
+    whyUnable: (vm) => whyNot(guests.watched(vm)?.process.fence.canFence !== false),
+    fence(vm, untilMs, done) {
+      const queue = queues.get(vm) ?? { inTurn: turns(), waiting: 0 }
+      queues.set(vm, queue)
+      queue.waiting++
+      const moved = queue.inTurn(() => fence(vm, untilMs))
+      answer(
+        moved.finally(() => void (--queue.waiting === 0 && queues.delete(vm))),
+        done,
+      )
+    },
+  }
+}
+
+/** Resolves when the guest is as the time says, or has ended. */
+async function moveFence(
+  vm: VmId,
+  folder: MachineFolder,
+  untilMs: number | undefined,
+  whyNot: (canFence: boolean) => string | undefined,
+): Promise<void> {
+  const processes = await readProcesses(folder)
+  if (processes === undefined || !(await isAlive(processes.guest))) return
+  const why = whyNot((await readFence(folder, processes)).canFence)
+  if (why !== undefined && untilMs === undefined) return
+  if (why !== undefined) throw qemuFailure(vm, `it cannot be fenced: ${why}`)
+  await writeFence(folder, untilMs)
+  await waitFor(`the fence of ${vm}`, WATCHER_MS, async () => {
+    const { isFenced, isFrozen } = await readFence(folder, processes)
+    if (untilMs === undefined) return !isFenced
+    if (isFenced) return isFrozen === untilMs <= uptime() * 1_000
+    await signalProcess(processes.keeper, 'SIGUSR1')
+    return !(await isAlive(processes.guest))
+  })
+}
