@@ -24,8 +24,9 @@ export async function replica(seconds: number, print: (line: string) => void): P
   const acknowledged: { atMs: number; rows: number }[] = []
   const noting = setInterval(() => acknowledged.push({ atMs: Date.now(), rows: client.acknowledged }), 20)
   const newest = async (): Promise<PointView | undefined> => {
-    const { points } = await mesh.ask<{ points: PointView[] }>(mast, 'point.list', { name: scene.id })
-    return points.findLast(({ holders }) => holders.includes(mast.name))
+    // A peer that has just started knows the VM only after the next digest of its site.
+    const listed = await mesh.try<{ points: PointView[] }>(mast, 'point.list', { name: scene.id })
+    return (listed.ok ? listed.value.points : []).findLast(({ holders }) => holders.includes(mast.name))
   }
   const newerThan = (atMs: number): Promise<void> =>
     until('a replica', async () => Date.parse((await newest())?.at ?? '') > atMs, SLOW_MS)

@@ -24,6 +24,7 @@ const USER_DATA = `#!/bin/sh
 systemctl disable --now ledger
 echo "listen_addresses = '*'" >>/etc/postgresql/15/main/postgresql.conf
 echo 'host all all 192.168.77.0/24 trust' >>/etc/postgresql/15/main/pg_hba.conf
+sync # A point without a freeze has only what was flushed.
 systemctl restart postgresql
 `
 
