@@ -121,6 +121,7 @@ export class Node {
       moves: guests.moves,
       points: guests.points,
       pairs: guests.pairs,
+      health: guests.health,
       jobs,
       history,
       observation,

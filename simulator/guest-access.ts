@@ -29,10 +29,14 @@ export function simGuestAccess(
       soon(() => done(ok({ code, output: nothing, errors: nothing, isCut: false })))
       return () => {}
     },
-    connect: (_vm, { address, port }, _timeoutMs, done) => {
+    connect: (_vm, { address, path: asked, port }, _timeoutMs, done) => {
       const path = `${address}:${port}`
       const refused = failed({ code: 'IO', path, why: 'connection refused' })
-      soon(() => done(failing.has(`tcp:${port}`) ? refused : ok(undefined)))
+      soon(() =>
+        done(
+          failing.has(asked === undefined ? `tcp:${port}` : `http:${port}${asked}`) ? refused : ok(undefined),
+        ),
+      )
     },
     addresses: (_vm, _macs, done) => soon(() => done(ok([]))),
     log: (vm, _after, done) =>

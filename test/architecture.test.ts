@@ -25,7 +25,7 @@ const ROOMS = [
   ['reconcile', 'peers'],
   ['observation', 'alerts'],
   ['images', 'problems', 'doctor'],
-  ['moving', 'points', 'pairing'],
+  ['moving', 'points', 'pairing', 'health'],
   ['ports.ts'],
   ['api'],
   ['cli', 'status', 'control', 'parts', 'packaging'],

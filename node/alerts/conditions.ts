@@ -2,6 +2,7 @@
 import type { PeerView, VmView } from '../rpc/views.ts'
 import { describeClock } from '../base/clock-difference.ts'
 import type { AlertLimits } from '../config/node-config.ts'
+import { isIll } from '../../protocols/health.ts'
 
 export type Condition = {
   readonly rule: Rule
@@ -24,7 +25,7 @@ export type Facts = {
   /** VMs of this site, and how often each was started in the last hour. */
   readonly starts: readonly { readonly name: string; readonly count: number }[]
   /** VMs of this site whose host answers. */
-  readonly vms: readonly Pick<VmView, 'backupFault' | 'name' | 'unprotected'>[]
+  readonly vms: readonly Pick<VmView, 'backupFault' | 'health' | 'name' | 'unprotected'>[]
   /** This site reports when another one is unreachable. */
   readonly watchesSites: boolean
 }
@@ -82,6 +83,10 @@ const rules = {
   'backup-failed': ({ site, vms }: Facts): Found[] =>
     vms.flatMap(({ backupFault: fault, name }) =>
       fault ? [[`${site}/${name}`, `a ${fault.kind} of VM ${site}/${name} has failed: ${fault.why}`]] : [],
+    ),
+  'vm-unhealthy': ({ site, vms }: Facts): Found[] =>
+    vms.flatMap(({ health, name }) =>
+      isIll(health) ? [[`${site}/${name}`, `VM ${site}/${name} is unhealthy: ${health?.why}`]] : [],
     ),
   'protection-paused': unprotected('paused', (vm) => `no recovery points of VM ${vm} are made`),
 } as const

@@ -46,6 +46,7 @@ export const takesChecks = ({ agreement, config }: Context, vm: VmId): boolean =
 /** For people; undefined if the request leads into no guest. */
 function wayIn(context: Context, method: string, params: unknown): string | undefined {
   if (hasChecks(params)) return '--check'
+  if (method === 'vm.set' && setsChecks(params)) return '--health'
   if (!isMethod(method)) return undefined
   const { reaches } = OPERATIONS[method]
   // It needs a ticket, and the request for that is checked.
@@ -61,3 +62,9 @@ function wayIn(context: Context, method: string, params: unknown): string | unde
     ? undefined
     : 'a move out of the site'
 }
+
+/** The host would run their commands in the guest. */
+const setsChecks = (params: unknown): boolean =>
+  hasChecks(
+    (params as { readonly changes?: { readonly health?: unknown } } | null | undefined)?.changes?.health,
+  )

@@ -35,6 +35,10 @@ export function loadMetrics(context: Context, loads: Loads): Pick<MetricValues, 
     godwit_host_disk_size_bytes: ofHosts(({ id }) => peers.get(id)?.diskBytes),
     godwit_host_age_seconds: ofHosts(({ ageMs }) => ageMs / 1_000),
     godwit_vm_up: ofVms(({ state }) => Number(state === 'running')),
+    godwit_vm_healthy: ofVms(({ id }) => {
+      const health = listed.get(id)?.health
+      return health && Number(health.state === 'healthy')
+    }),
     godwit_vm_replica_age_seconds: ofVms(
       ({ id }) =>
         Math.max(0, context.ports.clock.wallMs() - Date.parse(listed.get(id)?.safeAt ?? '')) / 1_000,

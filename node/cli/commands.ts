@@ -29,6 +29,7 @@ import { VM_RESTORE_COMMANDS } from './commands/vm-restore.ts'
 import { VM_SNAPSHOT_COMMANDS } from './commands/vm-snapshot.ts'
 import { vmEdit } from './commands/vm-edit.ts'
 import { VM_EXPORT_COMMANDS } from './commands/vm-export.ts'
+import { WAIT } from './commands/wait.ts'
 
 const ROWS: readonly Command[] = [
   INIT,
@@ -37,6 +38,7 @@ const ROWS: readonly Command[] = [
   LEAVE,
   STATUS,
   DOCTOR,
+  WAIT,
   ...EVENT_COMMANDS,
   ...LOAD_COMMANDS,
   ALERT_TEST,

@@ -52,6 +52,8 @@ export type ServerAddress = {
   readonly address: string
   readonly port: number
   readonly isForward: boolean
+  /** It has to answer an HTTP GET of this path with a status from 200 to 399. */
+  readonly path?: string
 }
 
 export type LogPart = {
@@ -66,7 +68,7 @@ export type LogPart = {
 
 export type GuestPort = GuestConsole & GuestHealth
 
-/** What the checks of a move and commands in a guest need. */
+/** What checks and commands in a guest need. */
 export type GuestHealth = {
   /** Runs a command through the guest's agent. The function ends the wait, not the command. */
   run(vm: GuestVm, command: GuestCommand, done: Done<CommandResult>): () => void

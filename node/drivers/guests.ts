@@ -16,7 +16,7 @@ export type KeptPause = 'operator' | 'asleep'
 
 /** Why a guest is paused. Once there is room on the disk, a `disk-full` guest is resumed by this peer. `fenced`: its lease
  * has ended (pairing.ts). */
-export type PauseReason = KeptPause | 'disk-full' | 'disk-error' | 'crashed' | 'fenced'
+export type PauseReason = KeptPause | 'disk-full' | 'disk-error' | 'crashed' | 'fenced' | 'watchdog'
 
 /** A guest that runs or is paused on this host. */
 export type Machine = {

@@ -276,6 +276,21 @@ export const EVENTS = {
     ({ name, place, point, why }) => `backup ${point} of ${name} in ${place} has failed its drill: ${why}`,
   ),
   'vm-failed': row<Vm & Why>('warn', 'failed', 'vm', ({ name, why }) => `${name} failed: ${why}`),
+  'vm-unhealthy': row<Vm & Why>('warn', 'unhealthy', 'vm', ({ name, why }) => `${name} is unhealthy: ${why}`),
+  'vm-healthy': row<Vm>('info', 'healthy', 'vm', ({ name }) => `${name} is healthy again`),
+  'vm-health-restart': row<Vm & Why & { restarts: number }>(
+    'warn',
+    'health-restart',
+    'vm',
+    ({ name, why, restarts }) => `${name} is restarted (restart ${restarts}): ${why}`,
+  ),
+  'vm-given-up': row<Vm & Why & { restarts: number }>(
+    'warn',
+    'given-up',
+    'vm',
+    ({ name, why, restarts }) =>
+      `${name} is still unhealthy after restart ${restarts}, and is not restarted again: ${why}`,
+  ),
   'vm-found': row<Vm & { state: string; epoch: string }>(
     'debug',
     'adopted',

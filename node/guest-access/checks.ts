@@ -1,35 +1,16 @@
-/**
- * What `vm move --check` asks of a guest, tried once on its host: `tcp:5432` for a server that accepts connections, or any other text
- * for a command that the guest's shell runs through its agent.
- *
- * A command may hold a password, and viewers read events and jobs. So no text for people has it: `nameOfCheck` stands for it.
- */
+/** Tries the checks of a guest (node/vm/check-text.ts) once, on its host: for its health, after a move, and in a drill. */
 import type { Clock } from '../../protocols/clock.ts'
 import { describeFailure } from '../../protocols/errors.ts'
 import type { Outcome } from '../../protocols/outcome.ts'
 import { all, firstFound, orAfter } from '../base/tasks.ts'
 import { type Guest, guestAddresses, type GuestAddresses } from './addresses.ts'
 import type { CommandResult, GuestPort, ServerAddress } from '../drivers/guest-port.ts'
+import { type ServerCheck, serverOf } from '../vm/check-text.ts'
 
 type Ports = { readonly clock: Clock; readonly guests: GuestPort }
 
 /** For each check, agents of busy guests included. */
 export const TRY_MS = 8_000
-
-export const isCommand = (check: string): boolean => !check.startsWith('tcp:')
-
-/** Undefined if it is not a TCP check, or has no valid port. */
-function portOf(check: string): number | undefined {
-  const port = Number(/^tcp:(\d{1,5})$/.exec(check)?.[1])
-  return port >= 1 && port <= 65_535 ? port : undefined
-}
-
-export const isCheck = (text: string): boolean =>
-  text.trim() !== '' && (isCommand(text) || portOf(text) !== undefined)
-
-/** `index`: its place among all checks of the move. */
-export const nameOfCheck = (check: string, index: number): string =>
-  isCommand(check) ? `command ${index + 1}` : check
 
 /** Hides the words of a command in the line that it has printed: a shell repeats what it cannot run, a client its arguments. */
 export function withoutCheck(why: string, check: string): string {
@@ -48,21 +29,28 @@ export function tryChecks(
   guest: Guest,
   checks: readonly string[],
   done: (results: string[]) => void,
+  timeoutMs = TRY_MS,
 ): void {
   const run = (check: string, end: (why: string) => void): void => {
-    const port = portOf(check)
-    if (port === undefined) runCommand({ clock, guests }, guest, check, end)
-    else connect(guests, guest, port, end)
+    const server = serverOf(check)
+    if (server === undefined) runCommand({ clock, guests }, guest, check, timeoutMs, end)
+    else connect(guests, guest, server, timeoutMs, end)
   }
   all(checks, run, done)
 }
 
-function runCommand({ clock, guests }: Ports, guest: Guest, text: string, end: (why: string) => void): void {
+function runCommand(
+  { clock, guests }: Ports,
+  guest: Guest,
+  text: string,
+  timeoutMs: number,
+  end: (why: string) => void,
+): void {
   const late = (): void => {
     stop()
-    end(`no answer within ${TRY_MS / 1_000} s`)
+    end(`no answer within ${timeoutMs / 1_000} s`)
   }
-  const finish = orAfter(clock, TRY_MS, late, end)
+  const finish = orAfter(clock, timeoutMs, late, end)
   const command = { path: '/bin/sh', args: ['-c', text], input: new Uint8Array(0) }
   const stop = guests.run(guest, command, (outcome) => finish(withoutCheck(whyFailed(outcome), text)))
 }
@@ -83,11 +71,17 @@ const lastLine = (bytes: Uint8Array): string =>
     .trim()
     .slice(0, LINE_LENGTH_MAX)
 
-function connect(guests: GuestPort, guest: Guest, port: number, end: (why: string) => void): void {
+function connect(
+  guests: GuestPort,
+  guest: Guest,
+  { path, port }: ServerCheck,
+  timeoutMs: number,
+  end: (why: string) => void,
+): void {
   guestAddresses(guests, guest, '127.0.0.1', (found) => {
     let why = `no port of its host leads to port ${port}, and its agent reports no address`
     const attempt = (server: ServerAddress, next: (accepting: ServerAddress | undefined) => void): void =>
-      guests.connect(guest, server, TRY_MS, (outcome) => {
+      guests.connect(guest, { ...server, ...(path && { path }) }, timeoutMs, (outcome) => {
         if (!outcome.ok) why = describeFailure(outcome.failure)
         next(outcome.ok ? server : undefined)
       })

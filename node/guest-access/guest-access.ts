@@ -19,12 +19,13 @@ import { type Done, ok } from '../../protocols/outcome.ts'
 import type { Channel, Transport } from '../../protocols/transport.ts'
 import type { Events } from '../events/event-log.ts'
 import type { Guest } from './addresses.ts'
-import { isCommand, tryChecks } from './checks.ts'
+import { tryChecks } from './checks.ts'
 import { ConsoleHub, endWith, type Watcher } from './console-hub.ts'
 import type { GuestPort, GuestVm, Wire } from '../drivers/guest-port.ts'
 import type { Reading } from '../drivers/point-files.ts'
 import { localChannels } from './local-channel.ts'
 import type { MovedLogs } from './moved-logs.ts'
+import { isCommand } from '../vm/check-text.ts'
 
 /** What a ticket is for. */
 export type Visit = {

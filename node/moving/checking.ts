@@ -13,10 +13,11 @@ import type { PeerId } from '../../protocols/ids.ts'
 import type { Checks } from '../../protocols/move/messages.ts'
 import type { Done } from '../../protocols/outcome.ts'
 import { judge, startWatch, type Watch } from '../../migration/move/checks.ts'
-import { nameOfCheck, TRY_MS, withoutCheck } from '../guest-access/checks.ts'
+import { TRY_MS, withoutCheck } from '../guest-access/checks.ts'
 import type { Answer, Asked, RequestName } from '../rpc/operations.ts'
 import { type Dependencies, nameOf } from './outcome.ts'
 import type { Source } from '../../migration/move/source.ts'
+import { nameOfCheck } from '../vm/check-text.ts'
 
 /** Between two looks at the VM. */
 const PAUSE_MS = 3_000

@@ -56,6 +56,11 @@ const rows = {
   godwit_host_disk_size_bytes: gauge('bytes', OF_HOST, 'Size of that file system.'),
   godwit_host_age_seconds: gauge('seconds', OF_HOST, 'Age of what is known of a host and its VMs.'),
   godwit_vm_up: gauge('', OF_VM, '1 while the VM runs, else 0.'),
+  godwit_vm_healthy: gauge(
+    '',
+    OF_VM,
+    '1 while the health checks of a VM succeed, 0 while it starts or is unhealthy.',
+  ),
   godwit_vm_replica_age_seconds: gauge(
     'seconds',
     OF_VM,

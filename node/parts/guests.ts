@@ -41,6 +41,7 @@ import { takeoverMark } from '../vm/takeover.ts'
 import type { Pairs } from '../pairing/pairs.ts'
 import { pairsOf } from './pairs.ts'
 import { imagesIn } from '../points/holdings.ts'
+import { HealthWatcher } from '../health/watcher.ts'
 
 type Dependencies = {
   readonly agreement: Agreement
@@ -64,6 +65,7 @@ export class Guests {
   readonly moves: Moves
   readonly points: Points
   readonly pairs: Pairs
+  readonly health: HealthWatcher
   readonly presentation: GrantPresentation
   readonly #userData: UserDataDependencies
   readonly #identity: Identity
@@ -124,6 +126,18 @@ export class Guests {
       endedUnder,
       changed,
     })
+    this.health = new HealthWatcher({
+      ...ports,
+      guests: ports.guestAccess.guests,
+      vms,
+      isHeldUp: (vm) =>
+        blocked() !== undefined ||
+        this.moves.activeMove(vm) !== undefined ||
+        vms.promisedTo(vm) !== undefined ||
+        this.points.capturer.isCapturing(vm) ||
+        this.pairs.host.isWaiting(vm),
+      changed,
+    })
     this.presentation = new GrantPresentation({ self, site, agreement, vms, unconfirmedGrants })
     this.#userData = { self, agreement, clock, userData, vms }
   }
@@ -135,6 +149,7 @@ export class Guests {
     this.vms.start(() => {
       this.#resumeMoves()
       this.points.start()
+      this.health.update()
       deleteUnusedUserData(this.#userData)
     }, done)
   }
@@ -143,6 +158,7 @@ export class Guests {
     this.#tasks.stop()
     this.pairs.host.stop()
     this.pairs.standby.stop()
+    this.health.stop()
     this.points.stop()
     this.moves.stop()
     this.vms.stop()
@@ -185,6 +201,7 @@ export class Guests {
     if (this.unconfirmedGrants.whyCatchingUp() === undefined) this.moves.update()
     this.vms.reconcile()
     this.pairs.host.update()
+    this.health.update()
     this.presentation.update()
   }
 
@@ -228,6 +245,7 @@ export class Guests {
         ...this.points.marksOf(vm),
         ...takeoverMark(this.vms.grantOf(vm)?.origin, this.#ports.clock.wallMs()),
         copy: this.pairs.host.markOf(vm),
+        health: this.health.markOf(vm),
       }),
       whyPaired: (grant) => this.pairs.host.whyNoStart(grant),
       whileAlone: (...args) => this.pairs.host.whileAlone(...args),

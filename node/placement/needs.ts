@@ -34,6 +34,9 @@ const NEEDS: readonly Need[] = [
   },
 ]
 
+/** A site takes these keys only once all of its hosts know them (node/vm/spec-levels.ts). */
+const GATED: ReadonlySet<string> = new Set(['protect', 'health', 'watchdog'])
+
 /**
  * Why a host cannot run the VM; undefined when it can.
  *
@@ -41,8 +44,7 @@ const NEEDS: readonly Need[] = [
  */
 export function whyUnable(spec: string, has: Abilities | undefined): Words | undefined {
   if (has === undefined) {
-    // A site takes `protect` only once all of its hosts know it.
-    const key = keysOfNewer({ spec }).find((each) => each !== 'protect')
+    const key = keysOfNewer({ spec }).find((each) => !GATED.has(each))
     return key === undefined ? undefined : { say: 'not-announced', key }
   }
   const parsed = specOf({ spec })

@@ -74,6 +74,10 @@ export class Capturer {
     this.#holdings = holdings
   }
 
+  isCapturing(vm: VmId): boolean {
+    return this.#inProgress.has(vm)
+  }
+
   /** BUSY while the VM is started, stopped, captured or handed over. */
   capture(vm: VmId, { keepMs, moment, ...order }: Order, answer: Done<Point>): void {
     const { clock, dice, drivers, vms } = this.#ports

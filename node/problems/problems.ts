@@ -67,8 +67,9 @@ const othersOf = ({ sites }: Known): SiteView[] => sites.filter(({ peers, self }
 const isAlone = (known: Known): boolean => othersOf(known).length > 1 && othersOf(known).every(isOut)
 const isReachable = ({ sites }: Known, name: string): boolean =>
   sites.some((site) => site.name === name && site.peersAlive > 0)
-const isPaused = ({ job, state, wanted }: VmView): boolean =>
-  state === 'paused' && wanted === 'running' && job === ''
+/** A guest that its watchdog has stopped has `health`, and is restarted. */
+const isPaused = ({ health, job, state, wanted }: VmView): boolean =>
+  state === 'paused' && health === undefined && wanted === 'running' && job === ''
 const hasFailed = ({ state, wanted }: VmView): boolean => state === 'failed' && wanted === 'running'
 const isLost = ({ hostState }: VmView): boolean => hostState === 'unreachable' || hostState === 'lost'
 
@@ -139,6 +140,11 @@ const vmsThat =
       : `${vms.length} VMs ${several}: ${placesOf(vms)}`
 const reasonsOf = (vms: Cases<VmView>): string =>
   `${listed(vms.map((vm) => (vm.why === '' ? placeOf(vm) : `${placeOf(vm)}: ${vm.why}`)))}.`
+function illnessOf([vm]: Cases<VmView>): string {
+  const { restarts = 0, why = '' } = vm.health ?? {}
+  const often = restarts === 1 ? 'once' : `${restarts} times`
+  return `${placeOf(vm)}: ${why}.${restarts === 0 ? '' : ` Its host has restarted it ${often}.`}`
+}
 const resume = (vms: Cases<VmView>): string[] => ['godwit', 'vm', 'resume', ...vms.slice(0, 8).map(placeOf)]
 
 const PRUNE = { next: () => ['godwit', 'image', 'prune', '--dry-run'], does: () => 'see which images can go' }
@@ -321,6 +327,26 @@ const rows = {
         : ['godwit', 'vm', vms[0].why === '' ? 'show' : 'logs', placeOf(vms[0])],
     does: (vms) =>
       vms.length > 1 ? 'see all of them' : vms[0].why === '' ? 'see the reason' : 'see what it wrote last',
+  }),
+  'given-up-vm': row<VmView>({
+    level: 'act',
+    of: ({ vms }) => vms.filter((vm) => vm.health?.state === 'given-up' && !isLost(vm)),
+    title: vmsThat(
+      'stays unhealthy, and is no longer restarted',
+      'stay unhealthy, and are no longer restarted',
+    ),
+    text: (vms) =>
+      `${illnessOf(vms)} The guest runs on; godwit vm logs ${placeOf(vms[0])} shows what it wrote last.`,
+    next: (vms) => ['godwit', 'vm', 'restart', ...vms.slice(0, 8).map(placeOf), '--kill'],
+    does: () => 'start anew with all restarts, once the cause is repaired',
+  }),
+  'unhealthy-vm': row<VmView>({
+    level: 'act',
+    of: ({ vms }) => vms.filter((vm) => vm.health?.state === 'unhealthy' && !isLost(vm)),
+    title: vmsThat('is unhealthy', 'are unhealthy'),
+    text: illnessOf,
+    next: ([vm]) => ['godwit', 'vm', 'logs', placeOf(vm)],
+    does: () => 'see what it wrote last',
   }),
   'slow-vm': row<VmView>({
     level: 'act',

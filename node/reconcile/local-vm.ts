@@ -66,6 +66,7 @@ const PAUSED: { readonly [R in PauseReason]: string } = {
   'disk-full': 'disk full',
   'disk-error': 'disk error',
   crashed: 'its operating system crashed',
+  watchdog: 'its watchdog has fired',
   fenced: 'frozen: its lease has ended',
 }
 

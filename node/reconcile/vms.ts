@@ -208,6 +208,10 @@ export class Vms {
     return this.#vms.get(vm)?.grant
   }
 
+  machineOf(vm: VmId): Machine | undefined {
+    return this.#vms.get(vm)?.machine
+  }
+
   /** The spec with which the guest that runs here was started. */
   startedSpec(vm: VmId): string | undefined {
     return this.#vms.get(vm)?.machine?.spec

@@ -7,6 +7,7 @@ import { STALE_MS } from '../../protocols/limits.ts'
 import { MEASURES } from '../history/tiers.ts'
 import { COPY_STATES } from '../../protocols/pairs.ts'
 import { TAKEOVER_KINDS } from '../../protocols/points.ts'
+import { HEALTH_STATES } from '../../protocols/health.ts'
 
 export const SCHEMA_VERSION = 1
 
@@ -172,6 +173,12 @@ export const vmView = z.object({
     .object({ kind: z.enum(['backup', 'drill']), why: z.string() })
     .optional()
     .describe('its scheduled backups fail, or the last drill of one has'),
+  health: z
+    .object({ state: z.enum(HEALTH_STATES), why: z.string(), restarts: z.number() })
+    .optional()
+    .describe(
+      'what the checks of its guest say, and how often it was restarted since it was last healthy for long',
+    ),
   unprotected: z
     .object({ kind: z.enum(['late', 'paused']), why: z.string() })
     .optional()

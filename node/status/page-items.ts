@@ -39,6 +39,7 @@ export const vmOf = (vm: VmView, nowMs: number) => ({
   ...pick(vm, 'id', 'name', 'site', 'host', 'wanted', 'state', 'why', 'job'),
   ...sizeOf(vm),
   ...(vm.safeAt !== undefined && { safeAt: vm.safeAt }),
+  ...(vm.health && { health: vm.health.state }),
   ...(vm.unprotected && { unprotected: vm.unprotected.kind }),
   /** When its state was last reported; null while that is current. It does not change until the next report. */
   seenAt: vm.stale ? new Date(Math.round((nowMs - vm.ageMs) / 10_000) * 10_000).toISOString() : null,

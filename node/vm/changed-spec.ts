@@ -22,6 +22,7 @@ const AT_ONCE: ReadonlySet<string> = new Set([
   'labels',
   'policy',
   'failover',
+  'health',
   'protect',
 ])
 

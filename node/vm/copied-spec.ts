@@ -1,22 +1,27 @@
 /** The spec of a VM that is made from a point of another one, and may run beside it. */
 import type { VmSpec } from './spec.ts'
+import { whyUnreachable } from './health.ts'
 
 /**
  * A copy loses what only one VM can have: MAC and IP addresses, forwarded ports, and the meta data with its instance id. So cloud-init sets
  * it up as a new machine. An isolated one is there to be looked at: without cards and without cloud-init, which could change its data.
  */
 export function copiedSpec(
-  { cloudInit, protect, ...spec }: VmSpec,
+  { cloudInit, health, protect, ...spec }: VmSpec,
   name: string,
   isIsolated: boolean,
 ): VmSpec {
   if (isIsolated) return { ...spec, name, nics: [], dependsOn: [], autostart: false, protect: {} }
+  const nics = spec.nics.map((nic) =>
+    Object.fromEntries(Object.entries(nic).filter(([key]) => !ADDRESSES.has(key))),
+  ) as VmSpec['nics']
+  // Nothing leads to a port whose forward is gone.
+  const checks = health?.checks.filter((check) => whyUnreachable(check, nics) === undefined) ?? []
   return {
     ...spec,
     name,
-    nics: spec.nics.map((nic) =>
-      Object.fromEntries(Object.entries(nic).filter(([key]) => !ADDRESSES.has(key))),
-    ) as VmSpec['nics'],
+    nics,
+    ...(checks.length > 0 && { health: { ...health, checks } }),
     dependsOn: [],
     ...(protect && { protect }),
     ...(cloudInit && { cloudInit: { userData: cloudInit.userData } }),

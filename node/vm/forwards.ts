@@ -23,8 +23,9 @@ export function parseForward(text: string): Forward | undefined {
   return { protocol: protocol.toLowerCase() as 'tcp' | 'udp', address, ...ports }
 }
 
-export const forwardsOf = (cards: readonly { readonly forwards?: string[] | undefined }[]): Forward[] =>
-  cards.flatMap(({ forwards = [] }) => forwards.flatMap((text) => parseForward(text) ?? []))
+export const forwardsOf = (
+  cards: readonly { readonly forwards?: readonly string[] | undefined }[],
+): Forward[] => cards.flatMap(({ forwards = [] }) => forwards.flatMap((text) => parseForward(text) ?? []))
 
 /** Whether a listener keeps QEMU from listening for a forward. */
 export const takes = (listener: Listener, { protocol, address, port }: Forward): boolean =>

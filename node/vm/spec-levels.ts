@@ -11,6 +11,7 @@ const KEYS: readonly (readonly [level: number, isUsed: (spec: NewSpec) => boolea
   ],
   [POINTS, ({ protect }) => protect !== undefined],
   [PAIRS, ({ protect }) => protect?.rpo === '0'],
+  [PAIRS, ({ health, watchdog }) => (health ?? watchdog) !== undefined],
 ]
 
 export const levelOfSpec = (spec: NewSpec): number =>

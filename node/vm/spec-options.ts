@@ -26,6 +26,11 @@ export const SPEC_OPTIONS = {
     word: 'device',
     choices: ['disk', 'cdrom'],
   },
+  watchdog: {
+    description: 'a watchdog device (i6300esb); a guest that has armed it and stops feeding it is restarted',
+    summary: 'give it a watchdog device, and restart it when that fires',
+    isSwitch: true,
+  },
 } as const satisfies Record<string, SpecOption>
 
 export type ValueOf<Option> = Option extends { readonly choices: readonly (infer Choice)[] }

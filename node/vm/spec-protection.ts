@@ -31,7 +31,7 @@ export const keepRule = z
 export const drillCheck = z
   .string()
   .max(CHECK_LENGTH_MAX)
-  .regex(/^(?!tcp:)\s*\S/, 'write a command for the guest: a drill has no network')
+  .regex(/^(?!(?:tcp|http):)\s*\S/, 'write a command for the guest: a drill has no network')
 
 export const backupRule = z.strictObject({
   to: backupPlace.describe('a folder on the host of `via`, or s3://bucket/path'),

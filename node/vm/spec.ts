@@ -27,6 +27,8 @@ import { checkDisk, checkNic, disk, nic } from './spec-devices.ts'
 import { SPEC_OPTIONS, type SpecOption, type ValueOf } from './spec-options.ts'
 import { withSizeAlias } from './spec-size.ts'
 import { protection } from './spec-protection.ts'
+import { health } from './spec-health.ts'
+import { whyUnreachable } from './health.ts'
 
 export const vmName = z
   .string()
@@ -128,6 +130,7 @@ export const storedSpec = z.strictObject({
     .enum(['manual', 'automatic'])
     .default('manual')
     .describe('automatic needs a site with three voters'),
+  health: health.optional().describe('checks of the guest; a VM that keeps failing them is restarted'),
   protect: protection
     .optional()
     .describe(
@@ -182,6 +185,10 @@ function crossCheck(spec: Written, refuse: Refuse): void {
     checkNic(each, (path, message) => refuse([...at, ...path], message))
     const first = spec.nics.findIndex(({ mac }) => mac !== undefined && mac === each.mac)
     if (first >= 0 && first < index) refuse([...at, 'mac'], `nics[${first}] has this MAC address already`)
+  }
+  for (const [index, check] of (spec.health?.checks ?? []).entries()) {
+    const why = whyUnreachable(check, spec.nics)
+    if (why !== undefined) refuse(['health', 'checks', index], why)
   }
   for (const [index, other] of spec.dependsOn.entries()) {
     if (other === spec.name) refuse(['dependsOn', index], 'a VM cannot depend on itself')

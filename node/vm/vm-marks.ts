@@ -1,6 +1,7 @@
 /** What is unusual about a VM. Its host knows it, and samples, digests and views pass it on. */
 import type { COPY_STATES } from '../../protocols/pairs.ts'
 import type { TAKEOVER_KINDS } from '../../protocols/points.ts'
+import type { HealthMark } from '../../protocols/health.ts'
 
 /** `at`: the name of its standby, empty without one. `why`: why the VM is not armed. */
 export type CopyMark = {
@@ -19,6 +20,7 @@ type TakeoverMark = {
 export type VmMarks = {
   readonly takeover?: TakeoverMark | undefined
   readonly copy?: CopyMark | undefined
+  readonly health?: HealthMark | undefined
   readonly slow?: boolean | undefined
   readonly asRoot?: boolean | undefined
   readonly runsWith?: { readonly cpus: number; readonly memoryMiB: number } | undefined
@@ -29,7 +31,7 @@ export type VmMarks = {
 
 /** Those that are set, without the other fields of `vm`. */
 export function marksOf(vm: VmMarks | undefined) {
-  const { asRoot, backupFault, copy, runsWith, safeAt, slow, takeover, unprotected } = vm ?? {}
+  const { asRoot, backupFault, copy, health, runsWith, safeAt, slow, takeover, unprotected } = vm ?? {}
   return {
     ...(slow && { slow }),
     ...(asRoot && { asRoot }),
@@ -37,6 +39,7 @@ export function marksOf(vm: VmMarks | undefined) {
     ...(backupFault && { backupFault }),
     ...(copy && { copy }),
     ...(takeover && { takeover }),
+    ...(health && { health }),
     ...(safeAt && { safeAt }),
     ...(unprotected && { unprotected }),
   }

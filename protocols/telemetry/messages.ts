@@ -37,6 +37,7 @@ import {
 } from '../shape.ts'
 import { COPY_STATES } from '../pairs.ts'
 import { TAKEOVER_KINDS } from '../points.ts'
+import { HEALTH_STATES } from '../health.ts'
 
 export const siteTopic = (mesh: string, site: string): string => `/godwit/${mesh}/site/${site}/1`
 export const meshTopic = (mesh: string): string => `/godwit/${mesh}/sites/1`
@@ -145,6 +146,14 @@ const vmMarks = {
   /** Its synchronous copy, the host of that, and why it is not armed. */
   copy: optional(
     record({ state: known(...COPY_STATES), at: text(64, 0), why: clipped(UNPROTECTED_WHY_MAX) }),
+  ),
+  /** What its checks and its watchdog say, and how often it was restarted for that. */
+  health: optional(
+    record({
+      state: known(...HEALTH_STATES),
+      why: clipped(UNPROTECTED_WHY_MAX),
+      restarts: integer(0, 2 ** 32),
+    }),
   ),
 }
 

@@ -28,6 +28,7 @@ const kill = async (...hosts: readonly Host[]): Promise<void> =>
 
 const webHere: Situation = { before: () => pageMesh.bring('quay') }
 const inGuest: Situation = { lacks: 'PostgreSQL, systemd and an agent in the guest' }
+const withServer: Situation = { lacks: 'a web server in the guest; test/e2e/health.test.ts runs such checks' }
 const withFiles: Situation = {
   lacks: 'a file system in the guest; test/drills/server-snapshots.test.ts runs it',
 }
@@ -35,6 +36,9 @@ const withFiles: Situation = {
 /** By command, without its comment. */
 const SITUATIONS: Readonly<Record<string, Situation>> = {
   'godwit doctor --move mast': { lacks: 'KVM, or QEMU 9.0; test/drills/doctor-move.test.ts runs it' },
+  'godwit vm set web --health http:80/healthz --forward 8080:80': withServer,
+  'godwit vm set web --health "pg_isready -q" --health-interval 30s': inGuest,
+  'godwit wait vm/web --for healthy --timeout 10m': withServer,
   'godwit vm protect web --replica hill --rpo 30s': webHere,
   'godwit vm replica delete web --dry-run': {
     at: 'mast',

@@ -5,7 +5,7 @@ import { compareEpochs } from '../../../protocols/epoch.ts'
 import { newUlid, type VmId } from '../../../protocols/ids.ts'
 import type { MoveOptions } from '../../../protocols/move/messages.ts'
 import { type Done, failed, must, ok } from '../../../protocols/outcome.ts'
-import { nameOfCheck } from '../../guest-access/checks.ts'
+import { nameOfCheck, serverOf } from '../../vm/check-text.ts'
 import { hasMemory, type Known, restOf, whyCold, whyRefused } from '../../../migration/move/mode.ts'
 import { wayBack, withBridges } from '../../moving/bridge-map.ts'
 import { printWindow } from '../../moving/cutover-window.ts'
@@ -25,6 +25,7 @@ import type { Params } from '../../rpc/operations.ts'
 import type { MoveForecast } from '../../rpc/views.ts'
 import { guestOf } from '../vms/access.ts'
 import type { Call } from '../../rpc/call.ts'
+import { PAIRS } from '../../../protocols/features.ts'
 
 /** What the record of its job keeps of a move, until the logs have it. */
 export type MoveOrder = { readonly vm: VmId; readonly epoch: SiteVm['epoch']; readonly to: Order }
@@ -214,7 +215,7 @@ function check(context: Context, vm: SiteVm, params: Params<'vm.move'>, done: Do
 
 /** A check that fails before the move would only send the VM there and back. */
 function tryHere(
-  { config, ports, vms }: Context,
+  { agreement, config, ports, vms }: Context,
   vm: SiteVm,
   { bridges, checks = [], ifCheckFails }: Params<'vm.move'>,
   to: Target,
@@ -224,6 +225,9 @@ function tryHere(
   const end = (why: string | undefined, next?: string): void =>
     done(why === undefined ? ok(to) : failed({ code: 'MOVE_REFUSED', vm: name, why, ...(next && { next }) }))
   if (!vms.runs(id)) return end('it does not run, so there is nothing to check', `godwit vm start ${name}`)
+  // An older destination would run it as a command.
+  const off = checks.some((check) => serverOf(check)?.path) ? agreement.mesh.lacks(PAIRS) : undefined
+  if (off !== undefined) return done(failed(off))
   if (to.checks !== true)
     return end(
       'its destination cannot check it: it is of an earlier version, keeps other sites out of its guests, or is not connected to this host',

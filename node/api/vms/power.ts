@@ -57,7 +57,11 @@ export const VM_POWER = {
   'vm.reset'(context, call) {
     const { power } = context.vms
     onGuest(context, call, 'reset', (vm, done) =>
-      power.reset(vm, (outcome) => (outcome.ok ? power.resume(vm, done) : done(outcome))),
+      power.reset(vm, (outcome) => {
+        if (!outcome.ok) return done(outcome)
+        context.health.forget(vm)
+        power.resume(vm, done)
+      }),
     )
   },
 

@@ -27,7 +27,7 @@ const vm = view<VmView>(
       narrow: 2,
     },
     { ...seen, narrow: 5 },
-    'why',
+    { key: 'why', value: (v) => v.why || (v.health?.why ?? '') },
     { key: 'id', wide: true, value: (v) => v.id },
     { key: 'epoch', wide: true, value: (v) => v.epoch },
     { key: 'job', wide: true, value: (v) => v.job },
@@ -44,6 +44,7 @@ const vm = view<VmView>(
           .filter(Boolean)
           .join(', ') || '-',
     },
+    { key: 'health', wide: true, isSparse: true, value: (v) => v.health?.state ?? null },
   ],
 )
 

@@ -21,6 +21,7 @@ import {
   withForwards,
 } from './vm-flags.ts'
 import { must } from '../../../protocols/outcome.ts'
+import { HEALTH_FLAGS, healthFlagOf, healthOf } from './vm-health-flags.ts'
 
 export const vmCreate: Command = {
   name: 'vm create',
@@ -60,6 +61,7 @@ export const vmCreate: Command = {
     MACHINE_FLAGS.cpus,
     MACHINE_FLAGS.nic,
     MACHINE_FLAGS.forward,
+    ...HEALTH_FLAGS,
     { flags: '--label <key=value>', summary: 'label that its host must have', repeat: true },
     MACHINE_FLAGS.cpuModel,
     MACHINE_FLAGS.machine,
@@ -168,6 +170,9 @@ const SPEC_FLAGS = [
 
 async function fromFile(session: Session): Promise<object> {
   const file = session.text('file') ?? ''
+  const health = healthFlagOf(session)
+  if (health !== undefined)
+    usage(`--file takes the whole spec: instead of ${health}, write health into ${file}`)
   const both =
     SPEC_FLAGS.find((flag) => session.values[flag] !== undefined) ?? Object.keys(optionsOf(session))[0]
   if (both !== undefined || session.values['autostart'] === false) {
@@ -211,6 +216,7 @@ async function fromFlags(session: Session): Promise<object> {
   if (sizes.length > images.length)
     usage('there are more --disk-size than --image: each size is for one image')
   const userData = await userDataOf(session)
+  const nics = withForwards(nicsOf(session) ?? [], session.list('forward'))
   return {
     name,
     machine: await machineOf(session),
@@ -226,7 +232,8 @@ async function fromFlags(session: Session): Promise<object> {
       ...blank.map((size) => ({ size })),
       ...discs.map((image) => ({ image, media: 'cdrom' })),
     ],
-    nics: withForwards(nicsOf(session) ?? [], session.list('forward')),
+    nics,
+    health: healthOf(session, { nics, hasChecks: false }) ?? undefined,
     labels: labelsOf(session),
   }
 }

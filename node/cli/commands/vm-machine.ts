@@ -19,6 +19,8 @@ import { withImages } from '../missing-images.ts'
 import { changesDisks, DISK_FLAGS, disksOf } from './vm-disk-flags.ts'
 import type { Answered } from '../../control/client.ts'
 import type { Answer } from '../../rpc/operations.ts'
+import { HEALTH_FLAGS, healthFlagOf, healthOf } from './vm-health-flags.ts'
+import type { Nic } from './nic-flag.ts'
 
 const { cpuModel, cpus, forward, machine, memory, nic } = MACHINE_FLAGS
 /** Takes away what a VM has: `--nic none`. */
@@ -41,6 +43,7 @@ export const VM_MACHINE_COMMANDS: readonly Command[] = [
       { ...forward, summary: `${forward.summary}; replaces all forwards, and \`none\` removes them` },
       ...DISK_FLAGS,
       ...OPTION_FLAGS,
+      ...HEALTH_FLAGS,
       { flags: '--name <name>', summary: 'new name of the VM' },
       {
         flags: '--label <key=value>',
@@ -83,6 +86,7 @@ export const VM_MACHINE_COMMANDS: readonly Command[] = [
 async function set(session: Session): Promise<number> {
   const name = session.word('vm')
   if (session.names.length > 1 && session.text('name') !== undefined) usage('--name is for one VM')
+  const nics = await cardsOf(session, name)
   const changes = Object.fromEntries(
     Object.entries({
       name: session.text('name'),
@@ -95,7 +99,8 @@ async function set(session: Session): Promise<number> {
       policy: session.text('policy'),
       // As a merge patch: null removes a label.
       labels: session.list('label').length === 0 ? undefined : labelsOf(session, true),
-      nics: await cardsOf(session, name),
+      nics,
+      health: await healthFor(session, name, nics),
     }).filter(([, value]) => value !== undefined),
   )
   if (changesDisks(session)) {
@@ -175,8 +180,15 @@ async function plugged(
   return { ...changed, value: { ...changed.value, atOnce: [...atOnce, ...keys], atNextStart: waiting } }
 }
 
+/** `nics`: those that this command gives it. */
+async function healthFor(session: Session, name: string, nics: readonly Nic[] | undefined): Promise<unknown> {
+  if (healthFlagOf(session) === undefined) return undefined
+  const { spec } = await session.get('vm.show', { name })
+  return healthOf(session, { nics: nics ?? spec.nics, hasChecks: spec.health !== undefined })
+}
+
 /** Forwards belong to a card, so those of the VM are read when only --forward is given. */
-async function cardsOf(session: Session, name: string): Promise<readonly object[] | undefined> {
+async function cardsOf(session: Session, name: string): Promise<readonly Nic[] | undefined> {
   const forwards = session.list('forward')
   const isWithout = session.list('nic').join() === NONE
   const written = isWithout ? [] : nicsOf(session)

@@ -1,7 +1,7 @@
 /** `vm move`: starts the job and follows it, or shows the plan with --dry-run. */
 import type { MoveForecast, VmView } from '../../rpc/views.ts'
 import { GodwitError } from '../../../protocols/errors.ts'
-import { isCheck } from '../../guest-access/checks.ts'
+import { HOW_TO_CHECK, isCheck } from '../../vm/check-text.ts'
 import { bwlimitFlag, bwlimitOf } from '../bwlimit.ts'
 import type { Command } from '../command.ts'
 import { DRY_RUN, YES } from '../confirmation.ts'
@@ -64,7 +64,7 @@ export const vmMove: Command = {
     {
       flags: '--check <what>',
       summary:
-        'move the VM back unless this works there for a minute: tcp:5432, or a command for the shell of the guest',
+        'move the VM back unless this works there for a minute: tcp:5432, http:80/healthz, or a command for the shell of the guest',
       repeat: true,
     },
     {
@@ -136,8 +136,7 @@ function checksOf(session: Session): object {
   const checks = session.list('check')
   const ifCheckFails = session.text('onFailedCheck')
   const wrong = checks.find((text) => !isCheck(text))
-  if (wrong !== undefined)
-    return usage(`--check '${wrong}': write tcp:PORT, or a command for the shell of the guest`)
+  if (wrong !== undefined) return usage(`--check '${wrong}': ${HOW_TO_CHECK}`)
   if (checks.length === 0) return {}
   return { checks, ...(ifCheckFails === 'stay' && { ifCheckFails }) }
 }

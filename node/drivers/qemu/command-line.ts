@@ -20,6 +20,12 @@ export const MACHINE_TYPE = 'pc-q35-7.2'
 
 const LAYOUTS = { 1: layoutOne, 2: layoutTwo, 3: layoutThree }
 
+/**
+ * At an address that no layout uses. QEMU only stops the guest, and stays in its state `watchdog`: so a peer that was away still learns of
+ * it, and node/health/ decides when the guest is restarted.
+ */
+const WATCHDOG = ['-device', 'i6300esb,id=watchdog,bus=pcie.0,addr=1e', '-action', 'watchdog=pause']
+
 /** @returns The arguments of qemu-system-x86_64. */
 export function commandLine(machine: QemuMachine, paths: MachinePaths, accelerator: Accelerator): string[] {
   const { spec, vm } = machine
@@ -41,6 +47,7 @@ export function commandLine(machine: QemuMachine, paths: MachinePaths, accelerat
     ['-chardev', serialPort(paths)],
     ['-serial', 'chardev:serial0'],
     layout.devices(machine, paths),
+    spec.watchdog === true ? WATCHDOG : [],
   ]
   return options.flat()
 }

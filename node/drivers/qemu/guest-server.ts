@@ -1,5 +1,5 @@
-/** Whether a TCP server of a guest accepts connections, for checks after a move. */
-import { BlockList, connect, isIP } from 'node:net'
+/** Whether a TCP server of a guest accepts connections, or answers an HTTP request. */
+import { BlockList, connect, isIP, type Socket } from 'node:net'
 import { networkInterfaces } from 'node:os'
 import { GodwitError } from '../../../protocols/errors.ts'
 import type { ServerAddress } from '../guest-port.ts'
@@ -48,7 +48,10 @@ const ownAddresses = (): string[] =>
  * QEMU accepts the connections of a port forward itself, before the guest has. So the connection has to outlive the time of a refusal;
  * then this end closes its half, and the server's answer to that, or its greeting, proves that the guest has it.
  */
-export function connectServer({ address, isForward, port }: ServerAddress, timeoutMs: number): Promise<void> {
+export function connectServer(
+  { address, isForward, path, port }: ServerAddress,
+  timeoutMs: number,
+): Promise<void> {
   const family = isIP(address)
   const at = family === 6 ? `[${address}]:${port}` : `${address}:${port}`
   const refused = (why: string): GodwitError => new GodwitError({ code: 'IO', path: at, why })
@@ -69,6 +72,7 @@ export function connectServer({ address, isForward, port }: ServerAddress, timeo
     socket.on('error', ({ code, message }: NodeJS.ErrnoException) =>
       end(REASONS[code ?? ''] ?? code ?? message),
     )
+    if (path !== undefined) return get(socket, at, path, end)
     socket.on('connect', () => {
       if (isForward) asking = setTimeout(() => socket.end(), REFUSAL_MS)
       else end()
@@ -76,4 +80,23 @@ export function connectServer({ address, isForward, port }: ServerAddress, timeo
     socket.on('data', () => end())
     socket.on('end', () => end(socket.writableEnded ? undefined : 'connection refused'))
   })
+}
+
+/** `HTTP/1.1 200 `, which is all that is read of an answer. */
+const STATUS_LENGTH = 13
+
+/** A redirect counts as a success and is not followed: the guest must not send its host anywhere. */
+function get(socket: Socket, host: string, path: string, end: (why?: string) => void): void {
+  let answer = ''
+  socket.write(`GET ${path} HTTP/1.1\r\nHost: ${host}\r\nUser-Agent: godwit\r\nConnection: close\r\n\r\n`)
+  socket.on('data', (bytes: Buffer) => {
+    answer += bytes.toString('latin1', 0, STATUS_LENGTH)
+    if (answer.length < STATUS_LENGTH) return
+    const status = /^HTTP\/1\.[01] (\d{3})\s/.exec(answer)?.[1]
+    if (status === undefined) end('the answer is not HTTP')
+    else end(/^[23]/.test(status) ? undefined : `HTTP status ${status}`)
+  })
+  socket.on('end', () =>
+    end(answer === '' ? 'connection closed without an answer' : 'the answer is not HTTP'),
+  )
 }

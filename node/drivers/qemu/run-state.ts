@@ -30,6 +30,7 @@ const blocksSchema = z.array(
 /** By QEMU's name of the state. A state that is not listed lasts until a command ends it. */
 const REASONS: Readonly<Record<string, PauseReason>> = {
   suspended: 'asleep',
+  watchdog: 'watchdog',
   'io-error': 'disk-error',
   'guest-panicked': 'crashed',
   'internal-error': 'crashed',

@@ -2,7 +2,7 @@
 import { z } from 'zod'
 import { CHECK_LENGTH_MAX, CHECKS_MAX, SOURCES_MAX } from '../../../protocols/limits.ts'
 import { RATE_BYTES_PER_S_MAX, RATE_BYTES_PER_S_MIN } from '../../../protocols/rate/schedule.ts'
-import { isCheck } from '../../guest-access/checks.ts'
+import { isCheck } from '../../vm/check-text.ts'
 import type { GroupName } from '../../state/genesis.ts'
 
 /** `guest`: it types, looks, runs a command or connects there. `files`: of the host, by a path that the request names. */
@@ -74,7 +74,12 @@ export const bwlimit = z
 
 /** Of `vm move --check`. */
 export const checkTexts = z
-  .array(z.string().max(CHECK_LENGTH_MAX).refine(isCheck, 'must be tcp:PORT, or a command for the guest'))
+  .array(
+    z
+      .string()
+      .max(CHECK_LENGTH_MAX)
+      .refine(isCheck, 'must be tcp:PORT, http:PORT/PATH, or a command for the guest'),
+  )
   .min(1)
   .max(CHECKS_MAX)
 

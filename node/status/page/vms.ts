@@ -6,8 +6,11 @@ import { plot, sign } from './signs.ts'
 
 const FEW = 60
 
+const isIll = ({ health }: Vm): boolean => health === 'unhealthy' || health === 'given-up'
+
 /** It needs an operator's attention, or a job changes it. */
-const isOdd = (vm: Vm): boolean => vm.state !== vm.wanted || vm.job !== '' || vm.unprotected !== undefined
+const isOdd = (vm: Vm): boolean =>
+  vm.state !== vm.wanted || vm.job !== '' || isIll(vm) || vm.unprotected !== undefined
 
 const ONLY: Readonly<Record<string, (vm: Vm) => boolean>> = {
   all: () => true,
@@ -141,6 +144,17 @@ function stateOf(data: PageData, vm: Vm): Markup {
   return html`<span class="soft">${vm.state}</span>`
 }
 
+function healthOf(vm: Vm): Markup | '' {
+  if (vm.health === undefined) return ''
+  const text =
+    vm.health === 'given-up'
+      ? 'unhealthy, no longer restarted'
+      : vm.health === 'starting'
+        ? 'not healthy yet'
+        : vm.health
+  return html`<br /><small class="${isIll(vm) ? 'bad' : 'soft'}">${text}</small>`
+}
+
 function safetyOf({ asOf }: PageData, { safeAt, unprotected }: Vm): Markup | '' {
   const age =
     safeAt === undefined ? [] : [`replica ${span(Math.max(0, Date.parse(asOf) - Date.parse(safeAt)))} old`]
@@ -167,7 +181,7 @@ function row(data: PageData, vm: Vm, isFlat: boolean, isMore = false): Markup {
           ><br />${name(vm.host)}</small
         >
       </th>
-      <td>${stateOf(data, vm)}${safetyOf(data, vm)}</td>
+      <td>${stateOf(data, vm)}${healthOf(vm)}${safetyOf(data, vm)}</td>
       <td class="wide">${name(vm.host)}</td>
       <td class="wide soft">${many(vm.cpus, 'CPU')}, ${size(vm.memoryMiB * 1_024 ** 2)}</td>
       ${

@@ -37,6 +37,12 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
   }),
   'silent-host': silentPeer(),
   'failed-vm': known(vmWith({ state: 'failed', why: 'qemu-img: no such file' })),
+  'given-up-vm': known(
+    vmWith({ health: { state: 'given-up', why: 'command 1: exit status 1', restarts: 3 } }),
+  ),
+  'unhealthy-vm': known(
+    vmWith({ health: { state: 'unhealthy', why: 'command 1: exit status 1', restarts: 1 } }),
+  ),
   'slow-vm': known(
     vmWith({ state: 'starting', slow: true, why: 'the start of its QEMU has taken more than 30 s' }),
   ),

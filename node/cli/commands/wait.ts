@@ -1,0 +1,121 @@
+/** `godwit wait`: asks for a VM until its host has reported a state. */
+import { failureOf, GodwitError } from '../../../protocols/errors.ts'
+import type { VmView } from '../../rpc/views.ts'
+import type { VmSpec } from '../../vm/spec.ts'
+import type { Command } from '../command.ts'
+import { usage } from '../failures.ts'
+import { isPeerAway } from '../job-poller.ts'
+import type { Session } from '../session.ts'
+import { VMS } from './arguments.ts'
+
+type Shown = { readonly vm: VmView; readonly spec: VmSpec; readonly protect?: VmSpec['protect'] }
+
+type Goal = {
+  readonly isReached: (vm: VmView) => boolean
+  /** How far the VM is, for people; undefined when its state says it. */
+  readonly progress?: (vm: VmView) => { readonly state: string; readonly why: string } | undefined
+  /** What its spec lacks for ever getting there, and the command that adds it. */
+  readonly lacks?: (shown: Shown, name: string) => readonly [what: string, next: string] | undefined
+}
+
+const lacksCopy: Goal['lacks'] = ({ protect, spec, vm }, name) =>
+  vm.copy !== undefined || (protect ?? spec.protect)?.rpo === '0'
+    ? undefined
+    : ['synchronous copy', `godwit vm protect ${name} --rpo 0`]
+
+const GOALS: Readonly<Record<string, Goal>> = {
+  running: { isReached: ({ state }) => state === 'running' },
+  stopped: { isReached: ({ state }) => state === 'stopped' },
+  healthy: {
+    isReached: ({ health, state }) => state === 'running' && health?.state === 'healthy',
+    progress: ({ health }) => health,
+    lacks: ({ spec }, name) =>
+      spec.health === undefined ? ['health check', `godwit vm set ${name} --health tcp:22`] : undefined,
+  },
+  'in-sync': {
+    isReached: ({ copy }) => copy?.state === 'in-sync' || copy?.state === 'armed',
+    progress: ({ copy }) => copy,
+    lacks: lacksCopy,
+  },
+  armed: {
+    isReached: ({ copy }) => copy?.state === 'armed',
+    progress: ({ copy }) => copy,
+    lacks: (shown, name) =>
+      lacksCopy(shown, name) ??
+      (shown.spec.failover === 'automatic'
+        ? undefined
+        : ['automatic failover', `godwit vm set ${name} --failover automatic`]),
+  },
+}
+
+export const WAIT: Command = {
+  name: 'wait',
+  summary: 'Wait until VMs are running, stopped, healthy, in sync or armed',
+  about:
+    'Only a current report of the host of a VM counts. The wait goes on while the VM moves or fails over, and while this peer restarts. ' +
+    'The exit status is 5 after the timeout, and 2 at once if the VM has no check or no copy to wait for.',
+  arguments: [{ ...VMS, summary: 'name, site/name or id, also with vm/ before it' }],
+  options: [{ flags: '--for <state>', summary: 'what to wait for', choices: Object.keys(GOALS) }],
+  examples: [
+    ['wait vm/web --for running', 'until its guest runs'],
+    ['wait vm/web --for healthy --timeout 10m', 'until its health checks succeed'],
+    ['wait harbour/web harbour/db --for armed', 'until both would fail over'],
+  ],
+  timeout: '5m',
+  run: wait,
+}
+
+const LOOK_MS = 500
+/** One answer over a slow link. */
+const ANSWER_MS = 30_000
+/** Also a short --timeout gets one answer. */
+const ANSWER_MS_MIN = 2_000
+/** While a VM changes sites, a peer may find it in neither. */
+const MISSING_MS = 10_000
+
+async function wait(session: Session): Promise<number> {
+  const { io, timeoutMs } = session
+  const name = session.word('vm').replace(/^vm\//, '')
+  const wanted = session.text('for') ?? ''
+  const goal =
+    GOALS[wanted] ??
+    usage(`--for is missing: one of ${Object.keys(GOALS).join(', ')}`, `godwit wait ${name} --for running`)
+  const endMs = io.nowMs() + timeoutMs
+  let [said, found] = ['', undefined as { readonly id: string; readonly atMs: number } | undefined]
+  for (;;) {
+    let now: string
+    try {
+      const answerMs = Math.min(ANSWER_MS, Math.max(ANSWER_MS_MIN, endMs - io.nowMs()))
+      const answered = await session.ask('vm.show', { name: found?.id ?? name }, answerMs)
+      const { vm } = answered.value
+      const isCurrent = !vm.stale && !['unreachable', 'lost', 'removed'].includes(vm.hostState)
+      if (isCurrent && goal.isReached(vm)) {
+        await session.show('vm', { ...answered, value: vm })
+        return 0
+      }
+      const [what, next] = goal.lacks?.(answered.value as Shown, name) ?? []
+      if (what !== undefined) usage(`${name} has no ${what}, so it cannot become ${wanted}`, next)
+      found = { id: vm.id, atMs: io.nowMs() }
+      const { state, why } = goal.progress?.(vm) ?? vm
+      now = isCurrent ? `${state}${why && `, ${why}`}` : `its host ${vm.host} does not report`
+    } catch (error) {
+      const failure = failureOf(error)
+      const isMissing = failure.code === 'NOT_FOUND' && io.nowMs() - (found?.atMs ?? -Infinity) < MISSING_MS
+      const isAway = found !== undefined && isPeerAway(failure)
+      if (!isMissing && !isAway && !PASSING.has(failure.code)) throw error
+      if (failure.code === 'STOPPING') session.close()
+      if (found !== undefined && !isMissing) found = { ...found, atMs: io.nowMs() }
+      now = isAway ? 'this peer does not answer' : 'its site does not answer for it'
+    }
+    if (now !== said) session.note(`${name}: ${now}`)
+    said = now
+    if (io.nowMs() >= endMs) {
+      const what = `the wait for ${name} to be ${wanted}`
+      throw new GodwitError({ code: 'TIMEOUT', what, afterMs: timeoutMs, next: `godwit vm show ${name}` })
+    }
+    await io.sleep(Math.min(LOOK_MS, endMs - io.nowMs()))
+  }
+}
+
+/** Failures of a request that was passed on to the VM's site. */
+const PASSING: ReadonlySet<string> = new Set(['TIMEOUT', 'PEER_UNREACHABLE', 'NO_QUORUM'])

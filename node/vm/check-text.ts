@@ -1,0 +1,32 @@
+/**
+ * How a check of a guest is written, in `health` of a spec and in `vm move --check`:
+ *
+ *   tcp:5432          a server accepts connections
+ *   http:80/healthz   a GET is answered with a status from 200 to 399; the path is optional
+ *   any other text    a command that the guest's shell runs through its agent, and that exits with 0
+ *
+ * A command or a path may hold a password, and viewers read events and jobs. So no text for people has it: `nameOfCheck` stands for it.
+ */
+
+export const HOW_TO_CHECK = 'write tcp:PORT, or a command for the shell of the guest, or http:PORT/PATH'
+
+/** `path`: of an HTTP check. */
+export type ServerCheck = { readonly port: number; readonly path?: string }
+
+/** `https:` is no check, and is refused rather than run as a command. */
+export const isCommand = (check: string): boolean => !/^(tcp|https?):/.test(check)
+
+/** Undefined for a command, and for a text that is no check. A path goes into the request line, so it has no spaces or control characters. */
+export function serverOf(check: string): ServerCheck | undefined {
+  const [, tcp, http, path = '/'] = /^(?:tcp:(\d{1,5})|http:(\d{1,5})(\/[!-~]*)?)$/.exec(check) ?? []
+  const port = Number(tcp ?? http)
+  if (!(port >= 1 && port <= 65_535)) return undefined
+  return tcp === undefined ? { port, path } : { port }
+}
+
+export const isCheck = (text: string): boolean =>
+  text.trim() !== '' && (isCommand(text) || serverOf(text) !== undefined)
+
+/** `index`: its place among all checks. */
+export const nameOfCheck = (check: string, index: number): string =>
+  isCommand(check) ? `command ${index + 1}` : check.replace(/\/.*/s, '')

@@ -1,0 +1,15 @@
+/** What a host keeps of a VM that it has restarted for its health, so that a restart of the peer does not reset the limit. */
+import { codec } from '../protocols/codec.ts'
+import { vmId } from '../protocols/ids.ts'
+import { integer, known, record } from '../protocols/shape.ts'
+
+/** `health/<vm>`; the fields are those of node/health/rules.ts. */
+export const healthNote = codec(
+  'health note',
+  record({
+    vm: vmId,
+    guest: integer(0, 2 ** 32),
+    restarts: integer(0, 2 ** 32),
+    phase: known('watching', 'ending', 'given-up'),
+  }),
+)
