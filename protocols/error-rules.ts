@@ -219,6 +219,13 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
     say: (f) => `${f.vm} needs no failover: its host ${f.host} answers, or did until a moment ago`,
     next: (f) => `godwit vm move ${f.vm} --to PEER, which loses nothing`,
   },
+  NO_COPY: {
+    retry: true,
+    exit: 4,
+    say: (f) =>
+      `${f.vm} has no synchronous copy: ${f.why}. Its rule stays, and it gets one as soon as that is mended`,
+    next: (f) => `godwit peer list; or godwit vm protect ${f.vm} --rpo off --failover manual`,
+  },
   FAILOVER_UNSAFE: {
     retry: false,
     exit: 4,

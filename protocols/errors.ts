@@ -41,6 +41,7 @@ export type Failure =
   | { code: 'NO_FILE'; vm: string; path: string }
   | { code: 'FILES_UNREADABLE'; why: string }
   | { code: 'HOST_ALIVE'; vm: string; host: string }
+  | { code: 'NO_COPY'; vm: string; why: string }
   | { code: 'FAILOVER_UNSAFE'; vm: string; host: string }
   | { code: 'JOB_UNWATCHED'; job: string; peer: string; meanwhile: string }
   | { code: 'JOB_INTERRUPTED'; what: string; peer: string; next: string }

@@ -344,6 +344,8 @@ assert(TAKE_MS / 1.1 >= LEASE_MS / 0.9 + 1_000)
 export const TAKE_LED_MS = 3_000
 /** For how long nothing must have stood against it before a VM is armed, so that a flapping link does not fill the log. */
 export const ARM_AFTER_MS = 3_000
+/** A copy that is behind, or a VM that is not armed, is a problem after this long. After a start or a move both pass sooner. */
+export const COPY_FAULT_MS = 10_000
 /** How long a peer that stops waits until its VMs are disarmed. */
 export const DISARM_STOP_MS = 5_000
 /** For how long `status` tells of a takeover: one at night is still there the next day. */

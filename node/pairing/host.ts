@@ -206,7 +206,7 @@ export class PairHost {
     const [before, mark] = [this.#marks.get(vm), this.#pairedOf(vm).mark()]
     if (mark === undefined) this.#marks.delete(vm)
     else this.#marks.set(vm, mark)
-    if (before?.state === mark?.state && before?.why === mark?.why && before?.at === mark?.at) return
+    if (JSON.stringify(before) === JSON.stringify(mark)) return
     if (mark !== undefined && before?.state !== mark.state)
       this.#ports.events.record(EVENTS[mark.state], { vm, name, standby: mark.at, why: mark.why })
     this.#ports.changed()

@@ -1,7 +1,13 @@
 /** One VM of this host that has, or is to have, a synchronous copy: what host-rules.ts sees of it, and what operators see. */
 import { compareEpochs } from '../../protocols/epoch.ts'
 import { describeFailure } from '../../protocols/errors.ts'
-import { ARM_AFTER_MS, UNPROTECTED_WHY_MAX } from '../../protocols/limits.ts'
+import {
+  ARM_AFTER_MS,
+  COPY_FAULT_MS,
+  LEASE_DISARM_MS,
+  LEASE_MS,
+  UNPROTECTED_WHY_MAX,
+} from '../../protocols/limits.ts'
 import type { Pair } from '../../protocols/pairs.ts'
 import type { PairNote } from '../../storage/pair-records.ts'
 import type { Grant } from '../../storage/records.ts'
@@ -28,6 +34,9 @@ export class PairedVm {
   /** Work that needs the guest without its copy: how much of it is in progress, and until when more is expected. */
   readonly #alone = { why: '', count: 0, untilMs: 0 }
   #calmSinceMs = Infinity
+  #isAutomatic = false
+  /** How it falls short of its spec, and since when. */
+  #fault = { kind: '', sinceMs: 0, since: '' }
   /** Why the copy fell behind, until it has caught up. */
   #whyBroken: string | undefined
 
@@ -60,6 +69,7 @@ export class PairedVm {
     const hasRoom =
       wish?.isAutomatic === true && (record ? this.#choice.hasRoom(record) : note?.reserves === true)
     const held = leases.of(vm)
+    this.#isAutomatic = wish?.isAutomatic === true
     this.sight = {
       vm,
       epoch,
@@ -88,6 +98,25 @@ export class PairedVm {
 
   /** Undefined for a VM that is to have no copy. */
   mark(): CopyMark | undefined {
+    const { clock } = this.#ports
+    const mark = this.#state()
+    const isWell = mark?.state === 'in-sync' && !this.#isAutomatic
+    const kind = mark === undefined || isWell ? '' : FAULTS[mark.state]
+    if (kind !== this.#fault.kind)
+      this.#fault = { kind, sinceMs: clock.nowMs(), since: new Date(clock.wallMs()).toISOString() }
+    // A guest that is not disarmed by then is frozen.
+    const afterMs = kind === 'waits' ? LEASE_MS - LEASE_DISARM_MS : COPY_FAULT_MS
+    const lasts = kind !== '' && clock.nowMs() - this.#fault.sinceMs >= afterMs
+    return (
+      mark && {
+        ...mark,
+        ...(this.#isAutomatic && { isAutomatic: true }),
+        ...(lasts && { since: this.#fault.since }),
+      }
+    )
+  }
+
+  #state(): CopyMark | undefined {
     const { sight } = this
     if (sight === undefined || (sight.whyAlone === NOT_WANTED && sight.note?.lease === undefined))
       return undefined
@@ -142,6 +171,15 @@ export class PairedVm {
     return why ?? (note?.state === 'armed' || nowMs - this.#calmSinceMs >= ARM_AFTER_MS ? undefined : SOON)
   }
 }
+
+const FAULTS = {
+  armed: '',
+  off: '',
+  'in-sync': 'unarmed',
+  disarming: 'waits',
+  'catching-up': 'behind',
+  'out-of-sync': 'behind',
+} as const satisfies Record<CopyMark['state'], string>
 
 const NOT_WANTED = 'it is to have no synchronous copy'
 

@@ -26,6 +26,8 @@ import { expired } from './expiry.ts'
 import { Holdings } from './holdings.ts'
 import { type ReceiverPorts, ReplicaReceiver } from './replica-receiver.ts'
 import { ReplicaSender, type SenderPorts } from './replica-sender.ts'
+import { pointRuleOf } from './replica-targets.ts'
+import { standbyOf } from '../state/pairs.ts'
 import { Schedule } from './schedule.ts'
 import type { Pull } from '../images/downloads.ts'
 import type { Rpc } from '../rpc/rpc.ts'
@@ -37,7 +39,7 @@ type Ports = Omit<CapturerPorts, 'vms'> &
   Omit<SenderPorts, 'ruleOf' | 'vms'> & {
     readonly store: Store
     readonly events: Events
-    readonly agreement: Pick<Agreement, 'site'>
+    readonly agreement: Pick<Agreement, 'mesh' | 'site'>
     readonly vms: Vms
     readonly self: PeerId
     readonly rpc: Rpc
@@ -69,13 +71,10 @@ export class Points {
     this.holdings = new Holdings(ports)
     this.capturer = new Capturer(ports, this.holdings)
     this.kept = new KeptPoints(ports, this.holdings, this.capturer)
-    this.schedule = new Schedule({ ...ports, ruleOf: (vm) => this.ruleOf(vm) }, this.holdings, this.capturer)
+    const ruleOf = (grant: Grant): Protection => this.#pointRuleOf(grant)
+    this.schedule = new Schedule({ ...ports, ruleOf }, this.holdings, this.capturer)
     this.receiver = new ReplicaReceiver(ports, this.holdings)
-    this.sender = new ReplicaSender(
-      { ...ports, ruleOf: (vm) => this.ruleOf(vm) },
-      this.holdings,
-      this.schedule,
-    )
+    this.sender = new ReplicaSender({ ...ports, ruleOf }, this.holdings, this.schedule)
     this.following = new Following(ports, this.holdings)
   }
 
@@ -115,13 +114,20 @@ export class Points {
     return specOf(vm).protect ?? siteRule(this.#ports.agreement.site.state.protect)
   }
 
+  #pointRuleOf(grant: Grant): Protection {
+    const { agreement, self, site } = this.#ports
+    const record = agreement.site.state.vms[grant.vm]
+    const place = { site, host: self, standby: record && standbyOf(record) }
+    return pointRuleOf(agreement.mesh.state, place, this.ruleOf(grant))
+  }
+
   #prune(): void {
     const { holdings } = this
     const vms = holdings.vms()
     if (vms.length > 0) holdings.saveUptime()
     for (const vm of vms) {
       const grant = this.#ports.vms.grantOf(vm)
-      const rule = grant && this.ruleOf(grant)
+      const rule = grant && this.#pointRuleOf(grant)
       const keep = rule?.keep ?? (rule && captureMsOf(rule) !== undefined ? DEFAULT_KEEP : undefined)
       const own = holdings.of(vm).flatMap(({ point, role }) => (role === 'own' ? [point] : []))
       const points = this.#isDeleted(vm)

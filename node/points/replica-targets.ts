@@ -1,10 +1,11 @@
-/** Which peers may hold the replica that a rule names. Pure. */
+/** Which peers may hold the replicas that a rule names. Pure. */
 import { createHash } from 'node:crypto'
 import type { Failure } from '../../protocols/errors.ts'
 import type { PeerId, VmId } from '../../protocols/ids.ts'
 import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
 import { compare } from '../base/collections.ts'
 import { type MeshState, peersOfSite, siteNamed } from '../state/mesh.ts'
+import { DEFAULT_RPO, isSynchronous } from '../vm/protection.ts'
 import type { Protection } from '../vm/spec-protection.ts'
 
 /** Where a VM is. A site's rule, and a VM that is not placed yet, have no host. */
@@ -34,6 +35,33 @@ export function holdersFor(mesh: MeshState, target: string, { host, site }: Plac
   })
 }
 
+/**
+ * What a rule asks of points and their replicas. With `rpo: 0` a replica in the VM's own site names its standby, which needs no points:
+ * it gets those that `every` asks for, and causes no others.
+ */
+export function pointRuleOf(
+  mesh: MeshState,
+  { host, site, standby }: Required<Place> & { readonly standby: PeerId | undefined },
+  rule: Protection,
+): Protection {
+  if (!isSynchronous(rule)) return rule
+  const { remoteRpo = DEFAULT_RPO, replicas = [], rpo: _, ...rest } = rule
+  const isNear = (target: string): boolean => {
+    const holders = holdersFor(mesh, target, { site })
+    return holders.ok && holders.value.every((peer) => mesh.peers[peer]?.site === site)
+  }
+  const remote = replicas.filter((target) => !isNear(target))
+  if (rest.every === undefined) return { ...rest, replicas: remote, rpo: remoteRpo }
+  // After a failover the rule names the VM's own host.
+  const instead = standby === undefined ? [] : [`${mesh.sites[site]?.name}/${mesh.peers[standby]?.name}`]
+  const near = replicas
+    .filter(isNear)
+    .flatMap((target) => (holdersFor(mesh, target, { site, host }).ok ? [target] : instead))
+  // Three times `every` is the shortest rpo that asks for no point in between.
+  const rpo = remote.length > 0 ? remoteRpo : rest.every.replace(/\d+/, (count) => String(3 * Number(count)))
+  return { ...rest, replicas: [...near, ...remote], rpo }
+}
+
 /** The same order on every peer, and another one for each VM, so that the replicas of many VMs spread over a site. */
 export function inOrderFor(vm: VmId, peers: readonly PeerId[]): PeerId[] {
   const rank = (peer: PeerId): string => createHash('sha256').update(`${vm} ${peer}`).digest('hex')
@@ -47,7 +75,11 @@ export function whyNoReplicas(
   after: Protection | undefined,
   before?: Protection,
 ): Failure | undefined {
-  const { replicas = [], rpo } = after ?? {}
+  const { remoteRpo, replicas = [], rpo } = after ?? {}
+  if (remoteRpo !== undefined && rpo !== '0')
+    return { code: 'USAGE', why: 'a remote rpo is for a rule with rpo 0', next: `--rpo ${remoteRpo}` }
+  if (remoteRpo !== undefined && replicas.length === 0)
+    return { code: 'USAGE', why: 'a remote rpo needs a replica in another site', next: '--replica SITE' }
   if (rpo !== undefined && rpo !== '0' && replicas.length === 0)
     return { code: 'USAGE', why: 'an rpo needs a replica', next: '--replica PEER, or --replica SITE' }
   return replicas

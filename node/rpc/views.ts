@@ -188,7 +188,16 @@ export const vmView = z.object({
     .optional()
     .describe('it was taken from a lost host in the last day, and goes on from its state of stateAt'),
   copy: z
-    .object({ state: z.enum(COPY_STATES), at: z.string(), why: z.string() })
+    .object({
+      state: z.enum(COPY_STATES),
+      at: z.string(),
+      why: z.string(),
+      isAutomatic: z.boolean().optional().describe('its spec asks for automatic failover'),
+      since: z
+        .string()
+        .optional()
+        .describe('since when it is behind, or not armed although automatic; missing in the first seconds'),
+    })
     .optional()
     .describe('its synchronous copy, the host that has it, and why the VM is not armed'),
   cpus: z.number(),

@@ -11,7 +11,8 @@ export function copiedSpec(
   name: string,
   isIsolated: boolean,
 ): VmSpec {
-  if (isIsolated) return { ...spec, name, nics: [], dependsOn: [], autostart: false, protect: {} }
+  if (isIsolated)
+    return { ...spec, name, nics: [], dependsOn: [], autostart: false, failover: 'manual', protect: {} }
   const nics = spec.nics.map((nic) =>
     Object.fromEntries(Object.entries(nic).filter(([key]) => !ADDRESSES.has(key))),
   ) as VmSpec['nics']

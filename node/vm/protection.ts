@@ -37,10 +37,16 @@ type Rule = {
 /** Whether each flushed write is to be on two hosts of the site. */
 export const isSynchronous = ({ rpo }: Rule): boolean => rpo === '0'
 
-export const rpoMsOf = ({ rpo = DEFAULT_RPO }: Rule): number =>
-  parseSpan(rpo === '0' ? DEFAULT_RPO : rpo)?.ms ?? Infinity
+/** `0`, `"0"` and `0s` are all stored as the text `0`. */
+export const storedRpo = <T>(written: T): T | '0' =>
+  written === 0 || (typeof written === 'string' && /^0 ?(ms|s|m|h)?$/.test(written.trim())) ? '0' : written
 
-/** The time between two points; undefined if none are made. Two thirds of the rpo are left for the transfer. */
+export const rpoMsOf = ({ rpo = DEFAULT_RPO }: Rule): number => parseSpan(rpo)?.ms ?? Infinity
+
+/**
+ * The time between two points; undefined if none are made. Two thirds of the rpo are left for the transfer. A synchronous rule goes
+ * through `pointRuleOf` (node/points/replica-targets.ts) first.
+ */
 export function captureMsOf(rule: Rule): number | undefined {
   const everyMs = parseSpan(rule.every ?? '')?.ms
   if ((rule.replicas ?? []).length === 0) return everyMs

@@ -1,6 +1,7 @@
 /** The spec of a VM that comes back from a backup under a new id, when the VM itself is gone. */
 import type { VmId } from '../../protocols/ids.ts'
 import { metaDataOf } from './meta-data.ts'
+import { isSynchronous } from './protection.ts'
 import type { VmSpec } from './spec.ts'
 
 type Mesh = {
@@ -25,7 +26,7 @@ export function revivedSpec(vm: VmId, before: VmSpec, mesh: Mesh): { spec: VmSpe
     return all.filter(has)
   }
   const dependsOn = present(before.dependsOn, mesh.hasVm, (name) => `its dependency on ${name}`)
-  const { backups: rules = [], replicas: holders = [], rpo, ...rule } = protect ?? {}
+  const { backups: rules = [], replicas: holders = [], remoteRpo, rpo, ...rule } = protect ?? {}
   const backups = present(
     rules,
     ({ via }) => mesh.hasPeer(via),
@@ -42,7 +43,8 @@ export function revivedSpec(vm: VmId, before: VmSpec, mesh: Mesh): { spec: VmSpe
       protect: {
         ...rule,
         ...(backups.length > 0 && { backups }),
-        ...(replicas.length > 0 && { replicas, ...(rpo !== undefined && { rpo }) }),
+        ...(replicas.length > 0 && { replicas, ...(remoteRpo !== undefined && { remoteRpo }) }),
+        ...(rpo !== undefined && (replicas.length > 0 || isSynchronous({ rpo })) && { rpo }),
       },
     }),
   }

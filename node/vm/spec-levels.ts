@@ -10,8 +10,8 @@ const KEYS: readonly (readonly [level: number, isUsed: (spec: NewSpec) => boolea
       removedDisks !== undefined || disks.some(({ slot, source }) => (slot ?? source) !== undefined),
   ],
   [POINTS, ({ protect }) => protect !== undefined],
-  [PAIRS, ({ protect }) => protect?.rpo === '0'],
   [PAIRS, ({ health, watchdog }) => (health ?? watchdog) !== undefined],
+  [PAIRS, ({ protect }) => protect?.rpo === '0' || protect?.remoteRpo !== undefined],
 ]
 
 export const levelOfSpec = (spec: NewSpec): number =>

@@ -9,6 +9,7 @@ import {
   parseKeep,
   parseSpan,
   RPO_MS_MIN,
+  storedRpo,
 } from './protection.ts'
 import { backupPlace } from './spec-backups.ts'
 
@@ -48,6 +49,9 @@ export type BackupRule = z.infer<typeof backupRule>
 /** A copy on site, one off site, and two to spare. */
 const BACKUP_RULES_MAX = 4
 
+const isRpo = (text: string): boolean => (parseSpan(text)?.ms ?? 0) >= RPO_MS_MIN
+const AN_RPO = `a duration of ${RPO_MS_MIN / 1_000}s or more, such as 30s, 5m or 1h`
+
 export const protection = z.strictObject({
   every: interval
     .optional()
@@ -61,16 +65,27 @@ export const protection = z.strictObject({
     .array(z.string().min(1).max(128))
     .max(REPLICA_TARGETS_MAX)
     .optional()
-    .describe('peers or sites that hold copies of its points'),
+    .describe(
+      'peers or sites that hold copies of its points; with rpo 0, one of its own site is the preferred standby',
+    ),
   rpo: z
-    .string()
-    .max(16)
-    .refine(
-      (text) => text === '0' || (parseSpan(text)?.ms ?? 0) >= RPO_MS_MIN,
-      `write 0, or a duration of ${RPO_MS_MIN / 1_000}s or more, such as 30s, 5m or 1h`,
+    .preprocess(
+      storedRpo,
+      z
+        .string()
+        .max(16)
+        .refine((text) => text === '0' || isRpo(text), `write 0, or ${AN_RPO}`),
     )
     .optional()
-    .describe(`the age from which a replica is late; ${DEFAULT_RPO} when absent`),
+    .describe(
+      `the age from which a replica is late; ${DEFAULT_RPO} when absent. 0: another host of its site has a synchronous copy`,
+    ),
+  remoteRpo: z
+    .string()
+    .max(16)
+    .refine(isRpo, `write ${AN_RPO}`)
+    .optional()
+    .describe(`with rpo 0, the age from which a replica in another site is late; ${DEFAULT_RPO} when absent`),
   backups: z.array(backupRule).max(BACKUP_RULES_MAX).optional().describe('regular backups outside the mesh'),
 })
 

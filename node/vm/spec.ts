@@ -129,7 +129,9 @@ export const storedSpec = z.strictObject({
   failover: z
     .enum(['manual', 'automatic'])
     .default('manual')
-    .describe('automatic needs a site with three voters'),
+    .describe(
+      'automatic: its standby starts it when its host is lost. It needs `protect.rpo: 0` and a witness or a third host',
+    ),
   health: health.optional().describe('checks of the guest; a VM that keeps failing them is restarted'),
   protect: protection
     .optional()

@@ -8,6 +8,9 @@ export type CopyMark = {
   readonly state: (typeof COPY_STATES)[number]
   readonly at: string
   readonly why: string
+  readonly isAutomatic?: boolean | undefined
+  /** Since when it has been short of what its spec asks for. Missing for the first seconds of that, which are no problem. */
+  readonly since?: string | undefined
 }
 
 type TakeoverMark = {
@@ -37,13 +40,19 @@ export function marksOf(vm: VmMarks | undefined) {
     ...(asRoot && { asRoot }),
     ...(runsWith && { runsWith }),
     ...(backupFault && { backupFault }),
-    ...(copy && { copy }),
     ...(takeover && { takeover }),
     ...(health && { health }),
+    ...(copy && { copy: withoutUnset(copy) }),
     ...(safeAt && { safeAt }),
     ...(unprotected && { unprotected }),
   }
 }
+
+const withoutUnset = ({ isAutomatic, since, ...copy }: CopyMark) => ({
+  ...copy,
+  ...(isAutomatic && { isAutomatic }),
+  ...(since && { since }),
+})
 
 /** Of the guest while one runs, else of the next start. */
 export const sizeOf = (vm: VmMarks & NonNullable<VmMarks['runsWith']>): NonNullable<VmMarks['runsWith']> =>

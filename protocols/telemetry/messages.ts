@@ -145,7 +145,13 @@ const vmMarks = {
   ),
   /** Its synchronous copy, the host of that, and why it is not armed. */
   copy: optional(
-    record({ state: known(...COPY_STATES), at: text(64, 0), why: clipped(UNPROTECTED_WHY_MAX) }),
+    record({
+      state: known(...COPY_STATES),
+      at: text(64, 0),
+      why: clipped(UNPROTECTED_WHY_MAX),
+      isAutomatic: optional(boolean),
+      since: optional(text(32)),
+    }),
   ),
   /** What its checks and its watchdog say, and how often it was restarted for that. */
   health: optional(

@@ -56,7 +56,7 @@ file, line, column and key, and exits with 2. A size is a number of MiB, or has 
 |---|---|---|---|
 ${rows.join('\n')}
 
-\`failover\` is stored, and has no effect yet: [ARCHITECTURE.md](ARCHITECTURE.md#not-provided-yet).
+\`failover: automatic\` has no effect without \`rpo: 0\` in the VM's rule or its site's.
 
 \`\`\`yaml
 ${SPEC_EXAMPLE}\`\`\`

@@ -26,6 +26,7 @@ import { answering } from '../../rpc/call.ts'
 import { changeDisks, type DiskFacts } from '../../vm/changed-disks.ts'
 import { digestOf } from '../../vm/spec-digest.ts'
 import type { VmSpec } from '../../vm/spec.ts'
+import { whyNotAutomatic } from './automatic-failover.ts'
 import { imageNamed } from './creation.ts'
 import { shownSpec } from './show.ts'
 
@@ -159,7 +160,8 @@ function change(context: Context, id: VmId, learnt: Learnt, call: CallOf<'vm.set
   const place = { site: context.config.identity.site, host: vm.host }
   const off =
     agreement.site.lacks(levelOfSpec(spec)) ??
-    whyNoReplicas(agreement.mesh.state, place, spec.protect, before.protect)
+    whyNoReplicas(agreement.mesh.state, place, spec.protect, before.protect) ??
+    whyNotAutomatic(agreement.site.state, spec, before)
   if (off !== undefined) return done(failed(off))
   const { atOnce, atNextStart } = changedKeys(before, spec)
   const { state } = showVm(context, vm)

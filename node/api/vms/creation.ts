@@ -13,6 +13,7 @@ import { levelOfSpec } from '../../vm/spec-levels.ts'
 import type { NewSpec, VmSpec } from '../../vm/spec.ts'
 import { specOf, unsupportedIn, writeSpec } from '../../vm/stored-spec.ts'
 import { isWithheld, userDataIn, withoutUserData } from '../../vm/withheld-user-data.ts'
+import { whyNotAutomatic } from './automatic-failover.ts'
 import { refuse } from '../forwarding.ts'
 import { latestLayout, learnAbilities } from './host-abilities.ts'
 import { reachableHosts, withFreePorts } from './reachable-hosts.ts'
@@ -43,8 +44,10 @@ export const VM_CREATION = {
     committedAtLeader(context, call, () => {
       const required = host === undefined ? {} : { required: hostOfSite(context, host) }
       const disks = checkedDisks(context, spec)
-      const unnamed = whyNoReplicas(context.agreement.mesh.state, context.config.identity, spec.protect)
-      if (unnamed !== undefined) refuse(unnamed)
+      const refused =
+        whyNoReplicas(context.agreement.mesh.state, context.config.identity, spec.protect) ??
+        whyNotAutomatic(context.agreement.site.state, spec)
+      if (refused !== undefined) refuse(refused)
       const complete = (hosts: readonly Host[]): VmSpec => withMachine(spec, hosts, latestLayout(context))
       create(context, { ...params, ...required, spec: complete, disks }, call.done)
     })

@@ -2,7 +2,7 @@
 import type { FileEntry } from '../../drivers/point-files.ts'
 import type { PointView } from '../../rpc/operations/points.ts'
 import type { Answer } from '../../rpc/operations.ts'
-import { captureMsOf, DEFAULT_KEEP, DEFAULT_RPO } from '../../vm/protection.ts'
+import { captureMsOf, DEFAULT_KEEP, DEFAULT_RPO, isSynchronous } from '../../vm/protection.ts'
 import type { ReplicaView } from '../../rpc/operations/replicas.ts'
 import { humanDuration } from '../human.ts'
 import { localTime } from '../times.ts'
@@ -13,6 +13,10 @@ const holders = { key: 'holders', value: (v: PointView) => list(v.holders) }
 const size = bytes('size', (v: PointView) => v.bytes, WIDE)
 
 /** By the `kind` of an envelope. */
+/** Whether the replica of a synchronous rule is in another site, and so needs points, is not known here. */
+const hasPoints = (rule: Partial<Answer<'site.protect'>>): boolean =>
+  (isSynchronous(rule) ? (rule.every ?? rule.remoteRpo) : captureMsOf(rule)) !== undefined
+
 export const POINTS: Readonly<Record<string, View>> = {
   point: view<PointView>('id', [
     'id',
@@ -66,14 +70,16 @@ export const POINTS: Readonly<Record<string, View>> = {
     'target',
   ]),
   'saved-file': view<{ path: string; bytes: number }>('path', ['path', bytes('size', (v) => v.bytes)]),
-  protection: view<Partial<Answer<'site.protect'>> & { readonly vm?: string }>(
+  protection: view<Partial<Answer<'site.protect'>> & { readonly vm?: string; readonly failover?: string }>(
     (v) => v.vm ?? v.site ?? '',
     [
       { key: 'for', value: (v) => v.vm ?? `site ${v.site}` },
       { key: 'every', value: (v) => v.every ?? null },
-      { key: 'keep', value: (v) => v.keep ?? (captureMsOf(v) === undefined ? null : DEFAULT_KEEP) },
+      { key: 'keep', value: (v) => v.keep ?? (hasPoints(v) ? DEFAULT_KEEP : null) },
       { key: 'replicas', value: (v) => list(v.replicas ?? []) || null },
       { key: 'rpo', value: (v) => v.rpo ?? (v.replicas?.length ? DEFAULT_RPO : null) },
+      { key: 'remote-rpo', wide: true, isSparse: true, value: (v) => v.remoteRpo ?? null },
+      { key: 'failover', wide: true, isSparse: true, value: (v) => v.failover ?? null },
     ],
   ),
 }

@@ -1,9 +1,11 @@
 /** `vm create`: makes a spec from a file or from flags, sends it, and waits until the VM runs. */
 import { GodwitError } from '../../../protocols/errors.ts'
 import { SPEC_BYTES_MAX } from '../../../protocols/limits.ts'
+import { isSynchronous } from '../../vm/protection.ts'
 import type { NewSpec } from '../../vm/spec.ts'
 import type { Command } from '../command.ts'
 import { DRY_RUN, YES } from '../confirmation.ts'
+import { FAILOVER_FLAG, untilCopied } from '../copy-wait.ts'
 import { usage } from '../failures.ts'
 import { withImages } from '../missing-images.ts'
 import type { Session } from '../session.ts'
@@ -87,6 +89,12 @@ export const vmCreate: Command = {
       summary: 'host of this site that gets it; refused if it does not fit there',
       complete: 'peer',
     },
+    {
+      flags: '--rpo <zero>',
+      summary: '0: keep a synchronous copy on another host of the site',
+      choices: ['0', '0s'],
+    },
+    FAILOVER_FLAG,
     { flags: '--no-autostart', summary: 'leave it off after a reboot of its host' },
     { flags: '--no-start', summary: 'create it without starting it' },
     { ...YES, summary: 'download an image that only another site has without a question' },
@@ -129,6 +137,8 @@ async function create(session: Session): Promise<number> {
   const { host, id, name } = answered.value
   if (dryRun) session.note(`${name} would be placed on ${host}`)
   else if (startIt && !session.has('detach')) await untilRunning(session, id, name, begun + session.timeoutMs)
+  const { failover, protect } = spec as Partial<NewSpec>
+  if (!dryRun && (failover === 'automatic' || isSynchronous(protect ?? {}))) await untilCopied(session, id)
   await session.show('vm-placement', answered)
   return 0
 }
@@ -166,6 +176,8 @@ const SPEC_FLAGS = [
   'cpuModel',
   'machine',
   'firmware',
+  'rpo',
+  'failover',
 ] as const
 
 async function fromFile(session: Session): Promise<object> {
@@ -224,6 +236,8 @@ async function fromFlags(session: Session): Promise<object> {
     cpus: cpusOf(session),
     cpuModel: session.text('cpuModel'),
     firmware: session.text('firmware'),
+    failover: session.text('failover'),
+    protect: session.text('rpo') === undefined ? undefined : { rpo: '0' },
     ...optionsOf(session),
     cloudInit: userData === undefined ? undefined : { userData },
     autostart: session.values['autostart'] === false ? false : undefined,

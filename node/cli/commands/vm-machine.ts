@@ -1,5 +1,6 @@
 /** Commands that change a VM's spec. */
 import type { Command } from '../command.ts'
+import { FAILOVER_FLAG, untilCopied } from '../copy-wait.ts'
 import { DRY_RUN } from '../confirmation.ts'
 import { shownWithSites } from '../../base/text.ts'
 import { usage } from '../failures.ts'
@@ -57,6 +58,8 @@ export const VM_MACHINE_COMMANDS: readonly Command[] = [
         summary: 'pinned: every move of the VM is refused',
         choices: ['autonomous', 'pinned'],
       },
+      FAILOVER_FLAG,
+      { flags: '--detach', summary: 'with --failover, return without waiting until it is armed' },
       { flags: '--now', summary: 'give it to the running guest, or refuse it; alone, the changes that wait' },
       DRY_RUN,
     ],
@@ -97,6 +100,7 @@ async function set(session: Session): Promise<number> {
       ...optionsOf(session),
       autostart: session.values['autostart'],
       policy: session.text('policy'),
+      failover: session.text('failover'),
       // As a merge patch: null removes a label.
       labels: session.list('label').length === 0 ? undefined : labelsOf(session, true),
       nics,
@@ -152,6 +156,8 @@ export async function sendChanges(
     session.note(
       `warning: its host ${waitsFor} does not answer, and goes by the old spec until it has reached its site again`,
     )
+  if (!dryRun && (session.text('failover') !== undefined || atOnce.includes('failover')))
+    await untilCopied(session, answered.value.id)
   await session.show('vm-changed', answered)
   return 0
 }

@@ -1,6 +1,8 @@
 /** `vm protect` and `site protect`: the rules by which recovery points are made and kept. */
-import { captureMsOf, DEFAULT_KEEP, DEFAULT_RPO } from '../../vm/protection.ts'
+import { captureMsOf, DEFAULT_KEEP, DEFAULT_RPO, isSynchronous, storedRpo } from '../../vm/protection.ts'
+import type { Protection } from '../../vm/spec-protection.ts'
 import type { Command, OptionRow } from '../command.ts'
+import { FAILOVER_FLAG, untilCopied } from '../copy-wait.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { VMS } from './arguments.ts'
@@ -13,26 +15,41 @@ const RULE_OPTIONS: readonly OptionRow[] = [
   },
   {
     flags: '--replica <peer|site>',
-    summary: 'keep copies of the points there; repeat it for several, which replace those of the rule',
+    summary:
+      'keep copies of the points there; repeat it for several, which replace those of the rule. With --rpo 0, a host of its own site is the preferred standby',
     repeat: true,
     complete: 'target',
   },
   {
     flags: '--rpo <duration>',
-    summary: `the age from which a replica is late: 30s, 5m, 1h; ${DEFAULT_RPO} by default`,
+    summary: `the age from which a replica is late: 30s, 5m, 1h; ${DEFAULT_RPO} by default. 0: a synchronous copy on another host of its site, which \`off\` ends`,
   },
-  { flags: '--no-replicas', summary: 'send no more replicas; those that exist stay for their time' },
-  { flags: '--off', summary: 'make no more points; those that exist stay for their time' },
+  {
+    flags: '--remote-rpo <duration>',
+    summary: `with --rpo 0, the age from which a replica in another site is late; ${DEFAULT_RPO} by default`,
+  },
+  {
+    flags: '--no-replicas',
+    summary: 'send no more replicas; those that exist stay for their time, and a synchronous copy stays',
+  },
+  {
+    flags: '--off',
+    summary: 'make no more points, and end a synchronous copy; points that exist stay for their time',
+  },
 ]
 
 export const PROTECT_COMMANDS: readonly Command[] = [
   {
     name: 'vm protect',
-    summary: 'Make recovery points of VMs regularly',
-    about: 'Without options it shows the rule. A VM without a rule of its own has that of its site.',
+    summary: 'Make recovery points of VMs regularly, or keep a synchronous copy',
+    about:
+      'Without options it shows the rule. A VM without a rule of its own has that of its site. With --rpo 0 it waits until the copy is in sync, ' +
+      'for up to an hour. An armed VM runs only with its standby or a majority of its site; `vm start --force` is the way out.',
     arguments: [VMS],
     options: [
       ...RULE_OPTIONS,
+      FAILOVER_FLAG,
+      { flags: '--detach', summary: 'return without waiting until the synchronous copy is in sync' },
       { flags: '--default', summary: "remove the VM's own rule, so that it has its site's" },
     ],
     examples: [
@@ -41,6 +58,10 @@ export const PROTECT_COMMANDS: readonly Command[] = [
         'any minute of the last day, and less of half a year',
       ],
       ['vm protect web --replica hill --rpo 30s', 'at most 30 s are lost with its host'],
+      [
+        'vm protect web --rpo 0 --failover automatic',
+        'another host takes it over, and no flushed write is lost',
+      ],
     ],
     timeout: '30s',
     run: protectVm,
@@ -52,45 +73,89 @@ export const PROTECT_COMMANDS: readonly Command[] = [
     options: RULE_OPTIONS,
     examples: [['site protect --every 1h --keep 2d,30d', 'any hour of two days, and each day of a month']],
     timeout: '30s',
-    async run(session) {
-      const changes = changesOf(session)
-      await session.print('protection', 'site.protect', { changes: session.has('off') ? null : changes })
-      return 0
-    },
+    run: protectSite,
   },
 ]
 
-/** A merge patch. */
-function changesOf(session: Session): Record<string, unknown> {
-  const given = { every: session.text('every'), keep: session.text('keep'), ...replicasOf(session) }
+/** A merge patch for the rule `before`. */
+function changesOf(session: Session, before: Protection): Record<string, unknown> {
+  const given = { every: session.text('every'), keep: session.text('keep'), ...replicasOf(session, before) }
   const changes = Object.fromEntries(Object.entries(given).filter(([, value]) => value !== undefined))
   const asked = [Object.keys(changes).length > 0, session.has('off'), session.has('default')]
   if (asked.filter(Boolean).length > 1) usage('--off and --default take no other option')
   return changes
 }
 
-function replicasOf(session: Session): Record<string, unknown> {
-  const [replicas, rpo] = [session.list('replica'), session.text('rpo')]
-  if (session.values['replicas'] !== false) return { ...(replicas.length > 0 && { replicas }), rpo }
-  if (replicas.length > 0 || rpo !== undefined) usage('--no-replicas takes neither --replica nor --rpo')
-  return { replicas: null, rpo: null }
+function replicasOf(session: Session, before: Protection): Record<string, unknown> {
+  const [replicas, remoteRpo] = [session.list('replica'), session.text('remoteRpo')]
+  const written = storedRpo(session.text('rpo'))
+  const rpo = written === 'off' ? null : written
+  const staysSynchronous = rpo === undefined ? isSynchronous(before) : rpo === '0'
+  if (session.values['replicas'] === false) {
+    if (replicas.length > 0 || remoteRpo !== undefined || (rpo && !staysSynchronous))
+      usage('--no-replicas takes neither --replica nor --rpo')
+    return { replicas: null, remoteRpo: null, rpo: staysSynchronous ? rpo : null }
+  }
+  const ended = isSynchronous(before) && !staysSynchronous ? null : undefined
+  return { ...(replicas.length > 0 && { replicas }), rpo, remoteRpo: remoteRpo ?? ended }
+}
+
+async function protectSite(session: Session): Promise<number> {
+  changesOf(session, {})
+  const before = await session.get('site.protect', { changes: {} })
+  const changes = session.has('off') ? null : changesOf(session, before)
+  const answered = await session.ask('site.protect', { changes })
+  await session.show('protection', answered)
+  if (isSynchronous(answered.value) && !isSynchronous(before))
+    session.note('the hosts make the copies now; godwit vm list says when each is in sync')
+  noteCopy(session, 'VMs without a rule of their own', before, answered.value)
+  return 0
 }
 
 async function protectVm(session: Session): Promise<number> {
-  const name = session.word('vm')
-  const changes = changesOf(session)
+  const [name, failover] = [session.word('vm'), session.text('failover')]
+  // A mistake in the flags needs no peer.
+  changesOf(session, {})
   const before = await session.get('vm.show', { name })
+  const changes = changesOf(session, before.protect ?? {})
   const own = before.spec.protect
   const removed = Object.fromEntries(Object.keys(own ?? {}).map((key) => [key, null]))
   // A VM's first rule starts from that of its site, which it replaces.
   const changed =
     Object.keys(changes).length > 0 ? { ...(own === undefined && before.protect), ...changes } : undefined
   const protect = session.has('default') ? null : session.has('off') ? removed : changed
-  if (protect !== undefined) await session.get('vm.set', { name, changes: { protect } })
-  const { protect: rule, spec, vm } = protect === undefined ? before : await session.get('vm.show', { name })
-  await session.showItem('protection', { vm: vm.name, ...rule })
-  if (captureMsOf(rule ?? {}) === undefined)
-    session.note(`no recovery points of ${vm.name} are made regularly`)
+  const isChanged = protect !== undefined || failover !== undefined
+  if (isChanged) await session.get('vm.set', { name, changes: { protect, failover } })
+  const { protect: rule = {}, spec, vm } = isChanged ? await session.get('vm.show', { name }) : before
+  const isCopyAsked = (changes['rpo'] ?? changes['replicas'] ?? failover) !== undefined
+  if (isSynchronous(rule) && (isCopyAsked || !isSynchronous(before.protect ?? {})))
+    await untilCopied(session, vm.id, await hostsNamed(session, vm.site))
+  await session.showItem('protection', {
+    vm: vm.name,
+    ...rule,
+    ...((isSynchronous(rule) || spec.failover === 'automatic') && { failover: spec.failover }),
+  })
+  noteCopy(session, vm.name, before.protect ?? {}, rule)
+  if (spec.failover === 'automatic' && !isSynchronous(rule))
+    session.note(`its automatic failover has no effect without: godwit vm protect ${name} --rpo 0`)
+  if (captureMsOf(rule) === undefined) session.note(`no recovery points of ${vm.name} are made regularly`)
   else if (spec.protect === undefined) session.note(`${vm.name} has the rule of its site`)
   return 0
+}
+
+/** Those of --replica that are peers of the site. */
+async function hostsNamed(session: Session, site: string): Promise<string[]> {
+  const named = session.list('replica')
+  if (named.length === 0) return []
+  return (await session.get('peer.list')).flatMap((peer) =>
+    peer.site === site && (named.includes(peer.name) || named.includes(`${site}/${peer.name}`))
+      ? [peer.name]
+      : [],
+  )
+}
+
+function noteCopy(session: Session, whose: string, before: Protection, after: Protection): void {
+  if (isSynchronous(before) && !isSynchronous(after)) session.note(`the synchronous copy of ${whose} ends`)
+  else if (isSynchronous(after) && session.values['replicas'] === false)
+    session.note(`the synchronous copy of ${whose} stays; --rpo off ends it`)
 }

@@ -114,7 +114,10 @@ test('what no host could run, and what a VM keeps, is refused with its key', (t)
   t.regex(said(set(mesh, 'web', { cpus: 0 })), /USAGE.*cpus: must be at least 1/)
   t.regex(said(set(mesh, 'web', { memory: '1PB' })), /USAGE.*memory: a size is/)
   t.regex(said(set(mesh, 'web', { disks: [] })), /USAGE.*disks: must have at least 1/)
-  t.regex(said(set(mesh, 'web', { failover: 'automatic' })), /UNSUPPORTED.*automatic failover/)
+  t.regex(
+    said(set(mesh, 'web', { failover: 'automatic' })),
+    /USAGE.*automatic failover needs a synchronous copy/,
+  )
   t.regex(said(set(mesh, 'web', { memory: '4TiB' })), /NO_HOST/)
   // The simulated host publishes no abilities, like one of the first release.
   t.regex(said(set(mesh, 'web', { machine: 2 })), /NO_HOST.*machine of the spec/)

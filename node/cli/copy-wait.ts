@@ -1,0 +1,104 @@
+/** Waits until a VM has the synchronous copy that its rule asks for, and is armed if its failover is automatic and it can be. */
+import { GodwitError } from '../../protocols/errors.ts'
+import type { VmView } from '../rpc/views.ts'
+import { adviceFor, describeCopy } from '../vm/copy-advice.ts'
+import { isSynchronous } from '../vm/protection.ts'
+import type { OptionRow } from './command.ts'
+import { humanDuration } from './human.ts'
+import type { Session } from './session.ts'
+
+export const FAILOVER_FLAG: OptionRow = {
+  flags: '--failover <mode>',
+  summary: 'automatic: its standby starts it when its host is lost; needs --rpo 0',
+  choices: ['manual', 'automatic'],
+}
+
+/** The first copy has all data of the disks. */
+const COPY_MS = 3_600_000
+const ANSWER_MS = 30_000
+const LOOK_MS = 250
+const PROGRESS_MS = 15_000
+/** The host looks for a standby every 5 s, and its report takes a moment. */
+const CHOICE_MS = 8_000
+/** For a fault of a standby that was chosen, which the host tries again. */
+const FAULT_MS = 30_000
+
+const priceFor = (name: string): string =>
+  `while ${name} is armed it runs only with its standby or a majority of its site: it waits when its standby and the witness vanish ` +
+  `together, or when its host boots alone. \`godwit vm start ${name} --force\` is the way out`
+
+/**
+ * Returns at once for a VM whose rule asks for no copy.
+ *
+ * @param preferred Hosts that were just named as its standby.
+ * @throws GodwitError NO_COPY, or TIMEOUT while the copy catches up.
+ */
+export async function untilCopied(
+  session: Session,
+  id: string,
+  preferred: readonly string[] = [],
+): Promise<void> {
+  const { io } = session
+  const show = () => session.get('vm.show', { name: id }, ANSWER_MS)
+  const { protect = {}, spec } = await show()
+  if (!isSynchronous(protect)) return
+  const { name } = spec
+  const isAutomatic = spec.failover === 'automatic'
+  if (isAutomatic) session.note(priceFor(name))
+  if (session.has('detach')) return session.note(`godwit vm show ${name} says when its copy is in sync`)
+  const [startMs, afterMs] = [io.nowMs(), session.timeoutOr(COPY_MS)]
+  const last = { phase: '', sinceMs: startMs, saidMs: startMs }
+  for (; io.nowMs() - startMs < afterMs; await io.sleep(LOOK_MS)) {
+    const { vm } = await show()
+    if (vm.wanted === 'stopped') return session.note(`${name} is stopped: its copy is made when it starts`)
+    const { copy } = vm
+    const phase = `${vm.state} ${copy?.state} ${copy?.at}`
+    const isNew = phase !== last.phase
+    if (isNew) Object.assign(last, { phase, sinceMs: io.nowMs() })
+    const forMs = io.nowMs() - last.sinceMs
+    const why = whyHopeless(vm, forMs)
+    if (why !== undefined) throw new GodwitError({ code: 'NO_COPY', vm: name, why })
+    const others = preferred.filter((host) => host !== vm.host)
+    const isElsewhere = others.length > 0 && !others.includes(copy?.at ?? '')
+    if (copy && isReached(copy, isAutomatic, forMs) && (!isElsewhere || forMs >= CHOICE_MS)) {
+      if (isElsewhere) session.warn([`${others.join(', ')} cannot hold the copy of ${name} now`])
+      return sayReached(session, vm, copy)
+    }
+    if (copy === undefined || (!isNew && io.nowMs() - last.saidMs < PROGRESS_MS)) continue
+    session.note(`${name}: ${describeCopy(copy)} (${humanDuration(io.nowMs() - startMs)})`)
+    last.saidMs = io.nowMs()
+  }
+  throw new GodwitError({
+    code: 'TIMEOUT',
+    what: `the copy of ${name}`,
+    afterMs,
+    next: `godwit vm show ${name}`,
+  })
+}
+
+type Copy = NonNullable<VmView['copy']>
+
+function whyHopeless({ copy, host, hostState, state, why }: VmView, forMs: number): string | undefined {
+  if (['unreachable', 'lost', 'removed'].includes(hostState)) return `its host ${host} is ${hostState}`
+  if (state === 'failed') return `it does not run: ${why}`
+  if (copy?.state === 'out-of-sync' && forMs >= (copy.at === '' ? CHOICE_MS : FAULT_MS)) return copy.why
+  if (forMs < FAULT_MS) return undefined
+  if (copy === undefined) return `its host ${host} makes none for it`
+  return state === 'stopped' ? 'it does not run' : undefined
+}
+
+/** A mark may be from before the change. */
+function isReached(copy: Copy, isAutomatic: boolean, forMs: number): boolean {
+  if ((copy.isAutomatic === true) !== isAutomatic) return false
+  if (copy.state === 'armed') return isAutomatic
+  return copy.state === 'in-sync' && (!isAutomatic || (copy.since !== undefined && forMs >= CHOICE_MS))
+}
+
+function sayReached(session: Session, { host, name }: VmView, copy: Copy): void {
+  if (copy.state === 'armed')
+    return session.note(`${name} is armed: ${copy.at} takes it over if ${host} is lost`)
+  session.note(`${name} is in sync: each flushed write is on ${host} and ${copy.at}`)
+  if (copy.isAutomatic === true) session.warn([`${name} is not armed: ${copy.why}. ${adviceFor(copy)}`])
+  else
+    session.note(`no host takes it over by itself; for that: godwit vm protect ${name} --failover automatic`)
+}

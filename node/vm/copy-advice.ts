@@ -1,0 +1,26 @@
+/** What operators are told of a VM's synchronous copy. The CLI, the page and problems share these words. */
+import type { CopyMark } from './vm-marks.ts'
+
+/** `armed on b`, `not armed: its site has no witness`. */
+export function describeCopy({ at, isAutomatic, state, why }: CopyMark): string {
+  const on = at === '' ? '' : ` on ${at}`
+  if (state === 'armed') return why === '' ? `armed, copy${on}` : `armed: ${why}`
+  if (state === 'in-sync') return `not armed, in sync${on}: ${why}`
+  if (state === 'disarming') return `waits: ${why}`
+  const behind = {
+    off: 'no copy in sync',
+    'catching-up': `catching up${on}`,
+    'out-of-sync': `out of sync${on}`,
+  }
+  return `${isAutomatic === true ? 'not armed, ' : ''}${behind[state]}${why === '' || why.endsWith('catching up') ? '' : `: ${why}`}`
+}
+
+export const ADD_WITNESS =
+  'Add a witness: godwit join --witness on a small machine of its LAN, or godwit site witness for a peer of another site.'
+
+/** What to add, for a VM that is in sync and not armed. Only a hint, so it may go by the words of another host. */
+export function adviceFor({ at, why }: CopyMark): string {
+  if (/no witness|no majority/.test(why)) return ADD_WITNESS
+  if (why.includes('no room')) return `Free memory on ${at}, or add a host.`
+  return 'It is armed as soon as that has passed.'
+}
