@@ -131,7 +131,14 @@ async function openAll(
   closers.push(() => backups.close())
   if (process.getuid?.() === 0) await allowBridges(config.bridges, note)
   const connectQemu = await openQemu(
-    { folder: config.dataDir, accelerator: config.driver, note, stores },
+    {
+      folder: config.dataDir,
+      accelerator: config.driver,
+      note,
+      stores,
+      listen: config.listen,
+      copyPorts: config.copyPorts,
+    },
     closers,
   )
   const outside = openMark(config, identity)

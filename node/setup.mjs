@@ -23,6 +23,7 @@ const hiddenLock = join(root, 'node_modules', '.package-lock.json')
 const TOOLS = [
   [process.arch === 'arm64' ? 'qemu-system-aarch64' : 'qemu-system-x86_64', emulatorPackage()],
   ['qemu-img', 'qemu-utils'],
+  ['qemu-storage-daemon', 'qemu-system-common'],
   ['ip', 'iproute2'],
   ['tc', 'iproute2'],
 ]

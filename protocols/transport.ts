@@ -62,6 +62,8 @@ export type Transport = {
   bulkBytes(peer: PeerId): Bulk
   /** How a connected peer is reached. */
   path(peer: PeerId): Path | undefined
+  /** The IP address or name of a peer that is connected directly. Absent where peers have none. */
+  hostOf?(peer: PeerId): string | undefined
   /** The addresses under which others may reach this peer, as multiaddrs with its peer id. */
   addresses(): string[]
   /**

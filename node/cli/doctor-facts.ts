@@ -14,7 +14,7 @@ import { deniedBridges } from '../network/bridges.ts'
 import { reasonsForRoot } from '../drivers/qemu/launch.ts'
 import { probe, whyTooOld } from '../drivers/qemu/probe.ts'
 import { hasGuestfish } from '../drivers/qemu/guestfish.ts'
-import { missingTools, runTool } from '../drivers/qemu/tools.ts'
+import { COPY_TOOLS, missingTools, runTool } from '../drivers/qemu/tools.ts'
 import { takes } from '../vm/forwards.ts'
 import type { Session } from './session.ts'
 import { within } from '../control/deadline.ts'
@@ -46,6 +46,7 @@ export async function factsOf(session: Session, config: Config): Promise<Facts> 
     dataDir,
     peer: known ?? (existsSync(join(dataDir, 'store')) ? 'stopped' : 'new'),
     missingTools: missing,
+    missingForCopies: missingTools(COPY_TOOLS),
     qemu,
     tooOld: whyTooOld(qemu),
     uefi,

@@ -101,6 +101,12 @@ const ROWS = [
     otherwise: 'listen with the port after that',
   },
   {
+    key: 'copyPorts',
+    kind: 'text',
+    summary: 'TCP ports on which synchronous copies take writes from their VMs, one port for each copy',
+    otherwise: '4800-4999',
+  },
+  {
     key: 'mdns',
     kind: 'boolean',
     summary: 'find peers on the LAN by multicast DNS',

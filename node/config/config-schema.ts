@@ -96,6 +96,11 @@ const transferLimit = z
   )
   .transform(({ rate: both, up = both, down = both, ...rest }): Rule => ({ ...rest, up, down }))
 
+function isPortRange(text: string): boolean {
+  const [, first, last] = /^([1-9]\d{0,4})-(\d{1,5})$/.exec(text) ?? []
+  return Number(first) <= Number(last) && Number(last) <= 65_535
+}
+
 /** Schemas of single keys, for flags and variables. The form of the file and the type `Config` follow from them. */
 export const SCHEMAS = {
   dataDir: path,
@@ -114,6 +119,7 @@ export const SCHEMAS = {
   joinListen: someAddresses,
   bulkListen: orOff(listOf(z.union([z.tuple([z.literal('off')]), addresses.min(1)]))),
   operatorListen: orOff(listOf(z.union([z.tuple([z.literal('off')]), addresses.min(1)]))),
+  copyPorts: z.string().refine(isPortRange, 'must be a range of ports: 4800-4999'),
   mdns: boolean,
   'http.listen': orOff(z.string().max(256).refine(isHttpAddress, 'must be address:port, or off')),
   'http.tokens': orOff(z.enum(['auto', 'required', 'off'])),

@@ -21,6 +21,7 @@ export type Facts = {
   /** `new`: it belongs to no mesh yet. */
   readonly peer: 'new' | 'stopped' | { readonly status: StatusView; readonly dialBacks: readonly DialBack[] }
   readonly missingTools: readonly { readonly tool: string; readonly package: string }[]
+  readonly missingForCopies: Facts['missingTools']
   readonly qemu: string
   /** Why that QEMU is too old. */
   readonly tooOld?: string | undefined
@@ -121,7 +122,7 @@ export const CHECKS: readonly Check[] = [
   {
     name: 'qemu',
     looksAt: 'whether the programs that run VMs are installed, and new enough',
-    judge({ accelerator, hasGuestfish, missingTools, qemu, tooOld, uefi }) {
+    judge({ accelerator, hasGuestfish, missingForCopies, missingTools, qemu, tooOld, uefi }) {
       const fault = accelerator.name === 'none' && accelerator.why === '' ? warning : problem
       const packages = [...new Set(missingTools.map((each) => each.package))]
       if (packages.length > 0) {
@@ -136,6 +137,9 @@ export const CHECKS: readonly Check[] = [
       return [
         ok(qemu + files),
         ...(uefi ? [] : [warning('no firmware for VMs with UEFI', 'apt-get install ovmf')]),
+        ...missingForCopies.map((each) =>
+          warning(`synchronous copies need ${each.tool}`, `apt-get install ${each.package}`),
+        ),
       ]
     },
   },

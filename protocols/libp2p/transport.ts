@@ -228,9 +228,13 @@ export class Libp2pTransport implements Transport {
     return this.#roundTrips.rttMs(peer)
   }
 
-  packetLoss(peer: PeerId): number | undefined {
+  hostOf(peer: PeerId): string | undefined {
     const connection = this.connections.control(peer)
-    const address = connection?.direct === true ? hostOf(connection) : undefined
+    return connection?.direct === true ? hostOf(connection) : undefined
+  }
+
+  packetLoss(peer: PeerId): number | undefined {
+    const address = this.hostOf(peer)
     return address === undefined ? undefined : this.#packetLoss.to(address)
   }
 

@@ -19,6 +19,7 @@ import {
   readProcesses,
   readRecord,
 } from '../../node/drivers/qemu/machine-folder.ts'
+import { textOf } from '../../node/base/files.ts'
 import { isAlive } from '../../node/base/processes.ts'
 import { VERSION } from '../../node/base/version.ts'
 import type { StatusView } from '../../node/rpc/views.ts'
@@ -273,10 +274,13 @@ export async function machinesIn(folder: string): Promise<Processes[]> {
   return found.filter((each) => each !== undefined)
 }
 
-/** The control groups of guests that a data folder names; empty text for none. */
+/** The control groups of guests and copies that a data folder names; empty text for none. */
 function groupsIn(folder: string): Promise<string>[] {
   const root = join(folder, 'machines')
-  return names(root).map(async (vm) => (await readRecord(machineFolder(root, vm)))?.cgroup ?? '')
+  return names(root).map(
+    async (vm) =>
+      (await readRecord(machineFolder(root, vm)))?.cgroup ?? textOf(join(root, vm, 'cgroup'), 'utf8'),
+  )
 }
 
 export function names(folder: string): string[] {

@@ -1,6 +1,7 @@
 #!/bin/sh
-# Unpacks Debian 13's QEMU beside the installed one, and prints a folder for the beginning of PATH: it has qemu-system-x86_64, qemu-img
-# and qemu-nbd. QEMU before 9.0 loses writes of a busy guest that migrates under TCG. Downloads 60 MB once, and changes nothing else.
+# Unpacks Debian 13's QEMU beside the installed one, and prints a folder for the beginning of PATH: it has qemu-system-x86_64, qemu-img,
+# qemu-nbd and qemu-storage-daemon. QEMU before 9.0 loses writes of a busy guest that migrates under TCG.
+# Downloads 60 MB once, and changes nothing else.
 #
 #   PATH=$(test/guest/qemu-10.sh [FOLDER]):$PATH
 set -eu
@@ -26,7 +27,7 @@ for package in "$work"/debs/*.deb; do dpkg -x "$package" "$work/root"; done
 # The programs run with their own loader and libraries. Its name hides the guests from the check that no other data folder of the host
 # runs the same VM: peers on one machine can move a running guest between them.
 libraries=root/usr/lib/x86_64-linux-gnu
-for program in qemu-system-x86_64 qemu-img qemu-nbd; do
+for program in qemu-system-x86_64 qemu-img qemu-nbd qemu-storage-daemon; do
   data=
   [ "$program" != qemu-system-x86_64 ] ||
     data="-L $folder/root/usr/share/qemu -L $folder/root/usr/share/seabios -L $folder/root/usr/lib/ipxe/qemu"

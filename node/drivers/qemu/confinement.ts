@@ -129,11 +129,38 @@ async function whyUnconfined(
   return trial
 }
 
+const userOf = (home: string): number =>
+  IDS.first + 1 + (createHash('sha256').update(home).digest().readUInt32BE() % (IDS.count - 1))
+
+/**
+ * As `confine`, for a program that only serves disks, and gets its sockets as descriptors. No path has a symbolic link.
+ *
+ * @returns What runs the program that follows it; nothing where a guest would stay root too.
+ */
+export async function confineServer(
+  folder: MachineFolder,
+  program: string,
+  { own, bases }: Readonly<Record<'own' | 'bases', readonly string[]>>,
+): Promise<string[]> {
+  if (process.getuid?.() !== 0 || (await whyUnconfined(folder, program)) !== undefined) return []
+  const user = userOf(await realpath(folder.path))
+  try {
+    for (const path of own) await giveTo(path, user, user, 0o600)
+    for (const path of bases) await giveTo(path, 0, IDS.first, 0o640)
+  } catch (error) {
+    whyNotGiven(error)
+    return []
+  }
+  const views = [...own, ...bases].map((path) => shown('file', path))
+  const steps = await viewSteps([...(await programViews(programsOf(program), views)), ...views])
+  return launcherOf(folder, { user, groups: [], capabilities: [] }, steps)
+}
+
 /** Gives the guest's files to its user. @returns The start with the paths that QEMU is to get. */
 async function giveFiles(start: Start, { folder, program, devices }: Terms): Promise<Confined> {
   const { machine, paths } = await withoutLinks(start)
   const home = await realpath(folder.path)
-  const user = IDS.first + 1 + (createHash('sha256').update(home).digest().readUInt32BE() % (IDS.count - 1))
+  const user = userOf(home)
   const sockets = await socketFolder(home)
   const confinement = { user, sockets, lent: lentFolder(machine, home) }
   await emptyFolder(sockets, user, 0o1770)

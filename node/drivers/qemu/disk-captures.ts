@@ -146,8 +146,8 @@ async function captureStopped(disks: readonly DiskToCapture[], place: Place): Pr
   const captured: CapturedDisk[] = []
   for (const disk of disks) {
     // A disk that is in use is refused below.
-    const info = await qemuImg('info', '-f', 'qcow2', '--output=json', disk.path)
-    const bitmap = info.code === 0 ? storedBitmap(info.stdout) : undefined
+    const info = disk.isShared ? undefined : await qemuImg('info', '-f', 'qcow2', '--output=json', disk.path)
+    const bitmap = info?.code === 0 ? storedBitmap(info.stdout) : undefined
     const noted = bitmap === undefined ? [] : [`--bitmap=${bitmap}`]
     const content = await openOverlay(disk, {
       args: ['--allocation-depth', ...noted],

@@ -5,6 +5,7 @@
  *   bases/<image>.raw          deleted with the last overlay that is based on it
  *   vms/<vm>/disk<n>.qcow2     the disks of a VM, with disks.json, and uefi-variables.fd if its firmware is UEFI
  *   kept/<vm>.<label>/         a kept copy, with the same files
+ *   copies/<vm>.<n>/           a synchronous copy of a VM of another host, with the same files (pairing/copies.ts)
  *
  * `image` in disks.json is the image of the base file: earlier versions delete bases that no disks.json names.
  *
@@ -39,6 +40,7 @@ import { checkBacking } from './overlay-header.ts'
 import { backingName, createOverlay, overlayBytes } from './overlays.ts'
 import { type Disk, StagedDisks } from './staged-disks.ts'
 import { qemuImg } from './tools.ts'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { answer, turns, waitFor } from './waits.ts'
 import { addedDisks } from '../../vm/disk-state.ts'
 import type { DiskChange } from '../../vm/disk-slots.ts'
@@ -49,6 +51,9 @@ const NEAR_BYTES_MAX = 256 * 1024 ** 2
 
 /** A slow disk writes the largest installer in less. */
 const BASE_MS = 600_000
+/** The base of a copy has all data of a VM: a slow disk writes 4 TiB in this time. */
+const COPY_BASE_MS = 24 * 3_600_000
+const COPY_BASE_CHECK_MS = 100
 
 /** disks.json */
 const recordSchema = z.object({
@@ -107,7 +112,22 @@ export type OpenDisks = {
   replace(slot: number, overlay: string, base: string): Promise<void>
 }
 
+/** The folders of synchronous copies, by their names. */
+export type CopyDisks = {
+  readonly all: ReadonlyMap<string, readonly Disk[]>
+  folder(name: string): string
+  /** Resolves when the disks and their bases are complete and synced. @param fill Adds files to the folder before it gets its name. */
+  make(name: string, state: DiskState, origin: string, fill: (folder: string) => Promise<void>): Promise<void>
+  /** Before a program opens them. Waits for a base that an earlier version has deleted. */
+  check(name: string): Promise<void>
+  capture(name: string): Promise<DiskState>
+  /** @throws GodwitError ILLEGAL_STATE when the VM has disks here. */
+  promote(name: string, vm: VmId, extras: Extras): Promise<void>
+  remove(name: string): Promise<void>
+}
+
 export type QemuDisks = Disks<DiskFile> & {
+  readonly copies: CopyDisks
   readonly capture: Capture
   /** As `change`, while the guest runs. */
   changeOpen(vm: VmId, changes: readonly DiskChange[], open: OpenDisks): Promise<void>
@@ -119,6 +139,15 @@ export async function openDisks(options: DisksOptions): Promise<QemuDisks> {
   const captures = new CaptureTurns()
   const change = <T>(done: Done<T>, work: () => Promise<T>): void => answer(files.inTurn(work), done)
   return {
+    copies: {
+      all: files.copies,
+      folder: (name) => files.copyFolder(name),
+      make: (...terms) => files.makeCopy(...terms),
+      check: (name) => files.checkCopy(name),
+      capture: (name) => files.captureCopy(name),
+      promote: (...terms) => files.inTurn(() => files.promoteCopy(...terms)),
+      remove: (name) => files.inTurn(() => files.removeCopy(name)),
+    },
     prepare(vm, state, done, variables, origin) {
       const prepare = (): void => change(done, () => files.prepare(vm, state, { variables, origin }))
       if (origin === undefined || files.vms.has(vm)) return prepare()
@@ -164,9 +193,10 @@ export async function openDisks(options: DisksOptions): Promise<QemuDisks> {
 class DiskFiles {
   readonly vms = new Map<VmId, DiskList>()
   readonly origins = new Map<VmId, string | undefined>()
+  readonly copies = new Map<string, DiskList>()
   readonly staged: StagedDisks
   readonly #kept = new Map<string, { readonly disks: DiskList; readonly details: Kept }>()
-  readonly #folders: Readonly<Record<'bases' | 'vms' | 'kept', string>>
+  readonly #folders: Readonly<Record<'bases' | 'vms' | 'kept' | 'copies', string>>
   readonly #stores: Stores
   /** Bases of disks that are about to be plugged in. */
   readonly #expected = new Set<readonly ImageId[]>()
@@ -179,7 +209,7 @@ class DiskFiles {
 
   constructor({ folder, runningGuest, ...stores }: DisksOptions) {
     const folders = { bases: join(folder, 'bases'), vms: join(folder, 'vms'), kept: join(folder, 'kept') }
-    this.#folders = folders
+    this.#folders = { ...folders, copies: join(folder, 'copies') }
     this.#stores = stores
     this.#runningGuest = runningGuest
     this.#bases = new BaseFiles(folders.bases, stores, (image) => this.#isUsed(image))
@@ -209,6 +239,7 @@ class DiskFiles {
       const atMs = kept?.atMs ?? (await stat(join(this.#folders.kept, name))).mtimeMs
       this.#kept.set(name, { disks, details: { content: [], ...kept, atMs } })
     }
+    for await (const [name, { disks }] of this.#recordsIn(this.#folders.copies)) this.copies.set(name, disks)
     await this.#bases.load(new Set(this.#usedBases()))
   }
 
@@ -378,6 +409,7 @@ class DiskFiles {
       ...disk,
       path: diskPath(folder, at),
       socket: sockets[at],
+      isShared: this.copies.get(vm) === disks,
     }))
     // A move may be how a VM leaves a disk that fills.
     const reserveShare = turn === undefined && this.vms.has(vm) ? 0 : DISK_RESERVE_SHARE
@@ -441,6 +473,69 @@ class DiskFiles {
     if (kept !== undefined) await this.#deleteFolder(this.#folders.kept, name, kept.disks, this.#kept)
   }
 
+  copyFolder(name: string): string {
+    return join(this.#folders.copies, name)
+  }
+
+  async makeCopy(...[name, state, origin, fill]: Parameters<CopyDisks['make']>): Promise<void> {
+    try {
+      await this.staged.stage(name, state, NEAR_BYTES_MAX)
+      const [folder, disks] = [this.staged.folder(name), this.staged.find(name, state) ?? []]
+      await this.#completeBases(disks)
+      for (const index of disks.keys()) await syncFolder(diskPath(folder, index))
+      await writeRecord(folder, { version: 1, disks, origin })
+      await fill(folder)
+      await rename(folder, this.copyFolder(name))
+      this.copies.set(name, disks)
+      this.staged.release(name)
+      await syncFolder(this.#folders.copies)
+    } finally {
+      await this.staged.drop(name)
+    }
+  }
+
+  async #completeBases(disks: DiskList): Promise<void> {
+    for (const { image } of disks)
+      await waitFor(`the copy of image ${image}`, COPY_BASE_MS, async () =>
+        (await this.#bases.open(image)) === undefined ? true : sleep(COPY_BASE_CHECK_MS, false),
+      )
+    await syncFolder(this.#folders.bases)
+  }
+
+  #copyNamed(name: string): DiskList {
+    const disks = this.copies.get(name)
+    if (disks === undefined) throw new GodwitError({ code: 'NOT_FOUND', what: 'synchronous copy', name })
+    return disks
+  }
+
+  async checkCopy(name: string): Promise<void> {
+    await checkHeaders(this.copyFolder(name), this.#copyNamed(name))
+    await this.#completeBases(this.#copyNamed(name))
+  }
+
+  async captureCopy(name: string): Promise<DiskState> {
+    const captured = await this.#captureIn(this.copyFolder(name), name, this.#copyNamed(name))
+    return captured.map(({ image, bytes }) => ({ image, bytes }))
+  }
+
+  async promoteCopy(name: string, vm: VmId, { origin, variables }: Extras): Promise<void> {
+    const disks = this.#copyNamed(name)
+    if (this.vms.has(vm)) throw wrongState(vm, 'on this host with disks of its own', 'taken over')
+    await putVariables(this.copyFolder(name), variables)
+    await rename(this.copyFolder(name), join(this.#folders.vms, vm))
+    this.origins.set(vm, origin)
+    this.vms.set(vm, disks)
+    this.copies.delete(name)
+    await syncFolder(this.#folders.vms)
+    await syncFolder(this.#folders.copies)
+    void this.staged.drop(vm).catch(() => {})
+  }
+
+  async removeCopy(name: string): Promise<void> {
+    const disks = this.copies.get(name)
+    if (disks !== undefined) await this.#deleteFolder(this.#folders.copies, name, disks, this.copies)
+  }
+
   /** Renames the folder first, so that a crash never leaves a part of the disks under the old name. */
   async #deleteFolder(
     parent: string,
@@ -467,14 +562,14 @@ class DiskFiles {
 
   #usedBases(exceptKept?: string): ImageId[] {
     const kept = [...this.#kept].filter(([name]) => name !== exceptKept).map(([, { disks }]) => disks)
-    const disks = [...this.vms.values(), ...kept].flat()
+    const disks = [...this.vms.values(), ...this.copies.values(), ...kept].flat()
     return [...disks.map(({ image }) => image), ...this.staged.bases(), ...[...this.#expected].flat()]
   }
 }
 
 const madeFrom = (disk: Disk): ImageId => disk.madeFrom ?? disk.image
 
-const diskPath = (folder: string, index: number): string => join(folder, `disk${index}.qcow2`)
+export const diskPath = (folder: string, index: number): string => join(folder, `disk${index}.qcow2`)
 
 const readRecord = (folder: string): Promise<DiskRecord | undefined> =>
   readJson(join(folder, 'disks.json'), recordSchema, (text) => readJsonWithSum(text, KEYS_WITHOUT_SUM))

@@ -11,12 +11,20 @@ import { type HypervisorOptions, openHypervisor } from './hypervisor.ts'
 import type { DiskFile } from './machine.ts'
 import { openPointFiles } from './point-files.ts'
 import { expectMemory } from './saved-memory.ts'
+import { openCopies } from './pairing/copies.ts'
+import { addressToward } from './pairing/copy-address.ts'
+import { GodwitError } from '../../../protocols/errors.ts'
 import { openFences } from './pairing/fence.ts'
 import { NO_PAIRING } from '../drivers.ts'
 import { answer } from './waits.ts'
 import { plug } from './hot-plug.ts'
 
-type Options = HypervisorOptions & { readonly stores: Omit<DisksOptions, 'folder'> }
+type Options = HypervisorOptions & {
+  readonly stores: Omit<DisksOptions, 'folder'>
+  /** Both as in the configuration. */
+  readonly listen: readonly string[]
+  readonly copyPorts: string
+}
 type Network = Pick<Parameters<typeof openMigrationStreams>[0], 'blocks' | 'clock' | 'dice' | 'transport'>
 
 /**
@@ -25,7 +33,7 @@ type Network = Pick<Parameters<typeof openMigrationStreams>[0], 'blocks' | 'cloc
  * @param closers Gets what has to be closed, in the reverse order.
  */
 export async function openQemu(
-  { folder, stores, ...options }: Options,
+  { folder, stores, listen, copyPorts, ...options }: Options,
   closers: (() => Promise<void>)[],
 ): Promise<(network: Network) => Driver<DiskFile>> {
   const bases = join(folder, 'disks', 'bases')
@@ -37,6 +45,7 @@ export async function openQemu(
     folder: join(folder, 'disks'),
     runningGuest: guests.runningGuest,
   })
+  const copiesAt = await openCopies({ machines: join(folder, 'machines'), disks, ports: copyPorts })
   await opened
   return (network) => {
     const { chunks, manifests } = stores
@@ -48,6 +57,12 @@ export async function openQemu(
     })
     closers.push(async () => migrationStreams.stop())
     const access = openGuestAccess(guests)
+    const copies = copiesAt(async (peer) => {
+      const host = network.transport.hostOf?.(peer)
+      if (host !== undefined) return addressToward(host, listen)
+      const why = 'a synchronous copy needs a direct connection between the two hosts, and there is none'
+      throw new GodwitError({ code: 'USAGE', why, next: 'godwit peer list' })
+    })
     const fences = openFences(guests)
     return {
       guests,
@@ -60,7 +75,7 @@ export async function openQemu(
         ),
       resumeFrom: (vm, saved, done) => answer(expectMemory(guests.folderOf(vm), saved), done),
       transfer: openGuestTransfer(guests, migrationStreams),
-      pairing: { links: { ...NO_PAIRING.links, fence: fences.fence }, copies: NO_PAIRING.copies },
+      pairing: { links: { ...NO_PAIRING.links, fence: fences.fence }, copies },
       console: access,
       files: openPointFiles(stores, () => guests.accelerator),
       health: access,

@@ -8,15 +8,24 @@ import { GodwitError } from '../../../protocols/errors.ts'
 const MAGIC = 0x5146_49fb
 /** The header, its extensions and the name of the base lie in the first cluster, which has this size in all overlays. */
 const CLUSTER_BYTES = 64 * 1024
-const AT = { version: 4, baseOffset: 8, baseLength: 16, features: 72, headerLength: 100 }
+const AT = { version: 4, baseOffset: 8, baseLength: 16, snapshots: 60, features: 72, headerLength: 100 }
 const VERSION_2_BYTES = 72
 const FEATURE_DATA_FILE = 4n
 const EXTENSION_BASE_FORMAT = 0xe279_2aca
 
-type Header = { readonly base: string | undefined; readonly formats: string[]; readonly hasDataFile: boolean }
+type Header = {
+  readonly base: string | undefined
+  readonly formats: string[]
+  readonly hasDataFile: boolean
+  readonly snapshots: number
+}
 
 /** The base as the file names it; undefined without one. */
 export const backingOf = async (path: string): Promise<string | undefined> => (await headerOf(path))?.base
+
+/** Whether the file has snapshots inside. */
+export const hasSnapshots = async (path: string): Promise<boolean> =>
+  ((await headerOf(path))?.snapshots ?? 0) > 0
 
 /** @throws GodwitError DATA_CORRUPT when the file refers to anything but the raw file `base`. */
 export async function checkBacking(path: string, base: string): Promise<void> {
@@ -54,6 +63,7 @@ async function headerOf(path: string): Promise<Header | undefined> {
   return {
     base: from === 0 ? undefined : buffer.toString('utf8', from, from + buffer.readUInt32BE(AT.baseLength)),
     formats,
+    snapshots: buffer.readUInt32BE(AT.snapshots),
     hasDataFile: !isOld && (buffer.readBigUInt64BE(AT.features) & FEATURE_DATA_FILE) !== 0n,
   }
 }

@@ -51,14 +51,16 @@ export type Overlay = {
   readonly bytes: number
   /** What serves its base until the file is complete. */
   readonly socket: string | undefined
+  /** Another process may write it meanwhile, so what is read may be of no single moment. */
+  readonly isShared?: boolean
 }
 
 /** Opens the disk of a guest that is off. */
 export async function openOverlay(
-  { path, bytes, socket }: Overlay,
+  { path, bytes, socket, isShared }: Overlay,
   { args, ...terms }: Omit<ExportOptions, 'at' | 'refused'>,
 ): Promise<NbdExport> {
-  const file = { driver: 'file', filename: absolute(path) }
+  const file = { driver: 'file', filename: absolute(path), ...(isShared === true && { locking: 'off' }) }
   const open = (backing: object): Promise<NbdExport> =>
     // In JSON, so that QEMU guesses no format.
     openExport({

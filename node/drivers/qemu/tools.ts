@@ -9,6 +9,8 @@ const PACKAGES = {
   'qemu-system-x86_64': 'qemu-system-x86',
   'qemu-img': 'qemu-utils',
   'qemu-nbd': 'qemu-utils',
+  'qemu-storage-daemon': 'qemu-system-common',
+  perl: 'perl-base',
   setpriv: 'util-linux',
   flock: 'util-linux',
   unshare: 'util-linux',
@@ -29,10 +31,12 @@ export function identityOf(tool: Tool): string | undefined {
   return found && `${path} ${found.ino} ${found.mtimeMs}`
 }
 
-export const missingTools = (): { tool: Tool; package: string }[] =>
-  (Object.keys(PACKAGES) as Tool[])
-    .filter((tool) => identityOf(tool) === undefined)
-    .map((tool) => ({ tool, package: PACKAGES[tool] }))
+/** Only synchronous copies need these. */
+export const COPY_TOOLS: readonly Tool[] = ['qemu-storage-daemon', 'perl']
+const GUEST_TOOLS = (Object.keys(PACKAGES) as Tool[]).filter((tool) => !COPY_TOOLS.includes(tool))
+
+export const missingTools = (among: readonly Tool[] = GUEST_TOOLS): { tool: Tool; package: string }[] =>
+  among.filter((tool) => identityOf(tool) === undefined).map((tool) => ({ tool, package: PACKAGES[tool] }))
 
 export const toolMissing = (tool: Tool): GodwitError =>
   new GodwitError({ code: 'TOOL_MISSING', tool, package: PACKAGES[tool] })

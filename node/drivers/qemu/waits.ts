@@ -69,3 +69,16 @@ export function turns(): <T>(work: () => Promise<T>) => Promise<T> {
     return result
   }
 }
+
+/** As `turns`, with a queue for each key that has work. */
+export function turnsByKey<K>(): <T>(key: K, work: () => Promise<T>) => Promise<T> {
+  const lasts = new Map<K, Promise<unknown>>()
+  return (key, work) => {
+    const result = (lasts.get(key) ?? Promise.resolve()).then(work)
+    const last: Promise<unknown> = result
+      .catch(() => {})
+      .then(() => lasts.get(key) === last && lasts.delete(key))
+    lasts.set(key, last)
+    return result
+  }
+}

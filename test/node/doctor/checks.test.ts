@@ -9,6 +9,7 @@ const fresh: Facts = {
   dataDir: '/var/lib/godwit',
   peer: 'new',
   missingTools: [],
+  missingForCopies: [],
   qemu: 'QEMU 9.2.0',
   uefi: true,
   hasGuestfish: true,

@@ -14,7 +14,7 @@ import { qemuFailure } from '../failures.ts'
 import type { QemuHypervisor } from '../hypervisor.ts'
 import { type MachineFolder, readProcesses } from '../machine-folder.ts'
 import { programsOf } from '../tools.ts'
-import { answer, turns, waitFor } from '../waits.ts'
+import { answer, turnsByKey, waitFor } from '../waits.ts'
 import { readFence, writeFence } from './fence-files.ts'
 
 /** The watcher starts within milliseconds and looks ten times a second; a busy host may need seconds. */
@@ -30,7 +30,7 @@ export type Fences = Pick<Links, 'fence'> & {
 }
 
 export function openFences(guests: QemuHypervisor): Fences {
-  const queues = new Map<VmId, { readonly inTurn: ReturnType<typeof turns>; waiting: number }>()
+  const inTurn = turnsByKey<VmId>()
   let hasPerl = false
   const whyNot = (canFence: boolean): string | undefined =>
     canFence ? ((hasPerl ||= programsOf('perl').length > 0) ? undefined : NO_PERL) : EARLIER
@@ -46,16 +46,11 @@ export function openFences(guests: QemuHypervisor): Fences {
   return {
     isFenced: (vm) => guests.watched(vm)?.process.fence.isFenced === true,
     whyUnable: (vm) => whyNot(guests.watched(vm)?.process.fence.canFence !== false),
-    fence(vm, untilMs, done) {
-      const queue = queues.get(vm) ?? { inTurn: turns(), waiting: 0 }
-      queues.set(vm, queue)
-      queue.waiting++
-      const moved = queue.inTurn(() => fence(vm, untilMs))
+    fence: (vm, untilMs, done) =>
       answer(
-        moved.finally(() => void (--queue.waiting === 0 && queues.delete(vm))),
+        inTurn(vm, () => fence(vm, untilMs)),
         done,
-      )
-    },
+      ),
   }
 }
 

@@ -1,0 +1,260 @@
+/**
+ * `Copies` for QEMU. A copy is a folder `disks/copies/<vm>.<n>/` like that of a VM's disks (disks.ts), with copy.json; of two folders of a VM
+ * the higher number counts. `promote` renames it, and copy.json means nothing there.
+ * While it is open, a daemon with the folder `machines/<vm>.copy/` takes its writes (copy-daemon.ts).
+ *
+ *   whole in its files ──open: snapshots, then copy.json──▶ whole in its snapshots ──open──▶ the same snapshots
+ *            ▲◀───────── settle: copy.json, then the snapshots are deleted ──┘
+ *
+ * Invariant: copy.json says where the whole content is, and is synced before the other place changes.
+ */
+import { randomBytes } from 'node:crypto'
+import { statSync } from 'node:fs'
+import { join } from 'node:path'
+import { z } from 'zod'
+import { GodwitError } from '../../../../protocols/errors.ts'
+import type { PeerId, VmId } from '../../../../protocols/ids.ts'
+import { point as pointShape, type Point } from '../../../../protocols/points.ts'
+import { jsonWithSum, readJsonWithSum } from '../../../../storage/checksums.ts'
+import { writeWhole } from '../../../../storage/files/durable.ts'
+import { diskIn, isGap } from '../../../vm/disk-slots.ts'
+import { specOf } from '../../../vm/stored-spec.ts'
+import type { Copies, Copy, CopyAddress } from '../../pairing.ts'
+import { diskPath, type QemuDisks } from '../disks.ts'
+import { wrongState } from '../failures.ts'
+import { readJson } from '../host-files.ts'
+import { type MachineFolder, machineFolder } from '../machine-folder.ts'
+import { answer, turnsByKey, withDone } from '../waits.ts'
+import { endDaemon, type Exported, isServing, startDaemon, withDaemon } from './copy-daemon.ts'
+import { applySnapshots, deleteServedSnapshots, deleteSnapshots, takeSnapshots } from './copy-snapshots.ts'
+
+const RECORD = 'copy.json'
+
+const recordSchema = z.object({
+  version: z.literal(1),
+  id: z.string(),
+  point: z.unknown().transform((value) => pointShape(value, 'point')),
+  /** Its whole content: that of the point, in the files; in their snapshots; or in the files, which have taken writes in sync. */
+  whole: z.enum(['point', 'snapshots', 'files']),
+  /** Of that content, or earlier. */
+  atMs: z.number(),
+  /** The newest one. It is open while the daemon runs. */
+  session: z.string().optional(),
+})
+
+type CopyRecord = z.infer<typeof recordSchema>
+/** `name`: of its folder. */
+type Held = { readonly name: string; readonly record: CopyRecord }
+
+type Options = {
+  /** That of the machine folders. */
+  readonly machines: string
+  readonly disks: QemuDisks
+  /** As `copyPorts` of the configuration. */
+  readonly ports: string
+}
+
+/** The address of this host by which a peer reaches it. */
+type AddressFor = (peer: PeerId) => Promise<string>
+
+/** In two steps, because the network is opened later. */
+export async function openCopies(options: Options): Promise<(addressFor: AddressFor) => Copies> {
+  const files = new CopyFiles(options)
+  await files.load()
+  const [inTurn, inTurnToMake] = [turnsByKey<VmId>(), turnsByKey<VmId>()]
+  return (addressFor) => ({
+    of: (vm) => files.describe(vm),
+    all: () => [...files.held.keys()].flatMap((vm) => files.describe(vm) ?? []),
+    // A base may take hours, for which a `close` of the earlier copy does not wait.
+    create: withDone((id: string, point: Point) =>
+      inTurnToMake(point.vm, async () => {
+        const made = await files.make(id, point)
+        await inTurn(point.vm, () => files.replace(point.vm, made))
+      }),
+    ),
+    open: (vm, to, done) =>
+      answer(
+        inTurn(vm, async () => files.open(vm, await addressFor(to))),
+        done,
+      ),
+    settle: (vm, session, done) =>
+      answer(
+        inTurn(vm, () => files.settle(vm, session)),
+        done,
+      ),
+    close: (vm, done) =>
+      answer(
+        inTurn(vm, () => files.close(vm)),
+        done,
+      ),
+    promote: (vm, variables, done) =>
+      answer(
+        inTurn(vm, () => files.promote(vm, variables)),
+        done,
+      ),
+    capture: withDone(async (vm: VmId) => options.disks.copies.capture(files.needed(vm).name)),
+    remove: (vm, done) =>
+      answer(
+        inTurn(vm, () => files.replace(vm, undefined)),
+        done,
+      ),
+  })
+}
+
+class CopyFiles {
+  readonly held = new Map<VmId, Held>()
+  readonly #options: Options
+  readonly #disks: QemuDisks['copies']
+  #lastNumber = 0
+
+  constructor(options: Options) {
+    this.#options = options
+    this.#disks = options.disks.copies
+  }
+
+  /** A folder with a damaged record is no copy. It stays until the VM gets another. */
+  async load(): Promise<void> {
+    for (const name of [...this.#disks.all.keys()].toSorted((a, b) => numberOf(a) - numberOf(b))) {
+      this.#lastNumber = numberOf(name)
+      const record = await readJson(join(this.#disks.folder(name), RECORD), recordSchema, (text) =>
+        readJsonWithSum(text, []),
+      )
+      if (record === undefined) continue
+      // A crash came before the earlier one was deleted. If that fails again, no guest is kept from starting.
+      const earlier = this.held.get(record.point.vm)
+      if (earlier !== undefined) await this.#delete(record.point.vm, [earlier.name]).catch(() => {})
+      this.held.set(record.point.vm, { name, record })
+    }
+  }
+
+  describe(vm: VmId): Copy | undefined {
+    const held = this.held.get(vm)
+    if (held === undefined) return undefined
+    const { id, point } = held.record
+    const neededImages = (this.#disks.all.get(held.name) ?? []).map(({ image }) => image)
+    const momentOf = (): number => this.#momentOf(held)
+    // Copies are listed several times a second, and their times are seldom read.
+    return {
+      vm,
+      id,
+      point,
+      neededImages,
+      get atMs() {
+        return momentOf()
+      },
+    }
+  }
+
+  #momentOf(held: Held): number {
+    const { atMs, whole } = held.record
+    if (whole !== 'files') return atMs
+    const times = this.#exported(held).map(
+      ({ path }) => statSync(path, { throwIfNoEntry: false })?.mtimeMs ?? 0,
+    )
+    return Math.floor(Math.max(atMs, ...times))
+  }
+
+  needed(vm: VmId): Held {
+    const held = this.held.get(vm)
+    if (held === undefined) throw new GodwitError({ code: 'NOT_FOUND', what: 'synchronous copy', name: vm })
+    return held
+  }
+
+  async make(id: string, point: Point): Promise<Held> {
+    const name = `${point.vm}.${++this.#lastNumber}`
+    const record = { version: 1, id, point, whole: 'point', atMs: point.atMs } as const
+    await this.#disks.make(name, point.disks, id, (folder) => writeRecord(folder, record))
+    return { name, record }
+  }
+
+  /** Deletes the earlier folders of the VM; without `next`, all of them. */
+  async replace(vm: VmId, next: Held | undefined): Promise<void> {
+    const below = next === undefined ? Infinity : numberOf(next.name)
+    const earlier = [...this.#disks.all.keys()].filter(
+      (name) => name.startsWith(`${vm}.`) && numberOf(name) < below,
+    )
+    // Its folder has its name, so it is the copy also after a crash. A `remove` may have come in between.
+    if (next !== undefined && this.#disks.all.has(next.name)) this.held.set(vm, next)
+    await this.#delete(vm, earlier)
+  }
+
+  async #delete(vm: VmId, names: readonly string[]): Promise<void> {
+    if (names.length > 0) await this.close(vm)
+    for (const name of names) await this.#disks.remove(name).finally(() => this.#forgetIfGone(vm))
+  }
+
+  #forgetIfGone(vm: VmId): void {
+    if (!this.#disks.all.has(this.held.get(vm)?.name ?? '')) this.held.delete(vm)
+  }
+
+  async open(vm: VmId, host: string): Promise<CopyAddress> {
+    const held = this.needed(vm)
+    await this.close(vm)
+    await this.#disks.check(held.name)
+    const [disks, atMs] = [this.#exported(held), this.#momentOf(held)]
+    if (held.record.whole !== 'snapshots') await takeSnapshots(disks)
+    const address = { host, session: randomBytes(12).toString('hex'), key: randomBytes(32).toString('hex') }
+    await this.#change(vm, { whole: 'snapshots', atMs, session: address.session })
+    const terms = { ...address, disks, name: held.record.point.name, ports: this.#options.ports }
+    return { ...address, port: await startDaemon(this.#daemonOf(vm), terms) }
+  }
+
+  async settle(vm: VmId, session: string): Promise<void> {
+    const [held, daemon] = [this.needed(vm), this.#daemonOf(vm)]
+    const found = (await isServing(daemon)) ? held.record.session : undefined
+    if (found !== session)
+      throw new GodwitError({ code: 'STALE', what: 'the session', expected: session, found: found ?? 'none' })
+    const wasSettled = held.record.whole === 'files'
+    // Also the second time: the sync of the first may have failed.
+    await this.#change(vm, { whole: 'files', atMs: Date.now() })
+    if (wasSettled) return
+    // Snapshots that are left only take room, until the next `open` or `promote`.
+    await withDaemon(daemon, vm, (qmp) => deleteServedSnapshots(qmp, this.#exported(held))).catch(() => {})
+  }
+
+  close(vm: VmId): Promise<void> {
+    return endDaemon(this.#daemonOf(vm), this.held.get(vm)?.record.point.name ?? vm)
+  }
+
+  async promote(vm: VmId, variables: Uint8Array | undefined): Promise<void> {
+    const held = this.needed(vm)
+    const { name, record } = held
+    if (this.#options.disks.has(vm))
+      throw wrongState(record.point.name, 'on this host with disks of its own', 'taken over')
+    await this.close(vm)
+    await this.#disks.check(name)
+    if (record.whole === 'snapshots') {
+      await applySnapshots(this.#exported(held))
+      await this.#change(vm, { whole: 'files' })
+    }
+    await deleteSnapshots(this.#exported(held))
+    await this.#disks
+      .promote(name, vm, { origin: record.id, variables })
+      .finally(() => this.#forgetIfGone(vm))
+  }
+
+  async #change(vm: VmId, change: Partial<CopyRecord>): Promise<void> {
+    const { name, record: before } = this.needed(vm)
+    const record = { ...before, ...change }
+    await writeRecord(this.#disks.folder(name), record)
+    this.held.set(vm, { name, record })
+  }
+
+  /** The disks that a guest can write. */
+  #exported({ name, record: { point } }: Held): Exported[] {
+    const [spec, folder] = [specOf(point), this.#disks.folder(name)]
+    return point.disks.flatMap((disk, slot) =>
+      isGap(disk) || diskIn(spec, slot)?.media === 'cdrom' ? [] : [{ slot, path: diskPath(folder, slot) }],
+    )
+  }
+
+  #daemonOf(vm: VmId): MachineFolder {
+    return machineFolder(this.#options.machines, `${vm}.copy`)
+  }
+}
+
+/** A VM id contains no dot. */
+const numberOf = (name: string): number => Number(name.slice(name.indexOf('.') + 1)) || 0
+
+const writeRecord = (folder: string, record: CopyRecord): Promise<void> =>
+  writeWhole(join(folder, RECORD), (file) => file.writeFile(jsonWithSum(record)), 0o600)

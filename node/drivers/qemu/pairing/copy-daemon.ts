@@ -1,0 +1,139 @@
+/**
+ * The qemu-storage-daemon that takes the writes of one session of a copy. It runs as a guest does, so it outlives the peer:
+ *
+ *   keeper.sh ──▶ copy-sockets.pl ──▶ confine.sh ──▶ qemu-storage-daemon
+ *
+ * Its folder exists from before its start until after its end. Besides the keeper's files it has `keys.psk`, `port`, `cgroup` and `qmp.sock`.
+ */
+import { randomUUID } from 'node:crypto'
+import { mkdir, readFile, realpath, rm, writeFile } from 'node:fs/promises'
+import { dirname, join, resolve } from 'node:path'
+import { exists } from '../../../../storage/files/durable.ts'
+import { isAlive, signalProcess } from '../../../base/processes.ts'
+import type { CopyAddress } from '../../pairing.ts'
+import { confineServer } from '../confinement.ts'
+import { makeGroup, removeGroup } from '../control-group.ts'
+import { qemuFailure } from '../failures.ts'
+import { LOCK_SECONDS, READY_MS } from '../guest-start.ts'
+import { startFailure, startKeeper } from '../keeper.ts'
+import { hasDirectIo } from '../launch.ts'
+import { diskNode } from '../layouts/parts.ts'
+import { type MachineFolder, readProcesses, revokePermit } from '../machine-folder.ts'
+import { backingOf } from '../overlay-header.ts'
+import { connectQmp, type Qmp } from '../qmp.ts'
+import { COPY_TOOLS, missingTools, toolMissing } from '../tools.ts'
+import { poll } from '../waits.ts'
+
+const PROGRAM = 'qemu-storage-daemon'
+const SOCKETS = join(import.meta.dirname, 'copy-sockets.pl')
+/** It adds to a failover. A daemon that is killed loses nothing that was flushed, and only leaves some clusters unused. */
+const QUIT_MS = 300
+
+/** Freed clusters are used again. To punch a hole for each would hold up the guest while a snapshot is deleted. */
+export const NO_HOLES = { 'pass-discard-snapshot': false }
+
+export type Exported = { readonly slot: number; readonly path: string }
+
+type Terms = Omit<CopyAddress, 'port'> & {
+  /** Of the VM, for errors. */
+  readonly name: string
+  readonly disks: readonly Exported[]
+  /** As `copyPorts` of the configuration. */
+  readonly ports: string
+}
+
+/** No daemon of the folder may run. After a failure none does. @returns Its port, once it serves every disk. */
+export async function startDaemon(folder: MachineFolder, terms: Terms): Promise<number> {
+  const { host, key, name, ports } = terms
+  const [missing] = missingTools(COPY_TOOLS)
+  if (missing !== undefined) throw toolMissing(missing.tool)
+  try {
+    for (const path of [folder.path, dirname(folder.qmp)]) await mkdir(path, { recursive: true, mode: 0o700 })
+    const [home, token] = [await realpath(folder.path), randomUUID()]
+    const keys = join(home, 'keys.psk')
+    await writeFile(keys, `godwit:${key}\n`, { mode: 0o600 })
+    const disks = await Promise.all(
+      terms.disks.map(async ({ slot, path }) => ({ slot, path: await realpath(path) })),
+    )
+    const paths = disks.map(({ path }) => path)
+    const bases = await Promise.all(
+      paths.map(async (path) => resolve(dirname(path), (await backingOf(path)) ?? path)),
+    )
+    const own = [keys, ...paths]
+    const launcher = await confineServer(folder, PROGRAM, {
+      own,
+      bases: bases.filter((base) => !own.includes(base)),
+    })
+    const group = await makeGroup(`godwit-copy-${token}`)
+    const cgroup = 'folder' in group ? group.folder : ''
+    await writeFile(folder.file('cgroup'), cgroup)
+    await writeFile(folder.file('permit'), `${token}\n`)
+    const command = [...launcher, PROGRAM, ...(await commandLine(home, { ...terms, disks }))]
+    const args = [SOCKETS, host, ports, folder.file('port'), folder.qmp, ...command]
+    const { processes } = await startKeeper({ folder, name, token, cgroup, program: 'perl', args })
+    await poll(READY_MS, async () => (await exists(folder.file('port'))) || !(await isAlive(processes.guest)))
+    // The monitor is its last option.
+    const qmp = await connectQmp(folder.qmp, name, READY_MS).catch(() => undefined)
+    if (qmp === undefined) throw await startFailure(folder, name, 'the daemon of its copy does not answer')
+    qmp.close()
+    return Number(await readFile(folder.file('port'), 'latin1'))
+  } catch (error) {
+    await endDaemon(folder, name)
+    throw error
+  }
+}
+
+async function commandLine(home: string, { disks, session }: Terms): Promise<string[]> {
+  const option = (name: string, value: object): string[] => [`--${name}`, JSON.stringify(value)]
+  const line = [
+    ...option('object', { 'qom-type': 'tls-creds-psk', id: 'tls', endpoint: 'server', dir: home }),
+    ...option('nbd-server', { addr: { type: 'fd', str: '20' }, 'tls-creds': 'tls' }),
+  ]
+  for (const { slot, path } of disks) {
+    const file = {
+      driver: 'file',
+      filename: path,
+      discard: 'unmap',
+      cache: { direct: await hasDirectIo(path) },
+    }
+    const served = {
+      type: 'nbd',
+      id: `export${slot}`,
+      'node-name': `disk${slot}`,
+      name: `${session}-${slot}`,
+    }
+    line.push(...option('blockdev', { ...diskNode('qcow2', slot, file), ...NO_HOLES }))
+    line.push(...option('export', { ...served, writable: true }))
+  }
+  return [...line, '--chardev', 'socket,id=qmp,fd=21,server=on,wait=off', '--monitor', 'chardev=qmp']
+}
+
+export async function isServing(folder: MachineFolder): Promise<boolean> {
+  const processes = await readProcesses(folder)
+  return processes !== undefined && isAlive(processes.guest)
+}
+
+export async function withDaemon(
+  folder: MachineFolder,
+  name: string,
+  work: (qmp: Qmp) => Promise<void>,
+): Promise<void> {
+  const qmp = await connectQmp(folder.qmp, name)
+  await work(qmp).finally(() => qmp.close())
+}
+
+/** Resolves when no daemon of the folder writes, or will. */
+export async function endDaemon(folder: MachineFolder, name: string): Promise<void> {
+  if (!(await exists(folder.path))) return
+  const daemon = (await readProcesses(folder))?.guest
+  if (daemon !== undefined) {
+    await signalProcess(daemon, 'SIGTERM')
+    if (!(await poll(QUIT_MS, async () => !(await isAlive(daemon))))) await signalProcess(daemon, 'SIGKILL')
+  }
+  // The lock is free only when its last thread has ended.
+  if (!(await revokePermit(folder, LOCK_SECONDS)))
+    throw qemuFailure(name, `the daemon of its copy has not ended within ${LOCK_SECONDS} s`)
+  void removeGroup(await readFile(folder.file('cgroup'), 'utf8').catch(() => ''))
+  await rm(folder.qmp, { force: true })
+  await rm(folder.path, { recursive: true, force: true })
+}

@@ -1,0 +1,45 @@
+/**
+ * The last whole content of a copy that catches up: a snapshot inside each qcow2 file. To make, apply or delete one copies no data, and
+ * takes time only for the file's tables. A crash in between leaves clusters unused, and both contents as they were.
+ */
+import { resolve } from 'node:path'
+import { GodwitError } from '../../../../protocols/errors.ts'
+import { hasSnapshots } from '../overlay-header.ts'
+import type { Qmp } from '../qmp.ts'
+import { lastErrorLine, runTool } from '../tools.ts'
+import { type Exported, NO_HOLES } from './copy-daemon.ts'
+
+const NAME = 'whole'
+/** Each TiB of data has 128 MiB of tables, which a slow disk reads and writes in small pieces. */
+const SNAPSHOT_MS = 600_000
+
+/** This and the next two are for files that no daemon has open. */
+export async function takeSnapshots(disks: readonly Exported[]): Promise<void> {
+  await deleteSnapshots(disks)
+  for (const { path } of disks) await snapshot('-c', path)
+}
+
+export async function applySnapshots(disks: readonly Exported[]): Promise<void> {
+  for (const { path } of disks) await snapshot('-a', path)
+}
+
+export async function deleteSnapshots(disks: readonly Exported[]): Promise<void> {
+  for (const { path } of disks) if (await hasSnapshots(path)) await snapshot('-d', path)
+}
+
+/** Writes to a disk wait meanwhile. */
+export async function deleteServedSnapshots(qmp: Qmp, disks: readonly Exported[]): Promise<void> {
+  for (const { slot } of disks)
+    await qmp.execute('blockdev-snapshot-delete-internal-sync', { device: `disk${slot}`, name: NAME })
+}
+
+async function snapshot(action: '-c' | '-a' | '-d', path: string): Promise<void> {
+  const image = { driver: 'qcow2', file: { driver: 'file', filename: resolve(path) }, ...NO_HOLES }
+  const result = await runTool(
+    'qemu-img',
+    ['snapshot', action, NAME, `json:${JSON.stringify(image)}`],
+    SNAPSHOT_MS,
+  )
+  if (/No space left/.test(result.stderr)) throw new GodwitError({ code: 'DISK_FULL', path })
+  if (result.code !== 0) throw new GodwitError({ code: 'IO', path, why: lastErrorLine('qemu-img', result) })
+}
