@@ -233,6 +233,39 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
     next: (f) =>
       `godwit vm failover ${f.vm} --force, once you know that it does not; or --as NAME for a fork`,
   },
+  SITE_ALIVE: {
+    retry: true,
+    exit: 4,
+    say: (f) => `site ${f.site} is not lost: ${f.peer} answers`,
+    next: (f) => `godwit vm move ${f.site}/VM --to SITE, which loses nothing; or add --drill for a trial`,
+  },
+  SITE_JUST_SILENT: {
+    retry: true,
+    exit: 4,
+    say: (f) => `site ${f.site} does not answer, but not for long enough to count as lost`,
+    next: (f) => `repeat the command in ${Math.ceil(f.retryAfterMs / 1_000)} s`,
+  },
+  MESH_LOST: {
+    retry: false,
+    exit: 4,
+    say: (f) =>
+      `the mesh has no majority without site ${f.site}, so its group has to be recovered first, on ${f.peer}`,
+    next: (f) =>
+      `on ${f.peer}: systemctl stop godwit; godwit raft recover --group mesh; systemctl start godwit. Then repeat this command`,
+  },
+  RECOVERY_UNSAFE: {
+    retry: false,
+    exit: 4,
+    say: (f) => `the VMs of ${f.site} may still run: a site that is cut off looks like one that is lost`,
+    next: (f) =>
+      `godwit site recover ${f.site} --to ${f.to} --force, once you know that they reach no client`,
+  },
+  RECOVERY_INCOMPLETE: {
+    retry: true,
+    exit: 1,
+    say: (f) => `not all VMs of ${f.site} have come up: ${f.names.join(', ')}`,
+    next: (f) => `godwit job show ${f.job} has the reasons; repeat the command when they are mended`,
+  },
   JOB_UNWATCHED: {
     retry: true,
     exit: 5,

@@ -43,6 +43,11 @@ export type Failure =
   | { code: 'HOST_ALIVE'; vm: string; host: string }
   | { code: 'NO_COPY'; vm: string; why: string }
   | { code: 'FAILOVER_UNSAFE'; vm: string; host: string }
+  | { code: 'SITE_ALIVE'; site: string; peer: string }
+  | { code: 'SITE_JUST_SILENT'; site: string; retryAfterMs: number }
+  | { code: 'MESH_LOST'; site: string; peer: string }
+  | { code: 'RECOVERY_UNSAFE'; site: string; to: string }
+  | { code: 'RECOVERY_INCOMPLETE'; site: string; names: string[]; job: string }
   | { code: 'JOB_UNWATCHED'; job: string; peer: string; meanwhile: string }
   | { code: 'JOB_INTERRUPTED'; what: string; peer: string; next: string }
   | { code: 'STEPS_FAILED'; job: string; names: string[]; steps: number; why: string }

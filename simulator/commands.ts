@@ -187,6 +187,7 @@ export const COMMANDS: Partial<Record<Method, Command>> = {
   },
   'vm.copy': { weight: 0, type: about({ as: 'copy' }) },
   'vm.failover': { weight: 0, type: about({}) },
+  'site.recover': { weight: 0, type: always({ name: 'aa', to: 'bb', drill: true }) },
   'replica.delete': { weight: 0, type: about({}) },
   'site.protect': { weight: 0, type: always({ changes: { every: '10s' } }) },
   // A simulated peer has no folders and buckets.

@@ -39,6 +39,8 @@ import { VIEWER_TOKENS } from './peers/viewer-tokens.ts'
 import { POINT_CATALOG } from './points/catalog.ts'
 import { POINT_FILES } from './points/files.ts'
 import { COPY } from './points/copy.ts'
+import { SITE_RECOVERY } from './lost-site/recover.ts'
+import { REMAINS } from './lost-site/remains.ts'
 import { FAILOVER_PLAN } from './points/failover-plan.ts'
 import { FAILOVER } from './points/failover.ts'
 import { REPLICAS } from './points/replicas.ts'
@@ -109,6 +111,8 @@ export const HANDLERS: Required<Handlers> = {
   ...COPY,
   ...FAILOVER,
   ...FAILOVER_PLAN,
+  ...SITE_RECOVERY,
+  ...REMAINS,
   ...REPLICAS,
   ...STANDBY,
   ...VM_EXPORT,

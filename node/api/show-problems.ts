@@ -1,6 +1,7 @@
 /** What this peer knows, for node/problems/problems.ts. */
 import { type Known, problemsOf } from '../problems/problems.ts'
 import type { Context, Handlers } from './context.ts'
+import { recoveredVms } from './lost-site/recovered.ts'
 import { showJobs, showPeers, showSites, showStatus } from './show.ts'
 import { showVms } from './vms/list.ts'
 import { ok } from '../../protocols/outcome.ts'
@@ -20,6 +21,7 @@ const knownTo = (context: Context, status: Known['status']): Known => ({
   peers: showPeers(context),
   vms: showVms(context),
   jobs: showJobs(context),
+  recovered: recoveredVms(context),
   // With `off` the operator has said that something else has the login.
   isEndpointOpen: status.httpReaders === 'everyone' && context.config.http.tokens === 'auto',
 })

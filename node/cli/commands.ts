@@ -21,6 +21,7 @@ import { VM_MACHINE_COMMANDS } from './commands/vm-machine.ts'
 import { VM_POWER_COMMANDS } from './commands/vm-power.ts'
 import { OPERATOR_COMMANDS } from './commands/operator.ts'
 import { FAILOVER_COMMAND } from './commands/vm-failover.ts'
+import { SITE_RECOVER_COMMAND } from './commands/site-recover.ts'
 import { REPLICA_COMMANDS } from './commands/vm-replica.ts'
 import { BACKUP_COMMANDS } from './commands/backup.ts'
 import { PROTECT_COMMANDS } from './commands/vm-protect.ts'
@@ -43,6 +44,7 @@ const ROWS: readonly Command[] = [
   ...LOAD_COMMANDS,
   ALERT_TEST,
   ...SITE_COMMANDS,
+  SITE_RECOVER_COMMAND,
   ...PEER_COMMANDS,
   ...RAFT_COMMANDS,
   ...VM_COMMANDS,

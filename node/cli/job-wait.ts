@@ -155,6 +155,8 @@ const DONE: Readonly<Record<JobView['kind'], string>> = {
   drill: 'tried the backup of',
   snapshot: 'made a snapshot of',
   failover: 'brought back',
+  'site-recover': 'recovered',
+  'site-drill': 'tried the recovery of',
   restore: 'restored',
   copy: 'copied',
   export: 'exported',

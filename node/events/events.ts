@@ -215,6 +215,13 @@ export const EVENTS = {
     'vm',
     ({ bytes, name }) => `the copy of ${name} has caught up with ${bytes} bytes`,
   ),
+  'vm-recovered': row<Vm & { site: string; point: string; job: string }>(
+    'warn',
+    'failover',
+    'vm',
+    ({ name, point, site }) =>
+      `${name} was taken from site ${site} by force, which is unsafe, and goes on from point ${point}`,
+  ),
   'vm-forked': row<Vm & { of: string; job: string }>(
     'warn',
     'failover',

@@ -4,6 +4,7 @@
  *   old home    its record is marked ──the mesh names another home──▶ later commands go into the mesh's log ──▶ `vm-left`
  *   new home    the mesh names this host, which runs the VM by that alone ──▶ `vm-adopt` ──▶ applies those commands
  *   forced      a forced cancel makes the old home the home again, after its log let the VM go ──▶ `vm-adopt` by the host that holds it
+ *   recovered   `site recover` is a move that was taken without an offer
  *   deleted     the mesh's log forgets the move, and keeps the home as a tombstone
  *
  * Each command is proposed until the log that it is for has it.
@@ -17,6 +18,8 @@ import { deletedUnder, type SiteVm } from '../state/site.ts'
 import type { SiteCommand } from '../state/site-machine.ts'
 import type { Dependencies } from './outcome.ts'
 import { newGrant } from '../vm/record.ts'
+
+const ULID_LENGTH = 26
 
 export class Homes {
   readonly #deps: Dependencies
@@ -44,8 +47,9 @@ export class Homes {
     if (!isElsewhere) return false
     if (this.#forwardCommand(vm) || (host !== self && agreement.site.role !== 'leader')) return true
     const isSupported = agreement.site.level >= MOVES_ACROSS_RECOVERIES
-    const m = move?.m ?? agreement.mesh.state.moves[id]?.m
-    if (m === undefined || (move === undefined && !isSupported)) return false
+    if (move === undefined && !isSupported) return false
+    // The mesh forgets the move of a VM that was deleted at its new home. With `home` any id will do.
+    const m = move?.m ?? agreement.mesh.state.moves[id]?.m ?? id.slice(-ULID_LENGTH)
     const left = { kind: 'vm-left', m, vm: id, ...(isSupported && { home: home.epoch }) } as const
     this.#proposals.run(`left ${id}`, (done) => agreement.proposeSite(left, done))
     return true
@@ -95,6 +99,7 @@ export class Homes {
       if (move.state !== 'taken' || move.host !== self || move.to !== site) continue
       const { vm, disks } = move
       const epoch = takenEpoch(move)
+      const origin = move.recovered && { origin: move.recovered.origin }
       const record = agreement.site.state.vms[vm]
       // The site's log has the VM already, or this host has given it up since.
       if (vms.hasGivenUp(vm, epoch) || (record !== undefined && compareEpochs(record.epoch, epoch) >= 0))
@@ -102,8 +107,8 @@ export class Homes {
       if (compareEpochs(agreement.mesh.state.homes[vm]?.epoch ?? epoch, epoch) !== 0) continue
       const grant = vms.grantOf(vm)
       if (grant === undefined || compareEpochs(grant.epoch, epoch) < 0)
-        vms.take(newGrant(vm, { ...move, epoch }))
-      this.#adopt({ ...recordOf(move), m: move.m, vm, disks, host: self, epoch })
+        vms.take(newGrant(vm, { ...move, ...origin, epoch }))
+      this.#adopt({ ...recordOf(move), ...origin, m: move.m, vm, disks, host: self, epoch })
     }
   }
 
@@ -115,6 +120,7 @@ export class Homes {
       if (unsafe !== true || home !== site || agreement.site.state.vms[vm] !== undefined) continue
       const grant = vms.grantOf(vm)
       const m = moves[vm]?.m
+      if (moves[vm]?.recovered !== undefined) continue
       if (grant === undefined || m === undefined || vms.promisedTo(vm) !== undefined) continue
       if (compareHomes(epoch, grant.epoch) <= 0 || deletedUnder(agreement.site.state, vm) !== undefined)
         continue

@@ -20,7 +20,7 @@ import type { Answer, Params } from '../rpc/operations.ts'
 import { pairOf } from '../state/pairs.ts'
 import { generationOf } from '../state/recovery.ts'
 import type { SiteVm } from '../state/site.ts'
-import { specOf } from '../vm/stored-spec.ts'
+import { inStartOrder } from '../vm/start-order.ts'
 import { NewCopies } from './new-copies.ts'
 import { Notes } from './notes.ts'
 import type { StandbyPorts } from './ports.ts'
@@ -176,9 +176,11 @@ export class Standby {
     this.#new.endAbandoned()
     const due = copies.all().flatMap(({ vm }) => {
       const sight = this.#look(vm)
-      if (isNeedless(sight, this.#ports.isGone(vm))) this.#work.run(vm, (end) => copies.remove(vm, end))
-      return sight.record !== undefined && isTakeDue(sight) ? [sight.record] : []
+      const isGone = this.#ports.isGone(vm)
+      if (isNeedless(sight, isGone)) this.#work.run(vm, (end) => copies.remove(vm, end))
+      return sight.record !== undefined && !isGone && isTakeDue(sight) ? [sight.record] : []
     })
+    // Until the log has its take, a VM that others depend on counts as running on the lost host.
     if (due.length > 0)
       this.#work.run('takes', (end) =>
         oneByOne(inStartOrder(due), ({ id }, next) => this.#takeIfDue(id, next), end),
@@ -252,15 +254,4 @@ export class Standby {
       ledMs: nowMs - this.#ledSinceMs,
     }
   }
-}
-
-/** Each VM after those that it depends on: until the log has their takes, they count as running on the lost host. */
-function inStartOrder(vms: readonly SiteVm[]): SiteVm[] {
-  const left = new Map(vms.map((vm) => [vm.name, vm]))
-  const visit = (name: string): SiteVm[] => {
-    const vm = left.get(name)
-    left.delete(name)
-    return vm === undefined ? [] : [...specOf(vm).dependsOn.flatMap(visit), vm]
-  }
-  return vms.flatMap(({ name }) => visit(name))
 }

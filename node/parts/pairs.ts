@@ -150,7 +150,10 @@ function forStandby(
         .at(-1),
     isGone(vm) {
       const record = agreement.site.state.vms[vm]
-      if (record === undefined) return deps.endedUnder(vm) !== undefined
+      const ended = deps.endedUnder(vm)
+      if (record === undefined) return ended !== undefined
+      // Another site has recovered the VM, and this site's log is about to drop it.
+      if (ended !== undefined && compareEpochs(ended, record.epoch) > 0) return true
       const grant = vms.grantOf(vm)
       return (
         grant !== undefined &&

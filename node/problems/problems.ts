@@ -7,6 +7,7 @@
 import type { GroupView, JobView, PeerView, ProblemView, SiteView, StatusView, VmView } from '../rpc/views.ts'
 import { describeClock } from '../base/clock-difference.ts'
 import { PAUSED_BY_OPERATOR } from '../reconcile/local-vm.ts'
+import { RECOVERED_MS, recoveredText, recoveredTitle, type RecoveredVm } from './recovered-sites.ts'
 import { listed, shownWithSites } from '../base/text.ts'
 import { isTaken, type TakenVm, takeoverText } from './takeovers.ts'
 
@@ -17,6 +18,7 @@ export type Known = {
   readonly peers: readonly PeerView[]
   readonly vms: readonly VmView[]
   readonly jobs: readonly JobView[]
+  readonly recovered?: readonly RecoveredVm[]
   /** Whether the status endpoint of this peer answers other machines without a token, and no operator has configured that. */
   readonly isEndpointOpen: boolean
 }
@@ -245,9 +247,10 @@ const rows = {
         : `${sites.length} sites are cut off: ${namesOf(sites)}`,
     text: (sites, known) =>
       cutOffText(sites) +
-      failoverOf(known, sites.length === 1 ? 'the site' : 'a site', (vm) =>
-        sites.some(({ name }) => name === vm.site),
-      ),
+      (recoveryOf(known, sites) ??
+        failoverOf(known, sites.length === 1 ? 'the site' : 'a site', (vm) =>
+          sites.some(({ name }) => name === vm.site),
+        )),
     since: ({ outOfSightSince }) => timeOf(outOfSightSince),
     next: (sites) =>
       sites.length === 1
@@ -432,6 +435,19 @@ const rows = {
     next: () => ['godwit', 'raft', 'health'],
     does: () => 'see which host is missing',
   }),
+  'recovered-site': row<RecoveredVm>({
+    level: 'watch',
+    of: ({ nowMs, recovered = [] }) => recovered.filter(({ atMs }) => nowMs - atMs < RECOVERED_MS),
+    title: recoveredTitle,
+    text: (vms, known) =>
+      recoveredText(
+        vms,
+        vms.every(({ from }) => isReachable(known, from)),
+      ),
+    since: ({ atMs }) => atMs,
+    next: ([{ name, to }]) => ['godwit', 'vm', 'points', `${to}/${name}`],
+    does: () => 'see its points, also those that the old site has kept',
+  }),
   'paused-vm': row<VmView>({
     level: 'watch',
     of: ({ vms }) => vms.filter((vm) => isPaused(vm) && (vm.why === '' || vm.why === PAUSED_BY_OPERATOR)),
@@ -590,6 +606,15 @@ function failoverOf({ vms }: Known, what: string, isThere: (vm: VmView) => boole
   const vm = lost.find(({ safeAt }) => safeAt !== undefined) ?? lost[0]
   if (vm === undefined) return ''
   return ` If ${what} is lost, godwit vm failover ${placeOf(vm)} brings ${lost.length === 1 ? 'its' : 'a'} VM back from a recovery point.`
+}
+
+/** Undefined unless one of these sites has a VM with replicas. */
+function recoveryOf({ status, vms }: Known, sites: readonly SiteView[]): string | undefined {
+  const vm = vms.find(({ safeAt, site }) => safeAt !== undefined && sites.some(({ name }) => name === site))
+  return (
+    vm &&
+    ` If ${vm.site} is lost, godwit site recover ${vm.site} --to ${status.site} starts its protected VMs from their replicas.`
+  )
 }
 
 function cutOffText(sites: Cases<SiteView>): string {

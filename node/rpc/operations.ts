@@ -7,6 +7,7 @@
 import type { z } from 'zod'
 import type { Call } from './call.ts'
 import { EVENTS } from './operations/events.ts'
+import { LOST_SITE } from './operations/lost-site.ts'
 import { FAILOVER } from './operations/failover.ts'
 import { GROUPS } from './operations/groups.ts'
 import { IMAGES } from './operations/images.ts'
@@ -37,6 +38,7 @@ const rows = {
   ...POINTS,
   ...REPLICAS,
   ...FAILOVER,
+  ...LOST_SITE,
   ...BACKUPS,
   ...IMAGES,
   ...JOBS,

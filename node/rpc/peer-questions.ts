@@ -16,6 +16,7 @@ import { MEASURES } from '../history/tiers.ts'
 import { type Askers, checkTexts, flag, IMAGE_ID, job, named, nothing, VM_ID } from './operations/row.ts'
 import { historyQuestion } from './history-params.ts'
 import { type JobView, jobView, type KeptView, seriesView, vmPage } from './views.ts'
+import { LOST_SITE_QUESTIONS } from './operations/lost-site.ts'
 import { FAILOVER_QUESTIONS } from './operations/failover.ts'
 import { REPLICA_QUESTIONS } from './operations/replicas.ts'
 import { BACKUP_QUESTIONS } from './operations/backups.ts'
@@ -57,6 +58,7 @@ export const PEER_QUESTIONS = {
   ...POINT_QUESTIONS,
   ...REPLICA_QUESTIONS,
   ...FAILOVER_QUESTIONS,
+  ...LOST_SITE_QUESTIONS,
   ...BACKUP_QUESTIONS,
   ...PAIR_QUESTIONS,
   /** Room for a VM that moves to this site. */

@@ -440,6 +440,8 @@ export const jobView = z.object({
     'drill',
     'snapshot',
     'failover',
+    'site-recover',
+    'site-drill',
     'restore',
     'copy',
     'export',

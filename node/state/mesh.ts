@@ -7,6 +7,7 @@ import { epoch, type Epoch, nextHome } from '../../protocols/epoch.ts'
 import {
   MOVES_ACROSS_RECOVERIES,
   OPERATORS,
+  PAIRS,
   REPEATED_JOINS,
   REMOVERS,
   VIEWER_TOKENS,
@@ -36,6 +37,7 @@ import {
   since,
   text,
 } from '../../protocols/shape.ts'
+import { origin } from '../../protocols/points.ts'
 import { withVmRecord } from '../../protocols/vm-record.ts'
 import { generations } from './generations.ts'
 import { admittedOf, sitesByName } from './mesh-index.ts'
@@ -64,6 +66,9 @@ export const moveFields = {
 /** `atMs`: when it was asked, by the agreed clock of that home's group. */
 export const pendingPower = { wanted, kill: boolean, atMs: integer(0, 2 ** 52) }
 
+/** Of a VM that was taken from a lost site: what its disks are made from, its name there, when that was, and how much it lacks. */
+export const recovered = record({ origin, was: name, atMs: wallMs, lostMs: wallMs })
+
 const moveShape = record(
   withVmRecord({
     ...moveFields,
@@ -77,6 +82,7 @@ const moveShape = record(
     named,
     /** Asked at an earlier home, which the VM left by move m. */
     wish: since(MOVES_ACROSS_RECOVERIES, optional(record({ m: ulid, ...pendingPower }))),
+    recovered: since(PAIRS, optional(recovered)),
   }),
 )
 export type MeshMove = Of<typeof moveShape>

@@ -29,6 +29,7 @@ const kill = async (...hosts: readonly Host[]): Promise<void> =>
 const webHere: Situation = { before: () => pageMesh.bring('quay') }
 const inGuest: Situation = { lacks: 'PostgreSQL, systemd and an agent in the guest' }
 const withServer: Situation = { lacks: 'a web server in the guest; test/e2e/health.test.ts runs such checks' }
+const withLostSite: Situation = { lacks: 'replicas of a whole site; test/drills/lost-site.test.ts runs it' }
 const withFiles: Situation = {
   lacks: 'a file system in the guest; test/drills/server-snapshots.test.ts runs it',
 }
@@ -50,6 +51,9 @@ const SITUATIONS: Readonly<Record<string, Situation>> = {
   },
   'godwit vm failover web --dry-run': { lacks: 'a lost host; test/drills/replicas.test.ts runs it' },
   'godwit vm failover web --force': { lacks: 'a lost host; test/drills/replicas.test.ts runs it' },
+  'godwit site recover harbour --to hill --drill': withLostSite,
+  'godwit site recover harbour --to hill --dry-run': withLostSite,
+  'godwit site recover harbour --to hill --force --map-bridge br1=lan': withLostSite,
   'godwit peer restart': {
     before: async () => void pageMesh.restartWhenAsked('quay'),
   },

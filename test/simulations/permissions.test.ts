@@ -89,6 +89,9 @@ const FROM_ANYWHERE: Questions = {
   'point.read': [{ ...NONE, id: ULID }, 'NOT_FOUND'],
   'point.delete': [{ ...NONE, id: ULID }, 'ok'],
   'failover.check': [NONE, 'ok'],
+  'recovery.remains': [{ site: 'none' }, 'ok'],
+  'site.recover.plan': [{ name: 'none', to: 'aa' }, 'NOT_FOUND'],
+  'site.recover': [{ name: 'none', to: 'aa' }, 'NOT_FOUND'],
   'peer.votes': [{ name: aa2 }, 'ok'],
   'peer.lives': [{ name: aa2 }, 'ok'],
 }
@@ -102,6 +105,10 @@ const FROM_THE_SITE: Questions = {
   'move.check': [{ ...CHECK, vm: `${aa}-${ULID}` }, 'ok'],
   'move.check-host': [{ vm: `${aa}-${ULID}`, spec: RESERVE.spec }, 'ok'],
   'guest.check': [{ name: `${aa}-${ULID}`, checks: ['true'] }, 'NOT_FOUND'],
+  'recovery.take': [
+    { ...NONE, from: bb, point: ULID, spec: RESERVE.spec, start: true, lostMs: 0 },
+    'NOT_FOUND',
+  ],
   'kept.delete': [{ vm: `${aa}-${ULID}`, force: true }, 'NOT_FOUND'],
   'move.cost': [{ vm: `${aa}-${ULID}`, from: aa2, images: [] }, 'ok'],
 }
@@ -175,6 +182,22 @@ const MESH_LIES: {
   'peer-drain': [{ peer: victim, draining: true }, false],
   'peer-remove': [{ peer: victim, nowMs: 1, orphans: 0, by: aa2 ?? '' }, true],
   'site-remove': [{ site: aa ?? '' }, false],
+  'vm-recover': [
+    {
+      m: ULID,
+      vm: web,
+      name: 'web',
+      from: bb ?? '',
+      to: aa ?? '',
+      host: victim,
+      epoch,
+      wanted: 'running',
+      spec,
+      disks: [],
+      recovered: { origin: { id: ULID, lineage: [] }, was: 'web', atMs: 0, lostMs: 0 },
+    },
+    true,
+  ],
   'move-intend': [
     {
       m: ULID,

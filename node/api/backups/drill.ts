@@ -8,10 +8,12 @@
 import { describeFailure } from '../../../protocols/errors.ts'
 import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 import type { Backup } from '../../../storage/backup/backups.ts'
+import { inOrder } from '../../base/tasks.ts'
 import type { JobView } from '../../rpc/views.ts'
 import type { Context, Handlers } from '../context.ts'
 import { createFrom } from '../points/copy.ts'
 import { cancelled, describePoint, type PointJob, runJob } from '../points/point-jobs.ts'
+import { caughtUp } from '../raft-handlers.ts'
 import { showVm } from '../vms/list.ts'
 import { backupsOf, findBackup, next } from './backup-jobs.ts'
 import { read, whyNotRestored } from './restore.ts'
@@ -48,6 +50,7 @@ export function drill(
 ): void {
   const { point } = backup
   const { clock, events } = context.ports
+  const checks = check === undefined ? [] : [check]
   const as = drillName({ id: job.id, subject: point.name })
   const report = (outcome: Outcome<unknown>): void => {
     if (job.isCancelled()) return done(cancelled(`the drill of ${point.name}`))
@@ -57,7 +60,7 @@ export function drill(
     else events.record('drill-failed', { ...subject, why })
     const note = { point: point.id, atMs: Math.round(clock.wallMs()), why }
     context.points.backups.drilled(point.vm, path, why)
-    const passed = check === undefined ? `the guest ran for ${RUN_MS / 1_000} s` : 'its check'
+    const passed = passedText(checks)
     // A place that cannot be written only makes the next drill come early.
     backupsOf(context).noteDrill(path, point.vm, note, () =>
       done(outcome.ok ? ok({ ...describePoint(point), passed }) : outcome),
@@ -82,7 +85,7 @@ export function drill(
         backup,
         next(end, () => {
           const started = next<JobView['result']>(end, ({ id = '' }) =>
-            watch(context, job, { id, name: point.name }, check, end),
+            watchDrillVm(context, job, { id, name: point.name }, checks, end),
           )
           createFrom(context, { ...job, end: started }, point, { as, isolated: true, start: true })
         }),
@@ -94,18 +97,36 @@ export function drill(
 export const drillName = ({ id, subject }: Pick<JobView, 'id' | 'subject'>): string =>
   `${subject.slice(0, 32)}-drill-${id.slice(-8).toLowerCase()}`
 
+/** All VMs of the drill with this job id. */
+export function deleteDrillVms(context: Context, id: string, done: Done<unknown>): void {
+  caughtUp(context, 'site', (read) => {
+    if (!read.ok) return done(read)
+    const names = Object.values(context.agreement.site.state.vms).map(({ name }) => name)
+    const own = names.filter((name) => name.endsWith(drillName({ id, subject: '' })))
+    inOrder(own, (name, next: Done<unknown>) => deleteDrillVm(context, name, next), done)
+  })
+}
+
 /** Also done if there is none. */
-export function deleteDrillVm({ rpc }: Context, name: string, done: Done<unknown>): void {
+function deleteDrillVm({ rpc }: Context, name: string, done: Done<unknown>): void {
   rpc.callLocal('vm.delete', { name, force: false }, (outcome) =>
     done(!outcome.ok && outcome.failure.code === 'NOT_FOUND' ? ok(undefined) : outcome),
   )
 }
 
-function watch(
+export const passedText = (checks: readonly string[]): string =>
+  checks.length === 0
+    ? `the guest ran for ${RUN_MS / 1_000} s`
+    : checks.length === 1
+      ? 'its check'
+      : 'its checks'
+
+/** Until all checks pass. Without any the guest has to keep running for a while. */
+export function watchDrillVm(
   context: Context,
   job: PointJob,
   { id, name }: { id: string; name: string },
-  check: string | undefined,
+  checks: readonly string[],
   done: Done<void>,
 ): void {
   const { agreement, ports, rpc } = context
@@ -118,10 +139,12 @@ function watch(
     const { state, why } = showVm(context, vm)
     if (state !== 'running') return fail(`its guest is ${state}${why && `: ${why}`}`)
     const tookMs = ports.clock.nowMs() - beganMs
-    if (check === undefined)
+    if (checks.length === 0)
       return tookMs >= RUN_MS ? done(ok(undefined)) : void ports.clock.after(AGAIN_MS, look)
-    rpc.call(vm.host, 'guest.check', { name: id, checks: [check] }, (outcome) => {
-      const [result = ''] = outcome.ok ? outcome.value.results : [describeFailure(outcome.failure)]
+    rpc.call(vm.host, 'guest.check', { name: id, checks: [...checks] }, (outcome) => {
+      const [result = ''] = outcome.ok
+        ? outcome.value.results.filter(Boolean)
+        : [describeFailure(outcome.failure)]
       if (result === '') done(ok(undefined))
       else if (tookMs >= CHECK_MS)
         fail(`its check did not pass within ${CHECK_MS / 60_000} minutes: ${result}`)

@@ -17,7 +17,7 @@ import type { JobView } from '../../rpc/views.ts'
 import type { Context } from '../context.ts'
 import { type PullOrder, runPull } from '../images/pull.ts'
 import { findVm, uniqueNameOf } from '../lookup.ts'
-import { deleteDrillVm, drillName } from '../backups/drill.ts'
+import { deleteDrillVms } from '../backups/drill.ts'
 import { beginAgain, type MoveOrder } from '../moves/move.ts'
 import { showRecordedMove } from '../moves/recorded-moves.ts'
 import { caughtUp } from '../raft-handlers.ts'
@@ -30,6 +30,9 @@ const SHOWN_BY: Partial<Record<JobView['kind'], (vm: string) => string>> = {
   'backup-verify': (place) => `godwit backup verify ${place}`,
   'backup-prune': (place) => `godwit backup prune ${place} again`,
   drill: (vm) => `godwit backup drill PLACE ${vm}`,
+  'site-drill': (site) => `godwit site recover ${site} --to SITE --drill`,
+  'site-recover': (site) =>
+    `godwit site recover ${site} again, with the same options: it goes on with the rest`,
   snapshot: (vm) => `godwit vm snapshot list ${vm}: the snapshot is whole if it is there`,
   failover: () => 'godwit vm list: a failover that was committed goes on, and the VM has its new host there',
   restore: (vm) => `godwit vm points ${vm}: a restore that was committed goes on, and is listed there`,
@@ -52,12 +55,12 @@ export function resolveInterrupted(context: Context): { stop(): void } {
     const left = jobs.list().flatMap(({ id }) => jobs.interrupted(id) ?? [])
     if (left.length > 0) tasks.after(LOOK_MS, look)
     for (const job of left)
-      if (job.view.kind === 'drill') looks.run(job.view.id, (done) => endDrill(job, done))
+      if (job.view.kind.endsWith('drill')) looks.run(job.view.id, (done) => endDrill(job, done))
       else if (job.view.kind !== 'move') resolveOtherJob(context, job)
       else looks.run(job.view.id, (done) => lookAtMove(job.view.id, done))
   }
   const endDrill = (job: Interrupted, done: () => void): void =>
-    deleteDrillVm(context, drillName(job.view), (deleted) => {
+    deleteDrillVms(context, job.view.id, (deleted) => {
       if (deleted.ok) resolveOtherJob(context, job)
       done()
     })

@@ -68,12 +68,17 @@ export function whyNotNamed({ agreement }: Context, name: string) {
   return isTaken ? ({ code: 'NAME_TAKEN', what: 'vm', name } as const) : undefined
 }
 
-/** Ends the job once the new VM runs, or exists if it is not to start. All of the point is on this peer. */
+/** Ends the job once the new VM runs, or exists if it is not to start. It goes to `host` or this peer if it fits there, and its host downloads what it lacks. */
 export function createFrom(
   context: Context,
   job: PointJob,
   point: Point,
-  { as, isolated, start }: Pick<CallOf<'vm.copy'>['params'], 'as' | 'isolated' | 'start'>,
+  {
+    as,
+    host,
+    isolated,
+    start,
+  }: Pick<CallOf<'vm.copy'>['params'], 'as' | 'isolated' | 'start'> & { readonly host?: string },
   spec = copiedSpec(specOf(point), as, isolated),
 ): void {
   const { agreement, config, ports, rpc } = context
@@ -85,7 +90,7 @@ export function createFrom(
     origin: { ...origin, ...(spec.cloudInit && userData && { userData }) },
   }
   job.phase('starting')
-  rpc.callLocal('vm.create-from', { ...terms, host: config.identity.peer, start }, (created) => {
+  rpc.callLocal('vm.create-from', { ...terms, host: host ?? config.identity.peer, start }, (created) => {
     if (!created.ok) return job.end(created)
     const { id } = created.value
     let isSeen = false

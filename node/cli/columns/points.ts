@@ -1,6 +1,7 @@
 /** Columns of recovery points, and of the rules that make them. */
 import type { FileEntry } from '../../drivers/point-files.ts'
 import type { PointView } from '../../rpc/operations/points.ts'
+import type { RecoveryResult, VmRecovery } from '../../rpc/operations/lost-site.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import { captureMsOf, DEFAULT_KEEP, DEFAULT_RPO, isSynchronous } from '../../vm/protection.ts'
 import type { ReplicaView } from '../../rpc/operations/replicas.ts'
@@ -11,6 +12,15 @@ import { bytes, count, list, shownAs, view, type View, WIDE, yesNo } from './col
 const at = shownAs(localTime)('time', (v: PointView) => v.at)
 const holders = { key: 'holders', value: (v: PointView) => list(v.holders) }
 const size = bytes('size', (v: PointView) => v.bytes, WIDE)
+
+const duration = <T>(key: string, value: (item: T) => number | null) => ({
+  key,
+  value,
+  text: (item: T): string => {
+    const ms = value(item)
+    return ms === null ? '-' : humanDuration(ms)
+  },
+})
 
 /** By the `kind` of an envelope. */
 /** Whether the replica of a synchronous rule is in another site, and so needs points, is not known here. */
@@ -51,6 +61,24 @@ export const POINTS: Readonly<Record<string, View>> = {
     shownAs(localTime)('time', (v) => v.point.at),
     { key: 'holders', value: (v) => list(v.point.holders) },
     shownAs(humanDuration)('lost', (v) => v.lostMs),
+  ]),
+  'recovery-step': view<VmRecovery>('name', [
+    'name',
+    'state',
+    'as',
+    'to',
+    { key: 'time', value: (v) => v.point?.at ?? null, text: (v) => (v.point ? localTime(v.point.at) : '-') },
+    duration('loses', (v) => v.lostMs),
+    'why',
+  ]),
+  'recovery-result': view<RecoveryResult>('name', [
+    'name',
+    'outcome',
+    'on',
+    { key: 'time', value: (v) => v.time, text: (v) => (v.time ? localTime(v.time) : '-') },
+    duration('lost', (v) => v.lostMs),
+    duration('took', (v) => v.tookMs),
+    'detail',
   ]),
   replica: view<ReplicaView>('vm', [
     'name',

@@ -151,7 +151,7 @@ function windowOf(text: string): { from: number; until: number } {
 /** With --dry-run the forecast is all that is wanted: disks are read, and a terabyte is compared in 20 s. */
 const WHOLE_FORECAST_MS = 120_000
 
-function bridgesOf(session: Session): Record<string, string> {
+export function bridgesOf(session: Session): Record<string, string> {
   const pairs = session.list('mapBridge').map((text) => text.split('='))
   const wrong = pairs.find(([here, there, ...more]) => !here || !there || more.length > 0)
   if (wrong !== undefined) usage(`--map-bridge ${wrong.join('=')}: write the bridge here=the bridge there`)

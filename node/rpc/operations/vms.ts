@@ -24,6 +24,11 @@ const minuteOfDay = z
   .min(0)
   .max(24 * 60)
 
+export const bridgeMap = z
+  .record(interfaceName, interfaceName)
+  .optional()
+  .describe('bridges that have another name at the destination, by their name here')
+
 const moveParams = named.extend({
   to: typedName.describe('a peer, a site, or auto'),
   mode: z.enum(['auto', 'live', 'warm', 'cold']).default('auto'),
@@ -33,10 +38,7 @@ const moveParams = named.extend({
     .optional()
     .describe('jobs of moves from the same site whose guests change hosts first'),
   bwlimit,
-  bridges: z
-    .record(interfaceName, interfaceName)
-    .optional()
-    .describe('bridges that have another name at the destination, by their name here'),
+  bridges: bridgeMap,
   window: z
     .strictObject({ from: minuteOfDay, until: minuteOfDay })
     .optional()

@@ -10,6 +10,7 @@ import { compareEpochs, compareHomes, epoch, type Epoch, nextHome } from '../../
 import {
   FORCED_CANCELS,
   MOVES_ACROSS_RECOVERIES,
+  PAIRS,
   STOPS_WHILE_WAITING,
   USER_DATA,
 } from '../../../protocols/features.ts'
@@ -20,11 +21,13 @@ import { boolean, optional, since, text } from '../../../protocols/shape.ts'
 import { withVmRecord } from '../../../protocols/vm-record.ts'
 import { withheldText } from '../../vm/withheld-user-data.ts'
 import { meshRow } from '../commands.ts'
-import { homeOf, type MeshMove, moveFields, pendingPower, takenEpoch } from '../mesh.ts'
+import { homeOf, type MeshMove, moveFields, pendingPower, recovered, takenEpoch } from '../mesh.ts'
 import { named, offered, staleOffer } from '../move-offers.ts'
 import { HOME, itself, OPERATOR } from '../proposers.ts'
 import { begun, generationOf, isUncertain } from '../recovery.ts'
 import { disks, specText, wanted } from '../vm-spec.ts'
+
+const { source: _, ...recoveryFields } = moveFields
 
 export const MOVES = {
   'move-intend': meshRow(withVmRecord({ ...moveFields, spec: specText, named }))({
@@ -135,6 +138,36 @@ export const MOVES = {
         state.homes[vm] = { site: home.site, epoch: nextHome(home.epoch, generationOf(state)), unsafe: true }
       }
       if (known !== undefined) Object.assign(known, { state: 'cancelled', why, spec: '' })
+      return ok(undefined)
+    },
+  }),
+
+  /**
+   * An operator takes the VM from a lost site by force, which is unsafe: that site may still run it. It is kept as a move that was taken
+   * without an offer, so both sites follow it as they follow any other. It ends a move that was intended. `epoch`: that of its point.
+   */
+  'vm-recover': meshRow(withVmRecord({ ...recoveryFields, spec: specText, disks, recovered }))({
+    level: PAIRS,
+    by: itself('host'),
+    uncommitted: 'dropped',
+    apply(state, command) {
+      const { from, host, m, name, to, vm } = command
+      if (state.moves[vm]?.m === m) return ok(undefined)
+      const home = homeOf(state, vm)
+      if (home.site !== from || from === to)
+        return failed({ code: 'STALE', what: { say: 'home-of', name }, expected: from, found: home.site })
+      if (state.peers[host]?.site !== to) return failed({ code: 'NOT_ADMITTED', peer: host })
+      const generation = generationOf(state)
+      const move = {
+        ...command,
+        source: state.sites[from]?.founder ?? host,
+        epoch: compareEpochs(command.epoch, home.epoch) > 0 ? command.epoch : home.epoch,
+        state: 'taken' as const,
+        why: '',
+        ...(generation > 0 && { generation }),
+      }
+      state.moves[vm] = move
+      state.homes[vm] = { site: to, epoch: takenEpoch(move), unsafe: true }
       return ok(undefined)
     },
   }),

@@ -1,8 +1,9 @@
 /** Commands by which a VM that exists enters the site's log: from another site, or from its host's grant after a recovery. */
 import { compareEpochs, epoch, nextHome } from '../../../protocols/epoch.ts'
-import { MOVES_ACROSS_RECOVERIES } from '../../../protocols/features.ts'
+import { MOVES_ACROSS_RECOVERIES, PAIRS } from '../../../protocols/features.ts'
 import { name, peerId, ulid, type VmId, vmId } from '../../../protocols/ids.ts'
 import { failed, ok } from '../../../protocols/outcome.ts'
+import { origin } from '../../../protocols/points.ts'
 import { boolean, optional, since } from '../../../protocols/shape.ts'
 import { withVmRecord } from '../../../protocols/vm-record.ts'
 import { noRoom } from '../capacity.ts'
@@ -58,6 +59,8 @@ export const ARRIVALS = {
       wanted,
       /** The VM gets a new name if its own is taken, which can happen after a recovery. */
       renames: since(MOVES_ACROSS_RECOVERIES, optional(boolean)),
+      /** Of a VM that comes from a lost site. */
+      origin: since(PAIRS, optional(origin)),
     }),
   )({
     by: itself('host'),

@@ -72,6 +72,22 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
   'undecided-mesh': status({
     groups: [{ ...groupView, missing: ['crane', 'heron'], stale: true, ageMs: 60_000 }],
   }),
+  'recovered-site': {
+    ...known({}),
+    recovered: [
+      {
+        id: 'id',
+        name: 'db',
+        was: 'db',
+        from: 'hill',
+        to: 'harbour',
+        host: 'id',
+        start: true,
+        atMs: known({}).nowMs,
+        lostMs: 12_000,
+      },
+    ],
+  },
   'paused-vm': known(vmWith({ state: 'paused', why: 'paused by an operator' })),
   'sleeping-vm': known(vmWith({ state: 'asleep', why: 'it has suspended itself' })),
   emulation: peer({ driver: 'tcg', lacksKvm: true }),

@@ -1,0 +1,103 @@
+/** `site recover` (operations.ts), and what peers ask each other for it (peer-questions.ts). */
+import { z } from 'zod'
+import { SITE_VMS_MAX, SPEC_BYTES_MAX } from '../../../protocols/limits.ts'
+import { pointView } from './points.ts'
+import { flag, job, named, type Rows, startsJob, typedName, VM_ID } from './row.ts'
+import { bridgeMap } from './vms.ts'
+
+const order = named.extend({
+  to: typedName.describe('site or peer that is to run its VMs'),
+  bridges: bridgeMap,
+  drill: flag.describe('start copies without a network, check them, and delete them'),
+})
+
+const vmPlan = z.object({
+  id: z.string(),
+  name: z.string(),
+  state: z.enum(['ready', 'recovered', 'impossible']),
+  why: z.string().describe('why it cannot come back'),
+  as: z.string().describe('its name afterwards'),
+  to: z.string().describe('the peer that gets it'),
+  toId: z.string(),
+  start: z.boolean(),
+  point: pointView.nullable(),
+  lostMs: z.number().nullable().describe('from the point until the site was last heard, or else until now'),
+})
+export type VmRecovery = z.infer<typeof vmPlan>
+
+const planView = z.object({
+  site: z.string(),
+  to: z.string(),
+  heardAt: z
+    .string()
+    .nullable()
+    .describe('when the site was last heard; null while it answers, or if unknown'),
+  isListed: z.boolean().describe('whether a peer knows which VMs the site had; else only replicas tell'),
+  first: z.string().describe('what has to be done before; empty if nothing'),
+  vms: z.array(vmPlan).describe('in the order of their starts'),
+  missing: z
+    .array(z.string())
+    .describe('peers of other sites that did not answer, and may hold newer points'),
+})
+export type RecoveryPlan = z.infer<typeof planView>
+
+/** What became of a VM, from the result of the job. `time`: of its point. `tookMs`: from the start of the job until it was ready. */
+export type RecoveryResult = Record<'as' | 'detail' | 'name' | 'on' | 'outcome', string> & {
+  readonly time: string | null
+  readonly lostMs: number | null
+  readonly tookMs: number | null
+}
+
+export const LOST_SITE = {
+  'site.recover.plan': {
+    params: order,
+    answer: planView,
+    kind: 'site-recovery',
+    changes: false,
+    askers: 'mesh',
+  },
+  'site.recover': {
+    params: order.extend({ force: flag }),
+    ...startsJob,
+    askers: 'mesh',
+    shownBy: 'godwit job list --filter subject=',
+  },
+} as const satisfies Rows
+
+const vm = z.string().regex(VM_ID)
+const site = z.string().max(64)
+const vms = <T extends z.ZodRawShape>(fields: T) =>
+  z.array(z.object({ id: vm, name: z.string().max(256), ...fields })).max(SITE_VMS_MAX)
+
+export const LOST_SITE_QUESTIONS = {
+  /** What a peer has of another site: whether it answers there, replicas of its VMs, and a copy of its log. */
+  'recovery.remains': {
+    params: z.strictObject({ site }),
+    answer: z.object({
+      answers: z.string().max(256).describe('a peer of the site that has just answered; empty if none'),
+      silentMs: z.number().nullable(),
+      replicas: vms({ atMs: z.number() }),
+      log: z
+        .object({ generation: z.number(), index: z.number(), vms: vms({ start: z.boolean() }) })
+        .optional(),
+    }),
+    askers: 'mesh',
+  },
+  /** At the host that gets one VM of the lost site `from`. */
+  'recovery.take': {
+    params: z.strictObject({
+      name: vm,
+      from: site,
+      point: z.ulid(),
+      spec: z.string().max(SPEC_BYTES_MAX),
+      start: z.boolean(),
+      lostMs: z
+        .int()
+        .min(0)
+        .max(2 ** 48),
+    }),
+    answer: job,
+    askers: 'site',
+    changes: true,
+  },
+} as const

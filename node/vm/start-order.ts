@@ -1,0 +1,19 @@
+/** The order in which VMs of one site start. */
+import { specOf } from './stored-spec.ts'
+
+/** Each VM after those that it depends on. */
+export function inStartOrder<V extends { readonly name: string; readonly spec: string }>(
+  vms: readonly V[],
+): V[] {
+  const [left, named] = [new Set(vms), Map.groupBy(vms, ({ name }) => name)]
+  const visit = (vm: V): V[] =>
+    left.delete(vm)
+      ? [
+          ...specOf(vm)
+            .dependsOn.flatMap((name) => named.get(name) ?? [])
+            .flatMap(visit),
+          vm,
+        ]
+      : []
+  return vms.flatMap(visit)
+}
