@@ -27,11 +27,13 @@ export async function startPeer(config: Config, log: Log): Promise<Starting> {
       labels: config.labels,
       raft: { noVote: mayNotVote(config), uplink: config.raft.uplink },
       limits: { rules: config.transfer.limits, wallTime: wallTimeIn(config.transfer.timeZone) },
-      capacity: {
-        cpus: config.capacity.cpus,
-        memoryMiB: config.capacity.memoryMiB,
-        diskBytes: config.capacity.diskGiB * GIB,
-      },
+      capacity: config.witness
+        ? { cpus: 0, memoryMiB: 0, diskBytes: 0 }
+        : {
+            cpus: config.capacity.cpus,
+            memoryMiB: config.capacity.memoryMiB,
+            diskBytes: config.capacity.diskGiB * GIB,
+          },
       torrentListen: config.torrent.listen === 'off' ? '' : config.torrent.listen,
       quota: quotaOf(config),
       guestAccess: config.guestAccess,

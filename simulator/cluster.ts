@@ -39,6 +39,8 @@ export type ClusterTerms = {
 type SiteTerms = {
   readonly name: string
   readonly peers: number
+  /** How many of them, the last ones, are witnesses. */
+  readonly witnesses?: number
   readonly uplink?: string
   readonly cpus?: number
   readonly memoryMiB?: number
@@ -73,6 +75,7 @@ export class Cluster {
           cpus: site.cpus ?? cpus,
           memoryMiB: site.memoryMiB ?? memoryMiB,
           diskBytes: 2 ** 40,
+          ...(n > site.peers - (site.witnesses ?? 0) && { cpus: 0, memoryMiB: 0, diskBytes: 0 }),
           ...(site.uplink !== undefined && { uplink: site.uplink }),
         }
         hosts.push(new SimHost(world, this.network, terms, images))

@@ -12,6 +12,7 @@ import {
 } from '../../protocols/limits.ts'
 import { membersOf, votersOf } from '../../protocols/raft/configuration.ts'
 import { peerOf } from '../../protocols/raft/member.ts'
+import type { Candidate } from '../../protocols/roles/candidate.ts'
 import { PROTOCOL as ROLES, rolesAnswer, rolesAsk } from '../../protocols/roles/messages.ts'
 import type { Transport } from '../../protocols/transport.ts'
 import type { Group } from '../raft/group.ts'
@@ -21,8 +22,9 @@ import type { Admitted } from '../state/mesh-index.ts'
 export type Knowledge = {
   /** Peers that are admitted to the group. */
   peersOf(group: string): readonly Admitted[]
-  /** Whether a peer was removed from the mesh, or belongs to another site than the group. */
+  /** Whether a peer was removed from the mesh, or belongs to another site than the group and is not its witness. */
   isNoneOf(group: string, peer: PeerId): boolean
+  witness(group: string, peer: PeerId): Candidate['witness']
   /** Whether membership can reach a peer, and for how long that has been so. */
   reachability(peer: PeerId): { readonly reachable: boolean; readonly forMs: number }
 }
@@ -78,9 +80,13 @@ export class CandidateSurvey {
     for (const peer of this.answers.keys())
       if (!members.has(peer) && !spares.includes(peer)) this.answers.delete(peer)
     const pool = this.pool()
+    // No VM of such a site is armed until it has three voters.
+    const lacksVoters =
+      voters.size < 3 &&
+      [...members, ...spares].some((peer) => this.#knowledge.witness(this.#group.name, peer))
     for (const peer of [...members, ...spares]) {
       if (this.#asking.size >= CANDIDATES_ASKED_MAX) return
-      const isUrgent = members.has(peer) && (voters.has(peer) || !isFed.has(peer))
+      const isUrgent = lacksVoters || (members.has(peer) && (voters.has(peer) || !isFed.has(peer)))
       // Its round trips to peers that are candidates since then are missing.
       const isIncomplete = pool.length > (this.#askedAbout.get(peer) ?? 0)
       const dueMs =

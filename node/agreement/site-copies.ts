@@ -5,6 +5,7 @@
  *   (none) ──the leader of that site asks this peer to keep one──▶ kept: follows any peer of that site
  *   kept ──the copy is fresh, and the log does not name this peer──▶ deleted with its records
  *   kept ──the site's leader refuses this peer the log: it was replaced while it was away──▶ deleted with its records
+ *   kept ──the log names this peer as the site's witness──▶ votes while the site needs it (protocols/roles/witnesses.ts)
  *   kept ──the site is lost; `raft recover --group site/NAME` here, with the peer stopped──▶ leads, as the only voter
  *   leads ──a host of the site returns──▶ that host learns, catches up and votes; then this peer leaves (voter-selection.ts)
  *
@@ -12,6 +13,7 @@
  * it places no VM. After a recovery the hosts of the site present their grants to it as to any recovered group.
  */
 import type { Clock } from '../../protocols/clock.ts'
+import { FEATURE_LEVEL } from '../../protocols/features.ts'
 import { COPIES_KEPT_MAX, FOLLOW_ADRIFT_MS } from '../../protocols/limits.ts'
 import type { PeerId } from '../../protocols/ids.ts'
 import { failed, ok } from '../../protocols/outcome.ts'
@@ -94,13 +96,15 @@ export class SiteCopies {
   }
 
   #answer(group: string): Parameters<typeof copyAnswer.encode>[0] {
-    const { uplink, power } = this.#deps.own
+    const { noVote, uplink, power } = this.#deps.own
     return {
       keeps: this.#groups.has(group),
       hasRoom: this.#groups.size < COPIES_KEPT_MAX,
       uplink,
       uptimeMs: Math.floor(this.#ports.clock.nowMs() - this.#startedMs),
       power: power(),
+      noVote,
+      level: FEATURE_LEVEL,
     }
   }
 
@@ -122,10 +126,11 @@ export class SiteCopies {
    */
   #isNeeded(group: SiteGroup): boolean {
     const { peer } = this.#identity
-    if (group.isMember(peer)) return true
     const { ageMs, isDismissed } = this.#deps.following.followed(group.name)
-    if (ageMs >= FOLLOW_ADRIFT_MS) return !isDismissed
-    return group.appliedIndex === 0 || group.state.copies?.includes(peer) === true
+    // Also a member: a witness does not hear that the entry which removes it was committed.
+    if (ageMs >= FOLLOW_ADRIFT_MS) return !isDismissed || group.role === 'leader'
+    const { copies = [], witness } = group.state
+    return group.isMember(peer) || group.appliedIndex === 0 || copies.includes(peer) || witness === peer
   }
 
   #delete({ name }: SiteGroup): void {

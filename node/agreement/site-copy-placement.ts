@@ -5,6 +5,7 @@
  *   each update       each peer that keeps a copy is reminded of it, because it may have lost its disk. While a copy is missing,
  *                     a few peers of other sites are asked for room: the same ones each time, by rendezvous hashing of site and
  *                     group, so that the copies of many sites are spread over all of them
+ *                     The site's witness keeps a copy, too, and is reminded in the same way
  *   then              if the choice differs from the agreed one, it is proposed
  */
 import type { Clock } from '../../protocols/clock.ts'
@@ -16,6 +17,7 @@ import { COPIES, keepersOf, type Offer } from '../../protocols/roles/copies.ts'
 import { copyAnswer, copyAsk, PROTOCOL as COPY } from '../../protocols/roles/copy-messages.ts'
 import type { Transport } from '../../protocols/transport.ts'
 import { type Admitted, admittedById, admittedBySite } from '../state/mesh-index.ts'
+import { isRemoved } from '../state/mesh.ts'
 import { type Knowledge, uplinkOf } from './candidate-survey.ts'
 import type { Agreement } from './agreement.ts'
 import type { NodeConfig } from '../config/node-config.ts'
@@ -57,14 +59,15 @@ export class SiteCopyPlacement {
       return
     }
     const nowMs = this.#ports.clock.nowMs()
-    const { copies = [] } = this.#agreement.site.state
+    const { copies = [], witness } = this.#agreement.site.state
     const { site } = this.#config.identity
     const admitted = admittedById(this.#agreement.mesh.state.peers)
     const current = copies.filter((peer) => (admitted.get(peer)?.site ?? site) !== site)
     const reachable = current.filter((peer) => this.#reachability(peer).reachable)
     const asked = reachable.length < COPIES ? this.#nearest() : []
     for (const peer of this.#answers.keys())
-      if (!current.includes(peer) && !asked.includes(peer)) this.#answers.delete(peer)
+      if (!current.includes(peer) && !asked.includes(peer) && peer !== witness) this.#answers.delete(peer)
+    if (witness !== undefined) this.#keepWitness(witness, nowMs)
     for (const peer of new Set([...reachable, ...asked])) this.#ask(peer, current.includes(peer), nowMs)
     const offers = [...new Set([...current, ...asked])].flatMap((peer) => {
       const known = admitted.get(peer)
@@ -75,6 +78,14 @@ export class SiteCopyPlacement {
     if (this.#proposing || keepers.join() === copies.toSorted().join()) return
     this.#proposing = true
     this.#agreement.proposeSite({ kind: 'copies', peers: keepers }, () => (this.#proposing = false))
+  }
+
+  /** A witness that was removed from the mesh may join again, in any site, and must not find its vote waiting. */
+  #keepWitness(witness: PeerId, nowMs: number): void {
+    const { state } = this.#agreement.mesh
+    if (isRemoved(state, witness) || state.peers[witness]?.site === this.#config.identity.site)
+      this.#agreement.proposeSite({ kind: 'site-witness' }, () => {})
+    else if (this.#reachability(witness).reachable) this.#ask(witness, true, nowMs)
   }
 
   #offer({ peer, site, draining }: Admitted, nowMs: number): Offer {

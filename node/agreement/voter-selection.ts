@@ -287,7 +287,10 @@ class GroupSelection {
     const others = this.#knowledge.peersOf(this.group.name).filter(({ peer }) => peer !== transport.self)
     if (!others.some(({ peer }) => this.#knowledge.reachability(peer).reachable)) return true
     const heirs = this.#candidates(clock.nowMs()).filter((each) => each.member !== member && each.reachable)
-    return waitedMs > LEADERLESS_MS && heirs.every((each) => each.leaving || each.draining || each.noVote)
+    return (
+      waitedMs > LEADERLESS_MS &&
+      heirs.every((each) => each.leaving || each.draining || each.noVote || each.witness === 'remote')
+    )
   }
 
   #updateSoon(afterMs = 0): void {
@@ -349,6 +352,7 @@ class GroupSelection {
         noVote: answer?.noVote ?? false,
         draining: known?.draining === true,
         leaving: answer?.leaving === true || this.#isLeaving(member, nowMs),
+        witness: this.#knowledge.witness(this.group.name, peer),
         caughtUp:
           isSelf || (isReachable && canApply && state === 'replicate' && match + BEHIND_MAX >= lastIndex),
       })

@@ -35,6 +35,7 @@ import { DRAIN_AND_REMOVE } from './peers/drain-and-remove.ts'
 import { JOIN_TOKENS } from './peers/join-tokens.ts'
 import { OPERATORS } from './peers/operators.ts'
 import { SITE_REMOVAL } from './peers/remove-site.ts'
+import { SITE_WITNESS } from './peers/site-witness.ts'
 import { VIEWER_TOKENS } from './peers/viewer-tokens.ts'
 import { POINT_CATALOG } from './points/catalog.ts'
 import { POINT_FILES } from './points/files.ts'
@@ -105,6 +106,7 @@ export const HANDLERS: Required<Handlers> = {
   ...JOIN_TOKENS,
   ...OPERATORS,
   ...SITE_REMOVAL,
+  ...SITE_WITNESS,
   ...VIEWER_TOKENS,
   ...POINT_CATALOG,
   ...POINT_FILES,

@@ -36,6 +36,9 @@ type Ports = { readonly clock: Clock; readonly events: Events }
 
 const MINUTE_MS = 60_000
 
+const isWitnessOf = ({ state }: Pick<Proposed, 'state'>, peer: PeerId): boolean =>
+  (state as Partial<SiteState>).witness === peer
+
 export class Guard {
   readonly #site: string
   readonly #ports: Ports
@@ -83,7 +86,9 @@ export class Guard {
     // Only a group's leader proposes its timing and features.
     if (asked.kind === 'timing' || asked.kind === 'feature')
       return this.#named({ code: 'FORBIDDEN', what: asked.kind, peer: from, allowed: 'leader' })
-    const isVoter = votersOf(group.status().configuration).map(peerOf).includes(from)
+    // A witness in another site has its vote, and none of the trust that other voters have.
+    const isVoter =
+      votersOf(group.status().configuration).map(peerOf).includes(from) && !isWitnessOf(group, from)
     // The forwarding peer has lost its vote. After NO_LEADER, the proposal is sent again.
     if (passedOn && !isVoter) return { code: 'NO_LEADER', group: name, afterMs: 0 }
     // In another peer's session, that peer would take the answer for one of its own.
@@ -115,12 +120,13 @@ export class Guard {
     return refused
   }
 
-  /** Whether a peer may read a group's log: every peer the mesh's, the peers and copy keepers of a site that of the site. */
+  /** Whether a peer may read a group's log: every peer the mesh's, the peers, members and copy keepers of a site that of the site. */
   mayFollow(from: PeerId, group: Proposed): boolean {
     if (group.name === MESH_GROUP) return true
     const site = this.#deps().siteOf(group.name)
     const { copies = [] } = group.state as SiteState
-    return copies.includes(from) || (site !== undefined && this.#siteOf(from, site, group) === site)
+    if (copies.includes(from) || isWitnessOf(group, from) || group.isMember(from)) return true
+    return site !== undefined && this.#siteOf(from, site, group) === site
   }
 
   /**
@@ -138,10 +144,14 @@ export class Guard {
    * While the mesh's log does not know a peer, as during a recovery, the members of a site's group count as peers of the site. Without
    * any state of the mesh, every admitted peer does.
    */
-  #siteOf(peer: PeerId, site: string | undefined, group: Pick<Proposed, 'isMember'>): string | undefined {
+  #siteOf(
+    peer: PeerId,
+    site: string | undefined,
+    group: Pick<Proposed, 'isMember' | 'state'>,
+  ): string | undefined {
     const { state } = this.#deps().mesh
     if (isRemoved(state, peer)) return undefined
-    const isTaken = group.isMember(peer) || state.mesh === ''
+    const isTaken = (group.isMember(peer) || state.mesh === '') && !isWitnessOf(group, peer)
     return state.peers[peer]?.site ?? (isTaken ? site : undefined)
   }
 

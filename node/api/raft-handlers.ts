@@ -193,8 +193,11 @@ function healthOf(context: Context, which: GroupName): HealthView[] {
       stale,
     }
   })
-  const copies = which === 'site' ? (agreement.site.state.copies ?? []) : []
-  return [...members, ...copies.map((peer) => healthOfCopy(context, peer))]
+  const { copies = [], witness } = which === 'site' ? agreement.site.state : {}
+  const keepers = [...new Set([...copies, ...(witness ? [witness] : [])])].filter(
+    (peer) => !group.isMember(peer),
+  )
+  return [...members, ...keepers.map((peer) => healthOfCopy(context, peer))]
 }
 
 /** Its progress is known only to that peer itself, in `raft list`. */
@@ -248,6 +251,10 @@ function transfer(
   if (member === undefined) {
     const choices = votersOf(configuration).map((each) => uniqueNameOf(context, peerOf(each)))
     return done(failed({ code: 'NOT_VOTER', group: group.name, peer: heir, choices }))
+  }
+  if (which === 'site' && agreement.site.state.witness === found.value.id) {
+    const why = `${heir} is the witness of ${group.name} in another site, and does not lead it`
+    return done(failed({ code: 'USAGE', why, next: `godwit raft health --group ${group.name}` }))
   }
   const view = (): TransferView => ({
     group: group.name,

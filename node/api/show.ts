@@ -18,6 +18,7 @@ import { compare } from '../base/collections.ts'
 import { countBy, totalsOf } from '../observation/vm-facts.ts'
 import type { GroupView, JobView, PeerView, SiteView, StatusView, TokenView } from '../rpc/views.ts'
 import type { GroupName } from '../state/genesis.ts'
+import { isWitness } from '../state/site.ts'
 import { answerWith } from '../observation/missed-digests.ts'
 
 /** What was never heard counts as silent once this peer has run for so long. */
@@ -80,6 +81,7 @@ function peerViewer(context: Context): (id: PeerId) => PeerView {
       addresses: peer?.addresses ?? (self ? ports.transport.addresses() : []),
       driver: self ? ports.drivers.guests.accelerator : (host?.driver ?? sample?.driver ?? ''),
       ...((self ? ports.drivers.guests : (sample ?? told))?.lacksKvm === true && { lacksKvm: true }),
+      ...(isWitness(host) && { witness: true }),
       cpus: host?.cpus ?? sample?.cpus ?? 0,
       memoryMiB: host?.memoryMiB ?? sampledMiB ?? 0,
       cpuLoad: sample?.cpuLoad ?? told?.cpuLoad ?? null,

@@ -86,7 +86,7 @@ async function askPeer(session: Session): Promise<Known | undefined> {
 }
 
 async function acceleratorOf(config: Config, status: StatusView | undefined): Promise<Facts['accelerator']> {
-  if (config.driver === 'none') return { name: 'none', why: '' }
+  if (config.driver === 'none') return { name: 'none', why: '', isWitness: config.witness }
   if (config.driver === 'tcg') return { name: 'tcg', why: 'the configuration says driver: tcg' }
   // The peer keeps the result of its own test there.
   const probed = await probe(join(config.dataDir, 'machines', 'probe.json'))

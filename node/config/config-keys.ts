@@ -252,6 +252,12 @@ const ROWS = [
     otherwise: 'auto: KVM if a test guest runs with it, else TCG',
   },
   {
+    key: 'witness',
+    kind: 'boolean',
+    summary: 'be a witness: vote in the site, and take no VM, copy or replica',
+    otherwise: 'false',
+  },
+  {
     key: 'hostShutdown.seconds',
     kind: 'number',
     summary: 'when the host goes down, time for its VMs to shut down, all together; 0: they are not asked',

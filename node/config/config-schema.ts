@@ -167,6 +167,7 @@ export const SCHEMAS = {
   'transfer.yield': boolean,
   bridges: listOf(z.array(interfaceName).max(HOST_BRIDGES_MAX)),
   driver: z.enum(['auto', 'kvm', 'tcg', 'none']),
+  witness: boolean,
   // Systemd forces a shutdown after 30 minutes.
   'hostShutdown.seconds': z.int().min(0).max(1_500),
   'hostShutdown.kill': boolean,

@@ -271,6 +271,7 @@ function complete(given: Partial<Values>, env: Environment, machine: Machine): C
     bridges: [],
     guestAccess: 'mesh',
     driver: 'auto',
+    witness: false,
     'hostShutdown.seconds': 180,
     'hostShutdown.kill': false,
     'alerts.webhook': 'off',
@@ -289,6 +290,7 @@ function complete(given: Partial<Values>, env: Environment, machine: Machine): C
     'alerts.clockMinutes': 2,
     'log.level': 'info',
     ...given,
+    ...(given.witness === true && { driver: 'none' }),
   }
   const keyFiles = values['store.keyFiles'].map((file) => withHome(file, env))
   return nested(Object.entries<unknown>({ ...values, 'store.keyFiles': keyFiles })) as Config

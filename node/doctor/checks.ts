@@ -28,7 +28,7 @@ export type Facts = {
   readonly uefi: boolean
   readonly hasGuestfish: boolean
   /** `why`: the reason against KVM; empty for KVM, and for `none` by configuration. */
-  readonly accelerator: { readonly name: string; readonly why: string }
+  readonly accelerator: { readonly name: string; readonly why: string; readonly isWitness?: boolean }
   /** Why a start would leave QEMU root. Undefined if that was not tried: it takes root, and QEMU. */
   readonly whyRoot: readonly string[] | undefined
   /** `wanted` by the configuration; `denied`: exist, and guests may not join them. */
@@ -123,6 +123,7 @@ export const CHECKS: readonly Check[] = [
     name: 'qemu',
     looksAt: 'whether the programs that run VMs are installed, and new enough',
     judge({ accelerator, hasGuestfish, missingForCopies, missingTools, qemu, tooOld, uefi }) {
+      if (accelerator.isWitness === true) return [skipped('a witness needs no QEMU')]
       const fault = accelerator.name === 'none' && accelerator.why === '' ? warning : problem
       const packages = [...new Set(missingTools.map((each) => each.package))]
       if (packages.length > 0) {
@@ -146,7 +147,8 @@ export const CHECKS: readonly Check[] = [
   {
     name: 'kvm',
     looksAt: 'whether VMs run with hardware virtualisation, by starting a tiny one',
-    judge({ accelerator: { name, why } }) {
+    judge({ accelerator: { isWitness, name, why } }) {
+      if (isWitness === true) return [skipped('a witness runs no VMs')]
       if (name === 'kvm') return [ok('VMs run with KVM')]
       if (name === 'none' && why === '')
         return [skipped('the configuration says driver: none, so no VM runs here')]

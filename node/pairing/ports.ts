@@ -48,7 +48,7 @@ export type HostPorts = Shared & {
   whyAway(host: PeerId): string | undefined
   /** The best host for a copy besides `except`, or why there is none. */
   choose(vm: VmId, wish: Wish, except: readonly PeerId[]): { host: PeerId } | { why: string }
-  /** Why the site's group would have no majority without this host. */
+  /** Why the site's group would have no majority after one more failure. */
   whyNoMajority(): string | undefined
   /** Makes the point from which the standby makes its copy. */
   seed(vm: VmId, done: Done<Point>): void

@@ -18,10 +18,12 @@ import type { Observation } from '../observation/observation.ts'
 import type { Ports } from '../ports.ts'
 import { LogFollowers } from '../raft/log-followers.ts'
 import { outranks } from '../state/generations.ts'
-import { type Admitted, admittedOf, allAdmitted } from '../state/mesh-index.ts'
+import { type Admitted, admittedById, admittedOf, allAdmitted } from '../state/mesh-index.ts'
 import type { MeshCommand } from '../state/mesh-machine.ts'
 import { siteOfGroup } from '../state/mesh.ts'
+import { standbyOf } from '../state/pairs.ts'
 import { uniqueName } from '../state/peer-names.ts'
+import { isWitness, type SiteState } from '../state/site.ts'
 import type { Network } from './network.ts'
 import type { Knowledge } from '../agreement/candidate-survey.ts'
 
@@ -158,6 +160,12 @@ export class Groups {
       moved: (group) => this.followers.moved(group),
       maySend: (group) => this.backups.isSettled(group),
       followedMs: (group) => this.followers.followed(group).ageMs,
+      failover: (group) => {
+        const state = this.#stateOf(group)
+        return (
+          state && { remoteWitness: state.witness, hasPairs: () => Object.values(state.vms).some(standbyOf) }
+        )
+      },
       knownOutside: (group) => this.voters.knownOutside(group),
       mayVote: (from, group) => permissions.mayVote(from, group),
       refuses: (...proposal) => permissions.proposal(...proposal),
@@ -199,6 +207,12 @@ export class Groups {
     return this.copies.get(group) ?? (group === mesh.name ? mesh : site)
   }
 
+  /** Undefined for the mesh's group. */
+  #stateOf(group: string): SiteState | undefined {
+    const { site } = this.agreement
+    return (group === site.name ? site : this.copies.get(group))?.state
+  }
+
   #openCopies(): SiteCopies {
     return new SiteCopies(this.#config.identity, this.#ports, {
       agreement: this.agreement,
@@ -216,7 +230,14 @@ export class Groups {
       peersOf: (group) => (this.backups.isSettled(group) ? this.#peersOf(group) : []),
       isNoneOf: (group, peer) => {
         const { peers, removed = {} } = this.agreement.mesh.state
-        return removed[peer] !== undefined || (peers[peer] !== undefined && !this.#isOfGroup(group, peer))
+        if (removed[peer] !== undefined) return true
+        return (
+          peers[peer] !== undefined && !this.#isOfGroup(group, peer) && this.#stateOf(group)?.witness !== peer
+        )
+      },
+      witness: (group, peer) => {
+        const state = this.#stateOf(group)
+        return isWitness(state?.hosts[peer]) ? 'local' : state?.witness === peer ? 'remote' : undefined
       },
       reachability: this.#reachability,
     }
@@ -227,6 +248,9 @@ export class Groups {
 
   #peersOf(group: string): readonly Admitted[] {
     const { name, state } = this.agreement.mesh
-    return group === name ? allAdmitted(state.peers) : admittedOf(state.peers, this.siteOf(group) ?? '')
+    if (group === name) return allAdmitted(state.peers)
+    const own = admittedOf(state.peers, this.siteOf(group) ?? '')
+    const witness = admittedById(state.peers).get(this.#stateOf(group)?.witness ?? '')
+    return witness === undefined ? own : [...own, witness]
   }
 }

@@ -9,6 +9,8 @@ import { votersOf } from '../../protocols/raft/configuration.ts'
 import { peerOf } from '../../protocols/raft/member.ts'
 import { type Grant, replacedIn } from '../../storage/records.ts'
 import type { Agreement } from '../agreement/agreement.ts'
+import { majorityOf } from '../agreement/site-majority.ts'
+import { WitnessContact } from '../agreement/witness-contact.ts'
 import type { Observation } from '../observation/observation.ts'
 import { PairHost } from '../pairing/host.ts'
 import type { Pairs } from '../pairing/pairs.ts'
@@ -22,7 +24,8 @@ import { holdersFor } from '../points/replica-targets.ts'
 import type { Ports } from '../ports.ts'
 import type { Vms } from '../reconcile/vms.ts'
 import type { Rpc } from '../rpc/rpc.ts'
-import { refusesVms } from '../state/mesh.ts'
+import { peersOfSite, refusesVms } from '../state/mesh.ts'
+import { isWitness } from '../state/site.ts'
 import { isSynchronous } from '../vm/protection.ts'
 import { specOf } from '../vm/stored-spec.ts'
 import type { Images } from './images.ts'
@@ -78,6 +81,7 @@ type OfHost = 'choose' | 'grants' | 'rpc' | 'seed' | 'whyAlone' | 'whyAway' | 'w
 
 function forHost(ports: Ports, deps: Dependencies): Pick<HostPorts, OfHost> {
   const { agreement, points, rpc, self, vms } = deps
+  const contact = new WitnessContact(agreement.siteGroup, ports)
   const whySilent = (peer: PeerId): string | undefined => {
     const state = peer === self ? 'alive' : deps.observation().peerState(peer)
     return state === 'alive' || state === 'suspect' ? undefined : `is ${state}`
@@ -102,17 +106,33 @@ function forHost(ports: Ports, deps: Dependencies): Pick<HostPorts, OfHost> {
         })
       return record === undefined ? { why: 'its site does not know it' } : placeCopy(record, hosts, wish)
     },
-    whyNoMajority() {
-      const voters = votersOf(agreement.site.status().configuration).map(peerOf)
-      const others = voters.filter((peer) => peer !== self)
-      const silent = others.filter((peer) => whySilent(peer) !== undefined)
-      if (2 * (others.length - silent.length) > voters.length) return undefined
-      if (silent.length > 0) return `${silent.map((peer) => nameOf(deps, peer)).join(', ')} cannot vote now`
-      return voters.length > 1 || agreement.site.state.hosts[self] === undefined
-        ? 'its site has no majority without its host'
-        : 'its site has no witness'
-    },
+    whyNoMajority: () =>
+      whyNoMajority(deps, (peer) =>
+        peer === agreement.site.state.witness ? contact.hears(peer) : whySilent(peer) === undefined,
+      ),
   }
+}
+
+/** The site must survive each single failure: without the host it commits the take, and without the standby the disarming. */
+function whyNoMajority(deps: Dependencies, isUp: (voter: PeerId) => boolean): string | undefined {
+  const { mesh, site } = deps.agreement
+  const voters = votersOf(site.status().configuration).map(peerOf)
+  const { hosts, witness } = site.state
+  const all = new Set([...voters, ...peersOfSite(mesh.state, deps.site), ...(witness ? [witness] : [])])
+  const { lacks, silent } = majorityOf(
+    [...all].map((peer) => {
+      const kind = peer === witness ? 'remote-witness' : isWitness(hosts[peer]) ? 'witness' : 'host'
+      return { peer, kind, votes: voters.includes(peer), isUp: voters.includes(peer) && isUp(peer) }
+    }),
+  )
+  const names = (peers: readonly PeerId[]): string => peers.map((peer) => nameOf(deps, peer)).join(', ')
+  if (lacks === 'nothing') return undefined
+  if (all.size < 3) return 'its site has no witness'
+  if (lacks === 'silent-voters') return `${names(silent)} cannot vote now`
+  const drained = [...all].find((peer) => mesh.state.peers[peer]?.draining === true)
+  return drained === undefined
+    ? `its site has ${voters.length} of the 3 voters that it needs`
+    : `${names([drained])} is drained, and has no vote`
 }
 
 function wishOf({ agreement, points, self, site }: Dependencies, grant: Grant): Wish | undefined {

@@ -7,6 +7,7 @@ import type { Transport } from '../../protocols/transport.ts'
 import type { Agreement } from '../agreement/agreement.ts'
 import type { NodeConfig } from '../config/node-config.ts'
 import { PROBING } from '../drivers/guests.ts'
+import { isWitness } from '../state/site.ts'
 
 /** The bound of the record. */
 export const ADDRESSES_MAX = 16
@@ -25,7 +26,8 @@ export function publishCapacity(agreement: Agreement, config: NodeConfig, accele
   const { capacity, identity, labels } = config
   const record = agreement.site.state.hosts[identity.peer]
   // The probe of the hypervisor mostly ends with the accelerator of the last start, so its start is no reason for an entry.
-  const driver = accelerator === PROBING ? (record?.driver ?? accelerator) : accelerator
+  const probed = accelerator === PROBING ? (record?.driver ?? accelerator) : accelerator
+  const driver = isWitness(capacity) ? 'none' : probed
   const host = { id: identity.peer, name: identity.peerName, ...capacity, driver, labels: { ...labels } }
   if (!isDeepStrictEqual(record, host)) agreement.proposeSite({ kind: 'host-commit', ...host }, () => {})
 }

@@ -18,6 +18,8 @@ import type { Events } from '../events/event-log.ts'
 import type { Pull } from '../images/downloads.ts'
 import type { Params } from '../rpc/operations.ts'
 import { homeOf } from '../state/mesh.ts'
+import { isWitness } from '../state/site.ts'
+import { peerOf } from '../../protocols/raft/member.ts'
 import { lifetimeMs } from '../vm/protection.ts'
 import { extendedKeepMs, lastStored } from './expiry.ts'
 import { type Holding, type Holdings, imagesIn } from './holdings.ts'
@@ -91,6 +93,12 @@ export class ReplicaReceiver {
   #refusal({ point, vm }: Offer): Failure | undefined {
     const { mesh, site } = this.#ports.agreement
     if (point.vm !== vm || point.snapshot !== undefined) return invalid('a scheduled point of that VM')
+    if (isWitness(site.state.hosts[peerOf(site.member)]))
+      return {
+        code: 'USAGE',
+        why: 'a witness holds no replica',
+        next: 'godwit vm protect VM --replica PEER, with a host',
+      }
     const stale = (expected: string): Failure => ({
       code: 'STALE',
       what: `the epoch of ${point.name}`,

@@ -6,13 +6,14 @@ import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
 import { compare } from '../base/collections.ts'
 import { type MeshState, peersOfSite, siteNamed } from '../state/mesh.ts'
 import { DEFAULT_RPO, isSynchronous } from '../vm/protection.ts'
+import { isWitness, type SiteState } from '../state/site.ts'
 import type { Protection } from '../vm/spec-protection.ts'
 
-/** Where a VM is. A site's rule, and a VM that is not placed yet, have no host. */
-type Place = { readonly site: string; readonly host?: PeerId }
+/** Where a VM is. A site's rule, and a VM that is not placed yet, have no host. `hosts`: of its site, for its witnesses. */
+type Place = { readonly site: string; readonly host?: PeerId; readonly hosts?: SiteState['hosts'] }
 
 /** @param target A site, `site/peer`, or a peer; one of the VM's site goes first. Never the VM's host. */
-export function holdersFor(mesh: MeshState, target: string, { host, site }: Place): Outcome<PeerId[]> {
+export function holdersFor(mesh: MeshState, target: string, { host, hosts, site }: Place): Outcome<PeerId[]> {
   const fullName = (peer: PeerId): string =>
     `${mesh.sites[mesh.peers[peer]?.site ?? '']?.name}/${mesh.peers[peer]?.name}`
   const named = (): PeerId[] => {
@@ -25,9 +26,10 @@ export function holdersFor(mesh: MeshState, target: string, { host, site }: Plac
   if (peers.length === 0) return failed({ code: 'NOT_FOUND', what: 'peer or site', name: target })
   if (whole === undefined && peers.length > 1)
     return failed({ code: 'AMBIGUOUS', what: 'peer', name: target, choices: peers.slice(0, 8).map(fullName) })
-  const others = peers.filter((peer) => peer !== host)
+  const others = peers.filter((peer) => peer !== host && !isWitness(hosts?.[peer]))
   if (others.length > 0) return ok(others)
-  const why = `the replica at ${target} would be on the VM's own host`
+  const where = peers.every((peer) => peer === host) ? "the VM's own host" : 'a witness, which holds none'
+  const why = `the replica at ${target} would be on ${where}`
   return failed({
     code: 'USAGE',
     why,

@@ -23,7 +23,7 @@ import { GroupFeatureLevel } from './feature-level.ts'
 import { Group, type GroupTerms } from './group.ts'
 import { type Freshness, LastContact } from './last-contact.ts'
 import { requestLeader, type Route } from './leader-requests.ts'
-import { GroupTiming } from './timing.ts'
+import { type Failover, GroupTiming } from './timing.ts'
 import { describeHalt } from './open-log.ts'
 import type { Events } from '../events/event-log.ts'
 
@@ -49,6 +49,8 @@ export type Dependencies = {
   followedMs(group: string): number
   /** At the leader: the newest feature level that all reachable followers know that are not members. */
   knownOutside(group: string): number
+  /** Undefined for the mesh's group. */
+  failover?(group: string): Failover | undefined
   /** Entries were applied, or the role or the leader has changed. */
   moved(group: string): void
   /** The group has another leader, or none, or this peer another role in it. */
@@ -59,6 +61,11 @@ export type Dependencies = {
 
 /** How soon a new voter, or one that has connected again, is ready for an election. */
 const PREPARE_MS = 2_000
+/**
+ * A witness in another site leaves an election to the hosts for this long, because it would only hand over to one of them. Then it
+ * campaigns: the host that is left may lack entries, and cannot win.
+ */
+const WITNESS_WAITS_MS = 4_000
 
 export class ManagedGroup<State extends Recovering, Command> extends Group<State, Command> {
   readonly contact: LastContact
@@ -68,6 +75,8 @@ export class ManagedGroup<State extends Recovering, Command> extends Group<State
   readonly #featureLevel: GroupFeatureLevel
   readonly #session: ClientSession
   #preparedMs = -Infinity
+  /** When a leader's message last came. */
+  #ledMs = -Infinity
 
   /** `changed`: the state did, by this command, or by a snapshot. */
   constructor(
@@ -105,7 +114,7 @@ export class ManagedGroup<State extends Recovering, Command> extends Group<State
     this.#ports = ports
     this.#deps = deps
     this.contact = new LastContact(terms.peer, this, clock, deps.isReachable)
-    this.#timing = new GroupTiming(this, clock)
+    this.#timing = new GroupTiming(this, clock, () => deps.failover?.(group))
     this.#featureLevel = new GroupFeatureLevel(this, this.known, () => deps.knownOutside(this.name))
     this.#session = new ClientSession(this, clock, (asked, timeoutMs, done) =>
       this.request(this.#signed(asked), { timeoutMs, hops: 0 }, done),
@@ -136,6 +145,7 @@ export class ManagedGroup<State extends Recovering, Command> extends Group<State
 
   override hear(message: Message): void {
     this.#timing.received(message)
+    if (message.kind === 'MsgHeartbeat') this.#ledMs = this.#ports.clock.nowMs()
     super.hear(message)
     this.contact.received(peerOf(message.from))
   }
@@ -195,9 +205,13 @@ export class ManagedGroup<State extends Recovering, Command> extends Group<State
 
   #send(message: Message): void {
     if (!this.#deps.maySend(this.name)) return
-    const { transport } = this.#ports
+    const { clock, transport } = this.#ports
     const to = peerOf(message.to)
-    if (message.kind === 'MsgPreVote') this.contact.campaigned()
+    if (message.kind === 'MsgPreVote') {
+      const isWitness = this.#deps.failover?.(this.name)?.remoteWitness === transport.self
+      if (isWitness && clock.nowMs() - this.#ledMs < WITNESS_WAITS_MS) return
+      this.contact.campaigned()
+    }
     this.#timing.sent(message, transport.path(to) !== undefined)
     transport.send(to, RAFT, raftMessage.encode(message))
   }

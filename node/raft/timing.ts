@@ -36,10 +36,26 @@ type Timed = Pick<
 const RELAXED_MS = 30_000
 /** Unanswered heartbeats kept for one member; the oldest is taken for lost. */
 const UNANSWERED_MAX = 64
+/**
+ * A longer round trip to a witness in another site counts as this. Its late answers start no election while the hosts hear each other,
+ * and must not lengthen the election that a guest waits for when its standby dies.
+ */
+const WITNESS_RTT_MS_MAX = 400
+/** What round trips of 300 ms need. Measuring the way down from the default takes minutes, and a guest would wait for its elections. */
+const FAILOVER_TIMING: Timing = { heartbeatTicks: 24, electionTicks: 80, staggerTicks: 32 }
+
+/** What failover asks of a site's group. */
+export type Failover = {
+  /** The voter that belongs to another site. */
+  readonly remoteWitness: PeerId | undefined
+  /** Whether a VM has a synchronous copy. */
+  hasPairs(): boolean
+}
 
 export class GroupTiming {
   readonly #group: Timed
   readonly #clock: Clock
+  readonly #failover: () => Failover | undefined
   /** When each unanswered heartbeat was sent, by its number. */
   readonly #sentMs = new Map<MemberId, Map<number, number>>()
   /** Only while this peer leads. */
@@ -54,7 +70,8 @@ export class GroupTiming {
   /** The timing that the core uses. */
   #current: Timing = DEFAULT_TIMING
 
-  constructor(group: Timed, clock: Clock) {
+  constructor(group: Timed, clock: Clock, failover: () => Failover | undefined = () => undefined) {
+    this.#failover = failover
     this.#group = group
     this.#clock = clock
     this.#sinceMs = this.#leaderLostMs = clock.nowMs()
@@ -78,7 +95,12 @@ export class GroupTiming {
     if (beats === undefined || sentMs === undefined) return
     // Answers come in order, so earlier heartbeats are lost.
     for (const each of beats.keys()) if (each <= beat) beats.delete(each)
-    step(this.#measuring, { kind: 'round-trip', member: from, ms: this.#clock.nowMs() - sentMs })
+    const mostMs = peerOf(from) === this.#failover()?.remoteWitness ? WITNESS_RTT_MS_MAX : Infinity
+    step(this.#measuring, {
+      kind: 'round-trip',
+      member: from,
+      ms: Math.min(this.#clock.nowMs() - sentMs, mostMs),
+    })
   }
 
   disconnected(peer: PeerId): void {
@@ -124,6 +146,8 @@ export class GroupTiming {
     this.#measuring ??= newMeasuring(nowMs)
     const voters = votersOf(this.#group.status().configuration)
     const followers = voters.filter((voter) => voter !== this.#group.member)
+    if (this.#group.timing === undefined && followers.length >= 2 && this.#failover()?.hasPairs() === true)
+      return this.#group.submit({ kind: 'timing', timing: FAILOVER_TIMING }, () => {})
     for (const effect of step(this.#measuring, { kind: 'look', nowMs, followers, agreed }))
       // If it fails, the next update proposes it again.
       this.#group.submit({ kind: 'timing', timing: effect.timing }, () => {})

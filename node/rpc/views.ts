@@ -40,6 +40,7 @@ export const peerView = z.object({
   rttMs: z.number().nullable(),
   addresses: z.array(z.string()),
   driver: z.string(),
+  witness: z.boolean().optional().describe('it only votes in its site, and gets no VM, copy or replica'),
   lacksKvm: z
     .boolean()
     .optional()

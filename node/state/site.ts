@@ -144,6 +144,8 @@ const stateShape = record({
   ),
   /** Peers of other sites that follow this log; they are not members. */
   copies: optional(list(peerId, COPIES)),
+  /** A peer of another site that votes here while the site has too few voters of its own. */
+  witness: since(PAIRS, optional(peerId)),
   /** Drains and batches of moves, by the id of their job. */
   plans: since(PLANS, optional(dictionary(planShape, PLAN_STEPS_KEPT))),
   /** The rule for VMs whose spec has none. */
@@ -156,6 +158,11 @@ export type SiteState = Of<typeof stateShape>
 export const siteState = codec('site state', stateShape, STATE_BYTES_MAX)
 
 export const emptySite = (): SiteState => ({ hosts: {}, vms: {}, images: {}, reservations: {} })
+
+/** A witness on the LAN is a host that offers nothing, which is what peers of every version see in it. */
+export const isWitness = (
+  capacity: { readonly cpus: number; readonly memoryMiB: number } | undefined,
+): boolean => capacity?.cpus === 0 && capacity.memoryMiB === 0
 
 /** Each host looks up all its VMs every second, so there is an index. */
 const epochsByVm = derived(

@@ -25,6 +25,8 @@ export type Candidate = {
   readonly leaving: boolean
   /** Has nearly all that the leader has committed; false for a peer that is no member. */
   readonly caughtUp: boolean
+  /** In a site's group: it runs no VMs there, and is a peer of the site or of another one (witnesses.ts). */
+  readonly witness?: 'local' | 'remote' | undefined
 }
 
 /** An unmeasured round trip counts as this: an average value for a WAN. */

@@ -4,7 +4,7 @@
  */
 import { codec } from '../codec.ts'
 import { NAME_LENGTH_MAX } from '../limits.ts'
-import { boolean, integer, known, record, tagged, text } from '../shape.ts'
+import { boolean, integer, known, optional, record, tagged, text } from '../shape.ts'
 
 export const PROTOCOL = '/godwit/copies/1'
 
@@ -27,5 +27,8 @@ const answerShape = record({
   uplink: text(NAME_LENGTH_MAX, 0),
   uptimeMs: integer(0, 2 ** 48),
   power: known('mains', 'battery'),
+  /** For the choice of a witness; absent in versions that cannot be one. */
+  noVote: optional(boolean),
+  level: optional(integer(1, 2 ** 16)),
 })
 export const copyAnswer = codec('copies answer', answerShape)

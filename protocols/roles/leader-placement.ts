@@ -36,7 +36,7 @@ export function placeLeader(
   const enough = Math.min(cost(own) * BETTER_SHARE, cost(own) - BETTER_MS)
   const better = voters
     .filter((each) => each.reachable && each.caughtUp && !each.draining && !each.leaving && !each.noVote)
-    .filter((each) => cost(each) <= enough)
+    .filter((each) => each.witness !== 'remote' && cost(each) <= enough)
     .toSorted((a, b) => cost(a) - cost(b) || (a.member < b.member ? -1 : 1))
     .map(({ member }) => member)
   const [best] = better

@@ -7,6 +7,7 @@ import { lossesOf, newSights, type Sights, stableMs } from './candidate-stabilit
 import { lookAtSides, minorSides, newSidesSeen, type SidesSeen } from './sides.ts'
 import { countOf, excessOf, mostOf } from './spread.ts'
 import { choose, type Kind, type Scored, type Sided, type Target, targetOf } from './targets.ts'
+import { mayVote, WITNESS_STABLE_MS, withIdleWitnesses } from './witnesses.ts'
 
 /** A spare is chosen when it was reachable for this long (ServerStabilizationTime in Consul's autopilot). */
 export const STABLE_MS = 10_000
@@ -97,20 +98,18 @@ export function planOf(roles: Roles, look: Look): Plan {
   const { nowMs, members } = look
   if (roles.kind === 'mesh') lookAtSides(roles.sides, look.candidates, nowMs)
   const sides = minorSides(roles.sides.inForce)
-  const candidates = look.candidates.map((each): Sided => {
+  const isVoter = new Set(members.voters)
+  const isUsable = (each: Candidate): boolean =>
+    isVoter.has(each.member) ? reasonToReplace(roles, each, nowMs) === undefined : isReady(roles, each, look)
+  const candidates = withIdleWitnesses(look.candidates, isUsable).map((each): Sided => {
     const side = sides.get(each.site)
     return side === undefined ? each : { ...each, side }
   })
   const byMember = new Map(candidates.map((each) => [each.member, each]))
-  const isVoter = new Set(members.voters)
   forget(roles, look, byMember)
-  const eligible = candidates.filter(({ noVote, draining }) => !noVote && !draining)
+  const eligible = candidates.filter(mayVote)
   const target = targetOf(roles.kind, eligible, new Set(sides.values()))
-  const usable = eligible.filter((each) =>
-    isVoter.has(each.member)
-      ? reasonToReplace(roles, each, nowMs) === undefined
-      : isReady(roles, each, nowMs),
-  )
+  const usable = eligible.filter(isUsable)
   // Each candidate is rated by its round trips to all others, so this is computed once.
   const points = new Map(
     eligible.map((each) => [each.member, pointsOf(roles, each, eligible, isVoter, nowMs)]),
@@ -139,21 +138,22 @@ export function planOf(roles: Roles, look: Look): Plan {
  */
 function isSoonBetter(
   roles: Roles,
-  { nowMs, members }: Look,
+  look: Look,
   eligible: readonly Candidate[],
   points: ReadonlyMap<string, number>,
   target: Target,
   wanted: readonly string[],
 ): boolean {
+  const { nowMs, members } = look
   const isVoter = new Set(members.voters)
   const hopeful = eligible.filter(
     (each) =>
       wanted.includes(each.member) ||
-      isReady(roles, each, nowMs) ||
+      isReady(roles, each, look) ||
       (each.reachable && !each.leaving && isNew(roles, each, nowMs)),
   )
   return best(hopeful, points, target).some(
-    (each) => !isVoter.has(each.member) && !isReady(roles, each, nowMs),
+    (each) => !isVoter.has(each.member) && !isReady(roles, each, look),
   )
 }
 
@@ -186,10 +186,12 @@ function reasonToReplace(roles: Roles, candidate: Candidate | undefined, nowMs: 
 function isReady(
   { sights, givenUp }: Roles,
   { member, reachable, leaving }: Candidate,
-  nowMs: number,
+  { candidates, members, nowMs }: Look,
 ): boolean {
   if (!reachable || leaving || (givenUp.get(member)?.untilMs ?? 0) > nowMs) return false
-  return stableMs(sights, member, nowMs) >= STABLE_MS * 2 ** lossesOf(sights, member, nowMs)
+  const isUrgent = members.voters.length < 3 && candidates.some(({ witness }) => witness !== undefined)
+  const neededMs = isUrgent ? WITNESS_STABLE_MS : STABLE_MS * 2 ** lossesOf(sights, member, nowMs)
+  return stableMs(sights, member, nowMs) >= neededMs
 }
 
 function pointsOf(

@@ -56,25 +56,25 @@ export function step(roles: Roles, event: Event): Effect[] {
   return [effect]
 }
 
-/** Leadership is transferred before the leader loses its vote, drains or stops. */
+/** Leadership is transferred before the leader loses its vote, drains or stops, and at once by a witness in another site. */
 function transferBeforeLeaving(roles: Roles, { look, going, byMember }: Plan): Effect | undefined {
   const { self, members, nowMs } = look
   const own = byMember.get(self)
-  if (!going.includes(self) && own?.leaving !== true) return undefined
-  const heirs = members.voters
+  const isRemote = own?.witness === 'remote'
+  if (!going.includes(self) && own?.leaving !== true && !isRemote) return undefined
+  const able = members.voters
     .flatMap((member) => byMember.get(member) ?? [])
-    .filter(
-      (each) =>
-        each.member !== self &&
-        each.reachable &&
-        each.caughtUp &&
-        !each.draining &&
-        !each.leaving &&
-        !each.noVote,
-    )
+    .filter((each) => each.member !== self && each.reachable && each.caughtUp && each.witness !== 'remote')
+  const staying = able.filter((each) => !each.draining && !each.leaving && !each.noVote)
+  // A site is better led by a peer that is drained than from outside.
+  const heirs = isRemote && staying.length === 0 ? able.filter(({ leaving }) => !leaving) : staying
   const heir = nextHeir(roles.placing, heirs, going, nowMs)
   if (heir === undefined) return undefined
-  return { kind: 'transfer', to: heir, why: roles.doubts.get(self)?.why ?? 'draining' }
+  return {
+    kind: 'transfer',
+    to: heir,
+    why: isRemote ? 'witness' : (roles.doubts.get(self)?.why ?? 'draining'),
+  }
 }
 
 /** Prefers voters that stay to those that leave, and those that were not tried lately. */
@@ -174,12 +174,12 @@ function giveUp({ chosen, givenUp }: Roles, member: string, nowMs: number): void
 
 /**
  * Removes learners that are not needed, and adds those that are: the second of two hosts, and all peers where learners
- * are kept.
+ * are kept. A witness in another site follows the log without heartbeats while it has no vote.
  */
 function adjustLearners(roles: Roles, { look, byMember, learners }: Plan): Effect | undefined {
   const { members, candidates } = look
   const others = candidates
-    .filter(({ member }) => !members.voters.includes(member))
+    .filter(({ member, witness }) => !members.voters.includes(member) && witness !== 'remote')
     .toSorted(
       (a, b) =>
         Number(members.learners.includes(b.member)) - Number(members.learners.includes(a.member)) ||

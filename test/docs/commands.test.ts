@@ -103,6 +103,9 @@ const SITUATIONS: Readonly<Record<string, Situation>> = {
   },
   'godwit leave --yes': { at: 'heron', before: () => pageMesh.settle() },
   'godwit join --site harbour --token-file token': { at: 'heron' },
+  'godwit join --site harbour --witness --token-file token': {
+    lacks: 'a fourth machine; test/drills/witness.test.ts runs it',
+  },
   'godwit raft recover --group mesh --dry-run': { before: () => kill('heron', 'mast') },
   'godwit raft health --group site/hill': { before: () => pageMesh.settle() },
   'godwit raft recover --group site/hill --yes': {

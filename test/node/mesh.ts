@@ -25,9 +25,10 @@ export class Mesh {
 
   /** Formed, with an image of the name 'base' in site aa, whose first peer leads the mesh's group. */
   constructor(
-    sites: readonly { readonly name: string; readonly peers: number }[] = SITES,
+    sites: readonly { readonly name: string; readonly peers: number; readonly witnesses?: number }[] = SITES,
     founders = 1,
     cpus?: number,
+    network: ConstructorParameters<typeof Cluster>[1]['network'] = {},
   ) {
     this.world = new World(1)
     const image = simGuestImage({ seed: 1, bytes: 64 * CHUNK_BYTES, chunkBytes: CHUNK_BYTES, dataChunks: 24 })
@@ -37,6 +38,7 @@ export class Mesh {
       memoryMiB: 16_384,
       images,
       founders,
+      network,
       ...(cpus !== undefined && { cpus }),
     })
     this.cluster.form(() => {})

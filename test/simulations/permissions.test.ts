@@ -78,6 +78,8 @@ const FROM_ANYWHERE: Questions = {
   'job.show': [{ name: 'none' }, 'NOT_FOUND'],
   'job.cancel': [{ name: 'none', force: true }, 'NOT_FOUND'],
   'raft.health': [{ group: 'site/aa' }, 'ok'],
+  'site.witness': [{ name: 'aa' }, 'ok'],
+  'site.witnesses': [{ name: 'aa' }, 'ok'],
   'raft.transfer': [{ group: 'site/aa', to: 'aa-1', dryRun: true }, 'ok'],
   'raft.read': [{ group: 'mesh' }, 'ok'],
   'digests.read': [{ sites: [bb] }, 'ok'],
@@ -290,6 +292,7 @@ const SITE_LIES: {
   ],
   presented: [{ host: victim, generation: 1 }, true],
   copies: [{ peers: [] }, true],
+  'site-witness': [{}, false],
 }
 
 /** In a session that does not exist, so that a permitted command changes nothing. */

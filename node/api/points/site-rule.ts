@@ -20,9 +20,10 @@ export const SITE_RULE = {
       if (issue !== undefined)
         return done(failed({ code: 'USAGE', why: `${issue.path.join('.')}: ${issue.message}` }))
       const rule = parsed.data ?? {}
+      const place = { site: config.identity.site, hosts: agreement.site.state.hosts }
       const refused =
         (isSynchronous(rule) ? agreement.site.lacks(PAIRS) : undefined) ??
-        whyNoReplicas(agreement.mesh.state, config.identity, rule, siteRule(before)) ??
+        whyNoReplicas(agreement.mesh.state, place, rule, siteRule(before)) ??
         whyCopiesStay(agreement.site.state, rule)
       if (refused !== undefined) return done(failed(refused))
       const answer = ok({ ...parsed.data, site: config.identity.siteName })

@@ -157,7 +157,7 @@ function change(context: Context, id: VmId, learnt: Learnt, call: CallOf<'vm.set
   if (vm === undefined) return done(failed({ code: 'NOT_FOUND', what: 'vm', name: id }))
   const before = specOf(vm)
   const spec = nextSpec(context, vm, learnt, params)
-  const place = { site: context.config.identity.site, host: vm.host }
+  const place = { site: context.config.identity.site, host: vm.host, hosts: agreement.site.state.hosts }
   const off =
     agreement.site.lacks(levelOfSpec(spec)) ??
     whyNoReplicas(agreement.mesh.state, place, spec.protect, before.protect) ??

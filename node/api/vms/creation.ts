@@ -44,8 +44,9 @@ export const VM_CREATION = {
     committedAtLeader(context, call, () => {
       const required = host === undefined ? {} : { required: hostOfSite(context, host) }
       const disks = checkedDisks(context, spec)
+      const place = { site: context.config.identity.site, hosts: context.agreement.site.state.hosts }
       const refused =
-        whyNoReplicas(context.agreement.mesh.state, context.config.identity, spec.protect) ??
+        whyNoReplicas(context.agreement.mesh.state, place, spec.protect) ??
         whyNotAutomatic(context.agreement.site.state, spec)
       if (refused !== undefined) refuse(refused)
       const complete = (hosts: readonly Host[]): VmSpec => withMachine(spec, hosts, latestLayout(context))

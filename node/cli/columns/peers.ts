@@ -1,6 +1,7 @@
 /** Columns of the `peer`, `site` and `token` commands, and of `doctor`. */
 import type { DeliveryView } from '../../api/test-alert.ts'
 import type { Replacement } from '../../data-folder/replace.ts'
+import type { Answer } from '../../rpc/operations.ts'
 import type { PeerView, RemovalView, RoundTripView, SiteView, TokenView } from '../../rpc/views.ts'
 import type { Finding } from '../../doctor/checks.ts'
 import { humanBytes, humanTime } from '../human.ts'
@@ -31,7 +32,12 @@ const peer = view<PeerView>(
   [
     { key: 'name', value: (v) => v.name, text: (v) => (v.self ? `${v.name}*` : v.name) },
     'site',
-    { key: 'state', value: (v) => v.state, text: (v) => (v.draining ? `${v.state}, draining` : v.state) },
+    {
+      key: 'state',
+      value: (v) => v.state,
+      text: (v) =>
+        [v.state, ...(v.witness ? ['witness'] : []), ...(v.draining ? ['draining'] : [])].join(', '),
+    },
     { ...rtt, narrow: 2 },
     { key: 'vms', right: true, value: (v) => v.vms, text: (v) => ifReported(String(v.vms), v) },
     { key: 'cpus', right: true, value: (v) => v.cpus, text: (v) => ifReported(String(v.cpus), v) },
@@ -82,6 +88,13 @@ export const PEERS: Readonly<Record<string, View>> = {
     memory,
     { ...seen, text: (v) => (v.peers === 0 ? '-' : seen.text(v)) },
     { key: 'id', wide: true, value: (v) => v.id },
+  ]),
+  witness: view<Answer<'site.witnesses'>[number]>('peer', [
+    'peer',
+    { key: 'at', value: (v) => v.peerSite },
+    'state',
+    yesNo('votes', (v) => v.votes),
+    { key: 'id', wide: true, value: (v) => v.peerId },
   ]),
   'round-trip': view<RoundTripView>(
     ({ from, to }) => `${from} ${to}`,

@@ -68,6 +68,7 @@ export const JOIN: Command = {
   examples: [
     ['join --site hill < token', 'with the token on standard input'],
     ['join --site hill --token-file /run/godwit-token', 'with the token in a file'],
+    ['join --site hill --witness < token', 'as the third vote of a site with two hosts; it runs no VMs'],
   ],
   async run(session) {
     const typed = session.text('site')

@@ -1,7 +1,9 @@
-/** Commands for sites: list, remove. */
+/** Commands for sites: list, witness, remove. */
 import type { Command } from '../command.ts'
 import { confirmed, DRY_RUN, YES } from '../confirmation.ts'
+import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
+import { watch } from '../watch.ts'
 
 export const SITE_COMMANDS: readonly Command[] = [
   {
@@ -16,6 +18,31 @@ export const SITE_COMMANDS: readonly Command[] = [
     timeout: '10s',
     method: 'site.list',
     kind: 'site',
+  },
+  {
+    name: 'site witness',
+    summary: 'Show the witnesses of a site, or make a peer of another site its witness',
+    about:
+      'A site of two hosts needs a third vote to survive the loss of one. The witness votes while the site has fewer than three ' +
+      'voters of its own, and the hosts go on without it when the site is cut off. For a witness on the LAN: godwit join --witness.',
+    arguments: [
+      { name: 'site', summary: 'name or id', complete: 'site' },
+      {
+        name: 'peer',
+        summary: 'a peer of another site; it replaces the present one',
+        optional: true,
+        complete: 'peer',
+      },
+    ],
+    options: [{ flags: '--remove', summary: 'take the vote from the witness in another site' }],
+    examples: [
+      ['site witness hill', 'its witnesses, and whether they vote'],
+      ['site witness hill crane', 'crane votes in the group of hill'],
+      ['site witness hill --remove', 'hill has no witness in another site any more'],
+    ],
+    lists: true,
+    timeout: '60s',
+    run: witness,
   },
   {
     name: 'site remove',
@@ -38,6 +65,20 @@ export const SITE_COMMANDS: readonly Command[] = [
     run: remove,
   },
 ]
+
+async function witness(session: Session): Promise<number> {
+  const [site, peer] = [session.word('site'), session.words['peer'] ?? '']
+  const isShown = peer === '' && !session.has('remove')
+  if (peer !== '' && session.has('remove'))
+    usage('--remove takes no peer', `godwit site witness ${site} --remove`)
+  if (session.has('watch')) {
+    if (!isShown) usage('--watch only shows the witnesses', `godwit site witness ${site} --watch`)
+    return watch(session, () => session.ask('site.witnesses', { name: site }), 'witness')
+  }
+  if (isShown) await session.print('witness', 'site.witnesses', { name: site })
+  else await session.print('witness', 'site.witness', { name: site, ...(peer !== '' && { peer }) })
+  return 0
+}
 
 async function remove(session: Session): Promise<number> {
   const name = session.word('site')

@@ -1,9 +1,38 @@
 /** Operations on Raft groups (operations.ts). */
 import { z } from 'zod'
 import { cutView, groupView, healthView, snapshotView, transferView } from '../views.ts'
-import { flag, group, listOf, type Rows, typedName } from './row.ts'
+import { flag, group, listOf, named, type Rows, typedName } from './row.ts'
+
+const witnesses = z.array(
+  z.object({
+    site: z.string(),
+    peer: z.string(),
+    peerId: z.string(),
+    peerSite: z.string().describe('the site to which the witness itself belongs'),
+    state: z.string(),
+    votes: z.boolean(),
+  }),
+)
 
 export const GROUPS = {
+  'site.witnesses': {
+    params: named,
+    answer: witnesses,
+    kind: 'witness',
+    changes: false,
+    askers: 'mesh',
+  },
+  'site.witness': {
+    params: z.strictObject({
+      name: typedName,
+      peer: typedName.optional().describe('absent: the site has none'),
+    }),
+    answer: witnesses,
+    kind: 'witness',
+    changes: true,
+    askers: 'mesh',
+    shownBy: 'godwit site witness',
+  },
   'raft.list': listOf('group', groupView),
   'raft.health': {
     params: z.strictObject({ group }),

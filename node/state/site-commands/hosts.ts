@@ -1,12 +1,12 @@
 /** Commands about the hosts of a site, and the peers that keep its log. */
-import { SITE_COPIES } from '../../../protocols/features.ts'
+import { PAIRS, SITE_COPIES } from '../../../protocols/features.ts'
 import { peerId } from '../../../protocols/ids.ts'
 import { SITE_PEERS_MAX } from '../../../protocols/limits.ts'
 import { failed, ok } from '../../../protocols/outcome.ts'
 import { COPIES } from '../../../protocols/roles/copies.ts'
-import { list } from '../../../protocols/shape.ts'
+import { list, optional } from '../../../protocols/shape.ts'
 import { siteRow } from '../commands.ts'
-import { itself, VOTER } from '../proposers.ts'
+import { itself, OPERATOR, VOTER } from '../proposers.ts'
 import { generation, heard } from '../recovery.ts'
 import { hostFields } from '../site.ts'
 
@@ -43,5 +43,17 @@ export const HOSTS = {
     by: VOTER,
     uncommitted: 'applied',
     apply: (state, { peers }) => ok(void (state.copies = peers)),
+  }),
+
+  /** The site's witness in another site, or none. */
+  'site-witness': siteRow({ peer: optional(peerId) })({
+    level: PAIRS,
+    by: OPERATOR,
+    uncommitted: 'applied',
+    apply(state, { peer }) {
+      if (peer === undefined) delete state.witness
+      else state.witness = peer
+      return ok(undefined)
+    },
   }),
 }

@@ -58,6 +58,7 @@ test('the defaults are valid', async (t) => {
     bridges: [],
     guestAccess: 'mesh',
     driver: 'auto',
+    witness: false,
     hostShutdown: { seconds: 180, kill: false },
     alerts: {
       webhook: 'off',
