@@ -93,7 +93,7 @@ async function wait(session: Session): Promise<number> {
         await session.show('vm', { ...answered, value: vm })
         return 0
       }
-      const [what, next] = goal.lacks?.(answered.value as Shown, name) ?? []
+      const [what, next] = goal.lacks?.(answered.value, name) ?? []
       if (what !== undefined) usage(`${name} has no ${what}, so it cannot become ${wanted}`, next)
       found = { id: vm.id, atMs: io.nowMs() }
       const { state, why } = goal.progress?.(vm) ?? vm

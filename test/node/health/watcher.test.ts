@@ -59,19 +59,22 @@ long('other sites see the health, and a host that is cut off restarts its VM', (
 })
 
 long('a VM is restarted neither while it is paused nor while it moves', (t) => {
-  const { mesh, health, id, pid } = watched([{ name: 'aa', peers: 2 }])
+  const { mesh, health, id, pid } = watched([
+    { name: 'aa', peers: 1 },
+    { name: 'bb', peers: 1 },
+  ])
   const first = pid()
   mesh.value('aa-1', 'vm.pause', { name: 'web' })
   mesh.host('aa-1').failing.add(CHECK)
   mesh.run(30_000)
   t.is(health(), undefined)
-  mesh.slowDisks('aa-1', 15_000)
   mesh.value('aa-1', 'vm.resume', { name: 'web' })
-  const job = mesh.move('aa-1', 'web', 'aa-2')
-  mesh.run(10_000)
+  const job = mesh.move('aa-1', 'web', 'bb-1', { bwlimit: 8_000 })
+  mesh.run(6_000)
+  t.is(mesh.job('aa-1', job)?.state, 'running')
   t.is(pid(), first)
-  mesh.until('it has moved', () => mesh.job('aa-1', job)?.state === 'done', 120_000)
-  mesh.until('it is healthy there', () => mesh.context('aa-2').health.markOf(id)?.state === 'healthy')
+  mesh.until('it has moved', () => mesh.job('aa-1', job)?.state === 'done', 300_000)
+  mesh.until('it is healthy there', () => mesh.context('bb-1').health.markOf(id)?.state === 'healthy')
 })
 
 long('a closed host takes no checks from another site', (t) => {
