@@ -186,7 +186,7 @@ const NO_HEALTH: GuestHealth = {
 }
 
 const lackingCopy = lacking('a synchronous copy')
-export const NO_PAIRING: Pairing = {
+const NO_PAIRING: Pairing = {
   links: {
     of: () => undefined,
     onChange() {},

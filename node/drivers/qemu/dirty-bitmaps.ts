@@ -11,12 +11,19 @@ const nodesSchema = z.array(
     'node-name': z.string(),
     file: z.string(),
     image: z.object({ 'virtual-size': z.number() }),
+    /** Those of a job have no name. */
     'dirty-bitmaps': z
-      .array(z.object({ name: z.string(), inconsistent: z.boolean().default(false) }))
+      .array(
+        z.object({
+          name: z.string().default(''),
+          count: z.number().default(0),
+          inconsistent: z.boolean().default(false),
+        }),
+      )
       .default([]),
   }),
 )
-type DiskNode = z.infer<typeof nodesSchema>[number]
+export type DiskNode = z.infer<typeof nodesSchema>[number]
 
 /** QEMU's disks and the files under them, with their bitmaps. */
 export const nodesOf = async (qmp: Qmp, timeoutMs?: number): Promise<DiskNode[]> =>

@@ -15,7 +15,7 @@ import { openCopies } from './pairing/copies.ts'
 import { addressToward } from './pairing/copy-address.ts'
 import { GodwitError } from '../../../protocols/errors.ts'
 import { openFences } from './pairing/fence.ts'
-import { NO_PAIRING } from '../drivers.ts'
+import { openLinks } from './pairing/links.ts'
 import { answer } from './waits.ts'
 import { plug } from './hot-plug.ts'
 
@@ -75,7 +75,7 @@ export async function openQemu(
         ),
       resumeFrom: (vm, saved, done) => answer(expectMemory(guests.folderOf(vm), saved), done),
       transfer: openGuestTransfer(guests, migrationStreams),
-      pairing: { links: { ...NO_PAIRING.links, fence: fences.fence }, copies },
+      pairing: { links: { ...openLinks(guests, fences), fence: fences.fence }, copies },
       console: access,
       files: openPointFiles(stores, () => guests.accelerator),
       health: access,

@@ -168,6 +168,8 @@ export async function freezeDisks(
 }
 
 const copyOf = (node: string): string => `${node}-frozen`
+/** The node above a disk that copies its blocks. The guest writes through it. */
+export const filterOf = (node: string): string => `${node}-filter`
 const IS_COPY = /^disk\d+-frozen$/
 
 /** The file that gets the old content of blocks that the guest overwrites. What it does not have is read from the disk. */
@@ -190,7 +192,13 @@ const freezing = (disks: readonly Disk[]): Action[] => [
   ]),
   ...disks.map(({ node }) => ({
     type: 'blockdev-backup',
-    data: { 'job-id': copyOf(node), device: node, target: copyOf(node), sync: 'none' },
+    data: {
+      'job-id': copyOf(node),
+      device: node,
+      target: copyOf(node),
+      sync: 'none',
+      'filter-node-name': filterOf(node),
+    },
   })),
 ]
 

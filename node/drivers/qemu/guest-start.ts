@@ -88,7 +88,8 @@ export async function startGuest(machine: QemuMachine, options: StartOptions): P
     const [program = PROGRAM, ...args] = [...command, ...waits]
     const { processes, ended } = await startKeeper({ folder, name, token, cgroup, program, args })
     const guest = new Guest({ folder, record, processes, onChange })
-    if (await Promise.race([guest.process.isReady(READY_MS), ended.then(() => false)])) return guest
+    if (await Promise.race([guest.process.isReady(READY_MS), ended.then(() => false)]))
+      return await guest.link.find().then(() => guest)
     guest.close()
     await guest.process.kill()
     throw await startFailure(folder, name, `QEMU did not answer within ${READY_MS / 1_000} s`)

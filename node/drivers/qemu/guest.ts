@@ -27,6 +27,7 @@ import {
   usedFolder,
 } from './machine-folder.ts'
 import { isAlive } from '../../base/processes.ts'
+import { GuestLink } from './pairing/link.ts'
 import type { Qmp } from './qmp.ts'
 import { hasRoom, RUNNING, runStateOf, type RunState, statusOf } from './run-state.ts'
 import { ServedDisks } from './served-disks.ts'
@@ -65,6 +66,7 @@ export class Guest {
   readonly processes: Processes
   readonly process: GuestProcess
   readonly agent: GuestAgent
+  readonly link: GuestLink
   readonly ended: Promise<void>
   readonly #onChange: GuestOptions['onChange']
   readonly #woken = Promise.withResolvers<void>()
@@ -100,15 +102,31 @@ export class Guest {
     this.agent = new GuestAgent(folder.socket('agent'), record.name)
     this.#onChange = onChange
     this.#served = new ServedDisks(record)
+    this.link = new GuestLink({
+      name: record.name,
+      keyPlace: { folder: record.confinement?.lent ?? folder.path, user: record.confinement?.user },
+      connected: () => this.process.connected(),
+      withDisks: async () => {
+        this.#refuseDuringMove()
+        await this.accessDisks()
+        return this.process.connected()
+      },
+      inTurn: this.#inTurn,
+      refresh: () => void this.#refresh(),
+    })
     this.process = new GuestProcess(this.folder, record, processes, {
       beforeConnecting: () => this.#served.serve().catch(() => {}),
       check: async () => {
         if (this.#isUnreleased) await this.release().catch(() => {})
+        if (this.#qmp !== undefined) void this.link.find()
         await this.#resumeFullDisk().catch(() => {})
         await this.#switchToFiles().catch(() => {})
       },
       runStateChanged: () => void this.#refresh(),
-      unwatched: () => this.#served.close(),
+      unwatched: () => {
+        this.link.close()
+        this.#served.close()
+      },
     })
     this.ended = this.process.ended
   }
@@ -161,7 +179,11 @@ export class Guest {
     try {
       // Commands that came before end first. Later ones end the hold.
       const qmp = await this.#inTurn(() => this.process.connected())
-      return await hold({ name, qmp, agent: this.agent, cgroup, order: this.#holdOrder() }, turn, work)
+      return await hold(
+        { name, qmp, agent: this.agent, cgroup, order: this.#holdOrder(), inTurn: this.#inTurn },
+        turn,
+        work,
+      )
     } finally {
       this.#isInSnapshot = false
       await this.#refresh()
@@ -245,6 +267,8 @@ export class Guest {
     this.#isUnreleased = qmp === undefined
     if (qmp === undefined) return
     this.agent.collectAnswer()
+    // First: what follows would wait for a copy that hangs.
+    await this.link.find()
     await continueCpus(qmp, this.#holdOrder())
     void thaw(this.agent, this.#holdOrder()).catch(() => {})
     const wasStopped = (await statusOf(qmp).catch(() => '')) === 'finish-migrate'
@@ -274,10 +298,14 @@ export class Guest {
       return { state: 'paused', paused: 'fenced' }
     if (this.process.fence.isFrozen) return this.#state
     if (this.#qmp === undefined || this.#isInTransit || this.#isInSnapshot) return this.#state
-    const state = (await runStateOf(this.#qmp, () => this.record)) ?? this.#state
+    const state = (await this.#askState(this.#qmp)) ?? this.#state
     if (!this.#isLeaving || state.state !== 'held') return state
     // The guest is the source's until the transfer has ended.
     return state.paused === undefined ? RUNNING : { state: 'paused', paused: state.paused }
+  }
+
+  #askState(qmp: Qmp): Promise<RunState | undefined> {
+    return this.link.seen(() => runStateOf(qmp, () => this.record))
   }
 
   /**
@@ -286,7 +314,7 @@ export class Guest {
    * @throws GodwitError HYPERVISOR when QEMU does not answer.
    */
   async #catchUp(): Promise<RunState> {
-    const state = await runStateOf(await this.process.connected(), () => this.record)
+    const state = await this.#askState(await this.process.connected())
     if (state === undefined) throw this.process.silent()
     if (this.#isLeaving) return this.#state
     this.#report(state)
@@ -394,6 +422,8 @@ export class Guest {
       // QEMU would ignore it, and the guest would go on when there is room.
       if (paused === 'disk-full')
         throw wrongState(this.record.name, 'paused because its disk is full', 'paused')
+      if (await this.link.isWaiting())
+        throw new GodwitError({ code: 'BUSY', vm: this.record.name, by: 'its synchronous copy' })
       await this.#change({ paused: this.#isLeaving ? 'operator' : undefined })
       await this.#stopCpus()
     }, true)
@@ -413,6 +443,7 @@ export class Guest {
   reset(): Promise<void> {
     return this.#command(async () => {
       if (this.#state.paused === 'asleep') await this.#resume()
+      await this.link.keepWaiting()
       await (await this.process.connected()).execute('system_reset')
     })
   }
@@ -451,7 +482,7 @@ export class Guest {
     const now = performance.now()
     if (qmp === undefined || this.#state.paused !== 'disk-full' || now < this.#triedAt + FULL_DISK_MS) return
     this.#triedAt = now
-    if (!(await hasRoom(qmp))) return
+    if (!(await hasRoom(qmp)) || this.link.isUnsteady) return
     await qmp.execute('cont')
     announce(qmp, this.agent)
   }
@@ -482,6 +513,7 @@ export class Guest {
   close(): void {
     this.process.close()
     this.agent.close()
+    this.link.close()
     this.#served.close()
   }
 }

@@ -46,6 +46,8 @@ export type HeldGuest = {
   readonly agent: GuestAgent
   readonly cgroup: string
   readonly order: Order
+  /** Nothing else starts the CPUs meanwhile. */
+  readonly inTurn: (work: () => Promise<void>) => Promise<void>
 }
 
 type Agent = Pick<GuestAgent, 'execute'>
@@ -73,13 +75,16 @@ export async function hold(guest: HeldGuest, turn: Turn, work: () => Promise<voi
   const fix = async (): Promise<void> => {
     turn.signal.throwIfAborted()
     await meet(turn, 'frozen')
-    try {
-      if (stops) await writeFile(markPath(order, 'stopped'), order.token).then(() => qmp.execute('stop'))
-      await meet(turn, 'held')
-      await work()
-    } finally {
-      if (stops) await continueCpus(qmp, order)
-    }
+    const held = (): Promise<void> => meet(turn, 'held').then(work)
+    if (!stops) return held()
+    await guest.inTurn(async () => {
+      try {
+        await writeFile(markPath(order, 'stopped'), order.token).then(() => qmp.execute('stop'))
+        await held()
+      } finally {
+        await continueCpus(qmp, order)
+      }
+    })
   }
   if (!stops && !freezes) return fix().then(() => ({}))
   const guard = await startGuard(order, guest)

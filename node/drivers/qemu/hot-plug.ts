@@ -48,6 +48,7 @@ export async function plug(guest: Guest, disks: QemuDisks, plugs: Plugs): Promis
     return await guest.noteSpec(writeSpec(plugs.spec))
   } finally {
     end()
+    await guest.link.checkTracks().catch(() => {})
   }
 }
 
@@ -112,6 +113,8 @@ async function addDisk(qmp: Qmp, slot: number): Promise<void> {
     bus: `disk-port${slot}`,
     serial: `disk${slot}`,
     drive: `disk${slot}`,
+    werror: 'stop',
+    rerror: 'stop',
     ...(thread && { iothread: thread.id }),
   })
 }

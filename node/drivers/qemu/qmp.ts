@@ -14,10 +14,12 @@ import { within } from './waits.ts'
 const LINE_BYTES_MAX = 4 * 1024 * 1024
 /** QEMU answers from its main loop, which may block for seconds while a disk is written. */
 const COMMAND_MS = 10_000
+/** QEMU reads nothing more while eight commands wait, not even one that it would carry out at once. */
+const SENT_MAX = 7
 
 /** The greeting, an event, or an answer. */
 const messageSchema = z.object({
-  QMP: z.unknown().optional(),
+  QMP: z.object({ capabilities: z.array(z.string()).default([]) }).optional(),
   event: z.string().optional(),
   data: z.record(z.string(), z.unknown()).default({}),
   timestamp: z.object({ seconds: z.number(), microseconds: z.number() }).optional().catch(undefined),
@@ -38,6 +40,8 @@ export type QmpEvent = {
 export type Qmp = {
   /** Rejects with HYPERVISOR and QEMU's message when QEMU refuses or ends, with TIMEOUT when it does not answer. */
   execute(command: string, args?: Record<string, unknown>, timeoutMs?: number): Promise<unknown>
+  /** Out of band: also while QEMU's main loop is blocked. Few commands allow that. */
+  executeAtOnce(command: string, args?: Record<string, unknown>): Promise<unknown>
   /** @returns Ends the calls of `handler`. */
   onEvent(handler: (event: QmpEvent) => void): () => void
   /** Settles when the connection is closed, by either side. */
@@ -56,17 +60,27 @@ export async function connectQmp(to: string | Duplex, vm: string, timeoutMs = CO
   const pending = new Map<number | undefined, PromiseWithResolvers<unknown>>()
   const handlers = new Set<(event: QmpEvent) => void>()
   const closed = Promise.withResolvers<void>()
-  const greeting = Promise.withResolvers<void>()
+  const greeting = Promise.withResolvers<string[]>()
   // The connection may close before the greeting is awaited; an unhandled rejection would end this process.
   greeting.promise.catch(() => {})
   let fault = 'QEMU has closed its connection'
   let nextId = 1
+  /** Commands that QEMU has not answered, also after their timeout, and those that wait for them. */
+  const sent = new Set<number | undefined>()
+  const unsent: { readonly id: number; readonly line: string }[] = []
+  const sendMore = (): void => {
+    for (const { id, line } of unsent.splice(0, SENT_MAX - sent.size)) {
+      sent.add(id)
+      socket.write(line)
+    }
+  }
 
   const receive = (line: string): void => {
     const message = parse(line)
     if (message === undefined) return end('QEMU sent a line that is not QMP')
     const { QMP, event: name, data, id, error } = message
-    if (QMP !== undefined) greeting.resolve()
+    if (sent.delete(id)) sendMore()
+    if (QMP !== undefined) greeting.resolve(QMP.capabilities)
     else if (name !== undefined) {
       const event = { name, data, atMs: timeOf(message) }
       handlers.forEach((handler) => handler(event))
@@ -85,18 +99,26 @@ export async function connectQmp(to: string | Duplex, vm: string, timeoutMs = CO
     closed.resolve()
   })
 
-  const execute: Qmp['execute'] = (command, args = {}, limitMs = COMMAND_MS) => {
+  const send = (
+    how: 'execute' | 'exec-oob',
+    command: string,
+    args = {},
+    limitMs = COMMAND_MS,
+  ): Promise<unknown> => {
     if (socket.destroyed) return Promise.reject(qemuFailure(vm, fault))
     const [id, answer] = [nextId++, Promise.withResolvers<unknown>()]
     pending.set(id, answer)
-    socket.write(`${JSON.stringify({ execute: command, arguments: args, id })}\n`)
+    const line = `${JSON.stringify({ [how]: command, arguments: args, id })}\n`
+    if (how === 'exec-oob') socket.write(line)
+    else unsent.push({ id, line })
+    sendMore()
     return within(`QEMU's ${command}`, limitMs, () => answer.promise).finally(() => pending.delete(id))
   }
 
   const timer = setTimeout(() => end(`QEMU did not greet in ${timeoutMs} ms`), timeoutMs)
   try {
-    await greeting.promise
-    await execute('qmp_capabilities', {}, timeoutMs)
+    const hasOob = (await greeting.promise).includes('oob')
+    await send('execute', 'qmp_capabilities', hasOob ? { enable: ['oob'] } : {}, timeoutMs)
   } catch (error) {
     socket.destroy()
     throw error
@@ -104,7 +126,8 @@ export async function connectQmp(to: string | Duplex, vm: string, timeoutMs = CO
     clearTimeout(timer)
   }
   return {
-    execute,
+    execute: (...args) => send('execute', ...args),
+    executeAtOnce: (command, args) => send('exec-oob', command, args),
     onEvent: (handler) => {
       handlers.add(handler)
       return () => void handlers.delete(handler)

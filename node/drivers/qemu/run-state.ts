@@ -73,11 +73,14 @@ export async function hasRoom(qmp: Qmp): Promise<boolean> {
   return true
 }
 
+/** The guest may write through a filter or a pair (pairing/link-nodes.ts). */
+const fileNodeOf = (node: string): string => `disk${/\d+/.exec(node)?.[0]}-file`
+
 /** Their files. `query-block` describes a disk with a base in JSON, so the file's own node is asked (layouts/parts.ts). */
 async function fullDisks(qmp: Qmp): Promise<string[]> {
   const blocks = blocksSchema.parse(await qmp.execute('query-block', {}, STATUS_MS))
   const full = blocks.flatMap(({ inserted, 'io-status': status }) =>
-    status === 'nospace' && inserted !== undefined ? [`${inserted['node-name']}-file`] : [],
+    status === 'nospace' && inserted !== undefined ? [fileNodeOf(inserted['node-name'])] : [],
   )
   if (full.length === 0) return []
   return (await nodesOf(qmp, STATUS_MS)).flatMap((node) =>

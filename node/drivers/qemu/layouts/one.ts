@@ -3,7 +3,7 @@
  * from before layout 2 keep it until `vm set --machine latest`. It has no screen, no guest agent and no disc drive.
  */
 import { macOf } from '../../../network/mac.ts'
-import { cidataBlock, diskBlock, firmwareBlocks, netdev } from './parts.ts'
+import { cidataBlock, diskBlock, firmwareBlocks, netdev, ON_ERROR } from './parts.ts'
 import type { MachinePaths, QemuMachine } from '../machine.ts'
 
 export const layoutOne = {
@@ -11,7 +11,7 @@ export const layoutOne = {
 
   devices({ disks, spec, vm }: QemuMachine, paths: MachinePaths): string[] {
     const drives = disks.flatMap((disk, index) => {
-      const device = `virtio-blk-pci,id=virtio-disk${index},drive=disk${index}${index === 0 ? ',bootindex=0' : ''}`
+      const device = `virtio-blk-pci,id=virtio-disk${index},drive=disk${index}${index === 0 ? ',bootindex=0' : ''},${ON_ERROR}`
       return [...diskBlock(disk, index), '-device', device]
     })
     const seed = ['-device', 'virtio-blk-pci,id=virtio-cidata,drive=cidata']

@@ -14,7 +14,7 @@
  */
 import { DISKS_MAX, NICS_MAX } from '../../../../protocols/limits.ts'
 import { macOf } from '../../../network/mac.ts'
-import { cidataBlock, diskBlock, escaped, firmwareBlocks, netdev } from './parts.ts'
+import { cidataBlock, diskBlock, escaped, firmwareBlocks, netdev, ON_ERROR } from './parts.ts'
 import type { MachinePaths, QemuMachine } from '../machine.ts'
 import { slotted } from '../../../vm/disk-slots.ts'
 import { PORTS_MIN } from '../../../vm/plugging.ts'
@@ -44,7 +44,7 @@ export const layoutTwo = {
       const drive = discsBefore(spec, position)
       const device = isDisc
         ? `ide-cd,id=cd${drive},bus=ide.${drive},${boot}`
-        : `virtio-blk-pci,id=virtio-disk${index},bus=disk-port${index},serial=disk${index},${boot}${diskOptions}`
+        : `virtio-blk-pci,id=virtio-disk${index},bus=disk-port${index},serial=disk${index},${boot},${ON_ERROR}${diskOptions}`
       return [...diskBlock(disk, index), '-device', device]
     })
     const cards = spec.nics.flatMap((nic, index) => {

@@ -1,0 +1,303 @@
+/**
+ * The link of one guest to its copy, with the states of node/drivers/pairing.ts.
+ *
+ *   link-nodes.ts   what QEMU is told      noted-blocks.ts   what a catch-up sends      link-watch.ts   whether the copy lives
+ *
+ * A link that fails is cut at once. That frees a QEMU that waits for the copy, and lets no write through: each one fails in the quorum,
+ * and pauses the guest.
+ *
+ * Invariant: only `unpair`, and a `pair` that fails, plug a guest's own disks back in.
+ */
+import { describeFailure, failureOf, GodwitError } from '../../../../protocols/errors.ts'
+import type { CopyAddress, Link } from '../../pairing.ts'
+import { nodesOf } from '../dirty-bitmaps.ts'
+import { qemuFailure, wrongState } from '../failures.ts'
+import type { Qmp, QmpEvent } from '../qmp.ts'
+import { RUNNING, type RunState, statusOf } from '../run-state.ts'
+import { idle, turns, unlessAborted } from '../waits.ts'
+import {
+  connect,
+  cut,
+  disconnect,
+  endJobs,
+  type Export,
+  exportsAmong,
+  IS_CONNECTION,
+  type KeyPlace,
+  linkNodesAmong,
+  PAUSE,
+  plugDisks,
+  plugPairs,
+  remove,
+  slotsOf,
+  stopsAtErrors,
+} from './link-nodes.ts'
+import { watchServer } from './link-watch.ts'
+import {
+  dropInconsistent,
+  type Flushes,
+  forgetFlushed,
+  sendNoted,
+  track,
+  trackedAmong,
+} from './noted-blocks.ts'
+
+/** A QEMU that hangs must not hold up the adoption of other guests. */
+const FIND_MS = 3_000
+/**
+ * A catch-up also sends what was written in up to two of these before the failure. Linux flushes this often, so the link rarely needs a
+ * flush of its own. A copy whose disk hangs is noticed here, when QEMU does not answer.
+ */
+const FORGET_MS = 5_000
+
+const EARLIER = 'an earlier version of godwit has started it; restart or move it'
+
+type LinkedGuest = {
+  readonly name: string
+  readonly keyPlace: KeyPlace
+  /** @throws GodwitError HYPERVISOR when QEMU does not answer, or is frozen. */
+  readonly connected: () => Promise<Qmp>
+  /** As `connected`, once QEMU has the disks. @throws GodwitError BUSY or ILLEGAL_STATE during a move. */
+  readonly withDisks: () => Promise<Qmp>
+  /** No other command stops or starts the CPUs meanwhile. */
+  readonly inTurn: (work: () => Promise<void>) => Promise<void>
+  /** What `seen` makes of the guest's state may have changed. */
+  readonly refresh: () => void
+}
+
+export class GuestLink {
+  onChange: () => void = () => {}
+  readonly #guest: LinkedGuest
+  /** One change of the link at a time. */
+  readonly #inTurn = turns()
+  /** Until QEMU has told, it may be anything. */
+  #link: Omit<Link, 'isFenced'> = { state: 'broken', why: 'its QEMU does not answer', tracks: undefined }
+  #found: Promise<void> | undefined
+  /** Aborted when the link is cut. */
+  #session = new AbortController()
+  /** QEMU has the node PAUSE. */
+  #hasStopped = false
+
+  constructor(guest: LinkedGuest) {
+    this.#guest = guest
+  }
+
+  get link(): Omit<Link, 'isFenced'> {
+    return this.#link
+  }
+
+  /** Whether a disk error may be one of the copy. */
+  get isUnsteady(): boolean {
+    return this.#found !== undefined && ['catching-up', 'broken'].includes(this.#link.state)
+  }
+
+  /** Learns the link from QEMU, once. Never fails: the next call tries again. */
+  find(): Promise<void> {
+    return (this.#found ??= this.#find().catch(() => (this.#found = undefined)))
+  }
+
+  async #find(): Promise<void> {
+    const qmp = await this.#guest.connected()
+    const [nodes, slots] = [await nodesOf(qmp, FIND_MS), await slotsOf(qmp, FIND_MS)]
+    const isAble = await stopsAtErrors(qmp, slots, FIND_MS)
+    const names = linkNodesAmong(nodes)
+    const known = { tracks: trackedAmong(nodes), ...(!isAble && { whyUnable: EARLIER }) }
+    if (names.length === 0) {
+      await dropInconsistent(qmp, nodes).catch(() => {})
+      return this.#set({ ...known, state: 'alone' })
+    }
+    const hasFailed = (await statusOf(qmp, FIND_MS)) === 'io-error'
+    const exports = exportsAmong(nodes, slots)
+    this.#hasStopped = names.includes(PAUSE)
+    this.#set({ ...known, state: exports === undefined || hasFailed ? 'broken' : 'paired' })
+    if (exports?.[0] === undefined) return this.#fail(qmp, 'its peer ended while it was paired or unpaired')
+    if (hasFailed) return this.#fail(qmp, 'a write failed while its peer was away')
+    void this.#watch(qmp, exports[0])
+    void this.#keepForgetting(qmp, exports)
+    // Events before the watch are lost.
+    if ((await statusOf(qmp, FIND_MS).catch(() => '')) === 'io-error') this.#fail(qmp, 'a write has failed')
+  }
+
+  /** After disks were grown, added or replaced. */
+  async checkTracks(): Promise<void> {
+    this.#set({ ...this.#link, tracks: trackedAmong(await nodesOf(await this.#guest.connected())) })
+  }
+
+  /** A guest that waits for its link counts as running. */
+  async seen(read: () => Promise<RunState | undefined>): Promise<RunState | undefined> {
+    const [hadStopped, wasUnsteady] = [this.#hasStopped, this.isUnsteady]
+    const state = await read()
+    if (state?.state !== 'paused') return state
+    const isError = state.paused === 'disk-error' || state.paused === 'disk-full'
+    return hadStopped || this.#hasStopped || (isError && (wasUnsteady || this.isUnsteady)) ? RUNNING : state
+  }
+
+  /** Whether the guest goes on when it is unpaired. Call it in the guest's turn. */
+  async isWaiting(): Promise<boolean> {
+    if (this.#hasStopped) return true
+    return this.isUnsteady && (await statusOf(await this.#guest.connected())) === 'io-error'
+  }
+
+  /** Before a reset, after which QEMU no longer tells why the guest was stopped. Call it in the guest's turn. */
+  async keepWaiting(): Promise<void> {
+    if (await this.isWaiting()) await this.#markStop(await this.#guest.connected())
+  }
+
+  track(copy: string): Promise<void> {
+    return this.#inTurn(async () => {
+      this.#refuseUnlessAlone('given a new copy')
+      const qmp = await this.#guest.withDisks()
+      this.#set({ ...this.#link, tracks: undefined })
+      await track(qmp, copy)
+      await this.checkTracks()
+    })
+  }
+
+  async pair(address: CopyAddress): Promise<number> {
+    this.#refuseUnlessAlone('paired')
+    const { signal } = (this.#session = new AbortController())
+    this.#enter('catching-up')
+    return this.#inTurn(async () => {
+      try {
+        return await this.#pair(address, signal)
+      } catch (error) {
+        const why =
+          error instanceof GodwitError ? error : this.#failure(whyOf(String((error as Error).message)))
+        this.#session.abort(why)
+        await this.#dismantle().catch(() => this.#enter('broken', 'its catch-up has failed'))
+        throw signal.reason
+      }
+    })
+  }
+
+  async #pair({ host, key, port, session }: CopyAddress, signal: AbortSignal): Promise<number> {
+    const qmp = await this.#guest.withDisks()
+    await this.checkTracks()
+    if (this.#link.tracks === undefined)
+      throw wrongState(this.#guest.name, 'without a record of its changes', 'paired')
+    const slots = await slotsOf(qmp)
+    const exports = slots.map((slot) => ({ slot, host, port, name: `${session}-${slot}` }))
+    signal.throwIfAborted()
+    await unlessAborted(signal, this.#watch(qmp, { host, port }))
+    await connect(qmp, exports, key, this.#guest.keyPlace)
+    signal.throwIfAborted()
+    await this.#whileStopped(qmp, () => plugPairs(qmp, slots))
+    const bytes = await sendNoted(qmp, exports, signal)
+    signal.throwIfAborted()
+    this.#enter('paired')
+    void this.#keepForgetting(qmp, exports)
+    return bytes
+  }
+
+  async unpair(): Promise<void> {
+    await this.find()
+    if (this.#link.state === 'alone') return
+    const qmp = await this.#guest.connected()
+    if (this.#found === undefined) throw this.#failure('its QEMU does not answer')
+    this.#session.abort(new GodwitError({ code: 'CANCELLED', what: 'the catch-up of a copy' }))
+    if (this.#link.state === 'paired') this.#enter('broken')
+    await cut(qmp)
+    await this.#inTurn(async () => (this.#link.state === 'broken' ? this.#dismantle() : undefined))
+  }
+
+  /** The guest has ended, or is no longer watched. */
+  close(): void {
+    this.#session.abort(new GodwitError({ code: 'CANCELLED', what: 'the catch-up of a copy' }))
+  }
+
+  async #dismantle(): Promise<void> {
+    const qmp = await this.#guest.connected()
+    await cut(qmp)
+    await endJobs(qmp)
+    const slots = await slotsOf(qmp)
+    const isPlugged = linkNodesAmong(await nodesOf(qmp)).some((name) => !IS_CONNECTION.test(name))
+    if (isPlugged) await this.#whileStopped(qmp, () => plugDisks(qmp, slots))
+    await disconnect(qmp)
+    this.#enter('alone')
+    this.#guest.refresh()
+  }
+
+  /** After a failure the CPUs stay stopped, until `#dismantle`. A guest that was paused or asleep stays so. */
+  #whileStopped(qmp: Qmp, work: () => Promise<void>): Promise<void> {
+    return this.#guest.inTurn(async () => {
+      if (['running', 'io-error'].includes(await statusOf(qmp, FIND_MS))) {
+        await this.#markStop(qmp)
+        await qmp.execute('stop')
+      }
+      await work()
+      // One that slept may have woken, and found its disk parked.
+      if (this.#hasStopped || (await statusOf(qmp, FIND_MS)) === 'io-error') await qmp.execute('cont')
+      if (this.#hasStopped) await remove(qmp, PAUSE).catch(() => {})
+      this.#hasStopped = false
+    })
+  }
+
+  async #markStop(qmp: Qmp): Promise<void> {
+    if (this.#hasStopped) return
+    // QEMU carries out a command that it answers too late.
+    this.#hasStopped = true
+    await qmp.execute('blockdev-add', { driver: 'null-co', 'node-name': PAUSE })
+  }
+
+  /** Until the link is cut. Resolves when the copy's server has answered. */
+  #watch(qmp: Qmp, server: Pick<Export, 'host' | 'port'>): Promise<void> {
+    const [{ signal }, sinceMs] = [this.#session, performance.now()]
+    const end = qmp.onEvent(({ atMs, data, name }: QmpEvent) => {
+      // QEMU delays repeated reports by up to a second, so one may be of an earlier link.
+      const isOfCopy =
+        name === 'QUORUM_REPORT_BAD' && IS_CONNECTION.test(String(data['node-name'])) && atMs >= sinceMs
+      // The job's filter fails a write without the quorum.
+      const isOfJob = name === 'BLOCK_IO_ERROR' && this.#link.state === 'catching-up'
+      if (isOfCopy || isOfJob) this.#fail(qmp, whyOf(String(data['error'] ?? data['reason'])))
+    })
+    signal.addEventListener('abort', end)
+    return watchServer(server, signal, (why) => this.#fail(qmp, why))
+  }
+
+  async #keepForgetting(qmp: Qmp, exports: readonly Export[]): Promise<void> {
+    const { signal } = this.#session
+    let flushes: Flushes = new Map()
+    const forget = async (): Promise<void> => {
+      // A frozen QEMU would not answer.
+      const answers = await this.#guest.connected().then(Boolean, () => false)
+      if (answers && !signal.aborted) flushes = await forgetFlushed(qmp, exports, flushes, signal)
+    }
+    while (!signal.aborted) {
+      await idle(FORGET_MS, signal)
+      await this.#inTurn(forget).catch((error: unknown) => {
+        if (!signal.aborted) this.#fail(qmp, whyOf(describeFailure(failureOf(error))))
+      })
+    }
+  }
+
+  #fail(qmp: Qmp, why: string): void {
+    if (this.#session.signal.aborted) return
+    this.#session.abort(this.#failure(why))
+    if (this.#link.state !== 'catching-up') this.#enter('broken', why)
+    void cut(qmp).catch(() => {})
+  }
+
+  #failure(why: string): GodwitError {
+    return qemuFailure(this.#guest.name, why)
+  }
+
+  #refuseUnlessAlone(wanted: string): void {
+    const { state, whyUnable } = this.#link
+    if (state !== 'alone') throw wrongState(this.#guest.name, state, wanted)
+    if (whyUnable !== undefined) throw this.#failure(whyUnable)
+  }
+
+  #enter(state: Link['state'], why?: string): void {
+    const { why: _, ...rest } = this.#link
+    this.#set({ ...rest, state, ...(why !== undefined && { why }) })
+  }
+
+  #set(link: Omit<Link, 'isFenced'>): void {
+    this.#link = link
+    this.onChange()
+  }
+}
+
+/** @param error In QEMU's words. */
+const whyOf = (error: string): string =>
+  /No space left/.test(error) ? 'the disk of its copy is full' : `a write to its copy has failed: ${error}`

@@ -1,0 +1,36 @@
+/** `Links` for QEMU, without the fence (fence.ts). Each guest has its own link (link.ts). */
+import type { VmId } from '../../../../protocols/ids.ts'
+import type { CopyAddress, Links } from '../../pairing.ts'
+import { wrongState } from '../failures.ts'
+import type { QemuHypervisor } from '../hypervisor.ts'
+import { withDone } from '../waits.ts'
+import type { Fences } from './fence.ts'
+import type { GuestLink } from './link.ts'
+
+export function openLinks(guests: QemuHypervisor, fences: Fences): Omit<Links, 'fence'> {
+  const handlers: ((vm: VmId) => void)[] = []
+  /** Whoever has seen a link hears of its changes. */
+  const linkOf = (vm: VmId): GuestLink | undefined => {
+    const link = guests.watched(vm)?.link
+    if (link !== undefined)
+      link.onChange = () => void setImmediate(() => handlers.forEach((each) => each(vm)))
+    return link
+  }
+  const needed = (vm: VmId, wanted: string): GuestLink => {
+    const link = linkOf(vm)
+    if (link === undefined) throw wrongState(vm, 'stopped', wanted)
+    return link
+  }
+  return {
+    of(vm) {
+      const link = linkOf(vm)?.link
+      if (link === undefined) return undefined
+      const whyUnable = link.whyUnable ?? fences.whyUnable(vm)
+      return { ...link, isFenced: fences.isFenced(vm), ...(whyUnable !== undefined && { whyUnable }) }
+    },
+    onChange: (handler) => void handlers.push(handler),
+    track: withDone(async (vm: VmId, copy: string) => needed(vm, 'given a copy').track(copy)),
+    pair: withDone(async (vm: VmId, address: CopyAddress) => needed(vm, 'paired').pair(address)),
+    unpair: withDone(async (vm: VmId) => linkOf(vm)?.unpair()),
+  }
+}

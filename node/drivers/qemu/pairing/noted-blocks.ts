@@ -1,0 +1,175 @@
+/**
+ * The blocks in which a guest's disks may differ from their copy. Each disk has one or more dirty bitmaps, which QEMU stores in its file
+ * when the guest ends:
+ *
+ *   godwit-copy-<number>-<bytes of the disk>-<copy>
+ *
+ * A disk that was added or replaced has none, one that has grown has another size, and QEMU marks those of a crash as inconsistent.
+ *
+ * Invariant: together they have each block written since the copy's last flush. So an older bitmap is deleted only after a flush that
+ * began when the newest existed.
+ */
+import { setTimeout as sleep } from 'node:timers/promises'
+import { z } from 'zod'
+import { type Action, bitmapAction, type DiskNode, nodesOf } from '../dirty-bitmaps.ts'
+import type { Qmp } from '../qmp.ts'
+import { within } from '../waits.ts'
+import { endJobs, type Export, flush, jobsOf, remove, slotOfDevice } from './link-nodes.ts'
+
+const NAME = /^godwit-copy-(\d+)-(\d+)-(.+)$/
+/** On a pair, for its job. */
+const ROUND = 'godwit-round'
+/** A guest's write may wait for the requests of the job, which have up to 1 MiB each. QEMU's default is 64. */
+const WORKERS = 8
+const JOB_POLL_MS = 50
+/** Without a block copied for this long, the copy's disk hangs. QMP commands that wait for it have the same limit. */
+const STUCK_MS = 10_000
+
+type Bitmap = DiskNode['dirty-bitmaps'][number] & {
+  readonly number: number
+  readonly copy: string
+  readonly isValid: boolean
+}
+/** `bitmaps`: the oldest first. */
+type Disk = { readonly node: string; readonly bytes: number; readonly bitmaps: readonly Bitmap[] }
+
+/** Also discs and gaps: a copy lacks one that has changed. */
+const disksAmong = (nodes: readonly DiskNode[]): Disk[] =>
+  nodes
+    .filter((each) => /^disk\d+$/.test(each['node-name']))
+    .map(({ 'node-name': node, image: { 'virtual-size': bytes }, 'dirty-bitmaps': all }) => {
+      const bitmaps = all.flatMap((bitmap) => {
+        const [, number, size, copy] = NAME.exec(bitmap.name) ?? []
+        const isValid = !bitmap.inconsistent && Number(size) === bytes
+        return copy === undefined ? [] : [{ ...bitmap, number: Number(number), copy, isValid }]
+      })
+      return { node, bytes, bitmaps: bitmaps.toSorted((a, b) => a.number - b.number) }
+    })
+
+const pairedDisks = async (qmp: Qmp, exports: readonly Export[]): Promise<(Disk & Export)[]> => {
+  const disks = disksAmong(await nodesOf(qmp))
+  return exports.flatMap((each) =>
+    disks.filter(({ node }) => node === `disk${each.slot}`).map((disk) => ({ ...disk, ...each })),
+  )
+}
+
+/** As `Link.tracks`. */
+export function trackedAmong(nodes: readonly DiskNode[]): string | undefined {
+  const disks = disksAmong(nodes)
+  const copy = disks[0]?.bitmaps[0]?.copy
+  const isTracked = ({ bitmaps }: Disk): boolean =>
+    bitmaps.length > 0 && bitmaps.every((each) => each.isValid && each.copy === copy)
+  return disks.every(isTracked) ? copy : undefined
+}
+
+export async function track(qmp: Qmp, copy: string): Promise<void> {
+  const disks = disksAmong(await nodesOf(qmp))
+  await transact(
+    qmp,
+    disks.flatMap((disk) => [...removing(disk, disk.bitmaps), adding(disk, copy)]),
+  )
+}
+
+/** QEMU refuses to grow a disk that has an inconsistent bitmap. */
+export const dropInconsistent = (qmp: Qmp, nodes: readonly DiskNode[]): Promise<void> =>
+  transact(
+    qmp,
+    disksAmong(nodes).flatMap((disk) =>
+      disk.bitmaps.some(({ inconsistent }) => inconsistent) ? removing(disk, disk.bitmaps) : [],
+    ),
+  )
+
+const adding = ({ bitmaps, bytes, node }: Disk, copy = bitmaps[0]?.copy): Action =>
+  bitmapAction('add', node, `godwit-copy-${(bitmaps.at(-1)?.number ?? 0) + 1}-${bytes}-${copy}`, {
+    persistent: true,
+  })
+
+const removing = ({ node }: Disk, bitmaps: readonly Bitmap[]): Action[] =>
+  bitmaps.map(({ name }) => bitmapAction('remove', node, name))
+
+/** QEMU first waits for all requests in flight. */
+async function transact(qmp: Qmp, actions: readonly Action[]): Promise<void> {
+  if (actions.length > 0) await qmp.execute('transaction', { actions })
+}
+
+/** Of a guest whose pairs are plugged in. When this resolves the copy is equal, and flushed. @returns The bytes that were sent. */
+export async function sendNoted(qmp: Qmp, exports: readonly Export[], signal: AbortSignal): Promise<number> {
+  const disks = await pairedDisks(qmp, exports)
+  await transact(qmp, [...disks.flatMap(sending), ...disks.map((disk) => adding(disk))])
+  const bytes = await within('the catch-up of a copy', STUCK_MS, async (progressed) => {
+    for (let before = 0; ; await sleep(JOB_POLL_MS, undefined, { signal })) {
+      const jobs = await jobsOf(qmp)
+      const why = jobs.find(({ error }) => error !== undefined)?.error
+      if (why !== undefined) throw new Error(why)
+      const sent = jobs.reduce((sum, job) => sum + job['current-progress'], 0)
+      if (jobs.every(({ status }) => status === 'concluded')) return sent
+      if (sent > before) progressed()
+      before = sent
+    }
+  })
+  await endJobs(qmp)
+  await flush(qmp, 'fill', exports)
+  await flush(qmp, 'replica', exports)
+  signal.throwIfAborted()
+  await transact(
+    qmp,
+    disks.flatMap((disk) => [
+      ...removing(disk, disk.bitmaps),
+      bitmapAction('remove', `pair${disk.slot}`, ROUND),
+    ]),
+  )
+  for (const { slot } of exports) await remove(qmp, `fill${slot}`)
+  return bytes
+}
+
+function sending({ bitmaps, node, slot }: Disk & Export): Action[] {
+  const [pair, fill] = [`pair${slot}`, `fill${slot}`]
+  const merge = { node: pair, target: ROUND, bitmaps: bitmaps.map(({ name }) => ({ node, name })) }
+  const job = { 'job-id': fill, device: pair, target: fill, 'filter-node-name': `${pair}-filter` }
+  const how = { sync: 'bitmap', bitmap: ROUND, 'bitmap-mode': 'never', 'x-perf': { 'max-workers': WORKERS } }
+  return [
+    bitmapAction('add', pair, ROUND, { disabled: true }),
+    { type: 'block-dirty-bitmap-merge', data: merge },
+    { type: 'blockdev-backup', data: { ...job, ...how, 'auto-dismiss': false } },
+  ]
+}
+
+/** By slot: how many flushes the guest had completed when the disk got its newest bitmap. */
+export type Flushes = ReadonlyMap<number, number>
+
+/**
+ * Forgets what was written before the last call, so that the next catch-up does not send it. A flush of the guest's own since then saves
+ * one for which it would stand still.
+ */
+export async function forgetFlushed(
+  qmp: Qmp,
+  exports: readonly Export[],
+  before: Flushes,
+  signal: AbortSignal,
+): Promise<Flushes> {
+  const disks = await pairedDisks(qmp, exports)
+  const aged = disks.filter(({ bitmaps }) => bitmaps.length > 1)
+  const written = disks.filter(({ bitmaps }) => (bitmaps.at(-1)?.count ?? 0) > 0)
+  if (aged.length + written.length === 0) return before
+  const now = await flushesOf(qmp)
+  const unflushed = aged.filter(({ slot }) => (now.get(slot) ?? 0) <= (before.get(slot) ?? Infinity))
+  await flush(qmp, 'replica', unflushed)
+  // A write that the copy has refused is in the older bitmaps.
+  signal.throwIfAborted()
+  await transact(qmp, [
+    ...aged.flatMap((disk) => removing(disk, disk.bitmaps.slice(0, -1))),
+    ...written.map((disk) => adding(disk)),
+  ])
+  return flushesOf(qmp)
+}
+
+const statsSchema = z.array(
+  z.object({ qdev: z.string().optional(), stats: z.object({ flush_operations: z.number() }) }),
+)
+
+async function flushesOf(qmp: Qmp): Promise<Flushes> {
+  const devices = statsSchema.parse(await qmp.execute('query-blockstats'))
+  return new Map(
+    devices.flatMap(({ qdev, stats }) => slotOfDevice(qdev).map((slot) => [slot, stats.flush_operations])),
+  )
+}
