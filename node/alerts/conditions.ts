@@ -1,6 +1,8 @@
 /** What operators are alerted of: a row for each rule. Its limits come from the configuration; 0 turns a rule off. */
 import type { PeerView, VmView } from '../rpc/views.ts'
 import { describeClock } from '../base/clock-difference.ts'
+import { copyFaultOf } from '../vm/copy-advice.ts'
+import type { CopyMark } from '../vm/vm-marks.ts'
 import type { AlertLimits } from '../config/node-config.ts'
 import { isIll } from '../../protocols/health.ts'
 
@@ -25,7 +27,10 @@ export type Facts = {
   /** VMs of this site, and how often each was started in the last hour. */
   readonly starts: readonly { readonly name: string; readonly count: number }[]
   /** VMs of this site whose host answers. */
-  readonly vms: readonly Pick<VmView, 'backupFault' | 'health' | 'name' | 'unprotected'>[]
+  readonly vms: readonly Pick<
+    VmView,
+    'backupFault' | 'copy' | 'health' | 'host' | 'name' | 'takeover' | 'unprotected' | 'wanted'
+  >[]
   /** This site reports when another one is unreachable. */
   readonly watchesSites: boolean
 }
@@ -47,6 +52,15 @@ const unprotected =
   ({ site, vms }: Facts): Found[] =>
     vms.flatMap(({ name, unprotected: how }) =>
       how?.kind === kind ? [[`${site}/${name}`, `${say(`${site}/${name}`)}: ${how.why}`]] : [],
+    )
+
+const copyFault =
+  (state: CopyMark['state'], say: (vm: string) => string) =>
+  ({ site, vms }: Facts): Found[] =>
+    vms.flatMap((vm) =>
+      copyFaultOf(vm) === state
+        ? [[`${site}/${vm.name}`, `${say(`${site}/${vm.name}`)}: ${vm.copy?.why}`]]
+        : [],
     )
 
 const rules = {
@@ -89,6 +103,15 @@ const rules = {
       isIll(health) ? [[`${site}/${name}`, `VM ${site}/${name} is unhealthy: ${health?.why}`]] : [],
     ),
   'protection-paused': unprotected('paused', (vm) => `no recovery points of VM ${vm} are made`),
+  'copy-out-of-sync': copyFault('out-of-sync', (vm) => `the copy of VM ${vm} is out of sync`),
+  'vm-not-armed': copyFault('in-sync', (vm) => `VM ${vm} is not armed`),
+  'vm-waits': copyFault('disarming', (vm) => `VM ${vm} does not run`),
+  'vm-taken-over': ({ site, vms }: Facts): Found[] =>
+    vms.flatMap(({ host, name, takeover }) =>
+      takeover
+        ? [[`${site}/${name}`, `${host} has taken over VM ${site}/${name} from ${takeover.from}`]]
+        : [],
+    ),
 } as const
 
 /** The limit that turns a rule off, and the one that says how long it has to last. The others have their limit in the rule of a VM. */

@@ -44,6 +44,14 @@ export function loadMetrics(context: Context, loads: Loads): Pick<MetricValues, 
         Math.max(0, context.ports.clock.wallMs() - Date.parse(listed.get(id)?.safeAt ?? '')) / 1_000,
     ),
     godwit_vm_unprotected: ofVms(({ id }) => Number(listed.get(id)?.unprotected !== undefined)),
+    godwit_vm_copy_in_sync: ofVms(({ id }) => {
+      const copy = listed.get(id)?.copy
+      return copy && Number(copy.state === 'armed' || copy.state === 'in-sync')
+    }),
+    godwit_vm_armed: ofVms(({ id }) => {
+      const copy = listed.get(id)?.copy
+      return copy?.isAutomatic === true ? Number(copy.state === 'armed') : undefined
+    }),
     godwit_vm_cpu_ratio: ofVms(({ cpu }) => ratio(cpu)),
     godwit_vm_steal_ratio: ofVms(({ steal }) => ratio(steal)),
     godwit_vm_memory_ratio: ofVms(({ memory }) => ratio(memory)),

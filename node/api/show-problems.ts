@@ -1,5 +1,6 @@
 /** What this peer knows, for node/problems/problems.ts. */
 import { type Known, problemsOf } from '../problems/problems.ts'
+import { survivalOf } from '../problems/survival.ts'
 import type { Context, Handlers } from './context.ts'
 import { recoveredVms } from './lost-site/recovered.ts'
 import { showJobs, showPeers, showSites, showStatus } from './show.ts'
@@ -9,7 +10,9 @@ import { ok } from '../../protocols/outcome.ts'
 export const STATUS = {
   status(context, { done }) {
     const status = showStatus(context)
-    done(ok({ ...status, problems: problemsOf(knownTo(context, status)) }))
+    const known = knownTo(context, status)
+    const survival = survivalOf(known)
+    done(ok({ ...status, problems: problemsOf(known), ...(survival && { survival }) }))
   },
   problems: (context, { done }) => done(ok(problemsOf(knownTo(context, showStatus(context))))),
 } satisfies Handlers

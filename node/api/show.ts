@@ -9,6 +9,8 @@ import { peerOf } from '../../protocols/raft/member.ts'
 import { isLoopback } from '../config/loopback.ts'
 import { accessWith, expiryText } from './peers/viewer-tokens.ts'
 import { peersOfSite, siteNamed, hasEnded } from '../state/mesh.ts'
+import { reservedAt } from '../state/pairs.ts'
+import { agreedSpec } from '../state/vm-spec.ts'
 import type { Group } from '../raft/group.ts'
 import type { Context, Handlers } from './context.ts'
 import { findPeer, nameOfPeer, namingPeers } from './lookup.ts'
@@ -58,6 +60,7 @@ function peerViewer(context: Context): (id: PeerId) => PeerView {
   const connected = new Set(ports.transport.connected())
   const vmsOn = countBy(Object.values(agreement.site.state.vms).map(({ host }) => host))
   const roles = rolesIn(context)
+  const reserving = Map.groupBy(Object.values(agreement.site.state.vms), reservedAt)
   return (id) => {
     const peer = agreement.mesh.state.peers[id]
     const self = id === config.identity.peer
@@ -68,6 +71,7 @@ function peerViewer(context: Context): (id: PeerId) => PeerView {
     const ageMs = Math.max(self ? 0 : (seen?.ageMs ?? told?.ageMs ?? 0), agreed.stale ? agreed.ageMs : 0)
     const isLate = !self && (seen === undefined ? told?.stale === true : seen.ageMs > STALE_MS)
     const host = agreement.site.state.hosts[id] ?? told
+    const reservedMiB = (reserving.get(id) ?? []).reduce((sum, vm) => sum + agreedSpec(vm).memoryMiB, 0)
     const sampledMiB = sample && Math.round(sample.memoryTotalBytes / 1024 ** 2)
     return {
       id,
@@ -84,6 +88,7 @@ function peerViewer(context: Context): (id: PeerId) => PeerView {
       ...(isWitness(host) && { witness: true }),
       cpus: host?.cpus ?? sample?.cpus ?? 0,
       memoryMiB: host?.memoryMiB ?? sampledMiB ?? 0,
+      ...(reservedMiB > 0 && { memoryReservedMiB: reservedMiB }),
       cpuLoad: sample?.cpuLoad ?? told?.cpuLoad ?? null,
       memoryUsed:
         sample === undefined

@@ -71,6 +71,12 @@ const rows = {
     OF_VM,
     '1 while a replica of the VM is late, or its recovery points are not made, else 0.',
   ),
+  godwit_vm_copy_in_sync: gauge(
+    '',
+    OF_VM,
+    'Of a VM with rpo 0: 1 while its synchronous copy is in sync, else 0.',
+  ),
+  godwit_vm_armed: gauge('', OF_VM, 'Of a VM with automatic failover: 1 while it is armed, else 0.'),
   godwit_vm_cpu_ratio: gauge(
     'ratio',
     OF_VM,

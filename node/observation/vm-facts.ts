@@ -2,6 +2,7 @@
 import type { PeerId, VmId } from '../../protocols/ids.ts'
 import { timeOfUlid } from '../base/ulid.ts'
 import type { SiteState } from '../state/site.ts'
+import { reservedAt } from '../state/pairs.ts'
 import { agreedSpec } from '../state/vm-spec.ts'
 
 type Stored = { readonly spec: string }
@@ -24,7 +25,12 @@ export function totalsOf({ hosts, reservations, vms }: SiteState): {
     memoryMiB: sum(all.map(({ memoryMiB }) => memoryMiB)),
     memoryCommittedMiB:
       sum(
-        Object.values(vms).map((vm) => committed(vm, vm.host) + (vm.move ? committed(vm, vm.move.host) : 0)),
+        Object.values(vms).map((vm) =>
+          [vm.host, vm.move?.host, reservedAt(vm)].reduce(
+            (all, host) => all + (host ? committed(vm, host) : 0),
+            0,
+          ),
+        ),
       ) +
       sum(Object.values(reservations).map((each) => (each.lapsed === true ? 0 : committed(each, each.host)))),
   }

@@ -276,6 +276,9 @@ export function sightOf({ status, peers, health, jobs, vms }: Answers): Sight {
       ...groups.flatMap(faultOfGroup),
       ...[...unwell].map(([name, how]) => `${name} is ${how}`),
       ...jobs.filter((job) => job.peer === peer && isCutShort(job)).map(jobText),
+      ...vms
+        .filter((vm) => vm.site === site && isCatchingUp(vm))
+        .map(({ name }) => `the copy of ${name} is catching up`),
     ],
     faults: groups.flatMap(faultOfGroup),
     voters: groups.find(({ group }) => group !== 'mesh')?.voters.length ?? 0,
@@ -289,6 +292,12 @@ function faultOfGroup({ group, halted, stale }: GroupView): string[] {
   if (halted !== '') return [`${group}: ${halted}`]
   return stale ? [`${group} has no reachable leader`] : []
 }
+
+/** A copy that has been out of sync for longer has a fault, which waiting does not mend. */
+const isCatchingUp = ({ copy, state }: VmView): boolean =>
+  state === 'running' &&
+  (copy?.state === 'catching-up' ||
+    (copy?.state === 'out-of-sync' && copy.at !== '' && copy.since === undefined))
 
 /** A restart ends or delays a running job. A move that waits for its hour loses nothing, and another leader takes a plan over. */
 const isCutShort = ({ kind, phase, state }: JobView): boolean =>

@@ -8,6 +8,8 @@ import type { GroupView, JobView, PeerView, ProblemView, SiteView, StatusView, V
 import { describeClock } from '../base/clock-difference.ts'
 import { PAUSED_BY_OPERATOR } from '../reconcile/local-vm.ts'
 import { RECOVERED_MS, recoveredText, recoveredTitle, type RecoveredVm } from './recovered-sites.ts'
+import { adviceFor, copyFaultOf } from '../vm/copy-advice.ts'
+import type { CopyMark } from '../vm/vm-marks.ts'
 import { listed, shownWithSites } from '../base/text.ts'
 import { isTaken, type TakenVm, takeoverText } from './takeovers.ts'
 
@@ -70,8 +72,13 @@ const isAlone = (known: Known): boolean => othersOf(known).length > 1 && othersO
 const isReachable = ({ sites }: Known, name: string): boolean =>
   sites.some((site) => site.name === name && site.peersAlive > 0)
 /** A guest that its watchdog has stopped has `health`, and is restarted. */
-const isPaused = ({ health, job, state, wanted }: VmView): boolean =>
-  state === 'paused' && health === undefined && wanted === 'running' && job === ''
+/** `vm resume` does nothing for a guest whose lease has ended. */
+const isPaused = ({ copy, health, job, state, wanted }: VmView): boolean =>
+  state === 'paused' &&
+  health === undefined &&
+  copy?.state !== 'disarming' &&
+  wanted === 'running' &&
+  job === ''
 const hasFailed = ({ state, wanted }: VmView): boolean => state === 'failed' && wanted === 'running'
 const isLost = ({ hostState }: VmView): boolean => hostState === 'unreachable' || hostState === 'lost'
 
@@ -79,6 +86,13 @@ const unprotected =
   (kind: 'late' | 'paused') =>
   ({ vms }: Known): VmView[] =>
     vms.filter((vm) => vm.unprotected?.kind === kind && !isLost(vm))
+
+const copyFault =
+  (state: CopyMark['state']) =>
+  ({ vms }: Known): VmView[] =>
+    vms.filter((vm) => copyFaultOf(vm) === state && !isLost(vm))
+const copySince = ({ copy }: VmView): number | undefined => timeOf(copy?.since)
+const showCopies = (vms: Cases<VmView>): string[] => ['godwit', 'vm', 'show', ...vms.slice(0, 8).map(placeOf)]
 
 const backupFault = (kind: 'backup' | 'drill', title: Row<VmView>['title']): Row<VmView> => ({
   level: 'act',
@@ -299,20 +313,40 @@ const rows = {
         ? `Host ${peers[0].name} at ${peers[0].site} does not answer`
         : `${peers.length} hosts do not answer: ${placesOf(peers)}`,
     text: (peers, known) => {
-      const failover = failoverOf(known, peers.length === 1 ? 'the host' : 'a host', (vm) =>
-        peers.some(({ id }) => id === vm.hostId),
+      const isThere = (vm: VmView): boolean => peers.some(({ id }) => id === vm.hostId)
+      const armed = known.vms.filter((vm) => isThere(vm) && vm.copy?.state === 'armed')
+      const isTakenSoon = (vm: VmView): boolean =>
+        armed.includes(vm) &&
+        known.sites.some(({ missingVoters, name }) => name === vm.site && missingVoters.length === 0)
+      const failover = failoverOf(
+        known,
+        peers.length === 1 ? 'the host' : 'a host',
+        (vm) => isThere(vm) && !isTakenSoon(vm),
       )
-      const vms = peers.reduce((sum, peer) => sum + peer.vms, 0)
+      const vms = Math.max(0, peers.reduce((sum, peer) => sum + peer.vms, 0) - armed.length)
       const what =
-        peers.length === 1 ? 'It is off, or its link is down.' : 'They are off, or their links are down.'
+        (peers.length === 1 ? 'It is off, or its link is down.' : 'They are off, or their links are down.') +
+        armedText(armed)
+      const other = armed.length > 0 ? 'other ' : ''
       return vms === 0
-        ? what
-        : `${what} No other host starts ${vms === 1 ? 'the VM' : `the ${vms} VMs`} there.${failover}`
+        ? what + failover
+        : `${what} No other host starts ${vms === 1 ? `the ${other}VM` : `the ${vms} ${other}VMs`} there.${failover}`
     },
     since: ({ outOfSightSince }) => timeOf(outOfSightSince),
     next: (peers) =>
       peers.length === 1 ? ['godwit', 'peer', 'show', placeOf(peers[0])] : ['godwit', 'peer', 'list'],
     does: (peers) => (peers.length === 1 ? 'see the addresses to try' : 'see when each was last heard'),
+  }),
+  'waiting-vm': row<VmView>({
+    level: 'act',
+    of: copyFault('disarming'),
+    title: vmsThat('waits for a majority', 'wait for a majority'),
+    text: ([{ copy, name }]) =>
+      `${name} is armed, and its host reaches neither ${copy?.at} nor a majority of its site. Its guest stays frozen or off, because ${copy?.at} may have taken it over. It goes on by itself once they answer.`,
+    since: copySince,
+    on: ([{ host, site }]) => ({ site, name: host }),
+    next: ([vm]) => ['godwit', 'vm', 'start', placeOf(vm), '--force'],
+    does: ([{ copy }]) => `run it anyway, only if you know that ${copy?.at} is off`,
   }),
   'failed-vm': row<VmView>({
     level: 'act',
@@ -388,6 +422,16 @@ const rows = {
     does: () => 'let it go on, once that is repaired',
   }),
 
+  'unsynced-copy': row<VmView>({
+    level: 'act',
+    of: copyFault('out-of-sync'),
+    title: vmsThat('has no copy in sync', 'have no copy in sync'),
+    text: ([{ copy }], known) =>
+      `${sentence(copy?.why ?? '', known)} New writes are on one host only, and no other host takes over by itself. The copy catches up once a host can hold it.`,
+    since: copySince,
+    next: ([{ site }]) => ['godwit', 'peer', 'list', '--filter', `site=${site}`],
+    does: () => 'see the hosts of its site',
+  }),
   'paused-protection': row<VmView>({
     level: 'act',
     of: unprotected('paused'),
@@ -425,6 +469,25 @@ const rows = {
     since: ({ takeover }) => timeOf(takeover.at),
     next: ([vm]) => ['godwit', 'vm', 'move', placeOf(vm), '--to', vm.takeover.from],
     does: ([{ name, takeover }]) => `move ${name} back, if you want to, once ${takeover.from} answers`,
+  }),
+  'unarmed-vm': row<VmView>({
+    level: 'watch',
+    of: copyFault('in-sync'),
+    title: vmsThat('is not armed', 'are not armed'),
+    text: ([{ copy }], known) =>
+      `${sentence(copy?.why ?? '', known)} Each flushed write is on two hosts, but no host takes over by itself. ${copy && adviceFor(copy)}`,
+    since: copySince,
+    next: showCopies,
+    does: () => 'see its standby',
+  }),
+  'lagging-copy': row<VmView>({
+    level: 'watch',
+    of: copyFault('catching-up'),
+    title: vmsThat('has a copy that is catching up', 'have copies that are catching up'),
+    text: () => 'Until then new writes are on one host only, and no other host takes over by itself.',
+    since: copySince,
+    next: showCopies,
+    does: () => 'see its standby',
   }),
   'undecided-mesh': row<GroupView>({
     level: 'watch',
@@ -600,12 +663,25 @@ const isRepeated = ({ peers }: Known, name: string): boolean =>
 
 const isCases = (all: readonly unknown[]): all is Cases<unknown> => all.length > 0
 
+/** What happens to the armed VMs of a host that does not answer. Only a peer of their site has its log, and so a `why`. */
+const armedText = (vms: readonly VmView[]): string =>
+  [...Map.groupBy(vms, ({ copy }) => copy?.why || `${copy?.at} takes it over if its site has a majority`)]
+    .slice(0, 4)
+    .map(([why, all]) =>
+      all.length === 1
+        ? ` ${namesOf(all)} is armed: ${why}.`
+        : ` ${namesOf(all)} are armed: ${why.replace('takes it', 'takes them')}.`,
+    )
+    .join('')
+
 /** Names the command for the first of the VMs that are lost with a host or a site: one that has a replica, if any has. */
-function failoverOf({ vms }: Known, what: string, isThere: (vm: VmView) => boolean): string {
+function failoverOf({ sites, vms }: Known, what: string, isThere: (vm: VmView) => boolean): string {
   const lost = vms.filter(isThere)
   const vm = lost.find(({ safeAt }) => safeAt !== undefined) ?? lost[0]
   if (vm === undefined) return ''
-  return ` If ${what} is lost, godwit vm failover ${placeOf(vm)} brings ${lost.length === 1 ? 'its' : 'a'} VM back from a recovery point.`
+  const isCopied = vm.copy?.at && sites.some((site) => site.name === vm.site && !isOut(site))
+  const source = isCopied ? `its copy on ${vm.copy?.at}` : 'a recovery point'
+  return ` If ${what} is lost, godwit vm failover ${placeOf(vm)} brings ${lost.length === 1 ? 'its' : 'a'} VM back from ${source}.`
 }
 
 /** Undefined unless one of these sites has a VM with replicas. */

@@ -47,6 +47,10 @@ export const peerView = z.object({
     .describe('true if its guests are emulated, or cannot run, although no operator has configured that'),
   cpus: z.number(),
   memoryMiB: z.number(),
+  memoryReservedMiB: z
+    .number()
+    .optional()
+    .describe('kept free for the VMs that it takes over; missing if none, and for peers of other sites'),
   cpuLoad: z.number().nullable().describe('0..1'),
   memoryUsed: z.number().nullable().describe('0..1'),
   diskFreeBytes: z.number().nullable(),
@@ -706,6 +710,24 @@ export const tokenView = z.object({
   withSite,
 })
 
+const survivalView = z.object({
+  hasMajority: z.boolean().describe('now'),
+  losses: z
+    .array(
+      z.object({
+        peer: z.string(),
+        kind: z.enum(['host', 'witness', 'remote-witness']),
+        keepsMajority: z.boolean(),
+        failOver: z.array(z.string()).describe('VMs that their standby takes over'),
+        wait: z.array(z.string()).describe('armed VMs that wait for a majority'),
+        down: z.array(z.string()).describe('VMs that stay down'),
+      }),
+    )
+    .describe('what happens without each peer that answers now'),
+  lines: z.array(z.string()).describe('the same in words, with what to add'),
+})
+export type SurvivalView = z.infer<typeof survivalView>
+
 export const statusView = z.object({
   version: z.string(),
   mesh: z.string(),
@@ -741,6 +763,9 @@ export const statusView = z.object({
     .optional()
     .describe('VMs of this host whose QEMU runs as root; missing if there are none'),
   problems: z.array(problemView).describe('what an operator should look at, the worst first'),
+  survival: survivalView
+    .optional()
+    .describe('which failures this site survives; missing if it has one host and no synchronous copy'),
   ageMs: age,
   stale: z.boolean().describe('a Raft group of this peer has no reachable leader'),
 })

@@ -13,6 +13,10 @@ export const pairOf = ({ epoch, pair }: SiteVm): Pair | undefined =>
 export const standbyOf = ({ host, pair }: SiteVm): PeerId | undefined =>
   pair?.standby === host ? undefined : pair?.standby
 
+/** The standby that keeps memory free for the VM. */
+export const reservedAt = (vm: SiteVm): PeerId | undefined =>
+  vm.pair?.reserves === true && standbyOf(vm) !== vm.move?.host ? standbyOf(vm) : undefined
+
 /**
  * Whether the standby may take the VM once its lease has ended. Not during a move, which may have given it to another host. Not after a
  * recovery, which may have lost the entry that disarmed it.

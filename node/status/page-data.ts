@@ -34,7 +34,7 @@ export function pageReader(ask: Ask): () => Promise<PageData | undefined> {
       list('events', { limit: 5 * EVENTS }),
     ])
     if (!status.ok) return undefined
-    const { peer, problems, site } = status.value as StatusView
+    const { peer, problems, site, survival } = status.value as StatusView
     const nowMs = Date.now()
     const past = history()
     const trouble = events.findLast(({ level }) => level === 'warn' || level === 'error')
@@ -43,6 +43,7 @@ export function pageReader(ask: Ask): () => Promise<PageData | undefined> {
       peer,
       site,
       problems: problems.map(shownWithSites),
+      ...(survival && { survival: survival.lines }),
       sites: sites.filter(({ peers }) => peers > 0).map(siteOf),
       links: links.map(linkOf),
       hosts: peers.map(hostOf),

@@ -3,6 +3,7 @@
  * only changes.
  */
 import type { EventView, JobView, LinkView, PeerView, SiteView, VmView } from '../rpc/views.ts'
+import { copyFaultOf, describeCopy } from '../vm/copy-advice.ts'
 import { sizeOf } from '../vm/vm-marks.ts'
 
 const pick = <T, K extends keyof T>(item: T, ...keys: K[]): Pick<T, K> =>
@@ -41,6 +42,7 @@ export const vmOf = (vm: VmView, nowMs: number) => ({
   ...(vm.safeAt !== undefined && { safeAt: vm.safeAt }),
   ...(vm.health && { health: vm.health.state }),
   ...(vm.unprotected && { unprotected: vm.unprotected.kind }),
+  ...(vm.copy && { copy: { text: describeCopy(vm.copy), isFault: copyFaultOf(vm) !== undefined } }),
   /** When its state was last reported; null while that is current. It does not change until the next report. */
   seenAt: vm.stale ? new Date(Math.round((nowMs - vm.ageMs) / 10_000) * 10_000).toISOString() : null,
 })

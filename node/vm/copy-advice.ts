@@ -15,6 +15,13 @@ export function describeCopy({ at, isAutomatic, state, why }: CopyMark): string 
   return `${isAutomatic === true ? 'not armed, ' : ''}${behind[state]}${why === '' || why.endsWith('catching up') ? '' : `: ${why}`}`
 }
 
+/** How the copy of a VM that is to run has fallen short for more than a moment. */
+export const copyFaultOf = (vm: {
+  readonly copy?: CopyMark | undefined
+  readonly wanted: string
+}): CopyMark['state'] | undefined =>
+  vm.wanted === 'running' && vm.copy?.since !== undefined ? vm.copy.state : undefined
+
 export const ADD_WITNESS =
   'Add a witness: godwit join --witness on a small machine of its LAN, or godwit site witness for a peer of another site.'
 

@@ -41,6 +41,7 @@ const SITUATIONS: Readonly<Record<string, Situation>> = {
   'godwit vm set web --health "pg_isready -q" --health-interval 30s': inGuest,
   'godwit wait vm/web --for healthy --timeout 10m': withServer,
   'godwit vm protect web --replica hill --rpo 30s': webHere,
+  'godwit vm protect web --rpo 0 --failover automatic': webHere,
   'godwit vm replica delete web --dry-run': {
     at: 'mast',
     before: async () =>

@@ -13,6 +13,7 @@ import { isRemoved, takenEpoch } from '../../state/mesh.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { agreedSpec } from '../../state/vm-spec.ts'
 import { type ArrivingVm, arrivingVms, onceEach } from './arriving-vms.ts'
+import { copyByLog, copyWithoutRule } from './copy-view.ts'
 import type { Context } from '../context.ts'
 import { nameOfPeer, uniqueNameOf } from '../lookup.ts'
 import type { ReportedVm, VmView } from '../../rpc/views.ts'
@@ -86,6 +87,8 @@ export function vmViewer(context: Context): (vm: SiteVm) => VmView {
     const state = host.here ? (view?.state ?? 'stopped') : (told?.state ?? 'unknown')
     const ageMs = Math.round(Math.max(host.here ? 0 : (told?.ageMs ?? 0), agreed.stale ? agreed.ageMs : 0))
     const why = host.here ? (view?.why ?? '') : (told?.why ?? '')
+    const { copy: reported, ...marks } = marksOf(host.here ? view : told)
+    const copy = (isSilent(host) ? copyByLog(context, vm) : reported) ?? copyWithoutRule(context, vm)
     return {
       id: vm.id,
       name: vm.name,
@@ -96,7 +99,8 @@ export function vmViewer(context: Context): (vm: SiteVm) => VmView {
       wanted: vm.wanted,
       state: isDownForMove(vm, state, why) ? 'moving' : state,
       why: why || whyLost(vm, host) || whyMoving(context, vm),
-      ...marksOf(host.here ? view : told),
+      ...marks,
+      ...(copy && { copy }),
       cpus,
       memoryMiB,
       labels,
@@ -124,8 +128,11 @@ function whyMoving(context: Context, { move }: SiteVm): string {
   return `it moves to ${uniqueNameOf(context, move.host)}${window === undefined ? '' : ` at ${window}`}`
 }
 
-function whyLost({ deleting }: SiteVm, { name, state }: Host): string {
-  const isLost = state === 'unreachable' || state === 'lost' || state === 'removed'
+const isSilent = ({ state }: Host): boolean =>
+  state === 'unreachable' || state === 'lost' || state === 'removed'
+
+function whyLost({ deleting }: SiteVm, host: Host): string {
+  const [{ name, state }, isLost] = [host, isSilent(host)]
   if (deleting) return isLost ? `it is deleted when ${name} is back` : 'it is being deleted'
   if (!isLost) return ''
   return state === 'removed' ? `${name} was removed from the mesh` : `${name} is ${state}`

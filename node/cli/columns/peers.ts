@@ -58,6 +58,10 @@ const peer = view<PeerView>(
     yesNo('draining', (v) => v.draining, WIDE),
     { key: 'version', wide: true, value: (v) => v.version },
     { key: 'addresses', wide: true, value: (v) => list(v.addresses) },
+    {
+      ...bytes<PeerView>('reserved', (v) => (v.memoryReservedMiB ? v.memoryReservedMiB * MIB : null), WIDE),
+      isSparse: true,
+    },
   ],
 )
 

@@ -1,6 +1,7 @@
 /** Columns of the `vm` commands. */
 import type { MoveForecast, Range, VmView } from '../../rpc/views.ts'
 import type { GuestAddresses } from '../../guest-access/addresses.ts'
+import { describeCopy } from '../../vm/copy-advice.ts'
 import { sizeOf } from '../../vm/vm-marks.ts'
 import type { VmSpec } from '../../vm/spec.ts'
 import { humanBytes, humanDuration, humanRange, humanSeconds } from '../human.ts'
@@ -43,6 +44,13 @@ const vm = view<VmView>(
         [safeAt && `${humanDuration(nowMs - Date.parse(safeAt))} ago`, unprotected?.kind]
           .filter(Boolean)
           .join(', ') || '-',
+    },
+    {
+      key: 'failover',
+      wide: true,
+      isSparse: true,
+      value: (v) => v.copy?.state ?? null,
+      text: ({ copy }) => (copy === undefined ? '-' : describeCopy(copy)),
     },
     { key: 'health', wide: true, isSparse: true, value: (v) => v.health?.state ?? null },
   ],

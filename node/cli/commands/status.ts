@@ -1,5 +1,6 @@
 /** `status`. */
 import type { StatusView } from '../../rpc/views.ts'
+import { clean } from '../../base/text.ts'
 import type { Command } from '../command.ts'
 import { problemsText } from '../problems-text.ts'
 import type { Session } from '../session.ts'
@@ -7,7 +8,8 @@ import type { Session } from '../session.ts'
 export const STATUS: Command = {
   name: 'status',
   aliases: ['info'],
-  summary: 'Show what is wrong in the mesh and what to type, and the state of this peer',
+  summary:
+    'Show what is wrong in the mesh and what to type, which failures this site survives, and the state of this peer',
   examples: [
     ['status', 'as a table'],
     ['status -o json', 'as JSON'],
@@ -20,8 +22,10 @@ async function status(session: Session): Promise<number> {
   const answered = await session.ask('status', {})
   const { io, output } = session
   // An older peer does not send them.
-  const { problems } = answered.value as Partial<StatusView>
+  const { problems, survival } = answered.value as Partial<StatusView>
   if (problems !== undefined && session.isText) io.out(problemsText(problems, io.nowMs(), output.colour))
+  if (survival !== undefined && session.isText)
+    io.out(`${survival.lines.map((line) => clean(line)).join('\n  ')}\n\n`)
   await session.show('status', answered)
   return 0
 }

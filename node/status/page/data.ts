@@ -19,6 +19,8 @@ export type PageData = {
   readonly peer: string
   readonly site: string
   readonly problems: readonly ProblemView[]
+  /** Which failures the site of this peer survives: a headline, and its details. */
+  readonly survival?: readonly string[]
   readonly sites: readonly Site[]
   readonly links: readonly Link[]
   readonly hosts: readonly Host[]

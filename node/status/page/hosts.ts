@@ -41,7 +41,12 @@ export function hosts(data: PageData, { isStill, whole }: Look): Markup {
         ${shown.map((host, nth) => row(host, Date.parse(data.asOf), isFilling, isStill && nth >= ROWS))}
       </tbody>
     </table>
-    ${more('hosts', shown.length, order.length, 'hosts')}`
+    ${more('hosts', shown.length, order.length, 'hosts')}${survival(data)}`
+}
+
+function survival({ survival: [headline, ...details] = [] }: PageData): Markup | '' {
+  if (headline === undefined) return ''
+  return html`<p><b>${headline}</b>${details.map((line) => html`<br />${line}`)}</p>`
 }
 
 function row(host: Host, nowMs: number, isFilling: boolean, isMore: boolean): Markup {

@@ -10,7 +10,11 @@ const isIll = ({ health }: Vm): boolean => health === 'unhealthy' || health === 
 
 /** It needs an operator's attention, or a job changes it. */
 const isOdd = (vm: Vm): boolean =>
-  vm.state !== vm.wanted || vm.job !== '' || isIll(vm) || vm.unprotected !== undefined
+  vm.state !== vm.wanted ||
+  vm.job !== '' ||
+  isIll(vm) ||
+  vm.unprotected !== undefined ||
+  vm.copy?.isFault === true
 
 const ONLY: Readonly<Record<string, (vm: Vm) => boolean>> = {
   all: () => true,
@@ -166,6 +170,11 @@ function safetyOf({ asOf }: PageData, { safeAt, unprotected }: Vm): Markup | '' 
     >`
 }
 
+const copyOf = ({ copy }: Vm): Markup | '' =>
+  copy === undefined
+    ? ''
+    : html`<br /><small class="text ${copy.isFault ? 'warn' : 'soft'}">${copy.text}</small>`
+
 function row(data: PageData, vm: Vm, isFlat: boolean, isMore = false): Markup {
   const history = data.history
   const load = (of: 'cpu' | 'memory'): Markup | '' => {
@@ -181,7 +190,7 @@ function row(data: PageData, vm: Vm, isFlat: boolean, isMore = false): Markup {
           ><br />${name(vm.host)}</small
         >
       </th>
-      <td>${stateOf(data, vm)}${healthOf(vm)}${safetyOf(data, vm)}</td>
+      <td>${stateOf(data, vm)}${healthOf(vm)}${safetyOf(data, vm)}${copyOf(vm)}</td>
       <td class="wide">${name(vm.host)}</td>
       <td class="wide soft">${many(vm.cpus, 'CPU')}, ${size(vm.memoryMiB * 1_024 ** 2)}</td>
       ${

@@ -48,6 +48,8 @@ test('the replica that came last stays beside one that claims to be newer, and o
 test('a late replica and paused protection are alerts', (t) => {
   const vms = (['late', 'paused'] as const).map((kind) => ({
     name: kind,
+    host: 'a',
+    wanted: 'running' as const,
     unprotected: { kind, why: 'no room' },
   }))
   const limits = { diskFullDays: 3, vmStarts: 3, lostMinutes: 5, clockMinutes: 2 }

@@ -18,6 +18,9 @@ const status = (change: Partial<Known['status']>): Known =>
 export const peer = (change: Partial<PeerView>): Known =>
   known({}, { peers: known().peers.map((each, at) => (at === 1 ? { ...each, ...change } : each)) })
 
+const copy = (state: NonNullable<VmView['copy']>['state'], why: string): Known =>
+  known(vmWith({ copy: { state, why, at: 'heron', isAutomatic: true, since: '2026-11-21T11:00:00.000Z' } }))
+
 const GIB = 1024 ** 3
 const silent = { state: 'unreachable', outOfSightSince: '2026-11-21T11:00:00.000Z' } as const
 const group = { ...groupView, group: 'site/head-office' }
@@ -36,6 +39,7 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
     groups: [{ ...group, leader: '', missing: ['crane'], stale: true, ageMs: 60_000 }],
   }),
   'silent-host': silentPeer(),
+  'waiting-vm': copy('disarming', 'it needs heron or a majority of its site'),
   'failed-vm': known(vmWith({ state: 'failed', why: 'qemu-img: no such file' })),
   'given-up-vm': known(
     vmWith({ health: { state: 'given-up', why: 'command 1: exit status 1', restarts: 3 } }),
@@ -49,6 +53,7 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
   'full-disk': peer({ diskBytes: 893 * GIB, diskFreeBytes: GIB }),
   'no-hypervisor': peer({ driver: 'none', lacksKvm: true }),
   'stuck-vm': known(vmWith({ state: 'paused', why: 'disk full' })),
+  'unsynced-copy': copy('out-of-sync', 'the disk of heron is full'),
   'paused-protection': known(vmWith({ unprotected: { kind: 'paused', why: 'the disk of /srv is full' } })),
   'late-replica': known(
     vmWith({
@@ -69,6 +74,8 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
       takeover: { from: 'heron', how: 'copy', at: '2026-11-21T11:40:00Z', stateAt: '2026-11-21T11:37:58Z' },
     }),
   ),
+  'unarmed-vm': copy('in-sync', 'its site has no witness'),
+  'lagging-copy': copy('catching-up', 'its copy is catching up'),
   'undecided-mesh': status({
     groups: [{ ...groupView, missing: ['crane', 'heron'], stale: true, ageMs: 60_000 }],
   }),

@@ -1,0 +1,71 @@
+/** What `status`, `vm list` and the metrics say of synchronous copies while hosts fail. */
+import test from 'ava'
+import type { PeerView, StatusView, VmView } from '../../../node/rpc/views.ts'
+import { long } from '../../tier.ts'
+import { PairMesh } from './support.ts'
+
+const status = (mesh: PairMesh, at: string): StatusView => mesh.value<StatusView>(at, 'status', {})
+const kinds = (mesh: PairMesh, at: string): string[] => status(mesh, at).problems.map(({ kind }) => kind)
+const copyAt = (mesh: PairMesh, at: string): VmView['copy'] =>
+  mesh.value<VmView[]>(at, 'vm.list', {})[0]?.copy
+
+/** Asks once a second, because an answer costs more than the world's steps. @returns The time until it holds. */
+function after(mesh: PairMesh, holds: () => boolean): number {
+  for (let ms = 0; ms < 120_000; ms += 1_000, mesh.run(1_000)) if (holds()) return ms
+  throw new Error(`not within two minutes: ${String(holds)}`)
+}
+
+test('a healthy pair and a stopped VM are no problem, and a lost standby is one', (t) => {
+  const mesh = new PairMesh([{ name: 'aa', peers: 3 }], 3)
+  const id = mesh.paired('web', 'aa-1', 'aa-2')
+  after(mesh, () => copyAt(mesh, 'aa-3')?.state === 'armed')
+  t.deepEqual(kinds(mesh, 'aa-3'), [])
+  t.deepEqual(status(mesh, 'aa-3').survival?.lines, [
+    'Site aa keeps its majority after any one failure.',
+    'Without aa-1: web fails over.',
+    'Without aa-2 or aa-3: no VM stops.',
+  ])
+  const { memoryMiB } = mesh.value<VmView[]>('aa-3', 'vm.list', {})[0] ?? {}
+  t.like(mesh.value<PeerView>('aa-3', 'peer.show', { name: 'aa-2' }), { memoryReservedMiB: memoryMiB })
+  mesh.host('aa-2').cutPower()
+  t.true(after(mesh, () => kinds(mesh, 'aa-1').includes('unsynced-copy')) >= 10_000)
+  mesh.typed('aa-1', 'vm.stop', { name: id })
+  after(mesh, () => kinds(mesh, 'aa-1').join() === 'silent-host')
+})
+
+long('the other sites learn that a VM is armed, and its own that it is about to be taken over', (t) => {
+  const sites = [
+    { name: 'aa', peers: 3 },
+    { name: 'bb', peers: 1 },
+  ]
+  const mesh = new PairMesh(sites, 3)
+  mesh.paired('web', 'aa-1', 'aa-2')
+  after(mesh, () => copyAt(mesh, 'bb-1')?.state === 'armed')
+  t.deepEqual(copyAt(mesh, 'bb-1'), { state: 'armed', at: 'aa-2', why: '', isAutomatic: true })
+  const page = mesh.value<{ vms: VmView[] }>('aa-3', 'vm.page', { of: 'site', after: '' })
+  t.like(page.vms[0]?.copy, { state: 'armed' })
+  mesh.host('aa-1').cutPower()
+  after(mesh, () => kinds(mesh, 'aa-3').includes('silent-host'))
+  t.regex(
+    status(mesh, 'aa-3').problems[0]?.text ?? '',
+    /web is armed: aa-2 takes it over in a few seconds\.$/,
+  )
+  after(mesh, () => kinds(mesh, 'aa-3').includes('taken-over'))
+})
+
+long('a VM that waits for a majority is a problem with a way out, also after a boot', (t) => {
+  const mesh = new PairMesh([{ name: 'aa', peers: 3 }], 3)
+  mesh.paired('web', 'aa-1', 'aa-2')
+  for (const name of ['aa-2', 'aa-3']) mesh.host(name).cutPower()
+  for (const isBooted of [false, true]) {
+    if (isBooted) mesh.reboot('aa-1')
+    mesh.run(40_000)
+    const { problems, survival } = status(mesh, 'aa-1')
+    t.deepEqual(
+      problems.filter(({ level }) => level === 'act').map(({ kind }) => kind),
+      ['undecided-site', 'silent-host', 'waiting-vm'],
+    )
+    t.like(problems[2], { on: 'aa-1', next: ['godwit', 'vm', 'start', 'aa/web', '--force'] })
+    t.like(survival, { hasMajority: false })
+  }
+})
