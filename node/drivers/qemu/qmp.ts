@@ -114,11 +114,12 @@ export async function connectQmp(to: string | Duplex, vm: string, timeoutMs = CO
     sendMore()
     return within(`QEMU's ${command}`, limitMs, () => answer.promise).finally(() => pending.delete(id))
   }
+  const execute: Qmp['execute'] = (...args) => send('execute', ...args)
 
   const timer = setTimeout(() => end(`QEMU did not greet in ${timeoutMs} ms`), timeoutMs)
   try {
     const hasOob = (await greeting.promise).includes('oob')
-    await send('execute', 'qmp_capabilities', hasOob ? { enable: ['oob'] } : {}, timeoutMs)
+    await execute('qmp_capabilities', hasOob ? { enable: ['oob'] } : {}, timeoutMs)
   } catch (error) {
     socket.destroy()
     throw error
@@ -126,7 +127,7 @@ export async function connectQmp(to: string | Duplex, vm: string, timeoutMs = CO
     clearTimeout(timer)
   }
   return {
-    execute: (...args) => send('execute', ...args),
+    execute,
     executeAtOnce: (command, args) => send('exec-oob', command, args),
     onEvent: (handler) => {
       handlers.add(handler)

@@ -85,3 +85,19 @@ test('commands and the greeting have a timeout', async (t) => {
   await t.throwsAsync(connectQmp(`${mute}.none`, 'web', 20), { message: /ENOENT/ })
   await realUntil(() => true, 1)
 })
+
+test('a command out of band passes those that wait, of which QEMU never gets eight', async (t) => {
+  const waiting: number[] = []
+  let isFreed = false
+  const path = await qemu(t, (command, socket) => {
+    waiting.push(command.id)
+    isFreed ||= 'exec-oob' in command
+    if (isFreed) for (const id of waiting.splice(0)) socket.write(`{"return":{},"id":${id}}\n`)
+  })
+  const qmp = await connectQmp(path, 'web')
+  const order: string[] = []
+  const blocked = Array.from({ length: 9 }, () => qmp.execute('stop').then(() => order.push('stop')))
+  await Promise.all([...blocked, qmp.executeAtOnce('yank').then(() => order.push('yank'))])
+  t.is(order.indexOf('yank'), 7)
+  qmp.close()
+})
