@@ -219,6 +219,12 @@ async function withUserDataOf(session: Session, spec: NewSpec, shown: string | u
   }
 }
 
+/** A VM's own rule replaces that of its site, so it starts from that. */
+async function synchronousRule(session: Session): Promise<object> {
+  const { site: _, ...rule } = await session.get('site.protect', { changes: {} })
+  return { ...rule, rpo: '0' }
+}
+
 async function fromFlags(session: Session): Promise<object> {
   const name = session.words['name'] ?? usage('a VM needs a name, or --file', 'godwit vm create --help')
   const [images, blank, discs] = [session.list('image'), session.list('disk'), session.list('cdrom')]
@@ -237,7 +243,7 @@ async function fromFlags(session: Session): Promise<object> {
     cpuModel: session.text('cpuModel'),
     firmware: session.text('firmware'),
     failover: session.text('failover'),
-    protect: session.text('rpo') === undefined ? undefined : { rpo: '0' },
+    protect: session.text('rpo') === undefined ? undefined : await synchronousRule(session),
     ...optionsOf(session),
     cloudInit: userData === undefined ? undefined : { userData },
     autostart: session.values['autostart'] === false ? false : undefined,

@@ -68,6 +68,11 @@ long('vm protect returns once the VM is armed, and nothing ends its copy by the 
     t.regex(await near('vm set web --failover manual'), /^exit 0.*in sync: each flushed write/s)
     t.regex(await near('vm protect web --rpo off'), /^exit 0.*copy of web ends/s)
 
+    await near('site protect --every 1h')
+    t.regex(await near('vm create shop --image guest --rpo 0'), /^exit 0.*shop is in sync/s)
+    t.regex(await near('vm protect shop'), /every: +1h.*rpo: +0\n/s)
+    t.regex(await near('vm list'), /FAILOVER.*shop.*not armed, in sync on harbour-\d: its failover is not/s)
+    t.regex(await near('status'), /keeps its majority after any one failure/)
     t.regex(await near('site protect --rpo 0'), /^exit 0.*rpo: +0\n/s)
     t.regex(await near('vm create db --image guest --failover automatic'), /^exit 0.*db is armed/s)
     t.regex(await near('site protect --off'), /^exit 2.*vm set db --failover manual/s)

@@ -1,5 +1,9 @@
 /** What `status`, `vm list` and the metrics say of synchronous copies while hosts fail. */
 import test from 'ava'
+import { conditionsOf } from '../../../node/alerts/conditions.ts'
+import { sightOf } from '../../../node/peers/restart-turn.ts'
+import { specOf, writeSpec } from '../../../node/vm/stored-spec.ts'
+import type { SiteVm } from '../../../node/state/site.ts'
 import type { PeerView, StatusView, VmView } from '../../../node/rpc/views.ts'
 import { long } from '../../tier.ts'
 import { PairMesh } from './support.ts'
@@ -29,6 +33,11 @@ test('a healthy pair and a stopped VM are no problem, and a lost standby is one'
   t.like(mesh.value<PeerView>('aa-3', 'peer.show', { name: 'aa-2' }), { memoryReservedMiB: memoryMiB })
   mesh.host('aa-2').cutPower()
   t.true(after(mesh, () => kinds(mesh, 'aa-1').includes('unsynced-copy')) >= 10_000)
+  const vms = mesh.value<VmView[]>('aa-1', 'vm.list', {})
+  const limits = { diskFullDays: 3, vmStarts: 3, lostMinutes: 5, clockMinutes: 2 }
+  t.like(conditionsOf({ nowMs: 0, site: 'aa', peers: [], starts: [], vms, watchesSites: false }, limits), [
+    { rule: 'copy-out-of-sync', subject: 'aa/web' },
+  ])
   mesh.typed('aa-1', 'vm.stop', { name: id })
   after(mesh, () => kinds(mesh, 'aa-1').join() === 'silent-host')
 })
@@ -68,4 +77,29 @@ long('a VM that waits for a majority is a problem with a way out, also after a b
     t.like(problems[2], { on: 'aa-1', next: ['godwit', 'vm', 'start', 'aa/web', '--force'] })
     t.like(survival, { hasMajority: false })
   }
+})
+
+long('a key that a released version stored is shown without effect, and blocks no change', (t) => {
+  const mesh = new PairMesh([{ name: 'aa', peers: 3 }], 3)
+  const id = mesh.running('web', 'aa-1')
+  const spec = writeSpec({ ...specOf(mesh.vm('aa-1', id) as SiteVm), failover: 'automatic' })
+  mesh.context('aa-1').agreement.proposeSite({ kind: 'vm-spec', vm: id, name: 'web', spec }, () => {})
+  after(mesh, () => copyAt(mesh, 'aa-2') !== undefined)
+  t.regex(copyAt(mesh, 'aa-2')?.why ?? '', /no effect without rpo 0/)
+  t.true(mesh.typed('aa-2', 'vm.set', { name: 'web', changes: { cpus: 2 } }).ok)
+  t.deepEqual(kinds(mesh, 'aa-2'), [])
+})
+
+long('no peer restarts while a copy of its site catches up', (t) => {
+  const mesh = new PairMesh([{ name: 'aa', peers: 3 }], 3)
+  const id = mesh.running('web', 'aa-1')
+  const obstacles = (): readonly string[] => {
+    const vms = mesh.value<VmView[]>('aa-1', 'vm.list', {})
+    return sightOf({ status: status(mesh, 'aa-1'), peers: [], health: [], jobs: [], vms }).obstacles
+  }
+  mesh.value('aa-1', 'vm.set', { name: 'web', changes: { protect: { rpo: 0 } }, dryRun: false })
+  mesh.untilCopy('aa-1', id, 'catching-up')
+  t.deepEqual(obstacles(), ['the copy of web is catching up'])
+  mesh.untilCopy('aa-1', id, 'in-sync')
+  t.deepEqual(obstacles(), [])
 })
