@@ -1,6 +1,6 @@
 /**
  * The part of a driver (driver.ts) that keeps a synchronous copy of a guest's disks on another host. It decides nothing: node/pairing/
- * does. Every implementation passes test/contracts/pairing.ts.
+ * does.
  *
  *   the VM's host   alone ──pair──▶ catching-up ──▶ paired ──the copy fails or hangs──▶ broken
  *                     ▲◀── a failure ────┘            └──────────── unpair ──────────────┴──▶ alone
@@ -46,7 +46,7 @@ export type Links = {
   /** Notes from now on which blocks the guest writes, for this copy alone. Only while the link is `alone`. */
   track(vm: VmId, copy: string, done: Done<void>): void
   /**
-   * Sends the noted blocks while the guest runs, and the last of them during a short pause that is not reported. `done` when the link
+   * Sends the noted blocks while the guest runs, but for a short pause that is not reported. `done` when the link
    * is `paired`, with the bytes that were sent. After a failure it is `alone`, and the noted blocks still cover the difference.
    */
   pair(vm: VmId, address: CopyAddress, done: Done<number>): void

@@ -44,6 +44,12 @@ export type Export = {
 /** A folder in which QEMU can read a file, and the user that it runs as, if not the peer's. */
 export type KeyPlace = { readonly folder: string; readonly user: number | undefined }
 
+export const STUCK = 'its copy completes no write'
+
+/** @param error In QEMU's words. */
+export const whyFailed = (error: string): string =>
+  /No space left/.test(error) ? 'the disk of its copy is full' : `a write to its copy has failed: ${error}`
+
 const deviceOf = (slot: number): string => `/machine/peripheral/virtio-disk${slot}`
 
 export const slotOfDevice = (qdev: string | undefined): number[] =>

@@ -8,7 +8,7 @@
  *
  * Invariant: only `unpair`, and a `pair` that fails, plug a guest's own disks back in.
  */
-import { describeFailure, failureOf, GodwitError } from '../../../../protocols/errors.ts'
+import { describeFailure, type Failure, failureOf, GodwitError } from '../../../../protocols/errors.ts'
 import type { CopyAddress, Link } from '../../pairing.ts'
 import { nodesOf } from '../dirty-bitmaps.ts'
 import { qemuFailure, wrongState } from '../failures.ts'
@@ -31,6 +31,8 @@ import {
   remove,
   slotsOf,
   stopsAtErrors,
+  STUCK,
+  whyFailed,
 } from './link-nodes.ts'
 import { watchServer } from './link-watch.ts'
 import {
@@ -161,9 +163,7 @@ export class GuestLink {
       try {
         return await this.#pair(address, signal)
       } catch (error) {
-        const why =
-          error instanceof GodwitError ? error : this.#failure(whyOf(String((error as Error).message)))
-        this.#session.abort(why)
+        this.#session.abort(error)
         await this.#dismantle().catch(() => this.#enter('broken', 'its catch-up has failed'))
         throw signal.reason
       }
@@ -182,7 +182,7 @@ export class GuestLink {
     await connect(qmp, exports, key, this.#guest.keyPlace)
     signal.throwIfAborted()
     await this.#whileStopped(qmp, () => plugPairs(qmp, slots))
-    const bytes = await sendNoted(qmp, exports, signal)
+    const bytes = await sendNoted(qmp, exports, signal, (why) => this.#failure(why))
     signal.throwIfAborted()
     this.#enter('paired')
     void this.#keepForgetting(qmp, exports)
@@ -243,12 +243,16 @@ export class GuestLink {
   #watch(qmp: Qmp, server: Pick<Export, 'host' | 'port'>): Promise<void> {
     const [{ signal }, sinceMs] = [this.#session, performance.now()]
     const end = qmp.onEvent(({ atMs, data, name }: QmpEvent) => {
-      // QEMU delays repeated reports by up to a second, so one may be of an earlier link.
-      const isOfCopy =
-        name === 'QUORUM_REPORT_BAD' && IS_CONNECTION.test(String(data['node-name'])) && atMs >= sinceMs
+      const [isCatchingUp, error] = [
+        this.#link.state === 'catching-up',
+        String(data['error'] ?? data['reason']),
+      ]
       // The job's filter fails a write without the quorum.
-      const isOfJob = name === 'BLOCK_IO_ERROR' && this.#link.state === 'catching-up'
-      if (isOfCopy || isOfJob) this.#fail(qmp, whyOf(String(data['error'] ?? data['reason'])))
+      if (name === 'BLOCK_IO_ERROR' && isCatchingUp) this.#fail(qmp, whyFailed(error))
+      // QEMU delays repeated reports by up to a second, so one may be of an earlier link.
+      if (name !== 'QUORUM_REPORT_BAD' || atMs < sinceMs) return
+      if (IS_CONNECTION.test(String(data['node-name']))) this.#fail(qmp, whyFailed(error))
+      else if (isCatchingUp) this.#fail(qmp, `its own disk has failed: ${error}`)
     })
     signal.addEventListener('abort', end)
     return watchServer(server, signal, (why) => this.#fail(qmp, why))
@@ -265,7 +269,7 @@ export class GuestLink {
     while (!signal.aborted) {
       await idle(FORGET_MS, signal)
       await this.#inTurn(forget).catch((error: unknown) => {
-        if (!signal.aborted) this.#fail(qmp, whyOf(describeFailure(failureOf(error))))
+        if (!signal.aborted) this.#fail(qmp, whyUnflushed(failureOf(error)))
       })
     }
   }
@@ -298,6 +302,7 @@ export class GuestLink {
   }
 }
 
-/** @param error In QEMU's words. */
-const whyOf = (error: string): string =>
-  /No space left/.test(error) ? 'the disk of its copy is full' : `a write to its copy has failed: ${error}`
+const whyUnflushed = (failure: Failure): string =>
+  failure.code === 'TIMEOUT'
+    ? STUCK
+    : whyFailed(failure.code === 'HYPERVISOR' ? failure.why : describeFailure(failure))

@@ -13,8 +13,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { z } from 'zod'
 import { type Action, bitmapAction, type DiskNode, nodesOf } from '../dirty-bitmaps.ts'
 import type { Qmp } from '../qmp.ts'
-import { within } from '../waits.ts'
-import { endJobs, type Export, flush, jobsOf, remove, slotOfDevice } from './link-nodes.ts'
+import { endJobs, type Export, flush, jobsOf, remove, slotOfDevice, STUCK, whyFailed } from './link-nodes.ts'
 
 const NAME = /^godwit-copy-(\d+)-(\d+)-(.+)$/
 /** On a pair, for its job. */
@@ -93,20 +92,15 @@ async function transact(qmp: Qmp, actions: readonly Action[]): Promise<void> {
 }
 
 /** Of a guest whose pairs are plugged in. When this resolves the copy is equal, and flushed. @returns The bytes that were sent. */
-export async function sendNoted(qmp: Qmp, exports: readonly Export[], signal: AbortSignal): Promise<number> {
+export async function sendNoted(
+  qmp: Qmp,
+  exports: readonly Export[],
+  signal: AbortSignal,
+  failure: (why: string) => Error,
+): Promise<number> {
   const disks = await pairedDisks(qmp, exports)
   await transact(qmp, [...disks.flatMap(sending), ...disks.map((disk) => adding(disk))])
-  const bytes = await within('the catch-up of a copy', STUCK_MS, async (progressed) => {
-    for (let before = 0; ; await sleep(JOB_POLL_MS, undefined, { signal })) {
-      const jobs = await jobsOf(qmp)
-      const why = jobs.find(({ error }) => error !== undefined)?.error
-      if (why !== undefined) throw new Error(why)
-      const sent = jobs.reduce((sum, job) => sum + job['current-progress'], 0)
-      if (jobs.every(({ status }) => status === 'concluded')) return sent
-      if (sent > before) progressed()
-      before = sent
-    }
-  })
+  const bytes = await jobsEnded(qmp, signal, failure)
   await endJobs(qmp)
   await flush(qmp, 'fill', exports)
   await flush(qmp, 'replica', exports)
@@ -120,6 +114,19 @@ export async function sendNoted(qmp: Qmp, exports: readonly Export[], signal: Ab
   )
   for (const { slot } of exports) await remove(qmp, `fill${slot}`)
   return bytes
+}
+
+async function jobsEnded(qmp: Qmp, signal: AbortSignal, failure: (why: string) => Error): Promise<number> {
+  for (let [before, idlePolls] = [0, 0]; idlePolls * JOB_POLL_MS < STUCK_MS; idlePolls++) {
+    const jobs = await jobsOf(qmp)
+    const error = jobs.find((job) => job.error !== undefined)?.error
+    if (error !== undefined) throw failure(whyFailed(error))
+    const sent = jobs.reduce((sum, job) => sum + job['current-progress'], 0)
+    if (jobs.every(({ status }) => status === 'concluded')) return sent
+    if (sent > before) [before, idlePolls] = [sent, 0]
+    await sleep(JOB_POLL_MS, undefined, { signal })
+  }
+  throw failure(STUCK)
 }
 
 function sending({ bitmaps, node, slot }: Disk & Export): Action[] {
