@@ -146,7 +146,9 @@ export class GroupTiming {
     this.#measuring ??= newMeasuring(nowMs)
     const voters = votersOf(this.#group.status().configuration)
     const followers = voters.filter((voter) => voter !== this.#group.member)
-    if (this.#group.timing === undefined && followers.length >= 2 && this.#failover()?.hasPairs() === true)
+    // Not in the step that elects this leader.
+    const isDefault = this.#group.timing === undefined && nowMs > this.#sinceMs
+    if (isDefault && followers.length >= 2 && this.#failover()?.hasPairs() === true)
       return this.#group.submit({ kind: 'timing', timing: FAILOVER_TIMING }, () => {})
     for (const effect of step(this.#measuring, { kind: 'look', nowMs, followers, agreed }))
       // If it fails, the next update proposes it again.

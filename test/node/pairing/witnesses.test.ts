@@ -2,7 +2,9 @@
 import test from 'ava'
 import type { Answer } from '../../../node/rpc/operations.ts'
 import { siteCommand } from '../../../node/state/site-machine.ts'
+import { ok } from '../../../protocols/outcome.ts'
 import { peerOf } from '../../../protocols/raft/member.ts'
+import { copyAnswer, PROTOCOL as COPY } from '../../../protocols/roles/copy-messages.ts'
 import { long } from '../../tier.ts'
 import { PairMesh } from './support.ts'
 
@@ -277,4 +279,20 @@ long('a witness that has recovered the group of its lost site gives it back to t
   t.is(voters(mesh), WITH_REMOTE)
   t.is(groupAt(mesh, 'aa-1').generation, mesh.context('bb-1').copies.get(name)?.generation ?? 0)
   t.regex(nameOf(mesh, groupAt(mesh, 'aa-1').leader), /^aa/)
+})
+
+long('a peer of an older version is refused as a witness', (t) => {
+  const mesh = twoSites()
+  const { transport } = mesh.context('aa-1').ports
+  const request = transport.request.bind(transport)
+  transport.request = (to, protocol, frame, timeoutMs, done) =>
+    request(to, protocol, frame, timeoutMs, (outcome) => {
+      if (protocol !== COPY || !outcome.ok) return done(outcome)
+      const { level: _, noVote: __, ...older } = copyAnswer.decode(outcome.value)
+      done(ok(copyAnswer.encode(older)))
+    })
+  t.like(mesh.typed('aa-1', 'site.witness', { name: 'aa', peer: 'bb-1' }), {
+    failure: { code: 'FEATURE_OFF', lacking: ['bb-1'] },
+  })
+  t.is(groupAt(mesh, 'aa-1').state.witness, undefined)
 })
