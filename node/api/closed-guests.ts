@@ -26,8 +26,8 @@ export function refusesEntry(
   if (config.guestAccess !== 'site') return undefined
   const { peerName, site, siteName } = config.identity
   // The mesh's log may not know the peer, as during a recovery.
-  const isMember = agreement.site.isMember(from) && agreement.site.state.witness !== from
-  const isOwn = (agreement.mesh.state.peers[from]?.site ?? (isMember && site)) === site
+  const isMember = (): boolean => agreement.site.isMember(from) && agreement.site.state.witness !== from
+  const isOwn = (agreement.mesh.state.peers[from]?.site ?? (isMember() && site)) === site
   const what = isOwn && !isPassedOn ? undefined : wayIn(context, method, params)
   return what === undefined ? undefined : { code: 'GUESTS_CLOSED', what, host: peerName, site: siteName }
 }
