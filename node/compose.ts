@@ -31,6 +31,7 @@ import { Images } from './parts/images.ts'
 import { Network } from './parts/network.ts'
 import { Upkeep } from './parts/upkeep.ts'
 import { blamingTransport } from './peers/bad-frames.ts'
+import { disarm } from './pairing/pairs.ts'
 import type { Ports } from './ports.ts'
 import { agreedSpec } from './state/vm-spec.ts'
 import { peersOfSite } from './state/mesh.ts'
@@ -173,8 +174,8 @@ export class Node {
   stop(done: () => void): void {
     this.#state = 'stopping'
     if (this.context.binding.mismatch !== undefined) return this.#end(done)
-    // This peer goes on until its guests need no lease, and others have taken over what it leads and votes in.
-    this.#guests.pairs.host.disarm(() => this.#groups.voters.handOver(() => this.#end(done)))
+    // This peer goes on until no guest needs it for a lease, and others have taken over what it leads and votes in.
+    disarm(this.#guests.pairs, () => this.#groups.voters.handOver(() => this.#end(done)))
   }
 
   readonly ready = (): boolean => this.#state === 'ready' && this.#network.removal.failure() === undefined

@@ -4,6 +4,7 @@ import { ARM_AFTER_MS, LEASE_DISARM_MS } from '../../protocols/limits.ts'
 export type Conditions = {
   readonly isAutomatic: boolean
   readonly isStopping: boolean
+  readonly isStandbyStopping: boolean
   readonly isMoving: boolean
   readonly standby: string
   /** After the name of the VM's host, and after that of its standby. */
@@ -22,6 +23,7 @@ export const SOON = `it is armed after ${ARM_AFTER_MS / 1_000} s without a fault
 const OBSTACLES: readonly ((c: Conditions) => string | false | undefined)[] = [
   (c) => !c.isAutomatic && NOT_AUTOMATIC,
   (c) => c.isStopping && 'the peer of its host is stopping',
+  (c) => c.isStandbyStopping && `the peer of ${c.standby} is stopping`,
   (c) => c.isMoving && 'it is being moved',
   (c) => c.whyHostAway && `its host ${c.whyHostAway}`,
   (c) => c.whyStandbyAway && `${c.standby} ${c.whyStandbyAway}`,

@@ -67,20 +67,27 @@ const STEPS: readonly (readonly [Exclude<Step['kind'], 'write'>, (note: PairNote
 export const isFree = (note: PairNote | undefined): boolean =>
   note === undefined || (note.lease === undefined && note.state === 'behind')
 
-/** The log has terms that the note lacks: this host's folder was restored from a backup. */
-export const isForgotten = ({ agreed, note }: Pick<Sight, 'agreed' | 'note'>): boolean =>
-  agreed?.state === 'armed' &&
-  (note === undefined ||
-    compareEpochs(note.epoch, agreed.epoch) < 0 ||
-    (agreed.n >= note.n && note.lease?.n !== agreed.n))
+/** The VM is armed, or may be about to be, and the note does not know: this host's folder was restored from a backup. */
+export function isForgotten({
+  agreed,
+  incarnation,
+  note,
+}: Pick<Sight, 'agreed' | 'incarnation' | 'note'>): boolean {
+  if (agreed === undefined || agreed.state === 'behind') return false
+  if (note?.incarnation !== incarnation || compareEpochs(note.epoch, agreed.epoch) < 0) return true
+  return agreed.state === 'armed' && agreed.n >= note.n && note.lease?.n !== agreed.n
+}
 
 /** Undefined while the note is up to date. */
 function nextNote(sight: Sight): PairNote | undefined {
   const { agreed, epoch, generation, incarnation, note, standby, vm } = sight
   const n = Math.max(note?.n ?? 0, agreed?.n ?? 0) + 1
   if (agreed?.standby !== undefined && isForgotten(sight)) {
-    const lease = { epoch, n: agreed.n, generation: agreed.generation, standby: agreed.standby }
-    return { vm, epoch, n, state: 'behind', standby: agreed.standby, reserves: true, incarnation, lease }
+    // Terms that arm follow directly on agreed ones, and may still be on their way.
+    const armed = agreed.state === 'armed' ? agreed.n : agreed.n + 1
+    const lease = { epoch, n: armed, generation: agreed.generation, standby: agreed.standby }
+    const terms = { state: 'behind', standby: agreed.standby, reserves: agreed.reserves } as const
+    return { vm, epoch, n: Math.max(n, armed + 1), ...terms, incarnation, lease }
   }
   const { lease, ...held } = note ?? { lease: undefined }
   if (lease !== undefined && note !== undefined && isReleased(note, lease, sight)) return held as PairNote
@@ -112,10 +119,14 @@ function stateOf(sight: Sight): PairNote['state'] {
 /** A log that lacks the lease's terms proves nothing: they may still be on their way. Later terms, or a later epoch, make them void. */
 function isReleased(note: PairNote, lease: NonNullable<PairNote['lease']>, sight: Sight): boolean {
   const { agreed, epoch, generation, isPlaced, isWaived, link } = sight
+  const isRestored = note.incarnation !== sight.incarnation
+  const isOfThisLog = lease.generation === generation && isPlaced
+  const isOutdated = isOfThisLog && compareEpochs(epoch, lease.epoch) > 0
+  // The guest of that lease must end first. A restored note may be older than the guest that runs.
+  if (isOutdated && (link === undefined || isRestored)) return true
   if (note.state === 'armed') return false
   if (isWaived) return true
-  if (lease.generation !== generation || !isPlaced) return false
-  if (compareEpochs(epoch, lease.epoch) > 0) return link === undefined
+  if (!isOfThisLog || isOutdated) return false
   return agreed !== undefined && agreed.n > lease.n && agreed.state !== 'armed'
 }
 

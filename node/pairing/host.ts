@@ -76,9 +76,10 @@ export class PairHost {
 
   /** Why no guest may start: it would write without its copy. */
   whyNoStart(grant: Grant): string | undefined {
-    const { self, site } = this.#ports
+    const { incarnation, self, site } = this.#ports
     const [note, record] = [this.#notes.of(grant.vm), placedBy(site.state, grant, self)]
-    if (isFree(note) && !isForgotten({ note, agreed: record && pairOf(record) })) return undefined
+    if (isFree(note) && !isForgotten({ note, incarnation, agreed: record && pairOf(record) }))
+      return undefined
     if (note?.lease === undefined) return 'its copy is being recorded as out of sync'
     const standby = this.#ports.nameOf(note.lease.standby)
     return `it is armed, so ${standby} may have taken it over: it waits for a majority of its site`
@@ -176,16 +177,26 @@ export class PairHost {
       case 'propose':
         return this.#ports.propose({ kind: 'pair-set', ...terms, generation }, done)
       case 'ask-waiver':
-        return this.#leases.askWaiver(vm, done)
+        return this.#leases.askWaiver(vm, grant.epoch, done)
       case 'lift-fence':
         return links.fence(vm, undefined, done)
       case 'unpair':
-        return links.unpair(vm, done)
+        return this.#unpair(vm, done)
       case 'pair':
         return catchUp.isDue ? catchUp.advance(note, isWanted, done) : done()
       case 'settle':
         return catchUp.isDue ? catchUp.settle(note, done) : done()
     }
+  }
+
+  /** The driver may be slow. Terms that were set meanwhile would count on a link that is about to end. */
+  #unpair(vm: VmId, done: () => void): void {
+    const paired = this.#pairedOf(vm)
+    paired.isUnpairing = true
+    this.#ports.links.unpair(vm, () => {
+      paired.isUnpairing = false
+      done()
+    })
   }
 
   #write(vm: VmId, note: PairNote | undefined, done: Done<void>): void {

@@ -3,7 +3,7 @@
  *
  * Invariant: a fence ends LEASE_MS after a confirmed renewal was *sent*. The standby counts from when it confirms, which is later.
  */
-import { compareEpochs } from '../../protocols/epoch.ts'
+import { compareEpochs, type Epoch } from '../../protocols/epoch.ts'
 import type { PeerId, VmId } from '../../protocols/ids.ts'
 import { LEASE_MS } from '../../protocols/limits.ts'
 import type { PairNote } from '../../storage/pair-records.ts'
@@ -22,6 +22,8 @@ type Held = {
   readonly sinceMs: number
   isFenced: boolean
   isWaived: boolean
+  /** The standby's peer is about to stop. */
+  isEnding: boolean
 }
 
 export class Leases {
@@ -44,7 +46,7 @@ export class Leases {
     if (lease === undefined) return void this.#held.delete(vm)
     if (known?.lease.n === lease.n && compareEpochs(known.lease.epoch, lease.epoch) === 0) return known
     const sinceMs = this.#ports.clock.nowMs()
-    const held = { lease, sinceMs, renewedMs: -Infinity, isFenced: false, isWaived: false }
+    const held = { lease, sinceMs, renewedMs: -Infinity, isFenced: false, isWaived: false, isEnding: false }
     this.#held.set(vm, held)
     return held
   }
@@ -67,11 +69,11 @@ export class Leases {
   }
 
   /** Asks the standby for its promise never to take the VM under this lease. */
-  askWaiver(vm: VmId, done: () => void): void {
+  askWaiver(vm: VmId, holds: Epoch, done: () => void): void {
     const held = this.of(vm)
     if (held === undefined) return done()
     const { epoch, n, standby } = held.lease
-    this.#ports.rpc.call(standby, 'pair.waive', { vm, epoch, n }, (outcome) => {
+    this.#ports.rpc.call(standby, 'pair.waive', { vm, epoch, n, holds }, (outcome) => {
       done()
       held.isWaived ||= outcome.ok && outcome.value.isWaived
       if (held.isWaived) this.#changed(vm)
@@ -89,10 +91,16 @@ export class Leases {
       this.#tasks.guard((outcome) => {
         const confirmed = new Set(outcome.ok ? outcome.value.confirmed : [])
         for (const { held, vm } of some) if (confirmed.has(vm)) this.#extend(vm, held, sentMs)
+        if (outcome.ok && outcome.value.isStopping) for (const { held, vm } of some) this.#end(vm, held)
       }),
       // An answer is worth something for as long as the lease that it gives.
       { timeoutMs: LEASE_MS },
     )
+  }
+
+  #end(vm: VmId, held: Held): void {
+    held.isEnding = true
+    this.#changed(vm)
   }
 
   #extend(vm: VmId, held: Held, sentMs: number): void {

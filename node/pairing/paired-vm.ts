@@ -15,7 +15,7 @@ import { pairOf } from '../state/pairs.ts'
 import { generationOf } from '../state/recovery.ts'
 import type { SiteState, SiteVm } from '../state/site.ts'
 import type { CopyMark } from '../vm/vm-marks.ts'
-import { SOON, whyNotArmed } from './arming.ts'
+import { type Conditions, SOON, whyNotArmed } from './arming.ts'
 import { CatchUp } from './catch-up.ts'
 import type { Sight } from './host-rules.ts'
 import type { Leases } from './leases.ts'
@@ -29,6 +29,7 @@ export class PairedVm {
   readonly catchUp: CatchUp
   /** As of the newest `look`. */
   sight: Sight | undefined
+  isUnpairing = false
   readonly #ports: HostPorts
   readonly #choice: StandbyChoice
   /** Work that needs the guest without its copy: how much of it is in progress, and until when more is expected. */
@@ -86,7 +87,7 @@ export class PairedVm {
       whyNotArmed: this.#whyNotArmed(
         record,
         wish,
-        { hasRoom, isStopping, silentMs: leases.silentMs(vm) },
+        { hasRoom, isStopping, isStandbyStopping: held?.isEnding === true, silentMs: leases.silentMs(vm) },
         note,
       ),
       isSettled: catchUp.isSettled,
@@ -145,14 +146,15 @@ export class PairedVm {
     if (wish === undefined) return NOT_WANTED
     if (this.#alone.count > 0 || clock.nowMs() < this.#alone.untilMs) return this.#alone.why
     const isUnsettled = link?.state === 'paired' && note?.state === 'behind'
-    if (isUnsettled && this.catchUp.session === undefined) return 'its copy is opened again'
-    return link?.whyUnable ?? this.#ports.whyAlone(vm)
+    const isEnding = this.isUnpairing && link?.state === 'paired'
+    const why = link?.whyUnable ?? this.#ports.whyAlone(vm)
+    return why ?? (isEnding || (isUnsettled && this.catchUp.session === undefined) ? REOPENED : undefined)
   }
 
   #whyNotArmed(
     record: SiteVm | undefined,
     wish: Wish | undefined,
-    known: { readonly hasRoom: boolean; readonly isStopping: boolean; readonly silentMs: number },
+    known: Pick<Conditions, 'hasRoom' | 'isStandbyStopping' | 'isStopping' | 'silentMs'>,
     note: PairNote | undefined,
   ): string | undefined {
     const { clock, self } = this.#ports
@@ -181,6 +183,7 @@ const FAULTS = {
   'out-of-sync': 'behind',
 } as const satisfies Record<CopyMark['state'], string>
 
+const REOPENED = 'its copy is opened again'
 const NOT_WANTED = 'it is to have no synchronous copy'
 
 /** The VM's record, if it names this host under the epoch of the grant. */

@@ -1,6 +1,11 @@
 /** Synchronous copies and failover on this peer (docs/DESIGN.md, Failover): for its own VMs, and for those of other hosts. */
+import { all } from '../base/tasks.ts'
 import type { Copies } from '../drivers/pairing.ts'
 import type { PairHost } from './host.ts'
 import type { Standby } from './standby.ts'
 
 export type Pairs = { readonly host: PairHost; readonly standby: Standby; readonly copies: Copies }
+
+/** Before the peer stops. `done` once it neither holds nor renews a lease, or after DISARM_STOP_MS. */
+export const disarm = ({ host, standby }: Omit<Pairs, 'copies'>, done: () => void): void =>
+  all([host, standby], (half, next) => half.disarm(next), done)

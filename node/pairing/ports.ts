@@ -62,6 +62,7 @@ export type StandbyPorts = Shared & {
   unpack(point: Point, done: Done<Uint8Array | undefined>): void
   /** The highest epoch of the VM in this host's log, grant and promise. */
   highestEpoch(vm: VmId): Epoch | undefined
+  hasGrant(vm: VmId): boolean
   /** The VM was deleted, or has left the site; or it is on this host, and has its disks. */
   isGone(vm: VmId): boolean
 }

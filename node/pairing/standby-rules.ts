@@ -24,6 +24,8 @@ export type Sight = {
   readonly note: StandbyNote | undefined
   /** The id of this host's copy. */
   readonly copy: string | undefined
+  /** Whether this host has a grant of the VM, which the log may have lost. */
+  readonly hasGrant: boolean
   /** Since the last renewal that this host has confirmed, or else since its peer started. */
   readonly silentMs: number
   /** For how long the site's group has had a leader. */
@@ -51,11 +53,17 @@ export function isTakeDue({ copy, ledMs, note, record, self, silentMs, site }: S
  * generation of the log without a grant.
  *
  * @param highest The highest epoch of the VM in this host's log, grant and promise.
+ * @param holds The epoch of the asker's grant. A restore may have raised it since the lease; a take is over once it has no grant here.
  */
-export function mayWaive({ note, site }: Sight, arming: Arming, highest: Epoch | undefined): boolean {
+export function mayWaive(
+  { hasGrant, note, site }: Sight,
+  arming: Arming,
+  highest: Epoch | undefined,
+  holds: Epoch,
+): boolean {
   const bar = note?.bar
   if (bar?.takes !== undefined && bar.generation === generationOf(site) && isBarred(bar, arming)) return false
-  return highest === undefined || compareEpochs(highest, arming.epoch) <= 0
+  return highest === undefined || compareEpochs(highest, hasGrant ? arming.epoch : holds) <= 0
 }
 
 /**
@@ -63,9 +71,12 @@ export function mayWaive({ note, site }: Sight, arming: Arming, highest: Epoch |
  *
  * @param isGone The VM was deleted, or has left the site; or it is on this host, and has its disks.
  */
-export function isNeedless({ index, ledMs, note, record, self, site }: Sight, isGone: boolean): boolean {
+export function isNeedless(
+  { hasGrant, index, ledMs, note, record, self, site }: Sight,
+  isGone: boolean,
+): boolean {
   if (ledMs < TAKE_LED_MS || (note?.generation === generationOf(site) && index < note.index)) return false
-  if (isGone || record === undefined || record.host === self) return isGone
+  if (isGone || record === undefined || record.host === self || hasGrant) return isGone
   const pair = pairOf(record)
   return (
     pair !== undefined && pair.standby !== self && (pair.standby === undefined || pair.state !== 'behind')

@@ -9,6 +9,7 @@
 import { hasImages, imagesOf } from '../../protocols/disk-state.ts'
 import { compareEpochs } from '../../protocols/epoch.ts'
 import type { VmId } from '../../protocols/ids.ts'
+import { DISARM_STOP_MS } from '../../protocols/limits.ts'
 import { type Done, failed, ok } from '../../protocols/outcome.ts'
 import { attachedTo, withoutMemory } from '../../protocols/points.ts'
 import { standbyNote, type StandbyNote } from '../../storage/pair-records.ts'
@@ -17,7 +18,7 @@ import { SingleFlight } from '../base/single-flight.ts'
 import { inOrder, oneByOne, Tasks } from '../base/tasks.ts'
 import type { Copy } from '../drivers/pairing.ts'
 import type { Answer, Params } from '../rpc/operations.ts'
-import { pairOf } from '../state/pairs.ts'
+import { isArmed, pairOf } from '../state/pairs.ts'
 import { generationOf } from '../state/recovery.ts'
 import type { SiteVm } from '../state/site.ts'
 import { inStartOrder } from '../vm/start-order.ts'
@@ -49,6 +50,7 @@ export class Standby {
   readonly #startedMs: number
   #ledSinceMs = Infinity
   #isLooking = false
+  #isStopping = false
 
   constructor(ports: StandbyPorts) {
     this.#ports = ports
@@ -62,24 +64,36 @@ export class Standby {
     this.#watch()
   }
 
+  /** Before the peer stops: without its vote the hosts may have no majority to disarm their VMs. */
+  disarm(done: () => void): void {
+    this.#isStopping = true
+    const isFree = (): boolean => !this.#notes.all().some(({ vm }) => this.#isArmed(vm))
+    this.#tasks.until(DISARM_STOP_MS, isFree, done)
+  }
+
   stop(): void {
     this.#tasks.stop()
   }
 
-  /** @returns The VMs whose leases it has renewed. */
-  renew(leases: Params<'pair.renew'>['leases']): VmId[] {
-    const renewed = leases.filter(
-      (lease) => mayRenew(this.#noteOf(lease.vm), lease) && !isBarred(this.#bars.get(lease.vm), lease),
-    )
+  /** A peer that stops begins no lease. */
+  renew(leases: Params<'pair.renew'>['leases']): Answer<'pair.renew'> {
+    const isStopping = this.#isStopping
+    const renewed = leases
+      .filter(
+        (lease) => mayRenew(this.#noteOf(lease.vm), lease) && !isBarred(this.#bars.get(lease.vm), lease),
+      )
+      .filter(({ vm }) => !isStopping || this.#isArmed(vm))
     for (const { vm } of renewed) this.#renewedMs.set(vm, this.#ports.clock.nowMs())
-    return renewed.map(({ vm }) => vm)
+    for (const { vm } of leases) if (this.#noteOf(vm) === undefined) this.#close(vm)
+    return { confirmed: renewed.map(({ vm }) => vm), isStopping }
   }
 
   /** `done` with whether this host will never take the VM under these terms. */
-  waive({ vm, ...arming }: Params<'pair.waive'>, done: Done<boolean>): void {
+  waive({ holds, vm, ...arming }: Params<'pair.waive'>, done: Done<boolean>): void {
     const [sight, note] = [this.#look(vm), this.#notes.of(vm)]
     const isFree = this.#ports.isReady() && !this.#notes.isWriting(vm)
-    if (!isFree || !mayWaive({ ...sight, note }, arming, this.#ports.highestEpoch(vm))) return done(ok(false))
+    if (!isFree || !mayWaive({ ...sight, note }, arming, this.#ports.highestEpoch(vm), holds))
+      return done(ok(false))
     if (note === undefined) return done(ok(true))
     const { epoch, n } = note.bar !== undefined && isBarred(note.bar, arming) ? note.bar : arming
     const bar = { epoch, n, generation: generationOf(sight.site) }
@@ -235,6 +249,18 @@ export class Standby {
     })
   }
 
+  /** A copy from before the data folder was replaced. Once it takes no write, the VM's host makes a new one. */
+  #close(vm: VmId): void {
+    const { copies } = this.#ports
+    if (copies.of(vm) !== undefined) this.#work.run(vm, (end) => copies.close(vm, end))
+  }
+
+  #isArmed(vm: VmId): boolean {
+    const { self, site } = this.#ports
+    const record = site.state.vms[vm]
+    return record !== undefined && isArmed(site.state, record) && record.pair?.standby === self
+  }
+
   #noteOf(vm: VmId): StandbyNote | undefined {
     const note = this.#notes.of(vm)
     return note?.incarnation === this.#ports.incarnation ? note : undefined
@@ -250,6 +276,7 @@ export class Standby {
       record: site.state.vms[vm],
       note: this.#noteOf(vm),
       copy: copies.of(vm)?.id,
+      hasGrant: this.#ports.hasGrant(vm),
       silentMs: nowMs - (this.#renewedMs.get(vm) ?? this.#startedMs),
       ledMs: nowMs - this.#ledSinceMs,
     }

@@ -148,7 +148,7 @@ function wishOf({ agreement, points, self, site }: Dependencies, grant: Grant): 
 function forStandby(
   ports: Ports,
   { agreement, images, vms, ...deps }: Dependencies,
-): Pick<StandbyPorts, 'fetch' | 'highestEpoch' | 'isGone' | 'unpack'> {
+): Pick<StandbyPorts, 'fetch' | 'hasGrant' | 'highestEpoch' | 'isGone' | 'unpack'> {
   return {
     fetch(point, from, done) {
       const content = contentOf(point.disks, point)
@@ -168,6 +168,7 @@ function forStandby(
         .filter((epoch) => epoch !== undefined)
         .toSorted(compareEpochs)
         .at(-1),
+    hasGrant: (vm) => vms.grantOf(vm) !== undefined,
     isGone(vm) {
       const record = agreement.site.state.vms[vm]
       const ended = deps.endedUnder(vm)

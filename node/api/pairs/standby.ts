@@ -3,7 +3,7 @@ import { ok } from '../../../protocols/outcome.ts'
 import type { Handlers } from '../context.ts'
 
 export const STANDBY = {
-  'pair.renew': ({ pairs }, { params, done }) => done(ok({ confirmed: pairs.standby.renew(params.leases) })),
+  'pair.renew': ({ pairs }, { params, done }) => done(ok(pairs.standby.renew(params.leases))),
 
   'pair.waive': ({ pairs }, { params, done }) =>
     pairs.standby.waive(params, (outcome) => done(outcome.ok ? ok({ isWaived: outcome.value }) : outcome)),

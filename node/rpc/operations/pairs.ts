@@ -12,14 +12,18 @@ const session = z.string().max(64)
 const terms = z.strictObject({ vm, epoch: shaped(epoch), n: z.int().min(0) })
 
 export const PAIR_QUESTIONS = {
-  /** The standby takes none of the confirmed VMs within TAKE_MS. */
+  /** The standby takes none of the confirmed VMs within TAKE_MS. `isStopping`: its peer waits for them to be disarmed. */
   'pair.renew': {
     params: z.strictObject({ leases: z.array(terms).max(SITE_VMS_MAX) }),
-    answer: z.object({ confirmed: z.array(vm).max(SITE_VMS_MAX) }),
+    answer: z.object({ confirmed: z.array(vm).max(SITE_VMS_MAX), isStopping: z.boolean() }),
     askers: 'site',
   },
-  /** After a recovery: whether the standby promises never to take the VM under these terms. */
-  'pair.waive': { params: terms, answer: z.object({ isWaived: z.boolean() }), askers: 'site' },
+  /** After a recovery: whether the standby promises never to take the VM under these terms. `holds`: the epoch of the asker's grant. */
+  'pair.waive': {
+    params: terms.extend({ holds: shaped(epoch) }),
+    answer: z.object({ isWaived: z.boolean() }),
+    askers: 'site',
+  },
   /** Repeated until the answer has an address. `isMissing`: the standby needs a point to make the copy from. */
   'pair.open': {
     params: terms.extend({ copy: z.ulid(), point: shaped(point).optional() }),

@@ -51,7 +51,7 @@ const EXCEPT: Readonly<Record<string, object>> = {
   'vm.create-from': { disks: DISKS, origin: { id: ULID, lineage: [ULID], variables: DISKS[0] } },
   'replica.offer': { point: POINT },
   'pair.renew': { epoch: EPOCH },
-  'pair.waive': { epoch: EPOCH },
+  'pair.waive': { epoch: EPOCH, holds: EPOCH },
   'pair.open': { epoch: EPOCH, point: POINT },
   'failover.place': { point: POINT },
   'vm.create': { spec: SPEC },
