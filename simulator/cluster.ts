@@ -243,7 +243,7 @@ const RANDOM_LETTERS = 40
 /**
  * As long as a real peer id, and as hard to compress, because ids are a sixth of what an idle mesh sends. Ids sort as their indexes do.
  */
-function peerIdOf(index: number): string {
+export function peerIdOf(index: number): string {
   const dice = random(index, 'peer id')
   const number = Array.from(String(index).padStart(5, '0'), (digit) => LETTERS[Number(digit)])
   const rest = Array.from({ length: RANDOM_LETTERS }, () => BASE_58[dice.below(BASE_58.length)])

@@ -105,6 +105,8 @@ export class SimHost {
   /** Called at each start of the peer. A test may add drivers. */
   driversOf = (qemu: Driver): Drivers => new Drivers({ qemu })
   journal: SimJournal
+  /** Of its clock, from the next start of its peer: 0.1 runs 10 % fast. */
+  drift = 0
   #mark: Position | undefined
   #boots = 1
   /** Generations that were begun on this host by hand. */
@@ -158,7 +160,7 @@ export class SimHost {
 
   /** Joins the network without a node, as a peer does before it is admitted. */
   plug(): SimPeer {
-    this.peer ??= this.#network.join(this.terms.id, this.terms.site)
+    this.peer ??= this.#network.join(this.terms.id, this.terms.site, { drift: this.drift })
     return this.peer
   }
 
@@ -292,6 +294,22 @@ export class SimHost {
     this.manifests = this.manifests.reopen()
     this.journal = this.journal.reopen()
     this.#reopenGuests('power')
+  }
+
+  /** Its peer, its guests and its copies stand still, and its clock goes on. @returns What wakes it. */
+  suspend(): () => void {
+    const { hypervisor, pairing, peer } = this
+    const set = (isAsleep: boolean): void => {
+      this.#world.record(`host ${this.terms.name} ${isAsleep ? 'suspends' : 'wakes'}`)
+      pairing.isAsleep = isAsleep
+      for (const vm of hypervisor.host.guests.keys()) hypervisor.stall(vm, 'suspend', isAsleep)
+    }
+    peer?.life.pause()
+    set(true)
+    return () => {
+      set(false)
+      peer?.life.resume()
+    }
   }
 
   #end(how: 'killed' | 'power'): void {

@@ -52,6 +52,8 @@ const TIMES: SimTimes = {
   inspectMs: { min: 50, max: 200 },
 }
 
+type Stall = 'copy' | 'fence' | 'suspend'
+
 type Guest = {
   machine: MachineConfig
   readonly pid: number
@@ -68,8 +70,8 @@ type Guest = {
   pausedMs: number | undefined
   /** Why it is paused, or was before it was held. */
   paused: KeptPause | undefined
-  /** What keeps it from counting besides a pause, and since when: a copy that takes no write, or a fence, which freezes it. */
-  readonly stalls: Set<'copy' | 'fence'>
+  /** What keeps it from counting besides a pause, and since when: a copy that takes no write, a fence, which freezes it, or its host's suspend. */
+  readonly stalls: Set<Stall>
   stalledMs: number | undefined
   /** The life of the peer that started or found it. A later life learns of its end by `inspect`. */
   knownTo: number
@@ -374,7 +376,7 @@ export class SimHypervisor implements Guests {
 
   // For synchronous copies (pairing.ts)
 
-  stall(vm: VmId, by: 'copy' | 'fence', isStalled: boolean): void {
+  stall(vm: VmId, by: Stall, isStalled: boolean): void {
     const guest = this.#host.guests.get(vm)
     if (guest === undefined || guest.stalls.has(by) === isStalled) return
     if (isStalled) guest.stalls.add(by)
@@ -383,6 +385,7 @@ export class SimHypervisor implements Guests {
     this.#keepingCount(guest, () => (guest.stalledMs = sinceMs))
     if (by === 'copy') return
     this.#world.changes++
+    if (by === 'suspend') return
     this.#world.record(`${this.#name}: ${vm} is ${isStalled ? 'frozen' : 'thawed'}`)
     this.#tell(guest, { kind: 'changed', machine: describe(guest) })
   }
@@ -439,7 +442,7 @@ export class SimHypervisor implements Guests {
   /** The guests whose processes run now, whatever the peers believe. */
   runningGuests(): RunningGuest[] {
     return [...this.#host.guests.values()]
-      .filter(({ stalls, state }) => state === 'running' && !stalls.has('fence'))
+      .filter(({ stalls, state }) => state === 'running' && !stalls.has('fence') && !stalls.has('suspend'))
       .map((guest) => {
         const { vm, epoch } = guest.machine
         return { host: this.#name, vm, epoch, count: this.#count(guest) }

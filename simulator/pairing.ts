@@ -47,6 +47,10 @@ type Tie = {
 export class SimPairing {
   /** While set, the copies on this host take no writes, and none is made. */
   isFull = false
+  /** While set, they do not answer. */
+  isAsleep = false
+  /** The ids of the copies that have become the disks of a VM. */
+  readonly promoted = new Set<string>()
   readonly #world: World
   readonly #host: Host
   readonly #lan: Lan
@@ -179,7 +183,13 @@ export class SimPairing {
   /** The open copy, or why it takes no write. */
   #target(vm: VmId, { host, session }: CopyAddress): (Held & { open: object }) | string {
     const there = this.#lan.hosts.get(host)
-    if (there === undefined || !this.#lan.reaches(this.#host.terms.id, host)) return SILENT
+    if (
+      there === undefined ||
+      there.isAsleep ||
+      this.isAsleep ||
+      !this.#lan.reaches(this.#host.terms.id, host)
+    )
+      return SILENT
     const copy = there.#copies.get(vm)
     if (copy?.open?.session !== session) return 'its copy is closed'
     return there.isFull ? 'the disk of its copy is full' : (copy as Held & { open: object })
@@ -256,6 +266,7 @@ export class SimPairing {
       promote: (vm, variables, done) =>
         held(vm, done, ({ id, whole }) => {
           if (this.#host.disks.has(vm)) return failed(illegal(vm, 'taken over'))
+          this.promoted.add(id)
           this.#host.disks.adopt(vm, whole, id, variables)
           return ok(void this.#copies.delete(vm))
         }),

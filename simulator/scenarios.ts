@@ -1,6 +1,9 @@
 /** All scenarios, in the order of `--help`. */
+import { leasesMonth } from './leases/month.ts'
+import { leases } from './leases/scenario.ts'
 import type { Scenario } from './scenario.ts'
 import { diskFull } from './scenarios/disk-full.ts'
+import { failover } from './scenarios/failover.ts'
 import { follow } from './scenarios/follow.ts'
 import { links } from './scenarios/links.ts'
 import { live } from './scenarios/live.ts'
@@ -17,6 +20,9 @@ export const SCENARIOS: readonly Scenario[] = [
   links,
   live,
   points,
+  failover,
+  leases,
+  leasesMonth,
   recover,
   follow,
   diskFull,

@@ -15,7 +15,7 @@ export class Guests {
   readonly #owner: OneOwner
   readonly #counting = new GuestCounters()
   readonly #isAnew: (vm: string) => boolean
-  /** Those whose guest was seen. Only a restore may take a count back. */
+  /** Those whose guest was seen. Only a restore, or a takeover by force, may take a count back. */
   readonly #restores = new Set<string>()
   #nextCountMs = 0
 
@@ -50,12 +50,19 @@ export class Guests {
   /** @throws Violation */
   count(): void {
     for (const { host, vm } of this.running()) {
-      const origin = this.#cluster.host(host).disks.originOf(vm)
+      const { disks, node, pairing } = this.#cluster.host(host)
+      const origin = disks.originOf(vm)
       if (origin === undefined || this.#restores.has(origin)) continue
       this.#restores.add(origin)
-      this.#counting.forget(vm)
+      const isForced = node?.context.vms.grantOf(vm)?.origin?.takeover?.how === 'copy'
+      if (isForced || !pairing.promoted.has(origin)) this.forget(vm)
     }
     this.#counting.check(this.running().filter(({ vm }) => !this.#isAnew(vm)))
+  }
+
+  /** The next count of the VM may be lower. */
+  forget(vm: string): void {
+    this.#counting.forget(vm)
   }
 
   /** At the end each VM that should run runs on the recorded host. @throws Violation */

@@ -75,7 +75,7 @@ async function run(bug: Bug, { firstSeed, seeds, planted: isPlanted }: Batch): P
     const { seed, ok, why = '' } = JSON.parse(line) as { seed?: number; ok: boolean; why?: string }
     if (seed === undefined) continue
     ran++
-    if (ok) continue
+    if (ok || !(why.startsWith(isPlanted ? (bug.rule ?? '') : '') || why.includes('ReferenceError'))) continue
     child.kill()
     await closed
     // The edit uses a name that the file does not have.
@@ -83,7 +83,8 @@ async function run(bug: Bug, { firstSeed, seeds, planted: isPlanted }: Batch): P
     return { ran, failed: seed, why }
   }
   // No seed failed, and the process did: the planted source does not load.
-  if ((await closed) !== 0) throw new Error(`${bug.id}: the simulation does not run: ${stderr}`)
+  if ((await closed) !== 0 && ran < seeds)
+    throw new Error(`${bug.id}: the simulation does not run: ${stderr}`)
   return { ran, failed: undefined, why: '' }
 }
 

@@ -5,6 +5,7 @@
  * `$name` in a pattern stands for any identifier or chain of them (`raft.log`), and the same one wherever it is
  * repeated, so that an edit survives renames. White space in a pattern matches any white space, or none.
  */
+import { LEASE_BUGS } from './lease-bugs.ts'
 import { PEER_BUGS } from './peer-bugs.ts'
 import { RAFT_BUGS } from './raft-bugs.ts'
 
@@ -18,6 +19,9 @@ export const SIMULATIONS = {
   operators: ['operators'],
   live: ['live'],
   points: ['points'],
+  failover: ['failover'],
+  leases: ['leases'],
+  'leases-month': ['leases-month'],
 } as const
 
 export type Bug = {
@@ -29,11 +33,13 @@ export type Bug = {
   readonly what: string
   /** The simulation that must find it. */
   readonly by: keyof typeof SIMULATIONS
+  /** The checker that must find it. A seed that fails for another reason does not count. */
+  readonly rule?: string
   /** By file. */
   readonly edits: Readonly<Record<string, readonly (readonly [find: string, replace: string])[]>>
 }
 
-export const BUGS: readonly Bug[] = [...RAFT_BUGS, ...PEER_BUGS]
+export const BUGS: readonly Bug[] = [...RAFT_BUGS, ...PEER_BUGS, ...LEASE_BUGS]
 
 /** The source of a file with the bug in it. @throws Error when an edit does not apply exactly once. */
 export function plant(bug: Pick<Bug, 'edits' | 'id'>, file: string, source: string): string {

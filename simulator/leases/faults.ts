@@ -1,0 +1,147 @@
+/** What happens to the machines of the model, and what operators do meanwhile. Each row returns what ends it, if anything does. */
+import { silentIn } from '../../node/state/recovery.ts'
+import type { SiteState } from '../../node/state/site.ts'
+import { newUlid } from '../../protocols/ids.ts'
+import type { Machine } from './machine.ts'
+import type { Site } from './site.ts'
+import { VM } from './vm.ts'
+
+type Fault = (machine: Machine, site: Site) => (() => void) | void
+
+const DAY_MS = 86_400_000
+/** Longer than the time between two renewals. */
+const QUEUED_MS = 1_200
+/** Until the guest writes without its copy. */
+const COPY_LOST_MS = 4_000
+
+export const hostOf = (site: Site): Machine => site.machine(site.logs.record.host) as Machine
+const othersOf = (machine: Machine): Machine[] => machine.site.machines.filter((each) => each !== machine)
+
+function cut(pairs: readonly (readonly [from: Machine, to: Machine])[]): () => void {
+  const add = (count: number): void => {
+    for (const [{ cuts }, { index }] of pairs) cuts[index] = (cuts[index] ?? 0) + count
+  }
+  add(1)
+  return () => add(-1)
+}
+
+export const unplug = (machine: Machine): (() => void) =>
+  cut(othersOf(machine).flatMap((other) => [[machine, other] as const, [other, machine] as const]))
+
+export const FAULTS: Readonly<Record<string, Fault>> = {
+  'power lost'(machine) {
+    machine.cutPower()
+    return () => machine.boot()
+  },
+  'booted alone'(machine, { dice, world }) {
+    machine.cutPower()
+    world.after(dice() * 5_000, () => machine.boot())
+    return unplug(machine)
+  },
+  suspended(machine) {
+    machine.suspend()
+    return () => machine.wake()
+  },
+  'peer killed'(machine) {
+    machine.kill()
+    return () => machine.start()
+  },
+  'peer stopped'(machine) {
+    machine.stop(() => {})
+    return () => machine.start()
+  },
+  'peer stalled'({ peer }) {
+    peer?.stall()
+    return () => peer?.resume()
+  },
+  'guest crashed': ({ driver }) => driver.end(),
+  unplugged: unplug,
+  'link cut one way': (machine, { dice }) => cut([[machine, dice.pick(othersOf(machine))]]),
+  'copy lost, then its host, whose proposals come late'(_, site) {
+    const { dice, logs, world } = site
+    const host = hostOf(site)
+    const standby = site.machine(logs.record.pair?.standby ?? '')
+    if (standby !== undefined) world.after(COPY_LOST_MS, unplug(standby))
+    const timer = world.after(COPY_LOST_MS, () => {
+      host.cutPower()
+      const { log, proposed } = host
+      for (const command of proposed)
+        world.after(dice() * 5_000, () => log.leader && logs.commit(log.leader, command))
+    })
+    return () => {
+      timer.cancel()
+      world.after(COPY_LOST_MS, () => host.boot())
+    }
+  },
+  // The last answers reach the VM's host long after it was last heard.
+  'queue filled, then cut'(_, site) {
+    const { dice, world } = site
+    const machine = hostOf(site)
+    let heal: (() => void) | undefined
+    machine.queueMs = 3_000 + dice() * 4_500
+    const timer = world.after(QUEUED_MS, () => (heal = unplug(machine)))
+    return () => {
+      timer.cancel()
+      heal?.()
+      machine.queueMs = 0
+    }
+  },
+  'log lags': (machine, { dice, world }) => void (machine.lagsUntilMs = world.nowMs + dice() * 20_000),
+  election: ({ log }, { logs }) => logs.elect(log),
+  'disk full'(machine) {
+    machine.isFull = true
+    return () => (machine.isFull = false)
+  },
+  'wall clock jumped': ({ peer }, { dice }) => peer?.life.jump(dice.pick([-400, -1, 1, 400]) * DAY_MS),
+  'rule changed'({ id }, site) {
+    const { dice, hosts } = site
+    const preferred = hosts.some((each) => each.id === id) ? [id] : []
+    site.wish = dice.pick([
+      undefined,
+      { isAutomatic: false, preferred: [] },
+      { isAutomatic: true, preferred },
+    ])
+    return () => (site.wish = { isAutomatic: true, preferred: [] })
+  },
+  'guest needed alone': ({ peer }) => {
+    const end = peer?.host.whileAlone(VM.id, 'its disks are changed', () => {})
+    return () => end?.({ ok: true, value: undefined })
+  },
+  'VM restored'({ peer }, { dice }) {
+    // Until then the log may not know where the VM is.
+    if (peer === undefined || peer.isStalled || silentIn(peer.view.state).length > 0) return
+    const origin = { id: newUlid(0, dice), lineage: [] }
+    const { disks, epoch, spec } = peer.record
+    peer.propose({ kind: 'vm-restore', vm: VM.id, epoch, spec, disks, origin }, () => {})
+  },
+}
+
+/** `vm start --force` where the VM waits, or else `vm failover --force`. */
+export const force: Fault = ({ peer }, { truth }) => {
+  if (peer === undefined || peer.isStalled) return
+  if (!peer.host.isWaiting(VM.id)) return peer.standby.takeByForce(VM.id, () => {})
+  peer.host.force(VM.id, (outcome) => outcome.ok && truth.force())
+}
+
+/** `raft recover` from its own log, or `raft snapshot restore` of any earlier state, mostly while it is cut off from the others. */
+export const recover: Fault = (machine, { dice, logs }) => {
+  if (!machine.isAwake) return
+  const { known, log } = machine
+  machine.kill()
+  logs.recover(machine, log.states[dice.chance(0.7) ? known : dice.below(log.states.length)] as SiteState)
+  machine.start()
+  return dice.chance(0.8) ? unplug(machine) : undefined
+}
+
+/** Saves the notes of its data folder now. The end of the fault puts them back, with `peer replace`. */
+export const restoreFolder: Fault = (machine) => {
+  const backup = new Map(machine.records)
+  return () => {
+    machine.say('its notes are restored')
+    machine.kill()
+    machine.records = backup
+    machine.incarnation++
+    machine.isReplaced = true
+    machine.start()
+  }
+}

@@ -1,0 +1,101 @@
+/** What node/reconcile/ does for the VM of the model: grants, their presentation after a recovery, disks and the guest. */
+import { generationOf, isUnheard } from '../../node/state/recovery.ts'
+import { newGrant } from '../../node/vm/record.ts'
+import { compareEpochs, type Epoch } from '../../protocols/epoch.ts'
+import { describeFailure } from '../../protocols/errors.ts'
+import type { Grant } from '../../storage/records.ts'
+import { TORN } from './driver.ts'
+import type { Machine } from './machine.ts'
+import type { Peer } from './peer.ts'
+import { VM } from './vm.ts'
+
+export class Reconciler {
+  isWriting = false
+  /** Why the VM needs an operator. */
+  whyStuck: string | undefined
+  readonly #machine: Machine
+  readonly #peer: Peer
+  #isBusy = false
+  #isPresenting = false
+
+  constructor(machine: Machine, peer: Peer) {
+    this.#machine = machine
+    this.#peer = peer
+  }
+
+  /** Whether the log places the VM here, and its disks are those of the grant. */
+  get hasDisks(): boolean {
+    const { driver, grant, id } = this.#machine
+    const { epoch, host } = this.#peer.record
+    if (grant === undefined || host !== id || compareEpochs(epoch, grant.epoch) !== 0) return false
+    return driver.disk !== undefined && (grant.origin === undefined || grant.origin.id === driver.disk.origin)
+  }
+
+  run(): void {
+    const machine = this.#machine
+    const { driver, grant, promised } = machine
+    const { isReady, record } = this.#peer
+    if (!isReady || this.isWriting || this.#isBusy) return
+    this.#present()
+    const isNewer = isAfter(record.epoch, grant?.epoch) && isAfter(record.epoch, promised)
+    if (driver.guest !== undefined && isNewer) driver.end()
+    if (record.host === machine.id && isNewer) return this.#write(newGrant(VM.id, record), promised)
+    if (grant === undefined) return
+    if (isNewer) return this.#write(undefined, grant.epoch)
+    // The record of a presented grant has no origin.
+    if (grant.origin && !record.origin && compareEpochs(record.epoch, grant.epoch) === 0)
+      return this.#write(newGrant(VM.id, record), promised)
+    if (driver.guest === undefined && this.#peer.host.whyNoStart(grant) === undefined) this.#start(grant)
+  }
+
+  #start(grant: Grant): void {
+    const { driver, site } = this.#machine
+    const { origin } = grant
+    const { host, standby } = this.#peer
+    if (origin !== undefined && driver.disk?.origin !== origin.id) driver.disk = undefined
+    if (driver.disk === undefined && (origin?.isCopy === true || standby.hasTaken(grant))) {
+      this.#isBusy = true
+      return standby.promote(grant, (outcome) => {
+        this.#isBusy = false
+        this.whyStuck = outcome.ok ? undefined : describeFailure(outcome.failure)
+      })
+    }
+    driver.disk ??= origin ? site.truth.restore(origin.id) : { last: site.truth.isUnwritten ? 0 : TORN }
+    driver.start(grant.epoch)
+    host.update()
+  }
+
+  #write(grant: Grant | undefined, promised: Epoch | undefined): void {
+    const machine = this.#machine
+    if (machine.isFull) return
+    this.isWriting = true
+    this.#peer.life.clock.after(machine.site.workMs(), () => {
+      this.isWriting = false
+      machine.say(grant === undefined ? 'gives up its grant' : `has grant ${grant.epoch.join('.')}`)
+      Object.assign(machine, { grant, promised })
+      if (grant === undefined) machine.driver.disk = undefined
+      this.run()
+    })
+  }
+
+  /** As node/reconcile/grant-presentation.ts. */
+  #present(): void {
+    const { grant, id: host, promised } = this.#machine
+    const { record, view } = this.#peer
+    const generation = generationOf(view.state)
+    if (generation === 0 || this.#isPresenting) return
+    const epoch = grant?.epoch ?? (record.host === host ? undefined : promised)
+    const isLacking = epoch !== undefined && isAfter(epoch, record.epoch)
+    if (!isLacking && !isUnheard(view.state, host)) return
+    const { id: vm, ...rest } = VM
+    this.#isPresenting = true
+    this.#peer.propose(
+      isLacking
+        ? { kind: 'present-grant', generation, vm, ...rest, host, epoch, deleting: false }
+        : { kind: 'presented', host, generation },
+      () => (this.#isPresenting = false),
+    )
+  }
+}
+
+const isAfter = (a: Epoch, b: Epoch | undefined): boolean => b === undefined || compareEpochs(a, b) > 0

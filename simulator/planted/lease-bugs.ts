@@ -1,0 +1,101 @@
+/** Bugs in the rules of leases and takeovers (node/pairing/). */
+import type { Bug } from './planted.ts'
+
+const RELEASED: Bug['edits'] = {
+  'node/pairing/host-rules.ts': [
+    [`isFree($note) && isLinked($s) &&`, `$note.state === 'behind' && isLinked($s) &&`],
+  ],
+}
+
+export const LEASE_BUGS: readonly Bug[] = [
+  {
+    id: 'L1',
+    name: 'lease-from-the-wrong-end',
+    seenIn: 'leases that the holder counts from the answer',
+    what: 'a late confirmation lets the guest run beyond the take',
+    by: 'leases',
+    rule: 'one owner',
+    edits: { 'node/pairing/leases.ts': [[`$sent + LEASE_MS`, `this.#ports.clock.nowMs() + LEASE_MS`]] },
+  },
+  {
+    id: 'L2',
+    name: 'lease-outlives-boot',
+    seenIn: 'leases that are kept as a time of a clock that starts again at each boot',
+    what: 'a host that boots alone starts its armed VM',
+    by: 'leases',
+    rule: 'one owner',
+    edits: {
+      'node/pairing/host.ts': [
+        [
+          `if (isFree($note) && !isForgotten(`,
+          `if (($note?.lease !== undefined || isFree($note)) && !isForgotten(`,
+        ],
+      ],
+    },
+  },
+  {
+    id: 'L3',
+    name: 'minority-leader-renews',
+    seenIn: 'leaders that answer without asking a majority',
+    what: 'a host that is cut off, and still takes itself for the leader, confirms its own renewals',
+    by: 'leases',
+    rule: 'one owner',
+    edits: {
+      'node/pairing/leases.ts': [
+        [
+          `const sentMs = clock.nowMs()`,
+          `const sentMs = clock.nowMs()
+          if (this.#ports.site.heardLeader() === this.#ports.self)
+            for (const { held, vm } of some) if (held.isFenced) this.#extend(vm, held, sentMs)`,
+        ],
+      ],
+    },
+  },
+  {
+    id: 'L4',
+    name: 'released-before-committed',
+    seenIn: 'mirrors that drop a failed half before that is recorded',
+    what: 'an armed guest writes without its copy before its site has recorded that',
+    by: 'leases',
+    rule: 'no lost write',
+    edits: RELEASED,
+  },
+  {
+    id: 'L4b',
+    name: 'released-on-whole-peers',
+    seenIn: 'the same',
+    what: 'the same, so that the count of a guest goes back after a takeover',
+    by: 'failover',
+    rule: 'counting',
+    edits: RELEASED,
+  },
+  {
+    id: 'L5',
+    name: 'late-in-sync',
+    seenIn: 'reports of a replica that have no number',
+    what: 'terms that arrive late arm a VM whose copy has fallen behind since',
+    by: 'leases',
+    rule: 'no lost write',
+    edits: {
+      'node/state/site-commands/pairs.ts': [[`$terms.n <= (pairOf($vm)?.n ?? -1)`, `false`]],
+    },
+  },
+  {
+    id: 'L6',
+    name: 'take-after-recovery',
+    seenIn: 'restored clusters that act on the leases of their backup',
+    what: 'the standby takes a VM in a recovered log, which has lost the entry that disarmed it',
+    by: 'leases',
+    rule: 'one owner',
+    edits: { 'node/state/pairs.ts': [[`&& $pair.generation === generationOf($state)`, ``]] },
+  },
+  {
+    id: 'L7',
+    name: 'standby-stops-armed',
+    seenIn: 'rolling upgrades that count on a witness',
+    what: "the standby's peer stops while VMs are armed, and the witness is cut off",
+    by: 'leases-month',
+    rule: 'no freeze',
+    edits: { 'node/pairing/pairs.ts': [[`[host, standby]`, `[host]`]] },
+  },
+]

@@ -1,0 +1,306 @@
+/**
+ * Armed VMs on whole peers whose clocks drift. Hosts lose power and suspend, peers are killed, stall and restart, links fail and disks fill,
+ * while operators move, snapshot, restore, stop and start the VMs, force them, and recover the site's group beside a living side. After every
+ * event no VM runs twice and no count goes back, except from a `--force` until the hosts agree again. At the end each VM runs and is armed.
+ */
+import { type Method, OPERATIONS } from '../../node/rpc/operations.ts'
+import type { PointView } from '../../node/rpc/operations/points.ts'
+import { siteGroupOf } from '../../node/state/genesis.ts'
+import { isArmed } from '../../node/state/pairs.ts'
+import { silentIn } from '../../node/state/recovery.ts'
+import type { SiteVm } from '../../node/state/site.ts'
+import { Guests } from '../checkers/guests.ts'
+import { Cluster } from '../cluster.ts'
+import { simGuestImage } from '../guest.ts'
+import type { SimHost } from '../host.ts'
+import { specNamed } from '../operators.ts'
+import type { Random } from '../random.ts'
+import { type Scenario, Violation } from '../scenario.ts'
+import { byHand } from './operators/interventions.ts'
+
+const SITE = 'harbour'
+const CHUNK_BYTES = 4_096
+/** By name, with the VMs that each depends on. */
+const VMS: Readonly<Record<string, readonly string[]>> = { db: [], web: ['db'] }
+/** In virtual ms. A seed ends as soon as all is well after `calm`. */
+const AT = { images: 3_000, vms: 5_000, faults: 14_000, lastFault: 55_000, calm: 76_000, end: 400_000 }
+const FAULT_GAPS_MS = [2_000, 15_000, 35_000]
+const COMMAND_GAPS_MS = [8_000, 30_000]
+const LASTS_MS = [1_000, 5_000, 14_000, 20_000]
+/** Less than a guest needs for a count. */
+const COUNT_MS = 50
+const LOOK_MS = 500
+/** For how long a forced command may be on its way. */
+const FORCE_MS = 5_000
+
+type Desk = {
+  readonly cluster: Cluster
+  /** Those that run VMs. */
+  readonly hosts: readonly SimHost[]
+  readonly dice: Random
+  readonly moment: (name: string) => void
+  /** By the id of a VM, when it was last forced. */
+  readonly forced: Map<string, number>
+}
+
+const COMMANDS: Readonly<Record<string, (desk: Desk, name: string, then: () => void) => void>> = {
+  'move begun'(desk, name, then) {
+    const to = desk.dice.pick(desk.hosts).terms.name
+    ask(desk, 'vm.move', { name, to, mode: desk.dice.pick(['live', 'cold']) }, then)
+  },
+  'snapshot begun': (desk, name, then) => ask(desk, 'vm.snapshot', { name }, then),
+  'restore begun': (desk, name, then) =>
+    ask<{ points: PointView[] }>(desk, 'point.list', { name, snapshots: false }, ({ points }) => {
+      // Until then the log may not know where the VM is.
+      const isHeard = desk.cluster.hosts.every(
+        ({ node }) => node !== undefined && silentIn(node.context.agreement.site.state).length === 0,
+      )
+      if (isHeard && points.length > 0)
+        ask(desk, 'vm.restore', { name, point: desk.dice.pick(points).id }, then)
+    }),
+  'stopped and started'(desk, name, then) {
+    ask(desk, 'vm.stop', { name }, then)
+    desk.cluster.world.after(desk.dice.below(8_000), () => ask(desk, 'vm.start', { name }, () => {}))
+  },
+}
+
+/** @returns What ends it. */
+type Fault = (host: SimHost, desk: Desk) => () => void
+
+const FAULTS: Readonly<Record<string, Fault>> = {
+  'power lost'(host) {
+    host.cutPower()
+    return () => host.start()
+  },
+  'booted alone'(host, desk) {
+    host.cutPower()
+    desk.cluster.world.after(desk.dice.below(3_000), () => host.start())
+    return unplug(host, desk)
+  },
+  suspended: (host) => host.suspend(),
+  'peer killed'(host) {
+    host.kill()
+    return () => host.start()
+  },
+  'peer restarted'(host) {
+    host.stop(() => {})
+    return () => host.start()
+  },
+  'peer stalled'({ peer }) {
+    peer?.life.pause()
+    return () => peer?.life.resume()
+  },
+  unplugged: unplug,
+  'link cut one way'({ terms }, { cluster: { hosts, network }, dice }) {
+    const { id } = dice.pick(hosts.filter((each) => each.terms !== terms)).terms
+    network.cutOneWay(terms.id, id)
+    return () => network.healPair(terms.id, id)
+  },
+  'disk of copies full'({ pairing }) {
+    pairing.isFull = true
+    return () => (pairing.isFull = false)
+  },
+  'wall clock jumped'({ peer }, { dice }) {
+    const ms = dice.pick([-2, 2]) * 86_400_000
+    peer?.life.jump(ms)
+    return () => peer?.life.jump(-ms)
+  },
+}
+
+/** A seed has at most one of these. */
+const INTERVENTIONS: Readonly<Record<string, Fault>> = {
+  // `vm start --force` where a VM waits, and else `vm failover --force`.
+  'force tried'(host, desk) {
+    const { world } = desk.cluster
+    world.after(desk.dice.below(12_000), () => {
+      for (const { id } of recordsOf(desk.cluster)) force(desk, id)
+    })
+    return unplug(host, desk)
+  },
+  recovered(host, desk) {
+    recover(host)
+    return unplug(host, desk)
+  },
+  'log restored'(host, desk) {
+    const saved = desk.cluster.hosts.flatMap(({ snapshots }) => [...snapshots.values()])
+    if (saved.length > 0) byHand(host, (up) => host.restoreGroup(desk.dice.pick(saved), up))
+    return unplug(host, desk)
+  },
+  // A backup is taken now, and put back at the end.
+  'folder restored'(host) {
+    const backup = host.backup()
+    return () => {
+      if (!host.running || host.pairing.isAsleep) return
+      byHand(host, (up) => {
+        host.restore(backup)
+        host.replace(up)
+      })
+    }
+  },
+  'recovered on both sides'(host, desk) {
+    const { cluster, dice } = desk
+    const rival = dice.pick(cluster.hosts.filter((each) => each !== host))
+    recover(host)
+    cluster.world.after(dice.below(1_000), () => rival.running && !rival.pairing.isAsleep && recover(rival))
+    return unplug(host, desk)
+  },
+}
+
+export const failover: Scenario = {
+  name: 'failover',
+  summary: 'armed VMs are taken over, beside moves, restores, forced starts, recoveries and faults',
+  virtualMs: AT.end,
+  peers: 3,
+  moments: ['taken over', 'forced', ...Object.keys({ ...COMMANDS, ...FAULTS, ...INTERVENTIONS })],
+
+  run(world, peers, moment) {
+    const dice = world.random('failover')
+    const image = simGuestImage({ seed: 1, bytes: 8 * CHUNK_BYTES, chunkBytes: CHUNK_BYTES, dataChunks: 2 })
+    const site = { name: SITE, peers: Math.max(3, peers), witnesses: dice.below(2) }
+    const images = new Map([['base.raw', image]])
+    const cluster = new Cluster(world, { sites: [site], memoryMiB: 4_096, images, founders: 3 })
+    const hosts = cluster.hosts.slice(0, site.peers - site.witnesses)
+    const desk = { cluster, hosts, dice, moment, forced: new Map<string, number>() }
+    for (const host of cluster.hosts) host.drift = dice.pick([-0.1, 0.1, dice() / 5 - 0.1])
+    cluster.form(() => {})
+    world.after(AT.images, () =>
+      cluster.ask(
+        hosts[0] as SimHost,
+        'image.import',
+        { name: 'base', path: 'base.raw', format: 'raw' },
+        () => {},
+      ),
+    )
+    world.after(AT.vms, () => create(desk, Object.keys(VMS)))
+
+    const repeat = (gapsMs: readonly number[], run: () => void): void =>
+      void world.after(dice() * dice.pick(gapsMs), () => {
+        if (world.nowMs >= AT.lastFault) return
+        run()
+        repeat(gapsMs, run)
+      })
+    const strike = (faults: typeof FAULTS): void => {
+      const [host, [name, fault]] = [dice.pick(cluster.hosts), dice.pick(Object.entries(faults))]
+      if (!host.running || host.pairing.isAsleep) return
+      moment(name)
+      world.record(`${host.terms.name}: ${name}`)
+      world.after(dice.pick(LASTS_MS), fault(host, desk))
+    }
+    world.after(AT.faults, () => {
+      ask(desk, 'raft.snapshot.save', { group: 'site', path: 'site.snap' }, () => {})
+      repeat(FAULT_GAPS_MS, () => strike(FAULTS))
+      repeat(COMMAND_GAPS_MS, () => {
+        const [name, command] = dice.pick(Object.entries(COMMANDS))
+        command(desk, dice.pick(Object.keys(VMS)), () => moment(name))
+      })
+      if (dice.chance(0.7)) world.after(dice.below(AT.lastFault - AT.faults), () => strike(INTERVENTIONS))
+    })
+    return checks(desk)
+  },
+}
+
+function checks(desk: Desk): { check(): void; end(): void } {
+  const { cluster, forced, moment } = desk
+  const { world } = cluster
+  const guests = new Guests(cluster, (vm) => forced.has(vm))
+  const look = (): void => {
+    for (const [vm, atMs] of forced) {
+      if (world.nowMs - atMs < FORCE_MS || !isAgreed(cluster, vm)) continue
+      forced.delete(vm)
+      guests.forget(vm)
+    }
+    world.after(LOOK_MS, look)
+    if (world.nowMs < AT.calm) return
+    for (const host of cluster.hosts) host.start()
+    for (const { name, wanted } of recordsOf(cluster))
+      if (wanted === 'stopped') ask(desk, 'vm.start', { name }, () => {})
+    if (whyUnwell(desk, guests) === undefined) world.finish()
+  }
+  look()
+  const counted = { atMs: 0, changes: 0 }
+  return {
+    check() {
+      guests.check()
+      if (world.changes === counted.changes && world.nowMs - counted.atMs < COUNT_MS) return
+      Object.assign(counted, { atMs: world.nowMs, changes: world.changes })
+      guests.count()
+    },
+    end() {
+      if (cluster.hosts.some(({ pairing }) => pairing.promoted.size > 0)) moment('taken over')
+      const why = whyUnwell(desk, guests)
+      if (why !== undefined) throw new Violation('armed again', why)
+    },
+  }
+}
+
+function whyUnwell({ cluster, forced }: Desk, guests: Guests): string | undefined {
+  const records = recordsOf(cluster)
+  if (records.length < Object.keys(VMS).length) return 'a VM is missing'
+  for (const { host, id, name } of records) {
+    const { node, terms } = cluster.hosts.find((each) => each.terms.id === host) as SimHost
+    const mark = node?.context.pairs.host.markOf(id)
+    if (!guests.running().some((guest) => guest.vm === id && guest.host === terms.name))
+      return `${name} does not run on ${terms.name}: ${node?.context.vms.view(id)?.why}`
+    if (mark?.state !== 'armed') return `the copy of ${name} is ${mark?.state}: ${mark?.why}`
+    if (forced.has(id) || !isAgreed(cluster, id)) return `the hosts do not agree about ${name}`
+  }
+  return undefined
+}
+
+/** All peers have one generation of the log, and the only host with a grant has no older terms there. */
+function isAgreed({ hosts }: Cluster, vm: string): boolean {
+  const generation = hosts[0]?.node?.context.agreement.site.generation
+  return hosts.every(({ node, terms }) => {
+    if (node === undefined || node.context.agreement.site.generation !== generation) return false
+    const { agreement, pairs, vms } = node.context
+    const record = agreement.site.state.vms[vm]
+    if (record?.host !== terms.id) return vms.grantOf(vm) === undefined
+    return isArmed(agreement.site.state, record) === (pairs.host.markOf(vm)?.state === 'armed')
+  })
+}
+
+const recordsOf = ({ hosts }: Cluster): SiteVm[] =>
+  Object.values(hosts[0]?.node?.context.agreement.site.state.vms ?? {})
+
+/** One after the other, and each until it exists. */
+function create(desk: Desk, [name, ...rest]: readonly string[]): void {
+  if (name === undefined) return
+  const { cluster, dice, hosts } = desk
+  if (recordsOf(cluster).some((vm) => vm.name === name)) return create(desk, rest)
+  const spec = { ...specNamed(name), dependsOn: VMS[name], failover: 'automatic', protect: { rpo: '0' } }
+  ask(desk, 'vm.create', { spec, host: dice.pick(hosts).terms.name }, () => {})
+  cluster.world.after(LOOK_MS, () => create(desk, [name, ...rest]))
+}
+
+const recover = (host: SimHost): void =>
+  byHand(host, (up) => host.recover(siteGroupOf({ siteName: SITE }), up))
+
+function force({ cluster, dice, forced, hosts, moment }: Desk, vm: string): void {
+  const { node, peer } = dice.pick(hosts)
+  if (node === undefined) return
+  const { copies, host, standby } = node.context.pairs
+  peer?.life.run(() => {
+    if (!host.isWaiting(vm) && copies.of(vm) === undefined) return
+    forced.set(vm, cluster.world.nowMs)
+    moment('forced')
+    if (host.isWaiting(vm)) host.force(vm, () => {})
+    else standby.takeByForce(vm, () => {})
+  })
+}
+
+function unplug({ terms }: SimHost, { cluster: { hosts, network } }: Desk): () => void {
+  const others = hosts.map((each) => each.terms.id).filter((id) => id !== terms.id)
+  for (const id of others) network.cut(terms.id, id)
+  return () => {
+    for (const id of others) network.healPair(terms.id, id)
+  }
+}
+
+/** At any peer that runs. `then` only after a success. */
+function ask<T>({ cluster, dice }: Desk, method: Method, params: object, then: (answer: T) => void): void {
+  const host = dice.pick(cluster.hosts)
+  const filled = OPERATIONS[method].params.parse(params) as object
+  host.peer?.life.run(() =>
+    cluster.ask<T>(host, method, filled, (outcome) => outcome.ok && then(outcome.value)),
+  )
+}

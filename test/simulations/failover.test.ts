@@ -1,0 +1,16 @@
+import test from 'ava'
+import { long } from '../tier.ts'
+import { seedsHold, seedsReachAll } from './seeds.ts'
+
+test('leases: seeds hold, and reach every moment', (t) => {
+  const kept = Array.from({ length: 20 }, (_, index) => index + 1)
+  seedsReachAll(t, { scenario: 'leases', peers: 3, seeds: 2_000, kept })
+})
+
+long('leases: a month without the failure of a host freezes no guest', (t) => {
+  t.deepEqual(seedsHold(t, { scenario: 'leases-month', peers: 3, seeds: 5 }), [])
+})
+
+test('failover: seeds hold, and reach every moment', (t) => {
+  seedsReachAll(t, { scenario: 'failover', peers: 3, seeds: 40, kept: [1, 8] })
+})
