@@ -114,7 +114,8 @@ export class PairHost {
     if (isLinked || !isFree(this.#notes.of(vm))) {
       paired.askAlone(why)
       this.update()
-      return void done(failed({ code: 'BUSY', vm, by: 'its synchronous copy' }))
+      done(failed({ code: 'BUSY', vm, by: 'its synchronous copy' }))
+      return undefined
     }
     const end = paired.keepAlone(why)
     return (outcome) => {

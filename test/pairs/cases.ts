@@ -37,6 +37,11 @@ export function coveringCases(): Case[] {
       for (const each of pairsOf(found)) met.add(each)
     }
   }
+  // Traits that no action has brought together.
+  for (const [at, trait] of traits.entries())
+    for (const other of traits.slice(0, at))
+      if (isNew(trait, other) && fit([other, trait]))
+        cases.push({ ...(cases.at(-1) as Case), traits: [other, trait] })
   return cases
 }
 

@@ -77,8 +77,10 @@ const started: Change = (before, now) => (isOff(before) ? booted(before, now) : 
 /** Either is right. */
 const oneOf =
   (first: Change, second: Change): Change =>
-  (before, now) =>
-    first(before, now).vm.wanted === now.vm.wanted ? first(before, now) : second(before, now)
+  (before, now) => {
+    const one = first(before, now)
+    return one.vm.wanted === now.vm.wanted && one.vm.state === now.vm.state ? one : second(before, now)
+  }
 
 // Power
 
@@ -320,5 +322,5 @@ export const whilePeerIsDown = (verb: 'start' | 'stop'): Step => ({
     whileDown('SIGKILL', () => type('vm', verb, before.vm.name, '--timeout', '5s')),
   fails: () => true,
   after: same,
-  afterFailure: oneOf(same, verb === 'start' ? booted : off),
+  afterFailure: oneOf(same, verb === 'start' ? started : off),
 })

@@ -49,7 +49,9 @@ export const TRAITS: Readonly<Record<string, Trait>> = {
     steps: [step.removeDisk],
   },
   'a pending change': { steps: [step.setMemory] },
-  protected: { spec: () => ({ protect: { every: '5s' } }) },
+  protected: { slots: ['rule'], spec: () => ({ protect: { every: '5s' } }) },
+  'a synchronous copy': { slots: ['rule'], spec: () => ({ protect: { rpo: 0 } }) },
+  armed: { slots: ['rule'], spec: () => ({ protect: { rpo: 0 }, failover: 'automatic' }) },
   pinned: { masks: true, spec: () => ({ policy: 'pinned' }) },
   paused: { masks: true, slots: ['state'], steps: [step.pause] },
   // Guests of later layouts cannot sleep, nor can the test guest with UEFI.
