@@ -226,6 +226,27 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
       `${f.vm} has no synchronous copy: ${f.why}. Its rule stays, and it gets one as soon as that is mended`,
     next: (f) => `godwit peer list; or godwit vm protect ${f.vm} --rpo off --failover manual`,
   },
+  HOST_SILENT: {
+    retry: true,
+    exit: 4,
+    say: (f) =>
+      `${f.host}, the host of ${f.vm}, has been silent for ${Math.round(f.afterMs / 1_000)} s, and does not count as lost yet`,
+    next: (f) => `repeat the command in ${Math.ceil(f.retryAfterMs / 1_000)} s`,
+  },
+  FAILOVER_DUE: {
+    retry: true,
+    exit: 4,
+    say: (f) =>
+      `${f.vm} is armed: ${f.standby} takes it over by itself within seconds, with every flushed write`,
+    next: (f) => `godwit vm show ${f.vm}`,
+  },
+  VM_WAITS: {
+    retry: true,
+    exit: 4,
+    say: (f) => `${f.vm} is armed, and waits for its site: ${f.standby} may have taken it over`,
+    next: (f) =>
+      `bring ${f.standby} or a majority of the site back; or, once you know that ${f.standby} does not run it: godwit vm start ${f.vm} --force`,
+  },
   FAILOVER_UNSAFE: {
     retry: false,
     exit: 4,

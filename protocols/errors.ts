@@ -42,6 +42,9 @@ export type Failure =
   | { code: 'FILES_UNREADABLE'; why: string }
   | { code: 'HOST_ALIVE'; vm: string; host: string }
   | { code: 'NO_COPY'; vm: string; why: string }
+  | { code: 'HOST_SILENT'; vm: string; host: string; afterMs: number; retryAfterMs: number }
+  | { code: 'FAILOVER_DUE'; vm: string; standby: string }
+  | { code: 'VM_WAITS'; vm: string; standby: string }
   | { code: 'FAILOVER_UNSAFE'; vm: string; host: string }
   | { code: 'SITE_ALIVE'; site: string; peer: string }
   | { code: 'SITE_JUST_SILENT'; site: string; retryAfterMs: number }

@@ -237,7 +237,7 @@ export const FEATURES: readonly Feature[] = [
     level: PAIRS,
     name: 'synchronous copies and failover',
     gates:
-      '`health` and `watchdog` in a spec, and HTTP checks of moves; command `vm-recover` and field `recovered` of moves in the mesh group, field `origin` of `vm-adopt`; command `site-witness` and field `witness` of a site; commands `pair-set` and `pair-take`, field `pair` of VMs and `isCopy` and `takeover` of their origin; `rpo: 0` and `remoteRpo` in a rule',
+      '`health` and `watchdog` in a spec, and HTTP checks of moves; command `vm-recover` and field `recovered` of moves in the mesh group, field `origin` of `vm-adopt`; command `site-witness` and field `witness` of a site; commands `pair-set` and `pair-take`, field `pair` of VMs and `isCopy` and `takeover` of their origin; `askedMs` of VMs and `vm-want`, and its `isWish`; `rpo: 0` and `remoteRpo` in a rule',
     until: 'no VM has a synchronous copy, and none fails over by itself',
   },
 ]

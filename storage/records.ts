@@ -83,6 +83,8 @@ const grantShape = record(
     /** The guest's first run under this epoch, which the source of its move is told. */
     began: optional(began),
     origin: optional(origin),
+    /** `wanted` was asked of this host alone, and the site's log has not decided it (node/reconcile/wishes.ts). */
+    wish: optional(record({ wanted: VM_RECORD.wanted, kill: boolean, atMs: integer(0, 2 ** 52) })),
   }),
 )
 export type Grant = Of<typeof grantShape>

@@ -59,6 +59,8 @@ export type Command = {
   readonly worksOn?: string
   /** Default of --timeout; absent if the command does not wait. */
   readonly timeout?: string
+  /** With --force an operator at a terminal is asked this first. */
+  readonly forceAsks?: string
   /** Asked instead with this option, by its name in `Values`. */
   readonly instead?: { readonly option: string } & Question
 } & (Question | { readonly run: (session: Session) => Promise<number> })

@@ -20,7 +20,13 @@ import { votersOf } from '../../protocols/raft/configuration.ts'
 import { memberOf, type MemberId, newIncarnation } from '../../protocols/raft/member.ts'
 import type { Configuration, Recovered } from '../../protocols/raft/types.ts'
 import { initialOps, type LogOwner, recover, type Recoverable, recoverOwner } from '../../storage/raft-log.ts'
-import { quarantineOps, quarantineView, salvageOf } from '../../storage/raft-salvage.ts'
+import {
+  quarantineCurrentOps,
+  quarantineOps,
+  quarantineView,
+  type Reason,
+  salvageOf,
+} from '../../storage/raft-salvage.ts'
 import { type Identity, replacedIn } from '../../storage/records.ts'
 import type { SnapshotFile } from '../../storage/snapshot-file.ts'
 import type { Op } from '../../storage/store.ts'
@@ -31,7 +37,7 @@ import { endingNothing, type TableMachine } from '../state/commands.ts'
 import { recovered as startRecovery } from '../state/recovery.ts'
 import type { SiteState } from '../state/site.ts'
 import { MESH_GROUP } from '../state/genesis.ts'
-import { committedIn, replay, replayed, firstLogOf, ifUndamaged } from '../raft/open-log.ts'
+import { committedIn, replay, replayed, firstLogOf, ifUndamaged, type Opened } from '../raft/open-log.ts'
 
 type State = MeshState | SiteState
 
@@ -144,11 +150,49 @@ type Options = Omit<FoundLog, 'log'> & {
 export function newGeneration(
   store: Recoverable,
   group: string,
-  { peer, site }: Pick<Identity, 'peer' | 'site'>,
+  identity: Pick<Identity, 'peer' | 'site'>,
   log: SurvivingLog,
   { mesh, floor, kind, wallMs, isQuarantined = false }: Options,
   dice: Dice,
 ): NewGeneration {
+  const from =
+    kind === 'restore' ? 'file' : isQuarantined && isFromBackup(store, group) ? 'backup' : undefined
+  const { first, owner } = firstLogAfter(group, identity, log, { mesh, floor, from }, dice)
+  const quarantine = isQuarantined ? [] : quarantineOps(store, group, reasonFor(kind, owner, log, wallMs))
+  const ops = [...quarantine, ...initialOps(group, owner, first)]
+  const lost = votersOf(log.configuration).filter((each) => each !== log.owner?.member)
+  return { ...owner, index: first.snapshot.index, lost, ops }
+}
+
+/** The same for a peer that runs, whose log is `held`. */
+export function successorLog(
+  group: string,
+  identity: Pick<Identity, 'peer' | 'site'>,
+  before: LogOwner,
+  held: Recovered,
+  { mesh, wallMs }: Pick<Options, 'mesh' | 'wallMs'>,
+  dice: Dice,
+): Opened {
+  const log = replayLog(group, before, held)
+  const { first, owner } = firstLogAfter(group, identity, log, { mesh, floor: 0, from: undefined }, dice)
+  const quarantine = quarantineCurrentOps(group, reasonFor('recover', owner, log, wallMs), before, held)
+  const ops = [...quarantine, ...initialOps(group, owner, first)]
+  return { owner, recovered: first, first: ops, how: 'new', why: '' }
+}
+
+const reasonFor = (kind: string, { generation }: LogOwner, log: SurvivingLog, atMs: number): Reason => ({
+  atMs,
+  why: `${kind}: generation ${printGeneration(generation)} begins without it`,
+  member: log.owner?.member ?? '',
+})
+
+function firstLogAfter(
+  group: string,
+  { peer, site }: Pick<Identity, 'peer' | 'site'>,
+  log: SurvivingLog,
+  { mesh, floor, from }: Pick<Options, 'floor' | 'mesh'> & { readonly from: 'backup' | 'file' | undefined },
+  dice: Dice,
+): { readonly owner: LogOwner; readonly first: Recovered } {
   // This peer's own site, or one whose log it keeps a copy of.
   const groupSite = group === MESH_GROUP ? '' : ((mesh && siteOfGroup(mesh, group)) ?? site)
   // The new generation names the registered one that it replaces. Without that the mesh takes it for a rival.
@@ -160,16 +204,11 @@ export function newGeneration(
   state.recovery = startRecovery(generation, hostsOf(group, state, mesh, groupSite), state.recovery, {
     by: member,
     over: registered,
-    from: kind === 'restore' ? 'file' : isQuarantined && isFromBackup(store, group) ? 'backup' : undefined,
+    from,
   })
   if ('tokens' in state) revokeOpenTokens(state)
-  const first = firstLogOf({ member, generation }, log.term + 1, machineOf(group), envelope)
-  const why = `${kind}: generation ${printGeneration(generation)} begins without it`
-  const reason = { atMs: wallMs, why, member: log.owner?.member ?? '' }
-  const quarantine = isQuarantined ? [] : quarantineOps(store, group, reason)
-  const ops = [...quarantine, ...initialOps(group, { member, generation }, first)]
-  const lost = votersOf(log.configuration).filter((each) => each !== log.owner?.member)
-  return { generation, index: first.snapshot.index, member, lost, ops }
+  const owner = { member, generation }
+  return { owner, first: firstLogOf(owner, log.term + 1, machineOf(group), envelope) }
 }
 
 /**

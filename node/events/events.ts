@@ -310,6 +310,28 @@ export const EVENTS = {
     'vm',
     ({ name, epoch }) => `this host may run ${name} under ${epoch}`,
   ),
+  'vm-wished': row<Vm & { wanted: string; at: string }>(
+    'info',
+    'wished',
+    'vm',
+    ({ name, wanted }) => `${name} is wanted ${wanted}: its host keeps that until its site can record it`,
+  ),
+  'vm-wish-decided': row<Vm & { wanted: string; at: string; agreed: string }>(
+    'info',
+    'wished',
+    'vm',
+    ({ agreed, at, name, wanted }) =>
+      agreed === wanted
+        ? `the site has recorded that ${name} is wanted ${wanted}`
+        : `${name} was wanted ${wanted} on its host at ${at}, but a later command in the site's log wants it ${agreed}`,
+  ),
+  'log-recovered': row<{ group: string; generation: string; host: string }>(
+    'warn',
+    'recovered',
+    'group',
+    ({ generation, group, host }) =>
+      `a failover has started generation ${generation} of ${group}, without ${host}`,
+  ),
   'vm-claimed': row<Vm>(
     'info',
     'claimed',

@@ -3,7 +3,7 @@
  *
  *     leases.ts   renewals and fences      catch-up.ts   how a copy gets in sync      arming.ts   when a VM is armed
  */
-import type { VmId } from '../../protocols/ids.ts'
+import type { PeerId, VmId } from '../../protocols/ids.ts'
 import { DISARM_STOP_MS, LEASE_RENEW_MS } from '../../protocols/limits.ts'
 import { type Done, failed, ok } from '../../protocols/outcome.ts'
 import { pairNote, type PairNote } from '../../storage/pair-records.ts'
@@ -83,6 +83,11 @@ export class PairHost {
     if (note?.lease === undefined) return 'its copy is being recorded as out of sync'
     const standby = this.#ports.nameOf(note.lease.standby)
     return `it is armed, so ${standby} may have taken it over: it waits for a majority of its site`
+  }
+
+  /** The standby that may take the VM when its lease ends. */
+  leasedFrom(vm: VmId): PeerId | undefined {
+    return this.#notes.of(vm)?.lease?.standby
   }
 
   /** Whether the VM waits for its standby or a majority, or will once its lease has ended. */

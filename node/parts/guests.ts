@@ -258,6 +258,10 @@ export class Guests {
         this.#proposals.run(`stopped ${vm}`, (done) =>
           agreement.proposeSite({ kind: 'vm-want', vm, wanted: 'stopped', kill: false }, done),
         ),
+      proposeWish: (vm, { atMs, kill, wanted }) =>
+        this.#proposals.run(`wish ${vm}`, (done) =>
+          agreement.proposeSite({ kind: 'vm-want', vm, wanted, kill, askedMs: atMs, isWish: true }, done),
+        ),
       proposeGone: (vm, epoch) =>
         this.#proposals.run(`gone ${vm}`, (done) =>
           agreement.proposeSite({ kind: 'vm-gone', vm, epoch }, done),

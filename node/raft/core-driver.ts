@@ -17,7 +17,7 @@ import { type MemberId, peerOf } from '../../protocols/raft/member.ts'
 import type { Message } from '../../protocols/raft/messages.ts'
 import { create, dueInTicks, type Raft, type Status, status, step } from '../../protocols/raft/raft.ts'
 import { successorOf } from '../../protocols/raft/stuck-leader.ts'
-import type { Proposal, RaftEffect, RaftEvent, Snapshot } from '../../protocols/raft/types.ts'
+import type { Proposal, RaftEffect, RaftEvent, Recovered, Snapshot } from '../../protocols/raft/types.ts'
 import { type LogOwner, storeOps, commitOp } from '../../storage/raft-log.ts'
 import type { Store } from '../../storage/store.ts'
 import { SoleVoterBackup } from './sole-voter-backup.ts'
@@ -142,10 +142,14 @@ export class CoreDriver {
   supersede(generation: number): Opened {
     this.stop()
     const { clock, dice } = this.#ports
-    const { log, snapshot, term, vote } = this.raft
-    const held = { hardState: { term, vote, commit: log.commit }, snapshot, entries: log.entries }
     const terms = { group: this.#group, peer: peerOf(this.owner.member), dice, wallMs: clock.wallMs() }
-    return supersede(terms, this.owner, held, generation)
+    return supersede(terms, this.owner, this.records(), generation)
+  }
+
+  /** The log as it would be read from disk. */
+  records(): Recovered {
+    const { log, snapshot, term, vote } = this.raft
+    return { hardState: { term, vote, commit: log.commit }, snapshot, entries: log.entries }
   }
 
   /**

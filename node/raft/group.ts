@@ -26,7 +26,8 @@ import { type MemberId, peerOf } from '../../protocols/raft/member.ts'
 import type { Message } from '../../protocols/raft/messages.ts'
 import type { Status } from '../../protocols/raft/raft.ts'
 import { DEFAULT_TIMING } from '../../protocols/raft/timing.ts'
-import type { ConfigurationChange, Entry, Role, Snapshot } from '../../protocols/raft/types.ts'
+import type { ConfigurationChange, Entry, Recovered, Role, Snapshot } from '../../protocols/raft/types.ts'
+import type { LogOwner } from '../../storage/raft-log.ts'
 import { type Reason, quarantineReason } from '../../storage/raft-salvage.ts'
 import { Tasks } from '../base/tasks.ts'
 import { AppliedState } from './applied-state.ts'
@@ -177,6 +178,15 @@ export class Group<State, Command> {
   /** Replaces this log by that of another generation, or by another log of the same one. */
   giveWay(generation = this.generation): void {
     if (!this.tasks.isStopped) this.#startGeneration(generation)
+  }
+
+  /** `raft recover` while the peer runs: replaces this log by the first one of a new generation, which `successor` makes of it. */
+  recover(successor: (owner: LogOwner, held: Recovered) => Opened): void {
+    if (this.tasks.isStopped) return
+    const found = successor(this.#log.owner, this.#log.records())
+    this.#log.stop()
+    this.#replaceLog(found)
+    this.load()
   }
 
   /** Whether a log of that generation must not replace this one. */
@@ -397,7 +407,10 @@ export class Group<State, Command> {
 
   /** Quarantines this log and starts an empty one in another generation, as a new member. */
   #startGeneration(generation: number): void {
-    const found = this.#log.supersede(generation)
+    this.#replaceLog(this.#log.supersede(generation))
+  }
+
+  #replaceLog(found: Opened): void {
     this.#state.restore(found.recovered.snapshot)
     this.#log = this.#drive(found)
     const isAside = found.how === 'quarantined'

@@ -72,7 +72,7 @@ export class Grants {
   }
 
   /** Does nothing during another write of the VM: reconciliation asks again. */
-  save(local: LocalVm, terms: Grant): void {
+  save(local: LocalVm, terms: Grant, saved?: () => void): void {
     const { vm } = local
     const rest = local.grant === undefined ? local.arrival?.rest : undefined
     const grant = isOfNewEpoch(local, terms) ? { ...terms, ...(rest && { rest }) } : keeping(local, terms)
@@ -82,6 +82,7 @@ export class Grants {
     ]
     this.#writeAlone(local, ops, (outcome) => {
       if (outcome.ok) this.#setGrant(local, grant)
+      if (outcome.ok) saved?.()
       this.#ports.written(local, outcome)
     })
   }
@@ -96,6 +97,7 @@ export class Grants {
   }
 
   #setGrant(local: LocalVm, grant: Grant): void {
+    this.#recordWish(local.grant?.wish, grant)
     if (isOfNewEpoch(local, grant)) {
       const { vm, name, epoch } = grant
       this.#ports.events.record('vm-granted', { vm, name, epoch: printEpoch(epoch) })
@@ -106,6 +108,14 @@ export class Grants {
     if (local.arrival !== undefined)
       this.#ports.events.record('vm-arrived', { vm: grant.vm, name: grant.name, job: local.arrival.m })
     Object.assign(local, { grant, arrival: undefined })
+  }
+
+  #recordWish(before: Grant['wish'], { name, vm, wanted: agreed, wish }: Grant): void {
+    const told = wish ?? before
+    if (told === undefined || wish?.atMs === before?.atMs) return
+    const terms = { vm, name, wanted: told.wanted, at: new Date(told.atMs).toISOString() }
+    if (wish === undefined) this.#ports.events.record('vm-wish-decided', { ...terms, agreed })
+    else this.#ports.events.record('vm-wished', terms)
   }
 
   /** Before a move makes anything here. */

@@ -3,6 +3,7 @@
  * performs the result. What is wanted comes from the site's records. A host that boots cut off from its group uses its grants alone.
  *
  *     wanted-state.ts   what is wanted: grants and the input of the plan, from replicated records
+ *     wishes.ts         what was asked of this host while its site had no majority
  *     local-vm.ts       what is here: the state of one VM on this host
  *     plan.ts           the difference, as one operation
  *     actions.ts        performs it; grants.ts keeps its records on disk
@@ -43,6 +44,7 @@ import { Power } from './power.ts'
 import { type StepName, Steps } from './steps.ts'
 import { type LocalView, viewOf } from './vm-view.ts'
 import { awaitsOperator, grantFrom, type Dependencies, waitingSince, wantedOf } from './wanted-state.ts'
+import { openWish, type Wish, withWish } from './wishes.ts'
 import { Tasks } from '../base/tasks.ts'
 
 type Ports = {
@@ -55,6 +57,8 @@ type Ports = {
 
 /** For what changes without an event: back-offs that end, dependencies that start. */
 const RECONCILE_MS = 1_000
+/** For two synced writes on a busy disk. */
+const WISH_MS = 10_000
 
 export class Vms {
   readonly power: Power
@@ -228,6 +232,11 @@ export class Vms {
     return this.#vms.get(vm)?.machine?.state === 'running'
   }
 
+  /** Whether the keeper has frozen its guest. */
+  isFrozen(vm: VmId): boolean {
+    return this.#vms.get(vm)?.machine?.paused === 'fenced'
+  }
+
   /** Whether its guest is held for a move. */
   isHeld(vm: VmId): boolean {
     return this.#vms.get(vm)?.machine?.state === 'held'
@@ -322,6 +331,21 @@ export class Vms {
     this.reconcile()
   }
 
+  /** `done` once the wish is on disk, in a grant of that epoch. */
+  wish({ epoch, name, vm }: Grant, wish: Wish, done: Done<void>): void {
+    const local = this.#local(vm)
+    let isWritten = false
+    const look = (): boolean => {
+      const { grant } = local
+      if (isWritten || grant === undefined || this.#grants.isWriting(vm)) return isWritten
+      if (compareEpochs(grant.epoch, epoch) === 0)
+        this.#grants.save(local, withWish(grant, wish), () => (isWritten = true))
+      return isWritten
+    }
+    const busy = failed({ code: 'BUSY', vm: name, by: 'a write of its grant' })
+    this.#tasks.until(WISH_MS, look, (is) => done(is ? ok(undefined) : busy))
+  }
+
   /** Takes a grant from the mesh's log. It is on disk before anything is done under it. */
   take(grant: Grant): void {
     const local = this.#local(grant.vm)
@@ -401,6 +425,8 @@ export class Vms {
     const local = this.#local(id)
     const isGone = record.deleting && local.grant === undefined && local.machine === undefined
     if (isGone && hasGivenUp(local, epoch) && !this.#ports.disks.has(id)) this.#deps.proposeGone(id, epoch)
+    const wish = openWish(local.grant, record)
+    if (wish !== undefined) return this.#deps.proposeWish(id, wish)
     // The record says it now. When it changes to `running` again, an operator wants the VM started.
     if (record.wanted === 'stopped') local.hasPoweredOff = false
     if (local.hasPoweredOff && record.move === undefined) this.#deps.proposeStopped(id)

@@ -13,6 +13,7 @@ import type { LogPosition } from '../data-folder/unconfirmed-grants.ts'
 import type { SiteVm } from '../state/site.ts'
 import { specOf } from '../vm/stored-spec.ts'
 import { hasGivenUp, type LocalVm, promisedTo } from './local-vm.ts'
+import { openWish, type Wish, withWish } from './wishes.ts'
 import type { Wanted } from './plan.ts'
 import { isSameRecord, newGrant } from '../vm/record.ts'
 import type { VmMarks } from '../vm/vm-marks.ts'
@@ -64,6 +65,7 @@ export type Dependencies = {
   isHandedOver(vm: VmId): boolean
   /** The guest has shut itself down, and stays off. Called until that is committed, like `proposeGone`. */
   proposeStopped(vm: VmId): void
+  proposeWish(vm: VmId, wish: Wish): void
   /** A deleted VM has no guest, disks or grant any more. */
   proposeGone(vm: VmId, epoch: Epoch): void
   changed(): void
@@ -76,7 +78,9 @@ const DEPENDENCY_MS = 300_000
 export function grantFrom(record: SiteVm, local: LocalVm, at: LogPosition): Grant | undefined {
   const { grant: held } = local
   if (hasGivenUp(local, record.epoch)) return undefined
-  const next: Grant = { ...newGrant(record.id, record), boot: held?.boot ?? '', ...at }
+  const agreed: Grant = { ...newGrant(record.id, record), boot: held?.boot ?? '', ...at }
+  const wish = openWish(held, record)
+  const next = wish === undefined ? agreed : withWish(agreed, wish)
   if (held === undefined) return next
   const newer = compareEpochs(next.epoch, held.epoch)
   if (newer < 0) return undefined
@@ -98,6 +102,7 @@ const sameGrant = (a: Grant, b: Grant): boolean =>
   compareEpochs(a.epoch, b.epoch) === 0 &&
   a.disks.length === b.disks.length &&
   a.deleting === b.deleting &&
+  a.wish?.atMs === b.wish?.atMs &&
   isSameRecord(a, b)
 
 /** The input of plan.ts. */
@@ -116,7 +121,7 @@ export function wantedOf(local: LocalVm, deps: Dependencies, nowMs: number): Wan
     abandoned:
       local.grant === undefined && local.arrival !== undefined && deps.isAbandoned(local.vm, local.arrival.m),
     hasOrigin: local.grant?.origin !== undefined,
-    kill: record?.kill ?? false,
+    kill: local.grant?.wish?.kill ?? record?.kill ?? false,
     wait: waitOf(local, deps, nowMs),
   }
 }

@@ -109,6 +109,8 @@ const vmShape = record(
     ),
     /** When `wanted` was last asked. */
     wantedMs: since(MOVES_ACROSS_RECOVERIES, optional(agreedMs)),
+    /** When an operator last asked for it, by the clock of that peer. It only grows. */
+    askedMs: since(PAIRS, optional(agreedMs)),
     /** The newest move whose earlier home has reported the state that was asked there. */
     settled: since(MOVES_ACROSS_RECOVERIES, optional(ulid)),
     origin: since(POINTS, optional(origin)),

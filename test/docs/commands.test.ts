@@ -51,10 +51,16 @@ const SITUATIONS: Readonly<Record<string, Situation>> = {
       )),
   },
   'godwit vm failover web --dry-run': { lacks: 'a lost host; test/drills/replicas.test.ts runs it' },
+  'godwit vm failover --host heron --force': {
+    lacks: 'a lost host; test/node/pairing/survivor-commands.test.ts runs it',
+  },
   'godwit vm failover web --force': { lacks: 'a lost host; test/drills/replicas.test.ts runs it' },
   'godwit site recover harbour --to hill --drill': withLostSite,
   'godwit site recover harbour --to hill --dry-run': withLostSite,
   'godwit site recover harbour --to hill --force --map-bridge br1=lan': withLostSite,
+  'godwit vm start web --force': {
+    lacks: 'an armed VM that waits; test/node/pairing/survivor.test.ts has one',
+  },
   'godwit peer restart': {
     before: async () => void pageMesh.restartWhenAsked('quay'),
   },

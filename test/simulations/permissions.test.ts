@@ -94,6 +94,7 @@ const FROM_ANYWHERE: Questions = {
   'recovery.remains': [{ site: 'none' }, 'ok'],
   'site.recover.plan': [{ name: 'none', to: 'aa' }, 'NOT_FOUND'],
   'site.recover': [{ name: 'none', to: 'aa' }, 'NOT_FOUND'],
+  'failover.recover': [NONE, 'ok'],
   'peer.votes': [{ name: aa2 }, 'ok'],
   'peer.lives': [{ name: aa2 }, 'ok'],
 }

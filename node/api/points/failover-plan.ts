@@ -1,15 +1,18 @@
 /**
- * Decides how the VM of a lost host comes back, and from which point. It changes nothing.
+ * Decides how the VM of a lost host comes back, and from which point or synchronous copy. It changes nothing.
  *
- *   its host   the log of its site          result
- *   answers    any                          refused: the VM can move
- *   is lost    can be written               takeover: the same id under a new epoch, on another host of the site. Needs `--force`
- *   is lost    cannot, or lacks the VM      fork: a new VM, at a holder of the point. Also with `--as`
+ *   its host   the log of its site             result
+ *   answers    any                             refused: the VM can move
+ *   is silent  arms the VM, and has a leader   refused: its standby takes it
+ *   is lost    can be written                  takeover: the same id under a new epoch, on another host of the site. Needs `--force`
+ *   is lost    lacks only that host's vote     the same, after a new generation of that log (failover-site.ts)
+ *   is lost    cannot, or lacks the VM         fork: a new VM, at a holder of the point. Also with `--as`
  */
 import type { Failure } from '../../../protocols/errors.ts'
 import type { PeerId, VmId } from '../../../protocols/ids.ts'
+import { TAKE_MS } from '../../../protocols/limits.ts'
 import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
-import { firstFound } from '../../base/tasks.ts'
+import type { Point } from '../../../protocols/points.ts'
 import { requestOf } from '../../placement/hosts.ts'
 import { place } from '../../placement/place.ts'
 import type { Answer, Params } from '../../rpc/operations.ts'
@@ -19,36 +22,29 @@ import { restoredSpec } from '../../vm/changed-spec.ts'
 import { specOf, writeSpec } from '../../vm/stored-spec.ts'
 import type { Context, Handlers } from '../context.ts'
 import { connectedOf, findTarget, findVm, uniqueNameOf } from '../lookup.ts'
-import { caughtUp } from '../raft-handlers.ts'
 import { showPeers } from '../show.ts'
 import { learnAbilities } from '../vms/host-abilities.ts'
 import { isHostLost, showVms } from '../vms/list.ts'
 import { reachableHosts, withFreePorts } from '../vms/reachable-hosts.ts'
-import { choose, findPoints, type Found, readPoint, viewing } from './catalog.ts'
+import { type Catalog, choose, findPoints, type Found, readPoint, viewing } from './catalog.ts'
+import { askSite, CHECK_MS, FAILOVER_SITE, type Home, survivorOf } from './failover-site.ts'
 
 type Order = Params<'vm.failover.plan'>
 type Target = { readonly site: string; readonly host: PeerId | undefined }
-/** What a peer of the VM's site has answered. */
-type Home = Answer<'failover.check'> & { readonly peer: PeerId }
+/** `copyOf`: it is a synchronous copy, which was made from that point. */
+type Source = Found & { readonly copyOf?: Point }
 
-/** The peer that is asked reads its site's log, which may be electing a leader. */
-const CHECK_MS = 15_000
+/** A host that was heard since then counts as answering. */
+const SILENT_MS = 2_000
+/** Membership declares a host of a small site lost within this time. */
+const LOST_MS = 10_000
+/** After this long a standby that has not taken an armed VM will not, so an operator may. */
+const TAKE_OVERDUE_MS = 3 * TAKE_MS
 
 export const FAILOVER_PLAN = {
   'vm.failover.plan': (context, { params, done }) => planFailover(context, params, done),
 
-  'failover.check'(context, { params, done }) {
-    caughtUp(context, 'site', (read) => {
-      const vm = context.agreement.site.state.vms[params.name]
-      const known = vm && {
-        name: vm.name,
-        host: vm.host,
-        isHostLost: isHostLost(context, vm.host),
-        start: vm.wanted === 'running',
-      }
-      done(ok({ isWritable: read.ok, ...(known && { vm: known }) }))
-    })
-  },
+  ...FAILOVER_SITE,
 
   'failover.place'(context, { params: { holders, only, point }, done }) {
     learnAbilities(context, (abilities) => {
@@ -85,42 +81,118 @@ export function planFailover(context: Context, order: Order, done: Done<Failover
     const listed = findVm(context, order.name)
     const id = listed.ok ? listed.value.id : (found.value.points[0] as Found).vm
     const siteId = listed.ok ? listed.value.siteId : homeOf(mesh.state, id).site
-    askHome(context, siteId, id, (home) => {
-      const vm = home?.vm ?? asListed(context, id)
-      const name = vm?.name ?? found.value.name
-      if (vm?.isHostLost === false) return done(failed(hostAnswers(context, name, vm.host)))
-      const chosen = choose(found.value, order)
-      if (!chosen.ok) return done(chosen)
-      const site = mesh.state.sites[siteId]?.name ?? siteId
-      const why = whyFork(home, site, order)
-      const host = vm ? uniqueNameOf(context, vm.host) : ''
-      const silentSince = showPeers(context).find((peer) => peer.id === vm?.host)?.outOfSightSince ?? null
-      const untilMs = silentSince === null ? context.ports.clock.wallMs() : Date.parse(silentSince)
-      const placed: Done<PeerId> = (to) =>
-        done(
-          to.ok
-            ? ok({
-                name,
-                site,
-                host,
-                mode: why === '' ? 'takeover' : 'fork',
-                why,
-                as: order.as ?? name,
-                to: uniqueNameOf(context, to.value),
-                toId: to.value,
-                start: vm?.start ?? true,
-                point: viewing(context, found.value)(chosen.value),
-                silentSince,
-                lostMs: Math.max(0, Math.round(untilMs - chosen.value.atMs)),
-                missing: found.value.missing.filter((peer) => peer !== host),
-              })
-            : to,
-        )
-      if (home !== undefined && why === '')
-        return placeTakeover(context, home, chosen.value, target.value, placed)
-      placed(placeFork(context, chosen.value, target.value, home?.isWritable === true ? undefined : siteId))
-    })
+    const catalog = found.value
+    askSite(context, { site: siteId, vm: id, silent: catalog.missing }, (homes) =>
+      decide(context, order, { id, siteId, catalog, homes, target: target.value }, done),
+    )
   })
+}
+
+type Facts = {
+  readonly id: VmId
+  readonly siteId: string
+  readonly catalog: Catalog
+  readonly homes: readonly Home[]
+  readonly target: Target | undefined
+}
+
+function decide(context: Context, order: Order, facts: Facts, done: Done<FailoverPlan>): void {
+  const { catalog, homes, id, siteId, target } = facts
+  const vm = homes[0]?.vm ?? asListed(context, id)
+  const name = vm?.name ?? catalog.name
+  const silentMs = silenceOf(context, homes, vm?.host)
+  const refused = vm && whyNotYet(context, order, facts, vm, silentMs)
+  if (refused !== undefined) return done(failed(refused))
+  const staysHome = order.as === undefined && (target?.site ?? siteId) === siteId
+  const survivor = staysHome ? survivorOf(context, siteId, homes, vm?.host) : undefined
+  const home = survivor ? { ...survivor, isWritable: true } : homes[0]
+  const site = context.agreement.mesh.state.sites[siteId]?.name ?? siteId
+  const why = whyFork(home, site, order)
+  const chosen = chooseSource(catalog, why === '' ? homes : [], order, vm?.armedAt)
+  if (!chosen.ok) return done(chosen)
+  const source = chosen.value
+  const host = vm ? uniqueNameOf(context, vm.host) : ''
+  const untilMs = context.ports.clock.wallMs() - (silentMs ?? 0)
+  const placed: Done<PeerId> = (to) => {
+    if (!to.ok) return done(to)
+    done(
+      ok({
+        name,
+        site,
+        host,
+        mode: why === '' ? 'takeover' : 'fork',
+        why,
+        as: order.as ?? name,
+        to: uniqueNameOf(context, to.value),
+        toId: to.value,
+        start: vm?.start ?? true,
+        point: viewing(context, catalog)(source),
+        isCopy: source.copyOf !== undefined,
+        ...(survivor && { recoversAt: survivor.peer }),
+        dependsOn: vm?.dependsOn ?? [],
+        silentSince: silentMs === undefined ? null : new Date(untilMs).toISOString(),
+        lostMs: Math.max(0, Math.round(untilMs - source.atMs)),
+        missing: catalog.missing.filter((peer) => peer !== host),
+      }),
+    )
+  }
+  if (home !== undefined && why === '') return placeTakeover(context, home, source, target, placed)
+  placed(placeFork(context, source, target, home?.isWritable === true ? undefined : siteId))
+}
+
+/** Since any peer of its site has last heard from the host; else since this peer has missed it. */
+function silenceOf(context: Context, homes: readonly Home[], host: PeerId | undefined): number | undefined {
+  const heard = homes.flatMap(({ vm }) => (vm?.host === host ? (vm?.silentMs ?? []) : []))
+  if (heard.length > 0) return Math.min(...heard)
+  const since = showPeers(context).find(({ id }) => id === host)?.outOfSightSince ?? undefined
+  return since === undefined ? undefined : context.ports.clock.wallMs() - Date.parse(since)
+}
+
+function whyNotYet(
+  context: Context,
+  { as }: Order,
+  { catalog, homes }: Facts,
+  { armedAt, host, isHostLost: isLost, name }: NonNullable<Home['vm']>,
+  silentMs = 0,
+): Failure | undefined {
+  const hostName = uniqueNameOf(context, host)
+  // It was asked for its points a moment ago.
+  const isSilent = catalog.missing.includes(hostName) && silentMs >= SILENT_MS
+  if (!isLost && !isSilent) return hostAnswers(context, name, host)
+  const standby = homes.find(({ copy, isWritable, peer }) => peer === armedAt && isWritable && copy)
+  if (standby !== undefined && as === undefined && silentMs < TAKE_OVERDUE_MS)
+    return { code: 'FAILOVER_DUE', vm: name, standby: uniqueNameOf(context, standby.peer) }
+  const retryAfterMs = Math.max(SILENT_MS, LOST_MS - silentMs)
+  return isLost
+    ? undefined
+    : { code: 'HOST_SILENT', vm: name, host: hostName, afterMs: silentMs, retryAfterMs }
+}
+
+/** The newest synchronous copy, unless a point is newer or is asked for. That of an armed VM is the newest, whatever the clocks say. */
+function chooseSource(
+  catalog: Catalog,
+  homes: readonly Home[],
+  order: Order,
+  armedAt: PeerId | undefined,
+): Outcome<Source> {
+  const copies = homes.flatMap(({ copy, peer }): Source[] => {
+    if (copy === undefined) return []
+    const { atMs, id, point } = copy
+    const { cause, epoch, lineage, name, number, vm } = point
+    const bytes = point.disks.reduce((sum, disk) => sum + disk.bytes, 0)
+    const summary = { id, vm, name, epoch, number, atMs, cause, lineage, bytes, role: 'copy' }
+    return [{ ...summary, guest: 'running', holders: [{ peer, role: 'copy' }], copyOf: point }]
+  })
+  const point = choose(catalog, order)
+  if (order.point !== undefined) {
+    const named = copies.find(({ id }) => id === order.point)
+    return named === undefined ? point : ok(named)
+  }
+  const allowed = copies.filter(({ atMs }) => atMs <= (order.atMs ?? Infinity))
+  const armed = allowed.find(({ holders }) => holders[0]?.peer === armedAt)
+  const newer = allowed.filter(({ atMs }) => !point.ok || atMs > point.value.atMs)
+  const copy = armed ?? newer.toSorted((a, b) => b.atMs - a.atMs)[0]
+  return copy === undefined ? point : ok(copy)
 }
 
 export const hostAnswers = (context: Context, name: string, host: PeerId): Failure => ({
@@ -128,21 +200,6 @@ export const hostAnswers = (context: Context, name: string, host: PeerId): Failu
   vm: name,
   host: uniqueNameOf(context, host),
 })
-
-/** Undefined if no peer of the site answers. A peer that can write its log goes before one that cannot. */
-function askHome(context: Context, site: string, vm: VmId, done: (home: Home | undefined) => void): void {
-  const { peer: self, site: own } = context.config.identity
-  let other: Home | undefined
-  const ask = (peer: PeerId, next: (home: Home | undefined) => void): void => {
-    const answered: Done<Answer<'failover.check'>> = (outcome) => {
-      const home = outcome.ok ? { ...outcome.value, peer } : undefined
-      other ??= home
-      next(home?.isWritable === true ? home : undefined)
-    }
-    context.rpc.call(peer, 'failover.check', { name: vm }, answered, { timeoutMs: CHECK_MS })
-  }
-  firstFound(site === own ? [self] : connectedOf(context, site), ask, (home) => done(home ?? other))
-}
 
 /** As its site has last reported it. */
 function asListed(context: Context, vm: VmId): Home['vm'] {
@@ -163,7 +220,7 @@ function whyFork(home: Home | undefined, site: string, { as }: Order): string {
 function placeTakeover(
   context: Context,
   home: Home,
-  found: Found,
+  found: Source,
   target: Target | undefined,
   done: Done<PeerId>,
 ): void {
@@ -171,10 +228,18 @@ function placeTakeover(
     const next = `godwit vm failover ${found.name} --force, and then a move; or a fork, with --as NAME`
     return done(failed({ code: 'USAGE', why: 'only a host of its own site takes a VM over', next }))
   }
-  readPoint(context, found, (point) => {
+  const holders = found.holders.map(({ peer }) => peer)
+  const { copyOf, name } = found
+  const only = copyOf === undefined ? target?.host : holders[0]
+  if (only !== undefined && only !== (target?.host ?? only)) {
+    const why = `the newest state of ${name} is its synchronous copy, which runs only on ${uniqueNameOf(context, only)}`
+    const next = `godwit vm failover ${name} --force, and then a move; or an older state, with --point`
+    return done(failed({ code: 'USAGE', why, next }))
+  }
+  const read = (next: Done<Point>): void => (copyOf ? next(ok(copyOf)) : readPoint(context, found, next))
+  read((point) => {
     if (!point.ok) return done(point)
-    const holders = found.holders.map(({ peer }) => peer)
-    const params = { point: point.value, holders, ...(target?.host && { only: target.host }) }
+    const params = { point: point.value, holders, ...(only && { only }) }
     const answered: Done<Answer<'failover.place'>> = (placed) =>
       done(placed.ok ? ok(placed.value.host) : placed)
     context.rpc.call(home.peer, 'failover.place', params, answered, { timeoutMs: CHECK_MS })

@@ -3,6 +3,7 @@
  * gets the VM.
  *
  *   takeover   download the point ─▶ commit `vm-failover` ─▶ this host makes the disks, and starts the guest (node/reconcile/plan.ts)
+ *   of a copy  its standby takes the VM by force (node/pairing/standby.ts)
  *   fork       download the point ─▶ create a VM from it (copy.ts)
  *
  * Invariant: the old grant ends only by an entry in the log of its site. Nothing on the lost host is deleted.
@@ -11,9 +12,11 @@ import { PAIRS, POINTS } from '../../../protocols/features.ts'
 import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 import type { Point } from '../../../protocols/points.ts'
 import { until } from '../../base/tasks.ts'
+import type { Copy } from '../../drivers/pairing.ts'
 import { forkedSpec } from '../../points/forked-spec.ts'
 import type { JobView } from '../../rpc/views.ts'
 import { homeOf } from '../../state/mesh.ts'
+import type { SiteVm } from '../../state/site.ts'
 import { restoredSpec } from '../../vm/changed-spec.ts'
 import { specOf, unsupportedIn, writeSpec } from '../../vm/stored-spec.ts'
 import type { Context, Handlers } from '../context.ts'
@@ -34,17 +37,25 @@ export const FAILOVER = {
   'vm.failover'(context, { params, done }) {
     planFailover(context, params, (planned) => {
       if (!planned.ok) return done(planned)
-      const { as, host, mode, name, point, site, start, toId } = planned.value
+      const { as, host, mode, name, point, recoversAt, site, start, toId } = planned.value
       if (mode === 'takeover' && !params.force)
         return done(failed({ code: 'FAILOVER_UNSAFE', vm: `${site}/${name}`, host }))
       const order = { name: point.vm, point: point.id, start, ...(mode === 'fork' && { fork: as }) }
-      context.rpc.call(toId, 'failover.run', order, done, { timeoutMs: SETTLE_MS })
+      const run: Done<unknown> = (ready) =>
+        ready.ok ? context.rpc.call(toId, 'failover.run', order, done, { timeoutMs: SETTLE_MS }) : done(ready)
+      if (recoversAt === undefined) return run(ok(undefined))
+      context.rpc.call(recoversAt, 'failover.recover', { name: point.vm }, run, { timeoutMs: SETTLE_MS })
     })
   },
 
   'failover.run'(context, { params: { fork, name, point, start }, done }) {
     const refused = context.agreement.site.lacks(POINTS) ?? (fork && whyNotNamed(context, fork))
     if (refused) return done(failed(refused))
+    const copy = context.pairs.copies.of(name)
+    if (copy?.id === point && fork === undefined)
+      return runJob(context, { kind: 'failover', subject: copy.point.name }, done, (job) =>
+        withCurrent(context, ['site'], () => takeCopy(context, job, copy)),
+      )
     findPoints(context, name, false, (found) => {
       const chosen = found.ok ? choose(found.value, { point }) : found
       if (!chosen.ok) return done(chosen)
@@ -60,19 +71,10 @@ export const FAILOVER = {
 } satisfies Handlers
 
 function takeOver(context: Context, job: PointJob, point: Point): void {
-  const { agreement, config, ports, vms } = context
-  const { peer: self, site } = config.identity
-  const vm = agreement.site.state.vms[point.vm]
-  if (job.isCancelled()) return job.end(cancelled(`the failover of ${point.name}`))
-  if (vm === undefined || homeOf(agreement.mesh.state, vm.id).site !== site)
-    return job.end(
-      failed({ code: 'ILLEGAL_STATE', vm: point.name, state: 'gone from this site', wanted: 'taken over' }),
-    )
-  // It may have come back during the download, or another failover was faster.
-  if (!isHostLost(context, vm.host)) return job.end(failed(hostAnswers(context, vm.name, vm.host)))
-  const [unknown] = unsupportedIn(point)
-  if (unknown !== undefined)
-    return job.end(failed({ code: 'UNSUPPORTED', what: `${unknown} in the spec of the point` }))
+  const { agreement, config, ports } = context
+  const found = lostVm(context, job, point)
+  if (!found.ok) return job.end(found)
+  const vm = found.value
   const { epoch, id, name } = vm
   const from = uniqueNameOf(context, vm.host)
   const spec = writeSpec(restoredSpec(specOf(vm), specOf(point)))
@@ -83,24 +85,66 @@ function takeOver(context: Context, job: PointJob, point: Point): void {
     stateMs: point.atMs,
   } as const
   const origin = { ...originOf(job.id, point), ...(agreement.site.level >= PAIRS && { takeover }) }
-  const terms = { vm: id, epoch, host: self, spec, disks: point.disks, origin }
+  const terms = { vm: id, epoch, host: config.identity.peer, spec, disks: point.disks, origin }
   job.phase('starting')
   agreement.proposeSite({ kind: 'vm-failover', ...terms }, (outcome) => {
     if (!outcome.ok) return job.end(outcome)
     ports.events.record('vm-taken-over', { vm: id, name, from, point: point.id, job: job.id })
-    const look = (): Outcome<JobView['result']> | undefined => {
-      const view = vms.view(id)
-      if (agreement.site.state.vms[id] === undefined) return failed({ code: 'NOT_FOUND', what: 'vm', name })
-      if (vms.grantOf(id)?.origin?.id !== job.id) return undefined
-      if (view?.state === 'failed') return failed({ code: 'HYPERVISOR', vm: name, why: view.why })
-      return vms.isAsGranted(id)
-        ? ok({ ...describePoint(point), id, on: uniqueNameOf(context, self) })
-        : undefined
-    }
-    const next = `godwit vm show ${name}`
-    const late = failed({ code: 'TIMEOUT', what: `the start of ${name}`, afterMs: START_MS, next })
-    until(ports.clock, START_MS, look, (result) => job.end(result ?? late))
+    untilStarted(context, job, vm, job.id, describePoint(point))
   })
+}
+
+function takeCopy(context: Context, job: PointJob, { atMs, id, point }: Copy): void {
+  const found = lostVm(context, job, point)
+  if (!found.ok) return job.end(found)
+  job.phase('starting')
+  context.pairs.standby.takeByForce(point.vm, (outcome) => {
+    if (!outcome.ok) return job.end(outcome)
+    untilStarted(context, job, found.value, id, { point: id, time: new Date(atMs).toISOString() })
+  })
+}
+
+/** The VM of the point, if it may still be taken over. */
+function lostVm(context: Context, job: PointJob, point: Point): Outcome<SiteVm> {
+  const { agreement, config } = context
+  const vm = agreement.site.state.vms[point.vm]
+  if (job.isCancelled()) return cancelled(`the failover of ${point.name}`)
+  if (vm === undefined || homeOf(agreement.mesh.state, vm.id).site !== config.identity.site)
+    return failed({
+      code: 'ILLEGAL_STATE',
+      vm: point.name,
+      state: 'gone from this site',
+      wanted: 'taken over',
+    })
+  // It may have come back during the download, or another failover was faster.
+  if (!isHostLost(context, vm.host)) return failed(hostAnswers(context, vm.name, vm.host))
+  const [unknown] = unsupportedIn(point)
+  return unknown === undefined
+    ? ok(vm)
+    : failed({ code: 'UNSUPPORTED', what: `${unknown} in the spec of the point` })
+}
+
+/** Ends the job once the VM is here as its grant with that origin wants it. */
+function untilStarted(
+  context: Context,
+  job: PointJob,
+  { id, name }: SiteVm,
+  origin: string,
+  result: JobView['result'],
+): void {
+  const { agreement, config, ports, vms } = context
+  const look = (): Outcome<JobView['result']> | undefined => {
+    const view = vms.view(id)
+    if (agreement.site.state.vms[id] === undefined) return failed({ code: 'NOT_FOUND', what: 'vm', name })
+    if (vms.grantOf(id)?.origin?.id !== origin) return undefined
+    if (view?.state === 'failed') return failed({ code: 'HYPERVISOR', vm: name, why: view.why })
+    return vms.isAsGranted(id)
+      ? ok({ ...result, id, on: uniqueNameOf(context, config.identity.peer) })
+      : undefined
+  }
+  const next = `godwit vm show ${name}`
+  const late = failed({ code: 'TIMEOUT', what: `the start of ${name}`, afterMs: START_MS, next })
+  until(ports.clock, START_MS, look, (outcome) => job.end(outcome ?? late))
 }
 
 function makeFork(

@@ -9,6 +9,7 @@ import { compare } from '../../base/collections.ts'
 import { vmsIn } from '../../observation/reports.ts'
 import { marksOf, type VmMarks } from '../../vm/vm-marks.ts'
 import { isPauseOfGuest } from '../../reconcile/local-vm.ts'
+import { openWish } from '../../reconcile/wishes.ts'
 import { isRemoved, takenEpoch } from '../../state/mesh.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { agreedSpec } from '../../state/vm-spec.ts'
@@ -96,9 +97,9 @@ export function vmViewer(context: Context): (vm: SiteVm) => VmView {
       host: host.name,
       hostId: vm.host,
       epoch: printEpoch(vm.epoch),
-      wanted: vm.wanted,
+      wanted: wantedNow(context, vm),
       state: isDownForMove(vm, state, why) ? 'moving' : state,
-      why: why || whyLost(vm, host) || whyMoving(context, vm),
+      why: why || whyLost(vm, host) || whyMoving(context, vm) || whyWished(context, vm),
       ...marks,
       ...(copy && { copy }),
       cpus,
@@ -114,6 +115,13 @@ export function vmViewer(context: Context): (vm: SiteVm) => VmView {
     }
   }
 }
+
+/** On its host a wish goes before the site's log. */
+export const wantedNow = ({ vms }: Context, vm: SiteVm): SiteVm['wanted'] =>
+  (openWish(vms.grantOf(vm.id), vm) ?? vm).wanted
+
+const whyWished = ({ vms }: Context, vm: SiteVm): string =>
+  openWish(vms.grantOf(vm.id), vm) === undefined ? '' : 'its site has not recorded this yet'
 
 /** Not where the guest has failed, sleeps, or is as an operator has asked during its move. */
 function isDownForMove({ move, wanted, wantedMs = 0 }: SiteVm, state: VmView['state'], why: string): boolean {

@@ -1,6 +1,7 @@
 /**
  * `vm start` and `vm stop`: the wanted state is committed to the site's log, then the host is watched until it is reached. `vm restart`,
  * `reset`, `pause` and `resume` concern the guest alone, so they need no quorum. During a move all are refused, unless it only waits.
+ * Without a majority the VM's own host starts and stops it all the same: without-majority.ts.
  *
  * Invariant: success means that the VM's host has reported the state after the command. A command that is only recorded is DEFERRED.
  */
@@ -11,7 +12,8 @@ import type { SiteVm } from '../../state/site.ts'
 import { atHost, refuse, SETTLE_MS } from '../forwarding.ts'
 import type { CallOf } from '../../rpc/operations.ts'
 import { uniqueNameOf } from '../lookup.ts'
-import { isHostLost, showVm } from './list.ts'
+import { isHostLost, showVm, wantedNow } from './list.ts'
+import { recordWanted, unlessWaiting } from './without-majority.ts'
 import type { VmId } from '../../../protocols/ids.ts'
 import type { VmView } from '../../rpc/views.ts'
 
@@ -22,8 +24,10 @@ const RELAYED_MS = 15_000
 export const VM_POWER = {
   'vm.start'(context, call) {
     atHost(context, confirming(call, 'running'), (vm) => {
-      if (call.params.force) claim(context, vm)
-      setWanted(context, vm, { wanted: 'running', kill: false }, call.done)
+      const { force = false } = call.params
+      const start = (): void => setWanted(context, vm, { wanted: 'running', kill: false }, call.done)
+      if (force) claim(context, vm)
+      unlessWaiting(context, vm, force, call.done, start)
     })
   },
 
@@ -37,8 +41,8 @@ export const VM_POWER = {
   /** A VM that is off is started. */
   'vm.restart'(context, call) {
     const { kill } = call.params
-    atHost(context, call, (vm) => {
-      if (vm.wanted === 'stopped')
+    atFreeVm(context, call, (vm) => {
+      if (wantedNow(context, vm) === 'stopped')
         return setWanted(context, vm, { wanted: 'running', kill: false }, call.done)
       const done = besideMove(context, vm, call.done)
       const endMs = context.ports.clock.nowMs() + SETTLE_MS
@@ -87,13 +91,22 @@ function confirming<C extends CallOf<'vm.start' | 'vm.stop'>>(call: C, wanted: '
   return { ...call, done }
 }
 
+/** At the VM's host, unless the VM is armed and waits. */
+function atFreeVm(
+  context: Context,
+  call: CallOf<'vm.pause' | 'vm.reset' | 'vm.restart' | 'vm.resume'>,
+  here: (vm: SiteVm) => void,
+): void {
+  atHost(context, call, (vm) => unlessWaiting(context, vm, false, call.done, () => here(vm)))
+}
+
 function onGuest(
   context: Context,
   call: CallOf<'vm.pause' | 'vm.resume' | 'vm.reset'>,
   wanted: 'paused' | 'resumed' | 'reset',
   run: (vm: VmId, done: Done<void>) => void,
 ): void {
-  atHost(context, call, (vm) => {
+  atFreeVm(context, call, (vm) => {
     const done = besideMove(context, vm, call.done)
     run(vm.id, (outcome) => {
       if (!outcome.ok) return done(outcome)
@@ -136,7 +149,7 @@ function setWanted(
   { wanted, kill }: { wanted: 'running' | 'stopped'; kill: boolean },
   answer: Done<VmView>,
 ): void {
-  const { agreement, moves, ports, powerCommands, vms } = context
+  const { moves, ports, powerCommands, vms } = context
   const move = moves.activeMove(vm.id)
   const cancelling = moves.cancelling(vm.id)
   // The destination may have taken the VM, and its site cannot be told.
@@ -149,14 +162,7 @@ function setWanted(
     if (powerCommands.get(vm.id) === own) powerCommands.delete(vm.id)
     ended(outcome)
   }
-  const command = {
-    kind: 'vm-want',
-    vm: vm.id,
-    wanted,
-    kill,
-    ...(move && { cancelling: move }),
-  } as const
-  agreement.proposeSite(command, (outcome) => {
+  recordWanted(context, vm, { wanted, kill, ...(move && { cancelling: move }) }, (outcome) => {
     if (!outcome.ok) return done(outcome)
     vms.resetFailures(vm.id)
     const endMs = ports.clock.nowMs() + SETTLE_MS
@@ -178,7 +184,7 @@ function untilReached(context: Context, vm: SiteVm, goal: Goal, done: Done<VmVie
   const startedMs = ports.clock.nowMs()
   const look = (): Outcome<VmView> | undefined => {
     const current = agreement.site.state.vms[vm.id]
-    isApplied ||= current === undefined || current.wanted === wanted
+    isApplied ||= current === undefined || wantedNow(context, current) === wanted
     if (current === undefined) return failed({ code: 'NOT_FOUND', what: 'vm', name: vm.name })
     const view = showVm(context, current)
     // While its move is being cancelled, a guest that is off is shown as moving.
@@ -187,7 +193,7 @@ function untilReached(context: Context, vm: SiteVm, goal: Goal, done: Done<VmVie
     const isReported = isApplied && (isHost || (!view.stale && view.ageMs < waitedMs))
     if (isReported && (view.state === wanted || isOff)) return ok(view)
     const by = `a later vm ${wanted === 'running' ? 'stop' : 'start'}`
-    if (isApplied && current.wanted !== wanted) return failed({ code: 'BUSY', vm: vm.name, by })
+    if (isApplied && view.wanted !== wanted) return failed({ code: 'BUSY', vm: vm.name, by })
     const isPaused = view.state === 'paused' && wanted === 'running'
     if (isReported && (view.state === 'failed' || isPaused))
       return failed({ code: 'HYPERVISOR', vm: vm.name, why: view.why })

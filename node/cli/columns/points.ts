@@ -60,7 +60,11 @@ export const POINTS: Readonly<Record<string, View>> = {
     { key: 'point', value: (v) => v.point.id },
     shownAs(localTime)('time', (v) => v.point.at),
     { key: 'holders', value: (v) => list(v.point.holders) },
-    shownAs(humanDuration)('lost', (v) => v.lostMs),
+    {
+      key: 'lost',
+      value: (v) => v.lostMs,
+      text: (v) => (v.isCopy === true ? 'unknown' : humanDuration(v.lostMs)),
+    },
   ]),
   'recovery-step': view<VmRecovery>('name', [
     'name',

@@ -1,8 +1,11 @@
 /** `vm failover`: says what is lost, and then brings the VM of a lost host back. */
 import type { FailoverPlan } from '../../rpc/operations/failover.ts'
 import { listed } from '../../base/text.ts'
+import { stopOrder } from '../../reconcile/stop-order.ts'
 import type { Command } from '../command.ts'
 import { agreed, DRY_RUN, YES } from '../confirmation.ts'
+import { usage } from '../failures.ts'
+import { runEach } from '../several.ts'
 import { humanDuration } from '../human.ts'
 import type { Session } from '../session.ts'
 import { localTime } from '../times.ts'
@@ -10,14 +13,21 @@ import { VM } from './arguments.ts'
 import { finish, showStarted } from './job.ts'
 import { CHOICE_OPTIONS, choiceOf, DETACH } from './vm-restore.ts'
 
+const VMS = { ...VM, optional: true, several: 'in turn' } as const
+
 export const FAILOVER_COMMAND: Command = {
   name: 'vm failover',
-  summary: 'Bring back the VM of a lost host, from its newest recovery point',
+  summary: 'Bring back VMs of a lost host, from their synchronous copies or recovery points',
   about:
-    'It says first how much is lost. While its site has a majority, another host there takes the VM over, which needs --force. ' +
+    'It says first how much is lost. If its site has a majority, or had two hosts, another host there takes the VM over, which needs --force. ' +
     'Otherwise a fork starts where the point is: a new VM with the same name, cards and data.',
-  arguments: [VM],
+  arguments: [VMS],
   options: [
+    {
+      flags: '--host <peer>',
+      summary: 'all VMs of this host, each after those that it depends on',
+      complete: 'peer',
+    },
     {
       flags: '--force',
       summary: 'take the VM from its host, which you know to be off or to reach no client',
@@ -36,43 +46,109 @@ export const FAILOVER_COMMAND: Command = {
   examples: [
     ['vm failover web --dry-run', 'how much would be lost'],
     ['vm failover web --force', 'on another host of its site, after a question'],
+    ['vm failover --host heron --force', 'all VMs of heron'],
   ],
   timeout: '2h',
   run: failOver,
+  runSeveral: failOver,
 }
 
 async function failOver(session: Session): Promise<number> {
-  const order = { name: session.word('vm'), to: session.text('to'), as: session.text('as') }
-  const plan = await session.get('vm.failover.plan', { ...order, ...choiceOf(session) })
-  for (const line of explained(plan)) session.note(line)
+  const names = await namesOf(session)
+  const [only] = names
+  if (only !== undefined && names.length === 1) {
+    const plan = await planned(session, only)
+    explain(session, [plan])
+    return (await isAgreed(session, [plan])) ? bringBack(session, only, plan) : 1
+  }
+  if (session.text('as') !== undefined || session.text('point') !== undefined)
+    usage('--as and --point are for one VM')
+  // One that cannot come back fails in its turn, and holds up no other.
+  const asked = new Map(names.map((name) => [name, planned(session, name)]))
+  const settled = await Promise.allSettled(asked.values())
+  const plans = settled.flatMap((each, at) =>
+    each.status === 'fulfilled' ? [{ ...each.value, typed: names[at] ?? '' }] : [],
+  )
+  const ordered = stopOrder(plans.map((plan) => ({ ...plan, dependsOn: plan.dependsOn ?? [] })))
+    .toReversed()
+    .flat()
+  explain(session, ordered)
+  if (!(await isAgreed(session, ordered))) return 1
+  const run = async (each: Session): Promise<number> => {
+    const name = each.word('vm')
+    return bringBack(each, name, await (asked.get(name) ?? planned(each, name)))
+  }
+  return runEach(session, VMS, run, [...new Set([...ordered.map(({ typed }) => typed), ...names])])
+}
+
+async function namesOf(session: Session): Promise<readonly string[]> {
+  const host = session.text('host')
+  const named = session.words['vm'] === undefined ? [] : [...new Set([session.word('vm'), ...session.names])]
+  if ((host === undefined) === (named.length === 0))
+    usage('name either VMs or their host', 'godwit vm failover --host HOST --dry-run')
+  if (host === undefined) return named
+  const { id, name } = await session.get('peer.show', { name: host })
+  const vms = (await session.get('vm.list')).filter(({ hostId }) => hostId === id)
+  if (vms.length === 0) usage(`${name} has no VMs`, 'godwit vm list')
+  return vms.map((vm) => `${vm.site}/${vm.name}`)
+}
+
+const planned = (session: Session, name: string): Promise<FailoverPlan> =>
+  session.get('vm.failover.plan', {
+    name,
+    to: session.text('to'),
+    as: session.text('as'),
+    ...choiceOf(session),
+  })
+
+function explain(session: Session, plans: readonly FailoverPlan[]): void {
+  for (const line of new Set(plans.flatMap(explained))) session.note(line)
+}
+
+async function isAgreed(session: Session, plans: readonly FailoverPlan[]): Promise<boolean> {
+  // The peer refuses a takeover without force.
+  const done = plans.filter(({ mode }) => mode === 'fork' || session.has('force'))
+  if (session.has('dryRun') || done.length === 0) return true
+  const hosts = [...new Set(done.map(({ to }) => to))]
+  return agreed(session, `Bring ${listed(done.map(({ as }) => as))} back on ${listed(hosts)}?`)
+}
+
+async function bringBack(session: Session, name: string, plan: FailoverPlan): Promise<number> {
   if (session.has('dryRun')) {
     await session.showItem('failover', plan)
     return 0
   }
-  const force = session.has('force')
-  // The peer refuses a takeover without force.
-  const isRefused = plan.mode === 'takeover' && !force
-  if (!isRefused && !(await agreed(session, `Bring ${plan.as} back on ${plan.to}?`))) return 1
   const agreedOn = { point: plan.point.id, to: plan.toId, ...(plan.mode === 'fork' && { as: plan.as }) }
-  const started = await session.get('vm.failover', { ...order, ...agreedOn, force })
+  const started = await session.get('vm.failover', { name, ...agreedOn, force: session.has('force') })
   return session.has('detach') ? showStarted(session, started) : finish(session, started.job)
 }
 
 function explained({
   host,
+  isCopy,
   lostMs,
   missing,
   mode,
   name,
   point,
+  recoversAt,
   silentSince,
   site,
   why,
 }: FailoverPlan): string[] {
   const old = host || 'its host'
-  const until = silentSince === null ? 'until now' : `until ${old} was missed at ${localTime(silentSince)}`
+  const until =
+    silentSince === null ? 'until now' : `until ${old} was last heard at ${localTime(silentSince)}`
+  const heard = silentSince === null ? '' : `: it was last heard at ${localTime(silentSince)}`
   return [
-    `${name} comes back as it was at ${localTime(point.at)}; what it wrote later is lost: ${humanDuration(lostMs)}, ${until}`,
+    ...(recoversAt === undefined
+      ? []
+      : [
+          `site ${site} has no majority without ${old}, so its group first starts a new generation, as with raft recover; what only ${old} has recorded is lost`,
+        ]),
+    isCopy === true
+      ? `${name} comes back from its synchronous copy of ${localTime(point.at)}; whatever it wrote later is lost, and only ${old} knows how much that is${heard}`
+      : `${name} comes back as it was at ${localTime(point.at)}; what it wrote later is lost: ${humanDuration(lostMs)}, ${until}`,
     ...(missing.length > 0 ? [`a newer point may be on ${listed(missing)}, which did not answer`] : []),
     mode === 'takeover'
       ? `if ${old} is only cut off, ${name} runs twice until it is back; then it ends its guest, and keeps the disks`

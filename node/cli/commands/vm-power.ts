@@ -1,5 +1,6 @@
 /** Commands that start, stop, pause and restart guests. */
 import type { Command } from '../command.ts'
+import { YES } from '../confirmation.ts'
 import { VMS } from './arguments.ts'
 
 const HOST_AWAY =
@@ -11,19 +12,21 @@ export const VM_POWER_COMMANDS: readonly Command[] = [
     summary: 'Start a VM and keep it running, also after a reboot of its host',
     about:
       `${HOST_AWAY} ` +
-      'After `godwit peer replace`, a VM starts only once its group confirms that it belongs to this host. If no other peer ' +
-      'can confirm it, use --force.',
+      'An armed VM waits while its site has no majority, and after `godwit peer replace` a VM starts only once its group confirms ' +
+      'that it belongs to this host. If you know that it runs on no other host, use --force.',
     arguments: [VMS],
     options: [
       {
         flags: '--force',
         summary: 'start it without confirmation: you are certain that it runs on no other host',
       },
+      YES,
     ],
+    forceAsks: 'A VM that another host has taken over would run twice. Start it by force?',
     examples: [
       ['vm start web', 'wait until it runs'],
       ['vm start web db', 'two VMs at once'],
-      ['vm start web --force', 'after peer replace, when its other hosts are lost for good'],
+      ['vm start web --force', 'when it waits for hosts that you know to be off'],
     ],
     timeout: '2m',
     method: 'vm.start',

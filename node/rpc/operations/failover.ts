@@ -21,8 +21,14 @@ const planView = z.object({
   to: z.string().describe('the peer that gets it'),
   toId: z.string(),
   start: z.boolean(),
-  point: pointView,
-  silentSince: z.string().nullable().describe('since when its host has not answered'),
+  point: pointView.describe('for a synchronous copy: its id, and the time of its last write in sync'),
+  isCopy: z.boolean().optional().describe('it goes on from its synchronous copy'),
+  recoversAt: z
+    .string()
+    .optional()
+    .describe("id of the peer that first starts a new generation of the site's group"),
+  dependsOn: z.array(z.string()).optional(),
+  silentSince: z.string().nullable().describe('when its host was last heard'),
   lostMs: z.number().describe('from the point until then, or else until now'),
   missing: z.array(z.string()).describe('other peers that did not answer, and may hold a newer point'),
 })
@@ -47,10 +53,40 @@ export const FAILOVER_QUESTIONS = {
     answer: z.object({
       isWritable: z.boolean(),
       vm: z
-        .object({ name: z.string().max(256), host: peer, isHostLost: z.boolean(), start: z.boolean() })
+        .object({
+          name: z.string().max(256),
+          host: peer,
+          isHostLost: z.boolean(),
+          start: z.boolean(),
+          dependsOn: z.array(z.string().max(256)).max(256).optional(),
+          /** Since this peer has last heard from that host. */
+          silentMs: z.number().min(0).optional(),
+          /** The standby of a VM that is armed. */
+          armedAt: peer.optional(),
+        })
         .optional(),
+      /** The synchronous copy that this peer has. */
+      copy: z
+        .object({
+          id: z.ulid(),
+          atMs: z
+            .int()
+            .min(0)
+            .max(2 ** 48),
+          point: shaped(point),
+        })
+        .optional(),
+      /** This peer could start a new generation without the VM's host, from this index of its log. */
+      recoversFrom: z.number().optional(),
     }),
     askers: 'mesh',
+  },
+  /** At the survivor of the VM's host. Answers once the site's log can be written. */
+  'failover.recover': {
+    params: z.strictObject({ name: vm }),
+    answer: z.object({}),
+    askers: 'mesh',
+    changes: true,
   },
   /** At the VM's site: the host that takes it over. `only` or no other; else one of `holders`, if it fits there. */
   'failover.place': {
@@ -62,7 +98,7 @@ export const FAILOVER_QUESTIONS = {
     answer: z.object({ host: peer }),
     askers: 'mesh',
   },
-  /** At the peer that gets the VM. `fork`: the name of the new VM. */
+  /** At the peer that gets the VM. `point`: also the id of its synchronous copy. `fork`: the name of the new VM. */
   'failover.run': {
     params: z.strictObject({
       name: vm,

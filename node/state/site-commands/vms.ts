@@ -4,6 +4,7 @@ import {
   CHANGED_SPECS,
   FORCED_DELETIONS,
   MOVES_ACROSS_RECOVERIES,
+  PAIRS,
   POINTS,
   RENAMED_DEPENDENCIES,
   STOPS_WHILE_CANCELLING,
@@ -71,10 +72,14 @@ export const VMS = {
     cancelling: since(STOPS_WHILE_CANCELLING, optional(ulid)),
     /** Set when this was asked at an earlier home, after the VM had left it: the VM's newest move, and the time. */
     carried: since(MOVES_ACROSS_RECOVERIES, optional(record({ m: ulid, atMs: agreedMs }))),
+    /** When an operator asked, by the clock of the peer that was asked: the agreed clock lags in a group that is idle. */
+    askedMs: since(PAIRS, optional(agreedMs)),
+    /** The VM's host reports it late (node/reconcile/wishes.ts), so it counts only if nothing was asked since. */
+    isWish: since(PAIRS, optional(boolean)),
   })({
     by: OPERATOR,
     uncommitted: 'applied',
-    apply({ vms }, { carried, ...command }, { level, nowMs }) {
+    apply({ vms }, { askedMs, carried, isWish = false, ...command }, { level, nowMs }) {
       const vm = vms[command.vm]
       if (vm === undefined) return noVm(command.vm)
       if (vm.deleting) return beingDeleted(vm, command.wanted)
@@ -83,6 +88,10 @@ export const VMS = {
         if (vm.settled === carried.m) return ok(vm.epoch)
         vm.settled = carried.m
         if (carried.atMs < (vm.wantedMs ?? 0)) return ok(vm.epoch)
+      }
+      if (askedMs !== undefined) {
+        if (isWish && askedMs <= (vm.askedMs ?? 0)) return ok(vm.epoch)
+        vm.askedMs = Math.max(askedMs, Math.min((vm.askedMs ?? 0) + 1, 2 ** 52))
       }
       vm.wanted = command.wanted
       vm.kill = command.kill

@@ -76,6 +76,7 @@ function host(index: number, agreed: Partial<SiteVm>) {
     unmetDependency: () => undefined,
     fetch: (_images, done) => done({ ok: true, value: undefined }),
     proposeStopped: () => {},
+    proposeWish: () => {},
     proposeGone: () => {},
     changed: () => {},
   }
