@@ -174,6 +174,8 @@ export class SimPairing {
     if (typeof target !== 'string') {
       const count = hypervisor.countOf(vm) + Math.ceil(WRITE_MS / COUNT_MS)
       const content = counterContent(count, disks.chunkLength(vm, COUNTER_CHUNK))
+      for (const [index, other] of disks.shelf.vms.get(vm)?.[0]?.written ?? [])
+        target.open.disks[0]?.written.set(index, other)
       target.open.disks[0]?.written.set(COUNTER_CHUNK, content)
       if (target.open.disks === target.whole) target.atMs = Math.round(this.#world.clock().wallMs())
     } else if (target !== SILENT || tie.silentMs >= HANG_MS) return this.#enter(vm, tie, 'broken', target)

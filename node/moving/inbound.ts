@@ -2,7 +2,7 @@
 import { type DiskState, imagesOf } from '../../protocols/disk-state.ts'
 import { describeFailure, type Failure } from '../../protocols/errors.ts'
 import { MOVES_ACROSS_RECOVERIES, STOPS_WHILE_WAITING } from '../../protocols/features.ts'
-import type { PeerId } from '../../protocols/ids.ts'
+import type { ImageId, PeerId } from '../../protocols/ids.ts'
 import { attemptName, moveOfAttempt, numberOfAttempt } from '../../migration/move/attempt.ts'
 import { type Cost, message as moveMessage, type Message, PROTOCOL } from '../../protocols/move/messages.ts'
 import { type Done, ok } from '../../protocols/outcome.ts'
@@ -24,6 +24,7 @@ import { isWithheld } from '../vm/withheld-user-data.ts'
 import { whyCold } from './live-checks.ts'
 import { outcomeOf, type Dependencies } from './outcome.ts'
 import type { Reservations } from './reservations.ts'
+import { storeCopy } from './standby-chunks.ts'
 
 /** With these the site's group refuses a VM whose reservation has lapsed. After any other failure the next tick asks again. */
 const REFUSALS: ReadonlySet<Failure['code']> = new Set(['NAME_TAKEN', 'NO_HOST', 'RATE_LIMITED'])
@@ -43,6 +44,8 @@ export class Inbound {
   #pull: { cancel(): void } | undefined
   readonly #preparing: SingleFlight
   readonly #reservations: Pick<Reservations, 'renew'>
+  /** The images of this host's synchronous copy of the VM, as of the newest round. */
+  #copied: readonly ImageId[] = []
   #scope: Offer['scope']
   /** The VM's UEFI variables on its earlier host. */
   #variables: Uint8Array | undefined
@@ -68,7 +71,7 @@ export class Inbound {
   get images(): readonly string[] {
     const { base, offer, older, seeds, vm } = this.destination
     const named = imagesOf([...base, ...older, ...seeds, ...(offer?.images ?? [])])
-    return [...named, ...this.#deps.drivers.disks.neededImages(vm)]
+    return [...named, ...this.#copied, ...this.#deps.drivers.disks.neededImages(vm)]
   }
 
   /** Whether this host has nothing left to do for the move. */
@@ -98,6 +101,7 @@ export class Inbound {
     const next =
       refusal === undefined ? this.#withHost(event) : ({ kind: 'failed', failure: refusal } as const)
     for (const effect of stepDestination(this.destination, next)) this.#perform(effect)
+    if (destination.phase === 'taken' || destination.phase === 'dropped') this.#keepCopied([])
   }
 
   /** The source reports the refusal under its own name, and both hosts have the same paths. */
@@ -196,7 +200,26 @@ export class Inbound {
     }
   }
 
-  #fetch({ images, bytesPerSecond }: DestinationEffect & { kind: 'pull' }): void {
+  /** Once the guest is off, little is left after an earlier round, and reading the copy again would add to its downtime. */
+  #fetch(effect: DestinationEffect & { kind: 'pull' }): void {
+    if (isDown(this.destination) && this.#copied.length > 0) return this.#download(effect)
+    let isCancelled = false
+    this.#pull = { cancel: () => void (isCancelled = true) }
+    storeCopy(this.#deps.drivers, this.destination.vm, (images) => {
+      this.#keepCopied(images)
+      if (!isCancelled) return this.#download(effect)
+      this.#pull = undefined
+      this.#keepCopied([])
+    })
+  }
+
+  #keepCopied(images: readonly ImageId[]): void {
+    const earlier = this.#copied
+    this.#copied = images
+    if (earlier.length > 0) this.#deps.discard(earlier)
+  }
+
+  #download({ images, bytesPerSecond }: DestinationEffect & { kind: 'pull' }): void {
     this.#pull = this.#deps.pull(
       { images, holders: [this.#source], bytesPerSecond, isUrgent: isDown(this.destination) },
       (cost) => this.feed({ kind: 'pulling', cost }),

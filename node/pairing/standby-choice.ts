@@ -2,7 +2,7 @@
 import type { PeerId } from '../../protocols/ids.ts'
 import { STANDBY_AWAY_MS } from '../../protocols/limits.ts'
 import { noRoom } from '../state/capacity.ts'
-import { standbyOf } from '../state/pairs.ts'
+import { pairOf, standbyOf } from '../state/pairs.ts'
 import type { SiteVm } from '../state/site.ts'
 import type { HostPorts, Wish } from './ports.ts'
 
@@ -30,7 +30,10 @@ export class StandbyChoice {
     this.host = wish && (before ?? standbyOf(record))
     const isAway = this.host !== undefined && this.#ports.whyAway(this.host) !== undefined
     this.#awaySinceMs = isAway ? (this.#awaySinceMs ?? nowMs) : undefined
-    const isUseless = nowMs - Math.min(this.#awaySinceMs ?? nowMs, failingSinceMs ?? nowMs) >= STANDBY_AWAY_MS
+    // The host that a move has left has no copy yet, so nobody waits for one that is being drained.
+    const isLeft = before === undefined && isAway && pairOf(record) === undefined
+    const isUseless =
+      isLeft || nowMs - Math.min(this.#awaySinceMs ?? nowMs, failingSinceMs ?? nowMs) >= STANDBY_AWAY_MS
     if (wish !== undefined && nowMs >= this.#searchMs) this.#search(record, wish, isUseless)
     return this.host !== before || (wasAway && !isAway)
   }

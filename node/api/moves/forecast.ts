@@ -23,6 +23,7 @@ import type { SiteVm } from '../../state/site.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import { figuresOf, type MemoryCost, movesAtOnce, QUICK_BYTES } from '../../moving/move-times.ts'
 import { atSource } from '../../moving/remedies.ts'
+import { storeCopy } from '../../moving/standby-chunks.ts'
 import type { Answer } from '../../rpc/operations.ts'
 
 /** The survey of a terabyte takes 20 s, and an operator waits. */
@@ -170,11 +171,14 @@ export const MOVE_COST = {
         sum.comparedBytes += cost.value.comparedBytes
         next()
       })
-    // What crosses is the least that has to be stored.
-    oneByOne(images, add, () =>
-      context.retention.quota.canReserve('its disks', sum.wireBytes - sum.unsureBytes, (room) =>
-        room.ok ? measure() : done(room),
-      ),
-    )
+    storeCopy(context.ports.drivers, params.vm, (copied) => {
+      if (copied.length > 0) context.ports.clock.after(KEPT_MS, () => context.retention.discard(copied))
+      // What crosses is the least that has to be stored.
+      oneByOne(images, add, () =>
+        context.retention.quota.canReserve('its disks', sum.wireBytes - sum.unsureBytes, (room) =>
+          room.ok ? measure() : done(room),
+        ),
+      )
+    })
   },
 } satisfies Handlers

@@ -79,6 +79,8 @@ export const MOVES = {
       if (vm.move?.m !== m || vm.move.host !== host) return notMoving(vm, m)
       const stale = staleOffer(state, { ...vm.move, name: vm.name }, command)
       if (stale !== undefined) return failed(stale)
+      // The two hosts of a pair change places. These terms are of an earlier epoch from here on, and only name the next standby.
+      if (vm.pair?.standby === host) vm.pair.standby = vm.host
       vm.host = host
       vm.epoch = nextPlacement(vm.epoch, generationOf(state))
       vm.disks = command.disks
