@@ -5,6 +5,7 @@ import { planLinks } from './links.ts'
 import type { MeshFile } from './mesh-file.ts'
 import type { MeshPlan, PlannedImage, PlannedSite, PlannedVm, SharedLine } from './mesh-plan.ts'
 import { labelOf } from './names.ts'
+import { noteGaps, planProtection, planWitness } from './protection.ts'
 import { measuredPairs } from './round-trip-table.ts'
 import { type Places, planSites, type Site, unknownName } from './sites.ts'
 
@@ -26,9 +27,11 @@ export function buildPlan(
   const images = planImages(file, places, telling)
   const vms = planVms(file, places, images, telling)
   const events = planEvents(file.events, { places, images, vms }, lines, telling)
+  const sites = places.sites.map((site) => ({ ...plannedSite(site), ...planWitness(site, places, telling) }))
+  noteGaps(sites, vms, telling)
   return {
     name: file.name ?? title,
-    sites: places.sites.map(plannedSite),
+    sites,
     ...links,
     jitter: jitterOf(file, links.roundTripMs),
     lines,
@@ -39,7 +42,7 @@ export function buildPlan(
 }
 
 function plannedSite(site: Site): PlannedSite {
-  const { line: _, loss: __, pingMs: ___, ...planned } = site
+  const { line: _, loss: __, pingMs: ___, witness: ____, ...planned } = site
   return planned
 }
 
@@ -137,6 +140,7 @@ function planVms(
           images.map(({ name }) => name),
         ),
       )
+    const protectionAt = planProtection(row, path, places, telling)
     return (sitesOf[at] ?? []).flatMap((index) =>
       Array.from({ length: row.count ?? 1 }, (_, each): PlannedVm => {
         const site = places.sites[index]?.name ?? ''
@@ -144,7 +148,13 @@ function planVms(
         if (taken.has(`${site}/${name}`))
           telling.fault([...path, 'name'], `${site} has a VM named ${name} already`)
         taken.add(`${site}/${name}`)
-        return { name, site, memoryMiB: Math.round(row.memory ?? VM_MIB), image: image ?? '' }
+        return {
+          name,
+          site,
+          memoryMiB: Math.round(row.memory ?? VM_MIB),
+          image: image ?? '',
+          ...protectionAt(index),
+        }
       }),
     )
   })

@@ -18,6 +18,8 @@ export function describePlan({ notes, plan }: Pick<ReadPlan, 'notes' | 'plan'>):
     ['lines', lines.map((line) => lineOf(line, sites.length))],
     ['images', images.map(({ bytes, name, site }) => `${name}, ${humanBytes(bytes)}, at ${site}`)],
     ['VMs', vmsOf(plan)],
+    ['protected', protectionsOf(plan)],
+    ['witnesses', witnessesOf(sites)],
     ['events', eventsOf(plan)],
     ['assumed', notes],
   ]
@@ -38,7 +40,7 @@ function sitesOf(sites: readonly PlannedSite[]): string[] {
     }
     return [...groups.values()]
   }
-  const alike = grouped((site) => ({ ...site, name: '' }))
+  const alike = grouped((site) => ({ ...site, name: '', witness: undefined }))
   return (alike.length > GROUPS_SHOWN ? grouped(({ area }) => area) : alike).map((group) => {
     const range = (value: (site: PlannedSite) => number, shown: (value: number) => string): string => {
       const values = group.map(value)
@@ -107,6 +109,31 @@ function vmsOf({ vms }: MeshPlan): string[] {
     sites.set(row, [...(sites.get(row) ?? []), site])
   }
   return [...sites].map(([name, at]) => `${name}: ${at.length} at ${several([...new Set(at)])}`)
+}
+
+/** One line for VMs that are protected alike. */
+function protectionsOf({ vms }: MeshPlan): string[] {
+  const said = Map.groupBy(vms, ({ failover, protect }) => {
+    const { isSynchronous, replicas = [], rpoMs } = protect ?? {}
+    return [
+      ...(isSynchronous ? ['a synchronous copy'] : []),
+      ...(failover ? ['automatic failover'] : []),
+      ...(replicas.length > 0
+        ? [`replicas at ${several(replicas)}${rpoMs ? ` within ${rpoMs / 1_000} s` : ''}`]
+        : []),
+    ].join(', ')
+  })
+  said.delete('')
+  return [...said].map(([how, some]) => `${several(some.map(({ name, site }) => `${site}/${name}`))}: ${how}`)
+}
+
+function witnessesOf(sites: readonly PlannedSite[]): string[] {
+  const said = Map.groupBy(
+    sites,
+    ({ name, witness }) => witness && (witness.site === name ? 'on the LAN' : `at ${witness.site}`),
+  )
+  said.delete(undefined)
+  return [...said].map(([where, some]) => `${several(some.map(({ name }) => name))}: ${where}`)
 }
 
 const SAID: Readonly<Record<PlannedEvent['kind'], (target: string, to: string) => string>> = {

@@ -28,6 +28,7 @@ images:
 vms:
   - { name: till, sites: [north, south], memory: 1 GiB, image: till } # one at each of these sites
   - { name: db, sites: [hq], count: 2, memory: 4 GiB } # db-1 and db-2
+# - { name: erp, sites: [hq], protect: { rpo: 0, replicas: [dc-1] }, failover: automatic } # two hosts need a \`witness\` for it
 
 events:
   - { at: 10 min, cut: north-dsl, for: 30 min }

@@ -3,6 +3,7 @@
  * key means, `as` how its value is written, `otherwise` what holds without it.
  */
 import { z } from 'zod'
+import { DEFAULT_RPO } from '../../node/vm/protection.ts'
 import { NAME_LENGTH_MAX } from '../../protocols/limits.ts'
 import { TEXT_LENGTH_MAX } from './table.ts'
 import {
@@ -99,6 +100,16 @@ const siteValues = {
   memory: quantity(parseMiB)
     .optional()
     .meta(about('memory of each host', '`16 GiB`', '16 GiB')),
+  witness: z
+    .preprocess((value) => (typeof value === 'boolean' ? `${value}` : value), name)
+    .optional()
+    .meta(
+      about(
+        'third vote for two hosts: a small machine on its LAN, or a peer of the site that you name',
+        '`lan`, `hq`',
+        'none',
+      ),
+    ),
 }
 
 /** As in the configuration. YAML 1.2 reads yes and no as text. */
@@ -174,6 +185,24 @@ const image = z.strictObject({
   site: name.optional().meta(about('where it is at the start', 'text', 'the first site')),
 })
 
+const duration = quantity(parseDuration)
+
+const protect = z.strictObject({
+  rpo: duration
+    .optional()
+    .meta(
+      about(
+        'how much it may lose; 0 for a synchronous copy on another host of its site',
+        '`0`, `1 min`',
+        DEFAULT_RPO,
+      ),
+    ),
+  replicas: names.optional().meta(about('sites that hold its replicas', '`[hq]`')),
+  remoteRpo: duration
+    .optional()
+    .meta(about('with `rpo: 0`: how much it may lose with its whole site', '`1 min`', DEFAULT_RPO)),
+})
+
 const vm = z.strictObject({
   name: name.meta(about('name of the VM; a site has it once')),
   sites: names.meta(about('sites and areas; each of their sites has such a VM', '`[hq, shops]`')),
@@ -182,9 +211,21 @@ const vm = z.strictObject({
     .optional()
     .meta(about('its memory', '`2 GiB`', '1 GiB')),
   image: name.optional().meta(about('image that its disk starts from', 'text', 'the only image, or none')),
+  protect: protect
+    .optional()
+    .meta(about('its copies, as in the spec of a VM', '`{ rpo: 0, replicas: [hq] }`')),
+  failover: z
+    .enum(['manual', 'automatic'])
+    .optional()
+    .meta(
+      about(
+        'automatic: the host with its synchronous copy takes it over',
+        '`manual`, `automatic`',
+        '`manual`',
+      ),
+    ),
 })
 
-const duration = quantity(parseDuration)
 const target = (description: string) => name.optional().meta(about(description))
 
 const event = z.strictObject({
@@ -287,5 +328,9 @@ export const SYNONYMS: Readonly<Record<string, readonly string[]>> = {
   reboot: ['restart'],
   fetch: ['pull'],
   machines: ['vms'],
+  replica: ['replicas'],
+  protection: ['protect'],
+  ha: ['failover'],
+  arbiter: ['witness'],
   packetLoss: ['loss'],
 }

@@ -28,6 +28,8 @@ export type PlannedSite = {
   /** Of each peer. */
   readonly cpus: number
   readonly memoryMiB: number
+  /** Where its witness is. One on its own LAN is a further peer, which `peers` does not count. */
+  readonly witness?: { readonly site: string }
 }
 
 /** What fails together. When it fails, its sites do not reach the others; with `alone`, they do not reach each other either. */
@@ -42,6 +44,13 @@ export type PlannedVm = {
   readonly memoryMiB: number
   /** Empty for a disk that starts blank. */
   readonly image: string
+  /** `replicas`: names of sites. `rpoMs`: of those. */
+  readonly protect?: {
+    readonly isSynchronous: boolean
+    readonly replicas: readonly string[]
+    readonly rpoMs?: number
+  }
+  readonly failover?: 'automatic'
 }
 
 export type PlannedEvent = {

@@ -19,6 +19,7 @@ const TITLES: Readonly<Record<Key, RegExp>> = {
   line: /^(line|provider|carrier|isp)$/,
   cpus: /^(cpus?|cores)$/,
   memory: /^(memory|ram)$/,
+  witness: /^(witness|arbiter|tiebreaker)$/,
 }
 
 const UNIT =
@@ -106,4 +107,5 @@ const READ: Readonly<
   line: text,
   cpus: count,
   memory: parseMiB,
+  witness: text,
 }

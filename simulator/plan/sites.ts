@@ -7,7 +7,8 @@ import type { PlannedSite } from './mesh-plan.ts'
 import { labelOf } from './names.ts'
 import { siteRows } from './site-table.ts'
 
-export type Site = PlannedSite & {
+export type Site = Omit<PlannedSite, 'witness'> & {
+  readonly witness: string | undefined
   readonly pingMs: number | undefined
   readonly loss: number
   readonly line: string
@@ -165,6 +166,7 @@ function siteOf(name: string, area: string, own: SiteValues, defaults: SiteValue
     pingMs: value('ping'),
     loss: value('loss') ?? DEFAULTS.loss,
     line: value('line') ?? '',
+    witness: value('witness'),
   }
 }
 

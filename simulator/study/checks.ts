@@ -23,11 +23,12 @@ export const unchecked = (): Check[] =>
 export function checksOf(scene: Scene, violation: Violation | undefined): Check[] {
   const created = scene.vms.filter(({ id }) => id !== undefined)
   const without = 'the network has no VMs'
+  const forced = scene.forced.size === 0 ? '' : ', but for VMs that the operator has taken by force'
   const guests = GUESTS.map(({ rule, name }): Check => {
     if (violation?.rule === rule) return { name, state: 'failed', why: violation.message }
     if (violation !== undefined) return { name, state: 'not checked', why: 'the run ended early' }
     if (created.length === 0) return { name, state: 'not checked', why: without }
-    return { name, state: 'held', why: 'looked at after every event' }
+    return { name, state: 'held', why: `looked at after every event${forced}` }
   })
   return [...guests, remembered(scene, violation)]
 }

@@ -2,6 +2,8 @@
 import type { Measure } from './result.ts'
 
 export const MEASURES = {
+  protectedDownS: { label: 'until the last protected VM runs elsewhere', unit: 's', better: 'less' },
+  protectedLostS: { label: 'most that a protected VM loses of its writes', unit: 's', better: 'less' },
   leaderS: { label: 'until the mesh has a leader that takes changes', unit: 's', better: 'less' },
   sitesS: { label: 'until every site can change its VMs', unit: 's', better: 'less' },
   noticedS: { label: 'until operators see which peers are gone', unit: 's', better: 'less' },

@@ -3,6 +3,7 @@ import { counted, several } from '../plan/faults.ts'
 import type { SimHost } from '../host.ts'
 import { follow, hasLeader, isWell, showsAllGone, sitesHaveLeaders, vmsRun } from './course.ts'
 import type { Notes } from './notes.ts'
+import { Rescue } from './rescue.ts'
 import type { Scene } from './scene.ts'
 import { explainMajority, majorityOf } from './sides.ts'
 import { vmsDown } from './watch.ts'
@@ -12,23 +13,26 @@ const RETURN_MS_MAX = 120_000
 const NAMES_MAX = 6
 
 export function outage(scene: Scene, notes: Notes, hosts: readonly SimHost[], what: string): void {
+  const rescue = new Rescue(scene, notes, hosts)
   const majority = majorityOf(scene)
   notes.moment(`${what} loses power.`)
   for (const host of hosts) host.cutPower()
   explainMajority(scene, notes, majority)
+  rescue.begin()
   follow(scene, notes, { leaderS: hasLeader, sitesS: sitesHaveLeaders, noticedS: showsAllGone }, DARK_MS)
+  rescue.finish()
   const down = vmsDown(scene)
   notes.figure('vmsDown', down.length)
   notes.finding(
     down.length === 0
-      ? 'No VM is down meanwhile: none ran there.'
+      ? `No VM waits for ${what} to have power again.`
       : `${counted(down.length, 'VM')} ${down.length === 1 ? 'is' : 'are'} down until ${what} has power again: ` +
           `${several(
             down.map(({ plan }) => `${plan.site}/${plan.name}`),
             NAMES_MAX,
-          )}. Godwit does not start the VMs of a lost host elsewhere, because it cannot know that they no longer run there.`,
+          )}. Only a VM with a copy or a replica can start elsewhere: see \`protect\`.`,
   )
   notes.moment(`${what} has power again.`)
-  for (const host of hosts) host.start()
+  for (const host of [...hosts, ...scene.switchedOff.splice(0)]) host.start()
   follow(scene, notes, { vmsBackS: vmsRun, healedS: isWell }, { maxMs: RETURN_MS_MAX })
 }

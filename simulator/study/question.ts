@@ -26,6 +26,10 @@ export type Question = Asked & {
   refuses?(plan: MeshPlan, target: string | undefined): string | undefined
 }
 
+/** Those of protected VMs are left out for a network that has none. */
+export const measuresOf = ({ measures }: Question, { vms }: MeshPlan): MeasureKey[] =>
+  measures.filter((key) => !key.startsWith('protected') || vms.some(({ protect }) => protect !== undefined))
+
 type Asked =
   | {
       /** Of a mesh that has formed. */

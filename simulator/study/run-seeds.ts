@@ -4,7 +4,7 @@ import { commit } from '../../node/base/commit.ts'
 import { Thread } from '../batch.ts'
 import type { MeasureKey } from './measures.ts'
 import { MEASURES } from './measures.ts'
-import type { Question } from './question.ts'
+import { measuresOf, type Question } from './question.ts'
 import { medianOf, type StudyResult } from './result.ts'
 import { type SeedAnswer, STUDY, type StudyJob } from './seed.ts'
 import { resultOf } from './study.ts'
@@ -29,7 +29,9 @@ export async function runSeeds(
   const startedMs = performance.now()
   const telling = setInterval(() => {
     const seconds = Math.round((performance.now() - startedMs) / 1_000)
-    note(`${seconds} s: ${finished.length} of ${seeds} runs done${soFar(question.measures[0], finished)}`)
+    note(
+      `${seconds} s: ${finished.length} of ${seeds} runs done${soFar(measuresOf(question, job.plan)[0], finished)}`,
+    )
   }, PROGRESS_MS)
   let next = firstSeed
   const lane = async (): Promise<void> => {

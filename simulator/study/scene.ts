@@ -3,6 +3,7 @@
  * and its VMs. `form` brings it to the state in which operators leave a mesh: the peers, which have joined before, are up, the
  * VMs run, the voters are chosen, and their timeouts fit the links.
  */
+import type { Protection } from '../../node/vm/spec-protection.ts'
 import type { Outcome } from '../../protocols/outcome.ts'
 import { Guests } from '../checkers/guests.ts'
 import { Cluster, type GroupName } from '../cluster.ts'
@@ -24,6 +25,19 @@ const FITTED_MS = 2_000
 /** A VM whose creation was refused this often does not fit. */
 const ATTEMPTS_MAX = 20
 
+/** For the first replica over a slow line, and for a witness to get its vote. */
+const PROTECTED_MS_MAX = 90_000
+
+/** As a spec has it. */
+export function ruleOf({ protect }: PlannedVm): Protection | undefined {
+  if (protect === undefined) return undefined
+  const { isSynchronous, replicas, rpoMs } = protect
+  const rpo =
+    rpoMs && (rpoMs < 86_400_000 ? `${Math.round(rpoMs / 1_000)}s` : `${Math.round(rpoMs / 60_000)}m`)
+  const times = isSynchronous ? { rpo: '0', ...(rpo && { remoteRpo: rpo }) } : rpo && { rpo }
+  return { ...(replicas.length > 0 && { replicas: [...replicas] }), ...times }
+}
+
 /** A VM of the plan. `id` is set once the mesh has created it, `refused` when it does not. */
 export type SceneVm = { readonly plan: PlannedVm; id: string | undefined; refused: string }
 
@@ -38,6 +52,10 @@ export class Scene {
   readonly world: World
   readonly cluster: Cluster
   readonly vms: readonly SceneVm[]
+  /** VMs that an operator has taken by force. They may run twice, and lose writes. */
+  readonly forced = new Set<string>()
+  /** Hosts that an operator has switched off. */
+  readonly switchedOff: SimHost[] = []
   readonly #guests: Guests
 
   constructor(plan: MeshPlan, seed: number) {
@@ -45,9 +63,10 @@ export class Scene {
     this.world = new World(seed)
     const image = simGuestImage({ seed: 1, bytes: 64 * CHUNK_BYTES, chunkBytes: CHUNK_BYTES, dataChunks: 8 })
     this.cluster = new Cluster(this.world, {
-      sites: plan.sites.map(({ name, peers, cpus, memoryMiB }) => ({
+      sites: plan.sites.map(({ name, peers, cpus, memoryMiB, witness }) => ({
         name,
         peers,
+        ...(witness?.site === name && { peers: peers + 1, witnesses: 1 }),
         cpus,
         memoryMiB,
         uplink: uplinkOf(plan, name),
@@ -59,7 +78,7 @@ export class Scene {
     for (const host of this.cluster.hosts) host.plug()
     this.#lay()
     this.vms = plan.vms.map((vm) => ({ plan: vm, id: undefined, refused: '' }))
-    this.#guests = new Guests(this.cluster)
+    this.#guests = new Guests(this.cluster, (vm) => this.forced.has(vm))
   }
 
   /** Gives the links between the sites what the plan says. */
@@ -105,7 +124,10 @@ export class Scene {
     for (const site of new Set(this.vms.map((vm) => vm.plan.site))) this.#importImage(site)
     for (const vm of this.vms) this.#create(vm, 1)
     this.until(() => this.vms.every((vm) => vm.refused !== '' || this.runs(vm)), 120_000)
+    for (const { name, witness } of this.plan.sites)
+      if (witness && witness.site !== name) this.#nameWitness(name, witness.site, 1)
     this.#settle()
+    this.#awaitProtection()
     for (const group of fitted) fitTiming(this.cluster, group)
     this.run(FITTED_MS)
   }
@@ -122,6 +144,35 @@ export class Scene {
       if (isEnough && this.world.nowMs - sinceMs >= SETTLE_MS.unchanged) return
       this.run(1_000)
     }
+  }
+
+  /** Until no copy and no replica is on its way any more. A VM that cannot be armed stays as it is. */
+  #awaitProtection(): void {
+    const vms = this.vms.filter(({ id, plan }) => id !== undefined && plan.protect !== undefined)
+    const isProtected = ({ id = '', plan: { failover, protect, site } }: SceneVm): boolean => {
+      const { copy, safeAt } = this.hostOf(id)?.node?.context.vms.view(id) ?? {}
+      const { peers = 0, witness } = this.plan.sites.find(({ name }) => name === site) ?? {}
+      if (protect?.replicas.some((name) => name !== site || !protect.isSynchronous) && safeAt === undefined)
+        return false
+      if (protect?.isSynchronous !== true || peers === 1) return true
+      return (
+        copy?.state === 'armed' || (copy?.state === 'in-sync' && (!failover || (peers === 2 && !witness)))
+      )
+    }
+    this.until(() => vms.every(isProtected), PROTECTED_MS_MAX, 500)
+  }
+
+  #nameWitness(name: string, at: string, attempt: number): void {
+    const peer = this.cluster.hostsOf(at)[0]?.terms.id
+    this.ask(name, 'site.witness', { name, peer }, (outcome) => {
+      if (!outcome.ok && attempt < ATTEMPTS_MAX)
+        this.world.after(RETRY_MS, () => this.#nameWitness(name, at, attempt + 1))
+    })
+  }
+
+  switchOff(host: SimHost): void {
+    host.cutPower()
+    this.switchedOff.push(host)
   }
 
   runs({ id }: SceneVm): boolean {
@@ -148,8 +199,9 @@ export class Scene {
   }
 
   #create(vm: SceneVm, attempt: number): void {
-    const { name, site, memoryMiB } = vm.plan
-    const spec = { ...specNamed(name), memoryMiB }
+    const { failover = 'manual', name, site, memoryMiB } = vm.plan
+    const protect = ruleOf(vm.plan)
+    const spec = { ...specNamed(name), memoryMiB, failover, ...(protect && { protect }) }
     this.ask<{ id: string }>(site, 'vm.create', { spec, start: true, dryRun: false }, (outcome) => {
       if (outcome.ok) vm.id = outcome.value.id
       else if (attempt >= ATTEMPTS_MAX) vm.refused = outcome.failure.code

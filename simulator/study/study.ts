@@ -1,7 +1,7 @@
 /** Sums up the seeds of a question: the result that reports are made of. */
 import { VERSION } from '../../node/base/version.ts'
 import { MEASURES } from './measures.ts'
-import type { Question } from './question.ts'
+import { measuresOf, type Question } from './question.ts'
 import { type Measure, medianOf, type StudyResult } from './result.ts'
 import type { SeedAnswer, StudyJob } from './seed.ts'
 
@@ -15,7 +15,7 @@ export function resultOf(
   finished: readonly SeedAnswer[],
 ): StudyResult {
   const answers = finished.toSorted((a, b) => a.seed - b.seed)
-  const measures = question.measures.map((key): Measure => ({
+  const measures = measuresOf(question, plan).map((key): Measure => ({
     key,
     ...MEASURES[key],
     values: answers.map((each) => each.measures[key] ?? null),

@@ -26,6 +26,8 @@ function rowsOf({ properties = {}, required = [] }: Key, prefix: string): string
     const without = required.includes(key) && prefix !== '' ? 'it must be there' : otherwise
     const row = `| \`${prefix}${key}\` | ${inline(description)} | ${as} | ${without} |`
     // `defaults` has the keys of a site.
-    return key === 'defaults' ? [row] : [row, ...rowsOf(each.items ?? {}, `${key}[].`)]
+    return key === 'defaults'
+      ? [row]
+      : [row, ...rowsOf(each.items ?? {}, `${key}[].`), ...rowsOf(each, `${prefix}${key}.`)]
   })
 }

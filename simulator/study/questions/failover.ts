@@ -1,12 +1,14 @@
-/** The host that leads the mesh dies, and returns later. */
+/** A host dies, and returns later. */
 import type { MeasureKey } from '../measures.ts'
 import { outage } from '../outage.ts'
 import type { Question } from '../question.ts'
 import { Traffic } from '../traffic.ts'
-import { meshLeader } from '../watch.ts'
+import { victimOf, whyNoTarget } from '../victims.ts'
 
 const CALM_MS = 2_000
 const MEASURES = [
+  'protectedDownS',
+  'protectedLostS',
   'leaderS',
   'sitesS',
   'noticedS',
@@ -20,17 +22,19 @@ export const FAILOVER: Question = {
   name: 'failover',
   title: 'How long does failover take on my links?',
   about:
-    'The host that leads the mesh loses power without notice, and returns when everybody has noticed. Shows when another peer leads, and ' +
-    'which VMs are down meanwhile.',
+    'A host with VMs loses power without notice, and returns when everybody has noticed. Shows how long each protected VM is down and ' +
+    'what it loses, which VMs wait, and when another peer leads.',
+  target: 'a host such as hq/2, a site, or leader for the host that leads the mesh',
+  refuses: (plan, target) => whyNoTarget(plan, target, true),
   measures: MEASURES,
   stopsLeadersOfSites: true,
 
-  run(scene, notes) {
+  run(scene, notes, target) {
     const traffic = new Traffic(scene)
     scene.rest(CALM_MS)
-    const leader = meshLeader(scene)
-    if (leader === undefined) return
-    outage(scene, notes, [leader], leader.terms.name)
+    const [host] = victimOf(scene, 'host', target)
+    if (host === undefined) return
+    outage(scene, notes, [host], host.terms.name)
     traffic.note(notes, MEASURES)
   },
 }

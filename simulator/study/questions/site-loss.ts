@@ -3,10 +3,12 @@ import type { MeasureKey } from '../measures.ts'
 import { outage } from '../outage.ts'
 import type { Question } from '../question.ts'
 import { Traffic } from '../traffic.ts'
-import { meshLeader } from '../watch.ts'
+import { victimOf, whyNoTarget } from '../victims.ts'
 
 const CALM_MS = 2_000
 const MEASURES = [
+  'protectedDownS',
+  'protectedLostS',
   'leaderS',
   'sitesS',
   'noticedS',
@@ -20,18 +22,16 @@ export const SITE_LOSS: Question = {
   name: 'site-loss',
   title: 'What happens when a whole site fails?',
   about:
-    'The site whose peer leads the mesh loses power, or the one that you name, and returns when everybody has noticed.',
-  target: 'a site',
+    'A site with VMs loses power, and returns when everybody has noticed. Shows how long each protected VM is down until it is recovered ' +
+    'at another site, and what it loses.',
+  target: 'a site, or leader for the one that leads the mesh',
   measures: MEASURES,
-  refuses: ({ sites }, target) =>
-    target === undefined || sites.some(({ name }) => name === target)
-      ? undefined
-      : `no site is called ${target}`,
+  refuses: (plan, target) => whyNoTarget(plan, target, false),
 
   run(scene, notes, target) {
     const traffic = new Traffic(scene)
     scene.rest(CALM_MS)
-    const site = target ?? meshLeader(scene)?.terms.site
+    const site = victimOf(scene, 'site', target)[0]?.terms.site
     if (site === undefined) return
     outage(scene, notes, scene.cluster.hostsOf(site), site)
     traffic.note(notes, MEASURES)

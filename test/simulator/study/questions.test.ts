@@ -1,6 +1,7 @@
 /** Each question, asked once of a network of three sites. */
 import test from 'ava'
 import type { MeshPlan } from '../../../simulator/plan/mesh-plan.ts'
+import { measuresOf } from '../../../simulator/study/question.ts'
 import { QUESTIONS } from '../../../simulator/study/questions.ts'
 import { Scene } from '../../../simulator/study/scene.ts'
 import { type SeedAnswer, STUDY, type StudyJob } from '../../../simulator/study/seed.ts'
@@ -36,8 +37,8 @@ const PLAN: MeshPlan = {
   ],
 }
 
-function ask(question: string, plan = PLAN): SeedAnswer {
-  const job: StudyJob = { firstSeed: 1, seeds: 1, question, target: undefined, plan }
+function ask(question: string, plan = PLAN, target?: string): SeedAnswer {
+  const job: StudyJob = { firstSeed: 1, seeds: 1, question, target, plan }
   return STUDY.run(job, 1, () => 0)
 }
 
@@ -45,7 +46,7 @@ for (const question of QUESTIONS)
   test(`${question.name}: every measure has a value, and every check held`, (t) => {
     const answer = ask(question.name)
     t.deepEqual(
-      question.measures.filter((key) => typeof answer.measures[key] !== 'number'),
+      measuresOf(question, PLAN).filter((key) => typeof answer.measures[key] !== 'number'),
       [],
     )
     t.deepEqual(
@@ -64,7 +65,7 @@ const apart = (roundTripMs: number): MeshPlan => ({
 })
 
 test('failover takes as long as the links make it, not as long as in a new mesh', (t) => {
-  const [near, far] = [10, 300].map((ms) => ask('failover', apart(ms)).measures.leaderS ?? NaN)
+  const [near, far] = [10, 300].map((ms) => ask('failover', apart(ms), 'leader').measures.leaderS ?? NaN)
   t.true(Number(near) <= 0.4, `${near} s`)
   t.true(Number(far) >= 1 && Number(far) <= 2, `${far} s`)
 })
