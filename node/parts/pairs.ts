@@ -13,6 +13,7 @@ import { majorityOf } from '../agreement/site-majority.ts'
 import { WitnessContact } from '../agreement/witness-contact.ts'
 import type { Observation } from '../observation/observation.ts'
 import { PairHost } from '../pairing/host.ts'
+import { keepCopy } from '../pairing/orphaned-copies.ts'
 import type { Pairs } from '../pairing/pairs.ts'
 import type { HostPorts, StandbyPorts, Wish } from '../pairing/ports.ts'
 import { Standby } from '../pairing/standby.ts'
@@ -74,7 +75,18 @@ export function pairsOf(ports: Ports, deps: Dependencies): Pairs {
   })
   // A grant that is being written may be that of a take.
   const isReady = (): boolean => vms.isSettled && !deps.isBlocked()
-  return { host, standby: new Standby({ ...shared, isReady, copies, ...forStandby(ports, deps) }), copies }
+  const remove = (vm: VmId, done: Done<void>): void => {
+    const [copy, home] = [copies.of(vm), agreement.mesh.state.homes[vm]]
+    if (copy !== undefined && home?.unsafe === true && home.site !== deps.site) keepCopy(ports, copy, done)
+    else copies.remove(vm, done)
+  }
+  const standby = new Standby({
+    ...shared,
+    isReady,
+    copies: { ...copies, remove },
+    ...forStandby(ports, deps),
+  })
+  return { host, standby, copies }
 }
 
 type OfHost = 'choose' | 'grants' | 'rpc' | 'seed' | 'whyAlone' | 'whyAway' | 'whyNoMajority' | 'wishOf'

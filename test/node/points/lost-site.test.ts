@@ -168,7 +168,7 @@ for (const isHostBack of [true, false])
       const mesh = new Sites([3, 1, 1])
       mesh.run(20_000)
       const id = mesh.paired('web', 'aa-2', 'aa-3')
-      const changes = { protect: { rpo: '0', replicas: ['aa-3', 'bb'] } }
+      const changes = { protect: { rpo: '0', remoteRpo: '15s', replicas: ['aa-3', 'bb'] } }
       mesh.value('aa-2', 'vm.set', { name: 'web', changes, dryRun: false })
       mesh.run(20_000)
       mesh.untilCopy('aa-2', id, 'armed')
@@ -180,10 +180,16 @@ for (const isHostBack of [true, false])
       mesh.until('the log drops it', () => mesh.vm('aa-3', id) === undefined, 60_000)
       mesh.run(40_000)
       t.deepEqual(mesh.whereRuns(id), ['bb-1'])
+      const keepers = (): string[] =>
+        mesh
+          .points('bb-1', 'web')
+          .flatMap(({ cause, holders }) => (cause === 'kept' ? holders : []))
+          .toSorted()
+      t.true(keepers().includes('aa-3'))
       if (!isHostBack) mesh.host('aa-2').start()
       mesh.run(40_000)
       t.deepEqual(mesh.whereRuns(id), ['bb-1'])
-      t.true(mesh.points('bb-1', 'web').some(({ cause }) => cause === 'kept'))
+      t.deepEqual(keepers(), ['aa-2', 'aa-3'])
       t.deepEqual(mesh.context('aa-3').pairs.copies.all(), [])
     },
   )
