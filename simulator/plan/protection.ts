@@ -20,7 +20,7 @@ export function planProtection(
 ): (site: number) => Protected {
   const { remoteRpo, replicas = [], rpo } = protect ?? {}
   const isSynchronous = rpo === 0
-  const refuse = (key: string, why: string): never => telling.fault([...path, 'protect', key], why)
+  const refuse = (key: string, why: string): void => telling.fault([...path, 'protect', key], why)
   if (failover === 'automatic' && !isSynchronous)
     telling.fault([...path, 'failover'], 'automatic needs a synchronous copy: add `protect: { rpo: 0 }`')
   if (protect === undefined) return () => ({})
@@ -59,10 +59,8 @@ export function planWitness(
   if (other !== undefined) return other === name ? {} : { witness: { site: other } }
   if (NONE.test(witness.trim())) return {}
   if (LAN.test(witness.trim())) return { witness: { site: name } }
-  return telling.fault(
-    ['sites'],
-    `the witness of ${name} must be lan or a site: ${places.unknown(witness, 'site')}`,
-  )
+  telling.fault(['sites'], `the witness of ${name} must be lan or a site: ${places.unknown(witness, 'site')}`)
+  return {}
 }
 
 /** What the file asks for, and its sites cannot give. */
