@@ -1,13 +1,13 @@
 /**
  * The copy of a VM that another site has recovered from an older replica. The VM's host may never return, and then the newest writes are
- * nowhere else. So it is kept like the disks of that host, and becomes a recovery point (node/points/kept-points.ts).
+ * nowhere else. So it is kept like the disks of that host, and becomes a recovery point (kept-points.ts).
  */
 import type { Clock } from '../../protocols/clock.ts'
 import { printEpoch } from '../../protocols/epoch.ts'
 import type { Done } from '../../protocols/outcome.ts'
 import type { Drivers } from '../drivers/drivers.ts'
 import type { Copy } from '../drivers/pairing.ts'
-import { readBytes, type Stores } from '../points/attachments.ts'
+import { readBytes, type Stores } from './attachments.ts'
 
 type Ports = Stores & { readonly clock: Clock; readonly drivers: Pick<Drivers, 'disks' | 'pairing'> }
 

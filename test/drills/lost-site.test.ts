@@ -8,7 +8,7 @@ import { machinesIn, Mesh, must, until } from '../e2e/support.ts'
 const mesh = new Mesh()
 test.after.always(() => mesh.close())
 
-test('the VM of a site that held the majority comes back, and its old guest ends', async (t) => {
+test('the VM of a site that held the majority comes back, and that site keeps its disks', async (t) => {
   t.timeout(900_000)
   const crane = await mesh.peer('crane', 'harbour', { driver: 'tcg' })
   const mast = await mesh.peer('mast', 'hill', { driver: 'tcg' })
@@ -37,8 +37,9 @@ test('the VM of a site that held the majority comes back, and its old guest ends
   t.is(await guestsOn(mast), 0)
   t.regex(await typed(mast, `${recover} --force`, 4), /crane answers/)
 
-  // The guest runs on, as in a site that is cut off.
   await mesh.kill(crane)
+  for (const { guest, keeper } of await machinesIn(crane.folder))
+    for (const each of [guest, keeper]) if (await isAlive(each)) process.kill(each.pid, 'SIGKILL')
   await until(
     'the site to be lost',
     async () => (await run(mast, `${recover} --dry-run`)).code === 0,

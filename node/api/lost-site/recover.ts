@@ -107,11 +107,7 @@ function atTarget(
   const [peer] = connectedOf(context, there)
   if (peer === undefined || call.hops > 0)
     return call.done(failed({ code: 'NO_LEADER', group: `site/${state.sites[there]?.name}`, afterMs: 0 }))
-  rpc.forward(
-    peer,
-    { ...call, params: { ...call.params, to: host ?? to } } as CallOf<'site.recover'>,
-    PLAN_MS,
-  )
+  rpc.forward(peer, { ...call, params: { ...call.params, to: host ?? to } }, PLAN_MS)
 }
 
 function recoverAll(context: Context, job: PointJob, { site }: Order, plan: Plan): void {

@@ -7,6 +7,7 @@ import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 import type { VmRecovery } from '../../rpc/operations/lost-site.ts'
 import type { Context } from '../context.ts'
 import { cancelled, type PointJob } from '../points/point-jobs.ts'
+import { showVms } from '../vms/list.ts'
 import type { Plan } from './plan.ts'
 
 const DETAIL_LENGTH_MAX = 300
@@ -27,9 +28,18 @@ export class Report {
     this.#job = job
     this.#site = view.site
     this.#beganMs = context.ports.clock.nowMs()
+    const shown = showVms(context)
     const isHopeless = view.vms.every(({ state }) => state === 'impossible')
     for (const vm of view.vms) {
-      if (vm.state === 'recovered') this.#set(vm, 'ok', 'was recovered before')
+      const broken = shown.find(
+        ({ id, state, wanted }) => id === vm.id && state === 'failed' && wanted === 'running',
+      )
+      if (vm.state === 'recovered')
+        this.#set(
+          vm,
+          broken ? 'failed' : 'ok',
+          `was recovered before${broken ? `, and does not start: ${broken.why}` : ''}`,
+        )
       if (vm.state === 'impossible')
         this.#set(vm, vm.point !== null || isHopeless ? 'failed' : 'left', vm.why)
     }

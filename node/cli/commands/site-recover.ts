@@ -91,7 +91,7 @@ function explained({ as, lostMs, name, point, start, state, to, why }: VmRecover
 function caveats({ heardAt, isListed, missing, site }: RecoveryPlan, drill: boolean): string[] {
   return [
     heardAt === null
-      ? 'losses count until now'
+      ? `losses count until now${drill ? '' : `: no peer that runs has heard ${site}, so they are less if it has failed earlier`}`
       : `losses count until ${site} was last heard, at ${localTime(heardAt)}`,
     ...(isListed
       ? []

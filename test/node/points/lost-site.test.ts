@@ -161,6 +161,19 @@ long('a VM that does not fit fails the job, and the others come back with their 
   )
 })
 
+long('a repeated recovery fails for as long as a VM does not start', (t) => {
+  const mesh = new Sites()
+  const id = mesh.add('web')
+  mesh.run(15_000)
+  mesh.lose()
+  mesh.host('bb-1').hypervisor.refuse = 'no KVM'
+  for (const detail of [/no KVM/, /was recovered before, and does not start/])
+    t.regex(mesh.ended('bb-1', 'site.recover', FORCED).result['web.detail'] ?? '', detail)
+  mesh.host('bb-1').hypervisor.refuse = undefined
+  mesh.until('it runs', () => mesh.whereRuns(id).length > 0)
+  t.like(mesh.done('bb-1', 'site.recover', FORCED), { 'web.outcome': 'ok' })
+})
+
 for (const isHostBack of [true, false])
   long(
     `the standby of an armed VM takes nothing when its site returns ${isHostBack ? 'with' : 'without'} its host`,
