@@ -5,6 +5,7 @@
  */
 import { type Method, OPERATIONS } from '../../node/rpc/operations.ts'
 import type { PointView } from '../../node/rpc/operations/points.ts'
+import { isRival } from '../../node/state/generations.ts'
 import { siteGroupOf } from '../../node/state/genesis.ts'
 import { isArmed } from '../../node/state/pairs.ts'
 import { silentIn } from '../../node/state/recovery.ts'
@@ -22,8 +23,16 @@ const SITE = 'harbour'
 const CHUNK_BYTES = 4_096
 /** By name, with the VMs that each depends on. */
 const VMS: Readonly<Record<string, readonly string[]>> = { db: [], web: ['db'] }
-/** In virtual ms. A seed ends as soon as all is well after `calm`. */
-const AT = { images: 3_000, vms: 5_000, faults: 14_000, lastFault: 55_000, calm: 76_000, end: 400_000 }
+/** In virtual ms. A seed ends as soon as all is well after `calm`. `rivals` is between two looks, which start every peer. */
+const AT = {
+  images: 3_000,
+  vms: 5_000,
+  faults: 14_000,
+  lastFault: 55_000,
+  calm: 76_000,
+  rivals: 120_250,
+  end: 400_000,
+}
 const FAULT_GAPS_MS = [2_000, 15_000, 35_000]
 const COMMAND_GAPS_MS = [8_000, 30_000]
 const LASTS_MS = [1_000, 5_000, 14_000, 20_000]
@@ -195,6 +204,7 @@ export const failover: Scenario = {
       })
       if (dice.chance(0.7)) world.after(dice.below(AT.lastFault - AT.faults), () => strike(INTERVENTIONS))
     })
+    world.after(AT.rivals, () => recoverRival(cluster))
     return checks(desk)
   },
 }
@@ -274,6 +284,15 @@ function create(desk: Desk, [name, ...rest]: readonly string[]): void {
 
 const recover = (host: SimHost): void =>
   byHand(host, (up) => host.recover(siteGroupOf({ siteName: SITE }), up))
+
+/** Two rivals can each give way to the other, which leaves no leader. `status` then names this command. */
+function recoverRival(cluster: Cluster): void {
+  const rival = cluster.hosts.find(({ identity, node }) => {
+    const { mesh, site } = node?.context.agreement ?? {}
+    return isRival(mesh?.state.generations?.[identity?.site ?? ''], site?.generation ?? 0)
+  })
+  if (rival !== undefined && cluster.leader('site') === undefined) recover(rival)
+}
 
 function force({ cluster, dice, forced, hosts, moment }: Desk, vm: string): void {
   const { node, peer } = dice.pick(hosts)

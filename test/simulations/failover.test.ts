@@ -12,5 +12,6 @@ long('leases: a month without the failure of a host freezes no guest', (t) => {
 })
 
 test('failover: seeds hold, and reach every moment', (t) => {
-  seedsReachAll(t, { scenario: 'failover', peers: 3, seeds: 40, kept: [1, 8] })
+  // 47: two rival recoveries give way to each other.
+  seedsReachAll(t, { scenario: 'failover', peers: 3, seeds: 60, kept: [1, 47] })
 })
