@@ -1,4 +1,4 @@
-/** A synchronous copy between two real peers, by the command line: its daemon dies and hangs, and the VM's peer restarts. */
+/** A synchronous copy between two real peers, by the command line: its daemon dies and hangs, and the VM's peer restarts. Live moves under TCG need QEMU 10. */
 import { execFileSync } from 'node:child_process'
 import { readdirSync } from 'node:fs'
 import { join } from 'node:path'
@@ -8,17 +8,20 @@ import { machineFolder, readProcesses } from '../../node/drivers/qemu/machine-fo
 import { counted, createGuest, importGuest, newest, printed, vmNamed } from '../e2e/guests.ts'
 import { Mesh, must, type Peer, until } from '../e2e/support.ts'
 
+const QEMU = execFileSync(join(import.meta.dirname, '../guest/qemu-10.sh'), { encoding: 'utf8' }).trim()
+
+process.env['PATH'] = `${QEMU}:${process.env['PATH']}`
 const mesh = new Mesh()
 test.after.always(() => mesh.close())
 
-test('a guest outlives the faults of its copy, which catches up and then has its last count', async (t) => {
+test('a guest outlives the faults of its copy, which catches up and is equal in the end', async (t) => {
   t.timeout(900_000)
   const crane = await mesh.peer('crane', 'harbour', { driver: 'tcg' })
   const spar = await mesh.peer('spar', 'harbour', { driver: 'tcg' })
   await mesh.form(crane, spar)
   await importGuest(mesh, crane, 'guest')
   const { id, host: name } = await createGuest(mesh, crane, 'web', 'guest')
-  const [host, standby] = name === 'crane' ? [crane, spar] : [spar, crane]
+  let [host, standby] = name === 'crane' ? [crane, spar] : [spar, crane]
   const typed = async (line: string): Promise<string> => must(await mesh.godwit(host, line.split(' '))).out
   const processOf = async ({ folder }: Peer, machine: string) =>
     (await readProcesses(machineFolder(join(folder, 'machines'), machine)))?.guest
@@ -48,11 +51,15 @@ test('a guest outlives the faults of its copy, which catches up and then has its
   await mesh.up(host)
   await inSync()
   t.deepEqual(await daemon(), paired, 'neither has ended the session')
-  await typed('vm set web --now --disk-size 80MiB')
+  await typed('vm set web --now --disk-size 80MiB --add-disk 4MiB')
   await until('a larger copy', async () => ![paired?.pid, undefined].includes((await daemon())?.pid))
   await inSync()
   t.is(printed(host, id).filter(({ kind }) => kind === 'boot').length, 1)
 
+  t.regex(await typed(`vm move web --to ${standby.name} --mode live`), /live/)
+  ;[host, standby] = [standby, host]
+  await until('a copy at its first host', async () => (await daemon()) !== undefined)
+  await inSync()
   await typed('vm restart web')
   await inSync()
   await typed('vm pause web')

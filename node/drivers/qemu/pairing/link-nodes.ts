@@ -209,7 +209,7 @@ const jobsSchema = z.array(
     error: z.string().optional(),
   }),
 )
-export type Job = z.infer<typeof jobsSchema>[number]
+type Job = z.infer<typeof jobsSchema>[number]
 
 /** Those of a catch-up, which have the names of their targets. */
 export const jobsOf = async (qmp: Qmp): Promise<Job[]> =>

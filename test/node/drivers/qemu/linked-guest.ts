@@ -33,7 +33,6 @@ export const MIB = 1024 ** 2
 const WAIT_MS = 30_000
 const SLOTS = [0, 1]
 const SPEC = {
-  machine: 3,
   disks: [{ image: 'guest' }, { image: 'guest' }, { image: 'guest', media: 'cdrom' }],
 }
 const vmOf = freshVms()
@@ -44,9 +43,13 @@ const qemuImg = (...args: string[]) => promisify(execFile)('qemu-img', args)
 export const eventually = async (what: string, holds: () => boolean | Promise<boolean>): Promise<void> =>
   assert(await poll(WAIT_MS, holds), `waited for ${what}`)
 
-export async function linkedGuest(t: ExecutionContext, busy?: Busy) {
+/** `disksAt`: the folder of its disks. `machine`: its layout. */
+type Terms = { readonly busy?: Busy; readonly disksAt?: string; readonly machine?: number }
+
+export async function linkedGuest(t: ExecutionContext, { busy, disksAt, machine = 3 }: Terms = {}) {
   t.timeout(300_000)
   const [folder, vm] = [await folderOf(t), vmOf(++guestCount)]
+  const diskFolder = disksAt ?? join(folder, 'disks')
   const chunks = valueOf(await openChunkStore(join(folder, 'chunks')))
   t.teardown(() => chunks.close())
   const stores = { chunks, manifests: valueOf(await openManifestStore(join(folder, 'manifests'))) }
@@ -63,7 +66,7 @@ export async function linkedGuest(t: ExecutionContext, busy?: Busy) {
       reports.push(event.kind === 'changed' ? (event.machine.paused ?? event.machine.state) : event.kind),
     )
     const disks = await openDisks({
-      folder: join(folder, 'disks'),
+      folder: diskFolder,
       runningGuest: guests.runningGuest,
       ...stores,
     })
@@ -99,7 +102,7 @@ export async function linkedGuest(t: ExecutionContext, busy?: Busy) {
       const sources = SPEC.disks.map(() => ({ image: manifest.image, bytes: 0 }))
       files = await toPromise<DiskFile[]>((done) => peer.disks.prepare(vm, sources, done))
       await toPromise<Machine>((done) =>
-        peer.guests.start(machineConfig({ vm, disks: files, spec: SPEC }), done),
+        peer.guests.start(machineConfig({ vm, disks: files, spec: { ...SPEC, machine } }), done),
       )
       await self.countsOn()
     },
@@ -128,7 +131,7 @@ export async function linkedGuest(t: ExecutionContext, busy?: Busy) {
   // The copy gets the guest's disks as they are from then on, as it would with its point.
   await self.track('one')
   await self.tell('pause')
-  await eventually('the base', () => exists(join(folder, 'disks', 'bases', `${manifest.image}.raw`)))
+  await eventually('the base', () => exists(join(diskFolder, 'bases', `${manifest.image}.raw`)))
   for (const slot of SLOTS) await qemuImg('convert', '-U', files[slot]?.path ?? '', copyOf(slot))
   await self.tell('resume')
   reports.length = 0

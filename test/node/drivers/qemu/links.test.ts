@@ -1,7 +1,8 @@
 /** `Links` with the QEMU of PATH. Run it with test/guest/qemu-10.sh too, whose disks have a thread of their own. */
+import { execFileSync, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net'
-import type { ExecutionContext } from 'ava'
+import test, { type ExecutionContext } from 'ava'
 import type { CapturedDisk } from '../../../../node/drivers/disks.ts'
 import type { Moment } from '../../../../node/drivers/moment.ts'
 import { nodesOf } from '../../../../node/drivers/qemu/dirty-bitmaps.ts'
@@ -10,8 +11,9 @@ import { statusOf } from '../../../../node/drivers/qemu/run-state.ts'
 import type { GodwitError } from '../../../../protocols/errors.ts'
 import { toPromise } from '../../../../storage/images/answer-promise.ts'
 import { folderOf } from '../../../storage/folder.ts'
-import { longSerial } from '../../../tier.ts'
+import { LONG, longSerial } from '../../../tier.ts'
 import { eventually, linkedGuest, MIB } from './linked-guest.ts'
+import { suspend } from './suspend.ts'
 
 type Guest = Awaited<ReturnType<typeof linkedGuest>>
 
@@ -83,7 +85,10 @@ longSerial('a copy whose server answers gets longer for a write, but not for eve
     for (const socket of [near, far]) socket.setNoDelay().on('error', () => {})
     near.pipe(far).pipe(near)
   }).listen(0, address.host)
-  t.teardown(() => void (relay.close(), open.forEach((each) => each.destroy())))
+  t.teardown(() => {
+    relay.close()
+    for (const near of open) near.destroy()
+  })
   await once(relay, 'listening')
   await guest.pair({ ...address, port: (relay.address() as AddressInfo).port })
   for (const near of open) near.unpipe()
@@ -109,6 +114,23 @@ longSerial('a full copy is no full disk, also for the next process of the peer',
   await recovers(t, guest)
 })
 
+const withMounts =
+  LONG && spawnSync('unshare', ['--mount', 'true']).status === 0 ? test.serial : test.serial.skip
+
+withMounts('a guest whose own disk is full stays paired, and goes on when there is room', async (t) => {
+  const folder = await folderOf(t)
+  execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=3m', 'godwit-test', folder])
+  t.teardown(() => void execFileSync('umount', ['--lazy', folder]))
+  const guest = await linkedGuest(t, { busy: 'disk', disksAt: folder })
+  await paired(guest)
+  await guest.io('write -q -P 7 20M 4M')
+  await eventually('its pause', () => guest.reports.at(-1) === 'disk-full')
+  execFileSync('mount', ['-o', 'remount,size=128m', folder])
+  await guest.countsOn()
+  t.like(guest.link(), { state: 'paired' })
+  t.deepEqual(guest.reports, ['disk-full', 'running'])
+})
+
 longSerial('a paused guest stays paused, and the death of its copy is noticed without a write', async (t) => {
   const guest = await linkedGuest(t)
   await guest.tell('pause')
@@ -122,6 +144,36 @@ longSerial('a paused guest stays paused, and the death of its copy is noticed wi
   }
   t.is(await statusOf(await guest.qmp()), 'paused')
   t.deepEqual(guest.reports, ['operator'])
+})
+
+longSerial('a guest that is asleep stays so, and wakes up paired', async (t) => {
+  const guest = await linkedGuest(t, { machine: 2 })
+  await suspend(guest.peer().guests, guest.vm)
+  await eventually('its sleep', () => guest.reports.length > 0)
+  await paired(guest)
+  await guest.unpair()
+  await paired(guest)
+  t.is(await statusOf(await guest.qmp()), 'suspended')
+  t.deepEqual(guest.reports, ['asleep'])
+  await guest.tell('resume')
+  await guest.countsOn()
+  await guest.tell('pause')
+  await guest.compare()
+})
+
+longSerial('a guest with a disk as earlier versions plug it gets no copy', async (t) => {
+  const guest = await linkedGuest(t, { machine: 2 })
+  const qmp = await guest.qmp()
+  await qmp.execute('blockdev-add', { driver: 'null-co', 'node-name': 'old' })
+  await qmp.execute('device_add', {
+    driver: 'virtio-blk-pci',
+    id: 'virtio-disk3',
+    bus: 'disk-port2',
+    drive: 'old',
+  })
+  await guest.restartPeer()
+  t.regex(guest.link().whyUnable ?? '', /earlier version/)
+  await t.throwsAsync(paired(guest), { message: /earlier version/ })
 })
 
 longSerial('a catch-up sends what has changed since the copy was last flushed, once', async (t) => {
@@ -142,7 +194,7 @@ longSerial('a catch-up sends what has changed since the copy was last flushed, o
 })
 
 longSerial('a busy guest catches up, and captures begin and end in every state of its link', async (t) => {
-  const guest = await linkedGuest(t, 'disk')
+  const guest = await linkedGuest(t, { busy: 'disk' })
   await guest.io('write -q -P 7 20M 60M')
   const [{ daemon, end }] = await Promise.all([
     paired(guest),
