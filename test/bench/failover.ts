@@ -1,130 +1,160 @@
-/**
- * Time without a leader. Five real peers in five sites, in namespaces with real links between them, elect their
- * voters. The leader of the mesh's group is killed (SIGKILL) several times. Time runs from the kill until a surviving
- * peer reports that it leads. The figures of the simulator over many seeds stand beside it (failover-simulated.ts).
- */
+/** A site of two hosts and a witness with an armed VM: how long a takeover and a stall take, and what the copy costs. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { GroupView } from '../../node/rpc/views.ts'
-import { Mesh, type Peer, until } from '../e2e/support.ts'
-import { type Lab, openLab } from '../lab/lab.ts'
-import { type Bench, row } from './bench.ts'
-import { simulated } from './failover-simulated.ts'
+import { LEASE_RENEW_MS } from '../../protocols/limits.ts'
+import { type Peer, until } from '../e2e/support.ts'
+import { type GuestKind, Site, VM } from '../faults/failover/site.ts'
+import { COMMITS_PER_STEP, COMMITS_STEPS } from '../guest/boot-sector.ts'
+import { type Bench, type Row, row } from './bench.ts'
+import { leader } from './failover/leader.ts'
 
-const RTTS_MS = [40, 80, 150]
-const VOTERS = 5
-const RATE_MBIT = 50
-/** How often each survivor is asked for its role. This limits the precision of the figure. */
-const POLL_MS = 5
-const ELECTED_MS_MAX = 180_000
-const FAILOVER_MS_MAX = 60_000
-/** Timeouts halve after each window of round trips, which takes minutes from the values of a new group. */
-const SETTLE_MS = 180_000
-/** Between two kills: the timing adapts, and the killed peer becomes a voter again. */
-const BETWEEN_KILLS_MS = 5_000
+type Options = Parameters<Bench>[0]
 
-export const failover: Bench = async ({ quick, print }) => {
-  const rows = await simulated({ quick, print })
-  const kills = quick ? 3 : 10
-  for (const rttMs of quick ? [40] : RTTS_MS) {
-    const sites = Array.from({ length: VOTERS }, (_, n) => ({ name: `site${n}`, peers: ['one'] }))
-    const lab = await openLab({ sites, rttMs, rateMbit: RATE_MBIT }).catch((error: unknown) => error as Error)
-    if (lab instanceof Error) return { rows, note: `simulated only: ${lab.message}`, impossible: true }
-    if (lab.link === 'loopback') {
-      await lab.close()
-      return { rows, note: `simulated only, no link between sites here: ${lab.why}`, impossible: true }
-    }
-    const names = sites.map(({ name }) => name)
-    const times = await leaderless(lab, names, { kills, settleMs: quick ? 0 : SETTLE_MS }, print)
-    times.sort((a, b) => a - b)
-    for (const [name, share] of [
-      ['p50', 0.5],
-      ['p99', 0.99],
-    ] as const)
-      rows.push(
-        row({
-          case: `${rttMs} ms RTT, ${VOTERS} voters, ${name}`,
-          metric: 'leaderless_ms',
-          value: times[Math.min(times.length - 1, Math.floor(times.length * share))] ?? null,
-          unit: 'ms',
-          better: 'lower',
+const MIB = 1024 ** 2
+/** Of each series of writes. */
+const WRITING_MS = 10_000
+
+const lower = (
+  name: string,
+  metric: string,
+  value: number,
+  unit: string,
+  more: Pick<Row, 'aim' | 'must'> = {},
+): Row => row({ case: name, metric, value, unit, better: 'lower', ...more })
+
+const CASES: Readonly<Record<string, (options: Options) => Promise<Row[]>>> = {
+  plug: (options) =>
+    inSite('counter', async (site) => {
+      const seconds = await plugs(site, 'host', options.quick ? 3 : 20, options)
+      return [
+        lower('plug', 'to the first tick, p95', quantile(seconds, 0.95), 's', { must: 20, aim: 13 }),
+        lower('plug', 'to the first tick, median', quantile(seconds, 0.5), 's'),
+        lower('plug', `lost of ${site.tally.newest.count}`, site.tally.lostWrites, 'writes', {
+          must: 0,
+          aim: 0,
         }),
+      ]
+    }),
+
+  stall: (options) =>
+    inSite('counter', async (site) => {
+      const seconds = await plugs(site, 'standby', options.quick ? 2 : 10, options)
+      return [
+        lower('stall', 'when the standby dies, longest', Math.max(...seconds), 's', { must: 5, aim: 3 }),
+      ]
+    }),
+
+  write: ({ print, quick }) =>
+    inSite('commits', async (site) => {
+      const [alone, paired]: [number[], number[]] = [[], []]
+      // Until each block is allocated.
+      await site.counted(COMMITS_STEPS)
+      for (let round = 0; round < (quick ? 1 : 3); round++) {
+        alone.push(await writeMs(site))
+        const { host } = await site.arm()
+        await site.counted(COMMITS_STEPS)
+        paired.push(await writeMs(site))
+        print(`alone ${alone.at(-1)?.toFixed(2)} ms, paired ${paired.at(-1)?.toFixed(2)} ms`)
+        await site.type(host, `vm set ${VM} --failover manual`)
+        await site.type(host, `vm protect ${VM} --off`)
+        await until('the copy to end', async () => (await site.view(host))?.copy === undefined)
+      }
+      const [without, withCopy] = [quantile(alone, 0.5), quantile(paired, 0.5)]
+      return [
+        lower('write', 'flushed 4 KiB over that without a copy', withCopy / without, 'x', {
+          must: 4,
+          aim: 2.5,
+        }),
+        lower('write', 'without a copy', without, 'ms'),
+      ]
+    }),
+
+  'catch-up': () =>
+    inSite('commits', async (site) => {
+      const { host, standby } = await site.arm()
+      await site.counted(COMMITS_STEPS)
+      await site.cable(standby, 'down')
+      const first = site.tally.newest.count
+      await site.counted(COMMITS_STEPS / 2)
+      await site.type(host, `vm pause ${VM}`)
+      site.tally.look()
+      const changed = Math.min(COMMITS_STEPS, site.tally.newest.count - first) * COMMITS_PER_STEP * 4_096
+      const before = await receivedBytes(site, standby)
+      await site.cable(standby, 'up')
+      await until(
+        'the copy to catch up',
+        async () => (await site.view(host))?.copy?.state === 'armed',
+        120_000,
       )
+      const ratio = ((await receivedBytes(site, standby)) - before) / changed
+      return [
+        lower('catch-up', `bytes received over the ${changed / MIB} MiB that changed`, ratio, 'x', {
+          must: 1.5,
+          aim: 1.1,
+        }),
+      ]
+    }),
+}
+
+export const failover: Bench = async (options) => {
+  if (options.only === 'leader') return leader(options)
+  if (process.getuid?.() !== 0)
+    return { rows: [], note: 'it needs root, for namespaces and disks', impossible: true }
+  const rows: Row[] = []
+  for (const [name, measure] of Object.entries(CASES)) {
+    if (!name.startsWith(options.only ?? '')) continue
+    options.print(name)
+    rows.push(...(await measure(options)))
   }
-  const settled = quick
-    ? 'before timing has followed the links'
-    : `${SETTLE_MS / 1_000} s after voters were elected`
+  if (options.full) rows.push(...(await leader(options)).rows)
   return {
     rows,
-    note: `namespaces, ${RATE_MBIT} Mbit/s links; ${kills} kills of the leader each, ${settled}`,
+    note: 'Guests run under TCG. All hosts are on one machine, each with ext4 on a loop device.',
   }
 }
 
-async function leaderless(
-  lab: Lab,
-  sites: readonly string[],
-  { kills, settleMs }: { readonly kills: number; readonly settleMs: number },
-  print: (line: string) => void,
-): Promise<number[]> {
-  const mesh = new Mesh()
+async function inSite(guest: GuestKind, measure: (site: Site) => Promise<Row[]>): Promise<Row[]> {
+  const site = await Site.open(guest)
   try {
-    const peers: Peer[] = []
-    for (const site of sites) {
-      const [address, prefix] = [lab.address(site, 'one'), lab.exec(site, 'one')]
-      peers.push(await mesh.peer(`${site}-one`, site, { address, prefix }))
-    }
-    await mesh.form(...peers)
-    print('formed')
-    await until(
-      'five voters',
-      async () => (await meshGroup(mesh, peers))?.voters.length === VOTERS,
-      ELECTED_MS_MAX,
-    )
-    print('five voters')
-    await sleep(settleMs)
-    const times: number[] = []
-    while (times.length < kills) {
-      await sleep(BETWEEN_KILLS_MS)
-      const leader = await leading(mesh, peers)
-      if (leader === undefined) continue
-      const killedMs = performance.now()
-      await mesh.kill(leader)
-      const rest = peers.filter((peer) => peer !== leader)
-      times.push(await elected(mesh, rest, killedMs))
-      print(`${leader.site} killed: ${times.at(-1)?.toFixed(0)} ms`)
-      await mesh.up(leader)
-      await until(
-        'all to be voters again',
-        async () => (await meshGroup(mesh, peers))?.voters.length === VOTERS,
-        ELECTED_MS_MAX,
-      )
-    }
-    return times
+    const rows = await measure(site)
+    if (site.tally.faults.length > site.tally.lostWrites) throw new Error(site.tally.faults.join('; '))
+    return rows
   } finally {
-    await mesh.close()
-    await lab.close()
+    await site.close()
   }
 }
 
-/** When the first of them reports that it leads, in ms after `sinceMs`. */
-async function elected(mesh: Mesh, peers: readonly Peer[], sinceMs: number): Promise<number> {
-  while (performance.now() - sinceMs < FAILOVER_MS_MAX) {
-    if ((await leading(mesh, peers)) !== undefined) return performance.now() - sinceMs
-    await sleep(POLL_MS)
+/** @returns For each plug, the seconds without a tick. */
+async function plugs(
+  site: Site,
+  role: 'host' | 'standby',
+  count: number,
+  { print }: Options,
+): Promise<number[]> {
+  const seconds: number[] = []
+  for (let roles = await site.arm(); seconds.length < count; roles = await site.armed()) {
+    // Spread over the time between two renewals.
+    await sleep((seconds.length / count) * LEASE_RENEW_MS)
+    site.tally.longestGapMs()
+    await site.pullPlug(roles[role])
+    await site.counted(3)
+    seconds.push(site.tally.longestGapMs() / 1_000)
+    print(`${roles[role].name}: ${seconds.at(-1)?.toFixed(1)} s`)
+    await site.boot(roles[role])
   }
-  throw new Error(`no leader ${FAILOVER_MS_MAX} ms after the old one was killed`)
+  return seconds
 }
 
-async function leading(mesh: Mesh, peers: readonly Peer[]): Promise<Peer | undefined> {
-  const groups = await Promise.all(peers.map((peer) => groupOf(mesh, peer)))
-  return peers.find((_, n) => groups[n]?.role === 'leader')
+async function writeMs(site: Site): Promise<number> {
+  await site.counted()
+  const first = site.tally.newest
+  await sleep(WRITING_MS)
+  await site.counted()
+  const last = site.tally.newest
+  return (last.atMs - first.atMs) / ((last.count - first.count) * COMMITS_PER_STEP)
 }
 
-async function meshGroup(mesh: Mesh, peers: readonly Peer[]): Promise<GroupView | undefined> {
-  const leader = await leading(mesh, peers)
-  return leader === undefined ? undefined : groupOf(mesh, leader)
-}
+const receivedBytes = async (site: Site, peer: Peer): Promise<number> =>
+  Number(await site.inside(peer, 'cat /sys/class/net/eth0/statistics/rx_bytes'))
 
-async function groupOf(mesh: Mesh, peer: Peer): Promise<GroupView | undefined> {
-  const groups = await mesh.try<GroupView[]>(peer, 'raft.list')
-  return groups.ok ? groups.value.find(({ group }) => group === 'mesh') : undefined
-}
+const quantile = (values: readonly number[], share: number): number =>
+  values.toSorted((a, b) => a - b)[Math.ceil(share * values.length) - 1] ?? NaN

@@ -11,7 +11,7 @@ import { type Bench, table } from './bench.ts'
 /** Loaded on demand, so that a benchmark of memory does not include the code of others. */
 const BENCHES: Readonly<Record<string, { readonly what: string; load(): Promise<Bench> }>> = {
   failover: {
-    what: 'time without a leader after it is killed, at 40, 80 and 150 ms',
+    what: 'an armed VM when a plug is pulled, and what its copy costs; --case leader: time without a leader',
     load: async () => (await import('./failover.ts')).failover,
   },
   footprint: {

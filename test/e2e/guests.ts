@@ -48,7 +48,7 @@ export async function finished(mesh: Mesh, peer: Peer, job: string): Promise<Job
 }
 
 /** All whole lines that the guest of a VM ever printed on that host, in order: of `count=19`, `count=1` comes first. */
-export function printed({ folder }: Peer, vm: string): Heartbeat[] {
+export function printed({ folder }: Pick<Peer, 'folder'>, vm: string): Heartbeat[] {
   const log = join(folder, 'machines', vm, 'serial.log')
   return existsSync(log) ? heartbeats(readFileSync(log, 'latin1').split('\n').slice(0, -1)) : []
 }

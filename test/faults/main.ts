@@ -5,6 +5,8 @@
  *
  * `npm run faults -- server [--count N] [--seed S]`: moves a Debian server that a client writes to (server/moves.ts).
  *
+ * `npm run faults -- failover [--count N] [--seed S] [--only TEXT] [--meshes N] [--guest server]`: strikes a site with an armed VM (failover/strikes.ts).
+ *
  * Exit status: 0 all held, 1 one did not, 2 usage.
  */
 import { execFileSync } from 'node:child_process'
@@ -17,11 +19,13 @@ import { keepLogs } from './kept-logs.ts'
 import { type Injection, type Mode, nameOf, plan, type Scope } from './plan.ts'
 import { openScene, type Scene } from './scene.ts'
 import { moveServer } from './server/moves.ts'
+import { strikeSites } from './failover/strikes.ts'
 
 const USAGE =
   'npm run faults -- migrate [--count N] [--seed S] [--mode live|cold] [--only TEXT] [--meshes N]\n' +
-  'npm run faults -- server [--count N] [--seed S]\n'
-const COUNTS = { migrate: 200, server: 20 }
+  'npm run faults -- server [--count N] [--seed S]\n' +
+  'npm run faults -- failover [--count N] [--seed S] [--only TEXT] [--meshes N] [--guest server]\n'
+const COUNTS = { migrate: 200, server: 20, failover: 100 }
 /** Of moves that end before their fault can strike. */
 const TRIES_MAX = 3
 /** Each has three hosts, which take 400 MiB. */
@@ -34,11 +38,12 @@ async function main(args: readonly string[]): Promise<number> {
     return 2
   }
   const { subject, seed, count, mode, only, meshes } = order
+  const print = (line: string): void => void process.stdout.write(`${line}\n`)
+  if (subject === 'failover') return (await strikeSites(order, print)) ? 0 : 1
   // Earlier ones lose writes of a guest that moves without KVM.
   const qemu = execFileSync(join(import.meta.dirname, '../guest/qemu-10.sh'), { encoding: 'utf8' }).trim()
   process.env['PATH'] = `${qemu}:${process.env['PATH']}`
-  if (subject === 'server')
-    return (await moveServer(seed, count, (line) => process.stdout.write(`${line}\n`))) ? 0 : 1
+  if (subject === 'server') return (await moveServer(seed, count, print)) ? 0 : 1
   const dice = random(seed, 'destinations')
   const all = plan(seed, count, mode).map((injection, index) => ({
     injection,
@@ -123,15 +128,19 @@ type Order = {
   readonly mode: Mode | undefined
   readonly only: string
   readonly meshes: number
+  readonly guest: 'counter' | 'server'
 }
 
 function parse(args: readonly string[]): Order | undefined {
   try {
     const text = { type: 'string' } as const
-    const options = { count: text, seed: text, mode: text, only: text, meshes: text }
+    const options = { count: text, seed: text, mode: text, only: text, meshes: text, guest: text }
     const { positionals, values } = parseArgs({ args: [...args], options, allowPositionals: true })
     const [subject, ...more] = positionals
-    if ((subject !== 'migrate' && subject !== 'server') || more.length > 0) return undefined
+    const { guest = 'counter' } = values
+    if ((subject !== 'migrate' && subject !== 'server' && subject !== 'failover') || more.length > 0)
+      return undefined
+    if (guest !== 'counter' && guest !== 'server') return undefined
     const [seed, count, meshes] = [values.seed ?? 1, values.count ?? COUNTS[subject], values.meshes ?? 1].map(
       Number,
     ) as [number, number, number]
@@ -140,7 +149,7 @@ function parse(args: readonly string[]): Order | undefined {
     const areNumbers =
       Number.isInteger(seed) && Number.isInteger(count) && count > 0 && meshes > 0 && meshes <= MESHES_MAX
     if (!isKnown || !areNumbers) return undefined
-    return { subject, seed, count, mode, only: values.only ?? '', meshes }
+    return { subject, seed, count, mode, only: values.only ?? '', meshes, guest }
   } catch {
     return undefined
   }

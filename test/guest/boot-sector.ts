@@ -11,7 +11,8 @@
  * A guest that obeys reads its serial port, and suspends itself or shuts down at a byte of ORDERS. It boots when it is woken.
  *
  * A busy guest counts every 10 ms, and stores its count only when it is shut down. With each step it writes to the next 2 pages of its
- * memory, or with each 16th to the next 4 KiB of its disk. Both begin again after 16 MiB.
+ * memory, or with each 16th to the next 4 KiB of its disk. Both begin again after 16 MiB. One that commits writes the next 4 KiB of
+ * its disk as fast as it can; QEMU flushes each write, because the BIOS knows no write cache.
  */
 import assert from 'node:assert/strict'
 
@@ -40,7 +41,9 @@ const WRITTEN_LBA = 2 << 16
 /** Selector of the segment that ends only at 4 GiB. */
 const WHOLE_MEMORY = 8
 
-export type Busy = 'memory' | 'disk'
+export type Busy = 'memory' | 'disk' | 'commits'
+/** Writes of each step of a guest that commits, and the steps after which it begins again. */
+export const [COMMITS_PER_STEP, COMMITS_STEPS] = [256, 128]
 
 type Part = number | { label: string } | { short: string } | { near: string } | { address: string }
 
@@ -102,6 +105,17 @@ const WORK: Readonly<Record<Busy, Part[][]>> = {
     [0xbe, address('written'), 0xe8, near('access')], // mov si, written; call access
     [label('written-it')],
   ],
+  commits: [
+    [0xb9, ...word(COMMITS_PER_STEP)],              // mov cx, COMMITS_PER_STEP
+    [label('commit'), 0x51],                        // push cx
+    [0x83, 0x06, address('written-lba'), 8],        // add word [written-lba], 8
+    [0x83, 0x16, address('written-high'), 0],       // adc word [written-high], 0
+    [0x80, 0x26, address('written-high'), 7],       // and byte [written-high], 7
+    [0x80, 0x0e, address('written-high'), 4],       // or byte [written-high], 4: from 128 to 256 MiB
+    [0xb8, ...word(0x4300)],                        // mov ax, 0x4300
+    [0xbe, address('written'), 0xe8, near('access')], // mov si, written; call access
+    [0x59, 0xe2, short('commit')],                  // pop cx; loop commit
+  ],
 }
 
 // prettier-ignore
@@ -114,6 +128,10 @@ const WORK_DATA: Readonly<Record<Busy, Part[][]>> = {
   disk: [
     [label('written'), ...word(16), ...word(8), ...word(BUFFER), ...word(0)],
     [label('written-lba'), ...word(0), ...word(WRITTEN_LBA >> 16), 0, 0, 0, 0],
+  ],
+  commits: [
+    [label('written'), ...word(16), ...word(8), ...word(BUFFER), ...word(0)],
+    [label('written-lba'), ...word(0), label('written-high'), ...word(4), 0, 0, 0, 0],
   ],
 }
 

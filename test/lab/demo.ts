@@ -1,6 +1,6 @@
 /**
  * `npm run demo`: the main use of Godwit from end to end, with real processes: three peers in two sites, and a real
- * guest that moves across a slow link and back. Everything that it starts ends with it, unless `--keep`. `--json`
+ * guest that moves across a slow link and back, and survives a pulled plug. Everything that it starts ends with it, unless `--keep`. `--json`
  * prints one line for programs at the end.
  */
 import { spawn, type ChildProcess } from 'node:child_process'
@@ -9,9 +9,10 @@ import { connect, createServer, type Server } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
-import { buildGuestImage } from '../guest/guest.ts'
+import { buildGuestImage, type Heartbeat } from '../guest/guest.ts'
 import type { JobView, StatusView, VmView } from '../../node/rpc/views.ts'
 import { type Lab, openLab } from './lab.ts'
+import { printed } from '../e2e/guests.ts'
 
 const MIB = 1024 ** 2
 const FORWARD = join(import.meta.dirname, 'forward.ts')
@@ -105,7 +106,7 @@ class Demo {
     }
     for (const peer of this.peers) await ended(peer.process)
     for (const forward of this.#forwards) forward()
-    this.#endStrays()
+    this.killUnder(this.folder)
     await this.lab?.close()
     rmSync(this.folder, { recursive: true, force: true })
   }
@@ -131,11 +132,11 @@ class Demo {
     return `http://127.0.0.1:${(server.address() as { port: number }).port}/`
   }
 
-  /** Ends guests whose peer could not be asked to end them. They were started here, under this folder. */
-  #endStrays(): void {
+  /** Ends guests and copies without their peer. They were started here, under a folder of this demo. */
+  killUnder(folder: string): void {
     for (const path of globSync('/proc/[0-9]*/cmdline')) {
       try {
-        if (readFileSync(path, 'utf8').includes(this.folder))
+        if (readFileSync(path, 'utf8').includes(`${folder}/`))
           process.kill(Number(path.split('/')[2]), 'SIGKILL')
       } catch {
         // It has ended by itself.
@@ -208,9 +209,12 @@ async function main(demo: Demo): Promise<object> {
     `the move back sent ${((100 * back.wireBytes) / there.wireBytes).toFixed(2)} % of the first move's bytes`,
   )
 
-  const prefix = lab.exec('harbour', 'quay').join(' ')
-  report(`status page of harbour/quay: ${await demo.page(quay)}`)
-  const godwit = `${prefix === '' ? '' : `${prefix} `}node/godwit.js --config ${quay.config}`
+  const [lost, survivor] = vm.host === 'quay' ? [quay, mole] : [mole, quay]
+  const failover = await pullPlug(demo, lost, survivor)
+
+  const prefix = lab.exec('harbour', survivor.name).join(' ')
+  report(`status page of harbour/${survivor.name}: ${await demo.page(survivor)}`)
+  const godwit = `${prefix === '' ? '' : `${prefix} `}node/godwit.js --config ${survivor.config}`
   print(
     [
       '',
@@ -225,8 +229,45 @@ async function main(demo: Demo): Promise<object> {
       .join('\n'),
   )
   const ok =
-    counterThere >= counterBefore && counterAfter >= counterThere && back.wireBytes <= 0.05 * there.wireBytes
-  return { ok, driver, link: lab.link, moves: [there, back], counterBefore, counterAfter }
+    counterThere >= counterBefore &&
+    counterAfter >= counterThere &&
+    back.wireBytes <= 0.05 * there.wireBytes &&
+    failover.lostWrites === 0
+  return { ok, driver, link: lab.link, moves: [there, back], counterBefore, counterAfter, failover }
+}
+
+/** Arms the VM, and ends all processes of its host at once. */
+async function pullPlug(
+  demo: Demo,
+  lost: Peer,
+  survivor: Peer,
+): Promise<{ seconds: number; lostWrites: number }> {
+  await demo.godwit(lost, ['site', 'witness', 'harbour', 'hill/mast'])
+  await demo.godwit(lost, ['vm', 'protect', 'counter', '--rpo', '0', '--failover', 'automatic'])
+  let id = ''
+  await until('the VM to be armed', async () => {
+    const [vm] = await demo.items<VmView>(lost, ['vm', 'list'])
+    id = vm?.id ?? ''
+    return vm?.copy?.state === 'armed'
+  })
+  report(`counter is armed: each write is on ${lost.name} and ${survivor.name}, and mast is their witness`)
+  const begun = performance.now()
+  lost.process?.kill('SIGKILL')
+  lost.process = undefined
+  demo.killUnder(lost.folder)
+  report(`pulled the plug of ${lost.name}`)
+  const said = ({ folder }: Peer): Heartbeat[] => printed({ folder }, id)
+  const earlier = said(survivor).length
+  await until(`the guest to count on ${survivor.name}`, () =>
+    Promise.resolve(said(survivor).length > earlier + 1),
+  )
+  const seconds = Math.round(performance.now() - begun) / 1_000
+  const [last = 0, first = 0] = [said(lost).at(-1)?.count, said(survivor)[earlier]?.count]
+  report(
+    `it runs on ${survivor.name} after ${seconds.toFixed(1)} s: its last count was ${last}, and it found ${first}`,
+  )
+  print(await demo.godwit(survivor, ['status']).catch((error: Error) => error.message))
+  return { seconds, lostWrites: Math.max(0, last - first) }
 }
 
 function makePeer(demo: Demo, site: string, name: string, index: number): Peer {

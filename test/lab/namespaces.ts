@@ -3,7 +3,7 @@
  * synchronous, so that it also works while a process exits.
  */
 import { spawn, spawnSync } from 'node:child_process'
-import { readdirSync, readlinkSync, statSync } from 'node:fs'
+import { readdirSync, readFileSync, readlinkSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 
 /** iproute2's folder of namespace names. */
@@ -20,9 +20,9 @@ const ROUND_MS = 10
  * Runs shell commands up to the first that fails. @returns Their output. @throws Error with the message of the failed
  * one.
  */
-export function run(lines: readonly string[]): Promise<string> {
+export function run(lines: readonly string[], timeout = COMMAND_MS): Promise<string> {
   return new Promise((resolve, reject) => {
-    const child = spawn('sh', ['-e'], { env: ENV, stdio: ['pipe', 'pipe', 'pipe'], timeout: COMMAND_MS })
+    const child = spawn('sh', ['-e'], { env: ENV, stdio: ['pipe', 'pipe', 'pipe'], timeout })
     let [out, err] = ['', '']
     child.stdout.setEncoding('utf8').on('data', (text: string) => (out += text))
     child.stderr.setEncoding('utf8').on('data', (text: string) => (err += text))
@@ -63,6 +63,19 @@ export function remove(namespaces: readonly string[]): void {
   spawnSync('ip', ['-force', '-batch', '-'], { env: ENV, input, timeout: COMMAND_MS })
 }
 
+/** Signals the processes in a namespace of the lab whose command line has that text. */
+export function signalAll(namespace: string, signal: NodeJS.Signals, text = ''): void {
+  for (const pid of processesIn([namespace])) if (commandOf(pid).includes(text)) kill(pid, signal)
+}
+
+function commandOf(pid: number): string {
+  try {
+    return readFileSync(`/proc/${pid}/cmdline`, 'utf8')
+  } catch {
+    return '' // It has just ended.
+  }
+}
+
 /** Ids of the processes in these namespaces, whoever started them. */
 function processesIn(namespaces: readonly string[]): number[] {
   const links = new Set(namespaces.flatMap((name) => inode(name) ?? []).map((number) => `net:[${number}]`))
@@ -86,9 +99,9 @@ function inode(namespace: string): number | undefined {
   return statSync(join(FOLDER, namespace), { throwIfNoEntry: false })?.ino
 }
 
-function kill(pid: number): void {
+function kill(pid: number, signal: NodeJS.Signals = 'SIGKILL'): void {
   try {
-    process.kill(pid, 'SIGKILL')
+    process.kill(pid, signal)
   } catch {
     // It has just ended.
   }

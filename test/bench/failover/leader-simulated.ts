@@ -3,9 +3,9 @@
  * Ongaro's thesis (chapter 9), and how often a leader is replaced without cause in a day on a slow and lossy link.
  * Runs the simulated Raft cores with the product's timing. A seed that breaks any other rule is an error.
  */
-import { runBatch } from '../../simulator/batch.ts'
-import { CORES } from '../../simulator/raft/cores.ts'
-import { type Row, row } from './bench.ts'
+import { runBatch } from '../../../simulator/batch.ts'
+import { CORES } from '../../../simulator/raft/cores.ts'
+import { type Row, row } from '../bench.ts'
 
 type Terms = { readonly quick: boolean; readonly print: (line: string) => void }
 

@@ -1,0 +1,51 @@
+/**
+ * A file system that can lose power: ext4 on a loop device. At a cut it is shut down without flushing its journal or its page cache, so
+ * what was not synced is gone. It needs root.
+ */
+import { spawnSync } from 'node:child_process'
+import { mkdirSync } from 'node:fs'
+import { run } from './namespaces.ts'
+
+/** EXT4_IOC_SHUTDOWN with EXT4_GOING_FLAGS_NOLOGFLUSH. */
+const SHUT_DOWN = `open(my $d, "<", shift) or die $!; my $f = pack("L", 2); ioctl($d, 0x8004587d, $f) or die $!`
+/** To copy some gigabytes. */
+const COPY_MS = 300_000
+
+export class VolatileDisk {
+  readonly folder: string
+  readonly #image: string
+  readonly #unmount = (): void => void spawnSync('umount', ['--lazy', this.folder])
+
+  constructor(folder: string) {
+    this.folder = folder
+    this.#image = `${folder}.raw`
+  }
+
+  async make(gib: number): Promise<void> {
+    mkdirSync(this.folder)
+    await run([
+      `truncate -s ${gib}G ${this.#image}`,
+      `mkfs.ext4 -q -m 0 -E lazy_itable_init=1 ${this.#image}`,
+    ])
+    await this.#mount()
+  }
+
+  /** Nothing may use it any more. Other mount namespaces keep the dead file system, so it comes back from a copy of its image. */
+  async cutPower(): Promise<void> {
+    await run([`perl -e '${SHUT_DOWN}' ${this.folder}`])
+    await run([`cp --sparse=always ${this.#image} ${this.#image}.next`], COPY_MS)
+    this.close()
+    await run([`mv ${this.#image}.next ${this.#image}`])
+    await this.#mount()
+  }
+
+  close(): void {
+    this.#unmount()
+    process.off('exit', this.#unmount)
+  }
+
+  async #mount(): Promise<void> {
+    await run([`mount -o loop,noinit_itable ${this.#image} ${this.folder}`])
+    process.on('exit', this.#unmount)
+  }
+}
