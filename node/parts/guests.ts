@@ -114,29 +114,29 @@ export class Guests {
       reserve: (what, bytes, done) => images.retention.quota.reserve(what, bytes, done),
       discard: (unused) => images.retention.discard(unused),
     })
-    const { blocked, changed, endedUnder, isHandedOver } = this.#demands()
+    const demands = this.#demands()
     this.pairs = pairsOf(ports, {
       ...deps,
       self,
       site,
       vms,
       points: this.points,
-      isBlocked: () => blocked() !== undefined,
-      isHandedOver,
-      endedUnder,
-      changed,
+      isBlocked: () => demands.blocked() !== undefined,
+      isHandedOver: (vm) => demands.isHandedOver(vm),
+      endedUnder: (vm) => demands.endedUnder(vm),
+      changed: () => demands.changed(),
     })
     this.health = new HealthWatcher({
       ...ports,
       guests: ports.guestAccess.guests,
       vms,
       isHeldUp: (vm) =>
-        blocked() !== undefined ||
+        demands.blocked() !== undefined ||
         this.moves.activeMove(vm) !== undefined ||
         vms.promisedTo(vm) !== undefined ||
         this.points.capturer.isCapturing(vm) ||
         this.pairs.host.isWaiting(vm),
-      changed,
+      changed: () => demands.changed(),
     })
     this.presentation = new GrantPresentation({ self, site, agreement, vms, unconfirmedGrants })
     this.#userData = { self, agreement, clock, userData, vms }

@@ -58,7 +58,7 @@ export type PeerOptions = {
   readonly cpus?: number
   readonly memoryMiB?: number
   readonly diskGiB?: number
-  readonly driver?: 'tcg' | 'none'
+  readonly driver?: 'auto' | 'tcg' | 'none'
   readonly folder?: string
   readonly address?: string
   /** A port that others know already. */
