@@ -91,7 +91,9 @@ function nextNote(sight: Sight): PairNote | undefined {
   }
   const { lease, ...held } = note ?? { lease: undefined }
   if (lease !== undefined && note !== undefined && isReleased(note, lease, sight)) return held as PairNote
-  const terms = { vm, epoch, incarnation, ...termsOf(sight) }
+  // A restored note counts as such until it has met the log, whose epoch the restored grant may lack.
+  const known = sight.isPlaced ? incarnation : (note?.incarnation ?? incarnation)
+  const terms = { vm, epoch, incarnation: known, ...termsOf(sight) }
   const isOvertaken = note !== undefined && (agreed?.n ?? -1) >= note.n && !isAgreed(note, sight)
   if (!isOvertaken && isDeepStrictEqual({ ...terms, n: note?.n }, held)) return undefined
   const isArming = terms.state === 'armed' && lease === undefined && standby !== undefined
