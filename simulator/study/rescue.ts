@@ -3,7 +3,7 @@
  * For the others an operator types the commands as soon as they are accepted.
  */
 import type { FailoverPlan } from '../../node/rpc/operations/failover.ts'
-import { captureMsOf } from '../../node/vm/protection.ts'
+import { captureMsOf, DEFAULT_RPO } from '../../node/vm/protection.ts'
 import { describeFailure } from '../../protocols/errors.ts'
 import type { Outcome } from '../../protocols/outcome.ts'
 import type { SimHost } from '../host.ts'
@@ -38,6 +38,12 @@ const guestsOn = (hosts: readonly SimHost[]): RunningGuest[] =>
 const seconds = (ms: number): string => `${(ms / 1_000).toFixed(1)} s`
 const nameOf = ({ vm: { plan } }: Case): string => `${plan.site}/${plan.name}`
 
+/** 0 for a VM that has a synchronous copy alone. */
+function pointsApartMs(vm: SceneVm['plan']): number {
+  const { remoteRpo, replicas = [], rpo } = ruleOf(vm) ?? {}
+  return captureMsOf({ replicas, rpo: (rpo === '0' ? remoteRpo : rpo) ?? DEFAULT_RPO }) ?? 0
+}
+
 export class Rescue {
   readonly #scene: Scene
   readonly #notes: Notes
@@ -52,7 +58,7 @@ export class Rescue {
     this.#notes = notes
     this.#lost = lost
     const vms = scene.vms.filter(({ id, plan }) => plan.protect && guestsOn(lost).some(({ vm }) => vm === id))
-    const everyMs = Math.max(0, ...vms.map(({ plan }) => captureMsOf(ruleOf(plan) ?? {}) ?? 0))
+    const everyMs = Math.max(0, ...vms.map(({ plan }) => pointsApartMs(plan)))
     if (everyMs > 0) scene.run(Math.min(everyMs, PHASE_MS_MAX) * scene.world.random('phase of points')())
     if (everyMs > PHASE_MS_MAX)
       notes.finding(

@@ -69,6 +69,12 @@ for (const [question, hill, others, command] of [
     t.log(answer.text)
   })
 
+long('a VM with a synchronous copy loses less than its remote rpo with its site', (t) => {
+  const answer = ask('site-loss', 'peers: 3', 'protect: { rpo: 0, replicas: dc, remoteRpo: 30 s }')
+  t.true(Number(answer.protectedLostS) > 0 && Number(answer.protectedLostS) < 30, answer.text)
+  t.notRegex(answer.text, /apart/)
+})
+
 long('a synchronous copy does not outlive its site', (t) => {
   const answer = ask('site-loss', 'peers: 3', ARMED)
   t.like(answer, { protectedDownS: null, vmsDown: 1, failed: [] })
