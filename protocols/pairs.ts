@@ -9,7 +9,7 @@ import { epoch } from './epoch.ts'
 import { peerId, ulid } from './ids.ts'
 import { boolean, integer, type Of, oneOf, optional, record } from './shape.ts'
 
-export const pairNumber = integer(0, 2 ** 48)
+const pairNumber = integer(0, 2 ** 48)
 export const siteGeneration = integer(0, 2 ** 40)
 
 export const PAIR_TERMS = {

@@ -16,12 +16,11 @@ export type Conditions = {
   readonly silentMs: number
 }
 
-export const NOT_AUTOMATIC = 'its failover is not automatic'
 export const SOON = `it is armed after ${ARM_AFTER_MS / 1_000} s without a fault`
 
 /** The first reason counts. */
 const OBSTACLES: readonly ((c: Conditions) => string | false | undefined)[] = [
-  (c) => !c.isAutomatic && NOT_AUTOMATIC,
+  (c) => !c.isAutomatic && 'its failover is not automatic',
   (c) => c.isStopping && 'the peer of its host is stopping',
   (c) => c.isStandbyStopping && `the peer of ${c.standby} is stopping`,
   (c) => c.isMoving && 'it is being moved',

@@ -142,8 +142,10 @@ export class MovingGuests {
     const { transfer } = this.#ports.drivers.of(vm)
     // A guest that is about to start again can be sent soon.
     return this.#whileFree(vm, done, ({ machine }) => {
-      if (transfer === undefined || machine === undefined)
-        return void done(failed({ code: 'ILLEGAL_STATE', vm, state: 'stopped', wanted: 'sent' }))
+      if (transfer === undefined || machine === undefined) {
+        done(failed({ code: 'ILLEGAL_STATE', vm, state: 'stopped', wanted: 'sent' }))
+        return undefined
+      }
       const sent = this.#ports.whileAlone(vm, 'it is being moved', done)
       return sent && transfer.send(vm, order, progress, sent)
     })

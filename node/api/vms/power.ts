@@ -24,7 +24,7 @@ const RELAYED_MS = 15_000
 export const VM_POWER = {
   'vm.start'(context, call) {
     atHost(context, confirming(call, 'running'), (vm) => {
-      const { force = false } = call.params
+      const { force } = call.params
       const start = (): void => setWanted(context, vm, { wanted: 'running', kill: false }, call.done)
       if (force) claim(context, vm)
       unlessWaiting(context, vm, force, call.done, start)

@@ -113,7 +113,7 @@ export type OpenDisks = {
 }
 
 /** The folders of synchronous copies, by their names. */
-export type CopyDisks = {
+type CopyDisks = {
   readonly all: ReadonlyMap<string, readonly Disk[]>
   folder(name: string): string
   /** Resolves when the disks and their bases are complete and synced. @param fill Adds files to the folder before it gets its name. */

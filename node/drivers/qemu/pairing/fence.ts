@@ -32,8 +32,11 @@ export type Fences = Pick<Links, 'fence'> & {
 export function openFences(guests: QemuHypervisor): Fences {
   const inTurn = turnsByKey<VmId>()
   let hasPerl = false
-  const whyNot = (canFence: boolean): string | undefined =>
-    canFence ? ((hasPerl ||= programsOf('perl').length > 0) ? undefined : NO_PERL) : EARLIER
+  const whyNot = (canFence: boolean): string | undefined => {
+    if (!canFence) return EARLIER
+    hasPerl ||= programsOf('perl').length > 0
+    return hasPerl ? undefined : NO_PERL
+  }
 
   async function fence(vm: VmId, untilMs: number | undefined): Promise<void> {
     await moveFence(vm, guests.folderOf(vm), untilMs, whyNot)

@@ -90,8 +90,13 @@ async function hostOf(t: ExecutionContext, imageBytes = MIB) {
     await mkdir(join(folder, 'keys'), { recursive: true })
     await writeFile(join(folder, 'keys', 'keys.psk'), `godwit:${key}\n`)
     await run('qemu-io', [
-      ...['--object', `tls-creds-psk,id=tls,endpoint=client,username=godwit,dir=${join(folder, 'keys')}`],
-      ...['-c', `write -P ${byte} 0 4k`, '-c', 'flush', '--image-opts'],
+      '--object',
+      `tls-creds-psk,id=tls,endpoint=client,username=godwit,dir=${join(folder, 'keys')}`,
+      '-c',
+      `write -P ${byte} 0 4k`,
+      '-c',
+      'flush',
+      '--image-opts',
       `driver=nbd,host=${host},port=${port},export=${session}-${slot},tls-creds=tls`,
     ])
   }
