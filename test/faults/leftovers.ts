@@ -25,7 +25,7 @@ function filesOf(vm: string, { name, folder }: Peer, isHome: boolean): string[] 
 
 /** Base files from which no disk is made. */
 function basesOf({ name, folder }: Peer): string[] {
-  const used = ['vms', 'kept'].flatMap((kind) =>
+  const used = ['vms', 'kept', 'copies'].flatMap((kind) =>
     names(join(folder, 'disks', kind)).map((each) => textOf(join(folder, 'disks', kind, each, 'disks.json'))),
   )
   return names(join(folder, 'disks', 'bases'))
