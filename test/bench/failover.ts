@@ -1,6 +1,8 @@
 /** A site of two hosts and a witness with an armed VM: how long a takeover and a stall take, and what the copy costs. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { LEASE_RENEW_MS } from '../../protocols/limits.ts'
+import { leasesMonth } from '../../simulator/leases/month.ts'
+import { runSeed } from '../../simulator/scenario.ts'
 import { type Peer, until } from '../e2e/support.ts'
 import { type GuestKind, Site, VM } from '../faults/failover/site.ts'
 import { COMMITS_PER_STEP, COMMITS_STEPS } from '../guest/boot-sector.ts'
@@ -22,6 +24,18 @@ const lower = (
 ): Row => row({ case: name, metric, value, unit, better: 'lower', ...more })
 
 const CASES: Readonly<Record<string, (options: Options) => Promise<Row[]>>> = {
+  month({ quick }) {
+    const months = Array.from({ length: quick ? 1 : 10 }, (_, at) =>
+      runSeed(leasesMonth, { seed: at + 1, peers: 3 }, () => 0),
+    )
+    const broken = months.find(({ ok, counts }) => !ok && !counts['freezes'])
+    if (broken !== undefined) throw new Error(`seed ${broken.seed}: ${broken.why}`)
+    const freezes = months.reduce((sum, { counts }) => sum + (counts['freezes'] ?? 0), 0)
+    return Promise.resolve([
+      lower('month', `in ${months.length} simulated months`, freezes, 'freezes', { must: 0, aim: 0 }),
+    ])
+  },
+
   plug: (options) =>
     inSite('counter', async (site) => {
       const seconds = await plugs(site, 'host', options.quick ? 3 : 20, options)

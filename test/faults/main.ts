@@ -39,10 +39,10 @@ async function main(args: readonly string[]): Promise<number> {
   }
   const { subject, seed, count, mode, only, meshes } = order
   const print = (line: string): void => void process.stdout.write(`${line}\n`)
-  if (subject === 'failover') return (await strikeSites(order, print)) ? 0 : 1
-  // Earlier ones lose writes of a guest that moves without KVM.
+  // Earlier ones lose writes of a guest that moves without KVM. Its name also lets a standby start beside a frozen guest of this machine.
   const qemu = execFileSync(join(import.meta.dirname, '../guest/qemu-10.sh'), { encoding: 'utf8' }).trim()
   process.env['PATH'] = `${qemu}:${process.env['PATH']}`
+  if (subject === 'failover') return (await strikeSites(order, print)) ? 0 : 1
   if (subject === 'server') return (await moveServer(seed, count, print)) ? 0 : 1
   const dice = random(seed, 'destinations')
   const all = plan(seed, count, mode).map((injection, index) => ({

@@ -6,7 +6,7 @@
 #   PATH=$(test/guest/qemu-10.sh [FOLDER]):$PATH
 set -eu
 folder=$(realpath -m "${1:-${XDG_CACHE_HOME:-$HOME/.cache}/godwit-qemu-10}")
-[ -e "$folder/bin/qemu-system-x86_64" ] && echo "$folder/bin" && exit
+[ -e "$folder/bin/qemu-storage-daemon" ] && echo "$folder/bin" && exit
 
 work=$folder.part
 rm -rf "$work"
