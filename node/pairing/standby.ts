@@ -95,7 +95,10 @@ export class Standby {
     if (!isFree || !mayWaive({ ...sight, note }, arming, this.#ports.highestEpoch(vm), holds))
       return done(ok(false))
     if (note === undefined) return done(ok(true))
-    const { epoch, n } = note.bar !== undefined && isBarred(note.bar, arming) ? note.bar : arming
+    // As in `open`: the epoch of a void take may be one that this log never gives.
+    const isVoid = note.bar?.takes !== undefined && compareEpochs(note.bar.epoch, holds) > 0
+    if (isVoid) this.#bars.delete(vm)
+    const { epoch, n } = note.bar !== undefined && !isVoid && isBarred(note.bar, arming) ? note.bar : arming
     const bar = { epoch, n, generation: generationOf(sight.site) }
     this.#notes.write(vm, { ...note, bar }, (outcome) => done(outcome.ok ? ok(true) : outcome))
   }
@@ -124,7 +127,11 @@ export class Standby {
     const { takes: _, ...bar } = this.#notes.of(vm)?.bar ?? { epoch, n: 0, generation: 0 }
     const position = { generation: generationOf(site.state), index: site.appliedIndex }
     const forced = this.#notes.of(vm)?.bar
-    const kept = forced?.takes !== undefined && isBarred(forced, order) ? forced : bar
+    const isOpen = forced?.takes !== undefined && isBarred(forced, order)
+    // A take in a log that has given way is void. Its epoch may be later than any of this log, and would bar each lease.
+    const isVoid = isOpen && forced.generation !== position.generation && !this.#ports.hasGrant(vm)
+    if (isVoid) this.#bars.delete(vm)
+    const kept = isVoid ? { epoch, n, generation: position.generation } : isOpen ? forced : bar
     this.#work.run(vm, (end) =>
       this.#notes.write(vm, { vm, epoch, incarnation, ...position, bar: kept }, (written) => {
         const opened: Done<Answer<'pair.open'>['address']> = (outcome) => {

@@ -257,9 +257,11 @@ function whyUnwell({ cluster, forced }: Desk, guests: Guests): string | undefine
   return undefined
 }
 
-/** All peers have one generation of the log, and the only host with a grant has no older terms there. */
+/** All peers have one generation of the log and one epoch of the VM, and the only host with a grant has no older terms there. */
 function isAgreed({ hosts }: Cluster, vm: string): boolean {
   const generation = hosts[0]?.node?.context.agreement.site.generation
+  const epochs = new Set(hosts.map(({ node }) => String(node?.context.agreement.site.state.vms[vm]?.epoch)))
+  if (epochs.size > 1) return false
   return hosts.every(({ node, terms }) => {
     if (node === undefined || node.context.agreement.site.generation !== generation) return false
     const { agreement, pairs, vms } = node.context
