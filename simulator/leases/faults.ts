@@ -1,6 +1,6 @@
 /** What happens to the machines of the model, and what operators do meanwhile. Each row returns what ends it, if anything does. */
-import { silentIn } from '../../node/state/recovery.ts'
 import type { SiteState } from '../../node/state/site.ts'
+import { compareEpochs } from '../../protocols/epoch.ts'
 import { newUlid } from '../../protocols/ids.ts'
 import type { Machine } from './machine.ts'
 import type { Site } from './site.ts'
@@ -107,9 +107,10 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
     const end = peer?.host.whileAlone(VM.id, 'its disks are changed', () => {})
     return () => end?.({ ok: true, value: undefined })
   },
-  'VM restored'({ peer }, { dice }) {
-    // Until then the log may not know where the VM is.
-    if (peer === undefined || peer.isStalled || silentIn(peer.view.state).length > 0) return
+  'VM restored'({ id, peer, promised }, { dice }) {
+    // As node/api/points/restore.ts.
+    if (peer === undefined || peer.isStalled || peer.record.host !== id) return
+    if (promised !== undefined && compareEpochs(promised, peer.record.epoch) >= 0) return
     const origin = { id: newUlid(0, dice), lineage: [] }
     const { disks, epoch, spec } = peer.record
     peer.propose({ kind: 'vm-restore', vm: VM.id, epoch, spec, disks, origin }, () => {})

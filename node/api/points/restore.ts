@@ -84,6 +84,9 @@ function commit(context: Context, job: PointJob, point: Point): void {
     return job.end(
       failed({ code: 'ILLEGAL_STATE', vm: point.name, state: 'gone from this host', wanted: 'restored' }),
     )
+  // A recovered log may still name this host, although it has given the VM to another one.
+  if (vms.hasGivenUp(vm.id, vm.epoch) || vms.promisedTo(vm.id) !== undefined)
+    return job.end(failed({ code: 'NOT_GRANTED', vm: vm.name, why: 'this host has passed it on' }))
   const [unknown] = unsupportedIn(point)
   if (unknown !== undefined)
     return job.end(failed({ code: 'UNSUPPORTED', what: `${unknown} in the spec of the point` }))
