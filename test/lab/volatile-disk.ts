@@ -11,10 +11,12 @@ const SHUT_DOWN = `open(my $d, "<", shift) or die $!; my $f = pack("L", 2); ioct
 /** To copy some gigabytes. */
 const COPY_MS = 300_000
 
+const mounted = new Set<VolatileDisk>()
+process.on('exit', () => mounted.forEach((disk) => disk.close()))
+
 export class VolatileDisk {
   readonly folder: string
   readonly #image: string
-  readonly #unmount = (): void => void spawnSync('umount', ['--lazy', this.folder])
 
   constructor(folder: string) {
     this.folder = folder
@@ -40,12 +42,11 @@ export class VolatileDisk {
   }
 
   close(): void {
-    this.#unmount()
-    process.off('exit', this.#unmount)
+    if (mounted.delete(this)) spawnSync('umount', ['--lazy', this.folder])
   }
 
   async #mount(): Promise<void> {
     await run([`mount -o loop,noinit_itable ${this.#image} ${this.folder}`])
-    process.on('exit', this.#unmount)
+    mounted.add(this)
   }
 }
