@@ -59,8 +59,8 @@ export type Command = {
   readonly worksOn?: string
   /** Default of --timeout; absent if the command does not wait. */
   readonly timeout?: string
-  /** With --force an operator at a terminal is asked this first. */
-  readonly forceAsks?: string
+  /** With --force an operator at a terminal is asked first. A script without --yes is told the risk, and goes on. */
+  readonly force?: { readonly risk: string; readonly question: string }
   /** Asked instead with this option, by its name in `Values`. */
   readonly instead?: { readonly option: string } & Question
 } & (Question | { readonly run: (session: Session) => Promise<number> })

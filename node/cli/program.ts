@@ -85,9 +85,11 @@ async function perform(session: Session, command: Command, program: Parser): Pro
   if (command.worksOn !== undefined && (session.io.env['GODWIT_PEER'] ?? '') !== '')
     usage(`godwit ${command.name} works on ${command.worksOn}: type it there, without --peer and GODWIT_PEER`)
   if (command.name === 'help') return help(session, program)
-  if (command.forceAsks !== undefined && session.has('force')) {
-    const { agreed } = await import('./confirmation.ts')
-    if (!(await agreed(session, command.forceAsks))) return 1
+  if (command.force !== undefined && session.has('force')) {
+    const { agreed, isAtTerminal } = await import('./confirmation.ts')
+    const { question, risk } = command.force
+    if (!isAtTerminal(session) && !session.has('yes')) session.warn([risk])
+    if (!(await agreed(session, `${risk} ${question}`))) return 1
   }
   if (session.names.length > 1 && !takesRest(command)) {
     if (command.runSeveral !== undefined) return command.runSeveral(session)

@@ -20,9 +20,9 @@ export const VM_POWER_COMMANDS: readonly Command[] = [
         flags: '--force',
         summary: 'start it without confirmation: you are certain that it runs on no other host',
       },
-      YES,
+      { ...YES, summary: 'with --force, do not ask at a terminal; a script is only warned' },
     ],
-    forceAsks: 'A VM that another host has taken over would run twice. Start it by force?',
+    force: { risk: 'A VM that another host has taken over would run twice.', question: 'Start it by force?' },
     examples: [
       ['vm start web', 'wait until it runs'],
       ['vm start web db', 'two VMs at once'],
