@@ -557,7 +557,11 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
       `group ${f.group} has no quorum: of its ${f.voters} voters, these are unreachable: ${f.missing.join(', ')}` +
       (f.pending ? '; the command may still be carried out' : ''),
     next: (f) =>
-      `start one of them again (godwit raft health --group ${f.group}); if they are lost for good: godwit raft recover --group ${f.group} --dry-run`,
+      `start one of them again (godwit raft health --group ${f.group}); ` +
+      (f.voters === 1 && f.group.startsWith('site/')
+        ? `to take over its VMs: godwit vm failover --host ${f.missing[0]} --dry-run; `
+        : '') +
+      `if they are lost for good: godwit raft recover --group ${f.group} --dry-run`,
   },
   UNCERTAIN: {
     retry: true,

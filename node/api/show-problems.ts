@@ -25,6 +25,7 @@ const knownTo = (context: Context, status: Known['status']): Known => ({
   vms: showVms(context),
   jobs: showJobs(context),
   recovered: recoveredVms(context),
+  witness: context.agreement.site.state.witness,
   // With `off` the operator has said that something else has the login.
   isEndpointOpen: status.httpReaders === 'everyone' && context.config.http.tokens === 'auto',
 })

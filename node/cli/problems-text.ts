@@ -3,12 +3,17 @@ import { styleText } from 'node:util'
 import type { ProblemView } from '../rpc/views.ts'
 import { shellWords } from '../status/page/markup.ts'
 import { span } from '../status/page/phrases.ts'
-import { clean, shownWithSites } from '../base/text.ts'
+import { clean, listed, shownWithSites } from '../base/text.ts'
 
 const TONES = { act: 'red', watch: 'yellow' } as const
 
+/** A peer that has just started does not know yet whether a silent site is cut off. */
+export const noProblemText = (unheard: readonly string[]): string =>
+  unheard.length === 0
+    ? 'All is well.\n\n'
+    : `No problem is known, but no peer of ${clean(listed(unheard))} answers so far. Repeat this command in a minute.\n\n`
+
 export function problemsText(problems: readonly ProblemView[], nowMs: number, colour: boolean): string {
-  if (problems.length === 0) return 'All is well.\n\n'
   return problems.map((problem) => `${lines(shownWithSites(problem), nowMs, colour).join('\n')}\n\n`).join('')
 }
 

@@ -44,7 +44,9 @@ export function envelope(kind: string, answer: unknown, asOf: string): Envelope 
       ? []
       : staleMs === 0
         ? [`the current state of ${stale} of ${items.length} is unknown`]
-        : [`${stale} of ${items.length} are ${Math.ceil(staleMs / 1_000)} s old and may have changed`]
+        : [
+            `${list ? `${stale} of ${items.length} are` : 'parts of this are'} ${Math.ceil(staleMs / 1_000)} s old and may have changed`,
+          ]
   return { schema: SCHEMA, kind, ...(list ? { items } : { item: answer }), warnings, asOf, staleMs }
 }
 

@@ -11,7 +11,7 @@ import { RECOVERED_MS, recoveredText, recoveredTitle, type RecoveredVm } from '.
 import { adviceFor, copyFaultOf } from '../vm/copy-advice.ts'
 import type { CopyMark } from '../vm/vm-marks.ts'
 import { listed, shownWithSites } from '../base/text.ts'
-import { isTaken, type TakenVm, takeoverText } from './takeovers.ts'
+import { isOldHostBack, isTaken, type TakenVm, takeoverText } from './takeovers.ts'
 
 export type Known = {
   readonly nowMs: number
@@ -21,6 +21,8 @@ export type Known = {
   readonly vms: readonly VmView[]
   readonly jobs: readonly JobView[]
   readonly recovered?: readonly RecoveredVm[]
+  /** The id of this site's witness in another site. */
+  readonly witness?: string | undefined
   /** Whether the status endpoint of this peer answers other machines without a token, and no operator has configured that. */
   readonly isEndpointOpen: boolean
 }
@@ -39,7 +41,7 @@ type Row<C> = {
   /** The host on which to type the command, unless any will do. */
   readonly on?: (cases: Cases<C>, known: Known) => Place | undefined
   readonly next: (cases: Cases<C>, known: Known) => readonly string[]
-  readonly does: (cases: Cases<C>) => string
+  readonly does: (cases: Cases<C>, known: Known) => string
 }
 
 /** An election takes a few seconds, and is no problem. */
@@ -468,7 +470,8 @@ const rows = {
     text: (vms, { peers }) => takeoverText(vms, peers),
     since: ({ takeover }) => timeOf(takeover.at),
     next: ([vm]) => ['godwit', 'vm', 'move', placeOf(vm), '--to', vm.takeover.from],
-    does: ([{ name, takeover }]) => `move ${name} back, if you want to, once ${takeover.from} answers`,
+    does: ([vm], { peers }) =>
+      `move ${vm.name} back, if you want to${isOldHostBack(vm, peers) ? '' : `, once ${vm.takeover.from} answers`}`,
   }),
   'unarmed-vm': row<VmView>({
     level: 'watch',
@@ -651,7 +654,7 @@ export function problemsOf(known: Known): ProblemView[] {
         on: host?.name ?? '',
         ...(host && isRepeated(known, host.name) && { withSite: { on: placeOf(host) } }),
         next: [...next(cases, known)],
-        does: does(cases),
+        does: does(cases, known),
       },
     ]
   })

@@ -19,14 +19,15 @@ export function survivalOf(known: Known): SurvivalView | undefined {
   const vms = known.vms.filter((vm) => vm.site === site && vm.wanted === 'running')
   const hosts = members.filter(({ kind }) => kind === 'host')
   if (hosts.length < 2 && vms.every(({ copy }) => copy === undefined)) return undefined
-  const majority = majorityOf(members)
+  const majority = majorityOf([...members, ...idleWitnessOf(known, members)])
   const up = members.filter(({ isUp }) => isUp)
   const placed = vms.filter(({ hostId }) => up.some(({ peer }) => peer === hostId))
   const losses = up.map((member) => lossOf(member, majority, placed))
   const named = (peers: readonly string[]): string =>
     listed(members.filter(({ peer }) => peers.includes(peer)).map(({ name }) => name))
   const unprotected = placed.find(
-    ({ copy }) => copy?.isAutomatic !== true || (copy.at === '' && copy.state === 'off'),
+    ({ copy, state }) =>
+      state !== 'unknown' && (copy?.isAutomatic !== true || (copy.at === '' && copy.state === 'off')),
   )
   const advice = [
     members.some(({ kind, votes }) => kind === 'remote-witness' && votes) &&
@@ -72,6 +73,12 @@ function membersOf({ peers, status: { groups, site } }: Known): Member[] {
     ]
   })
 }
+
+/** A witness in another site has no vote while a host is drained, and for a moment after that. */
+const idleWitnessOf = ({ witness }: Known, members: readonly Member[]): SitePeer[] =>
+  witness === undefined || members.some(({ peer }) => peer === witness)
+    ? []
+    : [{ peer: witness, kind: 'remote-witness', votes: false, isUp: true }]
 
 /** An armed guest runs while its standby or a majority answers, and only a majority lets the standby take it. */
 function lossOf({ kind, name, peer }: Member, { holds, needs }: Majority, vms: readonly VmView[]): Loss {

@@ -10,7 +10,7 @@ const NAMED_MAX = 8
 export const isTaken = (vm: VmView): vm is TakenVm => vm.takeover !== undefined
 
 /** Whether the host that the VM was taken from answers again. */
-const isOldHostBack = ({ takeover: { from } }: TakenVm, peers: readonly PeerView[]): boolean =>
+export const isOldHostBack = ({ takeover: { from } }: TakenVm, peers: readonly PeerView[]): boolean =>
   peers.some(
     ({ name, outOfSightSince, site }) => [name, `${site}/${name}`].includes(from) && outOfSightSince === null,
   )

@@ -2,11 +2,12 @@
 import type { CopyMark } from './vm-marks.ts'
 
 /** `armed on b`, `not armed: its site has no witness`. */
-export function describeCopy({ at, isAutomatic, state, why }: CopyMark): string {
+export function describeCopy({ at, isAutomatic, since, state, why }: CopyMark): string {
   const on = at === '' ? '' : ` on ${at}`
   if (state === 'armed') return why === '' ? `armed, copy${on}` : `armed: ${why}`
   if (state === 'in-sync') return `not armed, in sync${on}: ${why}`
-  if (state === 'disarming') return `waits: ${why}`
+  // Each planned end of a copy passes through this state, while the guest runs.
+  if (state === 'disarming') return `${since === undefined ? 'being disarmed' : 'waits'}: ${why}`
   const behind = {
     off: 'no copy in sync',
     'catching-up': `catching up${on}`,

@@ -62,7 +62,7 @@ function check(context: Context, peer: FoundPeer, done: Done<void>): void {
   const refuse = (why: string, instead = next): void =>
     done(failed({ code: 'USAGE', why: `${name} ${why}`, next: instead }))
   if (peer.siteId === config.identity.site)
-    return refuse('is a peer of that site, and votes there anyway', `${next}, of another site`)
+    return refuse('is a peer of that site, and adds no vote to it', `${next}, of another site`)
   if (agreement.mesh.state.peers[peer.id]?.draining === true)
     return refuse('is drained, and takes no vote', `godwit peer drain ${name} --undo`)
   const off = agreement.site.lacks(PAIRS)

@@ -2,7 +2,7 @@
 import type { StatusView } from '../../rpc/views.ts'
 import { clean } from '../../base/text.ts'
 import type { Command } from '../command.ts'
-import { problemsText } from '../problems-text.ts'
+import { noProblemText, problemsText } from '../problems-text.ts'
 import type { Session } from '../session.ts'
 
 export const STATUS: Command = {
@@ -22,8 +22,11 @@ async function status(session: Session): Promise<number> {
   const answered = await session.ask('status', {})
   const { io, output } = session
   // An older peer does not send them.
-  const { problems, survival } = answered.value as Partial<StatusView>
-  if (problems !== undefined && session.isText) io.out(problemsText(problems, io.nowMs(), output.colour))
+  const { cutOffFrom = [], problems, survival } = answered.value as Partial<StatusView>
+  if (problems !== undefined && session.isText)
+    io.out(
+      problems.length === 0 ? noProblemText(cutOffFrom) : problemsText(problems, io.nowMs(), output.colour),
+    )
   if (survival !== undefined && session.isText)
     io.out(`${survival.lines.map((line) => clean(line)).join('\n  ')}\n\n`)
   await session.show('status', answered)

@@ -369,9 +369,16 @@ test('status begins with what is wrong and what to type, in a table only', async
   const older = await served({ status: released })
   t.regex((await type(older, ['status'])).stdout, /^peer: /)
   await older.end()
-  const well = await served({ status: { ...released, problems: problems.slice(1) } })
+  const well = await served({ status: { ...released, cutOffFrom: [], problems: problems.slice(1) } })
   t.regex((await type(well, ['status'])).stdout, /^All is well\.\n\npeer: /)
   await well.end()
+  const young = await served({
+    status: { ...released, cutOffFrom: ['hill'], problems: [], stale: true, ageMs: 4_000 },
+  })
+  const said = await type(young, ['status'])
+  t.regex(said.stdout, /^No problem is known, but no peer of hill answers so far/)
+  t.is(said.stderr, 'warning: parts of this are 4 s old and may have changed\n')
+  await young.end()
 })
 
 test('token create prints only the token to stdout', async (t) => {

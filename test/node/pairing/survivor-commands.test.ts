@@ -42,6 +42,7 @@ long('the survivor takes over all VMs of the only voter, each after its dependen
   mesh.run(2_000)
   mesh.host('aa-1').cutPower()
   mesh.run(10_000)
+  t.regex((await type(mesh, 'aa-2', 'vm start app')).err, /godwit vm failover --host aa-1 --dry-run/)
   const declined = await type(mesh, 'aa-2', 'vm failover --host aa-1 --force', 'n')
   t.is(declined.code, 1)
   t.regex(
@@ -73,4 +74,5 @@ long('a forced start asks at a terminal, and a plain one names it', async (t) =>
   t.deepEqual(mesh.whereRuns(id), [])
   t.like(await type(mesh, 'aa-1', 'vm start web --force', 'y'), { code: 0 })
   t.deepEqual(mesh.whereRuns(id), ['aa-1'])
+  t.regex((await type(mesh, 'aa-1', 'vm start web --force')).err, /^warning: .* would run twice/)
 })

@@ -88,3 +88,10 @@ test('a disk is full when nothing is free, and a small one is shown in MiB', (t)
     t.regex(problem?.text ?? '', text)
   }
 })
+
+test('a VM that was taken over can move back at once if its old host answers', (t) => {
+  const does = (from: string) =>
+    first(known(vmWith({ takeover: { from, how: 'lease', at: '2026-11-21T11:40:00Z', stateAt: '' } })))?.does
+  t.regex(does('gone') ?? '', /once gone answers$/)
+  t.regex(does(known().peers[0]?.name ?? '') ?? '', /if you want to$/)
+})

@@ -56,3 +56,14 @@ test('an armed VM waits for either host while the witness is away', (t) => {
     'Bring back w.',
   ])
 })
+
+test('a site whose witness has no vote at the moment is not told to add one', (t) => {
+  const peers = [peer('a', VOTES), peer('b'), peer('w', { site: 'hill' })]
+  const said = survivalOf({ ...base, peers, vms: [], witness: 'w' })?.lines
+  t.regex(said?.at(-1) ?? '', /fewer than three voters so far/)
+})
+
+test('no rule is proposed for a VM whose host has not reported it', (t) => {
+  const vms = [{ ...vm('web', 'a'), state: 'unknown' as const }]
+  t.notRegex(lines([peer('a', VOTES), peer('b')], vms)?.join() ?? '', /vm protect/)
+})
