@@ -20,6 +20,8 @@ import type { HostPorts } from './ports.ts'
 const AGAIN_MS = { first: 500, last: 15_000 }
 /** More doublings change nothing. */
 const FAILURES_MAX = 8
+/** Refusals in a row by a standby whose log is behind: 10 s of them. A log that cannot be written stays behind. */
+const STALE_MAX = 20
 
 export class CatchUp {
   /** The copy that the standby is to have. */
@@ -32,6 +34,7 @@ export class CatchUp {
   readonly #ports: HostPorts
   #seed: { readonly standby: PeerId; readonly point: Point } | undefined
   #failures = 0
+  #stale = 0
   #againMs = 0
 
   constructor(ports: HostPorts, note: PairNote | undefined) {
@@ -46,7 +49,7 @@ export class CatchUp {
   /** Another standby, or one that is back, gets an attempt at once. */
   forgetFailures(): void {
     this.failure = undefined
-    this.#failures = this.#againMs = 0
+    this.#failures = this.#stale = this.#againMs = 0
   }
 
   /** One part of the way. `isWanted`: whether the note still asks for it. */
@@ -113,13 +116,14 @@ export class CatchUp {
     })
   }
 
-  /** A log that is behind at the standby, or a capture in progress, is no fault of the standby. */
+  /** A log that is behind at the standby for a moment, or a capture in progress, is no fault of the standby. */
   #noting(answer: () => void): Done<unknown> {
     return (outcome) => {
       const nowMs = this.#ports.clock.nowMs()
+      this.#stale = !outcome.ok && outcome.failure.code === 'STALE' ? this.#stale + 1 : 0
       if (outcome.ok) return answer()
       const { failure } = outcome
-      const isFault = !['BUSY', 'CANCELLED', 'STALE'].includes(failure.code)
+      const isFault = this.#stale > STALE_MAX || !['BUSY', 'CANCELLED', 'STALE'].includes(failure.code)
       this.#againMs = nowMs + backoffMs(AGAIN_MS.first, AGAIN_MS.last, isFault ? this.#failures : 0)
       if (isFault) {
         this.#failures = Math.min(this.#failures + 1, FAILURES_MAX)

@@ -1,6 +1,6 @@
 /** One VM of this host that has, or is to have, a synchronous copy: what host-rules.ts sees of it, and what operators see. */
 import { compareEpochs } from '../../protocols/epoch.ts'
-import { describeFailure } from '../../protocols/errors.ts'
+import { describeFailure, type Failure } from '../../protocols/errors.ts'
 import {
   ARM_AFTER_MS,
   COPY_FAULT_MS,
@@ -135,7 +135,7 @@ export class PairedVm {
     if (link === undefined) return mark('off', 'its guest does not run')
     if (standby === undefined) return mark('out-of-sync', this.#choice.why)
     const [away, failure] = [this.#ports.whyAway(standby), this.catchUp.failure?.failure]
-    const fault = sight.whyAlone ?? (away && `${at} ${away}`) ?? (failure && describeFailure(failure))
+    const fault = sight.whyAlone ?? (away && `${at} ${away}`) ?? (failure && whyFailing(at, failure))
     if (fault !== undefined && link.state !== 'catching-up') return mark('out-of-sync', fault)
     return mark('catching-up', this.#whyBroken ?? 'its copy is catching up')
   }
@@ -185,6 +185,11 @@ const FAULTS = {
 
 const REOPENED = 'its copy is opened again'
 const NOT_WANTED = 'it is to have no synchronous copy'
+
+const whyFailing = (standby: string, failure: Failure): string =>
+  failure.code === 'STALE'
+    ? `${standby} does not keep up with the log of its site; its disk may be full`
+    : describeFailure(failure)
 
 /** The VM's record, if it names this host under the epoch of the grant. */
 export function placedBy({ vms }: SiteState, { epoch, vm }: Grant, self: string): SiteVm | undefined {

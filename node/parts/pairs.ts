@@ -51,6 +51,8 @@ type Dependencies = {
 
 /** Of the point from which a copy is made, at the VM's host. The standby keeps its images for as long as the copy. */
 const SEED_KEEP_MS = 86_400_000
+/** A standby with less cannot record a take, although its copy may still take writes to blocks that it has. */
+const STANDBY_FREE_BYTES_MIN = 1024 ** 2
 
 export function pairsOf(ports: Ports, deps: Dependencies): Pairs {
   const { agreement, self, vms } = deps
@@ -98,8 +100,14 @@ function forHost(ports: Ports, deps: Dependencies): Pick<HostPorts, OfHost> {
     const state = peer === self ? 'alive' : deps.observation().peerState(peer)
     return state === 'alive' || state === 'suspect' ? undefined : `is ${state}`
   }
+  const whyFull = (host: PeerId): string | undefined => {
+    const sample = host === self ? undefined : deps.observation().sample(host)?.sample
+    // A host that cannot measure its disk reports a size of 0.
+    const { diskFreeBytes = 0, diskTotalBytes = 0 } = sample ?? {}
+    return diskTotalBytes > 0 && diskFreeBytes < STANDBY_FREE_BYTES_MIN ? 'has a full disk' : undefined
+  }
   const whyAway = (host: PeerId): string | undefined =>
-    refusesVms(agreement.mesh.state, host) || whySilent(host)
+    refusesVms(agreement.mesh.state, host) || (whySilent(host) ?? whyFull(host))
   return {
     rpc,
     whyAway,

@@ -30,5 +30,6 @@ export const ADD_WITNESS =
 export function adviceFor({ at, why }: CopyMark): string {
   if (/no witness|no majority/.test(why)) return ADD_WITNESS
   if (why.includes('no room')) return `Free memory on ${at}, or add a host.`
+  if (why.includes('full disk')) return `Free disk space on ${at}.`
   return 'It is armed as soon as that has passed.'
 }

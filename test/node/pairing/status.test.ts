@@ -2,6 +2,7 @@
 import test from 'ava'
 import { conditionsOf } from '../../../node/alerts/conditions.ts'
 import { sightOf } from '../../../node/peers/restart-turn.ts'
+import { describeCopy } from '../../../node/vm/copy-advice.ts'
 import { specOf, writeSpec } from '../../../node/vm/stored-spec.ts'
 import type { SiteVm } from '../../../node/state/site.ts'
 import type { PeerView, StatusView, VmView } from '../../../node/rpc/views.ts'
@@ -102,4 +103,33 @@ long('no peer restarts while a copy of its site catches up', (t) => {
   t.deepEqual(obstacles(), ['the copy of web is catching up'])
   mesh.untilCopy('aa-1', id, 'in-sync')
   t.deepEqual(obstacles(), [])
+})
+
+long('a standby whose log cannot be written is named as the reason, and is replaced', (t) => {
+  const mesh = new PairMesh([{ name: 'aa', peers: 3 }], 3)
+  const id = mesh.paired('web', 'aa-1', 'aa-2')
+  mesh.host('aa-2').store.full = true
+  mesh.value('aa-1', 'vm.restart', { name: 'web', kill: true })
+  after(mesh, () => kinds(mesh, 'aa-1').includes('unsynced-copy'))
+  t.regex(mesh.copy('aa-1', id)?.why ?? '', /^aa-2 does not keep up with the log/)
+  mesh.untilCopy('aa-1', id, 'in-sync', 360_000)
+  t.is(mesh.copy('aa-1', id)?.at, 'aa-3')
+})
+
+test('a VM is said to wait only once its disarming has lasted', (t) => {
+  const copy = { state: 'disarming', at: 'b', why: 'it needs b' } as const
+  t.is(describeCopy(copy), 'being disarmed: it needs b')
+  t.is(describeCopy({ ...copy, since: '2026-11-21T11:00:00.000Z' }), 'waits: it needs b')
+})
+
+long('a VM is not armed while the disk of its standby is full', (t) => {
+  const mesh = new PairMesh([{ name: 'aa', peers: 3 }], 3)
+  const id = mesh.paired('web', 'aa-1', 'aa-2')
+  const { host } = mesh.context('aa-2').ports
+  const [sample, well] = [host.sample.bind(host), host.sample()]
+  host.sample = () => ({ ...well, diskFreeBytes: 0 })
+  mesh.untilCopy('aa-1', id, 'in-sync')
+  t.is(mesh.copy('aa-1', id)?.why, 'aa-2 has a full disk')
+  host.sample = sample
+  mesh.untilCopy('aa-1', id, 'armed')
 })
