@@ -197,7 +197,7 @@ function known<T>(map: ReadonlyMap<string, T>, key: string): T {
 const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const
 
 /** Runs `last` when the process ends before the returned function is called. */
-function onExit(last: () => void): () => void {
+export function onExit(last: () => void): () => void {
   // On a signal Node ends without an 'exit' event. If another listener exists, that one must end the process.
   const onSignal = (signal: NodeJS.Signals): void => {
     if (process.listeners(signal).some((listener) => !ours.has(listener))) return

@@ -4,6 +4,7 @@
  */
 import { spawnSync } from 'node:child_process'
 import { mkdirSync } from 'node:fs'
+import { onExit } from './lab.ts'
 import { run } from './namespaces.ts'
 
 /** EXT4_IOC_SHUTDOWN with EXT4_GOING_FLAGS_NOLOGFLUSH. */
@@ -12,7 +13,7 @@ const SHUT_DOWN = `open(my $d, "<", shift) or die $!; my $f = pack("L", 2); ioct
 const COPY_MS = 300_000
 
 const mounted = new Set<VolatileDisk>()
-process.on('exit', () => mounted.forEach((disk) => disk.close()))
+onExit(() => mounted.forEach((disk) => disk.close()))
 
 export class VolatileDisk {
   readonly folder: string

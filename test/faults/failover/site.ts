@@ -124,9 +124,7 @@ export class Site {
     await this.cable(peer, 'down')
     this.signal(peer, 'SIGKILL')
     await this.mesh.kill(peer)
-    this.tally.look()
-    await this.#disks.get(peer)?.cutPower()
-    this.tally.skip(peer.name)
+    await this.tally.across(peer.name, async () => this.#disks.get(peer)?.cutPower())
   }
 
   async boot(peer: Peer): Promise<void> {

@@ -19,6 +19,7 @@ export class Tally {
   readonly #paths: ReadonlyMap<string, string>
   readonly #parse: Parser
   readonly #read = new Map<string, { inode: number; bytes: number }>()
+  readonly #dark = new Set<string>()
   readonly #timer = setInterval(() => this.look(), POLL_MS)
   #boot = { count: -1, host: '' }
   #longestMs = 0
@@ -38,16 +39,20 @@ export class Tally {
 
   look(): void {
     // At a change of hosts the earlier one comes first.
-    const hosts = [...this.#paths.keys()].toSorted(
-      (a, b) => Number(b === this.#boot.host) - Number(a === this.#boot.host),
-    )
+    const hosts = [...this.#paths.keys()]
+      .filter((host) => !this.#dark.has(host))
+      .toSorted((a, b) => Number(b === this.#boot.host) - Number(a === this.#boot.host))
     for (const host of hosts) for (const said of this.#parse(this.#newLines(host))) this.#note(host, said)
   }
 
-  /** A power cut has taken the end of a host's log, which was read before. */
-  skip(host: string): void {
+  /** What a host's log has after a power cut was read before it. */
+  async across(host: string, cutPower: () => Promise<void>): Promise<void> {
+    this.look()
+    this.#dark.add(host)
+    await cutPower()
     this.#read.delete(host)
     this.#newLines(host)
+    this.#dark.delete(host)
   }
 
   close(): void {
