@@ -55,15 +55,20 @@ export function isTakeDue({ copy, ledMs, note, record, self, silentMs, site }: S
  * @param highest The highest epoch of the VM in this host's log, grant and promise.
  * @param holds The epoch of the asker's grant. A restore may have raised it since the lease; a take is over once it has no grant here.
  */
-export function mayWaive(
-  { hasGrant, note, site }: Sight,
-  arming: Arming,
-  highest: Epoch | undefined,
-  holds: Epoch,
-): boolean {
-  const bar = note?.bar
-  if (bar?.takes !== undefined && bar.generation === generationOf(site) && isBarred(bar, arming)) return false
-  return highest === undefined || compareEpochs(highest, hasGrant ? arming.epoch : holds) <= 0
+export function mayWaive(sight: Sight, arming: Arming, highest: Epoch | undefined, holds: Epoch): boolean {
+  if (isTaking(sight, arming) && !isOnlyForced(sight)) return false
+  return highest === undefined || compareEpochs(highest, sight.hasGrant ? arming.epoch : holds) <= 0
+}
+
+/** Whether this host may have proposed a take in this generation, under these terms or later ones. */
+export const isTaking = ({ note, site }: Sight, arming: Arming): boolean =>
+  note?.bar?.takes !== undefined && note.bar.generation === generationOf(site) && isBarred(note.bar, arming)
+
+/** The log has the terms of the bar, or later ones, and they arm nothing: only an operator's force can still take the VM. */
+function isOnlyForced({ note, record, site }: Sight): boolean {
+  const [bar, pair] = [note?.bar, record && pairOf(record)]
+  if (bar === undefined || pair === undefined || compare(pair, bar) < 0) return false
+  return pair.state !== 'armed' || pair.generation !== generationOf(site)
 }
 
 /**

@@ -30,6 +30,7 @@ import {
   isBarred,
   isNeedless,
   isTakeDue,
+  isTaking,
   mayRenew,
   mayWaive,
   type Sight,
@@ -94,7 +95,8 @@ export class Standby {
     const isFree = this.#ports.isReady() && !this.#notes.isWriting(vm)
     if (!isFree || !mayWaive({ ...sight, note }, arming, this.#ports.highestEpoch(vm), holds))
       return done(ok(false))
-    if (note === undefined) return done(ok(true))
+    // The bar of a forced take stays, because that may still be committed.
+    if (note === undefined || isTaking({ ...sight, note }, arming)) return done(ok(true))
     // As in `open`: the epoch of a void take may be one that this log never gives.
     const isVoid = note.bar?.takes !== undefined && compareEpochs(note.bar.epoch, holds) > 0
     if (isVoid) this.#bars.delete(vm)

@@ -1,4 +1,5 @@
 /** What happens to the machines of the model, and what operators do meanwhile. Each row returns what ends it, if anything does. */
+import { silentIn } from '../../node/state/recovery.ts'
 import type { SiteState } from '../../node/state/site.ts'
 import { compareEpochs } from '../../protocols/epoch.ts'
 import { newUlid } from '../../protocols/ids.ts'
@@ -110,7 +111,8 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
   'VM restored'({ id, peer, promised }, { dice }) {
     // As node/api/points/restore.ts.
     if (peer === undefined || peer.isStalled || peer.record.host !== id) return
-    if (promised !== undefined && compareEpochs(promised, peer.record.epoch) >= 0) return
+    const isGivenUp = promised !== undefined && compareEpochs(promised, peer.record.epoch) >= 0
+    if (isGivenUp && silentIn(peer.view.state).length > 0) return
     const origin = { id: newUlid(0, dice), lineage: [] }
     const { disks, epoch, spec } = peer.record
     peer.propose({ kind: 'vm-restore', vm: VM.id, epoch, spec, disks, origin }, () => {})
@@ -121,6 +123,8 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
 export const force: Fault = ({ peer }, { truth }) => {
   if (peer === undefined || peer.isStalled) return
   if (!peer.host.isWaiting(VM.id)) return peer.standby.takeByForce(VM.id, () => {})
+  // Also before the answer, which a crash of the peer may lose.
+  truth.force()
   peer.host.force(VM.id, (outcome) => outcome.ok && truth.force())
 }
 

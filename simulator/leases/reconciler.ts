@@ -42,8 +42,9 @@ export class Reconciler {
     if (record.host === machine.id && isNewer) return this.#write(newGrant(VM.id, record), promised)
     if (grant === undefined) return
     if (isNewer) return this.#write(undefined, grant.epoch)
-    // The record of a presented grant has no origin.
-    if (grant.origin && !record.origin && compareEpochs(record.epoch, grant.epoch) === 0)
+    // The record of a presented grant has no origin. Disks that a restore is yet to replace differ from its images, which the model lacks.
+    const isRestoring = grant.origin?.isCopy !== true && driver.disk?.origin !== grant.origin?.id
+    if (grant.origin && !isRestoring && !record.origin && compareEpochs(record.epoch, grant.epoch) === 0)
       return this.#write(newGrant(VM.id, record), promised)
     if (driver.guest === undefined && this.#peer.host.whyNoStart(grant) === undefined) this.#start(grant)
   }

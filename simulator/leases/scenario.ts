@@ -6,6 +6,7 @@ import { type Scenario, Violation } from '../scenario.ts'
 import { FAULTS, force, hostOf, recover, restoreFolder } from './faults.ts'
 import { Site } from './site.ts'
 import { VM } from './vm.ts'
+import { compareEpochs } from '../../protocols/epoch.ts'
 
 /** In virtual ms. The last fault ends by `calm`, and a seed as soon as the VM is armed after that. */
 const AT = { faults: 5_000, lastFault: 55_000, calm: 85_000, end: 300_000 }
@@ -87,10 +88,12 @@ export const leases: Scenario = {
 }
 
 export function whyUnwell(site: Site): string | undefined {
-  const { host, pair } = site.logs.record
+  const { epoch, host, pair } = site.logs.record
   const machine = site.machine(host)
   if (site.machines.some(({ log }) => log !== machine?.log)) return 'its site has several logs'
   if (machine?.peer?.reconciler.whyStuck !== undefined) return undefined
+  // A recovery has lost the take before the standby knew of it, and after the host did. `vm restore` brings the VM back.
+  if (machine?.promised !== undefined && compareEpochs(machine.promised, epoch) >= 0) return undefined
   const mark = machine?.peer?.host.markOf(VM.id)
   const isWell = machine?.driver.runs === true && mark?.state === 'armed' && pair?.state === 'armed'
   return isWell ? undefined : `on ${machine?.name} its copy is ${mark?.state}: ${mark?.why}`

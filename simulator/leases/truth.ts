@@ -84,6 +84,7 @@ export class Truth {
     if (!machines.every((each) => each.log === log && each.peer?.isCaughtUp === true)) return false
     const { epoch, host, pair } = logs.record
     return hosts.every(({ driver, grant, id, peer }) => {
+      if (peer?.reconciler.isWriting === true) return false
       if (id !== host) return grant === undefined
       const isArmed = pair?.state === 'armed' && compareEpochs(pair.epoch, epoch) === 0
       return peer?.reconciler.hasDisks === true && (!isArmed || driver.guest?.fenceMs !== undefined)

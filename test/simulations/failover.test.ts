@@ -3,8 +3,8 @@ import { long } from '../tier.ts'
 import { seedsHold, seedsReachAll } from './seeds.ts'
 
 test('leases: seeds hold, and reach every moment', (t) => {
-  // 4753: a take by force in a log that gives way.
-  const kept = [...Array.from({ length: 20 }, (_, index) => index + 1), 4_753]
+  // 4753: a take by force in a log that gives way. 23454: a waiver after a take by force that was lost.
+  const kept = [...Array.from({ length: 20 }, (_, index) => index + 1), 4_753, 23_454]
   seedsReachAll(t, { scenario: 'leases', peers: 3, seeds: 2_000, kept })
 })
 

@@ -26,6 +26,7 @@ import { atHost } from '../forwarding.ts'
 import { choose, findPoints } from './catalog.ts'
 import { cancelled, describePoint, fetchPoint, type PointJob, runJob } from './point-jobs.ts'
 import { POINTS } from '../../../protocols/features.ts'
+import { silentIn } from '../../state/recovery.ts'
 
 /** Each step of a start has a shorter deadline. Storing the earlier disks takes as long as they have changed. */
 const FINISH_MS = 24 * 3_600_000
@@ -84,9 +85,12 @@ function commit(context: Context, job: PointJob, point: Point): void {
     return job.end(
       failed({ code: 'ILLEGAL_STATE', vm: point.name, state: 'gone from this host', wanted: 'restored' }),
     )
-  // A recovered log may still name this host, although it has given the VM to another one.
-  if (vms.hasGivenUp(vm.id, vm.epoch) || vms.promisedTo(vm.id) !== undefined)
-    return job.end(failed({ code: 'NOT_GRANTED', vm: vm.name, why: 'this host has passed it on' }))
+  // A recovered log may still name this host, although it has given the VM to one that is silent since.
+  const isPassedOn = vms.hasGivenUp(vm.id, vm.epoch) || vms.promisedTo(vm.id) !== undefined
+  if (isPassedOn && silentIn(agreement.site.state).length > 0) {
+    const why = `this host has passed ${vm.name} on, and a host that has not reported since a recovery may run it`
+    return job.end(failed({ code: 'USAGE', why, next: `godwit vm restore ${vm.name} --as NAME` }))
+  }
   const [unknown] = unsupportedIn(point)
   if (unknown !== undefined)
     return job.end(failed({ code: 'UNSUPPORTED', what: `${unknown} in the spec of the point` }))
