@@ -68,7 +68,25 @@ function questions(
 ): Partial<Record<Method, Asked>> {
   const { peer, vm, free, n } = about
   const path = join(mesh.folder, `file-${n}`)
+  const ofBackups = (['open', 'list', 'create', 'restore', 'verify', 'prune', 'drill'] as const).map(
+    (verb) => {
+      const params = leastOf(OPERATIONS[`backup.${verb}`].params, {
+        name: 'none',
+        path: join(path, 'missing'),
+      })
+      return [`backup.${verb}`, { params, refused: ['NOT_FOUND', 'FEATURE_OFF', 'BACKUP_PLACE'] }] as const
+    },
+  )
   return {
+    ...Object.fromEntries(ofBackups),
+    'site.protect': { params: { changes: {} }, refused: ['FEATURE_OFF'] },
+    'vm.snapshot.group': { params: { names: ['none', 'nor'], snapshot: 'x' }, refused: ['NOT_FOUND'] },
+    'vm.import': {
+      params: leastOf(OPERATIONS['vm.import'].params, {
+        spec: { name: 'none', memoryMiB: 32, disks: [{ image: 'none' }] },
+      }),
+      refused: ['NOT_FOUND', 'FEATURE_OFF'],
+    },
     'alert.test': { params: {}, refused: ['USAGE'] },
     'peer.show': { params: { name: peer } },
     'vm.show': { params: { name: vm } },

@@ -12,7 +12,6 @@ const TEXTS = [
   `harbour1-${ULID}`,
   '2026-01-01T00:00:00Z',
   '/etc',
-  '02:00:00:00:00:01',
   'https://localhost',
   `sha256:${'a'.repeat(64)}`,
 ]
