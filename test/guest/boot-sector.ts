@@ -43,7 +43,7 @@ const WHOLE_MEMORY = 8
 
 export type Busy = 'memory' | 'disk' | 'commits'
 /** Writes of each step of a guest that commits, and the steps after which it begins again. */
-export const [COMMITS_PER_STEP, COMMITS_STEPS] = [256, 128]
+export const [COMMITS_PER_STEP, COMMITS_STEPS] = [256, 32]
 
 type Part = number | { label: string } | { short: string } | { near: string } | { address: string }
 
@@ -108,15 +108,18 @@ const WORK: Readonly<Record<Busy, Part[][]>> = {
   commits: [
     [0xb9, ...word(COMMITS_PER_STEP)],              // mov cx, COMMITS_PER_STEP
     [label('commit'), 0x51],                        // push cx
-    [0x83, 0x06, address('written-lba'), 8],        // add word [written-lba], 8
-    [0x83, 0x16, address('written-high'), 0],       // adc word [written-high], 0
-    [0x80, 0x26, address('written-high'), 7],       // and byte [written-high], 7
-    [0x80, 0x0e, address('written-high'), 4],       // or byte [written-high], 4: from 128 to 256 MiB
+    [0x83, 0x06, address('written-lba'), 8],        // add word [written-lba], 8: it wraps after 32 MiB
     [0xb8, ...word(0x4300)],                        // mov ax, 0x4300
     [0xbe, address('written'), 0xe8, near('access')], // mov si, written; call access
     [0x59, 0xe2, short('commit')],                  // pop cx; loop commit
   ],
 }
+
+// prettier-ignore
+const WRITTEN: Part[][] = [
+  [label('written'), ...word(16), ...word(8), ...word(BUFFER), ...word(0)],
+  [label('written-lba'), ...word(0), ...word(WRITTEN_LBA >> 16), 0, 0, 0, 0],
+]
 
 // prettier-ignore
 const WORK_DATA: Readonly<Record<Busy, Part[][]>> = {
@@ -125,14 +128,8 @@ const WORK_DATA: Readonly<Record<Busy, Part[][]>> = {
     [label('segments'), ...word(15), address('segments'), 0, 0, 0, 0],
     [0xff, 0xff, 0, 0, 0, 0x92, 0xcf, 0],           // data, from 0 to 4 GiB
   ],
-  disk: [
-    [label('written'), ...word(16), ...word(8), ...word(BUFFER), ...word(0)],
-    [label('written-lba'), ...word(0), ...word(WRITTEN_LBA >> 16), 0, 0, 0, 0],
-  ],
-  commits: [
-    [label('written'), ...word(16), ...word(8), ...word(BUFFER), ...word(0)],
-    [label('written-lba'), ...word(0), label('written-high'), ...word(4), 0, 0, 0, 0],
-  ],
+  disk: WRITTEN,
+  commits: WRITTEN,
 }
 
 // prettier-ignore
