@@ -50,6 +50,9 @@ const SITUATIONS: Readonly<Record<string, Situation>> = {
         `timeout 60 sh -c 'until godwit vm replica list | grep -q web; do sleep 1; done'`,
       )),
   },
+  'godwit vm restore web --at 10:42': {
+    lacks: 'an hour of history; test/node/points/history.test.ts goes back by time',
+  },
   'godwit vm failover web --dry-run': { lacks: 'a lost host; test/drills/replicas.test.ts runs it' },
   'godwit vm failover --host heron --force': {
     lacks: 'a lost host; test/node/pairing/survivor-commands.test.ts runs it',
