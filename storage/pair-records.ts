@@ -3,7 +3,7 @@ import { codec } from '../protocols/codec.ts'
 import { epoch } from '../protocols/epoch.ts'
 import { peerId, ulid, vmId } from '../protocols/ids.ts'
 import { ARMING, PAIR_TERMS, siteGeneration } from '../protocols/pairs.ts'
-import { integer, type Of, optional, record } from '../protocols/shape.ts'
+import { boolean, integer, type Of, optional, record } from '../protocols/shape.ts'
 
 /** Of the data folder (node/data-folder/binding.ts). In a folder that was restored since, a copy and the VM's disks no longer match. */
 const incarnation = integer(0, 2 ** 40)
@@ -27,8 +27,13 @@ const standbyNoteShape = record({
   /** Of the site's log when the copy was last opened. An older state of that log ends no copy. */
   generation: siteGeneration,
   index: integer(0, 2 ** 52),
-  /** This host renews no lease up to these terms. With `takes` it may have proposed a take of that copy; without, it never does. */
-  bar: optional(record({ ...ARMING, generation: siteGeneration, takes: optional(ulid) })),
+  /**
+   * This host renews no lease up to these terms. With `takes` it may have proposed a take of that copy; without, it never does.
+   * `isWaived`: it had promised not to, and that take was by force.
+   */
+  bar: optional(
+    record({ ...ARMING, generation: siteGeneration, takes: optional(ulid), isWaived: optional(boolean) }),
+  ),
 })
 export type StandbyNote = Of<typeof standbyNoteShape>
 export const standbyNote = codec('standby note', standbyNoteShape)

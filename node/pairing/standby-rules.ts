@@ -44,7 +44,7 @@ export const mayRenew = (note: StandbyNote | undefined, arming: Arming): boolean
 export function isTakeDue({ copy, ledMs, note, record, self, silentMs, site }: Sight): boolean {
   const pair = record && isArmed(site, record) ? record.pair : undefined
   if (pair?.standby !== self || note === undefined || copy === undefined || pair.copy !== copy) return false
-  const isOwnBar = note.bar?.takes === copy && compare(note.bar, pair) === 0
+  const isOwnBar = note.bar?.takes === copy && note.bar.isWaived !== true && compare(note.bar, pair) === 0
   return (isOwnBar || mayRenew(note, pair)) && silentMs >= TAKE_MS && ledMs >= TAKE_LED_MS
 }
 

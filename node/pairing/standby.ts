@@ -223,7 +223,11 @@ export class Standby {
     const { epoch, host, id: vm, name } = record
     const [n, generation] = [pairOf(record)?.n ?? 0, generationOf(site.state)]
     const note = this.#notes.of(vm) ?? { vm, epoch, incarnation, generation, index: site.appliedIndex }
-    const bar = { epoch, n, generation, takes: copy.id }
+    const before = this.#notes.of(vm)?.bar
+    // A force that fails must not turn into a take by lease: the VM's host may have gone on without the copy.
+    const isWaived =
+      isBarred(before, { epoch, n }) && (before?.takes === undefined || before.isWaived === true)
+    const bar = { epoch, n, generation, takes: copy.id, ...(isWaived && { isWaived }) }
     const times = { atMs: Math.round(this.#ports.clock.wallMs()), stateMs: Math.round(copy.atMs) }
     const takeover = { from: this.#ports.nameOf(host), how: force ? 'copy' : 'lease', ...times } as const
     const attached = attachedTo(withoutMemory(copy.point))

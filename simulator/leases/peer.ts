@@ -58,7 +58,7 @@ export class Peer {
   }
 
   get isReady(): boolean {
-    return this.#isFound && !this.#machine.isReplaced
+    return this.#isFound && !this.#machine.isReplaced && this.view.appliedIndex >= this.#machine.floor
   }
 
   get isCaughtUp(): boolean {
@@ -93,8 +93,8 @@ export class Peer {
       this.#isConnected[other.index] = isConnected
     }
     this.apply()
-    if (this.isCaughtUp && this.#leader() === machine.log.leader && machine.log.leader)
-      machine.isReplaced = false
+    if (machine.isReplaced && this.isCaughtUp && this.#leader() === machine.log.leader && machine.log.leader)
+      Object.assign(machine, { isReplaced: false, floor: this.view.appliedIndex })
     this.reconciler.run()
   }
 

@@ -4,7 +4,8 @@ import { seedsHold, seedsReachAll } from './seeds.ts'
 
 test('leases: seeds hold, and reach every moment', (t) => {
   // 4753: a take by force in a log that gives way. 23454: a waiver after a take by force that was lost.
-  const kept = [...Array.from({ length: 20 }, (_, index) => index + 1), 4_753, 23_454]
+  // 85029: such a take after a waiver.
+  const kept = [...Array.from({ length: 20 }, (_, index) => index + 1), 4_753, 23_454, 85_029]
   seedsReachAll(t, { scenario: 'leases', peers: 3, seeds: 2_000, kept })
 })
 
