@@ -15,6 +15,9 @@ const QUEUED_MS = 1_200
 /** Until the guest writes without its copy. */
 const COPY_LOST_MS = 4_000
 
+/** Longer than a take needs after the recovery. */
+const STANDBY_ALONE_MS = 25_000
+
 export const hostOf = (site: Site): Machine => site.machine(site.logs.record.host) as Machine
 const othersOf = (machine: Machine): Machine[] => machine.site.machines.filter((each) => each !== machine)
 
@@ -136,6 +139,15 @@ export const recover: Fault = (machine, { dice, logs }) => {
   logs.recover(machine, log.states[dice.chance(0.7) ? known : dice.below(log.states.length)] as SiteState)
   machine.start()
   return dice.chance(0.8) ? unplug(machine) : undefined
+}
+
+/** The standby is cut off, its host goes on without it, and an operator recovers the standby's log, which still arms the VM. */
+export function recoverStandby(site: Site): void {
+  const { logs, world } = site
+  const standby = site.machine(logs.record.pair?.standby ?? '')
+  if (standby === undefined) return
+  world.after(STANDBY_ALONE_MS, unplug(standby))
+  world.after(2 * COPY_LOST_MS, () => recover(standby, site)?.())
 }
 
 /** Saves the notes of its data folder now. The end of the fault puts them back, with `peer replace`. */

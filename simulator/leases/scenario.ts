@@ -2,11 +2,11 @@
  * The rules of node/pairing/ alone, under faults (faults.ts) and checked after every event (truth.ts). Each seed draws a few kinds of fault,
  * so that they meet often. After the faults the VM must run and be armed again, or wait for an operator for a stated reason.
  */
+import { compareEpochs } from '../../protocols/epoch.ts'
 import { type Scenario, Violation } from '../scenario.ts'
-import { FAULTS, force, hostOf, recover, restoreFolder } from './faults.ts'
+import { FAULTS, force, hostOf, recover, recoverStandby, restoreFolder } from './faults.ts'
 import { Site } from './site.ts'
 import { VM } from './vm.ts'
-import { compareEpochs } from '../../protocols/epoch.ts'
 
 /** In virtual ms. The last fault ends by `calm`, and a seed as soon as the VM is armed after that. */
 const AT = { faults: 5_000, lastFault: 55_000, calm: 85_000, end: 300_000 }
@@ -67,6 +67,8 @@ export const leases: Scenario = {
         slow: dice.pick([0, 0, 0.1]),
       }
       world.after(dice() * 3_000, strike)
+      // Single faults seldom come in this order.
+      if (loss === 'recovered' && world.random('standby').chance(0.2)) recoverStandby(site)
     })
     const look = (): void => {
       for (const machine of machines) machine.start()
