@@ -49,13 +49,19 @@ asRoot('empty package lists are fetched once', (t) => {
 asRoot('an apt that fails is named, with what it said', (t) => {
   const { status, stderr } = run('echo "E: no network"; exit 100')
   t.is(status, 2)
-  t.regex(stderr, /E: no network\n(.*\n)*setup: apt-get install qemu-system-\w+ qemu-utils qemu-system-common failed\n$/)
+  t.regex(
+    stderr,
+    /E: no network\n(.*\n)*setup: apt-get install qemu-system-\w+ qemu-utils qemu-system-common failed\n$/,
+  )
 })
 
 test('without apt, one line says what to install', (t) => {
   const { status, stderr } = run(undefined)
   t.is(status, 2)
-  t.regex(stderr, /^setup: qemu-system-\w+, qemu-img, qemu-storage-daemon missing: .*qemu-system-common\)?\n$/)
+  t.regex(
+    stderr,
+    /^setup: qemu-system-\w+, qemu-img, qemu-storage-daemon missing: .*qemu-system-common\)?\n$/,
+  )
 })
 
 test('no script starts node as its shell remembers it from before set-up, which may have brought another', (t) => {
