@@ -4,7 +4,7 @@ import { compareEpochs, type Epoch } from '../../protocols/epoch.ts'
 import { PAIRS } from '../../protocols/features.ts'
 import type { PeerId, VmId } from '../../protocols/ids.ts'
 import { type Done, ok } from '../../protocols/outcome.ts'
-import { contentOf, type Point } from '../../protocols/points.ts'
+import { contentOf } from '../../protocols/points.ts'
 import { votersOf } from '../../protocols/raft/configuration.ts'
 import { peerOf } from '../../protocols/raft/member.ts'
 import { type Grant, replacedIn } from '../../storage/records.ts'
@@ -19,7 +19,7 @@ import type { HostPorts, StandbyPorts, Wish } from '../pairing/ports.ts'
 import { Standby } from '../pairing/standby.ts'
 import { hostsOf } from '../placement/hosts.ts'
 import { placeCopy } from '../placement/place-copy.ts'
-import { readBytes } from '../points/attachments.ts'
+import { readBytes, restoreUserData } from '../points/attachments.ts'
 import type { Points } from '../points/points.ts'
 import { holdersFor } from '../points/replica-targets.ts'
 import type { Ports } from '../ports.ts'
@@ -182,7 +182,10 @@ function forStandby(
         },
       }
     },
-    unpack: (point, done) => unpack(ports, point, done),
+    unpack: ({ userData, variables, vm }, done) =>
+      restoreUserData(ports, vm, userData, (stored) =>
+        stored.ok ? readBytes(ports, variables, done) : done(stored),
+      ),
     highestEpoch: (vm) =>
       [agreement.site.state.vms[vm]?.epoch, vms.grantOf(vm)?.epoch, vms.promiseOf(vm)?.epoch]
         .filter((epoch) => epoch !== undefined)
@@ -204,13 +207,6 @@ function forStandby(
       )
     },
   }
-}
-
-function unpack(ports: Ports, { userData, variables, vm }: Point, done: Done<Uint8Array | undefined>): void {
-  const next: Done<unknown> = (outcome) => (outcome.ok ? readBytes(ports, variables, done) : done(outcome))
-  readBytes(ports, userData, (read) =>
-    read.ok && read.value ? ports.userData.put(vm, Buffer.from(read.value).toString(), next) : next(read),
-  )
 }
 
 const nameOf = ({ agreement: { mesh, site } }: Dependencies, peer: PeerId): string =>

@@ -1,12 +1,14 @@
 /** Stores the small files of a point as images, and reads them back: UEFI variables and user data. They are held in memory. */
 import type { DiskImage } from '../../protocols/disk-state.ts'
 import { failureOf } from '../../protocols/errors.ts'
+import type { VmId } from '../../protocols/ids.ts'
 import { CHUNK_BYTES } from '../../protocols/limits.ts'
 import { type Done, failed, ok } from '../../protocols/outcome.ts'
 import { chunkIdOf, contentOf, pack } from '../../storage/images/chunk-content.ts'
 import type { ChunkStore, ManifestStore } from '../../storage/images/chunk-store.ts'
 import { buildManifest, chunkCount, readableChunkAt } from '../../storage/images/manifest.ts'
 import { inOrder } from '../base/tasks.ts'
+import type { UserDataFiles } from '../vm/user-data-files.ts'
 
 export type Stores = { readonly chunks: ChunkStore; readonly manifests: ManifestStore }
 
@@ -60,6 +62,18 @@ export function readBytes(
     const indexes = Array.from({ length: chunkCount(found.value) }, (_, index) => index)
     inOrder(indexes, read, (parts) => done(parts.ok ? ok(Buffer.concat(parts.value)) : parts))
   })
+}
+
+/** Stores the user data of a point as that of a VM. Done at once for a point without any. */
+export function restoreUserData(
+  ports: Stores & { readonly userData: Pick<UserDataFiles, 'put'> },
+  vm: VmId,
+  from: DiskImage | undefined,
+  done: Done<unknown>,
+): void {
+  readBytes(ports, from, (read) =>
+    read.ok && read.value ? ports.userData.put(vm, Buffer.from(read.value).toString(), done) : done(read),
+  )
 }
 
 function unpacked(id: string, frame: Uint8Array): Parameters<Done<Uint8Array>>[0] {

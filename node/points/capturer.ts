@@ -28,7 +28,7 @@ import { asRunning } from '../vm/changed-spec.ts'
 import { specOf, writeSpec } from '../vm/stored-spec.ts'
 import type { Vms } from '../reconcile/vms.ts'
 import type { UserDataFiles } from '../vm/user-data-files.ts'
-import { readBytes, storeBytes, type Stores } from './attachments.ts'
+import { readBytes, restoreUserData, storeBytes, type Stores } from './attachments.ts'
 import { type Holding, type Holdings, imagesIn } from './holdings.ts'
 import { describing } from '../vm/disk-slots.ts'
 
@@ -174,7 +174,7 @@ export class Capturer {
    * descend from it. May be repeated. `done` with the UEFI variables.
    */
   prepare(grant: Grant, origin: Origin, done: Done<Uint8Array | undefined>): void {
-    const { clock, userData } = this.#ports
+    const { clock } = this.#ports
     const { disks, epoch, name, spec, vm } = grant
     const { id } = origin
     // Not empty: the state does not descend from the epoch before it.
@@ -185,10 +185,7 @@ export class Capturer {
     const saved = origin.memory && { image: origin.memory.image, spec }
     const steps: ((next: Done<unknown>) => void)[] = [
       (next) => (resumeFrom === undefined ? next(ok(undefined)) : resumeFrom(vm, saved, next)),
-      (next) =>
-        readBytes(this.#ports, origin.userData, (read) =>
-          read.ok && read.value ? userData.put(vm, Buffer.from(read.value).toString(), next) : next(read),
-        ),
+      (next) => restoreUserData(this.#ports, vm, origin.userData, next),
       (next) =>
         this.#holdings.has(vm, id)
           ? next(ok(undefined))

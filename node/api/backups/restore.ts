@@ -14,11 +14,11 @@ import { networkConfig } from '../../network/network-config.ts'
 import { imagesIn } from '../../points/holdings.ts'
 import { whyNoReplicas } from '../../points/replica-targets.ts'
 import { revivedSpec } from '../../vm/revived-spec.ts'
-import { specOf, unsupportedIn } from '../../vm/stored-spec.ts'
+import { specOf } from '../../vm/stored-spec.ts'
 import type { Context, Handlers } from '../context.ts'
 import { findPeer, findVm } from '../lookup.ts'
 import { createFrom, whyNotNamed } from '../points/copy.ts'
-import { describePoint, type PointJob, runJob } from '../points/point-jobs.ts'
+import { describePoint, type PointJob, runJob, whyUnsupported } from '../points/point-jobs.ts'
 import { backupsOf, findBackup, next, taskOf } from './backup-jobs.ts'
 
 /** For the operator to answer the question, and the VM's host to download it. */
@@ -59,10 +59,7 @@ export const BACKUP_RESTORE = {
 } satisfies Handlers
 
 export function whyNotRestored({ agreement }: Context, point: Point) {
-  const [unknown] = unsupportedIn(point)
-  if (unknown !== undefined)
-    return { code: 'UNSUPPORTED', what: `${unknown} in the spec of the backup` } as const
-  return agreement.site.lacks(POINTS)
+  return whyUnsupported(point, 'backup') ?? agreement.site.lacks(POINTS)
 }
 
 /** All of the point is on this peer until the job ends. */

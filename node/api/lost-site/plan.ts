@@ -22,10 +22,11 @@ import type { RecoveryPlan, VmRecovery } from '../../rpc/operations/lost-site.ts
 import type { PointView } from '../../rpc/operations/points.ts'
 import type { SiteState } from '../../state/site.ts'
 import { inStartOrder } from '../../vm/start-order.ts'
-import { specOf, unsupportedIn, writeSpec } from '../../vm/stored-spec.ts'
+import { specOf, writeSpec } from '../../vm/stored-spec.ts'
 import type { Context } from '../context.ts'
 import { uniqueNameOf } from '../lookup.ts'
 import { choose, findPoints, readPoint, viewing } from '../points/catalog.ts'
+import { whyUnsupported } from '../points/point-jobs.ts'
 import { showSites } from '../show.ts'
 import { learnAbilities } from '../vms/host-abilities.ts'
 import { reachableHosts } from '../vms/reachable-hosts.ts'
@@ -103,9 +104,8 @@ function findReplica(context: Context, { site }: Order, vm: KnownVm, done: Done<
     if (!chosen.ok) return done(chosen)
     readPoint(context, chosen.value, (read) => {
       if (!read.ok) return done(read)
-      const [unknown] = unsupportedIn(read.value)
-      if (unknown !== undefined)
-        return done(failed({ code: 'UNSUPPORTED', what: `${unknown} in the spec of the point` }))
+      const refused = whyUnsupported(read.value)
+      if (refused !== undefined) return done(failed(refused))
       const holders = chosen.value.holders.map(({ peer }) => peer)
       done(ok({ point: read.value, view: viewing(context, found.value)(chosen.value), holders }))
     })

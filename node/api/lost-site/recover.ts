@@ -7,25 +7,29 @@
  * Invariant: that entry is the only change, and all else follows from it. So a repeated command goes on with the VMs that lack it.
  */
 import { PAIRS } from '../../../protocols/features.ts'
-import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
+import { type Done, failed, ok } from '../../../protocols/outcome.ts'
 import type { Point } from '../../../protocols/points.ts'
-import { oneByOne, until } from '../../base/tasks.ts'
+import { oneByOne } from '../../base/tasks.ts'
 import type { CallOf, Params } from '../../rpc/operations.ts'
-import type { JobView } from '../../rpc/views.ts'
 import { siteNamed } from '../../state/mesh.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import type { Context, Handlers } from '../context.ts'
-import { SETTLE_MS } from '../forwarding.ts'
 import { connectedOf, findTarget, uniqueNameOf } from '../lookup.ts'
 import { choose, findPoints } from '../points/catalog.ts'
-import { cancelled, describePoint, fetchPoint, type PointJob, runJob } from '../points/point-jobs.ts'
+import {
+  cancelled,
+  describePoint,
+  fetchPoint,
+  type PointJob,
+  runJob,
+  startHere,
+  untilStarted,
+} from '../points/point-jobs.ts'
 import { originOf } from '../points/restore.ts'
 import { drillSite } from './drill.ts'
 import { type Order, type Plan, planRecovery, type Step } from './plan.ts'
 import { Report } from './report.ts'
 
-/** Each step of a start has a shorter deadline. */
-const START_MS = 40 * SETTLE_MS
 /** For a plan, which waits for peers that do not answer. */
 const PLAN_MS = 60_000
 const LOOK_MS = 250
@@ -153,7 +157,7 @@ function awaitJob(
 }
 
 function take(context: Context, job: PointJob, point: Point, order: Params<'recovery.take'>): void {
-  const { agreement, config, ports, vms } = context
+  const { agreement, config, ports } = context
   const { peer: host, site: to } = config.identity
   const { from, lostMs, spec, start } = order
   const { disks, epoch, vm } = point
@@ -177,20 +181,11 @@ function take(context: Context, job: PointJob, point: Point, order: Params<'reco
     (outcome) => {
       if (!outcome.ok) return job.end(outcome)
       ports.events.record('vm-recovered', { vm, name, site, point: point.id, job: job.id })
-      const look = (): Outcome<JobView['result']> | undefined => {
-        if (vms.grantOf(vm)?.origin?.id !== job.id) return undefined
-        const view = vms.view(vm)
-        if (view?.state === 'failed') return failed({ code: 'HYPERVISOR', vm: name, why: view.why })
-        const isThere = vms.isAsGranted(vm) && agreement.site.state.vms[vm] !== undefined
-        return isThere ? ok({ ...describePoint(point), id: vm, on: uniqueNameOf(context, host) }) : undefined
-      }
-      const late = failed({
-        code: 'TIMEOUT',
-        what: `the start of ${name}`,
-        afterMs: START_MS,
-        next: `godwit vm show ${name}`,
+      untilStarted(context, job, name, () => {
+        const started = startHere(context, { id: vm, name }, job.id, describePoint(point))
+        // The site's log gets the VM after its host does.
+        return started?.ok === true && agreement.site.state.vms[vm] === undefined ? undefined : started
       })
-      until(ports.clock, START_MS, look, (result) => job.end(result ?? late))
     },
   )
 }

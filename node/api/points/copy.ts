@@ -3,11 +3,9 @@
  * That is the VM's host, or the peer at which the command is typed when the VM is gone or its host is unreachable.
  */
 import { POINTS } from '../../../protocols/features.ts'
-import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
+import { type Done, failed, ok } from '../../../protocols/outcome.ts'
 import type { Point } from '../../../protocols/points.ts'
-import { until } from '../../base/tasks.ts'
 import type { CallOf } from '../../rpc/operations.ts'
-import type { JobView } from '../../rpc/views.ts'
 import { copiedSpec } from '../../vm/copied-spec.ts'
 import { vmName } from '../../vm/spec.ts'
 import { specOf, writeSpec } from '../../vm/stored-spec.ts'
@@ -16,13 +14,19 @@ import { atHost, SETTLE_MS } from '../forwarding.ts'
 import { findVm, uniqueNameOf } from '../lookup.ts'
 import { showVm } from '../vms/list.ts'
 import { choose, findPoints } from './catalog.ts'
-import { cancelled, captureSoon, describePoint, fetchPoint, type PointJob, runJob } from './point-jobs.ts'
+import {
+  cancelled,
+  captureSoon,
+  describePoint,
+  fetchPoint,
+  type PointJob,
+  runJob,
+  untilStarted,
+} from './point-jobs.ts'
 import { originOf } from './restore.ts'
 
 /** Of the point from which a VM is copied. The copy keeps its images by itself from then on. */
 const SOURCE_KEEP_MS = 3_600_000
-/** For a copy on another host, which downloads the point first. */
-const START_MS = 40 * SETTLE_MS
 
 export const COPY = {
   'vm.copy'(context, call) {
@@ -81,7 +85,7 @@ export function createFrom(
   }: Pick<CallOf<'vm.copy'>['params'], 'as' | 'isolated' | 'start'> & { readonly host?: string },
   spec = copiedSpec(specOf(point), as, isolated),
 ): void {
-  const { agreement, config, ports, rpc } = context
+  const { agreement, config, rpc } = context
   if (job.isCancelled()) return job.end(cancelled(`the copy of ${point.name}`))
   const { userData, ...origin } = { ...originOf(job.id, point), lineage: [] }
   const terms = {
@@ -94,7 +98,7 @@ export function createFrom(
     if (!created.ok) return job.end(created)
     const { id } = created.value
     let isSeen = false
-    const look = (): Outcome<JobView['result']> | undefined => {
+    untilStarted(context, job, as, () => {
       const vm = agreement.site.state.vms[id]
       if (vm === undefined) return isSeen ? failed({ code: 'NOT_FOUND', what: 'vm', name: as }) : undefined
       isSeen = true
@@ -102,13 +106,6 @@ export function createFrom(
       if (state === 'failed') return failed({ code: 'HYPERVISOR', vm: as, why })
       if (vm.wanted === 'running' && state !== 'running') return undefined
       return ok({ ...describePoint(point), copy: as, id, on: uniqueNameOf(context, vm.host) })
-    }
-    const late = failed({
-      code: 'TIMEOUT',
-      what: `the start of ${as}`,
-      afterMs: START_MS,
-      next: `godwit vm show ${as}`,
     })
-    until(ports.clock, START_MS, look, (result) => job.end(result ?? late))
   })
 }

@@ -11,14 +11,13 @@
 import { PAIRS, POINTS } from '../../../protocols/features.ts'
 import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 import type { Point } from '../../../protocols/points.ts'
-import { until } from '../../base/tasks.ts'
 import type { Copy } from '../../drivers/pairing.ts'
 import { forkedSpec } from '../../points/forked-spec.ts'
 import type { JobView } from '../../rpc/views.ts'
 import { homeOf } from '../../state/mesh.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { restoredSpec } from '../../vm/changed-spec.ts'
-import { specOf, unsupportedIn, writeSpec } from '../../vm/stored-spec.ts'
+import { specOf, writeSpec } from '../../vm/stored-spec.ts'
 import type { Context, Handlers } from '../context.ts'
 import { SETTLE_MS } from '../forwarding.ts'
 import { uniqueNameOf } from '../lookup.ts'
@@ -27,11 +26,17 @@ import { isHostLost } from '../vms/list.ts'
 import { choose, findPoints } from './catalog.ts'
 import { createFrom, whyNotNamed } from './copy.ts'
 import { hostAnswers, planFailover } from './failover-plan.ts'
-import { cancelled, describePoint, fetchPoint, type PointJob, runJob } from './point-jobs.ts'
+import {
+  cancelled,
+  describePoint,
+  fetchPoint,
+  type PointJob,
+  runJob,
+  startHere,
+  untilStarted,
+  whyUnsupported,
+} from './point-jobs.ts'
 import { originOf } from './restore.ts'
-
-/** Each step of a start has a shorter deadline. */
-const START_MS = 40 * SETTLE_MS
 
 export const FAILOVER = {
   'vm.failover'(context, { params, done }) {
@@ -90,7 +95,7 @@ function takeOver(context: Context, job: PointJob, point: Point): void {
   agreement.proposeSite({ kind: 'vm-failover', ...terms }, (outcome) => {
     if (!outcome.ok) return job.end(outcome)
     ports.events.record('vm-taken-over', { vm: id, name, from, point: point.id, job: job.id })
-    untilStarted(context, job, vm, job.id, describePoint(point))
+    untilTaken(context, job, vm, job.id, describePoint(point))
   })
 }
 
@@ -100,7 +105,7 @@ function takeCopy(context: Context, job: PointJob, { atMs, id, point }: Copy): v
   job.phase('starting')
   context.pairs.standby.takeByForce(point.vm, (outcome) => {
     if (!outcome.ok) return job.end(outcome)
-    untilStarted(context, job, found.value, id, { point: id, time: new Date(atMs).toISOString() })
+    untilTaken(context, job, found.value, id, { point: id, time: new Date(atMs).toISOString() })
   })
 }
 
@@ -118,33 +123,23 @@ function lostVm(context: Context, job: PointJob, point: Point): Outcome<SiteVm> 
     })
   // It may have come back during the download, or another failover was faster.
   if (!isHostLost(context, vm.host)) return failed(hostAnswers(context, vm.name, vm.host))
-  const [unknown] = unsupportedIn(point)
-  return unknown === undefined
-    ? ok(vm)
-    : failed({ code: 'UNSUPPORTED', what: `${unknown} in the spec of the point` })
+  const refused = whyUnsupported(point)
+  return refused === undefined ? ok(vm) : failed(refused)
 }
 
 /** Ends the job once the VM is here as its grant with that origin wants it. */
-function untilStarted(
+function untilTaken(
   context: Context,
   job: PointJob,
-  { id, name }: SiteVm,
+  vm: SiteVm,
   origin: string,
   result: JobView['result'],
 ): void {
-  const { agreement, config, ports, vms } = context
-  const look = (): Outcome<JobView['result']> | undefined => {
-    const view = vms.view(id)
-    if (agreement.site.state.vms[id] === undefined) return failed({ code: 'NOT_FOUND', what: 'vm', name })
-    if (vms.grantOf(id)?.origin?.id !== origin) return undefined
-    if (view?.state === 'failed') return failed({ code: 'HYPERVISOR', vm: name, why: view.why })
-    return vms.isAsGranted(id)
-      ? ok({ ...result, id, on: uniqueNameOf(context, config.identity.peer) })
-      : undefined
-  }
-  const next = `godwit vm show ${name}`
-  const late = failed({ code: 'TIMEOUT', what: `the start of ${name}`, afterMs: START_MS, next })
-  until(ports.clock, START_MS, look, (outcome) => job.end(outcome ?? late))
+  untilStarted(context, job, vm.name, () =>
+    context.agreement.site.state.vms[vm.id] === undefined
+      ? failed({ code: 'NOT_FOUND', what: 'vm', name: vm.name })
+      : startHere(context, vm, origin, result),
+  )
 }
 
 function makeFork(

@@ -1,12 +1,17 @@
-/** What the jobs on recovery points share: their record, the wait for a VM's disks, and the download of a point. */
+/** What the jobs on recovery points share: their record, the download of a point, and the waits for a VM's disks and for its start. */
+import type { Failure } from '../../../protocols/errors.ts'
 import { newUlid, type VmId } from '../../../protocols/ids.ts'
-import { type Done, failed, ok } from '../../../protocols/outcome.ts'
+import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 import { contentOf, type Point } from '../../../protocols/points.ts'
+import { until } from '../../base/tasks.ts'
 import type { Order } from '../../points/capturer.ts'
 import { imagesIn } from '../../points/holdings.ts'
 import { answering } from '../../rpc/call.ts'
 import type { JobView } from '../../rpc/views.ts'
+import { unsupportedIn } from '../../vm/stored-spec.ts'
 import type { Context } from '../context.ts'
+import { SETTLE_MS } from '../forwarding.ts'
+import { uniqueNameOf } from '../lookup.ts'
 import { type Found, readPoint } from './catalog.ts'
 
 export type PointJob = {
@@ -22,6 +27,8 @@ export type PointJob = {
 /** A start, a shutdown or the hand-over of a move takes less, and so does the capture of a disk that has changed much. */
 const BUSY_MS = 30 * 60_000
 const AGAIN_MS = 250
+/** Each step of a start has a shorter deadline. Another host may have to download the point first. */
+const START_MS = 40 * SETTLE_MS
 
 /** Answers with the id of a new job once that is on disk, then runs `work`. A GodwitError that it throws ends the job. */
 export function runJob(
@@ -103,6 +110,38 @@ export function fetchPoint(context: Context, job: PointJob, found: Found, done: 
     )
     job.atEnd(() => void (isRunning && download.cancel()))
   })
+}
+
+/** Refuses a point whose spec has a key that this version does not know. */
+export function whyUnsupported(point: Point, kind: 'backup' | 'point' = 'point'): Failure | undefined {
+  const [key] = unsupportedIn(point)
+  return key === undefined ? undefined : { code: 'UNSUPPORTED', what: `${key} in the spec of the ${kind}` }
+}
+
+/** How the start of a VM has ended; undefined while it goes on. */
+type Start = Outcome<JobView['result']> | undefined
+
+/** Ends the job with the first result of `look`. */
+export function untilStarted({ ports }: Context, job: PointJob, name: string, look: () => Start): void {
+  const next = `godwit vm show ${name}`
+  const late = failed({ code: 'TIMEOUT', what: `the start of ${name}`, afterMs: START_MS, next })
+  until(ports.clock, START_MS, look, (outcome) => job.end(outcome ?? late))
+}
+
+/** The start of a VM on this host, under the grant with that origin. */
+export function startHere(
+  context: Context,
+  { id, name }: { readonly id: VmId; readonly name: string },
+  origin: string,
+  result: JobView['result'],
+): Start {
+  const { config, vms } = context
+  if (vms.grantOf(id)?.origin?.id !== origin) return undefined
+  const view = vms.view(id)
+  if (view?.state === 'failed') return failed({ code: 'HYPERVISOR', vm: name, why: view.why })
+  return vms.isAsGranted(id)
+    ? ok({ ...result, id, on: uniqueNameOf(context, config.identity.peer) })
+    : undefined
 }
 
 /** For the result of a job. */

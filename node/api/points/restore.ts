@@ -20,11 +20,11 @@ import { until } from '../../base/tasks.ts'
 import { whyNotResumed } from '../../moving/live-checks.ts'
 import type { JobView } from '../../rpc/views.ts'
 import { restoredSpec } from '../../vm/changed-spec.ts'
-import { specOf, unsupportedIn, writeSpec } from '../../vm/stored-spec.ts'
+import { specOf, writeSpec } from '../../vm/stored-spec.ts'
 import type { Context, Handlers } from '../context.ts'
 import { atHost } from '../forwarding.ts'
 import { choose, findPoints } from './catalog.ts'
-import { cancelled, describePoint, fetchPoint, type PointJob, runJob } from './point-jobs.ts'
+import { cancelled, describePoint, fetchPoint, type PointJob, runJob, whyUnsupported } from './point-jobs.ts'
 import { POINTS } from '../../../protocols/features.ts'
 import { silentIn } from '../../state/recovery.ts'
 
@@ -91,11 +91,9 @@ function commit(context: Context, job: PointJob, point: Point): void {
     const why = `this host has passed ${vm.name} on, and a host that has not reported since a recovery may run it`
     return job.end(failed({ code: 'USAGE', why, next: `godwit vm restore ${vm.name} --as NAME` }))
   }
-  const [unknown] = unsupportedIn(point)
-  if (unknown !== undefined)
-    return job.end(failed({ code: 'UNSUPPORTED', what: `${unknown} in the spec of the point` }))
-  const busy = moving(context, vm.id, vm.name) ?? whyNotLoaded(context, point, vm.name)
-  if (busy !== undefined) return job.end(failed(busy))
+  const refused =
+    whyUnsupported(point) ?? moving(context, vm.id, vm.name) ?? whyNotLoaded(context, point, vm.name)
+  if (refused !== undefined) return job.end(failed(refused))
   const spec = writeSpec(restoredSpec(specOf(vm), specOf(point)))
   const terms = {
     vm: vm.id,
