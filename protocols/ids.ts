@@ -43,5 +43,7 @@ export function newSiteId(dice: () => number): string {
 
 /** The id of the site that created the VM. */
 export const siteIdOfVm = (vm: VmId): string => vm.slice(0, 8)
+/** The rest of its id. */
+export const ulidOfVm = (vm: VmId): Ulid => vm.slice(9)
 /** A short form for people, which commands accept in place of the id. */
 export const short = (id: string): string => (id.length > 12 ? id.slice(-8) : id)

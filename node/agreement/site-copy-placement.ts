@@ -12,6 +12,7 @@ import type { Clock } from '../../protocols/clock.ts'
 import { answerOf } from '../../protocols/codec.ts'
 import type { PeerId } from '../../protocols/ids.ts'
 import { COPIES_ASKED_MAX, REQUEST_MS } from '../../protocols/limits.ts'
+import type { Done } from '../../protocols/outcome.ts'
 import { hashOf } from '../../protocols/rendezvous.ts'
 import { COPIES, keepersOf, type Offer } from '../../protocols/roles/copies.ts'
 import { copyAnswer, copyAsk, PROTOCOL as COPY } from '../../protocols/roles/copy-messages.ts'
@@ -131,11 +132,22 @@ export class SiteCopyPlacement {
     const everyMs = isKept ? ASK_MS : PLACE_COPIES_MS
     if (nowMs - (this.#askedMs.get(peer) ?? -Infinity) < everyMs) return
     this.#askedMs.set(peer, nowMs)
-    const ask = copyAsk.encode({ kind: keeps ? 'keep' : 'offer', group: this.#agreement.siteGroup })
-    this.#ports.transport.request(peer, COPY, ask, REQUEST_MS, (outcome) => {
-      const answer = answerOf(copyAnswer, outcome)
+    const ask = { kind: keeps ? 'keep' : 'offer', group: this.#agreement.siteGroup } as const
+    askKeeper(this.#ports.transport, peer, ask, (answer) => {
       if (!answer.ok) return
       this.#answers.set(peer, { ...answer.value, atMs: this.#ports.clock.nowMs() })
     })
   }
+}
+
+/** Asks a peer of another site about its copy of this site's log. */
+export function askKeeper(
+  transport: Transport,
+  peer: PeerId,
+  ask: Parameters<typeof copyAsk.encode>[0],
+  done: Done<ReturnType<typeof copyAnswer.decode>>,
+): void {
+  transport.request(peer, COPY, copyAsk.encode(ask), REQUEST_MS, (outcome) =>
+    done(answerOf(copyAnswer, outcome)),
+  )
 }

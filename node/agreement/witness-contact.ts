@@ -5,12 +5,10 @@
  *   heard ──no answer for SILENT_MS──▶ silent ──answers for STEADY_MS without such a gap──▶ heard
  */
 import type { Clock } from '../../protocols/clock.ts'
-import { answerOf } from '../../protocols/codec.ts'
 import type { PeerId } from '../../protocols/ids.ts'
-import { ARM_AFTER_MS, REQUEST_MS } from '../../protocols/limits.ts'
-import type { Done } from '../../protocols/outcome.ts'
-import { copyAnswer, copyAsk, PROTOCOL as COPY } from '../../protocols/roles/copy-messages.ts'
+import { ARM_AFTER_MS } from '../../protocols/limits.ts'
 import type { Transport } from '../../protocols/transport.ts'
+import { askKeeper } from './site-copy-placement.ts'
 
 const ASK_MS = 900
 /** Longer than a round trip with two retransmissions. No longer than it takes to arm a VM, so none is armed before the first answer. */
@@ -47,16 +45,4 @@ export class WitnessContact {
     }
     return nowMs - contact.silentMs >= STEADY_MS
   }
-}
-
-/** Asks a peer of another site about its copy of this site's log. */
-export function askKeeper(
-  transport: Transport,
-  peer: PeerId,
-  ask: Parameters<typeof copyAsk.encode>[0],
-  done: Done<ReturnType<typeof copyAnswer.decode>>,
-): void {
-  transport.request(peer, COPY, copyAsk.encode(ask), REQUEST_MS, (outcome) =>
-    done(answerOf(copyAnswer, outcome)),
-  )
 }

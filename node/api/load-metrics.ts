@@ -4,6 +4,7 @@ import type { Context } from './context.ts'
 import { type Loads, loadViews } from './load.ts'
 import { showPeers } from './show.ts'
 import { showVms } from './vms/list.ts'
+import { isInSync } from '../vm/copy-advice.ts'
 
 export type LoadMetric = Extract<
   MetricName,
@@ -46,7 +47,7 @@ export function loadMetrics(context: Context, loads: Loads): Pick<MetricValues, 
     godwit_vm_unprotected: ofVms(({ id }) => Number(listed.get(id)?.unprotected !== undefined)),
     godwit_vm_copy_in_sync: ofVms(({ id }) => {
       const copy = listed.get(id)?.copy
-      return copy && Number(copy.state === 'armed' || copy.state === 'in-sync')
+      return copy && Number(isInSync(copy))
     }),
     godwit_vm_armed: ofVms(({ id }) => {
       const copy = listed.get(id)?.copy

@@ -3,6 +3,7 @@ import { GodwitError } from '../../protocols/errors.ts'
 import type { VmView } from '../rpc/views.ts'
 import { adviceFor, describeCopy } from '../vm/copy-advice.ts'
 import { isSynchronous } from '../vm/protection.ts'
+import { type CopyMark, isHostSilent } from '../vm/vm-marks.ts'
 import type { OptionRow } from './command.ts'
 import { humanDuration } from './human.ts'
 import type { Session } from './session.ts'
@@ -76,10 +77,8 @@ export async function untilCopied(
   })
 }
 
-type Copy = NonNullable<VmView['copy']>
-
 function whyHopeless({ copy, host, hostState, state, why }: VmView, forMs: number): string | undefined {
-  if (['unreachable', 'lost', 'removed'].includes(hostState)) return `its host ${host} is ${hostState}`
+  if (isHostSilent(hostState)) return `its host ${host} is ${hostState}`
   if (state === 'failed') return `it does not run: ${why}`
   if (copy?.state === 'out-of-sync' && forMs >= (copy.at === '' ? CHOICE_MS : FAULT_MS)) return copy.why
   if (forMs < FAULT_MS) return undefined
@@ -88,13 +87,13 @@ function whyHopeless({ copy, host, hostState, state, why }: VmView, forMs: numbe
 }
 
 /** A mark may be from before the change. */
-function isReached(copy: Copy, isAutomatic: boolean, forMs: number): boolean {
+function isReached(copy: CopyMark, isAutomatic: boolean, forMs: number): boolean {
   if ((copy.isAutomatic === true) !== isAutomatic) return false
   if (copy.state === 'armed') return isAutomatic
   return copy.state === 'in-sync' && (!isAutomatic || (copy.since !== undefined && forMs >= CHOICE_MS))
 }
 
-function sayReached(session: Session, { host, name }: VmView, copy: Copy): void {
+function sayReached(session: Session, { host, name }: VmView, copy: CopyMark): void {
   if (copy.state === 'armed')
     return session.note(`${name} is armed: ${copy.at} takes it over if ${host} is lost`)
   session.note(`${name} is in sync: each flushed write is on ${host} and ${copy.at}`)

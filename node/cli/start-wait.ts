@@ -1,6 +1,7 @@
 /** Waits until a VM that was just created runs. Every failure says that the VM exists. */
 import { failureOf, GodwitError } from '../../protocols/errors.ts'
 import type { VmView } from '../rpc/views.ts'
+import { isHostSilent } from '../vm/vm-marks.ts'
 import { AWAY_MS, isPeerAway } from './job-poller.ts'
 import type { Session } from './session.ts'
 
@@ -14,7 +15,7 @@ export async function untilRunning(session: Session, id: string, name: string, e
   let said = ''
   for (;;) {
     const { host, hostState, site, slow, state, why } = await look(session, id, name, endMs)
-    if (['unreachable', 'lost', 'removed'].includes(hostState))
+    if (isHostSilent(hostState))
       throw new GodwitError({
         code: 'DEFERRED',
         vm: `${site}/${name}`,

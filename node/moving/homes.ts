@@ -18,8 +18,7 @@ import { deletedUnder, type SiteVm } from '../state/site.ts'
 import type { SiteCommand } from '../state/site-machine.ts'
 import type { Dependencies } from './outcome.ts'
 import { newGrant } from '../vm/record.ts'
-
-const ULID_LENGTH = 26
+import { ulidOfVm } from '../../protocols/ids.ts'
 
 export class Homes {
   readonly #deps: Dependencies
@@ -49,7 +48,7 @@ export class Homes {
     const isSupported = agreement.site.level >= MOVES_ACROSS_RECOVERIES
     if (move === undefined && !isSupported) return false
     // The mesh forgets the move of a VM that was deleted at its new home. With `home` any id will do.
-    const m = move?.m ?? agreement.mesh.state.moves[id]?.m ?? id.slice(-ULID_LENGTH)
+    const m = move?.m ?? agreement.mesh.state.moves[id]?.m ?? ulidOfVm(id)
     const left = { kind: 'vm-left', m, vm: id, ...(isSupported && { home: home.epoch }) } as const
     this.#proposals.run(`left ${id}`, (done) => agreement.proposeSite(left, done))
     return true

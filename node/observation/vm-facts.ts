@@ -1,5 +1,5 @@
 /** What lists need of a VM besides its record, and totals of many. */
-import type { PeerId, VmId } from '../../protocols/ids.ts'
+import { type PeerId, ulidOfVm, type VmId } from '../../protocols/ids.ts'
 import { timeOfUlid } from '../base/ulid.ts'
 import type { SiteState } from '../state/site.ts'
 import { reservedAt } from '../state/pairs.ts'
@@ -8,7 +8,7 @@ import { agreedSpec } from '../state/vm-spec.ts'
 type Stored = { readonly spec: string }
 
 /** The time in its ULID: by the clock of the peer that created it. */
-export const createdAt = (vm: VmId): string => timeOfUlid(vm.slice('aaaaaaaa-'.length))
+export const createdAt = (vm: VmId): string => timeOfUlid(ulidOfVm(vm))
 
 /** Of a site. Committed is what VMs, moves and reservations take up of its hosts, as for placement (state/site.ts). */
 export function totalsOf({ hosts, reservations, vms }: SiteState): {

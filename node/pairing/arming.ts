@@ -1,5 +1,6 @@
 /** When a VM with a copy in sync is armed: only while a takeover is really possible. Pure. */
 import { ARM_AFTER_MS, LEASE_DISARM_MS } from '../../protocols/limits.ts'
+import { firstDefined } from '../base/collections.ts'
 
 export type Conditions = {
   readonly isAutomatic: boolean
@@ -32,6 +33,4 @@ const OBSTACLES: readonly ((c: Conditions) => string | false | undefined)[] = [
 ]
 
 export const whyNotArmed = (conditions: Conditions): string | undefined =>
-  OBSTACLES.values()
-    .map((obstacle) => obstacle(conditions))
-    .find((why) => typeof why === 'string')
+  firstDefined(OBSTACLES, (obstacle) => obstacle(conditions) || undefined)

@@ -172,8 +172,8 @@ export class PairHost {
   #perform(step: Step, { generation, note, vm }: Sight, grant: Grant, done: () => void): void {
     const { links } = this.#ports
     const { catchUp } = this.#pairedOf(vm)
-    if (step.kind === 'write' || note === undefined)
-      return this.#write(vm, step.kind === 'write' ? step.note : undefined, done)
+    if (step.kind === 'write') return this.#write(vm, step.note, done)
+    if (note === undefined) return done()
     const { lease: _, incarnation: __, ...terms } = note
     const isWanted = (): boolean =>
       this.#notes.of(vm) === note &&
@@ -205,14 +205,14 @@ export class PairHost {
     })
   }
 
-  #write(vm: VmId, note: PairNote | undefined, done: Done<void>): void {
+  #write(vm: VmId, note: PairNote, done: Done<void>): void {
     const had = this.#notes.of(vm)?.lease
     const written: Done<void> = (outcome) => {
       done(outcome)
       if (!outcome.ok) return
       // Also that of a guest which the driver cannot take charge of.
-      if (had !== undefined && note?.lease === undefined) this.#ports.links.fence(vm, undefined, () => {})
-      if (had === undefined && note?.lease !== undefined) this.#leases.renew()
+      if (had !== undefined && note.lease === undefined) this.#ports.links.fence(vm, undefined, () => {})
+      if (had === undefined && note.lease !== undefined) this.#leases.renew()
       this.#ports.changed()
       this.update()
     }

@@ -30,10 +30,10 @@ export class Leases {
   readonly #ports: HostPorts
   readonly #notes: Notes<PairNote>
   readonly #tasks: Tasks
-  readonly #changed: (vm: VmId) => void
+  readonly #changed: () => void
   readonly #held = new Map<VmId, Held>()
 
-  constructor(ports: HostPorts, notes: Notes<PairNote>, tasks: Tasks, changed: (vm: VmId) => void) {
+  constructor(ports: HostPorts, notes: Notes<PairNote>, tasks: Tasks, changed: () => void) {
     this.#ports = ports
     this.#notes = notes
     this.#tasks = tasks
@@ -76,7 +76,7 @@ export class Leases {
     this.#ports.rpc.call(standby, 'pair.waive', { vm, epoch, n, holds }, (outcome) => {
       done()
       held.isWaived ||= outcome.ok && outcome.value.isWaived
-      if (held.isWaived) this.#changed(vm)
+      if (held.isWaived) this.#changed()
     })
   }
 
@@ -91,16 +91,13 @@ export class Leases {
       this.#tasks.guard((outcome) => {
         const confirmed = new Set(outcome.ok ? outcome.value.confirmed : [])
         for (const { held, vm } of some) if (confirmed.has(vm)) this.#extend(vm, held, sentMs)
-        if (outcome.ok && outcome.value.isStopping) for (const { held, vm } of some) this.#end(vm, held)
+        if (!outcome.ok || !outcome.value.isStopping) return
+        for (const { held } of some) held.isEnding = true
+        this.#changed()
       }),
       // An answer is worth something for as long as the lease that it gives.
       { timeoutMs: LEASE_MS },
     )
-  }
-
-  #end(vm: VmId, held: Held): void {
-    held.isEnding = true
-    this.#changed(vm)
   }
 
   #extend(vm: VmId, held: Held, sentMs: number): void {
@@ -109,7 +106,7 @@ export class Leases {
     this.#ports.links.fence(vm, sentMs + LEASE_MS, (outcome) => {
       if (!outcome.ok || held.isFenced) return
       held.isFenced = true
-      this.#changed(vm)
+      this.#changed()
     })
   }
 }

@@ -117,12 +117,7 @@ export class Points {
   #pointRuleOf(grant: Grant): Protection {
     const { agreement, self, site } = this.#ports
     const record = agreement.site.state.vms[grant.vm]
-    const place = {
-      site,
-      host: self,
-      hosts: agreement.site.state.hosts,
-      standby: record && standbyOf(record),
-    }
+    const place = { site, host: self, standby: record && standbyOf(record) }
     return pointRuleOf(agreement.mesh.state, place, this.ruleOf(grant))
   }
 

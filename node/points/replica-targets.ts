@@ -43,7 +43,11 @@ export function holdersFor(mesh: MeshState, target: string, { host, hosts, site 
  */
 export function pointRuleOf(
   mesh: MeshState,
-  { host, site, standby }: Required<Place> & { readonly standby: PeerId | undefined },
+  {
+    host,
+    site,
+    standby,
+  }: { readonly host: PeerId; readonly site: string; readonly standby: PeerId | undefined },
   rule: Protection,
 ): Protection {
   if (!isSynchronous(rule)) return rule

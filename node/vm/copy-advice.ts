@@ -16,6 +16,9 @@ export function describeCopy({ at, isAutomatic, since, state, why }: CopyMark): 
   return `${isAutomatic === true ? 'not armed, ' : ''}${behind[state]}${why === '' || why.endsWith('catching up') ? '' : `: ${why}`}`
 }
 
+export const isInSync = (copy: CopyMark | undefined): boolean =>
+  copy?.state === 'in-sync' || copy?.state === 'armed'
+
 /** How the copy of a VM that is to run has fallen short for more than a moment. */
 export const copyFaultOf = (vm: {
   readonly copy?: CopyMark | undefined

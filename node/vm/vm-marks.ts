@@ -57,3 +57,7 @@ const withoutUnset = ({ isAutomatic, since, ...copy }: CopyMark) => ({
 /** Of the guest while one runs, else of the next start. */
 export const sizeOf = (vm: VmMarks & NonNullable<VmMarks['runsWith']>): NonNullable<VmMarks['runsWith']> =>
   vm.runsWith ?? { cpus: vm.cpus, memoryMiB: vm.memoryMiB }
+
+/** Whether the host of a VM does not answer, so that its last report may be outdated. */
+export const isHostSilent = (hostState: string): boolean =>
+  hostState === 'unreachable' || hostState === 'lost' || hostState === 'removed'

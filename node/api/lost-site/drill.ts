@@ -5,6 +5,7 @@
  *
  * They run together, as they would have to. Their names end with the job's id, so that they are also deleted after a restart of this peer.
  */
+import { ulidOfVm } from '../../../protocols/ids.ts'
 import { CHECKS_MAX } from '../../../protocols/limits.ts'
 import { type Done, ok, type Outcome } from '../../../protocols/outcome.ts'
 import { oneByOne } from '../../base/tasks.ts'
@@ -30,7 +31,7 @@ export function drillSite(context: Context, job: PointJob, plan: Plan): void {
   const start = ({ point, vm }: Step, next: () => void): void => {
     const checks = checksOf(specOf(point))
     // Long names may begin alike.
-    const as = drillName({ id: job.id, subject: vm.as.length > 32 ? vm.id.slice(-26).toLowerCase() : vm.as })
+    const as = drillName({ id: job.id, subject: vm.as.length > 32 ? ulidOfVm(vm.id).toLowerCase() : vm.as })
     const started: Done<JobView['result']> = (outcome) => {
       const runsMs = clock.nowMs()
       const end = (checked: Outcome<unknown>): void => {

@@ -7,7 +7,7 @@ import type { PeerId, VmId } from '../../../protocols/ids.ts'
 import { STALE_MS } from '../../../protocols/limits.ts'
 import { compare } from '../../base/collections.ts'
 import { vmsIn } from '../../observation/reports.ts'
-import { marksOf, type VmMarks } from '../../vm/vm-marks.ts'
+import { isHostSilent, marksOf, type VmMarks } from '../../vm/vm-marks.ts'
 import { isPauseOfGuest } from '../../reconcile/local-vm.ts'
 import { openWish } from '../../reconcile/wishes.ts'
 import { isRemoved, takenEpoch } from '../../state/mesh.ts'
@@ -89,7 +89,8 @@ export function vmViewer(context: Context): (vm: SiteVm) => VmView {
     const ageMs = Math.round(Math.max(host.here ? 0 : (told?.ageMs ?? 0), agreed.stale ? agreed.ageMs : 0))
     const why = host.here ? (view?.why ?? '') : (told?.why ?? '')
     const { copy: reported, ...marks } = marksOf(host.here ? view : told)
-    const copy = (isSilent(host) ? copyByLog(context, vm) : reported) ?? copyWithoutRule(context, vm)
+    const copy =
+      (isHostSilent(host.state) ? copyByLog(context, vm) : reported) ?? copyWithoutRule(context, vm)
     return {
       id: vm.id,
       name: vm.name,
@@ -136,11 +137,8 @@ function whyMoving(context: Context, { move }: SiteVm): string {
   return `it moves to ${uniqueNameOf(context, move.host)}${window === undefined ? '' : ` at ${window}`}`
 }
 
-const isSilent = ({ state }: Host): boolean =>
-  state === 'unreachable' || state === 'lost' || state === 'removed'
-
-function whyLost({ deleting }: SiteVm, host: Host): string {
-  const [{ name, state }, isLost] = [host, isSilent(host)]
+function whyLost({ deleting }: SiteVm, { name, state }: Host): string {
+  const isLost = isHostSilent(state)
   if (deleting) return isLost ? `it is deleted when ${name} is back` : 'it is being deleted'
   if (!isLost) return ''
   return state === 'removed' ? `${name} was removed from the mesh` : `${name} is ${state}`

@@ -16,6 +16,7 @@ import { isHostLost, showVm, wantedNow } from './list.ts'
 import { recordWanted, unlessWaiting } from './without-majority.ts'
 import type { VmId } from '../../../protocols/ids.ts'
 import type { VmView } from '../../rpc/views.ts'
+import { isHostSilent } from '../../vm/vm-marks.ts'
 
 const POLL_MS = 200
 /** For a host that is not connected to this peer, and whose reports may still come through others. */
@@ -80,8 +81,7 @@ function confirming<C extends CallOf<'vm.start' | 'vm.stop'>>(call: C, wanted: '
   const done: Done<VmView> = (outcome) => {
     if (!outcome.ok) return call.done(outcome)
     const { host, hostState, name, site, state } = outcome.value
-    const isLost = ['unreachable', 'lost', 'removed'].includes(hostState)
-    const isReached = !isLost && (state === wanted || state === 'moving')
+    const isReached = !isHostSilent(hostState) && (state === wanted || state === 'moving')
     call.done(
       isReached
         ? outcome

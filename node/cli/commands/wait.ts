@@ -1,7 +1,10 @@
 /** `godwit wait`: asks for a VM until its host has reported a state. */
 import { failureOf, GodwitError } from '../../../protocols/errors.ts'
 import type { VmView } from '../../rpc/views.ts'
+import { isInSync } from '../../vm/copy-advice.ts'
+import { isSynchronous } from '../../vm/protection.ts'
 import type { VmSpec } from '../../vm/spec.ts'
+import { isHostSilent } from '../../vm/vm-marks.ts'
 import type { Command } from '../command.ts'
 import { usage } from '../failures.ts'
 import { isPeerAway } from '../job-poller.ts'
@@ -19,7 +22,7 @@ type Goal = {
 }
 
 const lacksCopy: Goal['lacks'] = ({ protect, spec, vm }, name) =>
-  vm.copy !== undefined || (protect ?? spec.protect)?.rpo === '0'
+  vm.copy !== undefined || isSynchronous(protect ?? spec.protect ?? {})
     ? undefined
     : ['synchronous copy', `godwit vm protect ${name} --rpo 0`]
 
@@ -33,7 +36,7 @@ const GOALS: Readonly<Record<string, Goal>> = {
       spec.health === undefined ? ['health check', `godwit vm set ${name} --health tcp:22`] : undefined,
   },
   'in-sync': {
-    isReached: ({ copy }) => copy?.state === 'in-sync' || copy?.state === 'armed',
+    isReached: ({ copy }) => isInSync(copy),
     progress: ({ copy }) => copy,
     lacks: lacksCopy,
   },
@@ -88,7 +91,7 @@ async function wait(session: Session): Promise<number> {
       const answerMs = Math.min(ANSWER_MS, Math.max(ANSWER_MS_MIN, endMs - io.nowMs()))
       const answered = await session.ask('vm.show', { name: found?.id ?? name }, answerMs)
       const { vm } = answered.value
-      const isCurrent = !vm.stale && !['unreachable', 'lost', 'removed'].includes(vm.hostState)
+      const isCurrent = !vm.stale && !isHostSilent(vm.hostState)
       if (isCurrent && goal.isReached(vm)) {
         await session.show('vm', { ...answered, value: vm })
         return 0

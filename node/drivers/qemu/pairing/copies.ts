@@ -24,7 +24,7 @@ import { diskPath, type QemuDisks } from '../disks.ts'
 import { wrongState } from '../failures.ts'
 import { readJson } from '../host-files.ts'
 import { type MachineFolder, machineFolder } from '../machine-folder.ts'
-import { answer, turnsByKey, withDone } from '../waits.ts'
+import { turnsByKey, withDone } from '../waits.ts'
 import { endDaemon, type Exported, isServing, startDaemon, withDaemon } from './copy-daemon.ts'
 import { applySnapshots, deleteServedSnapshots, deleteSnapshots, takeSnapshots } from './copy-snapshots.ts'
 
@@ -72,32 +72,14 @@ export async function openCopies(options: Options): Promise<(addressFor: Address
         await inTurn(point.vm, () => files.replace(point.vm, made))
       }),
     ),
-    open: (vm, to, done) =>
-      answer(
-        inTurn(vm, async () => files.open(vm, await addressFor(to))),
-        done,
-      ),
-    settle: (vm, session, done) =>
-      answer(
-        inTurn(vm, () => files.settle(vm, session)),
-        done,
-      ),
-    close: (vm, done) =>
-      answer(
-        inTurn(vm, () => files.close(vm)),
-        done,
-      ),
-    promote: (vm, variables, done) =>
-      answer(
-        inTurn(vm, () => files.promote(vm, variables)),
-        done,
-      ),
+    open: withDone((vm: VmId, to: PeerId) => inTurn(vm, async () => files.open(vm, await addressFor(to)))),
+    settle: withDone((vm: VmId, session: string) => inTurn(vm, () => files.settle(vm, session))),
+    close: withDone((vm: VmId) => inTurn(vm, () => files.close(vm))),
+    promote: withDone((vm: VmId, variables: Uint8Array | undefined) =>
+      inTurn(vm, () => files.promote(vm, variables)),
+    ),
     capture: withDone(async (vm: VmId) => options.disks.copies.capture(files.needed(vm).name)),
-    remove: (vm, done) =>
-      answer(
-        inTurn(vm, () => files.replace(vm, undefined)),
-        done,
-      ),
+    remove: withDone((vm: VmId) => inTurn(vm, () => files.replace(vm, undefined))),
   })
 }
 

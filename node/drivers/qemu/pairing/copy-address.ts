@@ -1,14 +1,17 @@
-/** On which address of this host a copy listens: only on the one by which the VM's host reaches it. */
+/** How the VM's host reaches a copy: the address on which the copy listens, the names of its disks, and their key. */
 import { createSocket } from 'node:dgram'
 import { lookup } from 'node:dns/promises'
 import { once } from 'node:events'
+import { writeFile } from 'node:fs/promises'
 import { isIP } from 'node:net'
+import { join } from 'node:path'
 
 /** A connected UDP socket sends nothing, so any port will do. */
 const ANY_PORT = 9
 
 /**
- * The source address of the route to that host, unless this peer is configured to listen on other addresses only.
+ * A copy listens on one address only: the source address of the route to that host, unless this peer is configured to listen on other
+ * addresses only.
  *
  * @param listen The multiaddrs of this peer's configuration.
  */
@@ -21,3 +24,11 @@ export async function addressToward(host: string, listen: readonly string[]): Pr
   const own = listen.map((each) => each.split('/')[2] ?? '').filter((each) => isIP(each) === family)
   return own.some((each) => [routed, '0.0.0.0', '::'].includes(each)) ? routed : (own[0] ?? routed)
 }
+
+export const exportName = (session: string, slot: number): string => `${session}-${slot}`
+
+export const KEY_USER = 'godwit'
+/** QEMU takes a folder, and reads the key from a file of this name. */
+export const keyFileIn = (folder: string): string => join(folder, 'keys.psk')
+export const writeKey = (folder: string, key: string): Promise<void> =>
+  writeFile(keyFileIn(folder), `${KEY_USER}:${key}\n`, { mode: 0o600 })

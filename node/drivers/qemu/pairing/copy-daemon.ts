@@ -23,6 +23,7 @@ import { backingOf } from '../overlay-header.ts'
 import { connectQmp, type Qmp } from '../qmp.ts'
 import { COPY_TOOLS, missingTools, toolMissing } from '../tools.ts'
 import { poll } from '../waits.ts'
+import { exportName, keyFileIn, writeKey } from './copy-address.ts'
 
 const PROGRAM = 'qemu-storage-daemon'
 const SOCKETS = join(import.meta.dirname, 'copy-sockets.pl')
@@ -50,8 +51,7 @@ export async function startDaemon(folder: MachineFolder, terms: Terms): Promise<
   try {
     for (const path of [folder.path, dirname(folder.qmp)]) await mkdir(path, { recursive: true, mode: 0o700 })
     const [home, token] = [await realpath(folder.path), randomUUID()]
-    const keys = join(home, 'keys.psk')
-    await writeFile(keys, `godwit:${key}\n`, { mode: 0o600 })
+    await writeKey(home, key)
     const disks = await Promise.all(
       terms.disks.map(async ({ slot, path }) => ({ slot, path: await realpath(path) })),
     )
@@ -59,7 +59,7 @@ export async function startDaemon(folder: MachineFolder, terms: Terms): Promise<
     const bases = await Promise.all(
       paths.map(async (path) => resolve(dirname(path), (await backingOf(path)) ?? path)),
     )
-    const own = [keys, ...paths]
+    const own = [keyFileIn(home), ...paths]
     const launcher = await confineServer(folder, PROGRAM, {
       own,
       bases: bases.filter((base) => !own.includes(base)),
@@ -100,7 +100,7 @@ async function commandLine(home: string, { disks, session }: Terms): Promise<str
       type: 'nbd',
       id: `export${slot}`,
       'node-name': `disk${slot}`,
-      name: `${session}-${slot}`,
+      name: exportName(session, slot),
     }
     line.push(...option('blockdev', { ...diskNode('qcow2', slot, file), ...NO_HOLES }))
     line.push(...option('export', { ...served, writable: true }))

@@ -12,6 +12,9 @@ export type FenceState = {
   readonly isFrozen: boolean
 }
 
+/** Why a guest gets neither a fence nor a copy. */
+export const EARLIER = 'an earlier version of godwit has started it; restart or move it'
+
 export const UNFENCED: FenceState = { canFence: true, isFenced: false, isFrozen: false }
 
 /** Never fails. */

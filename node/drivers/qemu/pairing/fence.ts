@@ -14,13 +14,12 @@ import { qemuFailure } from '../failures.ts'
 import type { QemuHypervisor } from '../hypervisor.ts'
 import { type MachineFolder, readProcesses } from '../machine-folder.ts'
 import { programsOf } from '../tools.ts'
-import { answer, turnsByKey, waitFor } from '../waits.ts'
-import { readFence, writeFence } from './fence-files.ts'
+import { turnsByKey, waitFor, withDone } from '../waits.ts'
+import { EARLIER, readFence, writeFence } from './fence-files.ts'
 
 /** The watcher starts within milliseconds and looks ten times a second; a busy host may need seconds. */
 const WATCHER_MS = 5_000
 
-const EARLIER = 'an earlier version of godwit has started it; restart or move it'
 const NO_PERL = 'its host has no Perl; install the package perl-base'
 
 export type Fences = Pick<Links, 'fence'> & {
@@ -49,11 +48,7 @@ export function openFences(guests: QemuHypervisor): Fences {
   return {
     isFenced: (vm) => guests.watched(vm)?.process.fence.isFenced === true,
     whyUnable: (vm) => whyNot(guests.watched(vm)?.process.fence.canFence !== false),
-    fence: (vm, untilMs, done) =>
-      answer(
-        inTurn(vm, () => fence(vm, untilMs)),
-        done,
-      ),
+    fence: withDone((vm: VmId, untilMs: number | undefined) => inTurn(vm, () => fence(vm, untilMs))),
   }
 }
 

@@ -13,14 +13,14 @@
  * Invariant: these nodes tell the next process of the peer all that it needs. `fill0` is added before `pair0`, and deleted only when the
  * copy has caught up, or after `pair0`.
  */
-import { chown, rm, writeFile } from 'node:fs/promises'
-import { join } from 'node:path'
+import { chown, rm } from 'node:fs/promises'
 import { z } from 'zod'
 import type { CopyAddress } from '../../pairing.ts'
 import { type DiskNode, nodesOf } from '../dirty-bitmaps.ts'
 import { filterOf } from '../frozen-disks.ts'
 import type { Qmp } from '../qmp.ts'
 import { waitFor } from '../waits.ts'
+import { KEY_USER, keyFileIn, writeKey } from './copy-address.ts'
 
 /** An empty node that exists while the CPUs are stopped for the link. Unlike a file it needs no room on a disk. */
 export const PAUSE = 'pair-pause'
@@ -110,13 +110,13 @@ export async function connect(
   key: CopyAddress['key'],
   { folder, user }: KeyPlace,
 ): Promise<void> {
-  // QEMU reads the key once, from a file of this name.
-  const path = join(folder, 'keys.psk')
+  // QEMU reads the key only once.
+  const path = keyFileIn(folder)
   await qmp.execute('object-del', { id: KEY }).catch(() => {})
   try {
-    await writeFile(path, `godwit:${key}\n`, { mode: 0o600 })
+    await writeKey(folder, key)
     if (user !== undefined) await chown(path, user, user)
-    const creds = { 'qom-type': 'tls-creds-psk', id: KEY, endpoint: 'client', username: 'godwit' }
+    const creds = { 'qom-type': 'tls-creds-psk', id: KEY, endpoint: 'client', username: KEY_USER }
     await qmp.execute('object-add', { ...creds, dir: folder })
   } finally {
     await rm(path, { force: true })

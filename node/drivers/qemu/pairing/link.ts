@@ -15,6 +15,8 @@ import { qemuFailure, wrongState } from '../failures.ts'
 import type { Qmp, QmpEvent } from '../qmp.ts'
 import { RUNNING, type RunState, statusOf } from '../run-state.ts'
 import { idle, turns, unlessAborted } from '../waits.ts'
+import { exportName } from './copy-address.ts'
+import { EARLIER } from './fence-files.ts'
 import {
   connect,
   cut,
@@ -51,8 +53,6 @@ const FIND_MS = 3_000
  * flush of its own. A copy whose disk hangs is noticed here, when QEMU does not answer.
  */
 const FORGET_MS = 5_000
-
-const EARLIER = 'an earlier version of godwit has started it; restart or move it'
 
 type LinkedGuest = {
   readonly name: string
@@ -176,7 +176,7 @@ export class GuestLink {
     if (this.#link.tracks === undefined)
       throw wrongState(this.#guest.name, 'without a record of its changes', 'paired')
     const slots = await slotsOf(qmp)
-    const exports = slots.map((slot) => ({ slot, host, port, name: `${session}-${slot}` }))
+    const exports = slots.map((slot) => ({ slot, host, port, name: exportName(session, slot) }))
     signal.throwIfAborted()
     await unlessAborted(signal, this.#watch(qmp, { host, port }))
     await connect(qmp, exports, key, this.#guest.keyPlace)
