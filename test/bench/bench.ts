@@ -66,3 +66,12 @@ export function table(rows: readonly Row[]): string {
     )
     .join('\n')
 }
+
+/** A row whose value is better when it is lower. */
+export const lower = (
+  name: string,
+  metric: string,
+  value: number | null,
+  unit: string,
+  more: Pick<Row, 'aim' | 'must'> = {},
+): Row => row({ case: name, metric, value, unit, better: 'lower', ...more })

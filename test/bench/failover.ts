@@ -6,7 +6,7 @@ import { runSeed } from '../../simulator/scenario.ts'
 import { type Peer, until } from '../e2e/support.ts'
 import { type GuestKind, Site, VM } from '../faults/failover/site.ts'
 import { COMMITS_PER_STEP, COMMITS_STEPS } from '../guest/boot-sector.ts'
-import { type Bench, type Row, row } from './bench.ts'
+import { type Bench, type Row, lower } from './bench.ts'
 import { leader } from './failover/leader.ts'
 
 type Options = Parameters<Bench>[0]
@@ -14,14 +14,6 @@ type Options = Parameters<Bench>[0]
 const MIB = 1024 ** 2
 /** Of each series of writes. */
 const WRITING_MS = 10_000
-
-const lower = (
-  name: string,
-  metric: string,
-  value: number,
-  unit: string,
-  more: Pick<Row, 'aim' | 'must'> = {},
-): Row => row({ case: name, metric, value, unit, better: 'lower', ...more })
 
 const CASES: Readonly<Record<string, (options: Options) => Promise<Row[]>>> = {
   month({ quick }) {

@@ -4,13 +4,13 @@
  * alone in its mesh, on ports of its own. At last the disk that its history takes after two years (history.ts).
  */
 import { mkdtemp, readFile, rm } from 'node:fs/promises'
-import { createServer, type AddressInfo } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { spawn } from 'node:child_process'
 import { type Bench, row } from './bench.ts'
 import { measureHistory } from './history.ts'
+import { freePort } from '../free-port.ts'
 
 const LAUNCHER = join(import.meta.dirname, '../../node/godwit.js')
 const MIB = 1024 ** 2
@@ -144,14 +144,6 @@ async function run(args: readonly string[], env: NodeJS.ProcessEnv): Promise<voi
   child.stderr.on('data', (data: Buffer) => (stderr = (stderr + data.toString()).slice(-500)))
   const code = await new Promise((resolve) => child.once('close', resolve))
   if (code !== 0) throw new Error(`godwit ${args.join(' ')} ended with ${String(code)}: ${stderr}`)
-}
-
-async function freePort(): Promise<number> {
-  const server = createServer()
-  await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve))
-  const { port } = server.address() as AddressInfo
-  await new Promise((resolve) => server.close(resolve))
-  return port
 }
 
 async function rssMib(pid: number): Promise<number> {

@@ -1,19 +1,11 @@
 /** Recovery points: what one costs, how old the one at another site is, and how long a restore takes. */
-import { type Bench, type Row, row } from './bench.ts'
+import { type Bench, type Row, lower } from './bench.ts'
 import { measureBackup } from './protect/backup.ts'
 import { measurePause } from './protect/pause.ts'
 import { replica } from './protect/replica.ts'
 import { measureRound } from './protect/round.ts'
 
 type Options = Parameters<Bench>[0]
-
-const lower = (
-  name: string,
-  metric: string,
-  value: number | null,
-  unit: string,
-  more: Pick<Row, 'aim' | 'must'> = {},
-): Row => row({ case: name, metric, value, unit, better: 'lower', ...more })
 
 const CASES: Readonly<Record<string, (options: Options) => Promise<Row[]>>> = {
   async round() {

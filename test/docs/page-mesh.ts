@@ -3,15 +3,15 @@
  * and `heron`, a second host of harbour. Real peers and guests on loopback. A shell runs each command as the page shows it:
  * `godwit` talks to the peer of one host, and `ssh root@HOST` runs a command at another host of this mesh.
  */
-import { execFile, execFileSync } from 'node:child_process'
+import { execFile } from 'node:child_process'
 import { cpSync, existsSync, mkdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import type { GroupView, JobView, PeerView, StatusView, VmView } from '../../node/rpc/views.ts'
-import { isAlive } from '../../node/base/processes.ts'
 import { newest, vmNamed } from '../e2e/guests.ts'
-import { LAUNCHER, machinesIn, Mesh, must, type Peer, until } from '../e2e/support.ts'
+import { LAUNCHER, killGuests, Mesh, must, type Peer, until } from '../e2e/support.ts'
 import { buildGuestImage } from '../guest/guest.ts'
+import { useQemu10 } from '../guest/qemu-10.ts'
 
 const execute = promisify(execFile)
 
@@ -51,8 +51,7 @@ export class PageMesh {
 
   async open(): Promise<void> {
     // Some commands move a running guest, which peers refuse to do with QEMU before 9.0 and without KVM.
-    const qemu = execFileSync(join(import.meta.dirname, '../guest/qemu-10.sh'), { encoding: 'utf8' }).trim()
-    process.env['PATH'] = `${qemu}:${process.env['PATH']}`
+    useQemu10()
     // A time zone in which it is noon, so that commands with hours do the same whenever this runs.
     const hoursWest = new Date().getUTCHours() - 12
     process.env['TZ'] = `Etc/GMT${hoursWest < 0 ? '' : '+'}${hoursWest}`
@@ -178,8 +177,7 @@ export class PageMesh {
     cpSync(peer.folder, copy, { recursive: true, preserveTimestamps: true })
     await this.mesh.up(peer)
     await this.mesh.end(peer, 'SIGTERM')
-    for (const { guest, keeper } of await machinesIn(peer.folder))
-      for (const each of [guest, keeper]) if (await isAlive(each)) process.kill(each.pid, 'SIGKILL')
+    await killGuests(peer)
     rmSync(peer.folder, { recursive: true })
     cpSync(copy, peer.folder, { recursive: true, preserveTimestamps: true })
   }

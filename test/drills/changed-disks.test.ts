@@ -6,12 +6,12 @@ import test from 'ava'
 import type { PointView } from '../../node/rpc/operations/points.ts'
 import { counted, importGuest, newest, printed } from '../e2e/guests.ts'
 import { itemOf, Mesh, must, type Peer } from '../e2e/support.ts'
+import { useQemu10 } from '../guest/qemu-10.ts'
 
-const QEMU = execFileSync(join(import.meta.dirname, '../guest/qemu-10.sh'), { encoding: 'utf8' }).trim()
 const MIB = 1024 ** 2
 const KEY = 'ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIOMqqnkVzrm0SdG6UOoqKLsabgH5C9okWi0dh2l9GKJl me'
 
-process.env['PATH'] = `${QEMU}:${process.env['PATH']}`
+useQemu10()
 const mesh = new Mesh()
 test.after.always(() => mesh.close())
 

@@ -7,10 +7,9 @@ import { signalProcess } from '../../node/base/processes.ts'
 import { machineFolder, readProcesses } from '../../node/drivers/qemu/machine-folder.ts'
 import { counted, createGuest, importGuest, newest, printed, vmNamed } from '../e2e/guests.ts'
 import { Mesh, must, type Peer, until } from '../e2e/support.ts'
+import { useQemu10 } from '../guest/qemu-10.ts'
 
-const QEMU = execFileSync(join(import.meta.dirname, '../guest/qemu-10.sh'), { encoding: 'utf8' }).trim()
-
-process.env['PATH'] = `${QEMU}:${process.env['PATH']}`
+useQemu10()
 const mesh = new Mesh()
 test.after.always(() => mesh.close())
 

@@ -2,7 +2,6 @@
  * CPUs and `godwit doctor --move` between peers of this machine, with Debian 13's QEMU (live-move.test.ts says why). The QEMU of one peer
  * is behind a script that takes AES away.
  */
-import { execFileSync } from 'node:child_process'
 import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
 import type { JobView } from '../../node/rpc/views.ts'
@@ -10,9 +9,9 @@ import type { Finding } from '../../node/doctor/checks.ts'
 import { counted, finished, guestsOn, importGuest, newest } from '../e2e/guests.ts'
 import { itemOf, Mesh, must, type Peer, type Ran, until } from '../e2e/support.ts'
 import { withCpuOptions, writeStandIn } from '../node/drivers/qemu/stand-in.ts'
+import { useQemu10 } from '../guest/qemu-10.ts'
 
-const QEMU = execFileSync(join(import.meta.dirname, '../guest/qemu-10.sh'), { encoding: 'utf8' }).trim()
-process.env['PATH'] = `${QEMU}:${process.env['PATH']}`
+const QEMU = useQemu10()
 const LIMIT = { limitMs: 180_000 }
 
 const mesh = new Mesh()

@@ -1,5 +1,4 @@
 /** Networks as hosts have them: IPv6 alone, and guests with several cards and addresses, or on a bridge. Each host is a network namespace. */
-import { execFileSync } from 'node:child_process'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
@@ -10,6 +9,7 @@ import { allowingBridges } from '../faults/server/scene.ts'
 import { serverImage } from '../guest/server-image.ts'
 import { findMeans } from '../lab/link.ts'
 import { remove, run } from '../lab/namespaces.ts'
+import { qemu10 } from '../guest/qemu-10.ts'
 
 const withNamespaces = findMeans().kind === 'loopback' ? test.skip : test.serial
 /** Under TCG. */
@@ -146,7 +146,7 @@ withNamespaces(
         ].map((line) => `ip -n ${space} ${line}`),
       ),
     ])
-    const qemu = execFileSync(join(import.meta.dirname, '../guest/qemu-10.sh'), { encoding: 'utf8' }).trim()
+    const qemu = qemu10()
     for (const [at, name] of ['derrick', 'spar'].entries()) {
       const inside = ['ip', 'netns', 'exec', spaces[at] ?? '', ...allowingBridges(mesh)]
       const prefix = [...inside, 'sh', '-c', `PATH=${qemu}:$PATH exec "$@"`, 'sh']

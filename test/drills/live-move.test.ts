@@ -2,16 +2,14 @@
  * Running guests move between two peers of this machine, with Debian 13's QEMU: earlier ones lose writes under TCG, and a peer
  * refuses to start a VM that another data folder of the host runs (test/guest/qemu-10.sh).
  */
-import { execFileSync } from 'node:child_process'
-import { join } from 'node:path'
 import test from 'ava'
 import type { JobView } from '../../node/rpc/views.ts'
 import { counted, createGuest, finished, guestsOn, importGuest, newest, printed } from '../e2e/guests.ts'
 import { Mesh, type Peer, until } from '../e2e/support.ts'
+import { useQemu10 } from '../guest/qemu-10.ts'
 
 const INSTALLED = process.env['PATH']
-process.env['PATH'] =
-  `${execFileSync(join(import.meta.dirname, '../guest/qemu-10.sh'), { encoding: 'utf8' }).trim()}:${process.env['PATH']}`
+useQemu10()
 
 const mesh = new Mesh()
 let crane: Peer

@@ -3,7 +3,7 @@ import test from 'ava'
 import { isAlive } from '../../node/base/processes.ts'
 import type { VmView } from '../../node/rpc/views.ts'
 import { counted, createGuest, importGuest, newest, printed } from '../e2e/guests.ts'
-import { machinesIn, Mesh, must, until } from '../e2e/support.ts'
+import { killGuests, machinesIn, Mesh, must, until } from '../e2e/support.ts'
 
 const mesh = new Mesh()
 test.after.always(() => mesh.close())
@@ -38,8 +38,7 @@ test('the VM of a site that held the majority comes back, and that site keeps it
   t.regex(await typed(mast, `${recover} --force`, 4), /crane answers/)
 
   await mesh.kill(crane)
-  for (const { guest, keeper } of await machinesIn(crane.folder))
-    for (const each of [guest, keeper]) if (await isAlive(each)) process.kill(each.pid, 'SIGKILL')
+  await killGuests(crane)
   await until(
     'the site to be lost',
     async () => (await run(mast, `${recover} --dry-run`)).code === 0,

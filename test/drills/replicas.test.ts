@@ -2,8 +2,7 @@
 import test from 'ava'
 import type { VmView } from '../../node/rpc/views.ts'
 import { counted, createGuest, importGuest, newest, printed } from '../e2e/guests.ts'
-import { isAlive } from '../../node/base/processes.ts'
-import { itemOf, machinesIn, Mesh, must, until } from '../e2e/support.ts'
+import { itemOf, killGuests, Mesh, must, until } from '../e2e/support.ts'
 
 const mesh = new Mesh()
 test.after.always(() => mesh.close())
@@ -39,8 +38,7 @@ test('a VM is taken over in its site, and forked at another one', async (t) => {
   }
   const cutPower = async (host: Peer): Promise<void> => {
     await mesh.kill(host)
-    for (const { guest, keeper } of await machinesIn(host.folder))
-      for (const each of [guest, keeper]) if (await isAlive(each)) process.kill(each.pid, 'SIGKILL')
+    await killGuests(host)
   }
   const untilNamed = (at: Peer): Promise<unknown> =>
     until(

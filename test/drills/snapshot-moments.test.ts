@@ -1,5 +1,4 @@
 /** Snapshots with memory, of several VMs, and during a live move: real guests that count, on two hosts with QEMU 10. */
-import { execFileSync } from 'node:child_process'
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import test from 'ava'
@@ -7,9 +6,9 @@ import { poll } from '../../node/drivers/qemu/waits.ts'
 import type { PointView } from '../../node/rpc/operations/points.ts'
 import { counted, createGuest, finished, importGuest, newest, printed } from '../e2e/guests.ts'
 import { Mesh, must, type Peer, until } from '../e2e/support.ts'
+import { useQemu10 } from '../guest/qemu-10.ts'
 
-const QEMU_10 = execFileSync(join(import.meta.dirname, '../guest/qemu-10.sh'), { encoding: 'utf8' }).trim()
-process.env['PATH'] = `${QEMU_10}:${process.env['PATH']}`
+useQemu10()
 
 const mesh = new Mesh()
 let crane: Peer

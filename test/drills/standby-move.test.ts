@@ -1,14 +1,13 @@
 /** A real guest that has written much since its synchronous copy was made moves live to its standby, with Debian 13's QEMU. */
-import { execFileSync } from 'node:child_process'
 import { readdirSync, readFileSync, truncateSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import test from 'ava'
 import type { JobView, MoveForecast } from '../../node/rpc/views.ts'
 import { finished, vmNamed } from '../e2e/guests.ts'
 import { Mesh, must, type Peer, until } from '../e2e/support.ts'
+import { useQemu10 } from '../guest/qemu-10.ts'
 
-const QEMU = execFileSync(join(import.meta.dirname, '../guest/qemu-10.sh'), { encoding: 'utf8' }).trim()
-process.env['PATH'] = `${QEMU}:${process.env['PATH']}`
+useQemu10()
 
 const MIB = 1024 ** 2
 

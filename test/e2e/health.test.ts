@@ -1,12 +1,11 @@
 /** Real guests that fail their checks or let their watchdog fire, and `godwit wait`. */
-import { once } from 'node:events'
 import { writeFile } from 'node:fs/promises'
-import { type AddressInfo, createServer } from 'node:net'
 import { join } from 'node:path'
 import test from 'ava'
 import { LONG, longSerial } from '../tier.ts'
 import { createGuest, finished, importGuest, printed, vmNamed } from './guests.ts'
 import { Mesh, must, type Peer, type Ran, until } from './support.ts'
+import { freePort } from '../free-port.ts'
 
 /** Writes to the configuration space of the device at 00:1e.0. `out`: the instructions that write the value to port dx. */
 // prettier-ignore
@@ -33,14 +32,6 @@ if (LONG) {
     await mesh.form(crane)
   })
   test.after.always(() => mesh.close())
-}
-
-async function freePort(): Promise<number> {
-  const server = createServer().listen(0, '127.0.0.1')
-  await once(server, 'listening')
-  const { port } = server.address() as AddressInfo
-  await once(server.close(), 'close')
-  return port
 }
 
 longSerial('a guest that fails its check is restarted, up to the limit', async (t) => {

@@ -20,7 +20,7 @@ import {
   readRecord,
 } from '../../node/drivers/qemu/machine-folder.ts'
 import { textOf } from '../../node/base/files.ts'
-import { isAlive } from '../../node/base/processes.ts'
+import { isAlive, signalProcess } from '../../node/base/processes.ts'
 import { VERSION } from '../../node/base/version.ts'
 import type { StatusView } from '../../node/rpc/views.ts'
 import { failed, type Outcome } from '../../protocols/outcome.ts'
@@ -186,6 +186,13 @@ export class Mesh {
     peer.process = undefined
   }
 
+  /** Stops a peer of a released version, and starts this version on its folder. */
+  async upgrade(peer: Peer): Promise<void> {
+    await this.end(peer, 'SIGTERM')
+    peer.launcher = LAUNCHER
+    await this.up(peer)
+  }
+
   /** One command as an operator of that peer types it. */
   async godwit(peer: Peer, args: readonly string[], options: RunOptions = {}): Promise<Ran> {
     const { env, input, limitMs = COMMAND_MS, onStart } = options
@@ -226,10 +233,7 @@ export class Mesh {
   /** Ends what this mesh started; `before` the folder goes. */
   async close(before: () => Promise<void> = () => Promise.resolve()): Promise<void> {
     await Promise.all([...this.#children].map((child) => stopped(child, 'SIGKILL')))
-    for (const { folder } of this.peers) {
-      for (const { keeper, guest } of await machinesIn(folder))
-        for (const each of [guest, keeper]) if (await isAlive(each)) process.kill(each.pid, 'SIGKILL')
-    }
+    for (const peer of this.peers) await killGuests(peer)
     await until('guests to be gone', async () => {
       const left = (await Promise.all(this.peers.map(({ folder }) => machinesIn(folder)))).flat()
       return !(
@@ -272,6 +276,12 @@ export async function machinesIn(folder: string): Promise<Processes[]> {
   const root = join(folder, 'machines')
   const found = await Promise.all(names(root).map((vm) => readProcesses(machineFolder(root, vm))))
   return found.filter((each) => each !== undefined)
+}
+
+/** Kills the guests and copies of a peer, and their keepers. */
+export async function killGuests({ folder }: Peer): Promise<void> {
+  for (const { keeper, guest } of await machinesIn(folder))
+    for (const each of [guest, keeper]) await signalProcess(each, 'SIGKILL')
 }
 
 /** The control groups of guests and copies that a data folder names; empty text for none. */

@@ -9,8 +9,6 @@
  *
  * Exit status: 0 all held, 1 one did not, 2 usage.
  */
-import { execFileSync } from 'node:child_process'
-import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { random } from '../../simulator/random.ts'
 import type { Peer } from '../e2e/support.ts'
@@ -20,6 +18,7 @@ import { type Injection, type Mode, nameOf, plan, type Scope } from './plan.ts'
 import { openScene, type Scene } from './scene.ts'
 import { moveServer } from './server/moves.ts'
 import { strikeSites } from './failover/strikes.ts'
+import { useQemu10 } from '../guest/qemu-10.ts'
 
 const USAGE =
   'npm run faults -- migrate [--count N] [--seed S] [--mode live|cold] [--only TEXT] [--meshes N]\n' +
@@ -40,8 +39,7 @@ async function main(args: readonly string[]): Promise<number> {
   const { subject, seed, count, mode, only, meshes } = order
   const print = (line: string): void => void process.stdout.write(`${line}\n`)
   // Earlier ones lose writes of a guest that moves without KVM. Its name also lets a standby start beside a frozen guest of this machine.
-  const qemu = execFileSync(join(import.meta.dirname, '../guest/qemu-10.sh'), { encoding: 'utf8' }).trim()
-  process.env['PATH'] = `${qemu}:${process.env['PATH']}`
+  useQemu10()
   if (subject === 'failover') return (await strikeSites(order, print)) ? 0 : 1
   if (subject === 'server') return (await moveServer(seed, count, print)) ? 0 : 1
   const dice = random(seed, 'destinations')

@@ -3,8 +3,9 @@
  * synchronous, so that it also works while a process exits.
  */
 import { spawn, spawnSync } from 'node:child_process'
-import { readdirSync, readFileSync, readlinkSync, statSync } from 'node:fs'
+import { readdirSync, readlinkSync, statSync } from 'node:fs'
 import { join } from 'node:path'
+import { textOf } from '../../node/base/files.ts'
 
 /** iproute2's folder of namespace names. */
 const FOLDER = '/var/run/netns'
@@ -65,15 +66,8 @@ export function remove(namespaces: readonly string[]): void {
 
 /** Signals the processes in a namespace of the lab whose command line has that text. */
 export function signalAll(namespace: string, signal: NodeJS.Signals, text = ''): void {
-  for (const pid of processesIn([namespace])) if (commandOf(pid).includes(text)) kill(pid, signal)
-}
-
-function commandOf(pid: number): string {
-  try {
-    return readFileSync(`/proc/${pid}/cmdline`, 'utf8')
-  } catch {
-    return '' // It has just ended.
-  }
+  for (const pid of processesIn([namespace]))
+    if (textOf(`/proc/${pid}/cmdline`, 'utf8').includes(text)) kill(pid, signal)
 }
 
 /** Ids of the processes in these namespaces, whoever started them. */

@@ -4,7 +4,7 @@
  */
 import { type ChildProcess, execFileSync, spawn, spawnSync } from 'node:child_process'
 import { createServer } from 'node:http'
-import { type AddressInfo, createServer as createTcpServer } from 'node:net'
+import type { AddressInfo } from 'node:net'
 import { existsSync } from 'node:fs'
 import type { ExecutionContext } from 'ava'
 import { encode } from '../../migration/torrent/bencode.ts'
@@ -19,14 +19,6 @@ export function missingClients(): string | undefined {
   const still = missing()
   return still.length === 0 ? undefined : `${still.join(', ')} missing (Debian: aria2, transmission-cli)`
 }
-
-export const freePort = (): Promise<number> =>
-  new Promise((resolve) => {
-    const server = createTcpServer().listen(0, '127.0.0.1', () => {
-      const { port } = server.address() as { port: number }
-      server.close(() => resolve(port))
-    })
-  })
 
 type Terms = { readonly folder: string; readonly home: string; readonly port: number }
 

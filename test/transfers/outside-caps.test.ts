@@ -6,7 +6,8 @@ import test, { type ExecutionContext } from 'ava'
 import type { PublicationStatus } from '../../migration/torrent/gateway.ts'
 import { toPromise } from '../../storage/images/answer-promise.ts'
 import { content, open } from '../migration/gateway/support.ts'
-import { aria2, freePort, missingClients, openTracker } from './clients.ts'
+import { aria2, missingClients, openTracker } from './clients.ts'
+import { freePort } from '../free-port.ts'
 
 const BYTES_PER_S = 5e6
 const IMAGE_BYTES = 96 * 1024 ** 2

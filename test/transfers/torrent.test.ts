@@ -11,7 +11,8 @@ import test from 'ava'
 import type { ImageView, JobView } from '../../node/rpc/views.ts'
 import { Mesh, must, type Peer, until } from '../e2e/support.ts'
 import { content } from '../migration/gateway/support.ts'
-import { aria2, createTorrent, freePort, missingClients, openTracker, transmission } from './clients.ts'
+import { aria2, createTorrent, missingClients, openTracker, transmission } from './clients.ts'
+import { freePort } from '../free-port.ts'
 
 const MIB = 1024 ** 2
 const IMAGE_BYTES = 64 * MIB + 512

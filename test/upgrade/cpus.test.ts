@@ -2,7 +2,6 @@
  * Running guests between this version and the last one that did not compare CPUs, with Debian 13's QEMU (test/drills/live-move.test.ts
  * says why). The QEMU of the newer peer is behind a script that takes AES away.
  */
-import { execFileSync } from 'node:child_process'
 import { join } from 'node:path'
 import test from 'ava'
 import type { MoveForecast } from '../../node/rpc/views.ts'
@@ -11,14 +10,14 @@ import { counted, finished, importGuest, newest } from '../e2e/guests.ts'
 import { itemOf, Mesh, must, type Peer, until } from '../e2e/support.ts'
 import { withCpuOptions, writeStandIn } from '../node/drivers/qemu/stand-in.ts'
 import { launcherOf } from './released.ts'
+import { useQemu10 } from '../guest/qemu-10.ts'
 
 const WITHOUT_CPU_CHECKS = '04a358a3'
 const long = process.env['GODWIT_LONG'] === '1' ? test.serial : test.serial.skip
 
 long('a guest runs during a move with an older peer only if its CPU is the same everywhere', async (t) => {
   t.timeout(900_000)
-  const qemu = execFileSync(join(import.meta.dirname, '../guest/qemu-10.sh'), { encoding: 'utf8' }).trim()
-  process.env['PATH'] = `${qemu}:${process.env['PATH']}`
+  const qemu = useQemu10()
   const mesh = new Mesh()
   t.teardown(() => mesh.close())
   const bin = writeStandIn(mesh.folder, withCpuOptions('-aes'), join(qemu, 'qemu-system-x86_64'))

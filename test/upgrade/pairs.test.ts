@@ -1,12 +1,10 @@
 /** Synchronous copies in a site that a released version has run, and beside one that it still runs. Real processes. `npm run test:upgrade`. */
-import test from 'ava'
 import { createGuest, importGuest, vmNamed } from '../e2e/guests.ts'
-import { LAUNCHER, Mesh, must, type Peer, until } from '../e2e/support.ts'
+import { Mesh, must, until } from '../e2e/support.ts'
 import { launcherOf, SECOND } from './released.ts'
+import { longSerial } from '../tier.ts'
 
-const long = process.env['GODWIT_LONG'] === '1' ? test.serial : test.serial.skip
-
-long('a guest that a released version has started is armed after its next start', async (t) => {
+longSerial('a guest that a released version has started is armed after its next start', async (t) => {
   t.timeout(900_000)
   const mesh = new Mesh()
   t.teardown(() => mesh.close())
@@ -19,19 +17,14 @@ long('a guest that a released version has started is armed after its next start'
   await importGuest(mesh, crane, 'guest')
   await createGuest(mesh, crane, 'web', 'guest')
   const run = (line: string) => mesh.godwit(crane, [...line.split(' '), '--json'])
-  const upgrade = async (peer: Peer): Promise<void> => {
-    await mesh.end(peer, 'SIGTERM')
-    peer.launcher = LAUNCHER
-    await mesh.up(peer)
-  }
   const protect = 'vm protect web --rpo 0 --failover automatic --detach'
   const copy = async () => (await vmNamed(mesh, crane, 'web'))?.copy
 
-  for (const peer of [crane, quay]) await upgrade(peer)
+  for (const peer of [crane, quay]) await mesh.upgrade(peer)
   for (const line of [protect, 'site protect --rpo 0', 'vm set web --health true'])
     await until(`${line} to be refused`, async () => (await run(line)).err.includes('FEATURE_OFF'))
 
-  await upgrade(buoy)
+  await mesh.upgrade(buoy)
   await until('the new level', async () => (await run(protect)).code === 0)
   await until('its reason', async () => (await copy())?.why.includes('earlier version') === true)
   t.like(await copy(), { state: 'out-of-sync' })

@@ -2,18 +2,16 @@
  * Recovery points beside each released version: its kept copies become points, its sites get no new keys, and it reads the manifests of
  * disks that points have shared. Real processes. `npm run test:upgrade`.
  */
-import test from 'ava'
-import { isAlive } from '../../node/base/processes.ts'
 import type { PointView } from '../../node/rpc/operations/points.ts'
 import { counted, createGuest, finished, importGuest, newest, printed } from '../e2e/guests.ts'
-import { itemOf, LAUNCHER, machinesIn, Mesh, must, type Peer, until } from '../e2e/support.ts'
+import { itemOf, killGuests, Mesh, must, until } from '../e2e/support.ts'
 import { FIRST, launcherOf, SECOND } from './released.ts'
+import { longSerial } from '../tier.ts'
 
-const long = process.env['GODWIT_LONG'] === '1' ? test.serial : test.serial.skip
 const STEP_MS = 120_000
 
 for (const release of [FIRST, SECOND])
-  long(`the copy that ${release} has kept brings back its VM`, async (t) => {
+  longSerial(`the copy that ${release} has kept brings back its VM`, async (t) => {
     t.timeout(900_000)
     const mesh = new Mesh()
     t.teardown(() => mesh.close())
@@ -23,11 +21,6 @@ for (const release of [FIRST, SECOND])
     const mast = await mesh.peer('mast', 'hill', { driver: 'tcg', launcher })
     await mesh.form(crane, quay, mast)
     const run = (line: string) => mesh.godwit(crane, [...line.split(' '), '--json'])
-    const upgrade = async (peer: Peer): Promise<void> => {
-      await mesh.end(peer, 'SIGTERM')
-      peer.launcher = LAUNCHER
-      await mesh.up(peer)
-    }
     /** @returns A count that the guest had when it left. */
     const moveToMast = async (id: string, name: string): Promise<number> => {
       const count = await counted(crane, id, newest(crane, id) + 5)
@@ -40,7 +33,7 @@ for (const release of [FIRST, SECOND])
     const web = await createGuest(mesh, crane, 'web', 'guest')
     const left = await moveToMast(web.id, 'web')
 
-    await upgrade(crane)
+    await mesh.upgrade(crane)
     const points = async (): Promise<PointView[]> =>
       (await mesh.ask<{ points: PointView[] }>(crane, 'point.list', { name: web.id })).points
     await until('the kept copy to be a point', async () => (await points()).length > 0, STEP_MS)
@@ -49,7 +42,7 @@ for (const release of [FIRST, SECOND])
     for (const line of ['vm protect db --every 1h', 'site protect --every 1h', 'vm copy db db-2'])
       t.regex((await run(line)).err, /FEATURE_OFF/, line)
 
-    await upgrade(quay)
+    await mesh.upgrade(quay)
     await until('the new level', async () => (await run('vm protect db --every 1h')).code === 0, STEP_MS)
     t.regex((await run('vm move db --to mast')).err, /FEATURE_OFF|does not know protect/)
     must(await run('vm protect db --default'))
@@ -57,8 +50,7 @@ for (const release of [FIRST, SECOND])
     await moveToMast(db.id, 'db')
 
     await mesh.kill(mast)
-    for (const { guest, keeper } of await machinesIn(mast.folder))
-      for (const each of [guest, keeper]) if (await isAlive(each)) process.kill(each.pid, 'SIGKILL')
+    await killGuests(mast)
     const isPlanned = async (): Promise<boolean> => (await run('vm failover web --dry-run')).code === 0
     await until('its host to be lost', isPlanned, STEP_MS)
     const fork = itemOf<{ result: { id: string } }>(must(await run('vm failover web'))).result.id

@@ -4,7 +4,6 @@ import { type ChildProcess, execFile, spawn } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
 import { mkdir, writeFile } from 'node:fs/promises'
-import { type AddressInfo, createServer } from 'node:net'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import type { ExecutionContext } from 'ava'
@@ -28,6 +27,7 @@ import { folderOf } from '../../../storage/folder.ts'
 import { countedTo, serialLines } from './counted.ts'
 import { freshVms, machineConfig } from './machines.ts'
 import { valueOf } from './outcome.ts'
+import { freePort } from '../../../free-port.ts'
 
 export const MIB = 1024 ** 2
 const WAIT_MS = 30_000
@@ -177,10 +177,4 @@ async function serve(
   t.teardown(end)
   await eventually('the daemon', () => exists(join(dir, 'pid')))
   return { address, daemon, end }
-}
-
-async function freePort(): Promise<number> {
-  await using server = createServer().listen(0, '127.0.0.1')
-  await once(server, 'listening')
-  return (server.address() as AddressInfo).port
 }
