@@ -342,7 +342,7 @@ export const TAKE_MS = 11_000
 assert(TAKE_MS / 1.1 >= LEASE_MS / 0.9 + 1_000)
 /** For how long the site's group must have had a leader before a take: a host that returns with the majority can disarm first. */
 export const TAKE_LED_MS = 3_000
-/** For how long nothing must have stood against it before a VM is armed, so that a flapping link does not fill the log. */
+/** For how long all conditions must hold before a VM is armed, so that a flapping link does not fill the log. */
 export const ARM_AFTER_MS = 3_000
 /** A copy that is behind, or a VM that is not armed, is a problem after this long. After a start or a move both pass sooner. */
 export const COPY_FAULT_MS = 10_000

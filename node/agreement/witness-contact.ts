@@ -1,6 +1,6 @@
 /**
  * Whether this host hears its site's witness in another site. Membership takes too long to notice a cut WAN, and only the leader gets
- * answers to heartbeats, so the host asks by itself: only as long as somebody wants to know.
+ * answers to heartbeats, so the host polls the witness itself, for as long as `hears` is called.
  *
  *   heard ──no answer for SILENT_MS──▶ silent ──answers for STEADY_MS without such a gap──▶ heard
  */

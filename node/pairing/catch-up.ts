@@ -52,7 +52,7 @@ export class CatchUp {
     this.#failures = this.#stale = this.#againMs = 0
   }
 
-  /** One part of the way. `isWanted`: whether the note still asks for it. */
+  /** Takes the next step of the diagram above. `isWanted`: whether the note still asks for it. */
   advance(note: PairNote, isWanted: () => boolean, answer: () => void): void {
     const { links, rpc } = this.#ports
     const { copy, epoch, n, standby = '', vm } = note

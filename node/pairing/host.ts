@@ -27,7 +27,7 @@ export class PairHost {
   readonly #notes: Notes<PairNote>
   readonly #leases: Leases
   readonly #vms = new Map<VmId, PairedVm>()
-  /** What operators were last told of each VM. */
+  /** The last reported state of each VM's copy. */
   readonly #marks = new Map<VmId, CopyMark>()
   readonly #work = new SingleFlight()
   #isStopping = false

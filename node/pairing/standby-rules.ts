@@ -1,7 +1,9 @@
 /**
  * What a standby may do for one VM. Pure: standby.ts acts on the answers.
  *
- * Only the standby can take a VM by itself, so it is the standby that renews the lease of the VM's host: no election delays a renewal.
+ * The standby confirms the lease renewals of the VM's host, because it is the only peer that can take the VM over automatically.
+ * A renewal therefore needs no Raft leader, and goes on during an election.
+ *
  * Invariant: it proposes a take only TAKE_MS after the last renewal that it confirmed, and after a bar on its disk refuses further ones.
  */
 import { compareEpochs, type Epoch } from '../../protocols/epoch.ts'

@@ -51,7 +51,7 @@ type Dependencies = {
 
 /** Of the point from which a copy is made, at the VM's host. The standby keeps its images for as long as the copy. */
 const SEED_KEEP_MS = 86_400_000
-/** A standby with less cannot record a take, although its copy may still take writes to blocks that it has. */
+/** A standby with less free space cannot record a take, although its copy may still take writes to blocks that it has. */
 const STANDBY_FREE_BYTES_MIN = 1024 ** 2
 
 export function pairsOf(ports: Ports, deps: Dependencies): Pairs {

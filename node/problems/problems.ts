@@ -73,8 +73,7 @@ const othersOf = ({ sites }: Known): SiteView[] => sites.filter(({ peers, self }
 const isAlone = (known: Known): boolean => othersOf(known).length > 1 && othersOf(known).every(isOut)
 const isReachable = ({ sites }: Known, name: string): boolean =>
   sites.some((site) => site.name === name && site.peersAlive > 0)
-/** A guest that its watchdog has stopped has `health`, and is restarted. */
-/** `vm resume` does nothing for a guest whose lease has ended. */
+/** Only where `vm resume` helps: not after the watchdog has fired, which sets `health`, nor after the lease has ended. */
 const isPaused = ({ copy, health, job, state, wanted }: VmView): boolean =>
   state === 'paused' &&
   health === undefined &&
@@ -487,7 +486,8 @@ const rows = {
     level: 'watch',
     of: copyFault('catching-up'),
     title: vmsThat('has a copy that is catching up', 'have copies that are catching up'),
-    text: () => 'Until then new writes are on one host only, and no other host takes over by itself.',
+    text: () =>
+      'Until the copy is in sync, new writes are on one host only, and there is no automatic failover.',
     since: copySince,
     next: showCopies,
     does: () => 'see its standby',

@@ -1,4 +1,4 @@
-/** What operators are told of a VM's synchronous copy. The CLI, the page and problems share these words. */
+/** Describes the state of a VM's synchronous copy, for the CLI, the status page and the list of problems. */
 import type { CopyMark } from './vm-marks.ts'
 
 /** `armed on b`, `not armed: its site has no witness`. */
@@ -19,7 +19,7 @@ export function describeCopy({ at, isAutomatic, since, state, why }: CopyMark): 
 export const isInSync = (copy: CopyMark | undefined): boolean =>
   copy?.state === 'in-sync' || copy?.state === 'armed'
 
-/** How the copy of a VM that is to run has fallen short for more than a moment. */
+/** The state of the copy, if it has been a problem for more than a few seconds and the VM should run. */
 export const copyFaultOf = (vm: {
   readonly copy?: CopyMark | undefined
   readonly wanted: string
@@ -29,7 +29,7 @@ export const copyFaultOf = (vm: {
 export const ADD_WITNESS =
   'Add a witness: godwit join --witness on a small machine of its LAN, or godwit site witness for a peer of another site.'
 
-/** What to add, for a VM that is in sync and not armed. Only a hint, so it may go by the words of another host. */
+/** Advice for a VM that is in sync but not armed. It is only a hint, so it is matched on the text that the VM's host reports. */
 export function adviceFor({ at, why }: CopyMark): string {
   if (/no witness|no majority/.test(why)) return ADD_WITNESS
   if (why.includes('no room')) return `Free memory on ${at}, or add a host.`

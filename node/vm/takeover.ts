@@ -1,4 +1,4 @@
-/** What operators are told of a VM that was taken from a lost host. The trace is `takeover` in its origin, so a move or a restore ends it. */
+/** Marks a VM that was taken over from a lost host. The mark comes from `takeover` in its origin, so a move or a restore removes it. */
 import { TAKEOVER_NOTICE_MS } from '../../protocols/limits.ts'
 import type { Origin } from '../../protocols/points.ts'
 import type { VmMarks } from './vm-marks.ts'

@@ -1,9 +1,10 @@
 /**
- * `site recover --drill` shows that the VMs of a site would come back:
+ * `site recover --drill` tests whether the VMs of a site can be recovered, and leaves that site alone:
  *
  *   start a copy of each without a network, in order ─▶ run its checks ─▶ delete all copies
  *
- * They run together, as they would have to. Their names end with the job's id, so that they are also deleted after a restart of this peer.
+ * The copies run at the same time, as after a real recovery.
+ * Their names end with the job's id, so that they are also deleted after a restart of this peer.
  */
 import { ulidOfVm } from '../../../protocols/ids.ts'
 import { CHECKS_MAX } from '../../../protocols/limits.ts'
@@ -52,7 +53,7 @@ export function drillSite(context: Context, job: PointJob, plan: Plan): void {
   oneByOne(plan.steps, start, close)
 }
 
-/** Those of its health and of its backups' drills that need no network. */
+/** The health checks and the checks of backup rules that need no network. */
 function checksOf({ health, protect }: VmSpec): string[] {
   const all = [...(health?.checks ?? []), ...(protect?.backups ?? []).flatMap(({ check }) => check ?? [])]
   return [...new Set(all.filter(isCommand))].slice(0, CHECKS_MAX)

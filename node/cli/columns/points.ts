@@ -22,11 +22,11 @@ const duration = <T>(key: string, value: (item: T) => number | null) => ({
   },
 })
 
-/** By the `kind` of an envelope. */
 /** Whether the replica of a synchronous rule is in another site, and so needs points, is not known here. */
 const hasPoints = (rule: Partial<Answer<'site.protect'>>): boolean =>
   (isSynchronous(rule) ? (rule.every ?? rule.remoteRpo) : captureMsOf(rule)) !== undefined
 
+/** By the `kind` of an envelope. */
 export const POINTS: Readonly<Record<string, View>> = {
   point: view<PointView>('id', [
     'id',

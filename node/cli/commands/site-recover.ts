@@ -62,7 +62,7 @@ async function recover(session: Session): Promise<number> {
   }
   if (!drill) for (const line of [...plan.vms.map(explained), ...caveats(plan, drill)]) session.note(line)
   const count = plan.vms.filter(({ state }) => state === 'ready').length
-  // The peer refuses the others.
+  // In every other case the peer refuses the command or takes no VM, so there is nothing to confirm.
   const isAsked = force && plan.first === '' && count > 0
   if (
     isAsked &&

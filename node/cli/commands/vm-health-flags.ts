@@ -26,7 +26,7 @@ export const HEALTH_FLAGS: readonly OptionRow[] = [
   })),
 ]
 
-/** The first of them that was typed. */
+/** The first health flag that was given. */
 export function healthFlagOf(session: Session): string | undefined {
   const key = KEYS.find((each) => typed(session, each) !== undefined)
   return session.list('health').length > 0 ? '--health' : key && flagFor(key)

@@ -17,7 +17,7 @@ type Goal = {
   readonly isReached: (vm: VmView) => boolean
   /** How far the VM is, for people; undefined when its state says it. */
   readonly progress?: (vm: VmView) => { readonly state: string; readonly why: string } | undefined
-  /** What its spec lacks for ever getting there, and the command that adds it. */
+  /** The setting without which the VM can never reach this state, if it is missing, and the command that adds it. */
   readonly lacks?: (shown: Shown, name: string) => readonly [what: string, next: string] | undefined
 }
 

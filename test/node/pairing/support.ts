@@ -30,7 +30,7 @@ export class PairMesh extends PointMesh {
     for (const { terms } of this.cluster.hosts) if (terms.id !== id) this.cluster.network.cut(id, terms.id)
   }
 
-  /** Runs for `ms`. @returns The longest time for which the VM's count stood still. */
+  /** Advances the simulation by `ms`. @returns The guest's longest stall in that time, in ms. */
   longestStall(id: string, ms: number): number {
     let [count, sinceMs, longestMs] = [-1, this.world.nowMs, 0]
     for (let left = ms; left > 0; left -= 100) {

@@ -72,7 +72,7 @@ export class GuestLink {
   readonly #guest: LinkedGuest
   /** One change of the link at a time. */
   readonly #inTurn = turns()
-  /** Until QEMU has told, it may be anything. */
+  /** Counts as broken until QEMU has reported its nodes. */
   #link: Omit<Link, 'isFenced'> = { state: 'broken', why: 'its QEMU does not answer', tracks: undefined }
   #found: Promise<void> | undefined
   /** Aborted when the link is cut. */

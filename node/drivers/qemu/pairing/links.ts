@@ -9,7 +9,7 @@ import type { GuestLink } from './link.ts'
 
 export function openLinks(guests: QemuHypervisor, fences: Fences): Omit<Links, 'fence'> {
   const handlers: ((vm: VmId) => void)[] = []
-  /** Whoever has seen a link hears of its changes. */
+  /** Also subscribes the handlers to the link. Each new guest has a new one. */
   const linkOf = (vm: VmId): GuestLink | undefined => {
     const link = guests.watched(vm)?.link
     if (link !== undefined)
