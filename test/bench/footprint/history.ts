@@ -7,11 +7,12 @@ import { mkdtemp, readdir, rm, stat } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { changesOf } from '../../node/history/history.ts'
-import { type Effect, flush, newRings, record } from '../../node/history/rings.ts'
-import { HOST, MEASURES, type Subject, TIERS } from '../../node/history/tiers.ts'
-import type { Outcome } from '../../protocols/outcome.ts'
-import { openHistory } from '../../storage/level/history-store.ts'
+import { changesOf } from '../../../node/history/history.ts'
+import { type Effect, flush, newRings, record } from '../../../node/history/rings.ts'
+import { HOST, MEASURES, type Subject, TIERS } from '../../../node/history/tiers.ts'
+import type { Outcome } from '../../../protocols/outcome.ts'
+import { openHistory } from '../../../storage/level/history-store.ts'
+import { type Bench, lower } from '../bench.ts'
 
 const VMS = 50
 const HOUR = 3_600_000
@@ -24,7 +25,17 @@ const STILL_MS_MAX = 120_000
 
 type HistorySize = { readonly bytes: number; readonly blocks: number; readonly seconds: number }
 
-export async function measureHistory(print: (line: string) => void): Promise<HistorySize> {
+export const HISTORY = `history of ${VMS} VMs over two years`
+
+export const historySize: Bench = async ({ print }) => {
+  const { blocks, bytes, seconds } = await measureHistory(print)
+  return {
+    rows: [lower(HISTORY, 'disk_mib', bytes / 1024 ** 2, 'MiB', { must: 200 })],
+    note: `${blocks} records of history, written in ${seconds.toFixed(0)} s`,
+  }
+}
+
+async function measureHistory(print: (line: string) => void): Promise<HistorySize> {
   const folder = await mkdtemp(join(tmpdir(), 'godwit-history-'))
   const startedMs = performance.now()
   try {
