@@ -72,6 +72,7 @@ export const STOPS_WHILE_WAITING = 23
 export const PLANS = 24
 export const POINTS = 25
 export const PAIRS = 26
+export const QUIET = 27
 
 /** docs/PROTOCOLS.md is printed from this table. */
 export const FEATURES: readonly Feature[] = [
@@ -239,6 +240,13 @@ export const FEATURES: readonly Feature[] = [
     gates:
       '`health` and `watchdog` in a spec, and HTTP checks of moves; command `vm-recover` and field `recovered` of moves in the mesh group, field `origin` of `vm-adopt`; command `site-witness` and field `witness` of a site; commands `pair-set` and `pair-take`, field `pair` of VMs and `isCopy` and `takeover` of their origin; `askedMs` of VMs and `vm-want`, and its `isWish`; `rpo: 0` and `remoteRpo` in a rule',
     until: 'no VM has a synchronous copy, and none fails over by itself',
+  },
+  {
+    level: QUIET,
+    name: 'quiet links between sites',
+    gates:
+      'few connections, slow probes and heartbeats, and digests only after a change; field `metered` of `peer-update` and of peers in the state of the mesh group',
+    until: 'an idle site sends gigabytes a month, and other sites do not know that it is metered',
   },
 ]
 
