@@ -27,6 +27,7 @@ export async function startPeer(config: Config, log: Log): Promise<Starting> {
       labels: config.labels,
       raft: { noVote: mayNotVote(config), uplink: config.raft.uplink },
       limits: { rules: config.transfer.limits, wallTime: wallTimeIn(config.transfer.timeZone) },
+      metered: config.metered,
       capacity: config.witness
         ? { cpus: 0, memoryMiB: 0, diskBytes: 0 }
         : {

@@ -42,6 +42,7 @@ type SiteTerms = {
   /** How many of them, the last ones, are witnesses. */
   readonly witnesses?: number
   readonly uplink?: string
+  readonly metered?: boolean
   readonly cpus?: number
   readonly memoryMiB?: number
 }
@@ -77,6 +78,7 @@ export class Cluster {
           diskBytes: 2 ** 40,
           ...(n > site.peers - (site.witnesses ?? 0) && { cpus: 0, memoryMiB: 0, diskBytes: 0 }),
           ...(site.uplink !== undefined && { uplink: site.uplink }),
+          ...(site.metered === true && { metered: true }),
         }
         hosts.push(new SimHost(world, this.network, terms, images))
       }
@@ -154,6 +156,7 @@ export class Cluster {
       peerName: host.terms.name,
       siteName: host.terms.site,
       addresses: host.plug().transport.addresses(),
+      metered: host.terms.metered === true,
     }))
     const [first, ...others] = joining
     if (first === undefined) return done()

@@ -23,6 +23,7 @@ type Joining = {
   readonly peerName: string
   readonly siteName: string
   readonly addresses: readonly string[]
+  readonly metered?: boolean
 }
 type Joined = { readonly identity: Identity; readonly first: () => readonly Op[] }
 
@@ -73,6 +74,8 @@ export function formedMesh(
     const { site, founder: foundsSite } = apply({ kind: 'admit', ...token, ...terms }) as Admission
     identities.push({ identity: identityOf(each, site, false), foundsSite })
   }
+  for (const { peer, addresses, metered } of [founder, ...others])
+    if (metered === true) apply({ kind: 'peer-update', peer, addresses: [...addresses], metered })
 
   const voter = memberOf(founder.peer, newIncarnation(dice))
   const envelope = { ...newEnvelope(state), clockMs: wallMs, level: FEATURE_LEVEL }

@@ -65,6 +65,7 @@ export type HostTerms = {
   readonly diskBytes: number
   readonly noVote?: boolean
   readonly uplink?: string
+  readonly metered?: boolean
 }
 
 /** The records of known peers as `init` and `join` write them. */
@@ -147,6 +148,7 @@ export class SimHost {
         labels: {},
         raft: { noVote: this.terms.noVote ?? false, uplink: this.terms.uplink ?? '' },
         limits: { rules: [], wallTime: wallTimeIn('UTC') },
+        metered: this.terms.metered ?? false,
         capacity: { cpus, memoryMiB, diskBytes },
         torrentListen: '',
         guestAccess: 'mesh',

@@ -239,6 +239,13 @@ const ROWS = [
     otherwise: 'true',
   },
   {
+    key: 'metered',
+    kind: 'boolean',
+    summary:
+      'treat the link of this site as paid by the byte: leave votes, relaying and copies to other sites',
+    otherwise: 'false',
+  },
+  {
     key: 'bridges',
     flag: 'bridge',
     kind: 'list',

@@ -165,6 +165,7 @@ export const SCHEMAS = {
   'transfer.limits': z.array(transferLimit).max(LIMITS_MAX),
   'transfer.timeZone': z.string().max(64).refine(isTimeZone, 'must be a time zone: Europe/Berlin'),
   'transfer.yield': boolean,
+  metered: boolean,
   bridges: listOf(z.array(interfaceName).max(HOST_BRIDGES_MAX)),
   driver: z.enum(['auto', 'kvm', 'tcg', 'none']),
   witness: boolean,

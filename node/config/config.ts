@@ -268,6 +268,7 @@ function complete(given: Partial<Values>, env: Environment, machine: Machine): C
     'transfer.limits': [],
     'transfer.timeZone': '',
     'transfer.yield': true,
+    metered: false,
     bridges: [],
     guestAccess: 'mesh',
     driver: 'auto',

@@ -13,7 +13,7 @@ import type { Observation } from '../observation/observation.ts'
 import { updateJoinListener } from '../api/peers/join-tokens.ts'
 import { Tasks } from '../base/tasks.ts'
 import { SingleFlight } from '../base/single-flight.ts'
-import { publishAddresses, publishCapacity } from '../peers/self-report.ts'
+import { publishCapacity, publishPeer } from '../peers/self-report.ts'
 import type { Ports } from '../ports.ts'
 import type { MeshCommand } from '../state/mesh-machine.ts'
 import type { Groups } from './groups.ts'
@@ -90,7 +90,7 @@ export class Upkeep {
     const { groups, guests, network, observation } = this.#parts
     const { drivers, host, transport } = this.#ports
     if (network.removal.failure() === undefined) {
-      publishAddresses(groups.agreement, transport)
+      publishPeer(groups.agreement, transport, this.#config.metered)
       publishCapacity(groups.agreement, this.#config, drivers.guests.accelerator)
     }
     guests.extractUserData()

@@ -1,8 +1,9 @@
 /**
- * Publishes this peer's addresses in the mesh's state, and its host's capacity in its site's. Each is proposed again until the
- * replicated value matches.
+ * Publishes this peer's addresses and whether it is metered in the mesh's state, and its host's capacity in its site's. Each is proposed
+ * again until the replicated value matches.
  */
 import { isDeepStrictEqual } from 'node:util'
+import { QUIET } from '../../protocols/features.ts'
 import type { Transport } from '../../protocols/transport.ts'
 import type { Agreement } from '../agreement/agreement.ts'
 import type { NodeConfig } from '../config/node-config.ts'
@@ -12,14 +13,21 @@ import { isWitness } from '../state/site.ts'
 /** The bound of the record. */
 export const ADDRESSES_MAX = 16
 
-export function publishAddresses(
+export function publishPeer(
   agreement: Agreement,
   transport: Pick<Transport, 'addresses' | 'self'>,
+  isMetered: boolean,
 ): void {
   const record = agreement.mesh.state.peers[transport.self]
-  const addresses = transport.addresses().slice(0, ADDRESSES_MAX)
-  if (record === undefined || addresses.length === 0 || isDeepStrictEqual(record.addresses, addresses)) return
-  agreement.proposeMesh({ kind: 'peer-update', peer: transport.self, addresses }, () => {})
+  if (record === undefined) return
+  const current = transport.addresses().slice(0, ADDRESSES_MAX)
+  const addresses = current.length === 0 ? record.addresses : current
+  const metered = isMetered && agreement.mesh.level >= QUIET
+  if (isDeepStrictEqual(record.addresses, addresses) && metered === (record.metered === true)) return
+  agreement.proposeMesh(
+    { kind: 'peer-update', peer: transport.self, addresses, ...(metered && { metered }) },
+    () => {},
+  )
 }
 
 export function publishCapacity(agreement: Agreement, config: NodeConfig, accelerator: string): void {

@@ -5,16 +5,36 @@
 import type { PeerId } from '../../protocols/ids.ts'
 
 type Peers = Readonly<
-  Record<string, { readonly id: PeerId; readonly site: string; readonly draining?: boolean }>
+  Record<
+    string,
+    { readonly id: PeerId; readonly site: string; readonly draining?: boolean; readonly metered?: boolean }
+  >
 >
 type Site = { readonly id: string; readonly name: string; readonly founder: PeerId }
 
-export type Admitted = { readonly peer: PeerId; readonly site: string; readonly draining: boolean }
+export type Admitted = {
+  readonly peer: PeerId
+  readonly site: string
+  readonly draining: boolean
+  /** Of its site. */
+  readonly metered: boolean
+}
 
 const NONE: readonly Admitted[] = []
 
+/** The ids of the sites of which any peer says that it is metered. */
+export const meteredSites = derived(
+  (peers: Peers): ReadonlySet<string> =>
+    new Set(Object.values(peers).flatMap(({ site, metered }) => (metered === true ? [site] : []))),
+)
+
 export const allAdmitted = derived((peers: Peers): readonly Admitted[] =>
-  Object.values(peers).map(({ id, site, draining }) => ({ peer: id, site, draining: draining === true })),
+  Object.values(peers).map(({ id, site, draining }) => ({
+    peer: id,
+    site,
+    draining: draining === true,
+    metered: meteredSites(peers).has(site),
+  })),
 )
 
 export const admittedById = derived(

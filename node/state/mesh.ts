@@ -8,6 +8,7 @@ import {
   MOVES_ACROSS_RECOVERIES,
   OPERATORS,
   PAIRS,
+  QUIET,
   REPEATED_JOINS,
   REMOVERS,
   VIEWER_TOKENS,
@@ -46,6 +47,7 @@ import { generation, recovery } from './recovery.ts'
 import { disks, wanted } from './vm-spec.ts'
 
 export const addresses = list(text(256), 16)
+export const metered = since(QUIET, optional(boolean))
 export const wallMs = integer(0, 2 ** 48)
 export const secretHash = matching(/^[0-9a-f]{64}$/, 'a SHA-256 in hex')
 
@@ -100,7 +102,7 @@ const stateShape = record({
   founder: text(64, 0),
   others: optional(list(peerId, VOTERS_MAX - 1)),
   peers: dictionary(
-    record({ id: peerId, name, site: siteId, addresses, draining: optional(boolean) }),
+    record({ id: peerId, name, site: siteId, addresses, draining: optional(boolean), metered }),
     PEERS_MAX,
   ),
   /** The newest removals. A removed host keeps the VMs that it holds (DESIGN section 3). */

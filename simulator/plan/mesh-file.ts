@@ -55,6 +55,11 @@ const count = z.int().min(1).max(COUNT_MAX)
 /** A table in the place of a list. */
 const orTable = <S extends z.ZodType>(schema: S) =>
   z.preprocess((value) => (typeof value === 'string' ? [{ csv: value }] : value), schema)
+/** As in the configuration. YAML 1.2 reads yes and no as text. */
+const boolean = z.preprocess(
+  (value) => (value === 'yes' ? true : value === 'no' ? false : value),
+  z.boolean(),
+)
 
 /** What can be said of a site, in its row, in a column of a table, or in `defaults`. */
 const siteValues = {
@@ -100,6 +105,11 @@ const siteValues = {
   memory: quantity(parseMiB)
     .optional()
     .meta(about('memory of each host', '`16 GiB`', '16 GiB')),
+  metered: boolean
+    .optional()
+    .meta(
+      about('its line is paid by the byte, as `metered` in the configuration', '`true`, `false`', '`false`'),
+    ),
   witness: z
     .preprocess((value) => (typeof value === 'boolean' ? `${value}` : value), name)
     .optional()
@@ -112,11 +122,6 @@ const siteValues = {
     ),
 }
 
-/** As in the configuration. YAML 1.2 reads yes and no as text. */
-const boolean = z.preprocess(
-  (value) => (value === 'yes' ? true : value === 'no' ? false : value),
-  z.boolean(),
-)
 const csv = z.string().min(1)
 
 const siteRow = z.strictObject({

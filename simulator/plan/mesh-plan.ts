@@ -28,6 +28,7 @@ export type PlannedSite = {
   /** Of each peer. */
   readonly cpus: number
   readonly memoryMiB: number
+  readonly metered?: true
   /** Where its witness is. One on its own LAN is a further peer, which `peers` does not count. */
   readonly witness?: { readonly site: string }
 }

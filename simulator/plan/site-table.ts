@@ -19,6 +19,7 @@ const TITLES: Readonly<Record<Key, RegExp>> = {
   line: /^(line|provider|carrier|isp)$/,
   cpus: /^(cpus?|cores)$/,
   memory: /^(memory|ram)$/,
+  metered: /^(metered|ismetered)$/,
   witness: /^(witness|arbiter|tiebreaker)$/,
 }
 
@@ -64,7 +65,9 @@ export function siteRows(table: Table, telling: Telling): TableSite[] {
     let name: Cell | undefined
     for (const [column, cell] of row.entries()) {
       const { key, unit = '' } = columns[column] ?? {}
-      if (key === undefined || values[key] !== undefined || isEmpty(cell.text)) continue
+      // Among numbers an x means that nothing was measured.
+      const isTicked = key === 'metered' && YES.test(cell.text)
+      if (key === undefined || values[key] !== undefined || (isEmpty(cell.text) && !isTicked)) continue
       if (key === 'name') name ??= cell
       else {
         const read = READ[key](/^[\d.,/ ]+$/.test(cell.text) ? `${cell.text} ${unit}`.trim() : cell.text)
@@ -89,6 +92,10 @@ const count = (typed: string): Quantity => {
   if (Number.isInteger(number) && number >= 1 && number <= COUNT_MAX) return { value: number }
   return { why: `must be a whole number from 1 to ${COUNT_MAX}` }
 }
+const YES = /^(true|yes|y|on|1|x|✓|✔|ja|wahr|metered)$/i
+const NO = /^(false|no|n|off|0|nein|falsch|unmetered)$/i
+const yesOrNo = (typed: string) =>
+  YES.test(typed) || NO.test(typed) ? { value: YES.test(typed) } : { why: 'must be yes or no' }
 
 /** A number alone in a column of losses is refused, because 0.5 could be a share or a percentage. */
 const READ: Readonly<
@@ -107,5 +114,6 @@ const READ: Readonly<
   line: text,
   cpus: count,
   memory: parseMiB,
+  metered: yesOrNo,
   witness: text,
 }

@@ -167,6 +167,7 @@ function siteOf(name: string, area: string, own: SiteValues, defaults: SiteValue
     loss: value('loss') ?? DEFAULTS.loss,
     line: value('line') ?? '',
     witness: value('witness'),
+    ...(value('metered') === true && { metered: true }),
   }
 }
 

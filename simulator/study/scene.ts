@@ -63,12 +63,13 @@ export class Scene {
     this.world = new World(seed)
     const image = simGuestImage({ seed: 1, bytes: 64 * CHUNK_BYTES, chunkBytes: CHUNK_BYTES, dataChunks: 8 })
     this.cluster = new Cluster(this.world, {
-      sites: plan.sites.map(({ name, peers, cpus, memoryMiB, witness }) => ({
+      sites: plan.sites.map(({ name, peers, cpus, memoryMiB, metered, witness }) => ({
         name,
         peers,
         ...(witness?.site === name && { peers: peers + 1, witnesses: 1 }),
         cpus,
         memoryMiB,
+        metered: metered === true,
         uplink: uplinkOf(plan, name),
       })),
       memoryMiB: 0,

@@ -10,7 +10,7 @@ import { REMOVED_MAX } from '../../../protocols/limits.ts'
 import { failed, ok } from '../../../protocols/outcome.ts'
 import { boolean, integer, optional, since } from '../../../protocols/shape.ts'
 import { meshRow } from '../commands.ts'
-import { addresses, including, wallMs, without } from '../mesh.ts'
+import { addresses, including, metered, wallMs, without } from '../mesh.ts'
 import { itself, OPERATOR } from '../proposers.ts'
 import { refusesSiteRemoval } from '../site-removal.ts'
 
@@ -18,13 +18,18 @@ import { refusesSiteRemoval } from '../site-removal.ts'
 const COMING_NAMED = 32
 
 export const PEERS = {
-  'peer-update': meshRow({ peer: peerId, addresses })({
+  'peer-update': meshRow({ peer: peerId, addresses, metered })({
     by: itself('peer'),
     uncommitted: 'applied',
     apply(state, command) {
       const peer = state.peers[command.peer]
       if (peer === undefined) return failed({ code: 'NOT_ADMITTED', peer: command.peer })
-      state.peers = including(state.peers, { ...peer, addresses: command.addresses })
+      const { metered: _, ...kept } = peer
+      state.peers = including(state.peers, {
+        ...kept,
+        addresses: command.addresses,
+        ...(command.metered === true && { metered: true }),
+      })
       return ok(undefined)
     },
   }),

@@ -57,6 +57,7 @@ test('the defaults are valid', async (t) => {
     labels: {},
     bridges: [],
     guestAccess: 'mesh',
+    metered: false,
     driver: 'auto',
     witness: false,
     hostShutdown: { seconds: 180, kill: false },
