@@ -9,6 +9,7 @@ import type { PeerId } from './ids.ts'
 import type { Done } from './outcome.ts'
 import type { Bucket } from './rate/bucket.ts'
 import type { Cap } from './rate/caps.ts'
+import type { Purpose } from './traffic.ts'
 
 export type Transport = {
   readonly self: PeerId
@@ -102,6 +103,8 @@ export type Channel = {
   close(): void
   /** Limits what is received by this bucket, which several channels may share. */
   limit(bucket: Bucket): void
+  /** Counts its further bytes under this purpose, instead of that of its protocol. Absent where a channel has only one use. */
+  countAs?(purpose: Purpose): void
   /** Bytes on the wire, with framing, without encryption and TCP. */
   sentBytes(): number
   receivedBytes(): number

@@ -65,7 +65,7 @@ export class SimBroadcast implements Broadcast {
       // A neighbour that has it from another one gets it again, as nobody knows that.
       if (connection === undefined || to === from || to === message.author) continue
       const end = connection.dialler.port.peer === self ? connection.dialler : connection.listener
-      connection.carry(end, message.frame.length + ENVELOPE_BYTES, false, () =>
+      connection.carry(end, message.frame.length + ENVELOPE_BYTES, false, 'digests', () =>
         this.#network.peer(to)?.broadcast.receive(message, self),
       )
     }

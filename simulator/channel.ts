@@ -2,6 +2,7 @@
 import { FRAME_BYTES_MAX } from '../protocols/limits.ts'
 import type { PeerId } from '../protocols/ids.ts'
 import type { Bucket } from '../protocols/rate/bucket.ts'
+import type { Purpose } from '../protocols/traffic.ts'
 import type { Channel } from '../protocols/transport.ts'
 import type { Connection, End } from './connection.ts'
 import { Turnstile } from './capped-queue.ts'
@@ -28,6 +29,7 @@ export class SimChannel implements Channel {
   readonly #carried: Caps['carried']
   readonly #out: Turnstile
   readonly #in: Turnstile
+  #purpose: Purpose = 'connections'
   #inFlight = 0
   #full = false
   #ended = false
@@ -51,9 +53,16 @@ export class SimChannel implements Channel {
   }
 
   /** @returns Both ends, the dialler's first. */
-  static pair(connection: Connection, diallerCaps: Caps, listenerCaps: Caps): [SimChannel, SimChannel] {
+  static pair(
+    connection: Connection,
+    purpose: Purpose,
+    diallerCaps: Caps,
+    listenerCaps: Caps,
+  ): [SimChannel, SimChannel] {
     const dialler: SimChannel = new SimChannel(connection, connection.dialler, () => listener, diallerCaps)
     const listener: SimChannel = new SimChannel(connection, connection.listener, () => dialler, listenerCaps)
+    dialler.countAs(purpose)
+    listener.countAs(purpose)
     connection.onDown = () => {
       connection.dialler.life.run(() => dialler.#finish())
       connection.listener.life.run(() => listener.#finish())
@@ -71,7 +80,7 @@ export class SimChannel implements Channel {
     this.#carried.sentBytes += bytes
     this.#inFlight += bytes
     this.#out.pass(bytes, () =>
-      this.#connection.carry(this.#end, bytes, true, () => {
+      this.#connection.carry(this.#end, bytes, true, this.#purpose, () => {
         this.#other().#receive(copy)
       }),
     )
@@ -99,7 +108,7 @@ export class SimChannel implements Channel {
     this.#ended = true
     // Frames that were sent before are delivered before.
     this.#out.pass(0, () =>
-      this.#connection.carry(this.#end, 0, true, () => {
+      this.#connection.carry(this.#end, 0, true, this.#purpose, () => {
         const other = this.#other()
         other.#in.pass(0, () => {
           other.#finish()
@@ -112,6 +121,10 @@ export class SimChannel implements Channel {
 
   limit(bucket: Bucket): void {
     this.#limits.push(bucket)
+  }
+
+  countAs(purpose: Purpose): void {
+    this.#purpose = purpose
   }
 
   sentBytes(): number {
@@ -141,7 +154,7 @@ export class SimChannel implements Channel {
       if (this.#ended) return
       this.#onFrame?.(frame)
       const other = this.#other()
-      this.#connection.carry(this.#end, 0, true, () => other.#acknowledge(bytes))
+      this.#connection.carry(this.#end, 0, true, this.#purpose, () => other.#acknowledge(bytes))
     })
   }
 

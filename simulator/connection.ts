@@ -3,6 +3,8 @@
  * back while the path is cut. It ends when the cut lasts.
  */
 import type { Timer } from '../protocols/clock.ts'
+import { type Purpose, purposeOf } from '../protocols/traffic.ts'
+import { STREAM_OPENING_BYTES } from './handshakes.ts'
 import type { Life } from './peer-process.ts'
 import type { Links, Port } from './links.ts'
 import type { Random } from './random.ts'
@@ -10,7 +12,12 @@ import type { World } from './world.ts'
 
 /** One end of a connection. */
 export type End = { readonly port: Port; readonly life: Life }
-type Held = { readonly bytes: number; readonly bulk: boolean; readonly run: () => void }
+type Held = {
+  readonly bytes: number
+  readonly bulk: boolean
+  readonly purpose: Purpose
+  readonly run: () => void
+}
 type Direction = {
   readonly from: End
   readonly to: End
@@ -34,7 +41,7 @@ export type Wire = {
   readonly links: Links
   readonly random: Random
   /** Called for each arrival, for the event hash. */
-  arrived(from: Port, to: Port, bytes: number): void
+  arrived(from: Port, to: Port, bytes: number, purpose: Purpose): void
 }
 
 export class Connection {
@@ -68,16 +75,16 @@ export class Connection {
   }
 
   /** Carries `bytes` from one end to the other and runs `run` there, unless the connection ends before. */
-  carry(from: End, bytes: number, bulk: boolean, run: () => void): void {
+  carry(from: End, bytes: number, bulk: boolean, purpose: Purpose, run: () => void): void {
     if (!this.#up) return
     const direction = from === this.dialler ? this.#there : this.#back
     if (direction.held.length > 0 || this.#wire.links.blocked(direction.from.port, direction.to.port)) {
       if (direction.held.length === 0) direction.heldSinceMs = this.#wire.world.nowMs
-      direction.held.push({ bytes, bulk, run })
+      direction.held.push({ bytes, bulk, purpose, run })
       if (direction.held.length > HELD_MAX) direction.held.shift()
       return
     }
-    this.#send(direction, bytes, bulk, run, 0)
+    this.#send(direction, { bytes, bulk, purpose, run }, 0)
   }
 
   /** Opens the stream of a protocol unless it is open, which takes a round trip. @returns From when on it can be used. */
@@ -89,6 +96,7 @@ export class Connection {
     if (openMs === undefined) {
       openMs = Math.ceil(world.nowMs + links.meanRoundTripMs(from.port, direction.to.port))
       direction.streams.set(protocol, openMs)
+      links.charge(from.port, direction.to.port, STREAM_OPENING_BYTES, purposeOf(protocol))
     }
     return openMs
   }
@@ -96,10 +104,11 @@ export class Connection {
   /** As `carry`, over the stream of a protocol. */
   carryOn(protocol: string, from: End, bytes: number, run: () => void): void {
     const { world } = this.#wire
+    const purpose = purposeOf(protocol)
     const openMs = this.openStream(protocol, from)
     // A frame sent in the very moment of opening is scheduled too, so that it does not overtake those that have waited.
-    if (world.nowMs > openMs) this.carry(from, bytes, false, run)
-    else world.at(openMs, () => from.life.alive && this.carry(from, bytes, false, run))
+    if (world.nowMs > openMs) this.carry(from, bytes, false, purpose, run)
+    else world.at(openMs, () => from.life.alive && this.carry(from, bytes, false, purpose, run))
   }
 
   /** Checks the path again after a cut or a healing. */
@@ -118,8 +127,7 @@ export class Connection {
       if (direction.held.length === 0 || links.blocked(direction.from.port, direction.to.port)) continue
       // TCP doubles its retransmission timeout: after a silence of s it sends again within another s.
       const late = random() * (world.nowMs - direction.heldSinceMs)
-      for (const { bytes, bulk, run } of direction.held.splice(0))
-        this.#send(direction, bytes, bulk, run, late)
+      for (const held of direction.held.splice(0)) this.#send(direction, held, late)
     }
   }
 
@@ -144,14 +152,14 @@ export class Connection {
     this.#giveUp = world.after(patience, () => this.close())
   }
 
-  #send(direction: Direction, bytes: number, bulk: boolean, run: () => void, late: number): void {
+  #send(direction: Direction, { bytes, bulk, purpose, run }: Held, late: number): void {
     const { world, links } = this.#wire
-    const due = links.dueMs(direction.from.port, direction.to.port, bytes, bulk)
+    const due = links.dueMs(direction.from.port, direction.to.port, bytes, bulk, purpose)
     if (due === undefined) return
     direction.dueMs = Math.max(direction.dueMs, due + late)
     world.at(direction.dueMs, () => {
       if (!this.#up || !direction.to.life.alive) return
-      this.#wire.arrived(direction.from.port, direction.to.port, bytes)
+      this.#wire.arrived(direction.from.port, direction.to.port, bytes, purpose)
       direction.to.life.run(run)
     })
   }

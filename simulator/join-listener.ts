@@ -54,9 +54,9 @@ export class SimJoinListener implements JoinListener {
       there.joinListener.#handler !== undefined
     this.#network.dial({ port: this.#port, life: this.#life }, to, open, (connection, there) => {
       if (connection === undefined || there === undefined) return unreachable()
-      connection.carry(connection.dialler, HELLO_BYTES, false, () =>
+      connection.carry(connection.dialler, HELLO_BYTES, false, 'connections', () =>
         there.joinListener.#handler?.(this.#port.peer, hello, (outcome) =>
-          connection.carry(connection.listener, HELLO_BYTES, false, () => {
+          connection.carry(connection.listener, HELLO_BYTES, false, 'connections', () => {
             connection.close()
             end(outcome)
           }),

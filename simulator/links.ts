@@ -5,6 +5,7 @@
  * Loss appears as it does with TCP: a retransmission delays the packet and everything behind it.
  */
 import type { PeerId } from '../protocols/ids.ts'
+import { type ByPurpose, byPurpose, type Purpose } from '../protocols/traffic.ts'
 import type { Random } from './random.ts'
 import type { World } from './world.ts'
 
@@ -48,15 +49,23 @@ type Site = {
   readonly down: Link
   /** Arrived from other sites. */
   receivedBytes: number
-  /** Open connections to other sites, and what their pings have sent, and received, until `atMs`. */
-  readonly pings: { connections: number; bytes: number; atMs: number }
+  readonly ports: Port[]
   /** Nothing enters or leaves. */
   cut: boolean
 }
 /** A line that several sites share has failed: its sites do not reach others; with `alone`, not each other either. */
 type FailedLine = { readonly sites: ReadonlySet<Site>; readonly alone: boolean }
 /** Where a peer is connected. */
-export type Port = { readonly peer: PeerId; readonly index: number; readonly site: Site; readonly link: Link }
+export type Port = {
+  readonly peer: PeerId
+  readonly index: number
+  readonly site: Site
+  readonly link: Link
+  /** Sent to other sites and received from them. */
+  readonly bytes: ByPurpose
+  /** Open connections to other sites, whose pings are counted until `atMs`. */
+  readonly pings: { connections: number; atMs: number }
+}
 
 /** What bulk bytes ahead can delay a frame: the buffer of a router. Fair queueing between connections does the rest. */
 const BUFFER_MS = 100
@@ -102,32 +111,45 @@ export class Links {
         up: link(uplinkMbit),
         down: link(uplinkMbit),
         receivedBytes: 0,
-        pings: { connections: 0, bytes: 0, atMs: 0 },
+        ports: [],
         cut: false,
       }
       this.#sites.set(siteName, site)
     }
-    const port = { peer, index: this.#ports.size, site, link: link(lanMbit) }
+    const port = {
+      peer,
+      index: this.#ports.size,
+      site,
+      link: link(lanMbit),
+      bytes: byPurpose(),
+      pings: { connections: 0, atMs: 0 },
+    }
+    site.ports.push(port)
     this.#ports.set(peer, port)
     return port
   }
 
   /** When the last byte that leaves `from` now arrives at `to`; undefined when it is lost. */
-  dueMs(from: Port, to: Port, bytes: number, bulk: boolean): number | undefined {
+  dueMs(from: Port, to: Port, bytes: number, bulk: boolean, purpose: Purpose): number | undefined {
     const { nowMs } = this.#world
     const latency = this.#jittered(from, to)
     if (from.site === to.site) return occupy(from.link, nowMs, bytes, bulk) + latency
 
     const headersBytes = PACKET_HEADERS_BYTES * Math.max(1, Math.ceil(bytes / PACKET_BYTES))
-    for (const { site } of [from, to]) {
-      site.up.bytes += headersBytes
-      site.receivedBytes += headersBytes
-    }
+    this.charge(from, to, 2 * headersBytes, purpose)
+    from.bytes[purpose] += bytes
     const sent = occupy(from.site.up, nowMs, bytes, bulk)
     // The downlink is occupied from now on, not from the arrival: else a frame from afar would hold up later ones from nearby.
     const due = Math.max(sent, occupy(to.site.down, nowMs, bytes, bulk)) + latency
     if (!this.#isLost(from, to, bytes)) return due
     return this.#options.drops && !bulk ? undefined : due + retransmitMs(latency)
+  }
+
+  /** Counts bytes that are no events and take no time, half of them in each direction. */
+  charge(a: Port, b: Port, bytes: number, purpose: Purpose): void {
+    if (a.site === b.site) return
+    chargeBothWays(a, bytes, purpose)
+    chargeBothWays(b, bytes, purpose)
   }
 
   /** One way, without jitter and queues. */
@@ -182,31 +204,46 @@ export class Links {
 
   /** What has passed the uplink of a site so far, without what waits in its queues. */
   carried(site: string): { readonly upBytes: number; readonly downBytes: number } {
+    for (const port of this.#site(site).ports) this.#pingsOf(port)
     const { up, receivedBytes } = this.#site(site)
-    const pingBytes = this.#pingsOf(this.#site(site)).bytes
     const waitingMs = Math.max(0, up.freeAtMs - this.#world.nowMs)
-    return { upBytes: up.bytes - waitingMs * up.bytesPerMs + pingBytes, downBytes: receivedBytes + pingBytes }
+    return { upBytes: up.bytes - waitingMs * up.bytesPerMs, downBytes: receivedBytes }
+  }
+
+  /** What a peer has sent to other sites and received from them so far, in all its lives. */
+  exchanged(port: Port): ByPurpose {
+    this.#pingsOf(port)
+    return { ...port.bytes }
+  }
+
+  exchangedBySite(site: string): ByPurpose {
+    const all = this.#site(site).ports.map((port) => this.exchanged(port))
+    return byPurpose((purpose) => all.reduce((sum, bytes) => sum + bytes[purpose], 0))
   }
 
   /** A connection on which peers ping each other has opened, or ended. */
   pings(a: Port, b: Port, change: 1 | -1): void {
-    if (a.site !== b.site) for (const { site } of [a, b]) this.#pingsOf(site).connections += change
+    if (a.site !== b.site) for (const port of [a, b]) this.#pingsOf(port).connections += change
   }
 
   /** The number of open connections between the site and others. */
   connections(site: string): number {
-    return this.#site(site).pings.connections
+    return this.#site(site).ports.reduce((sum, { pings }) => sum + pings.connections, 0)
   }
 
-  #pingsOf({ pings }: Site): Site['pings'] {
+  /** Counts the pings up to the present. */
+  #pingsOf(port: Port): Port['pings'] {
+    const { pings } = port
     const { nowMs } = this.#world
-    pings.bytes += (pings.connections * PING_BYTES_PER_S * (nowMs - pings.atMs)) / 1_000
+    chargeBothWays(port, (2 * pings.connections * PING_BYTES_PER_S * (nowMs - pings.atMs)) / 1_000, 'pings')
     pings.atMs = nowMs
     return pings
   }
 
-  arrived(from: Port, to: Port, bytes: number): void {
-    if (from.site !== to.site) to.site.receivedBytes += bytes
+  arrived(from: Port, to: Port, bytes: number, purpose: Purpose): void {
+    if (from.site === to.site) return
+    to.site.receivedBytes += bytes
+    to.bytes[purpose] += bytes
   }
 
   blocked(from: Port, to: Port): boolean {
@@ -258,6 +295,12 @@ export class Links {
     if (found === undefined) throw new Error(`no site ${name}`)
     return found
   }
+}
+
+function chargeBothWays(port: Port, bytes: number, purpose: Purpose): void {
+  port.site.up.bytes += bytes / 2
+  port.site.receivedBytes += bytes / 2
+  port.bytes[purpose] += bytes
 }
 
 const link = (mbit: number): Link => ({

@@ -4,12 +4,14 @@
  */
 import type { PeerId } from '../protocols/ids.ts'
 import { DIAL_MS_MAX } from '../protocols/limits.ts'
+import type { Meter, Purpose } from '../protocols/traffic.ts'
 import { SimBroadcast, Topics } from './broadcast.ts'
 import { Connection, HANDSHAKE_ROUND_TRIPS, type Wire } from './connection.ts'
 import { Records, SimDirectory } from './directory.ts'
 import { SimJoinListener } from './join-listener.ts'
 import { type ClockFaults, Life } from './peer-process.ts'
 import { type LinkOptions, LINKS, Links, type Port } from './links.ts'
+import { simMeter } from './meter.ts'
 import type { Random } from './random.ts'
 import { SimTransport } from './transport.ts'
 import type { World } from './world.ts'
@@ -29,6 +31,7 @@ export type SimPeer = {
   readonly transport: SimTransport
   readonly broadcast: SimBroadcast
   readonly directory: SimDirectory
+  readonly meter: Meter
   readonly joinListener: SimJoinListener
 }
 
@@ -64,7 +67,7 @@ export class SimNetwork {
     this.random = world.random('network')
     this.topics = new Topics(this)
     this.records = new Records(this)
-    const arrived = (from: Port, to: Port, bytes: number): void => this.#arrived(from, to, bytes)
+    const arrived = this.#arrived.bind(this)
     this.#wire = { world, links: this.links, random: this.random, arrived }
     world.after(DIGEST_MS, () => this.#recordDigest())
   }
@@ -79,7 +82,8 @@ export class SimNetwork {
     const broadcast = new SimBroadcast(this, transport)
     const directory = new SimDirectory(this, transport)
     const joinListener = new SimJoinListener(this, port, life)
-    const peer: SimPeer = { id, site, port, life, transport, broadcast, directory, joinListener }
+    const meter = simMeter(this.links, port)
+    const peer: SimPeer = { id, site, port, life, transport, broadcast, directory, meter, joinListener }
     this.#peers.set(id, peer)
     this.world.record(`net ${id} joins ${site}`)
     return peer
@@ -214,10 +218,10 @@ export class SimNetwork {
     for (const connection of this.#connections) connection.checkPath()
   }
 
-  #arrived(from: Port, to: Port, bytes: number): void {
+  #arrived(from: Port, to: Port, bytes: number, purpose: Purpose): void {
     this.counts.frames++
     this.counts.bytes += bytes
-    this.links.arrived(from, to, bytes)
+    this.links.arrived(from, to, bytes, purpose)
     // FNV-1a over what arrived where and when: cheap enough for each frame.
     const at = Math.floor(this.world.nowMs * 1_000)
     for (const part of [from.index, to.index, bytes, at | 0])

@@ -14,9 +14,11 @@ import {
 } from '../protocols/limits.ts'
 import { type Done, failed, ok, type Outcome } from '../protocols/outcome.ts'
 import { type ActiveCap, type Cap, downBuckets, replaceCaps, upBuckets } from '../protocols/rate/caps.ts'
+import { purposeOf } from '../protocols/traffic.ts'
 import type { Bulk, Channel, Path, Service, Transport } from '../protocols/transport.ts'
 import { type Caps, SimChannel } from './channel.ts'
 import type { Connection, End } from './connection.ts'
+import { BULK_SOCKET_BYTES, CONNECTION_BYTES } from './handshakes.ts'
 import type { Life } from './peer-process.ts'
 import type { Port } from './links.ts'
 import type { SimNetwork } from './network.ts'
@@ -105,7 +107,8 @@ export class SimTransport implements Transport {
       const there = this.#across(connection)
       connection.carryOn(protocol, this.#endOf(connection), bytes.length + HEADER_BYTES, () => {
         const drop = there?.answer(this.self, connection, { protocol, bytes }, end)
-        withdraw = () => connection.carry(this.#endOf(connection), HEADER_BYTES, false, () => drop?.())
+        withdraw = () =>
+          connection.carry(this.#endOf(connection), HEADER_BYTES, false, purposeOf(protocol), () => drop?.())
       })
     })
   }
@@ -124,8 +127,10 @@ export class SimTransport implements Transport {
       this.#network.dial(this.#end, to, welcome, (own, there) => {
         if (!serves) return done(failed({ code: 'UNSUPPORTED', what: protocol }))
         if (own === undefined || there === undefined) return fail()
+        this.#network.links.charge(this.#end.port, there.port, BULK_SOCKET_BYTES, purposeOf(protocol))
         const [dialler, listener] = SimChannel.pair(
           own,
+          purposeOf(protocol),
           this.#capsFor(to),
           there.transport.#capsFor(this.self),
         )
@@ -226,7 +231,9 @@ export class SimTransport implements Transport {
     let over = false
     const back = (outcome: Outcome<Uint8Array>): void => {
       const length = outcome.ok ? outcome.value.length : JSON.stringify(outcome.failure).length
-      connection.carry(this.#endOf(connection), length + HEADER_BYTES, false, () => end(outcome))
+      connection.carry(this.#endOf(connection), length + HEADER_BYTES, false, purposeOf(protocol), () =>
+        end(outcome),
+      )
     }
     const service = this.#services.get(protocol)
     if (service?.request === undefined) {
@@ -298,6 +305,8 @@ export class SimTransport implements Transport {
       return transport.allows(this.self) && this.allows(to)
     }
     this.#network.dial(this.#end, to, welcome, (connection, there) => {
+      if (there !== undefined)
+        this.#network.links.charge(this.#end.port, there.port, CONNECTION_BYTES, 'connections')
       const earlier = this.#connections.get(to)
       // Both peers dialled at once, and the other connection came first.
       if (earlier !== undefined) connection?.close()

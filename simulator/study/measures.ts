@@ -1,5 +1,17 @@
 /** What the questions measure. Keys are never renamed: programs read them. */
+import { type Purpose, PURPOSE_ROWS, PURPOSES } from '../../protocols/traffic.ts'
 import type { Measure } from './result.ts'
+
+type Row = Omit<Measure, 'key' | 'values'>
+
+/** The parts of `monthMB`. */
+export const monthKeyOf = (purpose: Purpose) => `${purpose}MonthMB` as const
+const MONTH_PARTS = Object.fromEntries(
+  PURPOSES.map((purpose) => [
+    monthKeyOf(purpose),
+    { label: `of a typical site's 30 days: ${PURPOSE_ROWS[purpose].label}`, unit: 'MB', better: 'less' },
+  ]),
+) as Record<ReturnType<typeof monthKeyOf>, Row>
 
 export const MEASURES = {
   protectedDownS: { label: 'until the last protected VM runs elsewhere', unit: 's', better: 'less' },
@@ -23,8 +35,10 @@ export const MEASURES = {
   upBusiestKbit: { label: 'sent by the busiest site, on average', unit: 'kbit/s', better: 'less' },
   downBusiestKbit: { label: 'received by the busiest site, on average', unit: 'kbit/s', better: 'less' },
   monthMB: { label: 'sent and received by a typical site in 30 days', unit: 'MB', better: 'less' },
+  ...MONTH_PARTS,
+  busiestMonthMB: { label: 'sent and received by the busiest site in 30 days', unit: 'MB', better: 'less' },
   upPeakKbit: { label: 'most that a site sent in a second', unit: 'kbit/s', better: 'less' },
   upPeakShare: { label: 'most of its uplink that a site used in a second', unit: '%', better: 'less' },
-} as const satisfies Readonly<Record<string, Omit<Measure, 'key' | 'values'>>>
+} as const satisfies Readonly<Record<string, Row>>
 
 export type MeasureKey = keyof typeof MEASURES

@@ -1,6 +1,7 @@
 /** Measures what passes the uplink of each site, second by second. */
+import { type ByPurpose, byPurpose, PURPOSES, totalOf } from '../../protocols/traffic.ts'
 import { PING_BYTES_PER_S } from '../links.ts'
-import type { MeasureKey } from './measures.ts'
+import { type MeasureKey, monthKeyOf } from './measures.ts'
 import type { Notes } from './notes.ts'
 import type { Scene } from './scene.ts'
 
@@ -17,6 +18,8 @@ type Curve = {
 export class Traffic {
   readonly curves: readonly Curve[]
   readonly #scene: Scene
+  readonly #startMs: number
+  readonly #atStart: ReadonlyMap<string, ByPurpose>
 
   /** Measures from now on. */
   constructor(scene: Scene) {
@@ -28,6 +31,8 @@ export class Traffic {
       upKbit: upMbit * 1_000,
     }))
     const { links } = scene.cluster.network
+    this.#startMs = scene.world.nowMs
+    this.#atStart = new Map(this.curves.map(({ site }) => [site, links.exchangedBySite(site)]))
     const before = this.curves.map(({ site }) => links.carried(site))
     const sample = (): void => {
       for (const [at, { site, up, down }] of this.curves.entries()) {
@@ -40,6 +45,16 @@ export class Traffic {
       scene.world.after(STEP_MS, sample)
     }
     scene.world.after(STEP_MS, sample)
+  }
+
+  /** What a site sends and receives in 30 days like the time measured, in MB. */
+  monthMB(site: string): ByPurpose {
+    const { cluster, world } = this.#scene
+    const now = cluster.network.links.exchangedBySite(site)
+    const seconds = Math.max(STEP_MS, world.nowMs - this.#startMs) / 1_000
+    return byPurpose(
+      (purpose) => ((now[purpose] - (this.#atStart.get(site)?.[purpose] ?? 0)) / seconds / 1e6) * MONTH_S,
+    )
   }
 
   /** The site that has sent most, and what a typical site sends for its open connections alone. */
@@ -57,17 +72,19 @@ export class Traffic {
     const all = this.curves.map((curve) => ({
       ...curve,
       mean: mean(curve.up),
-      both: mean(curve.up) + mean(curve.down),
       peak: Math.max(0, ...curve.up),
     }))
     const means = all.map((curve) => curve.mean).toSorted((a, b) => a - b)
-    const sums = all.map(({ both }) => both).toSorted((a, b) => a - b)
+    const months = all.map(({ site }) => this.monthMB(site)).toSorted((a, b) => totalOf(a) - totalOf(b))
     const middle = Math.floor(all.length / 2)
+    const typical = months[middle] ?? byPurpose()
     const figures: Partial<Record<MeasureKey, number>> = {
       upTypicalKbit: means[middle] ?? 0,
       upBusiestKbit: means.at(-1) ?? 0,
       downBusiestKbit: Math.max(0, ...this.curves.map((curve) => mean(curve.down))),
-      monthMB: ((sums[middle] ?? 0) / 8 / 1_000) * MONTH_S,
+      monthMB: totalOf(typical),
+      ...Object.fromEntries(PURPOSES.map((purpose) => [monthKeyOf(purpose), typical[purpose]])),
+      busiestMonthMB: totalOf(months.at(-1) ?? typical),
       upPeakKbit: Math.max(0, ...all.map(({ peak }) => peak)),
       upPeakShare: Math.max(0, ...all.map(({ peak, upKbit }) => (100 * peak) / upKbit)),
     }

@@ -1,5 +1,6 @@
 /** Nothing happens: what the mesh costs the links. */
-import type { MeasureKey } from '../measures.ts'
+import { PURPOSES } from '../../../protocols/traffic.ts'
+import { type MeasureKey, monthKeyOf } from '../measures.ts'
 import type { Question } from '../question.ts'
 import { Traffic } from '../traffic.ts'
 import { meshLeader } from '../watch.ts'
@@ -11,6 +12,8 @@ const MEASURES = [
   'upBusiestKbit',
   'downBusiestKbit',
   'monthMB',
+  ...PURPOSES.map(monthKeyOf),
+  'busiestMonthMB',
   'upPeakKbit',
   'upPeakShare',
 ] as const satisfies readonly MeasureKey[]

@@ -183,7 +183,7 @@ export class LibraryPeer {
     const { links, world } = this.#wire
     let dueMs = 0
     return (bytes, arrive) => {
-      const due = links.dueMs(from, to, bytes, false) ?? world.nowMs
+      const due = links.dueMs(from, to, bytes, false, 'connections') ?? world.nowMs
       dueMs = Math.max(dueMs + ORDER_MS, due)
       this.#wire.bytes += bytes
       world.after(dueMs - world.nowMs, arrive)
