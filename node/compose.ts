@@ -25,6 +25,7 @@ import type { Follow } from './control/peer.ts'
 import { Counters } from './observation/counters.ts'
 import { render } from './observation/metrics.ts'
 import { Observation } from './observation/observation.ts'
+import { SiteTraffic } from './observation/site-traffic.ts'
 import { Groups } from './parts/groups.ts'
 import { Guests } from './parts/guests.ts'
 import { Images } from './parts/images.ts'
@@ -96,10 +97,15 @@ export class Node {
         return agreed && (guests.vms.view(vm)?.runsWith ?? agreedSpec(agreed))
       },
     })
+    const traffic = new SiteTraffic(ports, {
+      hosts: () => peersOfSite(agreement.mesh.state, identity.site).filter((each) => each !== identity.peer),
+      sample: (host) => observation.sample(host),
+    })
     const observation: Observation = new Observation(config, ports, {
       ...shared,
       vms: guests.vms,
       loadHistory,
+      traffic,
     })
     this.#network = network
     this.#groups = groups
@@ -126,6 +132,7 @@ export class Node {
       jobs,
       history,
       observation,
+      traffic,
       loadHistory,
       shared: new SharedAnswers(ports.clock),
       retention: images.retention,
@@ -158,6 +165,7 @@ export class Node {
       this.#groups.start()
       this.#guests.start(() => {
         observation.start()
+        this.context.traffic.start()
         loadHistory.start()
         this.#groups.startSelection()
         this.#images.start()
@@ -226,6 +234,7 @@ export class Node {
     ports.joinListener.close()
     this.#guests.stop()
     observation.stop()
+    this.context.traffic.stop()
     this.#images.stop()
     this.#groups.stop()
     // The store writes in order: once this is on disk, everything before it is.

@@ -5,6 +5,7 @@ import type { Gateway } from '../migration/torrent/gateway.ts'
 import type { Broadcast } from '../protocols/broadcast.ts'
 import type { Clock, Dice } from '../protocols/clock.ts'
 import type { Directory } from '../protocols/directory.ts'
+import type { Meter } from '../protocols/traffic.ts'
 import type { Transport } from '../protocols/transport.ts'
 import type { ChunkStore, ManifestStore } from '../storage/images/chunk-store.ts'
 import type { Journal, JournalCopies } from '../storage/journal.ts'
@@ -30,6 +31,8 @@ export type Ports = {
   readonly transport: Transport
   readonly broadcast: Broadcast
   readonly directory: Directory
+  /** Absent without a network. */
+  readonly meter?: Meter
   /** Open while a join token of this peer is valid. */
   readonly joinListener: JoinListener
   readonly store: Store

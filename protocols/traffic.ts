@@ -32,6 +32,8 @@ export const PURPOSE_ROWS = {
 
 export type Purpose = keyof typeof PURPOSE_ROWS
 export const PURPOSES = Object.keys(PURPOSE_ROWS) as readonly Purpose[]
+/** In a record or a sample: room for those of later versions. */
+export const PURPOSES_MAX = 32
 export type ByPurpose = Record<Purpose, number>
 
 /** Port: counts what this peer exchanges with peers of other sites. */

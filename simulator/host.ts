@@ -328,7 +328,7 @@ export class SimHost {
   }
 
   #ports(): Ports {
-    const { life, transport, broadcast, directory, joinListener } = this.plug()
+    const { life, transport, broadcast, directory, meter, joinListener } = this.plug()
     const dice = this.#world.random(`peer ${this.terms.name} ${this.#boots} ${this.#world.nowMs}`)
     const { clock } = life
     const { name, site } = this.terms
@@ -348,6 +348,7 @@ export class SimHost {
       transport,
       broadcast,
       directory,
+      meter,
       joinListener,
       store: this.store,
       outside: this.#outside(life),

@@ -14,6 +14,7 @@ import type { Retention } from '../images/retention.ts'
 import type { LoadHistory } from '../history/history.ts'
 import type { Moves } from '../moving/moves.ts'
 import type { Observation } from '../observation/observation.ts'
+import type { SiteTraffic } from '../observation/site-traffic.ts'
 import type { Removal } from '../peers/removal.ts'
 import type { Ports } from '../ports.ts'
 import type { LogFollowers } from '../raft/log-followers.ts'
@@ -54,6 +55,7 @@ export type Context = {
   readonly jobs: Jobs
   readonly history: EventHistory
   readonly observation: Observation
+  readonly traffic: SiteTraffic
   readonly loadHistory: LoadHistory
   readonly shared: SharedAnswers
   readonly retention: Retention

@@ -43,6 +43,7 @@ import type { Counters } from './counters.ts'
 import { type Connected, type LinkMeter, measure, newLinkMeter } from './link-meter.ts'
 import { MissedDigests } from './missed-digests.ts'
 import { coarse, factsOf, type Header, isNews, ownDigest, ownSample, type Seen } from './own-reports.ts'
+import type { SiteTraffic } from './site-traffic.ts'
 import { marksOf } from '../vm/vm-marks.ts'
 import {
   compactFrameOf,
@@ -93,6 +94,7 @@ type Dependencies = {
   readonly counts: Counters
   readonly jobs: Jobs
   readonly vms: Vms
+  readonly traffic: Pick<SiteTraffic, 'report'>
   readonly loadHistory: Pick<LoadHistory, 'disk'>
   readonly rpc: Pick<Rpc, 'call'>
 }

@@ -21,17 +21,23 @@ import type { Drivers } from '../drivers/drivers.ts'
 import type { MachineUsage } from '../drivers/guests.ts'
 import type { HostFacts } from '../history/host-facts.ts'
 import { joinLinks, type SiteLink } from './link-meter.ts'
+import type { SiteTraffic } from './site-traffic.ts'
 import { marksOf, type VmMarks } from '../vm/vm-marks.ts'
 
 /** `life` is later for each start of this peer, as far as its wall clock is right. */
 export type Header = Pick<Sample, 'life' | 'sequence' | 'wallMs'>
 
-type Sampled = { readonly loadHistory: Pick<LoadHistory, 'disk'>; readonly jobs: Jobs; readonly vms: Vms }
+type Sampled = {
+  readonly loadHistory: Pick<LoadHistory, 'disk'>
+  readonly jobs: Jobs
+  readonly traffic: Pick<SiteTraffic, 'report'>
+  readonly vms: Vms
+}
 
 export function ownSample(
   { alerts, identity, version }: Pick<NodeConfig, 'alerts' | 'identity' | 'version'>,
   { host, drivers }: { readonly host: HostFacts; readonly drivers: Drivers },
-  { loadHistory, jobs, vms }: Sampled,
+  { loadHistory, jobs, traffic, vms }: Sampled,
   usage: readonly MachineUsage[],
   links: readonly SiteLink[],
   header: Header,
@@ -50,6 +56,7 @@ export function ownSample(
     ...measured,
     ...(abilities && { abilities }),
     links: [...links],
+    traffic: traffic.report(),
     ...trendOf(loadHistory.disk()),
     ...(alerts !== undefined && { alerts: true }),
     vmsTotal: grants.length,

@@ -38,6 +38,7 @@ import {
 import { COPY_STATES } from '../pairs.ts'
 import { TAKEOVER_KINDS } from '../points.ts'
 import { HEALTH_STATES } from '../health.ts'
+import { PURPOSES_MAX } from '../traffic.ts'
 
 export const siteTopic = (mesh: string, site: string): string => `/godwit/${mesh}/site/${site}/1`
 export const meshTopic = (mesh: string): string => `/godwit/${mesh}/sites/1`
@@ -198,6 +199,10 @@ export const sample = codec(
     ...measured,
     links: optional(links),
     diskTrend: optional(diskTrend),
+    /** What it has exchanged with other sites in a month (counted from January 1970), in the order of PURPOSES; and its usual rate. */
+    traffic: optional(
+      record({ month: counter, bytes: looseList(counter, PURPOSES_MAX), bytesPerHour: optional(counter) }),
+    ),
     /** It can send alerts, so it may be the one that does for its site. */
     alerts: optional(boolean),
     vmsTotal: integer(0, 65_536),

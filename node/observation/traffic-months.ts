@@ -1,0 +1,52 @@
+/**
+ * In which month bytes count. Months are those of UTC, numbered from January 1970.
+ *
+ * Invariant: a clock that is wrong for a while, and then set right, erases nothing of the month's counts.
+ */
+import type { PeerId } from '../../protocols/ids.ts'
+
+export type Month = {
+  month: number
+  /** For how long this peer has run in it. */
+  ranMs: number
+  /** The bytes of this host, in the order of PURPOSES. */
+  own: number[]
+  /** Those of the site's other hosts, as last reported. */
+  others: Record<PeerId, { bytes: number[]; bytesPerHour?: number }>
+}
+/** `left`: the month that was current before, in case the clock returns to it. */
+export type Months = { current: Month; left?: Month }
+
+const MONTH_MS_MAX = 31 * 86_400_000
+
+/** Makes the month current that fits a clock which shows `month`. */
+export function turnTo(months: Months, month: number): Months {
+  const { current, left } = months
+  if (month === current.month) return months
+  // The clock was far ahead, and what was counted meanwhile belongs to the present.
+  if (left !== undefined && month >= left.month && month <= left.month + 1 && current.month > month + 1)
+    return {
+      current: month === left.month ? { ...left, own: sum(left.own, current.own) } : { ...current, month },
+    }
+  if (month === left?.month) return { current: left, left: current }
+  // A host without a battery boots in the past. If its clock stays there, the month still ends.
+  if (month < current.month && current.ranMs < MONTH_MS_MAX) return months
+  return { current: newMonth(month), left: current }
+}
+
+export const newMonth = (month: number): Month => ({ month, ranMs: 0, own: [], others: {} })
+
+export function monthAt(wallMs: number): number {
+  const date = new Date(Math.max(0, wallMs))
+  return (date.getUTCFullYear() - 1970) * 12 + date.getUTCMonth()
+}
+
+export const startOf = (month: number): number => Date.UTC(1970, month)
+
+/** By the clock while that is inside the month, else by how long the peer has run. */
+export function remainingMs({ month, ranMs }: Month, wallMs: number): number {
+  return Math.max(0, startOf(month + 1) - (monthAt(wallMs) === month ? wallMs : startOf(month) + ranMs))
+}
+
+export const sum = (a: readonly number[], b: readonly number[]): number[] =>
+  (a.length > b.length ? a : b).map((_, at) => (a[at] ?? 0) + (b[at] ?? 0))
