@@ -84,18 +84,24 @@ export function fasterSources({ sources, needed, chunkBytes }: DownloadState, so
 
 /**
  * A source of another site is not asked for a chunk that this site holds, nor for one in another local downloader's
- * share.
+ * share. A metered one is not asked for what an unmetered one holds.
  */
 export const mayRequest = (download: DownloadState, source: Source, index: number): boolean =>
   source.isSameSite ||
   (download.siteHolders[index] === 0 &&
+    !(source.isMetered && isHeldUnmetered(download, index)) &&
     (source.superSeeds ||
       !download.dividesWork ||
       isInShare(download.selfHash, index, download.localDownloaders.values(), ({ isActive }) => isActive)))
 
+/** A source that super-seeds holds more than it shows. */
+const isHeldUnmetered = ({ sources }: DownloadState, index: number): boolean =>
+  sources.some((each) => !each.isMetered && each.isReliedOn && (each.superSeeds || isSet(each.have, index)))
+
 /** A chunk that the slowest source still has to send, if this source would send it in half the time. */
 export function endgame(download: DownloadState, source: Source, frameBytes: number): number | undefined {
   if (
+    source.isMetered ||
     download.free > 0 ||
     source.requests.size > 0 ||
     download.endgames >= Math.max(1, download.remoteFrames * ENDGAME_SHARE)

@@ -140,10 +140,12 @@ export function removeHolder(download: DownloadState, source: Source, index: num
   source.have[index >> 3] = (source.have[index >> 3] as number) & ~(0x80 >> (index & 7))
   count(download.holders, index, -1)
   if (source.isSameSite && source.isReliedOn) removeSiteHolder(download, index)
+  else reopenMetered(download)
 }
 
 /** Counts a source of this site in or out as a holder. */
 export function countSiteHolder(download: DownloadState, source: Source, by: 1 | -1): void {
+  reopenMetered(download)
   if (!source.isSameSite) return
   for (let index = 0; index < download.chunks; index++) {
     if (!isSet(source.have, index)) continue
@@ -161,6 +163,11 @@ function removeSiteHolder(download: DownloadState, index: number): void {
 /** Chunks that could not be requested before may be requested now. */
 export const reopenSources = ({ sources }: DownloadState): void => {
   for (const source of sources) source.isExhausted = false
+}
+
+/** Chunks that were left to another source may fall to metered ones. */
+function reopenMetered({ sources }: DownloadState): void {
+  for (const source of sources) if (source.isMetered) source.isExhausted = false
 }
 
 /** Expected size of a frame: the average so far, but at least a quarter of a chunk. */

@@ -41,6 +41,9 @@ import { SourceDiscovery } from './source-discovery.ts'
  */
 const EARLY_EVENTS_MAX = 4_096
 
+/** Without progress for so long, the peers that were called lack the rest. A search of the directory has mostly ended by then. */
+const STALLED_MS = 3_000
+
 const NOTHING_FETCHED = { dedupBytes: 0, compressedBytes: 0, matchedBytes: 0, duplicateBytes: 0, sources: 0 }
 
 type Callbacks = {
@@ -134,6 +137,8 @@ export class Download {
   join(request: DownloadRequest): { cancel(): void } {
     this.#requests.add(request)
     this.#channels.limit(this.#requests.bytesPerSecond)
+    // A guest waits, or only the named peers can help.
+    if (request.isUrgent || request.exclusive || request.like) this.#channels.callsMetered = true
     this.addSources(...request.sources)
     if (this.#manifest !== undefined) this.#answerManifestRequests(this.#manifest)
     return {
@@ -182,6 +187,8 @@ export class Download {
     // No peer is called before it is known that anything is missing.
     const isCalling = this.#discovery.isStarted && (this.#phase === 'finding' || this.#phase === 'fetching')
     if (isCalling) {
+      const isStalled = nowMs - (this.#state?.progressMs ?? this.#manifestSearch.lastDataMs) >= STALLED_MS
+      if (isStalled) this.#channels.callsMetered = true
       this.#makeRoom(nowMs)
       this.#channels.connect(nowMs)
       this.#discovery.tick(nowMs)
@@ -359,7 +366,7 @@ export class Download {
     channel.isSource = true
     const { peer, isSameSite, sendsBlocks, helloMs } = channel
     const rttMs = Math.max(1, this.#ports.clock.nowMs() - helloMs)
-    this.#step({ kind: 'source', peer, isSameSite, rttMs })
+    this.#step({ kind: 'source', peer, isSameSite, rttMs, isMetered: this.#ports.isMetered?.(peer) === true })
     // Inside a site the CPU is slower than the link, so chunks are sent as they are stored.
     if (sendsBlocks && !isSameSite) this.#blocks?.join(peer, sendsBlocks.heartbeat === true)
   }

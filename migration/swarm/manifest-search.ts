@@ -98,6 +98,10 @@ export class ManifestSearch {
     })
   }
 
+  get lastDataMs(): number {
+    return this.#lastDataMs
+  }
+
   /** Starts the timeout for the first answer. */
   start(nowMs: number): void {
     this.#lastDataMs = nowMs

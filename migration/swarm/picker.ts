@@ -74,7 +74,13 @@ const REQUEST_BATCH_MAX = 16
 
 export type Event =
   /** `rttMs`: round trip of the source's first answer. */
-  | { readonly kind: 'source'; readonly peer: PeerId; readonly isSameSite: boolean; readonly rttMs: number }
+  | {
+      readonly kind: 'source'
+      readonly peer: PeerId
+      readonly isSameSite: boolean
+      readonly rttMs: number
+      readonly isMetered?: boolean
+    }
   /** Bit i of `bits`: the source holds chunk `from + i`. */
   | {
       readonly kind: 'have'
@@ -153,7 +159,10 @@ function apply(download: DownloadState, event: Event, nowMs: number, effects: Ef
   }
   if (event.kind === 'stored') return finishWrite(download, event, nowMs)
   if (event.kind === 'source')
-    return addSource(download, newSource(event.peer, event.isSameSite, download.chunks, event.rttMs))
+    return addSource(
+      download,
+      newSource(event.peer, event.isSameSite, download.chunks, event.rttMs, event.isMetered),
+    )
 
   if (event.kind === 'local-downloader')
     return setLocalDownloader(download, event.peer, event.isActive, nowMs)

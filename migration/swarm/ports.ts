@@ -25,6 +25,8 @@ export type SwarmPorts = {
   readonly imageStored?: (image: ImageId) => void
   /** A super-seeding source shows each chunk to one peer of a site, and those exchange it. */
   readonly siteOf?: (peer: PeerId) => string | undefined
+  /** Whether a peer is in another site, which is metered: it is asked only for what no other peer has. */
+  readonly isMetered?: (peer: PeerId) => boolean
   /** Peers to ask for chunks of images that they never saw: those of this site, and the nearest others. */
   readonly neighbours?: () => readonly PeerId[]
 }

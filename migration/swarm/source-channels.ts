@@ -57,6 +57,8 @@ const isUsed = ({ isOpening, conversation }: SourceChannel): boolean =>
   isOpening || conversation !== undefined
 
 export class SourceChannels {
+  /** Until then no channel is opened to a metered site, because even that costs it kilobytes. */
+  callsMetered = false
   readonly #ports: SwarmPorts
   readonly #isBanned: (peer: PeerId) => boolean
   readonly #opened: (channel: SourceChannel) => void
@@ -153,6 +155,7 @@ export class SourceChannels {
 
   /** Whether the peer may be called now. */
   #isReady(channel: SourceChannel, nowMs: number): boolean {
+    if (!this.callsMetered && this.#ports.isMetered?.(channel.peer) === true) return false
     return !isUsed(channel) && channel.retryAtMs <= nowMs && !this.#isBanned(channel.peer)
   }
 

@@ -33,6 +33,8 @@ export type Request = {
 export type Source = {
   readonly peer: PeerId
   readonly isSameSite: boolean
+  /** In another site, which pays for each byte. */
+  readonly isMetered: boolean
   /** It super-seeds: a chunk that it shows to this peer it shows to no other peer of this site. */
   superSeeds: boolean
   /** One bit for each chunk of the image: the source holds it. */
@@ -62,8 +64,8 @@ export type Source = {
   /** Since when it has been silent although requests are open. */
   lateSinceMs: number | undefined
   /**
-   * In this site: other sources are not asked for its chunks, nor for its share. Stays true for a while after it became
-   * late.
+   * Metered sources are not asked for its chunks. In this site: no source of another site is, nor for its share. Stays true for a
+   * while after it became late.
    */
   isReliedOn: boolean
   /** A source that was late gets a single request, not before `probeAtMs`. */
@@ -105,9 +107,16 @@ export function refillCandidates(source: Source, chunks: number, isWanted: (inde
   source.hasUnlisted = false
 }
 
-export const newSource = (peer: PeerId, isSameSite: boolean, chunks: number, rttMs: number): Source => ({
+export const newSource = (
+  peer: PeerId,
+  isSameSite: boolean,
+  chunks: number,
+  rttMs: number,
+  isMetered = false,
+): Source => ({
   peer,
   isSameSite,
+  isMetered,
   superSeeds: false,
   have: new Uint8Array(Math.ceil(chunks / 8)),
   candidates: [],

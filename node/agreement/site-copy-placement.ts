@@ -65,7 +65,7 @@ export class SiteCopyPlacement {
     const admitted = admittedById(this.#agreement.mesh.state.peers)
     const current = copies.filter((peer) => (admitted.get(peer)?.site ?? site) !== site)
     const reachable = current.filter((peer) => this.#reachability(peer).reachable)
-    const asked = reachable.length < COPIES ? this.#nearest() : []
+    const asked = reachable.length < COPIES ? this.#nearest(reachable.length > 0) : []
     for (const peer of this.#answers.keys())
       if (!current.includes(peer) && !asked.includes(peer) && peer !== witness) this.#answers.delete(peer)
     if (witness !== undefined) this.#keepWitness(witness, nowMs)
@@ -89,7 +89,7 @@ export class SiteCopyPlacement {
     else if (this.#reachability(witness).reachable) this.#ask(witness, true, nowMs)
   }
 
-  #offer({ peer, site, draining }: Admitted, nowMs: number): Offer {
+  #offer({ peer, site, draining, metered }: Admitted, nowMs: number): Offer {
     const answer = this.#answers.get(peer)
     const isValid = answer !== undefined && nowMs - answer.atMs < VALID_MS
     const { reachable, forMs } = this.#reachability(peer)
@@ -102,14 +102,21 @@ export class SiteCopyPlacement {
       power: answer?.power ?? 'mains',
       rttMs: rttMs === undefined ? {} : { [this.#ports.transport.self]: rttMs },
       draining,
+      metered,
       reachable,
       forMs,
       hasRoom: isValid && (answer.hasRoom || answer.keeps),
     }
   }
 
-  /** One reachable peer from each of COPIES_ASKED_MAX other sites. */
-  #nearest(): PeerId[] {
+  /** One reachable peer from each of COPIES_ASKED_MAX other sites. Metered sites are asked only for a copy that no other has room for. */
+  #nearest(hasCopy: boolean): PeerId[] {
+    const unmetered = this.#nearestOf(false)
+    const isEnough = hasCopy || unmetered.some((peer) => this.#answers.get(peer)?.hasRoom !== false)
+    return isEnough ? unmetered : [...unmetered, ...this.#nearestOf(true)]
+  }
+
+  #nearestOf(isMetered: boolean): PeerId[] {
     const ranked = <T>(all: readonly T[], nameOf: (each: T) => string): T[] =>
       all
         .map((each) => ({ each, rank: hashOf(`${this.#agreement.siteGroup} ${nameOf(each)}`) }))
@@ -119,7 +126,7 @@ export class SiteCopyPlacement {
     const nearest: PeerId[] = []
     for (const [site, peers] of ranked(sites, ([id]) => id)) {
       if (nearest.length === COPIES_ASKED_MAX) break
-      if (site === this.#config.identity.site) continue
+      if (site === this.#config.identity.site || peers[0]?.metered !== isMetered) continue
       const able = peers.filter(({ peer, draining }) => !draining && this.#reachability(peer).reachable)
       const [first] = ranked(able, ({ peer }) => peer)
       if (first !== undefined) nearest.push(first.peer)

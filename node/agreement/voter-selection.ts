@@ -350,6 +350,7 @@ class GroupSelection {
         power: answer?.power ?? 'mains',
         rttMs: answer?.rttMs ?? {},
         noVote: answer?.noVote ?? false,
+        metered: known?.metered,
         draining: known?.draining === true,
         leaving: answer?.leaving === true || this.#isLeaving(member, nowMs),
         witness: this.#knowledge.witness(this.group.name, peer),

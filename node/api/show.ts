@@ -18,6 +18,7 @@ import { describeHalt } from '../raft/open-log.ts'
 import { rivalsOf } from '../agreement/rival-generations.ts'
 import { compare } from '../base/collections.ts'
 import { countBy, totalsOf } from '../observation/vm-facts.ts'
+import { showMetering } from './metering.ts'
 import type { GroupView, JobView, PeerView, SiteView, StatusView, TokenView } from '../rpc/views.ts'
 import type { GroupName } from '../state/genesis.ts'
 import { isWitness } from '../state/site.ts'
@@ -164,6 +165,7 @@ export function showSites(context: Context): SiteView[] {
         self,
         peers: own.length,
         peersAlive: alive,
+        ...showMetering(context, id),
         outOfSightSince: isoOf(isOut ? Math.max(...silent) : undefined),
         missingVoters: self
           ? agreement.site.contact.missing().map((peer) => nameOfPeer(context, peer))
@@ -370,6 +372,7 @@ export function showStatus(context: Context): Omit<StatusView, 'problems'> {
     peer: config.identity.peerName,
     peerId: config.identity.peer,
     site: config.identity.siteName,
+    ...showMetering(context, config.identity.site),
     ready: context.isReady(),
     removed: context.removal.text() ?? '',
     folder: showFolder(context),

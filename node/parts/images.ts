@@ -16,6 +16,7 @@ import { StoreMaintenance } from '../images/store-maintenance.ts'
 import type { Counters } from '../observation/counters.ts'
 import type { Ports } from '../ports.ts'
 import type { Vms } from '../reconcile/vms.ts'
+import { admittedById } from '../state/mesh-index.ts'
 
 type Dependencies = {
   readonly agreement: Agreement
@@ -49,11 +50,13 @@ export class Images {
     const { transport } = ports
     const siteOf = (peer: PeerId): string | undefined => agreement.mesh.state.peers[peer]?.site
     const isNear = (peer: PeerId): boolean => siteOf(peer) === site
+    const isMetered = (peer: PeerId): boolean =>
+      !isNear(peer) && admittedById(agreement.mesh.state.peers).get(peer)?.metered === true
     // Of this site every peer, of other sites those that are connected: a question is no reason to dial over a WAN.
     const neighbours = (): Neighbour[] => {
       const connected = new Set(transport.connected())
       return Object.values(agreement.mesh.state.peers)
-        .filter(({ id }) => id !== self && (connected.has(id) || isNear(id)))
+        .filter(({ id }) => id !== self && !isMetered(id) && (connected.has(id) || isNear(id)))
         .map(({ id, site: of }) => ({ peer: id, site: of, rttMs: transport.rttMs(id) }))
     }
     // Until then the peer may be rolled back to a version that cannot read shared manifests.
@@ -78,6 +81,7 @@ export class Images {
         imageStored: (image) => listing?.imageStored(image),
         reserveRoom: (image, contentBytes, done) => this.retention.reserveFor(image, contentBytes, done),
         siteOf,
+        isMetered,
         neighbours: () => neighboursOf(site, neighbours()),
       },
       () => transport.connected().toSorted((a, b) => Number(isNear(b)) - Number(isNear(a))),

@@ -81,6 +81,8 @@ export const peerView = z.object({
   stale,
 })
 
+const metered = z.literal(true).optional().describe('the site pays for each byte to other sites')
+
 export const siteView = z.object({
   id: z.string(),
   name: z.string(),
@@ -103,6 +105,7 @@ export const siteView = z.object({
     .describe(
       'unreachable hosts without which the site has no majority; empty also if this peer cannot tell',
     ),
+  metered,
   ageMs: age,
   stale,
 })
@@ -734,6 +737,7 @@ export const statusView = z.object({
   peer: z.string(),
   peerId: z.string(),
   site: z.string(),
+  metered,
   ready: z.boolean(),
   removed: z.string().describe('when and by which peer this one was removed from the mesh'),
   folder: z

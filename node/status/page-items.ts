@@ -15,7 +15,18 @@ const hundredths = (value: number | null): number | null =>
   value === null ? null : Math.round(value * 100) / 100
 
 export const siteOf = (site: SiteView) =>
-  pick(site, 'id', 'name', 'self', 'peers', 'peersAlive', 'vms', 'outOfSightSince', 'missingVoters')
+  pick(
+    site,
+    'id',
+    'name',
+    'self',
+    'peers',
+    'peersAlive',
+    'vms',
+    'outOfSightSince',
+    'missingVoters',
+    'metered',
+  )
 
 export const linkOf = (link: LinkView) => ({
   id: `${link.a} ${link.b}`,

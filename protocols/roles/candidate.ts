@@ -19,6 +19,8 @@ export type Candidate = {
   /** Smoothed round trips to other peers, in ms. */
   readonly rttMs: Readonly<Record<PeerId, number>>
   readonly noVote: boolean
+  /** Its site pays for each byte to other sites. That does not matter in the site's own group. */
+  readonly metered?: boolean | undefined
   /** Agreed, until it is revoked: the peer loses its vote. */
   readonly draining: boolean
   /** About to stop, and likely to return: it loses its vote if another peer can take it. */

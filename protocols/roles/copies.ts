@@ -10,7 +10,8 @@
  *   (none) ──best score, reachable for STABLE_MS, behind no site or uplink of another copy──▶ keeps a copy
  *   keeps a copy ──unreachable for COPY_LOST_MS while another peer has room, draining, removed──▶ replaced
  *
- * A better peer is no reason to move a copy, because each move sends the whole log over the WAN.
+ * A better peer is no reason to move a copy, because each move sends the whole log over the WAN. A metered site keeps a copy
+ * only if there would be no other.
  */
 import type { PeerId } from '../ids.ts'
 import { type Candidate, scoreOf } from './candidate.ts'
@@ -22,7 +23,7 @@ export const COPY_LOST_MS = 600_000
 
 export type Offer = Pick<
   Candidate,
-  'peer' | 'site' | 'uplink' | 'uptimeMs' | 'power' | 'rttMs' | 'draining'
+  'peer' | 'site' | 'uplink' | 'uptimeMs' | 'power' | 'rttMs' | 'draining' | 'metered'
 > & {
   /** It is reachable and has answered. */
   readonly reachable: boolean
@@ -54,18 +55,18 @@ export function keepersOf(look: Look): PeerId[] {
   const isLost = ({ reachable, forMs }: Offer): boolean => !reachable && forMs >= COPY_LOST_MS
   const chosen: Offer[] = []
   const take = (from: readonly Offer[], fits: (offer: Offer) => boolean): void => {
-    for (const offer of from) if (chosen.length < COPIES && fits(offer)) chosen.push(offer)
+    for (const offer of from)
+      if (chosen.length < COPIES && offer.metered !== true && fits(offer)) chosen.push(offer)
   }
   const apart = (by: 'site' | 'uplink') => (offer: Offer) => chosen.every((other) => other[by] !== offer[by])
   const spread = (offer: Offer): boolean => apart('site')(offer) && apart('uplink')(offer)
-  take(
-    sound.filter((each) => !isLost(each)),
-    apart('site'),
-  )
+  const present = sound.filter((each) => !isLost(each))
+  take(present, apart('site'))
   take(best, (offer) => spread(offer) && offer.uplink !== uplink)
   take(best, spread)
-  // A copy behind the same uplink is better than none, and so is an unreachable one.
+  // A copy behind the same uplink is better than none, and so is a metered or an unreachable one.
   take(best, apart('site'))
+  if (chosen.length === 0) chosen.push(...[...present, ...best, ...sound].slice(0, 1))
   take(sound, apart('site'))
   return chosen.map(({ peer }) => peer).toSorted()
 }

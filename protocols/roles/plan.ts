@@ -101,7 +101,8 @@ export function planOf(roles: Roles, look: Look): Plan {
   const isVoter = new Set(members.voters)
   const isUsable = (each: Candidate): boolean =>
     isVoter.has(each.member) ? reasonToReplace(roles, each, nowMs) === undefined : isReady(roles, each, look)
-  const candidates = withIdleWitnesses(look.candidates, isUsable).map((each): Sided => {
+  const withIdle = roles.kind === 'mesh' ? withIdleMetered : withIdleWitnesses
+  const candidates = withIdle(look.candidates, isUsable).map((each): Sided => {
     const side = sides.get(each.site)
     return side === undefined ? each : { ...each, side }
   })
@@ -130,6 +131,15 @@ export function planOf(roles: Roles, look: Look): Plan {
   const coming = isEarly ? [] : all.slice(0, Math.max(0, going.length + growth))
   const learners = roles.keepsAll ? Infinity : wanted.length === 1 ? 1 : 0
   return { look, target, byMember, coming, going, growth, learners }
+}
+
+/** The same candidates, with `noVote` on the metered ones while any other can vote: a vote costs more than all else that they send. */
+function withIdleMetered(
+  candidates: readonly Candidate[],
+  isUsable: (candidate: Candidate) => boolean,
+): readonly Candidate[] {
+  if (!candidates.some((each) => each.metered !== true && mayVote(each) && isUsable(each))) return candidates
+  return candidates.map((each) => (each.metered === true ? { ...each, noVote: true } : each))
 }
 
 /**

@@ -178,10 +178,14 @@ function giveUp({ chosen, givenUp }: Roles, member: string, nowMs: number): void
  */
 function adjustLearners(roles: Roles, { look, byMember, learners }: Plan): Effect | undefined {
   const { members, candidates } = look
+  // A learner gets heartbeats, and is there to take over the vote.
+  const unfitness = ({ member, metered, noVote, reachable }: Candidate): number =>
+    !reachable && !members.learners.includes(member) ? 4 : 2 * Number(metered === true) + Number(noVote)
   const others = candidates
     .filter(({ member, witness }) => !members.voters.includes(member) && witness !== 'remote')
     .toSorted(
       (a, b) =>
+        (roles.keepsAll ? 0 : unfitness(a) - unfitness(b)) ||
         Number(members.learners.includes(b.member)) - Number(members.learners.includes(a.member)) ||
         Number(b.reachable) - Number(a.reachable) ||
         (a.member < b.member ? -1 : 1),

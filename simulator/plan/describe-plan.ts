@@ -11,6 +11,7 @@ const MIB = 1024 ** 2
 export function describePlan({ notes, plan }: Pick<ReadPlan, 'notes' | 'plan'>): string {
   const { images, lines, sites, vms } = plan
   const peers = sites.reduce((sum, site) => sum + site.peers, 0)
+  const metered = sites.filter((site) => site.metered).map(({ name }) => name)
   const rows: [string, readonly string[]][] = [
     ['sites', sitesOf(sites)],
     ['round trips', roundTripsOf(plan)],
@@ -20,6 +21,7 @@ export function describePlan({ notes, plan }: Pick<ReadPlan, 'notes' | 'plan'>):
     ['VMs', vmsOf(plan)],
     ['protected', protectionsOf(plan)],
     ['witnesses', witnessesOf(sites)],
+    ['metered', metered.length === 0 ? [] : [several(metered)]],
     ['events', eventsOf(plan)],
     ['assumed', notes],
   ]
@@ -40,7 +42,7 @@ function sitesOf(sites: readonly PlannedSite[]): string[] {
     }
     return [...groups.values()]
   }
-  const alike = grouped((site) => ({ ...site, name: '', witness: undefined }))
+  const alike = grouped((site) => ({ ...site, name: '', witness: undefined, metered: undefined }))
   return (alike.length > GROUPS_SHOWN ? grouped(({ area }) => area) : alike).map((group) => {
     const range = (value: (site: PlannedSite) => number, shown: (value: number) => string): string => {
       const values = group.map(value)

@@ -25,7 +25,7 @@ export class Mesh {
 
   /** Formed, with an image of the name 'base' in site aa, whose first peer leads the mesh's group. */
   constructor(
-    sites: readonly { readonly name: string; readonly peers: number; readonly witnesses?: number }[] = SITES,
+    sites: ConstructorParameters<typeof Cluster>[1]['sites'] = SITES,
     founders = 1,
     cpus?: number,
     network: ConstructorParameters<typeof Cluster>[1]['network'] = {},

@@ -12,6 +12,7 @@ import type {
 import { describeClock } from '../../base/clock-difference.ts'
 import { humanAge, humanBytes, humanDuration } from '../human.ts'
 import { type Column, count, list, mark, rtt, seen, shownAs, type View, view, WIDE, yesNo } from './column.ts'
+import { metered } from './peers.ts'
 import { shownWithSites } from '../../base/text.ts'
 
 /** The leader, unreachable voters, and a log that cannot be written. An older peer does not send `unwritable`. */
@@ -90,6 +91,7 @@ export const GROUPS: Readonly<Record<string, View>> = {
     'version',
     'mesh',
     { key: 'id', value: (v) => v.peerId },
+    metered,
   ]),
   group: view<GroupView>('group', [
     'group',

@@ -27,6 +27,14 @@ const memory: Column<PeerView | SiteView> = {
   text: (v) => ifReported(humanBytes(v.memoryMiB * MIB), v),
 }
 
+export const metered: Column<Pick<SiteView, 'metered'>> = {
+  key: 'metered',
+  wide: true,
+  isSparse: true,
+  value: (v) => v.metered ?? null,
+  text: (v) => (v.metered ? 'yes' : 'no'),
+}
+
 const peer = view<PeerView>(
   ({ name, site }) => `${site}/${name}`,
   [
@@ -92,6 +100,7 @@ export const PEERS: Readonly<Record<string, View>> = {
     memory,
     { ...seen, text: (v) => (v.peers === 0 ? '-' : seen.text(v)) },
     { key: 'id', wide: true, value: (v) => v.id },
+    metered,
   ]),
   witness: view<Answer<'site.witnesses'>[number]>('peer', [
     'peer',

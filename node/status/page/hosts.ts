@@ -38,7 +38,7 @@ export function hosts(data: PageData, { isStill, whole }: Look): Markup {
         </tr>
       </thead>
       <tbody>
-        ${shown.map((host, nth) => row(host, Date.parse(data.asOf), isFilling, isStill && nth >= ROWS))}
+        ${shown.map((host, nth) => row(host, data, isFilling, isStill && nth >= ROWS))}
       </tbody>
     </table>
     ${more('hosts', shown.length, order.length, 'hosts')}${survival(data)}`
@@ -49,7 +49,9 @@ function survival({ survival: [headline, ...details] = [] }: PageData): Markup |
   return html`<p><b>${headline}</b>${details.map((line) => html`<br />${line}`)}</p>`
 }
 
-function row(host: Host, nowMs: number, isFilling: boolean, isMore: boolean): Markup {
+function row(host: Host, { asOf, sites }: PageData, isFilling: boolean, isMore: boolean): Markup {
+  const nowMs = Date.parse(asOf)
+  const isMetered = sites.some((site) => site.metered === true && site.name === host.site)
   const { cpuLoad, diskBytes, diskFreeBytes, diskUsedDaily, draining, memoryUsed, outOfSightSince } = host
   const gone =
     outOfSightSince !== null &&
@@ -70,7 +72,7 @@ function row(host: Host, nowMs: number, isFilling: boolean, isMore: boolean): Ma
   return html`<tr data-key="${host.id}" class="${isMore && 'more'}">
     <th scope="row">
       ${name(host.name)}
-      <small class="soft">${name(host.site)}${draining && ', drained'}</small
+      <small class="soft">${name(host.site)}${isMetered && ', metered'}${draining && ', drained'}</small
       >${gone && html`<small class="narrow"><br />${gone}</small>`}
     </th>
     ${

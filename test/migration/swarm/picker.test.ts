@@ -340,3 +340,14 @@ test('waits longer for the share of a neighbour before the first chunk has arriv
   on.source('late', all(3))
   t.is(new Set([...on.asked('early'), ...on.asked('late')]).size, 3)
 })
+
+test('a metered source is asked only for what no other source holds', (t) => {
+  const on = table(64)
+  const all = Array.from({ length: 64 }, (_, index) => index)
+  on.source('free', all.slice(1))
+  on.step({ kind: 'source', peer: 'paid', isSameSite: false, rttMs: 1, isMetered: true })
+  on.step({ kind: 'have-more', peer: 'paid', indexes: all })
+  t.deepEqual(on.asked('paid'), [0])
+  on.step({ kind: 'lost', peer: 'free' })
+  t.true(on.asked('paid').length > 1)
+})

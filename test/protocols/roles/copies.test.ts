@@ -17,6 +17,7 @@ const offer = (peer: string, with_: Partial<Offer> = {}): Offer => ({
   ...with_,
 })
 const near = { rttMs: { [SELF]: 5 } }
+const metered = { metered: true }
 const lost = (forMs: number): Partial<Offer> => ({ reachable: false, forMs, hasRoom: false })
 
 const rows: readonly (readonly [what: string, current: string, offers: readonly Offer[], keepers: string])[] =
@@ -42,6 +43,15 @@ const rows: readonly (readonly [what: string, current: string, offers: readonly 
     ['out of sight for long', 'b1 c1', [offer('b1'), offer('c1', lost(COPY_LOST_MS)), offer('d1')], 'b1 d1'],
     ['out of sight, and nobody else', 'b1 c1', [offer('b1'), offer('c1', lost(COPY_LOST_MS))], 'b1 c1'],
     ['begins to drain', 'b1 c1', [offer('b1'), offer('c1', { draining: true }), offer('d1')], 'b1 d1'],
+    ['not at a metered site', 'b1 c1', [offer('b1'), offer('c1', metered)], 'b1'],
+    ['at one metered site rather than nowhere', '', [offer('b1', metered), offer('c1', metered)], 'b1'],
+    ['away from a metered site', 'b1', [offer('b1', metered), offer('c1')], 'c1'],
+    [
+      'at a metered site beside a lost one',
+      'b1',
+      [offer('b1', lost(COPY_LOST_MS)), offer('c1', metered)],
+      'b1 c1',
+    ],
     ['removed', 'b1 c1', [offer('b1'), offer('d1')], 'b1 d1'],
   ]
 
