@@ -158,9 +158,9 @@ async function openAll(
       log: (text: string) => log.debug({}, text),
     })
     closers.push(() => opened.close())
-    const { broadcast, directory } = opened
+    const { broadcast, directory, meter } = opened
     const joinListener = joinListenerOf(config, privateKey, log, closers)
-    return { transport: opened.transport, broadcast, directory, joinListener }
+    return { transport: opened.transport, broadcast, directory, meter, joinListener }
   }
   const network = isHeld ? isolatedPorts(identity.peer, clock) : await openNetworkPorts()
   const { transport } = network

@@ -105,7 +105,12 @@ export class Conversation {
   }
 
   /** `group`: also asks for the manifest, this group first. `blocks`: this peer can receive blocks. */
-  hello(image: ImageId, blocks: boolean, terms: Pick<Hello, 'group' | 'changes' | 'need'> = {}): void {
+  hello(
+    image: ImageId,
+    blocks: boolean,
+    terms: Pick<Hello, 'group' | 'changes' | 'need' | 'purpose'> = {},
+  ): void {
+    this.#channel.countAs?.(terms.purpose ?? 'images')
     const manifest = terms.group !== undefined
     this.#outbox.send(
       encode({ kind: 'hello', image, manifest, gains: true, ...terms, ...(blocks && { blocks }) }),

@@ -21,6 +21,8 @@ export type DownloadRequest = {
   readonly bytesPerSecond?: number | undefined
   /** A guest is off until the image is here: time counts more than bytes. */
   readonly isUrgent?: boolean | undefined
+  /** Under which its bytes are counted, if not as images. */
+  readonly purpose?: 'replicas' | 'moves' | undefined
   /** End when the manifest is here: fetch no chunks, and do not publish this peer as a provider. */
   readonly only?: 'manifest'
   /**
@@ -64,6 +66,11 @@ export class DownloadRequests {
 
   get isUrgent(): boolean {
     return [...this.#requests].some(({ isUrgent }) => isUrgent)
+  }
+
+  /** That of the oldest request. */
+  get purpose(): DownloadRequest['purpose'] {
+    return [...this.#requests][0]?.purpose
   }
 
   isSameSite(peer: PeerId): boolean {

@@ -300,7 +300,11 @@ export class Download {
   }
 
   #hello(channel: SourceChannel, terms?: Pick<Hello, 'group' | 'changes' | 'need'>): void {
-    channel.conversation?.hello(this.#image, this.#ports.blocks !== undefined, terms)
+    const { purpose } = this.#requests
+    channel.conversation?.hello(this.#image, this.#ports.blocks !== undefined, {
+      ...terms,
+      ...(purpose && { purpose }),
+    })
   }
 
   #receive(channel: SourceChannel, event: SourceEvent): void {

@@ -160,6 +160,7 @@ export class Server {
     const message = decode(frame)
     switch (message.kind) {
       case 'hello':
+        session.channel.countAs?.(message.purpose ?? 'images')
         // Before all other answers: the downloader may ask for blocks as soon as it knows the image's chunks.
         if (message.blocks === true && this.#blocks !== undefined)
           session.outbox.send(encode({ kind: 'blocks', heartbeat: true }))

@@ -1,4 +1,5 @@
 /** The values of a peer's metrics at one moment, mostly from the views that operators see (names: observation/metrics.ts). */
+import { PURPOSES } from '../../protocols/traffic.ts'
 import type { Counters, Vitals } from '../observation/counters.ts'
 import type { MetricValues } from '../observation/metrics.ts'
 import { countBy } from '../observation/vm-facts.ts'
@@ -21,6 +22,7 @@ export function metricValues(
     groups.map((group) => ({ group: group.group, value: value(group) }))
   const host = hostLoads(agreement.site.state).find(({ id }) => id === config.identity.peer)
   const { mean, p99, max } = vitals.loopDelaySeconds
+  const traffic = context.traffic.thisMonth()
   return {
     ...counts.values(),
     godwit_build_info: [{ version: config.version, value: 1 }],
@@ -37,6 +39,9 @@ export function metricValues(
     }),
     godwit_membership_health: context.observation.health(),
     godwit_sites_cut_off: status.cutOffFrom.length,
+    godwit_traffic_month_bytes: PURPOSES.map((purpose) => ({ purpose, value: traffic.ownBytes[purpose] })),
+    godwit_site_traffic_month_bytes: PURPOSES.map((purpose) => ({ purpose, value: traffic.bytes[purpose] })),
+    godwit_site_traffic_forecast_bytes: traffic.forecastBytes ?? traffic.totalBytes,
     godwit_vms: tally(vms.grants().map(({ vm }) => vms.view(vm)?.state ?? 'unknown')),
     godwit_images_used_bytes: status.room.usedBytes,
     godwit_images_kept_bytes: status.room.keptBytes,

@@ -366,6 +366,7 @@ export function showStatus(context: Context): Omit<StatusView, 'problems'> {
   const reachable = new Set(alive.map(({ site }) => site))
   const groups = showGroups(context)
   const rootGuests = context.vms.rootGuests()
+  const traffic = context.traffic.thisMonth()
   return {
     version: config.version,
     mesh: config.identity.mesh,
@@ -389,6 +390,7 @@ export function showStatus(context: Context): Omit<StatusView, 'problems'> {
     cutOffFrom: [...new Set(peers.map(({ site }) => site))].filter((site) => !reachable.has(site)),
     clockAheadMs: context.observation.clockAheadMs() ?? null,
     room: context.retention.quota.view(),
+    traffic: { ...traffic, forecastBytes: traffic.forecastBytes ?? null },
     http: config.http.url,
     httpReaders: readersOf(context),
     httpProblem: config.http.problem(),

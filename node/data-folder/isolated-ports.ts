@@ -8,12 +8,14 @@ import type { Directory } from '../../protocols/directory.ts'
 import type { PeerId } from '../../protocols/ids.ts'
 import { failed, ok } from '../../protocols/outcome.ts'
 import type { Transport } from '../../protocols/transport.ts'
+import type { Meter } from '../../protocols/traffic.ts'
 import type { JoinListener } from '../network/join-listener.ts'
 
 export type NetworkPorts = {
   readonly transport: Transport
   readonly broadcast: Broadcast
   readonly directory: Directory
+  readonly meter?: Meter
   readonly joinListener: JoinListener
 }
 

@@ -22,6 +22,7 @@ type Wanted = {
   readonly bytesPerSecond?: number | undefined
   /** A guest is off until they are here. */
   readonly isUrgent?: boolean
+  readonly purpose?: DownloadRequest['purpose']
 }
 
 /** Fetches images from peers that hold their chunks. */
@@ -46,7 +47,7 @@ export class Downloads {
   }
 
   /** Several images, one after the other. Their costs are added up. */
-  readonly pull: Pull = ({ images, holders = [], bytesPerSecond, isUrgent }, onCost, done) => {
+  readonly pull: Pull = ({ images, holders = [], bytesPerSecond, isUrgent, purpose }, onCost, done) => {
     const totalBytes = images.reduce((sum, { bytes }) => sum + bytes, 0)
     let cost: Cost = { ...NO_COST, totalBytes }
     let cancel = (): void => {}
@@ -59,6 +60,7 @@ export class Downloads {
         sources: holders,
         bytesPerSecond,
         isUrgent,
+        purpose,
         like: image.like,
         ...(image.only && { only: image.only }),
       }
@@ -90,7 +92,10 @@ export class Downloads {
     {
       sources,
       ...terms
-    }: Pick<DownloadRequest, 'sources' | 'exclusive' | 'only' | 'like' | 'bytesPerSecond' | 'isUrgent'>,
+    }: Pick<
+      DownloadRequest,
+      'sources' | 'exclusive' | 'only' | 'like' | 'bytesPerSecond' | 'isUrgent' | 'purpose'
+    >,
     on: Pick<DownloadRequest, 'onProgress' | 'done'>,
   ): { cancel(): void } => {
     const others = terms.exclusive === true ? [] : this.#sources().filter((peer) => !sources.includes(peer))

@@ -221,7 +221,13 @@ export class Inbound {
 
   #download({ images, bytesPerSecond }: DestinationEffect & { kind: 'pull' }): void {
     this.#pull = this.#deps.pull(
-      { images, holders: [this.#source], bytesPerSecond, isUrgent: isDown(this.destination) },
+      {
+        images,
+        holders: [this.#source],
+        bytesPerSecond,
+        isUrgent: isDown(this.destination),
+        purpose: 'moves',
+      },
       (cost) => this.feed({ kind: 'pulling', cost }),
       (outcome) => {
         // A move that has ended meanwhile needs no disks.

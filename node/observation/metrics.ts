@@ -44,6 +44,21 @@ const rows = {
     'Local health by Lifeguard: 0 while the probes of this peer can be trusted, more the less they can.',
   ),
   godwit_sites_cut_off: gauge('', [], 'Sites of which this peer sees no peer alive.'),
+  godwit_traffic_month_bytes: gauge(
+    'bytes',
+    ['purpose'],
+    'IP bytes that this peer has sent to other sites and received from them in this month (UTC).',
+  ),
+  godwit_site_traffic_month_bytes: gauge(
+    'bytes',
+    ['purpose'],
+    'IP bytes that all peers of this site have exchanged with other sites in this month (UTC).',
+  ),
+  godwit_site_traffic_forecast_bytes: gauge(
+    'bytes',
+    [],
+    'What the traffic of this site will come to by the end of the month; in the first minutes of a host, the bytes so far.',
+  ),
   godwit_vms: gauge('', ['state'], 'VMs placed on this peer by state.'),
   godwit_host_cpu_ratio: gauge('ratio', OF_HOST, 'Busy share of the CPUs of a host in the last 10 s.'),
   godwit_host_steal_ratio: gauge(

@@ -89,7 +89,7 @@ export class Following {
         for (const each of uses) each.release()
         release(outcome)
       }
-      const wanted = { images: contentOf(point.disks, point), holders: [holder] }
+      const wanted = { images: contentOf(point.disks, point), holders: [holder], purpose: 'moves' as const }
       pull(
         wanted,
         () => {},

@@ -149,7 +149,7 @@ export class ReplicaReceiver {
     const earlier = this.#holdings.of(vm).at(-1)?.point.disks ?? []
     const disks = point.disks.map((disk, at) => ({ ...disk, like: earlier[at]?.image }))
     const download = this.#ports.pull(
-      { images: contentOf(disks, point), holders: [host] },
+      { images: contentOf(disks, point), holders: [host], purpose: 'replicas' },
       () => {},
       this.#tasks.guard((pulled) => {
         arrival.cancel = () => {}

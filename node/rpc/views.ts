@@ -751,6 +751,19 @@ export const statusView = z.object({
   vms: z.number(),
   vmsRunning: z.number(),
   jobsRunning: z.number(),
+  traffic: z
+    .object({
+      month: z.string().describe('as 2027-01, in UTC'),
+      totalBytes: z.number(),
+      forecastBytes: z
+        .number()
+        .nullable()
+        .describe('at the end of the month; null in the first minutes of a host'),
+      bytes: z.record(z.string(), z.number()).describe('by purpose'),
+      ownBytes: z.record(z.string(), z.number()).describe('the part of this host'),
+    })
+    .optional()
+    .describe('IP bytes that the peers of this site have sent to other sites and received from them'),
   cutOffFrom: z.array(z.string()).describe('sites without a reachable peer'),
   clockAheadMs: z
     .number()

@@ -25,6 +25,7 @@ import {
   INBOUND_STREAMS_MAX,
 } from '../limits.ts'
 import { backoffMs } from '../tasks.ts'
+import { purposeOf } from '../traffic.ts'
 import type { Channel } from '../transport.ts'
 import { firstOf } from './address-race.ts'
 import { LanesChannel } from './lanes-channel.ts'
@@ -67,6 +68,8 @@ type Options = {
 }
 
 export class BulkSockets {
+  /** Gets each socket after its handshake. */
+  onSocket: (peer: PeerId, socket: Socket) => void = () => {}
   readonly #log: (line: string) => void
   readonly #servers: Server[] = []
   readonly #tickets = new Tickets()
@@ -123,9 +126,11 @@ export class BulkSockets {
       if (load === 'lanes') return this.#lanesChannel(peer, socket, identity)
       return load === 'pulses' ? this.#unpaced(peer, socket) : this.#channel(peer, socket)
     }
-    const answer = this.#issue(peer, INBOUND_STREAMS_MAX, (socket, { identity }) =>
-      this.#options?.opened(peer, protocol, channelOn(socket, identity)),
-    )
+    const answer = this.#issue(peer, INBOUND_STREAMS_MAX, (socket, { identity }) => {
+      const channel = channelOn(socket, identity)
+      channel.countAs?.(purposeOf(protocol))
+      this.#options?.opened(peer, protocol, channel)
+    })
     return answer && load === 'lanes' ? { ...answer, lanes: true } : answer
   }
 
@@ -307,6 +312,7 @@ export class BulkSockets {
   #keep(peer: PeerId, socket: TLSSocket): void {
     const sockets = this.#sockets.get(peer) ?? new Set()
     this.#sockets.set(peer, sockets.add(socket))
+    this.onSocket(peer, socket)
     socket.setNoDelay(true)
     socket.setKeepAlive(true, KEEP_ALIVE_MS)
     socket.on('error', () => {})

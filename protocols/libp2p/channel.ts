@@ -7,10 +7,12 @@ import type { Stream } from '@libp2p/interface'
 import type { PeerId } from '../ids.ts'
 import { CIRCUIT_BULK_BYTES_PER_S } from '../limits.ts'
 import { type Bucket, bucket } from '../rate/bucket.ts'
+import type { Purpose } from '../traffic.ts'
 import type { Channel } from '../transport.ts'
 import { type FrameReader, packFrame, wireBytes } from './frames.ts'
 import { readFrames } from './inbound.ts'
 import { sendOn } from './message-stream.ts'
+import { countAs } from './meter.ts'
 import type { Pace } from './shaper.ts'
 import { limitWindow } from './receive-window.ts'
 
@@ -111,6 +113,10 @@ export class StreamChannel implements Channel {
     // In a microtask, so that a handler that is added in the same turn as `close` is called, too.
     queueMicrotask(() => this.#closeHandlers.splice(0).forEach((handler) => handler()))
     if (this.#waiting.length === 0) this.#finish()
+  }
+
+  countAs(purpose: Purpose): void {
+    countAs(this.#stream, purpose)
   }
 
   sentBytes(): number {

@@ -14,6 +14,7 @@ import { ackTimeMs, packAck, type Piece, PIECE_BYTES, readPiece, Reassembly } fr
 import type { PeerId } from '../ids.ts'
 import { BULK_AHEAD_PIECES, BULK_LANES_RTT_MS_MIN } from '../limits.ts'
 import { type Bucket, slowest } from '../rate/bucket.ts'
+import type { Purpose } from '../traffic.ts'
 import type { Channel } from '../transport.ts'
 import type { RoundTrip } from './round-trips.ts'
 import type { Flow } from './shaper.ts'
@@ -62,6 +63,7 @@ export class LanesChannel implements Channel {
   readonly #drainHandlers: (() => void)[] = []
   readonly #closeHandlers: (() => void)[] = []
   readonly #limits: Bucket[] = []
+  #purpose: Purpose = 'connections'
   #full = false
   #closed = false
   #timer: NodeJS.Timeout | undefined
@@ -92,6 +94,7 @@ export class LanesChannel implements Channel {
     const lane: Lane = { channel, isFull: false, flights: [], pendingAcks: 0 }
     this.#lanes.push(lane)
     for (const bucket of this.#limits) channel.limit(bucket)
+    channel.countAs?.(this.#purpose)
     channel.onDrain(() => {
       lane.isFull = false
       lane.pendingAcks = 0
@@ -136,6 +139,11 @@ export class LanesChannel implements Channel {
   limit(bucket: Bucket): void {
     this.#limits.push(bucket)
     for (const { channel } of this.#lanes) channel.limit(bucket)
+  }
+
+  countAs(purpose: Purpose): void {
+    this.#purpose = purpose
+    for (const { channel } of this.#lanes) channel.countAs?.(purpose)
   }
 
   sentBytes(): number {

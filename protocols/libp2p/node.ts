@@ -8,6 +8,7 @@ import type { Broadcast } from '../broadcast.ts'
 import type { Directory } from '../directory.ts'
 import { GodwitError } from '../errors.ts'
 import type { PeerId } from '../ids.ts'
+import type { Meter } from '../traffic.ts'
 import type { Transport } from '../transport.ts'
 import { gossip, GossipBroadcast } from './broadcast.ts'
 import { BulkSockets } from './bulk-sockets.ts'
@@ -15,6 +16,7 @@ import { dialler } from './dialler.ts'
 import { kademlia, KadDirectory } from './directory.ts'
 import { Gate } from './gate.ts'
 import { loadPrivateKey, peerIdOf } from './identity.ts'
+import { SocketMeter } from './meter.ts'
 import { boundedAutoNat, holePunching, listening, SharedPort } from './nat.ts'
 import { Reachability } from './reachability.ts'
 import { Relays, relayServer, relayTransport } from './relay.ts'
@@ -50,6 +52,7 @@ export type Network = {
   readonly transport: Transport
   readonly broadcast: Broadcast
   readonly directory: Directory
+  readonly meter: Meter
   close(): Promise<void>
 }
 
@@ -71,10 +74,15 @@ export async function openNetwork(config: NetworkConfig): Promise<Network> {
   const sharedPort = await SharedPort.open()
   const circuits = relayTransport()
   const sockets = await startedOn(bulkListen, () => BulkSockets.open(bulkListen, log))
+  const meter = new SocketMeter()
+  sockets.onSocket = (peer, socket) => meter.addBulkSocket(peer, socket)
   const libp2p = await startedOn(listen, () =>
     createLibp2p({
       ...stack,
-      transports: [sharedPort.transport, circuits.transport],
+      transports: [
+        (components) => meter.countingFailedDials(sharedPort.transport(components)),
+        circuits.transport,
+      ],
       privateKey: loadPrivateKey(config.privateKey),
       addresses: { listen: [...listen], announce: [...announce], announceFilter: reachable },
       connectionGater: gate.gater(),
@@ -85,6 +93,8 @@ export async function openNetwork(config: NetworkConfig): Promise<Network> {
           ? []
           : [mdns({ serviceTag: `_godwit-${config.meshId.toLowerCase()}._udp.local` })],
       services: {
+        // The first, so that it sees a connection before others open streams on it.
+        meter: meter.service,
         identify: identify(),
         ping: ping(PINGS),
         kad: kademlia,
@@ -126,6 +136,7 @@ export async function openNetwork(config: NetworkConfig): Promise<Network> {
     transport,
     broadcast,
     directory,
+    meter,
     async close() {
       clearInterval(confirming)
       reachability.close()

@@ -52,7 +52,7 @@ export class PacketLoss {
   }
 }
 
-const readSockets: Read = (addresses) =>
+export const readSockets: Read = (addresses) =>
   new Promise((resolve, reject) => {
     const filter = addresses.flatMap((address, at) => [...(at === 0 ? [] : ['or']), 'dst', address])
     execFile('ss', ['-tinHO', 'state', 'established', ...filter], { timeout: SS_MS }, (error, text) =>
@@ -60,15 +60,29 @@ const readSockets: Read = (addresses) =>
     )
   })
 
-/** By both ends. A socket that has sent no data yet has no counts. */
-export function socketsIn(text: string): Map<string, SocketPackets> {
-  const sockets = new Map<string, SocketPackets>()
+type SocketLine = {
+  readonly here: string
+  readonly address: string
+  readonly port: string
+  readonly countOf: (name: string) => number
+}
+
+export function* socketLines(text: string): Iterable<SocketLine> {
   for (const line of text.split('\n')) {
     const [, here, address, port] =
       /^\s*\d+\s+\d+\s+(\S+)\s+\[?(?:::ffff:)?([^\s\]]+?)\]?:(\d+)\s/.exec(line) ?? []
     const countOf = (name: string): number => Number(new RegExp(` ${name}(\\d+)`).exec(line)?.[1] ?? 0)
+    if (here !== undefined && address !== undefined && port !== undefined)
+      yield { here, address, port, countOf }
+  }
+}
+
+/** By both ends. A socket that has sent no data yet has no counts. */
+export function socketsIn(text: string): Map<string, SocketPackets> {
+  const sockets = new Map<string, SocketPackets>()
+  for (const { address, countOf, here, port } of socketLines(text)) {
     const sent = countOf('data_segs_out:')
-    if (here === undefined || address === undefined || sent === 0) continue
+    if (sent === 0) continue
     // The other end reports packets that came twice: those were late, not lost.
     const again = Math.max(0, countOf(String.raw`retrans:\d+/`) - countOf('dsack_dups:'))
     sockets.set(`${here} ${address} ${port}`, { address, sent, again })

@@ -10,6 +10,7 @@ import { giveBack } from '../buffers.ts'
 import type { PeerId } from '../ids.ts'
 import type { Channel } from '../transport.ts'
 import { FrameReader, LENGTH_BYTES, packFrame } from './frames.ts'
+import { countAs } from './meter.ts'
 import type { SocketPace } from './shaper.ts'
 
 /**
@@ -177,6 +178,7 @@ export function channelOnSocket(
     onClose: (handler) => void closeHandlers.push(handler),
     close: end,
     limit: (bucket) => pace.limitReading(bucket),
+    countAs: (purpose) => countAs(socket, purpose),
     sentBytes: () => sent,
     receivedBytes: () => received,
     arrivingBytes: () => reader.partialBytes,

@@ -20,6 +20,7 @@ import {
 import { failed, ok, type Done, type Outcome } from '../outcome.ts'
 import type { Cap } from '../rate/caps.ts'
 import { PROTOCOL as DELAY, PULSE } from '../rate/messages.ts'
+import { purposeOf } from '../traffic.ts'
 import {
   type Bulk,
   type Channel,
@@ -328,6 +329,7 @@ export class Libp2pTransport implements Transport {
     }
     try {
       const channel = await this.#sockets.dial(to, host, bulkAnswer.decode(answer.value), { isPulses })
+      channel?.countAs?.(purposeOf(protocol))
       if (channel !== undefined) return ok(channel)
       this.#sockets.noteFailure(to, `no socket can be opened to ${host}`)
     } catch (error) {

@@ -56,7 +56,19 @@ import {
   SOURCES_MAX,
   SWARM_PART_BYTES,
 } from '../limits.ts'
-import { boolean, bytes, integer, list, type Of, oneOf, optional, record, tagged, text } from '../shape.ts'
+import {
+  boolean,
+  bytes,
+  integer,
+  known,
+  list,
+  type Of,
+  oneOf,
+  optional,
+  record,
+  tagged,
+  text,
+} from '../shape.ts'
 import { BLOCK_SHAPES } from './block-messages.ts'
 
 export const PROTOCOL = '/godwit/swarm/1'
@@ -75,6 +87,7 @@ const shape = tagged({
    * Downloader → source: the first message; sent again to request the manifest later. `gains`: it supports
    * super-seeding. `blocks`: it supports blocks (block-messages.ts). `group`: it takes the manifest in groups, this one
    * first. `changes`: it prefers the differences from a manifest that it holds. `need`: it asks about these chunks only.
+   * `purpose`: under which both ends count the channel's bytes (traffic.ts).
    */
   hello: record({
     image: imageId,
@@ -84,6 +97,7 @@ const shape = tagged({
     group: optional(group),
     changes: optional(boolean),
     need: optional(indexes),
+    purpose: optional(known('images', 'replicas', 'moves')),
   }),
   /** Source → downloader: it does not have the manifest; send a `list` of chunks. */
   unknown: record({}),

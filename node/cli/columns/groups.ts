@@ -14,6 +14,7 @@ import { humanAge, humanBytes, humanDuration } from '../human.ts'
 import { type Column, count, list, mark, rtt, seen, shownAs, type View, view, WIDE, yesNo } from './column.ts'
 import { metered } from './peers.ts'
 import { shownWithSites } from '../../base/text.ts'
+import { TRAFFIC } from './traffic.ts'
 
 /** The leader, unreachable voters, and a log that cannot be written. An older peer does not send `unwritable`. */
 function stateOfGroup({ ageMs, group, leader, missing, role, unwritable }: GroupView): string {
@@ -92,6 +93,7 @@ export const GROUPS: Readonly<Record<string, View>> = {
     'mesh',
     { key: 'id', value: (v) => v.peerId },
     metered,
+    ...TRAFFIC,
   ]),
   group: view<GroupView>('group', [
     'group',
