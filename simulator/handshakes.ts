@@ -5,4 +5,4 @@ export const CONNECTION_BYTES = 24_300
 /** The ticket, TCP and TLS of a bulk socket. */
 export const BULK_SOCKET_BYTES = 4_300
 /** Both ends name the protocol of a new stream. */
-export const STREAM_OPENING_BYTES = 700
+export const STREAM_OPENING_BYTES = 800
