@@ -22,6 +22,7 @@ import { EventHistory } from './events/event-history.ts'
 import { LoadHistory } from './history/history.ts'
 import { JournalCopying } from './events/journal-copying.ts'
 import type { Follow } from './control/peer.ts'
+import { Budgets } from './observation/budgets.ts'
 import { Counters } from './observation/counters.ts'
 import { render } from './observation/metrics.ts'
 import { Observation } from './observation/observation.ts'
@@ -87,8 +88,14 @@ export class Node {
       siteLogReplaced: () => guests.presentation.repeat(),
     })
     const { agreement } = groups
-    const shared = { agreement, counts, jobs, rpc: network.rpc }
-    const images = new Images(config, ports, { ...shared, guests: () => guests })
+    const traffic: SiteTraffic = new SiteTraffic(ports, {
+      hosts: () => peersOfSite(agreement.mesh.state, identity.site).filter((each) => each !== identity.peer),
+      sample: (host) => observation.sample(host),
+      billingDay: () => budgets.billingDay(),
+    })
+    const budgets: Budgets = new Budgets(config, ports.clock, () => agreement.mesh.state, traffic)
+    const shared = { agreement, budgets, counts, jobs, rpc: network.rpc }
+    const images = new Images(config, ports, { ...shared, traffic, guests: () => guests })
     const guests: Guests = new Guests(config, ports, { ...shared, ...later, images, mismatch, changed })
     const loadHistory = new LoadHistory(ports, {
       peerName: identity.peerName,
@@ -96,10 +103,6 @@ export class Node {
         const agreed = agreement.site.state.vms[vm]
         return agreed && (guests.vms.view(vm)?.runsWith ?? agreedSpec(agreed))
       },
-    })
-    const traffic = new SiteTraffic(ports, {
-      hosts: () => peersOfSite(agreement.mesh.state, identity.site).filter((each) => each !== identity.peer),
-      sample: (host) => observation.sample(host),
     })
     const observation: Observation = new Observation(config, ports, {
       ...shared,
@@ -111,7 +114,7 @@ export class Node {
     this.#groups = groups
     this.#images = images
     this.#guests = guests
-    this.#upkeep = new Upkeep(config, ports, { network, groups, guests, observation })
+    this.#upkeep = new Upkeep(config, ports, { budgets, network, groups, guests, observation })
     this.context = {
       config,
       ports: { ...ports, ...(images.blocks && { blocks: images.blocks }) },
@@ -133,6 +136,7 @@ export class Node {
       history,
       observation,
       traffic,
+      budgets,
       loadHistory,
       shared: new SharedAnswers(ports.clock),
       retention: images.retention,
@@ -235,6 +239,7 @@ export class Node {
     this.#guests.stop()
     observation.stop()
     this.context.traffic.stop()
+    this.context.budgets.stop()
     this.#images.stop()
     this.#groups.stop()
     // The store writes in order: once this is on disk, everything before it is.

@@ -5,8 +5,9 @@ import { openPorts } from './open-ports.ts'
 import { wallTimeIn } from './config/wall-time.ts'
 import { Node } from './compose.ts'
 import type { Config } from './config/config.ts'
+import type { NodeConfig } from './config/node-config.ts'
 import type { Starting } from './peer.ts'
-import { parseQuota, type Quota } from './config/quota.ts'
+import { parseBudget, parseQuota, type Quota } from './config/quota.ts'
 import { refusesOperator } from './api/closed-guests.ts'
 import { operatorsOf } from './api/peers/operators.ts'
 import { accessWith } from './api/peers/viewer-tokens.ts'
@@ -28,6 +29,7 @@ export async function startPeer(config: Config, log: Log): Promise<Starting> {
       raft: { noVote: mayNotVote(config), uplink: config.raft.uplink },
       limits: { rules: config.transfer.limits, wallTime: wallTimeIn(config.transfer.timeZone) },
       metered: config.metered,
+      budget: budgetOf(config),
       capacity: config.witness
         ? { cpus: 0, memoryMiB: 0, diskBytes: 0 }
         : {
@@ -86,6 +88,11 @@ const portOf = ([address = '']: readonly string[]): number => Number(/\/tcp\/(\d
 
 const urlOf = ({ http }: Config): string =>
   http.listen === 'off' ? '' : `${http.certFile === '' ? 'http' : 'https'}://${http.listen}`
+
+function budgetOf({ billingDay: day, monthlyBudget }: Config): NodeConfig['budget'] {
+  const bytes = parseBudget(monthlyBudget)
+  return bytes === undefined ? undefined : { bytes, day }
+}
 
 function quotaOf({ store }: Config): Quota | undefined {
   const quota = parseQuota(store.quota)

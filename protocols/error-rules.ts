@@ -722,6 +722,12 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
     say: (f) => `no other peer is known to have the data of kept copy ${f.copy}, so it stays`,
     next: (f) => `godwit image kept --delete ${f.copy} --force, if nobody needs that data`,
   },
+  BUDGET_SPENT: {
+    retry: true,
+    exit: 4,
+    say: (f) => `site ${f.site} has used up its monthly budget, so bulk data waits`,
+    next: (f) => `godwit site overdraw ${f.site}`,
+  },
   NO_SOURCE: {
     retry: true,
     exit: 4,

@@ -178,6 +178,7 @@ export type Failure =
   | { code: 'NOT_HELD'; image: string; peer: string }
   /** Name of a kept copy. */
   | { code: 'ONLY_COPY'; copy: string }
+  | { code: 'BUDGET_SPENT'; site: string }
   | { code: 'NO_SOURCE'; image: string; missing: number }
   /** `wanted` is empty if no file was named; `more`: how many files are not listed. */
   | { code: 'FILE_UNCHOSEN'; source: string; wanted: string; choices: string[]; more: number }

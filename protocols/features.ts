@@ -245,7 +245,7 @@ export const FEATURES: readonly Feature[] = [
     level: QUIET,
     name: 'quiet links between sites',
     gates:
-      'few connections, slow probes and heartbeats, and digests only after a change; field `metered` of `peer-update` and of peers in the state of the mesh group',
+      'few connections, slow probes and heartbeats, and digests only after a change; fields `metered` and `budget` of `peer-update` and of peers in the state of the mesh group; command `site-overdraw`',
     until: 'an idle site sends gigabytes a month, and other sites do not know that it is metered',
   },
 ]

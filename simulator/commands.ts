@@ -189,6 +189,7 @@ export const COMMANDS: Partial<Record<Method, Command>> = {
   'vm.failover': { weight: 0, type: about({}) },
   'site.recover': { weight: 0, type: always({ name: 'aa', to: 'bb', drill: true }) },
   'replica.delete': { weight: 0, type: about({}) },
+  'site.overdraw': { weight: 0, type: always({ name: 'aa', forMs: 0 }) },
   'site.witness': { weight: 0, type: always({ name: 'aa' }) },
   'site.witnesses': { weight: 0, type: always({ name: 'aa' }) },
   'site.protect': { weight: 0, type: always({ changes: { every: '10s' } }) },

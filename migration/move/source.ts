@@ -88,6 +88,8 @@ export type Source = Costs &
     wishes?: MoveOptions | undefined
     /** Whether the guest may change hosts now, by `wishes.window`, `wishes.after` and commands in progress; set by the shell before each event. */
     mayCutOver?: boolean | undefined
+    /** The site whose budget is used up, if the move crosses its link; set by the shell before each event. */
+    spent?: string | undefined
     /** Set by the shell before each event, like the next two. */
     guest: GuestState
     /** The spec of the machine that runs, where a change waits for the guest's next start. */
@@ -380,6 +382,11 @@ export function stepSource(source: Source, event: SourceEvent): SourceEffect[] {
       if (source.phase === 'waiting') return source.mayCutOver === false ? [] : enter(source, 'updating')
       if (source.mayCutOver === false && (source.phase === 'readying' || source.phase === 'copying'))
         return [...recall(source), ...enter(source, 'waiting')]
+      // This may last for weeks, so nothing is repeated either.
+      if (waitsForBudget(source)) {
+        source.progressMs = source.nowMs
+        return []
+      }
       const timeoutMs = source.phase === 'offering' && source.isMemorySent ? HELD_MS : source.timeoutMs
       if (source.nowMs - source.progressMs >= timeoutMs && canCancel(source)) {
         const what = `the move of ${source.name}`
@@ -422,6 +429,16 @@ export const holdsGuest = ({ phase }: Source): boolean =>
 /** Whether the VM is marked, and only its disks were sent so far: the move still takes the guest as it finds it. */
 export const isPreparing = ({ phase }: Source): boolean =>
   phase === 'seeding' || phase === 'updating' || phase === 'waiting'
+
+/** Whether the guest is held or down until the destination has the rest. No budget holds that back. */
+export const isGuestWaiting = ({ phase, rest, wanted }: Source): boolean =>
+  phase === 'offering' && wanted === 'running' && rest !== 'off'
+
+export const waitsForBudget = (source: Source): boolean =>
+  source.spent !== undefined &&
+  (source.phase === 'seeding' ||
+    source.phase === 'waiting' ||
+    (source.phase === 'offering' && !isGuestWaiting(source) && !source.isMemorySent))
 
 const mayRunHere = (source: Source): boolean =>
   !holdsGuest(source) && source.phase !== 'offering' && source.phase !== 'taken'

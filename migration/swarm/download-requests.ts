@@ -9,7 +9,7 @@ import type { Progress, Report } from './progress.ts'
 
 const PROGRESS_MS = 250
 
-type Result = { readonly manifest: Manifest; readonly report: Report }
+export type Result = { readonly manifest: Manifest; readonly report: Report }
 
 export type DownloadRequest = {
   readonly image: ImageId
@@ -19,7 +19,7 @@ export type DownloadRequest = {
   readonly exclusive?: boolean
   /** Limit on what the download receives from all sources together. */
   readonly bytesPerSecond?: number | undefined
-  /** A guest is off until the image is here: time counts more than bytes. */
+  /** A guest is off until the image is here: time counts more than bytes, and no budget holds it back. */
   readonly isUrgent?: boolean | undefined
   /** Under which its bytes are counted, if not as images. */
   readonly purpose?: 'replicas' | 'moves' | undefined
@@ -34,7 +34,9 @@ export type DownloadRequest = {
   readonly isSameSite: (peer: PeerId) => boolean
   /** Called up to four times a second while something changes, and at the end. */
   readonly onProgress: (progress: Progress) => void
-  /** Called once, never before `download` returns. Fails with CANCELLED, NO_SOURCE, or an error of the disk. */
+  /** Gets the name of the site whose budget stalls the download; empty when it goes on. */
+  readonly onWait?: ((site: string) => void) | undefined
+  /** Called once, never before `download` returns. Fails with CANCELLED, NO_SOURCE, BUDGET_SPENT, or an error of the disk. */
   readonly done: Done<Result>
 }
 
@@ -117,6 +119,10 @@ export class DownloadRequests {
     if (text === this.#reported) return
     this.#reported = text
     for (const { onProgress } of this.#requests) onProgress(current)
+  }
+
+  reportWait(site: string): void {
+    for (const { onWait } of this.#requests) onWait?.(site)
   }
 
   /** Ends all requests with one outcome. */

@@ -84,6 +84,8 @@ export class Download {
   readonly #localDownloaders = new Set<PeerId>()
   /** Peers that sent at least one chunk. */
   readonly #senders = new Set<PeerId>()
+  /** The site whose budget has stalled the download; empty while it makes progress. */
+  #waitsFor = ''
 
   constructor(
     { image, like }: Pick<DownloadRequest, 'image' | 'like'>,
@@ -95,7 +97,8 @@ export class Download {
     this.#callbacks = callbacks
     this.#requests = new DownloadRequests(ports.clock)
     this.#hold = ports.chunks.hold()
-    this.#channels = new SourceChannels(ports, (peer) => callbacks.isBanned(peer), {
+    const isBarred = (peer: PeerId): boolean => callbacks.isBanned(peer) || this.#spentOn(peer) !== undefined
+    this.#channels = new SourceChannels(ports, isBarred, {
       opened: (channel) => this.#greet(channel),
       received: (channel, event) => this.#receive(channel, event),
     })
@@ -189,16 +192,43 @@ export class Download {
     if (isCalling) {
       const isStalled = nowMs - (this.#state?.progressMs ?? this.#manifestSearch.lastDataMs) >= STALLED_MS
       if (isStalled) this.#channels.callsMetered = true
+      this.#heedBudgets(isStalled)
       this.#makeRoom(nowMs)
       this.#channels.connect(nowMs)
       this.#discovery.tick(nowMs)
     }
-    if (this.#phase === 'finding' && isCalling && !this.#manifestSearch.tick(nowMs))
-      return this.#finish(failed({ code: 'NO_SOURCE', image: this.#image, missing: 1 }))
+    if (this.#phase === 'finding' && isCalling && !this.#manifestSearch.tick(nowMs)) return this.#starve(1)
     const receivingFrom = this.#receivingFrom()
     if (this.#phase === 'fetching') this.#blocks?.tick(nowMs, receivingFrom)
     this.#step({ kind: 'tick', receivingFrom })
     this.#reportProgress(nowMs)
+  }
+
+  /** Disconnects the sources whose bytes a budget does not allow. The others may have all that is missing. */
+  #heedBudgets(isStalled: boolean): void {
+    let site = this.#waitsFor
+    for (const channel of this.#channels.all()) {
+      const spent = this.#spentOn(channel.peer)
+      if (spent !== undefined && channel.conversation !== undefined) this.#lose(channel)
+      site = spent ?? site
+    }
+    if (!isStalled) site = ''
+    if (site !== this.#waitsFor) this.#requests.reportWait(site)
+    this.#waitsFor = site
+  }
+
+  #spentOn(peer: PeerId): string | undefined {
+    const site = this.#ports.spentOn?.(peer)
+    return site === undefined || this.#requests.isUrgent ? undefined : site
+  }
+
+  #starve(missing: number): void {
+    const site = this.#waitsFor
+    this.#finish(
+      failed(
+        site === '' ? { code: 'NO_SOURCE', image: this.#image, missing } : { code: 'BUDGET_SPENT', site },
+      ),
+    )
   }
 
   /** Sources that sent a part of a chunk since the last tick. */
@@ -450,7 +480,7 @@ export class Download {
       case 'complete':
         return this.#sync()
       case 'starved':
-        return this.#finish(failed({ code: 'NO_SOURCE', image: this.#image, missing: effect.missing }))
+        return this.#starve(effect.missing)
     }
   }
 
@@ -516,6 +546,7 @@ export class Download {
 
   #finish(outcome: Outcome<{ manifest: Manifest; report: Report }>): void {
     if (this.#phase === 'ended') return
+    if (this.#waitsFor !== '') this.#requests.reportWait('')
     if (outcome.ok) this.#reportProgress(Infinity)
     this.#requests.finish(outcome)
     this.#end()

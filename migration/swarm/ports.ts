@@ -27,6 +27,12 @@ export type SwarmPorts = {
   readonly siteOf?: (peer: PeerId) => string | undefined
   /** Whether a peer is in another site, which is metered: it is asked only for what no other peer has. */
   readonly isMetered?: (peer: PeerId) => boolean
+  /** The name of the site for whose budget a download from this peer has to wait. */
+  readonly spentOn?: (peer: PeerId) => string | undefined
+  /** Whether this site's own budget is used up. */
+  readonly isSpent?: () => boolean
+  /** False while this site's budget has nothing left for that peer. */
+  readonly mayServe?: (peer: PeerId) => boolean
   /** Peers to ask for chunks of images that they never saw: those of this site, and the nearest others. */
   readonly neighbours?: () => readonly PeerId[]
 }

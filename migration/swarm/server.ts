@@ -119,6 +119,11 @@ export class Server {
     channel.onClose(() => this.#close(session))
     channel.onFrame((frame) => {
       if (session.closed) return
+      // Downloaders stop by themselves, unless they are older, or the mesh's log has not told them.
+      if (this.#ports.mayServe?.(channel.peer) === false) {
+        channel.close()
+        return this.#close(session)
+      }
       try {
         this.#receive(session, frame)
       } catch (error) {

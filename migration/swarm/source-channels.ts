@@ -110,6 +110,10 @@ export class SourceChannels {
     return this.#channels.size > 0
   }
 
+  all(): Iterable<SourceChannel> {
+    return this.#channels.values()
+  }
+
   get(peer: PeerId): SourceChannel | undefined {
     return this.#channels.get(peer)
   }

@@ -103,11 +103,13 @@ export class SourceDiscovery {
   #search(nowMs: number): void {
     const { channels, currentDownload, exclusiveSources } = this.#callbacks
     this.#nextMs = nowMs + this.#pauses.next()
+    // A walk leaves the site.
+    const mayWalk = this.#ports.isSpent?.() !== true
     const isDue = nowMs >= this.#walkAtMs || currentDownload() === undefined || this.#countUnavailable() > 0
-    if (isDue && exclusiveSources() === undefined) this.#walk(nowMs)
+    if (isDue && mayWalk && exclusiveSources() === undefined) this.#walk(nowMs)
     if (currentDownload() === undefined) return
     // Other peers can fetch what is here already.
-    if (isDue) this.#callbacks.provide()
+    if (isDue && mayWalk) this.#callbacks.provide()
     // A source without the manifest may hold chunks of the image by now, and other peers have not been asked yet.
     for (const channel of channels.open())
       if (channel.lacksManifest && !channel.hasList) this.#digest.ask(channel.peer)

@@ -1,5 +1,6 @@
 /** What operators are alerted of: a row for each rule. Its limits come from the configuration; 0 turns a rule off. */
-import type { PeerView, VmView } from '../rpc/views.ts'
+import { budgetSentence, minuteOf } from '../rpc/budget-text.ts'
+import type { PeerView, SiteView, VmView } from '../rpc/views.ts'
 import { describeClock } from '../base/clock-difference.ts'
 import { copyFaultOf } from '../vm/copy-advice.ts'
 import type { CopyMark } from '../vm/vm-marks.ts'
@@ -31,6 +32,8 @@ export type Facts = {
     VmView,
     'backupFault' | 'copy' | 'health' | 'host' | 'name' | 'takeover' | 'unprotected' | 'wanted'
   >[]
+  /** This site, and those that send no alerts if it watches them. */
+  readonly sites?: readonly Pick<SiteView, 'budget' | 'name'>[]
   /** This site reports when another one is unreachable. */
   readonly watchesSites: boolean
 }
@@ -63,6 +66,16 @@ const copyFault =
         : [],
     )
 
+/** A warning is not resolved when it gets worse, so `states` has the worse ones too. */
+const budgetIn =
+  (...states: readonly string[]) =>
+  ({ sites = [] }: Facts): Found[] =>
+    sites.flatMap(({ budget, name }) => {
+      if (budget === undefined || !states.includes(budget.state)) return []
+      const then = `beyond it bulk data waits until ${minuteOf(budget.renewsAt)}, or for godwit site overdraw ${name}`
+      return [[name, `site ${budgetSentence(name, budget)}; ${then}`]]
+    })
+
 const rules = {
   'disk-full': (facts: Facts, { diskFullDays }: AlertLimits): Found[] =>
     ownOf(facts).flatMap((peer) => {
@@ -93,6 +106,8 @@ const rules = {
       const how = Math.abs(clockAheadMs) >= clockMinutes * MINUTE ? describeClock(clockAheadMs) : undefined
       return how === undefined ? [] : [[placeOf(peer), `the clock of ${placeOf(peer)} is ${how}`]]
     }),
+  'budget-low': budgetIn('short', 'low', 'spent'),
+  'budget-spent': budgetIn('spent'),
   'replica-late': unprotected('late', (vm) => `a replica of VM ${vm} is late`),
   'backup-failed': ({ site, vms }: Facts): Found[] =>
     vms.flatMap(({ backupFault: fault, name }) =>

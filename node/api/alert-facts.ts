@@ -5,6 +5,7 @@
 import { type Condition, conditionsOf } from '../alerts/conditions.ts'
 import { peersOfSite } from '../state/mesh.ts'
 import type { Context } from './context.ts'
+import { showMetering } from './metering.ts'
 import { showPeers } from './show.ts'
 import { vmViewer } from './vms/list.ts'
 
@@ -47,6 +48,7 @@ export function alertConditions(context: Context, starts: VmStarts): Condition[]
     if (seen?.sample.wallMs === undefined) return undefined
     return ownAheadMs + seen.sample.wallMs + seen.ageMs - nowMs
   }
+  const isWatcher = watchesSites(context)
   return conditionsOf(
     {
       nowMs,
@@ -56,7 +58,10 @@ export function alertConditions(context: Context, starts: VmStarts): Condition[]
       vms: Object.values(agreement.site.state.vms)
         .map(vmViewer(context))
         .filter(({ hostState }) => hostState === 'alive' || hostState === 'suspect'),
-      watchesSites: watchesSites(context),
+      sites: Object.values(agreement.mesh.state.sites)
+        .filter(({ id }) => id === site || (isWatcher && observation.digest(id)?.digest.alerts !== true))
+        .map(({ id, name }) => ({ name, ...showMetering(context, id) })),
+      watchesSites: isWatcher,
     },
     config.alerts,
   )

@@ -13,6 +13,7 @@ import type { Publications } from '../images/publications.ts'
 import type { Retention } from '../images/retention.ts'
 import type { LoadHistory } from '../history/history.ts'
 import type { Moves } from '../moving/moves.ts'
+import type { Budgets } from '../observation/budgets.ts'
 import type { Observation } from '../observation/observation.ts'
 import type { SiteTraffic } from '../observation/site-traffic.ts'
 import type { Removal } from '../peers/removal.ts'
@@ -56,6 +57,7 @@ export type Context = {
   readonly history: EventHistory
   readonly observation: Observation
   readonly traffic: SiteTraffic
+  readonly budgets: Budgets
   readonly loadHistory: LoadHistory
   readonly shared: SharedAnswers
   readonly retention: Retention

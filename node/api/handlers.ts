@@ -34,6 +34,7 @@ import { DIAL_BACKS } from './peers/dial-back.ts'
 import { DRAIN_AND_REMOVE } from './peers/drain-and-remove.ts'
 import { JOIN_TOKENS } from './peers/join-tokens.ts'
 import { OPERATORS } from './peers/operators.ts'
+import { SITE_OVERDRAFT } from './peers/overdraw.ts'
 import { SITE_REMOVAL } from './peers/remove-site.ts'
 import { SITE_WITNESS } from './peers/site-witness.ts'
 import { VIEWER_TOKENS } from './peers/viewer-tokens.ts'
@@ -105,6 +106,7 @@ export const HANDLERS: Required<Handlers> = {
   ...DRAIN_AND_REMOVE,
   ...JOIN_TOKENS,
   ...OPERATORS,
+  ...SITE_OVERDRAFT,
   ...SITE_REMOVAL,
   ...SITE_WITNESS,
   ...VIEWER_TOKENS,

@@ -1,11 +1,16 @@
-/** Metered sites as operators see them. */
+/** Metered sites and their budgets, as operators see them. */
 import type { SiteView } from '../rpc/views.ts'
-import { meteredSites } from '../state/mesh-index.ts'
 import type { Context } from './context.ts'
 
-export function showMetering({ agreement, config }: Context, site: string): Pick<SiteView, 'metered'> {
-  const isOwn = site === config.identity.site
-  return meteredSites(agreement.mesh.state.peers).has(site) || (isOwn && config.metered)
-    ? { metered: true }
-    : {}
+export function showMetering({ budgets }: Context, site: string): Pick<SiteView, 'budget' | 'metered'> {
+  if (!budgets.isMetered(site)) return {}
+  const report = budgets.of(site)
+  if (report === undefined) return { metered: true }
+  const { bytes, state, untilMs } = report
+  const overdrawsMs = budgets.overdrawsUntilMs(site)
+  const overdrawsUntil = overdrawsMs === undefined ? null : new Date(overdrawsMs).toISOString()
+  return {
+    metered: true,
+    budget: { bytes, state, renewsAt: new Date(untilMs).toISOString(), overdrawsUntil },
+  }
 }

@@ -39,6 +39,8 @@ export async function forecast(
   } catch (error) {
     const { code } = failureOf(error)
     if (code === 'UNSUPPORTED' || code === 'TIMEOUT') return undefined
+    // The move is accepted, and says that it waits.
+    if (code === 'BUDGET_SPENT' && !session.has('dryRun')) return undefined
     throw error
   }
 }

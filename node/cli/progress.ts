@@ -62,6 +62,9 @@ function onward(before: JobView | undefined, now: JobView): JobView {
 function line(job: JobView, nowMs: number): string {
   const { bytesPerSecond, etaSeconds, kind, phase, sources, step, subject, waitsFor, wireBytes } = job
   const { expectedStandstillMs: expected } = job
+  // Nothing else, so that a terminal has room for the command.
+  const { waitsForBudget: spent } = job
+  if (spent) return clean(`${subject} waits: monthly budget used up; to go on: godwit site overdraw ${spent}`)
   const parts = [`${kind} ${subject}: ${phase}`]
   if (job.steps !== undefined) parts.push(job.result['steps'] ?? '')
   if (waitsFor) parts.push(`waits for ${waitsFor}`)

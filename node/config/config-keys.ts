@@ -243,7 +243,20 @@ const ROWS = [
     kind: 'boolean',
     summary:
       'treat the link of this site as paid by the byte: leave votes, relaying and copies to other sites',
-    otherwise: 'false',
+    otherwise: 'false; always true with monthlyBudget',
+  },
+  {
+    key: 'monthlyBudget',
+    kind: 'text',
+    summary:
+      'bytes that this site may send and receive in a month, after which bulk data waits: 2GB (1 GB = 1000 MB), or off',
+    otherwise: 'off',
+  },
+  {
+    key: 'billingDay',
+    kind: 'number',
+    summary: 'day on which the month of monthlyBudget begins, at 00:00 UTC: 1 to 28',
+    otherwise: '1',
   },
   {
     key: 'bridges',

@@ -7,7 +7,7 @@ import { parseDays, parseRate, parseTime, type Rule } from '../../protocols/rate
 import { PLAIN } from '../../storage/files/frame-keys.ts'
 import { type Key, nested } from './config-keys.ts'
 import { interfaceName } from './interface-name.ts'
-import { parseBytes, parseQuota } from './quota.ts'
+import { parseBudget, parseBytes, parseQuota } from './quota.ts'
 import { isTimeZone } from './wall-time.ts'
 
 /** YAML 1.2 reads these as text, and YAML 1.1 as true and false. */
@@ -166,6 +166,17 @@ export const SCHEMAS = {
   'transfer.timeZone': z.string().max(64).refine(isTimeZone, 'must be a time zone: Europe/Berlin'),
   'transfer.yield': boolean,
   metered: boolean,
+  monthlyBudget: orOff(
+    z
+      .string()
+      .max(32)
+      .refine(
+        (text) => text === 'off' || parseBudget(text) !== undefined,
+        'must be a size with its unit (500MB, 1.5GB, 2GiB), or off',
+      ),
+  ),
+  // Every month has these days.
+  billingDay: z.int().min(1).max(28),
   bridges: listOf(z.array(interfaceName).max(HOST_BRIDGES_MAX)),
   driver: z.enum(['auto', 'kvm', 'tcg', 'none']),
   witness: boolean,

@@ -269,6 +269,8 @@ function complete(given: Partial<Values>, env: Environment, machine: Machine): C
     'transfer.timeZone': '',
     'transfer.yield': true,
     metered: false,
+    monthlyBudget: 'off',
+    billingDay: 1,
     bridges: [],
     guestAccess: 'mesh',
     driver: 'auto',
@@ -291,6 +293,7 @@ function complete(given: Partial<Values>, env: Environment, machine: Machine): C
     'alerts.clockMinutes': 2,
     'log.level': 'info',
     ...given,
+    ...((given.monthlyBudget ?? 'off') !== 'off' && { metered: true }),
     ...(given.witness === true && { driver: 'none' }),
   }
   const keyFiles = values['store.keyFiles'].map((file) => withHome(file, env))

@@ -21,6 +21,8 @@ export type NodeConfig = {
   readonly limits: Limits
   /** What this peer says of its site. The site is metered if any of its peers says so (state/mesh-index.ts). */
   readonly metered: boolean
+  /** For the whole site in a month, which begins on `day`. */
+  readonly budget?: { readonly bytes: number; readonly day: number } | undefined
   /** At which operators at other machines connect; 0: they cannot. */
   readonly operatorPort: number
   /** Which sites may use exec, console and logs on the guests of this host (node/api/closed-guests.ts). */

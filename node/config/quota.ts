@@ -21,3 +21,12 @@ export function parseBytes(text: string): number | undefined {
     ? undefined
     : Math.floor(Number(number) * 1024 ** UNITS.indexOf(unit.charAt(0).toLowerCase()))
 }
+
+/** Providers count in powers of ten, so G and GB do here. `1,500MB` and `1.500MB` could mean two things, and are refused. */
+export function parseBudget(text: string): number | undefined {
+  const [, number = '', prefix = '', binary] =
+    /^(\d{1,9}(?:[.,]\d{1,2})?)\s?([kmgt])(i)?(?:b|bytes?)?(?:\s?\/\s?month)?$/i.exec(text.trim()) ?? []
+  const unitBytes = (binary ? 1024 : 1000) ** UNITS.indexOf(prefix.toLowerCase())
+  const bytes = Math.round(Number(number.replace(',', '.')) * unitBytes)
+  return bytes > 0 && Number.isSafeInteger(bytes) ? bytes : undefined
+}

@@ -11,6 +11,8 @@ export type HostFacts = {
   listeners(): Listener[]
   /** Addresses with their prefixes, by interface; without link-local ones. Undefined when unknown. */
   addresses(): Record<string, string[]> | undefined
+  /** The IP address of a name; undefined if it has none. Absent where hosts have no addresses. */
+  resolve?(name: string, done: (address: string | undefined) => void): void
   /** Of the data folder's file system; zeros when unknown. */
   disk(): { readonly totalBytes: number; readonly freeBytes: number }
   /** `mains` for a host without a battery. */

@@ -2,12 +2,14 @@
 import type { ImageId, PeerId } from '../../protocols/ids.ts'
 import { addCosts, type Cost, fetchedBytesOf, NO_COST } from '../../protocols/move/messages.ts'
 import { type Done, ok } from '../../protocols/outcome.ts'
-import type { DownloadRequest } from '../../migration/swarm/download-requests.ts'
+import type { DownloadRequest, Result } from '../../migration/swarm/download-requests.ts'
 import type { SwarmPorts } from '../../migration/swarm/ports.ts'
 import { BLANK } from '../../storage/images/blank.ts'
 import { LinkSpeeds } from './link-speeds.ts'
 import { openSwarm, type Swarm } from '../../migration/swarm/swarm.ts'
 import { inOrder } from '../base/tasks.ts'
+import type { Progress } from '../../migration/swarm/progress.ts'
+import type { Attempt, Budgets, OnWait } from '../observation/budgets.ts'
 
 type Wanted = {
   readonly images: readonly {
@@ -23,7 +25,12 @@ type Wanted = {
   /** A guest is off until they are here. */
   readonly isUrgent?: boolean
   readonly purpose?: DownloadRequest['purpose']
+  /** With this it waits for a budget that is used up. Without, it fails with BUDGET_SPENT. */
+  readonly onWait?: OnWait | undefined
 }
+
+type Callbacks = Pick<DownloadRequest, 'onProgress' | 'done'>
+type Terms = Omit<DownloadRequest, keyof Callbacks | 'image' | 'isSameSite'>
 
 /** Fetches images from peers that hold their chunks. */
 export type Pull = (wanted: Wanted, onCost: (cost: Cost) => void, done: Done<Cost>) => { cancel(): void }
@@ -33,12 +40,19 @@ export class Downloads {
   readonly #swarm: Swarm
   readonly #sources: () => readonly PeerId[]
   readonly #isSameSite: (peer: PeerId) => boolean
+  readonly #budgets: Budgets
   readonly speeds: LinkSpeeds
   /** The pulls in progress. */
   readonly #pulls = new Set<Wanted['images']>()
 
   /** @param sources Peers to ask for any image, the nearest first. */
-  constructor(ports: SwarmPorts, sources: () => readonly PeerId[], isSameSite: (peer: PeerId) => boolean) {
+  constructor(
+    ports: SwarmPorts,
+    sources: () => readonly PeerId[],
+    isSameSite: (peer: PeerId) => boolean,
+    budgets: Budgets,
+  ) {
+    this.#budgets = budgets
     this.#ports = ports
     this.#swarm = openSwarm(ports)
     this.#sources = sources
@@ -47,7 +61,11 @@ export class Downloads {
   }
 
   /** Several images, one after the other. Their costs are added up. */
-  readonly pull: Pull = ({ images, holders = [], bytesPerSecond, isUrgent, purpose }, onCost, done) => {
+  readonly pull: Pull = (
+    { images, holders = [], bytesPerSecond, onWait, isUrgent, purpose },
+    onCost,
+    done,
+  ) => {
     const totalBytes = images.reduce((sum, { bytes }) => sum + bytes, 0)
     let cost: Cost = { ...NO_COST, totalBytes }
     let cancel = (): void => {}
@@ -61,6 +79,7 @@ export class Downloads {
         bytesPerSecond,
         isUrgent,
         purpose,
+        onWait,
         like: image.like,
         ...(image.only && { only: image.only }),
       }
@@ -87,18 +106,33 @@ export class Downloads {
   }
 
   /** One image, from `sources` first; with `exclusive` from no other peer. */
-  readonly download = (
-    image: ImageId,
-    {
-      sources,
-      ...terms
-    }: Pick<
-      DownloadRequest,
-      'sources' | 'exclusive' | 'only' | 'like' | 'bytesPerSecond' | 'isUrgent' | 'purpose'
-    >,
-    on: Pick<DownloadRequest, 'onProgress' | 'done'>,
-  ): { cancel(): void } => {
-    const others = terms.exclusive === true ? [] : this.#sources().filter((peer) => !sources.includes(peer))
+  readonly download = (image: ImageId, terms: Terms, on: Callbacks): { cancel(): void } => {
+    if (terms.onWait === undefined) return this.#attempt(image, terms, on)
+    let counted = { dedupBytes: 0, compressedBytes: 0, wireBytes: 0 }
+    const attempt: Attempt<Result> = (done) => {
+      const earlier = counted
+      const inAll = <T extends Pick<Progress, keyof typeof earlier>>(now: T): T => ({
+        ...now,
+        dedupBytes: Math.max(earlier.dedupBytes, now.dedupBytes),
+        compressedBytes: earlier.compressedBytes + now.compressedBytes,
+        wireBytes: earlier.wireBytes + now.wireBytes,
+      })
+      return this.#attempt(image, terms, {
+        onProgress: (progress) => on.onProgress((counted = inAll(progress))),
+        done: (outcome) =>
+          done(outcome.ok ? ok({ ...outcome.value, report: inAll(outcome.value.report) }) : outcome),
+      })
+    }
+    return this.#budgets.persist(attempt, terms.onWait, on.done)
+  }
+
+  #attempt(image: ImageId, { sources, ...terms }: Terms, on: Callbacks): { cancel(): void } {
+    // A download waits for a budget only if a peer that it holds back is likely to have the image.
+    const needsOtherSites =
+      (sources.length === 0 || terms.onWait !== undefined) && this.#budgets.spent() !== undefined
+    const isOther = (peer: PeerId): boolean =>
+      !sources.includes(peer) && (needsOtherSites || this.#budgets.spentOn(peer) === undefined)
+    const others = terms.exclusive === true ? [] : this.#sources().filter(isOther)
     const { clock } = this.#ports
     const startedMs = clock.nowMs()
     const done: DownloadRequest['done'] = (outcome) => {

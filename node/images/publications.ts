@@ -34,6 +34,12 @@ type Ports = {
 
 type Use = (image: ImageId) => { release(): void }
 
+/** Of this site. */
+type Budget = { isMetered(): boolean; isSpent(): boolean; count(bytes: number): void }
+
+/** Between two counts of what was uploaded. */
+const BUDGET_MS = 1_000
+
 export type PublishTerms = {
   /** Name of the file in the torrent. */
   readonly name: string
@@ -54,11 +60,17 @@ export class Publications {
   readonly #all = new Map<string, Publication>()
   readonly #use: Use
   readonly #uses = new Map<string, { release(): void }>()
+  readonly #budget: Budget
+  /** By info hash, as last counted. */
+  readonly #uploadedBytes = new Map<string, number>()
+  /** Info hashes that are not served because the budget is used up. */
+  readonly #paused = new Set<string>()
 
   /**
    * @param listen The configured address; may be empty. @param use Keeps an image on this peer until it is released.
    */
-  constructor(ports: Ports, listen: string, use: Use) {
+  constructor(ports: Ports, listen: string, use: Use, budget: Budget) {
+    this.#budget = budget
     this.#ports = ports
     this.#listen = listen
     this.#use = use
@@ -74,6 +86,7 @@ export class Publications {
       this.#uses.set(each.infoHash, this.#use(each.image))
       this.#resume(each)
     }
+    this.#heedBudget()
   }
 
   stop(): void {
@@ -138,7 +151,7 @@ export class Publications {
       // The record goes first, so that the image is not served again after a crash.
       store.write([{ kind: 'del', key: key('publication', infoHash) }], true, (written) => {
         if (!written.ok) return next(written)
-        this.#all.delete(infoHash)
+        for (const each of [this.#all, this.#paused, this.#uploadedBytes]) each.delete(infoHash)
         this.#uses.get(infoHash)?.release()
         this.#uses.delete(infoHash)
         gateway.unserve(infoHash, (ended) => {
@@ -184,6 +197,7 @@ export class Publications {
       if (!written.ok) return done(written)
       this.#all.set(infoHash, record)
       if (!this.#uses.has(infoHash)) this.#uses.set(infoHash, this.#use(image))
+      this.#heedBudget()
       done(written)
     })
   }
@@ -206,6 +220,33 @@ export class Publications {
         })
       })
     })
+  }
+
+  /** While there are publications: counts their uploads at a metered site, and pauses them while its budget is used up. */
+  #heedBudget(): void {
+    if (this.#all.size === 0) return
+    this.#tasks.soon('budget', BUDGET_MS, () => {
+      if (!this.#budget.isMetered() && this.#paused.size === 0) return this.#heedBudget()
+      this.list(
+        this.#tasks.guard((listed) => {
+          for (const each of listed.ok ? listed.value : []) this.#meter(each)
+          this.#heedBudget()
+        }),
+      )
+    })
+  }
+
+  #meter({ address, image, infoHash, uploadedBytes }: PublishedNow): void {
+    this.#budget.count(Math.max(0, uploadedBytes - (this.#uploadedBytes.get(infoHash) ?? 0)))
+    this.#uploadedBytes.set(infoHash, uploadedBytes)
+    if (!this.#budget.isSpent()) {
+      if (this.#paused.delete(infoHash)) this.#resume(this.#all.get(infoHash) as Publication)
+    } else if (address !== '') {
+      this.#paused.add(infoHash)
+      this.#ports.gateway.unserve(infoHash, () =>
+        this.#note(image, 'is not served while the monthly budget is used up'),
+      )
+    }
   }
 
   #note(image: ImageId, text: string): void {

@@ -113,6 +113,7 @@ export class Jobs {
         continue
       }
       const { view } = record
+      delete view.waitsForBudget
       const interruptedIn = view.state === 'running' ? view.phase : undefined
       if (interruptedIn !== undefined) Object.assign(view, { phase: 'interrupted', step: null, sources: 0 })
       this.#jobs.set(id, { ...record, cancel: undefined, pace: new Pace(), interruptedIn })
@@ -164,6 +165,15 @@ export class Jobs {
     if (next !== phase) this.#write([id], false)
   }
 
+  /** For the name of the site whose budget the job waits for; empty when it goes on. */
+  onWait(id: string): (site: string) => void {
+    return (site) => {
+      const view = this.#jobs.get(id)?.view
+      if (site !== '' && view?.state === 'running') view.waitsForBudget = site
+      else if (view?.waitsForBudget !== undefined) delete view.waitsForBudget
+    }
+  }
+
   end(id: string, failure: Failure | undefined, figures: Figures = {}): void {
     this.endAs(id, endOf(failure), figures)
   }
@@ -177,6 +187,7 @@ export class Jobs {
     Object.assign(view, end, { phase: end.state, endedAt: new Date(clock.wallMs()).toISOString() })
     if (end.state === 'done') view.doneBytes = Math.max(view.doneBytes, view.totalBytes)
     job.order = job.interruptedIn = undefined
+    delete view.waitsForBudget
     this.#write([id, ...this.#forgetOld()], true)
     recordEnd(events, this.#viewOf(job))
   }

@@ -111,7 +111,9 @@ export const MOVE: StepKind = {
     const answered: Done<Answer<'vm.forecast'>> = (outcome) => {
       if (outcome.ok) return done(ok({ atOnce: outcome.value.atOnce ?? 1, forecast: outcome.value }))
       const { code } = outcome.failure
-      done(code === 'UNSUPPORTED' || code === 'TIMEOUT' ? ok({ atOnce: 1 }) : outcome)
+      done(
+        code === 'UNSUPPORTED' || code === 'TIMEOUT' || code === 'BUDGET_SPENT' ? ok({ atOnce: 1 }) : outcome,
+      )
     }
     const method = params.checks === undefined ? 'vm.forecast' : 'vm.rehearse'
     scene.rpc.call(peer, method, params, answered, { timeoutMs: FORECAST_MS })

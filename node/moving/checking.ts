@@ -139,7 +139,10 @@ export class Checking {
       if (this.phase === 'over') return
       const { error, state } = outcome.ok ? outcome.value : { error: undefined, state: 'running' }
       if (outcome.ok) this.#silentMs = this.#deps.clock.nowMs()
-      if (state === 'done') this.#finish(this.#deps.self)
+      const site = outcome.ok ? outcome.value.waitsForBudget : undefined
+      if (site !== undefined)
+        this.#finish(this.#host, `its move back waits for a monthly budget (godwit site overdraw ${site})`)
+      else if (state === 'done') this.#finish(this.#deps.self)
       else if (state !== 'running') this.#finish(this.#host, error)
       else if (this.#isSilentFor(LOST_MS)) this.#finish(this.#host, 'nothing is known of its move back')
     })

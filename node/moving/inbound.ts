@@ -220,11 +220,14 @@ export class Inbound {
   }
 
   #download({ images, bytesPerSecond }: DestinationEffect & { kind: 'pull' }): void {
+    // The source has the job, and knows the budgets too.
+    const onWait = this.#scope === 'mesh' ? () => {} : undefined
     this.#pull = this.#deps.pull(
       {
         images,
         holders: [this.#source],
         bytesPerSecond,
+        onWait,
         isUrgent: isDown(this.destination),
         purpose: 'moves',
       },

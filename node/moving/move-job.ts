@@ -8,7 +8,7 @@ import type { PeerId } from '../../protocols/ids.ts'
 import { heard } from '../../protocols/phrases.ts'
 import { isActive } from '../../protocols/rate/schedule.ts'
 import { hasMemory, modeOf, restOf } from '../../migration/move/mode.ts'
-import { hasEnded, type Source } from '../../migration/move/source.ts'
+import { hasEnded, type Source, waitsForBudget } from '../../migration/move/source.ts'
 import type { JobView } from '../rpc/views.ts'
 import { nameOfCheck } from '../vm/check-text.ts'
 import { specOf } from '../vm/stored-spec.ts'
@@ -77,6 +77,7 @@ export class MoveJob {
     const { agreement, clock, jobs } = this.#deps
     const source = this.#source
     const { m, nowMs, phase, remotePhase, vm } = source
+    jobs.onWait(m)(waitsForBudget(source) ? (source.spent ?? '') : '')
     if (!hasEnded(source))
       return jobs.progress(m, {
         phase: phaseShown(phase, remotePhase, this.#to.isUncertain),
@@ -111,7 +112,11 @@ export class MoveJob {
     const { peers, sites } = agreement.mesh.state
     const { host, site: to } = this.#to
     const siteName = (id: string): string => sites[id]?.name ?? id
-    const isWaiting = host !== '' && !hasEnded(this.#source) && !transport.connected().includes(host)
+    const isWaiting =
+      host !== '' &&
+      !hasEnded(this.#source) &&
+      !waitsForBudget(this.#source) &&
+      !transport.connected().includes(host)
     const leftMs = this.#source.progressMs + this.#source.timeoutMs - clock.nowMs()
     return {
       site: siteName(site),

@@ -121,6 +121,11 @@ export class Moves {
     return m !== undefined && (source === undefined || !isPreparing(source))
   }
 
+  /** Whether a guest of this host is down until that peer has its disks. */
+  hasGuestWaitingFor(peer: PeerId): boolean {
+    return this.#outbound.values().some((outbound) => outbound.hasGuestWaitingFor(peer))
+  }
+
   /** Holds move `m` back for a command, as `Outbound.admit` does. */
   admit(m: string, wanted?: SiteVm['wanted']): (() => void) | undefined {
     return this.#outbound.get(m)?.admit(wanted)

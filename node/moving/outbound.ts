@@ -12,6 +12,7 @@ import {
 import { type Done, failed } from '../../protocols/outcome.ts'
 import {
   holdsGuest,
+  isGuestWaiting,
   isPreparing,
   type MemoryProgress,
   type Resumed,
@@ -110,6 +111,10 @@ export class Outbound {
     return holdsGuest(this.source)
   }
 
+  hasGuestWaitingFor(peer: PeerId): boolean {
+    return this.#to.host === peer && isGuestWaiting(this.source)
+  }
+
   get ended(): boolean {
     return hasEnded(this.source)
   }
@@ -147,6 +152,7 @@ export class Outbound {
     const { source } = this
     source.nowMs = clock.nowMs()
     source.generation = this.#generation()
+    source.spent = this.#deps.spentOn(this.#to.host)
     source.mayCutOver = this.#mayCutOver()
     const record = agreement.site.state.vms[source.vm]
     if (isPreparing(source) && record?.move?.m === source.m) source.wanted = record.wanted
@@ -167,7 +173,7 @@ export class Outbound {
   }
 
   #mayCutOver(): boolean {
-    return this.#commands === 0 && this.#isInWindow() && this.#hasTurn()
+    return this.#commands === 0 && this.source.spent === undefined && this.#isInWindow() && this.#hasTurn()
   }
 
   #isInWindow(): boolean {

@@ -31,6 +31,8 @@ export type Dependencies = {
   readonly drivers: Drivers
   readonly userData: UserDataFiles
   readonly pull: Pull
+  /** The name of the site for whose budget bulk data to that peer has to wait. */
+  readonly spentOn: (peer: PeerId) => string | undefined
   /** The disks of a point of the VM that both this host and the destination have: that host, or another site. */
   readonly sharedDisks: (
     vm: VmId,

@@ -38,7 +38,7 @@ export function strandedCards(here: End, there: End & { readonly host: string },
   })
 }
 
-function contains(subnet: string, address: string): boolean {
+export function contains(subnet: string, address: string): boolean {
   const [[base = '', prefix], [other = '']] = [subnet.split('/'), address.split('/')]
   const family = isIPv6(base) ? 'ipv6' : 'ipv4'
   const list = new BlockList()

@@ -1,4 +1,5 @@
 /** Measurements of a Linux host, from /proc and statfs. A missing file only zeroes its own values. */
+import { lookup } from 'node:dns'
 import { readdirSync, statfsSync } from 'node:fs'
 import { availableParallelism, type NetworkInterfaceInfo, networkInterfaces } from 'node:os'
 import { join } from 'node:path'
@@ -89,6 +90,8 @@ export function procFacts({ folder, proc = '/proc', supplies = SUPPLIES }: Place
     },
 
     listeners: () => SOCKETS.flatMap(([file, protocol]) => parseListeners(read(`net/${file}`), protocol)),
+
+    resolve: (name, done) => lookup(name, (error, address) => done(error === null ? address : undefined)),
 
     addresses() {
       const cidrs = (all: NetworkInterfaceInfo[] = []): string[] =>

@@ -13,6 +13,7 @@ import {
   type ByPurpose,
   byPurpose,
   type Meter,
+  type Purpose,
   PURPOSES,
   PURPOSES_MAX,
   totalOf,
@@ -43,6 +44,7 @@ const stored = codec(
   'traffic',
   record({
     months: record({ current: month, left: optional(month) }),
+    lateMs: optional(counter),
     periods: list(record({ ms: counter, bytes: counter, ended: list(counter, PERIODS_MAX) }), PERIODS_MAX),
   }),
   // Two months of the largest site.
@@ -52,6 +54,8 @@ const stored = codec(
 export type MonthTraffic = {
   /** As 2027-01, in UTC. */
   readonly month: string
+  /** When the next one begins. */
+  readonly endsMs: number
   /** Of all hosts of the site. */
   readonly bytes: ByPurpose
   readonly totalBytes: number
@@ -65,6 +69,8 @@ type Ports = { readonly clock: Clock; readonly store: Store; readonly meter?: Me
 type Site = {
   /** Without this one. */
   hosts(): readonly PeerId[]
+  /** The day on which its months begin; the first by default. */
+  billingDay?(): number
   sample(host: PeerId): { readonly sample: Pick<Sample, 'traffic'>; readonly ageMs: number } | undefined
 }
 
@@ -74,6 +80,8 @@ export class SiteTraffic {
   readonly #tasks: Tasks
   readonly #periods: Periods
   #months: Months
+  /** By how much the site's months begin after those of the calendar. */
+  #lateMs: number
   #saved = { atMs: 0, bytes: 0 }
   #isStarted = false
 
@@ -85,6 +93,7 @@ export class SiteTraffic {
     // Damaged counts must not keep a peer from starting.
     const read = found && answerOf(stored, ok(found[1]))
     this.#months = read?.ok ? read.value.months : { current: newMonth(monthAt(ports.clock.wallMs())) }
+    this.#lateMs = (read?.ok ? read.value.lateMs : undefined) ?? 0
     this.#periods = read?.ok ? read.value.periods : []
   }
 
@@ -113,14 +122,23 @@ export class SiteTraffic {
     const others = this.#site
       .hosts()
       .reduce((all, host) => all + (current.others[host]?.bytesPerHour ?? 0), 0)
-    const hours = remainingMs(current, this.#ports.clock.wallMs()) / HOUR_MS
+    const hours = remainingMs(current, this.#ports.clock.wallMs() - this.#lateMs) / HOUR_MS
     return {
       month: new Date(startOf(current.month)).toISOString().slice(0, 7),
+      endsMs: startOf(current.month + 1) + this.#lateMs,
       bytes,
       totalBytes,
       forecastBytes: own === undefined ? undefined : totalBytes + Math.round((own + others) * hours),
       ownBytes: named(current.own),
     }
+  }
+
+  /** Counts bytes that were exchanged with a server or client outside the mesh. */
+  addOutside(purpose: Purpose, bytes: number): void {
+    const { current } = this.#months
+    const fresh = byPurpose((each) => (each === purpose ? bytes : 0))
+    current.own = sum(current.own, Object.values(fresh))
+    addToPeriods(this.#periods, fresh, 0)
   }
 
   /** For this host's sample. */
@@ -132,9 +150,10 @@ export class SiteTraffic {
 
   #count(ranMs: number): void {
     const { clock, meter } = this.#ports
-    this.#months = turnTo(this.#months, monthAt(clock.wallMs()))
+    this.#months = turnTo(this.#months, monthAt(clock.wallMs() - this.#lateMs))
     // Before the start, the hosts of the site are not known.
     if (!this.#isStarted) return
+    this.#followBillingDay()
     const { current } = this.#months
     const hosts = this.#site.hosts()
     const fresh = meter?.take((peer) => hosts.includes(peer)) ?? byPurpose()
@@ -145,6 +164,17 @@ export class SiteTraffic {
     )
     addToPeriods(this.#periods, fresh, ranMs)
     for (const host of hosts) this.#readSample(host)
+  }
+
+  /** The counts so far stay, and belong to the month that is current by the new day. */
+  #followBillingDay(): void {
+    const lateMs = ((this.#site.billingDay?.() ?? 1) - 1) * 24 * HOUR_MS
+    if (lateMs === this.#lateMs) return
+    const wallMs = this.#ports.clock.wallMs()
+    const { current } = this.#months
+    current.month += monthAt(wallMs - lateMs) - monthAt(wallMs - this.#lateMs)
+    this.#months = { current }
+    this.#lateMs = lateMs
   }
 
   #readSample(host: PeerId): void {
@@ -169,7 +199,7 @@ export class SiteTraffic {
   #save(): void {
     const { clock, store } = this.#ports
     this.#saved = { atMs: clock.nowMs(), bytes: totalOf(this.#siteBytes()) }
-    const value = stored.encode({ months: this.#months, periods: this.#periods })
+    const value = stored.encode({ months: this.#months, lateMs: this.#lateMs, periods: this.#periods })
     store.write([{ kind: 'put', key: key('traffic'), value }], false, () => {})
   }
 }

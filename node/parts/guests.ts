@@ -16,6 +16,7 @@ import { recordMismatch, whyHomeUnproven, whySiteUnproven } from '../data-folder
 import { type Evidence, type LogPosition, UnconfirmedGrants } from '../data-folder/unconfirmed-grants.ts'
 import { Moves } from '../moving/moves.ts'
 import type { Reference } from '../images/references.ts'
+import type { Budgets } from '../observation/budgets.ts'
 import type { Observation } from '../observation/observation.ts'
 import type { Ports } from '../ports.ts'
 import { GrantPresentation } from '../reconcile/grant-presentation.ts'
@@ -47,6 +48,7 @@ type Dependencies = {
   readonly agreement: Agreement
   readonly rpc: Rpc
   readonly jobs: Jobs
+  readonly budgets: Pick<Budgets, 'spentOn'>
   readonly images: Pick<Images, 'pull' | 'retention' | 'whenIndexed'>
   /** Why the data folder may not be acted on; undefined when it may. */
   readonly mismatch: string | undefined
@@ -93,6 +95,7 @@ export class Guests {
       rpc,
       jobs,
       pull: images.pull,
+      spentOn: deps.budgets.spentOn,
       discard: (unused) => images.retention.discard(unused),
       sharedDisks: (vm, to) => this.points.sender.sharedDisks(vm, to),
       whenIndexed: images.whenIndexed,
@@ -110,6 +113,7 @@ export class Guests {
       self,
       rpc,
       pull: images.pull,
+      spentOn: deps.budgets.spentOn,
       use: (image) => images.retention.use(image),
       reserve: (what, bytes, done) => images.retention.quota.reserve(what, bytes, done),
       discard: (unused) => images.retention.discard(unused),

@@ -13,6 +13,9 @@ import { Publications } from '../images/publications.ts'
 import type { Reference } from '../images/references.ts'
 import { Retention } from '../images/retention.ts'
 import { StoreMaintenance } from '../images/store-maintenance.ts'
+import type { Moves } from '../moving/moves.ts'
+import type { Budgets } from '../observation/budgets.ts'
+import type { SiteTraffic } from '../observation/site-traffic.ts'
 import type { Counters } from '../observation/counters.ts'
 import type { Ports } from '../ports.ts'
 import type { Vms } from '../reconcile/vms.ts'
@@ -23,8 +26,10 @@ type Dependencies = {
   readonly rpc: Rpc
   readonly jobs: Jobs
   readonly counts: Counters
+  readonly budgets: Budgets
+  readonly traffic: Pick<SiteTraffic, 'addOutside'>
   /** Made after the images, which they fetch; their references keep an image here. */
-  guests(): { readonly vms: Vms; references(): Reference[] }
+  guests(): { readonly vms: Vms; readonly moves: Moves; references(): Reference[] }
 }
 
 /**
@@ -46,17 +51,21 @@ export class Images {
 
   constructor(config: NodeConfig, ports: Ports, deps: Dependencies) {
     const { peer: self, site } = config.identity
-    const { agreement, counts, jobs, rpc } = deps
+    const { agreement, budgets, counts, jobs, rpc } = deps
     const { transport } = ports
     const siteOf = (peer: PeerId): string | undefined => agreement.mesh.state.peers[peer]?.site
     const isNear = (peer: PeerId): boolean => siteOf(peer) === site
     const isMetered = (peer: PeerId): boolean =>
       !isNear(peer) && admittedById(agreement.mesh.state.peers).get(peer)?.metered === true
+    const isSpent = (): boolean => budgets.spent() !== undefined
     // Of this site every peer, of other sites those that are connected: a question is no reason to dial over a WAN.
     const neighbours = (): Neighbour[] => {
       const connected = new Set(transport.connected())
       return Object.values(agreement.mesh.state.peers)
-        .filter(({ id }) => id !== self && !isMetered(id) && (connected.has(id) || isNear(id)))
+        .filter(
+          ({ id }) =>
+            id !== self && !isMetered(id) && !budgets.spentOn(id) && (connected.has(id) || isNear(id)),
+        )
         .map(({ id, site: of }) => ({ peer: id, site: of, rttMs: transport.rttMs(id) }))
     }
     // Until then the peer may be rolled back to a version that cannot read shared manifests.
@@ -82,10 +91,14 @@ export class Images {
         reserveRoom: (image, contentBytes, done) => this.retention.reserveFor(image, contentBytes, done),
         siteOf,
         isMetered,
+        spentOn: budgets.spentOn,
+        isSpent,
+        mayServe: (peer) => !isSpent() || isNear(peer) || deps.guests().moves.hasGuestWaitingFor(peer),
         neighbours: () => neighboursOf(site, neighbours()),
       },
       () => transport.connected().toSorted((a, b) => Number(isNear(b)) - Number(isNear(a))),
       isNear,
+      budgets,
     )
     this.retention = new Retention({ ...ports, disks: ports.drivers.disks }, config.quota, rpc, () => {
       return { self, site, agreement, jobs, vms: deps.guests().vms }
@@ -105,7 +118,11 @@ export class Images {
       this.pull,
       counts,
     )
-    this.publications = new Publications(ports, config.torrentListen, (image) => this.retention.use(image))
+    this.publications = new Publications(ports, config.torrentListen, (image) => this.retention.use(image), {
+      isMetered: () => budgets.isMetered(),
+      isSpent,
+      count: (bytes) => deps.traffic.addOutside('images', bytes),
+    })
   }
 
   start(): void {

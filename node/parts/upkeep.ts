@@ -7,6 +7,7 @@
 import { OUTSIDE } from '../../protocols/rate/caps.ts'
 import { Limiting } from '../config/bandwidth-limits.ts'
 import type { NodeConfig } from '../config/node-config.ts'
+import type { Budgets } from '../observation/budgets.ts'
 import { Changes } from '../observation/changes.ts'
 import { describeClock } from '../base/clock-difference.ts'
 import type { Observation } from '../observation/observation.ts'
@@ -22,6 +23,7 @@ import type { Network } from './network.ts'
 import { isRemoved } from '../state/mesh.ts'
 
 type Parts = {
+  readonly budgets: Pick<Budgets, 'own'>
   readonly network: Pick<Network, 'knownPeers' | 'removal'>
   readonly groups: Pick<Groups, 'agreement' | 'reportLeaders' | 'updateGenerations'>
   readonly guests: Pick<Guests, 'update' | 'extractUserData'>
@@ -90,7 +92,10 @@ export class Upkeep {
     const { groups, guests, network, observation } = this.#parts
     const { drivers, host, transport } = this.#ports
     if (network.removal.failure() === undefined) {
-      publishPeer(groups.agreement, transport, this.#config.metered)
+      publishPeer(groups.agreement, transport, {
+        metered: this.#config.metered,
+        budget: this.#parts.budgets.own(),
+      })
       publishCapacity(groups.agreement, this.#config, drivers.guests.accelerator)
     }
     guests.extractUserData()

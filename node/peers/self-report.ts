@@ -1,5 +1,5 @@
 /**
- * Publishes this peer's addresses and whether it is metered in the mesh's state, and its host's capacity in its site's. Each is proposed
+ * Publishes this peer's addresses and how it is metered in the mesh's state, and its host's capacity in its site's. Each is proposed
  * again until the replicated value matches.
  */
 import { isDeepStrictEqual } from 'node:util'
@@ -8,6 +8,7 @@ import type { Transport } from '../../protocols/transport.ts'
 import type { Agreement } from '../agreement/agreement.ts'
 import type { NodeConfig } from '../config/node-config.ts'
 import { PROBING } from '../drivers/guests.ts'
+import type { BudgetReport } from '../state/budgets.ts'
 import { isWitness } from '../state/site.ts'
 
 /** The bound of the record. */
@@ -16,16 +17,29 @@ export const ADDRESSES_MAX = 16
 export function publishPeer(
   agreement: Agreement,
   transport: Pick<Transport, 'addresses' | 'self'>,
-  isMetered: boolean,
+  own: { readonly metered: boolean; readonly budget: BudgetReport | undefined },
 ): void {
   const record = agreement.mesh.state.peers[transport.self]
   if (record === undefined) return
   const current = transport.addresses().slice(0, ADDRESSES_MAX)
   const addresses = current.length === 0 ? record.addresses : current
-  const metered = isMetered && agreement.mesh.level >= QUIET
-  if (isDeepStrictEqual(record.addresses, addresses) && metered === (record.metered === true)) return
+  const metered = own.metered && agreement.mesh.level >= QUIET
+  const budget = metered ? own.budget : undefined
+  if (
+    isDeepStrictEqual(
+      [record.addresses, record.metered === true, record.budget],
+      [addresses, metered, budget],
+    )
+  )
+    return
   agreement.proposeMesh(
-    { kind: 'peer-update', peer: transport.self, addresses, ...(metered && { metered }) },
+    {
+      kind: 'peer-update',
+      peer: transport.self,
+      addresses,
+      ...(metered && { metered }),
+      ...(budget && { budget }),
+    },
     () => {},
   )
 }

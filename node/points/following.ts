@@ -25,6 +25,7 @@ type Ports = Pick<CapturerPorts, 'use'> & {
   readonly clock: Clock
   readonly rpc: Rpc
   readonly pull: Pull
+  readonly spentOn: (peer: PeerId) => string | undefined
   readonly vms: Pick<Vms, 'grantOf'>
 }
 
@@ -63,7 +64,7 @@ export class Following {
 
   /** At the VM's host. It ends with the first failure, and the next offer goes on from there. */
   take(vm: VmId, holder: PeerId, ids: readonly string[]): void {
-    if (holder === this.#ports.self) return
+    if (holder === this.#ports.self || this.#ports.spentOn(holder) !== undefined) return
     this.#fetching.run(vm, (done) =>
       inOrder(ids, (id, next: Done<unknown>) => this.#takeOne(vm, holder, id, next), done),
     )

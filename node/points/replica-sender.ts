@@ -37,6 +37,8 @@ export type SenderPorts = {
   readonly rpc: Pick<Rpc, 'call'>
   readonly agreement: Pick<Agreement, 'mesh'>
   readonly vms: Pick<Vms, 'grants'>
+  /** The name of the site for whose budget bulk data to that peer has to wait. */
+  readonly spentOn: (peer: PeerId) => string | undefined
   ruleOf(grant: Grant): Protection
   use(image: ImageId): { release(): void }
   readonly discard: (images: readonly ImageId[]) => void
@@ -190,6 +192,8 @@ export class ReplicaSender {
     if (!peers.ok) return this.#fail(stream, peers.failure)
     const holder = this.#holderOf(stream, inOrderFor(stream.vm, peers.value))
     stream.holder = holder
+    const spent = this.#ports.spentOn(holder)
+    if (spent !== undefined) return this.#fail(stream, { code: 'BUDGET_SPENT', site: spent })
     stream.isSending = true
     // The point may expire here during a long transfer.
     const images = imagesIn(newest.point)
@@ -255,7 +259,9 @@ export class ReplicaSender {
     const nowMs = this.#holdings.uptimeMs()
     const name = uniqueName(this.#ports.agreement.mesh.state, stream.holder ?? '') ?? stream.target
     const why = WHY[failure.code]?.(name) ?? describeFailure(failure)
-    stream.failure = { why, sinceMs: stream.failure?.sinceMs ?? nowMs }
+    // The wait for a budget is no reason for another holder, which would need all data again.
+    const sinceMs = failure.code === 'BUDGET_SPENT' ? nowMs : (stream.failure?.sinceMs ?? nowMs)
+    stream.failure = { why, sinceMs }
     stream.notBeforeMs = nowMs + backoffMs(RETRY_MS_MIN, RETRY_MS_MAX, stream.failures++)
   }
 

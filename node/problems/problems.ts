@@ -5,6 +5,7 @@
  * A problem that follows from another one is left out: the VMs and hosts of a site that is cut off are part of that problem.
  */
 import type { GroupView, JobView, PeerView, ProblemView, SiteView, StatusView, VmView } from '../rpc/views.ts'
+import { budgetSentence, minuteOf } from '../rpc/budget-text.ts'
 import { describeClock } from '../base/clock-difference.ts'
 import { PAUSED_BY_OPERATOR } from '../reconcile/local-vm.ts'
 import { RECOVERED_MS, recoveredText, recoveredTitle, type RecoveredVm } from './recovered-sites.ts'
@@ -163,6 +164,16 @@ function illnessOf([vm]: Cases<VmView>): string {
   return `${placeOf(vm)}: ${why}.${restarts === 0 ? '' : ` Its host has restarted it ${often}.`}`
 }
 const resume = (vms: Cases<VmView>): string[] => ['godwit', 'vm', 'resume', ...vms.slice(0, 8).map(placeOf)]
+
+type Budgeted = NonNullable<SiteView['budget']> & { readonly name: string }
+const budgetsOf = ({ sites }: Known): Budgeted[] =>
+  sites.flatMap(({ budget, name }) => (budget ? [{ ...budget, name }] : []))
+const holdsBack = ({ overdrawsUntil, state }: Budgeted): boolean =>
+  state === 'spent' && overdrawsUntil === null
+const sitesThat =
+  (several: string) =>
+  (all: Cases<Budgeted>): string =>
+    all.length === 1 ? budgetSentence(all[0].name, all[0]) : `${all.length} sites ${several}: ${namesOf(all)}`
 
 const PRUNE = { next: () => ['godwit', 'image', 'prune', '--dry-run'], does: () => 'see which images can go' }
 const DOCTOR = { next: () => ['godwit', 'doctor'], does: () => 'see why, and what to do' }
@@ -443,6 +454,15 @@ const rows = {
     on: ([{ host, site }]) => ({ site, name: host }),
     ...PRUNE,
   }),
+  'spent-budget': row<Budgeted>({
+    level: 'act',
+    of: (known) => budgetsOf(known).filter(holdsBack),
+    title: sitesThat('have used up their monthly budgets'),
+    text: ([{ name, renewsAt }]) =>
+      `Images, moves, replicas and backups to and from ${name} wait until ${minuteOf(renewsAt)}, or for a larger monthlyBudget. Its VMs run on, and commands reach it.`,
+    next: ([{ name }]) => ['godwit', 'site', 'overdraw', name],
+    does: () => 'let them go on for an hour',
+  }),
   'late-replica': row<VmView>({
     level: 'act',
     of: unprotected('late'),
@@ -556,6 +576,18 @@ const rows = {
     ...DOCTOR,
   }),
   'filling-disk': disk('watch'),
+  'low-budget': row<Budgeted>({
+    level: 'watch',
+    of: (known) => budgetsOf(known).filter((each) => each.state !== 'enough' && !holdsBack(each)),
+    title: sitesThat('may exceed their monthly budgets'),
+    text: ([{ name, overdrawsUntil, renewsAt }]) =>
+      overdrawsUntil === null
+        ? `Once it is used up, images, moves, replicas and backups to and from ${name} wait until ${minuteOf(renewsAt)}.`
+        : `An operator has allowed ${name} to exceed it until ${minuteOf(overdrawsUntil)}.`,
+    on: ([{ name }], { peers }) => peers.find((peer) => peer.site === name && !isOut(peer)),
+    next: () => ['godwit', 'status'],
+    does: () => 'see what the bytes were for',
+  }),
   'full-quota': row<number>({
     level: 'watch',
     of: ({ status: { room } }) => {

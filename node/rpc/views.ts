@@ -83,6 +83,20 @@ export const peerView = z.object({
 
 const metered = z.literal(true).optional().describe('the site pays for each byte to other sites')
 
+const budget = z
+  .object({
+    bytes: z.number(),
+    state: z
+      .enum(['enough', 'short', 'low', 'spent'])
+      .describe(
+        'short: by the forecast it ends before the month; low: 80 % are used; spent: bulk data waits',
+      ),
+    renewsAt: z.string().describe('when the next month begins'),
+    overdrawsUntil: z.string().nullable().describe('until when an operator lets bulk data exceed it'),
+  })
+  .optional()
+  .describe('the monthly budget of the site')
+
 export const siteView = z.object({
   id: z.string(),
   name: z.string(),
@@ -106,6 +120,7 @@ export const siteView = z.object({
       'unreachable hosts without which the site has no majority; empty also if this peer cannot tell',
     ),
   metered,
+  budget,
   ageMs: age,
   stale,
 })
@@ -488,6 +503,10 @@ export const jobView = z.object({
   toSite: z.string().optional(),
   toPeer: z.string().optional().describe('empty until the destination has chosen one'),
   waitsFor: z.string().optional().describe('the site that cannot be reached; empty while the move goes on'),
+  waitsForBudget: z
+    .string()
+    .optional()
+    .describe('the site whose monthly budget is used up, while the job waits for it'),
   cancelsAt: z.string().nullable().optional().describe('when it is given up if that lasts'),
   window: z
     .string()
@@ -738,6 +757,7 @@ export const statusView = z.object({
   peerId: z.string(),
   site: z.string(),
   metered,
+  budget,
   ready: z.boolean(),
   removed: z.string().describe('when and by which peer this one was removed from the mesh'),
   folder: z

@@ -40,6 +40,7 @@ import {
 } from '../../protocols/shape.ts'
 import { origin } from '../../protocols/points.ts'
 import { withVmRecord } from '../../protocols/vm-record.ts'
+import { budgetReport } from './budgets.ts'
 import { generations } from './generations.ts'
 import { admittedOf, sitesByName } from './mesh-index.ts'
 import { named } from './move-offers.ts'
@@ -48,6 +49,7 @@ import { disks, wanted } from './vm-spec.ts'
 
 export const addresses = list(text(256), 16)
 export const metered = since(QUIET, optional(boolean))
+export const budget = since(QUIET, optional(budgetReport))
 export const wallMs = integer(0, 2 ** 48)
 export const secretHash = matching(/^[0-9a-f]{64}$/, 'a SHA-256 in hex')
 
@@ -102,7 +104,7 @@ const stateShape = record({
   founder: text(64, 0),
   others: optional(list(peerId, VOTERS_MAX - 1)),
   peers: dictionary(
-    record({ id: peerId, name, site: siteId, addresses, draining: optional(boolean), metered }),
+    record({ id: peerId, name, site: siteId, addresses, draining: optional(boolean), metered, budget }),
     PEERS_MAX,
   ),
   /** The newest removals. A removed host keeps the VMs that it holds (DESIGN section 3). */
@@ -119,7 +121,10 @@ const stateShape = record({
       REMOVED_MAX,
     ),
   ),
-  sites: dictionary(record({ id: siteId, name, founder: peerId }), SITES_MAX),
+  sites: dictionary(
+    record({ id: siteId, name, founder: peerId, overdrawsUntilMs: since(QUIET, optional(wallMs)) }),
+    SITES_MAX,
+  ),
   tokens: dictionary(
     record({
       id: ulid,

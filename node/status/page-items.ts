@@ -65,7 +65,7 @@ const amountsOf = ({ doneBytes, totalBytes }: Pick<JobView, 'doneBytes' | 'total
 
 export const jobOf = (job: JobView) => ({
   ...pick(job, 'id', 'kind', 'subject', 'peer', 'phase', 'expectedStandstillMs', 'standstillRangeMs'),
-  ...pick(job, 'site', 'fromPeer', 'toSite', 'toPeer', 'waitsFor', 'cancelsAt'),
+  ...pick(job, 'site', 'fromPeer', 'toSite', 'toPeer', 'waitsFor', 'waitsForBudget', 'cancelsAt'),
   ...amountsOf(job),
   ...(job.step && { step: { ...job.step, ...amountsOf(job.step) } }),
   bytesPerSecond: digits(job.bytesPerSecond, 2),

@@ -14,6 +14,10 @@ export type Stores = { readonly chunks: ChunkStore; readonly manifests: Manifest
 export type Task = {
   readonly signal: AbortSignal
   progress(figures: { phase?: string; doneBytes?: number; totalBytes?: number }): void
+  /** Gets the size of each object that is read or written. */
+  readonly count?: (bytes: number) => void
+  /** Gets the name of the site for whose budget the task waits; empty when it goes on. */
+  readonly onWait?: (site: string) => void
 }
 
 export type Login = {
@@ -47,6 +51,8 @@ export type Verified = {
 export type Backups = {
   /** Checks a place, and remembers how to use it. The other functions refuse a place that was never opened. */
   open(place: string, opening: Opening, done: Done<Opened>): void
+  /** The URL that an operator has given for the server of a bucket. */
+  endpoint(place: string, done: Done<string | undefined>): void
   /** @param vm The id of a VM; undefined for all. */
   list(place: string, vm: string | undefined, done: Done<Listing>): void
   /** All of the point is in this peer's store, and stays there meanwhile. */

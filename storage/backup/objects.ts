@@ -21,6 +21,17 @@ export type Objects = {
   remove(name: string): Promise<void>
 }
 
+/** The same objects; `count` gets the size of each that is read or written. */
+export const counting = (objects: Objects, count: (bytes: number) => void): Objects => ({
+  ...objects,
+  put: (name, content) => objects.put(name, content).then(() => count(content.length)),
+  async get(name, range) {
+    const content = await objects.get(name, range)
+    count(content?.length ?? 0)
+    return content
+  },
+})
+
 /** The object that makes a place a repository. */
 export const MARKER = 'godwit-backup.json'
 

@@ -29,11 +29,11 @@ export function openBackups(
   /** Requests are not aborted with the task, so that its lock is still released. */
   function at<T>(
     place: string,
-    writes: boolean,
+    { writes = false, count }: Pick<Task, 'count'> & { readonly writes?: boolean },
     done: Done<T>,
     work: (repository: Repository) => Promise<T>,
   ): void {
-    const result = places.connect(place, writes, closing.signal).then(work)
+    const result = places.connect(place, writes, closing.signal, count).then(work)
     const ended: Promise<unknown> = result.catch(() => {}).then(() => running.delete(ended))
     running.add(ended)
     answer(
@@ -53,15 +53,18 @@ export function openBackups(
 
   return {
     open: (place, opening, done) => answer(done, () => places.open(place, opening)),
-    list: (place, vm, done) => at(place, false, done, (repository) => readBackups(repository, vm)),
+    endpoint: (place, done) => answer(done, () => places.endpoint(place)),
+    list: (place, vm, done) => at(place, {}, done, (repository) => readBackups(repository, vm)),
     save: (place, order, task, done) =>
-      at(place, true, done, (repository) => save(repository, stores, order, owner, untilClosed(task))),
+      at(place, { ...task, writes: true }, done, (repository) =>
+        save(repository, stores, order, owner, untilClosed(task)),
+      ),
     load: (place, backup, task, done) =>
-      at(place, false, done, (repository) =>
+      at(place, task, done, (repository) =>
         unlocked(repository, (reader) => load(reader, stores, backup, untilClosed(task))),
       ),
     verify: (place, backups, task, done) =>
-      at(place, false, done, async (repository) => {
+      at(place, task, done, async (repository) => {
         const check = (reader: Reader) => verify(reader, backups, untilClosed(task))
         const { bytes, faults } = await unlocked(repository, check, (found) => found.faults.length > 0)
         // Another host may have pruned it meanwhile.
@@ -71,15 +74,15 @@ export function openBackups(
     forget: (place, backups, done) =>
       at(
         place,
-        false,
+        {},
         done,
         async ({ objects }) => void (await mapAtOnce(backups, (each) => objects.remove(nameOf(each)))),
       ),
     sweep: (place, task, done) =>
-      at(place, false, done, (repository) => sweep(repository, owner, untilClosed(task))),
-    lastDrill: (place, vm, done) => at(place, false, done, (repository) => readDrill(repository, vm)),
+      at(place, task, done, (repository) => sweep(repository, owner, untilClosed(task))),
+    lastDrill: (place, vm, done) => at(place, {}, done, (repository) => readDrill(repository, vm)),
     noteDrill: (place, vm, drill, done) =>
-      at(place, false, done, (repository) => writeDrill(repository, vm, drill)),
+      at(place, {}, done, (repository) => writeDrill(repository, vm, drill)),
     async close() {
       closing.abort()
       await Promise.all(running)

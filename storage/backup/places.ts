@@ -9,9 +9,9 @@ import { mkdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { GodwitError } from '../../protocols/errors.ts'
 import { writeWhole } from '../files/durable.ts'
-import type { Login, Opened, Opening } from './backups.ts'
+import type { Login, Opened, Opening, Task } from './backups.ts'
 import { folderObjects, whyUnmounted } from './folder.ts'
-import { type Objects, unusable } from './objects.ts'
+import { counting, type Objects, unusable } from './objects.ts'
 import { createRepository, noRepository, openRepository, readMarker, type Repository } from './repository.ts'
 import { encrypting, keyIn, newKey } from './sealing.ts'
 
@@ -41,14 +41,23 @@ export class Places {
     return opened
   }
 
-  async connect(place: string, writes: boolean, signal?: AbortSignal): Promise<Repository> {
+  async endpoint(place: string): Promise<string | undefined> {
+    return (await this.#read(place))?.login?.endpoint
+  }
+
+  async connect(
+    place: string,
+    writes: boolean,
+    signal?: AbortSignal,
+    count?: Task['count'],
+  ): Promise<Repository> {
     const known = await this.#read(place)
     if (known?.isUsed !== true)
       throw unusable(place, 'this peer has never used it', `godwit vm backup VM --to ${place}`)
     const objects = await objectsAt(known, signal)
     const marker = await readMarker(objects)
     if (marker === undefined) throw noRepository(place)
-    return openRepository(objects, keyFor(marker, known, writes))
+    return openRepository(count ? counting(objects, count) : objects, keyFor(marker, known, writes))
   }
 
   async #open(place: string, { isNew, key: typed, login, plain, writes }: Opening): Promise<Opened> {

@@ -184,6 +184,7 @@ const MESH_LIES: {
   'peer-update': [{ peer: victim, addresses: [] }, true],
   'peer-drain': [{ peer: victim, draining: true }, false],
   'peer-remove': [{ peer: victim, nowMs: 1, orphans: 0, by: aa2 ?? '' }, true],
+  'site-overdraw': [{ site: aa ?? '', untilMs: 0 }, false],
   'site-remove': [{ site: aa ?? '' }, false],
   'vm-recover': [
     {

@@ -81,7 +81,7 @@ export function read(context: Context, job: PointJob, path: string, backup: Back
   backupsOf(context).load(
     path,
     backup,
-    { signal: AbortSignal.any([task.signal, full.signal]), progress },
+    { ...task, signal: AbortSignal.any([task.signal, full.signal]), progress },
     (outcome) => {
       watch.release()
       done(outcome.ok || exceeded === undefined ? outcome : failed(exceeded))

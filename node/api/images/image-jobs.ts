@@ -61,7 +61,7 @@ export function runOnImage(
   }
   let working: { cancel(): void } | void
   const download = context.pull(
-    { images: [{ image, bytes }] },
+    { images: [{ image, bytes }], onWait: jobs.onWait(job) },
     ({ doneBytes, totalBytes, dedupBytes, compressedBytes, wireBytes, sources }) =>
       jobs.progress(job, {
         phase: 'pulling',

@@ -12,6 +12,7 @@ import { shownPath } from '../../../storage/pipe-path.ts'
 import type { Context, Handlers } from '../context.ts'
 import type { Params } from '../../rpc/operations.ts'
 import type { Imported } from '../../images/image-files.ts'
+import { transferOutside } from '../outside-transfers.ts'
 import { checkName } from './names.ts'
 import { isFull } from '../../images/quota.ts'
 
@@ -101,7 +102,7 @@ function cleanUp({ ports, retention }: Context, path: string, failure: Failure, 
 
 /** From a torrent or a web server, through the gateway. @param onSize Called whenever the size is known better. */
 function importFromOutside(
-  { jobs, ports }: Context,
+  context: Context,
   { path, format, file, peers, dht, checksum, bwlimit }: Params<'image.import'>,
   job: string,
   onSize: (contentBytes: number) => void,
@@ -112,12 +113,19 @@ function importFromOutside(
     done(failed({ code: 'USAGE', why: `${invalid} is not the ADDRESS:PORT of a BitTorrent client` }))
     return { cancel: () => {} }
   }
-  return ports.gateway.fetch(
-    { source: path, format, file, peers, dht, checksum, bytesPerSecond: bwlimit },
-    (figures) => {
-      if (figures.totalBytes > 0) onSize(figures.totalBytes)
-      jobs.progress(job, figures)
-    },
-    done,
-  )
+  const { jobs, ports } = context
+  const start = (count: (bytes: number) => void, ended: Done<Imported>): { cancel(): void } => {
+    let countedBytes = 0
+    return ports.gateway.fetch(
+      { source: path, format, file, peers, dht, checksum, bytesPerSecond: bwlimit },
+      (figures) => {
+        if (figures.totalBytes > 0) onSize(figures.totalBytes)
+        count(Math.max(0, figures.wireBytes - countedBytes))
+        countedBytes = Math.max(countedBytes, figures.wireBytes)
+        jobs.progress(job, figures)
+      },
+      ended,
+    )
+  }
+  return transferOutside(context, { url: path, purpose: 'images', onWait: jobs.onWait(job), start }, done)
 }

@@ -93,6 +93,7 @@ export function runPull(
       sources: sources.length > 0 ? sources : holdersOf(context, site),
       exclusive: sources.length > 0,
       bytesPerSecond,
+      onWait: jobs.onWait(job),
     },
     {
       onProgress: ({ doneBytes, totalBytes, ...progress }) => {

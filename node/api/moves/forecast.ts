@@ -47,6 +47,9 @@ type Plan = {
 /** At the source. */
 export function forecast(context: Context, vm: SiteVm, plan: Plan, done: Done<MoveForecast>): void {
   const { rpc, config, ports } = context
+  // The comparison and the test of the link are bulk data themselves.
+  const spent = context.budgets.spentOn(plan.host)
+  if (spent !== undefined) return done(failed({ code: 'BUDGET_SPENT', site: spent }))
   // Read first: the test of the link's speed fills its queues, and the guest is paused while they are empty.
   const rttMs = ports.transport.rttMs(plan.host)
   capture(context, vm, (captured) => {

@@ -101,7 +101,7 @@ export function fetchPoint(context: Context, job: PointJob, found: Found, done: 
     for (const use of imagesIn(point).map((image) => retention.use(image))) job.atEnd(() => use.release())
     let isRunning = true
     const download = context.pull(
-      { images: contentOf(point.disks, point), holders, purpose: 'replicas' },
+      { images: contentOf(point.disks, point), onWait: jobs.onWait(job.id), holders, purpose: 'replicas' },
       (cost) => jobs.progress(job.id, { ...cost, phase: 'pulling' }),
       (pulled) => {
         isRunning = false

@@ -2,6 +2,7 @@
 import type { DeliveryView } from '../../api/test-alert.ts'
 import type { Replacement } from '../../data-folder/replace.ts'
 import type { Answer } from '../../rpc/operations.ts'
+import { budgetText } from '../../rpc/budget-text.ts'
 import type { PeerView, RemovalView, RoundTripView, SiteView, TokenView } from '../../rpc/views.ts'
 import type { Finding } from '../../doctor/checks.ts'
 import { humanBytes, humanTime } from '../human.ts'
@@ -27,12 +28,12 @@ const memory: Column<PeerView | SiteView> = {
   text: (v) => ifReported(humanBytes(v.memoryMiB * MIB), v),
 }
 
-export const metered: Column<Pick<SiteView, 'metered'>> = {
+export const metered: Column<Pick<SiteView, 'budget' | 'metered'>> = {
   key: 'metered',
   wide: true,
   isSparse: true,
   value: (v) => v.metered ?? null,
-  text: (v) => (v.metered ? 'yes' : 'no'),
+  text: (v) => (v.budget ? budgetText(v.budget) : v.metered ? 'yes' : 'no'),
 }
 
 const peer = view<PeerView>(

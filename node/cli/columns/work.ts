@@ -15,7 +15,11 @@ const job = view<JobView>('id', [
     text: ({ peer, site }) => (site === undefined || peer === '' ? peer : `${site}/${peer}`),
   },
   'state',
-  'phase',
+  {
+    key: 'phase',
+    value: (v) => v.phase,
+    text: (v) => (v.waitsForBudget ? `waits for the budget of ${v.waitsForBudget}` : v.phase),
+  },
   {
     key: 'done',
     right: true,

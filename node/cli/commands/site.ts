@@ -1,7 +1,8 @@
-/** Commands for sites: list, witness, remove. */
+/** Commands for sites: list, witness, overdraw, remove. */
 import type { Command } from '../command.ts'
 import { confirmed, DRY_RUN, YES } from '../confirmation.ts'
 import { usage } from '../failures.ts'
+import { parseDuration } from '../human.ts'
 import type { Session } from '../session.ts'
 import { watch } from '../watch.ts'
 
@@ -45,6 +46,25 @@ export const SITE_COMMANDS: readonly Command[] = [
     run: witness,
   },
   {
+    name: 'site overdraw',
+    summary: 'Let bulk data of a site go on although its monthly budget is used up',
+    about:
+      'All pulls, moves, replicas and backups that wait for this budget go on. Those that have not ended in time wait again.',
+    arguments: [{ name: 'site', summary: 'name or id', complete: 'site' }],
+    options: [
+      { flags: '--for <duration>', summary: 'for how long, up to 31d; 1h by default' },
+      { flags: '--undo', summary: 'let bulk data wait again now' },
+      DRY_RUN,
+    ],
+    examples: [
+      ['site overdraw hill', 'for an hour'],
+      ['site overdraw hill --for 3d', 'after you have bought more data'],
+      ['site overdraw hill --undo', 'the budget holds again'],
+    ],
+    timeout: '10s',
+    run: overdraw,
+  },
+  {
     name: 'site remove',
     aliases: ['rm'],
     summary: 'Remove a site that has no peers any more',
@@ -77,6 +97,19 @@ async function witness(session: Session): Promise<number> {
   }
   if (isShown) await session.print('witness', 'site.witnesses', { name: site })
   else await session.print('witness', 'site.witness', { name: site, ...(peer !== '' && { peer }) })
+  return 0
+}
+
+async function overdraw(session: Session): Promise<number> {
+  const [name, typed, dryRun] = [session.word('site'), session.text('for'), session.has('dryRun')]
+  if (typed !== undefined && session.has('undo'))
+    usage('--undo takes no --for', `godwit site overdraw ${name} --undo`)
+  const forMs = session.has('undo') ? 0 : parseDuration(typed ?? '1h')
+  if (forMs === undefined || forMs > 31 * 86_400_000)
+    usage(`--for ${typed}: write a duration up to 31d: 30m, 2h, 3d`)
+  const site = await session.print('site', 'site.overdraw', { name, forMs, dryRun })
+  const what = forMs === 0 ? 'held to its budget again' : `allowed to exceed its budget for ${typed ?? '1h'}`
+  session.note(`site ${site.name} ${dryRun ? 'would be' : 'is'} ${what}`)
   return 0
 }
 

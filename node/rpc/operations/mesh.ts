@@ -91,6 +91,21 @@ export const MESH = {
 
   'site.list': { ...listOf('site', siteView), path: '/v1/sites' },
 
+  /** For a month at most; `forMs` 0 ends it. */
+  'site.overdraw': {
+    params: named.extend({
+      forMs: z
+        .int()
+        .min(0)
+        .max(31 * 86_400_000),
+      dryRun: flag,
+    }),
+    answer: siteView,
+    kind: 'site',
+    changes: true,
+    shownBy: 'godwit site list',
+  },
+
   'site.remove': {
     params: named.extend({ force: flag, dryRun: flag }),
     answer: siteView,

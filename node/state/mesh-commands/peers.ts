@@ -1,6 +1,7 @@
 /** Commands that change or remove admitted peers and sites. */
 import {
   MOVES_ACROSS_RECOVERIES,
+  QUIET,
   REMOVED_TOKENS,
   REMOVERS,
   SITE_REMOVALS,
@@ -10,7 +11,7 @@ import { REMOVED_MAX } from '../../../protocols/limits.ts'
 import { failed, ok } from '../../../protocols/outcome.ts'
 import { boolean, integer, optional, since } from '../../../protocols/shape.ts'
 import { meshRow } from '../commands.ts'
-import { addresses, including, metered, wallMs, without } from '../mesh.ts'
+import { addresses, budget, including, metered, wallMs, without } from '../mesh.ts'
 import { itself, OPERATOR } from '../proposers.ts'
 import { refusesSiteRemoval } from '../site-removal.ts'
 
@@ -18,17 +19,18 @@ import { refusesSiteRemoval } from '../site-removal.ts'
 const COMING_NAMED = 32
 
 export const PEERS = {
-  'peer-update': meshRow({ peer: peerId, addresses, metered })({
+  'peer-update': meshRow({ peer: peerId, addresses, metered, budget })({
     by: itself('peer'),
     uncommitted: 'applied',
     apply(state, command) {
       const peer = state.peers[command.peer]
       if (peer === undefined) return failed({ code: 'NOT_ADMITTED', peer: command.peer })
-      const { metered: _, ...kept } = peer
+      const { metered: _, budget: __, ...kept } = peer
       state.peers = including(state.peers, {
         ...kept,
         addresses: command.addresses,
         ...(command.metered === true && { metered: true }),
+        ...(command.budget && { budget: command.budget }),
       })
       return ok(undefined)
     },
@@ -98,6 +100,19 @@ export const PEERS = {
         orphans,
         ...(by !== undefined && { by }),
       }
+      return ok(undefined)
+    },
+  }),
+
+  /** Bulk data does not wait for the site's budget until this time. 0: it waits again. */
+  'site-overdraw': meshRow({ site: siteId, untilMs: wallMs })({
+    level: QUIET,
+    by: OPERATOR,
+    uncommitted: 'dropped',
+    apply(state, command) {
+      const site = state.sites[command.site]
+      if (site === undefined) return failed({ code: 'NOT_FOUND', what: 'site', name: command.site })
+      state.sites = including(state.sites, { ...site, overdrawsUntilMs: command.untilMs })
       return ok(undefined)
     },
   }),

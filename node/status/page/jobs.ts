@@ -60,6 +60,7 @@ export function jobs(data: PageData): Markup {
 export const leftMs = ({ bytesPerSecond, etaSeconds }: Job): number | undefined =>
   etaSeconds === null || bytesPerSecond < RATE_MIN ? undefined : etaSeconds * 1_000
 const left = (job: Job): string => {
+  if (job.waitsForBudget) return `, waits for the budget of ${job.waitsForBudget}`
   const ms = leftMs(job)
   return ms === undefined ? '' : `, ${span(ms)} left`
 }
@@ -87,8 +88,9 @@ const downFor = (job: Job): string => downtime(job) && `, then down for ${downti
 
 function move(job: Job): Markup {
   const step = STEPS.findIndex(([, phases]) => phases.includes(job.phase))
-  const headline = job.waitsFor
-    ? html`<span class="warn">waits for ${name(job.waitsFor)}</span>`
+  const awaited = job.waitsForBudget ?? job.waitsFor
+  const headline = awaited
+    ? html`<span class="warn">waits for ${job.waitsForBudget && 'the budget of '}${name(awaited)}</span>`
     : step === 2
       ? html`<span class="warn">down now</span>${downtime(job) ? `, for ${downtime(job)}` : left(job)}`
       : job.phase === 'cancelling' || job.phase === 'uncertain'

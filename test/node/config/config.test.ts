@@ -58,6 +58,8 @@ test('the defaults are valid', async (t) => {
     bridges: [],
     guestAccess: 'mesh',
     metered: false,
+    monthlyBudget: 'off',
+    billingDay: 1,
     driver: 'auto',
     witness: false,
     hostShutdown: { seconds: 180, kill: false },

@@ -55,6 +55,7 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
   'stuck-vm': known(vmWith({ state: 'paused', why: 'disk full' })),
   'unsynced-copy': copy('out-of-sync', 'the disk of heron is full'),
   'paused-protection': known(vmWith({ unprotected: { kind: 'paused', why: 'the disk of /srv is full' } })),
+  'spent-budget': withBudget('spent'),
   'late-replica': known(
     vmWith({
       safeAt: '2026-11-21T11:00:00.000Z',
@@ -105,6 +106,7 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
     diskGrowthBytes: 13 * GIB,
     diskFullAt: '2026-11-27T12:00:00.000Z',
   }),
+  'low-budget': withBudget('low'),
   'full-quota': status({ room: { ...known().status.room, usedBytes: 97, quotaBytes: 100 } }),
   'failed-move': known({
     jobs: [
@@ -123,4 +125,12 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
   ),
   'wrong-clock': status({ clockAheadMs: 180_000 }),
   'rival-groups': status({ groups: [{ ...group, rivals: '2-ab is a rival of 2-cd' }] }),
+}
+
+function withBudget(state: 'low' | 'spent'): Known {
+  const budget = { bytes: 2e9, state, renewsAt: '2026-12-01T00:00:00.000Z', overdrawsUntil: null }
+  return {
+    ...known(),
+    sites: known().sites.map((site) => (site.name === 'arlon' ? { ...site, budget } : site)),
+  }
 }

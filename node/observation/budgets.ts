@@ -1,0 +1,168 @@
+/**
+ * Whether bulk data has to wait for the monthly budget of a site. This peer judges its own budget by its site's counts, so that needs no
+ * quorum; it knows all others from the mesh's log (state/budgets.ts).
+ *
+ * Nothing is held back unless it asks here, and only bulk data asks.
+ */
+import type { Clock } from '../../protocols/clock.ts'
+import type { PeerId } from '../../protocols/ids.ts'
+import { type Done, failed } from '../../protocols/outcome.ts'
+import { Tasks } from '../base/tasks.ts'
+import type { NodeConfig } from '../config/node-config.ts'
+import { type BudgetReport, budgetState, isCurrent, worstOf } from '../state/budgets.ts'
+import { admittedOf, meteredSites } from '../state/mesh-index.ts'
+import { type MeshState, siteNamed } from '../state/mesh.ts'
+import type { SiteTraffic } from './site-traffic.ts'
+
+/** Between two readings of the counts while data flows: 1 MB at 80 Mbit/s. */
+const COUNT_MS = 100
+/** Between two looks of a transfer that waits, or that has to be interrupted. */
+const LOOK_MS = 250
+/** A download that waits is tried again, because a peer that is not held back may have its data by now. */
+const AGAIN_MS = 5 * 60_000
+
+/** Gets the name of the site for whose budget a transfer waits; empty when it goes on. */
+export type OnWait = (site: string) => void
+/** Starts a transfer, which keeps what has arrived if it fails. */
+export type Attempt<T> = (done: Done<T>) => { cancel(): void }
+
+export class Budgets {
+  readonly #config: Pick<NodeConfig, 'budget' | 'identity' | 'metered'>
+  readonly #clock: Clock
+  readonly #mesh: () => MeshState
+  readonly #traffic: Pick<SiteTraffic, 'thisMonth'>
+  readonly #tasks: Tasks
+  #own: BudgetReport | undefined
+  #countedMs = -Infinity
+
+  constructor(
+    config: NodeConfig,
+    clock: Clock,
+    mesh: () => MeshState,
+    traffic: Pick<SiteTraffic, 'thisMonth'>,
+  ) {
+    this.#config = config
+    this.#clock = clock
+    this.#mesh = mesh
+    this.#traffic = traffic
+    this.#tasks = new Tasks(clock)
+  }
+
+  stop(): void {
+    this.#tasks.stop()
+  }
+
+  /** How the budget in this peer's configuration stands. */
+  own(): BudgetReport | undefined {
+    const { budget } = this.#config
+    if (budget === undefined) return undefined
+    if (this.#clock.nowMs() - this.#countedMs >= COUNT_MS) {
+      this.#countedMs = this.#clock.nowMs()
+      const month = this.#traffic.thisMonth()
+      this.#own = {
+        ...budget,
+        state: budgetState(budget.bytes, month, this.#own?.state),
+        untilMs: month.endsMs,
+      }
+    }
+    return this.#own
+  }
+
+  isMetered(site = this.#config.identity.site): boolean {
+    return (
+      (this.#config.metered && site === this.#config.identity.site) ||
+      meteredSites(this.#mesh().peers).has(site)
+    )
+  }
+
+  /** The budget of a site; where its peers differ, the one that is used up first. */
+  of(site: string): BudgetReport | undefined {
+    if (!this.isMetered(site)) return undefined
+    const others = this.#reportsOfOthers(site).filter((each) => isCurrent(each, this.#clock.wallMs()))
+    const own = site === this.#config.identity.site ? this.own() : undefined
+    return worstOf(own === undefined ? others : [own, ...others])
+  }
+
+  /** The day on which this site's month begins. Its hosts add up their counts, so all take the same one. */
+  billingDay(): number {
+    const { budget, identity } = this.#config
+    return Math.max(budget?.day ?? 1, ...this.#reportsOfOthers(identity.site).map(({ day }) => day))
+  }
+
+  /** Until when an operator has allowed the site to exceed its budget, if that is still to come. */
+  overdrawsUntilMs(site: string): number | undefined {
+    const { overdrawsUntilMs: ms = 0 } = this.#mesh().sites[site] ?? {}
+    return ms > this.#clock.wallMs() ? ms : undefined
+  }
+
+  /** The name of the site, if bulk data to and from it has to wait. */
+  spent(site = this.#config.identity.site): string | undefined {
+    if (this.of(site)?.state !== 'spent' || this.overdrawsUntilMs(site) !== undefined) return undefined
+    return this.#mesh().sites[site]?.name ?? this.#config.identity.siteName
+  }
+
+  /** The name of the site for whose budget bulk data between this peer and `peer` has to wait. */
+  readonly spentOn = (peer: PeerId): string | undefined => {
+    const site = this.#mesh().peers[peer]?.site
+    return site === undefined || site === this.#config.identity.site
+      ? undefined
+      : (this.spent() ?? this.spent(site))
+  }
+
+  /** Repeats a transfer for as long as it fails with BUDGET_SPENT. The end of the month bounds the wait. */
+  persist<T>(attempt: Attempt<T>, onWait: OnWait, done: Done<T>): { cancel(): void } {
+    let running: { cancel(): void } | undefined
+    let isCancelled = false
+    let hasWaited = false
+    const again = (): void => {
+      onWait('')
+      if (isCancelled) done(failed({ code: 'CANCELLED', what: 'the transfer' }))
+      else running = attempt(ended)
+    }
+    const ended: Done<T> = (outcome) => {
+      running = undefined
+      // More transfers may have waited than can run at once.
+      if (!outcome.ok && outcome.failure.code === 'PEER_BUSY' && hasWaited)
+        return void this.#tasks.after(LOOK_MS, again)
+      if (outcome.ok || outcome.failure.code !== 'BUDGET_SPENT') return done(outcome)
+      const { site } = outcome.failure
+      hasWaited = true
+      onWait(site)
+      const isOver = (): boolean => isCancelled || this.spent(siteNamed(this.#mesh(), site)?.id) === undefined
+      this.#tasks.until(AGAIN_MS, isOver, again, LOOK_MS)
+    }
+    running = attempt(ended)
+    return {
+      cancel() {
+        isCancelled = true
+        running?.cancel()
+      },
+    }
+  }
+
+  /** The same transfer, which ends with BUDGET_SPENT as soon as this site's budget is. */
+  interruptible<T>(attempt: Attempt<T>): Attempt<T> {
+    return (done) => {
+      let site = this.spent()
+      if (site !== undefined) {
+        done(failed({ code: 'BUDGET_SPENT', site }))
+        return { cancel: () => {} }
+      }
+      let hasEnded = false
+      const running = attempt((outcome) => {
+        hasEnded = true
+        done(outcome.ok || site === undefined ? outcome : failed({ code: 'BUDGET_SPENT', site }))
+      })
+      const isOver = (): boolean => hasEnded || (site = this.spent()) !== undefined
+      this.#tasks.until(Infinity, isOver, () => void (hasEnded || running.cancel()), LOOK_MS)
+      return running
+    }
+  }
+
+  #reportsOfOthers(site: string): BudgetReport[] {
+    const { peers } = this.#mesh()
+    return admittedOf(peers, site).flatMap(({ peer }) =>
+      peer === this.#config.identity.peer ? [] : (peers[peer]?.budget ?? []),
+    )
+  }
+}
