@@ -64,6 +64,7 @@ const SITUATIONS: Readonly<Record<string, Situation>> = {
   'godwit vm start web --force': {
     lacks: 'an armed VM that waits; test/node/pairing/survivor.test.ts has one',
   },
+  'godwit site overdraw hill --for 2h': { lacks: 'a site with a budget; test/drills/budget.test.ts runs it' },
   'godwit peer restart': {
     before: async () => void pageMesh.restartWhenAsked('quay'),
   },
