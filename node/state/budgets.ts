@@ -5,7 +5,7 @@
 import { integer, type Of, oneOf, record } from '../../protocols/shape.ts'
 
 /** The worst comes last. `short`: by the forecast it ends before the month. `low`: most of it is used. */
-export const BUDGET_STATES = ['enough', 'short', 'low', 'spent'] as const
+const BUDGET_STATES = ['enough', 'short', 'low', 'spent'] as const
 export type BudgetState = (typeof BUDGET_STATES)[number]
 
 /** Its month begins on `day`, and the present one ends at `untilMs`. */

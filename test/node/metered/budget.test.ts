@@ -6,6 +6,7 @@ import { parseBudget } from '../../../node/config/quota.ts'
 import type { StatusView } from '../../../node/rpc/views.ts'
 import { budgetState } from '../../../node/state/budgets.ts'
 import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
+import { specNamed } from '../../../simulator/operators.ts'
 import type { Backups } from '../../../storage/backup/backups.ts'
 import { long } from '../../tier.ts'
 import { PointMesh } from '../points/support.ts'
@@ -213,4 +214,21 @@ long('a site that has used up its budget serves no peer that has not heard of it
   )
   mesh.until('it ends', () => ends.length > 0)
   t.like(ends[0], { failure: { code: 'NO_SOURCE' } })
+})
+
+long('a VM whose image is in another site says why it does not start, and starts by itself', (t) => {
+  const mesh = new BudgetMesh()
+  mesh.spend()
+  const { image = '', bytes = 0 } = mesh.context('aa-1').agreement.site.state.images['base'] ?? {}
+  mesh
+    .context('bb-1')
+    .agreement.proposeSite({ kind: 'image-name', name: 'base', image, bytes, dataBytes: bytes }, () => {})
+  mesh.run(1_000)
+  const { id } = mesh.value<{ id: string }>('bb-1', 'vm.create', { spec: specNamed('web'), start: true })
+  const why = (at: string): string => mesh.context(at).vms.view(id)?.why ?? ''
+  mesh.until('it says why', () => /monthly budget/.test(why('bb-1') + why('bb-2')))
+  mesh.run(60_000)
+  t.is(mesh.bulkBytes(), 0)
+  mesh.budget(1e12)
+  mesh.until('it runs', () => mesh.whereRuns(id).length > 0, 120_000)
 })
