@@ -1,6 +1,5 @@
 /** The entry point: connects the CLI to the streams, the signals and the clock of the process. */
 import { homedir } from 'node:os'
-import { createInterface } from 'node:readline'
 import type { Io } from './cli/invocation.ts'
 import { runCli } from './cli/program.ts'
 import { exitWith, watchStreams } from './cli/streams.ts'
@@ -48,6 +47,7 @@ async function readAll(bytesMax: number): Promise<Uint8Array | undefined> {
 async function readLine(): Promise<string> {
   const next = pasted.shift()
   if (next !== undefined) return next
+  const { createInterface } = await import('node:readline')
   const lines = createInterface({ input: process.stdin })
   await new Promise<void>((resolve) => {
     lines.on('line', (line) => {

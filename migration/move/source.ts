@@ -54,19 +54,6 @@ export type Phase =
   | 'done'
   | 'cancelled'
 
-/** The phases before the VM's mark is committed. After a restart of the source in one of them, only its job knows the move. */
-export const UNMARKED: ReadonlySet<string> = new Set<Phase>(['reserving', 'intending', 'marking'])
-/** Why such a move has ended, if it cannot begin again. */
-export const NOT_BEGUN = 'its source was restarted before it began'
-
-/** The failure of such a move. @param to As an operator would name it. */
-export const notBegun = (vm: string, to: string): Failure => ({
-  code: 'MOVE_CANCELLED',
-  vm,
-  why: NOT_BEGUN,
-  next: `godwit vm move ${vm} --to ${to} again, with the same options; the VM is where it was`,
-})
-
 /** `wanted` follows the VM's record while `isPreparing`; the shell sets it before each event. */
 export type Source = Costs &
   VmRecord & {

@@ -11,7 +11,7 @@
  *   not the peer of this command        goes on, or has failed with that peer          AWAY_MS
  */
 import { type Failure, failureOf, GodwitError } from '../../protocols/errors.ts'
-import { notBegun, UNMARKED } from '../../migration/move/source.ts'
+import { notBegun, UNMARKED } from '../../migration/move/not-begun.ts'
 import type { JobView } from '../rpc/views.ts'
 import type { Session } from './session.ts'
 

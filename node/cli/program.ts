@@ -34,7 +34,7 @@ export async function runCli(typed: readonly string[], machine: Io): Promise<num
   let exit = 0
   const { own, passed } = divided(argv)
   try {
-    const program = buildProgram(io, async (command, parser) => {
+    const program = buildProgram(io, commandsFor(own), async (command, parser) => {
       session = sessionOf(io, command, parser)
       exit = await perform(session, command, program)
     })
@@ -135,7 +135,16 @@ async function help(session: Session, program: Parser): Promise<number> {
 
 type Dispatch = (command: Command, parser: Parser) => Promise<void>
 
-function buildProgram(io: Io, dispatch: Dispatch): Parser {
+/** To build the parser of all commands takes longer than most of them run. Help, aliases and mistakes need all. */
+function commandsFor(argv: readonly string[]): readonly Command[] {
+  let first = 0
+  while (takesValue(argv[first] ?? '')) first += 2
+  const typed = COMMANDS.find(({ name }) => name.split(' ').every((word, at) => argv[first + at] === word))
+  if (typed === undefined || typed.name === 'help') return COMMANDS
+  return COMMANDS.filter(({ name }) => `${name} `.startsWith(`${typed.name} `))
+}
+
+function buildProgram(io: Io, commands: readonly Command[], dispatch: Dispatch): Parser {
   const program = new Parser('godwit')
   program
     .description('Runs virtual machines on the peers of a mesh, and moves them between sites.')
@@ -155,7 +164,7 @@ function buildProgram(io: Io, dispatch: Dispatch): Parser {
     )
   for (const row of GLOBAL_OPTIONS) if (row.isFirst !== true) program.addOption(optionOf(row))
   guard(program)
-  for (const command of COMMANDS) add(parentOf(program, command.name), command, io.columns, dispatch)
+  for (const command of commands) add(parentOf(program, command.name), command, io.columns, dispatch)
   return program
 }
 

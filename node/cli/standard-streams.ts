@@ -4,7 +4,6 @@
  *
  * A peer at another machine names a socket of its own, and passes on what comes over a connection (node/control/operators.ts).
  */
-import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'
 import { fstatSync } from 'node:fs'
 import { chmod, mkdtemp, rm } from 'node:fs/promises'
@@ -58,7 +57,7 @@ export async function withSocket(
   }
   // Other users can enter the folder and not list it: the peer may run as another user, and knows the name.
   const folder = await mkdtemp(join(tmpdir(), 'godwit-'))
-  const path = join(folder, randomUUID())
+  const path = join(folder, crypto.randomUUID())
   const served = Promise.withResolvers<void>()
   const server = createServer((socket) => {
     server.close()

@@ -1,5 +1,4 @@
 /** Ports of the host that lead to a guest on the user network, written as other tools write them: `8022:22`, `127.0.0.1:53:53/udp`. */
-import { z } from 'zod'
 
 export type Forward = {
   readonly protocol: 'tcp' | 'udp'
@@ -12,6 +11,8 @@ export type Forward = {
 /** A socket of the host that listens. */
 export type Listener = Pick<Forward, 'protocol' | 'address' | 'port'>
 
+const IPV4 = /^(?:(?:25[0-5]|2[0-4]\d|1\d\d|[1-9]?\d)\.){3}(?:25[0-5]|2[0-4]\d|1\d\d|[1-9]?\d)$/
+
 /** Undefined when the text is not a forward. QEMU 7.2 listens on IPv4 addresses only. */
 export function parseForward(text: string): Forward | undefined {
   const found = /^(?:([\d.]+):)?(\d{1,5}):(\d{1,5})(?:\/(tcp|udp))?$/i.exec(text)
@@ -19,7 +20,7 @@ export function parseForward(text: string): Forward | undefined {
   const [, address = '', port, guestPort, protocol = 'tcp'] = found
   const ports = { port: Number(port), guestPort: Number(guestPort) }
   if (Object.values(ports).some((each) => each < 1 || each > 65_535)) return undefined
-  if (address !== '' && !z.ipv4().safeParse(address).success) return undefined
+  if (address !== '' && !IPV4.test(address)) return undefined
   return { protocol: protocol.toLowerCase() as 'tcp' | 'udp', address, ...ports }
 }
 

@@ -8,7 +8,7 @@
  *   a pull                         goes on with the chunks that it has
  *   any other                      has failed: it reads or writes a file, a pipe or a URL that may have changed
  */
-import { notBegun, UNMARKED } from '../../../migration/move/source.ts'
+import { notBegun, UNMARKED } from '../../../migration/move/not-begun.ts'
 import type { Failure } from '../../../protocols/errors.ts'
 import { SingleFlight } from '../../base/single-flight.ts'
 import { Tasks } from '../../base/tasks.ts'

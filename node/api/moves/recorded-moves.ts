@@ -9,7 +9,7 @@ import { describeFailure, type Failure, nextStep } from '../../../protocols/erro
 import type { PeerId, VmId } from '../../../protocols/ids.ts'
 import { ok } from '../../../protocols/outcome.ts'
 import { heard } from '../../../protocols/phrases.ts'
-import { NOT_BEGUN, notBegun } from '../../../migration/move/source.ts'
+import { NOT_BEGUN, notBegun } from '../../../migration/move/not-begun.ts'
 import { timeOfUlid } from '../../base/ulid.ts'
 import { isPauseOfGuest } from '../../reconcile/local-vm.ts'
 import { fullName } from '../../state/peer-names.ts'
