@@ -4,6 +4,7 @@
  */
 import { readdir, readFile } from 'node:fs/promises'
 import { basename } from 'node:path'
+import { textOf } from './files.ts'
 
 export type ProcessId = {
   readonly pid: number
@@ -25,14 +26,14 @@ export const statFields = (stat: string): string[] =>
     .split(' ')
 
 /** A zombie counts as ended. */
-export const isAlive = async (id: ProcessId): Promise<boolean> => !'ZX'.includes(await stateOf(id))
+export const isAlive = (id: ProcessId): Promise<boolean> => Promise.resolve(!'ZX'.includes(stateOf(id)))
 
 /** By a signal. */
-export const isStopped = async (id: ProcessId): Promise<boolean> => (await stateOf(id)) === 'T'
+export const isStopped = (id: ProcessId): Promise<boolean> => Promise.resolve(stateOf(id) === 'T')
 
 /** Its letter in ps(1); X when it is gone. */
-async function stateOf({ pid, startTime }: ProcessId): Promise<string> {
-  const fields = statFields((await read(`/proc/${pid}/stat`)) ?? '')
+function stateOf({ pid, startTime }: ProcessId): string {
+  const fields = statFields(countersOf(pid, 'stat'))
   return Number(fields[19]) === startTime ? (fields[0] ?? 'X') : 'X'
 }
 
@@ -51,7 +52,8 @@ export async function findProcess(program: string, args: readonly string[]): Pro
   const wanted = `\0${args.join('\0')}\0`
   for (const name of await readdir('/proc')) {
     if (!/^\d+$/.test(name)) continue
-    const commandLine = await read(`/proc/${name}/cmdline`)
+    // This one comes from the memory of the process, which may be swapped out.
+    const commandLine = await readFile(`/proc/${name}/cmdline`, 'latin1').catch(() => undefined)
     // The keeper has QEMU's command line among its own arguments, so the program must match as well.
     const isProgram = basename(commandLine?.split('\0', 1)[0] ?? '') === program
     if (isProgram && commandLine?.includes(wanted) === true) return Number(name)
@@ -70,12 +72,10 @@ export type ProcessUsage = {
 
 /** Undefined when the process has ended. Disk bytes are 0 when /proc/PID/io cannot be read. */
 export async function usageOf(id: ProcessId): Promise<ProcessUsage | undefined> {
-  if (!(await isAlive(id))) return undefined
-  const [stat, status, io] = await Promise.all(
-    ['stat', 'status', 'io'].map((name) => read(`/proc/${id.pid}/${name}`)),
-  )
-  if (stat === undefined || status === undefined) return undefined
   const waitedSeconds = await waitedSecondsOf(id.pid)
+  if (!(await isAlive(id))) return undefined
+  const [stat, status, io] = ['stat', 'status', 'io'].map((name) => countersOf(id.pid, name))
+  if (!stat || !status) return undefined
   const fields = statFields(stat)
   return {
     cpuSeconds: (Number(fields[11]) + Number(fields[12])) / TICKS_PER_SECOND,
@@ -89,13 +89,16 @@ export async function usageOf(id: ProcessId): Promise<ProcessUsage | undefined> 
 /** The second number of schedstat, in ns. Each virtual CPU is a thread. */
 async function waitedSecondsOf(pid: number): Promise<number | undefined> {
   const threads = await readdir(`/proc/${pid}/task`).catch(() => [])
-  const texts = await Promise.all(threads.map((thread) => read(`/proc/${pid}/task/${thread}/schedstat`)))
-  const waits = texts.flatMap((text) => (text === undefined ? [] : [Number(text.split(' ')[1])]))
+  const texts = threads.map((thread) => countersOf(pid, `task/${thread}/schedstat`))
+  const waits = texts.flatMap((text) => (text === '' ? [] : [Number(text.split(' ')[1])]))
   return waits.length === 0 ? undefined : waits.reduce((sum, each) => sum + each, 0) / 1e9
 }
 
 const numberAfter = (text: string, key: string): number =>
   Number(new RegExp(`^${key}:\\s*(\\d+)`, 'm').exec(text)?.[1] ?? 0)
 
-/** Undefined when the process has ended, or belongs to another user. */
-const read = (path: string): Promise<string | undefined> => readFile(path, 'latin1').catch(() => undefined)
+/**
+ * Empty when the process has ended, or belongs to another user. No disk is involved, and only a synchronous read of UTF-8 needs no buffer:
+ * `readFile` takes 64 KiB for each file of unknown size, which is 5 MiB for each look at ten guests.
+ */
+const countersOf = (pid: number, file: string): string => textOf(`/proc/${pid}/${file}`, 'utf8')
