@@ -39,6 +39,8 @@ const OWN_KEYS = 3
 const KEY_BYTES = 32
 /** Keys of one look-up, so that it blocks a thread of the pool for at most some 10 ms. */
 const KEYS_MAX = 4_096
+/** A scrub takes a step each minute, also on an idle host. After a crash it repeats at most this many. */
+const SCRUB_STEPS_PER_WRITE = 30
 
 export async function openChunkIndex(folder: string): Promise<Outcome<ChunkIndex>> {
   const opened = await openDatabase<Uint8Array>(folder, {
@@ -53,6 +55,11 @@ export async function openChunkIndex(folder: string): Promise<Outcome<ChunkIndex
 }
 
 function indexOn(database: Database<Uint8Array>, checkpoint: Position): ChunkIndex {
+  let scrub: { readonly upTo: ChunkId | ''; readonly steps: number } | undefined
+  const writeScrubbed = async (): Promise<void> => {
+    if (scrub !== undefined)
+      await database.batch([{ type: 'put', key: SCRUBBED_KEY, value: keyOf(scrub.upTo) }], false)
+  }
   const places = combineLookups((ids: readonly ChunkId[]) => database.getMany(ids.map(keyOf)))
   return {
     checkpoint,
@@ -93,15 +100,22 @@ function indexOn(database: Database<Uint8Array>, checkpoint: Position): ChunkInd
         .map(([key, value]) => [idOf(key), decode(value)])
     },
     async scrubbed() {
+      if (scrub !== undefined) return scrub.upTo
       const [found] = await database.getMany([SCRUBBED_KEY])
       return found?.length === KEY_BYTES ? idOf(found) : ''
     },
-    setScrubbed: (upTo) => database.batch([{ type: 'put', key: SCRUBBED_KEY, value: keyOf(upTo) }], false),
+    async setScrubbed(upTo) {
+      scrub = { upTo, steps: (scrub?.steps ?? 0) + 1 }
+      if (scrub.steps % SCRUB_STEPS_PER_WRITE === 0) await writeScrubbed()
+    },
     async markEncrypted() {
       const value = Buffer.from(String(VERSION))
       await database.batch([{ type: 'put', key: VERSION_KEY, value }], true)
     },
-    close: () => database.close(),
+    async close() {
+      await writeScrubbed().catch(() => {})
+      await database.close()
+    },
   }
 }
 
