@@ -5,8 +5,7 @@
  * zlib creates a context (1 in 500 exits, under constant compression). So a thread is asked to exit, and an exiting process waits for it.
  */
 import assert from 'node:assert/strict'
-import { getCompileCacheDir } from 'node:module'
-import { dirname, extname } from 'node:path'
+import { extname } from 'node:path'
 import {
   MessageChannel,
   type MessagePort,
@@ -16,6 +15,7 @@ import {
   workerData,
 } from 'node:worker_threads'
 import { GodwitError } from '../../protocols/errors.ts'
+import { compiledCode } from './compiled-code.ts'
 import { type Handlers, type Message, ThreadCalls } from './thread-calls.ts'
 
 type Terms = {
@@ -69,13 +69,10 @@ export class Thread {
   }: Terms) {
     const flags = this.#flags
     const { port1: blocking, port2: answers } = new MessageChannel()
-    // A thread does not inherit the cache of compiled code, and takes 220 ms of CPU to start without it instead of 75.
-    const cache = getCompileCacheDir()
     const worker = new Worker(new URL(file.href.replace(/\.ts$/, extname(import.meta.filename))), {
       workerData: { data, flags, answers } satisfies Start,
       transferList: [answers],
-      // Inside the cache's folder there is one for each version of Node.
-      env: { ...process.env, ...(cache !== undefined && { NODE_COMPILE_CACHE: dirname(cache) }) },
+      env: { ...process.env, ...compiledCode() },
       resourceLimits: { maxOldGenerationSizeMb: heapMiB },
     })
     this.#worker = worker

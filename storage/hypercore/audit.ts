@@ -5,8 +5,9 @@
 import type Hypercore from 'hypercore'
 import { describeFailure, failureOf } from '../../protocols/errors.ts'
 import type { BadEntry, JournalCheck } from '../journal.ts'
-import { bootsIn, openCore, pathOf } from './cores.ts'
+import { bootsIn, pathOf } from './cores.ts'
 import { entryCodec, type Link, linkIn } from './entries.ts'
+import { coreKeyOf, openCore } from './remote-core.ts'
 
 type Options = {
   /** A core that is open already. */
@@ -19,14 +20,14 @@ type Options = {
 type End = { readonly boot: number; readonly length: number; readonly hash: string | undefined }
 
 export async function checkFolder(folder: string, { keyOf, open }: Options): Promise<JournalCheck[]> {
-  const { default: Core } = await import('hypercore')
   const checks: JournalCheck[] = []
   let before: End | undefined
   for (const boot of await bootsIn(folder)) {
     let core: Hypercore | undefined
     try {
       core = boot === open?.boot && open.core !== undefined ? open.core : await openCore(pathOf(folder, boot))
-      if (!core.key.equals(Core.key(await keyOf(boot, core)))) throw new Error('another key has signed it')
+      if (!core.key.equals(await coreKeyOf(await keyOf(boot, core))))
+        throw new Error('another key has signed it')
       const { check, link } = await checkCore(boot, core)
       const gap = before === undefined || link === undefined ? undefined : gapBetween(before, link)
       if (gap !== undefined) checks.push(gap)

@@ -20,9 +20,10 @@ import { bytes, integer, number, record } from '../../protocols/shape.ts'
 import type { JournalHead, JournalPosition } from '../../protocols/journal/messages.ts'
 import type { AddedPage, CopiedJournal, JournalCheck, JournalCopies, JournalEntry } from '../journal.ts'
 import { checkFolder, hashOf } from './audit.ts'
-import { bootsIn, entryAt, isConfirmed, newestIn, openCore, pathOf, withCore } from './cores.ts'
+import { bootsIn, entryAt, isConfirmed, newestIn, pathOf, withCore } from './cores.ts'
 import { entryCodec, linkIn } from './entries.ts'
 import { addPage, OtherHistory, type Page, pageCodec } from './pages.ts'
+import { coreKeyOf, openCore } from './remote-core.ts'
 
 /** What a copy notes beside the core. */
 const noteCodec = codec(
@@ -251,7 +252,9 @@ async function add(folder: string, page: Page, atMs: number): Promise<AddedPage>
 }
 
 async function openCopy(path: string, publicKey: Uint8Array): Promise<Hypercore> {
-  const { default: Core } = await import('hypercore')
   const signer = Buffer.from(publicKey)
-  return openCore(path, { key: Core.key(signer), manifest: { version: 1, signers: [{ publicKey: signer }] } })
+  return openCore(path, {
+    key: await coreKeyOf(signer),
+    manifest: { version: 1, signers: [{ publicKey: signer }] },
+  })
 }

@@ -1,19 +1,17 @@
-/**
- * Folders with one hypercore for each boot of a peer, and searches in them. The package is loaded with the first core: that takes 15 MiB, and
- * 0.2 s of CPU.
- */
+/** Folders with one hypercore for each boot of a peer, and searches in them. */
 import { createPrivateKey, createPublicKey, hkdfSync, type KeyObject, sign, verify } from 'node:crypto'
 import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import type Hypercore from 'hypercore'
-import type { HypercoreOptions } from 'hypercore'
 import { describeFailure, failureOf } from '../../protocols/errors.ts'
 import { JOURNAL_SCAN_MAX, JOURNAL_TAIL_MAX } from '../../protocols/limits.ts'
 import type { JournalEntry, JournalQuery } from '../journal.ts'
 import { entryCodec, linkIn, truncate } from './entries.ts'
+import { openCore } from './remote-core.ts'
 
 /** Before this date the clock of a host was not set yet, as without a battery. */
 const CLOCK_SET_MS = Date.UTC(2025, 0)
+const READ_AHEAD = 64
 
 export const pathOf = (folder: string, boot: number): string => join(folder, String(boot).padStart(8, '0'))
 
@@ -24,27 +22,6 @@ export async function bootsIn(folder: string): Promise<number[]> {
     .filter((name) => /^\d{8,}$/.test(name))
     .map(Number)
     .sort((a, b) => a - b)
-}
-
-/**
- * Without `allowBackup` hypercore refuses a folder that was moved or restored, because the same core might be continued twice. Here a core has
- * one writer for one start of the peer, and the data folder has a lock.
- */
-export async function openCore(
-  path: string,
-  options: HypercoreOptions = { createIfMissing: false },
-): Promise<Hypercore> {
-  const { default: Core } = await import('hypercore')
-  const storage = Core.defaultStorage(path, { allowBackup: true })
-  const core = new Core(storage, options)
-  try {
-    await core.ready()
-    return core
-  } catch (error) {
-    // hypercore leaves it open, and locked.
-    await storage.close().catch(() => {})
-    throw error
-  }
 }
 
 /** Closes it afterwards. */
@@ -87,7 +64,7 @@ export async function newestIn(
     isOver: limit === 0,
     found: [],
   }
-  if (open?.core !== undefined) await findNewest(open.core, search)
+  if (open?.core !== undefined && !search.isOver) await findNewest(open.core, search)
   for (const boot of (await bootsIn(folder)).reverse()) {
     if (search.isOver) break
     if (boot === open?.boot) continue
@@ -104,8 +81,7 @@ export async function newestIn(
 async function findNewest(core: Hypercore, search: Search): Promise<void> {
   const { found, limit, query } = search
   const { after, sinceMs = 0, wanted = () => true } = query
-  for (let index = core.length - 1; index >= 0 && !search.isOver; index--) {
-    const entry = await entryAt(core, index)
+  for await (const entry of newestFirst(core)) {
     // Of a copy the end may be missing, else only the beginning.
     if (entry === undefined && found.length === 0) continue
     if (entry === undefined) return
@@ -119,6 +95,16 @@ async function findNewest(core: Hypercore, search: Search): Promise<void> {
     if (linkIn(entry) === undefined && wanted(entry)) found.push(entry)
     if (after !== undefined && found.length > limit) found.shift()
     search.isOver = (after === undefined && found.length >= limit) || ++search.looked >= JOURNAL_SCAN_MAX
+    if (search.isOver) return
+  }
+}
+
+/** Reads ahead, because each read is a round trip to another process. An entry that cannot be read throws only in its turn. */
+async function* newestFirst(core: Hypercore): AsyncGenerator<JournalEntry | undefined> {
+  for (let end = core.length; end > 0; end -= READ_AHEAD) {
+    const reads = Array.from({ length: Math.min(end, READ_AHEAD) }, (_, at) => entryAt(core, end - 1 - at))
+    await Promise.allSettled(reads)
+    for (const read of reads) yield await read
   }
 }
 

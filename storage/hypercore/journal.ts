@@ -5,8 +5,8 @@
  * its history, and a peer that had replicated the first one would reject the core for good. Hence every boot has a new
  * key, derived from the seed and a boot number that the store has made durable.
  *
- * The package is loaded with the first batch, which waits longer than later ones, because a starting peer needs the CPU for other
- * work. A peer without entries never loads it.
+ * hypercore's process starts with the first batch, which waits longer than later ones, because a starting peer needs the CPU for other
+ * work. A peer without entries never starts it.
  */
 import { mkdir, rm } from 'node:fs/promises'
 import type Hypercore from 'hypercore'
@@ -23,9 +23,10 @@ import { type Done, failed, ok } from '../../protocols/outcome.ts'
 import type { JournalHead, JournalPosition } from '../../protocols/journal/messages.ts'
 import type { Journal, JournalCheck, JournalEntry, JournalQuery } from '../journal.ts'
 import { checkFolder, hashOf } from './audit.ts'
-import { bootsIn, entryAt, keyPairOf, newestIn, openCore, pathOf, signBootKey, withCore } from './cores.ts'
+import { bootsIn, entryAt, keyPairOf, newestIn, pathOf, signBootKey, withCore } from './cores.ts'
 import { entryCodec, linkEntry, truncate } from './entries.ts'
 import { makePage, pageCodec } from './pages.ts'
+import { openCore } from './remote-core.ts'
 
 export type HypercoreJournal = Journal & {
   /** Writes all waiting entries and closes the core. Later entries are dropped. */
@@ -87,6 +88,8 @@ class BootJournal implements HypercoreJournal {
     if (this.#timer !== undefined && ms >= this.#timerMs) return
     clearTimeout(this.#timer)
     this.#timerMs = ms
+    // Its process starts while the batch is collected.
+    void this.#enqueue(async () => this.#core?.ready()).catch(() => {})
     this.#timer = setTimeout(() => void this.#enqueue(() => this.#flush()).catch(() => {}), ms).unref()
   }
 

@@ -42,7 +42,7 @@ export type Layout<K extends Key> = {
 
 /** Size of LevelDB's memtable and log. The default suffices for small batches. */
 const WRITE_BUFFER_BYTES = 4 * 1024 * 1024
-/** LevelDB's block cache. The default of 8 MiB is too much of a peer's 150. */
+/** LevelDB's block cache. The default of 8 MiB is too much of a peer's memory. */
 const CACHE_BYTES = 2 * 1024 * 1024
 /** Disk space that reopening may need: the log as a table, a new log, a new manifest. */
 const REOPEN_BYTES = WRITE_BUFFER_BYTES * 2

@@ -1,5 +1,8 @@
+import { execFileSync } from 'node:child_process'
+import { existsSync } from 'node:fs'
 import { readdir, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { mock } from 'node:test'
 import test, { type ExecutionContext } from 'ava'
 import { JOURNAL_QUEUE_MAX } from '../../protocols/limits.ts'
 import { openJournal, type HypercoreJournal } from '../../storage/hypercore/journal.ts'
@@ -45,6 +48,32 @@ contract('the journal in the simulator', async () => {
 const entry: JournalEntry = { atMs: 1, kind: 'peer-started', subject: 'a', text: 'started' }
 const tail = (journal: HypercoreJournal, limit: number) =>
   outcomeOf<JournalEntry[]>(realUntil, (done) => journal.tail(limit, done))
+
+/** Of hypercore. Serial tests have it to themselves. */
+const corePid = (): number => Number(execFileSync('pgrep', ['-P', `${process.pid}`, 'godwit-journal']))
+
+const ENDS: Readonly<Record<string, (pid: number) => void>> = {
+  'has ended for lack of work': () => mock.timers.tick(30_000),
+  'was killed': (pid) => process.kill(pid, 'SIGKILL'),
+}
+
+for (const [how, end] of Object.entries(ENDS))
+  test.serial(`continues its core after the process of hypercore ${how}`, async (t) => {
+    const journal = opened(t, await folderOf(t), 1)
+    mock.timers.enable({ apis: ['setTimeout'] })
+    journal.append(entry)
+    await new Promise((resolve) => journal.head(resolve))
+    const pid = corePid()
+    end(pid)
+    mock.timers.reset()
+    await realUntil(() => !existsSync(`/proc/${pid}`), 30_000)
+    journal.append({ ...entry, atMs: 2 })
+    t.like(await tail(journal, 5), { value: [{ atMs: 1 }, { atMs: 2 }] })
+    t.deepEqual(await outcomeOf(realUntil, (done) => journal.check(done)), {
+      ok: true,
+      value: [{ boot: 1, entries: 2 }],
+    })
+  })
 
 test('refuses to use a boot number twice', async (t) => {
   const folder = await folderOf(t)

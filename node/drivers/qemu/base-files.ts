@@ -18,13 +18,13 @@
 import { spawn } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
 import { mkdir, readdir, rm } from 'node:fs/promises'
-import { getCompileCacheDir } from 'node:module'
 import type { Socket } from 'node:net'
 import { dirname, extname, join } from 'node:path'
 import { Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import { type Failure, failureOf, GodwitError } from '../../../protocols/errors.ts'
 import type { ImageId } from '../../../protocols/ids.ts'
+import { compiledCode } from '../../../storage/files/compiled-code.ts'
 import type { Order } from '../../../storage/files/base-process.ts'
 import type { FileChunkStore } from '../../../storage/files/chunk-store.ts'
 import { exists } from '../../../storage/files/durable.ts'
@@ -221,13 +221,6 @@ export class BaseFiles {
     child.kill('SIGKILL')
     throw new GodwitError(failure)
   }
-}
-
-/** With what this process has compiled before, the other one starts in a third of the time. */
-function compiledCode(): { NODE_COMPILE_CACHE?: string } {
-  const folder = getCompileCacheDir()
-  // Inside the cache's folder there is one for each version of Node.
-  return folder === undefined ? {} : { NODE_COMPILE_CACHE: dirname(folder) }
 }
 
 /** The last line of a process that has failed. */

@@ -1,0 +1,84 @@
+/** The process in which hypercore runs (remote-core.ts). Invariant: it does not outlive its peer, which holds the lock of the data folder. */
+import { readdir, rm } from 'node:fs/promises'
+import { join } from 'node:path'
+import Core, { type HypercoreOptions } from 'hypercore'
+import { type Message, ThreadCalls } from '../files/thread-calls.ts'
+
+export type Method = Exclude<keyof Core, 'key' | 'length'>
+/** A core that is not open in this process is opened first. */
+export type CoreCall = {
+  readonly id: number
+  readonly path: string
+  readonly options: HypercoreOptions
+  readonly method: Method
+  readonly args: readonly unknown[]
+}
+export type CoreAnswer =
+  | { readonly result: unknown; readonly key: Buffer; readonly length: number }
+  | { readonly error: Pick<NodeJS.ErrnoException, 'code' | 'message' | 'path'> }
+
+const cores = new Map<number, Promise<Core>>()
+
+const calls = new ThreadCalls(
+  // With a callback, a send to a peer that has died is no uncaught error.
+  { send: (message) => void process.send?.(message, undefined, {}, () => {}) },
+  {
+    core: async (call: CoreCall) => ({ value: await answer(call) }),
+    key: (publicKey: Uint8Array) => ({ value: Core.key(publicKey) }),
+    close: async (id: number) => ({ value: await close(id) }),
+    exit: () => Promise.allSettled([...cores.keys()].map(close)).then(() => process.exit()),
+  },
+)
+
+process.title = 'godwit-journal'
+const die = (): void => void process.kill(process.pid, 'SIGKILL')
+if (!process.connected) die()
+process.on('disconnect', die)
+process.on('message', (message: Message) => calls.receive(message))
+// A signal for all processes of a service must not take the last entries of a peer that stops.
+process.on('SIGTERM', () => {})
+
+async function answer({ args, id, method, options, path }: CoreCall): Promise<CoreAnswer> {
+  try {
+    const opening = cores.get(id) ?? open(path, options)
+    cores.set(id, opening)
+    opening.catch(() => cores.delete(id))
+    const core = await opening
+    const result: unknown = await Reflect.apply(core[method], core, args)
+    // Its result refers to the core, and cannot be sent. It throws if a proof is wrong.
+    const isInternal = method === 'verifyFullyRemote'
+    return { result: isInternal ? undefined : result, key: core.key, length: core.length }
+  } catch (error) {
+    const { code, message, path: file } = error as NodeJS.ErrnoException
+    return { error: { code, message, path: file } }
+  }
+}
+
+/**
+ * Without `allowBackup` hypercore refuses a folder that was moved or restored, because the same core might be continued twice. Here a core has
+ * one writer for one start of the peer, and the data folder has a lock.
+ */
+async function open(path: string, options: HypercoreOptions): Promise<Core> {
+  const storage = Core.defaultStorage(path, { allowBackup: true })
+  const core = new Core(storage, options)
+  try {
+    await core.ready()
+  } catch (error) {
+    // hypercore leaves it open, and locked.
+    await storage.close().catch(() => {})
+    throw error
+  }
+  await removeDebugLogs(join(path, 'db')).catch(() => {})
+  return core
+}
+
+/** RocksDB prints 40 KB of its options whenever it opens, and keeps a thousand such files. One that is deleted at once never reaches the disk. */
+async function removeDebugLogs(folder: string): Promise<void> {
+  for (const name of await readdir(folder)) if (/^LOG(\.old\.\d+)?$/.test(name)) await rm(join(folder, name))
+}
+
+async function close(id: number): Promise<void> {
+  const opening = cores.get(id)
+  cores.delete(id)
+  await (await opening)?.close()
+}
