@@ -15,7 +15,7 @@ const BENCHES: Readonly<Record<string, { readonly what: string; load(): Promise<
     load: async () => (await import('./failover.ts')).failover,
   },
   footprint: {
-    what: 'an idle peer: time to ready, resident memory, CPU; the disk that two years of history take',
+    what: 'an idle peer: time to ready, memory, CPU, writes to disk, time of a command; the disk that two years of history take',
     load: async () => (await import('./footprint.ts')).footprint,
   },
   ingest: {

@@ -26,7 +26,7 @@ import type { StatusView } from '../../node/rpc/views.ts'
 import { failed, type Outcome } from '../../protocols/outcome.ts'
 
 export const LAUNCHER = join(import.meta.dirname, '../../node/godwit.js')
-/** What the launcher adds to `up`, for which it would start Node once more: 0.1 s of CPU for each peer (launcher.test.ts). */
+/** node/godwit.js adds this to `up` by itself; test/faults/launcher.mjs does not. */
 const LEAN = ['--max-semi-space-size=2']
 /** What waits for a step of a mesh: many times what it takes on an idle machine. The long tier may run beside other work for hours. */
 const STEP_MS = process.env['GODWIT_LONG'] === undefined ? 30_000 : 120_000
@@ -60,6 +60,7 @@ export type PeerOptions = {
   readonly diskGiB?: number
   readonly driver?: 'auto' | 'tcg' | 'none'
   readonly folder?: string
+  readonly markDir?: string
   readonly address?: string
   /** A port that others know already. */
   readonly listen?: number
@@ -107,7 +108,7 @@ export class Mesh {
       config,
       [
         `dataDir: ${folder}`,
-        `markDir: ${join(this.folder, 'marks')}`,
+        `markDir: ${options.markDir ?? join(this.folder, 'marks')}`,
         `name: ${name}`,
         `listen: [/ip4/${address}/tcp/${ports.listen}]`,
         `joinListen: [/ip4/${address}/tcp/${ports.join}]`,
@@ -269,7 +270,7 @@ const command = ({ prefix, config, launcher }: Peer, flags: readonly string[] = 
   config,
 ]
 
-const logOf = ({ config }: Peer): string => config.replace(/yaml$/, 'log')
+export const logOf = ({ config }: Peer): string => config.replace(/yaml$/, 'log')
 
 /** The keepers and guests that a data folder names, dead or alive. */
 export async function machinesIn(folder: string): Promise<Processes[]> {

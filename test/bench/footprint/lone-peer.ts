@@ -3,16 +3,16 @@
  * of a core. Then its memory after some requests, because the code that answers them is loaded on demand. The peer is
  * alone in its mesh, on ports of its own.
  */
-import { mkdtemp, readFile, rm } from 'node:fs/promises'
+import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { spawn } from 'node:child_process'
 import { type Bench, row } from '../bench.ts'
+import { cpuSeconds, median, rssMib } from './readings.ts'
 import { freePort } from '../../free-port.ts'
 
 const LAUNCHER = join(import.meta.dirname, '../../../node/godwit.js')
-const MIB = 1024 ** 2
 const RUNS = 5
 /** Ten times the limit. A longer start has another cause. */
 const READY_MS_MAX = 30_000
@@ -38,7 +38,7 @@ export const lonePeer: Bench = async ({ quick, print }) => {
     if (figures instanceof Error) return { rows: [], note: figures.message, impossible: true }
     const { readyCpuS, readyS, rssMib } = figures
     print(`ready in ${readyS.toFixed(2)} s, ${readyCpuS.toFixed(2)} s of CPU, ${rssMib.toFixed(0)} MiB`)
-    // The first start fills the compile cache for later ones.
+    // The first start makes the bundle and fills the compile cache for later ones.
     if (n > 0) runs.push(figures)
   }
   const of = (pick: (figures: Figures) => number): number => median(runs.map(pick))
@@ -52,8 +52,8 @@ export const lonePeer: Bench = async ({ quick, print }) => {
         metric: 'rss_mib_idle',
         value: of(({ rssMib }) => rssMib),
         unit: 'MiB',
-        must: 150,
-        aim: 125,
+        must: 125,
+        aim: 100,
       }),
       row({
         case: 'after commands and a scrape',
@@ -130,18 +130,3 @@ async function run(args: readonly string[], env: NodeJS.ProcessEnv): Promise<voi
   const code = await new Promise((resolve) => child.once('close', resolve))
   if (code !== 0) throw new Error(`godwit ${args.join(' ')} ended with ${String(code)}: ${stderr}`)
 }
-
-async function rssMib(pid: number): Promise<number> {
-  const [, kib = '0'] = /VmRSS:\s+(\d+)/.exec(await readFile(`/proc/${pid}/status`, 'utf8')) ?? []
-  return (Number(kib) * 1024) / MIB
-}
-
-/** User and system time, in the kernel's ticks of 10 ms. */
-async function cpuSeconds(pid: number): Promise<number> {
-  const stat = await readFile(`/proc/${pid}/stat`, 'utf8')
-  const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ')
-  return (Number(fields[11]) + Number(fields[12])) / 100
-}
-
-const median = (values: readonly number[]): number =>
-  values.toSorted((a, b) => a - b)[values.length >> 1] ?? Number.NaN
