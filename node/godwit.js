@@ -7,12 +7,13 @@
  * `godwit sim mesh` and the like run a scenario of the simulator, which nothing in node/ may import: that is why they are told
  * apart here. `godwit sim run` and the like are commands as all others.
  */
-import { spawn } from 'node:child_process'
-import { existsSync } from 'node:fs'
 import module from 'node:module'
-import { homedir } from 'node:os'
-import { dirname, join } from 'node:path'
-import { fileURLToPath } from 'node:url'
+
+// `import` would also load all that these modules load on demand, for every command.
+const require = module.createRequire(import.meta.url)
+const { accessSync, constants, existsSync } = require('node:fs')
+const { dirname, join } = require('node:path')
+const { fileURLToPath } = require('node:url')
 
 const here = dirname(fileURLToPath(import.meta.url))
 const args = process.argv.slice(2)
@@ -21,11 +22,19 @@ const SCENARIO =
   /^(mesh|links|live|operators|recover|scale|follow|disk-full|restore|role\/.+|raft|planted|swarm)$/
 
 /**
- * An idle peer takes 118 MiB with this and 159 without: Node lets the space for young objects grow to 128 MiB.
+ * The first saves an idle peer 40 MiB: Node lets the space for young objects grow to 128 MiB. The second saves 5 MiB of machine
+ * code for functions that run now and then; those of a transfer are compiled by the optimising tiers all the same.
  * `--optimize-for-size` would save 7 more; a start takes a third more CPU with it, and a transfer nearly twice as much.
  */
-const LEAN = ['--max-semi-space-size=2']
-const wanted = args.includes('up') ? LEAN : []
+const LEAN = ['--max-semi-space-size=2', '--no-sparkplug']
+/** glibc gives each thread a heap of its own, and none uses what another has freed. A single one saves 7 to 15 MiB. */
+const ARENAS = 'MALLOC_ARENA_MAX'
+const isPeer = args.includes('up')
+const wanted = isPeer ? LEAN : []
+const env = () => ({ ...(isPeer && { [ARENAS]: '1' }), ...process.env })
+
+/** It takes seconds. */
+const BUNDLE_MS_MAX = 60_000
 
 /**
  * Node strips no types below a node_modules folder. Where npm installs Godwit from a git URL, it has had the sources
@@ -37,14 +46,40 @@ if (here.includes('/node_modules/') && existsSync(compiled)) {
   await import(compiled)
 } else if (!recent(process.versions.node)) {
   handOver(bundledNode())
-} else if (wanted.some((flag) => !process.execArgv.includes(flag))) {
+} else if (isPeer && !(ARENAS in process.env && LEAN.every((flag) => process.execArgv.includes(flag)))) {
   const argv = [process.execPath, ...process.execArgv, ...wanted, fileURLToPath(import.meta.url), ...args]
-  process.execve(process.execPath, argv, process.env)
+  process.execve(process.execPath, argv, env())
 } else {
+  // Not for QEMU, whose threads allocate at the same time.
+  if (isPeer && process.env[ARENAS] === '1') delete process.env[ARENAS]
   keepCompiled()
   const simulated = args[0] === 'sim' && SCENARIO.test(args[1])
   if (simulated) process.argv.splice(2, 1)
-  await (simulated ? import('../simulator/cli.ts') : import('./main.ts'))
+  await (simulated ? import('../simulator/cli.ts') : runProgram())
+}
+
+/** From the bundle, unless a source has changed since it was made. A peer then makes it again; a command is faster without. */
+async function runProgram() {
+  const { CACHED, openBundle, PACKAGED } = await import('./bundle.js')
+  let entry = openBundle(PACKAGED) ?? openBundle(CACHED)
+  if (entry === undefined && isPeer && makeBundle()) entry = openBundle(CACHED)
+  await (entry === undefined ? import('./main.ts') : import(entry))
+}
+
+/** In a process of its own, whose memory is returned. */
+function makeBundle() {
+  try {
+    accessSync(join(here, '../node_modules'), constants.W_OK)
+    const options = { stdio: 'ignore', timeout: BUNDLE_MS_MAX }
+    require('node:child_process').execFileSync(
+      process.execPath,
+      [join(here, 'packaging/bundler.ts')],
+      options,
+    )
+    return true
+  } catch {
+    return false
+  }
 }
 
 /** 24.12 is the first that strips types without a warning; odd lines end early. */
@@ -62,13 +97,13 @@ function keepCompiled() {
   const { FAILED } = module.constants.compileCacheStatus
   const { status } = module.enableCompileCache(join(here, '..', 'node_modules', '.cache', 'godwit'))
   if (status !== FAILED) return
-  const cache = process.env['XDG_CACHE_HOME'] || join(homedir(), '.cache')
+  const cache = process.env['XDG_CACHE_HOME'] || join(require('node:os').homedir(), '.cache')
   module.enableCompileCache(join(cache, 'godwit'))
 }
 
 function bundledNode() {
   try {
-    const about = module.createRequire(import.meta.url).resolve(`node-linux-${process.arch}/package.json`)
+    const about = require.resolve(`node-linux-${process.arch}/package.json`)
     const found = join(dirname(about), 'bin', 'node')
     if (found !== process.execPath) return found
   } catch {
@@ -82,7 +117,11 @@ function bundledNode() {
 
 /** Runs the same command under `node` and ends as it ends. */
 function handOver(node) {
-  const child = spawn(node, [...wanted, fileURLToPath(import.meta.url), ...args], { stdio: 'inherit' })
+  const { spawn } = require('node:child_process')
+  const child = spawn(node, [...wanted, fileURLToPath(import.meta.url), ...args], {
+    stdio: 'inherit',
+    env: env(),
+  })
   for (const signal of ['SIGTERM', 'SIGHUP', 'SIGINT']) {
     // A terminal's Ctrl-C reaches the whole process group: passing it on would make two of one, which means more.
     process.on(signal, () => void (signal === 'SIGINT' && process.stdin.isTTY ? 0 : child.kill(signal)))

@@ -14,7 +14,7 @@ import { newPrivateKey, peerIdOf, publicKeyIn, seedOf } from '../protocols/libp2
 import { openNetwork } from '../protocols/libp2p/node.ts'
 import { Shaper } from '../protocols/libp2p/shaper.ts'
 import { failed, must, ok, type Outcome } from '../protocols/outcome.ts'
-import { openBackups } from '../storage/backup/peer-backups.ts'
+import { backupsOnDemand } from '../storage/backup/on-demand.ts'
 import { openBlockLists } from '../storage/files/block-list-store.ts'
 import { blockWork } from '../storage/files/block-work.ts'
 import { PieceHashes } from '../migration/gateway/piece-hashes.ts'
@@ -106,7 +106,7 @@ async function openAll(
   const clock = systemClock(log)
   const events = eventLog({ clock, journal, log })
   const note = (text: string): void => events.record('host-note', { peer: identity.peerName, text })
-  const alertTargets = targetsOf(config.alerts)
+  const alertTargets = await targetsOf(config.alerts)
   const history = await historyIn(folder('history'), note)
   if (history !== undefined) closers.push(() => history.close())
   // A crash may have left files there.
@@ -127,7 +127,7 @@ async function openAll(
     importFile: (...file) => images.import(...file),
   })
   closers.push(() => gateway.close())
-  const backups = openBackups(folder('backup-places'), identity.peer, stores)
+  const backups = backupsOnDemand(folder('backup-places'), identity.peer, stores)
   closers.push(() => backups.close())
   if (process.getuid?.() === 0) await allowBridges(config.bridges, note)
   const connectQemu = await openQemu(

@@ -50,6 +50,7 @@ const OWNERS: readonly [name: string, files: RegExp][] = [
   ['hono', /^node\/status\//],
   ['@hono/', /^node\/status\//],
   ['prom-client', /^node\/(observation\/metrics\.ts$|status\/)/],
+  ['esbuild', /^node\/packaging\/bundler\.ts$/],
   ['pino', /^node\/base\/log\.ts$/],
   [
     'yaml',
@@ -80,6 +81,7 @@ const SHELLS: Readonly<Record<string, string>> = {
   'storage/images/image-reader.ts': 'a port between two adapters, which both wait',
   'storage/images/qcow2-layout.ts': 'lets others run between two tables of a large image',
   'storage/nbd/client.ts': 'a socket, and deadlines',
+  'node/alerts/targets.ts': 'loads the adapters that are configured',
   'node/alerts/webhook.ts': 'posts to a URL',
   'node/alerts/mail.ts': 'speaks to a mail server',
   'node/alerts/syslog.ts': 'writes to sockets',
@@ -168,13 +170,17 @@ function importsOf(text: string): string[] {
 const bare = (text: string): string =>
   text.replaceAll(/\/\*[\s\S]*?\*\/|\/\/.*|'(?:\\.|[^'\\\n])*'|"(?:\\.|[^"\\\n])*"|`(?:\\.|[^`\\])*`/g, "''")
 
+/** The one module that is JavaScript: it runs before any types are stripped. */
+const BUNDLE_READER = 'node/bundle.js'
+
 function faultsOf(file: string, text: string): string[] {
   const faults: string[] = []
   for (const from of importsOf(text)) {
     if (from.startsWith('.')) {
       if (rank(join(dirname(file), from)) > rank(file)) faults.push(`${from} is to the right`)
       if (isAbove(join(dirname(file), from), file)) faults.push(`${from} is not below`)
-      if (!/\.(ts|json)$/.test(from)) faults.push(`${from} does not end in .ts`)
+      if (!/\.(ts|json)$/.test(from) && join(dirname(file), from) !== BUNDLE_READER)
+        faults.push(`${from} does not end in .ts`)
     } else if (from.startsWith('node:')) {
       if (isCore(file) && !PURE_BUILTINS.has(from)) faults.push(`a core may not import ${from}`)
     } else if (!OWNERS.some(([name, owner]) => owns(name, from) && owner.test(file))) {

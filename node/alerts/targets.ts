@@ -1,18 +1,16 @@
-/** The alert targets that a configuration names. */
+/** The alert targets that a configuration names. Only their code is loaded. */
 import type { Config } from '../config/config.ts'
 import type { Service } from '../config/node-config.ts'
-import { command } from './command.ts'
-import { mail } from './mail.ts'
 import { SERVICES } from './services.ts'
-import { syslog } from './syslog.ts'
 import type { AlertTarget } from './target.ts'
-import { webhook } from './webhook.ts'
 
-export const targetsOf = (alerts: Config['alerts']): AlertTarget[] => [
-  ...(Object.keys(SERVICES) as Service[]).flatMap((key) =>
-    alerts[key] === 'off' ? [] : [webhook(alerts[key], key)],
-  ),
-  ...alerts.mailTo.map((to) => mail({ server: alerts.mailServer, from: alerts.mailFrom, to })),
-  ...(alerts.syslog === 'off' ? [] : [syslog(alerts.syslog)]),
-  ...(alerts.command.length === 0 ? [] : [command(alerts.command)]),
-]
+export async function targetsOf(alerts: Config['alerts']): Promise<AlertTarget[]> {
+  const { command, mailFrom: from, mailServer: server, mailTo, syslog } = alerts
+  const targets: AlertTarget[] = []
+  for (const key of Object.keys(SERVICES) as Service[])
+    if (alerts[key] !== 'off') targets.push((await import('./webhook.ts')).webhook(alerts[key], key))
+  for (const to of mailTo) targets.push((await import('./mail.ts')).mail({ server, from, to }))
+  if (syslog !== 'off') targets.push((await import('./syslog.ts')).syslog(syslog))
+  if (command.length > 0) targets.push((await import('./command.ts')).command(command))
+  return targets
+}

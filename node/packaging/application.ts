@@ -1,7 +1,7 @@
 /**
  * Makes the folder that every package of Godwit contains: the sources as JavaScript, because Node strips no types below a
- * node_modules folder, and the npm packages that they import, because `overrides` act only in a checkout. It needs no
- * install script and no registry.
+ * node_modules folder, and the npm packages that they import, because `overrides` act only in a checkout. The bundle is made of
+ * both; threads and the simulator run the files. It needs no install script and no registry.
  */
 import assert from 'node:assert/strict'
 import { copyFileSync, existsSync, globSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
@@ -28,6 +28,7 @@ export function makeApplication(folder: string, archs: readonly Arch[]): void {
   copyFileSync(join(PROJECT, 'LICENSE'), join(folder, 'LICENSE'))
   writeFileSync(join(folder, 'package.json'), toJson({ ...about(), type: 'module', commit: commit() }))
   copyPackages(importedBy(folder), folder, archs)
+  run(process.execPath, [join(import.meta.dirname, 'bundler.ts'), folder])
 }
 
 /** The npm packages that the compiled files import. */

@@ -1,6 +1,5 @@
 /** Opens a libp2p node and, on it, the three ports of the network: transport, broadcast and directory. */
 import { identify } from '@libp2p/identify'
-import { mdns } from '@libp2p/mdns'
 import { ping } from '@libp2p/ping'
 import type { Multiaddr } from '@multiformats/multiaddr'
 import { createLibp2p } from 'libp2p'
@@ -71,6 +70,7 @@ export async function openNetwork(config: NetworkConfig): Promise<Network> {
   const { listen = LISTEN, announce = [], log = () => {} } = config
   const { bulkListen = listen.map(anyPort) } = config
   const gate = new Gate(peerIdOf(config.privateKey))
+  const mdns = config.mdns === false ? undefined : (await import('@libp2p/mdns')).mdns
   const sharedPort = await SharedPort.open()
   const circuits = relayTransport()
   const sockets = await startedOn(bulkListen, () => BulkSockets.open(bulkListen, log))
@@ -89,9 +89,7 @@ export async function openNetwork(config: NetworkConfig): Promise<Network> {
       connectionManager,
       // Each mesh has its own tag, so peers of other meshes are not discovered.
       peerDiscovery:
-        config.mdns === false
-          ? []
-          : [mdns({ serviceTag: `_godwit-${config.meshId.toLowerCase()}._udp.local` })],
+        mdns === undefined ? [] : [mdns({ serviceTag: `_godwit-${config.meshId.toLowerCase()}._udp.local` })],
       services: {
         // The first, so that it sees a connection before others open streams on it.
         meter: meter.service,

@@ -3,6 +3,7 @@
  * renames the file to `reached`, and goes on once that is gone. Every step is noted in `trace`. JavaScript, because Node loads it before everything else.
  */
 import { appendFileSync, existsSync, mkdirSync, readFileSync, renameSync, rmSync } from 'node:fs'
+import { enableCompileCache } from 'node:module'
 import { createServer } from 'node:net'
 import { join } from 'node:path'
 import { json } from 'node:stream/consumers'
@@ -51,4 +52,6 @@ const nameOf = (step) => {
   const { kind, action, message } = step
   return [kind, step.step, action, message?.kind].filter(Boolean).join(' ')
 }
-await import('../../node/godwit.js')
+// Breakpoints are planted in the sources, and the launcher would run the bundle.
+enableCompileCache(join(import.meta.dirname, '../../node_modules/.cache/godwit'))
+await import('../../node/main.ts')

@@ -48,7 +48,7 @@ async function sendHere(session: Session): Promise<Answered<DeliveryView[]>> {
   session.note('no peer runs here, so this command sends the test; real alerts need a running peer')
   const at = new Date(session.io.nowMs()).toISOString()
   const sent = Promise.withResolvers<Outcome<DeliveryView[]>>()
-  const soFar = sendTest(targetsOf(alerts), { ...sender, at }, sent.resolve)
+  const soFar = sendTest(await targetsOf(alerts), { ...sender, at }, sent.resolve)
   return { value: await within(session.timeoutMs, sent.promise.then(must), soFar), asOf: at }
 }
 

@@ -1,0 +1,148 @@
+/**
+ * `node bundler.ts [FOLDER]`: makes the bundle that node/bundle.js runs, for this checkout or for the package in a folder. What the sources load
+ * with `import()` stays a module of its own, and is loaded as late.
+ */
+import { mkdirSync, readFileSync, realpathSync, renameSync, rmSync, writeFileSync } from 'node:fs'
+import { isBuiltin } from 'node:module'
+import { basename, dirname, join, relative } from 'node:path'
+import { build, type Plugin } from 'esbuild'
+import { CACHED, type Index, PACKAGED, stampOf } from '../bundle.js'
+import { PROJECT } from './project.ts'
+
+/** Packages that look for native libraries beside their files. */
+const NATIVE = ['classic-level', 'msgpackr-extract']
+/** Packages that few hosts load, and that would only make the build slower. */
+const RARE = ['cli-table3', 'nodemailer', 's3mini', 'socks', 'webtorrent']
+/** What a bundle depends on besides the sources in it. npm writes the last one whenever it changes a package. */
+const TOOLS = [
+  'node/bundle.js',
+  'node/packaging/bundler.ts',
+  'package.json',
+  'node_modules/.package-lock.json',
+]
+/** For CommonJS packages. */
+const REQUIRE = `const require=(id)=>process.getBuiltinModule(id)??process.getBuiltinModule('module').createRequire(import.meta.url)(id);`
+
+/** @param folder Has the compiled sources and their packages. */
+async function bundlePackage(folder: string): Promise<void> {
+  write(join(folder, PACKAGED), await modulesOf(folder, 'node/main.js', () => {}), [])
+}
+
+async function bundleCheckout(): Promise<void> {
+  const sources: Index['sources'] = []
+  const note = (path: string): void => void sources.push([path, stampOf(join(PROJECT, path))])
+  TOOLS.forEach(note)
+  write(join(PROJECT, CACHED), await modulesOf(PROJECT, 'node/main.ts', note), sources)
+}
+
+type Module = { readonly name: string; readonly text: string }
+
+async function modulesOf(root: string, entry: string, willRead: (path: string) => void): Promise<Module[]> {
+  const { outputFiles } = await build({
+    absWorkingDir: root,
+    entryPoints: [entry],
+    outdir: 'bundle',
+    publicPath: 'godwit:',
+    write: false,
+    bundle: true,
+    splitting: true,
+    format: 'esm',
+    platform: 'node',
+    mainFields: ['module', 'main'],
+    external: [...NATIVE, ...RARE],
+    banner: { js: REQUIRE },
+    // Names stay, for stack traces.
+    minifyWhitespace: true,
+    // They are in the folders of the packages.
+    legalComments: 'none',
+    logLevel: 'silent',
+    plugins: [ownSources(root, willRead), latePackages, builtins],
+  })
+  return outputFiles.map(({ path, text }) => ({ name: `godwit:/${basename(path)}`, text: ascii(text) }))
+}
+
+/** A source finds scripts, threads and pages beside its own file, so `import.meta` stays that of the file. */
+const ownSources = (root: string, willRead: (path: string) => void): Plugin => ({
+  name: 'own sources',
+  setup(bundler) {
+    bundler.onLoad({ filter: /\.[jt]s$/, namespace: 'file' }, ({ path }) => {
+      const source = relative(root, path)
+      if (source.includes('node_modules/')) return undefined
+      willRead(source)
+      const fromRoot = (to: string): string => `require('path').join(import.meta.dirname, '../${to}')`
+      const meta: Record<string, string> = {
+        url: `new URL('../${source}', import.meta.url).href`,
+        filename: fromRoot(source),
+        dirname: fromRoot(dirname(source)),
+      }
+      const contents = readFileSync(path, 'utf8')
+        .replaceAll(/import\.meta\.(\w+)/g, (text, key: string) => meta[key] ?? text)
+        // The same object, but only in this form are its unused parts left out, such as the messages in fifty languages.
+        .replace(/^import \{ z \} from/m, 'import * as z from')
+      return { contents, loader: 'default' }
+    })
+  },
+})
+
+/** From `import()` of a CommonJS package esbuild gives only the default export. This adds the names that Node gives. */
+const latePackages: Plugin = {
+  name: 'late packages',
+  setup(bundler) {
+    bundler.onResolve({ filter: /^[@a-z]/ }, ({ kind, path, resolveDir }) =>
+      kind === 'dynamic-import' && !isBuiltin(path) && ![...NATIVE, ...RARE].includes(path)
+        ? { path, namespace: 'late', pluginData: resolveDir }
+        : undefined,
+    )
+    bundler.onLoad({ filter: /./, namespace: 'late' }, async ({ path, pluginData }) => {
+      const names = Object.keys((await import(path)) as object).filter((name) => /^\w+$/.test(name))
+      return { contents: `export { ${names.join()} } from '${path}'`, resolveDir: pluginData as string }
+    })
+  },
+}
+
+/** `import` of one of Node's modules reads all its lazy properties, which for node:http loads a second HTTP client. `require` does not. */
+const builtins: Plugin = {
+  name: 'builtins',
+  setup(bundler) {
+    bundler.onResolve({ filter: /^(node:.*|[a-z_]+)$/ }, ({ kind, path }) =>
+      kind === 'import-statement' && isBuiltin(path)
+        ? { path, namespace: 'builtin', sideEffects: false }
+        : undefined,
+    )
+    bundler.onLoad({ filter: /./, namespace: 'builtin' }, ({ path }) => {
+      const names = Object.keys(process.getBuiltinModule(path) ?? {})
+      const all = `process.getBuiltinModule('${path}')`
+      const pure = (value: string): string => `/* @__PURE__ */ (() => ${value})()`
+      const named = names.map((name) => `export const ${name} = ${pure(`${all}.${name}`)}`)
+      return { contents: [`export default ${pure(all)}`, ...named].join('\n') }
+    })
+  },
+}
+
+/** V8 keeps the text of each module, with two bytes for every character if one needs them. esbuild leaves some in regular expressions. */
+const ascii = (text: string): string =>
+  text.replaceAll(/[\u0080-\uffff]/g, (each) => `\\u${each.charCodeAt(0).toString(16).padStart(4, '0')}`)
+
+/** Whole or not at all: several peers may start at once, and the power may fail. */
+function write(path: string, modules: readonly Module[], sources: Index['sources']): void {
+  const index: Index = { modules: [], sources }
+  let start = 0
+  for (const { name, text } of modules) {
+    index.modules.push([name, start, text.length])
+    start += text.length
+  }
+  const head = ascii(JSON.stringify(index))
+  const bytes = Buffer.from(`    ${head}${modules.map(({ text }) => text).join('')}`)
+  bytes.writeUInt32BE(head.length)
+  const draft = `${path}.${process.pid}`
+  mkdirSync(dirname(path), { recursive: true })
+  try {
+    writeFileSync(draft, bytes, { flush: true })
+    renameSync(draft, path)
+  } finally {
+    rmSync(draft, { force: true })
+  }
+}
+
+const [folder] = process.argv.slice(2)
+await (folder === undefined ? bundleCheckout() : bundlePackage(realpathSync(folder)))

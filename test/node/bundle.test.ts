@@ -1,0 +1,50 @@
+/** The launcher, the bundler and the reader of bundles, in a checkout whose program is a few lines. */
+import { execFileSync } from 'node:child_process'
+import { cpSync, mkdirSync, symlinkSync, truncateSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import test from 'ava'
+import { folderOf } from '../storage/folder.ts'
+
+const PROJECT = join(import.meta.dirname, '../..')
+const COPIED = [
+  'package.json',
+  'node/godwit.js',
+  'node/bundle.js',
+  'node/packaging/bundler.ts',
+  'node/packaging/project.ts',
+]
+const COMMON_JS = 'yaml'
+const BUNDLE = 'node_modules/.cache/godwit.bundle'
+
+const MAIN = `
+  const { rmSync } = process.getBuiltinModule('fs')
+  if (process.argv.includes('upgraded')) rmSync('${BUNDLE}')
+  const { parse } = await import(${JSON.stringify(COMMON_JS)})
+  const text = parse((await import('./later.ts')).text)
+  const isBundled = /bundle.[0-9]+.js/.test(new Error().stack)
+  console.log(JSON.stringify({ text, isBundled, file: import.meta.filename, arenas: process.env.MALLOC_ARENA_MAX }))`
+
+test('the bundle runs while it is that of the sources, and only a peer makes it', async (t) => {
+  const root = await folderOf(t)
+  for (const file of COPIED) cpSync(join(PROJECT, file), join(root, file))
+  mkdirSync(join(root, 'node_modules'))
+  for (const path of ['node_modules/esbuild', `node_modules/${COMMON_JS}`])
+    symlinkSync(join(PROJECT, path), join(root, path))
+  const file = join(root, 'node/main.ts')
+  writeFileSync(file, MAIN)
+  const edit = (text: string): void =>
+    writeFileSync(join(root, 'node/later.ts'), `export const [text] = /${text}/.exec('${text}')`)
+  const run = (word: string): unknown =>
+    JSON.parse(
+      execFileSync(process.execPath, ['node/godwit.js', word], { cwd: root, env: {}, encoding: 'utf8' }),
+    )
+
+  edit('one…')
+  t.deepEqual(run('up'), { text: 'one…', isBundled: true, file })
+  edit('two…')
+  t.deepEqual(run('status'), { text: 'two…', isBundled: false, file })
+  t.like(run('up'), { text: 'two…', isBundled: true })
+  truncateSync(join(root, BUNDLE), 10)
+  t.like(run('up'), { text: 'two…', isBundled: true })
+  t.like(run('upgraded'), { text: 'two…', isBundled: true })
+})
