@@ -224,7 +224,7 @@ class SegmentedChunkStore implements FileChunkStore {
       let past = await this.#index.scrubbed()
       let [chunks, bytes] = [0, 0]
       // A scrub reads the index, so it must contain every chunk at the start.
-      if (past === '') await this.#checkpoint()
+      if (past === '') await this.#checkpoint(() => this.#unindexed.size > 0)
       let wrapped = false
       while (bytes < bytesMax && !wrapped && this.#closing === undefined) {
         const [next] = await this.#index.page(past, 1)
