@@ -18,6 +18,7 @@ const { registerHooks } = process.getBuiltinModule('node:module')
 
 /** Where a package has its bundle, and where a checkout has. */
 export const [PACKAGED, CACHED] = ['godwit.bundle', 'node_modules/.cache/godwit.bundle']
+export const MAIN = 'godwit:/main.js'
 
 const ROOT = `${import.meta.dirname}/..`
 /** No such folder exists. From there Node finds the packages that are not in the bundle. */
@@ -29,11 +30,11 @@ export function stampOf(path) {
   return `${stats?.mtimeMs} ${stats?.size}`
 }
 
-/**
- * @param {string} path PACKAGED or CACHED.
- * @returns {string | undefined} What to import; undefined if the bundle is missing, unreadable or stale.
- */
-export function openBundle(path) {
+/** @returns The modules that can now be imported; undefined if the bundle is missing, unreadable or stale. */
+export const openBundle = () => openFile(PACKAGED) ?? openFile(CACHED)
+
+/** @param {string} path */
+function openFile(path) {
   let file
   try {
     file = openSync(`${ROOT}/${path}`, 'r')
@@ -70,7 +71,7 @@ function serveModules(file, offset, modules) {
       return { format: 'module', source, shortCircuit: true }
     },
   })
-  return 'godwit:/main.js'
+  return [...urls.keys()]
 }
 
 /**

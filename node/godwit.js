@@ -11,7 +11,7 @@ import module from 'node:module'
 
 // `import` would also load all that these modules load on demand, for every command.
 const require = module.createRequire(import.meta.url)
-const { accessSync, constants, existsSync } = require('node:fs')
+const { existsSync } = require('node:fs')
 const { dirname, join } = require('node:path')
 const { fileURLToPath } = require('node:url')
 
@@ -33,8 +33,8 @@ const isPeer = args.includes('up')
 const wanted = isPeer ? LEAN : []
 const env = () => ({ ...(isPeer && { [ARENAS]: '1' }), ...process.env })
 
-/** It takes seconds. */
-const BUNDLE_MS_MAX = 60_000
+/** To make the bundle takes seconds. */
+const APART_MS_MAX = 60_000
 
 /**
  * Node strips no types below a node_modules folder. Where npm installs Godwit from a git URL, it has had the sources
@@ -60,26 +60,27 @@ if (here.includes('/node_modules/') && existsSync(compiled)) {
 
 /** From the bundle, unless a source has changed since it was made. A peer then makes it again; a command is faster without. */
 async function runProgram() {
-  const { CACHED, openBundle, PACKAGED } = await import('./bundle.js')
-  let entry = openBundle(PACKAGED) ?? openBundle(CACHED)
-  if (entry === undefined && isPeer && makeBundle()) entry = openBundle(CACHED)
-  await (entry === undefined ? import('./main.ts') : import(entry))
+  const { MAIN, openBundle } = await import('./bundle.js')
+  let bundle = openBundle()
+  if (isPeer) {
+    if (bundle === undefined) runApart('packaging/bundler')
+    bundle ??= openBundle()
+    runApart('precompile')
+  }
+  await (bundle === undefined ? import('./main.ts') : import(MAIN))
 }
 
-/** In a process of its own, whose memory is returned. */
-function makeBundle() {
-  try {
-    accessSync(join(here, '../node_modules'), constants.W_OK)
-    const options = { stdio: 'ignore', timeout: BUNDLE_MS_MAX }
-    require('node:child_process').execFileSync(
-      process.execPath,
-      [join(here, 'packaging/bundler.ts')],
-      options,
-    )
-    return true
-  } catch {
-    return false
-  }
+/** In a process of its own, whose memory is returned. If it fails, the peer only takes more memory. */
+function runApart(name) {
+  const program = [`${name}.ts`, `${name}.js`].map((file) => join(here, file)).find(existsSync)
+  const cache = module.getCompileCacheDir()
+  if (program === undefined) return
+  // Compiled code is valid for one set of flags.
+  require('node:child_process').spawnSync(process.execPath, [...LEAN, program], {
+    env: { ...process.env, NODE_COMPILE_CACHE: cache && dirname(cache) },
+    stdio: 'ignore',
+    timeout: APART_MS_MAX,
+  })
 }
 
 /** 24.12 is the first that strips types without a warning; odd lines end early. */

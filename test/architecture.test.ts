@@ -101,6 +101,7 @@ const SHELLS: Readonly<Record<string, string>> = {
   'node/base/processes.ts': 'reads /proc, and signals processes',
   'node/network/bridges.ts': 'reads /sys, and the rules of the helper for bridges',
   'node/base/log.ts': 'writes the log',
+  'node/precompile.ts': 'a program that the launcher runs',
   'node/main.ts': 'entry point',
   'node/data-folder/dice.ts': 'random numbers of a real peer',
   'node/data-folder/offline.ts': 'reads and writes a data folder on which no peer runs',

@@ -2,7 +2,16 @@
  * `node bundler.ts [FOLDER]`: makes the bundle that node/bundle.js runs, for this checkout or for the package in a folder. What the sources load
  * with `import()` stays a module of its own, and is loaded as late.
  */
-import { mkdirSync, readFileSync, realpathSync, renameSync, rmSync, writeFileSync } from 'node:fs'
+import {
+  accessSync,
+  constants,
+  mkdirSync,
+  readFileSync,
+  realpathSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs'
 import { isBuiltin } from 'node:module'
 import { basename, dirname, join, relative } from 'node:path'
 import { build, type Plugin } from 'esbuild'
@@ -29,6 +38,8 @@ async function bundlePackage(folder: string): Promise<void> {
 }
 
 async function bundleCheckout(): Promise<void> {
+  // Fails before the work, which each start of a peer would repeat.
+  accessSync(join(PROJECT, 'node_modules'), constants.W_OK)
   const sources: Index['sources'] = []
   const note = (path: string): void => void sources.push([path, stampOf(join(PROJECT, path))])
   TOOLS.forEach(note)
