@@ -17,6 +17,7 @@ import {
   type IdleSite,
   LINK,
   partsText,
+  ranked,
   type Times,
   timesText,
   WAIT_MS_MAX,
@@ -59,7 +60,7 @@ export const eightSites = benchOf(
   {
     name: EIGHT_SITES,
     sites: [
-      { name: 'harbour', hosts: 2, shown: { as: 'with two hosts', goal: GOALS.busiest } },
+      { name: 'harbour', hosts: 2 },
       ...['hill', 'moor', 'dale', 'ford'].map((name) => ({ name, hosts: 1 })),
       { name: 'mast', hosts: 1, noVote: true, shown: { as: 'without a vote', goal: GOALS.typical } },
       {
@@ -101,6 +102,10 @@ function benchOf({ name, sites, times: full }: Setting, losses: (running: Runnin
         )
         return rowsOf(name, site, { own, simulated, wire })
       })
+      // Another site may lead in the simulator.
+      const busiest = measured.reduce((a, b) => (b.wire > a.wire ? b : a))
+      const shown = { as: 'busiest', goal: GOALS.busiest }
+      rows.push(...rowsOf(name, { ...busiest.site, shown }, { ...busiest, simulated: ranked(months, 1) }))
       return {
         rows: [...rows, ...(await losses(running))],
         note: `${name}: netns+${lab.link}, ${timesText(times)}`,

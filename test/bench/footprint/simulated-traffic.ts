@@ -69,9 +69,10 @@ export const fortySites: Bench = async ({ quick, print }) => {
   return { rows, note: `${FORTY_SITES}: ${timesText(times)}, the site with three hosts ${role}` }
 }
 
-export const fourHundredSites: Bench = async ({ print }) => {
+export const fourHundredSites: Bench = async ({ print, quick }) => {
+  const times = quick ? QUICK : TIMES
   const [few = 0, many = 0] = [40, 400].map((count) => {
-    const typical = ranked(idleScene(sitesOf(count), TIMES).months, 0.5)
+    const typical = ranked(idleScene(sitesOf(count), times).months, 0.5)
     print(`typical among ${count}: ${partsText(typical)}`)
     return totalOf(typical)
   })
@@ -81,7 +82,7 @@ export const fourHundredSites: Bench = async ({ print }) => {
       lower(name, 'idle_gb_month', many, 'GB'),
       lower(name, 'idle_400_over_40', many / few, 'ratio', { must: 2, aim: 1.2 }),
     ],
-    note: `${FOUR_HUNDRED_SITES}: ${timesText(TIMES)}`,
+    note: `${FOUR_HUNDRED_SITES}: ${timesText(times)}`,
   }
 }
 
@@ -129,7 +130,7 @@ export function idleScene(
 }
 
 /** From 0, the quietest site, to 1. */
-function ranked(months: ReadonlyMap<string, ByPurpose>, rank: number): ByPurpose {
+export function ranked(months: ReadonlyMap<string, ByPurpose>, rank: number): ByPurpose {
   const sorted = [...months.values()].toSorted((a, b) => totalOf(a) - totalOf(b))
   return sorted[Math.round(rank * (sorted.length - 1))] ?? byPurpose()
 }
