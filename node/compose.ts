@@ -37,6 +37,8 @@ import { disarm } from './pairing/pairs.ts'
 import type { Ports } from './ports.ts'
 import { agreedSpec } from './state/vm-spec.ts'
 import { peersOfSite } from './state/mesh.ts'
+import { farKeepersOf } from './api/events/sources.ts'
+import { withFreshReplicas } from './api/fresh-load.ts'
 
 export class Node {
   readonly context: Context
@@ -95,7 +97,12 @@ export class Node {
     })
     const budgets: Budgets = new Budgets(config, ports.clock, () => agreement.mesh.state, traffic)
     const shared = { agreement, budgets, counts, jobs, rpc: network.rpc }
-    const images = new Images(config, ports, { ...shared, traffic, guests: () => guests })
+    const images: Images = new Images(config, ports, {
+      ...shared,
+      traffic,
+      guests: () => guests,
+      reached: () => observation.liveness.reached(),
+    })
     const guests: Guests = new Guests(config, ports, { ...shared, ...later, images, mismatch, changed })
     const loadHistory = new LoadHistory(ports, {
       peerName: identity.peerName,
@@ -209,7 +216,7 @@ export class Node {
         { ...metricValues(context, this.#counts, context.ports.vitals()), ...loadMetrics(context, loads) },
         done,
       )
-    if (ofMesh) loadOfMesh(context, answer)
+    if (ofMesh) withFreshReplicas(context, () => loadOfMesh(context, answer))
     else answer(ownLoad(context))
   }
 
@@ -248,7 +255,8 @@ export class Node {
 }
 
 /** Undefined where no copies of journals are kept, as in the simulator. */
-function copyingOf({ agreement, config, history, ports }: Context): JournalCopying | undefined {
+function copyingOf(context: Context): JournalCopying | undefined {
+  const { agreement, config, history, ports } = context
   const { peer, site } = config.identity
   const { copies } = ports
   if (copies === undefined) return undefined
@@ -256,6 +264,7 @@ function copyingOf({ agreement, config, history, ports }: Context): JournalCopyi
     { ...ports, copies },
     {
       near: () => peersOfSite(agreement.mesh.state, site).filter((each) => each !== peer),
+      far: () => farKeepersOf(context, site),
       learned: (from, entries, position) => history.learn(from, entries, position),
       replaced(from, why) {
         history.forget(from)

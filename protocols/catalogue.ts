@@ -28,6 +28,7 @@ import {
 import { PROTOCOL as SWARM } from './swarm/messages.ts'
 import { compactDigest } from './telemetry/compact-digest.ts'
 import { compactTopic, digest, meshTopic, sample, siteTopic } from './telemetry/messages.ts'
+import { compareAnswer, compareAsk, PROTOCOL as COMPARE } from './compare/messages.ts'
 
 /** A kind of frame, and its greatest size. */
 type Frame = { readonly name: string; readonly bytesMax: number }
@@ -146,10 +147,20 @@ export const CONVERSATIONS: readonly Conversation[] = [
     id: SWIM,
     version: '1',
     over: 'frames',
-    between: 'connected peers, both ways; never dials',
+    between: 'the peers of a site; between sites a few neighbours, and others after a failure',
     what: 'which peers are reachable: SWIM with Lifeguard',
     frames: [membership],
     source: 'protocols/membership/messages.ts',
+  },
+  {
+    name: 'compare',
+    id: COMPARE,
+    version: '1',
+    over: 'requests',
+    between: 'a peer → its neighbours, after a change',
+    what: 'finds the rumours and digests that a peer has missed',
+    frames: [compareAsk, compareAnswer],
+    source: 'protocols/compare/messages.ts',
   },
   {
     name: 'sample',

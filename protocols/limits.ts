@@ -26,8 +26,41 @@ export const REQUESTS_PER_PEER_MAX = 64
 export const BAD_FRAMES_PER_MINUTE_MAX = 20
 /** How long a disconnected peer is refused. */
 export const REFUSED_MS = 60_000
-/** Peers with a permanent connection; in a larger mesh, a subset that a hash selects. */
+/** Peers with a permanent connection while a mesh is not quiet; in a larger mesh, a subset that a hash selects. */
 export const PEERS_KEPT_MAX = 64
+
+// Quiet links between sites -------------------------------------------------------------------------------------
+
+/** After its start a peer connects to PEERS_KEPT_MAX others for this long, to measure round trips, find relays and fill its DHT table. */
+export const MEETING_MS = 30_000
+/** Peers of other sites to which a peer then stays connected: gossip needs three neighbours. */
+export const STANDING_PEERS = 3
+/** A standing connection is pinged after this silence. Some NATs forget a connection after two minutes. */
+export const KEEP_ALIVE_MS = 110_000
+/** A connection that neither end has used or pinged for this long is closed. */
+export const UNUSED_MS = 150_000
+/** Between probes of the one other site that a site watches: 0.1 GB a month at each end. */
+export const WATCH_MS = 8_000
+/** The same where one of the two is metered. */
+export const WATCH_METERED_MS = 45_000
+/** Between comparisons of members and digests with a neighbour, while they change. */
+export const COMPARE_MS = 5_000
+/** Without a command for this long, the leader of the mesh slows its heartbeats down. */
+export const REST_AFTER_MS = 10_000
+/** The time between them then, in ticks: 0.55 GB a month for each voter. */
+export const REST_TICKS = 125
+/** The same for a single voter, which no election can replace. */
+export const REST_TICKS_MAX = 1_000
+/** How long a source holds the request of a follower at another site, while it hears the group. */
+export const FOLLOW_QUIET_MS = 1_800_000
+/** Between questions to a peer of another site about a vote or a copy, unless it has restarted. */
+export const SURVEY_QUIET_MS = 12 * 3_600_000
+/** Between digests of a site at which nothing changes: they bring the daily trend of its disks. */
+export const DIGEST_QUIET_MS = 24 * 3_600_000
+/** The age from which the load of a metered site is asked for again while an operator looks at it. */
+export const LOAD_METERED_MS = 600_000
+/** Peers without a connection that one question to all peers dials. */
+export const ON_DEMAND_PEERS_MAX = 256
 
 // Relays ---------------------------------------------------------------------------------------------------------
 
@@ -36,7 +69,7 @@ export const RELAY_SLOTS_MAX = 256
 /** Circuits of one peer through one relay: one for each permanent connection, and its replacement. */
 export const CIRCUITS_MAX = 2 * PEERS_KEPT_MAX
 /** Then the circuit is closed, and the next dial tries the direct path first. */
-export const CIRCUIT_MS_MAX = 2 * 3_600_000
+export const CIRCUIT_MS_MAX = 7 * 24 * 3_600_000
 /** Both directions of one circuit: hours of Raft and gossip traffic. */
 export const CIRCUIT_BYTES_MAX = 4 * 1024 ** 3
 /** Bulk data that one channel sends through a relay: a third of a 100 Mbit/s link, which the relay carries twice. */

@@ -14,10 +14,10 @@ const godwit = (...names: string[]): string[] => names.map((name) => `/godwit/${
 
 /** Keys are never renamed, and rows are added at the end only: records and samples list their counts in this order. */
 export const PURPOSE_ROWS = {
-  membership: { label: 'membership', protocols: godwit('swim', 'removal') },
+  membership: { label: 'membership', protocols: godwit('swim', 'compare', 'removal') },
   digests: { label: 'digests', protocols: ['/meshsub/', '/floodsub/'] },
   raft: { label: 'Raft', protocols: godwit('raft', 'follow', 'propose', 'roles', 'copies') },
-  pings: { label: 'pings', protocols: [...godwit('delay', 'pulse'), '/ipfs/ping/'] },
+  pings: { label: 'pings', protocols: [...godwit('delay', 'pulse'), '/ipfs/ping/1.0.0'] },
   dht: { label: 'DHT', protocols: godwit('kad') },
   journal: { label: 'journal', protocols: godwit('journal') },
   // Replicas, and the disks of a move, travel as images do: see `countAs` of a channel.

@@ -51,11 +51,14 @@ export type Transport = {
   /** Replaces the caps on bulk. Bulk gives way to all other traffic also without caps. */
   shape(caps: readonly Cap[]): void
 
+  /** Says which connections stay open (keep-alive.ts). ALL_KEPT until it is called. */
+  keep(neighbours: Neighbours): void
+
   /** Connected peers, in order of their ids. */
   connected(): PeerId[]
-  /** Called when a peer's first connection opened, and when its last one closed. */
-  watch(handler: (peer: PeerId, up: boolean) => void): void
-  /** The smoothed round-trip time to a connected peer, once it is measured. */
+  /** Called when a peer's first connection opened, and when its last one closed. `isUnused`: because neither end needed it. */
+  watch(handler: (peer: PeerId, up: boolean, isUnused: boolean) => void): void
+  /** The smoothed round-trip time to a connected peer, once it is measured. It outlasts a connection that was closed as unused. */
   rttMs(peer: PeerId): number | undefined
   /** The part of the packets to a connected peer that are lost on the way, 0 to 1; undefined while it is not known. */
   packetLoss(peer: PeerId): number | undefined
@@ -72,6 +75,17 @@ export type Transport = {
    */
   blame(peer: PeerId, why: string): void
 }
+
+export type Neighbours = {
+  /** The other peers of this peer's site. */
+  readonly near: ReadonlySet<PeerId>
+  /** The peers that are dialled until they are connected. Undefined: all, or PEERS_KEPT_MAX of them. */
+  readonly standing: ReadonlySet<PeerId> | undefined
+  /** The peers of metered sites, which neither relay nor serve the DHT if others can. */
+  readonly metered: ReadonlySet<PeerId>
+}
+
+export const ALL_KEPT: Neighbours = { near: new Set(), standing: undefined, metered: new Set() }
 
 /** Protocols whose channels carry what people type and see. Their ends keep little in flight. */
 export const INTERACTIVE: ReadonlySet<string> = new Set([GUEST])

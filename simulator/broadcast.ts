@@ -18,11 +18,11 @@ type Message = {
 type Handler = (from: PeerId, frame: Uint8Array) => Verdict
 
 /**
- * Neighbours in a topic: a peer with fewer than `min` chooses more until it has `full`, and is chosen until it has `max`. Messages then
+ * Neighbours in a topic: a peer with fewer than `min` chooses more until it has `full`. Messages then
  * arrive as late as through gossipsub with the options of protocols/libp2p/broadcast.ts, whose peers have four neighbours:
  * `npm run calibrate`.
  */
-const DEGREE = { min: 3, full: 4, max: 5 }
+const DEGREE = { min: 3, full: 4 }
 /** Of the connected subscribers those among which a peer chooses. Later ones would hardly ever get their turn. */
 const CHOICE = 12
 /**
@@ -147,8 +147,6 @@ export class Topics {
       if (!this.#hears(name, peer) || degree(peer) >= DEGREE.min) continue
       for (const near of this.#nearest(name, topic, peer)) {
         if (degree(peer) >= DEGREE.full) break
-        // One that would stay alone is taken by a neighbour that has enough.
-        if (degree(near) >= DEGREE.max && degree(peer) > 0) continue
         link(peer, near)
         link(near, peer)
       }

@@ -9,6 +9,7 @@ import type { Life } from './peer-process.ts'
 import type { Links, Port } from './links.ts'
 import type { Random } from './random.ts'
 import type { World } from './world.ts'
+import { type Activity, newActivity } from '../protocols/keep-alive.ts'
 
 /** One end of a connection. */
 export type End = { readonly port: Port; readonly life: Life }
@@ -27,6 +28,8 @@ type Direction = {
   heldSinceMs: number
   /** From when on the stream of each protocol can be used. */
   streams: Map<string, number> | undefined
+  /** Of the end that sends in this direction. */
+  readonly activity: Activity
 }
 
 /** TCP, encryption and multiplexer. */
@@ -35,6 +38,8 @@ export const HANDSHAKE_ROUND_TRIPS = 3
 const HELD_MAX = 1_024
 /** The keep-alive of a connection ends it after this long without an answer. */
 const GIVE_UP_MS = 8_000
+/** Two pings without an answer. */
+const PINGS_LOST_MS = 10_000
 
 export type Wire = {
   readonly world: World
@@ -50,6 +55,8 @@ export class Connection {
   /** Called once, when the network or a user of the connection ends it. */
   onEnd: () => void = () => {}
   onDown: () => void = () => {}
+  /** Whether neither end pings it all the time. Then only `ping` finds that it is dead. */
+  isQuiet: () => boolean = () => false
   readonly #wire: Wire
   readonly #there: Direction
   readonly #back: Direction
@@ -62,8 +69,8 @@ export class Connection {
     this.#wire = wire
     this.dialler = dialler
     this.listener = listener
-    this.#there = direction(dialler, listener)
-    this.#back = direction(listener, dialler)
+    this.#there = direction(dialler, listener, wire.world.nowMs)
+    this.#back = direction(listener, dialler, wire.world.nowMs)
   }
 
   get up(): boolean {
@@ -72,6 +79,19 @@ export class Connection {
 
   other(end: End): End {
     return end === this.dialler ? this.listener : this.dialler
+  }
+
+  activityAt({ life }: End): Activity {
+    return (life === this.dialler.life ? this.#there : this.#back).activity
+  }
+
+  /** @returns Whether it is answered. If not, the connection ends unless its path heals soon. */
+  ping(): boolean {
+    const { world, links } = this.#wire
+    const [a, b] = [this.dialler.port, this.listener.port]
+    if (!this.#lost && !links.blocked(a, b) && !links.blocked(b, a)) return true
+    this.#giveUp ??= world.after(PINGS_LOST_MS, () => this.close())
+    return false
   }
 
   /** Carries `bytes` from one end to the other and runs `run` there, unless the connection ends before. */
@@ -118,7 +138,8 @@ export class Connection {
     const { port: a } = this.dialler
     const { port: b } = this.listener
     if (links.blocked(a, b) || links.blocked(b, a)) {
-      this.#giveUp ??= world.after(GIVE_UP_MS * (0.75 + random() / 2), () => this.close())
+      if (!this.isQuiet())
+        this.#giveUp ??= world.after(GIVE_UP_MS * (0.75 + random() / 2), () => this.close())
     } else {
       this.#giveUp?.cancel()
       this.#giveUp = undefined
@@ -144,6 +165,7 @@ export class Connection {
   lose(dead: End, told: boolean): void {
     if (!this.#up || this.#lost) return
     this.#lost = true
+    if (!told && this.isQuiet()) return
     const { world, links, random } = this.#wire
     const patience = told
       ? links.latencyMs(dead.port, this.other(dead).port)
@@ -165,11 +187,12 @@ export class Connection {
   }
 }
 
-const direction = (from: End, to: End): Direction => ({
+const direction = (from: End, to: End, nowMs: number): Direction => ({
   from,
   to,
   dueMs: 0,
   held: [],
   heldSinceMs: 0,
   streams: undefined,
+  activity: newActivity(nowMs),
 })

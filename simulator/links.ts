@@ -63,8 +63,6 @@ export type Port = {
   readonly link: Link
   /** Sent to other sites and received from them. */
   readonly bytes: ByPurpose
-  /** Open connections to other sites, whose pings are counted until `atMs`. */
-  readonly pings: { connections: number; atMs: number }
 }
 
 /** What bulk bytes ahead can delay a frame: the buffer of a router. Fair queueing between connections does the rest. */
@@ -72,11 +70,6 @@ const BUFFER_MS = 100
 const PACKET_BYTES = 1_400
 /** Headers of IP and TCP, of each packet and of its acknowledgement. They count as traffic; the time they take does not matter. */
 const PACKET_HEADERS_BYTES = 52
-/**
- * Each end of a connection pings every 5 s (protocols/libp2p/round-trips.ts): question, answer and its acknowledgement are 264 bytes.
- * So does yamux every 30 s, with 224. Pings count as traffic, but are no events: there would be more of them than of all others.
- */
-export const PING_BYTES_PER_S = 264 / 5 + 224 / 30
 /** Linux's minimum retransmission timeout. */
 const RETRANSMIT_MS_MIN = 200
 
@@ -122,7 +115,6 @@ export class Links {
       site,
       link: link(lanMbit),
       bytes: byPurpose(),
-      pings: { connections: 0, atMs: 0 },
     }
     site.ports.push(port)
     this.#ports.set(peer, port)
@@ -204,7 +196,6 @@ export class Links {
 
   /** What has passed the uplink of a site so far, without what waits in its queues. */
   carried(site: string): { readonly upBytes: number; readonly downBytes: number } {
-    for (const port of this.#site(site).ports) this.#pingsOf(port)
     const { up, receivedBytes } = this.#site(site)
     const waitingMs = Math.max(0, up.freeAtMs - this.#world.nowMs)
     return { upBytes: up.bytes - waitingMs * up.bytesPerMs, downBytes: receivedBytes }
@@ -212,32 +203,12 @@ export class Links {
 
   /** What a peer has sent to other sites and received from them so far, in all its lives. */
   exchanged(port: Port): ByPurpose {
-    this.#pingsOf(port)
     return { ...port.bytes }
   }
 
   exchangedBySite(site: string): ByPurpose {
     const all = this.#site(site).ports.map((port) => this.exchanged(port))
     return byPurpose((purpose) => all.reduce((sum, bytes) => sum + bytes[purpose], 0))
-  }
-
-  /** A connection on which peers ping each other has opened, or ended. */
-  pings(a: Port, b: Port, change: 1 | -1): void {
-    if (a.site !== b.site) for (const port of [a, b]) this.#pingsOf(port).connections += change
-  }
-
-  /** The number of open connections between the site and others. */
-  connections(site: string): number {
-    return this.#site(site).ports.reduce((sum, { pings }) => sum + pings.connections, 0)
-  }
-
-  /** Counts the pings up to the present. */
-  #pingsOf(port: Port): Port['pings'] {
-    const { pings } = port
-    const { nowMs } = this.#world
-    chargeBothWays(port, (2 * pings.connections * PING_BYTES_PER_S * (nowMs - pings.atMs)) / 1_000, 'pings')
-    pings.atMs = nowMs
-    return pings
   }
 
   arrived(from: Port, to: Port, bytes: number, purpose: Purpose): void {

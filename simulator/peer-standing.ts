@@ -54,6 +54,10 @@ export class Standing {
     this.#failures.delete(peer)
   }
 
+  hasFailed(peer: PeerId): boolean {
+    return this.#failures.has(peer)
+  }
+
   missed(peer: PeerId): void {
     const count = (this.#failures.get(peer)?.count ?? -1) + 1
     this.#failures.set(peer, { count, atMs: this.#world.nowMs })

@@ -7,15 +7,24 @@ import type { Failure } from '../protocols/errors.ts'
 import type { PeerId } from '../protocols/ids.ts'
 import {
   DIAL_MS_MAX,
-  REMOVAL_NOTICE_AGAIN_MS,
   FRAME_BYTES_MAX,
+  REMOVAL_NOTICE_AGAIN_MS,
   REQUESTS_PER_PEER_MAX,
   SEND_QUEUE_FRAMES_MAX,
+  UNUSED_MS,
 } from '../protocols/limits.ts'
 import { type Done, failed, ok, type Outcome } from '../protocols/outcome.ts'
 import { type ActiveCap, type Cap, downBuckets, replaceCaps, upBuckets } from '../protocols/rate/caps.ts'
 import { purposeOf } from '../protocols/traffic.ts'
-import type { Bulk, Channel, Path, Service, Transport } from '../protocols/transport.ts'
+import {
+  ALL_KEPT,
+  type Bulk,
+  type Channel,
+  type Neighbours,
+  type Path,
+  type Service,
+  type Transport,
+} from '../protocols/transport.ts'
 import { type Caps, SimChannel } from './channel.ts'
 import type { Connection, End } from './connection.ts'
 import { BULK_SOCKET_BYTES, CONNECTION_BYTES } from './handshakes.ts'
@@ -24,6 +33,16 @@ import type { Port } from './links.ts'
 import type { SimNetwork } from './network.ts'
 import { inFlight } from './shared-values.ts'
 import { Standing } from './peer-standing.ts'
+import {
+  dialAllowanceMs,
+  heard,
+  isExpiring,
+  type Need,
+  needOf,
+  PING_EVERY_MS,
+  sent,
+} from '../protocols/keep-alive.ts'
+import { keepAlive } from './keep-alive.ts'
 
 type Frame = { readonly protocol: string; readonly bytes: Uint8Array }
 type Dial = { frames: Frame[]; readonly waiting: ((connection: Connection | undefined) => void)[] }
@@ -48,7 +67,11 @@ export class SimTransport implements Transport {
   readonly #answering = new Map<PeerId, number>()
   readonly #standing: Standing
   readonly #keeping = new Set<PeerId>()
-  readonly #watchers: ((peer: PeerId, up: boolean) => void)[] = []
+  readonly #watchers: Parameters<Transport['watch']>[0][] = []
+  #neighbours = ALL_KEPT
+  #isPinging = false
+  /** The round trips to peers whose connections were closed as unused. */
+  readonly #earlierMs = new Map<PeerId, number | undefined>()
   #connected: readonly PeerId[] = []
   #removalNotices: { readonly protocol: string; readonly frames: ReadonlyMap<PeerId, Uint8Array> } =
     NOBODY_PARTS
@@ -65,6 +88,7 @@ export class SimTransport implements Transport {
   send(to: PeerId, protocol: string, frame: Uint8Array, { dial = true }: { dial?: boolean } = {}): void {
     assert(frame.length <= FRAME_BYTES_MAX)
     if (!this.#lives() || !this.allows(to)) return
+    if (dial) this.#sending(to, 'frame')
     const connection = this.#connections.get(to)
     if (connection !== undefined) return this.#carry(connection, protocol, frame)
     if (!this.#dials.has(to) && (!dial || this.#standing.backsOff(to, false))) return
@@ -81,6 +105,12 @@ export class SimTransport implements Transport {
   request(to: PeerId, protocol: string, frame: Uint8Array, timeoutMs: number, done: Done<Uint8Array>): void {
     assert(frame.length <= FRAME_BYTES_MAX)
     if (!this.#lives()) return
+    this.#sending(to, 'request')
+    const dialMs = dialAllowanceMs(
+      this.#neighbours,
+      to,
+      this.#connections.has(to) || this.#standing.hasFailed(to),
+    )
     const { clock } = this.#end.life
     const startedMs = clock.nowMs()
     const bytes = new Uint8Array(frame)
@@ -92,10 +122,11 @@ export class SimTransport implements Transport {
       over = true
       timer.cancel()
       asked.delete(abort)
+      if (outcome.ok) this.#heard(to, protocol)
       done(outcome)
     }
     const abort = (): void => end(failed(unreachable(to, clock.nowMs() - startedMs)))
-    const timer = clock.after(timeoutMs, () => {
+    const timer = clock.after(timeoutMs + dialMs, () => {
       withdraw()
       end(failed({ code: 'TIMEOUT', what: protocol, afterMs: timeoutMs }))
     })
@@ -115,6 +146,7 @@ export class SimTransport implements Transport {
 
   open(to: PeerId, protocol: string, done: Done<Channel>): void {
     if (!this.#lives()) return
+    this.#sending(to, 'request')
     const startedMs = this.#end.life.clock.nowMs()
     const fail = (): void => done(failed(unreachable(to, this.#end.life.clock.nowMs() - startedMs)))
     this.#reach(to, (connection) => {
@@ -154,6 +186,11 @@ export class SimTransport implements Transport {
     for (const peer of this.kept()) this.#keep(peer)
   }
 
+  keep(neighbours: Neighbours): void {
+    this.#neighbours = neighbours
+    for (const peer of this.kept()) if (!this.#connections.has(peer)) this.#keep(peer)
+  }
+
   shape(caps: readonly Cap[]): void {
     this.#caps = replaceCaps(this.#caps, caps, this.#end.life.clock.nowMs())
   }
@@ -176,13 +213,13 @@ export class SimTransport implements Transport {
     return [...this.#connected]
   }
 
-  watch(handler: (peer: PeerId, up: boolean) => void): void {
+  watch(handler: Parameters<Transport['watch']>[0]): void {
     this.#watchers.push(handler)
   }
 
   rttMs(peer: PeerId): number | undefined {
     const connection = this.#connections.get(peer)
-    if (connection === undefined) return undefined
+    if (connection === undefined) return this.#earlierMs.get(peer)
     return 2 * this.#network.links.latencyMs(connection.dialler.port, connection.listener.port)
   }
 
@@ -212,12 +249,25 @@ export class SimTransport implements Transport {
     if (this.#standing.blame(peer)) this.#part(peer)
   }
 
+  /** Ends the connections that neither end needs, as UNUSED_MS without traffic would. */
+  skipUnusedTime(): void {
+    for (const [peer, connection] of this.#connections) {
+      const there = this.#across(connection)
+      if (there === undefined || this.#needOf(peer) !== 'spare' || there.#needOf(this.self) !== 'spare')
+        continue
+      for (const end of [connection.dialler, connection.listener])
+        connection.activityAt(end).usedMs -= UNUSED_MS
+      connection.close()
+    }
+  }
+
   /** The live connection to a peer, for other twins. */
   connectionTo(peer: PeerId): Connection | undefined {
     return this.#connections.get(peer)
   }
 
   receive(from: PeerId, protocol: string, bytes: Uint8Array): void {
+    this.#heard(from, protocol)
     this.#services.get(protocol)?.frame?.(from, bytes)
   }
 
@@ -228,6 +278,7 @@ export class SimTransport implements Transport {
     { protocol, bytes }: Frame,
     end: Done<Uint8Array>,
   ): () => void {
+    this.#heard(from, protocol)
     let over = false
     const back = (outcome: Outcome<Uint8Array>): void => {
       const length = outcome.ok ? outcome.value.length : JSON.stringify(outcome.failure).length
@@ -256,6 +307,37 @@ export class SimTransport implements Transport {
       back(outcome.ok ? ok(new Uint8Array(outcome.value)) : outcome)
     })
     return release
+  }
+
+  #heard(from: PeerId, protocol: string): void {
+    const connection = this.#connections.get(from)
+    if (connection !== undefined) heard(connection.activityAt(this.#end), protocol, this.#network.world.nowMs)
+  }
+
+  #sending(to: PeerId, what: 'frame' | 'request'): void {
+    const connection = this.#connections.get(to)
+    if (connection === undefined) return
+    if (this.#isExpiring(to, connection)) connection.close()
+    else sent(connection.activityAt(this.#end), what, this.#network.world.nowMs)
+  }
+
+  #isExpiring(peer: PeerId, connection: Connection): boolean {
+    return isExpiring(connection.activityAt(this.#end), () => this.#needOf(peer), this.#network.world.nowMs)
+  }
+
+  #needOf(peer: PeerId): Need {
+    return needOf(this.#neighbours, peer, {
+      hasChannel: () => (this.#channels.get(peer)?.size ?? 0) > 0,
+      isHeld: () => (this.#asked.get(peer)?.size ?? 0) > 0,
+    })
+  }
+
+  #pingSoon(): void {
+    this.#isPinging = true
+    this.#end.life.clock.after(PING_EVERY_MS, () => {
+      keepAlive(this.#network, this.#end, this.#connections, (peer) => this.#needOf(peer))
+      this.#pingSoon()
+    })
   }
 
   #lives(): boolean {
@@ -312,11 +394,13 @@ export class SimTransport implements Transport {
       if (earlier !== undefined) connection?.close()
       else if (connection !== undefined && there !== undefined) {
         connection.onDown = () => {
-          this.#network.links.pings(this.#end.port, there.port, -1)
           this.#end.life.run(() => this.#down(to, connection))
           there.life.run(() => there.transport.#down(this.self, connection))
         }
-        this.#network.links.pings(this.#end.port, there.port, 1)
+        connection.isQuiet = () =>
+          this.#needOf(to) !== 'brisk' && there.transport.#needOf(this.self) !== 'brisk'
+        // One from an earlier life of this peer, whose end the other has not noticed.
+        there.transport.#connections.get(this.self)?.close()
         there.transport.#up(this.self, connection)
         this.#up(to, connection)
       }
@@ -358,23 +442,26 @@ export class SimTransport implements Transport {
   #up(peer: PeerId, connection: Connection): void {
     this.#connections.set(peer, connection)
     this.#standing.reached(peer)
+    if (!this.#isPinging) this.#pingSoon()
     this.#network.world.record(`net ${this.self} up ${peer}`)
     this.#changed(peer, true)
     // The peer has connected while our own dial is still in progress.
     this.#end.life.run(() => {
       this.#dialled(peer, connection)
-      for (const watcher of this.#watchers) watcher(peer, true)
+      for (const watcher of this.#watchers) watcher(peer, true, false)
     })
   }
 
   #down(peer: PeerId, connection: Connection): void {
     if (this.#connections.get(peer) !== connection) return
+    const isUnused = this.#isExpiring(peer, connection)
+    this.#earlierMs.set(peer, isUnused ? this.rttMs(peer) : undefined)
     this.#connections.delete(peer)
     this.#network.world.record(`net ${this.self} down ${peer}`)
     this.#changed(peer, false)
     this.#answering.delete(peer)
     for (const abort of Array.from(this.#asked.get(peer) ?? [])) abort()
-    for (const watcher of this.#watchers) watcher(peer, false)
+    for (const watcher of this.#watchers) watcher(peer, false, isUnused)
     if (this.kept().has(peer)) this.#keep(peer)
   }
 
@@ -401,9 +488,9 @@ export class SimTransport implements Transport {
     for (const connection of Array.from(this.#channels.get(peer) ?? [])) connection.close()
   }
 
-  /** The peers to which a connection is always kept: all of them, or PEERS_KEPT_MAX. */
+  /** The peers to which a connection is always kept. */
   kept(): ReadonlySet<PeerId> {
-    return this.#network.keep ? this.#standing.kept() : NOBODY
+    return this.#network.keep ? (this.#neighbours.standing ?? this.#standing.kept()) : NOBODY
   }
 
   /** Dials until there is a connection. Of two peers the one with the lower id dials first. */
@@ -413,7 +500,7 @@ export class SimTransport implements Transport {
     const { clock } = this.#end.life
     const { random } = this.#network
     const attempt = (): void => {
-      if (!this.#standing.isAllowed(peer) || this.#connections.has(peer)) {
+      if (!this.#standing.isAllowed(peer) || !this.kept().has(peer) || this.#connections.has(peer)) {
         this.#keeping.delete(peer)
         return
       }

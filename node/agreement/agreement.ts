@@ -12,7 +12,7 @@ import { type Done, failed } from '../../protocols/outcome.ts'
 import { votersOf } from '../../protocols/raft/configuration.ts'
 import { type Asked, envelopeCommand, type Machine } from '../../protocols/raft/envelope.ts'
 import { peerOf } from '../../protocols/raft/member.ts'
-import { message as raftMessage, PROTOCOL as RAFT } from '../../protocols/raft/messages.ts'
+import { PROTOCOL as RAFT } from '../../protocols/raft/messages.ts'
 import type { Identity } from '../../storage/records.ts'
 import type { Group, GroupTerms } from '../raft/group.ts'
 import { type AnyGroup, ManagedGroup, type ManagedPorts, type Dependencies } from '../raft/managed-group.ts'
@@ -27,6 +27,7 @@ import { Tasks } from '../base/tasks.ts'
 import type { SiteState } from '../state/site.ts'
 import { mendMesh, mendSite } from './repair-from-grants.ts'
 import { uniqueName } from '../state/peer-names.ts'
+import { accepted, decode, type Headers } from '../../protocols/raft/short-heartbeats.ts'
 
 /** How often leaders adapt to their links, and others notice how long they have had no leader. */
 const UPDATE_MS = 500
@@ -41,7 +42,7 @@ export type SiteGroup = ManagedGroup<SiteState, SiteCommand>
 /** A group, as far as the permissions of other peers depend on it. */
 export type Proposed = Pick<Group<unknown, never>, 'name' | 'state' | 'status' | 'isMember' | 'ownerOf'>
 
-type Events = Omit<Dependencies, 'nameOf' | 'leaderChanged'> & {
+type Events = Omit<Dependencies, 'headers' | 'nameOf' | 'leaderChanged'> & {
   /** The state, the role or the leader of the mesh's or the own site's group has changed. */
   changed(): void
   /** The mesh's state did, by this command; undefined: by any. */
@@ -63,6 +64,7 @@ export class Agreement {
   readonly #ports: ManagedPorts
   readonly #events: Events
   readonly #groups = new Map<string, AnyGroup>()
+  readonly #headers: Headers = new Map()
   readonly #tasks: Tasks
 
   constructor(identity: Identity, ports: ManagedPorts, events: Events) {
@@ -95,7 +97,11 @@ export class Agreement {
     transport.serve(RAFT, { frame: (from, frame) => this.#hear(from, frame) })
     transport.serve(PROPOSE, { request: (from, frame, reply) => this.#serve(from, frame, reply) })
     transport.watch((to, up) => {
-      if (!up) for (const group of this.#groups.values()) group.unreachable(to)
+      this.#headers.delete(to)
+      for (const group of this.#groups.values()) {
+        if (up) group.connected(to)
+        else group.unreachable(to)
+      }
     })
   }
 
@@ -109,6 +115,7 @@ export class Agreement {
     const { mesh: cluster, peer } = this.#identity
     const deps: Dependencies = {
       ...this.#events,
+      headers: this.#headers,
       nameOf: (of) => this.#nameOf(of),
       leaderChanged: (group) => this.#leaderChanged(group),
     }
@@ -190,11 +197,14 @@ export class Agreement {
   }
 
   #hear(from: PeerId, frame: Uint8Array): void {
-    const message = raftMessage.decode(frame)
+    const message = decode(this.#headers, from, frame)
+    if (message === undefined) return
     if (peerOf(message.from) !== from)
       return this.#ports.transport.blame(from, `a raft message in the name of ${message.from}`)
     const group = this.#groups.get(message.group)
-    if (group !== undefined && this.#events.mayVote(from, group)) group.hear(message)
+    if (group === undefined || !this.#events.mayVote(from, group)) return
+    accepted(this.#headers, from, message)
+    group.hear(message)
   }
 
   #serve(from: PeerId, frame: Uint8Array, reply: Done<Uint8Array>): void {

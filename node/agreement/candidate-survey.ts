@@ -7,8 +7,10 @@ import type { PeerId } from '../../protocols/ids.ts'
 import {
   CANDIDATES_ASKED_MAX,
   CANDIDATES_MAX,
+  MEETING_MS,
   REQUEST_MS,
   ROLES_ROUND_TRIPS_MAX,
+  SURVEY_QUIET_MS,
 } from '../../protocols/limits.ts'
 import { membersOf, votersOf } from '../../protocols/raft/configuration.ts'
 import { peerOf } from '../../protocols/raft/member.ts'
@@ -25,8 +27,15 @@ export type Knowledge = {
   /** Whether a peer was removed from the mesh, or belongs to another site than the group and is not its witness. */
   isNoneOf(group: string, peer: PeerId): boolean
   witness(group: string, peer: PeerId): Candidate['witness']
-  /** Whether membership can reach a peer, and for how long that has been so. */
-  reachability(peer: PeerId): { readonly reachable: boolean; readonly forMs: number }
+  reachability(peer: PeerId): Reachability
+}
+
+/** Whether membership can reach a peer, and for how long that has been so. */
+export type Reachability = {
+  readonly reachable: boolean
+  readonly forMs: number
+  /** Of a peer at another site of a quiet mesh. While it is the same, the peer has not restarted, and its answers hold. */
+  readonly incarnation?: number
 }
 
 export type CandidateAnswer = Extract<ReturnType<typeof rolesAnswer.decode>, { kind: 'candidate' }>
@@ -39,6 +48,8 @@ type Surveyed = Pick<Group<unknown, never>, 'name' | 'role' | 'status'>
 /** How often voters are asked, and members that may soon vote; and how often all others are. */
 const ASK_MS = 5_000
 const ASK_OTHERS_MS = 20_000
+/** How often a voter at another site of a quiet mesh is asked: its power and its round trips may change. */
+const ASK_QUIET_MS = 3_600_000
 
 export class CandidateSurvey {
   readonly answers = new Map<PeerId, CandidateAnswer>()
@@ -51,6 +62,8 @@ export class CandidateSurvey {
   readonly #askedMs = new Map<PeerId, number>()
   /** To how many peers it was asked for its round trips. */
   readonly #askedAbout = new Map<PeerId, number>()
+  /** The incarnation under which a peer gave an answer that is not likely to change. */
+  readonly #settled = new Map<PeerId, number | undefined>()
 
   /** `changed`: an answer differs from the one before in more than its measurements. */
   constructor(group: Surveyed, knowledge: Knowledge, transport: Transport, changed: () => void) {
@@ -65,6 +78,7 @@ export class CandidateSurvey {
     this.answers.clear()
     this.#askedMs.clear()
     this.#askedAbout.clear()
+    this.#settled.clear()
   }
 
   /** Asks the peers whose answers are too old: members first, and a few at a time. */
@@ -89,19 +103,25 @@ export class CandidateSurvey {
       const isUrgent = lacksVoters || (members.has(peer) && (voters.has(peer) || !isFed.has(peer)))
       // Its round trips to peers that are candidates since then are missing.
       const isIncomplete = pool.length > (this.#askedAbout.get(peer) ?? 0)
-      const dueMs =
-        (this.#askedMs.get(peer) ?? -Infinity) + (isUrgent || isIncomplete ? ASK_MS : ASK_OTHERS_MS)
+      const { incarnation, reachable } = this.#knowledge.reachability(peer)
+      const isSettled =
+        incarnation !== undefined && this.#settled.get(peer) === incarnation && this.answers.has(peer)
+      const isQuiet = isSettled && !isIncomplete && (!members.has(peer) || isFed.has(peer))
+      const quietMs = voters.has(peer) ? ASK_QUIET_MS : SURVEY_QUIET_MS
+      const everyMs = isQuiet ? quietMs : isUrgent || isIncomplete ? ASK_MS : ASK_OTHERS_MS
+      const dueMs = (this.#askedMs.get(peer) ?? -Infinity) + everyMs
       if (peer === this.#transport.self || this.#asking.has(peer) || dueMs > nowMs) continue
-      if (this.#transport.path(peer) === undefined && !this.#knowledge.reachability(peer).reachable) continue
-      this.#ask(peer, nowMs)
+      if (this.#transport.path(peer) === undefined && !reachable) continue
+      this.#ask(peer, nowMs, incarnation)
     }
   }
 
-  /** Reachable peers that are not members, from as many sites as possible. */
+  /** Reachable peers that are not members, from as many sites as possible; metered sites come last. */
   spares(): PeerId[] {
     const members = new Set(membersOf(this.#group.status().configuration).map(peerOf))
     const bySite = new Map<string, PeerId[]>()
-    for (const { peer, site } of this.#knowledge.peersOf(this.#group.name)) {
+    const admitted = this.#knowledge.peersOf(this.#group.name)
+    for (const { peer, site } of admitted.toSorted((a, b) => Number(a.metered) - Number(b.metered))) {
       if (members.has(peer) || !this.#knowledge.reachability(peer).reachable) continue
       bySite.set(site, [...(bySite.get(site) ?? []), peer])
     }
@@ -119,7 +139,8 @@ export class CandidateSurvey {
     return [...new Set(peers)].slice(0, ROLES_ROUND_TRIPS_MAX)
   }
 
-  #ask(peer: PeerId, nowMs: number): void {
+  #ask(peer: PeerId, nowMs: number, incarnation: number | undefined): void {
+    this.#settled.delete(peer)
     this.#asking.add(peer)
     this.#askedMs.set(peer, nowMs)
     const to = this.pool()
@@ -134,6 +155,8 @@ export class CandidateSurvey {
         return this.#transport.blame(peer, `a candidate named ${value.member}`)
       const before = this.answers.get(peer)
       this.answers.set(peer, value)
+      // A peer that has just started is still measuring its round trips.
+      if (value.uptimeMs >= MEETING_MS && !value.leaving) this.#settled.set(peer, incarnation)
       if (before === undefined || !isSame(before, value)) this.#changed()
     })
   }

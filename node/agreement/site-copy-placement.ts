@@ -11,7 +11,7 @@
 import type { Clock } from '../../protocols/clock.ts'
 import { answerOf } from '../../protocols/codec.ts'
 import type { PeerId } from '../../protocols/ids.ts'
-import { COPIES_ASKED_MAX, REQUEST_MS } from '../../protocols/limits.ts'
+import { COPIES_ASKED_MAX, REQUEST_MS, SURVEY_QUIET_MS } from '../../protocols/limits.ts'
 import type { Done } from '../../protocols/outcome.ts'
 import { hashOf } from '../../protocols/rendezvous.ts'
 import { COPIES, keepersOf, type Offer } from '../../protocols/roles/copies.ts'
@@ -24,10 +24,13 @@ import type { Agreement } from './agreement.ts'
 import type { NodeConfig } from '../config/node-config.ts'
 
 type Ports = { readonly clock: Clock; readonly transport: Transport }
-type Answer = ReturnType<typeof copyAnswer.decode> & { readonly atMs: number }
+type Answer = ReturnType<typeof copyAnswer.decode> & {
+  readonly atMs: number
+  readonly incarnation: number | undefined
+}
 
 export const PLACE_COPIES_MS = 5_000
-/** How often a peer is asked, and how long its answer is valid. */
+/** How often a peer is asked, and how long its answer is valid, unless the mesh is quiet. */
 const ASK_MS = 30_000
 const VALID_MS = 3 * ASK_MS
 
@@ -91,7 +94,7 @@ export class SiteCopyPlacement {
 
   #offer({ peer, site, draining, metered }: Admitted, nowMs: number): Offer {
     const answer = this.#answers.get(peer)
-    const isValid = answer !== undefined && nowMs - answer.atMs < VALID_MS
+    const isValid = answer !== undefined && (nowMs - answer.atMs < VALID_MS || this.#isSettled(peer))
     const { reachable, forMs } = this.#reachability(peer)
     const rttMs = this.#ports.transport.rttMs(peer)
     return {
@@ -134,15 +137,22 @@ export class SiteCopyPlacement {
     return nearest
   }
 
+  /** Whether a peer of a quiet mesh has not restarted since it answered. */
+  #isSettled(peer: PeerId): boolean {
+    const { incarnation } = this.#reachability(peer)
+    return incarnation !== undefined && this.#answers.get(peer)?.incarnation === incarnation
+  }
+
   #ask(peer: PeerId, keeps: boolean, nowMs: number): void {
     const isKept = !keeps || this.#answers.get(peer)?.keeps === true
-    const everyMs = isKept ? ASK_MS : PLACE_COPIES_MS
+    const everyMs = isKept ? (this.#isSettled(peer) ? SURVEY_QUIET_MS : ASK_MS) : PLACE_COPIES_MS
     if (nowMs - (this.#askedMs.get(peer) ?? -Infinity) < everyMs) return
     this.#askedMs.set(peer, nowMs)
     const ask = { kind: keeps ? 'keep' : 'offer', group: this.#agreement.siteGroup } as const
+    const { incarnation } = this.#reachability(peer)
     askKeeper(this.#ports.transport, peer, ask, (answer) => {
       if (!answer.ok) return
-      this.#answers.set(peer, { ...answer.value, atMs: this.#ports.clock.nowMs() })
+      this.#answers.set(peer, { ...answer.value, incarnation, atMs: this.#ports.clock.nowMs() })
     })
   }
 }

@@ -72,7 +72,7 @@ export function isAlertReporter({ agreement, config, observation }: Context): bo
   return peersOfSite(agreement.mesh.state, site).every(
     (peer) =>
       peer >= self ||
-      !observation.reachability(peer).reachable ||
+      !observation.liveness.reachability(peer).reachable ||
       observation.sample(peer)?.sample.alerts !== true,
   )
 }
@@ -81,7 +81,7 @@ function watchesSites({ agreement, config, observation }: Context): boolean {
   const { mesh } = agreement
   const { site: own } = config.identity
   const isReachable = (site: string): boolean =>
-    peersOfSite(mesh.state, site).some((peer) => observation.reachability(peer).reachable)
+    peersOfSite(mesh.state, site).some((peer) => observation.liveness.reachability(peer).reachable)
   return Object.keys(mesh.state.sites).every(
     (site) => site >= own || observation.digest(site)?.digest.alerts !== true || !isReachable(site),
   )

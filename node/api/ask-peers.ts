@@ -20,9 +20,9 @@ export function askPeers<M extends RequestName>(
   only: PeerId | undefined,
   done: (answers: Answers<Answer<M>>) => void,
 ): void {
-  const { agreement, rpc, config, ports } = context
+  const { agreement, rpc, config } = context
   const { peer: self } = config.identity
-  const connected = new Set([self, ...ports.transport.connected()])
+  const connected = new Set([self, ...context.observation.liveness.reached()])
   const wanted =
     only === undefined ? [...new Set([self, ...Object.keys(agreement.mesh.state.peers)])] : [only]
   const ask = (peer: PeerId, answered: Done<Answer<M>>): void =>

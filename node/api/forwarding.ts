@@ -64,8 +64,8 @@ export function atHost(
 }
 
 function askSite(context: Context, { host, id, siteId }: FoundVm, call: Call): void {
-  const { ports, rpc } = context
-  const peer = ports.transport.connected().includes(host) ? host : (connectedOf(context, siteId)[0] ?? host)
+  const { observation, rpc } = context
+  const peer = observation.liveness.reaches(host) ? host : (connectedOf(context, siteId)[0] ?? host)
   rpc.forward(peer, { ...call, params: { ...call.params, name: id } }, SETTLE_MS + 5_000)
 }
 

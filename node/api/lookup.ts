@@ -158,10 +158,9 @@ export function findTarget(
   return peer.failure.code === 'NOT_FOUND' ? failed({ ...peer.failure, what: 'peer or site' }) : peer
 }
 
-/** The peers of a site that this peer is connected to, by id. */
-export function connectedOf({ agreement, ports }: Context, site: string): PeerId[] {
-  const connected = new Set(ports.transport.connected())
-  return peersOfSite(agreement.mesh.state, site).filter((peer) => connected.has(peer))
+/** The peers of a site that this peer is connected to, or would be on demand, by id. */
+export function connectedOf({ agreement, observation }: Context, site: string): PeerId[] {
+  return peersOfSite(agreement.mesh.state, site).filter((peer) => observation.liveness.reaches(peer))
 }
 
 /**

@@ -30,7 +30,7 @@ export function withEffect<C extends Call>(
   const check = row.shownBy.endsWith('=')
     ? `${row.shownBy}${vm?.name ?? name}`
     : `${row.shownBy} ${vm === undefined ? name : `${vm.site}/${vm.name}`}`
-  const connected = new Set(ports.transport.connected())
+  const connected = new Set(context.observation.liveness.reached(Infinity))
   const startedMs = ports.clock.nowMs()
   const attempt = (done: Done<unknown>): void => answering(done, () => run({ ...call, done }))
   const answered = (outcome: Outcome<unknown>, isAtOnce = false): void => {

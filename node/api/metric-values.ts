@@ -33,11 +33,11 @@ export function metricValues(
       value: state === 'alive' ? 1 : 0,
     })),
     godwit_peers: tally(peers.map(({ state }) => state)),
-    godwit_peer_rtt_seconds: ports.transport.connected().flatMap((peer) => {
+    godwit_peer_rtt_seconds: context.observation.liveness.reached().flatMap((peer) => {
       const rttMs = ports.transport.rttMs(peer)
       return rttMs === undefined ? [] : [{ peer: uniqueNameOf(context, peer), value: rttMs / 1_000 }]
     }),
-    godwit_membership_health: context.observation.health(),
+    godwit_membership_health: context.observation.liveness.health,
     godwit_sites_cut_off: status.cutOffFrom.length,
     godwit_traffic_month_bytes: PURPOSES.map((purpose) => ({ purpose, value: traffic.ownBytes[purpose] })),
     godwit_site_traffic_month_bytes: PURPOSES.map((purpose) => ({ purpose, value: traffic.bytes[purpose] })),

@@ -144,7 +144,6 @@ function healthOf(context: Context, which: GroupName): HealthView[] {
   const { agreement, observation, ports, config } = context
   const group = agreement[which]
   const { configuration, progress, role, lastIndex } = group.status()
-  const connected = new Set(ports.transport.connected())
   const { ageMs, stale } = group.freshness()
   const leads = role === 'leader'
   // A voter that hangs stays connected for a while: what refuses writes is said here as well.
@@ -154,8 +153,9 @@ function healthOf(context: Context, which: GroupName): HealthView[] {
   const members = ordered.map((member): HealthView => {
     const peer = peerOf(member)
     const self = peer === config.identity.peer
-    const seen = observation.peerState(peer)
-    const reachable = self || (connected.has(peer) && seen !== 'unreachable' && seen !== 'lost')
+    const seen = observation.liveness.stateOf(peer)
+    const reachable =
+      self || (observation.liveness.reaches(peer) && seen !== 'unreachable' && seen !== 'lost')
     const known = progress.find((each) => each.peer === member)
     const match = self ? lastIndex : leads ? (known?.match ?? null) : null
     const level = leads ? (known?.level ?? 0) : self ? FEATURE_LEVEL : null
@@ -204,7 +204,7 @@ function healthOf(context: Context, which: GroupName): HealthView[] {
 function healthOfCopy(context: Context, peer: PeerId): HealthView {
   const { agreement, observation, ports } = context
   const { ageMs, stale } = agreement.site.freshness()
-  const { reachable } = observation.reachability(peer)
+  const { reachable } = observation.liveness.reachability(peer)
   return {
     group: agreement.site.name,
     ...namingPeers(context, { peer }),
@@ -303,7 +303,10 @@ export function votesOf(
   { agreement, observation, ports }: Context,
   peer: PeerId,
 ): { votes: string[]; sole: string[] } {
-  const others = ports.transport.connected().filter((each) => observation.reachability(each).reachable)
+  const others = [agreement.mesh, agreement.site]
+    .flatMap((group) => votersOf(group.status().configuration).map(peerOf))
+    .filter((each) => observation.liveness.reaches(each))
+    .filter((each) => observation.liveness.reachability(each).reachable)
   const seen = new Set([ports.transport.self, ...others])
   seen.delete(peer)
   const groups = [agreement.mesh, agreement.site]

@@ -15,9 +15,9 @@ type Measured = Answer<'round-trips.read'>['peers'][string]
 
 export const ROUND_TRIPS = {
   /** For another peer: what this one has measured. */
-  'round-trips.read'({ ports }, { done }) {
+  'round-trips.read'({ observation, ports }, { done }) {
     const { transport } = ports
-    const peers = transport.connected().flatMap((peer): [PeerId, Measured][] => {
+    const peers = observation.liveness.reached().flatMap((peer): [PeerId, Measured][] => {
       const [loss, rttMs] = [transport.packetLoss(peer), transport.rttMs(peer)]
       return rttMs === undefined ? [] : [[peer, { rttMs, ...(loss !== undefined && { loss }) }]]
     })

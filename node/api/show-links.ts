@@ -10,11 +10,15 @@ import type { Context, Handlers } from './context.ts'
 import { showSites } from './show.ts'
 import type { LinkView, SiteView } from '../rpc/views.ts'
 import { ok } from '../../protocols/outcome.ts'
+import { withFreshLoad } from './fresh-load.ts'
 
 type Seen = { readonly links: readonly SiteLink[]; readonly ageMs: number; readonly stale: boolean }
 
 export const LINKS = {
-  links: (context, { done }) => done(ok(showLinks(context))),
+  links: (context, { done }) =>
+    withFreshLoad(context, Object.keys(context.agreement.mesh.state.sites), () =>
+      done(ok(showLinks(context))),
+    ),
 } satisfies Handlers
 
 export function showLinks(context: Context): LinkView[] {

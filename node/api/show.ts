@@ -23,30 +23,37 @@ import type { GroupView, JobView, PeerView, SiteView, StatusView, TokenView } fr
 import type { GroupName } from '../state/genesis.ts'
 import { isWitness } from '../state/site.ts'
 import { answerWith } from '../observation/missed-digests.ts'
+import { withFreshLoad } from './fresh-load.ts'
 
 /** What was never heard counts as silent once this peer has run for so long. */
 const HEARING_MS = 30_000
 
 export const VIEWS = {
-  'peer.list': (context, { done }) => done(ok(showPeers(context))),
+  'peer.list': (context, { params, done }) =>
+    withFreshLoad(context, params.fresh ? Object.keys(context.agreement.mesh.state.sites) : [], () =>
+      done(ok(showPeers(context))),
+    ),
   'site.list': (context, { done }) => done(ok(showSites(context))),
   'token.list': (context, { done }) => done(ok(showTokens(context))),
-  'peer.show': (context, { params, done }) =>
-    done(ok(showPeer(context, must(findPeer(context, params.name)).id))),
+  'peer.show': (context, { params, done }) => {
+    const { id, siteId } = must(findPeer(context, params.name))
+    withFreshLoad(context, [siteId], () => done(ok(showPeer(context, id))))
+  },
   'raft.list': (context, { done }) => done(ok([...showGroups(context), ...showCopies(context)])),
   /** What the VMs of this host need to reach their wanted state. */
   'vm.plan': ({ vms }, { done }) => done(ok(vms.plans())),
+  'digests.fresh': ({ observation }, { done }) => done(ok(answerWith(observation.freshDigest()))),
   'digests.read': ({ observation }, { params, done }) =>
     done(ok(answerWith(observation.forwardable(params.sites)))),
 } satisfies Handlers
 
 /** When a peer stopped answering, by the wall clock; undefined while it answers. */
 function silentSince({ config, observation, ports, startedMs }: Context, id: PeerId): number | undefined {
-  const state = id === config.identity.peer ? 'alive' : observation.peerState(id)
+  const state = id === config.identity.peer ? 'alive' : observation.liveness.stateOf(id)
   if (state === 'alive' || state === 'suspect') return undefined
   const aliveMs = ports.clock.nowMs() - startedMs
   const unheard = aliveMs > HEARING_MS ? ports.clock.wallMs() - aliveMs : undefined
-  return observation.silentSince(id) ?? unheard
+  return observation.liveness.silent.get(id) ?? unheard
 }
 
 const isoOf = (ms: number | undefined): string | null =>
@@ -58,7 +65,6 @@ export const showPeer = (context: Context, id: PeerId): PeerView => peerViewer(c
 function peerViewer(context: Context): (id: PeerId) => PeerView {
   const { agreement, config, observation, ports } = context
   const agreed = agreement.mesh.freshness()
-  const connected = new Set(ports.transport.connected())
   const vmsOn = countBy(Object.values(agreement.site.state.vms).map(({ host }) => host))
   const roles = rolesIn(context)
   const reserving = Map.groupBy(Object.values(agreement.site.state.vms), reservedAt)
@@ -79,8 +85,8 @@ function peerViewer(context: Context): (id: PeerId) => PeerView {
       name: peer?.name ?? (self ? config.identity.peerName : id.slice(-8)),
       site: agreement.mesh.state.sites[peer?.site ?? '']?.name ?? (self ? config.identity.siteName : ''),
       self,
-      state: self ? 'alive' : observation.peerState(id),
-      connected: self || connected.has(id),
+      state: self ? 'alive' : observation.liveness.stateOf(id),
+      connected: self || observation.liveness.reaches(id),
       path: self ? null : (ports.transport.path(id) ?? null),
       rttMs: self ? 0 : (ports.transport.rttMs(id) ?? null),
       addresses: peer?.addresses ?? (self ? ports.transport.addresses() : []),
@@ -155,7 +161,7 @@ export function showSites(context: Context): SiteView[] {
       const own = peers.get(id) ?? []
       const self = id === config.identity.site
       const alive = own.filter(
-        (peer) => peer.id === config.identity.peer || observation.peerState(peer.id) === 'alive',
+        (peer) => peer.id === config.identity.peer || observation.liveness.stateOf(peer.id) === 'alive',
       ).length
       const silent = own.map((peer) => silentSince(context, peer.id))
       const isOut = silent.length > 0 && silent.every((ms) => ms !== undefined)
@@ -243,7 +249,7 @@ function missingOf(
     ({ id, name, site }) =>
       `site/${sites[site]?.name}` === copy?.group &&
       voters.includes(name) &&
-      observation.silentSince(id) !== undefined,
+      observation.liveness.silent.get(id) !== undefined,
   )
   return 2 * silent.length >= voters.length ? silent.map(({ name }) => name) : []
 }

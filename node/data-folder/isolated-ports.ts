@@ -32,6 +32,7 @@ export function isolatedPorts(self: PeerId, clock: Pick<Clock, 'after'>): Networ
       serve: () => {},
       allow: () => {},
       part: () => {},
+      keep: () => {},
       shape: () => {},
       connected: () => [],
       watch: () => {},

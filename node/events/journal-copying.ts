@@ -2,7 +2,7 @@
  * Copies the journal of this peer to others, so that what happened on a dead host can still be read: to the peers of its site, or
  * JOURNAL_KEEPERS_MAX of them, and to one peer of another site. And takes copies of theirs.
  *
- *   an event, or a keeper that connects ──SEND_MS──▶ ask the keeper where its copy is, once for each connection
+ *   an event, or a keeper that connects ──SEND_MS──▶ ask the keeper where its copy is, again after a lost connection
  *                                                 ──▶ a page, and a pause by its size, until the copy has everything
  *
  * While nothing happens nothing is sent, and no timer runs. Peers that do not serve the protocol are left out until they connect again.
@@ -53,6 +53,8 @@ type Ports = {
 type Dependencies = {
   /** The other peers of this peer's site. */
   near(): readonly PeerId[]
+  /** The reachable peers that may keep this journal at another site. */
+  far(): readonly PeerId[]
   /** Entries of another peer's journal have arrived. */
   learned(peer: PeerId, entries: readonly JournalEntry[], position: JournalPosition): void
   /** A peer has another journal than the one that was copied here. */
@@ -72,9 +74,10 @@ export class JournalCopying {
     this.#deps = deps
     this.#tasks = new Tasks(ports.clock)
     ports.events.watch(() => this.#soon())
-    ports.transport.watch((peer, up) => {
-      this.#keepers.delete(peer)
-      if (up) this.#soon()
+    ports.transport.watch((peer, up, isUnused) => {
+      if (isUnused) return
+      if (!up) this.#keepers.delete(peer)
+      this.#soon()
     })
     ports.transport.serve(PROTOCOL, { request: (from, frame, reply) => this.#take(from, frame, reply) })
   }
@@ -101,13 +104,14 @@ export class JournalCopying {
   #chosen(): PeerId[] {
     const { transport } = this.#ports
     const near = new Set(this.#deps.near())
-    const able = byWeight(transport.self, transport.connected()).filter(
-      (peer) => this.#keepers.get(peer)?.isUnable !== true,
-    )
-    const far = able.find((peer) => !near.has(peer))
+    const able = (peers: readonly PeerId[], isNear: boolean): PeerId[] =>
+      byWeight(
+        transport.self,
+        peers.filter((peer) => near.has(peer) === isNear && this.#keepers.get(peer)?.isUnable !== true),
+      )
     return [
-      ...able.filter((peer) => near.has(peer)).slice(0, JOURNAL_KEEPERS_MAX),
-      ...(far === undefined ? [] : [far]),
+      ...able(transport.connected(), true).slice(0, JOURNAL_KEEPERS_MAX),
+      ...able(this.#deps.far(), false).slice(0, 1),
     ]
   }
 
@@ -137,7 +141,9 @@ export class JournalCopying {
       if (pauseMs === undefined) return this.#soon()
       this.#tasks.after(pauseMs, () => {
         keeper.isBusy = false
-        if (this.#keepers.get(peer) === keeper) this.#send(peer)
+        // A keeper without a connection is lost without an event of the transport.
+        if (!outcome.ok && !this.#chosen().includes(peer)) this.#soon()
+        else if (this.#keepers.get(peer) === keeper) this.#send(peer)
       })
     })
   }

@@ -34,3 +34,10 @@ export function fullInMs(freeBytes: number, trends: readonly Observed[]): number
   })
   return times.length === 0 ? undefined : Math.min(...times)
 }
+
+/** With less free space a disk is full, or nearly full. One that is full within `dueMs` needs an operator now. */
+export const DISK_ALARMS = {
+  fullBytes: 1024 ** 2,
+  freeBytesMin: 2 * 1024 ** 3,
+  dueMs: 4 * 86_400_000,
+} as const

@@ -10,7 +10,6 @@ import type { Failure } from '../../protocols/errors.ts'
 import type { ImageId, PeerId } from '../../protocols/ids.ts'
 import { FRAME_SHARE } from '../../protocols/limits.ts'
 import { type Done, failed } from '../../protocols/outcome.ts'
-import type { Transport } from '../../protocols/transport.ts'
 import type { ChunkStore, ManifestStore } from '../../storage/images/chunk-store.ts'
 import type { Store } from '../../storage/store.ts'
 import type { Agreement } from '../agreement/agreement.ts'
@@ -51,7 +50,8 @@ type Ports = {
   readonly host: Pick<HostFacts, 'disk'>
   readonly manifests: ManifestStore
   readonly store: Store
-  readonly transport: Pick<Transport, 'connected'>
+  /** The peers that can be asked. */
+  reached(): PeerId[]
 }
 
 /** Parts of the peer that tell whether all references are known. */
@@ -202,7 +202,7 @@ export class Retention {
     return isImporting ? 'an import that has no name yet may need it' : undefined
   }
 
-  /** Connected peers: first the hosts to which VMs with kept copies have moved, then those of the own site. */
+  /** First the hosts to which VMs with kept copies have moved, then those of the own site. */
   #otherPeers(): PeerId[] {
     const { agreement, self, site } = this.#sources()
     const { mesh } = agreement
@@ -213,8 +213,8 @@ export class Retention {
         .map(({ vm }) => agreement.site.state.vms[vm]?.host ?? mesh.state.moves[vm]?.host ?? ''),
     )
     const rank = (peer: PeerId): number => (newHosts.has(peer) ? 2 : Number(sameSite.has(peer)))
-    return this.#ports.transport
-      .connected()
+    return this.#ports
+      .reached()
       .filter((peer) => peer !== self)
       .toSorted((a, b) => rank(b) - rank(a))
   }

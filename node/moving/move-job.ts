@@ -108,15 +108,12 @@ export class MoveJob {
 
   /** Between which places the VM moves, and whether the link between them is down. */
   #route(): Pick<JobView, 'site' | 'fromPeer' | 'toSite' | 'toPeer' | 'waitsFor' | 'cancelsAt'> {
-    const { agreement, clock, self, site, transport } = this.#deps
+    const { agreement, clock, reaches, self, site } = this.#deps
     const { peers, sites } = agreement.mesh.state
     const { host, site: to } = this.#to
     const siteName = (id: string): string => sites[id]?.name ?? id
     const isWaiting =
-      host !== '' &&
-      !hasEnded(this.#source) &&
-      !waitsForBudget(this.#source) &&
-      !transport.connected().includes(host)
+      host !== '' && !hasEnded(this.#source) && !waitsForBudget(this.#source) && !reaches(host)
     const leftMs = this.#source.progressMs + this.#source.timeoutMs - clock.nowMs()
     return {
       site: siteName(site),

@@ -399,12 +399,9 @@ export class Outbound {
 
   /** A connected peer of the destination's site, preferably the destination itself. */
   #peerOfDestination(): PeerId | undefined {
-    const { transport, agreement } = this.#deps
-    const connected = new Set(transport.connected())
+    const { reaches, agreement } = this.#deps
     const peers = peersOfSite(agreement.mesh.state, this.#to.site)
-    return (
-      peers.find((id) => id === this.#to.host && connected.has(id)) ?? peers.find((id) => connected.has(id))
-    )
+    return peers.find((id) => id === this.#to.host && reaches(id)) ?? peers.find(reaches)
   }
 
   /** Asks the log that decides the move to cancel it. Its answer is the outcome; without one the next tick asks again. */

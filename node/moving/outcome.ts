@@ -47,6 +47,8 @@ export type Dependencies = {
   readonly whyUnconfirmed: (vm: VmId) => string | undefined
   /** Why this peer may act on no VM yet: its data folder was replaced, and its groups are not heard yet. */
   readonly whyCatchingUp: () => string | undefined
+  /** Whether a peer is connected, or would be on demand. */
+  readonly reaches: (peer: PeerId) => boolean
   /** `done` once this peer has applied everything that the group committed before the call. */
   readonly caughtUp: (group: 'mesh' | 'site', done: Done<void>) => void
 }

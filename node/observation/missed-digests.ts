@@ -1,6 +1,6 @@
 /**
  * Digests that are overdue at this peer, because it was stopped or cut off, or a message was lost. In a large mesh the next ones take
- * minutes, so it asks its neighbours for them, one after the other.
+ * minutes, so it asks its neighbours for them, one after the other. In a quiet mesh comparisons.ts says which to fetch, and where.
  *
  *   some are overdue ──ask a connected peer──▶ it had newer ones ──▶ ask for the others at once
  *                                              it had none       ──▶ wait, twice as long each time
@@ -13,6 +13,7 @@ import { backoff, Tasks } from '../base/tasks.ts'
 import type { Answer } from '../rpc/operations.ts'
 import type { Rpc } from '../rpc/rpc.ts'
 import type { Forwarded } from './reports.ts'
+import type { Outcome } from '../../protocols/outcome.ts'
 
 export const answerWith = (digests: readonly Forwarded[]): Answer<'digests.read'> => ({
   digests: digests.map(({ frame, ...digest }) => ({
@@ -56,6 +57,30 @@ export class MissedDigests {
     this.#tasks.stop()
   }
 
+  /** Asks for half as many at a time after a failure: the digests of large sites do not fit in one answer, or in its time. */
+  fetch(
+    from: PeerId,
+    sites: readonly string[],
+    done: (isWhole: boolean) => void,
+    most = MISSED_DIGESTS_MAX,
+  ): void {
+    if (sites.length === 0) return done(true)
+    const asked = sites.slice(0, most)
+    this.#deps.rpc.call(from, 'digests.read', { sites: asked }, (outcome) => {
+      this.#receive(outcome)
+      if (outcome.ok) this.fetch(from, sites.slice(most), done, most)
+      else if (asked.length > 1) this.fetch(from, sites, done, asked.length >> 1)
+      else done(false)
+    })
+  }
+
+  refresh(author: PeerId, done: () => void): void {
+    this.#deps.rpc.call(author, 'digests.fresh', {}, (outcome) => {
+      this.#receive(outcome)
+      done()
+    })
+  }
+
   #look(): void {
     const sites = this.#deps.overdue()
     const peer = this.#anyPeer()
@@ -64,13 +89,18 @@ export class MissedDigests {
     const first = Math.floor(this.#ports.dice() * sites.length)
     const asked = [...sites.slice(first), ...sites.slice(0, first)].slice(0, MISSED_DIGESTS_MAX)
     this.#deps.rpc.call(peer, 'digests.read', { sites: asked }, (outcome) => {
-      const digests = outcome.ok ? outcome.value.digests : []
-      const newer = digests.filter(({ frame, ...digest }) =>
-        this.#deps.receive({ ...digest, frame: Buffer.from(frame, 'base64') }),
-      )
-      if (newer.length > 0) this.#pauses.reset()
-      this.#lookAfter(newer.length > 0 ? 0 : this.#pauses.next())
+      const hasNewer = this.#receive(outcome)
+      if (hasNewer) this.#pauses.reset()
+      this.#lookAfter(hasNewer ? 0 : this.#pauses.next())
     })
+  }
+
+  /** @returns Whether any of them is newer than what this peer had. */
+  #receive(outcome: Outcome<Answer<'digests.read'>>): boolean {
+    const digests = outcome.ok ? outcome.value.digests : []
+    return digests
+      .map(({ frame, ...digest }) => this.#deps.receive({ ...digest, frame: Buffer.from(frame, 'base64') }))
+      .includes(true)
   }
 
   #lookAfter(ms: number): void {

@@ -6,8 +6,8 @@ import type { Broadcast, Verdict } from '../../protocols/broadcast.ts'
 import type { Clock, Dice } from '../../protocols/clock.ts'
 import { GodwitError } from '../../protocols/errors.ts'
 import type { PeerId, VmId } from '../../protocols/ids.ts'
-import { DIGEST_VERSIONS_MAX } from '../../protocols/limits.ts'
-import { COMPACT_DIGESTS } from '../../protocols/features.ts'
+import { DIGEST_QUIET_MS, DIGEST_VERSIONS_MAX } from '../../protocols/limits.ts'
+import { COMPACT_DIGESTS, QUIET } from '../../protocols/features.ts'
 import {
   compactTopic,
   type Digest,
@@ -18,14 +18,6 @@ import {
   siteTopic,
 } from '../../protocols/telemetry/messages.ts'
 import { isUnknown } from '../../protocols/shape.ts'
-import {
-  step as stepMembership,
-  type Event as MembershipEvent,
-} from '../../protocols/membership/membership.ts'
-import { standingOf } from '../../protocols/membership/claim.ts'
-import { memberOf, rankOf } from '../../protocols/membership/members.ts'
-import { message as swimMessage, PROTOCOL as SWIM } from '../../protocols/membership/messages.ts'
-import { type Membership, newMembership } from '../../protocols/membership/state.ts'
 import type { Transport } from '../../protocols/transport.ts'
 import type { Agreement } from '../agreement/agreement.ts'
 import type { Jobs } from '../jobs/jobs.ts'
@@ -66,14 +58,18 @@ import {
   receiveSample,
   type Reports,
   retain,
-  type SeenDigest,
   sampleOf,
+  type SeenDigest,
+  versionOf,
+  versionsOf,
   vmsIn,
 } from './reports.ts'
 import type { Drivers } from '../drivers/drivers.ts'
 import { countBy } from './vm-facts.ts'
+import { Liveness } from './liveness.ts'
+import { Comparisons } from './comparisons.ts'
 
-/** The shortest period of membership. */
+/** How soon a report that is due is published. */
 const TICK_MS = 250
 /** Of this site, and of others: enough for a median. */
 const CLOCKS_MAX = 16
@@ -100,11 +96,12 @@ type Dependencies = {
 }
 
 export class Observation {
+  readonly liveness: Liveness
   readonly #config: NodeConfig
   readonly #deps: Dependencies
   readonly #ports: Ports
   readonly #self: PeerId
-  readonly #membership: Membership
+  readonly #comparisons: Comparisons
   readonly #reports: Reports = newReports()
   /** VMs that gossip leaves out, by host of this site or by other site: the newest answer to a list (node/api/vms/all-vms.ts). */
   readonly #moreVms = new Map<
@@ -113,8 +110,6 @@ export class Observation {
   >()
   readonly #missed: MissedDigests
   readonly #linkMeter: LinkMeter
-  /** By the wall clock; of peers that do not answer. */
-  readonly #silentSince = new Map<PeerId, number>()
   readonly #schedule: Schedule
   /** When this process started, by the wall clock: its reports replace those from before. */
   readonly #life: number
@@ -124,6 +119,8 @@ export class Observation {
   /** When this peer last heard of a leader of its site. */
   #ledMs: number
   #digestedFacts = ''
+  /** The newest digest that this peer has published to a quiet mesh. */
+  #published: Digest | undefined
 
   constructor(config: NodeConfig, ports: Ports, deps: Dependencies) {
     const self = config.identity.peer
@@ -132,7 +129,7 @@ export class Observation {
     this.#ports = ports
     this.#tasks = new Tasks(ports.clock)
     this.#self = self
-    const { clock, dice, transport } = ports
+    const { clock, dice } = ports
     this.#life = clock.wallMs()
     this.#ledMs = clock.nowMs()
     this.#linkMeter = newLinkMeter(clock.nowMs())
@@ -146,17 +143,17 @@ export class Observation {
       },
       rpc: deps.rpc,
     })
-    // Above the incarnations of earlier starts, so that this peer refutes old rumours about it.
-    const incarnation = Math.floor(clock.wallMs() / 1_000)
-    this.#membership = newMembership({ self, incarnation, nowMs: clock.nowMs() }, dice)
-    transport.serve(SWIM, {
-      frame: (from, frame) => this.#feed({ kind: 'message', from, message: swimMessage.decode(frame) }),
+    this.liveness = new Liveness(ports, deps.agreement, (peer) => this.#comparisons.returned(peer))
+    this.#comparisons = new Comparisons(ports, {
+      liveness: this.liveness,
+      digestChanges: () => this.#reports.changes,
+      versions: () => versionsOf(this.#reports),
+      fetch: (...what) => this.#missed.fetch(...what),
     })
-    transport.watch((peer, up) => this.#feed({ kind: 'connection', peer, up }))
   }
 
   start(): void {
-    const { broadcast, clock, dice, transport } = this.#ports
+    const { broadcast, clock, dice } = this.#ports
     const { mesh, site } = this.#config.identity
     broadcast.subscribe(siteTopic(mesh, site), (from, frame) => this.#receiveSample(from, frame))
     broadcast.subscribe(meshTopic(mesh), (from, frame) =>
@@ -168,13 +165,10 @@ export class Observation {
       this.#judge('digest', () => receiveCompactDigest(this.#reports, frame, this.#arrivalFrom(from))),
     )
     this.updateMembers()
-    for (const peer of transport.connected()) this.#feed({ kind: 'connection', peer, up: true })
-    let dueMs = clock.nowMs()
+    this.liveness.start()
+    this.#comparisons.start()
     this.#tasks.nowAndEvery(TICK_MS, () => {
       const nowMs = clock.nowMs()
-      // A late tick means that the event loop was blocked, and that answers to probes may be late as well.
-      if (nowMs - dueMs > TICK_MS) this.#feed({ kind: 'delay', ms: nowMs - dueMs })
-      this.#feed({ kind: 'tick', nowMs })
       const { appliedIndex, leader } = this.#deps.agreement.site
       if (leader !== '') this.#ledMs = nowMs
       const isLeader = this.#speaksForSite(nowMs)
@@ -182,12 +176,13 @@ export class Observation {
       this.#digestedIndex = appliedIndex
       for (const effect of stepSchedule(this.#schedule, { kind: 'tick', nowMs, isLeader }, dice))
         this.#publish(effect)
-      dueMs = nowMs + TICK_MS
     })
     this.#missed.start()
   }
 
   stop(): void {
+    this.liveness.stop()
+    this.#comparisons.stop()
     this.#missed.stop()
     this.#tasks.stop()
   }
@@ -197,8 +192,7 @@ export class Observation {
     const { peers } = this.#deps.agreement.mesh.state
     // What a site reported ends with its last peer: nothing can change it any more.
     const [ids, sites] = [admittedById(peers), admittedBySite(peers)]
-    this.#feed({ kind: 'members', peers: [...ids.keys()] })
-    for (const peer of this.#silentSince.keys()) if (peers[peer] === undefined) this.#silentSince.delete(peer)
+    this.liveness.admit(ids)
     retain(this.#reports, ids, sites)
     for (const source of this.#moreVms.keys())
       if (!ids.has(source) && !sites.has(source)) this.#moreVms.delete(source)
@@ -219,7 +213,7 @@ export class Observation {
     if (site.leader !== '' || nowMs - this.#ledMs < LEADERLESS_MS || mesh.level < COMPACT_DIGESTS)
       return false
     const [first] = peersOfSite(mesh.state, this.#config.identity.site).filter(
-      (peer) => peer === this.#self || this.reachability(peer).reachable,
+      (peer) => peer === this.#self || this.liveness.reachability(peer).reachable,
     )
     return first === this.#self
   }
@@ -227,36 +221,6 @@ export class Observation {
   #siteChanged(): void {
     const { clock, dice } = this.#ports
     stepSchedule(this.#schedule, { kind: 'changed', nowMs: clock.nowMs(), only: 'digest' }, dice)
-  }
-
-  peerState(peer: PeerId): 'alive' | 'suspect' | 'unreachable' | 'lost' | 'unknown' {
-    return standingOf(rankOf(this.#membership.members, peer))
-  }
-
-  /** The peers that do not answer, and since when. A suspect mostly turns out to be alive, and is not among them. */
-  get silent(): ReadonlyMap<PeerId, number> {
-    return this.#silentSince
-  }
-
-  /** Since when a peer does not answer, by this host's wall clock; undefined while it does. */
-  silentSince(peer: PeerId): number | undefined {
-    return this.#silentSince.get(peer)
-  }
-
-  /** A suspect peer counts as reachable. `forMs`: how long its state has been the same. */
-  reachability(peer: PeerId): { reachable: boolean; forMs: number } {
-    const member = memberOf(this.#membership.members, peer)
-    if (member === undefined) return { reachable: false, forMs: 0 }
-    const { state, sinceMs } = member
-    return {
-      reachable: state === 'alive' || state === 'suspect',
-      forMs: this.#ports.clock.nowMs() - sinceMs,
-    }
-  }
-
-  /** Lifeguard's local health: 0 while this peer's own probes can be trusted. */
-  health(): number {
-    return this.#membership.health
   }
 
   sample(peer: PeerId): { sample: Sample; ageMs: number } | undefined {
@@ -268,7 +232,7 @@ export class Observation {
       this.#reports,
       site,
       this.#ports.clock.nowMs(),
-      (peer) => this.reachability(peer).reachable,
+      (peer) => this.liveness.reachability(peer).reachable,
     )
   }
 
@@ -277,10 +241,27 @@ export class Observation {
     return forwardable(this.#reports, sites, this.#ports.clock.nowMs())
   }
 
-  /** Below COMPACT_DIGESTS the next ones follow soon. */
+  /** For a peer at which an operator looks at this site: the newest digest that this peer has published, with the load of now. */
+  freshDigest(): Forwarded[] {
+    const { clock } = this.#ports
+    if (this.#published === undefined || !this.#speaksForSite(clock.nowMs())) return []
+    const own = this.#ownDigest({
+      life: this.#life,
+      sequence: this.#published.sequence,
+      wallMs: clock.wallMs(),
+    })
+    return [{ author: this.#self, ageMs: 0, frame: this.#compact(own).frame }]
+  }
+
+  /** Asks the author of a site's digest for a fresh one. */
+  refresh(author: PeerId, done: () => void): void {
+    this.#missed.refresh(author, done)
+  }
+
+  /** Below COMPACT_DIGESTS the next ones follow soon. From QUIET on none is ever due, and comparisons find those that are missing. */
   #overdueSites(): string[] {
     const { level, state } = this.#deps.agreement.mesh
-    if (level < COMPACT_DIGESTS) return []
+    if (level < COMPACT_DIGESTS || level >= QUIET) return []
     const { site: own } = this.#config.identity
     return overdueSites(
       this.#reports,
@@ -299,7 +280,7 @@ export class Observation {
     const { vms } = this.#deps
     if (host === this.#self) return vms.grants().filter(({ vm }) => vms.runs(vm)).length
     // Its last sample says only what ran before it fell silent.
-    if (this.#silentSince.has(host)) return undefined
+    if (this.liveness.silent.has(host)) return undefined
     const sampled = this.sample(host)?.sample
     return sampled && (sampled.vmsRunning ?? sampled.vms.filter(({ state }) => state === 'running').length)
   }
@@ -389,22 +370,39 @@ export class Observation {
     })
   }
 
-  /** `early`: only if it says something new. */
+  /** `early`, and in a quiet mesh: only if it says something new. */
   #publishDigest(own: Digest, early: boolean): void {
     const { broadcast, clock, dice } = this.#ports
     const { mesh } = this.#config.identity
+    const { level } = this.#deps.agreement.mesh
     const facts = factsOf(own)
-    if (early && facts === this.#digestedFacts) return
+    if (facts === this.#digestedFacts && (early || this.#isHeldByAll())) return
     this.#digestedFacts = facts
-    const { level, state } = this.#deps.agreement.mesh
     // Peers of earlier versions read only whole digests, and take a site for silent after STALE_MS.
-    const sites = sitesByName(state.sites).size
     const isCompact = level >= COMPACT_DIGESTS
-    const { frame, spacingMs } = isCompact
-      ? compactFrameOf(coarse(own, sites), sites)
-      : { frame: frameOfDigest(own), spacingMs: 0 }
+    const { frame, spacingMs } = isCompact ? this.#compact(own) : { frame: frameOfDigest(own), spacingMs: 0 }
+    if (level >= QUIET) {
+      this.#published = own
+      receiveCompactDigest(this.#reports, frame, this.#arrivalFrom(this.#self))
+    }
     broadcast.publish(isCompact ? compactTopic(mesh) : meshTopic(mesh), frame)
     stepSchedule(this.#schedule, { kind: 'published', nowMs: clock.nowMs(), spacingMs }, dice)
+  }
+
+  /** This peer judges its own digests as all others do. If it holds another one, such as that of a former leader, so do they. */
+  #isHeldByAll(): boolean {
+    const held = this.#reports.digests.get(this.#config.identity.site)
+    if (held === undefined || this.#published === undefined) return false
+    return (
+      versionOf(held.value) === versionOf(this.#published) &&
+      this.#ports.clock.nowMs() - held.atMs < DIGEST_QUIET_MS
+    )
+  }
+
+  #compact(own: Digest): ReturnType<typeof compactFrameOf> {
+    const { level, state } = this.#deps.agreement.mesh
+    const sites = sitesByName(state.sites).size
+    return compactFrameOf(coarse(own, sites), sites, level >= QUIET)
   }
 
   /** The connected peers of other sites. */
@@ -422,7 +420,7 @@ export class Observation {
   #ownDigest(header: Header): Digest {
     const { site } = this.#deps.agreement
     const seen: Seen = {
-      isAlive: (peer) => peer === this.#self || this.peerState(peer) === 'alive',
+      isAlive: (peer) => peer === this.#self || this.liveness.stateOf(peer) === 'alive',
       stateOf: (vm, host) => {
         if (host === this.#self) {
           const view = this.#deps.vms.view(vm)
@@ -438,18 +436,5 @@ export class Observation {
       missing: site.leader === '' ? site.contact.missing() : undefined,
     }
     return ownDigest(this.#config.identity, this.#deps.agreement, seen, header)
-  }
-
-  #feed(event: MembershipEvent): void {
-    if (this.#tasks.isStopped) return
-    for (const effect of stepMembership(this.#membership, event, this.#ports.dice)) {
-      if (effect.kind === 'send')
-        this.#ports.transport.send(effect.to, SWIM, swimMessage.encode(effect.message), { dial: false })
-      else if (effect.state === 'unreachable' || effect.state === 'lost') {
-        if (!this.#silentSince.has(effect.peer))
-          this.#silentSince.set(effect.peer, this.#ports.clock.wallMs())
-        this.#deps.agreement.forget(effect.peer)
-      } else if (effect.state === 'alive') this.#silentSince.delete(effect.peer)
-    }
   }
 }

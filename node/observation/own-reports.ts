@@ -23,6 +23,7 @@ import type { HostFacts } from '../history/host-facts.ts'
 import { joinLinks, type SiteLink } from './link-meter.ts'
 import type { SiteTraffic } from './site-traffic.ts'
 import { marksOf, type VmMarks } from '../vm/vm-marks.ts'
+import { DISK_ALARMS } from '../history/disk-trend.ts'
 
 /** `life` is later for each start of this peer, as far as its wall clock is right. */
 export type Header = Pick<Sample, 'life' | 'sequence' | 'wallMs'>
@@ -123,16 +124,35 @@ export function coarse({ hosts = [], links = [], ...digest }: Digest, sites: num
   }
 }
 
-/** What other sites learn at once when it changes. Loads, disks and links follow with the next digest that is due. */
+/** What other sites learn at once when it changes. Loads, disks and links follow with the next digest, or when they are asked for. */
 export function factsOf({ alerts, hosts = [], missing, term, versions, vms, ...site }: Digest): string {
   const totals = [site.vmsRunning, site.vmsTotal, site.cpus, site.memoryMiB, site.memoryCommittedMiB]
-  const machines = hosts.map((it) => [it.id, it.driver, it.cpus, it.memoryMiB, it.version, it.lacksKvm])
+  const machines = hosts.map((it) => [
+    it.id,
+    it.driver,
+    it.cpus,
+    it.memoryMiB,
+    it.version,
+    it.lacksKvm,
+    diskAlarms(it, site.wallMs ?? 0),
+  ])
   return JSON.stringify([alerts, missing, term, versions, totals, vms, machines], withoutMeasures)
 }
 
-/** These change with each replica, and with each attempt. */
+/** Other sites show a disk that is full, nearly full, or full soon as a problem. */
+const diskAlarms = (
+  { diskFreeBytes = Infinity, diskTrend }: NonNullable<Digest['hosts']>[number],
+  wallMs: number,
+): boolean[] => [
+  diskFreeBytes < DISK_ALARMS.fullBytes,
+  diskFreeBytes < DISK_ALARMS.freeBytesMin,
+  diskTrend?.fullMs !== undefined,
+  (diskTrend?.fullMs ?? Infinity) - wallMs < DISK_ALARMS.dueMs,
+]
+
+/** These change with each replica, and with each attempt. That there is one is a fact. */
 const withoutMeasures = (key: string, value: unknown): unknown =>
-  key === 'safeAt' || key === 'why' ? undefined : value
+  key === 'safeAt' || key === 'why' ? value !== undefined : value
 
 /** Whether a sample changes the digest of its site in more than measurements. */
 export function isNews(before: Sample | undefined, after: Sample): boolean {

@@ -4,7 +4,7 @@
  *
  * Every digest goes to every peer of the mesh, so the sites share what a peer receives of them: DIGEST_BYTES_PER_S. A digest uses up its
  * site's share for a time that grows with its length and the number of sites (`spacingMs`), and the next one follows after that. Changes
- * are published up to DIGESTS_AHEAD_MAX digests ahead.
+ * are published up to DIGESTS_AHEAD_MAX digests ahead. In a quiet mesh a digest that is due is published only if its facts have changed.
  */
 import type { Codec } from '../../protocols/codec.ts'
 import type { Dice } from '../../protocols/clock.ts'
@@ -123,10 +123,15 @@ export const frameOfDigest = (full: Digest): Uint8Array =>
   )
 
 /** The frame, which names the time until the next one, and for how long it uses up the site's share. */
-export function compactFrameOf(full: Digest, sites: number): { frame: Uint8Array; spacingMs: number } {
+export function compactFrameOf(
+  full: Digest,
+  sites: number,
+  isQuiet = false,
+): { frame: Uint8Array; spacingMs: number } {
   const whole = digest.decode(frameOfDigest(full))
   const spacingMs = spacingOf(pack(whole, DIGEST_MS).length, sites)
-  return { frame: pack(whole, Math.round(Math.max(DIGEST_MS, spacingMs))), spacingMs }
+  const everyMs = isQuiet ? DIGEST_MS_MAX : Math.round(Math.max(DIGEST_MS, spacingMs))
+  return { frame: pack(whole, everyMs, isQuiet), spacingMs }
 }
 
 function fitting<T>(codec: Codec<T>, full: T, shrink: (each: T) => T): Uint8Array {

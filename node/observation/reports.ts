@@ -12,17 +12,21 @@ import type { PeerId, VmId } from '../../protocols/ids.ts'
 import { SILENCE_MS, STALE_MS } from '../../protocols/limits.ts'
 import { compactDigest, unpack } from '../../protocols/telemetry/compact-digest.ts'
 import type { Digest, Sample } from '../../protocols/telemetry/messages.ts'
+import { weightOf } from '../../protocols/rendezvous.ts'
 
 export type Reports = {
   readonly samples: Map<PeerId, Received<Sample>>
   readonly digests: Map<string, Received<Report>>
   /** The digest before the newest, by site. */
   readonly earlierDigests: Map<string, Report>
+  /** Grows with each digest of a new version. */
+  changes: number
 }
 /** A digest as it arrived. A compact one is opened when it is first read. */
 type Report = Pick<Digest, 'author' | 'life' | 'sequence' | 'site' | 'term' | 'wallMs'> & {
   readonly everyMs: number
   readonly leaderless?: boolean
+  readonly quiet?: boolean
   readonly frame?: Uint8Array
   /** Undefined until it was opened; null if it cannot be read. */
   digest?: Digest | null
@@ -46,6 +50,7 @@ export const newReports = (): Reports => ({
   samples: new Map(),
   digests: new Map(),
   earlierDigests: new Map(),
+  changes: 0,
 })
 
 /** Samples are only for the peers of their site. */
@@ -74,17 +79,33 @@ export function receiveCompactDigest(reports: Reports, frame: Uint8Array, arriva
 }
 
 function receiveReport(reports: Reports, report: Report, arrival: Arrival): Verdict {
-  const order = ({ leaderless, life, sequence, term }: Report): number[] => [
+  const order = ({ leaderless, life, quiet, sequence, term, wallMs = 0 }: Report): number[] => [
     term,
     Number(leaderless ?? false),
     life,
     sequence,
+    // A fresh load comes under the number of the digest before it.
+    quiet === true ? wallMs : 0,
   ]
   const last = reports.digests.get(report.site)?.value
   const verdict = keepNewest(reports.digests, report.site, report, arrival, order)
-  if (verdict === 'accept' && last !== undefined) reports.earlierDigests.set(report.site, last)
+  if (verdict !== 'accept') return verdict
+  if (last !== undefined) reports.earlierDigests.set(report.site, last)
+  if (last === undefined || versionOf(last) !== versionOf(report)) reports.changes++
   return verdict
 }
+
+/** The same on all peers that hold this digest, or a fresher load of it. */
+export const versionOf = ({ life, sequence, term }: Pick<Report, 'life' | 'sequence' | 'term'>): number =>
+  weightOf(weightOf(life, sequence), term)
+
+/** Of the digests that can be forwarded, by site. */
+export const versionsOf = ({ digests }: Reports): Map<string, number> =>
+  new Map(
+    digests
+      .entries()
+      .flatMap(([site, { value }]) => (value.frame === undefined ? [] : [[site, versionOf(value)] as const])),
+  )
 
 function open(report: Report): Digest | undefined {
   if (report.digest === undefined && report.frame !== undefined) {
@@ -114,6 +135,8 @@ function keepNewest<T extends Sample | Report>(
     const difference = compare(orderOf(report), orderOf(last.value))
     // After a long silence lower numbers are accepted: the author's clock was set back, or its group was recovered.
     if (difference === 0 || (difference < 0 && nowMs - last.atMs < SILENCE_MS)) return 'ignore'
+    // A peer that has missed such a report must not bring back the one before it.
+    if (last.atMs - nowMs >= SILENCE_MS) return 'ignore'
   }
   kept.set(key, { value: report, atMs: nowMs })
   return 'accept'
@@ -165,9 +188,9 @@ export function digestOf(
   const digest = last && open(last.value)
   if (last === undefined || digest === undefined) return undefined
   const ageMs = nowMs - last.atMs
-  const { author, everyMs } = last.value
+  const { author, everyMs, quiet } = last.value
   // The digest of a peer that has gone is followed at once by that of the site's next leader, if there is one.
-  const isMissing = !isReachable(author) || ageMs > 3 * everyMs
+  const isMissing = !isReachable(author) || (quiet !== true && ageMs > 3 * everyMs)
   return { digest, ageMs, stale: ageMs > STALE_MS && isMissing }
 }
 

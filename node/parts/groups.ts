@@ -18,7 +18,7 @@ import type { Observation } from '../observation/observation.ts'
 import type { Ports } from '../ports.ts'
 import { LogFollowers } from '../raft/log-followers.ts'
 import { outranks } from '../state/generations.ts'
-import { type Admitted, admittedById, admittedOf, allAdmitted } from '../state/mesh-index.ts'
+import { type Admitted, admittedById, admittedBySite, admittedOf, allAdmitted } from '../state/mesh-index.ts'
 import type { MeshCommand } from '../state/mesh-machine.ts'
 import { siteOfGroup } from '../state/mesh.ts'
 import { standbyOf } from '../state/pairs.ts'
@@ -26,11 +26,12 @@ import { uniqueName } from '../state/peer-names.ts'
 import { isWitness, type SiteState } from '../state/site.ts'
 import type { Network } from './network.ts'
 import type { Knowledge } from '../agreement/candidate-survey.ts'
+import { QUIET } from '../../protocols/features.ts'
 
 type Dependencies = {
   readonly network: Pick<Network, 'knownPeers' | 'permissions' | 'rpc'>
   /** Made after the groups, whose state it publishes. */
-  observation(): Pick<Observation, 'peerState' | 'reachability'>
+  observation(): Pick<Observation, 'liveness'>
   /** The agreed state of a group has changed. */
   changed(): void
   /** The mesh's has, by this command; by any number of them when it is undefined. */
@@ -152,8 +153,8 @@ export class Groups {
       changed: () => this.#deps.changed(),
       agreed: (command) => this.#deps.meshChanged(command),
       isReachable: (peer) =>
-        this.#ports.transport.connected().includes(peer) &&
-        ANSWERS.has(this.#deps.observation().peerState(peer)),
+        this.#deps.observation().liveness.reaches(peer) &&
+        ANSWERS.has(this.#deps.observation().liveness.stateOf(peer)),
       quarantined: (group) => {
         if (group === this.agreement.siteGroup) this.#deps.siteLogReplaced()
       },
@@ -166,6 +167,10 @@ export class Groups {
           state && { remoteWitness: state.witness, hasPairs: () => Object.values(state.vms).some(standbyOf) }
         )
       },
+      mayRest: (group) => {
+        const { level, name, state } = this.agreement.mesh
+        return group === name && level >= QUIET && admittedBySite(state.peers).size > 1
+      },
       knownOutside: (group) => this.voters.knownOutside(group),
       mayVote: (from, group) => permissions.mayVote(from, group),
       refuses: (...proposal) => permissions.proposal(...proposal),
@@ -176,6 +181,7 @@ export class Groups {
     const { mesh, site } = this.agreement
     const knowledge: ConstructorParameters<typeof LogFollowers>[2] = {
       peers: (group) => this.#sourcesOf(group),
+      isQuiet: (peer) => this.#deps.observation().liveness.isQuiet(peer),
       mayFollow: (group, peer) =>
         this.backups.isSettled(group) && this.#deps.network.permissions.mayFollow(peer, this.#logOf(group)),
       speaksFor: (group) => group === site.name && site.role === 'leader' && this.backups.isSettled(group),
@@ -193,10 +199,18 @@ export class Groups {
       ({ peer }) => peer,
     )
     // Of a site that is lost, another keeper of its log may have more than this peer. Of the thousands of peers of a mesh, only
-    // connected ones are asked.
+    // connected ones are asked, and none that pays for its bytes.
     const sources = copy
       ? [...(copy.state.copies ?? []), ...members, ...near]
-      : [...near, ...members, ...(group === mesh.name ? this.#ports.transport.connected() : [])]
+      : [
+          ...near,
+          ...members,
+          ...(group === mesh.name
+            ? this.#ports.transport
+                .connected()
+                .filter((peer) => admittedById(mesh.state.peers).get(peer)?.metered !== true)
+            : []),
+        ]
     return [...new Set(sources)]
       .filter((id) => this.#deps.network.knownPeers.has(id))
       .map((id) => [id, copy !== undefined || mesh.state.peers[id]?.site === site])
@@ -244,7 +258,8 @@ export class Groups {
     return new VoterSelection(this.#own, knowledge, this.#ports)
   }
 
-  readonly #reachability: Knowledge['reachability'] = (peer) => this.#deps.observation().reachability(peer)
+  readonly #reachability: Knowledge['reachability'] = (peer) =>
+    this.#deps.observation().liveness.reachability(peer)
 
   #peersOf(group: string): readonly Admitted[] {
     const { name, state } = this.agreement.mesh

@@ -53,7 +53,7 @@ type Dependencies = {
   /** Why the data folder may not be acted on; undefined when it may. */
   readonly mismatch: string | undefined
   /** Made after the guests, whose state it publishes. */
-  observation(): Pick<Observation, 'peerState' | 'publishSoon' | 'sample'>
+  observation(): Pick<Observation, 'liveness' | 'publishSoon' | 'sample'>
   /** A guest, or what is known of it, has changed. */
   readonly changed: () => void
 }
@@ -101,6 +101,7 @@ export class Guests {
       whenIndexed: images.whenIndexed,
       vms: this.vms,
       whyUnconfirmed: (vm) => this.unconfirmedGrants.whyUnconfirmed(vm),
+      reaches: (peer) => deps.observation().liveness.reaches(peer),
       whyCatchingUp: () => this.unconfirmedGrants.whyCatchingUp(),
       caughtUp: (group, done) => caughtUp({ agreement, rpc, ports }, group, done),
     })

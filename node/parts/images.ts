@@ -28,6 +28,8 @@ type Dependencies = {
   readonly counts: Counters
   readonly budgets: Budgets
   readonly traffic: Pick<SiteTraffic, 'addOutside'>
+  /** The peers that can be asked, if necessary after a dial. */
+  readonly reached: () => PeerId[]
   /** Made after the images, which they fetch; their references keep an image here. */
   guests(): { readonly vms: Vms; readonly moves: Moves; references(): Reference[] }
 }
@@ -100,9 +102,14 @@ export class Images {
       isNear,
       budgets,
     )
-    this.retention = new Retention({ ...ports, disks: ports.drivers.disks }, config.quota, rpc, () => {
-      return { self, site, agreement, jobs, vms: deps.guests().vms }
-    })
+    this.retention = new Retention(
+      { ...ports, disks: ports.drivers.disks, reached: deps.reached },
+      config.quota,
+      rpc,
+      () => {
+        return { self, site, agreement, jobs, vms: deps.guests().vms }
+      },
+    )
     this.retention.register(() => deps.guests().references())
     this.pull = this.retention.guard(this.downloads.pull)
     this.#maintenance = new StoreMaintenance(

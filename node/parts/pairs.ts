@@ -40,7 +40,7 @@ type Dependencies = {
   readonly images: Pick<Images, 'pull' | 'retention'>
   readonly vms: Vms
   readonly points: Points
-  observation(): Pick<Observation, 'peerState' | 'sample'>
+  observation(): Pick<Observation, 'liveness' | 'sample'>
   isBlocked(): boolean
   /** Whether a move needs the guest for itself. */
   isHandedOver(vm: VmId): boolean
@@ -97,7 +97,7 @@ function forHost(ports: Ports, deps: Dependencies): Pick<HostPorts, OfHost> {
   const { agreement, points, rpc, self, vms } = deps
   const contact = new WitnessContact(agreement.siteGroup, ports)
   const whySilent = (peer: PeerId): string | undefined => {
-    const state = peer === self ? 'alive' : deps.observation().peerState(peer)
+    const state = peer === self ? 'alive' : deps.observation().liveness.stateOf(peer)
     return state === 'alive' || state === 'suspect' ? undefined : `is ${state}`
   }
   const whyFull = (host: PeerId): string | undefined => {

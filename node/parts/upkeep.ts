@@ -27,7 +27,7 @@ type Parts = {
   readonly network: Pick<Network, 'knownPeers' | 'removal'>
   readonly groups: Pick<Groups, 'agreement' | 'reportLeaders' | 'updateGenerations'>
   readonly guests: Pick<Guests, 'update' | 'extractUserData'>
-  readonly observation: Pick<Observation, 'clockAheadMs' | 'silent' | 'updateMembers'>
+  readonly observation: Pick<Observation, 'clockAheadMs' | 'liveness' | 'updateMembers'>
 }
 
 const UPKEEP_MS = 2_000
@@ -101,7 +101,7 @@ export class Upkeep {
     guests.extractUserData()
     this.#updateLimits()
     this.#checkClock()
-    this.#changes.peers(groups.agreement.mesh.state, observation.silent)
+    this.#changes.peers(groups.agreement.mesh.state, observation.liveness.silent)
     this.#changes.disk(host)
     this.#updateJoinListener()
     this.changed()

@@ -33,6 +33,7 @@ export function blamingTransport(
     open: (to, protocol, done) => transport.open(to, protocol, done),
     allow: (peers) => transport.allow(peers),
     part: (protocol, removalNotices) => transport.part(protocol, removalNotices),
+    keep: (neighbours) => transport.keep(neighbours),
     shape: (caps) => transport.shape(caps),
     connected: () => transport.connected(),
     watch: (handler) => transport.watch(handler),

@@ -13,6 +13,7 @@ import { adviceFor, copyFaultOf } from '../vm/copy-advice.ts'
 import type { CopyMark } from '../vm/vm-marks.ts'
 import { listed, shownWithSites } from '../base/text.ts'
 import { isOldHostBack, isTaken, type TakenVm, takeoverText } from './takeovers.ts'
+import { DISK_ALARMS } from '../history/disk-trend.ts'
 
 export type Known = {
   readonly nowMs: number
@@ -49,10 +50,6 @@ type Row<C> = {
 const LEADERLESS_MS = 15_000
 /** A site without a leader publishes nothing, unless another of its peers speaks for it. */
 const UNREPORTED_MS = 60_000
-/** Below this a guest or a log soon cannot write. */
-const DISK_FREE_BYTES_MIN = 2 * 1024 ** 3
-/** Disks that are full sooner need an operator now. */
-const DISK_DUE_MS = 4 * 86_400_000
 const QUOTA_SHARE_MAX = 0.95
 /** How long a move that failed is a problem. */
 const FAILED_MOVE_MS = 24 * 3_600_000
@@ -132,7 +129,7 @@ const fillsUp =
     peers.filter((peer) => {
       const free = peer.diskFreeBytes ?? Infinity
       const due = fullAt(peer)
-      const isDue = free < DISK_FREE_BYTES_MIN || (due !== undefined && due - nowMs < DISK_DUE_MS)
+      const isDue = free < DISK_ALARMS.freeBytesMin || (due !== undefined && due - nowMs < DISK_ALARMS.dueMs)
       return !isOut(peer) && (isDue ? isSoon : !isSoon && due !== undefined)
     })
 
@@ -189,7 +186,11 @@ const gib = (bytes: number): string =>
 
 function fullness({ diskFreeBytes }: PeerView): string {
   const free = diskFreeBytes ?? Infinity
-  return free < 1024 ** 2 ? 'is full' : free < DISK_FREE_BYTES_MIN ? 'is nearly full' : 'fills up'
+  return free < DISK_ALARMS.fullBytes
+    ? 'is full'
+    : free < DISK_ALARMS.freeBytesMin
+      ? 'is nearly full'
+      : 'fills up'
 }
 
 /** 80 GiB of 893 GiB are free, and 13 GiB less each day */

@@ -207,12 +207,12 @@ export class CoreDriver {
   heardLeader(): PeerId {
     // The ticker of a member without a vote sleeps.
     if (!this.#tasks.isStopped && !this.#feeding) this.#ticker.catchUp()
-    const { role, leader, electionElapsed, electionTimeout, configuration } = this.raft
+    const { role, leader, electionElapsed, electionTimeout, restTicks, configuration } = this.raft
     // A removed member hears nothing more, however recent its last contact is. A new member does not know any members
     // yet.
     const members = membersOf(configuration)
     const isFed = members.length === 0 || members.includes(this.owner.member)
-    const heard = role === 'leader' || (isFed && electionElapsed < 2 * electionTimeout)
+    const heard = role === 'leader' || (isFed && electionElapsed < 2 * electionTimeout + restTicks)
     return heard ? peerOf(leader) : ''
   }
 

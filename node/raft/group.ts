@@ -260,6 +260,15 @@ export class Group<State, Command> {
     this.#log.feed({ kind: 'timing', ...timing })
   }
 
+  /** At the leader: the time between heartbeats while the group is idle (rest.ts); 0 while it is busy. */
+  rest(ticks: number): void {
+    this.#log.feed({ kind: 'rest', ticks })
+  }
+
+  get restTicks(): number {
+    return this.#log.raft.restTicks
+  }
+
   /** Transfers leadership to a voter. Ok as soon as another member leads. */
   transfer(to: MemberId, done: Done<void>): void {
     if (this.tasks.isStopped) return done(failed(STOPPING))

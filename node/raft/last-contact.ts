@@ -19,7 +19,7 @@ import type { Group } from './group.ts'
 /** Two missed heartbeats may be a slow link, the third is none. */
 const HEARTBEATS_MISSED_MAX = 3
 
-type Observed = Pick<Group<unknown, never>, 'role' | 'leader' | 'timing'> & {
+type Observed = Pick<Group<unknown, never>, 'role' | 'leader' | 'timing' | 'restTicks'> & {
   status(): { readonly configuration: Configuration }
 }
 
@@ -32,6 +32,8 @@ export class LastContact {
   readonly #isReachable: (peer: PeerId) => boolean
   readonly #startedMs: number
   readonly #contactMs = new Map<PeerId, number>()
+  /** The pause of the leader at that contact. Silence during it means nothing. */
+  readonly #restMs = new Map<PeerId, number>()
   /** When the state was last known to be current. */
   #freshMs: number | undefined
   /** This peer's last two elections. Without a leader it campaigns ever more rarely (timing.ts). */
@@ -53,6 +55,7 @@ export class LastContact {
   received(from: PeerId): void {
     const nowMs = this.#clock.nowMs()
     this.#contactMs.set(from, nowMs)
+    this.#restMs.set(from, this.#group.restTicks * TICK_MS)
     if (this.#group.leader === from || this.#group.role === 'leader') this.#freshMs = nowMs
   }
 
@@ -88,8 +91,9 @@ export class LastContact {
     }
     const ageMs = nowMs - (this.#freshMs ?? this.#startedMs)
     // A learner keeps its leader for ever, because it never campaigns.
-    const stale = leader === '' || ageMs > 2 * this.#electionMs()
-    return { ageMs: stale || this.#heartbeatMs() < ageMs ? ageMs : 0, stale }
+    const lateMs = ageMs - this.#group.restTicks * TICK_MS
+    const stale = leader === '' || lateMs > 2 * this.#electionMs()
+    return { ageMs: stale || this.#heartbeatMs() < lateMs ? ageMs : 0, stale }
   }
 
   /**
@@ -132,7 +136,8 @@ export class LastContact {
   }
 
   #silentMs(peer: PeerId): number {
-    return this.sinceMs(peer) ?? this.#clock.nowMs() - this.#startedMs
+    const sinceMs = this.sinceMs(peer) ?? this.#clock.nowMs() - this.#startedMs
+    return this.#group.role === 'leader' ? Math.max(0, sinceMs - (this.#restMs.get(peer) ?? 0)) : sinceMs
   }
 
   #heartbeatMs(): number {

@@ -33,6 +33,8 @@ type Followable = Pick<
 export type Knowledge = {
   /** Every peer that may have the group's log, and whether it is preferred: of this peer's site, or of the group's. */
   peers(group: string): (readonly [peer: PeerId, near: boolean])[]
+  /** Whether a peer is at another site of a quiet mesh, and alive. */
+  isQuiet(peer: PeerId): boolean
   /** Whether a peer may read the group's log from this peer. */
   mayFollow(group: string, peer: PeerId): boolean
   /** Whether this peer leads the group with a log that is known not to be from a backup. */
@@ -190,7 +192,15 @@ class LogFollower {
     const connected = new Set(transport.connected())
     return this.#knowledge.peers(this.#group.name).map(([peer, near]) => {
       const member = this.#group.isMember(peer)
-      return { peer, near, member, connected: connected.has(peer), rttMs: transport.rttMs(peer) }
+      const quiet = this.#knowledge.isQuiet(peer)
+      return {
+        peer,
+        near,
+        member,
+        quiet,
+        connected: quiet || connected.has(peer),
+        rttMs: transport.rttMs(peer),
+      }
     })
   }
 

@@ -14,7 +14,7 @@ import type { Done, Outcome } from '../../protocols/outcome.ts'
 import { votersOf } from '../../protocols/raft/configuration.ts'
 import type { Asked, Machine } from '../../protocols/raft/envelope.ts'
 import { memberOf, peerOf } from '../../protocols/raft/member.ts'
-import { type Message, message as raftMessage, PROTOCOL as RAFT } from '../../protocols/raft/messages.ts'
+import { type Message, PROTOCOL as RAFT } from '../../protocols/raft/messages.ts'
 import type { Transport } from '../../protocols/transport.ts'
 import type { Store } from '../../storage/store.ts'
 import { type Recovering, silentIn } from '../state/recovery.ts'
@@ -26,6 +26,8 @@ import { requestLeader, type Route } from './leader-requests.ts'
 import { type Failover, GroupTiming } from './timing.ts'
 import { describeHalt } from './open-log.ts'
 import type { Events } from '../events/event-log.ts'
+import { encode, type Headers } from '../../protocols/raft/short-heartbeats.ts'
+import { GroupRest } from './rest.ts'
 
 export type ManagedPorts = {
   readonly clock: Clock
@@ -49,6 +51,10 @@ export type Dependencies = {
   followedMs(group: string): number
   /** At the leader: the newest feature level that all reachable followers know that are not members. */
   knownOutside(group: string): number
+  /** At the leader: whether heartbeats may slow down while the group is idle. */
+  mayRest?(group: string): boolean
+  /** Of the heartbeats of all groups of this peer. */
+  readonly headers: Headers
   /** Undefined for the mesh's group. */
   failover?(group: string): Failover | undefined
   /** Entries were applied, or the role or the leader has changed. */
@@ -72,6 +78,7 @@ export class ManagedGroup<State extends Recovering, Command> extends Group<State
   readonly #ports: ManagedPorts
   readonly #deps: Dependencies
   readonly #timing: GroupTiming
+  readonly #rest: GroupRest
   readonly #featureLevel: GroupFeatureLevel
   readonly #session: ClientSession
   #preparedMs = -Infinity
@@ -115,6 +122,7 @@ export class ManagedGroup<State extends Recovering, Command> extends Group<State
     this.#deps = deps
     this.contact = new LastContact(terms.peer, this, clock, deps.isReachable)
     this.#timing = new GroupTiming(this, clock, () => deps.failover?.(group))
+    this.#rest = new GroupRest(this, clock)
     this.#featureLevel = new GroupFeatureLevel(this, this.known, () => deps.knownOutside(this.name))
     this.#session = new ClientSession(this, clock, (asked, timeoutMs, done) =>
       this.request(this.#signed(asked), { timeoutMs, hops: 0 }, done),
@@ -140,6 +148,7 @@ export class ManagedGroup<State extends Recovering, Command> extends Group<State
   /** Another peer's, or this peer's own: to the leader, if one is known. */
   request(asked: Asked, route: Route, done: Done<Outcome<unknown>>): void {
     const { nameOf } = this.#deps
+    this.#rest.wake()
     requestLeader(this, asked, route, { transport: this.#ports.transport, nameOf }, done)
   }
 
@@ -150,6 +159,11 @@ export class ManagedGroup<State extends Recovering, Command> extends Group<State
     this.contact.received(peerOf(message.from))
   }
 
+  /** A member that has connected knows nothing of the leader's pause. */
+  connected(peer: PeerId): void {
+    if (this.isMember(peer)) this.#rest.wake()
+  }
+
   override unreachable(peer: PeerId): void {
     super.unreachable(peer)
     this.#timing.disconnected(peer)
@@ -158,6 +172,7 @@ export class ManagedGroup<State extends Recovering, Command> extends Group<State
   /** Called a few times a second. */
   update(): void {
     this.#timing.update()
+    this.#rest.update(this.role === 'leader' && this.#deps.mayRest?.(this.name) === true)
     this.#featureLevel.update()
     this.#prepareElection()
   }
@@ -178,9 +193,9 @@ export class ManagedGroup<State extends Recovering, Command> extends Group<State
    */
   announceGeneration(): void {
     if (this.role !== 'leader') return
-    const connected = new Set(this.#ports.transport.connected())
     for (const peer of silentIn(this.state))
-      if (connected.has(peer)) this.tellOfGeneration(memberOf(peer, ''))
+      if (this.#ports.transport.path(peer) !== undefined || this.#deps.isReachable(peer))
+        this.tellOfGeneration(memberOf(peer, ''))
   }
 
   /**
@@ -213,7 +228,7 @@ export class ManagedGroup<State extends Recovering, Command> extends Group<State
       this.contact.campaigned()
     }
     this.#timing.sent(message, transport.path(to) !== undefined)
-    transport.send(to, RAFT, raftMessage.encode(message))
+    transport.send(to, RAFT, encode(this.#deps.headers, to, message))
   }
 
   #leaderChanged(): void {

@@ -23,6 +23,12 @@ import { BACKUP_QUESTIONS } from './operations/backups.ts'
 import { POINT_QUESTIONS } from './operations/points.ts'
 import { PAIR_QUESTIONS } from './operations/pairs.ts'
 
+const forwardedDigests = z.object({
+  digests: z
+    .array(z.object({ author: z.string().max(64), ageMs: z.number().min(0), frame: z.base64() }))
+    .max(MISSED_DIGESTS_MAX),
+})
+
 type PeerQuestion = {
   readonly params: z.ZodType
   /** Of every version. Fields that it does not name are dropped. */
@@ -204,13 +210,11 @@ export const PEER_QUESTIONS = {
   /** Digests of other sites that the asking peer has missed. */
   'digests.read': {
     params: z.strictObject({ sites: z.array(z.string().max(64)).max(MISSED_DIGESTS_MAX) }),
-    answer: z.object({
-      digests: z
-        .array(z.object({ author: z.string().max(64), ageMs: z.number().min(0), frame: z.base64() }))
-        .max(MISSED_DIGESTS_MAX),
-    }),
+    answer: forwardedDigests,
     askers: 'mesh',
   },
+  /** The digest of the peer's own site with the load of now, while an operator looks at it. */
+  'digests.fresh': { params: nothing, answer: forwardedDigests, askers: 'mesh' },
   /** The load of a host and its VMs over time. */
   'history.read': {
     params: historyQuestion,

@@ -35,8 +35,13 @@ export const peerView = z.object({
   site: z.string(),
   self: z.boolean(),
   state: z.enum(['alive', 'suspect', 'unreachable', 'lost', 'unknown']),
-  connected: z.boolean(),
-  path: z.enum(['direct', 'relay']).nullable().describe('null while not connected, and for the peer itself'),
+  connected: z
+    .boolean()
+    .describe('requests reach it; with another site the connection may be made on demand'),
+  path: z
+    .enum(['direct', 'relay'])
+    .nullable()
+    .describe('null without an open connection, and for the peer itself'),
   rttMs: z.number().nullable(),
   addresses: z.array(z.string()),
   driver: z.string(),

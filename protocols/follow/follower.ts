@@ -14,7 +14,7 @@
  */
 import { crc32 } from 'node:zlib'
 import type { PeerId } from '../ids.ts'
-import { FOLLOW_BEHIND_MS, FOLLOW_HOLD_MS, FOLLOW_LOOK_MS, REQUEST_MS } from '../limits.ts'
+import { FOLLOW_BEHIND_MS, FOLLOW_HOLD_MS, FOLLOW_LOOK_MS, FOLLOW_QUIET_MS, REQUEST_MS } from '../limits.ts'
 import type { Entry, Snapshot } from '../raft/types.ts'
 import { type Candidate, isResting, ranked, rankOf, rest, type Resting } from './source-choice.ts'
 import { type Answer, type AnswerOf, type Ask, compare, type Position, type Standing } from './messages.ts'
@@ -113,6 +113,7 @@ export function newFollower(self: PeerId, cluster: string, group: string, positi
 export function step(f: Follower, event: Event, nowMs: number): Effect[] {
   const out: Effect[] = []
   handle(f, event, nowMs, out)
+  if (f.asked?.ask.quiet === true) checkHeld(f, f.asked, nowMs)
   askNext(f, nowMs, out)
   return out
 }
@@ -165,6 +166,16 @@ function handle(f: Follower, event: Event, nowMs: number, out: Effect[]): void {
 
 type Asked = NonNullable<Follower['asked']>
 
+/** A request that is held for long shows that the host is current, as long as its source is alive and the best one. */
+function checkHeld(f: Follower, { to }: Asked, nowMs: number): void {
+  if (!f.wanted || !isQuiet(f, to)) f.asked = undefined
+  else if (nowMs >= f.lookMs && better(f, nowMs) !== undefined) f.asked = undefined
+  else f.freshMs = nowMs
+}
+
+const isQuiet = (f: Follower, source: PeerId): boolean =>
+  f.candidates.some(({ peer, quiet }) => peer === source && quiet === true)
+
 /** Undefined for an outdated answer. */
 function takeRequest(f: Follower, serial: number): Asked | undefined {
   const { asked } = f
@@ -189,6 +200,7 @@ function freshen(f: Follower): void {
 function handleAnswer(f: Follower, asked: Asked, answer: Answer, nowMs: number, out: Effect[]): void {
   const { to, ask, atMs } = asked
   noteReported(f, answer, nowMs)
+  if (ask.quiet === true) f.freshMs = Math.min(f.freshMs, nowMs - answer.ageMs)
   if (answer.kind === 'nothing' || answer.path.includes(f.self)) return giveUp(f, to, nowMs)
   // A leader was faster than this answer: the next request names the new position.
   if (!f.wanted || compare(ask, f.position) !== 0) return
@@ -307,8 +319,14 @@ function askNext(f: Follower, nowMs: number, out: Effect[]): void {
     const { generation: of, index: at, checksum, offset } = incoming
     ask.snapshot = { generation: of, index: at, checksum, offset }
   }
+  const isCurrent =
+    f.news !== undefined &&
+    f.news.standing.ageMs <= FOLLOW_HOLD_MS &&
+    compare(f.position, f.news.standing) === 0
+  if (isCurrent && to === f.source && isQuiet(f, to)) ask.quiet = true
+  const holdMs = ask.quiet === true ? FOLLOW_QUIET_MS : FOLLOW_HOLD_MS
   f.asked = { serial: ++f.serial, to, ask, atMs: nowMs }
-  out.push({ kind: 'ask', to, serial: f.serial, ask, timeoutMs: FOLLOW_HOLD_MS + REQUEST_MS })
+  out.push({ kind: 'ask', to, serial: f.serial, ask, timeoutMs: holdMs + REQUEST_MS })
 }
 
 /** The present source; now and then a better candidate is tried first. */
@@ -318,9 +336,14 @@ function next(f: Follower, nowMs: number): PeerId | undefined {
     return ranked(f.self, f.candidates).find(({ peer }) => !isResting(f.resting, peer, nowMs))?.peer
   if (nowMs < f.lookMs) return source.peer
   f.lookMs = nowMs + FOLLOW_LOOK_MS
-  const best = ranked(f.self, f.candidates).find(
-    ({ peer, connected }) => connected && !isResting(f.resting, peer, nowMs),
+  return better(f, nowMs) ?? source.peer
+}
+
+function better(f: Follower, nowMs: number): PeerId | undefined {
+  const source = f.candidates.find(({ peer }) => peer === f.source)
+  const rank = source === undefined ? Infinity : rankOf(f.self, source)
+  const able = f.candidates.filter(
+    (each) => each.connected && rankOf(f.self, each) < rank && !isResting(f.resting, each.peer, nowMs),
   )
-  const better = best !== undefined && rankOf(f.self, best) < rankOf(f.self, source)
-  return better ? best.peer : source.peer
+  return ranked(f.self, able)[0]?.peer
 }

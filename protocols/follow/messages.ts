@@ -19,7 +19,19 @@ import {
 } from '../limits.ts'
 import { configuration } from '../raft/configuration.ts'
 import { entry } from '../raft/messages.ts'
-import { bytes, integer, known, list, type Of, optional, record, type Shape, tagged, text } from '../shape.ts'
+import {
+  boolean,
+  bytes,
+  integer,
+  known,
+  list,
+  type Of,
+  optional,
+  record,
+  type Shape,
+  tagged,
+  text,
+} from '../shape.ts'
 
 export const PROTOCOL = '/godwit/follow/1'
 
@@ -38,6 +50,8 @@ const askShape = record({
     record({ generation: counter, index: counter, checksum, offset: integer(0, SNAPSHOT_BYTES_MAX) }),
   ),
   waitMs: integer(0, FOLLOW_HOLD_MS),
+  /** Hold it for FOLLOW_QUIET_MS instead, as long as the source hears the group: the follower takes silence to mean that it is current. */
+  quiet: optional(boolean),
 })
 export type Ask = Of<typeof askShape>
 export const followAsk = codec('follow ask', askShape)

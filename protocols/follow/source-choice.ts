@@ -14,6 +14,8 @@ export type Candidate = {
   /** A voter or learner of the group. */
   readonly member: boolean
   readonly connected: boolean
+  /** It is at another site of a quiet mesh, and membership holds it to be alive: it may hold a request for long. */
+  readonly quiet?: boolean
   /** Undefined until it is measured. */
   readonly rttMs: number | undefined
 }

@@ -20,6 +20,7 @@ import {
   FOLLOW_HOLD_MS,
   FOLLOW_HOPS_MAX,
   FOLLOW_IN_FLIGHT_BYTES_MAX,
+  FOLLOW_QUIET_MS,
   FOLLOW_SNAPSHOTS_KEPT,
   FOLLOWERS_MAX,
   SNAPSHOT_PART_BYTES,
@@ -36,7 +37,7 @@ export type View = {
   readonly standing: Omit<Standing, 'generation' | 'index'>
 }
 
-type Waiting = { readonly from: PeerId; readonly ask: Ask; readonly untilMs: number }
+type Waiting = { readonly from: PeerId; readonly ask: Ask; readonly atMs: number; untilMs: number }
 type Offered = {
   readonly generation: number
   readonly snapshot: Snapshot
@@ -76,6 +77,9 @@ export function step(source: Source, event: Event, view: View, nowMs: number): E
   forget(source, nowMs)
   // The longest waiting request is answered first. When the bound is reached, only answers without data are sent.
   for (const [token, waiting] of source.waiting) {
+    // Silence must not tell a follower that it is current when it may not be.
+    if (waiting.ask.quiet === true && !isCurrent(waiting.ask, view))
+      waiting.untilMs = waiting.atMs + waiting.ask.waitMs
     const answer = answerTo(source, waiting, view, nowMs)
     if (answer === undefined) continue
     source.waiting.delete(token)
@@ -112,7 +116,8 @@ function take(
     refuse(earlier)
   }
   if (source.waiting.size >= FOLLOWERS_MAX) return refuse(token)
-  source.waiting.set(token, { from, ask, untilMs: nowMs + Math.min(ask.waitMs, FOLLOW_HOLD_MS) })
+  const holdMs = ask.quiet === true ? FOLLOW_QUIET_MS : Math.min(ask.waitMs, FOLLOW_HOLD_MS)
+  source.waiting.set(token, { from, ask, atMs: nowMs, untilMs: nowMs + holdMs })
 }
 
 function forget(source: Source, nowMs: number): void {
@@ -137,6 +142,9 @@ function answerTo(source: Source, waiting: Waiting, view: View, nowMs: number): 
   if (isAdrift(standing)) return nothing(view, 'adrift')
   return nowMs < untilMs ? undefined : { kind: 'entries', ...ownStanding(view), entries: [] }
 }
+
+const isCurrent = (ask: Ask, { generation, log, standing }: View): boolean =>
+  ask.generation === generation && ask.index === log.applied && standing.ageMs <= FOLLOW_HOLD_MS
 
 /** Whether this peer's own data is too old, or came through too many peers, to keep followers that have all of it. */
 const isAdrift = ({ ageMs, path }: View['standing']): boolean =>

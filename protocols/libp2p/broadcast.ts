@@ -13,7 +13,7 @@ import {
 import type { PeerId as Libp2pPeerId } from '@libp2p/interface'
 import type { Broadcast, Verdict } from '../broadcast.ts'
 import type { PeerId } from '../ids.ts'
-import { FRAME_BYTES_MAX, GOSSIP_BYTES_MAX } from '../limits.ts'
+import { FRAME_BYTES_MAX, GOSSIP_BYTES_MAX, PEERS_MAX } from '../limits.ts'
 import type { Gate } from './gate.ts'
 
 /** After three bad frames a peer gets no gossip; after twenty its messages are ignored. */
@@ -41,7 +41,8 @@ export const gossip = (gate: Gate): ((components: GossipSubComponents) => Gossip
     // With n neighbours each message arrives n - 1 times. Three keep a mesh in one piece, and reach 30 peers in four hops.
     D: 4,
     Dlo: 3,
-    Dhi: 5,
+    // A peer of a quiet mesh has few connections. If one of them refused it as a neighbour, it would ask again every few seconds.
+    Dhi: PEERS_MAX,
     Dscore: 2,
     Dout: 1,
     // Ids of recent messages go to two other peers, once. By default a quarter of all connected peers gets them three times, which

@@ -159,7 +159,7 @@ export class Connections {
       : dial.notBeforeMs
     if (this.#closing.signal.aborted || !this.#gate.admits(peer) || nowMs < notBeforeMs)
       throw unreachable(peer, 0)
-    dial.current = this.#dial(peer, dial, nowMs).finally(() => (dial.current = undefined))
+    dial.current = this.#dial(peer, dial, nowMs, urgent).finally(() => (dial.current = undefined))
     return dial.current
   }
 
@@ -181,6 +181,16 @@ export class Connections {
   drop(peer: PeerId, why: string): void {
     this.#log(`${peer}: dropped, ${why}`)
     for (const connection of this.#libp2p.getConnections(this.#idOf(peer))) connection.abort(new Error(why))
+  }
+
+  /** Whether the last dial of a peer has failed. */
+  hasFailed(peer: PeerId): boolean {
+    return (this.#dials.get(peer)?.failures ?? 0) > 0
+  }
+
+  /** Whether a stream of such a protocol is open with a peer. */
+  carries(peer: PeerId, fits: (protocol: string) => boolean): boolean {
+    return this.#open(peer).some(({ streams }) => streams.some(({ protocol }) => fits(protocol)))
   }
 
   /** There are new addresses, or the peer was seen: shortens the back-off. `direct`: that of direct dials, too. */
@@ -238,9 +248,9 @@ export class Connections {
     return dial
   }
 
-  async #dial(peer: PeerId, dial: Dial, startedMs: number): Promise<Connection> {
+  async #dial(peer: PeerId, dial: Dial, startedMs: number, urgent: boolean): Promise<Connection> {
     try {
-      const connection = await this.#dialEither(peer, dial, startedMs)
+      const connection = await this.#dialEither(peer, dial, startedMs, urgent)
       // A peer that closes the connection at once refuses this one: the back-off is that of a failed dial.
       connection.addEventListener('close', () => isBrief(connection) && this.#failed(dial), { once: true })
       return connection
@@ -270,8 +280,11 @@ export class Connections {
     dial.keepFromMs = undefined
   }
 
-  async #dialEither(peer: PeerId, dial: Dial, startedMs: number): Promise<Connection> {
-    const mayHaveMoved = dial.lookup !== undefined && this.#lookups.take(dial.lookup, startedMs)
+  async #dialEither(peer: PeerId, dial: Dial, startedMs: number, urgent: boolean): Promise<Connection> {
+    // In a quiet mesh a lookup dials twenty peers, which only a request is worth.
+    const isWorthLookup = urgent || this.#gate.neighbours.standing === undefined
+    const mayHaveMoved =
+      isWorthLookup && dial.lookup !== undefined && this.#lookups.take(dial.lookup, startedMs)
     const { direct, relayed } = await this.#targetsOf(peer, mayHaveMoved)
     if (relayed.length === 0) return this.#dialDirect(peer, direct, DIAL_MS_MAX)
     const connection = await this.#upgrade(peer, direct)

@@ -2,17 +2,20 @@
 import assert from 'node:assert/strict'
 import { hash } from 'node:crypto'
 import { kadDHT, passthroughMapper, type KadDHT } from '@libp2p/kad-dht'
-import type { PeerId as Libp2pPeerId } from '@libp2p/interface'
+import { isPeerId, type PeerId as Libp2pPeerId } from '@libp2p/interface'
 import { peerIdFromString } from '@libp2p/peer-id'
 import type { Directory } from '../directory.ts'
 import type { PeerId } from '../ids.ts'
 import { ok, type Done } from '../outcome.ts'
 import type { Gate } from './gate.ts'
+import { override } from './overrides.ts'
 
 /** How often keys are provided again: peers keep the records in memory, and lose them when they restart. */
 const REPROVIDE_MS = 10 * 60_000
-/** A provider record is dropped when it was not renewed six times in a row. */
-const VALID_MS = 6 * REPROVIDE_MS
+/** The same in a quiet mesh, where it dials twenty peers for each key. One of them is enough to find the key, and so is its provider. */
+const REPROVIDE_QUIET_MS = 7 * 86_400_000
+/** A provider record is dropped when it was not renewed three times in a row. */
+const VALID_MS = 3 * REPROVIDE_QUIET_MS
 /** Keys are provided again soon after a peer connected, as it may be the one that others ask. */
 const PROVIDE_AFTER_CONNECT_MS = 2_000
 const PROVIDE_MS_MAX = 20_000
@@ -29,6 +32,7 @@ const makeKad = kadDHT({
   // Without peers the answer is empty at once, instead of after a timeout.
   allowQueryWithZeroPeers: true,
   initialQuerySelfInterval: 1_000,
+  querySelfInterval: REPROVIDE_QUIET_MS,
   // Several paths guard against peers that lie, which admitted ones do not. One path ends sooner, and dials fewer strangers.
   disjointPaths: 1,
   // Questions in flight for one lookup: so many that none has to wait until a far peer has answered.
@@ -37,8 +41,17 @@ const makeKad = kadDHT({
   reprovide: { validity: VALID_MS, interval: REPROVIDE_MS, threshold: 0 },
 })
 
-export function kademlia(components: Parameters<typeof makeKad>[0]): KadDHT {
-  const kad = makeKad(components)
+/** `gate`: peers of metered sites are asked nothing, and hold no records. */
+export function kademlia(components: Parameters<typeof makeKad>[0], gate?: Gate): KadDHT {
+  const isSpared = (peer: PeerId): boolean =>
+    gate !== undefined && gate.neighbours.metered.has(peer) && !gate.neighbours.near.has(peer)
+  const connectionManager = override(components.connectionManager, {
+    openStream: (to, ...rest) =>
+      isPeerId(to) && isSpared(to.toString())
+        ? Promise.reject(new Error('metered'))
+        : components.connectionManager.openStream(to, ...rest),
+  })
+  const kad = makeKad(override(components, { connectionManager }))
   withoutRefresh(kad)
   withKnownProviders(kad, components)
   return kad
@@ -88,6 +101,7 @@ export class KadDirectory implements Directory {
   /** Keys that are to be provided, the oldest first. */
   readonly #due = new Set<string>()
   #providing = 0
+  #providedMs = performance.now()
   readonly #timer: NodeJS.Timeout
   #soon: NodeJS.Timeout | undefined
   readonly #closing = new AbortController()
@@ -170,11 +184,15 @@ export class KadDirectory implements Directory {
   }
 
   #provideAll(): void {
+    const isQuiet = this.#gate.neighbours.standing !== undefined
+    if (isQuiet && performance.now() - this.#providedMs < REPROVIDE_QUIET_MS) return
+    this.#providedMs = performance.now()
     for (const key of this.#provided) this.#due.add(key)
     this.#next()
   }
 
   #next(): void {
+    if (this.#gate.neighbours.metered.has(this.#self)) return this.#due.clear()
     for (const key of this.#due) {
       if (this.#providing >= PROVIDING_MAX) return
       this.#due.delete(key)

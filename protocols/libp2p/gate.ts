@@ -7,10 +7,13 @@
 import type { ConnectionGater } from '@libp2p/interface'
 import type { PeerId } from '../ids.ts'
 import { BAD_FRAMES_PER_MINUTE_MAX, REMOVAL_NOTICE_AGAIN_MS, REFUSED_MS } from '../limits.ts'
+import { ALL_KEPT, type Neighbours } from '../transport.ts'
 
 const MINUTE_MS = 60_000
 
 export class Gate {
+  /** Which of the admitted peers stay connected. */
+  neighbours: Neighbours = ALL_KEPT
   readonly #nowMs: () => number
   readonly #self: PeerId
   #allowed: ReadonlyMap<PeerId, readonly string[]> = new Map()

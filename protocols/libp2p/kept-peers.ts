@@ -1,4 +1,7 @@
-/** The peers to stay connected with: all, or in a large mesh those first by a hash of both ids, so that both ends choose the same pairs. */
+/**
+ * The peers to stay connected with. In a quiet mesh membership names them. Otherwise they are all, or in a large mesh those first by a
+ * hash of both ids, so that both ends choose the same pairs.
+ */
 import { hash } from 'node:crypto'
 import type { PeerId } from '../ids.ts'
 import { PEERS_KEPT_MAX } from '../limits.ts'
@@ -16,6 +19,8 @@ export class KeptPeers {
   }
 
   peers(): PeerId[] {
+    const { standing } = this.#gate.neighbours
+    if (standing !== undefined) return [...standing].filter((peer) => this.#gate.admits(peer))
     const among = this.#gate.allowed
     if (this.#chosen?.among !== among) this.#chosen = { among, peers: this.#choose([...among.keys()]) }
     return this.#chosen.peers.filter((peer) => this.#gate.admits(peer))

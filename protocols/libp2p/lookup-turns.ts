@@ -9,7 +9,7 @@ const FIRST_MS = 5_000
 /** All peers lose the same one at the same time. Each waits a random part of this for every peer that it keeps, so that they take turns. */
 const TURN_MS = 2_000
 /** The time to the next lookup of the same peer doubles. */
-const AGAIN_MS = { first: 30_000, max: 300_000 }
+const AGAIN_MS = { first: 30_000, max: 24 * 3_600_000 }
 /** The least time between two lookups that this peer makes, however many peers are unreachable. */
 const GAP_MS = 10_000
 

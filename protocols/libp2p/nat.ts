@@ -11,6 +11,7 @@ import type { Multiaddr } from '@multiformats/multiaddr'
 import { DIAL_MS_MAX } from '../limits.ts'
 import { firstOf } from './address-race.ts'
 import { override } from './overrides.ts'
+import { TCP } from './stack.ts'
 
 type Components = Parameters<ReturnType<typeof autoNAT>>[0] & Parameters<ReturnType<typeof dcutr>>[0]
 type TcpComponents = Parameters<ReturnType<typeof tcp>>[0]
@@ -39,7 +40,7 @@ export class SharedPort {
   }
 
   readonly transport = (components: TcpComponents): Transport => {
-    const transport = tcp()(components)
+    const transport = tcp(TCP)(components)
     const dial: TcpDial = transport.dial.bind(transport)
     transport.dial = (address, options) => this.#dial(dial, address, asServer(options))
     return transport

@@ -70,8 +70,11 @@ export async function openNetwork(config: NetworkConfig): Promise<Network> {
   const { listen = LISTEN, announce = [], log = () => {} } = config
   const { bulkListen = listen.map(anyPort) } = config
   const gate = new Gate(peerIdOf(config.privateKey))
-  const mdns = config.mdns === false ? undefined : (await import('@libp2p/mdns')).mdns
+  const lan = config.mdns === false ? undefined : await import('./lan-discovery.ts')
   const sharedPort = await SharedPort.open()
+  const lacksNearPeer = (): boolean =>
+    gate.neighbours.standing === undefined ||
+    gate.neighbours.near.values().some((peer) => transport.path(peer) === undefined)
   const circuits = relayTransport()
   const sockets = await startedOn(bulkListen, () => BulkSockets.open(bulkListen, log))
   const meter = new SocketMeter()
@@ -87,15 +90,13 @@ export async function openNetwork(config: NetworkConfig): Promise<Network> {
       addresses: { listen: [...listen], announce: [...announce], announceFilter: reachable },
       connectionGater: gate.gater(),
       connectionManager,
-      // Each mesh has its own tag, so peers of other meshes are not discovered.
-      peerDiscovery:
-        mdns === undefined ? [] : [mdns({ serviceTag: `_godwit-${config.meshId.toLowerCase()}._udp.local` })],
+      peerDiscovery: lan === undefined ? [] : [lan.lanDiscovery(config.meshId, lacksNearPeer)],
       services: {
         // The first, so that it sees a connection before others open streams on it.
         meter: meter.service,
         identify: identify(),
         ping: ping(PINGS),
-        kad: kademlia,
+        kad: (components: Parameters<typeof kademlia>[0]) => kademlia(components, gate),
         gossip: gossip(gate),
         relay: relayServer,
         autonat: boundedAutoNat,
@@ -117,12 +118,13 @@ export async function openNetwork(config: NetworkConfig): Promise<Network> {
     sockets,
     shaper: config.shaper ?? new Shaper(),
     relayed: () => relays.addresses(transport.self),
+    isRelay: (peer) => relays.held().includes(peer),
     pacesBulk: config.pacesBulk !== false,
   })
   const { connections } = transport
   const relays = new Relays({ slots: circuits.slots, connectionsTo: (peer) => connections.to(peer), log })
   const ownAddresses = (): string[] => transport.ownAddresses()
-  const reachability = new Reachability({ transport, connections, relays, ownAddresses })
+  const reachability = new Reachability({ transport, connections, relays, gate, ownAddresses })
   const directory = new KadDirectory(libp2p.services.kad, transport.self, gate)
   const blame = (peer: PeerId, why: string): void => transport.blame(peer, why)
   const broadcast = new GossipBroadcast({ gossip: libp2p.services.gossip, gate, blame, log })

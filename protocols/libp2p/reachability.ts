@@ -1,6 +1,6 @@
 /**
  * Asks peers whether they can dial this one, dials those that ask, and takes the relays that follow from the answers
- * (protocols/reach/reachability.ts). A peer is asked when it connects, and then every few minutes. Only admitted peers
+ * (protocols/reach/reachability.ts). A neighbour is asked when it connects, and then twice a day. Only admitted peers
  * can have an address dialled.
  */
 import { hash } from 'node:crypto'
@@ -14,13 +14,14 @@ import { backoffMs } from '../tasks.ts'
 import type { Transport } from '../transport.ts'
 import type { Connections } from './connections.ts'
 import { isRelayed, type Relays } from './relay.ts'
+import type { Gate } from './gate.ts'
 
 /** How often the peers to ask and the relays are updated. */
 const UPDATE_MS = 500
 /** After a connection, peers first exchange their addresses. */
 const FIRST_ASK_MS = 300
-/** NATs and firewalls rarely change. */
-const ASK_AGAIN_MS = 5 * 60_000
+/** NATs and firewalls rarely change without ending the connection, and an answer may take a handshake. */
+const ASK_AGAIN_MS = 12 * 3_600_000
 /** Without a useful answer a peer is asked again after this, which doubles each time. */
 const RETRY_MS = 2_000
 /** How long the result of a failed dial is reused for the same addresses. */
@@ -35,6 +36,7 @@ export class Reachability {
   readonly #transport: Transport
   readonly #connections: Connections
   readonly #relays: Relays
+  readonly #gate: Gate
   readonly #ownAddresses: () => string[]
   readonly #asked = new Map<PeerId, Asked>()
   readonly #answers = new Map<PeerId, ReachAnswer>()
@@ -48,11 +50,13 @@ export class Reachability {
     transport: Transport
     connections: Connections
     relays: Relays
+    gate: Gate
     ownAddresses: () => string[]
   }) {
     this.#transport = options.transport
     this.#connections = options.connections
     this.#relays = options.relays
+    this.#gate = options.gate
     this.#ownAddresses = options.ownAddresses
     options.transport.serve(PROTOCOL, { request: (from, frame, reply) => this.#answer(from, frame, reply) })
     this.#timer = setInterval(() => this.#update(), UPDATE_MS)
@@ -66,10 +70,15 @@ export class Reachability {
   #update(): void {
     const nowMs = performance.now()
     for (const [peer, { untilMs }] of this.#failedDials) if (untilMs < nowMs) this.#failedDials.delete(peer)
+    const { metered, standing } = this.#gate.neighbours
+    const held = new Set(this.#relays.held())
     const direct = this.#transport
       .connected()
+      .filter((peer) => standing === undefined || standing.has(peer) || held.has(peer))
       .filter((peer) => this.#connections.control(peer)?.direct === true)
-    const some = direct.toSorted((a, b) => (this.#rank(a) < this.#rank(b) ? -1 : 1)).slice(0, REACH_ASKED_MAX)
+    const order = (peer: PeerId): string =>
+      `${Number(!held.has(peer))} ${Number(metered.has(peer))} ${this.#rank(peer)}`
+    const some = direct.toSorted((a, b) => (order(a) < order(b) ? -1 : 1)).slice(0, REACH_ASKED_MAX)
     for (const peer of this.#asked.keys())
       if (!some.includes(peer)) {
         this.#asked.delete(peer)
@@ -80,8 +89,7 @@ export class Reachability {
     this.#askedAddresses = String(own)
     for (const peer of some) this.#ask(peer, own)
     const dialledByUs = new Set(some.filter((peer) => this.#connections.dialled(peer)))
-    const held = new Set(this.#relays.held())
-    this.#relays.want(chooseRelays(this.#answers, dialledByUs, held, (peer) => this.#rank(peer)))
+    this.#relays.want(chooseRelays(this.#answers, dialledByUs, held, (peer) => this.#rank(peer), metered))
   }
 
   /** Differs from peer to peer, so that requests and relays are spread. */

@@ -30,6 +30,10 @@ export class RequestCounts {
     return true
   }
 
+  has(peer: PeerId): boolean {
+    return this.#counts.has(peer)
+  }
+
   remove(peer: PeerId, count = 1): void {
     const left = (this.#counts.get(peer) ?? 0) - count
     if (left > 0) this.#counts.set(peer, left)

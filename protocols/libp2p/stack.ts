@@ -15,6 +15,13 @@ const WRITE_BUFFER_BYTES_MAX = 128 * FRAME_BYTES_MAX
 /** One address of several may not answer, and the others must get their turn within the timeout. */
 const ADDRESS_DIAL_MS_MAX = 3_000
 
+/** round-trips.ts pings one connection of each peer. Yamux pings all, so that a second one is not closed under its streams. */
+const SPARE_PING_MS = 1_800_000
+export const TCP = {
+  inboundSocketInactivityTimeout: 2 * SPARE_PING_MS,
+  outboundSocketInactivityTimeout: 2 * SPARE_PING_MS,
+}
+
 /** libp2p logs every frame, and formatting that costs more than handling the frame. */
 const silent: Logger = Object.assign(() => {}, {
   error: () => {},
@@ -30,6 +37,7 @@ export const stack = {
   connectionEncrypters: [tlsWithFewRecords()],
   streamMuxers: [
     yamux({
+      keepAliveInterval: SPARE_PING_MS,
       streamOptions: {
         maxStreamWindowSize: WINDOW_BYTES_MAX,
         maxReadBufferLength: READ_BUFFER_BYTES_MAX,
@@ -49,4 +57,6 @@ export const connectionManager = {
   inboundConnectionThreshold: 32,
   maxIncomingPendingConnections: 64,
   maxConnections: 1_024,
+  // connections.ts decides whom to dial again. libp2p would do so for twenty peers of the DHT, and for former relays.
+  maxParallelReconnects: 0,
 } satisfies Libp2pOptions['connectionManager']

@@ -25,6 +25,7 @@ import {
   type Bulk,
   type Channel,
   INTERACTIVE,
+  type Neighbours,
   type Path,
   type Service,
   type Transport,
@@ -45,6 +46,7 @@ import { answerRequests, RequestCounts, Requester } from './requests.ts'
 import { PacketLoss } from './packet-loss.ts'
 import { RoundTrips } from './round-trips.ts'
 import type { Shaper } from './shaper.ts'
+import { needOf, dialAllowanceMs } from '../keep-alive.ts'
 
 type Log = (line: string) => void
 type Options = {
@@ -55,6 +57,8 @@ type Options = {
   readonly shaper: Shaper
   /** Addresses of this peer through its relays. */
   readonly relayed: () => string[]
+  /** Whether this peer has a slot at that one. */
+  readonly isRelay: (peer: PeerId) => boolean
   /** Whether bulk is slowed down before it fills a queue. */
   readonly pacesBulk: boolean
 }
@@ -78,7 +82,7 @@ export class Libp2pTransport implements Transport {
   /** Both by peer and protocol. */
   readonly #streams = new Map<string, MessageStream>()
   readonly #requesters = new Map<string, Requester>()
-  readonly #watchers: ((peer: PeerId, up: boolean) => void)[] = []
+  readonly #watchers: Parameters<Transport['watch']>[0][] = []
   readonly #up = new Set<PeerId>()
   readonly #removalNotices: RemovalNotices
   #closed = false
@@ -93,8 +97,25 @@ export class Libp2pTransport implements Transport {
     this.#relayed = relayed
     this.#sockets = sockets
     this.connections = new Connections(libp2p, { gate, dialler, lookUp, log })
-    this.#roundTrips = new RoundTrips(this.connections, (peer, timeoutMs, done) =>
-      this.#pacer.measure(peer, timeoutMs, done),
+    this.#roundTrips = new RoundTrips(
+      this.connections,
+      (peer, timeoutMs, done) => this.#pacer.measure(peer, timeoutMs, done),
+      {
+        needOf: (peer) =>
+          needOf(gate.neighbours, peer, {
+            hasChannel: () =>
+              shaper.partners().includes(peer) ||
+              this.connections.carries(peer, (id) => id.endsWith(CHANNEL)),
+            isHeld: () =>
+              this.#requests.sent.has(peer) ||
+              options.isRelay(peer) ||
+              this.connections.carries(peer, (id) => id.startsWith('/libp2p/circuit/')),
+          }),
+        closeUnused: (peer) => {
+          this.#updateConnected(peer, false)
+          this.#part(peer, 'unused')
+        },
+      },
     )
     this.#shaper = shaper
     const minRttMs = (peer: PeerId): number | undefined => this.#roundTrips.minRttMs(peer)
@@ -104,7 +125,11 @@ export class Libp2pTransport implements Transport {
     }
     this.#pacer = new BulkPacer({ transport: this, shaper, minRttMs, openPulseSocket })
     if (pacesBulk) this.#pacer.start()
-    libp2p.addEventListener('connection:open', ({ detail }) => this.#removalNotices.greet(detail))
+    libp2p.addEventListener('connection:open', ({ detail }) => {
+      this.#removalNotices.greet(detail)
+      if (libp2p.getConnections(detail.remotePeer).length > 1)
+        this.#roundTrips.check(detail.remotePeer.toString())
+    })
     libp2p.addEventListener('peer:connect', ({ detail }) => this.#updateConnected(detail.toString(), true))
     libp2p.addEventListener('peer:disconnect', ({ detail }) =>
       this.#updateConnected(detail.toString(), false),
@@ -146,6 +171,7 @@ export class Libp2pTransport implements Transport {
     if (this.#closed || !this.#gate.admits(to)) return
     if (frame.length > FRAME_BYTES_MAX)
       return this.#log(`${protocol}: a frame of ${frame.length} B was not sent`)
+    if (dial) this.#roundTrips.sending(to, 'frame')
     this.#streamTo(to, protocol).send(packFrame(frame), dial)
   }
 
@@ -155,8 +181,17 @@ export class Libp2pTransport implements Transport {
 
   request(to: PeerId, protocol: string, frame: Uint8Array, timeoutMs: number, done: Done<Uint8Array>): void {
     const refusal = this.#refusal(to, frame)
-    if (refusal !== undefined) setImmediate(() => done(failed(refusal)))
-    else this.#requesterFor(to, protocol).send(frame, timeoutMs, done)
+    if (refusal !== undefined) return void setImmediate(() => done(failed(refusal)))
+    this.#roundTrips.sending(to, 'request')
+    const dialMs = dialAllowanceMs(
+      this.#gate.neighbours,
+      to,
+      this.#up.has(to) || this.connections.hasFailed(to),
+    )
+    this.#requesterFor(to, protocol).send(frame, timeoutMs + dialMs, (outcome) => {
+      if (outcome.ok) this.#roundTrips.heard(to, protocol)
+      done(outcome)
+    })
   }
 
   open(to: PeerId, protocol: string, done: Done<Channel>): void {
@@ -165,6 +200,7 @@ export class Libp2pTransport implements Transport {
       setImmediate(() => done(failed(refusal)))
       return
     }
+    this.#roundTrips.sending(to, 'request')
     const opened = INTERACTIVE.has(protocol)
       ? this.#openInteractive(to, protocol)
       : this.#openChannel(to, protocol)
@@ -174,12 +210,20 @@ export class Libp2pTransport implements Transport {
   serve(protocol: string, service: Service): void {
     if (service.frame !== undefined)
       this.#handle(protocol + FRAME, (stream, peer, blame) =>
-        readFrames(stream, { onFrame: (frame) => service.frame?.(peer, frame), onBad: blame }),
+        readFrames(stream, {
+          onFrame: (frame) => {
+            this.#roundTrips.heard(peer, protocol)
+            service.frame?.(peer, frame)
+          },
+          onBad: blame,
+        }),
       )
     if (service.request !== undefined)
       this.#handle(protocol + REQUEST, (stream, peer, blame) => {
-        const answer = (frame: Uint8Array, reply: Done<Uint8Array>): void =>
+        const answer = (frame: Uint8Array, reply: Done<Uint8Array>): void => {
+          this.#roundTrips.heard(peer, protocol)
           service.request?.(peer, frame, reply)
+        }
         answerRequests(stream, { peer, counts: this.#countsOf(protocol).answering, answer, blame })
       })
     if (service.channel !== undefined) {
@@ -217,11 +261,15 @@ export class Libp2pTransport implements Transport {
     this.#shaper.shape(caps)
   }
 
+  keep(neighbours: Neighbours): void {
+    this.#gate.neighbours = neighbours
+  }
+
   connected(): PeerId[] {
     return [...this.#up].sort()
   }
 
-  watch(handler: (peer: PeerId, up: boolean) => void): void {
+  watch(handler: Parameters<Transport['watch']>[0]): void {
     this.#watchers.push(handler)
   }
 
@@ -410,6 +458,7 @@ export class Libp2pTransport implements Transport {
 
   #updateConnected(peer: PeerId, up: boolean): void {
     if (up === this.#up.has(peer) || (up && !this.#gate.admits(peer))) return
+    const isUnused = !up && this.#roundTrips.isExpiring(peer)
     if (up) {
       this.#up.add(peer)
       this.#roundTrips.start(peer)
@@ -419,10 +468,10 @@ export class Libp2pTransport implements Transport {
       this.#sockets.drop(peer)
       this.#pacer.forget(peer)
     }
-    if (!this.#closed) for (const handler of this.#watchers) handler(peer, up)
+    if (!this.#closed) for (const handler of this.#watchers) handler(peer, up, isUnused)
   }
 
-  /** Closes everything with a peer that is no longer admitted. */
+  /** Closes everything with a peer. */
   #part(peer: PeerId, why: string): void {
     for (const [key, stream] of this.#streams)
       if (key.startsWith(`${peer} `) && this.#streams.delete(key)) stream.abort('not allowed')

@@ -7,11 +7,12 @@
  *
  * The list of members comes from outside (admitted peers). Probes use existing connections and never dial. Each peer is
  * probed often by a few of the peers that are connected to it, which a hash selects, and now and then by any other.
+ * In a quiet mesh that holds inside a site; between sites neighbours.ts says who probes whom, and a probe dials if it has to.
  * Invariant: this peer's incarnation never decreases while it runs, and no other peer raises it.
  */
 import type { Dice } from '../clock.ts'
 import type { PeerId } from '../ids.ts'
-import { LOOP_DELAY_MS, PING_MS, PROBES_FOR_OTHERS_MAX } from '../limits.ts'
+import { DIAL_MS_MAX, LOOP_DELAY_MS, PING_MS, PROBES_FOR_OTHERS_MAX } from '../limits.ts'
 import { type Claim, claimOf, compareClaim, RANK } from './claim.ts'
 import { memberSlot, newMembers } from './members.ts'
 import type { Message } from './messages.ts'
@@ -27,16 +28,20 @@ import {
   type Effect,
   expectVerdict,
   incarnationOf,
+  isFar,
   type Membership,
   nextSeq,
   send,
 } from './state.ts'
-import { confirm } from './suspicion.ts'
+import { confirm, confirmFully } from './suspicion.ts'
+import type { Layout } from './neighbours.ts'
 
 export type Event =
   /** All admitted peers; this peer may be among them. */
   | { readonly kind: 'members'; readonly peers: readonly PeerId[] }
-  | { readonly kind: 'connection'; readonly peer: PeerId; readonly up: boolean }
+  | { readonly kind: 'layout'; readonly layout: Layout | undefined }
+  /** `isUnused`: it was closed because neither end needed it. */
+  | { readonly kind: 'connection'; readonly peer: PeerId; readonly up: boolean; readonly isUnused?: boolean }
   | { readonly kind: 'message'; readonly from: PeerId; readonly message: Message }
   /** At least four times a second, which is the resolution of all timeouts. */
   | { readonly kind: 'tick'; readonly nowMs: number }
@@ -48,6 +53,11 @@ export type Event =
  * suspect.
  */
 const FRESH_MS = 5_000
+/**
+ * A member of another site is a suspect for this long before the verdict of another peer counts. That peer may have been cut off,
+ * and the member needs the time to refute it.
+ */
+const REFUTE_MS = 3_000
 
 /** Handles one event. @returns The effects for the driver, in order. */
 export function step(m: Membership, event: Event, dice: Dice): Effect[] {
@@ -56,8 +66,13 @@ export function step(m: Membership, event: Event, dice: Dice): Effect[] {
     case 'members':
       admit(m, event.peers, out)
       break
+    case 'layout':
+      m.layout = event.layout
+      m.chosen = m.watched = undefined
+      m.turns.everybody = []
+      break
     case 'connection':
-      connection(m, event.peer, event.up, out)
+      connection(m, event, out)
       break
     case 'message':
       handleMessage(m, event.from, event.message, out)
@@ -89,25 +104,31 @@ function admit(m: Membership, admitted: readonly PeerId[], out: Effect[]): void 
     heardFrom(m, slotOf(roster, peer), out)
     m.urgent.add(peer)
   }
-  m.watched = undefined
+  m.chosen = m.watched = undefined
+  m.changes++
 }
 
 function forget(m: Membership, peer: PeerId): void {
+  m.probedMs.delete(peer)
   m.droppedMs.delete(peer)
   m.urgent.delete(peer)
   for (const [seq, probe] of m.probes) if (probe.target === peer) m.probes.delete(seq)
 }
 
-function connection(m: Membership, peer: PeerId, up: boolean, out: Effect[]): void {
+function connection(
+  m: Membership,
+  { isUnused, peer, up }: Event & { kind: 'connection' },
+  out: Effect[],
+): void {
   if (up === m.connected.has(peer)) return
-  m.watched = undefined
+  m.chosen = m.watched = undefined
   if (up) m.connected.add(peer)
   else {
     m.connected.delete(peer)
     m.unpacks.delete(peer)
   }
   const slot = memberSlot(m.members, peer)
-  if (slot === NO_SLOT) return
+  if (slot === NO_SLOT || isUnused === true) return
   if (up) {
     m.droppedMs.delete(peer)
     heardFrom(m, slot, out)
@@ -179,7 +200,8 @@ function handleClaim(m: Membership, from: Slot, reported: Claim, out: Effect[]):
   if (slot === self) return handleClaimAboutSelf(m, reported)
 
   const isFresh = reported.rank >= RANK.unreachable && m.nowMs - (m.heardMs.get(slot) ?? -Infinity) < FRESH_MS
-  const claim = isFresh ? { ...reported, rank: RANK.suspect, by: from } : reported
+  const isEarly = reported.rank >= RANK.unreachable && mayRefute(m, reported)
+  const claim = isFresh || isEarly ? { ...reported, rank: RANK.suspect, by: from } : reported
   const newer = compareClaim(claim, ranks[slot] as number, incarnations[slot] as number)
   if (newer > 0) become(m, claim, out)
   else if (newer < 0) spread(m.rumours, slot, 'again')
@@ -187,6 +209,18 @@ function handleClaim(m: Membership, from: Slot, reported: Claim, out: Effect[]):
     expectVerdict(m, slot)
     spread(m.rumours, slot, 'new')
   }
+  if (!isEarly) return
+  confirmFully(suspicions, slot, m.nowMs)
+  expectVerdict(m, slot)
+}
+
+function mayRefute(m: Membership, { incarnation, slot }: Claim): boolean {
+  const { incarnations, ranks, roster, sinceMs } = m.members
+  if (incarnation < (incarnations[slot] as number) || !isFar(m, peerAt(roster, slot))) return false
+  return (
+    ranks[slot] === RANK.alive ||
+    (ranks[slot] === RANK.suspect && m.nowMs - (sinceMs[slot] as number) < REFUTE_MS)
+  )
 }
 
 /**
@@ -198,16 +232,26 @@ function handleClaimAboutSelf(m: Membership, { slot, rank, incarnation }: Claim)
   // `alive` needs no answer, unless its incarnation is higher than this peer's: then it is from before a restart.
   if (rank === RANK.alive && incarnation === incarnationOf(m)) return
   m.members.incarnations[slot] = incarnation + 1
+  m.changes++
   spread(m.rumours, slot, 'new')
   if (rank !== RANK.alive) adjustHealth(m, 1)
 }
 
 function probeFor(m: Membership, asker: PeerId, seq: number, target: PeerId, out: Effect[]): void {
-  const canPing = m.connected.has(target) && memberSlot(m.members, target) !== NO_SLOT
+  const isConnected = m.connected.has(target)
+  const canPing =
+    (isConnected || (isFar(m, target) && !dropped(m, target))) && memberSlot(m.members, target) !== NO_SLOT
   if (target === m.self) out.push(acknowledge(m, asker, seq, incarnationOf(m)))
   else if (canPing && m.errands.size < PROBES_FOR_OTHERS_MAX) {
     const own = nextSeq(m)
-    m.errands.set(own, { asker, seq, target, untilMs: m.nowMs + PING_MS * (m.health + 1) })
+    m.errands.set(own, {
+      asker,
+      seq,
+      target,
+      untilMs: m.nowMs + PING_MS * (m.health + 1) + (isConnected ? 0 : DIAL_MS_MAX),
+    })
+    // The asker must not take the time of the dial for a fault of its own.
+    if (!isConnected) out.push(send(m, asker, { kind: 'nack', seq, tried: false, news: [] }))
     out.push(send(m, target, { kind: 'ping', seq: own, news: [] }))
   } else out.push(send(m, asker, { kind: 'nack', seq, tried: dropped(m, target), news: [] }))
 }

@@ -2,8 +2,10 @@
 import type { Dice } from '../clock.ts'
 import type { PeerId } from '../ids.ts'
 import {
+  DIAL_MS_MAX,
   NEWS_MAX,
   PACKED_NEWS_MAX,
+  PING_MS,
   PROBE_MS,
   PROBE_RELAYS,
   PROBES_MAX,
@@ -15,17 +17,20 @@ import { claimAt, memberSlot, rankOf } from './members.ts'
 import type { Message } from './messages.ts'
 import { pack } from './packed-news.ts'
 import { judge, newProbe, type Probe, settled } from './probe.ts'
-import { NO_SLOT } from './roster.ts'
+import { NO_SLOT, type Slot } from './roster.ts'
 import { pressing, spread, take } from './rumours.ts'
 import {
   adjustHealth,
   become,
+  chosenOf,
   dropped,
   type Effect,
   expectVerdict,
+  isFar,
   type Membership,
   nextSeq,
   send,
+  sweep,
   verdictMsOf,
   watchedOf,
 } from './state.ts'
@@ -45,9 +50,11 @@ export function tick(m: Membership, nowMs: number, dice: Dice, out: Effect[]): v
     if (nowMs < errand.untilMs) continue
     m.errands.delete(seq)
     out.push(send(m, errand.asker, { kind: 'nack', seq: errand.seq, tried: true, news: [] }))
+    // Few peers are connected to a member of another site, so the helpers of a probe confirm, too.
+    if (isFar(m, errand.target)) confirmSuspect(m, memberSlot(m.members, errand.target))
   }
   for (const [seq, probe] of m.probes) {
-    if (nowMs >= probe.untilMs || settled(probe)) {
+    if (nowMs >= probe.untilMs || (settled(probe) && !isFar(m, probe.target))) {
       m.probes.delete(seq)
       endProbe(m, probe, out)
     } else if (probe.phase === 'direct' && nowMs >= probe.directUntilMs) {
@@ -56,6 +63,7 @@ export function tick(m: Membership, nowMs: number, dice: Dice, out: Effect[]): v
     }
   }
   if (nowMs >= m.verdictMs) giveVerdicts(m, out)
+  probeOtherSites(m)
   probeUrgent(m, dice, out)
   if (nowMs >= m.nextRumourMs && pressing(m.rumours)) {
     m.nextRumourMs = nowMs + RUMOUR_MS
@@ -110,6 +118,19 @@ function giveVerdicts(m: Membership, out: Effect[]): void {
   }
 }
 
+/** A message from the member is as good as the answer to a probe. */
+function probeOtherSites(m: Membership): void {
+  for (const [peer, everyMs] of chosenOf(m)?.probed ?? []) {
+    const heardMs = m.heardMs.get(memberSlot(m.members, peer)) ?? -Infinity
+    // Of two that watch each other, only one probes.
+    const dueMs =
+      Math.max(heardMs + (m.self < peer ? 0 : PING_MS), m.probedMs.get(peer) ?? -Infinity) + everyMs
+    if (m.nowMs < dueMs) continue
+    m.probedMs.set(peer, m.nowMs)
+    m.urgent.add(peer)
+  }
+}
+
 function probeUrgent(m: Membership, dice: Dice, out: Effect[]): void {
   for (const peer of m.urgent) {
     if (m.probes.size >= PROBES_MAX) return
@@ -133,7 +154,10 @@ function turn(m: Membership, whose: keyof Membership['turns'], dice: Dice): Peer
     if (peer === undefined) {
       if (refilled) return undefined
       refilled = true
-      m.turns[whose] = shuffle([...(whose === 'watched' ? watchedOf(m) : m.members.roster.peers)], dice)
+      m.turns[whose] = shuffle(
+        [...(whose === 'watched' ? watchedOf(m) : (m.layout?.near ?? m.members.roster.peers))],
+        dice,
+      )
     } else if (mayProbe(m, peer)) return peer
   }
 }
@@ -144,23 +168,40 @@ function mayProbe(m: Membership, peer: PeerId): boolean {
   if (rank === undefined) return false
   for (const { target } of m.probes.values()) if (target === peer) return false
   if (m.connected.has(peer)) return true
-  return (m.connected.size > 0 || dropped(m, peer)) && (rank === RANK.alive || rank === RANK.suspect)
+  return (
+    (m.connected.size > 0 || dropped(m, peer) || isFar(m, peer)) &&
+    (rank === RANK.alive || rank === RANK.suspect)
+  )
 }
 
 function probe(m: Membership, peer: PeerId, dice: Dice, out: Effect[]): void {
   const seq = nextSeq(m)
   const connected = m.connected.has(peer)
-  const tried = connected || dropped(m, peer)
+  const pings = connected || isFar(m, peer)
+  const tried = pings || dropped(m, peer)
   const made = newProbe({ target: peer, seq, nowMs: m.nowMs, stretch: m.health + 1, connected, tried })
+  if (pings && !connected && !dropped(m, peer)) made.untilMs += DIAL_MS_MAX
   m.probes.set(seq, made)
-  if (connected) out.push(send(m, peer, { kind: 'ping', seq, news: [] }, anyMember(m, dice)))
-  else askOthers(m, made, dice, out)
+  const about = isFar(m, peer) ? undefined : anyMember(m, dice)
+  if (pings) out.push(send(m, peer, { kind: 'ping', seq, news: [] }, about))
+  if (!connected) askOthers(m, made, dice, out)
 }
 
 function askOthers(m: Membership, probe: Probe, dice: Dice, out: Effect[]): void {
   const { seq, target } = probe
   const canRelay = (peer: PeerId): boolean => peer !== target && rankOf(m.members, peer) === RANK.alive
-  for (const relay of drawConnected(m, PROBE_RELAYS, dice, canRelay)) {
+  const isNear = (peer: PeerId): boolean => m.layout?.near.has(peer) === true
+  // Inside a site the hosts help each other first: they are connected already, and cost no bytes between sites.
+  const near = isNear(target)
+    ? drawConnected(m, PROBE_RELAYS, dice, (peer) => isNear(peer) && canRelay(peer))
+    : []
+  const others = drawConnected(
+    m,
+    PROBE_RELAYS - near.length,
+    dice,
+    (peer) => !near.includes(peer) && canRelay(peer),
+  )
+  for (const relay of [...near, ...others]) {
     probe.relays.set(relay, 'asked')
     out.push(send(m, relay, { kind: 'ping-req', seq, target, news: [] }, target))
   }
@@ -176,14 +217,19 @@ function endProbe(m: Membership, probe: Probe, out: Effect[]): void {
   if (rank >= RANK.unreachable) return
   adjustHealth(m, health)
   if (outcome === 'unclear') return
+  if (isFar(m, probe.target)) sweep(m)
   if (rank === RANK.alive) {
     become(m, { slot, rank: RANK.suspect, incarnation, by: members.self }, out)
     // Lifeguard's buddy system: the next ping carries the suspicion, so that its answer can refute it.
     m.urgent.add(probe.target)
-  } else if (rank === RANK.suspect && confirm(members.suspicions, slot, members.self)) {
-    expectVerdict(m, slot)
-    spread(m.rumours, slot, 'new')
-  }
+  } else confirmSuspect(m, slot)
+}
+
+function confirmSuspect(m: Membership, slot: Slot): void {
+  const { ranks, self, suspicions } = m.members
+  if (ranks[slot] !== RANK.suspect || !confirm(suspicions, slot, self)) return
+  expectVerdict(m, slot)
+  spread(m.rumours, slot, 'new')
 }
 
 /** Up to `count` of those that fit, at random. */

@@ -6,13 +6,14 @@ import type { Dice } from '../clock.ts'
 import type { PeerId } from '../ids.ts'
 import { HEALTH_MAX, LOST_MS, NEWS_MAX, WATCHERS } from '../limits.ts'
 import { type Claim, RANK, type Standing, standingOf, updateOf } from './claim.ts'
-import { claimAt, type Members, memberSlot, newMembers } from './members.ts'
+import { claimAt, type Members, memberSlot, newMembers, rankOf } from './members.ts'
 import type { Message, Update } from './messages.ts'
 import type { Probe } from './probe.ts'
 import { NO_SLOT, peerAt, rosterOf, type Slot, slotOf } from './roster.ts'
 import { newRumours, type Rumours, spread, take } from './rumours.ts'
 import { suspect } from './suspicion.ts'
 import { watches } from './watchers.ts'
+import { choose, type Chosen, type Layout } from './neighbours.ts'
 
 export type Membership = {
   readonly self: PeerId
@@ -40,6 +41,16 @@ export type Membership = {
   watched: PeerId[] | undefined
   /** The members that are left in the present round: of the watched ones, and of all. */
   readonly turns: { watched: PeerId[]; everybody: PeerId[] }
+  /** Undefined unless the mesh is quiet. Then rounds cover the own site only. */
+  layout: Layout | undefined
+  /** Undefined when it must be computed again. */
+  chosen: Chosen | undefined
+  /** When each of the chosen peers was last probed. */
+  readonly probedMs: Map<PeerId, number>
+  /** When all connected peers of other sites were last probed. */
+  sweptMs: number
+  /** Grows whenever this peer learns something of a member. */
+  changes: number
   round: number
   nextRoundMs: number
   nextRumourMs: number
@@ -49,12 +60,16 @@ export type Membership = {
 type Errand = { readonly asker: PeerId; readonly seq: number; readonly target: PeerId; untilMs: number }
 
 export type Effect =
-  /** Uses an existing connection and never dials. */
+  /** A connected member of a quiet mesh is alive that was gone or unknown. */
+  | { readonly kind: 'returned'; readonly peer: PeerId }
+  /** Uses an existing connection. Only a ping to another site of a quiet mesh dials. */
   | { readonly kind: 'send'; readonly to: PeerId; readonly message: Message }
   | { readonly kind: 'change'; readonly peer: PeerId; readonly state: Standing; readonly incarnation: number }
 
 /** For this long a lost connection counts as a failed path to the peer. */
 const DROPPED_MS = 60_000
+/** The failures that one cut causes come within this time. */
+const SWEEP_MS = 10_000
 const SEQ_END = 2 ** 32
 
 /** `incarnation`: 0, or higher than any that this peer is known to have used before a restart. */
@@ -80,6 +95,11 @@ export function newMembership(
     urgent: new Set(),
     watched: undefined,
     turns: { watched: [], everybody: [] },
+    layout: undefined,
+    chosen: undefined,
+    probedMs: new Map(),
+    sweptMs: -Infinity,
+    changes: 0,
     round: 0,
     nextRoundMs: nowMs,
     nextRumourMs: nowMs,
@@ -99,6 +119,16 @@ export function become(m: Membership, { slot, rank, incarnation, by }: Claim, ou
   const { roster, ranks, self } = members
   const before = ranks[slot] as number
   const peer = peerAt(roster, slot)
+  if (isFar(m, peer)) {
+    // A silent connection may be dead: the member is suspected, or has restarted.
+    const isDoubted = rank !== RANK.alive || (before === RANK.alive && m.heardMs.get(slot) !== nowMs)
+    if (dropped(m, peer) || (isDoubted && m.connected.has(peer))) m.urgent.add(peer)
+    if (rank === RANK.suspect && by !== NO_SLOT && m.layout?.near.has(peerAt(roster, by)) === true) sweep(m)
+  }
+  const wasGone = before === RANK.unknown || before >= RANK.unreachable
+  if (m.layout !== undefined && rank === RANK.alive && wasGone && m.connected.has(peer))
+    out.push({ kind: 'returned', peer })
+  m.changes++
   members.incarnations[slot] = incarnation
   if (rank === RANK.suspect) {
     suspect(members.suspicions, slot, by === NO_SLOT ? self : by, ranks.length - members.gone, nowMs)
@@ -107,6 +137,7 @@ export function become(m: Membership, { slot, rank, incarnation, by }: Claim, ou
   }
   if (rank !== before) {
     ranks[slot] = rank
+    m.chosen = undefined
     members.sinceMs[slot] = nowMs
     members.gone += Number(rank >= RANK.unreachable) - Number(before >= RANK.unreachable)
     out.push({ kind: 'change', peer, state: standingOf(rank), incarnation })
@@ -131,13 +162,30 @@ export function watchedOf(m: Membership): PeerId[] {
   if (m.watched !== undefined) return m.watched
   const { roster, self } = m.members
   const hashAt = (slot: Slot): number => roster.hashes[slot] as number
-  const near = [...m.connected].map((peer) => memberSlot(m.members, peer)).filter((slot) => slot !== NO_SLOT)
+  const near = [...m.connected]
+    .filter((peer) => !isFar(m, peer))
+    .map((peer) => memberSlot(m.members, peer))
+    .filter((slot) => slot !== NO_SLOT)
   const hashes = near.map(hashAt)
   m.watched = near
     .filter((slot) => watches(hashAt(self), hashAt(slot), hashes, WATCHERS))
     .map((slot) => peerAt(roster, slot))
   m.turns.watched = []
   return m.watched
+}
+
+/** Whether a member is at another site of a quiet mesh. */
+export const isFar = ({ layout, self }: Membership, peer: PeerId): boolean =>
+  layout !== undefined && peer !== self && !layout.near.has(peer)
+
+export const chosenOf = (m: Membership): Chosen | undefined =>
+  (m.chosen ??= m.layout && choose(m.layout, (peer) => rankOf(m.members, peer), m.connected))
+
+/** This site has lost a peer of another one. More may be gone with the same link, and no probe is due for them. */
+export function sweep(m: Membership): void {
+  if (m.nowMs - m.sweptMs < SWEEP_MS) return
+  m.sweptMs = m.nowMs
+  for (const peer of m.connected) if (isFar(m, peer)) m.urgent.add(peer)
 }
 
 /** Whether this peer's own path to a member has just failed. */

@@ -23,7 +23,9 @@ type VoteResponse = MessageOf<'MsgVoteResp' | 'MsgPreVoteResp'>
 export function tickElection(raft: Raft): void {
   // A sole voter waits for nobody. While its own vote is being written it is a candidate already.
   const alone = isSoleVoter(raft.configuration, raft.config.self)
-  const due = alone ? raft.role !== 'candidate' : raft.electionElapsed >= raft.electionTimeout
+  const due = alone
+    ? raft.role !== 'candidate'
+    : raft.electionElapsed >= raft.electionTimeout + raft.restTicks
   // The timer keeps running while a member may not campaign. If it restarted, the member would keep ignoring other
   // candidates in favour of a leader that is gone.
   if (!due || !mayCampaign(raft)) return
@@ -81,12 +83,12 @@ export function countOwnVote(raft: Raft): void {
 
 /** Whether a request for a vote is ignored, because this member has heard its leader recently. */
 export const ignoresVotes = (
-  { leader, electionElapsed, timing, config }: Raft,
+  { leader, electionElapsed, restTicks, timing, config }: Raft,
   request: VoteRequest,
 ): boolean =>
   config.checkQuorum !== false &&
   leader !== '' &&
-  electionElapsed < timing.electionTicks &&
+  electionElapsed < timing.electionTicks + restTicks &&
   !(request.kind === 'MsgVote' && request.transfer)
 
 /**

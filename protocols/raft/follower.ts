@@ -27,9 +27,10 @@ function reject(raft: Raft, { from: to, index, logTerm }: MessageOf<'MsgApp'>): 
 
 export function handleHeartbeat(
   raft: Raft,
-  { from: to, commit, read, beat }: MessageOf<'MsgHeartbeat'>,
+  { from: to, commit, read, beat, restTicks = 0 }: MessageOf<'MsgHeartbeat'>,
 ): void {
   commitTo(raft, commit)
+  raft.restTicks = restTicks
   const { level = 0 } = raft.config
   send(raft, { kind: 'MsgHeartbeatResp', to, read, beat, ...(level > 0 && { level }) })
 }

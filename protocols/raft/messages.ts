@@ -4,6 +4,7 @@ import {
   APPEND_ENTRIES_MAX,
   MESSAGE_BYTES_MAX,
   PROPOSAL_BYTES_MAX,
+  REST_TICKS_MAX,
   SNAPSHOT_BYTES_MAX,
   SNAPSHOT_PART_BYTES,
 } from '../limits.ts'
@@ -63,8 +64,17 @@ const shape = tagged({
     rejectHint: counter,
     logTerm: counter,
   }),
-  /** `read`: the newest read position; `beat`: the number of this heartbeat. The answer repeats both. */
-  MsgHeartbeat: record({ ...header, commit: counter, read: counter, beat: counter }),
+  /**
+   * `read`: the newest read position; `beat`: the number of this heartbeat. The answer repeats both. `restTicks`: the next one
+   * follows only after so many ticks. Both mostly travel in a short form (short-heartbeats.ts).
+   */
+  MsgHeartbeat: record({
+    ...header,
+    commit: counter,
+    read: counter,
+    beat: counter,
+    restTicks: optional(integer(1, REST_TICKS_MAX)),
+  }),
   /** `level`: the newest feature level that the sender knows (features.ts); absent: none. */
   MsgHeartbeatResp: record({
     ...header,

@@ -33,7 +33,7 @@ import * as replication from './replication.ts'
 import { becomeFollower, drawElectionTimeout, setLeader } from './roles.ts'
 import { handleSnapshot, handleSnapshotStatus, makeSnapshot } from './snapshot.ts'
 import { emptyOut, type Raft, send } from './state.ts'
-import { tick } from './ticks.ts'
+import { rest, tick } from './ticks.ts'
 import { transfer } from './transfer.ts'
 import type { Configuration, Entry, RaftConfig, RaftEffect, RaftEvent, Recovered, Role } from './types.ts'
 import { flushWrites, stored } from './writes.ts'
@@ -66,6 +66,7 @@ export function create(config: RaftConfig, recovered: Recovered): Raft {
     beats: 0,
     beatsAtCheck: 0,
     electionTimeout: 0,
+    restTicks: 0,
     votes: new Map(),
     progress: new Map(),
     transferee: '',
@@ -146,6 +147,8 @@ function handle(raft: Raft, event: RaftEvent): void {
       // A halted leader steps down, so that another member can lead. Its reads would never be ready.
       becomeFollower(raft, raft.term, raft.role === 'leader' ? '' : raft.leader)
       return failReads(raft)
+    case 'rest':
+      return rest(raft, event.ticks)
     case 'timing': {
       const { kind: _, ...timing } = event
       raft.timing = timing

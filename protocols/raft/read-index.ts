@@ -97,7 +97,15 @@ function sendHeartbeat(raft: Raft, peer: MemberId): void {
   const progress = raft.progress.get(peer)
   if (peer === raft.config.self || progress === undefined) return
   const commit = Math.min(progress.match, raft.log.commit)
-  send(raft, { kind: 'MsgHeartbeat', to: peer, commit, read: raft.reading.asked, beat: ++raft.beats })
+  const resting = raft.restTicks > 0 && { restTicks: raft.restTicks }
+  send(raft, {
+    kind: 'MsgHeartbeat',
+    to: peer,
+    commit,
+    read: raft.reading.asked,
+    beat: ++raft.beats,
+    ...resting,
+  })
 }
 
 /** At the leader: a member has acknowledged a position. */

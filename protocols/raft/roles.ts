@@ -17,6 +17,7 @@ export function becomeFollower(raft: Raft, term: number, leader: MemberId): void
 export function becomePreCandidate(raft: Raft): void {
   raft.role = 'pre-candidate'
   raft.leader = ''
+  raft.restTicks = 0
   raft.votes.clear()
   failReads(raft)
 }
@@ -25,6 +26,7 @@ export function becomePreCandidate(raft: Raft): void {
 export function setLeader(raft: Raft, leader: MemberId): void {
   if (raft.leader === leader) return
   raft.leader = leader
+  raft.restTicks = 0
   // A staggered timeout depends on who leads; a random one stays.
   if (raft.timing.staggerTicks !== undefined) drawElectionTimeout(raft)
   failReads(raft)
@@ -45,6 +47,7 @@ export function enter(raft: Raft, role: Raft['role'], leader: MemberId): void {
   raft.uncommittedBytes = 0
   raft.transferee = ''
   raft.heartbeatElapsed = 0
+  raft.restTicks = 0
   resetElectionTimer(raft)
 }
 

@@ -46,6 +46,8 @@ export type Raft = {
   beatsAtCheck: number
   /** Random, or staggered by the follower's position: see roles.ts. */
   electionTimeout: number
+  /** The time between heartbeats while the leader rests, which lengthens all timeouts; else 0. */
+  restTicks: number
   votes: Map<MemberId, boolean>
 
   /** At a leader: all members, itself included. */

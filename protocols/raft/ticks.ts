@@ -24,8 +24,19 @@ export function tick(raft: Raft, count: number): void {
   askAgain(raft)
 }
 
+/** Followers learn of the new pause before it begins. The quorum is checked only after they could answer that. */
+export function rest(raft: Raft, ticks: number): void {
+  if (raft.role !== 'leader' || raft.restTicks === ticks) return
+  raft.restTicks = ticks
+  raft.electionElapsed = raft.heartbeatElapsed = 0
+  broadcastHeartbeat(raft)
+}
+
+const leaderTiming = ({ restTicks, timing }: Raft): Raft['timing'] =>
+  restTicks === 0 ? timing : { heartbeatTicks: restTicks, electionTicks: timing.electionTicks + restTicks }
+
 function tickLeader(raft: Raft): void {
-  const { electionTicks, heartbeatTicks } = raft.timing
+  const { electionTicks, heartbeatTicks } = leaderTiming(raft)
   if (raft.electionElapsed >= electionTicks) {
     raft.electionElapsed = 0
     if (!checkQuorum(raft)) return becomeFollower(raft, raft.term, '')
@@ -64,7 +75,8 @@ function checkQuorum(raft: Raft): boolean {
  * without a vote: both sleep until the next event.
  */
 export function dueInTicks(raft: Raft): number {
-  const { role, timing, electionElapsed, electionTimeout, heartbeatElapsed, configuration, config } = raft
+  const timing = raft.role === 'leader' ? leaderTiming(raft) : raft.timing
+  const { role, electionElapsed, electionTimeout, heartbeatElapsed, configuration, config } = raft
   // After a restart the unapplied entries may give or take this member's vote.
   if (hasUnapplied(raft)) return 1
   const nextBeat = timing.heartbeatTicks - heartbeatElapsed
@@ -76,7 +88,7 @@ export function dueInTicks(raft: Raft): number {
   if (!isVoter(configuration, config.self) || raft.isHalted) return atLeastOne(asks)
   // A sole voter campaigns at once, and then only waits for its own vote to be durable.
   if (isSoleVoter(configuration, config.self)) return role === 'candidate' ? Infinity : 1
-  return atLeastOne(Math.min(asks, electionTimeout - electionElapsed))
+  return atLeastOne(Math.min(asks, electionTimeout + raft.restTicks - electionElapsed))
 }
 
 const hasUnapplied = ({ log: { base, applying, commit, stable } }: Raft): boolean =>

@@ -96,6 +96,8 @@ export type RaftEvent =
   | { readonly kind: 'halt' }
   /** The agreed timing, or this member's own. */
   | ({ readonly kind: 'timing' } & Timing)
+  /** At the leader: heartbeats are this far apart from now on; 0 ends that. */
+  | { readonly kind: 'rest'; readonly ticks: number }
 
 export type RaftEffect =
   | { readonly kind: 'send'; readonly message: Message; readonly after?: number }

@@ -27,6 +27,8 @@ export const compactDigest = codec(
     leaderless: optional(boolean),
     /** The next digest follows within about this time, if nothing changes. */
     everyMs: integer(0, DIGEST_MS_MAX),
+    /** No next digest is due: it follows a change. */
+    quiet: optional(boolean),
     /** The other fields of a digest, as deflated MessagePack. */
     content: bytes(GOSSIP_BYTES_MAX),
   }),
@@ -46,7 +48,7 @@ const texts = Buffer.concat(
 )
 const dictionaryOf = (author: PeerId): Buffer => Buffer.concat([texts, Buffer.from(author)])
 
-export function pack({ author, ...digest }: Digest, everyMs: number): Uint8Array {
+export function pack({ author, ...digest }: Digest, everyMs: number, quiet = false): Uint8Array {
   const { life, sequence, site, term, wallMs = 0 } = digest
   const packed = deflateRawSync(content.encode(digest), { dictionary: dictionaryOf(author) })
   return compactDigest.encode({
@@ -56,6 +58,7 @@ export function pack({ author, ...digest }: Digest, everyMs: number): Uint8Array
     site,
     term,
     everyMs,
+    ...(quiet && { quiet }),
     ...(digest.missing !== undefined && { leaderless: true }),
     content: new Uint8Array(packed),
   })

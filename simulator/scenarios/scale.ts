@@ -3,7 +3,6 @@
  * halves of the sites fails, and returns. Each half must notice that the other is gone, and afterwards all must be as before.
  * It shows what a mesh of that size takes, in virtual seconds and in CPU time.
  */
-import { PEERS_KEPT_MAX } from '../../protocols/limits.ts'
 import { Cluster } from '../cluster.ts'
 import type { SimHost } from '../host.ts'
 import { type Scenario, Violation } from '../scenario.ts'
@@ -41,7 +40,8 @@ export const scale: Scenario = {
       hosts.every(
         ({ node, peer }) =>
           node?.ready() === true &&
-          (peer?.transport.connected().length ?? 0) >= Math.min(hosts.length - 1, PEERS_KEPT_MAX),
+          node.context.observation.liveness.silent.size === 0 &&
+          peer?.transport.kept().isSubsetOf(new Set(peer.transport.connected())) === true,
       ) && cluster.leader('mesh') !== undefined
 
     const figures: Record<string, number> = {}
@@ -117,7 +117,7 @@ function follow(world: World, steps: Step[], moment: (name: string) => void): vo
 /** Peers of which a host has never heard are none that it reaches. */
 const doNotReach = (from: readonly SimHost[], to: readonly SimHost[]): boolean =>
   from.every(({ node }) =>
-    to.every(({ terms }) => node?.context.observation.reachability(terms.id).reachable === false),
+    to.every(({ terms }) => node?.context.observation.liveness.reachability(terms.id).reachable === false),
   )
 
 function sitesOf(peers: number): { name: string; peers: number }[] {

@@ -13,6 +13,7 @@ import { specNamed } from '../operators.ts'
 import type { MeshPlan, PlannedVm } from '../plan/mesh-plan.ts'
 import { World } from '../world.ts'
 import { fitTiming } from './fitted-timing.ts'
+import { MEETING_MS, REST_AFTER_MS, WATCH_MS } from '../../protocols/limits.ts'
 
 const CHUNK_BYTES = 4_096
 const RETRY_MS = 250
@@ -104,6 +105,13 @@ export class Scene {
   /** Nothing happens for some seconds. Their number differs from seed to seed, so that a fault meets each phase of the mesh. */
   rest(ms: number): void {
     this.run(ms + REST_MS_MORE * this.world.random(`rest ${this.world.nowMs}`)())
+  }
+
+  /** Until the mesh is as after hours without a command: its leader rests, and few peers are connected. */
+  fallQuiet(): void {
+    this.run(Math.max(REST_AFTER_MS, MEETING_MS + REST_MS_MORE - this.world.nowMs))
+    for (const { peer } of this.cluster.hosts) peer?.transport.skipUnusedTime()
+    this.run(WATCH_MS * this.world.random('phase of probes')())
   }
 
   /** @returns After how many ms the condition held, looked at every `stepMs`; undefined when it did not. */

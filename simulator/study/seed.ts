@@ -53,6 +53,7 @@ export const STUDY: Pick<Kind<StudyJob, SeedAnswer, never>, 'name' | 'run'> = {
     let violation: Violation | undefined
     try {
       scene.form(asked.stopsLeadersOfSites === true ? ['mesh', 'site'] : ['mesh'])
+      scene.fallQuiet()
       notes = new Notes(scene.world)
       asked.run(scene, notes, target)
     } catch (error) {

@@ -1,6 +1,5 @@
 /** Measures what passes the uplink of each site, second by second. */
 import { type ByPurpose, byPurpose, PURPOSES, totalOf } from '../../protocols/traffic.ts'
-import { PING_BYTES_PER_S } from '../links.ts'
 import { type MeasureKey, monthKeyOf } from './measures.ts'
 import type { Notes } from './notes.ts'
 import type { Scene } from './scene.ts'
@@ -57,14 +56,9 @@ export class Traffic {
     )
   }
 
-  /** The site that has sent most, and what a typical site sends for its open connections alone. */
-  explained(): { readonly busiest: string; readonly ownKbit: number } {
-    const [first] = this.curves.toSorted((a, b) => mean(b.up) - mean(a.up))
-    const counts = this.curves
-      .map(({ site }) => this.#scene.cluster.network.links.connections(site))
-      .toSorted((a, b) => a - b)
-    const typical = counts[Math.floor(counts.length / 2)] ?? 0
-    return { busiest: first?.site ?? '', ownKbit: (typical * PING_BYTES_PER_S * 8) / 1_000 }
+  /** The site that has sent most. */
+  busiest(): string {
+    return this.curves.toSorted((a, b) => mean(b.up) - mean(a.up))[0]?.site ?? ''
   }
 
   /** Notes the curves, and the figures of which the question has a measure. */

@@ -61,7 +61,10 @@ export function trouble(scene: Scene): string {
       if (!connected.has(other)) return `${terms.name} lacks a connection`
     if (node.context.agreement.mesh.appliedIndex < commit) return `${terms.name} lacks changes of the mesh`
     for (const other of hosts)
-      if (other.terms.id !== terms.id && node.context.observation.peerState(other.terms.id) !== 'alive')
+      if (
+        other.terms.id !== terms.id &&
+        node.context.observation.liveness.stateOf(other.terms.id) !== 'alive'
+      )
         return `${terms.name} does not see ${other.terms.name}`
   }
   return ''
@@ -89,7 +92,10 @@ function shows(scene: Scene, isRight: (state: string, isReached: boolean) => boo
     hosts.every(
       ({ terms }) =>
         terms.id === host.terms.id ||
-        isRight(host.node?.context.observation.peerState(terms.id) ?? '', reaches(scene, host, terms.id)),
+        isRight(
+          host.node?.context.observation.liveness.stateOf(terms.id) ?? '',
+          reaches(scene, host, terms.id),
+        ),
     ),
   )
 }

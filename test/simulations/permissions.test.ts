@@ -82,6 +82,7 @@ const FROM_ANYWHERE: Questions = {
   'site.witnesses': [{ name: 'aa' }, 'ok'],
   'raft.transfer': [{ group: 'site/aa', to: 'aa-1', dryRun: true }, 'ok'],
   'raft.read': [{ group: 'mesh' }, 'ok'],
+  'digests.fresh': [{}, 'ok'],
   'digests.read': [{ sites: [bb] }, 'ok'],
   'raft.electable': [{ group: 'mesh', without: aa2 }, 'ok'],
   'image.pin': [{ name: IMAGE, undo: true }, 'ok'],

@@ -3,7 +3,7 @@ import type { PeerId } from '../../protocols/ids.ts'
 import type { JoinWelcome } from '../../protocols/join/messages.ts'
 import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
 import type { Channel } from '../../protocols/transport.ts'
-import { PING_BYTES_PER_S } from '../../simulator/links.ts'
+import { PING_BYTES } from '../../simulator/keep-alive.ts'
 import { Life } from '../../simulator/peer-process.ts'
 import { type NetworkOptions, SimNetwork, type SimPeer } from '../../simulator/network.ts'
 import { World } from '../../simulator/world.ts'
@@ -176,7 +176,7 @@ test('pings count as traffic of both sites while a connection is open', (t) => {
     world.run(world.nowMs + ms)
     return Math.round(network.links.carried('s0').upBytes - upBytes)
   }
-  t.is(sentIn(10_000), Math.round(2 * 10 * PING_BYTES_PER_S))
+  t.is(sentIn(10_000), 2 * 2 * PING_BYTES)
   network.cutSite('s1')
   sentIn(15_000)
   t.is(sentIn(10_000), 0)

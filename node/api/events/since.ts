@@ -141,7 +141,7 @@ export function positionsNow({ agreement, observation, ports }: Context): Positi
   return new Map([
     [OTHERS, afterTime(nowMs)],
     ...Object.keys(agreement.mesh.state.peers).map((peer) => {
-      const sinceMs = observation.silentSince(peer)
+      const sinceMs = observation.liveness.silent.get(peer)
       return [journalKey(peer), sinceMs === undefined ? atEnd : afterTime(sinceMs)] as const
     }),
   ])

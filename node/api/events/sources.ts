@@ -11,6 +11,7 @@ import { byWeight } from '../../events/journal-copying.ts'
 import type { Context } from '../context.ts'
 import type { Params } from '../../rpc/operations.ts'
 import { type EventView, eventView } from '../../rpc/views.ts'
+import { allAdmitted } from '../../state/mesh-index.ts'
 
 /** Two round trips over a slow link, and an answer of 200 KB at 2 Mbit/s. */
 export const WAIT_MS = 3_000
@@ -35,12 +36,13 @@ export function askOthers(
 
 /** Whom to ask, and for the journals of which peers. `isHere`: whether this peer has the newest events of a peer. */
 export function sourcesOf(
-  { agreement, config, ports }: Pick<Context, 'agreement' | 'config' | 'ports'>,
+  context: Pick<Context, 'agreement' | 'config' | 'observation'>,
   isWanted: (peer: PeerId) => boolean,
   isHere: (peer: PeerId) => boolean,
 ): Map<PeerId, PeerId[]> {
+  const { agreement, config, observation } = context
   const { peers, removed = {} } = agreement.mesh.state
-  const connected = ports.transport.connected()
+  const connected = observation.liveness.reached()
   const asked = new Map<PeerId, PeerId[]>()
   const ask = (peer: PeerId, owner: PeerId): void => void asked.set(peer, [...(asked.get(peer) ?? []), owner])
   for (const [id, { site }] of Object.entries({ ...removed, ...peers })) {
@@ -54,11 +56,20 @@ export function sourcesOf(
     } else if (asked.size >= EVENT_SOURCES_MAX) continue
     else if (connected.includes(id)) ask(id, id)
     else
-      for (const peer of byWeight(
-        id,
-        connected.filter((each) => isOwnSite || peers[each]?.site !== site),
-      ).slice(0, KEEPERS_ASKED))
+      for (const peer of byWeight(id, [...near, ...farKeepersOf(context, site)]).slice(0, KEEPERS_ASKED))
         ask(peer, id)
   }
   return asked
+}
+
+/** The reachable peers of which one keeps each journal of a site outside it: metered ones only if there are no others. */
+export function farKeepersOf(
+  { agreement, observation }: Pick<Context, 'agreement' | 'observation'>,
+  site: string,
+): PeerId[] {
+  const far = allAdmitted(agreement.mesh.state.peers).filter(
+    (each) => each.site !== site && observation.liveness.reaches(each.peer),
+  )
+  const free = far.filter(({ metered }) => !metered)
+  return (free.length > 0 ? free : far).map(({ peer }) => peer)
 }

@@ -81,7 +81,7 @@ function locate(
 
 /** Peers of this site first, then other connected peers. */
 function candidatesOf(context: Context): Candidate[] {
-  const connected = new Set(context.ports.transport.connected())
+  const connected = new Set(context.observation.liveness.reached())
   const order = (each: Candidate): number => (each.isSameSite ? 0 : connected.has(each.peer) ? 1 : 2)
   return asCandidates(context, Object.keys(context.agreement.mesh.state.peers))
     .toSorted((a, b) => order(a) - order(b) || a.site.localeCompare(b.site))
@@ -113,7 +113,7 @@ function view(context: Context, peer: PeerId, known: Map<PeerId, Holding>, surve
     storedBytes: frameBytes,
     manifest: knows,
     why: silent
-      ? `no answer in ${AVAILABILITY_MS / 1_000} s; ${observation.peerState(peer)}`
+      ? `no answer in ${AVAILABILITY_MS / 1_000} s; ${observation.liveness.stateOf(peer)}`
       : unable
         ? 'its version does not support this request'
         : '',

@@ -85,7 +85,7 @@ function candidatesOf(
   if (only.length > 0) return done(asCandidates(context, only))
   ports.directory.find(image, PLANNED_PEERS_MAX, DIRECTORY_MS, (outcome) => {
     const found = outcome.ok ? outcome.value : []
-    const all = new Set([...holdersOf(context, site), ...found, ...ports.transport.connected()])
+    const all = new Set([...holdersOf(context, site), ...found, ...context.observation.liveness.reached()])
     const near = asCandidates(context, all).toSorted((a, b) => Number(b.isSameSite) - Number(a.isSameSite))
     done(near.slice(0, PLANNED_PEERS_MAX))
   })

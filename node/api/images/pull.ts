@@ -19,7 +19,7 @@ import type { Jobs } from '../../jobs/jobs.ts'
 import { checkName } from './names.ts'
 import { isFull } from '../../images/quota.ts'
 import { type FoundImage, searchImage } from './search.ts'
-import { findPeer } from '../lookup.ts'
+import { connectedOf, findPeer } from '../lookup.ts'
 import { isOlder } from '../../images/versions.ts'
 
 export const IMAGE_PULL = {
@@ -123,14 +123,8 @@ export function runPull(
 }
 
 /** Connected peers of the site whose catalog has the image. They probably hold it, so they are asked first. */
-export function holdersOf({ agreement, ports }: Context, site: string): PeerId[] {
-  const { peers } = agreement.mesh.state
-  const id = siteNamed(agreement.mesh.state, site)?.id
-  const connected = new Set(ports.transport.connected())
-  return Object.values(peers).flatMap((peer) =>
-    peer.site === id && peer.id !== ports.transport.self && connected.has(peer.id) ? [peer.id] : [],
-  )
-}
+export const holdersOf = (context: Context, site: string): PeerId[] =>
+  connectedOf(context, siteNamed(context.agreement.mesh.state, site)?.id ?? '')
 
 type Traffic = Pick<Report, 'dedupBytes' | 'compressedBytes' | 'wireBytes' | 'sources'>
 

@@ -79,10 +79,14 @@ export function searchImage(context: Context, typed: string, done: Done<FoundIma
 }
 
 /** Uses the first answer of a peer of that site. */
-function askSite({ agreement, rpc, ports }: Context, site: string, name: string, done: Answered): void {
-  const connected = new Set(ports.transport.connected())
+function askSite(
+  { agreement, rpc, observation: { liveness } }: Context,
+  site: string,
+  name: string,
+  done: Answered,
+): void {
   const peers = peersOfSite(agreement.mesh.state, site)
-    .toSorted((a, b) => Number(connected.has(b)) - Number(connected.has(a)))
+    .toSorted((a, b) => Number(liveness.reaches(b)) - Number(liveness.reaches(a)))
     .slice(0, PEERS_PER_SITE)
   if (peers.length === 0) return done([])
   firstFound(peers, (peer, answered: Answered) => askPeer(rpc, peer, name, answered), done)

@@ -33,7 +33,7 @@ export function gatherJobs(
   const { agreement, config, ports, rpc } = context
   const { peer: self, site: ownSite } = config.identity
   const { peers } = agreement.mesh.state
-  const connected = new Set([self, ...ports.transport.connected()])
+  const connected = new Set([self, ...context.observation.liveness.reached()])
   const speakers = new Map([...connected].map((peer) => [peers[peer]?.site, peer])).set(ownSite, self)
   const endMs = ports.clock.nowMs() + PAGES_MS
   const jobs = new Map<string, JobView>()

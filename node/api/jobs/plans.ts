@@ -136,7 +136,7 @@ export function showPlans(context: Context): JobView[] {
   const { agreement, config, ports } = context
   const { leader, state } = agreement.site
   const isAway = (peer: PeerId): boolean =>
-    peer !== config.identity.peer && !ports.transport.connected().includes(peer)
+    peer !== config.identity.peer && !context.observation.liveness.reaches(peer)
   return Object.values(state.plans ?? {})
     .map((plan): JobView => {
       const open = plan.steps.filter((step) => !isOver(step))

@@ -63,7 +63,7 @@ function withJob(
   { method, params, done, hops }: Call<{ name: string }>,
   here: (job: JobView) => void,
 ): void {
-  const { agreement, rpc, config, jobs, ports } = context
+  const { agreement, rpc, config, jobs } = context
   const { name } = params
   const all = [...jobs.list(), ...showPlans(context)]
   const typed = name.slice(name.indexOf('/') + 1)
@@ -76,7 +76,9 @@ function withJob(
   if (job !== undefined) return here(job)
   if (hops > 0) refuse({ code: 'NOT_FOUND', what: 'job', name })
   const site = new Set(peersOfSite(agreement.mesh.state, config.identity.site))
-  const peers = ports.transport.connected().toSorted((a, b) => Number(site.has(b)) - Number(site.has(a)))
+  const peers = context.observation.liveness
+    .reached()
+    .toSorted((a, b) => Number(site.has(b)) - Number(site.has(a)))
   let silence: Failure | undefined
   const absent = new Set(Object.keys(agreement.mesh.state.peers))
   absent.delete(config.identity.peer)

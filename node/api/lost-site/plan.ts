@@ -246,8 +246,10 @@ function whatComesFirst(context: Context, site: Order['site']): Failure | undefi
   const { configuration } = mesh.status()
   const isLeft = (member: string): boolean => mesh.state.peers[peerOf(member)]?.site !== site.id
   if (isQuorum(configuration, isLeft)) return undefined
-  const connected = new Set([context.config.identity.peer, ...context.ports.transport.connected()])
   const members = [...votersOf(configuration), ...configuration.learners].filter(isLeft).map(peerOf)
-  const peer = members.find((each) => connected.has(each)) ?? context.config.identity.peer
+  const peer =
+    members.find(
+      (each) => each === context.config.identity.peer || context.observation.liveness.reaches(each),
+    ) ?? context.config.identity.peer
   return { code: 'MESH_LOST', site: site.name, peer: uniqueNameOf(context, peer) }
 }

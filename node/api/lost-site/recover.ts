@@ -165,7 +165,9 @@ function take(context: Context, job: PointJob, point: Point, order: Params<'reco
   const site = agreement.mesh.state.sites[from]?.name ?? from
   if (job.isCancelled()) return job.end(cancelled(`the recovery of ${name}`))
   // It may have come back during the download.
-  const back = connectedOf(context, from).find((peer) => context.observation.peerState(peer) === 'alive')
+  const back = connectedOf(context, from).find(
+    (peer) => context.observation.liveness.stateOf(peer) === 'alive',
+  )
   if (back !== undefined)
     return job.end(failed({ code: 'SITE_ALIVE', site, peer: uniqueNameOf(context, back) }))
   const recovered = {

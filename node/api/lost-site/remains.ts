@@ -1,10 +1,10 @@
 /** What the peers of other sites have of a site that may be lost: when they last heard it, replicas of its VMs, and copies of its log. */
 import type { PeerId, VmId } from '../../../protocols/ids.ts'
-import { SITE_VMS_MAX } from '../../../protocols/limits.ts'
+import { SITE_VMS_MAX, WATCH_MS } from '../../../protocols/limits.ts'
 import { ok } from '../../../protocols/outcome.ts'
 import { all, firstFound } from '../../base/tasks.ts'
 import type { Answer } from '../../rpc/operations.ts'
-import { homeOf } from '../../state/mesh.ts'
+import { homeOf, peersOfSite } from '../../state/mesh.ts'
 import type { Context, Handlers } from '../context.ts'
 import { connectedOf, uniqueNameOf } from '../lookup.ts'
 import { showVms } from '../vms/list.ts'
@@ -51,11 +51,27 @@ export const REMAINS = {
   },
 } satisfies Handlers
 
+/** About how long membership takes to notice that a site is gone. */
+const NOTICED_MS = 2 * WATCH_MS
+
 function heldOf(context: Context, site: string): Omit<Report, 'answers'> {
   const { agreement, copies, following, observation, points, ports, startedMs } = context
   const { state } = agreement.mesh
   const copy = copies.all().find(({ name }) => name === `site/${state.sites[site]?.name}`)
-  const ages = [observation.digest(site)?.ageMs, copy && following.followed(copy.name).ageMs]
+  // A quiet site publishes nothing for hours, and is still there as long as membership says so.
+  const missed = peersOfSite(state, site).flatMap((peer) => {
+    const sinceMs = observation.liveness.silent.get(peer)
+    return observation.liveness.reachability(peer).reachable
+      ? 0
+      : sinceMs === undefined
+        ? []
+        : ports.clock.wallMs() - sinceMs
+  })
+  const ages = [
+    observation.digest(site)?.ageMs,
+    copy && following.followed(copy.name).ageMs,
+    ...missed.map((ms) => Math.max(0, ms) + NOTICED_MS),
+  ]
   // A peer has heard nothing from before its start.
   const known = ages.filter((ms): ms is number => ms !== undefined && ms < ports.clock.nowMs() - startedMs)
   const replicas = points.holdings.vms().flatMap((id) => {
@@ -74,8 +90,8 @@ function heldOf(context: Context, site: string): Omit<Report, 'answers'> {
 }
 
 export function findRemains(context: Context, site: string, done: (remains: Remains) => void): void {
-  const { agreement, config, ports, rpc } = context
-  const connected = new Set([config.identity.peer, ...ports.transport.connected()])
+  const { agreement, config, rpc } = context
+  const connected = new Set([config.identity.peer, ...context.observation.liveness.reached()])
   const peers = Object.values(agreement.mesh.state.peers).flatMap((peer) =>
     peer.site === site ? [] : [peer.id],
   )

@@ -76,9 +76,8 @@ function checkHost(
   to: Target,
   answer: (outcome: Outcome<Target>, chosen?: PeerId) => void,
 ): void {
-  const { rpc, config, ports } = context
+  const { rpc, config } = context
   const { id, name, spec, running, epoch, disks, host: from } = vm
-  const connected = new Set([config.identity.peer, ...ports.transport.connected()])
   const there = connectedOf(context, to.site)
   const isOwnSite = to.site === config.identity.site
   const peer = isOwnSite ? config.identity.peer : (there.find((each) => each === to.host) ?? there[0])
@@ -101,7 +100,7 @@ function checkHost(
     const target = { ...to, host }
     const done: Done<Target> = (outcome) => answer(outcome, host)
     // The move itself asks a host that this one is not connected to.
-    if (!connected.has(host)) return done(ok(target))
+    if (host !== config.identity.peer && !there.includes(host)) return done(ok(target))
     const engine = askedEngine(context, id)
     const asked = engine === undefined ? { vm: id, spec } : { vm: id, spec, engine }
     rpc.call(host, 'move.check-host', asked, (checked) => {

@@ -222,7 +222,7 @@ function remove(
   if (dryRun) return done(ok(view))
   const wasDraining = context.agreement.mesh.state.peers[peer.id]?.draining === true
   findVotes(context, peer, (groups) => {
-    const isConnected = peer.id === ports.transport.self || ports.transport.connected().includes(peer.id)
+    const isConnected = peer.id === ports.transport.self || context.observation.liveness.reaches(peer.id)
     if (groups.length > 0 && !isConnected)
       return done(votesHeld(context, peer, groups, `${uniqueNameOf(context, peer.id)} is not connected`))
     drain(context, peer, true, (drained) => {

@@ -116,7 +116,7 @@ function show(context: Context): Witnesses {
     peer: uniqueNameOf(context, id),
     peerId: id,
     peerSite: sites[peers[id]?.site ?? '']?.name ?? '',
-    state: id === config.identity.peer ? 'alive' : observation.peerState(id),
+    state: id === config.identity.peer ? 'alive' : observation.liveness.stateOf(id),
     votes: voters.includes(id),
   }))
 }

@@ -79,7 +79,7 @@ export const POINT_CATALOG = {
  * @param snapshots Only these, and the newest point of each holder.
  */
 export function findPoints(context: Context, typed: string, snapshots: boolean, done: Done<Catalog>): void {
-  const { agreement, config, ports } = context
+  const { agreement, config } = context
   const vm = findVm(context, typed)
   if (!vm.ok && vm.failure.code !== 'NOT_FOUND') return done(vm)
   const asked = vm.ok ? vm.value.id : typed.slice(typed.indexOf('/') + 1)
@@ -90,7 +90,7 @@ export function findPoints(context: Context, typed: string, snapshots: boolean, 
     )
   }
   const peers = [...new Set([config.identity.peer, ...Object.keys(agreement.mesh.state.peers)])]
-  const connected = new Set([config.identity.peer, ...ports.transport.connected()])
+  const connected = new Set([config.identity.peer, ...context.observation.liveness.reached()])
   const read = (peer: PeerId, next: (points: Summary[] | undefined) => void): void =>
     connected.has(peer) ? readPages(context, peer, { name: asked, snapshots }, [], next) : next(undefined)
   all(peers, read, (answers) => {

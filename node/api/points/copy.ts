@@ -38,7 +38,7 @@ export const COPY = {
         ),
       )
     const vm = findVm(context, name)
-    if (vm.ok && context.ports.transport.connected().includes(vm.value.host) && call.hops === 0)
+    if (vm.ok && context.observation.liveness.reaches(vm.value.host) && call.hops === 0)
       return context.rpc.forward(
         vm.value.host,
         { ...call, params: { ...call.params, name: vm.value.id } },

@@ -15,6 +15,7 @@ import { peersOfSite } from '../../state/mesh.ts'
 import type { Context, Handlers } from '../context.ts'
 import { reportedVm, type ReportedVm } from '../../rpc/views.ts'
 import { showVms, vmViewer } from './list.ts'
+import { withFreshReplicas } from '../fresh-load.ts'
 
 /** As long as a sample counts: an answer of 1,000 VMs has 300 KB. */
 const MORE_MS = 10_000
@@ -34,7 +35,7 @@ export const VM_LIST = {
     // names-file.ts calls it every few seconds, without parameters.
     if (!params.whole) return done(ok(showVms(context)))
     withSources(context, [...cutHosts(context), ...cutSites(context)], WAIT_MS, () =>
-      done(ok(showVms(context))),
+      withFreshReplicas(context, () => done(ok(showVms(context)))),
     )
   },
 
@@ -72,13 +73,12 @@ function cutHosts({ agreement, config, observation }: Context): Source[] {
 }
 
 /** The leader of the site's group, which published the digest, has the samples of all hosts. */
-function cutSites({ agreement, config, observation, ports }: Context): Source[] {
-  const connected = new Set(ports.transport.connected())
+function cutSites({ agreement, config, observation }: Context): Source[] {
   return Object.keys(agreement.mesh.state.sites).flatMap((id) => {
     const digest = id === config.identity.site ? undefined : observation.digest(id)?.digest
     if (digest === undefined || digest.vmsTotal <= digest.vms.length) return []
     const peers = [digest.author, ...peersOfSite(agreement.mesh.state, id)]
-    const peer = peers.find((each) => connected.has(each))
+    const peer = peers.find((each) => observation.liveness.reaches(each))
     return peer === undefined ? [] : [{ id, of: 'site', peer }]
   })
 }

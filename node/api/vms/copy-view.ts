@@ -28,7 +28,7 @@ export function copyByLog(context: Context, vm: SiteVm): CopyMark | undefined {
     return { ...known, state: 'out-of-sync', why: 'it was behind when its host was lost' }
   if (!isArmed(agreement.site.state, vm))
     return { ...known, state: 'in-sync', why: 'its host was lost, and may have written more' }
-  const isAway = standby !== config.identity.peer && observation.silentSince(standby) !== undefined
+  const isAway = standby !== config.identity.peer && observation.liveness.silent.get(standby) !== undefined
   const why = isAway
     ? `${at} does not answer either`
     : agreement.site.contact.missing().length > 0

@@ -164,7 +164,7 @@ function lookUp(context: Context, id: PeerId): Host {
 
 function hostState({ agreement, config, observation }: Context, id: PeerId): VmView['hostState'] {
   if (id === config.identity.peer) return 'alive'
-  return isRemoved(agreement.mesh.state, id) ? 'removed' : observation.peerState(id)
+  return isRemoved(agreement.mesh.state, id) ? 'removed' : observation.liveness.stateOf(id)
 }
 
 /** Whether a host of this site does not answer, as far as this peer sees. */

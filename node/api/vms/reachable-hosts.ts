@@ -46,6 +46,6 @@ function unavailable(
   // This peer recovered the group from a backup. The other hosts follow it only if the group that they know has no leader.
   if (!succession.isSettled(agreement.site.name)) return 'does not follow the recovered group yet'
   if (refusal !== '') return refusal
-  const state = observation.peerState(host)
+  const state = observation.liveness.stateOf(host)
   return state === 'alive' || state === 'suspect' ? '' : `is ${state}`
 }

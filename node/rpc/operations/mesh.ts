@@ -56,7 +56,11 @@ export const MESH = {
 
   top: { ...listOf('load', loadView), path: '/v1/top' },
 
-  'peer.list': { ...listOf('peer', peerView), path: '/v1/peers' },
+  'peer.list': {
+    ...listOf('peer', peerView),
+    params: z.strictObject({ fresh: z.boolean().default(true).describe('ask other sites for their load') }),
+    path: '/v1/peers',
+  },
   'peer.show': {
     params: named,
     answer: peerView,

@@ -21,7 +21,7 @@ function open(connected: string[], near: string[]) {
   const sent: { to: string; atMs: number; bytes: number }[] = []
   const kept = new Map<string, number>()
   const unable = new Set<string>()
-  const watchers: ((peer: string, up: boolean) => void)[] = []
+  const watchers: ((peer: string, up: boolean, isUnused: boolean) => void)[] = []
   const happened: (() => void)[] = []
   const state = { pages: 0 }
   const position = (next: number): JournalPosition => ({ boot: 1, length: next, next })
@@ -58,7 +58,7 @@ function open(connected: string[], near: string[]) {
       copies: { position: () => {}, add: () => {} },
       events: { watch: (handler) => void happened.push(() => handler({} as JournalEntry)) },
     },
-    { near: () => near, learned: () => {}, replaced: () => {} },
+    { far: () => connected, near: () => near, learned: () => {}, replaced: () => {} },
   )
   const run = (ms: number): void => world.run(world.nowMs + ms)
   const record = (pages = 1): void => {
@@ -68,7 +68,7 @@ function open(connected: string[], near: string[]) {
   const connect = (peer: string, up: boolean): void => {
     if (up) connected.push(peer)
     else connected.splice(connected.indexOf(peer), 1)
-    for (const each of watchers) each(peer, up)
+    for (const each of watchers) each(peer, up, false)
   }
   return { copying, connect, kept, record, run, sent, unable }
 }
@@ -143,7 +143,12 @@ test('a copy says where it is, and tells of new entries', (t) => {
       },
       events: { watch: () => {} },
     },
-    { near: () => [], learned: (...what) => learned.push(what), replaced: (...what) => learned.push(what) },
+    {
+      far: () => [],
+      near: () => [],
+      learned: (...what) => learned.push(what),
+      replaced: (...what) => learned.push(what),
+    },
   )
   copying.stop()
   const answers: object[] = []

@@ -23,6 +23,7 @@ class Observer {
   role: Role
   leader: string
   readonly timing = timing
+  restTicks = 0
   readonly configuration: Configuration
   readonly contact: LastContact
 

@@ -73,7 +73,7 @@ test('after its upgrade a peer is asked like any other', (t) => {
   asked('vm.show', vm)
   peer.serves = [FIRST_ASK, ASK]
   asked('vm.show', vm)
-  peer.down('older', false)
+  peer.down('older', false, false)
   asked('vm.show', vm)
   t.deepEqual(
     sent.map(([protocol]) => protocol),

@@ -14,7 +14,7 @@ function lookups(away: number, seconds: number, chance = 0): number[][] {
 }
 
 test('a peer that stays away is looked up less and less often', (t) => {
-  t.deepEqual(lookups(1, 1_100), [[5, 35, 95, 215, 455, 755, 1_055]])
+  t.deepEqual(lookups(1, 2_000), [[5, 35, 95, 215, 455, 935, 1_895]])
 })
 
 test('the peers of a mesh do not look up the same one at once', (t) => {

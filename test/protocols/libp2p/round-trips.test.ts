@@ -22,7 +22,10 @@ async function pinged(
   let dropped = 0
   let sent = 0
   const connections = { control: () => connection, drop: () => dropped++ } as unknown as Connections
-  const roundTrips = new RoundTrips(connections, (_, __, done) => done(outcomes[sent++] ?? ok({})))
+  const roundTrips = new RoundTrips(connections, (_, __, done) => done(outcomes[sent++] ?? ok({})), {
+    needOf: () => 'brisk',
+    closeUnused: () => {},
+  })
   t.teardown(() => roundTrips.close())
   roundTrips.start(PEER)
   while (sent < outcomes.length) {

@@ -69,6 +69,7 @@ export class Cluster {
 
   #perform(from: string, effect: Effect): void {
     const { world } = this
+    if (effect.kind === 'returned') return
     if (effect.kind === 'change') {
       this.changes.push({ atMs: world.nowMs, at: from, peer: effect.peer, state: effect.state })
       return

@@ -1,0 +1,123 @@
+/**
+ * Repairs what gossip has lost in a quiet mesh (protocols/compare/). This peer compares its members and digests with each neighbour once
+ * after they have changed. A neighbour that learns something has changed, too, so a repair spreads, and ends when all know the same.
+ */
+import type { Clock } from '../../protocols/clock.ts'
+import { answerOf } from '../../protocols/codec.ts'
+import { checksumsOf, differing, digestEntries, memberEntries } from '../../protocols/compare/checksums.ts'
+import { compareAnswer, compareAsk, PROTOCOL } from '../../protocols/compare/messages.ts'
+import type { PeerId } from '../../protocols/ids.ts'
+import { COMPARE_MS } from '../../protocols/limits.ts'
+import { pack } from '../../protocols/membership/packed-news.ts'
+import { ok } from '../../protocols/outcome.ts'
+import type { Transport } from '../../protocols/transport.ts'
+import { SingleFlight } from '../base/single-flight.ts'
+import { Tasks } from '../base/tasks.ts'
+import type { Liveness } from './liveness.ts'
+
+/** The largest answer at 0.5 Mbit/s. */
+const ANSWER_MS = 10_000
+/** Peers that return together are compared with once. */
+const RETURNED_MS = 500
+
+type Ports = { readonly clock: Clock; readonly transport: Transport }
+
+type Dependencies = {
+  readonly liveness: Pick<Liveness, 'changes' | 'compared' | 'learn' | 'members'>
+  /** Grows with each new digest. */
+  digestChanges(): number
+  versions(): ReadonlyMap<string, number>
+  fetch(from: PeerId, sites: readonly string[], done: (isWhole: boolean) => void): void
+}
+
+export class Comparisons {
+  readonly #ports: Ports
+  readonly #deps: Dependencies
+  readonly #tasks: Tasks
+  readonly #asking = new SingleFlight()
+  /** How many changes this peer had seen when it last compared with each connected peer. */
+  readonly #compared = new Map<PeerId, number>()
+  /** Connected peers whose checksums differed, and which this peer still has to ask. */
+  readonly #owed = new Set<PeerId>()
+
+  constructor(ports: Ports, deps: Dependencies) {
+    this.#ports = ports
+    this.#deps = deps
+    this.#tasks = new Tasks(ports.clock)
+    ports.transport.serve(PROTOCOL, { request: (from, frame, reply) => reply(ok(this.#answer(from, frame))) })
+    ports.transport.watch((peer) => {
+      this.#compared.delete(peer)
+      this.#owed.delete(peer)
+    })
+  }
+
+  start(): void {
+    this.#tasks.every(COMPARE_MS, () => {
+      for (const peer of this.#deps.liveness.compared())
+        if (this.#compared.get(peer) !== this.#changes()) this.#ask(peer, false)
+      for (const peer of this.#owed) this.#ask(peer, true)
+    })
+  }
+
+  stop(): void {
+    this.#tasks.stop()
+  }
+
+  /** A peer answers that was gone or unknown: one of the two has missed something. */
+  returned(peer: PeerId): void {
+    this.#tasks.soon('returned', RETURNED_MS, () => this.#ask(peer, false))
+  }
+
+  #changes(): number {
+    return this.#deps.liveness.changes + this.#deps.digestChanges()
+  }
+
+  #ask(peer: PeerId, isReturn: boolean): void {
+    const { transport } = this.#ports
+    const { liveness } = this.#deps
+    if (this.#tasks.isStopped || transport.path(peer) === undefined) return
+    this.#asking.run(peer, (done) => {
+      const changes = this.#changes()
+      const wasOwed = this.#owed.delete(peer)
+      const end = (isWhole: boolean): void => {
+        if (isWhole && !isReturn) this.#compared.set(peer, changes)
+        if (!isWhole && wasOwed) this.#owed.add(peer)
+        done()
+      }
+      const members = checksumsOf(memberEntries(liveness.members))
+      const digests = checksumsOf(digestEntries(this.#deps.versions()))
+      transport.request(
+        peer,
+        PROTOCOL,
+        compareAsk.encode({ members, digests, isReturn }),
+        ANSWER_MS,
+        (outcome) => {
+          const answer = answerOf(compareAnswer, outcome)
+          if (!answer.ok) return end(answer.failure.code === 'UNSUPPORTED')
+          liveness.learn(peer, answer.value.members)
+          const own = this.#deps.versions()
+          const sites = Object.entries(answer.value.digests).flatMap(([site, version]) =>
+            own.get(site) === version ? [] : [site],
+          )
+          this.#deps.fetch(peer, sites, end)
+        },
+      )
+    })
+  }
+
+  #answer(from: PeerId, frame: Uint8Array): Uint8Array {
+    const asked = compareAsk.decode(frame)
+    const known = this.#deps.liveness.members
+    const [members, digests] = [memberEntries(known), digestEntries(this.#deps.versions())]
+    if (String([members, digests].map(checksumsOf)) === String([asked.members, asked.digests]))
+      this.#compared.set(from, this.#changes())
+    else if (!asked.isReturn) {
+      this.#owed.add(from)
+      this.#ask(from, true)
+    }
+    return compareAnswer.encode({
+      members: pack(differing(members, asked.members), known.roster).packed,
+      digests: Object.fromEntries(differing(digests, asked.digests)),
+    })
+  }
+}

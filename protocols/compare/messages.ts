@@ -1,0 +1,38 @@
+/**
+ * Anti-entropy for a quiet mesh, which repeats no rumour and no digest. A peer whose knowledge has changed sends checksums of it to a
+ * neighbour. The answer lists what the neighbour has in each bucket that differs, and the neighbour then asks in turn.
+ */
+import { codec } from '../codec.ts'
+import { siteId } from '../ids.ts'
+import { PEERS_MAX, SITES_MAX } from '../limits.ts'
+import { PACKED_BYTES } from '../membership/packed-news.ts'
+import { boolean, bytes, dictionary, integer, list, record } from '../shape.ts'
+
+export const PROTOCOL = '/godwit/compare/1'
+
+/** One difference among 400 sites costs an answer of 25 entries. */
+export const BUCKETS = 16
+
+const checksum = integer(0, 2 ** 32 - 1)
+
+export const compareAsk = codec(
+  'compare ask',
+  record({
+    /** By bucket: of the state and incarnation of each member, and of the version of each site's digest. */
+    members: list(checksum, BUCKETS),
+    digests: list(checksum, BUCKETS),
+    /** It follows a question of the receiver, which does not ask again. */
+    isReturn: boolean,
+  }),
+  256,
+)
+
+export const compareAnswer = codec(
+  'compare answer',
+  record({
+    /** As in the gossip of membership. */
+    members: bytes(PEERS_MAX * PACKED_BYTES),
+    /** The versions, by site. The asker fetches the digests of which it has another one. */
+    digests: dictionary(checksum, SITES_MAX, siteId),
+  }),
+)
