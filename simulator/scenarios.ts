@@ -10,6 +10,7 @@ import { live } from './scenarios/live.ts'
 import { mesh } from './scenarios/mesh.ts'
 import { operators } from './scenarios/operators.ts'
 import { points } from './scenarios/points.ts'
+import { quiet } from './scenarios/quiet.ts'
 import { recover } from './scenarios/recover.ts'
 import { restore } from './scenarios/restore.ts'
 import { ROLES } from './scenarios/roles.ts'
@@ -28,6 +29,7 @@ export const SCENARIOS: readonly Scenario[] = [
   diskFull,
   restore,
   operators,
+  quiet,
   scale,
   ...ROLES,
 ]
