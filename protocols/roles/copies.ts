@@ -4,7 +4,7 @@
  *
  * They follow the log (protocols/follow/) and are no members: they never vote, and no commit waits for them. A learner
  * would get two to twenty heartbeats a second over the WAN, and would keep a group with a sole voter from sleeping; a
- * follower costs one question in 5 s. The choice is agreed in the site's own log, so that later leaders and the peers
+ * follower costs two questions an hour. The choice is agreed in the site's own log, so that later leaders and the peers
  * themselves know it.
  *
  *   (none) ──best score, reachable for STABLE_MS, behind no site or uplink of another copy──▶ keeps a copy
