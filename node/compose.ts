@@ -265,6 +265,7 @@ function copyingOf(context: Context): JournalCopying | undefined {
     {
       near: () => peersOfSite(agreement.mesh.state, site).filter((each) => each !== peer),
       far: () => farKeepersOf(context, site),
+      chose: (peers) => context.observation.liveness.alsoKeep(peers),
       learned: (from, entries, position) => history.learn(from, entries, position),
       replaced(from, why) {
         history.forget(from)

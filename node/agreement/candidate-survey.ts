@@ -43,7 +43,7 @@ export type CandidateAnswer = Extract<ReturnType<typeof rolesAnswer.decode>, { k
 /** A peer that names no uplink uses its site's own. */
 export const uplinkOf = (named: string, site: string): string => (named === '' ? `site ${site}` : named)
 
-type Surveyed = Pick<Group<unknown, never>, 'name' | 'role' | 'status'>
+type Surveyed = Pick<Group<unknown, never>, 'name' | 'role' | 'status' | 'level' | 'known'>
 
 /** How often voters are asked, and members that may soon vote; and how often all others are. */
 const ASK_MS = 5_000
@@ -121,7 +121,14 @@ export class CandidateSurvey {
     const members = new Set(membersOf(this.#group.status().configuration).map(peerOf))
     const bySite = new Map<string, PeerId[]>()
     const admitted = this.#knowledge.peersOf(this.#group.name)
-    for (const { peer, site } of admitted.toSorted((a, b) => Number(a.metered) - Number(b.metered))) {
+    // They get no vote then, and have no level to report: each new leader would dial them for nothing.
+    const skipsMetered =
+      this.#group.level >= this.#group.known &&
+      admitted.filter(({ metered, peer }) => !metered && members.has(peer)).length >= 3
+    for (const { metered, peer, site } of admitted.toSorted(
+      (a, b) => Number(a.metered) - Number(b.metered),
+    )) {
+      if (metered && skipsMetered) continue
       if (members.has(peer) || !this.#knowledge.reachability(peer).reachable) continue
       bySite.set(site, [...(bySite.get(site) ?? []), peer])
     }

@@ -55,6 +55,8 @@ type Dependencies = {
   near(): readonly PeerId[]
   /** The reachable peers that may keep this journal at another site. */
   far(): readonly PeerId[]
+  /** The keepers. A dial for each event would cost more than staying connected. */
+  chose?(peers: readonly PeerId[]): void
   /** Entries of another peer's journal have arrived. */
   learned(peer: PeerId, entries: readonly JournalEntry[], position: JournalPosition): void
   /** A peer has another journal than the one that was copied here. */
@@ -97,7 +99,9 @@ export class JournalCopying {
     if (!this.#isRunning) return
     const sinceStartMs = this.#ports.clock.nowMs() - this.#startedMs
     this.#tasks.soon('send', Math.max(SEND_MS, START_MS - sinceStartMs), () => {
-      for (const peer of this.#chosen()) this.#send(peer)
+      const chosen = this.#chosen()
+      this.#deps.chose?.(chosen)
+      for (const peer of chosen) this.#send(peer)
     })
   }
 
@@ -141,7 +145,7 @@ export class JournalCopying {
       if (pauseMs === undefined) return this.#soon()
       this.#tasks.after(pauseMs, () => {
         keeper.isBusy = false
-        // A keeper without a connection is lost without an event of the transport.
+        // A keeper that was never connected is lost without an event of the transport.
         if (!outcome.ok && !this.#chosen().includes(peer)) this.#soon()
         else if (this.#keepers.get(peer) === keeper) this.#send(peer)
       })

@@ -52,6 +52,7 @@ export class Liveness {
   #places: readonly Place[] | undefined
   #meetsUntilMs = Infinity
   #needed: readonly PeerId[] = []
+  #alsoKept: readonly PeerId[] = []
   /** What the transport was last told to keep. */
   #kept: { readonly chosen: Chosen | undefined; readonly key: string } | undefined
   #cutOffMs: number | undefined
@@ -94,6 +95,11 @@ export class Liveness {
   admit(peers: ReadonlyMap<PeerId, unknown>): void {
     this.#feed({ kind: 'members', peers: [...peers.keys()] })
     for (const peer of this.#silentSince.keys()) if (!peers.has(peer)) this.#silentSince.delete(peer)
+  }
+
+  /** Stays connected to these, instead of those of the last call. */
+  alsoKeep(peers: readonly PeerId[]): void {
+    this.#alsoKept = peers
   }
 
   stateOf(peer: PeerId): Standing {
@@ -177,7 +183,7 @@ export class Liveness {
     if (places !== this.#places)
       this.#feed({ kind: 'layout', layout: places && layoutOf(transport.self, places) })
     this.#places = places
-    this.#needed = neededBy(transport.self, this.#agreement)
+    this.#needed = [...neededBy(transport.self, this.#agreement), ...this.#alsoKept]
   }
 
   #keep(nowMs: number): void {

@@ -153,7 +153,7 @@ function handleMessage(m: Membership, from: PeerId, message: Message, out: Effec
       return
 
     case 'ping-req':
-      probeFor(m, from, message.seq, message.target, out)
+      probeFor(m, from, message, out)
       return
 
     case 'ack': {
@@ -237,10 +237,16 @@ function handleClaimAboutSelf(m: Membership, { slot, rank, incarnation }: Claim)
   if (rank !== RANK.alive) adjustHealth(m, 1)
 }
 
-function probeFor(m: Membership, asker: PeerId, seq: number, target: PeerId, out: Effect[]): void {
+function probeFor(
+  m: Membership,
+  asker: PeerId,
+  { dials, seq, target }: Message & { kind: 'ping-req' },
+  out: Effect[],
+): void {
   const isConnected = m.connected.has(target)
   const canPing =
-    (isConnected || (isFar(m, target) && !dropped(m, target))) && memberSlot(m.members, target) !== NO_SLOT
+    (isConnected || (dials === true && isFar(m, target) && !dropped(m, target))) &&
+    memberSlot(m.members, target) !== NO_SLOT
   if (target === m.self) out.push(acknowledge(m, asker, seq, incarnationOf(m)))
   else if (canPing && m.errands.size < PROBES_FOR_OTHERS_MAX) {
     const own = nextSeq(m)

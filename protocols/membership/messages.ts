@@ -26,8 +26,8 @@ const news = looseList(update, NEWS_MAX)
 const shape = tagged({
   /** SWIM's ping. */
   ping: record({ seq, news }),
-  /** SWIM's ping-req: `target` has not answered the sender, and the receiver should ping it. */
-  'ping-req': record({ seq, target: peerId, news }),
+  /** SWIM's ping-req: `target` has not answered the sender, and the receiver should ping it. `dials`: also without a connection. */
+  'ping-req': record({ seq, target: peerId, dials: optional(boolean), news }),
   /** The pinged peer is alive: it answers itself, or it has answered a ping-req. `unpacks`: the sender reads `packed`. */
   ack: record({ seq, incarnation, unpacks: optional(boolean), news }),
   /**

@@ -40,6 +40,8 @@ import { confirm } from './suspicion.ts'
 const EVERYBODY_EVERY = 4
 /** With more time than this between two ticks, the process was suspended, and silence in that time proves nothing. */
 const SLEPT_MS = 1_000
+/** Added to a probe of another site of a quiet mesh. A satellite, or a modem that has to wake up, must not cause indirect pings each time. */
+const FAR_MS = { direct: 900, all: 500 }
 
 export function tick(m: Membership, nowMs: number, dice: Dice, out: Effect[]): void {
   const gap = nowMs - m.nowMs
@@ -180,6 +182,10 @@ function probe(m: Membership, peer: PeerId, dice: Dice, out: Effect[]): void {
   const pings = connected || isFar(m, peer)
   const tried = pings || dropped(m, peer)
   const made = newProbe({ target: peer, seq, nowMs: m.nowMs, stretch: m.health + 1, connected, tried })
+  if (isFar(m, peer)) {
+    made.directUntilMs += FAR_MS.direct
+    made.untilMs += FAR_MS.all
+  }
   if (pings && !connected && !dropped(m, peer)) made.untilMs += DIAL_MS_MAX
   m.probes.set(seq, made)
   const about = isFar(m, peer) ? undefined : anyMember(m, dice)
@@ -201,9 +207,11 @@ function askOthers(m: Membership, probe: Probe, dice: Dice, out: Effect[]): void
     dice,
     (peer) => !near.includes(peer) && canRelay(peer),
   )
+  // A dial costs as much as eighty probes: one late answer is no reason for it.
+  const dials = isFar(m, target) && (!m.connected.has(target) || rankOf(m.members, target) === RANK.suspect)
   for (const relay of [...near, ...others]) {
     probe.relays.set(relay, 'asked')
-    out.push(send(m, relay, { kind: 'ping-req', seq, target, news: [] }, target))
+    out.push(send(m, relay, { kind: 'ping-req', seq, target, ...(dials && { dials }), news: [] }, target))
   }
 }
 

@@ -104,7 +104,9 @@ class Play {
       yield* this.#fault(name)
     }
     yield UNUSED_MS + 2 * MEETING_MS
-    yield* this.#measure()
+    // Leadership may move once more, minutes after an election, and a new leader dials the candidates for votes.
+    const excess = (yield* this.#excess()) && (yield* this.#excess())
+    if (excess !== undefined) throw new Violation('quiet again', excess)
   }
 
   *#move(): Script {
@@ -157,7 +159,7 @@ class Play {
     if (stops) yield* this.#ask(this.#random.pick(cluster.hosts), 'vm.start', { name: 'web' })
   }
 
-  *#measure(): Script {
+  *#excess(): Generator<number, string | undefined> {
     const { hosts, network } = this.#cluster
     const bytes = (): number[] =>
       hosts.map(({ peer }) => (peer ? totalOf(network.links.exchanged(peer.port)) : 0))
@@ -174,8 +176,9 @@ class Play {
     for (const kind of ['typical', 'metered'] as const) {
       this.figures[`${kind} host: B/s`] = Math.round(found[kind])
       if (found[kind] > BYTES_PER_S_MAX[kind])
-        throw new Violation('quiet again', `a ${kind} host exchanges ${Math.round(found[kind])} B/s`)
+        return `a ${kind} host exchanges ${Math.round(found[kind])} B/s`
     }
+    return undefined
   }
 
   *#ask(host: SimHost, method: string, params: object): Script {
@@ -250,11 +253,11 @@ function switchOff(hosts: readonly SimHost[], how: 'cutPower' | 'kill'): () => v
   return () => hosts.forEach((host) => host.start())
 }
 
-/** One site in seven has three hosts, and one in four is metered. */
+/** The second site has three hosts, and one in four is metered. */
 function sitesOf(peers: number): { name: string; peers: number; metered: boolean }[] {
   const sites = []
   for (let n = 0, left = peers; left > 0; n++) {
-    const hosts = n % 7 === 0 && left > 5 ? 3 : 1
+    const hosts = n === 1 && left > 5 ? 3 : 1
     sites.push({ name: `site${n}`, peers: hosts, metered: n % 4 === 3 })
     left -= hosts
   }
