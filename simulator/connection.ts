@@ -6,7 +6,7 @@ import type { Timer } from '../protocols/clock.ts'
 import { type Purpose, purposeOf } from '../protocols/traffic.ts'
 import { STREAM_OPENING_BYTES } from './handshakes.ts'
 import type { Life } from './peer-process.ts'
-import type { Links, Port } from './links.ts'
+import { type Links, PACKET_HEADERS_BYTES, type Port } from './links.ts'
 import type { Random } from './random.ts'
 import type { World } from './world.ts'
 import { type Activity, newActivity } from '../protocols/keep-alive.ts'
@@ -24,6 +24,8 @@ type Direction = {
   readonly to: End
   /** Arrival of the newest bytes. Later bytes arrive later. */
   dueMs: number
+  /** When bytes arrived that no answer has acknowledged. */
+  arrivedMs: number
   held: Held[]
   heldSinceMs: number
   /** From when on the stream of each protocol can be used. */
@@ -177,10 +179,16 @@ export class Connection {
   #send(direction: Direction, { bytes, bulk, purpose, run }: Held, late: number): void {
     const { world, links } = this.#wire
     const due = links.dueMs(direction.from.port, direction.to.port, bytes, bulk, purpose)
+    const opposite = direction === this.#there ? this.#back : this.#there
+    // An answer that leaves at once carries the acknowledgement, which was counted as a packet of its own.
+    if (opposite.arrivedMs === world.nowMs)
+      links.charge(direction.from.port, direction.to.port, -PACKET_HEADERS_BYTES, purpose)
+    opposite.arrivedMs = -1
     if (due === undefined) return
     direction.dueMs = Math.max(direction.dueMs, due + late)
     world.at(direction.dueMs, () => {
       if (!this.#up || !direction.to.life.alive) return
+      direction.arrivedMs = world.nowMs
       this.#wire.arrived(direction.from.port, direction.to.port, bytes, purpose)
       direction.to.life.run(run)
     })
@@ -191,6 +199,7 @@ const direction = (from: End, to: End, nowMs: number): Direction => ({
   from,
   to,
   dueMs: 0,
+  arrivedMs: -1,
   held: [],
   heldSinceMs: 0,
   streams: undefined,

@@ -69,7 +69,7 @@ export type Port = {
 const BUFFER_MS = 100
 const PACKET_BYTES = 1_400
 /** Headers of IP and TCP, of each packet and of its acknowledgement. They count as traffic; the time they take does not matter. */
-const PACKET_HEADERS_BYTES = 52
+export const PACKET_HEADERS_BYTES = 52
 /** Linux's minimum retransmission timeout. */
 const RETRANSMIT_MS_MIN = 200
 
