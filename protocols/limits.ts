@@ -53,6 +53,8 @@ export const REST_TICKS = 125
 export const REST_TICKS_MAX = 1_000
 /** How long a source holds the request of a follower at another site, while it hears the group. */
 export const FOLLOW_QUIET_MS = 1_800_000
+/** Before a follower asks another follower again that had nothing, as the keepers of a lost site's log do for days. */
+export const FOLLOW_AGAIN_QUIET_MS_MAX = 64_000
 /** Between questions to a peer of another site about a vote or a copy, unless it has restarted. */
 export const SURVEY_QUIET_MS = 12 * 3_600_000
 /** Between digests of a site at which nothing changes: they bring the daily trend of its disks. */

@@ -14,7 +14,14 @@
  */
 import { crc32 } from 'node:zlib'
 import type { PeerId } from '../ids.ts'
-import { FOLLOW_BEHIND_MS, FOLLOW_HOLD_MS, FOLLOW_LOOK_MS, FOLLOW_QUIET_MS, REQUEST_MS } from '../limits.ts'
+import {
+  FOLLOW_AGAIN_QUIET_MS_MAX,
+  FOLLOW_BEHIND_MS,
+  FOLLOW_HOLD_MS,
+  FOLLOW_LOOK_MS,
+  FOLLOW_QUIET_MS,
+  REQUEST_MS,
+} from '../limits.ts'
 import type { Entry, Snapshot } from '../raft/types.ts'
 import { type Candidate, isResting, ranked, rankOf, rest, type Resting } from './source-choice.ts'
 import { type Answer, type AnswerOf, type Ask, compare, type Position, type Standing } from './messages.ts'
@@ -294,7 +301,8 @@ function leaveWhenBehind(f: Follower, nowMs: number): void {
 }
 
 function giveUp(f: Follower, peer: PeerId, nowMs: number): void {
-  rest(f.resting, peer, nowMs)
+  const isRare = f.candidates.some((each) => each.peer === peer && each.quiet === true && !each.member)
+  rest(f.resting, peer, nowMs, isRare ? FOLLOW_AGAIN_QUIET_MS_MAX : undefined)
   if (f.source === peer) leave(f)
 }
 

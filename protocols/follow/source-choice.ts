@@ -50,10 +50,10 @@ const order = (a: Candidate, b: Candidate): number =>
   (a.peer < b.peer ? -1 : 1)
 
 /** The time doubles as long as the peer has nothing to give. */
-export function rest(resting: Resting, peer: PeerId, nowMs: number): void {
+export function rest(resting: Resting, peer: PeerId, nowMs: number, maxMs = FOLLOW_AGAIN_MS_MAX): void {
   const rests = resting.get(peer)?.rests ?? 0
   resting.set(peer, {
-    untilMs: nowMs + backoffMs(FOLLOW_AGAIN_MS_MIN, FOLLOW_AGAIN_MS_MAX, rests),
+    untilMs: nowMs + backoffMs(FOLLOW_AGAIN_MS_MIN, maxMs, rests),
     rests: rests + 1,
   })
 }

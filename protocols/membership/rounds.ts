@@ -207,7 +207,7 @@ function askOthers(m: Membership, probe: Probe, dice: Dice, out: Effect[]): void
     dice,
     (peer) => !near.includes(peer) && canRelay(peer),
   )
-  // A dial costs as much as eighty probes: one late answer is no reason for it.
+  // A dial costs as much as fifty probes: one late answer is no reason for it.
   const dials = isFar(m, target) && (!m.connected.has(target) || rankOf(m.members, target) === RANK.suspect)
   for (const relay of [...near, ...others]) {
     probe.relays.set(relay, 'asked')

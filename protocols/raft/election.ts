@@ -15,7 +15,7 @@ import type { MessageOf } from './messages.ts'
 import { voteResult } from './quorum.ts'
 import { becomeLeader } from './replication.ts'
 import { becomeCandidate, becomeFollower, becomePreCandidate, setLeader } from './roles.ts'
-import { type Raft, send, sendDurably } from './state.ts'
+import { graceTicks, type Raft, send, sendDurably } from './state.ts'
 
 type VoteRequest = MessageOf<'MsgVote' | 'MsgPreVote'>
 type VoteResponse = MessageOf<'MsgVoteResp' | 'MsgPreVoteResp'>
@@ -25,7 +25,7 @@ export function tickElection(raft: Raft): void {
   const alone = isSoleVoter(raft.configuration, raft.config.self)
   const due = alone
     ? raft.role !== 'candidate'
-    : raft.electionElapsed >= raft.electionTimeout + raft.restTicks
+    : raft.electionElapsed >= raft.electionTimeout + graceTicks(raft)
   // The timer keeps running while a member may not campaign. If it restarted, the member would keep ignoring other
   // candidates in favour of a leader that is gone.
   if (!due || !mayCampaign(raft)) return
@@ -82,13 +82,10 @@ export function countOwnVote(raft: Raft): void {
 }
 
 /** Whether a request for a vote is ignored, because this member has heard its leader recently. */
-export const ignoresVotes = (
-  { leader, electionElapsed, restTicks, timing, config }: Raft,
-  request: VoteRequest,
-): boolean =>
-  config.checkQuorum !== false &&
-  leader !== '' &&
-  electionElapsed < timing.electionTicks + restTicks &&
+export const ignoresVotes = (raft: Raft, request: VoteRequest): boolean =>
+  raft.config.checkQuorum !== false &&
+  raft.leader !== '' &&
+  raft.electionElapsed < raft.timing.electionTicks + graceTicks(raft) &&
   !(request.kind === 'MsgVote' && request.transfer)
 
 /**

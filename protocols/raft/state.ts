@@ -162,3 +162,7 @@ export function refuse(raft: Raft, token: number, why: RefusalWhy, detail?: stri
 }
 
 export const currentHardState = ({ term, vote, log }: Raft): HardState => ({ term, vote, commit: log.commit })
+
+/** By how much a resting leader's heartbeats are further apart than the timeouts allow for. */
+export const graceTicks = ({ restTicks, timing }: Raft): number =>
+  Math.max(0, restTicks - timing.heartbeatTicks)

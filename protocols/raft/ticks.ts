@@ -11,7 +11,7 @@ import { askAgain, broadcastHeartbeat } from './read-index.ts'
 import { leaveJoint } from './reconfiguration.ts'
 import { advanceCommit } from './replication.ts'
 import { becomeFollower } from './roles.ts'
-import type { Raft } from './state.ts'
+import { graceTicks, type Raft } from './state.ts'
 
 /** `count` ticks have passed. What was due in them happens once. */
 export function tick(raft: Raft, count: number): void {
@@ -88,7 +88,7 @@ export function dueInTicks(raft: Raft): number {
   if (!isVoter(configuration, config.self) || raft.isHalted) return atLeastOne(asks)
   // A sole voter campaigns at once, and then only waits for its own vote to be durable.
   if (isSoleVoter(configuration, config.self)) return role === 'candidate' ? Infinity : 1
-  return atLeastOne(Math.min(asks, electionTimeout + raft.restTicks - electionElapsed))
+  return atLeastOne(Math.min(asks, electionTimeout + graceTicks(raft) - electionElapsed))
 }
 
 const hasUnapplied = ({ log: { base, applying, commit, stable } }: Raft): boolean =>
