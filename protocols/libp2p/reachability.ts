@@ -24,6 +24,8 @@ const FIRST_ASK_MS = 300
 const ASK_AGAIN_MS = 12 * 3_600_000
 /** Without a useful answer a peer is asked again after this, which doubles each time. */
 const RETRY_MS = 2_000
+/** Up to this while this peer has no relay. */
+const RETRY_MS_MAX = 5 * 60_000
 /** How long the result of a failed dial is reused for the same addresses. */
 const FAILED_DIAL_MS = 60_000
 /** For all addresses together: a NAT mostly does not answer at all. */
@@ -106,11 +108,16 @@ export class Reachability {
     this.#transport.request(peer, PROTOCOL, reachAsk.encode({ addresses }), ANSWER_MS, (outcome) => {
       asked.isAsking = false
       const answer = outcome.ok ? this.#decoded(peer, outcome.value) : undefined
-      const isUseless = answer === undefined || !(answer.dialled || answer.relays)
-      const afterMs = isUseless ? backoffMs(RETRY_MS, ASK_AGAIN_MS, asked.failures++) : ASK_AGAIN_MS
-      asked.notBeforeMs = performance.now() + afterMs
+      asked.notBeforeMs = performance.now() + this.#pauseMs(asked, answer)
       if (answer !== undefined && this.#asked.get(peer) === asked) this.#answers.set(peer, answer)
     })
+  }
+
+  /** A dial may have failed only because a host was busy. Until it is tried again, this peer relays for no other. */
+  #pauseMs(asked: Asked, answer: ReachAnswer | undefined): number {
+    if (answer?.dialled === true) return ASK_AGAIN_MS
+    const firstMs = answer?.relays === true ? FAILED_DIAL_MS : RETRY_MS
+    return backoffMs(firstMs, this.#relays.held().length > 0 ? ASK_AGAIN_MS : RETRY_MS_MAX, asked.failures++)
   }
 
   #decoded(peer: PeerId, frame: Uint8Array): ReachAnswer | undefined {

@@ -19,9 +19,9 @@ import { override } from './overrides.ts'
 const SLOT_MS = 3_600_000
 /**
  * A slot is renewed after this long, by this peer's clock. libp2p goes by the end that the relay reports, and renews
- * too late when the relay's clock is ahead. It is well before SLOT_MS, so that a few renewals may fail.
+ * too late when the relay's clock is ahead. It is well before SLOT_MS, so that a renewal may fail.
  */
-const RENEW_MS = 10 * 60_000
+const RENEW_MS = 25 * 60_000
 assert(RENEW_MS < SLOT_MS / 2)
 /** In seconds since 1970. libp2p does not renew a slot with this end by itself. */
 const NEVER = BigInt(Number.MAX_SAFE_INTEGER)

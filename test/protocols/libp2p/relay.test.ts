@@ -38,7 +38,7 @@ test('a slot is renewed by the clock of the peer that holds it, and taken again 
   await until(() => relays.held().length === 1, TIMEOUT_MS)
 
   const first = slot()
-  nowMs += 9 * MINUTE_MS
+  nowMs += 24 * MINUTE_MS
   relays.want([id])
   t.is(slot(), first)
   nowMs += 2 * MINUTE_MS
