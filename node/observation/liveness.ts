@@ -167,7 +167,12 @@ export class Liveness {
   #memberOf(peer: PeerId): Member | undefined {
     const member = memberOf(this.#membership.members, peer)
     const sinceMs = this.#cutOffMs
-    if (sinceMs === undefined || member?.state !== 'alive' || !isFar(this.#membership, peer)) return member
+    if (
+      sinceMs === undefined ||
+      (member?.state !== 'alive' && member?.state !== 'suspect') ||
+      !isFar(this.#membership, peer)
+    )
+      return member
     return {
       ...member,
       sinceMs,

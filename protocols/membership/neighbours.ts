@@ -41,6 +41,8 @@ export type Chosen = {
   readonly standing: ReadonlySet<PeerId>
   /** With which this peer compares what it knows. Together these links reach every peer. */
   readonly compared: readonly PeerId[]
+  /** This peer has no connection to another site. */
+  readonly isAlone: boolean
   /** No other site answers, and no host of this site has news of one. */
   readonly isCutOff: boolean
 }
@@ -96,6 +98,7 @@ export function choose(
       probed: new Map(firsts.map((peer) => [peer, WATCH_MS])),
       standing: new Set([...order.near, ...order.far]),
       compared,
+      isAlone: true,
       isCutOff: firsts.length > 0 && firsts.every((peer) => rankOf(peer) >= RANK.unreachable),
     }
   }
@@ -106,7 +109,7 @@ export function choose(
   // Dials to peers that are gone join the parts of a broken mesh again.
   const sought = order.far.slice(0, own.metered ? 1 : STANDING_PEERS)
   const standing = new Set([...order.near, ...probed.keys(), ...wanted, ...held, ...sought])
-  return { probed, standing, compared, isCutOff: false }
+  return { probed, standing, compared, isAlone: false, isCutOff: false }
 }
 
 function watchedBy({ ownAt, ring }: Layout, rankOf: (peer: PeerId) => number): Map<PeerId, number> {

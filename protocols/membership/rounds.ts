@@ -34,7 +34,7 @@ import {
   verdictMsOf,
   watchedOf,
 } from './state.ts'
-import { confirm } from './suspicion.ts'
+import { confirm, confirmFully } from './suspicion.ts'
 
 /** One probe in this many goes to any member, so that a peer to which the hash gives no watcher is probed as well. */
 const EVERYBODY_EVERY = 4
@@ -65,6 +65,7 @@ export function tick(m: Membership, nowMs: number, dice: Dice, out: Effect[]): v
     }
   }
   if (nowMs >= m.verdictMs) giveVerdicts(m, out)
+  if (chosenOf(m)?.isAlone === true) shortenSuspicions(m)
   probeOtherSites(m)
   probeUrgent(m, dice, out)
   if (nowMs >= m.nextRumourMs && pressing(m.rumours)) {
@@ -117,6 +118,16 @@ function giveVerdicts(m: Membership, out: Effect[]): void {
       const { rank, incarnation } = claimAt(members, slot)
       become(m, { slot, rank: rank + 1, incarnation, by: NO_SLOT }, out)
     }
+  }
+}
+
+/** No other site is left that could confirm them. */
+function shortenSuspicions(m: Membership): void {
+  for (const peer of m.droppedMs.keys()) {
+    const slot = memberSlot(m.members, peer)
+    if (!isFar(m, peer) || m.members.ranks[slot] !== RANK.suspect) continue
+    confirmFully(m.members.suspicions, slot, m.members.sinceMs[slot] as number)
+    expectVerdict(m, slot)
   }
 }
 

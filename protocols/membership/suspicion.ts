@@ -41,9 +41,12 @@ export function confirm({ accusers, peers, untilMs }: Suspicions, slot: Slot, by
   return true
 }
 
-/** Another peer has reached its verdict: the suspect gets the shortest time, and further confirmations have no effect. */
-export function confirmFully(all: Suspicions, slot: Slot, nowMs: number): void {
-  all.untilMs[slot] = Math.min(all.untilMs[slot] as number, nowMs + boundsOf(all.peers[slot] as number).minMs)
+/** The suspect gets the shortest time, from `fromMs` on, and further confirmations have no effect. */
+export function confirmFully(all: Suspicions, slot: Slot, fromMs: number): void {
+  all.untilMs[slot] = Math.min(
+    all.untilMs[slot] as number,
+    fromMs + boundsOf(all.peers[slot] as number).minMs,
+  )
   all.accusers.fill(lastAccuser(all, slot), slot * ACCUSERS, (slot + 1) * ACCUSERS)
 }
 

@@ -65,7 +65,7 @@ test.serial('a site that is cut off is shown, sees that itself, and learns what 
   const others = mesh.cluster.hosts.filter((host) => host !== far)
   mesh.cluster.network.cutSite(far.terms.site)
   mesh.until('all show it', () => others.every((host) => stateAt(host, far) === 'unreachable'), 20_000)
-  mesh.until('it shows all', () => others.every((host) => stateAt(far, host) === 'unreachable'), 60_000)
+  mesh.until('it shows all', () => others.every((host) => stateAt(far, host) === 'unreachable'), 30_000)
   t.true(mesh.context(far.terms.name).agreement.mesh.freshness().stale)
   mesh.value('aa-1', 'vm.start', { name: 'web' })
   mesh.run(3_000)
