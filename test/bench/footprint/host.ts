@@ -15,9 +15,9 @@ import { type Bench, lower, type Row } from '../bench.ts'
 import { cpuSeconds, median, rssMib } from './readings.ts'
 
 const VMS = 10
-/** Until the journal is written and copied, and Linux has written back what the start of the guests left. */
-const SETTLE_MS = 150_000
-/** Two periods of the history's means, and one of the statistics that the journal's database logs. */
+/** Until the journal is written and copied, and its process has ended. */
+const SETTLE_MS = 120_000
+/** Two periods of the history's means. */
 const IDLE_MINUTES = 10
 const COMMANDS = 21
 const SECTOR_BYTES = 512
@@ -106,8 +106,9 @@ async function idleRows(host: Peer, print: (line: string) => void): Promise<Row[
   ]
 }
 
-/** To the block device that has this folder. */
+/** To the block device that has this folder. Syncs first: Linux writes dirty pages after half a minute, but a machine may be set to wait longer. */
 function writtenBytes(folder: string): number {
+  execFileSync('sync', ['--file-system', folder])
   const device = execFileSync('findmnt', ['-no', 'SOURCE', '--target', folder], { encoding: 'utf8' }).trim()
   const counters = readFileSync(`/sys/block/${basename(device)}/stat`, 'utf8')
   return Number(counters.trim().split(/\s+/)[6]) * SECTOR_BYTES
