@@ -23,9 +23,13 @@ let vm: VmView
 /** Leaves that much room, to the page. */
 function fill(leaveBytes: number): void {
   rmSync(filler, { force: true })
+  topUp(leaveBytes)
+}
+
+function topUp(leaveBytes: number): void {
   const { bavail, bsize } = statfsSync(disk)
   try {
-    writeFileSync(filler, Buffer.alloc(bavail * bsize - leaveBytes))
+    writeFileSync(filler, Buffer.alloc(bavail * bsize - leaveBytes), { flag: 'a' })
   } catch (error) {
     // The peer has taken a page since: that much less is left.
     if ((error as NodeJS.ErrnoException).code !== 'ENOSPC') throw error
@@ -116,8 +120,11 @@ when(
     const [pid] = await guestsOn(crane)
     // The last page of the store's log has room for a few.
     let refused = await mesh.godwit(crane, ['token', 'create', '-o', 'json'])
-    for (let turn = 0; turn < PAGE_TOKENS && refused.code === 0; turn++)
+    for (let turn = 0; turn < PAGE_TOKENS && refused.code === 0; turn++) {
+      // The journal frees the room that it had reserved whenever it closes a core.
+      topUp(0)
       refused = await mesh.godwit(crane, ['token', 'create', '-o', 'json'])
+    }
     t.log(refused.err)
     t.is(refused.error?.code, 'DISK_FULL', refused.err)
     t.true((await mesh.ask<StatusView>(crane, 'status')).ready)
