@@ -26,7 +26,8 @@ const VM_LIST: Uses = {
 
 const IDLE_PEER: Uses = {
   ...VM_LIST,
-  '{libp2p,@multiformats/multiaddr,@libp2p/{crypto,identify,peer-id,ping,tcp,yamux}}': 'connections',
+  '{libp2p,@multiformats/multiaddr,@libp2p/{crypto,identify,interface,peer-id,ping,tcp,yamux}}':
+    'connections',
   '{@libp2p/tls,@peculiar/x509,asn1js}': 'the certificates of every connection',
   '@libp2p/{autonat,circuit-relay-v2,dcutr}': 'any peer may be behind a NAT, or be asked to help one that is',
   '@libp2p/{gossipsub,kad-dht}': 'reports, and where peers and images are',
@@ -35,7 +36,7 @@ const IDLE_PEER: Uses = {
   pino: 'the log',
   yaml: 'this peer has a configuration file',
   zod: 'checks the configuration and requests',
-  'protocols/{follow,journal,libp2p,membership,raft,reach,roles,telemetry}':
+  'protocols/{compare,follow,journal,libp2p,membership,raft,reach,roles,telemetry}':
     'what idle peers say to each other',
   'protocols/{ask,bulk,guest,join,migration-stream,move,rate,removal,speed,swarm}':
     'another peer may begin these at any time',

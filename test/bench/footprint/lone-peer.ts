@@ -95,7 +95,7 @@ async function measure(idleMs: number): Promise<Figures> {
         await sleep(POLL_MS)
       }
       const readyS = (performance.now() - startedMs) / 1_000
-      const readyCpuS = await cpuSeconds(peer.pid as number)
+      const readyCpuS = await cpuSeconds(peer.pid as number, { withChildren: true })
       await sleep(idleMs / 2)
       const cpuBefore = await cpuSeconds(peer.pid as number)
       await sleep(idleMs / 2)
