@@ -8,7 +8,7 @@ import type { Context } from './context.ts'
 /** A dial and a request over 200 ms. What comes later shows in the next list. */
 const WAIT_MS = 1_500
 
-const askingOf = derived((_: Context) => new SingleFlight())
+const askingOf = derived<Context, SingleFlight>(() => new SingleFlight())
 
 /** Calls `run` when the sites whose load is older than STALE_MS have answered, or after WAIT_MS. */
 export function withFreshLoad(context: Context, sites: readonly string[], run: () => void): void {

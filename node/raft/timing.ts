@@ -27,7 +27,7 @@ import type { Group } from './group.ts'
 type Timed = Pick<
   Group<unknown, never>,
   'member' | 'role' | 'leader' | 'status' | 'timing' | 'pace' | 'submit'
->
+> & { readonly restTicks?: number }
 
 /**
  * How long a member keeps longer timeouts under a new leader, which needs a few round trips to get longer timing
@@ -150,7 +150,8 @@ export class GroupTiming {
     const isDefault = this.#group.timing === undefined && nowMs > this.#sinceMs
     if (isDefault && followers.length >= 2 && this.#failover()?.hasPairs() === true)
       return this.#group.submit({ kind: 'timing', timing: FAILOVER_TIMING }, () => {})
-    for (const effect of step(this.#measuring, { kind: 'look', nowMs, followers, agreed }))
+    const isIdle = (this.#group.restTicks ?? 0) > 0
+    for (const effect of step(this.#measuring, { kind: 'look', nowMs, followers, agreed, isIdle }))
       // If it fails, the next update proposes it again.
       this.#group.submit({ kind: 'timing', timing: effect.timing }, () => {})
   }

@@ -80,6 +80,8 @@ const LOWER_EVERY_MS = 15_000
  * rest again.
  */
 const REST_MS_MAX = 3_600_000
+/** The rest after a raise while the group is idle. Each entry reaches every peer and its disk, and no command waits for an election. */
+const REST_IDLE_MS = 6 * REST_MS_MAX
 
 /** The round trips of one link in ms, in order of arrival and sorted: quantiles are needed several times a second. */
 type Link = { readonly arrived: number[]; readonly sorted: number[] }
@@ -103,6 +105,8 @@ export type Event =
       /** All voters except the leader. */
       readonly followers: readonly MemberId[]
       readonly agreed: Timing
+      /** Its heartbeats have slowed down. */
+      readonly isIdle?: boolean
     }
 
 /** The group should agree on this timing. */
@@ -126,7 +130,7 @@ export function step(measuring: Measuring, event: Event): Effect[] {
   }
   const { nowMs, followers, agreed } = event
   for (const member of links.keys()) if (!followers.includes(member)) links.delete(member)
-  const timing = proposal(measuring, followers, agreed, nowMs)
+  const timing = proposal(measuring, event)
   if (timing === undefined) return []
   const direction = timing.electionTicks < agreed.electionTicks ? 'down' : 'up'
   if (direction === 'up' && measuring.direction === 'down') {
@@ -141,9 +145,7 @@ export function step(measuring: Measuring, event: Event): Effect[] {
 
 function proposal(
   { links, proposedMs, direction, restMs }: Measuring,
-  followers: readonly MemberId[],
-  agreed: Timing,
-  nowMs: number,
+  { agreed, followers, isIdle, nowMs }: Event & { kind: 'look' },
 ): Timing | undefined {
   const agreedMs = agreed.electionTicks * TICK_MS
   if (followers.length === 0) return undefined
@@ -160,7 +162,7 @@ function proposal(
   if (slow.electionMs > agreedMs * RAISE_SHARE)
     return nowMs - proposedMs >= RAISE_EVERY_MS ? ticks(slow) : undefined
   const sure = wanted(atLeast(SAMPLES_MIN), followers.length + 1)
-  const afterMs = direction === 'up' ? restMs : LOWER_EVERY_MS
+  const afterMs = direction === 'up' ? (isIdle === true ? REST_IDLE_MS : restMs) : LOWER_EVERY_MS
   if (sure === undefined || sure.electionMs >= agreedMs * LOWER_SHARE || nowMs - proposedMs < afterMs)
     return undefined
   const electionMs = Math.max(sure.electionMs, agreedMs * LOWER_STEP)

@@ -81,6 +81,22 @@ test('a link with an outlier now and then is calm: each descent that had to be t
   t.true(within(6 * HOUR_MS, 12 * HOUR_MS) <= 6 * 6)
 })
 
+test('an idle group keeps a raised timing for hours, and a busy one lowers it again', (t) => {
+  const measuring = newMeasuring(0)
+  const followers = ['a', 'b']
+  const measure = (ms: number): void => {
+    for (let n = 0; n < 1_024; n++)
+      for (const member of followers) step(measuring, { kind: 'round-trip', member, ms })
+  }
+  measure(400)
+  const agreed = step(measuring, { kind: 'look', nowMs: 60_000, followers, agreed: near })[0]
+    ?.timing as Timing
+  measure(30)
+  const look = { kind: 'look', nowMs: 2 * HOUR_MS, followers, agreed } as const
+  t.deepEqual(step(measuring, { ...look, isIdle: true }), [])
+  t.is(step(measuring, look).length, 1)
+})
+
 test('what is near enough stays, and has bounds', (t) => {
   t.is(proposed([5, 5], 1_000, near), undefined)
   t.is(proposed([], 1_000, DEFAULT_TIMING), undefined)

@@ -74,7 +74,8 @@ long('a formed mesh has the timing that it would find by itself within minutes',
   const [fitted, found] = [['mesh' as const], []].map((groups) => {
     const scene = new Scene(apart(120), 1)
     scene.form(groups)
-    if (groups.length === 0) scene.run(240_000)
+    // Each of three descents takes 128 heartbeats of a resting leader.
+    if (groups.length === 0) scene.run(540_000)
     return scene.cluster.leader('mesh')?.node?.context.agreement.mesh.timing?.electionTicks ?? NaN
   })
   t.true(Math.abs(Number(fitted) / Number(found) - 1) <= 0.1, `${fitted} and ${found} ticks`)
