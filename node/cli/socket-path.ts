@@ -1,5 +1,5 @@
 /** Finds the control socket and the data folder. Loads the configuration code only if a file may name them. */
-import { existsSync, readFileSync } from 'node:fs'
+import { accessSync, constants, existsSync, readFileSync, statSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
 import {
   defaultConfigFile,
@@ -51,6 +51,8 @@ async function locateHere(flags: Flags, { cwd, env }: Io): Promise<Place> {
     if (root || dataDir !== undefined || existsSync(own.socket)) return own
     return (await peerOfRoot(env)) ?? own
   }
+  const running = dataDir === undefined && runningPeerOf(named ?? defaultConfigFile(env, root))
+  if (running) return running
   const { readConfig } = await import('../config/config.ts')
   // Other flags do not matter: the running peer has its own configuration.
   const { config, 'data-dir': folder } = flags
@@ -65,6 +67,26 @@ function mayMoveSocket(file: string): boolean {
     return /socket|dataDir|\0|\\/i.test(readFileSync(file, 'latin1'))
   } catch {
     return true
+  }
+}
+
+/**
+ * The peer of a file that names its folder on a plain line, and no socket. A file that has changed since that peer started may have a
+ * mistake, and is read whole.
+ */
+function runningPeerOf(file: string): Place | undefined {
+  try {
+    const stats = statSync(file)
+    // A pipe can be read only once.
+    const text = stats.isFile() ? readFileSync(file, 'utf8').replaceAll(/^\s*#.*$/gm, '') : ''
+    const [line = '', , folder] = /^dataDir: +(["']?)([\w./-]+)\1(?: +#.*)? *$/m.exec(text) ?? []
+    if (folder === undefined || /\bsocket|dataDir|\\/.test(text.replace(line, ''))) return undefined
+    const dataDir = resolve(dirname(file), folder)
+    const socket = join(dataDir, SOCKET_NAME)
+    accessSync(socket, constants.W_OK)
+    return stats.ctimeMs < statSync(socket).mtimeMs ? { socket, dataDir } : undefined
+  } catch {
+    return undefined
   }
 }
 
