@@ -68,6 +68,7 @@ export const KEYSPACE = {
   pin: { prefix: 'pin/', what: 'images that an operator has pinned on this peer' },
   publication: { prefix: 'publication/', what: 'images published for BitTorrent clients, by info hash' },
   held: { prefix: 'held/', what: 'how much of each image this peer has, as last counted' },
+  alerts: { prefix: 'alerts', what: 'the alerts that have fired and are not resolved' },
   traffic: {
     prefix: 'traffic',
     what: 'bytes that the hosts of this site have exchanged with other sites this month',

@@ -4,12 +4,18 @@ import { describeFailure } from '../../protocols/errors.ts'
 import type { Events } from '../events/event-log.ts'
 import { Tasks } from '../base/tasks.ts'
 import type { Condition } from './conditions.ts'
-import { newSchedule, type Notice, step } from './schedule.ts'
+import { type Fired, firedOf, newSchedule, type Notice, resume, step } from './schedule.ts'
 import type { AlertMessage, AlertTarget } from './target.ts'
+import { codec } from '../../protocols/codec.ts'
+import { readable } from '../../protocols/features.ts'
+import { clipped, list, number, record } from '../../protocols/shape.ts'
+import { key } from '../../storage/keyspace.ts'
+import type { Store } from '../../storage/store.ts'
 
 type Ports = {
   readonly clock: Clock
   readonly events: Events
+  readonly store: Store
   readonly alertTargets?: readonly AlertTarget[]
 }
 type Dependencies = {
@@ -27,6 +33,15 @@ const AGAIN_MS = [10_000, 60_000, 300_000, 900_000, ...Array.from({ length: 24 }
 /** Messages that wait for a target; the oldest is dropped for a new one. */
 const WAITING_MAX = 32
 
+/** Alerts that are resolved also after a restart. */
+const SAVED_MAX = 128
+
+const time = number(-(2 ** 53), 2 ** 53)
+const condition = record({ rule: clipped(64), subject: clipped(200), text: clipped(1_000), holdMs: time })
+const stored = codec('alerts', list(record({ condition, sinceMs: time }), SAVED_MAX))
+const namesOf = (fired: ReturnType<typeof stored.decode>): string =>
+  fired.map((each) => `${each.condition.rule} ${each.condition.subject}`).join()
+
 type Delivery = { readonly target: AlertTarget; readonly waiting: AlertMessage[]; isBusy: boolean }
 
 export class Alerts {
@@ -34,6 +49,8 @@ export class Alerts {
   readonly #deps: Dependencies
   readonly #tasks: Tasks
   readonly #schedule = newSchedule()
+  /** Which alerts are on disk. */
+  #saved = ''
   readonly #deliveries: readonly Delivery[]
 
   constructor(ports: Ports, deps: Dependencies) {
@@ -41,6 +58,12 @@ export class Alerts {
     this.#deps = deps
     this.#tasks = new Tasks(ports.clock)
     this.#deliveries = (ports.alertTargets ?? []).map((target) => ({ target, waiting: [], isBusy: false }))
+    const { clock, store } = ports
+    const [found] = store.recovered(key('alerts'))
+    // A damaged record must not keep a peer from starting.
+    const fired = (found && readable(stored, found[1])) ?? []
+    this.#saved = namesOf(fired)
+    resume(this.#schedule, fired as Fired[], clock.nowMs(), clock.wallMs() - clock.nowMs())
   }
 
   start(): void {
@@ -54,6 +77,7 @@ export class Alerts {
   #look(): void {
     const { clock } = this.#ports
     const notices = step(this.#schedule, clock.nowMs(), this.#deps.conditions(), this.#deps.isReporter())
+    this.#save()
     if (notices.length === 0) return
     const message = this.#messageOf(notices)
     for (const delivery of this.#deliveries) {
@@ -61,6 +85,14 @@ export class Alerts {
       if (delivery.waiting.length > WAITING_MAX) delivery.waiting.splice(1, 1)
       this.#deliver(delivery)
     }
+  }
+
+  #save(): void {
+    const { clock, store } = this.#ports
+    const fired = firedOf(this.#schedule, clock.wallMs() - clock.nowMs()).slice(0, SAVED_MAX)
+    if (namesOf(fired) === this.#saved) return
+    this.#saved = namesOf(fired)
+    store.write([{ kind: 'put', key: key('alerts'), value: stored.encode(fired) }], false, () => {})
   }
 
   #messageOf(notices: readonly Notice[]): AlertMessage {

@@ -67,13 +67,19 @@ const copyFault =
     )
 
 /** A warning is not resolved when it gets worse, so `states` has the worse ones too. */
+/** `spentAs`: how the rule words a budget that is used up, so that two alerts do not say the same. */
 const budgetIn =
-  (...states: readonly string[]) =>
+  (states: readonly string[], spentAs: 'low' | 'spent') =>
   ({ sites = [] }: Facts): Found[] =>
     sites.flatMap(({ budget, name }) => {
       if (budget === undefined || !states.includes(budget.state)) return []
       const then = `beyond it bulk data waits until ${minuteOf(budget.renewsAt)}, or for godwit site overdraw ${name}`
-      return [[name, `site ${budgetSentence(name, budget)}; ${then}`]]
+      return [
+        [
+          name,
+          `site ${budgetSentence(name, budget.state === 'spent' ? { ...budget, state: spentAs } : budget)}; ${then}`,
+        ],
+      ]
     })
 
 const rules = {
@@ -106,8 +112,8 @@ const rules = {
       const how = Math.abs(clockAheadMs) >= clockMinutes * MINUTE ? describeClock(clockAheadMs) : undefined
       return how === undefined ? [] : [[placeOf(peer), `the clock of ${placeOf(peer)} is ${how}`]]
     }),
-  'budget-low': budgetIn('short', 'low', 'spent'),
-  'budget-spent': budgetIn('spent'),
+  'budget-low': budgetIn(['short', 'low', 'spent'], 'low'),
+  'budget-spent': budgetIn(['spent'], 'spent'),
   'replica-late': unprotected('late', (vm) => `a replica of VM ${vm} is late`),
   'backup-failed': ({ site, vms }: Facts): Found[] =>
     vms.flatMap(({ backupFault: fault, name }) =>

@@ -10,7 +10,14 @@ import type { Condition } from './conditions.ts'
 
 export type Notice = Condition & { readonly state: 'firing' | 'resolved'; readonly sinceMs: number }
 
-type Open = { condition: Condition; readonly sinceMs: number; seenMs: number; isReported: boolean }
+type Open = {
+  condition: Condition
+  readonly sinceMs: number
+  seenMs: number
+  isReported: boolean
+  /** By this peer before its restart. */
+  wasReported?: true
+}
 export type Schedule = { readonly open: Map<string, Open>; sentMs: readonly number[] }
 
 /** So that a peer or link that comes and goes is one alert. */
@@ -25,6 +32,29 @@ const OPEN_MAX = 1_024
 
 export const newSchedule = (): Schedule => ({ open: new Map(), sentMs: [] })
 
+/** An alert that has fired, with its start by the wall clock. */
+export type Fired = { readonly condition: Condition; readonly sinceMs: number }
+
+/** `startedMs`: the wall time at which the other clock was 0. */
+export const firedOf = ({ open }: Schedule, startedMs: number): Fired[] =>
+  [...open.values()].flatMap(({ condition, isReported, sinceMs, wasReported }) =>
+    isReported || wasReported ? [{ condition, sinceMs: startedMs + sinceMs }] : [],
+  )
+
+/** After a restart they fire again if they still hold, because their messages may not have arrived. Otherwise they are resolved. */
+export function resume({ open }: Schedule, fired: readonly Fired[], nowMs: number, startedMs: number): void {
+  for (const { condition, sinceMs } of fired)
+    open.set(idOf(condition), {
+      condition,
+      sinceMs: Math.min(nowMs, sinceMs - startedMs),
+      seenMs: nowMs,
+      isReported: false,
+      wasReported: true,
+    })
+}
+
+const idOf = ({ rule, subject }: Condition): string => `${rule} ${subject}`
+
 /** What to send now, in one message. `isReporter`: this peer reports for its site. */
 export function step(
   schedule: Schedule,
@@ -34,7 +64,7 @@ export function step(
 ): Notice[] {
   const { open } = schedule
   for (const condition of conditions) {
-    const id = `${condition.rule} ${condition.subject}`
+    const id = idOf(condition)
     const known = open.get(id)
     if (known !== undefined) Object.assign(known, { condition, seenMs: nowMs })
     else if (open.size < OPEN_MAX)
@@ -45,8 +75,9 @@ export function step(
   const maySend = isReporter && nowMs - last >= BETWEEN_MS && schedule.sentMs.length < MESSAGES_PER_HOUR_MAX
   const notices: Notice[] = []
   for (const [id, each] of open) {
-    const { condition, isReported, seenMs, sinceMs } = each
+    const { condition, seenMs, sinceMs } = each
     const isOver = nowMs - seenMs >= CALM_MS
+    const isReported = each.isReported || (isOver && each.wasReported === true)
     const heldMs = seenMs - sinceMs - condition.holdMs
     if (isReported && isOver && (maySend || !isReporter)) {
       open.delete(id)
