@@ -54,6 +54,8 @@ const stored = codec(
 export type MonthTraffic = {
   /** As 2027-01, in UTC. */
   readonly month: string
+  /** Its first day, as 2027-01-15. */
+  readonly since: string
   /** When the next one begins. */
   readonly endsMs: number
   /** Of all hosts of the site. */
@@ -125,6 +127,7 @@ export class SiteTraffic {
     const hours = remainingMs(current, this.#ports.clock.wallMs() - this.#lateMs) / HOUR_MS
     return {
       month: new Date(startOf(current.month)).toISOString().slice(0, 7),
+      since: new Date(startOf(current.month) + this.#lateMs).toISOString().slice(0, 10),
       endsMs: startOf(current.month + 1) + this.#lateMs,
       bytes,
       totalBytes,

@@ -21,5 +21,5 @@ export const budgetSentence = (site: string, { bytes, state }: Budget): string =
 export const minuteOf = (iso: string): string => `${iso.slice(0, 16).replace('T', ' ')} UTC`
 
 /** In the units of providers. */
-const sizeOf = (bytes: number): string =>
+export const sizeOf = (bytes: number): string =>
   bytes < 1e9 ? `${Number((bytes / 1e6).toFixed(3))} MB` : `${Number((bytes / 1e9).toFixed(2))} GB`

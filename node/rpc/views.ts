@@ -779,6 +779,7 @@ export const statusView = z.object({
   traffic: z
     .object({
       month: z.string().describe('as 2027-01, in UTC'),
+      since: z.string().describe('its first day, which is the billing day of the site'),
       totalBytes: z.number(),
       forecastBytes: z
         .number()

@@ -1,8 +1,10 @@
 /** The lines of `status` about traffic to other sites. An older peer does not send them. */
 import { PURPOSE_ROWS, PURPOSES } from '../../../protocols/traffic.ts'
 import type { StatusView } from '../../rpc/views.ts'
-import { humanBytes } from '../human.ts'
+import { sizeOf } from '../../rpc/budget-text.ts'
 import type { Column } from './column.ts'
+
+const billed = (bytes: number): string => sizeOf(Number(bytes.toPrecision(3)))
 
 /** The largest first. */
 const partsOf = ({ traffic }: StatusView) =>
@@ -18,10 +20,10 @@ export const TRAFFIC: readonly Column<StatusView>[] = [
     value: ({ traffic }) => traffic?.totalBytes ?? null,
     text({ traffic }) {
       if (traffic === undefined) return 'unknown'
-      const { forecastBytes, month, totalBytes } = traffic
+      const { forecastBytes, since, totalBytes } = traffic
       const forecast =
-        forecastBytes === null ? 'no forecast yet' : `about ${humanBytes(forecastBytes)} by its end`
-      return `${humanBytes(totalBytes)} with other sites in ${month}, ${forecast}`
+        forecastBytes === null ? 'no forecast yet' : `about ${billed(forecastBytes)} by the end of the month`
+      return `${billed(totalBytes)} with other sites since ${since}, ${forecast}`
     },
   },
   {
@@ -34,7 +36,7 @@ export const TRAFFIC: readonly Column<StatusView>[] = [
         .join(',') || null,
     text: (v) =>
       partsOf(v)
-        .map(({ bytes, purpose }) => `${PURPOSE_ROWS[purpose].label} ${humanBytes(bytes)}`)
+        .map(({ bytes, purpose }) => `${PURPOSE_ROWS[purpose].label} ${billed(bytes)}`)
         .join(', ') || 'nothing',
   },
 ]

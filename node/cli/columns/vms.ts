@@ -7,6 +7,7 @@ import type { VmSpec } from '../../vm/spec.ts'
 import { humanBytes, humanDuration, humanRange, humanSeconds } from '../human.ts'
 import { bytes, list, mark, MIB, rate, seen, shownAs, type View, view, WIDE } from './column.ts'
 import type { Answer } from '../../rpc/operations.ts'
+import { STALE_MS } from '../../../protocols/limits.ts'
 
 const tenths = shownAs((value: number) => value.toFixed(1), { right: true })
 
@@ -40,8 +41,11 @@ const vm = view<VmView>(
       wide: true,
       isSparse: true,
       value: (v) => v.safeAt ?? v.unprotected?.kind ?? null,
-      text: ({ safeAt, unprotected }, nowMs) =>
-        [safeAt && `${humanDuration(nowMs - Date.parse(safeAt))} ago`, unprotected?.kind]
+      text: ({ ageMs, safeAt, unprotected }, nowMs) =>
+        [
+          safeAt && `${humanDuration(nowMs - Date.parse(safeAt))} ago${ageMs > STALE_MS ? ' or later' : ''}`,
+          unprotected?.kind,
+        ]
           .filter(Boolean)
           .join(', ') || '-',
     },
