@@ -55,7 +55,7 @@ export const REMAINS = {
 const NOTICED_MS = 2 * WATCH_MS
 
 function heldOf(context: Context, site: string): Omit<Report, 'answers'> {
-  const { agreement, copies, following, observation, points, ports, startedMs } = context
+  const { agreement, copies, observation, points, ports, startedMs } = context
   const { state } = agreement.mesh
   const copy = copies.all().find(({ name }) => name === `site/${state.sites[site]?.name}`)
   // A quiet site publishes nothing for hours, and is still there as long as membership says so.
@@ -67,11 +67,7 @@ function heldOf(context: Context, site: string): Omit<Report, 'answers'> {
         ? []
         : ports.clock.wallMs() - sinceMs
   })
-  const ages = [
-    observation.digest(site)?.ageMs,
-    copy && following.followed(copy.name).ageMs,
-    ...missed.map((ms) => Math.max(0, ms) + NOTICED_MS),
-  ]
+  const ages = [observation.digest(site)?.ageMs, ...missed.map((ms) => Math.max(0, ms) + NOTICED_MS)]
   // A peer has heard nothing from before its start.
   const known = ages.filter((ms): ms is number => ms !== undefined && ms < ports.clock.nowMs() - startedMs)
   const replicas = points.holdings.vms().flatMap((id) => {
