@@ -68,7 +68,7 @@ test.serial('a site that is cut off is shown, sees that itself, and learns what 
   mesh.until('it shows all', () => others.every((host) => stateAt(far, host) === 'unreachable'), 30_000)
   t.true(mesh.context(far.terms.name).agreement.mesh.freshness().stale)
   mesh.value('aa-1', 'vm.start', { name: 'web' })
-  mesh.run(3_000)
+  mesh.run(STALE_MS)
   t.like(vmsAt(far), [{ state: 'stopped', stale: true }])
   mesh.cluster.network.heal()
   mesh.until('it is back', () => {

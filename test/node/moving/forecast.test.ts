@@ -83,12 +83,11 @@ test('a move that runs tells for how long the guest will be off, as soon as its 
 })
 
 test('before the first move over a link, the forecast measures it', (t) => {
-  const mesh = new Mesh()
+  // What waits behind a late packet arrives at once, which is faster than the link.
+  const mesh = new Mesh(undefined, 1, undefined, { jitter: 0, loss: 0 })
   mesh.running('web', 'aa-1')
   const rateMbit = 20
   mesh.cluster.network.links.setUplink('aa', rateMbit)
-  // What waits behind a lost packet arrives at once, which is faster than the link.
-  mesh.cluster.network.links.setLoss('aa', 'bb', 0)
   const expected = mesh.value<MoveForecast>('aa-1', 'vm.forecast', { name: 'web', to: 'bb-1' })
   const ratio = (expected.bytesPerSecond ?? 0) / (rateMbit * 125_000)
   t.true(ratio > 0.9 && ratio <= 1, `${ratio} of the link's rate`)
