@@ -278,6 +278,7 @@ export class Libp2pTransport implements Transport {
   }
 
   hostOf(peer: PeerId): string | undefined {
+    if (!this.#up.has(peer)) return undefined
     const connection = this.connections.control(peer)
     return connection?.direct === true ? hostOf(connection) : undefined
   }
@@ -305,6 +306,7 @@ export class Libp2pTransport implements Transport {
   }
 
   path(peer: PeerId): Path | undefined {
+    if (!this.#up.has(peer)) return undefined
     const connection = this.connections.control(peer)
     return connection === undefined ? undefined : connection.direct ? 'direct' : 'relay'
   }

@@ -5,6 +5,14 @@ import { ALL_KEPT, type Transport } from '../../../protocols/transport.ts'
 import { realUntil } from '../../contracts/until.ts'
 import { openMesh } from './mesh.ts'
 
+test.serial('a text that names no peer has no path', async (t) => {
+  const { networks, close } = await openMesh(1)
+  t.teardown(close)
+  for (const { transport } of networks)
+    for (const text of ['', 'harbour'])
+      t.deepEqual([transport.path(text), transport.packetLoss(text)], [undefined, undefined])
+})
+
 test('a connection stays while one end needs it; another closes as unused, and is dialled again on demand', async (t) => {
   const { networks, close } = await openMesh(3)
   t.teardown(close)
