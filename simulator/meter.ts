@@ -1,4 +1,4 @@
-/** Twin of the meter: what the links have carried between one life of a peer and other sites. */
+/** Twin of the meter: the bytes that a peer has exchanged with other sites since its start. */
 import { type ByPurpose, byPurpose, type Meter } from '../protocols/traffic.ts'
 import type { Links, Port } from './links.ts'
 

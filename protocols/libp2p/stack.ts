@@ -57,6 +57,6 @@ export const connectionManager = {
   inboundConnectionThreshold: 32,
   maxIncomingPendingConnections: 64,
   maxConnections: 1_024,
-  // connections.ts decides whom to dial again. libp2p would do so for twenty peers of the DHT, and for former relays.
+  // connections.ts decides which peers to redial. libp2p would redial twenty peers of the DHT, and former relays.
   maxParallelReconnects: 0,
 } satisfies Libp2pOptions['connectionManager']

@@ -7,7 +7,7 @@
  *
  * The list of members comes from outside (admitted peers). Probes use existing connections and never dial. Each peer is
  * probed often by a few of the peers that are connected to it, which a hash selects, and now and then by any other.
- * In a quiet mesh that holds inside a site; between sites neighbours.ts says who probes whom, and a probe dials if it has to.
+ * A quiet mesh probes like that only inside a site. Between sites neighbours.ts chooses the targets, and a probe may dial.
  * Invariant: this peer's incarnation never decreases while it runs, and no other peer raises it.
  */
 import type { Dice } from '../clock.ts'
