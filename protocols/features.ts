@@ -73,6 +73,7 @@ export const PLANS = 24
 export const POINTS = 25
 export const PAIRS = 26
 export const QUIET = 27
+export const PLACEMENT = 28
 
 /** docs/PROTOCOLS.md is printed from this table. */
 export const FEATURES: readonly Feature[] = [
@@ -247,6 +248,12 @@ export const FEATURES: readonly Feature[] = [
     gates:
       'few connections, slow probes and heartbeats, and digests only after a change; fields `metered` and `budget` of `peer-update` and of peers in the state of the mesh group; command `site-overdraw`',
     until: 'an idle site sends gigabytes a month, and other sites do not know that it is metered',
+  },
+  {
+    level: PLACEMENT,
+    name: 'rules, policies and sleep',
+    gates: 'key `placement` of a spec',
+    until: 'VMs have no rules, sites have the default policy and only recommend, and no host sleeps',
   },
 ]
 

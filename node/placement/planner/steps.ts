@@ -1,0 +1,105 @@
+/** What the planner answers. Reasons are codes with names and numbers; `reasonText` makes the sentence where it is shown. */
+import type { Words } from '../../../protocols/phrases.ts'
+import type { Goal } from './policy.ts'
+import type { Load, Size } from './snapshot.ts'
+
+export type Reason =
+  | { readonly code: 'new' }
+  | {
+      readonly code: 'draining' | 'lost' | 'spare' | 'no-spare' | 'sleep' | 'preferred'
+      readonly host: string
+    }
+  | { readonly code: 'room-for' | 'no-host'; readonly vm: string }
+  | { readonly code: 'rule'; readonly vm: string; readonly host: string; readonly why: string }
+  | { readonly code: 'stays'; readonly vm: string; readonly why: string }
+  | {
+      readonly code: 'load'
+      readonly host: string
+      readonly resource: keyof Load
+      readonly percent: number
+      readonly isNow: boolean
+    }
+  | { readonly code: 'uneven'; readonly before: number; readonly after: number }
+
+export type Step = {
+  readonly goal: Goal
+  readonly reason: Reason
+  /** In the unit of its goal (`GAIN_UNITS`). Steps that only work together share their gain equally. */
+  readonly gain: number
+  readonly costBytes: number
+} & (
+  | { readonly kind: 'move'; readonly vm: string; readonly from: string | undefined; readonly to: string }
+  | { readonly kind: 'sleep' | 'wake'; readonly host: string }
+)
+
+/** What is still wrong after the steps. `vm` and `host` are ids. */
+export type Unmet = {
+  readonly goal: Goal
+  readonly reason: Reason
+  readonly vm?: string
+  readonly host?: string
+}
+
+/** Each step fits once those before it are done. */
+export type Plan = { readonly steps: readonly Step[]; readonly unmet: readonly Unmet[] }
+
+/** A host as a place for one VM. The score is in points, and the sum of its parts. */
+export type Verdict = { readonly host: string } & (
+  | { readonly refusal: Words }
+  | {
+      readonly refusal?: undefined
+      readonly score: number
+      readonly parts: Readonly<Record<'memory' | 'rules' | 'load' | 'cost', number>>
+    }
+)
+
+/** The loss of one host: where its VMs would go, those for which no host was found, and their size. */
+export type Loss = {
+  readonly host: string
+  readonly placed: ReadonlyMap<string, string>
+  readonly stranded: readonly string[]
+  readonly missing: Size
+}
+
+export const GAIN_UNITS: Readonly<Record<Goal, string>> = {
+  hosts: 'VMs placed',
+  rules: 'rules kept',
+  spare: 'VMs with room after a failure',
+  load: 'hours of overload',
+  preferences: 'points',
+  power: 'hosts asleep',
+  evenness: 'imbalance',
+}
+
+const RESOURCE_NAMES = { cpu: 'CPU', memory: 'memory', disk: 'disk speed' } as const
+
+export function reasonText(reason: Reason): string {
+  switch (reason.code) {
+    case 'new':
+      return 'it needs a host'
+    case 'draining':
+      return `${reason.host} is draining`
+    case 'lost':
+      return `${reason.host} is lost`
+    case 'spare':
+      return `it makes room for the loss of ${reason.host}`
+    case 'no-spare':
+      return `the VMs of ${reason.host} would not all fit on the other hosts`
+    case 'sleep':
+      return `${reason.host} is not needed, and can sleep`
+    case 'preferred':
+      return `${reason.host} has a better score`
+    case 'room-for':
+      return `it makes room for ${reason.vm}`
+    case 'no-host':
+      return `no host can take ${reason.vm}`
+    case 'rule':
+      return `${reason.vm} breaks a rule: ${reason.host} ${reason.why}`
+    case 'stays':
+      return `${reason.vm} ${reason.why}`
+    case 'load':
+      return `the VMs of ${reason.host} ${reason.isNow ? 'need' : 'have needed up to'} ${reason.percent} % of its ${RESOURCE_NAMES[reason.resource]}`
+    case 'uneven':
+      return `the imbalance goes from ${reason.before.toFixed(3)} to ${reason.after.toFixed(3)}`
+  }
+}
