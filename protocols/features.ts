@@ -252,7 +252,8 @@ export const FEATURES: readonly Feature[] = [
   {
     level: PLACEMENT,
     name: 'rules, policies and sleep',
-    gates: 'key `placement` of a spec',
+    gates:
+      'key `placement` of a spec; commands `site-policy` and `site-advice`, fields `policies` and `advice` of a site, `failedMoves` of its VMs, and `planned` of the steps of plans',
     until: 'VMs have no rules, sites have the default policy and only recommend, and no host sleeps',
   },
 ]

@@ -335,6 +335,18 @@ export const PLAN_STEPS_KEPT = 2_048
 export const PLAN_TERMS_LENGTH_MAX = 32 * 1024
 /** A failure, a forecast or the warnings of a step. */
 export const STEP_TEXT_MAX = 1_200
+/** Why the planner has made a step: a sentence with three names and a clause. */
+export const REASON_LENGTH_MAX = 300
+/** Steps of one rebalancing: with their reasons they fit into one entry of a log. The next one goes on from there. */
+export const REBALANCE_STEPS_MAX = 64
+/** What `godwit status` knows of the faults that no step mends; `godwit plan` has more. */
+export const ADVICE_NOTICES_MAX = 8
+/** A site's policy as JSON: a week of prices with all their digits fits. */
+export const POLICY_LENGTH_MAX = 8 * 1024
+/** Versions of a site's policy to which it can go back. */
+export const POLICY_VERSIONS_KEPT = 16
+/** The failed moves of a VM that its site's log remembers, so that the planner avoids their destinations. */
+export const FAILED_MOVES_KEPT = 4
 /** One answer with jobs crosses a link of 1 Mbit/s well within REQUEST_MS. */
 export const JOB_PAGE_LENGTH_MAX = 96 * 1024
 

@@ -11,6 +11,7 @@ import { MOVES } from './site-commands/moves.ts'
 import { PAIR_COMMANDS } from './site-commands/pairs.ts'
 import { PLAN_COMMANDS } from './site-commands/plans.ts'
 import { POINT_COMMANDS } from './site-commands/points.ts'
+import { POLICY_COMMANDS } from './site-commands/policies.ts'
 import { VMS } from './site-commands/vms.ts'
 import { emptySite, siteState, type SiteState } from './site.ts'
 
@@ -23,6 +24,7 @@ const rows = {
   ...PAIR_COMMANDS,
   ...PLAN_COMMANDS,
   ...POINT_COMMANDS,
+  ...POLICY_COMMANDS,
 }
 
 export type SiteCommand = CommandOf<typeof rows>

@@ -10,15 +10,18 @@ import {
   IMAGE_VERSIONS,
   MOVES_ACROSS_RECOVERIES,
   PAIRS,
+  PLACEMENT,
   PLANS,
   POINTS,
 } from '../../protocols/features.ts'
 import { imageId, name, peerId, siteId, ulid, vmId } from '../../protocols/ids.ts'
 import {
+  FAILED_MOVES_KEPT,
   IMAGE_BYTES_MAX,
   IMAGE_VERSIONS_MAX,
   NAME_LENGTH_MAX,
   PLAN_STEPS_KEPT,
+  POLICY_VERSIONS_KEPT,
   SITE_PEERS_MAX,
   SITE_VMS_MAX,
   STATE_BYTES_MAX,
@@ -42,6 +45,7 @@ import { COPIES } from '../../protocols/roles/copies.ts'
 import { withVmRecord } from '../../protocols/vm-record.ts'
 import { named } from './move-offers.ts'
 import { planShape } from './plans.ts'
+import { advice, policyVersion } from './policies.ts'
 import { generation, recovery } from './recovery.ts'
 import { disks, protectionText, specText as spec, wanted } from './vm-spec.ts'
 import { derived } from './mesh-index.ts'
@@ -107,6 +111,8 @@ const vmShape = record(
     ended: optional(
       record({ m: ulid, how: oneOf('taken', 'cancelled'), why: text(300, 0), unsafe: optional(boolean) }),
     ),
+    /** Its newest moves inside the site that were cancelled, with their destinations. */
+    failedMoves: since(PLACEMENT, optional(list(record({ m: ulid, host: peerId }), FAILED_MOVES_KEPT))),
     /** When `wanted` was last asked. */
     wantedMs: since(MOVES_ACROSS_RECOVERIES, optional(agreedMs)),
     /** When an operator last asked for it, by the clock of that peer. It only grows. */
@@ -152,6 +158,9 @@ const stateShape = record({
   plans: since(PLANS, optional(dictionary(planShape, PLAN_STEPS_KEPT))),
   /** The rule for VMs whose spec has none. */
   protect: since(POINTS, optional(protectionText)),
+  /** The newest last. Read it with `policyOf`. */
+  policies: since(PLACEMENT, optional(list(policyVersion, POLICY_VERSIONS_KEPT))),
+  advice: since(PLACEMENT, optional(advice)),
 })
 
 export type SiteVm = Of<typeof vmShape>

@@ -68,6 +68,12 @@ export function parseTime(text: string): number | undefined {
   return hours === '' || at > 24 * 60 ? undefined : at
 }
 
+/** `22:00-06:00` */
+export function parseHours(text: string): { from: number; until: number } | undefined {
+  const [from, until, ...more] = text.split(/\s*[-–]\s*/).map(parseTime)
+  return from === undefined || until === undefined || more.length > 0 ? undefined : { from, until }
+}
+
 /** `mon-fri`, `sat,sun`, `fri-mon`: days from Sunday. */
 export function parseDays(text: string): readonly number[] | undefined {
   const days = new Set<number>()

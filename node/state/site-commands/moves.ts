@@ -12,9 +12,11 @@ import {
   CHANGED_SPECS,
   FORCED_CANCELS,
   MOVES_ACROSS_RECOVERIES,
+  PLACEMENT,
   RENAMED_DEPENDENCIES,
 } from '../../../protocols/features.ts'
 import { peerId, siteId, ulid, vmId } from '../../../protocols/ids.ts'
+import { FAILED_MOVES_KEPT } from '../../../protocols/limits.ts'
 import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 import type { Words } from '../../../protocols/phrases.ts'
 import { boolean, optional, since, text } from '../../../protocols/shape.ts'
@@ -111,7 +113,7 @@ export const MOVES = {
       },
     },
     uncommitted: 'dropped',
-    apply(state, { m, why, ...command }) {
+    apply(state, { m, why, ...command }, { level }) {
       const vm = state.vms[command.vm]
       if (vm === undefined) return ok(undefined)
       const marked = vm.move?.m === m ? vm.move : undefined
@@ -130,6 +132,8 @@ export const MOVES = {
         delete vm.move
         vm.ended = { m, how: 'cancelled', why, unsafe: true }
       } else if (marked !== undefined) endMove(vm, 'cancelled', why)
+      if (level >= PLACEMENT && marked !== undefined && !leavesSite)
+        vm.failedMoves = [...(vm.failedMoves ?? []), { m, host: marked.host }].slice(-FAILED_MOVES_KEPT)
       return ok(vm.epoch)
     },
   }),
