@@ -20,6 +20,7 @@ export type Reason =
       readonly isNow: boolean
     }
   | { readonly code: 'uneven'; readonly before: number; readonly after: number }
+  | { readonly code: 'still-uneven'; readonly imbalance: number; readonly tolerance: number }
 
 export type Step = {
   readonly goal: Goal
@@ -43,13 +44,15 @@ export type Unmet = {
 /** Each step fits once those before it are done. */
 export type Plan = { readonly steps: readonly Step[]; readonly unmet: readonly Unmet[] }
 
+export type Parts = Readonly<Record<'memory' | 'rules' | 'load' | 'cost', number>>
+
 /** A host as a place for one VM. The score is in points, and the sum of its parts. */
 export type Verdict = { readonly host: string } & (
   | { readonly refusal: Words }
   | {
       readonly refusal?: undefined
       readonly score: number
-      readonly parts: Readonly<Record<'memory' | 'rules' | 'load' | 'cost', number>>
+      readonly parts: Parts
     }
 )
 
@@ -99,6 +102,8 @@ export function reasonText(reason: Reason): string {
       return `${reason.vm} ${reason.why}`
     case 'load':
       return `the VMs of ${reason.host} ${reason.isNow ? 'need' : 'have needed up to'} ${reason.percent} % of its ${RESOURCE_NAMES[reason.resource]}`
+    case 'still-uneven':
+      return `no moves were found that bring the imbalance from ${reason.imbalance.toFixed(3)} to ${reason.tolerance}`
     case 'uneven':
       return `the imbalance goes from ${reason.before.toFixed(3)} to ${reason.after.toFixed(3)}`
   }

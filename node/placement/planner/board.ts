@@ -1,0 +1,184 @@
+/**
+ * The site while it is planned. A search tries moves, and then takes them back or accepts them with a reason.
+ *
+ * Invariant: `path` leads from the snapshot to the accepted state, and each of its moves fits when its turn comes.
+ */
+import { Loads } from './loads.ts'
+import { bytesOf, GIB, type Host, type Piece, piecesOf, sum } from './pieces.ts'
+import type { Goal, Policy } from './policy.ts'
+import type { Snapshot } from './snapshot.ts'
+import type { Reason, Unmet } from './steps.ts'
+import { tieAgainst } from './ties.ts'
+import { type Search, Work } from './work.ts'
+
+export type Move = { readonly piece: Piece; readonly from: Host | undefined; readonly to: Host }
+export type Why = { readonly goal: Goal; readonly reason: Reason; readonly gain: number }
+
+/** Each failure of a move multiplies its cost by this. */
+const FAILURE_FACTOR = 4
+/** After as many, a VM goes to that host only if it needs one. */
+const FAILURES_MAX = 3
+
+export class Board {
+  readonly snapshot: Snapshot
+  readonly policy: Policy
+  readonly hosts: readonly Host[]
+  readonly pieces: readonly Piece[]
+  readonly work = new Work()
+  readonly loads: Loads
+  /** Moves that are being tried. */
+  readonly trail: (Move & { readonly versions: readonly [number, number] })[] = []
+  /** The first reason for which a piece has moved, or a host was woken or put to sleep. */
+  readonly whys = new Map<Piece | Host, Why>()
+  readonly unmet: Unmet[] = []
+  path: readonly Move[] = []
+  /** VMs that are not on the host of the snapshot. */
+  moved = 0
+  #version = 0
+
+  constructor(snapshot: Snapshot, policy: Policy) {
+    const { hosts, pieces } = piecesOf(snapshot, policy.overcommit)
+    this.snapshot = snapshot
+    this.policy = policy
+    this.hosts = hosts
+    this.pieces = pieces
+    this.loads = new Loads(snapshot, policy, this.work)
+    for (const piece of pieces) this.#put(piece, piece.home)
+    this.moved = 0
+  }
+
+  hostsThatAre(state: Host['state']): Host[] {
+    return this.hosts.filter((host) => host.state === state)
+  }
+
+  /** By room and hard rules. */
+  fits(piece: Piece, to: Host): boolean {
+    const { cpus, diskBytes, memoryMiB } = piece.sizeOn(to)
+    const { limit } = to
+    this.work.add(1)
+    if (to.memoryMiB + memoryMiB > limit.memoryMiB || to.cpus + cpus > limit.cpus) return false
+    return to.diskBytes + diskBytes <= limit.diskBytes && this.allows(piece, to)
+  }
+
+  /** By hard rules alone. */
+  allows(piece: Piece, to: Host): boolean {
+    if (to.state !== 'awake' || to === piece.host || piece.refusalBy(to) !== undefined) return false
+    for (const { members } of piece.hard) this.work.add(members.length)
+    return tieAgainst(piece, to) === undefined
+  }
+
+  /** Whether a goal other than `hosts` may move it. One that the plan moves anyway may get another destination. */
+  isFree(piece: Piece, restMs = this.policy.restMs): boolean {
+    if (piece.host?.state !== 'awake') return false
+    if (piece.host !== piece.home) return true
+    return (
+      piece.stays === undefined &&
+      piece.vms.every(({ movesOnlyIfForced, restedMs = Infinity }) => !movesOnlyIfForced && restedMs > restMs)
+    )
+  }
+
+  /** In GiB, and against its home: a move that the plan takes back costs nothing. `fixedGiB` stands for the risk and the pause. */
+  cost(piece: Piece, to: Host, fixedGiB: number): number {
+    if (to === piece.home) return 0
+    let cost = 0
+    for (const vm of piece.vms) {
+      const failures = vm.failures?.get(to.given.id)
+      const once = fixedGiB + bytesOf(vm, to) / GIB
+      cost += failures === undefined ? once : once * FAILURE_FACTOR ** Math.min(failures, FAILURES_MAX)
+    }
+    return cost
+  }
+
+  keepsFailing({ vms }: Piece, to: Host): boolean {
+    return vms.some(({ failures }) => (failures?.get(to.given.id) ?? 0) >= FAILURES_MAX)
+  }
+
+  move(piece: Piece, to: Host): void {
+    const from = piece.host
+    this.trail.push({ piece, from, to, versions: [from?.version ?? 0, to.version] })
+    this.#put(piece, to)
+    to.version = ++this.#version
+    if (from !== undefined) from.version = this.#version
+  }
+
+  /** Moves a piece, and `back` in its place, if they fit one after the other and the budget of moves allows it. */
+  tryMove(piece: Piece, to: Host, back?: Piece): boolean {
+    const [mark, from, movesMax] = [
+      this.trail.length,
+      piece.host as Host,
+      Math.max(this.moved, this.policy.movesMax),
+    ]
+    const go = (one: Piece, host: Host): boolean => {
+      const isPossible = this.fits(one, host) && !this.keepsFailing(one, host)
+      if (isPossible) this.move(one, host)
+      return isPossible
+    }
+    const isDone = go(piece, to)
+      ? back === undefined || go(back, from)
+      : back !== undefined && go(back, from) && go(piece, to)
+    if (isDone && this.moved <= movesMax) return true
+    this.rewind(mark)
+    return false
+  }
+
+  /** Takes back the moves of the trail after the first `mark`. */
+  rewind(mark = 0): void {
+    for (const { from, piece, to, versions } of this.trail.splice(mark).reverse()) {
+      this.#put(piece, from)
+      to.version = versions[1]
+      if (from !== undefined) from.version = versions[0]
+    }
+  }
+
+  /** Makes the trail a part of the plan. `route`: of `this.route()`, where the trail's own order does not fit. */
+  accept(goal: Goal, gain: number, reasonOf: (move: Move) => Reason, route?: readonly Move[]): void {
+    const moves = this.trail.splice(0)
+    const firsts = new Map(moves.toReversed().map((move) => [move.piece, move]))
+    const kept = [...firsts.values()].filter(({ from, piece }) => piece.host !== from)
+    const vms = sum(kept, ({ piece }) => piece.vms.length)
+    for (const move of route === undefined ? firsts.values() : kept)
+      if (!this.whys.has(move.piece))
+        this.whys.set(move.piece, {
+          goal,
+          reason: reasonOf(move),
+          gain: kept.includes(move) ? gain / vms : 0,
+        })
+    this.path = route ?? [...this.path, ...moves]
+  }
+
+  /** One move for each piece from its home to where it is now, in an order in which each fits. Undefined if they block each other. */
+  *route(): Search<Move[] | undefined> {
+    const all = [...new Set([...this.path, ...this.trail].map(({ piece }) => piece))]
+      .filter(({ home, host }) => host !== home)
+      .map((piece) => ({ piece, from: piece.home, to: piece.host as Host }))
+    for (const { from, piece } of all) this.#put(piece, from)
+    const left = new Set(all)
+    const route: Move[] = []
+    for (let size = 0; left.size !== size;) {
+      size = left.size
+      for (const move of left) {
+        if (!this.fits(move.piece, move.to)) continue
+        this.#put(move.piece, move.to)
+        left.delete(move)
+        route.push(move)
+      }
+      if (this.work.isPauseDue()) yield
+    }
+    for (const { piece, to } of left) this.#put(piece, to)
+    return left.size === 0 ? route : undefined
+  }
+
+  #put(piece: Piece, to: Host | undefined): void {
+    const { home, host: from } = piece
+    this.work.add(8)
+    if (from !== undefined) {
+      from.commit(piece.sizeOn(from), -1)
+      const last = from.pieces.pop() as Piece
+      if (last !== piece) from.pieces[from.pieces.indexOf(piece)] = last
+    }
+    to?.commit(piece.sizeOn(to), 1)
+    to?.pieces.push(piece)
+    piece.host = to
+    if (home !== undefined) this.moved += piece.vms.length * (Number(to !== home) - Number(from !== home))
+  }
+}

@@ -1,0 +1,242 @@
+/**
+ * The goal `evenness`, by iterated local search: descend by the best moves and swaps; then undo or force a few moves, descend again, and
+ * keep the result if it is better. Cost counts against the snapshot, so the plan has one move for each VM.
+ */
+import type { Board } from './board.ts'
+import { Imbalance } from './imbalance.ts'
+import { type Host, type Piece, sum } from './pieces.ts'
+import { type Guard, spareGuard } from './spare.ts'
+import { pointsOf } from './ties.ts'
+import type { Search } from './work.ts'
+
+/** What a search minimises. */
+type Aim = {
+  /** The imbalance at which it stops. */
+  readonly target: number
+  /** Added to the cost of each move. */
+  readonly fixedGiB: number
+  /** The worth of a change; none at 0 or less. */
+  readonly worth: (gain: number, costGiB: number) => number
+  /** Of a result; lower is better. */
+  readonly value: (imbalance: number, costGiB: number) => number
+}
+
+/** Rounding errors are smaller. */
+const GAIN_MIN = 1e-7
+/** What a move costs besides its bytes. Without it the search moves many small VMs. */
+const MOVE_GIB = 8
+/** Another destination for a VM that moves anyway is ranked as this share of a move. */
+const REDIRECT_SHARE = 0.25
+/** Evaluations after which no new round begins. */
+const ROUNDS_WORK_MAX = 3_000_000
+/** The fullest and the emptiest hosts, between which a large site moves first. */
+const EXTREMES = 12
+/** Rounds without a better result, for each VM that may move. */
+const PATIENCE = 30
+/** Where the tolerance is out of reach, a GiB has to gain this, divided by the number of hosts. */
+const PRICE = 0.004
+
+/** The cheapest way to a target. */
+const reaching = (target: number, fixedGiB: number): Aim => ({
+  target,
+  fixedGiB,
+  worth: (gain, costGiB) => (gain - GAIN_MIN) / Math.max(costGiB, REDIRECT_SHARE * fixedGiB),
+  value: (imbalance, costGiB) => (imbalance > target ? imbalance : -1 / (1 + costGiB)),
+})
+
+const priced = (price: number, fixedGiB: number): Aim => ({
+  target: -1,
+  fixedGiB,
+  worth: (gain, costGiB) => gain - GAIN_MIN - price * costGiB,
+  value: (imbalance, costGiB) => imbalance + price * costGiB,
+})
+
+export function* even(board: Board): Search {
+  const { pricePerGiB, tolerance } = board.policy
+  const imbalance = new Imbalance(board.hostsThatAre('awake'))
+  const before = imbalance.measure()
+  if (imbalance.hosts.length < 2 || (pricePerGiB === undefined && before <= tolerance)) return
+  const guard = yield* spareGuard(board)
+  const search = (aim: Aim): Search => new Leveller(board, imbalance, aim, guard).run()
+  if (pricePerGiB !== undefined) yield* search(priced(pricePerGiB, 0))
+  // With a tolerance of 0 only the budget of moves ends the search, so their number counts and their size hardly does.
+  else yield* search(reaching(tolerance, tolerance > 0 ? MOVE_GIB : 1_000))
+  const isMissed = pricePerGiB === undefined && tolerance > 0 && imbalance.measure() > tolerance
+  if (isMissed) {
+    board.rewind()
+    board.work.beginGoal()
+    yield* search(priced(PRICE / imbalance.hosts.length, MOVE_GIB))
+  }
+  const after = imbalance.measure()
+  board.accept('evenness', before - after, () => ({ code: 'uneven', before, after }), yield* board.route())
+  if (isMissed && after > tolerance)
+    board.unmet.push({ goal: 'evenness', reason: { code: 'still-uneven', imbalance: after, tolerance } })
+}
+
+type Change = { readonly piece: Piece; readonly to: Host; readonly back: Piece | undefined }
+
+class Leveller {
+  readonly #board: Board
+  readonly #imbalance: Imbalance
+  readonly #aim: Aim
+  readonly #guard: Guard
+  readonly #free: Set<Piece>
+  /** They sit out this descent: they were just forced, or their move took the room for a failure. */
+  readonly #banned = new Set<Piece>()
+  #best: Change | undefined
+  #worth = 0
+  #now = 0
+
+  constructor(board: Board, imbalance: Imbalance, aim: Aim, guard: Guard) {
+    this.#board = board
+    this.#imbalance = imbalance
+    this.#aim = aim
+    this.#guard = guard
+    this.#free = new Set(board.pieces.filter((piece) => board.isFree(piece)))
+  }
+
+  *run(): Search {
+    const board = this.#board
+    const { trail, work } = board
+    const free = [...this.#free]
+    const end = work.done + ROUNDS_WORK_MAX
+    // From the end, moves are taken back until the others do not block each other.
+    const marks = yield* this.#descend()
+    while (marks.length > 0 && (yield* board.route()) === undefined) board.rewind(marks.pop())
+    let least = this.#value()
+    for (let idle = 0; idle < PATIENCE * free.length && work.done < end; idle++) {
+      const mark = trail.length
+      this.#disturb(free)
+      if (work.isPauseDue()) yield
+      if (trail.length === mark) continue
+      yield* this.#descend()
+      yield* this.#descend()
+      const value = this.#value()
+      if (value < least - 1e-12 && (yield* board.route()) !== undefined && (yield* this.#guard()))
+        [least, idle] = [value, 0]
+      else board.rewind(mark)
+    }
+  }
+
+  #value(): number {
+    const board = this.#board
+    board.work.add(this.#free.size)
+    const cost = sum([...this.#free], (piece) => board.cost(piece, piece.host as Host, this.#aim.fixedGiB))
+    return this.#aim.value(this.#imbalance.measure(), cost)
+  }
+
+  #disturb(free: readonly Piece[]): void {
+    const { work } = this.#board
+    const away = free.filter(({ home, host }) => host !== home)
+    work.add(free.length)
+    for (let count = work.pick([1, 2, 3, 4]); count > 0; count--) {
+      const isUndone = away.length > 0 && work.pick([true, true, false])
+      const piece = work.pick(isUndone ? away : free)
+      const to = isUndone && piece.home?.state === 'awake' ? piece.home : work.pick(this.#imbalance.hosts)
+      if (this.#isHarmless(piece, to) && this.#board.tryMove(piece, to)) this.#banned.add(piece)
+    }
+  }
+
+  /** Returns the length of the trail before each change. */
+  *#descend(): Search<number[]> {
+    const board = this.#board
+    const marks: number[] = []
+    while (!board.work.isSpent) {
+      const change = yield* this.#findChange()
+      if (change === undefined) break
+      marks.push(board.trail.length)
+      if (board.tryMove(change.piece, change.to, change.back) && (yield* this.#guard())) continue
+      board.rewind(marks.pop())
+      this.#banned.add(change.piece)
+    }
+    this.#banned.clear()
+    return marks
+  }
+
+  /** Moves before swaps, and in a large site the fullest and the emptiest hosts before all. */
+  *#findChange(): Search<Change | undefined> {
+    const { work } = this.#board
+    const { hosts } = this.#imbalance
+    this.#now = this.#imbalance.measure()
+    this.#worth = 0
+    this.#best = undefined
+    work.add(hosts.length)
+    if (this.#now <= this.#aim.target) return undefined
+    const [full, empty] = this.#imbalance.extremes(EXTREMES)
+    const rounds = [
+      { from: full, to: empty, swaps: false },
+      { from: full === hosts ? [] : hosts, to: hosts, swaps: false },
+      { from: full, to: empty, swaps: true },
+    ]
+    for (const { from, swaps, to } of rounds) {
+      for (const [at, host] of from.entries()) {
+        const others = swaps && from === to ? to.slice(at + 1) : to
+        for (const piece of host.pieces) {
+          if (this.#mayMove(piece))
+            for (const other of others) if (other !== host) this.#scan(piece, other, swaps)
+          if (work.isPauseDue()) yield
+        }
+      }
+      if (this.#best !== undefined) break
+    }
+    return this.#best
+  }
+
+  #scan(piece: Piece, to: Host, swaps: boolean): void {
+    this.#board.work.add(swaps ? to.pieces.length : 1)
+    if (swaps) for (const back of to.pieces) this.#consider(piece, to, back)
+    else this.#consider(piece, to, undefined)
+  }
+
+  /** The cheap tests come first: this runs millions of times. */
+  #consider(piece: Piece, to: Host, back: Piece | undefined): void {
+    const board = this.#board
+    const from = piece.host as Host
+    const memoryMiB = piece.size.memoryMiB - (back?.size.memoryMiB ?? 0)
+    const cpus = piece.size.cpus - (back?.size.cpus ?? 0)
+    const gain = this.#now - Math.max(this.#aim.target, this.#imbalance.after(from, to, memoryMiB, cpus))
+    if (gain <= 0 && to !== piece.home) return
+    const cost = this.#extra(piece, to) + (back ? this.#extra(back, from) : 0)
+    const worth = this.#aim.worth(gain, cost)
+    if (worth <= this.#worth) return
+    const moves = extraMoves(piece, to) + (back ? extraMoves(back, from) : 0)
+    if (moves > 0 && board.moved + moves > board.policy.movesMax) return
+    const isPossible =
+      back === undefined ? board.fits(piece, to) : this.#maySwap(piece, back, memoryMiB, cpus)
+    if (!isPossible || !this.#isHarmless(piece, to, back)) return
+    this.#worth = worth
+    this.#best = { piece, to, back }
+  }
+
+  #maySwap(piece: Piece, back: Piece, memoryMiB: number, cpus: number): boolean {
+    const [board, from, to] = [this.#board, piece.host as Host, back.host as Host]
+    const holds = (host: Host, sign: number): boolean =>
+      host.memoryMiB + sign * memoryMiB <= host.limit.memoryMiB && host.cpus + sign * cpus <= host.limit.cpus
+    if (!this.#mayMove(back) || !holds(to, 1) || !holds(from, -1)) return false
+    return board.fits(piece, to)
+      ? board.allows(back, from)
+      : board.fits(back, from) && board.allows(piece, to)
+  }
+
+  #mayMove(piece: Piece): boolean {
+    return this.#free.has(piece) && !this.#banned.has(piece)
+  }
+
+  #extra(piece: Piece, to: Host): number {
+    const { fixedGiB } = this.#aim
+    return this.#board.cost(piece, to, fixedGiB) - this.#board.cost(piece, piece.host as Host, fixedGiB)
+  }
+
+  /** For the goals before this one. */
+  #isHarmless(piece: Piece, to: Host, back?: Piece): boolean {
+    const [board, from] = [this.#board, piece.host as Host]
+    if (board.keepsFailing(piece, to) || pointsOf(piece, to) < pointsOf(piece, from)) return false
+    return (
+      (back === undefined || pointsOf(back, from) >= pointsOf(back, to)) &&
+      board.loads.relief(piece, to, back) >= 0
+    )
+  }
+}
+
+const extraMoves = ({ home, host, vms }: Piece, to: Host): number =>
+  vms.length * (Number(host === home) - Number(to === home))

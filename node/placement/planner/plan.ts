@@ -1,0 +1,105 @@
+/**
+ * The planner: from a snapshot of a site and a policy to steps. Pure, and bounded by evaluations (work.ts).
+ *
+ * Invariants (test/node/placement/planner.test.ts): each step fits when its turn comes, and breaks no hard rule, except that VMs which stay
+ * together move one directly after the other. Hosts are woken first and put to sleep last. Under steady load, repeated plans come to rest.
+ */
+import { Board, type Why } from './board.ts'
+import { even } from './evenness.ts'
+import { findHosts, mendRules, SPARE_TRIES_MAX } from './homes.ts'
+import { bytesOf, type Host, type Piece } from './pieces.ts'
+import { type Goal, GOALS, type Policy } from './policy.ts'
+import { savePower } from './power.ts'
+import { followPreferences, relieve, reportLoad } from './relief.ts'
+import { byScore, partsOf, refusalOf, scoreOf } from './scores.ts'
+import type { Snapshot } from './snapshot.ts'
+import { lossOf, makeSpare, spareGuard } from './spare.ts'
+import type { Loss, Plan, Step, Verdict } from './steps.ts'
+import { finish, type Search } from './work.ts'
+
+const SEARCHES: Readonly<Record<Goal, (board: Board) => Search>> = {
+  hosts: findHosts,
+  rules: mendRules,
+  spare: makeSpare,
+  load: relieve,
+  preferences: followPreferences,
+  power: savePower,
+  evenness: even,
+}
+
+export const plan = (snapshot: Snapshot, policy: Policy): Plan => finish(planning(snapshot, policy))
+
+/** `plan` with pauses, for a peer (../slices.ts). */
+export function* planning(snapshot: Snapshot, policy: Policy): Search<Plan> {
+  const board = new Board(snapshot, policy)
+  yield* board.loads.prepare(board.hosts)
+  for (const goal of GOALS.filter((each) => policy.goals.includes(each))) {
+    if (board.work.isPauseDue()) yield
+    board.work.beginGoal()
+    yield* SEARCHES[goal](board)
+  }
+  yield* board.loads.prepare(board.hosts)
+  if (policy.goals.includes('load')) reportLoad(board)
+  return { steps: yield* stepsOf(board), unmet: board.unmet }
+}
+
+function* stepsOf(board: Board): Search<Step[]> {
+  const why = (subject: Host | Piece): Why => board.whys.get(subject) as Why
+  const power = (kind: 'sleep' | 'wake', state: Host['state']): Step[] =>
+    board
+      .hostsThatAre(state)
+      .filter(({ given }) => given.state !== state)
+      .map((host) => ({ kind, host: host.given.id, costBytes: 0, ...why(host) }))
+  const moves = ((yield* board.route()) ?? board.path).flatMap(({ from, piece, to }) =>
+    piece.vms.map((vm): Step => ({
+      kind: 'move',
+      vm: vm.id,
+      from: from?.given.id,
+      to: to.given.id,
+      costBytes: bytesOf(vm, to),
+      ...why(piece),
+    })),
+  )
+  return [...power('wake', 'awake'), ...moves, ...power('sleep', 'asleep')]
+}
+
+/** Each host as the place for one VM, in the order of the snapshot. `plan` gives a VM that needs a host the first with the highest score. */
+export const weigh = (snapshot: Snapshot, policy: Policy, vm: string): Verdict[] =>
+  finish(weighing(snapshot, policy, vm))
+
+export function* weighing(snapshot: Snapshot, policy: Policy, vm: string): Search<Verdict[]> {
+  const board = new Board(snapshot, policy)
+  const piece = board.pieces.find(({ vms }) => vms.some(({ id }) => id === vm))
+  if (piece === undefined) return []
+  yield* board.loads.prepare(board.hosts)
+  const needed = policy.keepsSpare && piece.host?.isLeft !== true ? yield* neededAsSpare(board, piece) : []
+  return board.hosts.map((host): Verdict => {
+    const refusal = needed.includes(host)
+      ? 'keeps its room for the loss of a host (spare, in the policy)'
+      : refusalOf(board, piece, host)
+    if (refusal !== undefined) return { host: host.given.id, refusal }
+    const parts = partsOf(board, piece, host)
+    return { host: host.given.id, score: scoreOf(parts), parts }
+  })
+}
+
+/** The hosts on which a piece would take the room for a failure. Those that are not tried count as the tried ones, if all of those do. */
+function* neededAsSpare(board: Board, piece: Piece): Search<Host[]> {
+  const [guard, able] = [yield* spareGuard(board), byScore(board)(piece)]
+  const needed: Host[] = []
+  for (const host of able.slice(0, SPARE_TRIES_MAX)) {
+    board.move(piece, host)
+    if (!(yield* guard())) needed.push(host)
+    board.rewind()
+  }
+  return needed.length === SPARE_TRIES_MAX ? able : needed
+}
+
+/** For each host that is awake or has VMs. Sleeping hosts do not count as room. */
+export function* losses(snapshot: Snapshot, policy: Policy): Search<Loss[]> {
+  const board = new Board(snapshot, policy)
+  const all: Loss[] = []
+  for (const host of board.hosts)
+    if (host.state === 'awake' || host.pieces.length > 0) all.push(yield* lossOf(board, host))
+  return all
+}
