@@ -96,6 +96,7 @@ const SHELLS: Readonly<Record<string, string>> = {
   'node/data-folder/init.ts': 'makes a data folder, joins a mesh',
   'node/host-shutdown.ts': 'asks systemd, and waits for guests',
   'node/base/systemd.ts': 'runs programs of systemd',
+  'node/base/program.ts': 'runs a program',
   'node/base/commit.ts': 'asks git',
   'node/base/files.ts': 'reads files',
   'node/base/processes.ts': 'reads /proc, and signals processes',

@@ -12,7 +12,7 @@ import { webSettings } from '../../protocols/web/host-settings.ts'
 import { bareHost } from '../../protocols/web/proxies.ts'
 import { describeError } from '../../protocols/web/request.ts'
 import { clean } from '../base/text.ts'
-import { run } from './command.ts'
+import { runProgram } from '../base/program.ts'
 import { ANSWER_MS, NO_ANSWER, targetOf } from './sender.ts'
 import { shortened } from './services.ts'
 import type { AlertMessage, AlertTarget } from './target.ts'
@@ -59,7 +59,7 @@ function recordsOf(message: AlertMessage): string[] {
 async function toSocket(path: string, message: AlertMessage): Promise<void> {
   const lines = entriesOf(message).map(({ priority, text }) => `<${priority}>${text}\n`)
   const argv = ['logger', '--socket', path, '--socket-errors=on', '--tag', 'godwit', '--prio-prefix']
-  await run(argv, lines.join('')).catch((error: Error) => {
+  await runProgram(argv, { input: lines.join('') }).catch((error: Error) => {
     const isStarted = error.cause === undefined
     if (!isStarted) throw new Error(`${error.message}: apt-get install bsdutils`)
     throw new Error(
