@@ -293,6 +293,14 @@ export const VIEWER_TOKENS_MAX = 64
 export const OPERATORS_MAX = 256
 export const NAME_LENGTH_MAX = 63
 export const LABELS_MAX = 32
+/** Entries in each list of a VM's `placement`. Each is compared with every host. */
+export const RULES_MAX = 16
+/** Characters of one comparison in a rule: a list of twenty hosts fits. */
+export const CLAUSE_LENGTH_MAX = 256
+/** Points of one preference: ten times the difference between an empty and a full host. */
+export const WEIGHT_MAX = 1_000
+/** VMs of a mesh with `apart` or `together` by site. Every peer keeps about 150 bytes for each. */
+export const TIED_VMS_MAX = 16_384
 export const DISKS_MAX = 16
 export const NICS_MAX = 8
 /** Ports of the host that lead to one card of a guest. */

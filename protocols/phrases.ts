@@ -9,6 +9,7 @@
 type Row<P> = readonly [stored: (params: P) => string, shown?: (params: P) => string]
 type Named = { readonly name: string }
 type Room = { readonly wanted: number; readonly free: number; readonly all: number }
+type Tied = { readonly rule: string; readonly vms: string }
 type Label = { readonly key: string; readonly value: string }
 
 const row = <P = object>(...sentences: Row<P>): Row<P> => sentences
@@ -34,6 +35,8 @@ const ROWS = {
   sites: row(() => 'sites'),
   'hosts-of-site': row(() => 'hosts of one site'),
   'steps-of-plans': row(() => 'moves in the open drains and batches of one site'),
+  'tied-vms': row(() => 'VMs with rules by site'),
+  'labels-of-host': row(() => 'labels of a host'),
   'vms-of-site': row(() => 'VMs of one site'),
   // ILLEGAL_STATE: what is, and cannot become
   'last-peer': row(() => 'the last peer of the mesh'),
@@ -76,6 +79,11 @@ const ROWS = {
   'lacks-memory': row<Room>((room) => lacks('MiB of memory', room)),
   'lacks-cpus': row<Room>((room) => lacks('virtual CPUs', room)),
   'lacks-disk': row<Room>((room) => lacks('MiB of disk', room)),
+  'not-met': row<{ readonly clause: string; readonly has: string }>(
+    ({ clause, has }) => `does not meet "${clause}": ${has}`,
+  ),
+  'not-apart': row<Tied>(({ rule, vms }) => `does not meet "${rule}": the place is taken by ${vms}`),
+  'not-together': row<Tied>(({ rule, vms }) => `does not meet "${rule}": it is away from ${vms}`),
   'no-label': row<Label>(({ key, value }) => `has no label ${key}=${value}`),
   'other-label': row<Label & { readonly own: string }>(
     ({ key, own, value }) => `has label ${key}=${own}, not ${value}`,

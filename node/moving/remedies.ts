@@ -13,6 +13,7 @@ const vmsThere = (_: unknown, { host }: Asked): string => `godwit vm list --filt
 const withoutLabel = ({ key }: { readonly key: string }, { vm }: Asked): string =>
   `godwit vm set ${vm} --label ${key}-`
 const portableCpu = (_: unknown, { vm }: Asked): string => `godwit vm set ${vm} --cpu-model qemu64`
+const explain = (_: unknown, { vm }: Asked): string => `godwit vm explain ${vm}`
 const peers = (): string => 'godwit peer list'
 
 export const REMEDIES: Rows = {
@@ -39,6 +40,9 @@ export const REMEDIES: Rows = {
   'lacks-memory': vmsThere,
   'lacks-cpus': vmsThere,
   'lacks-disk': vmsThere,
+  'not-met': explain,
+  'not-apart': explain,
+  'not-together': ({ vms }, { vm, host }) => `godwit vm move ${vm} ${vms.replaceAll(',', '')} --to ${host}`,
   'no-label': withoutLabel,
   'other-label': withoutLabel,
 }

@@ -11,7 +11,7 @@ import type { PeerId, VmId } from '../../protocols/ids.ts'
 import { MOVES_ACROSS_RECOVERIES } from '../../protocols/features.ts'
 import { type Done, failed, ok } from '../../protocols/outcome.ts'
 import { refusesVms } from '../state/mesh.ts'
-import { hostsOf, requestOf } from '../placement/hosts.ts'
+import { hostsOf, logsOf, requestOf } from '../placement/hosts.ts'
 import { place } from '../placement/place.ts'
 import type { Dependencies } from './outcome.ts'
 import { SingleFlight } from '../base/single-flight.ts'
@@ -36,7 +36,7 @@ export class Reservations {
     const { agreement } = this.#deps
     const { m, vm, name, spec, epoch } = params
     const known = agreement.site.state.reservations[vm]
-    const hosts = hostsOf(agreement.site.state, vm)
+    const hosts = hostsOf(logsOf(agreement), vm)
       .filter(({ id }) => params.host === null || id === params.host)
       .map((each) => {
         const why = refusesVms(agreement.mesh.state, each.id)

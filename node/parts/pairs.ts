@@ -17,7 +17,7 @@ import { keepCopy } from '../points/orphaned-copies.ts'
 import type { Pairs } from '../pairing/pairs.ts'
 import type { HostPorts, StandbyPorts, Wish } from '../pairing/ports.ts'
 import { Standby } from '../pairing/standby.ts'
-import { hostsOf } from '../placement/hosts.ts'
+import { hostsOf, logsOf } from '../placement/hosts.ts'
 import { placeCopy } from '../placement/place-copy.ts'
 import { readBytes, restoreUserData } from '../points/attachments.ts'
 import type { Points } from '../points/points.ts'
@@ -117,7 +117,7 @@ function forHost(ports: Ports, deps: Dependencies): Pick<HostPorts, OfHost> {
     seed: (vm, done) => points.capturer.capture(vm, { cause: 'pair', keepMs: SEED_KEEP_MS }, done),
     choose(vm, wish, except) {
       const record = agreement.site.state.vms[vm]
-      const hosts = hostsOf(agreement.site.state, vm)
+      const hosts = hostsOf(logsOf(agreement), vm)
         .filter(({ id }) => !except.includes(id))
         .map((host) => {
           const why = whyAway(host.id) ?? ''

@@ -34,8 +34,16 @@ const NEEDS: readonly Need[] = [
   },
 ]
 
+/** What `NEEDS` reads of a spec. VMs that are alike in this are compared with the hosts once. */
+export const needsOf = ({ cpuModel, firmware, machine, nics }: VmSpec): unknown => [
+  machine,
+  firmware,
+  cpuModel,
+  nics.map(({ bridge, vlan }) => [bridge, vlan !== undefined]),
+]
+
 /** A site takes these keys only once all of its hosts know them (node/vm/spec-levels.ts). */
-const GATED: ReadonlySet<string> = new Set(['protect', 'health', 'watchdog'])
+const GATED: ReadonlySet<string> = new Set(['protect', 'health', 'watchdog', 'placement'])
 
 /**
  * Why a host cannot run the VM; undefined when it can.

@@ -18,5 +18,5 @@ export function whyPortTaken(vm: Forwarding, host: PeerId, all: readonly PlacedV
   return undefined
 }
 
-const portsOf = (vm: Forwarding): string[] =>
+export const portsOf = (vm: Forwarding): string[] =>
   specOf(vm).nics.flatMap(({ forwards = [] }) => forwards.map(hostPort))

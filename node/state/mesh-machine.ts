@@ -12,8 +12,9 @@ import { VIEWERS } from './mesh-commands/viewer-tokens.ts'
 import { emptyMesh, isRemoved, meshState, type MeshState } from './mesh.ts'
 import { forbidden, type Proposal } from './proposers.ts'
 import { answeredAt } from './refusals.ts'
+import { TIES } from './mesh-commands/ties.ts'
 
-const rows = { ...ADMISSIONS, ...PEERS, ...MOVES, ...RECOVERIES, ...VIEWERS, ...OPERATOR_KEYS }
+const rows = { ...ADMISSIONS, ...PEERS, ...MOVES, ...RECOVERIES, ...VIEWERS, ...OPERATOR_KEYS, ...TIES }
 
 export type MeshCommand = CommandOf<typeof rows>
 

@@ -8,6 +8,7 @@ import {
   MOVES_ACROSS_RECOVERIES,
   OPERATORS,
   PAIRS,
+  PLACEMENT,
   QUIET,
   REPEATED_JOINS,
   REMOVERS,
@@ -18,9 +19,11 @@ import {
   OPERATORS_MAX,
   PEERS_MAX,
   REMOVED_MAX,
+  RULES_MAX,
   SITES_MAX,
   SPEC_BYTES_MAX,
   STATE_BYTES_MAX,
+  TIED_VMS_MAX,
   TOKENS_MAX,
   VIEWER_TOKENS_MAX,
   VOTERS_MAX,
@@ -45,7 +48,7 @@ import { generations } from './generations.ts'
 import { admittedOf, sitesByName } from './mesh-index.ts'
 import { named } from './move-offers.ts'
 import { generation, recovery } from './recovery.ts'
-import { disks, wanted } from './vm-spec.ts'
+import { disks, tieTerms, wanted } from './vm-spec.ts'
 
 export const addresses = list(text(256), 16)
 export const metered = since(QUIET, optional(boolean))
@@ -97,6 +100,11 @@ const viewerToken = record({ ...viewerTokenFields, isRevoked: optional(boolean) 
 export type ViewerToken = Of<typeof viewerToken>
 
 const operator = record({ id: peerId, name, sinceMs: wallMs, issuer: peerId })
+
+export const tiedFields = {
+  name,
+  ties: list(record({ kind: oneOf('apart', 'together'), ...tieTerms }), 2 * RULES_MAX),
+}
 
 const stateShape = record({
   mesh: text(26, 0),
@@ -156,6 +164,8 @@ const stateShape = record({
   generations,
   viewerTokens: since(VIEWER_TOKENS, optional(dictionary(viewerToken, VIEWER_TOKENS_MAX))),
   operators: since(OPERATORS, optional(dictionary(operator, OPERATORS_MAX))),
+  /** The VMs that are `apart` or `together` by site, with those rules. */
+  tied: since(PLACEMENT, optional(dictionary(record(tiedFields), TIED_VMS_MAX))),
 })
 
 type Fields = Of<typeof stateShape>

@@ -3,6 +3,7 @@ import { diskState } from '../../protocols/disk-state.ts'
 import { GodwitError } from '../../protocols/errors.ts'
 import { DISKS_MAX, SPEC_BYTES_MAX } from '../../protocols/limits.ts'
 import {
+  boolean,
   matching,
   dictionary,
   integer,
@@ -61,3 +62,12 @@ export const disks = diskState
 
 /** JSON of a rule (node/vm/spec-protection.ts). No state machine looks into it, so it may get new keys. */
 export const protectionText: Shape<string> = matching(/^\{.{0,4094}\}$/, 'a rule of protection')
+
+/** Of an `apart` or `together` rule (ties.ts). */
+export const tieTerms = {
+  group: text(63),
+  by: text(63),
+  max: optional(integer(1, 2 ** 20)),
+  weight: optional(integer(1, 2 ** 20)),
+  exceptFailover: optional(boolean),
+}

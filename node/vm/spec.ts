@@ -29,6 +29,8 @@ import { withSizeAlias } from './spec-size.ts'
 import { protection } from './spec-protection.ts'
 import { health } from './spec-health.ts'
 import { whyUnreachable } from './health.ts'
+import { ownContradiction } from './placement-rules.ts'
+import { placement } from './spec-placement.ts'
 
 export const vmName = z
   .string()
@@ -122,6 +124,7 @@ export const storedSpec = z.strictObject({
     .default({})
     .refine((labels) => Object.keys(labels).length <= LABELS_MAX, `at most ${LABELS_MAX} labels`)
     .describe('labels a host must carry'),
+  placement: placement.optional().describe('rules for the choice of its host'),
   policy: z
     .enum(['autonomous', 'pinned'])
     .default('autonomous')
@@ -201,6 +204,8 @@ function crossCheck(spec: Written, refuse: Refuse): void {
     if (spec.cloudInit?.[key]?.isWellFormed() === false)
       refuse(['cloudInit', key], 'holds half of a character: \\uD800 to \\uDFFF come in pairs')
   }
+  const contradiction = ownContradiction(spec)
+  if (contradiction !== undefined) refuse(['placement', contradiction.key], contradiction.why)
   if (spec.failover === 'automatic' && spec.policy === 'pinned') {
     refuse(['failover'], 'automatic failover would take the VM from its host, which policy pinned forbids')
   }

@@ -64,6 +64,8 @@ const abilities = record({
   bridges: looseList(text(15), HOST_BRIDGES_MAX),
   /** Those of them that keep VLANs apart. */
   vlans: looseList(text(15), HOST_BRIDGES_MAX),
+  /** Of the host, as `uname -m` prints it. Absent in versions without rules of placement. */
+  arch: optional(text(16)),
 })
 
 /** Measurements of a host. */

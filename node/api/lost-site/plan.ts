@@ -13,7 +13,7 @@ import { isQuorum } from '../../../protocols/raft/quorum.ts'
 import { compare } from '../../base/collections.ts'
 import { all } from '../../base/tasks.ts'
 import { withBridges } from '../../moving/bridge-map.ts'
-import type { Host } from '../../placement/filters.ts'
+import type { Host, Logs } from '../../placement/filters.ts'
 import { hostsOf, requestOf } from '../../placement/hosts.ts'
 import { place } from '../../placement/place.ts'
 import { whyPortTaken } from '../../placement/taken-ports.ts'
@@ -143,7 +143,7 @@ function planOf(context: Context, order: Order, { found, heardMs, hosts, remains
     const vm = { ...NO_PLAN, id, name, as, start, point: view, lostMs }
     const record = { id, name: as, spec, disks: point.disks, wanted: start ? 'running' : 'stopped' } as const
     const placed = hostFor(
-      site,
+      { site, mesh: agreement.mesh.state },
       hosts.filter((host) => host.id === (order.host ?? host.id)),
       record,
       holders,
@@ -215,12 +215,12 @@ function namesOf(
 
 /** One that holds the point, if the VM fits there. `site` has the VMs that were placed before it. */
 function hostFor(
-  site: SiteState,
+  { mesh, site }: Logs,
   hosts: readonly Host[],
   vm: Pick<SiteState['vms'][string], 'disks' | 'id' | 'name' | 'spec'>,
   holders: readonly PeerId[],
 ): Outcome<PeerId> {
-  const loads = new Map(hostsOf(site, vm.id).map((host) => [host.id, host]))
+  const loads = new Map(hostsOf({ mesh, site }, vm.id).map((host) => [host.id, host]))
   const loaded = hosts.map(({ available, published, why, ...host }): Host => {
     const taken = available ? whyPortTaken(vm, host.id, Object.values(site.vms)) : why
     return {

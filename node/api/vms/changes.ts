@@ -9,7 +9,7 @@ import { missingDependency, renamedInDependents } from '../../state/dependencies
 import type { SiteCommand } from '../../state/site-machine.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { changedKeys, changeSpec } from '../../vm/changed-spec.ts'
-import { hostsOf, requestOf } from '../../placement/hosts.ts'
+import { hostsOf, logsOf, requestOf } from '../../placement/hosts.ts'
 import { whyNotStay } from '../../placement/place.ts'
 import { specOf, writeSpec } from '../../vm/stored-spec.ts'
 import type { Context, Handlers } from '../context.ts'
@@ -169,7 +169,7 @@ function change(context: Context, id: VmId, learnt: Learnt, call: CallOf<'vm.set
   const answer = ok({ id, name: spec.name, state, atOnce, atNextStart, ...waits })
   if (atOnce.length + atNextStart.length === 0) return done(answer)
   const text = writeSpec(spec)
-  const host = hostsOf(agreement.site.state, id).find((each) => each.id === vm.host)
+  const host = hostsOf(logsOf(agreement), id).find((each) => each.id === vm.host)
   const abilities = observation.sample(vm.host)?.sample.abilities ?? learnt.abilities.get(vm.host)
   // What the host can run matters only for other hardware.
   const published = atNextStart.length > 0 && { published: { abilities } }

@@ -2,10 +2,11 @@
 import type { PeerId, VmId } from '../../../protocols/ids.ts'
 import type { Abilities } from '../../../protocols/telemetry/messages.ts'
 import type { Host } from '../../placement/filters.ts'
-import { hostsOf } from '../../placement/hosts.ts'
+import { hostsOf, logsOf } from '../../placement/hosts.ts'
 import { whyPortTaken } from '../../placement/taken-ports.ts'
 import { refusesVms } from '../../state/mesh.ts'
 import type { Context } from '../context.ts'
+import { rttMsOf } from '../placement/round-trips.ts'
 
 /** Those that this peer cannot reach are marked as unavailable. `vm`: as for `hostsOf`. */
 export const reachableHosts = (
@@ -13,10 +14,11 @@ export const reachableHosts = (
   learnt: ReadonlyMap<PeerId, Abilities | undefined> = new Map(),
   vm?: VmId,
 ): Host[] =>
-  hostsOf(context.agreement.site.state, vm).map((host) => {
+  hostsOf(logsOf(context.agreement), vm).map((host) => {
     const why = unavailable(context, host.id)
     const abilities = context.observation.sample(host.id)?.sample.abilities ?? learnt.get(host.id)
-    return { ...host, published: { abilities }, available: why === '', why }
+    const rttMs = (site: string): number | undefined => rttMsOf(context, host.id, site)
+    return { ...host, published: { abilities, rttMs }, available: why === '', why }
   })
 
 /** Marks the hosts on which another VM has a port that this one forwards: it would not start there. */

@@ -5,6 +5,7 @@ import { textOf } from '../../base/files.ts'
 import { filtersVlans, hostBridges } from '../../network/bridges.ts'
 import { installedFirmware } from './firmware.ts'
 import { levelsWith } from '../../vm/cpu-levels.ts'
+import { archNamed } from '../../vm/clauses.ts'
 
 /** By what Linux says of the CPU, until QEMU has answered. */
 function levelsOfHost(): string[] {
@@ -26,6 +27,7 @@ export function hostAbilities(features: readonly string[] | undefined): Abilitie
     cpuLevels,
     bridges,
     vlans: bridges.filter(filtersVlans),
+    arch: archNamed(process.arch),
   }
 }
 let levels: string[] | undefined

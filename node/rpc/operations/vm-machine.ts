@@ -10,6 +10,7 @@ const abilities = z.object({
   cpuLevels: z.array(z.string()).optional().describe('CPU levels that guests can have, the highest last'),
   bridges: z.array(z.string()),
   vlans: z.array(z.string()).describe('bridges that keep VLANs apart'),
+  arch: z.string().optional().describe('of the host: x86_64 or aarch64'),
 })
 
 const keys = z.array(z.string())

@@ -26,6 +26,7 @@ import { named, offered, staleOffer } from '../move-offers.ts'
 import { HOME, itself, OPERATOR } from '../proposers.ts'
 import { begun, generationOf, isUncertain } from '../recovery.ts'
 import { disks, specText, wanted } from '../vm-spec.ts'
+import { brokenAtSite } from '../ties.ts'
 
 const { source: _, ...recoveryFields } = moveFields
 
@@ -50,6 +51,8 @@ export const MOVES = {
       if (compareEpochs(move.epoch, home.epoch) < 0)
         return stale({ say: 'epoch-of', name: move.name }, move.epoch, home.epoch)
       if (state.peers[move.host]?.site !== move.to) return failed({ code: 'NOT_ADMITTED', peer: move.host })
+      const broken = brokenAtSite(state, move.to, { id: move.vm, name: move.name }, 'leads')
+      if (broken !== undefined) return failed(broken)
       const generation = generationOf(state)
       state.moves[move.vm] = {
         ...move,
@@ -157,6 +160,8 @@ export const MOVES = {
       if (home.site !== from || from === to)
         return failed({ code: 'STALE', what: { say: 'home-of', name }, expected: from, found: home.site })
       if (state.peers[host]?.site !== to) return failed({ code: 'NOT_ADMITTED', peer: host })
+      const broken = brokenAtSite(state, to, { id: vm, name }, 'failover')
+      if (broken !== undefined) return failed(broken)
       const generation = generationOf(state)
       const move = {
         ...command,

@@ -13,6 +13,7 @@ import { generation, generationOf } from '../recovery.ts'
 import { deletedUnder, reservationFields, type SiteState } from '../site.ts'
 import { disks, specText as spec, wanted } from '../vm-spec.ts'
 import { full, nameTaken } from './checks.ts'
+import { brokenAtHost } from '../ties.ts'
 
 export const ARRIVALS = {
   /** Keeps a name and room for a VM that moves to this site. A newer move of the VM replaces the reservation of an older one. */
@@ -20,13 +21,16 @@ export const ARRIVALS = {
     // A destination renews its reservation.
     by: { role: 'voter', allows: ({ host }, { from, isVoter }) => isVoter || host === from },
     uncommitted: 'applied',
-    apply(state, reservation) {
+    apply(state, reservation, { level }) {
       const { m, vm, host } = reservation
       const { [vm]: known, ...reservations } = state.reservations
       if (known?.m === m && known.host === host && known.lapsed !== true) return ok(nextHome(known.epoch))
       const others = { ...state, reservations }
       const refused =
-        nameTaken(others, vm, reservation.name) ?? full(others) ?? noRoom(others, host, reservation)
+        nameTaken(others, vm, reservation.name) ??
+        full(others) ??
+        noRoom(others, host, reservation) ??
+        brokenAtHost(others, host, { ...reservation, id: vm }, 'joins', level)
       if (refused !== undefined) return failed(refused)
       state.reservations[vm] = reservation
       return ok(nextHome(reservation.epoch))

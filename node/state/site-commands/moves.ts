@@ -30,6 +30,7 @@ import { reasonAt } from '../refusals.ts'
 import type { SiteVm } from '../site.ts'
 import { disks, specText, wanted } from '../vm-spec.ts'
 import { beingDeleted, busy, hasEpoch, noVm, staleEpoch } from './checks.ts'
+import { brokenAtHost } from '../ties.ts'
 
 export const MOVES = {
   /** `epoch` and `wanted` as they were when the move started: refused if either has changed since. */
@@ -62,7 +63,8 @@ export const MOVES = {
       }
       if (host === vm.host) return refuse({ say: 'there-already' })
       // Inside the site the move itself takes up the room; another site's group has reserved it.
-      const refused = state.hosts[host] && noRoom(state, host, vm)
+      const refused =
+        state.hosts[host] && (noRoom(state, host, vm) ?? brokenAtHost(state, host, vm, 'leads', level))
       if (refused !== undefined) return failed(refused)
       vm.move = { m, to, host, ...(spec !== undefined && { spec }) }
       if (command.named === true)

@@ -11,6 +11,7 @@ import { itself, OPERATOR } from '../proposers.ts'
 import { generationOf } from '../recovery.ts'
 import { disks, protectionText, specText as spec } from '../vm-spec.ts'
 import { beingDeleted, busy, hasEpoch, noVm, staleEpoch } from './checks.ts'
+import { brokenAtHost } from '../ties.ts'
 
 export const POINT_COMMANDS = {
   /** The VM gets other disks on its host. The new epoch ends its guest, and the new origin makes its disks stale. */
@@ -43,14 +44,16 @@ export const POINT_COMMANDS = {
     level: POINTS,
     by: itself('host'),
     uncommitted: 'dropped',
-    apply(state, command) {
+    apply(state, command, { level }) {
       const { [command.vm]: vm, ...vms } = state.vms
       if (vm === undefined) return noVm(command.vm)
       if (vm.origin?.id === command.origin.id) return ok(vm.epoch)
       if (vm.deleting) return beingDeleted(vm, 'taken over')
       if (vm.move !== undefined && state.hosts[vm.move.host] === undefined) return busy(vm)
       if (!hasEpoch(vm, command.epoch)) return staleEpoch(vm, command.epoch)
-      const refused = noRoom({ ...state, vms }, command.host, { ...command, name: vm.name })
+      const refused =
+        noRoom({ ...state, vms }, command.host, { ...command, name: vm.name }) ??
+        brokenAtHost(state, command.host, vm, 'failover', level)
       if (refused !== undefined) return failed(refused)
       if (vm.move !== undefined) vm.ended = { m: vm.move.m, how: 'cancelled', why: '', unsafe: true }
       delete vm.move

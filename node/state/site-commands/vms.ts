@@ -25,9 +25,10 @@ import { agreedMs, deletedUnder, type SiteState, type SiteVm } from '../site.ts'
 import { disks, specText as spec, wanted } from '../vm-spec.ts'
 import { beingDeleted, busy, full, hasEpoch, nameTaken, noVm, staleEpoch } from './checks.ts'
 import { origin } from '../../../protocols/points.ts'
+import { brokenAtHost } from '../ties.ts'
 
 export const VMS = {
-  /** The proposer has chosen the host; only its capacity is checked here. */
+  /** The proposer has chosen the host; only its capacity and the VM's ties are checked here. */
   'vm-create': siteRow(
     withVmRecord({
       vm: vmId,
@@ -52,7 +53,11 @@ export const VMS = {
           expected: { say: 'new-one' },
           found: { say: 'deleted-one' },
         })
-      const refused = nameTaken(state, id, vm.name) ?? full(state) ?? noRoom(state, vm.host, vm)
+      const refused =
+        nameTaken(state, id, vm.name) ??
+        full(state) ??
+        noRoom(state, vm.host, vm) ??
+        brokenAtHost(state, vm.host, { id, ...vm }, 'joins', level)
       if (refused !== undefined) return failed(refused)
       const first = firstEpoch(generationOf(state))
       state.vms[id] = { id, ...vm, kill: false, epoch: first, deleting: false }

@@ -1,0 +1,130 @@
+/** Compares a host with the `placement` of a VM: which rule excludes it, and which preferences it meets. */
+import type { Words } from '../../protocols/phrases.ts'
+import { firstDefined } from '../base/collections.ts'
+import { derived } from '../state/mesh-index.ts'
+import {
+  fellowsIn,
+  groupsOfMesh,
+  groupsOfSite,
+  isBySite,
+  type Member,
+  placeOf,
+  whyBroken,
+} from '../state/ties.ts'
+import { type Clause, clausesIn, isMet, type Subject } from '../vm/clauses.ts'
+import { nameOfTie, PREFER_WEIGHT, type Rules, type Tie, tiesIn } from '../vm/placement-rules.ts'
+import type { Host, Logs, PlaceRequest } from './filters.ts'
+
+type Row = {
+  readonly valueOf: (host: Host, name: string) => string | undefined
+  /** What the host has, for a refusal. */
+  readonly say: (value: string | undefined, name: string) => string
+  /** No log has it. */
+  readonly isPublished?: true
+}
+
+const labelOf = ({ capacity: { labels } }: Host, key: string): string | undefined =>
+  Object.hasOwn(labels, key) ? labels[key] : undefined
+const siteOf = ({ id, logs }: Host): string => logs?.mesh.peers[id]?.site ?? ''
+
+const SUBJECTS: Readonly<Record<Subject['kind'], Row>> = {
+  label: {
+    valueOf: labelOf,
+    say: (value, key) => (value === undefined ? `it has no label ${key}` : `it has ${key}=${value}`),
+  },
+  site: {
+    valueOf: (host) => host.logs?.mesh.sites[siteOf(host)]?.name,
+    say: (site = 'no site') => `it is in ${site}`,
+  },
+  host: { valueOf: ({ name }) => name, say: (name) => `it is ${name}` },
+  arch: {
+    valueOf: ({ published }) => published?.abilities?.arch,
+    say: (arch = 'unknown') => `its architecture is ${arch}`,
+    isPublished: true,
+  },
+  kvm: {
+    valueOf: ({ capacity }) => (capacity.driver === 'kvm' ? '' : undefined),
+    say: (value) => (value === undefined ? 'it has no KVM' : 'it has KVM'),
+  },
+  // Hosts do not detect their devices, so the operator names each with a label.
+  device: {
+    valueOf: (host, name) => labelOf(host, `device/${name}`),
+    say: (value, name) => `it has ${value === undefined ? 'no' : 'the'} label device/${name}`,
+  },
+  rtt: {
+    valueOf: ({ published }, site) => published?.rttMs?.(site)?.toFixed(1),
+    say: (ms, site) => (ms === undefined ? `no round trip to ${site} is measured` : `it measures ${ms} ms`),
+    isPublished: true,
+  },
+}
+
+export const valueAt = (host: Host, { kind, name }: Subject): string | undefined =>
+  SUBJECTS[kind].valueOf(host, name)
+
+const NO_RULES: Rules = {}
+const parsed = derived((rules: Rules) => ({
+  require: clausesIn(rules.require),
+  prefer: (rules.prefer ?? []).flatMap(({ if: text, weight = PREFER_WEIGHT }) =>
+    clausesIn([text]).map((clause) => ({ clause, weight })),
+  ),
+  ties: tiesIn(rules),
+}))
+export const rulesOf = ({ rules = NO_RULES }: Pick<PlaceRequest, 'rules'>): ReturnType<typeof parsed> =>
+  parsed(rules)
+
+export function whyUnmet(host: Host, clauses: readonly Clause[]): Words | undefined {
+  return firstDefined(clauses, (clause): Words | undefined => {
+    const [{ isPublished, say }, value] = [SUBJECTS[clause.kind], valueAt(host, clause)]
+    if (isMet(clause, value) || (isPublished && host.published === undefined)) return undefined
+    return { say: 'not-met', clause: clause.text, has: say(value, clause.name) }
+  })
+}
+
+/** For the host on which a VM is: what is unknown for the moment breaks no rule. */
+export const knownAt = (host: Host, clauses: readonly Clause[]): Clause[] =>
+  clauses.filter((clause) => !SUBJECTS[clause.kind].isPublished || valueAt(host, clause) !== undefined)
+
+const groupsOf = derived(({ mesh, site }: Logs) => new Map([...groupsOfSite(site), ...groupsOfMesh(mesh)]))
+
+/** The other members of a tie's group, and the place that the host is for it. */
+export function groupAt(
+  host: Host,
+  { id }: Pick<PlaceRequest, 'id'>,
+  tie: Tie,
+): { others: Member[]; place: string } {
+  const { logs } = host
+  if (logs === undefined) return { others: [], place: '' }
+  const place = isBySite(tie) ? siteOf(host) : placeOf(logs.site, host.id, tie)
+  return { others: fellowsIn(groupsOf(logs), tie, id), place }
+}
+
+export function whyTied(host: Host, request: PlaceRequest): Words | undefined {
+  const { following = [], id = '', isLastResort } = request
+  // No host of its own site is better or worse for a rule by site.
+  const isHome = host.logs?.site.vms[id] !== undefined
+  return firstDefined(rulesOf(request).ties, (tie) => {
+    if (isHome && isBySite(tie)) return undefined
+    const { others, place } = groupAt(host, request, tie)
+    if (tie.kind === 'apart') return whyBroken(tie, others, place, isLastResort ? 'failover' : 'joins')
+    return whyBroken(
+      tie,
+      others.filter((each) => !following.includes(each.id)),
+      place,
+      'joins',
+    )
+  })
+}
+
+export type Points = { readonly rule: string; readonly points: number }
+
+/** Of `prefer`, and of soft rules by site. The planner scores those by host and by label. */
+export function pointsAt(host: Host, request: Pick<PlaceRequest, 'id' | 'rules'>): Points[] {
+  const { prefer, ties } = rulesOf(request)
+  const met = prefer.filter(({ clause }) => isMet(clause, valueAt(host, clause)))
+  const broken = ties.filter(isBySite).flatMap(({ weight, ...tie }) => {
+    if (weight === undefined) return []
+    const { others, place } = groupAt(host, request, tie)
+    return whyBroken(tie, others, place, 'joins') ? [{ rule: nameOfTie(tie), points: -weight }] : []
+  })
+  return [...met.map(({ clause, weight }) => ({ rule: `prefer ${clause.text}`, points: weight })), ...broken]
+}

@@ -1,0 +1,131 @@
+/** Translates hosts, VMs and their rules for the planner (planner/snapshot.ts). */
+import type { Words } from '../../protocols/phrases.ts'
+import { compare, firstDefined } from '../base/collections.ts'
+import { CAPACITY, demandOf } from '../state/capacity.ts'
+import { reservedAt, standbyOf } from '../state/pairs.ts'
+import type { SiteState, SiteVm } from '../state/site.ts'
+import { isBySite, tiesOf } from '../state/ties.ts'
+import type { Tie as WrittenTie } from '../vm/placement-rules.ts'
+import { specOf } from '../vm/stored-spec.ts'
+import { FILTERS, type Host, type PlaceRequest } from './filters.ts'
+import { requestOf } from './hosts.ts'
+import { needsOf } from './needs.ts'
+import type { Size, Snapshot, SnapshotHost, SnapshotVm, Tie } from './planner/snapshot.ts'
+import { knownAt, pointsAt, rulesOf, whyUnmet } from './rules.ts'
+import { portsOf } from './taken-ports.ts'
+
+export const NO_SIZE: Size = { cpus: 0, memoryMiB: 0, diskBytes: 0 }
+/** Between two yields: a few ms with 256 hosts, if each VM has other rules. */
+const VMS_AT_ONCE = 8
+
+const sizeOf = ({ cpus, diskBytes, memoryMiB }: Size): Size => ({ cpus, memoryMiB, diskBytes })
+
+/** All that it has committed counts as held. */
+export const snapshotHost = ({ available, capacity, committed, id, name, why }: Host): SnapshotHost => ({
+  id,
+  name,
+  ...(available ? { state: 'awake' } : { state: 'closed', why: why || { say: 'out-of-sight' } }),
+  capacity: sizeOf(capacity),
+  held: committed,
+  labels: capacity.labels,
+})
+
+/** Without those by site, which no step inside a site changes. */
+export const plannedTies = (ties: readonly WrittenTie[]): Tie[] =>
+  ties
+    .filter((tie) => !isBySite(tie))
+    .map(({ by, exceptFailover, group, kind, max, weight }) => ({
+      kind,
+      group,
+      by,
+      ...(max !== undefined && { max }),
+      ...(weight !== undefined && { weight }),
+      ...(exceptFailover === true && { yieldsToFailover: true }),
+    }))
+
+/** A VM that needs a host. */
+export function newcomer(request: PlaceRequest, hosts: readonly Host[]): SnapshotVm {
+  const filters = FILTERS.filter(({ isPlanned }) => !isPlanned)
+  const [refusals, scores] = [new Map<string, Words>(), new Map<string, number>()]
+  for (const host of hosts) {
+    const why = firstDefined(filters, ({ refuse }) => refuse(host, request))
+    const score = pointsAt(host, request).reduce((sum, { points }) => sum + points, 0)
+    if (why !== undefined) refusals.set(host.id, why)
+    if (score !== 0) scores.set(host.id, score)
+  }
+  return {
+    id: request.id ?? 'new',
+    name: request.vm,
+    size: sizeOf(request),
+    ties: plannedTies(rulesOf(request).ties),
+    ...(refusals.size > 0 && { refusals }),
+    ...(scores.size > 0 && { scores }),
+  }
+}
+
+/** It reads where the VMs are before it first yields, so the log may change meanwhile. A VM that moves counts as arrived. */
+export function* snapshotOf(site: SiteState, all: readonly Host[]): Generator<void, Snapshot> {
+  const hosts = new Map(all.map((host) => [host.id, { ...host, committed: { ...host.committed } }]))
+  const placed = Object.values(site.vms).flatMap((record) => {
+    const host = hosts.get(record.move?.host ?? record.host)
+    return host === undefined || record.deleting ? [] : [{ record, host, vm: takenFrom(hosts, host, record) }]
+  })
+  const vms = Object.values(site.reservations).flatMap((each): SnapshotVm[] => {
+    const [{ host, lapsed, name, vm: id }, ties] = [each, plannedTies(tiesOf(each))]
+    const counts = ties.length > 0 && !lapsed && hosts.has(host) && site.vms[id] === undefined
+    return counts ? [{ id, name, host, ties, size: NO_SIZE, stays: 'is moving', needsNoSpare: true }] : []
+  })
+  const alike = new Map<string, SnapshotVm>()
+  for (const [at, { host, record, vm }] of placed.entries()) {
+    if (at % VMS_AT_ONCE === 0) yield
+    const [spec, request] = [specOf(record), requestOf(record)]
+    const { prefer, require } = spec.placement ?? {}
+    const key = JSON.stringify([needsOf(spec), spec.labels, require, prefer])
+    const like = alike.get(key) ?? newcomer({ ...request, rules: { require, prefer } }, all)
+    alike.set(key, like)
+    // Two guests cannot have the same port of one host.
+    const ports = record.wanted === 'running' ? portsOf(record) : []
+    vms.push({
+      ...like,
+      ...(like.refusals?.has(host.id) && { refusals: withOwnHost(like.refusals, host, request) }),
+      ...(spec.policy === 'pinned' && { stays: 'is pinned', needsNoSpare: true }),
+      ...vm,
+      ties: [
+        ...plannedTies(tiesOf(record)),
+        ...ports.map((port): Tie => ({ kind: 'apart', group: `port ${port}`, by: 'host' })),
+      ],
+    })
+  }
+  return { hosts: [...hosts.values()].sort((a, b) => compare(a.id, b.id)).map(snapshotHost), vms }
+}
+
+/** Takes the VM and its copy out of what their hosts have committed. */
+function takenFrom(hosts: ReadonlyMap<string, Host>, host: Host, vm: SiteVm): SnapshotVm {
+  const take = ({ committed, id }: Host, size: Size): { host: string; size: Size } => {
+    for (const key of ['cpus', 'memoryMiB', 'diskBytes'] as const) committed[key] -= size[key]
+    return { host: id, size }
+  }
+  const [size, standby] = [sizeOf(demandOf(vm)), hosts.get(standbyOf(vm) ?? '')]
+  const copy = reservedAt(vm) === undefined ? { ...NO_SIZE, diskBytes: size.diskBytes } : size
+  return {
+    id: vm.id,
+    name: vm.name,
+    ...take(host, size),
+    ...(standby && standby !== host && { standby: take(standby, copy) }),
+    ...(vm.move && { stays: 'is moving' }),
+  }
+}
+
+/** Only a rule makes a VM leave its host, and none about a round trip, which changes by itself. */
+function withOwnHost(
+  refusals: ReadonlyMap<string, Words>,
+  host: Host,
+  request: PlaceRequest,
+): Map<string, Words> {
+  const lasting = knownAt(host, rulesOf(request).require).filter(({ kind }) => kind !== 'rtt')
+  const why = CAPACITY.labels(host, request) ?? whyUnmet(host, lasting)
+  const own = new Map(refusals)
+  if (why === undefined) own.delete(host.id)
+  else own.set(host.id, why)
+  return own
+}

@@ -1,0 +1,158 @@
+/**
+ * Whether a place suits the `apart` and `together` rules of a VM. Placement asks this first, and the state machines again, so that two
+ * proposals at the same moment break no rule. A site's log has the groups by host and by label, the mesh's log those by site.
+ *
+ * Frozen like capacity.ts: a change needs a feature level.
+ */
+import { type Failure, GodwitError } from '../../protocols/errors.ts'
+import { PLACEMENT } from '../../protocols/features.ts'
+import type { PeerId, VmId } from '../../protocols/ids.ts'
+import { RULES_MAX } from '../../protocols/limits.ts'
+import type { Words } from '../../protocols/phrases.ts'
+import { list, optional, record, text } from '../../protocols/shape.ts'
+import { isHard, nameOfTie, type Tie, tiesIn } from '../vm/placement-rules.ts'
+import { homeOf, type MeshState } from './mesh.ts'
+import type { SiteState } from './site.ts'
+import { agreedSpec, tieTerms } from './vm-spec.ts'
+
+/** `at`: its place. `to`: the place to which it is moving. */
+export type Member = {
+  readonly id: VmId
+  readonly name: string
+  readonly tie: Tie
+  readonly at: string
+  readonly to: string | undefined
+}
+/** By `nameOfTie`. */
+export type Groups = ReadonlyMap<string, readonly Member[]>
+
+/**
+ * How a VM comes to a place. Each keeps `apart`, for which a member that moves counts at both ends: its move may be cancelled.
+ *
+ *   joins      `together` wants a member that is there, or on its way there
+ *   leads      it may go ahead of its group, unless a member is on its way elsewhere. The proposer knows that the others follow
+ *   failover   the log cannot know which members are lost, so `together` is left to the proposer. `exceptFailover` counts
+ */
+export type Arrival = 'joins' | 'leads' | 'failover'
+
+/** Members in one refusal. */
+const NAMED_MAX = 3
+
+/** Where members differ, the strictest terms hold for all. */
+export function whyBroken(
+  tie: Tie,
+  others: readonly Member[],
+  place: string,
+  how: Arrival,
+): Words | undefined {
+  const hard = [tie, ...others.map((each) => each.tie)].filter(isHard)
+  if (hard.length === 0 || others.length === 0) return undefined
+  const rule = nameOfTie(tie)
+  if (tie.kind === 'apart') {
+    if (how === 'failover' && hard.every(({ exceptFailover }) => exceptFailover === true)) return undefined
+    const there = others.filter(({ at, to }) => at === place || to === place)
+    const max = others.reduce((least, each) => Math.min(least, each.tie.max ?? 1), tie.max ?? 1)
+    return there.length < max ? undefined : { say: 'not-apart', rule, vms: namesOf(there) }
+  }
+  if (how === 'failover' || others.some(({ at, to }) => (to ?? at) === place)) return undefined
+  const away = how === 'leads' ? others.filter(({ to }) => to !== undefined) : others
+  return away.length === 0 ? undefined : { say: 'not-together', rule, vms: namesOf(away) }
+}
+
+const namesOf = (members: readonly Member[]): string =>
+  members
+    .map(({ name }) => name)
+    .toSorted()
+    .slice(0, NAMED_MAX)
+    .join(', ')
+
+export const fellowsIn = (groups: Groups, tie: Tie, vm: VmId | undefined): Member[] =>
+  groups.get(nameOfTie(tie))?.filter(({ id }) => id !== vm) ?? []
+
+const written = optional(list(record({ ...tieTerms, by: optional(text(63)) }), RULES_MAX))
+const tiesShape = record({ apart: written, together: written })
+const read = new WeakMap<object, readonly Tie[]>()
+
+/** None if the spec has something else under these keys: no entry may make a state machine throw. */
+export function tiesOf(vm: { readonly spec: string }): readonly Tie[] {
+  const spec = agreedSpec(vm)
+  if (!('placement' in spec)) return []
+  try {
+    if (!read.has(spec)) read.set(spec, tiesIn(tiesShape(spec.placement, 'placement')))
+  } catch (error) {
+    if (!(error instanceof GodwitError)) throw error
+  }
+  return read.get(spec) ?? []
+}
+
+export const isBySite = ({ by }: Tie): boolean => by === 'site'
+
+/** Hosts without the label count as one place. */
+export function placeOf({ hosts }: SiteState, host: PeerId, { by }: Tie): string {
+  const labels = hosts[host]?.labels
+  if (by === 'host' || labels === undefined) return host
+  return Object.hasOwn(labels, by) ? `${labels[by]}` : ''
+}
+
+export function groupsOfSite(state: SiteState): Groups {
+  const members: Member[] = []
+  const add = (id: VmId, vm: { name: string; spec: string; host: PeerId }, to?: PeerId): void => {
+    for (const tie of tiesOf(vm))
+      if (!isBySite(tie))
+        members.push({
+          id,
+          name: vm.name,
+          tie,
+          at: placeOf(state, vm.host, tie),
+          to: to && placeOf(state, to, tie),
+        })
+  }
+  for (const vm of Object.values(state.vms)) if (!vm.deleting) add(vm.id, vm, vm.move?.host)
+  for (const each of Object.values(state.reservations)) if (each.lapsed !== true) add(each.vm, each)
+  return Map.groupBy(members, ({ tie }) => nameOfTie(tie))
+}
+
+export function groupsOfMesh(state: MeshState): Groups {
+  const members = Object.entries(state.tied ?? {}).flatMap(([id, { name, ties }]) => {
+    const [at, move] = [homeOf(state, id).site, state.moves[id]]
+    const to = move?.state === 'intended' ? move.to : undefined
+    return state.sites[at] === undefined ? [] : ties.map((tie) => ({ id, name, tie, at, to }))
+  })
+  return Map.groupBy(members, ({ tie }) => nameOfTie(tie))
+}
+
+type Named = { readonly id: VmId; readonly name: string }
+
+/** For the rows of a site's commands. */
+export function brokenAtHost(
+  state: SiteState,
+  host: PeerId,
+  vm: Named & { readonly spec: string },
+  how: Arrival,
+  level: number,
+): Failure | undefined {
+  const ties = level < PLACEMENT ? [] : tiesOf(vm)
+  const groups: Groups = ties.length === 0 ? new Map() : groupsOfSite(state)
+  const whys = ties.map((tie) =>
+    whyBroken(tie, fellowsIn(groups, tie, vm.id), placeOf(state, host, tie), how),
+  )
+  return refusal(vm, state.hosts[host]?.name ?? host, whys)
+}
+
+/** For the rows of the mesh's commands. */
+export function brokenAtSite(
+  state: MeshState,
+  site: string,
+  vm: Named,
+  how: Arrival,
+  ties: readonly Tie[] = state.tied?.[vm.id]?.ties ?? [],
+): Failure | undefined {
+  const groups: Groups = ties.length === 0 ? new Map() : groupsOfMesh(state)
+  const whys = ties.map((tie) => whyBroken(tie, fellowsIn(groups, tie, vm.id), site, how))
+  return refusal(vm, state.sites[site]?.name ?? site, whys)
+}
+
+function refusal({ name }: Named, host: string, whys: readonly (Words | undefined)[]): Failure | undefined {
+  const why = whys.find((each) => each !== undefined)
+  return why === undefined ? undefined : { code: 'NO_HOST', vm: name, reasons: [{ host, why }] }
+}
