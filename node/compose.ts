@@ -39,6 +39,9 @@ import { agreedSpec } from './state/vm-spec.ts'
 import { peersOfSite } from './state/mesh.ts'
 import { farKeepersOf } from './api/events/sources.ts'
 import { withFreshReplicas } from './api/fresh-load.ts'
+import { Inheritance } from './api/sleep/inheritance.ts'
+import { SleepWatch } from './api/sleep/watch.ts'
+import { isResting } from './state/sleep.ts'
 
 export class Node {
   readonly context: Context
@@ -56,6 +59,7 @@ export class Node {
   readonly #copying: JournalCopying | undefined
   readonly #alerts: ReturnType<typeof alertsOf>
   readonly #plans: PlanLeader
+  readonly #sleep: SleepWatch
   #interrupted: { stop(): void } | undefined
   #backups: { stop(): void } | undefined
   #state: 'starting' | 'ready' | 'stopping' | 'stopped' = 'starting'
@@ -79,6 +83,7 @@ export class Node {
     const changed = (): void => {
       this.#upkeep.changed()
       this.#plans.update()
+      this.#sleep.update()
     }
     const later = { context: () => this.context, groups: () => groups, observation: () => observation }
     const network: Network = new Network(identity, ports, { ...later, mismatch, left })
@@ -86,7 +91,10 @@ export class Node {
       ...later,
       network,
       changed,
-      meshChanged: (command) => this.#upkeep.meshChanged(command),
+      meshChanged: (command) => {
+        this.#upkeep.meshChanged(command)
+        if (command?.kind === 'peer-sleep') this.#copying?.chooseAgain()
+      },
       siteLogReplaced: () => guests.presentation.repeat(),
     })
     const { agreement } = groups
@@ -138,6 +146,7 @@ export class Node {
       moves: guests.moves,
       points: guests.points,
       pairs: guests.pairs,
+      inheritance: new Inheritance(),
       health: guests.health,
       jobs,
       history,
@@ -158,6 +167,7 @@ export class Node {
       isReady: this.ready,
     }
     this.#copying = copyingOf(this.context)
+    this.#sleep = new SleepWatch(this.context)
     this.#alerts = alertsOf(this.context)
     this.#plans = new PlanLeader(this.context)
   }
@@ -227,6 +237,7 @@ export class Node {
     this.#alerts.start()
     this.#interrupted = resolveInterrupted(this.context)
     this.#backups = askForBackups(this.context)
+    this.#sleep.update()
     this.#plans.update()
   }
 
@@ -234,6 +245,7 @@ export class Node {
     const { binding, jobs, loadHistory, observation, ports } = this.context
     this.#state = 'stopped'
     this.#copying?.stop()
+    this.#sleep.stop()
     this.#alerts.stop()
     this.#plans.stop()
     this.#interrupted?.stop()
@@ -263,7 +275,10 @@ function copyingOf(context: Context): JournalCopying | undefined {
   return new JournalCopying(
     { ...ports, copies },
     {
-      near: () => peersOfSite(agreement.mesh.state, site).filter((each) => each !== peer),
+      near: () =>
+        peersOfSite(agreement.mesh.state, site).filter(
+          (each) => each !== peer && !isResting(agreement.site.state, each),
+        ),
       far: () => farKeepersOf(context, site),
       chose: (peers) => context.observation.liveness.alsoKeep(peers),
       learned: (from, entries, position) => history.learn(from, entries, position),

@@ -50,6 +50,7 @@ import { snapshotFiles } from './data-folder/snapshot-files.ts'
 import { openUserData } from './vm/user-data-files.ts'
 import { procFacts } from './observation/proc.ts'
 import { Drivers } from './drivers/drivers.ts'
+import { hostSwitch } from './sleep/host-switch.ts'
 
 export type OpenPorts = {
   readonly ports: Ports
@@ -192,6 +193,7 @@ async function openAll(
     images,
     gateway,
     backups,
+    power: hostSwitch(config.sleep),
     host: procFacts({ folder: config.dataDir }),
     vitals: vitalsOf(),
     ...(alertTargets.length > 0 && { alertTargets }),

@@ -22,6 +22,7 @@ import type { HostFacts } from './history/host-facts.ts'
 import type { JoinListener } from './network/join-listener.ts'
 import type { UserDataFiles } from './vm/user-data-files.ts'
 import type { Drivers } from './drivers/drivers.ts'
+import type { PowerSwitch } from './sleep/power-switch.ts'
 
 export type Ports = {
   readonly clock: Clock
@@ -58,6 +59,7 @@ export type Ports = {
   readonly userData: UserDataFiles
   readonly snapshots: SnapshotFiles
   readonly host: HostFacts
+  readonly power: PowerSwitch
   readonly vitals: () => Vitals
   /** Where alerts are sent. Absent: the configuration names no webhook and no program. */
   readonly alertTargets?: readonly AlertTarget[]

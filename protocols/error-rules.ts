@@ -524,6 +524,30 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
     say: (f) => `${f.peer} still votes in ${f.groups.join(', ')}: ${f.why}`,
     next: (f) => `godwit raft health; if it never comes back: godwit peer remove ${f.peer} --force`,
   },
+  SLEEP_REFUSED: {
+    retry: true,
+    exit: 4,
+    say: (f) => `${f.peer} stays awake: ${f.why}`,
+    next: (f) => `godwit peer sleep ${f.peer} --dry-run, once that has changed`,
+  },
+  SLEEP_BUSY: {
+    retry: true,
+    exit: 4,
+    say: (f) => `${f.peer} is on its way to sleep, or back`,
+    next: (f) => `godwit job watch ${f.peer}`,
+  },
+  NOT_WOKEN: {
+    retry: true,
+    exit: 1,
+    say: (f) => `${f.peer} was not woken: ${f.why}`,
+    next: (f) => `switch it on, check its firmware or the hook, then godwit peer sleep ${f.peer} --test`,
+  },
+  HOST_ASLEEP: {
+    retry: true,
+    exit: 4,
+    say: (f) => `${f.vm} needs ${f.peer}, which is asleep`,
+    next: (f) => `godwit peer wake ${f.peer}; without --dry-run the command wakes it itself`,
+  },
   RESTART_HELD: {
     retry: true,
     exit: 4,

@@ -116,6 +116,11 @@ export type Failure =
   | { code: 'REMOVED'; by: string; at: string; site: string }
   | { code: 'PEER_IN_USE'; peer: string; vms: string[] }
   | { code: 'VOTES_HELD'; peer: string; groups: string[]; why: string }
+  | { code: 'SLEEP_REFUSED'; peer: string; why: string }
+  | { code: 'SLEEP_BUSY'; peer: string }
+  | { code: 'NOT_WOKEN'; peer: string; why: string }
+  /** Nothing has changed. Commands and plans wake the host, and ask again. */
+  | { code: 'HOST_ASLEEP'; peer: string; vm: string }
   /** Of `peer restart`: before the restart, and after it. */
   | { code: 'RESTART_HELD'; peer: string; why: string }
   | { code: 'RESTART_FAILED'; peer: string; why: string }

@@ -81,7 +81,7 @@ export type Neighbours = {
   readonly near: ReadonlySet<PeerId>
   /** The peers that are dialled until they are connected. Undefined: all, or PEERS_KEPT_MAX of them. */
   readonly standing: ReadonlySet<PeerId> | undefined
-  /** The peers of metered sites, which neither relay nor serve the DHT if others can. */
+  /** The peers of metered sites and those that go to sleep, which neither relay nor serve the DHT if others can. */
   readonly metered: ReadonlySet<PeerId>
 }
 

@@ -193,6 +193,9 @@ export const COMMANDS: Partial<Record<Method, Command>> = {
   'site.witness': { weight: 0, type: always({ name: 'aa' }) },
   'site.witnesses': { weight: 0, type: always({ name: 'aa' }) },
   'site.protect': { weight: 0, type: always({ changes: { every: '10s' } }) },
+  // The scenario `sleep` types these.
+  'peer.sleep': { weight: 0, type: always({ name: 'self' }) },
+  'peer.wake': { weight: 0, type: always({ name: 'self' }) },
   // A simulated peer has no folders and buckets.
   'backup.open': { weight: 0, type: always({ path: '/mnt/usb' }) },
   'backup.create': { weight: 0, type: about({ path: '/mnt/usb' }) },

@@ -52,6 +52,7 @@ import type { Driver } from '../node/drivers/driver.ts'
 import { Drivers } from '../node/drivers/drivers.ts'
 import { ifUndamaged } from '../node/raft/open-log.ts'
 import { SimPairing } from './pairing.ts'
+import { SimPower } from './power-switch.ts'
 
 /** To write and sync a small file. */
 const MARK_MS = 3
@@ -89,6 +90,7 @@ export class SimHost {
   manifests: SimManifestStore
   disks: SimDisks
   readonly pairing: SimPairing
+  readonly power: SimPower
   /** User data of the host's VMs, by VM id. */
   readonly userData = new Map<string, string>()
   /** Files that `raft snapshot save` wrote here, by path. */
@@ -130,6 +132,7 @@ export class SimHost {
     this.hypervisor = new SimHypervisor(world, terms.name, this.disks)
     this.journal = new SimJournal(world, terms.name)
     this.pairing = new SimPairing(world, this, network.lan)
+    this.power = new SimPower(world, this)
   }
 
   get running(): boolean {
@@ -368,6 +371,7 @@ export class SimHost {
         },
       },
       host: this.#facts(),
+      power: this.power.port(life),
       vitals: () => ({
         residentBytes: 0,
         cpuSeconds: 0,

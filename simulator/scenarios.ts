@@ -15,6 +15,7 @@ import { recover } from './scenarios/recover.ts'
 import { restore } from './scenarios/restore.ts'
 import { ROLES } from './scenarios/roles.ts'
 import { scale } from './scenarios/scale.ts'
+import { sleep } from './scenarios/sleep.ts'
 
 export const SCENARIOS: readonly Scenario[] = [
   mesh,
@@ -30,6 +31,7 @@ export const SCENARIOS: readonly Scenario[] = [
   restore,
   operators,
   quiet,
+  sleep,
   scale,
   ...ROLES,
 ]

@@ -27,6 +27,8 @@ export type Knowledge = {
   /** Whether a peer was removed from the mesh, or belongs to another site than the group and is not its witness. */
   isNoneOf(group: string, peer: PeerId): boolean
   witness(group: string, peer: PeerId): Candidate['witness']
+  /** Whether it is asleep, or going to sleep. */
+  isResting(group: string, peer: PeerId): boolean
   reachability(peer: PeerId): Reachability
 }
 

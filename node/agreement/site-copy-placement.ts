@@ -67,7 +67,7 @@ export class SiteCopyPlacement {
     const { site } = this.#config.identity
     const admitted = admittedById(this.#agreement.mesh.state.peers)
     const current = copies.filter((peer) => (admitted.get(peer)?.site ?? site) !== site)
-    const reachable = current.filter((peer) => this.#reachability(peer).reachable)
+    const reachable = current.filter((peer) => this.#reachability(peer).reachable && !this.#isResting(peer))
     const asked = reachable.length < COPIES ? this.#nearest(reachable.length > 0) : []
     for (const peer of this.#answers.keys())
       if (!current.includes(peer) && !asked.includes(peer) && peer !== witness) this.#answers.delete(peer)
@@ -104,7 +104,7 @@ export class SiteCopyPlacement {
       uptimeMs: answer?.uptimeMs ?? 0,
       power: answer?.power ?? 'mains',
       rttMs: rttMs === undefined ? {} : { [this.#ports.transport.self]: rttMs },
-      draining,
+      draining: draining || this.#isResting(peer),
       metered,
       reachable,
       forMs,
@@ -130,11 +130,17 @@ export class SiteCopyPlacement {
     for (const [site, peers] of ranked(sites, ([id]) => id)) {
       if (nearest.length === COPIES_ASKED_MAX) break
       if (site === this.#config.identity.site || peers[0]?.metered !== isMetered) continue
-      const able = peers.filter(({ peer, draining }) => !draining && this.#reachability(peer).reachable)
+      const able = peers.filter(
+        ({ peer, draining }) => !draining && !this.#isResting(peer) && this.#reachability(peer).reachable,
+      )
       const [first] = ranked(able, ({ peer }) => peer)
       if (first !== undefined) nearest.push(first.peer)
     }
     return nearest
+  }
+
+  #isResting(peer: PeerId): boolean {
+    return this.#agreement.mesh.state.peers[peer]?.sleep !== undefined
   }
 
   /** Whether a peer of a quiet mesh has not restarted since it answered. */

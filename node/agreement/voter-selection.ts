@@ -329,6 +329,9 @@ class GroupSelection {
       const answer = isSelf ? this.candidate(this.#survey.pool()) : answers.get(peer)
       const member = answer?.member ?? memberIds.get(peer)
       if (member === undefined) continue
+      const isResting = this.#knowledge.isResting(this.group.name, peer)
+      // A learner gets heartbeats, which must not cross sites for a host that sleeps.
+      if (isResting && this.#kind === 'mesh' && !isVoter(configuration, member)) continue
       const known = admitted.get(peer)
       const { state, match, recentActive, level } = progressOf.get(member) ?? NO_PROGRESS
       const seen = isSelf
@@ -351,7 +354,7 @@ class GroupSelection {
         rttMs: answer?.rttMs ?? {},
         noVote: answer?.noVote ?? false,
         metered: known?.metered,
-        draining: known?.draining === true,
+        draining: known?.draining === true || isResting,
         leaving: answer?.leaving === true || this.#isLeaving(member, nowMs),
         witness: this.#knowledge.witness(this.group.name, peer),
         caughtUp:

@@ -20,11 +20,13 @@ export function askPeers<M extends RequestName>(
   only: PeerId | undefined,
   done: (answers: Answers<Answer<M>>) => void,
 ): void {
-  const { agreement, rpc, config } = context
+  const { rpc, config } = context
   const { peer: self } = config.identity
   const connected = new Set([self, ...context.observation.liveness.reached()])
   const wanted =
-    only === undefined ? [...new Set([self, ...Object.keys(agreement.mesh.state.peers)])] : [only]
+    only === undefined
+      ? [...new Set([self, ...context.observation.liveness.awake()])]
+      : [only].filter((peer) => !context.observation.liveness.isAsleep(peer))
   const ask = (peer: PeerId, answered: Done<Answer<M>>): void =>
     connected.has(peer)
       ? rpc.call(peer, method, params, answered)

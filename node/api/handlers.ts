@@ -70,6 +70,7 @@ import { USER_DATA } from './vms/user-data.ts'
 import { VM_EXPORT } from './vms/export.ts'
 import { VM_PLUG } from './vms/plug.ts'
 import { STANDBY } from './pairs/standby.ts'
+import { SLEEP_ORDERS } from './sleep/orders.ts'
 
 export const HANDLERS: Required<Handlers> = {
   ...BACKUP_CREATION,
@@ -109,6 +110,7 @@ export const HANDLERS: Required<Handlers> = {
   ...SITE_OVERDRAFT,
   ...SITE_REMOVAL,
   ...SITE_WITNESS,
+  ...SLEEP_ORDERS,
   ...VIEWER_TOKENS,
   ...POINT_CATALOG,
   ...POINT_FILES,

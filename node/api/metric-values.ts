@@ -27,11 +27,16 @@ export function metricValues(
     ...counts.values(),
     godwit_build_info: [{ version: config.version, value: 1 }],
     godwit_ready: context.isReady() ? 1 : 0,
-    godwit_peer_up: peers.map(({ name, site, state }) => ({
-      peer: name,
-      site,
-      value: state === 'alive' ? 1 : 0,
-    })),
+    godwit_peer_asleep: peers.flatMap(({ name, site, state }) =>
+      state === 'asleep' ? [{ peer: name, site, value: 1 }] : [],
+    ),
+    godwit_peer_up: peers
+      .filter(({ state }) => state !== 'asleep')
+      .map(({ name, site, state }) => ({
+        peer: name,
+        site,
+        value: state === 'alive' ? 1 : 0,
+      })),
     godwit_peers: tally(peers.map(({ state }) => state)),
     godwit_peer_rtt_seconds: context.observation.liveness.reached().flatMap((peer) => {
       const rttMs = ports.transport.rttMs(peer)

@@ -181,7 +181,9 @@ function healthOf(context: Context, which: GroupName): HealthView[] {
       rttMs: self ? 0 : (ports.transport.rttMs(peer) ?? null),
       level,
       verdict: !reachable
-        ? 'unreachable'
+        ? seen === 'asleep'
+          ? seen
+          : 'unreachable'
         : silent
           ? 'silent'
           : leads && !isUnheard && (level ?? 0) < group.level

@@ -50,7 +50,7 @@ export const VIEWS = {
 /** When a peer stopped answering, by the wall clock; undefined while it answers. */
 function silentSince({ config, observation, ports, startedMs }: Context, id: PeerId): number | undefined {
   const state = id === config.identity.peer ? 'alive' : observation.liveness.stateOf(id)
-  if (state === 'alive' || state === 'suspect') return undefined
+  if (state === 'alive' || state === 'suspect' || state === 'asleep') return undefined
   const aliveMs = ports.clock.nowMs() - startedMs
   const unheard = aliveMs > HEARING_MS ? ports.clock.wallMs() - aliveMs : undefined
   return observation.liveness.silent.get(id) ?? unheard
@@ -75,8 +75,13 @@ function peerViewer(context: Context): (id: PeerId) => PeerView {
     const seen = isNear ? observation.sample(id) : undefined
     const sample = seen?.sample
     const told = isNear ? undefined : digested(context, id, peer?.site ?? '')
-    const ageMs = Math.max(self ? 0 : (seen?.ageMs ?? told?.ageMs ?? 0), agreed.stale ? agreed.ageMs : 0)
-    const isLate = !self && (seen === undefined ? told?.stale === true : seen.ageMs > STALE_MS)
+    // What a host last reported holds while it sleeps, but for its load.
+    const isAsleep = observation.liveness.isAsleep(id)
+    const ageMs = Math.max(
+      self || isAsleep ? 0 : (seen?.ageMs ?? told?.ageMs ?? 0),
+      agreed.stale ? agreed.ageMs : 0,
+    )
+    const isLate = !self && !isAsleep && (seen === undefined ? told?.stale === true : seen.ageMs > STALE_MS)
     const host = agreement.site.state.hosts[id] ?? told
     const reservedMiB = (reserving.get(id) ?? []).reduce((sum, vm) => sum + agreedSpec(vm).memoryMiB, 0)
     const sampledMiB = sample && Math.round(sample.memoryTotalBytes / 1024 ** 2)
@@ -112,6 +117,8 @@ function peerViewer(context: Context): (id: PeerId) => PeerView {
       outOfSightSince: isoOf(silentSince(context, id)),
       ageMs: Math.round(ageMs),
       stale: agreed.stale || isLate,
+      ...(isAsleep && { cpuLoad: null, memoryUsed: null, path: null, rttMs: null }),
+      ...(agreement.site.state.sleep?.[id] && { wakeTested: agreement.site.state.sleep[id].isTested }),
     }
   }
 }
@@ -163,7 +170,8 @@ export function showSites(context: Context): SiteView[] {
       const alive = own.filter(
         (peer) => peer.id === config.identity.peer || observation.liveness.stateOf(peer.id) === 'alive',
       ).length
-      const silent = own.map((peer) => silentSince(context, peer.id))
+      const awake = own.filter((peer) => !observation.liveness.isAsleep(peer.id))
+      const silent = awake.map((peer) => silentSince(context, peer.id))
       const isOut = silent.length > 0 && silent.every((ms) => ms !== undefined)
       const base = {
         id,
@@ -171,6 +179,7 @@ export function showSites(context: Context): SiteView[] {
         self,
         peers: own.length,
         peersAlive: alive,
+        ...(awake.length < own.length && { peersAsleep: own.length - awake.length }),
         ...showMetering(context, id),
         outOfSightSince: isoOf(isOut ? Math.max(...silent) : undefined),
         missingVoters: self
@@ -369,6 +378,7 @@ export function showStatus(context: Context): Omit<StatusView, 'problems'> {
   const peers = showPeers(context)
   const sites = showSites(context)
   const alive = peers.filter(({ state }) => state === 'alive')
+  const peersAsleep = peers.filter(({ state }) => state === 'asleep').length
   const reachable = new Set(alive.map(({ site }) => site))
   const groups = showGroups(context)
   const rootGuests = context.vms.rootGuests()
@@ -390,6 +400,7 @@ export function showStatus(context: Context): Omit<StatusView, 'problems'> {
     stale: groups.some(({ stale }) => stale),
     peers: peers.length,
     peersAlive: alive.length,
+    ...(peersAsleep > 0 && { peersAsleep }),
     vms: sites.reduce((sum, { vms }) => sum + vms, 0),
     vmsRunning: sites.reduce((sum, { vmsRunning }) => sum + vmsRunning, 0),
     jobsRunning: showJobs(context).filter(({ state }) => state === 'running').length,

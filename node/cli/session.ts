@@ -75,6 +75,8 @@ export class Session implements Typed {
   readonly #shared: Shared
   readonly #sink: Sink | undefined
   #peer = ''
+  /** The host that was woken for each VM. It is not woken twice. */
+  readonly #woken = new Map<string, string>()
 
   constructor({ io, words, names, values, flags }: Typed, timeout: string, shared?: Shared, sink?: Sink) {
     this.io = io
@@ -190,6 +192,15 @@ export class Session implements Typed {
     if (!Object.hasOwn(RULES, outcome.failure.code))
       throw new Refused(errorEnvelope(outcome.failure, this.peer))
     const { failure } = outcome
+    if (
+      failure.code === 'HOST_ASLEEP' &&
+      !this.has('dryRun') &&
+      this.#woken.get(failure.vm) !== failure.peer
+    ) {
+      this.#woken.set(failure.vm, failure.peer)
+      await (await import('./wake-wait.ts')).wakeFor(this, failure)
+      return this.ask(method, params, timeoutMs, ifSlow)
+    }
     const isLate = failure.code === 'TIMEOUT' && failure.next === undefined && ifSlow !== undefined
     throw new GodwitError(isLate ? { ...failure, next: ifSlow } : failure)
   }

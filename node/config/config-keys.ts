@@ -378,6 +378,31 @@ const ROWS = [
     otherwise: '2',
   },
   {
+    key: 'sleep.command',
+    kind: 'list',
+    summary: 'program that suspends this host or powers it off, and its arguments; no shell runs',
+    otherwise: 'none: this host never sleeps',
+  },
+  {
+    key: 'sleep.interface',
+    kind: 'text',
+    summary: 'network interface by which Wake-on-LAN reaches this host, or off',
+    otherwise: 'auto: the one on the network of the other peers of its site',
+  },
+  {
+    key: 'sleep.wakeCommand',
+    kind: 'list',
+    summary:
+      'program that switches on another host of this site, and its arguments: its name is in GODWIT_WAKE_PEER; no shell runs',
+    otherwise: 'none',
+  },
+  {
+    key: 'sleep.timeoutSeconds',
+    kind: 'number',
+    summary: 'how long this host may take to go to sleep, and to answer after a wake',
+    otherwise: '300',
+  },
+  {
     key: 'log.level',
     kind: 'text',
     summary: 'detail of the log: debug, info, warn or error',

@@ -212,6 +212,10 @@ export const SCHEMAS = {
   'alerts.vmStarts': z.int().min(0).max(100),
   'alerts.lostMinutes': z.int().min(0).max(1_440),
   'alerts.clockMinutes': z.int().min(0).max(1_440),
+  'sleep.command': listOf(z.array(z.string().min(1).max(4_096)).max(64)),
+  'sleep.interface': interfaceName,
+  'sleep.wakeCommand': listOf(z.array(z.string().min(1).max(4_096)).max(64)),
+  'sleep.timeoutSeconds': z.int().min(30).max(3_600),
   'log.level': z.enum(['debug', 'info', 'warn', 'error']),
 } as const satisfies Record<Key, z.ZodType>
 

@@ -377,6 +377,9 @@ export const EVENTS = {
 
   'peer-lost': ofPeer<Peer>('warn', (peer) => `${peer} does not answer`),
   'peer-found': ofPeer<Peer>('info', (peer) => `${peer} answers`),
+  'peer-asleep': ofPeer<Peer>('info', (peer) => `${peer} is asleep`),
+  'peer-waking': ofPeer<Peer & Why>('info', (peer, { why }) => `${peer} is being woken: ${why}`),
+  'peer-awake': ofPeer<Peer>('info', (peer) => `${peer} is awake`),
   'peers-lost': ofMany('warn', 'do not answer'),
   'peers-found': ofMany('info', 'answer'),
   'peer-removed': worded('warn', 'mesh', 'peer', 'other peers have removed this one: …'),

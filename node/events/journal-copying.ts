@@ -95,6 +95,11 @@ export class JournalCopying {
     this.#tasks.stop()
   }
 
+  /** The peers that may keep this journal have changed. */
+  chooseAgain(): void {
+    this.#soon()
+  }
+
   #soon(): void {
     if (!this.#isRunning) return
     const sinceStartMs = this.#ports.clock.nowMs() - this.#startedMs

@@ -14,9 +14,10 @@ import { endOf } from './jobs.ts'
 import { MOVE } from './move-steps.ts'
 import { type Action, jobsAhead, nextActions } from './plan-rule.ts'
 import { type Asker, refused, type Scene, type StepKind, stepJson } from './step-kind.ts'
+import { SLEEP_STEPS } from './sleep-steps.ts'
 
 /** A new kind needs a feature level: every possible leader has to know it. */
-const KINDS: Readonly<Record<string, StepKind>> = { move: MOVE }
+const KINDS: Readonly<Record<string, StepKind>> = { move: MOVE, ...SLEEP_STEPS }
 
 /** A peer restarts within this time. Later, steps that do not need its step go ahead. */
 const STUCK_MS = 15_000
@@ -103,7 +104,10 @@ export class PlanRunner {
     }
     const fail: Turn['fail'] = (failure, waits = step.waits && kind?.isPassing(endOf(failure))) => {
       memory.silentMs ??= nowMs()
-      if (waits && nowMs() - memory.silentMs < timeoutMs) free(RETRY_MS)
+      if (failure.code === 'HOST_ASLEEP' && nowMs() - memory.silentMs < timeoutMs) {
+        const order = { name: failure.peer, why: `${failure.vm} needs it`, dryRun: false }
+        rpcFor(plan).callLocal('peer.wake', order, () => free(RETRY_MS))
+      } else if (waits && nowMs() - memory.silentMs < timeoutMs) free(RETRY_MS)
       else end(refused(failure))
     }
     memory.isBusy = true
@@ -154,6 +158,7 @@ const ACTIONS: Readonly<Record<Action, (turn: Turn) => void>> = {
         end({ state: 'pending', job: '', hasJob: false, retries: retries + 1 })
       } else if (isOver({ state })) end({ state, hasJob: true, code, error: error.slice(0, STEP_TEXT_MAX) })
       else if (!plan.isCancelled) end()
+      else if (turn.kind.isLogged) rpc.callLocal('job.cancel', { name, force: false }, () => end())
       // The next look shows what has come of it.
       else rpc.call(peer, 'job.cancel', { name, force: false }, () => end())
     }
@@ -173,7 +178,8 @@ const ACTIONS: Readonly<Record<Action, (turn: Turn) => void>> = {
         )
       })
     }
-    rpc.call(peer, 'job.show', { name }, answered)
+    if (turn.kind.isLogged) rpc.callLocal('job.show', { name }, answered)
+    else rpc.call(peer, 'job.show', { name }, answered)
   },
 }
 

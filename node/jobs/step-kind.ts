@@ -13,6 +13,8 @@ export type Asker = Pick<Rpc, 'call' | 'callLocal'>
 export type Scene = { readonly rpc: Asker; readonly plan: Plan; readonly step: Step }
 
 export type StepKind = {
+  /** Its job is in the site's log, so its peer need not answer. */
+  readonly isLogged?: true
   /** The peer that runs the job of the step; undefined if nothing is left to do. */
   locate(scene: Scene, done: Done<PeerId | undefined>): void
   measure(scene: Scene, peer: PeerId, done: Done<{ atOnce: number; forecast?: object }>): void

@@ -16,6 +16,7 @@ import { place } from '../placement/place.ts'
 import type { Dependencies } from './outcome.ts'
 import { SingleFlight } from '../base/single-flight.ts'
 import type { Params } from '../rpc/operations.ts'
+import { whyResting } from '../state/sleep.ts'
 
 /** The source has not committed its intent in this time, or this site is cut off from the mesh's log. */
 const RESERVATION_MS = 10 * 60_000
@@ -39,7 +40,7 @@ export class Reservations {
     const hosts = hostsOf(logsOf(agreement), vm)
       .filter(({ id }) => params.host === null || id === params.host)
       .map((each) => {
-        const why = refusesVms(agreement.mesh.state, each.id)
+        const why = refusesVms(agreement.mesh.state, each.id) || whyResting(agreement.site.state, each.id)
         return why === '' ? each : { ...each, available: false, why }
       })
     const placed =

@@ -33,7 +33,11 @@ export class Changes {
     for (const id of lost) this.#lost.add(id)
     for (const id of found) this.#lost.delete(id)
     this.#report('lost', lost, mesh)
-    this.#report('found', found, mesh)
+    this.#report(
+      'found',
+      found.filter((id) => peers[id]?.sleep?.isAsleep !== true),
+      mesh,
+    )
   }
 
   #report(what: 'lost' | 'found', ids: readonly PeerId[], { peers, sites }: Mesh): void {

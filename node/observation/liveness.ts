@@ -3,6 +3,8 @@
  *
  * A site that is cut off from a quiet mesh has probed only a few peers. It shows all others as unreachable, too, but never tells
  * another peer so: each of them would have to refute that whenever a site returns.
+ *
+ * Membership knows nothing of sleep. A peer that the logs call asleep is shown so, is never silent, and has no place at other sites.
  */
 import type { Clock, Dice } from '../../protocols/clock.ts'
 import { QUIET } from '../../protocols/features.ts'
@@ -20,13 +22,16 @@ import { ALL_KEPT, type Transport } from '../../protocols/transport.ts'
 import type { Agreement } from '../agreement/agreement.ts'
 import type { Reachability } from '../agreement/candidate-survey.ts'
 import { Tasks } from '../base/tasks.ts'
-import { allAdmitted, derived } from '../state/mesh-index.ts'
+import { allAdmitted, derived, restingPeers } from '../state/mesh-index.ts'
 import type { MeshState } from '../state/mesh.ts'
+import { isAsleep, sleepStateOf } from '../state/sleep.ts'
 
 /** The shortest period of membership. */
 const TICK_MS = 250
 /** How soon a new voter, or the host of a new move, has its connections. */
 const NEEDED_MS = 1_000
+/** For membership to hear of a peer: after the log has called it awake, and after this peer's start. */
+const HEARING_MS = 20_000
 
 type Ports = { readonly clock: Clock; readonly dice: Dice; readonly transport: Transport }
 
@@ -56,6 +61,8 @@ export class Liveness {
   /** What the transport was last told to keep. */
   #kept: { readonly chosen: Chosen | undefined; readonly key: string } | undefined
   #cutOffMs: number | undefined
+  /** When the logs last called each of these asleep. */
+  readonly #sleptMs = new Map<PeerId, number>()
 
   /** `returned`: a connected peer of a quiet mesh answers that was gone or unknown. */
   constructor(ports: Ports, agreement: Agreement, returned: (peer: PeerId) => void) {
@@ -102,8 +109,37 @@ export class Liveness {
     this.#alsoKept = peers
   }
 
-  stateOf(peer: PeerId): Standing {
-    return this.#memberOf(peer)?.state ?? 'unknown'
+  stateOf(peer: PeerId): Standing | 'asleep' {
+    return this.isAsleep(peer) ? 'asleep' : (this.#memberOf(peer)?.state ?? 'unknown')
+  }
+
+  isAsleep(peer: PeerId): boolean {
+    const { mesh, site } = this.#agreement
+    if (!this.#isCalledAsleep(peer)) return this.#sleptMs.has(peer) && this.#memberOf(peer)?.state !== 'alive'
+    // A group without a leader cannot record that the peer is back.
+    return !(this.answers(peer) && (site.state.hosts[peer] ? site : mesh).freshness().stale)
+  }
+
+  /** The admitted peers without those that are asleep: an answer of the whole mesh is complete with these. */
+  awake(): PeerId[] {
+    return Object.keys(this.#agreement.mesh.state.peers).filter((peer) => !this.isAsleep(peer))
+  }
+
+  /** Whether it is connected and alive, whatever the logs say of its sleep. */
+  answers(peer: PeerId): boolean {
+    const { transport } = this.#ports
+    return (
+      peer === transport.self ||
+      (transport.path(peer) !== undefined && this.#memberOf(peer)?.state === 'alive')
+    )
+  }
+
+  /** For how long it has certainly not answered, whatever the logs say of its sleep. */
+  goneMs(peer: PeerId): number | undefined {
+    const member = this.#memberOf(peer)
+    if (member === undefined || member.state === 'alive' || member.state === 'suspect') return undefined
+    const forMs = this.#ports.clock.nowMs() - member.sinceMs
+    return member.state === 'unknown' && forMs < HEARING_MS ? undefined : forMs
   }
 
   /** The peers that do not answer, and since when by this host's wall clock. A suspect mostly turns out to be alive, and is not among them. */
@@ -117,7 +153,7 @@ export class Liveness {
     if (member === undefined) return { reachable: false, forMs: 0 }
     const { incarnation, state, sinceMs } = member
     return {
-      reachable: state === 'alive' || state === 'suspect',
+      reachable: (state === 'alive' || state === 'suspect') && !this.isAsleep(peer),
       forMs: this.#ports.clock.nowMs() - sinceMs,
       ...(isFar(this.#membership, peer) && { incarnation }),
     }
@@ -132,14 +168,14 @@ export class Liveness {
 
   /** Whether it is worth asking: it is connected, or would be on demand. */
   reaches(peer: PeerId): boolean {
-    return this.#ports.transport.path(peer) !== undefined || this.isQuiet(peer)
+    return this.#ports.transport.path(peer) === undefined ? this.isQuiet(peer) : !this.isAsleep(peer)
   }
 
   /** Those that a question to all peers goes to, the connected ones first. */
   reached(most = ON_DEMAND_PEERS_MAX): PeerId[] {
     const { connected, members } = this.#membership
     const others = members.roster.peers.values().filter((peer) => !connected.has(peer) && this.isQuiet(peer))
-    return [...this.#ports.transport.connected(), ...others.take(most)]
+    return [...this.#ports.transport.connected().filter((peer) => !this.isAsleep(peer)), ...others.take(most)]
   }
 
   /** Lifeguard's local health: 0 while this peer's own probes can be trusted. */
@@ -180,15 +216,42 @@ export class Liveness {
     }
   }
 
+  #isCalledAsleep(peer: PeerId): boolean {
+    const { mesh, site } = this.#agreement
+    const resting = restingPeers(mesh.state.peers)
+    if ((resting.size === 0 && site.state.sleep === undefined) || peer === this.#ports.transport.self)
+      return false
+    return site.state.hosts[peer] ? isAsleep(site.state, peer) : resting.get(peer)?.isAsleep === true
+  }
+
+  #isLeftAlone(peer: PeerId): boolean {
+    return isFar(this.#membership, peer) && this.#isCalledAsleep(peer)
+  }
+
+  #followSleep(nowMs: number): void {
+    const { mesh, site } = this.#agreement
+    for (const peer of [...restingPeers(mesh.state.peers).keys(), ...Object.keys(site.state.sleep ?? {})])
+      if (this.#isCalledAsleep(peer)) this.#sleptMs.set(peer, nowMs)
+    for (const [peer, atMs] of this.#sleptMs) {
+      if (nowMs - atMs > HEARING_MS || !this.isAsleep(peer) || sleepStateOf(site.state, peer) === 'missing')
+        this.#sleptMs.delete(peer)
+      this.#changed(peer)
+    }
+  }
+
   #followMesh(): void {
     const { clock, transport } = this.#ports
     const { level, state } = this.#agreement.mesh
     const places = level >= QUIET ? placesOf(state.peers) : undefined
     if (this.#places === undefined) this.#meetsUntilMs = clock.nowMs() + MEETING_MS
     if (places !== this.#places)
-      this.#feed({ kind: 'layout', layout: places && layoutOf(transport.self, places) })
+      this.#feed({
+        kind: 'layout',
+        layout: places && layoutOf(transport.self, withoutSleepers(places, state, transport.self)),
+      })
     this.#places = places
     this.#needed = [...neededBy(transport.self, this.#agreement), ...this.#alsoKept]
+    this.#followSleep(clock.nowMs())
   }
 
   #keep(nowMs: number): void {
@@ -202,13 +265,23 @@ export class Liveness {
         ? ALL_KEPT
         : {
             near: this.#membership.layout?.near ?? ALL_KEPT.near,
-            metered: meteredOf(this.#places ?? []),
-            standing: isMeeting ? undefined : chosen.standing.union(new Set(this.#needed)),
+            metered: this.#spared(),
+            standing: isMeeting
+              ? undefined
+              : new Set([...chosen.standing, ...this.#needed].filter((peer) => !this.#isLeftAlone(peer))),
           },
     )
     if ((chosen?.isCutOff === true) === (this.#cutOffMs !== undefined)) return
     this.#cutOffMs = chosen?.isCutOff === true ? nowMs : undefined
     for (const peer of this.members.roster.peers) this.#changed(peer)
+  }
+
+  /** The peers that should neither relay nor serve the DHT. */
+  #spared(): ReadonlySet<PeerId> {
+    const metered = meteredOf(this.#places ?? [])
+    const resting = new Set(restingPeers(this.#agreement.mesh.state.peers).keys())
+    resting.delete(this.#ports.transport.self)
+    return resting.size === 0 ? metered : metered.union(resting)
   }
 
   #feed(event: Event): void {
@@ -218,6 +291,7 @@ export class Liveness {
       else if (effect.kind === 'returned') this.#returned(effect.peer)
       else {
         const { message, to } = effect
+        if (this.#isLeftAlone(to) && message.kind !== 'ack') continue
         const dial = message.kind === 'ping' && isFar(this.#membership, to)
         this.#ports.transport.send(to, SWIM, swimMessage.encode(message), { dial })
       }
@@ -226,11 +300,19 @@ export class Liveness {
 
   #changed(peer: PeerId): void {
     const state = this.stateOf(peer)
-    if (state === 'alive') this.#silentSince.delete(peer)
+    if (state === 'alive' || state === 'asleep') this.#silentSince.delete(peer)
     if (state !== 'unreachable' && state !== 'lost') return
     if (!this.#silentSince.has(peer)) this.#silentSince.set(peer, this.#ports.clock.wallMs())
     this.#agreement.forget(peer)
   }
+}
+
+/** The peers of its own site go on dialling a host that sleeps, and so see it return. */
+function withoutSleepers(places: readonly Place[], { peers }: MeshState, self: PeerId): readonly Place[] {
+  if (restingPeers(peers).size === 0) return places
+  return places.filter(
+    ({ peer, site }) => site === peers[self]?.site || peers[peer]?.sleep?.isAsleep !== true,
+  )
 }
 
 /** Neither an election nor a guest that is held for its move may wait for a dial. */

@@ -30,8 +30,9 @@ const rows = {
   godwit_peer_up: gauge(
     '',
     ['peer', 'site'],
-    '1 for each admitted peer that is alive as far as this peer can tell, else 0.',
+    '1 for each admitted peer that is alive as far as this peer can tell, else 0. Absent while it is asleep.',
   ),
+  godwit_peer_asleep: gauge('', ['peer', 'site'], '1 for each peer that is asleep.'),
   godwit_peers: gauge('', ['state'], 'Admitted peers by state of membership.'),
   godwit_peer_rtt_seconds: gauge(
     'seconds',

@@ -41,7 +41,7 @@ const DEPENDS = [
   'qemu-utils | pve-qemu-kvm',
 ]
 /** UEFI firmware, and packed images. */
-const RECOMMENDS = ['bzip2', 'ovmf', 'xz-utils', 'zstd']
+const RECOMMENDS = ['bzip2', 'ethtool', 'ovmf', 'xz-utils', 'zstd']
 
 /**
  * @param packing Options of dpkg-deb: xz takes two minutes of CPU, and a fifth less room than zstd.

@@ -5,6 +5,7 @@ import { noRoom } from '../state/capacity.ts'
 import { pairOf, standbyOf } from '../state/pairs.ts'
 import type { SiteVm } from '../state/site.ts'
 import type { HostPorts, Wish } from './ports.ts'
+import { isResting } from '../state/sleep.ts'
 
 /** Between two searches for a host. Each reads all VMs of the site. */
 const SEARCH_MS = 5_000
@@ -33,7 +34,9 @@ export class StandbyChoice {
     // The host that a move has left has no copy yet, so nobody waits for one that is being drained.
     const isLeft = before === undefined && isAway && pairOf(record) === undefined
     const isUseless =
-      isLeft || nowMs - Math.min(this.#awaySinceMs ?? nowMs, failingSinceMs ?? nowMs) >= STANDBY_AWAY_MS
+      isLeft ||
+      isResting(this.#ports.site.state, this.host ?? '') ||
+      nowMs - Math.min(this.#awaySinceMs ?? nowMs, failingSinceMs ?? nowMs) >= STANDBY_AWAY_MS
     if (wish !== undefined && nowMs >= this.#searchMs) this.#search(record, wish, isUseless)
     return this.host !== before || (wasAway && !isAway)
   }

@@ -18,7 +18,14 @@ import type { Observation } from '../observation/observation.ts'
 import type { Ports } from '../ports.ts'
 import { LogFollowers } from '../raft/log-followers.ts'
 import { outranks } from '../state/generations.ts'
-import { type Admitted, admittedById, admittedBySite, admittedOf, allAdmitted } from '../state/mesh-index.ts'
+import {
+  type Admitted,
+  admittedById,
+  admittedBySite,
+  admittedOf,
+  allAdmitted,
+  restingPeers,
+} from '../state/mesh-index.ts'
 import type { MeshCommand } from '../state/mesh-machine.ts'
 import { siteOfGroup } from '../state/mesh.ts'
 import { standbyOf } from '../state/pairs.ts'
@@ -27,6 +34,7 @@ import { isWitness, type SiteState } from '../state/site.ts'
 import type { Network } from './network.ts'
 import type { Knowledge } from '../agreement/candidate-survey.ts'
 import { QUIET } from '../../protocols/features.ts'
+import { isResting } from '../state/sleep.ts'
 
 type Dependencies = {
   readonly network: Pick<Network, 'knownPeers' | 'permissions' | 'rpc'>
@@ -171,7 +179,12 @@ export class Groups {
         const { level, name, state } = this.agreement.mesh
         return group === name && level >= QUIET && admittedBySite(state.peers).size > 1
       },
-      knownOutside: (group) => this.voters.knownOutside(group),
+      knownOutside: (group) => {
+        const { name, state } = this.agreement.mesh
+        // A host that sleeps would come back halted. In its site's group it is a learner, and so holds the level itself.
+        const resting = group === name ? [...restingPeers(state.peers).values()] : []
+        return Math.min(this.voters.knownOutside(group), ...resting.map(({ level }) => level))
+      },
       mayVote: (from, group) => permissions.mayVote(from, group),
       refuses: (...proposal) => permissions.proposal(...proposal),
     })
@@ -252,6 +265,10 @@ export class Groups {
       witness: (group, peer) => {
         const state = this.#stateOf(group)
         return isWitness(state?.hosts[peer]) ? 'local' : state?.witness === peer ? 'remote' : undefined
+      },
+      isResting: (group, peer) => {
+        const state = this.#stateOf(group)
+        return state ? isResting(state, peer) : restingPeers(this.agreement.mesh.state.peers).has(peer)
       },
       reachability: this.#reachability,
     }

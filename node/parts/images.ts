@@ -20,6 +20,7 @@ import type { Counters } from '../observation/counters.ts'
 import type { Ports } from '../ports.ts'
 import type { Vms } from '../reconcile/vms.ts'
 import { admittedById } from '../state/mesh-index.ts'
+import { isAsleep } from '../state/sleep.ts'
 
 type Dependencies = {
   readonly agreement: Agreement
@@ -66,7 +67,11 @@ export class Images {
       return Object.values(agreement.mesh.state.peers)
         .filter(
           ({ id }) =>
-            id !== self && !isMetered(id) && !budgets.spentOn(id) && (connected.has(id) || isNear(id)),
+            id !== self &&
+            !isAsleep(agreement.site.state, id) &&
+            !isMetered(id) &&
+            !budgets.spentOn(id) &&
+            (connected.has(id) || isNear(id)),
         )
         .map(({ id, site: of }) => ({ peer: id, site: of, rttMs: transport.rttMs(id) }))
     }

@@ -31,6 +31,7 @@ import { isSynchronous } from '../vm/protection.ts'
 import { specOf } from '../vm/stored-spec.ts'
 import type { Images } from './images.ts'
 import { placedBy } from '../pairing/paired-vm.ts'
+import { whyResting } from '../state/sleep.ts'
 
 type Dependencies = {
   readonly self: PeerId
@@ -107,7 +108,9 @@ function forHost(ports: Ports, deps: Dependencies): Pick<HostPorts, OfHost> {
     return diskTotalBytes > 0 && diskFreeBytes < STANDBY_FREE_BYTES_MIN ? 'has a full disk' : undefined
   }
   const whyAway = (host: PeerId): string | undefined =>
-    refusesVms(agreement.mesh.state, host) || (whySilent(host) ?? whyFull(host))
+    refusesVms(agreement.mesh.state, host) ||
+    whyResting(agreement.site.state, host) ||
+    (whySilent(host) ?? whyFull(host))
   return {
     rpc,
     whyAway,

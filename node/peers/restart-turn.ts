@@ -258,12 +258,12 @@ function say(turn: Turn, text: string): Effect[] {
 export function sightOf({ status, peers, health, jobs, vms }: Answers): Sight {
   const { peer, site } = status
   const groups = status.groups.filter(({ role }) => role !== 'copy')
-  const ofSite = peers.filter((each) => each.site === site)
+  const ofSite = peers.filter((each) => each.site === site && each.state !== 'asleep')
   const others = ofSite.filter(({ self }) => !self)
   const unwell = new Map<string, string>()
   for (const { name, state } of others) if (state !== 'alive') unwell.set(name, state)
   for (const each of health)
-    if (each.kind !== 'copy' && each.peer !== peer && each.verdict !== 'well')
+    if (each.kind !== 'copy' && each.peer !== peer && each.verdict !== 'well' && each.verdict !== 'asleep')
       unwell.set(each.peer, each.verdict)
   const here = vms.filter((vm) => vm.host === peer && vm.site === site)
   return {

@@ -80,6 +80,7 @@ export class Restart {
       case 'drain': {
         const { attempt } = effect
         if (this.#turn.staysDrained !== true) ports.hold()
+        if (attempt === 1) wakeSite(ports)
         return ports.ask('peer.drain', SELF, (outcome) =>
           this.#step({ kind: 'drained', attempt, why: reasonIn(outcome) }),
         )
@@ -105,6 +106,23 @@ export class Restart {
         return this.#done(effect.how)
     }
   }
+}
+
+/** Hosts that sleep need the upgrade too. The restart does not wait for them. */
+function wakeSite({ ask, say }: Pick<RestartPorts, 'ask' | 'say'>): void {
+  ask('peer.list', {}, (outcome) => {
+    const peers = outcome.ok ? (outcome.value as PeerView[]) : []
+    const own = peers.find(({ self }) => self)
+    for (const { draining, id, name, site, state } of peers)
+      if (site === own?.site && state === 'asleep' && !draining)
+        ask('peer.wake', { name: id, why: `${own.name} restarts, as for an upgrade` }, (woken) =>
+          say(
+            woken.ok
+              ? `waking ${name}, so that it can be upgraded too`
+              : `${name} stays asleep: ${reasonIn(woken)}`,
+          ),
+        )
+  })
 }
 
 const reasonIn = (outcome: Outcome<unknown>): string => (outcome.ok ? '' : describeFailure(outcome.failure))

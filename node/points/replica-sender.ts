@@ -27,6 +27,7 @@ import type { VmMarks } from '../vm/vm-marks.ts'
 import { type Holding, type Holdings, imagesIn } from './holdings.ts'
 import { holdersFor, inOrderFor } from './replica-targets.ts'
 import type { Schedule } from './schedule.ts'
+import { isResting } from '../state/sleep.ts'
 
 export type SenderPorts = {
   readonly self: PeerId
@@ -35,7 +36,7 @@ export type SenderPorts = {
   readonly store: Store
   readonly events: Events
   readonly rpc: Pick<Rpc, 'call'>
-  readonly agreement: Pick<Agreement, 'mesh'>
+  readonly agreement: Pick<Agreement, 'mesh' | 'site'>
   readonly vms: Pick<Vms, 'grants'>
   /** The name of the site for whose budget bulk data to that peer has to wait. */
   readonly spentOn: (peer: PeerId) => string | undefined
@@ -187,10 +188,13 @@ export class ReplicaSender {
     if (stream.isSending || nowMs < stream.notBeforeMs) return
     const newest = this.#newest(grant)
     if (newest === undefined) return
-    if (newest.point.id === stream.receipt?.point && nowMs < stream.confirmedMs + CONFIRM_MS) return
+    const isConfirmed = newest.point.id === stream.receipt?.point && nowMs < stream.confirmedMs + CONFIRM_MS
+    if (isConfirmed && !this.#isResting(stream.holder ?? '')) return
     const peers = holdersFor(agreement.mesh.state, stream.target, { site, host: self })
     if (!peers.ok) return this.#fail(stream, peers.failure)
-    const holder = this.#holderOf(stream, inOrderFor(stream.vm, peers.value))
+    const awake = peers.value.filter((peer) => !this.#isResting(peer))
+    if (awake.length === 0) return this.#wake(stream, peers.value[0] as PeerId, grant.name)
+    const holder = this.#holderOf(stream, inOrderFor(stream.vm, awake))
     stream.holder = holder
     const spent = this.#ports.spentOn(holder)
     if (spent !== undefined) return this.#fail(stream, { code: 'BUDGET_SPENT', site: spent })
@@ -203,6 +207,25 @@ export class ReplicaSender {
       for (const each of uses) each.release()
       if (!this.#holdings.has(stream.vm, newest.point.id)) this.#ports.discard(images)
     })
+  }
+
+  #isResting(peer: PeerId): boolean {
+    const { mesh, site } = this.#ports.agreement
+    return site.state.hosts[peer] ? isResting(site.state, peer) : mesh.state.peers[peer]?.sleep !== undefined
+  }
+
+  /** The holder's site may not know the rule. A sleep that has only begun is refused by this. */
+  #wake(stream: Stream, holder: PeerId, vm: string): void {
+    const { rpc, self } = this.#ports
+    stream.holder = holder
+    this.#fail(stream, { code: 'PEER_UNREACHABLE', peer: holder, afterMs: 0 })
+    if (this.#ports.agreement.mesh.state.peers[holder]?.draining === true) return
+    rpc.call(
+      self,
+      'peer.wake',
+      { name: holder, dryRun: false, why: `the rule of ${vm} keeps its replicas there` },
+      () => {},
+    )
   }
 
   /** A holder that has no point yet is passed over at its first failure. */

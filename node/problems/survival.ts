@@ -61,7 +61,7 @@ function membersOf({ peers, status: { groups, site } }: Known): Member[] {
   return peers.flatMap((peer): Member[] => {
     const votes = peer.roles.includes(`voter ${group}`) || peer.roles.includes(`leader ${group}`)
     const isNear = peer.site === site
-    if (!isNear && !votes) return []
+    if ((!isNear || peer.state === 'asleep') && !votes) return []
     return [
       {
         peer: peer.id,

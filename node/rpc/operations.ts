@@ -24,11 +24,13 @@ import { VM_POWER } from './operations/vm-power.ts'
 import { VMS } from './operations/vms.ts'
 import type { PEER_QUESTIONS } from './peer-questions.ts'
 import { VM_EXPORT } from './operations/vm-export.ts'
+import { SLEEP } from './operations/sleep.ts'
 
 export type { Operation }
 
 const rows = {
   ...MESH,
+  ...SLEEP,
   ...OPERATORS,
   ...VMS,
   ...VM_POWER,

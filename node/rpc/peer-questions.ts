@@ -22,6 +22,7 @@ import { REPLICA_QUESTIONS } from './operations/replicas.ts'
 import { BACKUP_QUESTIONS } from './operations/backups.ts'
 import { POINT_QUESTIONS } from './operations/points.ts'
 import { PAIR_QUESTIONS } from './operations/pairs.ts'
+import { SLEEP_QUESTIONS } from './operations/sleep.ts'
 
 const forwardedDigests = z.object({
   digests: z
@@ -65,6 +66,7 @@ export const PEER_QUESTIONS = {
   ...REPLICA_QUESTIONS,
   ...FAILOVER_QUESTIONS,
   ...LOST_SITE_QUESTIONS,
+  ...SLEEP_QUESTIONS,
   ...BACKUP_QUESTIONS,
   ...PAIR_QUESTIONS,
   /** Room for a VM that moves to this site. */

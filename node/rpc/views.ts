@@ -34,7 +34,13 @@ export const peerView = z.object({
   name: z.string(),
   site: z.string(),
   self: z.boolean(),
-  state: z.enum(['alive', 'suspect', 'unreachable', 'lost', 'unknown']),
+  state: z.enum(['alive', 'suspect', 'unreachable', 'lost', 'unknown', 'asleep']),
+  wakeTested: z
+    .boolean()
+    .optional()
+    .describe(
+      'its last wake has succeeded, so a policy may put it to sleep; missing before its first sleep, and at other sites',
+    ),
   connected: z
     .boolean()
     .describe('requests reach it; with another site the connection may be made on demand'),
@@ -108,6 +114,7 @@ export const siteView = z.object({
   self: z.boolean(),
   peers: z.number(),
   peersAlive: z.number(),
+  peersAsleep: z.number().optional().describe('missing if none'),
   vms: z.number(),
   vmsRunning: z.number(),
   memoryMiB: z.number(),
@@ -242,7 +249,7 @@ export const vmView = z.object({
   memoryBytes: z.number().nullable(),
   createdAt: z.string().describe('by the clock of the peer that created it'),
   hostState: z
-    .enum(['alive', 'suspect', 'unreachable', 'lost', 'unknown', 'removed'])
+    .enum(['alive', 'suspect', 'unreachable', 'lost', 'unknown', 'removed', 'asleep'])
     .describe('of its peer; removed: no peer of the mesh any more'),
   ageMs: age,
   stale,
@@ -470,6 +477,9 @@ export const jobView = z.object({
     'failover',
     'site-recover',
     'site-drill',
+    'sleep',
+    'wake',
+    'wake-test',
     'restore',
     'copy',
     'export',
@@ -640,7 +650,7 @@ export const healthView = z.object({
   rttMs: z.number().nullable(),
   level: z.number().nullable().describe('highest feature level that it supports; null without a leader'),
   verdict: z
-    .enum(['well', 'behind', 'halted', 'silent', 'unreachable'])
+    .enum(['well', 'behind', 'halted', 'silent', 'unreachable', 'asleep'])
     .describe('halted: it needs a newer godwit'),
   ageMs: age,
   stale: z.boolean(),
@@ -773,6 +783,7 @@ export const statusView = z.object({
   groups: z.array(groupView),
   peers: z.number(),
   peersAlive: z.number(),
+  peersAsleep: z.number().optional().describe('missing if none'),
   vms: z.number(),
   vmsRunning: z.number(),
   jobsRunning: z.number(),

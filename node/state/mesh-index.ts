@@ -4,10 +4,17 @@
  */
 import type { PeerId } from '../../protocols/ids.ts'
 
+type Sleep = { readonly isAsleep: boolean; readonly level: number }
 type Peers = Readonly<
   Record<
     string,
-    { readonly id: PeerId; readonly site: string; readonly draining?: boolean; readonly metered?: boolean }
+    {
+      readonly id: PeerId
+      readonly site: string
+      readonly draining?: boolean
+      readonly metered?: boolean
+      readonly sleep?: Sleep
+    }
   >
 >
 type Site = { readonly id: string; readonly name: string; readonly founder: PeerId }
@@ -26,6 +33,12 @@ const NONE: readonly Admitted[] = []
 export const meteredSites = derived(
   (peers: Peers): ReadonlySet<string> =>
     new Set(Object.values(peers).flatMap(({ site, metered }) => (metered === true ? [site] : []))),
+)
+
+/** The peers that are asleep or going to sleep. For those of its own site a peer asks the site's log, which is newer. */
+export const restingPeers = derived(
+  (peers: Peers): ReadonlyMap<PeerId, Sleep> =>
+    new Map(Object.values(peers).flatMap(({ id, sleep }) => (sleep ? [[id, sleep]] : []))),
 )
 
 export const allAdmitted = derived((peers: Peers): readonly Admitted[] =>

@@ -49,10 +49,13 @@ import { admittedOf, sitesByName } from './mesh-index.ts'
 import { named } from './move-offers.ts'
 import { generation, recovery } from './recovery.ts'
 import { disks, tieTerms, wanted } from './vm-spec.ts'
+import { featureLevel } from './sleep.ts'
 
 export const addresses = list(text(256), 16)
 export const metered = since(QUIET, optional(boolean))
 export const budget = since(QUIET, optional(budgetReport))
+/** Of a peer that is going to sleep, or is asleep. `level`: the feature level that it knows. */
+export const sleep = since(PLACEMENT, optional(record({ isAsleep: boolean, level: featureLevel })))
 export const wallMs = integer(0, 2 ** 48)
 export const secretHash = matching(/^[0-9a-f]{64}$/, 'a SHA-256 in hex')
 
@@ -112,7 +115,16 @@ const stateShape = record({
   founder: text(64, 0),
   others: optional(list(peerId, VOTERS_MAX - 1)),
   peers: dictionary(
-    record({ id: peerId, name, site: siteId, addresses, draining: optional(boolean), metered, budget }),
+    record({
+      id: peerId,
+      name,
+      site: siteId,
+      addresses,
+      draining: optional(boolean),
+      metered,
+      budget,
+      sleep,
+    }),
     PEERS_MAX,
   ),
   /** The newest removals. A removed host keeps the VMs that it holds (DESIGN section 3). */

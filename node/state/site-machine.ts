@@ -14,6 +14,7 @@ import { POINT_COMMANDS } from './site-commands/points.ts'
 import { POLICY_COMMANDS } from './site-commands/policies.ts'
 import { VMS } from './site-commands/vms.ts'
 import { emptySite, siteState, type SiteState } from './site.ts'
+import { SLEEP_COMMANDS } from './site-commands/sleep.ts'
 
 const rows = {
   ...HOSTS,
@@ -24,6 +25,7 @@ const rows = {
   ...PAIR_COMMANDS,
   ...PLAN_COMMANDS,
   ...POINT_COMMANDS,
+  ...SLEEP_COMMANDS,
   ...POLICY_COMMANDS,
 }
 

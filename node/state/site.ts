@@ -51,6 +51,7 @@ import { disks, protectionText, specText as spec, wanted } from './vm-spec.ts'
 import { derived } from './mesh-index.ts'
 import { origin } from '../../protocols/points.ts'
 import { pair } from '../../protocols/pairs.ts'
+import { sleepRecord } from './sleep.ts'
 
 /** A time by the group's agreed clock (protocols/raft/envelope.ts). */
 export const agreedMs = integer(0, 2 ** 52)
@@ -158,6 +159,8 @@ const stateShape = record({
   plans: since(PLANS, optional(dictionary(planShape, PLAN_STEPS_KEPT))),
   /** The rule for VMs whose spec has none. */
   protect: since(POINTS, optional(protectionText)),
+  /** Of hosts that sleep, or have slept. */
+  sleep: since(PLACEMENT, optional(dictionary(sleepRecord, SITE_PEERS_MAX))),
   /** The newest last. Read it with `policyOf`. */
   policies: since(PLACEMENT, optional(list(policyVersion, POLICY_VERSIONS_KEPT))),
   advice: since(PLACEMENT, optional(advice)),

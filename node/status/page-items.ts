@@ -39,6 +39,7 @@ export const linkOf = (link: LinkView) => ({
 
 export const hostOf = (peer: PeerView) => ({
   ...pick(peer, 'id', 'name', 'site', 'vms', 'draining', 'outOfSightSince', 'diskBytes'),
+  ...(peer.state === 'asleep' && { isAsleep: true }),
   cpuLoad: hundredths(peer.cpuLoad),
   memoryUsed: hundredths(peer.memoryUsed),
   diskFreeBytes: digits(peer.diskFreeBytes, 3),

@@ -30,6 +30,7 @@ const webHere: Situation = { before: () => pageMesh.bring('quay') }
 const inGuest: Situation = { lacks: 'PostgreSQL, systemd and an agent in the guest' }
 const withServer: Situation = { lacks: 'a web server in the guest; test/e2e/health.test.ts runs such checks' }
 const withLostSite: Situation = { lacks: 'replicas of a whole site; test/drills/lost-site.test.ts runs it' }
+const withSleep: Situation = { lacks: 'a host that can be woken; test/drills/sleep.test.ts runs it' }
 const withFiles: Situation = {
   lacks: 'a file system in the guest; test/drills/server-snapshots.test.ts runs it',
 }
@@ -112,6 +113,10 @@ const SITUATIONS: Readonly<Record<string, Situation>> = {
       await kill('heron')
     },
   },
+  'godwit peer sleep heron --dry-run': withSleep,
+  'godwit peer sleep heron --test': withSleep,
+  'godwit peer sleep heron': withSleep,
+  'godwit peer wake heron': withSleep,
   'godwit leave --yes': { at: 'heron', before: () => pageMesh.settle() },
   'godwit join --site harbour --token-file token': { at: 'heron' },
   'godwit join --site harbour --witness --token-file token': {

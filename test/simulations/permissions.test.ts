@@ -97,6 +97,8 @@ const FROM_ANYWHERE: Questions = {
   'site.recover': [{ name: 'none', to: 'aa' }, 'NOT_FOUND'],
   'failover.recover': [NONE, 'ok'],
   'peer.votes': [{ name: aa2 }, 'ok'],
+  'peer.sleep': [{ name: 'none', dryRun: true }, 'NOT_FOUND'],
+  'peer.wake': [{ name: aa2, dryRun: true }, 'ok'],
   'peer.lives': [{ name: aa2 }, 'ok'],
 }
 const FROM_THE_SITE: Questions = {
@@ -104,6 +106,10 @@ const FROM_THE_SITE: Questions = {
   'vm.variables': [{ name: web }, 'ok'],
   'user-data.keep': [{ name: `${aa}-${ULID}`, userData: 'x' }, 'ok'],
   'vm.create': [{ spec: specNamed('new'), start: false, dryRun: true }, 'ok'],
+  'sleep.means': [{}, 'ok'],
+  'sleep.signal': [{ host: aa2 }, 'ok'],
+  'sleep.back': [{}, 'ok'],
+  'sleep.inherit': [{ from: aa2, what: { image: '0'.repeat(64), bytes: 1 } }, 'STALE'],
   'image.room': [{ what: 'new', images: [] }, 'ok'],
   'move.reserve': [{ ...RESERVE, vm: `${aa}-${ULID}` }, 'ok'],
   'move.check': [{ ...CHECK, vm: `${aa}-${ULID}` }, 'ok'],

@@ -68,7 +68,10 @@ export function farKeepersOf(
   site: string,
 ): PeerId[] {
   const far = allAdmitted(agreement.mesh.state.peers).filter(
-    (each) => each.site !== site && observation.liveness.reaches(each.peer),
+    (each) =>
+      each.site !== site &&
+      observation.liveness.reaches(each.peer) &&
+      agreement.mesh.state.peers[each.peer]?.sleep === undefined,
   )
   const free = far.filter(({ metered }) => !metered)
   return (free.length > 0 ? free : far).map(({ peer }) => peer)

@@ -83,7 +83,7 @@ function locate(
 function candidatesOf(context: Context): Candidate[] {
   const connected = new Set(context.observation.liveness.reached())
   const order = (each: Candidate): number => (each.isSameSite ? 0 : connected.has(each.peer) ? 1 : 2)
-  return asCandidates(context, Object.keys(context.agreement.mesh.state.peers))
+  return asCandidates(context, context.observation.liveness.awake())
     .toSorted((a, b) => order(a) - order(b) || a.site.localeCompare(b.site))
     .slice(0, LOCATED_PEERS_MAX)
 }

@@ -86,6 +86,7 @@ function askSite(
   done: Answered,
 ): void {
   const peers = peersOfSite(agreement.mesh.state, site)
+    .filter((peer) => !liveness.isAsleep(peer))
     .toSorted((a, b) => Number(liveness.reaches(b)) - Number(liveness.reaches(a)))
     .slice(0, PEERS_PER_SITE)
   if (peers.length === 0) return done([])

@@ -29,6 +29,7 @@ const SHOWN_BY: Partial<Record<JobView['kind'], (vm: string) => string>> = {
     `godwit vm list; if ${vm} is not there, godwit backup restore again: it goes on from what was read`,
   'backup-verify': (place) => `godwit backup verify ${place}`,
   'backup-prune': (place) => `godwit backup prune ${place} again`,
+  wake: (peer) => `godwit peer wake ${peer} again`,
   drill: (vm) => `godwit backup drill PLACE ${vm}`,
   'site-drill': (site) => `godwit site recover ${site} --to SITE --drill`,
   'site-recover': (site) =>

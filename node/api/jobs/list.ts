@@ -9,6 +9,7 @@ import type { Context, Handlers } from '../context.ts'
 import { uniqueNameOf } from '../lookup.ts'
 import { showJobs } from '../show.ts'
 import { showPlans } from './plans.ts'
+import { showSleepJobs } from '../sleep/records.ts'
 
 /** No further page is asked for after this time: the command waits 10 s. */
 const PAGES_MS = 5_000
@@ -22,7 +23,9 @@ function withoutSteps(plan: JobView): JobView {
 
 /** Without a request to another peer. */
 const jobsOfSite = (context: Context): JobView[] =>
-  [...showJobs(context), ...showPlans(context).map(withoutSteps)].toSorted(newestFirst)
+  [...showJobs(context), ...showSleepJobs(context), ...showPlans(context).map(withoutSteps)].toSorted(
+    newestFirst,
+  )
 
 /** @param subject Only the jobs of this VM, image or peer. */
 export function gatherJobs(
@@ -50,7 +53,7 @@ export function gatherJobs(
       else silent([])
     })
   }
-  all<PeerId, PeerId[]>(new Set([self, ...Object.keys(peers)]), read, (silent) => {
+  all<PeerId, PeerId[]>(new Set([self, ...context.observation.liveness.awake()]), read, (silent) => {
     const missing = silent.flat().map((peer) => uniqueNameOf(context, peer))
     const kept = [...jobs.values()].toSorted(newestFirst)
     const shown = kept.filter(({ state }, at) => at < JOBS_LISTED_MAX || state === 'running')

@@ -15,6 +15,7 @@ import { gatherJobs } from './list.ts'
 import { cancelPlan, showPlans } from './plans.ts'
 import { listed } from '../../base/text.ts'
 import { uniqueNameOf } from '../lookup.ts'
+import { cancelSleepJob, showSleepJobs } from '../sleep/records.ts'
 
 const REFUSALS: ReadonlySet<string> = new Set<Code>([
   'ILLEGAL_STATE',
@@ -37,6 +38,7 @@ export const ONE_JOB = {
     withJob(context, call, (job) => {
       if (job.steps !== undefined && job.state === 'running')
         return cancelPlan(context, job.id, (outcome) => call.done(outcome.ok ? ok(job) : outcome))
+      if (cancelSleepJob(context, job.id, (outcome) => call.done(outcome.ok ? ok(job) : outcome))) return
       const isForced = call.params.force && moves.forceCancel(job.id)
       if (isForced) {
         const text = 'cancelled by force: the operator confirms that its destination never runs again'
@@ -65,7 +67,7 @@ function withJob(
 ): void {
   const { agreement, rpc, config, jobs } = context
   const { name } = params
-  const all = [...jobs.list(), ...showPlans(context)]
+  const all = [...jobs.list(), ...showSleepJobs(context), ...showPlans(context)]
   const typed = name.slice(name.indexOf('/') + 1)
   const named = all.filter(({ id }) => namesJob(name, id))
   const own =
@@ -80,7 +82,7 @@ function withJob(
     .reached()
     .toSorted((a, b) => Number(site.has(b)) - Number(site.has(a)))
   let silence: Failure | undefined
-  const absent = new Set(Object.keys(agreement.mesh.state.peers))
+  const absent = new Set(context.observation.liveness.awake())
   absent.delete(config.identity.peer)
   const fromRecords = (recorded: JobView | undefined): void => {
     // The logs know nothing of checks that the silent peer may still make.

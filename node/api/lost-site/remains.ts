@@ -89,7 +89,7 @@ export function findRemains(context: Context, site: string, done: (remains: Rema
   const { agreement, config, rpc } = context
   const connected = new Set([config.identity.peer, ...context.observation.liveness.reached()])
   const peers = Object.values(agreement.mesh.state.peers).flatMap((peer) =>
-    peer.site === site ? [] : [peer.id],
+    peer.site === site || context.observation.liveness.isAsleep(peer.id) ? [] : [peer.id],
   )
   const ask = (peer: PeerId, next: (report: Report | undefined) => void): void => {
     if (!connected.has(peer)) return next(undefined)

@@ -15,10 +15,10 @@ const ASKED_MAX = 4
 const ANSWER_MS = 7_000
 
 export const DIAL_BACKS = {
-  'peer.dial-backs'({ agreement, config, ports }, { done }) {
+  'peer.dial-backs'({ agreement, config, observation, ports }, { done }) {
     const { peers, sites } = agreement.mesh.state
     const { transport } = ports
-    const connected = transport.connected().flatMap((id) => peers[id] ?? [])
+    const connected = observation.liveness.reached(0).flatMap((id) => peers[id] ?? [])
     const firsts = new Set([...Map.groupBy(connected, ({ site }) => site).values()].map(([first]) => first))
     const rank = (peer: (typeof connected)[number]): number =>
       (peer.site === config.identity.site ? 2 : 0) + (firsts.has(peer) ? 0 : 1)

@@ -4,6 +4,7 @@ import type { Snapshot } from '../../placement/planner/snapshot.ts'
 import { snapshotOf } from '../../placement/snapshots.ts'
 import type { Context } from '../context.ts'
 import { reachableHosts } from '../vms/reachable-hosts.ts'
+import { withSleep } from '../sleep/snapshot.ts'
 
 /** A host that takes no VMs is `closed`, or `draining` while a plan empties it. `added`: hosts that the site does not have. */
 export function* snapshotting(context: Context, added: readonly Host[] = []): Generator<void, Snapshot> {
@@ -15,7 +16,10 @@ export function* snapshotting(context: Context, added: readonly Host[] = []): Ge
     published && context.observation.sample(host.id) ? { ...host, published } : host,
   )
   const { hosts, vms } = yield* snapshotOf(state, [...all, ...added])
-  return { vms, hosts: hosts.map((host) => (drained.has(host.id) ? { ...host, state: 'draining' } : host)) }
+  return withSleep(context, {
+    vms,
+    hosts: hosts.map((host) => (drained.has(host.id) ? { ...host, state: 'draining' } : host)),
+  })
 }
 
 /** In one go. The first one parses all specs, which holds the event loop of a large site. */

@@ -89,7 +89,7 @@ export function findPoints(context: Context, typed: string, snapshots: boolean, 
       vm.ok || !typed.includes('/') || typed.startsWith(`${state.sites[homeOf(state, point.vm).site]?.name}/`)
     )
   }
-  const peers = [...new Set([config.identity.peer, ...Object.keys(agreement.mesh.state.peers)])]
+  const peers = [...new Set([config.identity.peer, ...context.observation.liveness.awake()])]
   const connected = new Set([config.identity.peer, ...context.observation.liveness.reached()])
   const read = (peer: PeerId, next: (points: Summary[] | undefined) => void): void =>
     connected.has(peer) ? readPages(context, peer, { name: asked, snapshots }, [], next) : next(undefined)

@@ -17,7 +17,10 @@ export function learnAbilities(
 ): void {
   const { agreement, rpc, config, observation, ports } = context
   const learnt = new Map<PeerId, Abilities | undefined>()
-  const connected = new Set([config.identity.peer, ...ports.transport.connected()])
+  const connected = new Set([
+    config.identity.peer,
+    ...ports.transport.connected().filter((peer) => observation.liveness.reaches(peer)),
+  ])
   const unheard = Object.keys(agreement.site.state.hosts).filter(
     (host) => connected.has(host) && observation.sample(host) === undefined,
   )

@@ -7,6 +7,7 @@ import { whyPortTaken } from '../../placement/taken-ports.ts'
 import { refusesVms } from '../../state/mesh.ts'
 import type { Context } from '../context.ts'
 import { rttMsOf } from '../placement/round-trips.ts'
+import { whyResting, abilitiesAsleep } from '../../state/sleep.ts'
 
 /** Those that this peer cannot reach are marked as unavailable. `vm`: as for `hostsOf`. */
 export const reachableHosts = (
@@ -16,7 +17,10 @@ export const reachableHosts = (
 ): Host[] =>
   hostsOf(logsOf(context.agreement), vm).map((host) => {
     const why = unavailable(context, host.id)
-    const abilities = context.observation.sample(host.id)?.sample.abilities ?? learnt.get(host.id)
+    const abilities =
+      context.observation.sample(host.id)?.sample.abilities ??
+      learnt.get(host.id) ??
+      abilitiesAsleep(context.agreement.site.state, host.id)
     const rttMs = (site: string): number | undefined => rttMsOf(context, host.id, site)
     return { ...host, published: { abilities, rttMs }, available: why === '', why }
   })
@@ -38,7 +42,7 @@ function unavailable(
   { agreement, config, unconfirmedGrants, observation, succession }: Context,
   host: PeerId,
 ): string {
-  const refusal = refusesVms(agreement.mesh.state, host)
+  const refusal = refusesVms(agreement.mesh.state, host) || whyResting(agreement.site.state, host)
   if (host === config.identity.peer) {
     // It takes no grant yet, and its log may give way to one that lacks the VM.
     return unconfirmedGrants.whyCatchingUp() === undefined

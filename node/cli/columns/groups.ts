@@ -54,7 +54,11 @@ export const GROUPS: Readonly<Record<string, View>> = {
     'site',
     yesNo('ready', (v) => v.ready),
     { key: 'removed', value: (v) => v.removed, text: (v) => v.removed || 'no' },
-    { key: 'peers', value: (v) => v.peers, text: (v) => `${v.peersAlive} of ${v.peers} alive` },
+    {
+      key: 'peers',
+      value: (v) => v.peers,
+      text: (v) => `${v.peersAlive} of ${v.peers} alive${v.peersAsleep ? `, ${v.peersAsleep} asleep` : ''}`,
+    },
     { key: 'vms', value: (v) => v.vms, text: (v) => `${v.vmsRunning} of ${v.vms} running` },
     { key: 'jobs', value: (v) => v.jobsRunning, text: (v) => `${v.jobsRunning} running` },
     {

@@ -22,6 +22,7 @@ import {
   WIDE,
   yesNo,
 } from './column.ts'
+import type { SleepView } from '../../rpc/operations/sleep.ts'
 
 const memory: Column<PeerView | SiteView> = {
   ...bytes('memory', (v) => v.memoryMiB * MIB),
@@ -65,6 +66,7 @@ const peer = view<PeerView>(
     bytes('disk-free', (v) => v.diskFreeBytes, WIDE),
     { key: 'roles', wide: true, value: (v) => list(v.roles) },
     yesNo('draining', (v) => v.draining, WIDE),
+    yesNo('wake-tested', (v) => v.wakeTested === true, WIDE),
     { key: 'version', wide: true, value: (v) => v.version },
     { key: 'addresses', wide: true, value: (v) => list(v.addresses) },
     {
@@ -76,6 +78,7 @@ const peer = view<PeerView>(
 
 /** By the `kind` of an envelope. */
 export const PEERS: Readonly<Record<string, View>> = {
+  'sleep-plan': view<SleepView>('peer', ['peer', 'site'], ({ steps }) => ({ steps })),
   peer,
   site: view<SiteView>('name', [
     { key: 'name', value: (v) => v.name, text: (v) => (v.self ? `${v.name}*` : v.name) },
@@ -83,7 +86,8 @@ export const PEERS: Readonly<Record<string, View>> = {
       key: 'peers',
       right: true,
       value: (v) => v.peers,
-      text: (v) => mark(`${v.peersAlive} of ${v.peers}`, v),
+      text: (v) =>
+        mark(`${v.peersAlive} of ${v.peers}${v.peersAsleep ? `, ${v.peersAsleep} asleep` : ''}`, v),
     },
     {
       key: 'vms',

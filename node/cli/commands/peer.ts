@@ -11,6 +11,7 @@ import type { Session } from '../session.ts'
 import { REPLACE } from './peer-offline.ts'
 import { RESTART } from './peer-restart.ts'
 import { many } from '../../status/page/phrases.ts'
+import { SLEEP_COMMANDS } from './peer-sleep.ts'
 
 const PEER = { name: 'peer', summary: 'name, site/name or id', complete: 'peer' } as const
 const PEER_OR_SELF = { ...PEER, summary: 'name, site/name or id; self for this peer' } as const
@@ -83,6 +84,7 @@ export const PEER_COMMANDS: readonly Command[] = [
     run: drain,
   },
   RESTART,
+  ...SLEEP_COMMANDS,
   {
     name: 'peer remove',
     aliases: ['rm'],

@@ -163,7 +163,7 @@ async function health(session: Session): Promise<number> {
 }
 
 /** A member counts for the quorum if it stores entries, even if it cannot apply them. */
-const isCounted = ({ verdict }: HealthView): boolean => verdict !== 'silent' && verdict !== 'unreachable'
+const isCounted = ({ verdict }: HealthView): boolean => !['silent', 'unreachable', 'asleep'].includes(verdict)
 
 /** Each half of a joint configuration needs a majority. */
 function quorumLost(members: readonly HealthView[]) {

@@ -5,13 +5,14 @@ import {
   REMOVED_TOKENS,
   REMOVERS,
   SITE_REMOVALS,
+  PLACEMENT,
 } from '../../../protocols/features.ts'
 import { peerId, siteId } from '../../../protocols/ids.ts'
 import { REMOVED_MAX } from '../../../protocols/limits.ts'
 import { failed, ok } from '../../../protocols/outcome.ts'
 import { boolean, integer, optional, since } from '../../../protocols/shape.ts'
 import { meshRow } from '../commands.ts'
-import { addresses, budget, including, metered, wallMs, without } from '../mesh.ts'
+import { addresses, budget, including, metered, wallMs, without, sleep } from '../mesh.ts'
 import { itself, OPERATOR } from '../proposers.ts'
 import { refusesSiteRemoval } from '../site-removal.ts'
 
@@ -45,6 +46,20 @@ export const PEERS = {
       if (peer === undefined) return failed({ code: 'NOT_ADMITTED', peer: command.peer })
       const { draining: _, ...undrained } = peer
       state.peers = including(state.peers, command.draining ? { ...peer, draining: true } : undrained)
+      return ok(undefined)
+    },
+  }),
+
+  /** For other sites: what the log of the peer's site says of its sleep. */
+  'peer-sleep': meshRow({ peer: peerId, sleep })({
+    level: PLACEMENT,
+    by: { role: 'home', allows: ({ peer }, { mesh, site }) => mesh.peers[peer]?.site === site },
+    uncommitted: 'applied',
+    apply(state, command) {
+      const peer = state.peers[command.peer]
+      if (peer === undefined) return failed({ code: 'NOT_ADMITTED', peer: command.peer })
+      const { sleep: _, ...awake } = peer
+      state.peers = including(state.peers, { ...awake, ...(command.sleep && { sleep: command.sleep }) })
       return ok(undefined)
     },
   }),

@@ -27,7 +27,11 @@ export const HOSTS = {
   'host-leave': siteRow({ host: peerId })({
     by: VOTER,
     uncommitted: 'dropped',
-    apply: ({ hosts }, { host }) => ok(void delete hosts[host]),
+    apply({ hosts, sleep }, { host }) {
+      delete hosts[host]
+      delete sleep?.[host]
+      return ok(undefined)
+    },
   }),
 
   /** After a recovery: the host has presented all its grants. */

@@ -72,7 +72,8 @@ function row(host: Host, { asOf, sites }: PageData, isFilling: boolean, isMore: 
   return html`<tr data-key="${host.id}" class="${isMore && 'more'}">
     <th scope="row">
       ${name(host.name)}
-      <small class="soft">${name(host.site)}${isMetered && ', metered'}${draining && ', drained'}</small
+      <small class="soft"
+        >${name(host.site)}${isMetered && ', metered'}${draining && ', drained'}${host.isAsleep && ', asleep'}</small
       >${gone && html`<small class="narrow"><br />${gone}</small>`}
     </th>
     ${

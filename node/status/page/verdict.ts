@@ -92,6 +92,8 @@ export function facts(data: PageData): Markup {
       : html`<b class="warn">${some} of ${all}</b> ${one}s ${what}`
   const reachable = (all: readonly { readonly outOfSightSince: string | null }[]): number =>
     all.filter(({ outOfSightSince }) => outOfSightSince === null).length
+  const awake = hosts.filter(({ isAsleep }) => !isAsleep)
+  const asleep = hosts.length - awake.length
   const wanted = vms.filter((vm) => vm.wanted === 'running')
   const running = wanted.filter((vm) => vm.state === 'running' && vm.seenAt === null).length
   const moves = jobs.filter(({ kind }) => kind === 'move')
@@ -102,7 +104,9 @@ export function facts(data: PageData): Markup {
   const busiest = links.toSorted((a, b) => busy(b) - busy(a))[0]
   const [last] = events
   return html`<a href="#mesh">${seen(reachable(sites), sites.length, 'site', 'reachable')}</a>
-    <a href="#hosts">${seen(reachable(hosts), hosts.length, 'host', 'reachable')}</a>
+    <a href="#hosts"
+      >${seen(reachable(awake), awake.length, 'host', 'reachable')}${asleep > 0 && `, ${asleep} asleep`}</a
+    >
     <a href="#vms">${seen(running, wanted.length, 'VM', isCrowded(sites) ? 'running' : 'seen running')}</a>
     <a href="#moves"
       ><b>${count || 'no'}</b>

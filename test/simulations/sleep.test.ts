@@ -1,0 +1,232 @@
+import test from 'ava'
+import { type Answer, type Method, OPERATIONS } from '../../node/rpc/operations.ts'
+import { siteSnapshot } from '../../node/api/placement/site-snapshot.ts'
+import type { JobView } from '../../node/rpc/views.ts'
+import { describeFailure } from '../../protocols/errors.ts'
+import { specNamed } from '../../simulator/operators.ts'
+import { Mesh } from '../node/mesh.ts'
+import { long } from '../tier.ts'
+import { seedsReachAll } from './seeds.ts'
+
+class Site extends Mesh {
+  constructor(peers: number, others = 1) {
+    super([{ name: 'aa', peers }, ...(others > 0 ? [{ name: 'bb', peers: others }] : [])])
+    this.run(15_000)
+  }
+
+  get<M extends Method>(at: string, method: M, params: object = {}): Answer<M> {
+    return this.value(at, method, OPERATIONS[method].params.parse(params) as object)
+  }
+
+  refusal(at: string, method: Method, params: object): string {
+    const outcome = this.answer(at, method, OPERATIONS[method].params.parse(params) as object)
+    return outcome.ok ? '' : describeFailure(outcome.failure)
+  }
+
+  ended(at: string, name: string): JobView {
+    for (let n = 0; ; n++) {
+      const job = this.answer<JobView>(at, 'job.show', { name })
+      if (job.ok && job.value.state !== 'running') return job.value
+      if (n > 400) throw new Error(JSON.stringify(job))
+      this.run(1_000)
+    }
+  }
+
+  /** @returns The error of the job; empty if it is done. */
+  does(at: string, method: Method, name: string, more = {}): string {
+    return this.ended(at, (this.get(at, method, { name, ...more }) as { job: string }).job).error
+  }
+
+  vmOn(host: string, name: string, spec = {}): string {
+    const { id } = this.get(host, 'vm.create', { spec: { ...specNamed(name), ...spec }, host, start: true })
+    this.until(`${name} runs`, () => this.whereRuns(id).length > 0)
+    return id
+  }
+
+  stateOf(name: string, at = 'aa-1'): string {
+    return this.context(at).observation.liveness.stateOf(this.host(name).terms.id)
+  }
+
+  wakes(name: string, at = 'aa-1', ms = 120_000): void {
+    this.until(`${name} is back`, () => this.stateOf(name, at) === 'alive', ms)
+  }
+
+  planned(name: string, at = 'aa-1') {
+    return siteSnapshot(this.context(at)).hosts.find((host) => host.name === name)
+  }
+}
+
+for (const command of ['power-off', 'suspend'] as const)
+  (command === 'suspend' ? test : long)(
+    `${command}: the leader hands everything over, is missed by nobody, and is woken`,
+    (t) => {
+      const site = new Site(2)
+      site.host('aa-1').power.command = command
+      const web = site.vmOn('aa-1', 'web')
+      t.is(site.does('aa-1', 'vm.snapshot', 'web'), '')
+      t.deepEqual(site.get('bb-1', 'peer.sleep', { name: 'aa-1', dryRun: true }).steps.slice(0, 3), [
+        'move web',
+        'hand over the image base and the recovery points of web',
+        'give up its vote in mesh and site/aa',
+      ])
+      t.is(site.does('bb-1', 'peer.sleep', 'aa-1'), '')
+      t.true(site.host('aa-1').power.isOff)
+      t.deepEqual(site.whereRuns(web), ['aa-2'])
+      site.run(40_000)
+      for (const at of ['aa-2', 'bb-1']) {
+        const startMs = site.world.nowMs
+        t.like(site.get(at, 'peer.show', { name: 'aa-1' }), {
+          state: 'asleep',
+          stale: false,
+          outOfSightSince: null,
+        })
+        t.deepEqual(site.get(at, 'problems'), [])
+        t.deepEqual(site.get(at, 'job.list-all').missing, [])
+        t.like(site.get(at, 'point.list', { name: 'web', snapshots: true }), {
+          missing: [],
+          points: { length: 1 },
+        })
+        t.true(site.get(at, 'image.locations', { name: 'base' }).every(({ why }) => why === ''))
+        t.true(site.world.nowMs - startMs < 1_500)
+      }
+      t.false(site.host('bb-1').peer?.transport.kept().has(site.host('aa-1').terms.id))
+      t.regex(site.refusal('bb-1', 'peer.sleep', { name: 'aa-2' }), /no other host of its site/)
+      t.is(site.planned('aa-1', 'aa-2')?.state, 'asleep')
+      t.is(site.does('bb-1', 'peer.wake', 'aa-1'), '')
+      t.like(site.planned('aa-1', 'aa-2'), { state: 'awake', maySleep: true })
+      site.wakes('aa-1', 'bb-1', 5_000)
+      site.run(20_000)
+      for (const at of ['aa-1', 'aa-2', 'bb-1'])
+        t.notRegex(JSON.stringify(site.get(at, 'events', { limit: 1_000 })), /does not answer/)
+    },
+  )
+
+long('only a wake that Godwit has caused allows sleep by policy, and a failed one ends that', (t) => {
+  const site = new Site(2, 0)
+  const { power } = site.host('aa-2')
+  t.is(site.does('aa-1', 'peer.sleep', 'aa-2'), '')
+  power.pressButton()
+  site.wakes('aa-2')
+  t.false(site.planned('aa-2')?.maySleep)
+  t.is(site.does('aa-1', 'peer.sleep', 'aa-2', { test: true }), '')
+  t.true(site.planned('aa-2')?.maySleep)
+  power.isDeaf = true
+  t.regex(
+    site.does('aa-1', 'peer.sleep', 'aa-2', { test: true }),
+    /not woken: it has not answered within 120 s/,
+  )
+  site.run(3_000)
+  t.regex(JSON.stringify(site.get('aa-1', 'problems')), /aa-2 at aa does not answer/)
+  site.host('aa-1').power.hasHook = true
+  site.wakes('aa-2')
+  t.false(site.planned('aa-2')?.maySleep)
+})
+
+long('a sleep that cannot be is refused, or undone', (t) => {
+  const site = new Site(3, 0)
+  const { power } = site.host('aa-2')
+  const refusal = (): string => site.refusal('aa-1', 'peer.sleep', { name: 'aa-2' })
+  power.command = 'none'
+  t.regex(refusal(), /no sleep.command/)
+  Object.assign(power, { command: 'fail', hasCard: false })
+  t.regex(refusal(), /no peer could wake it/)
+  site.host('aa-3').power.hasHook = true
+  t.regex(site.does('aa-1', 'peer.sleep', 'aa-2'), /stays awake: sleep.command failed/)
+  power.command = 'nothing'
+  t.regex(site.does('aa-1', 'peer.sleep', 'aa-2'), /still answers/)
+  power.command = 'power-off'
+  const { job } = site.get('aa-1', 'peer.sleep', { name: 'aa-2' })
+  site.get('aa-1', 'job.cancel', { name: job })
+  t.is(site.ended('aa-1', job).state, 'cancelled')
+  site.until('three vote again', () => site.cluster.voters('site', site.host('aa-1')).length === 3, 120_000)
+  t.is(site.does('aa-1', 'peer.sleep', 'aa-2'), '')
+  t.regex(site.refusal('aa-1', 'peer.sleep', { name: 'aa-3' }), /no other peer can wake aa-2/)
+  site.vmOn('aa-1', 'pin', { policy: 'pinned' })
+  t.regex(site.refusal('aa-1', 'peer.sleep', { name: 'aa-1' }), /pin is pinned/)
+})
+
+long('a standby hands its copy over, three voters stay awake, and a lost one is replaced', (t) => {
+  const site = new Site(4, 0)
+  const db = site.vmOn('aa-1', 'db', { protect: { rpo: '0' }, failover: 'automatic' })
+  const armed = (): number =>
+    site.until('db is armed', () => site.vm('aa-1', db)?.pair?.state === 'armed', 180_000)
+  const standby = (): string =>
+    site.cluster.hosts.find(({ terms }) => terms.id === site.vm('aa-1', db)?.pair?.standby)?.terms.name ?? ''
+  armed()
+  const first = standby()
+  t.is(site.does('aa-1', 'peer.sleep', first), '')
+  armed()
+  t.not(standby(), first)
+  t.regex(site.refusal('aa-1', 'peer.sleep', { name: standby() }), /three voters/)
+  site.host(standby()).cutPower()
+  site.wakes(first)
+})
+
+long('replicas go to another host of the site, unless the rule names the host', (t) => {
+  const site = new Site(1, 2)
+  const web = site.vmOn('aa-1', 'web', { protect: { replicas: ['bb'], rpo: '1m' } })
+  const held = (at: string): string[] =>
+    site
+      .context(at)
+      .points.holdings.of(web)
+      .map(({ point }) => point.id)
+  site.run(30_000)
+  const [holder, heir] = held('bb-1').length > 0 ? ['bb-1', 'bb-2'] : ['bb-2', 'bb-1']
+  const newest = held(holder).at(-1) ?? ''
+  t.is(site.does('aa-1', 'peer.sleep', holder), '')
+  t.true(held(heir).includes(newest))
+  site.run(120_000)
+  t.deepEqual(site.get('aa-1', 'problems'), [])
+  site.vmOn('aa-1', 'db', { protect: { replicas: [holder], rpo: '1m' } })
+  site.wakes(holder)
+  site.run(30_000)
+  t.regex(site.does('aa-1', 'peer.sleep', holder), /the rule of db keeps its replicas there/)
+})
+
+long('a site that is cut off puts hosts without a vote in the mesh to sleep, and wakes them', (t) => {
+  const site = new Site(3, 3)
+  site.run(90_000)
+  const voters = site.cluster.voters('mesh', site.host('aa-1'))
+  const small = voters.filter(({ terms }) => terms.site === 'aa').length === 1 ? 'aa' : 'bb'
+  const named = (votes: boolean): string =>
+    site.cluster.hostsOf(small).find((host) => voters.includes(host) === votes)?.terms.name ?? ''
+  const [voter, spare] = [named(true), named(false)]
+  site.cluster.network.cutSite(small)
+  site.run(60_000)
+  t.regex(site.refusal(spare, 'peer.sleep', { name: voter }), /votes in the mesh's group/)
+  t.is(site.does(voter, 'peer.sleep', spare, { test: true }), '')
+  t.is(site.does(voter, 'peer.sleep', spare), '')
+  site.cluster.network.heal()
+  site.until(
+    'the others know',
+    () => site.stateOf(spare, small === 'aa' ? 'bb-1' : 'aa-1') === 'asleep',
+    120_000,
+  )
+})
+
+long('a host is woken for an upgrade, for the VMs of a lost host, and without a majority', (t) => {
+  const site = new Site(3, 0)
+  t.is(site.does('aa-1', 'peer.sleep', 'aa-3'), '')
+  Object.assign(site.context('aa-2').config, { version: 'next' })
+  site.wakes('aa-3')
+  t.false(site.planned('aa-3')?.maySleep)
+  for (const host of ['aa-1', 'aa-2']) site.vmOn(host, `on-${host}`, { memoryMiB: 10_000 })
+  t.is(site.does('aa-1', 'peer.sleep', 'aa-3'), '')
+  const leader = (): string => site.cluster.leader('site')?.terms.name ?? ''
+  const follower = (): string => (leader() === 'aa-1' ? 'aa-2' : 'aa-1')
+  const lost = site.host(follower())
+  lost.cutPower()
+  site.wakes('aa-3', leader())
+  lost.start()
+  site.run(60_000)
+  t.is(site.does('aa-1', 'peer.sleep', 'aa-3'), '')
+  const left = follower()
+  site.host(leader()).cutPower()
+  site.run(20_000)
+  t.is(site.does(left, 'peer.wake', 'aa-3'), '')
+  t.is(site.stateOf('aa-3', left), 'alive')
+})
+
+long('hosts sleep and wake while leaders die, the power fails and links are cut', (t) => {
+  seedsReachAll(t, { scenario: 'sleep', peers: 6, seeds: 8 })
+})
