@@ -178,6 +178,7 @@ export const COMMANDS: Partial<Record<Method, Command>> = {
   },
   'vm.snapshot.delete': { weight: 0, type: about({ point: 'snap1' }) },
   'vm.restore': { weight: 0, type: about({}) },
+  'peer.label': { weight: 0, type: always({ name: 'self', set: { disk: 'ssd' } }) },
   'vm.plug': { weight: 0, type: about({}) },
   'vm.export': { weight: 0, type: about({}) },
   'point.export': { weight: 0, type: about({ point: 'snap1', slot: 0, path: 'disk0.raw', format: 'raw' }) },

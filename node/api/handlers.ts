@@ -71,6 +71,8 @@ import { VM_EXPORT } from './vms/export.ts'
 import { VM_PLUG } from './vms/plug.ts'
 import { STANDBY } from './pairs/standby.ts'
 import { SLEEP_ORDERS } from './sleep/orders.ts'
+import { EXPLANATIONS } from './placement/explain.ts'
+import { HOST_LABELS } from './placement/labels.ts'
 
 export const HANDLERS: Required<Handlers> = {
   ...BACKUP_CREATION,
@@ -140,6 +142,8 @@ export const HANDLERS: Required<Handlers> = {
   ...VM_DELETION,
   ...HOST_ABILITIES,
   ...PLACEMENT_QUOTA,
+  ...EXPLANATIONS,
+  ...HOST_LABELS,
   ...VM_POWER,
   ...VM_SEARCH,
   ...VM_DETAIL,

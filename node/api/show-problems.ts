@@ -6,6 +6,7 @@ import { recoveredVms } from './lost-site/recovered.ts'
 import { showJobs, showPeers, showSites, showStatus } from './show.ts'
 import { showVms } from './vms/list.ts'
 import { ok } from '../../protocols/outcome.ts'
+import { breachesHere } from './placement/rule-checks.ts'
 
 export const STATUS = {
   status(context, { done }) {
@@ -25,6 +26,7 @@ const knownTo = (context: Context, status: Known['status']): Known => ({
   vms: showVms(context),
   jobs: showJobs(context),
   recovered: recoveredVms(context),
+  breaches: breachesHere(context),
   witness: context.agreement.site.state.witness,
   // With `off` the operator has said that something else has the login.
   isEndpointOpen: status.httpReaders === 'everyone' && context.config.http.tokens === 'auto',

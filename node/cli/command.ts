@@ -21,6 +21,8 @@ export type ArgumentRow = {
   readonly several?: 'at once' | 'in turn'
   /** The last argument takes all words that follow, also those that look like options: a command for a guest. */
   readonly rest?: boolean
+  /** The last argument takes several words, and the command runs once. */
+  readonly isList?: true
   readonly complete?: Noun | 'target' | readonly string[]
   /** For each that is a path, and no other. */
   readonly file?: NamedFile
@@ -66,8 +68,8 @@ export type Command = {
 } & (Question | { readonly run: (session: Session) => Promise<number> })
 
 /** Of an argument in a synopsis: `<vm...>`, `[file]`. */
-export function placeholder({ name, optional, rest, several }: ArgumentRow): string {
-  const text = several === undefined && rest !== true ? name : `${name}...`
+export function placeholder({ isList, name, optional, rest, several }: ArgumentRow): string {
+  const text = several === undefined && rest !== true && !isList ? name : `${name}...`
   return optional === true ? `[${text}]` : `<${text}>`
 }
 

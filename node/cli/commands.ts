@@ -31,6 +31,7 @@ import { VM_SNAPSHOT_COMMANDS } from './commands/vm-snapshot.ts'
 import { vmEdit } from './commands/vm-edit.ts'
 import { VM_EXPORT_COMMANDS } from './commands/vm-export.ts'
 import { WAIT } from './commands/wait.ts'
+import { PEER_LABEL, VM_EXPLAIN } from './commands/placement.ts'
 
 const ROWS: readonly Command[] = [
   INIT,
@@ -46,11 +47,13 @@ const ROWS: readonly Command[] = [
   ...SITE_COMMANDS,
   SITE_RECOVER_COMMAND,
   ...PEER_COMMANDS,
+  PEER_LABEL,
   ...RAFT_COMMANDS,
   ...VM_COMMANDS,
   ...VM_POWER_COMMANDS,
   ...VM_MACHINE_COMMANDS,
   vmEdit,
+  VM_EXPLAIN,
   ...VM_EXPORT_COMMANDS,
   ...VM_ACCESS_COMMANDS,
   ...VM_SNAPSHOT_COMMANDS,

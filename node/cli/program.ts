@@ -91,7 +91,7 @@ async function perform(session: Session, command: Command, program: Parser): Pro
     if (!isAtTerminal(session) && !session.has('yes')) session.warn([risk])
     if (!(await agreed(session, `${risk} ${question}`))) return 1
   }
-  if (session.names.length > 1 && !takesRest(command)) {
+  if (session.names.length > 1 && command.arguments?.at(-1)?.several !== undefined) {
     if (command.runSeveral !== undefined) return command.runSeveral(session)
     const { runEach } = await import('./several.ts')
     return runEach(session, command.arguments?.at(-1), (each) => runOne(each, command))

@@ -23,11 +23,11 @@ export function commandTree(): object {
       summary: command.summary,
       about: command.about ?? '',
       synopsis: synopsis(command),
-      arguments: (command.arguments ?? []).map(({ name, optional, rest, several, summary }) => ({
+      arguments: (command.arguments ?? []).map(({ isList, name, optional, rest, several, summary }) => ({
         name,
         summary,
         optional: optional ?? false,
-        several: several !== undefined || rest === true,
+        several: several !== undefined || rest === true || isList === true,
       })),
       options: optionsOf(command).map(described),
       examples: command.examples.map(([line, does]) => ({ line: `godwit ${line}`, does })),

@@ -20,12 +20,14 @@ import { catchUpWithBoth, outcomeOf, raiseCommand, type Dependencies } from './o
 import { type Order, Outbound } from './outbound.ts'
 import { Reservations } from './reservations.ts'
 import type { MeshMove } from '../state/mesh.ts'
+import { SiteTies } from './site-ties.ts'
 
 /** How often unanswered messages and proposals are repeated. */
 const TICK_MS = 1_000
 
 export class Moves {
   readonly reservations: Reservations
+  readonly siteTies: SiteTies
   readonly #deps: Dependencies
   readonly #outbound = new Map<string, Outbound>()
   readonly #inbound = new Map<string, Inbound>()
@@ -41,6 +43,7 @@ export class Moves {
     this.#deps = deps
     this.#tasks = new Tasks(deps.clock)
     this.reservations = new Reservations(deps)
+    this.siteTies = new SiteTies(deps)
     this.#homes = new Homes(deps)
     this.#departures = new Departures(deps, this.#tasks)
     deps.transport.serve(PROTOCOL, {
@@ -75,6 +78,7 @@ export class Moves {
     }
     for (const inbound of this.#inbound.values()) inbound.update()
     this.#homes.adoptNamed()
+    this.siteTies.tick()
   }
 
   /** Whether a move has stopped the guest, so that nothing else may start it, or end the grant. */
@@ -252,6 +256,7 @@ export class Moves {
     this.#withdrawAbandoned()
     this.#homes.tick()
     this.#departures.tick()
+    this.siteTies.tick()
     this.reservations.tick(this.#deps.clock.nowMs())
   }
 

@@ -46,7 +46,7 @@ export class Reservations {
     const placed =
       known?.m === m && known.lapsed !== true
         ? ({ ok: true, host: known.host } as const)
-        : place(requestOf(params), hosts)
+        : place({ ...requestOf(params), id: vm, isMove: true }, hosts)
     if (!placed.ok) {
       return done(failed({ code: 'NO_HOST', vm: name, reasons: placed.reasons.slice(0, REASONS_MAX) }))
     }

@@ -12,6 +12,7 @@ export type Conditions = {
   readonly whyHostAway: string | undefined
   readonly whyStandbyAway: string | undefined
   readonly hasRoom: boolean
+  readonly whyRuledOut?: string | undefined
   readonly whyNoMajority: string | undefined
   /** For how long no renewal of its lease was confirmed. */
   readonly silentMs: number
@@ -27,6 +28,7 @@ const OBSTACLES: readonly ((c: Conditions) => string | false | undefined)[] = [
   (c) => c.isMoving && 'it is being moved',
   (c) => c.whyHostAway && `its host ${c.whyHostAway}`,
   (c) => c.whyStandbyAway && `${c.standby} ${c.whyStandbyAway}`,
+  (c) => c.whyRuledOut && `${c.standby} ${c.whyRuledOut}`,
   (c) => !c.hasRoom && `${c.standby} has no room to run it`,
   (c) => c.whyNoMajority,
   (c) => c.silentMs >= LEASE_DISARM_MS && `${c.standby} does not renew its lease`,

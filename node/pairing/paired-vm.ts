@@ -166,6 +166,7 @@ export class PairedVm {
       standby: host === undefined ? 'no host' : this.#ports.nameOf(host),
       whyHostAway: this.#ports.whyAway(self),
       whyStandbyAway: host === undefined ? undefined : this.#ports.whyAway(host),
+      whyRuledOut: record && this.#choice.whyRuledOut(record),
       whyNoMajority: this.#ports.whyNoMajority(),
     })
     const nowMs = clock.nowMs()

@@ -48,6 +48,8 @@ export type HostPorts = Shared & {
   whyAway(host: PeerId): string | undefined
   /** The best host for a copy besides `except`, or why there is none. */
   choose(vm: VmId, wish: Wish, except: readonly PeerId[]): { host: PeerId } | { why: string }
+  /** The rule of the VM that a takeover by this host would break, after its name. */
+  whyRuledOut?(vm: VmId, host: PeerId): string | undefined
   /** Why the site's group would have no majority after one more failure. */
   whyNoMajority(): string | undefined
   /** Makes the point from which the standby makes its copy. */

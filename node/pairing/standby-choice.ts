@@ -18,6 +18,7 @@ export class StandbyChoice {
   #awaySinceMs: number | undefined
   #searchMs = 0
   #room = { key: '', hasRoom: false }
+  #rule: { key: string; why?: string | undefined } = { key: '' }
 
   constructor(ports: HostPorts, host: PeerId | undefined) {
     this.#ports = ports
@@ -50,13 +51,21 @@ export class StandbyChoice {
     return this.#room.hasRoom
   }
 
+  /** The rule that a takeover by the standby would break. */
+  whyRuledOut({ id }: SiteVm): string | undefined {
+    const key = `${this.#ports.site.appliedIndex} ${this.host}`
+    if (this.#rule.key !== key)
+      this.#rule = { key, why: this.host && this.#ports.whyRuledOut?.(id, this.host) }
+    return this.#rule.why
+  }
+
   #search(record: SiteVm, wish: Wish, isUseless: boolean): void {
     const { clock, self, site } = this.#ports
     const { host } = this
     const isLost = host === undefined || site.state.hosts[host] === undefined
     const isUnnamed = host !== undefined && wish.preferred.length > 0 && !wish.preferred.includes(host)
-    const isSmall = wish.isAutomatic && !this.hasRoom(record)
-    if (!isLost && !isUseless && !isUnnamed && !isSmall) return
+    const isUnfit = (wish.isAutomatic && !this.hasRoom(record)) || this.whyRuledOut(record) !== undefined
+    if (!isLost && !isUseless && !isUnnamed && !isUnfit) return
     this.#searchMs = clock.nowMs() + SEARCH_MS
     const found = this.#ports.choose(record.id, wish, host === undefined ? [self] : [self, host])
     if ('why' in found) {
@@ -65,11 +74,14 @@ export class StandbyChoice {
       return
     }
     const isNamed = wish.preferred.includes(found.host)
-    const isLarger = isSmall && noRoom(site.state, found.host, record) === undefined
+    const isFitter =
+      isUnfit &&
+      (noRoom(site.state, found.host, record) ?? this.#ports.whyRuledOut?.(record.id, found.host)) ===
+        undefined
     if (
       !isLost &&
       !isUseless &&
-      !(isUnnamed ? isNamed : isLarger && (isNamed || wish.preferred.length === 0))
+      !(isUnnamed ? isNamed : isFitter && (isNamed || wish.preferred.length === 0))
     )
       return
     this.host = found.host

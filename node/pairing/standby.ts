@@ -35,6 +35,7 @@ import {
   mayWaive,
   type Sight,
 } from './standby-rules.ts'
+import { brokenAtHost } from '../state/ties.ts'
 
 /** Adds to the time of a failover. */
 const LOOK_MS = 250
@@ -215,6 +216,8 @@ export class Standby {
     const [sight, copy] = [this.#look(vm), this.#ports.copies.of(vm)]
     if (sight.record === undefined || copy === undefined || !isTakeDue(sight) || this.#work.isRunning(vm))
       return done()
+    // A member of its group has come here since it was armed, so the log would refuse the take.
+    if (brokenAtHost(this.#ports.site.state, sight.self, sight.record, 'failover')) return done()
     this.#take(sight.record, copy, false, done)
   }
 

@@ -18,7 +18,7 @@ import type { Pairs } from '../pairing/pairs.ts'
 import type { HostPorts, StandbyPorts, Wish } from '../pairing/ports.ts'
 import { Standby } from '../pairing/standby.ts'
 import { hostsOf, logsOf } from '../placement/hosts.ts'
-import { placeCopy } from '../placement/place-copy.ts'
+import { placeCopy, whyNoTakeover } from '../placement/place-copy.ts'
 import { readBytes, restoreUserData } from '../points/attachments.ts'
 import type { Points } from '../points/points.ts'
 import { holdersFor } from '../points/replica-targets.ts'
@@ -92,7 +92,16 @@ export function pairsOf(ports: Ports, deps: Dependencies): Pairs {
   return { host, standby, copies }
 }
 
-type OfHost = 'choose' | 'grants' | 'rpc' | 'seed' | 'whyAlone' | 'whyAway' | 'whyNoMajority' | 'wishOf'
+type OfHost =
+  | 'choose'
+  | 'grants'
+  | 'rpc'
+  | 'seed'
+  | 'whyAlone'
+  | 'whyAway'
+  | 'whyNoMajority'
+  | 'whyRuledOut'
+  | 'wishOf'
 
 function forHost(ports: Ports, deps: Dependencies): Pick<HostPorts, OfHost> {
   const { agreement, points, rpc, self, vms } = deps
@@ -128,6 +137,13 @@ function forHost(ports: Ports, deps: Dependencies): Pick<HostPorts, OfHost> {
           return { ...host, published, available: why === '', why }
         })
       return record === undefined ? { why: 'its site does not know it' } : placeCopy(record, hosts, wish)
+    },
+    whyRuledOut(vm, standby) {
+      const record = agreement.site.state.vms[vm]
+      if (record === undefined || specOf(record).placement === undefined) return undefined
+      const host = hostsOf(logsOf(agreement), vm).find(({ id }) => id === standby)
+      const published = { abilities: deps.observation().sample(standby)?.sample.abilities }
+      return host && whyNoTakeover(record, { ...host, published })
     },
     whyNoMajority: () =>
       whyNoMajority(deps, (peer) =>

@@ -51,5 +51,7 @@ export function publishCapacity(agreement: Agreement, config: NodeConfig, accele
   const probed = accelerator === PROBING ? (record?.driver ?? accelerator) : accelerator
   const driver = isWitness(capacity) ? 'none' : probed
   const host = { id: identity.peer, name: identity.peerName, ...capacity, driver, labels: { ...labels } }
-  if (!isDeepStrictEqual(record, host)) agreement.proposeSite({ kind: 'host-commit', ...host }, () => {})
+  const configured = agreement.site.state.configuredLabels?.[identity.peer] ?? record?.labels
+  if (!isDeepStrictEqual({ ...record, labels: configured }, host))
+    agreement.proposeSite({ kind: 'host-commit', ...host }, () => {})
 }

@@ -1,5 +1,5 @@
 /** Makes the input of placement from a site's state. Every way to place a VM uses these, so a filter sees the same in each. */
-import type { VmId } from '../../protocols/ids.ts'
+import type { PeerId, VmId } from '../../protocols/ids.ts'
 import { demandOf, hostLoads } from '../state/capacity.ts'
 import type { SiteState, SiteVm } from '../state/site.ts'
 import type { Host, Logs, PlacedVm, PlaceRequest } from './filters.ts'
@@ -27,6 +27,45 @@ export function hostsOf({ mesh, site }: Logs, vm: VmId = ''): Host[] {
     available: true,
     why: '',
   }))
+}
+
+/** The same hosts in another state of their site. */
+export function within(hosts: readonly Host[], site: SiteState, vm?: VmId): Host[] {
+  const mesh = hosts[0]?.logs?.mesh
+  const then = new Map(mesh && hostsOf({ mesh, site }, vm).map((host) => [host.id, host]))
+  return hosts.map((host) => ({ ...host, ...then.get(host.id), available: host.available, why: host.why }))
+}
+
+/** `bytes`: as for `requestOf`. */
+export type Supposed = {
+  readonly id: VmId
+  readonly name: string
+  readonly spec: string
+  readonly host: PeerId
+  readonly bytes?: number
+}
+
+/** The same hosts if these VMs were there, and `absent` nowhere. */
+export function supposing(hosts: readonly Host[], placed: readonly Supposed[], absent: VmId): Host[] {
+  const site = hosts[0]?.logs?.site
+  if (site === undefined) return [...hosts]
+  const [{ [absent]: _, ...vms }, reservations] = [site.vms, { ...site.reservations }]
+  for (const { bytes = 0, host, id, name, spec } of placed) {
+    const disks = vms[id]?.disks ?? [{ image: '', bytes }]
+    vms[id] = {
+      id,
+      name,
+      spec,
+      host,
+      disks,
+      wanted: 'running',
+      epoch: [0, 0, 0, 0],
+      kill: false,
+      deleting: false,
+    }
+    delete reservations[id]
+  }
+  return within(hosts, { ...site, vms, reservations }, absent)
 }
 
 /** The site's VMs, and once more those that are on their way to one of its hosts. */

@@ -1,45 +1,109 @@
 /**
- * Chooses the host of a site that takes a VM: of the hosts that pass every filter (filters.ts), the one with the
- * smallest share of memory committed, then the lowest id.
+ * Chooses the host of a site that takes one VM: of the hosts that pass every filter (filters.ts), the one to which the planner gives the
+ * best score, then the lowest id. Without rules, load or a policy that is the one with the smallest share of memory committed.
  *
  * Invariant (test/node/placement): the chosen host stays within its capacity.
  */
 import type { PeerId } from '../../protocols/ids.ts'
 import type { Words } from '../../protocols/phrases.ts'
-import { CAPACITY } from '../state/capacity.ts'
-import { FILTERS, type Host, type PlaceRequest } from './filters.ts'
 import { compare, firstDefined } from '../base/collections.ts'
+import { CAPACITY } from '../state/capacity.ts'
+import { tiesOf } from '../state/ties.ts'
+import { isHard } from '../vm/placement-rules.ts'
+import { FILTERS, type Host, type PlaceRequest } from './filters.ts'
+import { hostsOf } from './hosts.ts'
+import { weigh } from './planner/plan.ts'
+import { DEFAULT_POLICY, type Policy } from './planner/policy.ts'
+import type { Snapshot, SnapshotVm } from './planner/snapshot.ts'
+import type { Verdict } from './planner/steps.ts'
+import { groupAt, rulesOf } from './rules.ts'
+import { newcomer, NO_SIZE, plannedTies, snapshotHost } from './snapshots.ts'
 
 type Reason = { readonly host: string; readonly why: Words }
 
 /** `considered` and `reasons` list every host once, in the order of their ids. */
 export type Placement =
-  | { readonly ok: true; readonly host: PeerId; readonly considered: Reason[] }
+  | { readonly ok: true; readonly host: PeerId; readonly score: number; readonly considered: Reason[] }
   | { readonly ok: false; readonly reasons: Reason[] }
 
-export function place(request: PlaceRequest, hosts: readonly Host[]): Placement {
-  const checked = hosts
-    .toSorted((a, b) => compare(a.id, b.id))
-    .map((host) => ({ host, refusal: firstDefined(FILTERS, ({ refuse }) => refuse(host, request)) }))
-  const [best] = checked
-    .filter(({ refusal }) => refusal === undefined)
-    .map(({ host }) => host)
-    .sort((a, b) => committedShare(a) - committedShare(b))
-  const reasons = checked.map(({ host, refusal }) => ({
-    host: host.name,
-    why: refusal ?? describeShare(host, host === best),
-  }))
-  return best === undefined ? { ok: false, reasons } : { ok: true, host: best.id, considered: reasons }
+/** What a caller may know besides the hosts. */
+export type Terms = {
+  readonly policy?: Policy
+  /** The whole site, with its load if that is to count. `keepsSpare` needs it. */
+  readonly snapshot?: Snapshot
+  /** By host, in addition to the VM's rules. */
+  readonly scores?: ReadonlyMap<PeerId, number>
+  readonly vetoes?: ReadonlyMap<PeerId, Words>
 }
 
-/** Why a VM cannot stay on its host with a changed spec. The log checks the capacity, in its order with the other checks. */
-export const whyNotStay = (request: PlaceRequest, host: Host): Words | undefined =>
-  firstDefined(FILTERS, ({ name, refuse }) => (name in CAPACITY ? undefined : refuse(host, request)))
+export function place(request: PlaceRequest, hosts: readonly Host[], terms: Terms = {}): Placement {
+  const all = verdictsOn(request, hosts, terms)
+  const [best] = all
+    .flatMap(({ verdict }) => (verdict.refusal === undefined ? [verdict] : []))
+    .sort((a, b) => b.score - a.score)
+  const reasons = all.map(({ host, verdict }) => ({
+    host: host.name,
+    why: verdict.refusal ?? describeShare(host, verdict === best),
+  }))
+  if (best === undefined) return { ok: false, reasons }
+  return { ok: true, host: best.host, score: best.score, considered: reasons }
+}
 
-function describeShare(host: Host, isChosen: boolean): string {
-  const share = `${Math.round(committedShare(host) * 100)} % of its memory is committed`
+/** In the order of the hosts' ids. */
+export function verdictsOn(
+  request: PlaceRequest,
+  hosts: readonly Host[],
+  { policy = DEFAULT_POLICY, scores, snapshot = outline(request, hosts), vetoes }: Terms = {},
+): { host: Host; verdict: Verdict }[] {
+  const vm = newcomer(request, hosts)
+  const load = snapshot.vms.find(({ id }) => id === vm.id)?.load
+  // The filters have decided where the VM may part from its group, or break a rule in a failover.
+  const ties = rulesOf(request).ties.filter((tie) => {
+    if (tie.kind === 'apart' && request.isLastResort !== true) return true
+    return (
+      !isHard(tie) && !(hosts[0] && groupAt(hosts[0], request, tie).others.some((each) => isHard(each.tie)))
+    )
+  })
+  const asked: SnapshotVm = {
+    ...vm,
+    ...(load && { load }),
+    ties: plannedTies(ties),
+    scores: new Map(hosts.map(({ id }) => [id, (vm.scores?.get(id) ?? 0) + (scores?.get(id) ?? 0)])),
+  }
+  const vms = [...snapshot.vms.filter(({ id }) => id !== vm.id), asked]
+  const weighed = new Map(weigh({ ...snapshot, vms }, policy, vm.id).map((each) => [each.host, each]))
+  return hosts
+    .toSorted((a, b) => compare(a.id, b.id))
+    .map((host) => {
+      const refusal = firstDefined(FILTERS, ({ refuse }) => refuse(host, request)) ?? vetoes?.get(host.id)
+      const verdict = refusal === undefined ? weighed.get(host.id) : undefined
+      return { host, verdict: verdict ?? { host: host.id, refusal: refusal ?? { say: 'no-capacity' } } }
+    })
+}
+
+/** As much of the site as one placement needs: what each host has committed, and where the members of groups are. */
+function outline(request: PlaceRequest, hosts: readonly Host[]): Snapshot {
+  const logs = hosts[0]?.logs
+  if (logs === undefined || rulesOf(request).ties.length === 0)
+    return { hosts: hosts.map(snapshotHost), vms: [] }
+  const all = [...new Map([...hostsOf(logs, request.id), ...hosts].map((host) => [host.id, host])).values()]
+  const vms = all
+    .flatMap((host) => host.vms)
+    .filter((vm) => tiesOf(vm).length > 0 && (logs.site.vms[vm.id]?.move?.host ?? vm.host) === vm.host)
+    .map((vm) => ({ id: vm.id, name: vm.name, host: vm.host, size: NO_SIZE, ties: plannedTies(tiesOf(vm)) }))
+  return { hosts: all.map(snapshotHost), vms }
+}
+
+/**
+ * Why a VM cannot stay on its host with a changed spec. The log checks the capacity, in its order with the other checks. A new rule
+ * may be broken until the VM has moved (breaches.ts).
+ */
+export const whyNotStay = (request: PlaceRequest, host: Host): Words | undefined =>
+  firstDefined(FILTERS, ({ name, refuse }) =>
+    name in CAPACITY ? undefined : refuse(host, { ...request, rules: undefined }),
+  )
+
+function describeShare({ capacity, committed }: Host, isChosen: boolean): string {
+  const share = `${Math.round((committed.memoryMiB / Math.max(1, capacity.memoryMiB)) * 100)} % of its memory is committed`
   return isChosen ? `chosen: ${share}` : share
 }
-
-const committedShare = ({ capacity, committed }: Host): number =>
-  committed.memoryMiB / Math.max(1, capacity.memoryMiB)

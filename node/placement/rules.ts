@@ -13,14 +13,14 @@ import {
 } from '../state/ties.ts'
 import { type Clause, clausesIn, isMet, type Subject } from '../vm/clauses.ts'
 import { nameOfTie, PREFER_WEIGHT, type Rules, type Tie, tiesIn } from '../vm/placement-rules.ts'
-import type { Host, Logs, PlaceRequest } from './filters.ts'
+import type { Host, Logs, PlaceRequest } from './request.ts'
 
 type Row = {
   readonly valueOf: (host: Host, name: string) => string | undefined
   /** What the host has, for a refusal. */
   readonly say: (value: string | undefined, name: string) => string
-  /** No log has it. */
-  readonly isPublished?: true
+  /** For what no log has: whether the caller has looked it up. If not, it is not compared. */
+  readonly isPublished?: (host: Host) => boolean
 }
 
 const labelOf = ({ capacity: { labels } }: Host, key: string): string | undefined =>
@@ -40,7 +40,7 @@ const SUBJECTS: Readonly<Record<Subject['kind'], Row>> = {
   arch: {
     valueOf: ({ published }) => published?.abilities?.arch,
     say: (arch = 'unknown') => `its architecture is ${arch}`,
-    isPublished: true,
+    isPublished: ({ published }) => published !== undefined,
   },
   kvm: {
     valueOf: ({ capacity }) => (capacity.driver === 'kvm' ? '' : undefined),
@@ -54,11 +54,11 @@ const SUBJECTS: Readonly<Record<Subject['kind'], Row>> = {
   rtt: {
     valueOf: ({ published }, site) => published?.rttMs?.(site)?.toFixed(1),
     say: (ms, site) => (ms === undefined ? `no round trip to ${site} is measured` : `it measures ${ms} ms`),
-    isPublished: true,
+    isPublished: ({ published }) => published?.rttMs !== undefined,
   },
 }
 
-export const valueAt = (host: Host, { kind, name }: Subject): string | undefined =>
+const valueAt = (host: Host, { kind, name }: Subject): string | undefined =>
   SUBJECTS[kind].valueOf(host, name)
 
 const NO_RULES: Rules = {}
@@ -75,7 +75,7 @@ export const rulesOf = ({ rules = NO_RULES }: Pick<PlaceRequest, 'rules'>): Retu
 export function whyUnmet(host: Host, clauses: readonly Clause[]): Words | undefined {
   return firstDefined(clauses, (clause): Words | undefined => {
     const [{ isPublished, say }, value] = [SUBJECTS[clause.kind], valueAt(host, clause)]
-    if (isMet(clause, value) || (isPublished && host.published === undefined)) return undefined
+    if (isMet(clause, value) || isPublished?.(host) === false) return undefined
     return { say: 'not-met', clause: clause.text, has: say(value, clause.name) }
   })
 }
@@ -99,11 +99,11 @@ export function groupAt(
 }
 
 export function whyTied(host: Host, request: PlaceRequest): Words | undefined {
-  const { following = [], id = '', isLastResort } = request
+  const { following = [], id = '', isLastResort, isMove } = request
   // No host of its own site is better or worse for a rule by site.
   const isHome = host.logs?.site.vms[id] !== undefined
   return firstDefined(rulesOf(request).ties, (tie) => {
-    if (isHome && isBySite(tie)) return undefined
+    if (isBySite(tie) && (isHome || (isMove && tie.kind === 'together'))) return undefined
     const { others, place } = groupAt(host, request, tie)
     if (tie.kind === 'apart') return whyBroken(tie, others, place, isLastResort ? 'failover' : 'joins')
     return whyBroken(

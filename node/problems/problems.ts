@@ -14,6 +14,7 @@ import type { CopyMark } from '../vm/vm-marks.ts'
 import { listed, shownWithSites } from '../base/text.ts'
 import { isOldHostBack, isTaken, type TakenVm, takeoverText } from './takeovers.ts'
 import { DISK_ALARMS } from '../history/disk-trend.ts'
+import type { Breach } from '../placement/breaches.ts'
 
 export type Known = {
   readonly nowMs: number
@@ -23,6 +24,8 @@ export type Known = {
   readonly vms: readonly VmView[]
   readonly jobs: readonly JobView[]
   readonly recovered?: readonly RecoveredVm[]
+  /** Of this site. */
+  readonly breaches?: readonly Breach[]
   /** The id of this site's witness in another site. */
   readonly witness?: string | undefined
   /** Whether the status endpoint of this peer answers other machines without a token, and no operator has configured that. */
@@ -454,6 +457,15 @@ const rows = {
       `${sentence(vm.unprotected?.why ?? '', known)} Guests and earlier points are not affected.`,
     on: ([{ host, site }]) => ({ site, name: host }),
     ...PRUNE,
+  }),
+  'broken-rule': row<Breach>({
+    level: 'act',
+    of: ({ breaches = [] }) => breaches,
+    title: (all) => `${namesOf(all)} ${all.length === 1 ? 'breaks a rule' : 'break rules'} of placement`,
+    text: ([{ name, why }]) =>
+      `For ${name}, ${why}. Guests run on; godwit rebalance moves VMs to hosts of their site that keep the rules.`,
+    next: ([{ name }], { status }) => ['godwit', 'vm', 'explain', placeOf({ site: status.site, name })],
+    does: () => 'see which hosts it can have',
   }),
   'spent-budget': row<Budgeted>({
     level: 'act',

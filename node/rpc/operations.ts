@@ -25,6 +25,7 @@ import { VMS } from './operations/vms.ts'
 import type { PEER_QUESTIONS } from './peer-questions.ts'
 import { VM_EXPORT } from './operations/vm-export.ts'
 import { SLEEP } from './operations/sleep.ts'
+import { PLACEMENT_RULES } from './operations/placement.ts'
 
 export type { Operation }
 
@@ -35,6 +36,7 @@ const rows = {
   ...VMS,
   ...VM_POWER,
   ...VM_MACHINE,
+  ...PLACEMENT_RULES,
   ...VM_EXPORT,
   ...VM_ACCESS,
   ...POINTS,

@@ -7,6 +7,7 @@ import {
   MISSED_DIGESTS_MAX,
   NAME_LENGTH_MAX,
   PEERS_MAX,
+  SITE_VMS_MAX,
   SPEC_BYTES_MAX,
   USER_DATA_LENGTH_MAX,
   CONFIRM_COPY_IMAGES_MAX,
@@ -85,6 +86,11 @@ export const PEER_QUESTIONS = {
       ...arriving,
       /** The VM's host, which is not chosen. */
       from: z.string().max(64),
+      /** The members of its `together` groups that move after it. */
+      followers: z
+        .array(z.strictObject({ id: arriving.vm, name: arriving.name, spec: arriving.spec, bytes: count }))
+        .max(SITE_VMS_MAX)
+        .optional(),
     }),
     answer: chosenHost,
     askers: 'home',

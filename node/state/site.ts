@@ -157,6 +157,8 @@ const stateShape = record({
   witness: since(PAIRS, optional(peerId)),
   /** Drains and batches of moves, by the id of their job. */
   plans: since(PLANS, optional(dictionary(planShape, PLAN_STEPS_KEPT))),
+  /** By host, from its first `host-label` on: the labels of its configuration. Those in `hosts` count. */
+  configuredLabels: since(PLACEMENT, optional(dictionary(hostFields.labels, SITE_PEERS_MAX))),
   /** The rule for VMs whose spec has none. */
   protect: since(POINTS, optional(protectionText)),
   /** Of hosts that sleep, or have slept. */

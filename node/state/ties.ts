@@ -129,7 +129,7 @@ export function brokenAtHost(
   host: PeerId,
   vm: Named & { readonly spec: string },
   how: Arrival,
-  level: number,
+  level = PLACEMENT,
 ): Failure | undefined {
   const ties = level < PLACEMENT ? [] : tiesOf(vm)
   const groups: Groups = ties.length === 0 ? new Map() : groupsOfSite(state)

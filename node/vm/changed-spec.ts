@@ -8,7 +8,7 @@ import { parseYaml } from '../config/yaml.ts'
 import { BASE_MODEL, CPU_LEVELS, DEFAULT_LEVEL, LEVELS_SINCE_LAYOUT, needsLayout } from './cpu-levels.ts'
 import { SPEC_ALIASES } from './spec-size.ts'
 import { type VmSpec, vmSpec } from './spec.ts'
-import { printRules } from './placement-rules.ts'
+import { isEmpty } from './placement-rules.ts'
 
 export type Changes = Readonly<Record<string, unknown>>
 
@@ -53,7 +53,7 @@ export function changeSpec(spec: VmSpec, changes: Changes): Outcome<VmSpec> {
   if (parsed.ok) {
     const { machine, ...rest } = parsed.value
     // Without the key the VM can move to a site of an older version again.
-    if (printRules(rest.placement).length === 0) delete rest.placement
+    if (isEmpty(rest.placement)) delete rest.placement
     // A spec of a new VM may name a level without a layout; here that is layout 1.
     if (machine === undefined && CPU_LEVELS.has(rest.cpuModel))
       return failed({ code: 'USAGE', why: `cpuModel: ${needsLayout(rest.cpuModel)}` })

@@ -11,8 +11,12 @@ export function copiedSpec(
   name: string,
   isIsolated: boolean,
 ): VmSpec {
-  if (isIsolated)
-    return { ...spec, name, nics: [], dependsOn: [], autostart: false, failover: 'manual', protect: {} }
+  if (isIsolated) {
+    // It serves nobody, so it is no member of a group. Its data may be only where those of the VM may be.
+    const { placement: { require } = {}, ...rest } = spec
+    const alone = { ...rest, ...(require && { placement: { require } }) }
+    return { ...alone, name, nics: [], dependsOn: [], autostart: false, failover: 'manual', protect: {} }
+  }
   const nics = spec.nics.map((nic) =>
     Object.fromEntries(Object.entries(nic).filter(([key]) => !ADDRESSES.has(key))),
   ) as VmSpec['nics']

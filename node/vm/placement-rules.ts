@@ -1,4 +1,4 @@
-/** The rules in `placement` of a spec: how they are read and printed, and when they contradict each other. */
+/** The rules in `placement` of a spec: how they are read, and when they contradict each other. */
 import { type Clause, clausesIn, exclusive } from './clauses.ts'
 
 type Terms = {
@@ -37,23 +37,11 @@ export const tiesIn = (rules: Rules = {}): Tie[] =>
 export const nameOfTie = ({ by, group, kind }: Tie): string => `${kind} ${group} by ${by}`
 export const isHard = ({ weight }: Tie): boolean => weight === undefined
 
-/** One line for each rule. */
-export const printRules = (rules: Rules = {}): string[] => [
-  ...(rules.require ?? []).map((text) => `require ${text}`),
-  ...(rules.prefer ?? []).map((each) => `prefer ${each.if}, weight ${each.weight ?? PREFER_WEIGHT}`),
-  ...tiesIn(rules).map((tie) =>
-    [
-      nameOfTie(tie),
-      ...(tie.max === undefined ? [] : [`max ${tie.max}`]),
-      ...(tie.weight === undefined ? [] : [`weight ${tie.weight}`]),
-      ...(tie.exceptFailover === true ? ['except in a failover'] : []),
-    ].join(', '),
-  ),
-  ...(rules.otherSites === true ? ['may move to other sites'] : []),
-]
+export const isEmpty = ({ otherSites, ...lists }: Rules = {}): boolean =>
+  otherSites !== true && Object.values(lists).every((list = []) => list.length === 0)
 
 /** With its `labels`, which are requirements too. */
-export const requiredBy = ({ labels, placement }: Omit<Ruled, 'name'>): Clause[] => [
+const requiredBy = ({ labels, placement }: Omit<Ruled, 'name'>): Clause[] => [
   ...Object.entries(labels).map(([name, value]): Clause => ({
     kind: 'label',
     name,

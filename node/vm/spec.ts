@@ -40,7 +40,7 @@ export const vmName = z
     'a name has only a-z, 0-9 and -, and does not begin or end with -',
   )
 
-const label = z
+export const label = z
   .string()
   .max(NAME_LENGTH_MAX)
   .regex(/^[A-Za-z0-9_./-]+$/, 'a label has only letters, digits and _ . / -')

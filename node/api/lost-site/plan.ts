@@ -15,7 +15,7 @@ import { all } from '../../base/tasks.ts'
 import { withBridges } from '../../moving/bridge-map.ts'
 import type { Host, Logs } from '../../placement/filters.ts'
 import { hostsOf, requestOf } from '../../placement/hosts.ts'
-import { place } from '../../placement/place.ts'
+import { boundTo, type Circumstances, placeMember, tiedAt } from '../../placement/groups.ts'
 import { whyPortTaken } from '../../placement/taken-ports.ts'
 import type { Params } from '../../rpc/operations.ts'
 import type { RecoveryPlan, VmRecovery } from '../../rpc/operations/lost-site.ts'
@@ -32,6 +32,7 @@ import { learnAbilities } from '../vms/host-abilities.ts'
 import { reachableHosts } from '../vms/reachable-hosts.ts'
 import { recoveredVms } from './recovered.ts'
 import { findRemains, type KnownVm, type Remains } from './remains.ts'
+import { homeOf } from '../../state/mesh.ts'
 
 export type Order = Pick<Params<'site.recover.plan'>, 'bridges' | 'drill'> & {
   readonly site: { readonly id: string; readonly name: string }
@@ -132,6 +133,7 @@ function planOf(context: Context, order: Order, { found, heardMs, hosts, remains
     ...namesOf(agreement.site.state, order.site.name, ready),
   ])
   const site = { ...agreement.site.state, vms: { ...agreement.site.state.vms } }
+  const mesh = { ...agreement.mesh.state, homes: { ...agreement.mesh.state.homes } }
   const planned = inStartOrder(ready).map(({ holders, id, name, point, start, view, ...stored }): Step => {
     const [as, old] = [names.get(name) ?? name, specOf(stored)]
     const spec = writeSpec({
@@ -143,14 +145,18 @@ function planOf(context: Context, order: Order, { found, heardMs, hosts, remains
     const vm = { ...NO_PLAN, id, name, as, start, point: view, lostMs }
     const record = { id, name: as, spec, disks: point.disks, wanted: start ? 'running' : 'stopped' } as const
     const placed = hostFor(
-      { site, mesh: agreement.mesh.state },
+      { site, mesh },
       hosts.filter((host) => host.id === (order.host ?? host.id)),
       record,
-      holders,
+      {
+        preferred: holders,
+        followers: boundTo(record, ready).filter((each) => site.vms[each.id] === undefined),
+      },
     )
     if (!placed.ok)
       return { vm: { ...vm, state: 'impossible', why: describeFailure(placed.failure) }, point, spec }
     const host = placed.value
+    mesh.homes[id] = { site: config.identity.site, epoch: point.epoch }
     site.vms[id] = { ...record, host, epoch: point.epoch, kill: false, deleting: false }
     return { vm: { ...vm, state: 'ready', to: uniqueNameOf(context, host), toId: host }, point, spec }
   })
@@ -218,7 +224,7 @@ function hostFor(
   { mesh, site }: Logs,
   hosts: readonly Host[],
   vm: Pick<SiteState['vms'][string], 'disks' | 'id' | 'name' | 'spec'>,
-  holders: readonly PeerId[],
+  given: Circumstances,
 ): Outcome<PeerId> {
   const loads = new Map(hostsOf({ mesh, site }, vm.id).map((host) => [host.id, host]))
   const loaded = hosts.map(({ available, published, why, ...host }): Host => {
@@ -230,11 +236,8 @@ function hostFor(
       why: taken ?? '',
     }
   })
-  const near = place(
-    requestOf(vm),
-    loaded.filter(({ id }) => holders.includes(id)),
-  )
-  const placed = near.ok ? near : place(requestOf(vm), loaded)
+  const request = { ...requestOf(vm), following: tiedAt(mesh, homeOf(mesh, vm.id).site) }
+  const placed = placeMember(request, loaded, { ...given, isFailover: true })
   return placed.ok
     ? ok(placed.host)
     : failed({ code: 'NO_HOST', vm: vm.name, reasons: placed.reasons.slice(0, 8) })

@@ -8,7 +8,7 @@ import type { Words } from '../../../protocols/phrases.ts'
 import { takesChecks } from '../closed-guests.ts'
 import type { Handlers } from '../context.ts'
 import { atLeader } from '../forwarding.ts'
-import { learnAbilities } from '../vms/host-abilities.ts'
+import { learnHosts } from '../vms/host-abilities.ts'
 import { nameOfPeer } from '../lookup.ts'
 import { reachableHosts, withFreePorts } from '../vms/reachable-hosts.ts'
 import type { HostFacts } from '../../history/host-facts.ts'
@@ -16,7 +16,7 @@ import { deletedUnder, type SiteState } from '../../state/site.ts'
 import { placedVms, requestOf } from '../../placement/hosts.ts'
 import { parseForward, takes } from '../../vm/forwards.ts'
 import { whyUnableHere } from '../../placement/needs.ts'
-import { place } from '../../placement/place.ts'
+import { choose } from '../placement/choice.ts'
 import { whyPortTaken } from '../../placement/taken-ports.ts'
 import type { VmSpec } from '../../vm/spec.ts'
 import { levelOfSpec } from '../../vm/spec-levels.ts'
@@ -35,8 +35,8 @@ const ADDRESSES_MAX = 32
 export const DESTINATION_CHECKS = {
   'move.check'(context, call) {
     atLeader(context, call, () =>
-      learnAbilities(context, (learnt) => {
-        const { vm, name, spec, from } = call.params
+      learnHosts(context, specOf(call.params).placement, (learnt) => {
+        const { vm, name, spec, from, host, followers = [] } = call.params
         const { state } = context.agreement.site
         const { siteName } = context.config.identity
         // A source of an earlier version does not check this.
@@ -47,10 +47,14 @@ export const DESTINATION_CHECKS = {
         const why = whyNotHere(state, call.params)
         if (why !== undefined) return call.done(failed(refusedMove(name, { host: siteName, why })))
         const reachable = reachableHosts(context, learnt, vm)
-        const hosts = withFreePorts(context, reachable, { id: vm, spec }).filter(({ id }) =>
-          call.params.host === null ? id !== from : id === call.params.host,
-        )
-        const placed = place(requestOf(call.params), hosts)
+        const hosts = withFreePorts(context, reachable, { id: vm, spec })
+        const placed = choose(context, { ...requestOf(call.params), id: vm, isMove: true }, hosts, {
+          allows: (id) => (host === null ? id !== from : id === host),
+          // One that is on its way has chosen the place.
+          followers: followers.filter(
+            ({ id }) => state.vms[id]?.move === undefined && state.reservations[id] === undefined,
+          ),
+        })
         if (placed.ok) return call.done(ok({ host: placed.host }))
         call.done(failed(noHostFor(name, placed.reasons.slice(0, REASONS_MAX))))
       }),

@@ -193,7 +193,7 @@ function warningsOf(
 }
 
 /** On the VM's host. */
-function check(context: Context, vm: SiteVm, params: Params<'vm.move'>, done: Done<Target>): void {
+function check(context: Context, vm: SiteVm, params: Params<'vm.forecast'>, done: Done<Target>): void {
   const { agreement } = context
   const refusal = whyNotNow(context, vm)
   if (refusal !== undefined) return done(failed(refusal))
@@ -204,7 +204,7 @@ function check(context: Context, vm: SiteVm, params: Params<'vm.move'>, done: Do
   const running =
     params.mode === 'cold' ? undefined : runningSpec(spec, context.vms.startedSpec(vm.id), params.bridges)
   const isLiveWanted = params.mode !== 'cold' && hasMemory(context.vms.moving.stateOf(vm.id))
-  preflight(context, { ...vm, spec, running }, target, isLiveWanted, (checked) => {
+  preflight(context, { ...vm, spec, running, along: params.along }, target, isLiveWanted, (checked) => {
     if (!checked.ok) return done(checked)
     const refused = whyRefused(vm.name, knownOf(context, vm, params, checked.value), params.to)
     if (refused !== undefined) return done(failed(refused))

@@ -26,6 +26,7 @@ import type { Answer } from '../../rpc/operations.ts'
 import { levelOfSpec } from '../../vm/spec-levels.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import { connectedOf } from '../lookup.ts'
+import { followersOf } from '../placement/group-moves.ts'
 
 /** With the host's answer, once there is one. */
 export type Target = Partial<Answer<'move.check-host'>> & {
@@ -33,8 +34,11 @@ export type Target = Partial<Answer<'move.check-host'>> & {
   readonly host: PeerId | undefined
 }
 
-/** `running`: the spec of the machine that is to move with its memory, if it is not `spec`. */
-type Moving = SiteVm & { readonly running: string | undefined }
+/** `running`: the spec of the machine that is to move with its memory, if it is not `spec`. `along`: as for `followersOf`. */
+type Moving = SiteVm & {
+  readonly running: string | undefined
+  readonly along?: readonly string[] | undefined
+}
 
 /** Each takes two round trips, and an operator waits. */
 const HOSTS_TRIED_MAX = 8
@@ -94,7 +98,17 @@ function checkHost(
     bytes,
     from,
   }
-  rpc.call(peer, 'move.check', question, (chosen) => {
+  const ask = (answered: Done<Answer<'move.check'>>): void =>
+    followersOf(context, vm, to.site, vm.along ?? [], (found) => {
+      if (!found.ok) return answered(found)
+      rpc.call(
+        peer,
+        'move.check',
+        { ...question, ...(found.value.length > 0 && { followers: found.value }) },
+        answered,
+      )
+    })
+  ask((chosen) => {
     if (!chosen.ok) return answer(isUnknown(chosen) ? unasked(context, vm, to, peer) : chosen)
     const { host } = chosen.value
     const target = { ...to, host }

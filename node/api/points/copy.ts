@@ -82,7 +82,11 @@ export function createFrom(
     host,
     isolated,
     start,
-  }: Pick<CallOf<'vm.copy'>['params'], 'as' | 'isolated' | 'start'> & { readonly host?: string },
+    replaces,
+  }: Pick<CallOf<'vm.copy'>['params'], 'as' | 'isolated' | 'start'> & {
+    readonly host?: string
+    readonly replaces?: string
+  },
   spec = copiedSpec(specOf(point), as, isolated),
 ): void {
   const { agreement, config, rpc } = context
@@ -90,6 +94,7 @@ export function createFrom(
   const { userData, ...origin } = { ...originOf(job.id, point), lineage: [] }
   const terms = {
     spec: writeSpec(spec),
+    ...(replaces && { replaces }),
     disks: point.disks,
     origin: { ...origin, ...(spec.cloudInit && userData && { userData }) },
   }

@@ -14,7 +14,9 @@ import { TAKE_MS } from '../../../protocols/limits.ts'
 import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 import type { Point } from '../../../protocols/points.ts'
 import { requestOf } from '../../placement/hosts.ts'
-import { place } from '../../placement/place.ts'
+import { boundTo } from '../../placement/groups.ts'
+import { isBySite } from '../../state/ties.ts'
+import { choose as chooseHost } from '../placement/choice.ts'
 import type { Answer, Params } from '../../rpc/operations.ts'
 import type { FailoverPlan } from '../../rpc/operations/failover.ts'
 import { homeOf } from '../../state/mesh.ts'
@@ -23,7 +25,7 @@ import { specOf, writeSpec } from '../../vm/stored-spec.ts'
 import type { Context, Handlers } from '../context.ts'
 import { connectedOf, findTarget, findVm, uniqueNameOf } from '../lookup.ts'
 import { showPeers } from '../show.ts'
-import { learnAbilities } from '../vms/host-abilities.ts'
+import { learnHosts } from '../vms/host-abilities.ts'
 import { isHostLost, showVms } from '../vms/list.ts'
 import { reachableHosts, withFreePorts } from '../vms/reachable-hosts.ts'
 import { type Catalog, choose, findPoints, type Found, readPoint, viewing } from './catalog.ts'
@@ -47,7 +49,7 @@ export const FAILOVER_PLAN = {
   ...FAILOVER_SITE,
 
   'failover.place'(context, { params: { holders, only, point }, done }) {
-    learnAbilities(context, (abilities) => {
+    learnHosts(context, specOf(point).placement, (abilities) => {
       const vm = context.agreement.site.state.vms[point.vm]
       if (vm === undefined) return done(failed({ code: 'NOT_FOUND', what: 'vm', name: point.name }))
       if (specOf(vm).policy === 'pinned') {
@@ -55,16 +57,18 @@ export const FAILOVER_PLAN = {
         return done(failed({ code: 'USAGE', why: `${vm.name} is pinned to its host`, next }))
       }
       const spec = writeSpec(restoredSpec(specOf(vm), specOf(point)))
-      const request = requestOf({ name: vm.name, spec, disks: point.disks })
+      const request = requestOf({ id: vm.id, name: vm.name, spec, disks: point.disks })
       const hosts = withFreePorts(context, reachableHosts(context, abilities, vm.id), {
         id: vm.id,
         spec,
-      }).filter(({ id }) => id === (only ?? id))
-      const near = place(
-        request,
-        hosts.filter(({ id }) => holders.includes(id)),
-      )
-      const placed = near.ok ? near : place(request, hosts)
+      })
+      const group = boundTo(vm, Object.values(context.agreement.site.state.vms), (tie) => !isBySite(tie))
+      const placed = chooseHost(context, request, hosts, {
+        allows: (id) => id === (only ?? id),
+        preferred: holders,
+        followers: group.filter(({ host }) => isHostLost(context, host)),
+        isFailover: true,
+      })
       if (placed.ok) return done(ok({ host: placed.host }))
       const next = `godwit vm failover ${vm.name} --as ${vm.name} --to SITE makes a fork in another site`
       done(failed({ code: 'NO_HOST', vm: vm.name, reasons: placed.reasons.slice(0, 64), next }))

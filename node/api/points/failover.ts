@@ -37,6 +37,7 @@ import {
   whyUnsupported,
 } from './point-jobs.ts'
 import { originOf } from './restore.ts'
+import { isBySite, tiesOf } from '../../state/ties.ts'
 
 export const FAILOVER = {
   'vm.failover'(context, { params, done }) {
@@ -160,11 +161,12 @@ function makeFork(
     })
     job.end(ok({ ...result, fork: `${context.config.identity.siteName}/${as}` }))
   }
+  const isTied = tiesOf(point).some(isBySite) && context.agreement.site.state.vms[point.vm] === undefined
   createFrom(
     context,
     { ...job, end },
     point,
-    { as, isolated: false, start },
+    { as, isolated: false, start, ...(isTied && { replaces: point.vm }) },
     forkedSpec(point.vm, specOf(point), as, names),
   )
 }

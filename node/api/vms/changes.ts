@@ -29,6 +29,7 @@ import type { VmSpec } from '../../vm/spec.ts'
 import { whyNotAutomatic } from './automatic-failover.ts'
 import { imageNamed } from './creation.ts'
 import { shownSpec } from './show.ts'
+import { checkNewRules } from '../placement/rule-checks.ts'
 
 /** VMs whose new spec is not committed yet. A second change would start from the old spec, and undo the first. */
 const changing = new WeakMap<Agreement, Set<VmId>>()
@@ -166,9 +167,20 @@ function change(context: Context, id: VmId, learnt: Learnt, call: CallOf<'vm.set
   const { atOnce, atNextStart } = changedKeys(before, spec)
   const { state } = showVm(context, vm)
   const waits = isHostLost(context, vm.host) && namingPeers(context, { waitsFor: vm.host })
-  const answer = ok({ id, name: spec.name, state, atOnce, atNextStart, ...waits })
-  if (atOnce.length + atNextStart.length === 0) return done(answer)
   const text = writeSpec(spec)
+  const hasNewRules =
+    spec.placement !== undefined && (atOnce.includes('placement') || atOnce.includes('labels'))
+  const warnings = hasNewRules ? must(checkNewRules(context, { ...vm, name: spec.name, spec: text })) : []
+  const answer = ok({
+    id,
+    name: spec.name,
+    state,
+    atOnce,
+    atNextStart,
+    ...waits,
+    ...(warnings.length > 0 && { warnings }),
+  })
+  if (atOnce.length + atNextStart.length === 0) return done(answer)
   const host = hostsOf(logsOf(agreement), id).find((each) => each.id === vm.host)
   const abilities = observation.sample(vm.host)?.sample.abilities ?? learnt.abilities.get(vm.host)
   // What the host can run matters only for other hardware.
@@ -204,16 +216,17 @@ function change(context: Context, id: VmId, learnt: Learnt, call: CallOf<'vm.set
 }
 
 function propose(
-  { agreement }: Pick<Context, 'agreement'>,
+  { agreement, moves }: Pick<Context, 'agreement' | 'moves'>,
   { id, name }: SiteVm,
-  command: SiteCommand,
+  command: Extract<SiteCommand, { kind: 'vm-spec' }>,
   done: Done<unknown>,
 ): void {
   const vms = changing.get(agreement) ?? new Set()
   changing.set(agreement, vms)
   if (vms.has(id)) return done(failed({ code: 'BUSY', vm: name, by: 'another vm set' }))
   vms.add(id)
-  agreement.proposeSite(command, (outcome) => {
+  const commit = (committed: Done<unknown>): void => agreement.proposeSite(command, committed)
+  moves.siteTies.join({ ...command, id }, commit, (outcome) => {
     vms.delete(id)
     done(outcome)
   })

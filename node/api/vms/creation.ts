@@ -1,13 +1,17 @@
 /** `vm create`: the leader of the site's group checks the spec, places the VM on a host, and commits both to the log. */
-import { newUlid, type PeerId } from '../../../protocols/ids.ts'
-import { failed, must, ok } from '../../../protocols/outcome.ts'
+import { newUlid, type PeerId, type VmId } from '../../../protocols/ids.ts'
+import { type Done, failed, must, ok } from '../../../protocols/outcome.ts'
 import type { Context, Handlers } from '../context.ts'
 import { placeVm } from './placement-quota.ts'
 import { requestOf } from '../../placement/hosts.ts'
 import type { SiteImage } from '../../state/site.ts'
 import { withMachine } from '../../placement/new-machine.ts'
 import type { Origin } from '../../../protocols/points.ts'
-import { place } from '../../placement/place.ts'
+import type { Placement } from '../../placement/place.ts'
+import { choose, forgetChoice } from '../placement/choice.ts'
+import { refusesRules } from '../placement/rule-checks.ts'
+import { tiedAt } from '../../placement/groups.ts'
+import { homeOf } from '../../state/mesh.ts'
 import { whyNoReplicas } from '../../points/replica-targets.ts'
 import { levelOfSpec } from '../../vm/spec-levels.ts'
 import type { NewSpec, VmSpec } from '../../vm/spec.ts'
@@ -15,7 +19,7 @@ import { specOf, unsupportedIn, writeSpec } from '../../vm/stored-spec.ts'
 import { isWithheld, userDataIn, withoutUserData } from '../../vm/withheld-user-data.ts'
 import { whyNotAutomatic } from './automatic-failover.ts'
 import { refuse } from '../forwarding.ts'
-import { latestLayout, learnAbilities } from './host-abilities.ts'
+import { latestLayout, learnHosts } from './host-abilities.ts'
 import { reachableHosts, withFreePorts } from './reachable-hosts.ts'
 import { findPeer, nameOfPeer } from '../lookup.ts'
 import { committedAtLeader } from '../lost-answers.ts'
@@ -33,6 +37,8 @@ type Order = {
   readonly preferred?: PeerId
   /** The VM goes to no other host. */
   readonly required?: PeerId
+  /** Of a fork: the VM whose place it takes in groups by site. The mesh may have lost its majority with that VM's site. */
+  readonly replaces?: VmId | undefined
   readonly start: boolean
   readonly dryRun?: boolean
 }
@@ -55,14 +61,14 @@ export const VM_CREATION = {
   },
 
   'vm.create-from'(context, call) {
-    const { disks, host, origin, spec, start } = call.params
+    const { disks, host, origin, replaces, spec, start } = call.params
     committedAtLeader(context, call, () => {
       const [unknown] = unsupportedIn({ spec })
       if (unknown !== undefined) refuse({ code: 'UNSUPPORTED', what: `${unknown} in the spec of the point` })
       const images = disks.map((disk) => ({ ...disk, dataBytes: 0 }))
       create(
         context,
-        { spec: () => specOf({ spec }), disks: images, origin, preferred: host, start },
+        { spec: () => specOf({ spec }), disks: images, origin, preferred: host, replaces, start },
         call.done,
       )
     })
@@ -71,35 +77,50 @@ export const VM_CREATION = {
 
 function create(context: Context, order: Order, done: CallOf<'vm.create'>['done']): void {
   const { agreement, config, ports } = context
-  const { disks, origin, preferred, start } = order
-  learnAbilities(context, (abilities) => {
+  const { disks, origin, preferred, replaces, start } = order
+  learnHosts(context, order.spec([]).placement, (abilities) => {
     const reachable = reachableHosts(context, abilities).filter(({ id }) => id === (order.required ?? id))
     const spec = order.spec(reachable)
-    const off = agreement.site.lacks(levelOfSpec(spec))
+    const off = agreement.site.lacks(levelOfSpec(spec)) ?? refusesRules(context, spec)
     if (off !== undefined) return done(failed(off))
     const free = start ? withFreePorts(context, reachable, { spec: writeSpec(spec) }) : reachable
     const userData = withholds(agreement) ? userDataIn(spec) : undefined
     const text = writeSpec(userData === undefined ? spec : withoutUserData(spec))
     const sized = disks.map(({ image, bytes }) => ({ image, bytes }))
     const images = disks.map(({ image, dataBytes }) => ({ image, dataBytes }))
-    const request = requestOf({ name: spec.name, spec: text, disks: sized })
-    const near = free.filter(({ id }) => id === preferred)
-    const hosts = near.length > 0 && place(request, near).ok ? near : free
-    placeVm(context, request, hosts, { what: `vm ${spec.name}`, images }, (placed) => {
+    const vm = `${config.identity.site}-${newUlid(ports.clock.wallMs(), ports.dice)}`
+    const { state: mesh } = agreement.mesh
+    const following = replaces === undefined ? [] : tiedAt(mesh, homeOf(mesh, replaces).site)
+    const request = {
+      ...requestOf({ name: spec.name, spec: text, disks: sized }),
+      id: replaces ?? vm,
+      following,
+    }
+    const given = {
+      preferred: preferred === undefined ? [] : [preferred],
+      isFailover: replaces !== undefined,
+    }
+    const place = (hosts: readonly Host[]): Placement => choose(context, request, hosts, given)
+    placeVm(context, place, free, { what: `vm ${spec.name}`, images }, (placed) => {
       if (!placed.ok)
         return done(failed({ code: 'NO_HOST', vm: spec.name, reasons: placed.reasons.slice(0, 64) }))
-      const vm = `${config.identity.site}-${newUlid(ports.clock.wallMs(), ports.dice)}`
       const placement = { id: vm, name: spec.name, host: nameOfPeer(context, placed.host), epoch: '1.1' }
-      if (order.dryRun === true) return done(ok(placement))
+      const end: Done<unknown> = (outcome) => {
+        forgetChoice(context, request.id)
+        done(outcome.ok ? ok(placement) : outcome)
+      }
+      if (order.dryRun === true) return end(ok(undefined))
       const record = { name: spec.name, spec: text, wanted: start ? 'running' : 'stopped' } as const
-      const propose = (): void =>
+      const commit = (committed: Done<unknown>): void =>
         agreement.proposeSite(
           { kind: 'vm-create', vm, ...record, disks: sized, host: placed.host, ...(origin && { origin }) },
-          (outcome) => done(outcome.ok ? ok(placement) : outcome),
+          committed,
         )
+      const propose = (): void =>
+        replaces === undefined ? context.moves.siteTies.join({ ...record, id: vm }, commit, end) : commit(end)
       if (userData === undefined) return propose()
       context.rpc.call(placed.host, 'user-data.keep', { name: vm, userData }, (kept) =>
-        kept.ok ? propose() : done(kept),
+        kept.ok ? propose() : end(kept),
       )
     })
   })

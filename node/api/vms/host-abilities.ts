@@ -6,6 +6,8 @@ import type { Abilities } from '../../../protocols/telemetry/messages.ts'
 import { all } from '../../base/tasks.ts'
 import type { Context, Handlers } from '../context.ts'
 import type { Answer } from '../../rpc/operations.ts'
+import type { Rules } from '../../vm/placement-rules.ts'
+import { measureRoundTrips } from '../placement/round-trips.ts'
 
 /** An operator waits for it. */
 const ANSWER_MS = 1_000
@@ -33,6 +35,13 @@ export function learnAbilities(
   }
   all(unheard, ask, () => done(learnt))
 }
+
+/** The same, with the round trips that the rules of a VM name. */
+export const learnHosts = (
+  context: Context,
+  rules: Rules | undefined,
+  done: Parameters<typeof learnAbilities>[1],
+): void => measureRoundTrips(context, rules, () => learnAbilities(context, done))
 
 /** The newest layout that all peers of the mesh know, so that a VM can move to any of them. */
 export const latestLayout = ({ agreement }: Context): 2 | 3 =>

@@ -10,8 +10,8 @@ import { ok, type Outcome } from '../../../protocols/outcome.ts'
 import { missingOf } from '../../../migration/availability/missing-chunks.ts'
 import { oneByOne } from '../../base/tasks.ts'
 import type { Context, Handlers } from '../context.ts'
-import type { Host, PlaceRequest } from '../../placement/filters.ts'
-import { place, type Placement } from '../../placement/place.ts'
+import type { Host } from '../../placement/filters.ts'
+import type { Placement } from '../../placement/place.ts'
 import type { Params } from '../../rpc/operations.ts'
 
 export type RoomParams = Params<'image.room'>
@@ -21,18 +21,18 @@ const ANSWER_MS = 2_000
 
 export function placeVm(
   context: Pick<Context, 'rpc'>,
-  request: PlaceRequest,
+  place: (hosts: readonly Host[]) => Placement,
   hosts: readonly Host[],
   params: RoomParams,
   done: (placed: Placement) => void,
 ): void {
-  const placed = place(request, hosts)
+  const placed = place(hosts)
   if (!placed.ok) return done(placed)
   const answered = (outcome: Outcome<unknown>): void => {
     if (outcome.ok || outcome.failure.code !== 'QUOTA') return done(placed)
     const why = describeFailure(outcome.failure)
     const others = hosts.map((host) => (host.id === placed.host ? { ...host, available: false, why } : host))
-    placeVm(context, request, others, params, done)
+    placeVm(context, place, others, params, done)
   }
   context.rpc.call(placed.host, 'image.room', params, answered, { timeoutMs: ANSWER_MS })
 }

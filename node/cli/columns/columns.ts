@@ -10,10 +10,12 @@ import { PEERS } from './peers.ts'
 import { VMS } from './vms.ts'
 import { WORK } from './work.ts'
 import { POINTS } from './points.ts'
+import { PLACEMENT_RULES } from './placement.ts'
 
 /** By the `kind` of an envelope. */
 const VIEWS: Readonly<Record<string, View>> = {
   ...VMS,
+  ...PLACEMENT_RULES,
   ...POINTS,
   ...BACKUPS,
   ...PEERS,

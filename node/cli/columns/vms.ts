@@ -61,7 +61,12 @@ const vm = view<VmView>(
 )
 
 /** `access` is missing while the host does not answer. */
-type Detail = { vm: VmView; spec: VmSpec; access?: GuestAddresses & { atNextStart?: string[] } }
+type Detail = {
+  vm: VmView
+  spec: VmSpec
+  brokenRule?: string
+  access?: GuestAddresses & { atNextStart?: string[] }
+}
 
 const spanOf = (seconds: number | null): string => (seconds === null ? '-' : humanSeconds(seconds * 1_000))
 const spansOf = (range: Range | null | undefined, seconds: number | null): string =>
@@ -113,7 +118,7 @@ export const VMS: Readonly<Record<string, View>> = {
         text: ({ vm: { asRoot, host } }) => (asRoot === true ? `yes; why: godwit doctor, on ${host}` : '-'),
       },
     ],
-    ({ spec }) => ({ spec }),
+    ({ brokenRule, spec }) => ({ ...(brokenRule && { 'broken-rule': brokenRule }), spec }),
   ),
   'user-data': view<{ userData: string }>('userData', [{ key: 'user-data', value: (v) => v.userData }]),
   'vm-placement': view<Answer<'vm.create'>>('name', ['name', 'host', 'epoch', 'id']),

@@ -171,13 +171,16 @@ const vmsOn = async (session: Session, peer: string): Promise<VmView[]> =>
 async function forecastMoves(session: Session, peer: string, to: string | undefined): Promise<number> {
   const here = await vmsOn(session, peer)
   let count = here.length
+  const ask = async (name: string): Promise<unknown> => {
+    const along =
+      (await session.get('vm.show', { name })).spec.placement?.together && here.map(({ id }) => id)
+    return session.ask('vm.forecast', { name, to: to ?? 'auto', along }, FORECAST_MS)
+  }
   for (const { id, name } of here)
-    await unlessOlder(session.ask('vm.forecast', { name: id, to: to ?? 'auto' }, FORECAST_MS)).catch(
-      (error: unknown) => {
-        session.note(`${name} would stay: ${envelopeOf(error, '').message}`)
-        count--
-      },
-    )
+    await unlessOlder(ask(id)).catch((error: unknown) => {
+      session.note(`${name} would stay: ${envelopeOf(error, '').message}`)
+      count--
+    })
   session.note(`${many(count, 'VM')} would be moved to ${to ?? 'other peers of its site'}`)
   return count === here.length ? 0 : PARTIAL
 }

@@ -24,12 +24,13 @@ import {
 } from './vm-flags.ts'
 import { must } from '../../../protocols/outcome.ts'
 import { HEALTH_FLAGS, healthFlagOf, healthOf } from './vm-health-flags.ts'
+import { placementOf, RULE_FLAGS } from './vm-rule-flags.ts'
 
 export const vmCreate: Command = {
   name: 'vm create',
   summary: 'Create a VM from flags, or from a spec in a file',
   about:
-    'Waits until the VM runs. It is placed on the host of this site with the least committed memory. An image that only another site ' +
+    'Waits until the VM runs. It is placed on the host of this site with the least committed memory, unless it has rules. An image that only another site ' +
     'has is downloaded: at a terminal the command asks first, and scripts find the cost on standard error.',
   arguments: [
     {
@@ -64,6 +65,7 @@ export const vmCreate: Command = {
     MACHINE_FLAGS.nic,
     MACHINE_FLAGS.forward,
     ...HEALTH_FLAGS,
+    ...RULE_FLAGS,
     { flags: '--label <key=value>', summary: 'label that its host must have', repeat: true },
     MACHINE_FLAGS.cpuModel,
     MACHINE_FLAGS.machine,
@@ -180,6 +182,20 @@ const SPEC_FLAGS = [
   'failover',
 ] as const
 
+/** From --file. `name`: of the new VM, where the file shows an existing one. */
+export async function readSpec(
+  session: Session,
+  name?: string,
+): Promise<{ spec: NewSpec; text: string | Uint8Array }> {
+  const file = session.text('file') ?? ''
+  const text = file === '-' ? await session.io.readAll(SPEC_BYTES_MAX) : readBytes(session.io, file)
+  if (text === undefined)
+    throw new GodwitError({ code: 'FRAME_TOO_LARGE', bytes: SPEC_BYTES_MAX + 1, bytesMax: SPEC_BYTES_MAX })
+  const { parseSpec } = await import('../../vm/spec-text.ts')
+  const spec = must(parseSpec(text, file === '-' ? 'stdin' : file, name))
+  return { spec, text }
+}
+
 async function fromFile(session: Session): Promise<object> {
   const file = session.text('file') ?? ''
   const health = healthFlagOf(session)
@@ -190,12 +206,10 @@ async function fromFile(session: Session): Promise<object> {
   if (both !== undefined || session.values['autostart'] === false) {
     usage(`--file takes the whole spec: write ${both ?? 'autostart'} into ${file}`)
   }
-  const text = file === '-' ? await session.io.readAll(SPEC_BYTES_MAX) : readBytes(session.io, file)
-  if (text === undefined)
-    throw new GodwitError({ code: 'FRAME_TOO_LARGE', bytes: SPEC_BYTES_MAX + 1, bytesMax: SPEC_BYTES_MAX })
+  if (placementOf(session) !== undefined) usage(`--file takes the whole spec: write placement into ${file}`)
   const { name } = session.words
-  const { parseSpec, shownVm } = await import('../../vm/spec-text.ts')
-  const spec = must(parseSpec(text, file === '-' ? 'stdin' : file, name))
+  const { spec, text } = await readSpec(session, name)
+  const { shownVm } = await import('../../vm/spec-text.ts')
   if (name !== undefined && name !== spec.name) usage(`${file} is the spec of ${spec.name}, not of ${name}`)
   const userData = await userDataOf(session)
   const { isWithheld } = await import('../../vm/withheld-user-data.ts')
@@ -255,5 +269,6 @@ async function fromFlags(session: Session): Promise<object> {
     nics,
     health: healthOf(session, { nics, hasChecks: false }) ?? undefined,
     labels: labelsOf(session),
+    placement: placementOf(session, true),
   }
 }

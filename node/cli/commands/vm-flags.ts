@@ -85,15 +85,22 @@ export function nicsOf(session: Session): Nic[] | undefined {
 }
 
 /** The value of each --label by its key; null for `key-`, which removes a label where `removes` allows it. */
-export function labelsOf(session: Session, removes = false): Record<string, string | null> {
+export const labelsOf = (session: Session, removes = false): Record<string, string | null> =>
+  labelsIn(session.list('label'), '--label', removes)
+
+export function labelsIn(
+  texts: readonly string[],
+  what: string,
+  removes: boolean,
+): Record<string, string | null> {
   const labels = new Map<string, string | null>()
-  for (const text of session.list('label')) {
+  for (const text of texts) {
     const [, key, value = null] =
       /^([^=]+)=(.*)$/s.exec(text) ?? (removes ? /^([^=]+)-$/.exec(text) : null) ?? []
     if (key === undefined)
-      return usage(`--label ${text}: write key=value${removes ? ', or key- to remove it' : ''}`)
+      return usage(`${what} ${text}: write key=value${removes ? ', or key- to remove it' : ''}`)
     if (labels.has(key) && labels.get(key) !== value)
-      usage(`--label ${key} is given twice: a label has one value`)
+      usage(`${what} ${key} is given twice: a label has one value`)
     labels.set(key, value)
   }
   return Object.fromEntries(labels)

@@ -22,6 +22,7 @@ import type { Answered } from '../../control/client.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import { HEALTH_FLAGS, healthFlagOf, healthOf } from './vm-health-flags.ts'
 import type { Nic } from './nic-flag.ts'
+import { placementOf, RULE_FLAGS } from './vm-rule-flags.ts'
 
 const { cpuModel, cpus, forward, machine, memory, nic } = MACHINE_FLAGS
 /** Takes away what a VM has: `--nic none`. */
@@ -45,6 +46,7 @@ export const VM_MACHINE_COMMANDS: readonly Command[] = [
       ...DISK_FLAGS,
       ...OPTION_FLAGS,
       ...HEALTH_FLAGS,
+      ...RULE_FLAGS,
       { flags: '--name <name>', summary: 'new name of the VM' },
       {
         flags: '--label <key=value>',
@@ -104,6 +106,7 @@ async function set(session: Session): Promise<number> {
       // As a merge patch: null removes a label.
       labels: session.list('label').length === 0 ? undefined : labelsOf(session, true),
       nics,
+      placement: placementOf(session),
       health: await healthFor(session, name, nics),
     }).filter(([, value]) => value !== undefined),
   )
@@ -151,6 +154,7 @@ export async function sendChanges(
     session.note(
       `with machine layout 1 or 2 cloud-init sets up cards at the first boot alone: then change them inside ${name} as well`,
     )
+  session.warn(answered.value.warnings)
   const { waitsFor } = shownWithSites(answered.value)
   if (waitsFor !== undefined && !dryRun)
     session.note(

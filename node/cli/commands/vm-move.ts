@@ -178,14 +178,15 @@ async function plan(
   params: { mode: string; name: string; to: string; bwlimit?: number | undefined },
 ): Promise<number> {
   const { mode, name, to, bwlimit } = params
-  const { vm } = await session.get('vm.show', { name }, PLAN_MS)
+  const { spec, vm } = await session.get('vm.show', { name }, PLAN_MS)
   const site = (await session.get('site.list', {}, PLAN_MS)).find((each) => each.name === to)
   const peer =
     site === undefined && to !== 'auto' ? await session.get('peer.show', { name: to }, PLAN_MS) : undefined
   if (peer !== undefined && peer.id === vm.hostId) {
     throw new GodwitError({ code: 'MOVE_REFUSED', vm: name, why: `it already runs on ${peer.name}` })
   }
-  const expected = await forecast(session, params, WHOLE_FORECAST_MS)
+  const along = spec.placement?.together && session.names
+  const expected = await forecast(session, { ...params, along }, WHOLE_FORECAST_MS)
   await session.showItem('move-plan', {
     vm: `${vm.site}/${vm.name}`,
     from: `${vm.site}/${vm.host}`,

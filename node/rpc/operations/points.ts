@@ -216,6 +216,8 @@ export const POINT_QUESTIONS = {
       origin: shaped(origin),
       host: z.string().max(64),
       start: z.boolean(),
+      /** Of a fork with rules by site: the VM of another site that it stands for. */
+      replaces: vm.optional(),
     }),
     answer: z.object({ id: z.string(), name: z.string(), host: z.string(), epoch: z.string() }),
     askers: 'site',

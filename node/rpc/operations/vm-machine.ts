@@ -44,6 +44,7 @@ export const VM_MACHINE = {
         .string()
         .optional()
         .describe('its host, if that is unreachable: it has the old spec until it is back'),
+      warnings: z.array(z.string()).optional().describe('new rules that its host breaks'),
       withSite,
     }),
     kind: 'vm-changed',

@@ -60,7 +60,9 @@ const moveParams = named.extend({
 })
 
 const forecast = {
-  params: moveParams,
+  params: moveParams.extend({
+    along: z.array(typedName).max(SITE_VMS_MAX).optional().describe('VMs that would move with it'),
+  }),
   answer: moveForecast,
   kind: 'move-forecast',
   changes: false,
@@ -84,6 +86,7 @@ export const VMS = {
       vm: vmView,
       spec: vmSpec,
       protect: protection.optional().describe("the rule in force: the spec's, or else the site's"),
+      brokenRule: z.string().optional().describe('a hard rule that it breaks where it is'),
       diskSizesMiB: z
         .array(z.number())
         .optional()

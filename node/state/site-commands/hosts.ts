@@ -1,10 +1,10 @@
 /** Commands about the hosts of a site, and the peers that keep its log. */
-import { PAIRS, SITE_COPIES } from '../../../protocols/features.ts'
+import { PAIRS, PLACEMENT, SITE_COPIES } from '../../../protocols/features.ts'
 import { peerId } from '../../../protocols/ids.ts'
-import { SITE_PEERS_MAX } from '../../../protocols/limits.ts'
+import { LABELS_MAX, SITE_PEERS_MAX } from '../../../protocols/limits.ts'
 import { failed, ok } from '../../../protocols/outcome.ts'
 import { COPIES } from '../../../protocols/roles/copies.ts'
-import { list, optional } from '../../../protocols/shape.ts'
+import { list, optional, text } from '../../../protocols/shape.ts'
 import { siteRow } from '../commands.ts'
 import { itself, OPERATOR, VOTER } from '../proposers.ts'
 import { generation, heard } from '../recovery.ts'
@@ -15,10 +15,31 @@ export const HOSTS = {
   'host-commit': siteRow(hostFields)({
     by: itself('id'),
     uncommitted: 'applied',
-    apply({ hosts }, host) {
+    apply({ configuredLabels = {}, hosts }, host) {
       if (hosts[host.id] === undefined && Object.keys(hosts).length >= SITE_PEERS_MAX)
         return failed({ code: 'RATE_LIMITED', what: { say: 'hosts-of-site' }, retryAfterMs: 0 })
-      hosts[host.id] = host
+      const [before, present] = [configuredLabels[host.id], hosts[host.id]?.labels ?? {}]
+      hosts[host.id] =
+        before === undefined ? host : { ...host, labels: reconfigured(present, before, host.labels) }
+      if (before !== undefined) configuredLabels[host.id] = host.labels
+      return ok(undefined)
+    },
+  }),
+
+  /** An operator changes labels. Of this and the host's configuration, the one that changed a key last decides. */
+  'host-label': siteRow({ host: peerId, set: hostFields.labels, remove: list(text(63), LABELS_MAX) })({
+    level: PLACEMENT,
+    by: OPERATOR,
+    uncommitted: 'applied',
+    apply(state, command) {
+      const host = state.hosts[command.host]
+      if (host === undefined) return failed({ code: 'NOT_FOUND', what: 'peer', name: command.host })
+      const labels = relabelled(host.labels, command)
+      if (Object.keys(labels).length > LABELS_MAX)
+        return failed({ code: 'RATE_LIMITED', what: { say: 'labels-of-host' }, retryAfterMs: 0 })
+      state.configuredLabels ??= {}
+      state.configuredLabels[host.id] ??= host.labels
+      host.labels = labels
       return ok(undefined)
     },
   }),
@@ -27,9 +48,10 @@ export const HOSTS = {
   'host-leave': siteRow({ host: peerId })({
     by: VOTER,
     uncommitted: 'dropped',
-    apply({ hosts, sleep }, { host }) {
+    apply({ configuredLabels, hosts, sleep }, { host }) {
       delete hosts[host]
       delete sleep?.[host]
+      delete configuredLabels?.[host]
       return ok(undefined)
     },
   }),
@@ -60,4 +82,20 @@ export const HOSTS = {
       return ok(undefined)
     },
   }),
+}
+
+type Labels = Readonly<Record<string, string>>
+
+export const relabelled = (
+  labels: Labels,
+  { remove, set }: { set: Labels; remove: readonly string[] },
+): Labels =>
+  Object.fromEntries(Object.entries({ ...labels, ...set }).filter(([key]) => !remove.includes(key)))
+
+/** Applies what has changed in a configuration. Keys beyond the bound are left out, because the capacity has to be committed. */
+function reconfigured(present: Labels, before: Labels, after: Labels): Labels {
+  const set = Object.fromEntries(Object.entries(after).filter(([key, value]) => before[key] !== value))
+  const remove = Object.keys(before).filter((key) => !Object.hasOwn(after, key))
+  const all = Object.entries(relabelled(present, { set, remove }))
+  return Object.fromEntries(all.sort(([a], [b]) => (a < b ? -1 : 1)).slice(0, LABELS_MAX))
 }

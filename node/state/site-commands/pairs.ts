@@ -17,6 +17,7 @@ import { generationOf } from '../recovery.ts'
 import type { SiteVm } from '../site.ts'
 import { disks } from '../vm-spec.ts'
 import { beingDeleted, busy, hasEpoch, noVm, staleEpoch } from './checks.ts'
+import { brokenAtHost } from '../ties.ts'
 
 export const PAIR_COMMANDS = {
   /** Only terms that arm can be refused for their content: a guest may be waiting for the others. */
@@ -46,7 +47,7 @@ export const PAIR_COMMANDS = {
     level: PAIRS,
     by: itself('host'),
     uncommitted: 'dropped',
-    apply(state, { force = false, host, ...command }) {
+    apply(state, { force = false, host, ...command }, { level }) {
       const vm = state.vms[command.vm]
       if (vm === undefined) return noVm(command.vm)
       if (vm.origin?.id === command.origin.id) return ok(vm.epoch)
@@ -56,7 +57,9 @@ export const PAIR_COMMANDS = {
       if (!isDue && !force) return staleTerms(vm, command.n)
       if (vm.move !== undefined && state.hosts[vm.move.host] === undefined) return busy(vm)
       const { [vm.id]: _, ...vms } = state.vms
-      const refused = isDue ? undefined : noRoom({ ...state, vms }, host, vm)
+      const refused =
+        (isDue ? undefined : noRoom({ ...state, vms }, host, vm)) ??
+        brokenAtHost(state, host, vm, 'failover', level)
       if (refused !== undefined) return failed(refused)
       if (vm.move !== undefined) vm.ended = { m: vm.move.m, how: 'cancelled', why: '', unsafe: true }
       delete vm.move

@@ -1,0 +1,85 @@
+/** `vm explain`: each host of a VM's site as a place for it. Any peer of the site answers, so it works without a leader. */
+import { failed, ok } from '../../../protocols/outcome.ts'
+import { spelled } from '../../../protocols/phrases.ts'
+import { compare } from '../../base/collections.ts'
+import type { Host } from '../../placement/filters.ts'
+import { requestOf, supposing } from '../../placement/hosts.ts'
+import { withMachine } from '../../placement/new-machine.ts'
+import { verdictsOn } from '../../placement/place.ts'
+import { pointsAt } from '../../placement/rules.ts'
+import type { HostVerdict } from '../../rpc/operations/placement.ts'
+import { withoutDiskHistory } from '../../vm/disk-slots.ts'
+import { specOf, writeSpec } from '../../vm/stored-spec.ts'
+import type { Context, Handlers } from '../context.ts'
+import { atSite } from '../forwarding.ts'
+import { checkedDisks } from '../vms/creation.ts'
+import { latestLayout, learnHosts } from '../vms/host-abilities.ts'
+import { reachableHosts, withFreePorts } from '../vms/reachable-hosts.ts'
+import { refusesRules } from './rule-checks.ts'
+
+export const EXPLANATIONS = {
+  'vm.explain'(context, call) {
+    atSite(context, call, (vm) =>
+      learnHosts(context, specOf(vm).placement, (abilities) => {
+        // Its own host is judged without it, like the others.
+        const hosts = supposing(reachableHosts(context, abilities), [], vm.id)
+        const isPinned = specOf(vm).policy === 'pinned'
+        const open = hosts.map((host) =>
+          isPinned && host.id !== vm.host ? { ...host, available: false, why: `${vm.name} is pinned` } : host,
+        )
+        call.done(ok(explain(context, vm, open)))
+      }),
+    )
+  },
+
+  'spec.explain'(context, { params, done }) {
+    const { cloudInit: _, ...written } = withoutDiskHistory(params.spec)
+    const [disks, refused] = [checkedDisks(context, written), refusesRules(context, written)]
+    if (refused !== undefined) return done(failed(refused))
+    learnHosts(context, written.placement, (abilities) => {
+      const hosts = reachableHosts(context, abilities)
+      const spec = writeSpec(withMachine(written, hosts, latestLayout(context)))
+      done(ok(explain(context, { name: written.name, spec, disks }, hosts)))
+    })
+  },
+} satisfies Handlers
+
+const tenths = (points: number): number => Math.round(points * 10) / 10 + 0
+
+/** The best host first. Of equal ones a VM keeps its own. */
+function explain(
+  context: Context,
+  vm: Parameters<typeof requestOf>[0] & { host?: string },
+  hosts: readonly Host[],
+): HostVerdict[] {
+  const request = requestOf(vm)
+  const all = verdictsOn(request, withFreePorts(context, hosts, vm)).map(({ host, verdict }) => ({
+    host,
+    verdict,
+    view: {
+      host: host.name,
+      id: host.id,
+      site: context.config.identity.siteName,
+      isPresent: host.id === vm.host,
+    },
+  }))
+  const scored = all
+    .flatMap(({ verdict, ...rest }) => (verdict.refusal === undefined ? [{ ...verdict, ...rest }] : []))
+    .sort((a, b) => b.score - a.score || Number(b.view.isPresent) - Number(a.view.isPresent))
+    .map(({ host, parts: { rules, ...others }, score, view }, at) => {
+      const named = pointsAt(host, request)
+      const rest = rules - named.reduce((sum, { points }) => sum + points, 0)
+      const parts = [
+        ...Object.entries(others).map(([of, points]) => ({ of, points: tenths(points) })),
+        ...named.map(({ points, rule }) => ({ of: rule, points })),
+        { of: 'other rules', points: tenths(rest) },
+      ].filter(({ of, points }) => of === 'memory' || points !== 0)
+      return { ...view, isChosen: at === 0, score: tenths(score), parts, refusal: '' }
+    })
+  const refused = all.flatMap(({ verdict: { refusal }, view }) =>
+    refusal === undefined
+      ? []
+      : [{ ...view, isChosen: false, score: null, parts: [], refusal: spelled(refusal) }],
+  )
+  return [...scored, ...refused.sort((a, b) => compare(a.host, b.host))]
+}

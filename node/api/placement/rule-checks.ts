@@ -1,0 +1,47 @@
+/** Whether a site accepts the rules of a VM, and which rules are broken. */
+import type { Failure } from '../../../protocols/errors.ts'
+import { PLACEMENT } from '../../../protocols/features.ts'
+import type { VmId } from '../../../protocols/ids.ts'
+import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
+import { type Breach, breachesOf, hasRules, whyHopeless } from '../../placement/breaches.ts'
+import { requestOf } from '../../placement/hosts.ts'
+import type { SiteVm } from '../../state/site.ts'
+import { isBySite, tiesOf } from '../../state/ties.ts'
+import { contradiction, tiesIn } from '../../vm/placement-rules.ts'
+import type { NewSpec } from '../../vm/spec.ts'
+import { specOf } from '../../vm/stored-spec.ts'
+import type { Context } from '../context.ts'
+import { reachableHosts } from '../vms/reachable-hosts.ts'
+
+/** Compares them with those of the site's other VMs. */
+export function refusesRules({ agreement }: Context, spec: NewSpec, id?: VmId): Failure | undefined {
+  const ties = tiesIn(spec.placement)
+  if (ties.length === 0) return undefined
+  const others = Object.values(agreement.site.state.vms).filter(
+    (vm) => vm.id !== id && !vm.deleting && tiesOf(vm).length > 0,
+  )
+  const why = contradiction(spec, others.map(specOf))
+  if (why !== undefined) return { code: 'USAGE', why: `placement: ${why}` }
+  return ties.some(isBySite) ? agreement.mesh.lacks(PLACEMENT) : undefined
+}
+
+/** For a VM with a changed spec. A rule that its host breaks is accepted with a warning, if a move could mend that. */
+export function checkNewRules(context: Context, vm: SiteVm): Outcome<string[]> {
+  const refused = refusesRules(context, specOf(vm), vm.id)
+  if (refused !== undefined) return failed(refused)
+  const hosts = reachableHosts(context)
+  const why = whyHopeless(requestOf(vm), hosts)
+  if (why === undefined) return ok(breachesOf([vm], hosts).map(warningOf))
+  const reasons = [{ host: context.config.identity.siteName, why }]
+  return failed({ code: 'NO_HOST', vm: vm.name, reasons, next: 'godwit peer list -o wide' })
+}
+
+export const warningOf = ({ name, why }: Breach): string =>
+  `${name} breaks a rule until it has moved: ${why}; see godwit vm explain ${name}`
+
+export function breachesHere(
+  context: Context,
+  vms = Object.values(context.agreement.site.state.vms),
+): Breach[] {
+  return vms.some(hasRules) ? breachesOf(vms, reachableHosts(context)) : []
+}

@@ -1,0 +1,73 @@
+/** `vm explain` and `peer label`. */
+import type { Command } from '../command.ts'
+import { DRY_RUN } from '../confirmation.ts'
+import { usage } from '../failures.ts'
+import { VM } from './arguments.ts'
+import { readSpec } from './vm-create.ts'
+import { labelsIn } from './vm-flags.ts'
+
+export const VM_EXPLAIN: Command = {
+  name: 'vm explain',
+  summary: 'Show which hosts a VM can have, and why; * marks its host',
+  about:
+    'Lists each host of its site with the rule that excludes it, or with its score. The chosen host is the one that the VM would get ' +
+    'if it were placed now. Nothing moves.',
+  arguments: [{ ...VM, optional: true }],
+  options: [
+    {
+      flags: '-f, --file <file>',
+      summary: 'spec of a VM that is not created yet; - reads standard input',
+      file: 'read',
+    },
+  ],
+  examples: [
+    ['vm explain web', 'why it is where it is'],
+    ['vm explain -f web.yaml', 'where it would be created in this site'],
+  ],
+  timeout: '15s',
+  async run(session) {
+    const name = session.words['vm']
+    if ((name === undefined) === (session.text('file') === undefined))
+      usage('name a VM, or a spec with --file', 'godwit vm explain --help')
+    const hosts = await (name === undefined
+      ? session.print('host-verdict', 'spec.explain', { spec: (await readSpec(session)).spec })
+      : session.print('host-verdict', 'vm.explain', { name }))
+    const [best] = hosts
+    if (best?.isChosen !== true) session.note('no host of its site can take it')
+    else if (name !== undefined && !best.isPresent)
+      session.note(`to move it there: godwit vm move ${name} --to ${best.site}/${best.host}`)
+    return 0
+  },
+}
+
+export const PEER_LABEL: Command = {
+  name: 'peer label',
+  summary: 'Change the labels of a host while it runs',
+  about:
+    'They count at once, and stay after a restart. Of this command and the configuration, the one that changed a key last decides. ' +
+    'A VM whose rule the change breaks is named in a warning, and stays where it is.',
+  arguments: [
+    { name: 'peer', summary: 'name, site/name or id; self for this peer', complete: 'peer' },
+    { name: 'label', summary: 'key=value sets one, key- removes one', optional: true, isList: true },
+  ],
+  options: [DRY_RUN],
+  examples: [
+    ['peer label crane disk=ssd rack=2', 'set two labels'],
+    ['peer label crane rack-', 'remove one'],
+    ['peer label crane', 'show its labels'],
+  ],
+  timeout: '30s',
+  async run(session) {
+    const typed = Object.entries(labelsIn(session.names, 'label', true))
+    const dryRun = session.has('dryRun')
+    const { name, warnings } = await session.print('peer-labels', 'peer.label', {
+      name: session.word('peer'),
+      set: Object.fromEntries(typed.filter(([, value]) => value !== null)),
+      remove: typed.flatMap(([key, value]) => (value === null ? [key] : [])),
+      dryRun,
+    })
+    session.warn(warnings)
+    if (dryRun) session.note(`${name} would have these labels`)
+    return 0
+  },
+}

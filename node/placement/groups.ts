@@ -1,0 +1,93 @@
+/** Places a VM for which more counts than its own rules: the members of its group that follow it, hosts that hold its data, a failover. */
+import type { PeerId, VmId } from '../../protocols/ids.ts'
+import { spelled } from '../../protocols/phrases.ts'
+import { tiesOf } from '../state/ties.ts'
+import { isHard, nameOfTie, type Tie } from '../vm/placement-rules.ts'
+import type { Host, PlaceRequest } from './filters.ts'
+import { requestOf, type Supposed, supposing } from './hosts.ts'
+import { place, type Placement, type Terms } from './place.ts'
+import { homeOf, type MeshState } from '../state/mesh.ts'
+
+export type Follower = Omit<Supposed, 'host'>
+
+export type Circumstances = Terms & {
+  /** The hosts that it may get; all when absent. Its followers may get any. */
+  readonly allows?: (host: PeerId) => boolean
+  /** It goes to another host only if none of these takes it. */
+  readonly preferred?: readonly PeerId[]
+  /** They come after it, so its place needs room for them. */
+  readonly followers?: readonly Follower[]
+  /** Rather than stay down it goes without room for its followers, and then breaks the rules that allow that. */
+  readonly isFailover?: boolean
+}
+
+/** Placements of followers for one answer. Each reads all VMs of the site. */
+const TRIALS_MAX = 256
+
+export function placeMember(request: PlaceRequest, hosts: readonly Host[], given: Circumstances): Placement {
+  const { allows = () => true, followers = [], isFailover = false, preferred = [] } = given
+  const asked = { ...request, following: [...(request.following ?? []), ...followers.map(({ id }) => id)] }
+  const attempt = (vm: PlaceRequest, after: readonly Follower[]): Placement => {
+    const vetoes = new Map(given.vetoes)
+    const allowed = hosts.filter(({ id }) => allows(id))
+    const near = allowed.filter(({ id }) => preferred.includes(id))
+    for (let trials = 0; ; trials += after.length) {
+      const first = near.length > 0 ? place(vm, near, { ...given, vetoes }) : undefined
+      const placed = first?.ok === true ? first : place(vm, allowed, { ...given, vetoes })
+      const why = placed.ok ? whyNotAll(vm, placed.host, hosts, after) : undefined
+      if (!placed.ok || why === undefined) return placed
+      if (trials >= TRIALS_MAX) return { ok: false, reasons: [{ host: 'each of the best hosts', why }] }
+      vetoes.set(placed.host, why)
+    }
+  }
+  const whole = attempt(asked, followers)
+  if (whole.ok || !isFailover || request.rules === undefined) return whole
+  const alone = attempt(asked, [])
+  return alone.ok ? alone : attempt({ ...asked, isLastResort: true }, [])
+}
+
+function whyNotAll(
+  first: PlaceRequest,
+  host: PeerId,
+  hosts: readonly Host[],
+  followers: readonly Follower[],
+): string | undefined {
+  const { diskBytes: bytes, id = '', spec = '', vm: name } = first
+  const placed: Supposed[] = [{ id, name, spec, bytes, host }]
+  for (const [at, vm] of followers.entries()) {
+    const request = { ...requestOf(vm), isMove: true, following: followers.slice(at).map((each) => each.id) }
+    const then = supposing(hosts, placed, vm.id)
+    const next = place(request, then)
+    if (next.ok) placed.push({ ...vm, host: next.host })
+    else {
+      const hostName = hosts.find((each) => each.id === host)?.name
+      return `cannot take ${vm.name} too: ${spelled(next.reasons.find((each) => each.host === hostName)?.why ?? '')}`
+    }
+  }
+  return undefined
+}
+
+/** Those of `others` that a hard `together` binds to the VM, also by way of each other. */
+export function boundTo<Vm extends { readonly id: VmId; readonly spec: string }>(
+  vm: { readonly id: VmId; readonly spec: string },
+  others: readonly Vm[],
+  counts: (tie: Tie) => boolean = () => true,
+): Vm[] {
+  const bonds = (each: typeof vm): Tie[] =>
+    tiesOf(each).filter((tie) => tie.kind === 'together' && counts(tie))
+  if (bonds(vm).length === 0) return []
+  const hard = new Set([vm, ...others].flatMap(bonds).filter(isHard).map(nameOfTie))
+  const [groups, bound] = [new Set(bonds(vm).map(nameOfTie)), new Set<Vm>()]
+  for (const group of groups)
+    for (const other of hard.has(group) ? others : []) {
+      const own = bonds(other).map(nameOfTie)
+      if (other.id === vm.id || !own.includes(group)) continue
+      bound.add(other)
+      for (const each of own) groups.add(each)
+    }
+  return [...bound]
+}
+
+/** The VMs of a site that have rules by site. When it is lost, they follow the first one that comes back. */
+export const tiedAt = (mesh: MeshState, site: string): VmId[] =>
+  Object.keys(mesh.tied ?? {}).filter((id) => homeOf(mesh, id).site === site)
