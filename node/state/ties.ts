@@ -71,14 +71,15 @@ export const fellowsIn = (groups: Groups, tie: Tie, vm: VmId | undefined): Membe
 
 const written = optional(list(record({ ...tieTerms, by: optional(text(63)) }), RULES_MAX))
 const tiesShape = record({ apart: written, together: written })
-const read = new WeakMap<object, readonly Tie[]>()
+type AgreedTie = NonNullable<MeshState['tied']>[string]['ties'][number]
+const read = new WeakMap<object, readonly AgreedTie[]>()
 
 /** None if the spec has something else under these keys: no entry may make a state machine throw. */
-export function tiesOf(vm: { readonly spec: string }): readonly Tie[] {
+export function tiesOf(vm: { readonly spec: string }): readonly AgreedTie[] {
   const spec = agreedSpec(vm)
   if (!('placement' in spec)) return []
   try {
-    if (!read.has(spec)) read.set(spec, tiesIn(tiesShape(spec.placement, 'placement')))
+    if (!read.has(spec)) read.set(spec, tiesIn(tiesShape(spec.placement, 'placement')) as AgreedTie[])
   } catch (error) {
     if (!(error instanceof GodwitError)) throw error
   }

@@ -33,6 +33,15 @@ export const TRAITS: Readonly<Record<string, Trait>> = {
   'several disks': { spec: () => ({ disks: [{ image: 'data' }, { sizeMiB: 2 }] }) },
   'two CPUs and a watchdog': { spec: () => ({ cpus: 2, watchdog: true }) },
   'user data': { spec: (n) => ({ cloudInit: { userData: `#cloud-config\npassword: wörd-${n}\n` } }) },
+  'rules of placement': {
+    spec: (n) => ({
+      placement: {
+        require: ['not broken'],
+        together: [{ group: `g${n}`, weight: 1 }],
+        apart: [{ group: `h${n}`, by: 'site', max: 4 }],
+      },
+    }),
+  },
   'no autostart': { spec: () => ({ autostart: false }) },
   'a dependency': {
     slots: ['neighbour'],

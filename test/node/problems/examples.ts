@@ -55,6 +55,10 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
   'stuck-vm': known(vmWith({ state: 'paused', why: 'disk full' })),
   'unsynced-copy': copy('out-of-sync', 'the disk of heron is full'),
   'paused-protection': known(vmWith({ unprotected: { kind: 'paused', why: 'the disk of /srv is full' } })),
+  'broken-rule': {
+    ...known({}),
+    breaches: [{ name: 'web', why: 'quay does not meet "disk = ssd": it has disk=hdd' }],
+  },
   'spent-budget': withBudget('spent'),
   'late-replica': known(
     vmWith({
