@@ -55,6 +55,10 @@ import { ROUND_TRIPS } from './round-trips.ts'
 import { LINKS } from './show-links.ts'
 import { STATUS } from './show-problems.ts'
 import { VIEWS } from './show.ts'
+import { CAPACITY } from './sites/capacity.ts'
+import { DRAINED } from './sites/drained.ts'
+import { OFFERS } from './sites/offers.ts'
+import { PRICES } from './sites/prices.ts'
 import { ALERT_TEST } from './test-alert.ts'
 import { GUEST_ACCESS } from './vms/access.ts'
 import { VM_LIST } from './vms/all-vms.ts'
@@ -134,6 +138,10 @@ export const HANDLERS: Required<Handlers> = {
   ...LINKS,
   ...STATUS,
   ...VIEWS,
+  ...CAPACITY,
+  ...DRAINED,
+  ...OFFERS,
+  ...PRICES,
   ...ALERT_TEST,
   ...GUEST_ACCESS,
   ...VM_LIST,

@@ -1,6 +1,7 @@
 /** Every command of the CLI, in the order of help, with the names that incus, docker, kubectl and nomad have for the same. */
 import type { Command } from './command.ts'
 import { ALERT_TEST } from './commands/alert.ts'
+import { CAPACITY } from './commands/capacity.ts'
 import { EVENT_COMMANDS } from './commands/events.ts'
 import { IMAGE_COMMANDS } from './commands/image.ts'
 import { IMAGE_PIN_COMMANDS } from './commands/image-pins.ts'
@@ -43,6 +44,7 @@ const ROWS: readonly Command[] = [
   WAIT,
   ...EVENT_COMMANDS,
   ...LOAD_COMMANDS,
+  CAPACITY,
   ALERT_TEST,
   ...SITE_COMMANDS,
   SITE_RECOVER_COMMAND,

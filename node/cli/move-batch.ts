@@ -13,6 +13,7 @@ import { follow, type FollowTerms } from './job-wait.ts'
 import { tellForecast } from './move-start.ts'
 import type { Session } from './session.ts'
 import { runEach } from './several.ts'
+import { tellChoice } from './choice-text.ts'
 
 const VM = { name: 'vm', summary: 'VM to move', several: 'at once' } as const
 /** For the leader to record the end of the last move. */
@@ -87,6 +88,7 @@ async function followStep(session: Session, watcher: PlanWatcher, terms: FollowT
   if (job === '' && refusal !== undefined && Object.hasOwn(RULES, refusal.code))
     throw new GodwitError(refusal as Failure)
   if (job === '') throw failureOfJob({ ...(watcher.job as JobView), next: '', ...whyWithoutJob(step) })
+  tellChoice(session, forecast?.choice)
   tellForecast(session, name, forecast)
   session.warn(warnings)
   if (session.has('detach')) return showStarted(session, { job, warnings, batch: terms.batch })

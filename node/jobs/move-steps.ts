@@ -83,7 +83,7 @@ export function draftMoves(
       terms: JSON.stringify(terms),
       isEager,
       // All start together, or all wake at the same hour.
-      isStrict: isEager || terms.window !== undefined,
+      isStrict: isEager || terms.window !== undefined || terms.cheapestHours !== undefined,
       isForeign: false,
       ...(drains && { drains: drains.id }),
       steps,
@@ -109,7 +109,7 @@ export const MOVE: StepKind = {
   measure(scene, peer, done) {
     const params = paramsOf(scene)
     const answered: Done<Answer<'vm.forecast'>> = (outcome) => {
-      if (outcome.ok) return done(ok({ atOnce: outcome.value.atOnce ?? 1, forecast: outcome.value }))
+      if (outcome.ok) return done(ok({ atOnce: outcome.value.atOnce ?? 1, forecast: brief(outcome.value) }))
       const { code } = outcome.failure
       done(
         code === 'UNSUPPORTED' || code === 'TIMEOUT' || code === 'BUDGET_SPENT' ? ok({ atOnce: 1 }) : outcome,
@@ -131,4 +131,10 @@ export const MOVE: StepKind = {
 const paramsOf = ({ plan, step }: Scene): Params<'vm.forecast'> => ({
   ...(JSON.parse(plan.terms) as MoveTerms),
   name: step.subject,
+})
+
+/** A step keeps about a kilobyte of it. */
+const brief = ({ choice, ...forecast }: Answer<'vm.forecast'>): Answer<'vm.forecast'> => ({
+  ...forecast,
+  ...(choice && { choice: { offers: choice.offers.slice(0, 2), refusals: choice.refusals.slice(0, 1) } }),
 })

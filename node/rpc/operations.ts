@@ -16,6 +16,7 @@ import { MESH } from './operations/mesh.ts'
 import { OPERATORS } from './operations/operators.ts'
 import { BACKUPS } from './operations/backups.ts'
 import { POINTS } from './operations/points.ts'
+import { SITES } from './operations/sites.ts'
 import { REPLICAS } from './operations/replicas.ts'
 import type { Operation } from './operations/row.ts'
 import { VM_ACCESS } from './operations/vm-access.ts'
@@ -43,6 +44,7 @@ const rows = {
   ...REPLICAS,
   ...FAILOVER,
   ...LOST_SITE,
+  ...SITES,
   ...BACKUPS,
   ...IMAGES,
   ...JOBS,

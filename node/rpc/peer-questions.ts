@@ -18,6 +18,7 @@ import { type Askers, checkTexts, flag, IMAGE_ID, job, named, nothing, VM_ID } f
 import { historyQuestion } from './history-params.ts'
 import { type JobView, jobView, type KeptView, seriesView, vmPage } from './views.ts'
 import { LOST_SITE_QUESTIONS } from './operations/lost-site.ts'
+import { SITE_QUESTIONS } from './operations/sites.ts'
 import { FAILOVER_QUESTIONS } from './operations/failover.ts'
 import { REPLICA_QUESTIONS } from './operations/replicas.ts'
 import { BACKUP_QUESTIONS } from './operations/backups.ts'
@@ -68,6 +69,7 @@ export const PEER_QUESTIONS = {
   ...FAILOVER_QUESTIONS,
   ...LOST_SITE_QUESTIONS,
   ...SLEEP_QUESTIONS,
+  ...SITE_QUESTIONS,
   ...BACKUP_QUESTIONS,
   ...PAIR_QUESTIONS,
   /** Room for a VM that moves to this site. */

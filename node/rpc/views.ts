@@ -8,6 +8,7 @@ import { MEASURES } from '../history/tiers.ts'
 import { COPY_STATES } from '../../protocols/pairs.ts'
 import { TAKEOVER_KINDS } from '../../protocols/points.ts'
 import { HEALTH_STATES } from '../../protocols/health.ts'
+import { choiceView } from './choice-view.ts'
 
 export const SCHEMA_VERSION = 1
 
@@ -435,6 +436,7 @@ export const moveForecast = z.object({
       'the hours that were asked for, with the time zone of the host; waiting for them is not counted',
     ),
   warnings: moveWarnings,
+  choice: choiceView.optional(),
 })
 
 const jobStep = z.object({

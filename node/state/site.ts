@@ -159,6 +159,11 @@ const stateShape = record({
   plans: since(PLANS, optional(dictionary(planShape, PLAN_STEPS_KEPT))),
   /** By host, from its first `host-label` on: the labels of its configuration. Those in `hosts` count. */
   configuredLabels: since(PLACEMENT, optional(dictionary(hostFields.labels, SITE_PEERS_MAX))),
+  /** VMs that drains took from their hosts, the oldest first (drained.ts). */
+  drained: since(
+    PLACEMENT,
+    optional(list(record({ vm: vmId, name, from: peerId, at: peerId }), SITE_VMS_MAX)),
+  ),
   /** The rule for VMs whose spec has none. */
   protect: since(POINTS, optional(protectionText)),
   /** Of hosts that sleep, or have slept. */

@@ -153,6 +153,10 @@ function planVms(
           site,
           memoryMiB: Math.round(row.memory ?? VM_MIB),
           image: image ?? '',
+          ...(row.cpus !== undefined && { cpus: row.cpus }),
+          ...(row.load !== undefined && { load: row.load }),
+          ...(row.peak !== undefined && { peak: row.peak }),
+          ...(row.busy !== undefined && { busy: row.busy }),
           ...protectionAt(index),
         }
       }),

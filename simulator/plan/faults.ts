@@ -1,5 +1,5 @@
 /** What the parts of the reader tell: mistakes with their place, and what they filled in. */
-import type { Cell, Row } from './table.ts'
+import type { Cell, Row } from '../../node/base/typed-table.ts'
 
 /** Of a value in mesh.yaml. */
 export type Path = readonly (string | number)[]

@@ -5,7 +5,7 @@
 import { z } from 'zod'
 import { DEFAULT_RPO } from '../../node/vm/protection.ts'
 import { NAME_LENGTH_MAX } from '../../protocols/limits.ts'
-import { TEXT_LENGTH_MAX } from './table.ts'
+import { TEXT_LENGTH_MAX } from '../../node/base/typed-table.ts'
 import {
   parseDuration,
   parseMbit,
@@ -15,6 +15,7 @@ import {
   parseShare,
   type Quantity,
 } from './units.ts'
+import { parseHours } from '../../protocols/rate/schedule.ts'
 
 /** A round trip for each pair of more sites is more than a person reads, and a run with them takes hours. */
 export const SITES_MAX = 256
@@ -215,6 +216,21 @@ const vm = z.strictObject({
   memory: quantity(parseMiB)
     .optional()
     .meta(about('its memory', '`2 GiB`', '1 GiB')),
+  cpus: count.optional().meta(about('its CPUs', 'number', '1')),
+  load: quantity(parseShare)
+    .optional()
+    .meta(about('for `balance`: how busy its CPUs are for most of the day', '`10 %`', '10 %')),
+  peak: quantity(parseShare)
+    .optional()
+    .meta(about('the same in its busy hours', '`90 %`', '80 %, or `load` if that is more')),
+  busy: written
+    .transform((text, context) => {
+      const hours = parseHours(text)
+      if (hours === undefined) context.addIssue('must be two times of the day: 08:00-18:00')
+      return hours ?? z.NEVER
+    })
+    .optional()
+    .meta(about('its busy hours', '`08:00-18:00`', 'four hours that each run draws')),
   image: name.optional().meta(about('image that its disk starts from', 'text', 'the only image, or none')),
   protect: protect
     .optional()
@@ -313,6 +329,8 @@ export const SYNONYMS: Readonly<Record<string, readonly string[]>> = {
   download: ['down'],
   upload: ['up'],
   ram: ['memory'],
+  cores: ['cpus'],
+  vcpus: ['cpus'],
   region: ['area'],
   group: ['area'],
   provider: ['line'],

@@ -43,6 +43,11 @@ export type PlannedVm = {
   readonly name: string
   readonly site: string
   readonly memoryMiB: number
+  readonly cpus?: number
+  /** Busy shares of its CPUs, outside and inside the minutes of the day in `busy`. */
+  readonly load?: number
+  readonly peak?: number
+  readonly busy?: { readonly from: number; readonly until: number }
   /** Empty for a disk that starts blank. */
   readonly image: string
   /** `replicas`: names of sites. `rpoMs`: of those. */

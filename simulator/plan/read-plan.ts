@@ -10,7 +10,7 @@ import { buildPlan } from './build-plan.ts'
 import type { Path, Table, Telling } from './faults.ts'
 import { type MeshFile, meshFile, SYNONYMS } from './mesh-file.ts'
 import type { MeshPlan } from './mesh-plan.ts'
-import { parseTable } from './table.ts'
+import { parseTable } from '../../node/base/typed-table.ts'
 
 export type ReadPlan = {
   readonly plan: MeshPlan

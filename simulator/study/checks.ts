@@ -12,11 +12,11 @@ const GUESTS = [
 ]
 
 /** Of a question that simulates no whole peers. */
-export const unchecked = (): Check[] =>
+export const unchecked = (why: string): Check[] =>
   GUESTS.map(({ name }) => ({
     name,
     state: 'not checked',
-    why: 'only the download was simulated, without VMs',
+    why,
   }))
 
 /** @param violation what ended the run early */

@@ -39,6 +39,14 @@ export const MEASURES = {
   busiestMonthMB: { label: 'sent and received by the busiest site in 30 days', unit: 'MB', better: 'less' },
   upPeakKbit: { label: 'most that a site sent in a second', unit: 'kbit/s', better: 'less' },
   upPeakShare: { label: 'most of its uplink that a site used in a second', unit: '%', better: 'less' },
+  hostsWithoutSpare: { label: 'hosts whose VMs would not fit on the others', unit: '', better: 'less' },
+  unmetShare: { label: 'CPU demand that is not met without moves', unit: '%', better: 'less' },
+  balancedUnmetShare: { label: 'CPU demand that is not met with mode: auto', unit: '%', better: 'less' },
+  overloadHours: { label: 'hours of overloaded hosts without moves', unit: '', better: 'less' },
+  balancedOverloadHours: { label: 'hours of overloaded hosts with mode: auto', unit: '', better: 'less' },
+  moves: { label: 'moves that this takes', unit: '', better: 'less' },
+  movedMB: { label: 'memory that those moves carry', unit: 'MB', better: 'less' },
+  hostsAsleep: { label: 'hosts that could sleep, with room for a failure', unit: '', better: 'more' },
 } as const satisfies Readonly<Record<string, Row>>
 
 export type MeasureKey = keyof typeof MEASURES

@@ -36,6 +36,8 @@ type Asked =
       run(scene: Scene, notes: Notes, target: string | undefined): void
     }
   | {
+      /** Why the invariants of guests are not checked. */
+      readonly leavesOut: string
       /** Without whole peers. @returns The virtual seconds that it took. */
       simulate(plan: MeshPlan, seed: number, notes: Notes, target: string | undefined): number
     }

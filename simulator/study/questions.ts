@@ -1,6 +1,7 @@
 /** Every question that `godwit sim run` answers, in the order of `godwit sim list`. */
 import type { Question } from './question.ts'
 import { BACKBONE_CUT } from './questions/backbone-cut.ts'
+import { BALANCE } from './questions/balance.ts'
 import { EVENTS } from './questions/events.ts'
 import { FAILOVER } from './questions/failover.ts'
 import { IDLE } from './questions/idle.ts'
@@ -17,5 +18,6 @@ export const QUESTIONS: readonly Question[] = [
   FAILOVER,
   SITE_LOSS,
   ROLLING_RESTART,
+  BALANCE,
   EVENTS,
 ]

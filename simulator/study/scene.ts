@@ -208,9 +208,9 @@ export class Scene {
   }
 
   #create(vm: SceneVm, attempt: number): void {
-    const { failover = 'manual', name, site, memoryMiB } = vm.plan
+    const { cpus = 1, failover = 'manual', name, site, memoryMiB } = vm.plan
     const protect = ruleOf(vm.plan)
-    const spec = { ...specNamed(name), memoryMiB, failover, ...(protect && { protect }) }
+    const spec = { ...specNamed(name), cpus, memoryMiB, failover, ...(protect && { protect }) }
     this.ask<{ id: string }>(site, 'vm.create', { spec, start: true, dryRun: false }, (outcome) => {
       if (outcome.ok) vm.id = outcome.value.id
       else if (attempt >= ATTEMPTS_MAX) vm.refused = outcome.failure.code

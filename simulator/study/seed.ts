@@ -43,7 +43,7 @@ export const STUDY: Pick<Kind<StudyJob, SeedAnswer, never>, 'name' | 'run'> = {
         ok: true,
         hash,
         ...notes.all(),
-        checks: unchecked(),
+        checks: unchecked(asked.leavesOut),
         virtualMs: 1_000 * seconds,
         cpuMs: Math.round(cpuMs() - beganMs),
       }

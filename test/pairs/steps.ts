@@ -294,6 +294,17 @@ export const drain = (to?: string): Step => ({
   after: (before, now) => moved(before, now, to ?? before.vm.site, 'auto'),
 })
 
+export const drainAndMoveBack = (to: string): Step => ({
+  name: 'peer drain --undo --move-back',
+  async run({ before: { vm }, type }) {
+    const ran = await type('peer', 'drain', vm.host, '--move-vms', '--to', to)
+    const undone = await type('peer', 'drain', vm.host, '--undo', '--move-back')
+    return undone.code === 0 ? ran : undone
+  },
+  fails: isPinned,
+  after: (before, now) => moved(before, now, before.vm.host, 'auto'),
+})
+
 /** Beside a name that no VM has, so that the command is a batch, and this VM its only move. */
 export const moveInBatch = (to: Target): Step => ({
   name: 'vm move of several VMs',

@@ -102,6 +102,7 @@ export const ACTIONS: Readonly<Record<string, Action>> = {
   'move whose peer is killed': { isAlone: true, steps: [step.moveWhilePeerDies(away)] },
   drain: { isAlone: true, steps: [step.drain()] },
   'drain to another site': { isAlone: true, steps: [step.drain(AWAY)] },
+  'drain, and move back': { isAlone: true, steps: [step.drainAndMoveBack(AWAY)] },
   'restart of its peer': { isAlone: true, steps: [step.restartPeer('SIGTERM'), step.restartPeer('SIGKILL')] },
   'start and stop while its peer is down': {
     isAlone: true,

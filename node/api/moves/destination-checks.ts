@@ -6,7 +6,7 @@ import { compareEpochs } from '../../../protocols/epoch.ts'
 import { failed, ok } from '../../../protocols/outcome.ts'
 import type { Words } from '../../../protocols/phrases.ts'
 import { takesChecks } from '../closed-guests.ts'
-import type { Handlers } from '../context.ts'
+import type { Context, Handlers } from '../context.ts'
 import { atLeader } from '../forwarding.ts'
 import { learnHosts } from '../vms/host-abilities.ts'
 import { nameOfPeer } from '../lookup.ts'
@@ -25,7 +25,8 @@ import { forModel, whyNoCpu } from '../../moving/cpu-model-checks.ts'
 import { whyCold } from '../../moving/live-checks.ts'
 import type { Addresses } from '../../moving/subnets.ts'
 import { noHostFor, refusedMove, whyPinned } from '../../moving/remedies.ts'
-import type { Params } from '../../rpc/operations.ts'
+import type { CallOf, Params } from '../../rpc/operations.ts'
+import { withCurrentDrain } from '../sites/drained.ts'
 
 /** Hosts in one answer. */
 const REASONS_MAX = 64
@@ -34,7 +35,7 @@ const ADDRESSES_MAX = 32
 
 export const DESTINATION_CHECKS = {
   'move.check'(context, call) {
-    atLeader(context, call, () =>
+    whenCurrent(context, call, () =>
       learnHosts(context, specOf(call.params).placement, (learnt) => {
         const { vm, name, spec, from, host, followers = [] } = call.params
         const { state } = context.agreement.site
@@ -92,6 +93,9 @@ export const DESTINATION_CHECKS = {
   'move.reserve': (context, call) =>
     atLeader(context, call, () => context.moves.reservations.reserve(call.params, call.done)),
 } satisfies Handlers
+
+const whenCurrent = (context: Context, call: CallOf<'move.check'>, here: () => void): void =>
+  atLeader(context, call, () => withCurrentDrain(context, call.params.host, call.done, here))
 
 /** What keeps the VM from every host of the site. */
 function whyNotHere(state: SiteState, { vm, name, epoch }: Params<'move.check'>): Words | undefined {

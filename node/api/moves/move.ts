@@ -26,6 +26,9 @@ import type { MoveForecast } from '../../rpc/views.ts'
 import { guestOf } from '../vms/access.ts'
 import type { Call } from '../../rpc/call.ts'
 import { PAIRS } from '../../../protocols/features.ts'
+import { withCurrentDrain } from '../sites/drained.ts'
+import { chooseDestination } from '../sites/move-away.ts'
+import { withCheapestWindow } from '../sites/prices.ts'
 
 /** What the record of its job keeps of a move, until the logs have it. */
 export type MoveOrder = { readonly vm: VmId; readonly epoch: SiteVm['epoch']; readonly to: Order }
@@ -43,6 +46,7 @@ export const MOVES = {
     atHost(context, call, (vm) => {
       if (assigned !== undefined && assigned.host !== vm.host)
         refuse({ code: 'MOVE_REFUSED', vm: vm.name, why: 'another command has just moved it' })
+      const timed = withCheapestWindow(context, params)
       check(context, vm, params, (checked) => {
         if (isRepeated()) return done(ok({ job: m() }))
         if (!checked.ok) return done(checked)
@@ -51,7 +55,7 @@ export const MOVES = {
         const refusal = whyNotNow(context, now)
         if (refusal !== undefined) return done(failed(refusal))
         const job = m()
-        const { host = '', site } = checked.value
+        const { choice, host = '', site } = checked.value
         const { bridges, bwlimit: bytesPerSecond } = params
         const known = knownOf(context, now, params, checked.value)
         const to = {
@@ -59,11 +63,15 @@ export const MOVES = {
           host,
           bridges,
           bytesPerSecond,
-          wishes: wishesOf(now, params),
+          wishes: wishesOf(now, timed),
           whyCold: whyCold(known),
         }
         moves.begin(job, { ...now, spec: withBridges(now, bridges) }, to)
-        const answer = ok({ job, ...warningsOf(context, now, params, checked.value, known) })
+        const answer = ok({
+          job,
+          ...(choice && { choice }),
+          ...warningsOf(context, now, params, checked.value, known),
+        })
         jobs.accept(job, { vm: vm.id, epoch: now.epoch, to } satisfies MoveOrder, () => done(answer))
       })
     })
@@ -101,35 +109,45 @@ export function beginAgain(
 }
 
 function forecastMove(context: Context, call: Call<Params<'vm.forecast'>, MoveForecast>): void {
-  const { params, done } = call
-  atHost(context, call, (vm) =>
-    check(context, vm, params, (checked) => {
-      if (!checked.ok) return done(checked)
-      const { host } = checked.value
-      if (host === undefined)
-        return done(failed({ code: 'UNSUPPORTED', what: 'a forecast by an older peer' }))
-      const known = knownOf(context, vm, params, checked.value)
-      const isRunning = hasMemory(known.guest)
-      const terms = {
-        host,
-        limit: params.bwlimit,
-        isRunning,
-        mode: params.mode,
-        whyCold: isRunning ? whyCold(known) : '',
-      }
-      const spec = runningSpec(vm.spec, context.vms.startedSpec(vm.id), undefined) ?? vm.spec
-      const { config, ports } = context
-      const window = params.window && {
-        window: printWindow(params.window, config.limits.wallTime, ports.clock.wallMs()),
-      }
-      const isResting = restOf(known) !== undefined && terms.whyCold === ''
-      forecast(context, { ...vm, spec }, terms, (made) => {
-        if (!made.ok) return done(made)
-        const figures = isResting ? withoutDowntime(made.value) : made.value
-        done(ok({ ...figures, ...window, ...warningsOf(context, vm, params, checked.value, known) }))
-      })
-    }),
-  )
+  atHost(context, call, (vm) => {
+    const params = withCheapestWindow(context, call.params)
+    check(context, vm, params, (checked) =>
+      checked.ok ? forecastTo(context, vm, params, checked.value, call.done) : call.done(checked),
+    )
+  })
+}
+
+function forecastTo(
+  context: Context,
+  vm: SiteVm,
+  params: Params<'vm.forecast'>,
+  to: Target,
+  done: Done<MoveForecast>,
+): void {
+  const { choice, host } = to
+  if (host === undefined) return done(failed({ code: 'UNSUPPORTED', what: 'a forecast by an older peer' }))
+  const known = knownOf(context, vm, params, to)
+  const isRunning = hasMemory(known.guest)
+  const terms = {
+    host,
+    limit: params.bwlimit,
+    isRunning,
+    mode: params.mode,
+    whyCold: isRunning ? whyCold(known) : '',
+  }
+  const spec = runningSpec(vm.spec, context.vms.startedSpec(vm.id), undefined) ?? vm.spec
+  const { config, ports } = context
+  const window = params.window && {
+    window: printWindow(params.window, config.limits.wallTime, ports.clock.wallMs()),
+  }
+  const isResting = restOf(known) !== undefined && terms.whyCold === ''
+  forecast(context, { ...vm, spec }, terms, (made) => {
+    if (!made.ok) return done(made)
+    const figures = isResting ? withoutDowntime(made.value) : made.value
+    done(
+      ok({ ...figures, ...window, ...(choice && { choice }), ...warningsOf(context, vm, params, to, known) }),
+    )
+  })
 }
 
 /** For a guest that is paused anyway. */
@@ -194,6 +212,13 @@ function warningsOf(
 
 /** On the VM's host. */
 function check(context: Context, vm: SiteVm, params: Params<'vm.forecast'>, done: Done<Target>): void {
+  const to = findTarget(context, params.to)
+  withCurrentDrain(context, to.ok ? to.value.host : undefined, done, () =>
+    checkNow(context, vm, params, done),
+  )
+}
+
+function checkNow(context: Context, vm: SiteVm, params: Params<'vm.forecast'>, done: Done<Target>): void {
   const { agreement } = context
   const refusal = whyNotNow(context, vm)
   if (refusal !== undefined) return done(failed(refusal))
@@ -204,13 +229,28 @@ function check(context: Context, vm: SiteVm, params: Params<'vm.forecast'>, done
   const running =
     params.mode === 'cold' ? undefined : runningSpec(spec, context.vms.startedSpec(vm.id), params.bridges)
   const isLiveWanted = params.mode !== 'cold' && hasMemory(context.vms.moving.stateOf(vm.id))
-  preflight(context, { ...vm, spec, running, along: params.along }, target, isLiveWanted, (checked) => {
-    if (!checked.ok) return done(checked)
-    const refused = whyRefused(vm.name, knownOf(context, vm, params, checked.value), params.to)
-    if (refused !== undefined) return done(failed(refused))
-    if (params.checks === undefined) return done(checked)
-    tryHere(context, vm, params, checked.value, done)
-  })
+  const checkSite = (site: string, answer: Done<Target>): void =>
+    preflight(
+      context,
+      { ...vm, spec, running, along: params.along },
+      { ...target, site },
+      isLiveWanted,
+      (checked) => {
+        const refused =
+          checked.ok && whyRefused(vm.name, knownOf(context, vm, params, checked.value), params.to)
+        answer(refused ? failed(refused) : checked)
+      },
+    )
+  const chosen: Done<Target> = (to) =>
+    to.ok && params.checks !== undefined ? tryHere(context, vm, params, to.value, done) : done(to)
+  if (params.to !== 'auto') return checkSite(target.site, chosen)
+  const move = {
+    vm,
+    check: checkSite,
+    forecast: (to: Target, made: Done<MoveForecast>) => forecastTo(context, vm, params, to, made),
+    restartsGuest: (to: Target) => isLiveWanted && whyCold(knownOf(context, vm, params, to)) !== '',
+  }
+  chooseDestination(context, move, chosen)
 }
 
 /** A check that fails before the move would only send the VM there and back. */

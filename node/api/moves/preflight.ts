@@ -27,11 +27,14 @@ import { levelOfSpec } from '../../vm/spec-levels.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import { connectedOf } from '../lookup.ts'
 import { followersOf } from '../placement/group-moves.ts'
+import type { ChoiceView } from '../../rpc/choice-view.ts'
 
 /** With the host's answer, once there is one. */
 export type Target = Partial<Answer<'move.check-host'>> & {
   readonly site: string
   readonly host: PeerId | undefined
+  /** Of `--to auto` across sites. */
+  readonly choice?: ChoiceView
 }
 
 /** `running`: the spec of the machine that is to move with its memory, if it is not `spec`. `along`: as for `followersOf`. */

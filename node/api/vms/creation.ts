@@ -23,11 +23,13 @@ import { latestLayout, learnHosts } from './host-abilities.ts'
 import { reachableHosts, withFreePorts } from './reachable-hosts.ts'
 import { findPeer, nameOfPeer } from '../lookup.ts'
 import { committedAtLeader } from '../lost-answers.ts'
-import type { CallOf } from '../../rpc/operations.ts'
+import type { CallOf, Params } from '../../rpc/operations.ts'
 import { BLANK } from '../../../storage/images/blank.ts'
 import { withholds } from '../../reconcile/user-data-extraction.ts'
 import type { Host } from '../../placement/filters.ts'
 import { diskIn, slotCount, slotted, withoutDiskHistory } from '../../vm/disk-slots.ts'
+import { siteRule } from '../../points/points.ts'
+import { createAway, siteAsked } from '../sites/create-away.ts'
 
 type Order = {
   readonly spec: (hosts: readonly Host[]) => VmSpec
@@ -45,18 +47,23 @@ type Order = {
 
 export const VM_CREATION = {
   'vm.create'(context, call) {
-    const { host, spec: written, ...params } = call.params
-    const spec = withoutDiskHistory(written)
+    const away = call.hops === 0 ? siteAsked(context, call.params) : undefined
+    if (away !== undefined) return createAway(context, away, call)
+    // An older leader does not know the option.
+    const { site: _, ...params } = call.params
+    committedAtLeader(context, { ...call, params }, () => createNew(context, params, [], call.done))
+  },
+
+  'vm.create-here'(context, call) {
     committedAtLeader(context, call, () => {
-      const required = host === undefined ? {} : { required: hostOfSite(context, host) }
-      const disks = checkedDisks(context, spec)
-      const place = { site: context.config.identity.site, hosts: context.agreement.site.state.hosts }
-      const refused =
-        whyNoReplicas(context.agreement.mesh.state, place, spec.protect) ??
-        whyNotAutomatic(context.agreement.site.state, spec)
-      if (refused !== undefined) refuse(refused)
-      const complete = (hosts: readonly Host[]): VmSpec => withMachine(spec, hosts, latestLayout(context))
-      create(context, { ...params, ...required, spec: complete, disks }, call.done)
+      const own = Object.values(context.agreement.site.state.images)
+      const foreign = call.params.images.filter(({ name }) => !own.some((each) => each.name === name))
+      const downloads = foreign
+        .filter(({ image }) => !own.some((each) => each.image === image))
+        .map(({ dataBytes, name, site }) => ({ name, site, dataBytes }))
+      createNew(context, call.params, foreign, (outcome) =>
+        call.done(outcome.ok ? ok({ ...outcome.value, downloads }) : outcome),
+      )
     })
   },
 
@@ -74,6 +81,26 @@ export const VM_CREATION = {
     })
   },
 } satisfies Handlers
+
+/** @param foreign Images of other sites, by the names that the spec has for them. */
+function createNew(
+  context: Context,
+  { dryRun, extendsRule, host, spec: written, start }: Params<'vm.create'>,
+  foreign: readonly SiteImage[],
+  done: CallOf<'vm.create'>['done'],
+): void {
+  const { state } = context.agreement.site
+  const rule = extendsRule && { protect: { ...siteRule(state.protect), ...written.protect } }
+  const spec = withoutDiskHistory({ ...written, ...rule })
+  const required = host === undefined ? {} : { required: hostOfSite(context, host) }
+  const disks = checkedDisks(context, spec, foreign)
+  const place = { site: context.config.identity.site, hosts: state.hosts }
+  const refused =
+    whyNoReplicas(context.agreement.mesh.state, place, spec.protect) ?? whyNotAutomatic(state, spec)
+  if (refused !== undefined) refuse(refused)
+  const complete = (hosts: readonly Host[]): VmSpec => withMachine(spec, hosts, latestLayout(context))
+  create(context, { dryRun, start, ...required, spec: complete, disks }, done)
+}
 
 function create(context: Context, order: Order, done: CallOf<'vm.create'>['done']): void {
   const { agreement, config, ports } = context
@@ -129,8 +156,8 @@ function create(context: Context, order: Order, done: CallOf<'vm.create'>['done'
 function hostOfSite(context: Context, typed: string): PeerId {
   const { id } = must(findPeer(context, typed))
   if (Object.hasOwn(context.agreement.site.state.hosts, id)) return id
-  const why = `${typed} is not a host of site ${context.config.identity.siteName}, and a VM is created in the site where the command is typed`
-  return refuse({ code: 'USAGE', why, next: `the same command on ${typed}` })
+  const why = `${typed} is not a host of site ${context.config.identity.siteName}`
+  return refuse({ code: 'USAGE', why, next: 'godwit peer list' })
 }
 
 const NO_IMAGE = { image: BLANK.image, name: 'blank', bytes: BLANK.bytes, dataBytes: 0 }
@@ -141,7 +168,11 @@ export const imageNamed = (images: Readonly<Record<string, SiteImage>>, name: st
   refuse({ code: 'NOT_FOUND', what: 'image', name })
 
 /** The images of its disks, by slot. @throws GodwitError when this site cannot create a VM from the spec. */
-export function checkedDisks({ agreement }: Context, spec: NewSpec): SiteImage[] {
+export function checkedDisks(
+  { agreement }: Context,
+  spec: NewSpec,
+  foreign: readonly SiteImage[] = [],
+): SiteImage[] {
   const { images, vms } = agreement.site.state
   if (isWithheld(spec)) {
     const next = '`--user-data FILE`; `godwit vm show NAME --user-data` prints that of a VM that still exists'
@@ -153,7 +184,9 @@ export function checkedDisks({ agreement }: Context, spec: NewSpec): SiteImage[]
   }
   const disks = Array.from({ length: slotCount(slotted(spec)) }, (_, slot) => {
     const image = diskIn(spec, slot)?.image
-    return image === undefined ? NO_IMAGE : imageNamed(images, image)
+    return image === undefined
+      ? NO_IMAGE
+      : (foreign.find(({ name }) => name === image) ?? imageNamed(images, image))
   })
   for (const [index, disk] of disks.entries()) {
     const sizeMiB = diskIn(spec, index)?.sizeMiB

@@ -7,6 +7,7 @@ import { IMAGES } from './images.ts'
 import { LOADS } from './load.ts'
 import { OPERATORS } from './operators.ts'
 import { PEERS } from './peers.ts'
+import { SITES } from './sites.ts'
 import { VMS } from './vms.ts'
 import { WORK } from './work.ts'
 import { POINTS } from './points.ts'
@@ -18,6 +19,7 @@ const VIEWS: Readonly<Record<string, View>> = {
   ...PLACEMENT_RULES,
   ...POINTS,
   ...BACKUPS,
+  ...SITES,
   ...PEERS,
   ...OPERATORS,
   ...GROUPS,

@@ -121,7 +121,16 @@ export const VMS: Readonly<Record<string, View>> = {
     ({ brokenRule, spec }) => ({ ...(brokenRule && { 'broken-rule': brokenRule }), spec }),
   ),
   'user-data': view<{ userData: string }>('userData', [{ key: 'user-data', value: (v) => v.userData }]),
-  'vm-placement': view<Answer<'vm.create'>>('name', ['name', 'host', 'epoch', 'id']),
+  'vm-placement': view<Answer<'vm.create'>>('name', [
+    'name',
+    {
+      key: 'host',
+      value: (v) => v.host,
+      text: (v) => (v.site === undefined ? v.host : `${v.site}/${v.host}`),
+    },
+    'epoch',
+    'id',
+  ]),
   'vm-changed': view<Answer<'vm.set'>>('name', [
     'name',
     'state',

@@ -9,6 +9,7 @@ import { unlessOlder, usage } from '../failures.ts'
 import { follow, type FollowTerms, summary } from '../job-wait.ts'
 import type { Session } from '../session.ts'
 import { watch } from '../watch.ts'
+import { tellChoice } from '../choice-text.ts'
 
 const JOB = {
   name: 'job',
@@ -146,6 +147,7 @@ export async function start(
     return usage('--detach: the job reads or writes through this command, which has to stay')
   const started: Started = await session.get(method, params, Math.min(session.timeoutMs, START_MS))
   session.warn(started.warnings)
+  tellChoice(session, started.choice)
   const kind = (method === 'vm.move' ? 'move' : method.replace('.', '-')) as JobView['kind']
   if (!session.has('detach')) return finish(session, started.job, needs, { ...terms, begun: { kind } })
   return showStarted(session, started)

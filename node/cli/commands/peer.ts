@@ -66,6 +66,11 @@ export const PEER_COMMANDS: readonly Command[] = [
     arguments: [PEER_OR_SELF],
     options: [
       { flags: '--undo', summary: 'let it have votes and VMs again' },
+      {
+        flags: '--move-back',
+        summary:
+          'with --undo: move the VMs back that its drain took away, unless an operator has moved them since',
+      },
       { flags: '--move-vms', summary: 'move its VMs away, as a job that goes on without this command' },
       {
         flags: '--to <target>',
@@ -79,6 +84,7 @@ export const PEER_COMMANDS: readonly Command[] = [
       ['peer drain crane --move-vms --to hill', 'empty the only peer of a site'],
       ['peer drain crane', 'before you switch crane off for a while'],
       ['peer drain self --undo', 'when this peer is back'],
+      ['peer drain crane --undo --move-back', 'and bring it its VMs back'],
     ],
     timeout: '90s',
     run: drain,
@@ -141,6 +147,10 @@ async function drain(session: Session): Promise<number> {
   if (movesVms && params.undo) usage('--move-vms and --undo exclude each other')
   const to = session.text('to')
   if (to !== undefined && !movesVms) usage('--to needs --move-vms')
+  if (session.has('moveBack')) {
+    if (!params.undo) usage('--move-back needs --undo')
+    return (await import('../move-back.ts')).moveBack(session, params.name, session.timeoutOr(MOVE_MS))
+  }
   const emptying =
     movesVms && !params.dryRun ? session.ask('peer.drain', { ...params, moveTo: to ?? 'auto' }) : undefined
   const answered = (emptying && (await unlessOlder(emptying))) ?? (await session.ask('peer.drain', params))

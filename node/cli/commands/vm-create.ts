@@ -4,7 +4,7 @@ import { SPEC_BYTES_MAX } from '../../../protocols/limits.ts'
 import { isSynchronous } from '../../vm/protection.ts'
 import type { NewSpec } from '../../vm/spec.ts'
 import type { Command } from '../command.ts'
-import { DRY_RUN, YES } from '../confirmation.ts'
+import { agreed, DRY_RUN, isAtTerminal, YES } from '../confirmation.ts'
 import { FAILOVER_FLAG, untilCopied } from '../copy-wait.ts'
 import { usage } from '../failures.ts'
 import { withImages } from '../missing-images.ts'
@@ -25,6 +25,9 @@ import {
 import { must } from '../../../protocols/outcome.ts'
 import { HEALTH_FLAGS, healthFlagOf, healthOf } from './vm-health-flags.ts'
 import { placementOf, RULE_FLAGS } from './vm-rule-flags.ts'
+import type { Answer } from '../../rpc/operations.ts'
+import { tellChoice } from '../choice-text.ts'
+import { humanBytes } from '../human.ts'
 
 export const vmCreate: Command = {
   name: 'vm create',
@@ -88,8 +91,13 @@ export const vmCreate: Command = {
     },
     {
       flags: '--host <peer>',
-      summary: 'host of this site that gets it; refused if it does not fit there',
+      summary: 'host that gets it, as name or site/name; refused if it does not fit there',
       complete: 'peer',
+    },
+    {
+      flags: '--site <site>',
+      summary: 'site that gets it, or auto for the best by its rules, free memory and prices',
+      complete: 'site',
     },
     {
       flags: '--rpo <zero>',
@@ -107,6 +115,7 @@ export const vmCreate: Command = {
     ['vm create web --image debian-12 --memory 2GiB --cpus 2', 'from flags'],
     ['vm create web --image debian-12 --forward 8022:22', 'with a way in: ssh -p 8022 to its host'],
     ['vm create web --image debian-12 --host crane', 'on this host'],
+    ['vm create web --image debian-12 --site auto', 'at the site that suits it best, saying why'],
     ['vm create shop --disk 20GiB --cdrom debian-installer', 'to install a system from a disc'],
     ['vm create -f web.yaml', 'from a file'],
     ['vm create web2 -f web.yaml', 'another one like web, from the output of vm show web -o yaml'],
@@ -127,22 +136,57 @@ async function create(session: Session): Promise<number> {
   )
   const dryRun = session.has('dryRun')
   let begun = 0
+  const extendsRule = (session.text('rpo') !== undefined && (await mayBeAway(session))) || undefined
+  const order = {
+    start: startIt,
+    dryRun,
+    host: session.text('host'),
+    site: session.text('site'),
+    extendsRule,
+  }
+  if (!(await agreesToDownloads(session, { ...order, spec }))) return 1
   const answered = await withImages(session, spec, (wanted) => {
     begun = session.io.nowMs()
-    return session.ask(
-      'vm.create',
-      { spec: wanted, start: startIt, dryRun, host: session.text('host') },
-      AGREE_MS,
-    )
+    return session.ask('vm.create', { spec: wanted, ...order }, AGREE_MS)
   })
   if (typeof answered === 'number') return answered
-  const { host, id, name } = answered.value
-  if (dryRun) session.note(`${name} would be placed on ${host}`)
+  const { choice, host, name, site } = answered.value
+  const inSite = (text: string): string => (site === undefined ? text : `${site}/${text}`)
+  const id = inSite(answered.value.id)
+  tellChoice(session, choice)
+  for (const line of downloadsOf(answered.value)) session.note(line)
+  if (dryRun) session.note(`${name} would be placed on ${inSite(host)}`)
   else if (startIt && !session.has('detach')) await untilRunning(session, id, name, begun + session.timeoutMs)
   const { failover, protect } = spec as Partial<NewSpec>
   if (!dryRun && (failover === 'automatic' || isSynchronous(protect ?? {}))) await untilCopied(session, id)
   await session.show('vm-placement', answered)
   return 0
+}
+
+async function mayBeAway(session: Session): Promise<boolean> {
+  const name = session.text('host')
+  if (session.text('site') !== undefined) return true
+  return (
+    name !== undefined &&
+    (await session.get('peer.show', { name })).site !== (await session.get('status')).site
+  )
+}
+
+const downloadsOf = ({ downloads = [], site }: Answer<'vm.create'>): string[] =>
+  downloads.map(
+    (image) =>
+      `image ${image.name} is at site ${image.site}: ${site} downloads up to ${humanBytes(image.dataBytes)} of it`,
+  )
+
+/** Those of another site, whose host fetches the images once it has the VM. */
+async function agreesToDownloads(session: Session, order: object): Promise<boolean> {
+  if (!isAtTerminal(session) || session.has('yes') || session.has('dryRun') || !(await mayBeAway(session)))
+    return true
+  // The command itself reports a refusal.
+  const lines = await session
+    .get('vm.create', { ...order, dryRun: true }, AGREE_MS)
+    .then(downloadsOf, () => [])
+  return lines.length === 0 || agreed(session, `${lines.join('; ')}. Create the VM?`)
 }
 
 async function withKeys(session: Session, spec: Partial<Pick<NewSpec, 'cloudInit'>>): Promise<object> {
@@ -235,6 +279,7 @@ async function withUserDataOf(session: Session, spec: NewSpec, shown: string | u
 
 /** A VM's own rule replaces that of its site, so it starts from that. */
 async function synchronousRule(session: Session): Promise<object> {
+  if (await mayBeAway(session)) return { rpo: '0' }
   const { site: _, ...rule } = await session.get('site.protect', { changes: {} })
   return { ...rule, rpo: '0' }
 }

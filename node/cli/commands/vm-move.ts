@@ -14,6 +14,7 @@ import { parseTime } from '../../../protocols/rate/schedule.ts'
 import { durationOf, type Session } from '../session.ts'
 import { DETACH, JOB_TIMEOUT } from './job.ts'
 import { VM } from './arguments.ts'
+import { tellChoice } from '../choice-text.ts'
 
 export const vmMove: Command = {
   name: 'vm move',
@@ -29,7 +30,8 @@ export const vmMove: Command = {
   options: [
     {
       flags: '--to <target>',
-      summary: 'a peer, a site, or auto for another peer of the same site',
+      summary:
+        'a peer, a site, or auto: another peer of its site, or of any site if its spec has placement.otherSites',
       complete: 'target',
     },
     {
@@ -47,7 +49,7 @@ export const vmMove: Command = {
     {
       flags: '--cutover-window <from-until>',
       summary:
-        "send the data now, and change hosts in these hours, by the time zone of the VM's host: 02:00-04:00",
+        "send the data now, and change hosts in these hours, by the time zone of the VM's host: 02:00-04:00; or by its site's prices: cheapest, cheapest:4h",
     },
     {
       flags: '--max-downtime <duration>',
@@ -125,7 +127,7 @@ function typedOptionsOf(session: Session): object {
     session.text(flag),
   )
   return {
-    ...(hours !== undefined && { window: windowOf(hours) }),
+    ...(hours !== undefined && (cheapestOf(hours) ?? { window: windowOf(hours) })),
     ...(pause !== undefined && { pauseMsMax: durationOf('--max-downtime', pause) }),
     ...(ifBusy !== undefined && { ifBusy }),
     ...checksOf(session),
@@ -139,6 +141,17 @@ function checksOf(session: Session): object {
   if (wrong !== undefined) return usage(`--check '${wrong}': ${HOW_TO_CHECK}`)
   if (checks.length === 0) return {}
   return { checks, ...(ifCheckFails === 'stay' && { ifCheckFails }) }
+}
+
+/** Time for a few attempts over a slow link. */
+const CHEAPEST_HOURS = '2'
+
+function cheapestOf(text: string): { cheapestHours: number } | undefined {
+  if (!text.startsWith('cheapest')) return undefined
+  const [, hours = CHEAPEST_HOURS] =
+    /^cheapest(?:[: ]([1-9]|1\d|2[0-3])h?)?$/.exec(text) ??
+    usage(`--cutover-window ${text}: write cheapest, or with 1 to 23 hours: cheapest:4h`)
+  return { cheapestHours: Number(hours) }
 }
 
 function windowOf(text: string): { from: number; until: number } {
@@ -187,10 +200,12 @@ async function plan(
   }
   const along = spec.placement?.together && session.names
   const expected = await forecast(session, { ...params, along }, WHOLE_FORECAST_MS)
+  const choice = expected?.choice
+  tellChoice(session, choice)
   await session.showItem('move-plan', {
     vm: `${vm.site}/${vm.name}`,
     from: `${vm.site}/${vm.host}`,
-    to: peer === undefined ? (site?.name ?? vm.site) : `${peer.site}/${peer.name}`,
+    to: peer === undefined ? (site?.name ?? choice?.offers[0]?.site ?? vm.site) : `${peer.site}/${peer.name}`,
     host: peer?.name ?? expected?.host ?? 'chosen by the site',
     mode: expected?.mode ?? (mode === 'auto' ? 'cold' : mode),
     limit: bwlimit ?? null,
@@ -202,6 +217,7 @@ async function plan(
     seconds: expected?.seconds ?? null,
     downtimeSeconds: expected?.downtimeSeconds ?? null,
     ranges: expected?.ranges ?? null,
+    ...(choice && { choice }),
   })
   return 0
 }

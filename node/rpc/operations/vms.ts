@@ -18,6 +18,7 @@ import {
   typedName,
 } from './row.ts'
 import { protection } from '../../vm/spec-protection.ts'
+import { choiceView } from '../choice-view.ts'
 
 const minuteOfDay = z
   .int()
@@ -43,6 +44,12 @@ const moveParams = named.extend({
     .strictObject({ from: minuteOfDay, until: minuteOfDay })
     .optional()
     .describe('hours in which the guest changes hosts'),
+  cheapestHours: z
+    .int()
+    .min(1)
+    .max(23)
+    .optional()
+    .describe("instead of a window: so many hours with the lowest prices of the VM's site"),
   pauseMsMax: z
     .int()
     .min(1)
@@ -109,10 +116,23 @@ export const VMS = {
     params: z.strictObject({
       spec: newSpec,
       host: typedName.optional().describe('the only host that may get it'),
+      site: typedName.optional().describe('a site, or auto; absent: that of the host, or of this peer'),
+      extendsRule: z.literal(true).optional().describe("the spec's `protect` adds to the rule of its site"),
       start: z.boolean().default(true),
       dryRun: flag,
     }),
-    answer: z.object({ id: z.string(), name: z.string(), host: z.string(), epoch: z.string() }),
+    answer: z.object({
+      id: z.string(),
+      name: z.string(),
+      host: z.string(),
+      epoch: z.string(),
+      site: z.string().optional().describe('if it is another one, or was chosen'),
+      downloads: z
+        .array(z.object({ name: z.string(), site: z.string(), dataBytes: z.number() }))
+        .optional()
+        .describe('images that its host fetches from other sites'),
+      choice: choiceView.optional(),
+    }),
     kind: 'vm-placement',
     changes: true,
     askers: 'site',
@@ -145,7 +165,7 @@ export const VMS = {
         .optional()
         .describe('of a step of a plan: only this host starts the job, and only once'),
     }),
-    answer: job.extend({ warnings: moveWarnings }),
+    answer: job.extend({ warnings: moveWarnings, choice: choiceView.optional() }),
     kind: 'job-started',
     ...changesVm,
     foundIn: ['mesh', 'site'],

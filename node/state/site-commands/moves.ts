@@ -23,6 +23,7 @@ import { boolean, optional, since, text } from '../../../protocols/shape.ts'
 import { noRoom } from '../capacity.ts'
 import { siteRow } from '../commands.ts'
 import { missingDependency } from '../dependencies.ts'
+import { noteDeparture } from '../drained.ts'
 import { named, offered, staleOffer } from '../move-offers.ts'
 import { HOST, itself } from '../proposers.ts'
 import { begun, generationOf, isUncertain, isUnheard } from '../recovery.ts'
@@ -76,13 +77,14 @@ export const MOVES = {
   'vm-take': siteRow({ m: ulid, vm: vmId, host: peerId, disks, offered })({
     by: itself('host'),
     uncommitted: 'dropped',
-    apply(state, { m, host, ...command }) {
+    apply(state, { m, host, ...command }, { level }) {
       const vm = state.vms[command.vm]
       if (vm === undefined) return noVm(command.vm)
       if (vm.ended?.m === m && vm.ended.how === 'taken' && vm.host === host) return ok(vm.epoch)
       if (vm.move?.m !== m || vm.move.host !== host) return notMoving(vm, m)
       const stale = staleOffer(state, { ...vm.move, name: vm.name }, command)
       if (stale !== undefined) return failed(stale)
+      noteDeparture(state, vm, level)
       // The two hosts of a pair change places. These terms are of an earlier epoch from here on, and only name the next standby.
       if (vm.pair?.standby === host) vm.pair.standby = vm.host
       vm.host = host
@@ -158,11 +160,13 @@ export const MOVES = {
   'vm-left': siteRow({ m: ulid, vm: vmId, home: since(MOVES_ACROSS_RECOVERIES, optional(epoch)) })({
     by: HOST,
     uncommitted: 'dropped',
-    apply({ vms }, { m, vm: id, home }) {
+    apply(state, { m, vm: id, home }, { level }) {
+      const { vms } = state
       const vm = vms[id]
       if (vm === undefined) return ok(undefined)
       const isHomeAbove = home !== undefined && compareHomes(home, vm.epoch) > 0
       if (vm.move?.m !== m && !isHomeAbove) return notMoving(vm, m)
+      if (vm.move?.m === m) noteDeparture(state, vm, level)
       delete vms[id]
       return ok(undefined)
     },

@@ -43,6 +43,7 @@ export const IMAGE_TO_ALL: Question = {
       : `no image is called ${target}`
   },
 
+  leavesOut: 'only the download was simulated, without VMs',
   simulate(plan, seed, notes, target) {
     const image = imageOf(plan, target)
     const { bytes } = image

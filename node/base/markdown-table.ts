@@ -1,5 +1,5 @@
 /** Reads tables that are drawn with bars: those of Markdown, and what psql, mysql and Org print. */
-import type { Cell } from './table.ts'
+import type { Cell } from './typed-table.ts'
 
 /** Undefined if the text has no line of dashes below or above a row with bars. Text around the table is left out. */
 export function markdownRows(text: string): Cell[][] | undefined {

@@ -1,0 +1,59 @@
+/** Start windows by a site's prices. The site itself works them out, because its table is in its own time zone. */
+import { ok } from '../../../protocols/outcome.ts'
+import { printWindow } from '../../moving/cutover-window.ts'
+import { policyOf, type Prices } from '../../placement/policy/site-policy.ts'
+import { cheapestWindow, comingHours, meanOf } from '../../placement/sites/prices.ts'
+import { answering } from '../../rpc/call.ts'
+import type { Params } from '../../rpc/operations.ts'
+import type { Context, Handlers } from '../context.ts'
+import { refuse } from '../forwarding.ts'
+import { withCurrent } from '../raft-handlers.ts'
+import { askSite, findSite } from './ask-site.ts'
+
+export const PRICES = {
+  'site.prices'(context, { params, done }) {
+    const { config, ports } = context
+    const site = findSite(context, params.site)
+    if (site.id !== config.identity.site) return askSite(context, site, ['site.prices', params], done)
+    const answer = (): void => {
+      const prices = pricesOf(context)
+      const { wallTime: zone } = config.limits
+      const hours = comingHours(prices, zone, ports.clock.wallMs(), 48)
+      const best = cheapestWindow(hours, params.hours)
+      done(
+        ok({
+          site: site.name,
+          unit: prices.unit,
+          window: printWindow(best, zone, best.atMs),
+          startsAt: new Date(best.atMs).toISOString(),
+          price: best.price,
+          priceNow: meanOf(hours.slice(0, params.hours).map(({ price }) => price)),
+          mean: meanOf(prices.hourly),
+        }),
+      )
+    }
+    withCurrent(context, ['site'], () => answering(done, answer))
+  },
+} satisfies Handlers
+
+/** At the VM's host. @throws GodwitError USAGE */
+export function withCheapestWindow<P extends Params<'vm.forecast'>>(context: Context, params: P): P {
+  if (params.cheapestHours === undefined) return params
+  const hours = comingHours(
+    pricesOf(context),
+    context.config.limits.wallTime,
+    context.ports.clock.wallMs(),
+    24,
+  )
+  const { from, until } = cheapestWindow(hours, params.cheapestHours)
+  return { ...params, window: { from, until } }
+}
+
+function pricesOf({ agreement, config }: Context): Prices {
+  const { siteName } = config.identity
+  const next = `godwit site prices ${siteName} --file prices.csv --unit EUR/kWh`
+  return (
+    policyOf(agreement.site.state).prices ??
+    refuse({ code: 'USAGE', why: `the policy of site ${siteName} has no prices`, next })
+  )
+}

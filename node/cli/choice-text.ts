@@ -1,0 +1,23 @@
+/** Says why a site was chosen for a VM. */
+import type { ChoiceView } from '../rpc/choice-view.ts'
+import { humanSeconds } from './human.ts'
+import type { Session } from './session.ts'
+
+export function tellChoice(session: Session, choice: ChoiceView | undefined): void {
+  for (const [at, { host, parts, score, seconds, site }] of choice?.offers.entries() ?? []) {
+    const named = Object.entries({
+      'free memory': parts.memory,
+      rules: parts.rules,
+      price: parts.price,
+      transfer: parts.cost,
+    })
+    const sum = named.flatMap(([name, points], index) =>
+      index > 0 && Math.round(points) === 0 ? [] : [`${name} ${Math.round(points)}`],
+    )
+    const link = seconds < 1 ? '' : `; its data fills the link for about ${humanSeconds(1_000 * seconds)}`
+    session.note(
+      `${at === 0 ? 'chose' : '  not'} ${site}/${host}: ${Math.round(score)} points (${sum.join(', ')})${link}`,
+    )
+  }
+  for (const { site, why } of choice?.refusals ?? []) session.note(`  not ${site}: ${why}`)
+}

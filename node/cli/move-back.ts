@@ -1,0 +1,52 @@
+/** `peer drain --undo --move-back`: ends the drain, and moves the VMs that it took away back as one plan. */
+import { failureOf, GodwitError } from '../../protocols/errors.ts'
+import { many } from '../status/page/phrases.ts'
+import { START_MS } from './commands/job.ts'
+import { envelopeOf, PARTIAL, unlessOlder } from './failures.ts'
+import { followMoves } from './move-batch.ts'
+import type { Session } from './session.ts'
+
+const LOOK_MS = 250
+
+/** @returns The exit status: 7 if some VMs stay away that should return. */
+export async function moveBack(session: Session, typed: string, moveMs: number): Promise<number> {
+  const { io } = session
+  const dryRun = session.has('dryRun')
+  // Asked first: a site that cannot answer leaves the drain as it is.
+  let drained = await session.get('peer.drained', { name: typed })
+  const answered = await session.ask('peer.drain', { name: typed, undo: true, dryRun })
+  const to = `${answered.value.site}/${answered.value.name}`
+  // The end of the drain cancels its moves, and one of them may be taken all the same.
+  for (const endMs = io.nowMs() + session.timeoutMs; !dryRun && drained.isMoving;) {
+    if (io.nowMs() >= endMs)
+      throw new GodwitError({ code: 'BUSY', vm: to, by: 'a move of its drain; repeat the command after it' })
+    await io.sleep(LOOK_MS)
+    drained = await session.get('peer.drained', { name: to })
+  }
+  const names: string[] = []
+  let exit = 0
+  for (const { hostId, id, name } of drained.vms) {
+    try {
+      const { vm } = await session.get('vm.show', { name: id })
+      if (vm.hostId !== hostId)
+        session.note(`${vm.name} stays on ${vm.site}/${vm.host}, where it was moved after the drain`)
+      else names.push(`${vm.site}/${vm.name}`)
+    } catch (error) {
+      if (failureOf(error).code === 'NOT_FOUND') continue
+      session.warn([`${name} stays away: ${envelopeOf(error, '').message}`])
+      exit = PARTIAL
+    }
+  }
+  if (dryRun || names.length === 0) {
+    await session.show('peer', { ...answered, value: { ...answered.value, returns: names } })
+    session.note(
+      names.length === 0
+        ? `no VM is to be moved back to ${to}`
+        : `${many(names.length, 'VM')} would be moved back to ${to}: ${names.join(' ')}`,
+    )
+    return exit
+  }
+  const moves = { names, to, mode: 'auto' as const, isEager: false }
+  const started = await unlessOlder(session.get('vm.move-batch', moves, START_MS))
+  return (await followMoves(session, started?.job ?? moves, moveMs)) || exit
+}

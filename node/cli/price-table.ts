@@ -1,0 +1,63 @@
+/** Reads a table of hourly prices as spreadsheets save it: a row for each hour of a day or of a week. */
+import { parseTable, type Row } from '../base/typed-table.ts'
+import { usage } from './failures.ts'
+
+const NUMBER = /^[-+]?(\d+([.,]\d+)?|[.,]\d+)$/
+/** 1,234 may be either. */
+const AMBIGUOUS = /^-?[1-9]\d{0,2},\d{3}$/
+const HOUR = /^(\d{1,2})(?:\.0+|\s*[-–]\s*\d{1,2})?$|(?:^|[\sT])(\d{1,2}):00(?::00)?\s*(?:([ap])\.?m)?/i
+
+/** From midnight, or from Monday 00:00. @throws GodwitError USAGE */
+export function hourlyPrices(text: string, file: string): number[] {
+  const table = parseTable(text)
+  const isData = (row: Row): boolean => row.some((cell) => NUMBER.test(bare(cell.text)))
+  let rows = table.slice(Math.max(0, table.findIndex(isData)), table.findLastIndex(isData) + 1)
+  // In a single column the decimal comma looks like a separator.
+  if (rows.every((row) => row.length <= 2 && row[0]?.text === '0'))
+    rows = rows.map((row) => row.slice(0, 1).map((cell) => ({ ...cell, text: `0.${row[1]?.text ?? 0}` })))
+  if (rows.length !== 24 && rows.length !== 168)
+    usage(
+      `${file} has ${rows.length} rows with numbers: write one for each hour of a day (24) or of a week (168)`,
+    )
+  const width = Math.max(...rows.map(({ length }) => length))
+  const columns = Array.from({ length: width }, (_, at) => rows.map((row) => row[at]?.text ?? ''))
+  const hours =
+    width === 1 ? rows.map((_, at) => at) : columns.map(hoursIn).find((each) => each !== undefined)
+  if (hours === undefined)
+    return usage(`${file} needs a column with each hour from 0 to 23, or from 00:00 to 23:00`)
+  if (rows.length === 168 && rows[0]?.some((cell) => isOtherDay(cell.text)))
+    usage(`${file}: a week has to begin on Monday`)
+  const [prices, other] = columns.filter(
+    (cells) => (width === 1 || !hoursIn(cells)) && cells.some((cell) => NUMBER.test(bare(cell))),
+  )
+  if (prices === undefined || other !== undefined)
+    return usage(`${file} needs exactly one column of prices besides the hours`)
+  const hourly: number[] = []
+  for (const [at, cell] of prices.entries()) {
+    if (!NUMBER.test(bare(cell)) || AMBIGUOUS.test(bare(cell)))
+      usage(
+        `${file}:${rows[at]?.[0]?.line}: write the price "${cell}" as a number with a decimal point: 0.25`,
+      )
+    hourly[hours[at] ?? at] = Number(bare(cell).replace(',', '.'))
+  }
+  return hourly
+}
+
+const bare = (cell: string): string => cell.replaceAll(/\s*\p{Sc}\s*/gu, '').replace('−', '-')
+
+/** The place of each row in the table, if this column has the hours. Exchanges count them from 1 to 24. */
+function hoursIn(cells: readonly string[]): number[] | undefined {
+  const typed = cells.map((cell) => {
+    const [, plain, hour = plain, half] = HOUR.exec(cell) ?? []
+    return half === undefined ? Number(hour) : (Number(hour) % 12) + (/p/i.test(half) ? 12 : 0)
+  })
+  const first = Math.min(...typed)
+  const places = typed.map((hour, at) => hour - first + at - (at % 24))
+  const isComplete = first <= 1 && Math.max(...typed) === first + 23 && new Set(places).size === cells.length
+  return isComplete && (cells.length === 24 || places[0] === 0) ? places : undefined
+}
+
+const isOtherDay = (cell: string): boolean =>
+  /^\d{4}-\d\d-\d\d/.test(cell)
+    ? new Date(cell.slice(0, 10)).getUTCDay() !== 1
+    : /^(tue|wed|thu|fri|sat|sun)/i.test(cell)

@@ -1,0 +1,101 @@
+/**
+ * What the recorded load of a VM says about its size. Each rule compares hourly means with a threshold; nothing is forecast.
+ * test/bench/capacity.ts counts on public traces how often a finding still holds a week later.
+ */
+
+/** Hourly means, the newest last; null while the guest did not run. CPU and memory are in percent of the VM's own. */
+type Hours = readonly (number | null)[]
+
+export type Habits = {
+  readonly cpus: number
+  readonly memoryMiB: number
+  readonly cpu?: Hours | undefined
+  readonly memory?: Hours | undefined
+  /** Bytes per second. */
+  readonly sent?: Hours | undefined
+}
+
+export type Habit = {
+  readonly finding: 'idle' | 'too-large' | 'too-small' | 'unusual'
+  readonly resource: 'cpu' | 'memory'
+  /** Of its busiest hour; for `too-small` the share of full hours; for `unusual` the mean of the last day. */
+  readonly percent: number
+  readonly days: number
+  /** The lowest and the highest daily mean of the week before. */
+  readonly usual?: [number, number]
+  /** CPUs, or MiB. */
+  readonly size?: number
+  readonly suggested?: number
+}
+
+const DAY = 24
+const WEEK = 7 * DAY
+/** Two weeks show a weekly job twice. */
+export const HABIT_HOURS = 2 * WEEK
+/** A week with room for reboots. With less, a weekly job may not have run yet. */
+const HOURS_MIN = WEEK - 8
+
+/** An operating system without work stays below both. */
+const IDLE = { cores: 0.05, sentBytesPerSecond: 1_000 }
+/** The suggested size is this many times the busiest hour, whose mean hides shorter peaks. */
+const HEADROOM = { cpu: 3, memory: 1.5 }
+const MEMORY_STEP_MIB = 512
+const FULL = { percent: 90, shareOfHours: 0.1 }
+/** A day is unusual beyond the week's range by this factor and by these points: small loads double all the time. */
+const UNUSUAL = { factor: 2, points: 10 }
+
+/** Undefined: its history is too short. */
+export function habitsOf(vm: Habits): Habit[] | undefined {
+  const cpu = known(vm.cpu)
+  if (cpu.length < HOURS_MIN) return undefined
+  const [percent, days] = [Math.max(...cpu), Math.round(cpu.length / DAY)]
+  const isSilent = known(vm.sent).every((bytes) => bytes <= IDLE.sentBytesPerSecond)
+  if (isSilent && (percent * vm.cpus) / 100 <= IDLE.cores)
+    return [{ finding: 'idle', resource: 'cpu', percent, days }]
+  return [
+    tooSmall(vm),
+    tooLarge('cpu', cpu, vm.cpus, 1),
+    tooLarge('memory', known(vm.memory), vm.memoryMiB, MEMORY_STEP_MIB),
+    unusual('cpu', vm.cpu),
+    unusual('memory', vm.memory),
+  ].filter((habit) => habit !== undefined)
+}
+
+/** Of CPUs only: a guest fills its memory with cache, so a full one says nothing. The last day tells that it still lacks them. */
+function tooSmall({ cpu = [], cpus: size }: Habits): Habit | undefined {
+  const fullShare = (hours: number): number =>
+    known(cpu.slice(-hours)).filter((percent) => percent >= FULL.percent).length / hours
+  if (fullShare(WEEK) < FULL.shareOfHours || fullShare(DAY) === 0) return undefined
+  const percent = Math.round(100 * fullShare(WEEK))
+  return { finding: 'too-small', resource: 'cpu', percent, days: 7, size, suggested: Math.ceil(1.5 * size) }
+}
+
+/** Less than half is not worth a restart. */
+function tooLarge(
+  resource: Habit['resource'],
+  hours: number[],
+  size: number,
+  step: number,
+): Habit | undefined {
+  const percent = Math.max(0, ...hours)
+  const suggested = step * Math.max(1, Math.ceil((HEADROOM[resource] * percent * size) / 100 / step))
+  if (hours.length < HOURS_MIN || suggested > size / 2) return undefined
+  return { finding: 'too-large', resource, percent, days: Math.round(hours.length / DAY), size, suggested }
+}
+
+function unusual(resource: Habit['resource'], hours: Hours = []): Habit | undefined {
+  const days = Array.from({ length: 8 }, (_, ago) =>
+    known(hours.slice(-(ago + 1) * DAY, -ago * DAY || undefined)),
+  )
+  if (days.some((day) => day.length < DAY / 2)) return undefined
+  const [percent = 0, ...week] = days.map((day) =>
+    Math.round(day.reduce((sum, each) => sum + each) / day.length),
+  )
+  const [low, high] = [Math.min(...week), Math.max(...week)]
+  const isFarAbove = (a: number, b: number): boolean => a >= UNUSUAL.factor * b && a - b >= UNUSUAL.points
+  // Every restart of a guest frees its memory.
+  if (!isFarAbove(percent, high) && !(resource === 'cpu' && isFarAbove(low, percent))) return undefined
+  return { finding: 'unusual', resource, percent, days: 7, usual: [low, high] }
+}
+
+const known = (hours: Hours = []): number[] => hours.filter((value) => value !== null)
