@@ -4,6 +4,7 @@
  */
 import { type Done, failed } from '../protocols/outcome.ts'
 import { askForBackups } from './api/backups/schedule.ts'
+import { BalanceLoop } from './api/balance/loop.ts'
 import type { Context } from './api/context.ts'
 import { followEvents } from './api/events/follow.ts'
 import { alertConditions, isAlertReporter, VmStarts } from './api/alert-facts.ts'
@@ -58,6 +59,7 @@ export class Node {
   readonly #counts = new Counters()
   readonly #copying: JournalCopying | undefined
   readonly #alerts: ReturnType<typeof alertsOf>
+  readonly #balance: BalanceLoop
   readonly #plans: PlanLeader
   readonly #sleep: SleepWatch
   #interrupted: { stop(): void } | undefined
@@ -82,6 +84,7 @@ export class Node {
     const history = new EventHistory(ports)
     const changed = (): void => {
       this.#upkeep.changed()
+      this.#balance.update()
       this.#plans.update()
       this.#sleep.update()
     }
@@ -154,6 +157,7 @@ export class Node {
       traffic,
       budgets,
       loadHistory,
+      balance: { fault: '' },
       shared: new SharedAnswers(ports.clock),
       retention: images.retention,
       publications: images.publications,
@@ -169,6 +173,7 @@ export class Node {
     this.#copying = copyingOf(this.context)
     this.#sleep = new SleepWatch(this.context)
     this.#alerts = alertsOf(this.context)
+    this.#balance = new BalanceLoop(this.context)
     this.#plans = new PlanLeader(this.context)
   }
 
@@ -235,6 +240,7 @@ export class Node {
   #becomeReady(): void {
     this.#state = 'ready'
     this.#alerts.start()
+    this.#balance.update()
     this.#interrupted = resolveInterrupted(this.context)
     this.#backups = askForBackups(this.context)
     this.#sleep.update()
@@ -247,6 +253,7 @@ export class Node {
     this.#copying?.stop()
     this.#sleep.stop()
     this.#alerts.stop()
+    this.#balance.stop()
     this.#plans.stop()
     this.#interrupted?.stop()
     this.#backups?.stop()

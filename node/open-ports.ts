@@ -27,6 +27,7 @@ import { openJournal } from '../storage/hypercore/journal.ts'
 import { type LevelHistory, openHistory } from '../storage/level/history-store.ts'
 import type { LevelStore } from '../storage/level/store.ts'
 import { type Identity, leftMesh, knownPeersIn } from '../storage/records.ts'
+import { type PlacementProgram, PROGRAM_BYTES_MAX, PROGRAM_MS } from './placement/policy/program.ts'
 import { checkStore } from './data-folder/binding-check.ts'
 import { type NetworkPorts, isolatedPorts } from './data-folder/isolated-ports.ts'
 import { openMark } from './data-folder/outside-mark.ts'
@@ -197,6 +198,9 @@ async function openAll(
     host: procFacts({ folder: config.dataDir }),
     vitals: vitalsOf(),
     ...(alertTargets.length > 0 && { alertTargets }),
+    ...(config.placement.command.length > 0 && {
+      placementProgram: placementProgram(config.placement.command),
+    }),
     secrets,
   }
 }
@@ -326,3 +330,15 @@ function joinListenerOf(
     addresses: () => addresses,
   }
 }
+
+const placementProgram =
+  (argv: readonly string[]): PlacementProgram =>
+  (input, done) =>
+    void import('./base/program.ts')
+      .then(({ runProgram }) =>
+        runProgram(argv, { input, timeoutMs: PROGRAM_MS, outputBytesMax: PROGRAM_BYTES_MAX }),
+      )
+      .then(
+        (output) => done({ output }),
+        (error: Error) => done({ fault: error.message }),
+      )

@@ -11,6 +11,7 @@ import type { ChunkStore, ManifestStore } from '../storage/images/chunk-store.ts
 import type { Journal, JournalCopies } from '../storage/journal.ts'
 import type { HistoryStore } from '../storage/history-store.ts'
 import type { Store } from '../storage/store.ts'
+import type { PlacementProgram } from './placement/policy/program.ts'
 import type { AlertTarget } from './alerts/target.ts'
 import type { MarkPort } from './data-folder/binding.ts'
 import type { EventLog } from './events/event-log.ts'
@@ -63,6 +64,8 @@ export type Ports = {
   readonly vitals: () => Vitals
   /** Where alerts are sent. Absent: the configuration names no webhook and no program. */
   readonly alertTargets?: readonly AlertTarget[]
+  /** Absent: the configuration has no `placement.command`. */
+  readonly placementProgram?: PlacementProgram
   /** A fresh secret of 32 bytes, and the SHA-256 of one in hex. */
   readonly secrets: { make(): Uint8Array; hash(secret: Uint8Array): string }
 }

@@ -253,7 +253,7 @@ export const FEATURES: readonly Feature[] = [
     level: PLACEMENT,
     name: 'rules, policies and sleep',
     gates:
-      'key `placement` of a spec, whose `apart` and `together` both logs check; command `vm-ties` and field `tied` of the mesh group; command `host-label` and field `configuredLabels` of a site; commands `site-policy` and `site-advice`, fields `drained`, `policies` and `advice` of a site, `failedMoves` of its VMs, and `planned` of the steps of plans; commands `sleep-order`, `sleep-step`, `sleep-cancel` and `peer-sleep`, and field `sleep` of a site and of peers',
+      'key `placement` of a spec, whose `apart` and `together` both logs check; command `vm-ties` and field `tied` of the mesh group; command `host-label` and field `configuredLabels` of a site; commands `site-policy` and `site-advice`, fields `drained`, `policies` and `advice` of a site, `failedMoves` of its VMs, `policy` of plans and `planned` of their steps; commands `sleep-order`, `sleep-step`, `sleep-cancel` and `peer-sleep`, and field `sleep` of a site and of peers',
     until: 'VMs have no rules, sites have the default policy and only recommend, and no host sleeps',
   },
 ]

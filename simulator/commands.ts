@@ -116,6 +116,20 @@ export const COMMANDS: Partial<Record<Method, Command>> = {
         : { params: { names, to, mode: dice.pick(MODES), isEager: dice.chance(0.3) } }
     },
   },
+  'balance.start': {
+    weight: 1,
+    type: ({ dice }) => ({ params: { even: dice.chance(0.7), cold: dice.chance(0.5) } }),
+  },
+  'policy.apply': {
+    weight: 1,
+    type: ({ dice }) => ({
+      params: {
+        policy: { mode: dice.pick(['recommend', 'confirm']), even: dice.chance(0.5) },
+        dryRun: false,
+      },
+    }),
+  },
+  'policy.rollback': { weight: 1, type: () => ({ params: { dryRun: false } }) },
   'job.cancel': {
     weight: 4,
     type(desk) {

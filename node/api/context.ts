@@ -14,6 +14,8 @@ import type { Retention } from '../images/retention.ts'
 import type { LoadHistory } from '../history/history.ts'
 import type { Moves } from '../moving/moves.ts'
 import type { Budgets } from '../observation/budgets.ts'
+import type { SiteLoad } from '../history/site-load.ts'
+import type { Advice } from '../state/policies.ts'
 import type { Observation } from '../observation/observation.ts'
 import type { SiteTraffic } from '../observation/site-traffic.ts'
 import type { Removal } from '../peers/removal.ts'
@@ -40,6 +42,16 @@ export type Holding = {
   readonly atMs: number
 }
 
+/** What the leader of a site remembers between its plans (balance/). */
+type Balance = {
+  load?: SiteLoad | undefined
+  /** While an older peer keeps it out of the site's log. */
+  advice?: Advice | undefined
+  /** Of the last run of the administrator's program; empty if there was none. */
+  fault: string
+  isReplaying?: boolean
+}
+
 export type Context = {
   readonly config: NodeConfig
   readonly ports: Ports
@@ -61,6 +73,7 @@ export type Context = {
   readonly traffic: SiteTraffic
   readonly budgets: Budgets
   readonly loadHistory: LoadHistory
+  readonly balance: Balance
   readonly shared: SharedAnswers
   readonly retention: Retention
   /** Fetches images from peers that hold their chunks. */

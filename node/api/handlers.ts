@@ -4,6 +4,10 @@ import { BACKUP_DRILL } from './backups/drill.ts'
 import { BACKUP_RESTORE } from './backups/restore.ts'
 import { BACKUP_SCHEDULE } from './backups/schedule.ts'
 import { BACKUP_UPKEEP } from './backups/upkeep.ts'
+import { MOVE_COSTS } from './balance/costs.ts'
+import { POLICY } from './balance/policy.ts'
+import { REBALANCE } from './balance/rebalance.ts'
+import { POLICY_TEST } from './balance/replay.ts'
 import type { Handlers } from './context.ts'
 import { CUTS } from './cuts.ts'
 import { JOURNALS } from './events/journal-checks.ts'
@@ -84,6 +88,10 @@ export const HANDLERS: Required<Handlers> = {
   ...BACKUP_RESTORE,
   ...BACKUP_SCHEDULE,
   ...BACKUP_UPKEEP,
+  ...MOVE_COSTS,
+  ...POLICY,
+  ...REBALANCE,
+  ...POLICY_TEST,
   ...CUTS,
   ...JOURNALS,
   ...EVENT_LIST,

@@ -1,6 +1,7 @@
 /** What this peer knows, for node/problems/problems.ts. */
 import { type Known, problemsOf } from '../problems/problems.ts'
 import { survivalOf } from '../problems/survival.ts'
+import { findRooms, knownAdvice } from './balance/status.ts'
 import type { Context, Handlers } from './context.ts'
 import { recoveredVms } from './lost-site/recovered.ts'
 import { showJobs, showPeers, showSites, showStatus } from './show.ts'
@@ -9,12 +10,13 @@ import { ok } from '../../protocols/outcome.ts'
 import { breachesHere } from './placement/rule-checks.ts'
 
 export const STATUS = {
-  status(context, { done }) {
-    const status = showStatus(context)
-    const known = knownTo(context, status)
-    const survival = survivalOf(known)
-    done(ok({ ...status, problems: problemsOf(known), ...(survival && { survival }) }))
-  },
+  status: (context, { done }) =>
+    findRooms(context, (rooms) => {
+      const status = showStatus(context)
+      const known = knownTo(context, status)
+      const survival = survivalOf(known, rooms)
+      done(ok({ ...status, problems: problemsOf(known), ...(survival && { survival }) }))
+    }),
   problems: (context, { done }) => done(ok(problemsOf(knownTo(context, showStatus(context))))),
 } satisfies Handlers
 
@@ -27,6 +29,7 @@ const knownTo = (context: Context, status: Known['status']): Known => ({
   jobs: showJobs(context),
   recovered: recoveredVms(context),
   breaches: breachesHere(context),
+  ...knownAdvice(context),
   witness: context.agreement.site.state.witness,
   // With `off` the operator has said that something else has the login.
   isEndpointOpen: status.httpReaders === 'everyone' && context.config.http.tokens === 'auto',

@@ -141,5 +141,6 @@ export const EXIT_CODES: readonly (readonly [code: number, meaning: string])[] =
   [6, 'no peer answers on the control socket'],
   [7, 'partial answer'],
   [8, 'not found'],
+  [20, 'with --detailed-exitcode: the plan has steps'],
   [130, 'interrupted'],
 ]

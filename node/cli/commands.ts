@@ -2,6 +2,7 @@
 import type { Command } from './command.ts'
 import { ALERT_TEST } from './commands/alert.ts'
 import { CAPACITY } from './commands/capacity.ts'
+import { BALANCE_COMMANDS } from './commands/balance.ts'
 import { EVENT_COMMANDS } from './commands/events.ts'
 import { IMAGE_COMMANDS } from './commands/image.ts'
 import { IMAGE_PIN_COMMANDS } from './commands/image-pins.ts'
@@ -67,6 +68,7 @@ const ROWS: readonly Command[] = [
   ...BACKUP_COMMANDS,
   ...IMAGE_COMMANDS,
   ...IMAGE_PIN_COMMANDS,
+  ...BALANCE_COMMANDS,
   ...JOB_COMMANDS,
   ...TOKEN_COMMANDS,
   ...OPERATOR_COMMANDS,
@@ -97,6 +99,7 @@ export const NOUNS: Readonly<Record<string, string>> = {
   'vm snapshot': 'Save the state of a VM under a name, and go back to it',
   backup: 'Restore, check and prune backups in a folder or a bucket',
   image: 'Manage disk images',
+  policy: 'Say when a site moves VMs and puts hosts to sleep by itself',
   job: 'Follow and cancel long tasks',
   alert: 'Check that alerts arrive',
   audit: 'Check the journals of events',

@@ -19,6 +19,7 @@ const LISTED: Readonly<Record<string, string>> = {
   bridge: ' <name>',
   'store-key-file': ' <file>',
   'alerts-mail-to': ' <address>',
+  'placement-command': ' <word>',
   'alerts-command': ' <word>',
   'http-host': ' <name>',
 }

@@ -23,7 +23,13 @@ export const AWAY_MS = 90_000
 const FORGOTTEN_MS = 10_000
 
 /** Kinds of jobs that go on after a restart of their peer. */
-const LASTING: ReadonlySet<JobView['kind']> = new Set(['move', 'move-batch', 'drain', 'image-pull'])
+const LASTING: ReadonlySet<JobView['kind']> = new Set([
+  'move',
+  'move-batch',
+  'rebalance',
+  'drain',
+  'image-pull',
+])
 
 /** With these the peer of the command does not answer. The last one is that of an operator's machine. */
 export const isPeerAway = ({ code }: Failure): boolean =>

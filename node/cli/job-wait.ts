@@ -141,6 +141,7 @@ const LABELS: Readonly<Record<string, string>> = { wouldDelete: 'would delete', 
 
 const DONE: Readonly<Record<JobView['kind'], string>> = {
   move: 'moved',
+  rebalance: 'rebalanced',
   'move-batch': 'moved',
   drain: 'drained',
   'image-import': 'imported',

@@ -66,7 +66,9 @@ export async function followMoves(
       isChecked: checks !== undefined,
       ...(isKept && { isOver: () => watcher.isInterrupted, batch: plan }),
     }
-    const names = steps.map(({ typed }) => typed)
+    for (const { kind, name } of steps)
+      if (kind === 'wake') session.note(`${name} is woken first: the VMs need its room.`)
+    const names = steps.flatMap(({ kind, typed }) => (kind === undefined ? typed : []))
     const exit = await runEach(session, VM, (each) => followStep(each, watcher, terms), names)
     const left = watcher.job?.steps?.filter(({ state }) => state === 'pending').map(({ name }) => name) ?? []
     if (!isKept && left.length > 0) session.note(`Not started: ${left.join(' ')}`)
@@ -107,7 +109,7 @@ async function followStep(session: Session, watcher: PlanWatcher, terms: FollowT
 }
 
 const whyWithoutJob = ({ code, error, name, state }: PlanStepView): Partial<JobView> =>
-  state === 'cancelled'
+  state === 'cancelled' && error === ''
     ? { code: 'CANCELLED', error: `the move of ${name} was cancelled before it began` }
     : { code, error }
 

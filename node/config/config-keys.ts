@@ -290,6 +290,13 @@ const ROWS = [
     otherwise: 'false',
   },
   {
+    key: 'placement.command',
+    kind: 'list',
+    summary:
+      'program that adds scores and vetoes to placement while this host leads its site, and its arguments: JSON on standard input and output; no shell runs',
+    otherwise: 'none',
+  },
+  {
     key: 'alerts.webhook',
     kind: 'text',
     summary:

@@ -183,6 +183,7 @@ export const SCHEMAS = {
   // Systemd forces a shutdown after 30 minutes.
   'hostShutdown.seconds': z.int().min(0).max(1_500),
   'hostShutdown.kill': boolean,
+  'placement.command': listOf(z.array(z.string().min(1).max(4_096)).max(64)),
   'alerts.webhook': alertTarget(isWebUrl, 'a URL, https://…'),
   'alerts.slack': alertTarget(isWebUrl, 'a URL, https://hooks.slack.com/services/…'),
   'alerts.discord': alertTarget(isWebUrl, 'a URL, https://discord.com/api/webhooks/…'),

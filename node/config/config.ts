@@ -277,6 +277,7 @@ function complete(given: Partial<Values>, env: Environment, machine: Machine): C
     witness: false,
     'hostShutdown.seconds': 180,
     'hostShutdown.kill': false,
+    'placement.command': [],
     'alerts.webhook': 'off',
     'alerts.slack': 'off',
     'alerts.discord': 'off',

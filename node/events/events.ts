@@ -358,6 +358,43 @@ export const EVENTS = {
     'job',
     ({ name, why }) => `move ${name}: an attempt to send the running guest has failed: ${why}`,
   ),
+  'policy-changed': row<{ site: string; version: number; changes: string }>(
+    'info',
+    'balance',
+    'site',
+    ({ changes, site, version }) =>
+      `site ${site} has version ${version} of its policy${changes && `: ${changes}`}`,
+  ),
+  'balance-recommended': row<{ site: string; steps: number; first: string }>(
+    'info',
+    'balance',
+    'site',
+    ({ first, steps }) => `recommended${steps === 1 ? '' : `, as the first of ${steps} steps`}: ${first}`,
+  ),
+  'balance-notice': row<Why & { site: string }>(
+    'warn',
+    'balance',
+    'site',
+    ({ site, why }) => `at site ${site}: ${why}`,
+  ),
+  'balance-settled': row<{ site: string }>(
+    'info',
+    'balance',
+    'site',
+    ({ site }) => `site ${site} has nothing left to mend`,
+  ),
+  'balance-step': worded<'subject', { subject: string; name: string; job: string }>(
+    'info',
+    'balance',
+    'subject',
+    'move web from quay to dock, because the VMs of quay need 97 % of its CPU',
+  ),
+  'placement-program-failed': row<Host & Why>(
+    'warn',
+    'balance',
+    'peer',
+    ({ why }) => `${why}; VMs are placed without it`,
+  ),
   'job-ended': row<Job>('info', 'job', 'job', jobText),
   'job-failed': row<Job>('warn', 'job', 'job', jobText),
   'move-forced': worded('warn', 'unsafe', 'job', 'cancelled by force: …'),

@@ -116,16 +116,33 @@ export const MOVE: StepKind = {
       )
     }
     const method = params.checks === undefined ? 'vm.forecast' : 'vm.rehearse'
-    scene.rpc.call(peer, method, params, answered, { timeoutMs: FORECAST_MS })
+    toDestination(
+      scene,
+      (to, asked) => scene.rpc.call(peer, method, { ...params, to }, asked, { timeoutMs: FORECAST_MS }),
+      answered,
+    )
   },
 
   start(scene, after, done) {
     const { job, peer: host = '' } = scene.step
     const params = { ...paramsOf(scene), assigned: { job, host }, ...(after.length > 0 && { after }) }
-    scene.rpc.call(host, 'vm.move', params, done, { timeoutMs: START_MS })
+    toDestination<Answer<'vm.move'>>(
+      scene,
+      (to, asked) => scene.rpc.call(host, 'vm.move', { ...params, to }, asked, { timeoutMs: START_MS }),
+      done,
+    )
   },
 
   isPassing: ({ code, error }) => PASSING.has(code) || error.endsWith(SITE_UNREACHABLE),
+}
+
+/** A drain has to empty its host, so it takes any other if the planned one refuses. */
+function toDestination<T>(scene: Scene, ask: (to: string, done: Done<T>) => void, done: Done<T>): void {
+  const [{ to }, planned] = [paramsOf(scene), scene.step.planned?.to]
+  if (planned === undefined || scene.plan.drains === undefined) return ask(planned ?? to, done)
+  ask(planned, (outcome) =>
+    outcome.ok || outcome.failure.code === 'TIMEOUT' ? done(outcome) : ask(to, done),
+  )
 }
 
 const paramsOf = ({ plan, step }: Scene): Params<'vm.forecast'> => ({

@@ -5,7 +5,7 @@
  * Invariant: a step starts after those that it needs, and gets their jobs, so that its peer lets them take effect first.
  */
 import { MOVES_AHEAD_MAX } from '../../protocols/limits.ts'
-import type { Plan, Step } from '../state/plans.ts'
+import { isOver, type Plan, type Step } from '../state/plans.ts'
 
 /** What the peer that carries out a plan has seen of a step. Another peer finds it out again. */
 export type Seen = {
@@ -45,7 +45,7 @@ export function nextActions(plan: Plan, seen: readonly Seen[]): Map<number, Acti
     if (step.state === 'running') actions.set(at, 'follow')
     if (step.state === 'asked') actions.set(at, plan.isCancelled ? 'follow' : 'start')
     if (step.state !== 'pending' && step.state !== 'asked') continue
-    const isHeld = [...passed].some((earlier) => needs(plan, step, earlier))
+    const isHeld = [...passed].some((earlier) => needs(plan, step, earlier)) || isEarly(plan, step, at)
     if (step.state === 'pending' && !isTurnTaken && !isHeld) {
       if (plan.isEager) actions.set(at, 'assign')
       else if (room >= 1 / (atOnce ?? MOVES_AHEAD_MAX)) actions.set(at, atOnce ? 'assign' : 'measure')
@@ -54,6 +54,22 @@ export function nextActions(plan: Plan, seen: readonly Seen[]): Map<number, Acti
     else isTurnTaken = true
   }
   return actions
+}
+
+/** The planner's steps fit once those before them are done, so a rebalancing takes one at a time. */
+const isEarly = ({ kind, steps }: Plan, { planned }: Step, at: number): boolean =>
+  planned !== undefined &&
+  steps.some(
+    (each, earlier) =>
+      earlier < at && !isOver(each) && (kind === 'rebalance' || planned.awaits.includes(earlier)),
+  )
+
+/** Why a step whose turn has come is dropped, if one that it awaits has not succeeded. */
+export function whyInVain({ steps }: Plan, at: number): string | undefined {
+  const lacking = steps[at]?.planned?.awaits
+    .map((earlier) => steps[earlier])
+    .find((each) => each?.state !== 'done')
+  return lacking && `it needs the ${lacking.kind} of ${lacking.name}, which did not succeed`
 }
 
 /** The jobs that take effect before that of step `at`. */

@@ -12,7 +12,7 @@ import type { JobView } from '../rpc/views.ts'
 import { isOver, type Plan, type Step, type StepChange } from '../state/plans.ts'
 import { endOf } from './jobs.ts'
 import { MOVE } from './move-steps.ts'
-import { type Action, jobsAhead, nextActions } from './plan-rule.ts'
+import { type Action, jobsAhead, nextActions, whyInVain } from './plan-rule.ts'
 import { type Asker, refused, type Scene, type StepKind, stepJson } from './step-kind.ts'
 import { SLEEP_STEPS } from './sleep-steps.ts'
 
@@ -36,6 +36,8 @@ type Dependencies = {
   readonly newId: () => string
   readonly rpcFor: (plan: Plan) => Asker
   readonly commit: (change: Omit<StepChange, 'atMs'>, done: () => void) => void
+  /** Why a step that has not begun is not wanted any more. */
+  readonly whyDropped?: (plan: Plan, at: number) => string | undefined
   /** How long a step waits for a peer that is away. */
   readonly timeoutMs: number
 }
@@ -111,7 +113,9 @@ export class PlanRunner {
       else end(refused(failure))
     }
     memory.isBusy = true
-    if (kind === undefined) fail({ code: 'UNSUPPORTED', what: `a step of kind ${step.kind}` })
+    const why = step.state === 'pending' && (whyInVain(plan, at) ?? this.#deps.whyDropped?.(plan, at))
+    if (why) end({ state: 'cancelled', code: 'CANCELLED', error: `dropped: ${why}` })
+    else if (kind === undefined) fail({ code: 'UNSUPPORTED', what: `a step of kind ${step.kind}` })
     else ACTIONS[action]({ rpc: rpcFor(plan), plan, step, at, kind, memory, end, fail, newId })
   }
 }

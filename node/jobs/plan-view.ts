@@ -41,6 +41,8 @@ function stepView(step: Step): PlanStepView {
     job: hasJob ? job : '',
     code,
     error,
+    ...(step.kind !== 'move' && { kind: step.kind }),
+    ...(step.planned && { reason: step.planned.why }),
     ...(forecast && { forecast: JSON.parse(forecast) as PlanStepView['forecast'] }),
     ...(warnings && { warnings: JSON.parse(warnings) as string[] }),
     ...(refusal && { refusal: JSON.parse(refusal) as Failure }),

@@ -15,6 +15,7 @@ import type { Jobs } from '../jobs/jobs.ts'
 import type { NodeConfig } from '../config/node-config.ts'
 import type { DiskHistory, LoadHistory } from '../history/history.ts'
 import type { Vms } from '../reconcile/vms.ts'
+import { recommendationOf } from '../placement/policy/advice.ts'
 import { peersOfSite } from '../state/mesh.ts'
 import { agreedSpec } from '../state/vm-spec.ts'
 import type { Drivers } from '../drivers/drivers.ts'
@@ -136,7 +137,10 @@ export function factsOf({ alerts, hosts = [], missing, term, versions, vms, ...s
     it.lacksKvm,
     diskAlarms(it, site.wallMs ?? 0),
   ])
-  return JSON.stringify([alerts, missing, term, versions, totals, vms, machines], withoutMeasures)
+  return JSON.stringify(
+    [alerts, missing, term, versions, totals, vms, machines, site.recommended],
+    withoutMeasures,
+  )
 }
 
 /** Other sites show a disk that is full, nearly full, or full soon as a problem. */
@@ -186,6 +190,7 @@ export function ownDigest(
   const totals = totalsOf(agreement.site.state)
   const all = Object.values(agreement.site.state.vms)
   const counts = countBy(all.map(({ host }) => host))
+  const recommended = recommendationOf(agreement.site.state)
   return {
     author: peer,
     ...header,
@@ -196,6 +201,7 @@ export function ownDigest(
     peersAlive: peers.filter(isAlive).length,
     ...(peers.some((id) => sampleOf(id)?.alerts === true) && { alerts: true }),
     ...totals,
+    ...(recommended && { recommended }),
     ...(missing && { missing: [...missing] }),
     vmsTotal: all.length,
     vmsRunning: hosts.reduce((sum, { id }) => sum + running(id), 0),

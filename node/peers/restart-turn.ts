@@ -302,6 +302,7 @@ const isCatchingUp = ({ copy, state }: VmView): boolean =>
 /** A restart ends or delays a running job. A move that waits for its hour loses nothing, and another leader takes a plan over. */
 const isCutShort = ({ kind, phase, state }: JobView): boolean =>
   state === 'running' &&
+  kind !== 'rebalance' &&
   kind !== 'drain' &&
   kind !== 'move-batch' &&
   !(kind === 'move' && phase === 'waiting')

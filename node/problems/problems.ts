@@ -10,6 +10,8 @@ import { describeClock } from '../base/clock-difference.ts'
 import { PAUSED_BY_OPERATOR } from '../reconcile/local-vm.ts'
 import { RECOVERED_MS, recoveredText, recoveredTitle, type RecoveredVm } from './recovered-sites.ts'
 import { adviceFor, copyFaultOf } from '../vm/copy-advice.ts'
+import type { Recommendation } from '../placement/policy/advice.ts'
+import type { Advice } from '../state/policies.ts'
 import type { CopyMark } from '../vm/vm-marks.ts'
 import { listed, shownWithSites } from '../base/text.ts'
 import { isOldHostBack, isTaken, type TakenVm, takeoverText } from './takeovers.ts'
@@ -26,12 +28,16 @@ export type Known = {
   readonly recovered?: readonly RecoveredVm[]
   /** Of this site. */
   readonly breaches?: readonly Breach[]
+  /** Of this site's leader; and the steps that the leader of any site advises. */
+  readonly advice?: Pick<Advice, 'fault' | 'notices'> | undefined
+  readonly recommended?: readonly Recommended[]
   /** The id of this site's witness in another site. */
   readonly witness?: string | undefined
   /** Whether the status endpoint of this peer answers other machines without a token, and no operator has configured that. */
   readonly isEndpointOpen: boolean
 }
 
+type Recommended = Recommendation & { readonly name: string }
 type Place = { readonly site: string; readonly name: string }
 type Level = ProblemView['level']
 type Cases<C> = readonly [C, ...C[]]
@@ -174,6 +180,20 @@ const sitesThat =
   (several: string) =>
   (all: Cases<Budgeted>): string =>
     all.length === 1 ? budgetSentence(all[0].name, all[0]) : `${all.length} sites ${several}: ${namesOf(all)}`
+
+const atSite = ({ name }: Recommended, { status }: Known): string[] =>
+  name === status.site ? [] : ['--site', name]
+const stepsAt = ([{ name, steps }, ...others]: Cases<Recommended>, one: string, several: string): string =>
+  `${steps === 1 ? `A step ${one}` : `${steps} steps ${several}`} at ${name}${others.length > 0 ? `, and more at ${namesOf(others)}` : ''}`
+const recommendedText = ([{ first, held, steps }]: Cases<Recommended>, known: Known): string =>
+  `${steps === 1 ? sentence(first, known) : `The first of those that godwit plan shows: ${first}.`}${held && ` It waits because ${held}.`}`
+/** That of this site first. */
+const recommended =
+  (isAsked: boolean) =>
+  (known: Known): Recommended[] =>
+    (known.recommended ?? [])
+      .filter(({ accept, name }) => (accept !== '') === isAsked && isReachable(known, name))
+      .sort((a, b) => atSite(a, known).length - atSite(b, known).length)
 
 const PRUNE = { next: () => ['godwit', 'image', 'prune', '--dry-run'], does: () => 'see which images can go' }
 const DOCTOR = { next: () => ['godwit', 'doctor'], does: () => 'see why, and what to do' }
@@ -636,6 +656,38 @@ const rows = {
         ? ['godwit', 'job', 'show', jobs[0].id]
         : ['godwit', 'job', 'list', '--filter', 'state=failed'],
     does: () => 'see what to do next',
+  }),
+  'steps-to-confirm': row<Recommended>({
+    level: 'act',
+    of: recommended(true),
+    title: (all) => stepsAt(all, 'waits for an operator', 'wait for an operator'),
+    text: recommendedText,
+    next: ([first], known) => ['godwit', 'rebalance', ...atSite(first, known), '--accept', first.accept],
+    does: () => 'accept exactly this proposal',
+  }),
+  'steps-recommended': row<Recommended>({
+    level: 'watch',
+    of: recommended(false),
+    title: (all) => stepsAt(all, 'is recommended', 'are recommended'),
+    text: recommendedText,
+    next: ([first], known) => ['godwit', 'rebalance', ...atSite(first, known)],
+    does: () => 'do that now',
+  }),
+  'policy-unmet': row<string>({
+    level: 'watch',
+    of: ({ advice }) => advice?.notices ?? [],
+    title: (_, { status }) => `Site ${status.site} is outside the bounds of its policy`,
+    text: (notices, known) => notices.map((each) => sentence(each, known)).join(' '),
+    next: () => ['godwit', 'plan'],
+    does: () => 'see the present figures',
+  }),
+  'placement-program': row<string>({
+    level: 'watch',
+    of: ({ advice }) => [advice?.fault ?? ''].filter(Boolean),
+    title: (_, { status }) => `Site ${status.site} places VMs without its program`,
+    text: ([why], known) => sentence(why, known),
+    next: () => ['godwit', 'plan'],
+    does: () => 'run the program again',
   }),
   'bad-certificate': row<string>({
     level: 'watch',

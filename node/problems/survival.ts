@@ -9,11 +9,14 @@ type Member = SitePeer & { readonly name: string }
 type Loss = SurvivalView['losses'][number]
 type Majority = ReturnType<typeof majorityOf>
 
+/** By the id of a host. */
+export type Rooms = ReadonlyMap<string, NonNullable<Loss['room']>>
+
 /** The worst come first. JSON has all. */
 const LOSS_LINES_MAX = 5
 
 /** Undefined for a site with one host and no synchronous copy: it has nothing to choose. */
-export function survivalOf(known: Known): SurvivalView | undefined {
+export function survivalOf(known: Known, rooms: Rooms = new Map()): SurvivalView | undefined {
   const { site } = known.status
   const members = membersOf(known)
   const vms = known.vms.filter((vm) => vm.site === site && vm.wanted === 'running')
@@ -22,7 +25,10 @@ export function survivalOf(known: Known): SurvivalView | undefined {
   const majority = majorityOf([...members, ...idleWitnessOf(known, members)])
   const up = members.filter(({ isUp }) => isUp)
   const placed = vms.filter(({ hostId }) => up.some(({ peer }) => peer === hostId))
-  const losses = up.map((member) => lossOf(member, majority, placed))
+  const losses = up.map((member) => {
+    const room = member.kind === 'host' && rooms.get(member.peer)
+    return { ...lossOf(member, majority, placed), ...(room && { room }) }
+  })
   const named = (peers: readonly string[]): string =>
     listed(members.filter(({ peer }) => peers.includes(peer)).map(({ name }) => name))
   const unprotected = placed.find(
@@ -43,6 +49,7 @@ export function survivalOf(known: Known): SurvivalView | undefined {
   const lines = [
     headline(site, majority),
     ...linesOf(losses),
+    ...roomLines(losses),
     ...advice.filter((line) => typeof line === 'string'),
   ]
   return { hasMajority: majority.holds, losses, lines }
@@ -119,6 +126,28 @@ function linesOf(losses: readonly Loss[]): string[] {
   })
   if (lines.length <= LOSS_LINES_MAX) return lines
   return [...lines.slice(0, LOSS_LINES_MAX - 1), 'The other hosts: `survival` in godwit status -o json.']
+}
+
+function roomLines(losses: readonly Loss[]): string[] {
+  const hosts = losses.flatMap(({ peer, room }) => (room ? { peer, ...room } : []))
+  const short = hosts.filter(({ fits }) => !fits).sort((a, b) => b.missing.memoryMiB - a.missing.memoryMiB)
+  if (short[0] === undefined)
+    return hosts.length === 0 ? [] : ['Room: the VMs of any one host fit on the others.']
+  const size = (mib: number): string =>
+    mib < 1024 ? `${Math.ceil(mib)} MiB` : `${Number((mib / 1024).toFixed(1))} GiB`
+  const named = (some: typeof hosts): string => listed(some.map(({ peer }) => peer)).replace(' and ', ' or ')
+  const [more, fitting] = [short.slice(LOSS_LINES_MAX), hosts.filter(({ fits }) => fits)]
+  return [
+    ...short
+      .slice(0, LOSS_LINES_MAX)
+      .map(
+        ({ missing: { cpus, diskBytes, memoryMiB }, peer, stranded }) =>
+          `Room without ${peer}: no host for ${listed(stranded)} (${size(memoryMiB)} of memory, ${cpus} vCPU${cpus === 1 ? '' : 's'}, ${size(diskBytes / 1024 ** 2)} of disk).`,
+      ),
+    ...(more.length > 0 ? [`Room without ${named(more)}: too little as well.`] : []),
+    ...(fitting.length > 0 ? [`Room without ${named(fitting)}: all VMs fit.`] : []),
+    `To see what another host would change: godwit plan --without ${short[0].peer} --add-host ${short[0].peer}`,
+  ]
 }
 
 function resultOf({ down, failOver, keepsMajority, wait }: Loss): string {

@@ -15,6 +15,7 @@ import { JOBS } from './operations/jobs.ts'
 import { MESH } from './operations/mesh.ts'
 import { OPERATORS } from './operations/operators.ts'
 import { BACKUPS } from './operations/backups.ts'
+import { BALANCE } from './operations/balance.ts'
 import { POINTS } from './operations/points.ts'
 import { SITES } from './operations/sites.ts'
 import { REPLICAS } from './operations/replicas.ts'
@@ -48,6 +49,7 @@ const rows = {
   ...BACKUPS,
   ...IMAGES,
   ...JOBS,
+  ...BALANCE,
   ...GROUPS,
   ...EVENTS,
 } as const

@@ -17,6 +17,7 @@ import { MEASURES } from '../history/tiers.ts'
 import { type Askers, checkTexts, flag, IMAGE_ID, job, named, nothing, VM_ID } from './operations/row.ts'
 import { historyQuestion } from './history-params.ts'
 import { type JobView, jobView, type KeptView, seriesView, vmPage } from './views.ts'
+import { BALANCE_QUESTIONS } from './operations/balance.ts'
 import { LOST_SITE_QUESTIONS } from './operations/lost-site.ts'
 import { SITE_QUESTIONS } from './operations/sites.ts'
 import { FAILOVER_QUESTIONS } from './operations/failover.ts'
@@ -71,6 +72,7 @@ export const PEER_QUESTIONS = {
   ...SLEEP_QUESTIONS,
   ...SITE_QUESTIONS,
   ...BACKUP_QUESTIONS,
+  ...BALANCE_QUESTIONS,
   ...PAIR_QUESTIONS,
   /** Room for a VM that moves to this site. */
   'move.reserve': {

@@ -450,6 +450,8 @@ const jobStep = z.object({
 const planStep = z.object({
   name: z.string().describe('of the VM'),
   typed: z.string().describe('as the command named it'),
+  kind: z.string().optional().describe('sleep or wake, of a host; absent for a move'),
+  reason: z.string().optional().describe('why the planner has made it'),
   state: z.enum(['pending', 'running', 'done', 'failed', 'cancelled']),
   job: z.string().describe('empty if none has started'),
   code: z.string(),
@@ -463,6 +465,7 @@ export const jobView = z.object({
   id: z.string(),
   kind: z.enum([
     'move',
+    'rebalance',
     'move-batch',
     'drain',
     'image-import',
@@ -492,6 +495,7 @@ export const jobView = z.object({
     .describe("name of the peer that runs it; of a drain or batch, its site's leader while it runs"),
   state: z.enum(['running', 'done', 'failed', 'cancelled']),
   phase: z.string(),
+  reason: z.string().optional().describe('in job show: why the planner has asked for it'),
   error: z.string().describe('why it failed'),
   code: z.string().describe('code of the failure'),
   next: z.string().optional().describe('command to try after the failure'),
@@ -760,6 +764,16 @@ const survivalView = z.object({
         failOver: z.array(z.string()).describe('VMs that their standby takes over'),
         wait: z.array(z.string()).describe('armed VMs that wait for a majority'),
         down: z.array(z.string()).describe('VMs that stay down'),
+        room: z
+          .object({
+            fits: z.boolean(),
+            stranded: z.array(z.string()).describe('VMs for which no other host has room'),
+            missing: z
+              .object({ cpus: z.number(), memoryMiB: z.number(), diskBytes: z.number() })
+              .describe('their size'),
+          })
+          .optional()
+          .describe('whether its VMs would fit on the other hosts, under their rules'),
       }),
     )
     .describe('what happens without each peer that answers now'),

@@ -8,8 +8,14 @@
  *
  * Invariants: under one job id a step never returns to an earlier state, and no step of a cancelled plan is pending.
  */
+import { PLACEMENT } from '../../protocols/features.ts'
 import { ulid } from '../../protocols/ids.ts'
-import { PLAN_STEPS_MAX, PLAN_TERMS_LENGTH_MAX, STEP_TEXT_MAX } from '../../protocols/limits.ts'
+import {
+  PLAN_STEPS_MAX,
+  PLAN_TERMS_LENGTH_MAX,
+  REASON_LENGTH_MAX,
+  STEP_TEXT_MAX,
+} from '../../protocols/limits.ts'
 import {
   boolean,
   integer,
@@ -19,6 +25,7 @@ import {
   optional,
   record,
   type RecordOf,
+  since,
   text,
 } from '../../protocols/shape.ts'
 
@@ -60,6 +67,18 @@ const stepShape = record({
   needs: list(stepIndex, PLAN_STEPS_MAX),
   /** It waits for peers that are away. Not so if they were away when it was typed: then it fails as a single command does. */
   waits: boolean,
+  /** Of a step that the planner has made. `from` and `to`: ids of hosts. `awaits`: earlier steps without whose success it is dropped. */
+  planned: since(
+    PLACEMENT,
+    optional(
+      record({
+        why: text(REASON_LENGTH_MAX, 0),
+        awaits: list(stepIndex, PLAN_STEPS_MAX),
+        from: optional(text(64)),
+        to: optional(text(64)),
+      }),
+    ),
+  ),
   ...progress,
 })
 
@@ -70,7 +89,7 @@ const draft = {
   subject: text(256),
   /** JSON: the options that its steps share. Dropped at its end, because checks may hold passwords. */
   terms: text(PLAN_TERMS_LENGTH_MAX, 0),
-  /** All steps start at once, without a forecast. */
+  /** Steps start without a forecast: all at once, unless it is a rebalancing. */
   isEager: boolean,
   /** Each step needs all before it. */
   isStrict: boolean,
@@ -78,6 +97,8 @@ const draft = {
   isForeign: boolean,
   /** The peer that it empties. */
   drains: optional(text(64)),
+  /** The version of the site's policy that has started it, if no operator has. */
+  policy: since(PLACEMENT, optional(integer(0, 2 ** 32))),
   steps: list(stepShape, PLAN_STEPS_MAX),
 }
 

@@ -49,7 +49,9 @@ export function pageReader(ask: Ask): () => Promise<PageData | undefined> {
       hosts: peers.map(hostOf),
       vms: vms.map((vm) => vmOf(vm, nowMs)),
       jobs: jobs
-        .filter(({ kind, state }) => state === 'running' && kind !== 'drain' && kind !== 'move-batch')
+        .filter(
+          ({ kind, state }) => state === 'running' && !['drain', 'move-batch', 'rebalance'].includes(kind),
+        )
         .map(jobOf),
       events: events
         .filter(({ code }) => !DETAILS.has(code))

@@ -252,6 +252,10 @@ const digestContent = {
   versions: optional(looseList(clipped(64), DIGEST_VERSIONS_MAX)),
   peers: integer(0, 65_536),
   peersAlive: integer(0, 65_536),
+  /** The steps that its leader advises (node/placement/policy/advice.ts). */
+  recommended: optional(
+    record({ steps: counter, first: clipped(512), accept: clipped(64), held: clipped(128) }),
+  ),
   /** One of its peers sends alerts. */
   alerts: optional(boolean),
   cpus: integer(0, 2 ** 32),

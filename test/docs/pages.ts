@@ -12,6 +12,7 @@ import { type Failure } from '../../protocols/errors.ts'
 import * as limits from '../../protocols/limits.ts'
 import { KEYSPACE } from '../../storage/keyspace.ts'
 import { cliPage } from './cli-page.ts'
+import { policyPage } from './policy-page.ts'
 import { problemsPage } from './problems-page.ts'
 import { protocolsPage } from './protocols-page.ts'
 import { eventsPage } from './events-page.ts'
@@ -32,6 +33,7 @@ export const PAGES: Readonly<Record<string, () => string>> = {
   'docs/LIMITS.md': limitsPage,
   'docs/METRICS.md': metricsPage,
   'docs/operations/install.md': installPage,
+  'docs/POLICY.md': policyPage,
   'docs/PROBLEMS.md': problemsPage,
   'docs/PROTOCOLS.md': protocolsPage,
   'docs/SIMULATOR.md': () => simulatorPage(read('docs/SIMULATOR.md')),

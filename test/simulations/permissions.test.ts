@@ -74,6 +74,12 @@ const FROM_ANYWHERE: Questions = {
   'vm.set': [{ ...NONE, changes: { cpus: 2 } }, 'NOT_FOUND'],
   'host.abilities': [{}, 'ok'],
   'job.page': [{ ofSite: true }, 'ok'],
+  'policy.show': [{}, 'ok'],
+  'policy.apply': [{ policy: {}, dryRun: true }, 'ok'],
+  'policy.rollback': [{ version: 9 }, 'NOT_FOUND'],
+  'policy.test': [{ policy: {} }, 'ILLEGAL_STATE'],
+  'balance.plan': [{}, 'ok'],
+  'balance.start': [{ accept: 'none' }, 'STALE'],
   'plan.store': [{ plan: '{}' }, 'FRAME_INVALID'],
   'job.show': [{ name: 'none' }, 'NOT_FOUND'],
   'job.cancel': [{ name: 'none', force: true }, 'NOT_FOUND'],
@@ -107,6 +113,7 @@ const FROM_ANYWHERE: Questions = {
   'peer.lives': [{ name: aa2 }, 'ok'],
 }
 const FROM_THE_SITE: Questions = {
+  'balance.costs': [{}, 'ok'],
   'vm.user-data': [{ name: web }, 'NOT_FOUND'],
   'vm.variables': [{ name: web }, 'ok'],
   'user-data.keep': [{ name: `${aa}-${ULID}`, userData: 'x' }, 'ok'],

@@ -23,6 +23,7 @@ import { siteNamed } from '../../state/mesh.ts'
 import { isOver, type Plan, type PlanDraft, planDraft } from '../../state/plans.ts'
 import { generationOf } from '../../state/recovery.ts'
 import { type SiteCommand, siteCommand } from '../../state/site-machine.ts'
+import { reportStart, whyDropped, withDestinations } from '../balance/planned-steps.ts'
 import { refusesEntry } from '../closed-guests.ts'
 import type { Context, Handlers } from '../context.ts'
 import { connectedOf, findTarget, nameOfPeer, uniqueNameOf } from '../lookup.ts'
@@ -53,8 +54,13 @@ export class PlanLeader {
       rpcFor: ({ isForeign }) => (isForeign ? passingOn(context) : context.rpc),
       commit: (change, done) => {
         const command = { kind: 'plan-step', ...change, atMs: wallMs(context) } as const
-        if (!this.#tasks.isStopped) commit(context, change.id, command, done)
+        if (!this.#tasks.isStopped)
+          commit(context, change.id, command, (outcome) => {
+            if (outcome.ok && change.to.state === 'running') reportStart(context, change.id, change.step)
+            done()
+          })
       },
+      whyDropped: (plan, at) => whyDropped(context, plan, at),
       timeoutMs: AWAY_MS,
     })
   }
@@ -150,9 +156,13 @@ export function showPlans(context: Context): JobView[] {
     .filter((view) => !isExpired(view, ports.clock.wallMs()))
 }
 
-function store(context: Context, plan: PlanDraft, done: Done<{ job: string }>): void {
+export function store(context: Context, plan: PlanDraft, done: Done<{ job: string }>): void {
   // The same drain may have been typed at another peer a moment ago.
-  withCurrent(context, plan.drains === undefined ? [] : ['site'], () => storeOnce(context, plan, done))
+  withCurrent(context, plan.drains === undefined ? [] : ['site'], () =>
+    withDestinations(context, plan, (placed) =>
+      storeOnce(context, fits(context, placed) ? placed : plan, done),
+    ),
+  )
 }
 
 function storeOnce(context: Context, plan: PlanDraft, done: Done<{ job: string }>): void {

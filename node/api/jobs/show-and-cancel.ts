@@ -9,6 +9,7 @@ import type { Call } from '../../rpc/call.ts'
 import type { Context, Handlers } from '../context.ts'
 import { peersOfSite } from '../../state/mesh.ts'
 import { refuse } from '../forwarding.ts'
+import { withReason } from '../balance/planned-steps.ts'
 import { namesJob, showRecordedMove } from '../moves/recorded-moves.ts'
 import type { JobView } from '../../rpc/views.ts'
 import { gatherJobs } from './list.ts'
@@ -30,7 +31,9 @@ const ABSENCES: ReadonlySet<string> = new Set<Code>(['PEER_UNREACHABLE', 'STOPPI
 
 export const ONE_JOB = {
   'job.show'(context, call) {
-    withJob(context, call, (job) => call.done(ok({ site: context.config.identity.siteName, ...job })))
+    withJob(context, call, (job) =>
+      call.done(ok({ site: context.config.identity.siteName, ...withReason(context, job) })),
+    )
   },
 
   'job.cancel'(context, call) {

@@ -1,5 +1,6 @@
 /** The columns of each kind of answer. node/rpc/views.ts has the schemas. */
 import { BACKUPS } from './backups.ts'
+import { BALANCE } from './balance.ts'
 import type { View } from './column.ts'
 import { EVENTS } from './events.ts'
 import { GROUPS } from './groups.ts'
@@ -20,6 +21,7 @@ const VIEWS: Readonly<Record<string, View>> = {
   ...POINTS,
   ...BACKUPS,
   ...SITES,
+  ...BALANCE,
   ...PEERS,
   ...OPERATORS,
   ...GROUPS,

@@ -43,7 +43,12 @@ const job = view<JobView>('id', [
     key: 'steps',
     wide: true,
     value: (v) =>
-      v.steps?.map(({ error, name, state }) => `${name} ${state}${error && ` (${error})`}`).join('; ') ?? '',
+      v.steps
+        ?.map(
+          ({ error, kind, name, reason, state }) =>
+            `${kind ? `${kind} ` : ''}${name} ${state}${error && ` (${error})`}${reason ? `: ${reason}` : ''}`,
+        )
+        .join('; ') ?? '',
   },
   {
     key: 'window',
@@ -51,6 +56,7 @@ const job = view<JobView>('id', [
     value: (v) => v.window ?? '',
     text: (v, nowMs) => windowOf(v, nowMs) || '-',
   },
+  { key: 'reason', wide: true, value: (v) => v.reason ?? '' },
 ])
 
 function stepOf({ etaSeconds, step }: JobView): string {

@@ -10,7 +10,7 @@ import type { Moves } from '../../jobs/move-steps.ts'
 import { moveSeveral } from '../move-batch.ts'
 import { runEach } from '../several.ts'
 import { forecast, startMove } from '../move-start.ts'
-import { parseTime } from '../../../protocols/rate/schedule.ts'
+import { parseHours } from '../../../protocols/rate/schedule.ts'
 import { durationOf, type Session } from '../session.ts'
 import { DETACH, JOB_TIMEOUT } from './job.ts'
 import { VM } from './arguments.ts'
@@ -155,10 +155,7 @@ function cheapestOf(text: string): { cheapestHours: number } | undefined {
 }
 
 function windowOf(text: string): { from: number; until: number } {
-  const [from, until, ...more] = text.split(/\s*[-–]\s*/).map(parseTime)
-  if (from === undefined || until === undefined || more.length > 0)
-    return usage(`--cutover-window ${text}: write two times of the day: 02:00-04:00`)
-  return { from, until }
+  return parseHours(text) ?? usage(`--cutover-window ${text}: write two times of the day: 02:00-04:00`)
 }
 
 /** With --dry-run the forecast is all that is wanted: disks are read, and a terabyte is compared in 20 s. */

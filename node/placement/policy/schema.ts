@@ -95,6 +95,7 @@ export const policyKeys = z.strictObject({
   sleep: toggle.describe('hosts that are not needed sleep'),
   sleepAfter: duration('10s', '24h').describe('for how long the other hosts must have been enough'),
   even: toggle.describe('also move VMs until hosts have committed equal shares of their memory and CPUs'),
+  coldMoves: toggle.describe('also move guests that cannot keep running, which restarts them'),
   movesPerDay: z
     .int()
     .min(0)

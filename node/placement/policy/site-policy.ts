@@ -11,6 +11,7 @@ export type SitePolicy = {
   readonly mode: NonNullable<WrittenPolicy['mode']>
   readonly spare: boolean
   readonly sleep: boolean
+  readonly coldMoves: boolean
   readonly movesPerDay: number
   readonly hours: string
   readonly prices: Prices | undefined
@@ -31,6 +32,7 @@ const CHEAPEST_HOURS = 6
 
 export function resolved(written: WrittenPolicy): SitePolicy {
   const {
+    coldMoves = false,
     even = false,
     hours = 'always',
     mode = 'recommend',
@@ -67,7 +69,7 @@ export function resolved(written: WrittenPolicy): SitePolicy {
     sleepAfterMs,
     diskBytesPerSecond: parseRate(written.diskSpeed ?? '') ?? DEFAULT_POLICY.diskBytesPerSecond,
   }
-  return { mode, spare, sleep, movesPerDay, hours, prices, stepMs, planner }
+  return { mode, spare, sleep, coldMoves, movesPerDay, hours, prices, stepMs, planner }
 }
 
 /** Keys of a later version are left out. What cannot be read at all is the default, which only recommends. */
@@ -87,6 +89,7 @@ export const policyOf = ({ policies }: Pick<SiteState, 'policies'>): SitePolicy 
 
 /** Every key, as an operator would write it. */
 export function spelledOut({
+  coldMoves,
   hours,
   mode,
   movesPerDay,
@@ -110,6 +113,7 @@ export function spelledOut({
     sleep,
     sleepAfter: spanText(planner.sleepAfterMs),
     even: planner.goals.includes('evenness'),
+    coldMoves,
     movesPerDay,
     hours,
     ...(prices && { prices }),

@@ -1,5 +1,5 @@
 /** The commands for plans; node/state/plans.ts has their states. */
-import { PLANS } from '../../../protocols/features.ts'
+import { PLACEMENT, PLANS } from '../../../protocols/features.ts'
 import { ulid } from '../../../protocols/ids.ts'
 import { JOB_KEPT_MS, PLAN_STEPS_KEPT } from '../../../protocols/limits.ts'
 import { failed, ok } from '../../../protocols/outcome.ts'
@@ -17,13 +17,18 @@ export const PLAN_COMMANDS = {
     by: OPERATOR,
     // A recovery cancels every plan.
     uncommitted: 'dropped',
-    apply(state, { atMs, plan }) {
+    apply(state, { atMs, plan }, { level }) {
       if (state.plans?.[plan.id] !== undefined) return ok(undefined)
       const old = Object.values(state.plans ?? {})
       const open = old.filter(({ endedMs }) => endedMs === undefined)
+      // Two of them would count on the same room.
+      const rebalances = level >= PLACEMENT && plan.kind === 'rebalance'
+      const rival = rebalances ? open.find(({ kind }) => kind === plan.kind) : undefined
+      if (rival !== undefined) return failed({ code: 'BUSY', vm: plan.subject, by: rival.id })
       let room = PLAN_STEPS_KEPT - [plan, ...open].reduce((sum, each) => sum + sizeOf(each), 0)
       if (room < 0)
         return failed({ code: 'RATE_LIMITED', what: { say: 'steps-of-plans' }, retryAfterMs: 60_000 })
+      if (rebalances) delete state.advice
       const plans = (state.plans ??= {})
       for (const each of old.toSorted((a, b) => (a.id < b.id ? 1 : -1))) {
         if (each.endedMs === undefined) continue

@@ -122,6 +122,13 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
       },
     ],
   }),
+  'steps-to-confirm': recommending('3f9a61c07e'),
+  'steps-recommended': recommending(''),
+  'policy-unmet': known({}, { advice: { notices: ['the VMs of quay need 74 % of its CPU'], fault: '' } }),
+  'placement-program': known(
+    {},
+    { advice: { notices: [], fault: 'placement.command of quay has failed: its output is not JSON' } },
+  ),
   'bad-certificate': status({ httpProblem: 'the certificate expired yesterday' }),
   'open-endpoint': known(
     {},
@@ -129,6 +136,11 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
   ),
   'wrong-clock': status({ clockAheadMs: 180_000 }),
   'rival-groups': status({ groups: [{ ...group, rivals: '2-ab is a rival of 2-cd' }] }),
+}
+
+function recommending(accept: string): Known {
+  const first = 'move web from quay to dock, because the VMs of quay need 97 % of its CPU'
+  return known({}, { recommended: [{ name: 'arlon', steps: 1, first, accept, held: '' }] })
 }
 
 function withBudget(state: 'low' | 'spent'): Known {

@@ -1,0 +1,77 @@
+/** What the logs say of earlier moves: rest times, failures and the budget. Pure. A move's time is that of its id, by its source's clock. */
+import { backoffMs } from '../../base/tasks.ts'
+import { timeOfUlid } from '../../base/ulid.ts'
+import type { MeshState } from '../../state/mesh.ts'
+import { isOver, type Plan } from '../../state/plans.ts'
+import type { SiteState } from '../../state/site.ts'
+import type { SnapshotVm } from '../planner/snapshot.ts'
+import { movesIn } from './advice.ts'
+import { policyOf } from './site-policy.ts'
+
+/** For which a move counts against the budget, and a failure against its destination. */
+const DAY_MS = 86_400_000
+const PAUSE_MS_MAX = DAY_MS / 4
+
+const msOf = (id: string): number => Date.parse(timeOfUlid(id))
+
+/** The oldest first. */
+const plansOfDay = ({ plans = {} }: SiteState, nowMs: number): Plan[] =>
+  Object.values(plans)
+    .filter(({ endedMs = nowMs }) => nowMs - endedMs < DAY_MS)
+    .sort((a, b) => (a.id < b.id ? -1 : 1))
+
+export function withPast(site: SiteState, mesh: MeshState, nowMs: number): (vm: SnapshotVm) => SnapshotVm {
+  const steps = Map.groupBy(
+    plansOfDay(site, nowMs).flatMap((plan) => plan.steps.map((step) => ({ plan, step }))),
+    ({ step }) => step.subject,
+  )
+  return (vm) => {
+    const { ended, failedMoves = [] } = site.vms[vm.id] ?? {}
+    const [own, arrival] = [steps.get(vm.id) ?? [], mesh.moves[vm.id]]
+    const movedMs = Math.max(
+      ended?.how === 'taken' ? msOf(ended.m) : -Infinity,
+      arrival?.state === 'taken' ? msOf(arrival.m) : -Infinity,
+      ...own.flatMap(({ plan, step }) => (step.state === 'done' ? (plan.endedMs ?? nowMs) : [])),
+    )
+    // A step that was refused has left no mark on the VM.
+    const refused = own.filter(
+      ({ step }) => step.state === 'failed' && !failedMoves.some(({ m }) => m === step.job),
+    )
+    const failures = new Map<string, number>()
+    for (const host of [
+      ...failedMoves.flatMap((each) => (nowMs - msOf(each.m) < DAY_MS ? each.host : [])),
+      ...refused.flatMap(({ step }) => step.planned?.to ?? []),
+    ])
+      failures.set(host, (failures.get(host) ?? 0) + 1)
+    const isQueued = own.some(({ plan, step }) => plan.drains === undefined && !isOver(step))
+    return {
+      ...(isQueued && { stays: 'is about to move' }),
+      ...vm,
+      // A time far ahead is that of a wrong clock.
+      ...(movedMs > 0 && movedMs - nowMs < DAY_MS && { restedMs: Math.max(0, nowMs - movedMs) }),
+      ...(failures.size > 0 && { failures }),
+    }
+  }
+}
+
+export function movesLeft(site: SiteState, nowMs: number): number {
+  const tried = plansOfDay(site, nowMs)
+    .flatMap(({ policy, steps }) => (policy === undefined ? [] : steps))
+    .filter(({ hasJob, state }) => state !== 'cancelled' || hasJob === true)
+  return Math.max(0, policyOf(site).movesPerDay - movesIn(tried))
+}
+
+/** The job after whose failure or cancel automatic steps pause: twice as long after each one in a row, or until the policy changes. */
+export function pausedBy(site: SiteState, nowMs: number): string | undefined {
+  const { version = 0 } = site.policies?.at(-1) ?? {}
+  const plans = plansOfDay(site, nowMs).filter(({ policy }) => policy === version)
+  const good = plans.findLastIndex(
+    ({ isCancelled, steps }) => !isCancelled && steps.every(({ state }) => state !== 'failed'),
+  )
+  const bad = plans.slice(good + 1)
+  const { endedMs = nowMs, id, isCancelled } = bad.at(-1) ?? {}
+  const { lastsMs, restMs } = policyOf(site).planner
+  return nowMs - endedMs < backoffMs(isCancelled ? restMs : lastsMs, PAUSE_MS_MAX, bad.length - 1)
+    ? id
+    : undefined
+}
