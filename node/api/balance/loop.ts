@@ -137,7 +137,9 @@ function adviceFor(
   const standing = adviceOf(context)
   const known = new Set(standing?.notices.map(causeOf))
   const { noticeAbove } = policyOf(agreement.site.state).planner
-  const faults = unmet.flatMap(({ reason }) => {
+  const faults = unmet.flatMap(({ goal, reason }) => {
+    // A broken rule is a problem of its own.
+    if (goal === 'rules') return []
     const text = reasonText(reason)
     return reason.code === 'load' && reason.percent <= 100 * noticeAbove && !known.has(causeOf(text))
       ? []

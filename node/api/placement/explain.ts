@@ -8,6 +8,7 @@ import { withMachine } from '../../placement/new-machine.ts'
 import { verdictsOn } from '../../placement/place.ts'
 import { pointsAt } from '../../placement/rules.ts'
 import type { HostVerdict } from '../../rpc/operations/placement.ts'
+import { explainedTerms, type SiteTerms } from '../balance/terms.ts'
 import { withoutDiskHistory } from '../../vm/disk-slots.ts'
 import { specOf, writeSpec } from '../../vm/stored-spec.ts'
 import type { Context, Handlers } from '../context.ts'
@@ -27,7 +28,9 @@ export const EXPLANATIONS = {
         const open = hosts.map((host) =>
           isPinned && host.id !== vm.host ? { ...host, available: false, why: `${vm.name} is pinned` } : host,
         )
-        call.done(ok(explain(context, vm, open)))
+        explainedTerms(context, requestOf(vm), open, (terms) =>
+          call.done(ok(explain(context, vm, open, terms))),
+        )
       }),
     )
   },
@@ -39,7 +42,8 @@ export const EXPLANATIONS = {
     learnHosts(context, written.placement, (abilities) => {
       const hosts = reachableHosts(context, abilities)
       const spec = writeSpec(withMachine(written, hosts, latestLayout(context)))
-      done(ok(explain(context, { name: written.name, spec, disks }, hosts)))
+      const vm = { name: written.name, spec, disks }
+      explainedTerms(context, requestOf(vm), hosts, (terms) => done(ok(explain(context, vm, hosts, terms))))
     })
   },
 } satisfies Handlers
@@ -51,9 +55,10 @@ function explain(
   context: Context,
   vm: Parameters<typeof requestOf>[0] & { host?: string },
   hosts: readonly Host[],
+  terms: SiteTerms,
 ): HostVerdict[] {
   const request = requestOf(vm)
-  const all = verdictsOn(request, withFreePorts(context, hosts, vm)).map(({ host, verdict }) => ({
+  const all = verdictsOn(request, withFreePorts(context, hosts, vm), terms).map(({ host, verdict }) => ({
     host,
     verdict,
     view: {
@@ -67,11 +72,11 @@ function explain(
     .flatMap(({ verdict, ...rest }) => (verdict.refusal === undefined ? [{ ...verdict, ...rest }] : []))
     .sort((a, b) => b.score - a.score || Number(b.view.isPresent) - Number(a.view.isPresent))
     .map(({ host, parts: { rules, ...others }, score, view }, at) => {
-      const named = pointsAt(host, request)
+      const named = [...pointsAt(host, request), ...(terms.parts.get(host.id) ?? [])]
       const rest = rules - named.reduce((sum, { points }) => sum + points, 0)
       const parts = [
         ...Object.entries(others).map(([of, points]) => ({ of, points: tenths(points) })),
-        ...named.map(({ points, rule }) => ({ of: rule, points })),
+        ...named.map(({ points, rule }) => ({ of: rule, points: tenths(points) })),
         { of: 'other rules', points: tenths(rest) },
       ].filter(({ of, points }) => of === 'memory' || points !== 0)
       return { ...view, isChosen: at === 0, score: tenths(score), parts, refusal: '' }

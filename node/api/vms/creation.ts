@@ -14,6 +14,7 @@ import { tiedAt } from '../../placement/groups.ts'
 import { homeOf } from '../../state/mesh.ts'
 import { whyNoReplicas } from '../../points/replica-targets.ts'
 import { levelOfSpec } from '../../vm/spec-levels.ts'
+import { termsFor } from '../balance/terms.ts'
 import type { NewSpec, VmSpec } from '../../vm/spec.ts'
 import { specOf, unsupportedIn, writeSpec } from '../../vm/stored-spec.ts'
 import { isWithheld, userDataIn, withoutUserData } from '../../vm/withheld-user-data.ts'
@@ -127,8 +128,13 @@ function create(context: Context, order: Order, done: CallOf<'vm.create'>['done'
       preferred: preferred === undefined ? [] : [preferred],
       isFailover: replaces !== undefined,
     }
-    const place = (hosts: readonly Host[]): Placement => choose(context, request, hosts, given)
-    placeVm(context, place, free, { what: `vm ${spec.name}`, images }, (placed) => {
+    const find = (found: (placed: Placement) => void): void =>
+      termsFor(context, request, free, replaces === undefined, (terms) => {
+        const place = (hosts: readonly Host[]): Placement =>
+          choose(context, request, hosts, { ...terms, ...given })
+        placeVm(context, place, free, { what: `vm ${spec.name}`, images }, found)
+      })
+    find((placed) => {
       if (!placed.ok)
         return done(failed({ code: 'NO_HOST', vm: spec.name, reasons: placed.reasons.slice(0, 64) }))
       const placement = { id: vm, name: spec.name, host: nameOfPeer(context, placed.host), epoch: '1.1' }
