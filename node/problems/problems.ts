@@ -677,7 +677,7 @@ const rows = {
     level: 'watch',
     of: ({ advice }) => advice?.notices ?? [],
     title: (_, { status }) => `Site ${status.site} is outside the bounds of its policy`,
-    text: (notices, known) => notices.map((each) => sentence(each, known)).join(' '),
+    text: (notices) => `When it was reported: ${notices.join('; ')}.`,
     next: () => ['godwit', 'plan'],
     does: () => 'see the present figures',
   }),

@@ -66,6 +66,13 @@ const SITUATIONS: Readonly<Record<string, Situation>> = {
     lacks: 'an armed VM that waits; test/node/pairing/survivor.test.ts has one',
   },
   'godwit site overdraw hill --for 2h': { lacks: 'a site with a budget; test/drills/budget.test.ts runs it' },
+  'godwit policy test policy.yaml': {
+    before: async () =>
+      void (await pageMesh.run(
+        'quay',
+        `timeout 60 sh -c 'until godwit policy test policy.yaml; do sleep 2; done'`,
+      )),
+  },
   'godwit peer restart': {
     before: async () => void pageMesh.restartWhenAsked('quay'),
   },

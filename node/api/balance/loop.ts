@@ -141,6 +141,7 @@ function adviceFor(
     // A broken rule is a problem of its own.
     if (goal === 'rules') return []
     const text = reasonText(reason)
+    if (steps.some(({ why }) => causeOf(why) === causeOf(text))) return []
     return reason.code === 'load' && reason.percent <= 100 * noticeAbove && !known.has(causeOf(text))
       ? []
       : text

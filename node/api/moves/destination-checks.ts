@@ -15,6 +15,8 @@ import type { HostFacts } from '../../history/host-facts.ts'
 import { deletedUnder, type SiteState } from '../../state/site.ts'
 import { placedVms, requestOf } from '../../placement/hosts.ts'
 import { parseForward, takes } from '../../vm/forwards.ts'
+import type { Terms } from '../../placement/place.ts'
+import { termsFor } from '../balance/terms.ts'
 import { whyUnableHere } from '../../placement/needs.ts'
 import { choose } from '../placement/choice.ts'
 import { whyPortTaken } from '../../placement/taken-ports.ts'
@@ -49,15 +51,21 @@ export const DESTINATION_CHECKS = {
         if (why !== undefined) return call.done(failed(refusedMove(name, { host: siteName, why })))
         const reachable = reachableHosts(context, learnt, vm)
         const hosts = withFreePorts(context, reachable, { id: vm, spec })
-        const placed = choose(context, { ...requestOf(call.params), id: vm, isMove: true }, hosts, {
-          allows: (id) => (host === null ? id !== from : id === host),
-          // One that is on its way has chosen the place.
-          followers: followers.filter(
-            ({ id }) => state.vms[id]?.move === undefined && state.reservations[id] === undefined,
-          ),
-        })
-        if (placed.ok) return call.done(ok({ host: placed.host }))
-        call.done(failed(noHostFor(name, placed.reasons.slice(0, REASONS_MAX))))
+        const request = { ...requestOf(call.params), id: vm, isMove: true }
+        const answer = (terms: Terms): void => {
+          const placed = choose(context, request, hosts, {
+            ...terms,
+            allows: (id) => (host === null ? id !== from : id === host),
+            // One that is on its way has chosen the place.
+            followers: followers.filter(
+              ({ id }) => state.vms[id]?.move === undefined && state.reservations[id] === undefined,
+            ),
+          })
+          if (placed.ok) return call.done(ok({ host: placed.host }))
+          call.done(failed(noHostFor(name, placed.reasons.slice(0, REASONS_MAX))))
+        }
+        if (host === null) termsFor(context, request, hosts, false, answer)
+        else answer({})
       }),
     )
   },

@@ -129,3 +129,46 @@ long("the administrator's program steers creation, and its failure is reported o
   t.regex(site.problem('placement-program')?.text ?? '', /not JSON/)
   t.is(site.count('placement-program-failed'), 1)
 })
+
+long('a spare host is emptied and sleeps, and a drain wakes it', (t) => {
+  const site = new Site()
+  const stateOf = (): string | undefined =>
+    Object.values(site.context('aa-2').agreement.site.state.sleep ?? {})[0]?.state
+  site.host('aa-3').power.command = 'suspend'
+  site.value('aa-1', 'peer.sleep', { name: 'aa-3', test: true })
+  site.run(180_000)
+  site.add('a', 'aa-1', { memoryMiB: 12_288 }).add('b', 'aa-2', { memoryMiB: 12_288 }).add('c', 'aa-3')
+  site.apply({ mode: 'auto', sleep: true }).run(60_000)
+  t.like(site.ended(), [
+    { name: 'c', state: 'done' },
+    { kind: 'sleep', state: 'done' },
+  ])
+  t.is(stateOf(), 'asleep')
+  site.value('aa-2', 'peer.drain', { name: 'aa-1', moveTo: 'auto' })
+  site.run(120_000)
+  t.like(site.plans()[1]?.steps, [{ kind: 'wake', state: 'done' }])
+  t.is(site.hostOf('a'), 'aa-3')
+})
+
+long('VMs that stay together move together, also without the other site', (t) => {
+  const site = new Site()
+  const placement = { together: [{ group: 'shop', by: 'host' }] }
+  site.busy.set('web', 0.5).set('db', 0.5).set('big', 1)
+  site
+    .add('web', 'aa-1', { placement })
+    .add('db', 'aa-1', { placement })
+    .add('big', 'aa-1', { policy: 'pinned' })
+  site.apply({ mode: 'auto' }).host('bb-1').kill()
+  t.like(site.ended(), [{ state: 'done' }, { state: 'done' }])
+  t.is(site.hostOf('web'), site.hostOf('db'))
+})
+
+long('a guest that cannot move live stays, unless an operator allows its restart', (t) => {
+  const site = new Site().overload({ mode: 'auto' })
+  Object.assign(site.context('aa-1').ports.drivers.main.transfer ?? {}, { engine: () => undefined })
+  site.run(30_000)
+  t.deepEqual(site.plans(), [])
+  t.regex(site.problem('policy-unmet')?.text ?? '', /would restart them/)
+  site.value('aa-2', 'balance.start', { cold: true })
+  t.like(site.ended(), [{ state: 'done' }])
+})
