@@ -144,6 +144,7 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
       if (Array.isArray(f.tried))
         return 'on that peer: godwit doctor; it must run, and its firewall must let this host connect to that port'
       if (f.effect === 'unknown') return `${f.check ?? 'godwit status'}, before you repeat the command`
+      if (f.peer.startsWith('site ')) return 'the same command when it is back: godwit site list'
       return f.effect === 'none'
         ? `the same command when it is back: godwit peer show ${f.peer}`
         : 'godwit peer list'

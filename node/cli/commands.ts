@@ -9,6 +9,7 @@ import { IMAGE_PIN_COMMANDS } from './commands/image-pins.ts'
 import { JOB_COMMANDS } from './commands/job.ts'
 import { LOAD_COMMANDS } from './commands/load.ts'
 import { SITE_COMMANDS } from './commands/site.ts'
+import { SITE_PRICES } from './commands/site-prices.ts'
 import { SIM_COMMANDS } from './commands/sim.ts'
 import { STATUS } from './commands/status.ts'
 import { DOCTOR } from './commands/doctor.ts'
@@ -48,6 +49,7 @@ const ROWS: readonly Command[] = [
   CAPACITY,
   ALERT_TEST,
   ...SITE_COMMANDS,
+  SITE_PRICES,
   SITE_RECOVER_COMMAND,
   ...PEER_COMMANDS,
   PEER_LABEL,

@@ -28,7 +28,7 @@ export function hourlyPrices(text: string, file: string): number[] {
   if (rows.length === 168 && rows[0]?.some((cell) => isOtherDay(cell.text)))
     usage(`${file}: a week has to begin on Monday`)
   const [prices, other] = columns.filter(
-    (cells) => (width === 1 || !hoursIn(cells)) && cells.some((cell) => NUMBER.test(bare(cell))),
+    (cells) => !hoursIn(cells) && cells.some((cell) => NUMBER.test(bare(cell))),
   )
   if (prices === undefined || other !== undefined)
     return usage(`${file} needs exactly one column of prices besides the hours`)

@@ -73,6 +73,10 @@ const SITUATIONS: Readonly<Record<string, Situation>> = {
         `timeout 60 sh -c 'until godwit policy test policy.yaml; do sleep 2; done'`,
       )),
   },
+  'godwit site prices harbour --file prices.csv --unit EUR/kWh': {
+    before: async () => void (await pageMesh.run('quay', 'seq 31 54 > prices.csv')),
+  },
+  'godwit vm move web --to hill --cutover-window cheapest:3h --dry-run': webHere,
   'godwit peer restart': {
     before: async () => void pageMesh.restartWhenAsked('quay'),
   },

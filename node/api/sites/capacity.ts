@@ -15,6 +15,7 @@ import type { Context, Handlers } from '../context.ts'
 import { joined } from '../history.ts'
 import { nameOfPeer } from '../lookup.ts'
 import { askSite, findSite, type Site } from './ask-site.ts'
+import { isResting } from '../../state/sleep.ts'
 
 const MIB = 1024 ** 2
 /** A site with a silent host waits a request's time for it. */
@@ -99,7 +100,9 @@ function readHistory(
     if (host !== config.identity.peer && !observation.liveness.reaches(host)) end(false)
     else inOrder(READS, read, (outcome) => end(outcome.ok))
   }
-  all(Object.keys(agreement.site.state.hosts), readHost, () => done(history), AT_ONCE)
+  const { state } = agreement.site
+  const awake = Object.keys(state.hosts).filter((host) => !isResting(state, host))
+  all(awake, readHost, () => done(history), AT_ONCE)
 }
 
 function* findings(context: Context, history: History): Generator<void, Row[]> {

@@ -14,6 +14,7 @@ import type { Context } from '../context.ts'
 import type { Target } from '../moves/preflight.ts'
 import type { Site } from './ask-site.ts'
 import { choiceOf, collectOffers, noSiteFor, type Offered, type Refusal } from './offers.ts'
+import { boundTo } from '../../placement/groups.ts'
 
 /** For all forecasts of one choice: the command waits 30 s for its job. A later one still serves the next request. */
 const FORECASTS_MS = 12_000
@@ -36,7 +37,7 @@ export function chooseDestination(context: Context, move: Move, done: Done<Targe
   const { config, ports } = context
   const { name } = move.vm
   // Other sites may ask such a host for a move with `auto`, and could enter the guest where it arrives.
-  const mayLeave = specOf(move.vm).placement?.otherSites === true && config.guestAccess !== 'site'
+  const mayLeave = config.guestAccess !== 'site' && allowsOtherSites(context, move.vm)
   move.check(config.identity.site, (home) => {
     const refusal = home.ok ? undefined : home.failure
     // An election, or a host that wakes, is no reason to leave the site.
@@ -59,6 +60,12 @@ export function chooseDestination(context: Context, move: Move, done: Done<Targe
       orAfter(ports.clock, ADVICE_MS, () => done(home), advise),
     )
   })
+}
+
+/** The others of a `together` group would follow the first that leaves. */
+function allowsOtherSites({ agreement }: Context, vm: SiteVm): boolean {
+  const allows = (each: SiteVm): boolean => specOf(each).placement?.otherSites === true
+  return allows(vm) && boundTo(vm, Object.values(agreement.site.state.vms), () => true).every(allows)
 }
 
 function askSites(

@@ -84,12 +84,14 @@ function whyNot(failure: Failure): string {
   return failure.reasons.map(({ host, why }) => `${host} ${spelled(why)}`).join(', ')
 }
 
-export const noSiteFor = (vm: string, refusals: readonly Refusal[]): Failure => ({
-  code: 'NO_HOST',
-  vm,
-  reasons: refusals.map(({ site, why }) => ({ host: `site ${site}`, why })),
-  next: 'godwit capacity',
-})
+/** On HOST_ASLEEP the command wakes that host, and asks again. */
+export const noSiteFor = (vm: string, refusals: readonly Refusal[]): Failure =>
+  refusals.find(({ failure }) => failure?.code === 'HOST_ASLEEP')?.failure ?? {
+    code: 'NO_HOST',
+    vm,
+    reasons: refusals.map(({ site, why }) => ({ host: `site ${site}`, why })),
+    next: 'godwit capacity',
+  }
 
 export const choiceOf = (offers: readonly (Offer & Scored)[], refusals: readonly Refusal[]): ChoiceView => ({
   offers: offers.map(({ host, parts, score, seconds, site }) => ({ site, host, score, parts, seconds })),

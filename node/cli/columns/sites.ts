@@ -54,6 +54,7 @@ export const SITES: Readonly<Record<string, View>> = {
     price('if-started-now', (v) => v.priceNow),
     price('mean', (v) => v.mean),
   ]),
+  'hourly-price': view<{ hour: number; price: number }>('hour', ['hour', 'price']),
   capacity: view<CapacityView>(
     ({ name, site }) => `${site}/${name}`,
     [

@@ -17,7 +17,9 @@ const AUTO = resolved({ mode: 'auto' })
 const SLEEP = resolved({ mode: 'auto', spare: true, sleep: true })
 /** The first day teaches the planner the load; the others show whether it comes to rest. */
 const DAYS = 3
-const STEPS_A_DAY = 86_400_000 / AUTO.stepMs
+/** Twice the time between the rounds of a real leader, and a quarter of the work. */
+const STEP_MS = 600_000
+const STEPS_A_DAY = 86_400_000 / STEP_MS
 const USUAL = { load: 0.1, peak: 0.8, busyMinutes: 240 }
 /** Each value of a load differs from the file's by up to this share. */
 const NOISE = 0.2
@@ -70,7 +72,7 @@ function study(site: PlannedSite, vms: readonly PlannedVm[], dice: Random) {
   const loads = new Map(vms.map((vm) => [vm.name, loadOf(vm, dice)]))
   const lastDays = (snapshot: Snapshot, days: number): Snapshot => ({
     ...snapshot,
-    stepMs: AUTO.stepMs,
+    stepMs: STEP_MS,
     vms: snapshot.vms.map((vm) => ({
       ...vm,
       load: { cpu: (loads.get(vm.id) as Float32Array).subarray(-days * STEPS_A_DAY) },
@@ -137,7 +139,7 @@ function loadOf(
   const from = 60 * dice.below(24)
   const hours = busy ?? { from, until: (from + USUAL.busyMinutes) % 1_440 }
   return Float32Array.from({ length: DAYS * STEPS_A_DAY }, (_, at) => {
-    const share = isActive(hours, { day: 0, minute: ((at * AUTO.stepMs) / 60_000) % 1_440 }) ? peak : load
+    const share = isActive(hours, { day: 0, minute: ((at * STEP_MS) / 60_000) % 1_440 }) ? peak : load
     return cpus * Math.min(1, share * (1 + NOISE * (2 * dice() - 1)))
   })
 }

@@ -54,9 +54,18 @@ for (const question of QUESTIONS)
       ['run' in question ? 'held' : 'not checked'],
     )
     t.true(answer.findings.length > 0)
-    t.is(answer.series.length, 6)
+    // Series are traffic, and the planner alone sends none.
+    t.is(answer.series.length, question.name === 'balance' ? 0 : 6)
     t.log(answer.measures, ...answer.findings.map(({ text }) => text))
   })
+
+test('balance parts two VMs that are busy together, and finds the site that lacks room', (t) => {
+  const vm = { site: 'oslo', memoryMiB: 1_500, image: '', cpus: 4, load: 0, busy: { from: 480, until: 720 } }
+  const vms = [0.9, 0, 0.9].map((peak, at) => ({ ...vm, name: `vm-${at}`, peak }))
+  const { measures } = ask('balance', { ...PLAN, sites: [{ ...site, name: 'oslo', peers: 2 }], vms })
+  t.like(measures, { hostsWithoutSpare: 2, overloadHours: 12, moves: 1, hostsAsleep: 0 })
+  t.true(Number(measures.balancedOverloadHours) < 1)
+})
 
 const apart = (roundTripMs: number): MeshPlan => ({
   ...PLAN,

@@ -1,0 +1,62 @@
+/** `site prices`: the best start window by a site's hourly table, and that table from a spreadsheet. */
+import type { Command } from '../command.ts'
+import { DRY_RUN } from '../confirmation.ts'
+import { usage } from '../failures.ts'
+import type { Session } from '../session.ts'
+import { readBytes, textOf } from '../text-input.ts'
+
+export const SITE_PRICES: Command = {
+  name: 'site prices',
+  summary: "Show the cheapest hours of a site, by its policy's table of price or carbon",
+  about: "The table has 24 values from midnight, or 168 from Monday, in the time zone of the site's hosts.",
+  arguments: [
+    {
+      name: 'site',
+      summary: 'name of the site; without it, that of this peer',
+      optional: true,
+      complete: 'site',
+    },
+  ],
+  options: [
+    { flags: '--hours <count>', summary: 'how long the job takes, from 1 to 24', otherwise: '1' },
+    {
+      flags: '-f, --file <file>',
+      summary: 'first put this table into the policy: CSV with the hour and its price',
+      file: 'read',
+    },
+    { flags: '--unit <unit>', summary: 'of the prices in --file: EUR/kWh, gCO2/kWh' },
+    { ...DRY_RUN, summary: 'print the prices of --file as they are read, and change nothing' },
+  ],
+  examples: [
+    ['site prices hill --hours 4', 'when to start a job of four hours'],
+    ['site prices hill --file prices.csv --unit EUR/kWh', 'as a new version of its policy'],
+  ],
+  timeout: '30s',
+  run: prices,
+}
+
+async function prices(session: Session): Promise<number> {
+  const [site, file, hours = 1] = [session.words['site'], session.text('file'), session.count('hours')]
+  if (hours > 24) usage(`--hours ${hours}: write a number from 1 to 24`)
+  if (file === undefined && session.text('unit') !== undefined) usage('--unit needs --file')
+  if (file !== undefined) {
+    const { hourlyPrices } = await import('../price-table.ts')
+    const hourly = hourlyPrices(textOf(readBytes(session.io, file), file), file)
+    if (session.has('dryRun')) {
+      await session.showItem(
+        'hourly-price',
+        hourly.map((price, hour) => ({ hour, price })),
+      )
+      return 0
+    }
+    const { written } = await session.get('policy.show', { site })
+    const unit = session.text('unit') ?? written.prices?.unit ?? usage('--unit is missing: EUR/kWh, gCO2/kWh')
+    const applied = await session.get('policy.apply', {
+      site,
+      policy: { ...written, prices: { unit, hourly } },
+    })
+    session.note(`version ${applied.version} of the policy of ${applied.site} has these prices`)
+  }
+  await session.print('site-prices', 'site.prices', { site, hours })
+  return 0
+}
