@@ -61,6 +61,8 @@ const EXCEPT: Readonly<Record<string, object>> = {
   'vm.move-batch': { window: { from: 60, until: 120 } },
   'vm.forecast': { window: { from: 60, until: 120 } },
   'vm.rehearse': { window: { from: 60, until: 120 } },
+  'vm.create-here': { spec: SPEC },
+  'site.offer': { rules: { prefer: [{ if: 'site = hill', weight: 10 }], otherSites: true } },
   'image.pin': { name: 'a'.repeat(64), peer: undefined },
   events: { after: undefined },
   'token.create-viewer': { name: 'anna' },

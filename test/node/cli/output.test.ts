@@ -219,7 +219,7 @@ test('every list refuses a misspelt key, also when it is empty', async (t) => {
 test('no list ignores --watch', async (t) => {
   for (const { name, words } of LISTS) {
     const { exit } = await type(peer, [...words, '--watch', '--timeout', '1s'])
-    t.is(exit, ['history', 'audit verify'].includes(name) ? 2 : 5, name)
+    t.is(exit, ['history', 'capacity', 'audit verify'].includes(name) ? 2 : 5, name)
   }
 })
 
