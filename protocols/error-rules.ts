@@ -535,7 +535,7 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
     retry: true,
     exit: 4,
     say: (f) => `${f.peer} is on its way to sleep, or back`,
-    next: (f) => `godwit job watch ${f.peer}`,
+    next: () => 'the same command once its job in godwit job list has ended',
   },
   NOT_WOKEN: {
     retry: true,

@@ -11,6 +11,7 @@ import { deletedUnder } from '../state/site.ts'
 import { movesHome, onceEach } from './vms/arriving-vms.ts'
 import type { Context } from './context.ts'
 import { peersOfSite, siteNamed } from '../state/mesh.ts'
+import type { Failure } from '../../protocols/errors.ts'
 
 export type FoundPeer = Named & { readonly id: PeerId; readonly siteId: string }
 
@@ -145,6 +146,20 @@ export function findVm(context: Context, typed: string): Outcome<FoundVm> {
 
 export const findPeer = (context: Context, typed: string): Outcome<FoundPeer> =>
   find('peer', typed, allPeers(context), context.config.identity.siteName)
+
+/** `findPeer` for a peer that has to answer. `what` needs it. */
+export function findAwakePeer(context: Context, typed: string, what: string): Outcome<FoundPeer> {
+  const found = findPeer(context, typed)
+  return found.ok && context.observation.liveness.isAsleep(found.value.id)
+    ? failed(hostAsleep(context, found.value.id, what))
+    : found
+}
+
+export const hostAsleep = (context: Context, host: PeerId, vm: string): Failure => ({
+  code: 'HOST_ASLEEP',
+  peer: uniqueNameOf(context, host),
+  vm,
+})
 
 /** What `--to` names: a site, a peer, or with auto this site. */
 export function findTarget(

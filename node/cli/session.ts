@@ -71,6 +71,8 @@ export class Session implements Typed {
   /** Failures are printed as JSON, too. */
   readonly isJson: boolean
   readonly timeoutMs: number
+  /** Spent in waiting for hosts to wake, which the default timeout of a command does not allow for. */
+  wakingMs = 0
   readonly #timeout: string
   readonly #shared: Shared
   readonly #sink: Sink | undefined
@@ -199,6 +201,7 @@ export class Session implements Typed {
     ) {
       this.#woken.set(failure.vm, failure.peer)
       await (await import('./wake-wait.ts')).wakeFor(this, failure)
+      if (this.text('timeout') === undefined) this.wakingMs += this.io.nowMs() - begun
       return this.ask(method, params, timeoutMs, ifSlow)
     }
     const isLate = failure.code === 'TIMEOUT' && failure.next === undefined && ifSlow !== undefined

@@ -1,6 +1,5 @@
 /** Sleeps and wakes as the steps of a plan. Their jobs are in the site's log, so the peer that carries the plan out follows them itself. */
-import { failed, ok } from '../../protocols/outcome.ts'
-import { isOver } from '../state/plans.ts'
+import { ok } from '../../protocols/outcome.ts'
 import { MOVE } from './move-steps.ts'
 import type { StepKind } from './step-kind.ts'
 
@@ -9,9 +8,12 @@ const stepOf = (method: 'peer.sleep' | 'peer.wake'): StepKind => ({
   locate: ({ step }, done) => done(ok(step.subject)),
   measure: (_scene, _peer, done) => done(ok({ atOnce: 1 })),
   start({ plan, rpc, step }, _after, done) {
-    const isEarly = plan.steps.some((each, at) => step.needs.includes(at) && !isOver(each))
-    if (isEarly) return done(failed({ code: 'PEER_BUSY', peer: step.name, what: 'earlier steps' }))
-    const params = { name: step.subject, step: step.job, dryRun: false, why: `job ${plan.id} has planned it` }
+    const params = {
+      name: step.subject,
+      step: step.job,
+      dryRun: false,
+      why: step.planned?.why ?? `job ${plan.id} has planned it`,
+    }
     if (method === 'peer.wake') rpc.callLocal(method, params, done)
     else rpc.callLocal(method, { ...params, test: false }, done)
   },

@@ -41,6 +41,7 @@ export function blamingTransport(
     packetLoss: (peer) => transport.packetLoss(peer),
     bulkBytes: (peer) => transport.bulkBytes(peer),
     path: (peer) => transport.path(peer),
+    hostOf: (peer) => transport.hostOf?.(peer),
     addresses: () => transport.addresses(),
     blame: (peer, why) => transport.blame(peer, why),
     serve(protocol, service) {

@@ -380,7 +380,9 @@ test.serial(
     )
     // Its connections last another second, so that it receives answers to earlier requests.
     const all = Object.entries(SERVED).map(([method, [params]]) => question(method, params))
-    t.deepEqual(new Set(rpc('cc-1', ASK, all)), new Set(['NOT_ADMITTED']))
+    // In halves, because a peer takes only so many requests at once.
+    for (const half of [all.slice(0, all.length / 2), all.slice(all.length / 2)])
+      t.deepEqual(new Set(rpc('cc-1', ASK, half)), new Set(['NOT_ADMITTED']))
     const drain = meshCommand.encode({ kind: 'peer-drain', peer: victim, draining: true })
     t.is(proposes('cc-1', 'mesh', drain), 'NOT_ADMITTED')
     mesh.run(3_000)

@@ -227,6 +227,33 @@ long('a host is woken for an upgrade, for the VMs of a lost host, and without a 
   t.is(site.stateOf('aa-3', left), 'alive')
 })
 
+long('a drain and a copy wake the only host with room, and a dry run does not', (t) => {
+  const site = new Site(3, 0)
+  const [web = ''] = ['aa-1', 'aa-2'].map((host) => site.vmOn(host, `on-${host}`, { memoryMiB: 10_000 }))
+  t.is(site.does('aa-1', 'peer.sleep', 'aa-3'), '')
+  t.regex(site.refusal('aa-1', 'peer.sleep', { name: 'aa-2' }), /no host can take on-aa-2/)
+  const spec = { ...specNamed('new'), memoryMiB: 10_000 }
+  t.like(site.get('aa-2', 'vm.create', { spec, start: true, dryRun: true }), { host: 'aa-3', wakes: true })
+  t.is(site.refusal('aa-2', 'vm.create', { spec, start: true }), 'new needs aa-3, which is asleep')
+  t.regex(site.refusal('aa-2', 'vm.forecast', { name: 'on-aa-1', to: 'aa-3' }), /needs aa-3/)
+  t.is(site.host('aa-3').power.signals, 0)
+  t.is(site.does('aa-2', 'peer.drain', 'aa-1', { moveTo: 'auto' }), '')
+  t.deepEqual(site.whereRuns(web), ['aa-3'])
+  site.get('aa-2', 'peer.drain', { name: 'aa-1', undo: true })
+  t.is(site.does('aa-2', 'peer.sleep', 'aa-1'), '')
+  t.is(site.does('aa-2', 'vm.copy', 'on-aa-2', { as: 'copy' }), '')
+  t.is(site.get('aa-2', 'vm.show', { name: 'copy' }).vm.host, 'aa-1')
+})
+
+long('a site that has lost its only voter wakes its hosts', (t) => {
+  const site = new Site(3, 0)
+  t.is(site.does('aa-1', 'peer.sleep', 'aa-3'), '')
+  const [voter] = site.cluster.voters('site', site.host('aa-1'))
+  const left = voter?.terms.name === 'aa-1' ? 'aa-2' : 'aa-1'
+  voter?.cutPower()
+  site.wakes('aa-3', left, 240_000)
+})
+
 long('hosts sleep and wake while leaders die, the power fails and links are cut', (t) => {
   seedsReachAll(t, { scenario: 'sleep', peers: 6, seeds: 8 })
 })

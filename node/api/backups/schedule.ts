@@ -36,6 +36,14 @@ export function askForBackups(context: Context): { stop(): void } {
       )
     for (const { answered, rule, vm } of points.backups.toAsk(wanted)) {
       const peer = findPeer(context, rule.via)
+      const writer = peer.ok ? context.agreement.mesh.state.peers[peer.value.id] : undefined
+      // Its site may not know the rule.
+      if (writer?.sleep !== undefined && writer.draining !== true)
+        rpc.callLocal(
+          'peer.wake',
+          { name: writer.id, why: 'a rule has it write backups', dryRun: false },
+          () => {},
+        )
       if (peer.ok) rpc.call(peer.value.id, 'backup.tend', { name: vm, rule }, answered)
       else answered(peer)
     }

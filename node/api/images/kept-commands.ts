@@ -1,14 +1,14 @@
 /** `image kept`: lists the kept copies of this peer (kept-copies.ts), and deletes one that an operator names. */
 import { type Done, failed, must, ok, type Outcome } from '../../../protocols/outcome.ts'
 import type { Context, Handlers } from '../context.ts'
-import { findPeer, PREFIX_MIN, theOne } from '../lookup.ts'
+import { findAwakePeer, PREFIX_MIN, theOne } from '../lookup.ts'
 import type { KeptView } from '../../rpc/views.ts'
 
 export const KEPT_COPIES = {
   'image.kept.delete'(context, { params, done }) {
     const { name, peer, ...terms } = params
     if (peer === undefined) return deleteOwn(context, (copies) => findCopy(copies, name), terms, done)
-    const { id } = must(findPeer(context, peer))
+    const { id } = must(findAwakePeer(context, peer, 'the deletion'))
     context.rpc.call(id, 'kept.delete', { vm: name, ...terms }, done)
   },
 

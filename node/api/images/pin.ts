@@ -3,7 +3,7 @@ import { type Done, failed, must, ok } from '../../../protocols/outcome.ts'
 import { chunkCount } from '../../../storage/images/manifest.ts'
 import { countStoredChunks } from '../../images/stored-chunks.ts'
 import type { Handlers } from '../context.ts'
-import { findPeer, namingPeers, uniqueNameOf } from '../lookup.ts'
+import { findAwakePeer, namingPeers, uniqueNameOf } from '../lookup.ts'
 import { findImage } from './catalog.ts'
 import { IMAGE_ID } from '../../rpc/operations/row.ts'
 
@@ -20,7 +20,7 @@ export const IMAGE_PINS = {
     const { image, name } = found.ok ? found.value : { image: typed, name: '' }
     const { rpc, config, ports, retention } = context
     const { peer: self } = config.identity
-    const id = peer === undefined ? self : must(findPeer(context, peer)).id
+    const id = peer === undefined ? self : must(findAwakePeer(context, peer, 'the pin')).id
     if (id !== self)
       return rpc.call(id, 'image.pin', { name: image, undo }, done, { hops, timeoutMs: PIN_MS })
     const show = (): void =>

@@ -19,7 +19,7 @@ import type { Jobs } from '../../jobs/jobs.ts'
 import { checkName } from './names.ts'
 import { isFull } from '../../images/quota.ts'
 import { type FoundImage, searchImage } from './search.ts'
-import { connectedOf, findPeer } from '../lookup.ts'
+import { connectedOf, findAwakePeer } from '../lookup.ts'
 import { isOlder } from '../../images/versions.ts'
 
 export const IMAGE_PULL = {
@@ -48,7 +48,7 @@ export const IMAGE_PULL = {
 
 /** The peers given by --from. @throws GodwitError NOT_FOUND or AMBIGUOUS */
 export const sourcesOf = (context: Context, from: readonly string[]): PeerId[] =>
-  from.map((typed) => must(findPeer(context, typed)).id)
+  from.map((typed) => must(findAwakePeer(context, typed, 'the download')).id)
 
 /** The other peers of the mesh among these, as sources of an image. */
 export function asCandidates({ agreement, config }: Context, ids: Iterable<PeerId>): Candidate[] {

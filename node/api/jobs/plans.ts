@@ -28,6 +28,7 @@ import { refusesEntry } from '../closed-guests.ts'
 import type { Context, Handlers } from '../context.ts'
 import { connectedOf, findTarget, nameOfPeer, uniqueNameOf } from '../lookup.ts'
 import { caughtUp, withCurrent } from '../raft-handlers.ts'
+import { isResting } from '../../state/sleep.ts'
 
 /** Between two looks at the jobs of a plan. */
 const LOOK_MS = 250
@@ -88,11 +89,12 @@ export class PlanLeader {
       : []
   }
 
-  /** A recovered log may have lost that steps were done. `peer drain --undo` ends a drain. */
+  /** A recovered log may have lost that steps were done. `peer drain --undo` ends a drain, and so does a sleep that is undone. */
   #isObsolete({ drains, generation }: Plan): boolean {
     const { mesh, site } = this.#context.agreement
     return (
-      generation !== generationOf(site.state) || (drains !== undefined && !mesh.state.peers[drains]?.draining)
+      generation !== generationOf(site.state) ||
+      (drains !== undefined && !mesh.state.peers[drains]?.draining && !isResting(site.state, drains))
     )
   }
 

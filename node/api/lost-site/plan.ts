@@ -33,6 +33,7 @@ import { reachableHosts } from '../vms/reachable-hosts.ts'
 import { recoveredVms } from './recovered.ts'
 import { findRemains, type KnownVm, type Remains } from './remains.ts'
 import { homeOf } from '../../state/mesh.ts'
+import { findSleeper } from '../sleep/placement.ts'
 
 export type Order = Pick<Params<'site.recover.plan'>, 'bridges' | 'drill'> & {
   readonly site: { readonly id: string; readonly name: string }
@@ -145,6 +146,7 @@ function planOf(context: Context, order: Order, { found, heardMs, hosts, remains
     const vm = { ...NO_PLAN, id, name, as, start, point: view, lostMs }
     const record = { id, name: as, spec, disks: point.disks, wanted: start ? 'running' : 'stopped' } as const
     const placed = hostFor(
+      context,
       { site, mesh },
       hosts.filter((host) => host.id === (order.host ?? host.id)),
       record,
@@ -221,6 +223,7 @@ function namesOf(
 
 /** One that holds the point, if the VM fits there. `site` has the VMs that were placed before it. */
 function hostFor(
+  context: Context,
   { mesh, site }: Logs,
   hosts: readonly Host[],
   vm: Pick<SiteState['vms'][string], 'disks' | 'id' | 'name' | 'spec'>,
@@ -238,6 +241,8 @@ function hostFor(
   })
   const request = { ...requestOf(vm), following: tiedAt(mesh, homeOf(mesh, vm.id).site) }
   const placed = placeMember(request, loaded, { ...given, isFailover: true })
+  const asleep = placed.ok ? undefined : findSleeper(context, request, loaded, { ...given, isFailover: true })
+  if (asleep !== undefined) return ok(asleep)
   return placed.ok
     ? ok(placed.host)
     : failed({ code: 'NO_HOST', vm: vm.name, reasons: placed.reasons.slice(0, 8) })

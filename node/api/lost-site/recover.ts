@@ -14,7 +14,7 @@ import type { CallOf, Params } from '../../rpc/operations.ts'
 import { siteNamed } from '../../state/mesh.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import type { Context, Handlers } from '../context.ts'
-import { connectedOf, findTarget, uniqueNameOf } from '../lookup.ts'
+import { connectedOf, findTarget, uniqueNameOf, hostAsleep } from '../lookup.ts'
 import { choose, findPoints } from '../points/catalog.ts'
 import {
   cancelled,
@@ -29,6 +29,7 @@ import { originOf } from '../points/restore.ts'
 import { drillSite } from './drill.ts'
 import { type Order, type Plan, planRecovery, type Step } from './plan.ts'
 import { Report } from './report.ts'
+import { isResting } from '../../state/sleep.ts'
 
 /** For a plan, which waits for peers that do not answer. */
 const PLAN_MS = 60_000
@@ -59,6 +60,8 @@ export const SITE_RECOVERY = {
         if (refused !== undefined) return done(failed(refused))
         if (plan.value.view.vms.length === 0)
           return done(failed({ code: 'NOT_FOUND', what: 'VM or replica of site', name: site.name }))
+        const asleep = plan.value.steps.find(({ vm }) => isResting(agreement.site.state, vm.toId))?.vm
+        if (asleep !== undefined) return done(failed(hostAsleep(context, asleep.toId, asleep.name)))
         const kind = drill ? 'site-drill' : 'site-recover'
         const running = jobs
           .list()

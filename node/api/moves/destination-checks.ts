@@ -29,6 +29,8 @@ import type { Addresses } from '../../moving/subnets.ts'
 import { noHostFor, refusedMove, whyPinned } from '../../moving/remedies.ts'
 import type { CallOf, Params } from '../../rpc/operations.ts'
 import { withCurrentDrain } from '../sites/drained.ts'
+import { sleeperFor } from '../sleep/placement.ts'
+import type { Circumstances } from '../../placement/groups.ts'
 
 /** Hosts in one answer. */
 const REASONS_MAX = 64
@@ -53,16 +55,22 @@ export const DESTINATION_CHECKS = {
         const hosts = withFreePorts(context, reachable, { id: vm, spec })
         const request = { ...requestOf(call.params), id: vm, isMove: true }
         const answer = (terms: Terms): void => {
-          const placed = choose(context, request, hosts, {
+          const given: Circumstances = {
             ...terms,
             allows: (id) => (host === null ? id !== from : id === host),
             // One that is on its way has chosen the place.
             followers: followers.filter(
               ({ id }) => state.vms[id]?.move === undefined && state.reservations[id] === undefined,
             ),
-          })
+          }
+          const placed = choose(context, request, hosts, given)
           if (placed.ok) return call.done(ok({ host: placed.host }))
-          call.done(failed(noHostFor(name, placed.reasons.slice(0, REASONS_MAX))))
+          call.done(
+            failed(
+              sleeperFor(context, request, hosts, given) ??
+                noHostFor(name, placed.reasons.slice(0, REASONS_MAX)),
+            ),
+          )
         }
         if (host === null) termsFor(context, request, hosts, false, answer)
         else answer({})

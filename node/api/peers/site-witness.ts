@@ -12,7 +12,7 @@ import type { Answer } from '../../rpc/operations.ts'
 import { peersOfSite, siteNamed } from '../../state/mesh.ts'
 import { isWitness } from '../../state/site.ts'
 import type { Context, Handlers } from '../context.ts'
-import { connectedOf, findPeer, type FoundPeer, uniqueNameOf } from '../lookup.ts'
+import { connectedOf, findAwakePeer, type FoundPeer, uniqueNameOf } from '../lookup.ts'
 import { caughtUp, withCurrent } from '../raft-handlers.ts'
 
 type Witnesses = Answer<'site.witnesses'>
@@ -28,7 +28,7 @@ export const SITE_WITNESS = {
     const { params, done } = call
     withCurrent(context, ['mesh'], () => {
       // A name means the nearest peer of that name, so it is looked up where it was typed.
-      const found = params.peer === undefined ? undefined : findPeer(context, params.peer)
+      const found = params.peer === undefined ? undefined : findAwakePeer(context, params.peer, 'the vote')
       if (found?.ok === false) return done(found)
       const peer = found?.value
       atSite(context, { ...call, params: { ...params, ...(peer && { peer: peer.id }) } }, () =>

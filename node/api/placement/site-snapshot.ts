@@ -13,7 +13,7 @@ export function* snapshotting(context: Context, added: readonly Host[] = []): Ge
   const drained = new Set(open.map(({ drains }) => drains))
   // A host without a sample is not taken for one of an older version: each move asks its destination.
   const all = reachableHosts(context).map(({ published, ...host }) =>
-    published && context.observation.sample(host.id) ? { ...host, published } : host,
+    published && (published.abilities ?? context.observation.sample(host.id)) ? { ...host, published } : host,
   )
   const { hosts, vms } = yield* snapshotOf(state, [...all, ...added])
   return withSleep(context, {

@@ -24,6 +24,8 @@ import {
   untilStarted,
 } from './point-jobs.ts'
 import { originOf } from './restore.ts'
+import { withWake } from '../sleep/placement.ts'
+import type { Answer } from '../../rpc/operations.ts'
 
 /** Of the point from which a VM is copied. The copy keeps its images by itself from then on. */
 const SOURCE_KEEP_MS = 3_600_000
@@ -99,7 +101,9 @@ export function createFrom(
     origin: { ...origin, ...(spec.cloudInit && userData && { userData }) },
   }
   job.phase('starting')
-  rpc.callLocal('vm.create-from', { ...terms, host: host ?? config.identity.peer, start }, (created) => {
+  const create = (answer: Done<Answer<'vm.create-from'>>): void =>
+    rpc.callLocal('vm.create-from', { ...terms, host: host ?? config.identity.peer, start }, answer)
+  withWake(context, create, (created) => {
     if (!created.ok) return job.end(created)
     const { id } = created.value
     let isSeen = false

@@ -14,22 +14,23 @@ import { TAKE_MS } from '../../../protocols/limits.ts'
 import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 import type { Point } from '../../../protocols/points.ts'
 import { requestOf } from '../../placement/hosts.ts'
-import { boundTo } from '../../placement/groups.ts'
+import { boundTo, type Circumstances } from '../../placement/groups.ts'
 import { isBySite } from '../../state/ties.ts'
 import { choose as chooseHost } from '../placement/choice.ts'
 import type { Answer, Params } from '../../rpc/operations.ts'
 import type { FailoverPlan } from '../../rpc/operations/failover.ts'
-import { homeOf } from '../../state/mesh.ts'
+import { homeOf, peersOfSite } from '../../state/mesh.ts'
 import { restoredSpec } from '../../vm/changed-spec.ts'
 import { specOf, writeSpec } from '../../vm/stored-spec.ts'
 import type { Context, Handlers } from '../context.ts'
-import { connectedOf, findTarget, findVm, uniqueNameOf } from '../lookup.ts'
+import { connectedOf, findTarget, findVm, uniqueNameOf, hostAsleep } from '../lookup.ts'
 import { showPeers } from '../show.ts'
 import { learnHosts } from '../vms/host-abilities.ts'
 import { isHostLost, showVms } from '../vms/list.ts'
 import { reachableHosts, withFreePorts } from '../vms/reachable-hosts.ts'
 import { type Catalog, choose, findPoints, type Found, readPoint, viewing } from './catalog.ts'
 import { askSite, CHECK_MS, FAILOVER_SITE, type Home, survivorOf } from './failover-site.ts'
+import { sleeperFor } from '../sleep/placement.ts'
 
 type Order = Params<'vm.failover.plan'>
 type Target = { readonly site: string; readonly host: PeerId | undefined }
@@ -63,15 +64,25 @@ export const FAILOVER_PLAN = {
         spec,
       })
       const group = boundTo(vm, Object.values(context.agreement.site.state.vms), (tie) => !isBySite(tie))
-      const placed = chooseHost(context, request, hosts, {
+      const given: Circumstances = {
         allows: (id) => id === (only ?? id),
         preferred: holders,
         followers: group.filter(({ host }) => isHostLost(context, host)),
         isFailover: true,
-      })
+      }
+      const placed = chooseHost(context, request, hosts, given)
       if (placed.ok) return done(ok({ host: placed.host }))
       const next = `godwit vm failover ${vm.name} --as ${vm.name} --to SITE makes a fork in another site`
-      done(failed({ code: 'NO_HOST', vm: vm.name, reasons: placed.reasons.slice(0, 64), next }))
+      done(
+        failed(
+          sleeperFor(context, request, hosts, given) ?? {
+            code: 'NO_HOST',
+            vm: vm.name,
+            reasons: placed.reasons.slice(0, 64),
+            next,
+          },
+        ),
+      )
     })
   },
 } satisfies Handlers
@@ -108,6 +119,11 @@ function decide(context: Context, order: Order, facts: Facts, done: Done<Failove
   const refused = vm && whyNotYet(context, order, facts, vm, silentMs)
   if (refused !== undefined) return done(failed(refused))
   const staysHome = order.as === undefined && (target?.site ?? siteId) === siteId
+  // A site without a majority is recovered only with the answers of all its other peers.
+  const needsAll = staysHome && homes[0]?.isWritable === false
+  const needed = [target?.host ?? '', ...(needsAll ? peersOfSite(context.agreement.mesh.state, siteId) : [])]
+  const asleep = needed.find((peer) => context.observation.liveness.isAsleep(peer))
+  if (asleep !== undefined) return done(failed(hostAsleep(context, asleep, name)))
   const survivor = staysHome ? survivorOf(context, siteId, homes, vm?.host) : undefined
   const home = survivor ? { ...survivor, isWritable: true } : homes[0]
   const site = context.agreement.mesh.state.sites[siteId]?.name ?? siteId

@@ -133,7 +133,10 @@ function choose(
     done(
       offers[0]
         ? ok({ ...offers[0].found, choice: choiceOf(offers, others) })
-        : failed(noSiteFor(vm.name, others)),
+        : failed(
+            refusals.find(({ failure }) => failure?.code === 'HOST_ASLEEP')?.failure ??
+              noSiteFor(vm.name, others),
+          ),
     )
   })
 }

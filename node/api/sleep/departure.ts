@@ -15,7 +15,7 @@ import { all, type Tasks } from '../../base/tasks.ts'
 import { listed } from '../../base/text.ts'
 import { type Card, openJobs, type SleepJob, type SleepRecord, WAKERS_MAX } from '../../state/sleep.ts'
 import type { Context } from '../context.ts'
-import { cancelPlan, showPlans, startMoves } from '../jobs/plans.ts'
+import { showPlans, startMoves } from '../jobs/plans.ts'
 import { nameOfPeer } from '../lookup.ts'
 import { caughtUp, votesOf } from '../raft-handlers.ts'
 import { dutyOf, whyBound } from './duties.ts'
@@ -108,24 +108,20 @@ export class Departure {
     this.#commit({ to: 'awake', why }, undefined, turn)
   }
 
-  /** The moves have their own timeouts. */
+  /** A drain, which has its own timeouts. One that has begun before a restart goes on. */
   #moveVms(then: () => void): void {
     const context = this.#context
     const names = vmsHere(context).map(({ id }) => id)
     if (names.length === 0 || !this.#movesVms) return then()
     const follow = (id: string): void => {
-      if (!this.#isAt()) return cancelPlan(context, id, () => {})
+      if (!this.#isAt()) return
       const job = showPlans(context).find((each) => each.id === id)
       if (job?.state === 'running') this.#tasks.after(LOOK_MS, () => follow(id))
       else if (job === undefined || job.state === 'done') then()
       else this.#refuse(job.error)
     }
-    const begun = Object.values(context.agreement.site.state.plans ?? {}).find(
-      ({ endedMs, steps }) =>
-        endedMs === undefined && names.every((vm) => steps.some(({ subject }) => subject === vm)),
-    )
-    if (begun !== undefined) return follow(begun.id)
-    startMoves(context, { names, to: 'auto', mode: 'auto', isEager: false }, (started) =>
+    const drains = { id: this.#self, name: context.config.identity.peerName }
+    startMoves(context, { names, to: 'auto', mode: 'auto', isEager: false, drains }, (started) =>
       started.ok ? follow(started.value.job) : this.#refuse(describeFailure(started.failure)),
     )
   }
@@ -173,6 +169,8 @@ export class Departure {
       versions: observation.versions(),
       ...(abilities && { abilities: JSON.stringify(abilities) }),
     }
+    // Others keep its last sample, which must not list a job as running.
+    observation.publishSoon()
     // Whatever the answer, the log tells whether it was committed.
     commitStep(context, this.#self, this.turn, { to: 'stopping', sleeper }, () =>
       this.#tasks.after(NOTICE_MS, () => this.#sleep()),

@@ -9,9 +9,16 @@ import { inSlices } from '../../placement/slices.ts'
 import type { Context } from '../context.ts'
 import { snapshotting } from '../placement/site-snapshot.ts'
 import type { Failure } from '../../../protocols/errors.ts'
-import { place } from '../../placement/place.ts'
+import { type Circumstances, placeMember } from '../../placement/groups.ts'
 import { isResting, sleepStateOf, whyResting } from '../../state/sleep.ts'
-import { uniqueNameOf } from '../lookup.ts'
+import { hostAsleep } from '../lookup.ts'
+import type { Done } from '../../../protocols/outcome.ts'
+import { until } from '../../base/tasks.ts'
+import { showSleepJobs } from './records.ts'
+import { LOOK_MS } from './signals.ts'
+
+/** The largest sleep.timeoutSeconds. A wake fails by that of its host. */
+const WAKE_MS = 3_600_000
 
 /** Why the VMs of a host do not fit on the others that are awake. */
 export function whyNoRoom(context: Context, host: PeerId, done: (why: string | undefined) => void): void {
@@ -50,26 +57,40 @@ function planHosts(
  * wakes the host, so a dry run does not.
  */
 export function sleeperFor(
+  ...[context, request, hosts, given]: Parameters<typeof findSleeper>
+): Failure | undefined {
+  const host = findSleeper(context, request, hosts, given)
+  return host === undefined ? undefined : hostAsleep(context, host, request.vm)
+}
+
+export function findSleeper(
   context: Context,
   request: PlaceRequest,
   hosts: readonly Host[],
-): Failure | undefined {
+  given: Circumstances = {},
+): PeerId | undefined {
   const { state } = context.agreement.site
-  const resting = hosts.flatMap((host) =>
-    isResting(state, host.id) && host.why === whyResting(state, host.id)
-      ? [{ ...host, available: true, why: '' }]
-      : [],
-  )
-  // One that is being woken anyway comes first.
-  for (const some of [resting.filter(({ id }) => sleepStateOf(state, id) === 'waking'), resting]) {
-    const placed = some.length > 0 ? place(request, some) : undefined
-    if (placed?.ok === true) return hostAsleep(context, placed.host, request.vm)
-  }
-  return undefined
+  const resting = hosts.filter(({ id, why }) => isResting(state, id) && why === whyResting(state, id))
+  if (resting.length === 0) return undefined
+  const woken = hosts.map((host) => (resting.includes(host) ? { ...host, available: true, why: '' } : host))
+  const placed = placeMember(request, woken, {
+    ...given,
+    allows: (id) => isResting(state, id) && given.allows?.(id) !== false,
+    preferred: resting.flatMap(({ id }) => (sleepStateOf(state, id) === 'waking' ? [id] : [])),
+  })
+  return placed.ok ? placed.host : undefined
 }
 
-export const hostAsleep = (context: Context, host: PeerId, vm: string): Failure => ({
-  code: 'HOST_ASLEEP',
-  peer: uniqueNameOf(context, host),
-  vm,
-})
+/** For a request of a job, which has no command that would wake the host. */
+export function withWake<T>(context: Context, ask: (done: Done<T>) => void, done: Done<T>): void {
+  ask((outcome) => {
+    if (outcome.ok || outcome.failure.code !== 'HOST_ASLEEP') return done(outcome)
+    const { peer, vm } = outcome.failure
+    context.rpc.callLocal('peer.wake', { name: peer, why: `${vm} needs it`, dryRun: false }, (begun) => {
+      if (!begun.ok) return done(begun)
+      const hasEnded = (): boolean =>
+        !showSleepJobs(context).some(({ id, state }) => id === begun.value.job && state === 'running')
+      until(context.ports.clock, WAKE_MS, hasEnded, () => ask(done), LOOK_MS)
+    })
+  })
+}

@@ -12,7 +12,7 @@ import { isAsleep, isResting, sleepStateOf } from '../../state/sleep.ts'
 import { isSynchronous } from '../../vm/protection.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import type { Context } from '../context.ts'
-import { nameOfPeer } from '../lookup.ts'
+import { nameOfPeer, findPeer } from '../lookup.ts'
 import { votesOf } from '../raft-handlers.ts'
 import { recordOf } from './records.ts'
 
@@ -84,6 +84,13 @@ export function whyStaysAwake(
       hosts: site.state.hosts,
     })
     if (holders.ok) needsOne(holders.value, `the rule of ${vm.name} keeps its replicas there`)
+  }
+  const writers = Object.values(site.state.vms).flatMap((vm) =>
+    (points.ruleOf(vm).backups ?? []).map(({ via }) => [via, vm.name] as const),
+  )
+  for (const [via, vm] of new Map(writers)) {
+    const peer = findPeer(context, via)
+    if (peer.ok) reasons.set(peer.value.id, `it writes the backups of ${vm}`)
   }
   return (host) => {
     if (mesh.level < PLACEMENT)

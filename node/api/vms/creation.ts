@@ -22,7 +22,7 @@ import { whyNotAutomatic } from './automatic-failover.ts'
 import { refuse } from '../forwarding.ts'
 import { latestLayout, learnHosts } from './host-abilities.ts'
 import { reachableHosts, withFreePorts } from './reachable-hosts.ts'
-import { findPeer, nameOfPeer } from '../lookup.ts'
+import { findPeer, nameOfPeer, hostAsleep } from '../lookup.ts'
 import { committedAtLeader } from '../lost-answers.ts'
 import type { CallOf, Params } from '../../rpc/operations.ts'
 import { BLANK } from '../../../storage/images/blank.ts'
@@ -31,6 +31,7 @@ import type { Host } from '../../placement/filters.ts'
 import { diskIn, slotCount, slotted, withoutDiskHistory } from '../../vm/disk-slots.ts'
 import { siteRule } from '../../points/points.ts'
 import { createAway, siteAsked } from '../sites/create-away.ts'
+import { findSleeper } from '../sleep/placement.ts'
 
 type Order = {
   readonly spec: (hosts: readonly Host[]) => VmSpec
@@ -135,6 +136,17 @@ function create(context: Context, order: Order, done: CallOf<'vm.create'>['done'
         placeVm(context, place, free, { what: `vm ${spec.name}`, images }, found)
       })
     find((placed) => {
+      const asleep = placed.ok ? undefined : findSleeper(context, request, free, given)
+      if (asleep !== undefined) {
+        const foreseen = {
+          id: vm,
+          name: spec.name,
+          host: nameOfPeer(context, asleep),
+          epoch: '1.1',
+          wakes: true,
+        }
+        return done(order.dryRun === true ? ok(foreseen) : failed(hostAsleep(context, asleep, spec.name)))
+      }
       if (!placed.ok)
         return done(failed({ code: 'NO_HOST', vm: spec.name, reasons: placed.reasons.slice(0, 64) }))
       const placement = { id: vm, name: spec.name, host: nameOfPeer(context, placed.host), epoch: '1.1' }

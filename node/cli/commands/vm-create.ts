@@ -155,8 +155,10 @@ async function create(session: Session): Promise<number> {
   const id = inSite(answered.value.id)
   tellChoice(session, choice)
   for (const line of downloadsOf(answered.value)) session.note(line)
+  if (answered.value.wakes) session.note(`${inSite(host)} would be woken`)
   if (dryRun) session.note(`${name} would be placed on ${inSite(host)}`)
-  else if (startIt && !session.has('detach')) await untilRunning(session, id, name, begun + session.timeoutMs)
+  else if (startIt && !session.has('detach'))
+    await untilRunning(session, id, name, begun + session.wakingMs + session.timeoutMs)
   const { failover, protect } = spec as Partial<NewSpec>
   if (!dryRun && (failover === 'automatic' || isSynchronous(protect ?? {}))) await untilCopied(session, id)
   await session.show('vm-placement', answered)

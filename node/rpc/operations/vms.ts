@@ -126,6 +126,7 @@ export const VMS = {
       name: z.string(),
       host: z.string(),
       epoch: z.string(),
+      wakes: z.boolean().optional().describe('of a dry run: the host is asleep, and would be woken'),
       site: z.string().optional().describe('if it is another one, or was chosen'),
       downloads: z
         .array(z.object({ name: z.string(), site: z.string(), dataBytes: z.number() }))
