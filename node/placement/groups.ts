@@ -3,10 +3,12 @@ import type { PeerId, VmId } from '../../protocols/ids.ts'
 import { spelled } from '../../protocols/phrases.ts'
 import { tiesOf } from '../state/ties.ts'
 import { isHard, nameOfTie, type Tie } from '../vm/placement-rules.ts'
-import type { Host, PlaceRequest } from './filters.ts'
+import { FILTERS, type Host, type PlaceRequest } from './filters.ts'
 import { requestOf, type Supposed, supposing } from './hosts.ts'
 import { place, type Placement, type Terms } from './place.ts'
 import { homeOf, type MeshState } from '../state/mesh.ts'
+import { firstDefined } from '../base/collections.ts'
+import { whyPortTaken } from './taken-ports.ts'
 
 export type Follower = Omit<Supposed, 'host'>
 
@@ -22,7 +24,7 @@ export type Circumstances = Terms & {
 }
 
 /** Placements of followers for one answer. Each reads all VMs of the site. */
-const TRIALS_MAX = 256
+const TRIALS_MAX = 64
 
 export function placeMember(request: PlaceRequest, hosts: readonly Host[], given: Circumstances): Placement {
   const { allows = () => true, followers = [], isFailover = false, preferred = [] } = given
@@ -30,11 +32,24 @@ export function placeMember(request: PlaceRequest, hosts: readonly Host[], given
   const attempt = (vm: PlaceRequest, after: readonly Follower[]): Placement => {
     const vetoes = new Map(given.vetoes)
     const allowed = hosts.filter(({ id }) => allows(id))
+    const sharing = boundTo({ id: vm.id ?? '', spec: vm.spec ?? '{}' }, after, ({ by }) => by === 'host')
+    const requests = sharing.map((each) => ({
+      ...requestOf(each),
+      isMove: true,
+      following: [...asked.following, vm.id ?? ''],
+    }))
+    for (const host of sharing.length > 0 ? allowed : []) {
+      const why = whyNotBeside(vm, requests, host)
+      if (why !== undefined) vetoes.set(host.id, why)
+    }
+    // Followers that choose among hosts, or count against one `max`, have to be placed in turn.
+    const isSettled =
+      sharing.length === after.length && after.flatMap(tiesOf).every(({ max = 1 }) => max === 1)
     const near = allowed.filter(({ id }) => preferred.includes(id))
     for (let trials = 0; ; trials += after.length) {
       const first = near.length > 0 ? place(vm, near, { ...given, vetoes }) : undefined
       const placed = first?.ok === true ? first : place(vm, allowed, { ...given, vetoes })
-      const why = placed.ok ? whyNotAll(vm, placed.host, hosts, after) : undefined
+      const why = placed.ok && !isSettled ? whyNotAll(vm, placed.host, hosts, after) : undefined
       if (!placed.ok || why === undefined) return placed
       if (trials >= TRIALS_MAX) return { ok: false, reasons: [{ host: 'each of the best hosts', why }] }
       vetoes.set(placed.host, why)
@@ -44,6 +59,25 @@ export function placeMember(request: PlaceRequest, hosts: readonly Host[], given
   if (whole.ok || !isFailover || request.rules === undefined) return whole
   const alone = attempt(asked, [])
   return alone.ok ? alone : attempt({ ...asked, isLastResort: true }, [])
+}
+
+/** For followers that need the same host. */
+function whyNotBeside(
+  first: PlaceRequest,
+  followers: readonly PlaceRequest[],
+  host: Host,
+): string | undefined {
+  const then = { ...host, committed: { ...host.committed } }
+  for (const [at, request] of followers.entries()) {
+    for (const key of ['cpus', 'memoryMiB', 'diskBytes'] as const)
+      then.committed[key] += (followers[at - 1] ?? first)[key]
+    const { id = '', spec = '', vm } = request
+    const why =
+      firstDefined(FILTERS, ({ refuse }) => refuse(then, request)) ??
+      whyPortTaken({ id, spec }, host.id, host.vms)
+    if (why !== undefined) return `cannot take ${vm} too: ${spelled(why)}`
+  }
+  return undefined
 }
 
 function whyNotAll(

@@ -7,7 +7,7 @@ import { tiesOf } from '../state/ties.ts'
 import type { Host, PlaceRequest } from './filters.ts'
 import { boundTo } from './groups.ts'
 import { requestOf, supposing } from './hosts.ts'
-import { place } from './place.ts'
+import { place, type Placement } from './place.ts'
 import { knownAt, rulesOf, whyTied, whyUnmet } from './rules.ts'
 
 export function placeCopy(
@@ -20,9 +20,12 @@ export function placeCopy(
   // A copy runs no guest, so it breaks no rule.
   const requests = [whole, { ...whole, isLastResort: true }, stored, { ...stored, rules: undefined }]
   const named = hosts.filter(({ id }) => preferred.includes(id))
-  const attempts = [named, hosts].flatMap((some) => requests.map((request) => place(request, some)))
-  const [found, last] = [attempts.find(({ ok }) => ok), attempts.at(-1)]
-  if (found?.ok) return { host: found.host }
+  let last: Placement | undefined
+  for (const some of named.length > 0 ? [named, hosts] : [hosts])
+    for (const request of requests) {
+      last = place(request, some)
+      if (last.ok) return { host: last.host }
+    }
   const able = hosts.filter(({ capacity }) => capacity.driver !== 'none').map(({ name }) => name)
   const reasons = last?.ok === false ? last.reasons.filter(({ host }) => able.includes(host)) : []
   const why = reasons.map(({ host, why: words }) => `${host} ${spelled(words)}`).join('; ')

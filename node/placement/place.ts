@@ -83,13 +83,18 @@ export function verdictsOn(
 
 /** As much of the site as one placement needs: what each host has committed, and where the members of groups are. */
 function outline(request: PlaceRequest, hosts: readonly Host[]): Snapshot {
-  const logs = hosts[0]?.logs
-  if (logs === undefined || rulesOf(request).ties.length === 0)
+  const [first] = hosts
+  if (first?.logs === undefined || rulesOf(request).ties.length === 0)
     return { hosts: hosts.map(snapshotHost), vms: [] }
-  const all = [...new Map([...hostsOf(logs, request.id), ...hosts].map((host) => [host.id, host])).values()]
+  const { logs } = first
+  const others = hosts.length < Object.keys(logs.site.hosts).length ? hostsOf(logs, request.id) : []
+  const all = [...new Map([...others, ...hosts].map((host) => [host.id, host])).values()]
+  const fellows = new Set(
+    rulesOf(request).ties.flatMap((tie) => groupAt(first, request, tie).others.map(({ id }) => id)),
+  )
   const vms = all
     .flatMap((host) => host.vms)
-    .filter((vm) => tiesOf(vm).length > 0 && (logs.site.vms[vm.id]?.move?.host ?? vm.host) === vm.host)
+    .filter((vm) => fellows.has(vm.id) && (logs.site.vms[vm.id]?.move?.host ?? vm.host) === vm.host)
     .map((vm) => ({ id: vm.id, name: vm.name, host: vm.host, size: NO_SIZE, ties: plannedTies(tiesOf(vm)) }))
   return { hosts: all.map(snapshotHost), vms }
 }

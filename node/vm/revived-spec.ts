@@ -3,6 +3,7 @@ import type { VmId } from '../../protocols/ids.ts'
 import { metaDataOf } from './meta-data.ts'
 import { isSynchronous } from './protection.ts'
 import type { VmSpec } from './spec.ts'
+import { clausesIn } from './clauses.ts'
 
 type Mesh = {
   /** The MAC address that a card had without one in its spec. */
@@ -12,6 +13,7 @@ type Mesh = {
   readonly hasVm: (name: string) => boolean
   readonly hasHolder: (name: string) => boolean
   hasPeer(name: string): boolean
+  hasSite(name: string): boolean
 }
 
 /**
@@ -19,7 +21,7 @@ type Mesh = {
  * no new instance. `dropped`: what it loses, because this mesh lacks what that names.
  */
 export function revivedSpec(vm: VmId, before: VmSpec, mesh: Mesh): { spec: VmSpec; dropped: string[] } {
-  const { cloudInit, nics, protect } = before
+  const { cloudInit, nics, placement, protect } = before
   const dropped: string[] = []
   const present = <T>(all: readonly T[], has: (each: T) => boolean, say: (each: T) => string): T[] => {
     dropped.push(...all.filter((each) => !has(each)).map(say))
@@ -33,8 +35,19 @@ export function revivedSpec(vm: VmId, before: VmSpec, mesh: Mesh): { spec: VmSpe
     ({ to, via }) => `its backups to ${to} via ${via}`,
   )
   const replicas = present(holders, mesh.hasHolder, (name) => `its replicas at ${name}`)
+  const namesPlace = (text: string): boolean =>
+    clausesIn([text]).every(({ kind, name, test, values }) => {
+      if (kind === 'rtt') return mesh.hasSite(name)
+      return (
+        test !== 'in' ||
+        (kind !== 'site' && kind !== 'host') ||
+        values.some((each) => (kind === 'site' ? mesh.hasSite(each) : mesh.hasPeer(each)))
+      )
+    })
+  const require = present(placement?.require ?? [], namesPlace, (text) => `its rule "${text}"`)
   const spec = {
     ...before,
+    ...(placement?.require && { placement: { ...placement, require } }),
     nics: nics.map((nic, index) => ({ ...nic, mac: nic.mac ?? mesh.macOf(index) })),
     dependsOn,
     ...(mesh.hadSeed && { cloudInit: { userData: '', ...cloudInit, metaData: metaDataOf(vm, before) } }),

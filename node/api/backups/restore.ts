@@ -20,6 +20,7 @@ import { findPeer, findVm } from '../lookup.ts'
 import { createFrom, whyNotNamed } from '../points/copy.ts'
 import { describePoint, type PointJob, runJob, whyUnsupported } from '../points/point-jobs.ts'
 import { backupsOf, findBackup, next, taskOf } from './backup-jobs.ts'
+import { siteNamed } from '../../state/mesh.ts'
 
 /** For the operator to answer the question, and the VM's host to download it. */
 const POINT_KEEP_MS = 86_400_000
@@ -101,6 +102,7 @@ function revive(context: Context, job: PointJob, point: Point, start: boolean): 
     macOf: (index) => macOf(point.vm, index),
     hadSeed: before.cloudInit !== undefined || networkConfig(point.vm, before) !== undefined,
     hasVm: (name) => Object.values(context.agreement.site.state.vms).some((vm) => vm.name === name),
+    hasSite: (name) => siteNamed(context.agreement.mesh.state, name) !== undefined,
     hasHolder: (name) =>
       whyNoReplicas(context.agreement.mesh.state, context.config.identity, { replicas: [name] }) ===
       undefined,

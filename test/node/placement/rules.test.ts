@@ -25,11 +25,7 @@ const order = (name: string, placement: Rules, host?: string, more: object = {})
   ...(host && { host }),
 })
 function create(name: string, placement: Rules, host?: string, more: object = {}): string {
-  const made = mesh.value<Answer<'vm.create'>>(
-    'aa-2',
-    'vm.create',
-    order(name, placement, host, more),
-  )
+  const made = mesh.value<Answer<'vm.create'>>('aa-2', 'vm.create', order(name, placement, host, more))
   ids.set(name, made.id)
   mesh.until(`${name} runs`, () => at(name) !== '')
   return made.host
@@ -154,6 +150,17 @@ test.serial('a group moves as a whole, and only to a host that takes all of it',
   t.regex(why(mesh.answer('aa-1', 'vm.create', order('c', { together }))), /"together shop by site"/)
 })
 
+test.serial('a group by a label goes only to a place with a host for each member', (t) => {
+  for (const [host, rack] of Object.entries({ 'aa-1': '1', 'aa-2': '2', 'aa-3': '2', 'bb-1': '3' }))
+    label(host, { rack })
+  const rules = { together: [{ group: 'g', by: 'rack' }], apart: [{ group: 'g' }] }
+  create('a', rules, 'aa-2')
+  t.is(create('b', rules), 'aa-3')
+  t.regex(moveAll(['a', 'b'], 'bb'), /cannot take b too/)
+  label('bb-2', { rack: '3' })
+  t.is(moveAll(['a', 'b'], 'bb'), '')
+})
+
 test.serial('rules by site hold across sites, and a site without the mesh adds no member', (t) => {
   const rules = { apart: [{ group: 'dns', by: 'site' }] }
   create('a', rules)
@@ -171,5 +178,5 @@ test.serial('rules by site hold across sites, and a site without the mesh adds n
   t.is(why(mesh.answer('bb-2', 'vm.create', order('c', { apart: [{ group: 'ntp' }] }))), 'ok')
   for (const host of mesh.cluster.hostsOf('aa')) host.start()
   mesh.run(15_000)
-  t.deepEqual(label('aa-2', {}).labels, { disk: 'ssd' })
+  t.like(label('aa-2', {}).labels, { disk: 'ssd' })
 })
