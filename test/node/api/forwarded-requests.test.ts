@@ -55,6 +55,7 @@ const EXCEPT: Readonly<Record<string, object>> = {
   'pair.open': { epoch: EPOCH, point: POINT },
   'failover.place': { point: POINT },
   'vm.create': { spec: SPEC },
+  'spec.explain': { spec: SPEC },
   'vm.import': { spec: SPEC },
   'backup.tend': { rule: { to: '/mnt/usb', via: 'x', every: '1d' } },
   'vm.move': { window: { from: 60, until: 120 } },

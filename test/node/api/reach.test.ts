@@ -49,6 +49,7 @@ test.serial(
       after: undefined,
       bridges: undefined,
       group: 'site',
+      spec: { name: 'new', disks: [{ image: 'base' }] },
       positions: undefined,
       until: undefined,
     }

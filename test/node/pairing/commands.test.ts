@@ -41,6 +41,7 @@ test('an isolated copy gets no standby, and a VM from a backup keeps its own wit
     hasVm: () => false,
     hasHolder: () => false,
     hasPeer: () => false,
+    hasSite: () => false,
   }
   t.deepEqual(revivedSpec('aa-1', spec, mesh).spec.protect, { rpo: '0' })
 })

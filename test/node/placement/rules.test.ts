@@ -150,6 +150,14 @@ test.serial('a group moves as a whole, and only to a host that takes all of it',
   t.regex(why(mesh.answer('aa-1', 'vm.create', order('c', { together }))), /"together shop by site"/)
 })
 
+test.serial('a group that may leave its site does so as a whole', (t) => {
+  const rules = { together: [{ group: 'g' }], require: ['host not in [aa-2, aa-3]'], otherSites: true }
+  for (const name of ['a', 'b']) create(name, rules)
+  t.not(move('a', 'auto'), 'ok')
+  t.is(moveAll(['a', 'b'], 'auto'), '')
+  t.regex(at('a', 'b'), /^(bb-\d),\1$/)
+})
+
 test.serial('a group by a label goes only to a place with a host for each member', (t) => {
   for (const [host, rack] of Object.entries({ 'aa-1': '1', 'aa-2': '2', 'aa-3': '2', 'bb-1': '3' }))
     label(host, { rack })

@@ -51,24 +51,36 @@ test('a VM that comes back under a new id is the same machine for its guest', (t
     dependsOn: ['db', 'dns'],
     cloudInit: { userData: 'x' },
     protect: { backups },
+    placement: { require: ['host = crane', 'host != crane2', 'site = new', 'disk = ssd'] },
   } as unknown as VmSpec
   const mesh = {
     macOf: (at: number) => macOf('old', at),
     hadSeed: true,
     hasHolder: () => true,
+    hasSite: () => true,
     hasVm: (name: string) => name === 'db',
     hasPeer: (name: string) => name === 'new/heron',
   }
   const { dropped, spec } = revivedSpec('old', before, mesh)
   t.deepEqual([metaDataOf('new', spec), spec.nics[0]?.mac], [metaDataOf('old', before), macOf('old', 0)])
   t.deepEqual([spec.dependsOn, spec.protect?.backups], [['db'], backups.slice(1)])
-  t.deepEqual(dropped, ['its dependency on dns', 'its backups to /mnt/usb via old/crane'])
+  t.deepEqual(dropped, [
+    'its dependency on dns',
+    'its backups to /mnt/usb via old/crane',
+    'its rule "host = crane"',
+  ])
 })
 
 test('a revived VM keeps its rpo only with a replica', (t) => {
   const protect = { every: '1h', replicas: ['hill'], rpo: '30s' }
   const before = { name: 'web', nics: [], dependsOn: [], protect } as unknown as VmSpec
-  const mesh = { macOf: () => '', hadSeed: false, hasVm: () => true, hasPeer: () => true }
+  const mesh = {
+    macOf: () => '',
+    hadSeed: false,
+    hasVm: () => true,
+    hasPeer: () => true,
+    hasSite: () => true,
+  }
   const ruleIn = (hasHill: boolean) =>
     revivedSpec('old', before, { ...mesh, hasHolder: () => hasHill }).spec.protect
   t.deepEqual([ruleIn(true), ruleIn(false)], [protect, { every: '1h' }])
