@@ -60,7 +60,7 @@ long('labels, rules, explanations and the move of a group', async (t) => {
   await type(quay, 'peer drain quay --move-vms')
   await type(quay, 'peer drain quay --undo')
   t.regex(await type(mast, 'vm set a --require host=quay'), /warning: a breaks a rule/)
-  await type(quay, 'rebalance --yes')
+  await type(quay, 'rebalance')
   t.regex(await type(quay, 'vm explain b'), /quay \* +chosen/)
   await mesh.end(heron, 'SIGTERM')
   appendFileSync(heron.config, 'labels: { rack: "7" }\n')

@@ -14,7 +14,7 @@ type Peer = Pick<Context, 'agreement' | 'ports'>
 const CHOSEN_MS = 10_000
 
 /** The latest choices for VMs with ties. Some were only forecasts, so they refuse nothing and allow nothing: the log decides. */
-const chosenAt = derived((_: Peer['agreement']) => new Map<VmId, Supposed & { readonly atMs: number }>())
+const chosenAt = derived<Peer['agreement'], Map<VmId, Supposed & { readonly atMs: number }>>(() => new Map())
 
 export function choose(
   { agreement, ports }: Peer,

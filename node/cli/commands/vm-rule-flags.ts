@@ -13,7 +13,7 @@ const LISTS = {
     word: 'clause',
     summary:
       "what a better host meets, optionally with points: 'host = quay,weight=80'; negative ones avoid it",
-    read(text: string) {
+    read: (text: string) => {
       const [, clause = text, weight] = /^(.*?) *, *weight *= *([+-]?\d+)$/.exec(text) ?? []
       return { if: clause, ...(weight && { weight: Number(weight) }) }
     },
