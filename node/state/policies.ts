@@ -8,7 +8,7 @@ import {
 import { integer, list, number, type Of, optional, record, text } from '../../protocols/shape.ts'
 import { wallMs } from './plans.ts'
 
-export const versionNumber = integer(0, 2 ** 32)
+const versionNumber = integer(0, 2 ** 32)
 export const policyFields = {
   /** JSON of the keys that were written (node/placement/policy/schema.ts). */
   text: text(POLICY_LENGTH_MAX),

@@ -305,6 +305,21 @@ export const drainAndMoveBack = (to: string): Step => ({
   after: (before, now) => moved(before, now, before.vm.host, 'auto'),
 })
 
+/** A rule against its host gives the plan a step. Pinned, it stays, and the plan says so. */
+export const rebalance: Step = {
+  name: 'rebalance',
+  async run({ before, type }) {
+    const { host, name, site } = before.vm
+    if (!isPinned(before)) await type('vm', 'set', name, '--require', `host != ${host}`)
+    return type('rebalance', '--site', site, '--cold')
+  },
+  after(before, now) {
+    if (isPinned(before)) return before
+    const placement = { ...before.spec.placement, require: [`host != ${before.vm.host}`] }
+    return moved(withSpec(before, { placement }), now, before.vm.site, 'auto')
+  },
+}
+
 /** Beside a name that no VM has, so that the command is a batch, and this VM its only move. */
 export const moveInBatch = (to: Target): Step => ({
   name: 'vm move of several VMs',

@@ -75,7 +75,7 @@ function change(context: Context, call: Change, wanted: () => Omit<Version, 'ver
 
 function changesOf(before: PolicyView['effective'], after: PolicyView['effective']): string[] {
   const flat = ({
-    prices: _,
+    prices: _prices,
     thresholds,
     ...others
   }: typeof before): Record<string, string | number | boolean | undefined> => ({ ...others, ...thresholds })

@@ -119,11 +119,11 @@ function* replay(
   const length = lengthOf(load)
   const msAfter = (index: number): number => timeAt(load, load.points - length + index + 1)
   // What holds a host or a VM back at this moment did not when the history began.
-  const hosts = snapshot.hosts.map(({ awakeMs: _, ...host }) => ({
+  const hosts = snapshot.hosts.map(({ awakeMs: _awakeMs, ...host }) => ({
     ...host,
     isUnmeasured: !load.hosts.has(host.id) && host.state !== 'asleep',
   }))
-  const site = yield* mapVms({ ...snapshot, hosts }, ({ restedMs: _, ...vm }) =>
+  const site = yield* mapVms({ ...snapshot, hosts }, ({ restedMs: _restedMs, ...vm }) =>
     withCosts(costs, policy.coldMoves)(vm),
   )
   const { steps, ...figures } = yield* replaying(site, policy.planner, {

@@ -14,7 +14,7 @@ const MOVES_PER_DAY_MAX = 1_000
 export const msOf = (text: string): number => parseSpan(text)?.ms ?? Number.NaN
 
 /** `80%`, `80` and `0.8` are the same. */
-export function shareOf(text: string): number {
+function shareOf(text: string): number {
   const [, digits, sign] = /^(\d{1,3}(?:\.\d{1,4})?)\s?(%?)$/.exec(text.trim()) ?? []
   return Number(digits) / (sign === '' && Number(digits) <= 2 ? 1 : 100)
 }
@@ -45,7 +45,10 @@ const SWITCHES: Readonly<Record<string, boolean>> = {
 }
 const toggle = z
   .preprocess(
-    (value) => (typeof value === 'object' ? value : (SWITCHES[String(value).toLowerCase()] ?? value)),
+    (value) =>
+      typeof value === 'string' || typeof value === 'number'
+        ? (SWITCHES[String(value).toLowerCase()] ?? value)
+        : value,
     z.boolean(),
   )
   .optional()

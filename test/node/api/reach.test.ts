@@ -52,6 +52,7 @@ test.serial(
       spec: { name: 'new', disks: [{ image: 'base' }] },
       positions: undefined,
       until: undefined,
+      policy: { mode: 'auto' },
     }
     for (const method of open)
       for (const at of ['aa-1', 'bb-2'])
