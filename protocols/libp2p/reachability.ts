@@ -45,6 +45,7 @@ export class Reachability {
   readonly #failedDials = new Map<PeerId, { addresses: string; untilMs: number }>()
   readonly #timer: NodeJS.Timeout
   #dialling = 0
+  #hadRelay = false
   /** The addresses that the other peers were asked to dial. */
   #askedAddresses = ''
 
@@ -89,6 +90,10 @@ export class Reachability {
     const own = this.#ownAddresses().slice(0, ADDRESSES_MAX)
     if (String(own) !== this.#askedAddresses) for (const asked of this.#asked.values()) asked.notBeforeMs = 0
     this.#askedAddresses = String(own)
+    // A peer that could not relay when it was asked, up to half a day ago, may be able to now.
+    if (this.#hadRelay && held.size === 0)
+      for (const asked of this.#asked.values()) Object.assign(asked, { notBeforeMs: 0, failures: 0 })
+    this.#hadRelay = held.size > 0
     for (const peer of some) this.#ask(peer, own)
     const dialledByUs = new Set(some.filter((peer) => this.#connections.dialled(peer)))
     this.#relays.want(chooseRelays(this.#answers, dialledByUs, held, (peer) => this.#rank(peer), metered))
