@@ -48,6 +48,12 @@ test('a drain goes on after kill -9 of its command and of its source, and a batc
   const back = await mesh.godwit(crane, ['vm', 'move', 'hill/web', 'hill/db', '--to', 'harbour'], {
     limitMs: 180_000,
   })
-  t.regex(must(back).out, /^moved web in[^]*^moved db in/m)
+  // Neither depends on the other, so they move side by side.
+  t.deepEqual(
+    must(back)
+      .out.match(/^moved \w+/gm)
+      ?.toSorted(),
+    ['moved db', 'moved web'],
+  )
   t.regex(back.err, /The moves are job/)
 })
