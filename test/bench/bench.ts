@@ -31,6 +31,9 @@ export type Bench = (options: {
   readonly full: boolean
   /** Only cases whose names begin like this. Benchmarks with a single case ignore it. */
   readonly only?: string | undefined
+  /** Folders outside the repository: public data, and a program that judges from outside. */
+  readonly data?: string
+  readonly judge?: string
   readonly print: (line: string) => void
 }) => Promise<Run>
 

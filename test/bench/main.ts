@@ -38,6 +38,10 @@ const BENCHES: Readonly<Record<string, { readonly what: string; load(): Promise<
     what: 'running guests to another host over a slow link, compared with stock QEMU: bytes, time, downtime',
     load: async () => (await import('./migrate.ts')).migrate,
   },
+  placement: {
+    what: 'the planner on public traces, beside hbal and a simple search; needs --data FOLDER',
+    load: async () => (await import('./placement.ts')).placement,
+  },
   protect: {
     what: 'recovery points: the cost of one, the age of a replica, backups beside restic and borg',
     load: async () => (await import('./protect.ts')).protect,
@@ -86,6 +90,8 @@ async function main(): Promise<number> {
       quick: { type: 'boolean', default: false },
       full: { type: 'boolean', default: false },
       case: { type: 'string' },
+      data: { type: 'string' },
+      judge: { type: 'string' },
     },
   })
   const [name = ''] = positionals
@@ -104,7 +110,7 @@ async function main(): Promise<number> {
   const print = (line: string): void =>
     void process.stderr.write(`${seconds().toFixed(1).padStart(6)} s  ${line}\n`)
   const bench = await found.load()
-  const run = await bench({ quick: values.quick, full: values.full, only: values.case, print })
+  const run = await bench({ ...values, only: values.case, print })
   const note = values.quick ? `quick run, not to be quoted; ${run.note}` : run.note
   if (values.json) {
     const { rows } = run

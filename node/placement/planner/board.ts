@@ -24,7 +24,7 @@ export class Board {
   readonly policy: Policy
   readonly hosts: readonly Host[]
   readonly pieces: readonly Piece[]
-  readonly work = new Work()
+  readonly work: Work
   readonly loads: Loads
   /** Moves that are being tried. */
   readonly trail: (Move & { readonly versions: readonly [number, number] })[] = []
@@ -34,12 +34,24 @@ export class Board {
   path: readonly Move[] = []
   /** VMs that are not on the host of the snapshot. */
   moved = 0
-  #version = 0
+  #version = 0;
 
-  constructor(snapshot: Snapshot, policy: Policy) {
-    const { hosts, pieces } = piecesOf(snapshot, policy.overcommit)
+  static *of(snapshot: Snapshot, policy: Policy): Search<Board> {
+    const work = new Work()
+    const board = new Board(snapshot, policy, work, yield* piecesOf(snapshot, policy.overcommit, work))
+    yield* board.loads.prepare(board.hosts)
+    return board
+  }
+
+  private constructor(
+    snapshot: Snapshot,
+    policy: Policy,
+    work: Work,
+    { hosts, pieces }: Pick<Board, 'hosts' | 'pieces'>,
+  ) {
+    this.work = work
     this.snapshot = snapshot
-    this.policy = policy
+    this.policy = policy.goals.includes('spare') ? { ...policy, keepsSpare: true } : policy
     this.hosts = hosts
     this.pieces = pieces
     this.loads = new Loads(snapshot, policy, this.work)

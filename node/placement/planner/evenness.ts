@@ -4,7 +4,7 @@
  */
 import type { Board } from './board.ts'
 import { Imbalance } from './imbalance.ts'
-import { type Host, type Piece, sum } from './pieces.ts'
+import { type Host, type Piece, ranked, sum } from './pieces.ts'
 import { type Guard, spareGuard } from './spare.ts'
 import { pointsOf } from './ties.ts'
 import type { Search } from './work.ts'
@@ -24,13 +24,13 @@ type Aim = {
 /** Rounding errors are smaller. */
 const GAIN_MIN = 1e-7
 /** What a move costs besides its bytes. Without it the search moves many small VMs. */
-const MOVE_GIB = 8
+const MOVE_GIB = 4
 /** Another destination for a VM that moves anyway is ranked as this share of a move. */
 const REDIRECT_SHARE = 0.25
 /** Evaluations after which no new round begins. */
 const ROUNDS_WORK_MAX = 3_000_000
-/** The fullest and the emptiest hosts, between which a large site moves first. */
-const EXTREMES = 12
+/** Evaluations after which the best move so far is taken. In a site of 16 hosts and 200 VMs that is the best of all. */
+const CHANGE_WORK = 3_000
 /** Rounds without a better result, for each VM that may move. */
 const PATIENCE = 30
 /** Where the tolerance is out of reach, a GiB has to gain this, divided by the number of hosts. */
@@ -40,7 +40,7 @@ const PRICE = 0.004
 const reaching = (target: number, fixedGiB: number): Aim => ({
   target,
   fixedGiB,
-  worth: (gain, costGiB) => (gain - GAIN_MIN) / Math.max(costGiB, REDIRECT_SHARE * fixedGiB),
+  worth: (gain, costGiB) => (gain - GAIN_MIN) / Math.sqrt(Math.max(costGiB, REDIRECT_SHARE * fixedGiB)),
   value: (imbalance, costGiB) => (imbalance > target ? imbalance : -1 / (1 + costGiB)),
 })
 
@@ -73,7 +73,12 @@ export function* even(board: Board): Search {
     board.unmet.push({ goal: 'evenness', reason: { code: 'still-uneven', imbalance: after, tolerance } })
 }
 
-type Change = { readonly piece: Piece; readonly to: Host; readonly back: Piece | undefined }
+type Change = {
+  readonly piece: Piece
+  readonly to: Host
+  readonly back: Piece | undefined
+  readonly worth: number
+}
 
 class Leveller {
   readonly #board: Board
@@ -84,7 +89,6 @@ class Leveller {
   /** They sit out this descent: they were just forced, or their move took the room for a failure. */
   readonly #banned = new Set<Piece>()
   #best: Change | undefined
-  #worth = 0
   #now = 0
 
   constructor(board: Board, imbalance: Imbalance, aim: Aim, guard: Guard) {
@@ -100,9 +104,7 @@ class Leveller {
     const { trail, work } = board
     const free = [...this.#free]
     const end = work.done + ROUNDS_WORK_MAX
-    // From the end, moves are taken back until the others do not block each other.
-    const marks = yield* this.#descend()
-    while (marks.length > 0 && (yield* board.route()) === undefined) board.rewind(marks.pop())
+    yield* this.#descend(true)
     let least = this.#value()
     for (let idle = 0; idle < PATIENCE * free.length && work.done < end; idle++) {
       const mark = trail.length
@@ -137,55 +139,63 @@ class Leveller {
     }
   }
 
-  /** Returns the length of the trail before each change. */
-  *#descend(): Search<number[]> {
+  /** `keepsRoute`: a VM gets another destination only if the moves then do not block each other. */
+  *#descend(keepsRoute = false): Search {
     const board = this.#board
-    const marks: number[] = []
+    const hopes = new Map<Host, number>()
     while (!board.work.isSpent) {
-      const change = yield* this.#findChange()
+      const change = yield* this.#findChange(hopes)
       if (change === undefined) break
-      marks.push(board.trail.length)
-      if (board.tryMove(change.piece, change.to, change.back) && (yield* this.#guard())) continue
-      board.rewind(marks.pop())
-      this.#banned.add(change.piece)
+      const [{ back, piece, to }, mark] = [change, board.trail.length]
+      const isRisky = keepsRoute && (piece.host !== piece.home || back?.host !== back?.home)
+      if (board.tryMove(piece, to, back) && (!isRisky || (yield* board.route())) && (yield* this.#guard()))
+        continue
+      board.rewind(mark)
+      this.#banned.add(piece)
     }
     this.#banned.clear()
-    return marks
   }
 
-  /** Moves before swaps, and in a large site the fullest and the emptiest hosts before all. */
-  *#findChange(): Search<Change | undefined> {
-    const { work } = this.#board
+  /** A move from the hosts that had the best ones before; failing that from any host; failing that a swap. */
+  *#findChange(hopes: Map<Host, number>): Search<Change | undefined> {
     const { hosts } = this.#imbalance
     this.#now = this.#imbalance.measure()
-    this.#worth = 0
-    this.#best = undefined
-    work.add(hosts.length)
+    this.#board.work.add(4 * hosts.length)
     if (this.#now <= this.#aim.target) return undefined
-    const [full, empty] = this.#imbalance.extremes(EXTREMES)
-    const rounds = [
-      { from: full, to: empty, swaps: false },
-      { from: full === hosts ? [] : hosts, to: hosts, swaps: false },
-      { from: full, to: empty, swaps: true },
-    ]
-    for (const { from, swaps, to } of rounds) {
-      for (const [at, host] of from.entries()) {
-        const others = swaps && from === to ? to.slice(at + 1) : to
-        for (const piece of host.pieces) {
-          if (this.#mayMove(piece))
-            for (const other of others) if (other !== host) this.#scan(piece, other, swaps)
-          if (work.isPauseDue()) yield
-        }
-      }
-      if (this.#best !== undefined) break
+    let best: Change | undefined
+    const end = this.#board.work.done + CHANGE_WORK
+    for (const host of ranked(hosts, (each) => -(hopes.get(each) ?? Number.MAX_VALUE))) {
+      if (best !== undefined && hopes.has(host) && this.#board.work.done > end) break
+      const found = yield* this.#bestFrom(host, hosts, false)
+      hopes.set(host, found?.worth ?? 0)
+      if ((found?.worth ?? 0) > (best?.worth ?? 0)) best = found
+    }
+    if (best !== undefined) return best
+    for (const [at, host] of hosts.entries())
+      best = yield* this.#bestFrom(host, hosts.slice(at + 1), true, best)
+    return best
+  }
+
+  *#bestFrom(
+    from: Host,
+    others: readonly Host[],
+    swaps: boolean,
+    toBeat?: Change,
+  ): Search<Change | undefined> {
+    this.#best = toBeat
+    for (const piece of from.pieces) {
+      if (this.#mayMove(piece)) this.#scan(piece, others, swaps)
+      if (this.#board.work.isPauseDue()) yield
     }
     return this.#best
   }
 
-  #scan(piece: Piece, to: Host, swaps: boolean): void {
-    this.#board.work.add(swaps ? to.pieces.length : 1)
-    if (swaps) for (const back of to.pieces) this.#consider(piece, to, back)
-    else this.#consider(piece, to, undefined)
+  #scan(piece: Piece, others: readonly Host[], swaps: boolean): void {
+    for (const to of others) {
+      this.#board.work.add(swaps ? to.pieces.length : 1)
+      if (swaps) for (const back of to.pieces) this.#consider(piece, to, back)
+      else if (to !== piece.host) this.#consider(piece, to, undefined)
+    }
   }
 
   /** The cheap tests come first: this runs millions of times. */
@@ -198,14 +208,13 @@ class Leveller {
     if (gain <= 0 && to !== piece.home) return
     const cost = this.#extra(piece, to) + (back ? this.#extra(back, from) : 0)
     const worth = this.#aim.worth(gain, cost)
-    if (worth <= this.#worth) return
+    if (worth <= (this.#best?.worth ?? 0)) return
     const moves = extraMoves(piece, to) + (back ? extraMoves(back, from) : 0)
     if (moves > 0 && board.moved + moves > board.policy.movesMax) return
     const isPossible =
       back === undefined ? board.fits(piece, to) : this.#maySwap(piece, back, memoryMiB, cpus)
     if (!isPossible || !this.#isHarmless(piece, to, back)) return
-    this.#worth = worth
-    this.#best = { piece, to, back }
+    this.#best = { piece, to, back, worth }
   }
 
   #maySwap(piece: Piece, back: Piece, memoryMiB: number, cpus: number): boolean {

@@ -1,5 +1,5 @@
 /** How uneven hosts are: the standard deviation of their shares of memory committed, plus that of their vCPUs per core. */
-import { type Host, ranked } from './pieces.ts'
+import type { Host } from './pieces.ts'
 
 export class Imbalance {
   readonly hosts: readonly Host[]
@@ -27,28 +27,6 @@ export class Imbalance {
       ) + this.#cpus.after(cpuShare(from), -cpus * from.perCore, cpuShare(to), cpus * to.perCore)
     )
   }
-
-  /** The hosts furthest above and below the mean; `hosts` itself twice if there are no more than that. */
-  extremes(count: number): [readonly Host[], readonly Host[]] {
-    if (this.hosts.length <= 2 * count) return [this.hosts, this.hosts]
-    const order = ranked(
-      this.hosts,
-      (host) =>
-        this.#memory.pull(memoryShare(host), host.perMiB * this.#typicalMiB()) +
-        this.#cpus.pull(cpuShare(host), host.perCore),
-    )
-    return [order.slice(-count), order.slice(0, count)]
-  }
-
-  #typicalMiB(): number {
-    return (this.#mib ??=
-      this.hosts.reduce((all, host) => all + host.memoryMiB, 0) /
-      Math.max(
-        1,
-        this.hosts.reduce((all, host) => all + host.cpus, 0),
-      ))
-  }
-  #mib: number | undefined
 }
 
 const memoryShare = (host: Host): number => host.memoryMiB * host.perMiB
@@ -78,10 +56,5 @@ class Spread {
       (this.#squares + byOne * (2 * one + byOne) + byOther * (2 * other + byOther)) * this.#perHost -
       mean * mean
     return variance > 0 ? Math.sqrt(variance) : 0
-  }
-
-  /** How fast the deviation grows with a share that grows at this rate. */
-  pull(share: number, rate: number): number {
-    return (rate * (share - this.#sum * this.#perHost)) / (this.after(0, 0, 0, 0) || 1)
   }
 }

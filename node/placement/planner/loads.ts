@@ -13,9 +13,9 @@ const HOUR_MS = 3_600_000
 /** Load that lasts is taken to go on for this long. */
 const AHEAD_HOURS = 2
 /** Load of so long ago counts half. */
-const HALF_LIFE_HOURS = 1000000000.0
+const HALF_LIFE_HOURS = 12
 /** Load above the whole capacity counts this much more. */
-const UNMET_EXTRA = 0
+const UNMET_EXTRA = 6
 /** An hour of overload is an hour in which a host is this share of its capacity above the threshold. */
 const OVERLOAD_SHARE = 0.2
 /** Values that take as long as one evaluation. */
@@ -39,6 +39,8 @@ class Resource {
   readonly #work: Work
   /** The hours for which each value counts. */
   readonly #weights: Float32Array
+  /** The hours for which lasting load counts. It also stands in for the part of a day that the values do not cover. */
+  readonly #aheadHours: number
   readonly #lastingSteps: number
   readonly #none: Line
   readonly #pieces = new Map<Piece, Line>()
@@ -57,6 +59,9 @@ class Resource {
     const fading = 0.5 ** (stepMs / HOUR_MS / HALF_LIFE_HOURS)
     for (let at = steps - 1, hours = stepMs / HOUR_MS; at >= 0; at--, hours *= fading)
       this.#weights[at] = hours
+    const unknownHours =
+      (HALF_LIFE_HOURS / Math.LN2) * Math.max(0, fading ** steps - 0.5 ** (24 / HALF_LIFE_HOURS))
+    this.#aheadHours = AHEAD_HOURS + unknownHours
     this.#lastingSteps = Math.max(1, Math.ceil(policy.lastsMs / stepMs))
     this.#none = { values: new Float32Array(steps), peak: 0, lasting: 0 }
   }
@@ -90,7 +95,7 @@ class Resource {
     const room = capacity - limit,
       over = UNMET_EXTRA
     const now = own.lasting + plus.lasting - minus.lasting - limit
-    let excess = AHEAD_HOURS * (Math.max(0, now) + over * Math.max(0, now - room))
+    let excess = this.#aheadHours * (Math.max(0, now) + over * Math.max(0, now - room))
     for (let at = 0; at < weights.length; at++) {
       const above = (base[at] as number) + (more[at] as number) - (less[at] as number) - limit
       if (above > 0)

@@ -1,6 +1,7 @@
 /** Turns a snapshot into the objects that the planner moves around. VMs that have to share a host become one piece. */
 import type { Words } from '../../../protocols/phrases.ts'
 import type { HostState, Size, Snapshot, SnapshotHost, SnapshotVm, Tie } from './snapshot.ts'
+import type { Search, Work } from './work.ts'
 
 const MIB = 1024 ** 2
 export const GIB = 1024 ** 3
@@ -89,13 +90,21 @@ export const placeOf = ({ given: { id, labels } }: Host, by: string): string =>
   by === 'host' ? id : ((labels !== undefined && Object.hasOwn(labels, by) ? labels[by] : undefined) ?? '')
 
 /** The pieces are on no host yet. A VM whose host is not in the snapshot is left out. */
-export function piecesOf(snapshot: Snapshot, overcommit: number): { hosts: Host[]; pieces: Piece[] } {
+export function* piecesOf(
+  snapshot: Snapshot,
+  overcommit: number,
+  work: Work,
+): Search<{ hosts: Host[]; pieces: Piece[] }> {
   const hosts = snapshot.hosts.map((host) => new Host(host, overcommit))
   const byId = new Map<string | undefined, Host>(hosts.map((host) => [host.given.id, host]))
   const vms = snapshot.vms.filter(({ host }) => host === undefined || byId.has(host))
   const groups = groupsOf(vms, hosts)
-  const pieces = bundled(vms, groups).map((some) => new Piece(some, byId.get(some[0]?.host)))
-  for (const piece of pieces)
+  const pieces: Piece[] = []
+  for (const some of bundled(vms, groups)) {
+    const piece = new Piece(some, byId.get(some[0]?.host))
+    pieces.push(piece)
+    work.add(16)
+    if (work.isPauseDue()) yield
     for (const vm of piece.vms) {
       if (vm.standby !== undefined) byId.get(vm.standby.host)?.commit(vm.standby.size, 1)
       for (const group of groups.get(vm) ?? []) {
@@ -104,6 +113,7 @@ export function piecesOf(snapshot: Snapshot, overcommit: number): { hosts: Host[
         group.members.push(piece)
       }
     }
+  }
   return { hosts, pieces }
 }
 

@@ -31,8 +31,7 @@ export const plan = (snapshot: Snapshot, policy: Policy): Plan => finish(plannin
 
 /** `plan` with pauses, for a peer (../slices.ts). */
 export function* planning(snapshot: Snapshot, policy: Policy): Search<Plan> {
-  const board = new Board(snapshot, policy)
-  yield* board.loads.prepare(board.hosts)
+  const board = yield* Board.of(snapshot, policy)
   for (const goal of GOALS.filter((each) => policy.goals.includes(each))) {
     if (board.work.isPauseDue()) yield
     board.work.beginGoal()
@@ -68,10 +67,9 @@ export const weigh = (snapshot: Snapshot, policy: Policy, vm: string): Verdict[]
   finish(weighing(snapshot, policy, vm))
 
 export function* weighing(snapshot: Snapshot, policy: Policy, vm: string): Search<Verdict[]> {
-  const board = new Board(snapshot, policy)
+  const board = yield* Board.of(snapshot, policy)
   const piece = board.pieces.find(({ vms }) => vms.some(({ id }) => id === vm))
   if (piece === undefined) return []
-  yield* board.loads.prepare(board.hosts)
   const needed = policy.keepsSpare && piece.host?.isLeft !== true ? yield* neededAsSpare(board, piece) : []
   return board.hosts.map((host): Verdict => {
     const refusal = needed.includes(host)
@@ -97,7 +95,7 @@ function* neededAsSpare(board: Board, piece: Piece): Search<Host[]> {
 
 /** For each host that is awake or has VMs. Sleeping hosts do not count as room. */
 export function* losses(snapshot: Snapshot, policy: Policy): Search<Loss[]> {
-  const board = new Board(snapshot, policy)
+  const board = yield* Board.of(snapshot, policy)
   const all: Loss[] = []
   for (const host of board.hosts)
     if (host.state === 'awake' || host.pieces.length > 0) all.push(yield* lossOf(board, host))

@@ -62,6 +62,6 @@ export const DEFAULT_POLICY: Policy = {
   windowMs: 24 * HOUR_MS,
   diskBytesPerSecond: 200e6,
   restMs: HOUR_MS,
-  sleepAfterMs: 24 * HOUR_MS,
+  sleepAfterMs: 2 * HOUR_MS,
   tolerance: 0.1,
 }

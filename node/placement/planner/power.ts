@@ -10,8 +10,8 @@ import type { Search } from './work.ts'
 
 /** With up to as many hosts every set of them is considered, because one large host may keep two small ones awake. */
 const SETS_UP_TO = 8
-/** What a sleep may add, in the time before it. */
-const OVERLOAD_HOURS_MAX = 0.1
+/** Of the time before a sleep, the other hosts may have been overloaded for this share with its VMs. */
+const OVERLOADED_SHARE = 0.05
 /** Failed searches for sets of one size. */
 const FAILURES_MAX = 4
 
@@ -28,7 +28,8 @@ export function* savePower(board: Board): Search {
     )
   const failures = new Map<number, number>()
   let recent: Loads | undefined
-  for (const hosts of setsOf(able)) {
+  const wanted = wantedForLoad(board, able)
+  for (const hosts of setsOf(able.filter((host) => host !== wanted))) {
     const failed = failures.get(hosts.length) ?? 0
     if (work.isPauseDue()) yield
     if (work.isSpent || failed >= FAILURES_MAX || !isPromising(board, hosts)) continue
@@ -51,6 +52,19 @@ const isSettled = ({ policy, snapshot }: Board, { given }: Host): boolean =>
   given.state === 'awake' &&
   (given.awakeMs ?? Infinity) >= policy.sleepAfterMs &&
   !(given.isUnmeasured && snapshot.stepMs !== undefined)
+
+/** The emptiest host, if it would relieve an overloaded one once a VM has rested or the budget allows a move. */
+function wantedForLoad(board: Board, able: readonly Host[]): Host | undefined {
+  const { loads, policy } = board
+  const [to] = ranked(able, ({ memoryMiB }) => memoryMiB)
+  const isRelieved = (piece: Piece): boolean =>
+    to !== undefined && board.isFree(piece, -1) && board.fits(piece, to) && loads.relief(piece, to) > 1
+  return board.hosts.some(
+    (host) => loads.strain(host, 'lasting').percent > 100 * policy.wakeAbove && host.pieces.some(isRelieved),
+  )
+    ? to
+    : undefined
+}
 
 /** The largest sets first, and of those the one with the least to move. */
 function setsOf(hosts: readonly Host[]): Host[][] {
@@ -86,12 +100,13 @@ function* empty(board: Board, hosts: readonly Host[], recent: Loads, guard: Guar
   const pieces = hosts.flatMap((host) => host.pieces)
   const movesMax = Math.max(board.moved, policy.movesMax)
   const overload = (): number => sum(board.hosts, (host) => recent.hours(host))
-  const overloadMax = overload() + OVERLOAD_HOURS_MAX
+  const hoursMax = (OVERLOADED_SHARE * recent.spanMs) / 3_600_000
+  const overloadMax = overload() + hoursMax
   const accepts = (piece: Piece, to: Host): boolean =>
     isSettled(board, to) &&
     !board.keepsFailing(piece, to) &&
     pointsOf(piece, to) >= pointsOf(piece, piece.host as Host)
-  const isCalm = (piece: Piece, to: Host): boolean => recent.harm(piece, to) <= OVERLOAD_HOURS_MAX
+  const isCalm = (piece: Piece, to: Host): boolean => recent.harm(piece, to) <= hoursMax
   // With room for a failure to keep, hosts are filled evenly. Without, the fullest is filled up, so that the next one can sleep too.
   const fullness = ({ cpus, limit, memoryMiB }: Host): number =>
     (policy.keepsSpare ? 1 : -0.1) * (memoryMiB / limit.memoryMiB + cpus / limit.cpus)

@@ -18,12 +18,12 @@ type Offer = {
 /** Swaps are tried with the VMs of as many hosts, those with the least load. */
 const SWAP_HOSTS_MAX = 8
 /** What a move costs besides its bytes. */
-const FIXED_GIB = 33
-/** A move has to save this much overload. */
-const HOURS_PER_GIB = 0.025
+const FIXED_GIB = 4
+/** The smallest move has to save this much overload. The price grows with the root of the cost, or large disks would never move. */
+const MOVE_HOURS = 3.5
 /** What a move has to save besides, to be worth another host. */
-const WAKE_HOURS = 1
-/** A preference of weight 50 is worth a move of up to 500 GiB, and none of weight 1 is worth a move. */
+const WAKE_HOURS = 3
+/** A preference of weight 50 is worth a move of up to 500 GiB. */
 const POINTS_PER_GIB = 0.1
 /** Of two moves that help alike, soft rules choose. */
 const HOURS_PER_POINT = 0.002
@@ -64,10 +64,10 @@ const measured = ({ hosts }: Board): Host[] =>
 
 function* relieveOnce(board: Board, from: Host, hosts: readonly Host[], profitMin: number): Search<boolean> {
   const { loads, work } = board
-  const least = HOURS_PER_GIB * FIXED_GIB
+  const least = MOVE_HOURS
   if (work.isSpent || loads.hours(from) <= least + profitMin) return false
   const price = (piece: Piece, to: Host): number =>
-    HOURS_PER_GIB * board.cost(piece, to, FIXED_GIB) +
+    MOVE_HOURS * Math.sqrt(board.cost(piece, to, FIXED_GIB) / FIXED_GIB) +
     Math.max(
       -least / 2,
       Math.min(least / 2, HOURS_PER_POINT * (pointsOf(piece, piece.host as Host) - pointsOf(piece, to))),
@@ -106,7 +106,7 @@ export function* followPreferences(board: Board): Search {
   const choosy = board.pieces.filter(
     ({ soft, vms }) => soft.length > 0 || vms.some(({ scores }) => scores?.size),
   )
-  const hosts = board.snapshot.stepMs === undefined ? board.hostsThatAre('awake') : measured(board)
+  const hosts = board.hostsThatAre('awake')
   for (let moves = -1; moves !== board.path.length;) {
     moves = board.path.length
     for (const piece of ranked(choosy, ({ size }) => size.memoryMiB)) {

@@ -44,7 +44,8 @@ const BROKEN_POINTS = 10_000
 export function tieText(group: Group, piece: Piece, host: Host): string {
   const { by, kind, max } = group
   const inTheWay = group.members.filter(
-    (each) => each !== piece && counts(group, each) && isNear(group, each, host) === (kind === 'apart'),
+    (each) =>
+      each !== piece && counts(group, each, piece) && isNear(group, each, host) === (kind === 'apart'),
   )
   const names = listed([...new Set(inTheWay.length > 0 ? inTheWay : [piece])].map(({ name }) => name))
   const clause = `${kind}: ${group.group} by ${by}${max > 1 ? `, max ${max}` : ''}`
@@ -56,13 +57,16 @@ export function tieText(group: Group, piece: Piece, host: Host): string {
 function others(group: Group, piece: Piece, host?: Host): number {
   let count = 0
   for (const each of group.members)
-    if (each !== piece && counts(group, each) && (host === undefined || isNear(group, each, host))) count++
+    if (each !== piece && counts(group, each, piece) && (host === undefined || isNear(group, each, host)))
+      count++
   return count
 }
 
-/** A member that is about to leave its host draws no other there. One on a lost host does not run. */
-const counts = ({ kind }: Group, { host, stays }: Piece): boolean =>
-  host !== undefined && host.state !== 'lost' && (kind === 'apart' || !host.isLeft || stays !== undefined)
+/** Members that all have to leave their hosts do not hold each other back. One on a lost host does not run. */
+const counts = ({ kind }: Group, { host, stays }: Piece, asking: Piece): boolean =>
+  host !== undefined &&
+  host.state !== 'lost' &&
+  (kind === 'apart' || !host.isLeft || !asking.host?.isLeft || stays !== undefined)
 
 const isNear = ({ by }: Group, member: Piece, host: Host): boolean =>
   member.host === host || (by !== 'host' && placeOf(member.host as Host, by) === placeOf(host, by))

@@ -4,7 +4,7 @@
 export type Search<T = void> = Generator<void, T>
 
 /** Evaluations between two pauses: a few ms, also before the code is compiled. */
-const SLICE = 10_000
+const SLICE = 5_000
 /** Evaluations for each goal: about a second. What is left is mended by the next plan. */
 const GOAL_MAX = 20_000_000
 
