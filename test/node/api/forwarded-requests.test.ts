@@ -45,11 +45,19 @@ const POINT = {
   spec: GIVEN.spec,
   disks: DISKS,
 }
+const POLICY = {
+  mode: 'recommend',
+  thresholds: { move: '75%' },
+  spare: false,
+  prices: { unit: 'ct', hourly: Array<number>(168).fill(0) },
+}
 const EXCEPT: Readonly<Record<string, object>> = {
   'point.delete': { takenUnder: EPOCH },
   'vm.snapshot.group': { names: ['web', 'db'] },
   'vm.create-from': { disks: DISKS, origin: { id: ULID, lineage: [ULID], variables: DISKS[0] } },
   'replica.offer': { point: POINT },
+  'policy.apply': { policy: POLICY },
+  'policy.test': { policy: POLICY },
   'pair.renew': { epoch: EPOCH },
   'pair.waive': { epoch: EPOCH, holds: EPOCH },
   'pair.open': { epoch: EPOCH, point: POINT },
