@@ -39,7 +39,11 @@ export function* planning(snapshot: Snapshot, policy: Policy): Search<Plan> {
   }
   yield* board.loads.prepare(board.hosts)
   if (policy.goals.includes('load')) reportLoad(board)
-  return { steps: yield* stepsOf(board), unmet: board.unmet }
+  const steps = yield* stepsOf(board)
+  // Where direct moves block each other, a VM goes by way of a third host, which the searches have not counted.
+  const optional = steps.filter(({ goal, kind }) => kind === 'move' && goal !== 'hosts').length
+  if (optional > policy.movesMax) return yield* planning(snapshot, { ...policy, movesMax: policy.movesMax - 1 })
+  return { steps, unmet: board.unmet }
 }
 
 function* stepsOf(board: Board): Search<Step[]> {

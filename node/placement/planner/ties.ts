@@ -22,7 +22,7 @@ export function tieAgainst(piece: Piece, to: Host): Group | undefined {
 
 export const isBroken = (group: Group, piece: Piece, host: Host): boolean =>
   group.kind === 'apart'
-    ? others(group, piece, host) + sum(group.members, (each) => Number(each === piece)) > group.max
+    ? others(group, piece, host) + ownIn(group, piece) > group.max
     : others(group, piece, host) < others(group, piece)
 
 /** Scores and soft ties. A yielding tie counts too, so that a failover breaks it last. */
@@ -31,7 +31,9 @@ export function pointsOf(piece: Piece, host: Host): number {
   for (const { scores } of piece.vms) points += scores?.get(host.given.id) ?? 0
   for (const group of piece.soft) {
     const near = others(group, piece, host)
-    points += group.weight * (group.kind === 'together' ? near : Math.min(0, group.max - 1 - near))
+    // Each VM of the piece counts. If two pieces valued each other differently, one could chase the other without end.
+    for (let own = ownIn(group, piece); own > 0; own--)
+      points += group.weight * (group.kind === 'together' ? near : Math.min(0, group.max - own - near))
   }
   if (piece.host?.state !== 'lost') return points
   return points - sum(piece.hard, (group) => (isBroken(group, piece, host) ? BROKEN_POINTS : 0))
@@ -52,6 +54,8 @@ export function tieText(group: Group, piece: Piece, host: Host): string {
   if (by === 'host') return `${kind === 'apart' ? 'has' : 'does not have'} ${names} (${clause})`
   return `${kind === 'apart' ? 'shares' : 'does not share'} its ${by} with ${names} (${clause})`
 }
+
+const ownIn = ({ members }: Group, piece: Piece): number => sum(members, (each) => Number(each === piece))
 
 /** The other members in the place of a host, or anywhere. */
 function others(group: Group, piece: Piece, host?: Host): number {
