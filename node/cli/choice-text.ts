@@ -19,5 +19,6 @@ export function tellChoice(session: Session, choice: ChoiceView | undefined): vo
       `${at === 0 ? 'chose' : '  not'} ${site}/${host}: ${Math.round(score)} points (${sum.join(', ')})${link}`,
     )
   }
-  for (const { site, why } of choice?.refusals ?? []) session.note(`  not ${site}: ${why}`)
+  for (const [why, same] of Map.groupBy(choice?.refusals ?? [], (each) => each.why))
+    session.note(`  not ${same.map(({ site }) => site).join(', ')}: ${why}`)
 }

@@ -5,8 +5,11 @@ import { START_MS } from './commands/job.ts'
 import { envelopeOf, PARTIAL, unlessOlder } from './failures.ts'
 import { followMoves } from './move-batch.ts'
 import type { Session } from './session.ts'
+import type { VmView } from '../rpc/views.ts'
 
 const LOOK_MS = 250
+/** For this peer's copies of the logs to have a move that has just ended, also after an election. */
+const LAG_MS = 10_000
 
 /** @returns The exit status: 7 if some VMs stay away that should return. */
 export async function moveBack(session: Session, typed: string, moveMs: number): Promise<number> {
@@ -27,7 +30,7 @@ export async function moveBack(session: Session, typed: string, moveMs: number):
   let exit = 0
   for (const { hostId, id, name } of drained.vms) {
     try {
-      const { vm } = await session.get('vm.show', { name: id })
+      const vm = await shownAway(session, id, answered.value.id)
       if (vm.hostId !== hostId)
         session.note(`${vm.name} stays on ${vm.site}/${vm.host}, where it was moved after the drain`)
       else names.push(`${vm.site}/${vm.name}`)
@@ -49,4 +52,14 @@ export async function moveBack(session: Session, typed: string, moveMs: number):
   const moves = { names, to, mode: 'auto' as const, isEager: false }
   const started = await unlessOlder(session.get('vm.move-batch', moves, START_MS))
   return (await followMoves(session, started?.job ?? moves, moveMs)) || exit
+}
+
+/** The site's log says that the VM has left `home`, so a view that has it there is behind. @throws GodwitError */
+async function shownAway(session: Session, id: string, home: string): Promise<VmView> {
+  const { io } = session
+  for (const endMs = io.nowMs() + LAG_MS; io.nowMs() < endMs; await io.sleep(LOOK_MS)) {
+    const { vm } = await session.get('vm.show', { name: id })
+    if (vm.hostId !== home) return vm
+  }
+  throw new GodwitError({ code: 'TIMEOUT', what: 'the search for its host', afterMs: LAG_MS })
 }
