@@ -20,7 +20,7 @@ export async function moveBack(session: Session, typed: string, moveMs: number):
   const answered = await session.ask('peer.drain', { name: typed, undo: true, dryRun })
   const to = `${answered.value.site}/${answered.value.name}`
   // The end of the drain cancels its moves, and one of them may be taken all the same.
-  for (const endMs = io.nowMs() + session.timeoutMs; !dryRun && drained.isMoving;) {
+  for (const endMs = io.nowMs() + session.timeoutMs; drained.isMoving && !session.has('dryRun');) {
     if (io.nowMs() >= endMs)
       throw new GodwitError({ code: 'BUSY', vm: to, by: 'a move of its drain; repeat the command after it' })
     await io.sleep(LOOK_MS)

@@ -3,7 +3,7 @@ import type { PeerId } from '../../../protocols/ids.ts'
 import { type Done, ok } from '../../../protocols/outcome.ts'
 import { compare } from '../../base/collections.ts'
 import { all, inOrder } from '../../base/tasks.ts'
-import { DAY_MS, OUTLOOK_DAYS, outlookOf, sizeByDay } from '../../history/outlook.ts'
+import { DAY_MS, type Outlook, OUTLOOK_DAYS, outlookOf, sizeByDay } from '../../history/outlook.ts'
 import { floorTo, HOST, type Measure } from '../../history/tiers.ts'
 import { type Habit, HABIT_HOURS, habitsOf } from '../../history/vm-habits.ts'
 import { inSlices } from '../../placement/slices.ts'
@@ -24,6 +24,8 @@ const SITE_MS = 10_000
 const AT_ONCE = 16
 /** Findings about VMs in the answer of one site, which has 400 KB at most. */
 const FINDINGS_MAX = 1_000
+/** A few milliseconds of work. */
+const VMS_PER_SLICE = 32
 /** The most urgent first. */
 const ORDER: readonly string[] = ['too-small', 'unusual', 'too-large', 'idle']
 
@@ -110,8 +112,8 @@ function* findings(context: Context, history: History): Generator<void, Row[]> {
   const { siteName: site } = config.identity
   const rows: Row[] = []
   let count = 0
-  for (const vm of Object.values(agreement.site.state.vms)) {
-    yield
+  for (const [at, vm] of Object.values(agreement.site.state.vms).entries()) {
+    if (at % VMS_PER_SLICE === 0) yield
     if (vm.wanted !== 'running' || history.silent.includes(vm.host)) continue
     // Its operator has chosen another size already, which the history is not of.
     if (observation.sample(vm.host)?.sample.vms.some(({ id, runsWith }) => id === vm.id && runsWith)) continue
@@ -127,7 +129,7 @@ function* findings(context: Context, history: History): Generator<void, Row[]> {
   for (const name of history.silent.map((host) => nameOfPeer(context, host)))
     rows.push({ finding: 'no-answer', name, next: `godwit peer show ${site}/${name}` })
   yield
-  return [...promised(context, history), ...fullestDisk(context, history), ...rows]
+  return [...promised(context, history), ...(yield* fullestDisk(context, history)), ...rows]
 }
 
 function commandFor(vm: string, { finding, resource, suggested }: Habit): string {
@@ -162,10 +164,15 @@ function promised({ agreement, config }: Context, { days }: History): Row[] {
 }
 
 /** Hosts share no disk, so the first full one counts. */
-function fullestDisk({ agreement, observation, ports }: Context, { days, silent }: History): Row[] {
-  const rows = Object.values(agreement.site.state.hosts).flatMap(({ id, name }) => {
+function* fullestDisk(
+  { agreement, observation, ports }: Context,
+  { days, silent }: History,
+): Generator<void, Row[]> {
+  const rows: (Row & Outlook)[] = []
+  for (const { id, name } of Object.values(agreement.site.state.hosts)) {
+    yield
     const { diskFreeBytes = 0, diskTotalBytes = 0, diskTrend } = observation.sample(id)?.sample ?? {}
-    if (diskTotalBytes === 0 || silent.includes(id)) return []
+    if (diskTotalBytes === 0 || silent.includes(id)) continue
     const daily = outlookOf(diskTotalBytes - diskFreeBytes, diskTotalBytes, days.get(id)?.diskUsed ?? [])
     // The host also knows its last hours, and `godwit status` warns by them.
     const leftDays = Math.max(HOUR_MS, (diskTrend?.fullMs ?? Infinity) - ports.clock.wallMs()) / DAY_MS
@@ -174,10 +181,14 @@ function fullestDisk({ agreement, observation, ports }: Context, { days, silent 
       ? { ...daily, fullInDays: Math.ceil(leftDays), bytesPerDay: Math.round(diskFreeBytes / leftDays) }
       : daily
     const next = `godwit image prune --dry-run on ${name}`
-    return [
-      { finding: 'outlook', name, resource: 'disk', ...outlook, ...('fullInDays' in outlook && { next }) },
-    ]
-  })
+    rows.push({
+      finding: 'outlook',
+      name,
+      resource: 'disk',
+      ...outlook,
+      ...('fullInDays' in outlook && { next }),
+    })
+  }
   return rows
     .toSorted(
       (a, b) =>
