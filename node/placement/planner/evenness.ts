@@ -24,7 +24,7 @@ type Aim = {
 /** Rounding errors are smaller. */
 const GAIN_MIN = 1e-7
 /** What a move costs besides its bytes. Without it the search moves many small VMs. */
-const MOVE_GIB = 4
+const MOVE_GIB = 6
 /** Another destination for a VM that moves anyway is ranked as this share of a move. */
 const REDIRECT_SHARE = 0.25
 /** Evaluations after which no new round begins. */
@@ -132,10 +132,13 @@ class Leveller {
     const away = free.filter(({ home, host }) => host !== home)
     work.add(free.length)
     for (let count = work.pick([1, 2, 3, 4]); count > 0; count--) {
-      const isUndone = away.length > 0 && work.pick([true, true, false])
+      const isUndone = away.length > 0 && work.pick([true, false])
       const piece = work.pick(isUndone ? away : free)
       const to = isUndone && piece.home?.state === 'awake' ? piece.home : work.pick(this.#imbalance.hosts)
-      if (this.#isHarmless(piece, to) && this.#board.tryMove(piece, to)) this.#banned.add(piece)
+      // Where it does not fit, another piece takes its place.
+      const back = this.#board.fits(piece, to) || to.pieces.length === 0 ? undefined : work.pick(to.pieces)
+      if ((back && !this.#mayMove(back)) || !this.#isHarmless(piece, to, back)) continue
+      if (this.#board.tryMove(piece, to, back)) this.#banned.add(piece)
     }
   }
 

@@ -14,14 +14,14 @@ const HOUR_MS = 3_600_000
 const AHEAD_HOURS = 2
 /** Load of so long ago counts half. */
 const HALF_LIFE_HOURS = 12
-/** Load above the whole capacity counts this much more. */
+/** Load above the whole capacity counts as many times more, because guests feel it. */
 const UNMET_EXTRA = 6
 /** An hour of overload is an hour in which a host is this share of its capacity above the threshold. */
 const OVERLOAD_SHARE = 0.2
 /** Values that take as long as one evaluation. */
 const VALUES_PER_EVALUATION = 16
 
-export const CAPACITIES: Readonly<Record<keyof Load, (host: Host['given'], policy: Policy) => number>> = {
+const CAPACITIES: Readonly<Record<keyof Load, (host: Host['given'], policy: Policy) => number>> = {
   cpu: ({ capacity }) => capacity.cpus,
   memory: ({ capacity }) => capacity.memoryMiB,
   disk: (_, policy) => policy.diskBytesPerSecond,
@@ -30,7 +30,7 @@ export const CAPACITIES: Readonly<Record<keyof Load, (host: Host['given'], polic
 /** `lasting`: the load that has held for the policy's `lastsMs`. */
 type Line = { readonly values: Float32Array; readonly peak: number; readonly lasting: number }
 type HostLine = Line & { readonly version: number; excess?: number }
-export type Strain = Extract<Reason, { code: 'load' }>
+type Strain = Extract<Reason, { code: 'load' }>
 
 /** One resource. Lines are added up when they are first needed. */
 class Resource {
@@ -92,14 +92,10 @@ class Resource {
     this.#work.add(2)
     if (own.peak + plus.peak <= limit) return 0
     const [weights, base, more, less] = [this.#weights, own.values, plus.values, minus.values]
-    const room = capacity - limit,
-      over = UNMET_EXTRA
-    const now = own.lasting + plus.lasting - minus.lasting - limit
-    let excess = this.#aheadHours * (Math.max(0, now) + over * Math.max(0, now - room))
+    let excess = this.#aheadHours * counted(own.lasting + plus.lasting - minus.lasting, limit, capacity)
     for (let at = 0; at < weights.length; at++) {
-      const above = (base[at] as number) + (more[at] as number) - (less[at] as number) - limit
-      if (above > 0)
-        excess += (above > room ? above + over * (above - room) : above) * (weights[at] as number)
+      const load = (base[at] as number) + (more[at] as number) - (less[at] as number)
+      if (load > limit) excess += counted(load, limit, capacity) * (weights[at] as number)
     }
     this.#work.add(Math.ceil(weights.length / VALUES_PER_EVALUATION))
     return excess
@@ -136,6 +132,9 @@ class Resource {
     return { values, peak: peakOf(values), lasting }
   }
 }
+
+const counted = (load: number, limit: number, capacity: number): number =>
+  Math.max(0, load - limit) + UNMET_EXTRA * Math.max(0, load - Math.max(limit, capacity))
 
 function peakOf(values: Float32Array): number {
   let peak = 0

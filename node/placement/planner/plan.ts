@@ -42,7 +42,8 @@ export function* planning(snapshot: Snapshot, policy: Policy): Search<Plan> {
   const steps = yield* stepsOf(board)
   // Where direct moves block each other, a VM goes by way of a third host, which the searches have not counted.
   const optional = steps.filter(({ goal, kind }) => kind === 'move' && goal !== 'hosts').length
-  if (optional > policy.movesMax) return yield* planning(snapshot, { ...policy, movesMax: policy.movesMax - 1 })
+  if (optional > policy.movesMax)
+    return yield* planning(snapshot, { ...policy, movesMax: policy.movesMax - 1 })
   return { steps, unmet: board.unmet }
 }
 

@@ -12,8 +12,8 @@ import type { Search } from './work.ts'
 const SETS_UP_TO = 8
 /** Of the time before a sleep, the other hosts may have been overloaded for this share with its VMs. */
 const OVERLOADED_SHARE = 0.05
-/** Failed searches for sets of one size. */
-const FAILURES_MAX = 4
+/** Failed searches for sets of one size. In a small site each single host has its turn. */
+const FAILURES_MAX = SETS_UP_TO
 
 export function* savePower(board: Board): Search {
   const { policy, snapshot, work } = board
@@ -86,7 +86,8 @@ function isPromising(board: Board, hosts: readonly Host[]): boolean {
       board,
       hosts.flatMap(({ pieces }) => pieces),
     ) &&
-    (!board.policy.keepsSpare || couldSpare(board))
+    (!board.policy.keepsSpare || couldSpare(board)) &&
+    hosts.every(({ pieces }) => pieces.every((piece) => board.hosts.some((to) => board.allows(piece, to))))
   setState(hosts, 'awake')
   return isPossible
 }
