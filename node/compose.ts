@@ -40,7 +40,6 @@ import { agreedSpec } from './state/vm-spec.ts'
 import { peersOfSite } from './state/mesh.ts'
 import { farKeepersOf } from './api/events/sources.ts'
 import { withFreshReplicas } from './api/fresh-load.ts'
-import { Inheritance } from './api/sleep/inheritance.ts'
 import { SleepWatch } from './api/sleep/watch.ts'
 import { isResting } from './state/sleep.ts'
 
@@ -149,7 +148,6 @@ export class Node {
       moves: guests.moves,
       points: guests.points,
       pairs: guests.pairs,
-      inheritance: new Inheritance(),
       health: guests.health,
       jobs,
       history,

@@ -29,7 +29,6 @@ import type { CallOf, RequestName } from '../rpc/operations.ts'
 import type { Points } from '../points/points.ts'
 import type { Pairs } from '../pairing/pairs.ts'
 import type { HealthWatcher } from '../health/watcher.ts'
-import type { Inheritance } from './sleep/inheritance.ts'
 
 /** Commands that wait for a VM of this host to start or stop. A move of that VM is refused meanwhile. */
 type PowerCommands = Map<VmId, { readonly command: string }>
@@ -65,7 +64,6 @@ export type Context = {
   readonly moves: Moves
   readonly points: Points
   readonly pairs: Pairs
-  readonly inheritance: Inheritance
   readonly health: HealthWatcher
   readonly jobs: Jobs
   readonly history: EventHistory

@@ -101,6 +101,17 @@ function isPortRange(text: string): boolean {
   return Number(first) <= Number(last) && Number(last) <= 65_535
 }
 
+/** A line for a shell would fail only after the host has given up its VMs, or while it sleeps. */
+const powerCommand = listOf(
+  z
+    .array(z.string().min(1).max(4_096))
+    .max(64)
+    .refine(
+      ([program = '', ...words]) => words.length > 0 || !program.includes(' '),
+      'must be a list of words, because no shell runs: [systemctl, poweroff]',
+    ),
+)
+
 /** Schemas of single keys, for flags and variables. The form of the file and the type `Config` follow from them. */
 export const SCHEMAS = {
   dataDir: path,
@@ -213,9 +224,9 @@ export const SCHEMAS = {
   'alerts.vmStarts': z.int().min(0).max(100),
   'alerts.lostMinutes': z.int().min(0).max(1_440),
   'alerts.clockMinutes': z.int().min(0).max(1_440),
-  'sleep.command': listOf(z.array(z.string().min(1).max(4_096)).max(64)),
+  'sleep.command': powerCommand,
   'sleep.interface': interfaceName,
-  'sleep.wakeCommand': listOf(z.array(z.string().min(1).max(4_096)).max(64)),
+  'sleep.wakeCommand': powerCommand,
   'sleep.timeoutSeconds': z.int().min(30).max(3_600),
   'log.level': z.enum(['debug', 'info', 'warn', 'error']),
 } as const satisfies Record<Key, z.ZodType>

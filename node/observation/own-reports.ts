@@ -205,7 +205,7 @@ export function ownDigest(
     ...(missing && { missing: [...missing] }),
     vmsTotal: all.length,
     vmsRunning: hosts.reduce((sum, { id }) => sum + running(id), 0),
-    links: joinLinks(peers.flatMap((each) => sampleOf(each)?.links ?? [])),
+    links: joinLinks(peers.filter(isAlive).flatMap((each) => sampleOf(each)?.links ?? [])),
     vms: all
       .toSorted((a, b) => (a.id < b.id ? -1 : 1))
       .slice(0, DIGEST_VMS_MAX)

@@ -82,7 +82,6 @@ export const sleepRecord = record({
 })
 
 export type Card = Of<typeof card>
-export type Sleeper = Of<typeof sleeper>
 export type SleepJob = Of<typeof job>
 export type SleepRecord = Of<typeof sleepRecord>
 type Site = { readonly sleep?: Readonly<Record<PeerId, SleepRecord>> | undefined }

@@ -23,9 +23,7 @@ const SITES = [
 ]
 const WAIT_MS = 300_000
 const LISTENER = `require('dgram').createSocket('udp4').on('message', (packet) => console.log(packet.toString('hex'))).bind(9)`
-/** The thresholds are low, because the guests share the cores of this machine with everything else. */
-const POLICY =
-  'mode: auto\nthresholds: { move: 15% }\nlasts: 20s\nwindow: 1m\nrest: 10s\nsleep: true\nsleepAfter: 30s\n'
+const POLICY = 'mode: auto\nlasts: 20s\nwindow: 1m\nrest: 10s\nsleep: true\nsleepAfter: 30s\n'
 
 class Firmware {
   how: 'power-off' | 'suspend' = 'power-off'
@@ -144,6 +142,8 @@ drill('the busy VM moves once; the load falls, and a host sleeps; a new VM wakes
   await until('heron to sleep', async () => firmware.isOff && (await isAsleep()), WAIT_MS)
   t.deepEqual(await moved(), ['busy'])
 
+  t.notRegex(await type(crane, 'events'), /warning|unreachable|not answer/)
+
   const create = 'vm create large --image idle --memory 448MiB --cpus 1'
   t.regex(await type(crane, `${create} --dry-run`), /heron would be woken/)
   t.true(firmware.isOff)
@@ -151,6 +151,5 @@ drill('the busy VM moves once; the load falls, and a host sleeps; a new VM wakes
   t.is(firmware.wakes, 2)
   t.like(await vmNamed(mesh, heron, 'large'), { host: 'heron', state: 'running' })
   const events = await type(mast, 'events')
-  t.log(events)
   t.notRegex(events, /heron does not answer/)
 })

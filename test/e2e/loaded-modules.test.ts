@@ -44,6 +44,7 @@ const IDLE_PEER: Uses = {
   'storage/backup/{backups,on-demand}.ts': 'the port, without its adapter',
   'node/{agreement,data-folder,parts,peers,placement,raft,state,state/*}': 'its part in the groups',
   'node/placement/*': 'any peer may lead its site, and its status tries the loss of each host',
+  'node/sleep/{host-switch,needs}.ts': 'any peer may have to wake another; Wake-on-LAN is loaded then',
   'node/{events,history,observation,problems}': 'what it measures and reports',
   'node/{api,api/*,rpc,rpc/operations,status}': 'any peer accepts any command',
   'node/alerts/{alerts,conditions,schedule,services,target,targets}.ts':

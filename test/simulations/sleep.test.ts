@@ -7,6 +7,7 @@ import { specNamed } from '../../simulator/operators.ts'
 import { Mesh } from '../node/mesh.ts'
 import { long } from '../tier.ts'
 import { seedsReachAll } from './seeds.ts'
+import { Restart } from '../../node/peers/restart.ts'
 
 class Site extends Mesh {
   constructor(peers: number, others = 1) {
@@ -252,6 +253,58 @@ long('a site that has lost its only voter wakes its hosts', (t) => {
   const left = voter?.terms.name === 'aa-1' ? 'aa-2' : 'aa-1'
   voter?.cutPower()
   site.wakes('aa-3', left, 240_000)
+})
+
+long('a rolling restart wakes the host that has to take its vote', (t) => {
+  const site = new Site(2, 0)
+  t.is(site.does('aa-1', 'peer.sleep', 'aa-2'), '')
+  const [host, ends] = [site.host('aa-1'), [] as object[]]
+  new Restart(
+    {
+      clock: site.world.clock(),
+      dice: () => 0,
+      ask: (method, params, done) =>
+        site.cluster.ask(host, method, OPERATIONS[method].params.parse(params) as object, done),
+      run: (done) => host.stop(() => host.start(() => done(''))),
+      hold: () => {},
+      say: () => {},
+    },
+    300_000,
+    false,
+    (end) => ends.push(end),
+  ).start()
+  site.until('the restart ends', () => ends.length > 0, 300_000)
+  t.deepEqual(ends, [{}])
+  t.is(site.stateOf('aa-2'), 'alive')
+})
+
+long('the only relay of a peer stays awake; one that sleeps can be removed', (t) => {
+  const site = new Site(2)
+  const relayBy = (...relays: string[]): void => {
+    const addresses = relays.map((name) => `/ip4/192.0.2.1/tcp/1/p2p/${site.host(name).terms.id}/p2p-circuit`)
+    Object.assign(site.host('bb-1').plug().transport, { addresses: () => addresses })
+    site.run(5_000)
+  }
+  relayBy('aa-2')
+  t.regex(site.does('aa-1', 'peer.sleep', 'aa-2'), /the only relay of bb-1/)
+  relayBy('aa-1', 'aa-2')
+  t.is(site.does('aa-1', 'peer.sleep', 'aa-2'), '')
+  site.get('bb-1', 'peer.remove', { name: 'aa-2' })
+  site.run(5_000)
+  t.deepEqual(site.context('aa-1').agreement.site.state.sleep, {})
+})
+
+long('a failover asks for the host that sleeps, and the VM starts there', (t) => {
+  const site = new Site(4, 0)
+  const web = site.vmOn('aa-2', 'web', { protect: { replicas: ['aa-1'], rpo: '1m' } })
+  t.is(site.does('aa-1', 'peer.sleep', 'aa-4'), '')
+  site.host('aa-2').cutPower()
+  site.run(20_000)
+  const order = { to: 'aa-4', force: true }
+  t.is(site.refusal('aa-1', 'vm.failover', { name: 'web', ...order }), 'web needs aa-4, which is asleep')
+  t.is(site.does('aa-1', 'peer.wake', 'aa-4'), '')
+  t.is(site.does('aa-1', 'vm.failover', 'web', order), '')
+  t.deepEqual(site.whereRuns(web), ['aa-4'])
 })
 
 long('hosts sleep and wake while leaders die, the power fails and links are cut', (t) => {

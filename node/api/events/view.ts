@@ -15,6 +15,8 @@ export function showEvent(context: Context, { id, peer, entry }: PeerEvent): Eve
     id,
     at: new Date(atMs).toISOString(),
     ...journal,
+    // Nothing happens on a host that sleeps, so the copy of its journal is whole.
+    ...(context.observation.liveness.isAsleep(peer) && { copiedAt: null }),
     ...(place !== undefined && { place }),
     level: levelOf(entry),
     code: code ?? kind,

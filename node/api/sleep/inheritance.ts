@@ -19,6 +19,7 @@ import { sleepStateOf } from '../../state/sleep.ts'
 import type { Context } from '../context.ts'
 import { nameOfPeer } from '../lookup.ts'
 import { awakePeers } from './site-needs.ts'
+import { derived } from '../../state/mesh-index.ts'
 
 type Offer = Params<'sleep.inherit'>
 /** `heirs`: in the order in which they are asked. */
@@ -117,32 +118,31 @@ export function handOver(
 
 type Arrival = { readonly id: string; outcome?: Outcome<unknown>; cancel?: () => void }
 
-/** The heir's half. One host of a site leaves at a time, and offers one copy at a time. */
-export class Inheritance {
-  #arrival: Arrival | undefined
+/** One host of a site leaves at a time, and offers one copy at a time. */
+const heirOf = derived((_context: Context): { arrival?: Arrival | undefined } => ({}))
 
-  take(context: Context, offer: Offer, done: Done<{ isStored: boolean }>): void {
-    const { what } = offer
-    if ('point' in what && context.points.holdings.has(what.point.vm, what.point.id))
-      return done(ok({ isStored: true }))
-    const refusal = refusalOf(context, offer)
-    if (refusal !== undefined) return done(failed(refusal))
-    const id = 'point' in what ? what.point.id : what.image
-    if (this.#arrival?.id !== id) {
-      this.#arrival?.cancel?.()
-      this.#arrival = download(context, id, offer)
-    }
-    const arrival = this.#arrival
-    until(
-      context.ports.clock,
-      ANSWER_MS,
-      () => arrival.outcome,
-      (outcome) => {
-        if (outcome !== undefined && this.#arrival === arrival) this.#arrival = undefined
-        done(outcome?.ok === false ? outcome : ok({ isStored: outcome !== undefined }))
-      },
-    )
+/** The heir's half. */
+export function inherit(context: Context, offer: Offer, done: Done<{ isStored: boolean }>): void {
+  const [heir, { what }] = [heirOf(context), offer]
+  if ('point' in what && context.points.holdings.has(what.point.vm, what.point.id))
+    return done(ok({ isStored: true }))
+  const refusal = refusalOf(context, offer)
+  if (refusal !== undefined) return done(failed(refusal))
+  const id = 'point' in what ? what.point.id : what.image
+  if (heir.arrival?.id !== id) {
+    heir.arrival?.cancel?.()
+    heir.arrival = download(context, id, offer)
   }
+  const { arrival } = heir
+  until(
+    context.ports.clock,
+    ANSWER_MS,
+    () => arrival.outcome,
+    (outcome) => {
+      if (outcome !== undefined && heir.arrival === arrival) heir.arrival = undefined
+      done(outcome?.ok === false ? outcome : ok({ isStored: outcome !== undefined }))
+    },
+  )
 }
 
 function refusalOf(

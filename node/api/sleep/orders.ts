@@ -11,6 +11,7 @@ import { caughtUp } from '../raft-handlers.ts'
 import { foresee } from './departure.ts'
 import { commit, recordOf } from './records.ts'
 import { signalHere, wakeWithoutLog } from './signals.ts'
+import { inherit } from './inheritance.ts'
 
 /** The host reads the log, asks its neighbours twice, and commits. */
 const ORDER_MS = 2 * REQUEST_MS + 2 * PROPOSE_MS
@@ -63,7 +64,7 @@ export const SLEEP_ORDERS = {
     done(ok({ isReady: context.isReady() }))
   },
 
-  'sleep.inherit': (context, { params, done }) => context.inheritance.take(context, params, done),
+  'sleep.inherit': (context, { params, done }) => inherit(context, params, done),
 } satisfies Handlers
 
 /** `here` also gets whether this peer's copy of the site's log is current. */
@@ -85,7 +86,7 @@ function atSiteOf(
 function passOn({ rpc }: Context, call: Order, peer: FoundPeer, to: PeerId | undefined): void {
   if (to === undefined)
     call.done(failed({ code: 'PEER_UNREACHABLE', peer: peer.id, afterMs: 0, effect: 'none' }))
-  else rpc.forward(to, { ...call, params: { ...call.params, name: peer.id } }, ORDER_MS)
+  else rpc.forward(to, { ...call, params: { ...call.params, name: `${peer.site}/${peer.name}` } }, ORDER_MS)
 }
 
 const isSilent = ({ config, observation }: Context, host: PeerId): boolean =>

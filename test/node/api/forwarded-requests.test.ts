@@ -58,6 +58,8 @@ const EXCEPT: Readonly<Record<string, object>> = {
   'replica.offer': { point: POINT },
   'policy.apply': { policy: POLICY },
   'policy.test': { policy: POLICY },
+  'sleep.means': { card: { macs: [CARD.mac], address: '192.0.2.1' } },
+  'sleep.inherit': { what: { point: POINT, role: 'replica', keepMs: 1 } },
   'pair.renew': { epoch: EPOCH },
   'pair.waive': { epoch: EPOCH, holds: EPOCH },
   'pair.open': { epoch: EPOCH, point: POINT },

@@ -61,6 +61,7 @@ test('the defaults are valid', async (t) => {
     monthlyBudget: 'off',
     billingDay: 1,
     driver: 'auto',
+    placement: { command: [] },
     sleep: { command: [], interface: 'auto', timeoutSeconds: 300, wakeCommand: [] },
     witness: false,
     hostShutdown: { seconds: 180, kill: false },
