@@ -189,7 +189,9 @@ const ACTIONS: Readonly<Record<Action, (turn: Turn) => void>> = {
 
 function atPeer(turn: Turn, then: (peer: string) => void): void {
   turn.kind.locate(turn, (outcome) => {
-    if (!outcome.ok) turn.fail(outcome.failure)
+    // A cancel may have ended the plan meanwhile, which drops its terms.
+    if (turn.plan.endedMs !== undefined) turn.end()
+    else if (!outcome.ok) turn.fail(outcome.failure)
     else if (outcome.value === undefined) turn.end({ state: 'done' })
     else then(outcome.value)
   })

@@ -213,3 +213,17 @@ test('a drain to a place that cannot be meant changes nothing', (t) => {
   t.like(drained('aa-2'), { failure: { code: 'USAGE' } })
   t.like(mesh.value('aa-1', 'peer.show', { name: 'aa-2' }), { draining: false })
 })
+
+test('a plan that is cancelled while its leader looks for a VM asks for no forecast', (t) => {
+  const { mesh } = meshWith('aa-2')
+  const { rpc } = mesh.context(leaderOf(mesh))
+  const [call, late] = [rpc.call.bind(rpc), [] as (() => void)[]]
+  const id = batch(mesh, leaderOf(mesh), 'bb')
+  rpc.call = (...request) =>
+    request[1] === 'vm.show' ? void late.push(() => call(...request)) : call(...request)
+  mesh.until('the leader looks', () => late.length > 0)
+  mesh.value('aa-2', 'job.cancel', { name: id, force: false })
+  mesh.until('the plan has ended', () => planOf(mesh, id)?.endedMs !== undefined)
+  for (const answer of late) answer()
+  t.like(ended(mesh, id), { state: 'cancelled' })
+})
