@@ -3,9 +3,11 @@
  * operation that changes something. The only care they take is to leave enough peers for a mesh.
  */
 import { showPlans } from '../node/api/jobs/plans.ts'
-import { type Method, OPERATIONS } from '../node/rpc/operations.ts'
+import { type Answer, type Method, OPERATIONS } from '../node/rpc/operations.ts'
+import type { Rules } from '../node/vm/placement-rules.ts'
 import type { Outcome } from '../protocols/outcome.ts'
 import type { Acknowledged } from './checkers/acknowledged.ts'
+import { WATCHED_GROUP } from './checkers/apart.ts'
 import type { Cluster } from './cluster.ts'
 import type { SimHost } from './host.ts'
 import { specNamed } from './operators.ts'
@@ -26,9 +28,9 @@ type Command = {
   type(desk: Desk, at: SimHost): Typed | undefined
 }
 
-/** Few names, so that two operators choose the same one. */
 /** Cold moves have more steps at which something can fail. */
 const MODES = ['auto', 'cold'] as const
+/** Few names, so that two operators choose the same one. */
 const NAMES = ['web', 'db', 'mail', 'wiki', 'git', 'chat', 'cache', 'proxy']
 /** Limits on removed peers: the others keep a majority, and their site has peers left. */
 const REMOVED_MAX = 1
@@ -65,15 +67,46 @@ const about =
 
 const always = (params: object) => (): Typed => ({ params })
 
+/** Most of them leave a VM several hosts, so that moves stay frequent. */
+function drawRules({ cluster, dice }: Desk): Rules {
+  const { name, site } = dice.pick(cluster.hosts).terms
+  return dice.pick<Rules>([
+    { otherSites: true },
+    { otherSites: true, prefer: [{ if: `site = ${site}`, weight: 200 }] },
+    { prefer: [{ if: `host = ${name}`, weight: 200 }] },
+    { require: [dice.pick([`host != ${name}`, 'rack != 1'])] },
+    { together: [{ group: 'shop', by: dice.pick(['host', 'rack', 'site']) }] },
+    { apart: [{ group: 'db', by: dice.pick(['host', 'rack', 'site']) }] },
+  ])
+}
+
+/** What `peer drain --undo --move-back` asks after the drain has ended. */
+function moveBack({ cluster }: Desk, at: SimHost, to: string): void {
+  cluster.ask<Answer<'peer.drained'>>(at, 'peer.drained', { name: to }, (drained) => {
+    const names = drained.ok ? drained.value.vms.map(({ id }) => id) : []
+    if (names.length > 0)
+      cluster.ask(at, 'vm.move-batch', { names, to, mode: 'auto', isEager: false }, () => {})
+  })
+}
+
 export const COMMANDS: Partial<Record<Method, Command>> = {
   'vm.create': {
     weight: 4,
-    type({ dice, acknowledged }, at) {
+    type(desk, at) {
+      const { acknowledged, cluster, dice } = desk
       const name = dice.pick(NAMES)
+      const apart = [{ group: WATCHED_GROUP, by: dice.chance(0.75) ? 'host' : 'site' }]
+      const rules = dice.chance(0.7) && {
+        placement: { ...drawRules(desk), ...(dice.chance(0.8) && { apart }) },
+      }
+      const { name: host, site } = dice.pick(cluster.hosts).terms
+      const where = dice.chance(0.4) && dice.pick([{ site }, { site: 'auto' }, { host }])
       return {
-        params: { spec: specNamed(name), start: dice.chance(0.8) },
+        params: { spec: { ...specNamed(name), ...rules }, start: dice.chance(0.8), ...where },
         answered: (outcome) => {
-          if (outcome.ok) acknowledged.created((outcome.value as { id: string }).id, name, at.terms.site)
+          if (!outcome.ok) return
+          const created = outcome.value as Answer<'vm.create'>
+          acknowledged.created(created.id, name, created.site ?? at.terms.site)
         },
       }
     },
@@ -85,7 +118,13 @@ export const COMMANDS: Partial<Record<Method, Command>> = {
   'vm.reset': { weight: 0.2, type: about({}) },
   'vm.pause': { weight: 0.2, type: about({}) },
   'vm.resume': { weight: 0.5, type: about({}) },
-  'vm.set': { weight: 0.5, type: (desk) => about({ changes: { cpus: 1 + desk.dice.below(2) } })(desk) },
+  'vm.set': {
+    weight: 1.5,
+    type: (desk) =>
+      about({
+        changes: desk.dice.chance(0.3) ? { cpus: 1 + desk.dice.below(2) } : { placement: drawRules(desk) },
+      })(desk),
+  },
   'vm.delete': {
     weight: 1,
     type(desk) {
@@ -124,12 +163,18 @@ export const COMMANDS: Partial<Record<Method, Command>> = {
     weight: 1,
     type: ({ dice }) => ({
       params: {
-        policy: { mode: dice.pick(['recommend', 'confirm']), even: dice.chance(0.5) },
+        policy: {
+          mode: dice.pick(['recommend', 'confirm', 'auto', 'auto']),
+          even: dice.chance(0.5),
+          spare: dice.chance(0.3),
+          coldMoves: dice.chance(0.5),
+          rest: '10s',
+        },
         dryRun: false,
       },
     }),
   },
-  'policy.rollback': { weight: 1, type: () => ({ params: { dryRun: false } }) },
+  'policy.rollback': { weight: 0.3, type: () => ({ params: { dryRun: false } }) },
   'job.cancel': {
     weight: 4,
     type(desk) {
@@ -138,12 +183,24 @@ export const COMMANDS: Partial<Record<Method, Command>> = {
     },
   },
   'peer.drain': {
-    weight: 1,
-    type({ cluster, dice }) {
+    weight: 2,
+    type(desk, at) {
+      const { cluster, dice } = desk
       const { name } = dice.pick(cluster.hosts).terms
-      const draw = dice()
-      return { params: { name, undo: draw < 0.5, ...(draw > 0.75 && { moveTo: 'auto' }) } }
+      if (dice.chance(0.5)) return { params: { name, ...(dice.chance(0.7) && { moveTo: 'auto' }) } }
+      const peers = Object.values(at.node?.context.agreement.mesh.state.peers ?? {})
+      const drained = peers.find(({ draining }) => draining)?.name ?? name
+      return { params: { name: drained, undo: true }, answered: () => moveBack(desk, at, drained) }
     },
+  },
+  'peer.label': {
+    weight: 1,
+    type: ({ cluster, dice }) => ({
+      params: {
+        name: dice.pick(cluster.hosts).terms.name,
+        ...dice.pick([{ set: { rack: '1' } }, { set: { rack: '2' } }, { remove: ['rack'] }]),
+      },
+    }),
   },
   'peer.remove': {
     weight: 1,
@@ -192,7 +249,6 @@ export const COMMANDS: Partial<Record<Method, Command>> = {
   },
   'vm.snapshot.delete': { weight: 0, type: about({ point: 'snap1' }) },
   'vm.restore': { weight: 0, type: about({}) },
-  'peer.label': { weight: 0, type: always({ name: 'self', set: { disk: 'ssd' } }) },
   'vm.plug': { weight: 0, type: about({}) },
   'vm.export': { weight: 0, type: about({}) },
   'point.export': { weight: 0, type: about({ point: 'snap1', slot: 0, path: 'disk0.raw', format: 'raw' }) },

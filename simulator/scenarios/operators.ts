@@ -4,8 +4,9 @@
  *
  *   commands ──a move in progress──▶ cut ──▶ intervention ──▶ commands on both sides ──▶ healed ──▶ clean-up
  *
- * After every event no VM runs twice, unless a log says that an operator forced it, and no two VMs of a site share a
- * name. At the end no acknowledged command is lost, every VM can be reached, and each runs that should. One seed in
+ * After every event no VM runs twice, unless a log says that an operator forced it, no two VMs of a site share a
+ * name, and no create or move has broken a hard `apart`.
+ * At the end no acknowledged command is lost, every VM can be reached, and each runs that should. One seed in
  * sixteen stays cut for longer than reservations last.
  */
 import { Acknowledged } from '../checkers/acknowledged.ts'
@@ -51,6 +52,9 @@ export const operators: Scenario = {
     'apart for longer than a reservation',
     'removed',
     'forced',
+    'VMs kept apart',
+    'rebalanced',
+    'rebalanced by a policy',
   ],
 
   run(world, peers, moment) {

@@ -1,6 +1,7 @@
 /** What must hold in the `operators` scenario, after every event and at the end. */
 import type { Cluster } from '../../cluster.ts'
 import type { Recorded } from '../../checkers/acknowledged.ts'
+import { Apart } from '../../checkers/apart.ts'
 import { Guests } from '../../checkers/guests.ts'
 import type { SimHost } from '../../host.ts'
 import { Violation } from '../../scenario.ts'
@@ -21,12 +22,14 @@ export function checks(stage: Stage): { check(): void; end(): void; counts(): Re
     return true
   }
   const guests = new Guests(cluster, isForced, (vm) => acknowledged.isDeleted(vm))
+  const apart = new Apart()
   const ran = new Set<string>()
   let nextMs = 0
   const held = { vms: 0 }
   return {
     check() {
       guests.check()
+      for (const host of cluster.hosts) apart.check(host)
       if (cluster.world.nowMs < nextMs) return
       nextMs = cluster.world.nowMs + NAMES_MS
       for (const { vm } of guests.running()) ran.add(vm)
@@ -36,6 +39,11 @@ export function checks(stage: Stage): { check(): void; end(): void; counts(): Re
     end() {
       const present = cluster.hosts.filter((host) => isAdmitted(cluster, host))
       if (present.length < cluster.hosts.length) moment('removed')
+      if (apart.members > 1) moment('VMs kept apart')
+      for (const { node } of present)
+        for (const { kind, policy, steps } of Object.values(node?.context.agreement.site.state.plans ?? {}))
+          if (kind === 'rebalance' && steps.some(({ state }) => state === 'done'))
+            moment(policy === undefined ? 'rebalanced' : 'rebalanced by a policy')
       // The VMs of a removed peer stay on it. A group that was recovered meanwhile learns of them when the peer joins again.
       for (const host of cluster.hosts)
         if (!present.includes(host)) for (const vm of grantsOf(host)) acknowledged.loses(vm)

@@ -15,15 +15,8 @@ export class Site extends Mesh {
   readonly events: string[] = []
   readonly reads: number[] = []
 
-  constructor() {
-    super(
-      [
-        { name: 'aa', peers: 3 },
-        { name: 'bb', peers: 1 },
-      ],
-      1,
-      2,
-    )
+  constructor(others = ['bb']) {
+    super([{ name: 'aa', peers: 3 }, ...others.map((name) => ({ name, peers: 1 }))], 1, 2)
     for (const host of HOSTS) {
       const { agreement, config, loadHistory, ports } = this.context(host)
       const record = ports.events.record.bind(ports.events)
