@@ -32,6 +32,16 @@ export const toAnyVersion =
     send(peer, method, params, answered, hops)
   }
 
+/** For the answer to a request that this peer knows, and has passed on. The command would take this peer for the older one. */
+export function fromOlder(method: string, outcome: Outcome<unknown>): Outcome<unknown> {
+  if (outcome.ok || outcome.failure.code !== 'UNSUPPORTED') return outcome
+  const { what } = outcome.failure
+  const isUnknown = what === method || (what.startsWith(`${method} with `) && !what.includes('older godwit'))
+  return isUnknown
+    ? failed({ code: 'UNSUPPORTED', what: `${what} on another peer, which runs an older godwit,` })
+    : outcome
+}
+
 /** Refuses a request of another peer whose values an older peer has lost on the way. */
 export function refusesEmptied(method: string, params: unknown): Failure | undefined {
   if (method !== 'vm.set' || (params as Changing).intact === true) return undefined
@@ -47,9 +57,17 @@ const WOULD_BE_LOST: Failure = {
 function sendIntact(send: Send, peer: PeerId, params: Changing, hops: number, done: Done<unknown>): void {
   const { intact: _, ...plain } = params
   const answered: Done<unknown> = (outcome) =>
-    isUnsupported(outcome, 'vm.set with intact') ? send(peer, 'vm.set', plain, done, LAST_HOP) : done(outcome)
+    isUnsupported(outcome, 'vm.set with intact')
+      ? send(peer, 'vm.set', plain, (old) => done(explained(old)), LAST_HOP)
+      : done(outcome)
   send(peer, 'vm.set', { ...plain, intact: true }, answered, hops)
 }
+
+/** An older peer takes rules for a mistake of the operator. */
+const explained = (outcome: Outcome<unknown>): Outcome<unknown> =>
+  !outcome.ok && outcome.failure.code === 'USAGE' && outcome.failure.why.startsWith('placement: unknown key')
+    ? failed({ code: 'UNSUPPORTED', what: 'placement, at a site whose leader runs an older godwit,' })
+    : outcome
 
 /** `follower` names the leader of its site. */
 function sendToLeader(send: Send, follower: PeerId, params: Changing, done: Done<unknown>): void {

@@ -13,7 +13,7 @@ import { type Done, failed, type Outcome } from '../../protocols/outcome.ts'
 import type { Service, Transport } from '../../protocols/transport.ts'
 import { answering, type Call } from './call.ts'
 import { firstReleaseTakes } from './first-release.ts'
-import { refusesEmptied, type Send, toAnyVersion } from './older-peers.ts'
+import { fromOlder, refusesEmptied, type Send, toAnyVersion } from './older-peers.ts'
 import type { Answer, Asked, RequestName } from './operations.ts'
 import { checkAnswer } from './peer-questions.ts'
 import type { CallOptions, Rpc } from './rpc.ts'
@@ -76,7 +76,8 @@ export class PeerRequests implements Rpc {
       answer(outcome.ok ? outcome : failed(this.#explain(outcome.failure)))
     const handler = Object.hasOwn(this.#handlers, method) ? this.#handlers[method] : undefined
     if (handler === undefined) return done(failed({ code: 'UNSUPPORTED', what: method }))
-    answering(done, () => handler(params as never, done, hops))
+    const handled: Done<unknown> = hops > 0 ? done : (outcome) => done(fromOlder(method, outcome))
+    answering(done, () => handler(params as never, handled, hops))
   }
 
   callLocal<M extends RequestName>(method: M, params: Asked<M>, done: Done<Answer<M>>): void {

@@ -7,7 +7,7 @@ import type { PolicyView } from '../../rpc/operations/balance.ts'
 import type { Context, Handlers } from '../context.ts'
 import { refuse } from '../forwarding.ts'
 import { withCurrent } from '../raft-handlers.ts'
-import { atNamedSite } from './at-site.ts'
+import { atNamedSite } from '../sites/ask-site.ts'
 
 /** Two reads of the site's log and a proposal, over a slow link. */
 const timeoutMs = 9_000

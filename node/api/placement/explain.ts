@@ -12,7 +12,9 @@ import { explainedTerms, type SiteTerms } from '../balance/terms.ts'
 import { withoutDiskHistory } from '../../vm/disk-slots.ts'
 import { specOf, writeSpec } from '../../vm/stored-spec.ts'
 import type { Context, Handlers } from '../context.ts'
-import { atSite } from '../forwarding.ts'
+import { atSite, SETTLE_MS } from '../forwarding.ts'
+import { findVm } from '../lookup.ts'
+import { passToSite } from '../sites/ask-site.ts'
 import { checkedDisks } from '../vms/creation.ts'
 import { latestLayout, learnHosts } from '../vms/host-abilities.ts'
 import { reachableHosts, withFreePorts } from '../vms/reachable-hosts.ts'
@@ -20,6 +22,17 @@ import { refusesRules } from './rule-checks.ts'
 
 export const EXPLANATIONS = {
   'vm.explain'(context, call) {
+    const found = call.found ? ok(call.found) : findVm(context, call.params.name)
+    // Not through its host, which may be the one older peer of that site.
+    if (found.ok && found.value.siteId !== context.config.identity.site) {
+      const { id: name, site, siteId } = found.value
+      return passToSite(
+        context,
+        { id: siteId, name: site },
+        { ...call, params: { name } },
+        { timeoutMs: SETTLE_MS },
+      )
+    }
     atSite(context, call, (vm) =>
       learnHosts(context, specOf(vm).placement, (abilities) => {
         // Its own host is judged without it, like the others.

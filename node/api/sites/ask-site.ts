@@ -1,12 +1,22 @@
-/** Asks a site, this one or another, through one of its peers. */
+/** Asks a site, this one or another, through one of its peers, or passes a request on to it. */
+import type { PeerId } from '../../../protocols/ids.ts'
 import { type Done, failed } from '../../../protocols/outcome.ts'
+import { answering, type Call } from '../../rpc/call.ts'
 import type { Answer, Asked, RequestName } from '../../rpc/operations.ts'
 import { siteNamed } from '../../state/mesh.ts'
 import type { Context } from '../context.ts'
 import { refuse } from '../forwarding.ts'
-import { connectedOf } from '../lookup.ts'
+import { connectedOf, nameOfPeer } from '../lookup.ts'
+import { withCurrent } from '../raft-handlers.ts'
 
 export type Site = { readonly id: string; readonly name: string }
+
+type Terms = {
+  readonly timeoutMs?: number
+  /** Of a change: the command that shows whether it was made. No second peer is asked after a silent one, which may have made it. */
+  readonly check?: string
+}
+type SiteCall = Call<{ readonly site?: string | undefined }>
 
 /** One may have died a moment ago, or not be upgraded yet. Each further one makes an operator wait longer for a site that is cut off. */
 const PEERS_ASKED = 2
@@ -17,45 +27,70 @@ const ANSWER_MS = 4_000
 export const findSite = ({ agreement, config: { identity } }: Context, name = identity.siteName): Site =>
   name === identity.siteName
     ? { id: identity.site, name }
-    : (siteNamed(agreement.mesh.state, name) ?? refuse({ code: 'NOT_FOUND', what: 'site', name }))
+    : (siteNamed(agreement.mesh.state, name) ??
+      Object.values(agreement.mesh.state.sites).find(({ id }) => id === name) ??
+      refuse({ code: 'NOT_FOUND', what: 'site', name }))
 
-/** @param terms `changes`: a second peer is not asked after a silent one, which may have carried the request out. */
 export function askSite<M extends RequestName>(
   context: Context,
   site: Site,
   [method, params]: readonly [M, Asked<M>],
   done: Done<Answer<M>>,
-  { changes = false, timeoutMs = ANSWER_MS } = {},
+  terms: Terms = {},
 ): void {
-  const { config, observation, rpc } = context
-  if (site.id === config.identity.site) return rpc.callLocal(method, params, done)
-  const leader = observation.digest(site.id)?.digest.author
-  const peers = connectedOf(context, site.id)
-    .toSorted((a, b) => Number(b === leader) - Number(a === leader))
-    .slice(0, PEERS_ASKED)
-  const silent = { code: 'PEER_UNREACHABLE', peer: `site ${site.name}`, afterMs: 0 } as const
-  const ask = (peer = peers.shift()): void => {
-    if (peer === undefined) return done(failed({ ...silent, ...(changes && { effect: 'none' }) }))
-    const answered: Done<Answer<M>> = (outcome) => {
-      if (outcome.ok) return done(outcome)
-      const { failure } = outcome
-      const isOlder = failure.code === 'UNSUPPORTED' && failure.what.startsWith(method)
-      const isSilent = failure.code === 'TIMEOUT' || failure.code === 'PEER_UNREACHABLE'
-      if (peers.length > 0 && (isOlder || (isSilent && !changes))) return ask()
-      if (isOlder)
-        return done(
-          failed({
-            code: 'UNSUPPORTED',
-            what: `this command at site ${site.name}, which runs an older godwit,`,
-          }),
-        )
-      done(
-        isSilent
-          ? failed({ ...silent, afterMs: failure.afterMs, ...(changes && { effect: 'unknown' }) })
-          : outcome,
-      )
-    }
-    rpc.call(peer, method, params, answered, { timeoutMs })
+  if (site.id === context.config.identity.site) return context.rpc.callLocal(method, params, done)
+  passToSite(context, site, { method, params, done: done as Done<unknown>, hops: 0 }, terms)
+}
+
+/** Answers at the site that the request names, with that site's current log. @throws GodwitError NOT_FOUND */
+export function atNamedSite(context: Context, call: SiteCall, terms: Terms, here: () => void): void {
+  const site = findSite(context, call.params.site)
+  if (site.id !== context.config.identity.site) return passToSite(context, site, call, terms)
+  withCurrent(context, ['site'], () => answering(call.done, here))
+}
+
+/** The same at that site's leader. */
+export function atNamedLeader(context: Context, call: SiteCall, terms: Terms, here: () => void): void {
+  const { agreement } = context
+  atNamedSite(context, call, terms, () => {
+    const { leader, role } = agreement.site
+    if (role === 'leader') return here()
+    if (leader === '') refuse({ code: 'NO_LEADER', group: agreement.siteGroup, afterMs: 0 })
+    askInTurn(context, [leader], `leader ${nameOfPeer(context, leader)}`, call, terms)
+  })
+}
+
+export function passToSite(context: Context, site: Site, call: Call, terms: Terms): void {
+  const leader = context.observation.digest(site.id)?.digest.author
+  const peers = connectedOf(context, site.id).toSorted((a, b) => Number(b === leader) - Number(a === leader))
+  askInTurn(context, peers.slice(0, PEERS_ASKED), `site ${site.name}`, call, terms)
+}
+
+/** `who`: what a failure calls the peers. */
+function askInTurn(
+  context: Context,
+  [peer, ...others]: readonly PeerId[],
+  who: string,
+  call: Call,
+  terms: Terms,
+): void {
+  const [{ done, hops, method, params }, { check, timeoutMs = ANSWER_MS }] = [call, terms]
+  const silent = (afterMs: number, effect: 'none' | 'unknown'): void =>
+    done(
+      failed({ code: 'PEER_UNREACHABLE', peer: who, afterMs, ...(check !== undefined && { effect, check }) }),
+    )
+  if (peer === undefined) return silent(0, 'none')
+  const answered: Done<unknown> = (outcome) => {
+    if (outcome.ok) return done(outcome)
+    const { failure } = outcome
+    const isOlder = failure.code === 'UNSUPPORTED' && failure.what.startsWith(method)
+    const isSilent = failure.code === 'TIMEOUT' || failure.code === 'PEER_UNREACHABLE'
+    if (others.length > 0 && (isOlder || (isSilent && check === undefined)))
+      askInTurn(context, others, who, call, terms)
+    else if (isOlder)
+      done(failed({ code: 'UNSUPPORTED', what: `this command at ${who}, which runs an older godwit,` }))
+    else if (isSilent) silent(failure.afterMs, 'unknown')
+    else done(outcome)
   }
-  ask()
+  context.rpc.call(peer, method as RequestName, params as never, answered, { hops, timeoutMs })
 }

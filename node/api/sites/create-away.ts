@@ -66,22 +66,10 @@ export function createAway(
 }
 
 function createAt(context: Context, site: Site, order: Order, done: Done<Created & { site: string }>): void {
-  const answered: Done<Created> = (outcome) => {
-    if (outcome.ok) return done(ok({ ...outcome.value, site: site.name }))
-    const { failure } = outcome
-    done(
-      failure.code === 'PEER_UNREACHABLE'
-        ? failed({ ...failure, check: `godwit vm show ${site.name}/${order.name}` })
-        : outcome,
-    )
-  }
-  askSite(
-    context,
-    site,
-    ['vm.create-here', order],
-    answered,
-    order.dryRun ? {} : { changes: true, timeoutMs: CREATE_MS },
-  )
+  const answered: Done<Created> = (outcome) =>
+    done(outcome.ok ? ok({ ...outcome.value, site: site.name }) : outcome)
+  const terms = { check: `godwit vm show ${site.name}/${order.name}`, timeoutMs: CREATE_MS }
+  askSite(context, site, ['vm.create-here', order], answered, order.dryRun ? {} : terms)
 }
 
 function createAtBest(context: Context, order: Order, done: CallOf<'vm.create'>['done']): void {

@@ -3,26 +3,22 @@ import { ok } from '../../../protocols/outcome.ts'
 import { printWindow } from '../../moving/cutover-window.ts'
 import { policyOf, type Prices } from '../../placement/policy/site-policy.ts'
 import { cheapestWindow, comingHours, meanOf } from '../../placement/sites/prices.ts'
-import { answering } from '../../rpc/call.ts'
 import type { Params } from '../../rpc/operations.ts'
 import type { Context, Handlers } from '../context.ts'
 import { refuse } from '../forwarding.ts'
-import { withCurrent } from '../raft-handlers.ts'
-import { askSite, findSite } from './ask-site.ts'
+import { atNamedSite } from './ask-site.ts'
 
 export const PRICES = {
-  'site.prices'(context, { params, done }) {
-    const { config, ports } = context
-    const site = findSite(context, params.site)
-    if (site.id !== config.identity.site) return askSite(context, site, ['site.prices', params], done)
-    const answer = (): void => {
+  'site.prices'(context, call) {
+    const [{ config, ports }, { done, params }] = [context, call]
+    atNamedSite(context, call, {}, () => {
       const prices = pricesOf(context)
       const { wallTime: zone } = config.limits
       const hours = comingHours(prices, zone, ports.clock.wallMs(), 48)
       const best = cheapestWindow(hours, params.hours)
       done(
         ok({
-          site: site.name,
+          site: config.identity.siteName,
           unit: prices.unit,
           window: printWindow(best, zone, best.atMs),
           startsAt: new Date(best.atMs).toISOString(),
@@ -31,8 +27,7 @@ export const PRICES = {
           mean: meanOf(prices.hourly),
         }),
       )
-    }
-    withCurrent(context, ['site'], () => answering(done, answer))
+    })
   },
 } satisfies Handlers
 
