@@ -7,20 +7,26 @@ import { recoveredVms } from './lost-site/recovered.ts'
 import { showJobs, showPeers, showSites, showStatus } from './show.ts'
 import { showVms } from './vms/list.ts'
 import { ok } from '../../protocols/outcome.ts'
-import { breachesHere } from './placement/rule-checks.ts'
+import type { Breach } from '../placement/breaches.ts'
+import { findBreaches } from './placement/rule-checks.ts'
 
 export const STATUS = {
   status: (context, { done }) =>
-    findRooms(context, (rooms) => {
-      const status = showStatus(context)
-      const known = knownTo(context, status)
-      const survival = survivalOf(known, rooms)
-      done(ok({ ...status, problems: problemsOf(known), ...(survival && { survival }) }))
-    }),
-  problems: (context, { done }) => done(ok(problemsOf(knownTo(context, showStatus(context))))),
+    findRooms(context, (rooms) =>
+      findBreaches(context, (breaches) => {
+        const status = showStatus(context)
+        const known = knownTo(context, status, breaches)
+        const survival = survivalOf(known, rooms)
+        done(ok({ ...status, problems: problemsOf(known), ...(survival && { survival }) }))
+      }),
+    ),
+  problems: (context, { done }) =>
+    findBreaches(context, (breaches) =>
+      done(ok(problemsOf(knownTo(context, showStatus(context), breaches)))),
+    ),
 } satisfies Handlers
 
-const knownTo = (context: Context, status: Known['status']): Known => ({
+const knownTo = (context: Context, status: Known['status'], breaches: readonly Breach[]): Known => ({
   nowMs: context.ports.clock.wallMs(),
   status,
   sites: showSites(context),
@@ -28,7 +34,7 @@ const knownTo = (context: Context, status: Known['status']): Known => ({
   vms: showVms(context),
   jobs: showJobs(context),
   recovered: recoveredVms(context),
-  breaches: breachesHere(context),
+  breaches,
   ...knownAdvice(context),
   witness: context.agreement.site.state.witness,
   // With `off` the operator has said that something else has the login.

@@ -10,22 +10,30 @@ import { type Clause, isMet } from '../vm/clauses.ts'
 import { isHard, nameOfTie } from '../vm/placement-rules.ts'
 import type { Host, PlaceRequest } from './filters.ts'
 import { requestOf } from './hosts.ts'
+import { type Search, Work } from './planner/work.ts'
 import { groupAt, knownAt, rulesOf, whyUnmet } from './rules.ts'
 
 /** `why` begins with the name of the host. */
 export type Breach = { readonly name: string; readonly why: string }
 
+/** In the planner's evaluations: to parse one spec. */
+const SPEC_WORK = 100
+
 export const hasRules = (vm: { readonly spec: string }): boolean =>
   'placement' in agreedSpec(vm) || Object.keys(agreedSpec(vm).labels).length > 0
 
 /** Without the VMs that are moving or that a plan is about to move, so a group is not reported between its moves. */
-export function breachesOf(vms: readonly SiteVm[], hosts: readonly Host[]): Breach[] {
+export function* findingBreaches(vms: readonly SiteVm[], hosts: readonly Host[]): Search<Breach[]> {
   const byId = new Map(hosts.map((host) => [host.id, host]))
   const steps = Object.values(hosts[0]?.logs?.site.plans ?? {}).flatMap((plan) => plan.steps)
   const planned = new Set(steps.filter((step) => !isOver(step)).map(({ subject }) => subject))
-  return vms.flatMap((vm) => {
+  const [breaches, work] = [[] as Breach[], new Work()]
+  yield
+  for (const vm of vms) {
+    if (work.isPauseDue()) yield
     const host = byId.get(vm.host)
-    if (host === undefined || !hasRules(vm) || vm.deleting || vm.move || planned.has(vm.id)) return []
+    if (host === undefined || !hasRules(vm) || vm.deleting || vm.move || planned.has(vm.id)) continue
+    work.add(SPEC_WORK)
     const request = requestOf(vm)
     const { require, ties } = rulesOf(request)
     const why =
@@ -33,13 +41,15 @@ export function breachesOf(vms: readonly SiteVm[], hosts: readonly Host[]): Brea
       whyUnmet(host, knownAt(host, require)) ??
       firstDefined(ties, (tie) => {
         const { others, place } = groupAt(host, request, tie)
+        work.add(others.length)
         const counted = others.filter(
           ({ at, id, to }) => to === undefined && !planned.has(id) && (tie.kind === 'apart' || at !== place),
         )
         return whyBroken(tie, counted, place, 'joins')
       })
-    return why === undefined ? [] : [{ name: vm.name, why: `${host.name} ${spelled(why)}` }]
-  })
+    if (why !== undefined) breaches.push({ name: vm.name, why: `${host.name} ${spelled(why)}` })
+  }
+  return breaches
 }
 
 /** Why no move could make a VM keep its rules, whatever room the hosts have. Only the names of other sites and their hosts are known. */

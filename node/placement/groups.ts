@@ -8,6 +8,8 @@ import { requestOf, type Supposed, supposing } from './hosts.ts'
 import { place, type Placement, type Terms } from './place.ts'
 import { homeOf, type MeshState } from '../state/mesh.ts'
 import { firstDefined } from '../base/collections.ts'
+import { finish, type Search, Work } from './planner/work.ts'
+import { byGroup } from './rules.ts'
 import { whyPortTaken } from './taken-ports.ts'
 
 export type Follower = Omit<Supposed, 'host'>
@@ -26,10 +28,18 @@ export type Circumstances = Terms & {
 /** Placements of followers for one answer. Each reads all VMs of the site. */
 const TRIALS_MAX = 64
 
-export function placeMember(request: PlaceRequest, hosts: readonly Host[], given: Circumstances): Placement {
+export const placeMember = (request: PlaceRequest, hosts: readonly Host[], given: Circumstances): Placement =>
+  finish(placingMember(request, hosts, given))
+
+/** With a pause before each placement. */
+export function* placingMember(
+  request: PlaceRequest,
+  hosts: readonly Host[],
+  given: Circumstances,
+): Search<Placement> {
   const { allows = () => true, followers = [], isFailover = false, preferred = [] } = given
   const asked = { ...request, following: [...(request.following ?? []), ...followers.map(({ id }) => id)] }
-  const attempt = (vm: PlaceRequest, after: readonly Follower[]): Placement => {
+  function* attempt(vm: PlaceRequest, after: readonly Follower[]): Search<Placement> {
     const vetoes = new Map(given.vetoes)
     const allowed = hosts.filter(({ id }) => allows(id))
     const sharing = boundTo({ id: vm.id ?? '', spec: vm.spec ?? '{}' }, after, ({ by }) => by === 'host')
@@ -38,7 +48,10 @@ export function placeMember(request: PlaceRequest, hosts: readonly Host[], given
       isMove: true,
       following: [...asked.following, vm.id ?? ''],
     }))
+    const work = new Work()
     for (const host of sharing.length > 0 ? allowed : []) {
+      work.add(FILTERS.length * sharing.length)
+      if (work.isPauseDue()) yield
       const why = whyNotBeside(vm, requests, host)
       if (why !== undefined) vetoes.set(host.id, why)
     }
@@ -47,18 +60,19 @@ export function placeMember(request: PlaceRequest, hosts: readonly Host[], given
       sharing.length === after.length && after.flatMap(tiesOf).every(({ max = 1 }) => max === 1)
     const near = allowed.filter(({ id }) => preferred.includes(id))
     for (let trials = 0; ; trials += after.length) {
+      yield
       const first = near.length > 0 ? place(vm, near, { ...given, vetoes }) : undefined
       const placed = first?.ok === true ? first : place(vm, allowed, { ...given, vetoes })
-      const why = placed.ok && !isSettled ? whyNotAll(vm, placed.host, hosts, after) : undefined
+      const why = placed.ok && !isSettled ? yield* whyNotAll(vm, placed.host, hosts, after) : undefined
       if (!placed.ok || why === undefined) return placed
       if (trials >= TRIALS_MAX) return { ok: false, reasons: [{ host: 'each of the best hosts', why }] }
       vetoes.set(placed.host, why)
     }
   }
-  const whole = attempt(asked, followers)
+  const whole = yield* attempt(asked, followers)
   if (whole.ok || !isFailover || request.rules === undefined) return whole
-  const alone = attempt(asked, [])
-  return alone.ok ? alone : attempt({ ...asked, isLastResort: true }, [])
+  const alone = yield* attempt(asked, [])
+  return alone.ok ? alone : yield* attempt({ ...asked, isLastResort: true }, [])
 }
 
 /** For followers that need the same host. */
@@ -80,17 +94,19 @@ function whyNotBeside(
   return undefined
 }
 
-function whyNotAll(
+function* whyNotAll(
   first: PlaceRequest,
   host: PeerId,
   hosts: readonly Host[],
   followers: readonly Follower[],
-): string | undefined {
+): Search<string | undefined> {
   const { diskBytes: bytes, id = '', spec = '', vm: name } = first
   const placed: Supposed[] = [{ id, name, spec, bytes, host }]
   for (const [at, vm] of followers.entries()) {
     const request = { ...requestOf(vm), isMove: true, following: followers.slice(at).map((each) => each.id) }
+    yield
     const then = supposing(hosts, placed, vm.id)
+    yield
     const next = place(request, then)
     if (next.ok) placed.push({ ...vm, host: next.host })
     else {
@@ -110,15 +126,17 @@ export function boundTo<Vm extends { readonly id: VmId; readonly spec: string }>
   const bonds = (each: typeof vm): Tie[] =>
     tiesOf(each).filter((tie) => tie.kind === 'together' && counts(tie))
   if (bonds(vm).length === 0) return []
-  const hard = new Set([vm, ...others].flatMap(bonds).filter(isHard).map(nameOfTie))
-  const [groups, bound] = [new Set(bonds(vm).map(nameOfTie)), new Set<Vm>()]
-  for (const group of groups)
-    for (const other of hard.has(group) ? others : []) {
-      const own = bonds(other).map(nameOfTie)
-      if (other.id === vm.id || !own.includes(group)) continue
+  const [records, bound] = [byGroup(others), new Set<Vm>()]
+  const groups = new Map(bonds(vm).map((tie) => [nameOfTie(tie), tie.group]))
+  for (const [name, group] of groups) {
+    const bondOf = (each: typeof vm): Tie[] => bonds(each).filter((tie) => nameOfTie(tie) === name)
+    const members = records.get(group)?.filter((each) => bondOf(each).length > 0) ?? []
+    if (![vm, ...members].flatMap(bondOf).some(isHard)) continue
+    for (const other of members.filter(({ id }) => id !== vm.id)) {
       bound.add(other)
-      for (const each of own) groups.add(each)
+      for (const tie of bonds(other)) groups.set(nameOfTie(tie), tie.group)
     }
+  }
   return [...bound]
 }
 

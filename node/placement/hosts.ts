@@ -30,7 +30,7 @@ export function hostsOf({ mesh, site }: Logs, vm: VmId = ''): Host[] {
 }
 
 /** The same hosts in another state of their site. */
-export function within(hosts: readonly Host[], site: SiteState, vm?: VmId): Host[] {
+function within(hosts: readonly Host[], site: SiteState, vm: VmId): Host[] {
   const mesh = hosts[0]?.logs?.mesh
   const then = new Map(mesh && hostsOf({ mesh, site }, vm).map((host) => [host.id, host]))
   return hosts.map((host) => ({ ...host, ...then.get(host.id), available: host.available, why: host.why }))

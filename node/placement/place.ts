@@ -12,12 +12,13 @@ import { tiesOf } from '../state/ties.ts'
 import { isHard } from '../vm/placement-rules.ts'
 import { FILTERS, type Host, type PlaceRequest } from './filters.ts'
 import { hostsOf } from './hosts.ts'
+import { NO_SIZE } from './planner/pieces.ts'
 import { weigh } from './planner/plan.ts'
-import { DEFAULT_POLICY, type Policy } from './planner/policy.ts'
+import { DEFAULT_POLICY } from './planner/policy.ts'
 import type { Snapshot, SnapshotVm } from './planner/snapshot.ts'
 import type { Verdict } from './planner/steps.ts'
 import { groupAt, rulesOf } from './rules.ts'
-import { newcomer, NO_SIZE, plannedTies, snapshotHost } from './snapshots.ts'
+import { newcomer, plannedTies, snapshotHost } from './snapshots.ts'
 
 type Reason = { readonly host: string; readonly why: Words }
 
@@ -28,9 +29,6 @@ export type Placement =
 
 /** What a caller may know besides the hosts. */
 export type Terms = {
-  readonly policy?: Policy
-  /** The whole site, with its load if that is to count. `keepsSpare` needs it. */
-  readonly snapshot?: Snapshot
   /** By host, in addition to the VM's rules. */
   readonly scores?: ReadonlyMap<PeerId, number>
   readonly vetoes?: ReadonlyMap<PeerId, Words>
@@ -53,10 +51,10 @@ export function place(request: PlaceRequest, hosts: readonly Host[], terms: Term
 export function verdictsOn(
   request: PlaceRequest,
   hosts: readonly Host[],
-  { policy = DEFAULT_POLICY, scores, snapshot = outline(request, hosts), vetoes }: Terms = {},
+  { scores, vetoes }: Terms = {},
 ): { host: Host; verdict: Verdict }[] {
   const vm = newcomer(request, hosts)
-  const load = snapshot.vms.find(({ id }) => id === vm.id)?.load
+  const snapshot = outline(request, hosts)
   // The filters have decided where the VM may part from its group, or break a rule in a failover.
   const ties = rulesOf(request).ties.filter((tie) => {
     if (tie.kind === 'apart' && request.isLastResort !== true) return true
@@ -66,12 +64,11 @@ export function verdictsOn(
   })
   const asked: SnapshotVm = {
     ...vm,
-    ...(load && { load }),
     ties: plannedTies(ties),
     scores: new Map(hosts.map(({ id }) => [id, (vm.scores?.get(id) ?? 0) + (scores?.get(id) ?? 0)])),
   }
   const vms = [...snapshot.vms.filter(({ id }) => id !== vm.id), asked]
-  const weighed = new Map(weigh({ ...snapshot, vms }, policy, vm.id).map((each) => [each.host, each]))
+  const weighed = new Map(weigh({ ...snapshot, vms }, DEFAULT_POLICY, vm.id).map((each) => [each.host, each]))
   return hosts
     .toSorted((a, b) => compare(a.id, b.id))
     .map((host) => {
@@ -87,16 +84,22 @@ function outline(request: PlaceRequest, hosts: readonly Host[]): Snapshot {
   if (first?.logs === undefined || rulesOf(request).ties.length === 0)
     return { hosts: hosts.map(snapshotHost), vms: [] }
   const { logs } = first
-  const others = hosts.length < Object.keys(logs.site.hosts).length ? hostsOf(logs, request.id) : []
-  const all = [...new Map([...others, ...hosts].map((host) => [host.id, host])).values()]
   const fellows = new Set(
     rulesOf(request).ties.flatMap((tie) => groupAt(first, request, tie).others.map(({ id }) => id)),
   )
-  const vms = all
-    .flatMap((host) => host.vms)
-    .filter((vm) => fellows.has(vm.id) && (logs.site.vms[vm.id]?.move?.host ?? vm.host) === vm.host)
-    .map((vm) => ({ id: vm.id, name: vm.name, host: vm.host, size: NO_SIZE, ties: plannedTies(tiesOf(vm)) }))
-  return { hosts: all.map(snapshotHost), vms }
+  const { reservations, vms: records } = logs.site
+  // Of the other hosts only the labels count.
+  const all = new Map(
+    [...hostsOf({ ...logs, site: { ...logs.site, vms: {} } }), ...hosts].map((host) => [host.id, host]),
+  )
+  const vms = [...fellows].flatMap((id) => {
+    const vm = records[id] ?? (reservations[id]?.lapsed ? undefined : reservations[id])
+    const host = records[id]?.move?.host ?? vm?.host ?? ''
+    return vm && all.has(host)
+      ? [{ id, name: vm.name, host, size: NO_SIZE, ties: plannedTies(tiesOf(vm)) }]
+      : []
+  })
+  return { hosts: [...all.values()].map(snapshotHost), vms }
 }
 
 /**

@@ -2,13 +2,16 @@
 import type { Words } from '../../protocols/phrases.ts'
 import { firstDefined } from '../base/collections.ts'
 import { derived } from '../state/mesh-index.ts'
+import type { SiteVm } from '../state/site.ts'
 import {
   fellowsIn,
+  type Groups,
   groupsOfMesh,
   groupsOfSite,
   isBySite,
   type Member,
   placeOf,
+  tiesOf,
   whyBroken,
 } from '../state/ties.ts'
 import { type Clause, clausesIn, isMet, type Subject } from '../vm/clauses.ts'
@@ -84,7 +87,31 @@ export function whyUnmet(host: Host, clauses: readonly Clause[]): Words | undefi
 export const knownAt = (host: Host, clauses: readonly Clause[]): Clause[] =>
   clauses.filter((clause) => !SUBJECTS[clause.kind].isPublished || valueAt(host, clause) !== undefined)
 
-const groupsOf = derived(({ mesh, site }: Logs) => new Map([...groupsOfSite(site), ...groupsOfMesh(mesh)]))
+/** By the `group` of their ties, whatever the kind and the `by`. */
+export function byGroup<Vm extends { readonly spec: string }>(vms: readonly Vm[]): Map<string, Vm[]> {
+  const groups = new Map<string, Vm[]>()
+  for (const vm of vms)
+    for (const { group } of tiesOf(vm)) {
+      const members = groups.get(group)
+      if (members === undefined) groups.set(group, [vm])
+      else if (members.at(-1) !== vm) members.push(vm)
+    }
+  return groups
+}
+
+const ofMesh = derived(({ mesh }: Logs) => groupsOfMesh(mesh))
+const ofSite = derived(({ site }: Logs) => ({
+  records: byGroup(Object.values(site.vms)),
+  groupsOf: derived((vms: SiteVm[]) => groupsOfSite(site, vms)),
+}))
+const NO_VMS: SiteVm[] = []
+
+/** A site may have thousands of groups, so only those that are asked for are worked out. */
+function groupsWith(logs: Logs, tie: Tie): Groups {
+  if (isBySite(tie)) return ofMesh(logs)
+  const { groupsOf, records } = ofSite(logs)
+  return groupsOf(records.get(tie.group) ?? NO_VMS)
+}
 
 /** The other members of a tie's group, and the place that the host is for it. */
 export function groupAt(
@@ -95,7 +122,7 @@ export function groupAt(
   const { logs } = host
   if (logs === undefined) return { others: [], place: '' }
   const place = isBySite(tie) ? siteOf(host) : placeOf(logs.site, host.id, tie)
-  return { others: fellowsIn(groupsOf(logs), tie, id), place }
+  return { others: fellowsIn(groupsWith(logs, tie), tie, id), place }
 }
 
 export function whyTied(host: Host, request: PlaceRequest): Words | undefined {

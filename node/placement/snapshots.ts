@@ -10,11 +10,11 @@ import { specOf } from '../vm/stored-spec.ts'
 import { FILTERS, type Host, type PlaceRequest } from './filters.ts'
 import { requestOf } from './hosts.ts'
 import { needsOf } from './needs.ts'
+import { NO_SIZE } from './planner/pieces.ts'
 import type { Size, Snapshot, SnapshotHost, SnapshotVm, Tie } from './planner/snapshot.ts'
 import { knownAt, pointsAt, rulesOf, whyUnmet } from './rules.ts'
 import { portsOf } from './taken-ports.ts'
 
-export const NO_SIZE: Size = { cpus: 0, memoryMiB: 0, diskBytes: 0 }
 /** Between two yields: a few ms with 256 hosts, if each VM has other rules. */
 const VMS_AT_ONCE = 8
 

@@ -12,7 +12,7 @@ import type { Words } from '../../protocols/phrases.ts'
 import { list, optional, record, text } from '../../protocols/shape.ts'
 import { isHard, nameOfTie, type Tie, tiesIn } from '../vm/placement-rules.ts'
 import { homeOf, type MeshState } from './mesh.ts'
-import type { SiteState } from './site.ts'
+import type { SiteState, SiteVm } from './site.ts'
 import { agreedSpec, tieTerms } from './vm-spec.ts'
 
 /** `at`: its place. `to`: the place to which it is moving. */
@@ -95,7 +95,17 @@ export function placeOf({ hosts }: SiteState, host: PeerId, { by }: Tie): string
   return Object.hasOwn(labels, by) ? `${labels[by]}` : ''
 }
 
-export function groupsOfSite(state: SiteState): Groups {
+/** Those of `all` that may share a group with one of `some`. It spares callers most VMs of a large site. */
+export function fellowsOf<Vm extends { readonly spec: string }>(
+  some: readonly { readonly spec: string }[],
+  all: readonly Vm[],
+): Vm[] {
+  const names = new Set(some.flatMap(tiesOf).map(({ group }) => group))
+  return all.filter((vm) => tiesOf(vm).some(({ group }) => names.has(group)))
+}
+
+/** Of these VMs, and of the reservations. */
+export function groupsOfSite(state: SiteState, vms: Iterable<SiteVm>): Groups {
   const members: Member[] = []
   const add = (id: VmId, vm: { name: string; spec: string; host: PeerId }, to?: PeerId): void => {
     for (const tie of tiesOf(vm))
@@ -108,7 +118,7 @@ export function groupsOfSite(state: SiteState): Groups {
           to: to && placeOf(state, to, tie),
         })
   }
-  for (const vm of Object.values(state.vms)) if (!vm.deleting) add(vm.id, vm, vm.move?.host)
+  for (const vm of vms) if (!vm.deleting) add(vm.id, vm, vm.move?.host)
   for (const each of Object.values(state.reservations)) if (each.lapsed !== true) add(each.vm, each)
   return Map.groupBy(members, ({ tie }) => nameOfTie(tie))
 }
@@ -133,7 +143,8 @@ export function brokenAtHost(
   level = PLACEMENT,
 ): Failure | undefined {
   const ties = level < PLACEMENT ? [] : tiesOf(vm)
-  const groups: Groups = ties.length === 0 ? new Map() : groupsOfSite(state)
+  const groups: Groups =
+    ties.length === 0 ? new Map() : groupsOfSite(state, fellowsOf([vm], Object.values(state.vms)))
   const whys = ties.map((tie) =>
     whyBroken(tie, fellowsIn(groups, tie, vm.id), placeOf(state, host, tie), how),
   )

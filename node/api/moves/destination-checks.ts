@@ -63,14 +63,15 @@ export const DESTINATION_CHECKS = {
               ({ id }) => state.vms[id]?.move === undefined && state.reservations[id] === undefined,
             ),
           }
-          const placed = choose(context, request, hosts, given)
-          if (placed.ok) return call.done(ok({ host: placed.host }))
-          call.done(
-            failed(
-              sleeperFor(context, request, hosts, given) ??
-                noHostFor(name, placed.reasons.slice(0, REASONS_MAX)),
-            ),
-          )
+          choose(context, request, hosts, given, (placed) => {
+            if (placed.ok) return call.done(ok({ host: placed.host }))
+            call.done(
+              failed(
+                sleeperFor(context, request, hosts, given) ??
+                  noHostFor(name, placed.reasons.slice(0, REASONS_MAX)),
+              ),
+            )
+          })
         }
         if (host === null) termsFor(context, request, hosts, false, answer)
         else answer({})

@@ -10,7 +10,15 @@ import { isOver } from '../../state/plans.ts'
 import { demandOf } from '../../state/capacity.ts'
 import { homeOf } from '../../state/mesh.ts'
 import type { SiteState, SiteVm } from '../../state/site.ts'
-import { fellowsIn, groupsOfMesh, groupsOfSite, isBySite, tiesOf, whyBroken } from '../../state/ties.ts'
+import {
+  fellowsIn,
+  fellowsOf,
+  groupsOfMesh,
+  groupsOfSite,
+  isBySite,
+  tiesOf,
+  whyBroken,
+} from '../../state/ties.ts'
 import type { Context } from '../context.ts'
 import { findVm } from '../lookup.ts'
 import { withCurrent } from '../raft-handlers.ts'
@@ -39,7 +47,10 @@ export function followersOf(
     const followers = boundTo(vm, Object.values(site.vms), (tie) => leaves || !isBySite(tie)).filter(
       ({ id, move }) => coming.has(id) && move === undefined,
     )
-    const groups = new Map([...groupsOfSite(site), ...groupsOfMesh(mesh)])
+    const groups = new Map([
+      ...groupsOfSite(site, fellowsOf([vm], Object.values(site.vms))),
+      ...groupsOfMesh(mesh),
+    ])
     const why = firstDefined(leaves ? tiesOf(vm) : [], (tie) => {
       const others = fellowsIn(groups, tie, vm.id)
         .filter(({ id }) => !followers.some((each) => each.id === id))

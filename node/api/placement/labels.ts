@@ -2,15 +2,18 @@
 import { PLACEMENT } from '../../../protocols/features.ts'
 import { LABELS_MAX, PROPOSE_MS } from '../../../protocols/limits.ts'
 import { failed, must, ok } from '../../../protocols/outcome.ts'
-import { breachesOf } from '../../placement/breaches.ts'
-import { within } from '../../placement/hosts.ts'
+import { findingBreaches } from '../../placement/breaches.ts'
+import { inSlices } from '../../placement/slices.ts'
 import type { CallOf } from '../../rpc/operations.ts'
 import { relabelled } from '../../state/site-commands/hosts.ts'
+import type { SiteState } from '../../state/site.ts'
+import { fellowsOf } from '../../state/ties.ts'
 import type { Context, Handlers } from '../context.ts'
 import { refuse } from '../forwarding.ts'
-import { connectedOf, findPeer, type FoundPeer } from '../lookup.ts'
+import { findPeer, type FoundPeer } from '../lookup.ts'
 import { withCurrent } from '../raft-handlers.ts'
-import { reachableHosts } from '../vms/reachable-hosts.ts'
+import { askSite } from '../sites/ask-site.ts'
+import { hostsWithoutLoad } from '../vms/reachable-hosts.ts'
 import { warningOf } from './rule-checks.ts'
 
 /** VMs in one answer. */
@@ -24,8 +27,14 @@ export const HOST_LABELS = {
       refuse({ code: 'USAGE', why: 'a peer reads no-vote from its configuration alone, at its start' })
     const peer = must(findPeer(context, name === 'self' ? self : name))
     if (peer.siteId === site) return withCurrent(context, ['site'], () => label(context, peer, call))
-    const [there = peer.id] = connectedOf(context, peer.siteId)
-    context.rpc.forward(there, { ...call, params: { ...call.params, name: peer.id } }, 2 * PROPOSE_MS)
+    const terms = { timeoutMs: 2 * PROPOSE_MS, check: `godwit peer label ${peer.site}/${peer.name}` }
+    askSite(
+      context,
+      { id: peer.siteId, name: peer.site },
+      ['peer.label', { ...call.params, name: peer.id }],
+      call.done,
+      terms,
+    )
   },
 } satisfies Handlers
 
@@ -45,20 +54,26 @@ function label(
   const labels = relabelled(host.labels, params)
   if (Object.keys(labels).length > LABELS_MAX)
     return done(failed({ code: 'USAGE', why: `a host has at most ${LABELS_MAX} labels` }))
-  const [vms, hosts] = [Object.values(state.vms), reachableHosts(context)]
-  const before = new Set(breachesOf(vms, hosts).map(warningOf))
-  const after = breachesOf(
-    vms,
-    within(hosts, { ...state, hosts: { ...state.hosts, [id]: { ...host, labels } } }),
-  )
-  const warnings = [
-    ...remove.filter((key) => !Object.hasOwn(host.labels, key)).map((key) => `${name} has no label ${key}`),
-    ...after.map(warningOf).filter((text) => !before.has(text)),
-  ].slice(0, WARNINGS_MAX)
-  const answer = ok({ id, name, site, labels, warnings })
-  if (dryRun) return done(answer)
-  agreement.proposeSite({ kind: 'host-label', host: id, set, remove }, (outcome) =>
-    // The next command reads the labels here.
-    outcome.ok ? withCurrent(context, ['site'], () => done(answer)) : done(outcome),
-  )
+  const unknown = remove
+    .filter((key) => !Object.hasOwn(host.labels, key))
+    .map((key) => `${name} has no label ${key}`)
+  inSlices(context.ports.clock, newBreaches(context, { ...host, labels }), (broken) => {
+    const answer = ok({ id, name, site, labels, warnings: [...unknown, ...broken].slice(0, WARNINGS_MAX) })
+    if (dryRun) return done(answer)
+    agreement.proposeSite({ kind: 'host-label', host: id, set, remove }, (outcome) =>
+      // The next command reads the labels here.
+      outcome.ok ? withCurrent(context, ['site'], () => done(answer)) : done(outcome),
+    )
+  })
+}
+
+/** Only the host's VMs and the members of their groups can be concerned. */
+function* newBreaches(context: Context, changed: SiteState['hosts'][string]): Generator<void, string[]> {
+  const { state } = context.agreement.site
+  const [all, hosts] = [Object.values(state.vms), hostsWithoutLoad(context)]
+  const own = all.filter(({ host }) => host === changed.id)
+  const vms = [...new Set([...own, ...fellowsOf(own, all)])]
+  const before = new Set((yield* findingBreaches(vms, hosts)).map(warningOf))
+  const then = hostsWithoutLoad(context, { ...state, hosts: { ...state.hosts, [changed.id]: changed } })
+  return (yield* findingBreaches(vms, then)).map(warningOf).filter((text) => !before.has(text))
 }

@@ -1,6 +1,7 @@
 /** This site as the planner reads it, without load. */
 import type { Host } from '../../placement/filters.ts'
 import type { Snapshot } from '../../placement/planner/snapshot.ts'
+import { finish } from '../../placement/planner/work.ts'
 import { snapshotOf } from '../../placement/snapshots.ts'
 import type { Context } from '../context.ts'
 import { reachableHosts } from '../vms/reachable-hosts.ts'
@@ -23,7 +24,4 @@ export function* snapshotting(context: Context, added: readonly Host[] = []): Ge
 }
 
 /** In one go. The first one parses all specs, which holds the event loop of a large site. */
-export function siteSnapshot(context: Context): Snapshot {
-  const making = snapshotting(context)
-  for (let next = making.next(); ; next = making.next()) if (next.done) return next.value
-}
+export const siteSnapshot = (context: Context): Snapshot => finish(snapshotting(context))

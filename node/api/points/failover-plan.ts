@@ -70,19 +70,20 @@ export const FAILOVER_PLAN = {
         followers: group.filter(({ host }) => isHostLost(context, host)),
         isFailover: true,
       }
-      const placed = chooseHost(context, request, hosts, given)
-      if (placed.ok) return done(ok({ host: placed.host }))
-      const next = `godwit vm failover ${vm.name} --as ${vm.name} --to SITE makes a fork in another site`
-      done(
-        failed(
-          sleeperFor(context, request, hosts, given) ?? {
-            code: 'NO_HOST',
-            vm: vm.name,
-            reasons: placed.reasons.slice(0, 64),
-            next,
-          },
-        ),
-      )
+      chooseHost(context, request, hosts, given, (placed) => {
+        if (placed.ok) return done(ok({ host: placed.host }))
+        const next = `godwit vm failover ${vm.name} --as ${vm.name} --to SITE makes a fork in another site`
+        done(
+          failed(
+            sleeperFor(context, request, hosts, given) ?? {
+              code: 'NO_HOST',
+              vm: vm.name,
+              reasons: placed.reasons.slice(0, 64),
+              next,
+            },
+          ),
+        )
+      })
     })
   },
 } satisfies Handlers

@@ -129,7 +129,7 @@ function* findings(context: Context, history: History): Generator<void, Row[]> {
   for (const name of history.silent.map((host) => nameOfPeer(context, host)))
     rows.push({ finding: 'no-answer', name, next: `godwit peer show ${site}/${name}` })
   yield
-  return [...promised(context, history), ...(yield* fullestDisk(context, history)), ...rows]
+  return [...(yield* promised(context, history)), ...(yield* fullestDisk(context, history)), ...rows]
 }
 
 function commandFor(vm: string, { finding, resource, suggested }: Habit): string {
@@ -139,17 +139,19 @@ function commandFor(vm: string, { finding, resource, suggested }: Habit): string
 }
 
 /** What placement counts: the site takes no further VM once that is used up. */
-function promised({ agreement, config }: Context, { days }: History): Row[] {
+function* promised({ agreement, config }: Context, { days }: History): Generator<void, Row[]> {
   const { state } = agreement.site
   const { siteName: name } = config.identity
   const hosts = hostLoads(state).filter(
     ({ capacity }) => capacity.driver !== 'none' && capacity.memoryMiB > 0,
   )
+  yield
   const recorded = hosts.reduce<SeriesView>((sum, { id }) => joined(sum, days.get(id) ?? {}), {}).memory ?? []
   const vms = [...days].flatMap(([id, { memory: ran = [] }]) =>
     id in state.hosts ? [] : [{ ran, size: state.vms[id] && demandOf(state.vms[id]) }],
   )
-  const row = (resource: string, key: 'memoryMiB' | 'diskBytes', unit: number): Row => {
+  function* row(resource: string, key: 'memoryMiB' | 'diskBytes', unit: number): Generator<void, Row> {
+    yield
     const total = (part: 'capacity' | 'committed'): number =>
       unit * hosts.reduce((sum, host) => sum + host[part][key], 0)
     const daily = sizeByDay(
@@ -160,7 +162,9 @@ function promised({ agreement, config }: Context, { days }: History): Row[] {
     const next = `godwit vm list --filter site=${name} --sort-by -memory`
     return { finding: 'outlook', name, resource, ...outlook, ...('fullInDays' in outlook && { next }) }
   }
-  return hosts.length === 0 ? [] : [row('memory', 'memoryMiB', MIB), row('disk-sizes', 'diskBytes', 1)]
+  return hosts.length === 0
+    ? []
+    : [yield* row('memory', 'memoryMiB', MIB), yield* row('disk-sizes', 'diskBytes', 1)]
 }
 
 /** Hosts share no disk, so the first full one counts. */

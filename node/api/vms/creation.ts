@@ -131,8 +131,8 @@ function create(context: Context, order: Order, done: CallOf<'vm.create'>['done'
     }
     const find = (found: (placed: Placement) => void): void =>
       termsFor(context, request, free, replaces === undefined, (terms) => {
-        const place = (hosts: readonly Host[]): Placement =>
-          choose(context, request, hosts, { ...terms, ...given })
+        const place = (hosts: readonly Host[], chosen: typeof found): void =>
+          choose(context, request, hosts, { ...terms, ...given }, chosen)
         placeVm(context, place, free, { what: `vm ${spec.name}`, images }, found)
       })
     find((placed) => {

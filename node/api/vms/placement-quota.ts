@@ -21,20 +21,23 @@ const ANSWER_MS = 2_000
 
 export function placeVm(
   context: Pick<Context, 'rpc'>,
-  place: (hosts: readonly Host[]) => Placement,
+  place: (hosts: readonly Host[], done: (placed: Placement) => void) => void,
   hosts: readonly Host[],
   params: RoomParams,
   done: (placed: Placement) => void,
 ): void {
-  const placed = place(hosts)
-  if (!placed.ok) return done(placed)
-  const answered = (outcome: Outcome<unknown>): void => {
-    if (outcome.ok || outcome.failure.code !== 'QUOTA') return done(placed)
-    const why = describeFailure(outcome.failure)
-    const others = hosts.map((host) => (host.id === placed.host ? { ...host, available: false, why } : host))
-    placeVm(context, place, others, params, done)
-  }
-  context.rpc.call(placed.host, 'image.room', params, answered, { timeoutMs: ANSWER_MS })
+  place(hosts, (placed) => {
+    if (!placed.ok) return done(placed)
+    const answered = (outcome: Outcome<unknown>): void => {
+      if (outcome.ok || outcome.failure.code !== 'QUOTA') return done(placed)
+      const why = describeFailure(outcome.failure)
+      const others = hosts.map((host) =>
+        host.id === placed.host ? { ...host, available: false, why } : host,
+      )
+      placeVm(context, place, others, params, done)
+    }
+    context.rpc.call(placed.host, 'image.room', params, answered, { timeoutMs: ANSWER_MS })
+  })
 }
 
 export const PLACEMENT_QUOTA = {

@@ -3,7 +3,7 @@ import type { PeerId, VmId } from '../../../protocols/ids.ts'
 import type { Abilities } from '../../../protocols/telemetry/messages.ts'
 import type { Host } from '../../placement/filters.ts'
 import { hostsOf, logsOf } from '../../placement/hosts.ts'
-import { whyPortTaken } from '../../placement/taken-ports.ts'
+import { portsOf, whyPortTaken } from '../../placement/taken-ports.ts'
 import { refusesVms } from '../../state/mesh.ts'
 import type { Context } from '../context.ts'
 import { rttMsOf } from '../placement/round-trips.ts'
@@ -14,12 +14,28 @@ export const reachableHosts = (
   context: Context,
   learnt: ReadonlyMap<PeerId, Abilities | undefined> = new Map(),
   vm?: VmId,
+): Host[] => asSeen(context, hostsOf(logsOf(context.agreement), vm), learnt)
+
+/** For a check of rules, which is spared the sums over all VMs: they have nothing committed, and no `vms`. */
+export function hostsWithoutLoad(context: Context, site = context.agreement.site.state): Host[] {
+  const logs = { mesh: context.agreement.mesh.state, site }
+  const empty = hostsOf({ ...logs, site: { ...site, vms: {}, reservations: {} } })
+  return asSeen(
+    context,
+    empty.map((host) => ({ ...host, logs })),
+  )
+}
+
+const asSeen = (
+  context: Context,
+  hosts: readonly Host[],
+  learnt?: ReadonlyMap<PeerId, Abilities | undefined>,
 ): Host[] =>
-  hostsOf(logsOf(context.agreement), vm).map((host) => {
+  hosts.map((host) => {
     const why = unavailable(context, host.id)
     const abilities =
       context.observation.sample(host.id)?.sample.abilities ??
-      learnt.get(host.id) ??
+      learnt?.get(host.id) ??
       abilitiesAsleep(context.agreement.site.state, host.id)
     const rttMs = (site: string): number | undefined => rttMsOf(context, host.id, site)
     return { ...host, published: { abilities, rttMs }, available: why === '', why }
@@ -31,9 +47,10 @@ export const withFreePorts = (
   hosts: readonly Host[],
   vm: { readonly id?: VmId; readonly spec: string },
 ): Host[] => {
-  const all = Object.values(agreement.site.state.vms)
+  if (portsOf(vm).length === 0) return [...hosts]
+  const placed = Map.groupBy(Object.values(agreement.site.state.vms), ({ host }) => host)
   return hosts.map((host) => {
-    const why = host.available ? whyPortTaken(vm, host.id, all) : undefined
+    const why = host.available ? whyPortTaken(vm, host.id, placed.get(host.id) ?? []) : undefined
     return why === undefined ? host : { ...host, available: false, why }
   })
 }

@@ -11,7 +11,7 @@ import { find, findReportedVm } from '../lookup.ts'
 import type { VmView } from '../../rpc/views.ts'
 import { showArriving, showVm } from './list.ts'
 import { MIB, slotted, withoutDiskHistory } from '../../vm/disk-slots.ts'
-import { breachesHere } from '../placement/rule-checks.ts'
+import { breachOf } from '../placement/rule-checks.ts'
 
 export const VM_DETAIL = {
   'vm.show'(context, call) {
@@ -19,7 +19,7 @@ export const VM_DETAIL = {
     if (arriving !== undefined) return call.done(ok(arriving))
     atSite(context, call, (vm) => {
       const spec = shownSpec(context.agreement.site.state.images, vm)
-      const [breach] = breachesHere(context, [vm])
+      const breach = breachOf(context, vm)
       call.done(
         ok({
           vm: showVm(context, vm),

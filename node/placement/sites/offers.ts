@@ -7,7 +7,7 @@ import { weigh } from '../planner/plan.ts'
 import { DEFAULT_POLICY } from '../planner/policy.ts'
 import type { Size } from '../planner/snapshot.ts'
 import { type MeanPrice, pricePoints } from './prices.ts'
-import { NO_SIZE } from '../snapshots.ts'
+import { NO_SIZE } from '../planner/pieces.ts'
 
 export type Candidate = {
   readonly id: string
