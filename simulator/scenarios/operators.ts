@@ -54,7 +54,6 @@ export const operators: Scenario = {
     'forced',
     'VMs kept apart',
     'rebalanced',
-    'rebalanced by a policy',
   ],
 
   run(world, peers, moment) {

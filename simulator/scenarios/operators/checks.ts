@@ -41,9 +41,8 @@ export function checks(stage: Stage): { check(): void; end(): void; counts(): Re
       if (present.length < cluster.hosts.length) moment('removed')
       if (apart.members > 1) moment('VMs kept apart')
       for (const { node } of present)
-        for (const { kind, policy, steps } of Object.values(node?.context.agreement.site.state.plans ?? {}))
-          if (kind === 'rebalance' && steps.some(({ state }) => state === 'done'))
-            moment(policy === undefined ? 'rebalanced' : 'rebalanced by a policy')
+        for (const { kind, steps } of Object.values(node?.context.agreement.site.state.plans ?? {}))
+          if (kind === 'rebalance' && steps.some(({ state }) => state === 'done')) moment('rebalanced')
       // The VMs of a removed peer stay on it. A group that was recovered meanwhile learns of them when the peer joins again.
       for (const host of cluster.hosts)
         if (!present.includes(host)) for (const vm of grantsOf(host)) acknowledged.loses(vm)

@@ -20,6 +20,12 @@ export function cleanUp(stage: Stage): void {
   const { cluster } = stage
   const { world } = cluster
   world.after(CANCELS.forMs + SETTLE_MS - SHOWN_MS, () => showEach(stage))
+  // No automatic move is in progress at the end, when every guest has to run.
+  world.after(CANCELS.forMs, () => {
+    for (const host of cluster.hosts)
+      if (host.node?.context.agreement.site.role === 'leader')
+        cluster.ask(host, 'policy.apply', { policy: {}, dryRun: false }, () => {})
+  })
   // An operator confirms to a replaced host what no log can.
   world.after(CANCELS.forMs + LEADERLESS_MS, () => {
     for (const host of cluster.hosts)
