@@ -9,7 +9,7 @@ import { place, type Placement, type Terms } from './place.ts'
 import { homeOf, type MeshState } from '../state/mesh.ts'
 import { firstDefined } from '../base/collections.ts'
 import { finish, type Search, Work } from './planner/work.ts'
-import { byGroup } from './rules.ts'
+import { byGroup } from './group-index.ts'
 import { whyPortTaken } from './taken-ports.ts'
 
 export type Follower = Omit<Supposed, 'host'>

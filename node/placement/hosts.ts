@@ -49,7 +49,8 @@ export type Supposed = {
 export function supposing(hosts: readonly Host[], placed: readonly Supposed[], absent: VmId): Host[] {
   const site = hosts[0]?.logs?.site
   if (site === undefined) return [...hosts]
-  const [{ [absent]: _, ...vms }, reservations] = [site.vms, { ...site.reservations }]
+  const [vms, reservations] = [{} as SiteState['vms'], { ...site.reservations }]
+  for (const vm of Object.values(site.vms)) if (vm.id !== absent) vms[vm.id] = vm
   for (const { bytes = 0, host, id, name, spec } of placed) {
     const disks = vms[id]?.disks ?? [{ image: '', bytes }]
     vms[id] = {
@@ -73,7 +74,7 @@ export function placedVms({ reservations, vms }: SiteState): PlacedVm[] {
   const all = Object.values(vms)
   return [
     ...all,
-    ...all.flatMap((vm) => (vm.move === undefined ? [] : [{ ...vm, host: vm.move.host }])),
+    ...all.filter(({ move }) => move !== undefined).map((vm) => ({ ...vm, host: vm.move?.host ?? vm.host })),
     ...Object.values(reservations).flatMap(({ vm: id, lapsed, ...rest }) =>
       lapsed === true ? [] : [{ ...rest, id, wanted: 'running' as const }],
     ),

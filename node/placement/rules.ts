@@ -11,11 +11,11 @@ import {
   isBySite,
   type Member,
   placeOf,
-  tiesOf,
   whyBroken,
 } from '../state/ties.ts'
 import { type Clause, clausesIn, isMet, type Subject } from '../vm/clauses.ts'
 import { nameOfTie, PREFER_WEIGHT, type Rules, type Tie, tiesIn } from '../vm/placement-rules.ts'
+import { vmsByGroup } from './group-index.ts'
 import type { Host, Logs, PlaceRequest } from './request.ts'
 
 type Row = {
@@ -87,21 +87,9 @@ export function whyUnmet(host: Host, clauses: readonly Clause[]): Words | undefi
 export const knownAt = (host: Host, clauses: readonly Clause[]): Clause[] =>
   clauses.filter((clause) => !SUBJECTS[clause.kind].isPublished || valueAt(host, clause) !== undefined)
 
-/** By the `group` of their ties, whatever the kind and the `by`. */
-export function byGroup<Vm extends { readonly spec: string }>(vms: readonly Vm[]): Map<string, Vm[]> {
-  const groups = new Map<string, Vm[]>()
-  for (const vm of vms)
-    for (const { group } of tiesOf(vm)) {
-      const members = groups.get(group)
-      if (members === undefined) groups.set(group, [vm])
-      else if (members.at(-1) !== vm) members.push(vm)
-    }
-  return groups
-}
-
 const ofMesh = derived(({ mesh }: Logs) => groupsOfMesh(mesh))
 const ofSite = derived(({ site }: Logs) => ({
-  records: byGroup(Object.values(site.vms)),
+  records: vmsByGroup(site),
   groupsOf: derived((vms: SiteVm[]) => groupsOfSite(site, vms)),
 }))
 const NO_VMS: SiteVm[] = []

@@ -10,7 +10,7 @@ import { specOf } from '../../vm/stored-spec.ts'
 import { newcomer } from '../../placement/snapshots.ts'
 import type { Context } from '../context.ts'
 import { snapshotting } from '../placement/site-snapshot.ts'
-import { reachableHosts } from '../vms/reachable-hosts.ts'
+import { hostsWithoutLoad } from '../vms/reachable-hosts.ts'
 import { askProgram, withLoad } from './informed.ts'
 import { hostsOfSite, readLoad } from './load.ts'
 
@@ -45,7 +45,7 @@ export function termsFor(
   const given = new Map(candidates.map((host) => [host.id, host]))
   const asked = newcomer(
     request,
-    reachableHosts(context).map((host) => given.get(host.id) ?? host),
+    hostsWithoutLoad(context).map((host) => given.get(host.id) ?? host),
   )
   function* including(): Generator<void, Snapshot> {
     const site = yield* withLoad(context, yield* snapshotting(context), load)

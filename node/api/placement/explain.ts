@@ -17,7 +17,7 @@ import { findVm } from '../lookup.ts'
 import { passToSite } from '../sites/ask-site.ts'
 import { checkedDisks } from '../vms/creation.ts'
 import { latestLayout, learnHosts } from '../vms/host-abilities.ts'
-import { reachableHosts, withFreePorts } from '../vms/reachable-hosts.ts'
+import { hostsWithoutLoad, reachableHosts, withFreePorts } from '../vms/reachable-hosts.ts'
 import { refusesRules } from './rule-checks.ts'
 
 export const EXPLANATIONS = {
@@ -36,7 +36,7 @@ export const EXPLANATIONS = {
     atSite(context, call, (vm) =>
       learnHosts(context, specOf(vm).placement, (abilities) => {
         // Its own host is judged without it, like the others.
-        const hosts = supposing(reachableHosts(context, abilities), [], vm.id)
+        const hosts = supposing(hostsWithoutLoad(context, abilities), [], vm.id)
         const isPinned = specOf(vm).policy === 'pinned'
         const open = hosts.map((host) =>
           isPinned && host.id !== vm.host ? { ...host, available: false, why: `${vm.name} is pinned` } : host,

@@ -74,6 +74,9 @@ function* newBreaches(context: Context, changed: SiteState['hosts'][string]): Ge
   const own = all.filter(({ host }) => host === changed.id)
   const vms = [...new Set([...own, ...fellowsOf(own, all)])]
   const before = new Set((yield* findingBreaches(vms, hosts)).map(warningOf))
-  const then = hostsWithoutLoad(context, { ...state, hosts: { ...state.hosts, [changed.id]: changed } })
+  const then = hostsWithoutLoad(context, undefined, {
+    ...state,
+    hosts: { ...state.hosts, [changed.id]: changed },
+  })
   return (yield* findingBreaches(vms, then)).map(warningOf).filter((text) => !before.has(text))
 }

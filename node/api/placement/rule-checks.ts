@@ -4,12 +4,12 @@ import { PLACEMENT } from '../../../protocols/features.ts'
 import type { VmId } from '../../../protocols/ids.ts'
 import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 import { type Breach, findingBreaches, hasRules, whyHopeless } from '../../placement/breaches.ts'
-import { boundTo } from '../../placement/groups.ts'
+import { vmsAround } from '../../placement/group-index.ts'
 import { requestOf } from '../../placement/hosts.ts'
 import { finish } from '../../placement/planner/work.ts'
 import { inSlices } from '../../placement/slices.ts'
 import type { SiteVm } from '../../state/site.ts'
-import { fellowsOf, isBySite } from '../../state/ties.ts'
+import { isBySite } from '../../state/ties.ts'
 import { agreedSpec } from '../../state/vm-spec.ts'
 import { contradiction, tiesIn } from '../../vm/placement-rules.ts'
 import type { NewSpec } from '../../vm/spec.ts'
@@ -21,10 +21,7 @@ import { hostsWithoutLoad } from '../vms/reachable-hosts.ts'
 export function refusesRules({ agreement }: Context, spec: NewSpec, id?: VmId): Failure | undefined {
   const ties = tiesIn(spec.placement)
   if (ties.length === 0) return undefined
-  const others = Object.values(agreement.site.state.vms).filter((vm) => vm.id !== id && !vm.deleting)
-  const own = { id: '', spec: JSON.stringify({ placement: spec.placement }) }
-  const bound = boundTo(own, others)
-  const near = bound.length === 0 ? [] : fellowsOf([own, ...bound], others)
+  const near = vmsAround(agreement.site.state, ties).filter((vm) => vm.id !== id && !vm.deleting)
   // Rules have no defaults, and `specOf` takes long for a spec that it has not read yet.
   const why = contradiction(
     spec,

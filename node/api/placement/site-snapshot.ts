@@ -17,6 +17,7 @@ export function* snapshotting(context: Context, added: readonly Host[] = []): Ge
     published && (published.abilities ?? context.observation.sample(host.id)) ? { ...host, published } : host,
   )
   const { hosts, vms } = yield* snapshotOf(state, [...all, ...added])
+  yield
   return withSleep(context, {
     vms,
     hosts: hosts.map((host) => (drained.has(host.id) ? { ...host, state: 'draining' } : host)),

@@ -39,7 +39,7 @@ export function askSite<M extends RequestName>(
   terms: Terms = {},
 ): void {
   if (site.id === context.config.identity.site) return context.rpc.callLocal(method, params, done)
-  passToSite(context, site, { method, params, done: done as Done<unknown>, hops: 0 }, terms)
+  passToSite(context, site, { method, params, done, hops: 0 }, terms)
 }
 
 /** Answers at the site that the request names, with that site's current log. @throws GodwitError NOT_FOUND */
@@ -92,5 +92,5 @@ function askInTurn(
     else if (isSilent) silent(failure.afterMs, 'unknown')
     else done(outcome)
   }
-  context.rpc.call(peer, method as RequestName, params as never, answered, { hops, timeoutMs })
+  context.rpc.call(peer, method as RequestName, params, answered, { hops, timeoutMs })
 }

@@ -17,12 +17,17 @@ export const reachableHosts = (
 ): Host[] => asSeen(context, hostsOf(logsOf(context.agreement), vm), learnt)
 
 /** For a check of rules, which is spared the sums over all VMs: they have nothing committed, and no `vms`. */
-export function hostsWithoutLoad(context: Context, site = context.agreement.site.state): Host[] {
+export function hostsWithoutLoad(
+  context: Context,
+  learnt?: ReadonlyMap<PeerId, Abilities | undefined>,
+  site = context.agreement.site.state,
+): Host[] {
   const logs = { mesh: context.agreement.mesh.state, site }
   const empty = hostsOf({ ...logs, site: { ...site, vms: {}, reservations: {} } })
   return asSeen(
     context,
     empty.map((host) => ({ ...host, logs })),
+    learnt,
   )
 }
 

@@ -1,0 +1,137 @@
+/** The leader of 256 hosts and 4,000 VMs with rules: one simulated peer, whose handlers see larger logs, and hosts that answer at once. */
+import type { Context } from '../../../node/api/context.ts'
+import { HANDLERS } from '../../../node/api/handlers.ts'
+import type { Params, RequestName } from '../../../node/rpc/operations.ts'
+import type { SiteVm } from '../../../node/state/site.ts'
+import { CPU_LEVELS } from '../../../node/vm/cpu-levels.ts'
+import type { Rules } from '../../../node/vm/placement-rules.ts'
+import { type Done, ok, type Outcome } from '../../../protocols/outcome.ts'
+import { peerIdOf } from '../../../simulator/cluster.ts'
+import { Mesh } from '../mesh.ts'
+
+const [HOSTS, RACK, VMS] = [256, 8, 4_000]
+
+/** VM n is on host n % 256, where it keeps all of these. */
+export const rulesOfVm = (n: number): Rules => ({
+  require: ['disk = ssd', `host != h${(n + 100) % HOSTS}`],
+  prefer: [{ if: `rack = ${Math.floor((n % HOSTS) / RACK)}` }],
+  apart: [
+    { group: `tier${n % 2}-${Math.floor(n / 128)}` },
+    { group: `db${n % RACK}-${Math.floor(n / 32)}`, by: 'rack' },
+  ],
+  together: [{ group: `shop${Math.floor(n / RACK)}`, by: 'rack' }],
+})
+
+/** Methods and getters still work on the real object, which has their private fields. */
+function overlaid<T extends object>(real: T, other: object): T {
+  const rest = new Proxy(real, {
+    get(_, key) {
+      const value: unknown = Reflect.get(real, key)
+      return typeof value === 'function' ? (value.bind(real) as unknown) : value
+    },
+  })
+  return Object.setPrototypeOf(other, rest) as T
+}
+
+function cpuMs(): number {
+  const { system, user } = process.threadCpuUsage()
+  return (system + user) / 1_000
+}
+
+export type Request = (context: Context, done: Done<unknown>) => void
+
+export const asking =
+  (method: RequestName, params: object): Request =>
+  (context, done) =>
+    (HANDLERS[method] as (context: Context, call: object) => void)(context, { method, params, hops: 0, done })
+
+export class LargeSite {
+  readonly #mesh = new Mesh([{ name: 'aa', peers: 1 }])
+  readonly #context: Context
+  readonly vms: SiteVm[]
+
+  constructor() {
+    const model = this.#mesh.vm('aa-1', this.#mesh.running('model', 'aa-1')) as SiteVm
+    this.#mesh.run(10_000)
+    const real = this.#mesh.context('aa-1')
+    const { agreement, observation, ports, rpc } = real
+    const ids = Array.from({ length: HOSTS }, (_, n) => peerIdOf(n))
+    const byId = (like: (n: number) => object | undefined): object =>
+      Object.fromEntries(ids.map((id, n) => [id, { ...like(n), id, name: `h${n}` }]))
+    const peers = byId(() => agreement.mesh.state.peers[model.host])
+    const hosts = byId((n) => ({
+      ...agreement.site.state.hosts[model.host],
+      labels: { disk: 'ssd', rack: `${Math.floor(n / RACK)}` },
+    }))
+    this.vms = Array.from({ length: VMS }, (_, n) => ({
+      ...model,
+      id: model.id.slice(0, -4) + `${n}`.padStart(4, '0'),
+      name: `vm${n}`,
+      host: ids[n % HOSTS] ?? '',
+      spec: JSON.stringify({
+        ...JSON.parse(model.spec),
+        name: `vm${n}`,
+        cpus: 1,
+        memoryMiB: 512,
+        placement: rulesOfVm(n),
+      }),
+    }))
+    const vms = Object.fromEntries(this.vms.map((vm) => [vm.id, vm]))
+    const call = (host: string, method: string, params: object, done: Done<unknown>): unknown =>
+      ports.clock.after(1, () =>
+        method === 'history.read'
+          ? done(ok(this.#history(host, params as Params<'history.read'>)))
+          : rpc.forward(model.host, { method, params, done, hops: 0 }),
+      )
+    const seen = observation.sample(model.host)
+    const abilities = {
+      machines: [1, 2, 3],
+      uefi: true,
+      v2: true,
+      cpuLevels: [...CPU_LEVELS.keys()],
+      bridges: [],
+      vlans: [],
+    }
+    const sample = { ...seen, sample: { ...seen?.sample, abilities } }
+    this.#context = {
+      ...real,
+      // No answer is kept for the next request.
+      shared: overlaid(real.shared, {
+        get: (_key: string, _ms: number, find: (done: unknown) => void, done: unknown) => find(done),
+      }),
+      balance: { ...real.balance },
+      ports: overlaid(ports, { loadHistory: {} }),
+      rpc: overlaid(rpc, { call }),
+      agreement: overlaid(agreement, {
+        mesh: overlaid(agreement.mesh, { state: { ...agreement.mesh.state, peers } }),
+        site: overlaid(agreement.site, { state: { ...agreement.site.state, hosts, vms } }),
+      }),
+      observation: overlaid(observation, {
+        sample: () => sample,
+        liveness: overlaid(observation.liveness, { stateOf: () => 'alive', reaches: () => true }),
+      }),
+    }
+  }
+
+  /** The answer, and the longest turn of the event loop in ms of this thread's CPU time. */
+  time(request: Request): { outcome: Outcome<unknown>; longestMs: number } {
+    const { world } = this.#mesh
+    const answers: Outcome<unknown>[] = []
+    const done: Done<unknown> = (outcome) => void answers.push(outcome)
+    world.after(0, () => request(this.#context, done))
+    let [lastMs, longestMs] = [cpuMs(), 0]
+    while (answers[0] === undefined)
+      world.run(world.nowMs + 10, () => {
+        const nowMs = cpuMs()
+        longestMs = Math.max(longestMs, nowMs - lastMs)
+        lastMs = nowMs
+      })
+    return { outcome: answers[0], longestMs }
+  }
+
+  #history(host: string, { measures, points }: Params<'history.read'>): object {
+    const line = Object.fromEntries(measures.map((key) => [key, Array.from({ length: points }, () => 20)]))
+    const own = this.vms.filter((vm) => vm.host === host).map(({ id }) => id)
+    return { series: Object.fromEntries(['host', ...own].map((id) => [id, line])) }
+  }
+}
