@@ -216,11 +216,17 @@ test('a drain to a place that cannot be meant changes nothing', (t) => {
 
 test('a plan that is cancelled while its leader looks for a VM asks for no forecast', (t) => {
   const { mesh } = meshWith('aa-2')
-  const { rpc } = mesh.context(leaderOf(mesh))
+  const { agreement, rpc } = mesh.context(leaderOf(mesh))
   const [call, late] = [rpc.call.bind(rpc), [] as (() => void)[]]
+  rpc.call = (peer, method, params, done, options) =>
+    call(
+      peer,
+      method,
+      params,
+      method === 'vm.show' && agreement.site.state.plans ? (outcome) => late.push(() => done(outcome)) : done,
+      options,
+    )
   const id = batch(mesh, leaderOf(mesh), 'bb')
-  rpc.call = (...request) =>
-    request[1] === 'vm.show' ? void late.push(() => call(...request)) : call(...request)
   mesh.until('the leader looks', () => late.length > 0)
   mesh.value('aa-2', 'job.cancel', { name: id, force: false })
   mesh.until('the plan has ended', () => planOf(mesh, id)?.endedMs !== undefined)
