@@ -1,5 +1,6 @@
 /** Reads tables that are drawn with bars: those of Markdown, and what psql, mysql and Org print. */
-import type { Cell } from './typed-table.ts'
+
+export type Cell = { readonly text: string; readonly line: number; readonly column: number }
 
 /** Undefined if the text has no line of dashes below or above a row with bars. Text around the table is left out. */
 export function markdownRows(text: string): Cell[][] | undefined {

@@ -3,9 +3,9 @@
  * Markdown. Cells keep their place, for messages.
  */
 import { stripVTControlCharacters } from 'node:util'
-import { markdownRows } from './markdown-table.ts'
+import { type Cell, markdownRows } from './markdown-table.ts'
 
-export type Cell = { readonly text: string; readonly line: number; readonly column: number }
+export type { Cell }
 export type Row = readonly Cell[]
 
 /** In the order of preference where a table would have as many columns with another one. */
