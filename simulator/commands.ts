@@ -91,7 +91,7 @@ function moveBack({ cluster }: Desk, at: SimHost, to: string): void {
 
 export const COMMANDS: Partial<Record<Method, Command>> = {
   'vm.create': {
-    weight: 4,
+    weight: 6,
     type(desk, at) {
       const { acknowledged, cluster, dice } = desk
       const name = dice.pick(NAMES)
@@ -136,7 +136,7 @@ export const COMMANDS: Partial<Record<Method, Command>> = {
     },
   },
   'vm.move': {
-    weight: 11,
+    weight: 16,
     type(desk) {
       const name = pickVm(desk)
       const { name: peer, site } = desk.dice.pick(desk.cluster.hosts).terms
