@@ -630,8 +630,10 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
     retry: true,
     exit: 4,
     say: (f) =>
-      `group ${f.group} cannot use ${f.feature} yet; members that run an older godwit or are unreachable: ` +
-      (f.lacking.join(', ') || 'none that this peer knows'),
+      `group ${f.group} cannot use ${f.feature} yet; ` +
+      (f.lacking.length === 0
+        ? 'one of its members runs an older godwit or is unreachable'
+        : `members that run an older godwit or are unreachable: ${f.lacking.join(', ')}`),
     next: () => 'godwit raft health',
   },
   FEATURE_UNKNOWN: {

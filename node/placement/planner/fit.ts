@@ -8,6 +8,8 @@ export type Choices = (piece: Piece) => Host[]
 
 /** Dead ends before a search gives up. Ten times as many find hardly any more. */
 const RETREATS_MAX = 500
+/** Evaluations after which a dead end is final. Large groups make each retreat dear, and one hopeless host must not use up the goal's work. */
+const WORK_MAX = 500_000
 /** Hosts that `byShape` compares. The loss of every host of a large site is tried, again and again. */
 const COMPARED_MAX = 8
 
@@ -15,11 +17,13 @@ const COMPARED_MAX = 8
 export function* fit(board: Board, pieces: readonly Piece[], choices: Choices): Search<boolean> {
   const [mark, order] = [board.trail.length, largestFirst(pieces)]
   const untried: Host[][] = []
+  const endAt = board.work.done + WORK_MAX
   for (let depth = 0, retreats = 0; depth >= 0 && retreats <= RETREATS_MAX;) {
     const piece = order[depth]
     if (piece === undefined) return true
     const host = (untried[depth] ??= choices(piece)).shift()
     if (host === undefined) {
+      if (board.work.isSpent || board.work.done > endAt) break
       untried.pop()
       depth = retreats++ === 0 && !hasRoom(board, order.slice(depth)) ? -1 : depth - 1
       board.rewind(mark + Math.max(0, depth))

@@ -158,7 +158,7 @@ function bundled(vms: readonly SnapshotVm[], groups: ReadonlyMap<SnapshotVm, Set
 
 export const SIZE_KEYS = ['cpus', 'memoryMiB', 'diskBytes'] as const
 
-export const sized = (of: (key: keyof Size) => number): Size => ({
+const sized = (of: (key: keyof Size) => number): Size => ({
   cpus: of('cpus'),
   memoryMiB: of('memoryMiB'),
   diskBytes: of('diskBytes'),

@@ -13,7 +13,7 @@ type Sized = { name: string; cpus: number; memoryMiB: number; diskGiB?: number }
 type Site = {
   follow?: boolean
   policy: { goal: 'balance' | 'pack' } & Partial<
-    Record<'tolerance' | 'maxMoves' | 'pricePerGiB' | 'overcommit' | 'spare' | 'wakeSamples', number>
+    Record<'tolerance' | 'maxMoves' | 'pricePerGiB' | 'overcommit' | 'spare', number>
   >
   hosts: (Sized & { state?: HostState })[]
   vms: (Sized & { host?: string; apart?: string })[]
@@ -38,7 +38,7 @@ const snapshotOf = ({ hosts, vms }: Site): Snapshot => ({
   })),
 })
 
-const policyOf = ({ follow, policy: { goal, maxMoves, spare, wakeSamples: _, ...same } }: Site): Policy => ({
+const policyOf = ({ follow, policy: { goal, maxMoves, spare, ...same } }: Site): Policy => ({
   ...DEFAULT_POLICY,
   goals: [
     ...DEFAULT_POLICY.goals,

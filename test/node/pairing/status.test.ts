@@ -29,6 +29,7 @@ test('a healthy pair and a stopped VM are no problem, and a lost standby is one'
     'Site aa keeps its majority after any one failure.',
     'Without aa-1: web fails over.',
     'Without aa-2 or aa-3: no VM stops.',
+    'Room: the VMs of any one host fit on the others.',
   ])
   const { memoryMiB } = mesh.value<VmView[]>('aa-3', 'vm.list', {})[0] ?? {}
   t.like(mesh.value<PeerView>('aa-3', 'peer.show', { name: 'aa-2' }), { memoryReservedMiB: memoryMiB })

@@ -358,3 +358,18 @@ testProp('plans come to rest', [anySite, anyPolicy], (t, start, policy) => {
   }
   t.is(plans.at(-1), '', plans.slice(-3).join('; '))
 })
+
+test('the work for all losses is bounded when every host has a VM that fits nowhere else', (t) => {
+  const hosts = Array.from({ length: 128 }, (_, n) => host(`h${n}`, 64))
+  const vms = hosts.flatMap(({ id }, n) => [
+    vm(`last${n}`, id, 1, apart()),
+    ...[0, 1, 2].map((k) => vm(`v${k}-${n}`, id, 2, apart({ group: `g${k}-${n % 2}` }))),
+  ])
+  const search = losses({ hosts, vms, stepMs: STEP_MS }, DEFAULT_POLICY)
+  let [next, slices] = [search.next(), 0]
+  while (next.done !== true && slices++ < 5_000) next = search.next()
+  t.deepEqual(
+    next.value?.map(({ stranded }) => stranded),
+    hosts.map((_, n) => [`last${n}`]),
+  )
+})

@@ -144,17 +144,17 @@ test('an older peer gets a newer failure as one that it knows', (t) => {
   t.deepEqual([code, JSON.parse(String(detail))], ['MOVE_REFUSED', { ...coded, why: 'it is there already' }])
 
   const later = {
-    code: 'HOST_ASLEEP',
-    detail: '{"code":"HOST_ASLEEP"}',
-    sentence: 'mast is asleep',
-    next: 'wake it',
+    code: 'HOST_FLOODED',
+    detail: '{"code":"HOST_FLOODED"}',
+    sentence: 'mast is flooded',
+    next: 'dry it',
   }
   const heard = decodeFailure(whole.encode({ code, detail, exact: { ...(exact as object), ...later } }))
-  t.deepEqual(heard, { code: 'NEWER', of: 'HOST_ASLEEP', sentence: 'mast is asleep', next: 'wake it' })
-  t.is(describeFailure(heard), 'mast is asleep')
+  t.deepEqual(heard, { code: 'NEWER', of: 'HOST_FLOODED', sentence: 'mast is flooded', next: 'dry it' })
+  t.is(describeFailure(heard), 'mast is flooded')
   t.deepEqual(decodeFailure(encodeFailure(heard)), heard)
   t.like(JSON.parse(String(whole.decode(encodeFailure(heard))['detail'])), {
     code: 'USAGE',
-    why: 'mast is asleep',
+    why: 'mast is flooded',
   })
 })
