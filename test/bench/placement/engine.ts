@@ -13,7 +13,7 @@ type Sized = { name: string; cpus: number; memoryMiB: number; diskGiB?: number }
 type Site = {
   follow?: boolean
   policy: { goal: 'balance' | 'pack' } & Partial<
-    Record<'tolerance' | 'maxMoves' | 'pricePerGiB' | 'overcommit' | 'spare', number>
+    Record<'tolerance' | 'maxMoves' | 'pricePerGiB' | 'overcommit' | 'spare' | 'wakeSamples', number>
   >
   hosts: (Sized & { state?: HostState })[]
   vms: (Sized & { host?: string; apart?: string })[]
