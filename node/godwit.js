@@ -44,6 +44,10 @@ const compiled = join(here, '../dist/app/node/godwit.js')
 
 if (here.includes('/node_modules/') && existsSync(compiled)) {
   await import(compiled)
+} else if (here.includes('/node_modules/') && !existsSync(join(here, 'bundle.js'))) {
+  // `npm pack` runs no scripts in a checkout.
+  process.stderr.write('godwit: this package was not built\n  try: npm run package -- npm, in the checkout\n')
+  process.exitCode = 2
 } else if (!recent(process.versions.node)) {
   handOver(bundledNode())
 } else if (isPeer && !(ARENAS in process.env && LEAN.every((flag) => process.execArgv.includes(flag)))) {

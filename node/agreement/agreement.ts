@@ -166,9 +166,16 @@ export class Agreement {
 
   /**
    * Names the missing voters when a leader, or its answer, is missing because too few voters are left, and a peer that the
-   * transport knows by its id. Other failures stay.
+   * transport knows by its id. For an operator at another peer it says whose disk is full. Other failures stay.
    */
-  explained(failure: Failure): Failure {
+  explained(failure: Failure, isForwarded = false): Failure {
+    if (
+      isForwarded &&
+      failure.code === 'DISK_FULL' &&
+      failure.vm === undefined &&
+      !failure.path.includes(':')
+    )
+      return { ...failure, path: `${this.#nameOf(this.#identity.peer)}:${failure.path}` }
     if (failure.code === 'PEER_UNREACHABLE' || failure.code === 'PEER_BUSY') {
       const name = uniqueName(this.mesh.state, failure.peer) ?? this.site.state.hosts[failure.peer]?.name
       return name === undefined ? failure : { ...failure, peer: name }

@@ -66,9 +66,9 @@ export const refusedMove = (vm: string, reason: Reason): Failure => ({
   ...nextFor(vm, reason),
 })
 
-/** A full disk at the source of a move, with whose it is and why that matters. Other failures stay as they are. */
+/** A full disk at the source of a move, with whose it is and why that matters. A path that names a peer is that of the leader. */
 export const atSource = (failure: Failure, vm: string, host: string): Failure =>
-  failure.code === 'DISK_FULL' ? { ...failure, vm, host } : failure
+  failure.code === 'DISK_FULL' && !failure.path.includes(':') ? { ...failure, vm, host } : failure
 
 /** The failure of a move for which none of these hosts can be chosen. */
 export function noHostFor(vm: string, reasons: readonly Reason[]): Failure {

@@ -45,7 +45,7 @@ export class Network {
       ports.transport,
       handlers(deps.context, () => refusal ?? this.removal.failure()),
       (...question) => this.permissions.question(...question),
-      (failure) => agreement().explained(failure),
+      (failure, isForwarded) => agreement().explained(failure, isForwarded),
     )
   }
 }

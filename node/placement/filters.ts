@@ -38,5 +38,12 @@ export const FILTERS: readonly Filter[] = [
   { name: 'memory', isPlanned: true, refuse: CAPACITY.memory },
   { name: 'cpu', isPlanned: true, refuse: CAPACITY.cpu },
   { name: 'disk', isPlanned: true, refuse: CAPACITY.disk },
+  {
+    name: 'free space',
+    refuse: ({ id, logs, published }, request) =>
+      published?.isDiskFull === true && logs?.site.vms[request.id ?? '']?.host !== id
+        ? 'its disk is full'
+        : undefined,
+  },
   { name: 'labels', refuse: CAPACITY.labels },
 ]

@@ -32,6 +32,7 @@ export type Host = HostLoad & {
   /** What it has published. Absent where it is not compared: at a reservation, whose move was checked before. */
   readonly published?: {
     readonly abilities: Abilities | undefined
+    readonly isDiskFull?: boolean
     /** To a site, by its name. */
     readonly rttMs?: (site: string) => number | undefined
   }

@@ -81,7 +81,7 @@ export function* snapshotOf(site: SiteState, all: readonly Host[]): Generator<vo
     const [spec, request] = [specOf(record), requestOf(record)]
     const { prefer, require } = spec.placement ?? {}
     const key = JSON.stringify([needsOf(spec), spec.labels, require, prefer])
-    const like = alike.get(key) ?? newcomer({ ...request, rules: { require, prefer } }, all)
+    const like = alike.get(key) ?? newcomer({ ...request, id: undefined, rules: { require, prefer } }, all)
     alike.set(key, like)
     // Two guests cannot have the same port of one host.
     const ports = record.wanted === 'running' ? portsOf(record) : []

@@ -34,7 +34,7 @@ export type CheckPermission = (
 export class PeerRequests implements Rpc {
   readonly #transport: Transport
   readonly #handlers: Readonly<Record<string, Handler>>
-  readonly #explain: (failure: Failure) => Failure
+  readonly #explain: (failure: Failure, isForwarded: boolean) => Failure
   /** Peers of the first release. */
   readonly #first = new Set<PeerId>()
 
@@ -43,7 +43,7 @@ export class PeerRequests implements Rpc {
     transport: Transport,
     handlers: Readonly<Record<string, Handler>>,
     checkPermission: CheckPermission,
-    explain: (failure: Failure) => Failure,
+    explain: (failure: Failure, isForwarded: boolean) => Failure,
   ) {
     this.#explain = explain
     this.#transport = transport
@@ -73,7 +73,7 @@ export class PeerRequests implements Rpc {
   /** Answers on this peer. A GodwitError that a handler throws becomes the answer. */
   answer(method: string, params: unknown, answer: Done<unknown>, hops = 0): void {
     const done: Done<unknown> = (outcome) =>
-      answer(outcome.ok ? outcome : failed(this.#explain(outcome.failure)))
+      answer(outcome.ok ? outcome : failed(this.#explain(outcome.failure, hops > 0)))
     const handler = Object.hasOwn(this.#handlers, method) ? this.#handlers[method] : undefined
     if (handler === undefined) return done(failed({ code: 'UNSUPPORTED', what: method }))
     const handled: Done<unknown> = hops > 0 ? done : (outcome) => done(fromOlder(method, outcome))

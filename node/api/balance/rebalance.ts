@@ -164,6 +164,9 @@ function show(
   const resting = vms.filter(
     ({ host, restedMs = Infinity }) => restedMs < planner.restMs && troubled.has(host),
   )
+  const untested = hosts.filter(
+    ({ id, state }) => state === 'awake' && agreement.site.state.sleep?.[id]?.isTested !== true,
+  )
   const busy = planInProgress(context)
   return {
     site: config.identity.siteName,
@@ -189,6 +192,9 @@ function show(
       balance.fault,
       busy && `${busy.kind} ${busy.id} is in progress`,
       unmeasured.length > 0 && `no recent load is known of ${listed(unmeasured.map(({ name }) => name))}`,
+      planner.goals.includes('power') &&
+        untested.length > 0 &&
+        `awake until \`godwit peer sleep HOST --test\` succeeds: ${listed(untested.map(({ name }) => name))}`,
       resting.length > 0 && `resting after a move: ${listed(resting.map(({ name }) => name))}`,
       movesIn(steps) >= MOVES_MAX - 1 &&
         `one job has up to ${MOVES_MAX} moves; the next one goes on from there`,

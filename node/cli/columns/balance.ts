@@ -19,7 +19,10 @@ export const BALANCE: Readonly<Record<string, View>> = {
     {
       key: 'gain',
       value: (v) => v.gain,
-      text: (v) => (v.gain === 0 ? '-' : `${Number(v.gain.toPrecision(2))} ${v.gainUnit}`),
+      text: (v) =>
+        v.gain === 0
+          ? '-'
+          : `${Number(v.gain.toPrecision(2))} ${v.gain === 1 ? v.gainUnit.replace(/s\b/, '') : v.gainUnit}`,
     },
     'reason',
   ]),

@@ -59,6 +59,8 @@ export const PEER_LABEL: Command = {
   timeout: '30s',
   async run(session) {
     const typed = Object.entries(labelsIn(session.names, 'label', true))
+    for (const [key] of typed)
+      if (!/^[\w./-]+$/.test(key)) usage(`label ${key}: a key has only letters, digits and _ . / -`)
     const dryRun = session.has('dryRun')
     const { name, warnings } = await session.print('peer-labels', 'peer.label', {
       name: session.word('peer'),

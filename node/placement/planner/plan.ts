@@ -61,11 +61,22 @@ function* stepsOf(board: Board): Search<Step[]> {
       from: from?.given.id,
       to: to.given.id,
       costBytes: bytesOf(vm, to),
-      ...why(piece),
+      ...why(replacedBy(board, piece) ?? piece),
     })),
   )
   return [...power('wake', 'awake'), ...moves, ...power('sleep', 'asleep')]
 }
+
+/** Evenness may take back a move of an earlier goal, and move a fellow instead. That move has the earlier reason. */
+const replacedBy = ({ whys }: Board, piece: Piece): Piece | undefined =>
+  whys.get(piece)?.goal === 'evenness'
+    ? piece.home?.pieces.find(
+        (other) =>
+          other.home === piece.home &&
+          whys.get(other)?.goal === 'rules' &&
+          other.hard.some(({ members }) => members.includes(piece)),
+      )
+    : undefined
 
 /** Each host as the place for one VM, in the order of the snapshot. `plan` gives a VM that needs a host the first with the highest score. */
 export const weigh = (snapshot: Snapshot, policy: Policy, vm: string): Verdict[] =>

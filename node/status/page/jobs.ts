@@ -40,7 +40,7 @@ export function jobs(data: PageData): Markup {
     </ul>
     ${
       others.length > 0 &&
-      html`<h2>Images</h2>
+      html`<h2>${others.every(({ kind }) => kind.startsWith('image-')) ? 'Images' : 'Other jobs'}</h2>
         <ul>
           ${others.map(
             (job) =>

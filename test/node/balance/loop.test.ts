@@ -172,3 +172,15 @@ long('a guest that cannot move live stays, unless an operator allows its restart
   site.value('aa-2', 'balance.start', { cold: true })
   t.like(site.ended(), [{ state: 'done' }])
 })
+
+test('a host with a full disk gets no VM and is no room, and a plan names the hosts that may not sleep', (t) => {
+  const site = new Site().add('one', 'aa-1').add('two', 'aa-1').add('other', 'aa-2').apply({ sleep: true })
+  for (const name of ['one', 'two'])
+    site.value('aa-1', 'vm.set', { name, changes: { placement: { apart: [{ group: 'db' }] } } })
+  t.like(site.plan().steps, [{ to: 'aa-3' }])
+  Object.assign(site.context('aa-3').ports.host.sample(), { diskFreeBytes: 0 })
+  site.run(20_000)
+  t.like(site.plan().steps, [{ to: 'aa-2' }])
+  t.regex(site.plan().notes.join('\n'), /--test` succeeds: aa-1/)
+  t.regex(site.plan({ without: ['aa-1'] }).unmet[0]?.reason ?? '', /no host can take/)
+})

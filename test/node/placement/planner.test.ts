@@ -373,3 +373,9 @@ test('the work for all losses is bounded when every host has a VM that fits nowh
     hosts.map((_, n) => [`last${n}`]),
   )
 })
+
+test('a move that mends a rule says so, also if evenness has chosen the VM', (t) => {
+  const failed = vm('x', 'a', 1, { ...apart(), failures: new Map([['b', 1]]) })
+  const vms = [failed, vm('y', 'a', 1, apart()), vm('z', 'a', 1, { stays: 'is pinned' }), vm('w', 'c', 1)]
+  t.like(plan({ hosts: [a, b, c], vms }, { ...DEFAULT_POLICY, ...EVEN }).steps, [{ vm: 'y', goal: 'rules' }])
+})
