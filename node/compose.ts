@@ -42,6 +42,7 @@ import { farKeepersOf } from './api/events/sources.ts'
 import { withFreshReplicas } from './api/fresh-load.ts'
 import { SleepWatch } from './api/sleep/watch.ts'
 import { isResting } from './state/sleep.ts'
+import { PoolKeeper } from './api/networks/pool-keeper.ts'
 
 export class Node {
   readonly context: Context
@@ -61,6 +62,7 @@ export class Node {
   readonly #balance: BalanceLoop
   readonly #plans: PlanLeader
   readonly #sleep: SleepWatch
+  readonly #pool: PoolKeeper
   #interrupted: { stop(): void } | undefined
   #backups: { stop(): void } | undefined
   #state: 'starting' | 'ready' | 'stopping' | 'stopped' = 'starting'
@@ -86,6 +88,7 @@ export class Node {
       this.#balance.update()
       this.#plans.update()
       this.#sleep.update()
+      this.#pool.update()
     }
     const later = { context: () => this.context, groups: () => groups, observation: () => observation }
     const network: Network = new Network(identity, ports, { ...later, mismatch, left })
@@ -170,6 +173,7 @@ export class Node {
     }
     this.#copying = copyingOf(this.context)
     this.#sleep = new SleepWatch(this.context)
+    this.#pool = new PoolKeeper(this.context)
     this.#alerts = alertsOf(this.context)
     this.#balance = new BalanceLoop(this.context)
     this.#plans = new PlanLeader(this.context)
@@ -250,6 +254,7 @@ export class Node {
     this.#state = 'stopped'
     this.#copying?.stop()
     this.#sleep.stop()
+    this.#pool.stop()
     this.#alerts.stop()
     this.#balance.stop()
     this.#plans.stop()

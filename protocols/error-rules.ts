@@ -643,6 +643,34 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
     next: () => 'install a newer godwit',
   },
   STALE: { retry: true, exit: 4, say: (f) => `${f.what} has changed: ${f.found}, not ${f.expected}` },
+  SUBNET_IN_USE: {
+    retry: false,
+    exit: 4,
+    say: (f) => `${f.subnet} overlaps ${f.other} of ${f.host === undefined ? `network ${f.name}` : `${f.name} on host ${f.host}`}`,
+    next: () => 'choose another --subnet',
+  },
+  NO_ADDRESS: {
+    retry: true,
+    exit: 4,
+    say(f) {
+      const why = f.isFull
+        ? 'the subnet has no free block'
+        : f.awaited.length > 0
+          ? `the recovered mesh gives no more until it has heard from ${f.awaited.join(', ')}`
+          : 'it gets more only while it reaches the mesh'
+      return `site ${f.site} has run out of address blocks of network ${f.network}, and ${why}`
+    },
+    next: (f) => `godwit network show ${f.network}; deleting a VM that was created at ${f.site} frees its address`,
+  },
+  NETWORK_IN_USE: {
+    retry: false,
+    exit: 4,
+    say: (f) =>
+      f.vms.length > 0
+        ? `network ${f.network} has cards of ${f.vms.join(', ')}`
+        : `network ${f.network} may be in use at sites that do not answer: ${f.silent.join(', ')}`,
+    next: (f) => (f.vms.length > 0 ? 'delete those VMs, or give them other cards: godwit vm set VM --nic user' : `godwit network delete ${f.network} --force`),
+  },
   NO_HOST: {
     retry: true,
     exit: 4,

@@ -139,6 +139,12 @@ export type Failure =
   | { code: 'FEATURE_OFF'; feature: string; group: string; lacking: string[] }
   | { code: 'FEATURE_UNKNOWN'; level: number; known: number }
   | { code: 'STALE'; what: Words; expected: Words; found: Words }
+  // Networks
+  /** `name`: of a network, or of an interface of `host`. */
+  | { code: 'SUBNET_IN_USE'; subnet: string; other: string; name: string; host?: string }
+  /** `awaited`: sites that have not reported their blocks to a recovered mesh. */
+  | { code: 'NO_ADDRESS'; network: string; site: string; isFull: boolean; awaited: string[] }
+  | { code: 'NETWORK_IN_USE'; network: string; vms: string[]; silent: string[] }
   // VMs
   | { code: 'NO_HOST'; vm: string; reasons: { host: string; why: Words }[]; next?: string }
   | { code: 'BUSY'; vm: string; by: Words }

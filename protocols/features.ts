@@ -74,6 +74,7 @@ export const POINTS = 25
 export const PAIRS = 26
 export const QUIET = 27
 export const PLACEMENT = 28
+export const NETWORKS = 29
 
 /** docs/PROTOCOLS.md is printed from this table. */
 export const FEATURES: readonly Feature[] = [
@@ -255,6 +256,13 @@ export const FEATURES: readonly Feature[] = [
     gates:
       'key `placement` of a spec, whose `apart` and `together` both logs check; command `vm-ties` and field `tied` of the mesh group; command `host-label` and field `configuredLabels` of a site; commands `site-policy` and `site-advice`, fields `drained`, `policies` and `advice` of a site, `failedMoves` of its VMs, `policy` of plans and `planned` of their steps; commands `sleep-order`, `sleep-step`, `sleep-cancel` and `peer-sleep`, and field `sleep` of a site and of peers',
     until: 'VMs have no rules, sites have the default policy and only recommend, and no host sleeps',
+  },
+  {
+    level: NETWORKS,
+    name: 'networks that span sites',
+    gates:
+      'cards of kind `network`, `tags` and `services` in a spec; field `addresses` of VMs, `networks` of the mesh group and `pool` of a site, with their commands',
+    until: 'no network can be created',
   },
 ]
 

@@ -358,6 +358,19 @@ export const FAILED_MOVES_KEPT = 4
 /** One answer with jobs crosses a link of 1 Mbit/s well within REQUEST_MS. */
 export const JOB_PAGE_LENGTH_MAX = 96 * 1024
 
+// Networks that span sites ---------------------------------------------------------------------------------------
+
+/** A host has a namespace and a dnsmasq for each one that it uses. */
+export const NETWORKS_MAX = 64
+/** Of a network: two for each of 2,048 sites. Every peer keeps about 50 bytes for each. */
+export const BLOCKS_MAX = 4_096
+/** Those of its cards, and of as many that it had before. */
+export const ADDRESSES_OF_VM_MAX = 2 * NICS_MAX
+/** Of a network. The first packet of a connection is compared with each. */
+export const NETWORK_RULES_MAX = 256
+/** Tags of a VM, and its services. All hosts of its networks keep them. */
+export const TAGS_MAX = 16
+
 // Recovery points ------------------------------------------------------------------------------------------------
 
 /** Of one VM. They are listed as one tree. */

@@ -35,6 +35,7 @@ const ROWS = {
   sites: row(() => 'sites'),
   'hosts-of-site': row(() => 'hosts of one site'),
   'steps-of-plans': row(() => 'moves in the open drains and batches of one site'),
+  networks: row(() => 'networks'),
   'tied-vms': row(() => 'VMs with rules by site'),
   'labels-of-host': row(() => 'labels of a host'),
   'vms-of-site': row(() => 'VMs of one site'),

@@ -8,13 +8,17 @@
  */
 import { name } from './ids.ts'
 import { SPEC_BYTES_MAX } from './limits.ts'
-import { type Fields, oneOf, type RecordOf, text } from './shape.ts'
+import { type Fields, oneOf, optional, type RecordOf, since, text } from './shape.ts'
+import { NETWORKS } from './features.ts'
+import { issuedAddresses } from './networks.ts'
 
 export const VM_RECORD = {
   name,
   /** JSON (node/vm/stored-spec.ts). */
   spec: text(SPEC_BYTES_MAX),
   wanted: oneOf('running', 'stopped'),
+  /** On networks that span sites. They are not in the spec, so a copy of the VM gets its own. */
+  addresses: since(NETWORKS, optional(issuedAddresses)),
 }
 export type VmRecord = RecordOf<typeof VM_RECORD>
 

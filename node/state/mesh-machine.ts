@@ -13,8 +13,9 @@ import { emptyMesh, isRemoved, meshState, type MeshState } from './mesh.ts'
 import { forbidden, type Proposal } from './proposers.ts'
 import { answeredAt } from './refusals.ts'
 import { TIES } from './mesh-commands/ties.ts'
+import { NETWORK_COMMANDS } from './mesh-commands/networks.ts'
 
-const rows = { ...ADMISSIONS, ...PEERS, ...MOVES, ...RECOVERIES, ...VIEWERS, ...OPERATOR_KEYS, ...TIES }
+const rows = { ...ADMISSIONS, ...PEERS, ...MOVES, ...RECOVERIES, ...VIEWERS, ...OPERATOR_KEYS, ...TIES, ...NETWORK_COMMANDS }
 
 export type MeshCommand = CommandOf<typeof rows>
 

@@ -4,16 +4,7 @@
  */
 import { codec } from '../../protocols/codec.ts'
 import { epoch, type Epoch, nextHome } from '../../protocols/epoch.ts'
-import {
-  MOVES_ACROSS_RECOVERIES,
-  OPERATORS,
-  PAIRS,
-  PLACEMENT,
-  QUIET,
-  REPEATED_JOINS,
-  REMOVERS,
-  VIEWER_TOKENS,
-} from '../../protocols/features.ts'
+import { MOVES_ACROSS_RECOVERIES, NETWORKS, OPERATORS, PAIRS, PLACEMENT, QUIET, REMOVERS, REPEATED_JOINS, VIEWER_TOKENS } from '../../protocols/features.ts'
 import { name, type PeerId, peerId, siteId, siteIdOfVm, ulid, type VmId, vmId } from '../../protocols/ids.ts'
 import {
   OPERATORS_MAX,
@@ -50,6 +41,7 @@ import { named } from './move-offers.ts'
 import { generation, recovery } from './recovery.ts'
 import { disks, tieTerms, wanted } from './vm-spec.ts'
 import { featureLevel } from './sleep.ts'
+import { networks } from './networks.ts'
 
 export const addresses = list(text(256), 16)
 export const metered = since(QUIET, optional(boolean))
@@ -178,6 +170,7 @@ const stateShape = record({
   operators: since(OPERATORS, optional(dictionary(operator, OPERATORS_MAX))),
   /** The VMs that are `apart` or `together` by site, with those rules. */
   tied: since(PLACEMENT, optional(dictionary(record(tiedFields), TIED_VMS_MAX))),
+  networks: since(NETWORKS, optional(networks)),
 })
 
 type Fields = Of<typeof stateShape>

@@ -15,6 +15,7 @@ import { POLICY_COMMANDS } from './site-commands/policies.ts'
 import { VMS } from './site-commands/vms.ts'
 import { emptySite, siteState, type SiteState } from './site.ts'
 import { SLEEP_COMMANDS } from './site-commands/sleep.ts'
+import { ADDRESS_COMMANDS } from './site-commands/addresses.ts'
 
 const rows = {
   ...HOSTS,
@@ -27,6 +28,7 @@ const rows = {
   ...POINT_COMMANDS,
   ...SLEEP_COMMANDS,
   ...POLICY_COMMANDS,
+  ...ADDRESS_COMMANDS,
 }
 
 export type SiteCommand = CommandOf<typeof rows>

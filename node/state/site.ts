@@ -4,16 +4,7 @@
  */
 import { codec } from '../../protocols/codec.ts'
 import { epoch, type Epoch } from '../../protocols/epoch.ts'
-import {
-  CHANGED_SPECS,
-  FORCED_DELETIONS,
-  IMAGE_VERSIONS,
-  MOVES_ACROSS_RECOVERIES,
-  PAIRS,
-  PLACEMENT,
-  PLANS,
-  POINTS,
-} from '../../protocols/features.ts'
+import { CHANGED_SPECS, FORCED_DELETIONS, IMAGE_VERSIONS, MOVES_ACROSS_RECOVERIES, NETWORKS, PAIRS, PLACEMENT, PLANS, POINTS } from '../../protocols/features.ts'
 import { imageId, name, peerId, siteId, ulid, vmId } from '../../protocols/ids.ts'
 import {
   FAILED_MOVES_KEPT,
@@ -52,6 +43,7 @@ import { derived } from './mesh-index.ts'
 import { origin } from '../../protocols/points.ts'
 import { pair } from '../../protocols/pairs.ts'
 import { sleepRecord } from './sleep.ts'
+import { pool } from './networks.ts'
 
 /** A time by the group's agreed clock (protocols/raft/envelope.ts). */
 export const agreedMs = integer(0, 2 ** 52)
@@ -171,6 +163,7 @@ const stateShape = record({
   /** The newest last. Read it with `policyOf`. */
   policies: since(PLACEMENT, optional(list(policyVersion, POLICY_VERSIONS_KEPT))),
   advice: since(PLACEMENT, optional(advice)),
+  pool: since(NETWORKS, optional(pool)),
 })
 
 export type SiteVm = Of<typeof vmShape>

@@ -26,6 +26,8 @@ const AT_ONCE: ReadonlySet<string> = new Set([
   'failover',
   'health',
   'protect',
+  'tags',
+  'services',
 ])
 
 /** Fails with USAGE, which names the key. Changed disks are as they were written: changed-disks.ts completes them. */

@@ -1,9 +1,14 @@
 /** The disks and network cards of a VM spec (spec.ts). */
 import { z } from 'zod'
-import { DISKS_MAX, FORWARDS_MAX, IMAGE_BYTES_MAX, NAME_SERVERS_MAX } from '../../protocols/limits.ts'
+import { DISKS_MAX, FORWARDS_MAX, IMAGE_BYTES_MAX, NAME_LENGTH_MAX, NAME_SERVERS_MAX } from '../../protocols/limits.ts'
 import { interfaceName } from '../config/interface-name.ts'
 import { parseForward } from './forwards.ts'
 import { withSizeAlias } from './spec-size.ts'
+
+export const plainName = z
+  .string()
+  .max(NAME_LENGTH_MAX)
+  .regex(/^[a-z0-9]([a-z0-9-]*[a-z0-9])?$/, 'a name has only a-z, 0-9 and -, and does not begin or end with -')
 
 export const disk = withSizeAlias(
   'size',
@@ -46,9 +51,11 @@ export const isIpv6 = (address: string): boolean => address.includes(':')
 
 export const nic = z.strictObject({
   kind: z
-    .enum(['user', 'bridge'])
+    .enum(['user', 'bridge', 'network'])
     .default('user')
-    .describe('user: NAT by QEMU; bridge: a bridge of the host'),
+    .describe('user: NAT by QEMU; bridge: a bridge of the host; network: a network that spans sites'),
+  network: plainName.optional().describe('network to join, for kind network'),
+  rateMbit: z.number().min(0.1).max(100_000).optional().describe('limit in Mbit/s in each direction, for kind network'),
   bridge: interfaceName.optional().describe('bridge to join, for kind bridge'),
   vlan: z
     .int()
@@ -109,19 +116,32 @@ export function checkNic(card: z.infer<typeof nic>, refuse: Refuse): void {
   const { kind, bridge, mac, vlan, forwards } = card
   if (kind === 'bridge' && bridge === undefined)
     refuse(['bridge'], 'a nic of kind bridge needs the name of a bridge')
-  if (kind === 'user' && bridge !== undefined) refuse(['bridge'], 'only a nic of kind bridge has a bridge')
-  if (kind === 'user' && vlan !== undefined) refuse(['vlan'], 'only a nic of kind bridge has a VLAN')
+  if (kind !== 'bridge' && bridge !== undefined) refuse(['bridge'], 'only a nic of kind bridge has a bridge')
+  if (kind !== 'bridge' && vlan !== undefined) refuse(['vlan'], 'only a nic of kind bridge has a VLAN')
   if (kind === 'bridge' && forwards !== undefined)
     refuse(
       ['forwards'],
       'only a nic of kind user forwards ports: a guest on a bridge has an address of its own',
     )
+  checkNetwork(card, refuse)
   checkAddresses(card, refuse)
   if (mac === undefined) return
   // The lowest bit of the first octet marks a multicast address.
   if (Number.parseInt(mac.slice(0, 2), 16) % 2 === 1) refuse(['mac'], 'a nic cannot have a multicast address')
   // QEMU reads zeros as "no address", and gives every guest of the host the same one.
   if (mac === '00:00:00:00:00:00') refuse(['mac'], 'leave mac out to have an address made')
+}
+
+function checkNetwork(card: z.infer<typeof nic>, refuse: Refuse): void {
+  if (card.kind !== 'network') {
+    for (const key of ['network', 'rateMbit'] as const)
+      if (card[key] !== undefined) refuse([key], `only a nic of kind network has ${key}: add \`kind: network\``)
+    return
+  }
+  if (card.network === undefined) refuse(['network'], 'a nic of kind network needs the name of a network')
+  if (card.forwards !== undefined) refuse(['forwards'], 'on a network, `godwit network publish` opens a port')
+  for (const key of ['address', 'address6'] as const)
+    if (card[key] !== undefined) refuse([key], 'the network gives the card its address, which never changes')
 }
 
 function checkAddresses(card: z.infer<typeof nic>, refuse: Refuse): void {

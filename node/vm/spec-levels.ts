@@ -1,5 +1,5 @@
 /** The feature level that a site needs for a spec. A peer does not start a VM whose spec has a key that it does not know. */
-import { PAIRS, PLACEMENT, POINTS } from '../../protocols/features.ts'
+import { NETWORKS, PAIRS, PLACEMENT, POINTS } from '../../protocols/features.ts'
 import { isSynchronous } from './protection.ts'
 import type { NewSpec } from './spec.ts'
 
@@ -14,6 +14,7 @@ const KEYS: readonly (readonly [level: number, isUsed: (spec: NewSpec) => boolea
   [PAIRS, ({ health, watchdog }) => (health ?? watchdog) !== undefined],
   [PAIRS, ({ protect = {} }) => isSynchronous(protect) || protect.remoteRpo !== undefined],
   [PLACEMENT, ({ placement }) => placement !== undefined],
+  [NETWORKS, ({ nics, services, tags }) => (services ?? tags) !== undefined || nics.some(({ kind }) => kind === 'network')],
 ]
 
 export const levelOfSpec = (spec: NewSpec): number =>

@@ -13,17 +13,10 @@
  * Never change the default of a released key: stored specs may omit it.
  */
 import { z } from 'zod'
-import {
-  DISKS_MAX,
-  LABELS_MAX,
-  NAME_LENGTH_MAX,
-  NETWORK_CONFIG_LENGTH_MAX,
-  NICS_MAX,
-  USER_DATA_LENGTH_MAX,
-} from '../../protocols/limits.ts'
+import { DISKS_MAX, LABELS_MAX, NAME_LENGTH_MAX, NETWORK_CONFIG_LENGTH_MAX, NICS_MAX, TAGS_MAX, USER_DATA_LENGTH_MAX } from '../../protocols/limits.ts'
 import { BASE_MODEL, CPU_LEVELS, DEFAULT_LEVEL, LEVELS_SINCE_LAYOUT, needsLayout } from './cpu-levels.ts'
 import { hostPort } from './forwards.ts'
-import { checkDisk, checkNic, disk, nic } from './spec-devices.ts'
+import { checkDisk, checkNic, disk, nic, plainName } from './spec-devices.ts'
 import { SPEC_OPTIONS, type SpecOption, type ValueOf } from './spec-options.ts'
 import { withSizeAlias } from './spec-size.ts'
 import { protection } from './spec-protection.ts'
@@ -31,14 +24,9 @@ import { health } from './spec-health.ts'
 import { whyUnreachable } from './health.ts'
 import { ownContradiction } from './placement-rules.ts'
 import { placement } from './spec-placement.ts'
+import { RESERVED_TAGS } from '../../protocols/networks.ts'
 
-export const vmName = z
-  .string()
-  .max(NAME_LENGTH_MAX)
-  .regex(
-    /^[a-z0-9]([a-z0-9-]*[a-z0-9])?$/,
-    'a name has only a-z, 0-9 and -, and does not begin or end with -',
-  )
+export const vmName = plainName
 
 export const label = z
   .string()
@@ -102,6 +90,12 @@ export const storedSpec = z.strictObject({
     .optional()
     .describe('written by `vm set`: the disks that were removed, for recovery points that still have them'),
   nics: z.array(nic).max(NICS_MAX).default([]).describe('network cards'),
+  tags: z
+    .array(plainName.refine((tag) => !RESERVED_TAGS.includes(tag), `rules have their own meaning for ${RESERVED_TAGS.join(', ')}`))
+    .max(TAGS_MAX)
+    .optional()
+    .describe('names by which the rules of its networks select it'),
+  services: z.array(plainName).max(TAGS_MAX).optional().describe('names that it shares with other VMs: `NAME.internal` answers with the healthy ones'),
   cloudInit: z
     .strictObject({
       userData: z
@@ -188,6 +182,8 @@ function crossCheck(spec: Written, refuse: Refuse): void {
     }
     const at = ['nics', index]
     checkNic(each, (path, message) => refuse([...at, ...path], message))
+    if (each.network !== undefined && spec.nics.findIndex(({ network }) => network === each.network) < index)
+      refuse([...at, 'network'], `another card is on ${each.network} already`)
     const first = spec.nics.findIndex(({ mac }) => mac !== undefined && mac === each.mac)
     if (first >= 0 && first < index) refuse([...at, 'mac'], `nics[${first}] has this MAC address already`)
   }

@@ -30,6 +30,7 @@ import { whyNotAutomatic } from './automatic-failover.ts'
 import { imageNamed } from './creation.ts'
 import { shownSpec } from './show.ts'
 import { checkNewRules } from '../placement/rule-checks.ts'
+import { completeAddresses, whyNoAddresses } from '../networks/addresses.ts'
 
 /** VMs whose new spec is not committed yet. A second change would start from the old spec, and undo the first. */
 const changing = new WeakMap<Agreement, Set<VmId>>()
@@ -195,7 +196,7 @@ function change(context: Context, id: VmId, learnt: Learnt, call: CallOf<'vm.set
   const isRenamed = spec.name !== vm.name
   const dependents = isRenamed ? renamedInDependents(agreement.site.state, vm, spec.name) : ok([])
   if (!dependents.ok) return done(dependents)
-  if (params.dryRun) return done(answer)
+  if (params.dryRun) return done(whyNoAddresses(context, { ...vm, spec: text }) ?? answer)
   // A site with an older peer refuses the field, and renames only a VM that none depends on.
   const isAsked = dependents.value.length > 0 || (isRenamed && agreement.site.level >= RENAMED_DEPENDENCIES)
   const command = {
@@ -216,16 +217,17 @@ function change(context: Context, id: VmId, learnt: Learnt, call: CallOf<'vm.set
 }
 
 function propose(
-  { agreement, moves }: Pick<Context, 'agreement' | 'moves'>,
-  { id, name }: SiteVm,
+  context: Context,
+  { addresses, id, name }: SiteVm,
   command: Extract<SiteCommand, { kind: 'vm-spec' }>,
   done: Done<unknown>,
 ): void {
+  const { agreement, moves } = context
   const vms = changing.get(agreement) ?? new Set()
   changing.set(agreement, vms)
   if (vms.has(id)) return done(failed({ code: 'BUSY', vm: name, by: 'another vm set' }))
   vms.add(id)
-  const commit = (committed: Done<unknown>): void => agreement.proposeSite(command, committed)
+  const commit = (committed: Done<unknown>): void => completeAddresses(context, { id, addresses, spec: command.spec }, (issued) => issued.ok ? agreement.proposeSite(command, committed) : committed(issued))
   moves.siteTies.join({ ...command, id }, commit, (outcome) => {
     vms.delete(id)
     done(outcome)

@@ -32,6 +32,7 @@ import { diskIn, slotCount, slotted, withoutDiskHistory } from '../../vm/disk-sl
 import { siteRule } from '../../points/points.ts'
 import { createAway, siteAsked } from '../sites/create-away.ts'
 import { findSleeper } from '../sleep/placement.ts'
+import { withAddresses, whyNoAddresses } from '../networks/addresses.ts'
 
 type Order = {
   readonly spec: (hosts: readonly Host[]) => VmSpec
@@ -154,13 +155,11 @@ function create(context: Context, order: Order, done: CallOf<'vm.create'>['done'
         forgetChoice(context, request.id)
         done(outcome.ok ? ok(placement) : outcome)
       }
-      if (order.dryRun === true) return end(ok(undefined))
+      if (order.dryRun === true) return end(whyNoAddresses(context, { id: vm, spec: text }) ?? ok(undefined))
       const record = { name: spec.name, spec: text, wanted: start ? 'running' : 'stopped' } as const
+      const entry = { kind: 'vm-create', vm, ...record, disks: sized, host: placed.host, ...(origin && { origin }) } as const
       const commit = (committed: Done<unknown>): void =>
-        agreement.proposeSite(
-          { kind: 'vm-create', vm, ...record, disks: sized, host: placed.host, ...(origin && { origin }) },
-          committed,
-        )
+        withAddresses(context, { id: vm, spec: text }, (addresses, next) => agreement.proposeSite({ ...entry, ...(addresses && { addresses }) }, next), committed)
       const propose = (): void =>
         replaces === undefined ? context.moves.siteTies.join({ ...record, id: vm }, commit, end) : commit(end)
       if (userData === undefined) return propose()

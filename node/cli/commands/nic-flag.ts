@@ -4,15 +4,16 @@ import { usage } from '../failures.ts'
 export type Nic = { readonly kind: string; readonly forwards?: readonly string[] | undefined }
 
 /** What may follow the kind of a card. */
-const KEYS = ['mac', 'vlan', 'address', 'gateway', 'dns']
+const KEYS = ['mac', 'vlan', 'address', 'gateway', 'dns', 'rate']
 
 export function nicOf(text: string): Nic {
   const refuse = (why: string): never => usage(`--nic ${text}: ${why}`)
   const [kind = '', ...rest] = text.split(',')
   const bridge = /^bridge=(.+)$/.exec(kind)?.[1]
+  const network = ['user', 'bridge'].includes(kind) ? undefined : /^(?:network=)?([^=]+)$/.exec(kind)?.[1]
   const pairs = rest.map((each) => /^([^=]+)=(.+)$/.exec(each)?.slice(1) ?? [])
-  if ((kind !== 'user' && bridge === undefined) || pairs.some(([key = '']) => !KEYS.includes(key)))
-    refuse(`write user or bridge=NAME, then ${KEYS.join(', ')} as ,KEY=VALUE`)
+  if ((kind !== 'user' && (bridge ?? network) === undefined) || pairs.some(([key = '']) => !KEYS.includes(key)))
+    refuse(`write user, bridge=NAME or the name of a network, then ${KEYS.join(', ')} as ,KEY=VALUE`)
   const values = (name: string): string[] => [
     ...new Set(pairs.flatMap(([key, value = '']) => (key === name ? [value] : []))),
   ]
@@ -31,8 +32,13 @@ export function nicOf(text: string): Nic {
   const vlan = single('VLAN', values('vlan'))
   if (vlan !== undefined && !/^\d+$/.test(vlan)) refuse('a VLAN is a number from 1 to 4094')
   const nameServers = values('dns')
+  const rate = single('rate', values('rate'))
+  const [, amount, unit = ''] = /^(\d+(?:\.\d+)?) ?([kmg])(?:bit(?:\/s)?|bps)$/i.exec(rate ?? '') ?? []
+  if (rate !== undefined && amount === undefined) refuse('write a rate as 500kbit, 10Mbit or 1Gbit')
   const given = {
     bridge,
+    network,
+    rateMbit: amount && (Number(amount) * 1_000 ** 'kmg'.indexOf(unit.toLowerCase())) / 1_000,
     mac: single('MAC address', values('mac')),
     vlan: vlan === undefined ? undefined : Number(vlan),
     // A single address of either family goes into `address`, which older peers know.
@@ -42,7 +48,7 @@ export function nicOf(text: string): Nic {
     nameServers: nameServers.length === 0 ? undefined : nameServers,
   }
   return {
-    kind: bridge === undefined ? 'user' : 'bridge',
+    kind: network !== undefined ? 'network' : bridge === undefined ? 'user' : 'bridge',
     ...Object.fromEntries(Object.entries(given).filter(([, value]) => value !== undefined)),
   }
 }

@@ -11,17 +11,7 @@ import { withImages } from '../missing-images.ts'
 import type { Session } from '../session.ts'
 import { untilRunning } from '../start-wait.ts'
 import { readBytes, textOf } from '../text-input.ts'
-import {
-  cpusOf,
-  labelsOf,
-  MACHINE_FLAGS,
-  machineOf,
-  nicsOf,
-  OPTION_FLAGS,
-  optionsOf,
-  userDataOf,
-  withForwards,
-} from './vm-flags.ts'
+import { cpusOf, labelsOf, MACHINE_FLAGS, machineOf, NAME_FLAGS, namesOf, nicsOf, OPTION_FLAGS, optionsOf, userDataOf, withForwards } from './vm-flags.ts'
 import { must } from '../../../protocols/outcome.ts'
 import { HEALTH_FLAGS, healthFlagOf, healthOf } from './vm-health-flags.ts'
 import { placementOf, RULE_FLAGS } from './vm-rule-flags.ts'
@@ -69,6 +59,7 @@ export const vmCreate: Command = {
     MACHINE_FLAGS.forward,
     ...HEALTH_FLAGS,
     ...RULE_FLAGS,
+    ...NAME_FLAGS,
     { flags: '--label <key=value>', summary: 'label that its host must have', repeat: true },
     MACHINE_FLAGS.cpuModel,
     MACHINE_FLAGS.machine,
@@ -221,6 +212,8 @@ const SPEC_FLAGS = [
   'nic',
   'forward',
   'label',
+  'tag',
+  'service',
   'cpuModel',
   'machine',
   'firmware',
@@ -315,6 +308,7 @@ async function fromFlags(session: Session): Promise<object> {
     ],
     nics,
     health: healthOf(session, { nics, hasChecks: false }) ?? undefined,
+    ...namesOf(session, undefined),
     labels: labelsOf(session),
     placement: placementOf(session, true),
   }

@@ -22,7 +22,7 @@ export const MACHINE_FLAGS = {
   nic: {
     flags: '--nic <nic>',
     summary:
-      'network card: user or bridge=NAME, optionally with ,vlan=10 ,address=192.0.2.10/24 ,gateway=192.0.2.1 ,dns=ADDRESS ,mac=ADDRESS; address and gateway once each for IPv4 and IPv6',
+      'network card: user; the name of a network, optionally with ,rate=10Mbit; or bridge=NAME, optionally with ,vlan=10 ,address=192.0.2.10/24 ,gateway=192.0.2.1 ,dns=ADDRESS ,mac=ADDRESS; address and gateway once each for IPv4 and IPv6',
     repeat: true,
   },
   forward: {
@@ -32,6 +32,21 @@ export const MACHINE_FLAGS = {
   },
   machine: { flags: '--machine <layout>', summary: 'layout of its virtual devices: latest, or a number' },
 } as const satisfies Record<string, OptionRow>
+
+export const NAME_FLAGS: readonly OptionRow[] = [
+  { flags: '--tag <name>', summary: "its tags, for the rules of networks; '' for none", repeat: true },
+  { flags: '--service <name>', summary: "the services that it carries, as NAME.internal; '' for none", repeat: true },
+]
+
+/** The keys that NAME_FLAGS have set, with `none` for an empty list. */
+export function namesOf(session: Session, none: null | undefined): Record<string, unknown> {
+  const [tags, services] = ['tag', 'service'].map((flag) => {
+    const written = session.list(flag)
+    const names = new Set(written.flatMap((each) => each.split(/[,\s]+/)).filter(Boolean))
+    return written.length === 0 ? undefined : names.size === 0 ? none : [...names]
+  })
+  return { tags, services }
+}
 
 const OPTIONS = Object.entries<SpecOption>(SPEC_OPTIONS)
 

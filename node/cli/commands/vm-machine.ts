@@ -6,16 +6,7 @@ import { shownWithSites } from '../../base/text.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { VM, VMS } from './arguments.ts'
-import {
-  cpusOf,
-  labelsOf,
-  MACHINE_FLAGS,
-  machineOf,
-  nicsOf,
-  OPTION_FLAGS,
-  optionsOf,
-  withForwards,
-} from './vm-flags.ts'
+import { cpusOf, labelsOf, MACHINE_FLAGS, machineOf, NAME_FLAGS, namesOf, nicsOf, OPTION_FLAGS, optionsOf, withForwards } from './vm-flags.ts'
 import { withImages } from '../missing-images.ts'
 import { changesDisks, DISK_FLAGS, disksOf } from './vm-disk-flags.ts'
 import type { Answered } from '../../control/client.ts'
@@ -47,6 +38,7 @@ export const VM_MACHINE_COMMANDS: readonly Command[] = [
       ...OPTION_FLAGS,
       ...HEALTH_FLAGS,
       ...RULE_FLAGS,
+      ...NAME_FLAGS,
       { flags: '--name <name>', summary: 'new name of the VM' },
       {
         flags: '--label <key=value>',
@@ -106,6 +98,7 @@ async function set(session: Session): Promise<number> {
       // As a merge patch: null removes a label.
       labels: session.list('label').length === 0 ? undefined : labelsOf(session, true),
       nics,
+      ...namesOf(session, null),
       placement: placementOf(session),
       health: await healthFor(session, name, nics),
     }).filter(([, value]) => value !== undefined),

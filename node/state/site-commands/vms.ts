@@ -26,6 +26,7 @@ import { disks, specText as spec, wanted } from '../vm-spec.ts'
 import { beingDeleted, busy, full, hasEpoch, nameTaken, noVm, staleEpoch } from './checks.ts'
 import { origin } from '../../../protocols/points.ts'
 import { brokenAtHost } from '../ties.ts'
+import { release } from '../networks.ts'
 
 export const VMS = {
   /** The proposer has chosen the host; only its capacity and the VM's ties are checked here. */
@@ -174,6 +175,7 @@ export const VMS = {
       const vm = state.vms[command.vm]
       if (vm === undefined) return ok(undefined)
       if (!vm.deleting || !hasEpoch(vm, command.epoch)) return staleEpoch(vm, command.epoch)
+      for (const held of vm.addresses ?? []) release(state.pool, held)
       bury(state, { vm: vm.id, epoch: vm.epoch })
       return ok(undefined)
     },

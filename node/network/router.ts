@@ -1,0 +1,60 @@
+/**
+ * The port to this host's routers, one for each network that it uses. The peer only configures them: packets flow while it is down.
+ *
+ *   guest ── tap ── router ── tunnels to other hosts (node/tunnels/)
+ *                     └── the host: the internet, the site's LAN, published ports
+ */
+import type { PeerId, VmId } from '../../protocols/ids.ts'
+import type { NetworkRule } from '../../protocols/networks.ts'
+import type { Done } from '../../protocols/outcome.ts'
+
+/** A card of a VM that this host runs, may start, or is about to get. */
+export type LocalCard = {
+  readonly vm: VmId
+  /** Of the VM, for DHCP. */
+  readonly name: string
+  readonly mac: string
+  readonly address: string
+  /** In each direction. */
+  readonly rateMbit?: number | undefined
+}
+
+export type PublishedPort = {
+  readonly protocol: 'tcp' | 'udp'
+  readonly port: number
+  /** New connections are spread over these addresses. Without any they are refused. */
+  readonly targets: readonly string[]
+  readonly targetPort: number
+}
+
+/** All that one router does. Plain data. */
+export type RouterPlan = {
+  readonly id: string
+  readonly name: string
+  readonly subnet: string
+  readonly cards: readonly LocalCard[]
+  /** The host of each address that is not here. A card that has one is arriving: it gets only what other hosts send here. */
+  readonly routes: Readonly<Record<string, PeerId>>
+  /** Answers by full name, such as `web.hill.internal`. */
+  readonly names: Readonly<Record<string, readonly string[]>>
+  readonly rules: readonly NetworkRule[]
+  readonly default: NetworkRule['action']
+  /** The addresses of each tag that a rule names, also of `lan` and `laptops`. */
+  readonly tags: Readonly<Record<string, readonly string[]>>
+  /** If this host is a way in. Guests see clients of its ports and of its LAN under `address`. */
+  readonly entry?: {
+    readonly address: string
+    readonly routesLan: boolean
+    readonly ports: readonly PublishedPort[]
+    readonly laptops?: { readonly port: number; readonly all: readonly { readonly key: string; readonly address: string }[] }
+  }
+}
+
+export type Routers = {
+  /** Makes the host match the plans, and removes what they lack. What is right already is not interrupted. */
+  apply(plans: readonly RouterPlan[], done: Done<void>): void
+  /** Changes one route within a few ms, ahead of the next plan. Undefined: to the card here. */
+  steer(network: string, address: string, to: PeerId | undefined): void
+  /** Leaves the routers as they are. */
+  close(): void
+}
