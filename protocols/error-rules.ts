@@ -646,7 +646,8 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
   SUBNET_IN_USE: {
     retry: false,
     exit: 4,
-    say: (f) => `${f.subnet} overlaps ${f.other} of ${f.host === undefined ? `network ${f.name}` : `${f.name} on host ${f.host}`}`,
+    say: (f) =>
+      `${f.subnet} overlaps ${f.other} of ${f.host === undefined ? `network ${f.name}` : `${f.name} on host ${f.host}`}`,
     next: () => 'choose another --subnet',
   },
   NO_ADDRESS: {
@@ -660,7 +661,8 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
           : 'it gets more only while it reaches the mesh'
       return `site ${f.site} has run out of address blocks of network ${f.network}, and ${why}`
     },
-    next: (f) => `godwit network show ${f.network}; deleting a VM that was created at ${f.site} frees its address`,
+    next: (f) =>
+      `godwit network show ${f.network}; deleting a VM that was created at ${f.site} frees its address`,
   },
   NETWORK_IN_USE: {
     retry: false,
@@ -669,7 +671,10 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
       f.vms.length > 0
         ? `network ${f.network} has cards of ${f.vms.join(', ')}`
         : `network ${f.network} may be in use at sites that do not answer: ${f.silent.join(', ')}`,
-    next: (f) => (f.vms.length > 0 ? 'delete those VMs, or give them other cards: godwit vm set VM --nic user' : `godwit network delete ${f.network} --force`),
+    next: (f) =>
+      f.vms.length > 0
+        ? 'delete those VMs, or give them other cards: godwit vm set VM --nic user'
+        : `godwit network delete ${f.network} --force`,
   },
   NO_HOST: {
     retry: true,

@@ -24,6 +24,8 @@ const ROOMS = [
   ['agreement', 'jobs'],
   ['reconcile', 'peers'],
   ['observation', 'alerts'],
+  ['tunnels'],
+  ['routing'],
   ['images', 'problems', 'doctor'],
   ['moving', 'points', 'pairing', 'health'],
   ['ports.ts'],

@@ -81,6 +81,7 @@ import { STANDBY } from './pairs/standby.ts'
 import { SLEEP_ORDERS } from './sleep/orders.ts'
 import { EXPLANATIONS } from './placement/explain.ts'
 import { HOST_LABELS } from './placement/labels.ts'
+import { NETWORK_HANDLERS } from './networks/networks.ts'
 
 export const HANDLERS: Required<Handlers> = {
   ...BACKUP_CREATION,
@@ -121,6 +122,7 @@ export const HANDLERS: Required<Handlers> = {
   ...DRAIN_AND_REMOVE,
   ...JOIN_TOKENS,
   ...OPERATORS,
+  ...NETWORK_HANDLERS,
   ...SITE_OVERDRAFT,
   ...SITE_REMOVAL,
   ...SITE_WITNESS,

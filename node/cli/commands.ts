@@ -35,6 +35,7 @@ import { vmEdit } from './commands/vm-edit.ts'
 import { VM_EXPORT_COMMANDS } from './commands/vm-export.ts'
 import { WAIT } from './commands/wait.ts'
 import { PEER_LABEL, VM_EXPLAIN } from './commands/placement.ts'
+import { NETWORK_COMMANDS } from './commands/network.ts'
 
 const ROWS: readonly Command[] = [
   INIT,
@@ -71,6 +72,7 @@ const ROWS: readonly Command[] = [
   ...IMAGE_COMMANDS,
   ...IMAGE_PIN_COMMANDS,
   ...BALANCE_COMMANDS,
+  ...NETWORK_COMMANDS,
   ...JOB_COMMANDS,
   ...TOKEN_COMMANDS,
   ...OPERATOR_COMMANDS,
@@ -102,6 +104,7 @@ export const NOUNS: Readonly<Record<string, string>> = {
   backup: 'Restore, check and prune backups in a folder or a bucket',
   image: 'Manage disk images',
   policy: 'Say when a site moves VMs and puts hosts to sleep by itself',
+  network: 'Connect VMs across sites, and open ways in',
   job: 'Follow and cancel long tasks',
   alert: 'Check that alerts arrive',
   audit: 'Check the journals of events',

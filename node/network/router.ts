@@ -46,7 +46,10 @@ export type RouterPlan = {
     readonly address: string
     readonly routesLan: boolean
     readonly ports: readonly PublishedPort[]
-    readonly laptops?: { readonly port: number; readonly all: readonly { readonly key: string; readonly address: string }[] }
+    readonly laptops?: {
+      readonly port: number
+      readonly all: readonly { readonly key: string; readonly address: string }[]
+    }
   }
 }
 

@@ -28,6 +28,7 @@ import type { PEER_QUESTIONS } from './peer-questions.ts'
 import { VM_EXPORT } from './operations/vm-export.ts'
 import { SLEEP } from './operations/sleep.ts'
 import { PLACEMENT_RULES } from './operations/placement.ts'
+import { NETWORK_OPERATIONS } from './operations/networks.ts'
 
 export type { Operation }
 
@@ -46,6 +47,7 @@ const rows = {
   ...FAILOVER,
   ...LOST_SITE,
   ...SITES,
+  ...NETWORK_OPERATIONS,
   ...BACKUPS,
   ...IMAGES,
   ...JOBS,

@@ -15,7 +15,16 @@ import { answeredAt } from './refusals.ts'
 import { TIES } from './mesh-commands/ties.ts'
 import { NETWORK_COMMANDS } from './mesh-commands/networks.ts'
 
-const rows = { ...ADMISSIONS, ...PEERS, ...MOVES, ...RECOVERIES, ...VIEWERS, ...OPERATOR_KEYS, ...TIES, ...NETWORK_COMMANDS }
+const rows = {
+  ...ADMISSIONS,
+  ...PEERS,
+  ...MOVES,
+  ...RECOVERIES,
+  ...VIEWERS,
+  ...OPERATOR_KEYS,
+  ...TIES,
+  ...NETWORK_COMMANDS,
+}
 
 export type MeshCommand = CommandOf<typeof rows>
 

@@ -4,7 +4,17 @@
  */
 import { codec } from '../../protocols/codec.ts'
 import { epoch, type Epoch, nextHome } from '../../protocols/epoch.ts'
-import { MOVES_ACROSS_RECOVERIES, NETWORKS, OPERATORS, PAIRS, PLACEMENT, QUIET, REMOVERS, REPEATED_JOINS, VIEWER_TOKENS } from '../../protocols/features.ts'
+import {
+  MOVES_ACROSS_RECOVERIES,
+  NETWORKS,
+  OPERATORS,
+  PAIRS,
+  PLACEMENT,
+  QUIET,
+  REMOVERS,
+  REPEATED_JOINS,
+  VIEWER_TOKENS,
+} from '../../protocols/features.ts'
 import { name, type PeerId, peerId, siteId, siteIdOfVm, ulid, type VmId, vmId } from '../../protocols/ids.ts'
 import {
   OPERATORS_MAX,

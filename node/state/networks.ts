@@ -10,8 +10,21 @@
  */
 import { name, siteId, ulid } from '../../protocols/ids.ts'
 import { numberOf, printAddress, rangeOf } from '../../protocols/ipv4.ts'
-import { BLOCKS_MAX, NETWORK_RULES_MAX, NETWORKS_MAX, SITE_VMS_MAX, SITES_MAX } from '../../protocols/limits.ts'
-import { type IssuedAddress, issuedAddress, networkRule, ruleAction, serial, subnet } from '../../protocols/networks.ts'
+import {
+  BLOCKS_MAX,
+  NETWORK_RULES_MAX,
+  NETWORKS_MAX,
+  SITE_VMS_MAX,
+  SITES_MAX,
+} from '../../protocols/limits.ts'
+import {
+  type IssuedAddress,
+  issuedAddress,
+  networkRule,
+  ruleAction,
+  serial,
+  subnet,
+} from '../../protocols/networks.ts'
 import { dictionary, integer, list, type Of, record, text } from '../../protocols/shape.ts'
 import { generation, generationOf, type Recovering } from './recovery.ts'
 
@@ -73,13 +86,16 @@ export function blockSizeFor(of: string, sites: number): number {
 export const blockCount = (network: MeshNetwork): number =>
   Math.min(BLOCKS_MAX, Math.floor(rangeOf(network.subnet).size / network.blockSize))
 
-export const freeBlocks = (network: MeshNetwork): number => blockCount(network) - Object.keys(network.blocks).length
+export const freeBlocks = (network: MeshNetwork): number =>
+  blockCount(network) - Object.keys(network.blocks).length
 
 export const blockOf = (network: MeshNetwork, address: string): number =>
   Math.floor((numberOf(address) - rangeOf(network.subnet).first) / network.blockSize)
 
 export const blocksOf = ({ blocks }: MeshNetwork, poolId: string): number[] =>
-  Object.keys(blocks).filter((at) => blocks[at]?.pool === poolId).map(Number)
+  Object.keys(blocks)
+    .filter((at) => blocks[at]?.pool === poolId)
+    .map(Number)
 
 /** The sites whose reports a recovered mesh needs before it grants a block. */
 export const unreported = (mesh: Mesh, network: MeshNetwork): string[] =>
@@ -88,17 +104,22 @@ export const unreported = (mesh: Mesh, network: MeshNetwork): string[] =>
     : Object.keys(mesh.sites).filter((site) => network.reported[site] !== generationOf(mesh))
 
 /** The site's pool, if it may issue by this copy of the mesh's log. */
-export const openPool = (site: Recovering & { readonly pool?: Pool | undefined }, mesh: Mesh): Pool | undefined =>
-  site.pool?.generation === generationOf(site) && site.pool.meshGeneration === generationOf(mesh) ? site.pool : undefined
+export const openPool = (
+  site: Recovering & { readonly pool?: Pool | undefined },
+  mesh: Mesh,
+): Pool | undefined =>
+  site.pool?.generation === generationOf(site) && site.pool.meshGeneration === generationOf(mesh)
+    ? site.pool
+    : undefined
 
 /** What the pool can issue. The least used come first, because clients may still know the last holder by its address. */
 export function freeAddresses(network: MeshNetwork, { id, issued }: Pool): IssuedAddress[] {
-  const { first } = rangeOf(network.subnet)
+  const { first, size } = rangeOf(network.subnet)
   const free: IssuedAddress[] = []
   for (const block of blocksOf(network, id))
     for (let at = block * network.blockSize; at < (block + 1) * network.blockSize; at++) {
-      // The first is the gateway. Some programs take .0 and .255 for broadcasts in any subnet.
-      if (at === 1 || at % 256 === 0 || at % 256 === 255) continue
+      // 1 is the gateway. Some programs take .0 and .255 for broadcasts in any subnet.
+      if (at === 1 || at === size - 1 || at % 256 === 0 || at % 256 === 255) continue
       const address = printAddress(first + at)
       const last = issued[network.id]?.[address] ?? { holder: '', serial: 0 }
       if (last.holder === '' || network.returned[address] === last.serial)
@@ -112,5 +133,6 @@ export function release(from: Pool | undefined, held: IssuedAddress): void {
   const own = from?.issued[held.network]?.[held.address]
   if (own?.serial === held.serial) own.holder = ''
   // Beyond the bound the address stays taken.
-  else if (own === undefined && from !== undefined && from.returns.length < SITE_VMS_MAX) from.returns.push(held)
+  else if (own === undefined && from !== undefined && from.returns.length < SITE_VMS_MAX)
+    from.returns.push(held)
 }

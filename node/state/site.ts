@@ -4,7 +4,17 @@
  */
 import { codec } from '../../protocols/codec.ts'
 import { epoch, type Epoch } from '../../protocols/epoch.ts'
-import { CHANGED_SPECS, FORCED_DELETIONS, IMAGE_VERSIONS, MOVES_ACROSS_RECOVERIES, NETWORKS, PAIRS, PLACEMENT, PLANS, POINTS } from '../../protocols/features.ts'
+import {
+  CHANGED_SPECS,
+  FORCED_DELETIONS,
+  IMAGE_VERSIONS,
+  MOVES_ACROSS_RECOVERIES,
+  NETWORKS,
+  PAIRS,
+  PLACEMENT,
+  PLANS,
+  POINTS,
+} from '../../protocols/features.ts'
 import { imageId, name, peerId, siteId, ulid, vmId } from '../../protocols/ids.ts'
 import {
   FAILED_MOVES_KEPT,

@@ -1,6 +1,12 @@
 /** The disks and network cards of a VM spec (spec.ts). */
 import { z } from 'zod'
-import { DISKS_MAX, FORWARDS_MAX, IMAGE_BYTES_MAX, NAME_LENGTH_MAX, NAME_SERVERS_MAX } from '../../protocols/limits.ts'
+import {
+  DISKS_MAX,
+  FORWARDS_MAX,
+  IMAGE_BYTES_MAX,
+  NAME_LENGTH_MAX,
+  NAME_SERVERS_MAX,
+} from '../../protocols/limits.ts'
 import { interfaceName } from '../config/interface-name.ts'
 import { parseForward } from './forwards.ts'
 import { withSizeAlias } from './spec-size.ts'
@@ -8,7 +14,10 @@ import { withSizeAlias } from './spec-size.ts'
 export const plainName = z
   .string()
   .max(NAME_LENGTH_MAX)
-  .regex(/^[a-z0-9]([a-z0-9-]*[a-z0-9])?$/, 'a name has only a-z, 0-9 and -, and does not begin or end with -')
+  .regex(
+    /^[a-z0-9]([a-z0-9-]*[a-z0-9])?$/,
+    'a name has only a-z, 0-9 and -, and does not begin or end with -',
+  )
 
 export const disk = withSizeAlias(
   'size',
@@ -55,7 +64,12 @@ export const nic = z.strictObject({
     .default('user')
     .describe('user: NAT by QEMU; bridge: a bridge of the host; network: a network that spans sites'),
   network: plainName.optional().describe('network to join, for kind network'),
-  rateMbit: z.number().min(0.1).max(100_000).optional().describe('limit in Mbit/s in each direction, for kind network'),
+  rateMbit: z
+    .number()
+    .min(0.1)
+    .max(100_000)
+    .optional()
+    .describe('limit in Mbit/s in each direction, for kind network'),
   bridge: interfaceName.optional().describe('bridge to join, for kind bridge'),
   vlan: z
     .int()
@@ -135,7 +149,8 @@ export function checkNic(card: z.infer<typeof nic>, refuse: Refuse): void {
 function checkNetwork(card: z.infer<typeof nic>, refuse: Refuse): void {
   if (card.kind !== 'network') {
     for (const key of ['network', 'rateMbit'] as const)
-      if (card[key] !== undefined) refuse([key], `only a nic of kind network has ${key}: add \`kind: network\``)
+      if (card[key] !== undefined)
+        refuse([key], `only a nic of kind network has ${key}: add \`kind: network\``)
     return
   }
   if (card.network === undefined) refuse(['network'], 'a nic of kind network needs the name of a network')

@@ -14,7 +14,11 @@ const KEYS: readonly (readonly [level: number, isUsed: (spec: NewSpec) => boolea
   [PAIRS, ({ health, watchdog }) => (health ?? watchdog) !== undefined],
   [PAIRS, ({ protect = {} }) => isSynchronous(protect) || protect.remoteRpo !== undefined],
   [PLACEMENT, ({ placement }) => placement !== undefined],
-  [NETWORKS, ({ nics, services, tags }) => (services ?? tags) !== undefined || nics.some(({ kind }) => kind === 'network')],
+  [
+    NETWORKS,
+    ({ nics, services, tags }) =>
+      (services ?? tags) !== undefined || nics.some(({ kind }) => kind === 'network'),
+  ],
 ]
 
 export const levelOfSpec = (spec: NewSpec): number =>

@@ -13,7 +13,15 @@
  * Never change the default of a released key: stored specs may omit it.
  */
 import { z } from 'zod'
-import { DISKS_MAX, LABELS_MAX, NAME_LENGTH_MAX, NETWORK_CONFIG_LENGTH_MAX, NICS_MAX, TAGS_MAX, USER_DATA_LENGTH_MAX } from '../../protocols/limits.ts'
+import {
+  DISKS_MAX,
+  LABELS_MAX,
+  NAME_LENGTH_MAX,
+  NETWORK_CONFIG_LENGTH_MAX,
+  NICS_MAX,
+  TAGS_MAX,
+  USER_DATA_LENGTH_MAX,
+} from '../../protocols/limits.ts'
 import { BASE_MODEL, CPU_LEVELS, DEFAULT_LEVEL, LEVELS_SINCE_LAYOUT, needsLayout } from './cpu-levels.ts'
 import { hostPort } from './forwards.ts'
 import { checkDisk, checkNic, disk, nic, plainName } from './spec-devices.ts'
@@ -91,11 +99,20 @@ export const storedSpec = z.strictObject({
     .describe('written by `vm set`: the disks that were removed, for recovery points that still have them'),
   nics: z.array(nic).max(NICS_MAX).default([]).describe('network cards'),
   tags: z
-    .array(plainName.refine((tag) => !RESERVED_TAGS.includes(tag), `rules have their own meaning for ${RESERVED_TAGS.join(', ')}`))
+    .array(
+      plainName.refine(
+        (tag) => !RESERVED_TAGS.includes(tag),
+        `rules have their own meaning for ${RESERVED_TAGS.join(', ')}`,
+      ),
+    )
     .max(TAGS_MAX)
     .optional()
     .describe('names by which the rules of its networks select it'),
-  services: z.array(plainName).max(TAGS_MAX).optional().describe('names that it shares with other VMs: `NAME.internal` answers with the healthy ones'),
+  services: z
+    .array(plainName)
+    .max(TAGS_MAX)
+    .optional()
+    .describe('names that it shares with other VMs: `NAME.internal` answers with the healthy ones'),
   cloudInit: z
     .strictObject({
       userData: z

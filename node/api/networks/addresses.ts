@@ -27,21 +27,33 @@ const REFUSALS: ReadonlySet<Failure['code']> = new Set(['NAME_TAKEN', 'NO_HOST',
 const proposed = new WeakMap<object, Set<string>>()
 
 /** @param holder The id of a VM, or of whatever else gets the address. */
-export function issueAddress(context: Context, network: string, holder: string, done: Done<IssuedAddress>, attempt = 1): void {
+export function issueAddress(
+  context: Context,
+  network: string,
+  holder: string,
+  done: Done<IssuedAddress>,
+  attempt = 1,
+): void {
   const { agreement, ports } = context
   const taken = proposed.get(agreement) ?? new Set()
   proposed.set(agreement, taken)
-  until(ports.clock, ARRIVAL_MS, () => nextIssue(context, network).ok, () => {
-    const next = nextIssue(context, network)
-    if (!next.ok) return done(next)
-    const { held } = next.value
-    taken.add(held.address)
-    agreement.proposeSite({ ...next.value, holder }, (outcome) => {
-      if (outcome.ok || outcome.failure.code !== 'STALE' || attempt === ATTEMPTS_MAX) done(outcome.ok ? ok(held) : outcome)
-      else issueAddress(context, network, holder, done, attempt + 1)
-      taken.delete(held.address)
-    })
-  })
+  until(
+    ports.clock,
+    ARRIVAL_MS,
+    () => nextIssue(context, network).ok,
+    () => {
+      const next = nextIssue(context, network)
+      if (!next.ok) return done(next)
+      const { held } = next.value
+      taken.add(held.address)
+      agreement.proposeSite({ ...next.value, holder }, (outcome) => {
+        if (outcome.ok || outcome.failure.code !== 'STALE' || attempt === ATTEMPTS_MAX)
+          done(outcome.ok ? ok(held) : outcome)
+        else issueAddress(context, network, holder, done, attempt + 1)
+        taken.delete(held.address)
+      })
+    },
+  )
 }
 
 /** Runs `commit` with the VM's addresses once each card has one; with undefined if it needs no new one. */
@@ -56,7 +68,9 @@ export function withAddresses(
   if (names.length === 0) return commit(undefined, done)
   const addresses: IssuedAddress[] = []
   const undo: Done<unknown> = (outcome) =>
-    addresses.length === 0 ? done(outcome) : agreement.proposeSite({ kind: 'addresses-release', addresses }, () => done(outcome))
+    addresses.length === 0
+      ? done(outcome)
+      : agreement.proposeSite({ kind: 'addresses-release', addresses }, () => done(outcome))
   const issue = (name: string, issued: Done<unknown>): void =>
     issueAddress(context, name, vm.id, (one) => issued(one.ok ? ok(addresses.push(one.value)) : one))
   inOrder(names, issue, (issued) => {
@@ -74,14 +88,22 @@ export function withAddresses(
 
 /** For a VM of the site's log, whose `spec` may be its next one. */
 export const completeAddresses = (context: Context, vm: Vm, done: Done<unknown>): void =>
-  withAddresses(context, vm, (addresses, committed) =>
-    addresses === undefined ? committed(ok(undefined)) : context.agreement.proposeSite({ kind: 'vm-addresses', vm: vm.id, addresses }, committed),
-    done)
+  withAddresses(
+    context,
+    vm,
+    (addresses, committed) =>
+      addresses === undefined
+        ? committed(ok(undefined))
+        : context.agreement.proposeSite({ kind: 'vm-addresses', vm: vm.id, addresses }, committed),
+    done,
+  )
 
 /** For a dry run. */
 export function whyNoAddresses(context: Context, vm: Vm): Outcome<never> | undefined {
   const { mesh, site } = context.agreement
-  return unaddressed(mesh.state, site.state, vm).map((name) => nextIssue(context, name)).find((next) => !next.ok)
+  return unaddressed(mesh.state, site.state, vm)
+    .map((name) => nextIssue(context, name))
+    .find((next) => !next.ok)
 }
 
 export const networksIn = (vm: { readonly spec: string }): string[] =>
@@ -101,14 +123,18 @@ export const unaddressed = (mesh: MeshState, site: SiteState, vm: Vm): string[] 
 function nextIssue({ agreement, config }: Context, name: string): Outcome<Issue> {
   const mesh = agreement.mesh.state
   const [network, pool] = [networkNamed(mesh, name), openPool(agreement.site.state, mesh)]
-  if (network === undefined) return failed(agreement.mesh.lacks(NETWORKS) ?? { code: 'NOT_FOUND', what: 'network', name })
-  const held = pool && freeAddresses(network, pool).find(({ address }) => !proposed.get(agreement)?.has(address))
+  if (network === undefined)
+    return failed(agreement.mesh.lacks(NETWORKS) ?? { code: 'NOT_FOUND', what: 'network', name })
+  const held =
+    pool && freeAddresses(network, pool).find(({ address }) => !proposed.get(agreement)?.has(address))
   if (held) return ok({ kind: 'address-issue', pool: pool.id, meshGeneration: pool.meshGeneration, held })
   return failed({
     code: 'NO_ADDRESS',
     network: name,
     site: config.identity.siteName,
     isFull: freeBlocks(network) === 0,
-    awaited: unreported(mesh, network).slice(0, 8).map((id) => mesh.sites[id]?.name ?? id),
+    awaited: unreported(mesh, network)
+      .slice(0, 8)
+      .map((id) => mesh.sites[id]?.name ?? id),
   })
 }

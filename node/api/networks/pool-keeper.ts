@@ -4,7 +4,17 @@ import { newUlid } from '../../../protocols/ids.ts'
 import type { Done } from '../../../protocols/outcome.ts'
 import { Tasks } from '../../base/tasks.ts'
 import type { MeshCommand } from '../../state/mesh-machine.ts'
-import { blockOf, blocksOf, freeAddresses, freeBlocks, type MeshNetwork, networksOf, openPool, type Pool, unreported } from '../../state/networks.ts'
+import {
+  blockOf,
+  blocksOf,
+  freeAddresses,
+  freeBlocks,
+  type MeshNetwork,
+  networksOf,
+  openPool,
+  type Pool,
+  unreported,
+} from '../../state/networks.ts'
 import { generationOf } from '../../state/recovery.ts'
 import type { SiteCommand } from '../../state/site-machine.ts'
 import type { Context } from '../context.ts'
@@ -62,16 +72,29 @@ export class PoolKeeper {
 function nextChore(context: Context): Chore | undefined {
   const { agreement, config, ports } = context
   const [mesh, site] = [agreement.mesh.state, agreement.site.state]
-  const atSite = (command: SiteCommand): Chore => (done) => agreement.proposeSite(command, done)
-  const atMesh = (command: MeshCommand): Chore => (done) => agreement.proposeMesh(command, done)
+  const atSite =
+    (command: SiteCommand): Chore =>
+    (done) =>
+      agreement.proposeSite(command, done)
+  const atMesh =
+    (command: MeshCommand): Chore =>
+    (done) =>
+      agreement.proposeMesh(command, done)
   const pool = openPool(site, mesh)
   if (pool === undefined) {
     const next = { generation: generationOf(site), meshGeneration: generationOf(mesh) }
-    const isBehind = site.pool?.generation === next.generation && site.pool.meshGeneration > next.meshGeneration
-    return isBehind ? undefined : atSite({ kind: 'pool-open', id: newUlid(ports.clock.wallMs(), ports.dice), ...next })
+    const isBehind =
+      site.pool?.generation === next.generation && site.pool.meshGeneration > next.meshGeneration
+    return isBehind
+      ? undefined
+      : atSite({ kind: 'pool-open', id: newUlid(ports.clock.wallMs(), ports.dice), ...next })
   }
   const vm = Object.values(site.vms).find(
-    (each) => !each.deleting && !each.move && unaddressed(mesh, site, each).length > 0 && !whyNoAddresses(context, each),
+    (each) =>
+      !each.deleting &&
+      !each.move &&
+      unaddressed(mesh, site, each).length > 0 &&
+      !whyNoAddresses(context, each),
   )
   if (vm !== undefined) return (done) => completeAddresses(context, vm, done)
   for (const network of networksOf(mesh)) {
@@ -90,22 +113,45 @@ function nextChore(context: Context): Chore | undefined {
   if (deleted.length < NETWORKS_MAX / 2) return undefined
   return inTurn(
     (done) => caughtUp(context, 'mesh', done),
-    (done) => agreement.proposeSite({ kind: 'pool-forget', networks: deleted.sort().slice(0, 1).filter(isDeleted), returns: [] }, done),
+    (done) =>
+      agreement.proposeSite(
+        { kind: 'pool-forget', networks: deleted.sort().slice(0, 1).filter(isDeleted), returns: [] },
+        done,
+      ),
   )
 }
 
-function blockCommand({ agreement, config }: Context, network: MeshNetwork, pool: Pool): MeshCommand | undefined {
+function blockCommand(
+  { agreement, config }: Context,
+  network: MeshNetwork,
+  pool: Pool,
+): MeshCommand | undefined {
   const terms = { network: network.id, site: config.identity.site }
   const awaited = unreported(agreement.mesh.state, network)
   if (awaited.includes(terms.site)) {
     const held = Object.values(agreement.site.state.vms).flatMap(({ addresses = [] }) =>
       addresses.flatMap((each) => (each.network === network.id ? each.address : [])),
     )
-    const used = [...Object.keys(pool.issued[network.id] ?? {}), ...held].map((each) => blockOf(network, each))
+    const used = [...Object.keys(pool.issued[network.id] ?? {}), ...held].map((each) =>
+      blockOf(network, each),
+    )
     return { kind: 'blocks-report', ...terms, generation: pool.meshGeneration, blocks: [...new Set(used)] }
   }
-  if (awaited.length > 0 || freeBlocks(network) === 0 || freeAddresses(network, pool).length >= network.blockSize) return undefined
-  return { kind: 'blocks-grant', ...terms, pool: pool.id, total: Math.max(2, blocksOf(network, pool.id).length + 1) }
+  if (
+    awaited.length > 0 ||
+    freeBlocks(network) === 0 ||
+    freeAddresses(network, pool).length >= network.blockSize
+  )
+    return undefined
+  return {
+    kind: 'blocks-grant',
+    ...terms,
+    pool: pool.id,
+    total: Math.max(2, blocksOf(network, pool.id).length + 1),
+  }
 }
 
-const inTurn = (first: Chore, second: Chore): Chore => (done) => first((outcome) => (outcome.ok ? second(done) : done(outcome)))
+const inTurn =
+  (first: Chore, second: Chore): Chore =>
+  (done) =>
+    first((outcome) => (outcome.ok ? second(done) : done(outcome)))

@@ -227,7 +227,10 @@ function propose(
   changing.set(agreement, vms)
   if (vms.has(id)) return done(failed({ code: 'BUSY', vm: name, by: 'another vm set' }))
   vms.add(id)
-  const commit = (committed: Done<unknown>): void => completeAddresses(context, { id, addresses, spec: command.spec }, (issued) => issued.ok ? agreement.proposeSite(command, committed) : committed(issued))
+  const commit = (committed: Done<unknown>): void =>
+    completeAddresses(context, { id, addresses, spec: command.spec }, (issued) =>
+      issued.ok ? agreement.proposeSite(command, committed) : committed(issued),
+    )
   moves.siteTies.join({ ...command, id }, commit, (outcome) => {
     vms.delete(id)
     done(outcome)

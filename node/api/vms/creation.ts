@@ -157,9 +157,21 @@ function create(context: Context, order: Order, done: CallOf<'vm.create'>['done'
       }
       if (order.dryRun === true) return end(whyNoAddresses(context, { id: vm, spec: text }) ?? ok(undefined))
       const record = { name: spec.name, spec: text, wanted: start ? 'running' : 'stopped' } as const
-      const entry = { kind: 'vm-create', vm, ...record, disks: sized, host: placed.host, ...(origin && { origin }) } as const
+      const entry = {
+        kind: 'vm-create',
+        vm,
+        ...record,
+        disks: sized,
+        host: placed.host,
+        ...(origin && { origin }),
+      } as const
       const commit = (committed: Done<unknown>): void =>
-        withAddresses(context, { id: vm, spec: text }, (addresses, next) => agreement.proposeSite({ ...entry, ...(addresses && { addresses }) }, next), committed)
+        withAddresses(
+          context,
+          { id: vm, spec: text },
+          (addresses, next) => agreement.proposeSite({ ...entry, ...(addresses && { addresses }) }, next),
+          committed,
+        )
       const propose = (): void =>
         replaces === undefined ? context.moves.siteTies.join({ ...record, id: vm }, commit, end) : commit(end)
       if (userData === undefined) return propose()

@@ -13,6 +13,7 @@ import { VMS } from './vms.ts'
 import { WORK } from './work.ts'
 import { POINTS } from './points.ts'
 import { PLACEMENT_RULES } from './placement.ts'
+import { NETWORKS } from './networks.ts'
 
 /** By the `kind` of an envelope. */
 const VIEWS: Readonly<Record<string, View>> = {
@@ -24,6 +25,7 @@ const VIEWS: Readonly<Record<string, View>> = {
   ...BALANCE,
   ...PEERS,
   ...OPERATORS,
+  ...NETWORKS,
   ...GROUPS,
   ...WORK,
   ...IMAGES,

@@ -12,7 +12,10 @@ export function nicOf(text: string): Nic {
   const bridge = /^bridge=(.+)$/.exec(kind)?.[1]
   const network = ['user', 'bridge'].includes(kind) ? undefined : /^(?:network=)?([^=]+)$/.exec(kind)?.[1]
   const pairs = rest.map((each) => /^([^=]+)=(.+)$/.exec(each)?.slice(1) ?? [])
-  if ((kind !== 'user' && (bridge ?? network) === undefined) || pairs.some(([key = '']) => !KEYS.includes(key)))
+  if (
+    (kind !== 'user' && (bridge ?? network) === undefined) ||
+    pairs.some(([key = '']) => !KEYS.includes(key))
+  )
     refuse(`write user, bridge=NAME or the name of a network, then ${KEYS.join(', ')} as ,KEY=VALUE`)
   const values = (name: string): string[] => [
     ...new Set(pairs.flatMap(([key, value = '']) => (key === name ? [value] : []))),

@@ -11,7 +11,19 @@ import { withImages } from '../missing-images.ts'
 import type { Session } from '../session.ts'
 import { untilRunning } from '../start-wait.ts'
 import { readBytes, textOf } from '../text-input.ts'
-import { cpusOf, labelsOf, MACHINE_FLAGS, machineOf, NAME_FLAGS, namesOf, nicsOf, OPTION_FLAGS, optionsOf, userDataOf, withForwards } from './vm-flags.ts'
+import {
+  cpusOf,
+  labelsOf,
+  MACHINE_FLAGS,
+  machineOf,
+  NAME_FLAGS,
+  namesOf,
+  nicsOf,
+  OPTION_FLAGS,
+  optionsOf,
+  userDataOf,
+  withForwards,
+} from './vm-flags.ts'
 import { must } from '../../../protocols/outcome.ts'
 import { HEALTH_FLAGS, healthFlagOf, healthOf } from './vm-health-flags.ts'
 import { placementOf, RULE_FLAGS } from './vm-rule-flags.ts'

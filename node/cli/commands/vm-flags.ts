@@ -35,7 +35,11 @@ export const MACHINE_FLAGS = {
 
 export const NAME_FLAGS: readonly OptionRow[] = [
   { flags: '--tag <name>', summary: "its tags, for the rules of networks; '' for none", repeat: true },
-  { flags: '--service <name>', summary: "the services that it carries, as NAME.internal; '' for none", repeat: true },
+  {
+    flags: '--service <name>',
+    summary: "the services that it carries, as NAME.internal; '' for none",
+    repeat: true,
+  },
 ]
 
 /** The keys that NAME_FLAGS have set, with `none` for an empty list. */

@@ -6,7 +6,18 @@ import { shownWithSites } from '../../base/text.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { VM, VMS } from './arguments.ts'
-import { cpusOf, labelsOf, MACHINE_FLAGS, machineOf, NAME_FLAGS, namesOf, nicsOf, OPTION_FLAGS, optionsOf, withForwards } from './vm-flags.ts'
+import {
+  cpusOf,
+  labelsOf,
+  MACHINE_FLAGS,
+  machineOf,
+  NAME_FLAGS,
+  namesOf,
+  nicsOf,
+  OPTION_FLAGS,
+  optionsOf,
+  withForwards,
+} from './vm-flags.ts'
 import { withImages } from '../missing-images.ts'
 import { changesDisks, DISK_FLAGS, disksOf } from './vm-disk-flags.ts'
 import type { Answered } from '../../control/client.ts'

@@ -7,7 +7,15 @@ import { issuedAddress } from '../../../protocols/networks.ts'
 import { failed, ok } from '../../../protocols/outcome.ts'
 import { integer, list } from '../../../protocols/shape.ts'
 import { meshRow } from '../commands.ts'
-import { blockCount, blockOf, blocksOf, networkFields, networkNamed, networksOf, unreported } from '../networks.ts'
+import {
+  blockCount,
+  blockOf,
+  blocksOf,
+  networkFields,
+  networkNamed,
+  networksOf,
+  unreported,
+} from '../networks.ts'
 import { OPERATOR, type Proposer } from '../proposers.ts'
 import { generation, generationOf } from '../recovery.ts'
 
@@ -58,7 +66,12 @@ export const NETWORK_COMMANDS = {
   }),
 
   /** After a recovery of the mesh's group: the blocks from which the site has issued addresses, or its VMs have them. */
-  'blocks-report': meshRow({ network: ulid, site: siteId, generation, blocks: list(integer(0, BLOCKS_MAX - 1), BLOCKS_MAX) })({
+  'blocks-report': meshRow({
+    network: ulid,
+    site: siteId,
+    generation,
+    blocks: list(integer(0, BLOCKS_MAX - 1), BLOCKS_MAX),
+  })({
     ...OF_SITE,
     apply(state, { blocks, site, ...command }) {
       const network = state.networks?.[command.network]

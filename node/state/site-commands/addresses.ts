@@ -43,21 +43,26 @@ export const ADDRESS_COMMANDS = {
   }),
 
   /** STALE when another entry has taken the address, or the pool has changed. */
-  'address-issue': siteRow({ pool: ulid, meshGeneration: generation, held: issuedAddress, holder: text(64) })({
-    ...OF_LEADER,
-    by: OPERATOR,
-    apply(state, { held: { address, network, serial }, holder, ...by }) {
-      const { pool } = state
-      const last = pool?.issued[network]?.[address]?.serial ?? 0
-      const isOpen = pool?.id === by.pool && pool.generation === generationOf(state) && pool.meshGeneration === by.meshGeneration
-      if (!isOpen || serial !== last + 1)
-        return failed({ code: 'STALE', what: address, expected: `${serial - 1}`, found: `${last}` })
-      if (pool.issued[network] === undefined && Object.keys(pool.issued).length >= 2 * NETWORKS_MAX)
-        return failed({ code: 'RATE_LIMITED', what: { say: 'networks' }, retryAfterMs: 0 })
-      ;(pool.issued[network] ??= {})[address] = { holder, serial }
-      return ok(undefined)
+  'address-issue': siteRow({ pool: ulid, meshGeneration: generation, held: issuedAddress, holder: text(64) })(
+    {
+      ...OF_LEADER,
+      by: OPERATOR,
+      apply(state, { held: { address, network, serial }, holder, ...by }) {
+        const { pool } = state
+        const last = pool?.issued[network]?.[address]?.serial ?? 0
+        const isOpen =
+          pool?.id === by.pool &&
+          pool.generation === generationOf(state) &&
+          pool.meshGeneration === by.meshGeneration
+        if (!isOpen || serial !== last + 1)
+          return failed({ code: 'STALE', what: address, expected: `${serial - 1}`, found: `${last}` })
+        if (pool.issued[network] === undefined && Object.keys(pool.issued).length >= 2 * NETWORKS_MAX)
+          return failed({ code: 'RATE_LIMITED', what: { say: 'networks' }, retryAfterMs: 0 })
+        ;(pool.issued[network] ??= {})[address] = { holder, serial }
+        return ok(undefined)
+      },
     },
-  }),
+  ),
 
   /** For addresses that no VM has. Those of a VM are released with it. */
   'addresses-release': siteRow({ addresses: issuedAddresses })({
