@@ -17,6 +17,7 @@ export type Desk = {
   readonly cluster: Cluster
   readonly dice: Random
   readonly acknowledged: Acknowledged
+  readonly nics?: readonly object[] | undefined
 }
 
 type Typed = { readonly params: object; readonly answered?: (outcome: Outcome<unknown>) => void }
@@ -102,7 +103,11 @@ export const COMMANDS: Partial<Record<Method, Command>> = {
       const { name: host, site } = dice.pick(cluster.hosts).terms
       const where = dice.chance(0.4) && dice.pick([{ site }, { site: 'auto' }, { host }])
       return {
-        params: { spec: { ...specNamed(name), ...rules }, start: dice.chance(0.8), ...where },
+        params: {
+          spec: { ...specNamed(name), ...rules, ...(desk.nics && { nics: desk.nics }) },
+          start: dice.chance(0.8),
+          ...where,
+        },
         answered: (outcome) => {
           if (!outcome.ok) return
           const created = outcome.value as Answer<'vm.create'>
@@ -264,6 +269,9 @@ export const COMMANDS: Partial<Record<Method, Command>> = {
   'site.witness': { weight: 0, type: always({ name: 'aa' }) },
   'site.witnesses': { weight: 0, type: always({ name: 'aa' }) },
   'site.protect': { weight: 0, type: always({ changes: { every: '10s' } }) },
+  // The scenario `addresses` has a network.
+  'network.create': { weight: 0, type: always({ name: 'shop', subnet: '10.77.0.0/16' }) },
+  'network.delete': { weight: 0, type: always({ name: 'shop' }) },
   // The scenario `sleep` types these.
   'peer.sleep': { weight: 0, type: always({ name: 'self' }) },
   'peer.wake': { weight: 0, type: always({ name: 'self' }) },

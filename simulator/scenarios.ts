@@ -16,6 +16,7 @@ import { restore } from './scenarios/restore.ts'
 import { ROLES } from './scenarios/roles.ts'
 import { scale } from './scenarios/scale.ts'
 import { sleep } from './scenarios/sleep.ts'
+import { addresses } from './scenarios/addresses.ts'
 
 export const SCENARIOS: readonly Scenario[] = [
   mesh,
@@ -30,6 +31,7 @@ export const SCENARIOS: readonly Scenario[] = [
   diskFull,
   restore,
   operators,
+  addresses,
   quiet,
   sleep,
   scale,

@@ -43,7 +43,7 @@ export const needsOf = ({ cpuModel, firmware, machine, nics }: VmSpec): unknown 
 ]
 
 /** A site takes these keys only once all of its hosts know them (node/vm/spec-levels.ts). */
-const GATED: ReadonlySet<string> = new Set(['protect', 'health', 'watchdog', 'placement'])
+const GATED = /^(protect|health|watchdog|placement|tags|services|nics\[\d+\]\.(network|rateMbit))$/
 
 /**
  * Why a host cannot run the VM; undefined when it can.
@@ -52,7 +52,7 @@ const GATED: ReadonlySet<string> = new Set(['protect', 'health', 'watchdog', 'pl
  */
 export function whyUnable(spec: string, has: Abilities | undefined): Words | undefined {
   if (has === undefined) {
-    const key = keysOfNewer({ spec }).find((each) => !GATED.has(each))
+    const key = keysOfNewer({ spec }).find((each) => !GATED.test(each))
     return key === undefined ? undefined : { say: 'not-announced', key }
   }
   const parsed = specOf({ spec })

@@ -231,8 +231,10 @@ export class Capturer {
   #hold(draft: Draft, terms: Terms, answer: Done<Point>): void {
     const earlier = this.#holdings.of(draft.vm).map((each) => each.point)
     const before = earlier.findLast(({ epoch }) => compareEpochs(epoch, draft.epoch) === 0)
+    const addresses = this.#ports.vms.grantOf(draft.vm)?.addresses
     const point = {
       lineage: lineageAfter(before),
+      ...(addresses && { addresses }),
       ...draft,
       disks: sized(draft.disks),
       spec: specFor(draft),

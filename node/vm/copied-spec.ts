@@ -4,10 +4,11 @@ import { whyUnreachable } from './health.ts'
 
 /**
  * A copy loses what only one VM can have: MAC and IP addresses, forwarded ports, and the meta data with its instance id. So cloud-init sets
- * it up as a new machine. An isolated one is there to be looked at: without cards and without cloud-init, which could change its data.
+ * it up as a new machine. It carries no service, whose clients would get its old data.
+ * An isolated one is there to be looked at: without cards and without cloud-init, which could change its data.
  */
 export function copiedSpec(
-  { cloudInit, health, protect, ...spec }: VmSpec,
+  { cloudInit, health, protect, services: _, ...spec }: VmSpec,
   name: string,
   isIsolated: boolean,
 ): VmSpec {

@@ -22,6 +22,7 @@ import { grantsOf } from './operators/interventions.ts'
 import { type Move, MOVE_WAIT_MS, whenMoving } from './operators/moves.ts'
 import { plotOf } from './operators/plots.ts'
 import type { Stage } from './operators/stage.ts'
+import type { World } from '../world.ts'
 
 const CHUNK_BYTES = 4_096
 const FOUNDERS = 3
@@ -56,42 +57,53 @@ export const operators: Scenario = {
     'rebalanced',
   ],
 
-  run(world, peers, moment) {
-    const sites = [
-      { name: 'harbour', peers: Math.max(FOUNDERS, peers - 3) },
-      { name: 'hill', peers: 2 },
-      { name: 'cove', peers: 1 },
-    ]
-    const content = { bytes: 64 * CHUNK_BYTES, chunkBytes: CHUNK_BYTES, dataChunks: 24 }
-    const images = new Map([['base.raw', simGuestImage({ seed: world.seed, ...content })]])
-    const dice = world.random('operators')
-    const founders = dice.chance(0.7) ? FOUNDERS : 1
-    const cluster = new Cluster(world, { sites, memoryMiB: 16_384, images, founders })
-    const desk: Desk = { cluster, dice, acknowledged: new Acknowledged() }
-    cluster.form(() => moment('formed'))
-    world.after(AT.images, () => {
-      for (const host of cluster.hosts) {
-        if (dice.chance(0.5)) host.disks.shelf.prepareMs = dice.below(6_000)
-        cluster.ask(host, 'image.import', { name: 'base', path: 'base.raw', format: 'raw' }, () => {})
-      }
-    })
-    const isLong = world.seed % LONG_EVERY === 0
-    const stage: Stage = { ...desk, moment, isLong, unshown: new Map(), isPaused: false }
-    let endMs = Infinity
-    const type = (): void => {
-      if (world.nowMs >= endMs) return
-      if (!stage.isPaused) typeOne(desk)
-      world.after(TYPED_MS.least + dice.below(TYPED_MS.range), type)
+  run: (world, peers, moment) => runOperators(world, peers, moment),
+}
+
+/** The cards of all VMs, and what else is typed with each command. */
+type Extras = Pick<Desk, 'nics'> & { readonly type?: (stage: Stage) => void }
+
+export function runOperators(
+  world: World,
+  peers: number,
+  moment: Stage['moment'],
+  { nics, type: typeMore }: Extras = {},
+) {
+  const sites = [
+    { name: 'harbour', peers: Math.max(FOUNDERS, peers - 3) },
+    { name: 'hill', peers: 2 },
+    { name: 'cove', peers: 1 },
+  ]
+  const content = { bytes: 64 * CHUNK_BYTES, chunkBytes: CHUNK_BYTES, dataChunks: 24 }
+  const images = new Map([['base.raw', simGuestImage({ seed: world.seed, ...content })]])
+  const dice = world.random('operators')
+  const founders = dice.chance(0.7) ? FOUNDERS : 1
+  const cluster = new Cluster(world, { sites, memoryMiB: 16_384, images, founders })
+  const desk: Desk = { cluster, dice, acknowledged: new Acknowledged(), nics }
+  cluster.form(() => moment('formed'))
+  world.after(AT.images, () => {
+    for (const host of cluster.hosts) {
+      if (dice.chance(0.5)) host.disks.shelf.prepareMs = dice.below(6_000)
+      cluster.ask(host, 'image.import', { name: 'base', path: 'base.raw', format: 'raw' }, () => {})
     }
-    world.after(AT.typing, type)
-    world.after(AT.cut, () =>
-      cutOff(stage, () => {
-        endMs = world.nowMs
-        cleanUp(stage)
-      }),
-    )
-    return { ...checks(stage), ...(isLong && { virtualMs: operators.virtualMs + RESERVATION_MS }) }
-  },
+  })
+  const isLong = world.seed % LONG_EVERY === 0
+  const stage: Stage = { ...desk, moment, isLong, unshown: new Map(), isPaused: false }
+  let endMs = Infinity
+  const type = (): void => {
+    if (world.nowMs >= endMs) return
+    if (!stage.isPaused) typeOne(desk)
+    if (!stage.isPaused) typeMore?.(stage)
+    world.after(TYPED_MS.least + dice.below(TYPED_MS.range), type)
+  }
+  world.after(AT.typing, type)
+  world.after(AT.cut, () =>
+    cutOff(stage, () => {
+      endMs = world.nowMs
+      cleanUp(stage)
+    }),
+  )
+  return { cluster, ...checks(stage), ...(isLong && { virtualMs: operators.virtualMs + RESERVATION_MS }) }
 }
 
 const between = (dice: Random, { least, range }: { least: number; range: number }): number =>

@@ -84,6 +84,8 @@ const FROM_ANYWHERE: Questions = {
   'job.show': [{ name: 'none' }, 'NOT_FOUND'],
   'job.cancel': [{ name: 'none', force: true }, 'NOT_FOUND'],
   'raft.health': [{ group: 'site/aa' }, 'ok'],
+  'network.overlaps': [{ subnet: '10.77.0.0/16' }, 'ok'],
+  'network.users': [{ name: 'shop' }, 'ok'],
   'capacity.read': [{}, 'ok'],
   'site.prices': [{}, 'USAGE'],
   'site.offer': [{ host: aa2 }, 'ok'],
@@ -204,6 +206,7 @@ const MESH_LIES: {
   'peer-drain': [{ peer: victim, draining: true }, false],
   'peer-remove': [{ peer: victim, nowMs: 1, orphans: 0, by: aa2 ?? '' }, true],
   'site-overdraw': [{ site: aa ?? '', untilMs: 0 }, false],
+  'blocks-grant': [{ network: ULID, site: aa ?? '', pool: ULID, total: 2 }, true],
   'site-remove': [{ site: aa ?? '' }, false],
   'vm-recover': [
     {

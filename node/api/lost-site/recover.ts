@@ -163,7 +163,7 @@ function take(context: Context, job: PointJob, point: Point, order: Params<'reco
   const { agreement, config, ports } = context
   const { peer: host, site: to } = config.identity
   const { from, lostMs, spec, start } = order
-  const { disks, epoch, vm } = point
+  const { addresses, disks, epoch, vm } = point
   const { name } = specOf(order)
   const site = agreement.mesh.state.sites[from]?.name ?? from
   if (job.isCancelled()) return job.end(cancelled(`the recovery of ${name}`))
@@ -179,7 +179,19 @@ function take(context: Context, job: PointJob, point: Point, order: Params<'reco
     atMs: Math.round(ports.clock.wallMs()),
     lostMs,
   }
-  const terms = { m: job.id, vm, name, from, to, host, epoch, spec, disks, recovered }
+  const terms = {
+    m: job.id,
+    vm,
+    name,
+    from,
+    to,
+    host,
+    epoch,
+    spec,
+    disks,
+    recovered,
+    ...(addresses && { addresses }),
+  }
   job.phase('starting')
   agreement.proposeMesh(
     { kind: 'vm-recover', ...terms, wanted: start ? 'running' : 'stopped' },

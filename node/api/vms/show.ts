@@ -12,6 +12,9 @@ import type { VmView } from '../../rpc/views.ts'
 import { showArriving, showVm } from './list.ts'
 import { MIB, slotted, withoutDiskHistory } from '../../vm/disk-slots.ts'
 import { breachOf } from '../placement/rule-checks.ts'
+import { networksIn } from '../networks/addresses.ts'
+import type { VmRecord } from '../../../protocols/vm-record.ts'
+import type { Answer } from '../../rpc/operations.ts'
 
 export const VM_DETAIL = {
   'vm.show'(context, call) {
@@ -26,12 +29,18 @@ export const VM_DETAIL = {
           spec,
           protect: context.points.ruleOf(vm),
           diskSizesMiB: diskSizesOf(vm),
+          ...networksOf(vm),
           ...(breach && { brokenRule: breach.why }),
         }),
       )
     })
   },
 } satisfies Handlers
+
+function networksOf(vm: VmRecord): Pick<Answer<'vm.show'>, 'networks'> {
+  const held = (vm.addresses ?? []).filter(({ name }) => networksIn(vm).includes(name))
+  return held.length === 0 ? {} : { networks: held.map(({ address, name }) => ({ network: name, address })) }
+}
 
 const diskSizesOf = (vm: SiteVm): number[] =>
   slotted(specOf(vm)).map(
@@ -49,7 +58,7 @@ function findArriving(context: Context, name: string): { vm: VmView; spec: VmSpe
   const found = find('vm', name, all, context.config.identity.siteName)
   if (!found.ok) return undefined
   const { move, ...vm } = found.value
-  return { vm, spec: withoutUserData(withoutDiskHistory(specOf(move))) }
+  return { vm, spec: withoutUserData(withoutDiskHistory(specOf(move))), ...networksOf(move) }
 }
 
 /** Its spec as operators see it. Renamed images have their present names, so that another VM can be created from it. */

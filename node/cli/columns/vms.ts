@@ -65,6 +65,7 @@ type Detail = {
   vm: VmView
   spec: VmSpec
   brokenRule?: string
+  networks?: { network: string; address: string }[]
   access?: GuestAddresses & { atNextStart?: string[] }
 }
 
@@ -110,6 +111,13 @@ export const VMS: Readonly<Record<string, View>> = {
         },
       },
       { key: 'addresses', wide: true, value: ({ access }) => (access && reached(access)) ?? null },
+      {
+        key: 'networks',
+        wide: true,
+        value: ({ networks = [] }) => list(networks.map((each) => `${each.network} ${each.address}`)),
+      },
+      { key: 'tags', wide: true, value: ({ spec }) => list(spec.tags ?? []) },
+      { key: 'services', wide: true, value: ({ spec }) => list(spec.services ?? []) },
       { key: 'log-in', wide: true, value: ({ access }) => access?.ssh ?? null },
       {
         key: 'qemu-as-root',

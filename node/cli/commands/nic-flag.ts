@@ -36,7 +36,7 @@ export function nicOf(text: string): Nic {
   if (vlan !== undefined && !/^\d+$/.test(vlan)) refuse('a VLAN is a number from 1 to 4094')
   const nameServers = values('dns')
   const rate = single('rate', values('rate'))
-  const [, amount, unit = ''] = /^(\d+(?:\.\d+)?) ?([kmg])(?:bit(?:\/s)?|bps)$/i.exec(rate ?? '') ?? []
+  const [, amount, unit = ''] = /^(\d+(?:\.\d+)?) ?([kmgKMG])(?:[bB]it(?:\/s)?|bps)$/.exec(rate ?? '') ?? []
   if (rate !== undefined && amount === undefined) refuse('write a rate as 500kbit, 10Mbit or 1Gbit')
   const given = {
     bridge,

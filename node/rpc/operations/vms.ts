@@ -93,6 +93,10 @@ export const VMS = {
       vm: vmView,
       spec: vmSpec,
       protect: protection.optional().describe("the rule in force: the spec's, or else the site's"),
+      networks: z
+        .array(z.object({ network: z.string(), address: z.string() }))
+        .optional()
+        .describe('its address on each network'),
       brokenRule: z.string().optional().describe('a hard rule that it breaks where it is'),
       diskSizesMiB: z
         .array(z.number())
