@@ -46,7 +46,7 @@ function churn({ cluster, dice, moment }: Stage, spare: string[]): void {
     return cluster.ask(at, 'network.create', NETWORK, () => {})
   const [name] = dice.chance(0.35) ? spare.splice(dice.below(spare.length), 1) : []
   if (name !== undefined)
-    cluster.ask(at, 'vm.delete', OPERATIONS['vm.delete'].params.parse({ name }), () => {})
+    cluster.ask(at, 'vm.delete', OPERATIONS['vm.delete'].params.parse({ name }) as object, () => {})
   const spec = { ...specNamed(`spare-${Math.round(cluster.world.nowMs)}`), nics: NICS }
   cluster.ask<Answer<'vm.create'>>(at, 'vm.create', { spec, start: false, dryRun: false }, (created) => {
     if (created.ok) spare.push(created.value.id)

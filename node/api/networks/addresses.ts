@@ -16,8 +16,8 @@ import type { Context } from '../context.ts'
 type Issue = Omit<Extract<SiteCommand, { kind: 'address-issue' }>, 'holder'>
 type Vm = { readonly id: VmId; readonly spec: string; readonly addresses?: IssuedAddress[] | undefined }
 
-/** For a network that was just created, or a block that is on its way. */
-const ARRIVAL_MS = 3_000
+/** For a network that was just created, or a block that is on its way. A follower waits 2 s for the whole request. */
+const ARRIVAL_MS = 1_000
 /** Another peer of the site may choose the same address at the same moment. */
 const ATTEMPTS_MAX = 5
 /** After these no log has the VM. After any other failure its addresses stay taken. */
