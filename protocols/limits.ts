@@ -368,6 +368,12 @@ export const BLOCKS_MAX = 4_096
 export const ADDRESSES_OF_VM_MAX = 2 * NICS_MAX
 /** Of a network. The first packet of a connection is compared with each. */
 export const NETWORK_RULES_MAX = 256
+/** Of a network: one for the LAN of each site of a large mesh. Every router has a route to each. */
+export const ENTRY_HOSTS_MAX = 512
+/** Of a network. Every peer keeps them, and each is a rule at its entry host. */
+export const PUBLISHED_PORTS_MAX = 1_024
+/** Of a network. Every router has a route to each. */
+export const LAPTOPS_MAX = 256
 /** Tags of a VM, and its services. All hosts of its networks keep them. */
 export const TAGS_MAX = 16
 

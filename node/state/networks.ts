@@ -25,7 +25,8 @@ import {
   serial,
   subnet,
 } from '../../protocols/networks.ts'
-import { dictionary, integer, list, type Of, record, text } from '../../protocols/shape.ts'
+import { dictionary, integer, list, type Of, optional, record, text } from '../../protocols/shape.ts'
+import { entries } from './network-entries.ts'
 import { generation, generationOf, type Recovering } from './recovery.ts'
 
 const BLOCK_SIZE = { min: 4, max: 64 }
@@ -44,6 +45,7 @@ const networkShape = record({
   ...networkFields,
   /** The first one that matches decides. */
   rules: list(networkRule, NETWORK_RULES_MAX),
+  entries: optional(entries),
   /** By their number in the subnet. `pool` is empty for one that was reported after a recovery. */
   blocks: dictionary(record({ site: siteId, pool: text(26, 0) }), BLOCKS_MAX),
   /** Addresses whose holders were deleted away from the site that issued them. */
