@@ -664,6 +664,12 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
     next: (f) =>
       `godwit network show ${f.network}; deleting a VM that was created at ${f.site} frees its address`,
   },
+  NETWORK_SETUP: {
+    retry: true,
+    exit: 1,
+    say: (f) => `cannot set up this host's part of a network: ${f.program}: ${f.why}`,
+    next: () => 'godwit doctor',
+  },
   NETWORK_IN_USE: {
     retry: false,
     exit: 4,
