@@ -1,9 +1,10 @@
 /**
  * What `npm run demo`, `npm test` and `npm run check` do first: the packages of package-lock.json through `npm ci`, and
- * QEMU and iproute2 through apt when they are missing. Plain JavaScript for Node 20 without packages, because on a
+ * QEMU and network tools through apt when they are missing. Plain JavaScript for Node 20 without packages, because on a
  * fresh clone there is nothing else yet. Costs under 100 ms when nothing is to do.
  *
- * With `--packages` it leaves the system alone: type checks and simulations run without QEMU.
+ * With `--packages` it leaves the system alone: type checks and simulations run without QEMU. `--long` adds what
+ * only drills and benchmarks need.
  *
  * Ends with 0, or with 2 and one line on stderr that says what to install.
  */
@@ -26,6 +27,25 @@ const TOOLS = [
   ['qemu-storage-daemon', 'qemu-system-common'],
   ['ip', 'iproute2'],
   ['tc', 'iproute2'],
+  // Networks between sites need root, and so do their tests.
+  ...(process.platform === 'linux' && process.getuid() === 0
+    ? [
+        ['nft', 'nftables'],
+        ['dnsmasq', 'dnsmasq-base'],
+        ['wg', 'wireguard-tools'],
+        ['wireguard-go', 'wireguard-go'],
+        ['ping', 'iputils-ping'],
+        ['mkfs.ext4', 'e2fsprogs'],
+      ]
+    : []),
+  ...(process.argv.includes('--long')
+    ? [
+        ['ssh', 'openssh-client'],
+        ['psql', 'postgresql-client'],
+        ['tcpdump', 'tcpdump'],
+        ['iperf3', 'iperf3'],
+      ]
+    : []),
 ]
 /** Another apt may hold the lock: unattended upgrades do, for minutes, on a machine that has just booted. */
 const APT_LOCK_SECONDS = 300
@@ -120,6 +140,8 @@ function run(program, args, env = {}, show = true) {
 function inPath(program) {
   const folders = [...(process.env['PATH'] ?? '').split(delimiter), '/usr/sbin', '/sbin']
   return folders.some((folder) => {
+    // It has an `nft` that is not nftables.
+    if (folder.includes('node_modules')) return false
     try {
       accessSync(join(folder, program), constants.X_OK)
       return true

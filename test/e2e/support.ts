@@ -5,7 +5,7 @@
  */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { closeSync, mkdtempSync, openSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
-import { createServer } from 'node:net'
+import { createServer, isIP } from 'node:net'
 import { availableParallelism, loadavg, tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -61,7 +61,8 @@ export type PeerOptions = {
   readonly driver?: 'auto' | 'tcg' | 'none'
   readonly folder?: string
   readonly markDir?: string
-  readonly address?: string
+  /** What it listens on, IPv4 or IPv6. */
+  readonly address?: string | readonly string[]
   /** A port that others know already. */
   readonly listen?: number
   readonly prefix?: readonly string[]
@@ -104,18 +105,23 @@ export class Mesh {
     const config = join(this.folder, `${name}.yaml`)
     const [listen, joinListener, http, operators] = await freePorts(4)
     const ports = { listen: options.listen ?? listen ?? 0, join: joinListener ?? 0, http: http ?? 0 }
+    const on = (port = 0): string =>
+      `[${[address]
+        .flat()
+        .map((each) => `/ip${isIP(each)}/${each}/tcp/${port}`)
+        .join(', ')}]`
     writeFileSync(
       config,
       [
         `dataDir: ${folder}`,
         `markDir: ${options.markDir ?? join(this.folder, 'marks')}`,
         `name: ${name}`,
-        `listen: [/ip4/${address}/tcp/${ports.listen}]`,
-        `joinListen: [/ip4/${address}/tcp/${ports.join}]`,
+        `listen: ${on(ports.listen)}`,
+        `joinListen: ${on(ports.join)}`,
         `http: { listen: '127.0.0.1:${ports.http}' }`,
         // Two ports higher may be another's.
-        `bulkListen: [/ip4/${address}/tcp/0]`,
-        ...(options.operators ? [`operatorListen: [/ip4/${address}/tcp/${operators}]`] : []),
+        `bulkListen: ${on()}`,
+        ...(options.operators ? [`operatorListen: ${on(operators)}`] : []),
         'mdns: false',
         `driver: ${driver}`,
         `capacity: { cpus: ${cpus}, memoryMiB: ${memoryMiB}, diskGiB: ${diskGiB} }`,

@@ -1,25 +1,33 @@
-/** The disk of a real Debian server (debian-server.sh). It is kept in a cache folder, and built again when its recipe has changed. */
+/** The disks of real Linux guests. Each is kept in a cache folder, and built again when its recipe has changed. */
 import { execFile } from 'node:child_process'
 import { createHash } from 'node:crypto'
-import { existsSync, readFileSync } from 'node:fs'
+import { existsSync, globSync, readFileSync } from 'node:fs'
 import { mkdir, mkdtemp, rm } from 'node:fs/promises'
 import { homedir, tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 
-const RECIPE = join(import.meta.dirname, 'debian-server.sh')
-/** It takes two to six minutes on an idle machine. */
+/** The server takes two to six minutes on an idle machine. */
 const BUILD_MS = 30 * 60_000
 
-export async function serverImage(): Promise<string> {
-  const recipe = createHash('sha256').update(readFileSync(RECIPE)).digest('hex').slice(0, 16)
+/** A whole Debian with systemd and cloud-init (debian-server.sh). */
+export const serverImage = (): Promise<string> => built('debian-server', 'qcow2')
+
+/** Boots in seconds with 128 MiB (small-linux.sh). */
+export const smallImage = (...extras: 'database'[]): Promise<string> => built('small-linux', 'raw', extras)
+
+async function built(name: string, format: string, args: readonly string[] = []): Promise<string> {
+  const recipe = join(import.meta.dirname, `${name}.sh`)
+  const hash = createHash('sha256').update(args.join())
+  for (const file of [recipe, ...globSync(join(import.meta.dirname, name, '*')).toSorted()])
+    hash.update(readFileSync(file))
   const cache = join(process.env['XDG_CACHE_HOME'] ?? join(homedir(), '.cache'), 'godwit')
-  const image = join(cache, `debian-server-${recipe}.qcow2`)
+  const image = join(cache, `${name}-${hash.digest('hex').slice(0, 16)}.${format}`)
   if (existsSync(image)) return image
   await mkdir(cache, { recursive: true })
   const folder = await mkdtemp(join(tmpdir(), 'godwit-server-'))
   try {
-    await promisify(execFile)(RECIPE, [folder, image], { timeout: BUILD_MS })
+    await promisify(execFile)(recipe, [folder, image, ...args], { timeout: BUILD_MS })
   } finally {
     await rm(folder, { recursive: true, force: true })
   }

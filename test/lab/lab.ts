@@ -63,7 +63,7 @@ const RTT_MS_MAX = 2_000
 
 let labs = 0
 
-export async function openLab(options: LabOptions): Promise<Lab> {
+export async function openLab(options: LabOptions, layout = plan): Promise<Lab> {
   const { rateMbit, rttMs, lossPercent = 0, queueMs = QUEUE_MS } = options
   const shape = checked({ rateMbit, rttMs, lossPercent, queueMs })
   const means: Means = options.link === 'loopback' ? { kind: 'loopback', why: 'asked for' } : findMeans()
@@ -74,7 +74,7 @@ export async function openLab(options: LabOptions): Promise<Lab> {
     throw new Error(`lab: this kernel has no ${congestion}`)
   // netem's queue counts packets, and a packet that TCP hands to the kernel may have 64 KiB.
   const tcp = { congestion, offload: means.kind !== 'netem' }
-  const topology = plan(`godwit-${process.pid}-${(labs += 1)}`, options.sites, tcp, means.kind === 'netem')
+  const topology = layout(`godwit-${process.pid}-${(labs += 1)}`, options.sites, tcp, means.kind === 'netem')
   return means.kind === 'loopback'
     ? loopback(topology, means.why)
     : openNamespaces(topology, means, shape, congestion)

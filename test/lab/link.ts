@@ -62,7 +62,10 @@ export async function openLinks(
   shape: Shape,
 ): Promise<Link[]> {
   if (wires.length === 0) return []
-  if (means.kind === 'wanlink') return openWanlink(wires, shape)
+  if (means.kind === 'wanlink') {
+    const groups = wires[0]?.far === undefined ? [wires] : wires.map((wire) => [wire])
+    return (await Promise.all(groups.map((group) => openWanlink(group, shape)))).flat()
+  }
   const links: Link[] = []
   for (const { near, far } of wires) {
     assert(far !== undefined, 'netem joins two devices')
@@ -105,7 +108,7 @@ async function openNetem(near: End, far: End, first: Shape): Promise<Link> {
   }
 }
 
-/** One process for all links. */
+/** One process for one link, or for all links of a star that has no router at its centre. */
 async function openWanlink(wires: readonly Wire[], first: Shape): Promise<Link[]> {
   const ends = wires.flatMap(({ near, far, prefix }) =>
     far === undefined

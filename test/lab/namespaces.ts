@@ -9,8 +9,8 @@ import { textOf } from '../../node/base/files.ts'
 
 /** iproute2's folder of namespace names. */
 const FOLDER = '/var/run/netns'
-/** tc is in sbin, which is not in every root's PATH. */
-export const ENV = { ...process.env, PATH: `${process.env['PATH'] ?? ''}:/usr/sbin:/sbin` }
+/** tc is in sbin, which is not in every root's PATH. It comes first, because node_modules/.bin has another `nft`. */
+export const ENV = { ...process.env, PATH: `/usr/sbin:/sbin:${process.env['PATH'] ?? ''}` }
 /** The lab's commands wait only for the kernel. */
 const COMMAND_MS = 10_000
 /** A killed process is gone within milliseconds. One that forks while it is killed needs another round. */

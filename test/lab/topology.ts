@@ -107,7 +107,7 @@ const addressed = ({ namespace, device, address }: End): string[] => [
   `ip -n ${namespace} link set ${device} txqueuelen 4000 up`,
 ]
 
-function check(sites: readonly Site[]): void {
+export function check(sites: readonly Site[]): void {
   assert(sites.length >= 1 && sites.length <= SITES_MAX, `1..${SITES_MAX} sites`)
   assert.equal(new Set(sites.map(({ name }) => name)).size, sites.length, 'two sites of one name')
   for (const { name, peers } of sites) {
@@ -117,7 +117,8 @@ function check(sites: readonly Site[]): void {
   }
 }
 
-const inside = (namespace: string, line: string): string => `ip netns exec ${namespace} sh -ec '${line}'`
+export const inside = (namespace: string, line: string): string =>
+  `ip netns exec ${namespace} sh -ec '${line}'`
 
 function routing(namespace: string): string[] {
   return [
