@@ -57,6 +57,13 @@ export class Namespace {
     return isAlive(this.#holder)
   }
 
+  /** Sent and received by a device; undefined if there is none. Runs no program. */
+  packetsOf(device: string): number | undefined {
+    const rows = textOf(`/proc/${this.pid}/net/dev`).split('\n').map((line) => line.trim().split(/[:\s]+/))
+    const row = rows.find(([name]) => name === device)
+    return row && Number(row[2]) + Number(row[10])
+  }
+
   async run(program: Program, args: readonly string[], input = ''): Promise<string> {
     return await run(program, args, input, this.enter)
   }
