@@ -32,6 +32,7 @@ import { Groups } from './parts/groups.ts'
 import { Guests } from './parts/guests.ts'
 import { Images } from './parts/images.ts'
 import { Network } from './parts/network.ts'
+import { tunnelsOf } from './parts/tunnels.ts'
 import { Upkeep } from './parts/upkeep.ts'
 import { blamingTransport } from './peers/bad-frames.ts'
 import { disarm } from './pairing/pairs.ts'
@@ -130,6 +131,7 @@ export class Node {
       loadHistory,
       traffic,
     })
+    const tunnels = tunnelsOf(identity, ports, { agreement, network, observation, traffic })
     this.#network = network
     this.#groups = groups
     this.#images = images
@@ -157,6 +159,7 @@ export class Node {
       observation,
       traffic,
       budgets,
+      tunnels,
       loadHistory,
       balance: { fault: '' },
       shared: new SharedAnswers(ports.clock),
@@ -191,6 +194,7 @@ export class Node {
       this.#copying?.start()
       this.#network.knownPeers.update()
       this.#groups.start()
+      this.context.tunnels.start()
       this.#guests.start(() => {
         observation.start()
         this.context.traffic.start()
@@ -267,6 +271,7 @@ export class Node {
     ports.joinListener.close()
     this.#guests.stop()
     observation.stop()
+    this.context.tunnels.stop()
     this.context.traffic.stop()
     this.context.budgets.stop()
     this.#images.stop()

@@ -42,6 +42,7 @@ import { imageFiles } from './images/image-files.ts'
 import { eventLog } from './events/event-log.ts'
 import type { Log } from './base/log.ts'
 import { allowBridges } from './network/bridges.ts'
+import { tunnelsOnDemand } from './network/linux/tunnels-on-demand.ts'
 import { GuestAccess } from './guest-access/guest-access.ts'
 import { carryLogs } from './guest-access/log-carrying.ts'
 import { MovedLogs } from './guest-access/moved-logs.ts'
@@ -131,6 +132,13 @@ async function openAll(
   closers.push(() => gateway.close())
   const backups = backupsOnDemand(folder('backup-places'), identity.peer, stores)
   closers.push(() => backups.close())
+  const tunnels = tunnelsOnDemand({
+    folder: folder('tunnels'),
+    self: identity.peer,
+    port: config.tunnelPort,
+    note,
+  })
+  closers.push(() => tunnels.close())
   if (process.getuid?.() === 0) await allowBridges(config.bridges, note)
   const connectQemu = await openQemu(
     {
@@ -178,6 +186,7 @@ async function openAll(
     clock,
     outside,
     dice,
+    tunnels,
     boot: readFileSync('/proc/sys/kernel/random/boot_id', 'utf8').trim(),
     store,
     chunks,

@@ -21,6 +21,7 @@ import type { ImageFiles } from './images/image-files.ts'
 import type { Vitals } from './observation/counters.ts'
 import type { HostFacts } from './history/host-facts.ts'
 import type { JoinListener } from './network/join-listener.ts'
+import type { TunnelDevices } from './network/tunnel-devices.ts'
 import type { UserDataFiles } from './vm/user-data-files.ts'
 import type { Drivers } from './drivers/drivers.ts'
 import type { PowerSwitch } from './sleep/power-switch.ts'
@@ -37,6 +38,7 @@ export type Ports = {
   readonly meter?: Meter
   /** Open while a join token of this peer is valid. */
   readonly joinListener: JoinListener
+  readonly tunnels: TunnelDevices
   readonly store: Store
   /** Without it no history of load is kept. */
   readonly loadHistory?: HistoryStore

@@ -26,6 +26,15 @@ import {
   PROTOCOL as AVAILABILITY,
 } from './swarm/availability-messages.ts'
 import { PROTOCOL as SWARM } from './swarm/messages.ts'
+import {
+  PACKETS,
+  PROTOCOL as TUNNEL,
+  tunnelAsk,
+  tunnelClosed,
+  tunnelFrame,
+  tunnelSeen,
+  tunnelTerms,
+} from './tunnel/messages.ts'
 import { compactDigest } from './telemetry/compact-digest.ts'
 import { compactTopic, digest, meshTopic, sample, siteTopic } from './telemetry/messages.ts'
 import { compareAnswer, compareAsk, PROTOCOL as COMPARE } from './compare/messages.ts'
@@ -291,6 +300,26 @@ export const CONVERSATIONS: readonly Conversation[] = [
     what: 'queueing delays and allowed rates, so that bulk slows down before Raft messages wait in a queue',
     frames: [pulse],
     source: 'protocols/rate/messages.ts',
+  },
+  {
+    name: 'tunnel',
+    id: TUNNEL,
+    version: '1',
+    over: 'requests',
+    between: 'a host with packets of guests → their destination, or a relay',
+    what: 'keys and endpoints of a WireGuard tunnel; nothing while it is direct and in use, or closed',
+    frames: [tunnelAsk, tunnelTerms, tunnelSeen, tunnelClosed],
+    source: 'protocols/tunnel/messages.ts',
+  },
+  {
+    name: 'packets',
+    id: PACKETS,
+    version: '1',
+    over: 'frames',
+    between: 'the two hosts of a tunnel, both ways',
+    what: 'WireGuard packets, while no path over UDP works',
+    frames: [tunnelFrame],
+    source: 'protocols/tunnel/messages.ts',
   },
   {
     name: 'reach',

@@ -28,6 +28,8 @@ export const PURPOSE_ROWS = {
   relaying: { label: 'relaying', protocols: ['/libp2p/circuit/'] },
   // Also handshakes, and every protocol without a row.
   connections: { label: 'connections', protocols: godwit('join', 'reach', 'bulk') },
+  // Also the UDP of WireGuard, which does not pass through the peer.
+  networks: { label: 'networks', protocols: godwit('tunnel', 'packets') },
 } as const satisfies Readonly<Record<string, Row>>
 
 export type Purpose = keyof typeof PURPOSE_ROWS

@@ -46,6 +46,7 @@ import type { SimNetwork, SimPeer } from './network.ts'
 import { sharedBytes } from './shared-values.ts'
 import { SimStore } from './store.ts'
 import { nothingOutside } from './no-gateway.ts'
+import { SimTunnelDevices } from './tunnel-devices.ts'
 import { SimUserData } from './user-data.ts'
 import type { World } from './world.ts'
 import type { Driver } from '../node/drivers/driver.ts'
@@ -89,6 +90,7 @@ export class SimHost {
   chunks: SimChunkStore
   manifests: SimManifestStore
   disks: SimDisks
+  readonly tunnels: SimTunnelDevices
   readonly pairing: SimPairing
   readonly power: SimPower
   /** User data of the host's VMs, by VM id. */
@@ -131,6 +133,7 @@ export class SimHost {
     this.disks = new SimDisks(world, { chunks: this.chunks, manifests: this.manifests })
     this.hypervisor = new SimHypervisor(world, terms.name, this.disks)
     this.journal = new SimJournal(world, terms.name)
+    this.tunnels = new SimTunnelDevices(network, terms.id)
     this.pairing = new SimPairing(world, this, network.lan)
     this.power = new SimPower(world, this)
   }
@@ -289,6 +292,7 @@ export class SimHost {
     this.#world.record(`host ${this.terms.name} loses power`)
     this.#end('power')
     this.#boots++
+    this.tunnels.powerCut()
     this.pairing.powerCut()
     this.store.crash()
     this.chunks.crash()
@@ -353,6 +357,7 @@ export class SimHost {
       directory,
       meter,
       joinListener,
+      tunnels: this.tunnels.port(this.plug()),
       store: this.store,
       outside: this.#outside(life),
       chunks: this.chunks,

@@ -14,6 +14,7 @@ import { type LinkOptions, LINKS, Links, type Port } from './links.ts'
 import { simMeter } from './meter.ts'
 import type { Random } from './random.ts'
 import { SimTransport } from './transport.ts'
+import type { SimTunnelDevices } from './tunnel-devices.ts'
 import type { World } from './world.ts'
 import type { Lan } from './pairing.ts'
 
@@ -53,6 +54,7 @@ export class SimNetwork {
   isCutLong = false
   /** For what passes between hosts without their peers. */
   readonly lan: Lan = { hosts: new Map(), reaches: (a, b) => this.#hostsReach(a, b) }
+  readonly tunnels = new Map<PeerId, SimTunnelDevices>()
   readonly #peers = new Map<PeerId, SimPeer>()
   /** Hosts without power, which do not even refuse a connection. */
   readonly #dark = new Set<PeerId>()

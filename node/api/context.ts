@@ -22,6 +22,7 @@ import type { Removal } from '../peers/removal.ts'
 import type { Ports } from '../ports.ts'
 import type { LogFollowers } from '../raft/log-followers.ts'
 import type { Vms } from '../reconcile/vms.ts'
+import type { Tunnels } from '../tunnels/tunnels.ts'
 import type { Jobs } from '../jobs/jobs.ts'
 import type { Rpc } from '../rpc/rpc.ts'
 import type { SharedAnswers } from './shared-answers.ts'
@@ -70,6 +71,7 @@ export type Context = {
   readonly observation: Observation
   readonly traffic: SiteTraffic
   readonly budgets: Budgets
+  readonly tunnels: Tunnels
   readonly loadHistory: LoadHistory
   readonly balance: Balance
   readonly shared: SharedAnswers

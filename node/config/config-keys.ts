@@ -107,6 +107,12 @@ const ROWS = [
     otherwise: '4800-4999',
   },
   {
+    key: 'tunnelPort',
+    kind: 'number',
+    summary: 'UDP port of WireGuard, open while this host uses a network or relays for one',
+    otherwise: '4714',
+  },
+  {
     key: 'mdns',
     kind: 'boolean',
     summary: 'find peers on the LAN by multicast DNS',

@@ -130,6 +130,7 @@ export const SCHEMAS = {
   joinListen: someAddresses,
   bulkListen: orOff(listOf(z.union([z.tuple([z.literal('off')]), addresses.min(1)]))),
   operatorListen: orOff(listOf(z.union([z.tuple([z.literal('off')]), addresses.min(1)]))),
+  tunnelPort: z.int().min(1).max(65_535),
   copyPorts: z.string().refine(isPortRange, 'must be a range of ports: 4800-4999'),
   mdns: boolean,
   'http.listen': orOff(z.string().max(256).refine(isHttpAddress, 'must be address:port, or off')),

@@ -249,6 +249,7 @@ function complete(given: Partial<Values>, env: Environment, machine: Machine): C
     bulkListen: listen.map((address) => higher(address, 2)),
     operatorListen: listen.map((address) => higher(address, OPERATOR_PORT_ABOVE)),
     copyPorts: '4800-4999',
+    tunnelPort: 4714,
     mdns: true,
     'http.listen': '127.0.0.1:4780',
     'http.tokens': 'auto',

@@ -136,7 +136,7 @@ export class SiteTraffic {
     }
   }
 
-  /** Counts bytes that were exchanged with a server or client outside the mesh. */
+  /** Counts bytes that were exchanged outside the mesh's connections. */
   addOutside(purpose: Purpose, bytes: number): void {
     const { current } = this.#months
     const fresh = byPurpose((each) => (each === purpose ? bytes : 0))

@@ -98,7 +98,12 @@ export class Removal {
     return { code: 'REMOVED', by, at: new Date(atMs).toISOString(), site: this.#identity.siteName }
   }
 
-  /** The same as a sentence. */
+  /** Also after `godwit leave`, which its own log may never show. */
+  isOut(): boolean {
+    return this.#isWritten || this.#details() !== undefined
+  }
+
+  /** `failure` as a sentence. */
   text(): string | undefined {
     const failure = this.failure()
     return failure && describeFailure(failure)

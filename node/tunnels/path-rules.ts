@@ -51,7 +51,9 @@ export type Tunnel = TunnelPlan & {
 export type Effect = { kind: 'probe'; path: TunnelPath } | { kind: 'apply' | 'offer' | 'close' }
 
 export const newTunnel = (peer: PeerId, nowMs: number): Tunnel => ({
-  peer, carries: false, sessions: { direct: 0, relayed: 0, mesh: 0 },
+  peer,
+  carries: false,
+  sessions: { direct: 0, relayed: 0, mesh: 0 },
   isWanted: false,
   isUp: false,
   upMs: nowMs,
@@ -70,7 +72,8 @@ export const newTunnel = (peer: PeerId, nowMs: number): Tunnel => ({
 export const workingPath = (tunnel: Tunnel): TunnelPath | undefined => (tunnel.isUp ? tunnel.path : undefined)
 export const carriesGuests = (tunnel: Tunnel): boolean => tunnel.isUp && tunnel.carries
 
-const rank = (path: TunnelPath | undefined): number => (path === undefined ? PATHS.length : PATHS.indexOf(path))
+const rank = (path: TunnelPath | undefined): number =>
+  path === undefined ? PATHS.length : PATHS.indexOf(path)
 export const isBetter = (one: TunnelPath | undefined, other: TunnelPath | undefined): boolean =>
   rank(one) < rank(other)
 
@@ -138,7 +141,8 @@ export function counted(tunnel: Tunnel, guests: GuestBytes, nowMs: number): void
 export function agree(tunnel: Tunnel, terms: Terms, hosts: readonly string[]): void {
   const kept = terms.key === tunnel.key ? terms.path : undefined
   for (const path of PATHS) if (isBetter(path, kept)) tunnel.sessions[path]++
-  if (isBetter(tunnel.path, kept)) Object.assign(tunnel, { path: kept, isUp: kept !== undefined, unanswered: 0 })
+  if (isBetter(tunnel.path, kept))
+    Object.assign(tunnel, { path: kept, isUp: kept !== undefined, unanswered: 0 })
   tunnel.key = terms.key
   tunnel.carries = terms.carries
   tunnel.relay = terms.relay ?? (isBetter(kept, 'mesh') ? tunnel.relay : undefined)
@@ -150,7 +154,12 @@ export function agree(tunnel: Tunnel, terms: Terms, hosts: readonly string[]): v
 }
 
 /** The host that has answered waits longer, so that the same host leads all rounds. */
-export function endRound(tunnel: Tunnel, nowMs: number, rttMs: number, as: 'asked' | 'answered' | 'failed'): void {
+export function endRound(
+  tunnel: Tunnel,
+  nowMs: number,
+  rttMs: number,
+  as: 'asked' | 'answered' | 'failed',
+): void {
   const maxMs = carriesGuests(tunnel) ? ROUND_MS.upMax : ROUND_MS.downMax
   // A handshake and an echo take two round trips, and a relay may double them.
   const pauseMs = backoffMs(ROUND_MS.first, maxMs, tunnel.round++) + 4 * rttMs

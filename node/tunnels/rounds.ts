@@ -77,7 +77,12 @@ export function offer(host: RoundHost, tunnel: OpenTunnel): void {
     }
   const answered = (terms: Terms): void => {
     if (isTaken(host, peer, terms.key) || (terms.relay ?? round.relay) !== round.relay) return end(busy(peer))
-    setUp(host, tunnel, terms, then(() => end()))
+    setUp(
+      host,
+      tunnel,
+      terms,
+      then(() => end()),
+    )
   }
   const send = (own: OwnEnd, relayed: Relayed): void => {
     if (tunnel.current !== round) return
@@ -88,7 +93,9 @@ export function offer(host: RoundHost, tunnel: OpenTunnel): void {
     host.transport.prepare(peer, PACKETS)
     ask(host, peer, { kind: 'offer', ...terms, round: tunnel.round, needsRelay }, tunnelTerms, then(answered))
   }
-  host.apply(then((own) => findRelay(host, tunnel, round, relaysFor(host, tunnel), (found) => send(own, found))))
+  host.apply(
+    then((own) => findRelay(host, tunnel, round, relaysFor(host, tunnel), (found) => send(own, found))),
+  )
 }
 
 export function answer(host: RoundHost, tunnel: OpenTunnel, offered: Offer, done: Done<Terms>): void {
@@ -116,7 +123,13 @@ export function answer(host: RoundHost, tunnel: OpenTunnel, offered: Offer, done
   )
 }
 
-export function ask<T>(host: RoundHost, peer: PeerId, question: TunnelAsk, kind: Codec<T>, done: Done<T>): void {
+export function ask<T>(
+  host: RoundHost,
+  peer: PeerId,
+  question: TunnelAsk,
+  kind: Codec<T>,
+  done: Done<T>,
+): void {
   const answered: Done<Uint8Array> = (outcome) => done(answerOf(kind, outcome))
   host.transport.request(peer, PROTOCOL, tunnelAsk.encode(question), ASK_MS, host.tasks.guard(answered))
 }
@@ -128,7 +141,12 @@ function setUp(host: RoundHost, tunnel: OpenTunnel, terms: Terms, done: Done<Own
 }
 
 /** An offer may have waited through a cut, after which the path has come back by itself. */
-function pathToKeep(host: RoundHost, tunnel: Tunnel, offered: Offer, done: (path?: TunnelPath) => void): void {
+function pathToKeep(
+  host: RoundHost,
+  tunnel: Tunnel,
+  offered: Offer,
+  done: (path?: TunnelPath) => void,
+): void {
   if (offered.key !== tunnel.key) return done()
   if (tunnel.path === undefined || !isBetter(tunnel.path, offered.path)) return done(offered.path)
   const before = tunnel.echoedMs
@@ -143,7 +161,8 @@ function pathToKeep(host: RoundHost, tunnel: Tunnel, offered: Offer, done: (path
 function relaysFor(host: RoundHost, tunnel: OpenTunnel): PeerId[] {
   if (!tunnel.carries || tunnel.round === 0 || (tunnel.failure !== undefined && !tunnel.isUp)) return []
   const { transport } = host
-  const isUsable = (peer: PeerId): boolean => peer !== transport.self && peer !== tunnel.peer && host.reaches(peer)
+  const isUsable = (peer: PeerId): boolean =>
+    peer !== transport.self && peer !== tunnel.peer && host.reaches(peer)
   const relays = relaysOf(host.peers(), isUsable, (peer) => transport.rttMs(peer))
   const working = workingPath(tunnel) === 'relayed' ? tunnel.relay : undefined
   return relaysToTry(relays, working, tunnel.relayTurn).slice(0, RELAYS_MAX)

@@ -115,7 +115,9 @@ export class Tunnels {
     transport.serve(PROTOCOL, {
       request: tasks.guard((from, frame, reply) => this.#asked(from, tunnelAsk.decode(frame), reply)),
     })
-    transport.serve(PACKETS, { frame: tasks.guard((from, frame) => this.#received(from, tunnelFrame.decode(frame))) })
+    transport.serve(PACKETS, {
+      frame: tasks.guard((from, frame) => this.#received(from, tunnelFrame.decode(frame))),
+    })
     transport.watch((peer, isConnected) => {
       const tunnel = this.#tunnels.get(peer)
       if (isConnected && tunnel?.failure !== undefined) Object.assign(tunnel, { round: 0, roundMs: 0 })

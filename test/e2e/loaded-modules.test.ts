@@ -38,8 +38,10 @@ const IDLE_PEER: Uses = {
   zod: 'checks the configuration and requests',
   'protocols/{compare,follow,journal,libp2p,membership,raft,reach,roles,telemetry}':
     'what idle peers say to each other',
-  'protocols/{ask,bulk,guest,join,migration-stream,move,rate,removal,speed,swarm}':
+  'protocols/{ask,bulk,guest,join,migration-stream,move,rate,removal,speed,swarm,tunnel}':
     'another peer may begin these at any time',
+  'node/{tunnels,network/linux/tunnels-on-demand.ts}':
+    'any peer may be asked to relay; the adapter is loaded then',
   'storage{,/files,/hypercore,/images,/level}': 'the data folder',
   'storage/backup/{backups,on-demand}.ts': 'the port, without its adapter',
   'node/{agreement,data-folder,parts,peers,placement,raft,state,state/*}': 'its part in the groups',

@@ -15,7 +15,14 @@ import { textOf } from '../../base/files.ts'
 import type { GuestBytes, OwnEnd, Probe, TunnelPlan, TunnelWatcher, Wire } from '../tunnel-devices.ts'
 import { Listener } from './listener.ts'
 import type { Namespace } from './namespace.ts'
-import { Numbering, OCTETS, VXLAN, wireguardChanges, type WireguardPeer, wireguardPeers } from './tunnel-layout.ts'
+import {
+  Numbering,
+  OCTETS,
+  VXLAN,
+  wireguardChanges,
+  type WireguardPeer,
+  wireguardPeers,
+} from './tunnel-layout.ts'
 import { type SpaceOptions, TunnelSpace } from './tunnel-space.ts'
 import { Vxlan } from './vxlan.ts'
 
@@ -63,6 +70,7 @@ export class LinuxTunnels {
   #found: Found | undefined
   #plans: readonly TunnelPlan[] = []
   #written = ''
+  #hasDetached = false
   #wires = new Map<PeerId, Wire>()
 
   constructor(options: SpaceOptions, watcher: TunnelWatcher) {
@@ -90,7 +98,7 @@ export class LinuxTunnels {
 
   /** Routers of an earlier process use the devices before they are attached again. */
   hasRouters(): boolean {
-    return this.#routers.size > 0 || this.#space?.hasVxlan() === true
+    return this.#routers.size > 0 || (!this.#hasDetached && this.#space?.hasVxlan() === true)
   }
 
   addressOf(host: PeerId): string {
@@ -110,6 +118,7 @@ export class LinuxTunnels {
 
   async detach(network: string): Promise<void> {
     await this.#drop(network)
+    this.#hasDetached = true
     if (this.#routers.size > 0) return
     if (this.#plans.length === 0) await this.#remove()
     this.#watcher.left()
@@ -130,7 +139,9 @@ export class LinuxTunnels {
   }
 
   probe(peer: PeerId, { path, bytes, sentMs }: Probe): void {
-    this.#found?.echo.write(`${this.#numbering.addressOf(peer, path)} ${bytes && bytes + VXLAN.bytes} ${sentMs}`)
+    this.#found?.echo.write(
+      `${this.#numbering.addressOf(peer, path)} ${bytes && bytes + VXLAN.bytes} ${sentMs}`,
+    )
   }
 
   deliver(peer: PeerId, data: Uint8Array): void {
@@ -178,7 +189,11 @@ export class LinuxTunnels {
   }
 
   async #read(space: TunnelSpace): Promise<Found> {
-    const read = { direct: await space.read('direct'), relayed: await space.read('relayed'), mesh: await space.read('mesh') }
+    const read = {
+      direct: await space.read('direct'),
+      relayed: await space.read('relayed'),
+      mesh: await space.read('mesh'),
+    }
     const peersOf = (path: TunnelPath): Map<string, WireguardPeer> =>
       new Map(
         read[path].peers.map((each) => {
@@ -213,7 +228,10 @@ export class LinuxTunnels {
     this.#plans = plans
     this.#written = written
     // Not synced, as the devices end with the boot. Tunnels work on a full disk too.
-    await writeFile(`${this.#file}.new`, written).then(() => rename(`${this.#file}.new`, this.#file), () => {})
+    await writeFile(`${this.#file}.new`, written).then(
+      () => rename(`${this.#file}.new`, this.#file),
+      () => {},
+    )
   }
 
   async #setLoopbacks({ meshPort }: Found, plans: readonly TunnelPlan[]): Promise<void> {
@@ -236,7 +254,9 @@ export class LinuxTunnels {
   async #setPeers(found: Found, path: TunnelPath, plans: readonly TunnelPlan[]): Promise<void> {
     const loopbackOf = (peer: PeerId): string => `127.0.0.1:${this.#loopbacks.get(peer)?.address().port}`
     const [before, after] = [found.peers[path], wireguardPeers(path, plans, this.#numbering, loopbackOf)]
-    const ended = [...before].filter(([key, each]) => path === 'direct' && after.get(key)?.session !== each.session)
+    const ended = [...before].filter(
+      ([key, each]) => path === 'direct' && after.get(key)?.session !== each.session,
+    )
     // The counts of a session end with it.
     if (ended.length > 0) await this.#count(found)
     for (const [key] of ended) found.bytes.delete(key)
@@ -250,7 +270,9 @@ export class LinuxTunnels {
     for (const { peer, carries, path } of plans)
       if (carries && path !== undefined) after.set(this.addressOf(peer), space.deviceOf(path))
     await space.namespace.batch('ip', [
-      ...[...after].flatMap(([host, to]) => (before.get(host) === to ? [] : `route replace ${host} dev ${to}`)),
+      ...[...after].flatMap(([host, to]) =>
+        before.get(host) === to ? [] : `route replace ${host} dev ${to}`,
+      ),
       ...[...before.keys()].flatMap((host) => (after.has(host) ? [] : `route del ${host}`)),
     ])
     found.routes = after
@@ -266,12 +288,17 @@ export class LinuxTunnels {
     const { space } = found
     const { peers } = await space.read('direct')
     const packets = space.namespace.packetsOf(space.deviceOf('direct')) ?? found.packets
-    const grown = peers.map((each) => ({ ...each, bytes: Math.max(0, each.bytes - (found.bytes.get(each.key) ?? 0)) }))
+    const grown = peers.map((each) => ({
+      ...each,
+      bytes: Math.max(0, each.bytes - (found.bytes.get(each.key) ?? 0)),
+    }))
     const packetsPerByte = (packets - found.packets) / grown.reduce((sum, { bytes }) => sum + bytes, 1)
     for (const { key, bytes, endpoint } of grown) {
       const peer = this.#plans.find((plan) => plan.key === key)?.peer
       if (peer === undefined) continue
-      const headers = Math.round(bytes * packetsPerByte * HEADER_BYTES[endpoint.startsWith('[') ? 'ipv6' : 'ipv4'])
+      const headers = Math.round(
+        bytes * packetsPerByte * HEADER_BYTES[endpoint.startsWith('[') ? 'ipv6' : 'ipv4'],
+      )
       this.#wires.set(peer, { seen: endpoint, bytes: (this.#wires.get(peer)?.bytes ?? 0) + bytes + headers })
     }
     Object.assign(found, { packets, bytes: new Map(peers.map(({ key, bytes }) => [key, bytes])) })

@@ -59,7 +59,9 @@ export class Namespace {
 
   /** Sent and received by a device; undefined if there is none. Runs no program. */
   packetsOf(device: string): number | undefined {
-    const rows = textOf(`/proc/${this.pid}/net/dev`).split('\n').map((line) => line.trim().split(/[:\s]+/))
+    const rows = textOf(`/proc/${this.pid}/net/dev`)
+      .split('\n')
+      .map((line) => line.trim().split(/[:\s]+/))
     const row = rows.find(([name]) => name === device)
     return row && Number(row[2]) + Number(row[10])
   }

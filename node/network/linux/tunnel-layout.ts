@@ -75,7 +75,10 @@ export function wireguardPeers(
     const relayed = `${numbering.addressOf(peer, 'transit')}:${RELAYED_PORT}`
     peers.set(key, {
       session: sessions[path],
-      allowed: addresses.map((each) => `${each}/32`).toSorted().join(),
+      allowed: addresses
+        .map((each) => `${each}/32`)
+        .toSorted()
+        .join(),
       keepalive: path === 'direct' && plan.path === 'direct' ? KEEPALIVE_SECONDS : 0,
       endpoint: { direct: plan.endpoint, relayed, mesh: loopbackOf(peer) }[path],
     })

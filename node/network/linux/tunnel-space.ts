@@ -106,7 +106,10 @@ export class TunnelSpace {
 
   async read(path: TunnelPath): Promise<DeviceState> {
     const dump = await this.namespace.run('wg', ['show', this.deviceOf(path), 'dump'])
-    const [own = [], ...rows] = dump.trim().split('\n').map((line) => line.split('\t'))
+    const [own = [], ...rows] = dump
+      .trim()
+      .split('\n')
+      .map((line) => line.split('\t'))
     const peers = rows.map(([key = '', , endpoint = '', allowed = '', , received, sent, keepalive]) => ({
       key,
       endpoint,
@@ -144,7 +147,9 @@ export class TunnelSpace {
     const [, ...sets] = (await this.namespace.run('nft', ['list', 'table', 'ip', 'tunnels'])).split('\tset ')
     return sets.map((set) => {
       const rows = set.matchAll(/(\d+\.[\d.]+) [^,]*?packets (\d+) bytes (\d+)/g)
-      return new Map(rows.map(([, host = '', packets, bytes]) => [host, Number(bytes) - VXLAN.bytes * Number(packets)]))
+      return new Map(
+        rows.map(([, host = '', packets, bytes]) => [host, Number(bytes) - VXLAN.bytes * Number(packets)]),
+      )
     })
   }
 
@@ -153,25 +158,35 @@ export class TunnelSpace {
     const direct = await freePort(options.port).catch(() => freePort(0))
     const ports = { direct, relayed: RELAYED_PORT, mesh: await freePort(0) }
     const off = ['all', 'default'].flatMap((devices) =>
-      ['rp_filter', 'send_redirects', 'accept_redirects'].map((key) => [`ipv4/conf/${devices}/${key}`, 0] as const),
+      ['rp_filter', 'send_redirects', 'accept_redirects'].map(
+        (key) => [`ipv4/conf/${devices}/${key}`, 0] as const,
+      ),
     )
     await namespace.sysctl({ 'ipv4/ip_forward': 1, ...Object.fromEntries(off) })
     for (const path of PATHS) {
       const socket = path === 'relayed' ? 'inside' : 'host'
-      await addWireguard(namespace, { name: this.deviceOf(path), file: fileOf(options, path), mtu: MTUS[path], socket })
+      await addWireguard(namespace, {
+        name: this.deviceOf(path),
+        file: fileOf(options, path),
+        mtu: MTUS[path],
+        socket,
+      })
     }
     const keys = PATHS.map(
-      (path) => `echo "$key" | "$0" set ${this.deviceOf(path)} private-key /dev/stdin listen-port ${ports[path]}`,
+      (path) =>
+        `echo "$key" | "$0" set ${this.deviceOf(path)} private-key /dev/stdin listen-port ${ports[path]}`,
     )
     await namespace.run('sh', ['-ec', ['key=$("$0" genkey)', ...keys].join('\n'), pathOf('wg')])
     await namespace.batch('ip', [
       `addr add ${numbering.addressOf(options.self, 'guests')}/32 dev lo`,
       `addr add ${numbering.addressOf(options.self, 'transit')}/8 dev ${this.deviceOf('direct')}`,
-      ...PATHS.map((path) => `addr add ${numbering.addressOf(options.self, path)}/8 dev ${this.deviceOf(path)}`),
+      ...PATHS.map(
+        (path) => `addr add ${numbering.addressOf(options.self, path)}/8 dev ${this.deviceOf(path)}`,
+      ),
       ...PATHS.map((path) => `link set ${this.deviceOf(path)} up`),
     ])
     const listens = (path: TunnelPath): boolean =>
-isBound(path === 'relayed' ? namespace.pid : process.pid, ports[path])
+      isBound(path === 'relayed' ? namespace.pid : process.pid, ports[path])
     await waitFor('wireguard-go', () => PATHS.every(listens))
     if (direct !== options.port)
       options.note(`UDP port ${options.port} (tunnelPort) is in use, so tunnels use port ${direct}`)
@@ -189,8 +204,14 @@ async function freePort(wanted: number): Promise<number> {
 
 async function resolved(endpoint: string): Promise<string[]> {
   const [, host = '', port] = /^\[?(.*?)\]?:(\d+)$/.exec(endpoint) ?? []
-  const find = (): Promise<string> => lookup(host).then(({ address }) => address, () => '')
-  const address = /^[\d.]*$|:/.test(host) ? host : await Promise.race([find(), sleep(LOOKUP_MS, '', { ref: false })])
+  const find = (): Promise<string> =>
+    lookup(host).then(
+      ({ address }) => address,
+      () => '',
+    )
+  const address = /^[\d.]*$|:/.test(host)
+    ? host
+    : await Promise.race([find(), sleep(LOOKUP_MS, '', { ref: false })])
   if (isIP(address) === 0 || Number(port) < 1 || Number(port) > 65_535) return []
   return ['endpoint', isIP(address) === 6 ? `[${address}]:${port}` : `${address}:${port}`]
 }

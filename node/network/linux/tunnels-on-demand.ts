@@ -7,7 +7,9 @@ import type { LinuxTunnels } from './linux-tunnels.ts'
 import type { SpaceOptions } from './tunnel-space.ts'
 import type { Underlay } from './underlay.ts'
 
-export function tunnelsOnDemand(options: SpaceOptions): TunnelDevices & Underlay & { close(): Promise<void> } {
+export function tunnelsOnDemand(
+  options: SpaceOptions,
+): TunnelDevices & Underlay & { close(): Promise<void> } {
   let watching: Parameters<TunnelDevices['watch']> | undefined
   let loaded: LinuxTunnels | undefined
   let last: Promise<unknown> | undefined

@@ -21,9 +21,14 @@ export class Vxlan {
   constructor(network: string, router: Namespace, missed: (address: string) => void) {
     this.#network = network
     this.router = router
-    this.#misses = new Listener(router, 'ip', ['-4', 'monitor', 'neigh'], ([what, address = '', , device]) => {
-      if (what === 'miss' && device === 'vx') missed(address)
-    })
+    this.#misses = new Listener(
+      router,
+      'ip',
+      ['-4', 'monitor', 'neigh'],
+      ([what, address = '', , device]) => {
+        if (what === 'miss' && device === 'vx') missed(address)
+      },
+    )
   }
 
   /** `own`, `hosts`: addresses. Resolves with whether the device is new. */
@@ -35,15 +40,23 @@ export class Vxlan {
     this.#misses.ensure()
     const kind = `vxlan id ${hashed(this.#network)} local ${own} dstport ${VXLAN.port} nolearning`
     if (isNew)
-      await tunnels.batch('ip', [`link add vx address ${macOf(own)} mtu ${NETWORK_MTU} netns ${router.pid} type ${kind}`])
+      await tunnels.batch('ip', [
+        `link add vx address ${macOf(own)} mtu ${NETWORK_MTU} netns ${router.pid} type ${kind}`,
+      ])
     const before = known ?? (await this.#setUp())
     const [added, gone] = [[...hosts.difference(before)], [...before.difference(hosts)]]
-    await router.batch('bridge', added.map((host) => `fdb replace ${macOf(host)} dev vx dst ${host} self permanent`))
+    await router.batch(
+      'bridge',
+      added.map((host) => `fdb replace ${macOf(host)} dev vx dst ${host} self permanent`),
+    )
     await router.batch('ip', [
       ...added.map((host) => `neigh replace ${host} lladdr ${macOf(host)} dev vx nud permanent`),
       ...gone.map((host) => `neigh del ${host} dev vx`),
     ])
-    await router.batch('bridge', gone.map((host) => `fdb del ${macOf(host)} dev vx self`))
+    await router.batch(
+      'bridge',
+      gone.map((host) => `fdb del ${macOf(host)} dev vx self`),
+    )
     this.#neighbours = hosts
     return isNew
   }
@@ -60,7 +73,11 @@ export class Vxlan {
   async #setUp(): Promise<Set<string>> {
     const settings = Object.entries(MISSES).map(([key, value]) => [`ipv4/neigh/vx/${key}`, value] as const)
     await this.router.sysctl(Object.fromEntries(settings))
-    const shown = await this.router.run('ip', ['-batch', '-'], 'link set vx up\nneigh show dev vx nud permanent\n')
+    const shown = await this.router.run(
+      'ip',
+      ['-batch', '-'],
+      'link set vx up\nneigh show dev vx nud permanent\n',
+    )
     return new Set(shown.split(/\s/).filter((word) => IPV4.test(word)))
   }
 }

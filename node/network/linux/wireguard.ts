@@ -26,7 +26,8 @@ export async function addWireguard(into: Namespace, { name, file, mtu, socket }:
     rmSync(control, { force: true })
     const daemon = startDaemon(file, 'wireguard-go', ['--foreground', name], home)
     await waitFor('wireguard-go', async () => {
-      if (!(await isAlive(daemon))) throw setupFailure('wireguard-go', 'it cannot make a device with /dev/net/tun')
+      if (!(await isAlive(daemon)))
+        throw setupFailure('wireguard-go', 'it cannot make a device with /dev/net/tun')
       return existsSync(control)
     })
     // It pads packets up to the MTU, and sees a new one only while the device is in its own namespace.

@@ -43,6 +43,7 @@ test('the defaults are valid', async (t) => {
     joinListen: ['/ip4/0.0.0.0/tcp/4711'],
     bulkListen: ['/ip4/0.0.0.0/tcp/4712'],
     copyPorts: '4800-4999',
+    tunnelPort: 4714,
     mdns: true,
     raft: { vote: true, uplink: '' },
     torrent: { listen: 'off' },
