@@ -22,6 +22,7 @@ import type { Vitals } from './observation/counters.ts'
 import type { HostFacts } from './history/host-facts.ts'
 import type { JoinListener } from './network/join-listener.ts'
 import type { TunnelDevices } from './network/tunnel-devices.ts'
+import type { Routers } from './network/router.ts'
 import type { UserDataFiles } from './vm/user-data-files.ts'
 import type { Drivers } from './drivers/drivers.ts'
 import type { PowerSwitch } from './sleep/power-switch.ts'
@@ -59,6 +60,7 @@ export type Ports = {
   readonly drivers: Drivers
   /** The ways into the guests of this host. */
   readonly guestAccess: GuestAccess
+  readonly routers: Routers
   readonly userData: UserDataFiles
   readonly snapshots: SnapshotFiles
   readonly host: HostFacts

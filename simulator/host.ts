@@ -54,6 +54,7 @@ import { Drivers } from '../node/drivers/drivers.ts'
 import { ifUndamaged } from '../node/raft/open-log.ts'
 import { SimPairing } from './pairing.ts'
 import { SimPower } from './power-switch.ts'
+import { SimRouters } from './routers.ts'
 
 /** To write and sync a small file. */
 const MARK_MS = 3
@@ -93,6 +94,7 @@ export class SimHost {
   readonly tunnels: SimTunnelDevices
   readonly pairing: SimPairing
   readonly power: SimPower
+  readonly routers = new SimRouters()
   /** User data of the host's VMs, by VM id. */
   readonly userData = new Map<string, string>()
   /** Files that `raft snapshot save` wrote here, by path. */
@@ -294,6 +296,7 @@ export class SimHost {
     this.#boots++
     this.tunnels.powerCut()
     this.pairing.powerCut()
+    this.routers.plans = []
     this.store.crash()
     this.chunks.crash()
     this.manifests.crash()
@@ -377,6 +380,7 @@ export class SimHost {
       },
       host: this.#facts(),
       power: this.power.port(life),
+      routers: this.routers.port(clock, this.terms.id),
       vitals: () => ({
         residentBytes: 0,
         cpuSeconds: 0,

@@ -52,6 +52,8 @@ export type ServerAddress = {
   readonly address: string
   readonly port: number
   readonly isForward: boolean
+  /** In place of `address`: at the guest's card on this network. */
+  readonly network?: string
   /** It has to answer an HTTP GET of this path with a status from 200 to 399. */
   readonly path?: string
 }

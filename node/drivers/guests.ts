@@ -106,7 +106,7 @@ export type Guests<Handle = unknown> = {
 
 export type MachineUsage = ProcessUsage & {
   readonly vm: VmId
-  /** Over its network cards on bridges; absent without one, since QEMU does not count the others. */
+  /** Over its network cards on bridges and networks; absent without one, since QEMU does not count the others. */
   readonly receivedBytes?: number
   readonly sentBytes?: number
 }

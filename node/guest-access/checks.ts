@@ -85,7 +85,10 @@ function connect(
         if (!outcome.ok) why = describeFailure(outcome.failure)
         next(outcome.ok ? server : undefined)
       })
-    firstFound(serversOf(found, port), attempt, (accepting) => end(accepting === undefined ? why : ''))
+    const routed = guest.spec.nics.flatMap(({ network }) =>
+      network === undefined ? [] : [{ address: '', network, port, isForward: false }],
+    )
+    firstFound([...routed, ...serversOf(found, port)], attempt, (accepting) => end(accepting === undefined ? why : ''))
   })
 }
 

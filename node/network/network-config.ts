@@ -1,5 +1,6 @@
 /** Makes cloud-init's network configuration for the cards of a VM. Without one cloud-init starts the first card alone, with DHCP. */
 import type { VmId } from '../../protocols/ids.ts'
+import { NETWORK_MTU } from '../../protocols/networks.ts'
 import { isIpv6 } from '../vm/spec-devices.ts'
 import type { VmSpec } from '../vm/spec.ts'
 import { macOf } from './mac.ts'
@@ -25,6 +26,7 @@ const fixed = (cards: readonly Card[]): object => ({
     type: 'physical',
     name: card.name,
     mac_address: card.mac,
+    ...mtuOf(card.kind),
     subnets: subnetsOf(card),
   })),
 })
@@ -47,11 +49,12 @@ function subnetsOf({ address, address6, gateway, gateway6, nameServers }: Card):
 const dynamic = (cards: readonly Card[]): object => ({
   version: 2,
   ethernets: Object.fromEntries(
-    cards.map(({ mac, name }, index) => [
+    cards.map(({ kind, mac, name }, index) => [
       name,
       {
         match: { macaddress: mac },
         'set-name': name,
+        ...mtuOf(kind),
         dhcp4: true,
         'dhcp4-overrides': { 'route-metric': METRIC * (index + 1) },
         ...(index > 0 && { optional: true }),
@@ -59,5 +62,7 @@ const dynamic = (cards: readonly Card[]): object => ({
     ]),
   ),
 })
+
+const mtuOf = (kind: Card['kind']): object => (kind === 'network' ? { mtu: NETWORK_MTU } : {})
 
 const textOf = (config: object): string => `${JSON.stringify(config, null, 2)}\n`

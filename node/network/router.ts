@@ -4,6 +4,7 @@
  *   guest ── tap ── router ── tunnels to other hosts (node/tunnels/)
  *                     └── the host: the internet, the site's LAN, published ports
  */
+import type { Duplex } from 'node:stream'
 import type { PeerId, VmId } from '../../protocols/ids.ts'
 import type { NetworkRule } from '../../protocols/networks.ts'
 import type { Done } from '../../protocols/outcome.ts'
@@ -17,6 +18,8 @@ export type LocalCard = {
   readonly address: string
   /** In each direction. */
   readonly rateMbit?: number | undefined
+  /** Its guest has stopped here for a move, or has left. What other hosts send here follows its route, too. */
+  readonly isLeaving?: boolean | undefined
 }
 
 export type PublishedPort = {
@@ -32,8 +35,10 @@ export type RouterPlan = {
   readonly id: string
   readonly name: string
   readonly subnet: string
+  /** Those of the mesh's other networks, to which a LAN may have a route. Guests do not reach them. */
+  readonly otherSubnets?: readonly string[]
   readonly cards: readonly LocalCard[]
-  /** The host of each address that is not here. A card that has one is arriving: it gets only what other hosts send here. */
+  /** The host of each address that is not here. A card that has one is arriving, unless it leaves: it gets only what other hosts send here. */
   readonly routes: Readonly<Record<string, PeerId>>
   /** Answers by full name, such as `web.hill.internal`. */
   readonly names: Readonly<Record<string, readonly string[]>>
@@ -53,11 +58,23 @@ export type RouterPlan = {
   }
 }
 
+/** `network` is a name. */
+export type RouterFault = { readonly network: string; readonly why: string }
+
 export type Routers = {
-  /** Makes the host match the plans, and removes what they lack. What is right already is not interrupted. */
+  /**
+   * Makes the host match the plans, and removes what they lack. What is right already is not interrupted. What fails is tried again without
+   * another call.
+   */
   apply(plans: readonly RouterPlan[], done: Done<void>): void
   /** Changes one route within a few ms, ahead of the next plan. Undefined: to the card here. */
   steer(network: string, address: string, to: PeerId | undefined): void
+  /** Opens a TCP connection to a guest of this host, whatever the rules say. Each direction ends on its own. */
+  dial(vm: VmId, port: number, done: Done<Duplex>): void
+  /** The public key that laptops meet at this host, in base64. It never changes, and needs no router. */
+  laptopKey(network: string): string
+  /** The routers that do not match their plans. */
+  faults(): readonly RouterFault[]
   /** Leaves the routers as they are. */
   close(): void
 }

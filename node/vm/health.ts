@@ -77,7 +77,7 @@ type Nics = readonly { readonly kind: string; readonly forwards?: readonly strin
 export function whyUnreachable(check: string, nics: Nics): string | undefined {
   const port = serverOf(check)?.port
   const leadsThere = ({ guestPort, protocol }: Forward): boolean => guestPort === port && protocol === 'tcp'
-  if (port === undefined || nics.some(({ kind }) => kind === 'bridge') || forwardsOf(nics).some(leadsThere))
+  if (port === undefined || nics.some(({ kind }) => kind !== 'user') || forwardsOf(nics).some(leadsThere))
     return undefined
   return `its host cannot reach port ${port} of the guest: forward a port to it, give the VM a card on a bridge, or check with a command`
 }

@@ -76,7 +76,6 @@ function whyNoCards(running: VmSpec, { nics }: VmSpec): string | undefined {
     return 'its network cards can only be added to, not changed or removed'
   if ((running.machine ?? 1) === 1 || nics.length > PORTS_MIN.cards)
     return 'its machine has no free port for another network card'
-  return nics.slice(count).some(({ kind }) => kind === 'bridge')
-    ? 'its QEMU gets cards on bridges only when it starts'
-    : undefined
+  const tapped = nics.slice(count).find(({ kind }) => kind !== 'user')
+  return tapped && `its QEMU gets cards on ${tapped.kind}s only when it starts`
 }

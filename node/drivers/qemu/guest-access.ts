@@ -51,7 +51,10 @@ export function openGuestAccess(hypervisor: QemuHypervisor): GuestPort {
       return () => stopping.abort()
     },
     addresses: (vm, macs, done) => answer(addressesOf(agentOf(vm), macs), done),
-    connect: (_vm, server, timeoutMs, done) => answer(connectServer(server, timeoutMs), done),
+    connect: (vm, server, timeoutMs, done) => {
+      const card = hypervisor.taps?.pathsTo(vm.id).find(({ network }) => network === server.network)
+      answer(connectServer({ ...server, ...card }, timeoutMs), done)
+    },
     log: (vm, after, done) => answer(readLog(folderOf(vm), after), done),
     putEarlierLog: (vm, log, done) => answer(writeEarlierLog(folderOf(vm), log), done),
     hasEarlierLog: (vm, done) => answer(hasEarlierLog(folderOf(vm)), done),

@@ -7,6 +7,7 @@
  *   no QEMU process runs the VM from another data folder                       HYPERVISOR, with the process id
  *   no higher epoch of the VM was started on this host                         STALE
  *   the host has UEFI firmware, if the spec asks for it (machine-files.ts)     TOOL_MISSING
+ *   the routers of its networks are ready (network-cards.ts)                   HYPERVISOR, with the reason
  *   the guest's files are given to its user (launch.ts)                        IO
  *   the keeper starts QEMU, and QEMU answers within READY_MS                   HYPERVISOR, with QEMU's last message
  *
@@ -16,6 +17,7 @@ import { randomUUID } from 'node:crypto'
 import { mkdir } from 'node:fs/promises'
 import { compareEpochs } from '../../../protocols/epoch.ts'
 import type { Machine } from '../guests.ts'
+import type { Taps } from '../../network/taps.ts'
 import { writeSpec } from '../../vm/stored-spec.ts'
 import { withoutUserData } from '../../vm/withheld-user-data.ts'
 import { uuidOf } from './command-line.ts'
@@ -39,6 +41,7 @@ export const LOCK_SECONDS = 5
 type StartOptions = {
   readonly folder: MachineFolder
   readonly host: StartTerms
+  readonly taps?: Taps | undefined
   /** The guest was paused, or goes on. */
   readonly onChange: (machine: Machine) => void
   /** The move with which the guest's memory comes. Without it the guest boots. */
@@ -60,7 +63,7 @@ export async function startGuest(machine: QemuMachine, options: StartOptions): P
   const newest = await newestEpoch(folder)
   if (newest !== undefined && compareEpochs(newest, epoch) > 0) throw staleEpoch(name, newest, epoch)
   const paths = { ...(await createMachineFiles(folder, machine)), hasDiskThread }
-  const { command, recorded } = await launchOf(machine, { folder, paths, accelerator })
+  const { command, recorded } = await launchOf(machine, { folder, paths, accelerator, taps: options.taps })
   if (recorded.whyRoot !== undefined) onLack('QEMU runs as root', recorded.whyRoot)
   const token = randomUUID()
   // Named after this start: the keeper of an earlier one may still be removing its own group.

@@ -1,5 +1,5 @@
 /**
- * Traffic of guests on bridges. Each such network card is a device of the host (tap) that QEMU holds open; what the host has received from it,
+ * Traffic of guests on bridges and networks. Each such network card is a device of the host (tap) that QEMU holds open; what the host has received from it,
  * the guest has sent. QEMU does not count the traffic of its user-mode network.
  */
 import { readdir, readFile } from 'node:fs/promises'
@@ -9,7 +9,7 @@ import type { MachineUsage } from '../guests.ts'
 /** Names of the devices, which are made at the start of the process. */
 const devices = new WeakMap<ProcessId, readonly string[]>()
 
-/** Empty for a guest without a card on a bridge. @param counters Content of /proc/net/dev. */
+/** Empty for a guest without such a card. @param counters Content of /proc/net/dev. */
 export async function trafficOf(guest: ProcessId, counters: string): Promise<Partial<MachineUsage>> {
   const own = devices.get(guest) ?? (await devicesOf(guest.pid))
   devices.set(guest, own)

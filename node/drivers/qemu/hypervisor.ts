@@ -31,6 +31,7 @@ import {
   type MachineUsage,
   PROBING,
 } from '../guests.ts'
+import type { Taps } from '../../network/taps.ts'
 import { removeGroup } from './control-group.ts'
 import { withReachableBits } from './engine.ts'
 import { qemuFailure, wrongState } from './failures.ts'
@@ -69,6 +70,8 @@ export type HypervisorOptions = {
   readonly note?: (text: string) => void
   /** Without them no guest goes on from the memory of a snapshot. */
   readonly stores?: Stores
+  /** Without them no guest has a card on a network. */
+  readonly taps?: Taps
 }
 
 type WaitingGuest = {
@@ -84,12 +87,13 @@ export async function openHypervisor(options: HypervisorOptions): Promise<QemuHy
     folder,
     new HostQemu({ accelerator, cache: join(folder, 'probe.json'), note }),
     note,
-    options.stores,
+    options,
   )
 }
 
 export class QemuHypervisor implements Guests<DiskFile> {
   readonly host: HostQemu
+  readonly taps: Taps | undefined
   readonly #root: string
   readonly #stores: Stores | undefined
   readonly #handlers: ((event: MachineEvent) => void)[] = []
@@ -103,7 +107,8 @@ export class QemuHypervisor implements Guests<DiskFile> {
   readonly #lacks = new Set<string>()
   #closed = false
 
-  constructor(root: string, host: HostQemu, note: (text: string) => void, stores?: Stores) {
+  constructor(root: string, host: HostQemu, note: (text: string) => void, { stores, taps }: Pick<HypervisorOptions, 'stores' | 'taps'> = {}) {
+    this.taps = taps
     this.#stores = stores
     this.#root = root
     this.host = host
@@ -214,6 +219,7 @@ export class QemuHypervisor implements Guests<DiskFile> {
       onChange: this.#changed,
       onLack: (what, why) => this.#noteLack(what, why),
       arrival,
+      taps: this.taps,
     })
     await guest.process.learnEngine()
     return guest
@@ -331,7 +337,7 @@ export class QemuHypervisor implements Guests<DiskFile> {
   }
 
   readonly usage = withDone(async (): Promise<MachineUsage[]> => {
-    const counters = await readFile('/proc/net/dev', 'latin1').catch(() => '')
+    const counters = (await readFile('/proc/net/dev', 'latin1').catch(() => '')) + (this.taps?.counters() ?? '')
     const usages = [...this.#running].map(async ([vm, { processes }]) => {
       const usage = await usageOf(processes.guest)
       return usage === undefined ? [] : [{ vm, ...usage, ...(await trafficOf(processes.guest, counters)) }]

@@ -1,7 +1,7 @@
 /**
  * How this host runs a guest's QEMU. The guest sees none of it, so each host takes what it can:
  *
- *   taps.pl ──▶ confine.sh ──▶ QEMU        one process, which becomes each of these programs in turn
+ *   taps.pl ──▶ network-taps.pl ──▶ confine.sh ──▶ QEMU      one process, which becomes each of these programs in turn
  *
  *   bridges are joined before QEMU starts   with Perl; otherwise QEMU's sandbox must let it run its helper, as root
  *   a user of its own (confinement.ts)      under a peer of root that may make mount namespaces
@@ -13,7 +13,8 @@ import { open, statfs } from 'node:fs/promises'
 import { join } from 'node:path'
 import { commandLine } from './command-line.ts'
 import { type Attempt, confine, tryConfinement } from './confinement.ts'
-import { tapDescriptor } from './layouts/parts.ts'
+import { tapDescriptor, type Taps } from '../../network/taps.ts'
+import { networkJoiner } from './network-cards.ts'
 import type { MachineFolder, MachineRecord } from './machine-folder.ts'
 import type { Accelerator, MachinePaths, QemuMachine } from './machine.ts'
 import { servedAmong } from './served-disks.ts'
@@ -39,6 +40,7 @@ type Host = {
   readonly folder: MachineFolder
   readonly paths: MachinePaths
   readonly accelerator: Accelerator
+  readonly taps?: Taps | undefined
 }
 
 export async function launchOf(config: QemuMachine, { folder, accelerator, ...host }: Host): Promise<Launch> {
@@ -47,7 +49,8 @@ export async function launchOf(config: QemuMachine, { folder, accelerator, ...ho
     bridge === undefined ? [] : [String(tapDescriptor(index)), bridge, String(vlan)],
   )
   const joiner = cards.length === 0 ? [] : joinerOf(cards)
-  const hasTaps = cards.length > 0 && joiner !== undefined
+  const networks = await networkJoiner(config, host.taps)
+  const hasTaps = cards.length + networks.length > 0 && joiner !== undefined
   const hasVhost =
     hasTaps && accelerator === 'kvm' && (spec.machine ?? 1) >= 3 && (await opens(VHOST, constants.O_RDWR))
   const disks = await Promise.all(
@@ -68,6 +71,7 @@ export async function launchOf(config: QemuMachine, { folder, accelerator, ...ho
   const { machine, paths } = confined ?? start
   const command = [
     ...(joiner ?? []),
+    ...networks,
     ...(confined?.launcher ?? []),
     PROGRAM,
     ...commandLine(machine, paths, accelerator),

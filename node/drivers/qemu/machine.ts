@@ -34,6 +34,6 @@ export type MachinePaths = {
   readonly firmware?: { readonly code: string; readonly variables: string }
   /** Whether this host's QEMU can serve the disks from a thread of their own. The guest sees no difference. */
   readonly hasDiskThread?: boolean
-  /** Set when QEMU inherits the devices of its cards on bridges (taps.pl). */
+  /** Set when QEMU inherits the devices of its cards on bridges (taps.pl) and networks. */
   readonly taps?: { readonly hasVhost: boolean }
 }

@@ -3,7 +3,7 @@
  * from before layout 2 keep it until `vm set --machine latest`. It has no screen, no guest agent and no disc drive.
  */
 import { macOf } from '../../../network/mac.ts'
-import { cidataBlock, diskBlock, firmwareBlocks, netdev, ON_ERROR } from './parts.ts'
+import { cardOptions, cidataBlock, diskBlock, firmwareBlocks, netdev, ON_ERROR } from './parts.ts'
 import type { MachinePaths, QemuMachine } from '../machine.ts'
 
 export const layoutOne = {
@@ -18,7 +18,7 @@ export const layoutOne = {
     const cards = spec.nics.flatMap((nic, index) => {
       const mac = nic.mac ?? macOf(vm, index)
       // No boot ROM: guests boot from disk, and a ROM must have the same size on both hosts of a move.
-      const device = `virtio-net-pci,id=nic${index},netdev=net${index},mac=${mac},romfile=`
+      const device = `virtio-net-pci,id=nic${index},netdev=net${index},mac=${mac},romfile=${cardOptions(nic)}`
       return [...netdev(nic, index, paths), '-device', device]
     })
     const { cloudInit } = paths

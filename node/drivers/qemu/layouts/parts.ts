@@ -1,5 +1,7 @@
 /** What the machine layouts share: files and networks of the host, which the guest does not see. */
 import { join } from 'node:path'
+import { NETWORK_MTU } from '../../../../protocols/networks.ts'
+import { tapDescriptor } from '../../../network/taps.ts'
 import { forwardsOf } from '../../../vm/forwards.ts'
 import type { DiskFile, MachinePaths, QemuMachine } from '../machine.ts'
 
@@ -66,8 +68,8 @@ type Nic = QemuMachine['spec']['nics'][number]
 const vlanHelper = (vlan: number): string =>
   `,helper=${escaped(`sh '${join(import.meta.dirname, '../bridge-vlan.sh')}' $PPID ${vlan}`)}`
 
-/** Above those that the keeper and its shell use. */
-export const tapDescriptor = (index: number): number => 20 + index
+/** The driver in the guest takes this MTU, also if its DHCP client ignores the option. */
+export const cardOptions = ({ kind }: Nic): string => (kind === 'network' ? `,host_mtu=${NETWORK_MTU}` : '')
 
 export function netdev(
   { kind, bridge, forwards, vlan }: Nic,
@@ -75,8 +77,8 @@ export function netdev(
   { taps }: Pick<MachinePaths, 'taps'> = {},
   layout = 1,
 ): string[] {
-  if (kind === 'bridge' && taps !== undefined)
-    return ['-netdev', `tap,id=net${index},fd=${tapDescriptor(index)}${taps.hasVhost ? ',vhost=on' : ''}`]
+  if (kind === 'network' || (kind === 'bridge' && taps !== undefined))
+    return ['-netdev', `tap,id=net${index},fd=${tapDescriptor(index)}${taps?.hasVhost === true ? ',vhost=on' : ''}`]
   const ports = forwardsOf([{ forwards }]).map(
     ({ protocol, address, port, guestPort }) => `,hostfwd=${protocol}:${address}:${port}-:${guestPort}`,
   )

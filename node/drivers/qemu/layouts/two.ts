@@ -14,7 +14,7 @@
  */
 import { DISKS_MAX, NICS_MAX } from '../../../../protocols/limits.ts'
 import { macOf } from '../../../network/mac.ts'
-import { cidataBlock, diskBlock, escaped, firmwareBlocks, netdev, ON_ERROR } from './parts.ts'
+import { cardOptions, cidataBlock, diskBlock, escaped, firmwareBlocks, netdev, ON_ERROR } from './parts.ts'
 import type { MachinePaths, QemuMachine } from '../machine.ts'
 import { slotted } from '../../../vm/disk-slots.ts'
 import { PORTS_MIN } from '../../../vm/plugging.ts'
@@ -49,7 +49,7 @@ export const layoutTwo = {
     })
     const cards = spec.nics.flatMap((nic, index) => {
       const mac = nic.mac ?? macOf(vm, index)
-      const device = `virtio-net-pci,id=nic${index},bus=nic-port${index},netdev=net${index},mac=${mac},romfile=`
+      const device = `virtio-net-pci,id=nic${index},bus=nic-port${index},netdev=net${index},mac=${mac},romfile=${cardOptions(nic)}`
       return [...netdev(nic, index, paths, spec.machine), '-device', device]
     })
     return [

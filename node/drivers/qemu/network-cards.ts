@@ -1,0 +1,24 @@
+/** Gives QEMU the taps of its cards on networks. QEMU itself stays in the host's namespace, for its other cards and its copies. */
+import { join } from 'node:path'
+import { namespaceDescriptor, tapDescriptor, type Taps } from '../../network/taps.ts'
+import { qemuFailure } from './failures.ts'
+import type { QemuMachine } from './machine.ts'
+import { programsOf } from './tools.ts'
+
+/** The number of the system call, by Node's name of the architecture. */
+const SETNS: Readonly<Record<string, number>> = { x64: 308, arm64: 268 }
+
+/** The words before the next program of a launch; none without such a card. Waits for the routers. */
+export async function networkJoiner({ name, spec, vm }: QemuMachine, taps: Taps | undefined): Promise<string[]> {
+  const [cards, setns] = [[] as (number | string)[], SETNS[process.arch]]
+  for (const [index, { network }] of spec.nics.entries()) {
+    if (network === undefined) continue
+    const refusal = (why: string): Error => qemuFailure(name, `network ${network}: ${why}`)
+    if (taps === undefined || setns === undefined) throw refusal('this host has no routers')
+    const tap = await taps.tapOf(vm, network).catch((error: Error) => Promise.reject(refusal(error.message)))
+    cards.push(tapDescriptor(index), tap.name, namespaceDescriptor(index), tap.namespace)
+  }
+  if (cards.length === 0) return []
+  const [perl = 'perl'] = programsOf('perl')
+  return [perl, join(import.meta.dirname, 'network-taps.pl'), setns, ...cards, '--'].map(String)
+}

@@ -1,0 +1,89 @@
+/** The port to the routers (router.ts). It loads the adapter once there is a plan, or a router of an earlier process. */
+import { createHmac, createPrivateKey, createPublicKey } from 'node:crypto'
+import { once } from 'node:events'
+import { existsSync } from 'node:fs'
+import { connect, type Socket } from 'node:net'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { failureOf, GodwitError } from '../../../protocols/errors.ts'
+import type { PeerId } from '../../../protocols/ids.ts'
+import { type Done, failed, ok } from '../../../protocols/outcome.ts'
+import type { Routers } from '../router.ts'
+import type { CardPath, Taps } from '../taps.ts'
+import type { LinuxRouters } from './routers.ts'
+import type { Underlay } from './underlay.ts'
+
+/** A start may come before the plan that has its card. */
+const PLAN = { withinMs: 10_000, lookMs: 50 }
+/** Enough for three SYNs. */
+const DIAL_MS = 5_000
+/** Before the 32 bytes of an X25519 key, in PKCS #8. */
+const PKCS8 = Buffer.from('302e020100300506032b656e04220420', 'hex')
+
+type Terms = {
+  readonly peer: PeerId
+  /** The peer's secret. */
+  readonly seed: Uint8Array
+  readonly underlay: () => Promise<Underlay>
+}
+
+export function routersOnDemand({ peer, seed, underlay }: Terms): Omit<Routers, 'close'> & Taps & { close(): Promise<void> } {
+  // Not in the data folder, which dnsmasq may not enter. Like the routers, it is gone after a boot.
+  const folder = `/run/godwit-routers-${peer}`
+  const secretOf = (network: string): Buffer => createHmac('sha256', seed).update(`laptops ${network}`).digest()
+  let linux: LinuxRouters | undefined
+  let loading: Promise<LinuxRouters> | undefined
+  const load = async (): Promise<LinuxRouters> => {
+    try {
+      const adapter = await import('./routers.ts')
+      const laptopSecret = (network: string): string => secretOf(network).toString('base64')
+      return (linux = new adapter.LinuxRouters({ peer, folder, laptopSecret, underlay: await underlay() }))
+    } catch (error) {
+      loading = undefined
+      throw error
+    }
+  }
+  const pathsTo: Taps['pathsTo'] = (vm) => linux?.pathsTo(vm) ?? []
+  return {
+    apply(plans, done) {
+      if (plans.length > 0 || existsSync(folder)) loading ??= load()
+      answer(linux?.apply(plans) ?? loading?.then((loaded) => loaded.apply(plans)) ?? Promise.resolve(), done)
+    },
+    steer(network, address, to) {
+      const steer = ({ routers }: LinuxRouters): void => routers.get(network)?.steer(address, to)
+      if (linux === undefined) loading?.then(steer, () => {})
+      else steer(linux)
+    },
+    dial: (vm, port, done) => answer(dial(pathsTo(vm)[0], port), done),
+    laptopKey(network) {
+      const key = createPrivateKey({ key: Buffer.concat([PKCS8, secretOf(network)]), format: 'der', type: 'pkcs8' })
+      return createPublicKey(key).export({ format: 'der', type: 'spki' }).subarray(-32).toString('base64')
+    },
+    faults: () => linux?.faults() ?? [],
+    close: async () => (await loading?.catch(() => undefined))?.close(),
+    async tapOf(vm, network) {
+      for (const deadline = performance.now() + PLAN.withinMs; performance.now() < deadline; await sleep(PLAN.lookMs)) {
+        const tap = await linux?.tapOf(vm, network)
+        if (tap !== undefined) return tap
+      }
+      throw new Error('this host knows no such network, or the VM has no address in it: see `godwit network list`')
+    },
+    pathsTo,
+    counters: () => [...(linux?.routers.values() ?? [])].map((router) => router.counters()).join(''),
+  }
+}
+
+const answer = <T>(work: Promise<T>, done: Done<T>): void =>
+  void work.then((value) => done(ok(value)), (error: unknown) => done(failed(failureOf(error))))
+
+async function dial(path: CardPath | undefined, port: number): Promise<Socket> {
+  if (path === undefined) throw new GodwitError({ code: 'IO', path: `port ${port}`, why: 'the VM has no card on a network of this host' })
+  const socket = connect({ host: path.address, localAddress: path.localAddress, port, allowHalfOpen: true, noDelay: true })
+  try {
+    await once(socket, 'connect', { signal: AbortSignal.timeout(DIAL_MS) })
+    return socket
+  } catch (error) {
+    socket.destroy()
+    const why = (error as NodeJS.ErrnoException).code === 'ECONNREFUSED' ? 'connection refused' : 'nothing answers at that address'
+    throw new GodwitError({ code: 'IO', path: `${path.address}:${port}`, why })
+  }
+}

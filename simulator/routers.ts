@@ -1,0 +1,30 @@
+/** The routers of a simulated host. They carry no packets: tests read their plans, which outlive the peer. */
+import { createHash } from 'node:crypto'
+import type { RouterFault, RouterPlan, Routers } from '../node/network/router.ts'
+import type { Clock } from '../protocols/clock.ts'
+import type { PeerId } from '../protocols/ids.ts'
+import { failed, ok } from '../protocols/outcome.ts'
+import { steered } from '../node/network/steering.ts'
+
+export class SimRouters {
+  plans: readonly RouterPlan[] = []
+  /** Set by tests. */
+  faults: readonly RouterFault[] = []
+
+  port(clock: Clock, peer: PeerId): Routers {
+    return {
+      apply: (plans, done) => {
+        this.plans = plans
+        clock.after(1, () => done(ok(undefined)))
+      },
+      steer: (network, address, to) => {
+        this.plans = this.plans.map((plan) => (plan.id === network ? steered(plan, address, to) : plan))
+      },
+      dial: (vm, port, done) =>
+        void clock.after(1, () => done(failed({ code: 'IO', path: `${vm}:${port}`, why: 'connection refused' }))),
+      laptopKey: (network) => createHash('sha256').update(`${peer} ${network}`).digest('base64'),
+      faults: () => this.faults,
+      close: () => {},
+    }
+  }
+}
