@@ -283,6 +283,8 @@ export const DIGEST_VMS_MAX = 200
 export const IMAGE_VERSIONS_MAX = 15
 /** Bridges that a host publishes. */
 export const HOST_BRIDGES_MAX = 32
+/** IPv4 subnets that a host publishes, so that placement keeps overlapping networks away from it. */
+export const HOST_LANS_MAX = 32
 /** Deleted VMs that a site remembers, so that a late command of a move does not restore one. */
 export const TOMBSTONES_MAX = 1_024
 /** Remembered for a day after they expire, so that a late use gets the reason of its refusal. */

@@ -1,4 +1,5 @@
 /** Fills the views of views.ts from the state of this peer. Values that came by gossip have an age. */
+import { withFault } from '../observation/own-reports.ts'
 import { describeFailure } from '../../protocols/errors.ts'
 import type { PeerId } from '../../protocols/ids.ts'
 import { FOLLOW_ADRIFT_MS, STALE_MS } from '../../protocols/limits.ts'
@@ -97,6 +98,7 @@ function peerViewer(context: Context): (id: PeerId) => PeerView {
       addresses: peer?.addresses ?? (self ? ports.transport.addresses() : []),
       driver: self ? ports.drivers.guests.accelerator : (host?.driver ?? sample?.driver ?? ''),
       ...((self ? ports.drivers.guests : (sample ?? told))?.lacksKvm === true && { lacksKvm: true }),
+      ...withFault(self ? ports.routers.faults()[0] : (sample ?? told)?.routerFault),
       ...(isWitness(host) && { witness: true }),
       cpus: host?.cpus ?? sample?.cpus ?? 0,
       memoryMiB: host?.memoryMiB ?? sampledMiB ?? 0,

@@ -18,6 +18,7 @@ import { COPY_TOOLS, missingTools, runTool } from '../drivers/qemu/tools.ts'
 import { takes } from '../vm/forwards.ts'
 import type { Session } from './session.ts'
 import { within } from '../control/deadline.ts'
+import { networkFacts } from './doctor-networks.ts'
 import { unlessOlder } from './failures.ts'
 
 const TOOL_MS = 5_000
@@ -63,6 +64,7 @@ export async function factsOf(session: Session, config: Config): Promise<Facts> 
     isClockSynchronised,
     disk: { ...host.disk(), isMemory: isInMemory(existing(dataDir)) },
     names,
+    networks: known && (await networkFacts(session, known.peers.find(({ name, site }) => name === known.status.peer && site === known.status.site))),
   }
 }
 

@@ -5,6 +5,8 @@
 import { describeClock } from '../base/clock-difference.ts'
 import { listed } from '../base/text.ts'
 import type { DialBack, StatusView } from '../rpc/views.ts'
+import type { RouterFault } from '../network/router.ts'
+import type { Firewall } from './firewalls.ts'
 
 /** Only a `problem` makes the command fail. `skipped`: the check needs a running peer, or something that this host does not have. */
 export type State = 'ok' | 'warning' | 'problem' | 'skipped'
@@ -44,6 +46,19 @@ export type Facts = {
   readonly disk: { readonly totalBytes: number; readonly freeBytes: number; readonly isMemory: boolean }
   /** Names that this host has to resolve. */
   readonly names: readonly { readonly name: string; readonly of: string; readonly isResolved: boolean }[]
+  /** Undefined where networks do not matter. */
+  readonly networks?: NetworkFacts | undefined
+}
+
+type NetworkFacts = {
+  /** This host has a router, or should have one. */
+  readonly isUsed: boolean
+  readonly fault?: RouterFault | undefined
+  /** `root`, or packages. */
+  readonly lacks: readonly string[]
+  readonly overlaps: readonly string[]
+  /** Undefined if the rules cannot be read. */
+  readonly firewalls: readonly Firewall[] | undefined
 }
 
 type Found = Omit<Finding, 'check'>
@@ -211,6 +226,24 @@ export const CHECKS: readonly Check[] = [
       return [
         { ...ok(none), next: first === undefined ? '' : `to let them join ${first}: bridges: [${first}]` },
       ]
+    },
+  },
+  {
+    name: 'networks',
+    looksAt: 'in a mesh with networks: their programs, LANs that overlap them, and firewalls that drop their packets',
+    judge({ networks }) {
+      if (networks === undefined) return []
+      const { fault, firewalls, isUsed, lacks, overlaps } = networks
+      const bad = isUsed ? problem : warning
+      if (lacks.includes('root'))
+        return [bad('networks need a peer with the rights of root', 'run the peer as root; in a container, with CAP_NET_ADMIN and CAP_SYS_ADMIN')]
+      if (lacks.length > 0) return [bad(`networks need ${lacks.join(', ')}`, `apt-get install ${lacks.join(' ')}`)]
+      const found = [
+        ...(fault === undefined ? [] : [problem(`network ${fault.network}: ${fault.why}`, 'repair that; the peer tries again by itself')]),
+        ...overlaps.map((why) => warning(`this host ${why}`, 'it gets no VM of that network until its LAN has another subnet')),
+        ...(firewalls?.map(({ drops, name, next }) => bad(`${name} drops ${drops}`, next)) ?? [skipped('only root can read the firewall')]),
+      ]
+      return found.length > 0 ? found : [ok('their programs are installed, and no firewall drops their packets')]
     },
   },
   {

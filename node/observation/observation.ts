@@ -31,6 +31,7 @@ import { peersOfSite } from '../state/mesh.ts'
 import { Tasks } from '../base/tasks.ts'
 import { clockAheadMs } from '../base/clock-difference.ts'
 import type { HostFacts } from '../history/host-facts.ts'
+import type { Routers } from '../network/router.ts'
 import type { Counters } from './counters.ts'
 import { type Connected, type LinkMeter, measure, newLinkMeter } from './link-meter.ts'
 import { MissedDigests } from './missed-digests.ts'
@@ -82,6 +83,7 @@ type Ports = {
   readonly dice: Dice
   readonly host: HostFacts
   readonly drivers: Drivers
+  readonly routers: Routers
   readonly transport: Transport
 }
 

@@ -23,6 +23,7 @@ import type { MachineUsage } from '../drivers/guests.ts'
 import type { HostFacts } from '../history/host-facts.ts'
 import { joinLinks, type SiteLink } from './link-meter.ts'
 import type { SiteTraffic } from './site-traffic.ts'
+import type { RouterFault, Routers } from '../network/router.ts'
 import { marksOf, type VmMarks } from '../vm/vm-marks.ts'
 import { DISK_ALARMS } from '../history/disk-trend.ts'
 
@@ -38,7 +39,7 @@ type Sampled = {
 
 export function ownSample(
   { alerts, identity, version }: Pick<NodeConfig, 'alerts' | 'identity' | 'version'>,
-  { host, drivers }: { readonly host: HostFacts; readonly drivers: Drivers },
+  { host, drivers, routers }: { readonly host: HostFacts; readonly drivers: Drivers; readonly routers: Routers },
   { loadHistory, jobs, traffic, vms }: Sampled,
   usage: readonly MachineUsage[],
   links: readonly SiteLink[],
@@ -55,6 +56,7 @@ export function ownSample(
     version,
     driver: drivers.guests.accelerator,
     ...(drivers.guests.lacksKvm === true && { lacksKvm: true }),
+    ...withFault(routers.faults()[0]),
     ...measured,
     ...(abilities && { abilities }),
     links: [...links],
@@ -86,6 +88,8 @@ export function ownSample(
       .filter((text) => text.length <= JOB_TEXT_MAX),
   }
 }
+
+export const withFault = (routerFault: RouterFault | undefined): { routerFault?: RouterFault } => routerFault === undefined ? {} : { routerFault }
 
 function trendOf(disk: DiskHistory | undefined): Pick<Sample, 'diskTrend'> {
   if (disk === undefined) return {}
@@ -135,6 +139,7 @@ export function factsOf({ alerts, hosts = [], missing, term, versions, vms, ...s
     it.memoryMiB,
     it.version,
     it.lacksKvm,
+    it.routerFault?.network,
     diskAlarms(it, site.wallMs ?? 0),
   ])
   return JSON.stringify(
@@ -239,6 +244,7 @@ export function ownDigest(
           diskTotalBytes: sample.diskTotalBytes,
           ...(sample.diskTrend && { diskTrend: sample.diskTrend }),
           ...(sample.lacksKvm === true && { lacksKvm: true }),
+...withFault(sample.routerFault),
         }),
       }
     }),

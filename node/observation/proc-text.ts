@@ -61,7 +61,7 @@ export function parsePressure(text: string): { some: number; full?: number } | u
 }
 
 /** Interfaces whose traffic stays on the machine, or is counted by another interface as well. */
-const INSIDE = /^(lo|veth|tap|tun|vnet|br-|br\d|virbr|docker|cni|flannel|cali|ifb|dummy|bond|team|wg)/
+const INSIDE = /^(lo|veth|tap|tun|vnet|br-|br\d|virbr|docker|cni|flannel|cali|ifb|dummy|bond|team|wg|gwn)/
 
 /** /proc/net/dev: bytes since boot on external interfaces. */
 export function parseNetwork(text: string): { receivedBytes: number; sentBytes: number } {

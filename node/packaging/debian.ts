@@ -134,7 +134,7 @@ Maintainer: Godwit <godwit@localhost>
 Installed-Size: ${installedKiB}
 Depends: ${DEPENDS.join(', ')}
 Recommends: ${RECOMMENDS.join(', ')}
-Suggests: guestfish
+Suggests: dnsmasq-base, guestfish, nftables, wireguard-go, wireguard-tools
 Section: admin
 Priority: optional
 Description: ${about().description}

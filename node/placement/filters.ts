@@ -30,8 +30,8 @@ export const FILTERS: readonly Filter[] = [
   { name: 'hypervisor', refuse: CAPACITY.hypervisor },
   {
     name: 'machine',
-    refuse: ({ published }, { spec }) =>
-      published === undefined || spec === undefined ? undefined : whyUnable(spec, published.abilities),
+    refuse: ({ logs, published }, { spec }) =>
+      published === undefined || spec === undefined ? undefined : whyUnable(spec, published.abilities, logs?.mesh),
   },
   { name: 'require', refuse: (host, request) => whyUnmet(host, rulesOf(request).require) },
   { name: 'ties', isPlanned: true, refuse: whyTied },

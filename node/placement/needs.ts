@@ -1,16 +1,19 @@
 /**
- * Compares what a VM's spec needs of a host with what the host has: machine layout, firmware, CPU features, bridges. Placement
+ * Compares what a VM's spec needs of a host with what the host has: machine layout, firmware, CPU features, bridges, networks. Placement
  * uses it to choose a host (filters.ts), and the destination of a move to refuse a VM before any data is sent.
  */
+import { overlaps } from '../../protocols/ipv4.ts'
 import { HOST_BRIDGES_MAX } from '../../protocols/limits.ts'
 import type { Words } from '../../protocols/phrases.ts'
 import type { Abilities } from '../../protocols/telemetry/messages.ts'
+import type { MeshState } from '../state/mesh.ts'
+import { networkNamed } from '../state/networks.ts'
 import { BASE_MODEL, CPU_LEVELS } from '../vm/cpu-levels.ts'
 import type { VmSpec } from '../vm/spec.ts'
 import { keysOfNewer, specOf, unsupportedIn } from '../vm/stored-spec.ts'
 import { firstDefined } from '../base/collections.ts'
 
-type Need = (spec: VmSpec, has: Abilities) => Words | undefined
+type Need = (spec: VmSpec, has: Abilities, mesh: MeshState | undefined) => Words | undefined
 
 const NEEDS: readonly Need[] = [
   ({ machine = 1 }, { machines }) =>
@@ -32,14 +35,28 @@ const NEEDS: readonly Need[] = [
     }
     return undefined
   },
+  ({ nics }, { networks }, mesh) =>
+    firstDefined(nics, ({ network: name }) =>
+      name === undefined || networks === undefined ? undefined : whyNoNetwork((mesh && networkNamed(mesh, name)) ?? { name }, networks),
+    ),
 ]
+
+export function whyNoNetwork(
+  { name, subnet }: { readonly name: string; readonly subnet?: string },
+  { lacks, lans }: NonNullable<Abilities['networks']>,
+): string | undefined {
+  if (lacks.includes('root')) return `has a peer without the rights of root, which network ${name} needs`
+  if (lacks.length > 0) return `lacks programs for network ${name}: apt-get install ${lacks.join(' ')}`
+  const lan = lans.find((each) => subnet !== undefined && overlaps(each, subnet))
+  return lan && `has the LAN ${lan}, which overlaps network ${name} (${subnet})`
+}
 
 /** What `NEEDS` reads of a spec. VMs that are alike in this are compared with the hosts once. */
 export const needsOf = ({ cpuModel, firmware, machine, nics }: VmSpec): unknown => [
   machine,
   firmware,
   cpuModel,
-  nics.map(({ bridge, vlan }) => [bridge, vlan !== undefined]),
+  nics.map(({ bridge, network, vlan }) => [bridge, vlan !== undefined, network]),
 ]
 
 /** A site takes these keys only once all of its hosts know them (node/vm/spec-levels.ts). */
@@ -50,18 +67,18 @@ const GATED = /^(protect|health|watchdog|placement|tags|services|nics\[\d+\]\.(n
  *
  * @param has Undefined for a host that has not published it: an older version, which takes what that version knows.
  */
-export function whyUnable(spec: string, has: Abilities | undefined): Words | undefined {
+export function whyUnable(spec: string, has: Abilities | undefined, mesh?: MeshState): Words | undefined {
   if (has === undefined) {
     const key = keysOfNewer({ spec }).find((each) => !GATED.test(each))
     return key === undefined ? undefined : { say: 'not-announced', key }
   }
   const parsed = specOf({ spec })
-  return firstDefined(NEEDS, (need) => need(parsed, has))
+  return firstDefined(NEEDS, (need) => need(parsed, has, mesh))
 }
 
 /** The same on the host itself, which knows its own version. */
-export function whyUnableHere(spec: string, has: Abilities | undefined): Words | undefined {
+export function whyUnableHere(spec: string, has: Abilities | undefined, mesh: MeshState): Words | undefined {
   if (has === undefined) return undefined
   const [key] = unsupportedIn({ spec })
-  return key === undefined ? whyUnable(spec, has) : { say: 'no-key', key }
+  return key === undefined ? whyUnable(spec, has, mesh) : { say: 'no-key', key }
 }

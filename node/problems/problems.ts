@@ -448,6 +448,14 @@ const rows = {
     on: ([peer]) => peer,
     ...DOCTOR,
   }),
+  'failed-router': row<PeerView>({
+    level: 'act',
+    of: ({ peers }) => peers.filter((peer) => peer.routerFault !== undefined && !isOut(peer)),
+    title: (peers) => `A network fails on ${placesOf(peers)}`,
+    text: ([{ routerFault }]) => `Network ${routerFault?.network}: ${routerFault?.why}. The host tries again every few seconds.`,
+    on: ([peer]) => peer,
+    ...DOCTOR,
+  }),
 
   'stuck-vm': row<VmView>({
     level: 'act',

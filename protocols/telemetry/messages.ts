@@ -13,6 +13,7 @@ import {
   DIGEST_VMS_MAX,
   GOSSIP_BYTES_MAX,
   HOST_BRIDGES_MAX,
+  HOST_LANS_MAX,
   JOB_TEXT_MAX,
   SAMPLE_JOBS_MAX,
   SAMPLE_VMS_MAX,
@@ -66,7 +67,12 @@ const abilities = record({
   vlans: looseList(text(15), HOST_BRIDGES_MAX),
   /** Of the host, as `uname -m` prints it. Absent in versions without rules of placement. */
   arch: optional(text(16)),
+  /** `lacks`: `root`, or packages. `lans`: its IPv4 addresses with their prefixes. Absent in versions without networks. */
+  networks: optional(record({ lacks: looseList(text(32), 16), lans: looseList(text(18), HOST_LANS_MAX) })),
 })
+
+/** The first of a host's routers that fails. */
+const routerFault = record({ network: text(64), why: text(400) })
 
 /** Measurements of a host. */
 const measured = {
@@ -198,6 +204,7 @@ export const sample = codec(
     driver: clipped(16),
     /** Its guests are emulated, or cannot run, although no operator has configured that. */
     lacksKvm: optional(boolean),
+    routerFault: optional(routerFault),
     ...measured,
     links: optional(links),
     diskTrend: optional(diskTrend),
@@ -245,6 +252,7 @@ const digestedHost = record({
   diskTotalBytes: optional(counter),
   diskTrend: optional(diskTrend),
   lacksKvm: optional(boolean),
+  routerFault: optional(routerFault),
 })
 
 const digestContent = {

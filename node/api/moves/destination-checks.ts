@@ -89,7 +89,7 @@ export const DESTINATION_CHECKS = {
     const [missing] = ports.drivers.missingFor(params)
     const why =
       (missing === undefined ? undefined : ({ say: 'no-key', key: missing } as const)) ??
-      whyUnableHere(params.spec, abilities?.()) ??
+      whyUnableHere(params.spec, abilities?.(), agreement.mesh.state) ??
       whyNoCpu(spec, platform) ??
       whyPortTaken({ id: params.vm, spec: params.spec }, self, placedVms(agreement.site.state)) ??
       // The VM's own QEMU listens on its ports while it waits for the guest's memory.

@@ -3,6 +3,7 @@ import { HOST_BRIDGES_MAX } from '../../../protocols/limits.ts'
 import type { Abilities } from '../../../protocols/telemetry/messages.ts'
 import { textOf } from '../../base/files.ts'
 import { filtersVlans, hostBridges } from '../../network/bridges.ts'
+import { networkAbilities } from '../../network/linux/needs.ts'
 import { installedFirmware } from './firmware.ts'
 import { levelsWith } from '../../vm/cpu-levels.ts'
 import { archNamed } from '../../vm/clauses.ts'
@@ -28,6 +29,7 @@ export function hostAbilities(features: readonly string[] | undefined): Abilitie
     bridges,
     vlans: bridges.filter(filtersVlans),
     arch: archNamed(process.arch),
+    networks: networkAbilities(),
   }
 }
 let levels: string[] | undefined

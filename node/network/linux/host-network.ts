@@ -1,6 +1,5 @@
 /** What routers read and change of their host's own network. */
 import { existsSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
-import { networkInterfaces } from 'node:os'
 import { textOf } from '../../base/files.ts'
 import { hostBridges } from '../bridges.ts'
 import { forwardingRuleset } from '../render/host-ruleset.ts'
@@ -23,11 +22,6 @@ export function setSysctl(key: string, value: string): void {
 }
 
 export const hostDevices = (): string[] => readdirSync(`${SYSCTLS}/ipv4/conf`)
-
-export const hostAddresses = (): { device: string; address: string; cidr: string }[] =>
-  Object.entries(networkInterfaces()).flatMap(([device, all = []]) =>
-    all.filter(({ family }) => family === 'IPv4').map(({ address, cidr }) => ({ device, address, cidr: cidr ?? address })),
-  )
 
 /** The ports at which programs of the host serve other machines. */
 export function servedPorts(protocol: 'tcp' | 'udp'): Set<number> {

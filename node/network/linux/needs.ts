@@ -1,7 +1,8 @@
 /** What a host must have for networks. */
 import { existsSync } from 'node:fs'
-import { release } from 'node:os'
+import { networkInterfaces, release } from 'node:os'
 import type { Failure } from '../../../protocols/errors.ts'
+import { HOST_LANS_MAX } from '../../../protocols/limits.ts'
 import { textOf } from '../../base/files.ts'
 import { findProgram, PACKAGES, type Program } from './programs.ts'
 
@@ -19,8 +20,21 @@ const kernelHasWireguard = (): boolean =>
 const missingPrograms = (): Program[] =>
   (Object.keys(PACKAGES) as Program[]).filter((each) => findProgram(each) === undefined && !(each === 'wireguard-go' && kernelHasWireguard()))
 
-/** `root` alone, or the packages to install. */
-export const networkLacks = (): string[] => (isPrivileged() ? [...new Set(missingPrograms().map((each) => PACKAGES[each]))] : ['root'])
+export function hostAddresses(): { device: string; address: string; cidr: string }[] {
+  try {
+    return Object.entries(networkInterfaces()).flatMap(([device, all = []]) =>
+      all.filter(({ family }) => family === 'IPv4').map(({ address, cidr }) => ({ device, address, cidr: cidr ?? address })),
+    )
+  } catch {
+    // A sandbox may forbid netlink sockets.
+    return []
+  }
+}
+
+export const networkAbilities = (): { lacks: string[]; lans: string[] } => ({
+  lacks: isPrivileged() ? [...new Set(missingPrograms().map((each) => PACKAGES[each]))] : ['root'],
+  lans: hostAddresses().map(({ cidr }) => cidr).filter((cidr) => !/^(127|169\.254)\./.test(cidr)).slice(0, HOST_LANS_MAX),
+})
 
 export function whyNoRouters(): Failure | undefined {
   if (!isPrivileged()) return { code: 'NETWORK_SETUP', program: 'unshare', why: 'only a peer of root can make a network namespace' }

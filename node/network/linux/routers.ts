@@ -50,7 +50,7 @@ export class LinuxRouters {
   }
 
   faults(): RouterFault[] {
-    return [...this.#malformed, ...this.#faults].map(({ error, network }) => ({ network, why: error.message }))
+    return [...this.#malformed, ...this.#faults].map(({ error, network }) => ({ network, why: error.message.slice(0, 380) }))
   }
 
   /** Undefined while no plan has the card. */

@@ -52,6 +52,7 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
   ),
   'full-disk': peer({ diskBytes: 893 * GIB, diskFreeBytes: GIB }),
   'no-hypervisor': peer({ driver: 'none', lacksKvm: true }),
+  'failed-router': peer({ routerFault: { network: 'shop', why: 'dnsmasq is not installed' } }),
   'stuck-vm': known(vmWith({ state: 'paused', why: 'disk full' })),
   'unsynced-copy': copy('out-of-sync', 'the disk of heron is full'),
   'paused-protection': known(vmWith({ unprotected: { kind: 'paused', why: 'the disk of /srv is full' } })),
