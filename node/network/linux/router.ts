@@ -120,7 +120,7 @@ export class LinuxRouter {
       throw error
     })
     // Guests start without these.
-    await keepDnsmasq(this.#file('forwarder.pid'), forwarderConfig(this.wiring))
+    await keepDnsmasq(this.#file('forwarder.pid'), forwarderConfig(this.wiring, textOf('/etc/resolv.conf', 'utf8')))
     await this.#setLaptops(plan, namespace)
     const why = this.#clash
     if (why !== undefined) throw setupFailure('nft', why)

@@ -23,7 +23,7 @@ type Terms = {
   readonly peer: PeerId
   /** The peer's secret. */
   readonly seed: Uint8Array
-  readonly underlay: () => Promise<Underlay>
+  readonly underlay: Underlay
 }
 
 export function routersOnDemand({ peer, seed, underlay }: Terms): Omit<Routers, 'close'> & Taps & { close(): Promise<void> } {
@@ -33,14 +33,9 @@ export function routersOnDemand({ peer, seed, underlay }: Terms): Omit<Routers, 
   let linux: LinuxRouters | undefined
   let loading: Promise<LinuxRouters> | undefined
   const load = async (): Promise<LinuxRouters> => {
-    try {
       const adapter = await import('./routers.ts')
       const laptopSecret = (network: string): string => secretOf(network).toString('base64')
-      return (linux = new adapter.LinuxRouters({ peer, folder, laptopSecret, underlay: await underlay() }))
-    } catch (error) {
-      loading = undefined
-      throw error
-    }
+      return (linux = new adapter.LinuxRouters({ peer, folder, laptopSecret, underlay }))
   }
   const pathsTo: Taps['pathsTo'] = (vm) => linux?.pathsTo(vm) ?? []
   return {

@@ -5,6 +5,7 @@
  *   dns        never restarts, and reads the names again on SIGHUP
  *   forwarder  runs on the host, where a resolver on loopback or IPv6 can be reached, and follows /etc/resolv.conf
  */
+import { hash } from 'node:crypto'
 import { printAddress, rangeOf } from '../../../protocols/ipv4.ts'
 import { gatewayOf, NETWORK_MTU } from '../../../protocols/networks.ts'
 import type { RouterPlan } from '../router.ts'
@@ -44,8 +45,9 @@ export function dhcpConfig({ cards, subnet }: RouterPlan, wiring: Wiring): strin
 export const dnsConfig = (names: string, { host }: Wiring): string =>
   fileOf(['no-resolv', 'local=/internal/', 'local-ttl=0', `addn-hosts=${names}`, `server=${host}#${FORWARDER_PORT}`])
 
-export const forwarderConfig = ({ host }: Wiring): string =>
-  fileOf([`port=${FORWARDER_PORT}`, `listen-address=${host}`, 'bind-interfaces'])
+/** @param resolvers The text of /etc/resolv.conf. A change restarts dnsmasq, which would miss one of a file that is mounted. */
+export const forwarderConfig = ({ host }: Wiring, resolvers: string): string =>
+  fileOf([`port=${FORWARDER_PORT}`, `listen-address=${host}`, 'bind-interfaces', 'no-poll', `# ${hash('sha256', resolvers)}`])
 
 export const namesFile = ({ names }: RouterPlan): string =>
   fileOf(Object.entries(names).flatMap(([name, all]) => all.map((address) => `${address} ${name}`)))
