@@ -42,6 +42,7 @@ import { imageFiles } from './images/image-files.ts'
 import { eventLog } from './events/event-log.ts'
 import type { Log } from './base/log.ts'
 import { allowBridges } from './network/bridges.ts'
+import { routersOnDemand } from './network/linux/routers-on-demand.ts'
 import { tunnelsOnDemand } from './network/linux/tunnels-on-demand.ts'
 import { GuestAccess } from './guest-access/guest-access.ts'
 import { carryLogs } from './guest-access/log-carrying.ts'
@@ -139,6 +140,8 @@ async function openAll(
     note,
   })
   closers.push(() => tunnels.close())
+  const routers = routersOnDemand({ peer: identity.peer, seed: seedOf(privateKey), underlay: tunnels })
+  closers.push(() => routers.close())
   if (process.getuid?.() === 0) await allowBridges(config.bridges, note)
   const connectQemu = await openQemu(
     {
@@ -146,6 +149,7 @@ async function openAll(
       accelerator: config.driver,
       note,
       stores,
+      taps: routers,
       listen: config.listen,
       copyPorts: config.copyPorts,
     },
@@ -187,6 +191,7 @@ async function openAll(
     outside,
     dice,
     tunnels,
+    routers,
     boot: readFileSync('/proc/sys/kernel/random/boot_id', 'utf8').trim(),
     store,
     chunks,

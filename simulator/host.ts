@@ -380,7 +380,7 @@ export class SimHost {
       },
       host: this.#facts(),
       power: this.power.port(life),
-      routers: this.routers.port(clock, this.terms.id),
+      routers: this.routers.port(clock, this.terms.id, this.tunnels),
       vitals: () => ({
         residentBytes: 0,
         cpuSeconds: 0,

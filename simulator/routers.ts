@@ -11,20 +11,24 @@ export class SimRouters {
   /** Set by tests. */
   faults: readonly RouterFault[] = []
 
-  port(clock: Clock, peer: PeerId): Routers {
+  port(clock: Clock, peer: PeerId, tunnels: { hasRouters: () => boolean; left(): void }): Routers {
+    tunnels.hasRouters = () => this.plans.length > 0
     return {
       apply: (plans, done) => {
+        const wasLast = this.plans.length > 0 && plans.length === 0
         this.plans = plans
+        if (wasLast) tunnels.left()
         clock.after(1, () => done(ok(undefined)))
       },
       steer: (network, address, to) => {
         this.plans = this.plans.map((plan) => (plan.id === network ? steered(plan, address, to) : plan))
       },
       dial: (vm, port, done) =>
-        void clock.after(1, () => done(failed({ code: 'IO', path: `${vm}:${port}`, why: 'connection refused' }))),
+        void clock.after(1, () =>
+          done(failed({ code: 'IO', path: `${vm}:${port}`, why: 'connection refused' })),
+        ),
       laptopKey: (network) => createHash('sha256').update(`${peer} ${network}`).digest('base64'),
       faults: () => this.faults,
-      close: () => {},
     }
   }
 }

@@ -64,7 +64,12 @@ export async function factsOf(session: Session, config: Config): Promise<Facts> 
     isClockSynchronised,
     disk: { ...host.disk(), isMemory: isInMemory(existing(dataDir)) },
     names,
-    networks: known && (await networkFacts(session, known.peers.find(({ name, site }) => name === known.status.peer && site === known.status.site))),
+    networks:
+      known &&
+      (await networkFacts(
+        session,
+        known.peers.find(({ name, site }) => name === known.status.peer && site === known.status.site),
+      )),
   }
 }
 

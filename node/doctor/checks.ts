@@ -230,20 +230,40 @@ export const CHECKS: readonly Check[] = [
   },
   {
     name: 'networks',
-    looksAt: 'in a mesh with networks: their programs, LANs that overlap them, and firewalls that drop their packets',
+    looksAt:
+      'in a mesh with networks: their programs, LANs that overlap them, and firewalls that drop their packets',
     judge({ networks }) {
       if (networks === undefined) return []
       const { fault, firewalls, isUsed, lacks, overlaps } = networks
       const bad = isUsed ? problem : warning
       if (lacks.includes('root'))
-        return [bad('networks need a peer with the rights of root', 'run the peer as root; in a container, with CAP_NET_ADMIN and CAP_SYS_ADMIN')]
-      if (lacks.length > 0) return [bad(`networks need ${lacks.join(', ')}`, `apt-get install ${lacks.join(' ')}`)]
+        return [
+          bad(
+            'networks need a peer with the rights of root',
+            'run the peer as root; in a container, with CAP_NET_ADMIN and CAP_SYS_ADMIN',
+          ),
+        ]
+      if (lacks.length > 0)
+        return [bad(`networks need ${lacks.join(', ')}`, `apt-get install ${lacks.join(' ')}`)]
       const found = [
-        ...(fault === undefined ? [] : [problem(`network ${fault.network}: ${fault.why}`, 'repair that; the peer tries again by itself')]),
-        ...overlaps.map((why) => warning(`this host ${why}`, 'it gets no VM of that network until its LAN has another subnet')),
-        ...(firewalls?.map(({ drops, name, next }) => bad(`${name} drops ${drops}`, next)) ?? [skipped('only root can read the firewall')]),
+        ...(fault === undefined
+          ? []
+          : [
+              problem(
+                `network ${fault.network}: ${fault.why}`,
+                'repair that; the peer tries again by itself',
+              ),
+            ]),
+        ...overlaps.map((why) =>
+          warning(`this host ${why}`, 'it gets no VM of that network until its LAN has another subnet'),
+        ),
+        ...(firewalls?.map(({ drops, name, next }) => bad(`${name} drops ${drops}`, next)) ?? [
+          skipped('only root can read the firewall'),
+        ]),
       ]
-      return found.length > 0 ? found : [ok('their programs are installed, and no firewall drops their packets')]
+      return found.length > 0
+        ? found
+        : [ok('their programs are installed, and no firewall drops their packets')]
     },
   },
   {

@@ -88,7 +88,9 @@ function connect(
     const routed = guest.spec.nics.flatMap(({ network }) =>
       network === undefined ? [] : [{ address: '', network, port, isForward: false }],
     )
-    firstFound([...routed, ...serversOf(found, port)], attempt, (accepting) => end(accepting === undefined ? why : ''))
+    firstFound([...routed, ...serversOf(found, port)], attempt, (accepting) =>
+      end(accepting === undefined ? why : ''),
+    )
   })
 }
 

@@ -75,6 +75,4 @@ export type Routers = {
   laptopKey(network: string): string
   /** The routers that do not match their plans. */
   faults(): readonly RouterFault[]
-  /** Leaves the routers as they are. */
-  close(): void
 }

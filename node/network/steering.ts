@@ -7,6 +7,8 @@ export function steered(plan: RouterPlan, address: string, to: PeerId | undefine
   return {
     ...plan,
     routes: to === undefined ? others : { ...others, [address]: to },
-    cards: plan.cards.map((card) => (card.address === address ? { ...card, isLeaving: to !== undefined } : card)),
+    cards: plan.cards.map((card) =>
+      card.address === address ? { ...card, isLeaving: to !== undefined } : card,
+    ),
   }
 }

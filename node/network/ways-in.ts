@@ -37,27 +37,39 @@ export function waysIn(
           targetPort: each.targetPort,
         })),
         ...(own.laptops && {
-          laptops: { port: own.laptops.port, all: own.laptops.all.map(({ address, key }) => ({ key, address })) },
+          laptops: {
+            port: own.laptops.port,
+            all: own.laptops.all.map(({ address, key }) => ({ key, address })),
+          },
         }),
       },
     }),
   }
 }
 
-export const targetsOf = <C extends Card>({ name, vm }: Pick<EntryPort, 'name' | 'vm'>, cards: readonly C[]): C[] =>
+export const targetsOf = <C extends Card>(
+  { name, vm }: Pick<EntryPort, 'name' | 'vm'>,
+  cards: readonly C[],
+): C[] =>
   cards.filter((card) =>
     vm === undefined ? card.services.includes(name) && card.running && card.healthy : card.vm === vm,
   )
 
 /** The addresses of each tag that a rule names. */
-export function tagsOf(network: MeshNetwork, cards: readonly Pick<Card, 'address' | 'tags'>[]): RouterPlan['tags'] {
+export function tagsOf(
+  network: MeshNetwork,
+  cards: readonly Pick<Card, 'address' | 'tags'>[],
+): RouterPlan['tags'] {
   const named = new Set(network.rules.flatMap(({ from, to }) => [from, to]))
   const tags = [...named].filter((tag) => tag !== 'any' && tag !== 'internet')
   return {
-    ...Object.fromEntries(tags.map((tag) => [tag, addressesOf(cards.filter((card) => card.tags.includes(tag)))])),
+    ...Object.fromEntries(
+      tags.map((tag) => [tag, addressesOf(cards.filter((card) => card.tags.includes(tag)))]),
+    ),
     lan: addressesOf(entriesOf(network)),
     laptops: addressesOf(laptopsOf(network)),
   }
 }
 
-const addressesOf = (all: readonly { readonly address: string }[]): string[] => all.map(({ address }) => address).sort()
+const addressesOf = (all: readonly { readonly address: string }[]): string[] =>
+  all.map(({ address }) => address).sort()

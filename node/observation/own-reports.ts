@@ -39,7 +39,11 @@ type Sampled = {
 
 export function ownSample(
   { alerts, identity, version }: Pick<NodeConfig, 'alerts' | 'identity' | 'version'>,
-  { host, drivers, routers }: { readonly host: HostFacts; readonly drivers: Drivers; readonly routers: Routers },
+  {
+    host,
+    drivers,
+    routers,
+  }: { readonly host: HostFacts; readonly drivers: Drivers; readonly routers: Routers },
   { loadHistory, jobs, traffic, vms }: Sampled,
   usage: readonly MachineUsage[],
   links: readonly SiteLink[],
@@ -89,7 +93,8 @@ export function ownSample(
   }
 }
 
-export const withFault = (routerFault: RouterFault | undefined): { routerFault?: RouterFault } => routerFault === undefined ? {} : { routerFault }
+export const withFault = (routerFault: RouterFault | undefined): { routerFault?: RouterFault } =>
+  routerFault === undefined ? {} : { routerFault }
 
 function trendOf(disk: DiskHistory | undefined): Pick<Sample, 'diskTrend'> {
   if (disk === undefined) return {}
@@ -244,7 +249,7 @@ export function ownDigest(
           diskTotalBytes: sample.diskTotalBytes,
           ...(sample.diskTrend && { diskTrend: sample.diskTrend }),
           ...(sample.lacksKvm === true && { lacksKvm: true }),
-...withFault(sample.routerFault),
+          ...withFault(sample.routerFault),
         }),
       }
     }),

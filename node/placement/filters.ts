@@ -31,7 +31,9 @@ export const FILTERS: readonly Filter[] = [
   {
     name: 'machine',
     refuse: ({ logs, published }, { spec }) =>
-      published === undefined || spec === undefined ? undefined : whyUnable(spec, published.abilities, logs?.mesh),
+      published === undefined || spec === undefined
+        ? undefined
+        : whyUnable(spec, published.abilities, logs?.mesh),
   },
   { name: 'require', refuse: (host, request) => whyUnmet(host, rulesOf(request).require) },
   { name: 'ties', isPlanned: true, refuse: whyTied },

@@ -37,7 +37,9 @@ const NEEDS: readonly Need[] = [
   },
   ({ nics }, { networks }, mesh) =>
     firstDefined(nics, ({ network: name }) =>
-      name === undefined || networks === undefined ? undefined : whyNoNetwork((mesh && networkNamed(mesh, name)) ?? { name }, networks),
+      name === undefined || networks === undefined
+        ? undefined
+        : whyNoNetwork((mesh && networkNamed(mesh, name)) ?? { name }, networks),
     ),
 ]
 

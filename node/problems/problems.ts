@@ -452,7 +452,8 @@ const rows = {
     level: 'act',
     of: ({ peers }) => peers.filter((peer) => peer.routerFault !== undefined && !isOut(peer)),
     title: (peers) => `A network fails on ${placesOf(peers)}`,
-    text: ([{ routerFault }]) => `Network ${routerFault?.network}: ${routerFault?.why}. The host tries again every few seconds.`,
+    text: ([{ routerFault }]) =>
+      `Network ${routerFault?.network}: ${routerFault?.why}. The host tries again every few seconds.`,
     on: ([peer]) => peer,
     ...DOCTOR,
   }),

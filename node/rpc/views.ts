@@ -57,7 +57,10 @@ export const peerView = z.object({
     .boolean()
     .optional()
     .describe('true if its guests are emulated, or cannot run, although no operator has configured that'),
-  routerFault: z.object({ network: z.string(), why: z.string() }).optional().describe('a network whose router fails on this host'),
+  routerFault: z
+    .object({ network: z.string(), why: z.string() })
+    .optional()
+    .describe('a network whose router fails on this host'),
   cpus: z.number(),
   memoryMiB: z.number(),
   memoryReservedMiB: z

@@ -2,7 +2,16 @@
 import { name, type PeerId, vmId } from '../../protocols/ids.ts'
 import { ENTRY_HOSTS_MAX, LAPTOPS_MAX, PUBLISHED_PORTS_MAX } from '../../protocols/limits.ts'
 import { ipv4, portNumber, serial } from '../../protocols/networks.ts'
-import { boolean, dictionary, list, matching, type Of, oneOf, optional, record } from '../../protocols/shape.ts'
+import {
+  boolean,
+  dictionary,
+  list,
+  matching,
+  type Of,
+  oneOf,
+  optional,
+  record,
+} from '../../protocols/shape.ts'
 
 export const WIREGUARD_KEY = /^[A-Za-z0-9+/]{42}[AEIMQUYcgkosw048]=$/
 

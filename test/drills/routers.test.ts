@@ -10,8 +10,12 @@ import { cardOf, Guest, GUEST, Host, Place, planOf } from '../node/network/route
 const [WEB, DB, APP, ENTRY] = ['10.77.0.2', '10.77.0.3', '10.77.0.4', '10.77.0.9']
 const cards = { web: cardOf('web', WEB), db: cardOf('db', DB), app: cardOf('app', APP) }
 const LEFT = planOf({ cards: [cards.web, cards.app], routes: { [DB]: '11' } })
-const RIGHT = planOf({ cards: [cards.db], routes: { [WEB]: '10', [APP]: '10', [ENTRY]: '10', '10.77.0.10': '10' } })
-const STATE = 'ip -4 -br address; ip -4 route show table all; ip rule; /usr/sbin/nft list ruleset; grep -r . /proc/sys/net/ipv4/conf; ls /run | grep godwit || :'
+const RIGHT = planOf({
+  cards: [cards.db],
+  routes: { [WEB]: '10', [APP]: '10', [ENTRY]: '10', '10.77.0.10': '10' },
+})
+const STATE =
+  'ip -4 -br address; ip -4 route show table all; ip rule; /usr/sbin/nft list ruleset; grep -r . /proc/sys/net/ipv4/conf; ls /run | grep godwit || :'
 const PIDS = 'cut -d" " -f1 /run/godwit-routers-10/1/*.pid'
 
 let sites: Sites
@@ -19,7 +23,10 @@ let left: Host, right: Host, client: Place, web: Guest, db: Guest, app: Guest
 let untouched: string
 
 async function apply(both: Partial<RouterPlan> = {}, atLeft: Partial<RouterPlan> = {}): Promise<void> {
-  await Promise.all([left.call('apply', [{ ...LEFT, ...both, ...atLeft }]), right.call('apply', [{ ...RIGHT, ...both }])])
+  await Promise.all([
+    left.call('apply', [{ ...LEFT, ...both, ...atLeft }]),
+    right.call('apply', [{ ...RIGHT, ...both }]),
+  ])
 }
 
 test.before(async () => {
@@ -27,8 +34,11 @@ test.before(async () => {
   left = new Host(sites.machine('left'), '10')
   right = new Host(sites.machine('right'), '11')
   client = new Place(sites.machine('town/client'))
-  await left.sh('cd /proc/sys/net/ipv4; echo 0 >ip_forward; echo 0 >conf/all/accept_redirects; echo 1 >conf/all/rp_filter')
-  for (const place of [left, client, new Place(sites.machine('internet/server'))]) await place.starts('serve outside').next()
+  await left.sh(
+    'cd /proc/sys/net/ipv4; echo 0 >ip_forward; echo 0 >conf/all/accept_redirects; echo 1 >conf/all/rp_filter',
+  )
+  for (const place of [left, client, new Place(sites.machine('internet/server'))])
+    await place.starts('serve outside').next()
   untouched = await left.sh(STATE)
   await apply()
   web = await Guest.start(left, cards.web)
@@ -74,7 +84,10 @@ test.serial('names follow the plan, and others are asked of a resolver on loopba
 test.serial('a network is apart from its host and from other networks', async (t) => {
   const card = cardOf('till', '10.78.0.2')
   const entry = { address: '10.78.0.9', routesLan: true, ports: [] }
-  await left.call('apply', [LEFT, planOf({ id: '2', name: 'bank', subnet: '10.78.0.0/16', cards: [card], entry })])
+  await left.call('apply', [
+    LEFT,
+    planOf({ id: '2', name: 'bank', subnet: '10.78.0.0/16', cards: [card], entry }),
+  ])
   const till = await Guest.start(left, card, 'bank')
   t.teardown(() => till.stop())
   const [{ localAddress } = { localAddress: '' }] = await left.call('pathsTo', 'web')
@@ -93,7 +106,9 @@ test.serial('a network is apart from its host and from other networks', async (t
 test.serial('a guest sends from its own address alone', async (t) => {
   const received = 'grep ^Udp: /proc/net/snmp'
   const before = await db.sh(received)
-  await app.sh(`ip address add ${WEB}/32 dev eth0; ${GUEST} ask udp ${DB} 7 ${WEB}; ip address delete ${WEB}/32 dev eth0`)
+  await app.sh(
+    `ip address add ${WEB}/32 dev eth0; ${GUEST} ask udp ${DB} 7 ${WEB}; ip address delete ${WEB}/32 dev eth0`,
+  )
   t.is(await db.sh(received), before)
 })
 
@@ -107,16 +122,38 @@ test.serial('the rules mean what verdict says', async (t) => {
     { action: 'allow', from: 'any', to: 'web', protocol: 'udp', ports: { first: 7, last: 7 } },
     { action: 'deny', from: 'set', to: 'internet', protocol: 'tcp' },
   ]
-  const pairs = [[web, WEB, DB], [web, WEB, APP], [db, DB, WEB], [db, DB, '11.0.1.12'], [web, WEB, '11.0.1.12']] as const
-  const kinds = [['tcp', 7], ['tcp', 8], ['udp', 7], ['udp', 8], ['icmp', 0]] as const
+  const pairs = [
+    [web, WEB, DB],
+    [web, WEB, APP],
+    [db, DB, WEB],
+    [db, DB, '11.0.1.12'],
+    [web, WEB, '11.0.1.12'],
+  ] as const
+  const kinds = [
+    ['tcp', 7],
+    ['tcp', 8],
+    ['udp', 7],
+    ['udp', 8],
+    ['icmp', 0],
+  ] as const
   for (const otherwise of ['deny', 'allow'] as const) {
     const plan = { rules, tags, default: otherwise, subnet: LEFT.subnet }
     await apply(plan)
-    await Promise.all(pairs.flatMap(([guest, from, to]) => kinds.map(async ([protocol, port]) => {
-      const answer = await (protocol === 'icmp' ? guest.sh(`ping -c1 -W2 ${to} >/dev/null || echo silent`) : guest.does(`ask ${protocol} ${to} ${port}`))
-      const { action } = verdict(plan, { from, to, protocol, port, icmpType: 8 })
-      t.is(/silent|refused/.test(answer) ? 'deny' : 'allow', action, `${otherwise}: ${from} ${to} ${protocol} ${port}`)
-    })))
+    await Promise.all(
+      pairs.flatMap(([guest, from, to]) =>
+        kinds.map(async ([protocol, port]) => {
+          const answer = await (protocol === 'icmp'
+            ? guest.sh(`ping -c1 -W2 ${to} >/dev/null || echo silent`)
+            : guest.does(`ask ${protocol} ${to} ${port}`))
+          const { action } = verdict(plan, { from, to, protocol, port, icmpType: 8 })
+          t.is(
+            /silent|refused/.test(answer) ? 'deny' : 'allow',
+            action,
+            `${otherwise}: ${from} ${to} ${protocol} ${port}`,
+          )
+        }),
+      ),
+    )
   }
 })
 
@@ -124,10 +161,18 @@ test.serial('connections survive a move under rules, and packets wait for the gu
   const rules: Partial<RouterPlan> = {
     default: 'deny',
     tags: { web: [WEB], app: [APP] },
-    rules: [{ action: 'allow', from: 'web', to: 'app', protocol: 'udp' }, { action: 'allow', from: 'any', to: 'web', protocol: 'tcp' }, { action: 'allow', from: 'any', to: 'web', protocol: 'udp', ports: { first: 7, last: 7 } }],
+    rules: [
+      { action: 'allow', from: 'web', to: 'app', protocol: 'udp' },
+      { action: 'allow', from: 'any', to: 'web', protocol: 'tcp' },
+      { action: 'allow', from: 'any', to: 'web', protocol: 'udp', ports: { first: 7, last: 7 } },
+    ],
   }
   await apply(rules)
-  const talks = [app.starts(`talk tcp ${WEB} 7`), db.starts(`talk udp ${WEB} 7`), app.starts(`talk udp ${WEB} 7`)]
+  const talks = [
+    app.starts(`talk tcp ${WEB} 7`),
+    db.starts(`talk udp ${WEB} 7`),
+    app.starts(`talk udp ${WEB} 7`),
+  ]
   const ask = (): Promise<string[]> => Promise.all(talks.map((talk) => talk.ask()))
   const answers = await ask()
   await right.call('apply', [{ ...RIGHT, ...rules, cards: [cards.db, cards.web] }])
@@ -159,10 +204,25 @@ test.serial('connections survive a move under rules, and packets wait for the gu
 
 test.serial('published ports and the route of a LAN lead in, as `lan`', async (t) => {
   const port = { protocol: 'tcp', port: 80, targets: [WEB, DB], targetPort: 7 } as const
-  const entry = { address: ENTRY, routesLan: true, ports: [port, { ...port, protocol: 'udp' as const, targets: [DB] }, { ...port, port: 81, targets: [] }] }
-  await apply({ default: 'deny', tags: { lan: [ENTRY] }, rules: [{ action: 'allow', from: 'lan', to: 'any' }] }, { entry })
-  for (const [place, address] of [[client, '11.0.1.10'], [left, '11.0.1.10'], [left, '127.0.0.1']] as const) {
-    const answers = await Promise.all(['tcp 80', 'tcp 80', 'udp 80', 'tcp 81'].map((to) => place.does(`ask ${to.replace(' ', ` ${address} `)}`)))
+  const entry = {
+    address: ENTRY,
+    routesLan: true,
+    ports: [port, { ...port, protocol: 'udp' as const, targets: [DB] }, { ...port, port: 81, targets: [] }],
+  }
+  await apply(
+    { default: 'deny', tags: { lan: [ENTRY] }, rules: [{ action: 'allow', from: 'lan', to: 'any' }] },
+    { entry },
+  )
+  for (const [place, address] of [
+    [client, '11.0.1.10'],
+    [left, '11.0.1.10'],
+    [left, '127.0.0.1'],
+  ] as const) {
+    const answers = await Promise.all(
+      ['tcp 80', 'tcp 80', 'udp 80', 'tcp 81'].map((to) =>
+        place.does(`ask ${to.replace(' ', ` ${address} `)}`),
+      ),
+    )
     t.deepEqual(answers.sort(), [`db ${ENTRY}`, `db ${ENTRY}`, 'refused', `web ${ENTRY}`])
   }
   await client.sh('ip route replace 10.77.0.0/16 via 11.0.1.10')
@@ -170,7 +230,9 @@ test.serial('published ports and the route of a LAN lead in, as `lan`', async (t
   await apply({ default: 'deny' }, { entry })
   t.is(await client.does(`ask tcp ${WEB} 7`), 'silent')
 
-  await t.throwsAsync(apply({}, { entry: { ...entry, ports: [{ ...port, port: 7 }] } }), { message: /listens on port 7\/tcp/ })
+  await t.throwsAsync(apply({}, { entry: { ...entry, ports: [{ ...port, port: 7 }] } }), {
+    message: /listens on port 7\/tcp/,
+  })
   t.like(await left.call('faults'), [{ network: 'shop' }])
   t.is(await client.does('ask tcp 11.0.1.10 7'), 'outside 11.0.1.12')
   t.truthy(await left.call('tapOf', 'web', 'shop'))
@@ -180,7 +242,10 @@ test.serial('a laptop reaches guests and names', async (t) => {
   const laptop = new Place(sites.machine('hill/client'))
   const key = await laptop.sh('umask 077; wg genkey | tee /run/key | wg pubkey')
   const laptops = { port: 51_820, all: [{ key, address: '10.77.0.10' }] }
-  await apply({ names: { 'db.internal': [DB] } }, { entry: { address: ENTRY, routesLan: false, ports: [], laptops } })
+  await apply(
+    { names: { 'db.internal': [DB] } },
+    { entry: { address: ENTRY, routesLan: false, ports: [], laptops } },
+  )
   await laptop.sh(`ip link add wg0 type wireguard || wireguard-go wg0 >/dev/null 2>&1
     wg set wg0 private-key /run/key peer ${await left.call('laptopKey', '1')} endpoint 11.0.1.10:51820 allowed-ips 10.77.0.0/16
     ip address add 10.77.0.10/16 dev wg0; ip link set wg0 up`)
@@ -192,7 +257,9 @@ test.serial('a rate limit holds in both directions, for guests that keep MTU 150
   await apply({}, { cards: [{ ...cards.web, rateMbit: 8 }, cards.app] })
   await db.sh('iperf3 -s -D; until ss -ltn | grep -q 5201; do sleep 0.05; done')
   const mbit = async (flags: string): Promise<number> => {
-    const { end } = JSON.parse(await web.sh(`iperf3 -J -c ${DB} ${flags}`)) as { end: { sum_received: { bits_per_second: number } } }
+    const { end } = JSON.parse(await web.sh(`iperf3 -J -c ${DB} ${flags}`)) as {
+      end: { sum_received: { bits_per_second: number } }
+    }
     return end.sum_received.bits_per_second / 1e6
   }
   const rates = [await mbit('-O1 -t3'), await mbit('-t2 -R')]
@@ -214,10 +281,15 @@ test.serial('a new process adopts the router without a gap, and undoes a steer o
 })
 
 test.serial('what has died or was flushed comes back, and running guests keep their taps', async (t) => {
-  for (const damage of [`kill -9 $(${PIDS})`, '/usr/sbin/nft flush ruleset', 'ip link delete $(ls /sys/class/net | grep gwn)']) {
+  for (const damage of [
+    `kill -9 $(${PIDS})`,
+    '/usr/sbin/nft flush ruleset',
+    'ip link delete $(ls /sys/class/net | grep gwn)',
+  ]) {
     await left.sh(damage)
     const isRepaired = async (): Promise<boolean> =>
-      (await web.does(`name 10.77.0.1 ${SERVER.name}`)) === SERVER.address && (await web.does('ask tcp 11.0.1.12 7')) === 'outside 11.0.1.10'
+      (await web.does(`name 10.77.0.1 ${SERVER.name}`)) === SERVER.address &&
+      (await web.does('ask tcp 11.0.1.12 7')) === 'outside 11.0.1.10'
     await until(`the repair of ${damage}`, isRepaired, 40_000)
   }
   await left.call('apply', [])

@@ -53,7 +53,8 @@ const IDLE_PEER: Uses = {
     'the rules of alerts, without their adapters',
   'node/{drivers,drivers/qemu,drivers/qemu/*,guest-access,health,network}':
     'finds its guests at the start, and watches them',
-  'node/network/linux/{needs,programs,routers-on-demand}.ts': 'what it has for networks, and the port without its adapter',
+  'node/network/linux/{needs,programs,routers-on-demand}.ts':
+    'what it has for networks, and the port without its adapter',
   'node/{images,jobs,moving,pairing,points}':
     'resume their work at the start; as cores they cannot await a module',
   'migration/{availability,block-dedup,move,swarm,torrent}': 'the rules of node/images and node/moving',

@@ -49,7 +49,14 @@ const ownAddresses = (): string[] =>
  * then this end closes its half, and the server's answer to that, or its greeting, proves that the guest has it.
  */
 export function connectServer(
-  { address, isForward, localAddress, network, path, port }: ServerAddress & { readonly localAddress?: string },
+  {
+    address,
+    isForward,
+    localAddress,
+    network,
+    path,
+    port,
+  }: ServerAddress & { readonly localAddress?: string },
   timeoutMs: number,
 ): Promise<void> {
   const family = isIP(address)
@@ -57,7 +64,13 @@ export function connectServer(
   const refused = (why: string): GodwitError => new GodwitError({ code: 'IO', path: at, why })
   return new Promise((resolve, reject) => {
     if (network !== undefined && localAddress === undefined)
-      return reject(new GodwitError({ code: 'IO', path: `network ${network}`, why: 'this host has no router for the card' }))
+      return reject(
+        new GodwitError({
+          code: 'IO',
+          path: `network ${network}`,
+          why: 'this host has no router for the card',
+        }),
+      )
     if (family === 0 || (!isForward && !mayBeGuest(address, ownAddresses())))
       return reject(refused('is no address of a guest'))
     const socket = connect({ host: address, port, localAddress, allowHalfOpen: true })

@@ -107,7 +107,12 @@ export class QemuHypervisor implements Guests<DiskFile> {
   readonly #lacks = new Set<string>()
   #closed = false
 
-  constructor(root: string, host: HostQemu, note: (text: string) => void, { stores, taps }: Pick<HypervisorOptions, 'stores' | 'taps'> = {}) {
+  constructor(
+    root: string,
+    host: HostQemu,
+    note: (text: string) => void,
+    { stores, taps }: Pick<HypervisorOptions, 'stores' | 'taps'> = {},
+  ) {
     this.taps = taps
     this.#stores = stores
     this.#root = root
@@ -337,7 +342,8 @@ export class QemuHypervisor implements Guests<DiskFile> {
   }
 
   readonly usage = withDone(async (): Promise<MachineUsage[]> => {
-    const counters = (await readFile('/proc/net/dev', 'latin1').catch(() => '')) + (this.taps?.counters() ?? '')
+    const counters =
+      (await readFile('/proc/net/dev', 'latin1').catch(() => '')) + (this.taps?.counters() ?? '')
     const usages = [...this.#running].map(async ([vm, { processes }]) => {
       const usage = await usageOf(processes.guest)
       return usage === undefined ? [] : [{ vm, ...usage, ...(await trafficOf(processes.guest, counters)) }]

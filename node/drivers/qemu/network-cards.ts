@@ -9,7 +9,10 @@ import { programsOf } from './tools.ts'
 const SETNS: Readonly<Record<string, number>> = { x64: 308, arm64: 268 }
 
 /** The words before the next program of a launch; none without such a card. Waits for the routers. */
-export async function networkJoiner({ name, spec, vm }: QemuMachine, taps: Taps | undefined): Promise<string[]> {
+export async function networkJoiner(
+  { name, spec, vm }: QemuMachine,
+  taps: Taps | undefined,
+): Promise<string[]> {
   const [cards, setns] = [[] as (number | string)[], SETNS[process.arch]]
   for (const [index, { network }] of spec.nics.entries()) {
     if (network === undefined) continue

@@ -14,7 +14,13 @@ export async function keepDnsmasq(file: string, config: string, inside?: Namespa
   rmSync(ready, { force: true })
   replaceFile(configFile, config)
   // It writes its pid once it has its sockets, and survives SIGHUP.
-  const args = ['--keep-in-foreground', '--no-hosts', '--log-facility=-', `--conf-file=${configFile}`, `--pid-file=${ready}`]
+  const args = [
+    '--keep-in-foreground',
+    '--no-hosts',
+    '--log-facility=-',
+    `--conf-file=${configFile}`,
+    `--pid-file=${ready}`,
+  ]
   const started = startDaemon(file, 'dnsmasq', args, inside)
   await waitFor('dnsmasq', async () => {
     if (await isAlive(started)) return existsSync(ready)

@@ -26,12 +26,19 @@ export const hostDevices = (): string[] => readdirSync(`${SYSCTLS}/ipv4/conf`)
 /** The ports at which programs of the host serve other machines. */
 export function servedPorts(protocol: 'tcp' | 'udp'): Set<number> {
   const sockets = ['', '6'].map((family) => textOf(`/proc/net/${protocol}${family}`, 'utf8')).join('')
-  const listening = sockets.matchAll(protocol === 'tcp' ? /: (\w+):(\w{4}) 0+:0000 0A/g : /: (\w+):(\w{4}) 0+:0000 07/g)
+  const listening = sockets.matchAll(
+    protocol === 'tcp' ? /: (\w+):(\w{4}) 0+:0000 0A/g : /: (\w+):(\w{4}) 0+:0000 07/g,
+  )
   const isLoopback = (address: string): boolean => /^(\w{6}7F|0{25}10{6})$/.test(address)
-  return new Set(listening.flatMap(([, address = '', port = '']) => (isLoopback(address) ? [] : [Number.parseInt(port, 16)])))
+  return new Set(
+    listening.flatMap(([, address = '', port = '']) =>
+      isLoopback(address) ? [] : [Number.parseInt(port, 16)],
+    ),
+  )
 }
 
-export const hostBatch = (lines: readonly string[]): Promise<string> => run('ip', ['-batch', '-'], `${lines.join('\n')}\n`)
+export const hostBatch = (lines: readonly string[]): Promise<string> =>
+  run('ip', ['-batch', '-'], `${lines.join('\n')}\n`)
 
 /** Through a file, because some versions of nft open /dev/stdin. */
 export async function loadRuleset(file: string, text: string, inside?: Namespace): Promise<void> {
@@ -65,7 +72,8 @@ export class Forwarding {
       managed: devices.filter((each) => MANAGED.test(each)),
       filtered: isFiltered ? hostBridges().filter((each) => devices.includes(each)) : [],
     })
-    if (text !== this.#loaded || tables?.includes(FORWARDING_TABLE) === false) await loadRuleset(`${this.#file}.nft`, text)
+    if (text !== this.#loaded || tables?.includes(FORWARDING_TABLE) === false)
+      await loadRuleset(`${this.#file}.nft`, text)
     this.#loaded = text
     setSysctl('ipv4/ip_forward', '1')
   }
@@ -84,6 +92,8 @@ export class Forwarding {
   }
 
   #before(): Record<string, string> | undefined {
-    return existsSync(this.#file) ? (JSON.parse(textOf(this.#file, 'utf8')) as Record<string, string>) : undefined
+    return existsSync(this.#file)
+      ? (JSON.parse(textOf(this.#file, 'utf8')) as Record<string, string>)
+      : undefined
   }
 }

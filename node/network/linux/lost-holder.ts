@@ -7,7 +7,11 @@ import { findDaemon, startDaemon, waitFor } from './namespace.ts'
 import { pathOf } from './programs.ts'
 
 /** Does nothing while the holder lives, or when nothing is left of the namespace. @param daemons The files of those inside. */
-export async function replaceLostHolder(file: string, daemons: readonly string[], taps: readonly string[]): Promise<void> {
+export async function replaceLostHolder(
+  file: string,
+  daemons: readonly string[],
+  taps: readonly string[],
+): Promise<void> {
   if (!existsSync(file) || (await findDaemon(file)) !== undefined) return
   const survivor = (await Promise.all(daemons.map(findDaemon))).find((each) => each !== undefined)
   const path = survivor === undefined ? keptByGuest(taps) : `/proc/${survivor.pid}/ns/net`
@@ -25,7 +29,8 @@ function keptByGuest(taps: readonly string[]): string | undefined {
       if (!existsSync(path)) continue
       const tap = /^iff:\s*(\S+)$/m.exec(textOf(`/proc/${pid}/fdinfo/${tapDescriptor(card)}`, 'utf8'))?.[1]
       // Any user can make a tap of that name, but only in a user namespace of their own.
-      if (taps.includes(tap ?? '') && textOf(`/proc/${pid}/uid_map`) === textOf('/proc/self/uid_map')) return path
+      if (taps.includes(tap ?? '') && textOf(`/proc/${pid}/uid_map`) === textOf('/proc/self/uid_map'))
+        return path
     }
   return undefined
 }

@@ -15,15 +15,21 @@ function isPrivileged(): boolean {
 }
 
 const kernelHasWireguard = (): boolean =>
-  ['/sys/module/wireguard', `/lib/modules/${release()}/kernel/drivers/net/wireguard`].some((path) => existsSync(path))
+  ['/sys/module/wireguard', `/lib/modules/${release()}/kernel/drivers/net/wireguard`].some((path) =>
+    existsSync(path),
+  )
 
 const missingPrograms = (): Program[] =>
-  (Object.keys(PACKAGES) as Program[]).filter((each) => findProgram(each) === undefined && !(each === 'wireguard-go' && kernelHasWireguard()))
+  (Object.keys(PACKAGES) as Program[]).filter(
+    (each) => findProgram(each) === undefined && !(each === 'wireguard-go' && kernelHasWireguard()),
+  )
 
 export function hostAddresses(): { device: string; address: string; cidr: string }[] {
   try {
     return Object.entries(networkInterfaces()).flatMap(([device, all = []]) =>
-      all.filter(({ family }) => family === 'IPv4').map(({ address, cidr }) => ({ device, address, cidr: cidr ?? address })),
+      all
+        .filter(({ family }) => family === 'IPv4')
+        .map(({ address, cidr }) => ({ device, address, cidr: cidr ?? address })),
     )
   } catch {
     // A sandbox may forbid netlink sockets.
@@ -33,11 +39,19 @@ export function hostAddresses(): { device: string; address: string; cidr: string
 
 export const networkAbilities = (): { lacks: string[]; lans: string[] } => ({
   lacks: isPrivileged() ? [...new Set(missingPrograms().map((each) => PACKAGES[each]))] : ['root'],
-  lans: hostAddresses().map(({ cidr }) => cidr).filter((cidr) => !/^(127|169\.254)\./.test(cidr)).slice(0, HOST_LANS_MAX),
+  lans: hostAddresses()
+    .map(({ cidr }) => cidr)
+    .filter((cidr) => !/^(127|169\.254)\./.test(cidr))
+    .slice(0, HOST_LANS_MAX),
 })
 
 export function whyNoRouters(): Failure | undefined {
-  if (!isPrivileged()) return { code: 'NETWORK_SETUP', program: 'unshare', why: 'only a peer of root can make a network namespace' }
+  if (!isPrivileged())
+    return {
+      code: 'NETWORK_SETUP',
+      program: 'unshare',
+      why: 'only a peer of root can make a network namespace',
+    }
   const [tool] = missingPrograms()
   return tool && { code: 'TOOL_MISSING', tool, package: PACKAGES[tool] }
 }

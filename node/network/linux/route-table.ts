@@ -26,14 +26,22 @@ export class RouteTable {
   }
 
   static async open(namespace: Namespace): Promise<RouteTable> {
-    const shown = await namespace.run('ip', `-4 -json -N route show table all proto ${ROUTE_PROTOCOL}`.split(' '))
+    const shown = await namespace.run(
+      'ip',
+      `-4 -json -N route show table all proto ${ROUTE_PROTOCOL}`.split(' '),
+    )
     const found = JSON.parse(shown) as { dst: string; table?: string }[]
-    return new RouteTable(namespace, found.map(({ dst, table }) => routeKey(dst, table)))
+    return new RouteTable(
+      namespace,
+      found.map(({ dst, table }) => routeKey(dst, table)),
+    )
   }
 
   /** @param keys Only these routes change; by default all. */
   set(wanted: Routes, keys?: readonly string[]): void {
-    const present = new Map(keys?.filter((key) => this.#present.has(key)).map((key) => [key, 'unknown']) ?? this.#present)
+    const present = new Map(
+      keys?.filter((key) => this.#present.has(key)).map((key) => [key, 'unknown']) ?? this.#present,
+    )
     const lines = routeChanges(present, wanted)
     if (lines.length === 0) return
     this.#ip.stdin.write(`${lines.join('\n')}\n`)

@@ -120,7 +120,10 @@ export class LinuxRouter {
       throw error
     })
     // Guests start without these.
-    await keepDnsmasq(this.#file('forwarder.pid'), forwarderConfig(this.wiring, textOf('/etc/resolv.conf', 'utf8')))
+    await keepDnsmasq(
+      this.#file('forwarder.pid'),
+      forwarderConfig(this.wiring, textOf('/etc/resolv.conf', 'utf8')),
+    )
     await this.#setLaptops(plan, namespace)
     const why = this.#clash
     if (why !== undefined) throw setupFailure('nft', why)
@@ -136,7 +139,11 @@ export class LinuxRouter {
       await this.#setTaps(plan, namespace)
       if (!this.#applied.has('names')) this.#writeNames()
       await keepDnsmasq(this.#file('dhcp.pid'), dhcpConfig(plan, this.wiring), namespace)
-      const dns = await keepDnsmasq(this.#file('dns.pid'), dnsConfig(this.#file('names'), this.wiring), namespace)
+      const dns = await keepDnsmasq(
+        this.#file('dns.pid'),
+        dnsConfig(this.#file('names'), this.wiring),
+        namespace,
+      )
       if (dns.pid !== this.#dns?.pid) await signalProcess(dns, 'SIGHUP')
       this.#dns = dns
       await this.#routes?.settled()
@@ -165,7 +172,10 @@ export class LinuxRouter {
     await this.#findHolder(cards.map(({ vm }) => tapOf(this.wiring, vm)))
     const namespace = (this.#namespace = await Namespace.open(this.#file('holder.pid')))
     const hasIpv6 = existsSync('/proc/sys/net/ipv6')
-    await namespace.sysctl({ ...batches.ROUTER_SYSCTLS, ...(hasIpv6 && { 'ipv6/conf/default/disable_ipv6': 1 }) })
+    await namespace.sysctl({
+      ...batches.ROUTER_SYSCTLS,
+      ...(hasIpv6 && { 'ipv6/conf/default/disable_ipv6': 1 }),
+    })
     this.#isKnown = true
     await this.#terms.underlay.attach(this.#id, namespace, () => {
       this.#isKnown = false
@@ -175,7 +185,10 @@ export class LinuxRouter {
     const isUp = ({ flags }: Link): boolean => flags.includes('UP')
     // A peer has ended while it made these.
     const unfinished = links.filter((link) => !isUp(link) && /^(tap|gwl|host$)/.test(link.ifname))
-    await namespace.batch('ip', unfinished.map(({ ifname }) => `link delete ${ifname}`))
+    await namespace.batch(
+      'ip',
+      unfinished.map(({ ifname }) => `link delete ${ifname}`),
+    )
     this.#devices = new Set(links.filter(isUp).map(({ ifname }) => ifname))
     for (const { ifname, qdisc } of links) if (qdisc === 'tbf') this.#applied.set(`rate ${ifname}`, 'unknown')
     this.#routes = await RouteTable.open(namespace)
@@ -197,8 +210,12 @@ export class LinuxRouter {
     setSysctl(`ipv4/conf/${wiring.veth}/forwarding`, '1')
     // For published ports at 127.0.0.1. The host's table lets only answers through.
     setSysctl(`ipv4/conf/${wiring.veth}/route_localnet`, '1')
-    await hostBatch([...batches.hostEnd(wiring), `rule add ${batches.dialerRule(wiring)}`]).catch(unless(/File exists/))
-    await namespace.batch('ip', [...batches.routerEnd(subnet, wiring), `rule add ${batches.ARRIVALS_RULE}`]).catch(unless(/File exists/))
+    await hostBatch([...batches.hostEnd(wiring), `rule add ${batches.dialerRule(wiring)}`]).catch(
+      unless(/File exists/),
+    )
+    await namespace
+      .batch('ip', [...batches.routerEnd(subnet, wiring), `rule add ${batches.ARRIVALS_RULE}`])
+      .catch(unless(/File exists/))
     this.#devices.add('host')
     this.#setRoutes()
   }
@@ -221,9 +238,13 @@ export class LinuxRouter {
     this.#clash = undefined
     if (entry === undefined) return plan
     const loaded = textOf(this.#file('host.nft'), 'utf8')
-    const taken = entry.ports.filter(({ port, protocol }) => !loaded.includes(`${protocol} dport ${port} `) && servedPorts(protocol).has(port))
+    const taken = entry.ports.filter(
+      ({ port, protocol }) =>
+        !loaded.includes(`${protocol} dport ${port} `) && servedPorts(protocol).has(port),
+    )
     const lan = entry.routesLan ? hostAddresses().find(({ cidr }) => overlaps(cidr, subnet)) : undefined
-    if (taken[0] !== undefined) this.#clash = `a program of this host listens on port ${taken[0].port}/${taken[0].protocol}`
+    if (taken[0] !== undefined)
+      this.#clash = `a program of this host listens on port ${taken[0].port}/${taken[0].protocol}`
     if (lan !== undefined) this.#clash = `${subnet} overlaps ${lan.cidr} on ${lan.device}`
     const ports = entry.ports.filter((each) => !taken.includes(each))
     return { ...plan, entry: { ...entry, ports, routesLan: entry.routesLan && lan === undefined } }
@@ -236,8 +257,21 @@ export class LinuxRouter {
     })
     const changed = taps.filter(({ lines, tap }) => this.#applied.get(tap) !== lines.join())
     if (changed.length > 0) {
-      await namespace.batch('ip', changed.flatMap(({ lines, tap }) => [...(this.#devices.has(tap) ? [] : batches.newTap(tap)), ...lines]))
-      await namespace.sysctl(Object.fromEntries(changed.flatMap(({ tap }) => [[`ipv4/conf/${tap}/proxy_arp`, 1], [`ipv4/neigh/${tap}/proxy_delay`, 0]])))
+      await namespace.batch(
+        'ip',
+        changed.flatMap(({ lines, tap }) => [
+          ...(this.#devices.has(tap) ? [] : batches.newTap(tap)),
+          ...lines,
+        ]),
+      )
+      await namespace.sysctl(
+        Object.fromEntries(
+          changed.flatMap(({ tap }) => [
+            [`ipv4/conf/${tap}/proxy_arp`, 1],
+            [`ipv4/neigh/${tap}/proxy_delay`, 0],
+          ]),
+        ),
+      )
       for (const { lines, tap } of changed) {
         this.#applied.set(tap, lines.join())
         this.#devices.add(tap)
@@ -245,12 +279,21 @@ export class LinuxRouter {
       this.#setRoutes()
     }
     for (const { rateMbit, tap } of taps) {
-      if (rateMbit !== undefined) await this.#once(`rate ${tap}`, String(rateMbit), () => namespace.batch('tc', [batches.tapRate(tap, rateMbit)]))
-      else if (this.#applied.delete(`rate ${tap}`)) await namespace.batch('tc', [`qdisc delete dev ${tap} root`])
+      if (rateMbit !== undefined)
+        await this.#once(`rate ${tap}`, String(rateMbit), () =>
+          namespace.batch('tc', [batches.tapRate(tap, rateMbit)]),
+        )
+      else if (this.#applied.delete(`rate ${tap}`))
+        await namespace.batch('tc', [`qdisc delete dev ${tap} root`])
     }
-    const spare = [...this.#devices].filter((name) => name.startsWith('tap') && !taps.some(({ tap }) => tap === name))
+    const spare = [...this.#devices].filter(
+      (name) => name.startsWith('tap') && !taps.some(({ tap }) => tap === name),
+    )
     const open = spare.length === 0 ? [] : await openTaps(namespace)
-    await this.#removeDevices(spare.filter((tap) => !open.includes(tap)), namespace)
+    await this.#removeDevices(
+      spare.filter((tap) => !open.includes(tap)),
+      namespace,
+    )
   }
 
   async #setLaptops({ entry }: RouterPlan, namespace: Namespace): Promise<void> {
@@ -264,8 +307,10 @@ export class LinuxRouter {
     const config = `[Interface]\nPrivateKey=${this.#terms.laptopSecret(this.#id)}\nListenPort=${port}\n${peers.join('')}`
     await this.#once(name, config, async () => {
       const isNew = !this.#devices.has(name)
-      if (isNew && servedPorts('udp').has(port)) throw setupFailure('wg', `a program of this host listens on port ${port}/udp`)
-      if (!this.counters().includes(`${name}:`)) await addWireguard(namespace, { name, file, mtu: NETWORK_MTU, socket: 'host' })
+      if (isNew && servedPorts('udp').has(port))
+        throw setupFailure('wg', `a program of this host listens on port ${port}/udp`)
+      if (!this.counters().includes(`${name}:`))
+        await addWireguard(namespace, { name, file, mtu: NETWORK_MTU, socket: 'host' })
       writeFileSync(`${file}.conf`, config, { mode: 0o600 })
       await namespace.run('wg', ['syncconf', name, `${file}.conf`])
       await namespace.batch('ip', [`link set ${name} up`])
@@ -283,7 +328,10 @@ export class LinuxRouter {
     }
     this.#setRoutes()
     await this.#routes?.forgetDevices()
-    await namespace.batch('ip', names.map((name) => `link delete ${name}`))
+    await namespace.batch(
+      'ip',
+      names.map((name) => `link delete ${name}`),
+    )
   }
 
   #routesOf(plan: RouterPlan): batches.Routes {
@@ -327,7 +375,8 @@ export class LinuxRouter {
       await hostBatch([`rule delete ${batches.dialerRule(this.wiring)}`]).catch(unless(/No such file/))
       await loadRuleset(this.#file('host.nft'), noTable(hostTableOf(this.wiring)))
     }
-    for (const daemon of ['dhcp', 'dns', 'forwarder', 'laptops', 'holder']) await stopDaemon(this.#file(`${daemon}.pid`))
+    for (const daemon of ['dhcp', 'dns', 'forwarder', 'laptops', 'holder'])
+      await stopDaemon(this.#file(`${daemon}.pid`))
     rmSync(this.#file(''), { recursive: true, force: true })
     return true
   }
@@ -337,7 +386,8 @@ export class LinuxRouter {
     // It may bind to the device.
     await stopDaemon(this.#file('forwarder.pid'))
     // The kernel may be removing it with its namespace.
-    if (hostDevices().includes(veth)) await hostBatch([`link delete ${veth}`]).catch(unless(/Cannot find device|No such device/))
+    if (hostDevices().includes(veth))
+      await hostBatch([`link delete ${veth}`]).catch(unless(/Cannot find device|No such device/))
   }
 
   /** Leaves the router as it is. */
@@ -352,11 +402,16 @@ export class LinuxRouter {
   }
 }
 
-const linksOf = async (namespace: Namespace): Promise<Link[]> => JSON.parse(await namespace.run('ip', ['-json', 'link'])) as Link[]
+const linksOf = async (namespace: Namespace): Promise<Link[]> =>
+  JSON.parse(await namespace.run('ip', ['-json', 'link'])) as Link[]
 
 const openTaps = async (namespace: Namespace): Promise<string[]> =>
-  (await linksOf(namespace)).filter(({ flags, ifname }) => ifname.startsWith('tap') && flags.includes('LOWER_UP')).map(({ ifname }) => ifname)
+  (await linksOf(namespace))
+    .filter(({ flags, ifname }) => ifname.startsWith('tap') && flags.includes('LOWER_UP'))
+    .map(({ ifname }) => ifname)
 
-const unless = (expected: RegExp) => (error: Error): void => {
-  if (!expected.test(error.message)) throw error
-}
+const unless =
+  (expected: RegExp) =>
+  (error: Error): void => {
+    if (!expected.test(error.message)) throw error
+  }

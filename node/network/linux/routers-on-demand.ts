@@ -26,16 +26,21 @@ type Terms = {
   readonly underlay: Underlay
 }
 
-export function routersOnDemand({ peer, seed, underlay }: Terms): Omit<Routers, 'close'> & Taps & { close(): Promise<void> } {
+export function routersOnDemand({
+  peer,
+  seed,
+  underlay,
+}: Terms): Routers & Taps & { close(): Promise<void> } {
   // Not in the data folder, which dnsmasq may not enter. Like the routers, it is gone after a boot.
   const folder = `/run/godwit-routers-${peer}`
-  const secretOf = (network: string): Buffer => createHmac('sha256', seed).update(`laptops ${network}`).digest()
+  const secretOf = (network: string): Buffer =>
+    createHmac('sha256', seed).update(`laptops ${network}`).digest()
   let linux: LinuxRouters | undefined
   let loading: Promise<LinuxRouters> | undefined
   const load = async (): Promise<LinuxRouters> => {
-      const adapter = await import('./routers.ts')
-      const laptopSecret = (network: string): string => secretOf(network).toString('base64')
-      return (linux = new adapter.LinuxRouters({ peer, folder, laptopSecret, underlay }))
+    const adapter = await import('./routers.ts')
+    const laptopSecret = (network: string): string => secretOf(network).toString('base64')
+    return (linux = new adapter.LinuxRouters({ peer, folder, laptopSecret, underlay }))
   }
   const pathsTo: Taps['pathsTo'] = (vm) => linux?.pathsTo(vm) ?? []
   return {
@@ -50,17 +55,27 @@ export function routersOnDemand({ peer, seed, underlay }: Terms): Omit<Routers, 
     },
     dial: (vm, port, done) => answer(dial(pathsTo(vm)[0], port), done),
     laptopKey(network) {
-      const key = createPrivateKey({ key: Buffer.concat([PKCS8, secretOf(network)]), format: 'der', type: 'pkcs8' })
+      const key = createPrivateKey({
+        key: Buffer.concat([PKCS8, secretOf(network)]),
+        format: 'der',
+        type: 'pkcs8',
+      })
       return createPublicKey(key).export({ format: 'der', type: 'spki' }).subarray(-32).toString('base64')
     },
     faults: () => linux?.faults() ?? [],
     close: async () => (await loading?.catch(() => undefined))?.close(),
     async tapOf(vm, network) {
-      for (const deadline = performance.now() + PLAN.withinMs; performance.now() < deadline; await sleep(PLAN.lookMs)) {
+      for (
+        const deadline = performance.now() + PLAN.withinMs;
+        performance.now() < deadline;
+        await sleep(PLAN.lookMs)
+      ) {
         const tap = await linux?.tapOf(vm, network)
         if (tap !== undefined) return tap
       }
-      throw new Error('this host knows no such network, or the VM has no address in it: see `godwit network list`')
+      throw new Error(
+        'this host knows no such network, or the VM has no address in it: see `godwit network list`',
+      )
     },
     pathsTo,
     counters: () => [...(linux?.routers.values() ?? [])].map((router) => router.counters()).join(''),
@@ -68,17 +83,34 @@ export function routersOnDemand({ peer, seed, underlay }: Terms): Omit<Routers, 
 }
 
 const answer = <T>(work: Promise<T>, done: Done<T>): void =>
-  void work.then((value) => done(ok(value)), (error: unknown) => done(failed(failureOf(error))))
+  void work.then(
+    (value) => done(ok(value)),
+    (error: unknown) => done(failed(failureOf(error))),
+  )
 
 async function dial(path: CardPath | undefined, port: number): Promise<Socket> {
-  if (path === undefined) throw new GodwitError({ code: 'IO', path: `port ${port}`, why: 'the VM has no card on a network of this host' })
-  const socket = connect({ host: path.address, localAddress: path.localAddress, port, allowHalfOpen: true, noDelay: true })
+  if (path === undefined)
+    throw new GodwitError({
+      code: 'IO',
+      path: `port ${port}`,
+      why: 'the VM has no card on a network of this host',
+    })
+  const socket = connect({
+    host: path.address,
+    localAddress: path.localAddress,
+    port,
+    allowHalfOpen: true,
+    noDelay: true,
+  })
   try {
     await once(socket, 'connect', { signal: AbortSignal.timeout(DIAL_MS) })
     return socket
   } catch (error) {
     socket.destroy()
-    const why = (error as NodeJS.ErrnoException).code === 'ECONNREFUSED' ? 'connection refused' : 'nothing answers at that address'
+    const why =
+      (error as NodeJS.ErrnoException).code === 'ECONNREFUSED'
+        ? 'connection refused'
+        : 'nothing answers at that address'
     throw new GodwitError({ code: 'IO', path: `${path.address}:${port}`, why })
   }
 }

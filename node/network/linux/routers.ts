@@ -50,12 +50,17 @@ export class LinuxRouters {
   }
 
   faults(): RouterFault[] {
-    return [...this.#malformed, ...this.#faults].map(({ error, network }) => ({ network, why: error.message.slice(0, 380) }))
+    return [...this.#malformed, ...this.#faults].map(({ error, network }) => ({
+      network,
+      why: error.message.slice(0, 380),
+    }))
   }
 
   /** Undefined while no plan has the card. */
   async tapOf(vm: VmId, network: string): Promise<Tap | undefined> {
-    const router = this.routers.values().find(({ plan }) => plan?.name === network && plan.cards.some((card) => card.vm === vm))
+    const router = this.routers
+      .values()
+      .find(({ plan }) => plan?.name === network && plan.cards.some((card) => card.vm === vm))
     if (router === undefined) return undefined
     await this.#pass()
     const [tap, fault] = [router.tapOf(vm), this.#faults.find((each) => each.network === network)]
@@ -64,8 +69,11 @@ export class LinuxRouters {
   }
 
   pathsTo(vm: VmId): CardPath[] {
-    return [...this.routers.values()].flatMap(({ plan, wiring }) =>
-      plan?.cards.filter((card) => card.vm === vm).map(({ address }) => ({ address, network: plan.name, localAddress: wiring.dialer })) ?? [],
+    return [...this.routers.values()].flatMap(
+      ({ plan, wiring }) =>
+        plan?.cards
+          .filter((card) => card.vm === vm)
+          .map(({ address }) => ({ address, network: plan.name, localAddress: wiring.dialer })) ?? [],
     )
   }
 
@@ -91,7 +99,8 @@ export class LinuxRouters {
         clearTimeout(this.#timer)
         if (this.#isClosed) return
         await this.#converge()
-        if (this.routers.size > 0 || existsSync(this.#terms.folder)) this.#timer = setTimeout(() => void this.#pass(), REPAIR_MS).unref()
+        if (this.routers.size > 0 || existsSync(this.#terms.folder))
+          this.#timer = setTimeout(() => void this.#pass(), REPAIR_MS).unref()
       }))
   }
 
@@ -108,7 +117,8 @@ export class LinuxRouters {
       }
     }
     try {
-      if (this.routers.size === 0 && (await this.#forwarding.restore())) rmSync(this.#terms.folder, { recursive: true, force: true })
+      if (this.routers.size === 0 && (await this.#forwarding.restore()))
+        rmSync(this.#terms.folder, { recursive: true, force: true })
     } catch (error) {
       faults.push({ network: 'its last network', error: error as Error })
     }

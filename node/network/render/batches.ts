@@ -45,7 +45,8 @@ export const hostEnd = ({ dialer, host, router, veth }: Wiring): string[] => [
 ]
 
 /** `protocol kernel` keeps systemd-networkd from removing it. */
-export const dialerRule = ({ dialer }: Wiring): string => `pref 100 from ${dialer} lookup ${numberOf(dialer)} protocol kernel`
+export const dialerRule = ({ dialer }: Wiring): string =>
+  `pref 100 from ${dialer} lookup ${numberOf(dialer)} protocol kernel`
 
 /** With a metric of its own it replaces no route of the host. */
 export const lanRoute = ({ entry, subnet }: RouterPlan, { router, veth }: Wiring): string[] => [
@@ -69,7 +70,11 @@ export const newTap = (tap: string): string[] => [
 ]
 
 /** The neighbour is fixed, because a guest that has not arrived answers no ARP. */
-export const tapAddresses = (tap: string, subnet: string, { address, mac }: RouterPlan['cards'][number]): string[] => [
+export const tapAddresses = (
+  tap: string,
+  subnet: string,
+  { address, mac }: RouterPlan['cards'][number],
+): string[] => [
   `address replace ${gatewayOf(subnet)}/${rangeOf(subnet).prefix} dev ${tap} noprefixroute`,
   `neighbour replace ${address} lladdr ${mac} dev ${tap} nud permanent`,
 ]
@@ -98,7 +103,8 @@ export function routesOf(
 ): Routes {
   const all = new Map<string, string>()
   const add = (key: string, device: string, via?: string): void => {
-    if (devices.has(device)) all.set(key, via === undefined ? `dev ${device}` : `via ${via} dev ${device} onlink`)
+    if (devices.has(device))
+      all.set(key, via === undefined ? `dev ${device}` : `via ${via} dev ${device} onlink`)
   }
   for (const [address, host] of Object.entries(routes)) add(routeKey(address), 'vx', addressOf(host))
   for (const { address, isLeaving, vm } of cards) {

@@ -43,11 +43,23 @@ export function dhcpConfig({ cards, subnet }: RouterPlan, wiring: Wiring): strin
 
 /** Guests may not cache the names, or an unhealthy VM would stay in their answers. */
 export const dnsConfig = (names: string, { host }: Wiring): string =>
-  fileOf(['no-resolv', 'local=/internal/', 'local-ttl=0', `addn-hosts=${names}`, `server=${host}#${FORWARDER_PORT}`])
+  fileOf([
+    'no-resolv',
+    'local=/internal/',
+    'local-ttl=0',
+    `addn-hosts=${names}`,
+    `server=${host}#${FORWARDER_PORT}`,
+  ])
 
 /** @param resolvers The text of /etc/resolv.conf. A change restarts dnsmasq, which would miss one of a file that is mounted. */
 export const forwarderConfig = ({ host }: Wiring, resolvers: string): string =>
-  fileOf([`port=${FORWARDER_PORT}`, `listen-address=${host}`, 'bind-interfaces', 'no-poll', `# ${hash('sha256', resolvers)}`])
+  fileOf([
+    `port=${FORWARDER_PORT}`,
+    `listen-address=${host}`,
+    'bind-interfaces',
+    'no-poll',
+    `# ${hash('sha256', resolvers)}`,
+  ])
 
 export const namesFile = ({ names }: RouterPlan): string =>
   fileOf(Object.entries(names).flatMap(([name, all]) => all.map((address) => `${address} ${name}`)))

@@ -27,10 +27,17 @@ export function hostRuleset({ entry, subnet }: RouterPlan, wiring: Wiring): stri
       `${to} drop`,
     ]),
     hook('filter', 'output', 0, [`${to} ip saddr ${dialer} meta skuid != 0 drop`]),
-    chain('published', (entry?.ports ?? []).map(({ port, protocol }) => `${protocol} dport ${port} dnat to ${router}`)),
-    hook('nat', 'prerouting', -100, ['iifname != "gwn*" ip daddr != 127.0.0.0/8 fib daddr type local jump published']),
+    chain(
+      'published',
+      (entry?.ports ?? []).map(({ port, protocol }) => `${protocol} dport ${port} dnat to ${router}`),
+    ),
+    hook('nat', 'prerouting', -100, [
+      'iifname != "gwn*" ip daddr != 127.0.0.0/8 fib daddr type local jump published',
+    ]),
     // Other loopback addresses stay the host's: its resolver may be at 127.0.0.53.
-    hook('nat', 'output', -100, ['ip daddr != 127.0.0.2-127.255.255.255 fib daddr type local jump published']),
+    hook('nat', 'output', -100, [
+      'ip daddr != 127.0.0.2-127.255.255.255 fib daddr type local jump published',
+    ]),
     hook('nat', 'postrouting', 100, [
       `ip saddr ${router} masquerade`,
       ...when(entry !== undefined, `${to} ip saddr != ${dialer} snat to ${entry?.address}`),

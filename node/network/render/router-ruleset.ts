@@ -71,7 +71,12 @@ export function routerRuleset(plan: RouterPlan, wiring: Wiring, { hostAddresses,
       'ct state established,related accept',
       'goto internet',
     ]),
-    hook('nat', 'prerouting', -100, (entry?.ports ?? []).flatMap((port) => spread(port, wiring))),
+    hook(
+      'nat',
+      'prerouting',
+      -100,
+      (entry?.ports ?? []).flatMap((port) => spread(port, wiring)),
+    ),
     hook('nat', 'postrouting', 100, [
       `oifname "host" snat to ${wiring.router}`,
       `ip saddr ${wiring.dialer} snat to ${gateway}`,
@@ -85,13 +90,19 @@ function sources({ cards, subnet }: RouterPlan, wiring: Wiring): string[] {
   return [
     ...taps.map(({ address, rateMbit, tap }) =>
       chain(tap, [
-        ...when(rateMbit !== undefined, `limit rate over ${bytesPerSecond(rateMbit ?? 0)} bytes/second burst ${BURST_BYTES} bytes drop`),
+        ...when(
+          rateMbit !== undefined,
+          `limit rate over ${bytesPerSecond(rateMbit ?? 0)} bytes/second burst ${BURST_BYTES} bytes drop`,
+        ),
         `ip saddr ${address} accept`,
         `ip daddr { 255.255.255.255, ${gatewayOf(subnet)} } udp dport 67 accept`,
       ]),
     ),
     hook('filter', 'prerouting', -300, [
-      ...when(taps.length > 0, `iifname vmap { ${taps.map(({ tap }) => `"${tap}" : jump ${tap}`).join(', ')} }`),
+      ...when(
+        taps.length > 0,
+        `iifname vmap { ${taps.map(({ tap }) => `"${tap}" : jump ${tap}`).join(', ')} }`,
+      ),
       'iifname "tap*" drop',
       `iifname "vx" ip saddr != ${subnet} drop`,
     ]),
@@ -100,8 +111,11 @@ function sources({ cards, subnet }: RouterPlan, wiring: Wiring): string[] {
 
 function rules(plan: RouterPlan): string[] {
   // Sets have numbers, because a tag may be a keyword.
-  const tags = [...new Set(plan.rules.flatMap(({ from, to }) => [from, to]))].filter((tag) => tag !== 'any' && tag !== 'internet')
-  const has = (field: string, tag: string): string[] => when(tags.includes(tag), `ip ${field} @tag${tags.indexOf(tag)}`)
+  const tags = [...new Set(plan.rules.flatMap(({ from, to }) => [from, to]))].filter(
+    (tag) => tag !== 'any' && tag !== 'internet',
+  )
+  const has = (field: string, tag: string): string[] =>
+    when(tags.includes(tag), `ip ${field} @tag${tags.indexOf(tag)}`)
   const match = ({ from, to, protocol, ports }: NetworkRule, [client, server]: string): string[] => [
     ...has(`${client}addr`, from),
     ...has(`${server}addr`, to),
@@ -109,7 +123,11 @@ function rules(plan: RouterPlan): string[] {
     ...when(ports !== undefined, `th ${server}port >= ${ports?.first} th ${server}port <= ${ports?.last}`),
   ]
   const judge = (rule: NetworkRule): string =>
-    [...match(rule, 'sd'), ...when(rule.icmpType !== undefined, `icmp type ${rule.icmpType}`), VERDICTS[rule.action]].join(' ')
+    [
+      ...match(rule, 'sd'),
+      ...when(rule.icmpType !== undefined, `icmp type ${rule.icmpType}`),
+      VERDICTS[rule.action],
+    ].join(' ')
   const answer = { allow: 'goto answer', deny: 'return' }
   const possible = plan.rules.filter(({ from }) => from !== 'internet')
   const inside = possible.filter(({ to }) => to !== 'internet')
@@ -120,15 +138,25 @@ function rules(plan: RouterPlan): string[] {
     chain('internet', possible.filter(({ to }) => to === 'internet').map(judge)),
     // The mark lets a stream go on that the guest only listens to.
     chain('answer', ['ct mark set 1', 'accept']),
-    chain('answers', [...answered.map((rule) => [...match(rule, 'ds'), answer[rule.action]].join(' ')), answer[plan.default]]),
+    chain('answers', [
+      ...answered.map((rule) => [...match(rule, 'ds'), answer[rule.action]].join(' ')),
+      answer[plan.default],
+    ]),
   ]
 }
 
 /** Without targets the packet reaches the router itself, which refuses it. */
 function spread({ port, protocol, targetPort, targets }: PublishedPort, { router }: Wiring): string[] {
   const turns = `numgen inc mod ${targets.length} map { ${targets.map((each, at) => `${at} : ${each}`).join(', ')} }`
-  return when(targets.length > 0, `iifname "host" ip daddr ${router} ${protocol} dport ${port} dnat to ${turns} : ${targetPort}`)
+  return when(
+    targets.length > 0,
+    `iifname "host" ip daddr ${router} ${protocol} dport ${port} dnat to ${turns} : ${targetPort}`,
+  )
 }
 
 const addressSet = (name: string, all: readonly string[], ...options: string[]): string =>
-  block(`set ${name}`, ['type ipv4_addr', ...options, ...when(all.length > 0, `elements = { ${[...new Set(all)].sort().join(', ')} }`)])
+  block(`set ${name}`, [
+    'type ipv4_addr',
+    ...options,
+    ...when(all.length > 0, `elements = { ${[...new Set(all)].sort().join(', ')} }`),
+  ])

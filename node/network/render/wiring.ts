@@ -32,7 +32,13 @@ export const tapOf = ({ veth }: Wiring, vm: VmId): string => `tap${digestOf(`${v
 /** @param host Its address from `freeLink`. */
 export function wiringOf(peer: PeerId, network: string, host: string): Wiring {
   const [id, first] = [digestOf(`${peer} ${network}`), numberOf(host)]
-  return { veth: `gwn${id}`, laptops: `gwl${id}`, host, router: printAddress(first + 1), dialer: printAddress(first + 2) }
+  return {
+    veth: `gwn${id}`,
+    laptops: `gwl${id}`,
+    host,
+    router: printAddress(first + 1),
+    dialer: printAddress(first + 2),
+  }
 }
 
 export function freeLink(peer: PeerId, network: string, taken: readonly string[]): string {

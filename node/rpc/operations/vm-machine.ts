@@ -11,7 +11,10 @@ const abilities = z.object({
   bridges: z.array(z.string()),
   vlans: z.array(z.string()).describe('bridges that keep VLANs apart'),
   arch: z.string().optional().describe('of the host: x86_64 or aarch64'),
-  networks: z.object({ lacks: z.array(z.string()), lans: z.array(z.string()) }).optional().describe('what the host lacks for networks (root, or packages), and its IPv4 subnets'),
+  networks: z
+    .object({ lacks: z.array(z.string()), lans: z.array(z.string()) })
+    .optional()
+    .describe('what the host lacks for networks (root, or packages), and its IPv4 subnets'),
 })
 
 const keys = z.array(z.string())

@@ -22,15 +22,21 @@ const routers = routersOnDemand({
     async attach(network, router) {
       attached.set(network, router)
       if ((await router.run('ip', ['link'])).includes(' vx')) return
-      await hostBatch([`link add vx netns ${router.pid} address 02:00:00:00:00:${self} mtu 1300 type vxlan id ${network} remote 11.0.1.${other} dstport 4789`])
-      await router.batch('ip', ['link set vx up', `neighbour add 240.0.0.${other} lladdr 02:00:00:00:00:${other} dev vx`])
+      await hostBatch([
+        `link add vx netns ${router.pid} address 02:00:00:00:00:${self} mtu 1300 type vxlan id ${network} remote 11.0.1.${other} dstport 4789`,
+      ])
+      await router.batch('ip', [
+        'link set vx up',
+        `neighbour add 240.0.0.${other} lladdr 02:00:00:00:00:${other} dev vx`,
+      ])
     },
     detach: async (network) => attached.get(network)?.batch('ip', ['link delete vx']),
     addressOf: (host) => `240.0.0.${host}`,
   },
 })
 
-const awaited = <T>(call: (done: Done<T>) => void): Promise<T> => new Promise<Outcome<T>>((resolve) => call(resolve)).then(must)
+const awaited = <T>(call: (done: Done<T>) => void): Promise<T> =>
+  new Promise<Outcome<T>>((resolve) => call(resolve)).then(must)
 
 const CALLS = {
   ...routers,

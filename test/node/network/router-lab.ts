@@ -11,10 +11,24 @@ export const GUEST = `perl ${join(import.meta.dirname, 'guest.pl')}`
 const TAPS = `perl ${join(import.meta.dirname, '../../../node/drivers/qemu/network-taps.pl')} ${process.arch === 'arm64' ? 268 : 308}`
 
 /** All have one MAC, as a fork and its original do. */
-export const cardOf = (vm: string, address: string): LocalCard => ({ vm, name: vm, address, mac: '52:54:00:00:00:01' })
+export const cardOf = (vm: string, address: string): LocalCard => ({
+  vm,
+  name: vm,
+  address,
+  mac: '52:54:00:00:00:01',
+})
 
 export const planOf = (parts: Partial<RouterPlan>): RouterPlan => ({
-  id: '1', name: 'shop', subnet: '10.77.0.0/16', cards: [], routes: {}, names: {}, rules: [], default: 'allow', tags: {}, ...parts,
+  id: '1',
+  name: 'shop',
+  subnet: '10.77.0.0/16',
+  cards: [],
+  routes: {},
+  names: {},
+  rules: [],
+  default: 'allow',
+  tags: {},
+  ...parts,
 })
 
 /** A program that answers in lines. */
@@ -80,10 +94,19 @@ export class Host extends Place {
     this.id = id
   }
 
-  async call<K extends keyof Calls>(name: K, ...args: Parameters<Calls[K]>): Promise<Awaited<ReturnType<Calls[K]>>> {
+  async call<K extends keyof Calls>(
+    name: K,
+    ...args: Parameters<Calls[K]>
+  ): Promise<Awaited<ReturnType<Calls[K]>>> {
     const program = join(import.meta.dirname, 'router-host.ts')
-    this.#process ??= new Talk(this.machine, `${process.execPath} ${program} ${this.id} ${this.id === '10' ? 11 : 10}`)
-    const { error, value } = JSON.parse(await this.#process.ask(JSON.stringify([name, ...args]))) as { error?: string; value: never }
+    this.#process ??= new Talk(
+      this.machine,
+      `${process.execPath} ${program} ${this.id} ${this.id === '10' ? 11 : 10}`,
+    )
+    const { error, value } = JSON.parse(await this.#process.ask(JSON.stringify([name, ...args]))) as {
+      error?: string
+      value: never
+    }
     if (error !== undefined) throw new Error(error)
     return value
   }
@@ -119,7 +142,10 @@ export class Guest extends Place {
   async expectAt(host: Host, network = 'shop'): Promise<Talk> {
     const { name, namespace } = await host.call('tapOf', this.#vm, network)
     const pump = `${TAPS} 21 eth0 31 ${this.#namespace} -- ${GUEST} pump`
-    const cable = new Talk(host.machine, `${TAPS} 20 ${name} 30 ${namespace} -- sh -c 'echo; read go; exec ${pump}'`)
+    const cable = new Talk(
+      host.machine,
+      `${TAPS} 20 ${name} 30 ${namespace} -- sh -c 'echo; read go; exec ${pump}'`,
+    )
     await cable.next()
     return cable
   }

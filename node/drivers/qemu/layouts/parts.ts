@@ -78,7 +78,10 @@ export function netdev(
   layout = 1,
 ): string[] {
   if (kind === 'network' || (kind === 'bridge' && taps !== undefined))
-    return ['-netdev', `tap,id=net${index},fd=${tapDescriptor(index)}${taps?.hasVhost === true ? ',vhost=on' : ''}`]
+    return [
+      '-netdev',
+      `tap,id=net${index},fd=${tapDescriptor(index)}${taps?.hasVhost === true ? ',vhost=on' : ''}`,
+    ]
   const ports = forwardsOf([{ forwards }]).map(
     ({ protocol, address, port, guestPort }) => `,hostfwd=${protocol}:${address}:${port}-:${guestPort}`,
   )
