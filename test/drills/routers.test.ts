@@ -269,16 +269,22 @@ test.serial('a rate limit holds in both directions, for guests that keep MTU 150
   t.true((await mbit('-t1 -R')) > 12)
 })
 
-test.serial('a new process adopts the router without a gap, and undoes a steer of the old one', async (t) => {
-  const pids = await left.sh(PIDS)
-  await left.call('steer', '1', APP, '11')
-  const pings = db.sh(`ping -q -c 1000 -i 0.003 ${WEB}`)
-  await left.crash()
-  await apply()
-  t.regex(await pings, / 0% packet loss/)
-  t.is(await left.sh(PIDS), pids)
-  t.is(await db.does(`ask udp ${APP} 7`), `app ${DB}`)
-})
+test.serial(
+  'neither a new process nor new rules lose a packet, and a steer of the old process is undone',
+  async (t) => {
+    const pids = await left.sh(PIDS)
+    await left.call('steer', '1', APP, '11')
+    const pings = db.sh(`ping -c 3000 -i 0.002 ${WEB}`)
+    await left.crash()
+    await apply()
+    for (let round = 100; round < 140; round++) await apply({}, { otherSubnets: [`10.${round}.0.0/16`] })
+    // ping does not wait long for its last answers.
+    const answered = [...(await pings).matchAll(/icmp_seq=(\d+) ttl/g)].map(([, number]) => Number(number))
+    t.is(answered.filter((number) => number <= 2_900).length, 2_900)
+    t.is(await left.sh(PIDS), pids)
+    t.is(await db.does(`ask udp ${APP} 7`), `app ${DB}`)
+  },
+)
 
 test.serial('what has died or was flushed comes back, and running guests keep their taps', async (t) => {
   for (const damage of [

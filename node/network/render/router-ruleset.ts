@@ -34,7 +34,7 @@ export function routerRuleset(plan: RouterPlan, wiring: Wiring, { hostAddresses,
   return table('godwit', [
     addressSet('closed', closed, 'flags interval', 'auto-merge'),
     addressSet('moved', moved),
-    ...sources(plan, wiring),
+    sources(plan, wiring),
     ...rules(plan),
     hook('filter', 'input', 0, [
       'ct direction reply accept',
@@ -85,28 +85,21 @@ export function routerRuleset(plan: RouterPlan, wiring: Wiring, { hostAddresses,
 }
 
 /** Before connection tracking, so that a forged packet leaves no trace there. */
-function sources({ cards, subnet }: RouterPlan, wiring: Wiring): string[] {
-  const taps = cards.map((card) => ({ ...card, tap: tapOf(wiring, card.vm) }))
-  return [
-    ...taps.map(({ address, rateMbit, tap }) =>
-      chain(tap, [
-        ...when(
-          rateMbit !== undefined,
-          `limit rate over ${bytesPerSecond(rateMbit ?? 0)} bytes/second burst ${BURST_BYTES} bytes drop`,
-        ),
-        `ip saddr ${address} accept`,
-        `ip daddr { 255.255.255.255, ${gatewayOf(subnet)} } udp dport 67 accept`,
-      ]),
-    ),
-    hook('filter', 'prerouting', -300, [
-      ...when(
-        taps.length > 0,
-        `iifname vmap { ${taps.map(({ tap }) => `"${tap}" : jump ${tap}`).join(', ')} }`,
-      ),
-      'iifname "tap*" drop',
-      `iifname "vx" ip saddr != ${subnet} drop`,
-    ]),
-  ]
+function sources({ cards, subnet }: RouterPlan, wiring: Wiring): string {
+  const limits = cards.flatMap(({ rateMbit, vm }) =>
+    rateMbit === undefined
+      ? []
+      : `iifname "${tapOf(wiring, vm)}" limit rate over ${bytesPerSecond(rateMbit)} bytes/second burst ${BURST_BYTES} bytes drop`,
+  )
+  // Not a map of verdicts, which loses packets while its table is replaced.
+  const own = cards.map(({ address, vm }) => `"${tapOf(wiring, vm)}" . ${address}`).sort()
+  return hook('filter', 'prerouting', -300, [
+    ...limits.sort(),
+    ...when(own.length > 0, `iifname . ip saddr { ${own.join(', ')} } accept`),
+    `iifname "tap*" ip daddr { 255.255.255.255, ${gatewayOf(subnet)} } udp dport 67 accept`,
+    'iifname "tap*" drop',
+    `iifname "vx" ip saddr != ${subnet} drop`,
+  ])
 }
 
 function rules(plan: RouterPlan): string[] {
