@@ -145,6 +145,7 @@ export type Failure =
   /** `awaited`: sites that have not reported their blocks to a recovered mesh. */
   | { code: 'NO_ADDRESS'; network: string; site: string; isFull: boolean; awaited: string[] }
   | { code: 'NETWORK_IN_USE'; network: string; vms: string[]; silent: string[] }
+  | { code: 'NO_TUNNEL'; host: string }
   | { code: 'NETWORK_SETUP'; program: string; why: string }
   // VMs
   | { code: 'NO_HOST'; vm: string; reasons: { host: string; why: Words }[]; next?: string }

@@ -81,6 +81,7 @@ import { STANDBY } from './pairs/standby.ts'
 import { SLEEP_ORDERS } from './sleep/orders.ts'
 import { EXPLANATIONS } from './placement/explain.ts'
 import { HOST_LABELS } from './placement/labels.ts'
+import { TUNNEL_HANDLERS } from './networks/tunnels.ts'
 import { NETWORK_HANDLERS } from './networks/networks.ts'
 
 export const HANDLERS: Required<Handlers> = {
@@ -122,6 +123,7 @@ export const HANDLERS: Required<Handlers> = {
   ...DRAIN_AND_REMOVE,
   ...JOIN_TOKENS,
   ...OPERATORS,
+  ...TUNNEL_HANDLERS,
   ...NETWORK_HANDLERS,
   ...SITE_OVERDRAFT,
   ...SITE_REMOVAL,

@@ -7,6 +7,7 @@ import { hostLoads } from '../state/capacity.ts'
 import type { LoadMetric } from './load-metrics.ts'
 import type { Context } from './context.ts'
 import { uniqueNameOf } from './lookup.ts'
+import { tunnelMetrics } from './networks/tunnels.ts'
 import { showGroups, showPeers, showStatus } from './show.ts'
 
 export function metricValues(
@@ -25,6 +26,7 @@ export function metricValues(
   const traffic = context.traffic.thisMonth()
   return {
     ...counts.values(),
+    ...tunnelMetrics(context),
     godwit_build_info: [{ version: config.version, value: 1 }],
     godwit_ready: context.isReady() ? 1 : 0,
     godwit_peer_asleep: peers.flatMap(({ name, site, state }) =>

@@ -28,6 +28,7 @@ import type { PEER_QUESTIONS } from './peer-questions.ts'
 import { VM_EXPORT } from './operations/vm-export.ts'
 import { SLEEP } from './operations/sleep.ts'
 import { PLACEMENT_RULES } from './operations/placement.ts'
+import { TUNNEL_OPERATIONS } from './operations/tunnels.ts'
 import { NETWORK_OPERATIONS } from './operations/networks.ts'
 
 export type { Operation }
@@ -47,6 +48,7 @@ const rows = {
   ...FAILOVER,
   ...LOST_SITE,
   ...SITES,
+  ...TUNNEL_OPERATIONS,
   ...NETWORK_OPERATIONS,
   ...BACKUPS,
   ...IMAGES,

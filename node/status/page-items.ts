@@ -3,6 +3,7 @@
  * only changes.
  */
 import type { EventView, JobView, LinkView, PeerView, SiteView, VmView } from '../rpc/views.ts'
+import type { TunnelView } from '../rpc/operations/tunnels.ts'
 import { copyFaultOf, describeCopy } from '../vm/copy-advice.ts'
 import { sizeOf } from '../vm/vm-marks.ts'
 
@@ -35,6 +36,12 @@ export const linkOf = (link: LinkView) => ({
   aToB: digits(link.aToB, 2),
   bToA: digits(link.bToA, 2),
   limit: digits(link.limit, 2),
+})
+
+export const tunnelOf = (tunnel: TunnelView) => ({
+  ...pick(tunnel, 'id', 'peer', 'site', 'use', 'path', 'via'),
+  rttMs: digits(tunnel.rttMs, 2),
+  bytes: digits(tunnel.use === 'relay' ? tunnel.udpBytes : tunnel.sentBytes + tunnel.receivedBytes, 2),
 })
 
 export const hostOf = (peer: PeerView) => ({

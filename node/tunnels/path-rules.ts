@@ -8,6 +8,7 @@
  * Invariant: guests get only a path that has echoed, and a round leaves a working path alone. A path that is down stays set up until
  * the other peer answers, so it can come back while that peer does not run.
  */
+import type { Failure } from '../../protocols/errors.ts'
 import type { PeerId } from '../../protocols/ids.ts'
 import { backoffMs } from '../../protocols/tasks.ts'
 import { PATHS, type Terms, type TunnelPath } from '../../protocols/tunnel/messages.ts'
@@ -41,6 +42,8 @@ export type Tunnel = TunnelPlan & {
   trials: number
   round: number
   roundMs: number
+  /** Of the last round. */
+  failure?: Failure | undefined
   /** How many relays were tried. */
   relayTurn: number
   usedMs: number
@@ -70,7 +73,6 @@ export const newTunnel = (peer: PeerId, nowMs: number): Tunnel => ({
 })
 
 export const workingPath = (tunnel: Tunnel): TunnelPath | undefined => (tunnel.isUp ? tunnel.path : undefined)
-export const carriesGuests = (tunnel: Tunnel): boolean => tunnel.isUp && tunnel.carries
 
 const rank = (path: TunnelPath | undefined): number =>
   path === undefined ? PATHS.length : PATHS.indexOf(path)
@@ -116,6 +118,8 @@ export const improves = (tunnel: Tunnel, path: TunnelPath): boolean =>
 export function echoed(tunnel: Tunnel, path: TunnelPath, rttMs: number, nowMs: number): Effect[] {
   if (improves(tunnel, path)) {
     Object.assign(tunnel, { path, isUp: true, upMs: nowMs, echoedMs: nowMs, unanswered: 0 })
+    // The network has changed, so a still better path may work too.
+    if (tunnel.roundMs > nowMs + 2 * ROUND_MS.downMax) Object.assign(tunnel, { round: 1, roundMs: nowMs + ROUND_MS.first })
     // This probe has waited for the handshake; the next one measures the round trip.
     return [{ kind: 'apply' }, { kind: 'probe', path }]
   }
@@ -123,6 +127,13 @@ export function echoed(tunnel: Tunnel, path: TunnelPath, rttMs: number, nowMs: n
   Object.assign(tunnel, { rttMs, echoedMs: nowMs, unanswered: 0 })
   if (tunnel.trials === 0) tunnel.probeMs = nowMs + WATCH_MS
   return []
+}
+
+/** Asks for a sign of life now: a probe, or a round if the last one has failed. @returns Whether a path has echoed since. */
+export function recheck(tunnel: Tunnel, nowMs: number): () => boolean {
+  if (tunnel.unanswered === 0) tunnel.probeMs = nowMs
+  if (tunnel.failure !== undefined || tunnel.round > 1 && !tunnel.isUp) Object.assign(tunnel, { failure: undefined, round: 0, roundMs: nowMs })
+  return () => tunnel.isUp && tunnel.echoedMs >= nowMs
 }
 
 /** Packets that get no answer are the first sign of a dead path. */
@@ -160,7 +171,7 @@ export function endRound(
   rttMs: number,
   as: 'asked' | 'answered' | 'failed',
 ): void {
-  const maxMs = carriesGuests(tunnel) ? ROUND_MS.upMax : ROUND_MS.downMax
+  const maxMs = tunnel.isUp && tunnel.carries ? ROUND_MS.upMax : ROUND_MS.downMax
   // A handshake and an echo take two round trips, and a relay may double them.
   const pauseMs = backoffMs(ROUND_MS.first, maxMs, tunnel.round++) + 4 * rttMs
   tunnel.roundMs = nowMs + pauseMs + (as === 'answered' ? ROUND_MS.downMax : 0)

@@ -25,7 +25,7 @@ import type { OwnEnd } from '../network/tunnel-devices.ts'
 import type { MeshState } from '../state/mesh.ts'
 import { hostsOf, relaysOf, relaysToTry } from './candidates.ts'
 import type { PacketWindow } from './packet-window.ts'
-import { agree, endRound, isBetter, PROBE_MS, type Tunnel, workingPath } from './path-rules.ts'
+import { agree, endRound, isBetter, PROBE_MS, recheck, type Tunnel, workingPath } from './path-rules.ts'
 
 /** For a tunnel to a relay, which may have to make its devices first. */
 const RELAY_MS = 5_000
@@ -36,10 +36,9 @@ const RELAYS_MAX = 16
 type Round = { isOffered?: boolean; relay?: PeerId }
 export type OpenTunnel = Tunnel & {
   readonly window: PacketWindow
+  udpBytes: number
   /** The round in progress. */
   current?: Round | undefined
-  /** Of the last round. */
-  failure?: Failure | undefined
 }
 
 export type RoundHost = {
@@ -180,9 +179,10 @@ function findRelay(
   tunnel.relayTurn++
   round.relay = relay
   const leg = host.open(relay)
-  if (!leg.isUp) Object.assign(leg, { failure: undefined, round: 0, roundMs: 0 })
+  // The probe also shows the relay a new address of this host.
+  const hasEchoed = recheck(leg, host.clock.nowMs())
   host.step(leg)
-  const isDirect = (): boolean => workingPath(leg) === 'direct'
+  const isDirect = (): boolean => hasEchoed() && leg.path === 'direct'
   host.tasks.until(
     RELAY_MS,
     () => isDirect() || leg.failure !== undefined,

@@ -27,7 +27,6 @@ import type { OwnEnd, Probe, TunnelDevices, TunnelPlan, Wire } from '../network/
 import type { MeshState } from '../state/mesh.ts'
 import { PacketWindow } from './packet-window.ts'
 import {
-  carriesGuests,
   counted,
   due,
   echoed,
@@ -36,6 +35,7 @@ import {
   improves,
   newTunnel,
   PROBE_MS,
+  recheck,
   workingPath,
 } from './path-rules.ts'
 import { answer, ask, offer, type OpenTunnel, type RoundHost } from './rounds.ts'
@@ -145,8 +145,9 @@ export class Tunnels {
     return this.#tunnels.get(peer)?.carries === true
   }
 
+  /** Without relays that were tried in vain. */
   list(): readonly Readonly<OpenTunnel>[] {
-    return [...this.#tunnels.values()].filter(({ key, isWanted }) => key !== undefined || isWanted)
+    return [...this.#tunnels.values()].filter(({ carries, isUp, isWanted }) => carries || isUp || isWanted)
   }
 
   /** Opens the tunnel if need be, and measures it with packets. */
@@ -170,12 +171,10 @@ export class Tunnels {
 
   /** Waits for a fresh echo: the other host may have booted since the last one. */
   #whenUp(peer: PeerId, done: Done<void>): void {
-    const askedMs = this.#ports.clock.nowMs()
-    const known = this.#tunnels.get(peer)
-    if (known?.unanswered === 0) known.probeMs = askedMs
-    if (known?.failure !== undefined) Object.assign(known, { round: 0, roundMs: 0 })
     const tunnel = this.#want(peer)
-    const isUp = (): boolean => tunnel !== undefined && carriesGuests(tunnel) && tunnel.echoedMs >= askedMs
+    const hasEchoed = tunnel && recheck(tunnel, this.#ports.clock.nowMs())
+    if (tunnel !== undefined) this.#step(tunnel)
+    const isUp = (): boolean => this.has(peer) && hasEchoed?.() === true
     const end = (): void => {
       if (isUp()) return this.#apply((applied) => done(applied.ok ? ok(undefined) : applied))
       const what = `the tunnel to ${this.#mesh.state().peers[peer]?.name ?? peer}`
@@ -196,7 +195,7 @@ export class Tunnels {
   #open(peer: PeerId): OpenTunnel {
     const found = this.#tunnels.get(peer)
     if (found !== undefined) return found
-    const tunnel = { ...newTunnel(peer, this.#ports.clock.nowMs()), window: new PacketWindow() }
+    const tunnel = { ...newTunnel(peer, this.#ports.clock.nowMs()), window: new PacketWindow(), udpBytes: 0 }
     this.#tunnels.set(peer, tunnel)
     this.#schedule()
     return tunnel
@@ -213,6 +212,7 @@ export class Tunnels {
     this.#tunnels.delete(tunnel.peer)
     Object.assign(tunnel, { current: undefined, isUp: false })
     for (const other of this.#tunnels.values()) if (other.relay === tunnel.peer) other.probeMs = 0
+    if (tunnel.relay !== undefined) this.#giveUpRelay(tunnel.relay)
     this.#apply()
   }
 
@@ -286,7 +286,6 @@ export class Tunnels {
   #closed(tunnel: OpenTunnel): void {
     this.#remove(tunnel)
     if (this.#isKept(tunnel.peer)) this.#want(tunnel.peer)
-    if (tunnel.relay !== undefined) this.#giveUpRelay(tunnel.relay)
   }
 
   #giveUpRelay(peer: PeerId): void {
@@ -322,7 +321,7 @@ export class Tunnels {
     const carries = isCarried || (offered.carries && (this.#ports.tunnels.hasRouters() || this.#isKept(from)))
     if (!carries && !(offered.needsRelay && Object.keys(networks).length > 0)) {
       const name = peers[this.#ports.transport.self]?.name ?? ''
-      return reply(failed({ code: 'NOT_FOUND', what: 'network on host', name }))
+      return reply(failed({ code: 'NO_TUNNEL', host: name }))
     }
     const isNew = !this.#tunnels.has(from)
     const tunnel = this.#open(from)
@@ -364,7 +363,11 @@ export class Tunnels {
 
   #readWires(done?: (wires: ReadonlyMap<PeerId, Wire> | undefined) => void): void {
     this.#ports.tunnels.wires((read) => {
-      for (const [peer, { bytes }] of read.ok ? read.value : []) this.#mesh.count(peer, bytes)
+      for (const [peer, { bytes }] of read.ok ? read.value : []) {
+ this.#mesh.count(peer, bytes)
+const tunnel = this.#tunnels.get(peer)
+if (tunnel !== undefined) tunnel.udpBytes += bytes
+}
       done?.(read.ok ? read.value : undefined)
     })
   }

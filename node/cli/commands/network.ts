@@ -59,6 +59,16 @@ export const NETWORK_COMMANDS: readonly Command[] = [
     kind: 'network',
   },
   {
+    name: 'network tunnels',
+    summary: "List this host's tunnels to other hosts, with their paths and traffic",
+    about: 'The first packet for a host opens its tunnel, and five minutes without any close it.',
+    examples: [['network tunnels', 'direct, relayed, or over the connections of the mesh']],
+    lists: true,
+    timeout: '10s',
+    method: 'tunnel.list',
+    kind: 'tunnel',
+  },
+  {
     name: 'network delete',
     aliases: ['rm'],
     summary: 'Delete a network that no VM uses, with its rules and ways in',

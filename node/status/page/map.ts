@@ -4,6 +4,7 @@
  */
 import type { Job, Link, Look, PageData, Site } from './data.ts'
 import { busy, isCrowded, kindOf, linkTable, type LinkKind, load, lost } from './links.ts'
+import { tunnelTable } from './tunnels.ts'
 import { html, type Markup } from './markup.ts'
 import { many, measured, percent, span } from './phrases.ts'
 
@@ -58,7 +59,7 @@ export function mesh(data: PageData, look: Look): Markup {
           >
           <span>ms: round trip from here.</span>
         </p>`
-    }${linkTable(data, look)}`
+    }${linkTable(data, look)}${tunnelTable(data, look)}`
 }
 
 function planOf(data: PageData, width: number): Plan {
