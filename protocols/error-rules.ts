@@ -664,7 +664,12 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
     next: (f) =>
       `godwit network show ${f.network}; deleting a VM that was created at ${f.site} frees its address`,
   },
-  NO_TUNNEL: { retry: true, exit: 4, say: (f) => `host ${f.host} uses no network`, next: () => 'godwit doctor' },
+  NO_TUNNEL: {
+    retry: true,
+    exit: 4,
+    say: (f) => `host ${f.host} uses no network`,
+    next: () => 'godwit doctor',
+  },
   NETWORK_SETUP: {
     retry: true,
     exit: 1,

@@ -39,11 +39,27 @@ const rows = {
     ['peer'],
     'Smoothed round-trip time to each connected peer; `peer` is site/name where several sites have that name.',
   ),
-  godwit_tunnel_path: gauge('', ['peer', 'site', 'path'], '1 for the path of each tunnel of this host: direct, relayed, mesh or down.'),
+  godwit_tunnel_path: gauge(
+    '',
+    ['peer', 'site', 'path'],
+    '1 for the path of each tunnel of this host: direct, relayed, mesh or down.',
+  ),
   godwit_tunnel_rtt_seconds: gauge('seconds', ['peer', 'site'], 'Last round-trip time through a tunnel.'),
-  godwit_tunnel_sent_bytes_total: counter('bytes', ['peer', 'site'], 'Packets of guests that were sent through a tunnel.'),
-  godwit_tunnel_received_bytes_total: counter('bytes', ['peer', 'site'], 'Packets of guests that were received through a tunnel.'),
-  godwit_tunnel_udp_bytes_total: counter('bytes', ['peer', 'site'], 'WireGuard traffic directly to and from a host, with what is relayed.'),
+  godwit_tunnel_sent_bytes_total: counter(
+    'bytes',
+    ['peer', 'site'],
+    'Packets of guests that were sent through a tunnel.',
+  ),
+  godwit_tunnel_received_bytes_total: counter(
+    'bytes',
+    ['peer', 'site'],
+    'Packets of guests that were received through a tunnel.',
+  ),
+  godwit_tunnel_udp_bytes_total: counter(
+    'bytes',
+    ['peer', 'site'],
+    'WireGuard traffic directly to and from a host, with what is relayed.',
+  ),
   godwit_membership_health: gauge(
     '',
     [],

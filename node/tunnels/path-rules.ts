@@ -119,7 +119,8 @@ export function echoed(tunnel: Tunnel, path: TunnelPath, rttMs: number, nowMs: n
   if (improves(tunnel, path)) {
     Object.assign(tunnel, { path, isUp: true, upMs: nowMs, echoedMs: nowMs, unanswered: 0 })
     // The network has changed, so a still better path may work too.
-    if (tunnel.roundMs > nowMs + 2 * ROUND_MS.downMax) Object.assign(tunnel, { round: 1, roundMs: nowMs + ROUND_MS.first })
+    if (tunnel.roundMs > nowMs + 2 * ROUND_MS.downMax)
+      Object.assign(tunnel, { round: 1, roundMs: nowMs + ROUND_MS.first })
     // This probe has waited for the handshake; the next one measures the round trip.
     return [{ kind: 'apply' }, { kind: 'probe', path }]
   }
@@ -132,7 +133,8 @@ export function echoed(tunnel: Tunnel, path: TunnelPath, rttMs: number, nowMs: n
 /** Asks for a sign of life now: a probe, or a round if the last one has failed. @returns Whether a path has echoed since. */
 export function recheck(tunnel: Tunnel, nowMs: number): () => boolean {
   if (tunnel.unanswered === 0) tunnel.probeMs = nowMs
-  if (tunnel.failure !== undefined || tunnel.round > 1 && !tunnel.isUp) Object.assign(tunnel, { failure: undefined, round: 0, roundMs: nowMs })
+  if (tunnel.failure !== undefined || (tunnel.round > 1 && !tunnel.isUp))
+    Object.assign(tunnel, { failure: undefined, round: 0, roundMs: nowMs })
   return () => tunnel.isUp && tunnel.echoedMs >= nowMs
 }
 

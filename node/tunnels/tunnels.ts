@@ -364,10 +364,10 @@ export class Tunnels {
   #readWires(done?: (wires: ReadonlyMap<PeerId, Wire> | undefined) => void): void {
     this.#ports.tunnels.wires((read) => {
       for (const [peer, { bytes }] of read.ok ? read.value : []) {
- this.#mesh.count(peer, bytes)
-const tunnel = this.#tunnels.get(peer)
-if (tunnel !== undefined) tunnel.udpBytes += bytes
-}
+        this.#mesh.count(peer, bytes)
+        const tunnel = this.#tunnels.get(peer)
+        if (tunnel !== undefined) tunnel.udpBytes += bytes
+      }
       done?.(read.ok ? read.value : undefined)
     })
   }

@@ -10,7 +10,8 @@ import { openSites, type SitesOptions } from '../lab/sites.ts'
 
 const drill = process.getuid?.() === 0 ? test.serial : test.serial.skip
 const PATH_MS = 90_000
-const NETWORK_OF_HOST = 'ip -br link; ip route show table all; ip rule; /usr/sbin/nft list ruleset; sysctl net.ipv4.ip_forward'
+const NETWORK_OF_HOST =
+  'ip -br link; ip route show table all; ip rule; /usr/sbin/nft list ruleset; sysctl net.ipv4.ip_forward'
 
 /** Guest `one` on the first host, and `two` on the second. */
 async function open(t: ExecutionContext, options: SitesOptions, here = 'quay', there = 'mast') {
@@ -25,7 +26,8 @@ async function open(t: ExecutionContext, options: SitesOptions, here = 'quay', t
   const tunnelsOf = async (host: string): Promise<TunnelView[]> =>
     (JSON.parse((await sites.godwit(host, 'network tunnels -o json')).out) as { items: TunnelView[] }).items
   /** With packets of the full size. */
-  const answers = async (): Promise<boolean> => (await inOne(`ping -c2 -W1 -s1272 ${address}`)).includes(' 0% ')
+  const answers = async (): Promise<boolean> =>
+    (await inOne(`ping -c2 -W1 -s1272 ${address}`)).includes(' 0% ')
   return {
     sites,
     address,
@@ -39,7 +41,11 @@ async function open(t: ExecutionContext, options: SitesOptions, here = 'quay', t
     },
     async takes(path: TunnelView['path']): Promise<void> {
       const isTaken = (each: TunnelView): boolean => each.peer === there && each.path === path
-      await until(`the ${path} path`, async () => (await answers()) && (await tunnelsOf(here)).some(isTaken), PATH_MS)
+      await until(
+        `the ${path} path`,
+        async () => (await answers()) && (await tunnelsOf(here)).some(isTaken),
+        PATH_MS,
+      )
     },
     /** Of ten pings a second. */
     async lostWhile(what: string, run: () => Promise<unknown>): Promise<number> {
@@ -65,66 +71,81 @@ async function open(t: ExecutionContext, options: SitesOptions, here = 'quay', t
   }
 }
 
-drill('two NATs are punched; the tunnel outlasts peers, blocked UDP, a new address and a reboot', async (t) => {
-  const lab = await open(t, {})
-  const { sites } = lab
-  t.deepEqual(await lab.tunnelsOf('quay'), [])
-  await lab.firstPacket()
-  await lab.takes('direct')
-  t.is(await lab.lostWhile('all peers restart', () => lab.restart('quay', 'mast', 'tower')), 0)
-  const block = '/usr/sbin/nft add rule ip lab through meta l4proto udp drop'
-  t.true((await lab.lostWhile('UDP is blocked', () => lab.sh('hill/router', block))) < 150)
-  await lab.takes('mesh')
-  const unblock = async (): Promise<void> => {
-    await lab.sh('hill/router', '/usr/sbin/nft flush chain ip lab through')
+drill(
+  'two NATs are punched; the tunnel outlasts peers, blocked UDP, a new address and a reboot',
+  async (t) => {
+    const lab = await open(t, {})
+    const { sites } = lab
+    t.deepEqual(await lab.tunnelsOf('quay'), [])
+    await lab.firstPacket()
     await lab.takes('direct')
-  }
-  t.is(await lab.lostWhile('UDP is back', unblock), 0)
-  await lab.lostWhile('a new public address', async () => {
-    await lab.sh('internet/server', 'ip route add 11.0.0.33 dev wan3')
-    const change = 'ip addr flush dev wan0; ip addr add 11.0.0.33 peer 11.0.0.254 dev wan0'
-    await lab.sh('hill/router', `${change}; ip route replace default via 11.0.0.254`)
-  })
-  await lab.takes('direct')
-  await sites.mesh.kill(sites.peer('mast'))
-  await sites.machine('mast').powerCut()
-  await sites.mesh.up(sites.peer('mast'))
-  await lab.takes('direct')
-})
+    t.is(await lab.lostWhile('all peers restart', () => lab.restart('quay', 'mast', 'tower')), 0)
+    const block = '/usr/sbin/nft add rule ip lab through meta l4proto udp drop'
+    t.true((await lab.lostWhile('UDP is blocked', () => lab.sh('hill/router', block))) < 150)
+    await lab.takes('mesh')
+    const unblock = async (): Promise<void> => {
+      await lab.sh('hill/router', '/usr/sbin/nft flush chain ip lab through')
+      await lab.takes('direct')
+    }
+    t.is(await lab.lostWhile('UDP is back', unblock), 0)
+    await lab.lostWhile('a new public address', async () => {
+      await lab.sh('internet/server', 'ip route add 11.0.0.33 dev wan3')
+      const change = 'ip addr flush dev wan0; ip addr add 11.0.0.33 peer 11.0.0.254 dev wan0'
+      await lab.sh('hill/router', `${change}; ip route replace default via 11.0.0.254`)
+    })
+    await lab.takes('direct')
+    await sites.mesh.kill(sites.peer('mast'))
+    await sites.machine('mast').powerCut()
+    await sites.mesh.up(sites.peer('mast'))
+    await lab.takes('direct')
+  },
+)
 
-drill('a relay carries packets without its peer, changes nothing of its host, and ends a removed key', async (t) => {
-  const lab = await open(t, { hill: 'ports-random' })
-  const before = await lab.sh('tower', NETWORK_OF_HOST)
-  await lab.firstPacket()
-  await lab.takes('relayed')
-  t.is(await lab.sh('tower', NETWORK_OF_HOST), before)
-  t.is(await lab.lostWhile('all peers restart', () => lab.restart('quay', 'mast', 'tower')), 0)
-  const inside = (host: string, line: string): Promise<string> =>
-    lab.sh(host, `nsenter -n -t ${readFileSync(lab.fileOf(host, 'namespace.pid'), 'utf8').split(' ')[0]} ${line}`)
-  const pings = lab.inOne(`ping -c50 -i0.1 -s1200 -p 5a ${lab.address}`)
-  t.notRegex(await inside('tower', 'tcpdump -nAi any -c20 greater 1000'), /Z{16}/)
-  await pings
-  const counted = async (): Promise<number> =>
-    itemOf<StatusView>(await lab.sites.godwit('tower', 'status -o json')).traffic?.bytes.networks ?? 0
-  await until('the relayed bytes to count', async () => (await counted()) > 4 * 50 * 1_200)
-  const [, key = ''] = (await inside('mast', 'wg show all public-key')).split(/\s/)
-  const hasKey = async (host: string): Promise<boolean> => (await inside(host, 'wg show all peers')).includes(key)
-  t.true(await hasKey('quay'))
-  await lab.sites.mesh.kill(lab.sites.peer('mast'))
-  await lab.sites.godwit('tower', 'peer remove mast --force --yes')
-  await until('the key to end', async () => !(await hasKey('quay')))
-  t.false(await lab.answers())
-  await lab.sites.godwit('quay', 'vm stop one --kill')
-  await lab.sites.godwit('quay', 'vm delete one --yes')
-  await until('the devices to go', () => !['quay', 'tower'].some((host) => existsSync(lab.fileOf(host))), PATH_MS)
-})
+drill(
+  'a relay carries packets without its peer, changes nothing of its host, and ends a removed key',
+  async (t) => {
+    const lab = await open(t, { hill: 'ports-random' })
+    const before = await lab.sh('tower', NETWORK_OF_HOST)
+    await lab.firstPacket()
+    await lab.takes('relayed')
+    t.is(await lab.sh('tower', NETWORK_OF_HOST), before)
+    t.is(await lab.lostWhile('all peers restart', () => lab.restart('quay', 'mast', 'tower')), 0)
+    const inside = (host: string, line: string): Promise<string> =>
+      lab.sh(
+        host,
+        `nsenter -n -t ${readFileSync(lab.fileOf(host, 'namespace.pid'), 'utf8').split(' ')[0]} ${line}`,
+      )
+    const pings = lab.inOne(`ping -c50 -i0.1 -s1200 -p 5a ${lab.address}`)
+    t.notRegex(await inside('tower', 'tcpdump -nAi any -c20 greater 1000'), /Z{16}/)
+    await pings
+    const counted = async (): Promise<number> =>
+      itemOf<StatusView>(await lab.sites.godwit('tower', 'status -o json')).traffic?.bytes.networks ?? 0
+    await until('the relayed bytes to count', async () => (await counted()) > 4 * 50 * 1_200)
+    const [, key = ''] = (await inside('mast', 'wg show all public-key')).split(/\s/)
+    const hasKey = async (host: string): Promise<boolean> =>
+      (await inside(host, 'wg show all peers')).includes(key)
+    t.true(await hasKey('quay'))
+    await lab.sites.mesh.kill(lab.sites.peer('mast'))
+    await lab.sites.godwit('tower', 'peer remove mast --force --yes')
+    await until('the key to end', async () => !(await hasKey('quay')))
+    t.false(await lab.answers())
+    await lab.sites.godwit('quay', 'vm stop one --kill')
+    await lab.sites.godwit('quay', 'vm delete one --yes')
+    await until(
+      'the devices to go',
+      () => !['quay', 'tower'].some((host) => existsSync(lab.fileOf(host))),
+      PATH_MS,
+    )
+  },
+)
 
 drill('an idle tunnel closes, and an idle connection opens it again', async (t) => {
   const lab = await open(t, {})
   await lab.inOne(`echo early >/run/in; (tail -f /run/in | nc ${lab.address} 7) >/run/out 2>&1 &`)
   await lab.takes('direct')
   await until('the relay to end', () => !existsSync(lab.fileOf('tower')), IDLE_MS + PATH_MS)
-  for (const host of ['quay', 'mast']) await until('no tunnel', async () => (await lab.tunnelsOf(host)).length === 0)
+  for (const host of ['quay', 'mast'])
+    await until('no tunnel', async () => (await lab.tunnelsOf(host)).length === 0)
   await lab.firstPacket()
   await lab.inOne('echo late >>/run/in')
   await until('the echo', async () => (await lab.inOne('cat /run/out')) === 'early\nlate\n')

@@ -13,7 +13,9 @@ const tunnelView = z.object({
   rttMs: z.number().nullable(),
   sentBytes: z.number().describe('IP bytes of guests'),
   receivedBytes: z.number(),
-  udpBytes: z.number().describe('exchanged directly with that host, with headers, probes and what is relayed'),
+  udpBytes: z
+    .number()
+    .describe('exchanged directly with that host, with headers, probes and what is relayed'),
   why: z.string().describe('why it is down, if that is known'),
 })
 export type TunnelView = z.infer<typeof tunnelView>

@@ -15,7 +15,9 @@ const PATHS: Readonly<Record<Tunnel['path'], (tunnel: Tunnel) => Markup>> = {
 
 export function tunnelTable({ peer, tunnels = [] }: PageData, { isStill, whole }: Look): Markup | '' {
   if (tunnels.length === 0) return ''
-  const order = tunnels.toSorted((a, b) => Number(b.path === 'down') - Number(a.path === 'down') || b.bytes - a.bytes)
+  const order = tunnels.toSorted(
+    (a, b) => Number(b.path === 'down') - Number(a.path === 'down') || b.bytes - a.bytes,
+  )
   const shown = isStill || whole.has('tunnels') ? order : order.slice(0, ROWS)
   return html`<h2 id="tunnels">Tunnels of ${name(peer)}</h2>
     <table>

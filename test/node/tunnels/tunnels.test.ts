@@ -21,7 +21,8 @@ function open(nat: SimTunnelDevices['nat']) {
       mesh.run(100)
       return !ping()
     }).length
-  const hostsWithTunnels = (): number => [relay, here, there].filter(({ tunnels }) => tunnels.plans.length > 0).length
+  const hostsWithTunnels = (): number =>
+    [relay, here, there].filter(({ tunnels }) => tunnels.plans.length > 0).length
   return { mesh, relay, here, there, ping, path, talk, hostsWithTunnels }
 }
 
