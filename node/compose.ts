@@ -37,6 +37,7 @@ import { Upkeep } from './parts/upkeep.ts'
 import { blamingTransport } from './peers/bad-frames.ts'
 import { disarm } from './pairing/pairs.ts'
 import type { Ports } from './ports.ts'
+import { Routing } from './routing/routing.ts'
 import { agreedSpec } from './state/vm-spec.ts'
 import { peersOfSite } from './state/mesh.ts'
 import { farKeepersOf } from './api/events/sources.ts'
@@ -91,8 +92,17 @@ export class Node {
       this.#sleep.update()
       this.#pool.update()
     }
-    const later = { context: () => this.context, groups: () => groups, observation: () => observation }
-    const network: Network = new Network(identity, ports, { ...later, mismatch, left })
+    const later = {
+      context: () => this.context,
+      groups: () => groups,
+      observation: () => observation,
+      handOver: () => routing.handOver,
+    }
+    const network: Network = new Network(identity, ports, {
+      ...later,
+      mismatch,
+      left: () => routing.removeRouters(left),
+    })
     const groups: Groups = new Groups(config, ports, {
       ...later,
       network,
@@ -132,11 +142,19 @@ export class Node {
       traffic,
     })
     const tunnels = tunnelsOf(identity, ports, { agreement, network, observation, traffic })
+    const { health, vms } = guests
+    const routing: Routing = new Routing(identity, ports, {
+      agreement,
+      health,
+      liveness: observation.liveness,
+      tunnels,
+      vms,
+    })
     this.#network = network
     this.#groups = groups
     this.#images = images
     this.#guests = guests
-    this.#upkeep = new Upkeep(config, ports, { budgets, network, groups, guests, observation })
+    this.#upkeep = new Upkeep(config, ports, { budgets, network, groups, guests, observation, routing })
     this.context = {
       config,
       ports: { ...ports, ...(images.blocks && { blocks: images.blocks }) },
@@ -154,6 +172,7 @@ export class Node {
       points: guests.points,
       pairs: guests.pairs,
       health: guests.health,
+      routing,
       jobs,
       history,
       observation,
@@ -269,6 +288,7 @@ export class Node {
     loadHistory.stop()
     this.#network.knownPeers.stop()
     ports.joinListener.close()
+    this.context.routing.stop()
     this.#guests.stop()
     observation.stop()
     this.context.tunnels.stop()

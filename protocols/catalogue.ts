@@ -37,6 +37,7 @@ import {
 } from './tunnel/messages.ts'
 import { compactDigest } from './telemetry/compact-digest.ts'
 import { compactTopic, digest, meshTopic, sample, siteTopic } from './telemetry/messages.ts'
+import { cardsAnswer, cardsAsk, cardsPage, cardsTopic, PROTOCOL as CARDS } from './cards/messages.ts'
 import { compareAnswer, compareAsk, PROTOCOL as COMPARE } from './compare/messages.ts'
 
 /** A kind of frame, and its greatest size. */
@@ -170,6 +171,26 @@ export const CONVERSATIONS: readonly Conversation[] = [
     what: 'finds the rumours and digests that a peer has missed',
     frames: [compareAsk, compareAnswer],
     source: 'protocols/compare/messages.ts',
+  },
+  {
+    name: 'cards',
+    id: cardsTopic(MESH),
+    version: '1',
+    over: 'topic',
+    between: 'a host with VMs on networks → all peers, after a change',
+    what: 'the addresses, names and health of its VMs',
+    frames: [cardsPage],
+    source: 'protocols/cards/messages.ts',
+  },
+  {
+    name: 'missed cards',
+    id: CARDS,
+    version: '1',
+    over: 'requests',
+    between: 'a peer → its neighbours, after a change',
+    what: 'fetches the cards that a peer has missed',
+    frames: [cardsAsk, cardsAnswer],
+    source: 'protocols/cards/messages.ts',
   },
   {
     name: 'sample',

@@ -378,6 +378,12 @@ export const PUBLISHED_PORTS_MAX = 1_024
 export const LAPTOPS_MAX = 256
 /** Tags of a VM, and its services. All hosts of its networks keep them. */
 export const TAGS_MAX = 16
+/** Parts in which a host announces its cards: a change costs one, and each fits into a message of gossip. */
+export const CARD_PAGES = 16
+/** They fit into a message, also with the most and longest tags and services. */
+export const CARDS_OF_PAGE_MAX = 192
+/** A host forwards to a VM that has left until all hosts of its networks have been reachable for so long. */
+export const FORWARD_MS = 120_000
 
 // Recovery points ------------------------------------------------------------------------------------------------
 

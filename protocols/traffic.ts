@@ -14,7 +14,7 @@ const godwit = (...names: string[]): string[] => names.map((name) => `/godwit/${
 
 /** Keys are never renamed, and rows are added at the end only: records and samples list their counts in this order. */
 export const PURPOSE_ROWS = {
-  membership: { label: 'membership', protocols: godwit('swim', 'compare', 'removal') },
+  membership: { label: 'membership', protocols: godwit('swim', 'compare', 'cards', 'removal') },
   digests: { label: 'digests', protocols: ['/meshsub/', '/floodsub/'] },
   raft: { label: 'Raft', protocols: godwit('raft', 'follow', 'propose', 'roles', 'copies') },
   pings: { label: 'pings', protocols: [...godwit('delay', 'pulse'), '/ipfs/ping/1.0.0'] },

@@ -67,11 +67,11 @@ export function simGuestTransfer(
         ),
       ),
     receive: (machine, { m }, done) => hypervisor.receive(machine, m, done),
-    send(vm, { m, to, acknowledged, paused }, progress, done) {
+    send(vm, { m, to, acknowledged, paused, stopped }, progress, done) {
       const memoryMs = MEMORY_MS.min + random() * (MEMORY_MS.max - MEMORY_MS.min)
       const early = random.chance(EARLY_SHARE) ? acknowledged : undefined
       return send(
-        { vm, m, to, memoryMs, acknowledged: early, paused },
+        { vm, m, to, memoryMs, acknowledged: early, paused, stopped },
         { world, hypervisor, transport },
         progress,
         done,
@@ -104,11 +104,12 @@ type Order = {
   readonly memoryMs: number
   readonly acknowledged: Done<void> | undefined
   readonly paused: SendOrder['paused']
+  readonly stopped: SendOrder['stopped']
 }
 type Ports = { readonly world: World; readonly hypervisor: SimHypervisor; readonly transport: Transport }
 
 function send(
-  { vm, m, to, memoryMs, acknowledged, paused }: Order,
+  { vm, m, to, memoryMs, acknowledged, paused, stopped }: Order,
   { world, hypervisor, transport }: Ports,
   progress: (now: MemoryProgress) => void,
   done: Done<Sent>,
@@ -124,6 +125,7 @@ function send(
     if (pausedAtMs === undefined) return done(outcome)
     if (acknowledged !== undefined) return acknowledged(outcome)
     hypervisor.settle(vm, false)
+    stopped?.(false)
     if (wasRunning && hypervisor.host.guests.has(vm)) paused?.(pausedMs())
     done(outcome)
   }
@@ -144,6 +146,7 @@ function send(
           const count = hypervisor.hold(vm)
           if (count === undefined) return fail('the guest has ended')
           pausedAtMs = world.nowMs
+          if (wasRunning) stopped?.(true)
           progress(MEMORY)
           channel.send(encode({ kind: 'count', count }))
           if (acknowledged === undefined) return

@@ -65,6 +65,10 @@ export const KEYSPACE = {
     what: 'synchronous copies on this host: for which epoch, and which leases it no longer renews',
   },
   health: { prefix: 'health/', what: 'VMs of this host that were restarted for their health, and how often' },
+  cards: {
+    prefix: 'cards/',
+    what: 'on a host with routers: the networks, and the cards that all hosts have announced',
+  },
   pin: { prefix: 'pin/', what: 'images that an operator has pinned on this peer' },
   publication: { prefix: 'publication/', what: 'images published for BitTorrent clients, by info hash' },
   held: { prefix: 'held/', what: 'how much of each image this peer has, as last counted' },

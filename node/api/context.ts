@@ -23,6 +23,7 @@ import type { Ports } from '../ports.ts'
 import type { LogFollowers } from '../raft/log-followers.ts'
 import type { Vms } from '../reconcile/vms.ts'
 import type { Tunnels } from '../tunnels/tunnels.ts'
+import type { Routing } from '../routing/routing.ts'
 import type { Jobs } from '../jobs/jobs.ts'
 import type { Rpc } from '../rpc/rpc.ts'
 import type { SharedAnswers } from './shared-answers.ts'
@@ -66,6 +67,7 @@ export type Context = {
   readonly points: Points
   readonly pairs: Pairs
   readonly health: HealthWatcher
+  readonly routing: Routing
   readonly jobs: Jobs
   readonly history: EventHistory
   readonly observation: Observation

@@ -37,6 +37,8 @@ export type SendOrder = Order &
     readonly acknowledged?: Done<void> | undefined
     /** Called before `done` with the length of each pause that `send` has caused, and after which the guest runs on here. */
     readonly paused?: ((ms: number) => void) | undefined
+    /** Called without delay when `send` has stopped the guest, and with false when it runs on here. */
+    readonly stopped?: ((isStopped: boolean) => void) | undefined
   }
 export type Sent = {
   /** For how long `send` has kept the guest from running, when `done` is called. 0 for one that was paused or asleep anyway. */

@@ -43,6 +43,7 @@ import type { Pairs } from '../pairing/pairs.ts'
 import { pairsOf } from './pairs.ts'
 import { imagesIn } from '../points/holdings.ts'
 import { HealthWatcher } from '../health/watcher.ts'
+import type { HandOver } from '../routing/hand-over.ts'
 
 type Dependencies = {
   readonly agreement: Agreement
@@ -54,6 +55,7 @@ type Dependencies = {
   readonly mismatch: string | undefined
   /** Made after the guests, whose state it publishes. */
   observation(): Pick<Observation, 'liveness' | 'publishSoon' | 'sample'>
+  handOver(): Pick<HandOver, 'ready' | 'steer'>
   /** A guest, or what is known of it, has changed. */
   readonly changed: () => void
 }
@@ -246,6 +248,8 @@ export class Guests {
       unproven: (group, epoch) => this.unconfirmedGrants.whyUnproven(group, epoch),
       isMoving: (vm) => this.moves.controlsGuest(vm),
       isHandedOver: (vm) => this.moves.isHandingOver(vm),
+      steer: (...args) => this.#deps.handOver().steer(...args),
+      readyCards: (...args) => this.#deps.handOver().ready(...args),
       protectionOf: (vm) => ({
         ...this.points.marksOf(vm),
         ...takeoverMark(this.vms.grantOf(vm)?.origin, this.#ports.clock.wallMs()),

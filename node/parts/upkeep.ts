@@ -27,6 +27,7 @@ type Parts = {
   readonly network: Pick<Network, 'knownPeers' | 'removal'>
   readonly groups: Pick<Groups, 'agreement' | 'reportLeaders' | 'updateGenerations'>
   readonly guests: Pick<Guests, 'update' | 'extractUserData'>
+  readonly routing: { update(): void }
   readonly observation: Pick<Observation, 'clockAheadMs' | 'liveness' | 'updateMembers'>
 }
 
@@ -83,6 +84,7 @@ export class Upkeep {
     this.#tasks.soon('update', 0, () => {
       if (this.#changed.mesh) this.#followMesh()
       this.#parts.guests.update()
+      this.#parts.routing.update()
       this.#parts.groups.updateGenerations()
       this.#parts.groups.reportLeaders()
     })

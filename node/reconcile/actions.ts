@@ -74,6 +74,7 @@ export const ACTIONS: { readonly [K in Exclude<Operation['kind'], 'none'>]: Acti
       if (outcome.ok) guestBegan(local, ports, outcome.value, isWoken)
       done(outcome.ok ? ok(undefined) : outcome)
     }
+    ports.deps.steer(vm, false)
     ports.guests.wake(vm, grant.epoch, woken, isPaused ? 'operator' : local.broughtAs && 'asleep')
   },
 

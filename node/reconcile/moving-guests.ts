@@ -25,6 +25,7 @@ type Ports = Pick<ActionPorts, 'disks' | 'grants' | 'guests' | 'userData'> & {
   awaitsOperator(local: LocalVm): boolean
   isUnknown(vm: VmId): boolean
   readonly whileAlone: Dependencies['whileAlone']
+  readonly cards: Pick<Dependencies, 'readyCards' | 'steer'>
   /** Makes the disks that the grant names, unless they are here. */
   makeDisks(local: LocalVm, done: Done<void>): void
 }
@@ -147,7 +148,8 @@ export class MovingGuests {
         return undefined
       }
       const sent = this.#ports.whileAlone(vm, 'it is being moved', done)
-      return sent && transfer.send(vm, order, progress, sent)
+      const stopped = (hasStopped: boolean): void => this.#ports.cards.steer(vm, hasStopped)
+      return sent && transfer.send(vm, { ...order, stopped }, progress, sent)
     })
   }
 
@@ -199,9 +201,13 @@ export class MovingGuests {
     if (transfer === undefined)
       return done(failed({ code: 'UNSUPPORTED', what: 'a guest that moves while it runs' }))
     const order = { m, from, bytesPerSecond, images: imagesOf(terms.disks) }
-    prepareMachine(this.#ports, terms, (config) =>
-      config.ok ? transfer.receive(config.value, order, done) : done(config),
-    )
+    prepareMachine(this.#ports, terms, (config) => {
+      if (!config.ok) return done(config)
+      const receive = (): void => transfer.receive(config.value, order, done)
+      if (config.value.spec.nics.some(({ kind }) => kind === 'network'))
+        this.#ports.cards.readyCards(terms.vm, from, receive)
+      else receive()
+    })
   }
 
   /** The attempt whose guest is held here and was never woken. */

@@ -96,6 +96,8 @@ export class Vms {
         steps.run<void>(vm, 'grants.write', (own) => ports.store.write(ops, true, own), tasks.guard(done)),
       events: ports.events,
       written: (local, outcome) => {
+        // Its cards follow the grant, also where no operation does.
+        if (local.grant?.addresses !== undefined) deps.changed()
         if (outcome.ok) this.#advance(local)
         else noteFailure(local, outcome.failure, this.#ports)
       },
@@ -119,6 +121,7 @@ export class Vms {
       awaitsOperator: (local) => awaitsOperator(local, deps),
       makeDisks: (local, done) => makeDisks(local, this.#actionPorts, this.#compareDisks(local), done),
       whileAlone: (...args) => deps.whileAlone(...args),
+      cards: deps,
       isUnknown: (vm) => this.#search.whyUnknown(vm) !== undefined,
     })
     recover(ports.store, (vm) => this.#local(vm))

@@ -61,6 +61,10 @@ export type Dependencies = {
   prepareOrigin(grant: Grant, origin: Origin, done: Done<Uint8Array | undefined>): void
   /** Records disks that were just captured, while the guest is off. `done` with the name of the snapshot. */
   keepSnapshot(grant: Grant, disks: DiskState, description: string, done: Done<string>): void
+  /** The guest has stopped for its move, or is to run here: its packets follow at once (node/routing/). */
+  steer(vm: VmId, hasStopped: boolean): void
+  /** `done` when this host can get the packets of a guest that is to come from that host. */
+  readyCards(vm: VmId, from: PeerId, done: () => void): void
   /** Whether a move needs the guest and its disks for itself. */
   isHandedOver(vm: VmId): boolean
   /** The guest has shut itself down, and stays off. Called until that is committed, like `proposeGone`. */

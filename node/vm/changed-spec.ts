@@ -2,6 +2,7 @@
  * Changes the spec of an existing VM. The changes are a merge patch (RFC 7396): a value replaces the one under its key, a map is
  * merged key by key, and null removes a key.
  */
+import { isDeepStrictEqual } from 'node:util'
 import { SPEC_BYTES_MAX } from '../../protocols/limits.ts'
 import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
 import { parseYaml } from '../config/yaml.ts'
@@ -73,10 +74,15 @@ export function changedKeys(before: VmSpec, after: VmSpec): { atOnce: string[]; 
   const keys = new Set([...Object.keys(before), ...Object.keys(after)]) as Set<keyof VmSpec>
   keys.delete('removedDisks')
   const changed = [...keys].filter((key) => JSON.stringify(before[key]) !== JSON.stringify(after[key]))
-  return {
-    atOnce: changed.filter((key) => AT_ONCE.has(key)),
-    atNextStart: changed.filter((key) => !AT_ONCE.has(key)),
-  }
+  const isAtOnce = (key: string): boolean =>
+    AT_ONCE.has(key) || (key === 'nics' && areSameCards(before.nics, after.nics))
+  return { atOnce: changed.filter(isAtOnce), atNextStart: changed.filter((key) => !isAtOnce(key)) }
+}
+
+/** The rate of a card is its router's, and no part of the machine. */
+export function areSameCards(one: VmSpec['nics'], other: VmSpec['nics']): boolean {
+  const bare = (nics: VmSpec['nics']): unknown => nics.map(({ rateMbit: _, ...card }) => card)
+  return isDeepStrictEqual(bare(one), bare(other))
 }
 
 /** The spec of the machine that runs: the hardware with which it was started, and the present values of all other keys. */

@@ -1,7 +1,7 @@
 /** Which changes of a spec a guest can get while it runs. Pure. */
 import { isDeepStrictEqual } from 'node:util'
 import type { DiskState } from '../../protocols/disk-state.ts'
-import { changedKeys } from './changed-spec.ts'
+import { areSameCards, changedKeys } from './changed-spec.ts'
 import { changesFor, type DiskChange, diskIn, slotted } from './disk-slots.ts'
 import type { VmSpec } from './spec.ts'
 
@@ -72,7 +72,7 @@ function diskPlugs(running: VmSpec, next: VmSpec, state: DiskState): Omit<Plugs,
 
 function whyNoCards(running: VmSpec, { nics }: VmSpec): string | undefined {
   const count = running.nics.length
-  if (!isDeepStrictEqual(nics.slice(0, count), running.nics))
+  if (!areSameCards(nics.slice(0, count), running.nics))
     return 'its network cards can only be added to, not changed or removed'
   if ((running.machine ?? 1) === 1 || nics.length > PORTS_MIN.cards)
     return 'its machine has no free port for another network card'

@@ -97,6 +97,7 @@ const sitesOf = (count: number): IdleSite[] =>
 export function idleScene(
   sites: readonly IdleSite[],
   { idleMs, settleMs }: Times,
+  formed: (scene: Scene) => void = () => {},
 ): { scene: Scene; months: Map<string, ByPurpose> } {
   const sizes = { area: '', upMbit: LINK.rateMbit, downMbit: LINK.rateMbit, cpus: 8, memoryMiB: 512 }
   const plan = {
@@ -120,6 +121,7 @@ export function idleScene(
   for (const { name, noVote = false } of sites)
     for (const { terms } of scene.cluster.hostsOf(name)) Object.assign(terms, { noVote })
   scene.form([])
+  formed(scene)
   // Without the scene's checks after each event, which take most of the time in a large mesh.
   const { world } = scene
   world.run(world.nowMs + settleMs)

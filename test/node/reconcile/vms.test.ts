@@ -67,6 +67,8 @@ function host(index: number, agreed: Partial<SiteVm>) {
     protectionOf: () => ({}),
     whyPaired: () => undefined,
     whileAlone: (_vm, _why, done) => done,
+    steer: () => {},
+    readyCards: (_vm, _from, done) => done(),
     hasTakenCopy: () => false,
     promoteCopy: () => {},
     isAwaited: () => false,

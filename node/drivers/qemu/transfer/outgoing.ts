@@ -51,7 +51,7 @@ export async function sendGuest(guest: Guest, sending: Sending): Promise<Departe
   })
   const { qmp, ended, free } = leaving
   const { folder } = guest
-  const pauses = new Pauses(qmp, () => guest.record.paused !== undefined, paused)
+  const pauses = new Pauses(qmp, () => guest.record.paused !== undefined, paused, sending.stopped)
   const transfer = new Transfer(leaving, pauses, sending)
   try {
     const sent = await transfer.run(folder.socket('memory'), folder.socket('nbd'))

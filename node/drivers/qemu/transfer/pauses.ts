@@ -9,6 +9,7 @@ export class Pauses {
   readonly close: () => void
   readonly #isKeptPaused: () => boolean
   readonly #ended: (ms: number) => void
+  readonly #stopped: ((isStopped: boolean) => void) | undefined
   /** QEMU stops the guest for a write that has failed. */
   #hasDiskError = false
   #stoppedAtMs: number | undefined
@@ -17,8 +18,15 @@ export class Pauses {
   /**
    * @param isKeptPaused Whether the guest would not run without the move either.
    * @param ended Called with the length of each pause after which the guest runs on.
+   * @param stopped Called at the start and the end of each.
    */
-  constructor(qmp: Pick<Qmp, 'onEvent'>, isKeptPaused: () => boolean, ended: (ms: number) => void) {
+  constructor(
+    qmp: Pick<Qmp, 'onEvent'>,
+    isKeptPaused: () => boolean,
+    ended: (ms: number) => void,
+    stopped?: (isStopped: boolean) => void,
+  ) {
+    this.#stopped = stopped
     this.#isKeptPaused = isKeptPaused
     this.#ended = ended
     this.close = qmp.onEvent((event) => this.#note(event))
@@ -36,9 +44,12 @@ export class Pauses {
 
   #note({ name, data, atMs }: QmpEvent): void {
     if (name === 'BLOCK_IO_ERROR' && data['action'] === 'stop') this.#hasDiskError = true
-    if (name === 'STOP' && !this.#hasDiskError && !this.#isKeptPaused())
+    if (name === 'STOP' && !this.#hasDiskError && !this.#isKeptPaused()) {
+      this.#stopped?.(true)
       this.#began.resolve((this.#stoppedAtMs ??= atMs))
+    }
     if (name !== 'RESUME') return
+    this.#stopped?.(false)
     if (this.#stoppedAtMs !== undefined) this.#ended(Math.round(atMs - this.#stoppedAtMs))
     this.#stoppedAtMs = undefined
     this.#hasDiskError = false

@@ -2,7 +2,7 @@
 import type { PeerId, VmId } from '../../protocols/ids.ts'
 import { entriesOf, type EntryPort, laptopsOf } from '../state/network-entries.ts'
 import type { MeshNetwork } from '../state/networks.ts'
-import type { RouterPlan } from './router.ts'
+import type { RouterPlan } from '../network/router.ts'
 
 type Card = {
   readonly address: string
