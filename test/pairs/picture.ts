@@ -24,7 +24,11 @@ const UNCOMPARED = [
   'runsWith',
 ] as const satisfies (keyof VmView)[]
 
-export type Shown = { readonly vm: Omit<VmView, (typeof UNCOMPARED)[number]>; readonly spec: VmSpec }
+export type Shown = {
+  readonly vm: Omit<VmView, (typeof UNCOMPARED)[number]>
+  readonly spec: VmSpec
+  readonly addresses?: unknown
+}
 
 export type Picture = Omit<Truth, 'machine'> &
   Shown & {
@@ -60,14 +64,23 @@ export async function pictureOf(stage: Stage, { id, neighbour }: Subject): Promi
 
 /** What `vm show` gets. @throws Error */
 export async function shownAt(stage: Stage, peer: string, id: string): Promise<Shown> {
-  const answer = await stage.ask<{ vm: VmView; spec: VmSpec }>(peer, 'vm.show', { name: id })
+  const answer = await stage.ask<{ vm: VmView; spec: VmSpec; networks?: unknown }>(peer, 'vm.show', {
+    name: id,
+  })
   if (!answer.ok) throw new Error(`vm show at ${peer}: ${JSON.stringify(answer.failure)}`)
-  return { vm: without(answer.value.vm, UNCOMPARED) as Shown['vm'], spec: answer.value.spec }
+  return {
+    vm: without(answer.value.vm, UNCOMPARED) as Shown['vm'],
+    spec: answer.value.spec,
+    addresses: answer.value.networks,
+  }
 }
 
 /** The keys that a guest gets only when it starts. */
 export function hardwareOf(spec: VmSpec): Partial<VmSpec> {
-  return without(withoutUserData(withoutDiskHistory(spec)), changedKeys({} as VmSpec, spec).atOnce)
+  return without(
+    withoutUserData(withoutDiskHistory(spec)),
+    changedKeys({ nics: spec.nics } as VmSpec, spec).atOnce,
+  )
 }
 
 const without = (whole: object, keys: readonly string[]): object =>

@@ -127,9 +127,11 @@ class Play {
   }
 
   /** Other sites learn of a change a moment later. */
-  async #isShown({ spec, vm }: Picture, place: string): Promise<void> {
+  async #isShown({ addresses, spec, vm }: Picture, place: string): Promise<void> {
     const { peer } = await this.#terminal(place, vm.host)
-    await this.#agrees(async () => differences(await shownAt(this.#stage, peer, vm.name), { spec, vm }, peer))
+    await this.#agrees(async () =>
+      differences(await shownAt(this.#stage, peer, vm.name), { addresses, spec, vm }, peer),
+    )
   }
 
   /** A count may grow, but not that of a guest that stands still all the time. */

@@ -38,6 +38,7 @@ import {
   type Terminal,
   type Truth,
 } from './stage.ts'
+import { openMachine, type Machine } from '../lab/machine.ts'
 
 const MIB = 1024 ** 2
 /** With this much data a move lasts long enough to be met. */
@@ -59,13 +60,14 @@ export async function real<T>(play: (stage: Stage) => Promise<T>): Promise<T> {
   }))
   const lab = await openLab({ sites, ...LINK })
   const mesh = new Mesh()
+  const machines: Machine[] = []
   try {
     if (lab.link === 'loopback') throw new Error(`no network namespaces: ${lab.why}`)
     const stage = new RealStage(lab, mesh)
-    await stage.form()
+    await stage.form(machines)
     return await play(stage)
   } finally {
-    await mesh.close(() => lab.close())
+    await mesh.close(() => Promise.all(machines.map((each) => each.close())).then(() => lab.close()))
   }
 }
 
@@ -91,14 +93,20 @@ class RealStage implements Stage {
     this.#mesh = mesh
   }
 
-  async form(): Promise<void> {
+  /** @param machines Gets those that it opens. They end the routers, which outlive their peers. */
+  async form(machines: Machine[]): Promise<void> {
     const [lab, mesh] = [this.#lab, this.#mesh]
     const equipped = equipment(mesh)
     for (const name of SITES.flatMap((site) => peersOf(site.name))) {
       const site = siteOf(name)
       const inside = lab.exec(site, name)
       await run([`${inside.join(' ')} ip link add ${BRIDGE} up type bridge`])
-      const place = { prefix: [...inside, ...equipped], address: lab.address(site, name) }
+      const machine = await openMachine(name, inside.at(-1) as string, '127.0.0.1')
+      machines.push(machine)
+      const place = {
+        prefix: [...machine.prefix, 'unshare', '--mount', ...equipped],
+        address: lab.address(site, name),
+      }
       await mesh.peer(name, site, { driver: 'tcg', cpus: 64, memoryMiB: 8_192, listen: PORT, ...place })
     }
     await mesh.form(...mesh.peers)
@@ -108,6 +116,7 @@ class RealStage implements Stage {
       await buildGuestImage(path, { ...IMAGE, seed, isVersatile: name === 'guest' })
       must(await mesh.godwit(first, ['image', 'import', name, path]))
     }
+    must(await mesh.godwit(first, ['network', 'create', 'shop', '--subnet', '10.177.0.0/16']))
     await until('three voters', async () => {
       const groups = await mesh.ask<GroupView[]>(first, 'raft.list')
       return groups.every(({ role, voters }) => role === 'copy' || voters.length >= SITES[0].peers)
@@ -225,7 +234,7 @@ class RealStage implements Stage {
 }
 
 /**
- * A prefix of commands. In the mount namespace that `ip netns exec` makes for them they see UEFI firmware, and a list that allows all
+ * A prefix of commands. In the mount namespace that is made for them they see UEFI firmware, and a list that allows all
  * bridges. QEMU is Debian 13's, because earlier ones lose writes of a guest that moves under TCG.
  */
 function equipment({ folder }: Mesh): string[] {

@@ -27,6 +27,9 @@ export const TRAITS: Readonly<Record<string, Trait>> = {
   ...Object.fromEntries(layouts),
   'a forward': { spec: (n) => ({ nics: [{ forwards: [`${8_000 + n}:22`] }] }) },
   'a bridge': { spec: () => ({ nics: [{ kind: 'bridge', bridge: BRIDGE }] }) },
+  'a network': {
+    spec: () => ({ nics: [{ kind: 'network', network: 'shop' }], tags: ['web'], services: ['www'] }),
+  },
   'a fixed MAC': { spec: (n) => ({ nics: [{ mac: `52:54:00:00:00:${n.toString(16).padStart(2, '0')}` }] }) },
   UEFI: { slots: ['firmware'], spec: () => ({ firmware: 'uefi', memoryMiB: 128 }) },
   'a CD': { spec: () => ({ disks: [{ image: 'disc', media: 'cdrom' }] }) },
