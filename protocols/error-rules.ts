@@ -73,6 +73,8 @@ const VIEWER_WHY: Readonly<Record<string, string>> = {
 const GUEST_WHY: Readonly<Record<string, readonly [say: string, next: (vm: string) => string]>> = {
   off: ['the VM is off', (vm) => `godwit vm start ${vm}`],
   ended: ['the VM was shut down, or has moved', (vm) => `godwit vm show ${vm}`],
+  'no-card': ['the VM has no network card', (vm) => `godwit vm console ${vm}`],
+  'no-address': ['its host knows no address of it', (vm) => `in ${vm}: install qemu-guest-agent`],
   layout: [
     'machine layout 1 has none',
     (vm) => `godwit vm set ${vm} --machine latest, then godwit vm restart ${vm}`,

@@ -156,7 +156,12 @@ export type Failure =
   | { code: 'ILLEGAL_STATE'; vm: Words; state: Words; wanted: Words }
   | { code: 'HYPERVISOR'; vm: string; why: string }
   /** `why`: a key of GUEST_WHY. */
-  | { code: 'GUEST_UNREACHABLE'; vm: string; what: 'console' | 'screen' | 'agent'; why: string }
+  | {
+      code: 'GUEST_UNREACHABLE'
+      vm: string
+      what: 'console' | 'screen' | 'agent' | `port ${number}`
+      why: string
+    }
   | { code: 'MOVE_REFUSED'; vm: string; why: Words; next?: string }
   | { code: 'MOVE_CANCELLED'; vm: string; why: Words; next?: string }
   | { code: 'MOVE_TAKEN'; vm: string; by: string }

@@ -576,6 +576,11 @@ export const GUEST_TICKET_MS = 15_000
 export const GUEST_TICKETS_MAX = 256
 /** Consoles, screens and commands that are open on one host. */
 export const GUEST_CHANNELS_MAX = 256
+/** Connections of one `vm forward`. Each is a stream, and some must be left for consoles. */
+export const GUEST_FORWARDS_MAX = 48
+assert(GUEST_FORWARDS_MAX < INBOUND_STREAMS_MAX)
+/** For a guest to accept a connection from its host. QEMU repeats a lost SYN after 6 s. */
+export const GUEST_DIAL_MS = 8_000
 /** Output of a console that its host keeps in memory while somebody watches. */
 export const CONSOLE_KEPT_BYTES = 256 * 1024
 /** Standard input of a command in a guest, which its agent takes as a whole. */

@@ -38,6 +38,10 @@ export function simGuestAccess(
         ),
       )
     },
+    dial: ({ name: vm }, _path, port, done) =>
+      soon(() =>
+        done(failed({ code: 'GUEST_UNREACHABLE', vm, what: `port ${port}`, why: 'connection refused' })),
+      ),
     addresses: (_vm, _macs, done) => soon(() => done(ok([]))),
     log: (vm, _after, done) =>
       hypervisor().serialLog(vm, 1_000, (outcome) =>

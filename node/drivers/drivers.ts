@@ -159,6 +159,7 @@ function routedAccess(drivers: Drivers): GuestPort {
     run: (vm, ...rest) => healthOf(vm.id).run(vm, ...rest),
     addresses: (vm, ...rest) => healthOf(vm.id).addresses(vm, ...rest),
     connect: (vm, ...rest) => healthOf(vm.id).connect(vm, ...rest),
+    dial: (vm, ...rest) => healthOf(vm.id).dial(vm, ...rest),
   }
 }
 
@@ -182,6 +183,7 @@ const NO_CONSOLE: GuestConsole = {
 const NO_HEALTH: GuestHealth = {
   run: lacking('a command in the guest'),
   addresses: lacking('a list of addresses'),
+  dial: lacking('a connection'),
   connect: lacking('a check of a port'),
 }
 

@@ -58,6 +58,25 @@ export type ServerAddress = {
   readonly path?: string
 }
 
+/** How a host reaches its guest, by the kind of the card. `card` counts from 0. */
+export type GuestPath =
+  | { readonly kind: 'network'; readonly network: string }
+  | { readonly kind: 'user'; readonly card: number }
+  | { readonly kind: 'bridge'; readonly address: string }
+
+/** A TCP connection whose directions end on their own: what is used of Node's sockets. */
+export type GuestSocket = {
+  readonly readableEnded: boolean
+  readonly writableLength: number
+  readonly errored: Error | null
+  on(event: 'data' | 'end' | 'error' | 'close', handler: (bytes: Uint8Array) => void): unknown
+  pause(): unknown
+  resume(): unknown
+  write(bytes: Uint8Array, written: () => void): unknown
+  end(): unknown
+  destroy(): unknown
+}
+
 export type LogPart = {
   readonly text: string
   /** Where the next part begins: for `after`. */
@@ -78,6 +97,8 @@ export type GuestHealth = {
   addresses(vm: GuestVm, macs: readonly string[], done: Done<GuestAddress[]>): void
   /** Whether that server accepts a connection, which is closed at once. */
   connect(vm: GuestVm, server: ServerAddress, timeoutMs: number, done: Done<void>): void
+  /** A TCP connection that the guest has accepted. It is destroyed when the guest ends or leaves. */
+  dial(vm: GuestVm, path: GuestPath, port: number, done: Done<GuestSocket>): void
 }
 
 export type GuestConsole = {

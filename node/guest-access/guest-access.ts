@@ -23,6 +23,7 @@ import { tryChecks } from './checks.ts'
 import { ConsoleHub, endWith, type Watcher } from './console-hub.ts'
 import type { GuestPort, GuestVm, Wire } from '../drivers/guest-port.ts'
 import type { Reading } from '../drivers/point-files.ts'
+import { forward } from './forward.ts'
 import { localChannels } from './local-channel.ts'
 import type { MovedLogs } from './moved-logs.ts'
 import { isCommand } from '../vm/check-text.ts'
@@ -37,6 +38,7 @@ export type Visit = {
 } & (
   | { readonly kind: 'console'; readonly mayType: boolean; readonly takes: boolean }
   | { readonly kind: 'screen' }
+  | { readonly kind: 'forward'; readonly spec: Guest['spec']; readonly port: number }
   | { readonly kind: 'exec'; readonly path: string; readonly args: readonly string[] }
   | {
       readonly kind: 'files'
@@ -59,6 +61,8 @@ type Note = (does: string) => void
 
 /** More guests than a host checks at a time. */
 const GUESTS_NOTED_MAX = 64
+/** A browser opens hundreds of connections, which would push other events out of the journal. */
+const FORWARD_NOTED_MS = 60_000
 
 export class GuestAccess {
   readonly guests: GuestPort
@@ -68,6 +72,8 @@ export class GuestAccess {
   readonly #hubs = new Map<VmId, ConsoleHub>()
   /** Commands whose run the journal has noted already, because they are run every few seconds. */
   readonly #noted = new Map<VmId, string>()
+  /** By VM, port and operator. */
+  readonly #quietUntilMs = new Map<string, number>()
   #channels = 0
 
   constructor(ports: GuestAccessPorts) {
@@ -158,15 +164,38 @@ export class GuestAccess {
     const { id, name } = visit.vm
     const note: Note = (does) =>
       this.#ports.events.record('guest-entered', { vm: id, name, text: `${who} ${does} ${name}` })
-    const stream =
-      visit.kind === 'console'
-        ? this.#console(visit, who, channel, note)
-        : visit.kind === 'screen'
-          ? this.#screen(visit, channel, note)
-          : visit.kind === 'files'
-            ? this.#files(visit, channel, note)
-            : this.#exec(visit, channel, note)
+    const stream = this.#streamOf(visit, who, channel, note)
     return (frame) => stream.receive(frame)
+  }
+
+  #streamOf(visit: Visit, who: string, channel: Channel, note: Note): GuestStream {
+    switch (visit.kind) {
+      case 'console':
+        return this.#console(visit, who, channel, note)
+      case 'screen':
+        return this.#screen(visit, channel, note)
+      case 'files':
+        return this.#files(visit, channel, note)
+      case 'exec':
+        return this.#exec(visit, channel, note)
+      case 'forward':
+        return this.#forward(visit, who, channel, note)
+    }
+  }
+
+  #forward(
+    { vm, spec, port }: Visit & { kind: 'forward' },
+    who: string,
+    channel: Channel,
+    note: Note,
+  ): GuestStream {
+    const [key, nowMs] = [`${vm.id} ${port} ${who}`, this.#ports.clock.nowMs()]
+    if (nowMs >= (this.#quietUntilMs.get(key) ?? nowMs)) {
+      if (this.#quietUntilMs.size >= GUESTS_NOTED_MAX) this.#quietUntilMs.clear()
+      this.#quietUntilMs.set(key, nowMs + FORWARD_NOTED_MS)
+      note(`connects to port ${port} of`)
+    }
+    return forward(this.guests, { ...vm, spec }, port, channel)
   }
 
   #console(visit: Visit & { kind: 'console' }, name: string, channel: Channel, note: Note): GuestStream {

@@ -1,9 +1,10 @@
 /**
- * A console, a screen or a command in a guest, between the peer where it was typed and the guest's host. That peer has asked the host for it
- * (`vm.console`, `vm.screen`, `vm.exec`) and got a ticket. The same frames go between the command line and its peer.
+ * A console, a screen, a command or a TCP connection in a guest, between the peer where it was typed and the guest's host. That peer has asked the host for it
+ * (`vm.console`, `vm.screen`, `vm.exec`, `vm.forward`) and got a ticket. The same frames go between the command line and its peer.
  *
  *   asker                             host
  *     ── open ──────────────────────▶
+ *     ◀───────────────── connected ──     a TCP connection: the guest has accepted it
  *     ◀─ data ─ read ─ end ─────────▶     both ways
  *     ── take ──────────────────────▶     a console: type instead of the one who does
  *     ◀──── typist ─ skipped ─ exit ──
@@ -46,6 +47,8 @@ const frame = tagged({
   }),
   /** Why the host closes the channel: a failure, as in an answer to a request. */
   bye: record({ failure: bytes(FAILURE_BYTES_MAX) }),
+  /** The asker sends no data before it. `exit` follows when both directions have ended. */
+  connected: record({}),
 })
 
 export type GuestFrame = Of<typeof frame>

@@ -118,6 +118,7 @@ const SITUATIONS: Readonly<Record<string, Situation>> = {
   'godwit vm files web --point warm ls /etc': withFiles,
   'godwit vm files web --point warm get /etc/hosts --to hosts': withFiles,
   'godwit vm console web --vnc': { isEndless: true },
+  'godwit vm forward web 8080:80': { isEndless: true },
   'godwit peer remove heron --force --yes': {
     before: async () => {
       await pageMesh.settle()

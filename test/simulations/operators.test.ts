@@ -18,6 +18,7 @@ test('the scenario has a row for every command that changes something', (t) => {
     'vm.console',
     'vm.screen',
     'vm.exec',
+    'vm.forward',
     'vm.files',
   ])
   const changing = Object.entries(OPERATIONS).flatMap(([method, { changes }]) => (changes ? [method] : []))

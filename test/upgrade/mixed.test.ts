@@ -110,6 +110,7 @@ function questions(
     'vm.rehearse': { params: { name: vm, to: 'nowhere' }, refused: ['NOT_FOUND'] },
     'vm.logs': { params: { name: vm } },
     'vm.console': { params: { name: vm } },
+    'vm.forward': { params: { name: vm, port: 22 } },
     'vm.screen': { params: { name: vm } },
     'vm.exec': { params: { name: vm, command: ['true'] } },
     'vm.addresses': { params: { name: vm } },

@@ -1,6 +1,7 @@
 /** What an operator sees and types inside a guest. The way in itself is node/guest-access/. */
 import { multiaddrHost } from '../../guest-access/host-address.ts'
 import { type Guest, guestAddresses } from '../../guest-access/addresses.ts'
+import { unreachable } from '../../guest-access/forward.ts'
 import type { Visit } from '../../guest-access/guest-access.ts'
 import { ok } from '../../../protocols/outcome.ts'
 import type { Call } from '../../rpc/call.ts'
@@ -9,7 +10,7 @@ import type { SiteVm } from '../../state/site.ts'
 import { changedKeys } from '../../vm/changed-spec.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import type { Context, Handlers } from '../context.ts'
-import { atHost } from '../forwarding.ts'
+import { atHost, refuse } from '../forwarding.ts'
 import { nameOfPeer } from '../lookup.ts'
 
 const ANSWER_MS = 10_000
@@ -45,6 +46,16 @@ export const GUEST_ACCESS = {
   'vm.exec'(context, call) {
     const [path = '', ...args] = call.params.command
     admit(context, call, { kind: 'exec', path, args })
+  },
+
+  'vm.forward'(context, call) {
+    const { by, port } = call.params
+    const here = (vm: SiteVm): void => {
+      if (vm.wanted === 'stopped') refuse(unreachable(vm, port, 'off'))
+      const { id, name, spec } = guestOf(context, vm)
+      call.done(ok({ ...ticketFor(context, { id, name }, by, { kind: 'forward', spec, port }), id }))
+    }
+    atHost(context, call, here, ANSWER_MS)
   },
 
   'vm.addresses'(context, call) {

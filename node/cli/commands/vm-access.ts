@@ -47,6 +47,44 @@ export const VM_ACCESS_COMMANDS: readonly Command[] = [
     run: async (session) => (await import('../guest/exec.ts')).runExec(session, session.names),
   },
   {
+    name: 'vm ssh',
+    summary: 'Log in to a VM with ssh, wherever it runs',
+    about:
+      "Runs this machine's ssh over the connections of the mesh, and exits with its status. The guest needs an SSH server and a card " +
+      'of any kind. Its host key stays known when it moves. Options of ssh follow `--`.',
+    arguments: [
+      { ...VM, summary: 'the VM, or USER@VM' },
+      { name: 'command', summary: 'options of ssh, and a command', rest: true, optional: true },
+    ],
+    examples: [
+      ['vm ssh web', 'a shell, under your own user name'],
+      ['vm ssh debian@web -- -i key uptime', 'a command, as another user and with that key'],
+    ],
+    timeout: '30s',
+    run: async (session) => (await import('../guest/ssh.ts')).runSsh(session),
+  },
+  {
+    name: 'vm forward',
+    summary: 'Forward a port of this machine to a TCP port of a VM, until Ctrl-C',
+    about:
+      'Prints the address that it listens on. The data goes over the connections of the mesh, so the VM needs no published port. ' +
+      'A move ends open connections, and new ones reach the VM on its new host.',
+    arguments: [
+      VM,
+      { name: 'port', summary: 'a port of the guest, or LOCAL:PORT; LOCAL 0 takes a free port' },
+    ],
+    options: [
+      { flags: '--address <address>', summary: 'listen on this address', otherwise: '127.0.0.1' },
+      { flags: '--stdio', summary: 'carry one connection over standard input and output, as a ProxyCommand' },
+    ],
+    examples: [
+      ['vm forward web 5432', 'its database at 127.0.0.1:5432'],
+      ['vm forward web 8080:80', 'its port 80 at 127.0.0.1:8080'],
+    ],
+    timeout: '30s',
+    run: async (session) => (await import('../guest/forward.ts')).runForward(session),
+  },
+  {
     name: 'vm logs',
     summary: "Show the last lines of a VM's serial console",
     arguments: [VM],

@@ -12,6 +12,7 @@ export type Ticket = Answer<'vm.console'>
 type Events = {
   data(bytes: Uint8Array, isError: boolean): void
   drained?(): void
+  ended?(): void
   control?(message: GuestControl): void
   /** The host has said why it gives up. */
   failed?(failure: GodwitError): void
@@ -38,11 +39,11 @@ const UNKNOWN_MS_MAX = 60_000
 export const mayReturn = (code: string, lostMs: number, nowMs: number): boolean =>
   PASSING.has(code) || (code === 'NOT_FOUND' && nowMs < lostMs + UNKNOWN_MS_MAX)
 
-export function askForTicket(
+export function askForTicket<M extends 'vm.console' | 'vm.screen' | 'vm.exec' | 'vm.files' | 'vm.forward'>(
   session: Session,
-  method: 'vm.console' | 'vm.screen' | 'vm.exec' | 'vm.files',
+  method: M,
   params: object,
-): Promise<Ticket> {
+): Promise<Answer<M>> {
   const { SUDO_USER, USER } = session.io.env
   const by = (SUDO_USER || USER || '').slice(0, 64)
   return session.get(method, { name: session.word('vm'), ...(by !== '' && { by }), ...params })
@@ -61,6 +62,7 @@ export async function visit(
     {
       data: (bytes, isError) => events.data(bytes, isError),
       drained: () => events.drained?.(),
+      ended: () => events.ended?.(),
       control(message) {
         if (message.kind !== 'bye') return events.control?.(message)
         failure = new GodwitError(decodeFailure(message.failure))

@@ -45,6 +45,11 @@ export function openGuestAccess(hypervisor: QemuHypervisor): GuestPort {
   return {
     console: (vm, done) => answer(openConsole(folderOf(vm.id), vm), done),
     screen: (vm, done) => answer(deviceOf(folderOf(vm.id), vm, 'screen').then(connectTo).then(wireOf), done),
+    dial: (vm, path, port, done) =>
+      answer(
+        import('./guest-dial.ts').then(({ dialGuest }) => dialGuest(hypervisor, vm, path, port)),
+        done,
+      ),
     run(vm, command, done) {
       const stopping = new AbortController()
       answer(runCommand(agentOf(vm), command, stopping.signal), done)

@@ -7,7 +7,7 @@ import type { ServerAddress } from '../guest-port.ts'
 /** The guest's refusal arrives within this time, on TCG as well. */
 const REFUSAL_MS = 1_000
 
-const REASONS: Readonly<Record<string, string>> = {
+export const REASONS: Readonly<Record<string, string>> = {
   ECONNREFUSED: 'connection refused',
   ENETUNREACH:
     'this host has no route to it; give the host an address in that network, or check with a command',
@@ -41,7 +41,7 @@ export function mayBeGuest(address: string, own: readonly string[]): boolean {
   return !NEVER_GUESTS[family].check(address, family) && !host.check(address, family)
 }
 
-const ownAddresses = (): string[] =>
+export const ownAddresses = (): string[] =>
   Object.values(networkInterfaces()).flatMap((all = []) => all.map(({ address }) => address))
 
 /**

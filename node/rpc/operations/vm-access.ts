@@ -48,6 +48,12 @@ export const VM_ACCESS = {
     params: visit.extend({ command: z.array(z.string().max(16_384)).min(1).max(256) }),
     ...entersGuest,
   },
+  /** One TCP connection. */
+  'vm.forward': {
+    params: visit.extend({ port: z.int().min(1).max(65_535) }),
+    ...entersGuest,
+    answer: ticket.extend({ id: z.string() }),
+  },
   /** Answered by a holder of the point; without `point` of the newest. */
   'vm.files': {
     params: visit.extend({

@@ -85,6 +85,7 @@ const WAYS_IN: readonly (readonly [Method, object])[] = [
   ['vm.files', { action: 'ls', path: '/' }],
   ['vm.console', {}],
   ['vm.screen', {}],
+  ['vm.forward', { port: 22 }],
   ['vm.logs', {}],
   ['vm.rehearse', { to: 'auto', checks: ['true'] }],
   ['vm.forecast', { to: 'bb' }],

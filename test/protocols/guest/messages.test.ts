@@ -20,6 +20,7 @@ const frames: readonly GuestFrame[] = [
   { kind: 'skipped', bytes: 1_000_000 },
   { kind: 'exit', code: 2 },
   { kind: 'bye', failure },
+  { kind: 'connected' },
 ]
 for (const frame of frames) {
   golden(`guest-${frame.kind}`, guestFrame, frame)

@@ -1,0 +1,115 @@
+/** Opens TCP connections to a guest of this host, through a card of any kind. They end when the guest does. */
+import { once } from 'node:events'
+import { connect, type Socket } from 'node:net'
+import { GodwitError } from '../../../protocols/errors.ts'
+import { GUEST_DIAL_MS } from '../../../protocols/limits.ts'
+import type { GuestPath, GuestVm } from '../guest-port.ts'
+import type { Guest } from './guest.ts'
+import { mayBeGuest, ownAddresses, REASONS } from './guest-server.ts'
+import type { QemuHypervisor } from './hypervisor.ts'
+import { idle, turns } from './waits.ts'
+
+/** Forwards on this loopback address are this file's, so one that a killed peer has left is known. */
+const LOOPBACK = '127.47.10.1'
+/** Between looks at a handshake in QEMU. */
+const POLL_MS = 20
+
+type Dialled = { readonly sockets: Set<Socket>; hasEnded: boolean; readonly inTurn: ReturnType<typeof turns> }
+const dialled = new WeakMap<Guest, Dialled>()
+
+/** @throws GodwitError GUEST_UNREACHABLE */
+export async function dialGuest(
+  hypervisor: QemuHypervisor,
+  { id, name }: GuestVm,
+  path: GuestPath,
+  port: number,
+): Promise<Socket> {
+  const refused = (why: string): GodwitError =>
+    new GodwitError({ code: 'GUEST_UNREACHABLE', vm: name, what: `port ${port}`, why })
+  const guest = await hypervisor.guestOf(id)
+  if (guest === undefined) throw refused('ended')
+  const state = dialled.get(guest) ?? watch(guest)
+  const open = async (): Promise<Socket> => {
+    if (path.kind === 'network') {
+      const card = hypervisor.taps?.pathsTo(id).find(({ network }) => network === path.network)
+      if (card === undefined) throw new Error(`its host has no router for ${path.network}`)
+      return connected(card.address, port, card.localAddress)
+    }
+    if (path.kind === 'user') return throughQemu(guest, state, path.card, port)
+    if (mayBeGuest(path.address, ownAddresses())) return connected(path.address, port)
+    throw new Error('it reports an address that no guest can have')
+  }
+  const socket = await open().catch(({ code = '', message }: NodeJS.ErrnoException) => {
+    throw refused(state.hasEnded || guest.process.qmp === undefined ? 'ended' : (REASONS[code] ?? message))
+  })
+  if (state.hasEnded || socket.destroyed) {
+    socket.destroy()
+    throw refused(state.hasEnded ? 'ended' : 'the connection was reset')
+  }
+  state.sockets.add(socket)
+  return socket.once('close', () => state.sockets.delete(socket))
+}
+
+/** A guest that has moved away sends no reset, so its connections would hang. */
+function watch(guest: Guest): Dialled {
+  const state: Dialled = { sockets: new Set(), hasEnded: false, inTurn: turns() }
+  dialled.set(guest, state)
+  void guest.ended.then(() => {
+    state.hasEnded = true
+    for (const socket of state.sockets) socket.destroy()
+  })
+  return state
+}
+
+async function connected(host: string, port: number, localAddress?: string): Promise<Socket> {
+  const socket = connect({ host, port, localAddress, allowHalfOpen: true, noDelay: true }).on(
+    'error',
+    () => {},
+  )
+  const timer = setTimeout(() => socket.destroy(late()), GUEST_DIAL_MS)
+  await once(socket, 'connect').finally(() => clearTimeout(timer))
+  return socket
+}
+
+/** A card of kind user is reached only by a forward. It exists until QEMU has accepted this one connection. */
+async function throughQemu(guest: Guest, state: Dialled, card: number, port: number): Promise<Socket> {
+  const qmp = await guest.process.connected()
+  const type = async (line: string): Promise<string> =>
+    String(await qmp.execute('human-monitor-command', { 'command-line': line })).trim()
+  const table = async (): Promise<{ tcp: string; at: number }[]> =>
+    [...(await type('info usernet')).matchAll(/TCP\[(\w+)\] +\S+ +(\S+) +(\d+)/g)].flatMap(
+      ([, tcp = '', address, at]) => (address === LOOPBACK ? [{ tcp, at: Number(at) }] : []),
+    )
+  const forwards = async (): Promise<number[]> =>
+    (await table()).flatMap(({ tcp, at }) => (tcp === 'HOST_FORWARD' ? [at] : []))
+  const { at, socket } = await state.inTurn(async () => {
+    const earlier = await forwards()
+    const said = await type(`hostfwd_add net${card} tcp:${LOOPBACK}:0-:${port}`)
+    try {
+      const at = (await forwards()).find((each) => !earlier.includes(each))
+      if (at === undefined) throw new Error(said)
+      return { at, socket: await connected(LOOPBACK, at) }
+    } finally {
+      // QEMU has accepted the connection when it answers this.
+      for (const at of await forwards()) await type(`hostfwd_remove net${card} tcp:${LOOPBACK}:${at}`)
+    }
+  })
+  try {
+    // Its own handshake with the guest follows.
+    for (
+      const untilMs = performance.now() + GUEST_DIAL_MS;
+      performance.now() < untilMs;
+      await idle(POLL_MS)
+    ) {
+      const tcp = (await table()).find((each) => each.at === at)?.tcp
+      if (tcp === undefined && socket.bytesRead === 0) throw new Error('connection refused')
+      if (tcp !== 'SYN_SENT') return socket
+    }
+    throw late()
+  } catch (error) {
+    socket.destroy()
+    throw error
+  }
+}
+
+const late = (): Error => new Error(`no answer within ${GUEST_DIAL_MS / 1_000} s`)
