@@ -41,6 +41,11 @@ export async function startPeer(config: Config, log: Log): Promise<Starting> {
       quota: quotaOf(config),
       guestAccess: config.guestAccess,
       operatorPort: portOf(config.operatorListen),
+      ownPorts: [
+        { protocol: 'tcp', port: portOf(config.joinListen) },
+        { protocol: 'tcp', port: portOf(config.operatorListen) },
+        { protocol: 'udp', port: config.tunnelPort },
+      ],
       alerts: ports.alertTargets === undefined ? undefined : config.alerts,
       http: { url: urlOf(config), tokens: config.http.tokens, problem: () => httpProblem },
     },

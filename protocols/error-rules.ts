@@ -118,6 +118,7 @@ const LISTED_BY: Readonly<Record<string, string | undefined>> = {
   snapshot: 'godwit vm snapshot list VM',
   'recovery point': 'godwit vm points VM',
   'user data of vm': undefined,
+  laptop: 'godwit network show NETWORK',
   disk: undefined,
   page: undefined,
 }
@@ -677,6 +678,25 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
     exit: 1,
     say: (f) => `cannot set up this host's part of a network: ${f.program}: ${f.why}`,
     next: () => 'godwit doctor',
+  },
+  PORT_IN_USE: {
+    retry: false,
+    exit: 4,
+    say: (f) =>
+      `port ${f.port}/${f.protocol} of ${f.host} is in use by ${f.network === undefined ? "a program or a VM's forward" : `network ${f.network}`}`,
+    next: () => 'choose another --port or --host',
+  },
+  NETWORK_FULL: {
+    retry: false,
+    exit: 4,
+    say: (f) => `network ${f.network} has its limit of ${f.max} ${f.what}`,
+    next: (f) => `godwit network show ${f.network}`,
+  },
+  NETWORK_CHANGED: {
+    retry: true,
+    exit: 4,
+    say: (f) => `another command has changed network ${f.network} meanwhile`,
+    next: () => 'repeat this one',
   },
   NETWORK_IN_USE: {
     retry: false,

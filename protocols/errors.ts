@@ -144,6 +144,10 @@ export type Failure =
   | { code: 'SUBNET_IN_USE'; subnet: string; other: string; name: string; host?: string }
   /** `awaited`: sites that have not reported their blocks to a recovered mesh. */
   | { code: 'NO_ADDRESS'; network: string; site: string; isFull: boolean; awaited: string[] }
+  /** `network`: that has the port; absent if a program has it. */
+  | { code: 'PORT_IN_USE'; host: string; protocol: string; port: number; network?: string }
+  | { code: 'NETWORK_FULL'; network: string; what: string; max: number }
+  | { code: 'NETWORK_CHANGED'; network: string }
   | { code: 'NETWORK_IN_USE'; network: string; vms: string[]; silent: string[] }
   | { code: 'NO_TUNNEL'; host: string }
   | { code: 'NETWORK_SETUP'; program: string; why: string }

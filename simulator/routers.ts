@@ -27,6 +27,7 @@ export class SimRouters {
         void clock.after(1, () =>
           done(failed({ code: 'IO', path: `${vm}:${port}`, why: 'connection refused' })),
         ),
+      probe: (_network, _probe, done) => void clock.after(1, () => done(ok({ state: 'open', rttMs: 1 }))),
       laptopKey: (network) => createHash('sha256').update(`${peer} ${network}`).digest('base64'),
       faults: () => this.faults,
     }

@@ -82,6 +82,13 @@ import { SLEEP_ORDERS } from './sleep/orders.ts'
 import { EXPLANATIONS } from './placement/explain.ts'
 import { HOST_LABELS } from './placement/labels.ts'
 import { TUNNEL_HANDLERS } from './networks/tunnels.ts'
+import { NETWORK_CHANGES } from './networks/changes.ts'
+import { NETWORK_CHECK } from './networks/check.ts'
+import { ENTRY_HOSTS } from './networks/entry-hosts.ts'
+import { NETWORK_PROBES } from './networks/probes.ts'
+import { NETWORK_RULES } from './networks/rules.ts'
+import { NETWORK_DETAIL } from './networks/show.ts'
+import { NETWORK_WAYS } from './networks/ways.ts'
 import { NETWORK_HANDLERS } from './networks/networks.ts'
 
 export const HANDLERS: Required<Handlers> = {
@@ -124,6 +131,13 @@ export const HANDLERS: Required<Handlers> = {
   ...JOIN_TOKENS,
   ...OPERATORS,
   ...TUNNEL_HANDLERS,
+  ...NETWORK_CHANGES,
+  ...NETWORK_CHECK,
+  ...ENTRY_HOSTS,
+  ...NETWORK_PROBES,
+  ...NETWORK_RULES,
+  ...NETWORK_DETAIL,
+  ...NETWORK_WAYS,
   ...NETWORK_HANDLERS,
   ...SITE_OVERDRAFT,
   ...SITE_REMOVAL,

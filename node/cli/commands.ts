@@ -35,6 +35,7 @@ import { vmEdit } from './commands/vm-edit.ts'
 import { VM_EXPORT_COMMANDS } from './commands/vm-export.ts'
 import { WAIT } from './commands/wait.ts'
 import { PEER_LABEL, VM_EXPLAIN } from './commands/placement.ts'
+import { NETWORK_ACCESS_COMMANDS } from './commands/network-access.ts'
 import { NETWORK_COMMANDS } from './commands/network.ts'
 
 const ROWS: readonly Command[] = [
@@ -73,6 +74,7 @@ const ROWS: readonly Command[] = [
   ...IMAGE_PIN_COMMANDS,
   ...BALANCE_COMMANDS,
   ...NETWORK_COMMANDS,
+  ...NETWORK_ACCESS_COMMANDS,
   ...JOB_COMMANDS,
   ...TOKEN_COMMANDS,
   ...OPERATOR_COMMANDS,
@@ -105,6 +107,7 @@ export const NOUNS: Readonly<Record<string, string>> = {
   image: 'Manage disk images',
   policy: 'Say when a site moves VMs and puts hosts to sleep by itself',
   network: 'Connect VMs across sites, and open ways in',
+  'network rule': 'Allow and deny connections on a network',
   job: 'Follow and cancel long tasks',
   alert: 'Check that alerts arrive',
   audit: 'Check the journals of events',

@@ -60,9 +60,12 @@ export async function render(envelope: Envelope, output: Output): Promise<string
         items,
       )
       if (items !== undefined) return list(items.map(forPeople), columns, output)
-      const { more } = viewOf(kind)
+      const { more, sections } = viewOf(kind)
       return (
         pairs(forPeople(item), columns, output) +
+        Object.entries(sections?.(item as never) ?? {})
+          .map(section)
+          .join('') +
         (more === undefined ? '' : await yamlText(more(item as never)))
       )
     }
@@ -108,6 +111,13 @@ function pairs(item: unknown, columns: readonly Column[], output: Output): strin
       return `${title.padEnd(width + 2)}${cell(column, item, output).shown || '-'}\n`
     })
     .join('')
+}
+
+function section([title, rows]: [string, readonly (readonly string[])[]]): string {
+  const widths = rows[0]?.map((_, at) => rows.reduce((most, row) => Math.max(most, row[at]?.length ?? 0), 0))
+  if (widths === undefined) return ''
+  const lines = rows.map((row) => row.map((text, at) => text.padEnd(widths[at] ?? 0)).join('  '))
+  return `\n${title}:\n${lines.map((line) => `  ${clean(line).trimEnd()}\n`).join('')}`
 }
 
 function cell({ key, text, value }: Column, item: unknown, { colour, nowMs }: Output): TableCell {

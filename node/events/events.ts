@@ -426,6 +426,25 @@ export const EVENTS = {
   ),
   'peer-request': worded('info', 'asked', 'subject', 'vm.stop web by hill/mast'),
 
+  'network-created': row<{ network: string; subnet: string }>(
+    'info',
+    'network',
+    'network',
+    ({ network, subnet }) => `network ${network} was created with subnet ${subnet}`,
+  ),
+  'network-changed': row<{ network: string; change: string }>(
+    'info',
+    'network',
+    'network',
+    ({ change, network }) => `network ${network} was changed: ${change}`,
+  ),
+  'network-deleted': row<{ network: string }>(
+    'info',
+    'network',
+    'network',
+    ({ network }) => `network ${network} was deleted`,
+  ),
+
   'disk-full': row<{ peer: string; freeMiB: number }>(
     'warn',
     'host',

@@ -61,6 +61,13 @@ export type RouterPlan = {
 /** `network` is a name. */
 export type RouterFault = { readonly network: string; readonly why: string }
 
+export type Probe = {
+  readonly address: string
+  readonly protocol: 'tcp' | 'udp' | 'icmp'
+  readonly port?: number | undefined
+}
+export type Echo = { readonly state: 'open' | 'closed' | 'silent'; readonly rttMs: number }
+
 export type Routers = {
   /**
    * Makes the host match the plans, and removes what they lack. What is right already is not interrupted. What fails is tried again without
@@ -71,6 +78,8 @@ export type Routers = {
   steer(network: string, address: string, to: PeerId | undefined): void
   /** Opens a TCP connection to a guest of this host, whatever the rules say. Each direction ends on its own. */
   dial(vm: VmId, port: number, done: Done<Duplex>): void
+  /** Tries a guest or a laptop of this host from the gateway, for three seconds at most. */
+  probe(network: string, probe: Probe, done: Done<Echo>): void
   /** The public key that laptops meet at this host, in base64. It never changes, and needs no router. */
   laptopKey(network: string): string
   /** The routers that do not match their plans. */

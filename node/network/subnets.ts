@@ -2,7 +2,7 @@
 import { numberOf, overlaps, printAddress, rangeOf, SUBNET } from '../../protocols/ipv4.ts'
 
 /** Any other would hide a part of the internet from guests and their hosts. */
-const PRIVATE = ['10.0.0.0/8', '172.16.0.0/12', '192.168.0.0/16', '100.64.0.0/10', '198.18.0.0/15']
+export const PRIVATE = ['10.0.0.0/8', '172.16.0.0/12', '192.168.0.0/16', '100.64.0.0/10', '198.18.0.0/15']
 /** The largest has BLOCKS_MAX blocks of the largest size. */
 const PREFIX = { min: 14, max: 28 }
 

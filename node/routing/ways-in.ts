@@ -1,6 +1,6 @@
 /** The part of a router's plan that comes from the mesh's log: rules, entry hosts, published ports and laptops. */
 import type { PeerId, VmId } from '../../protocols/ids.ts'
-import { entriesOf, type EntryPort, laptopsOf } from '../state/network-entries.ts'
+import { entriesOf, laptopsOf } from '../state/network-entries.ts'
 import type { MeshNetwork } from '../state/networks.ts'
 import type { RouterPlan } from '../network/router.ts'
 
@@ -19,8 +19,10 @@ export function waysIn(
   self: PeerId,
   cards: readonly Card[],
 ): Pick<RouterPlan, 'default' | 'entry' | 'routes' | 'rules' | 'tags'> {
-  const own = network.entries?.[self]
-  const away = [...entriesOf(network), ...laptopsOf(network)].filter(({ host }) => host !== self)
+  const own = unclaimed(entriesOf(network), cards).find(({ host }) => host === self)
+  const away = unclaimed([...entriesOf(network), ...laptopsOf(network)], cards).filter(
+    ({ host }) => host !== self,
+  )
   return {
     rules: [...network.rules],
     default: network.default,
@@ -29,7 +31,7 @@ export function waysIn(
     ...(own && {
       entry: {
         address: own.address,
-        routesLan: own.routesLan,
+        routesLan: own.lan !== undefined,
         ports: own.ports.map((each) => ({
           protocol: each.protocol,
           port: each.port,
@@ -39,7 +41,7 @@ export function waysIn(
         ...(own.laptops && {
           laptops: {
             port: own.laptops.port,
-            all: own.laptops.all.map(({ address, key }) => ({ key, address })),
+            all: unclaimed(own.laptops.all, cards).map(({ address, key }) => ({ key, address })),
           },
         }),
       },
@@ -48,7 +50,7 @@ export function waysIn(
 }
 
 export const targetsOf = <C extends Card>(
-  { name, vm }: Pick<EntryPort, 'name' | 'vm'>,
+  { name, vm }: { readonly name: string; readonly vm?: VmId | undefined },
   cards: readonly C[],
 ): C[] =>
   cards.filter((card) =>
@@ -66,9 +68,18 @@ export function tagsOf(
     ...Object.fromEntries(
       tags.map((tag) => [tag, addressesOf(cards.filter((card) => card.tags.includes(tag)))]),
     ),
-    lan: addressesOf(entriesOf(network)),
-    laptops: addressesOf(laptopsOf(network)),
+    lan: addressesOf(unclaimed(entriesOf(network), cards)),
+    laptops: addressesOf(unclaimed(laptopsOf(network), cards)),
   }
+}
+
+/** A restored log can bring back a holder whose address a VM has now. */
+function unclaimed<T extends Pick<Card, 'address'>>(
+  holders: readonly T[],
+  cards: readonly Pick<Card, 'address'>[],
+): T[] {
+  const claimed = new Set(cards.map(({ address }) => address))
+  return holders.filter(({ address }) => !claimed.has(address))
 }
 
 const addressesOf = (all: readonly { readonly address: string }[]): string[] =>

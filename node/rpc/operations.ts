@@ -29,6 +29,7 @@ import { VM_EXPORT } from './operations/vm-export.ts'
 import { SLEEP } from './operations/sleep.ts'
 import { PLACEMENT_RULES } from './operations/placement.ts'
 import { TUNNEL_OPERATIONS } from './operations/tunnels.ts'
+import { NETWORK_ACCESS_OPERATIONS } from './operations/network-access.ts'
 import { NETWORK_OPERATIONS } from './operations/networks.ts'
 
 export type { Operation }
@@ -50,6 +51,7 @@ const rows = {
   ...SITES,
   ...TUNNEL_OPERATIONS,
   ...NETWORK_OPERATIONS,
+  ...NETWORK_ACCESS_OPERATIONS,
   ...BACKUPS,
   ...IMAGES,
   ...JOBS,

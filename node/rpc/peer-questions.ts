@@ -26,6 +26,7 @@ import { BACKUP_QUESTIONS } from './operations/backups.ts'
 import { POINT_QUESTIONS } from './operations/points.ts'
 import { PAIR_QUESTIONS } from './operations/pairs.ts'
 import { SLEEP_QUESTIONS } from './operations/sleep.ts'
+import { NETWORK_ACCESS_QUESTIONS } from './operations/network-access.ts'
 import { NETWORK_QUESTIONS } from './operations/networks.ts'
 
 const forwardedDigests = z.object({
@@ -73,6 +74,7 @@ export const PEER_QUESTIONS = {
   ...SLEEP_QUESTIONS,
   ...SITE_QUESTIONS,
   ...NETWORK_QUESTIONS,
+  ...NETWORK_ACCESS_QUESTIONS,
   ...BACKUP_QUESTIONS,
   ...BALANCE_QUESTIONS,
   ...PAIR_QUESTIONS,

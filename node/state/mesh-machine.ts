@@ -13,6 +13,7 @@ import { emptyMesh, isRemoved, meshState, type MeshState } from './mesh.ts'
 import { forbidden, type Proposal } from './proposers.ts'
 import { answeredAt } from './refusals.ts'
 import { TIES } from './mesh-commands/ties.ts'
+import { NETWORK_ACCESS } from './mesh-commands/network-access.ts'
 import { NETWORK_COMMANDS } from './mesh-commands/networks.ts'
 
 const rows = {
@@ -24,6 +25,7 @@ const rows = {
   ...OPERATOR_KEYS,
   ...TIES,
   ...NETWORK_COMMANDS,
+  ...NETWORK_ACCESS,
 }
 
 export type MeshCommand = CommandOf<typeof rows>

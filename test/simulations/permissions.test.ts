@@ -63,6 +63,7 @@ const RESERVE = {
 }
 const { m: _, ...terms } = RESERVE
 const CHECK = { ...terms, name: 'newer', from: '' }
+const PROBE = { network: ULID, from: '10.77.0.2', to: '10.77.0.3', protocol: 'icmp' }
 type Questions = Readonly<Record<string, readonly [params: object, answer: string]>>
 /** Whatever is typed about a VM at any peer. */
 const ABOUT_VMS = Object.entries(OPERATIONS).flatMap(([method, { askers, params, passed }]) =>
@@ -85,6 +86,10 @@ const FROM_ANYWHERE: Questions = {
   'job.cancel': [{ name: 'none', force: true }, 'NOT_FOUND'],
   'raft.health': [{ group: 'site/aa' }, 'ok'],
   'network.overlaps': [{ subnet: '10.77.0.0/16' }, 'ok'],
+  'network.applied': [{ network: ULID }, 'ok'],
+  'network.entrance': [{ network: ULID }, 'NOT_FOUND'],
+  'network.probe-source': [PROBE, 'NOT_FOUND'],
+  'network.probe-target': [PROBE, 'NOT_FOUND'],
   'network.users': [{ name: 'shop' }, 'ok'],
   'capacity.read': [{}, 'ok'],
   'site.prices': [{}, 'USAGE'],

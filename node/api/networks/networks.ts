@@ -61,9 +61,11 @@ export const NETWORK_HANDLERS = {
             }),
           )
         if (dryRun) return answer([])
-        agreement.proposeMesh(command, (outcome) =>
-          outcome.ok ? untilServed(context, network, answer) : done(outcome),
-        )
+        agreement.proposeMesh(command, (outcome) => {
+          if (!outcome.ok) return done(outcome)
+          ports.events.record('network-created', { network: given.name, subnet: given.subnet })
+          untilServed(context, network, answer)
+        })
       })
     })
   },
@@ -90,9 +92,10 @@ export const NETWORK_HANDLERS = {
         )
       else if (dryRun) done(ok(shown))
       else
-        context.agreement.proposeMesh({ kind: 'network-delete', id }, (outcome) =>
-          done(outcome.ok ? ok(shown) : outcome),
-        )
+        context.agreement.proposeMesh({ kind: 'network-delete', id }, (outcome) => {
+          if (outcome.ok) context.ports.events.record('network-deleted', { network: name })
+          done(outcome.ok ? ok(shown) : outcome)
+        })
     }
     all(Object.values(context.agreement.mesh.state.sites), ask, decide, ASKED.atOnce)
   },

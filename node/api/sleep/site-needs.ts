@@ -6,6 +6,7 @@ import { peerOf } from '../../../protocols/raft/member.ts'
 import { REPLACE_MS } from '../../../protocols/roles/plan.ts'
 import { holdersFor } from '../../points/replica-targets.ts'
 import { type Needs, type SitePeer, whyShort } from '../../sleep/needs.ts'
+import { networksOf } from '../../state/networks.ts'
 import { vmsNeeding } from '../../state/site-commands/sleep.ts'
 import { isWitness } from '../../state/site.ts'
 import { isAsleep, isResting, sleepStateOf } from '../../state/sleep.ts'
@@ -95,7 +96,9 @@ export function whyStaysAwake(
   return (host) => {
     if (mesh.level < PLACEMENT)
       return 'some peers of the mesh run an older godwit, and would report it as lost'
-    return site.level < site.known ? UPGRADE : (whyShort(needs, host) ?? reasons.get(host))
+    return site.level < site.known
+      ? UPGRADE
+      : (whyShort(needs, host) ?? reasons.get(host) ?? whyEntry(context, host))
   }
 }
 
@@ -111,5 +114,12 @@ export function whyWanted(context: Context, host: PeerId): string | undefined {
   if (vm !== undefined) return `${vm} needs it`
   const [group] = votesOf(context, host).votes
   if (group !== undefined) return `it has a vote in ${group}`
-  return site.state.recovery?.unheard[host] === true ? 'the log of its site was recovered' : undefined
+  return site.state.recovery?.unheard[host] === true
+    ? 'the log of its site was recovered'
+    : whyEntry(context, host)
+}
+
+function whyEntry({ agreement }: Context, host: PeerId): string | undefined {
+  const network = networksOf(agreement.mesh.state).find(({ entries }) => entries?.[host])
+  return network && `it is a way into network ${network.name}`
 }

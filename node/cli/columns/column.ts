@@ -24,6 +24,8 @@ export type View<T = never> = {
   readonly name: (item: T) => string
   /** Printed as YAML below the columns of a single item. */
   readonly more?: (item: T) => object
+  /** Tables below the columns of a single item, by their titles. Empty ones are left out. */
+  readonly sections?: (item: T) => Readonly<Record<string, readonly (readonly string[])[]>>
 }
 
 export const MIB = 1024 ** 2

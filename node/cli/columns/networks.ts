@@ -2,7 +2,20 @@
 import type { NetworkView } from '../../rpc/operations/networks.ts'
 import type { TunnelView } from '../../rpc/operations/tunnels.ts'
 import { sizeOf } from '../../rpc/budget-text.ts'
-import { type View, view } from './column.ts'
+import { printRule, trafficOf } from '../../network/rule-text.ts'
+import type {
+  NetworkChange,
+  NetworkCheck,
+  NetworkDetail,
+  RuleView,
+} from '../../rpc/operations/network-access.ts'
+import { list, rtt, type View, view } from './column.ts'
+
+const change = view<NetworkChange>('network', [
+  'network',
+  'change',
+  { key: 'applied-by', value: (v) => list(v.applied) },
+])
 
 /** By the `kind` of an envelope. */
 export const NETWORKS: Readonly<Record<string, View>> = {
@@ -31,4 +44,75 @@ export const NETWORKS: Readonly<Record<string, View>> = {
     { key: 'mtu', wide: true, value: (v) => v.mtu },
     { key: 'id', wide: true, value: (v) => v.id },
   ]),
+  'network-detail': {
+    ...view<NetworkDetail>('name', [
+      'name',
+      'id',
+      'subnet',
+      'gateway',
+      'mtu',
+      'default',
+      { key: 'free-here', value: (v) => v.freeHere },
+      { key: 'free-blocks', value: (v) => v.freeBlocks },
+    ]),
+    sections: (v: NetworkDetail) => ({
+      vms: v.vms.map((vm) => [
+        `${vm.site}/${vm.name}`,
+        vm.address,
+        vm.state,
+        `on ${vm.host}`,
+        labelled('tags', vm.tags),
+      ]),
+      services: v.services.map(({ healthy, name, others }) => [
+        name,
+        labelled('healthy', healthy),
+        labelled('not healthy', others),
+      ]),
+      rules: v.rules.map((rule) => [`${rule.number}`, printRule(rule)]),
+      'entry hosts': v.entries.map(({ address, host, reachable }) => [
+        host,
+        address,
+        reachable ? '' : 'unreachable',
+      ]),
+      ports: v.ports.map((p) => [
+        `${p.host}:${p.port}/${p.protocol}`,
+        `to ${p.kind} ${p.target}:${p.targetPort}`,
+        list(p.addresses) || 'no VM',
+      ]),
+      laptops: v.laptops.map(({ address, host, name, port }) => [
+        name,
+        address,
+        `through ${host}:${port}/udp`,
+      ]),
+      blocks: v.blocks.map(({ site, subnets }) => [site, subnets.join(' ')]),
+      'routes for LANs': [
+        ...v.routes.map(({ command, host, site }) => [`${site}, through ${host}:`, command]),
+        ...(v.opensRoute === null ? [] : [['to open one for this site:', v.opensRoute]]),
+      ],
+    }),
+  },
+  'network-rule': view<RuleView>('number', [
+    'number',
+    'action',
+    'from',
+    'to',
+    { key: 'traffic', value: trafficOf },
+  ]),
+  'network-change': change,
+  'network-laptop': change,
+  'network-check': {
+    ...view<NetworkCheck>('to', [
+      'network',
+      'from',
+      'to',
+      'path',
+      rtt,
+      'mtu',
+      { key: 'result', value: (v) => (v.droppedBy === null ? 'passes' : `fails at ${v.hops.at(-1)?.hop}`) },
+    ]),
+    sections: (v: NetworkCheck) => ({ hops: v.hops.map(({ hop, state, text }) => [state, hop, text]) }),
+  },
 }
+
+const labelled = (label: string, all: readonly string[]): string =>
+  all.length > 0 ? `${label}: ${list(all)}` : ''

@@ -3,7 +3,7 @@ import type { Command } from '../command.ts'
 import { confirmed, DRY_RUN, YES } from '../confirmation.ts'
 import { usage } from '../failures.ts'
 
-export const NETWORK = { name: 'network', summary: 'name or id' } as const
+export const NETWORK = { name: 'network', summary: 'name or id', complete: 'network' } as const
 
 export const NETWORK_COMMANDS: readonly Command[] = [
   {

@@ -54,6 +54,13 @@ export function routersOnDemand({
       else steer(linux)
     },
     dial: (vm, port, done) => answer(dial(pathsTo(vm)[0], port), done),
+    probe: (network, probe, done) =>
+      answer(
+        import('./probe.ts').then(({ probeFrom }) =>
+          probeFrom(linux?.routers.get(network)?.namespace, probe),
+        ),
+        done,
+      ),
     laptopKey(network) {
       const key = createPrivateKey({
         key: Buffer.concat([PKCS8, secretOf(network)]),

@@ -4,9 +4,9 @@ import { SITE_VMS_MAX } from '../../../protocols/limits.ts'
 import { plainName } from '../../vm/spec-devices.ts'
 import { flag, listOf, named, type Rows, typedName } from './row.ts'
 
-const ruleAction = z.enum(['allow', 'deny'])
+export const ruleAction = z.enum(['allow', 'deny'])
 
-const networkView = z.object({
+export const networkView = z.object({
   id: z.string(),
   name: z.string(),
   subnet: z.string(),

@@ -14,6 +14,8 @@ import { boolean, integer, optional, since } from '../../../protocols/shape.ts'
 import { meshRow } from '../commands.ts'
 import { addresses, budget, including, metered, wallMs, without, sleep } from '../mesh.ts'
 import { itself, OPERATOR } from '../proposers.ts'
+import { networksOf } from '../networks.ts'
+import { closeEntry } from './network-access.ts'
 import { refusesSiteRemoval } from '../site-removal.ts'
 
 /** VMs that a refused removal names; the group keeps the answer. */
@@ -103,6 +105,7 @@ export const PEERS = {
         return failed({ code: 'PEER_IN_USE', peer: peer.name, vms: vms.slice(0, COMING_NAMED) })
       }
       state.peers = without(state.peers, id)
+      for (const network of networksOf(state)) closeEntry(network, id)
       for (const token of Object.values(state.tokens))
         if (revokes && token.issuer === id && token.state === 'open') token.state = 'revoked'
       const removed = Object.values(state.removed ?? {}).toSorted((a, b) => b.atMs - a.atMs)

@@ -1,0 +1,59 @@
+/** `network join`. The private key is made here, and goes nowhere but to the standard output. */
+import { generateKeyPairSync } from 'node:crypto'
+import { isIPv6 } from 'node:net'
+import { usage } from './failures.ts'
+import { portOf, reportChange } from './network-changes.ts'
+import type { Session } from './session.ts'
+
+export async function joinLaptop(session: Session): Promise<number> {
+  const [typed, dryRun] = [session.text('endpoint'), session.has('dryRun')]
+  if (typed !== undefined && session.text('host') === undefined)
+    usage('--endpoint needs --host, whose address it is')
+  if (['csv', 'name'].includes(session.output.format))
+    usage(`-o ${session.output.format} would lose the file: use json or yaml`)
+  const given = typed === undefined ? undefined : parseEndpoint(typed)
+  const { d, x } = generateKeyPairSync('x25519').privateKey.export({ format: 'jwk' })
+  const [privateKey, key] = [d, x].map((each = '') => Buffer.from(each, 'base64url').toString('base64'))
+  const joined = await session.get('network.join', {
+    name: session.word('network'),
+    laptop: session.words['laptop'],
+    host: session.text('host'),
+    key,
+    dryRun,
+  })
+  const { host = joined.hostAddress, port = joined.port } = given ?? {}
+  const endpoint = `${isIPv6(host) ? `[${host}]` : host}:${port}`
+  const file = `# To end this access: godwit network leave ${joined.network} ${joined.laptop}
+[Interface]
+PrivateKey = ${privateKey}
+Address = ${joined.address}/32
+DNS = ${joined.dns}, internal
+MTU = ${joined.mtu}
+
+[Peer]
+PublicKey = ${joined.hostKey}
+Endpoint = ${endpoint}
+AllowedIPs = ${joined.subnet}
+PersistentKeepalive = 25
+`
+  if (dryRun || !session.isText)
+    await session.showItem('network-laptop', { ...joined, endpoint, ...(!dryRun && { file }) })
+  else {
+    session.io.out(file)
+    session.note(`${joined.change}, UDP port ${joined.port}; this file has the only copy of its key`)
+    session.note(`next, on the laptop: wg-quick up ./${joined.network.slice(0, 15)}.conf`)
+  }
+  if (given === undefined && !joined.isPublic)
+    session.note(
+      `${host} is no public address: from outside, forward UDP port ${port} to it, and change Endpoint`,
+    )
+  return reportChange(session, joined)
+}
+
+function parseEndpoint(text: string): { host: string; port?: number } {
+  if (isIPv6(text)) return { host: text }
+  const [, ipv6, name = '', port] =
+    /^(?:\[([\da-f:]+)\]|([\w.-]+))(?::(\d+))?$/i.exec(text) ??
+    usage(`--endpoint ${text}: write a name or an address, with or without :PORT`)
+  return { host: ipv6 ?? name, ...(port !== undefined && { port: portOf(port) }) }
+}
