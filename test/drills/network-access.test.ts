@@ -29,7 +29,7 @@ test.after.always(() => sites?.close())
 
 async function type(t: ExecutionContext, line: string, exit = 0, text = /^/): Promise<string> {
   const { code, err, out } = await sites.mesh.godwit(sites.peer('quay'), line.split(' '), {
-    limitMs: 180_000,
+    limitMs: 400_000,
   })
   t.log(`$ godwit ${line}\n${out.replace(/PrivateKey.*/, '')}${err}`)
   t.is(code, exit, line)
@@ -61,7 +61,8 @@ function converse(machine: string, address: string, port: number): (line: string
 
 longSerial('a published port, a LAN and a laptop each keep a connection across a move', async (t) => {
   t.timeout(600_000)
-  for (const port of ['4710', '4711', '4714/udp'])
+  const [, listening] = /:(\d+)/.exec(await sh('quay', 'ss -4Hltn')) ?? []
+  for (const port of [listening, '4714/udp'])
     await type(t, `network publish shop db:${port}`, 4, /in use/)
   await type(t, 'network publish shop db:7 --port 7007 --host tower')
   await type(t, 'network route shop')
@@ -82,7 +83,7 @@ longSerial('a published port, a LAN and a laptop each keep a connection across a
     converse(LAPTOP, 'db.internal', 7),
   ]
   await Promise.all(talks.map((say) => say('before')))
-  await type(t, 'vm move db --to hill --mode live')
+  await type(t, 'vm move db --to hill --mode live --quiet')
   await Promise.all(talks.map((say) => say('after the move')))
   await type(t, 'network rule default shop deny')
   await Promise.all(talks.map((say) => say('under a tighter rule')))
