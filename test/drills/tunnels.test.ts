@@ -89,7 +89,7 @@ drill(
     }
     t.is(await lab.lostWhile('UDP is back', unblock), 0)
     await lab.lostWhile('a new public address', async () => {
-      await lab.sh('internet/server', 'ip route add 11.0.0.33 dev wan3')
+      await lab.sh('internet/server', 'ip route del 11.0.0.3; ip route add 11.0.0.33 dev wan3')
       const change = 'ip addr flush dev wan0; ip addr add 11.0.0.33 peer 11.0.0.254 dev wan0'
       await lab.sh('hill/router', `${change}; ip route replace default via 11.0.0.254`)
     })
