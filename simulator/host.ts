@@ -135,7 +135,7 @@ export class SimHost {
     this.disks = new SimDisks(world, { chunks: this.chunks, manifests: this.manifests })
     this.hypervisor = new SimHypervisor(world, terms.name, this.disks)
     this.journal = new SimJournal(world, terms.name)
-    this.tunnels = new SimTunnelDevices(network, terms.id)
+    this.tunnels = new SimTunnelDevices(network, terms.id, () => this.routers.plans.length > 0)
     this.pairing = new SimPairing(world, this, network.lan)
     this.power = new SimPower(world, this)
   }

@@ -11,8 +11,7 @@ export class SimRouters {
   /** Set by tests. */
   faults: readonly RouterFault[] = []
 
-  port(clock: Clock, peer: PeerId, tunnels: { hasRouters: () => boolean; left(): void }): Routers {
-    tunnels.hasRouters = () => this.plans.length > 0
+  port(clock: Clock, peer: PeerId, tunnels: { left(): void }): Routers {
     return {
       apply: (plans, done) => {
         const wasLast = this.plans.length > 0 && plans.length === 0

@@ -26,7 +26,7 @@ export class SimTunnelDevices {
   /** As other sites see it. */
   address = '198.18.0.1'
   hasPrograms = true
-  hasRouters = (): boolean => false
+  hasRouters: () => boolean
   plans: readonly TunnelPlan[] = []
   /** While there are devices. */
   key: string | undefined
@@ -38,7 +38,8 @@ export class SimTunnelDevices {
   readonly #guests = new Map<PeerId, GuestBytes>()
   readonly #wires = new Map<PeerId, number>()
 
-  constructor(network: SimNetwork, id: PeerId) {
+  constructor(network: SimNetwork, id: PeerId, hasRouters: () => boolean) {
+    this.hasRouters = hasRouters
     this.#id = id
     this.#network = network
     network.tunnels.set(id, this)

@@ -1,16 +1,24 @@
 /** A program in a namespace whose lines this peer reads. */
 import type { ChildProcessWithoutNullStreams } from 'node:child_process'
 import { createInterface } from 'node:readline'
+import { setTimeout as sleep } from 'node:timers/promises'
 import type { Namespace } from './namespace.ts'
 import type { Program } from './programs.ts'
+
+const RESTART_MS = 2_000
 
 export class Listener {
   readonly #start: () => ChildProcessWithoutNullStreams
   #child: ChildProcessWithoutNullStreams | undefined
+  #isStopped = false
 
   constructor(inside: Namespace, program: Program, args: readonly string[], read: (words: string[]) => void) {
     this.#start = () => {
-      const child = inside.spawn(program, args).on('close', () => (this.#child = undefined))
+      const child = inside.spawn(program, args).on('close', () => {
+this.#child = undefined
+// Without it no packet would open a tunnel. It cannot start in a namespace that is gone.
+sleep(RESTART_MS, undefined, { ref: false }).then(() => this.ensure()).catch(() => {})
+})
       child.stderr.resume()
       createInterface(child.stdout).on('line', (line) => read(line.split(' ')))
       return child
@@ -19,7 +27,7 @@ export class Listener {
 
   /** Starts it, unless it runs. */
   ensure(): void {
-    this.#child ??= this.#start()
+    if (!this.#isStopped) this.#child ??= this.#start()
   }
 
   /** Dropped while the program does not read. */
@@ -28,6 +36,7 @@ export class Listener {
   }
 
   stop(): void {
+    this.#isStopped = true
     this.#child?.kill('SIGKILL')
   }
 }
