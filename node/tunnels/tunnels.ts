@@ -363,6 +363,8 @@ export class Tunnels {
 
   #readWires(done?: (wires: ReadonlyMap<PeerId, Wire> | undefined) => void): void {
     this.#ports.tunnels.wires((read) => {
+      // Devices may go on forwarding in a namespace that can no longer be entered.
+      if (!read.ok && !this.#tasks.isStopped) this.#apply()
       for (const [peer, { bytes }] of read.ok ? read.value : []) {
         this.#mesh.count(peer, bytes)
         const tunnel = this.#tunnels.get(peer)

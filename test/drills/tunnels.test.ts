@@ -92,8 +92,8 @@ drill(
       await lab.sh('internet/server', 'ip route del 11.0.0.3; ip route add 11.0.0.33 dev wan3')
       const change = 'ip addr flush dev wan0; ip addr add 11.0.0.33 peer 11.0.0.254 dev wan0'
       await lab.sh('hill/router', `${change}; ip route replace default via 11.0.0.254`)
-// Linux forgets the mappings of an address only if that has no peer.
-await lab.sh('hill/router', 'ip addr add 11.0.0.3/32 dev wan0; ip addr del 11.0.0.3/32 dev wan0')
+      // Linux forgets the mappings of an address only if that has no peer.
+      await lab.sh('hill/router', 'ip addr add 11.0.0.3/32 dev wan0; ip addr del 11.0.0.3/32 dev wan0')
     })
     await lab.takes('direct')
     await sites.mesh.kill(sites.peer('mast'))
@@ -145,7 +145,8 @@ drill('an idle tunnel closes, and an idle connection works afterwards', async (t
   const lab = await open(t, {})
   await lab.inOne(`echo early >/run/in; (tail -f /run/in | nc ${lab.address} 7) >/run/out 2>&1 &`)
   await lab.takes('direct')
-  const isClosed = (host: string): boolean => readFileSync(lab.fileOf(host, 'plans.json'), 'utf8').includes('[]')
+  const isClosed = (host: string): boolean =>
+    readFileSync(lab.fileOf(host, 'plans.json'), 'utf8').includes('[]')
   await until('no tunnel', () => ['quay', 'mast'].every(isClosed), IDLE_MS + PATH_MS)
   await until('no relay', () => !existsSync(lab.fileOf('tower')))
   await lab.firstPacket()

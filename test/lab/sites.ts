@@ -116,16 +116,17 @@ export class Sites {
     return must(await this.mesh.godwit(this.peer(host), line.trim().split(/ +/), { limitMs: SLOW_MS }))
   }
 
-  /** Gives a host the image `small` (test/guest/small-linux.sh), which costs less than a download over the WAN. */
+  /** Gives the site of a host the image `small` (test/guest/small-linux.sh), which costs less than a download over the WAN. */
   async importImage(host: string): Promise<void> {
-    if (!this.#images.has(host)) {
+    const { site } = this.peer(host)
+    if (!this.#images.has(site)) {
       const image = this.#options.database ? smallImage('database') : smallImage()
       this.#images.set(
-        host,
+        site,
         image.then((path) => this.godwit(host, `image import small ${path}`)),
       )
     }
-    await this.#images.get(host)
+    await this.#images.get(site)
   }
 
   /** Creates a small Linux guest at the site of a host, and waits until it has booted. @returns The id of its VM. */

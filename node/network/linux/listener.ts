@@ -15,10 +15,12 @@ export class Listener {
   constructor(inside: Namespace, program: Program, args: readonly string[], read: (words: string[]) => void) {
     this.#start = () => {
       const child = inside.spawn(program, args).on('close', () => {
-this.#child = undefined
-// Without it no packet would open a tunnel. It cannot start in a namespace that is gone.
-sleep(RESTART_MS, undefined, { ref: false }).then(() => this.ensure()).catch(() => {})
-})
+        this.#child = undefined
+        // Without it no packet would open a tunnel. It cannot start in a namespace that is gone.
+        sleep(RESTART_MS, undefined, { ref: false })
+          .then(() => this.ensure())
+          .catch(() => {})
+      })
       child.stderr.resume()
       createInterface(child.stdout).on('line', (line) => read(line.split(' ')))
       return child
