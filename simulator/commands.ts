@@ -272,6 +272,18 @@ export const COMMANDS: Partial<Record<Method, Command>> = {
   // The scenario `addresses` has a network.
   'network.create': { weight: 0, type: always({ name: 'shop', subnet: '10.77.0.0/16' }) },
   'network.delete': { weight: 0, type: always({ name: 'shop' }) },
+  // test/node/networks/access.test.ts types these.
+  'network.publish': {
+    weight: 0,
+    type: always({ name: 'shop', target: 'web', targetPort: 80, protocol: 'tcp', port: 80 }),
+  },
+  'network.unpublish': { weight: 0, type: always({ name: 'shop', protocol: 'tcp', port: 80 }) },
+  'network.route': { weight: 0, type: always({ name: 'shop' }) },
+  'network.join': { weight: 0, type: always({ name: 'shop', key: `${'A'.repeat(43)}=` }) },
+  'network.leave': { weight: 0, type: always({ name: 'shop', laptop: 'laptop-1' }) },
+  'network.rule.add': { weight: 0, type: always({ name: 'shop', action: 'deny', from: 'any', to: 'db' }) },
+  'network.rule.remove': { weight: 0, type: always({ name: 'shop', number: 1 }) },
+  'network.rule.default': { weight: 0, type: always({ name: 'shop', action: 'deny' }) },
   // The scenario `sleep` types these.
   'peer.sleep': { weight: 0, type: always({ name: 'self' }) },
   'peer.wake': { weight: 0, type: always({ name: 'self' }) },

@@ -31,6 +31,9 @@ const inGuest: Situation = { lacks: 'PostgreSQL, systemd and an agent in the gue
 const withServer: Situation = { lacks: 'a web server in the guest; test/e2e/health.test.ts runs such checks' }
 const withLostSite: Situation = { lacks: 'replicas of a whole site; test/drills/lost-site.test.ts runs it' }
 const withSleep: Situation = { lacks: 'a host that can be woken; test/drills/sleep.test.ts runs it' }
+const withNetwork: Situation = {
+  lacks: 'hosts whose networks may be changed; test/drills/network-access.test.ts runs it',
+}
 const withFiles: Situation = {
   lacks: 'a file system in the guest; test/drills/server-snapshots.test.ts runs it',
 }
@@ -191,7 +194,12 @@ async function perform({ text }: PageCommand): Promise<string | undefined> {
     await pageMesh.service((service['host'] ?? 'quay') as Host, service['verb'] ?? '')
     return undefined
   }
-  const { at = 'quay', before, isEndless = FOLLOWS.test(command), lacks } = SITUATIONS[command] ?? {}
+  const {
+    at = 'quay',
+    before,
+    isEndless = FOLLOWS.test(command),
+    lacks,
+  } = SITUATIONS[command] ?? (command.startsWith('godwit network ') ? withNetwork : {})
   if (lacks !== undefined) return undefined
   await before?.()
   const typed = isEndless ? `${withCtrlC(command)}; test $? = 130` : text

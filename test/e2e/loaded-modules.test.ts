@@ -14,7 +14,8 @@ const VM_LIST: Uses = {
   commander: 'parses the command line',
   'node{,/base,/config,/control}': 'finds the peer, and asks it',
   'node/cli{,/columns,/commands,/completion}': 'the table of all commands',
-  'node/{vm,status/page,rpc/budget-text.ts}': 'flags of a spec, and the texts of columns',
+  'node/{vm,status/page,rpc/budget-text.ts,network/rule-text.ts}':
+    'flags of a spec, and the texts of columns',
   protocols: 'errors and bounds',
   'protocols/rate/schedule.ts': 'the flag --bwlimit',
   'storage/{pipe-path,images/image-reader,files/{byte-stream,durable,holes,pipe-frames}}.ts':
@@ -42,6 +43,7 @@ const IDLE_PEER: Uses = {
     'another peer may begin these at any time',
   'node/{tunnels,network/linux/tunnels-on-demand.ts}':
     'any peer may be asked to relay; the adapter is loaded then',
+  '{node/routing,protocols/cards}': 'any peer passes on where the addresses of networks are',
   'storage{,/files,/hypercore,/images,/level}': 'the data folder',
   'storage/backup/{backups,on-demand}.ts': 'the port, without its adapter',
   'node/{agreement,data-folder,parts,peers,placement,raft,state,state/*}': 'its part in the groups',

@@ -35,13 +35,17 @@ const get = (path: string, method = 'GET'): Promise<Response> =>
 const reads = Object.entries(OPERATIONS).flatMap(([method, { path }]) =>
   path === undefined ? [] : [[method as Method, path] as const],
 )
-/** A single site that is well has neither. */
-const EMPTY = new Set(['/v1/problems', '/v1/links'])
+/** A single site that is well has none of these. */
+const EMPTY = new Set(['/v1/problems', '/v1/links', '/v1/networks', '/v1/tunnels'])
 const others = ['/', '/healthz', '/readyz', '/metrics', '/openapi.json']
 
 test('every read answers by its schema', async (t) => {
   t.true(reads.length >= 6)
   for (const [method, path] of reads) {
+    if (method === 'network.show') {
+      t.is((await get(`${path}?name=shop`)).status, 404, 'this mesh has no network')
+      continue
+    }
     const answer = await get(path)
     t.is(answer.status, 200, path)
     const body: unknown = await answer.json()
@@ -68,7 +72,7 @@ test('nothing but GET and HEAD', async (t) => {
       t.is(answer.headers.get('allow'), 'GET, HEAD')
     }
     const head = await get(path, 'HEAD')
-    t.is(head.status, 200, path)
+    t.is(head.status, path === '/v1/network' ? 400 : 200, path)
     t.is(await head.text(), '')
   }
 })

@@ -337,6 +337,8 @@ const passes = (from: string, group: string, asked: Asked, hops = 1): string =>
 test.serial(
   'a peer proposes what it says of itself and what its operator typed, and nothing in the name of another',
   (t) => {
+    // The journal takes only so many requests of one peer in a minute.
+    mesh.run(60_000)
     const { agreement } = mesh.context('aa-1')
     const made = mesh.value<{ id: string }>('aa-1', 'token.create', { site: '', expiryMs: 60_000 })
     for (const [kind, [rest, lie]] of Object.entries(MESH_LIES)) {

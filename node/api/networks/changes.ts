@@ -24,15 +24,26 @@ export type Change = {
 
 /** A host may have to make its router first, or a tunnel. Most need a dial. */
 const ASKED = { atOnce: 32, timeoutMs: 25_000 }
+/** The mesh's group may elect another leader just after a commit. */
+const ELECTION = { withinMs: 12_000, lookMs: 500 }
 
 export const NETWORK_CHANGES = {
   'network.applied': (context, { params, done }) =>
-    caughtUp(
+    catchUp(
       context,
-      'mesh',
       andThen(done, () => whenRouted(context, params.network, done, () => done(ok({})))),
     ),
 } satisfies Handlers
+
+function catchUp(context: Context, done: Done<void>): void {
+  const { clock } = context.ports
+  const untilMs = clock.nowMs() + ELECTION.withinMs
+  const read = (): void =>
+    caughtUp(context, 'mesh', (outcome) =>
+      outcome.ok || clock.nowMs() >= untilMs ? done(outcome) : void clock.after(ELECTION.lookMs, read),
+    )
+  read()
+}
 
 /** Continues after a step that has succeeded. A failure, also one that `run` throws, is the answer. */
 export const andThen =
@@ -110,7 +121,7 @@ export function commit(
   agreement.proposeMesh(command, (outcome) => {
     if (!outcome.ok) return done(outcome)
     ports.events.record('network-changed', { network: network.name, change: text })
-    withCurrent(context, ['mesh'], () => all(hosts, ask, report, ASKED.atOnce))
+    catchUp(context, () => all(hosts, ask, report, ASKED.atOnce))
   })
 }
 

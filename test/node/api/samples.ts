@@ -14,6 +14,9 @@ const TEXTS = [
   '/etc',
   'https://localhost',
   `sha256:${'a'.repeat(64)}`,
+  '10.77.0.2',
+  '10.77.0.0/16',
+  `${'A'.repeat(43)}=`,
 ]
 /** For what a schema does not look into. */
 const NESTED = { list: [{ key: 'value', empty: {}, none: null }], map: { key: [1, [2]] } }

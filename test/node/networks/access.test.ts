@@ -139,6 +139,23 @@ test('an entry host stays awake, is named while it is down, and loses its ways w
   t.deepEqual([network?.entries, Object.keys(network?.returned ?? {}).length], [{}, 2])
 })
 
+test('a host confirms a change although the leader of the mesh has just changed', (t) => {
+  const mesh = new Mesh()
+  mesh.value('aa-1', 'network.create', { name: 'shop', subnet: '10.77.0.0/16', default: 'allow' })
+  mesh.value('aa-1', 'network.route', { name: 'shop', host: 'bb-2' })
+  const { rpc } = mesh.context('bb-2')
+  const callLocal = rpc.callLocal.bind(rpc)
+  let refusals = 2
+  rpc.callLocal = (method, params, done) =>
+    method === 'raft.read' && refusals-- > 0
+      ? done(failed({ code: 'NOT_LEADER', group: 'mesh', leader: 'aa-2' }))
+      : callLocal(method, params, done)
+  t.like(mesh.value<NetworkChange>('aa-1', 'network.rule.default', { name: 'shop', action: 'deny' }), {
+    applied: ['bb-2'],
+  })
+  t.true(refusals < 0)
+})
+
 test('a check names the first hop that drops', (t) => {
   const [open, closed, silent] = (['open', 'closed', 'silent'] as const).map((state) => ({ state, rttMs: 1 }))
   const near = { guest: open, path: 'direct', rttMs: 40, mtu: 1_300 } as const

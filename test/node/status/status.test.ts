@@ -34,7 +34,7 @@ test('every route answers as its schema and the OpenAPI document describe', asyn
   t.is(document.openapi, '3.1.0')
   t.true(READS.length >= 6)
   for (const { method, path } of READS) {
-    const response = await get(path)
+    const response = await get(method === 'network.show' ? `${path}?name=shop` : path)
     t.is(response.status, 200, path)
     t.is(response.headers.get('content-type'), 'application/json')
     t.is(response.headers.get('cache-control'), 'no-store')
