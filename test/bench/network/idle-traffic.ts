@@ -9,7 +9,7 @@ import { idleScene, type Times } from '../footprint/simulated-traffic.ts'
 const STEP_MS = 20_000
 
 /** GB in 30 days for the mean site. The two meshes differ by chance too, so it can be below 0. */
-export function addedIdleGB(count = 200, times: Times = { settleMs: 300_000, idleMs: 600_000 }): number {
+export function addedIdleGB(count = 200, times: Times = { settleMs: 90_000, idleMs: 120_000 }): number {
   const sites = Array.from({ length: count }, (_, n) => ({ name: `site-${n}`, hosts: 1 }))
   const [without = 0, added = 0] = [false, true].map((hasNetwork) => {
     const { months, scene } = idleScene(sites, times, (formed) => giveCards(formed, hasNetwork))
