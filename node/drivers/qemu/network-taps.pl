@@ -23,9 +23,22 @@ while ($ARGV[0] ne '--') {
   open my $tap, '+<', '/dev/net/tun' or die "/dev/net/tun: $!\n";
   my $request = pack 'Z16 S x22', $name, $FLAGS;
   ioctl $tap, $TUNSETIFF, $request or die "$name: $!\n";
+  send_filler($name) if grep { $_ eq '-incoming' } @ARGV;
   POSIX::dup2(fileno $tap, $tap_at) // die "dup2: $!\n";
   POSIX::dup2(fileno $namespace, $namespace_at) // die "dup2: $!\n";
 }
 syscall($setns, fileno $home, $CLONE_NEWNET) == 0 or die "setns: $!\n";
 shift;
 exec { $ARGV[0] } @ARGV or die "$ARGV[0]: $!\n";
+
+# A QEMU that waits for a guest reads one frame ahead, and that frame never reaches the guest. This empty one takes the place of the
+# first packet of the pause. A failure costs only that packet.
+sub send_filler {
+  my ($AF_PACKET, $SOCK_RAW, $SIOCGIFINDEX, $SOL_PACKET, $PACKET_QDISC_BYPASS) = (17, 3, 0x8933, 263, 20);
+  socket my $socket, $AF_PACKET, $SOCK_RAW, 0 or return;
+  my $request = pack 'Z16 x24', @_;
+  ioctl $socket, $SIOCGIFINDEX, $request or return;
+  # The tap's queue starts some time after its carrier.
+  setsockopt $socket, $SOL_PACKET, $PACKET_QDISC_BYPASS, 1;
+  send $socket, pack('x60'), 0, pack('S x2 i x12', $AF_PACKET, unpack 'x16 i', $request);
+}
