@@ -104,11 +104,11 @@ async function runOne(session: Session, command: Command): Promise<number> {
   const { instead } = command
   const question = instead !== undefined && session.has(instead.option) ? instead : command
   const { kind, method } = question
-  if (session.has('watch')) {
-    const { watch } = await import('./watch.ts')
-    return watch(session, method, kind)
-  }
   const params = question.params?.(session.words, session.values) ?? {}
+  if (session.has('watch')) {
+    const { ANSWER_MS, watch } = await import('./watch.ts')
+    return watch(session, () => session.ask(method, params, ANSWER_MS), kind)
+  }
   const ifSlow = question.ifSlow?.(session.words, session.values)
   const answer = question.waits
     ? askUntilTimeout(session, { method, params, ifSlow })
