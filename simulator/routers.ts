@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto'
 import type { RouterFault, RouterPlan, Routers } from '../node/network/router.ts'
 import type { Clock } from '../protocols/clock.ts'
 import type { PeerId } from '../protocols/ids.ts'
-import { failed, ok } from '../protocols/outcome.ts'
+import { ok } from '../protocols/outcome.ts'
 import { steered } from '../node/network/steering.ts'
 
 export class SimRouters {
@@ -12,7 +12,7 @@ export class SimRouters {
   faults: readonly RouterFault[] = []
 
   port(clock: Clock, peer: PeerId, tunnels: { left(): void }): Routers {
-    return {
+    const port: Routers = {
       apply: (plans, done) => {
         const wasLast = this.plans.length > 0 && plans.length === 0
         this.plans = plans
@@ -22,13 +22,11 @@ export class SimRouters {
       steer: (network, address, to) => {
         this.plans = this.plans.map((plan) => (plan.id === network ? steered(plan, address, to) : plan))
       },
-      dial: (vm, port, done) =>
-        void clock.after(1, () =>
-          done(failed({ code: 'IO', path: `${vm}:${port}`, why: 'connection refused' })),
-        ),
       probe: (_network, _probe, done) => void clock.after(1, () => done(ok({ state: 'open', rttMs: 1 }))),
+      removeAll: (done) => port.apply([], done),
       laptopKey: (network) => createHash('sha256').update(`${peer} ${network}`).digest('base64'),
       faults: () => this.faults,
     }
+    return port
   }
 }

@@ -103,7 +103,6 @@ const SHELLS: Readonly<Record<string, string>> = {
   'node/base/files.ts': 'reads files',
   'node/base/processes.ts': 'reads /proc, and signals processes',
   'node/network/bridges.ts': 'reads /sys, and the rules of the helper for bridges',
-  'node/network/router.ts': 'a port that hands out a connection',
   'node/network/taps.ts': 'a port between two adapters, which both wait',
   'node/sleep/host-switch.ts': 'runs programs, and loads Wake-on-LAN',
   'node/sleep/wake-on-lan.ts': 'reads /sys, and sends packets',

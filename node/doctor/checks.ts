@@ -233,7 +233,7 @@ export const CHECKS: readonly Check[] = [
     looksAt:
       'in a mesh with networks: their programs, LANs that overlap them, and firewalls that drop their packets',
     judge({ networks }) {
-      if (networks === undefined) return []
+      if (networks === undefined) return [skipped('needs a running peer of a host that can use a network')]
       const { fault, firewalls, isUsed, lacks, overlaps } = networks
       const bad = isUsed ? problem : warning
       if (lacks.includes('root'))

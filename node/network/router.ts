@@ -4,7 +4,6 @@
  *   guest ── tap ── router ── tunnels to other hosts (node/tunnels/)
  *                     └── the host: the internet, the site's LAN, published ports
  */
-import type { Duplex } from 'node:stream'
 import type { PeerId, VmId } from '../../protocols/ids.ts'
 import type { NetworkRule } from '../../protocols/networks.ts'
 import type { Done } from '../../protocols/outcome.ts'
@@ -76,10 +75,10 @@ export type Routers = {
   apply(plans: readonly RouterPlan[], done: Done<void>): void
   /** Changes one route within a few ms, ahead of the next plan. Undefined: to the card here. */
   steer(network: string, address: string, to: PeerId | undefined): void
-  /** Opens a TCP connection to a guest of this host, whatever the rules say. Each direction ends on its own. */
-  dial(vm: VmId, port: number, done: Done<Duplex>): void
   /** Tries a guest or a laptop of this host from the gateway, for three seconds at most. */
   probe(network: string, probe: Probe, done: Done<Echo>): void
+  /** For a peer that has left its mesh. Unlike `apply`, it also cuts off guests that still run. */
+  removeAll(done: Done<void>): void
   /** The public key that laptops meet at this host, in base64. It never changes, and needs no router. */
   laptopKey(network: string): string
   /** The routers that do not match their plans. */

@@ -132,8 +132,16 @@ const rows = {
   ),
   godwit_vm_disk_read_bytes_total: counter('bytes', OF_VM, 'Data that a VM has read from its disks.'),
   godwit_vm_disk_written_bytes_total: counter('bytes', OF_VM, 'Data that a VM has written to its disks.'),
-  godwit_vm_received_bytes_total: counter('bytes', OF_VM, 'Data that a VM has received over its bridges.'),
-  godwit_vm_sent_bytes_total: counter('bytes', OF_VM, 'Data that a VM has sent over its bridges.'),
+  godwit_vm_received_bytes_total: counter(
+    'bytes',
+    OF_VM,
+    'Data that a VM has received over its bridges and networks.',
+  ),
+  godwit_vm_sent_bytes_total: counter(
+    'bytes',
+    OF_VM,
+    'Data that a VM has sent over its bridges and networks.',
+  ),
   godwit_host_memory_capacity_bytes: gauge('bytes', [], 'Memory of this host that VMs may use.'),
   godwit_host_memory_committed_bytes: gauge('bytes', [], 'Memory of this host that is assigned to VMs.'),
   godwit_jobs: gauge('', ['state'], 'Jobs of this peer, running and recent, by state.'),

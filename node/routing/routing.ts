@@ -38,7 +38,7 @@ const REMOVAL_MS = 10_000
 type Ports = {
   readonly broadcast: Broadcast
   readonly clock: Clock
-  readonly routers: Pick<Routers, 'apply' | 'steer'>
+  readonly routers: Pick<Routers, 'apply' | 'removeAll' | 'steer'>
   readonly store: Store
   readonly transport: Transport
 }
@@ -99,9 +99,9 @@ export class Routing {
   /** This peer has left its mesh. */
   removeRouters(done: () => void): void {
     this.stop()
-    if (this.plans().length === 0) return done()
+    if (this.#networks().length === 0 && this.plans().length === 0) return done()
     this.#stored.save(this.#position(), [], new Map())
-    this.#ports.routers.apply([], orAfter(this.#ports.clock, REMOVAL_MS, done, done))
+    this.#ports.routers.removeAll(orAfter(this.#ports.clock, REMOVAL_MS, done, done))
   }
 
   /** One for each address that a VM has, on every peer of the mesh. */

@@ -727,7 +727,7 @@ export const loadView = z.object({
   steal: share.describe('percent of the time of its CPUs for which it waited for one'),
   diskReadBytesPerSecond: rate,
   diskWrittenBytesPerSecond: rate,
-  receivedBytesPerSecond: rate.describe('null for a VM without a network card on a bridge'),
+  receivedBytesPerSecond: rate.describe('null for a VM without a card on a bridge or a network'),
   sentBytesPerSecond: rate,
   ageMs: age,
   stale,

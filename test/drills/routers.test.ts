@@ -54,7 +54,7 @@ test.serial('guests reach each other and the internet, and the peer reaches them
   t.is(await web.does(`ask tcp ${SERVER.address} 7`), 'outside 11.0.1.10')
   await apply({ default: 'deny' })
   t.is(await left.call('dial', 'web', 7), 'web 10.77.0.1')
-  await t.throwsAsync(left.call('dial', 'web', 9), { message: /refused/ })
+  await t.throwsAsync(left.call('dial', 'web', 9), { message: /ECONNREFUSED/ })
   await t.throwsAsync(left.call('dial', 'db', 7), { message: /no card/ })
 })
 

@@ -361,13 +361,13 @@ export class LinuxRouter {
     this.#applied.set(part, from)
   }
 
-  /** False while a guest still uses it. */
-  async remove(): Promise<boolean> {
+  /** False if it stays for a guest that still uses it. */
+  async remove(sparesGuests: boolean): Promise<boolean> {
     this.#served = []
     if (!existsSync(this.#file(''))) return true
     await this.#findHolder([])
     const namespace = await Namespace.find(this.#file('holder.pid'))
-    if (namespace !== undefined && (await openTaps(namespace)).length > 0) return false
+    if (sparesGuests && namespace !== undefined && (await openTaps(namespace)).length > 0) return false
     this.close()
     await this.#terms.underlay.detach(this.#id)
     if (existsSync(this.#file('host.nft'))) {

@@ -1,21 +1,17 @@
 /** The port to the routers (router.ts). It loads the adapter once there is a plan, or a router of an earlier process. */
 import { createHmac, createPrivateKey, createPublicKey } from 'node:crypto'
-import { once } from 'node:events'
 import { existsSync } from 'node:fs'
-import { connect, type Socket } from 'node:net'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { failureOf, GodwitError } from '../../../protocols/errors.ts'
+import { failureOf } from '../../../protocols/errors.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { type Done, failed, ok } from '../../../protocols/outcome.ts'
 import type { Routers } from '../router.ts'
-import type { CardPath, Taps } from '../taps.ts'
+import type { Taps } from '../taps.ts'
 import type { LinuxRouters } from './routers.ts'
 import type { Underlay } from './underlay.ts'
 
 /** A start may come before the plan that has its card. */
 const PLAN = { withinMs: 10_000, lookMs: 50 }
-/** Enough for three SYNs. */
-const DIAL_MS = 5_000
 /** Before the 32 bytes of an X25519 key, in PKCS #8. */
 const PKCS8 = Buffer.from('302e020100300506032b656e04220420', 'hex')
 
@@ -53,7 +49,6 @@ export function routersOnDemand({
       if (linux === undefined) loading?.then(steer, () => {})
       else steer(linux)
     },
-    dial: (vm, port, done) => answer(dial(pathsTo(vm)[0], port), done),
     probe: (network, probe, done) =>
       answer(
         import('./probe.ts').then(({ probeFrom }) =>
@@ -61,6 +56,7 @@ export function routersOnDemand({
         ),
         done,
       ),
+    removeAll: (done) => answer(loading?.then((loaded) => loaded.removeAll()) ?? Promise.resolve(), done),
     laptopKey(network) {
       const key = createPrivateKey({
         key: Buffer.concat([PKCS8, secretOf(network)]),
@@ -72,13 +68,11 @@ export function routersOnDemand({
     faults: () => linux?.faults() ?? [],
     close: async () => (await loading?.catch(() => undefined))?.close(),
     async tapOf(vm, network) {
-      for (
-        const deadline = performance.now() + PLAN.withinMs;
-        performance.now() < deadline;
-        await sleep(PLAN.lookMs)
-      ) {
+      const deadline = performance.now() + PLAN.withinMs
+      while (performance.now() < deadline) {
         const tap = await linux?.tapOf(vm, network)
         if (tap !== undefined) return tap
+        await sleep(PLAN.lookMs)
       }
       throw new Error(
         'this host knows no such network, or the VM has no address in it: see `godwit network list`',
@@ -94,30 +88,3 @@ const answer = <T>(work: Promise<T>, done: Done<T>): void =>
     (value) => done(ok(value)),
     (error: unknown) => done(failed(failureOf(error))),
   )
-
-async function dial(path: CardPath | undefined, port: number): Promise<Socket> {
-  if (path === undefined)
-    throw new GodwitError({
-      code: 'IO',
-      path: `port ${port}`,
-      why: 'the VM has no card on a network of this host',
-    })
-  const socket = connect({
-    host: path.address,
-    localAddress: path.localAddress,
-    port,
-    allowHalfOpen: true,
-    noDelay: true,
-  })
-  try {
-    await once(socket, 'connect', { signal: AbortSignal.timeout(DIAL_MS) })
-    return socket
-  } catch (error) {
-    socket.destroy()
-    const why =
-      (error as NodeJS.ErrnoException).code === 'ECONNREFUSED'
-        ? 'connection refused'
-        : 'nothing answers at that address'
-    throw new GodwitError({ code: 'IO', path: `${path.address}:${port}`, why })
-  }
-}

@@ -27,6 +27,7 @@ export class LinuxRouters {
   #timer: NodeJS.Timeout | undefined
   #tablesMs = performance.now()
   #isClosed = false
+  #sparesGuests = true
 
   constructor(terms: RouterTerms) {
     this.#terms = terms
@@ -47,6 +48,11 @@ export class LinuxRouters {
     await this.#pass()
     const [fault] = [...this.#malformed, ...this.#faults]
     if (fault !== undefined) throw fault.error
+  }
+
+  removeAll(): Promise<void> {
+    this.#sparesGuests = false
+    return this.apply([])
   }
 
   faults(): RouterFault[] {
@@ -111,7 +117,8 @@ export class LinuxRouters {
       const { plan } = router
       try {
         if (plan !== undefined) await router.converge(plan, await (prepared ??= this.#prepareHost()))
-        else if ((await router.remove()) && router.plan === undefined) this.routers.delete(id)
+        else if ((await router.remove(this.#sparesGuests)) && router.plan === undefined)
+          this.routers.delete(id)
       } catch (error) {
         faults.push({ network: plan?.name ?? id, error: error as Error })
       }

@@ -47,6 +47,8 @@ const withRoot = (why: string): Partial<Facts> => ({
   peer: { ...running, status: { ...status, rootGuests: ['web', 'db'].map((name) => ({ name, why })) } },
 })
 
+const networks = { isUsed: true, lacks: [], overlaps: [], firewalls: [] }
+
 const rows: [check: string, state: State, found: RegExp, facts: Partial<Facts>, next?: RegExp][] = [
   ['peer', 'problem', /does not run/, { peer: 'stopped' }, /systemctl start godwit/],
   ['peer', 'warning', /not ready/, { peer: { ...running, status: { ...status, ready: false } } }],
@@ -69,6 +71,16 @@ const rows: [check: string, state: State, found: RegExp, facts: Partial<Facts>, 
   ['kvm', 'warning', /without KVM/, { accelerator: { name: 'tcg', why: '/dev/kvm: ENOENT' } }, /VT-x/],
   ['kvm', 'warning', /EACCES/, { accelerator: { name: 'tcg', why: '/dev/kvm: EACCES' } }, /usermod/],
   ['kvm', 'skipped', /driver: none/, { accelerator: { name: 'none', why: '' } }],
+  ['networks', 'ok', /installed/, { networks }],
+  ['networks', 'problem', /nftables/, { networks: { ...networks, lacks: ['nftables'] } }, /install nftables/],
+  ['networks', 'warning', /root/, { networks: { ...networks, isUsed: false, lacks: ['root'] } }],
+  [
+    'networks',
+    'problem',
+    /shop: broken/,
+    { networks: { ...networks, fault: { network: 'shop', why: 'broken' } } },
+  ],
+  ['networks', 'skipped', /only root/, { networks: { ...networks, firewalls: undefined } }],
   ['isolation', 'skipped', /needs root/, { whyRoot: undefined }],
   [
     'isolation',

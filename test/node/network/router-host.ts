@@ -1,9 +1,9 @@
 /** The routers of one machine of the lab, without a peer. Each line of input is a call. Plain VXLAN on the LAN stands for the tunnels. */
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
+import { connect } from 'node:net'
 import { networkInterfaces } from 'node:os'
 import { createInterface } from 'node:readline'
-import type { Duplex } from 'node:stream'
 import { hostBatch } from '../../../node/network/linux/host-network.ts'
 import type { Namespace } from '../../../node/network/linux/namespace.ts'
 import { routersOnDemand } from '../../../node/network/linux/routers-on-demand.ts'
@@ -43,7 +43,9 @@ const CALLS = {
   apply: (plans: RouterPlan[]) => awaited<void>((done) => routers.apply(plans, done)),
   steer: (network: string, address: string, to?: string) => routers.steer(network, address, to),
   async dial(vm: string, port: number) {
-    const socket = await awaited<Duplex>((done) => routers.dial(vm, port, done))
+    const [path] = routers.pathsTo(vm)
+    assert(path !== undefined, 'no card')
+    const socket = connect({ host: path.address, localAddress: path.localAddress, port })
     return String(await once(socket.end('hello\n'), 'data')).trim()
   },
 }

@@ -48,6 +48,7 @@ test('all else is refused with its reason', (t) => {
     [{ nics: [] }, /not changed or removed/],
     [{ nics: [{}, {}, {}] }, /no free port/],
     [{ nics: [{}, { kind: 'bridge', bridge: 'br0' }] }, /bridges/],
+    [{ nics: [{}, { kind: 'network', network: 'shop' }] }, /networks only when it starts/],
   ]
   for (const [changes, why] of cases) t.regex((plugs(changes) as { why: string }).why, why)
 })

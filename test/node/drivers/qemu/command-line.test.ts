@@ -140,6 +140,14 @@ test('QEMU may start another program only for a bridge nic', (t) => {
   t.false(nic('bridge').some((argument) => argument.includes('spawn=deny')))
 })
 
+test('a card on a network is an inherited tap with its MTU, in every layout', (t) => {
+  for (const machine of [1, 2, 3]) {
+    const spec = { machine, nics: [{}, { kind: 'network', network: 'shop' }] }
+    const line = commandLine(machineConfig({ spec }), paths, 'tcg').join(' ')
+    t.regex(line, /spawn=deny.*romfile= -netdev tap,id=net1,fd=21 -device \S+,host_mtu=1300/)
+  }
+})
+
 test('MAC addresses and UUIDs come from the VM id and differ', (t) => {
   const macs = [1, 2].flatMap((n) => [0, 1].map((index) => macOf(vmNumber(n), index)))
   for (const mac of macs) t.regex(mac, /^52:54(:[0-9a-f]{2}){4}$/)
