@@ -81,7 +81,7 @@ export function changedKeys(before: VmSpec, after: VmSpec): { atOnce: string[]; 
 
 /** The rate of a card is its router's, and no part of the machine. */
 export function areSameCards(one: VmSpec['nics'], other: VmSpec['nics']): boolean {
-  const bare = (nics: VmSpec['nics']): unknown => nics.map(({ rateMbit: _, ...card }) => card)
+  const bare = (nics: VmSpec['nics']): unknown => nics.map((card) => ({ ...card, rateMbit: 0 }))
   return isDeepStrictEqual(bare(one), bare(other))
 }
 

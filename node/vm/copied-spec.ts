@@ -8,10 +8,11 @@ import { whyUnreachable } from './health.ts'
  * An isolated one is there to be looked at: without cards and without cloud-init, which could change its data.
  */
 export function copiedSpec(
-  { cloudInit, health, protect, services: _, ...spec }: VmSpec,
+  { cloudInit, health, protect, ...spec }: VmSpec,
   name: string,
   isIsolated: boolean,
 ): VmSpec {
+  delete spec.services
   if (isIsolated) {
     // It serves nobody, so it is no member of a group. Its data may be only where those of the VM may be.
     const { placement: { require } = {}, ...rest } = spec

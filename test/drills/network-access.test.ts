@@ -62,8 +62,7 @@ function converse(machine: string, address: string, port: number): (line: string
 longSerial('a published port, a LAN and a laptop each keep a connection across a move', async (t) => {
   t.timeout(600_000)
   const [, listening] = /:(\d+)/.exec(await sh('quay', 'ss -4Hltn')) ?? []
-  for (const port of [listening, '4714/udp'])
-    await type(t, `network publish shop db:${port}`, 4, /in use/)
+  for (const port of [listening, '4714/udp']) await type(t, `network publish shop db:${port}`, 4, /in use/)
   await type(t, 'network publish shop db:7 --port 7007 --host tower')
   await type(t, 'network route shop')
   const file = await type(t, 'network join shop anna', 0, new RegExp(`Endpoint = ${TOWER}:51820`))

@@ -1,4 +1,4 @@
-/** Rules, balance, sleep and commands between sites beside a released peer: each works, or is refused for that peer's version. */
+/** Rules, balance, sleep, networks and commands between sites beside a released peer: each works, or is refused for that peer's version. */
 import { appendFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import test from 'ava'
@@ -13,11 +13,14 @@ type Row = readonly [string, number | typeof REFUSED]
 
 const VM = '--image guest --memory 32MiB --no-start'
 
-/** Each would write to the site's log what an older member cannot read. */
+/** Each would write to a log what an older member cannot read. */
 const changes = (site: string, host: string, vm: string): Row[] =>
   [
     `vm create ruled ${VM} --site ${site} --apart db`,
     `vm set ${vm} --prefer kvm`,
+    `vm set ${vm} --tag web`,
+    `vm create linked ${VM} --site ${site} --nic shop`,
+    'network create shop --subnet 10.177.0.0/16',
     `peer label ${host} rack=1`,
     `policy apply POLICY --site ${site}`,
     `site prices ${site} --file PRICES --unit ct/kWh`,

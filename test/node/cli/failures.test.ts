@@ -121,7 +121,10 @@ const slips: [argv: string[], said: RegExp][] = [
   [['vm', 'logs', 'web', '-n', 'all'], /--lines all: write a number/],
   [['vm', 'create'], /a VM needs a name, or --file/],
   [['vm', 'create', 'web'], /--image is missing/],
-  [['vm', 'create', 'web', '--image', 'x', '--nic', 'tap'], /--nic tap: write user or bridge=NAME/],
+  [
+    ['vm', 'create', 'web', '--image', 'x', '--nic', 'tap=0'],
+    /--nic tap=0: write user, bridge=NAME or the name of a network/,
+  ],
   [
     ['vm', 'create', 'web', '--image', 'x', '--memory', '2 lots'],
     /spec\.memoryMiB: a size is a number of MiB/,
