@@ -108,9 +108,10 @@ function bootsOf({ mode, fault: { does, what } }: Injection): number {
   return mode === 'cold' ? 2 : isGuest ? 1 : 0
 }
 
-const stepFile = ({ config }: Peer, name: string): string => join(config.replace(/yaml$/, 'steps'), name)
+export const stepFile = ({ config }: Peer, name: string): string =>
+  join(config.replace(/yaml$/, 'steps'), name)
 
-function arm(peer: Peer, step: string): void {
+export function arm(peer: Peer, step: string): void {
   rmSync(stepFile(peer, 'reached'), { force: true })
   writeFileSync(stepFile(peer, 'new'), step)
   renameSync(stepFile(peer, 'new'), stepFile(peer, 'armed'))

@@ -37,6 +37,7 @@ export type SitesOptions = Partial<Record<SiteName, Uplink>> & {
   readonly forms?: boolean
 }
 
+export const SUBNET = '10.77.0.0/16'
 /** For a boot or a move under TCG. */
 const SLOW_MS = 180_000
 /** Answers with the address that it sees. */
@@ -144,6 +145,27 @@ export class Sites {
   /** Runs a shell line in a guest, by `vm exec` on a host. */
   inGuest(vm: string, line: string, host = this.mesh.peers[0]?.name ?? ''): Promise<Ran> {
     return this.mesh.godwit(this.peer(host), ['vm', 'exec', vm, '--', 'sh', '-c', line])
+  }
+
+  /** The address that a guest has got for its first card. */
+  async addressOf(vm: string): Promise<string> {
+    let address: string | undefined
+    await until(`${vm} to have an address`, async () => {
+      address = /inet ([\d.]+)/.exec((await this.inGuest(vm, 'ip address show eth0')).out)?.[1]
+      return address !== undefined
+    })
+    return address ?? ''
+  }
+
+  /** Lets the client in a host's LAN reach a network of SUBNET through that host. @returns The client. */
+  async routeLan(host: string, network: string): Promise<Machine> {
+    const { site } = this.peer(host)
+    const client = this.machine(`${site}/client`)
+    await this.godwit(host, `network route ${network}`)
+    await client.sh(
+      `ip route add ${SUBNET} via ${this.lab.address(site, host)} congctl ${this.lab.congestionControl}`,
+    )
+    return client
   }
 
   close(): Promise<void> {
