@@ -78,3 +78,9 @@ export const lower = (
   unit: string,
   more: Pick<Row, 'aim' | 'must'> = {},
 ): Row => row({ case: name, metric, value, unit, better: 'lower', ...more })
+
+export type Options = Parameters<Bench>[0]
+
+/** Of an even number of values, the higher of the two in the middle. */
+export const median = (values: readonly number[]): number =>
+  values.toSorted((one, other) => one - other)[values.length >> 1] ?? Number.NaN

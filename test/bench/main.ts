@@ -38,6 +38,10 @@ const BENCHES: Readonly<Record<string, { readonly what: string; load(): Promise<
     what: 'running guests to another host over a slow link, compared with stock QEMU: bytes, time, downtime',
     load: async () => (await import('./migrate.ts')).migrate,
   },
+  network: {
+    what: 'networks through NATs: what a client notices of a move, one stream beside Nebula, names, idle traffic',
+    load: async () => (await import('./network.ts')).network,
+  },
   placement: {
     what: 'the planner on public traces, beside hbal and a simple search; needs --data FOLDER',
     load: async () => (await import('./placement.ts')).placement,
