@@ -1,6 +1,7 @@
 /**
  * `npm run demo`: the main use of Godwit from end to end, with real processes: three peers in two sites, and a real
- * guest that moves across a slow link and back, and survives a pulled plug. Everything that it starts ends with it, unless `--keep`. `--json`
+ * guest that moves across a slow link and back, and survives a pulled plug. A second guest keeps a connection through its move
+ * (demo-network.ts). Everything that it starts ends with it, unless `--keep`. `--json`
  * prints one line for programs at the end.
  */
 import { spawn, type ChildProcess } from 'node:child_process'
@@ -12,6 +13,8 @@ import { parseArgs } from 'node:util'
 import { buildGuestImage, type Heartbeat } from '../guest/guest.ts'
 import type { JobView, StatusView, VmView } from '../../node/rpc/views.ts'
 import { type Lab, openLab } from './lab.ts'
+import { type Machine, openMachine } from './machine.ts'
+import { moveServer, prepareServer, startServer } from './demo-network.ts'
 import { printed } from '../e2e/guests.ts'
 
 const MIB = 1024 ** 2
@@ -53,6 +56,8 @@ class Demo {
   readonly folder = mkdtempSync(join(tmpdir(), 'godwit-demo-'))
   readonly peers: Peer[] = []
   lab: Lab | undefined
+  /** By name. They end the routers and tunnels, which outlive peers. */
+  readonly machines = new Map<string, Machine>()
   readonly #forwards: (() => void)[] = []
 
   /** Starts a peer on a data folder that init or join has made. */
@@ -107,6 +112,7 @@ class Demo {
     for (const peer of this.peers) await ended(peer.process)
     for (const forward of this.#forwards) forward()
     this.killUnder(this.folder)
+    await Promise.all([...this.machines.values()].map((machine) => machine.close()))
     await this.lab?.close()
     rmSync(this.folder, { recursive: true, force: true })
   }
@@ -144,15 +150,15 @@ class Demo {
     }
   }
 
-  #in(peer: Peer): string[] {
-    return this.lab === undefined ? [] : this.lab.exec(peer.site, peer.name)
+  #in(peer: Peer): readonly string[] {
+    return this.machines.get(peer.name)?.prefix ?? this.lab?.exec(peer.site, peer.name) ?? []
   }
 }
 
 async function main(demo: Demo): Promise<object> {
   const lab = await openLab({
     sites: [
-      { name: 'harbour', peers: ['quay', 'mole'] },
+      { name: 'harbour', peers: ['quay', 'mole', 'client'] },
       { name: 'hill', peers: ['mast'] },
     ],
     ...LINK,
@@ -167,6 +173,12 @@ async function main(demo: Demo): Promise<object> {
     demo.peers.push(makePeer(demo, site as string, name as string, index))
   }
   const [quay, mole, mast] = demo.peers as [Peer, Peer, Peer]
+  const linux = await prepareServer(lab, report)
+  for (const { name, site } of linux === undefined
+    ? []
+    : [...demo.peers, { name: 'client', site: 'harbour' }])
+    demo.machines.set(name, await openMachine(name, lab.exec(site, name).at(-1) ?? '', '127.0.0.1'))
+  const atQuay = (...args: string[]): Promise<string> => demo.godwit(quay, args)
 
   await demo.godwit(quay, ['init', '--site', 'harbour'])
   await demo.up(quay)
@@ -183,6 +195,7 @@ async function main(demo: Demo): Promise<object> {
   report('one mesh of three peers, all connected')
   print(await demo.godwit(mast, ['peer', 'list']))
 
+  if (linux !== undefined) await startServer(atQuay, linux, report)
   const image = join(demo.folder, 'counter.raw')
   await buildGuestImage(image, { bytes: 256 * MIB, randomBytes: 32 * MIB, seed: 7 })
   await demo.godwit(quay, ['image', 'import', 'counter', image])
@@ -209,6 +222,9 @@ async function main(demo: Demo): Promise<object> {
     `the move back sent ${((100 * back.wireBytes) / there.wireBytes).toFixed(2)} % of the first move's bytes`,
   )
 
+  const client = demo.machines.get('client')
+  const connection = client === undefined ? null : await moveServer(atQuay, client, quay.address, report)
+
   const [lost, survivor] = vm.host === 'quay' ? [quay, mole] : [mole, quay]
   const failover = await pullPlug(demo, lost, survivor)
 
@@ -233,7 +249,16 @@ async function main(demo: Demo): Promise<object> {
     counterAfter >= counterThere &&
     back.wireBytes <= 0.05 * there.wireBytes &&
     failover.lostWrites === 0
-  return { ok, driver, link: lab.link, moves: [there, back], counterBefore, counterAfter, failover }
+  return {
+    ok,
+    driver,
+    link: lab.link,
+    moves: [there, back],
+    counterBefore,
+    counterAfter,
+    connection,
+    failover,
+  }
 }
 
 /** Arms the VM, and ends all processes of its host at once. */
@@ -246,7 +271,7 @@ async function pullPlug(
   await demo.godwit(lost, ['vm', 'protect', 'counter', '--rpo', '0', '--failover', 'automatic'])
   let id = ''
   await until('the VM to be armed', async () => {
-    const [vm] = await demo.items<VmView>(lost, ['vm', 'list'])
+    const vm = (await demo.items<VmView>(lost, ['vm', 'list'])).find(({ name }) => name === 'counter')
     id = vm?.id ?? ''
     return vm?.copy?.state === 'armed'
   })
@@ -255,6 +280,7 @@ async function pullPlug(
   lost.process?.kill('SIGKILL')
   lost.process = undefined
   demo.killUnder(lost.folder)
+  await demo.machines.get(lost.name)?.powerCut()
   report(`pulled the plug of ${lost.name}`)
   const said = ({ folder }: Peer): Heartbeat[] => printed({ folder }, id)
   const earlier = said(survivor).length
@@ -284,7 +310,7 @@ function makePeer(demo: Demo, site: string, name: string, index: number): Peer {
       `name: ${name}`,
       `listen: [/ip4/${address}/tcp/${port}]`,
       `http: { listen: '127.0.0.1:${own ? 4780 : 4780 + index + 1}' }`,
-      'capacity: { cpus: 2, memoryMiB: 512, diskGiB: 8 }',
+      'capacity: { cpus: 2, memoryMiB: 1024, diskGiB: 8 }',
       '',
     ].join('\n'),
   )
