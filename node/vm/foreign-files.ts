@@ -13,7 +13,8 @@ const FORMS: readonly (readonly [pattern: RegExp, what: string, next: string])[]
   [/^(scsi|virtio|ide|sata|net)\d+: ?\S+[:=]/m, 'the configuration of a Proxmox VM', FLAGS],
   [/^\.encoding ?=|^virtualHW\.version ?=/m, 'the configuration of a VMware VM', FLAGS],
   [
-    /^services:\s*(#.*)?$/m,
+    // A spec has `services` too.
+    /^(?![\s\S]*(?<![^\r\n])["']?disks["']? *:)(?:[\s\S]*\n)?services:[ \t]*(#.*)?(\r|\n|$)/,
     'a Compose file',
     'containers run inside a VM: create one with `godwit vm create`, and start them there',
   ],

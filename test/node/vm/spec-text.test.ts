@@ -394,3 +394,9 @@ testProp('no text makes it throw, and every refusal has a place', [noise], (t, t
     !parsed.ok && parsed.failure.code === 'SPEC_INVALID' ? parsed.failure : { line: 1, column: 1, key: 'x' }
   t.true(place.line >= 1 && place.column >= 1 && place.key.length > 0)
 })
+
+test('a spec with a list of services is no Compose file', (t) => {
+  t.like(parseSpec('services:\n  - orders\nname: db\ndisks: [{ image: base }]\n', 'db.yaml'), {
+    value: { services: ['orders'] },
+  })
+})
