@@ -68,7 +68,7 @@ test('a metered site relays last, and is left for another', (t) => {
     dead: {},
   }
   const peers = Object.entries(hosts).map(
-    ([id, more]) => [id, { id, name: id, site: id, addresses: [], ...more }] as const,
+    ([id, more]) => [id, { id, name: id, site: id, addresses: [] as string[], ...more }] as const,
   )
   const relays = relaysOf(
     Object.fromEntries(peers),
