@@ -45,6 +45,11 @@ export async function startPeer(config: Config, log: Log): Promise<Starting> {
         { protocol: 'tcp', port: portOf(config.joinListen) },
         { protocol: 'tcp', port: portOf(config.operatorListen) },
         { protocol: 'udp', port: config.tunnelPort },
+        {
+          protocol: 'tcp',
+          port: Number.parseInt(config.copyPorts),
+          last: Number(config.copyPorts.split('-').at(-1)),
+        },
       ],
       alerts: ports.alertTargets === undefined ? undefined : config.alerts,
       http: { url: urlOf(config), tokens: config.http.tokens, problem: () => httpProblem },

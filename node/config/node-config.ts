@@ -25,8 +25,12 @@ export type NodeConfig = {
   readonly budget?: { readonly bytes: number; readonly day: number } | undefined
   /** At which operators at other machines connect; 0: they cannot. */
   readonly operatorPort: number
-  /** On which the peer listens only at times. */
-  readonly ownPorts?: readonly { readonly protocol: 'tcp' | 'udp'; readonly port: number }[]
+  /** On which the peer listens only at times. `last`: of a range. */
+  readonly ownPorts?: readonly {
+    readonly protocol: 'tcp' | 'udp'
+    readonly port: number
+    readonly last?: number
+  }[]
   /** Which sites may use exec, console and logs on the guests of this host (node/api/closed-guests.ts). */
   readonly guestAccess: 'mesh' | 'site'
   /** The status endpoint. `url` is empty when it is off. */

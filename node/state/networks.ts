@@ -91,6 +91,12 @@ export const blockCount = (network: MeshNetwork): number =>
 export const freeBlocks = (network: MeshNetwork): number =>
   blockCount(network) - Object.keys(network.blocks).length
 
+/** The free blocks beyond one for each site that has none. */
+export function spareBlocks(mesh: Mesh, network: MeshNetwork): number {
+  const served = new Set(Object.values(network.blocks).map(({ site }) => site))
+  return freeBlocks(network) - Object.keys(mesh.sites).filter((site) => !served.has(site)).length
+}
+
 export const blockOf = (network: MeshNetwork, address: string): number =>
   Math.floor((numberOf(address) - rangeOf(network.subnet).first) / network.blockSize)
 

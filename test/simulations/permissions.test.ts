@@ -211,7 +211,7 @@ const MESH_LIES: {
   'peer-drain': [{ peer: victim, draining: true }, false],
   'peer-remove': [{ peer: victim, nowMs: 1, orphans: 0, by: aa2 ?? '' }, true],
   'site-overdraw': [{ site: aa ?? '', untilMs: 0 }, false],
-  'blocks-grant': [{ network: ULID, site: aa ?? '', pool: ULID, total: 2 }, true],
+  'blocks-grant': [{ network: ULID, site: aa ?? '', pool: ULID, total: 2, isEmpty: true }, true],
   'site-remove': [{ site: aa ?? '' }, false],
   'vm-recover': [
     {

@@ -27,7 +27,9 @@ export const ENTRY_HOSTS = {
       const forwards = vms.grants().flatMap((vm) => specOf(vm).nics.flatMap((nic) => nic.forwards ?? []))
       const used = [
         ...ports.host.listeners(),
-        ...(config.ownPorts ?? []),
+        ...(config.ownPorts ?? []).flatMap(({ port, protocol, last = port }) =>
+          Array.from({ length: last - port + 1 }, (_, at) => ({ protocol, port: port + at })),
+        ),
         ...forwards.flatMap((text) => parseForward(text) ?? []),
       ]
       if (wanted !== undefined && used.some((each) => isPort(each, wanted)))

@@ -13,6 +13,7 @@ import {
   networksOf,
   openPool,
   type Pool,
+  spareBlocks,
   unreported,
 } from '../../state/networks.ts'
 import { generationOf } from '../../state/recovery.ts'
@@ -137,16 +138,14 @@ function blockCommand(
     )
     return { kind: 'blocks-report', ...terms, generation: pool.meshGeneration, blocks: [...new Set(used)] }
   }
-  if (
-    awaited.length > 0 ||
-    freeBlocks(network) === 0 ||
-    freeAddresses(network, pool).length >= network.blockSize
-  )
-    return undefined
+  const free = freeAddresses(network, pool).length
+  const offered = free === 0 ? freeBlocks(network) : spareBlocks(agreement.mesh.state, network)
+  if (awaited.length > 0 || offered <= 0 || free >= network.blockSize) return undefined
   return {
     kind: 'blocks-grant',
     ...terms,
     pool: pool.id,
+    isEmpty: free === 0,
     total: Math.max(2, blocksOf(network, pool.id).length + 1),
   }
 }

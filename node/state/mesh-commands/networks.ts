@@ -5,7 +5,7 @@ import { overlaps } from '../../../protocols/ipv4.ts'
 import { BLOCKS_MAX, NETWORKS_MAX } from '../../../protocols/limits.ts'
 import { issuedAddress } from '../../../protocols/networks.ts'
 import { failed, ok } from '../../../protocols/outcome.ts'
-import { integer, list } from '../../../protocols/shape.ts'
+import { boolean, integer, list } from '../../../protocols/shape.ts'
 import { meshRow } from '../commands.ts'
 import {
   blockCount,
@@ -14,6 +14,7 @@ import {
   networkFields,
   networkNamed,
   networksOf,
+  spareBlocks,
   unreported,
 } from '../networks.ts'
 import { OPERATOR, type Proposer } from '../proposers.ts'
@@ -49,14 +50,23 @@ export const NETWORK_COMMANDS = {
     apply: (state, { id }) => ok(void delete state.networks?.[id]),
   }),
 
-  /** Afterwards the pool has `total` blocks, as far as there are any. */
-  'blocks-grant': meshRow({ network: ulid, site: siteId, pool: ulid, total: integer(1, BLOCKS_MAX) })({
+  /** Afterwards the pool has `total` blocks, as far as there are any. Only a pool that is empty gets one that is not spare. */
+  'blocks-grant': meshRow({
+    network: ulid,
+    site: siteId,
+    pool: ulid,
+    total: integer(1, BLOCKS_MAX),
+    isEmpty: boolean,
+  })({
     ...OF_SITE,
-    apply(state, { network: id, total, ...owner }) {
+    apply(state, { network: id, isEmpty, total, ...owner }) {
       const network = state.networks?.[id]
       if (network === undefined || unreported(state, network).length > 0) return ok(undefined)
       Object.assign(network, { generation: generationOf(state), reported: {} })
-      let lacking = total - blocksOf(network, owner.pool).length
+      let lacking = Math.min(
+        total - blocksOf(network, owner.pool).length,
+        Math.max(Number(isEmpty), spareBlocks(state, network)),
+      )
       // A lost site reports nothing, and its VMs may come back. What the lost entries gave it is at the start of the free blocks.
       const order = Array.from({ length: blockCount(network) }, (_, at) => at)
       for (const at of (state.recovery?.before?.length ?? 0) % 2 === 0 ? order : order.reverse())

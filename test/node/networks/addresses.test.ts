@@ -113,6 +113,13 @@ test('an address follows its VM, and is free again once its site knows of the de
   t.deepEqual(mesh.fill('aa-1').addresses, [addresses[0]])
 })
 
+long('every site gets a block before any gets a spare one', (t) => {
+  const mesh = new Shop('10.77.0.0/16', [1, 1, 1])
+  t.like(mesh.typed('aa-1', 'network.create', { name: 'tiny', subnet: '10.10.0.0/28' }), {
+    value: { unserved: [] },
+  })
+})
+
 long('a recovered mesh grants no block before it has heard from every site', (t) => {
   const mesh = new Shop()
   mesh.cluster.network.cutSite('bb')
