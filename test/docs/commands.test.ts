@@ -41,6 +41,7 @@ const withFiles: Situation = {
 /** By command, without its comment. */
 const SITUATIONS: Readonly<Record<string, Situation>> = {
   'godwit doctor --move mast': { lacks: 'KVM, or QEMU 9.0; test/drills/doctor-move.test.ts runs it' },
+  'godwit vm create db --image debian-12 --nic shop --tag db --service orders': withNetwork,
   'godwit vm set web --health http:80/healthz --forward 8080:80': withServer,
   'godwit vm set web --health "pg_isready -q" --health-interval 30s': inGuest,
   'godwit wait vm/web --for healthy --timeout 10m': withServer,

@@ -19,14 +19,14 @@ import { openSites, type Sites, SUBNET } from '../lab/sites.ts'
 
 type Role = End | 'client'
 /** The peer `at` halts before `step` (test/faults/plan.ts) until the fault has struck. */
-type Fault = { kind: 'cut' | 'kill'; of: Role; seconds: number; at: End; step: string }
+type Fault = { kind: 'cancel' | 'cut' | 'kill'; of: Role; seconds: number; at: End; step: string }
 
 /** One for each move. A move that its fault cancels is made again. */
-const FAULTS: readonly (Fault | undefined)[] = [
-  undefined,
+const FAULTS: readonly Fault[] = [
   { kind: 'cut', of: 'destination', seconds: 5, at: 'source', step: 'migrate' },
   { kind: 'kill', of: 'destination', seconds: 1, at: 'source', step: 'migrate' },
   // The guest is paused from here on.
+  { kind: 'cancel', of: 'source', seconds: 0, at: 'destination', step: 'take' },
   { kind: 'kill', of: 'source', seconds: 1, at: 'source', step: 'migrate-continue' },
   { kind: 'cut', of: 'source', seconds: 5, at: 'source', step: 'send hand-over' },
   { kind: 'kill', of: 'destination', seconds: 1, at: 'destination', step: 'take' },
@@ -74,8 +74,8 @@ test('one connection lasts through ten moves with faults, loses no row, and is e
     await writesOn()
     if (!hasMoved) t.true(await move(sites, peers), 'a move without a fault')
     await writesOn()
-    const what =
-      fault === undefined ? 'no fault' : `${fault.kind} ${fault.of} at ${fault.step} for ${fault.seconds} s`
+    if (fault.kind === 'cancel') t.false(hasMoved)
+    const what = `${fault.kind} ${fault.of} at ${fault.step} for ${fault.seconds} s`
     t.log(
       `${what}: ${hasMoved ? 'moved' : 'cancelled, then moved'}; longest wait ${client.longestWaitMs().toFixed(0)} ms`,
     )
@@ -108,17 +108,20 @@ async function move({ lab, mesh }: Sites, peers: Record<Role, Peer>, fault?: Fau
     if (begun.ok) name = begun.value.job
     return begun.ok
   })
+  const hasEnded = async (): Promise<boolean> =>
+    (await mesh.ask<JobView>(source, 'job.show', { name })).state !== 'running'
   if (fault !== undefined) {
     const reached = stepFile(peers[fault.at], 'reached')
     await until(fault.step, () => existsSync(reached), STEP_MS)
     const peer = peers[fault.of]
-    await (fault.kind === 'cut' ? lab.down(peer.site) : mesh.kill(peer))
+    if (fault.kind === 'cancel') {
+      await mesh.try(peer, 'job.cancel', { name, force: false })
+      await until('the cancel', hasEnded, STEP_MS)
+    } else await (fault.kind === 'cut' ? lab.down(peer.site) : mesh.kill(peer))
     rmSync(reached)
     await sleep(fault.seconds * 1_000)
-    await (fault.kind === 'cut' ? lab.up(peer.site) : mesh.up(peer))
+    if (fault.kind !== 'cancel') await (fault.kind === 'cut' ? lab.up(peer.site) : mesh.up(peer))
   }
-  const hasEnded = async (): Promise<boolean> =>
-    (await mesh.ask<JobView>(source, 'job.show', { name })).state !== 'running'
   await until('the move to end', hasEnded, STEP_MS)
   let host: Peer | undefined
   const isSettled = async (): Promise<boolean> => {
