@@ -147,6 +147,7 @@ export class Node {
       agreement,
       health,
       liveness: observation.liveness,
+      removal: network.removal,
       tunnels,
       vms,
     })

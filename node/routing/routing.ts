@@ -47,6 +47,8 @@ type Dependencies = {
   readonly agreement: Agreement
   readonly liveness: Pick<Liveness, 'compared' | 'goneMs' | 'stateOf'>
   readonly health: { markOf(vm: VmId): HealthMark | undefined }
+  /** A removed peer serves only the VMs that it still has. Its copy of the mesh's log may never learn of the removal. */
+  readonly removal: { isOut(): boolean }
   readonly tunnels: MoveTunnels
   readonly vms: Vms
 }
@@ -185,6 +187,7 @@ export class Routing {
 
   /** A host whose peer is down keeps its routes, and learns nothing. */
   #stillForwarded(left: readonly Claim[]): Claim[] {
+    if (this.#deps.removal.isOut()) return []
     const nowMs = this.#ports.clock.nowMs()
     if (left.length > 0 && [...this.#silence(this.#used()).values()].includes('unreachable'))
       this.#leftMs.clear()
@@ -206,16 +209,17 @@ export class Routing {
   #known(): ReadonlyMap<string, Known> {
     const [{ pages }, stamp] = [this.#directory, this.#stamp()]
     if (this.#cache?.stamp === stamp) return this.#cache.byId
-    const all = this.#networks().map(
-      (network) => [network.id, knownOf(network, [...pages.values()])] as const,
+    const counted = [...pages.values()].filter(
+      ({ host }) => host === this.#identity.peer || !this.#deps.removal.isOut(),
     )
+    const all = this.#networks().map((network) => [network.id, knownOf(network, counted)] as const)
     this.#cache = { stamp, byId: new Map(all) }
     return this.#cache.byId
   }
 
   /** Changes with the pages, and with the mesh's log. */
   #stamp(): string {
-    return [this.#directory.changes, ...Object.values(this.#position())].join()
+    return [this.#directory.changes, this.#deps.removal.isOut(), ...Object.values(this.#position())].join()
   }
 
   #silence(of: readonly Known[]): Silence {
@@ -236,7 +240,8 @@ export class Routing {
   }
 
   #networks(): MeshNetwork[] {
-    return this.#stored.networksAhead(this.#position()) ?? networksOf(this.#deps.agreement.mesh.state)
+    const all = this.#stored.networksAhead(this.#position()) ?? networksOf(this.#deps.agreement.mesh.state)
+    return this.#deps.removal.isOut() ? all.map((network) => ({ ...network, entries: {} })) : all
   }
 
   #position(): { generation: number; index: number } {

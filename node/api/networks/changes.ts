@@ -12,6 +12,7 @@ import type { Context, Handlers } from '../context.ts'
 import { uniqueNameOf } from '../lookup.ts'
 import { caughtUp, withCurrent } from '../raft-handlers.ts'
 import { findNetwork } from './networks.ts'
+import { DISK_ALARMS } from '../../history/disk-trend.ts'
 
 export type Change = {
   readonly network: MeshNetwork
@@ -36,12 +37,16 @@ export const NETWORK_CHANGES = {
 } satisfies Handlers
 
 function catchUp(context: Context, done: Done<void>): void {
-  const { clock } = context.ports
+  const { clock, host } = context.ports
   const untilMs = clock.nowMs() + ELECTION.withinMs
   const read = (): void =>
-    caughtUp(context, 'mesh', (outcome) =>
-      outcome.ok || clock.nowMs() >= untilMs ? done(outcome) : void clock.after(ELECTION.lookMs, read),
-    )
+    caughtUp(context, 'mesh', (outcome) => {
+      const { freeBytes, totalBytes } = host.disk()
+      if (!outcome.ok && totalBytes > 0 && freeBytes < DISK_ALARMS.fullBytes)
+        done(failed({ code: 'DISK_FULL', path: 'its data folder' }))
+      else if (outcome.ok || clock.nowMs() >= untilMs) done(outcome)
+      else clock.after(ELECTION.lookMs, read)
+    })
   read()
 }
 

@@ -22,6 +22,7 @@ import { connectedOf, findInMesh, uniqueNameOf } from '../lookup.ts'
 import { withCurrent } from '../raft-handlers.ts'
 import { askSite, type Site } from '../sites/ask-site.ts'
 import { networksIn } from './addresses.ts'
+import { peersOfSite } from '../../state/mesh.ts'
 
 /** Most of them need a dial first. */
 const ASKED = { atOnce: 32, timeoutMs: 4_000 }
@@ -97,7 +98,7 @@ export const NETWORK_HANDLERS = {
           done(outcome.ok ? ok(shown) : outcome)
         })
     }
-    all(Object.values(context.agreement.mesh.state.sites), ask, decide, ASKED.atOnce)
+    all(sitesWithPeers(context), ask, decide, ASKED.atOnce)
   },
 
   'network.overlaps': ({ ports }, { params, done }) =>
@@ -135,6 +136,9 @@ export function showNetwork({ agreement }: Context, network: MeshNetwork): Netwo
   }
 }
 
+const sitesWithPeers = ({ agreement: { mesh } }: Context): Site[] =>
+  Object.values(mesh.state.sites).filter(({ id }) => peersOfSite(mesh.state, id).length > 0)
+
 /** `done` with the hosts that did not answer. */
 function checkLans(context: Context, subnet: string, done: Done<string[]>): void {
   const { agreement, config, observation, rpc } = context
@@ -170,10 +174,10 @@ function checkLans(context: Context, subnet: string, done: Done<string[]>): void
 
 /** `done` with the sites that have no block. */
 function untilServed(context: Context, network: () => MeshNetwork, done: (unserved: Site[]) => void): void {
-  const { agreement, config, ports } = context
+  const { config, ports } = context
   const unserved = (): Site[] => {
     const served = new Set(Object.values(network().blocks).map(({ site }) => site))
-    return Object.values(agreement.mesh.state.sites).filter(({ id }) => !served.has(id))
+    return sitesWithPeers(context).filter(({ id }) => !served.has(id))
   }
   const isAway = ({ id }: Site): boolean =>
     id !== config.identity.site && connectedOf(context, id).length === 0

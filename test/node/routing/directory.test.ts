@@ -96,3 +96,17 @@ long('comparisons alone carry cards through a mesh of few connections, and then 
   mesh.run(120_000)
   t.false(asked.has('/godwit/cards/1'))
 })
+
+test('a removed entry host ends its router, and its empty site does not hold up the deletion', (t) => {
+  const mesh = new RoutedMesh()
+  must(mesh.typed('cc-1', 'network.route', { name: 'shop' }))
+  t.truthy(mesh.plan('cc-1')?.entry)
+  const { removal } = mesh.context('cc-1')
+  mesh.cluster.network.cutSite('cc')
+  mesh.run(20_000)
+  must(mesh.typed('aa-1', 'peer.remove', { name: 'cc-1', force: true }))
+  mesh.cluster.network.heal()
+  mesh.until('it has heard', () => removal.isOut(), 120_000)
+  mesh.until('its router has gone', () => mesh.plan('cc-1') === undefined, 5_000)
+  t.like(mesh.typed('aa-1', 'network.delete', { name: 'shop' }), { ok: true })
+})
