@@ -14,6 +14,7 @@ test.after.always(() => rmSync(folder, { recursive: true, force: true }))
 
 test('flags make a spec', async (t) => {
   const peer = await served()
+  t.teardown(() => peer.end())
   const userData = join(folder, 'user-data')
   writeFileSync(userData, '#cloud-config\n')
   const disks = 'vm create web --image debian-12 --disk-size 10GiB --image data --memory 2GiB --cpus 4'
@@ -46,11 +47,11 @@ test('flags make a spec', async (t) => {
       },
     },
   ])
-  await peer.end()
 })
 
 test('flags make disks, discs, networks and forwards', async (t) => {
   const peer = await served()
+  t.teardown(() => peer.end())
   const argv = 'vm create web --disk 20GiB --cdrom installer --boot cdrom --machine latest --forward 8022:22'
   const nic = 'bridge=br0,vlan=10,address=192.0.2.10/24,gateway=192.0.2.1,dns=192.0.2.2,dns=192.0.2.3'
   t.is((await type(peer, [...argv.split(' '), '--nic', nic, '--no-start'])).exit, 0)
@@ -74,13 +75,13 @@ test('flags make disks, discs, networks and forwards', async (t) => {
       },
     },
   })
-  for (const bad of ['wifi', 'bridge=br0,vlan', 'user,speed=1'])
+  for (const bad of ['wifi=0', 'bridge', 'bridge=br0,vlan', 'user,speed=1'])
     t.is((await type(peer, ['vm', 'create', 'web', '--image', 'a', '--nic', bad])).exit, 2)
-  await peer.end()
 })
 
 test('what vm show prints makes the VM again, with the user data that it withholds', async (t) => {
   const peer = await served()
+  t.teardown(() => peer.end())
   const file = join(folder, 'again')
   writeFileSync(file, '#cloud-config\n')
   const cloudInit = { userData: WITHHELD }
@@ -94,11 +95,11 @@ test('what vm show prints makes the VM again, with the user data that it withhol
   t.like(peer.peer.asked.at(-1), {
     params: { spec: { name: 'copy', machine: 1, cloudInit: { userData: '#cloud-config\n' } } },
   })
-  await peer.end()
 })
 
 test('user data is what its file says, or refused', async (t) => {
   const peer = await served()
+  t.teardown(() => peer.end())
   const file = join(folder, 'data')
   const create = (bytes: Uint8Array): ReturnType<typeof type> => {
     writeFileSync(file, bytes)
@@ -115,11 +116,11 @@ test('user data is what its file says, or refused', async (t) => {
     [Buffer.alloc((1 << 20) + 1), `${file}: longer than 1048576 bytes`],
   ]
   for (const [bytes, said] of refused) t.like(await create(bytes), { exit: 2, stderr: `godwit: ${said}\n` })
-  await peer.end()
 })
 
 test('a file makes a spec, and its mistakes have a position', async (t) => {
   const peer = await served()
+  t.teardown(() => peer.end())
   const file = join(folder, 'web.yaml')
   writeFileSync(file, 'name: web\nmemory: 1GiB\ndisks:\n  - image: debian-12\n')
   const said = await type(peer, ['vm', 'create', '-f', file, '--dry-run'])
@@ -142,11 +143,11 @@ test('a file makes a spec, and its mistakes have a position', async (t) => {
     t.regex(refused.stderr, wanted)
   }
   t.is((await type(peer, ['vm', 'create', '-f', join(folder, 'none.yaml')])).exit, 1)
-  await peer.end()
 })
 
 test('what is no file is refused within seconds', async (t) => {
   const peer = await served()
+  t.teardown(() => peer.end())
   const pipe = join(folder, 'pipe')
   execFileSync('mkfifo', [pipe])
   const rows: [file: string, said: string][] = [
@@ -156,7 +157,6 @@ test('what is no file is refused within seconds', async (t) => {
   ]
   for (const [file, said] of rows)
     t.like(await type(peer, ['vm', 'create', '-f', file]), { exit: 2, stderr: `godwit: ${said}\n` })
-  await peer.end()
 })
 
 test('vm create waits until the VM runs, and fails if the VM fails', async (t) => {
@@ -269,7 +269,7 @@ test('each value of --nic and --label is kept or refused', async (t) => {
     ['--nic bridge=br0,vlan=1,vlan=2', /one VLAN/],
     ['--nic bridge=br0,vlan=1=2', /a VLAN is a number/],
     ['--nic user,mac=52:54:00:00:00:01,mac=52:54:00:00:00:02', /one MAC address/],
-    ['--nic bridge=br0,bridge=br1', /write user or bridge=NAME/],
+    ['--nic bridge=br0,bridge=br1', /write user, bridge=NAME or/],
     ['--label disk=ssd --label disk=hdd', /disk is given twice/],
   ]
   for (const [flags, why] of refused) {

@@ -4,6 +4,7 @@ import { ok } from '../../../protocols/outcome.ts'
 import { ALL_KEPT, type Transport } from '../../../protocols/transport.ts'
 import { realUntil } from '../../contracts/until.ts'
 import { openMesh } from './mesh.ts'
+import { PING_EVERY_MS } from '../../../protocols/keep-alive.ts'
 
 test.serial('a text that names no peer has no path', async (t) => {
   const { networks, close } = await openMesh(1)
@@ -32,12 +33,16 @@ test('a connection stays while one end needs it; another closes as unused, and i
   for (const each of [a, b, c]) each.keep({ ...ALL_KEPT, standing: new Set(each === b ? [a.self] : []) })
 
   const measured = (): string => `${a.rttMs(b.self)} ${b.rttMs(a.self)}`
+  const first = measured()
   // In steps, so that b pings in time.
   for (let n = 0; n < 6 && a.path(c.self) !== undefined; n++) {
     const before = measured()
     skippedMs += KEEP_ALIVE_MS
-    await realUntil(() => measured() !== before, 15_000)
+    // A late exchange of the start counts as a sign of life, and then this step has no ping.
+    const passedMs = performance.now() + 2 * PING_EVERY_MS
+    await realUntil(() => measured() !== before || performance.now() > passedMs, 15_000)
   }
+  t.not(measured(), first)
   t.true(skippedMs > UNUSED_MS)
   await realUntil(() => a.path(c.self) === undefined && c.connected().length === 0, 15_000)
   t.deepEqual(ends, [[c.self, true]])
