@@ -9,6 +9,7 @@ import type { Answered, ControlClient } from '../control/client.ts'
 
 /** As every version since the first release words it. */
 const UNKNOWN_OPTIONS = /unrecognized keys?: (.+)$/
+const OLDER_CARDS = /nics\.\d+\.kind: .*"bridge"$/
 
 type Request = { readonly method: string; readonly params: object; readonly timeoutMs: number }
 
@@ -21,6 +22,8 @@ export async function askOlder(
   const isOlder = `on ${client.hello.peer}, which runs an older godwit until it restarts,`
   if (refused.code === 'UNSUPPORTED' && refused.what === method)
     return failed({ code: 'UNSUPPORTED', what: `${method} ${isOlder}` })
+  if (refused.code === 'USAGE' && OLDER_CARDS.test(refused.why))
+    return failed({ code: 'UNSUPPORTED', what: `a card of this kind ${isOlder}` })
   const options = unknownOptions(refused)
   if (options === undefined) return undefined
   // Loaded only here, because it brings the whole peer with it.

@@ -26,6 +26,7 @@ export const toAnyVersion =
       return sendIntact(send, peer, params as Changing, hops, (outcome) =>
         isNotLeader(outcome) ? sendToLeader(send, peer, params as Changing, done) : done(outcome),
       )
+    if (method === 'vm.set') return send(peer, method, params, (outcome) => done(explained(outcome)), hops)
     if (method !== 'vm.rehearse') return send(peer, method, params, done, hops)
     const answered: Done<unknown> = (outcome) =>
       isUnsupported(outcome, method) ? send(peer, 'vm.forecast', params, done, hops) : done(outcome)
@@ -63,11 +64,16 @@ function sendIntact(send: Send, peer: PeerId, params: Changing, hops: number, do
   send(peer, 'vm.set', { ...plain, intact: true }, answered, hops)
 }
 
-/** An older peer takes rules for a mistake of the operator. */
-const explained = (outcome: Outcome<unknown>): Outcome<unknown> =>
-  !outcome.ok && outcome.failure.code === 'USAGE' && outcome.failure.why.startsWith('placement: unknown key')
-    ? failed({ code: 'UNSUPPORTED', what: 'placement, at a site whose leader runs an older godwit,' })
+/** An older peer takes these for mistakes of the operator. A newer one lists `network` among the kinds. */
+const NEWER_KEY =
+  /^(placement|tags|services)(?=: unknown key)|^nics\[\d+\]\.(network(?=: unknown key)|kind(?=: (?!.*bridge\W+(or )?network)))/
+
+function explained(outcome: Outcome<unknown>): Outcome<unknown> {
+  const key = !outcome.ok && outcome.failure.code === 'USAGE' && NEWER_KEY.exec(outcome.failure.why)?.[0]
+  return key
+    ? failed({ code: 'UNSUPPORTED', what: `${key}, at a site whose leader runs an older godwit,` })
     : outcome
+}
 
 /** `follower` names the leader of its site. */
 function sendToLeader(send: Send, follower: PeerId, params: Changing, done: Done<unknown>): void {

@@ -19,6 +19,7 @@ const changes = (site: string, host: string, vm: string): Row[] =>
     `vm create ruled ${VM} --site ${site} --apart db`,
     `vm set ${vm} --prefer kvm`,
     `vm set ${vm} --tag web`,
+    `vm set ${vm} --nic shop`,
     `vm create linked ${VM} --site ${site} --nic shop`,
     'network create shop --subnet 10.177.0.0/16',
     `peer label ${host} rack=1`,
