@@ -87,6 +87,12 @@ function questions(
       }),
       refused: ['NOT_FOUND', 'FEATURE_OFF'],
     },
+    'spec.explain': { params: { spec: { name: 'none', memoryMiB: 32, disks: [{ sizeMiB: 1 }] } } },
+    'network.create': { params: { name: 'shop', subnet: '10.177.0.0/16' }, refused: ['FEATURE_OFF'] },
+    'network.check': { params: { from: 'none', to: 'nor', protocol: 'icmp' }, refused: ['NOT_FOUND'] },
+    'policy.apply': { params: { policy: {} }, refused: ['FEATURE_OFF'] },
+    'policy.rollback': { params: {}, refused: ['FEATURE_OFF'] },
+    'site.prices': { params: {}, refused: ['USAGE'] },
     'alert.test': { params: {}, refused: ['USAGE'] },
     'peer.show': { params: { name: peer } },
     'vm.show': { params: { name: vm } },
@@ -152,7 +158,7 @@ function questions(
 
 /** For operations without a row: what has no parameters is answered, and what names something does not find it. */
 function aboutNothing(method: Method): Asked {
-  const params = leastOf(OPERATIONS[method].params, { name: 'none' })
+  const params = leastOf(OPERATIONS[method].params, { name: 'none', policy: {} })
   return { params, refused: 'name' in params ? ['NOT_FOUND', 'FEATURE_OFF'] : [] }
 }
 
@@ -161,6 +167,7 @@ let n = 0
 
 async function askEverything(t: ExecutionContext, mesh: Mesh, vm: string, free: string): Promise<void> {
   const first = (await import(join(released(FIRST), 'node/operations.ts'))) as { OPERATIONS: object }
+  const faults: string[] = []
   for (const asked of mesh.peers)
     for (const { name: peer } of mesh.peers.filter((each) => each !== asked)) {
       const all = questions(mesh, { peer, vm, free, n: n++ })
@@ -169,9 +176,11 @@ async function askEverything(t: ExecutionContext, mesh: Mesh, vm: string, free: 
         const outcome = await mesh.try(asked, method, params)
         const known = Object.hasOwn(first.OPERATIONS, method) ? refused : [...refused, 'UNSUPPORTED']
         const isGood = outcome.ok || known.includes(outcome.failure.code)
-        t.true(isGood, `${asked.name} ${method} ${JSON.stringify({ params, outcome }).slice(0, 500)}`)
+        if (!isGood)
+          faults.push(`${asked.name} ${method} ${JSON.stringify({ params, outcome }).slice(0, 500)}`)
       }
     }
+  t.deepEqual(faults, [])
 }
 
 /** Guests move both ways between all of them, and every operation is asked of each about each other. */
