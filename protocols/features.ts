@@ -75,6 +75,7 @@ export const PAIRS = 26
 export const QUIET = 27
 export const PLACEMENT = 28
 export const NETWORKS = 29
+export const FLEETS = 30
 
 /** docs/PROTOCOLS.md is printed from this table. */
 export const FEATURES: readonly Feature[] = [
@@ -263,6 +264,13 @@ export const FEATURES: readonly Feature[] = [
     gates:
       'cards of kind `network`, `tags` and `services` in a spec; field `addresses` of VMs, `networks` of the mesh group and `pool` of a site, with their commands',
     until: 'no network can be created',
+  },
+  {
+    level: FLEETS,
+    name: 'fleets and projects',
+    gates:
+      'fields `fleets`, `projects` and `queued` of both groups, with their commands; `project` of specs, networks and operators; `renews` of an origin; secrets in user data',
+    until: 'there are no fleets, projects, secrets or queued commands',
   },
 ]
 

@@ -385,6 +385,19 @@ export const CARDS_OF_PAGE_MAX = 192
 /** A host forwards to a VM that has left until all hosts of its networks have been reachable for so long. */
 export const FORWARD_MS = 120_000
 
+// Fleets ---------------------------------------------------------------------------------------------------------
+
+/** Each has a line in the digests of its sites. */
+export const FLEETS_MAX = 64
+/** VMs of one fleet at one site. They are updated one after the other. */
+export const FLEET_COUNT_MAX = 32
+/** Of a rollout. Each is an entry in the mesh's log. */
+export const WAVES_MAX = 16
+/** Of a fleet: `fleet history` lists them, and `fleet rollback` can return to them. */
+export const REVISIONS_KEPT = 20
+/** A revision is read into memory. This is 2 KiB for each site of the largest mesh. */
+export const REVISION_BYTES_MAX = 8 * 1024 ** 2
+
 // Recovery points ------------------------------------------------------------------------------------------------
 
 /** Of one VM. They are listed as one tree. */

@@ -18,6 +18,7 @@ const ROOMS = [
   ['config', 'events'],
   ['vm'],
   ['state', 'network'],
+  ['fleets'],
   ['raft', 'drivers', 'placement', 'sleep'],
   ['data-folder', 'history', 'guest-access'],
   ['rpc'],

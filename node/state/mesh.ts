@@ -5,6 +5,7 @@
 import { codec } from '../../protocols/codec.ts'
 import { epoch, type Epoch, nextHome } from '../../protocols/epoch.ts'
 import {
+  FLEETS,
   MOVES_ACROSS_RECOVERIES,
   NETWORKS,
   OPERATORS,
@@ -52,6 +53,7 @@ import { generation, recovery } from './recovery.ts'
 import { disks, tieTerms, wanted } from './vm-spec.ts'
 import { featureLevel } from './sleep.ts'
 import { networks } from './networks.ts'
+import { meshFleets } from './mesh-fleets.ts'
 
 export const addresses = list(text(256), 16)
 export const metered = since(QUIET, optional(boolean))
@@ -181,6 +183,7 @@ const stateShape = record({
   /** The VMs that are `apart` or `together` by site, with those rules. */
   tied: since(PLACEMENT, optional(dictionary(record(tiedFields), TIED_VMS_MAX))),
   networks: since(NETWORKS, optional(networks)),
+  fleets: since(FLEETS, optional(meshFleets)),
 })
 
 type Fields = Of<typeof stateShape>

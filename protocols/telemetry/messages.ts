@@ -11,6 +11,7 @@ import { name, peerId, siteId, vmId } from '../ids.ts'
 import {
   DIGEST_VERSIONS_MAX,
   DIGEST_VMS_MAX,
+  FLEETS_MAX,
   GOSSIP_BYTES_MAX,
   HOST_BRIDGES_MAX,
   HOST_LANS_MAX,
@@ -40,6 +41,7 @@ import { COPY_STATES } from '../pairs.ts'
 import { TAKEOVER_KINDS } from '../points.ts'
 import { HEALTH_STATES } from '../health.ts'
 import { PURPOSES_MAX } from '../traffic.ts'
+import { fleetReport } from '../fleets.ts'
 
 export const siteTopic = (mesh: string, site: string): string => `/godwit/${mesh}/site/${site}/1`
 export const meshTopic = (mesh: string): string => `/godwit/${mesh}/sites/1`
@@ -278,6 +280,7 @@ const digestContent = {
   hosts: optional(looseList(digestedHost, SITE_PEERS_MAX)),
   /** Voters that do not answer, while the site has no leader. */
   missing: optional(looseList(peerId, VOTERS_MAX)),
+  fleets: optional(looseList(fleetReport, FLEETS_MAX)),
 }
 
 /** Of compact-digest.ts. */

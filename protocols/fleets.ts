@@ -1,0 +1,42 @@
+/** What a site tells the mesh about each of its fleets. */
+import { name } from './ids.ts'
+import { FLEET_COUNT_MAX } from './limits.ts'
+import { clipped, integer, known, type Of, optional, record } from './shape.ts'
+
+/** 0: none. */
+export const revisionNumber = integer(0, 2 ** 32)
+
+/** How far a site is with the revision that it is to run. */
+export const SITE_STATES = {
+  blocked: 'it cannot go on, for the reason shown: no room, no quota, no signature, a name that is taken',
+  fetching: 'it downloads the images',
+  waiting: 'it waits for its hours',
+  updating: 'a VM is being replaced, or has not passed its checks yet',
+  baking: 'the checks have passed, and have to hold',
+  current: 'it runs the revision, and the checks have held',
+  failed: 'the checks have failed, and the site goes back to the revision before, if there was one',
+  stuck: 'the checks fail with the revision before, too',
+  held: 'an operator has held its updates',
+  stopped: 'its VMs are stopped; they boot the revision at their next start',
+  left: 'its VMs were deleted or released there',
+  pruned: 'its row was pruned, and its VMs are stopped or released',
+} as const
+export type SiteFleetState = keyof typeof SITE_STATES
+
+const count = integer(0, FLEET_COUNT_MAX)
+
+export const fleetReport = record({
+  name,
+  /** The oldest that one of its VMs has. */
+  revision: revisionNumber,
+  /** The revision that `state` is about. */
+  target: revisionNumber,
+  state: known<SiteFleetState>('blocked', ...(Object.keys(SITE_STATES) as SiteFleetState[])),
+  why: optional(clipped(300)),
+  /** VMs that are to run now. */
+  running: count,
+  /** Keys that were changed at the site, and those of them that the files have changed since. */
+  changes: optional(integer(0, 2 ** 16)),
+  conflicts: optional(integer(0, 2 ** 16)),
+})
+export type FleetReport = Of<typeof fleetReport>
