@@ -315,6 +315,10 @@ export const UEFI_VARIABLES_BYTES_MAX = 720 * 1024
 assert((UEFI_VARIABLES_BYTES_MAX * 4) / 3 < FRAME_BYTES_MAX)
 /** The same as on EC2. */
 export const USER_DATA_LENGTH_MAX = 16_384
+/** Of one secret: a private key with its certificates. Sealed, it takes two thirds of the user data. */
+export const SECRET_BYTES_MAX = 8_192
+/** Hosts that can open an envelope without help; each adds 108 characters to the user data. The other hosts of their site ask them. */
+export const SEALED_HOSTS_MAX = 8
 export const NETWORK_CONFIG_LENGTH_MAX = 4_096
 assert(SPEC_BYTES_MAX * 2 < PROPOSAL_BYTES_MAX)
 /** How soon after a synced write an older copy of the data folder is detected. Costs two fsyncs each time. */

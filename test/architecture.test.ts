@@ -41,6 +41,7 @@ const OWNERS: readonly [name: string, files: RegExp][] = [
   ['@libp2p/', /^(protocols|simulator|test\/.*)\/libp2p\//],
   ['@multiformats/', /^(protocols|simulator|test\/.*)\/libp2p\//],
   ['@peculiar/x509', /^protocols\/libp2p\//],
+  ['@noble/curves', /^protocols\/libp2p\//],
   ['asn1js', /^protocols\/libp2p\//],
   ['level', /^storage\/level\//],
   ['hypercore', /^(test\/)?storage\/hypercore\//],

@@ -1,4 +1,4 @@
-/** Runs a program that this host's configuration names: without a shell, for a bounded time, and with bounded output. */
+/** Runs a program that an operator has named: without a shell, for a bounded time, and with bounded output. */
 import { spawn } from 'node:child_process'
 import { existsSync } from 'node:fs'
 
@@ -8,6 +8,7 @@ const PASSED = ['PATH', 'HOME', 'LANG', 'TZ'] as const
 
 type Terms = {
   readonly input?: string
+  readonly cwd?: string
   readonly env?: NodeJS.ProcessEnv
   readonly timeoutMs?: number
   /** A program that writes more has failed. Absent: its output is not read. */
@@ -17,11 +18,12 @@ type Terms = {
 /** Resolves with its standard output. Rejects unless it ends with status 0; with a `cause` if it cannot be started. */
 export function runProgram(
   [program = '', ...words]: readonly string[],
-  { env, input = '', outputBytesMax = 0, timeoutMs = RUN_MS }: Terms = {},
+  { cwd, env, input = '', outputBytesMax = 0, timeoutMs = RUN_MS }: Terms = {},
 ): Promise<string> {
   const passed = Object.fromEntries(PASSED.map((name) => [name, process.env[name]]))
   return new Promise((resolve, reject) => {
     const child = spawn(program, words, {
+      cwd,
       env: { ...passed, ...env },
       stdio: ['pipe', outputBytesMax > 0 ? 'pipe' : 'ignore', 'ignore'],
     })

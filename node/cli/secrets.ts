@@ -1,0 +1,94 @@
+/** Reads the values of secrets on the operator's machine, and seals them for the hosts of a site. No peer gets a value unsealed. */
+import { randomBytes } from 'node:crypto'
+import { createReadStream } from 'node:fs'
+import { resolve } from 'node:path'
+import { text as readText } from 'node:stream/consumers'
+import { GodwitError } from '../../protocols/errors.ts'
+import { SEALED_HOSTS_MAX, SECRET_BYTES_MAX, USER_DATA_LENGTH_MAX } from '../../protocols/limits.ts'
+import { runProgram } from '../base/program.ts'
+import type { Answer } from '../rpc/operations.ts'
+import { type Audience, seal } from '../vm/envelope.ts'
+import { secretNamesIn, withSealed } from '../vm/sealed-user-data.ts'
+import { fillSecrets } from '../vm/secret-filling.ts'
+import type { SecretSource, SecretSources } from '../vm/secret-sources.ts'
+import { usage } from './failures.ts'
+import type { Session } from './session.ts'
+
+type Order = Audience & {
+  /** Only the secrets that it refers to are read. */
+  readonly userData: string
+  readonly secrets: SecretSources
+  /** Where paths start, and programs run. */
+  readonly folder: string
+}
+
+/**
+ * One for a command: it reads each source once, however many sites need it. The function returns the envelope for `withSealed`, or
+ * undefined for user data without references. @throws GodwitError
+ */
+export function secretSealer(
+  session: Pick<Session, 'get' | 'io'>,
+): (order: Order) => Promise<string | undefined> {
+  const read = new Map<string, Promise<string>>()
+  let peers: Promise<Answer<'peer.list'>> | undefined
+  return async ({ folder, project, secrets, site, userData }) => {
+    const names = secretNamesIn(userData)
+    if (names.length === 0) return undefined
+    const values = new Map<string, string>()
+    for (const [name, source] of Object.entries(secrets).filter(([each]) => names.includes(each))) {
+      const key = JSON.stringify([folder, source])
+      const value = read.get(key) ?? valueOf(source, folder, session.io.env)
+      read.set(key, value)
+      const origin = source.file ?? source.env ?? source.exec?.[0]
+      values.set(
+        name,
+        await value.catch((error: Error) =>
+          usage(`secret ${name} for site ${site}, from ${origin}: ${error.message}`),
+        ),
+      )
+    }
+    const filled = fillSecrets(userData, values)
+    if ('why' in filled) usage(filled.why)
+    peers ??= session.get('peer.list', { fresh: false })
+    const hosts = (await peers)
+      .filter((peer) => peer.site === site)
+      .toSorted((a, b) => Number(b.state === 'alive') - Number(a.state === 'alive'))
+      .slice(0, SEALED_HOSTS_MAX)
+    if (hosts.length === 0) throw new GodwitError({ code: 'NOT_FOUND', what: 'site', name: site })
+    const { sealingKeyOf } = await import('../../protocols/libp2p/sealing-keys.ts')
+    const sealed = seal(
+      values,
+      { site, project },
+      hosts.map(({ id }) => sealingKeyOf(id)),
+      () => randomBytes(32),
+    )
+    const { length } = withSealed(userData, sealed)
+    if (length > USER_DATA_LENGTH_MAX)
+      usage(
+        `with its sealed secrets the user data for site ${site} has ${length} characters, over ${USER_DATA_LENGTH_MAX}`,
+      )
+    return sealed
+  }
+}
+
+async function valueOf(source: SecretSource, folder: string, env: NodeJS.ProcessEnv): Promise<string> {
+  const value = await readSource(source, folder, env)
+  if (value === '') throw new Error('it is empty')
+  if (Buffer.byteLength(value) > SECRET_BYTES_MAX)
+    throw new Error(`it has more than ${SECRET_BYTES_MAX} bytes`)
+  if (value.includes('\uFFFD')) throw new Error('it is not UTF-8 text: encode it with base64')
+  return value
+}
+
+async function readSource(
+  { env: variable = '', exec, file }: SecretSource,
+  cwd: string,
+  env: NodeJS.ProcessEnv,
+): Promise<string> {
+  if (file !== undefined)
+    return readText(createReadStream(resolve(cwd, file), { end: SECRET_BYTES_MAX, encoding: 'utf8' }))
+  if (exec !== undefined)
+    return (await runProgram(exec, { cwd, env, outputBytesMax: SECRET_BYTES_MAX })).replace(/\r?\n$/, '')
+  if (!Object.hasOwn(env, variable)) throw new Error('the variable is not set')
+  return env[variable] ?? ''
+}

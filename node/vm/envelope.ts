@@ -1,0 +1,133 @@
+/**
+ * Named values that only the hosts of one site can read, for one project. The construction is that of age's X25519 recipients, with
+ * AES-256-GCM: a random key encrypts the values, and is wrapped for each host under HKDF-SHA-256 of an ephemeral X25519 exchange.
+ *
+ *   1:SITE:PROJECT:VALUES:WRAPPED:WRAPPED…      the last ones in base64url
+ *
+ * Site and project are authenticated with the values and with each wrapped key: under other names nothing opens.
+ */
+import {
+  createCipheriv,
+  createDecipheriv,
+  createPrivateKey,
+  createPublicKey,
+  diffieHellman,
+  hkdfSync,
+  type KeyObject,
+} from 'node:crypto'
+import { z } from 'zod'
+import { SEALED_HOSTS_MAX } from '../../protocols/limits.ts'
+
+/** By name. */
+export type Audience = { readonly site: string; readonly project: string }
+export type SecretValues = ReadonlyMap<string, string>
+/** 32 random bytes. */
+type NewKey = () => Uint8Array
+
+const [KEY_BYTES, TAG_BYTES] = [32, 16]
+/** Each key encrypts one message. */
+const NONCE = Buffer.alloc(12)
+/** Before the 32 bytes of an X25519 key (RFC 8410). */
+const PKCS8_HEAD = Buffer.from('302e020100300506032b656e04220420', 'hex')
+const SPKI_HEAD = Buffer.from('302a300506032b656e032100', 'hex')
+const entries = z.array(z.tuple([z.string(), z.string()]))
+
+/** @param hosts Their public X25519 keys. */
+export function seal(
+  values: SecretValues,
+  to: Audience,
+  hosts: readonly Uint8Array[],
+  newKey: NewKey,
+): string {
+  const [head, key] = [`1:${to.site}:${to.project}`, newKey()]
+  const body = encrypt(key, head, Buffer.from(JSON.stringify([...values]))).toString('base64url')
+  return [head, body, ...hosts.slice(0, SEALED_HOSTS_MAX).map((host) => wrap(key, head, host, newKey))].join(
+    ':',
+  )
+}
+
+/** As the envelope says. It is true if the envelope opens. */
+export function audienceOf(envelope: string): Audience {
+  const [, site = '', project = ''] = envelope.split(':', 3)
+  return { site, project }
+}
+
+/** Undefined unless it was sealed for this private key, and is unchanged. */
+export function unseal(envelope: string, own: Uint8Array): SecretValues | undefined {
+  const { body, head } = partsOf(envelope)
+  const key = keyOf(envelope, own)
+  const read = (found: Buffer): unknown =>
+    JSON.parse(decrypt(found, head, Buffer.from(body, 'base64url')).toString())
+  return key && attempt(() => new Map(entries.parse(read(key))))
+}
+
+/** The same envelope, which one more host can open. In a full one that host replaces the last. */
+export function sealedAlsoFor(
+  envelope: string,
+  own: Uint8Array,
+  host: Uint8Array,
+  newKey: NewKey,
+): string | undefined {
+  const { body, head, wrapped } = partsOf(envelope)
+  const key = keyOf(envelope, own)
+  return (
+    key && [head, body, wrap(key, head, host, newKey), ...wrapped.slice(0, SEALED_HOSTS_MAX - 1)].join(':')
+  )
+}
+
+export const publicKeyOf = (own: Uint8Array): Buffer =>
+  createPublicKey(privateKey(own)).export({ format: 'der', type: 'spki' }).subarray(-KEY_BYTES)
+
+function partsOf(envelope: string): { head: string; body: string; wrapped: string[] } {
+  const parts = envelope.split(':', 4 + SEALED_HOSTS_MAX)
+  return { head: parts.slice(0, 3).join(':'), body: parts[3] ?? '', wrapped: parts.slice(4) }
+}
+
+function wrap(key: Uint8Array, head: string, host: Uint8Array, newKey: NewKey): string {
+  const ephemeral = newKey()
+  const share = publicKeyOf(ephemeral)
+  return Buffer.concat([share, encrypt(agree(ephemeral, host, [share, host]), head, key)]).toString(
+    'base64url',
+  )
+}
+
+function keyOf(envelope: string, own: Uint8Array): Buffer | undefined {
+  const { head, wrapped } = partsOf(envelope)
+  const host = publicKeyOf(own)
+  for (const each of wrapped) {
+    const bytes = Buffer.from(each, 'base64url')
+    const share = bytes.subarray(0, KEY_BYTES)
+    const key = attempt(() => decrypt(agree(own, share, [share, host]), head, bytes.subarray(KEY_BYTES)))
+    if (key !== undefined) return key
+  }
+  return undefined
+}
+
+function agree(own: Uint8Array, other: Uint8Array, salt: readonly Uint8Array[]): Buffer {
+  const publicKey = createPublicKey({ key: Buffer.concat([SPKI_HEAD, other]), format: 'der', type: 'spki' })
+  const shared = diffieHellman({ privateKey: privateKey(own), publicKey })
+  return Buffer.from(hkdfSync('sha256', shared, Buffer.concat(salt), 'godwit envelope 1', KEY_BYTES))
+}
+
+const privateKey = (own: Uint8Array): KeyObject =>
+  createPrivateKey({ key: Buffer.concat([PKCS8_HEAD, own]), format: 'der', type: 'pkcs8' })
+
+function encrypt(key: Uint8Array, head: string, content: Uint8Array): Buffer {
+  const cipher = createCipheriv('aes-256-gcm', key, NONCE).setAAD(Buffer.from(head))
+  return Buffer.concat([cipher.update(content), cipher.final(), cipher.getAuthTag()])
+}
+
+function decrypt(key: Uint8Array, head: string, sealed: Buffer): Buffer {
+  const cipher = createDecipheriv('aes-256-gcm', key, NONCE, { authTagLength: TAG_BYTES })
+  cipher.setAAD(Buffer.from(head)).setAuthTag(sealed.subarray(-TAG_BYTES))
+  return Buffer.concat([cipher.update(sealed.subarray(0, -TAG_BYTES)), cipher.final()])
+}
+
+/** The error is dropped: its text may quote a value. */
+function attempt<T>(run: () => T): T | undefined {
+  try {
+    return run()
+  } catch {
+    return undefined
+  }
+}

@@ -1,0 +1,52 @@
+/**
+ * Puts the values of secrets into a cloud-config. A scalar with a reference is written again in double quotes, so a value stays one value
+ * whatever it holds. All else stays to the byte: YAML that is read and written again may mean something else, such as `permissions: 0644`.
+ */
+import { parseDocument, visit } from 'yaml'
+import type { SecretValues } from './envelope.ts'
+import { replaceSecrets } from './sealed-user-data.ts'
+
+/** No reason quotes a value. */
+export function fillSecrets(written: string, values: SecretValues): { text: string } | { why: string } {
+  if (!/^\s*#cloud-config[ \t]*[\r\n]/i.test(written))
+    return {
+      why: 'secrets go only into a #cloud-config, since a script would run their values: use write_files',
+    }
+  // cloud-init takes a carriage return alone for the end of a line.
+  const source = written.replaceAll(/\r(?!\n)/g, '\n')
+  const document = parseDocument(source, {
+    version: '1.1',
+    schema: 'failsafe',
+    resolveKnownTags: false,
+    uniqueKeys: false,
+    strict: false,
+  })
+  const [error] = document.errors
+  if (error !== undefined)
+    return {
+      why: `line ${error.linePos?.[0].line} of the user data is not YAML; within brackets a reference needs quotes`,
+    }
+  const missing = new Set<string>()
+  let [text, from] = ['', 0]
+  visit(document, {
+    Scalar(_, { range, source: scalar = '' }) {
+      const filled = replaceSecrets(scalar, (name) => {
+        if (!values.has(name)) missing.add(name)
+        return values.get(name) ?? ''
+      })
+      if (filled === scalar || !range) return
+      // A block includes the end of its last line.
+      text += source.slice(from, range[0]) + quoted(filled) + (source[range[1] - 1] === '\n' ? '\n' : '')
+      from = range[1]
+    },
+  })
+  if (missing.size > 0) return { why: `no value is given for the secret ${[...missing].join(', ')}` }
+  return { text: text + source.slice(from) }
+}
+
+/** JSON leaves characters as they are that YAML 1.1 forbids, or takes for the end of a line. */
+const quoted = (value: string): string =>
+  JSON.stringify(value).replaceAll(
+    /[\u007F-\u009F\u2028\u2029\uFEFF\uFFFE\uFFFF]/g,
+    (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`,
+  )
