@@ -19,7 +19,7 @@ import {
   type Manifest,
   partsOf,
 } from '../storage/images/manifest.ts'
-import { COUNTER_CHUNK } from './guest.ts'
+import { COUNTER_CHUNK, isBrokenImage } from './guest.ts'
 import type { World } from './world.ts'
 import { addedDisks } from '../node/vm/disk-state.ts'
 import type { DiskChange } from '../node/vm/disk-slots.ts'
@@ -326,6 +326,10 @@ export class SimDisks implements Disks {
   }
 
   // For guests
+
+  isBroken(vm: VmId): boolean {
+    return this.#shelf.vms.get(vm)?.some(({ base }) => isBrokenImage(base)) === true
+  }
 
   /** The content of a chunk of the VM's first disk: what was written, else the base's chunk where guests count. */
   readChunk(vm: VmId, index: number): Uint8Array | undefined {

@@ -23,7 +23,11 @@ type Host = {
 
 export function simDriver(world: World, host: Host, transport: Transport): Driver {
   const { disks, engine, hypervisor } = host
-  const access = simGuestAccess(world, () => host.hypervisor, host.failing)
+  const access = simGuestAccess(
+    world,
+    () => host.hypervisor,
+    ({ id }, check) => host.failing.has(check) || disks.isBroken(id),
+  )
   return {
     guests: hypervisor,
     disks,

@@ -9,7 +9,7 @@ const TURN_MS = 1
 export function simGuestAccess(
   world: World,
   hypervisor: () => SimHypervisor,
-  failing: ReadonlySet<string>,
+  fails: (vm: GuestVm, check: string) => boolean,
 ): GuestPort {
   const soon = (run: () => void): void => void world.after(TURN_MS, run)
   const refuse = ({ name: vm }: GuestVm, what: 'screen', done: Done<never>): void =>
@@ -23,18 +23,18 @@ export function simGuestAccess(
   return {
     console: openConsole,
     screen: (vm, done) => refuse(vm, 'screen', done),
-    run: (_vm, { args }, done) => {
-      const code = failing.has(args.at(-1) ?? '') ? 1 : 0
+    run: (vm, { args }, done) => {
+      const code = fails(vm, args.at(-1) ?? '') ? 1 : 0
       const nothing = new Uint8Array(0)
       soon(() => done(ok({ code, output: nothing, errors: nothing, isCut: false })))
       return () => {}
     },
-    connect: (_vm, { address, path: asked, port }, _timeoutMs, done) => {
+    connect: (vm, { address, path: asked, port }, _timeoutMs, done) => {
       const path = `${address}:${port}`
       const refused = failed({ code: 'IO', path, why: 'connection refused' })
       soon(() =>
         done(
-          failing.has(asked === undefined ? `tcp:${port}` : `http:${port}${asked}`) ? refused : ok(undefined),
+          fails(vm, asked === undefined ? `tcp:${port}` : `http:${port}${asked}`) ? refused : ok(undefined),
         ),
       )
     },

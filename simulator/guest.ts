@@ -7,6 +7,7 @@ import type { ChunkId } from '../protocols/ids.ts'
 import { pack } from '../storage/images/chunk-content.ts'
 import {
   buildManifest,
+  chunkAt,
   chunkCount,
   chunkLength,
   HASH_BYTES,
@@ -29,6 +30,8 @@ export function simGuestImage(options: {
   readonly bytes: number
   readonly chunkBytes: number
   readonly dataChunks: number
+  /** Its guests run, and fail every check. */
+  readonly isBroken?: boolean
 }): SimGuestImage {
   const { seed, bytes, chunkBytes, dataChunks } = options
   const hashes = Buffer.alloc(chunkCount({ bytes, chunkBytes }) * HASH_BYTES)
@@ -39,6 +42,7 @@ export function simGuestImage(options: {
     hashes.set(Buffer.from(id, 'hex'), index * HASH_BYTES)
     frames.set(id, pack(content))
   }
+  if (options.isBroken === true) put(0, brokenContent(chunkBytes))
   put(COUNTER_CHUNK, counterContent(0, chunkLength(options, COUNTER_CHUNK)))
   for (let index = 2; index < 2 + dataChunks; index++) {
     const content = Buffer.alloc(chunkLength(options, index))
@@ -47,6 +51,14 @@ export function simGuestImage(options: {
     put(index, content)
   }
   return { manifest: buildManifest(bytes, chunkBytes, hashes), frames }
+}
+
+const brokenContent = (bytes: number): Uint8Array => Buffer.alloc(bytes, 'broken')
+
+/** The mark is in the first chunk, so a disk keeps it through moves and recovery points. */
+export function isBrokenImage(manifest: Manifest): boolean {
+  const first = chunkCount(manifest) > 0 ? chunkAt(manifest, 0) : undefined
+  return first !== undefined && first === hash('sha256', brokenContent(manifest.chunkBytes))
 }
 
 export function counterContent(count: number, bytes: number): Uint8Array {

@@ -31,8 +31,12 @@ export class Mesh {
     network: ConstructorParameters<typeof Cluster>[1]['network'] = {},
   ) {
     this.world = new World(1)
-    const image = simGuestImage({ seed: 1, bytes: 64 * CHUNK_BYTES, chunkBytes: CHUNK_BYTES, dataChunks: 24 })
-    const images = new Map([['base.raw', image]])
+    const size = { bytes: 64 * CHUNK_BYTES, chunkBytes: CHUNK_BYTES }
+    const images = new Map([
+      ['base.raw', simGuestImage({ ...size, seed: 1, dataChunks: 24 })],
+      ['next.raw', simGuestImage({ ...size, seed: 2, dataChunks: 2 })],
+      ['broken.raw', simGuestImage({ ...size, seed: 3, dataChunks: 2, isBroken: true })],
+    ])
     this.cluster = new Cluster(this.world, {
       sites,
       memoryMiB: 16_384,
