@@ -1,5 +1,6 @@
 /** Starts a real peer from its configuration: opens its ports, composes it, and logs its events. */
 import { describeFailure } from '../protocols/errors.ts'
+import { keyInLine } from '../protocols/signatures.ts'
 import { must } from '../protocols/outcome.ts'
 import { openPorts } from './open-ports.ts'
 import { wallTimeIn } from './config/wall-time.ts'
@@ -40,6 +41,7 @@ export async function startPeer(config: Config, log: Log): Promise<Starting> {
       torrentListen: config.torrent.listen === 'off' ? '' : config.torrent.listen,
       quota: quotaOf(config),
       guestAccess: config.guestAccess,
+      signers: [...new Set(config.signers.flatMap((line) => keyInLine(line) ?? []))].sort(),
       operatorPort: portOf(config.operatorListen),
       ownPorts: [
         { protocol: 'tcp', port: portOf(config.joinListen) },

@@ -496,6 +496,25 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
       `${f.what} is refused: ${f.site}/${f.host} keeps other sites out of its guests (guestAccess: site in its configuration)`,
     next: (f) => `the same command on a peer of ${f.site}`,
   },
+  SIGNATURE_NEEDED: {
+    retry: false,
+    exit: 3,
+    say: (f) =>
+      `${f.what} is refused: site ${f.site} names signers, and ${
+        {
+          unsigned: 'none of them has signed it',
+          stranger: 'the key that signed it is not among them',
+          altered: 'the signature is for something else',
+          expired: 'the signature has expired',
+          used: 'the signature was used before',
+          inside: 'takes this only from its own hosts',
+        }[f.why]
+      }`,
+    next: (f) =>
+      f.why === 'inside'
+        ? `the same command on a host of ${f.site}`
+        : `the same command with --sign-with KEYFILE; godwit signer list shows the keys of ${f.site}`,
+  },
   NOT_ADMITTED: {
     retry: false,
     exit: 3,

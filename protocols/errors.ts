@@ -105,6 +105,14 @@ export type Failure =
   | { code: 'ROLE_NEEDED'; what: string; why: string }
   /** `what` leads into a guest, and `host` lets only its own site do that. */
   | { code: 'GUESTS_CLOSED'; what: string; host: string; site: string }
+  /** `site` names signers. `challenge`: what a command signs with its request (node/rpc/operations/signers.ts). */
+  | {
+      code: 'SIGNATURE_NEEDED'
+      what: string
+      site: string
+      why: 'unsigned' | 'stranger' | 'altered' | 'expired' | 'used' | 'inside'
+      challenge?: unknown
+    }
   /** `why`: `unknown` while the peer has not read the mesh's log. */
   | { code: 'VIEWER_REFUSED'; why: 'missing' | 'invalid' | 'unknown' }
   /**

@@ -621,6 +621,8 @@ export const KNOWN_MEMORY_MS = 3_600_000
 export const MIGRATION_STREAM_FLIGHT_BYTES_MAX = 32 * 1024 ** 2
 /** Less would stop and go on hosts that are busy: a tenth of a second at 5 Mbit/s. */
 export const MIGRATION_STREAM_FLIGHT_BYTES_MIN = 64 * 1024
+/** Signers of a host: a team, its pipeline, and keys that are being replaced. The mesh's log has them for each peer. */
+export const SIGNERS_MAX = 16
 /** A test of a link's speed ends after so many bytes, */
 export const SPEED_TEST_BYTES = 16 * 1024 ** 2
 /** or after this time: 6 MB at 20 Mbit/s. TCP needs half of it to fill a link with a round trip of 100 ms. */

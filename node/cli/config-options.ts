@@ -17,6 +17,7 @@ const VALUES: Readonly<Record<ConfigKey['kind'], string>> = {
 /** Lists of something else than addresses of libp2p. */
 const LISTED: Readonly<Record<string, string>> = {
   bridge: ' <name>',
+  signers: ' <key>',
   'store-key-file': ' <file>',
   'alerts-mail-to': ' <address>',
   'placement-command': ' <word>',

@@ -65,6 +65,13 @@ const ROWS = [
     otherwise: 'mesh',
   },
   {
+    key: 'signers',
+    kind: 'list',
+    summary:
+      'public keys (ssh-ed25519 ...), one of which must sign whatever changes this site or enters its guests from outside; the same on all its hosts',
+    otherwise: 'none',
+  },
+  {
     key: 'name',
     kind: 'text',
     summary: 'name of this peer',

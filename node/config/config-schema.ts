@@ -2,8 +2,9 @@
 import { isIP } from 'node:net'
 import { z } from 'zod'
 import { parseListen } from '../../migration/torrent/gateway.ts'
-import { HOST_BRIDGES_MAX, LABELS_MAX, NAME_LENGTH_MAX } from '../../protocols/limits.ts'
+import { HOST_BRIDGES_MAX, LABELS_MAX, NAME_LENGTH_MAX, SIGNERS_MAX } from '../../protocols/limits.ts'
 import { parseDays, parseRate, parseTime, type Rule } from '../../protocols/rate/schedule.ts'
+import { keyInLine } from '../../protocols/signatures.ts'
 import { PLAIN } from '../../storage/files/frame-keys.ts'
 import { type Key, nested } from './config-keys.ts'
 import { interfaceName } from './interface-name.ts'
@@ -121,6 +122,7 @@ export const SCHEMAS = {
   viewerGroup: unixGroup,
   viewerSocket: path,
   guestAccess: z.enum(['mesh', 'site']),
+  signers: listOf(z.array(z.string().refine(keyInLine, 'must be a public key as godwit signer create prints it: ssh-ed25519 AAAA...')).max(SIGNERS_MAX)),
   name: z
     .string()
     .max(NAME_LENGTH_MAX)

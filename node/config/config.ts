@@ -274,6 +274,7 @@ function complete(given: Partial<Values>, env: Environment, machine: Machine): C
     billingDay: 1,
     bridges: [],
     guestAccess: 'mesh',
+    signers: [],
     driver: 'auto',
     witness: false,
     'hostShutdown.seconds': 180,

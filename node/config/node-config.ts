@@ -33,6 +33,8 @@ export type NodeConfig = {
   }[]
   /** Which sites may use exec, console and logs on the guests of this host (node/api/closed-guests.ts). */
   readonly guestAccess: 'mesh' | 'site'
+  /** Their public keys, sorted (protocols/signatures.ts). */
+  readonly signers?: readonly string[]
   /** The status endpoint. `url` is empty when it is off. */
   readonly http: {
     readonly url: string

@@ -58,6 +58,7 @@ test('the defaults are valid', async (t) => {
     labels: {},
     bridges: [],
     guestAccess: 'mesh',
+    signers: [],
     metered: false,
     monthlyBudget: 'off',
     billingDay: 1,

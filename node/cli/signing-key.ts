@@ -1,0 +1,106 @@
+/** The key that a command signs with: a file of `godwit signer create` or of OpenSSH, or a key that ssh-agent holds. */
+import { createPrivateKey, type KeyObject, sign } from 'node:crypto'
+import { connect } from 'node:net'
+import { keyInLine, type Purpose, signedBytes } from '../../protocols/signatures.ts'
+import { usage } from './failures.ts'
+import type { Io, Values } from './invocation.ts'
+import { readBytes } from './text-input.ts'
+
+type Typed = { readonly io: Pick<Io, 'cwd' | 'env'>; readonly values: Values }
+/** Without `secret`, ssh-agent has to sign. */
+type Key = { readonly key: string; readonly secret?: KeyObject }
+
+const OPENSSH = /-----BEGIN OPENSSH PRIVATE KEY-----([^-]+)-/
+const MAGIC = 'openssh-key-v1\0'
+/** Messages of ssh-agent. */
+const SIGN_REQUEST = 13
+const SIGN_RESPONSE = 14
+/** The length and the type of the message, and an Ed25519 signature with its name. */
+const RESPONSE_BYTES = 92
+/** The agent may ask its user first. */
+const AGENT_MS = 60_000
+
+/** The file may be a pipe, which can be read once. */
+const keysRead = new WeakMap<Values, Key>()
+
+/** Undefined if the command names no key. @throws GodwitError USAGE or IO */
+export async function signed(
+  { io, values }: Typed,
+  purpose: Purpose,
+  value: { readonly mesh: string },
+): Promise<string | undefined> {
+  const file = values['signWith'] ?? io.env['GODWIT_SIGN_WITH']
+  if (typeof file !== 'string' || file === '') return undefined
+  // A message about the file would print it.
+  if (file.includes('PRIVATE KEY')) usage('--sign-with and GODWIT_SIGN_WITH take the name of a file, not the key')
+  const found =
+    keysRead.get(values) ??
+    keyIn(Buffer.from(readBytes(io, file)).toString()) ??
+    usage(`${file} is not an Ed25519 key`, 'godwit signer create FILE')
+  keysRead.set(values, found)
+  const { key, secret } = found
+  const bytes = signedBytes(purpose, value)
+  const proof =
+    (secret ? sign(null, bytes, secret) : await askAgent(io.env['SSH_AUTH_SOCK'], key, bytes)) ??
+    usage(
+      `${file} is a public key or has a passphrase, and ssh-agent did not sign with it`,
+      `ssh-add ${file.replace(/\.pub$/, '')}`,
+    )
+  return `${key}:${proof.toString('base64')}`
+}
+
+export function publicKeyOf(secret: KeyObject): string {
+  const { x = '' } = secret.export({ format: 'jwk' })
+  return sshStrings(Buffer.from('ssh-ed25519'), Buffer.from(x, 'base64url')).toString('base64')
+}
+
+function keyIn(text: string): Key | undefined {
+  const [key, body] = [keyInLine(text), OPENSSH.exec(text)?.[1]]
+  if (key !== undefined) return { key }
+  try {
+    if (body !== undefined) return openSshKey(Buffer.from(body, 'base64'))
+    const secret = createPrivateKey(text)
+    return secret.asymmetricKeyType === 'ed25519' ? { key: publicKeyOf(secret), secret } : undefined
+  } catch {
+    return undefined
+  }
+}
+
+/** The format is in PROTOCOL.key of OpenSSH. @throws if the bytes end early */
+function openSshKey(bytes: Buffer): Key | undefined {
+  let at = MAGIC.length
+  const next = (skipped = 0): Buffer => {
+    const start = at + skipped + 4
+    at = start + bytes.readUInt32BE(start - 4)
+    return bytes.subarray(start, at)
+  }
+  // The cipher, its KDF with options, and after the count of keys the first public one.
+  const [cipher, , , blob] = [next(), next(), next(), next(4)]
+  const key = keyInLine(`ssh-ed25519 ${blob.toString('base64')}`)
+  if (key === undefined) return undefined
+  if (cipher.toString() !== 'none') return { key }
+  // After a length and two check numbers: the algorithm, the public key, and the seed.
+  const [, x, d] = [next(12), next().toString('base64url'), next().toString('base64url', 0, 32)]
+  return { key, secret: createPrivateKey({ format: 'jwk', key: { kty: 'OKP', crv: 'Ed25519', x, d } }) }
+}
+
+async function askAgent(path: string | undefined, key: string, bytes: Buffer): Promise<Buffer | undefined> {
+  if (!path) return undefined
+  const socket = connect({ path, signal: AbortSignal.timeout(AGENT_MS) })
+  const request = [Buffer.of(SIGN_REQUEST), sshStrings(Buffer.from(key, 'base64'), bytes), Buffer.alloc(4)]
+  socket.write(sshStrings(Buffer.concat(request)))
+  let answer = Buffer.alloc(0)
+  try {
+    for await (const part of socket) {
+      answer = Buffer.concat([answer, part as Buffer])
+      if (answer.length >= RESPONSE_BYTES || (answer[4] ?? SIGN_RESPONSE) !== SIGN_RESPONSE) break
+    }
+  } catch {
+    return undefined
+  }
+  return answer.length === RESPONSE_BYTES ? answer.subarray(-64) : undefined
+}
+
+/** Each with its length before it. */
+const sshStrings = (...parts: Buffer[]): Buffer =>
+  Buffer.concat(parts.flatMap((part) => [Buffer.of(0, 0, part.length >> 8, part.length & 255), part]))

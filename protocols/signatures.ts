@@ -1,0 +1,48 @@
+/** Signatures of a site's signers: Ed25519 over a purpose and a value. Public keys are written as OpenSSH writes them. */
+import { createHash, createPublicKey, verify } from 'node:crypto'
+import { matching } from './shape.ts'
+
+/** A signature for one purpose is worthless for another, and for a login with the same key. */
+export type Purpose = 'request' | 'revision' | 'queued'
+
+/** The second word of a line of OpenSSH. It begins with the name of the algorithm, and ends with the 32 bytes of the key. */
+const KEY = 'AAAAC3NzaC1lZDI1NTE5AAAAI[A-P][A-Za-z0-9+/]{42}'
+const KEY_LINE = new RegExp(`^ssh-ed25519\\s+(${KEY})(\\s.*)?$`)
+/** The signer's key, a colon, and the signature. */
+export const SIGNATURE = new RegExp(`^(${KEY}):([A-Za-z0-9+/]{86}==)$`)
+
+export const signerKey = matching(new RegExp(`^${KEY}$`), 'an Ed25519 key')
+export const signature = matching(SIGNATURE, 'a signature')
+
+export const keyInLine = (line: string): string | undefined => KEY_LINE.exec(line.trim())?.[1]
+
+/** As `ssh-keygen -l` prints it. */
+export const fingerprintOf = (key: string): string =>
+  `SHA256:${createHash('sha256').update(key, 'base64').digest('base64').slice(0, -1)}`
+
+/** Of a JSON value, whatever the order of its keys. */
+export const digestOf = (value: unknown): string =>
+  createHash('sha256').update(JSON.stringify(value, withSortedKeys)).digest('hex')
+
+export const signedBytes = (purpose: Purpose, value: unknown): Buffer =>
+  Buffer.from(`godwit ${purpose} 1\n${digestOf(value)}`)
+
+/** Undefined if one of `signers` has signed the value. */
+export function whyUnsigned(
+  signers: readonly string[],
+  purpose: Purpose,
+  value: unknown,
+  signed: string | undefined,
+): 'unsigned' | 'stranger' | 'altered' | undefined {
+  if (signed === undefined) return 'unsigned'
+  const [, signer = '', proof = ''] = SIGNATURE.exec(signed) ?? []
+  if (!signers.includes(signer)) return 'stranger'
+  const x = Buffer.from(signer, 'base64').subarray(-32).toString('base64url')
+  const key = createPublicKey({ format: 'jwk', key: { kty: 'OKP', crv: 'Ed25519', x } })
+  return verify(null, signedBytes(purpose, value), key, Buffer.from(proof, 'base64')) ? undefined : 'altered'
+}
+
+const withSortedKeys = (_: string, value: unknown): unknown =>
+  typeof value === 'object' && value !== null && !Array.isArray(value)
+    ? Object.fromEntries(Object.entries(value).sort(([a], [b]) => (a < b ? -1 : 1)))
+    : value
