@@ -45,6 +45,7 @@ import { withFreshReplicas } from './api/fresh-load.ts'
 import { SleepWatch } from './api/sleep/watch.ts'
 import { isResting } from './state/sleep.ts'
 import { PoolKeeper } from './api/networks/pool-keeper.ts'
+import { ProjectCopier } from './api/projects/copier.ts'
 
 export class Node {
   readonly context: Context
@@ -62,6 +63,7 @@ export class Node {
   readonly #copying: JournalCopying | undefined
   readonly #alerts: ReturnType<typeof alertsOf>
   readonly #balance: BalanceLoop
+  readonly #projects: ProjectCopier
   readonly #plans: PlanLeader
   readonly #sleep: SleepWatch
   readonly #pool: PoolKeeper
@@ -88,6 +90,7 @@ export class Node {
     const changed = (): void => {
       this.#upkeep.changed()
       this.#balance.update()
+      this.#projects.update()
       this.#plans.update()
       this.#sleep.update()
       this.#pool.update()
@@ -199,6 +202,7 @@ export class Node {
     this.#pool = new PoolKeeper(this.context)
     this.#alerts = alertsOf(this.context)
     this.#balance = new BalanceLoop(this.context)
+    this.#projects = new ProjectCopier(this.context)
     this.#plans = new PlanLeader(this.context)
   }
 
@@ -281,6 +285,7 @@ export class Node {
     this.#pool.stop()
     this.#alerts.stop()
     this.#balance.stop()
+    this.#projects.stop()
     this.#plans.stop()
     this.#interrupted?.stop()
     this.#backups?.stop()

@@ -665,6 +665,36 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
     next: () => 'install a newer godwit',
   },
   STALE: { retry: true, exit: 4, say: (f) => `${f.what} has changed: ${f.found}, not ${f.expected}` },
+  OVER_QUOTA: {
+    retry: false,
+    exit: 4,
+    say: (f) => {
+      const amount = (n: number): string => (f.resource === 'cpus' ? `${n}` : size(n * 1024 ** 2))
+      const what = f.resource === 'cpus' ? 'CPU' : f.resource === 'diskMiB' ? 'disk' : 'memory'
+      return `${f.vm} exceeds the ${what} quota of project ${f.project} at the site: it needs ${amount(f.more)} more, and ${amount(f.used)} of ${amount(f.limit)} are in use`
+    },
+    next: (f) => `godwit project show ${f.project}; an admin raises the quota with godwit project set`,
+  },
+  PROJECT_IN_USE: {
+    retry: false,
+    exit: 4,
+    say: (f) => {
+      if (f.project === 'default') return 'project default cannot be deleted'
+      return f.users.length > 0
+        ? `project ${f.project} still has ${f.users.join(', ')}`
+        : `project ${f.project} may have VMs at sites that do not answer: ${f.silent.join(', ')}`
+    },
+    next: (f) =>
+      f.users.length === 0 && f.silent.length > 0
+        ? `godwit project delete ${f.project} --force`
+        : `godwit project show ${f.project}`,
+  },
+  PROJECTS_FULL: {
+    retry: false,
+    exit: 4,
+    say: (f) => `a mesh has at most ${f.max} projects`,
+    next: () => 'godwit project delete PROJECT',
+  },
   SUBNET_IN_USE: {
     retry: false,
     exit: 4,

@@ -147,6 +147,19 @@ export type Failure =
   | { code: 'FEATURE_OFF'; feature: string; group: string; lacking: string[] }
   | { code: 'FEATURE_UNKNOWN'; level: number; known: number }
   | { code: 'STALE'; what: Words; expected: Words; found: Words }
+  // Projects
+  /** `resource`: a key of a quota. */
+  | {
+      code: 'OVER_QUOTA'
+      vm: string
+      project: string
+      resource: string
+      more: number
+      used: number
+      limit: number
+    }
+  | { code: 'PROJECT_IN_USE'; project: string; users: string[]; silent: string[] }
+  | { code: 'PROJECTS_FULL'; max: number }
   // Networks
   /** `name`: of a network, or of an interface of `host`. */
   | { code: 'SUBNET_IN_USE'; subnet: string; other: string; name: string; host?: string }

@@ -293,6 +293,10 @@ export const TOKENS_MAX = 256
 export const VIEWER_TOKENS_MAX = 64
 /** Each peer keeps the whole list, so that it can admit an operator while it is cut off. */
 export const OPERATORS_MAX = 256
+/** A site copies all of them with one entry of its log. */
+export const PROJECTS_MAX = 256
+/** Of a project, in CPUs or MiB: the largest disk of a spec. */
+export const QUOTA_MAX = 2 ** 40
 export const NAME_LENGTH_MAX = 63
 export const LABELS_MAX = 32
 /** Entries in each list of a VM's `placement`. Each is compared with every host. */

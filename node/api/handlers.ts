@@ -90,6 +90,7 @@ import { NETWORK_RULES } from './networks/rules.ts'
 import { NETWORK_DETAIL } from './networks/show.ts'
 import { NETWORK_WAYS } from './networks/ways.ts'
 import { NETWORK_HANDLERS } from './networks/networks.ts'
+import { PROJECT_HANDLERS } from './projects/projects.ts'
 
 export const HANDLERS: Required<Handlers> = {
   ...BACKUP_CREATION,
@@ -130,6 +131,7 @@ export const HANDLERS: Required<Handlers> = {
   ...DRAIN_AND_REMOVE,
   ...JOIN_TOKENS,
   ...OPERATORS,
+  ...PROJECT_HANDLERS,
   ...TUNNEL_HANDLERS,
   ...NETWORK_CHANGES,
   ...NETWORK_CHECK,

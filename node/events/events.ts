@@ -426,6 +426,18 @@ export const EVENTS = {
   ),
   'peer-request': worded('info', 'asked', 'subject', 'vm.stop web by hill/mast'),
 
+  'project-set': row<{ project: string; quota: string }>(
+    'info',
+    'project',
+    'project',
+    ({ project, quota }) => `project ${project} has this quota at each site: ${quota}`,
+  ),
+  'project-deleted': row<{ project: string }>(
+    'info',
+    'project',
+    'project',
+    ({ project }) => `project ${project} was deleted`,
+  ),
   'network-created': row<{ network: string; subnet: string }>(
     'info',
     'network',

@@ -31,6 +31,7 @@ import { PLACEMENT_RULES } from './operations/placement.ts'
 import { TUNNEL_OPERATIONS } from './operations/tunnels.ts'
 import { NETWORK_ACCESS_OPERATIONS } from './operations/network-access.ts'
 import { NETWORK_OPERATIONS } from './operations/networks.ts'
+import { PROJECT_OPERATIONS } from './operations/projects.ts'
 
 export type { Operation }
 
@@ -38,6 +39,7 @@ const rows = {
   ...MESH,
   ...SLEEP,
   ...OPERATORS,
+  ...PROJECT_OPERATIONS,
   ...VMS,
   ...VM_POWER,
   ...VM_MACHINE,

@@ -28,6 +28,7 @@ import { PAIR_QUESTIONS } from './operations/pairs.ts'
 import { SLEEP_QUESTIONS } from './operations/sleep.ts'
 import { NETWORK_ACCESS_QUESTIONS } from './operations/network-access.ts'
 import { NETWORK_QUESTIONS } from './operations/networks.ts'
+import { PROJECT_QUESTIONS } from './operations/projects.ts'
 
 const forwardedDigests = z.object({
   digests: z
@@ -68,6 +69,7 @@ export const foundImage = z.object({
 
 export const PEER_QUESTIONS = {
   ...POINT_QUESTIONS,
+  ...PROJECT_QUESTIONS,
   ...REPLICA_QUESTIONS,
   ...FAILOVER_QUESTIONS,
   ...LOST_SITE_QUESTIONS,

@@ -15,6 +15,7 @@ import { answeredAt } from './refusals.ts'
 import { TIES } from './mesh-commands/ties.ts'
 import { NETWORK_ACCESS } from './mesh-commands/network-access.ts'
 import { NETWORK_COMMANDS } from './mesh-commands/networks.ts'
+import { PROJECT_COMMANDS } from './mesh-commands/projects.ts'
 
 const rows = {
   ...ADMISSIONS,
@@ -23,6 +24,7 @@ const rows = {
   ...RECOVERIES,
   ...VIEWERS,
   ...OPERATOR_KEYS,
+  ...PROJECT_COMMANDS,
   ...TIES,
   ...NETWORK_COMMANDS,
   ...NETWORK_ACCESS,

@@ -54,6 +54,7 @@ import { disks, tieTerms, wanted } from './vm-spec.ts'
 import { featureLevel } from './sleep.ts'
 import { networks } from './networks.ts'
 import { meshFleets } from './mesh-fleets.ts'
+import { projects } from './projects.ts'
 
 export const addresses = list(text(256), 16)
 export const metered = since(QUIET, optional(boolean))
@@ -182,6 +183,7 @@ const stateShape = record({
   operators: since(OPERATORS, optional(dictionary(operator, OPERATORS_MAX))),
   /** The VMs that are `apart` or `together` by site, with those rules. */
   tied: since(PLACEMENT, optional(dictionary(record(tiedFields), TIED_VMS_MAX))),
+  projects: since(FLEETS, optional(projects)),
   networks: since(NETWORKS, optional(networks)),
   fleets: since(FLEETS, optional(meshFleets)),
 })

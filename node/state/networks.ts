@@ -25,9 +25,10 @@ import {
   serial,
   subnet,
 } from '../../protocols/networks.ts'
-import { dictionary, integer, list, type Of, optional, record, text } from '../../protocols/shape.ts'
+import { dictionary, integer, list, type Of, optional, record, since, text } from '../../protocols/shape.ts'
 import { entries } from './network-entries.ts'
 import { generation, generationOf, type Recovering } from './recovery.ts'
+import { FLEETS } from '../../protocols/features.ts'
 
 const BLOCK_SIZE = { min: 4, max: 64 }
 const ADDRESSES_MAX = BLOCKS_MAX * BLOCK_SIZE.max
@@ -39,6 +40,7 @@ export const networkFields = {
   blockSize: integer(BLOCK_SIZE.min, BLOCK_SIZE.max),
   /** For a connection that no rule matches. */
   default: ruleAction,
+  project: since(FLEETS, optional(name)),
 }
 
 const networkShape = record({

@@ -16,6 +16,7 @@ import { VMS } from './site-commands/vms.ts'
 import { emptySite, siteState, type SiteState } from './site.ts'
 import { SLEEP_COMMANDS } from './site-commands/sleep.ts'
 import { ADDRESS_COMMANDS } from './site-commands/addresses.ts'
+import { PROJECT_COPY } from './site-commands/projects.ts'
 
 const rows = {
   ...HOSTS,
@@ -26,6 +27,7 @@ const rows = {
   ...PAIR_COMMANDS,
   ...PLAN_COMMANDS,
   ...POINT_COMMANDS,
+  ...PROJECT_COPY,
   ...SLEEP_COMMANDS,
   ...POLICY_COMMANDS,
   ...ADDRESS_COMMANDS,

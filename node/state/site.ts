@@ -6,6 +6,7 @@ import { codec } from '../../protocols/codec.ts'
 import { epoch, type Epoch } from '../../protocols/epoch.ts'
 import {
   CHANGED_SPECS,
+  FLEETS,
   FORCED_DELETIONS,
   IMAGE_VERSIONS,
   MOVES_ACROSS_RECOVERIES,
@@ -54,6 +55,7 @@ import { origin } from '../../protocols/points.ts'
 import { pair } from '../../protocols/pairs.ts'
 import { sleepRecord } from './sleep.ts'
 import { pool } from './networks.ts'
+import { projects } from './projects.ts'
 
 /** A time by the group's agreed clock (protocols/raft/envelope.ts). */
 export const agreedMs = integer(0, 2 ** 52)
@@ -127,7 +129,16 @@ const vmShape = record(
     pair: since(PAIRS, optional(pair)),
   }),
 )
-export const reservationFields = { m: ulid, vm: vmId, name, spec, host: peerId, epoch }
+export const reservationFields = {
+  m: ulid,
+  vm: vmId,
+  name,
+  spec,
+  host: peerId,
+  epoch,
+  /** For its project's quota: a spec need not have the sizes of its disks. */
+  diskMiB: since(FLEETS, optional(integer(0, 2 ** 52))),
+}
 const reservationShape = record({
   ...reservationFields,
   /** Only the name is still reserved. */
@@ -173,6 +184,8 @@ const stateShape = record({
   /** The newest last. Read it with `policyOf`. */
   policies: since(PLACEMENT, optional(list(policyVersion, POLICY_VERSIONS_KEPT))),
   advice: since(PLACEMENT, optional(advice)),
+  /** A copy of the mesh's. */
+  projects: since(FLEETS, optional(projects)),
   pool: since(NETWORKS, optional(pool)),
 })
 

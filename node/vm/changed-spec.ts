@@ -19,6 +19,7 @@ const KEPT = ['version', 'cloudInit']
 /** Keys that only Godwit reads: their new values count at once. The others describe the guest's machine, which is made at each start. */
 const AT_ONCE: ReadonlySet<string> = new Set([
   'name',
+  'project',
   'autostart',
   'dependsOn',
   'labels',

@@ -1,5 +1,5 @@
 /** The feature level that a site needs for a spec. A peer does not start a VM whose spec has a key that it does not know. */
-import { NETWORKS, PAIRS, PLACEMENT, POINTS } from '../../protocols/features.ts'
+import { FLEETS, NETWORKS, PAIRS, PLACEMENT, POINTS } from '../../protocols/features.ts'
 import { isSynchronous } from './protection.ts'
 import type { NewSpec } from './spec.ts'
 
@@ -13,6 +13,7 @@ const KEYS: readonly (readonly [level: number, isUsed: (spec: NewSpec) => boolea
   [POINTS, ({ protect }) => protect !== undefined],
   [PAIRS, ({ health, watchdog }) => (health ?? watchdog) !== undefined],
   [PAIRS, ({ protect = {} }) => isSynchronous(protect) || protect.remoteRpo !== undefined],
+  [FLEETS, ({ project }) => project !== undefined],
   [PLACEMENT, ({ placement }) => placement !== undefined],
   [
     NETWORKS,

@@ -20,6 +20,13 @@ export type SpecOption = {
 )
 
 export const SPEC_OPTIONS = {
+  project: {
+    description: 'the project whose quota it uses, and whose operators may use it; default when absent',
+    summary: 'the project that it belongs to',
+    word: 'name',
+    pattern: /^[a-z0-9]([a-z0-9-]*[a-z0-9])?$/,
+    lengthMax: 63,
+  },
   boot: {
     description: 'what the guest boots from first; disk when absent. If it cannot, it tries the other',
     summary: 'boot from this first',

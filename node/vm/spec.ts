@@ -91,6 +91,8 @@ export const storedSpec = z.strictObject({
     .describe('memory in MiB, or `memory` with a unit'),
   firmware: z.enum(['bios', 'uefi']).default('bios').describe('firmware the guest boots with'),
   ...options,
+  // Without the key older peers can run the VM.
+  project: options.project.overwrite((project) => (project === 'default' ? undefined : project)),
   disks: z.array(disk).min(1).max(DISKS_MAX).describe('disks, the first is booted from'),
   removedDisks: z
     .array(disk)

@@ -16,13 +16,13 @@ import {
   openPool,
   unreported,
 } from '../../state/networks.ts'
+import { inProject } from '../../state/projects.ts'
 import type { Context, Handlers } from '../context.ts'
 import { refuse } from '../forwarding.ts'
 import { connectedOf, findInMesh, uniqueNameOf } from '../lookup.ts'
 import { withCurrent } from '../raft-handlers.ts'
-import { askSite, type Site } from '../sites/ask-site.ts'
+import { askSite, type Site, sitesWithPeers } from '../sites/ask-site.ts'
 import { networksIn } from './addresses.ts'
-import { peersOfSite } from '../../state/mesh.ts'
 
 /** Most of them need a dial first. */
 const ASKED = { atOnce: 32, timeoutMs: 4_000 }
@@ -35,7 +35,7 @@ export const NETWORK_HANDLERS = {
   'network.list': (context, { done }) =>
     done(ok(networksOf(context.agreement.mesh.state).map((each) => showNetwork(context, each)))),
 
-  'network.create'(context, { params: { dryRun, ...given }, done }) {
+  'network.create'(context, { params: { dryRun, project, ...given }, done }) {
     const { agreement, ports } = context
     const why = whyNoSubnet(given.subnet)
     if (why !== undefined) refuse({ code: 'USAGE', why: `subnet ${given.subnet}: ${why}` })
@@ -45,7 +45,7 @@ export const NETWORK_HANDLERS = {
       const { state } = agreement.mesh
       const id = newUlid(ports.clock.wallMs(), ports.dice)
       const blockSize = blockSizeFor(given.subnet, Object.keys(state.sites).length)
-      const command = { kind: 'network-create', id, blockSize, ...given } as const
+      const command = { kind: 'network-create', id, blockSize, ...given, ...inProject(project) } as const
       const [off, trial] = [agreement.mesh.lacks(NETWORKS), { ...state, networks: { ...state.networks } }]
       const tried = off === undefined ? applyMesh(trial, command) : failed(off)
       if (!tried.ok) return done(tried)
@@ -125,6 +125,7 @@ export function showNetwork({ agreement }: Context, network: MeshNetwork): Netwo
   return {
     id,
     name,
+    ...inProject(network.project),
     subnet,
     gateway: gatewayOf(subnet),
     mtu: NETWORK_MTU,
@@ -135,9 +136,6 @@ export function showNetwork({ agreement }: Context, network: MeshNetwork): Netwo
     awaited: unreported(mesh, network).map((site) => mesh.sites[site]?.name ?? site),
   }
 }
-
-const sitesWithPeers = ({ agreement: { mesh } }: Context): Site[] =>
-  Object.values(mesh.state.sites).filter(({ id }) => peersOfSite(mesh.state, id).length > 0)
 
 /** `done` with the hosts that did not answer. */
 function checkLans(context: Context, subnet: string, done: Done<string[]>): void {

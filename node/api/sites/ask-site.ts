@@ -1,9 +1,11 @@
 /** Asks a site, this one or another, through one of its peers, or passes a request on to it. */
 import type { PeerId } from '../../../protocols/ids.ts'
-import { type Done, failed } from '../../../protocols/outcome.ts'
+import { type Done, failed, type Outcome } from '../../../protocols/outcome.ts'
+import { compare } from '../../base/collections.ts'
+import { all } from '../../base/tasks.ts'
 import { answering, type Call } from '../../rpc/call.ts'
 import type { Answer, Asked, RequestName } from '../../rpc/operations.ts'
-import { siteNamed } from '../../state/mesh.ts'
+import { peersOfSite, siteNamed } from '../../state/mesh.ts'
 import type { Context } from '../context.ts'
 import { refuse } from '../forwarding.ts'
 import { connectedOf, nameOfPeer } from '../lookup.ts'
@@ -22,6 +24,8 @@ type SiteCall = Call<{ readonly site?: string | undefined }>
 const PEERS_ASKED = 2
 /** A dial over a slow link, and a read from the site's leader. */
 const ANSWER_MS = 4_000
+/** Most of them need a dial first. */
+const SITES_AT_ONCE = 32
 
 /** Without a name, this peer's site. @throws GodwitError NOT_FOUND */
 export const findSite = ({ agreement, config: { identity } }: Context, name = identity.siteName): Site =>
@@ -40,6 +44,30 @@ export function askSite<M extends RequestName>(
 ): void {
   if (site.id === context.config.identity.site) return context.rpc.callLocal(method, params, done)
   passToSite(context, site, { method, params, done, hops: 0 }, terms)
+}
+
+export const sitesWithPeers = ({ agreement: { mesh } }: Context): Site[] =>
+  Object.values(mesh.state.sites).filter(({ id }) => peersOfSite(mesh.state, id).length > 0)
+
+/** Sites are named, and in the order of their names. */
+export function askEachSite<M extends RequestName>(
+  context: Context,
+  question: readonly [M, Asked<M>],
+  terms: Terms,
+  done: (answers: { site: string; answer: Answer<M> }[], silent: string[]) => void,
+): void {
+  type Told = { site: string; outcome: Outcome<Answer<M>> }
+  all(
+    sitesWithPeers(context).sort((a, b) => compare(a.name, b.name)),
+    (site, asked: (told: Told) => void) =>
+      askSite(context, site, question, (outcome) => asked({ site: site.name, outcome }), terms),
+    (told) =>
+      done(
+        told.flatMap(({ outcome, site }) => (outcome.ok ? { site, answer: outcome.value } : [])),
+        told.flatMap(({ outcome, site }) => (outcome.ok ? [] : site)),
+      ),
+    SITES_AT_ONCE,
+  )
 }
 
 /** Answers at the site that the request names, with that site's current log. @throws GodwitError NOT_FOUND */

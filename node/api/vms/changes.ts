@@ -23,6 +23,7 @@ import { whyNoReplicas } from '../../points/replica-targets.ts'
 import { levelOfSpec } from '../../vm/spec-levels.ts'
 import type { DiskState } from '../../../protocols/disk-state.ts'
 import { answering } from '../../rpc/call.ts'
+import { overQuota } from '../../state/quotas.ts'
 import { changeDisks, type DiskFacts } from '../../vm/changed-disks.ts'
 import { digestOf } from '../../vm/spec-digest.ts'
 import type { VmSpec } from '../../vm/spec.ts'
@@ -159,16 +160,17 @@ function change(context: Context, id: VmId, learnt: Learnt, call: CallOf<'vm.set
   if (vm === undefined) return done(failed({ code: 'NOT_FOUND', what: 'vm', name: id }))
   const before = specOf(vm)
   const spec = nextSpec(context, vm, learnt, params)
+  const text = writeSpec(spec)
   const place = { site: context.config.identity.site, host: vm.host, hosts: agreement.site.state.hosts }
   const off =
     agreement.site.lacks(levelOfSpec(spec)) ??
+    overQuota(agreement.site.state, { ...vm, spec: text }, agreement.site.level) ??
     whyNoReplicas(agreement.mesh.state, place, spec.protect, before.protect) ??
     whyNotAutomatic(agreement.site.state, spec, before)
   if (off !== undefined) return done(failed(off))
   const { atOnce, atNextStart } = changedKeys(before, spec)
   const { state } = showVm(context, vm)
   const waits = isHostLost(context, vm.host) && namingPeers(context, { waitsFor: vm.host })
-  const text = writeSpec(spec)
   const hasNewRules =
     spec.placement !== undefined && (atOnce.includes('placement') || atOnce.includes('labels'))
   const warnings = hasNewRules ? must(checkNewRules(context, { ...vm, name: spec.name, spec: text })) : []

@@ -30,9 +30,11 @@ import { withholds } from '../../reconcile/user-data-extraction.ts'
 import type { Host } from '../../placement/filters.ts'
 import { diskIn, slotCount, slotted, withoutDiskHistory } from '../../vm/disk-slots.ts'
 import { siteRule } from '../../points/points.ts'
+import { overQuota } from '../../state/quotas.ts'
 import { createAway, siteAsked } from '../sites/create-away.ts'
 import { findSleeper } from '../sleep/placement.ts'
 import { withAddresses, whyNoAddresses } from '../networks/addresses.ts'
+import { FLEETS } from '../../../protocols/features.ts'
 
 type Order = {
   readonly spec: (hosts: readonly Host[]) => VmSpec
@@ -119,6 +121,9 @@ function create(context: Context, order: Order, done: CallOf<'vm.create'>['done'
     const sized = disks.map(({ image, bytes }) => ({ image, bytes }))
     const images = disks.map(({ image, dataBytes }) => ({ image, dataBytes }))
     const vm = `${config.identity.site}-${newUlid(ports.clock.wallMs(), ports.dice)}`
+    const { level, state } = agreement.site
+    const over = overQuota(state, { id: vm, name: spec.name, spec: text, disks }, level)
+    if (over !== undefined && replaces === undefined) return done(failed(over))
     const { state: mesh } = agreement.mesh
     const following = replaces === undefined ? [] : tiedAt(mesh, homeOf(mesh, replaces).site)
     const request = {
@@ -164,6 +169,7 @@ function create(context: Context, order: Order, done: CallOf<'vm.create'>['done'
         disks: sized,
         host: placed.host,
         ...(origin && { origin }),
+        ...(replaces !== undefined && level >= FLEETS && { isFork: true }),
       } as const
       const commit = (committed: Done<unknown>): void =>
         withAddresses(

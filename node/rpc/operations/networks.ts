@@ -9,6 +9,7 @@ export const ruleAction = z.enum(['allow', 'deny'])
 export const networkView = z.object({
   id: z.string(),
   name: z.string(),
+  project: z.string().optional().describe('default when absent'),
   subnet: z.string(),
   gateway: z.string().describe('also the DHCP and DNS server of its guests'),
   mtu: z.number(),
@@ -27,6 +28,7 @@ export const NETWORK_OPERATIONS = {
   'network.create': {
     params: z.strictObject({
       name: plainName,
+      project: plainName.optional(),
       subnet: z.string().max(64),
       default: ruleAction.default('allow'),
       dryRun: flag,

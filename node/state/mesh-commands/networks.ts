@@ -17,6 +17,7 @@ import {
   spareBlocks,
   unreported,
 } from '../networks.ts'
+import { projectNamed } from '../projects.ts'
 import { OPERATOR, type Proposer } from '../proposers.ts'
 import { generation, generationOf } from '../recovery.ts'
 
@@ -30,9 +31,11 @@ export const NETWORK_COMMANDS = {
     by: OPERATOR,
     uncommitted: 'applied',
     apply(state, network) {
-      const { id, name, subnet } = network
+      const { id, name, project, subnet } = network
       if (state.networks?.[id] !== undefined) return ok(undefined)
       if (networkNamed(state, name)) return failed({ code: 'NAME_TAKEN', what: 'network', name })
+      if (project !== undefined && !projectNamed(state, project))
+        return failed({ code: 'NOT_FOUND', what: 'project', name: project })
       const other = networksOf(state).find((each) => overlaps(each.subnet, subnet))
       if (other) return failed({ code: 'SUBNET_IN_USE', subnet, other: other.subnet, name: other.name })
       if (networksOf(state).length >= NETWORKS_MAX)

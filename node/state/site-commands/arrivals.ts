@@ -9,6 +9,7 @@ import { withVmRecord } from '../../../protocols/vm-record.ts'
 import { noRoom } from '../capacity.ts'
 import { siteRow } from '../commands.ts'
 import { itself, VOTER } from '../proposers.ts'
+import { overQuota } from '../quotas.ts'
 import { generation, generationOf } from '../recovery.ts'
 import { deletedUnder, reservationFields, type SiteState } from '../site.ts'
 import { disks, specText as spec, wanted } from '../vm-spec.ts'
@@ -29,6 +30,7 @@ export const ARRIVALS = {
       const refused =
         nameTaken(others, vm, reservation.name) ??
         full(others) ??
+        overQuota(state, { ...reservation, id: vm }, level) ??
         noRoom(others, host, reservation) ??
         brokenAtHost(others, host, { ...reservation, id: vm }, 'joins', level)
       if (refused !== undefined) return failed(refused)

@@ -8,6 +8,7 @@ import { optional } from '../../../protocols/shape.ts'
 import { noRoom } from '../capacity.ts'
 import { siteRow } from '../commands.ts'
 import { itself, OPERATOR } from '../proposers.ts'
+import { overQuota } from '../quotas.ts'
 import { generationOf } from '../recovery.ts'
 import { disks, protectionText, specText as spec } from '../vm-spec.ts'
 import { beingDeleted, busy, hasEpoch, noVm, staleEpoch } from './checks.ts'
@@ -19,14 +20,16 @@ export const POINT_COMMANDS = {
     level: POINTS,
     by: OPERATOR,
     uncommitted: 'dropped',
-    apply(state, command) {
+    apply(state, command, { level }) {
       const { [command.vm]: vm, ...vms } = state.vms
       if (vm === undefined) return noVm(command.vm)
       if (vm.origin?.id === command.origin.id) return ok(vm.epoch)
       if (vm.deleting) return beingDeleted(vm, 'restored')
       if (vm.move !== undefined) return busy(vm)
       if (!hasEpoch(vm, command.epoch)) return staleEpoch(vm, command.epoch)
-      const refused = noRoom({ ...state, vms }, vm.host, { ...command, name: vm.name })
+      const refused =
+        overQuota(state, { ...vm, ...command }, level) ??
+        noRoom({ ...state, vms }, vm.host, { ...command, name: vm.name })
       if (refused !== undefined) return failed(refused)
       vm.origin = { ...command.origin, replaced: { epoch: vm.epoch, spec: vm.spec } }
       vm.epoch = nextPlacement(vm.epoch, generationOf(state))

@@ -2,6 +2,7 @@
 import { epoch, type Epoch, firstEpoch, nextPlacement } from '../../../protocols/epoch.ts'
 import {
   CHANGED_SPECS,
+  FLEETS,
   FORCED_DELETIONS,
   MOVES_ACROSS_RECOVERIES,
   PAIRS,
@@ -27,6 +28,7 @@ import { beingDeleted, busy, full, hasEpoch, nameTaken, noVm, staleEpoch } from 
 import { origin } from '../../../protocols/points.ts'
 import { brokenAtHost } from '../ties.ts'
 import { release } from '../networks.ts'
+import { overQuota } from '../quotas.ts'
 
 export const VMS = {
   /** The proposer has chosen the host; only its capacity and the VM's ties are checked here. */
@@ -39,11 +41,13 @@ export const VMS = {
       host: peerId,
       wanted,
       origin: since(POINTS, optional(origin)),
+      /** It takes the place of a VM whose host is lost, so no quota refuses it. */
+      isFork: since(FLEETS, optional(boolean)),
     }),
   )({
     by: VOTER,
     uncommitted: 'applied',
-    apply(state, { vm: id, ...vm }, { level }) {
+    apply(state, { vm: id, isFork = false, ...vm }, { level }) {
       if (state.vms[id] !== undefined) return ok(state.vms[id].epoch)
       const missing = level >= RENAMED_DEPENDENCIES ? missingDependency(state, vm) : undefined
       if (missing !== undefined) return noVm(missing)
@@ -57,6 +61,7 @@ export const VMS = {
       const refused =
         nameTaken(state, id, vm.name) ??
         full(state) ??
+        (isFork ? undefined : overQuota(state, { id, ...vm }, level)) ??
         noRoom(state, vm.host, vm) ??
         brokenAtHost(state, vm.host, { id, ...vm }, 'joins', level)
       if (refused !== undefined) return failed(refused)
@@ -125,7 +130,9 @@ export const VMS = {
       if (missing !== undefined) return noVm(missing)
       const others = { ...state, vms }
       const refused =
-        nameTaken(others, id, next.name) ?? noRoom(others, vm.host, { ...next, disks: vm.disks })
+        nameTaken(others, id, next.name) ??
+        overQuota(state, { ...vm, ...next }, level) ??
+        noRoom(others, vm.host, { ...next, disks: vm.disks })
       if (refused !== undefined) return failed(refused)
       const renamed = dependents && next.name !== vm.name ? renamedInDependents(state, vm, next.name) : ok([])
       if (!renamed.ok) return renamed

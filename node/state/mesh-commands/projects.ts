@@ -1,0 +1,75 @@
+/** Commands that create, change and delete projects (../projects.ts). They replace the list, so a dry run needs no deep copy. */
+import { FLEETS } from '../../../protocols/features.ts'
+import { name } from '../../../protocols/ids.ts'
+import { PROJECTS_MAX } from '../../../protocols/limits.ts'
+import { failed, ok } from '../../../protocols/outcome.ts'
+import { list, oneOf } from '../../../protocols/shape.ts'
+import { meshRow } from '../commands.ts'
+import type { MeshState } from '../mesh.ts'
+import { DEFAULT_PROJECT, projectFields, projectNamed, projectsOf, RESOURCES } from '../projects.ts'
+import { OPERATOR } from '../proposers.ts'
+
+/** In a refusal. */
+const NAMED_MAX = 8
+
+export const PROJECT_COMMANDS = {
+  'project-create': meshRow(projectFields)({
+    level: FLEETS,
+    by: OPERATOR,
+    uncommitted: 'applied',
+    apply(state, project) {
+      if (projectNamed(state, project.name))
+        return failed({ code: 'NAME_TAKEN', what: 'project', name: project.name })
+      if (projectsOf(state).length >= PROJECTS_MAX)
+        return failed({ code: 'PROJECTS_FULL', max: PROJECTS_MAX })
+      state.projects = [...projectsOf(state), project]
+      return ok(undefined)
+    },
+  }),
+
+  /** A limit that it does not name stays. */
+  'project-set': meshRow({ ...projectFields, lifted: list(oneOf(...RESOURCES), RESOURCES.length) })({
+    level: FLEETS,
+    by: OPERATOR,
+    uncommitted: 'applied',
+    apply(state, command) {
+      const known = projectNamed(state, command.name)
+      if (known === undefined) return failed({ code: 'NOT_FOUND', what: 'project', name: command.name })
+      const quota = { ...known.quota, ...command.quota }
+      for (const resource of command.lifted) delete quota[resource]
+      state.projects = projectsOf(state).map((each) => (each.name === known.name ? { ...each, quota } : each))
+      return ok(undefined)
+    },
+  }),
+
+  /** The proposer has asked the sites for its VMs. */
+  'project-delete': meshRow({ name })({
+    level: FLEETS,
+    by: OPERATOR,
+    uncommitted: 'dropped',
+    apply(state, { name: project }) {
+      const users = Object.entries(ownedBy(state, project)).flatMap(([kind, all]) =>
+        all.map((each) => `${kind}/${each}`),
+      )
+      if (users.length > 0 || project === DEFAULT_PROJECT)
+        return failed({ code: 'PROJECT_IN_USE', project, users: users.slice(0, NAMED_MAX), silent: [] })
+      state.projects = projectsOf(state).filter((each) => each.name !== project)
+      return ok(undefined)
+    },
+  }),
+}
+
+/** Names of what the mesh's log has of a project. */
+export function ownedBy(
+  { fleets, networks, operators }: MeshState,
+  project: string,
+): Record<'fleets' | 'networks' | 'operators', string[]> {
+  const names = (
+    all: Record<string, { name: string; project?: string }> = {},
+    otherwise = DEFAULT_PROJECT,
+  ): string[] =>
+    Object.values(all)
+      .flatMap((each) => ((each.project ?? otherwise) === project ? each.name : []))
+      .sort()
+  return { fleets: names(fleets), networks: names(networks), operators: names(operators, '') }
+}

@@ -1,0 +1,37 @@
+/** Projects, as the mesh's log keeps them and the log of each site copies them. What names no project belongs to `default`. */
+import { name } from '../../protocols/ids.ts'
+import { PROJECTS_MAX, QUOTA_MAX } from '../../protocols/limits.ts'
+import { integer, list, type Of, optional, record } from '../../protocols/shape.ts'
+import { agreedSpec } from './vm-spec.ts'
+
+export const DEFAULT_PROJECT = 'default'
+
+export const RESOURCES = ['cpus', 'memoryMiB', 'diskMiB'] as const
+export type Resources = Record<(typeof RESOURCES)[number], number>
+
+/** Absent: no limit. */
+const limit = optional(integer(0, QUOTA_MAX))
+/** It holds at each site. */
+const quota = record({ cpus: limit, memoryMiB: limit, diskMiB: limit })
+
+export const projectFields = { name, quota }
+export const projects = list(record(projectFields), PROJECTS_MAX)
+export type Project = Of<typeof projects>[number]
+
+type Log = { readonly projects?: readonly Project[] | undefined }
+
+export const projectsOf = (log: Log): readonly Project[] =>
+  log.projects ?? [{ name: DEFAULT_PROJECT, quota: {} }]
+
+export const projectNamed = (log: Log, wanted: string): Project | undefined =>
+  projectsOf(log).find((each) => each.name === wanted)
+
+/** Of a VM's record, a reservation or a point. No shape has checked this key of its spec. */
+export function projectOf(vm: { readonly spec: string }): string {
+  const { project } = agreedSpec(vm) as { readonly project?: unknown }
+  return typeof project === 'string' ? project : DEFAULT_PROJECT
+}
+
+/** The key of a spec or a record. `default` has none, so older peers can read them. */
+export const inProject = (project = DEFAULT_PROJECT): { project?: string } =>
+  project === DEFAULT_PROJECT ? {} : { project }

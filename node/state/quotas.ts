@@ -1,0 +1,70 @@
+/**
+ * Whether a project may grow at a site, as the site's state machine checks it. Frozen like capacity.ts.
+ *
+ * A quota counts the sizes in specs, of stopped VMs too, so a start is never refused. Nor is a failover or a recovery: the VM exists.
+ */
+import type { Failure } from '../../protocols/errors.ts'
+import { FLEETS } from '../../protocols/features.ts'
+import { projectNamed, projectOf, RESOURCES, type Resources } from './projects.ts'
+import type { SiteState } from './site.ts'
+import { agreedSpec } from './vm-spec.ts'
+
+type Sized = {
+  readonly spec: string
+  /** By slot. */
+  readonly disks?: readonly { readonly bytes: number }[]
+  /** Of a VM that is on its way here, in place of `disks`. */
+  readonly diskMiB?: number | undefined
+}
+type Site = Pick<SiteState, 'projects' | 'reservations' | 'vms'>
+
+/** `next` takes the place of what the site has under its id. Only what grows is compared, so a project above its quota can shrink. */
+export function overQuota(
+  state: Site,
+  next: Sized & { readonly id: string; readonly name: string },
+  level: number,
+): Failure | undefined {
+  if (level < FLEETS) return undefined
+  const project = projectOf(next)
+  const quota = projectNamed(state, project)?.quota
+  if (quota !== undefined && Object.keys(quota).length === 0) return undefined
+  const members = membersOf(state, project)
+  const [had, wants] = [totalOf([members.get(next.id) ?? []].flat()), sizeOf(next)]
+  const total = totalOf([...members.values()])
+  for (const resource of RESOURCES) {
+    const [more, used] = [wants[resource] - had[resource], total[resource]]
+    if (more <= 0) continue
+    if (quota === undefined) return { code: 'NOT_FOUND', what: 'project', name: project }
+    const limit = quota[resource] ?? Infinity
+    if (used + more > limit)
+      return { code: 'OVER_QUOTA', vm: next.name, project, resource, more, used, limit }
+  }
+  return undefined
+}
+
+/** The project's VMs at the site, and those that have room reserved, by id. */
+export function membersOf({ reservations, vms }: Site, project: string): Map<string, Sized> {
+  const arriving = Object.entries(reservations).filter(([, { lapsed }]) => lapsed !== true)
+  return new Map<string, Sized>(
+    [...Object.entries(vms), ...arriving].filter(([, vm]) => projectOf(vm) === project),
+  )
+}
+
+export function totalOf(vms: readonly Sized[]): Resources {
+  const total = { cpus: 0, memoryMiB: 0, diskMiB: 0 }
+  for (const size of vms.map(sizeOf)) for (const resource of RESOURCES) total[resource] += size[resource]
+  return total
+}
+
+/** No shape has checked `slot` and `source`. */
+type Disk = { sizeMiB?: number; slot?: unknown; source?: { bytes?: unknown } | null }
+
+/** A disk without a size is as large as its image. */
+export function sizeOf(vm: Sized): Resources {
+  const { cpus, disks, memoryMiB } = agreedSpec(vm)
+  const diskMiB = disks.reduce((sum, { sizeMiB, slot, source }: Disk, index) => {
+    const bytes = source?.bytes ?? vm.disks?.[typeof slot === 'number' ? slot : index]?.bytes
+    return sum + (sizeMiB ?? (typeof bytes === 'number' && bytes > 0 ? Math.ceil(bytes / 1024 ** 2) : 0))
+  }, 0)
+  return { cpus, memoryMiB, diskMiB: Math.max(diskMiB, vm.diskMiB ?? 0) }
+}
