@@ -22,7 +22,11 @@ const ALIASES_MAX = 2_048
 /** The parser makes an Error of each mistake, and only the first is shown. */
 const MISTAKES_MAX = 100
 
-export function parseBounded(text: string, lines: LineCounter): Document.Parsed | Fault {
+export function parseBounded(
+  text: string,
+  lines: LineCounter,
+  documentsMax: number,
+): Document.Parsed[] | Fault {
   const parser = new Parser(lines.addNewLine)
   lines.addNewLine(0)
   const tokens: CST.Token[] = []
@@ -34,13 +38,17 @@ export function parseBounded(text: string, lines: LineCounter): Document.Parsed 
       if (token.type === 'error') mistakes++
     }
     if (parser.stack.length > DEPTH_MAX) return { offset: parser.offset, why: 'nested too deeply' }
-    if (documents > 1 || mistakes > MISTAKES_MAX) break
+    if (documents > documentsMax || mistakes > MISTAKES_MAX) break
   }
   tokens.push(...parser.end())
   const composer = new Composer({ stringKeys: true, uniqueKeys: false })
-  const [document, second] = composer.compose(tokens, true, text.length)
-  if (second !== undefined) return { offset: second.range[0], why: 'only one document is allowed' }
-  return document as Document.Parsed
+  const all = [...composer.compose(tokens, true, text.length)]
+  const offset = all[documentsMax]?.range[0]
+  if (offset === undefined) return all
+  return {
+    offset,
+    why: documentsMax === 1 ? 'only one document is allowed' : `more than ${documentsMax} documents`,
+  }
 }
 
 /** Finds a key that is there twice, and aliases that would make the text longer than `lengthMax` if they were written out. */

@@ -38,7 +38,19 @@ export type Parse<S extends z.ZodType> = {
 }
 
 type Issue = z.core.$ZodIssue
-type Path = readonly PropertyKey[]
+export type Path = readonly PropertyKey[]
+export type Mistake = { readonly path: Path; readonly why: string }
+export type Checked<T> = { readonly value: T } | Mistake
+type Source = Omit<Parse<z.ZodType>, 'schema' | 'within'>
+
+export type YamlDocument = {
+  /** `check` replaces numbers in it by their text, where a schema wants text. */
+  readonly value: unknown
+  check<S extends z.ZodType>(schema: S, at?: Path): Checked<z.output<S>>
+  /** With the line and column of the path. */
+  failure(mistake: Mistake): Failure & { readonly code: Source['code'] }
+}
+
 /** A position in the text: the invalid node, or the nearest one around it. */
 type Spot = { readonly key: string; readonly offset: number }
 
@@ -52,8 +64,19 @@ const PASTED: readonly (readonly [mark: RegExp, why: string])[] = [
 const KEY_IN_VALUE =
   'a second colon in this line, or the next line is indented too far. Several keys in a line need braces: { name: web, cpus: 2 }'
 
+export const NEEDS_QUOTES = "between brackets or braces a placeholder needs quotes: '${site.name}'"
+
 export function parseYaml<S extends z.ZodType>(parse: Parse<S>): Outcome<z.output<S>> {
-  const { code, file, bytesMax, schema, aliases = {} } = parse
+  const read = readYaml(parse, 1)
+  if (!read.ok) return read
+  const document = read.value[0] as YamlDocument
+  const checked = document.check(parse.schema, parse.within?.(document.value))
+  return 'why' in checked ? failed(document.failure(checked)) : ok(checked.value)
+}
+
+/** An empty text has one document, whose value is null. */
+export function readYaml(parse: Source, documentsMax: number): Outcome<YamlDocument[]> {
+  const { code, file, bytesMax, aliases = {} } = parse
   const bytes = Buffer.byteLength(parse.text)
   if (bytes > bytesMax) {
     return failed({ code, file, line: 1, column: 1, key: ROOT, why: `${bytes} bytes, over ${bytesMax}` })
@@ -63,17 +86,41 @@ export function parseYaml<S extends z.ZodType>(parse: Parse<S>): Outcome<z.outpu
   // A single CR ends a line in YAML, but not for this parser.
   const text = decoded.replaceAll(/\r(?!\n)/g, '\n')
   const lines = new LineCounter()
-  const fault = ({ key, offset }: Spot, why: string): Outcome<never> => {
+  const failure = ({ key, offset }: Spot, why: string): ReturnType<YamlDocument['failure']> => {
     const { line, col } = lines.linePos(offset)
-    const place = { file, line: Math.max(1, line), column: Math.max(1, col), key }
-    return failed({ code, ...place, why: why.slice(0, 300) } satisfies Failure)
+    return { code, file, line: Math.max(1, line), column: Math.max(1, col), key, why: why.slice(0, 300) }
   }
-  const document = parseBounded(text, lines)
-  if ('why' in document) return fault({ key: 'yaml', offset: document.offset }, document.why)
+  const parsed = parseBounded(text, lines, documentsMax)
+  if ('why' in parsed) return failed(failure({ key: 'yaml', offset: parsed.offset }, parsed.why))
+  const documents: YamlDocument[] = []
+  for (const document of parsed) {
+    const read = valueOf(document, text, parse, (spot, why) => failed(failure(spot, why)))
+    if (!read.ok) return read
+    documents.push({
+      value: read.value,
+      check(schema, at = []) {
+        const inner = valueAt(read.value, at)
+        const checked = checkValue(schema, inner, parse, (issues) => keepAsTyped(document, at, inner, issues))
+        return 'why' in checked ? { ...checked, path: [...at, ...checked.path] } : checked
+      },
+      failure: ({ path, why }) => failure(spotOf(document, path, aliases), why),
+    })
+  }
+  return ok(documents)
+}
+
+function valueOf(
+  document: Document.Parsed,
+  text: string,
+  { bytesMax, hasDottedKeys }: Source,
+  fault: (spot: Spot, why: string) => Outcome<never>,
+): Outcome<unknown> {
   // A warning is mostly an unknown tag, whose meaning would be a guess.
   const broken = document.errors[0] ?? document.warnings[0]
   const pasted = broken && PASTED.find(([mark]) => mark.test(text))
   if (pasted !== undefined) return fault({ key: 'yaml', offset: text.search(pasted[0]) }, pasted[1])
+  if (broken !== undefined && text.startsWith('${', broken.pos[0] - 1))
+    return fault({ key: 'yaml', offset: broken.pos[0] - 1 }, NEEDS_QUOTES)
   if (broken?.code === 'BLOCK_AS_IMPLICIT_KEY')
     return fault({ key: 'yaml', offset: broken.pos[0] }, KEY_IN_VALUE)
   if (broken !== undefined) return fault({ key: 'yaml', offset: broken.pos[0] }, firstLine(broken.message))
@@ -86,39 +133,44 @@ export function parseYaml<S extends z.ZodType>(parse: Parse<S>): Outcome<z.outpu
     return fault({ key: 'yaml', offset: Math.max(0, text.search(/^%YAML/m)) }, why)
   }
 
-  const twice = parse.hasDottedKeys === true ? nestDottedKeys(document) : undefined
+  const twice = hasDottedKeys === true ? nestDottedKeys(document) : undefined
   if (twice !== undefined) return fault(twice, 'is set twice')
 
-  let value: unknown
   try {
-    value = document.toJS({ maxAliasCount: -1 })
+    return ok(document.toJS({ maxAliasCount: -1 }))
   } catch (error) {
     return fault(
       { key: 'yaml', offset: 0 },
       firstLine(error instanceof Error ? error.message : String(error)),
     )
   }
-  const at = parse.within?.(value) ?? []
-  const inner = valueAt(value, at)
-  let checked = schema.safeParse(inner)
-  if (!checked.success && keepAsTyped(document, at, inner, checked.error.issues))
-    checked = schema.safeParse(inner)
-  if (checked.success) return ok(checked.data)
+}
+
+/** @param mend Changes `value`, and tells whether it did. */
+export function checkValue<S extends z.ZodType>(
+  schema: S,
+  value: unknown,
+  { aliases = {}, synonyms = {} }: Pick<Source, 'aliases' | 'synonyms'> = {},
+  mend?: (issues: readonly Issue[]) => boolean,
+): Checked<z.output<S>> {
+  let checked = schema.safeParse(value)
+  if (!checked.success && mend?.(checked.error.issues) === true) checked = schema.safeParse(value)
+  if (checked.success) return { value: checked.data }
   const { issues } = checked.error
   // A key that is misspelt is missing too, and the misspelling is the cause.
   const issue = issues.find(({ code: kind }) => kind === 'unrecognized_keys') ?? issues[0]
-  if (issue === undefined) return fault({ key: ROOT, offset: 0 }, 'is refused')
-  if (issue.code === 'unrecognized_keys') {
-    const [unknown = ''] = issue.keys
-    const known = knownKeys(schema, issue.path)
-    const synonyms = Object.hasOwn(parse.synonyms ?? {}, unknown) ? parse.synonyms?.[unknown] : undefined
-    const near =
-      synonyms?.find((key) => known.includes(key)) ?? nearest(unknown, [...known, ...Object.keys(aliases)])
-    const hint = near === undefined ? '' : `; did you mean ${near}?`
-    return fault(spotOf(document, [...at, ...issue.path, unknown], aliases), `unknown key${hint}`)
+  if (issue === undefined) return { path: [], why: 'is refused' }
+  const { path } = issue
+  if (issue.code !== 'unrecognized_keys') return { path, why: explain(issue, valueAt(value, path)) }
+  const [unknown = ''] = issue.keys
+  const known = Object.keys(defOf(schemaAt(schema, path) ?? schema).shape ?? {})
+  const near =
+    (Object.hasOwn(synonyms, unknown) ? synonyms[unknown] : [])?.find((key) => known.includes(key)) ??
+    nearest(unknown, [...known, ...Object.keys(aliases)])
+  return {
+    path: [...path, unknown],
+    why: `unknown key${near === undefined ? '' : `; did you mean ${near}?`}`,
   }
-  const spot = spotOf(document, [...at, ...issue.path], aliases)
-  return fault(spot, explain(issue, valueAt(inner, issue.path)))
 }
 
 /** @returns The place of a key that is set in both forms. */
@@ -206,7 +258,7 @@ function spotOf(document: Document, path: Path, aliases: Readonly<Record<string,
   return { key: key.slice(0, 200) || ROOT, offset }
 }
 
-function valueAt(value: unknown, path: Path): unknown {
+export function valueAt(value: unknown, path: Path): unknown {
   let at: unknown = value
   for (const step of path) {
     if (typeof at !== 'object' || at === null || !Object.hasOwn(at, step)) return undefined
@@ -256,12 +308,11 @@ function kindOf(value: unknown): string {
 
 const firstLine = (text: string): string => lowerFirst(text.split('\n')[0] ?? '')
 
-/** The keys that `schema` knows at `path`, for a hint. */
-function knownKeys(schema: z.core.$ZodType, path: Path): string[] {
+/** The part of `schema` that reads the value at `path`. */
+export function schemaAt(schema: z.core.$ZodType, path: Path): z.core.$ZodType | undefined {
   let at: z.core.$ZodType | undefined = schema
   for (const step of path) at = at && child(bare(at), step)
-  const { def } = (at === undefined ? schema : bare(at))._zod as { def: { shape?: object } }
-  return Object.keys(def.shape ?? {})
+  return at && bare(at)
 }
 
 type Def = {
@@ -283,8 +334,8 @@ function bare(schema: z.core.$ZodType): z.core.$ZodType {
 }
 
 function child(schema: z.core.$ZodType, step: PropertyKey): z.core.$ZodType | undefined {
-  const { shape, element, valueType } = defOf(schema)
-  return shape?.[step] ?? element ?? valueType
+  const { shape = {}, element, valueType } = defOf(schema)
+  return Object.hasOwn(shape, step) ? shape[step] : (element ?? valueType)
 }
 
 /** The most similar known word, if it is similar enough. */

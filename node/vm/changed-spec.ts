@@ -112,5 +112,5 @@ export function merge(target: unknown, patch: unknown): unknown {
   return Object.fromEntries(result)
 }
 
-const isMap = (value: unknown): value is Readonly<Record<string, unknown>> =>
+export const isMap = (value: unknown): value is Readonly<Record<string, unknown>> =>
   typeof value === 'object' && value !== null && !Array.isArray(value)

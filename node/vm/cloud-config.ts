@@ -2,7 +2,7 @@
 import { isMap, LineCounter, parseDocument } from 'yaml'
 
 /** Other types of user data begin with another line. */
-const CLOUD_CONFIG = /^\s*#cloud-config[ \t]*(\r|\n|$)/i
+export const CLOUD_CONFIG = /^\s*#cloud-config[ \t]*(\r|\n|$)/i
 
 /** Lines in brackets must be indented for this parser, and need not be for cloud-init's. */
 const IN_BRACKETS = /^Flow /

@@ -45,7 +45,7 @@ export function fillSecrets(written: string, values: SecretValues): { text: stri
 }
 
 /** JSON leaves characters as they are that YAML 1.1 forbids, or takes for the end of a line. */
-const quoted = (value: string): string =>
+export const quoted = (value: string): string =>
   JSON.stringify(value).replaceAll(
     /[\u007F-\u009F\u2028\u2029\uFEFF\uFFFE\uFFFF]/g,
     (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`,

@@ -1,9 +1,8 @@
 /** Tells whether a spec is still the one that an operator has read. */
 import { hash } from 'node:crypto'
-import type { VmSpec } from './spec.ts'
 
 /** Of a spec as `vm show` has it. The order of keys does not count. */
-export const digestOf = (spec: VmSpec): string => hash('sha256', JSON.stringify(spec, sorted))
+export const digestOf = (spec: object): string => hash('sha256', JSON.stringify(spec, sorted))
 
 const sorted = (_: string, value: unknown): unknown =>
   typeof value === 'object' && value !== null && !Array.isArray(value)

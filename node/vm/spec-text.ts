@@ -15,7 +15,7 @@ import { type NewSpec, newSpec } from './spec.ts'
 import { userDataFor } from './user-data-format.ts'
 
 /** Only for text that people write: a spec that a program sends may hold any text for cloud-init. */
-const writtenSpec = newSpec.transform((spec, context): NewSpec => {
+export const writtenSpec = newSpec.transform((spec, context): NewSpec => {
   const { cloudInit } = spec
   if (cloudInit === undefined) return spec
   const refuse = (key: string, message: string): NewSpec => {

@@ -164,7 +164,7 @@ export const vmSpec = withSizeAlias('memory', storedSpec.superRefine(crossChecks
 
 export type VmSpec = z.infer<typeof vmSpec>
 
-const unplaced = storedSpec.extend({ cpuModel: cpuModel.optional() })
+export const unplaced = storedSpec.extend({ cpuModel: cpuModel.optional() })
 type Written = z.infer<typeof unplaced>
 
 /** Reads the spec of a new VM. Without `machine` or `cpuModel` it gets what the hosts of its site have (new-machine.ts). */

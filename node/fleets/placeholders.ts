@@ -1,0 +1,17 @@
+/** `${site.COLUMN}` and `${secret.NAME}`. `$${site.` stands for the text `${site.`, and any other `${…}` is the guest's own. */
+
+export const PLACEHOLDER = /(\$?)\$\{(site|secret)\.([^}\n]{0,128})(\}?)/g
+
+export const NOT_IN_SHELL =
+  'a shell would parse the value. Pass it as an argument in runcmd: [sh, -c, \'echo "$1"\', sh, "${site.name}"], or put it into a file with write_files'
+
+/** The names in a text; none in any other value. */
+export const namesIn = (value: unknown, of: 'site' | 'secret'): string[] =>
+  typeof value === 'string'
+    ? [...value.matchAll(PLACEHOLDER)].flatMap(([, escape, kind, name = '']) =>
+        escape === '' && kind === of ? [name] : [],
+      )
+    : []
+
+export const hasPlaceholder = (value: unknown): boolean =>
+  namesIn(value, 'site').length + namesIn(value, 'secret').length > 0
