@@ -8,6 +8,7 @@ import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
 import { parseHours } from '../../protocols/rate/schedule.ts'
 import { isTimeZone } from '../config/wall-time.ts'
 import { checkValue, nearest, type Path, schemaAt, valueAt } from '../config/yaml.ts'
+import { inProject } from '../state/projects.ts'
 import { isMap } from '../vm/changed-spec.ts'
 import { whyUnreachable } from '../vm/health.ts'
 import { escapeSecrets, secretNamesIn, withSealed } from '../vm/sealed-user-data.ts'
@@ -111,9 +112,9 @@ export function renderer(cells: Values): z.ZodType<Rendered> {
 }
 
 function completed(keys: FleetKeys, cells: Values, refuse: Refuse): Rendered {
-  const { count, defaults, fleet, update, vm } = keys
+  const { count, defaults, fleet, project, update, vm } = keys
   const disks = vm.disks.map(({ replace: _, ...disk }) => disk)
-  const spec = checkValue(writtenSpec, { ...vm, name: fleet, disks })
+  const spec = checkValue(writtenSpec, { ...vm, name: fleet, ...inProject(project), disks })
   if ('why' in spec) {
     refuse(['vm', ...spec.path], spec.why)
     return z.NEVER
