@@ -6,6 +6,8 @@ import { type Done, failed } from '../protocols/outcome.ts'
 import { askForBackups } from './api/backups/schedule.ts'
 import { BalanceLoop } from './api/balance/loop.ts'
 import type { Context } from './api/context.ts'
+import { Revisions } from './api/fleets/revisions.ts'
+import { RolloutLeader } from './api/fleets/rollout-leader.ts'
 import { followEvents } from './api/events/follow.ts'
 import { alertConditions, isAlertReporter, VmStarts } from './api/alert-facts.ts'
 import { resolveInterrupted } from './api/jobs/interrupted.ts'
@@ -63,6 +65,7 @@ export class Node {
   readonly #copying: JournalCopying | undefined
   readonly #alerts: ReturnType<typeof alertsOf>
   readonly #balance: BalanceLoop
+  readonly #rollouts: RolloutLeader
   readonly #projects: ProjectCopier
   readonly #plans: PlanLeader
   readonly #sleep: SleepWatch
@@ -90,6 +93,7 @@ export class Node {
     const changed = (): void => {
       this.#upkeep.changed()
       this.#balance.update()
+      this.#rollouts.update()
       this.#projects.update()
       this.#plans.update()
       this.#sleep.update()
@@ -187,6 +191,7 @@ export class Node {
       balance: { fault: '' },
       shared: new SharedAnswers(ports.clock),
       retention: images.retention,
+      revisions: new Revisions(later.context, ports, images.retention),
       publications: images.publications,
       pull: images.pull,
       download: images.downloads.download,
@@ -202,6 +207,7 @@ export class Node {
     this.#pool = new PoolKeeper(this.context)
     this.#alerts = alertsOf(this.context)
     this.#balance = new BalanceLoop(this.context)
+    this.#rollouts = new RolloutLeader(this.context)
     this.#projects = new ProjectCopier(this.context)
     this.#plans = new PlanLeader(this.context)
   }
@@ -281,6 +287,8 @@ export class Node {
     const { binding, jobs, loadHistory, observation, ports } = this.context
     this.#state = 'stopped'
     this.#copying?.stop()
+    this.#rollouts.stop()
+    this.context.revisions.stop()
     this.#sleep.stop()
     this.#pool.stop()
     this.#alerts.stop()

@@ -695,6 +695,30 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
     say: (f) => `a mesh has at most ${f.max} projects`,
     next: () => 'godwit project delete PROJECT',
   },
+  FLEETS_FULL: {
+    retry: false,
+    exit: 4,
+    say: (f) => `a mesh has at most ${f.max} fleets`,
+    next: () => 'use the name of a fleet that was pruned',
+  },
+  FLEET_CHANGED: {
+    retry: true,
+    exit: 4,
+    say: (f) => `fleet ${f.fleet} has changed meanwhile`,
+    next: (f) => `godwit fleet status ${f.fleet}, and repeat this command`,
+  },
+  NO_ROLLOUT: {
+    retry: false,
+    exit: 4,
+    say: (f) => `no revision of fleet ${f.fleet} is being rolled out`,
+    next: (f) => `godwit fleet history ${f.fleet}`,
+  },
+  ROLLOUT_ENDED: {
+    retry: false,
+    exit: 1,
+    say: (f) => `the rollout of fleet ${f.fleet} has stopped: ${f.why}`,
+    next: (f) => `godwit fleet status ${f.fleet}`,
+  },
   SUBNET_IN_USE: {
     retry: false,
     exit: 4,

@@ -160,6 +160,11 @@ export type Failure =
     }
   | { code: 'PROJECT_IN_USE'; project: string; users: string[]; silent: string[] }
   | { code: 'PROJECTS_FULL'; max: number }
+  // Rollouts
+  | { code: 'FLEETS_FULL'; max: number }
+  | { code: 'FLEET_CHANGED'; fleet: string }
+  | { code: 'NO_ROLLOUT'; fleet: string }
+  | { code: 'ROLLOUT_ENDED'; fleet: string; why: string }
   // Networks
   /** `name`: of a network, or of an interface of `host`. */
   | { code: 'SUBNET_IN_USE'; subnet: string; other: string; name: string; host?: string }

@@ -16,6 +16,7 @@ import type { Moves } from '../moving/moves.ts'
 import type { Budgets } from '../observation/budgets.ts'
 import type { SiteLoad } from '../history/site-load.ts'
 import type { Advice } from '../state/policies.ts'
+import type { Revisions } from './fleets/revisions.ts'
 import type { Observation } from '../observation/observation.ts'
 import type { SiteTraffic } from '../observation/site-traffic.ts'
 import type { Removal } from '../peers/removal.ts'
@@ -78,6 +79,7 @@ export type Context = {
   readonly balance: Balance
   readonly shared: SharedAnswers
   readonly retention: Retention
+  readonly revisions: Revisions
   /** Fetches images from peers that hold their chunks. */
   readonly pull: Pull
   /** Fetches one image from peers that are named. */

@@ -46,6 +46,8 @@ import { POINT_CATALOG } from './points/catalog.ts'
 import { POINT_FILES } from './points/files.ts'
 import { COPY } from './points/copy.ts'
 import { SITE_RECOVERY } from './lost-site/recover.ts'
+import { FLEET_PUBLISHING } from './fleets/publish.ts'
+import { ROLLOUT_HANDLERS } from './fleets/rollouts.ts'
 import { REMAINS } from './lost-site/remains.ts'
 import { FAILOVER_PLAN } from './points/failover-plan.ts'
 import { FAILOVER } from './points/failover.ts'
@@ -106,6 +108,8 @@ export const HANDLERS: Required<Handlers> = {
   ...JOURNALS,
   ...EVENT_LIST,
   ...EVENT_NEWS,
+  ...ROLLOUT_HANDLERS,
+  ...FLEET_PUBLISHING,
   ...HISTORY,
   ...IMAGE_CATALOG,
   ...IMAGE_JOBS,

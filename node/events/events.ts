@@ -41,6 +41,7 @@ type Vm = { vm: string; name: string }
 type Paired = Vm & { standby: string; why: string }
 type Peer = { peer: string; name: string; site: string }
 type Many = Group & { peers: number; sites: number }
+type Revision = { fleet: string; revision: number }
 type Host = { peer: string }
 type Why = { why: string }
 /** `downtimeMs`: of a move. */
@@ -437,6 +438,45 @@ export const EVENTS = {
     'project',
     'project',
     ({ project }) => `project ${project} was deleted`,
+  ),
+  'revision-published': row<Revision & { waves: number }>(
+    'info',
+    'fleet',
+    'fleet',
+    ({ fleet, revision, waves }) => `revision ${revision} of fleet ${fleet} was published; waves: ${waves}`,
+  ),
+  'wave-opened': row<Revision & { wave: number; waves: number }>(
+    'info',
+    'fleet',
+    'fleet',
+    ({ fleet, revision, wave, waves }) =>
+      `revision ${revision} of fleet ${fleet} goes to wave ${wave} of ${waves}`,
+  ),
+  'revision-stable': row<Revision>(
+    'info',
+    'fleet',
+    'fleet',
+    ({ fleet, revision }) => `revision ${revision} of fleet ${fleet} is stable`,
+  ),
+  'revision-withdrawn': row<Revision & { sites: string }>(
+    'warn',
+    'fleet',
+    'fleet',
+    ({ fleet, revision, sites }) =>
+      `revision ${revision} of fleet ${fleet} was withdrawn${sites ? `: it has failed at ${sites}` : ' by an operator'}`,
+  ),
+  'rollout-paused': row<Revision & { sites: string }>(
+    'warn',
+    'fleet',
+    'fleet',
+    ({ fleet, revision, sites }) =>
+      `revision ${revision} of fleet ${fleet} was paused${sites ? `: ${sites} fell silent during the update` : ' by an operator'}`,
+  ),
+  'rollout-resumed': row<Revision>(
+    'info',
+    'fleet',
+    'fleet',
+    ({ fleet, revision }) => `the rollout of revision ${revision} of fleet ${fleet} goes on`,
   ),
   'network-created': row<{ network: string; subnet: string }>(
     'info',

@@ -30,6 +30,10 @@ export type Revision = {
   /** Sites that are to stop their VMs. Later revisions repeat them, for a site that is away. */
   readonly pruned: Readonly<Record<string, Pick<SiteRow, 'wave'>>>
   readonly waves: number
+  /** A count, or a share of the opened sites. Absent: 0. */
+  readonly maxFailed?: string
+  /** Of a rollback: the revision whose content it has. */
+  readonly restores?: number
 }
 
 export type Terms = {

@@ -5,6 +5,7 @@
  *   move    a move in progress, to or from this host: base images, captured disks, and disks that were promised
  *   kept    a kept copy of a VM that has moved away: what its driver needs, and the state of its disks
  *   point   a recovery point that this peer holds
+ *   fleet   a revision of a fleet, and its images
  *   pin     an operator has pinned the image
  *   use     a job reads or downloads the image, or it is published
  *
@@ -29,9 +30,9 @@ export type RetentionFacts = {
   peerName(peer: PeerId): string
 }
 
-/** `name`: of the VM, or its id where this host has no name for it. */
+/** `name`: of the fleet or the VM, or the VM's id where this host has no name for it. */
 export type Owner =
-  | { readonly kind: 'vm' | 'move' | 'kept' | 'point'; readonly name: string }
+  | { readonly kind: 'vm' | 'move' | 'kept' | 'point' | 'fleet'; readonly name: string }
   | { readonly kind: 'pin' | 'use'; readonly name?: undefined }
 
 /** `images`: undefined while the owner does not know them yet, and may need any. */
@@ -84,6 +85,7 @@ const WORDS = {
   move: 'move of',
   kept: 'kept copy of',
   point: 'recovery point of',
+  fleet: 'fleet',
   pin: 'pin',
   use: 'in use',
 } as const

@@ -1,5 +1,6 @@
 /** What this peer publishes without Raft: a sample of its host for its site, and as the site's leader a digest of the site for the mesh. */
 import { printEpoch } from '../../protocols/epoch.ts'
+import { FEATURE_LEVEL, FLEETS } from '../../protocols/features.ts'
 import type { PeerId, VmId } from '../../protocols/ids.ts'
 import {
   DIGEST_VMS_MAX,
@@ -148,7 +149,7 @@ export function factsOf({ alerts, hosts = [], missing, term, versions, vms, ...s
     diskAlarms(it, site.wallMs ?? 0),
   ])
   return JSON.stringify(
-    [alerts, missing, term, versions, totals, vms, machines, site.recommended],
+    [alerts, missing, term, site.level, versions, totals, vms, machines, site.recommended],
     withoutMeasures,
   )
 }
@@ -206,6 +207,7 @@ export function ownDigest(
     ...header,
     site,
     term: agreement.site.status().term,
+    ...(agreement.site.level >= FLEETS && { level: FEATURE_LEVEL }),
     versions,
     peers: peers.length,
     peersAlive: peers.filter(isAlive).length,

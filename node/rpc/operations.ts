@@ -19,6 +19,7 @@ import { BALANCE } from './operations/balance.ts'
 import { POINTS } from './operations/points.ts'
 import { SITES } from './operations/sites.ts'
 import { REPLICAS } from './operations/replicas.ts'
+import { ROLLOUT_OPERATIONS } from './operations/rollouts.ts'
 import type { Operation } from './operations/row.ts'
 import { VM_ACCESS } from './operations/vm-access.ts'
 import { VM_MACHINE } from './operations/vm-machine.ts'
@@ -54,6 +55,7 @@ const rows = {
   ...TUNNEL_OPERATIONS,
   ...NETWORK_OPERATIONS,
   ...NETWORK_ACCESS_OPERATIONS,
+  ...ROLLOUT_OPERATIONS,
   ...BACKUPS,
   ...IMAGES,
   ...JOBS,

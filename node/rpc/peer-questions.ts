@@ -20,6 +20,7 @@ import { type JobView, jobView, type KeptView, seriesView, vmPage } from './view
 import { BALANCE_QUESTIONS } from './operations/balance.ts'
 import { LOST_SITE_QUESTIONS } from './operations/lost-site.ts'
 import { SITE_QUESTIONS } from './operations/sites.ts'
+import { ROLLOUT_QUESTIONS } from './operations/rollouts.ts'
 import { FAILOVER_QUESTIONS } from './operations/failover.ts'
 import { REPLICA_QUESTIONS } from './operations/replicas.ts'
 import { BACKUP_QUESTIONS } from './operations/backups.ts'
@@ -75,6 +76,7 @@ export const PEER_QUESTIONS = {
   ...LOST_SITE_QUESTIONS,
   ...SLEEP_QUESTIONS,
   ...SITE_QUESTIONS,
+  ...ROLLOUT_QUESTIONS,
   ...NETWORK_QUESTIONS,
   ...NETWORK_ACCESS_QUESTIONS,
   ...BACKUP_QUESTIONS,

@@ -8,6 +8,7 @@ import { MOVES } from './mesh-commands/moves.ts'
 import { OPERATOR_KEYS } from './mesh-commands/operators.ts'
 import { PEERS } from './mesh-commands/peers.ts'
 import { RECOVERIES } from './mesh-commands/recoveries.ts'
+import { FLEET_COMMANDS } from './mesh-commands/fleets.ts'
 import { VIEWERS } from './mesh-commands/viewer-tokens.ts'
 import { emptyMesh, isRemoved, meshState, type MeshState } from './mesh.ts'
 import { forbidden, type Proposal } from './proposers.ts'
@@ -25,6 +26,7 @@ const rows = {
   ...VIEWERS,
   ...OPERATOR_KEYS,
   ...PROJECT_COMMANDS,
+  ...FLEET_COMMANDS,
   ...TIES,
   ...NETWORK_COMMANDS,
   ...NETWORK_ACCESS,

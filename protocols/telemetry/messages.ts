@@ -278,6 +278,8 @@ const digestContent = {
   vms: looseList(digestedVm, DIGEST_VMS_MAX),
   /** Absent in the first release. */
   hosts: optional(looseList(digestedHost, SITE_PEERS_MAX)),
+  /** The feature level that the site can follow. Absent below FLEETS. */
+  level: optional(integer(0, 2 ** 16)),
   /** Voters that do not answer, while the site has no leader. */
   missing: optional(looseList(peerId, VOTERS_MAX)),
   fleets: optional(looseList(fleetReport, FLEETS_MAX)),

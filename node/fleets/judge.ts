@@ -1,0 +1,102 @@
+/**
+ * What becomes of a candidate, from what the sites of its open waves report. The first rule that fits decides:
+ *
+ *   a site of the first wave has failed, or more than `maxFailed` have     withdraw
+ *   an operator has paused                                                 wait
+ *   more than `maxFailed` fell silent in the middle of their update        pause, until they are back
+ *   fewer than 90 % of the wave's available sites have passed              wait; in the first wave also for all that have begun
+ *   fewer than half of all opened sites have passed                        wait; in the last wave one is enough
+ *   otherwise                                                              promote
+ *
+ * A site that is cut off, held, stopped or blocked is unavailable. That is no failure, and no proof either.
+ */
+import type { FleetReport, SiteFleetState } from '../../protocols/fleets.ts'
+
+/** `outdated`: its godwit cannot read the mesh's log. `absent`: the mesh has no such site. */
+export const CONTACTS = ['reachable', 'cut-off', 'outdated', 'absent'] as const
+export type Contact = (typeof CONTACTS)[number]
+
+export type JudgedSite = {
+  readonly name: string
+  readonly wave: number | undefined
+  readonly contact: Contact
+  readonly report: Pick<FleetReport, 'state' | 'target'> | undefined
+}
+
+export type Rollout = {
+  readonly number: number
+  readonly wave: number
+  readonly waves: number
+  /** A count, or a share of the opened sites. */
+  readonly maxFailed: string
+  readonly pausedBy: 'operator' | 'silence' | undefined
+  /** Silent sites with which an operator has let it go on. */
+  readonly acceptedSilent: number
+}
+
+export type Verdict = {
+  /** `stall`: waits for sites that are unavailable. */
+  readonly step: 'withdraw' | 'pause' | 'resume' | 'promote' | 'wait' | 'stall'
+  /** Those that are the reason. */
+  readonly sites: readonly string[]
+}
+
+type Result = 'pending' | 'begun' | 'passed' | 'failed' | 'unavailable' | 'silent'
+
+export const RESULTS: Readonly<Record<SiteFleetState, Result>> = {
+  fetching: 'pending',
+  waiting: 'pending',
+  updating: 'begun',
+  baking: 'begun',
+  current: 'passed',
+  pruned: 'passed',
+  failed: 'failed',
+  stuck: 'failed',
+  blocked: 'unavailable',
+  held: 'unavailable',
+  stopped: 'unavailable',
+  left: 'unavailable',
+}
+
+export function judge(rollout: Rollout, sites: readonly JudgedSite[]): Verdict {
+  const { acceptedSilent, maxFailed, number, pausedBy, wave, waves } = rollout
+  const opened = sites.filter((site) => (site.wave ?? Infinity) <= wave)
+  const existing = opened.filter(({ contact }) => contact !== 'absent').length
+  const ofWave = opened.filter((site) => site.wave === wave)
+  const having = (some: readonly JudgedSite[], ...results: Result[]): JudgedSite[] =>
+    some.filter((site) => results.includes(resultOf(site, number)))
+  const verdict = (step: Verdict['step'], some: readonly JudgedSite[] = []): Verdict => ({
+    step,
+    sites: some.map(({ name }) => name),
+  })
+
+  const allowed = Math.floor(amountOf(maxFailed, existing))
+  const [failed, silent] = [having(opened, 'failed'), having(opened, 'silent')]
+  if (failed.length > allowed || failed.some((site) => site.wave === 1)) return verdict('withdraw', failed)
+  if (pausedBy === 'operator') return verdict('wait')
+  if (silent.length > acceptedSilent + (wave === 1 ? 0 : allowed))
+    return verdict(pausedBy ? 'wait' : 'pause', silent)
+  if (pausedBy) return verdict('resume')
+
+  const busy = having(ofWave, 'pending', 'begun')
+  if (having(ofWave, 'passed').length < 9 * busy.length || (wave === 1 && having(busy, 'begun').length > 0))
+    return verdict('wait', busy)
+  if (having(opened, 'passed').length >= Math.max(1, wave === waves ? 0 : existing / 2))
+    return verdict('promote')
+  const late = having(opened, 'pending', 'begun')
+  return late.length > 0
+    ? verdict('wait', late)
+    : verdict('stall', having(opened, 'unavailable', 'silent', 'failed'))
+}
+
+export function resultOf({ contact, report }: JudgedSite, number: number): Result {
+  // These hold for any revision.
+  if (report?.state === 'held' || report?.state === 'left') return 'unavailable'
+  const result = report?.target === number ? RESULTS[report.state] : 'pending'
+  if (contact === 'reachable' || result === 'passed' || result === 'failed') return result
+  return result === 'begun' && contact === 'cut-off' ? 'silent' : 'unavailable'
+}
+
+/** Of `3` or `10%`. */
+export const amountOf = (text: string, total: number): number =>
+  ((Number.parseFloat(text) || 0) * (text.endsWith('%') ? total : 100)) / 100

@@ -1,0 +1,93 @@
+/**
+ * Commands that publish a revision of a fleet and roll it out (../mesh-fleets.ts). Each is a compare-and-set.
+ *
+ *   publish ─▶ candidate, wave 1 ──promote──▶ wave 2 … ──promote──▶ stable
+ *                 ├──withdraw──▶ withdrawn
+ *                 └──publish───▶ superseded
+ */
+import { FLEETS } from '../../../protocols/features.ts'
+import { revisionNumber } from '../../../protocols/fleets.ts'
+import { name } from '../../../protocols/ids.ts'
+import { FLEETS_MAX, REVISIONS_KEPT, SITES_MAX } from '../../../protocols/limits.ts'
+import { failed, ok } from '../../../protocols/outcome.ts'
+import { integer, oneOf, optional, record } from '../../../protocols/shape.ts'
+import { meshRow } from '../commands.ts'
+import {
+  candidateOf,
+  fleetNamed,
+  fleetsOf,
+  newestNumber,
+  publishedFields,
+  someSites,
+  stableOf,
+} from '../mesh-fleets.ts'
+import { OPERATOR } from '../proposers.ts'
+import { generationOf } from '../recovery.ts'
+
+/** Sites may have acted on an entry whose commit a recovery cannot know. */
+const OF_FLEET = { level: FLEETS, by: OPERATOR, uncommitted: 'applied' } as const
+
+export const FLEET_COMMANDS = {
+  /** `newest` and `stable`: the revisions against which its waves were planned. */
+  'fleet-publish': meshRow({
+    name,
+    project: name,
+    newest: revisionNumber,
+    stable: revisionNumber,
+    revision: record(publishedFields),
+  })({
+    ...OF_FLEET,
+    apply(state, { newest, revision, stable, ...names }) {
+      const old = fleetNamed(state, names.name)
+      const kept = old && stableOf(old)
+      if (old === undefined && fleetsOf(state).length >= FLEETS_MAX)
+        return failed({ code: 'FLEETS_FULL', max: FLEETS_MAX })
+      if (old !== undefined && old.project !== names.project)
+        return failed({ code: 'NAME_TAKEN', what: 'fleet', name: old.name })
+      if (newestNumber(old) !== newest || (kept?.number ?? 0) !== stable || revision.number <= newest)
+        return failed({ code: 'FLEET_CHANGED', fleet: names.name })
+      const revisions = (old?.revisions ?? []).map((each) =>
+        each.end ? each : { ...each, end: 'superseded' as const },
+      )
+      if (revisions.length >= REVISIONS_KEPT) revisions.splice(revisions[0] === kept ? 1 : 0, 1)
+      revisions.push(revision.waves === 0 ? { ...revision, end: 'stable' } : revision)
+      const fleet = {
+        ...names,
+        revisions,
+        wave: Math.min(1, revision.waves),
+        isPaused: false,
+        steps: 0,
+        generation: generationOf(state),
+      }
+      state.fleets = { ...state.fleets, [names.name]: fleet }
+      return ok(undefined)
+    },
+  }),
+
+  /** `sites`: those for which the leader pauses or withdraws. `silent`: how many silent sites an operator accepts. */
+  'fleet-step': meshRow({
+    name,
+    number: revisionNumber,
+    steps: integer(0, 2 ** 32),
+    step: oneOf('promote', 'finish', 'pause', 'resume', 'withdraw'),
+    sites: optional(someSites),
+    silent: optional(integer(0, SITES_MAX)),
+  })({
+    ...OF_FLEET,
+    apply(state, { number, silent, sites, step, steps, ...command }) {
+      const fleet = fleetNamed(state, command.name)
+      const candidate = fleet && candidateOf(fleet)
+      if (fleet?.steps !== steps || candidate?.number !== number)
+        return failed({ code: 'FLEET_CHANGED', fleet: command.name })
+      fleet.steps++
+      fleet.isPaused = step === 'pause'
+      if (silent !== undefined) fleet.acceptedSilent = silent
+      if (sites === undefined) delete candidate.stoppedBy
+      else candidate.stoppedBy = sites
+      if (step === 'withdraw') candidate.end = 'withdrawn'
+      else if (step === 'promote' && fleet.wave < candidate.waves) fleet.wave++
+      else if (step === 'promote' || step === 'finish') candidate.end = 'stable'
+      return ok(undefined)
+    },
+  }),
+}
