@@ -3,6 +3,8 @@ import { budgetSentence, minuteOf } from '../rpc/budget-text.ts'
 import type { PeerView, SiteView, VmView } from '../rpc/views.ts'
 import { describeClock } from '../base/clock-difference.ts'
 import { copyFaultOf } from '../vm/copy-advice.ts'
+import { cannotUpdate, hasStopped } from '../fleets/troubles.ts'
+import type { FleetStatus } from '../rpc/operations/rollouts.ts'
 import type { CopyMark } from '../vm/vm-marks.ts'
 import type { AlertLimits } from '../config/node-config.ts'
 import { isIll } from '../../protocols/health.ts'
@@ -36,6 +38,8 @@ export type Facts = {
   readonly sites?: readonly Pick<SiteView, 'budget' | 'name'>[]
   /** This site reports when another one is unreachable. */
   readonly watchesSites: boolean
+  /** If it watches the sites. */
+  readonly fleets?: readonly FleetStatus[]
 }
 
 const MINUTE = 60_000
@@ -127,6 +131,15 @@ const rules = {
   'copy-out-of-sync': copyFault('out-of-sync', (vm) => `the copy of VM ${vm} is out of sync`),
   'vm-not-armed': copyFault('in-sync', (vm) => `VM ${vm} is not armed`),
   'vm-waits': copyFault('disarming', (vm) => `VM ${vm} does not run`),
+  'rollout-stopped': ({ fleets = [], nowMs }: Facts): Found[] =>
+    fleets
+      .filter((fleet) => hasStopped(fleet, nowMs))
+      .map(({ name, why }) => [name, `the rollout of fleet ${name} has stopped: ${why}`]),
+  'fleet-site-behind': ({ fleets = [] }: Facts): Found[] =>
+    fleets
+      .flatMap(({ sites }) => sites)
+      .filter((site) => cannotUpdate(site) || site.contact === 'outdated')
+      .map(({ fleet, id, site, why }) => [id, `site ${site} cannot update fleet ${fleet}: ${why}`]),
   'vm-taken-over': ({ site, vms }: Facts): Found[] =>
     vms.flatMap(({ host, name, takeover }) =>
       takeover

@@ -6,6 +6,7 @@ import { type Condition, conditionsOf } from '../alerts/conditions.ts'
 import { peersOfSite } from '../state/mesh.ts'
 import type { Context } from './context.ts'
 import { showMetering } from './metering.ts'
+import { showFleets } from './fleets/views.ts'
 import { showPeers } from './show.ts'
 import { vmViewer } from './vms/list.ts'
 
@@ -62,6 +63,7 @@ export function alertConditions(context: Context, starts: VmStarts): Condition[]
         .filter(({ id }) => id === site || (isWatcher && observation.digest(id)?.digest.alerts !== true))
         .map(({ id, name }) => ({ name, ...showMetering(context, id) })),
       watchesSites: isWatcher,
+      fleets: isWatcher ? showFleets(context) : [],
     },
     config.alerts,
   )

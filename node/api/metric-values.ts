@@ -5,6 +5,7 @@ import type { MetricValues } from '../observation/metrics.ts'
 import { countBy } from '../observation/vm-facts.ts'
 import { hostLoads } from '../state/capacity.ts'
 import type { LoadMetric } from './load-metrics.ts'
+import { fleetMetrics } from './fleets/views.ts'
 import type { Context } from './context.ts'
 import { uniqueNameOf } from './lookup.ts'
 import { tunnelMetrics } from './networks/tunnels.ts'
@@ -27,6 +28,7 @@ export function metricValues(
   return {
     ...counts.values(),
     ...tunnelMetrics(context),
+    ...fleetMetrics(context),
     godwit_build_info: [{ version: config.version, value: 1 }],
     godwit_ready: context.isReady() ? 1 : 0,
     godwit_peer_asleep: peers.flatMap(({ name, site, state }) =>

@@ -5,6 +5,7 @@ import { findRooms, knownAdvice } from './balance/status.ts'
 import type { Context, Handlers } from './context.ts'
 import { recoveredVms } from './lost-site/recovered.ts'
 import { showJobs, showPeers, showSites, showStatus } from './show.ts'
+import { showFleets } from './fleets/views.ts'
 import { showVms } from './vms/list.ts'
 import { ok } from '../../protocols/outcome.ts'
 import type { Breach } from '../placement/breaches.ts'
@@ -33,6 +34,7 @@ const knownTo = (context: Context, status: Known['status'], breaches: readonly B
   peers: showPeers(context),
   vms: showVms(context),
   jobs: showJobs(context),
+  fleets: showFleets(context),
   recovered: recoveredVms(context),
   breaches,
   ...knownAdvice(context),

@@ -19,6 +19,7 @@ import { RAFT_COMMANDS } from './commands/raft.ts'
 import { TOKEN_COMMANDS } from './commands/token.ts'
 import { TOOL_COMMANDS, UP } from './commands/tools.ts'
 import { VM_COMMANDS } from './commands/vm.ts'
+import { ROLLOUT_COMMANDS } from './commands/rollouts.ts'
 import { VM_ACCESS_COMMANDS } from './commands/vm-access.ts'
 import { VM_MACHINE_COMMANDS } from './commands/vm-machine.ts'
 import { VM_POWER_COMMANDS } from './commands/vm-power.ts'
@@ -73,6 +74,7 @@ const ROWS: readonly Command[] = [
   ...IMAGE_COMMANDS,
   ...IMAGE_PIN_COMMANDS,
   ...BALANCE_COMMANDS,
+  ...ROLLOUT_COMMANDS,
   ...NETWORK_COMMANDS,
   ...NETWORK_ACCESS_COMMANDS,
   ...JOB_COMMANDS,
@@ -106,6 +108,7 @@ export const NOUNS: Readonly<Record<string, string>> = {
   backup: 'Restore, check and prune backups in a folder or a bucket',
   image: 'Manage disk images',
   policy: 'Say when a site moves VMs and puts hosts to sleep by itself',
+  fleet: 'Roll out the same VM to many sites',
   network: 'Connect VMs across sites, and open ways in',
   'network rule': 'Allow and deny connections on a network',
   job: 'Follow and cancel long tasks',

@@ -1,4 +1,4 @@
-/** A revision as the swarm carries it: a line with its signature, which may be empty, and the JSON that was signed. */
+/** A revision as the swarm carries it: JSON, with its signature beside it. */
 import { failureOf } from '../../protocols/errors.ts'
 import { revisionNumber } from '../../protocols/fleets.ts'
 import { imageId, name } from '../../protocols/ids.ts'
@@ -11,13 +11,10 @@ import {
 } from '../../protocols/limits.ts'
 import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
 import { dictionary, integer, optional, record, type Shape, text } from '../../protocols/shape.ts'
+import { signature } from '../../protocols/signatures.ts'
 import type { Revision } from './revision.ts'
 
-export type RevisionFile = {
-  readonly revision: Revision
-  readonly signature: string
-  readonly signed: Uint8Array
-}
+export type RevisionFile = { readonly revision: Revision; readonly signature?: string | undefined }
 
 /** Columns of a table, and keys of a template. */
 const KEYS_MAX = 1_024
@@ -45,17 +42,14 @@ const shape: Shape<Revision> = record({
   restores: optional(revisionNumber),
 })
 
-export const bytesToSign = (revision: Revision): Uint8Array => Buffer.from(JSON.stringify(revision))
+const file = record({ revision: shape, signature: optional(signature) })
 
-export const writeRevision = (revision: Revision, signature = ''): Buffer =>
-  Buffer.concat([Buffer.from(`${signature}\n`), bytesToSign(revision)])
+export const writeRevision = (revision: Revision, signed?: string): Buffer =>
+  Buffer.from(JSON.stringify({ revision, signature: signed }))
 
 export function readRevision(bytes: Uint8Array): Outcome<RevisionFile> {
-  const [decoder, start] = [new TextDecoder(), bytes.indexOf(0x0a) + 1]
-  const signed = bytes.subarray(start)
   try {
-    const revision = shape(JSON.parse(decoder.decode(signed)), 'revision')
-    return ok({ revision, signed, signature: decoder.decode(bytes.subarray(0, start)).trim() })
+    return ok(file(JSON.parse(Buffer.from(bytes).toString()), 'file'))
   } catch (error) {
     return failed(
       error instanceof SyntaxError

@@ -167,6 +167,19 @@ const rows = {
     ['group'],
     '1 while this version of godwit cannot apply the log of the group: install a newer one.',
   ),
+  godwit_fleet_state: gauge('', ['fleet', 'state'], "1 for the state of each fleet's newest revision."),
+  godwit_fleet_stable_revision: gauge('', ['fleet'], 'Number of the stable revision; 0 without one.'),
+  godwit_fleet_wave: gauge('', ['fleet'], 'The newest open wave; 0 while nothing is rolled out.'),
+  godwit_fleet_sites_updated: gauge(
+    '',
+    ['fleet'],
+    'Sites that run the candidate, or without one the stable revision.',
+  ),
+  godwit_fleet_sites: gauge(
+    '',
+    ['fleet', 'state'],
+    'Sites by their state, or as `cut-off`, `outdated` or `absent`.',
+  ),
   godwit_frames_bad_total: counter('', ['protocol'], 'Received frames that could not be decoded.'),
   godwit_images_used_bytes: gauge(
     'bytes',

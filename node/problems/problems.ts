@@ -11,6 +11,8 @@ import { PAUSED_BY_OPERATOR } from '../reconcile/local-vm.ts'
 import { RECOVERED_MS, recoveredText, recoveredTitle, type RecoveredVm } from './recovered-sites.ts'
 import { adviceFor, copyFaultOf } from '../vm/copy-advice.ts'
 import type { Recommendation } from '../placement/policy/advice.ts'
+import { cannotUpdate, hasStopped } from '../fleets/troubles.ts'
+import type { FleetSiteView, FleetStatus } from '../rpc/operations/rollouts.ts'
 import type { Advice } from '../state/policies.ts'
 import type { CopyMark } from '../vm/vm-marks.ts'
 import { listed, shownWithSites } from '../base/text.ts'
@@ -25,6 +27,7 @@ export type Known = {
   readonly peers: readonly PeerView[]
   readonly vms: readonly VmView[]
   readonly jobs: readonly JobView[]
+  readonly fleets?: readonly FleetStatus[]
   readonly recovered?: readonly RecoveredVm[]
   /** Of this site. */
   readonly breaches?: readonly Breach[]
@@ -194,6 +197,20 @@ const recommended =
     (known.recommended ?? [])
       .filter(({ accept, name }) => (accept !== '') === isAsked && isReachable(known, name))
       .sort((a, b) => atSite(a, known).length - atSite(b, known).length)
+
+const fleetSites =
+  (is: (site: FleetSiteView) => boolean) =>
+  ({ fleets = [] }: Known): FleetSiteView[] =>
+    fleets.flatMap(({ sites }) => sites.filter(is))
+const sitesOf = (all: readonly FleetSiteView[]): string => listed([...new Set(all.map(({ site }) => site))])
+const showAtSite = ([{ fleet, site }]: Cases<FleetSiteView>): string[] => [
+  'godwit',
+  'fleet',
+  'show',
+  fleet,
+  '--site',
+  site,
+]
 
 const PRUNE = { next: () => ['godwit', 'image', 'prune', '--dry-run'], does: () => 'see which images can go' }
 const DOCTOR = { next: () => ['godwit', 'doctor'], does: () => 'see why, and what to do' }
@@ -496,6 +513,32 @@ const rows = {
     next: ([{ name }], { status }) => ['godwit', 'vm', 'explain', placeOf({ site: status.site, name })],
     does: () => 'see which hosts it can have',
   }),
+  'stopped-rollout': row<FleetStatus>({
+    level: 'act',
+    of: ({ fleets = [], nowMs }) => fleets.filter((fleet) => hasStopped(fleet, nowMs)),
+    title: (fleets) => `The rollout of ${namesOf(fleets)} has stopped`,
+    text: ([{ name, state, why }], known) =>
+      `${sentence(why, known)} ${state === 'failed' ? 'It was withdrawn, and goes to no further site.' : `It goes on when they are back, or after godwit fleet promote ${name}.`}`,
+    since: ({ since }) => timeOf(since),
+    next: ([{ name }]) => ['godwit', 'fleet', 'status', name],
+    does: () => 'see each site',
+  }),
+  'failed-update': row<FleetSiteView>({
+    level: 'act',
+    of: fleetSites(cannotUpdate),
+    title: (all) => `A fleet cannot be updated at ${sitesOf(all)}`,
+    text: ([{ id, state, why }]) => `${id} is ${state}${why && `: ${why}`}.`,
+    next: showAtSite,
+    does: () => 'see its VMs',
+  }),
+  'outdated-site': row<FleetSiteView>({
+    level: 'act',
+    of: fleetSites(({ contact }) => contact === 'outdated'),
+    title: (all) => `A newer godwit is needed at ${sitesOf(all)}`,
+    text: ([{ site, why }]) => `VMs at ${site} run on, but get no revisions: ${why}.`,
+    next: ([{ site }]) => ['godwit', 'peer', 'list', '--filter', `site=${site}`, '-o', 'wide'],
+    does: () => 'see its hosts and their versions',
+  }),
   'spent-budget': row<Budgeted>({
     level: 'act',
     of: (known) => budgetsOf(known).filter(holdsBack),
@@ -575,6 +618,22 @@ const rows = {
     since: ({ atMs }) => atMs,
     next: ([{ name, to }]) => ['godwit', 'vm', 'points', `${to}/${name}`],
     does: () => 'see its points, also those that the old site has kept',
+  }),
+  'paused-rollout': row<FleetStatus>({
+    level: 'watch',
+    of: ({ fleets = [] }) => fleets.filter(({ state }) => state === 'paused'),
+    title: (fleets) => `The rollout of ${namesOf(fleets)} is paused`,
+    text: ([{ candidate, total, updated }]) => `${updated} of ${total} sites run revision ${candidate}.`,
+    next: ([{ name }]) => ['godwit', 'fleet', 'resume', name],
+    does: () => 'let it go on',
+  }),
+  'fleet-conflict': row<FleetSiteView>({
+    level: 'watch',
+    of: fleetSites(({ conflicts }) => conflicts > 0),
+    title: (all) => `Changes at ${sitesOf(all)} conflict with the files`,
+    text: ([{ fleet, site }]) => `The site's values hold until godwit fleet reset ${fleet} --site ${site}.`,
+    next: showAtSite,
+    does: () => 'see both values',
   }),
   'paused-vm': row<VmView>({
     level: 'watch',

@@ -35,7 +35,11 @@ export const publishedFields = {
   restores: optional(revisionNumber),
 }
 
-export const someSites = record({ count: integer(1, SITES_MAX), names: list(name, STOPPED_BY_MAX) })
+export const someSites = record({
+  count: integer(1, SITES_MAX),
+  names: list(name, STOPPED_BY_MAX),
+  atMs: publishedFields.atMs,
+})
 
 const listedRevision = record({
   ...publishedFields,

@@ -4,7 +4,7 @@ import type { StatusView } from '../rpc/views.ts'
 import type { History, PageData } from './page/data.ts'
 import { shownWithSites } from '../base/text.ts'
 import type { Answer, Method } from '../rpc/operations.ts'
-import { eventOf, hostOf, jobOf, linkOf, siteOf, tunnelOf, vmOf } from './page-items.ts'
+import { eventOf, fleetOf, fleetSiteOf, hostOf, jobOf, linkOf, siteOf, tunnelOf, vmOf } from './page-items.ts'
 
 export type Ask = (method: string, params: object) => Promise<Outcome<unknown>>
 
@@ -24,11 +24,13 @@ export function pageReader(ask: Ask): () => Promise<PageData | undefined> {
     return (outcome.ok ? outcome.value : []) as Answer<M>
   }
   return async () => {
-    const [status, sites, links, tunnels, peers, vms, jobs, events] = await Promise.all([
+    const [status, sites, links, tunnels, fleets, fleetSites, peers, vms, jobs, events] = await Promise.all([
       ask('status', {}),
       list('site.list'),
       list('links'),
       list('tunnel.list'),
+      list('fleet.list'),
+      list('fleet.sites'),
       list('peer.list'),
       list('vm.list'),
       list('job.list'),
@@ -48,6 +50,7 @@ export function pageReader(ask: Ask): () => Promise<PageData | undefined> {
       sites: sites.filter(({ peers }) => peers > 0).map(siteOf),
       links: links.map(linkOf),
       ...(tunnels.length > 0 && { tunnels: tunnels.map(tunnelOf) }),
+      ...(fleets.length > 0 && { fleets: fleets.map(fleetOf), fleetSites: fleetSites.map(fleetSiteOf) }),
       hosts: peers.map(hostOf),
       vms: vms.map((vm) => vmOf(vm, nowMs)),
       jobs: jobs

@@ -3,6 +3,7 @@
  * only changes.
  */
 import type { EventView, JobView, LinkView, PeerView, SiteView, VmView } from '../rpc/views.ts'
+import type { FleetSiteView, FleetView } from '../rpc/operations/rollouts.ts'
 import type { TunnelView } from '../rpc/operations/tunnels.ts'
 import { copyFaultOf, describeCopy } from '../vm/copy-advice.ts'
 import { sizeOf } from '../vm/vm-marks.ts'
@@ -42,6 +43,16 @@ export const tunnelOf = (tunnel: TunnelView) => ({
   ...pick(tunnel, 'id', 'peer', 'site', 'use', 'path', 'via'),
   rttMs: digits(tunnel.rttMs, 2),
   bytes: digits(tunnel.use === 'relay' ? tunnel.udpBytes : tunnel.sentBytes + tunnel.receivedBytes, 2),
+})
+
+export const fleetOf = (fleet: FleetView) => ({
+  id: fleet.name,
+  ...pick(fleet, 'state', 'why', 'stable', 'candidate', 'wave', 'waves', 'total', 'updated'),
+})
+
+export const fleetSiteOf = ({ changes, conflicts, contact, state, ...site }: FleetSiteView) => ({
+  ...pick(site, 'id', 'fleet', 'site', 'revision', 'why'),
+  state: `${contact === 'reachable' ? state : contact.replace('-', ' ')}${conflicts > 0 ? ', with conflicts' : changes > 0 ? ', changed there' : ''}`,
 })
 
 export const hostOf = (peer: PeerView) => ({

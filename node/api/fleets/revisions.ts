@@ -10,6 +10,7 @@ import { type Done, failed, ok, type Outcome } from '../../../protocols/outcome.
 import { Tasks } from '../../base/tasks.ts'
 import { readRevision, type RevisionFile } from '../../fleets/revision-file.ts'
 import type { Revision } from '../../fleets/revision.ts'
+import { refusesRevision } from '../../fleets/signed.ts'
 import type { Reference } from '../../images/references.ts'
 import { readBytes } from '../../points/attachments.ts'
 import { fleetsOf, type ListedRevision, stableOf } from '../../state/mesh-fleets.ts'
@@ -142,8 +143,10 @@ export class Revisions {
     })
   }
 
-  #trusted({ revision }: RevisionFile): Outcome<Revision> {
+  #trusted({ revision, signature }: RevisionFile): Outcome<Revision> {
     const { config } = this.#context()
+    const refusal = refusesRevision(config, revision, signature)
+    if (refusal !== undefined) return failed(refusal)
     return revision.mesh === config.identity.mesh ? ok(revision) : invalid('one of this mesh')
   }
 

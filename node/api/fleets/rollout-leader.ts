@@ -51,13 +51,15 @@ export class RolloutLeader {
 
 /** Fails with FLEET_CHANGED if another step came first. */
 export function takeStep(
-  { agreement, ports: { events } }: Context,
+  { agreement, ports: { clock, events } }: Context,
   fleet: MeshFleet,
   { sites = [], ...order }: Step,
   done: Done<unknown>,
 ): void {
   const [{ name, steps, wave }, number, waves] = [fleet, newestNumber(fleet), candidateOf(fleet)?.waves ?? 0]
-  const cause = sites.length > 0 && { sites: { count: sites.length, names: sites.slice(0, STOPPED_BY_MAX) } }
+  const cause = sites.length > 0 && {
+    sites: { count: sites.length, names: sites.slice(0, STOPPED_BY_MAX), atMs: Math.round(clock.wallMs()) },
+  }
   agreement.proposeMesh({ kind: 'fleet-step', name, number, steps, ...order, ...cause }, (outcome) => {
     if (!outcome.ok) return done(outcome)
     const [{ step }, about] = [order, { fleet: name, revision: number }]

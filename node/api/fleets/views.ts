@@ -1,6 +1,7 @@
 /** Fleets and their sites as commands, problems, metrics and the page show them. */
 import { listed } from '../../base/text.ts'
-import { RESULTS } from '../../fleets/judge.ts'
+import type { MetricValues } from '../../observation/metrics.ts'
+import { countBy } from '../../observation/vm-facts.ts'
 import type { FleetSiteView, FleetStatus, FleetView, RevisionView } from '../../rpc/operations/rollouts.ts'
 import {
   candidateOf,
@@ -21,11 +22,13 @@ export function showFleet(context: Context, fleet: MeshFleet): FleetStatus {
   const sites = found.sites.map((site) => showSite(context, fleet, site))
   const members = sites.filter(({ state }) => state !== 'removed' && state !== 'pruned')
   const count = (is: (site: FleetSiteView) => boolean): number => members.filter(is).length
+  const stoppedBy = fleet.revisions.at(-1)?.stoppedBy
   const { ageMs, stale } = context.agreement.mesh.freshness()
   return {
     name: fleet.name,
     project: fleet.project,
     ...progressOf(fleet, found),
+    since: stoppedBy ? new Date(stoppedBy.atMs).toISOString() : null,
     stable: stableOf(fleet)?.number ?? null,
     candidate: candidate?.number ?? null,
     wave: candidate ? fleet.wave : null,
@@ -50,6 +53,25 @@ export const showRevision = (context: Context, revision: ListedRevision): Revisi
   keepers: revision.keepers.map((peer) => uniqueNameOf(context, peer)),
   why: revision.end === 'withdrawn' ? whyWithdrawn(revision) : '',
 })
+
+export function fleetMetrics(
+  context: Context,
+): Pick<MetricValues, keyof MetricValues & `godwit_fleet_${string}`> {
+  const fleets = showFleets(context)
+  const each = (value: (fleet: FleetView) => number | null) =>
+    fleets.map((fleet) => ({ fleet: fleet.name, value: value(fleet) ?? 0 }))
+  return {
+    godwit_fleet_state: fleets.map(({ name, state }) => ({ fleet: name, state, value: 1 })),
+    godwit_fleet_stable_revision: each(({ stable }) => stable),
+    godwit_fleet_wave: each(({ wave }) => wave),
+    godwit_fleet_sites_updated: each(({ updated }) => updated),
+    godwit_fleet_sites: fleets.flatMap(({ name, sites }) =>
+      [...countBy(sites.map(({ contact, state }) => (contact === 'reachable' ? state : contact)))].map(
+        ([state, value]) => ({ fleet: name, state, value }),
+      ),
+    ),
+  }
+}
 
 function progressOf(fleet: MeshFleet, { isComplete, verdict }: Survey): Pick<FleetView, 'state' | 'why'> {
   const newest = fleet.revisions.at(-1)
@@ -86,21 +108,12 @@ function showSite(
   const candidate = candidateOf(fleet)
   const isOpen = (wave ?? Infinity) <= fleet.wave && (!fleet.isPaused || report?.target === candidate?.number)
   const target = (candidate && isOpen ? candidate : stableOf(fleet))?.number
-  const isBehind =
-    report === undefined ||
-    (RESULTS[report.state] === 'passed' &&
-      target !== undefined &&
-      row !== undefined &&
-      report.target !== target)
-  const state =
-    row === 'removed'
-      ? 'removed'
-      : isBehind
-        ? row === 'pruned' && !report
-          ? 'pruned'
-          : 'pending'
-        : report.state
+  const isAboutAnother = row !== undefined && target !== undefined && report?.target !== target
+  const lasts = report?.state === 'held' || report?.state === 'left' || report?.state === 'stuck'
+  const reported = isAboutAnother && !lasts ? 'pending' : report?.state
+  const state = row === 'removed' || (row === 'pruned' && !report) ? row : (reported ?? 'pending')
   return {
+    id: `${name}/${fleet.name}`,
     fleet: fleet.name,
     site: name,
     revision: report?.revision || null,

@@ -7,6 +7,7 @@ import { GROUPS } from './groups.ts'
 import { IMAGES } from './images.ts'
 import { LOADS } from './load.ts'
 import { OPERATORS } from './operators.ts'
+import { ROLLOUTS } from './rollouts.ts'
 import { PEERS } from './peers.ts'
 import { SITES } from './sites.ts'
 import { VMS } from './vms.ts'
@@ -26,6 +27,7 @@ const VIEWS: Readonly<Record<string, View>> = {
   ...PEERS,
   ...OPERATORS,
   ...NETWORKS,
+  ...ROLLOUTS,
   ...GROUPS,
   ...WORK,
   ...IMAGES,

@@ -23,6 +23,7 @@ const fleetView = z.object({
     .enum(['stable', 'rolling', 'paused', 'stalled', 'failed', 'withdrawn'])
     .describe('of its newest revision'),
   why: z.string(),
+  since: z.string().nullable().describe('when the leader has paused or withdrawn it'),
   stable: number.nullable(),
   candidate: number.nullable().describe('the revision that is being rolled out'),
   wave: number.nullable().describe('waves up to this one are open'),
@@ -37,6 +38,7 @@ const fleetView = z.object({
 export type FleetView = z.infer<typeof fleetView>
 
 const siteView = z.object({
+  id: z.string().describe('SITE/FLEET'),
   fleet: z.string(),
   site: z.string(),
   revision: number.nullable().describe('the oldest that one of its VMs has'),

@@ -21,6 +21,7 @@ import {
   someSites,
   stableOf,
 } from '../mesh-fleets.ts'
+import { projectNamed } from '../projects.ts'
 import { OPERATOR } from '../proposers.ts'
 import { generationOf } from '../recovery.ts'
 
@@ -40,6 +41,8 @@ export const FLEET_COMMANDS = {
     apply(state, { newest, revision, stable, ...names }) {
       const old = fleetNamed(state, names.name)
       const kept = old && stableOf(old)
+      if (!projectNamed(state, names.project))
+        return failed({ code: 'NOT_FOUND', what: 'project', name: names.project })
       if (old === undefined && fleetsOf(state).length >= FLEETS_MAX)
         return failed({ code: 'FLEETS_FULL', max: FLEETS_MAX })
       if (old !== undefined && old.project !== names.project)

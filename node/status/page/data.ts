@@ -1,10 +1,22 @@
 /** What the page shows: the answers of the peer without what the page does not need. Every list has an id for each of its items. */
 import type { ProblemView } from '../../rpc/views.ts'
-import type { eventOf, hostOf, jobOf, linkOf, siteOf, tunnelOf, vmOf } from '../page-items.ts'
+import type {
+  eventOf,
+  fleetOf,
+  fleetSiteOf,
+  hostOf,
+  jobOf,
+  linkOf,
+  siteOf,
+  tunnelOf,
+  vmOf,
+} from '../page-items.ts'
 
 export type Site = ReturnType<typeof siteOf>
 export type Link = ReturnType<typeof linkOf>
 export type Tunnel = ReturnType<typeof tunnelOf>
+export type Fleet = ReturnType<typeof fleetOf>
+export type FleetSite = ReturnType<typeof fleetSiteOf>
 export type Host = ReturnType<typeof hostOf>
 export type Vm = ReturnType<typeof vmOf>
 export type Job = ReturnType<typeof jobOf>
@@ -26,6 +38,8 @@ export type PageData = {
   readonly links: readonly Link[]
   /** Of this host. */
   readonly tunnels?: readonly Tunnel[]
+  readonly fleets?: readonly Fleet[]
+  readonly fleetSites?: readonly FleetSite[]
   readonly hosts: readonly Host[]
   readonly vms: readonly Vm[]
   /** Those that run. */

@@ -1,6 +1,7 @@
 /** The parts of the page, by the id of their element. The server fills them before it sends the page, a browser again and again. */
 import type { Look, PageData } from './data.ts'
 import { events } from './events.ts'
+import { fleets } from './fleets.ts'
 import { hosts } from './hosts.ts'
 import { jobs } from './jobs.ts'
 import { mesh } from './map.ts'
@@ -15,6 +16,7 @@ const PARTS: Readonly<Record<string, (data: PageData, look: Look) => Hole>> = {
   mesh,
   moves: jobs,
   events,
+  fleets,
   'vm-table': vms,
   hosts,
 }

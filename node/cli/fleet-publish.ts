@@ -1,0 +1,117 @@
+/** Reads the revisions of a fleet, and plans, signs and publishes the next one. */
+import { GodwitError } from '../../protocols/errors.ts'
+import { REVISION_BYTES_MAX, REVISION_PART_BYTES } from '../../protocols/limits.ts'
+import { must } from '../../protocols/outcome.ts'
+import { keyInLine, whyUnsigned } from '../../protocols/signatures.ts'
+import { listed } from '../base/text.ts'
+import { readRevision, type RevisionFile, writeRevision } from '../fleets/revision-file.ts'
+import type { Revision } from '../fleets/revision.ts'
+import { type Draft, planRevision, type Published } from '../fleets/waves.ts'
+import type { Answer } from '../rpc/operations.ts'
+import { usage } from './failures.ts'
+import { humanShare } from './human.ts'
+import type { Session } from './session.ts'
+import { signed } from './signing-key.ts'
+
+export type ReadFleet = Published & {
+  readonly base: Answer<'fleet.base'>
+  /** Of the stable revision and the candidate, in that order. */
+  readonly files: readonly RevisionFile[]
+}
+
+/** Without --timeout: an image of 10 GiB at 1 Mbit/s. */
+const COPY_MS = 24 * 3_600_000
+const PROGRESS_MS = 5_000
+
+/** Also of a fleet that does not exist. */
+export async function readFleet(session: Session, name: string): Promise<ReadFleet> {
+  const base = await session.get('fleet.base', { name })
+  const stable = base.stable === 0 ? undefined : await fetchRevision(session, name, base.stable)
+  const candidate = base.candidate === 0 ? undefined : await fetchRevision(session, name, base.candidate)
+  return {
+    base,
+    stable: stable?.revision,
+    candidate: candidate?.revision,
+    files: [stable ?? [], candidate ?? []].flat(),
+  }
+}
+
+export async function fetchRevision(session: Session, name: string, number: number): Promise<RevisionFile> {
+  const file = must(readRevision(Buffer.from((await session.get('fleet.revision', { name, number })).text)))
+  if (file.revision.fleet === name && file.revision.number === number) return file
+  throw new GodwitError({
+    code: 'DATA_CORRUPT',
+    what: `revision ${number} of ${name}`,
+    why: 'its file is that of another revision',
+  })
+}
+
+/** Whether the command has a key, and neither that nor a signer of this machine's configuration has signed the file. Any peer may have made it then. */
+export async function isUnvouched(session: Session, { revision, signature }: RevisionFile): Promise<boolean> {
+  const [own] = (await signed(session, 'revision', { mesh: revision.mesh }))?.split(':') ?? []
+  if (own === undefined || whyUnsigned([own], 'revision', revision, signature) === undefined) return false
+  const others = (await session.readConfig()).config.signers.flatMap((line) => keyInLine(line) ?? [])
+  return whyUnsigned(others, 'revision', revision, signature) !== undefined
+}
+
+/** @throws GodwitError FLEET_CHANGED if the fleet has other revisions than those that were read. */
+export async function publishRevision(session: Session, fleet: ReadFleet, draft: Draft): Promise<Revision> {
+  const { io } = session
+  const revision = planRevision(await withVouchedPrunes(session, fleet), draft)
+  const bytes = writeRevision(revision, await signed(session, 'revision', revision))
+  const [names, what] = [
+    { name: draft.fleet, project: draft.project },
+    `revision ${revision.number} of ${draft.fleet}`,
+  ]
+  if (bytes.length > REVISION_BYTES_MAX)
+    usage(`${what} has more than ${REVISION_BYTES_MAX} bytes`, 'divide the sites among two fleets')
+  const uploads: Answer<'fleet.upload'>[] = []
+  for (let at = 0; at < bytes.length; at += REVISION_PART_BYTES) {
+    const end = at + REVISION_PART_BYTES
+    uploads.push(
+      await session.get('fleet.upload', {
+        ...names,
+        part: bytes.toString('base64', at, end),
+        after: end < bytes.length ? [] : [...uploads],
+      }),
+    )
+  }
+  const [{ newest, stable }, startMs, afterMs] = [fleet.base, io.nowMs(), session.timeoutOr(COPY_MS)]
+  const without: string[] = []
+  for (let notedMs = startMs; io.nowMs() - startMs < afterMs;) {
+    const answer = await session.get('fleet.publish', {
+      ...names,
+      file: uploads.at(-1),
+      newest,
+      stable,
+      without,
+    })
+    if (answer.isPublished) return revision
+    without.push(...answer.refusals.map(({ id }) => id))
+    session.warn(answer.refusals.map(({ peer, why }) => `${peer} keeps no copy of ${what}: ${why}`))
+    if (io.nowMs() - notedMs < PROGRESS_MS) continue
+    notedMs = io.nowMs()
+    session.note(
+      `copying the images of ${what} to ${listed(answer.keepers)}: ${humanShare(answer.doneBytes / answer.totalBytes)}`,
+    )
+  }
+  throw new GodwitError({
+    code: 'TIMEOUT',
+    what: `copying the images of ${what}`,
+    afterMs,
+    next: 'it is not published; the same command goes on from what was copied',
+  })
+}
+
+async function withVouchedPrunes(session: Session, fleet: ReadFleet): Promise<Published> {
+  const vouched = { ...fleet }
+  for (const file of fleet.files) {
+    const { number, pruned } = file.revision
+    if (Object.keys(pruned).length === 0 || !(await isUnvouched(session, file))) continue
+    session.warn([
+      `no known signer has signed revision ${number}, so its pruning of ${listed(Object.keys(pruned))} is not repeated`,
+    ])
+    vouched[number === fleet.base.stable ? 'stable' : 'candidate'] = { ...file.revision, pruned: {} }
+  }
+  return vouched
+}

@@ -1,0 +1,81 @@
+/** Waits until a revision is stable, and all sites that can have taken it. */
+import { RULES } from '../../protocols/error-rules.ts'
+import { failureOf, GodwitError } from '../../protocols/errors.ts'
+import { listed } from '../base/text.ts'
+import type { FleetSiteView } from '../rpc/operations/rollouts.ts'
+import { isPeerAway } from './job-poller.ts'
+import type { Session } from './session.ts'
+
+/** Without --timeout. Each wave may wait for a night. */
+const ROLLOUT_MS = 7 * 24 * 3_600_000
+const LOOK_MS = 1_000
+/** The sites of the largest fleet, over a slow link. */
+const ANSWER_MS = 30_000
+/** Longer than a reboot of the peer's host. */
+const PEER_AWAY_MS = 600_000
+
+const BUSY: ReadonlySet<string> = new Set(['pending', 'fetching', 'waiting', 'updating', 'baking'])
+const DONE: ReadonlySet<string> = new Set(['current', 'pruned', 'removed'])
+const FAILED: ReadonlySet<string> = new Set(['failed', 'stuck', 'blocked'])
+
+/**
+ * @returns The exit status: 7 if a site has failed or is blocked. Sites that are away or held are only named.
+ * @throws GodwitError ROLLOUT_ENDED if it was withdrawn or superseded; TIMEOUT
+ */
+export async function awaitRollout(session: Session, name: string, number: number): Promise<number> {
+  const { io } = session
+  const [startMs, afterMs] = [io.nowMs(), session.timeoutOr(ROLLOUT_MS)]
+  let [noted, answeredMs] = ['', startMs]
+  do {
+    let now = 'this peer does not answer'
+    try {
+      const seen = await look(session, name, number)
+      if (typeof seen === 'number') return seen
+      ;[now, answeredMs] = [seen, io.nowMs()]
+    } catch (error) {
+      const failure = failureOf(error)
+      if (!(isPeerAway(failure) || RULES[failure.code].retry) || io.nowMs() - answeredMs > PEER_AWAY_MS)
+        throw error
+      session.close()
+    }
+    if (now !== noted) session.note(`${name}, revision ${number}: ${now}`)
+    noted = now
+    await io.sleep(LOOK_MS)
+  } while (io.nowMs() - startMs < afterMs)
+  throw new GodwitError({
+    code: 'TIMEOUT',
+    what: `the rollout of ${name}`,
+    afterMs,
+    next: `it goes on: godwit fleet status ${name} --wait`,
+  })
+}
+
+/** The exit status, or how far it is. */
+async function look(session: Session, name: string, number: number): Promise<number | string> {
+  const fleet = await session.get('fleet.status', { name }, ANSWER_MS)
+  if (fleet.stale) return "this peer has no contact with the mesh's leader"
+  if (fleet.candidate === number)
+    return `wave ${fleet.wave} of ${fleet.waves}, ${fleet.updated} of ${fleet.total} sites${fleet.why && `; ${fleet.why}`}`
+  if (fleet.stable !== number || fleet.candidate !== null) {
+    const own = (await session.get('fleet.history', { name }, ANSWER_MS)).find(
+      ({ revision }) => revision === number,
+    )
+    throw new GodwitError({
+      code: 'ROLLOUT_ENDED',
+      fleet: name,
+      why: own?.why || `another revision has replaced revision ${number}`,
+    })
+  }
+  if (fleet.state === 'stable' && fleet.why !== '') return fleet.why
+  const behind = fleet.sites.filter(({ state }) => !DONE.has(state))
+  const busy = behind.filter(({ contact, state }) => contact === 'reachable' && BUSY.has(state))
+  if (busy.length > 0) return `stable; waits for ${namesOf(busy)}`
+  for (const [why, sites] of Map.groupBy(behind, ({ contact, state }) =>
+    contact === 'reachable' ? state : contact,
+  ))
+    session.warn([`revision ${number} of ${name} does not run at ${namesOf(sites)}: ${why}`])
+  session.note(`${name}, revision ${number}: stable, at ${fleet.updated} of ${fleet.total} sites`)
+  return behind.some(({ contact, state }) => contact === 'reachable' && FAILED.has(state)) ? 7 : 0
+}
+
+const namesOf = (sites: readonly FleetSiteView[]): string => listed(sites.map(({ site }) => site))

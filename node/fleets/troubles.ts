@@ -1,0 +1,14 @@
+/** Which fleets and sites need an operator. Problems and alerts agree on it. */
+
+type Fleet = { readonly state: string; readonly since: string | null }
+type Site = { readonly state: string; readonly contact: string }
+
+/** A failed revision is withdrawn and harms no further site. It is reported over a weekend, or until the next one. */
+const FAILED_MS = 3 * 24 * 3_600_000
+
+export const hasStopped = ({ since, state }: Fleet, nowMs: number): boolean =>
+  state === 'stalled' || (state === 'failed' && nowMs - Date.parse(since ?? '') < FAILED_MS)
+
+/** A site that is cut off is a problem of its own. */
+export const cannotUpdate = ({ contact, state }: Site): boolean =>
+  contact === 'reachable' && ['failed', 'stuck', 'blocked'].includes(state)
