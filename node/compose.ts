@@ -48,6 +48,7 @@ import { SleepWatch } from './api/sleep/watch.ts'
 import { isResting } from './state/sleep.ts'
 import { PoolKeeper } from './api/networks/pool-keeper.ts'
 import { ProjectCopier } from './api/projects/copier.ts'
+import { SiteFleets } from './api/fleets/site-fleets.ts'
 
 export class Node {
   readonly context: Context
@@ -64,6 +65,7 @@ export class Node {
   readonly #counts = new Counters()
   readonly #copying: JournalCopying | undefined
   readonly #alerts: ReturnType<typeof alertsOf>
+  readonly #siteFleets: SiteFleets
   readonly #balance: BalanceLoop
   readonly #rollouts: RolloutLeader
   readonly #projects: ProjectCopier
@@ -92,6 +94,7 @@ export class Node {
     const history = new EventHistory(ports)
     const changed = (): void => {
       this.#upkeep.changed()
+      this.#siteFleets.update()
       this.#balance.update()
       this.#rollouts.update()
       this.#projects.update()
@@ -206,6 +209,7 @@ export class Node {
     this.#sleep = new SleepWatch(this.context)
     this.#pool = new PoolKeeper(this.context)
     this.#alerts = alertsOf(this.context)
+    this.#siteFleets = new SiteFleets(this.context)
     this.#balance = new BalanceLoop(this.context)
     this.#rollouts = new RolloutLeader(this.context)
     this.#projects = new ProjectCopier(this.context)
@@ -292,6 +296,7 @@ export class Node {
     this.#sleep.stop()
     this.#pool.stop()
     this.#alerts.stop()
+    this.#siteFleets.stop()
     this.#balance.stop()
     this.#projects.stop()
     this.#plans.stop()

@@ -399,6 +399,10 @@ export const FORWARD_MS = 120_000
 export const FLEETS_MAX = 64
 /** VMs of one fleet at one site. They are updated one after the other. */
 export const FLEET_COUNT_MAX = 32
+/** Of a VM of a fleet. After a restore to a point of an older image, its system disk is not replaced. */
+export const SYSTEM_IMAGES_KEPT = 64
+/** Of the snapshot before an update. A fault in data can take weeks to show, and each snapshot holds a system disk. */
+export const UPDATE_SNAPSHOT_MS = 30 * 86_400_000
 /** Of a rollout. Each is an entry in the mesh's log. */
 export const WAVES_MAX = 16
 /** Of a fleet: `fleet history` lists them, and `fleet rollback` can return to them. */

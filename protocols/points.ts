@@ -63,6 +63,7 @@ export type Cause =
   | 'replaced'
   | 'move'
   | 'kept'
+  | 'update'
 
 /** `lease`: by itself, with every flushed write. `copy`, `point`: by force, from a synchronous copy or a recovery point. */
 export const TAKEOVER_KINDS = ['point', 'copy', 'lease'] as const

@@ -9,8 +9,9 @@
 import { name } from './ids.ts'
 import { SPEC_BYTES_MAX } from './limits.ts'
 import { type Fields, oneOf, optional, type RecordOf, since, text } from './shape.ts'
-import { NETWORKS } from './features.ts'
+import { FLEETS, NETWORKS } from './features.ts'
 import { issuedAddresses } from './networks.ts'
+import { renewal } from './renewal.ts'
 
 export const VM_RECORD = {
   name,
@@ -19,6 +20,7 @@ export const VM_RECORD = {
   wanted: oneOf('running', 'stopped'),
   /** On networks that span sites. They are not in the spec, so a copy of the VM gets its own. */
   addresses: since(NETWORKS, optional(issuedAddresses)),
+  renewal: since(FLEETS, optional(renewal)),
 }
 export type VmRecord = RecordOf<typeof VM_RECORD>
 

@@ -38,6 +38,8 @@ export type Disk = {
   readonly written: Map<number, Uint8Array>
   /** Of a disk that `change` has made: what `madeFrom` has in its place. */
   readonly standsFor?: readonly string[]
+  /** The newest renewal of its VM's disks. */
+  readonly renewal?: string | undefined
 }
 
 type Shelf = {
@@ -95,7 +97,7 @@ export class SimDisks implements Disks {
     return this.#shelf.vms.get(vm)?.map(({ base, bytes }) => ({ image: base.image, bytes }))
   }
 
-  change(vm: VmId, changes: readonly DiskChange[], done: Done<void>): void {
+  change(vm: VmId, changes: readonly DiskChange[], done: Done<void>, renewal?: string): void {
     const sources = changes.flatMap(({ image, bytes }) => (image === undefined ? [] : [{ image, bytes }]))
     this.#prepareAll(sources, [], (error, made) =>
       this.#later(CHANGE_MS, done, () => {
@@ -109,8 +111,13 @@ export class SimDisks implements Disks {
           disks[slot] =
             image === undefined ? { ...(old as Disk), bytes } : { ...(made.shift() as Disk), standsFor }
         }
+        if (renewal !== undefined) for (const disk of disks) Object.assign(disk, { renewal })
       }),
     )
+  }
+
+  renewalOf(vm: VmId): string | undefined {
+    return this.#shelf.vms.get(vm)?.find(({ renewal }) => renewal)?.renewal
   }
 
   originOf(vm: VmId): string | undefined {

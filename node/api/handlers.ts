@@ -93,6 +93,8 @@ import { NETWORK_DETAIL } from './networks/show.ts'
 import { NETWORK_WAYS } from './networks/ways.ts'
 import { NETWORK_HANDLERS } from './networks/networks.ts'
 import { PROJECT_HANDLERS } from './projects/projects.ts'
+import { FLEET_HOST_WORK } from './fleets/host-work.ts'
+import { FLEET_ORDERS } from './fleets/site-orders.ts'
 
 export const HANDLERS: Required<Handlers> = {
   ...BACKUP_CREATION,
@@ -137,6 +139,8 @@ export const HANDLERS: Required<Handlers> = {
   ...OPERATORS,
   ...PROJECT_HANDLERS,
   ...TUNNEL_HANDLERS,
+  ...FLEET_HOST_WORK,
+  ...FLEET_ORDERS,
   ...NETWORK_CHANGES,
   ...NETWORK_CHECK,
   ...ENTRY_HOSTS,

@@ -38,6 +38,7 @@ import { WAIT } from './commands/wait.ts'
 import { PEER_LABEL, VM_EXPLAIN } from './commands/placement.ts'
 import { NETWORK_ACCESS_COMMANDS } from './commands/network-access.ts'
 import { NETWORK_COMMANDS } from './commands/network.ts'
+import { FLEET_SITE_COMMANDS } from './commands/fleet-sites.ts'
 
 const ROWS: readonly Command[] = [
   INIT,
@@ -75,6 +76,7 @@ const ROWS: readonly Command[] = [
   ...IMAGE_PIN_COMMANDS,
   ...BALANCE_COMMANDS,
   ...ROLLOUT_COMMANDS,
+  ...FLEET_SITE_COMMANDS,
   ...NETWORK_COMMANDS,
   ...NETWORK_ACCESS_COMMANDS,
   ...JOB_COMMANDS,

@@ -19,9 +19,12 @@ export type Disks<Handle = unknown> = {
   prepare(vm: VmId, state: DiskState, done: Done<Handle[]>, variables?: Uint8Array, origin?: string): void
   /**
    * Grows, replaces and adds disks of a guest that is off (node/vm/disk-slots.ts). `madeFrom` stays as it is, so they are not stale
-   * afterwards. After a crash each disk is whole, with or without its change.
+   * afterwards. After a crash each disk is whole, with or without its change. `renewal`: what `renewalOf` returns; the disks get it
+   * with the changes, in one step.
    */
-  change(vm: VmId, changes: readonly DiskChange[], done: Done<void>): void
+  change(vm: VmId, changes: readonly DiskChange[], done: Done<void>, renewal?: string): void
+  /** The id of the newest renewal of the VM's disks on this host (protocols/renewal.ts). */
+  renewalOf(vm: VmId): string | undefined
   /** The size of each disk, and the image that was its content when it was made or replaced. Undefined when it has no disks here. */
   stateOf(vm: VmId): DiskState | undefined
   /** The id of the restore for which the VM's disks were made (protocols/points.ts). */

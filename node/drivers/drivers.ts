@@ -134,6 +134,7 @@ function routedDisks(drivers: Drivers): Disks {
     keptCopyBytes: (name, done) => keeping(name).keptCopyBytes(name, done),
     captureKept: (name, done) => keeping(name).captureKept(name, done),
     originOf: (vm) => of(vm).originOf(vm),
+    renewalOf: (vm) => of(vm).renewalOf(vm),
     dropKeptCopy: (name, done) => keeping(name).dropKeptCopy(name, done),
     prepare: (vm, ...rest) => of(vm).prepare(vm, ...rest),
     stage: (vm, ...rest) => of(vm).stage(vm, ...rest),

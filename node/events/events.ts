@@ -135,6 +135,32 @@ export const EVENTS = {
     ({ name, disks, why }) =>
       `${name} starts without disk ${disks}, which stays on its host because no snapshot could be made: ${why}`,
   ),
+  'vm-saved': row<Vm & { description: string; snapshot: string }>(
+    'info',
+    'update',
+    'vm',
+    ({ description, name, snapshot }) => `${name} has the snapshot ${snapshot}: ${description}`,
+  ),
+  'vm-not-saved': row<Vm & Why & { description: string }>(
+    'warn',
+    'update',
+    'vm',
+    ({ description, name, why }) => `${name} goes on without a snapshot (${description}): ${why}`,
+  ),
+  'vm-change-dropped': row<Vm & { key: string; here: string; files: string }>(
+    'warn',
+    'update',
+    'vm',
+    ({ files, here, key, name }) =>
+      `${key} of ${name} was ${here} at its site, and is now ${files} as in the files`,
+  ),
+  'fleet-site': row<Why & { fleet: string; revision: number; state: string; running: number }>(
+    'info',
+    'update',
+    'fleet',
+    ({ fleet, revision, running, state, why }) =>
+      `revision ${revision} of ${fleet} at this site: ${state}, ${running} running${why && `: ${why}`}`,
+  ),
   'vm-restored': row<Vm & { point: string; job: string }>(
     'info',
     'restored',

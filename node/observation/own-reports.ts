@@ -27,6 +27,7 @@ import type { SiteTraffic } from './site-traffic.ts'
 import type { RouterFault, Routers } from '../network/router.ts'
 import { marksOf, type VmMarks } from '../vm/vm-marks.ts'
 import { DISK_ALARMS } from '../history/disk-trend.ts'
+import { fleetReports } from '../state/site-fleets.ts'
 
 /** `life` is later for each start of this peer, as far as its wall clock is right. */
 export type Header = Pick<Sample, 'life' | 'sequence' | 'wallMs'>
@@ -149,7 +150,7 @@ export function factsOf({ alerts, hosts = [], missing, term, versions, vms, ...s
     diskAlarms(it, site.wallMs ?? 0),
   ])
   return JSON.stringify(
-    [alerts, missing, term, site.level, versions, totals, vms, machines, site.recommended],
+    [alerts, missing, term, site.level, versions, totals, vms, machines, site.recommended, site.fleets],
     withoutMeasures,
   )
 }
@@ -214,6 +215,7 @@ export function ownDigest(
     ...(peers.some((id) => sampleOf(id)?.alerts === true) && { alerts: true }),
     ...totals,
     ...(recommended && { recommended }),
+    ...(agreement.site.state.fleets && { fleets: fleetReports(agreement.site.state) }),
     ...(missing && { missing: [...missing] }),
     vmsTotal: all.length,
     vmsRunning: hosts.reduce((sum, { id }) => sum + running(id), 0),

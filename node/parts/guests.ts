@@ -175,13 +175,14 @@ export class Guests {
   references(): Reference[] {
     const { disks } = this.#ports.drivers
     return [
-      ...this.vms.grants().map(({ vm, name, disks: state, origin, spec }): Reference => {
+      ...this.vms.grants().map(({ vm, name, disks: state, origin, renewal, spec }): Reference => {
         return {
           kind: 'vm',
           name,
           images: [
             ...imagesOf(contentOf(state, origin)),
             ...imagesOf(sourcesIn(specOf({ spec }))),
+            ...imagesOf(renewal?.disks ?? []),
             ...disks.neededImages(vm),
           ],
         }

@@ -31,6 +31,7 @@ import type { UserDataFiles } from '../vm/user-data-files.ts'
 import { readBytes, restoreUserData, storeBytes, type Stores } from './attachments.ts'
 import { type Holding, type Holdings, imagesIn } from './holdings.ts'
 import { describing } from '../vm/disk-slots.ts'
+import type { SnapshotTerms } from '../reconcile/wanted-state.ts'
 
 export type CapturerPorts = Stores & {
   readonly clock: Clock
@@ -136,15 +137,25 @@ export class Capturer {
   }
 
   /** Makes a snapshot of disks that reconciliation has captured while the guest is off. `done` with its name. */
-  keep({ epoch, name, spec, vm }: Grant, disks: DiskState, description: string, done: Done<string>): void {
+  keep(
+    { epoch, name, spec, vm }: Grant,
+    disks: DiskState,
+    { keepMs, ...terms }: SnapshotTerms,
+    done: Done<string>,
+  ): void {
     const { clock, dice, drivers } = this.#ports
+    const earlier = this.#holdings.of(vm).find(({ point }) => point.id === terms.id)?.point.snapshot
+    if (earlier !== undefined) return done(ok(earlier))
     const atMs = Math.round(clock.wallMs())
     const snapshot = this.#freeName(vm, atMs)
-    const named = { id: newUlid(atMs, dice), cause: 'snapshot', snapshot, description, guest: 'off' } as const
+    const named = { id: newUlid(atMs, dice), cause: 'snapshot', snapshot, ...terms, guest: 'off' } as const
     drivers.disks.variables(vm, (read) => {
       if (!read.ok) return done(read)
-      this.#attach({ ...named, vm, name, epoch, atMs, spec, disks }, read.value, { role: 'own' }, (made) =>
-        done(made.ok ? ok(snapshot) : made),
+      this.#attach(
+        { ...named, vm, name, epoch, atMs, spec, disks },
+        read.value,
+        { role: 'own', ...(keepMs && { keepMs }) },
+        (made) => done(made.ok ? ok(snapshot) : made),
       )
     })
   }

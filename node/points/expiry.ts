@@ -1,4 +1,4 @@
-/** Which points of a VM a holder deletes. Pure. Invariant: the newest point, the newest replica and snapshots always stay. */
+/** Which points of a VM a holder deletes. Pure. Invariant: the newest point, the newest replica and an operator's snapshots always stay. */
 import type { Point } from '../../protocols/points.ts'
 import { lifetimeMs } from '../vm/protection.ts'
 import type { Holding } from './holdings.ts'

@@ -14,22 +14,23 @@ import { specOf, unsupportedIn } from '../vm/stored-spec.ts'
 import type { KeptCopyDetails } from '../drivers/disks.ts'
 import type { Drivers } from '../drivers/drivers.ts'
 import type { Guests, Machine, MachineConfig } from '../drivers/guests.ts'
-import type { UserDataFiles } from '../vm/user-data-files.ts'
 import { isWithheld } from '../vm/withheld-user-data.ts'
 import type { Grants } from './grants.ts'
 import type { LocalVm } from './local-vm.ts'
 import type { Operation } from './plan.ts'
-import { changeDisks, type DiskChangePorts } from './disk-changes.ts'
+import { changeDisks, type DiskChangePorts, renewDisks } from './disk-changes.ts'
 import { inOrder } from '../base/tasks.ts'
 import { contentOf } from '../../protocols/points.ts'
+import type { Renewal } from '../../protocols/renewal.ts'
 
 export type ActionPorts = DiskChangePorts & {
   readonly clock: Clock
   readonly guests: Guests
-  readonly userData: UserDataFiles
   readonly drivers: Pick<Drivers, 'missingFor'>
   readonly grants: Grants
   plan(local: LocalVm): Operation
+  /** The renewal that is still to be carried out. */
+  renewalOf(local: LocalVm): Renewal | undefined
 }
 
 type Action = (local: LocalVm, ports: ActionPorts, done: Done<void>) => void
@@ -51,13 +52,25 @@ const NO_EPOCH: Epoch = [0, 0, 0, 0]
 export const ACTIONS: { readonly [K in Exclude<Operation['kind'], 'none'>]: Action } = {
   kill: (local, { guests }, done) => guests.kill(local.vm, guestEnded(local, done)),
 
-  'power-off': (local, { guests }, done) => powerOff(local, guests, done),
+  'power-off': (local, ports, done) => {
+    const renewal = ports.renewalOf(local)
+    const ended: Done<void> = (outcome) =>
+      outcome.ok || !renewal ? done(outcome) : ACTIONS.kill(local, ports, done)
+    powerOff(local, ports.guests, ended, renewal?.graceMs)
+  },
 
-  fetch: (local, ports, done) =>
-    fetchImages(local, ports, (outcome) => {
-      local.hasImages = outcome.ok
+  fetch: (local, ports, done) => {
+    const renewal = ports.renewalOf(local)
+    const fetched: Done<void> = (outcome) => {
+      if (renewal === undefined) local.hasImages = outcome.ok
+      else if (outcome.ok) local.fetchedRenewal = renewal.id
       done(outcome)
-    }),
+    }
+    fetchImages(local, ports, fetched, renewal?.disks)
+  },
+
+  renew: ({ grant }, ports, done) =>
+    grant?.renewal ? renewDisks(grant, grant.renewal, ports, done) : done(ok(undefined)),
 
   'archive-stale-disks': archiveStaleDisks,
 
@@ -169,13 +182,13 @@ export function guestBegan(
   grants.update(local)
 }
 
-function fetchImages({ vm, grant }: LocalVm, { deps, steps }: ActionPorts, done: Done<void>): void {
-  steps.run(
-    vm,
-    'images.fetch',
-    (own, progressed) => deps.fetch(contentOf(grant?.disks ?? [], grant?.origin), own, progressed),
-    done,
-  )
+function fetchImages(
+  { vm, grant }: LocalVm,
+  { deps, steps }: ActionPorts,
+  done: Done<void>,
+  images = contentOf(grant?.disks ?? [], grant?.origin),
+): void {
+  steps.run(vm, 'images.fetch', (own, progressed) => deps.fetch(images, own, progressed), done)
 }
 
 /** The record goes last: after a crash the rest is deleted. */

@@ -16,11 +16,16 @@ import type { Drivers } from '../drivers/drivers.ts'
 import type { Events } from '../events/event-log.ts'
 import type { Steps } from './steps.ts'
 import type { Dependencies } from './wanted-state.ts'
+import type { Renewal } from '../../protocols/renewal.ts'
+import type { UserDataFiles } from '../vm/user-data-files.ts'
+import { inOrder } from '../base/tasks.ts'
+import { UPDATE_SNAPSHOT_MS } from '../../protocols/limits.ts'
 
 export type DiskChangePorts = {
   readonly deps: Dependencies
   readonly disks: Disks
-  readonly drivers: Pick<Drivers, 'capture'>
+  readonly drivers: Pick<Drivers, 'capture' | 'of'>
+  readonly userData: UserDataFiles
   readonly events: Events
   readonly steps: Pick<Steps, 'run'>
 }
@@ -51,6 +56,45 @@ export function changeDisks(grant: Grant, ports: DiskChangePorts, done: Done<voi
   )
 }
 
+/** While the guest is off. It goes on without the snapshot: the site's leader has made a recovery point just before. */
+export function renewDisks(
+  grant: Grant,
+  { description, id, was, ...renewal }: Renewal,
+  ports: DiskChangePorts,
+  done: Done<void>,
+): void {
+  const [{ deps, disks, drivers, events, userData }, { name, vm }] = [ports, grant]
+  const { resumeFrom } = drivers.of(vm)
+  // The start makes those that are still to be added.
+  const changes = renewal.disks.filter(({ slot }) => disks.stateOf(vm)?.[slot] !== undefined)
+  const steps: ((next: Done<void>) => void)[] = [
+    // Memory from a snapshot does not fit other disks.
+    (next) => (resumeFrom ? resumeFrom(vm, undefined, next) : next(ok(undefined))),
+    (next) =>
+      renewal.userData === undefined ? next(ok(undefined)) : userData.put(vm, renewal.userData, next),
+    (next) => disks.change(vm, changes, next, id),
+  ]
+  const saved: Done<string> = (outcome) => {
+    if (outcome.ok) events.record('vm-saved', { vm, name, description, snapshot: outcome.value })
+    else events.record('vm-not-saved', { vm, name, description, why: describeFailure(outcome.failure) })
+    inOrder(
+      steps,
+      (step, next: Done<void>) => step(next),
+      (ended) => done(ended.ok ? ok(undefined) : ended),
+    )
+  }
+  drivers.capture(vm, (captured) =>
+    captured.ok
+      ? deps.keepSnapshot(
+          { ...grant, spec: was },
+          captured.value,
+          { id, description, keepMs: UPDATE_SNAPSHOT_MS },
+          saved,
+        )
+      : saved(captured),
+  )
+}
+
 /** The capture has deadlines of its own. */
 function saveDisks(
   grant: Grant,
@@ -67,7 +111,12 @@ function saveDisks(
   }
   drivers.capture(vm, (captured) =>
     captured.ok
-      ? deps.keepSnapshot(grant, captured.value, `before the removal of disk ${disks}`, saved)
+      ? deps.keepSnapshot(
+          grant,
+          captured.value,
+          { description: `before the removal of disk ${disks}` },
+          saved,
+        )
       : saved(captured),
   )
 }

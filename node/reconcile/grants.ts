@@ -104,6 +104,8 @@ export class Grants {
       // Failures and a shutdown under the old grant say nothing about the new one.
       Object.assign(local, { ...NO_FAILURES, hasImages: false, ...keptIn(grant) })
     }
+    // The way back does not wait for the pause after a start that failed.
+    if (grant.renewal && grant.renewal.id !== local.grant?.renewal?.id) Object.assign(local, NO_FAILURES)
     if (!hasImages(grant.disks, imagesOf(local.grant?.disks ?? []))) local.hasImages = false
     if (local.arrival !== undefined)
       this.#ports.events.record('vm-arrived', { vm: grant.vm, name: grant.name, job: local.arrival.m })

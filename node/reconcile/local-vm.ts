@@ -26,6 +26,8 @@ export type LocalVm = {
   incoming: { readonly spec: string } | undefined
   /** Every chunk of the images in the grant was fetched. */
   hasImages: boolean
+  /** The id of the renewal whose images were fetched. */
+  fetchedRenewal?: string | undefined
   /** The operation in progress. */
   operation: Operation['kind'] | undefined
   /** Its disks are read for a recovery point while it is off. No operation begins meanwhile. */

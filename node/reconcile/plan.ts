@@ -25,7 +25,7 @@ export type Wanted = {
   readonly whyUnconfirmed?: string | undefined
   /** A move that was cancelled has made what is here, and this host has no grant. */
   readonly abandoned?: boolean
-  /** Its disks are to be made from a recovery point. */
+  /** Its disks are to be made from a recovery point, or renewed. */
   readonly hasOrigin?: boolean
   /** Stop the guest without a shutdown. */
   readonly kill: boolean
@@ -40,6 +40,8 @@ export type Actual = {
   readonly disks: DiskMatch
   /** Every chunk of the images in the grant is here. */
   readonly images: boolean
+  /** The grant has a renewal that its disks lack; `ready`: its images are here. */
+  readonly renewal?: 'unfetched' | 'ready' | undefined
 }
 
 export type Operation = {
@@ -54,6 +56,8 @@ export type Operation = {
     | 'archive-stale-disks'
     /** Makes the disks that are missing from their images. */
     | 'prepare'
+    /** Makes a snapshot, and replaces the system disks. */
+    | 'renew'
     | 'start'
     /** Lets a guest run on whose memory is held here. */
     | 'wake'
@@ -110,6 +114,11 @@ const RULES: readonly Rule[] = [
     why: 'it is to stop at once',
   },
   { when: (w, a) => w.wanted === 'stopped' && isAlive(a), does: 'power-off', why: 'it is wanted stopped' },
+
+  { when: (_, a) => a.renewal === 'unfetched', does: 'fetch', why: 'it gets other system disks' },
+  { when: (_, a) => a.renewal === 'ready' && isAlive(a), does: 'power-off', why: 'its fleet updates it' },
+  { when: (_, a) => a.renewal === 'ready', does: 'renew', why: 'its fleet updates it' },
+
   // The disks of a stopped VM are made at its next start. Those of a restore are made at once, which records both states as points.
   {
     when: (w, a) => w.wanted === 'stopped' && (w.hasOrigin !== true || a.disks === 'current'),

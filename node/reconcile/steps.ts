@@ -44,6 +44,7 @@ export const STEPS = {
   // Small files, on a disk that guests may keep busy.
   'guests.forget': ['the deletion of its logs', 'removes', 60_000],
   'userData.get': ['the reading of its user data', 'none', 60_000],
+  'userData.put': ['the writing of its user data', 'none', 60_000],
   'userData.remove': ['the deletion of its user data', 'removes', 60_000],
   // The store writes in order, so a late write undoes no later one.
   'grants.write': ['the writing of its grant', 'none', 60_000],

@@ -46,6 +46,7 @@ import { type LocalView, viewOf } from './vm-view.ts'
 import { awaitsOperator, grantFrom, type Dependencies, waitingSince, wantedOf } from './wanted-state.ts'
 import { openWish, type Wish, withWish } from './wishes.ts'
 import { Tasks } from '../base/tasks.ts'
+import type { Renewal } from '../../protocols/renewal.ts'
 
 type Ports = {
   readonly clock: Clock
@@ -102,7 +103,14 @@ export class Vms {
         else noteFailure(local, outcome.failure, this.#ports)
       },
     })
-    this.#actionPorts = { ...ports, deps, steps, grants: this.#grants, plan: (local) => this.#plan(local) }
+    this.#actionPorts = {
+      ...ports,
+      deps,
+      steps,
+      grants: this.#grants,
+      plan: (local) => this.#plan(local),
+      renewalOf: (local) => this.#openRenewal(local),
+    }
     this.power = new Power({
       clock: ports.clock,
       guests: ports.guests,
@@ -255,7 +263,7 @@ export class Vms {
   isAsGranted(vm: VmId): boolean {
     const local = this.#vms.get(vm)
     if (local?.grant === undefined || local.operation !== undefined) return false
-    if (this.#compareDisks(local) !== 'current') return false
+    if (this.#compareDisks(local) !== 'current' || this.#openRenewal(local) !== undefined) return false
     const { grant, machine } = local
     return machine === undefined
       ? grant.wanted === 'stopped' || local.hasPoweredOff
@@ -391,7 +399,18 @@ export class Vms {
     if (local.isRead) return { kind: 'none', why: 'its disks are being stored as a recovery point' }
     const wanted = wantedOf(local, this.#deps, this.#ports.clock.nowMs())
     const { machine, hasImages: images } = local
-    return plan(wanted, { machine, disks: this.#compareDisks(local), images })
+    const open = this.#openRenewal(local)
+    const renewal = open && (open.id === local.fetchedRenewal ? 'ready' : 'unfetched')
+    return plan(wanted, { machine, disks: this.#compareDisks(local), images, renewal })
+  }
+
+  /** Of disks that are as a confirmed grant has them. */
+  #openRenewal(local: LocalVm): Renewal | undefined {
+    const { grant, vm } = local
+    if (grant?.renewal === undefined || grant.renewal.id === this.#ports.disks.renewalOf(vm)) return undefined
+    return this.#compareDisks(local) === 'current' && this.#deps.whyUnconfirmed(vm) === undefined
+      ? grant.renewal
+      : undefined
   }
 
   /** Whether the site's log places the VM here under a newer epoch than that of the grant. */
@@ -511,4 +530,4 @@ export class Vms {
 }
 
 const needsNoImages = ({ grant }: LocalVm): boolean =>
-  grant?.wanted === 'stopped' && grant.origin === undefined
+  grant?.wanted === 'stopped' && (grant.origin ?? grant.renewal) === undefined

@@ -19,6 +19,9 @@ import { isSameRecord, newGrant } from '../vm/record.ts'
 import type { VmMarks } from '../vm/vm-marks.ts'
 import type { Origin } from '../../protocols/points.ts'
 
+/** With an `id` it is made once. Without `keepMs` it stays. */
+export type SnapshotTerms = { readonly description: string; readonly id?: string; readonly keepMs?: number }
+
 /** What reconciliation needs of the rest of the peer (node/parts/guests.ts). */
 export type Dependencies = {
   readonly self: PeerId
@@ -60,7 +63,7 @@ export type Dependencies = {
   /** Before disks are made from a recovery point. `done` with their UEFI variables. */
   prepareOrigin(grant: Grant, origin: Origin, done: Done<Uint8Array | undefined>): void
   /** Records disks that were just captured, while the guest is off. `done` with the name of the snapshot. */
-  keepSnapshot(grant: Grant, disks: DiskState, description: string, done: Done<string>): void
+  keepSnapshot(grant: Grant, disks: DiskState, terms: SnapshotTerms, done: Done<string>): void
   /** The guest has stopped for its move, or is to run here: its packets follow at once (node/routing/). */
   steer(vm: VmId, hasStopped: boolean): void
   /** `done` when this host can get the packets of a guest that is to come from that host. */
@@ -124,7 +127,7 @@ export function wantedOf(local: LocalVm, deps: Dependencies, nowMs: number): Wan
     whyUnconfirmed: deps.whyUnconfirmed(local.vm),
     abandoned:
       local.grant === undefined && local.arrival !== undefined && deps.isAbandoned(local.vm, local.arrival.m),
-    hasOrigin: local.grant?.origin !== undefined,
+    hasOrigin: (local.grant?.origin ?? local.grant?.renewal) !== undefined,
     kill: local.grant?.wish?.kill ?? record?.kill ?? false,
     wait: waitOf(local, deps, nowMs),
   }

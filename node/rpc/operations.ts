@@ -33,6 +33,7 @@ import { TUNNEL_OPERATIONS } from './operations/tunnels.ts'
 import { NETWORK_ACCESS_OPERATIONS } from './operations/network-access.ts'
 import { NETWORK_OPERATIONS } from './operations/networks.ts'
 import { PROJECT_OPERATIONS } from './operations/projects.ts'
+import { FLEET_SITE_OPERATIONS } from './operations/fleet-sites.ts'
 
 export type { Operation }
 
@@ -53,6 +54,7 @@ const rows = {
   ...LOST_SITE,
   ...SITES,
   ...TUNNEL_OPERATIONS,
+  ...FLEET_SITE_OPERATIONS,
   ...NETWORK_OPERATIONS,
   ...NETWORK_ACCESS_OPERATIONS,
   ...ROLLOUT_OPERATIONS,

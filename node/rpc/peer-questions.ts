@@ -30,6 +30,7 @@ import { SLEEP_QUESTIONS } from './operations/sleep.ts'
 import { NETWORK_ACCESS_QUESTIONS } from './operations/network-access.ts'
 import { NETWORK_QUESTIONS } from './operations/networks.ts'
 import { PROJECT_QUESTIONS } from './operations/projects.ts'
+import { FLEET_SITE_QUESTIONS } from './operations/fleet-sites.ts'
 
 const forwardedDigests = z.object({
   digests: z
@@ -77,6 +78,7 @@ export const PEER_QUESTIONS = {
   ...SLEEP_QUESTIONS,
   ...SITE_QUESTIONS,
   ...ROLLOUT_QUESTIONS,
+  ...FLEET_SITE_QUESTIONS,
   ...NETWORK_QUESTIONS,
   ...NETWORK_ACCESS_QUESTIONS,
   ...BACKUP_QUESTIONS,

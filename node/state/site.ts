@@ -56,6 +56,7 @@ import { pair } from '../../protocols/pairs.ts'
 import { sleepRecord } from './sleep.ts'
 import { pool } from './networks.ts'
 import { projects } from './projects.ts'
+import { siteFleets } from './site-fleets.ts'
 
 /** A time by the group's agreed clock (protocols/raft/envelope.ts). */
 export const agreedMs = integer(0, 2 ** 52)
@@ -187,6 +188,7 @@ const stateShape = record({
   /** A copy of the mesh's. */
   projects: since(FLEETS, optional(projects)),
   pool: since(NETWORKS, optional(pool)),
+  fleets: since(FLEETS, optional(siteFleets)),
 })
 
 export type SiteVm = Of<typeof vmShape>

@@ -29,6 +29,7 @@ import { PAIRS } from '../../../protocols/features.ts'
 import { withCurrentDrain } from '../sites/drained.ts'
 import { chooseDestination } from '../sites/move-away.ts'
 import { withCheapestWindow } from '../sites/prices.ts'
+import { whyBound } from '../../fleets/orders.ts'
 
 /** What the record of its job keeps of a move, until the logs have it. */
 export type MoveOrder = { readonly vm: VmId; readonly epoch: SiteVm['epoch']; readonly to: Order }
@@ -223,6 +224,8 @@ function checkNow(context: Context, vm: SiteVm, params: Params<'vm.forecast'>, d
   const refusal = whyNotNow(context, vm)
   if (refusal !== undefined) return done(failed(refusal))
   const target = targetOf(context, vm, params.to)
+  const bound = target.site === context.config.identity.site ? undefined : whyBound(agreement.site.state, vm)
+  if (bound !== undefined) return done(failed(bound))
   const spec = withBridges(vm, params.bridges)
   if (spec !== vm.spec && agreement.site.level < CHANGED_SPECS)
     refuse({ code: 'UNSUPPORTED', what: '--map-bridge with an older peer in this site' })

@@ -32,6 +32,8 @@ import { imageNamed } from './creation.ts'
 import { shownSpec } from './show.ts'
 import { checkNewRules } from '../placement/rule-checks.ts'
 import { completeAddresses, whyNoAddresses } from '../networks/addresses.ts'
+import type { Failure } from '../../../protocols/errors.ts'
+import { whyLocked } from '../../fleets/orders.ts'
 
 /** VMs whose new spec is not committed yet. A second change would start from the old spec, and undo the first. */
 const changing = new WeakMap<Agreement, Set<VmId>>()
@@ -155,18 +157,13 @@ function ifPluggable(context: Context, id: VmId, learnt: Learnt, call: CallOf<'v
 
 function change(context: Context, id: VmId, learnt: Learnt, call: CallOf<'vm.set'>): void {
   const { params, done } = call
-  const { agreement, observation } = context
+  const { agreement } = context
   const vm = agreement.site.state.vms[id]
   if (vm === undefined) return done(failed({ code: 'NOT_FOUND', what: 'vm', name: id }))
   const before = specOf(vm)
   const spec = nextSpec(context, vm, learnt, params)
   const text = writeSpec(spec)
-  const place = { site: context.config.identity.site, host: vm.host, hosts: agreement.site.state.hosts }
-  const off =
-    agreement.site.lacks(levelOfSpec(spec)) ??
-    overQuota(agreement.site.state, { ...vm, spec: text }, agreement.site.level) ??
-    whyNoReplicas(agreement.mesh.state, place, spec.protect, before.protect) ??
-    whyNotAutomatic(agreement.site.state, spec, before)
+  const off = whyLocked(agreement.site.state, vm, spec) ?? siteRefuses(context, vm, text)
   if (off !== undefined) return done(failed(off))
   const { atOnce, atNextStart } = changedKeys(before, spec)
   const { state } = showVm(context, vm)
@@ -184,15 +181,8 @@ function change(context: Context, id: VmId, learnt: Learnt, call: CallOf<'vm.set
     ...(warnings.length > 0 && { warnings }),
   })
   if (atOnce.length + atNextStart.length === 0) return done(answer)
-  const host = hostsOf(logsOf(agreement), id).find((each) => each.id === vm.host)
-  const abilities = observation.sample(vm.host)?.sample.abilities ?? learnt.abilities.get(vm.host)
-  // What the host can run matters only for other hardware.
-  const published = atNextStart.length > 0 && { published: { abilities } }
-  const why = host && whyNotStay(requestOf({ ...vm, name: spec.name, spec: text }), { ...host, ...published })
-  if (why !== undefined)
-    return done(
-      failed({ code: 'NO_HOST', vm: vm.name, reasons: [{ host: nameOfPeer(context, vm.host), why }] }),
-    )
+  const unfit = hostRefuses(context, vm, text, learnt.abilities.get(vm.host))
+  if (unfit !== undefined) return done(failed(unfit))
   const missing = missingDependency(agreement.site.state, { spec: text }, vm)
   if (missing !== undefined) return done(failed({ code: 'NOT_FOUND', what: 'vm', name: missing }))
   const isRenamed = spec.name !== vm.name
@@ -209,7 +199,7 @@ function change(context: Context, id: VmId, learnt: Learnt, call: CallOf<'vm.set
     ...(isAsked && { dependents: true }),
   } as const
   const read = vm.spec
-  propose(context, vm, command, (outcome) => {
+  proposeSpec(context, vm, command, command, (outcome) => {
     // A VM that it depends on was renamed meanwhile.
     const isOutdated =
       !outcome.ok && outcome.failure.code === 'NOT_FOUND' && agreement.site.state.vms[id]?.spec !== read
@@ -218,10 +208,45 @@ function change(context: Context, id: VmId, learnt: Learnt, call: CallOf<'vm.set
   })
 }
 
-function propose(
+export function siteRefuses(
+  { agreement: { mesh, site }, config }: Context,
+  vm: SiteVm,
+  text: string,
+): Failure | undefined {
+  const [before, spec] = [specOf(vm), specOf({ spec: text })]
+  const place = { site: config.identity.site, host: vm.host, hosts: site.state.hosts }
+  return (
+    site.lacks(levelOfSpec(spec)) ??
+    overQuota(site.state, { ...vm, spec: text }, site.level) ??
+    whyNoReplicas(mesh.state, place, spec.protect, before.protect) ??
+    whyNotAutomatic(site.state, spec, before)
+  )
+}
+
+/** @param told What the VM's host can run, if it has published no sample. */
+export function hostRefuses(
+  context: Context,
+  vm: SiteVm,
+  text: string,
+  told?: Abilities,
+): Failure | undefined {
+  const spec = specOf({ spec: text })
+  const host = hostsOf(logsOf(context.agreement), vm.id).find((each) => each.id === vm.host)
+  const abilities = context.observation.sample(vm.host)?.sample.abilities ?? told
+  // What the host can run matters only for other hardware.
+  const published = changedKeys(specOf(vm), spec).atNextStart.length > 0 && { published: { abilities } }
+  const why = host && whyNotStay(requestOf({ ...vm, name: spec.name, spec: text }), { ...host, ...published })
+  return why === undefined
+    ? undefined
+    : { code: 'NO_HOST', vm: vm.name, reasons: [{ host: nameOfPeer(context, vm.host), why }] }
+}
+
+/** Proposes a command that gives the VM the spec `next`, after the addresses and ties that it needs. */
+export function proposeSpec(
   context: Context,
   { addresses, id, name }: SiteVm,
-  command: Extract<SiteCommand, { kind: 'vm-spec' }>,
+  next: Pick<SiteVm, 'name' | 'spec'>,
+  command: SiteCommand,
   done: Done<unknown>,
 ): void {
   const { agreement, moves } = context
@@ -230,10 +255,10 @@ function propose(
   if (vms.has(id)) return done(failed({ code: 'BUSY', vm: name, by: 'another vm set' }))
   vms.add(id)
   const commit = (committed: Done<unknown>): void =>
-    completeAddresses(context, { id, addresses, spec: command.spec }, (issued) =>
+    completeAddresses(context, { id, addresses, spec: next.spec }, (issued) =>
       issued.ok ? agreement.proposeSite(command, committed) : committed(issued),
     )
-  moves.siteTies.join({ ...command, id }, commit, (outcome) => {
+  moves.siteTies.join({ ...next, id }, commit, (outcome) => {
     vms.delete(id)
     done(outcome)
   })

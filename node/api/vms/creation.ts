@@ -37,6 +37,8 @@ import { withAddresses, whyNoAddresses } from '../networks/addresses.ts'
 import { FLEETS } from '../../../protocols/features.ts'
 
 type Order = {
+  /** Chosen beforehand, so that a second attempt makes no second VM. */
+  readonly id?: VmId | undefined
   readonly spec: (hosts: readonly Host[]) => VmSpec
   readonly disks: readonly Pick<SiteImage, 'bytes' | 'dataBytes' | 'image'>[]
   readonly origin?: Origin
@@ -88,11 +90,12 @@ export const VM_CREATION = {
 } satisfies Handlers
 
 /** @param foreign Images of other sites, by the names that the spec has for them. */
-function createNew(
+export function createNew(
   context: Context,
   { dryRun, extendsRule, host, spec: written, start }: Params<'vm.create'>,
   foreign: readonly SiteImage[],
   done: CallOf<'vm.create'>['done'],
+  id?: VmId,
 ): void {
   const { state } = context.agreement.site
   const rule = extendsRule && { protect: { ...siteRule(state.protect), ...written.protect } }
@@ -104,7 +107,7 @@ function createNew(
     whyNoReplicas(context.agreement.mesh.state, place, spec.protect) ?? whyNotAutomatic(state, spec)
   if (refused !== undefined) refuse(refused)
   const complete = (hosts: readonly Host[]): VmSpec => withMachine(spec, hosts, latestLayout(context))
-  create(context, { dryRun, start, ...required, spec: complete, disks }, done)
+  create(context, { id, dryRun, start, ...required, spec: complete, disks }, done)
 }
 
 function create(context: Context, order: Order, done: CallOf<'vm.create'>['done']): void {
@@ -120,7 +123,7 @@ function create(context: Context, order: Order, done: CallOf<'vm.create'>['done'
     const text = writeSpec(userData === undefined ? spec : withoutUserData(spec))
     const sized = disks.map(({ image, bytes }) => ({ image, bytes }))
     const images = disks.map(({ image, dataBytes }) => ({ image, dataBytes }))
-    const vm = `${config.identity.site}-${newUlid(ports.clock.wallMs(), ports.dice)}`
+    const vm = order.id ?? `${config.identity.site}-${newUlid(ports.clock.wallMs(), ports.dice)}`
     const { level, state } = agreement.site
     const over = overQuota(state, { id: vm, name: spec.name, spec: text, disks }, level)
     if (over !== undefined && replaces === undefined) return done(failed(over))

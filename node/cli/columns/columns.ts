@@ -15,6 +15,7 @@ import { WORK } from './work.ts'
 import { POINTS } from './points.ts'
 import { PLACEMENT_RULES } from './placement.ts'
 import { NETWORKS } from './networks.ts'
+import { FLEET_SITES } from './fleet-sites.ts'
 
 /** By the `kind` of an envelope. */
 const VIEWS: Readonly<Record<string, View>> = {
@@ -26,6 +27,7 @@ const VIEWS: Readonly<Record<string, View>> = {
   ...BALANCE,
   ...PEERS,
   ...OPERATORS,
+  ...FLEET_SITES,
   ...NETWORKS,
   ...ROLLOUTS,
   ...GROUPS,

@@ -65,6 +65,7 @@ const recordSchema = z.object({
         bytes: z.int().min(1),
         madeFrom: z.string().optional(),
         later: z.enum(['added', 'replaced']).optional(),
+        renewal: z.string().optional(),
       }),
     )
     .max(DISKS_MAX),
@@ -163,8 +164,9 @@ export async function openDisks(options: DisksOptions): Promise<QemuDisks> {
         .get(vm)
         ?.filter(({ later }) => later !== 'added')
         .map(madeFrom),
-    change: (vm, changes, done) =>
-      change(done, () => captures.run(vm, undefined, () => files.change(vm, changes))),
+    renewalOf: (vm) => files.vms.get(vm)?.find(({ renewal }) => renewal)?.renewal,
+    change: (vm, changes, done, renewal) =>
+      change(done, () => captures.run(vm, undefined, () => files.change(vm, changes, undefined, renewal))),
     changeOpen: (vm, changes, open) =>
       files.withBases(changes, () =>
         files.inTurn(() => captures.run(vm, undefined, () => files.change(vm, changes, open))),
@@ -346,7 +348,7 @@ class DiskFiles {
   }
 
   /** @param open Absent while the guest is off. */
-  async change(vm: VmId, changes: readonly DiskChange[], open?: OpenDisks): Promise<void> {
+  async change(vm: VmId, changes: readonly DiskChange[], open?: OpenDisks, renewal?: string): Promise<void> {
     const [folder, old] = [join(this.#folders.vms, vm), this.vms.get(vm)]
     if (old === undefined) throw new GodwitError({ code: 'NOT_FOUND', what: 'disk', name: vm })
     if (open === undefined) await refuseInUse(vm, folder, old, 'changed')
@@ -368,6 +370,7 @@ class DiskFiles {
         ...(isAdded ? { later: 'added' } : { later: 'replaced', madeFrom: madeFrom(before) }),
       }
     }
+    if (renewal !== undefined) for (const [slot, disk] of disks.entries()) disks[slot] = { ...disk, renewal }
     await syncFolder(folder)
     await writeRecord(folder, { version: 1, disks, origin: this.origins.get(vm), swap })
     this.vms.set(vm, disks)

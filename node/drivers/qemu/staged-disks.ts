@@ -44,6 +44,8 @@ export type Disk = {
   readonly madeFrom?: ImageId | undefined
   /** It was made from `image` after the others. One that has replaced a disk keeps the `madeFrom` of that disk. */
   readonly later?: 'added' | 'replaced' | undefined
+  /** The newest renewal of its VM's disks. */
+  readonly renewal?: string | undefined
 }
 
 type StagedDisk = {

@@ -35,6 +35,7 @@ export const POINT_COMMANDS = {
       vm.epoch = nextPlacement(vm.epoch, generationOf(state))
       vm.spec = command.spec
       vm.disks = command.disks
+      delete vm.renewal
       return ok(vm.epoch)
     },
   }),
@@ -65,6 +66,7 @@ export const POINT_COMMANDS = {
       vm.origin = command.origin
       vm.spec = command.spec
       vm.disks = command.disks
+      delete vm.renewal
       return ok(vm.epoch)
     },
   }),

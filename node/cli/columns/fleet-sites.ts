@@ -1,0 +1,30 @@
+/** What `fleet show` prints. */
+import type { FleetSite } from '../../rpc/operations/fleet-sites.ts'
+import { type View, view } from './column.ts'
+
+const print = (value: unknown): string => (value === null ? 'absent' : JSON.stringify(value))
+
+/** By the `kind` of an envelope. */
+export const FLEET_SITES: Readonly<Record<string, View>> = {
+  'fleet-site': {
+    ...view<FleetSite>('name', [
+      'name',
+      'site',
+      'revision',
+      'target',
+      'state',
+      { key: 'why', isSparse: true, value: (v) => v.why || null },
+      { key: 'failed', isSparse: true, value: (v) => v.failed || null },
+    ]),
+    sections: (v: FleetSite) => ({
+      vms: v.vms.map(({ name, phase, revision, wanted }) => [name, `revision ${revision}`, phase, wanted]),
+      'changed at the site': v.changes.map(({ conflict, files, key, site, vm }) => [
+        vm,
+        key,
+        print(site),
+        `files: ${print(files)}`,
+        conflict ? 'conflict' : '',
+      ]),
+    }),
+  },
+}

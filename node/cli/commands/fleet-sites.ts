@@ -1,0 +1,93 @@
+/** Commands for a fleet at one site. Typed there, they work while it is cut off. */
+import type { Params } from '../../rpc/operations.ts'
+import type { Command } from '../command.ts'
+import { confirmed, DRY_RUN, YES } from '../confirmation.ts'
+import type { Session } from '../session.ts'
+import { FLEET, resumeRollout } from './rollouts.ts'
+
+type Order = Params<'fleet.order'>['order']
+
+const SITE = { flags: '--site <site>', summary: "the site; default: this peer's", complete: 'site' } as const
+const ORDER = { arguments: [FLEET], options: [SITE, DRY_RUN], timeout: '1m' } as const
+
+export const FLEET_SITE_COMMANDS: readonly Command[] = [
+  {
+    name: 'fleet show',
+    summary: 'Show a fleet at one site: its VMs, and what was changed there',
+    arguments: [FLEET],
+    options: [SITE],
+    examples: [['fleet show till --site shop-17', 'with both values of each conflict']],
+    timeout: '20s',
+    async run(session) {
+      await session.print('fleet-site', 'fleet.site', named(session))
+      return 0
+    },
+  },
+  {
+    ...ORDER,
+    name: 'fleet hold',
+    summary: 'Keep a site as it is, until `fleet resume --site`',
+    examples: [['fleet hold till --site shop-17', 'during stocktaking; rollouts go on without it']],
+    run: (session) => order(session, 'hold'),
+  },
+  {
+    ...ORDER,
+    name: 'fleet resume',
+    summary: 'Let a paused rollout go on, or with --site a site that is held or has failed',
+    options: [
+      { ...SITE, summary: 'end the hold of this site, and try a revision again that has failed there' },
+      DRY_RUN,
+    ],
+    examples: [['fleet resume till --site shop-17', 'it takes the current revision in its next hours']],
+    run: (session) =>
+      session.text('site') === undefined
+        ? resumeRollout(session, session.word('fleet'))
+        : order(session, 'resume'),
+  },
+  {
+    ...ORDER,
+    name: 'fleet reset',
+    summary: 'Drop what was changed at a site, and create deleted VMs again',
+    about: 'Disks and names stay. As after `vm set`, a guest gets other hardware at its next start.',
+    options: [SITE, YES, DRY_RUN],
+    examples: [['fleet reset till --site shop-17 --yes', 'the files win; the journal keeps both values']],
+    run: (session) => order(session, 'reset', 'Drop what was changed at the site?'),
+  },
+  {
+    ...ORDER,
+    name: 'fleet adopt',
+    summary: "Make a site's own VM of that name part of the fleet",
+    about:
+      'Its next update replaces its system disks, after a snapshot. What else differs from the files counts as changed at the site.',
+    options: [SITE, YES, DRY_RUN],
+    examples: [['fleet adopt till --site shop-17 --yes', 'its data disks stay']],
+    run: (session) => order(session, 'adopt', 'Let the fleet replace the system disks of the VM?'),
+  },
+  {
+    ...ORDER,
+    name: 'fleet release',
+    summary: "Make the fleet's VMs at a site ordinary VMs",
+    examples: [
+      ['fleet release till --site shop-17', 'they run on, get no updates, and may move to other sites'],
+    ],
+    run: (session) => order(session, 'release'),
+  },
+]
+
+function named(session: Session): Params<'fleet.site'> {
+  const site = session.text('site')
+  return { name: session.word('fleet'), ...(site !== undefined && { site }) }
+}
+
+async function order(session: Session, verb: Order, question?: string): Promise<number> {
+  const [params, dryRun] = [named(session), session.has('dryRun')]
+  if (
+    question !== undefined &&
+    !dryRun &&
+    !(await confirmed(session, `fleet ${verb} ${params.name}`, question))
+  )
+    return 1
+  await session.print('fleet-site', 'fleet.order', { ...params, order: verb, dryRun })
+  if (dryRun) session.note('nothing was changed')
+  return 0
+}

@@ -1,0 +1,160 @@
+/**
+ * What a site has changed on a VM of a fleet, and how that meets a new revision: a three-way merge of specs. Pure.
+ *
+ * No command records a change. It is whatever differs from the VM's *base*, the spec that the files alone would give it. An update
+ * *notes* each, so that it outlasts a revision that happens to have the same value.
+ *
+ * Invariants: a local change ends only by a lock or a reset. No disk is removed or shrinks, and only a system disk gets another image.
+ */
+import { isDeepStrictEqual as isSame } from 'node:util'
+import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
+import type { Member } from '../state/site-fleets.ts'
+import { diskIn, plainly, slotted, type SlottedDisk } from '../vm/disk-slots.ts'
+import { type VmSpec, vmSpec } from '../vm/spec.ts'
+import { specOf } from '../vm/stored-spec.ts'
+import { withoutUserData } from '../vm/withheld-user-data.ts'
+
+/** `null`: the key is absent. `was`: what the files had when the change was made. */
+export type LocalChange = {
+  readonly key: string
+  readonly site: unknown
+  readonly files: unknown
+  readonly was: unknown
+}
+type Known = Pick<Member, 'has' | 'noted' | 'systems'>
+
+/** Merged key by key. Any other value is one. */
+const MAPS = ['labels', 'placement', 'protect']
+
+export const baseOf = ({ has }: Pick<Member, 'has'>): VmSpec => specOf({ spec: has.base })
+
+export const isConflict = ({ files, site, was }: LocalChange): boolean =>
+  !isSame(files, was) && !isSame(files, site)
+
+export const isUnder = (keys: readonly string[], key: string): boolean =>
+  keys.some((each) => key === each || key.startsWith(`${each}.`))
+
+/** A lock or a reset cannot take back a disk, and other VMs may depend on a name. */
+export const isLasting = (key: string): boolean => isUnder(['disks', 'name'], key)
+
+export function localChanges(member: Known, spec: VmSpec): LocalChange[] {
+  const noted = JSON.parse(member.noted) as LocalChange[]
+  const [base, own] = [flat(baseOf(member)), flat(spec)]
+  return [...new Set([...base.keys(), ...own.keys(), ...noted.map(({ key }) => key)])].flatMap((key) => {
+    const [site, files] = [own.get(key) ?? null, base.get(key) ?? null]
+    const note = noted.find((each) => each.key === key && isSame(each.site, site))
+    return note === undefined && isSame(site, files)
+      ? []
+      : [{ key, site, files, was: note ? note.was : files }]
+  })
+}
+
+export type Merged = {
+  /** Without its user data. */
+  readonly spec: VmSpec
+  readonly base: VmSpec
+  readonly noted: string
+  readonly dropped: readonly LocalChange[]
+}
+
+/**
+ * @param next Its disks with an image have their `source`.
+ * @param replace The slots that get the image of `next`.
+ * @param drops Keys for which `next` wins.
+ */
+export function merged(
+  member: Known,
+  own: VmSpec,
+  next: VmSpec,
+  replace: readonly number[],
+  drops: readonly string[],
+): Outcome<Merged> {
+  const taken = slotted(own).find(({ slot }) => replace.includes(slot) && !isSystem(member, own, slot))
+  if (taken !== undefined)
+    return failed({
+      code: 'USAGE',
+      why: `disk ${taken.slot} of ${own.name} is no system disk of the fleet, so it is not replaced`,
+    })
+  const changes = localChanges(member, own).filter(({ key }) => !isUnder(['disks'], key))
+  const dropped = changes.filter(({ key }) => isUnder(drops, key) && !isLasting(key))
+  const kept = changes.filter((each) => !dropped.includes(each))
+  const values = flat(next)
+  for (const { key, site } of kept) values.set(key, site)
+  const base = baseOf(member)
+  const disks = mergedDisks(base, own, next, replace)
+  const removedDisks = own.removedDisks?.filter(({ slot }) => disks.every((disk) => disk.slot !== slot)) ?? []
+  const parsed = vmSpec.safeParse({
+    ...nested(values),
+    name: own.name,
+    ...(next.cloudInit && { cloudInit: withoutUserData(next).cloudInit }),
+    ...(removedDisks.length > 0 ? { disks, removedDisks } : { disks: plainly(disks) }),
+  })
+  if (!parsed.success) {
+    const [issue] = parsed.error.issues
+    return failed({
+      code: 'USAGE',
+      why: `the changes of ${own.name} do not fit the files: ${issue?.path.join('.')}: ${issue?.message}`,
+    })
+  }
+  return ok({
+    spec: parsed.data,
+    base: { ...next, disks: mergedDisks(base, base, next, replace) },
+    noted: JSON.stringify(kept),
+    dropped: dropped.map((each) => ({ ...each, files: values.get(each.key) ?? null })),
+  })
+}
+
+export const isSystem = ({ systems }: Known, spec: VmSpec, slot: number): boolean =>
+  systemsIn(spec, [slot]).some((each) => systems.includes(each))
+
+/** For `systems` of a member. */
+export const systemsIn = (spec: Pick<VmSpec, 'disks'>, replace: readonly number[]): string[] =>
+  slotted(spec).flatMap(({ image = '', slot }) =>
+    replace.includes(slot) ? `${slot} ${image}`.slice(0, 64) : [],
+  )
+
+export function mergedDisks(
+  base: VmSpec,
+  own: VmSpec,
+  next: VmSpec,
+  replace: readonly number[],
+): SlottedDisk[] {
+  const present = slotted(own).map((disk): SlottedDisk => {
+    const [was, wanted] = [diskIn(base, disk.slot), diskIn(next, disk.slot)]
+    if (was === undefined || wanted === undefined || (wanted.media ?? 'disk') !== (disk.media ?? 'disk'))
+      return disk
+    if (disk.media === 'cdrom') return disk.image === was.image && disk.image !== wanted.image ? wanted : disk
+    const sizeMiB = Math.max(disk.sizeMiB ?? 0, wanted.sizeMiB ?? 0)
+    const isNew = replace.includes(disk.slot) && disk.image !== wanted.image
+    return { ...(isNew ? wanted : disk), ...(sizeMiB > 0 && { sizeMiB }) }
+  })
+  // One that the base has was removed at the site.
+  return [...present, ...slotted(next).filter(({ slot }) => !diskIn(own, slot) && !diskIn(base, slot))]
+}
+
+/** The keys whose values differ. */
+export function keysBetween(one: VmSpec, other: VmSpec): string[] {
+  const [a, b] = [flat(one), flat(other)]
+  return [...new Set([...a.keys(), ...b.keys()])].filter((key) => !isSame(a.get(key), b.get(key)))
+}
+
+function flat({ cloudInit: _, removedDisks: __, disks, ...spec }: VmSpec): Map<string, unknown> {
+  const values = new Map<string, unknown>()
+  for (const [key, value] of Object.entries(spec)) {
+    const inner = MAPS.includes(key) ? Object.entries(value ?? {}) : []
+    for (const [part, each] of inner) values.set(`${key}.${part}`, each)
+    if (inner.length === 0 && key !== 'labels') values.set(key, value)
+  }
+  for (const { slot, source: _source, ...disk } of slotted({ disks })) values.set(`disks.${slot}`, disk)
+  return values
+}
+
+function nested(values: ReadonlyMap<string, unknown>): Record<string, unknown> {
+  const spec: Record<string, unknown> = {}
+  for (const [path, value] of values) {
+    const [key = '', ...rest] = path.split('.')
+    if (value === null) continue
+    spec[key] = rest.length === 0 ? value : { ...(spec[key] as object), [rest.join('.')]: value }
+  }
+  return spec
+}

@@ -1,0 +1,259 @@
+/**
+ * What a site's leader does next for one fleet, and what it reports. Pure: node/api/fleets/site-fleet.ts performs the steps, and asks again.
+ *
+ *   fetch the images ─▶ wait for the hours ─▶ a candidate: ask the mesh ─▶ make a recovery point ─▶ one entry (members.ts) ─▶ checks
+ *
+ * Invariants: one VM is down at a time. A candidate begins only right after the mesh has confirmed it. What has failed is not tried again
+ * unasked. Nothing deletes a VM.
+ */
+import type { DiskState } from '../../protocols/disk-state.ts'
+import { describeFailure } from '../../protocols/errors.ts'
+import type { FleetReport, SiteFleetState } from '../../protocols/fleets.ts'
+import type { PeerId } from '../../protocols/ids.ts'
+import type { Outcome } from '../../protocols/outcome.ts'
+import { isActive, type WallTime } from '../../protocols/rate/schedule.ts'
+import type { Head, Member, SiteFleet } from '../state/site-fleets.ts'
+import { deletedUnder, type SiteState, type SiteVm } from '../state/site.ts'
+import { countOf } from './counts.ts'
+import { isConflict, isLasting, isUnder } from './local-changes.ts'
+import {
+  changesOf,
+  created,
+  type Entry,
+  isToRun,
+  nameOf,
+  newMember,
+  type Placed,
+  placedIn,
+  relabelled,
+  returned,
+  settled,
+  spared,
+  type Target,
+  targetOf,
+  unchanged,
+  updated,
+} from './members.ts'
+
+/** What the checks of a VM have said in its present edition. Time in which its host did not answer counts for neither. */
+export type Trial = {
+  /** In all. */
+  readonly failingMs: number
+  /** Without a break; undefined while they do not pass. */
+  readonly passingMs: number | undefined
+  readonly why: string
+  /** The renewal that its host has carried out, and the disks of its snapshot. */
+  readonly renewed?: string | undefined
+  readonly saved?: DiskState | undefined
+}
+
+export type Facts = {
+  readonly site: string
+  readonly time: () => WallTime
+  readonly newId: () => string
+  /** The mesh offers another revision than the target. */
+  readonly isOutdated: boolean
+  /** A moment ago the mesh's leader had the target open for this site. */
+  readonly isConfirmed: boolean
+  readonly isPaused: boolean
+  readonly loads: readonly number[]
+  /** Without a host: one that may get a new VM. */
+  hasImages(host: PeerId | undefined): boolean
+  pointOf(vm: SiteVm): DiskState | undefined
+  trialOf(member: Member): Trial | undefined
+}
+
+export type Step =
+  | { readonly kind: 'commit'; readonly entry: Entry }
+  | { readonly kind: 'fetch'; readonly host: PeerId | undefined }
+  | { readonly kind: 'confirm' }
+  | { readonly kind: 'point'; readonly vm: SiteVm; readonly spec: string }
+  | { readonly kind: 'create'; readonly member: Member }
+  | { readonly kind: 'check'; readonly placed: Placed }
+
+type Progress = { readonly state: SiteFleetState; readonly why?: string; readonly step?: Step | undefined }
+type Scene = {
+  readonly site: SiteState
+  readonly fleet: SiteFleet
+  readonly all: readonly Placed[]
+  readonly facts: Facts
+}
+
+const commit = (entry: Entry): Step => ({ kind: 'commit', entry })
+
+/** `upkeep` goes on whatever holds up the `update`. */
+export function stepsOf(
+  site: SiteState,
+  fleet: SiteFleet,
+  facts: Facts,
+): { upkeep: Map<string, Step | undefined>; update: Step | undefined; report: FleetReport } {
+  const [all, target, { head }] = [placedIn(site, fleet), targetOf(fleet.head), fleet]
+  const scene = { site, fleet, all, facts }
+  const upkeep = new Map(all.map((each) => [each.vm.name, upkeepOf(scene, each)]))
+  const count =
+    target && !head.target?.isPruned ? countOf(target.count, head.count, facts.loads, facts.time) : head.count
+  if (count !== head.count) upkeep.set('the count', commit({ head: { ...head, count } }))
+  const { step, ...progress } = progressOf(scene, target)
+  const changes = all.flatMap(changesOf)
+  const conflicts = changes.filter(isConflict).length
+  const counted = all.filter(({ member }) => member.index < (target?.count.max ?? 0))
+  const report = {
+    name: fleet.name,
+    revision: counted.length === 0 ? 0 : Math.min(...counted.map(({ member }) => member.has.revision)),
+    target: head.target?.revision ?? 0,
+    ...progress,
+    running: all.filter(({ vm }) => vm.wanted === 'running').length,
+    ...(changes.length > 0 && { changes: changes.length }),
+    ...(conflicts > 0 && { conflicts }),
+  }
+  return { upkeep, update: count === head.count ? step : undefined, report }
+}
+
+const isOnTrial = (placed: Placed): boolean =>
+  ['checking', 'baking', 'returning'].includes(placed.member.phase) &&
+  (isToRun(placed) || placed.vm.renewal !== undefined)
+
+const isDown = (placed: Placed): boolean =>
+  placed.member.phase === 'creating' || (isOnTrial(placed) && placed.member.phase !== 'baking')
+
+function upkeepOf(scene: Scene, placed: Placed): Step | undefined {
+  const [{ facts }, { head }] = [scene, scene.fleet]
+  const { member, vm } = placed
+  const { before, has, phase } = member
+  if (phase === 'creating') return commit(created(placed))
+  if (vm.move !== undefined) return undefined
+  if (member.isSpare !== member.index >= head.count) return commit(spared(placed, !member.isSpare))
+  // Its staff may repair a VM that is stuck. A hold also keeps the way back from undoing their work.
+  if (
+    vm.renewal === undefined &&
+    (head.isHeld || !(isOnTrial(placed) || (phase === 'stuck' && isToRun(placed))))
+  )
+    return undefined
+  const { failingMs = 0, passingMs, renewed, saved, why = '' } = facts.trialOf(member) ?? {}
+  if (saved !== undefined && before !== undefined && before.renewal === vm.renewal?.id)
+    return commit({ member: { ...member, before: { ...before, disks: [...saved], renewal: '' } } })
+  if (vm.renewal !== undefined && renewed === vm.renewal.id) {
+    const { renewal: _, ...change } = unchanged(vm)
+    return commit({ change })
+  }
+  if (passingMs !== undefined && (phase !== 'baking' || passingMs >= has.bakeMs))
+    return commit({ member: { ...member, phase: phase === 'checking' ? 'baking' : 'done' } })
+  if (passingMs !== undefined || failingMs < has.deadlineMs || phase === 'stuck' || head.isHeld)
+    return { kind: 'check', placed }
+  if (phase === 'returning') return commit({ member: { ...member, phase: 'stuck' } })
+  const failed = { revision: has.revision, digest: has.digest, why: `${vm.name}: ${why}`.slice(0, 300) }
+  return commit({ ...wayBack(scene, placed), head: { ...head, failed } })
+}
+
+function wayBack({ facts, site }: Scene, placed: Placed): Entry {
+  const back = returned(site, placed, facts.newId())
+  return back.ok ? back.value : settled(placed.member, 'stuck')
+}
+
+/** A later candidate that makes the same VM is a request to try again. */
+const hasFailed = ({ failed, target }: Head, { digest, revision }: Target): boolean =>
+  failed?.digest === digest && (failed.revision === revision || target?.isProven === true)
+
+function progressOf(scene: Scene, target: Target | undefined): Progress {
+  const { all, fleet } = scene
+  const { head } = fleet
+  if (head.isHeld) return { state: 'held' }
+  if (head.target?.isPruned === true) return pruning(scene, target)
+  if (target === undefined) return { state: 'fetching' }
+  const counted = all.filter(({ member }) => member.index < target.count.max)
+  const why = head.failed?.why ?? ''
+  const isStuck = counted.some(
+    ({ member }) => member.phase === 'stuck' && member.has.digest !== head.failed?.digest,
+  )
+  const follower = all.find(
+    ({ member }) =>
+      member.before &&
+      member.has.revision === head.failed?.revision &&
+      member.has.digest === head.failed.digest,
+  )
+  if (hasFailed(head, target) || follower !== undefined) {
+    const step = follower && !all.some(isDown) ? commit(wayBack(scene, follower)) : undefined
+    return hasFailed(head, target)
+      ? { state: isStuck ? 'stuck' : 'failed', why, step }
+      : { state: 'updating', step }
+  }
+  const isBehind = (each: Placed): boolean =>
+    each.member.has.digest !== target.digest ||
+    changesOf(each).some(({ key }) => isUnder(target.locked, key) && !isLasting(key))
+  const same = counted.find((each) => !isBehind(each) && each.member.has.revision !== target.revision)
+  if (same !== undefined) return { state: 'updating', step: commit(relabelled(same.member, target)) }
+  if (all.some(isDown)) return { state: 'updating' }
+  // Those that run come first, because only they can show a fault.
+  const behind = counted.filter(isBehind)
+  const next = behind.find(isToRun) ?? behind[0]
+  const work = next === undefined ? creating(scene, target) : updating(scene, target, next)
+  if (work !== undefined) return work
+  if (counted.some(({ member }) => member.phase === 'stuck')) return { state: 'stuck', why }
+  if (counted.some(isOnTrial)) return { state: 'baking' }
+  if (counted.length === 0) return { state: 'left' }
+  const proven = counted.filter(({ member }) => member.phase === 'done').map(({ member }) => member)
+  if (proven.length === 0) return { state: 'stopped' }
+  const returnable = proven.find(({ before }) => before !== undefined)
+  return { state: 'current', step: returnable && commit(settled(returnable, 'done')) }
+}
+
+function updating(scene: Scene, target: Target, placed: Placed): Progress {
+  const [{ facts }, { member, vm }] = [scene, placed]
+  if (!facts.hasImages(vm.host)) return { state: 'fetching', step: { kind: 'fetch', host: vm.host } }
+  const wait = waiting(scene, isToRun(placed) && member.phase !== 'stuck' ? target : undefined)
+  if (wait !== undefined) return wait
+  if (vm.move !== undefined) return { state: 'waiting', why: `${vm.name} is being moved` }
+  const point = facts.pointOf(vm)
+  return unlessBlocked(updated(placed, target, facts.newId(), point ?? []), (entry) =>
+    point === undefined ? { kind: 'point', vm, spec: entry.change.spec ?? vm.spec } : commit(entry),
+  )
+}
+
+/** The member is in the log before its VM, so a new leader creates no second one. */
+function creating(scene: Scene, target: Target): Progress | undefined {
+  const { facts, fleet, site } = scene
+  for (let index = 0; index < target.count.max; index++) {
+    const member = fleet.members.find((each) => each.index === index)
+    if (member && (member.phase !== 'creating' || site.vms[member.vm] || deletedUnder(site, member.vm)))
+      continue
+    const name = nameOf(fleet.name, index)
+    if (Object.values(site.vms).some((vm) => vm.name === name))
+      return {
+        state: 'blocked',
+        why: `the site has its own VM ${name}: rename it, or use \`godwit fleet adopt\``,
+      }
+    if (!facts.hasImages(undefined)) return { state: 'fetching', step: { kind: 'fetch', host: undefined } }
+    const step: Step =
+      member?.has.revision === target.revision && member.has.digest === target.digest
+        ? { kind: 'create', member }
+        : commit({
+            member: newMember(target, index, `${facts.site}-${facts.newId()}`, index >= fleet.head.count),
+          })
+    return waiting(scene, undefined) ?? { state: 'updating', step }
+  }
+  return undefined
+}
+
+/** A VM that the site has changed is the site's own from then on. */
+function pruning(scene: Scene, last: Target | undefined): Progress {
+  const { all, fleet } = scene
+  if (fleet.head.count === 0)
+    return { state: all.every(({ member }) => member.isSpare) ? 'pruned' : 'updating' }
+  const changed = all.find((each) => changesOf(each).length > 0)
+  const entry: Entry = changed ? settled(changed.member, 'released') : { head: { ...fleet.head, count: 0 } }
+  if (all.some(isDown)) return { state: 'updating' }
+  return waiting(scene, last) ?? { state: 'updating', step: commit(entry) }
+}
+
+function waiting({ facts, fleet }: Scene, hours: Pick<Target, 'window'> | undefined): Progress | undefined {
+  if (facts.isOutdated || (hours?.window && !isActive(hours.window, facts.time())))
+    return { state: 'waiting' }
+  if (fleet.head.target?.isProven === true) return undefined
+  if (facts.isPaused) return { state: 'waiting', why: 'its rollout does not go on' }
+  return facts.isConfirmed ? undefined : { state: 'waiting', step: { kind: 'confirm' } }
+}
+
+const unlessBlocked = <T>(outcome: Outcome<T>, step: (value: T) => Step): Progress =>
+  outcome.ok
+    ? { state: 'updating', step: step(outcome.value) }
+    : { state: 'blocked', why: describeFailure(outcome.failure) }

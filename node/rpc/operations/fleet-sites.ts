@@ -1,0 +1,84 @@
+/** Operations on a fleet at one site, and what that site's leader asks its hosts. */
+import { z } from 'zod'
+import {
+  CHECK_LENGTH_MAX,
+  CHECKS_MAX,
+  DISKS_MAX,
+  IMAGE_BYTES_MAX,
+  SOURCES_MAX,
+} from '../../../protocols/limits.ts'
+import { flag, IMAGE_ID, named, type Rows, typedName, VM_ID } from './row.ts'
+
+const atSite = named.extend({ site: typedName.optional().describe("this peer's site when absent") })
+
+const fleetSite = z.object({
+  name: z.string(),
+  site: z.string(),
+  revision: z.number().describe('the oldest that one of its VMs has; 0: none'),
+  target: z.number(),
+  state: z.string(),
+  why: z.string(),
+  failed: z.string().describe('the last revision that has failed here, and why'),
+  vms: z.array(
+    z.object({
+      id: z.string(),
+      name: z.string(),
+      revision: z.number(),
+      phase: z.string(),
+      wanted: z.string(),
+    }),
+  ),
+  changes: z.array(
+    z.object({
+      vm: z.string(),
+      key: z.string(),
+      site: z.unknown().describe('the value that counts; null: absent'),
+      files: z.unknown(),
+      conflict: z.boolean().describe('the files have changed this key since'),
+    }),
+  ),
+})
+export type FleetSite = z.infer<typeof fleetSite>
+
+export const FLEET_SITE_OPERATIONS = {
+  'fleet.site': { params: atSite, answer: fleetSite, kind: 'fleet-site', changes: false, askers: 'mesh' },
+  'fleet.order': {
+    params: atSite.extend({ order: z.enum(['hold', 'resume', 'reset', 'adopt', 'release']), dryRun: flag }),
+    answer: fleetSite,
+    kind: 'fleet-site',
+    changes: true,
+    askers: 'mesh',
+  },
+} as const satisfies Rows
+
+const vm = z.strictObject({ name: z.string().regex(VM_ID) })
+const disks = z
+  .array(z.object({ image: z.string().regex(IMAGE_ID), bytes: z.int().min(0).max(IMAGE_BYTES_MAX) }))
+  .max(DISKS_MAX)
+
+/** The first two start work that may take hours. They are asked again until it is done. */
+export const FLEET_SITE_QUESTIONS = {
+  'fleet.fetch': {
+    params: named.extend({
+      images: disks,
+      holders: z.array(typedName).max(SOURCES_MAX),
+      isNext: z.boolean(),
+    }),
+    answer: z.object({ isDone: z.boolean() }),
+    askers: 'site',
+  },
+  'fleet.point': { params: vm, answer: z.object({ disks: disks.optional() }), askers: 'site' },
+  /** `why`: empty if the checks pass; absent while that cannot be said. */
+  'fleet.check': {
+    params: vm.extend({
+      checks: z.array(z.string().max(CHECK_LENGTH_MAX)).max(2 * CHECKS_MAX),
+      renewal: z.string().max(26).optional(),
+    }),
+    answer: z.object({
+      why: z.string().max(300).optional(),
+      renewed: z.string().max(26).optional(),
+      saved: disks.optional(),
+    }),
+    askers: 'site',
+  },
+} as const
