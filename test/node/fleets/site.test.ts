@@ -1,0 +1,222 @@
+/** What a site does with its fleet, in a simulated mesh. A simulated guest counts on its first disk, so that is the data disk. */
+import test from 'ava'
+import { fleetAt } from '../../../node/state/site-fleets.ts'
+import { specOf } from '../../../node/vm/stored-spec.ts'
+import { specNamed } from '../../../simulator/operators.ts'
+import { Mesh } from '../mesh.ts'
+import { publish } from './publish.ts'
+
+class Shop extends Mesh {
+  /** Whose copy of the site's log is read. */
+  at = 'bb-1'
+
+  constructor(peers = 1) {
+    super([{ name: 'aa', peers: 1 }, { name: 'bb', peers }])
+    for (const name of ['next', 'broken']) this.ask('aa-1', 'image.import', { name, path: `${name}.raw`, format: 'raw' })
+    this.run(2_000)
+  }
+
+  offer(image, { vm = {}, update = {}, ...rest } = {}) {
+    const template = {
+      fleet: 'till',
+      vm: { memory: '256MiB', disks: [{ image: 'base' }, { image, replace: true }], ...vm },
+      update: { checks: ['selftest'], deadline: '10s', bake: '3s', ...update },
+      ...rest,
+    }
+    return publish(this, { template, sites: { bb: { values: { name: 'bb' }, wave: 1 } } })
+  }
+
+  rollOut(image, more) {
+    const { number } = this.offer(image, more)
+    this.reports('current', number)
+    this.ends('stable')
+  }
+
+  get state() {
+    return this.context(this.at).agreement.site.state
+  }
+
+  get report() {
+    return fleetAt(this.state, 'till').head.report
+  }
+
+  reports(state, target, ms = 90_000) {
+    for (let waited = 0; this.report?.state !== state || this.report.target !== target; waited += 100) {
+      if (waited > ms) throw new Error(`not ${state} with ${target}: ${JSON.stringify(this.show())}`)
+      this.run(100)
+    }
+  }
+
+  ends(end) {
+    this.until(end, () => this.context('aa-1').agreement.mesh.state.fleets.till.revisions.at(-1).end === end, 90_000)
+  }
+
+  named(name = 'till') {
+    return Object.values(this.state.vms).find((vm) => vm.name === name)
+  }
+
+  system(name) {
+    const { host, id } = this.named(name)
+    const { image } = this.host(host).disks.stateOf(id)[1]
+    return Object.values(this.context('aa-1').agreement.site.state.images).find((each) => each.image === image)?.name
+  }
+
+  set(changes) {
+    return this.answer(this.at, 'vm.set', { name: 'till', changes, dryRun: false })
+  }
+
+  show() {
+    return this.value('aa-1', 'fleet.site', { name: 'till', site: 'bb' })
+  }
+
+  order(order) {
+    return this.value('aa-1', 'fleet.order', { name: 'till', site: 'bb', order, dryRun: false })
+  }
+
+  power(verb, name = 'till') {
+    this.value(this.at, `vm.${verb}`, { name, ...(verb === 'stop' && { kill: false }) })
+  }
+}
+
+test('a good, a broken and a good revision keep the data disk and what the staff have changed', (t) => {
+  const shop = new Shop()
+  shop.rollOut('base')
+  const { id } = shop.named()
+  shop.run(20_000)
+  const [{ count }] = shop.guests()
+  t.true(shop.set({ memoryMiB: 1024 }).ok)
+
+  shop.offer('broken', { vm: { cpus: 2 } })
+  shop.ends('withdrawn')
+  shop.reports('current', 1)
+  t.is(shop.system(), 'base')
+  t.like(specOf(shop.named()), { cpus: 1, memoryMiB: 1024 })
+  t.regex(shop.show().failed, /^revision 2: till: command 1/)
+
+  shop.rollOut('next', { vm: { cpus: 2, memory: '512MiB' } })
+  t.is(shop.system(), 'next')
+  t.like(specOf(shop.named()), { cpus: 2, memoryMiB: 1024 })
+  t.true(shop.guests()[0].count > count && shop.guests()[0].vm === id)
+  t.deepEqual(shop.show().changes, [{ vm: 'till', key: 'memoryMiB', site: 1024, files: 512, conflict: true }])
+  t.deepEqual(
+    shop.context('bb-1').points.holdings.of(id).flatMap(({ point }) => point.description ?? []),
+    ['before revision 2', 'revision 2, which has failed', 'before revision 3'],
+  )
+
+  // The files have the same value for a while.
+  shop.rollOut('next', { vm: { memory: '1GiB' } })
+  shop.rollOut('next')
+  t.is(specOf(shop.named()).memoryMiB, 1024)
+  t.deepEqual(shop.order('reset').changes, [])
+  t.is(specOf(shop.named()).memoryMiB, 256)
+
+  t.true(shop.set({ cpus: 3 }).ok)
+  shop.rollOut('next', { locked: ['cpus'] })
+  t.is(specOf(shop.named()).cpus, 1)
+  t.like(shop.set({ cpus: 3 }), { failure: { why: 'fleet till locks cpus of till' } })
+})
+
+test('a VM that is held, stopped, deleted, released or pruned', (t) => {
+  const shop = new Shop()
+  shop.rollOut('base')
+  shop.order('hold')
+  shop.offer('next')
+  shop.reports('held', 2)
+  shop.power('stop')
+  t.is(shop.system(), 'base')
+  shop.order('resume')
+  shop.reports('stopped', 2)
+  t.deepEqual([shop.system(), shop.guests()], ['next', []])
+  shop.power('start')
+  shop.reports('current', 2)
+
+  shop.value('bb-1', 'vm.delete', { name: 'till', force: false })
+  shop.reports('left', 2)
+  shop.order('reset')
+  shop.reports('current', 2)
+
+  const move = () => shop.answer('bb-1', 'vm.forecast', { name: 'till', to: 'aa-1', mode: 'cold' })
+  t.like(move(), { failure: { why: 'fleet till keeps it at its site' } })
+  t.is(shop.order('release').state, 'left')
+  t.true(move().ok)
+  shop.order('adopt')
+
+  const prune = () => publish(shop, { template: {}, sites: {}, pruned: { bb: { wave: 1 } } }).number
+  shop.reports('pruned', prune())
+  shop.run(3_000)
+  t.deepEqual([shop.system(), shop.guests()], ['next', []])
+  shop.rollOut('next')
+  t.true(shop.set({ cpus: 2 }).ok)
+  shop.reports('pruned', prune())
+  t.like(shop.show().vms[0], { phase: 'released', wanted: 'running' })
+})
+
+test("a site's own VM of that name is left alone until it is adopted, and no data disk is replaced", (t) => {
+  const shop = new Shop()
+  const spec = { ...specNamed('till'), cpus: 2, disks: [{ image: 'base' }, { image: 'base' }] }
+  const { id } = shop.value('aa-1', 'vm.create', { spec, site: 'bb', start: true, dryRun: false })
+  shop.offer('next')
+  shop.reports('blocked', 1)
+  t.regex(shop.report.why, /fleet adopt/)
+  shop.order('adopt')
+  shop.reports('current', 1)
+  t.deepEqual([shop.named().id, shop.system(), specOf(shop.named()).cpus], [id, 'next', 2])
+  shop.offer('next', { vm: { disks: [{ image: 'next', replace: true }, { image: 'next' }] } })
+  shop.reports('blocked', 2)
+  t.regex(shop.report.why, /disk 0 of till is no system disk/)
+})
+
+test('several VMs are updated in turn, and follow the load and the hours', (t) => {
+  const shop = new Shop()
+  shop.rollOut('base', { count: 3 })
+  let fewest = 3
+  shop.offer('next', { count: 3 })
+  const isDone = () => {
+    fewest = Math.min(fewest, shop.guests().length)
+    return shop.report.revision === 2 && shop.report.state === 'current'
+  }
+  shop.until('all are updated', isDone, 90_000)
+  t.deepEqual([fewest, shop.system('till-3')], [2, 'next'])
+
+  const minute = shop.context('bb-1').config.limits.wallTime(shop.context('bb-1').ports.clock.wallMs()).minute
+  const time = (later) => new Date((minute + later) * 60_000).toISOString().slice(11, 16)
+  // A simulated guest is busy for a twentieth of the time.
+  const count = { min: 1, max: 3, cpu: '3%', hours: `${time(2)}-${time(60)}` }
+  shop.offer('base', { count, update: { window: `${time(600)}-${time(660)}` } })
+  shop.reports('waiting', 3)
+  shop.run(5_000)
+  t.deepEqual([shop.guests().length, shop.system()], [1, 'next'])
+  shop.until('the load starts another', () => shop.guests().length === 2, 200_000)
+})
+
+test('an update ends although the peer is killed after every entry', (t) => {
+  const shop = new Shop()
+  shop.rollOut('base')
+  shop.offer('next')
+  const version = () => fleetAt(shop.state, 'till').version
+  for (let kills = 0; kills < 30 && !(shop.report?.revision === 2 && shop.report.state === 'current'); kills++) {
+    const before = version()
+    shop.until('an entry', () => version() > before, 90_000)
+    shop.run(20)
+    shop.host('bb-1').kill()
+    shop.host('bb-1').start()
+    shop.until('it is ready', () => shop.host('bb-1').node?.ready() === true)
+  }
+  t.like(shop.report, { revision: 2, state: 'current' })
+  t.deepEqual([shop.system(), shop.guests().length], ['next', 1])
+})
+
+test('an armed VM is updated, is armed again, and fails over with its new disk', (t) => {
+  const shop = new Shop(3)
+  const vm = { failover: 'automatic', protect: { rpo: '0' } }
+  const isArmed = () => shop.named().pair?.state === 'armed'
+  shop.rollOut('base', { vm })
+  shop.until('armed', isArmed, 200_000)
+  shop.rollOut('next', { vm })
+  shop.until('armed again', isArmed, 200_000)
+  const { host, id, pair } = shop.named()
+  shop.at = pair.standby
+  shop.host(host).powerOff()
+  shop.until('it runs at its standby', () => shop.whereRuns(id)[0] === pair.standby, 90_000)
+  t.is(shop.system(), 'next')
+})
