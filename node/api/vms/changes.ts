@@ -181,7 +181,7 @@ function change(context: Context, id: VmId, learnt: Learnt, call: CallOf<'vm.set
     ...(warnings.length > 0 && { warnings }),
   })
   if (atOnce.length + atNextStart.length === 0) return done(answer)
-  const unfit = hostRefuses(context, vm, text, learnt.abilities.get(vm.host))
+  const unfit = hostRefuses(context, vm, text, learnt.abilities)
   if (unfit !== undefined) return done(failed(unfit))
   const missing = missingDependency(agreement.site.state, { spec: text }, vm)
   if (missing !== undefined) return done(failed({ code: 'NOT_FOUND', what: 'vm', name: missing }))
@@ -223,18 +223,18 @@ export function siteRefuses(
   )
 }
 
-/** @param told What the VM's host can run, if it has published no sample. */
+/** @param told What hosts have answered. Without it, a host that has not published what it can run is not refused for that. */
 export function hostRefuses(
   context: Context,
   vm: SiteVm,
   text: string,
-  told?: Abilities,
+  told?: Learnt['abilities'],
 ): Failure | undefined {
   const spec = specOf({ spec: text })
   const host = hostsOf(logsOf(context.agreement), vm.id).find((each) => each.id === vm.host)
-  const abilities = context.observation.sample(vm.host)?.sample.abilities ?? told
+  const abilities = context.observation.sample(vm.host)?.sample.abilities ?? told?.get(vm.host)
   // What the host can run matters only for other hardware.
-  const published = changedKeys(specOf(vm), spec).atNextStart.length > 0 && { published: { abilities } }
+  const published = (abilities ?? told) && changedKeys(specOf(vm), spec).atNextStart.length > 0 && { published: { abilities } }
   const why = host && whyNotStay(requestOf({ ...vm, name: spec.name, spec: text }), { ...host, ...published })
   return why === undefined
     ? undefined

@@ -12,6 +12,7 @@ class Shop extends Mesh {
 
   constructor(peers = 1) {
     super([{ name: 'aa', peers: 1 }, { name: 'bb', peers }])
+    for (const host of this.cluster.hosts) host.abilities = { machines: [1, 2], uefi: false, v2: true, bridges: [], vlans: [] }
     for (const name of ['next', 'broken']) this.ask('aa-1', 'image.import', { name, path: `${name}.raw`, format: 'raw' })
     this.run(2_000)
   }
@@ -57,7 +58,7 @@ class Shop extends Mesh {
 
   system(name) {
     const { host, id } = this.named(name)
-    const { image } = this.host(host).disks.stateOf(id)[1]
+    const { image } = this.host(this.state.hosts[host].name).disks.stateOf(id)[1]
     return Object.values(this.context('aa-1').agreement.site.state.images).find((each) => each.image === image)?.name
   }
 
@@ -215,8 +216,8 @@ test('an armed VM is updated, is armed again, and fails over with its new disk',
   shop.rollOut('next', { vm })
   shop.until('armed again', isArmed, 200_000)
   const { host, id, pair } = shop.named()
-  shop.at = pair.standby
-  shop.host(host).powerOff()
-  shop.until('it runs at its standby', () => shop.whereRuns(id)[0] === pair.standby, 90_000)
+  shop.at = shop.state.hosts[pair.standby].name
+  shop.host(shop.state.hosts[host].name).cutPower()
+  shop.until('it runs at its standby', () => shop.whereRuns(id)[0] === shop.at, 90_000)
   t.is(shop.system(), 'next')
 })
