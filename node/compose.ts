@@ -280,6 +280,7 @@ export class Node {
   #becomeReady(): void {
     this.#state = 'ready'
     this.#alerts.start()
+    this.#siteFleets.update()
     this.#balance.update()
     this.#interrupted = resolveInterrupted(this.context)
     this.#backups = askForBackups(this.context)

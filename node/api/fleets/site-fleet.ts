@@ -25,6 +25,8 @@ import { Trials } from './site-trials.ts'
 
 /** Entries come in batches. */
 const SETTLE_MS = 50
+/** While hours or load matter, which change without an entry. */
+const TIME_MS = 5_000
 /** Between two checks of a VM, by its phase. */
 const CHECK_MS: Readonly<Record<string, number>> = {
   checking: 1_000,
@@ -60,8 +62,6 @@ export class FleetAtSite {
   #point: { readonly of: string; readonly disks: DiskState; readonly atMs: number } | undefined
   #report: { readonly report: FleetReport; readonly sinceMs: number } | undefined
   #zone = { name: '', time: wallTimeIn('') }
-  /** How far the logs were applied when there was nothing to do or to wait for. */
-  #idleAt = ''
 
   constructor(context: Context, name: string) {
     this.#context = context
@@ -75,25 +75,16 @@ export class FleetAtSite {
   }
 
   update(): void {
-    if (this.#idleAt !== this.#applied()) this.#soon()
-  }
-
-  #soon(): void {
     this.#tasks.soon('look', SETTLE_MS, () => this.#look())
-  }
-
-  #applied(): string {
-    const { mesh, site } = this.#context.agreement
-    return `${mesh.generation} ${mesh.appliedIndex} ${site.appliedIndex}`
   }
 
   #look(): void {
     const { mesh, site } = this.#context.agreement
+    if (site.role !== 'leader') return
     const [fleet, listed] = [fleetAt(site.state, this.#name), fleetNamed(mesh.state, this.#name)]
     const [target, all] = [targetOf(fleet.head), placedIn(site.state, fleet)]
     const isKnown = listed === undefined || this.#followMesh(listed, fleet)
     const { next, refused, target: offer } = isKnown ? this.#offer : {}
-    this.#idleAt = this.#applied()
     for (const host of all.length > 0 ? all.map(({ vm }) => vm.host) : [undefined])
       if (next !== undefined && !this.#fetched.has(holding(host, next.images)))
         this.#run(`next ${host}`, (done) => this.#fetch(host, next.images, next.listed, true, done))
@@ -116,7 +107,8 @@ export class FleetAtSite {
         (done) => this.#perform(step, fleet, done),
         step.kind === 'check' ? CHECK_MS[step.placed.member.phase] : 0,
       )
-    if (report.state === 'waiting' || target?.count.min !== target?.count.max) this.#idleAt = ''
+    if (report.state === 'waiting' || target?.count.min !== target?.count.max)
+      this.#tasks.soon('time', TIME_MS, () => this.update())
     const why = steps.map(({ key }) => this.#chores.get(key)?.why).find(Boolean)
     if (refused !== undefined)
       this.#tell(fleet, {
@@ -289,7 +281,7 @@ export class FleetAtSite {
       this.#report = { report, sinceMs: nowMs }
     if (isDeepStrictEqual(gist(report), gist(fleet.head.report))) return
     if (nowMs - (this.#report?.sinceMs ?? 0) < REPORT_MS)
-      this.#tasks.soon('report', REPORT_MS, () => this.#soon())
+      this.#tasks.soon('report', REPORT_MS, () => this.update())
     else
       this.#run('report', (done) =>
         commitEntry(this.#context, fleet, { head: { ...fleet.head, report } }, done),
@@ -307,10 +299,10 @@ export class FleetAtSite {
       chore.failures = failure ? chore.failures + 1 : 0
       // One failure is often only a restart or an election.
       chore.why = failure && chore.failures > 2 ? describeFailure(failure) : undefined
-      this.#soon()
+      this.update()
       this.#tasks.after(failure ? backoffMs(...RETRY_MS, chore.failures - 1) : pauseMs, () => {
         chore.isBusy = false
-        this.#soon()
+        this.update()
       })
     }
     answering(done, () => work(done))

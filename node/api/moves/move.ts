@@ -224,7 +224,10 @@ function checkNow(context: Context, vm: SiteVm, params: Params<'vm.forecast'>, d
   const refusal = whyNotNow(context, vm)
   if (refusal !== undefined) return done(failed(refusal))
   const target = targetOf(context, vm, params.to)
-  const bound = params.to !== 'auto' && target.site === context.config.identity.site ? undefined : whyBound(agreement.site.state, vm)
+  const bound =
+    params.to !== 'auto' && target.site === context.config.identity.site
+      ? undefined
+      : whyBound(agreement.site.state, vm)
   if (bound !== undefined) return done(failed(bound))
   const spec = withBridges(vm, params.bridges)
   if (spec !== vm.spec && agreement.site.level < CHANGED_SPECS)

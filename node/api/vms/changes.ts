@@ -234,7 +234,8 @@ export function hostRefuses(
   const host = hostsOf(logsOf(context.agreement), vm.id).find((each) => each.id === vm.host)
   const abilities = context.observation.sample(vm.host)?.sample.abilities ?? told?.get(vm.host)
   // What the host can run matters only for other hardware.
-  const published = (abilities ?? told) && changedKeys(specOf(vm), spec).atNextStart.length > 0 && { published: { abilities } }
+  const published = (abilities ?? told) &&
+    changedKeys(specOf(vm), spec).atNextStart.length > 0 && { published: { abilities } }
   const why = host && whyNotStay(requestOf({ ...vm, name: spec.name, spec: text }), { ...host, ...published })
   return why === undefined
     ? undefined

@@ -11,9 +11,14 @@ class Shop extends Mesh {
   at = 'bb-1'
 
   constructor(peers = 1) {
-    super([{ name: 'aa', peers: 1 }, { name: 'bb', peers }])
-    for (const host of this.cluster.hosts) host.abilities = { machines: [1, 2], uefi: false, v2: true, bridges: [], vlans: [] }
-    for (const name of ['next', 'broken']) this.ask('aa-1', 'image.import', { name, path: `${name}.raw`, format: 'raw' })
+    super([
+      { name: 'aa', peers: 1 },
+      { name: 'bb', peers },
+    ])
+    for (const host of this.cluster.hosts)
+      host.abilities = { machines: [1, 2], uefi: false, v2: true, bridges: [], vlans: [] }
+    for (const name of ['next', 'broken'])
+      this.ask('aa-1', 'image.import', { name, path: `${name}.raw`, format: 'raw' })
     this.run(2_000)
   }
 
@@ -49,7 +54,11 @@ class Shop extends Mesh {
   }
 
   ends(end) {
-    this.until(end, () => this.context('aa-1').agreement.mesh.state.fleets.till.revisions.at(-1).end === end, 90_000)
+    this.until(
+      end,
+      () => this.context('aa-1').agreement.mesh.state.fleets.till.revisions.at(-1).end === end,
+      90_000,
+    )
   }
 
   named(name = 'till') {
@@ -59,7 +68,9 @@ class Shop extends Mesh {
   system(name) {
     const { host, id } = this.named(name)
     const { image } = this.host(this.state.hosts[host].name).disks.stateOf(id)[1]
-    return Object.values(this.context('aa-1').agreement.site.state.images).find((each) => each.image === image)?.name
+    return Object.values(this.context('aa-1').agreement.site.state.images).find(
+      (each) => each.image === image,
+    )?.name
   }
 
   set(changes) {
@@ -100,7 +111,10 @@ test('a good, a broken and a good revision keep the data disk and what the staff
   t.true(shop.guests()[0].count > count && shop.guests()[0].vm === id)
   t.deepEqual(shop.show().changes, [{ vm: 'till', key: 'memoryMiB', site: 1024, files: 512, conflict: true }])
   t.deepEqual(
-    shop.context('bb-1').points.holdings.of(id).flatMap(({ point }) => point.description ?? []),
+    shop
+      .context('bb-1')
+      .points.holdings.of(id)
+      .flatMap(({ point }) => point.description ?? []),
     ['before revision 2', 'revision 2, which has failed', 'before revision 3'],
   )
 
@@ -195,7 +209,11 @@ test('an update ends although the peer is killed after every entry', (t) => {
   shop.rollOut('base')
   shop.offer('next')
   const version = () => fleetAt(shop.state, 'till').version
-  for (let kills = 0; kills < 30 && !(shop.report?.revision === 2 && shop.report.state === 'current'); kills++) {
+  for (
+    let kills = 0;
+    kills < 30 && !(shop.report?.revision === 2 && shop.report.state === 'current');
+    kills++
+  ) {
     const before = version()
     shop.until('an entry', () => version() > before, 90_000)
     shop.run(20)
