@@ -73,7 +73,7 @@ async function look(session: Session, name: string, number: number): Promise<num
   for (const [why, sites] of Map.groupBy(behind, ({ contact, state }) =>
     contact === 'reachable' ? state : contact,
   ))
-    session.warn([`revision ${number} of ${name} does not run at ${namesOf(sites)}: ${why}`])
+    session.warn([`revision ${number} of ${name} is not confirmed at ${namesOf(sites)}: ${why}`])
   session.note(`${name}, revision ${number}: stable, at ${fleet.updated} of ${fleet.total} sites`)
   return behind.some(({ contact, state }) => contact === 'reachable' && FAILED.has(state)) ? 7 : 0
 }

@@ -28,6 +28,7 @@ import type { LoadHistory } from '../history/history.ts'
 import type { Vms } from '../reconcile/vms.ts'
 import { admittedById, admittedBySite, sitesByName } from '../state/mesh-index.ts'
 import { peersOfSite } from '../state/mesh.ts'
+import { fleetReports } from '../state/site-fleets.ts'
 import { Tasks } from '../base/tasks.ts'
 import { clockAheadMs } from '../base/clock-difference.ts'
 import type { HostFacts } from '../history/host-facts.ts'
@@ -223,6 +224,8 @@ export class Observation {
   #siteChanged(): void {
     const { clock, dice } = this.#ports
     stepSchedule(this.#schedule, { kind: 'changed', nowMs: clock.nowMs(), only: 'digest' }, dice)
+    const reports = fleetReports(this.#deps.agreement.site.state)
+    stepSchedule(this.#schedule, { kind: 'fleets', nowMs: clock.nowMs(), reports }, dice)
   }
 
   sample(peer: PeerId): { sample: Sample; ageMs: number } | undefined {

@@ -5,6 +5,8 @@
  * Every digest goes to every peer of the mesh, so the sites share what a peer receives of them: DIGEST_BYTES_PER_S. A digest uses up its
  * site's share for a time that grows with its length and the number of sites (`spacingMs`), and the next one follows after that. Changes
  * are published up to DIGESTS_AHEAD_MAX digests ahead. In a quiet mesh a digest that is due is published only if its facts have changed.
+ *
+ * A rollout waits for what its sites report, so the first digest with each result of a revision does not count against the share.
  */
 import type { Codec } from '../../protocols/codec.ts'
 import type { Dice } from '../../protocols/clock.ts'
@@ -20,8 +22,17 @@ import {
 } from '../../protocols/limits.ts'
 import { pack } from '../../protocols/telemetry/compact-digest.ts'
 import { type Digest, digest, type Sample, sample } from '../../protocols/telemetry/messages.ts'
+import type { FleetReport } from '../../protocols/fleets.ts'
+import { RESULTS } from '../fleets/judge.ts'
 
-export type Schedule = { readonly sample: Beat; readonly digest: Beat }
+export type Schedule = {
+  readonly sample: Beat
+  readonly digest: Beat
+  /** By fleet and target revision: the results that were reported. */
+  results: ReadonlyMap<string, ReadonlySet<string>>
+  /** The next digest has a new one. */
+  hasResult: boolean
+}
 type Beat = {
   readonly periodMs: number
   /** The shortest time between two of them. */
@@ -41,6 +52,11 @@ export type Event =
   | { readonly kind: 'tick'; readonly nowMs: number; readonly isLeader: boolean }
   /** The content has changed: of both, or of the digest alone. */
   | { readonly kind: 'changed'; readonly nowMs: number; readonly only?: 'digest' }
+  | {
+      readonly kind: 'fleets'
+      readonly nowMs: number
+      readonly reports: readonly Pick<FleetReport, 'name' | 'state' | 'target'>[]
+    }
   /** The digest was published. */
   | { readonly kind: 'published'; readonly nowMs: number; readonly spacingMs: number }
 
@@ -63,7 +79,12 @@ export function newSchedule(nowMs: number, dice: Dice): Schedule {
     spacingMs: 0,
     sequence: 0,
   })
-  return { sample: beat(SAMPLE_MS, HURRY_MS), digest: beat(DIGEST_MS, HURRY_DIGEST_MS) }
+  return {
+    sample: beat(SAMPLE_MS, HURRY_MS),
+    digest: beat(DIGEST_MS, HURRY_DIGEST_MS),
+    results: new Map(),
+    hasResult: false,
+  }
 }
 
 export function step(schedule: Schedule, event: Event, dice: Dice): Effect[] {
@@ -71,8 +92,20 @@ export function step(schedule: Schedule, event: Event, dice: Dice): Effect[] {
   if (event.kind === 'published') {
     const { nowMs, spacingMs } = event
     digest.spacingMs = spacingMs
-    digest.paidMs = Math.max(digest.paidMs, nowMs) + spacingMs
+    digest.paidMs = Math.max(digest.paidMs, nowMs) + (schedule.hasResult ? 0 : spacingMs)
+    schedule.hasResult = false
     digest.nextMs = nowMs + varied(Math.max(digest.periodMs, spacingMs), dice)
+    return []
+  }
+  if (event.kind === 'fleets') {
+    const results = new Map<string, ReadonlySet<string>>()
+    for (const { name, state, target } of event.reports) {
+      const known = new Set(schedule.results.get(`${name} ${target}`) ?? ['pending'])
+      schedule.hasResult ||= !known.has(RESULTS[state])
+      results.set(`${name} ${target}`, known.add(RESULTS[state]))
+    }
+    schedule.results = results
+    if (schedule.hasResult) digest.changeMs = Math.min(digest.changeMs, event.nowMs)
     return []
   }
   if (event.kind === 'changed') {

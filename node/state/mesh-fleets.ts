@@ -20,6 +20,7 @@ import {
   oneOf,
   optional,
   record,
+  text,
 } from '../../protocols/shape.ts'
 import { generation } from './recovery.ts'
 
@@ -39,6 +40,8 @@ export const someSites = record({
   count: integer(1, SITES_MAX),
   names: list(name, STOPPED_BY_MAX),
   atMs: publishedFields.atMs,
+  /** What the first of them has reported. It reports that no more once it has gone back. */
+  why: optional(text(300, 0)),
 })
 
 const listedRevision = record({

@@ -91,6 +91,7 @@ const FROM_ANYWHERE: Questions = {
   'network.probe-source': [PROBE, 'NOT_FOUND'],
   'network.probe-target': [PROBE, 'NOT_FOUND'],
   'network.users': [{ name: 'shop' }, 'ok'],
+  'fleet.keep': [{ file: { image: IMAGE, bytes: 1 }, from: aa2 }, 'ok'],
   'capacity.read': [{}, 'ok'],
   'site.prices': [{}, 'USAGE'],
   'site.offer': [{ host: aa2 }, 'ok'],
@@ -212,6 +213,7 @@ const MESH_LIES: {
   'peer-remove': [{ peer: victim, nowMs: 1, orphans: 0, by: aa2 ?? '' }, true],
   'site-overdraw': [{ site: aa ?? '', untilMs: 0 }, false],
   'blocks-grant': [{ network: ULID, site: aa ?? '', pool: ULID, total: 2, isEmpty: true }, true],
+  'fleet-step': [{ name: 'till', number: 1, steps: 0, step: 'pause' }, false],
   'site-remove': [{ site: aa ?? '' }, false],
   'vm-recover': [
     {

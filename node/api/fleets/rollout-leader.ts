@@ -11,6 +11,7 @@ import { survey } from './survey.ts'
 
 type Step = Pick<Extract<MeshCommand, { kind: 'fleet-step' }>, 'silent' | 'step'> & {
   readonly sites?: readonly string[]
+  readonly why?: string
 }
 
 /** Between two looks at the digests, while there is a candidate. */
@@ -41,9 +42,11 @@ export class RolloutLeader {
 
   #look(): void {
     for (const fleet of this.#rolling()) {
-      const { sites = [], step = 'wait' } = survey(this.#context, fleet).verdict ?? {}
+      const found = survey(this.#context, fleet)
+      const { sites = [], step = 'wait' } = found.verdict ?? {}
+      const why = found.sites.find(({ name }) => name === sites[0])?.report?.why ?? ''
       if (step !== 'wait' && step !== 'stall')
-        this.#proposals.run(fleet.name, (done) => takeStep(this.#context, fleet, { step, sites }, done))
+        this.#proposals.run(fleet.name, (done) => takeStep(this.#context, fleet, { step, sites, why }, done))
     }
     this.update()
   }
@@ -53,12 +56,17 @@ export class RolloutLeader {
 export function takeStep(
   { agreement, ports: { clock, events } }: Context,
   fleet: MeshFleet,
-  { sites = [], ...order }: Step,
+  { sites = [], why = '', ...order }: Step,
   done: Done<unknown>,
 ): void {
   const [{ name, steps, wave }, number, waves] = [fleet, newestNumber(fleet), candidateOf(fleet)?.waves ?? 0]
   const cause = sites.length > 0 && {
-    sites: { count: sites.length, names: sites.slice(0, STOPPED_BY_MAX), atMs: Math.round(clock.wallMs()) },
+    sites: {
+      count: sites.length,
+      names: sites.slice(0, STOPPED_BY_MAX),
+      atMs: Math.round(clock.wallMs()),
+      why,
+    },
   }
   agreement.proposeMesh({ kind: 'fleet-step', name, number, steps, ...order, ...cause }, (outcome) => {
     if (!outcome.ok) return done(outcome)

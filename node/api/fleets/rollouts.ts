@@ -93,7 +93,8 @@ function baseOf(context: Context, name: string): Answer<'fleet.base'> {
     ...heard.flatMap(([, { report }]) => (report ? [report.revision, report.target] : [])),
   )
   const mayLack =
-    (fleet?.generation ?? 0) !== generationOf(state) && heard.some(([, { contact }]) => contact === 'cut-off')
+    (fleet?.generation ?? 0) !== generationOf(state) &&
+    Object.keys(state.sites).some((site) => context.observation.digest(site)?.stale !== false)
   return {
     mesh: state.mesh,
     newest,

@@ -94,14 +94,14 @@ function progressOf(fleet: MeshFleet, { isComplete, verdict }: Survey): Pick<Fle
 
 const whyWithdrawn = ({ number, stoppedBy }: ListedRevision): string =>
   stoppedBy
-    ? `revision ${number} has failed at ${namesOf(stoppedBy)}`
+    ? `revision ${number} has failed at ${namesOf(stoppedBy)}${stoppedBy.why ? `: ${stoppedBy.why}` : ''}`
     : `an operator has withdrawn revision ${number}`
 
 const namesOf = ({ count, names }: NonNullable<ListedRevision['stoppedBy']>): string =>
   count > names.length ? `${names.join(', ')} and ${count - names.length} more` : listed(names)
 
 function showSite(
-  { config }: Context,
+  { agreement, config }: Context,
   fleet: MeshFleet,
   { contact, name, report, row, wave }: SurveyedSite,
 ): FleetSiteView {
@@ -126,7 +126,7 @@ function showSite(
     conflicts: report?.conflicts ?? 0,
     why:
       contact === 'outdated'
-        ? `install godwit ${config.version} or newer on all its hosts`
+        ? `install godwit ${config.version} (feature level ${agreement.mesh.level}) or newer on all its hosts`
         : (report?.why ?? ''),
   }
 }

@@ -141,3 +141,22 @@ test('200 VMs of ordinary names fit whole', (t) => {
 test('what is wrong rather than large is our bug, and shows', (t) => {
   t.throws(() => frameOfSample(exampleSample({ cpuLoad: 2 })), { message: /cpuLoad/ })
 })
+
+test('a site that has used up its share publishes each new result of a rollout at once', (t) => {
+  const half = (): number => 0.5
+  const schedule = newSchedule(0, half)
+  const publish = (nowMs: number) => step(schedule, { kind: 'published', nowMs, spacingMs: 900_000 }, half)
+  for (let count = 0; count < 9; count++) publish(0)
+  const states = ['fetching', 'updating', 'baking', 'current', 'updating', 'current', 'failed'] as const
+  const published = states.filter((state, at) => {
+    const nowMs = at * 5_000
+    step(schedule, { kind: 'changed', nowMs }, half)
+    step(schedule, { kind: 'fleets', nowMs, reports: [{ name: 'till', target: 2, state }] }, half)
+    const isDue = step(schedule, { kind: 'tick', nowMs, isLeader: true }, half).some(
+      ({ kind }) => kind === 'digest',
+    )
+    if (isDue) publish(nowMs)
+    return isDue
+  })
+  t.deepEqual(published, ['updating', 'current', 'failed'])
+})

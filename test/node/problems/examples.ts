@@ -2,6 +2,7 @@
 import type { PeerView, VmView } from '../../../node/rpc/views.ts'
 import type { Known } from '../../../node/problems/problems.ts'
 import { groupView, jobView } from '../cli/support.ts'
+import type { FleetSiteView, FleetStatus } from '../../../node/rpc/operations/rollouts.ts'
 import { madeMesh, type Trouble } from '../status/made-mesh.ts'
 
 const NOW = Date.parse('2026-11-21T12:00:00.000Z')
@@ -26,6 +27,24 @@ const silent = { state: 'unreachable', outOfSightSince: '2026-11-21T11:00:00.000
 const group = { ...groupView, group: 'site/head-office' }
 
 export const silentPeer = (change: Partial<PeerView> = {}): Known => peer({ ...silent, ...change })
+
+function fleet(change: Partial<FleetStatus>, ofSite: Partial<FleetSiteView> = {}): Known {
+  const row = { id: 'arlon/till', fleet: 'till', site: 'arlon', revision: 3, target: 4, wave: 1, why: '' }
+  const site = {
+    ...row,
+    state: 'waiting',
+    contact: 'reachable',
+    running: 1,
+    changes: 0,
+    conflicts: 0,
+  } as const
+  const counts = { stable: 3, candidate: 4, wave: 1, waves: 3, total: 40, updated: 2, failed: 0, away: 0 }
+  const head = { name: 'till', project: 'default', why: '', since: null, ageMs: 0, stale: false }
+  return known(
+    {},
+    { fleets: [{ ...head, ...counts, state: 'rolling', sites: [{ ...site, ...ofSite }], ...change }] },
+  )
+}
 
 /** By the kind of the problem. */
 export const EXAMPLES: Readonly<Record<string, Known>> = {
@@ -60,6 +79,16 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
     ...known({}),
     breaches: [{ name: 'web', why: 'quay does not meet "disk = ssd": it has disk=hdd' }],
   },
+  'stopped-rollout': fleet({
+    state: 'failed',
+    why: 'revision 4 has failed at arlon',
+    since: '2026-11-21T11:00:00.000Z',
+  }),
+  'failed-update': fleet({}, { state: 'blocked', why: 'no host has room' }),
+  'outdated-site': fleet(
+    {},
+    { contact: 'outdated', why: 'install godwit 1.4.0 (feature level 30) or newer on all its hosts' },
+  ),
   'spent-budget': withBudget('spent'),
   'late-replica': known(
     vmWith({
@@ -101,6 +130,8 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
       },
     ],
   },
+  'paused-rollout': fleet({ state: 'paused' }),
+  'fleet-conflict': fleet({}, { conflicts: 1 }),
   'paused-vm': known(vmWith({ state: 'paused', why: 'paused by an operator' })),
   'sleeping-vm': known(vmWith({ state: 'asleep', why: 'it has suspended itself' })),
   emulation: peer({ driver: 'tcg', lacksKvm: true }),
