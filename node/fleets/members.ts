@@ -159,12 +159,14 @@ export function updated(
         : Math.min(GRACE_MS, Math.max(FAILED_GRACE_MS, target.deadlineMs)),
   }
   const isInDoubt = member.phase !== 'done' && member.before?.had.digest !== target.digest
-  const before = (isInDoubt ? member.before : undefined) ?? {
+  const earlier = (isInDoubt ? member.before : undefined) ?? {
     had: member.has,
     spec: vm.spec,
-    disks: [...disks],
-    renewal: id,
+    disks: [],
+    renewal: '',
   }
+  const before =
+    isRenewed && earlier.disks.length === 0 ? { ...earlier, disks: [...disks], renewal: id } : earlier
   const known = new Set([...systemsIn(next, target.replace), ...member.systems])
   return ok({
     member: {

@@ -101,6 +101,10 @@ export function stepsOf(
     name: fleet.name,
     revision: counted.length === 0 ? 0 : Math.min(...counted.map(({ member }) => member.has.revision)),
     target: head.target?.revision ?? 0,
+    ...(head.failed &&
+      head.failed.revision > (head.target?.revision ?? 0) && {
+        why: `revision ${head.failed.revision} has failed here: ${head.failed.why}`,
+      }),
     ...progress,
     running: all.filter(({ vm }) => vm.wanted === 'running').length,
     ...(changes.length > 0 && { changes: changes.length }),

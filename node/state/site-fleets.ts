@@ -49,7 +49,7 @@ export const member = record({
   vm: vmId,
   phase: oneOf('creating', 'checking', 'baking', 'done', 'returning', 'stuck', 'released'),
   has: edition,
-  /** The way back: the last edition that was not in doubt, with the spec and disks at its end. `renewal` has made a snapshot of them. */
+  /** The way back: the last edition that was not in doubt, with its last spec, and its disks if they were replaced. The snapshot of `renewal` has newer ones. */
   before: optional(record({ had: edition, spec: json, disks: diskState, renewal: text(26, 0) })),
   /** Slot and image of its system disks, present and past. No disk of another image is replaced. */
   systems: list(text(64, 0), SYSTEM_IMAGES_KEPT),

@@ -5,6 +5,9 @@ import { specOf } from '../../../node/vm/stored-spec.ts'
 import { specNamed } from '../../../simulator/operators.ts'
 import { Mesh } from '../mesh.ts'
 import { publish } from './publish.ts'
+import type { FleetSite } from '../../../node/rpc/operations/fleet-sites.ts'
+
+type More = { vm?: object; update?: object; count?: unknown; locked?: string[] }
 
 class Shop extends Mesh {
   /** Whose copy of the site's log is read. */
@@ -22,7 +25,7 @@ class Shop extends Mesh {
     this.run(2_000)
   }
 
-  offer(image, { vm = {}, update = {}, ...rest } = {}) {
+  offer(image: string, { vm = {}, update = {}, ...rest }: More = {}) {
     const template = {
       fleet: 'till',
       vm: { memory: '256MiB', disks: [{ image: 'base' }, { image, replace: true }], ...vm },
@@ -32,7 +35,7 @@ class Shop extends Mesh {
     return publish(this, { template, sites: { bb: { values: { name: 'bb' }, wave: 1 } } })
   }
 
-  rollOut(image, more) {
+  rollOut(image: string, more?: More) {
     const { number } = this.offer(image, more)
     this.reports('current', number)
     this.ends('stable')
@@ -46,46 +49,46 @@ class Shop extends Mesh {
     return fleetAt(this.state, 'till').head.report
   }
 
-  reports(state, target, ms = 90_000) {
+  reports(state: string, target: number, ms = 90_000) {
     for (let waited = 0; this.report?.state !== state || this.report.target !== target; waited += 100) {
       if (waited > ms) throw new Error(`not ${state} with ${target}: ${JSON.stringify(this.show())}`)
       this.run(100)
     }
   }
 
-  ends(end) {
+  ends(end: string) {
     this.until(
       end,
-      () => this.context('aa-1').agreement.mesh.state.fleets.till.revisions.at(-1).end === end,
+      () => this.context('aa-1').agreement.mesh.state.fleets?.['till']?.revisions.at(-1)?.end === end,
       90_000,
     )
   }
 
   named(name = 'till') {
-    return Object.values(this.state.vms).find((vm) => vm.name === name)
+    return Object.values(this.state.vms).find((vm) => vm.name === name)!
   }
 
-  system(name) {
+  system(name?: string) {
     const { host, id } = this.named(name)
-    const { image } = this.host(this.state.hosts[host].name).disks.stateOf(id)[1]
+    const { image } = this.host(this.state.hosts[host]!.name).disks.stateOf(id)![1]!
     return Object.values(this.context('aa-1').agreement.site.state.images).find(
       (each) => each.image === image,
     )?.name
   }
 
-  set(changes) {
+  set(changes: object) {
     return this.answer(this.at, 'vm.set', { name: 'till', changes, dryRun: false })
   }
 
   show() {
-    return this.value('aa-1', 'fleet.site', { name: 'till', site: 'bb' })
+    return this.value<FleetSite>('aa-1', 'fleet.site', { name: 'till', site: 'bb' })
   }
 
-  order(order) {
-    return this.value('aa-1', 'fleet.order', { name: 'till', site: 'bb', order, dryRun: false })
+  order(order: string) {
+    return this.value<FleetSite>('aa-1', 'fleet.order', { name: 'till', site: 'bb', order, dryRun: false })
   }
 
-  power(verb, name = 'till') {
+  power(verb: string, name = 'till') {
     this.value(this.at, `vm.${verb}`, { name, ...(verb === 'stop' && { kill: false }) })
   }
 }
@@ -95,7 +98,7 @@ test('a good, a broken and a good revision keep the data disk and what the staff
   shop.rollOut('base')
   const { id } = shop.named()
   shop.run(20_000)
-  const [{ count }] = shop.guests()
+  const { count } = shop.guests()[0]!
   t.true(shop.set({ memoryMiB: 1024 }).ok)
 
   shop.offer('broken', { vm: { cpus: 2 } })
@@ -108,7 +111,7 @@ test('a good, a broken and a good revision keep the data disk and what the staff
   shop.rollOut('next', { vm: { cpus: 2, memory: '512MiB' } })
   t.is(shop.system(), 'next')
   t.like(specOf(shop.named()), { cpus: 2, memoryMiB: 1024 })
-  t.true(shop.guests()[0].count > count && shop.guests()[0].vm === id)
+  t.true(shop.guests()[0]!.count > count && shop.guests()[0]!.vm === id)
   t.deepEqual(shop.show().changes, [{ vm: 'till', key: 'memoryMiB', site: 1024, files: 512, conflict: true }])
   t.deepEqual(
     shop
@@ -169,16 +172,21 @@ test('a VM that is held, stopped, deleted, released or pruned', (t) => {
 test("a site's own VM of that name is left alone until it is adopted, and no data disk is replaced", (t) => {
   const shop = new Shop()
   const spec = { ...specNamed('till'), cpus: 2, disks: [{ image: 'base' }, { image: 'base' }] }
-  const { id } = shop.value('aa-1', 'vm.create', { spec, site: 'bb', start: true, dryRun: false })
+  const { id } = shop.value<{ id: string }>('aa-1', 'vm.create', {
+    spec,
+    site: 'bb',
+    start: true,
+    dryRun: false,
+  })
   shop.offer('next')
   shop.reports('blocked', 1)
-  t.regex(shop.report.why, /fleet adopt/)
+  t.regex(shop.show().why, /fleet adopt/)
   shop.order('adopt')
   shop.reports('current', 1)
   t.deepEqual([shop.named().id, shop.system(), specOf(shop.named()).cpus], [id, 'next', 2])
   shop.offer('next', { vm: { disks: [{ image: 'next', replace: true }, { image: 'next' }] } })
   shop.reports('blocked', 2)
-  t.regex(shop.report.why, /disk 0 of till is no system disk/)
+  t.regex(shop.show().why, /disk 0 of till is no system disk/)
 })
 
 test('several VMs are updated in turn, and follow the load and the hours', (t) => {
@@ -188,13 +196,13 @@ test('several VMs are updated in turn, and follow the load and the hours', (t) =
   shop.offer('next', { count: 3 })
   const isDone = () => {
     fewest = Math.min(fewest, shop.guests().length)
-    return shop.report.revision === 2 && shop.report.state === 'current'
+    return shop.report?.revision === 2 && shop.report.state === 'current'
   }
   shop.until('all are updated', isDone, 90_000)
   t.deepEqual([fewest, shop.system('till-3')], [2, 'next'])
 
   const minute = shop.context('bb-1').config.limits.wallTime(shop.context('bb-1').ports.clock.wallMs()).minute
-  const time = (later) => new Date((minute + later) * 60_000).toISOString().slice(11, 16)
+  const time = (later: number) => new Date((minute + later) * 60_000).toISOString().slice(11, 16)
   // A simulated guest is busy for a twentieth of the time.
   const count = { min: 1, max: 3, cpu: '3%', hours: `${time(2)}-${time(60)}` }
   shop.offer('base', { count, update: { window: `${time(600)}-${time(660)}` } })
@@ -234,8 +242,8 @@ test('an armed VM is updated, is armed again, and fails over with its new disk',
   shop.rollOut('next', { vm })
   shop.until('armed again', isArmed, 200_000)
   const { host, id, pair } = shop.named()
-  shop.at = shop.state.hosts[pair.standby].name
-  shop.host(shop.state.hosts[host].name).cutPower()
+  shop.at = shop.state.hosts[pair!.standby!]!.name
+  shop.host(shop.state.hosts[host]!.name).cutPower()
   shop.until('it runs at its standby', () => shop.whereRuns(id)[0] === shop.at, 90_000)
   t.is(shop.system(), 'next')
 })
