@@ -137,7 +137,14 @@ export class Node {
       guests: () => guests,
       reached: () => observation.liveness.reached(),
     })
-    const guests: Guests = new Guests(config, ports, { ...shared, ...later, images, mismatch, changed })
+    const guests: Guests = new Guests(config, ports, {
+      ...shared,
+      ...later,
+      border: network.border,
+      images,
+      mismatch,
+      changed,
+    })
     const loadHistory = new LoadHistory(ports, {
       peerName: identity.peerName,
       size: (vm) => {
@@ -177,6 +184,7 @@ export class Node {
       succession: groups.backups,
       meshVoters: () => groups.voters.places(agreement.mesh.name),
       rpc: network.rpc,
+      border: network.border,
       removal: network.removal,
       vms: guests.vms,
       moves: guests.moves,

@@ -269,7 +269,7 @@ export const FEATURES: readonly Feature[] = [
     level: FLEETS,
     name: 'fleets and projects',
     gates:
-      'fields `fleets`, `projects` and `queued` of both groups, with their commands; `project` of specs, networks and operators; `renewal` of VMs; secrets in user data',
+      'fields `fleets`, `projects` and `queued` of both groups, with their commands; `project` of specs, networks and operators; `renewal` of VMs; `signers` of peers, commands `invite` and `site-give-up`; secrets in user data',
     until: 'there are no fleets, projects, secrets or queued commands',
   },
 ]

@@ -641,6 +641,12 @@ export const MIGRATION_STREAM_FLIGHT_BYTES_MAX = 32 * 1024 ** 2
 export const MIGRATION_STREAM_FLIGHT_BYTES_MIN = 64 * 1024
 /** Signers of a host: a team, its pipeline, and keys that are being replaced. The mesh's log has them for each peer. */
 export const SIGNERS_MAX = 16
+/** From a refusal until the signed request: ssh-agent may ask its user, and links may be slow. */
+export const CHALLENGE_MS = 120_000
+/** Signatures that a host remembers until they expire: several operators who follow logs sign a few requests a second. */
+export const SIGNATURES_KEPT_MAX = 2_048
+/** For a signed move or recovery to get going, and for its checks. A move may wait a day for its window. */
+export const INVITATION_MS = 48 * 3_600_000
 /** A test of a link's speed ends after so many bytes, */
 export const SPEED_TEST_BYTES = 16 * 1024 ** 2
 /** or after this time: 6 MB at 20 Mbit/s. TCP needs half of it to fill a link with a round trip of 100 ms. */

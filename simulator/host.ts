@@ -85,6 +85,8 @@ export class SimHost {
   /** Set once init or join has bound the host to a mesh. */
   identity: Identity | undefined
   node: Node | undefined
+  /** Of its configuration. */
+  readonly signers: string[] = []
   peer: SimPeer | undefined
   hypervisor: SimHypervisor
   store: SimStore
@@ -160,6 +162,7 @@ export class SimHost {
         capacity: { cpus, memoryMiB, diskBytes },
         torrentListen: '',
         guestAccess: 'mesh',
+        signers: this.signers,
         operatorPort: 4713,
         http: { url: '', tokens: 'auto', problem: () => '' },
       },

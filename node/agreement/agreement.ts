@@ -54,6 +54,8 @@ type Events = Omit<Dependencies, 'headers' | 'nameOf' | 'leaderChanged'> & {
    * read
    */
   refuses(from: PeerId, asked: Asked, passedOn: boolean, group: Proposed): Failure | undefined
+  /** Why this peer may not propose it. As the leader it would be checked by no other. */
+  refusesOwn(command: MeshCommand): Failure | undefined
 }
 
 export class Agreement {
@@ -157,6 +159,8 @@ export class Agreement {
   }
 
   proposeMesh(command: MeshCommand, done: Done<unknown>): void {
+    const refused = this.#events.refusesOwn(command)
+    if (refused !== undefined) return done(failed(refused))
     this.mesh.propose(meshCommand.encode(command), done)
   }
 

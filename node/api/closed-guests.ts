@@ -37,7 +37,10 @@ export const refusesOperator =
   (context: Context) =>
   (id: PeerId, method: string, params: unknown): Failure | undefined => {
     const from = context.agreement.mesh.state.operators?.[id]?.issuer ?? ''
-    return refusesEntry(context, { from, isPassedOn: false, method, params })
+    return (
+      refusesEntry(context, { from, isPassedOn: false, method, params }) ??
+      context.border.refusesOperator(id, method, params)
+    )
   }
 
 /** Whether this host would try the checks of a move of that VM, which its source asks for. */

@@ -1,5 +1,6 @@
 /** What the handlers of operations share. Every other part of a peer gets only what it needs (node/compose.ts). */
 import type { ImageId, PeerId, VmId } from '../../protocols/ids.ts'
+import type { Border } from './signers/border.ts'
 import type { Agreement } from '../agreement/agreement.ts'
 import type { BackupGenerations } from '../agreement/backup-generations.ts'
 import type { VoterPlaces } from '../agreement/voter-selection.ts'
@@ -63,6 +64,7 @@ export type Context = {
   readonly following: LogFollowers
   readonly copies: SiteCopies
   readonly rpc: Rpc
+  readonly border: Border
   readonly vms: Vms
   readonly moves: Moves
   readonly points: Points

@@ -1,5 +1,6 @@
 /** The handlers of all rows of node/rpc/operations.ts and peer-questions.ts. Each subject's file has a table of its own. */
 import { BACKUP_CREATION } from './backups/create.ts'
+import { SIGNER_HANDLERS } from './signers/signers.ts'
 import { BACKUP_DRILL } from './backups/drill.ts'
 import { BACKUP_RESTORE } from './backups/restore.ts'
 import { BACKUP_SCHEDULE } from './backups/schedule.ts'
@@ -137,6 +138,7 @@ export const HANDLERS: Required<Handlers> = {
   ...DRAIN_AND_REMOVE,
   ...JOIN_TOKENS,
   ...OPERATORS,
+  ...SIGNER_HANDLERS,
   ...PROJECT_HANDLERS,
   ...TUNNEL_HANDLERS,
   ...FLEET_HOST_WORK,

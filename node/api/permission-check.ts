@@ -3,6 +3,7 @@
  * journal names the peers that asked for a change, also when it was refused.
  */
 import type { Clock } from '../../protocols/clock.ts'
+import type { Border } from './signers/border.ts'
 import { describeFailure, type Failure } from '../../protocols/errors.ts'
 import type { PeerId } from '../../protocols/ids.ts'
 import { REQUESTS_NOTED_MAX } from '../../protocols/limits.ts'
@@ -28,11 +29,16 @@ type Dependencies = {
   readonly siteOf: (group: string) => string | undefined
   /** Calls `run` once this peer has caught up with the mesh's log, or cannot. */
   readonly withCurrentMesh: (run: () => void) => void
+  readonly withCurrentSite: (run: () => void) => void
   readonly vmName: (vm: string) => string | undefined
+  readonly border: Pick<Border, 'disowns' | 'isClosed' | 'refusesCommand' | 'refusesPeer'>
   readonly refusesEntry: (request: Request) => Failure | undefined
 }
 
 type Ports = { readonly clock: Clock; readonly events: Events }
+
+/** They rest on an entry of the site's log that may be a moment old. */
+const INVITED: ReadonlySet<string> = new Set(['move.permit', 'move.reserve'])
 
 const MINUTE_MS = 60_000
 
@@ -62,12 +68,16 @@ export class Guard {
     hops: number,
   ): void {
     const request = { from, isPassedOn: hops > 1, method, params }
-    const { mesh, refusesEntry, site, withCurrentMesh, vmName } = this.#deps()
+    const { border, mesh, refusesEntry, site, withCurrentMesh, vmName } = this.#deps()
     const { name = '' } = params as { name?: string }
     const look = (): Failure | undefined => {
       const isDestination = site.state.vms[name]?.move?.host === from
       const asker = { peer: from, site: this.#siteOf(from, this.#site, site), isDestination }
-      return refusesAsker(mesh.state, this.#site, asker, method, params) ?? refusesEntry(request)
+      return (
+        refusesAsker(mesh.state, this.#site, asker, method, params) ??
+        refusesEntry(request) ??
+        (asker.site === this.#site ? undefined : border.refusesPeer(from, method, params))
+      )
     }
     const end = (refusal: Failure | undefined): void => {
       const refused = refusal && this.#named(refusal)
@@ -76,6 +86,8 @@ export class Guard {
     }
     const refused = look()
     if (refused?.code === 'FORBIDDEN' || refused?.code === 'GUESTS_CLOSED') withCurrentMesh(() => end(look()))
+    else if (refused?.code === 'SIGNATURE_NEEDED' && INVITED.has(method))
+      this.#deps().withCurrentSite(() => end(look()))
     else end(refused)
   }
 
@@ -96,14 +108,15 @@ export class Guard {
     if (!passedOn && ((asked.by ?? from) !== from || (owner ?? from) !== from))
       return this.#named({ code: 'FORBIDDEN', what: 'a session', peer: from, allowed: 'itself' })
     if (asked.kind === 'open') return undefined
-    const { mesh, siteOf, vmName } = this.#deps()
+    const { border, mesh, siteOf, vmName } = this.#deps()
     const site = this.#siteOf(from, siteOf(name), group)
     const known = { from, site, isVoter, mesh: mesh.state }
     const command = isMesh ? meshCommand.decode(asked.command) : siteCommand.decode(asked.command)
     const refusal = passedOn
       ? undefined
       : isMesh
-        ? refusesMeshProposal(command as MeshCommand, { ...known, state: mesh.state })
+        ? (refusesMeshProposal(command as MeshCommand, { ...known, state: mesh.state }) ??
+          border.refusesCommand(from, command as MeshCommand))
         : refusesSiteProposal(command as SiteCommand, siteOf(name), {
             ...known,
             state: group.state as SiteState,
@@ -131,10 +144,12 @@ export class Guard {
 
   /**
    * Whether a peer may send Raft messages of a group. A peer of another site may only if it keeps a copy of the log, or has recovered
-   * the group from its copy.
+   * the group from its copy. A host that names signers lets no such peer replace its log.
    */
   mayVote(from: PeerId, group: Proposed): boolean {
-    const { mesh, siteOf } = this.#deps()
+    const { border, mesh, siteOf } = this.#deps()
+    if (border.isClosed && siteOf(group.name) === this.#site && border.disowns(from))
+      return isWitnessOf(group, from)
     if (group.name === MESH_GROUP || group.isMember(from) || mesh.state.peers[from] === undefined) return true
     const begun = mesh.state.generations?.[siteOf(group.name) ?? '']
     return this.mayFollow(from, group) || peerOf(begun?.member ?? '') === from
@@ -152,7 +167,8 @@ export class Guard {
     const { state } = this.#deps().mesh
     if (isRemoved(state, peer)) return undefined
     const isTaken = (group.isMember(peer) || state.mesh === '') && !isWitnessOf(group, peer)
-    return state.peers[peer]?.site ?? (isTaken ? site : undefined)
+    const listed = state.peers[peer]?.site ?? (isTaken ? site : undefined)
+    return listed === this.#site && this.#deps().border.disowns(peer) ? undefined : listed
   }
 
   /** With the name of the peer in place of its id. */

@@ -1,5 +1,7 @@
 /** What this peer knows, for node/problems/problems.ts. */
 import { type Known, problemsOf } from '../problems/problems.ts'
+import { FLEETS } from '../../protocols/features.ts'
+import { showSigners } from './signers/signers.ts'
 import { survivalOf } from '../problems/survival.ts'
 import { findRooms, knownAdvice } from './balance/status.ts'
 import type { Context, Handlers } from './context.ts'
@@ -37,6 +39,8 @@ const knownTo = (context: Context, status: Known['status'], breaches: readonly B
   fleets: showFleets(context),
   recovered: recoveredVms(context),
   breaches,
+  signers: showSigners(context),
+  hasUnpublishedSigners: context.border.isClosed && context.agreement.mesh.lacks(FLEETS) !== undefined,
   ...knownAdvice(context),
   witness: context.agreement.site.state.witness,
   // With `off` the operator has said that something else has the login.

@@ -1,5 +1,6 @@
 /** Fills the views of views.ts from the state of this peer. Values that came by gossip have an age. */
 import { withFault } from '../observation/own-reports.ts'
+import { isUnaccepted } from './signers/signers.ts'
 import { describeFailure } from '../../protocols/errors.ts'
 import type { PeerId } from '../../protocols/ids.ts'
 import { FOLLOW_ADRIFT_MS, STALE_MS } from '../../protocols/limits.ts'
@@ -114,6 +115,7 @@ function peerViewer(context: Context): (id: PeerId) => PeerView {
       version: self ? config.version : (sample?.version ?? told?.version ?? ''),
       labels: agreement.site.state.hosts[id]?.labels ?? (self ? { ...config.labels } : {}),
       draining: peer?.draining ?? false,
+      ...(isUnaccepted(context, id) && { unaccepted: true }),
       roles: roles(id),
       reported: host !== undefined || sample !== undefined,
       outOfSightSince: isoOf(silentSince(context, id)),

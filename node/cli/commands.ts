@@ -1,5 +1,6 @@
 /** Every command of the CLI, in the order of help, with the names that incus, docker, kubectl and nomad have for the same. */
 import type { Command } from './command.ts'
+import { SIGNER_COMMANDS } from './commands/signer.ts'
 import { ALERT_TEST } from './commands/alert.ts'
 import { CAPACITY } from './commands/capacity.ts'
 import { BALANCE_COMMANDS } from './commands/balance.ts'
@@ -82,6 +83,7 @@ const ROWS: readonly Command[] = [
   ...JOB_COMMANDS,
   ...TOKEN_COMMANDS,
   ...OPERATOR_COMMANDS,
+  ...SIGNER_COMMANDS,
   ...SIM_COMMANDS,
   ...TOOL_COMMANDS,
 ]
@@ -117,6 +119,7 @@ export const NOUNS: Readonly<Record<string, string>> = {
   alert: 'Check that alerts arrive',
   audit: 'Check the journals of events',
   token: 'Manage tokens for peers, operators and viewers',
+  signer: 'Make and list the keys that sites take commands from',
   operator: 'List and remove operators at other machines',
   sim: 'Simulate your network: what happens when it fails, and what it costs',
   config: 'Show and check the configuration',

@@ -51,7 +51,7 @@ export function secretSealer(
     if ('why' in filled) usage(filled.why)
     peers ??= session.get('peer.list', { fresh: false })
     const hosts = (await peers)
-      .filter((peer) => peer.site === site)
+      .filter((peer) => peer.site === site && !peer.unaccepted)
       .toSorted((a, b) => Number(b.state === 'alive') - Number(a.state === 'alive'))
       .slice(0, SEALED_HOSTS_MAX)
     if (hosts.length === 0) throw new GodwitError({ code: 'NOT_FOUND', what: 'site', name: site })

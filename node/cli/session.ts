@@ -180,8 +180,12 @@ export class Session implements Typed {
     const client = await this.#connected()
     const hint =
       ifSlow === undefined ? undefined : setTimeout(() => this.note(`still waiting; ${ifSlow}`), SLOW_MS)
-    const answered = await client.ask(method, params, timeoutMs)
     const request = { method, params, timeoutMs }
+    let answered = await client.ask(method, params, timeoutMs)
+    if (!answered.ok && answered.failure.code === 'SIGNATURE_NEEDED') {
+      const { askSigned } = await import('./signed-request.ts')
+      answered = await askSigned(this, client, request, answered).finally(() => clearTimeout(hint))
+    }
     const outcome = answered.ok ? answered : ((await askOlder(client, request, answered.failure)) ?? answered)
     clearTimeout(hint)
     if (this.has('verbose')) this.note(`${method}: ${this.peer} answered in ${this.io.nowMs() - begun} ms`)

@@ -1,7 +1,10 @@
 /** The key that a command signs with: a file of `godwit signer create` or of OpenSSH, or a key that ssh-agent holds. */
-import { createPrivateKey, type KeyObject, sign } from 'node:crypto'
+import { createPrivateKey, generateKeyPairSync, type KeyObject, sign } from 'node:crypto'
+import { existsSync, writeFileSync } from 'node:fs'
 import { connect } from 'node:net'
-import { keyInLine, type Purpose, signedBytes } from '../../protocols/signatures.ts'
+import { resolve } from 'node:path'
+import { failureOf, GodwitError } from '../../protocols/errors.ts'
+import { keyInLine, type Purpose, signedBytes, fingerprintOf } from '../../protocols/signatures.ts'
 import { usage } from './failures.ts'
 import type { Io, Values } from './invocation.ts'
 import { readBytes } from './text-input.ts'
@@ -32,7 +35,8 @@ export async function signed(
   const file = values['signWith'] ?? io.env['GODWIT_SIGN_WITH']
   if (typeof file !== 'string' || file === '') return undefined
   // A message about the file would print it.
-  if (file.includes('PRIVATE KEY')) usage('--sign-with and GODWIT_SIGN_WITH take the name of a file, not the key')
+  if (file.includes('PRIVATE KEY'))
+    usage('--sign-with and GODWIT_SIGN_WITH take the name of a file, not the key')
   const found =
     keysRead.get(values) ??
     keyIn(Buffer.from(readBytes(io, file)).toString()) ??
@@ -49,7 +53,27 @@ export async function signed(
   return `${key}:${proof.toString('base64')}`
 }
 
-export function publicKeyOf(secret: KeyObject): string {
+/** Replaces no key. @throws GodwitError USAGE or IO */
+export function createKey({ cwd }: Typed['io'], file: string): { fingerprint: string; key: string } {
+  const path = resolve(cwd, file)
+  const taken = [path, `${path}.pub`].find(existsSync)
+  if (taken !== undefined) usage(`${taken} exists: name a new file`)
+  const { privateKey } = generateKeyPairSync('ed25519')
+  const key = publicKeyOf(privateKey)
+  try {
+    writeFileSync(path, privateKey.export({ format: 'pem', type: 'pkcs8' }), {
+      flag: 'wx',
+      mode: 0o600,
+      flush: true,
+    })
+    writeFileSync(`${path}.pub`, `ssh-ed25519 ${key}\n`, { flag: 'wx' })
+  } catch (error) {
+    throw new GodwitError(failureOf(error), { cause: error })
+  }
+  return { fingerprint: fingerprintOf(key), key: `ssh-ed25519 ${key}` }
+}
+
+function publicKeyOf(secret: KeyObject): string {
   const { x = '' } = secret.export({ format: 'jwk' })
   return sshStrings(Buffer.from('ssh-ed25519'), Buffer.from(x, 'base64url')).toString('base64')
 }

@@ -10,6 +10,7 @@
  * Each command is proposed until the log that it is for has it.
  */
 import { compareEpochs, compareHomes } from '../../protocols/epoch.ts'
+import { mayAdopt } from './invited.ts'
 import { MOVES_ACROSS_RECOVERIES } from '../../protocols/features.ts'
 import { recordOf } from '../../protocols/vm-record.ts'
 import { SingleFlight } from '../base/single-flight.ts'
@@ -79,7 +80,8 @@ export class Homes {
   /** At the leader of the new home. A later command for the VM takes precedence over a forwarded one. */
   #applyForwarded(): void {
     const { agreement, site } = this.#deps
-    if (agreement.site.role !== 'leader') return
+    // Any peer can write a wish, and none is signed.
+    if (agreement.site.role !== 'leader' || this.#deps.border.isClosed) return
     for (const { m, vm, wish } of Object.values(agreement.mesh.state.moves)) {
       const record = agreement.site.state.vms[vm]
       if (wish === undefined || record === undefined || homeOf(agreement.mesh.state, vm).site !== site)
@@ -104,6 +106,7 @@ export class Homes {
       if (vms.hasGivenUp(vm, epoch) || (record !== undefined && compareEpochs(record.epoch, epoch) >= 0))
         continue
       if (compareEpochs(agreement.mesh.state.homes[vm]?.epoch ?? epoch, epoch) !== 0) continue
+      if (!mayAdopt(this.#deps, move)) continue
       const grant = vms.grantOf(vm)
       if (grant === undefined || compareEpochs(grant.epoch, epoch) < 0)
         vms.take(newGrant(vm, { ...move, ...origin, epoch }))

@@ -3,6 +3,7 @@
  * log has, and this process does not, is resumed at start and whenever it is found.
  */
 import { MOVES_ACROSS_RECOVERIES } from '../../protocols/features.ts'
+import { hearsSource } from './invited.ts'
 import type { PeerId, VmId } from '../../protocols/ids.ts'
 import { moveOfAttempt } from '../../migration/move/attempt.ts'
 import { isForDestination } from '../../migration/move/destination.ts'
@@ -217,6 +218,7 @@ export class Moves {
     }
     // A held guest that is not found yet would be reported as lost. The source asks again.
     if (!this.#deps.vms.isStarted) return
+    if (!hearsSource(this.#deps, from, message)) return
     const { m, vm } = message
     let inbound = this.#inbound.get(m)
     // A move that was cancelled in one generation of its log may stand in the next: then its source offers it again.

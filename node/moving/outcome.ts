@@ -26,6 +26,8 @@ export type Dependencies = {
   readonly wallTime: (ms: number) => WallTime
   readonly agreement: Agreement
   readonly rpc: Rpc
+  /** Whether this host names signers, and which peers its site has not accepted. */
+  readonly border: { readonly isClosed: boolean; disowns(peer: PeerId): boolean }
   readonly vms: Vms
   readonly jobs: Jobs
   readonly drivers: Drivers

@@ -37,7 +37,7 @@ import { QUIET } from '../../protocols/features.ts'
 import { isResting } from '../state/sleep.ts'
 
 type Dependencies = {
-  readonly network: Pick<Network, 'knownPeers' | 'permissions' | 'rpc'>
+  readonly network: Pick<Network, 'border' | 'knownPeers' | 'permissions' | 'rpc'>
   /** Made after the groups, whose state it publishes. */
   observation(): Pick<Observation, 'liveness'>
   /** The agreed state of a group has changed. */
@@ -155,6 +155,10 @@ export class Groups {
     return site !== undefined && mesh.state.peers[peer]?.site === site
   }
 
+  #isDisowned(group: string, peer: PeerId): boolean {
+    return group === this.agreement.siteGroup && this.#deps.network.border.disowns(peer)
+  }
+
   #openOwn(): Agreement {
     const { permissions } = this.#deps.network
     return new Agreement(this.#config.identity, this.#ports, {
@@ -187,6 +191,7 @@ export class Groups {
       },
       mayVote: (from, group) => permissions.mayVote(from, group),
       refuses: (...proposal) => permissions.proposal(...proposal),
+      refusesOwn: (command) => this.#deps.network.border.refusesCommand(this.#config.identity.peer, command),
     })
   }
 
@@ -225,7 +230,10 @@ export class Groups {
             : []),
         ]
     return [...new Set(sources)]
-      .filter((id) => this.#deps.network.knownPeers.has(id))
+      .filter(
+        (id) =>
+          this.#deps.network.knownPeers.has(id) && (members.includes(id) || !this.#isDisowned(group, id)),
+      )
       .map((id) => [id, copy !== undefined || mesh.state.peers[id]?.site === site])
   }
 
@@ -281,7 +289,9 @@ export class Groups {
   #peersOf(group: string): readonly Admitted[] {
     const { name, state } = this.agreement.mesh
     if (group === name) return allAdmitted(state.peers)
-    const own = admittedOf(state.peers, this.siteOf(group) ?? '')
+    const own = admittedOf(state.peers, this.siteOf(group) ?? '').filter(
+      ({ peer }) => !this.#isDisowned(group, peer),
+    )
     const witness = admittedById(state.peers).get(this.#stateOf(group)?.witness ?? '')
     return witness === undefined ? own : [...own, witness]
   }

@@ -3,6 +3,7 @@
  * recovered without knowing of them.
  */
 import { imagesOf } from '../../protocols/disk-state.ts'
+import type { Border } from '../api/signers/border.ts'
 import type { Epoch } from '../../protocols/epoch.ts'
 import type { VmId } from '../../protocols/ids.ts'
 import type { Cost } from '../../protocols/move/messages.ts'
@@ -46,6 +47,7 @@ import { HealthWatcher } from '../health/watcher.ts'
 import type { HandOver } from '../routing/hand-over.ts'
 
 type Dependencies = {
+  readonly border: Pick<Border, 'disowns' | 'isClosed'>
   readonly agreement: Agreement
   readonly rpc: Rpc
   readonly jobs: Jobs
@@ -90,6 +92,7 @@ export class Guests {
     this.vms = new Vms(this.#demands(), ports)
     this.moves = new Moves({
       ...ports,
+      border: deps.border,
       self,
       site,
       wallTime: limits.wallTime,

@@ -1,5 +1,6 @@
 /** This peer among the peers of its mesh: which of them it knows, what they may ask and propose, and what it asks them. */
 import type { Agreement } from '../agreement/agreement.ts'
+import { Border } from '../api/signers/border.ts'
 import { refusesEntry } from '../api/closed-guests.ts'
 import type { Context } from '../api/context.ts'
 import { handlers } from '../api/dispatch.ts'
@@ -25,6 +26,7 @@ export class Network {
   readonly knownPeers: KnownPeers
   readonly removal: Removal
   readonly permissions: Guard
+  readonly border: Border
   readonly rpc: PeerRequests
 
   constructor(identity: Identity, ports: Ports, deps: Dependencies) {
@@ -33,12 +35,15 @@ export class Network {
     const agreement = (): Agreement => deps.groups().agreement
     this.knownPeers = new KnownPeers(() => agreement().mesh.state.peers, ports)
     this.removal = new Removal(identity, ports, () => agreement().mesh, deps.left)
+    this.border = new Border(deps.context)
     this.permissions = new Guard(identity.site, ports, () => ({
       mesh: agreement().mesh,
       site: agreement().site,
       siteOf: (group) => deps.groups().siteOf(group),
       withCurrentMesh: (run) => withCurrent({ agreement: agreement(), rpc: this.rpc, ports }, ['mesh'], run),
+      withCurrentSite: (run) => withCurrent({ agreement: agreement(), rpc: this.rpc, ports }, ['site'], run),
       vmName: (vm) => agreement().site.state.vms[vm]?.name,
+      border: this.border,
       refusesEntry: (request) => refusesEntry(deps.context(), request),
     }))
     this.rpc = new PeerRequests(

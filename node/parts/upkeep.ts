@@ -97,6 +97,7 @@ export class Upkeep {
       publishPeer(groups.agreement, transport, {
         metered: this.#config.metered,
         budget: this.#parts.budgets.own(),
+        signers: this.#config.signers,
       })
       publishCapacity(groups.agreement, this.#config, drivers.guests.accelerator)
     }

@@ -1,9 +1,9 @@
 /**
- * Publishes this peer's addresses and how it is metered in the mesh's state, and its host's capacity in its site's. Each is proposed
+ * Publishes this peer's addresses, its signers and how it is metered in the mesh's state, and its host's capacity in its site's. Each is proposed
  * again until the replicated value matches.
  */
 import { isDeepStrictEqual } from 'node:util'
-import { QUIET } from '../../protocols/features.ts'
+import { QUIET, FLEETS } from '../../protocols/features.ts'
 import type { Transport } from '../../protocols/transport.ts'
 import type { Agreement } from '../agreement/agreement.ts'
 import type { NodeConfig } from '../config/node-config.ts'
@@ -17,7 +17,11 @@ export const ADDRESSES_MAX = 16
 export function publishPeer(
   agreement: Agreement,
   transport: Pick<Transport, 'addresses' | 'self'>,
-  own: { readonly metered: boolean; readonly budget: BudgetReport | undefined },
+  own: {
+    readonly metered: boolean
+    readonly budget: BudgetReport | undefined
+    readonly signers?: NodeConfig['signers']
+  },
 ): void {
   const record = agreement.mesh.state.peers[transport.self]
   if (record === undefined) return
@@ -25,10 +29,11 @@ export function publishPeer(
   const addresses = current.length === 0 ? record.addresses : current
   const metered = own.metered && agreement.mesh.level >= QUIET
   const budget = metered ? own.budget : undefined
+  const signers = own.signers?.length && agreement.mesh.level >= FLEETS ? [...own.signers] : undefined
   if (
     isDeepStrictEqual(
-      [record.addresses, record.metered === true, record.budget],
-      [addresses, metered, budget],
+      [record.addresses, record.metered === true, record.budget, record.signers],
+      [addresses, metered, budget, signers],
     )
   )
     return
@@ -39,6 +44,7 @@ export function publishPeer(
       addresses,
       ...(metered && { metered }),
       ...(budget && { budget }),
+      ...(signers && { signers }),
     },
     () => {},
   )

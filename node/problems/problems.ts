@@ -5,6 +5,7 @@
  * A problem that follows from another one is left out: the VMs and hosts of a site that is cut off are part of that problem.
  */
 import type { GroupView, JobView, PeerView, ProblemView, SiteView, StatusView, VmView } from '../rpc/views.ts'
+import type { SignerView } from '../rpc/operations/signers.ts'
 import { budgetSentence, minuteOf } from '../rpc/budget-text.ts'
 import { describeClock } from '../base/clock-difference.ts'
 import { PAUSED_BY_OPERATOR } from '../reconcile/local-vm.ts'
@@ -29,6 +30,9 @@ export type Known = {
   readonly jobs: readonly JobView[]
   readonly fleets?: readonly FleetStatus[]
   readonly recovered?: readonly RecoveredVm[]
+  readonly signers?: readonly SignerView[]
+  /** This host names signers, and an older peer keeps them out of the mesh's log. */
+  readonly hasUnpublishedSigners?: boolean
   /** Of this site. */
   readonly breaches?: readonly Breach[]
   /** Of this site's leader; and the steps that the leader of any site advises. */
@@ -266,6 +270,35 @@ const rows = {
     on: thisPeer,
     next: () => ['systemctl', 'stop', 'godwit'],
     does: () => 'stop it; after that it can join again with a new token',
+  }),
+  'signers-differ': row<Place>({
+    level: 'act',
+    of: ({ signers = [] }) =>
+      signers.flatMap(({ missingOn, site }) => missingOn.map((name) => ({ site, name }))),
+    title: (hosts) => `The hosts of ${listed([...new Set(hosts.map(({ site }) => site))])} differ in signers`,
+    text: (hosts) =>
+      `A key is missing on ${listed([...new Set(hosts.map(placeOf))])}. Whatever one host lets in reaches its whole site, and a host without signers lets in everything.`,
+    next: () => ['godwit', 'signer', 'list'],
+    does: () => 'see the keys; name the same ones on each host, and restart its peer',
+  }),
+  'signers-unpublished': row<string>({
+    level: 'act',
+    of: ({ hasUnpublishedSigners, status }) => (hasUnpublishedSigners ? [status.site] : []),
+    title: ([site]) => `Signers protect ${site} only in part`,
+    text: () =>
+      'While a peer runs an older godwit, other sites can drain and remove its hosts and recover its VMs, and an older host of its own lets in everything.',
+    next: () => ['godwit', 'peer', 'list', '-o', 'wide'],
+    does: () => 'find the older peers, and upgrade them',
+  }),
+  'unaccepted-peer': row<PeerView>({
+    level: 'act',
+    of: ({ peers, status }) => peers.filter(({ site, unaccepted }) => unaccepted && site === status.site),
+    title: (peers) => `No host of this site has admitted ${namesOf(peers)}`,
+    text: () =>
+      'The site names signers, so such a peer gets no vote, VM or secret. A host of your own has to join again, with a token that was made at this site.',
+    on: thisPeer,
+    next: ([peer]) => ['godwit', 'peer', 'remove', placeOf(peer), '--force'],
+    does: () => 'remove it from the mesh',
   }),
   'old-data-folder': row<string>({
     level: 'act',

@@ -60,6 +60,7 @@ const NOT_DONE = new Set<Failure['code']>([
   'FEATURE_OFF',
   'UNSUPPORTED',
   'FORBIDDEN',
+  'SIGNATURE_NEEDED',
 ])
 /** Failures after which another attempt may succeed. */
 const AGAIN = new Set<Failure['code']>([

@@ -5,6 +5,7 @@
  * To add an operation, write its row in operations/, and its handler in the table of its subject's file in node/api/.
  */
 import type { z } from 'zod'
+import { SIGNERS } from './operations/signers.ts'
 import type { Call } from './call.ts'
 import { EVENTS } from './operations/events.ts'
 import { LOST_SITE } from './operations/lost-site.ts'
@@ -41,6 +42,7 @@ const rows = {
   ...MESH,
   ...SLEEP,
   ...OPERATORS,
+  ...SIGNERS,
   ...PROJECT_OPERATIONS,
   ...VMS,
   ...VM_POWER,

@@ -1,5 +1,6 @@
 /** What peers ask each other for themselves, one row each. To an operator these do not exist. */
 import { z } from 'zod'
+import { SIGNER_QUESTIONS } from './operations/signers.ts'
 import {
   COMMAND_BYTES_MAX,
   DISKS_MAX,
@@ -76,6 +77,7 @@ export const PEER_QUESTIONS = {
   ...FAILOVER_QUESTIONS,
   ...LOST_SITE_QUESTIONS,
   ...SLEEP_QUESTIONS,
+  ...SIGNER_QUESTIONS,
   ...SITE_QUESTIONS,
   ...ROLLOUT_QUESTIONS,
   ...FLEET_SITE_QUESTIONS,

@@ -36,6 +36,7 @@ export const peerView = z.object({
   site: z.string(),
   self: z.boolean(),
   state: z.enum(['alive', 'suspect', 'unreachable', 'lost', 'unknown', 'asleep']),
+  unaccepted: z.literal(true).optional().describe('its site names signers, and does not have it as a host'),
   wakeTested: z
     .boolean()
     .optional()

@@ -3,6 +3,7 @@
  * that ever left the site in which it was created (DESIGN section 3). Its commands are in mesh-commands/.
  */
 import { codec } from '../../protocols/codec.ts'
+import { givenUpFields, signers } from './signers.ts'
 import { epoch, type Epoch, nextHome } from '../../protocols/epoch.ts'
 import {
   FLEETS,
@@ -129,6 +130,7 @@ const stateShape = record({
       metered,
       budget,
       sleep,
+      signers,
     }),
     PEERS_MAX,
   ),
@@ -147,7 +149,13 @@ const stateShape = record({
     ),
   ),
   sites: dictionary(
-    record({ id: siteId, name, founder: peerId, overdrawsUntilMs: since(QUIET, optional(wallMs)) }),
+    record({
+      id: siteId,
+      name,
+      founder: peerId,
+      overdrawsUntilMs: since(QUIET, optional(wallMs)),
+      givenUp: since(FLEETS, optional(record(givenUpFields))),
+    }),
     SITES_MAX,
   ),
   tokens: dictionary(

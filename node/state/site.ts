@@ -3,6 +3,7 @@
  * names of images, and room that is reserved for VMs on their way here (DESIGN section 3). Its commands are in site-commands/.
  */
 import { codec } from '../../protocols/codec.ts'
+import { invitations } from './signers.ts'
 import { epoch, type Epoch } from '../../protocols/epoch.ts'
 import {
   CHANGED_SPECS,
@@ -169,6 +170,7 @@ const stateShape = record({
   copies: optional(list(peerId, COPIES)),
   /** A peer of another site that votes here while the site has too few voters of its own. */
   witness: since(PAIRS, optional(peerId)),
+  invitations,
   /** Drains and batches of moves, by the id of their job. */
   plans: since(PLANS, optional(dictionary(planShape, PLAN_STEPS_KEPT))),
   /** By host, from its first `host-label` on: the labels of its configuration. Those in `hosts` count. */

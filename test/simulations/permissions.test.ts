@@ -71,6 +71,7 @@ const ABOUT_VMS = Object.entries(OPERATIONS).flatMap(([method, { askers, params,
 )
 const FROM_ANYWHERE: Questions = {
   ...Object.fromEntries(ABOUT_VMS),
+  'signature.present': [leastOf(OPERATIONS['signature.present'].params, {}), 'USAGE'],
   'vm.rehearse': [{ ...NONE, to: 'bb', checks: ['true'] }, 'NOT_FOUND'],
   'vm.set': [{ ...NONE, changes: { cpus: 2 } }, 'NOT_FOUND'],
   'host.abilities': [{}, 'ok'],
@@ -129,6 +130,8 @@ const FROM_THE_SITE: Questions = {
   'sleep.means': [{}, 'ok'],
   'sleep.signal': [{ host: aa2 }, 'ok'],
   'sleep.back': [{}, 'ok'],
+  'site.hosts': [{}, 'ok'],
+  'move.permit': [{ vm: `${aa}-${ULID}`, name: 'new' }, 'ok'],
   'sleep.inherit': [{ from: aa2, what: { image: '0'.repeat(64), bytes: 1 } }, 'STALE'],
   'image.room': [{ what: 'new', images: [] }, 'ok'],
   'move.reserve': [{ ...RESERVE, vm: `${aa}-${ULID}` }, 'ok'],
@@ -211,6 +214,7 @@ const MESH_LIES: {
   'peer-update': [{ peer: victim, addresses: [] }, true],
   'peer-drain': [{ peer: victim, draining: true }, false],
   'peer-remove': [{ peer: victim, nowMs: 1, orphans: 0, by: aa2 ?? '' }, true],
+  'site-give-up': [{ site: aa ?? '', to: bb ?? '', untilMs: 0 }, false],
   'site-overdraw': [{ site: aa ?? '', untilMs: 0 }, false],
   'blocks-grant': [{ network: ULID, site: aa ?? '', pool: ULID, total: 2, isEmpty: true }, true],
   'fleet-step': [{ name: 'till', number: 1, steps: 0, step: 'pause' }, false],
@@ -323,6 +327,7 @@ const SITE_LIES: {
   ],
   presented: [{ host: victim, generation: 1 }, true],
   copies: [{ peers: [] }, true],
+  invite: [{ id: NONE.name, nowMs: 0, untilMs: 0 }, false],
   'site-witness': [{}, false],
 }
 

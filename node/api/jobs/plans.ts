@@ -5,6 +5,7 @@
  * where it was typed.
  */
 import { parseJson } from '../../../protocols/ask/answers.ts'
+import { namesSigners } from '../../state/signers.ts'
 import type { Timer } from '../../../protocols/clock.ts'
 import { type Failure, failureOf } from '../../../protocols/errors.ts'
 import { PLANS } from '../../../protocols/features.ts'
@@ -117,6 +118,7 @@ export function startMoves(context: Context, moves: Moves, done: Done<{ job: str
   const id = newUlid(ports.clock.wallMs(), ports.dice)
   draftMoves(rpc, moves, id, (plan, [name = config.identity.siteName, ...others]) => {
     const site = siteNamed(agreement.mesh.state, name)?.id ?? config.identity.site
+    if (crossesBorder(context, [name, ...others], moves.to)) return done(NOT_KEPT)
     if (!isReachable(context, moves.to, site)) for (const step of plan.steps) step.waits = false
     if (others.length > 0) return agreement.mesh.level < PLANS ? done(NOT_KEPT) : store(context, plan, done)
     if (site === config.identity.site) return store(context, plan, done)
@@ -230,6 +232,20 @@ const passingOn = (context: Context): Asker => ({
     else done(failed(refusal))
   },
 })
+
+/** Whether a step enters a site that names signers. Only the command can sign it. `from`: the names of the sites of the VMs. */
+function crossesBorder(context: Context, from: readonly string[], to: string): boolean {
+  const { state } = context.agreement.mesh
+  const target = findTarget(context, to)
+  return from.some((name) => {
+    const home = siteNamed(state, name)?.id ?? ''
+    const there = to !== 'auto' && target.ok ? target.value.site : home
+    return (
+      (home !== context.config.identity.site && namesSigners(state, home)) ||
+      (there !== home && namesSigners(state, there))
+    )
+  })
+}
 
 /** `to`: a peer, a site, or auto for `home`. */
 function isReachable(context: Context, to: string, home: string): boolean {

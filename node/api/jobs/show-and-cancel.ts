@@ -21,6 +21,7 @@ import { cancelSleepJob, showSleepJobs } from '../sleep/records.ts'
 const REFUSALS: ReadonlySet<string> = new Set<Code>([
   'ILLEGAL_STATE',
   'AMBIGUOUS',
+  'SIGNATURE_NEEDED',
   'NO_LEADER',
   'NO_QUORUM',
   'OUTCOME_UNKNOWN',
@@ -52,6 +53,16 @@ export const ONE_JOB = {
   },
 } satisfies Handlers
 
+/** The jobs of this peer that a name means. */
+export function jobsNamed(context: Context, name: string): JobView[] {
+  const all = [...context.jobs.list(), ...showSleepJobs(context), ...showPlans(context)]
+  const typed = name.slice(name.indexOf('/') + 1)
+  const named = all.filter(({ id }) => namesJob(name, id))
+  return named.length > 0
+    ? named
+    : all.filter(({ state, subject }) => state === 'running' && subject === typed)
+}
+
 function whyNotCancelled({ id, peer, phase, recorded, site, state }: JobView): Failure {
   if (recorded === true && phase === 'interrupted')
     return { code: 'PEER_UNREACHABLE', peer: `${site}/${peer}`, afterMs: 0, effect: 'none' }
@@ -68,13 +79,10 @@ function withJob(
   { method, params, done, hops }: Call<{ name: string }>,
   here: (job: JobView) => void,
 ): void {
-  const { agreement, rpc, config, jobs } = context
+  const { agreement, rpc, config } = context
   const { name } = params
-  const all = [...jobs.list(), ...showSleepJobs(context), ...showPlans(context)]
   const typed = name.slice(name.indexOf('/') + 1)
-  const named = all.filter(({ id }) => namesJob(name, id))
-  const own =
-    named.length > 0 ? named : all.filter(({ state, subject }) => state === 'running' && subject === typed)
+  const own = jobsNamed(context, name)
   if (own.length > 1)
     refuse({ code: 'AMBIGUOUS', what: 'job', name, choices: own.slice(0, 8).map(({ id }) => short(id)) })
   const [job] = own

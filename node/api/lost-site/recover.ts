@@ -7,6 +7,7 @@
  * Invariant: that entry is the only change, and all else follows from it. So a repeated command goes on with the VMs that lack it.
  */
 import { PAIRS } from '../../../protocols/features.ts'
+import { giveUpSite, invite } from '../signers/invitations.ts'
 import { type Done, failed, ok } from '../../../protocols/outcome.ts'
 import type { Point } from '../../../protocols/points.ts'
 import { oneByOne } from '../../base/tasks.ts'
@@ -73,9 +74,12 @@ export const SITE_RECOVERY = {
               !jobs.interrupted(job.id),
           )
         if (running !== undefined) return done(ok({ job: running.id }))
-        runJob(context, { kind, subject: site.name }, done, (job) =>
-          drill ? drillSite(context, job, plan.value) : recoverAll(context, job, order, plan.value),
-        )
+        const run = (): void =>
+          runJob(context, { kind, subject: site.name }, done, (job) =>
+            drill ? drillSite(context, job, plan.value) : recoverAll(context, job, order, plan.value),
+          )
+        if (drill) run()
+        else giveUpSite(context, site.id, (given) => (given.ok ? run() : done(given)))
       }),
     )
   },
@@ -85,9 +89,12 @@ export const SITE_RECOVERY = {
       const chosen = found.ok ? choose(found.value, params) : found
       if (!chosen.ok) return done(chosen)
       runJob(context, { kind: 'failover', subject: specOf(params).name }, done, (job) =>
-        fetchPoint(context, job, chosen.value, (fetched) =>
-          fetched.ok ? take(context, job, fetched.value, params) : job.end(fetched),
-        ),
+        fetchPoint(context, job, chosen.value, (fetched) => {
+          if (!fetched.ok) return job.end(fetched)
+          const go = (): void => take(context, job, fetched.value, params)
+          if (!context.border.isClosed) return go()
+          invite(context, fetched.value.vm, (made) => (made.ok ? go() : job.end(made)))
+        }),
       )
     })
   },

@@ -1,5 +1,7 @@
 /** Starts a move, or predicts it, once both ends have checked that it can end well. */
 import type { Failure } from '../../../protocols/errors.ts'
+import { namesSigners } from '../../state/signers.ts'
+import { permitMove, withOwnInvitation } from '../signers/invitations.ts'
 import { CHANGED_SPECS } from '../../../protocols/features.ts'
 import { compareEpochs } from '../../../protocols/epoch.ts'
 import { newUlid, type VmId } from '../../../protocols/ids.ts'
@@ -44,11 +46,11 @@ export const MOVES = {
     if (isRepeated()) return done(ok({ job: m() }))
     if (assigned !== undefined && !context.isReady())
       return done(failed({ code: 'PEER_BUSY', peer: config.identity.peerName, what: 'its start' }))
-    atHost(context, call, (vm) => {
+    const begin = (vm: SiteVm): void => {
       if (assigned !== undefined && assigned.host !== vm.host)
         refuse({ code: 'MOVE_REFUSED', vm: vm.name, why: 'another command has just moved it' })
       const timed = withCheapestWindow(context, params)
-      check(context, vm, params, (checked) => {
+      checkAndPermit(context, vm, params, (checked) => {
         if (isRepeated()) return done(ok({ job: m() }))
         if (!checked.ok) return done(checked)
         // Another command may have come first.
@@ -75,7 +77,8 @@ export const MOVES = {
         })
         jobs.accept(job, { vm: vm.id, epoch: now.epoch, to } satisfies MoveOrder, () => done(answer))
       })
-    })
+    }
+    withOwnInvitation(context, call, () => atHost(context, call, begin))
   },
 
   /** Checks come only from older peers, which pass them on for viewers as well as for operators. */
@@ -211,6 +214,14 @@ function warningsOf(
   return warnings.length === 0 ? {} : { warnings }
 }
 
+function checkAndPermit(context: Context, vm: SiteVm, params: Params<'vm.move'>, done: Done<Target>): void {
+  check(context, vm, params, (to) =>
+    to.ok
+      ? permitMove(context, vm, to.value.site, params, (permit) => done(permit.ok ? to : permit))
+      : done(to),
+  )
+}
+
 /** On the VM's host. */
 function check(context: Context, vm: SiteVm, params: Params<'vm.forecast'>, done: Done<Target>): void {
   const to = findTarget(context, params.to)
@@ -252,7 +263,16 @@ function checkNow(context: Context, vm: SiteVm, params: Params<'vm.forecast'>, d
   if (params.to !== 'auto') return checkSite(target.site, chosen)
   const move = {
     vm,
-    check: checkSite,
+    check: (site: string, answer: Done<Target>) =>
+      site !== target.site && namesSigners(agreement.mesh.state, site)
+        ? answer(
+            failed({
+              code: 'MOVE_REFUSED',
+              vm: vm.name,
+              why: 'the site names signers, so --to has to name it',
+            }),
+          )
+        : checkSite(site, answer),
     forecast: (to: Target, made: Done<MoveForecast>) => forecastTo(context, vm, params, to, made),
     restartsGuest: (to: Target) => isLiveWanted && whyCold(knownOf(context, vm, params, to)) !== '',
   }

@@ -39,6 +39,7 @@ const REFUSALS: ReadonlySet<Failure['code']> = new Set([
   'NO_ADDRESS',
   'NOT_FOUND',
   'PORT_IN_USE',
+  'SIGNATURE_NEEDED',
 ])
 
 export const NETWORK_WAYS = {

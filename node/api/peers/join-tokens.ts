@@ -3,7 +3,9 @@
  * hash, and admits one peer for it. The issuer's join listener stays open until its last token expires, also for tokens that were used or revoked: the
  * peer learns why it is refused, and one whose answer was lost gets it again.
  */
-import { ENDED_TOKENS, FIRST_RELEASE_LEVEL, REPEATED_JOINS } from '../../../protocols/features.ts'
+import { ENDED_TOKENS, FIRST_RELEASE_LEVEL, REPEATED_JOINS, FLEETS } from '../../../protocols/features.ts'
+import { namesSigners } from '../../state/signers.ts'
+import { invite } from '../signers/invitations.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { newSiteId } from '../../../protocols/ids.ts'
 import type { JoinHello, JoinWelcome } from '../../../protocols/join/messages.ts'
@@ -25,8 +27,8 @@ import { ADDRESSES_MAX } from '../../peers/self-report.ts'
 
 /** The part of a peer that issues tokens and admits peers. */
 type Issuer = {
-  readonly agreement: Pick<Agreement, 'mesh' | 'proposeMesh'>
-  readonly config: Pick<NodeConfig, 'identity'>
+  readonly agreement: Pick<Agreement, 'mesh' | 'proposeMesh' | 'proposeSite' | 'site'>
+  readonly config: Pick<NodeConfig, 'identity' | 'signers'>
   readonly ports: Pick<Ports, 'clock' | 'dice' | 'joinListener' | 'secrets' | 'transport'>
 }
 
@@ -100,7 +102,7 @@ export function updateJoinListener(issuer: Issuer): void {
 }
 
 const admit =
-  ({ agreement, ports }: Issuer) =>
+  ({ agreement, config, ports }: Issuer) =>
   (from: PeerId, hello: JoinHello, reply: Done<JoinWelcome>): void => {
     const { level } = agreement.mesh
     const known = hello.level ?? FIRST_RELEASE_LEVEL
@@ -132,19 +134,21 @@ const admit =
       const { peers, sites } = agreement.mesh.state
       // The log gets a new address of this peer some seconds late, and the new peer may have no other way into the mesh.
       const own = ports.transport.addresses().slice(0, ADDRESSES_MAX)
-      reply(
-        ok({
-          meshId: admission.mesh,
-          siteId: admission.site,
-          founder: admission.founder,
-          peers: Object.values(peers).map(({ id, name, site, addresses }) => ({
-            id,
-            name,
-            site: sites[site]?.name ?? site,
-            addresses: id === ports.transport.self && own.length > 0 ? own : addresses,
-          })),
-        }),
-      )
+      const welcome = ok({
+        meshId: admission.mesh,
+        siteId: admission.site,
+        founder: admission.founder,
+        peers: Object.values(peers).map(({ id, name, site, addresses }) => ({
+          id,
+          name,
+          site: sites[site]?.name ?? site,
+          addresses: id === ports.transport.self && own.length > 0 ? own : addresses,
+        })),
+      })
+      const isClosed = Boolean(config.signers?.length) || namesSigners(state, admission.site)
+      if (!isClosed || admission.site !== config.identity.site || agreement.site.level < FLEETS)
+        return reply(welcome)
+      invite({ agreement, ports }, from, (invited) => reply(invited.ok ? welcome : invited))
     })
   }
 

@@ -1,5 +1,6 @@
-/** Columns of `login` and of the `operator` commands. */
+/** Columns of `login` and of the `operator` and `signer` commands. */
 import type { OperatorView } from '../../rpc/operations/operators.ts'
+import type { SignerView } from '../../rpc/operations/signers.ts'
 import { seen, time, type View, view } from './column.ts'
 
 /** By the `kind` of an envelope. */
@@ -11,5 +12,12 @@ export const OPERATORS: Readonly<Record<string, View>> = {
     seen,
     { key: 'id', wide: true, value: (v) => v.id },
   ]),
+  signer: view<SignerView>('fingerprint', [
+    'site',
+    'fingerprint',
+    { key: 'missing-on', value: (v) => v.missingOn.join(',') },
+    { key: 'key', wide: true, value: (v) => v.key },
+  ]),
+  'signer-key': view<Pick<SignerView, 'fingerprint' | 'key'>>('key', ['fingerprint', 'key']),
   'operator-login': view<{ mesh: string; name: string; peers: number }>('name', ['name', 'mesh', 'peers']),
 }

@@ -6,7 +6,9 @@ import {
   REMOVERS,
   SITE_REMOVALS,
   PLACEMENT,
+  FLEETS,
 } from '../../../protocols/features.ts'
+import { givenUpFields, signers } from '../signers.ts'
 import { peerId, siteId } from '../../../protocols/ids.ts'
 import { REMOVED_MAX } from '../../../protocols/limits.ts'
 import { failed, ok } from '../../../protocols/outcome.ts'
@@ -22,18 +24,19 @@ import { refusesSiteRemoval } from '../site-removal.ts'
 const COMING_NAMED = 32
 
 export const PEERS = {
-  'peer-update': meshRow({ peer: peerId, addresses, metered, budget })({
+  'peer-update': meshRow({ peer: peerId, addresses, metered, budget, signers })({
     by: itself('peer'),
     uncommitted: 'applied',
     apply(state, command) {
       const peer = state.peers[command.peer]
       if (peer === undefined) return failed({ code: 'NOT_ADMITTED', peer: command.peer })
-      const { metered: _, budget: __, ...kept } = peer
+      const { metered: _, budget: __, signers: ___, ...kept } = peer
       state.peers = including(state.peers, {
         ...kept,
         addresses: command.addresses,
         ...(command.metered === true && { metered: true }),
         ...(command.budget && { budget: command.budget }),
+        ...(command.signers && { signers: command.signers }),
       })
       return ok(undefined)
     },
@@ -131,6 +134,19 @@ export const PEERS = {
       const site = state.sites[command.site]
       if (site === undefined) return failed({ code: 'NOT_FOUND', what: 'site', name: command.site })
       state.sites = including(state.sites, { ...site, overdrawsUntilMs: command.untilMs })
+      return ok(undefined)
+    },
+  }),
+
+  /** Until then, `vm-recover` may take the VMs of a site that names signers. */
+  'site-give-up': meshRow({ site: siteId, ...givenUpFields })({
+    level: FLEETS,
+    by: OPERATOR,
+    uncommitted: 'dropped',
+    apply(state, { site: id, to, untilMs }) {
+      const site = state.sites[id]
+      if (site === undefined) return failed({ code: 'NOT_FOUND', what: 'site', name: id })
+      state.sites = including(state.sites, { ...site, givenUp: { to, untilMs } })
       return ok(undefined)
     },
   }),

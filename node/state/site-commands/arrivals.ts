@@ -76,6 +76,8 @@ export const ARRIVALS = {
       const known = state.vms[id]?.epoch ?? deletedUnder(state, id)
       // An older epoch is from an earlier stay of the VM here, even when this log has lost its departure.
       if (known !== undefined && compareEpochs(known, vm.epoch) >= 0) return ok(known)
+      const invitation = state.invitations?.[id]
+      if (invitation !== undefined) invitation.isUsed = true
       const free = renames ? freeName(state, id, vm.name) : vm.name
       state.vms[id] = { id, ...vm, name: free, kill: false, deleting: false }
       return ok(vm.epoch)

@@ -1,7 +1,8 @@
 /** Commands about the hosts of a site, and the peers that keep its log. */
-import { PAIRS, PLACEMENT, SITE_COPIES } from '../../../protocols/features.ts'
+import { PAIRS, PLACEMENT, SITE_COPIES, FLEETS } from '../../../protocols/features.ts'
+import { invitationFields } from '../signers.ts'
 import { peerId } from '../../../protocols/ids.ts'
-import { LABELS_MAX, SITE_PEERS_MAX } from '../../../protocols/limits.ts'
+import { LABELS_MAX, SITE_PEERS_MAX, SITE_VMS_MAX } from '../../../protocols/limits.ts'
 import { failed, ok } from '../../../protocols/outcome.ts'
 import { COPIES } from '../../../protocols/roles/copies.ts'
 import { list, optional, text } from '../../../protocols/shape.ts'
@@ -15,9 +16,10 @@ export const HOSTS = {
   'host-commit': siteRow(hostFields)({
     by: itself('id'),
     uncommitted: 'applied',
-    apply({ configuredLabels = {}, hosts }, host) {
+    apply({ configuredLabels = {}, hosts, invitations }, host) {
       if (hosts[host.id] === undefined && Object.keys(hosts).length >= SITE_PEERS_MAX)
         return failed({ code: 'RATE_LIMITED', what: { say: 'hosts-of-site' }, retryAfterMs: 0 })
+      delete invitations?.[host.id]
       const [before, present] = [configuredLabels[host.id], hosts[host.id]?.labels ?? {}]
       hosts[host.id] =
         before === undefined ? host : { ...host, labels: reconfigured(present, before, host.labels) }
@@ -52,6 +54,25 @@ export const HOSTS = {
       delete hosts[host]
       delete sleep?.[host]
       delete configuredLabels?.[host]
+      return ok(undefined)
+    },
+  }),
+
+  /** A site that names signers lets a peer or a VM in. */
+  invite: siteRow({
+    id: text(64),
+    nowMs: invitationFields.untilMs,
+    ...invitationFields,
+  })({
+    level: FLEETS,
+    by: OPERATOR,
+    uncommitted: 'applied',
+    apply(state, { id, nowMs, ...invitation }) {
+      // A host may be shipped for weeks between its join and its first start. Only the ids of VMs have a hyphen.
+      const kept = Object.entries(state.invitations ?? {}).filter(
+        ([key, { untilMs }]) => key !== id && (nowMs <= untilMs || !key.includes('-')),
+      )
+      state.invitations = Object.fromEntries([...kept.slice(1 - SITE_VMS_MAX), [id, invitation]])
       return ok(undefined)
     },
   }),

@@ -47,6 +47,7 @@ function keeperOf(network: SimNetwork, index: 0 | 1): SiteCopies {
     quarantined: () => {},
     mayVote: () => true,
     refuses: () => undefined,
+    refusesOwn: () => undefined,
   })
   const copies = new SiteCopies(identity, ports, {
     agreement,

@@ -534,6 +534,7 @@ const REPLIES: Replies = {
   'peer.drain': { ...peerView, draining: true },
   'peer.remove': { peer: 'heron', peerId: farPeer.id, orphans: ['web', 'db'], leaderless: [] },
   'token.create-operator': { token: 'gwop1.SECRET', id: tokenView.id, expiresAt: tokenView.expiresAt },
+  'signer.list': [{ site: 'harbour', fingerprint: 'SHA256:abc', key: 'ssh-ed25519 AAAA', missingOn: [] }],
   'operator.list': [operatorView],
   'operator.remove': operatorView,
   'token.create-viewer': {

@@ -1,0 +1,188 @@
+/**
+ * Keeps out of a site that names signers what none of them has signed. The first host that a request reaches decides:
+ *
+ *   request ──▶ refused, with a challenge ──▶ the command signs the challenge and what was typed ──▶ `signature.present`: a pass
+ *   the same request ──▶ uses the pass up, if what was typed covers it (requests.ts) ──▶ goes on as one of the site's own
+ *
+ * So a signature does not travel with its request, and needs neither a log nor a wall clock. A challenge names one host, and ends with
+ * its process: that host alone has to remember what was used, and only in memory.
+ */
+import { createHmac } from 'node:crypto'
+import { parseJson } from '../../../protocols/ask/answers.ts'
+import { FLEETS } from '../../../protocols/features.ts'
+import type { Failure } from '../../../protocols/errors.ts'
+import type { PeerId } from '../../../protocols/ids.ts'
+import { CHALLENGE_MS, REQUEST_KEYS_MAX, SIGNATURES_KEPT_MAX } from '../../../protocols/limits.ts'
+import { digestOf, fingerprintOf, whyUnsigned } from '../../../protocols/signatures.ts'
+import { isMethod, OPERATIONS, type Params } from '../../rpc/operations.ts'
+import type { Challenge } from '../../rpc/operations/signers.ts'
+import { mayAsk, operationOf } from '../../rpc/roles.ts'
+import type { MeshCommand } from '../../state/mesh-machine.ts'
+import { namesSigners, signersOf } from '../../state/signers.ts'
+import type { Context } from '../context.ts'
+import { demandOfCommand, isMeshCommand } from './mesh-commands.ts'
+import { type Covers, demandOf, type Typed } from './requests.ts'
+
+type Asked = Pick<Challenge, 'site' | 'asker' | 'question'>
+/** `typed` is gone once it is used. */
+type Pass = Asked & { readonly expiresMs: number; readonly signer: string; typed?: Typed }
+type Why = (Failure & { code: 'SIGNATURE_NEEDED' })['why']
+
+/** Hosts that this one does not know send several messages a second. */
+const ASK_HOSTS_MS = 5_000
+
+export class Border {
+  readonly #context: () => Context
+  /** By nonce. */
+  readonly #passes = new Map<string, Pass>()
+  #secret: Uint8Array | undefined
+  /** The site's hosts, by each host that was asked for them. */
+  readonly #vouched = new Map<PeerId, readonly PeerId[]>()
+  #askedMs = -Infinity
+
+  constructor(context: () => Context) {
+    this.#context = context
+  }
+
+  get isClosed(): boolean {
+    return (this.#context().config.signers?.length ?? 0) > 0
+  }
+
+  /**
+   * Whether this site has not accepted a peer as its own, whatever the mesh's log says: other sites write that log. A host that does not
+   * have its site's log yet can only believe the mesh's.
+   */
+  disowns(peer: PeerId): boolean {
+    if (!this.isClosed) return false
+    const { agreement, config } = this.#context()
+    const { hosts, invitations, witness } = agreement.site.state
+    if (hosts[config.identity.peer] === undefined || agreement.site.level < FLEETS) return false
+    if (hosts[peer] || invitations?.[peer] || (agreement.site.isMember(peer) && peer !== witness))
+      return false
+    if (this.#vouched.values().some((known) => known.includes(peer))) return false
+    if ((agreement.mesh.state.peers[peer]?.site ?? config.identity.site) === config.identity.site)
+      this.#askForHosts()
+    return true
+  }
+
+  /** For a peer that is not of this site. */
+  refusesPeer(asker: PeerId, question: string, params: unknown): Failure | undefined {
+    const context = this.#context()
+    const demand = this.isClosed ? demandOf(context, asker, question, params) : undefined
+    return demand && this.#use({ site: context.config.identity.site, asker, question }, demand)
+  }
+
+  /** Any peer can admit an operator at another machine, so each of them is outside. `params` are unchecked. */
+  refusesOperator(asker: PeerId, question: string, params: unknown): Failure | undefined {
+    if (!this.isClosed || !isMethod(question)) return undefined
+    // The request for its ticket was signed.
+    if (question === 'guest.connect' || question === 'signature.present') return undefined
+    if (mayAsk('viewer', question) && question !== 'vm.forecast') return undefined
+    const asked = checked(question, params)
+    const { site } = this.#context().config.identity
+    return asked && this.#use({ site, asker, question }, (typed) => digestOf(typed) === digestOf(asked))
+  }
+
+  /** On behalf of any site, by the keys that it has published. */
+  refusesCommand(asker: PeerId, command: MeshCommand): Failure | undefined {
+    const context = this.#context()
+    const { state } = context.agreement.mesh
+    const { site, demand } = demandOfCommand(context, command)
+    if (site === undefined || site === state.peers[asker]?.site || !namesSigners(state, site))
+      return undefined
+    return this.#use({ site, asker, question: command.kind }, demand)
+  }
+
+  /** Makes a pass of a signature. @throws GodwitError FRAME_INVALID */
+  present({ order, signature }: Params<'signature.present'>): Failure | undefined {
+    const { config, ports } = this.#context()
+    const { asker, expiresMs, method, nonce, question, site } = order
+    const nowMs = ports.clock.nowMs()
+    for (const [key, pass] of this.#passes) if (pass.expiresMs < nowMs) this.#passes.delete(key)
+    const isCurrent = nowMs <= expiresMs && order.tag === this.#challenge(order, expiresMs).tag
+    const why =
+      whyUnsigned(this.#keysFor(order), 'request', order, signature) ??
+      (isCurrent ? undefined : 'expired') ??
+      (this.#passes.has(nonce) ? 'used' : undefined)
+    if (why !== undefined) return this.#refusal(order, why)
+    const typed = checked(method, parseJson(order.params, 'order.params', REQUEST_KEYS_MAX))
+    if (typed === undefined) return this.#refusal(order, 'altered')
+    // For each site, because any peer can sign for its own.
+    if ([...this.#passes.values()].filter((pass) => pass.site === site).length >= SIGNATURES_KEPT_MAX)
+      return { code: 'PEER_BUSY', peer: config.identity.peerName, what: 'signatures' }
+    const signer = fingerprintOf(signature.slice(0, signature.indexOf(':')))
+    this.#passes.set(nonce, { site, asker, question, expiresMs, signer, typed })
+    return undefined
+  }
+
+  #use(asked: Asked, demand: Covers | 'inside'): Failure | undefined {
+    if (demand === 'inside') return this.#refusal(asked, demand)
+    const { clock, events } = this.#context().ports
+    for (const pass of this.#passes.values()) {
+      const { asker, expiresMs, question, signer, site, typed } = pass
+      if (site !== asked.site || asker !== asked.asker || question !== asked.question) continue
+      if (typed === undefined || expiresMs < clock.nowMs() || !demand(typed)) continue
+      delete pass.typed
+      // `vm logs --follow` asks every second.
+      if (question !== 'vm.logs')
+        events.record('peer-request', { subject: typed.method, text: `${question} signed by ${signer}` })
+      return undefined
+    }
+    const challenge = this.#challenge(asked, Math.floor(clock.nowMs()) + CHALLENGE_MS)
+    return { ...this.#refusal(asked, 'unsigned'), challenge }
+  }
+
+  #keysFor({ question, site }: Asked): readonly string[] {
+    const { agreement, config } = this.#context()
+    const { signers: own = [] } = config
+    if (!isMeshCommand(question)) return own
+    // A thief who names a key on a stolen host must not make that host impossible to remove.
+    return [...signersOf(agreement.mesh.state, site), ...(question === 'peer-remove' ? own : [])]
+  }
+
+  #challenge({ asker, question, site }: Asked, expiresMs: number): Challenge {
+    const { config, ports } = this.#context()
+    const terms = { mesh: config.identity.mesh, site, host: config.identity.peer, asker, question, expiresMs }
+    this.#secret ??= ports.secrets.make()
+    return { ...terms, tag: createHmac('sha256', this.#secret).update(digestOf(terms)).digest('hex') }
+  }
+
+  #refusal({ question, site }: Asked, why: Why): Failure & { code: 'SIGNATURE_NEEDED' } {
+    const name = this.#context().agreement.mesh.state.sites[site]?.name ?? site
+    return {
+      code: 'SIGNATURE_NEEDED',
+      what: NAMES[question] ?? question.replace(/[.-]/, ' '),
+      site: name,
+      why,
+    }
+  }
+
+  /** A host that joined while this one was off may lead the site by now, and only it would send the entry that accepts it. */
+  #askForHosts(): void {
+    const { agreement, ports, rpc } = this.#context()
+    if (ports.clock.nowMs() < this.#askedMs + ASK_HOSTS_MS) return
+    this.#askedMs = ports.clock.nowMs()
+    for (const host of ports.transport.connected().filter((peer) => agreement.site.state.hosts[peer]))
+      rpc.call(host, 'site.hosts', {}, (told) => told.ok && this.#vouched.set(host, told.value.hosts))
+  }
+}
+
+/** Of requests whose own names an operator does not know. */
+const NAMES: Readonly<Record<string, string>> = {
+  'vm.create-here': 'vm create',
+  'vm.forecast': 'vm move',
+  'vm.rehearse': 'vm move',
+  'move.permit': 'vm move',
+  'move.reserve': 'vm move',
+  'site-give-up': 'site recover',
+  'way-open': 'a way into a network',
+  'way-close': 'closing a way into a network',
+  admit: 'a join token of another site',
+}
+
+/** With the defaults that a handler gets. */
+function checked(sent: string, params: unknown): Typed | undefined {
+  const method = operationOf(sent, params)
+  const parsed = isMethod(method) ? OPERATIONS[method].params.safeParse(params ?? {}) : undefined
+  return parsed?.success === true ? ({ method, params: parsed.data } as Typed) : undefined
+}

@@ -1,0 +1,83 @@
+/**
+ * Commands of the mesh's log that act on one site, and what they need if that site names signers and a peer of another proposes them.
+ * The proposing peer checks that, and so does the first voter that gets the proposal.
+ */
+import { compareHomes } from '../../../protocols/epoch.ts'
+import { MESH, type MeshCommand } from '../../state/mesh-machine.ts'
+import { homeOf, type MeshState, siteNamed } from '../../state/mesh.ts'
+import { isUnheard } from '../../state/recovery.ts'
+import type { Context } from '../context.ts'
+import { findTarget } from '../lookup.ts'
+import { type Covers, meansPeer, type Typed } from './requests.ts'
+
+type Row<Command> = {
+  readonly site: (mesh: MeshState, command: Command, wallMs: number) => string | undefined
+  /** Absent: only the site's own hosts may propose it. */
+  readonly covers?: (context: Context, command: Command, typed: Typed) => boolean
+}
+
+/** test/node/api/signers.test.ts gives the reason for each command that has no row. */
+export const GUARDED: { readonly [K in MeshCommand['kind']]?: Row<MeshCommand & { kind: K }> } = {
+  'token-create': { site: (mesh, { siteName }) => siteNamed(mesh, siteName)?.id },
+  admit: { site: (mesh, { siteName }) => siteNamed(mesh, siteName)?.id },
+  'peer-drain': {
+    site: ({ peers }, { peer }) => peers[peer]?.site,
+    covers: (context, { draining, peer }, { method, params }) =>
+      (method === 'peer.remove' || (method === 'peer.drain' && params.undo !== draining)) &&
+      !params.dryRun &&
+      meansPeer(context, params.name, peer),
+  },
+  'peer-remove': {
+    site: ({ peers }, { peer }) => peers[peer]?.site,
+    covers: (context, { peer }, { method, params }) =>
+      method === 'peer.remove' && !params.dryRun && meansPeer(context, params.name, peer),
+  },
+  'site-overdraw': {
+    site: (_, { site }) => site,
+    covers: (context, { site }, { method, params }) =>
+      method === 'site.overdraw' && !params.dryRun && meansSite(context, params.name, site),
+  },
+  'site-give-up': {
+    site: (_, { site }) => site,
+    covers: (context, { site, to }, { method, params }) =>
+      method === 'site.recover' &&
+      params.force &&
+      !params.drill &&
+      meansSite(context, params.name, site) &&
+      (params.to === 'auto' || meansSite(context, params.to, to)),
+  },
+  'vm-recover': {
+    site({ sites }, { from, to }, wallMs) {
+      const { givenUp } = sites[from] ?? {}
+      return givenUp?.to === to && wallMs <= givenUp.untilMs ? undefined : from
+    },
+  },
+  'present-grant': {
+    site(mesh, { epoch, peer, vm }) {
+      const [home, move] = [homeOf(mesh, vm), mesh.moves[vm]]
+      const mayBeLostTake = isUnheard(mesh, peer) || (move?.state === 'intended' && move.host === peer)
+      return mayBeLostTake || compareHomes(epoch, home.epoch) <= 0 ? undefined : home.site
+    },
+  },
+  'site-generation': { site: (_, { site }) => site },
+  'way-open': { site: ({ peers }, { host }) => peers[host]?.site },
+  'way-close': { site: ({ peers }, { host }) => peers[host]?.site },
+}
+
+export const isMeshCommand = (name: string): boolean => Object.hasOwn(MESH.rows, name)
+
+export function demandOfCommand(
+  context: Context,
+  command: MeshCommand,
+): { site: string | undefined; demand: Covers | 'inside' } {
+  const { covers, site } = (GUARDED[command.kind] ?? {}) as Partial<Row<MeshCommand>>
+  return {
+    site: site?.(context.agreement.mesh.state, command, context.ports.clock.wallMs()),
+    demand: covers === undefined ? 'inside' : (typed) => covers(context, command, typed),
+  }
+}
+
+function meansSite(context: Context, typed: string, site: string): boolean {
+  const target = findTarget(context, typed)
+  return typed === site || (target.ok && target.value.site === site)
+}

@@ -1,0 +1,98 @@
+/** A site with signers, with real peers, a real guest, a laptop and keys of OpenSSH. It needs root. */
+import { appendFileSync, existsSync, readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import test from 'ava'
+import { must, type Ran, type RunOptions, until } from '../e2e/support.ts'
+import { openSites, type Sites } from '../lab/sites.ts'
+
+const SLOW_MS = 480_000
+let sites: Sites
+const file = (name: string): string => join(sites.mesh.folder, name)
+
+function type(host: string, line: string, key = '', options: RunOptions = {}): Promise<Ran> {
+  const laptop = { ...sites.peer('tower'), config: '/dev/null', prefix: sites.machine('hill/client').prefix }
+  const env = {
+    GODWIT_OPERATOR_FILE: file('operator.json'),
+    GODWIT_SIGN_WITH: key && file(key),
+    SSH_AUTH_SOCK: file('agent'),
+  }
+  return sites.mesh.godwit(host === 'laptop' ? laptop : sites.peer(host), line.split(' '), {
+    env,
+    limitMs: SLOW_MS,
+    ...options,
+  })
+}
+
+test.before(async (t) => {
+  t.timeout(SLOW_MS)
+  sites = await openSites({ hosts: { harbour: ['quay', 'pier'], hill: [] }, peer: { operators: true } })
+  await sites.godwit('tower', `signer create ${file('own')}`)
+  await sites.machine('tower')
+    .sh(`cd ${file('')}; ssh-keygen -q -t ed25519 -N '' -f ssh; ssh-keygen -q -t ed25519 -N '' -f other
+    cp ssh locked; ssh-keygen -q -p -N secret -f locked`)
+  const keys = ['own', 'ssh'].map((name) => readFileSync(file(`${name}.pub`), 'utf8').trim())
+  for (const peer of [sites.peer('quay'), sites.peer('pier')]) {
+    await sites.mesh.end(peer, 'SIGTERM')
+    appendFileSync(peer.config, `signers: ${JSON.stringify(keys)}\n`)
+    await sites.mesh.up(peer)
+    await until(
+      'the status to follow',
+      async () =>
+        (await type('tower', 'status')).out.includes('differ in signers') === (peer.name === 'quay'),
+    )
+  }
+  await sites.importImage('quay')
+  await sites.createGuest('tower', 'web', `--site harbour --sign-with ${file('own')}`)
+})
+test.after.always(() => sites.close())
+
+test.serial('a guest is entered with a key of each kind, or from its own site', async (t) => {
+  t.timeout(SLOW_MS)
+  const line = 'vm exec web echo in'
+  const refused = await type('tower', line)
+  t.is(refused.code, 3)
+  t.regex(refused.err, /site harbour names signers.*--sign-with/s)
+  t.regex((await type('tower', line, 'other')).err, /not among them/)
+  t.regex((await type('tower', line, 'locked')).err, /ssh-add/)
+  const agent = sites.machine('tower').spawn('ssh-agent', '-D', '-a', file('agent'))
+  t.teardown(() => void agent.kill())
+  await until('the agent', () => existsSync(file('agent')))
+  await sites.machine('tower').sh(`SSH_AUTH_SOCK=${file('agent')} ssh-add ${file('ssh')}`)
+  for (const key of ['own', 'ssh', 'ssh.pub', 'locked'])
+    t.like(await type('tower', line, key), { out: 'in\n', err: '' }, key)
+  t.regex((await type('tower', line, 'other.pub')).err, /ssh-add/)
+  for (const host of ['quay', 'pier']) t.is((await type(host, line)).out, 'in\n')
+  t.regex((await type('tower', 'events')).out, /vm.exec signed by SHA256:/)
+  t.regex((await type('tower', 'signer list')).out, /harbour +SHA256:/)
+})
+
+test.serial('a laptop signs too', async (t) => {
+  t.timeout(SLOW_MS)
+  const input = (await sites.godwit('tower', 'token create --role operator')).out
+  await until('the login', async () => (await type('laptop', 'login', '', { input })).code === 0)
+  const local = { ...sites.peer('quay'), config: '/dev/null', prefix: sites.machine('harbour/client').prefix }
+  const atQuay = (line: string): Promise<Ran> =>
+    sites.mesh.godwit(local, `--peer ${sites.lab.address('harbour', 'quay')} ${line}`.split(' '), {
+      env: { GODWIT_OPERATOR_FILE: file('operator.json') },
+    })
+  t.is(must(await type('laptop', '--peer tower vm exec web echo in', 'own')).out, 'in\n')
+  must(await atQuay('vm list'))
+  t.is((await atQuay('vm exec web echo in')).code, 3)
+  t.is(must(await atQuay(`vm exec --sign-with ${file('own')} web echo in`)).out, 'in\n')
+})
+
+test.serial('VMs move out and in, alone and together', async (t) => {
+  t.timeout(SLOW_MS)
+  await sites.godwit('tower', 'vm create db --image small --memory 128MiB --no-start')
+  for (const line of [
+    'vm move web --to town --check true',
+    'vm stop web --kill',
+    'vm move web db --to harbour',
+    'vm move web db --to town',
+  ]) {
+    if (line.includes('move')) t.regex((await type('tower', line)).err, /names signers/, line)
+    must(await type('tower', line, 'own'))
+  }
+  must(await type('pier', 'vm move web db --to harbour'))
+  must(await type('tower', 'peer drain harbour/pier --move-vms', 'own'))
+})
