@@ -49,6 +49,7 @@ import { isResting } from './state/sleep.ts'
 import { PoolKeeper } from './api/networks/pool-keeper.ts'
 import { ProjectCopier } from './api/projects/copier.ts'
 import { SiteFleets } from './api/fleets/site-fleets.ts'
+import { hostedAt } from './history/usage.ts'
 
 export class Node {
   readonly context: Context
@@ -147,6 +148,7 @@ export class Node {
     })
     const loadHistory = new LoadHistory(ports, {
       peerName: identity.peerName,
+      hosted: () => hostedAt(agreement.site.state, identity.peer),
       size: (vm) => {
         const agreed = agreement.site.state.vms[vm]
         return agreed && (guests.vms.view(vm)?.runsWith ?? agreedSpec(agreed))

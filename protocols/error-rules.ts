@@ -689,6 +689,12 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
         ? `godwit project delete ${f.project} --force`
         : `godwit project show ${f.project}`,
   },
+  NOT_ALLOWED: {
+    retry: false,
+    exit: 3,
+    say: (f) => `${f.what} is refused: you are ${f.rights}, and ${f.why}`,
+    next: (f) => f.next ?? 'ask an admin, who can change your role with godwit operator set',
+  },
   PROJECTS_FULL: {
     retry: false,
     exit: 4,

@@ -159,6 +159,8 @@ export type Failure =
       limit: number
     }
   | { code: 'PROJECT_IN_USE'; project: string; users: string[]; silent: string[] }
+  /** `rights`: those of the operator who asked, in words. */
+  | { code: 'NOT_ALLOWED'; what: string; rights: string; why: string; next?: string }
   | { code: 'PROJECTS_FULL'; max: number }
   // Rollouts
   | { code: 'FLEETS_FULL'; max: number }

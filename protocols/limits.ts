@@ -297,6 +297,8 @@ export const OPERATORS_MAX = 256
 export const PROJECTS_MAX = 256
 /** Of a project, in CPUs or MiB: the largest disk of a spec. */
 export const QUOTA_MAX = 2 ** 40
+/** VMs that a host names in its usage, so that it fits one answer. It adds up the others by project. */
+export const USAGE_VMS_MAX = 1_000
 export const NAME_LENGTH_MAX = 63
 export const LABELS_MAX = 32
 /** Entries in each list of a VM's `placement`. Each is compared with every host. */

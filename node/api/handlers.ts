@@ -96,6 +96,7 @@ import { NETWORK_HANDLERS } from './networks/networks.ts'
 import { PROJECT_HANDLERS } from './projects/projects.ts'
 import { FLEET_HOST_WORK } from './fleets/host-work.ts'
 import { FLEET_ORDERS } from './fleets/site-orders.ts'
+import { USAGE } from './projects/usage.ts'
 
 export const HANDLERS: Required<Handlers> = {
   ...BACKUP_CREATION,
@@ -193,5 +194,6 @@ export const HANDLERS: Required<Handlers> = {
   ...VM_POWER,
   ...VM_SEARCH,
   ...VM_DETAIL,
+  ...USAGE,
   ...USER_DATA,
 }

@@ -363,7 +363,8 @@ export function showTokens(context: Context): TokenView[] {
     id: token.id,
     role: token.operator === true ? 'operator' : 'peer',
     name: '',
-    site: token.siteName,
+    site: token.rights?.site ?? token.siteName,
+    ...(token.rights && { rights: token.rights }),
     expiresAt: new Date(token.expiresMs).toISOString(),
     state: token.state === 'open' && token.expiresMs < nowMs ? 'expired' : token.state,
     ...(token.operator === true

@@ -40,6 +40,7 @@ import { PEER_LABEL, VM_EXPLAIN } from './commands/placement.ts'
 import { NETWORK_ACCESS_COMMANDS } from './commands/network-access.ts'
 import { NETWORK_COMMANDS } from './commands/network.ts'
 import { FLEET_SITE_COMMANDS } from './commands/fleet-sites.ts'
+import { PROJECT_COMMANDS } from './commands/project.ts'
 
 const ROWS: readonly Command[] = [
   INIT,
@@ -81,6 +82,7 @@ const ROWS: readonly Command[] = [
   ...NETWORK_COMMANDS,
   ...NETWORK_ACCESS_COMMANDS,
   ...JOB_COMMANDS,
+  ...PROJECT_COMMANDS,
   ...TOKEN_COMMANDS,
   ...OPERATOR_COMMANDS,
   ...SIGNER_COMMANDS,
@@ -120,7 +122,8 @@ export const NOUNS: Readonly<Record<string, string>> = {
   audit: 'Check the journals of events',
   token: 'Manage tokens for peers, operators and viewers',
   signer: 'Make and list the keys that sites take commands from',
-  operator: 'List and remove operators at other machines',
+  project: 'Share the mesh between teams, with quotas',
+  operator: 'Manage operators at other machines, and their roles',
   sim: 'Simulate your network: what happens when it fails, and what it costs',
   config: 'Show and check the configuration',
 }

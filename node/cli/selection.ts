@@ -6,6 +6,8 @@ import { usage } from './failures.ts'
 
 export type Selection = {
   readonly filters: readonly string[]
+  /** It counts in a list with that column. */
+  readonly project?: string | undefined
   readonly labels: readonly string[]
   readonly sortBy: string | undefined
   readonly limit: number | undefined
@@ -18,7 +20,7 @@ export type Page = { readonly items: readonly unknown[]; readonly nextPageToken:
 
 /** @throws GodwitError USAGE for an unknown key, with the known ones; also if the list is empty. */
 export async function select(kind: string, all: readonly unknown[], selection: Selection): Promise<Page> {
-  const { filters, labels, limit, pageToken, sortBy } = selection
+  const { filters, labels, limit, pageToken, project, sortBy } = selection
   const view = viewOf(kind)
   const isField = async (key: string): Promise<boolean> =>
     all.some((item) => Object.hasOwn(item as Item, key)) || (await fieldsOf(kind)).includes(key)
@@ -31,7 +33,8 @@ export async function select(kind: string, all: readonly unknown[], selection: S
       typeof value === 'object' && value !== null ? JSON.stringify(value) : (value as Cell)
   }
   let items = all as readonly Item[]
-  for (const filter of filters) {
+  const own = project !== undefined && columnNamed(view, 'project') ? [`project=${project}`] : []
+  for (const filter of [...filters, ...own]) {
     const [, key = '', not, wanted = ''] =
       /^([A-Za-z0-9-]+)(!)?=(.*)$/.exec(filter) ?? usage(`--filter ${filter}: write key=value`)
     const read = await reader(key)
@@ -62,8 +65,8 @@ export function columnsOf(
   wide: boolean,
   items: readonly unknown[] = [],
 ): readonly Column[] {
-  const isUsed = ({ isSparse, value }: Column): boolean =>
-    isSparse === true && items.some((each) => value(each as never) !== null)
+  const isUsed = ({ isSparse, usual = null, value }: Column): boolean =>
+    isSparse === true && items.some((each) => value(each as never) !== usual)
   if (names === undefined)
     return view.columns.filter((column) => wide || column.wide !== true || isUsed(column))
   return names.split(',').map((name) => {

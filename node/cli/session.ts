@@ -318,6 +318,7 @@ export class Session implements Typed {
   selection(): Selection {
     return {
       filters: this.list('filter'),
+      project: this.text('project'),
       labels: this.list('label'),
       sortBy: this.text('sortBy'),
       limit: this.count('limit'),

@@ -7,7 +7,7 @@ import { join } from 'node:path'
 import type { Answer, Method } from '../rpc/operations.ts'
 import type { Peer } from './peer.ts'
 
-const NOUNS = ['peer', 'site', 'vm', 'image', 'job', 'token', 'group', 'network'] as const
+const NOUNS = ['peer', 'site', 'vm', 'image', 'job', 'token', 'group', 'project', 'network'] as const
 export type Noun = (typeof NOUNS)[number]
 export type Names = Readonly<Record<Noun, readonly string[]>>
 
@@ -77,6 +77,7 @@ async function gather(peer: Peer, images: Images): Promise<Names> {
     group: ['mesh', ...sites.map(({ name }) => `site/${name}`)],
     // A name without a site means this site.
     vm: vms.map(({ name, site }) => (site === own ? name : `${site}/${name}`)),
+    project: (await list('project.list')).map(({ name }) => name),
     network: (await list('network.list')).map(({ name }) => name),
     image: images.names,
     job: jobs.map(({ id }) => id),

@@ -1,6 +1,6 @@
 /**
  * Serves operators at machines that run no peer. Their port is open while the mesh has any, or a token for one. Over it they use the
- * protocol of the control socket, with every command. What a command reads or writes as a file is on their machine:
+ * protocol of the control socket, as far as their rights go. What a command reads or writes as a file is on their machine:
  *
  *   the command asks for a path ──file──▶ this peer names a socket of this host ──▶ the command passes that on as the path
  *
@@ -25,7 +25,7 @@ import { lines, parseLine } from './protocol.ts'
 import type { ControlServer } from './server.ts'
 
 type Serving = {
-  readonly peer: Pick<Peer, 'operators'>
+  readonly peer: Pick<Peer, 'ask' | 'operators'>
   readonly control: Pick<ControlServer, 'adopt'>
   /** Read when the port opens. */
   readonly privateKey: () => Uint8Array
@@ -82,11 +82,21 @@ export function serveOperators({ control, listen, log, lookMs = LOOK_MS, peer, p
     socket.on('close', () => connected.delete(socket))
     if (purpose === 'file') return void openFile(socket, id)
     log.debug({ operator: name, from: address }, 'an operator has connected')
-    control.adopt(socket, (method, params) => {
-      if (isMethod(method) && OPERATIONS[method].changes)
-        log.info({ operator: name, from: address, method, subject: subjectOf(params) }, 'an operator asks')
-      return refusal(files, id, method, params) ?? operators.refusesEntry?.(id, method, params)
-    })
+    control.adopt(
+      socket,
+      (method, params) => {
+        if (isMethod(method) && OPERATIONS[method].changes)
+          log.info({ operator: name, from: address, method, subject: subjectOf(params) }, 'an operator asks')
+        return refusal(files, id, method, params) ?? operators.refusesEntry?.(id, method, params)
+      },
+      (method, params, done) =>
+        operators.ask(id, {
+          method,
+          params,
+          done,
+          send: (passed, answered) => peer.ask(method, passed, answered),
+        }),
+    )
   }
 
   function login({ address, id, socket }: Caller): void {

@@ -40,7 +40,7 @@ export type ControlServer = {
   drain(): void
   close(): Promise<void>
   /** Serves a client that has connected over the network. `refuses` is asked about each request first. */
-  adopt(socket: Socket, refuses: Refuses): void
+  adopt(socket: Socket, refuses: Refuses, ask: Peer['ask']): void
 }
 
 type Refuses = (method: string, params: unknown) => Failure | undefined
@@ -90,7 +90,8 @@ export async function serveControl(serving: Serving): Promise<ControlServer> {
     drain: () => {
       connections.isDraining = true
     },
-    adopt: (socket, refuses) => accept(socket, { ...serving, refuses }, connections),
+    adopt: (socket, refuses, ask) =>
+      accept(socket, { ...serving, refuses, peer: { ...serving.peer, ask } }, connections),
     close: async () => {
       connections.isDraining = true
       const closed = file.close()

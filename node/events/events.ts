@@ -453,6 +453,12 @@ export const EVENTS = {
   ),
   'peer-request': worded('info', 'asked', 'subject', 'vm.stop web by hill/mast'),
 
+  'operator-set': row<{ operator: string; rights: string }>(
+    'info',
+    'operator',
+    'operator',
+    ({ operator, rights }) => `${operator} is ${rights} from now on`,
+  ),
   'project-set': row<{ project: string; quota: string }>(
     'info',
     'project',

@@ -27,6 +27,7 @@ import {
   type Rings,
 } from './rings.ts'
 import { floorTo, HOST, type Subject, type Tier, TIERS, type Values } from './tiers.ts'
+import { type HostedVm, UsageLedger, usedIn } from './usage.ts'
 
 type Ports = {
   readonly clock: Clock
@@ -40,6 +41,8 @@ type Dependencies = {
   readonly peerName: string
   /** Of the VMs of this host; undefined for others. */
   size(vm: string): { readonly cpus: number; readonly memoryMiB: number } | undefined
+  /** The VMs that the site's log has on this host. */
+  hosted?(): readonly HostedVm[]
 }
 
 export type DiskHistory = {
@@ -58,6 +61,7 @@ const PAUSE_MS = 60_000
 const BLOCKS_AT_ONCE = 32
 
 export class LoadHistory {
+  readonly usage: UsageLedger | undefined
   readonly #ports: Ports
   readonly #deps: Dependencies
   readonly #tasks: Tasks
@@ -72,6 +76,7 @@ export class LoadHistory {
     this.#ports = ports
     this.#deps = deps
     this.#tasks = new Tasks(ports.clock)
+    this.usage = ports.loadHistory && new UsageLedger(ports.loadHistory)
     const keys = ports.loadHistory?.keys ?? []
     this.#rings = newRings(({ name }) =>
       keys.filter((key) => key.startsWith(`${name}/`)).map((key) => Number(key.slice(name.length + 1))),
@@ -89,6 +94,7 @@ export class LoadHistory {
     if (this.#tasks.isStopped) return
     this.#tasks.stop()
     this.#perform(flush(this.#rings))
+    this.usage?.flush()
   }
 
   /** Of the last 10 s. */
@@ -148,6 +154,11 @@ export class LoadHistory {
       if (before === undefined) return
       this.#latest = { atMs: now.atMs, values }
       const atMs = clock.wallMs() - READ_MS / 2
+      const hosted = this.#deps.hosted?.() ?? []
+      this.usage?.add(
+        atMs,
+        hosted.map((vm) => usedIn(now.atMs - before.atMs, vm, now.vms.get(vm.id), values.get(vm.id))),
+      )
       this.#whenThere(atMs, () => {
         this.#perform(record(this.#rings, atMs, values))
         this.#updateTrend(now)

@@ -27,7 +27,13 @@ import type { Reservations } from './reservations.ts'
 import { storeCopy } from './standby-chunks.ts'
 
 /** With these the site's group refuses a VM whose reservation has lapsed. After any other failure the next tick asks again. */
-const REFUSALS: ReadonlySet<Failure['code']> = new Set(['NAME_TAKEN', 'NO_HOST', 'RATE_LIMITED'])
+const REFUSALS: ReadonlySet<Failure['code']> = new Set([
+  'NAME_TAKEN',
+  'NO_HOST',
+  'NOT_FOUND',
+  'OVER_QUOTA',
+  'RATE_LIMITED',
+])
 /** The log answers a take with one of these when the move is over. */
 const ENDED: ReadonlySet<Failure['code']> = new Set(['MOVE_CANCELLED', 'NOT_GRANTED', 'NOT_FOUND'])
 /** In these phases this host can still refuse, and the VM runs on at the source. */

@@ -38,6 +38,7 @@ import { hasChanged, noteOf, resumedFrom } from './move-note.ts'
 import { roomiest, runningSpec } from './running-spec.ts'
 import { outcomeOf, raiseCommand, type Dependencies } from './outcome.ts'
 import { SingleFlight } from '../base/single-flight.ts'
+import { withDiskSize } from '../state/quotas.ts'
 import { followEngine } from './live-checks.ts'
 
 /** A move without progress for this long is withdrawn: most links are back sooner. */
@@ -390,7 +391,16 @@ export class Outbound {
       return done(failed({ code: 'MOVE_REFUSED', vm: name, why: 'no peer of that site is connected' }))
     }
     const bytes = base.reduce((sum, disk) => sum + disk.bytes, 0)
-    const params = { m, vm, name, spec: roomiest(spec, machine), host: host || null, epoch, bytes }
+    const params = {
+      m,
+      vm,
+      name,
+      spec: roomiest(spec, machine),
+      host: host || null,
+      epoch,
+      bytes,
+      ...withDiskSize(agreement.mesh.state, { spec, disks: base }),
+    }
     rpc.call(peer, 'move.reserve', params, (outcome) => {
       if (outcome.ok) this.#to.host = outcome.value.host
       done(outcome)

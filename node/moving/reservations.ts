@@ -16,6 +16,7 @@ import { place } from '../placement/place.ts'
 import type { Dependencies } from './outcome.ts'
 import { SingleFlight } from '../base/single-flight.ts'
 import type { Params } from '../rpc/operations.ts'
+import { withDiskSize } from '../state/quotas.ts'
 import { whyResting } from '../state/sleep.ts'
 
 /** The source has not committed its intent in this time, or this site is cut off from the mesh's log. */
@@ -51,8 +52,9 @@ export class Reservations {
       return done(failed({ code: 'NO_HOST', vm: name, reasons: placed.reasons.slice(0, REASONS_MAX) }))
     }
     const { host } = placed
-    agreement.proposeSite({ kind: 'reserve', m, vm, name, spec, host, epoch }, (outcome) =>
-      done(outcome.ok ? ok({ host }) : outcome),
+    agreement.proposeSite(
+      { kind: 'reserve', m, vm, name, spec, host, epoch, ...withDiskSize(agreement.site.state, params) },
+      (outcome) => done(outcome.ok ? ok({ host }) : outcome),
     )
   }
 
@@ -88,10 +90,13 @@ export class Reservations {
   }
 
   /** At the destination of a move: reserves again what has lapsed. */
-  renew(params: Omit<Params<'move.reserve'>, 'host' | 'bytes'>, done: Done<unknown>): void {
+  renew(params: Omit<Params<'move.reserve'>, 'host' | 'bytes' | 'diskMiB'>, done: Done<unknown>): void {
     const { agreement, self } = this.#deps
     const held = agreement.site.state.reservations[params.vm]
     if (held?.m === params.m && held.lapsed !== true) return done(ok(undefined))
-    agreement.proposeSite({ kind: 'reserve', ...params, host: self }, done)
+    agreement.proposeSite(
+      { kind: 'reserve', ...params, host: self, ...withDiskSize(agreement.site.state, held ?? params) },
+      done,
+    )
   }
 }

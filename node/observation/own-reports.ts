@@ -28,6 +28,7 @@ import type { RouterFault, Routers } from '../network/router.ts'
 import { marksOf, type VmMarks } from '../vm/vm-marks.ts'
 import { DISK_ALARMS } from '../history/disk-trend.ts'
 import { fleetReports } from '../state/site-fleets.ts'
+import { inProject, projectOf } from '../state/projects.ts'
 
 /** `life` is later for each start of this peer, as far as its wall clock is right. */
 export type Header = Pick<Sample, 'life' | 'sequence' | 'wallMs'>
@@ -229,6 +230,7 @@ export function ownDigest(
           id: vm.id,
           name: vm.name,
           host: vm.host,
+          ...inProject(projectOf(vm)),
           hostName: nameOfHost(agreement, vm.host),
           epoch: printEpoch(vm.epoch),
           wanted: vm.wanted,

@@ -62,6 +62,12 @@ const arriving = {
   epoch: z.tuple([z.int(), z.int(), z.int(), z.int()]).readonly(),
   /** Total size of its disks. */
   bytes: z.number().min(0),
+  /** What they count for in a quota. Only a mesh with projects sends it. */
+  diskMiB: z
+    .int()
+    .min(0)
+    .max(2 ** 52)
+    .optional(),
 }
 export const foundImage = z.object({
   image: imageId,

@@ -8,6 +8,8 @@ import { MEASURES } from '../history/tiers.ts'
 import { COPY_STATES } from '../../protocols/pairs.ts'
 import { TAKEOVER_KINDS } from '../../protocols/points.ts'
 import { HEALTH_STATES } from '../../protocols/health.ts'
+import { ROLES } from '../state/rights.ts'
+import { plainName } from '../vm/spec-devices.ts'
 import { choiceView } from './choice-view.ts'
 
 export const SCHEMA_VERSION = 1
@@ -187,6 +189,7 @@ export const vmView = z.object({
   id: z.string(),
   name: z.string(),
   site: z.string(),
+  project: z.string().optional().describe('default when absent'),
   host: z.string().describe('name of its peer'),
   hostId: z.string(),
   epoch: z.string().describe('epoch of its grant, E.s'),
@@ -744,10 +747,17 @@ export const dialBack = z.object({
   addresses: z.array(z.string()).describe('what it tried'),
 })
 
+export const rightsView = z.strictObject({
+  role: z.enum(ROLES),
+  project: plainName.exactOptional().describe('all when absent'),
+  site: plainName.exactOptional().describe('all when absent'),
+})
+
 export const tokenView = z.object({
   id: z.string(),
   role: z.enum(['peer', 'viewer', 'operator']).describe('what it admits; viewer: to the status endpoints'),
   name: z.string().describe('empty for tokens that admit a peer'),
+  rights: rightsView.optional().describe('of the operator that it admits; all when absent'),
   site: z.string().describe('empty for any site'),
   expiresAt: z.string().describe('empty: it does not expire'),
   state: z.enum(['open', 'used', 'expired', 'revoked']),

@@ -56,6 +56,7 @@ import { featureLevel } from './sleep.ts'
 import { networks } from './networks.ts'
 import { meshFleets } from './mesh-fleets.ts'
 import { projects } from './projects.ts'
+import { rights } from './rights.ts'
 
 export const addresses = list(text(256), 16)
 export const metered = since(QUIET, optional(boolean))
@@ -108,7 +109,7 @@ export const viewerTokenFields = { id: ulid, name, secretHash, expiresMs: wallMs
 const viewerToken = record({ ...viewerTokenFields, isRevoked: optional(boolean) })
 export type ViewerToken = Of<typeof viewerToken>
 
-const operator = record({ id: peerId, name, sinceMs: wallMs, issuer: peerId })
+const operator = record({ id: peerId, name, sinceMs: wallMs, issuer: peerId, rights })
 
 export const tiedFields = {
   name,
@@ -170,6 +171,7 @@ const stateShape = record({
       /** The peer that used it was the only one of its site, so the others wait for it to found the site's group. */
       founds: since(REPEATED_JOINS, optional(boolean)),
       operator: since(OPERATORS, optional(boolean)),
+      rights,
     }),
     TOKENS_MAX,
   ),

@@ -1,6 +1,6 @@
 /** Projects, as the mesh's log keeps them and the log of each site copies them. What names no project belongs to `default`. */
 import { name } from '../../protocols/ids.ts'
-import { PROJECTS_MAX, QUOTA_MAX } from '../../protocols/limits.ts'
+import { NAME_LENGTH_MAX, PROJECTS_MAX, QUOTA_MAX } from '../../protocols/limits.ts'
 import { integer, list, type Of, optional, record } from '../../protocols/shape.ts'
 import { agreedSpec } from './vm-spec.ts'
 
@@ -29,7 +29,7 @@ export const projectNamed = (log: Log, wanted: string): Project | undefined =>
 /** Of a VM's record, a reservation or a point. No shape has checked this key of its spec. */
 export function projectOf(vm: { readonly spec: string }): string {
   const { project } = agreedSpec(vm) as { readonly project?: unknown }
-  return typeof project === 'string' ? project : DEFAULT_PROJECT
+  return typeof project === 'string' && project.length <= NAME_LENGTH_MAX ? project : DEFAULT_PROJECT
 }
 
 /** The key of a spec or a record. `default` has none, so older peers can read them. */

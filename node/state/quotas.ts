@@ -68,3 +68,7 @@ export function sizeOf(vm: Sized): Resources {
   }, 0)
   return { cpus, memoryMiB, diskMiB: Math.max(diskMiB, vm.diskMiB ?? 0) }
 }
+
+/** What a reservation needs besides the spec. A log without projects may have older peers, which would refuse the field. */
+export const withDiskSize = (log: Pick<Site, 'projects'>, vm: Sized): { diskMiB?: number } =>
+  log.projects === undefined ? {} : { diskMiB: sizeOf(vm).diskMiB }

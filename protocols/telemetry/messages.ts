@@ -231,6 +231,7 @@ const digestedVm = record({
   name,
   host: peerId,
   hostName: name,
+  project: optional(clipped(63)),
   epoch: text(64),
   wanted: known('running', 'stopped'),
   state: vmState,

@@ -116,6 +116,7 @@ class RealStage implements Stage {
       await buildGuestImage(path, { ...IMAGE, seed, isVersatile: name === 'guest' })
       must(await mesh.godwit(first, ['image', 'import', name, path]))
     }
+    must(await mesh.godwit(first, ['project', 'create', 'retail', '--cpus', '1000']))
     must(await mesh.godwit(first, ['network', 'create', 'shop', '--subnet', '10.177.0.0/16']))
     await until('three voters', async () => {
       const groups = await mesh.ask<GroupView[]>(first, 'raft.list')

@@ -113,6 +113,7 @@ class SimStage implements Stage {
     })
     for (const name of IMAGES)
       await this.ask(`${HOME}-1`, 'image.import', { name, path: name, format: 'raw' })
+    await this.ask(`${HOME}-1`, 'project.create', { name: 'retail', quota: { cpus: 1_000 } })
     await this.ask(`${HOME}-1`, 'network.create', { name: 'shop', subnet: '10.177.0.0/16' })
     await this.linger()
   }

@@ -45,6 +45,7 @@ export const TRAITS: Readonly<Record<string, Trait>> = {
       },
     }),
   },
+  'a project': { spec: () => ({ project: 'retail' }) },
   'no autostart': { spec: () => ({ autostart: false }) },
   'a dependency': {
     slots: ['neighbour'],

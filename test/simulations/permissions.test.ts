@@ -91,6 +91,8 @@ const FROM_ANYWHERE: Questions = {
   'network.entrance': [{ network: ULID }, 'NOT_FOUND'],
   'network.probe-source': [PROBE, 'NOT_FOUND'],
   'network.probe-target': [PROBE, 'NOT_FOUND'],
+  'project.here': [{ name: 'retail' }, 'ok'],
+  'usage.read': [{ sinceMs: 0, untilMs: 1 }, 'ok'],
   'network.users': [{ name: 'shop' }, 'ok'],
   'fleet.keep': [{ file: { image: IMAGE, bytes: 1 }, from: aa2 }, 'ok'],
   'capacity.read': [{}, 'ok'],
@@ -197,6 +199,10 @@ const MESH_LIES: {
   'viewer-token-revoke': [{ id: ULID }, false],
   // The state machine refuses an unknown token.
   'operator-admit': [{ tokenId: ULID, secretHash: SECRET, nowMs: 1, operator: STRANGER, name: 'x' }, false],
+  'operator-set': [{ operator: STRANGER }, false],
+  'project-create': [{ name: 'retail', quota: {} }, false],
+  'project-set': [{ name: 'retail', quota: {}, lifted: [] }, false],
+  'project-delete': [{ name: 'retail' }, false],
   'operator-remove': [{ operator: STRANGER }, false],
   admit: [
     {

@@ -31,6 +31,7 @@ import type { CallOf, Params } from '../../rpc/operations.ts'
 import { withCurrentDrain } from '../sites/drained.ts'
 import { sleeperFor } from '../sleep/placement.ts'
 import type { Circumstances } from '../../placement/groups.ts'
+import { overQuota } from '../../state/quotas.ts'
 
 /** Hosts in one answer. */
 const REASONS_MAX = 64
@@ -49,6 +50,10 @@ export const DESTINATION_CHECKS = {
         if (pinned !== undefined) return call.done(failed(pinned))
         const off = context.agreement.site.lacks(levelOfSpec(specOf(call.params)))
         if (off !== undefined) return call.done(failed(off))
+        const over = state.vms[vm]
+          ? undefined
+          : overQuota(state, { ...call.params, id: vm }, context.agreement.site.level)
+        if (over !== undefined) return call.done(failed(over))
         const why = whyNotHere(state, call.params)
         if (why !== undefined) return call.done(failed(refusedMove(name, { host: siteName, why })))
         const reachable = reachableHosts(context, learnt, vm)

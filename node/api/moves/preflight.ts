@@ -28,6 +28,7 @@ import { specOf } from '../../vm/stored-spec.ts'
 import { connectedOf } from '../lookup.ts'
 import { followersOf } from '../placement/group-moves.ts'
 import type { ChoiceView } from '../../rpc/choice-view.ts'
+import { withDiskSize } from '../../state/quotas.ts'
 
 /** With the host's answer, once there is one. */
 export type Target = Partial<Answer<'move.check-host'>> & {
@@ -100,6 +101,7 @@ function checkHost(
     epoch,
     bytes,
     from,
+    ...(!isOwnSite && withDiskSize(context.agreement.mesh.state, vm)),
   }
   const ask = (answered: Done<Answer<'move.check'>>): void =>
     followersOf(context, vm, to.site, vm.along ?? [], (found) => {

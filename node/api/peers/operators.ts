@@ -2,10 +2,11 @@
  * Operators at machines that run no peer: their tokens, their admission, and the list of them. The mesh's group decides, so an admitted
  * operator may use every peer.
  */
-import type { Failure } from '../../../protocols/errors.ts'
+import { type Failure, failureOf } from '../../../protocols/errors.ts'
+import { FLEETS } from '../../../protocols/features.ts'
 import type { PeerId } from '../../../protocols/ids.ts'
 import { encodeToken } from '../../../protocols/join/token.ts'
-import { type Done, ok } from '../../../protocols/outcome.ts'
+import { type Done, failed, must, ok } from '../../../protocols/outcome.ts'
 import type { Context, Handlers } from '../context.ts'
 import { findInMesh, namingPeers } from '../lookup.ts'
 import type { Answer } from '../../rpc/operations.ts'
@@ -13,9 +14,13 @@ import { caughtUp } from '../raft-handlers.ts'
 import { agreedAge } from '../show.ts'
 import type { OperatorView } from '../../rpc/operations/operators.ts'
 import { OPERATOR_PORT_ABOVE } from '../../config/config-keys.ts'
-import type { MeshState } from '../../state/mesh.ts'
+import { answering } from '../../rpc/call.ts'
+import { type MeshState, siteNamed } from '../../state/mesh.ts'
+import { projectNamed } from '../../state/projects.ts'
+import { ALL_RIGHTS, describeRights, type Scope, withRights } from '../../state/rights.ts'
 import { expiryText, newToken } from './viewer-tokens.ts'
 import { refuse } from '../forwarding.ts'
+import type { Asking } from '../scopes/gate.ts'
 
 /** What such a machine says with its token. `secret` in hex. */
 export type Login = { readonly tokenId: string; readonly secret: string; readonly name: string }
@@ -24,7 +29,7 @@ export type Place = Answer<'operator.places'>[number]
 export type Welcome = { readonly mesh: string; readonly peers: readonly Place[] }
 
 export const OPERATORS = {
-  'token.create-operator'(context, { params: { expiryMs }, done }) {
+  'token.create-operator'(context, { params: { expiryMs, rights }, done }) {
     const { agreement, config } = context
     const { mesh } = config.identity
     if (config.operatorPort === 0)
@@ -32,9 +37,17 @@ export const OPERATORS = {
         code: 'USAGE',
         why: 'operatorListen of this peer is off or has no fixed port: no operator can connect to it',
       })
+    checkScope(context, rights)
     const { secret, ...made } = newToken(context, expiryMs)
     const { expiresMs, id, issuer } = made
-    const command = { kind: 'token-create' as const, ...made, siteName: '', makesRoom: true, operator: true }
+    const command = {
+      kind: 'token-create' as const,
+      ...made,
+      siteName: '',
+      makesRoom: true,
+      operator: true,
+      ...withRights(rights),
+    }
     agreement.proposeMesh(command, (outcome) => {
       if (!outcome.ok) return done(outcome)
       const addresses = placesOf(agreement.mesh.state, issuer, config.operatorPort)
@@ -43,6 +56,31 @@ export const OPERATORS = {
       const token = encodeToken({ mesh, id, secret, issuer, addresses, expiresMs, site: undefined })
       done(ok({ token: token.replace(/^gw1\./, OPERATOR_PREFIX), id, expiresAt: expiryText(expiresMs) }))
     })
+  },
+
+  /** What it does not name stays. */
+  'operator.set'(context, { params: { dryRun, name, ...asked }, done }) {
+    const { agreement, ports } = context
+    const set = (): void => {
+      const { project, role, site, ...known } = must(findInMesh('operator', name, showOperators(context)))
+      checkScope(context, asked.scope)
+      const rights = {
+        role: asked.role ?? role,
+        ...(asked.scope ?? { ...(project && { project }), ...(site && { site }) }),
+      }
+      const answer = ok({ ...known, ...rights })
+      const off = agreement.mesh.lacks(FLEETS)
+      if (dryRun) return done(off === undefined ? answer : failed(off))
+      agreement.proposeMesh(
+        { kind: 'operator-set', operator: known.id, ...withRights(rights) },
+        (outcome) => {
+          if (!outcome.ok) return done(outcome)
+          ports.events.record('operator-set', { operator: known.name, rights: describeRights(rights) })
+          caughtUp(context, 'mesh', () => done(answer))
+        },
+      )
+    }
+    caughtUp(context, 'mesh', () => answering(done, set))
   },
 
   'operator.remove'(context, { params, done }) {
@@ -61,6 +99,14 @@ export const OPERATORS = {
   'operator.places': ({ agreement, config }, { done }) =>
     done(ok(placesOf(agreement.mesh.state, config.identity.peer, config.operatorPort))),
 } satisfies Handlers
+
+/** @throws GodwitError NOT_FOUND */
+function checkScope({ agreement: { mesh } }: Context, { project, site }: Scope = {}): void {
+  if (project !== undefined && !projectNamed(mesh.state, project))
+    refuse({ code: 'NOT_FOUND', what: 'project', name: project })
+  if (site !== undefined && !siteNamed(mesh.state, site))
+    refuse({ code: 'NOT_FOUND', what: 'site', name: site })
+}
 
 /** So that a token for an operator is not taken for one that admits a peer. */
 const OPERATOR_PREFIX = 'gwop1.'
@@ -92,11 +138,14 @@ export type Operators = {
   /** Undefined for a stranger, and for one who was removed. */
   nameOf(id: PeerId): string | undefined
   login(id: PeerId, login: Login, done: Done<Welcome>): void
+  /** Answers as far as its rights go. */
+  ask(id: PeerId, asking: Asking): void
   /** For guests that are closed to other sites (node/api/closed-guests.ts). */
   refusesEntry?(id: PeerId, method: string, params: unknown): Failure | undefined
 }
 
-export function operatorsOf({ agreement, config, ports }: Context): Operators {
+export function operatorsOf(context: Context): Operators {
+  const { agreement, config, ports } = context
   const state = (): MeshState => agreement.mesh.state
   const { peer: self } = config.identity
   return {
@@ -107,6 +156,16 @@ export function operatorsOf({ agreement, config, ports }: Context): Operators {
           operator === true && issuer === self && expiresMs > ports.clock.wallMs(),
       ),
     nameOf: (id) => state().operators?.[id]?.name,
+    ask(id, asking) {
+      const { done, params, send } = asking
+      const known = state().operators?.[id]
+      if (known === undefined) return done(failed({ code: 'OPERATOR_UNKNOWN' }))
+      const { rights } = known
+      if (rights === undefined) return send(params, done)
+      import('../scopes/gate.ts')
+        .then(({ askWith }) => askWith(context, rights, asking))
+        .catch((error: unknown) => done(failed(failureOf(error))))
+    },
     login(id, { name, secret, tokenId }, done) {
       const secretHash = ports.secrets.hash(Buffer.from(secret, 'hex'))
       const nowMs = ports.clock.wallMs()
@@ -126,9 +185,10 @@ function showOperators(context: Context): OperatorView[] {
   const agreed = agreedAge(context, 'mesh')
   return Object.values(context.agreement.mesh.state.operators ?? {})
     .toSorted((a, b) => (a.name < b.name ? -1 : 1))
-    .map(({ id, issuer, name, sinceMs }) => ({
+    .map(({ id, issuer, name, rights = ALL_RIGHTS, sinceMs }) => ({
       id,
       name,
+      ...rights,
       since: new Date(sinceMs).toISOString(),
       ...namingPeers(context, { admittedBy: issuer }),
       ...agreed,

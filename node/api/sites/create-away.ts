@@ -25,7 +25,10 @@ type Order = Params<'vm.create-here'>
 type Created = Answer<'vm.create-here'>
 
 /** Undefined for this peer's own site. @throws GodwitError */
-export function siteAsked(context: Context, { host, site }: Params<'vm.create'>): Site | 'auto' | undefined {
+export function siteAsked(
+  context: Context,
+  { host, site }: Pick<Params<'vm.create'>, 'host' | 'site'>,
+): Site | 'auto' | undefined {
   if (site === 'auto')
     return host === undefined
       ? site

@@ -19,6 +19,7 @@ import type { Context } from '../context.ts'
 import { nameOfPeer, uniqueNameOf } from '../lookup.ts'
 import type { ReportedVm, VmView } from '../../rpc/views.ts'
 import { createdAt } from '../../observation/vm-facts.ts'
+import { inProject, projectOf } from '../../state/projects.ts'
 
 type Reported = Pick<ReportedVm, 'state' | 'why' | keyof VmMarks | 'cpuSeconds' | 'memoryBytes'>
 type Host = {
@@ -53,6 +54,7 @@ export function showArriving(context: Context, { isHere, move, site }: ArrivingV
     ...UNREPORTED,
     id: move.vm,
     name: move.name,
+    ...inProject(projectOf(move)),
     site: mesh.state.sites[site]?.name ?? site,
     host: nameOfPeer(context, hostId),
     hostId,
@@ -94,6 +96,7 @@ export function vmViewer(context: Context): (vm: SiteVm) => VmView {
     return {
       id: vm.id,
       name: vm.name,
+      ...inProject(projectOf(vm)),
       site: config.identity.siteName,
       host: host.name,
       hostId: vm.host,

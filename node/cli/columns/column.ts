@@ -9,6 +9,8 @@ export type Column<T = never> = {
   readonly wide?: boolean
   /** A wide column that a table also has when one of its rows has a value there. */
   readonly isSparse?: true
+  /** Of such a column: what counts as no value; null when absent. */
+  readonly usual?: Cell
   /** Left out when the terminal is too narrow; the lowest number first. */
   readonly narrow?: number
   /** An earlier name, which --columns and --sort-by still accept. */
@@ -85,6 +87,13 @@ export const seen = {
   text: ({ ageMs, stale }: { ageMs: number; stale?: boolean }) =>
     stale === true && ageMs === 0 ? 'never' : ageMs > 0 ? humanAge(ageMs) : 'now',
 }
+export const project = {
+  key: 'project',
+  wide: true,
+  isSparse: true,
+  usual: 'default',
+  value: (v: { project?: string | undefined }) => v.project ?? 'default',
+} as const
 /** For what was not reported: JSON has 0 there. */
 export const ifReported = (text: string, { reported }: { reported?: boolean }, otherwise = '-'): string =>
   reported === false ? otherwise : text

@@ -16,6 +16,7 @@ import { POINTS } from './points.ts'
 import { PLACEMENT_RULES } from './placement.ts'
 import { NETWORKS } from './networks.ts'
 import { FLEET_SITES } from './fleet-sites.ts'
+import { PROJECTS } from './projects.ts'
 
 /** By the `kind` of an envelope. */
 const VIEWS: Readonly<Record<string, View>> = {
@@ -28,6 +29,7 @@ const VIEWS: Readonly<Record<string, View>> = {
   ...PEERS,
   ...OPERATORS,
   ...FLEET_SITES,
+  ...PROJECTS,
   ...NETWORKS,
   ...ROLLOUTS,
   ...GROUPS,

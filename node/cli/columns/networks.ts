@@ -9,7 +9,7 @@ import type {
   NetworkDetail,
   RuleView,
 } from '../../rpc/operations/network-access.ts'
-import { list, rtt, type View, view } from './column.ts'
+import { list, project, rtt, type View, view } from './column.ts'
 
 const change = view<NetworkChange>('network', [
   'network',
@@ -43,6 +43,7 @@ export const NETWORKS: Readonly<Record<string, View>> = {
     { key: 'block-size', wide: true, value: (v) => v.blockSize },
     { key: 'mtu', wide: true, value: (v) => v.mtu },
     { key: 'id', wide: true, value: (v) => v.id },
+    project,
   ]),
   'network-detail': {
     ...view<NetworkDetail>('name', [
@@ -54,6 +55,7 @@ export const NETWORKS: Readonly<Record<string, View>> = {
       'default',
       { key: 'free-here', value: (v) => v.freeHere },
       { key: 'free-blocks', value: (v) => v.freeBlocks },
+      project,
     ]),
     sections: (v: NetworkDetail) => ({
       vms: v.vms.map((vm) => [

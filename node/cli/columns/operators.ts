@@ -11,6 +11,10 @@ export const OPERATORS: Readonly<Record<string, View>> = {
     { key: 'admitted-by', value: (v) => v.admittedBy },
     seen,
     { key: 'id', wide: true, value: (v) => v.id },
+    // An older peer does not send it.
+    { key: 'role', value: (v) => v.role ?? 'admin' },
+    { key: 'project', value: (v) => v.project ?? '', text: (v) => v.project ?? 'all' },
+    { key: 'site', value: (v) => v.site ?? '', text: (v) => v.site ?? 'all' },
   ]),
   signer: view<SignerView>('fingerprint', [
     'site',

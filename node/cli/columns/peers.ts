@@ -156,6 +156,12 @@ export const PEERS: Readonly<Record<string, View>> = {
     // An older peer has join tokens only, and does not send `role` and `name`.
     { key: 'role', value: (v) => v.role ?? 'peer' },
     { key: 'name', value: (v) => v.name ?? '', text: (v) => v.name || '-' },
+    {
+      key: 'grants',
+      wide: true,
+      isSparse: true,
+      value: ({ rights }) => (rights ? [rights.role, rights.project].filter(Boolean).join(' of ') : null),
+    },
   ]),
   finding: view<Finding>('check', [
     'check',

@@ -5,7 +5,7 @@ import { describeCopy } from '../../vm/copy-advice.ts'
 import { sizeOf } from '../../vm/vm-marks.ts'
 import type { VmSpec } from '../../vm/spec.ts'
 import { humanBytes, humanDuration, humanRange, humanSeconds } from '../human.ts'
-import { bytes, list, mark, MIB, rate, seen, shownAs, type View, view, WIDE } from './column.ts'
+import { bytes, list, mark, MIB, project, rate, seen, shownAs, type View, view, WIDE } from './column.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import { STALE_MS } from '../../../protocols/limits.ts'
 
@@ -57,6 +57,7 @@ const vm = view<VmView>(
       text: ({ copy }) => (copy === undefined ? '-' : describeCopy(copy)),
     },
     { key: 'health', wide: true, isSparse: true, value: (v) => v.health?.state ?? null },
+    project,
   ],
 )
 

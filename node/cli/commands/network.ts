@@ -21,6 +21,7 @@ export const NETWORK_COMMANDS: readonly Command[] = [
         summary: 'for connections that no rule matches; default: allow',
         choices: ['allow', 'deny'],
       },
+      { flags: '--project <name>', summary: 'the project that it belongs to', complete: 'project' },
       DRY_RUN,
     ],
     examples: [['network create shop --subnet 10.77.0.0/16', 'enough for 500 sites']],
@@ -33,6 +34,7 @@ export const NETWORK_COMMANDS: readonly Command[] = [
       const params = {
         name,
         subnet,
+        project: session.text('project'),
         dryRun,
         default: session.text('default') === 'deny' ? 'deny' : 'allow',
       } as const
@@ -52,6 +54,7 @@ export const NETWORK_COMMANDS: readonly Command[] = [
     name: 'network list',
     aliases: ['ls'],
     summary: 'List the networks',
+    options: [{ flags: '--project <name>', summary: 'only those of this project', complete: 'project' }],
     examples: [['network list', 'with the addresses that this site has left']],
     lists: true,
     timeout: '10s',

@@ -1,17 +1,19 @@
 /** Commands of operators at machines that run no peer. */
 import { hostname } from 'node:os'
 import type { Command } from '../command.ts'
+import { DRY_RUN } from '../confirmation.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { checkName, readToken, TOKEN_FILE } from './credentials.ts'
+import { SCOPE_FLAGS, scopeOf } from './scope-flags.ts'
 
 export const OPERATOR_COMMANDS: readonly Command[] = [
   {
     name: 'login',
     summary: 'Let this machine give commands to a mesh without joining it',
     about:
-      'Reads a token of `godwit token create --role operator` from standard input, --token-file or GODWIT_TOKEN. Then every command ' +
-      'works as on a peer: godwit --peer HOST COMMAND. Files that it names are those of this machine.',
+      'Reads a token of `godwit token create --role operator` from standard input, --token-file or GODWIT_TOKEN. Then the commands of its role ' +
+      'work as on a peer: godwit --peer HOST COMMAND. Files that it names are those of this machine.',
     options: [
       TOKEN_FILE,
       {
@@ -46,11 +48,35 @@ export const OPERATOR_COMMANDS: readonly Command[] = [
     name: 'operator list',
     aliases: ['ls'],
     summary: 'List the operators who use the mesh through `godwit --peer`',
-    examples: [['operator list', 'with the peer that admitted each']],
+    examples: [['operator list', 'with their roles']],
     lists: true,
     timeout: '10s',
     method: 'operator.list',
     kind: 'operator',
+  },
+  {
+    name: 'operator set',
+    summary: 'Change the role of an operator, or where it holds',
+    about:
+      '--project, --site and --mesh replace the whole scope; without them it stays. A peer that is cut off learns of the change when it is back.',
+    arguments: [{ name: 'operator', summary: 'name or id, as in operator list' }],
+    options: [
+      { flags: '--role <role>', summary: 'its new role', choices: ['viewer', 'operator', 'admin'] },
+      { flags: '--site <name>', summary: 'the role holds at this site only', complete: 'site' },
+      ...SCOPE_FLAGS,
+      DRY_RUN,
+    ],
+    examples: [
+      ['operator set anna-laptop --role viewer --project retail', 'she reads that project at all sites'],
+    ],
+    timeout: '10s',
+    async run(session) {
+      const [role, scope, dryRun] = [session.text('role'), scopeOf(session), session.has('dryRun')]
+      if ((role ?? scope) === undefined) usage('nothing to change: add --role, --project, --site or --mesh')
+      await session.print('operator', 'operator.set', { name: session.word('operator'), role, scope, dryRun })
+      if (dryRun) session.note('nothing was changed')
+      return 0
+    },
   },
   {
     name: 'operator remove',

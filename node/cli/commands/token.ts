@@ -1,9 +1,11 @@
 /** Commands on tokens: for peers, for operators at other machines, and for the status endpoints. */
 import type { Answered } from '../../control/client.ts'
+import type { Rights } from '../../state/rights.ts'
 import type { Command } from '../command.ts'
 import { usage } from '../failures.ts'
 import { parseDuration } from '../human.ts'
 import type { Session } from '../session.ts'
+import { SCOPE_FLAGS, scopeOf } from './scope-flags.ts'
 
 export const TOKEN_COMMANDS: readonly Command[] = [
   {
@@ -16,13 +18,18 @@ export const TOKEN_COMMANDS: readonly Command[] = [
       {
         flags: '--role <role>',
         summary:
-          'peer: it admits one peer; operator: it admits one machine from which every command can be used; viewer: it opens the ' +
-          'status endpoints, to browsers and programs',
-        choices: ['peer', 'operator', 'viewer'],
+          'peer: it admits one peer. The others admit one machine with that role in --project, --site or --mesh. Without these, operator ' +
+          'and admin may use every command, and viewer opens the status endpoints to browsers and programs',
+        choices: ['peer', 'operator', 'viewer', 'admin'],
         otherwise: 'peer',
       },
       { flags: '--name <name>', summary: 'name of a token for a viewer, to tell it from others' },
-      { flags: '--site <name>', summary: 'accept the token for this site only', complete: 'site' },
+      {
+        flags: '--site <name>',
+        summary: 'the peer joins this site only, or the role holds there only',
+        complete: 'site',
+      },
+      ...SCOPE_FLAGS,
       {
         flags: '--expiry <duration>',
         summary: 'how long the token is valid; default: 3h, for a viewer until it is revoked',
@@ -32,15 +39,20 @@ export const TOKEN_COMMANDS: readonly Command[] = [
       ['token create', 'valid for any site, for three hours'],
       ['token create --site hill --expiry 10m > token', 'valid for site hill, for ten minutes'],
       [
+        'token create --role operator --project retail --site hill > token',
+        'for the VMs of one project at one site',
+      ],
+      [
         'token create --role viewer --name prometheus > token',
         'for /metrics and the status page of every peer',
       ],
     ],
     timeout: '10s',
     run(session) {
-      const role = session.text('role')
-      if (role === 'operator') return createForOperator(session)
-      return role === 'viewer' ? createForViewer(session) : createForPeer(session)
+      const [role = 'peer', scope] = [session.text('role'), scopeOf(session)]
+      if (role === 'peer') return createForPeer(session)
+      if (role === 'viewer' && scope === undefined) return createForViewer(session)
+      return createForOperator(session, scope && ({ role, ...scope } as Rights))
     },
   },
   {
@@ -77,6 +89,8 @@ const expiryOf = (text: string): number =>
 
 async function createForPeer(session: Session): Promise<number> {
   if (session.text('name') !== undefined) usage('--name is for tokens of viewers: add --role viewer')
+  if (session.text('project') !== undefined || session.has('mesh'))
+    usage('--project and --mesh say where a role holds: add --role viewer, operator or admin')
   const site = session.text('site')
   const expiryMs = expiryOf(session.text('expiry') ?? '3h')
   const answered = await session.ask('token.create', { site, expiryMs })
@@ -87,21 +101,20 @@ async function createForPeer(session: Session): Promise<number> {
   ])
 }
 
-async function createForOperator(session: Session): Promise<number> {
-  if ((session.text('name') ?? session.text('site')) !== undefined)
-    usage('--role operator has neither --name nor --site: the machine names itself at godwit login')
+async function createForOperator(session: Session, rights: Rights | undefined): Promise<number> {
+  if (session.text('name') !== undefined)
+    usage('this token has no --name: the machine names itself at godwit login')
   const expiryMs = expiryOf(session.text('expiry') ?? '3h')
-  const answered = await session.ask('token.create-operator', { expiryMs })
+  const answered = await session.ask('token.create-operator', { expiryMs, rights })
+  const { ALL_RIGHTS, describeRights } = await import('../../state/rights.ts')
   const { expiresAt, id } = answered.value
   return print(session, answered, [
-    `token ${id} admits one operator until ${expiresAt}`,
+    `token ${id} admits one operator until ${expiresAt}, as ${describeRights(rights ?? ALL_RIGHTS)}`,
     'on the other machine: godwit login, with the token on standard input; then godwit --peer HOST COMMAND',
   ])
 }
 
 async function createForViewer(session: Session): Promise<number> {
-  if (session.text('site') !== undefined)
-    usage('--site is for tokens that admit a peer; a viewer reads all sites')
   const expiry = session.text('expiry')
   const expiryMs = expiry === undefined ? undefined : expiryOf(expiry)
   const answered = await session.ask('token.create-viewer', { name: session.text('name'), expiryMs })

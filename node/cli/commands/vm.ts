@@ -14,6 +14,7 @@ export const VM_COMMANDS: readonly Command[] = [
     aliases: ['ls', 'ps'],
     summary: 'List the VMs of the mesh',
     about: 'VMs of other sites are shown as their site last published them, with the age of that.',
+    options: [{ flags: '--project <name>', summary: 'only those of this project', complete: 'project' }],
     examples: [
       ['vm list', 'all VMs'],
       ['vm list --filter state=running --sort-by -memory', 'running VMs, the largest first'],

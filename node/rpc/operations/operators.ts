@@ -1,11 +1,12 @@
 /** Operations on operators at other machines (operations.ts). */
 import { z } from 'zod'
-import { createdToken, listOf, named, type Rows, tokenOrder } from './row.ts'
-import { withSite } from '../views.ts'
+import { createdToken, flag, listOf, named, type Rows, tokenOrder } from './row.ts'
+import { rightsView, withSite } from '../views.ts'
 
 const operatorView = z.object({
   id: z.string(),
   name: z.string(),
+  ...rightsView.shape,
   since: z.string(),
   admittedBy: z.string().describe('the peer that made its token'),
   withSite,
@@ -23,12 +24,23 @@ const place = z.object({
 
 export const OPERATORS = {
   'token.create-operator': {
-    params: z.strictObject(tokenOrder),
+    params: z.strictObject({ ...tokenOrder, rights: rightsView.optional().describe('all when absent') }),
     answer: createdToken,
     kind: 'token-created',
+    foundIn: ['mesh'],
     changes: true,
   },
   'operator.list': listOf('operator', operatorView),
+  'operator.set': {
+    params: named.extend({
+      role: rightsView.shape.role.optional(),
+      scope: rightsView.omit({ role: true }).optional(),
+      dryRun: flag,
+    }),
+    answer: operatorView,
+    kind: 'operator',
+    changes: true,
+  },
   'operator.remove': {
     params: named,
     answer: operatorView,

@@ -1,6 +1,7 @@
 /** Operations on projects. */
 import { z } from 'zod'
-import { QUOTA_MAX } from '../../../protocols/limits.ts'
+import { NAME_LENGTH_MAX, QUOTA_MAX } from '../../../protocols/limits.ts'
+import { USAGE_ROWS_MAX } from '../../history/usage.ts'
 import { plainName } from '../../vm/spec-devices.ts'
 import { flag, listOf, named, type Rows } from './row.ts'
 
@@ -25,6 +26,25 @@ const projectDetail = projectView.extend({
 })
 export type ProjectDetail = z.infer<typeof projectDetail>
 
+const usageView = z.object({
+  project: z.string().optional(),
+  site: z.string().optional(),
+  vm: z.string().optional(),
+  id: z.string().optional(),
+  vms: amount,
+  runningHours: z.number(),
+  cpuHours: z.number().describe('virtual CPUs of running guests'),
+  busyCpuHours: z.number().describe('time that they took on the CPUs of their hosts'),
+  memoryGiBHours: z.number().describe('memory of running guests'),
+  diskGiBHours: z.number().describe('sizes of disks, also while their VMs are stopped'),
+  receivedBytes: z.number(),
+  sentBytes: z.number(),
+})
+export type UsageView = z.infer<typeof usageView>
+
+const wallMs = amount.max(2 ** 48)
+const word = z.string().max(NAME_LENGTH_MAX)
+
 const shown = { answer: projectDetail, kind: 'project-detail', foundIn: ['mesh'] } as const
 const change = {
   ...shown,
@@ -39,9 +59,34 @@ export const PROJECT_OPERATIONS = {
   /** A limit that it does not name stays. */
   'project.set': change,
   'project.delete': { ...shown, params: named.extend({ force: flag, dryRun: flag }), changes: true },
+  usage: {
+    params: z.strictObject({
+      by: z.enum(['project', 'site', 'vm']).default('project'),
+      sinceMs: wallMs.default(0),
+      untilMs: wallMs.optional(),
+      project: plainName.optional(),
+      site: plainName.optional(),
+    }),
+    answer: z.object({
+      since: z.string(),
+      until: z.string(),
+      rows: z.array(usageView),
+      missing: names.describe('hosts that did not answer, as site/name'),
+    }),
+    kind: 'usage',
+    changes: false,
+  },
 } as const satisfies Rows
 
 export const PROJECT_QUESTIONS = {
   /** What the project has at this site. `awaited`: the answer waits a moment for this quota. */
   'project.here': { params: named.extend({ awaited: quota.optional() }), answer: atSite, askers: 'mesh' },
+  /** What the VMs of this host have used. */
+  'usage.read': {
+    params: z.strictObject({ sinceMs: wallMs, untilMs: wallMs }),
+    answer: z
+      .array(z.object({ id: word, name: word, project: word, amounts: z.array(z.number().min(0)).max(32) }))
+      .max(USAGE_ROWS_MAX),
+    askers: 'mesh',
+  },
 } as const

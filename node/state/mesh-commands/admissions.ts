@@ -8,6 +8,7 @@ import { boolean, list, optional, record, type RecordOf, since, text } from '../
 import { type At, meshRow } from '../commands.ts'
 import { addresses, including, type MeshState, secretHash, siteNamed, wallMs } from '../mesh.ts'
 import { ISSUER, itself, OPERATOR } from '../proposers.ts'
+import { rights } from '../rights.ts'
 import { removedSiteOf } from '../site-removal.ts'
 
 export type Admission = { site: string; founder: boolean; mesh: string }
@@ -71,6 +72,7 @@ export const ADMISSIONS = {
     makesRoom: since(ENDED_TOKENS, optional(boolean)),
     /** It admits an operator, and no peer. */
     operator: since(OPERATORS, optional(boolean)),
+    rights,
   })({
     by: itself('issuer'),
     uncommitted: 'applied',

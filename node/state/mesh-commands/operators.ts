@@ -2,13 +2,14 @@
  * The mesh's log records operators: people who use the mesh from machines that run no peer. An operator is known by the key of such a
  * machine, and admitted with a token like a peer (admissions.ts), but is in no group and hosts nothing.
  */
-import { OPERATORS } from '../../../protocols/features.ts'
+import { FLEETS, OPERATORS } from '../../../protocols/features.ts'
 import { name, peerId, ulid } from '../../../protocols/ids.ts'
 import { OPERATORS_MAX } from '../../../protocols/limits.ts'
 import { failed, ok } from '../../../protocols/outcome.ts'
 import { meshRow } from '../commands.ts'
 import { secretHash, wallMs } from '../mesh.ts'
 import { ISSUER, OPERATOR } from '../proposers.ts'
+import { rights, withRights } from '../rights.ts'
 
 export const OPERATOR_KEYS = {
   'operator-admit': meshRow({ tokenId: ulid, secretHash, nowMs: wallMs, operator: peerId, name })({
@@ -31,8 +32,26 @@ export const OPERATOR_KEYS = {
         return failed({ code: 'RATE_LIMITED', what: { say: 'operators' }, retryAfterMs: 0 })
       Object.assign(token, { state: 'used', usedBy: id })
       state.operators ??= {}
-      state.operators[id] = { id, name: called, sinceMs: nowMs, issuer: token.issuer }
+      state.operators[id] = {
+        id,
+        name: called,
+        sinceMs: nowMs,
+        issuer: token.issuer,
+        ...withRights(token.rights),
+      }
       return ok(undefined)
+    },
+  }),
+
+  'operator-set': meshRow({ operator: peerId, rights })({
+    level: FLEETS,
+    by: OPERATOR,
+    uncommitted: 'applied',
+    apply({ operators = {} }, { operator: id, ...given }) {
+      const known = Object.hasOwn(operators, id) ? operators[id] : undefined
+      if (known === undefined) return failed({ code: 'NOT_FOUND', what: 'operator', name: id })
+      delete known.rights
+      return ok(void Object.assign(known, given))
     },
   }),
 

@@ -64,12 +64,16 @@ export function ownedBy(
   { fleets, networks, operators }: MeshState,
   project: string,
 ): Record<'fleets' | 'networks' | 'operators', string[]> {
-  const names = (
-    all: Record<string, { name: string; project?: string }> = {},
-    otherwise = DEFAULT_PROJECT,
+  const names = <T extends { name: string }>(
+    all: Record<string, T> | undefined,
+    of: (each: T) => unknown,
   ): string[] =>
-    Object.values(all)
-      .flatMap((each) => ((each.project ?? otherwise) === project ? each.name : []))
+    Object.values(all ?? {})
+      .flatMap((each) => (of(each) === project ? each.name : []))
       .sort()
-  return { fleets: names(fleets), networks: names(networks), operators: names(operators, '') }
+  return {
+    fleets: names(fleets, (each) => each.project),
+    networks: names(networks, (each) => each.project ?? DEFAULT_PROJECT),
+    operators: names(operators, (each) => each.rights?.project),
+  }
 }

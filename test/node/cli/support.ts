@@ -588,7 +588,7 @@ export function fakePeer(replies: Replies = {}): FakePeer {
         : token === undefined
           ? 'missing'
           : 'invalid',
-    operators: { isWanted: () => false, nameOf: () => undefined, login: () => {} },
+    operators: { isWanted: () => false, nameOf: () => undefined, login: () => {}, ask: () => {} },
     httpProblem: (text) => void peer.problems.push(text),
     unready: () => peer.why,
     follow: (query, follower) => {

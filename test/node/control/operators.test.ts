@@ -35,6 +35,7 @@ async function scene(t: ExecutionContext, replies: Replies = {}) {
   let port = 0
   const operators: Operators = {
     isWanted: () => true,
+    ask: (_, { done, params, send }) => send(params, done),
     nameOf: (each) => known.get(each),
     login(each, login: Login, done) {
       if (login.secret !== Buffer.from(secret).toString('hex'))
@@ -48,7 +49,7 @@ async function scene(t: ExecutionContext, replies: Replies = {}) {
   const log: Log = { debug: line, info: line, warn: line, error: line }
   const listen = ['/ip4/127.0.0.1/tcp/0']
   const server = serveOperators({
-    peer: { operators },
+    peer: { ...peer, operators },
     control,
     privateKey: () => key,
     listen,

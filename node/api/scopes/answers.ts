@@ -1,0 +1,62 @@
+/** Cuts answers down to the scope of the operator who asked. */
+import type { Answer } from '../../rpc/operations.ts'
+import { covers } from '../../state/rights.ts'
+import { hasSite, type Request } from './request.ts'
+import { vmsOf } from './vm-checks.ts'
+
+export const those =
+  <T>(isOwn: (request: Request, item: T) => boolean) =>
+  <Item extends T>(request: Request, items: readonly Item[]): Item[] =>
+    items.filter((item) => isOwn(request, item))
+
+const vmIds = (request: Request): Set<unknown> => new Set(vmsOf(request).map(({ id }) => id))
+
+/** Problems name VMs of all projects and sites. An empty list of them would say that all is well. */
+export function status(request: Request, whole: Answer<'status'>): object {
+  const { problems: _problems, rootGuests: _guests, survival: _survival, ...rest } = whole
+  const own = vmsOf(request)
+  return { ...rest, vms: own.length, vmsRunning: own.filter(({ state }) => state === 'running').length }
+}
+
+export function events(request: Request, all: Answer<'events'>): Answer<'events'> {
+  const own = vmIds(request)
+  return all.filter(
+    ({ params, site, subject }) =>
+      covers(request.rights, { site }) || own.has(subject.id) || own.has(params['vm']),
+  )
+}
+
+export function loads(request: Request, all: Answer<'top'>): Answer<'top'> {
+  const own = vmIds(request)
+  return all.filter(({ id, site }) => covers(request.rights, { site }) || own.has(id))
+}
+
+export function history(request: Request, whole: Answer<'history'>): Answer<'history'> {
+  const { peers, sites } = request.context.agreement.mesh.state
+  const own = vmIds(request)
+  const isOwn = ([id]: [string, unknown]): boolean =>
+    own.has(id) || covers(request.rights, { site: sites[peers[id]?.site ?? '']?.name })
+  const cut = (all: typeof whole.vms): typeof all => Object.fromEntries(Object.entries(all).filter(isOwn))
+  return { ...whole, vms: cut(whole.vms), hosts: cut(whole.hosts) }
+}
+
+export function images(request: Request, all: Answer<'image.list'>): Answer<'image.list'> {
+  const own = new Set(vmsOf(request).map(({ name, site }) => `${site}/${name}`))
+  return all.map((image) =>
+    covers(request.rights, { site: image.site })
+      ? image
+      : {
+          ...image,
+          usedBy: image.usedBy.filter((vm) => own.has(`${image.site}/${vm}`)),
+          kept: image.kept.length > 0 ? ['in use'] : [],
+        },
+  )
+}
+
+export const ownSites = (
+  request: Request,
+  whole: { readonly sites: readonly { site: string }[] },
+): object => ({
+  ...whole,
+  sites: those(hasSite)(request, whole.sites),
+})

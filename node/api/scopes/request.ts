@@ -1,0 +1,68 @@
+/** A request of an operator whose role holds only in a project or at a site, and the form of the rules for it (table.ts). */
+import type { Done } from '../../../protocols/outcome.ts'
+import type { Method } from '../../rpc/operations.ts'
+import { DEFAULT_PROJECT } from '../../state/projects.ts'
+import { covers, describeRights, describeScope, type Rights, type Scope } from '../../state/rights.ts'
+import type { Context } from '../context.ts'
+import { refuse } from '../forwarding.ts'
+
+export type Request<P = unknown> = {
+  readonly context: Context
+  readonly rights: Rights
+  readonly method: Method
+  /** A check puts the id of what it has looked at in place of its name, so that the handler cannot find something else. */
+  readonly params: P
+  /** Ids of the jobs that this operator has started through this peer. */
+  readonly started: ReadonlySet<string>
+  /** For a check that waits: a failure, or a GodwitError that `run` throws, ends the request. */
+  readonly after: <T>(run: (value: T) => void) => Done<T>
+}
+
+/** Calls `pass`, or throws a GodwitError. */
+export type Check<P = unknown> = (request: Request<P>, pass: () => void) => void
+
+export const deny = (
+  { method, rights }: Pick<Request, 'method' | 'rights'>,
+  why: string,
+  next?: string,
+): never =>
+  refuse({ code: 'NOT_ALLOWED', what: method, rights: describeRights(rights), why, ...(next && { next }) })
+
+/** @throws GodwitError NOT_ALLOWED */
+export function demand(request: Request, scope: Scope, next?: string): void {
+  if (!covers(request.rights, scope)) deny(request, `it concerns ${describeScope(scope)}`, next)
+}
+
+/** Of a VM, a spec or a network. */
+export const ownerOf = ({ project = DEFAULT_PROJECT }: Scope): string => project
+
+export const hasVm = ({ rights }: Request, vm: Scope): boolean =>
+  covers(rights, { project: ownerOf(vm), site: vm.site })
+/** Whatever its site. */
+export const hasProject = ({ rights }: Request, of: Scope): boolean =>
+  covers(rights, { ...rights, project: ownerOf(of) })
+/** Whatever its project. */
+export const hasSite = ({ rights }: Request, { site }: Scope): boolean => covers(rights, { ...rights, site })
+
+export const plain =
+  <P>(look: (request: Request<P>) => unknown): Check<P> =>
+  (request, pass) => {
+    look(request)
+    pass()
+  }
+
+/** Refuses options that reach beyond any scope. */
+export const without = <Key extends string>(...keys: Key[]): Check<{ [K in Key]?: unknown }> =>
+  plain((request) => {
+    for (const key of keys)
+      if (request.params[key]) deny(request, `with ${key} it needs a role in the whole mesh`)
+  })
+
+export function inTurn<P>(
+  request: Request<P>,
+  [first, ...rest]: readonly Check<P>[],
+  pass: () => void,
+): void {
+  if (first === undefined) pass()
+  else first(request, () => inTurn(request, rest, pass))
+}

@@ -1,0 +1,17 @@
+/** The flags that say where an operator's role holds. */
+import type { Scope } from '../../state/rights.ts'
+import { usage } from '../failures.ts'
+import type { Session } from '../session.ts'
+
+/** `--site` is their third. */
+export const SCOPE_FLAGS = [
+  { flags: '--project <name>', summary: 'the role holds for this project only', complete: 'project' },
+  { flags: '--mesh', summary: 'the role holds for the whole mesh' },
+] as const
+
+/** Undefined without any of them. */
+export function scopeOf(session: Session): Scope | undefined {
+  const [project, site] = [session.text('project'), session.text('site')]
+  if ((project ?? site) === undefined) return session.has('mesh') ? {} : undefined
+  return session.has('mesh') ? usage('--mesh excludes --project and --site') : { project, site }
+}
