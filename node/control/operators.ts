@@ -26,7 +26,7 @@ import type { ControlServer } from './server.ts'
 
 type Serving = {
   readonly peer: Pick<Peer, 'ask' | 'operators'>
-  readonly control: Pick<ControlServer, 'adopt'>
+  readonly control: Pick<ControlServer, 'adopt' | 'isStream'>
   /** Read when the port opens. */
   readonly privateKey: () => Uint8Array
   readonly listen: readonly string[]
@@ -45,7 +45,7 @@ export function serveOperators({ control, listen, log, lookMs = LOOK_MS, peer, p
   close(): Promise<void>
 } {
   const { operators } = peer
-  const connected = new Map<Socket, PeerId>()
+  const connected = new Map<Socket, { readonly id: PeerId; readonly rights: string | undefined }>()
   /** Sockets of this host that stand for files of an operator. */
   const files = new Map<string, PeerId>()
   const attempts = new Attempts()
@@ -68,7 +68,13 @@ export function serveOperators({ control, listen, log, lookMs = LOOK_MS, peer, p
   const timer = setInterval(() => {
     if (operators.isWanted()) port ??= open()
     else if (port !== undefined) void close()
-    for (const [socket, id] of connected) if (operators.nameOf(id) === undefined) socket.destroy()
+    // A console would outlast the role that opened it.
+    for (const [socket, { id, rights }] of connected)
+      if (
+        operators.nameOf(id) === undefined ||
+        (control.isStream(socket) && operators.rightsOf?.(id) !== rights)
+      )
+        socket.destroy()
   }, lookMs)
   timer.unref()
 
@@ -78,7 +84,7 @@ export function serveOperators({ control, listen, log, lookMs = LOOK_MS, peer, p
     const name = operators.nameOf(id)
     if (name === undefined) return end(socket, { code: 'OPERATOR_UNKNOWN' })
     caller.admitted()
-    connected.set(socket, id)
+    connected.set(socket, { id, rights: operators.rightsOf?.(id) })
     socket.on('close', () => connected.delete(socket))
     if (purpose === 'file') return void openFile(socket, id)
     log.debug({ operator: name, from: address }, 'an operator has connected')

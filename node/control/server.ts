@@ -39,6 +39,8 @@ export type ControlServer = {
   /** Refuses new requests, and still answers earlier ones. */
   drain(): void
   close(): Promise<void>
+  /** Whether that client is joined to a guest. */
+  isStream(socket: Socket): boolean
   /** Serves a client that has connected over the network. `refuses` is asked about each request first. */
   adopt(socket: Socket, refuses: Refuses, ask: Peer['ask']): void
 }
@@ -90,6 +92,7 @@ export async function serveControl(serving: Serving): Promise<ControlServer> {
     drain: () => {
       connections.isDraining = true
     },
+    isStream: (socket) => connections.streams.has(socket),
     adopt: (socket, refuses, ask) =>
       accept(socket, { ...serving, refuses, peer: { ...serving.peer, ask } }, connections),
     close: async () => {

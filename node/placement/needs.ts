@@ -62,7 +62,7 @@ export const needsOf = ({ cpuModel, firmware, machine, nics }: VmSpec): unknown 
 ]
 
 /** A site takes these keys only once all of its hosts know them (node/vm/spec-levels.ts). */
-const GATED = /^(protect|health|watchdog|placement|tags|services|nics\[\d+\]\.(network|rateMbit))$/
+const GATED = /^(protect|health|watchdog|placement|project|tags|services|nics\[\d+\]\.(network|rateMbit))$/
 
 /**
  * Why a host cannot run the VM; undefined when it can.

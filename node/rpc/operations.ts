@@ -3,6 +3,7 @@
  * with a `path`, other peers those with `askers`. What peers ask each other without an operator is in peer-questions.ts.
  *
  * To add an operation, write its row in operations/, and its handler in the table of its subject's file in node/api/.
+ * Then say which project or site it concerns, in node/api/scopes/table.ts.
  */
 import type { z } from 'zod'
 import { SIGNERS } from './operations/signers.ts'

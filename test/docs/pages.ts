@@ -20,6 +20,7 @@ import { constantsOf, inline } from './source.ts'
 import { simulatorPage } from './simulator-page.ts'
 import { specPage } from './spec-page.ts'
 import { statusPage } from './status-page.ts'
+import { RULES as SCOPE_RULES } from '../../node/api/scopes/table.ts'
 
 const root = join(import.meta.dirname, '../..')
 const read = (path: string): string => readFileSync(join(root, path), 'utf8')
@@ -220,6 +221,13 @@ function accessPage(): string {
   return [
     table('file of the laptop', files),
     table('command for the host', local),
+    table(
+      'the scope must include',
+      [...Map.groupBy(SCOPE_RULES, ({ about }) => about)].map(
+        ([about, rules]) =>
+          `| ${about} | ${rules.flatMap(({ methods }) => methods.map((method) => `\`${method}\``)).join(', ')} |`,
+      ),
+    ),
     table('for viewers', open),
     table('for operators only', closed),
   ].reduce((text, fill) => fill(text), read('docs/ACCESS.md'))

@@ -137,6 +137,8 @@ export type Operators = {
   isWanted(): boolean
   /** Undefined for a stranger, and for one who was removed. */
   nameOf(id: PeerId): string | undefined
+  /** In words. */
+  rightsOf?(id: PeerId): string
   login(id: PeerId, login: Login, done: Done<Welcome>): void
   /** Answers as far as its rights go. */
   ask(id: PeerId, asking: Asking): void
@@ -156,6 +158,7 @@ export function operatorsOf(context: Context): Operators {
           operator === true && issuer === self && expiresMs > ports.clock.wallMs(),
       ),
     nameOf: (id) => state().operators?.[id]?.name,
+    rightsOf: (id) => describeRights(state().operators?.[id]?.rights ?? ALL_RIGHTS),
     ask(id, asking) {
       const { done, params, send } = asking
       const known = state().operators?.[id]

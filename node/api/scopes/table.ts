@@ -40,15 +40,16 @@ const rules =
     shows?: (request: Request, answer: Answer<NoInfer<M>>) => unknown,
   ): Rule => ({ about, ...role, methods, checks, shows })
 
-const anyone = rules('any scope; a list shows only what is in it')
+const anyone = rules('anything; a list shows only what is in it')
 const ofVm = rules("the VM's project and site")
 const ofProject = rules('the project of the network or fleet')
-const atAllSites = rules('that project, at all sites')
+const ofSiteFleet = rules("the fleet's project, and the site")
+const atAllSites = rules('the project of the network or fleet, at all sites')
 const atSite = rules('the site, in any project')
 const wholeSite = rules('the site, with all its projects')
 const wholeMesh = rules('the whole mesh')
-const admins = rules("an admin whose scope includes the other's", { isForAdmins: true })
-const meshAdmins = rules('an admin of the whole mesh', { isForAdmins: true })
+const admins = rules('that of the other operator; for admins', { isForAdmins: true })
+const meshAdmins = rules('the whole mesh; for admins', { isForAdmins: true })
 
 /** The disks of VMs are images too, which have ids and no names. */
 const namedImage = plain<{ name: string }>(
@@ -70,6 +71,10 @@ const siteRule: Check<Params<'site.protect'>> = (request, pass) => {
   const checks = Object.hasOwn(changes ?? {}, 'backups') ? [mesh.wholeMesh] : [mesh.allProjects]
   inTurn(request, isDeepStrictEqual(changes, {}) ? [] : checks, pass)
 }
+
+/** It takes VMs by their names, of whichever project. */
+const adoption: Check<Params<'fleet.order'>> = (request, pass) =>
+  inTurn(request, request.params.order === 'adopt' ? [mesh.allProjects] : [], pass)
 
 export const RULES: readonly Rule[] = [
   // `guest.connect` needs a ticket, and the request for that is checked.
@@ -124,6 +129,8 @@ export const RULES: readonly Rule[] = [
   ofVm(['job.cancel'], [without('force'), vm.job]),
 
   ofProject(['network.rule.list'], [mesh.network]),
+  ofSiteFleet(['fleet.site'], [mesh.fleet, mesh.site]),
+  ofSiteFleet(['fleet.order'], [mesh.fleet, mesh.site, adoption]),
   ofProject(['fleet.history'], [mesh.fleet]),
   ofProject(['fleet.status'], [mesh.fleet], cut.ownSites),
 
