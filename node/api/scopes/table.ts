@@ -79,6 +79,9 @@ const adoption: Check<Params<'fleet.order'>> = (request, pass) =>
 export const RULES: readonly Rule[] = [
   // `guest.connect` needs a ticket, and the request for that is checked.
   anyone(['operator.places', 'host.abilities', 'guest.connect'], []),
+  // The signed request follows, and is checked.
+  anyone(['signature.present'], []),
+  anyone(['signer.list'], [], cut.those(hasSite)),
   anyone(['status'], [], cut.status),
   anyone(['site.list'], [], (request, all) => all.filter(({ name }) => hasSite(request, { site: name }))),
   anyone(['peer.list'], [], cut.those(hasSite)),

@@ -41,6 +41,7 @@ export const HARMLESS: Readonly<Record<string, readonly RequestName[]>> = {
       'peer.lives',
       'capacity.read',
       'project.here',
+      'usage.read',
     ] as const),
     ...(['network.overlaps', 'network.users', 'network.applied', 'recovery.remains'] as const),
   ],
@@ -170,7 +171,12 @@ const same =
     return (
       typed.method === method &&
       isSame({ ...typed.params, ...blank }, { ...asked, ...blank }) &&
-      (name === id || (method.startsWith('peer.') ? meansPeer : meansVm)(context, name, id))
+      (name === id ||
+        (method === 'job.cancel' ? meansJob : method.startsWith('peer.') ? meansPeer : meansVm)(
+          context,
+          name,
+          id,
+        ))
     )
   }
 
@@ -192,6 +198,11 @@ function meansVm(context: Context, typed: string, id: VmId, told?: string): bool
   const site = agreement.mesh.state.sites[homeOf(agreement.mesh.state, id).site]?.name ?? ''
   return find('vm', typed, [{ id, name, site }], config.identity.siteName).ok
 }
+
+const meansJob = (context: Context, typed: string, id: string): boolean =>
+  jobsNamed(context, typed)
+    .map((job) => job.id)
+    .join() === id
 
 export function meansPeer(context: Context, typed: string, asked: string): boolean {
   const [one, other] = [findPeer(context, typed), findPeer(context, asked)]

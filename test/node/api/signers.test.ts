@@ -31,7 +31,7 @@ const OPEN_COMMANDS = {
   "only the VM's home, or the destination that it has named, may":
     'move-take move-cancel vm-deleted vm-withhold vm-ties',
   'the site ignores it, unless its own log agrees': 'move-intend move-wish',
-  'operators at other machines need signatures': 'operator-admit operator-remove',
+  'operators at other machines need signatures': 'operator-admit operator-remove operator-set',
   'it gives no more than a view': 'viewer-token-create viewer-token-revoke token-revoke',
   'the site has no peers': 'site-remove',
   'networks belong to the mesh: THREATS.md':
