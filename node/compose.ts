@@ -177,7 +177,7 @@ export class Node {
     this.#upkeep = new Upkeep(config, ports, { budgets, network, groups, guests, observation, routing })
     this.context = {
       config,
-      ports: { ...ports, ...(images.blocks && { blocks: images.blocks }) },
+      ports: { ...ports, userData: guests.secrets.files, ...(images.blocks && { blocks: images.blocks }) },
       binding,
       unconfirmedGrants: guests.unconfirmedGrants,
       agreement,
@@ -189,6 +189,7 @@ export class Node {
       border: network.border,
       removal: network.removal,
       vms: guests.vms,
+      secrets: guests.secrets,
       moves: guests.moves,
       points: guests.points,
       pairs: guests.pairs,

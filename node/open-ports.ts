@@ -54,6 +54,7 @@ import { openUserData } from './vm/user-data-files.ts'
 import { procFacts } from './observation/proc.ts'
 import { Drivers } from './drivers/drivers.ts'
 import { hostSwitch } from './sleep/host-switch.ts'
+import { answer } from '../storage/images/answer-promise.ts'
 
 export type OpenPorts = {
   readonly ports: Ports
@@ -215,7 +216,14 @@ async function openAll(
     ...(config.placement.command.length > 0 && {
       placementProgram: placementProgram(config.placement.command),
     }),
-    secrets,
+    secrets: {
+      ...secrets,
+      keys: (done) =>
+        answer(done, async () => {
+          const { openingKeyOf, sealingKeyOf } = await import('../protocols/libp2p/sealing-keys.ts')
+          return { own: openingKeyOf(privateKey), of: sealingKeyOf }
+        }),
+    },
   }
 }
 

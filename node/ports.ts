@@ -26,6 +26,8 @@ import type { Routers } from './network/router.ts'
 import type { UserDataFiles } from './vm/user-data-files.ts'
 import type { Drivers } from './drivers/drivers.ts'
 import type { PowerSwitch } from './sleep/power-switch.ts'
+import type { Done } from '../protocols/outcome.ts'
+import type { SealingKeys } from './reconcile/host-secrets.ts'
 
 export type Ports = {
   readonly clock: Clock
@@ -70,6 +72,10 @@ export type Ports = {
   readonly alertTargets?: readonly AlertTarget[]
   /** Absent: the configuration has no `placement.command`. */
   readonly placementProgram?: PlacementProgram
-  /** A fresh secret of 32 bytes, and the SHA-256 of one in hex. */
-  readonly secrets: { make(): Uint8Array; hash(secret: Uint8Array): string }
+  /** A fresh secret of 32 bytes, and the SHA-256 of one in hex. The code of `keys` is loaded at its first use. */
+  readonly secrets: {
+    make(): Uint8Array
+    hash(secret: Uint8Array): string
+    keys(done: Done<SealingKeys>): void
+  }
 }

@@ -801,6 +801,15 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
     say: (f) => `${f.vm} is busy: ${f.by}`,
     next: () => 'godwit job list; to end a move: godwit job cancel JOB',
   },
+  SEALED: {
+    retry: true,
+    exit: 4,
+    // The command is in the sentence, because a VM that fails to start shows only that.
+    say({ site, vm, why }) {
+      const other = why === 'hosts' ? 'hosts that do not answer' : `another ${why}`
+      return `the secrets of ${vm} are sealed for ${other}: \`godwit vm seal ${vm} --for ${site} --secret NAME=file:PATH\``
+    },
+  },
   DEFERRED: {
     retry: true,
     exit: 5,

@@ -183,6 +183,7 @@ export type Failure =
   | { code: 'NO_HOST'; vm: string; reasons: { host: string; why: Words }[]; next?: string }
   | { code: 'BUSY'; vm: string; by: Words }
   /** The site's log has the command, and the VM's host has not confirmed it. `vm`: with its site. */
+  | { code: 'SEALED'; vm: string; site: string; why: 'site' | 'project' | 'hosts' }
   | { code: 'DEFERRED'; vm: string; host: string; wanted: 'running' | 'stopped' | 'deleted' }
   | { code: 'NOT_GRANTED'; vm: string; why: Words }
   | { code: 'ILLEGAL_STATE'; vm: Words; state: Words; wanted: Words }

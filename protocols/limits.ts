@@ -325,6 +325,8 @@ export const USER_DATA_LENGTH_MAX = 16_384
 export const SECRET_BYTES_MAX = 8_192
 /** Hosts that can open an envelope without help; each adds 108 characters to the user data. The other hosts of their site ask them. */
 export const SEALED_HOSTS_MAX = 8
+/** The longest holds all the user data of a queued `vm create`, in base64. */
+export const ENVELOPE_LENGTH_MAX = 48 * 1024
 export const NETWORK_CONFIG_LENGTH_MAX = 4_096
 assert(SPEC_BYTES_MAX * 2 < PROPOSAL_BYTES_MAX)
 /** How soon after a synced write an older copy of the data folder is detected. Costs two fsyncs each time. */

@@ -47,7 +47,7 @@ import { sharedBytes } from './shared-values.ts'
 import { SimStore } from './store.ts'
 import { nothingOutside } from './no-gateway.ts'
 import { SimTunnelDevices } from './tunnel-devices.ts'
-import { SimUserData } from './user-data.ts'
+import { simSealingKeys, SimUserData } from './user-data.ts'
 import type { World } from './world.ts'
 import type { Driver } from '../node/drivers/driver.ts'
 import { Drivers } from '../node/drivers/drivers.ts'
@@ -393,6 +393,7 @@ export class SimHost {
       secrets: {
         make: () => Uint8Array.from({ length: 32 }, () => dice.below(256)),
         hash: (secret) => Buffer.from(secret).toString('hex'),
+        keys: (done) => done(ok(simSealingKeys(this.terms.id))),
       },
     }
   }

@@ -2,6 +2,9 @@
 import type { UserDataFiles } from '../node/vm/user-data-files.ts'
 import { ok } from '../protocols/outcome.ts'
 import type { World } from './world.ts'
+import { hash } from 'node:crypto'
+import type { SealingKeys } from '../node/reconcile/host-secrets.ts'
+import { publicKeyOf } from '../node/vm/envelope.ts'
 
 /** To write and sync a small file. */
 const WRITE_MS = 3
@@ -32,3 +35,9 @@ export class SimUserData implements UserDataFiles {
     done(ok(undefined))
   }
 }
+
+/** The id of a simulated peer holds no key, so its keys are derived from the id. */
+export const simSealingKeys = (self: string): SealingKeys => ({
+  own: hash('sha256', self, 'buffer'),
+  of: (peer) => publicKeyOf(hash('sha256', peer, 'buffer')),
+})

@@ -33,6 +33,7 @@ import type { CallOf, RequestName } from '../rpc/operations.ts'
 import type { Points } from '../points/points.ts'
 import type { Pairs } from '../pairing/pairs.ts'
 import type { HealthWatcher } from '../health/watcher.ts'
+import type { HostSecrets } from '../reconcile/host-secrets.ts'
 
 /** Commands that wait for a VM of this host to start or stop. A move of that VM is refused meanwhile. */
 type PowerCommands = Map<VmId, { readonly command: string }>
@@ -66,6 +67,7 @@ export type Context = {
   readonly rpc: Rpc
   readonly border: Border
   readonly vms: Vms
+  readonly secrets: HostSecrets
   readonly moves: Moves
   readonly points: Points
   readonly pairs: Pairs

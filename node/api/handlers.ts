@@ -97,6 +97,7 @@ import { PROJECT_HANDLERS } from './projects/projects.ts'
 import { FLEET_HOST_WORK } from './fleets/host-work.ts'
 import { FLEET_ORDERS } from './fleets/site-orders.ts'
 import { USAGE } from './projects/usage.ts'
+import { VM_SECRETS } from './vms/secrets.ts'
 
 export const HANDLERS: Required<Handlers> = {
   ...BACKUP_CREATION,
@@ -196,4 +197,5 @@ export const HANDLERS: Required<Handlers> = {
   ...VM_DETAIL,
   ...USAGE,
   ...USER_DATA,
+  ...VM_SECRETS,
 }

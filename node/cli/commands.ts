@@ -33,6 +33,7 @@ import { PROTECT_COMMANDS } from './commands/vm-protect.ts'
 import { VM_FILES_COMMANDS } from './commands/vm-files.ts'
 import { VM_RESTORE_COMMANDS } from './commands/vm-restore.ts'
 import { VM_SNAPSHOT_COMMANDS } from './commands/vm-snapshot.ts'
+import { VM_SEAL } from './commands/vm-seal.ts'
 import { vmEdit } from './commands/vm-edit.ts'
 import { VM_EXPORT_COMMANDS } from './commands/vm-export.ts'
 import { WAIT } from './commands/wait.ts'
@@ -64,6 +65,7 @@ const ROWS: readonly Command[] = [
   ...VM_POWER_COMMANDS,
   ...VM_MACHINE_COMMANDS,
   vmEdit,
+  VM_SEAL,
   VM_EXPLAIN,
   ...VM_EXPORT_COMMANDS,
   ...VM_ACCESS_COMMANDS,

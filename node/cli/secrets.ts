@@ -4,19 +4,22 @@ import { createReadStream } from 'node:fs'
 import { resolve } from 'node:path'
 import { text as readText } from 'node:stream/consumers'
 import { GodwitError } from '../../protocols/errors.ts'
-import { SEALED_HOSTS_MAX, SECRET_BYTES_MAX, USER_DATA_LENGTH_MAX } from '../../protocols/limits.ts'
+import { SECRET_BYTES_MAX } from '../../protocols/limits.ts'
 import { runProgram } from '../base/program.ts'
 import type { Answer } from '../rpc/operations.ts'
-import { type Audience, seal } from '../vm/envelope.ts'
+import { seal, type SecretValues, whyTooLong } from '../vm/envelope.ts'
 import { secretNamesIn, withSealed } from '../vm/sealed-user-data.ts'
 import { fillSecrets } from '../vm/secret-filling.ts'
 import type { SecretSource, SecretSources } from '../vm/secret-sources.ts'
 import { usage } from './failures.ts'
 import type { Session } from './session.ts'
+import { DEFAULT_PROJECT } from '../state/projects.ts'
 
-type Order = Audience & {
-  /** Only the secrets that it refers to are read. */
-  readonly userData: string
+type Recipient = { readonly site: string; readonly project?: string | undefined }
+
+type Order = Recipient & {
+  /** Only the secrets that it refers to are read; without it, all. */
+  readonly userData?: string
   readonly secrets: SecretSources
   /** Where paths start, and programs run. */
   readonly folder: string
@@ -32,7 +35,7 @@ export function secretSealer(
   const read = new Map<string, Promise<string>>()
   let peers: Promise<Answer<'peer.list'>> | undefined
   return async ({ folder, project, secrets, site, userData }) => {
-    const names = secretNamesIn(userData)
+    const names = userData === undefined ? Object.keys(secrets) : secretNamesIn(userData)
     if (names.length === 0) return undefined
     const values = new Map<string, string>()
     for (const [name, source] of Object.entries(secrets).filter(([each]) => names.includes(each))) {
@@ -47,28 +50,32 @@ export function secretSealer(
         ),
       )
     }
-    const filled = fillSecrets(userData, values)
-    if ('why' in filled) usage(filled.why)
     peers ??= session.get('peer.list', { fresh: false })
-    const hosts = (await peers)
-      .filter((peer) => peer.site === site && !peer.unaccepted)
-      .toSorted((a, b) => Number(b.state === 'alive') - Number(a.state === 'alive'))
-      .slice(0, SEALED_HOSTS_MAX)
-    if (hosts.length === 0) throw new GodwitError({ code: 'NOT_FOUND', what: 'site', name: site })
-    const { sealingKeyOf } = await import('../../protocols/libp2p/sealing-keys.ts')
-    const sealed = seal(
-      values,
-      { site, project },
-      hosts.map(({ id }) => sealingKeyOf(id)),
-      () => randomBytes(32),
-    )
-    const { length } = withSealed(userData, sealed)
-    if (length > USER_DATA_LENGTH_MAX)
-      usage(
-        `with its sealed secrets the user data for site ${site} has ${length} characters, over ${USER_DATA_LENGTH_MAX}`,
-      )
-    return sealed
+    const sealed = await sealFor(await peers, { site, project }, values)
+    if (userData === undefined) return sealed
+    const filled = fillSecrets(userData, values)
+    const why = 'why' in filled ? filled.why : whyTooLong(withSealed(userData, sealed))
+    return why === undefined ? sealed : usage(`for site ${site}: ${why}`)
   }
+}
+
+/** @throws GodwitError NOT_FOUND for a site without peers */
+export async function sealFor(
+  peers: Answer<'peer.list'>,
+  { project = DEFAULT_PROJECT, site }: Recipient,
+  values: SecretValues,
+): Promise<string> {
+  const hosts = peers
+    .filter((peer) => peer.site === site && !peer.unaccepted)
+    .toSorted((a, b) => Number(b.state === 'alive') - Number(a.state === 'alive'))
+  if (hosts.length === 0) throw new GodwitError({ code: 'NOT_FOUND', what: 'site', name: site })
+  const { sealingKeyOf } = await import('../../protocols/libp2p/sealing-keys.ts')
+  return seal(
+    values,
+    { site, project },
+    hosts.map(({ id }) => sealingKeyOf(id)),
+    () => randomBytes(32),
+  )
 }
 
 async function valueOf(source: SecretSource, folder: string, env: NodeJS.ProcessEnv): Promise<string> {

@@ -45,6 +45,7 @@ import { pairsOf } from './pairs.ts'
 import { imagesIn } from '../points/holdings.ts'
 import { HealthWatcher } from '../health/watcher.ts'
 import type { HandOver } from '../routing/hand-over.ts'
+import { HostSecrets } from '../reconcile/host-secrets.ts'
 
 type Dependencies = {
   readonly border: Pick<Border, 'disowns' | 'isClosed'>
@@ -68,6 +69,7 @@ const RESUME_MS = 2_000
 export class Guests {
   readonly unconfirmedGrants: UnconfirmedGrants
   readonly vms: Vms
+  readonly secrets: HostSecrets
   readonly moves: Moves
   readonly points: Points
   readonly pairs: Pairs
@@ -80,7 +82,11 @@ export class Guests {
   readonly #proposals = new SingleFlight()
   readonly #tasks: Tasks
 
-  constructor({ identity, limits }: NodeConfig, ports: Ports, deps: Dependencies) {
+  constructor({ identity, limits }: NodeConfig, given: Ports, deps: Dependencies) {
+    const hosts = (): string[] => Object.keys(deps.agreement.site.state.hosts)
+    const secrets = new HostSecrets(identity, given, { rpc: deps.rpc, hosts })
+    const ports = { ...given, userData: secrets.files }
+    this.secrets = secrets
     this.#tasks = new Tasks(ports.clock)
     this.#identity = identity
     this.#ports = ports
@@ -89,7 +95,7 @@ export class Guests {
     const { agreement, images, jobs, rpc } = deps
     const { clock, userData } = ports
     this.unconfirmedGrants = new UnconfirmedGrants(ports.store, this.#evidence())
-    this.vms = new Vms(this.#demands(), ports)
+    this.vms = new Vms(this.#demands(), { ...ports, secrets })
     this.moves = new Moves({
       ...ports,
       border: deps.border,

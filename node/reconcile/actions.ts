@@ -22,10 +22,13 @@ import { changeDisks, type DiskChangePorts, renewDisks } from './disk-changes.ts
 import { inOrder } from '../base/tasks.ts'
 import { contentOf } from '../../protocols/points.ts'
 import type { Renewal } from '../../protocols/renewal.ts'
+import type { HostSecrets } from './host-secrets.ts'
 
 export type ActionPorts = DiskChangePorts & {
   readonly clock: Clock
   readonly guests: Guests
+  readonly userData: UserDataFiles
+  readonly secrets: Pick<HostSecrets, 'fill'>
   readonly drivers: Pick<Drivers, 'missingFor'>
   readonly grants: Grants
   plan(local: LocalVm): Operation
@@ -258,7 +261,7 @@ export type MachineTerms = Pick<Grant, 'vm' | 'name' | 'epoch' | 'spec'> & { rea
 
 /** Makes the disks, and reads the user data. If that is lost, the guest starts without it: it needs it only for its first boot. */
 export function prepareMachine(
-  ports: Pick<ActionPorts, 'disks' | 'userData'>,
+  ports: Pick<ActionPorts, 'disks' | 'secrets' | 'userData'>,
   terms: MachineTerms,
   done: Done<MachineConfig>,
 ): void {
@@ -270,7 +273,10 @@ export function prepareMachine(
     if (!isWithheld(spec)) return done(ok(config))
     ports.userData.get(vm, (read) => {
       if (!read.ok) return done(read)
-      done(ok({ ...config, spec: { ...spec, cloudInit: { ...spec.cloudInit, userData: read.value ?? '' } } }))
+      ports.secrets.fill(vm, spec, read.value ?? '', (filled) => {
+        if (!filled.ok) return done(filled)
+        done(ok({ ...config, spec: { ...spec, cloudInit: { ...spec.cloudInit, userData: filled.value } } }))
+      })
     })
   })
 }

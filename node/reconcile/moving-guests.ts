@@ -17,7 +17,7 @@ import { type ActionPorts, endGuest, type MachineTerms, prepareMachine } from '.
 import { type LocalVm, promisedTo } from './local-vm.ts'
 import type { Dependencies } from './wanted-state.ts'
 
-type Ports = Pick<ActionPorts, 'disks' | 'grants' | 'guests' | 'userData'> & {
+type Ports = Pick<ActionPorts, 'disks' | 'grants' | 'guests' | 'secrets' | 'userData'> & {
   readonly drivers: Pick<Drivers, 'capture' | 'of'>
   local(vm: VmId): LocalVm
   /** What a move has to wait for. */

@@ -53,6 +53,7 @@ type Ports = {
   readonly store: Store
   readonly drivers: Drivers
   readonly userData: UserDataFiles
+  readonly secrets: ActionPorts['secrets']
   readonly events: Events
 }
 

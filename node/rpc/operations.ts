@@ -36,6 +36,7 @@ import { NETWORK_ACCESS_OPERATIONS } from './operations/network-access.ts'
 import { NETWORK_OPERATIONS } from './operations/networks.ts'
 import { PROJECT_OPERATIONS } from './operations/projects.ts'
 import { FLEET_SITE_OPERATIONS } from './operations/fleet-sites.ts'
+import { SECRET_OPERATIONS } from './operations/secrets.ts'
 
 export type { Operation }
 
@@ -48,6 +49,7 @@ const rows = {
   ...VMS,
   ...VM_POWER,
   ...VM_MACHINE,
+  ...SECRET_OPERATIONS,
   ...PLACEMENT_RULES,
   ...VM_EXPORT,
   ...VM_ACCESS,

@@ -32,6 +32,7 @@ import { NETWORK_ACCESS_QUESTIONS } from './operations/network-access.ts'
 import { NETWORK_QUESTIONS } from './operations/networks.ts'
 import { PROJECT_QUESTIONS } from './operations/projects.ts'
 import { FLEET_SITE_QUESTIONS } from './operations/fleet-sites.ts'
+import { SECRET_QUESTIONS } from './operations/secrets.ts'
 
 const forwardedDigests = z.object({
   digests: z
@@ -80,6 +81,7 @@ export const PEER_QUESTIONS = {
   ...POINT_QUESTIONS,
   ...PROJECT_QUESTIONS,
   ...REPLICA_QUESTIONS,
+  ...SECRET_QUESTIONS,
   ...FAILOVER_QUESTIONS,
   ...LOST_SITE_QUESTIONS,
   ...SLEEP_QUESTIONS,

@@ -16,15 +16,18 @@ import {
   type KeyObject,
 } from 'node:crypto'
 import { z } from 'zod'
-import { SEALED_HOSTS_MAX } from '../../protocols/limits.ts'
+import { SEALED_HOSTS_MAX, USER_DATA_LENGTH_MAX } from '../../protocols/limits.ts'
+import { splitSealed } from './sealed-user-data.ts'
 
 /** By name. */
-export type Audience = { readonly site: string; readonly project: string }
+type Audience = { readonly site: string; readonly project: string }
 export type SecretValues = ReadonlyMap<string, string>
 /** 32 random bytes. */
 type NewKey = () => Uint8Array
 
 const [KEY_BYTES, TAG_BYTES] = [32, 16]
+/** Of a wrapped key, with its colon. */
+const WRAPPED_LENGTH = 1 + Math.ceil(((2 * KEY_BYTES + TAG_BYTES) * 4) / 3)
 /** Each key encrypts one message. */
 const NONCE = Buffer.alloc(12)
 /** Before the 32 bytes of an X25519 key (RFC 8410). */
@@ -73,6 +76,16 @@ export function sealedAlsoFor(
   return (
     key && [head, body, wrap(key, head, host, newKey), ...wrapped.slice(0, SEALED_HOSTS_MAX - 1)].join(':')
   )
+}
+
+/** Of user data as it is stored. It counts the room for hosts that are added later. */
+export function whyTooLong(userData: string): string | undefined {
+  const length = splitSealed(userData).envelopes.reduce(
+    (sum, each) => sum + WRAPPED_LENGTH * (SEALED_HOSTS_MAX - partsOf(each).wrapped.length),
+    userData.length,
+  )
+  if (length <= USER_DATA_LENGTH_MAX) return undefined
+  return `with its sealed secrets the user data needs ${length} characters, over ${USER_DATA_LENGTH_MAX}`
 }
 
 export const publicKeyOf = (own: Uint8Array): Buffer =>

@@ -32,6 +32,7 @@ import { withCurrentDrain } from '../sites/drained.ts'
 import { chooseDestination } from '../sites/move-away.ts'
 import { withCheapestWindow } from '../sites/prices.ts'
 import { whyBound } from '../../fleets/orders.ts'
+import { checkSecretsAt } from '../vms/secrets.ts'
 
 /** What the record of its job keeps of a move, until the logs have it. */
 export type MoveOrder = { readonly vm: VmId; readonly epoch: SiteVm['epoch']; readonly to: Order }
@@ -255,7 +256,8 @@ function checkNow(context: Context, vm: SiteVm, params: Params<'vm.forecast'>, d
       (checked) => {
         const refused =
           checked.ok && whyRefused(vm.name, knownOf(context, vm, params, checked.value), params.to)
-        answer(refused ? failed(refused) : checked)
+        if (refused || !checked.ok) return answer(refused ? failed(refused) : checked)
+        checkSecretsAt(context, vm, checked.value, (opened) => answer(opened.ok ? checked : opened))
       },
     )
   const chosen: Done<Target> = (to) =>

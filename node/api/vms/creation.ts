@@ -35,6 +35,7 @@ import { createAway, siteAsked } from '../sites/create-away.ts'
 import { findSleeper } from '../sleep/placement.ts'
 import { withAddresses, whyNoAddresses } from '../networks/addresses.ts'
 import { FLEETS } from '../../../protocols/features.ts'
+import { splitSealed } from '../../vm/sealed-user-data.ts'
 
 type Order = {
   /** Chosen beforehand, so that a second attempt makes no second VM. */
@@ -116,7 +117,10 @@ function create(context: Context, order: Order, done: CallOf<'vm.create'>['done'
   learnHosts(context, order.spec([]).placement, (abilities) => {
     const reachable = reachableHosts(context, abilities).filter(({ id }) => id === (order.required ?? id))
     const spec = order.spec(reachable)
-    const off = agreement.site.lacks(levelOfSpec(spec)) ?? refusesRules(context, spec)
+    // An older host would give the guest the references in place of the values.
+    const isSealed = splitSealed(userDataIn(spec) ?? '').envelopes.length > 0
+    const off =
+      agreement.site.lacks(Math.max(levelOfSpec(spec), isSealed ? FLEETS : 0)) ?? refusesRules(context, spec)
     if (off !== undefined) return done(failed(off))
     const free = start ? withFreePorts(context, reachable, { spec: writeSpec(spec) }) : reachable
     const userData = withholds(agreement) ? userDataIn(spec) : undefined

@@ -130,6 +130,7 @@ export const VMS: Readonly<Record<string, View>> = {
     ({ brokenRule, spec }) => ({ ...(brokenRule && { 'broken-rule': brokenRule }), spec }),
   ),
   'user-data': view<{ userData: string }>('userData', [{ key: 'user-data', value: (v) => v.userData }]),
+  'vm-sealed': view<Answer<'vm.seal'>>('name', ['name', { key: 'sites', value: (v) => list(v.sites) }]),
   'vm-placement': view<Answer<'vm.create'>>('name', [
     'name',
     {

@@ -16,7 +16,7 @@ export async function createMachineFiles(
 ): Promise<MachinePaths> {
   await checkBridges(spec)
   const seed = cloudInitSeed(vm, spec)
-  if (seed !== undefined) await writeFile(folder.file('cidata.iso'), seed)
+  if (seed !== undefined) await writeFile(folder.file('cidata.iso'), seed, { mode: 0o600 })
   return {
     qmp: folder.qmp,
     console: folder.socket('console'),

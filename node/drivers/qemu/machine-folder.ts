@@ -177,6 +177,8 @@ export async function closeRecord(folder: MachineFolder): Promise<void> {
   if (arrival === undefined || arrival.isWaking === true)
     await rename(record, folder.file('last.json')).catch(() => {})
   else await rm(record, { force: true })
+  // It has the values of secrets, and each start makes it again.
+  await unlink(folder.file('cidata.iso')).catch(() => {})
   for (const name of SOCKETS) await unlink(folder.socket(name)).catch(() => {})
 }
 

@@ -94,6 +94,7 @@ function host(index: number, agreed: Partial<SiteVm>) {
     store: new SimStore(world, 'a', new Map([[key('grant', id), grant]])),
     drivers: new Drivers({ qemu: { guests: hypervisor, disks } }),
     userData: new SimUserData(world),
+    secrets: { fill: (_vm, _owner, stored, done) => done(ok(stored)) },
     events: { record: () => {} },
   })
   vms.start(

@@ -1,0 +1,138 @@
+/**
+ * Opens envelopes (node/vm/envelope.ts) on this host. A host that is not among the recipients of one asks the other hosts of its site to
+ * add it, and stores the result with the VM's user data: from then on it starts that VM alone.
+ *
+ * Invariant: an envelope is opened only at its site and for its project, and only a host of that site is added to it.
+ */
+import type { Failure } from '../../protocols/errors.ts'
+import type { PeerId, VmId } from '../../protocols/ids.ts'
+import { type Done, failed, ok } from '../../protocols/outcome.ts'
+import type { Identity } from '../../storage/records.ts'
+import { firstFound } from '../base/tasks.ts'
+import type { Rpc } from '../rpc/rpc.ts'
+import { DEFAULT_PROJECT } from '../state/projects.ts'
+import { audienceOf, sealedAlsoFor, type SecretValues, unseal } from '../vm/envelope.ts'
+import { splitSealed } from '../vm/sealed-user-data.ts'
+import { fillSecrets } from '../vm/secret-filling.ts'
+import type { UserDataFiles } from '../vm/user-data-files.ts'
+
+/** X25519: the private key of this host, and the public key of a peer. */
+export type SealingKeys = { readonly own: Uint8Array; of(peer: PeerId): Uint8Array }
+
+type Ports = {
+  readonly userData: UserDataFiles
+  readonly secrets: { make(): Uint8Array; keys(done: Done<SealingKeys>): void }
+}
+type Site = { readonly rpc: Pick<Rpc, 'call'>; hosts(): readonly PeerId[] }
+type Owner = { readonly name: string; readonly project?: string | undefined }
+/** `envelope`: one that this host opens alone. */
+type Opened = { readonly values: SecretValues; readonly envelope: string }
+
+/** Within a LAN. The request that stores user data waits for it, and must not time out. */
+const SHARE_MS = 2_000
+
+export class HostSecrets {
+  readonly #identity: Identity
+  readonly #ports: Ports
+  readonly #site: Site
+
+  constructor(identity: Identity, ports: Ports, site: Site) {
+    this.#identity = identity
+    this.#ports = ports
+    this.#site = site
+  }
+
+  /** The port, whose `put` has this host added first: a standby needs the secrets when the VM's host no longer answers. */
+  get files(): UserDataFiles {
+    const { userData } = this.#ports
+    return {
+      ...userData,
+      get found() {
+        return userData.found
+      },
+      put: (vm, text, done) => {
+        const envelope = this.#ofSite(splitSealed(text).envelopes)
+        if (envelope === undefined) return userData.put(vm, text, done)
+        this.#unseal(envelope, (opened) =>
+          userData.put(
+            vm,
+            text.replace(envelope, () => opened?.envelope ?? envelope),
+            done,
+          ),
+        )
+      },
+    }
+  }
+
+  /** The user data as the guest gets it. */
+  fill(vm: VmId, owner: Owner, stored: string, done: Done<string>): void {
+    const { envelopes, text } = splitSealed(stored)
+    if (envelopes.length === 0) return done(ok(stored))
+    this.open(owner, envelopes, (opened) => {
+      if (!opened.ok) return done(opened)
+      const { envelope, values } = opened.value
+      const filled = fillSecrets(text, values)
+      if ('why' in filled) return done(failed({ code: 'USAGE', why: filled.why }))
+      const before = this.#ofSite(envelopes) ?? envelope
+      if (before === envelope) return done(ok(filled.text))
+      // A full disk does not stop the guest: the next start asks again.
+      this.#ports.userData.put(
+        vm,
+        stored.replace(before, () => envelope),
+        () => done(ok(filled.text)),
+      )
+    })
+  }
+
+  open({ name, project = DEFAULT_PROJECT }: Owner, envelopes: readonly string[], done: Done<Opened>): void {
+    const refuse = (why: Extract<Failure, { code: 'SEALED' }>['why']): void =>
+      done(failed({ code: 'SEALED', vm: name, site: this.#identity.siteName, why }))
+    const envelope = this.#ofSite(envelopes)
+    if (envelope === undefined) return refuse('site')
+    if (audienceOf(envelope).project !== project) return refuse('project')
+    this.#unseal(envelope, (opened) => (opened === undefined ? refuse('hosts') : done(ok(opened))))
+  }
+
+  /** Undefined if this host cannot open it, or the other one may not. */
+  share(envelope: string, host: PeerId, done: (envelope: string | undefined) => void): void {
+    const { secrets } = this.#ports
+    if (this.#ofSite([envelope]) === undefined || !this.#site.hosts().includes(host)) return done(undefined)
+    secrets.keys((keys) =>
+      done(
+        keys.ok
+          ? sealedAlsoFor(envelope, keys.value.own, keys.value.of(host), () => secrets.make())
+          : undefined,
+      ),
+    )
+  }
+
+  #ofSite(envelopes: readonly string[]): string | undefined {
+    return envelopes.find((each) => audienceOf(each).site === this.#identity.siteName)
+  }
+
+  #unseal(envelope: string, done: (opened: Opened | undefined) => void): void {
+    const { peer: self } = this.#identity
+    this.#ports.secrets.keys((keys) => {
+      if (!keys.ok) return done(undefined)
+      const read = (text = ''): Opened | undefined => {
+        const values = unseal(text, keys.value.own)
+        return values && { values, envelope: text }
+      }
+      const own = read(envelope)
+      if (own !== undefined) return done(own)
+      const ask = (peer: PeerId, found: typeof done): void =>
+        this.#site.rpc.call(
+          peer,
+          'secrets.share',
+          { envelope, host: self },
+          (told) => found(told.ok ? read(told.value.envelope) : undefined),
+          { timeoutMs: SHARE_MS },
+        )
+      firstFound(
+        this.#site.hosts().filter((peer) => peer !== self),
+        ask,
+        done,
+      )
+    })
+  }
+}

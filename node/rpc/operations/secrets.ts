@@ -1,0 +1,43 @@
+/** Operations and questions about the sealed secrets of VMs (operations.ts, peer-questions.ts). None carries a value. */
+import { z } from 'zod'
+import { ENVELOPE_LENGTH_MAX, NAME_LENGTH_MAX, USER_DATA_LENGTH_MAX } from '../../../protocols/limits.ts'
+import { changesVm, flag, named, type Rows, VM_ID } from './row.ts'
+
+export const envelope = z
+  .string()
+  .max(ENVELOPE_LENGTH_MAX)
+  .regex(/^[\w:-]+$/)
+const name = z.string().max(NAME_LENGTH_MAX)
+
+export const SECRET_OPERATIONS = {
+  'vm.seal': {
+    params: named.extend({
+      envelope: envelope.describe('it replaces the one for the same site'),
+      secrets: z.array(name).max(USER_DATA_LENGTH_MAX).describe('the names of its values'),
+      dryRun: flag,
+    }),
+    answer: z.object({
+      name: z.string(),
+      sites: z.array(z.string()).describe('for which its secrets are sealed'),
+    }),
+    kind: 'vm-sealed',
+    ...changesVm,
+    reaches: 'guest',
+  },
+} as const satisfies Rows
+
+export const SECRET_QUESTIONS = {
+  /** Adds a host of this site to the recipients. Absent: this host is none of them. */
+  'secrets.share': {
+    params: z.strictObject({ envelope, host: z.string().max(64) }),
+    answer: z.object({ envelope: envelope.optional() }),
+    askers: 'site',
+    changes: true,
+  },
+  /** Fails unless this host can open the secrets of a VM that is to move here. */
+  'secrets.check': {
+    params: z.strictObject({ vm: z.string().regex(VM_ID), name, project: name, envelope }),
+    answer: z.unknown(),
+    askers: 'home',
+  },
+} as const
