@@ -12,6 +12,7 @@ import { followEvents } from './api/events/follow.ts'
 import { alertConditions, isAlertReporter, VmStarts } from './api/alert-facts.ts'
 import { resolveInterrupted } from './api/jobs/interrupted.ts'
 import { PlanLeader } from './api/jobs/plans.ts'
+import { QueueRunner } from './api/queue/runner.ts'
 import { Jobs } from './jobs/jobs.ts'
 import { SharedAnswers } from './api/shared-answers.ts'
 import { loadMetrics } from './api/load-metrics.ts'
@@ -71,6 +72,7 @@ export class Node {
   readonly #rollouts: RolloutLeader
   readonly #projects: ProjectCopier
   readonly #plans: PlanLeader
+  readonly #queue: QueueRunner
   readonly #sleep: SleepWatch
   readonly #pool: PoolKeeper
   #interrupted: { stop(): void } | undefined
@@ -100,6 +102,7 @@ export class Node {
       this.#rollouts.update()
       this.#projects.update()
       this.#plans.update()
+      this.#queue.update()
       this.#sleep.update()
       this.#pool.update()
     }
@@ -217,6 +220,7 @@ export class Node {
       isReady: this.ready,
     }
     this.#copying = copyingOf(this.context)
+    this.#queue = new QueueRunner(this.context)
     this.#sleep = new SleepWatch(this.context)
     this.#pool = new PoolKeeper(this.context)
     this.#alerts = alertsOf(this.context)
@@ -292,6 +296,7 @@ export class Node {
     this.#state = 'ready'
     this.#alerts.start()
     this.#siteFleets.update()
+    this.#queue.update()
     this.#balance.update()
     this.#interrupted = resolveInterrupted(this.context)
     this.#backups = askForBackups(this.context)
@@ -305,6 +310,7 @@ export class Node {
     this.#copying?.stop()
     this.#rollouts.stop()
     this.context.revisions.stop()
+    this.#queue.stop()
     this.#sleep.stop()
     this.#pool.stop()
     this.#alerts.stop()

@@ -801,6 +801,30 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
     say: (f) => `${f.vm} is busy: ${f.by}`,
     next: () => 'godwit job list; to end a move: godwit job cancel JOB',
   },
+  QUEUE_FULL: {
+    retry: true,
+    exit: 4,
+    say: (f) => `too many commands are queued${f.site === undefined ? '' : ` for site ${f.site}`}`,
+    next: () => 'godwit job list --filter state=pending, then godwit job cancel JOB',
+  },
+  NEVER_SEEN: {
+    retry: true,
+    exit: 4,
+    say: (f) => `nothing was queued: neither site ${f.site} nor a peer with a copy of its log answers`,
+    next: () => 'godwit peer list',
+  },
+  NOT_PENDING: {
+    retry: false,
+    exit: 4,
+    say: (f) => `job ${f.job} is no longer pending: its site has begun it, or it has ended`,
+    next: (f) => `godwit job show ${f.job}`,
+  },
+  VM_CHANGED: {
+    retry: false,
+    exit: 4,
+    say: (f) => `not carried out: ${f.vm} was changed or removed at its site since it was last seen`,
+  },
+  EXPIRED: { retry: false, exit: 5, say: (f) => `it expired before site ${f.site} carried it out` },
   SEALED: {
     retry: true,
     exit: 4,

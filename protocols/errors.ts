@@ -183,6 +183,11 @@ export type Failure =
   | { code: 'NO_HOST'; vm: string; reasons: { host: string; why: Words }[]; next?: string }
   | { code: 'BUSY'; vm: string; by: Words }
   /** The site's log has the command, and the VM's host has not confirmed it. `vm`: with its site. */
+  | { code: 'QUEUE_FULL'; site?: string }
+  | { code: 'NEVER_SEEN'; site: string }
+  | { code: 'NOT_PENDING'; job: string }
+  | { code: 'VM_CHANGED'; vm: string }
+  | { code: 'EXPIRED'; site: string }
   | { code: 'SEALED'; vm: string; site: string; why: 'site' | 'project' | 'hosts' }
   | { code: 'DEFERRED'; vm: string; host: string; wanted: 'running' | 'stopped' | 'deleted' }
   | { code: 'NOT_GRANTED'; vm: string; why: Words }

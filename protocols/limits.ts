@@ -327,6 +327,20 @@ export const SECRET_BYTES_MAX = 8_192
 export const SEALED_HOSTS_MAX = 8
 /** The longest holds all the user data of a queued `vm create`, in base64. */
 export const ENVELOPE_LENGTH_MAX = 48 * 1024
+/** Commands that wait for sites which are cut off. Every peer holds them. */
+export const QUEUED_MAX = 1_024
+/** Of those, for one site: it carries them out one at a time. */
+export const SITE_QUEUED_MAX = 64
+/** One queued command, with a spec and its sealed user data. It fits one entry of a log. */
+export const QUEUED_LENGTH_MAX = 96 * 1024
+/** All queued commands together. */
+export const QUEUE_LENGTH_MAX = 4 * 1024 ** 2
+/** Results of queued commands that a log keeps: those of a full queue. */
+export const QUEUED_KEPT = 1_024
+/** The reason in such a result. */
+export const QUEUED_TEXT_MAX = 400
+/** How long a command may wait: a site may be closed for a season. */
+export const QUEUED_MS_MAX = 365 * 86_400_000
 export const NETWORK_CONFIG_LENGTH_MAX = 4_096
 assert(SPEC_BYTES_MAX * 2 < PROPOSAL_BYTES_MAX)
 /** How soon after a synced write an older copy of the data folder is detected. Costs two fsyncs each time. */

@@ -58,7 +58,7 @@ const OWNERS: readonly [name: string, files: RegExp][] = [
   ['pino', /^node\/base\/log\.ts$/],
   [
     'yaml',
-    /^(node\/(config\/(yaml|yaml-bounds|config)\.ts$|fleets\/cloud-init\.ts$|vm\/|cli\/)|test\/node\/vm\/(spec-text|ssh-keys)\.)/,
+    /^(node\/(config\/(yaml|yaml-bounds|config)\.ts$|fleets\/cloud-init\.ts$|vm\/|cli\/)|test\/node\/vm\/(secrets|spec-text|ssh-keys)\.)/,
   ],
   ['zod', /^((test\/)?node|simulator\/plan)\//],
   ['ava', /^test\//],

@@ -98,6 +98,8 @@ import { FLEET_HOST_WORK } from './fleets/host-work.ts'
 import { FLEET_ORDERS } from './fleets/site-orders.ts'
 import { USAGE } from './projects/usage.ts'
 import { VM_SECRETS } from './vms/secrets.ts'
+import { QUEUE_ORDERS } from './queue/orders.ts'
+import { LAST_SEEN } from './queue/last-seen.ts'
 
 export const HANDLERS: Required<Handlers> = {
   ...BACKUP_CREATION,
@@ -130,6 +132,8 @@ export const HANDLERS: Required<Handlers> = {
   ...JOB_LIST,
   ...JOB_PLANS,
   ...ONE_JOB,
+  ...LAST_SEEN,
+  ...QUEUE_ORDERS,
   ...LOAD,
   ...DESTINATION_CHECKS,
   ...MOVE_COST,

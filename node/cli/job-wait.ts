@@ -69,7 +69,7 @@ export async function follow(
       const job = await poller.look()
       if (job !== undefined) {
         see?.(job)
-        if (job.state !== 'running') {
+        if (job.state !== 'running' && job.state !== 'pending') {
           drawing.end()
           if (interrupts > 1 && job.state === 'cancelled') {
             session.note(`Job ${id} was cancelled.`)
@@ -159,6 +159,7 @@ const DONE: Readonly<Record<JobView['kind'], string>> = {
   'site-recover': 'recovered',
   sleep: 'put to sleep',
   wake: 'woke',
+  queued: 'carried out the command for',
   'wake-test': 'put to sleep and woke',
   'site-drill': 'tried the recovery of',
   restore: 'restored',

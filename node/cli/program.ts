@@ -18,6 +18,7 @@ import { envelopeOf, printError, usage } from './failures.ts'
 import { askUntilTimeout } from './long-wait.ts'
 import { Session } from './session.ts'
 import { suggestionFor } from './suggestions.ts'
+import { enqueue, QUEUE_FLAGS, queueFor } from './queue.ts'
 
 /** Of a command without a `timeout` of its own. */
 const TIMEOUT = '10s'
@@ -109,6 +110,10 @@ async function runOne(session: Session, command: Command): Promise<number> {
     const { ANSWER_MS, watch } = await import('./watch.ts')
     return watch(session, () => session.ask(method, params, ANSWER_MS), kind)
   }
+  const waiting = command.options?.some((option) => QUEUE_FLAGS.includes(option))
+    ? await queueFor(session, session.word('vm'))
+    : undefined
+  if (waiting !== undefined) return enqueue(session, waiting, method, params)
   const ifSlow = question.ifSlow?.(session.words, session.values)
   const answer = question.waits
     ? askUntilTimeout(session, { method, params, ifSlow })

@@ -422,6 +422,12 @@ export const EVENTS = {
     'peer',
     ({ why }) => `${why}; VMs are placed without it`,
   ),
+  'command-queued': row<{ job: string; name: string; command: string }>(
+    'info',
+    'job',
+    'job',
+    ({ command, name }) => `queued for ${name}: ${command}`,
+  ),
   'job-ended': row<Job>('info', 'job', 'job', jobText),
   'job-failed': row<Job>('warn', 'job', 'job', jobText),
   'move-forced': worded('warn', 'unsafe', 'job', 'cancelled by force: …'),

@@ -27,7 +27,6 @@ import type { HostSecrets } from './host-secrets.ts'
 export type ActionPorts = DiskChangePorts & {
   readonly clock: Clock
   readonly guests: Guests
-  readonly userData: UserDataFiles
   readonly secrets: Pick<HostSecrets, 'fill'>
   readonly drivers: Pick<Drivers, 'missingFor'>
   readonly grants: Grants

@@ -37,6 +37,7 @@ import { NETWORK_OPERATIONS } from './operations/networks.ts'
 import { PROJECT_OPERATIONS } from './operations/projects.ts'
 import { FLEET_SITE_OPERATIONS } from './operations/fleet-sites.ts'
 import { SECRET_OPERATIONS } from './operations/secrets.ts'
+import { QUEUE_OPERATIONS } from './operations/queue.ts'
 
 export type { Operation }
 
@@ -66,6 +67,7 @@ const rows = {
   ...BACKUPS,
   ...IMAGES,
   ...JOBS,
+  ...QUEUE_OPERATIONS,
   ...BALANCE,
   ...GROUPS,
   ...EVENTS,

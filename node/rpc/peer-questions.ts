@@ -33,6 +33,7 @@ import { NETWORK_QUESTIONS } from './operations/networks.ts'
 import { PROJECT_QUESTIONS } from './operations/projects.ts'
 import { FLEET_SITE_QUESTIONS } from './operations/fleet-sites.ts'
 import { SECRET_QUESTIONS } from './operations/secrets.ts'
+import { QUEUE_QUESTIONS } from './operations/queue.ts'
 
 const forwardedDigests = z.object({
   digests: z
@@ -82,6 +83,7 @@ export const PEER_QUESTIONS = {
   ...PROJECT_QUESTIONS,
   ...REPLICA_QUESTIONS,
   ...SECRET_QUESTIONS,
+  ...QUEUE_QUESTIONS,
   ...FAILOVER_QUESTIONS,
   ...LOST_SITE_QUESTIONS,
   ...SLEEP_QUESTIONS,

@@ -493,6 +493,7 @@ export const jobView = z.object({
     'sleep',
     'wake',
     'wake-test',
+    'queued',
     'restore',
     'copy',
     'export',
@@ -501,7 +502,9 @@ export const jobView = z.object({
   peer: z
     .string()
     .describe("name of the peer that runs it; of a drain or batch, its site's leader while it runs"),
-  state: z.enum(['running', 'done', 'failed', 'cancelled']),
+  state: z
+    .enum(['pending', 'running', 'done', 'failed', 'cancelled'])
+    .describe('pending: a queued command waits for its site'),
   phase: z.string(),
   reason: z.string().optional().describe('in job show: why the planner has asked for it'),
   error: z.string().describe('why it failed'),

@@ -17,6 +17,7 @@ import { TIES } from './mesh-commands/ties.ts'
 import { NETWORK_ACCESS } from './mesh-commands/network-access.ts'
 import { NETWORK_COMMANDS } from './mesh-commands/networks.ts'
 import { PROJECT_COMMANDS } from './mesh-commands/projects.ts'
+import { QUEUE_COMMANDS } from './mesh-commands/queue.ts'
 
 const rows = {
   ...ADMISSIONS,
@@ -28,6 +29,7 @@ const rows = {
   ...PROJECT_COMMANDS,
   ...FLEET_COMMANDS,
   ...TIES,
+  ...QUEUE_COMMANDS,
   ...NETWORK_COMMANDS,
   ...NETWORK_ACCESS,
 }

@@ -49,6 +49,7 @@ import { withVmRecord } from '../../protocols/vm-record.ts'
 import { budgetReport } from './budgets.ts'
 import { generations } from './generations.ts'
 import { admittedOf, sitesByName } from './mesh-index.ts'
+import { queue } from './queue.ts'
 import { named } from './move-offers.ts'
 import { generation, recovery } from './recovery.ts'
 import { disks, tieTerms, wanted } from './vm-spec.ts'
@@ -194,6 +195,7 @@ const stateShape = record({
   /** The VMs that are `apart` or `together` by site, with those rules. */
   tied: since(PLACEMENT, optional(dictionary(record(tiedFields), TIED_VMS_MAX))),
   projects: since(FLEETS, optional(projects)),
+  queue: since(FLEETS, optional(queue)),
   networks: since(NETWORKS, optional(networks)),
   fleets: since(FLEETS, optional(meshFleets)),
 })

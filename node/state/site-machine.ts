@@ -12,6 +12,7 @@ import { PAIR_COMMANDS } from './site-commands/pairs.ts'
 import { PLAN_COMMANDS } from './site-commands/plans.ts'
 import { POINT_COMMANDS } from './site-commands/points.ts'
 import { POLICY_COMMANDS } from './site-commands/policies.ts'
+import { QUEUE_VERDICTS, queueable } from './site-commands/queue.ts'
 import { VMS } from './site-commands/vms.ts'
 import { emptySite, siteState, type SiteState } from './site.ts'
 import { SLEEP_COMMANDS } from './site-commands/sleep.ts'
@@ -23,6 +24,11 @@ const rows = {
   ...HOSTS,
   ...IMAGES,
   ...VMS,
+  'vm-create': queueable(VMS['vm-create']),
+  'vm-want': queueable(VMS['vm-want']),
+  'vm-spec': queueable(VMS['vm-spec']),
+  'vm-delete': queueable(VMS['vm-delete']),
+  ...QUEUE_VERDICTS,
   ...MOVES,
   ...ARRIVALS,
   ...PAIR_COMMANDS,

@@ -47,6 +47,7 @@ import {
 import { COPIES } from '../../protocols/roles/copies.ts'
 import { withVmRecord } from '../../protocols/vm-record.ts'
 import { named } from './move-offers.ts'
+import { verdicts } from './queue.ts'
 import { planShape } from './plans.ts'
 import { advice, policyVersion } from './policies.ts'
 import { generation, recovery } from './recovery.ts'
@@ -186,6 +187,7 @@ const stateShape = record({
   sleep: since(PLACEMENT, optional(dictionary(sleepRecord, SITE_PEERS_MAX))),
   /** The newest last. Read it with `policyOf`. */
   policies: since(PLACEMENT, optional(list(policyVersion, POLICY_VERSIONS_KEPT))),
+  verdicts: since(FLEETS, optional(verdicts)),
   advice: since(PLACEMENT, optional(advice)),
   /** A copy of the mesh's. */
   projects: since(FLEETS, optional(projects)),

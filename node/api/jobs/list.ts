@@ -10,6 +10,7 @@ import { uniqueNameOf } from '../lookup.ts'
 import { showJobs } from '../show.ts'
 import { showPlans } from './plans.ts'
 import { showSleepJobs } from '../sleep/records.ts'
+import { showQueued } from '../queue/jobs.ts'
 
 /** No further page is asked for after this time: the command waits 10 s. */
 const PAGES_MS = 5_000
@@ -39,7 +40,8 @@ export function gatherJobs(
   const connected = new Set([self, ...context.observation.liveness.reached()])
   const speakers = new Map([...connected].map((peer) => [peers[peer]?.site, peer])).set(ownSite, self)
   const endMs = ports.clock.nowMs() + PAGES_MS
-  const jobs = new Map<string, JobView>()
+  const queued = showQueued(context).filter((job) => job.subject === (subject ?? job.subject))
+  const jobs = new Map(queued.map((job) => [job.id, job]))
   const read = (peer: PeerId, silent: (peers: PeerId[]) => void, before?: string): void => {
     if (!connected.has(peer) || ports.clock.nowMs() > endMs) return silent([peer])
     const ofSite = speakers.get(peers[peer]?.site ?? ownSite) === peer
@@ -56,7 +58,9 @@ export function gatherJobs(
   all<PeerId, PeerId[]>(new Set([self, ...context.observation.liveness.awake()]), read, (silent) => {
     const missing = silent.flat().map((peer) => uniqueNameOf(context, peer))
     const kept = [...jobs.values()].toSorted(newestFirst)
-    const shown = kept.filter(({ state }, at) => at < JOBS_LISTED_MAX || state === 'running')
+    const shown = kept.filter(
+      ({ state }, at) => at < JOBS_LISTED_MAX || state === 'running' || state === 'pending',
+    )
     done({ jobs: shown, missing: missing.toSorted(), omitted: kept.length - shown.length })
   })
 }

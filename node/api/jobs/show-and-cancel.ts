@@ -17,11 +17,13 @@ import { cancelPlan, showPlans } from './plans.ts'
 import { listed } from '../../base/text.ts'
 import { uniqueNameOf } from '../lookup.ts'
 import { cancelSleepJob, showSleepJobs } from '../sleep/records.ts'
+import { dropQueued, showQueued } from '../queue/jobs.ts'
 
 const REFUSALS: ReadonlySet<string> = new Set<Code>([
   'ILLEGAL_STATE',
   'AMBIGUOUS',
   'SIGNATURE_NEEDED',
+  'NOT_PENDING',
   'NO_LEADER',
   'NO_QUORUM',
   'OUTCOME_UNKNOWN',
@@ -40,6 +42,8 @@ export const ONE_JOB = {
   'job.cancel'(context, call) {
     const { jobs, moves, ports } = context
     withJob(context, call, (job) => {
+      if (job.kind === 'queued')
+        return dropQueued(context, job.id, { code: 'CANCELLED', what: 'it' }, call.done)
       if (job.steps !== undefined && job.state === 'running')
         return cancelPlan(context, job.id, (outcome) => call.done(outcome.ok ? ok(job) : outcome))
       if (cancelSleepJob(context, job.id, (outcome) => call.done(outcome.ok ? ok(job) : outcome))) return
@@ -83,6 +87,14 @@ function withJob(
   const { name } = params
   const typed = name.slice(name.indexOf('/') + 1)
   const own = jobsNamed(context, name)
+  const queued = showQueued(context)
+  const own =
+    [
+      [...all, ...queued].filter(({ id }) => namesJob(name, id)),
+      // Many sites have a VM of one name.
+      queued.filter(({ endedAt, site, subject }) => endedAt === null && `${site}/${subject}` === name),
+      all.filter(({ state, subject }) => state === 'running' && subject === typed),
+    ].find((found) => found.length > 0) ?? []
   if (own.length > 1)
     refuse({ code: 'AMBIGUOUS', what: 'job', name, choices: own.slice(0, 8).map(({ id }) => short(id)) })
   const [job] = own
@@ -99,7 +111,7 @@ function withJob(
     // The logs know nothing of checks that the silent peer may still make.
     if (recorded?.id === name) return silence === undefined ? here(recorded) : done(failed(silence))
     gatherJobs(context, typed, ({ jobs: found, missing }) => {
-      const ended = found.find(({ state }) => state !== 'running')
+      const ended = found.find(({ state }) => state !== 'running' && state !== 'pending')
       if (ended !== undefined && ended.id >= (recorded?.id ?? '')) return here(ended)
       if (recorded !== undefined && silence === undefined) return here(recorded)
       if (absent.size > 0) return done(failed(silence ?? unanswered(context, name, absent)))

@@ -34,6 +34,7 @@ import { checkNewRules } from '../placement/rule-checks.ts'
 import { completeAddresses, whyNoAddresses } from '../networks/addresses.ts'
 import type { Failure } from '../../../protocols/errors.ts'
 import { whyLocked } from '../../fleets/orders.ts'
+import type { Ticket } from '../../state/queue.ts'
 
 /** VMs whose new spec is not committed yet. A second change would start from the old spec, and undo the first. */
 const changing = new WeakMap<Agreement, Set<VmId>>()
@@ -48,11 +49,7 @@ export const VM_CHANGES = {
       if (off !== undefined) return call.done(failed(off))
       const done = onceApplied(context, vm, call)
       committedAtLeader(context, { ...call, done, params: { ...call.params, name: id } }, () =>
-        learnAbilities(context, (abilities) =>
-          learnDisks(context, hasDisks ? context.agreement.site.state.vms[id] : undefined, (disks) =>
-            answering(call.done, () => ifPluggable(context, id, { abilities, disks }, call)),
-          ),
-        ),
+        changeAtLeader(context, id, call),
       )
     })
   },
@@ -63,6 +60,17 @@ export const VM_CHANGES = {
     done(ok({ ...(disks && { disks }) }))
   },
 } satisfies Handlers
+
+type Change = CallOf<'vm.set'> & { readonly queued?: Ticket }
+
+export function changeAtLeader(context: Context, id: VmId, call: Change): void {
+  const hasDisks = Object.hasOwn(call.params.changes, 'disks')
+  learnAbilities(context, (abilities) =>
+    learnDisks(context, hasDisks ? context.agreement.site.state.vms[id] : undefined, (disks) =>
+      answering(call.done, () => ifPluggable(context, id, { abilities, disks }, call)),
+    ),
+  )
+}
 
 /** A follower hears of a commit with the leader's next message. One that takes longer has lost its leader. */
 const APPLY_MS = 1_000
@@ -143,7 +151,7 @@ function nextSpec(
 }
 
 /** Asks the VM's host first, if the change is to count now. */
-function ifPluggable(context: Context, id: VmId, learnt: Learnt, call: CallOf<'vm.set'>): void {
+function ifPluggable(context: Context, id: VmId, learnt: Learnt, call: Change): void {
   const { done, params } = call
   const vm = context.agreement.site.state.vms[id]
   if (vm === undefined || params.ifPluggable !== true) return change(context, id, learnt, call)
@@ -155,7 +163,7 @@ function ifPluggable(context: Context, id: VmId, learnt: Learnt, call: CallOf<'v
   )
 }
 
-function change(context: Context, id: VmId, learnt: Learnt, call: CallOf<'vm.set'>): void {
+function change(context: Context, id: VmId, learnt: Learnt, call: Change): void {
   const { params, done } = call
   const { agreement } = context
   const vm = agreement.site.state.vms[id]
@@ -197,6 +205,7 @@ function change(context: Context, id: VmId, learnt: Learnt, call: CallOf<'vm.set
     name: spec.name,
     spec: text,
     ...(isAsked && { dependents: true }),
+    ...(call.queued && { queued: call.queued }),
   } as const
   const read = vm.spec
   proposeSpec(context, vm, command, command, (outcome) => {

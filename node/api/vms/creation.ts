@@ -36,6 +36,7 @@ import { findSleeper } from '../sleep/placement.ts'
 import { withAddresses, whyNoAddresses } from '../networks/addresses.ts'
 import { FLEETS } from '../../../protocols/features.ts'
 import { splitSealed } from '../../vm/sealed-user-data.ts'
+import type { Ticket } from '../../state/queue.ts'
 
 type Order = {
   /** Chosen beforehand, so that a second attempt makes no second VM. */
@@ -51,6 +52,7 @@ type Order = {
   readonly replaces?: VmId | undefined
   readonly start: boolean
   readonly dryRun?: boolean
+  readonly queued?: Ticket | undefined
 }
 
 export const VM_CREATION = {
@@ -93,7 +95,7 @@ export const VM_CREATION = {
 /** @param foreign Images of other sites, by the names that the spec has for them. */
 export function createNew(
   context: Context,
-  { dryRun, extendsRule, host, spec: written, start }: Params<'vm.create'>,
+  { dryRun, extendsRule, host, queued, spec: written, start }: Params<'vm.create'> & Pick<Order, 'queued'>,
   foreign: readonly SiteImage[],
   done: CallOf<'vm.create'>['done'],
   id?: VmId,
@@ -108,7 +110,7 @@ export function createNew(
     whyNoReplicas(context.agreement.mesh.state, place, spec.protect) ?? whyNotAutomatic(state, spec)
   if (refused !== undefined) refuse(refused)
   const complete = (hosts: readonly Host[]): VmSpec => withMachine(spec, hosts, latestLayout(context))
-  create(context, { id, dryRun, start, ...required, spec: complete, disks }, done)
+  create(context, { id, dryRun, queued, start, ...required, spec: complete, disks }, done)
 }
 
 function create(context: Context, order: Order, done: CallOf<'vm.create'>['done']): void {
@@ -175,6 +177,7 @@ function create(context: Context, order: Order, done: CallOf<'vm.create'>['done'
         ...record,
         disks: sized,
         host: placed.host,
+        ...(order.queued && { queued: order.queued }),
         ...(origin && { origin }),
         ...(replaces !== undefined && level >= FLEETS && { isFork: true }),
       } as const

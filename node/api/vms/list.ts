@@ -72,6 +72,30 @@ export function showArriving(context: Context, { isHere, move, site }: ArrivingV
   }
 }
 
+/** As a copy of another site's log has it. */
+export function showLastSeen(context: Context, site: string, vm: SiteVm, ageMs: number): VmView {
+  const [{ host, id, name, wanted }, { cpus, memoryMiB, labels }] = [vm, agreedSpec(vm)]
+  return {
+    ...UNREPORTED,
+    id,
+    name,
+    site,
+    host: nameOfPeer(context, host),
+    hostId: host,
+    epoch: printEpoch(vm.epoch),
+    wanted,
+    state: 'unknown',
+    cpus,
+    memoryMiB,
+    labels,
+    createdAt: createdAt(id),
+    hostState: hostState(context, host),
+    // A copy that has not heard from its site since this peer started does not know its age.
+    ageMs: Math.round(Math.min(ageMs, context.ports.clock.nowMs() - context.startedMs)),
+    stale: true,
+  }
+}
+
 /** Looks up what all VMs share only once: a list may have thousands. */
 export function vmViewer(context: Context): (vm: SiteVm) => VmView {
   const { agreement, config, vms } = context

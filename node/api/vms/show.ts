@@ -42,7 +42,7 @@ function networksOf(vm: VmRecord): Pick<Answer<'vm.show'>, 'networks'> {
   return held.length === 0 ? {} : { networks: held.map(({ address, name }) => ({ network: name, address })) }
 }
 
-const diskSizesOf = (vm: SiteVm): number[] =>
+export const diskSizesOf = (vm: SiteVm): number[] =>
   slotted(specOf(vm)).map(
     ({ sizeMiB, slot, source }) => sizeMiB ?? Math.ceil(((source ?? vm.disks[slot])?.bytes ?? 0) / MIB),
   )

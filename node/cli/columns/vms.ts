@@ -66,6 +66,7 @@ type Detail = {
   vm: VmView
   spec: VmSpec
   brokenRule?: string
+  queued?: readonly Answer<'job.show'>[]
   networks?: { network: string; address: string }[]
   access?: GuestAddresses & { atNextStart?: string[] }
 }
@@ -127,7 +128,11 @@ export const VMS: Readonly<Record<string, View>> = {
         text: ({ vm: { asRoot, host } }) => (asRoot === true ? `yes; why: godwit doctor, on ${host}` : '-'),
       },
     ],
-    ({ brokenRule, spec }) => ({ ...(brokenRule && { 'broken-rule': brokenRule }), spec }),
+    ({ brokenRule, queued, spec }) => ({
+      ...(queued && { queued: queued.map(({ id, phase, state }) => `${id} ${state}, ${phase}`) }),
+      ...(brokenRule && { 'broken-rule': brokenRule }),
+      spec,
+    }),
   ),
   'user-data': view<{ userData: string }>('userData', [{ key: 'user-data', value: (v) => v.userData }]),
   'vm-sealed': view<Answer<'vm.seal'>>('name', ['name', { key: 'sites', value: (v) => list(v.sites) }]),

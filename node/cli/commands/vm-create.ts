@@ -8,6 +8,7 @@ import { agreed, DRY_RUN, isAtTerminal, YES } from '../confirmation.ts'
 import { FAILOVER_FLAG, untilCopied } from '../copy-wait.ts'
 import { usage } from '../failures.ts'
 import { withImages } from '../missing-images.ts'
+import { enqueueCreation, QUEUE_FLAGS } from '../queue.ts'
 import type { Session } from '../session.ts'
 import { untilRunning } from '../start-wait.ts'
 import { readBytes, textOf } from '../text-input.ts'
@@ -111,6 +112,7 @@ export const vmCreate: Command = {
     { flags: '--no-autostart', summary: 'leave it off after a reboot of its host' },
     { flags: '--no-start', summary: 'create it without starting it' },
     { ...YES, summary: 'download an image that only another site has without a question' },
+    ...QUEUE_FLAGS,
     DRY_RUN,
     { flags: '--detach', summary: 'return without waiting until it runs' },
   ],
@@ -147,6 +149,8 @@ async function create(session: Session): Promise<number> {
     site: session.text('site'),
     extendsRule,
   }
+  const queued = await enqueueCreation(session, spec, order)
+  if (queued !== undefined) return queued
   if (!(await agreesToDownloads(session, { ...order, spec }))) return 1
   const answered = await withImages(session, spec, (wanted) => {
     begun = session.io.nowMs()

@@ -25,6 +25,7 @@ import type { Answer } from '../../rpc/operations.ts'
 import { HEALTH_FLAGS, healthFlagOf, healthOf } from './vm-health-flags.ts'
 import type { Nic } from './nic-flag.ts'
 import { placementOf, RULE_FLAGS } from './vm-rule-flags.ts'
+import { enqueueChanges, lastSeen, QUEUE_FLAGS, queueFor } from '../queue.ts'
 
 const { cpuModel, cpus, forward, machine, memory, nic } = MACHINE_FLAGS
 /** Takes away what a VM has: `--nic none`. */
@@ -66,6 +67,7 @@ export const VM_MACHINE_COMMANDS: readonly Command[] = [
       FAILOVER_FLAG,
       { flags: '--detach', summary: 'with --failover, return without waiting until it is armed' },
       { flags: '--now', summary: 'give it to the running guest, or refuse it; alone, the changes that wait' },
+      ...QUEUE_FLAGS,
       DRY_RUN,
     ],
     examples: [
@@ -91,10 +93,17 @@ export const VM_MACHINE_COMMANDS: readonly Command[] = [
   },
 ]
 
+/** The VM with the spec on which a change builds. */
+type Read = () => Promise<Answer<'vm.show'>>
+
 async function set(session: Session): Promise<number> {
   const name = session.word('vm')
   if (session.names.length > 1 && session.text('name') !== undefined) usage('--name is for one VM')
-  const nics = await cardsOf(session, name)
+  const waiting = await queueFor(session, name)
+  let basis: Answer<'vm.show'> | undefined
+  const read: Read = async () =>
+    (basis = waiting === undefined ? await session.get('vm.show', { name }) : lastSeen(waiting))
+  const nics = await cardsOf(session, read)
   const changes = Object.fromEntries(
     Object.entries({
       name: session.text('name'),
@@ -111,24 +120,18 @@ async function set(session: Session): Promise<number> {
       nics,
       ...namesOf(session, null),
       placement: placementOf(session),
-      health: await healthFor(session, name, nics),
+      health: await healthFor(session, read, nics),
     }).filter(([, value]) => value !== undefined),
   )
-  if (changesDisks(session)) {
-    const [shown, { digestOf }] = await Promise.all([
-      session.get('vm.show', { name }),
-      import('../../vm/spec-digest.ts'),
-    ])
-    // A disk that was added meanwhile would be missing from this list, and so be removed.
-    return sendChanges(session, {
-      name,
-      changes: { ...changes, disks: await disksOf(session, shown) },
-      ifDigest: digestOf(shown.spec),
-    })
-  }
+  if (changesDisks(session)) changes['disks'] = await disksOf(session, await read())
   if (Object.keys(changes).length === 0 && (!session.has('now') || session.has('dryRun')))
     usage('nothing to change', 'godwit vm set --help')
-  return sendChanges(session, { name, changes })
+  // A disk that was added meanwhile would be missing from the list, and so be removed. A queued command builds on a copy.
+  const isBound = changesDisks(session) || waiting !== undefined
+  const bound = isBound &&
+    basis && { ifDigest: (await import('../../vm/spec-digest.ts')).digestOf(basis.spec) }
+  const params = { name, changes, ...bound }
+  return waiting === undefined ? sendChanges(session, params) : enqueueChanges(session, waiting, params)
 }
 
 /** Says when they take effect. Images that only other sites have are downloaded first. */
@@ -195,19 +198,19 @@ async function plugged(
 }
 
 /** `nics`: those that this command gives it. */
-async function healthFor(session: Session, name: string, nics: readonly Nic[] | undefined): Promise<unknown> {
+async function healthFor(session: Session, read: Read, nics: readonly Nic[] | undefined): Promise<unknown> {
   if (healthFlagOf(session) === undefined) return undefined
-  const { spec } = await session.get('vm.show', { name })
+  const { spec } = await read()
   return healthOf(session, { nics: nics ?? spec.nics, hasChecks: spec.health !== undefined })
 }
 
 /** Forwards belong to a card, so those of the VM are read when only --forward is given. */
-async function cardsOf(session: Session, name: string): Promise<readonly Nic[] | undefined> {
+async function cardsOf(session: Session, read: Read): Promise<readonly Nic[] | undefined> {
   const forwards = session.list('forward')
   const isWithout = session.list('nic').join() === NONE
   const written = isWithout ? [] : nicsOf(session)
   if (forwards.length === 0) return written
-  const nics = written ?? (await session.get('vm.show', { name })).spec.nics
+  const nics = written ?? (await read()).spec.nics
   if (forwards.join() !== NONE) return withForwards(nics, forwards)
   return nics.map((card) => ({ ...card, forwards: undefined }))
 }

@@ -2,6 +2,7 @@
 import type { Command } from '../command.ts'
 import { YES } from '../confirmation.ts'
 import { VMS } from './arguments.ts'
+import { QUEUE_FLAGS } from '../queue.ts'
 
 const HOST_AWAY =
   'While its host does not answer, the command is recorded for when the host is back, and the exit status is 5.'
@@ -21,6 +22,7 @@ export const VM_POWER_COMMANDS: readonly Command[] = [
         summary: 'start it without confirmation: you are certain that it runs on no other host',
       },
       { ...YES, summary: 'with --force, do not ask at a terminal; a script is only warned' },
+      ...QUEUE_FLAGS,
     ],
     force: { risk: 'A VM that another host has taken over would run twice.', question: 'Start it by force?' },
     examples: [
@@ -40,10 +42,14 @@ export const VM_POWER_COMMANDS: readonly Command[] = [
     summary: 'Shut down a VM and keep it off, also after a reboot of its host',
     about: HOST_AWAY,
     arguments: [VMS],
-    options: [{ flags: '--kill', summary: 'power it off at once, without a shutdown of the guest' }],
+    options: [
+      { flags: '--kill', summary: 'power it off at once, without a shutdown of the guest' },
+      ...QUEUE_FLAGS,
+    ],
     examples: [
       ['vm stop web', 'ask the guest to shut down, and wait until it has'],
       ['vm stop web --kill', 'when the guest does not react'],
+      ['vm stop hill/web --queue --expires 2d', 'also if its site is cut off'],
     ],
     timeout: '2m',
     method: 'vm.stop',

@@ -7,6 +7,7 @@ import type { Session } from '../session.ts'
 import { VMS } from './arguments.ts'
 import { vmCreate } from './vm-create.ts'
 import { vmMove } from './vm-move.ts'
+import { enqueue, QUEUE_FLAGS, queueFor, showWaiting } from '../queue.ts'
 
 export const VM_COMMANDS: readonly Command[] = [
   {
@@ -56,6 +57,7 @@ export const VM_COMMANDS: readonly Command[] = [
         summary:
           'delete a VM whose host is gone for good, and free its name; if the host comes back, it stops the guest and keeps the disks',
       },
+      ...QUEUE_FLAGS,
       YES,
       DRY_RUN,
     ],
@@ -86,7 +88,13 @@ async function show(session: Session): Promise<number> {
   if (!session.has('userData')) {
     // Only the VM's host knows the addresses of its guest, and the rest is shown without them.
     const addresses = session.get('vm.addresses', { name }, ACCESS_MS).catch(() => undefined)
-    const [shown, access] = await Promise.all([session.ask('vm.show', { name }), addresses])
+    const shown = await session.ask('vm.show', { name }).catch(async (error: unknown) => {
+      const failure = failureOf(error)
+      const isSilent = failure.code === 'PEER_UNREACHABLE' || 'silent' in failure
+      if (!isSilent || !(await showWaiting(session, name))) throw error
+    })
+    if (shown === undefined) return 0
+    const access = await addresses
     await session.show('vm-detail', { ...shown, value: { ...shown.value, ...(access && { access }) } })
     return 0
   }
@@ -115,6 +123,8 @@ async function removeOne(session: Session): Promise<number> {
   const name = session.word('vm')
   const isDryRun = session.has('dryRun')
   const isForced = session.has('force')
+  const waiting = await queueFor(session, name)
+  if (waiting !== undefined && isDryRun) return enqueue(session, waiting, 'vm.delete', {})
   if (isDryRun || isForced) {
     const answered = await session.ask('vm.show', { name })
     if (isDryRun) await session.show('vm-detail', answered)
@@ -131,6 +141,7 @@ async function removeOne(session: Session): Promise<number> {
   const question =
     session.names.length === 1 ? `Delete VM ${name} and its disks?` : `Delete VMs ${names} and their disks?`
   if (!(await confirmed(session, `vm delete ${names}`, question))) return 1
+  if (waiting !== undefined) return enqueue(session, waiting, 'vm.delete', {})
   const goesOn = `godwit vm show ${name}; the deletion goes on if it says so`
   const answered = await session.ask(
     'vm.delete',

@@ -168,6 +168,8 @@ export const syncRecord = (folder: MachineFolder, record: MachineRecord): Promis
 
 /** Records that the guest has ended. One that was never woken here leaves no epoch. */
 export async function closeRecord(folder: MachineFolder): Promise<void> {
+  // It has the values of secrets, and each start makes it again.
+  await unlink(folder.file('cidata.iso')).catch(() => {})
   const record = folder.file('machine.json')
   const { arrival, confinement, qmp } = (await readRecord(folder)) ?? {}
   // In a copy of the data folder the record names folders of the original, where a guest may run.
@@ -177,8 +179,6 @@ export async function closeRecord(folder: MachineFolder): Promise<void> {
   if (arrival === undefined || arrival.isWaking === true)
     await rename(record, folder.file('last.json')).catch(() => {})
   else await rm(record, { force: true })
-  // It has the values of secrets, and each start makes it again.
-  await unlink(folder.file('cidata.iso')).catch(() => {})
   for (const name of SOCKETS) await unlink(folder.socket(name)).catch(() => {})
 }
 

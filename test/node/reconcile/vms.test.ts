@@ -94,7 +94,7 @@ function host(index: number, agreed: Partial<SiteVm>) {
     store: new SimStore(world, 'a', new Map([[key('grant', id), grant]])),
     drivers: new Drivers({ qemu: { guests: hypervisor, disks } }),
     userData: new SimUserData(world),
-    secrets: { fill: (_vm, _owner, stored, done) => done(ok(stored)) },
+    secrets: { fill: (_vm, _owner, stored, done) => done({ ok: true, value: stored }) },
     events: { record: () => {} },
   })
   vms.start(

@@ -1,0 +1,138 @@
+/** `--queue`: leaves a command in the mesh's log if the site of its VM is cut off. It is sealed and signed here, for that site. */
+import { must } from '../../protocols/outcome.ts'
+import type { Answer, Params } from '../rpc/operations.ts'
+import type { NewSpec } from '../vm/spec.ts'
+import type { OptionRow } from './command.ts'
+import { usage } from './failures.ts'
+import { parseDuration } from './human.ts'
+import type { Session } from './session.ts'
+
+export const QUEUE_FLAGS: readonly OptionRow[] = [
+  {
+    flags: '--queue',
+    summary: 'if its site is cut off, carry it out when the site returns, unless the VM has changed',
+  },
+  { flags: '--expires <duration>', summary: 'with --queue, give it up after this time instead of 7d' },
+]
+
+type Waiting = NonNullable<Answer<'queue.look'>['waiting']> & { readonly expiresMs: number }
+
+/** Two silent peers of the site, then the search for a copy of its log. */
+const LOOK_MS = 30_000
+
+/** Undefined: the command runs as it does without --queue. `images`: of a VM that is to be created. */
+export async function queueFor(
+  session: Session,
+  name: string | undefined,
+  images?: readonly string[],
+): Promise<Waiting | undefined> {
+  const expires = session.text('expires')
+  if (!session.has('queue')) return expires === undefined ? undefined : usage('--expires needs --queue')
+  const forMs =
+    parseDuration(expires ?? '7d') || usage(`--expires ${expires}: write a duration: 30m, 12h, 7d`)
+  if (session.has('force') || session.has('now')) usage('--force and --now cannot be queued')
+  if (name === undefined) return undefined
+  const { asOf, value } = await session.ask('queue.look', { name, images }, session.timeoutOr(LOOK_MS))
+  return value.waiting && { ...value.waiting, expiresMs: Date.parse(asOf) + forMs }
+}
+
+/** Prints the job. */
+export async function enqueue(
+  session: Session,
+  { detail, expiresMs, id, jobs, mesh, seen, site, vm }: Waiting,
+  method: string,
+  params: object,
+  more: Partial<Pick<Params<'queue.add'>, 'images' | 'project' | 'sealed'>> = {},
+): Promise<number> {
+  const project = (detail === undefined ? jobs.at(-1)?.result['project'] : detail.spec.project) ?? 'default'
+  const order = {
+    mesh,
+    id,
+    site,
+    vm,
+    seen,
+    method,
+    params: { ...params, name: undefined },
+    expiresMs,
+    project,
+    ...more,
+  }
+  const { signed } = await import('./signing-key.ts')
+  const dryRun = session.has('dryRun')
+  const signature = dryRun ? undefined : await signed(session, 'queued', order)
+  const answered = await session.ask('queue.add', { ...order, signature, dryRun })
+  const until = `queued for ${site} until ${new Date(expiresMs).toISOString()}`
+  session.note(
+    dryRun ? `it would be ${until}` : `not carried out yet: ${until}; see \`godwit job show ${id}\``,
+  )
+  await session.show('job', answered)
+  return 0
+}
+
+/** For flags that change a part of a list, such as one disk. */
+export const lastSeen = ({ detail, jobs, vm }: Waiting): Answer<'vm.show'> =>
+  detail !== undefined && !jobs.some(({ phase }) => phase.startsWith('vm set'))
+    ? detail
+    : usage(
+        `these flags build on the spec of ${vm}, which a queued command changes first`,
+        'godwit job cancel JOB, then one command with all changes',
+      )
+
+/** A mistake is found now, and not when the site returns. */
+export async function enqueueChanges(
+  session: Session,
+  waiting: Waiting,
+  params: { readonly changes: Record<string, unknown> },
+): Promise<number> {
+  const { changeSpec } = await import('../vm/changed-spec.ts')
+  if (waiting.detail !== undefined) must(changeSpec(waiting.detail.spec, params.changes))
+  return enqueue(session, waiting, 'vm.set', params)
+}
+
+/** Undefined: it was not queued. */
+export async function enqueueCreation(
+  session: Session,
+  spec: Partial<NewSpec>,
+  terms: object,
+): Promise<number | undefined> {
+  const host = session.has('queue') ? session.text('host') : undefined
+  const site = session.text('site') ?? (host && (await session.get('peer.show', { name: host })).site)
+  const names = [...new Set(spec.disks?.flatMap(({ image }) => image ?? []))]
+  const waiting = await queueFor(
+    session,
+    site === undefined || site === 'auto' ? undefined : `${site}/${spec.name}`,
+    names,
+  )
+  if (waiting === undefined) return undefined
+  const [{ images }, { cloudInit, project = 'default' }] = [waiting, spec]
+  const unknown = names.filter((name) => !images.some((image) => image.name === name))
+  session.warn(unknown.map((name) => `image ${name} was not found: the command fails unless ${site} has it`))
+  const params = {
+    ...terms,
+    dryRun: undefined,
+    spec: { ...spec, cloudInit: cloudInit && { ...cloudInit, userData: '' } },
+  }
+  const { sealFor } = await import('./secrets.ts')
+  const sealed =
+    cloudInit &&
+    (await sealFor(
+      await session.get('peer.list', { fresh: false }),
+      { site: waiting.site, project },
+      new Map([['user-data', cloudInit.userData]]),
+    ))
+  return enqueue(session, waiting, 'vm.create', params, { images, project, sealed })
+}
+
+/** In place of a `vm show` that has failed. @returns Whether it has shown the VM, which it does if commands wait for it. */
+export async function showWaiting(session: Session, name: string): Promise<boolean> {
+  const answered = await session.ask('queue.look', { name, ifQueued: true }).catch(() => undefined)
+  if (answered?.value.waiting === undefined) return false
+  const { detail, jobs, site } = answered.value.waiting
+  if (detail === undefined) {
+    for (const { id, phase, state } of jobs) session.note(`${state}: ${phase}, job ${id}`)
+    return false
+  }
+  const warnings = [`site ${site} does not answer: this is the VM as it was last seen`]
+  await session.show('vm-detail', { ...answered, value: { ...detail, queued: jobs }, warnings })
+  return true
+}
