@@ -122,6 +122,12 @@ const SITUATIONS: Readonly<Record<string, Situation>> = {
   'godwit vm files web --point warm ls /etc': withFiles,
   'godwit vm files web --point warm get /etc/hosts --to hosts': withFiles,
   'godwit vm console web --vnc': { isEndless: true },
+  'godwit vm seal web --secret pay=file:pay.key --for hill': {
+    lacks: 'a VM with secrets; test/drills/secrets-and-queue.test.ts runs it',
+  },
+  'godwit vm stop hill/till --queue --expires 2d': {
+    lacks: 'a site that is cut off; test/drills/secrets-and-queue.test.ts runs it',
+  },
   'godwit vm forward web 8080:80': { isEndless: true },
   'godwit peer remove heron --force --yes': {
     before: async () => {

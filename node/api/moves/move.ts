@@ -52,6 +52,7 @@ export const MOVES = {
         refuse({ code: 'MOVE_REFUSED', vm: vm.name, why: 'another command has just moved it' })
       const timed = withCheapestWindow(context, params)
       checkAndPermit(context, vm, params, (checked) => {
+      check(context, vm, { ...params, opensSecrets: true }, (checked) => {
         if (isRepeated()) return done(ok({ job: m() }))
         if (!checked.ok) return done(checked)
         // Another command may have come first.
@@ -222,16 +223,18 @@ function checkAndPermit(context: Context, vm: SiteVm, params: Params<'vm.move'>,
       : done(to),
   )
 }
+/** Viewers may ask for a forecast, so that reads no user data. */
+type Checked = Params<'vm.forecast'> & { readonly opensSecrets?: true }
 
 /** On the VM's host. */
-function check(context: Context, vm: SiteVm, params: Params<'vm.forecast'>, done: Done<Target>): void {
+function check(context: Context, vm: SiteVm, params: Checked, done: Done<Target>): void {
   const to = findTarget(context, params.to)
   withCurrentDrain(context, to.ok ? to.value.host : undefined, done, () =>
     checkNow(context, vm, params, done),
   )
 }
 
-function checkNow(context: Context, vm: SiteVm, params: Params<'vm.forecast'>, done: Done<Target>): void {
+function checkNow(context: Context, vm: SiteVm, params: Checked, done: Done<Target>): void {
   const { agreement } = context
   const refusal = whyNotNow(context, vm)
   if (refusal !== undefined) return done(failed(refusal))
@@ -256,7 +259,7 @@ function checkNow(context: Context, vm: SiteVm, params: Params<'vm.forecast'>, d
       (checked) => {
         const refused =
           checked.ok && whyRefused(vm.name, knownOf(context, vm, params, checked.value), params.to)
-        if (refused || !checked.ok) return answer(refused ? failed(refused) : checked)
+        if (refused || !checked.ok || !params.opensSecrets) return answer(refused ? failed(refused) : checked)
         checkSecretsAt(context, vm, checked.value, (opened) => answer(opened.ok ? checked : opened))
       },
     )
