@@ -17,7 +17,7 @@ import { cancelPlan, showPlans } from './plans.ts'
 import { listed } from '../../base/text.ts'
 import { uniqueNameOf } from '../lookup.ts'
 import { cancelSleepJob, showSleepJobs } from '../sleep/records.ts'
-import { dropQueued, showQueued } from '../queue/jobs.ts'
+import { dropQueued, queuedNamed } from '../queue/jobs.ts'
 
 const REFUSALS: ReadonlySet<string> = new Set<Code>([
   'ILLEGAL_STATE',
@@ -86,15 +86,8 @@ function withJob(
   const { agreement, rpc, config } = context
   const { name } = params
   const typed = name.slice(name.indexOf('/') + 1)
-  const own = jobsNamed(context, name)
-  const queued = showQueued(context)
-  const own =
-    [
-      [...all, ...queued].filter(({ id }) => namesJob(name, id)),
-      // Many sites have a VM of one name.
-      queued.filter(({ endedAt, site, subject }) => endedAt === null && `${site}/${subject}` === name),
-      all.filter(({ state, subject }) => state === 'running' && subject === typed),
-    ].find((found) => found.length > 0) ?? []
+  const queued = queuedNamed(context, name)
+  const own = queued.length > 0 ? queued : jobsNamed(context, name)
   if (own.length > 1)
     refuse({ code: 'AMBIGUOUS', what: 'job', name, choices: own.slice(0, 8).map(({ id }) => short(id)) })
   const [job] = own

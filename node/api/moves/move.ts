@@ -52,7 +52,6 @@ export const MOVES = {
         refuse({ code: 'MOVE_REFUSED', vm: vm.name, why: 'another command has just moved it' })
       const timed = withCheapestWindow(context, params)
       checkAndPermit(context, vm, params, (checked) => {
-      check(context, vm, { ...params, opensSecrets: true }, (checked) => {
         if (isRepeated()) return done(ok({ job: m() }))
         if (!checked.ok) return done(checked)
         // Another command may have come first.
@@ -217,12 +216,13 @@ function warningsOf(
 }
 
 function checkAndPermit(context: Context, vm: SiteVm, params: Params<'vm.move'>, done: Done<Target>): void {
-  check(context, vm, params, (to) =>
+  check(context, vm, { ...params, opensSecrets: true }, (to) =>
     to.ok
       ? permitMove(context, vm, to.value.site, params, (permit) => done(permit.ok ? to : permit))
       : done(to),
   )
 }
+
 /** Viewers may ask for a forecast, so that reads no user data. */
 type Checked = Params<'vm.forecast'> & { readonly opensSecrets?: true }
 

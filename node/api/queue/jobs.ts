@@ -9,9 +9,17 @@ import type { Fault, Queued } from '../../state/queue.ts'
 import type { Context } from '../context.ts'
 import { uniqueNameOf } from '../lookup.ts'
 import { withCurrent } from '../raft-handlers.ts'
+import { namesJob } from '../moves/recorded-moves.ts'
 
 export const showQueued = (context: Context): JobView[] =>
   (context.agreement.mesh.state.queue ?? []).map((each) => jobOf(context, each))
+
+/** By an id, or the open ones of `SITE/VM`: many sites have a VM of one name. */
+export const queuedNamed = (context: Context, name: string): JobView[] =>
+  showQueued(context).filter(
+    ({ endedAt, id, site, subject }) =>
+      namesJob(name, id) || (endedAt === null && `${site}/${subject}` === name),
+  )
 
 export function jobOf(
   context: Context,

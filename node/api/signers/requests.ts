@@ -30,6 +30,7 @@ export const HARMLESS: Readonly<Record<string, readonly RequestName[]>> = {
       'job.page',
       'job.recorded',
       'vm.find',
+      'queue.seen',
       'vm.page',
       'image.find',
     ] as const),
@@ -47,7 +48,7 @@ export const HARMLESS: Readonly<Record<string, readonly RequestName[]>> = {
   ],
   'it tells whether something could be done': [
     ...(['move.check', 'move.check-host', 'move.cost', 'site.offer', 'network.entrance'] as const),
-    ...(['failover.check', 'failover.place', 'image.vouch'] as const),
+    ...(['failover.check', 'failover.place', 'image.vouch', 'secrets.check'] as const),
   ],
   'it is answered only to the destination of a move that this site began': ['vm.user-data', 'vm.variables'],
   'it continues a snapshot that this site began': ['point.meet'],

@@ -27,7 +27,7 @@ import { Mesh } from '../mesh.ts'
 /** By the reason why they have no row in GUARDED. */
 const OPEN_COMMANDS = {
   'a peer or site speaks of itself':
-    'found peer-update peer-sleep presented blocks-grant blocks-report address-return',
+    'found peer-update peer-sleep presented blocks-grant blocks-report address-return queue-take queue-end',
   "only the VM's home, or the destination that it has named, may":
     'move-take move-cancel vm-deleted vm-withhold vm-ties',
   'the site ignores it, unless its own log agrees': 'move-intend move-wish',
@@ -37,7 +37,8 @@ const OPEN_COMMANDS = {
   'networks belong to the mesh: THREATS.md':
     'network-create network-delete rule-add rule-remove rule-default',
   'a quota stops no VM: THREATS.md': 'project-create project-set project-delete',
-  'the site checks the signature of what it names': 'fleet-publish fleet-step',
+  'the site checks the signature of what it names': 'fleet-publish fleet-step queue-add',
+  'it keeps a queued command from its site': 'queue-drop',
 }
 const PROTOCOLS = {
   'it connects peers, or carries gossip':
