@@ -9,7 +9,7 @@ export type { Cell }
 export type Row = readonly Cell[]
 
 /** In the order of preference where a table would have as many columns with another one. */
-const SEPARATORS = ['\t', ';', ',', '|'] as const
+export const SEPARATORS = ['\t', ';', ',', '|'] as const
 /** No name and no quantity is longer, and what reads them takes the square of the length. Longer cells are remarks, and are cut. */
 export const TEXT_LENGTH_MAX = 100
 /** Rows that decide on the separator. */
@@ -40,7 +40,7 @@ export function parseTable(typed: string): Row[] {
   return withPoints(rows.map((row) => row.slice(first, width)))
 }
 
-const isFilled = ({ text }: Cell): boolean => text !== ''
+export const isFilled = ({ text }: Cell): boolean => text !== ''
 
 function separated(text: string, separator = separatorOf(text)): Cell[][] {
   const rows = separator === undefined ? bySpaces(text) : split(text, separator)
@@ -48,9 +48,9 @@ function separated(text: string, separator = separatorOf(text)): Cell[][] {
 }
 
 /** A comment, or the fence around code in Markdown. */
-const NO_DATA = /^(#|```)/
+export const NO_DATA = /^(#|```)/
 /** Below the data of a spreadsheet. */
-const TOTALS = /^(grand )?(total|sum)s?:?$/i
+export const TOTALS = /^(grand )?(total|sum)s?:?$/i
 
 /** Numbers with a decimal point and without thousands. A table has the same marks in all cells, so one that is clear decides. */
 function withPoints(rows: readonly Row[]): Row[] {
@@ -80,7 +80,7 @@ function separatorOf(text: string): string | undefined {
 }
 
 /** As in RFC 4180: quoted cells may hold separators, line breaks and doubled quotes. */
-function split(text: string, separator: string, rowsMax = Infinity): Cell[][] {
+export function split(text: string, separator: string, rowsMax = Infinity): Cell[][] {
   const rows: Cell[][] = []
   let row: Cell[] = []
   let line = 1

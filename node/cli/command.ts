@@ -108,7 +108,11 @@ export const GLOBAL_OPTIONS: readonly OptionRow[] = [
   { flags: '-v, --verbose', summary: 'print each request to the peer, and its duration' },
   { flags: '--debug', summary: 'print the stack trace of a bug' },
   { flags: '--no-color', summary: 'print no colours; the same as NO_COLOR=1' },
-  { flags: '--sign-with <file>', summary: 'key for sites that name signers (GODWIT_SIGN_WITH)', file: 'read' },
+  {
+    flags: '--sign-with <file>',
+    summary: 'key for sites that name signers (GODWIT_SIGN_WITH)',
+    file: 'read',
+  },
   { flags: '--config <file>', summary: 'configuration file (GODWIT_CONFIG)', file: 'host' },
   { flags: '--data-dir <folder>', summary: 'data folder (GODWIT_DATA_DIR)', file: 'host' },
   { flags: '--socket <path>', summary: 'control socket of the peer (GODWIT_SOCKET)', file: 'host' },
@@ -142,6 +146,6 @@ export const EXIT_CODES: readonly (readonly [code: number, meaning: string])[] =
   [6, 'no peer answers on the control socket'],
   [7, 'partial answer'],
   [8, 'not found'],
-  [20, 'with --detailed-exitcode: the plan has steps'],
+  [20, 'with --detailed-exitcode: the plan has steps, or the files differ from the mesh'],
   [130, 'interrupted'],
 ]

@@ -5,6 +5,7 @@ import { ALERT_TEST } from './commands/alert.ts'
 import { CAPACITY } from './commands/capacity.ts'
 import { BALANCE_COMMANDS } from './commands/balance.ts'
 import { EVENT_COMMANDS } from './commands/events.ts'
+import { FILE_COMMANDS } from './commands/files.ts'
 import { IMAGE_COMMANDS } from './commands/image.ts'
 import { IMAGE_PIN_COMMANDS } from './commands/image-pins.ts'
 import { JOB_COMMANDS } from './commands/job.ts'
@@ -81,6 +82,7 @@ const ROWS: readonly Command[] = [
   ...BALANCE_COMMANDS,
   ...ROLLOUT_COMMANDS,
   ...FLEET_SITE_COMMANDS,
+  ...FILE_COMMANDS,
   ...NETWORK_COMMANDS,
   ...NETWORK_ACCESS_COMMANDS,
   ...JOB_COMMANDS,

@@ -49,7 +49,7 @@ export function printError(envelope: ErrorEnvelope, json: boolean): string {
 }
 
 /** Node's text names the file a second time: `a.pub: ENOENT: no such file or directory, open 'a.pub'`. */
-const withoutSystemCall = (message: string): string =>
+export const withoutSystemCall = (message: string): string =>
   message.replace(/^(.+): E[A-Z]+: ([^,]+), \w+ '\1'$/, '$1: $2')
 
 /** Undefined if a peer is too old for the request. */

@@ -7,7 +7,7 @@ import type { Io } from './invocation.ts'
 import { usage } from './failures.ts'
 
 /** More than any command accepts; stops the reading of a disk image given by mistake. */
-const BYTES_MAX = 1024 * 1024
+export const BYTES_MAX = 1024 * 1024
 
 /** How long the writer of a pipe may be silent: `vm create -f <(godwit vm show web -o yaml)` takes a second or two. */
 const SILENT_MS = 10_000

@@ -84,7 +84,7 @@ const templateDisk = withSizeAlias(
 )
 
 const vm = unplaced
-  .omit({ name: true, project: true, removedDisks: true })
+  .omit({ applied: true, name: true, project: true, removedDisks: true })
   .extend({ disks: z.array(templateDisk).min(1).max(DISKS_MAX).describe('disks, the first is booted from') })
 
 const numberOrText = z.preprocess(

@@ -20,6 +20,7 @@ const KEPT = ['version', 'cloudInit']
 const AT_ONCE: ReadonlySet<string> = new Set([
   'name',
   'project',
+  'applied',
   'autostart',
   'dependsOn',
   'labels',

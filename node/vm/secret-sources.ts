@@ -16,6 +16,7 @@ const secretSource = z
     version: z
       .union([z.int().min(0), z.string().max(64)])
       .optional()
+      .meta({ title: 'a number or a text' })
       .describe('change it to roll out a new value'),
   })
   .refine(
@@ -29,5 +30,6 @@ export const secretSources = z
     z.string().regex(/^[A-Za-z][\w-]{0,62}$/, 'must be a letter, then letters, digits, - and _'),
     secretSource,
   )
+  .meta({ title: 'map' })
   .describe('by name; user data refers to one as `${secret.NAME}`')
 export type SecretSources = Readonly<Record<string, SecretSource>>

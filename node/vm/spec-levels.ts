@@ -14,6 +14,7 @@ const KEYS: readonly (readonly [level: number, isUsed: (spec: NewSpec) => boolea
   [PAIRS, ({ health, watchdog }) => (health ?? watchdog) !== undefined],
   [PAIRS, ({ protect = {} }) => isSynchronous(protect) || protect.remoteRpo !== undefined],
   [FLEETS, ({ project }) => project !== undefined],
+  [FLEETS, ({ applied }) => applied !== undefined],
   [PLACEMENT, ({ placement }) => placement !== undefined],
   [
     NETWORKS,

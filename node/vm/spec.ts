@@ -154,6 +154,12 @@ export const storedSpec = z.strictObject({
     .describe(
       "recovery points: how often they are made, and how long they stay; the site's rule when absent",
     ),
+  applied: z
+    .record(z.string().max(32), z.string().max(16))
+    .optional()
+    .describe(
+      "written by `apply`: digests of the file's values, by which it tells changes by hand from its own",
+    ),
 })
 
 const crossChecks = (spec: Written, context: z.RefinementCtx): void =>

@@ -12,6 +12,7 @@ import { type Failure } from '../../protocols/errors.ts'
 import * as limits from '../../protocols/limits.ts'
 import { KEYSPACE } from '../../storage/keyspace.ts'
 import { cliPage } from './cli-page.ts'
+import { filesPage } from './files-page.ts'
 import { policyPage } from './policy-page.ts'
 import { problemsPage } from './problems-page.ts'
 import { protocolsPage } from './protocols-page.ts'
@@ -31,6 +32,7 @@ export const PAGES: Readonly<Record<string, () => string>> = {
   'docs/CONFIG.md': configPage,
   'docs/ERRORS.md': errorsPage,
   'docs/EVENTS.md': eventsPage,
+  'docs/FILES.md': filesPage,
   'docs/LIMITS.md': limitsPage,
   'docs/METRICS.md': metricsPage,
   'docs/operations/install.md': installPage,
@@ -59,6 +61,7 @@ const LISTS: Readonly<Record<string | symbol, string>> = {
   groups: '<group>',
   lacking: '<peer>',
   given: '<key>',
+  users: '<user>',
 }
 
 /** A value of every field of a failure that reads as the field's name. */

@@ -3,7 +3,8 @@ import { vmSpec } from '../../node/vm/spec.ts'
 import { inline } from './source.ts'
 
 /** What of JSON Schema our schemas are made of. */
-type Schema = {
+export type Schema = {
+  readonly title?: string
   readonly type?: string
   readonly description?: string
   readonly default?: unknown
@@ -63,7 +64,7 @@ ${SPEC_EXAMPLE}\`\`\`
 `
 }
 
-function rowsOf({ properties = {}, required = [] }: Schema, prefix: string): string[] {
+export function rowsOf({ properties = {}, required = [] }: Schema, prefix: string): string[] {
   return Object.entries(properties).flatMap(([key, each]) => {
     const name = `${prefix}${key}`
     const otherwise =
@@ -74,7 +75,8 @@ function rowsOf({ properties = {}, required = [] }: Schema, prefix: string): str
         : shown(each.default)
     const row = `| \`${name}\` | ${typeOf(each)} | ${inline(each.description ?? '')} | ${otherwise} |`
     const inner = each.type === 'array' ? rowsOf(each.items ?? {}, `${name}[].`) : rowsOf(each, `${name}.`)
-    return [row, ...inner]
+    const named = typeof each.additionalProperties === 'object' ? each.additionalProperties : {}
+    return [row, ...inner, ...rowsOf(named, `${name}.NAME.`)]
   })
 }
 
@@ -82,6 +84,7 @@ const shown = (value: unknown): string => `\`${typeof value === 'string' ? value
 
 function typeOf(schema: Schema): string {
   const { type = '', enum: choices, minimum, maximum, maxLength, maxItems, items } = schema
+  if (schema.title !== undefined) return schema.title
   if (schema.const !== undefined) return shown(schema.const)
   if (choices !== undefined) return choices.map(shown).join(' or ')
   if (type === 'array') return `list of at most ${maxItems}${items?.type === 'string' ? ' texts' : ''}`

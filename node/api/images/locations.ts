@@ -16,7 +16,7 @@ import {
   LOCATED_PEERS_MAX,
   STALE_MS,
 } from '../../../protocols/limits.ts'
-import { type Done, ok } from '../../../protocols/outcome.ts'
+import { type Done, failed, ok } from '../../../protocols/outcome.ts'
 import { setNewest } from '../../base/collections.ts'
 import type { Context, Handlers, Holding } from '../context.ts'
 import { searchImage } from './search.ts'
@@ -28,6 +28,14 @@ import { asCandidates } from './pull.ts'
 type Survey = Surveyed & { readonly content: number }
 
 export const IMAGE_LOCATIONS = {
+  'image.search': (context, { params: { name }, done }) =>
+    searchImage(context, name, (found) => {
+      if (!found.ok) return done(found)
+      const { bytes, dataBytes, image, site } = found.value
+      // An id that no catalog has comes without its size.
+      done(site === '' ? failed({ code: 'NOT_FOUND', what: 'image', name }) : ok({ image, bytes, dataBytes }))
+    }),
+
   'image.locations'(context, { params, done }) {
     searchImage(context, params.name, (found) => {
       if (!found.ok) return done(found)

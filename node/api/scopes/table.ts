@@ -105,7 +105,7 @@ export const RULES: readonly Rule[] = [
   anyone(['token.list'], [], cut.those(mesh.hasToken)),
   anyone(['image.list'], [], cut.images),
   anyone(['image.show'], [], (request, image) => cut.images(request, [image])[0]),
-  anyone(['image.plan', 'image.locations'], [namedImage]),
+  anyone(['image.plan', 'image.search', 'image.locations'], [namedImage]),
   anyone(['job.list'], [], vm.jobsIn),
   anyone(['job.list-all'], [], (request, all) => ({ ...all, jobs: vm.jobsIn(request, all.jobs) })),
   anyone(['events'], [], cut.events),

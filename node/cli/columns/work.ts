@@ -1,6 +1,7 @@
-/** Columns of the `job`, `config` and `version` commands. */
+/** Columns of the `job`, `diff`, `config` and `version` commands. */
 import type { JobView } from '../../rpc/views.ts'
 import { percentDone, shownOf, stepName } from '../../status/page/job-steps.ts'
+import type { Entry } from '../files/report.ts'
 import { humanDuration, humanRange, humanSeconds } from '../human.ts'
 import { amountOf, windowOf } from '../progress.ts'
 import { bytes, count, rate, seen, time, type View, view, WIDE } from './column.ts'
@@ -81,6 +82,17 @@ function downtimeOf({
 export const WORK: Readonly<Record<string, View>> = {
   job,
   'job-started': view<{ job: string }>('job', [{ key: 'job', value: (v) => v.job }]),
+  difference: view<Entry>(
+    ({ kind, name }) => `${kind}/${name}`,
+    [
+      'kind',
+      'name',
+      'action',
+      { key: 'differences', value: (v) => v.differences.map(({ key, kind }) => `${kind} ${key}`).join(', ') },
+      'source',
+      'checkIndex',
+    ],
+  ),
   setting: view<{ key: string; value: unknown; origin?: string }>('key', [
     'key',
     { key: 'value', value: (v) => (typeof v.value === 'string' ? v.value : JSON.stringify(v.value)) },

@@ -240,7 +240,7 @@ const actionOf = (session: Session): string =>
   ACTION.complete.find((each) => each === session.word('action')) ??
   usage(`${session.word('action')}: write allow or deny`)
 
-function trafficIn(session: Session): object {
+export function trafficIn(session: Pick<Session, 'text'>): object {
   const [named, port, type] = ['protocol', 'port', 'icmpType'].map((name) => session.text(name))
   const icmpType = type === undefined ? undefined : icmpTypeOf(type)
   if (port === undefined) return { protocol: named ?? (type && 'icmp'), icmpType }

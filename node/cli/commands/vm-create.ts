@@ -41,12 +41,22 @@ export const vmCreate: Command = {
   arguments: [
     {
       name: 'name',
-      summary: 'name of the VM, unique in its site; optional with --file',
+      summary: 'name of the VM, unique in its site; optional with --file or --template',
       optional: true,
     },
   ],
   options: [
     { flags: '-f, --file <file>', summary: 'spec in YAML or JSON; - reads standard input', file: 'read' },
+    {
+      flags: '--template <file>',
+      summary: "a fleet's file; the VM gets the values of its site's row, and stays outside the fleet",
+      file: 'read',
+    },
+    {
+      flags: '--param <column=value>',
+      summary: 'a value for --template, instead of that in its table',
+      repeat: true,
+    },
     {
       flags: '--image <image>',
       summary: 'image of a disk; the guest boots from the first',
@@ -135,10 +145,7 @@ const AGREE_MS = 30_000
 
 async function create(session: Session): Promise<number> {
   const startIt = session.values['start'] !== false
-  const spec = await withKeys(
-    session,
-    await (session.text('file') === undefined ? fromFlags : fromFile)(session),
-  )
+  const spec = await specOf(session)
   const dryRun = session.has('dryRun')
   let begun = 0
   const extendsRule = (session.text('rpo') !== undefined && (await mayBeAway(session))) || undefined
@@ -170,6 +177,20 @@ async function create(session: Session): Promise<number> {
   if (!dryRun && (failover === 'automatic' || isSynchronous(protect ?? {}))) await untilCopied(session, id)
   await session.show('vm-placement', answered)
   return 0
+}
+
+async function specOf(session: Session): Promise<object> {
+  const template = session.text('template')
+  if (template === undefined) {
+    if (session.list('param').length > 0) usage('--param needs --template')
+    return withKeys(session, await (session.text('file') === undefined ? fromFlags : fromFile)(session))
+  }
+  if (['file', 'userData', 'rawUserData'].some((flag) => session.text(flag) !== undefined))
+    usage('--template takes the whole spec: it goes with neither --file nor --user-data')
+  refuseSpecFlags(session, '--template', template)
+  return (await import('../files/template-vm.ts')).fromTemplate(session, template, (spec) =>
+    withKeys(session, spec),
+  )
 }
 
 async function mayBeAway(session: Session): Promise<boolean> {
@@ -251,17 +272,22 @@ export async function readSpec(
   return { spec, text }
 }
 
-async function fromFile(session: Session): Promise<object> {
-  const file = session.text('file') ?? ''
+function refuseSpecFlags(session: Session, option: string, file: string): void {
   const health = healthFlagOf(session)
   if (health !== undefined)
-    usage(`--file takes the whole spec: instead of ${health}, write health into ${file}`)
+    usage(`${option} takes the whole spec: instead of ${health}, write health into ${file}`)
   const both =
     SPEC_FLAGS.find((flag) => session.values[flag] !== undefined) ?? Object.keys(optionsOf(session))[0]
   if (both !== undefined || session.values['autostart'] === false) {
-    usage(`--file takes the whole spec: write ${both ?? 'autostart'} into ${file}`)
+    usage(`${option} takes the whole spec: write ${both ?? 'autostart'} into ${file}`)
   }
-  if (placementOf(session) !== undefined) usage(`--file takes the whole spec: write placement into ${file}`)
+  if (placementOf(session) !== undefined)
+    usage(`${option} takes the whole spec: write placement into ${file}`)
+}
+
+async function fromFile(session: Session): Promise<object> {
+  const file = session.text('file') ?? ''
+  refuseSpecFlags(session, '--file', file)
   const { name } = session.words
   const { spec, text } = await readSpec(session, name)
   const { shownVm } = await import('../../vm/spec-text.ts')

@@ -116,7 +116,7 @@ async function runEditor({ io }: Session, editor: string, file: string): Promise
 type Keys = Readonly<Record<string, unknown>>
 
 /** The merge patch (RFC 7396) that turns one into the other. */
-function patchOf(before: Keys, after: Keys): Keys {
+export function patchOf(before: Keys, after: Keys): Keys {
   const keys = [...new Set([...Object.keys(before), ...Object.keys(after)])]
   return Object.fromEntries(
     keys.flatMap((key) => {

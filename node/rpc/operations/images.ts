@@ -8,6 +8,13 @@ import { bwlimit, flag, imageById, listOf, named, type Rows, sources, startsJob,
 export const IMAGES = {
   'image.list': { ...listOf('image', imageView), path: '/v1/images' },
   'image.show': { params: named, answer: imageView, kind: 'image', changes: false },
+  /** What a name means, at whichever site has it. */
+  'image.search': {
+    params: named,
+    answer: z.object({ image: z.string(), bytes: z.number(), dataBytes: z.number() }),
+    kind: 'image-found',
+    changes: false,
+  },
   'image.import': {
     params: named.extend({
       path: z.string().min(1).max(8_192).describe('a file, a device, an NBD export, a magnet link or a URL'),

@@ -1,0 +1,84 @@
+/** Commands for files that describe VMs, networks, policies, projects and fleets. What they do is in node/cli/files/. */
+import { jsonText } from '../../base/text.ts'
+import type { Command, OptionRow } from '../command.ts'
+import { DRY_RUN, YES } from '../confirmation.ts'
+import { usage } from '../failures.ts'
+
+const KINDS = ['vm', 'network', 'policy', 'project', 'fleet'] as const
+
+const FILES: readonly OptionRow[] = [
+  {
+    flags: '-f, --file <path>',
+    summary: 'a file in YAML or JSON, or a folder of them; - reads standard input',
+    repeat: true,
+    file: 'read',
+  },
+  { flags: '--prune', summary: "stop a fleet's VMs at sites that have left its table; nothing is deleted" },
+  {
+    flags: '--overwrite',
+    summary: "take the file's values also where a VM outside a fleet was changed by hand",
+  },
+  {
+    flags: '--republish',
+    summary:
+      'publish fleets although their files are unchanged: after a rollback, or to seal secrets for new hosts',
+  },
+]
+
+export const FILE_COMMANDS: readonly Command[] = [
+  {
+    name: 'diff',
+    summary: 'Show what apply would change, and what was changed by hand',
+    about: 'It changes nothing, and reads no secret.',
+    options: [
+      ...FILES,
+      { flags: '--detailed-exitcode', summary: 'exit with 20 if there are changes or drift' },
+    ],
+    examples: [
+      ['diff -f shops', 'all files of a folder'],
+      ['diff -f shops --detailed-exitcode', 'for a nightly check'],
+    ],
+    timeout: '2m',
+    run: async (session) => (await import('../files/apply.ts')).diff(session),
+  },
+  {
+    name: 'apply',
+    summary: 'Create and change VMs, networks, policies, projects and fleets from files',
+    about:
+      'All files are checked before anything changes. It deletes no VM and no disk, and keeps what was changed by hand at a VM.',
+    options: [
+      ...FILES,
+      {
+        flags: '--check-index <index>',
+        summary: 'refuse if the mesh has changed since the diff that printed it',
+      },
+      { flags: '--wait', summary: 'wait until the rollouts of the fleets have ended' },
+      { flags: '--detach', summary: 'return without waiting until new VMs run' },
+      { ...YES, summary: 'download an image that only another site has without a question' },
+      DRY_RUN,
+    ],
+    examples: [
+      ['apply -f shops', 'all files of a folder'],
+      ['apply -f shops --prune', 'after rows were removed from a table'],
+    ],
+    timeout: '10m',
+    run: async (session) => (await import('../files/apply.ts')).apply(session),
+  },
+  {
+    name: 'schema',
+    summary: 'Print the JSON Schema of the files for apply',
+    arguments: [
+      { name: 'kind', summary: `${KINDS.join(', ')}; default: any of them`, optional: true, complete: KINDS },
+    ],
+    examples: [
+      ['schema', 'save it as godwit.schema.json for an editor'],
+      ['schema fleet', 'of one kind'],
+    ],
+    async run({ io, words: { kind: typed } }) {
+      const kind = KINDS.find((each) => each === typed)
+      if (kind !== typed) usage(`${typed} is not a kind of document: write ${KINDS.join(', ')}`)
+      io.out(`${jsonText((await import('../files/schema.ts')).jsonSchemaOf(kind), 2)}\n`)
+      return 0
+    },
+  },
+]

@@ -1,0 +1,182 @@
+/**
+ * `diff` and `apply`: read all documents, plan each against the mesh, then print the plans or carry them out.
+ *
+ * Invariant: nothing changes before every document has been planned, and no plan deletes anything but a network's rule.
+ */
+import { GodwitError } from '../../../protocols/errors.ts'
+import { digestOf } from '../../vm/spec-digest.ts'
+import { envelopeOf, PARTIAL, printError, Refused, usage } from '../failures.ts'
+import { secretSealer } from '../secrets.ts'
+import type { Session } from '../session.ts'
+import { mistake, placeOf, readDocuments, type Source } from './documents.ts'
+import { ANSWER_MS, isAway, mapAtOnce, type Plan, type Wanted, type World } from './kind.ts'
+import { KIND_NAMES, type KindName, kindOf, KINDS } from './kinds.ts'
+import { type Entry, printEntries } from './report.ts'
+
+type Described = Wanted & { readonly kind: KindName; readonly source: Source }
+type Planned = { readonly entry: Entry; readonly plan: Plan }
+
+const DIFFERS = 20
+
+export async function diff(session: Session): Promise<number> {
+  const entries = (await planAll(session, false)).map(({ entry }) => entry)
+  await printEntries(session, entries, false)
+  const differs = entries.some(({ action, differences }) => action === 'create' || differences.length > 0)
+  if (differs && session.has('detailedExitcode')) return DIFFERS
+  return entries.some(({ action }) => action === 'unreachable') ? PARTIAL : 0
+}
+
+export async function apply(session: Session): Promise<number> {
+  if (!/^\d+$/.test(session.text('checkIndex') ?? '0'))
+    usage('--check-index takes the number that godwit diff prints')
+  if (session.has('wait') && session.has('detach')) usage('--wait and --detach exclude each other')
+  const planned = await planAll(session, true)
+  const entries = planned.map(({ entry }) => entry)
+  const isDry = session.has('dryRun')
+  const failures: number[] = []
+  const perform = async (step: 'apply' | 'settle'): Promise<void> => {
+    for (const { entry, plan } of planned.filter((each) => !isDry && each.entry.error === null))
+      await plan[step]?.().catch((error: unknown) => {
+        entry.error = envelopeOf(error, session.peer)
+        failures.push(entry.error.exit)
+        if (step === 'apply') entry.action = 'failed'
+        else if (session.isText) session.io.err(printError(entry.error, false))
+      })
+  }
+  await perform('apply')
+  // People see what was done before a wait that may take hours. Programs get one answer, with its outcome.
+  if (session.isText) await printEntries(session, entries, !isDry)
+  if (!session.has('detach')) await perform('settle')
+  if (!session.isText) await printEntries(session, entries, !isDry)
+  if (failures.length > 0)
+    return planned.some(({ entry, plan }) => plan.apply && entry.error === null)
+      ? PARTIAL
+      : (failures[0] ?? 1)
+  return entries.some(isLeftUndone) ? PARTIAL : 0
+}
+
+/** A fleet's revision is published whatever its sites have changed. */
+const isLeftUndone = ({ action, differences }: Entry): boolean =>
+  action === 'unreachable' ||
+  differences.some(({ kind, sites }) => kind === 'skipped' || (kind === 'conflict' && sites === undefined))
+
+async function planAll(session: Session, isApply: boolean): Promise<Planned[]> {
+  const described = await readAll(session)
+  const world = await worldOf(session, described, isApply)
+  const planned: Planned[] = []
+  for (const kind of KIND_NAMES) {
+    const own = inOrder(described.filter((each) => each.kind === kind))
+    // A fleet asks many sites at once by itself.
+    for (const batch of kind === 'fleet' ? own.map((each) => [each]) : [own])
+      planned.push(...(await mapAtOnce(batch, (each) => planOne(world, each))))
+  }
+  const read = Object.fromEntries(
+    planned.map(({ entry, plan }) => [`${entry.kind} ${entry.name}`, plan.read ?? null]),
+  )
+  const checkIndex = Number.parseInt(digestOf(read).slice(0, 10), 16)
+  const expected = session.text('checkIndex')
+  if (Number(expected ?? checkIndex) !== checkIndex) {
+    const stale = envelopeOf(
+      new GodwitError({
+        code: 'STALE',
+        what: 'the check index',
+        expected: `${expected}`,
+        found: `${checkIndex}`,
+      }),
+      '',
+    )
+    const message = 'what these files describe has changed in the mesh since the diff, so nothing was applied'
+    throw new Refused({ ...stale, message, next: `godwit diff -f ${session.list('file').join(' -f ')}` })
+  }
+  if (session.has('prune'))
+    for (const { name } of await session.get('fleet.list'))
+      if (!world.declares('fleet', name))
+        session.note(
+          `fleet ${name} is not in these files, and stays; to stop it, prune its document with sites: []`,
+        )
+  return planned.map(({ entry, plan }) => ({ plan, entry: { ...entry, checkIndex } }))
+}
+
+async function readAll(session: Session): Promise<Described[]> {
+  const paths = session.list('file')
+  if (paths.length === 0) usage('-f is missing: name a folder or a file')
+  const all = new Map<string, Described>()
+  for (const source of await readDocuments(session.io, paths)) {
+    const kind = kindOf(source)
+    const wanted = KINDS[kind].read(source, session.io)
+    const earlier = all.get(`${kind} ${wanted.name}`)
+    if (earlier !== undefined)
+      mistake(source, [kind], `${wanted.name} is described at ${placeOf(earlier.source)} already`)
+    all.set(`${kind} ${wanted.name}`, { ...wanted, kind, source })
+  }
+  return [...all.values()]
+}
+
+async function worldOf(session: Session, described: readonly Described[], isApply: boolean): Promise<World> {
+  const names = new Set(described.map(({ kind, name }) => `${kind} ${name}`))
+  const lists = new Map<string, Promise<unknown>>()
+  return {
+    session,
+    isApply,
+    sites: await session.get('site.list', {}, ANSWER_MS),
+    seal: isApply ? secretSealer(session) : () => Promise.resolve(undefined),
+    declares: (kind, name) => names.has(`${kind} ${name}`),
+    list(method) {
+      if (!lists.has(method)) lists.set(method, session.get(method, {}, ANSWER_MS))
+      return lists.get(method) as never
+    },
+    quotas: new Map(),
+    subnets: new Map(),
+  }
+}
+
+/** Each after those that it depends on. */
+function inOrder(described: readonly Described[]): Described[] {
+  const byName = new Map(described.map((each) => [each.name, each]))
+  const ordered = new Set<Described>()
+  const add = (each: Described, chain: readonly Described[]): void => {
+    if (chain.includes(each))
+      mistake(
+        each.source,
+        ['dependsOn'],
+        `makes a circle: ${[...chain, each].map(({ name }) => name).join(', ')}`,
+      )
+    if (ordered.has(each)) return
+    for (const other of each.after?.flatMap((name) => byName.get(name) ?? []) ?? [])
+      add(other, [...chain, each])
+    ordered.add(each)
+  }
+  for (const each of described) add(each, [])
+  return [...ordered]
+}
+
+async function planOne(world: World, described: Described): Promise<Planned> {
+  const { kind, name, source } = described
+  const entry = {
+    kind,
+    name,
+    source: placeOf(source),
+    differences: [],
+    notes: [],
+    error: null,
+    checkIndex: 0,
+  }
+  try {
+    const plan = await described.plan(world)
+    const action = plan.apply === undefined ? 'none' : plan.isNew === true ? 'create' : 'update'
+    return { plan, entry: { ...entry, action, differences: plan.differences, notes: plan.notes ?? [] } }
+  } catch (thrown) {
+    const error = envelopeOf(thrown, '')
+    if (isAway(thrown))
+      return {
+        plan: { read: 'unreachable', differences: [], apply: undefined },
+        entry: { ...entry, action: 'unreachable', error },
+      }
+    if (error.code === 'INTERNAL') throw thrown
+    throw new Refused(
+      error.code === 'SPEC_INVALID'
+        ? error
+        : { ...error, message: `${entry.source}: ${kind} ${name}: ${error.message}` },
+    )
+  }
+}

@@ -1,0 +1,67 @@
+/** Reads the YAML documents of the files and folders that a command names. */
+import { readdirSync, statSync } from 'node:fs'
+import { dirname, join, resolve } from 'node:path'
+import type { z } from 'zod'
+import { GodwitError } from '../../../protocols/errors.ts'
+import { must } from '../../../protocols/outcome.ts'
+import { type Path, readYaml, type YamlDocument } from '../../config/yaml.ts'
+import { SPEC_ALIASES } from '../../vm/spec-size.ts'
+import { usage } from '../failures.ts'
+import type { Io } from '../invocation.ts'
+import { BYTES_MAX, readBytes } from '../text-input.ts'
+
+/** `folder`: where its paths start, as the operator would type it. */
+export type Source = YamlDocument & { readonly folder: string }
+
+/** Of one file. Each costs a few requests. */
+const DOCUMENTS_MAX = 4_096
+const SYNONYMS = {
+  cpu: ['cpus'],
+  ram: ['memory'],
+  template: ['vm'],
+  table: ['sites'],
+  replicas: ['count'],
+  hours: ['window'],
+  ports: ['port'],
+}
+
+export async function readDocuments(io: Io, paths: readonly string[]): Promise<Source[]> {
+  const sources: Source[] = []
+  for (const path of new Set(paths.flatMap((each) => filesIn(io, each)))) {
+    const file = path === '-' ? 'stdin' : path
+    const text =
+      (path === '-' ? await io.readAll(BYTES_MAX) : readBytes(io, path)) ??
+      usage(`stdin: longer than ${BYTES_MAX} bytes`)
+    const terms = { bytesMax: BYTES_MAX, aliases: SPEC_ALIASES, synonyms: SYNONYMS, hasDottedKeys: true }
+    for (const document of must(readYaml({ code: 'SPEC_INVALID', file, text, ...terms }, DOCUMENTS_MAX)))
+      if (document.value !== null) sources.push({ ...document, folder: dirname(path) })
+  }
+  return sources.length > 0
+    ? sources
+    : usage(`${paths.join(', ')}: no document in YAML or JSON; folders within a folder are not read`)
+}
+
+/** Folders within it hold what documents refer to, such as secrets. */
+function filesIn({ cwd }: Io, path: string): string[] {
+  if (path === '-' || statSync(resolve(cwd, path), { throwIfNoEntry: false })?.isDirectory() !== true)
+    return [path]
+  return readdirSync(resolve(cwd, path))
+    .filter((name) => /^[^.].*\.(ya?ml|(?<!schema\.)json)$/i.test(name))
+    .toSorted()
+    .map((name) => join(path, name))
+}
+
+/** @throws GodwitError SPEC_INVALID, with file, line and key */
+export function mistake(source: Source, path: Path, why: string): never {
+  throw new GodwitError(source.failure({ path, why }))
+}
+
+export function checked<S extends z.ZodType>(source: Source, schema: S, at?: Path): z.output<S> {
+  const read = source.check(schema, at)
+  return 'why' in read ? mistake(source, read.path, read.why) : read.value
+}
+
+export function placeOf(source: Source): string {
+  const { file, line } = source.failure({ path: [], why: '' })
+  return `${file}:${line}`
+}

@@ -1,0 +1,105 @@
+/** How a fleet's files differ from a revision, and from what its sites have. */
+import { failureOf } from '../../../protocols/errors.ts'
+import { listed } from '../../base/text.ts'
+import type { Draft } from '../../fleets/waves.ts'
+import type { FleetSite } from '../../rpc/operations/fleet-sites.ts'
+import type { FleetSiteView } from '../../rpc/operations/rollouts.ts'
+import type { Session } from '../session.ts'
+import { ANSWER_MS, type Difference, differences, isAway, mapAtOnce } from './kind.ts'
+
+/** Envelopes and waves do not count: they differ each time. */
+export function changesSince(before: Draft | undefined, after: Draft): Difference[] {
+  const ids = (draft?: Draft): object =>
+    Object.fromEntries(
+      Object.entries(draft?.images ?? {}).map(([name, { image }]) => [name, image.slice(0, 12)]),
+    )
+  const [old, now] = [before, after].map((draft) => new Map(Object.entries(draft?.sites ?? {})))
+  const rows = Object.keys({ ...before?.sites, ...after.sites }).flatMap((site) => {
+    const [live, file] = [old?.get(site)?.values, now?.get(site)?.values]
+    return at(
+      site,
+      live && file ? differences(live, file, 'site') : differences(null, file ? 'added' : 'removed', 'row'),
+    )
+  })
+  return [
+    ...differences(before?.template ?? after.template, after.template).map(byLines),
+    ...differences(ids(before), ids(after), 'image').filter(({ file }) => file !== null),
+    ...grouped(rows),
+  ]
+}
+
+/** Of a text of several lines, only from the first line that differs to the last. */
+function byLines(difference: Difference): Difference {
+  const { file, live } = difference
+  if (typeof live !== 'string' || typeof file !== 'string' || !file.includes('\n')) return difference
+  const [before, after] = [live.split('\n'), file.split('\n')]
+  while (before.length > 0 && before[0] === after[0]) for (const lines of [before, after]) lines.shift()
+  while (before.length > 0 && before.at(-1) === after.at(-1)) for (const lines of [before, after]) lines.pop()
+  return { ...difference, live: before.join('\n') || null, file: after.join('\n') || null }
+}
+
+/** States in which a site's staff have put it. */
+const BY_STAFF: readonly string[] = ['held', 'stopped', 'left']
+
+/** A report may be some seconds behind its site. Of a larger fleet, only the sites that report changes are asked. */
+const ALL_ASKED_MAX = 64
+
+export async function driftOf(
+  session: Session,
+  sites: readonly FleetSiteView[],
+): Promise<{ drift: Difference[]; notes: string[] }> {
+  const silent = new Set<string>()
+  const found = await mapAtOnce(sites, async ({ changes, conflicts, contact, fleet, site, state }) => {
+    const isAsked = contact === 'reachable' && (changes > 0 || sites.length <= ALL_ASKED_MAX)
+    const shown = isAsked
+      ? await fleetAt(session, fleet, site).catch((error: unknown) => {
+          if (!isAway(error)) throw error
+          silent.add(site)
+        })
+      : undefined
+    const now = shown?.state ?? state
+    const ofState = BY_STAFF.includes(now) ? differences(now, 'current', 'state', 'drift') : []
+    const ofKeys = shown
+      ? shown.changes.flatMap((each) =>
+          differences(
+            each.site,
+            each.files,
+            each.vm === fleet ? each.key : `${each.vm}.${each.key}`,
+            each.conflict ? 'conflict' : 'drift',
+          ),
+        )
+      : differences(changes, 0, 'the number of changed keys', conflicts > 0 ? 'conflict' : 'drift')
+    return at(site, [...ofState, ...ofKeys])
+  })
+  const troubled = Map.groupBy(sites, ({ contact, site, state }) =>
+    contact !== 'reachable'
+      ? contact
+      : silent.has(site)
+        ? 'no answer'
+        : ['blocked', 'failed', 'stuck'].includes(state)
+          ? state
+          : '',
+  )
+  troubled.delete('')
+  return {
+    drift: grouped(found.flat()),
+    notes: [...troubled].map(([state, all]) => `${state}: ${listed(all.map(({ site }) => site))}`),
+  }
+}
+
+/** Undefined if the site does not have the fleet. */
+export const fleetAt = (session: Session, name: string, site: string): Promise<FleetSite | undefined> =>
+  session.get('fleet.site', { name, site }, ANSWER_MS).catch((error: unknown) => {
+    if (['NOT_FOUND', 'UNSUPPORTED'].includes(failureOf(error).code)) return undefined
+    throw error
+  })
+
+const at = (site: string, found: readonly Difference[]): Difference[] =>
+  found.map((each) => ({ ...each, sites: [site] }))
+
+/** One line for all sites with the same difference. */
+const grouped = (all: readonly Difference[]): Difference[] =>
+  [...Map.groupBy(all, ({ sites: _, ...rest }) => JSON.stringify(rest)).values()].map((same) => ({
+    ...(same[0] as Difference),
+    sites: same.flatMap(({ sites = [] }) => sites),
+  }))

@@ -1,0 +1,126 @@
+/** Reads a fleet's document and its table, and renders the template for each row. A mistake that a cell causes is reported at that cell. */
+import { isAbsolute, join } from 'node:path'
+import { z } from 'zod'
+import { GodwitError } from '../../../protocols/errors.ts'
+import { SITES_MAX } from '../../../protocols/limits.ts'
+import { must } from '../../../protocols/outcome.ts'
+import { type Mistake, valueAt } from '../../config/yaml.ts'
+import { namesIn } from '../../fleets/placeholders.ts'
+import { type Rendered, renderer } from '../../fleets/render.ts'
+import { readSiteTable } from '../../fleets/site-table.ts'
+import { columnKey, fleetKeys } from '../../fleets/template.ts'
+import { SPEC_ALIASES } from '../../vm/spec-size.ts'
+import { withoutSystemCall } from '../failures.ts'
+import type { Io } from '../invocation.ts'
+import { readBytes } from '../text-input.ts'
+import { checked, mistake, type Source } from './documents.ts'
+
+const names = z.array(z.string()).max(SITES_MAX)
+
+export const fleetDocument = z.strictObject({
+  fleet: fleetKeys.shape.fleet,
+  sites: z.union([z.string(), names]).meta({
+    title: 'a path, or a list',
+    description:
+      'the CSV file with a row for each site, from the folder of this file; or the names of the sites',
+  }),
+  ...fleetKeys.omit({ fleet: true }).shape,
+})
+
+export type Row = {
+  /** By `columnKey`, with `name`. */
+  readonly cells: Readonly<Record<string, string>>
+  /** Throws with the place of that cell. */
+  readonly refuse: (column: string, why: string) => never
+}
+
+/** Checks what does not depend on a row. */
+export function headOf(source: Source): { fleet: string; project: string; defaults: Record<string, string> } {
+  const { defaults, fleet, project } = fleetKeys.shape
+  const others = Object.fromEntries(
+    Object.keys(fleetDocument.shape).map((key) => [key, z.unknown().optional()]),
+  )
+  return checked(source, z.strictObject({ ...others, defaults, fleet, project }))
+}
+
+/** Only they go into a revision: a table may also have the phone numbers of the staff. */
+export function columnsOf({ value }: Source): Set<string> {
+  const selectors = [valueAt(value, ['update', 'waves'])]
+    .flat()
+    .flatMap((rule) => /^[^=]+(?==)/.exec(String(rule)) ?? [])
+  return new Set(['name', 'timezone', ...selectors.map(columnKey), ...columnsIn(value)])
+}
+
+const columnsIn = (value: unknown): string[] => namesIn(JSON.stringify(value), 'site').map(columnKey)
+
+export function rowsOf(source: Source, io: Io): Row[] {
+  const rows = Array.isArray(valueAt(source.value, ['sites']))
+    ? checked(source, names, ['sites']).map((name, at): Row => ({
+        cells: { name },
+        refuse: (_, why) => mistake(source, ['sites', at], why),
+      }))
+    : tableOf(source, io)
+  const seen = new Set<string>()
+  return rows.map(({ cells, refuse }) => {
+    // A spreadsheet capitalises the first letter by itself.
+    const name = cells['name']?.toLowerCase() ?? ''
+    if (name === '') refuse('name', 'is empty')
+    if (seen.has(name)) refuse('name', `${name} is listed twice`)
+    if (seen.add(name).size > SITES_MAX) refuse('name', `a mesh has at most ${SITES_MAX} sites`)
+    return { cells: { ...cells, name }, refuse }
+  })
+}
+
+function tableOf(source: Source, io: Io): Row[] {
+  const path = checked(source, z.string(), ['sites'])
+  const file = isAbsolute(path) ? path : join(source.folder, path)
+  let bytes: Uint8Array
+  try {
+    bytes = readBytes(io, file)
+  } catch (error) {
+    return mistake(source, ['sites'], withoutSystemCall((error as Error).message))
+  }
+  const rows = must(readSiteTable(bytes, file, columnsOf(source)))
+  // An export that has failed must not prune every site.
+  if (rows.length === 0) mistake(source, ['sites'], `${file} has no row; a fleet without sites has sites: []`)
+  return rows.map((row) => ({
+    cells: Object.fromEntries([...row].map(([key, { text }]) => [key, text])),
+    refuse(key, why) {
+      const { column = 1, line = 1 } = row.get(key) ?? {}
+      throw new GodwitError({ code: 'SPEC_INVALID', file, line, column, key, why })
+    },
+  }))
+}
+
+export function render(source: Source, row: Row): Rendered {
+  const read = source.check(renderer(row.cells))
+  return 'why' in read ? blame(source, row, read) : read.value
+}
+
+/** Throws for the cell whose value stands at that path, or else for the template. */
+export function blame(source: Source, { cells, refuse }: Row, { path, why }: Mistake): never {
+  const { file, key, line } = source.failure({ path, why })
+  const alias = Object.entries(SPEC_ALIASES).find(([, stored]) => stored === path.at(-1))?.[0] ?? ''
+  const parent = valueAt(source.value, path.slice(0, -1))
+  const written =
+    key === 'defaults.timezone'
+      ? '${site.timezone}'
+      : (valueAt(source.value, path) ?? valueAt(parent, [alias]) ?? parent)
+  const [empty] = why.includes('is empty') ? columnsIn(why) : []
+  if (empty !== undefined) return refuse(empty, `is empty, and ${file} has no default for it`)
+  const isOfTemplate =
+    typeof written !== 'string' ||
+    key.includes('cloudInit') ||
+    /\$\{|placeholder|shell would|unknown key|secret/.test(why)
+  const used = why.includes('which is no !!') ? columnsIn(why) : isOfTemplate ? [] : columnsIn(written)
+  const column = used.find((each) => Object.hasOwn(cells, each) && cells[each] !== '')
+  if (column !== undefined)
+    return refuse(
+      column,
+      `${JSON.stringify(cells[column]?.slice(0, 64))}: ${why}${path[0] === 'defaults' ? '' : ` (${key} in ${file}:${line})`}`,
+    )
+  const fallback = Object.keys(valueAt(source.value, ['defaults']) ?? {}).find((each) =>
+    used.includes(columnKey(each)),
+  )
+  return mistake(source, fallback === undefined ? path : ['defaults', fallback], why)
+}

@@ -1,0 +1,267 @@
+/** The document of a fleet: a draft of its next revision, which is published if it differs from the one in force. */
+import { resolve } from 'node:path'
+import { failureOf } from '../../../protocols/errors.ts'
+import { must } from '../../../protocols/outcome.ts'
+import { listed } from '../../base/text.ts'
+import { nearest } from '../../config/yaml.ts'
+import { harmToDisks } from '../../fleets/kept-disks.ts'
+import { type Rendered, termsOf, withDefaults } from '../../fleets/render.ts'
+import type { FleetImage, Revision, SiteRow } from '../../fleets/revision.ts'
+import { type Draft, mistakeIn, planRevision } from '../../fleets/waves.ts'
+import { MIB } from '../../vm/disk-slots.ts'
+import { fetchRevision, isUnvouched, publishRevision, type ReadFleet, readFleet } from '../fleet-publish.ts'
+import { awaitRollout } from '../rollout-wait.ts'
+import { mistake, type Source } from './documents.ts'
+import { changesSince, driftOf } from './fleet-differences.ts'
+import { blame, fleetDocument, headOf, render, type Row, rowsOf } from './fleet-document.ts'
+import {
+  ANSWER_MS,
+  type Difference,
+  differences,
+  isAway,
+  type Kind,
+  needs,
+  noSuchSite,
+  type Plan,
+  plain,
+  unfinished,
+  type World,
+} from './kind.ts'
+
+type Site = Row & Pick<SiteRow, 'values'> & { readonly name: string; readonly rendered: Rendered }
+type Written = {
+  readonly source: Source
+  readonly fleet: string
+  readonly project: string
+  readonly sites: readonly Site[]
+}
+
+export const FLEET: Kind = {
+  schema: fleetDocument,
+  read(source, io) {
+    const { defaults, fleet, project } = headOf(source)
+    const sites = rowsOf(source, io).map((row) => ({
+      ...row,
+      name: row.cells['name'] ?? '',
+      values: withDefaults(defaults, row.cells),
+      rendered: render(source, row),
+    }))
+    const wrong = sites[0] && mistakeIn(sites[0].rendered.update, sites)
+    if (wrong !== undefined) mistake(source, wrong.path, wrong.why)
+    return { name: fleet, plan: (world) => plan(world, { source, fleet, project, sites }) }
+  },
+}
+
+async function plan(world: World, all: Written): Promise<Plan> {
+  const { session } = world
+  const name = all.fleet
+  const published = await readFleet(session, name)
+  const { base, candidate, stable } = published
+  const current = candidate ?? stable
+  const status = base.newest === 0 ? undefined : await session.get('fleet.status', { name })
+  if (all.project !== (status?.project ?? all.project))
+    mistake(all.source, ['project'], `is ${status?.project}, and cannot be changed`)
+  const members = status?.sites ?? []
+  const rows = new Set(all.sites.map((site) => site.name))
+  const leaving = [
+    ...new Set([
+      ...Object.keys({ ...stable?.sites, ...candidate?.sites }),
+      ...members.map(({ site }) => site),
+    ]),
+  ].filter((site) => !rows.has(site) && !Object.hasOwn(current?.pruned ?? {}, site))
+  const prune = session.has('prune') ? leaving : []
+  const absent = absentSites(world, all, prune)
+  const written = { ...all, sites: all.sites.filter((site) => !absent.includes(site.name)) }
+  const draft = { ...(await draftOf(world, written, published)), prune }
+  const { drift, notes } = await driftOf(
+    session,
+    members.filter(({ site }) => rows.has(site)),
+  )
+  if (leaving.length > prune.length)
+    notes.push(`without a row, and left as they are until apply --prune: ${listed(leaving)}`)
+  const found: Difference[] = [...drift, ...ofSites(absent, 'skipped', 'not in the mesh yet')]
+  const changes = [...changesSince(current, draft), ...ofSites(prune, 'change', 'state', 'pruned')]
+  const newest = published.files.at(-1)
+  if (newest !== undefined && (await isUnvouched(session, newest)))
+    changes.push(...differences(null, 'yours', 'signature'))
+  if (base.ahead.some((site) => rows.has(site)) && candidate === undefined)
+    changes.push(...ofSites(base.ahead, 'change', 'revision', 'one that the log has'))
+  const read = [base.newest, current?.number, draft.images, drift, absent]
+  const wait = (number: number): Pick<Plan, 'settle'> => ({
+    async settle() {
+      const exit = session.has('wait') ? await awaitRollout(session, name, number) : 0
+      if (exit !== 0) unfinished(`revision ${number} is not stable`, exit)
+    },
+  })
+  if (!session.has('republish')) {
+    if (changes.length === 0) {
+      if (candidate !== undefined)
+        notes.push(`revision ${candidate.number} is ${status?.state}: godwit fleet status ${name}`)
+      return { read, differences: found, notes, apply: undefined, ...(candidate && wait(candidate.number)) }
+    }
+    const undone = base.newest === 0 ? undefined : await undoneRevision(world, draft, current)
+    if (undone !== undefined) {
+      notes.push(
+        `revision ${undone} was withdrawn or rolled back: change the files, or try it again with apply --republish`,
+      )
+      return {
+        read,
+        differences: [...differences(current?.number, undone, 'revision', 'conflict'), ...found],
+        notes,
+        apply: undefined,
+      }
+    }
+  }
+  const next = planRevision(published, draft)
+  const sites = await sealedRows(world, written)
+  if (
+    current === undefined &&
+    written.sites[0]?.rendered.vm.disks.every(({ replace }) => replace === undefined)
+  )
+    notes.push('no disk has `replace: true`, so these VMs can never get another image')
+  return {
+    read,
+    isNew: base.newest === 0,
+    differences: [...changes, ...found],
+    notes: [
+      ...notes,
+      ...wavesOf(next),
+      ...(world.isApply && !session.has('wait') ? [`follow it with: godwit fleet status ${name}`] : []),
+    ],
+    apply: () => publishRevision(session, published, { ...draft, sites }),
+    ...wait(next.number),
+  }
+}
+
+const ofSites = (
+  sites: readonly string[],
+  kind: Difference['kind'],
+  key: string,
+  file: unknown = null,
+): Difference[] => (sites.length === 0 ? [] : [{ kind, key, live: null, file, sites }])
+
+/** Rows of shops that have yet to join. A name is rather misspelt if it resembles a site without a row, and then pruning would stop that site. */
+function absentSites(world: World, { sites }: Written, prune: readonly string[]): string[] {
+  const known = new Set(world.sites.map(({ name }) => name))
+  const unlisted = [...known.difference(new Set(sites.map(({ name }) => name)))]
+  const absent = sites.filter(({ name }) => !known.has(name))
+  const digits = (name: string): number => Number(name.replaceAll(/\D/g, ''))
+  for (const { name, refuse } of absent) {
+    // shop-41 is not a misspelt shop-40.
+    const others = unlisted.filter((other) => digits(other) === digits(name))
+    if (absent.length === sites.length || prune.length > 0 || nearest(name, others) !== undefined)
+      refuse('name', noSuchSite(name, unlisted))
+  }
+  return absent.map(({ name }) => name)
+}
+
+async function draftOf(
+  world: World,
+  { fleet, project, sites, source }: Written,
+  { candidate, stable }: ReadFleet,
+): Promise<Draft> {
+  await needs(world, source, ['project'], 'project', project)
+  const images = new Map<string, FleetImage>()
+  const earlier = new Map(Object.entries({ ...stable?.images, ...candidate?.images }))
+  for (const site of sites) {
+    const { disks, nics } = site.rendered.spec
+    for (const [at, { network }] of nics.entries())
+      await needs(world, source, ['vm', 'nics', at, 'network'], 'network', network)
+    for (const [at, { image: name, sizeMiB = Infinity }] of disks.entries()) {
+      if (name === undefined) continue
+      const refuse = (key: string, why: string): never =>
+        blame(source, site, { path: ['vm', 'disks', at, key], why })
+      const image =
+        images.get(name) ?? (await findImage(world, name, earlier.get(name), (why) => refuse('image', why)))
+      images.set(name, image)
+      if (sizeMiB * MIB < image.bytes)
+        refuse('sizeMiB', `is less than the ${Math.ceil(image.bytes / MIB)} MiB of image ${name}`)
+    }
+  }
+  const { sites: _, ...template } = plain(source.value as Record<string, unknown>)
+  const draft = {
+    fleet,
+    project,
+    template,
+    images: Object.fromEntries(images),
+    sites: Object.fromEntries(sites.map(({ name, values }) => [name, { values }])),
+  }
+  for (const site of sites)
+    for (const revision of [stable ?? [], candidate ?? []].flat()) {
+      const before = termsOf(revision, site.name)
+      const harm = before.ok ? harmToDisks(before.value, must(termsOf(draft, site.name))) : undefined
+      if (harm !== undefined) blame(source, site, harm)
+    }
+  return draft
+}
+
+/** @param earlier What the name meant in the last revision. The fleet keeps that image, also when its site is cut off or has removed the name. */
+async function findImage(
+  { session }: World,
+  name: string,
+  earlier: FleetImage | undefined,
+  refuse: (why: string) => never,
+): Promise<FleetImage> {
+  try {
+    const { bytes, dataBytes, image } = await session.get('image.search', { name }, ANSWER_MS)
+    return { image, bytes, dataBytes }
+  } catch (error) {
+    const { code } = failureOf(error)
+    if (code === 'AMBIGUOUS') return refuse((error as Error).message)
+    if (code !== 'NOT_FOUND' && !isAway(error)) throw error
+    return earlier ?? refuse(`no site ${isAway(error) ? 'that answers ' : ''}has the image ${name}`)
+  }
+}
+
+/** The last revision that came from files, if it is no longer in force and the draft is the same: a nightly `apply` must not bring it back. */
+async function undoneRevision(
+  { session }: World,
+  draft: Draft,
+  current: Revision | undefined,
+): Promise<number | undefined> {
+  const history = await session.get('fleet.history', { name: draft.fleet })
+  const last = Math.max(
+    0,
+    ...history.flatMap(({ restores, revision }) => (restores === null ? revision : [])),
+  )
+  if (last === 0 || last === current?.number || changesSince(current, draft).length === 0) return undefined
+  return changesSince((await fetchRevision(session, draft.fleet, last)).revision, draft).length === 0
+    ? last
+    : undefined
+}
+
+async function sealedRows(
+  { seal, session }: World,
+  { project, sites, source }: Written,
+): Promise<Draft['sites']> {
+  const folder = resolve(session.io.cwd, source.folder)
+  const rows = new Map<string, SiteRow>()
+  for (const {
+    name,
+    rendered: { secrets, spec },
+    values,
+  } of sites) {
+    const sealed = await seal({
+      site: name,
+      project,
+      secrets,
+      folder,
+      userData: spec.cloudInit?.userData ?? '',
+    }).catch((error: Error) => {
+      if (failureOf(error).code !== 'USAGE') throw error
+      return mistake(source, ['secrets'], error.message)
+    })
+    rows.set(name, { values, ...(sealed !== undefined && { sealed }) })
+  }
+  return Object.fromEntries(rows)
+}
+
+function wavesOf({ number, pruned, sites, waves }: Revision): string[] {
+  if (waves === 0) return [`revision ${number} needs no waves`]
+  const all = Object.entries({ ...sites, ...pruned })
+  return Array.from(
+    { length: waves },
+    (_, at) =>
+      `revision ${number}, wave ${at + 1}: ${listed(all.flatMap(([site, { wave }]) => (wave === at + 1 ? site : [])))}`,
+  )
+}

@@ -1,0 +1,40 @@
+/** The kinds of documents, in the order in which `apply` makes them. */
+import { nearest } from '../../config/yaml.ts'
+import { isMap } from '../../vm/changed-spec.ts'
+import { mistake, type Source } from './documents.ts'
+import { FLEET } from './fleet.ts'
+import type { Kind } from './kind.ts'
+import { NETWORK } from './network.ts'
+import { POLICY } from './policy.ts'
+import { PROJECT } from './project.ts'
+import { VM } from './vm.ts'
+
+export const KINDS = {
+  project: PROJECT,
+  network: NETWORK,
+  policy: POLICY,
+  vm: VM,
+  fleet: FLEET,
+} satisfies Record<string, Kind>
+export type KindName = keyof typeof KINDS
+export const KIND_NAMES = Object.keys(KINDS) as KindName[]
+
+/** A document has its name under the key of its kind. It may also have the key of an earlier kind, as a fleet has `vm` and `project`. */
+export function kindOf(source: Source): KindName {
+  const value = isMap(source.value) ? source.value : {}
+  if (isMap(value['vm'])) return 'fleet'
+  // A spec for `vm create -f`.
+  if ('disks' in value && !('fleet' in value)) return 'vm'
+  const [first = ''] = Object.keys(value)
+  const near = nearest(first, KIND_NAMES)
+  return (
+    KIND_NAMES.findLast((kind) => kind in value) ??
+    mistake(
+      source,
+      first === '' ? [] : [first],
+      near === undefined
+        ? `a document has its name under one of the keys ${KIND_NAMES.join(', ')}`
+        : `unknown key; did you mean ${near}?`,
+    )
+  )
+}

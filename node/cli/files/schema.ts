@@ -1,0 +1,50 @@
+/** JSON Schema of the documents, for editors. It is made from the schemas that read them, and widened by what people may write. */
+import { z } from 'zod'
+import { SPEC_ALIASES } from '../../vm/spec-size.ts'
+import { KIND_NAMES, type KindName, KINDS } from './kinds.ts'
+
+type Schema = z.core.JSONSchema.JSONSchema
+
+const PLACEHOLDER: Schema = { type: 'string', pattern: String.raw`\$\{site\.` }
+
+/** As the reader has it. Draft 7 is the one that all editors know. */
+export const keysOf = (kind: KindName): Schema =>
+  z.toJSONSchema(KINDS[kind].schema, { io: 'input', target: 'draft-7' })
+
+export function jsonSchemaOf(kind: KindName | undefined): Schema {
+  const of = (name: KindName): Schema => {
+    const { $schema: _, ...keys } = keysOf(name)
+    return { title: `Godwit ${name}`, ...widened(keys, name === 'fleet') }
+  }
+  return {
+    $schema: 'http://json-schema.org/draft-07/schema#',
+    ...(kind === undefined ? { anyOf: KIND_NAMES.map(of) } : of(kind)),
+  }
+}
+
+function widened(schema: Schema, isTemplate: boolean, key = ''): Schema {
+  const { additionalProperties: others, description, items, properties, type } = schema
+  const inner = (each: unknown, name?: string): Schema => widened(each as Schema, isTemplate, name)
+  const sizes = Object.entries(SPEC_ALIASES)
+    .filter(([, stored]) => properties?.[stored] !== undefined)
+    .map(([alias]) => [alias, { type: ['string', 'integer'], description: 'a size with its unit: 2GiB' }])
+  const wide = {
+    ...schema,
+    // `port: 80` is read as it was typed.
+    ...(type === 'string' && { type: ['string', 'number', 'boolean'] }),
+    ...(items !== undefined && { items: inner(items) }),
+    ...(typeof others === 'object' && { additionalProperties: inner(others) }),
+    ...(properties && {
+      properties: Object.fromEntries([
+        ...sizes,
+        ...Object.entries(properties).map(([name, each]) => [name, inner(each, name)]),
+      ]),
+    }),
+  } as Schema
+  const either = (...forms: Schema[]): Schema => ({
+    ...(description && { description }),
+    anyOf: [...forms, PLACEHOLDER],
+  })
+  if (key === 'count') return either(wide, properties?.['min'] as Schema)
+  return isTemplate && type !== 'object' && type !== 'array' ? either(wide) : wide
+}

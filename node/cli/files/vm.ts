@@ -1,0 +1,345 @@
+/** The document of a VM: a spec, and where it is created. What is applied to an existing one: node/vm/applied-spec.ts. */
+import { resolve } from 'node:path'
+import { z } from 'zod'
+import { failureOf, GodwitError } from '../../../protocols/errors.ts'
+import { checkValue } from '../../config/yaml.ts'
+import type { Answer } from '../../rpc/operations.ts'
+import { appliedOf, compareSpecs, isAppliedFor, leavesOutDisk, markOf } from '../../vm/applied-spec.ts'
+import { patchOf } from '../commands/vm-edit.ts'
+import { secretNamesIn, splitSealed, withSealed } from '../../vm/sealed-user-data.ts'
+import { fillSecrets } from '../../vm/secret-filling.ts'
+import { secretSources } from '../../vm/secret-sources.ts'
+import { digestOf } from '../../vm/spec-digest.ts'
+import { withSizeAlias } from '../../vm/spec-size.ts'
+import { writtenSpec } from '../../vm/spec-text.ts'
+import { type NewSpec, unplaced, vmName } from '../../vm/spec.ts'
+import { isWithheld } from '../../vm/withheld-user-data.ts'
+import { unlessOlder } from '../failures.ts'
+import { withImages } from '../missing-images.ts'
+import { untilRunning } from '../start-wait.ts'
+import { checked, mistake, type Source } from './documents.ts'
+import { fleetAt } from './fleet-differences.ts'
+import {
+  ANSWER_MS,
+  differences,
+  exists,
+  isAway,
+  isDenied,
+  type Kind,
+  needs,
+  needsSite,
+  type Plan,
+  plain,
+  rehearse,
+  unfinished,
+  type World,
+} from './kind.ts'
+
+const keys = z.strictObject({
+  vm: vmName.optional().describe('its name; a spec for `vm create -f` has it under `name`'),
+  site: z
+    .string()
+    .optional()
+    .describe("when absent it is looked for at all sites, and created at this peer's"),
+  host: z.string().optional().describe('the host on which it is created'),
+  start: z.boolean().default(true).describe('whether it starts when it is created'),
+  secrets: secretSources.default({}),
+  ...unplaced.omit({ removedDisks: true }).partial({ name: true }).shape,
+})
+const schema = withSizeAlias('memory', keys)
+
+type Written = Pick<z.output<typeof keys>, 'host' | 'secrets' | 'site' | 'start'> & {
+  readonly source: Source
+  readonly spec: NewSpec
+}
+type Shown = Answer<'vm.show'>
+
+export const VM: Kind = {
+  schema,
+  read(source) {
+    const { applied: _, host, name, secrets, site, start, vm = name, ...rest } = checked(source, schema)
+    if (vm === undefined || vm !== (name ?? vm))
+      mistake(source, ['vm'], vm === undefined ? 'is missing' : `differs from the name ${name}`)
+    const read = checkValue(writtenSpec, { ...rest, name: vm })
+    const spec = 'why' in read ? mistake(source, read.path, read.why) : plain(read.value)
+    const userData = spec.cloudInit?.userData ?? ''
+    const filled =
+      secretNamesIn(userData).length > 0 &&
+      fillSecrets(userData, new Map(Object.keys(secrets).map((each) => [each, ''])))
+    if (filled && 'why' in filled) mistake(source, ['cloudInit', 'userData'], filled.why)
+    const after = spec.dependsOn.flatMap((other) => [other, inSite(site, other)])
+    return {
+      name: inSite(site, vm),
+      after,
+      plan: (world) => plan(world, { host, secrets, site, source, spec, start }),
+    }
+  },
+}
+
+const inSite = (site: string | undefined, name: string): string =>
+  site === undefined ? name : `${site}/${name}`
+
+async function plan(world: World, written: Written): Promise<Plan> {
+  const { site, source, spec } = written
+  if (site !== undefined) needsSite(world, source, ['site'], site)
+  await needs(world, source, ['project'], 'project', spec.project)
+  for (const [at, { network }] of spec.nics.entries())
+    await needs(world, source, ['nics', at, 'network'], 'network', network)
+  const shown = (await show(world, site, spec.name)) ?? (await movedAway(world, written))
+  const own = world.sites.find(({ self }) => self)?.name ?? ''
+  const home = shown?.vm.site ?? site ?? own
+  if (site === undefined && home !== own && shown?.spec.applied === undefined)
+    mistake(
+      source,
+      ['site'],
+      `is missing, and ${home} has a VM ${spec.name} that no file has made: write ${home} for that one, or ${own} for a new one`,
+    )
+  if (site === undefined && world.declares('vm', inSite(home, spec.name)))
+    mistake(source, ['site'], `is missing, and another document describes ${home}/${spec.name}`)
+  const fleet = shown && (await fleetOf(world, shown))
+  if (fleet !== undefined)
+    mistake(source, ['vm'], `belongs to a fleet, until godwit fleet release ${fleet} --site ${home}`)
+  const planned = (applied: NewSpec['applied']): Promise<Plan> =>
+    shown === undefined ? create(world, written, home, applied) : update(world, written, shown, applied)
+  try {
+    return await planned(appliedOf(spec, site))
+  } catch (error) {
+    // A site of an older version keeps no record.
+    const failure = failureOf(error)
+    if (
+      !['FEATURE_OFF', 'UNSUPPORTED'].includes(failure.code) &&
+      !(failure.code === 'USAGE' && failure.why.includes('applied'))
+    )
+      throw error
+    return planned(undefined)
+  }
+}
+
+async function show({ session }: World, site: string | undefined, name: string): Promise<Shown | undefined> {
+  try {
+    const named = await session.get('vm.show', { name: inSite(site, name) }, ANSWER_MS)
+    // Under the site that it has left, a VM is shown as its move has recorded it.
+    const shown =
+      named.vm.state === 'moving' ? await session.get('vm.show', { name: named.vm.id }, ANSWER_MS) : named
+    // The name may be the beginning of an id.
+    return shown.vm.name === name && shown.vm.site === (site ?? shown.vm.site) ? shown : undefined
+  } catch (error) {
+    const failure = failureOf(error)
+    if (failure.code !== 'NOT_FOUND') throw error
+    if (site === undefined || failure.silent === undefined) return undefined
+    throw new GodwitError({ code: 'PEER_UNREACHABLE', peer: `site ${site}`, afterMs: 0 })
+  }
+}
+
+async function fleetOf(world: World, { vm }: Shown): Promise<string | undefined> {
+  for (const { name } of (await unlessOlder(world.list('fleet.list'))) ?? []) {
+    if (name !== vm.name && name !== vm.name.replace(/-\d+$/, '')) continue
+    const there = await fleetAt(world.session, name, vm.site)
+    if (there?.vms.some(({ id }) => id === vm.id)) return name
+  }
+  return undefined
+}
+
+/** A VM that was moved to another site must not be made a second time. */
+async function movedAway(world: World, { site, spec: { name } }: Written): Promise<Shown | undefined> {
+  if (site === undefined) return undefined
+  // The id of a VM begins with that of the site that created it.
+  const home = world.sites.find((each) => each.name === site)?.id ?? ''
+  for (const vm of await world.list('vm.list')) {
+    if (vm.name !== name || world.declares('vm', inSite(vm.site, name))) continue
+    const shown = await show(world, vm.site, name).catch((error: unknown) => {
+      if (vm.id.startsWith(home) || !isAway(error)) throw error
+    })
+    if (shown && isAppliedFor(shown.spec, site)) return shown
+  }
+  return undefined
+}
+
+async function create(
+  world: World,
+  written: Written,
+  site: string,
+  applied: NewSpec['applied'],
+): Promise<Plan> {
+  const { session } = world
+  const {
+    host,
+    secrets,
+    source,
+    spec: { cloudInit, ...rest },
+    start,
+  } = written
+  const { name, project = 'default' } = rest
+  const folder = resolve(session.io.cwd, source.folder)
+  const sealed =
+    cloudInit && (await world.seal({ site, project, secrets, folder, userData: cloudInit.userData }))
+  const spec = {
+    ...rest,
+    applied,
+    cloudInit:
+      sealed === undefined
+        ? cloudInit
+        : { ...cloudInit, userData: withSealed(cloudInit?.userData ?? '', sealed) },
+  }
+  const order = { site, host, start }
+  await dryRun(world, written, async () =>
+    session
+      .get(
+        'vm.create',
+        { ...order, spec: { ...spec, ...(await withoutFuture(world, written)) }, dryRun: true },
+        ANSWER_MS,
+      )
+      .catch(async (error: unknown) => {
+        const failure = failureOf(error)
+        if (failure.code !== 'NOT_FOUND' || failure.what !== 'image') throw error
+        // One that another site has is downloaded.
+        await session.get('image.search', { name: failure.name }, ANSWER_MS)
+      }),
+  )
+  let id = ''
+  return {
+    read: null,
+    isNew: true,
+    differences: differences({}, { site, cpus: rest.cpus, memoryMiB: rest.memoryMiB, disks: rest.disks }),
+    async apply() {
+      const created = await withImages(session, spec, (wanted) =>
+        session.get('vm.create', { ...order, spec: wanted }, ANSWER_MS),
+      )
+      id = typeof created === 'number' ? unfinished('its image was not downloaded') : created.id
+    },
+    settle: async () =>
+      start && untilRunning(session, inSite(site, id), name, session.io.nowMs() + session.timeoutMs),
+  }
+}
+
+async function update(
+  world: World,
+  written: Written,
+  shown: Shown,
+  record: NewSpec['applied'],
+): Promise<Plan> {
+  const { session } = world
+  const { site, source, spec, start } = written
+  const { spec: live, vm } = shown
+  const notes = await compareCloudInit(world, written, shown)
+  const { applied, keys: differing } = compareSpecs(live, spec, site, session.has('overwrite'))
+  const taken = differing.filter(({ kind }) => kind === 'change').map(({ key }) => key)
+  if (taken.includes('disks') && leavesOutDisk(live, spec))
+    mistake(
+      source,
+      ['disks'],
+      `${vm.name} has a disk that is not listed, and apply removes none: list it, or use godwit vm set --remove-disk`,
+    )
+  const next = {
+    ...live,
+    ...Object.fromEntries(taken.map((key) => [key, spec[key]])),
+    applied: record && applied,
+  }
+  const changes = patchOf(live, next)
+  if (differing.some(({ key, kind }) => kind !== 'change' && key !== 'disks'))
+    notes.push("apply --overwrite takes the file's values")
+  const isStopped = start && vm.wanted === 'stopped'
+  const found = {
+    read: [vm.id, vm.site, live, isStopped],
+    notes,
+    differences: [
+      ...differing.flatMap(({ key, kind }) => differences(live[key], spec[key], key, kind)),
+      ...differences(vm.site, site ?? vm.site, 'site', 'drift'),
+      ...(isStopped ? differences('stopped', 'running', 'state', 'drift') : []),
+    ],
+  }
+  if (Object.keys(changes).length === 0) return { ...found, apply: undefined }
+  const order = { name: inSite(vm.site, vm.id), changes, ifDigest: record && digestOf(live) }
+  const tried = await dryRun(world, written, () =>
+    session.get('vm.set', { ...order, dryRun: true }, ANSWER_MS),
+  )
+  if (taken.length === 0) notes.push('only its record of what the file says is written')
+  if (vm.state !== 'stopped' && tried?.atNextStart.length)
+    notes.push(
+      `${tried.atNextStart.join(', ')}: from its next start on; godwit vm restart ${vm.site}/${vm.name}`,
+    )
+  return { ...found, apply: () => session.get('vm.set', order, ANSWER_MS) }
+}
+
+/** @returns Notes. */
+async function compareCloudInit(
+  { session }: World,
+  { source, spec }: Written,
+  { spec: live, vm }: Shown,
+): Promise<string[]> {
+  if (spec.cloudInit === undefined) return []
+  const { userData: wanted } = spec.cloudInit
+  // Only the VM's own site may read it, and the question would wake a host.
+  const stored =
+    live.cloudInit && vm.hostState !== 'asleep'
+      ? await session
+          .get('vm.user-data', { name: inSite(vm.site, vm.id) }, ANSWER_MS)
+          .catch((error: unknown) => {
+            if (!isAway(error) && !isDenied(error)) throw error
+          })
+      : undefined
+  const mark = live.applied?.['userData']
+  const isSame =
+    isWithheld(spec) ||
+    (stored ? splitSealed(stored.userData).text === wanted : (mark ?? markOf(wanted)) === markOf(wanted))
+  const [first] = differences(
+    { ...live.cloudInit, userData: live.cloudInit && isSame },
+    { ...spec.cloudInit, userData: true },
+  )
+  if (first === undefined)
+    return stored || mark ? [] : ['its user data cannot be read from here, and was not compared']
+  return mistake(
+    source,
+    ['cloudInit', first.key],
+    `differs from that of ${vm.name}, which read it at its first boot: create another VM, or use a fleet`,
+  )
+}
+
+/** Keys for a dry run, without what these files have yet to make: the site would refuse before it has looked for a host. */
+async function withoutFuture(world: World, { site, spec }: Written): Promise<object> {
+  return {
+    dependsOn: spec.dependsOn.filter(
+      (name) => !world.declares('vm', inSite(site, name)) && !world.declares('vm', name),
+    ),
+    project: (await exists(world, 'project', spec.project)) ? spec.project : undefined,
+  }
+}
+
+/** Accepts a refusal that an earlier document removes. Others get the key that they are about. */
+async function dryRun<T>(
+  world: World,
+  { site, source, spec }: Written,
+  ask: () => Promise<T>,
+): Promise<T | undefined> {
+  const project = spec.project ?? 'default'
+  const quota = world.quotas.get(project)
+  const needed = {
+    cpus: spec.cpus,
+    memoryMiB: spec.memoryMiB,
+    diskMiB: spec.disks.reduce((sum, { sizeMiB = 0 }) => sum + sizeMiB, 0),
+  }
+  if (quota !== undefined && !(await exists(world, 'project', project)))
+    for (const key of ['cpus', 'memoryMiB', 'diskMiB'] as const)
+      if (needed[key] > (quota[key] ?? Infinity))
+        mistake(source, [key === 'diskMiB' ? 'disks' : key], `is more than the quota of project ${project}`)
+  try {
+    return await rehearse(world, ask())
+  } catch (error) {
+    const failure = failureOf(error)
+    const { message } = error as Error
+    if (
+      failure.code === 'OVER_QUOTA' &&
+      quota !== undefined &&
+      failure.used + failure.more <= (quota[failure.resource as keyof typeof quota] ?? Infinity)
+    )
+      return undefined
+    if (failure.code === 'USAGE' && message.startsWith('disk ')) mistake(source, ['disks'], message)
+    if (failure.code !== 'NOT_FOUND') throw error
+    const { name, what } = failure
+    if (world.declares(what, name) || world.declares(what, inSite(site, name))) return undefined
+    const disk = spec.disks.findIndex(({ image }) => image === name)
+    if (what === 'image' && disk >= 0) mistake(source, ['disks', disk, 'image'], message)
+    if (what === 'vm' && spec.dependsOn.includes(name)) mistake(source, ['dependsOn'], message)
+    throw error
+  }
+}

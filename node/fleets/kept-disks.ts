@@ -1,0 +1,34 @@
+/** What a revision may not do to the disks that an earlier one has given a site: all that would lose the data of a disk without `replace`. */
+import type { Mistake } from '../config/yaml.ts'
+import type { Terms } from './revision.ts'
+
+type Disks = Pick<Terms, 'replace' | 'spec'>
+
+export function harmToDisks(before: Disks, after: Disks): Mistake | undefined {
+  for (const [slot, old] of before.spec.disks.entries()) {
+    const disk = after.spec.disks[slot]
+    if (disk === undefined)
+      return {
+        path: ['vm', 'disks'],
+        why: `the VMs have ${before.spec.disks.length} disks, and apply removes none`,
+      }
+    const refuse = (key: string, why: string): Mistake => ({ path: ['vm', 'disks', slot, key], why })
+    if ((disk.media ?? 'disk') !== (old.media ?? 'disk'))
+      return refuse('media', 'cannot be changed: a new disk goes to the end of the list')
+    if (before.replace.includes(slot) && after.replace.includes(slot)) continue
+    const kept = "a disk that has been without `replace: true` holds the sites' data"
+    if (after.replace.includes(slot))
+      return refuse(
+        'replace',
+        `${kept}, which an update would discard. A new disk goes to the end of the list; another system disk needs another fleet`,
+      )
+    if (disk.image !== old.image)
+      return refuse(
+        'image',
+        `${kept}, so it cannot get another image${old.image === undefined ? '' : ` than ${old.image}`}`,
+      )
+    if ((disk.sizeMiB ?? 0) < (old.sizeMiB ?? 0))
+      return refuse('sizeMiB', `${kept}, so it cannot shrink from ${old.sizeMiB} MiB`)
+  }
+  return undefined
+}

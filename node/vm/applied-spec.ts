@@ -1,0 +1,85 @@
+/**
+ * Tells what a file has changed from what was changed at the VM. The key `applied` of a spec holds a digest of each value that the file had at
+ * the last `apply`, unless that was the default. Where file and VM differ:
+ *
+ *   the VM has the value of that time      change     the file's value is applied
+ *   the file has it                        drift      the VM's value stays
+ *   neither has it                         conflict   the VM's value stays, and so does the record
+ */
+import { slotted } from './disk-slots.ts'
+import { digestOf } from './spec-digest.ts'
+import { type NewSpec, unplaced, type VmSpec } from './spec.ts'
+
+type Key = keyof NewSpec
+type Applied = Record<string, string>
+type Differing = { readonly key: Key; readonly kind: 'change' | 'drift' | 'conflict' }
+
+const KEYS = unplaced
+  .omit({ applied: true, cloudInit: true, name: true, removedDisks: true, version: true })
+  .keyof().options
+const DEFAULTS = unplaced.partial({ name: true, disks: true }).parse({})
+/** The site chooses them for a file that does not. */
+const CHOSEN: readonly Key[] = ['machine', 'cpuModel']
+
+/** An empty list or map is as good as none. */
+const short = (value: unknown): string =>
+  digestOf([
+    typeof value === 'object' && Object.values(value ?? {}).flat().length === 0 ? null : value,
+  ]).slice(0, 10)
+
+/** Every peer reads a spec, and a whole digest would confirm a guessed password. The length and eight bits show nearly every change. */
+export const markOf = (userData: string): string => `${userData.length}:${short(userData).slice(0, 2)}`
+
+export const appliedOf = (file: NewSpec, site: string | undefined): Applied =>
+  Object.fromEntries([
+    ...(site === undefined ? [] : [['site', short([site, file.name])]]),
+    ...(file.cloudInit === undefined ? [] : [['userData', markOf(file.cloudInit.userData)]]),
+    ...KEYS.flatMap((key) => (short(file[key]) === short(DEFAULTS[key]) ? [] : [[key, short(file[key])]])),
+  ]) as Applied
+
+export const isAppliedFor = ({ applied, name }: VmSpec, site: string): boolean =>
+  applied?.['site'] === short([site, name])
+
+/** `applied`: the record after the changes. */
+export function compareSpecs(
+  shown: VmSpec,
+  file: NewSpec,
+  site: string | undefined,
+  overwrites: boolean,
+): { keys: Differing[]; applied: Applied } {
+  const live = { ...shown, machine: shown.machine ?? 1 }
+  const applied = appliedOf(file, site)
+  const keys = KEYS.flatMap((key): Differing[] => {
+    const [present, wanted] = [short(live[key]), short(file[key])]
+    if (key === 'disks' ? hasDisks(live, file) : present === wanted) return []
+    if (CHOSEN.includes(key) && file[key] === undefined) return []
+    const before = live.applied?.[key] ?? (CHOSEN.includes(key) ? present : short(DEFAULTS[key]))
+    // Disks only grow and are added, so a change undoes nothing, and there is nothing to overwrite.
+    if (key === 'disks') return [{ key, kind: before === wanted ? 'drift' : 'change' }]
+    if (overwrites || before === present) return [{ key, kind: 'change' }]
+    if (before === wanted) return [{ key, kind: 'drift' }]
+    if (live.applied?.[key] === undefined) delete applied[key]
+    else applied[key] = before
+    return [{ key, kind: 'conflict' }]
+  })
+  return { keys, applied }
+}
+
+/** A disk may have the size of its image written out, and an image of another site has lost the site in its name. */
+const hasDisks = (live: VmSpec, { disks }: NewSpec): boolean =>
+  disks.length === live.disks.length &&
+  slotted(live).every(({ image, media = 'disk', sizeMiB, slot }, at) => {
+    const disk = { sizeMiB, slot, media: 'disk', ...disks[at] }
+    return (
+      disk.sizeMiB === sizeMiB &&
+      disk.slot === slot &&
+      disk.media === media &&
+      disk.image?.split('/').at(-1) === image?.split('/').at(-1)
+    )
+  })
+
+/** Whether `vm set` would remove a disk (changed-disks.ts). */
+export const leavesOutDisk = (live: VmSpec, { disks }: NewSpec): boolean =>
+  disks.every(({ slot }) => slot === undefined)
+    ? disks.length < live.disks.length
+    : slotted(live).some(({ slot }) => disks.every((disk) => disk.slot !== slot))

@@ -1,0 +1,89 @@
+/** The examples of the pages on files and fleets, typed at a follower of real peers; then a site that is down, and one of an older version. */
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { dirname, join } from 'node:path'
+import test, { type ExecutionContext } from 'ava'
+import type { GroupView } from '../../node/rpc/views.ts'
+import { FLEETS } from '../../protocols/features.ts'
+import { commandsOf, withoutComment } from '../docs/page-commands.ts'
+import { importGuest } from '../e2e/guests.ts'
+import { Mesh, type Peer, until } from '../e2e/support.ts'
+import { launcherOf, SECOND } from '../upgrade/released.ts'
+
+const PAGES = ['docs/operations/files.md', 'docs/operations/fleets.md']
+const HOST = { driver: 'tcg', memoryMiB: 4_096 } as const
+
+function open(t: ExecutionContext) {
+  t.timeout(900_000)
+  const mesh = new Mesh()
+  t.teardown(() => mesh.close())
+  const write = (path: string, text: string): void => {
+    mkdirSync(dirname(join(mesh.folder, path)), { recursive: true })
+    writeFileSync(join(mesh.folder, path), text)
+  }
+  const type = async (peer: Peer, line: string, exit = 0): Promise<string> => {
+    const [command = '', file] = line.split(' > ')
+    const words = command.replace(/(-f|--template) /, `$1 ${mesh.folder}/`).split(' ')
+    const { code, err, out } = await mesh.godwit(peer, words, { limitMs: 300_000 })
+    if (file === undefined) t.log(`$ godwit ${line}\n${err}${out}`)
+    else write(file, out)
+    t.is(code, exit)
+    return out + err
+  }
+  return { mesh, type, write }
+}
+
+test.serial('the examples work as they stand', async (t) => {
+  const { mesh, type, write } = open(t)
+  const [quay, heron, mast] = [
+    await mesh.peer('quay', 'harbour', HOST),
+    await mesh.peer('heron', 'harbour', HOST),
+    await mesh.peer('mast', 'hill', HOST),
+  ]
+  await mesh.form(quay, heron, mast)
+  await importGuest(mesh, quay, 'debian-12')
+  for (const peer of [heron, mast])
+    await until('the features of this version', async () =>
+      (await mesh.ask<GroupView[]>(peer, 'raft.list')).every(({ level }) => level >= FLEETS),
+    )
+  for (const page of PAGES) {
+    const text = readFileSync(join(import.meta.dirname, '../..', page), 'utf8')
+    for (const [, path = '', content = ''] of text.matchAll(
+      /(?:Write|spreadsheet as) `(.*?)`.*?```\w+\n(.*?)```/gs,
+    ))
+      write(path, content)
+    for (const command of commandsOf(page))
+      await type(heron, withoutComment(command.text).replace('godwit ', ''))
+  }
+  for (const folder of ['mesh', 'shops']) await type(mast, `diff -f ${folder} --detailed-exitcode`)
+  await type(mast, 'vm set hill/till --cpus 2')
+  t.regex(await type(heron, 'diff -f shops --detailed-exitcode', 20), /drift at hill: cpus is 2/)
+
+  await mesh.end(mast, 'SIGTERM')
+  write(
+    'shops/more.yaml',
+    'policy: harbour\neven: true\n---\nvm: db\nsite: hill\nmemory: 32\ndisks: [{ image: debian-12 }]',
+  )
+  t.regex(await type(heron, 'apply -f shops', 7), /policy harbour: updated.*vm hill\/db: unreachable/s)
+  await mesh.up(mast)
+  await until('its leader', async () =>
+    (await mesh.ask<GroupView[]>(mast, 'raft.list')).every(({ leader }) => leader !== ''),
+  )
+  t.regex(await type(mast, 'apply -f shops'), /1 created/)
+  t.regex(await type(heron, 'apply -f shops'), /3 unchanged/)
+})
+
+test.serial('a site with a released peer takes VMs from files, without a record', async (t) => {
+  const { mesh, type, write } = open(t)
+  const old = await mesh.peer('old', 'harbour', { ...HOST, launcher: launcherOf(SECOND) })
+  const quay = await mesh.peer('quay', 'harbour', HOST)
+  await mesh.form(old, quay)
+  await importGuest(mesh, quay, 'guest')
+  const web = (memory: number): void =>
+    write('web.yaml', `vm: web\nmemory: ${memory}\ndisks: [{ image: guest }]`)
+  web(32)
+  await type(quay, 'apply -f web.yaml')
+  t.regex(await type(quay, 'apply -f web.yaml'), /^1 unchanged/)
+  web(48)
+  await type(quay, 'apply -f web.yaml', 7)
+  t.regex(await type(quay, 'apply -f web.yaml --overwrite'), /32 -> 48/)
+})
