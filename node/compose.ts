@@ -18,6 +18,7 @@ import { SharedAnswers } from './api/shared-answers.ts'
 import { loadMetrics } from './api/load-metrics.ts'
 import { type Loads, loadOfMesh, ownLoad } from './api/load.ts'
 import { metricValues } from './api/metric-values.ts'
+import { fleetsOf } from './state/mesh-fleets.ts'
 import { Alerts } from './alerts/alerts.ts'
 import type { NodeConfig } from './config/node-config.ts'
 import { FolderBinding } from './data-folder/binding.ts'
@@ -100,6 +101,7 @@ export class Node {
       this.#siteFleets.update()
       this.#balance.update()
       this.#rollouts.update()
+      this.#traceFleets()
       this.#projects.update()
       this.#plans.update()
       this.#queue.update()
@@ -223,6 +225,7 @@ export class Node {
     this.#queue = new QueueRunner(this.context)
     this.#sleep = new SleepWatch(this.context)
     this.#pool = new PoolKeeper(this.context)
+    ports.events.watch((entry) => ports.spans?.sawEvent(entry, (job) => jobs.get(job)?.startedAt))
     this.#alerts = alertsOf(this.context)
     this.#siteFleets = new SiteFleets(this.context)
     this.#balance = new BalanceLoop(this.context)
@@ -292,7 +295,21 @@ export class Node {
 
   readonly follow: Follow = (query, follower) => followEvents(this.context, query, follower)
 
+  /** What a peer reads from its log at a start has been traced before. */
+  #traceFleets(): void {
+    const {
+      agreement: { mesh },
+      ports,
+    } = this.context
+    ports.spans?.sawFleets(
+      fleetsOf(mesh.state),
+      this.#state === 'ready' && mesh.role === 'leader',
+      ports.clock.wallMs(),
+    )
+  }
+
   #becomeReady(): void {
+    this.#traceFleets()
     this.#state = 'ready'
     this.#alerts.start()
     this.#siteFleets.update()

@@ -112,6 +112,11 @@ async function openAll(
   const events = eventLog({ clock, journal, log })
   const note = (text: string): void => events.record('host-note', { peer: identity.peerName, text })
   const alertTargets = await targetsOf(config.alerts)
+  const traces =
+    config.traces.endpoint === 'off'
+      ? undefined
+      : (await import('./traces/collector.ts')).openTraces(config.traces, identity, note)
+  if (traces !== undefined) closers.push(traces.close)
   const history = await historyIn(folder('history'), note)
   if (history !== undefined) closers.push(() => history.close())
   // A crash may have left files there.
@@ -212,6 +217,7 @@ async function openAll(
     power: hostSwitch(config.sleep),
     host: procFacts({ folder: config.dataDir }),
     vitals: vitalsOf(),
+    ...(traces && { spans: traces.spans }),
     ...(alertTargets.length > 0 && { alertTargets }),
     ...(config.placement.command.length > 0 && {
       placementProgram: placementProgram(config.placement.command),

@@ -13,6 +13,7 @@ import type { HistoryStore } from '../storage/history-store.ts'
 import type { Store } from '../storage/store.ts'
 import type { PlacementProgram } from './placement/policy/program.ts'
 import type { AlertTarget } from './alerts/target.ts'
+import type { Spans } from './traces/spans.ts'
 import type { MarkPort } from './data-folder/binding.ts'
 import type { EventLog } from './events/event-log.ts'
 import type { GuestAccess } from './guest-access/guest-access.ts'
@@ -70,6 +71,8 @@ export type Ports = {
   readonly vitals: () => Vitals
   /** Where alerts are sent. Absent: the configuration names no webhook and no program. */
   readonly alertTargets?: readonly AlertTarget[]
+  /** Absent: the configuration has no `traces.endpoint`. */
+  readonly spans?: Spans
   /** Absent: the configuration has no `placement.command`. */
   readonly placementProgram?: PlacementProgram
   /** A fresh secret of 32 bytes, and the SHA-256 of one in hex. The code of `keys` is loaded at its first use. */

@@ -2,7 +2,7 @@
 
 /** `key` alone, or a name that ends in one of these: `joinToken`, `tls.privateKey`, `DB_PASSWORD`. The URLs of alert targets are secrets, too. */
 const SECRET =
-  /^key$|(^|\.)(slack|discord|ntfy|gotify|mailServer)$|(token|secret|password|passwd|passphrase|credentials?|webhook|(private|api|access)[_-]?key|user-?data)$/i
+  /^key$|(^|\.)(slack|discord|ntfy|gotify|mailServer|headers)$|(token|secret|password|passwd|passphrase|credentials?|webhook|(private|api|access)[_-]?key|user-?data)$/i
 
 /** Bounds the recursion, also for values that contain themselves. */
 const DEPTH_MAX = 16
@@ -29,5 +29,6 @@ const isSecret = (name: string, value: unknown): boolean =>
   SECRET.test(name) &&
   (typeof value === 'string' || typeof value === 'object') &&
   value !== null &&
+  !(Array.isArray(value) && value.length === 0) &&
   value !== '' &&
   value !== 'off'

@@ -22,6 +22,7 @@ const LISTED: Readonly<Record<string, string>> = {
   'alerts-mail-to': ' <address>',
   'placement-command': ' <word>',
   'alerts-command': ' <word>',
+  'traces-headers': ' <name=value>',
   'http-host': ' <name>',
 }
 

@@ -423,6 +423,19 @@ const ROWS = [
     otherwise: '300',
   },
   {
+    key: 'traces.endpoint',
+    kind: 'text',
+    summary:
+      'URL of an OpenTelemetry collector (OTLP over HTTP) that gets jobs and rollouts as traces, or off',
+    otherwise: 'off',
+  },
+  {
+    key: 'traces.headers',
+    kind: 'list',
+    summary: 'headers for that collector, as NAME=VALUE; keep a secret one in the file',
+    otherwise: 'none',
+  },
+  {
     key: 'log.level',
     kind: 'text',
     summary: 'detail of the log: debug, info, warn or error',

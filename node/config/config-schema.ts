@@ -122,7 +122,15 @@ export const SCHEMAS = {
   viewerGroup: unixGroup,
   viewerSocket: path,
   guestAccess: z.enum(['mesh', 'site']),
-  signers: listOf(z.array(z.string().refine(keyInLine, 'must be a public key as godwit signer create prints it: ssh-ed25519 AAAA...')).max(SIGNERS_MAX)),
+  signers: listOf(
+    z
+      .array(
+        z
+          .string()
+          .refine(keyInLine, 'must be a public key as godwit signer create prints it: ssh-ed25519 AAAA...'),
+      )
+      .max(SIGNERS_MAX),
+  ),
   name: z
     .string()
     .max(NAME_LENGTH_MAX)
@@ -231,6 +239,20 @@ export const SCHEMAS = {
   'sleep.interface': interfaceName,
   'sleep.wakeCommand': powerCommand,
   'sleep.timeoutSeconds': z.int().min(30).max(3_600),
+  'traces.endpoint': alertTarget(
+    (text) => isWebUrl(text) && !/[@?]/.test(text),
+    'a URL without login and query, http://HOST:4318',
+  ),
+  'traces.headers': listOf(
+    z
+      .array(
+        z
+          .string()
+          .max(4_096)
+          .regex(/^[\w-]+=[ -~]+$/, 'must be NAME=VALUE'),
+      )
+      .max(16),
+  ),
   'log.level': z.enum(['debug', 'info', 'warn', 'error']),
 } as const satisfies Record<Key, z.ZodType>
 

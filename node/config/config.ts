@@ -298,6 +298,8 @@ function complete(given: Partial<Values>, env: Environment, machine: Machine): C
     'sleep.interface': 'auto',
     'sleep.wakeCommand': [],
     'sleep.timeoutSeconds': 300,
+    'traces.endpoint': 'off',
+    'traces.headers': [],
     'log.level': 'info',
     ...given,
     ...((given.monthlyBudget ?? 'off') !== 'off' && { metered: true }),

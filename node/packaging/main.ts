@@ -7,6 +7,7 @@ import { mkdirSync, statSync } from 'node:fs'
 import { join, relative } from 'node:path'
 import { makeApplication } from './application.ts'
 import { DEBIAN_ARCH, makeDebianPackage } from './debian.ts'
+import { addDeclarations } from './declarations.ts'
 import { makeNpmPackage } from './npm.ts'
 import { type Arch, PROJECT } from './project.ts'
 
@@ -40,5 +41,6 @@ else {
 function application(archs: readonly Arch[]): string {
   const folder = join(into, 'app')
   makeApplication(folder, archs)
+  addDeclarations(folder)
   return folder
 }

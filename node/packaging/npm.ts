@@ -2,7 +2,7 @@
 import { cpSync, mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { manualPage } from './manual-page.ts'
-import { about, PROJECT, run, toJson } from './project.ts'
+import { about, PROJECT, readJson, run, toJson } from './project.ts'
 
 /**
  * @param application Its folder (application.ts).
@@ -14,13 +14,15 @@ export function makeNpmPackage(application: string, into: string): string {
   mkdirSync(root)
   // npm leaves out node_modules at the top of a package.
   cpSync(application, join(root, 'dist/app'), { recursive: true })
-  for (const file of ['LICENSE', 'README.md']) cpSync(join(PROJECT, file), join(root, file))
+  for (const file of ['LICENSE', 'README.md', 'docs/examples'])
+    cpSync(join(PROJECT, file), join(root, file), { recursive: true })
   writeFileSync(join(root, 'godwit.1'), manualPage())
   const manifest = {
     ...about(),
     type: 'module',
     os: ['linux'],
     bin: 'dist/app/node/godwit.js',
+    exports: readJson<{ exports: object }>(join(PROJECT, 'package.json')).exports,
     man: 'godwit.1',
   }
   writeFileSync(join(root, 'package.json'), toJson(manifest))

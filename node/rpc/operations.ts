@@ -79,6 +79,8 @@ type Rows = typeof rows & typeof PEER_QUESTIONS
 export type RequestName = keyof Rows
 /** As a handler gets them, with their defaults. */
 export type Params<M extends RequestName> = z.output<Rows[M]['params']>
+/** As a program gives them. */
+export type Given<M extends RequestName> = z.input<Rows[M]['params']>
 /** As a peer sends them. It may be asking itself, where nothing fills in defaults. */
 export type Asked<M extends RequestName> = Frozen<Params<M>>
 export type Answer<M extends RequestName> = z.output<Rows[M]['answer']>

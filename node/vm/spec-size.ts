@@ -8,8 +8,8 @@ import { z } from 'zod'
 export const SPEC_ALIASES = { memory: 'memoryMiB', size: 'sizeMiB' } as const
 
 /** Lets `schema` accept a size with a unit under `alias`, and stores it in MiB under the key that `schema` has for it. */
-export function withSizeAlias<S extends z.ZodType>(alias: keyof typeof SPEC_ALIASES, schema: S) {
-  return z.preprocess((value, context) => {
+export function withSizeAlias<A extends keyof typeof SPEC_ALIASES, S extends z.ZodType>(alias: A, schema: S) {
+  return z.preprocess<unknown, S, z.input<S> & { [K in A]?: string | number }>((value: unknown, context) => {
     if (typeof value !== 'object' || value === null || !Object.hasOwn(value, alias)) return value
     const { [alias]: written, ...rest } = value as Record<string, unknown>
     const key = SPEC_ALIASES[alias]

@@ -42,6 +42,23 @@ const newest = (pattern: string): string => {
   return join(PROJECT, files.at(-1) ?? '')
 }
 
+const TYPE_CHECK = [
+  ...'--noEmit --strict --module nodenext --types node --typeRoots'.split(' '),
+  join(PROJECT, 'node_modules/@types'),
+]
+/** Types that have become `any` would let these pass. */
+const MISTAKES = `import { Client } from 'godwit/client'
+const godwit = new Client()
+// @ts-expect-error
+await godwit.ask('vm.lost')
+// @ts-expect-error
+await godwit.ask('vm.show')
+// @ts-expect-error
+await godwit.ask('vm.create', { spec: { name: 'a', cpus: 'two', disks: [] } })
+// @ts-expect-error
+console.log((await godwit.ask('vm.list'))[0]?.colour)
+`
+
 /** Installs with npm, in a folder that sees only Node 24 and the system's programs. */
 async function installedByNpm(t: ExecutionContext, what: string, ...options: string[]): Promise<void> {
   t.timeout(TIMEOUT_MS)
@@ -82,8 +99,13 @@ mdns: false\nhttp: { listen: '127.0.0.1:${port + 3}' }\ndriver: tcg\n`,
       () => existsSync(socket) && /"ready": ?true/.test(godwit('status', '-o', 'json')),
     )
     await buildGuestImage(join(folder, 'guest.raw'), { bytes: 64 * MIB, randomBytes: 2 * MIB, seed: 1 })
-    godwit('image', 'import', 'guest', 'guest.raw')
-    godwit('vm', 'create', 'counter', '--image', 'guest', '--memory', '32MiB')
+    // Beside lib/node_modules a program finds the package.
+    const example = join(folder, 'lib/first-vm.mts')
+    copyFileSync(join(folder, 'lib/node_modules/godwit/docs/examples/first-vm.mts'), example)
+    t.is(call('node', example, 'counter', 'guest.raw'), 'harbour/counter is on quay\n')
+    t.throws(() => call('node', example, 'counter', 'guest.raw'), { message: /NAME_TAKEN: / })
+    writeFileSync(join(folder, 'lib/mistakes.mts'), MISTAKES)
+    call(join(PROJECT, 'node_modules/.bin/tsc'), ...TYPE_CHECK, example, 'lib/mistakes.mts')
     await until(
       'the guest to count',
       () => (heartbeats(godwit('vm', 'logs', 'counter').split('\n')).at(-1)?.count ?? 0) > 5,
