@@ -58,12 +58,15 @@ export class Cluster {
   readonly hosts: readonly SimHost[]
   /** Voters of the mesh's group and of the first site's. */
   readonly founders: readonly SimHost[]
+  /** Files that every host has, by path. */
+  readonly images: Map<string, SimGuestImage>
   readonly #random: Random
   /** Peers that have joined and run. */
   formed = 0
 
   constructor(world: World, { sites, cpus = 8, memoryMiB, images, network, founders = 1 }: ClusterTerms) {
     this.world = world
+    this.images = new Map(images)
     this.network = new SimNetwork(world, network)
     this.#random = world.random('cluster')
     const hosts: SimHost[] = []
@@ -80,7 +83,7 @@ export class Cluster {
           ...(site.uplink !== undefined && { uplink: site.uplink }),
           ...(site.metered === true && { metered: true }),
         }
-        hosts.push(new SimHost(world, this.network, terms, images))
+        hosts.push(new SimHost(world, this.network, terms, this.images))
       }
     }
     this.hosts = hosts

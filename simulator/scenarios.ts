@@ -4,6 +4,7 @@ import { leases } from './leases/scenario.ts'
 import type { Scenario } from './scenario.ts'
 import { diskFull } from './scenarios/disk-full.ts'
 import { failover } from './scenarios/failover.ts'
+import { fleets } from './scenarios/fleets.ts'
 import { follow } from './scenarios/follow.ts'
 import { links } from './scenarios/links.ts'
 import { live } from './scenarios/live.ts'
@@ -32,6 +33,7 @@ export const SCENARIOS: readonly Scenario[] = [
   restore,
   operators,
   addresses,
+  fleets,
   quiet,
   sleep,
   scale,

@@ -8,6 +8,7 @@ import { IDLE } from './questions/idle.ts'
 import { IMAGE_TO_ALL } from './questions/image-to-all.ts'
 import { POWER_RETURN } from './questions/power-return.ts'
 import { ROLLING_RESTART } from './questions/rolling-restart.ts'
+import { ROLLOUT } from './questions/rollout.ts'
 import { SITE_LOSS } from './questions/site-loss.ts'
 
 export const QUESTIONS: readonly Question[] = [
@@ -18,6 +19,7 @@ export const QUESTIONS: readonly Question[] = [
   FAILOVER,
   SITE_LOSS,
   ROLLING_RESTART,
+  ROLLOUT,
   BALANCE,
   EVENTS,
 ]

@@ -1,0 +1,29 @@
+/** The disk on which a guest has counted stays, with that count, whether the guest runs or not. Unlike guests.ts it excuses no restore. */
+import type { VmId } from '../../protocols/ids.ts'
+import { COUNTER_CHUNK, countOf } from '../guest.ts'
+import type { SimHost } from '../host.ts'
+import { Violation } from '../scenario.ts'
+
+export class DataDisks {
+  readonly #seen = new Map<VmId, { readonly host: SimHost; readonly name: string; readonly count: number }>()
+
+  /** @throws Violation */
+  check(hosts: readonly SimHost[], mayBeDeleted: (site: string, vm: string) => boolean): void {
+    for (const [vm, { count, host, name }] of this.#seen) {
+      const found = countAt(host, vm)
+      if (found >= count || (!host.disks.has(vm) && mayBeDeleted(host.terms.site, name))) continue
+      throw new Violation(
+        'data disk',
+        `${name} on ${host.terms.name} had counted to ${count}, and its disk has ${found}`,
+      )
+    }
+    for (const host of hosts)
+      for (const [vm, { machine }] of host.hypervisor.host.guests) {
+        const count = Math.max(countAt(host, vm), this.#seen.get(vm)?.count ?? 0)
+        this.#seen.set(vm, { host, name: machine.name, count })
+      }
+  }
+}
+
+const countAt = ({ disks, hypervisor }: SimHost, vm: VmId): number =>
+  Math.max(hypervisor.countOf(vm), countOf(disks.readChunk(vm, COUNTER_CHUNK)))

@@ -1,0 +1,106 @@
+/**
+ * What a site promises its staff, checked at each entry of its log: their changes stay, their project does not exceed its quota, and a
+ * queued command is carried out once. It reads only the VMs, and nothing of what fleets, quotas and the queue keep for themselves.
+ */
+import type { SiteVm } from '../../node/state/site.ts'
+import { agreedSpec } from '../../node/state/vm-spec.ts'
+import type { SimHost } from '../host.ts'
+import { Violation } from '../scenario.ts'
+
+export type Aspect = keyof typeof ASPECTS
+const ASPECTS = {
+  memory: (vm?: SiteVm) => vm && agreedSpec(vm).memoryMiB,
+  power: (vm?: SiteVm) => vm?.wanted,
+  presence: (vm?: SiteVm) => vm !== undefined,
+}
+
+type Change = {
+  readonly vm: string
+  readonly aspect: Aspect
+  acknowledged: unknown
+  /** Asked for without an answer, so they may take effect at any time. */
+  readonly open: unknown[]
+}
+/** No other command gives this VM that memory. */
+export type QueuedEffect = {
+  readonly vm: string
+  readonly memoryMiB: number
+  times: number
+  readonly onSeen: () => void
+}
+
+export class FleetSite {
+  readonly name: string
+  readonly hosts: readonly SimHost[]
+  readonly queued = new Map<string, QueuedEffect>()
+  /** By name, at the newest entry that any of its hosts has applied. */
+  vms = new Map<string, SiteVm>()
+  readonly #quotaMiB: number
+  readonly #changes = new Map<string, Change>()
+  #index = 0
+
+  /** @param quotaMiB Of the project that all its VMs belong to. */
+  constructor(name: string, hosts: readonly SimHost[], quotaMiB: number) {
+    this.name = name
+    this.hosts = hosts
+    this.#quotaMiB = quotaMiB
+  }
+
+  /** @returns To be called when it is acknowledged. `lasts`: the fleet may not undo it. */
+  asked(vm: string, aspect: Aspect, value: unknown, lasts: boolean): () => void {
+    const change = this.#changes.get(`${vm} ${aspect}`) ?? { vm, aspect, acknowledged: undefined, open: [] }
+    this.#changes.set(`${vm} ${aspect}`, change)
+    change.open.push(value)
+    const before = change.acknowledged
+    return () => {
+      // Of two commands that overlap, either may be the later one in the log.
+      if (change.acknowledged !== before) return
+      if (change.open.length === 1) change.open.pop()
+      change.acknowledged = lasts ? value : undefined
+    }
+  }
+
+  mayBeDeleted(vm: string): boolean {
+    return this.#changes.has(`${vm} presence`)
+  }
+
+  /** @throws Violation */
+  check(): void {
+    for (const { node } of this.hosts) {
+      const group = node?.context.agreement.site
+      if (group === undefined || group.appliedIndex <= this.#index) continue
+      const [before, all] = [this.vms, Object.values(group.state.vms)]
+      this.#index = group.appliedIndex
+      this.vms = new Map(all.filter(({ deleting }) => !deleting).map((vm) => [vm.name, { ...vm }]))
+      const usedMiB = all.reduce((sum, vm) => sum + agreedSpec(vm).memoryMiB, 0)
+      if (usedMiB > this.#quotaMiB)
+        throw new Violation('quota', `the VMs of ${this.name} have ${usedMiB} of ${this.#quotaMiB} MiB`)
+      this.#checkChanges()
+      this.#checkQueued(before)
+    }
+  }
+
+  #checkChanges(): void {
+    for (const { acknowledged, aspect, open, vm } of this.#changes.values()) {
+      const found = ASPECTS[aspect](this.vms.get(vm))
+      if (acknowledged === undefined || found === acknowledged || open.includes(found)) continue
+      if (found === undefined && this.mayBeDeleted(vm)) continue
+      throw new Violation(
+        'local change',
+        `${aspect} of ${this.name}/${vm} was set to ${JSON.stringify(acknowledged)}, and is ${found}`,
+      )
+    }
+  }
+
+  #checkQueued(before: ReadonlyMap<string, SiteVm>): void {
+    for (const [job, effect] of this.queued) {
+      const [was, is] = [before, this.vms].map(
+        (vms) => ASPECTS.memory(vms.get(effect.vm)) === effect.memoryMiB,
+      )
+      if (was || !is) continue
+      if (++effect.times > 1)
+        throw new Violation('once', `job ${job} has changed ${this.name}/${effect.vm} twice`)
+      effect.onSeen()
+    }
+  }
+}
