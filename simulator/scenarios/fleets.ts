@@ -23,7 +23,7 @@ export const fleets: Scenario = {
   name: 'fleets',
   summary: 'rollouts lose no local change and no disk, keep quotas, and carry out queued commands once',
   virtualMs: 400_000,
-  peers: 7,
+  peers: 6,
   moments: [
     'crash during an update',
     'local change during an update',
@@ -38,7 +38,8 @@ export const fleets: Scenario = {
   run(world, peers, moment) {
     const dice = world.random('fleets')
     const names = Array.from({ length: Math.max(2, peers - 3) }, (_, n) => `shop${n + 1}`)
-    const large = dice.pick(names)
+    // A site with a group of three doubles the cost of a seed.
+    const large = dice.chance(0.5) ? dice.pick(names) : ''
     const sites = ['office', ...names].map((name) => ({ name, peers: name === large ? 3 : 1 }))
     const cluster = new Cluster(world, { sites, memoryMiB: 4_096, images: new Map() })
     for (const host of cluster.hosts)

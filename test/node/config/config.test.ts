@@ -47,6 +47,7 @@ test('the defaults are valid', async (t) => {
     mdns: true,
     raft: { vote: true, uplink: '' },
     torrent: { listen: 'off' },
+    traces: { endpoint: 'off', headers: [] },
     transfer: { limits: [], timeZone: '', yield: true },
     operatorGroup: '',
     operatorListen: ['/ip4/0.0.0.0/tcp/4713'],
