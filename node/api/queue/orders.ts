@@ -120,7 +120,7 @@ function create(
 }
 
 /** @throws GodwitError USAGE for what cannot be queued. */
-function commandOf({ method, params, project, vm }: Order): Command {
+export function commandOf({ method, params, project, vm }: Order): Command {
   const whole = method === 'vm.create' ? params : { ...params, name: vm }
   const command = { method, params: checked(OPERATIONS[method].params, whole) } as Command
   if (['dryRun', 'force', 'ifPluggable'].some((key) => params[key] === true))

@@ -9,6 +9,7 @@ import { fleetNamed } from '../../state/mesh-fleets.ts'
 import { covers } from '../../state/rights.ts'
 import * as cut from './answers.ts'
 import * as mesh from './mesh-checks.ts'
+import { ownQueue, queued } from './queue-checks.ts'
 import {
   type Check,
   demand,
@@ -118,7 +119,7 @@ export const RULES: readonly Rule[] = [
   ofVm(['vm.show', 'vm.explain', 'vm.user-data', 'vm.addresses', 'vm.logs'], [vm.vm]),
   ofVm(['vm.start', 'vm.stop', 'vm.restart', 'vm.reset', 'vm.pause', 'vm.resume'], [vm.vm]),
   ofVm(['vm.console', 'vm.screen', 'vm.exec', 'vm.forward'], [vm.vm]),
-  ofVm(['vm.plug', 'vm.delete', 'vm.snapshot', 'vm.export'], [vm.vm]),
+  ofVm(['vm.plug', 'vm.seal', 'vm.delete', 'vm.snapshot', 'vm.export'], [vm.vm]),
   ofVm(['vm.set'], [vm.changedVm]),
   ofVm(['vm.move'], [without('assigned'), vm.vm, vm.target]),
   ofVm(['vm.forecast', 'vm.rehearse'], [vm.vm, vm.target]),
@@ -128,6 +129,8 @@ export const RULES: readonly Rule[] = [
   ofVm(['point.contents', 'point.export', 'vm.files', 'vm.snapshot.delete'], [vm.point]),
   ofVm(['vm.restore'], [vm.restored]),
   ofVm(['vm.copy'], [vm.copied]),
+  ofVm(['queue.look'], [], ownQueue),
+  ofVm(['queue.add'], [queued]),
   ofVm(['job.show'], [], vm.ownJob),
   ofVm(['job.cancel'], [without('force'), vm.job]),
 

@@ -204,7 +204,8 @@ export function jobsIn(request: Request, all: readonly JobView[]): JobView[] {
   const { context, rights, started } = request
   const own = Map.groupBy(vmsOf(request), ({ name }) => name)
   return all.filter(
-    ({ id, kind, site = context.config.identity.siteName, startedAt, state, subject, toSite }) => {
+    ({ id, kind, result, site = context.config.identity.siteName, startedAt, state, subject, toSite }) => {
+      if (kind === 'queued') return covers(rights, { project: String(result['project']), site })
       const isOf = (each: VmView): boolean =>
         each.job === id ||
         (each.createdAt <= startedAt && each.site === (state === 'done' ? (toSite ?? site) : site))

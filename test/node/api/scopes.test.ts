@@ -85,6 +85,17 @@ test.serial('lists show the own scope, also of other sites', (t) => {
 test.serial('a role allows what is in its scope, and nothing else', (t) => {
   const backups = [{ to: '/srv/backups', via: 'aa/aa-1', every: '1d' }]
   const set = (changes: object): object => ({ name: 'till', changes, dryRun: true })
+  const order = {
+    mesh: '',
+    id: '0'.repeat(26),
+    site: 'bb',
+    vm: 'till',
+    seen: '1',
+    method: 'vm.set',
+    params: { changes: {} },
+    expiresMs: 1,
+    project: 'retail',
+  }
   const allowed: [Rights, Method, object][] = [
     [SHOP, 'vm.set', set(on('tills'))],
     [SITE, 'vm.set', set({ project: 'default' })],
@@ -101,6 +112,8 @@ test.serial('a role allows what is in its scope, and nothing else', (t) => {
     [RETAIL, 'vm.copy', { name: 'web', as: 'mine', point: 'snap1' }],
     [RETAIL, 'point.contents', { name: 'web', point: 'snap1' }],
     [RETAIL, 'vm.snapshot.group', { names: ['stock', 'web'] }],
+    [RETAIL, 'queue.add', { ...order, project: 'default' }],
+    [RETAIL, 'queue.add', { ...order, params: { changes: on('office') } }],
     [RETAIL, 'job.show', { name: 'web' }],
     [RETAIL, 'vm.create', { spec: spec('new', { project: undefined }) }],
     [RETAIL, 'vm.create', { spec: spec('new', on('office')) }],
