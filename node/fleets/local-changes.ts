@@ -26,6 +26,9 @@ type Known = Pick<Member, 'has' | 'noted' | 'systems'>
 /** Merged key by key. Any other value is one. */
 const MAPS = ['labels', 'placement', 'protect']
 
+/** No operator sets these. */
+const UNCOMPARED = ['applied', 'cloudInit', 'removedDisks']
+
 export const baseOf = ({ has }: Pick<Member, 'has'>): VmSpec => specOf({ spec: has.base })
 
 export const isConflict = ({ files, site, was }: LocalChange): boolean =>
@@ -138,9 +141,10 @@ export function keysBetween(one: VmSpec, other: VmSpec): string[] {
   return [...new Set([...a.keys(), ...b.keys()])].filter((key) => !isSame(a.get(key), b.get(key)))
 }
 
-function flat({ cloudInit: _, removedDisks: __, disks, ...spec }: VmSpec): Map<string, unknown> {
+function flat({ disks, ...spec }: VmSpec): Map<string, unknown> {
   const values = new Map<string, unknown>()
   for (const [key, value] of Object.entries(spec)) {
+    if (UNCOMPARED.includes(key)) continue
     const inner = MAPS.includes(key) ? Object.entries(value ?? {}) : []
     for (const [part, each] of inner) values.set(`${key}.${part}`, each)
     if (inner.length === 0 && key !== 'labels') values.set(key, value)

@@ -181,6 +181,8 @@ function progressOf(scene: Scene, target: Target | undefined): Progress {
       ? { state: isStuck ? 'stuck' : 'failed', why, step }
       : { state: 'updating', step }
   }
+  const { failed, ...retried } = head
+  if (failed?.digest === target.digest) return { state: 'updating', step: commit({ head: retried }) }
   const isBehind = (each: Placed): boolean =>
     each.member.has.digest !== target.digest ||
     changesOf(each).some(({ key }) => isUnder(target.locked, key) && !isLasting(key))

@@ -34,10 +34,17 @@ test('a system disk is replaced and comes back, across a live move, a kill, a re
     return typed(`apply -f ${files}`)
   }
   const shows = (what: string, holds: (site: FleetSite) => boolean) =>
-    until(what, () => mesh.ask<FleetSite>(spar, 'fleet.site', { name: 'till' }).then(holds, () => false), 180_000)
+    until(
+      what,
+      () => mesh.ask<FleetSite>(spar, 'fleet.site', { name: 'till' }).then(holds, () => false),
+      180_000,
+    )
   const runs = async (number: number): Promise<void> => {
     await shows(`revision ${number}`, ({ revision, state }) => revision === number && state === 'current')
-    await until('the end of the rollout', async () => !(await typed('fleet history till')).includes('candidate'))
+    await until(
+      'the end of the rollout',
+      async () => !(await typed('fleet history till')).includes('candidate'),
+    )
   }
   let [exports, count] = [0, 0]
   const host = async () => ((await vmNamed(mesh, spar, 'till'))?.host === 'crane' ? crane : spar)
@@ -50,7 +57,8 @@ test('a system disk is replaced and comes back, across a live move, a kill, a re
     t.true(count === 0 || newest(peer, id) >= count, 'its data disk has stayed')
     count = await counted(peer, id, count + 50)
   }
-  const move = async () => typed(`vm move till --to ${(await host()) === crane ? 'spar' : 'crane'} --mode live`)
+  const move = async () =>
+    typed(`vm move till --to ${(await host()) === crane ? 'spar' : 'crane'} --mode live`)
 
   await apply('one')
   await runs(1)
@@ -78,7 +86,8 @@ test('a system disk is replaced and comes back, across a live move, a kill, a re
   count = 0
   await has('one')
 
-  const inSync = () => until('its copy', async () => (await vmNamed(mesh, spar, 'till'))?.copy?.state === 'in-sync', 120_000)
+  const inSync = () =>
+    until('its copy', async () => (await vmNamed(mesh, spar, 'till'))?.copy?.state === 'in-sync', 120_000)
   await typed('vm protect till --rpo 0')
   await inSync()
   await apply('six')
@@ -86,5 +95,5 @@ test('a system disk is replaced and comes back, across a live move, a kill, a re
   await inSync()
   await move()
   await has('six')
-  t.log(await typed('fleet show till'), await typed('vm show till'))
+  t.regex(await typed('fleet show till'), /^state: +current$/m)
 })

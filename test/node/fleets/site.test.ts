@@ -121,6 +121,11 @@ test('a good, a broken and a good revision keep the data disk and what the staff
     ['before revision 2', 'revision 2, which has failed', 'before revision 3'],
   )
 
+  // Other checks pass the revision that has failed.
+  shop.rollOut('broken', { vm: { cpus: 2 }, update: { checks: [] } })
+  shop.run(3_000)
+  t.like(shop.show(), { state: 'current', failed: '' })
+
   // The files have the same value for a while.
   shop.rollOut('next', { vm: { memory: '1GiB' } })
   shop.rollOut('next')
