@@ -12,8 +12,8 @@
  */
 import type { FleetReport, SiteFleetState } from '../../protocols/fleets.ts'
 
-/** `outdated`: its godwit cannot read the mesh's log. `absent`: the mesh has no such site. */
-export const CONTACTS = ['reachable', 'cut-off', 'outdated', 'absent'] as const
+/** `outdated`: its godwit cannot read the mesh's log. `over-budget`: it may download nothing. `absent`: the mesh has no such site. */
+export const CONTACTS = ['reachable', 'cut-off', 'outdated', 'over-budget', 'absent'] as const
 export type Contact = (typeof CONTACTS)[number]
 
 export type JudgedSite = {

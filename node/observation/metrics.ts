@@ -178,7 +178,7 @@ const rows = {
   godwit_fleet_sites: gauge(
     '',
     ['fleet', 'state'],
-    'Sites by their state, or as `cut-off`, `outdated` or `absent`.',
+    'Sites by their state, or by their contact unless that is `reachable`.',
   ),
   godwit_frames_bad_total: counter('', ['protocol'], 'Received frames that could not be decoded.'),
   godwit_images_used_bytes: gauge(

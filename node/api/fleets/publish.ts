@@ -42,6 +42,9 @@ export const FLEET_PUBLISHING = {
         why: `a revision has at most ${REVISION_BYTES_MAX} bytes`,
         next: 'divide the sites among two fleets',
       })
+    // Any other image would become readable as a part of the revision.
+    if (!after.every((file) => revisions.isLeased(file)))
+      refuse({ code: 'USAGE', why: 'an earlier part of the upload has expired', next: 'repeat the command' })
     inOrder(
       after,
       (file, next: Done<Uint8Array>) => revisions.bytes({ file, keepers: [] }, next),

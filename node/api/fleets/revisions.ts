@@ -92,7 +92,7 @@ export class Revisions {
   }
 
   bytes(located: Located, done: Done<Uint8Array>): void {
-    const [{ file }, { ports, pull }] = [located, this.#context()]
+    const [{ file }, { agreement, ports, pull }] = [located, this.#context()]
     const here = (read: Done<Uint8Array>): void =>
       ports.manifests.get(file.image, (manifest) => {
         if (!manifest.ok) return read(manifest)
@@ -103,7 +103,8 @@ export class Revisions {
     here((read) => {
       if (read.ok) return done(read)
       pull(
-        { images: [file], holders: this.holders(located) },
+        // All waves wait until the leader has it, so no budget holds that back.
+        { images: [file], holders: this.holders(located), isUrgent: agreement.mesh.role === 'leader' },
         () => {},
         (pulled) => (pulled.ok ? here(done) : done(pulled)),
       )
@@ -114,6 +115,10 @@ export class Revisions {
   holders({ keepers }: Located): PeerId[] {
     const { config, observation } = this.#context()
     return keepers.filter((peer) => peer !== config.identity.peer && observation.liveness.reaches(peer))
+  }
+
+  isLeased({ image }: DiskImage): boolean {
+    return this.#leases.has(image)
   }
 
   /** Keeps a file on this peer for a while. Undefined: too many are kept. */

@@ -66,10 +66,12 @@ export function survey(context: Context, fleet: MeshFleet): Survey {
 
 /** Of all sites of the mesh, by name. */
 export function heardOf(
-  { agreement: { mesh }, config, observation }: Context,
+  { agreement: { mesh }, budgets, config, observation }: Context,
   fleet: string,
 ): Map<string, Heard> {
   const { liveness } = observation
+  const known = fleetNamed(mesh.state, fleet)
+  const due = (known && leadingOf(known)?.number) ?? 0
   const hear = (site: string): Heard => {
     const [peers, digest] = [admittedOf(mesh.state.peers, site), observation.digest(site)?.digest]
     const report = digest?.fleets?.find(({ name }) => name === fleet)
@@ -80,7 +82,9 @@ export function heardOf(
     )
     if (peers.length === 0) return { contact: 'absent', report }
     if (!answers || digest?.missing !== undefined) return { contact: 'cut-off', report }
-    return { contact: digest && (digest.level ?? 0) < mesh.level ? 'outdated' : 'reachable', report }
+    if (digest && (digest.level ?? 0) < mesh.level) return { contact: 'outdated', report }
+    const needsImages = report === undefined || report.state === 'fetching' || report.target < due
+    return { contact: needsImages && budgets.spent(site) !== undefined ? 'over-budget' : 'reachable', report }
   }
   return new Map(Object.values(mesh.state.sites).map(({ id, name }) => [name, hear(id)]))
 }

@@ -31,7 +31,7 @@ const fleetView = z.object({
   total: number.describe('sites'),
   updated: number.describe('sites that run the candidate, or without one the stable revision'),
   failed: number,
-  away: number.describe('sites that are cut off, outdated or absent'),
+  away: number.describe('sites whose contact is not `reachable`'),
   ageMs: z.number(),
   stale: z.boolean().describe("this peer has no contact with the mesh's leader"),
 })

@@ -10,7 +10,7 @@ const SITES = 40
 const toneOf = (state: string): string =>
   /failed|stuck|blocked|outdated|stalled/.test(state)
     ? 'bad'
-    : /cut off|conflict|paused|held/.test(state)
+    : /cut off|budget|conflict|paused|held/.test(state)
       ? 'warn'
       : ''
 

@@ -77,6 +77,7 @@ const SITES: Readonly<Record<string, readonly [Contact, SiteFleetState?, number?
   S: ['cut-off', 'updating'],
   a: ['absent'],
   v: ['outdated'],
+  m: ['over-budget', 'fetching'],
 }
 
 test('the judge', (t) => {
@@ -95,7 +96,7 @@ test('the judge', (t) => {
     ['+ ++F', 2, 'promote', { maxFailed: '25%' }],
     ['+ ++F', 2, 'withdraw', { maxFailed: '24%' }],
     ['+ ++c', 2, 'promote'],
-    ['+ ccva', 2, 'promote'],
+    ['+ cmva', 2, 'promote'],
     ['+ c .', 2, 'promote'],
     ['+ cc .', 2, 'stall'],
     ['cc', 1, 'stall'],
