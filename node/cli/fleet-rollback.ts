@@ -52,7 +52,7 @@ async function restore(session: Session, name: string, restores: number): Promis
     await publishRevision(session, fleet, draft)
   }
   session.note(
-    `${session.has('dryRun') ? 'would publish' : 'published'} ${plan}; change the files too, or the next apply undoes it`,
+    `${session.has('dryRun') ? 'would publish' : 'published'} ${plan}; change the files too, or their next revision undoes it`,
   )
   return planned.number
 }

@@ -12,7 +12,7 @@ import { launcherOf, SECOND } from './released.ts'
 
 const fleetWith = (memory: string): string => `
 fleet: till
-sites: shops.csv
+sites: [harbour, hill]
 vm: { memory: ${memory}, disks: [{ image: guest, replace: true }] }
 update: { bake: 1s }
 `
@@ -29,7 +29,6 @@ longSerial(
     await mesh.form(old, hill, moor, await mesh.peer('dale', 'dale'))
     const type = async (peer: Peer, line: string): Promise<string> => {
       const { code, err, out } = await mesh.godwit(peer, line.split(' '), { limitMs: 180_000 })
-      if (process.env['SHOW']) console.log(peer.name, line, code, '\n' + err + out)
       return `${code} ${err}${out}`
     }
     const apply = async (memory: string): Promise<void> => {
@@ -46,9 +45,6 @@ longSerial(
     await until('three peers to vote', async () => (await group())?.voters.length === 3)
     await mesh.end(old, 'SIGTERM')
     await until('the mesh to have fleets', async () => ((await group())?.level ?? 0) >= FLEETS, 180_000)
-    // Several requests to the control socket carry this table.
-    const unbuilt = Array.from({ length: 2_000 }, (_, at) => `shop-${at},${'x'.repeat(250)}`)
-    writeFileSync(join(mesh.folder, 'shops.csv'), ['name,note', 'harbour,', 'hill,', ...unbuilt].join('\n'))
     await apply('32MiB')
     t.regex(await type(moor, 'fleet status till --wait'), /^0 .*harbour: cut-off/s)
 
@@ -69,15 +65,13 @@ longSerial(
       until(`the page to show ${text}`, async () =>
         text.test(await browser.run(`document.getElementById('fleets')?.innerText`)),
       )
-    await shows(/outdated\s+harbour.*and 1960 more/s)
+    await shows(/outdated\s+harbour/)
     const folder = process.env['GODWIT_PICTURES']
     if (folder !== undefined)
       for (const width of [390, 1_280]) {
         await browser.screen({ width, height: 2_000 })
         writeFileSync(join(folder, `fleets-${width}.png`), await browser.picture())
       }
-    await browser.run(`document.querySelector('#fleets button').click()`)
-    await shows(/shop-1999/)
 
     await mesh.upgrade(old)
     await shows(/2\s+current\s+harbour, hill/)

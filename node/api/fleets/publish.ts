@@ -23,6 +23,7 @@ import { holdersOf } from '../images/pull.ts'
 import { searchImage } from '../images/search.ts'
 import { connectedOf, uniqueNameOf } from '../lookup.ts'
 import { withCurrent } from '../raft-handlers.ts'
+import { heardOf } from './survey.ts'
 
 type Kept = Done<Answer<'fleet.keep'>>
 
@@ -151,13 +152,13 @@ function publish(context: Context, { params, done }: CallOf<'fleet.publish'>, re
 }
 
 /** One peer each of other sites: unmetered ones first, and then those that need the images soonest. */
-function keepersFor(context: Context, { sites }: Revision, without: readonly PeerId[]): PeerId[] {
+function keepersFor(context: Context, { fleet, sites }: Revision, without: readonly PeerId[]): PeerId[] {
   const { state } = context.agreement.mesh
-  const metered = meteredSites(state.peers)
+  const [metered, heard] = [meteredSites(state.peers), heardOf(context, fleet)]
   const waveOf = (site: string): number =>
     Object.hasOwn(sites, site) ? (sites[site]?.wave ?? 0) : Number.MAX_SAFE_INTEGER
   return Object.values(state.sites)
-    .filter(({ id }) => id !== context.config.identity.site)
+    .filter(({ id, name }) => id !== context.config.identity.site && heard.get(name)?.contact === 'reachable')
     .sort(
       (a, b) =>
         Number(metered.has(a.id)) - Number(metered.has(b.id)) ||
