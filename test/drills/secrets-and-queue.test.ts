@@ -56,7 +56,7 @@ test.before(async (t) => {
     forms: false,
   })
   await sites.mesh.form(...['tower', 'quay', 'mast'].map((name) => sites.peer(name)))
-  await sites.importImage('tower')
+  for (const host of ['tower', 'quay', 'mast']) await sites.importImage(host)
   mkdirSync(at(''))
   writeFileSync(at('pay.key'), VALUES.file)
   writeFileSync(at('shops.csv'), 'name\nhill\n')

@@ -112,6 +112,7 @@ test.serial('a host that is closed to other sites lets its own site in, and no o
       WAYS_IN.some(([tried]) => tried === method),
       method,
     )
+  mesh.host('aa-1').userData.set(web, '#cloud-config\n')
   typed('aa-1', 'vm.snapshot', {})
   mesh.until('web has a point', () => mesh.context('aa-1').points.holdings.of(web).length > 0)
   reached.splice(0)
