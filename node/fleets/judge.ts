@@ -4,6 +4,7 @@
  *   a site of the first wave has failed, or more than `maxFailed` have     withdraw
  *   an operator has paused                                                 wait
  *   more than `maxFailed` fell silent in the middle of their update        pause, until they are back
+ *   all sites of the only wave are away, or none of any wave exists        promote: waiting protects no other site
  *   fewer than 90 % of the wave's available sites have passed              wait; in the first wave also for all that have begun
  *   fewer than half of all opened sites have passed                        wait; in the last wave one is enough
  *   otherwise                                                              promote
@@ -77,6 +78,10 @@ export function judge(rollout: Rollout, sites: readonly JudgedSite[]): Verdict {
   if (silent.length > acceptedSilent + (wave === 1 ? 0 : allowed))
     return verdict(pausedBy ? 'wait' : 'pause', silent)
   if (pausedBy) return verdict('resume')
+
+  const isAway = ({ contact }: JudgedSite): boolean => contact !== 'reachable'
+  if ((waves === 1 && opened.every(isAway)) || sites.every((site) => !site.wave || site.contact === 'absent'))
+    return verdict('promote')
 
   const busy = having(ofWave, 'pending', 'begun')
   if (having(ofWave, 'passed').length < 9 * busy.length || (wave === 1 && having(busy, 'begun').length > 0))

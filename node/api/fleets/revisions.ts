@@ -102,10 +102,11 @@ export class Revisions {
       })
     here((read) => {
       if (read.ok) return done(read)
-      pull(
+      const download = pull(
         // All waves wait until the leader has it, so no budget holds that back.
         { images: [file], holders: this.holders(located), isUrgent: agreement.mesh.role === 'leader' },
-        () => {},
+        // No signature is checked yet, and the file may be any image.
+        ({ doneBytes }) => doneBytes > REVISION_BYTES_MAX && this.#tasks.after(0, () => download.cancel()),
         (pulled) => (pulled.ok ? here(done) : done(pulled)),
       )
     })

@@ -1,4 +1,7 @@
 /** Rollouts in a simulated mesh of four sites, by the commands that an operator types. */
+import { mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import test from 'ava'
 import { publishRevision, readFleet } from '../../../node/cli/fleet-publish.ts'
 import { runCli } from '../../../node/cli/program.ts'
@@ -17,8 +20,10 @@ for (const name of ['next', 'broken'])
   mesh.value('aa-1', 'image.import', { name, path: `${name}.raw`, format: 'raw' })
 mesh.run(30_000)
 
+const env: Record<string, string> = { HOME: '/nonexistent' }
 const ioAt = (peer: string) =>
   fakeIo({
+    env,
     nowMs: () => mesh.world.nowMs,
     sleep: (ms) => Promise.resolve(mesh.run(ms)),
     connect: () =>
@@ -106,6 +111,8 @@ test.serial(
     await apply('next')
     t.regex(await fleet(WAIT), /^0 .*dd: cut-off/s)
     t.is(revisions(), '3331-')
+    t.regex(await fleet('status till', 'dd-1'), /^0 .*may have changed/)
+    t.regex(await fleet('status till --wait --timeout 1s', 'dd-1'), /^5 .*no contact/)
     mesh.cluster.network.heal()
   },
 )
@@ -134,4 +141,21 @@ longSerial('after a recovery of the log, numbers go above those that it has lost
   mesh.until('all sites report', () => base().ahead.length === 3, 120_000)
   t.true((await apply('base', '', 'dd-1')) > 6)
   t.regex(await fleet(WAIT, 'dd-1'), /^0 .*at 4 of 5 sites/s)
+})
+
+longSerial('a rollback signs only what a signer has signed, and a site with signers takes it', async (t) => {
+  const folder = mkdtempSync(join(tmpdir(), 'godwit-rollback-'))
+  t.teardown(() => rmSync(folder, { recursive: true }))
+  const [key, io] = [join(folder, 'key'), fakeIo()]
+  t.is(await runCli(['signer', 'create', key], io), 0)
+  Object.assign(mesh.context('cc-1').config, { signers: [/AAAA\S+/.exec(io.stdout)?.[0]] })
+  await apply('next')
+  t.regex(await fleet(WAIT), /^7 .*cc: blocked/s)
+  env['GODWIT_SIGN_WITH'] = key
+  t.regex(await fleet('rollback till'), /^2 .*no signature/)
+  for (const image of ['next', 'base']) {
+    await apply(image)
+    t.regex(await fleet(WAIT), /^0 /)
+  }
+  t.regex(await fleet('rollback till --wait --timeout 3m'), /^0 .*at 4 of 5 sites/s)
 })

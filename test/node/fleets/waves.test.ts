@@ -1,6 +1,6 @@
 /** Which site gets which wave, what the judge makes of their reports, and what the mesh's log keeps of it. */
 import test from 'ava'
-import { type Contact, judge, type Rollout } from '../../../node/fleets/judge.ts'
+import { type Contact, judge, type Rollout, type Verdict } from '../../../node/fleets/judge.ts'
 import { readRevision, writeRevision } from '../../../node/fleets/revision-file.ts'
 import type { Revision } from '../../../node/fleets/revision.ts'
 import { type Draft, mistakeIn, planRevision, planWaves } from '../../../node/fleets/waves.ts'
@@ -81,33 +81,37 @@ const SITES: Readonly<Record<string, readonly [Contact, SiteFleetState?, number?
 }
 
 test('the judge', (t) => {
-  const cases: readonly (readonly [waves: string, open: number, step: string, Partial<Rollout>?])[] = [
-    ['+ ..', 1, 'promote'],
-    ['o ..', 1, 'wait'],
-    ['c ..', 1, 'stall'],
-    ['+c ..', 1, 'promote'],
-    ['+ch ..', 1, 'stall'],
-    ['+aa ..', 1, 'promote'],
-    ['+++++++++b .', 1, 'wait'],
-    ['+ +++++++++b .', 2, 'promote'],
-    ['+ ++++++++b .', 2, 'wait'],
-    ['+++F ..', 1, 'withdraw', { maxFailed: '50%' }],
-    ['F ++', 2, 'withdraw', { maxFailed: '5' }],
-    ['+ ++F', 2, 'promote', { maxFailed: '25%' }],
-    ['+ ++F', 2, 'withdraw', { maxFailed: '24%' }],
-    ['+ ++c', 2, 'promote'],
-    ['+ cmva', 2, 'promote'],
-    ['+ c .', 2, 'promote'],
-    ['+ cc .', 2, 'stall'],
-    ['cc', 1, 'stall'],
-    ['+ +S .', 2, 'pause'],
-    ['+S .', 1, 'pause', { maxFailed: '5' }],
-    ['+ +S .', 2, 'promote', { acceptedSilent: 1 }],
-    ['+ +S', 2, 'wait', { pausedBy: 'silence' }],
-    ['+ +b', 2, 'resume', { pausedBy: 'silence' }],
-    ['+ .', 1, 'wait', { pausedBy: 'operator' }],
-    ['F .', 1, 'withdraw', { pausedBy: 'operator' }],
-  ]
+  const cases: readonly (readonly [waves: string, open: number, step: Verdict['step'], Partial<Rollout>?])[] =
+    [
+      ['+ ..', 1, 'promote'],
+      ['o ..', 1, 'wait'],
+      ['c ..', 1, 'stall'],
+      ['+c ..', 1, 'promote'],
+      ['+ch ..', 1, 'stall'],
+      ['+aa ..', 1, 'promote'],
+      ['+++++++++b .', 1, 'wait'],
+      ['+ +++++++++b .', 2, 'promote'],
+      ['+ ++++++++b .', 2, 'wait'],
+      ['+++F ..', 1, 'withdraw', { maxFailed: '50%' }],
+      ['F ++', 2, 'withdraw', { maxFailed: '5' }],
+      ['+ ++F', 2, 'promote', { maxFailed: '25%' }],
+      ['+ ++F', 2, 'withdraw', { maxFailed: '24%' }],
+      ['+ ++c', 2, 'promote'],
+      ['+ cmva', 2, 'promote'],
+      ['+ c .', 2, 'promote'],
+      ['+ cc .', 2, 'stall'],
+      ['c', 1, 'promote'],
+      ['ch', 1, 'stall'],
+      ['a a', 1, 'promote'],
+      ['a .', 1, 'stall'],
+      ['+ +S .', 2, 'pause'],
+      ['+S .', 1, 'pause', { maxFailed: '5' }],
+      ['+ +S .', 2, 'promote', { acceptedSilent: 1 }],
+      ['+ +S', 2, 'wait', { pausedBy: 'silence' }],
+      ['+ +b', 2, 'resume', { pausedBy: 'silence' }],
+      ['+ .', 1, 'wait', { pausedBy: 'operator' }],
+      ['F .', 1, 'withdraw', { pausedBy: 'operator' }],
+    ]
   for (const [text, wave, step, more] of cases) {
     const waves = text.split(' ')
     const sites = waves.flatMap((letters, at) =>
