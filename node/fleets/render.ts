@@ -113,7 +113,7 @@ export function renderer(cells: Values): z.ZodType<Rendered> {
 
 function completed(keys: FleetKeys, cells: Values, refuse: Refuse): Rendered {
   const { count, defaults, fleet, project, update, vm } = keys
-  const disks = vm.disks.map(({ replace: _, ...disk }) => disk)
+  const disks = vm.disks.map(({ replace: _replace, ...disk }) => disk)
   const spec = checkValue(writtenSpec, { ...vm, name: fleet, ...inProject(project), disks })
   if ('why' in spec) {
     refuse(['vm', ...spec.path], spec.why)

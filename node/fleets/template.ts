@@ -98,10 +98,10 @@ const rollout = z.object({
     .array(numberOrText)
     .min(1)
     .max(WAVES_MAX - 1)
-    .default(['1', '25%', '100%'])
+    .prefault(['1', '25%', '100%'])
     .describe('the sites that have the revision after each wave: `COLUMN = VALUE`, a share, or a number'),
   maxFailed: numberOrText
-    .default('0')
+    .prefault('0')
     .describe(
       'sites that may fail before the revision is withdrawn: a number, or a share of those in open waves',
     ),

@@ -9,9 +9,10 @@ import { envelopeOf, PARTIAL, printError, Refused, usage } from '../failures.ts'
 import { secretSealer } from '../secrets.ts'
 import type { Session } from '../session.ts'
 import { mistake, placeOf, readDocuments, type Source } from './documents.ts'
+import type { Entry } from './entry.ts'
 import { ANSWER_MS, isAway, mapAtOnce, type Plan, type Wanted, type World } from './kind.ts'
 import { KIND_NAMES, type KindName, kindOf, KINDS } from './kinds.ts'
-import { type Entry, printEntries } from './report.ts'
+import { printEntries } from './report.ts'
 
 type Described = Wanted & { readonly kind: KindName; readonly source: Source }
 type Planned = { readonly entry: Entry; readonly plan: Plan }

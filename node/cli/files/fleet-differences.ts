@@ -5,7 +5,8 @@ import type { Draft } from '../../fleets/waves.ts'
 import type { FleetSite } from '../../rpc/operations/fleet-sites.ts'
 import type { FleetSiteView } from '../../rpc/operations/rollouts.ts'
 import type { Session } from '../session.ts'
-import { ANSWER_MS, type Difference, differences, isAway, mapAtOnce } from './kind.ts'
+import type { Difference } from './entry.ts'
+import { ANSWER_MS, differences, isAway, mapAtOnce } from './kind.ts'
 
 /** Envelopes and waves do not count: they differ each time. */
 export function changesSince(before: Draft | undefined, after: Draft): Difference[] {
@@ -99,7 +100,7 @@ const at = (site: string, found: readonly Difference[]): Difference[] =>
 
 /** One line for all sites with the same difference. */
 const grouped = (all: readonly Difference[]): Difference[] =>
-  [...Map.groupBy(all, ({ sites: _, ...rest }) => JSON.stringify(rest)).values()].map((same) => ({
+  [...Map.groupBy(all, ({ sites: _sites, ...rest }) => JSON.stringify(rest)).values()].map((same) => ({
     ...(same[0] as Difference),
     sites: same.flatMap(({ sites = [] }) => sites),
   }))

@@ -3,7 +3,7 @@ import { resolve } from 'node:path'
 import { failureOf } from '../../../protocols/errors.ts'
 import { must } from '../../../protocols/outcome.ts'
 import { listed } from '../../base/text.ts'
-import { nearest } from '../../config/yaml.ts'
+import { nearest, valueAt } from '../../config/yaml.ts'
 import { harmToDisks } from '../../fleets/kept-disks.ts'
 import { type Rendered, termsOf, withDefaults } from '../../fleets/render.ts'
 import type { FleetImage, Revision, SiteRow } from '../../fleets/revision.ts'
@@ -12,11 +12,11 @@ import { MIB } from '../../vm/disk-slots.ts'
 import { fetchRevision, isUnvouched, publishRevision, type ReadFleet, readFleet } from '../fleet-publish.ts'
 import { awaitRollout } from '../rollout-wait.ts'
 import { mistake, type Source } from './documents.ts'
+import type { Difference } from './entry.ts'
 import { changesSince, driftOf } from './fleet-differences.ts'
-import { blame, fleetDocument, headOf, render, type Row, rowsOf } from './fleet-document.ts'
+import { blame, columnsOf, fleetDocument, headOf, render, type Row, rowsOf } from './fleet-document.ts'
 import {
   ANSWER_MS,
-  type Difference,
   differences,
   isAway,
   type Kind,
@@ -112,6 +112,13 @@ async function plan(world: World, all: Written): Promise<Plan> {
       }
     }
   }
+  // A misspelt header looks the same.
+  const [first] = all.sites
+  for (const column of first && typeof valueAt(all.source.value, ['sites']) === 'string'
+    ? Object.keys(first.values)
+    : [])
+    if (!Object.hasOwn(first?.cells ?? {}, column) && columnsOf(all.source).has(column))
+      notes.push(`the table has no column ${column}, so all sites have its default`)
   const next = planRevision(published, draft)
   const sites = await sealedRows(world, written)
   if (

@@ -11,6 +11,7 @@ import type { Io } from '../invocation.ts'
 import type { secretSealer } from '../secrets.ts'
 import type { Session } from '../session.ts'
 import { mistake, type Source } from './documents.ts'
+import type { Difference } from './entry.ts'
 
 export type Kind = {
   readonly schema: z.ZodType
@@ -36,17 +37,6 @@ export type Plan = {
   readonly apply: (() => Promise<unknown>) | undefined
   /** Waits for the effect, once all plans are applied. */
   readonly settle?: () => Promise<unknown>
-}
-
-export type Difference = {
-  /** `drift`: changed in the mesh alone. `conflict`: on both sides. `skipped`: not possible yet. Only a `change` is applied. */
-  readonly kind: 'change' | 'drift' | 'conflict' | 'skipped'
-  readonly key: string
-  /** Null: absent. */
-  readonly live: unknown
-  readonly file: unknown
-  /** Of a fleet. */
-  readonly sites?: readonly string[]
 }
 
 export type World = {

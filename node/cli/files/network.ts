@@ -13,17 +13,8 @@ import { trafficIn } from '../commands/network-access.ts'
 import { reportChange } from '../network-changes.ts'
 import type { Session } from '../session.ts'
 import { checked, mistake, type Source } from './documents.ts'
-import {
-  type Difference,
-  differences,
-  exists,
-  type Kind,
-  needs,
-  type Plan,
-  rehearse,
-  unfinished,
-  type World,
-} from './kind.ts'
+import type { Difference } from './entry.ts'
+import { differences, exists, type Kind, needs, type Plan, rehearse, unfinished, type World } from './kind.ts'
 
 const writtenRule = z.strictObject({
   action: ruleAction.describe('for a connection that it matches'),

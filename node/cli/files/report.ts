@@ -1,22 +1,7 @@
 /** Prints what `diff` has found and `apply` has done. */
 import { clean, jsonText, listed } from '../../base/text.ts'
-import type { ErrorEnvelope } from '../../control/envelope.ts'
 import type { Session } from '../session.ts'
-import type { Difference } from './kind.ts'
-
-/** Of one document. */
-export type Entry = {
-  readonly kind: string
-  readonly name: string
-  /** File and line. */
-  readonly source: string
-  action: keyof typeof ACTIONS
-  readonly differences: readonly Difference[]
-  readonly notes: readonly string[]
-  error: ErrorEnvelope | null
-  /** Of all documents together. */
-  readonly checkIndex: number
-}
+import type { Difference, Entry } from './entry.ts'
 
 const ACTIONS = {
   create: ['+', 'to create', 'created'],
