@@ -39,7 +39,7 @@ export function termsOf(
   )
   if (!rendered.ok) return rendered
   const { count, locked, secrets, spec: named, timeZone, update, vm } = rendered.value
-  const missing = imagesIn(named).find((name) => !Object.hasOwn(revision.images, name))
+  const missing = imageNamesIn(named).find((name) => !Object.hasOwn(revision.images, name))
   if (missing !== undefined) return failed({ code: 'NOT_FOUND', what: 'image', name: missing })
   const imageOf = (name: string): FleetImage => revision.images[name] as FleetImage
   const disks = named.disks.map((disk) =>
@@ -57,7 +57,7 @@ export function termsOf(
     digest: digestOf([JSON.parse(writeSpec(spec as VmSpec)), userDataDigest]),
     userDataDigest,
     spec: sealedSpec(spec, row.sealed),
-    images: imagesIn(named).map(imageOf),
+    images: imageNamesIn(named).map(imageOf),
     replace: vm.disks.flatMap(({ replace }, slot) => (replace === true ? [slot] : [])),
     locked: locked.map((key) => (key === 'memory' ? 'memoryMiB' : key)),
     count: {
@@ -79,9 +79,7 @@ export const sealedSpec = ({ cloudInit, ...spec }: NewSpec, sealed: string | und
   ...(cloudInit && { cloudInit: { ...cloudInit, userData: withSealed(cloudInit.userData, sealed) } }),
 })
 
-export const imagesIn = ({ disks }: NewSpec): string[] => [
-  ...new Set(disks.flatMap(({ image }) => image ?? [])),
-]
+const imageNamesIn = ({ disks }: NewSpec): string[] => [...new Set(disks.flatMap(({ image }) => image ?? []))]
 
 /** The cells of a row, with defaults for the empty ones. */
 export function withDefaults(defaults: unknown, cells: Values): Values {

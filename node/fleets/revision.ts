@@ -3,7 +3,7 @@ import type { ImageId } from '../../protocols/ids.ts'
 import type { NewSpec } from '../vm/spec.ts'
 
 /** Minutes from midnight. */
-export type Hours = { readonly from: number; readonly until: number }
+type Hours = { readonly from: number; readonly until: number }
 
 export type FleetImage = { readonly image: ImageId; readonly bytes: number; readonly dataBytes: number }
 

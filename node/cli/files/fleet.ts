@@ -90,7 +90,7 @@ async function plan(world: World, all: Written): Promise<Plan> {
   const wait = (number: number): Pick<Plan, 'settle'> => ({
     async settle() {
       const exit = session.has('wait') ? await awaitRollout(session, name, number) : 0
-      if (exit !== 0) unfinished(`revision ${number} is not stable`, exit)
+      if (exit !== 0) unfinished(`not all sites of ${name} run revision ${number}`, exit)
     },
   })
   if (!session.has('republish')) {

@@ -12,6 +12,7 @@ import { CONTROL_MAJOR } from '../../../node/control/protocol.ts'
 import type { Answer } from '../../../node/rpc/operations.ts'
 import { ok } from '../../../protocols/outcome.ts'
 import { ABILITIES } from '../../pairs/simulated.ts'
+import { longSerial } from '../../tier.ts'
 import { fakeIo } from '../cli/support.ts'
 import { Mesh } from '../mesh.ts'
 
@@ -201,7 +202,7 @@ test.serial('a fleet gets a revision when its files change, and its data disks s
   await run(t, 'diff -f shops --detailed-exitcode', 20, /drift at aa: cpus is 2, and stays; the files say 1/)
 })
 
-test.serial('a revision that was rolled back is not published again unasked', async (t) => {
+longSerial('a revision that was rolled back is not published again unasked', async (t) => {
   write('shops/till.yaml', TILL.replace('64', '72'))
   await run(t, 'apply -f shops', 0, /site.memory: 64 -> 72 at aa/)
   await run(t, 'fleet rollback till')
@@ -210,7 +211,7 @@ test.serial('a revision that was rolled back is not published again unasked', as
   write('shops/till.yaml', TILL)
 })
 
-test.serial('a row that was removed earlier can be pruned', async (t) => {
+longSerial('a row that was removed earlier can be pruned', async (t) => {
   shops('aa;pilot')
   await run(t, 'apply -f shops --wait', 0, /until apply --prune: bb/)
   await run(t, 'apply -f shops --prune --wait', 0, /pruned at bb/)
@@ -218,7 +219,7 @@ test.serial('a row that was removed earlier can be pruned', async (t) => {
   await run(t, 'vm show bb/till -o yaml', 0, /wanted: stopped/)
 })
 
-test.serial('a site that is cut off is named, and the rest is applied', async (t) => {
+longSerial('a site that is cut off is named, and the rest is applied', async (t) => {
   mesh.host('bb-1').kill()
   write(
     'two.yaml',
