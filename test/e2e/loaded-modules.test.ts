@@ -57,7 +57,7 @@ const IDLE_PEER: Uses = {
     'finds its guests at the start, and watches them',
   'node/network/linux/{needs,programs,routers-on-demand}.ts':
     'what it has for networks, and the port without its adapter',
-  'node/{images,jobs,moving,pairing,points}':
+  'node/{fleets,images,jobs,moving,pairing,points}':
     'resume their work at the start; as cores they cannot await a module',
   'migration/{availability,block-dedup,move,swarm,torrent}': 'the rules of node/images and node/moving',
   '{migration/{gateway,live,ram},storage/nbd}':
