@@ -16,7 +16,9 @@ type Sized = {
   /** Of a VM that is on its way here, in place of `disks`. */
   readonly diskMiB?: number | undefined
 }
-type Site = Pick<SiteState, 'projects' | 'reservations' | 'vms'>
+type Site = Pick<SiteState, 'projects' | 'vms'> & {
+  readonly reservations: Record<string, Sized & { readonly lapsed?: boolean }>
+}
 
 /** `next` takes the place of what the site has under its id. Only what grows is compared, so a project above its quota can shrink. */
 export function overQuota(

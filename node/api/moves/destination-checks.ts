@@ -3,6 +3,7 @@
  * what hosts publish; that host then compares the VM with what it has at this moment.
  */
 import { compareEpochs } from '../../../protocols/epoch.ts'
+import type { Failure } from '../../../protocols/errors.ts'
 import { failed, ok } from '../../../protocols/outcome.ts'
 import type { Words } from '../../../protocols/phrases.ts'
 import { takesChecks } from '../closed-guests.ts'
@@ -50,9 +51,7 @@ export const DESTINATION_CHECKS = {
         if (pinned !== undefined) return call.done(failed(pinned))
         const off = context.agreement.site.lacks(levelOfSpec(specOf(call.params)))
         if (off !== undefined) return call.done(failed(off))
-        const over = state.vms[vm]
-          ? undefined
-          : overQuota(state, { ...call.params, id: vm }, context.agreement.site.level)
+        const over = groupOverQuota(context.agreement.site, call.params)
         if (over !== undefined) return call.done(failed(over))
         const why = whyNotHere(state, call.params)
         if (why !== undefined) return call.done(failed(refusedMove(name, { host: siteName, why })))
@@ -118,6 +117,22 @@ export const DESTINATION_CHECKS = {
 
 const whenCurrent = (context: Context, call: CallOf<'move.check'>, here: () => void): void =>
   atLeader(context, call, () => withCurrentDrain(context, call.params.host, call.done, here))
+
+/** Its followers count too: a `together` group that arrives in part has broken its rule. */
+function groupOverQuota(
+  { level, state }: Context['agreement']['site'],
+  { followers = [], ...first }: Params<'move.check'>,
+): Failure | undefined {
+  if (state.vms[first.vm] !== undefined) return undefined
+  const reservations: Parameters<typeof overQuota>[0]['reservations'] = { ...state.reservations }
+  const sized = followers.map((each) => ({ ...each, diskMiB: Math.ceil(each.bytes / 1024 ** 2) }))
+  for (const each of [{ ...first, id: first.vm }, ...sized]) {
+    const over = overQuota({ ...state, reservations }, each, level)
+    if (over !== undefined) return over
+    reservations[each.id] = each
+  }
+  return undefined
+}
 
 /** What keeps the VM from every host of the site. */
 function whyNotHere(state: SiteState, { vm, name, epoch }: Params<'move.check'>): Words | undefined {

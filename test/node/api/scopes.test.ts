@@ -49,8 +49,8 @@ const on = (network: string): object => ({ nics: [{ kind: 'network', network }] 
 function ended(rights: Rights, started: Outcome<{ job: string }>): string {
   if (!started.ok) return codeOf(started)
   const show = () => must(ask(rights, 'job.show', { name: started.value.job }))
-  mesh.until('its end', () => show().state !== 'running')
-  return show().code || 'ok'
+  for (let left = 30; left > 0 && show().state === 'running'; left--) mesh.run(500)
+  return show().code || show().state.replace('done', 'ok')
 }
 
 must(ask(ADMIN, 'project.create', { name: 'retail', quota: { cpus: 2 } }))
