@@ -111,7 +111,10 @@ const slips: [argv: string[], said: RegExp][] = [
   [[], / {2}init +Create a mesh .*\n {2}vm +Manage virtual machines\n/s],
   [['vm'], /^Manage virtual machines\n\n {2}list +List the VMs of the mesh\n/],
   [['vm', '-o', 'json'], /a command is missing; use list, show, create/],
-  [['vm', 'list', '--fliter', 'a=b'], /unknown option --fliter; did you mean --filter\? \(--columns, /],
+  [
+    ['vm', 'list', '--fliter', 'a=b'],
+    /unknown option --fliter; did you mean --filter\? \(--project, --columns, /,
+  ],
   [['vm', 'show'], /missing required argument 'vm'/],
   [['peer', 'show', 'a', 'b'], /too many arguments/],
   [['vm', 'move', 'web'], /--to is missing/],

@@ -219,7 +219,7 @@ test('every list refuses a misspelt key, also when it is empty', async (t) => {
 test('no list ignores --watch', async (t) => {
   for (const { name, words } of LISTS) {
     const { exit } = await type(peer, [...words, '--watch', '--timeout', '1s'])
-    t.is(exit, ['history', 'capacity', 'audit verify'].includes(name) ? 2 : 5, name)
+    t.is(exit, ['history', 'capacity', 'usage', 'audit verify'].includes(name) ? 2 : 5, name)
   }
 })
 
@@ -338,7 +338,7 @@ test('status names unreachable voters, and a log that cannot be written', async 
   await troubled.end()
 })
 
-test('a token for a viewer has a name, and no site', async (t) => {
+test('a token for a viewer has a name, or admits a machine to a scope', async (t) => {
   const said = await type(peer, [
     'token',
     'create',
@@ -353,7 +353,11 @@ test('a token for a viewer has a name, and no site', async (t) => {
   t.regex(said.stderr, /until godwit token revoke prometheus/)
   const params = { name: 'prometheus', expiryMs: 90 * 86_400_000 }
   t.deepEqual(peer.peer.asked.at(-1), { method: 'token.create-viewer', params })
-  t.is((await type(peer, ['token', 'create', '--role', 'viewer', '--site', 'hill'])).exit, 2)
+  t.is((await type(peer, ['token', 'create', '--role', 'viewer', '--site', 'hill'])).exit, 0)
+  t.like(peer.peer.asked.at(-1), {
+    method: 'token.create-operator',
+    params: { rights: { role: 'viewer', site: 'hill' } },
+  })
   t.is((await type(peer, ['token', 'create', '--name', 'x'])).exit, 2)
 })
 

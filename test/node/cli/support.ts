@@ -280,6 +280,7 @@ const operatorView = {
   id: '12D3KooWLaptop',
   name: 'anna-laptop',
   since: '2026-11-20T12:00:00.000Z',
+  role: 'admin',
   admittedBy: 'quay',
   ageMs: 0,
   stale: false,
@@ -535,6 +536,15 @@ const REPLIES: Replies = {
   'peer.remove': { peer: 'heron', peerId: farPeer.id, orphans: ['web', 'db'], leaderless: [] },
   'token.create-operator': { token: 'gwop1.SECRET', id: tokenView.id, expiresAt: tokenView.expiresAt },
   'signer.list': [{ site: 'harbour', fingerprint: 'SHA256:abc', key: 'ssh-ed25519 AAAA', missingOn: [] }],
+  'project.list': [
+    {
+      name: 'default',
+      quota: { cpus: 4, memoryMiB: null, diskMiB: null },
+      fleets: [],
+      networks: [],
+      operators: [],
+    },
+  ],
   'operator.list': [operatorView],
   'operator.remove': operatorView,
   'token.create-viewer': {

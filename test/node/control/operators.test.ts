@@ -28,6 +28,7 @@ const TOKEN = '01JD0000000000000000TJKEN1'
 async function scene(t: ExecutionContext, replies: Replies = {}) {
   const folder = mkdtempSync(join(tmpdir(), 'godwit-operator-'))
   const { control, end, peer } = await served(replies)
+  const role = { now: 'admin' }
   const known = new Map<string, string>()
   const secret = new Uint8Array(32).fill(7)
   const key = newPrivateKey()
@@ -35,6 +36,7 @@ async function scene(t: ExecutionContext, replies: Replies = {}) {
   let port = 0
   const operators: Operators = {
     isWanted: () => true,
+    rightsOf: () => role.now,
     ask: (_, { done, params, send }) => send(params, done),
     nameOf: (each) => known.get(each),
     login(each, login: Login, done) {
@@ -81,7 +83,7 @@ async function scene(t: ExecutionContext, replies: Replies = {}) {
     const io = fakeIo({ stdin, cwd: folder, env: { HOME: folder, USER: 'anna', GODWIT_OPERATOR_FILE: file } })
     return Object.assign(io, { exit: await runCli(argv, io) })
   }
-  return { file, folder, known, lines, peer, port, secret, tokenWith, type }
+  return { file, folder, known, lines, peer, port, role, secret, tokenWith, type }
 }
 
 test('a machine logs in, gives commands, and is refused once it was removed', async (t) => {
@@ -203,19 +205,21 @@ test('files that a command names are those of its machine', async (t) => {
   }
 })
 
-test('a command in a guest works from there too', async (t) => {
-  const after = (_: number, run: () => void) => {
-    const timer = setImmediate(run)
-    return { cancel: () => clearImmediate(timer) }
-  }
-  const [near, far] = localChannels('crane', { after })
-  const { peer, secret, tokenWith, type } = await scene(t, {
-    'vm.exec': { peer: 'p', host: 'crane', vm: 'web', ticket: 'a'.repeat(32) },
-    'guest.connect': near,
+for (const end of ['its end', 'a new role'])
+  test(`a command in a guest works from there too, until ${end}`, async (t) => {
+    const after = (_: number, run: () => void) => {
+      const timer = setImmediate(run)
+      return { cancel: () => clearImmediate(timer) }
+    }
+    const [near, far] = localChannels('crane', { after })
+    const { peer, role, secret, tokenWith, type } = await scene(t, {
+      'vm.exec': { peer: 'p', host: 'crane', vm: 'web', ticket: 'a'.repeat(32) },
+      'guest.connect': near,
+    })
+    await type(['login'], tokenWith(secret))
+    const typed = type(['--peer', 'crane', 'vm', 'exec', 'web', 'id'])
+    await realUntil(() => peer.asked.some(({ method }) => method === 'guest.connect'), 10_000)
+    if (end === 'its end') far.close()
+    else role.now = 'viewer'
+    t.not((await typed).exit, 0)
   })
-  await type(['login'], tokenWith(secret))
-  const typed = type(['--peer', 'crane', 'vm', 'exec', 'web', 'id'])
-  await realUntil(() => peer.asked.some(({ method }) => method === 'guest.connect'), 10_000)
-  far.close()
-  t.not((await typed).exit, 0)
-})
