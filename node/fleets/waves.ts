@@ -67,7 +67,10 @@ export function planRevision(
     mesh: base.mesh,
     number: base.next,
     sites: Object.fromEntries(
-      rows.map(({ name, wave: _, ...row }) => [name, { ...row, ...waveOf.get(name) }]),
+      rows.map(({ name, sealed, values }) => [
+        name,
+        { values, ...(sealed !== undefined && { sealed }), ...waveOf.get(name) },
+      ]),
     ),
     pruned: Object.fromEntries(pruned.map((name) => [name, { ...waveOf.get(name) }])),
     waves: planned.length,

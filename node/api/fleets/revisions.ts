@@ -14,8 +14,21 @@ import { refusesRevision } from '../../fleets/signed.ts'
 import type { Reference } from '../../images/references.ts'
 import { readBytes } from '../../points/attachments.ts'
 import { fleetsOf, type ListedRevision, stableOf } from '../../state/mesh-fleets.ts'
-import type { Context } from '../context.ts'
+import type { Agreement } from '../../agreement/agreement.ts'
+import type { NodeConfig } from '../../config/node-config.ts'
+import type { Pull } from '../../images/downloads.ts'
+import type { Retention } from '../../images/retention.ts'
+import type { Observation } from '../../observation/observation.ts'
+import type { Ports } from '../../ports.ts'
 
+type Parts = {
+  readonly agreement: Agreement
+  readonly config: NodeConfig
+  readonly observation: Observation
+  readonly ports: Ports
+  readonly pull: Pull
+  readonly retention: Retention
+}
 type Located = Pick<ListedRevision, 'file'> & { readonly keepers: readonly PeerId[] }
 type Lease = {
   untilMs: number
@@ -35,14 +48,14 @@ const STABLE_IMAGES_KEPT = 3
 const RETRY_MS = 3_000
 
 export class Revisions {
-  readonly #context: () => Context
+  readonly #parts: () => Parts
   readonly #tasks: Tasks
   readonly #cache = new Map<ImageId, Outcome<RevisionFile>>()
   readonly #waiting = new Map<ImageId, Done<RevisionFile>[]>()
   readonly #leases = new Map<ImageId, Lease>()
 
-  constructor(context: () => Context, { clock }: Context['ports'], retention: Context['retention']) {
-    this.#context = context
+  constructor(parts: () => Parts, { clock }: Ports, retention: Retention) {
+    this.#parts = parts
     this.#tasks = new Tasks(clock)
     retention.register(() => this.#references())
   }
@@ -56,7 +69,7 @@ export class Revisions {
     this.read(listed, (read) => {
       if (!read.ok) return done(read)
       const { fleet, number, project } = read.value.revision
-      const owners = fleetsOf(this.#context().agreement.mesh.state).filter(({ revisions }) =>
+      const owners = fleetsOf(this.#parts().agreement.mesh.state).filter(({ revisions }) =>
         revisions.some(({ file }) => file.image === listed.file.image),
       )
       const isSame =
@@ -92,7 +105,7 @@ export class Revisions {
   }
 
   bytes(located: Located, done: Done<Uint8Array>): void {
-    const [{ file }, { agreement, ports, pull }] = [located, this.#context()]
+    const [{ file }, { agreement, ports, pull }] = [located, this.#parts()]
     const here = (read: Done<Uint8Array>): void =>
       ports.manifests.get(file.image, (manifest) => {
         if (!manifest.ok) return read(manifest)
@@ -114,7 +127,7 @@ export class Revisions {
 
   /** Other peers that have its images. A download also asks those that are connected. */
   holders({ keepers }: Located): PeerId[] {
-    const { config, observation } = this.#context()
+    const { config, observation } = this.#parts()
     return keepers.filter((peer) => peer !== config.identity.peer && observation.liveness.reaches(peer))
   }
 
@@ -126,7 +139,7 @@ export class Revisions {
   lease({ image }: DiskImage): Lease | undefined {
     if (!this.#leases.has(image) && this.#leases.size >= LEASES_MAX) return undefined
     const lease = this.#leases.get(image) ?? { untilMs: 0, images: [image], doneBytes: 0 }
-    lease.untilMs = this.#context().ports.clock.nowMs() + LEASE_MS
+    lease.untilMs = this.#parts().ports.clock.nowMs() + LEASE_MS
     this.#leases.set(image, lease)
     this.#tasks.soon('leases', LEASE_MS, () => this.#endLeases())
     return lease
@@ -141,7 +154,7 @@ export class Revisions {
       if (!revision.ok) return void (lease.end = revision)
       const images = Object.values(revision.value.images)
       lease.images = [located.file, ...images].map(({ image }) => image)
-      lease.download = this.#context().pull(
+      lease.download = this.#parts().pull(
         { images: [located.file, ...images], holders: this.holders(located) },
         ({ doneBytes }) => (lease.doneBytes = doneBytes),
         (end) => (lease.end = end),
@@ -150,7 +163,7 @@ export class Revisions {
   }
 
   #trusted({ revision, signature }: RevisionFile): Outcome<Revision> {
-    const { config } = this.#context()
+    const { config } = this.#parts()
     const refusal = refusesRevision(config, revision, signature)
     if (refusal !== undefined) return failed(refusal)
     return revision.mesh === config.identity.mesh ? ok(revision) : invalid('one of this mesh')
@@ -158,7 +171,7 @@ export class Revisions {
 
   /** In memory stay the newest and the stable revision of each fleet, and the one that was read last. */
   #remember(image: ImageId, read: Outcome<RevisionFile>): void {
-    const used = fleetsOf(this.#context().agreement.mesh.state).flatMap((fleet) => [
+    const used = fleetsOf(this.#parts().agreement.mesh.state).flatMap((fleet) => [
       stableOf(fleet),
       fleet.revisions.at(-1),
     ])
@@ -169,7 +182,7 @@ export class Revisions {
   }
 
   #endLeases(): void {
-    const { ports, retention } = this.#context()
+    const { ports, retention } = this.#parts()
     for (const [image, { download, end, untilMs }] of this.#leases) {
       if (untilMs > ports.clock.nowMs()) continue
       this.#leases.delete(image)
@@ -181,7 +194,7 @@ export class Revisions {
   }
 
   #references(): Reference[] {
-    const { agreement, config } = this.#context()
+    const { agreement, config } = this.#parts()
     const listed = fleetsOf(agreement.mesh.state).map(({ name, revisions }): Reference => {
       const stable = revisions.filter(({ end }) => end === 'stable').slice(-STABLE_IMAGES_KEPT)
       const kept = revisions.filter(

@@ -20,7 +20,7 @@ const NUMBERS_SKIPPED = 100
 
 export const ROLLOUT_HANDLERS = {
   'fleet.list': (context, { done }) =>
-    withTables(context, () => done(ok(showFleets(context).map(({ sites: _, ...fleet }) => fleet)))),
+    withTables(context, () => done(ok(showFleets(context).map(withoutSites)))),
 
   'fleet.sites': (context, { done }) =>
     withTables(context, () => done(ok(showFleets(context).flatMap(({ sites }) => sites)))),
@@ -61,6 +61,11 @@ export const ROLLOUT_HANDLERS = {
     ),
 } satisfies Handlers
 
+function withoutSites(status: Answer<'fleet.status'>): Answer<'fleet.steer'> {
+  const { sites: _, ...fleet } = status
+  return fleet
+}
+
 function withTables({ agreement, ports, revisions }: Context, run: () => void): void {
   const areHere = (): boolean =>
     fleetsOf(agreement.mesh.state)
@@ -73,10 +78,8 @@ function withTables({ agreement, ports, revisions }: Context, run: () => void): 
 function steer(context: Context, { params: { dryRun, name, step }, done }: CallOf<'fleet.steer'>): void {
   const fleet = findFleet(context, name)
   const { number } = candidateOf(fleet) ?? refuse({ code: 'NO_ROLLOUT', fleet: name })
-  const show = (): void => {
-    const { sites: _, ...view } = showFleet(context, fleetNamed(context.agreement.mesh.state, name) ?? fleet)
-    done(ok(view))
-  }
+  const show = (): void =>
+    done(ok(withoutSites(showFleet(context, fleetNamed(context.agreement.mesh.state, name) ?? fleet))))
   if (dryRun) return show()
   const silent = survey(context, fleet).sites.filter((site) => resultOf(site, number) === 'silent').length
   takeStep(context, fleet, { step, silent }, (outcome) =>

@@ -80,11 +80,8 @@ test.serial('a revision larger than a request is kept at three sites, and can be
   await apply('base', 'x'.repeat(220_000))
   t.regex(await fleet('pause till'), /^0 /)
   t.regex(await fleet('status till --wait --timeout 10s'), /^5 .*paused/)
-  const [{ images: [image = ''] = [], keepers = [] } = {}] = mesh.value<Answer<'fleet.history'>>(
-    'bb-1',
-    'fleet.history',
-    { name: 'till' },
-  )
+  const [first] = mesh.value<Answer<'fleet.history'>>('bb-1', 'fleet.history', { name: 'till' })
+  const [image, keepers] = [first?.images[0] ?? '', first?.keepers ?? []]
   t.is(keepers.length, 3)
   for (const peer of keepers)
     t.true(
@@ -100,7 +97,7 @@ test.serial('a revision larger than a request is kept at three sites, and can be
   t.regex(await fleet('promote till'), /^4 /)
 })
 
-test.serial(
+longSerial(
   'with a site away, a broken revision stops at the first wave and a good one becomes stable',
   async (t) => {
     mesh.cluster.network.cutSite('dd')
