@@ -134,19 +134,22 @@ test.serial('a host that joined later starts the VM alone, and another site need
 test.serial('commands wait for a site with signers, through restarts of all other peers', async (t) => {
   t.timeout(STEP_MS)
   const [{ lab, mesh }, mast] = [sites, sites.peer('mast')]
+  await done('tower', `apply -f ${at('till.yaml')} --yes --wait`)
+  await done('tower', 'vm stop hill/till --kill')
   await done('tower', 'vm create sign --site hill --image small --memory 64MiB --no-start --queue')
   await done('tower', `signer create ${at('key')}`)
   await until('a copy of the log of hill', async () =>
     (await done('tower', 'raft list')).includes('site/hill'),
   )
+  const peers = mesh.peers.filter((peer) => peer.process !== undefined)
   await lab.down('hill')
   appendFileSync(mast.config, `signers: ['${readFileSync(at('key.pub'), 'utf8').trim()}']\n`)
-  await Promise.all(mesh.peers.map((peer) => mesh.end(peer, 'SIGKILL')))
-  await Promise.all(mesh.peers.map((peer) => mesh.up(peer)))
-  await done('heron', 'wait mesh --for quorum')
+  await Promise.all(peers.map((peer) => mesh.end(peer, 'SIGKILL')))
+  await Promise.all(peers.map((peer) => mesh.up(peer)))
+  await until('the mesh to commit', async () => (await typed('quay', 'token create')).code === 0)
   await done('mast', 'vm set sign --cpus 2')
   const queue = async (line: string, key = ` --sign-with ${at('key')}`): Promise<string> =>
-    itemOf<JobView>(must(await typed('heron', `${line} --queue -o json${key}`))).id
+    itemOf<JobView>(must(await typed('quay', `${line} --queue -o json${key}`))).id
   const expected = {
     [await queue('vm delete hill/till --yes')]: 'CANCELLED',
     [await queue('vm delete hill/till --yes --expires 1s')]: 'EXPIRED',
@@ -158,7 +161,7 @@ test.serial('commands wait for a site with signers, through restarts of all othe
   }
   const ids = Object.keys(expected)
   await done('tower', `job cancel ${ids[0]}`)
-  t.is((await typed('heron', 'vm set hill/sign --memory 1x --queue')).code, 2)
+  t.is((await typed('quay', 'vm set hill/sign --memory 1x --queue')).code, 2)
   t.regex(await done('tower', 'job list'), /pending +vm set at hill/)
   t.regex(await done('tower', 'vm show hill/till'), /pending, vm set at hill/)
   await lab.up('hill')

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { randomBytes } from 'node:crypto'
 import test from 'ava'
-import type { Answer } from '../../../node/rpc/operations.ts'
+import { type Answer, OPERATIONS } from '../../../node/rpc/operations.ts'
 import type { JobView } from '../../../node/rpc/views.ts'
 import { applyMesh } from '../../../node/state/mesh-machine.ts'
 import { openIn, verdictOn, versionOf } from '../../../node/state/queue.ts'
@@ -218,4 +218,28 @@ test('secrets open on a host that was no recipient, and neither for another proj
   const { id } = mesh.named('till')
   mesh.movesTo('bb-1', 'till', 'aa-2')
   t.regex(mesh.context('aa-2').vms.startedSpec(id) ?? '', /swordfish/)
+})
+
+long('the VMs of a lost site start where they were sealed for, and the others after vm seal', (t) => {
+  const mesh = new Shop(1, [])
+  const sealedFor = (host: string): string => mesh.sealed(host, { pay: 'swordfish' })
+  const sealAgain = (name: string): unknown =>
+    mesh.value('aa-1', 'vm.seal', { name, envelope: sealedFor('aa-1'), secrets: ['pay'] })
+  const userData = withSealed('#cloud-config\npassword: ${secret.pay}\n', sealedFor('bb-1'))
+  const [early = '', late = ''] = ['early', 'late'].map((name) => {
+    const spec = { ...withUserData(name, userData), protect: { replicas: ['aa'], rpo: '15s' } }
+    return mesh.value<{ id: string }>('aa-1', 'vm.create', { spec, site: 'bb', start: true }).id
+  })
+  mesh.run(20_000)
+  sealAgain(early)
+  mesh.run(40_000)
+  mesh.host('bb-1').cutPower()
+  mesh.run(60_000)
+  const order = OPERATIONS['site.recover'].params.parse({ name: 'bb', to: 'aa', force: true }) as object
+  const { job } = mesh.value<{ job: string }>('aa-1', 'site.recover', order)
+  mesh.until('the recovery ends', () => mesh.job('aa-1', job)?.state !== 'running', 900_000)
+  t.regex(JSON.stringify(mesh.job('aa-1', job)), /vm seal late --for aa/)
+  t.deepEqual([mesh.whereRuns(early), mesh.whereRuns(late)], [['aa-1'], []])
+  sealAgain(late)
+  mesh.until('it starts by itself', () => mesh.whereRuns(late).length > 0)
 })
