@@ -87,7 +87,7 @@ const WAYS_IN: readonly (readonly [Method, object])[] = [
   ['vm.screen', {}],
   ['vm.forward', { port: 22 }],
   ['vm.logs', {}],
-  ['vm.seal', { envelope: '1:aa:default:a', secrets: [] }],
+  ['vm.seal', { envelope: '1:aa:default:a', secrets: [], dryRun: true }],
   ['vm.rehearse', { to: 'auto', checks: ['true'] }],
   ['vm.forecast', { to: 'bb' }],
 ]
