@@ -5,6 +5,7 @@
  * `$name` in a pattern stands for any identifier or chain of them (`raft.log`), and the same one wherever it is
  * repeated, so that an edit survives renames. White space in a pattern matches any white space, or none.
  */
+import { FLEET_BUGS } from './fleet-bugs.ts'
 import { LEASE_BUGS } from './lease-bugs.ts'
 import { PEER_BUGS } from './peer-bugs.ts'
 import { RAFT_BUGS } from './raft-bugs.ts'
@@ -20,6 +21,7 @@ export const SIMULATIONS = {
   live: ['live'],
   points: ['points'],
   failover: ['failover'],
+  fleets: ['fleets'],
   leases: ['leases'],
   'leases-month': ['leases-month'],
 } as const
@@ -39,7 +41,7 @@ export type Bug = {
   readonly edits: Readonly<Record<string, readonly (readonly [find: string, replace: string])[]>>
 }
 
-export const BUGS: readonly Bug[] = [...RAFT_BUGS, ...PEER_BUGS, ...LEASE_BUGS]
+export const BUGS: readonly Bug[] = [...RAFT_BUGS, ...PEER_BUGS, ...LEASE_BUGS, ...FLEET_BUGS]
 
 /** The source of a file with the bug in it. @throws Error when an edit does not apply exactly once. */
 export function plant(bug: Pick<Bug, 'edits' | 'id'>, file: string, source: string): string {

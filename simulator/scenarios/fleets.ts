@@ -16,7 +16,8 @@ import { ACTIONS, crash, create, KIOSK, order, PROJECT, type Stage, type } from 
 
 const FAULTS_MS = 60_000
 const LOOK_MS = 250
-const QUOTA_MIB = 240
+/** Some revisions fit only while the staff take no room, and some never. */
+const QUOTA_MIB = 180
 const UPDATE = { waves: [1, '100%'], deadline: '3s', bake: '1s' }
 
 export const fleets: Scenario = {

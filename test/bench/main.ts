@@ -14,6 +14,10 @@ const BENCHES: Readonly<Record<string, { readonly what: string; load(): Promise<
     what: 'an armed VM when a plug is pulled, and what its copy costs; --case leader: time without a leader',
     load: async () => (await import('./failover.ts')).failover,
   },
+  fleet: {
+    what: 'rollouts: losses under faults, how far a broken revision gets, a lost leader, a site that returns, bytes and downtime',
+    load: async () => (await import('./fleet.ts')).fleet,
+  },
   footprint: {
     what: 'an idle peer: time to ready, memory, CPU, writes to disk, time of a command; the disk that two years of history take',
     load: async () => (await import('./footprint.ts')).footprint,

@@ -113,7 +113,9 @@ function queue(stage: Stage, shop: FleetSite): void {
     network.cutSite(shop.name)
     world.after(dice.below(4_000), () => network.heal(shop.name))
     const leader = shop.hosts.find(({ node }) => node?.context.agreement.site.role === 'leader')
-    set(KIOSK.memoryMiB, () => leader && dice.chance(0.7) && crash(stage, leader))
+    const isAtOnce = dice.chance(0.3)
+    if (leader && isAtOnce) crash(stage, leader)
+    set(KIOSK.memoryMiB, () => leader && !isAtOnce && crash(stage, leader))
   }
   type(stage, office, 'queue.look', { name: `${shop.name}/${KIOSK.name}` }, ({ waiting }) => {
     if (waiting === undefined) return
