@@ -1,5 +1,5 @@
 /** A site with signers, with real peers, a real guest, a laptop and keys of OpenSSH. It needs root. */
-import { appendFileSync, existsSync, readFileSync } from 'node:fs'
+import { appendFileSync, existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import test from 'ava'
 import { must, type Ran, type RunOptions, until } from '../e2e/support.ts'
@@ -61,6 +61,8 @@ test.serial('a guest is entered with a key of each kind, or from its own site', 
   for (const key of ['own', 'ssh', 'ssh.pub', 'locked'])
     t.like(await type('tower', line, key), { out: 'in\n', err: '' }, key)
   t.regex((await type('tower', line, 'other.pub')).err, /ssh-add/)
+  t.is((await type('tower', 'vm console web', '', { input: '' })).code, 3)
+  must(await type('tower', 'vm console web', 'own', { input: '' }))
   for (const host of ['quay', 'pier']) t.is((await type(host, line)).out, 'in\n')
   t.regex((await type('tower', 'events')).out, /vm.exec signed by SHA256:/)
   t.regex((await type('tower', 'signer list')).out, /harbour +SHA256:/)
@@ -71,12 +73,13 @@ test.serial('a laptop signs too', async (t) => {
   const input = (await sites.godwit('tower', 'token create --role operator')).out
   await until('the login', async () => (await type('laptop', 'login', '', { input })).code === 0)
   const local = { ...sites.peer('quay'), config: '/dev/null', prefix: sites.machine('harbour/client').prefix }
+  const port = /operatorListen.*?tcp\/(\d+)/s.exec(readFileSync(sites.peer('quay').config, 'utf8'))?.[1]
   const atQuay = (line: string): Promise<Ran> =>
-    sites.mesh.godwit(local, `--peer ${sites.lab.address('harbour', 'quay')} ${line}`.split(' '), {
+    sites.mesh.godwit(local, `--peer ${sites.lab.address('harbour', 'quay')}:${port} ${line}`.split(' '), {
       env: { GODWIT_OPERATOR_FILE: file('operator.json') },
     })
   t.is(must(await type('laptop', '--peer tower vm exec web echo in', 'own')).out, 'in\n')
-  must(await atQuay('vm list'))
+  await until('its port for operators', async () => (await atQuay('vm list')).code === 0)
   t.is((await atQuay('vm exec web echo in')).code, 3)
   t.is(must(await atQuay(`vm exec --sign-with ${file('own')} web echo in`)).out, 'in\n')
 })
@@ -95,4 +98,45 @@ test.serial('VMs move out and in, alone and together', async (t) => {
   }
   must(await type('pier', 'vm move web db --to harbour'))
   must(await type('tower', 'peer drain harbour/pier --move-vms', 'own'))
+})
+
+const shows = (host: string, line: string, text: RegExp): Promise<unknown> =>
+  until(`${line} to show ${text}`, async () => text.test((await type(host, line)).out), 120_000)
+
+test.serial('a revision runs once it is signed', async (t) => {
+  t.timeout(SLOW_MS)
+  writeFileSync(file('shops.csv'), 'name\nharbour\n')
+  writeFileSync(file('till.yaml'), 'fleet: till\nsites: shops.csv\nvm: { cpus: 1, memory: 128MiB, disks: [{ image: small, replace: true }] }\n')
+  const line = `apply -f ${file('till.yaml')}`
+  t.log(await type('tower', line))
+  await shows('tower', 'fleet show till --site harbour', /names signers/)
+  t.notRegex((await type('quay', 'vm list')).out, /till/)
+  must(await type('tower', line, 'own'))
+  await shows('quay', 'vm list', /till/)
+  t.is((await type('tower', 'fleet hold till --site harbour')).code, 3)
+  must(await type('tower', 'fleet hold till --site harbour', 'own'))
+})
+
+test.serial('a host joins with a token of the site alone', async (t) => {
+  t.timeout(SLOW_MS)
+  const pier = sites.peer('pier')
+  must(await type('tower', 'peer remove harbour/pier', 'own'))
+  await sites.mesh.end(pier, 'SIGTERM')
+  const joins = async (by: string): Promise<Ran> =>
+    type('pier', 'join --site harbour', '', { input: (await sites.godwit(by, 'token create')).out })
+  t.regex((await joins('tower')).err, /only from its own hosts/)
+  must(await joins('quay'))
+  await sites.mesh.up(pier)
+  await until('it to be a host', async () => (await type('pier', 'peer label pier a=b')).code === 0)
+})
+
+test.serial('of two commands that wait for the site, the signed one is carried out', async (t) => {
+  t.timeout(SLOW_MS)
+  const hosts = [sites.peer('quay'), sites.peer('pier')]
+  for (const host of hosts) await sites.mesh.end(host, 'SIGTERM')
+  t.log(await type('tower', 'vm set harbour/web --memory 192MiB --queue'))
+  must(await type('tower', 'vm set harbour/db --memory 192MiB --queue', 'own'))
+  await Promise.all(hosts.map((host) => sites.mesh.up(host)))
+  await shows('quay', 'vm list', /db .*192/)
+  t.notRegex((await type('quay', 'vm list')).out, /web .*192 ?M/)
 })

@@ -1,0 +1,24 @@
+/** Signers beside a released peer. `npm run test:upgrade`. It needs root. */
+import { appendFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { until } from '../e2e/support.ts'
+import { openSites } from '../lab/sites.ts'
+import { longSerial } from '../tier.ts'
+import { launcherOf, SECOND } from './released.ts'
+
+longSerial('an older peer is told why it is refused, and a newer one signs', async (t) => {
+  t.timeout(600_000)
+  const sites = await openSites({ forms: false })
+  t.teardown(() => sites.close())
+  const { mesh } = sites
+  const old = Object.assign(sites.peer('tower'), { launcher: launcherOf(SECOND) })
+  const key = join(mesh.folder, 'key')
+  appendFileSync(sites.peer('quay').config, `signers: ${(await sites.godwit('mast', `signer create ${key}`)).out}`)
+  await mesh.form(...mesh.peers)
+  await sites.importImage('quay')
+  await sites.godwit('quay', 'vm create web --image small --memory 128MiB --no-start')
+  await until('the VM to be known', async () => (await sites.godwit('tower', 'vm list')).out.includes('web'))
+  t.regex((await mesh.godwit(old, ['vm', 'start', 'web'])).err, /site harbour names signers/)
+  await sites.godwit('mast', `vm stop web --sign-with ${key}`)
+  t.regex((await sites.godwit('quay', 'status')).out, /only in part/)
+})
