@@ -6,7 +6,11 @@ import type { Revision } from './revision.ts'
 
 type Host = Pick<NodeConfig, 'identity' | 'signers'>
 
-export const refusesRevision = (host: Host, revision: Revision, signature: string | undefined): Failure | undefined =>
+export const refusesRevision = (
+  host: Host,
+  revision: Revision,
+  signature: string | undefined,
+): Failure | undefined =>
   refusesUnsigned(host, `revision ${revision.number} of ${revision.fleet}`, 'revision', revision, signature)
 
 /** The caller checks all that the value says besides its mesh, and that it is used once. */

@@ -106,9 +106,12 @@ const shows = (host: string, line: string, text: RegExp): Promise<unknown> =>
 test.serial('a revision runs once it is signed', async (t) => {
   t.timeout(SLOW_MS)
   writeFileSync(file('shops.csv'), 'name\nharbour\n')
-  writeFileSync(file('till.yaml'), 'fleet: till\nsites: shops.csv\nvm: { cpus: 1, memory: 128MiB, disks: [{ image: small, replace: true }] }\n')
+  writeFileSync(
+    file('till.yaml'),
+    'fleet: till\nsites: shops.csv\nvm: { cpus: 1, memory: 128MiB, disks: [{ image: small, replace: true }] }\n',
+  )
   const line = `apply -f ${file('till.yaml')}`
-  t.log(await type('tower', line))
+  t.regex((await type('tower', line)).err, /names signers/)
   await shows('tower', 'fleet show till --site harbour', /names signers/)
   t.notRegex((await type('quay', 'vm list')).out, /till/)
   must(await type('tower', line, 'own'))
@@ -120,7 +123,7 @@ test.serial('a revision runs once it is signed', async (t) => {
 test.serial('a host joins with a token of the site alone', async (t) => {
   t.timeout(SLOW_MS)
   const pier = sites.peer('pier')
-  must(await type('tower', 'peer remove harbour/pier', 'own'))
+  must(await type('tower', 'peer remove harbour/pier --yes', 'own'))
   await sites.mesh.end(pier, 'SIGTERM')
   const joins = async (by: string): Promise<Ran> =>
     type('pier', 'join --site harbour', '', { input: (await sites.godwit(by, 'token create')).out })
@@ -130,11 +133,12 @@ test.serial('a host joins with a token of the site alone', async (t) => {
   await until('it to be a host', async () => (await type('pier', 'peer label pier a=b')).code === 0)
 })
 
-test.serial('of two commands that wait for the site, the signed one is carried out', async (t) => {
+test.serial('of two commands that wait for the site, that of its signer is carried out', async (t) => {
   t.timeout(SLOW_MS)
   const hosts = [sites.peer('quay'), sites.peer('pier')]
   for (const host of hosts) await sites.mesh.end(host, 'SIGTERM')
-  t.log(await type('tower', 'vm set harbour/web --memory 192MiB --queue'))
+  t.is((await type('tower', 'vm set harbour/web --memory 192MiB --queue')).code, 3)
+  must(await type('tower', 'vm set harbour/web --memory 192MiB --queue', 'other'))
   must(await type('tower', 'vm set harbour/db --memory 192MiB --queue', 'own'))
   await Promise.all(hosts.map((host) => sites.mesh.up(host)))
   await shows('quay', 'vm list', /db .*192/)

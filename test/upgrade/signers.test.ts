@@ -13,7 +13,10 @@ longSerial('an older peer is told why it is refused, and a newer one signs', asy
   const { mesh } = sites
   const old = Object.assign(sites.peer('tower'), { launcher: launcherOf(SECOND) })
   const key = join(mesh.folder, 'key')
-  appendFileSync(sites.peer('quay').config, `signers: ${(await sites.godwit('mast', `signer create ${key}`)).out}`)
+  appendFileSync(
+    sites.peer('quay').config,
+    `signers: ${(await sites.godwit('mast', `signer create ${key}`)).out}`,
+  )
   await mesh.form(...mesh.peers)
   await sites.importImage('quay')
   await sites.godwit('quay', 'vm create web --image small --memory 128MiB --no-start')

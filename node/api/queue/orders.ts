@@ -1,5 +1,6 @@
 /** The content of a queued command: checked and put into the mesh's log at one site, read and carried out at another. */
 import type { z } from 'zod'
+import { namesSigners } from '../../state/signers.ts'
 import { parseJson } from '../../../protocols/ask/answers.ts'
 import { FLEETS } from '../../../protocols/features.ts'
 import { QUEUED_LENGTH_MAX, QUEUED_MS_MAX, REQUEST_KEYS_MAX } from '../../../protocols/limits.ts'
@@ -48,6 +49,9 @@ export const QUEUE_ORDERS = {
     }
     const job = jobOf(context, { ...entry, isTaken: false })
     if (dryRun) return done(ok(job))
+    // The site would refuse it, days later.
+    if (params.signature === undefined && namesSigners(agreement.mesh.state, entry.site))
+      refuse({ code: 'SIGNATURE_NEEDED', what: 'a queued command', site: params.site, why: 'unsigned' })
     agreement.proposeMesh({ kind: 'queue-add', ...entry }, (outcome) => {
       if (!outcome.ok) return done(outcome)
       ports.events.record('command-queued', { job: id, name: vm, command: job.phase })

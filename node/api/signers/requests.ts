@@ -24,31 +24,42 @@ type Rule<P> = (context: Context, params: P, from: PeerId) => Demand
 /** By the reason why they need nothing. */
 export const HARMLESS: Readonly<Record<string, readonly RequestName[]>> = {
   'it reads what viewers may see': [
-    ...([
-      'point.page',
-      'point.frees',
-      'job.page',
-      'job.recorded',
-      'vm.find',
-      'queue.seen',
-      'vm.page',
-      'image.find',
-    ] as const),
-    ...(['digests.read', 'digests.fresh', 'history.read', 'load.read', 'round-trips.read'] as const),
-    ...([
-      'raft.read',
-      'raft.electable',
-      'peer.votes',
-      'peer.lives',
-      'capacity.read',
-      'project.here',
-      'usage.read',
-    ] as const),
-    ...(['network.overlaps', 'network.users', 'network.applied', 'recovery.remains'] as const),
+    'point.page',
+    'point.frees',
+    'job.page',
+    'job.recorded',
+    'vm.find',
+    'queue.seen',
+    'vm.page',
+    'image.find',
+    'digests.read',
+    'digests.fresh',
+    'history.read',
+    'load.read',
+    'round-trips.read',
+
+    'raft.read',
+    'raft.electable',
+    'peer.votes',
+    'peer.lives',
+    'capacity.read',
+    'project.here',
+    'usage.read',
+    'network.overlaps',
+    'network.users',
+    'network.applied',
+    'recovery.remains',
   ],
   'it tells whether something could be done': [
-    ...(['move.check', 'move.check-host', 'move.cost', 'site.offer', 'network.entrance'] as const),
-    ...(['failover.check', 'failover.place', 'image.vouch', 'secrets.check'] as const),
+    'move.check',
+    'move.check-host',
+    'move.cost',
+    'site.offer',
+    'network.entrance',
+    'failover.check',
+    'failover.place',
+    'image.vouch',
+    'secrets.check',
   ],
   'it is answered only to the destination of a move that this site began': ['vm.user-data', 'vm.variables'],
   'it continues a snapshot that this site began': ['point.meet'],
@@ -168,16 +179,12 @@ const same =
   (context: Context, method: Method, asked: { readonly name?: string }, apart = 'name'): Covers =>
   (typed) => {
     const [{ name = '' }, { name: id = '' }] = [typed.params as typeof asked, asked]
+    const means = method === 'job.cancel' ? meansJob : method.startsWith('peer.') ? meansPeer : meansVm
     const blank = { name: undefined, [apart]: undefined }
     return (
       typed.method === method &&
       isSame({ ...typed.params, ...blank }, { ...asked, ...blank }) &&
-      (name === id ||
-        (method === 'job.cancel' ? meansJob : method.startsWith('peer.') ? meansPeer : meansVm)(
-          context,
-          name,
-          id,
-        ))
+      (name === id || means(context, name, id))
     )
   }
 
