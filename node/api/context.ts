@@ -1,6 +1,6 @@
 /** What the handlers of operations share. Every other part of a peer gets only what it needs (node/compose.ts). */
 import type { ImageId, PeerId, VmId } from '../../protocols/ids.ts'
-import type { Border } from './signers/border.ts'
+import type { Failure } from '../../protocols/errors.ts'
 import type { Agreement } from '../agreement/agreement.ts'
 import type { BackupGenerations } from '../agreement/backup-generations.ts'
 import type { VoterPlaces } from '../agreement/voter-selection.ts'
@@ -29,7 +29,7 @@ import type { Routing } from '../routing/routing.ts'
 import type { Jobs } from '../jobs/jobs.ts'
 import type { Rpc } from '../rpc/rpc.ts'
 import type { SharedAnswers } from './shared-answers.ts'
-import type { CallOf, RequestName } from '../rpc/operations.ts'
+import type { CallOf, Params, RequestName } from '../rpc/operations.ts'
 import type { Points } from '../points/points.ts'
 import type { Pairs } from '../pairing/pairs.ts'
 import type { HealthWatcher } from '../health/watcher.ts'
@@ -54,6 +54,14 @@ type Balance = {
   /** Of the last run of the administrator's program; empty if there was none. */
   fault: string
   isReplaying?: boolean
+}
+
+/** What handlers use of signers/border.ts. */
+type Border = {
+  readonly isClosed: boolean
+  disowns(peer: PeerId): boolean
+  refusesOperator(id: PeerId, method: string, params: unknown): Failure | undefined
+  present(signed: Params<'signature.present'>): Failure | undefined
 }
 
 export type Context = {

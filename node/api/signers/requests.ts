@@ -72,11 +72,11 @@ const harmless: ReadonlySet<string> = new Set(Object.values(HARMLESS).flat())
 
 export const RULES: { readonly [M in RequestName]?: Rule<Params<M>> } = {
   'vm.create-here':
-    (context, { images, name: _, ...terms }) =>
+    (context, { images, ...terms }) =>
     ({ method, params }) =>
       method === 'vm.create' &&
       isHere(context, params.site ?? params.host) &&
-      isSame({ ...params, site: undefined }, terms) &&
+      isSame({ ...params, site: undefined, name: params.spec.name }, terms) &&
       images.every(({ image, name }) => !IMAGE_ID.test(name) || name === image),
   // An older peer on the way may drop `intact`.
   'vm.set': (context, params) => same(context, 'vm.set', params, 'intact'),
