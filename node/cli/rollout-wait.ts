@@ -70,8 +70,8 @@ async function look(session: Session, name: string, number: number): Promise<num
   const behind = fleet.sites.filter(({ state }) => !DONE.has(state))
   const busy = behind.filter(({ contact, state }) => contact === 'reachable' && BUSY.has(state))
   if (busy.length > 0) return `stable; waits for ${namesOf(busy)}`
-  for (const [why, sites] of Map.groupBy(behind, ({ contact, state }) =>
-    contact === 'reachable' ? state : contact,
+  for (const [why, sites] of Map.groupBy(behind, ({ contact, state, why }) =>
+    contact === 'reachable' ? `${state}${why && `: ${why}`}` : contact,
   ))
     session.warn([`revision ${number} of ${name} is not confirmed at ${namesOf(sites)}: ${why}`])
   session.note(`${name}, revision ${number}: stable, at ${fleet.updated} of ${fleet.total} sites`)

@@ -13,8 +13,8 @@
  */
 import type { FleetReport, SiteFleetState } from '../../protocols/fleets.ts'
 
-/** `outdated`: its godwit cannot read the mesh's log. `over-budget`: it may download nothing. `absent`: the mesh has no such site. */
-export const CONTACTS = ['reachable', 'cut-off', 'outdated', 'over-budget', 'absent'] as const
+/** `outdated`: its godwit cannot read the mesh's log. `over-budget`, `disk-full`: it downloads nothing. `absent`: the mesh has no such site. */
+export const CONTACTS = ['reachable', 'cut-off', 'outdated', 'over-budget', 'disk-full', 'absent'] as const
 export type Contact = (typeof CONTACTS)[number]
 
 export type JudgedSite = {

@@ -66,9 +66,10 @@ const wasToRun = ({ member: { power }, vm }: Placed): boolean =>
   power.runs && power.askedMs === (vm.askedMs ?? 0)
 
 /** Without its way back. */
-export const settled = ({ before: _, ...member }: Member, phase: Member['phase']): Entry => ({
-  member: { ...member, phase },
-})
+export function settled(member: Member, phase: Member['phase']): Entry {
+  const { before: _, ...rest } = member
+  return { member: { ...rest, phase } }
+}
 
 export const unchanged = ({ askedMs = 0, id, renewal, spec, wanted }: SiteVm): VmChange => ({
   id,

@@ -49,7 +49,8 @@ export const ORDERS = {
   adopt(site, fleet) {
     const target = targetOf(fleet.head)
     const taken = placedIn(site, fleet).map(({ member }) => member.index)
-    for (let index = 0; target !== undefined && index < target.count.max; index++) {
+    if (target === undefined) return ok(undefined)
+    for (let index = 0; index < target.count.max; index++) {
       const known = fleet.members.find((each) => each.index === index && site.vms[each.vm])
       const vm =
         site.vms[known?.vm ?? ''] ??

@@ -6,6 +6,7 @@ import { until } from '../../base/tasks.ts'
 import { nameOfCheck } from '../../vm/check-text.ts'
 import { specOf } from '../../vm/stored-spec.ts'
 import type { Context, Handlers } from '../context.ts'
+import { tryChecks } from '../../guest-access/checks.ts'
 
 type Work = { readonly subject: string; outcome?: Outcome<DiskState>; endedMs?: number; end?: () => void }
 
@@ -48,8 +49,8 @@ export const FLEET_HOST_WORK = {
         failed({ code: 'ILLEGAL_STATE', vm: grant?.name ?? vm, state: 'paused', wanted: 'updated' }),
       )
     const subject = JSON.stringify([grant?.epoch, grant?.spec, context.ports.drivers.disks.renewalOf(vm)])
-    const start = (ended: Done<DiskState>): undefined =>
-      void points.capturer.capture(vm, { cause: 'update', keepMs: POINT_KEEP_MS }, (made) =>
+    const start = (ended: Done<DiskState>): void =>
+      points.capturer.capture(vm, { cause: 'update', keepMs: POINT_KEEP_MS }, (made) =>
         ended(made.ok ? ok(made.value.disks) : made),
       )
     follow(context, { key: vm, subject, freshMs: POINT_FRESH_MS }, start, (outcome) =>
@@ -72,10 +73,15 @@ export const FLEET_HOST_WORK = {
       return answer(grant.wanted === 'stopped' ? 'its guest has shut itself down' : undefined)
     const spec = specOf({ spec: vms.startedSpec(id) ?? grant.spec })
     const checks = [...new Set([...params.checks, ...(specOf(grant).health?.checks ?? [])])]
-    ports.guestAccess.check({ id, name: grant.name, spec }, checks, (results) => {
-      const at = results.findIndex((why) => why !== '')
-      answer(at < 0 ? '' : `${nameOfCheck(checks[at] ?? '', at)}: ${results[at]}`)
-    })
+    tryChecks(
+      { clock: ports.clock, guests: ports.guestAccess.guests },
+      { id, name: grant.name, spec },
+      checks,
+      (results) => {
+        const at = results.findIndex((why) => why !== '')
+        answer(at < 0 ? '' : `${nameOfCheck(checks[at] ?? '', at)}: ${results[at]}`)
+      },
+    )
   },
 } satisfies Handlers
 
@@ -83,7 +89,7 @@ export const FLEET_HOST_WORK = {
 function follow(
   context: Context,
   { freshMs, key, subject }: { key: string; subject: string; freshMs: number },
-  start: (ended: Done<DiskState>) => (() => void) | undefined,
+  start: (ended: Done<DiskState>) => (() => void) | void,
   done: Done<DiskState | undefined>,
 ): void {
   const { clock } = context.ports

@@ -8,7 +8,7 @@ import { candidateOf, fleetNamed, fleetsOf, newestNumber, stableOf } from '../..
 import { generationOf } from '../../state/recovery.ts'
 import type { Context, Handlers } from '../context.ts'
 import { refuse } from '../forwarding.ts'
-import { withCurrent } from '../raft-handlers.ts'
+import { caughtUp, withCurrent } from '../raft-handlers.ts'
 import { takeStep } from './rollout-leader.ts'
 import { findFleet, heardOf, leadingOf, survey } from './survey.ts'
 import { showFleet, showFleets, showRevision } from './views.ts'
@@ -37,7 +37,7 @@ export const ROLLOUT_HANDLERS = {
     done(ok(findFleet(context, params.name).revisions.map((each) => showRevision(context, each)))),
 
   'fleet.base': (context, { params, done }) =>
-    withCurrent(context, ['mesh'], () => done(ok(baseOf(context, params.name)))),
+    caughtUp(context, 'mesh', (read) => done(read.ok ? ok(baseOf(context, params.name)) : read)),
 
   'fleet.revision'(context, { params: { name, number }, done }) {
     const listed = findFleet(context, name).revisions.find((each) => each.number === number)
@@ -56,8 +56,8 @@ export const ROLLOUT_HANDLERS = {
   },
 
   'fleet.steer': (context, call) =>
-    withCurrent(context, ['mesh'], () =>
-      withTables(context, () => answering(call.done, () => steer(context, call))),
+    caughtUp(context, 'mesh', (read) =>
+      read.ok ? withTables(context, () => answering(call.done, () => steer(context, call))) : call.done(read),
     ),
 } satisfies Handlers
 

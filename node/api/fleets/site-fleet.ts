@@ -11,7 +11,13 @@ import { wallTimeIn } from '../../config/wall-time.ts'
 import { nameOf, placedIn, type Target, targetOf } from '../../fleets/members.ts'
 import { type Facts, type Step, stepsOf } from '../../fleets/site-steps.ts'
 import { answering } from '../../rpc/call.ts'
-import { candidateOf, fleetNamed, type ListedRevision, type MeshFleet } from '../../state/mesh-fleets.ts'
+import {
+  candidateOf,
+  fleetNamed,
+  type ListedRevision,
+  type MeshFleet,
+  newestNumber,
+} from '../../state/mesh-fleets.ts'
 import { fleetAt, type SiteFleet } from '../../state/site-fleets.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { reachedHosts } from '../balance/load.ts'
@@ -90,10 +96,11 @@ export class FleetAtSite {
         this.#run(`next ${host}`, (done) => this.#fetch(host, next.images, next.listed, true, done))
     if (fleet.version === 0 && refused === undefined) return
     if (target?.count.cpu !== undefined) this.#trials.measure(all, fleet.head.count)
+    const unread = isKnown ? undefined : this.#chores.get('offer')?.why
     // A site that cannot read the offer goes on with its target.
     const isOutdated = isKnown
       ? offer !== undefined && !this.#chores.get('target')?.why
-      : !this.#chores.get('offer')?.why
+      : unread === undefined
     const { report, update, upkeep } = stepsOf(site.state, fleet, {
       ...this.#facts(fleet, target, listed),
       isOutdated,
@@ -116,6 +123,13 @@ export class FleetAtSite {
         target: refused.revision,
         state: 'blocked',
         why: describeFailure(refused.failure),
+      })
+    else if (unread !== undefined && report.state === 'current')
+      this.#tell(fleet, {
+        ...report,
+        target: newestNumber(listed),
+        state: 'blocked',
+        why: `it cannot fetch the revision: ${unread}`,
       })
     else if (report.state === 'held')
       this.#tell(fleet, { ...report, target: offer?.revision ?? report.target })

@@ -87,13 +87,19 @@ function show({ agreement, config }: Context, fleet: SiteFleet): FleetSite {
     why,
     failed: last ? `revision ${last.revision}: ${last.why}` : '',
     vms: fleet.members.map(({ has, index, isSpare, phase, vm: id }) => {
-      const { name = nameOf(fleet.name, index), wanted = '' } = site.vms[id] ?? {}
+      const { name = nameOf(fleet.name, index), renewal, wanted = '' } = site.vms[id] ?? {}
       const isGone = wanted === '' && phase !== 'creating' && phase !== 'released'
       return {
         id,
         name,
         revision: has.revision,
-        phase: isGone ? 'deleted' : isSpare && phase !== 'released' ? 'spare' : phase,
+        phase: isGone
+          ? 'deleted'
+          : renewal
+            ? 'restarting'
+            : isSpare && phase !== 'released'
+              ? 'spare'
+              : phase,
         wanted,
       }
     }),

@@ -11,6 +11,7 @@ import {
 import { admittedOf } from '../../state/mesh-index.ts'
 import type { Context } from '../context.ts'
 import { refuse } from '../forwarding.ts'
+import { DISK_ALARMS } from '../../history/disk-trend.ts'
 
 type Heard = { readonly contact: Contact; readonly report: FleetReport | undefined }
 
@@ -84,6 +85,14 @@ export function heardOf(
     if (!answers || digest?.missing !== undefined) return { contact: 'cut-off', report }
     if (digest && (digest.level ?? 0) < mesh.level) return { contact: 'outdated', report }
     const needsImages = report === undefined || report.state === 'fetching' || report.target < due
+    // Its log takes no report either.
+    if (
+      needsImages &&
+      digest?.hosts?.some(
+        ({ diskFreeBytes = Infinity, id }) => id === digest.author && diskFreeBytes < DISK_ALARMS.fullBytes,
+      )
+    )
+      return { contact: 'disk-full', report }
     return { contact: needsImages && budgets.spent(site) !== undefined ? 'over-budget' : 'reachable', report }
   }
   return new Map(Object.values(mesh.state.sites).map(({ id, name }) => [name, hear(id)]))

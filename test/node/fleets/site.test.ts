@@ -6,6 +6,7 @@ import { specNamed } from '../../../simulator/operators.ts'
 import { Mesh } from '../mesh.ts'
 import { publish } from './publish.ts'
 import type { FleetSite } from '../../../node/rpc/operations/fleet-sites.ts'
+import { failed } from '../../../protocols/outcome.ts'
 
 type More = { vm?: object; update?: object; count?: unknown; locked?: string[] }
 
@@ -215,6 +216,19 @@ test('several VMs are updated in turn, and follow the load and the hours', (t) =
   shop.run(5_000)
   t.deepEqual([shop.guests().length, shop.system()], [1, 'next'])
   shop.until('the load starts another', () => shop.guests().length === 2, 200_000)
+})
+
+test('a site that cannot store a revision says so, and takes it later', (t) => {
+  const shop = new Shop()
+  shop.rollOut('base')
+  const { manifests } = shop.context('bb-1').ports
+  const put = manifests.put.bind(manifests)
+  manifests.put = (_, done) => done(failed({ code: 'USAGE', why: 'no room' }))
+  shop.offer('next')
+  shop.reports('blocked', 2)
+  t.regex(shop.show().why, /cannot fetch the revision: no room/)
+  manifests.put = put
+  shop.reports('current', 2)
 })
 
 test('an update ends although the peer is killed after every entry', (t) => {
