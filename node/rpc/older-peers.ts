@@ -66,7 +66,7 @@ function sendIntact(send: Send, peer: PeerId, params: Changing, hops: number, do
 
 /** An older peer takes these for mistakes of the operator. A newer one lists `network` among the kinds. */
 const NEWER_KEY =
-  /^(placement|tags|services)(?=: unknown key)|^nics\[\d+\]\.(network(?=: unknown key)|kind(?=: (?!.*bridge\W+(or )?network)))/
+  /^(placement|project|tags|services)(?=: unknown key)|^nics\[\d+\]\.(network(?=: unknown key)|kind(?=: (?!.*bridge\W+(or )?network)))/
 
 function explained(outcome: Outcome<unknown>): Outcome<unknown> {
   const key = !outcome.ok && outcome.failure.code === 'USAGE' && NEWER_KEY.exec(outcome.failure.why)?.[0]
