@@ -64,6 +64,8 @@ const SECONDS: Readonly<Record<string, number>> = {
   'node/moving/moves': 5,
   'migration/swarm/blocks': 5,
   'node/jobs/plans': 5,
+  'node/fleets/site': 4,
+  'node/fleets/files': 4,
   'node/state/recorded-logs': 5,
   'node/moving/checking': 4,
   'node/data-folder/restored-host': 4,

@@ -7,6 +7,7 @@ import { Mesh } from '../mesh.ts'
 import { publish } from './publish.ts'
 import type { FleetSite } from '../../../node/rpc/operations/fleet-sites.ts'
 import { failed } from '../../../protocols/outcome.ts'
+import { long } from '../../tier.ts'
 
 type More = { vm?: object; update?: object; count?: unknown; locked?: string[] }
 
@@ -206,6 +207,7 @@ test('several VMs are updated in turn, and follow the load and the hours', (t) =
   }
   shop.until('all are updated', isDone, 90_000)
   t.deepEqual([fewest, shop.system('till-3')], [2, 'next'])
+  shop.ends('stable')
 
   const minute = shop.context('bb-1').config.limits.wallTime(shop.context('bb-1').ports.clock.wallMs()).minute
   const time = (later: number) => new Date((minute + later) * 60_000).toISOString().slice(11, 16)
@@ -221,13 +223,13 @@ test('several VMs are updated in turn, and follow the load and the hours', (t) =
 test('a site that cannot store a revision says so, and takes it later', (t) => {
   const shop = new Shop()
   shop.rollOut('base')
-  const { manifests } = shop.context('bb-1').ports
-  const put = manifests.put.bind(manifests)
-  manifests.put = (_, done) => done(failed({ code: 'USAGE', why: 'no room' }))
+  const { chunks } = shop.context('bb-1').ports
+  const put = chunks.put.bind(chunks)
+  chunks.put = (_, done) => done(failed({ code: 'USAGE', why: 'no room' }))
   shop.offer('next')
   shop.reports('blocked', 2)
   t.regex(shop.show().why, /cannot fetch the revision: no room/)
-  manifests.put = put
+  chunks.put = put
   shop.reports('current', 2)
 })
 
@@ -252,7 +254,7 @@ test('an update ends although the peer is killed after every entry', (t) => {
   t.deepEqual([shop.system(), shop.guests().length], ['next', 1])
 })
 
-test('an armed VM is updated, is armed again, and fails over with its new disk', (t) => {
+long('an armed VM is updated, is armed again, and fails over with its new disk', (t) => {
   const shop = new Shop(3)
   const vm = { failover: 'automatic', protect: { rpo: '0' } }
   const isArmed = () => shop.named().pair?.state === 'armed'
