@@ -36,9 +36,7 @@ export const ROLLOUT_COMMANDS: readonly Command[] = [
     async run(session) {
       const name = session.word('fleet')
       const { awaitRollout } = await import('../rollout-wait.ts')
-      const exit = session.has('wait')
-        ? await awaitRollout(session, name, (await session.get('fleet.base', { name })).newest)
-        : 0
+      const exit = session.has('wait') ? await awaitRollout(session, name, await newestOf(session, name)) : 0
       await session.print('fleet-status', 'fleet.status', { name })
       return exit
     },
@@ -124,4 +122,10 @@ async function steer(
   const { candidate, stable } = await session.print('fleet', 'fleet.steer', { name, step, dryRun })
   session.note(`revision ${candidate ?? stable} of ${name} ${dryRun ? 'would be' : 'was'} ${DONE[step]}`)
   return 0
+}
+
+/** `fleet.status` brings this peer's copy of the log up to date, if there is a leader. */
+async function newestOf(session: Session, name: string): Promise<number> {
+  await session.get('fleet.status', { name })
+  return Math.max(0, ...(await session.get('fleet.history', { name })).map(({ revision }) => revision))
 }

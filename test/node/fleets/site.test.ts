@@ -220,16 +220,16 @@ test('several VMs are updated in turn, and follow the load and the hours', (t) =
   shop.until('the load starts another', () => shop.guests().length === 2, 200_000)
 })
 
-test('a site that cannot store a revision says so, and takes it later', (t) => {
+test('a site that cannot fetch a revision says so, and takes it later', (t) => {
   const shop = new Shop()
   shop.rollOut('base')
-  const { chunks } = shop.context('bb-1').ports
-  const put = chunks.put.bind(chunks)
-  chunks.put = (_, done) => done(failed({ code: 'USAGE', why: 'no room' }))
+  const { revisions } = shop.context('bb-1')
+  const bytes = revisions.bytes.bind(revisions)
+  revisions.bytes = (_, done) => done(failed({ code: 'USAGE', why: 'no room' }))
   shop.offer('next')
   shop.reports('blocked', 2)
   t.regex(shop.show().why, /cannot fetch the revision: no room/)
-  chunks.put = put
+  revisions.bytes = bytes
   shop.reports('current', 2)
 })
 
