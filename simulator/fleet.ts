@@ -79,10 +79,16 @@ export class SimFleet {
         this.#cluster.world.record(`${method}: ${JSON.stringify(outcome.failure)}`)
         this.#cluster.world.after(RETRY_MS, plan)
       })
+    const published = (revision: Revision): void => {
+      this.#cluster.world.record(
+        `revision ${revision.number}: ${JSON.stringify({ count, isBroken, memoryMiB, prune })}`,
+      )
+      done(revision)
+    }
     const commit = (revision: Revision, params: object, without: readonly string[]): void =>
       ask('fleet.publish', { ...params, without }, ({ isPublished, refusals }) =>
         isPublished
-          ? done(revision)
+          ? published(revision)
           : commit(revision, params, [...without, ...refusals.map(({ id }) => id)]),
       )
     const plan = (): void => {

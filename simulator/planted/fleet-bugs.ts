@@ -31,7 +31,10 @@ export const FLEET_BUGS: readonly Bug[] = [
     what: 'a revision grows a VM beyond the quota',
     by: 'fleets',
     rule: 'quota',
-    edits: { 'node/state/site-commands/fleets.ts': [[`overQuota($state, $vm, $level)`, `undefined`]] },
+    edits: {
+      'node/state/site-commands/fleets.ts': [[`overQuota($state, $vm, $level)`, `undefined`]],
+      'node/api/vms/changes.ts': [[`overQuota($state, { ...$vm, spec: $text }, $level) ??`, ``]],
+    },
   },
   {
     id: 'F4',

@@ -1,7 +1,7 @@
 /**
  * Good, broken and pruning revisions go out to shops that are cut off, crash, and whose staff change their VMs (fleets/actions.ts).
  *
- *   the first revision is stable ─▶ a minute of revisions and faults ─▶ a last good revision, which every shop must reach
+ *   the first revision is stable ─▶ revisions and faults ─▶ a last good revision, which every shop must reach
  */
 import type { Revision } from '../../node/fleets/revision.ts'
 import { projectNamed } from '../../node/state/projects.ts'
@@ -14,11 +14,12 @@ import { FLEET, type Release, reportAt, SimFleet } from '../fleet.ts'
 import { type Scenario, Violation } from '../scenario.ts'
 import { ACTIONS, crash, create, KIOSK, order, PROJECT, type Stage, type } from './fleets/actions.ts'
 
-const FAULTS_MS = 60_000
+const FAULTS_MS = 45_000
 const LOOK_MS = 250
 /** Some revisions fit only while the staff take no room, and some never. */
 const QUOTA_MIB = 180
 const UPDATE = { waves: [1, '100%'], deadline: '3s', bake: '1s' }
+const AT_ONCE = { ...UPDATE, waves: ['100%'] }
 
 export const fleets: Scenario = {
   name: 'fleets',
@@ -89,7 +90,7 @@ function* courseOf(stage: Stage, shops: readonly FleetSite[]): Generator<string,
     type(stage, office, 'project.create', { name: PROJECT, quota: { memoryMiB: QUOTA_MIB } })
     yield 'the project'
   }
-  fleet.publish({ sites, update: { ...UPDATE, waves: ['100%'] } })
+  fleet.publish({ sites, update: AT_ONCE })
   for (let agreed; !agreed || !stableOf(agreed); agreed = fleet.agreed()) {
     for (const shop of shops) if (!shop.vms.has(KIOSK.name)) create(stage, shop, KIOSK)
     yield 'the first revision'
@@ -97,15 +98,15 @@ function* courseOf(stage: Stage, shops: readonly FleetSite[]): Generator<string,
 
   const actions = ACTIONS.flatMap(([weight, action]) => Array.from({ length: weight }, () => action))
   // With few faults rollouts get further.
-  const rate = 0.05 + 0.2 * dice()
+  const rate = 0.04 + 0.14 * dice()
   for (let ms = 0, nextMs = 0; ms < FAULTS_MS; ms += LOOK_MS) {
     if (ms >= nextMs) {
       fleet.publish(drawRelease(stage, sites))
-      nextMs += 5_000 + dice.below(25_000)
+      nextMs += 4_000 + dice.below(16_000)
     }
     const updating = hosts.filter((host) => reportAt(host)?.state === 'updating')
     if (dice.chance(rate)) world.after(dice.below(LOOK_MS), () => dice.pick(actions)(stage, dice.pick(shops)))
-    if (updating.length > 0 && dice.chance(rate / 4))
+    if (updating.length > 0 && dice.chance(rate / 3))
       world.after(dice.below(LOOK_MS), () => crash(stage, dice.pick(updating)))
     if (hosts.some((host) => reportAt(host)?.state === 'pruned')) moment('pruned')
     yield 'the end of the faults'
@@ -114,7 +115,7 @@ function* courseOf(stage: Stage, shops: readonly FleetSite[]): Generator<string,
   network.heal()
   while (office.node?.ready() !== true) yield 'the office'
   const last: Revision[] = []
-  fleet.publish({ sites, count: 2, memoryMiB: 32, update: UPDATE }, (revision) => last.push(revision))
+  fleet.publish({ sites, count: 2, memoryMiB: 32, update: AT_ONCE }, (revision) => last.push(revision))
   while (last[0] === undefined) yield 'the last publication'
   for (let why; (why = unsettled(stage, shops, last[0])) !== undefined;) {
     for (const shop of shops)
@@ -135,9 +136,10 @@ function drawRelease({ dice }: Stage, sites: readonly string[]): Release {
   return {
     sites: sites.filter((site) => !prune.includes(site)),
     prune,
-    update: UPDATE,
+    // Under these faults a second wave seldom opens.
+    update: dice.chance(0.6) ? AT_ONCE : UPDATE,
     count: dice.pick([1, 1, 2]),
-    memoryMiB: dice.pick([32, 64, 96, 128]),
+    memoryMiB: dice.pick([32, 48, 80, 160]),
     isBroken: dice.chance(0.35),
   }
 }

@@ -94,7 +94,7 @@ function change(
 function cut(stage: Stage, shop: FleetSite): void {
   const { network, world } = stage.cluster
   network.cutSite(shop.name)
-  world.after(3_000 + stage.dice.below(20_000), () => network.heal(shop.name))
+  world.after(3_000 + stage.dice.below(12_000), () => network.heal(shop.name))
   queue(stage, shop)
 }
 
