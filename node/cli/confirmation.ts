@@ -13,7 +13,7 @@ export function confirmed(session: Session, command: string, question: string): 
 
 async function confirm(session: Session, command: string, question: string): Promise<boolean> {
   if (!session.has('yes') && !isAtTerminal(session))
-    return usage(`${command} needs --yes when it is not typed on a terminal`, `godwit ${command} --yes`)
+    return usage(`${command} needs --yes when it is not typed on a terminal`, 'the same command with --yes')
   return agreed(session, question)
 }
 

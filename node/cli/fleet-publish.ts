@@ -109,7 +109,7 @@ async function withVouchedPrunes(session: Session, fleet: ReadFleet): Promise<Pu
     const { number, pruned } = file.revision
     if (Object.keys(pruned).length === 0 || !(await isUnvouched(session, file))) continue
     session.warn([
-      `no known signer has signed revision ${number}, so its pruning of ${listed(Object.keys(pruned))} is not repeated`,
+      `no known signer has signed revision ${number}, so its pruning of ${listed(Object.keys(pruned))} counts only with --prune`,
     ])
     vouched[number === fleet.base.stable ? 'stable' : 'candidate'] = { ...file.revision, pruned: {} }
   }

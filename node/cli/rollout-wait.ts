@@ -74,6 +74,9 @@ async function look(session: Session, name: string, number: number): Promise<num
     contact === 'reachable' ? `${state}${why && `: ${why}`}` : contact,
   ))
     session.warn([`revision ${number} of ${name} is not confirmed at ${namesOf(sites)}: ${why}`])
+  session.warn(
+    fleet.sites.flatMap(({ site, state, why }) => (state === 'pruned' && why ? `${site}: ${why}` : [])),
+  )
   session.note(`${name}, revision ${number}: stable, at ${fleet.updated} of ${fleet.total} sites`)
   return behind.some(({ contact, state }) => contact === 'reachable' && FAILED.has(state)) ? 7 : 0
 }

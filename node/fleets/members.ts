@@ -39,6 +39,10 @@ const GRACE_MS = 300_000
 /** A guest that fails its checks may not have booted far enough to see its power button. */
 const FAILED_GRACE_MS = 30_000
 
+/** For a guest to shut down. */
+export const graceOf = ({ deadlineMs }: Pick<Terms, 'deadlineMs'>): number =>
+  Math.min(GRACE_MS, Math.max(FAILED_GRACE_MS, deadlineMs))
+
 export const targetOf = ({ target }: Head): Target | undefined =>
   target?.terms === undefined
     ? undefined
@@ -61,6 +65,9 @@ export const changesOf = ({ member, vm }: Placed): LocalChange[] =>
 export const isToRun = (placed: Placed): boolean =>
   placed.vm.wanted === 'running' ||
   (['checking', 'returning'].includes(placed.member.phase) && !placed.member.isSpare && wasToRun(placed))
+
+export const isStoppedByFleet = (placed: Placed): boolean =>
+  placed.member.isSpare && placed.vm.wanted === 'stopped' && wasToRun(placed)
 
 const wasToRun = ({ member: { power }, vm }: Placed): boolean =>
   power.runs && power.askedMs === (vm.askedMs ?? 0)
@@ -154,10 +161,7 @@ export function updated(
     was: vm.spec,
     disks: isRenewed ? fresh : [],
     ...withUserData(next),
-    graceMs:
-      member.phase === 'stuck'
-        ? FAILED_GRACE_MS
-        : Math.min(GRACE_MS, Math.max(FAILED_GRACE_MS, target.deadlineMs)),
+    graceMs: member.phase === 'stuck' ? FAILED_GRACE_MS : graceOf(target),
   }
   const isInDoubt = member.phase !== 'done' && member.before?.had.digest !== target.digest
   const earlier = (isInDoubt ? member.before : undefined) ?? {

@@ -20,6 +20,7 @@ import {
   changesOf,
   created,
   type Entry,
+  graceOf,
   isToRun,
   nameOf,
   newMember,
@@ -60,6 +61,8 @@ export type Facts = {
   /** Without a host: one that may get a new VM. */
   hasImages(host: PeerId | undefined): boolean
   pointOf(vm: SiteVm): DiskState | undefined
+  /** For how long a guest that the fleet has stopped was seen to run on; undefined once it is off. */
+  lingerMs(vm: SiteVm): number | undefined
   trialOf(member: Member): Trial | undefined
 }
 
@@ -106,7 +109,7 @@ export function stepsOf(
         why: `revision ${head.failed.revision} has failed here: ${head.failed.why}`,
       }),
     ...progress,
-    running: all.filter(({ vm }) => vm.wanted === 'running').length,
+    running: all.filter(({ vm }) => vm.wanted === 'running' || facts.lingerMs(vm) !== undefined).length,
     ...(changes.length > 0 && { changes: changes.length }),
     ...(conflicts > 0 && { conflicts }),
   }
@@ -127,6 +130,8 @@ function upkeepOf(scene: Scene, placed: Placed): Step | undefined {
   if (phase === 'creating') return commit(created(placed))
   if (vm.move !== undefined) return undefined
   if (member.isSpare !== member.index >= head.count) return commit(spared(placed, !member.isSpare))
+  if (!vm.kill && (facts.lingerMs(vm) ?? 0) > graceOf(has))
+    return commit({ change: { ...unchanged(vm), wanted: 'stopped', kill: true } })
   // Its staff may repair a VM that is stuck. A hold also keeps the way back from undoing their work.
   if (
     vm.renewal === undefined &&
@@ -242,9 +247,17 @@ function creating(scene: Scene, target: Target): Progress | undefined {
 
 /** A VM that the site has changed is the site's own from then on. */
 function pruning(scene: Scene, last: Target | undefined): Progress {
-  const { all, fleet } = scene
+  const { all, facts, fleet, site } = scene
+  const own = fleet.members.flatMap(({ phase, vm }) =>
+    phase === 'released' ? (site.vms[vm]?.name ?? []) : [],
+  )
   if (fleet.head.count === 0)
-    return { state: all.every(({ member }) => member.isSpare) ? 'pruned' : 'updating' }
+    return all.every(({ member, vm }) => member.isSpare && facts.lingerMs(vm) === undefined)
+      ? {
+          state: 'pruned',
+          ...(own.length > 0 && { why: `released to the site, and not stopped: ${own.join(', ')}` }),
+        }
+      : { state: 'updating' }
   const changed = all.find((each) => changesOf(each).length > 0)
   const entry: Entry = changed ? settled(changed.member, 'released') : { head: { ...fleet.head, count: 0 } }
   if (all.some(isDown)) return { state: 'updating' }

@@ -31,7 +31,7 @@ import { Trials } from './site-trials.ts'
 
 /** Entries come in batches. */
 const SETTLE_MS = 50
-/** While hours or load matter, which change without an entry. */
+/** While hours, load or a shutdown matter, which change without an entry. */
 const TIME_MS = 5_000
 /** Between two checks of a VM, by its phase. */
 const CHECK_MS: Readonly<Record<string, number>> = {
@@ -95,6 +95,7 @@ export class FleetAtSite {
       if (next !== undefined && !this.#fetched.has(holding(host, next.images)))
         this.#run(`next ${host}`, (done) => this.#fetch(host, next.images, next.listed, true, done))
     if (fleet.version === 0 && refused === undefined) return
+    this.#trials.noteStops(all)
     if (target?.count.cpu !== undefined) this.#trials.measure(all, fleet.head.count)
     const unread = isKnown ? undefined : this.#chores.get('offer')?.why
     // A site that cannot read the offer goes on with its target.
@@ -114,7 +115,11 @@ export class FleetAtSite {
         (done) => this.#perform(step, fleet, done),
         step.kind === 'check' ? CHECK_MS[step.placed.member.phase] : 0,
       )
-    if (report.state === 'waiting' || target?.count.min !== target?.count.max)
+    if (
+      report.state === 'waiting' ||
+      this.#trials.lingering.size > 0 ||
+      target?.count.min !== target?.count.max
+    )
       this.#tasks.soon('time', TIME_MS, () => this.update())
     const why = steps.map(({ key }) => this.#chores.get(key)?.why).find(Boolean)
     if (refused !== undefined)
@@ -194,6 +199,10 @@ export class FleetAtSite {
         point?.of === stateOf(vm, target) && ports.clock.nowMs() - point.atMs < POINT_MS
           ? point.disks
           : undefined,
+      lingerMs: ({ id }) => {
+        const sinceMs = this.#trials.lingering.get(id)
+        return sinceMs === undefined ? undefined : ports.clock.nowMs() - sinceMs
+      },
       trialOf: (member) => this.#trials.of(member),
     }
   }

@@ -5,7 +5,7 @@
 import type { VmId } from '../../../protocols/ids.ts'
 import { type Done, ok } from '../../../protocols/outcome.ts'
 import { LOAD_MS, LOADS_KEPT } from '../../fleets/counts.ts'
-import { isToRun, type Placed } from '../../fleets/members.ts'
+import { isStoppedByFleet, isToRun, type Placed } from '../../fleets/members.ts'
 import type { Trial } from '../../fleets/site-steps.ts'
 import { TRY_MS } from '../../guest-access/checks.ts'
 import type { Member } from '../../state/site-fleets.ts'
@@ -18,9 +18,13 @@ const MESH = 'mesh'
 /** Between two answers. More is time in which the VM was not asked. */
 const GAP_MS_MAX = 30_000
 
+const ON: readonly string[] = ['starting', 'running', 'paused', 'asleep', 'stopping']
+
 export class Trials {
   /** For `countOf`. */
   loads: number[] = []
+  /** Since when guests that the fleet has stopped are not seen to be off. */
+  lingering = new Map<VmId, number>()
   readonly #context: Context
   /** By the index of the member. `atMs`: of the last answer, if that said something. */
   readonly #trials = new Map<number, Trial & { readonly key: string; readonly atMs: number | undefined }>()
@@ -73,6 +77,15 @@ export class Trials {
       },
       { timeoutMs: 3 * TRY_MS },
     )
+  }
+
+  noteStops(all: readonly Placed[]): void {
+    const { observation, ports } = this.#context
+    const isOn = ({ vm }: Placed): boolean =>
+      observation.sample(vm.host)?.sample.vms.some(({ id, state }) => id === vm.id && ON.includes(state)) ===
+      true
+    const late = all.filter(isStoppedByFleet).filter(isOn)
+    this.lingering = new Map(late.map(({ vm }) => [vm.id, this.lingering.get(vm.id) ?? ports.clock.nowMs()]))
   }
 
   /** From the samples of their hosts. A minute in which one of them was started or not seen counts for nothing. */

@@ -87,7 +87,17 @@ async function order(session: Session, verb: Order, question?: string): Promise<
     !(await confirmed(session, `fleet ${verb} ${params.name}`, question))
   )
     return 1
-  await session.print('fleet-site', 'fleet.order', { ...params, order: verb, dryRun })
+  const before = verb === 'reset' ? (await session.get('fleet.site', params)).changes : []
+  const { changes, site } = await session.print('fleet-site', 'fleet.order', {
+    ...params,
+    order: verb,
+    dryRun,
+  })
+  const dropped = before.filter(({ key, vm }) => !changes.some((each) => each.vm === vm && each.key === key))
+  for (const [vm, all] of Map.groupBy(dropped, (each) => each.vm)) {
+    const values = all.map((each) => `${each.key} ${JSON.stringify(each.site)}`).join(', ')
+    session.note(`dropped: ${values}; a guest gets other hardware with: godwit vm restart ${site}/${vm}`)
+  }
   if (dryRun) session.note('nothing was changed')
   return 0
 }

@@ -27,6 +27,7 @@ import {
   unfinished,
   type World,
 } from './kind.ts'
+import { signed } from '../signing-key.ts'
 
 type Site = Row & Pick<SiteRow, 'values'> & { readonly name: string; readonly rendered: Rendered }
 type Written = {
@@ -63,12 +64,16 @@ async function plan(world: World, all: Written): Promise<Plan> {
     mistake(all.source, ['project'], `is ${status?.project}, and cannot be changed`)
   const members = status?.sites ?? []
   const rows = new Set(all.sites.map((site) => site.name))
+  const newest = published.files.at(-1)
+  const isForeign = newest !== undefined && (await isUnvouched(session, newest))
+  // A signature does not repeat the pruning of another, unless --prune asks for it again.
+  const pruned = isForeign ? {} : (current?.pruned ?? {})
   const leaving = [
     ...new Set([
       ...Object.keys({ ...stable?.sites, ...candidate?.sites }),
       ...members.map(({ site }) => site),
     ]),
-  ].filter((site) => !rows.has(site) && !Object.hasOwn(current?.pruned ?? {}, site))
+  ].filter((site) => !rows.has(site) && !Object.hasOwn(pruned, site))
   const prune = session.has('prune') ? leaving : []
   const absent = absentSites(world, all, prune)
   const written = { ...all, sites: all.sites.filter((site) => !absent.includes(site.name)) }
@@ -79,11 +84,12 @@ async function plan(world: World, all: Written): Promise<Plan> {
   )
   if (leaving.length > prune.length)
     notes.push(`without a row, and left as they are until apply --prune: ${listed(leaving)}`)
+  const changed = members.flatMap(({ changes, site }) => (changes > 0 && prune.includes(site) ? site : []))
+  if (changed.length > 0)
+    notes.push(`VMs that were changed there are released, and run on: ${listed(changed)}`)
   const found: Difference[] = [...drift, ...ofSites(absent, 'skipped', 'not in the mesh yet')]
   const changes = [...changesSince(current, draft), ...ofSites(prune, 'change', 'state', 'pruned')]
-  const newest = published.files.at(-1)
-  if (newest !== undefined && (await isUnvouched(session, newest)))
-    changes.push(...differences(null, 'yours', 'signature'))
+  if (isForeign) changes.push(...differences(null, 'yours', 'signature'))
   if (base.ahead.some((site) => rows.has(site)) && candidate === undefined)
     changes.push(...ofSites(base.ahead, 'change', 'revision', 'one that the log has'))
   const read = [base.newest, current?.number, draft.images, drift, absent]
@@ -133,6 +139,7 @@ async function plan(world: World, all: Written): Promise<Plan> {
     notes: [
       ...notes,
       ...wavesOf(next),
+      ...(await signatureNotes(world, next)),
       ...(world.isApply && !session.has('wait') ? [`follow it with: godwit fleet status ${name}`] : []),
     ],
     apply: () => publishRevision(session, published, { ...draft, sites }),
@@ -261,6 +268,17 @@ async function sealedRows(
     rows.set(name, { values, ...(sealed !== undefined && { sealed }) })
   }
   return Object.fromEntries(rows)
+}
+
+async function signatureNotes({ session }: World, { mesh, pruned, sites }: Revision): Promise<string[]> {
+  if ((await signed(session, 'revision', { mesh })) !== undefined) return []
+  const signers = await session.get('signer.list').catch(() => [])
+  const closed = Object.keys({ ...sites, ...pruned }).filter((name) =>
+    signers.some(({ site }) => site === name),
+  )
+  return closed.length === 0
+    ? []
+    : [`without --sign-with these sites refuse it, because they name signers: ${listed(closed)}`]
 }
 
 function wavesOf({ number, pruned, sites, waves }: Revision): string[] {

@@ -4,7 +4,7 @@ import { name, vmId } from '../../../protocols/ids.ts'
 import { FLEETS_MAX } from '../../../protocols/limits.ts'
 import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
 import { renewal } from '../../../protocols/renewal.ts'
-import { type Of, optional, record } from '../../../protocols/shape.ts'
+import { boolean, type Of, optional, record } from '../../../protocols/shape.ts'
 import { noRoom } from '../capacity.ts'
 import { type At, siteRow } from '../commands.ts'
 import { missingDependency } from '../dependencies.ts'
@@ -22,6 +22,7 @@ const vmChange = record({
   seen: record({ spec: specText, wanted, askedMs: agreedMs }),
   spec: optional(specText),
   wanted: optional(wanted),
+  kill: optional(boolean),
   renewal: optional(renewal),
 })
 export type VmChange = Of<typeof vmChange>
@@ -72,7 +73,8 @@ function changeVm(
     if (refused !== undefined) return failed(refused)
     vm.spec = spec
   }
-  if (next.wanted !== undefined) Object.assign(vm, { wanted: next.wanted, kill: false, wantedMs: nowMs })
+  if (next.wanted !== undefined)
+    Object.assign(vm, { wanted: next.wanted, kill: next.kill ?? false, wantedMs: nowMs })
   if (next.renewal === undefined) delete vm.renewal
   else vm.renewal = next.renewal
   return ok(undefined)

@@ -217,6 +217,10 @@ longSerial('a row that was removed earlier can be pruned', async (t) => {
   await run(t, 'apply -f shops --prune --wait', 0, /pruned at bb/)
   await run(t, 'apply -f shops --prune', 0, /1 unchanged/)
   await run(t, 'vm show bb/till -o yaml', 0, /wanted: stopped/)
+  await run(t, `signer create ${cwd}/key`)
+  await run(t, `apply -f shops --prune --wait --sign-with ${cwd}/key`, 0, /pruned at bb/)
+  await run(t, 'fleet sites', 0, /bb .*pruned/)
+  await run(t, 'fleet reset till --site bb', 2, /the same command with --yes/)
 })
 
 longSerial('a site that is cut off is named, and the rest is applied', async (t) => {

@@ -167,12 +167,13 @@ test('a VM that is held, stopped, deleted, released or pruned', (t) => {
   shop.order('adopt')
 
   const prune = () => publish(shop, { template: {}, sites: {}, pruned: { bb: { wave: 1 } } }).number
+  shop.host('bb-1').hypervisor.hangGuest(shop.named().id)
   shop.reports('pruned', prune())
-  shop.run(3_000)
   t.deepEqual([shop.system(), shop.guests()], ['next', []])
   shop.rollOut('next')
   t.true(shop.set({ cpus: 2 }).ok)
   shop.reports('pruned', prune())
+  t.regex(shop.show().why, /released to the site/)
   t.like(shop.show().vms[0], { phase: 'released', wanted: 'running' })
 })
 
