@@ -170,6 +170,7 @@ test('a VM that is held, stopped, deleted, released or pruned', (t) => {
   shop.host('bb-1').hypervisor.hangGuest(shop.named().id)
   shop.reports('pruned', prune())
   t.deepEqual([shop.system(), shop.guests()], ['next', []])
+  shop.ends('stable')
   shop.rollOut('next')
   t.true(shop.set({ cpus: 2 }).ok)
   shop.reports('pruned', prune())
