@@ -1,5 +1,7 @@
 /** The status endpoint of a real peer: every path, by its own schemas; nothing but reads; figures that Prometheus takes. */
 import { spawnSync } from 'node:child_process'
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
 import test from 'ava'
 import { envelopeSchema } from '../../node/status/app.ts'
 import { type Method, OPERATIONS } from '../../node/rpc/operations.ts'
@@ -10,7 +12,7 @@ import { Mesh, must, type Peer } from './support.ts'
 const mesh = new Mesh()
 let crane: Peer
 
-test.before('a peer with an image, a VM and a job', async () => {
+test.before('a peer with an image, a VM, a fleet and a job', async () => {
   crane = await mesh.peer('crane', 'harbour', { driver: 'tcg' })
   await mesh.form(crane)
   await importGuest(mesh, crane, 'guest')
@@ -26,6 +28,10 @@ test.before('a peer with an image, a VM and a job', async () => {
       '--no-start',
     ]),
   )
+  const file = join(mesh.folder, 'till.yaml')
+  // No host has the label, so it gets no guest.
+  writeFileSync(file, 'fleet: till\nsites: [harbour]\nvm: { disks: [{ image: guest }], labels: { a: b } }')
+  must(await mesh.godwit(crane, ['apply', '-f', file]))
 })
 test.after.always(() => mesh.close())
 
