@@ -10,7 +10,9 @@ import { Violation } from '../scenario.ts'
 export type Aspect = keyof typeof ASPECTS
 const ASPECTS = {
   memory: (vm?: SiteVm) => vm && agreedSpec(vm).memoryMiB,
-  power: (vm?: SiteVm) => vm?.wanted,
+  // Without a leader the host acknowledges a stop, and the log learns of it later (node/reconcile/wishes.ts).
+  power: (vm: SiteVm | undefined, hosts: readonly SimHost[]) =>
+    vm && (hosts.some(({ hypervisor }) => hypervisor.host.guests.has(vm.id)) ? vm.wanted : 'stopped'),
   presence: (vm?: SiteVm) => vm !== undefined,
 }
 
@@ -82,7 +84,7 @@ export class FleetSite {
 
   #checkChanges(): void {
     for (const { acknowledged, aspect, open, vm } of this.#changes.values()) {
-      const found = ASPECTS[aspect](this.vms.get(vm))
+      const found = ASPECTS[aspect](this.vms.get(vm), this.hosts)
       if (acknowledged === undefined || found === acknowledged || open.includes(found)) continue
       if (found === undefined && this.mayBeDeleted(vm)) continue
       throw new Violation(
