@@ -41,7 +41,3 @@ export const DISK_ALARMS = {
   freeBytesMin: 2 * 1024 ** 3,
   dueMs: 4 * 86_400_000,
 } as const
-
-/** A small disk is not nearly full while half of it is free. */
-export const isNearlyFull = (freeBytes: number, totalBytes: number | null | undefined): boolean =>
-  freeBytes < Math.min(DISK_ALARMS.freeBytesMin, (totalBytes || Infinity) / 2)

@@ -26,7 +26,7 @@ import { joinLinks, type SiteLink } from './link-meter.ts'
 import type { SiteTraffic } from './site-traffic.ts'
 import type { RouterFault, Routers } from '../network/router.ts'
 import { marksOf, type VmMarks } from '../vm/vm-marks.ts'
-import { DISK_ALARMS, isNearlyFull } from '../history/disk-trend.ts'
+import { DISK_ALARMS } from '../history/disk-trend.ts'
 import { fleetReports } from '../state/site-fleets.ts'
 import { inProject, projectOf } from '../state/projects.ts'
 
@@ -158,11 +158,11 @@ export function factsOf({ alerts, hosts = [], missing, term, versions, vms, ...s
 
 /** Other sites show a disk that is full, nearly full, or full soon as a problem. */
 const diskAlarms = (
-  { diskFreeBytes = Infinity, diskTotalBytes, diskTrend }: NonNullable<Digest['hosts']>[number],
+  { diskFreeBytes = Infinity, diskTrend }: NonNullable<Digest['hosts']>[number],
   wallMs: number,
 ): boolean[] => [
   diskFreeBytes < DISK_ALARMS.fullBytes,
-  isNearlyFull(diskFreeBytes, diskTotalBytes),
+  diskFreeBytes < DISK_ALARMS.freeBytesMin,
   diskTrend?.fullMs !== undefined,
   (diskTrend?.fullMs ?? Infinity) - wallMs < DISK_ALARMS.dueMs,
 ]

@@ -18,7 +18,7 @@ import type { Advice } from '../state/policies.ts'
 import type { CopyMark } from '../vm/vm-marks.ts'
 import { listed, shownWithSites } from '../base/text.ts'
 import { isOldHostBack, isTaken, type TakenVm, takeoverText } from './takeovers.ts'
-import { DISK_ALARMS, isNearlyFull } from '../history/disk-trend.ts'
+import { DISK_ALARMS } from '../history/disk-trend.ts'
 import type { Breach } from '../placement/breaches.ts'
 
 export type Known = {
@@ -145,8 +145,7 @@ const fillsUp =
     peers.filter((peer) => {
       const free = peer.diskFreeBytes ?? Infinity
       const due = fullAt(peer)
-      const isDue =
-        isNearlyFull(free, peer.diskBytes) || (due !== undefined && due - nowMs < DISK_ALARMS.dueMs)
+      const isDue = free < DISK_ALARMS.freeBytesMin || (due !== undefined && due - nowMs < DISK_ALARMS.dueMs)
       return !isOut(peer) && (isDue ? isSoon : !isSoon && due !== undefined)
     })
 

@@ -74,6 +74,8 @@ const EXCEPT: Readonly<Record<string, object>> = {
   'vm.forecast': { window: { from: 60, until: 120 } },
   'vm.rehearse': { window: { from: 60, until: 120 } },
   'vm.create-here': { spec: SPEC },
+  'project.create': { name: 'retail' },
+  'project.set': { name: 'retail' },
   'network.create': { name: 'shop' },
   'network.overlaps': { subnet: '10.77.0.0/16' },
   'site.offer': { rules: { prefer: [{ if: 'site = hill', weight: 10 }], otherSites: true } },

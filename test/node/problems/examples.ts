@@ -49,6 +49,12 @@ function fleet(change: Partial<FleetStatus>, ofSite: Partial<FleetSiteView> = {}
 /** By the kind of the problem. */
 export const EXAMPLES: Readonly<Record<string, Known>> = {
   'removed-peer': status({ removed: 'this peer was removed from the mesh by crane' }),
+  'signers-differ': known(
+    {},
+    { signers: [{ site: 'arlon', fingerprint: 'SHA256:x', key: 'x', missingOn: ['crane'] }] },
+  ),
+  'signers-unpublished': known({}, { hasUnpublishedSigners: true }),
+  'unaccepted-peer': peer({ site: known().status.site, unaccepted: true }),
   'old-data-folder': status({ folder: { state: 'mismatch', why: 'its mark is newer' } }),
   'unwritable-log': status({ groups: [{ ...group, unwritable: 'the disk of /srv is full' }] }),
   'old-version': status({ groups: [{ ...group, halted: 'this version cannot apply the log of mesh' }] }),
