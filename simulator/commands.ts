@@ -284,6 +284,18 @@ export const COMMANDS: Partial<Record<Method, Command>> = {
   'network.rule.add': { weight: 0, type: always({ name: 'shop', action: 'deny', from: 'any', to: 'db' }) },
   'network.rule.remove': { weight: 0, type: always({ name: 'shop', number: 1 }) },
   'network.rule.default': { weight: 0, type: always({ name: 'shop', action: 'deny' }) },
+  // The scenario `fleets` types these, with what the answers before them have named.
+  'project.create': { weight: 0, type: always({ name: 'retail' }) },
+  'fleet.upload': { weight: 0, type: always({ name: 'till' }) },
+  'fleet.publish': { weight: 0, type: always({ name: 'till' }) },
+  'fleet.steer': { weight: 0, type: always({ name: 'till', step: 'promote' }) },
+  'fleet.order': { weight: 0, type: always({ name: 'till', order: 'hold' }) },
+  'queue.add': { weight: 0, type: always({ site: 'aa', method: 'vm.stop' }) },
+  // The tests of projects, secrets and signers type these.
+  'project.set': { weight: 0, type: always({ name: 'retail' }) },
+  'project.delete': { weight: 0, type: always({ name: 'retail' }) },
+  'vm.seal': { weight: 0, type: about({}) },
+  'signature.present': { weight: 0, type: always({}) },
   // The scenario `sleep` types these.
   'peer.sleep': { weight: 0, type: always({ name: 'self' }) },
   'peer.wake': { weight: 0, type: always({ name: 'self' }) },

@@ -15,6 +15,7 @@ test('the scenario has a row for every command that changes something', (t) => {
     'token.create-operator',
     'token.create-viewer',
     'operator.remove',
+    'operator.set',
     'vm.console',
     'vm.screen',
     'vm.exec',
