@@ -196,7 +196,7 @@ for (const page of PAGES) {
 
 async function perform({ page, text }: PageCommand): Promise<string | undefined> {
   // Their fleet would be in the way of later pages. test/drills/files.test.ts runs them in a mesh of its own.
-  if (/operations\/(files|fleets|rollouts)\.md$/.test(page)) return undefined
+  if (/operations\/(files|fleets|rollouts|fleet-sites)\.md$/.test(page)) return undefined
   const command = withoutComment(text)
   const service = SERVICE.exec(command)?.groups
   if (service !== undefined) {

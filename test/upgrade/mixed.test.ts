@@ -165,6 +165,8 @@ function questions(
     'raft.snapshot.save': { params: { group: 'mesh', path: `${path}.snapshot` } },
     'peer.drain': { params: { name: peer, undo: true } },
     'peer.remove': { params: { name: peer, dryRun: true }, refused: ['PEER_IN_USE', 'VOTES_HELD'] },
+    'signature.present': { ...aboutNothing('signature.present'), refused: ['SIGNATURE_NEEDED'] },
+    'fleet.publish': { ...aboutNothing('fleet.publish'), refused: ['NO_SOURCE'] },
     'token.create': { params: { expiryMs: 60_000 } },
     'token.create-viewer': { params: { name: `viewer-${n}` }, refused: ['FEATURE_OFF'] },
     'token.create-operator': { params: { expiryMs: 60_000 }, refused: ['FEATURE_OFF'] },

@@ -149,10 +149,20 @@ longSerial('a rollback signs only what a signer has signed, and a site with sign
   await apply('next')
   t.regex(await fleet(WAIT), /^7 .*cc: blocked/s)
   env['GODWIT_SIGN_WITH'] = key
+  t.teardown(() => void delete env['GODWIT_SIGN_WITH'])
   t.regex(await fleet('rollback till'), /^2 .*no signature/)
   for (const image of ['next', 'base']) {
     await apply(image)
     t.regex(await fleet(WAIT), /^0 /)
   }
   t.regex(await fleet('rollback till --wait --timeout 3m'), /^0 .*at 4 of 5 sites/s)
+})
+
+longSerial('an operator opens the next wave, and then all', async (t) => {
+  const status = (): Answer<'fleet.status'> => mesh.value('bb-1', 'fleet.status', { name: 'till' })
+  const number = await apply('base')
+  t.regex(await fleet('promote till'), /^0 /)
+  t.like(status(), { candidate: number, wave: 2 })
+  t.regex(await fleet('promote till --all'), /^0 /)
+  t.like(status(), { candidate: null, stable: number })
 })
