@@ -35,7 +35,10 @@ export function find<T extends Named>(
     near.filter((each) => each.id === name),
     name.length >= PREFIX_MIN ? near.filter(({ id }) => id.startsWith(name) || id.endsWith(name)) : [],
   ]
-  return theOne(what, typed, tries, (each) => `${each.site}/${each.name}`)
+  // The replicas of a deleted VM have the same name as those of its successor.
+  const isRepeated = (one: T): boolean =>
+    near.some((each) => each.id !== one.id && each.name === one.name && each.site === one.site)
+  return theOne(what, typed, tries, (each) => (isRepeated(each) ? each.id : `${each.site}/${each.name}`))
 }
 
 /** `find` for what belongs to no site. An item without a name is shown by its id. */
