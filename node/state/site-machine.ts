@@ -18,7 +18,7 @@ import { emptySite, siteState, type SiteState } from './site.ts'
 import { SLEEP_COMMANDS } from './site-commands/sleep.ts'
 import { ADDRESS_COMMANDS } from './site-commands/addresses.ts'
 import { PROJECT_COPY } from './site-commands/projects.ts'
-import { FLEET_STEPS } from './site-commands/fleets.ts'
+import { FLEET_ENTRIES } from './site-commands/fleets.ts'
 
 const rows = {
   ...HOSTS,
@@ -38,7 +38,7 @@ const rows = {
   ...SLEEP_COMMANDS,
   ...POLICY_COMMANDS,
   ...ADDRESS_COMMANDS,
-  ...FLEET_STEPS,
+  ...FLEET_ENTRIES,
 }
 
 export type SiteCommand = CommandOf<typeof rows>

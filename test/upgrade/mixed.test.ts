@@ -165,7 +165,7 @@ function questions(
     'raft.snapshot.save': { params: { group: 'mesh', path: `${path}.snapshot` } },
     'peer.drain': { params: { name: peer, undo: true } },
     'peer.remove': { params: { name: peer, dryRun: true }, refused: ['PEER_IN_USE', 'VOTES_HELD'] },
-    'signature.present': { ...aboutNothing('signature.present'), refused: ['SIGNATURE_NEEDED'] },
+    'signature.present': { ...aboutNothing('signature.present'), refused: ['USAGE'] },
     'fleet.publish': { ...aboutNothing('fleet.publish'), refused: ['NO_SOURCE'] },
     'token.create': { params: { expiryMs: 60_000 } },
     'token.create-viewer': { params: { name: `viewer-${n}` }, refused: ['FEATURE_OFF'] },

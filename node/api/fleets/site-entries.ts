@@ -13,7 +13,7 @@ export function commitEntry(
   done: Done<unknown>,
 ): void {
   const { agreement, observation, ports } = context
-  const command = { kind: 'fleet-step', name: fleet.name, version: fleet.version, ...entry } as const
+  const command = { kind: 'fleet-entry', name: fleet.name, version: fleet.version, ...entry } as const
   const vm = agreement.site.state.vms[entry.change?.id ?? '']
   const report = entry.head?.report
   const committed: Done<unknown> = (outcome) => {

@@ -27,8 +27,8 @@ const vmChange = record({
 })
 export type VmChange = Of<typeof vmChange>
 
-export const FLEET_STEPS = {
-  'fleet-step': siteRow({
+export const FLEET_ENTRIES = {
+  'fleet-entry': siteRow({
     name,
     version: fleetVersion,
     head: optional(head),
