@@ -12,6 +12,8 @@ const LOADED = /\.([cm]?js|json|node)$/
 /** Folders by these names hold what is loaded, too, where they are not the package's own: yaml/dist/doc. */
 const NEVER_LOADED =
   /^(tests?|__tests__|docs?|examples?|bench(mark)?s?|coverage|\.[^/]+)\/|\.min\.js$|\.chromeapp\.js$|\.bc\.js$/
+/** These packages have each module in both forms, and only `import` loads them. prom-client requires `api`. */
+const SECOND_FORM = /\/@opentelemetry\/(?!api\/).*\.cjs$/
 const LICENCE = /^(licen[cs]e|copying|notice|copyright)[^/]*$/i
 
 type Manifest = {
@@ -87,7 +89,7 @@ function copyPackage(from: string, to: string, archs: readonly Arch[]): string {
   for (const file of files) {
     const isText = LICENCE.test(file) || (licence === undefined && /^readme(\.md)?$/i.test(file))
     if (!isText && !(LOADED.test(file) && !NEVER_LOADED.test(file) && runsOn(archs, join(to, file)))) continue
-    if (!statSync(join(from, file)).isFile()) continue
+    if (SECOND_FORM.test(join(to, file)) || !statSync(join(from, file)).isFile()) continue
     mkdirSync(dirname(join(to, file)), { recursive: true })
     copyFileSync(join(from, file), join(to, file))
   }
