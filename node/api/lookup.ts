@@ -211,3 +211,7 @@ export function namingPeers<P extends Peers>(context: Context, ids: P): Names<P>
   const [names, withSite] = [namesBy(nameOfPeer), namesBy(uniqueNameOf)]
   return isDeepStrictEqual(names, withSite) ? names : { ...names, withSite }
 }
+
+/** Whether a request can be sent to the peer, which may be this one. */
+export const canAsk = ({ config, observation }: Context, peer: PeerId): boolean =>
+  peer === config.identity.peer || observation.liveness.reaches(peer)

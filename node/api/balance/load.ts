@@ -15,6 +15,7 @@ import { inSlices } from '../../placement/slices.ts'
 import { isWitness } from '../../state/site.ts'
 import { agreedSpec } from '../../state/vm-spec.ts'
 import type { Context } from '../context.ts'
+import { canAsk } from '../lookup.ts'
 
 /** After the end of a step, hosts have recorded it. */
 export const RECORDED_MS = 2_000
@@ -30,9 +31,7 @@ export const hostsOfSite = ({ agreement }: Context): PeerId[] =>
   Object.values(agreement.site.state.hosts).flatMap((host) => (isWitness(host) ? [] : host.id))
 
 export const reachedHosts = (context: Context): PeerId[] =>
-  hostsOfSite(context).filter(
-    (id) => id === context.config.identity.peer || context.observation.liveness.reaches(id),
-  )
+  hostsOfSite(context).filter((id) => canAsk(context, id))
 
 /** Undefined on a peer that keeps no history, as in the simulator. */
 export function readLoad(

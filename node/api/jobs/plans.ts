@@ -27,7 +27,7 @@ import { type SiteCommand, siteCommand } from '../../state/site-machine.ts'
 import { reportStart, whyDropped, withDestinations } from '../balance/planned-steps.ts'
 import { refusesEntry } from '../closed-guests.ts'
 import type { Context, Handlers } from '../context.ts'
-import { connectedOf, findTarget, nameOfPeer, uniqueNameOf } from '../lookup.ts'
+import { canAsk, connectedOf, findTarget, nameOfPeer, uniqueNameOf } from '../lookup.ts'
 import { caughtUp, withCurrent } from '../raft-handlers.ts'
 import { isResting } from '../../state/sleep.ts'
 
@@ -145,8 +145,7 @@ export const cancelPlan = (context: Context, id: string, done: Done<unknown>): v
 export function showPlans(context: Context): JobView[] {
   const { agreement, config, ports } = context
   const { leader, state } = agreement.site
-  const isAway = (peer: PeerId): boolean =>
-    peer !== config.identity.peer && !context.observation.liveness.reaches(peer)
+  const isAway = (peer: PeerId): boolean => !canAsk(context, peer)
   return Object.values(state.plans ?? {})
     .map((plan): JobView => {
       const open = plan.steps.filter((step) => !isOver(step))

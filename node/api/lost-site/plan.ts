@@ -24,7 +24,7 @@ import type { SiteState } from '../../state/site.ts'
 import { inStartOrder } from '../../vm/start-order.ts'
 import { specOf, writeSpec } from '../../vm/stored-spec.ts'
 import type { Context } from '../context.ts'
-import { uniqueNameOf } from '../lookup.ts'
+import { canAsk, uniqueNameOf } from '../lookup.ts'
 import { choose, findPoints, readPoint, viewing } from '../points/catalog.ts'
 import { whyUnsupported } from '../points/point-jobs.ts'
 import { showSites } from '../show.ts'
@@ -255,9 +255,6 @@ function whatComesFirst(context: Context, site: Order['site']): Failure | undefi
   const isLeft = (member: string): boolean => mesh.state.peers[peerOf(member)]?.site !== site.id
   if (isQuorum(configuration, isLeft)) return undefined
   const members = [...votersOf(configuration), ...configuration.learners].filter(isLeft).map(peerOf)
-  const peer =
-    members.find(
-      (each) => each === context.config.identity.peer || context.observation.liveness.reaches(each),
-    ) ?? context.config.identity.peer
+  const peer = members.find((each) => canAsk(context, each)) ?? context.config.identity.peer
   return { code: 'MESH_LOST', site: site.name, peer: uniqueNameOf(context, peer) }
 }

@@ -19,7 +19,7 @@ import {
 import { inProject } from '../../state/projects.ts'
 import type { Context, Handlers } from '../context.ts'
 import { refuse } from '../forwarding.ts'
-import { connectedOf, findInMesh, uniqueNameOf } from '../lookup.ts'
+import { canAsk, connectedOf, findInMesh, uniqueNameOf } from '../lookup.ts'
 import { withCurrent } from '../raft-handlers.ts'
 import { askSite, type Site, sitesWithPeers } from '../sites/ask-site.ts'
 import { networksIn } from './addresses.ts'
@@ -139,7 +139,7 @@ export function showNetwork({ agreement }: Context, network: MeshNetwork): Netwo
 
 /** `done` with the hosts that did not answer. */
 function checkLans(context: Context, subnet: string, done: Done<string[]>): void {
-  const { agreement, config, observation, rpc } = context
+  const { agreement, rpc } = context
   const unchecked: string[] = []
   const ask = (
     peer: PeerId,
@@ -150,7 +150,7 @@ function checkLans(context: Context, subnet: string, done: Done<string[]>): void
       unchecked.push(host)
       found([])
     }
-    if (peer !== config.identity.peer && !observation.liveness.reaches(peer)) return silent()
+    if (!canAsk(context, peer)) return silent()
     rpc.call(
       peer,
       'network.overlaps',

@@ -4,9 +4,10 @@ import { compare } from '../../base/collections.ts'
 import { all } from '../../base/tasks.ts'
 import { added, AMOUNTS, keptSpan, type UsageRow } from '../../history/usage.ts'
 import type { UsageView } from '../../rpc/operations/projects.ts'
-import type { Context, Handlers } from '../context.ts'
+import type { Handlers } from '../context.ts'
 import { refuse } from '../forwarding.ts'
 import { findSite } from '../sites/ask-site.ts'
+import { canAsk } from '../lookup.ts'
 
 /** A dial over a slow link, and two years of records. */
 const ASKED = { atOnce: 32, timeoutMs: 10_000 }
@@ -47,7 +48,7 @@ export const USAGE = {
     }
     const ask = (peer: (typeof peers)[string], silent: (hosts: string[]) => void): void => {
       const site = sites[peer.site]?.name ?? peer.site
-      if (!reaches(context, peer.id)) return silent([`${site}/${peer.name}`])
+      if (!canAsk(context, peer.id)) return silent([`${site}/${peer.name}`])
       context.rpc.call(
         peer.id,
         'usage.read',
@@ -79,9 +80,6 @@ export const USAGE = {
   'usage.read': ({ loadHistory: { usage } }, { params, done }) =>
     usage === undefined ? done(ok([])) : usage.read(params, done),
 } satisfies Handlers
-
-const reaches = ({ config, observation }: Context, peer: string): boolean =>
-  peer === config.identity.peer || observation.liveness.reaches(peer)
 
 function shown({ amounts, of, vms }: Group): UsageView {
   const rounded = AMOUNTS.map((key, at) => [

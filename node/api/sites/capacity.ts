@@ -13,7 +13,7 @@ import type { SeriesView } from '../../rpc/views.ts'
 import { demandOf, hostLoads } from '../../state/capacity.ts'
 import type { Context, Handlers } from '../context.ts'
 import { joined } from '../history.ts'
-import { nameOfPeer } from '../lookup.ts'
+import { canAsk, nameOfPeer } from '../lookup.ts'
 import { askSite, findSite, type Site } from './ask-site.ts'
 import { isResting } from '../../state/sleep.ts'
 
@@ -79,10 +79,8 @@ export const CAPACITY = {
   },
 } satisfies Handlers
 
-function readHistory(
-  { agreement, config, observation, ports, rpc }: Context,
-  done: (history: History) => void,
-): void {
+function readHistory(context: Context, done: (history: History) => void): void {
+  const { agreement, ports, rpc } = context
   const history: History = { hours: new Map(), days: new Map(), silent: [] }
   const endMs = floorTo(ports.clock.wallMs(), HOUR_MS)
   const readHost = (host: PeerId, next: () => void): void => {
@@ -99,7 +97,7 @@ function readHistory(
       if (!isRead) history.silent.push(host)
       next()
     }
-    if (host !== config.identity.peer && !observation.liveness.reaches(host)) end(false)
+    if (!canAsk(context, host)) end(false)
     else inOrder(READS, read, (outcome) => end(outcome.ok))
   }
   const { state } = agreement.site
