@@ -824,7 +824,11 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
     exit: 4,
     say: (f) => `not carried out: ${f.vm} was changed or removed at its site since it was last seen`,
   },
-  EXPIRED: { retry: false, exit: 5, say: (f) => `it expired before site ${f.site} carried it out` },
+  EXPIRED: {
+    retry: false,
+    exit: 5,
+    say: (f) => `the queued command expired before site ${f.site} could run it`,
+  },
   SEALED: {
     retry: true,
     exit: 4,

@@ -19,7 +19,6 @@ import { specOf, writeSpec } from '../vm/stored-spec.ts'
 import { userDataIn } from '../vm/withheld-user-data.ts'
 import {
   baseOf,
-  isLasting,
   isSystem,
   type LocalChange,
   localChanges,
@@ -191,7 +190,7 @@ export function updated(
 /** The system disks and the spec of before. Data disks stay, and so does what the site has changed since. */
 export function returned(site: SiteState, placed: Placed, id: string): Outcome<Entry> {
   const { before, ...member } = placed.member
-  if (before === undefined) return ok({ member: { ...member, phase: 'stuck' } })
+  if (before === undefined) return ok(settled(member, 'stuck'))
   const { vm } = placed
   const [own, old, base, oldBase] = [specOf(vm), specOf(before), baseOf(member), baseOf({ has: before.had })]
   const replace = member.has.replace.filter(
@@ -252,13 +251,7 @@ export function reset(placed: Placed): Outcome<Entry> {
   const { member, vm } = placed
   const [own, base] = [specOf(vm), baseOf(member)]
   const keys = changesOf(placed).map(({ key }) => key)
-  const outcome = merged(
-    member,
-    own,
-    { ...base, cloudInit: own.cloudInit },
-    [],
-    keys.filter((key) => !isLasting(key)),
-  )
+  const outcome = merged(member, own, { ...base, cloudInit: own.cloudInit }, [], keys)
   if (!outcome.ok) return outcome
   const { dropped, noted, spec } = outcome.value
   const has = { ...member.has, ...(isRestored(placed) && { digest: '' }) }

@@ -31,7 +31,7 @@ export type ActionPorts = DiskChangePorts & {
   readonly drivers: Pick<Drivers, 'missingFor'>
   readonly grants: Grants
   plan(local: LocalVm): Operation
-  /** The renewal that is still to be carried out. */
+  /** The grant's renewal, until it has been applied to the disks. */
   renewalOf(local: LocalVm): Renewal | undefined
 }
 

@@ -28,7 +28,7 @@ export const queuedFields = {
   method: text(32),
   by: peerId,
   expiresMs: wallMs,
-  /** The parameters of `queue.add` as JSON, which alone the site goes by. Empty after the end. */
+  /** The parameters of `queue.add` as JSON. The site executes these, not the fields above. Empty once the command has ended. */
   order: text(QUEUED_LENGTH_MAX, 0),
 }
 export const endFields = { atMs: wallMs, fault: optional(fault) }
@@ -50,7 +50,7 @@ const verdict = record({
   fault: optional(fault),
 })
 export type Verdict = Of<typeof verdict>
-/** `kept`: the newest last. `forgotten`: the highest id that is no longer among them; none up to it is carried out. */
+/** `kept`: the newest last. `forgotten`: the highest id dropped from `kept`. The site refuses commands with that id or a lower one. */
 export const verdicts = record({ kept: list(verdict, QUEUED_KEPT), forgotten: optional(ulid) })
 
 type Site = { readonly verdicts?: Of<typeof verdicts> | undefined }

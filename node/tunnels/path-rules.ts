@@ -6,7 +6,7 @@
  *      └───────────────────────── a round of offer and answer ──────────────────┘
  *
  * Invariant: guests get only a path that has echoed, and a round leaves a working path alone. A path that is down stays set up until
- * the other peer answers, so it can come back while that peer does not run.
+ * the other peer answers, so the tunnel can recover even while the other host's peer is stopped.
  */
 import type { Failure } from '../../protocols/errors.ts'
 import type { PeerId } from '../../protocols/ids.ts'

@@ -46,7 +46,7 @@ async function sh(machine: string, line: string): Promise<string> {
 const connects = async (machine: string, address: string, port: number): Promise<boolean> =>
   (await sites.machine(machine).sh(`timeout 3 bash -c ': </dev/tcp/${address}/${port}'`)).code === 0
 
-/** One connection to the guest's echo. The function sends a line, and resolves with what comes back. */
+/** One connection to the guest's echo. The function sends a line, and resolves with the reply. */
 function converse(machine: string, address: string, port: number): (line: string) => Promise<unknown> {
   const script = `process.stdin.pipe(net.connect(${port}, '${address}')).pipe(process.stdout)`
   const { stdin, stdout } = sites.machine(machine).spawn(process.execPath, '-e', script)

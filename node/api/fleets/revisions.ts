@@ -85,7 +85,7 @@ export class Revisions {
     return read?.ok ? read.value.revision : undefined
   }
 
-  /** Whoever has signed it. */
+  /** Unlike `get`, this does not check the signature. */
   read(located: Located, done: Done<RevisionFile>): void {
     const { image } = located.file
     const [cached, waiting] = [this.#cache.get(image), this.#waiting.get(image)]

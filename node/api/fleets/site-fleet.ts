@@ -1,4 +1,4 @@
-/** At a site's leader: performs the steps of one fleet (node/fleets/site-steps.ts). What it remembers only saves questions. */
+/** At a site's leader: performs the steps of one fleet (node/fleets/site-steps.ts). A new leader rebuilds what this one keeps in memory. */
 import { isDeepStrictEqual } from 'node:util'
 import { type DiskState, imagesOf } from '../../../protocols/disk-state.ts'
 import { describeFailure } from '../../../protocols/errors.ts'
@@ -42,7 +42,7 @@ const CHECK_MS: Readonly<Record<string, number>> = {
 }
 /** After failures in a row: room, quota or a link may take days to come. */
 const RETRY_MS = [1_000, 30_000] as const
-/** For so long the word of the mesh's leader holds that a candidate is open. */
+/** A site may begin a candidate for this long after the mesh's leader has confirmed it. */
 const CONFIRMED_MS = 10_000
 /** Before a shutdown the mesh hears that the site has begun: the VM may be its router. */
 const ANNOUNCE_MS = 3_000
@@ -210,12 +210,11 @@ export class FleetAtSite {
   #perform(step: Step, fleet: SiteFleet, done: Done<unknown>): void {
     const context = this.#context
     const target = targetOf(fleet.head)
-    if (step.kind === 'commit' && step.entry.change?.spec !== undefined)
+    if (step.kind === 'commit')
       return commitEntry(context, fleet, step.entry, (outcome) => {
-        if (outcome.ok) this.#point = undefined
+        if (outcome.ok && step.entry.change?.spec !== undefined) this.#point = undefined
         done(outcome)
       })
-    if (step.kind === 'commit') return commitEntry(context, fleet, step.entry, done)
     if (step.kind === 'check') return this.#trials.check(step.placed, done)
     if (step.kind === 'confirm' || target === undefined) return this.#confirm(done)
     if (step.kind === 'point') return this.#makePoint(step.vm, step.spec, target, done)

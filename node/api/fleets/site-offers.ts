@@ -1,4 +1,4 @@
-/** At a site's leader: reads what the mesh offers the site of a fleet (node/fleets/offer.ts), and makes it the site's target. */
+/** At a site's leader: reads what the mesh offers the site of a fleet (node/fleets/offer.ts). */
 import type { Failure } from '../../../protocols/errors.ts'
 import { type Done, ok, type Outcome } from '../../../protocols/outcome.ts'
 import { offered, rowOf } from '../../fleets/offer.ts'

@@ -1,4 +1,4 @@
-/** Cuts answers down to the scope of the operator who asked. */
+/** Removes from answers what is outside the operator's project or site. */
 import type { Answer } from '../../rpc/operations.ts'
 import { covers } from '../../state/rights.ts'
 import { hasSite, type Request } from './request.ts'
