@@ -76,6 +76,7 @@ export const QUIET = 27
 export const PLACEMENT = 28
 export const NETWORKS = 29
 export const FLEETS = 30
+export const RUNTIMES = 31
 
 /** docs/PROTOCOLS.md is printed from this table. */
 export const FEATURES: readonly Feature[] = [
@@ -271,6 +272,12 @@ export const FEATURES: readonly Feature[] = [
     gates:
       'fields `fleets`, `projects` and `queued` of both groups, with their commands; `project` of specs, networks and operators; `renewal` of VMs; `signers` of peers, commands `invite` and `site-give-up`; secrets in user data',
     until: 'there are no fleets, projects, secrets or queued commands',
+  },
+  {
+    level: RUNTIMES,
+    name: 'containers, volumes and devices',
+    gates: 'keys of specs for runtimes, volumes, devices and other hardware; `container` of images',
+    until: 'all VMs are x86-64 guests of QEMU with virtio devices',
   },
 ]
 

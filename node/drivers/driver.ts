@@ -35,6 +35,8 @@ export type Driver<Handle = unknown> = {
   readonly health?: GuestHealth
   /** What its guests can have on this host. Without an answer: what the first release knew. */
   readonly abilities?: () => Abilities | undefined
+  /** Why it can start nothing on this host now, with the remedy: `apt-get install runc`. Asked with every sample, so it is quick. */
+  readonly lacks?: () => string | undefined
   /** Chunks that its disks contain, and that a move to this host therefore need not send. */
   readonly chunks?: Bases
 }

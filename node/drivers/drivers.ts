@@ -15,16 +15,15 @@ import type { Capture, Driver } from './driver.ts'
 import type { GuestConsole, GuestHealth, GuestPort } from './guest-port.ts'
 import type { Guests, Machine, MachineEvent, MachineUsage } from './guests.ts'
 import type { Pairing } from './pairing.ts'
+import { QEMU, driverOf } from '../vm/runtimes.ts'
 
 /** A record, a grant or an offer. */
 type Stored = { readonly spec: string }
 type NameIn = (spec: VmSpec) => string | undefined
 
-/** The driver of a spec that names none. A host publishes its accelerator and abilities. */
-const DEFAULT = 'qemu'
-
 export class Drivers {
   readonly all: readonly Driver[]
+  /** The driver of a spec that names none. A host publishes its accelerator. */
   readonly main: Driver
   readonly guests: Guests
   readonly disks: Disks
@@ -32,16 +31,19 @@ export class Drivers {
   /** Of the default driver: a standby knows no spec for its copies. */
   readonly pairing: Pairing
   readonly #byName: ReadonlyMap<string, Driver>
-  readonly #nameIn: NameIn | undefined
+  readonly #nameIn: NameIn
   #vms: ReadonlyMap<VmId, unknown> = new Map()
   #storedOf: (vm: VmId) => Stored | undefined = () => undefined
 
-  /** @param nameIn The driver that a spec names. Specs have no key for that while QEMU is the only one. */
-  constructor(byName: { readonly [DEFAULT]: Driver; readonly [name: string]: Driver }, nameIn?: NameIn) {
+  /** @param nameIn The driver that a spec names. */
+  constructor(
+    byName: { readonly [QEMU]: Driver; readonly [name: string]: Driver },
+    nameIn: NameIn = driverOf,
+  ) {
     this.#byName = new Map(Object.entries(byName))
     this.#nameIn = nameIn
     this.all = Object.values(byName)
-    this.main = byName[DEFAULT]
+    this.main = byName[QEMU]
     this.guests = routedGuests(this)
     this.disks = routedDisks(this)
     this.access = routedAccess(this)
@@ -81,7 +83,7 @@ export class Drivers {
   }
 
   #nameOf(stored: Stored | undefined): string {
-    return (stored && this.#nameIn?.(specOf(stored))) ?? DEFAULT
+    return (stored && this.#nameIn(specOf(stored))) ?? QEMU
   }
 }
 

@@ -10,6 +10,7 @@ import {
 import { interfaceName } from '../config/interface-name.ts'
 import { parseForward } from './forwards.ts'
 import { withSizeAlias } from './spec-size.ts'
+import { pathInside } from './spec-container.ts'
 
 export const plainName = z
   .string()
@@ -45,6 +46,15 @@ export const disk = withSizeAlias(
       .optional()
       .describe(
         'number of the disk, which gives it its PCI address and its serial number; its position when absent',
+      ),
+    volume: plainName.optional().describe('name of the volume that this disk is; it outlives the VM'),
+    mount: pathInside.optional().describe('where a container sees the disk'),
+    readOnly: z.boolean().optional().describe('a container cannot write to this mount'),
+    mountable: z
+      .literal(true)
+      .optional()
+      .describe(
+        'written by the site: only hosts of the mesh have written its file system, so they may mount it',
       ),
     source: z
       .strictObject({ image: z.string().regex(/^[0-9a-f]{64}$/), bytes: z.int().min(0).max(IMAGE_BYTES_MAX) })

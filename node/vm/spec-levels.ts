@@ -1,5 +1,5 @@
 /** The feature level that a site needs for a spec. A peer does not start a VM whose spec has a key that it does not know. */
-import { FLEETS, NETWORKS, PAIRS, PLACEMENT, POINTS } from '../../protocols/features.ts'
+import { FLEETS, NETWORKS, PAIRS, PLACEMENT, POINTS, RUNTIMES } from '../../protocols/features.ts'
 import { isSynchronous } from './protection.ts'
 import type { NewSpec } from './spec.ts'
 
@@ -15,6 +15,8 @@ const KEYS: readonly (readonly [level: number, isUsed: (spec: NewSpec) => boolea
   [PAIRS, ({ protect = {} }) => isSynchronous(protect) || protect.remoteRpo !== undefined],
   [FLEETS, ({ project }) => project !== undefined],
   [FLEETS, ({ applied }) => applied !== undefined],
+  [RUNTIMES, ({ arch, runtime }) => (arch ?? runtime) !== undefined],
+  [RUNTIMES, ({ disks }) => disks.some(({ volume }) => volume !== undefined)],
   [PLACEMENT, ({ placement }) => placement !== undefined],
   [
     NETWORKS,

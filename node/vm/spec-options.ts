@@ -27,6 +27,26 @@ export const SPEC_OPTIONS = {
     pattern: /^[a-z0-9]([a-z0-9-]*[a-z0-9])?$/,
     lengthMax: 63,
   },
+  runtime: {
+    description: 'what runs it: qemu, container, or the name of a driver program; qemu when absent',
+    summary: 'what runs it: qemu, container, or a driver program',
+    word: 'name',
+    pattern: /^[a-z0-9]([a-z0-9-]*[a-z0-9])?$/,
+    lengthMax: 32,
+  },
+  isolation: {
+    description:
+      "of a container; process when absent, on the host's kernel. vm boots it as a small VM, which moves live",
+    summary: "run a container on the host's kernel, or as a small VM",
+    word: 'kind',
+    choices: ['process', 'vm'],
+  },
+  arch: {
+    description: 'architecture of the guest; x86-64 when absent. A container gets that of its image',
+    summary: 'architecture of the guest',
+    word: 'arch',
+    choices: ['x86-64', 'arm64'],
+  },
   boot: {
     description: 'what the guest boots from first; disk when absent. If it cannot, it tries the other',
     summary: 'boot from this first',

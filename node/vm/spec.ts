@@ -33,6 +33,8 @@ import { whyUnreachable } from './health.ts'
 import { ownContradiction } from './placement-rules.ts'
 import { placement } from './spec-placement.ts'
 import { RESERVED_TAGS } from '../../protocols/networks.ts'
+import { QEMU } from './runtimes.ts'
+import { container } from './spec-container.ts'
 
 export const vmName = plainName
 
@@ -93,6 +95,8 @@ export const storedSpec = z.strictObject({
   ...options,
   // Without the key older peers can run the VM.
   project: options.project.overwrite((project) => (project === 'default' ? undefined : project)),
+  runtime: options.runtime.overwrite((runtime) => (runtime === QEMU ? undefined : runtime)),
+  container: container.optional().describe('what a container runs'),
   disks: z.array(disk).min(1).max(DISKS_MAX).describe('disks, the first is booted from'),
   removedDisks: z
     .array(disk)

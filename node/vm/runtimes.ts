@@ -1,0 +1,30 @@
+/**
+ * What runs a VM's spec: QEMU, runc, or a program of the operator. Needs no zod, so that the CLI may load it.
+ *
+ * A container is a VM's disks, run another way (docs/decisions/0025-containers.md). Both isolations read them alike, with unshifted owners:
+ *
+ *   slot 0    its image, which is only read: EROFS, followed by the image's settings
+ *   slot 1    its changes: ext4 with `files/` and `work/` of an overlay
+ *   others    ext4, each at its `mount`
+ */
+import type { VmSpec } from './spec.ts'
+
+export const QEMU = 'qemu'
+export const CONTAINER = 'container'
+
+export const IMAGE_SLOT = 0
+export const CHANGES_SLOT = 1
+
+type Run = Pick<VmSpec, 'isolation' | 'runtime'>
+
+export const isContainer = ({ runtime }: Run): boolean => runtime === CONTAINER
+
+/** The name of its driver (node/drivers/drivers.ts). A container with `isolation: vm` is a guest of QEMU. */
+export const driverOf = ({ isolation, runtime = QEMU }: Run): string =>
+  runtime === CONTAINER && isolation === 'vm' ? QEMU : runtime
+
+/** Whether the host's own kernel runs it, and mounts its disks. */
+export const sharesKernel = (spec: Run): boolean => driverOf(spec) === CONTAINER
+
+/** Whether a program of the operator runs it. Godwit has none of its disks. */
+export const isOfProgram = ({ runtime = QEMU }: Run): boolean => runtime !== QEMU && runtime !== CONTAINER
