@@ -128,10 +128,10 @@ export const nic = z.strictObject({
 type Refuse = (path: (string | number)[], message: string) => void
 
 /** Checks of a disk that involve more than one key. */
-export function checkDisk({ image, sizeMiB, media }: z.infer<typeof disk>, refuse: Refuse): void {
+export function checkDisk({ image, sizeMiB, media, volume }: z.infer<typeof disk>, refuse: Refuse): void {
   if (media === 'cdrom' && image === undefined) refuse(['image'], 'a cdrom needs an image')
   if (media === 'cdrom' && sizeMiB !== undefined) refuse(['sizeMiB'], 'a cdrom is as large as its image')
-  if (image === undefined && sizeMiB === undefined)
+  if (image === undefined && sizeMiB === undefined && volume === undefined)
     refuse(['sizeMiB'], 'a disk without an image needs a size')
 }
 

@@ -37,6 +37,7 @@ import { withAddresses, whyNoAddresses } from '../networks/addresses.ts'
 import { FLEETS } from '../../../protocols/features.ts'
 import { splitSealed } from '../../vm/sealed-user-data.ts'
 import type { Ticket } from '../../state/queue.ts'
+import { withVolumeSize } from '../../vm/volume-disks.ts'
 
 type Order = {
   /** Chosen beforehand, so that a second attempt makes no second VM. */
@@ -102,7 +103,7 @@ export function createNew(
 ): void {
   const { state } = context.agreement.site
   const rule = extendsRule && { protect: { ...siteRule(state.protect), ...written.protect } }
-  const spec = withoutDiskHistory({ ...written, ...rule })
+  const spec = withoutDiskHistory({ ...written, ...rule, disks: written.disks.map(withVolumeSize) })
   const required = host === undefined ? {} : { required: hostOfSite(context, host) }
   const disks = checkedDisks(context, spec, foreign)
   const place = { site: context.config.identity.site, hosts: state.hosts }

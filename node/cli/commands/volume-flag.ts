@@ -1,0 +1,18 @@
+/** `--volume`, which `vm create`, `vm set` and `run` have. */
+import type { OptionRow } from '../command.ts'
+import { usage } from '../failures.ts'
+
+export const VOLUME_FLAG: OptionRow = {
+  flags: '--volume <volume>',
+  summary: 'attach a volume, which is made if it is new: NAME for a VM, NAME:/PATH[:ro] for a container',
+  repeat: true,
+}
+
+/** The disk of a spec for `NAME[:PATH][:ro]`. The peer checks the name and the path. */
+export function volumeOf(text: string): { volume: string; mount?: string; readOnly?: true } {
+  if (/^[/.~]/.test(text))
+    usage(`--volume ${text}: a folder of the host would not move with its container; write NAME:/PATH`)
+  const [, volume, mount, mode] = /^([^:]+)(?::(\/[^:]*))?(?::(ro|rw))?$/.exec(text) ?? []
+  if (volume === undefined) return usage(`--volume ${text}: write NAME, NAME:/PATH or NAME:/PATH:ro`)
+  return { volume, ...(mount !== undefined && { mount }), ...(mode === 'ro' && { readOnly: true }) }
+}
