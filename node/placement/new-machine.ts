@@ -6,6 +6,7 @@ import type { Abilities } from '../../protocols/telemetry/messages.ts'
 import { BASE_MODEL, CPU_LEVELS, DEFAULT_LEVEL, LEVELS_SINCE_LAYOUT } from '../vm/cpu-levels.ts'
 import type { Host } from './filters.ts'
 import type { NewSpec, VmSpec } from '../vm/spec.ts'
+import { keyOfLayoutTwo } from '../vm/hardware.ts'
 
 type Layout = NonNullable<VmSpec['machine']>
 
@@ -23,9 +24,10 @@ export function withMachine({ machine, ...spec }: NewSpec, hosts: readonly Host[
 /** A host without a hypervisor takes no VM, whatever its CPU. */
 const hasSay = ({ capacity }: Host): boolean => capacity.driver !== 'none'
 
-function layoutNeededBy({ boot, cpuModel = BASE_MODEL, disks }: NewSpec): Layout {
+function layoutNeededBy(spec: NewSpec): Layout {
+  const { boot, cpuModel = BASE_MODEL, disks } = spec
   if (CPU_LEVELS.has(cpuModel)) return LEVELS_SINCE_LAYOUT
-  return boot !== undefined || disks.some(({ media }) => media === 'cdrom') ? 2 : 1
+  return (boot ?? keyOfLayoutTwo(spec)) !== undefined || disks.some(({ media }) => media === 'cdrom') ? 2 : 1
 }
 
 /** Layouts after the first need a host with a CPU of the level x86-64-v2. */

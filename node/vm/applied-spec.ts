@@ -68,11 +68,12 @@ export function compareSpecs(
 /** A disk may have the size of its image written out, and an image of another site has lost the site in its name. */
 const hasDisks = (live: VmSpec, { disks }: NewSpec): boolean =>
   disks.length === live.disks.length &&
-  slotted(live).every(({ image, media = 'disk', sizeMiB, slot }, at) => {
-    const disk = { sizeMiB, slot, media: 'disk', ...disks[at] }
+  slotted(live).every(({ bus, image, media = 'disk', sizeMiB, slot }, at) => {
+    const disk = { bus, sizeMiB, slot, media: 'disk', ...disks[at] }
     return (
       disk.sizeMiB === sizeMiB &&
       disk.slot === slot &&
+      disk.bus === bus &&
       disk.media === media &&
       disk.image?.split('/').at(-1) === image?.split('/').at(-1)
     )

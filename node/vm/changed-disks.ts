@@ -42,7 +42,7 @@ export function changeDisks(before: VmSpec, after: VmSpec, facts: DiskFacts): Vm
     const slot = isByPosition ? own[index]?.slot : disk.slot
     if (slot === undefined) return added(disk, free.shift(), facts)
     const old = diskIn(before, slot) ?? refuse(`${before.name} has no disk ${slot}: a new disk names no slot`)
-    return kept(old, disk, facts)
+    return { ...kept(old, disk, facts), ...(disk.bus && { bus: disk.bus }) }
   })
   const isGone = ({ slot }: SlottedDisk): boolean => disks.every((disk) => disk.slot !== slot)
   const removedDisks = [...former, ...own].filter(isGone)

@@ -3,7 +3,7 @@ import type { VmSpec } from './spec.ts'
 import { whyUnreachable } from './health.ts'
 
 /**
- * A copy loses what only one VM can have: MAC and IP addresses, forwarded ports, and the meta data with its instance id. So cloud-init sets
+ * A copy loses what only one VM can have: its UUID, MAC and IP addresses, forwarded ports, and the meta data with its instance id. So cloud-init sets
  * it up as a new machine. It carries no service, whose clients would get its old data.
  * An isolated one is there to be looked at: without cards and without cloud-init, which could change its data.
  */
@@ -13,6 +13,7 @@ export function copiedSpec(
   isIsolated: boolean,
 ): VmSpec {
   delete spec.services
+  delete spec.uuid
   if (isIsolated) {
     // It serves nobody, so it is no member of a group. Its data may be only where those of the VM may be.
     const { placement: { require } = {}, ...rest } = spec

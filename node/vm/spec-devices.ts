@@ -11,6 +11,7 @@ import { interfaceName } from '../config/interface-name.ts'
 import { parseForward } from './forwards.ts'
 import { withSizeAlias } from './spec-size.ts'
 import { pathInside } from './spec-container.ts'
+import { BUSES, CARD_MODELS } from './hardware.ts'
 
 export const plainName = z
   .string()
@@ -39,6 +40,12 @@ export const disk = withSizeAlias(
       .enum(['disk', 'cdrom'])
       .optional()
       .describe('cdrom: a disc that the guest can only read, such as an installer; disk when absent'),
+    bus: z
+      .enum(BUSES)
+      .optional()
+      .describe(
+        'scsi is virtio-scsi, and sata needs no virtio driver; virtio when absent, or sata with `os: windows`',
+      ),
     slot: z
       .int()
       .min(0)
@@ -73,6 +80,10 @@ export const nic = z.strictObject({
     .enum(['user', 'bridge', 'network'])
     .default('user')
     .describe('user: NAT by QEMU; bridge: a bridge of the host; network: a network that spans sites'),
+  model: z
+    .enum(CARD_MODELS)
+    .optional()
+    .describe('e1000e needs no virtio driver; virtio when absent, or e1000e with `os: windows`'),
   network: plainName.optional().describe('network to join, for kind network'),
   rateMbit: z
     .number()

@@ -2,6 +2,7 @@
 import { FLEETS, NETWORKS, PAIRS, PLACEMENT, POINTS, RUNTIMES } from '../../protocols/features.ts'
 import { isSynchronous } from './protection.ts'
 import type { NewSpec } from './spec.ts'
+import { hardwareKeys } from './hardware.ts'
 
 /** Each key that the last release lacks, as a test of a spec. */
 const KEYS: readonly (readonly [level: number, isUsed: (spec: NewSpec) => boolean])[] = [
@@ -17,6 +18,7 @@ const KEYS: readonly (readonly [level: number, isUsed: (spec: NewSpec) => boolea
   [FLEETS, ({ applied }) => applied !== undefined],
   [RUNTIMES, ({ arch, runtime }) => (arch ?? runtime) !== undefined],
   [RUNTIMES, ({ disks }) => disks.some(({ volume }) => volume !== undefined)],
+  [RUNTIMES, (spec) => hardwareKeys(spec).length > 0],
   [PLACEMENT, ({ placement }) => placement !== undefined],
   [
     NETWORKS,

@@ -12,11 +12,13 @@ export type SpecOption = {
 } & (
   | { readonly isSwitch: true }
   /** `word` stands for the value in `--help`. */
-  | ({ readonly word: string } & (
-      | { readonly choices: readonly string[] }
-      | { readonly min: number; readonly max: number }
-      | { readonly pattern: RegExp; readonly lengthMax: number }
-    ))
+  | ({ readonly word: string } &
+      /** `spellings`: other words for choices. */
+      (
+        | { readonly choices: readonly string[]; readonly spellings?: Readonly<Record<string, string>> }
+        | { readonly min: number; readonly max: number }
+        | { readonly pattern: RegExp; readonly lengthMax: number }
+      ))
 )
 
 export const SPEC_OPTIONS = {
@@ -46,6 +48,33 @@ export const SPEC_OPTIONS = {
     summary: 'architecture of the guest',
     word: 'arch',
     choices: ['x86-64', 'arm64'],
+    spellings: { amd64: 'x86-64', x86_64: 'x86-64', aarch64: 'arm64' },
+  },
+  os: {
+    description:
+      'windows: SATA disks and e1000e cards unless they name others, a clock in local time, a USB tablet, and Hyper-V features under KVM; other when absent',
+    summary: 'windows: give it the devices and the clock that Windows expects',
+    word: 'system',
+    choices: ['windows', 'other'],
+    spellings: { linux: 'other' },
+  },
+  tpm: {
+    description: 'a TPM 2.0, whose state goes wherever the disks go',
+    summary: 'give it a TPM 2.0',
+    isSwitch: true,
+  },
+  secureBoot: {
+    description: "UEFI boots only what is signed with the keys of Microsoft or of the host's distribution",
+    summary: 'let its UEFI firmware boot only signed programs',
+    isSwitch: true,
+  },
+  uuid: {
+    description:
+      'SMBIOS UUID, to which licences may be bound; made from the VM id when absent, and for a copy',
+    summary: 'the UUID that the guest sees',
+    word: 'uuid',
+    pattern: /^[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}$/,
+    lengthMax: 36,
   },
   boot: {
     description: 'what the guest boots from first; disk when absent. If it cannot, it tries the other',
@@ -59,6 +88,11 @@ export const SPEC_OPTIONS = {
     isSwitch: true,
   },
 } as const satisfies Record<string, SpecOption>
+
+export const wordsOf = ({ choices, spellings = {} }: Extract<SpecOption, { choices: unknown }>): string[] => [
+  ...choices,
+  ...Object.keys(spellings),
+]
 
 export type ValueOf<Option> = Option extends { readonly choices: readonly (infer Choice)[] }
   ? Choice

@@ -7,10 +7,20 @@ import { z } from 'zod'
 /** Maps the key that takes a unit to the key that is stored. */
 export const SPEC_ALIASES = { memory: 'memoryMiB', size: 'sizeMiB' } as const
 
-/** Lets `schema` accept a size with a unit under `alias`, and stores it in MiB under the key that `schema` has for it. */
-export function withSizeAlias<A extends keyof typeof SPEC_ALIASES, S extends z.ZodType>(alias: A, schema: S) {
-  return z.preprocess<unknown, S, z.input<S> & { [K in A]?: string | number }>((value: unknown, context) => {
-    if (typeof value !== 'object' || value === null || !Object.hasOwn(value, alias)) return value
+/**
+ * Lets `schema` accept a size with a unit under `alias`, and stores it in MiB under the key that `schema` has for it.
+ *
+ * @param complete Adds the keys that follow from others.
+ */
+export function withSizeAlias<A extends keyof typeof SPEC_ALIASES, S extends z.ZodType>(
+  alias: A,
+  schema: S,
+  complete = (given: Record<string, unknown>): object => given,
+) {
+  return z.preprocess<unknown, S, z.input<S> & { [K in A]?: string | number }>((given: unknown, context) => {
+    if (typeof given !== 'object' || given === null) return given
+    const value = complete(given as Record<string, unknown>)
+    if (!Object.hasOwn(value, alias)) return value
     const { [alias]: written, ...rest } = value as Record<string, unknown>
     const key = SPEC_ALIASES[alias]
     const refuse = (message: string): unknown => {

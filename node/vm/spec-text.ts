@@ -94,6 +94,7 @@ function openShown(value: unknown, copy: string | undefined): string[] {
   const { kind, item } = (value ?? {}) as { kind?: unknown; item?: { spec?: Record<string, unknown> } }
   const spec = item?.spec
   if (kind !== 'vm-detail' || typeof spec !== 'object' || spec === null) return []
+  if (copy !== undefined && copy !== spec['name']) delete spec['uuid']
   if (copy !== undefined) spec['name'] = copy
   // A VM without a number has the first layout, while a new spec without one asks for the newest.
   spec['machine'] ??= 1

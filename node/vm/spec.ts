@@ -25,7 +25,7 @@ import {
 import { BASE_MODEL, CPU_LEVELS, DEFAULT_LEVEL, LEVELS_SINCE_LAYOUT, needsLayout } from './cpu-levels.ts'
 import { hostPort } from './forwards.ts'
 import { checkDisk, checkNic, disk, nic, plainName } from './spec-devices.ts'
-import { SPEC_OPTIONS, type SpecOption, type ValueOf } from './spec-options.ts'
+import { SPEC_OPTIONS, type SpecOption, type ValueOf, wordsOf } from './spec-options.ts'
 import { withSizeAlias } from './spec-size.ts'
 import { protection } from './spec-protection.ts'
 import { health } from './spec-health.ts'
@@ -35,6 +35,7 @@ import { placement } from './spec-placement.ts'
 import { RESERVED_TAGS } from '../../protocols/networks.ts'
 import { QEMU } from './runtimes.ts'
 import { container } from './spec-container.ts'
+import { checkHardware, withImpliedFirmware } from './hardware.ts'
 
 export const vmName = plainName
 
@@ -54,7 +55,8 @@ const cpuModel = z
 
 function schemaOf(option: SpecOption): z.ZodType {
   if ('isSwitch' in option) return z.boolean()
-  if ('choices' in option) return z.enum(option.choices)
+  if ('choices' in option)
+    return z.enum(wordsOf(option)).overwrite((word) => option.spellings?.[word] ?? word)
   if ('max' in option) return z.int().min(option.min).max(option.max)
   return z.string().max(option.lengthMax).regex(option.pattern)
 }
@@ -91,11 +93,19 @@ export const storedSpec = z.strictObject({
     .max(16 * 1024 * 1024)
     .default(512)
     .describe('memory in MiB, or `memory` with a unit'),
-  firmware: z.enum(['bios', 'uefi']).default('bios').describe('firmware the guest boots with'),
+  firmware: z
+    .enum(['bios', 'uefi'])
+    .default('bios')
+    .describe('firmware the guest boots with; `secureBoot` and arm64 imply uefi'),
   ...options,
   // Without the key older peers can run the VM.
   project: options.project.overwrite((project) => (project === 'default' ? undefined : project)),
   runtime: options.runtime.overwrite((runtime) => (runtime === QEMU ? undefined : runtime)),
+  arch: options.arch.overwrite((arch) => (arch === 'x86-64' ? undefined : arch)),
+  os: options.os.overwrite((os) => (os === 'other' ? undefined : os)),
+  tpm: options.tpm.overwrite((isOn) => (isOn === true ? isOn : undefined)),
+  secureBoot: options.secureBoot.overwrite((isOn) => (isOn === true ? isOn : undefined)),
+  uuid: options.uuid.overwrite((uuid) => uuid?.toLowerCase()),
   container: container.optional().describe('what a container runs'),
   disks: z.array(disk).min(1).max(DISKS_MAX).describe('disks, the first is booted from'),
   removedDisks: z
@@ -170,7 +180,7 @@ const crossChecks = (spec: Written, context: z.RefinementCtx): void =>
   crossCheck(spec, (path, message) => context.addIssue({ code: 'custom', path, message }))
 
 /** Reads specs from operators. */
-export const vmSpec = withSizeAlias('memory', storedSpec.superRefine(crossChecks))
+export const vmSpec = withSizeAlias('memory', storedSpec.superRefine(crossChecks), withImpliedFirmware)
 
 export type VmSpec = z.infer<typeof vmSpec>
 
@@ -178,7 +188,7 @@ export const unplaced = storedSpec.extend({ cpuModel: cpuModel.optional() })
 type Written = z.infer<typeof unplaced>
 
 /** Reads the spec of a new VM. Without `machine` or `cpuModel` it gets what the hosts of its site have (new-machine.ts). */
-export const newSpec = withSizeAlias('memory', unplaced.superRefine(crossChecks))
+export const newSpec = withSizeAlias('memory', unplaced.superRefine(crossChecks), withImpliedFirmware)
 
 export type NewSpec = z.infer<typeof newSpec>
 
@@ -202,6 +212,7 @@ function crossCheck(spec: Written, refuse: Refuse): void {
   if (CPU_LEVELS.has(spec.cpuModel ?? '') && (spec.machine ?? Infinity) < LEVELS_SINCE_LAYOUT)
     refuse(['cpuModel'], needsLayout(spec.cpuModel ?? ''))
   if (discs.length > DISCS_MAX) refuse(['disks'], `a VM has at most ${DISCS_MAX} of media cdrom`)
+  checkHardware(spec, refuse)
   const forwards = new Set<string>()
   for (const [index, each] of spec.nics.entries()) {
     for (const [place, text] of (each.forwards ?? []).entries()) {

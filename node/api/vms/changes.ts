@@ -35,6 +35,7 @@ import { completeAddresses, whyNoAddresses } from '../networks/addresses.ts'
 import type { Failure } from '../../../protocols/errors.ts'
 import { whyLocked } from '../../fleets/orders.ts'
 import type { Ticket } from '../../state/queue.ts'
+import { withDevicesOf } from '../../vm/hardware.ts'
 
 /** VMs whose new spec is not committed yet. A second change would start from the old spec, and undo the first. */
 const changing = new WeakMap<Agreement, Set<VmId>>()
@@ -137,10 +138,12 @@ function nextSpec(
       return { image, bytes }
     },
   }
+  const changed = withDevicesOf(
+    before,
+    Object.hasOwn(params.changes, 'disks') ? changeDisks(before, written, facts) : written,
+  )
   // Read again, which gives its keys the order of a stored one.
-  const spec = Object.hasOwn(params.changes, 'disks')
-    ? specOf({ spec: writeSpec(changeDisks(before, written, facts)) })
-    : written
+  const spec = changed === written ? written : specOf({ spec: writeSpec(changed) })
   if ((spec.machine ?? 1) === 1 && spec.disks.some(({ slot }) => slot !== undefined))
     refuse({
       code: 'USAGE',

@@ -4,7 +4,7 @@ import { usage } from '../failures.ts'
 export type Nic = { readonly kind: string; readonly forwards?: readonly string[] | undefined }
 
 /** What may follow the kind of a card. */
-const KEYS = ['mac', 'vlan', 'address', 'gateway', 'dns', 'rate']
+const KEYS = ['mac', 'vlan', 'address', 'gateway', 'dns', 'rate', 'model']
 
 export function nicOf(text: string): Nic {
   const refuse = (why: string): never => usage(`--nic ${text}: ${why}`)
@@ -42,6 +42,7 @@ export function nicOf(text: string): Nic {
     bridge,
     network,
     rateMbit: amount && (Number(amount) * 1_000 ** 'kmg'.indexOf(unit.toLowerCase())) / 1_000,
+    model: single('model', values('model')),
     mac: single('MAC address', values('mac')),
     vlan: vlan === undefined ? undefined : Number(vlan),
     // A single address of either family goes into `address`, which older peers know.

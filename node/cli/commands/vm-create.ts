@@ -31,6 +31,7 @@ import { placementOf, RULE_FLAGS } from './vm-rule-flags.ts'
 import type { Answer } from '../../rpc/operations.ts'
 import { tellChoice } from '../choice-text.ts'
 import { humanBytes } from '../human.ts'
+import { BUS_FLAG, withBuses } from './vm-disk-flags.ts'
 
 export const vmCreate: Command = {
   name: 'vm create',
@@ -75,6 +76,7 @@ export const vmCreate: Command = {
       repeat: true,
       complete: 'image',
     },
+    BUS_FLAG,
     ...OPTION_FLAGS,
     MACHINE_FLAGS.memory,
     MACHINE_FLAGS.cpus,
@@ -244,6 +246,7 @@ const SPEC_FLAGS = [
   'diskSize',
   'disk',
   'cdrom',
+  'bus',
   'memory',
   'cpus',
   'nic',
@@ -343,11 +346,11 @@ async function fromFlags(session: Session): Promise<object> {
     ...optionsOf(session),
     cloudInit: userData === undefined ? undefined : { userData },
     autostart: session.values['autostart'] === false ? false : undefined,
-    disks: [
+    disks: withBuses<object>(session, [
       ...images.map((image, at) => ({ image, size: sizes[at] })),
       ...blank.map((size) => ({ size })),
       ...discs.map((image) => ({ image, media: 'cdrom' })),
-    ],
+    ]),
     nics,
     health: healthOf(session, { nics, hasChecks: false }) ?? undefined,
     ...namesOf(session, undefined),

@@ -4,8 +4,17 @@ import type { VmSpec } from '../../vm/spec.ts'
 import type { OptionRow } from '../command.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
+import { BUSES } from '../../vm/hardware.ts'
+
+/** `vm create` has it too. */
+export const BUS_FLAG: OptionRow = {
+  flags: '--bus <[disk=]bus>',
+  summary: 'bus of its disks: virtio, scsi or sata; 1=sata for disk 1 alone',
+  repeat: true,
+}
 
 export const DISK_FLAGS: readonly OptionRow[] = [
+  BUS_FLAG,
   {
     flags: '--disk-size <[disk=]size>',
     summary: 'grow a disk: 40GiB for the first, 1=40GiB for disk 1, +10GiB by that much',
@@ -32,7 +41,7 @@ export const DISK_FLAGS: readonly OptionRow[] = [
 type Disk = Partial<VmSpec['disks'][number]> & { readonly size?: string }
 
 export const changesDisks = (session: Session): boolean =>
-  ['diskSize', 'addDisk', 'removeDisk', 'cdrom'].some((flag) => session.values[flag] !== undefined)
+  ['bus', 'diskSize', 'addDisk', 'removeDisk', 'cdrom'].some((flag) => session.values[flag] !== undefined)
 
 /** A disk of a shown spec that names no slot has that of its position. */
 export const withSlots = ({ disks }: VmSpec): VmSpec['disks'] =>
@@ -69,7 +78,34 @@ export async function disksOf(session: Session, { diskSizesMiB, spec }: Answer<'
     .list('addDisk')
     .map((text) => (IS_SIZE.test(text) ? { size: withUnit('--add-disk', text) } : { image: text }))
   const isNewDrive = disc !== undefined && disc !== 'none' && drive === undefined
-  return [...changed, ...added, ...(isNewDrive ? [{ image: disc, media: 'cdrom' } as const] : [])]
+  const drives = isNewDrive ? [{ image: disc, media: 'cdrom' } as const] : []
+  return withBuses<Disk>(session, [...changed, ...added, ...drives])
+}
+
+/** Where disks are added to a VM, a bus without a number is for those alone: the guest may not boot from another. */
+export function withBuses<D extends object>(
+  session: Session,
+  disks: readonly (D & { slot?: number | undefined; media?: string | undefined })[],
+): D[] {
+  const isNewVm = disks.every(({ slot }) => slot === undefined)
+  const numbers = disks.map(({ slot }, at) => String(isNewVm ? at : slot))
+  const buses = new Map<string | undefined, string>()
+  for (const text of session.list('bus')) {
+    const [, disk, bus = ''] = /^(?:(\d+)=)?(.*)$/s.exec(text) ?? []
+    if (!BUSES.some((each) => each === bus))
+      usage(`--bus ${text}: write one of ${BUSES.join(', ')}, or 1=sata for disk 1`)
+    if (disk !== undefined && !numbers.includes(disk)) usage(`--bus ${text}: there is no disk ${disk}`)
+    if ((buses.get(disk) ?? bus) !== bus)
+      usage(`--bus ${text}: a disk has one bus; name each disk, as in 1=${bus}`)
+    buses.set(disk, bus)
+  }
+  const all = disks.filter(({ media }) => media !== 'cdrom')
+  const added = all.filter(({ slot }) => slot === undefined)
+  return disks.map((disk, at) => {
+    const isMeant = (added.length > 0 ? added : all).includes(disk)
+    const bus = buses.get(numbers[at]) ?? (isMeant ? buses.get(undefined) : undefined)
+    return bus === undefined ? disk : { ...disk, bus }
+  })
 }
 
 const IS_SIZE = /^[\d.]+ ?([kmgt]i?b?)?$/i

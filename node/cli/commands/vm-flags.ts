@@ -2,7 +2,7 @@
 import { gunzipSync } from 'node:zlib'
 import { GodwitError } from '../../../protocols/errors.ts'
 import { SPEC_BYTES_MAX } from '../../../protocols/limits.ts'
-import { SPEC_OPTIONS, type SpecOption } from '../../vm/spec-options.ts'
+import { SPEC_OPTIONS, type SpecOption, wordsOf } from '../../vm/spec-options.ts'
 import { userDataFor } from '../../vm/user-data-format.ts'
 import type { OptionRow } from '../command.ts'
 import { usage } from '../failures.ts'
@@ -22,7 +22,7 @@ export const MACHINE_FLAGS = {
   nic: {
     flags: '--nic <nic>',
     summary:
-      'network card: user; the name of a network, optionally with ,rate=10Mbit; or bridge=NAME, optionally with ,vlan=10 ,address=192.0.2.10/24 ,gateway=192.0.2.1 ,dns=ADDRESS ,mac=ADDRESS; address and gateway once each for IPv4 and IPv6',
+      'network card: user; the name of a network, optionally with ,rate=10Mbit; or bridge=NAME, optionally with ,vlan=10 ,address=192.0.2.10/24 ,gateway=192.0.2.1 ,dns=ADDRESS ,mac=ADDRESS; address and gateway once each for IPv4 and IPv6; each kind takes ,model=e1000e',
     repeat: true,
   },
   forward: {
@@ -63,7 +63,11 @@ export const OPTION_FLAGS = OPTIONS.flatMap(([key, option]): OptionRow[] => {
       { flags: `--no-${flag}`, summary: `turn --${flag} off` },
     ]
   return [
-    { flags: `--${flag} <${option.word}>`, summary, ...('choices' in option && { choices: option.choices }) },
+    {
+      flags: `--${flag} <${option.word}>`,
+      summary,
+      ...('choices' in option && { choices: wordsOf(option) }),
+    },
   ]
 })
 

@@ -1,0 +1,101 @@
+/**
+ * Virtual hardware other than x86-64 with virtio: what a spec gets where it names none, and which keys go together. Needs no zod, so that
+ * the CLI may load it.
+ */
+import type { VmSpec } from './spec.ts'
+
+export const BUSES = ['virtio', 'scsi', 'sata'] as const
+export const CARD_MODELS = ['virtio', 'e1000e'] as const
+
+export type Arch = NonNullable<VmSpec['arch']>
+type Disk = VmSpec['disks'][number]
+type Card = VmSpec['nics'][number]
+type System = Pick<VmSpec, 'os'>
+type Written = Omit<VmSpec, 'cpuModel'> & { readonly cpuModel?: string | undefined }
+type Path = (string | number)[]
+
+export const archOf = ({ arch = 'x86-64' }: Pick<VmSpec, 'arch'>): Arch => arch
+
+/** The installer of Windows has no drivers for virtio. */
+export const busOf = ({ os }: System, { bus }: Pick<Disk, 'bus'>): (typeof BUSES)[number] =>
+  bus ?? (os === 'windows' ? 'sata' : 'virtio')
+
+export const modelOf = ({ os }: System, { model }: Pick<Card, 'model'>): (typeof CARD_MODELS)[number] =>
+  model ?? (os === 'windows' ? 'e1000e' : 'virtio')
+
+/** An installed system may not boot from another bus, so a change of `os` leaves the disks and cards that the VM has as they are. */
+export function withDevicesOf(before: VmSpec, after: VmSpec): VmSpec {
+  if (before.os === after.os) return after
+  const isOld = ({ slot }: Disk, at: number): boolean =>
+    before.disks.some((disk, place) => (disk.slot ?? place) === (slot ?? at))
+  return {
+    ...after,
+    disks: after.disks.map((disk, at) =>
+      disk.media !== 'cdrom' && isOld(disk, at) ? { ...disk, bus: busOf(before, disk) } : disk,
+    ),
+    nics: after.nics.map((card, at) =>
+      at < before.nics.length ? { ...card, model: modelOf(before, card) } : card,
+    ),
+  }
+}
+
+/** Of a spec as it is written, before the schema fills in `bios`. */
+export function withImpliedFirmware(written: Readonly<Record<string, unknown>>): object {
+  const { arch, firmware, runtime = 'qemu', secureBoot } = written
+  const needsUefi = secureBoot === true || arch === 'arm64' || arch === 'aarch64'
+  return firmware === undefined && runtime === 'qemu' && needsUefi
+    ? { ...written, firmware: 'uefi' }
+    : written
+}
+
+/** The keys that ask for such hardware. */
+export const hardwareKeys = (spec: Written): Path[] => [
+  ...(['os', 'tpm', 'secureBoot', 'uuid'] as const).flatMap((key) =>
+    spec[key] === undefined ? [] : [[key]],
+  ),
+  ...spec.disks.flatMap(({ bus }, at) => (bus === undefined ? [] : [['disks', at, 'bus']])),
+  ...spec.nics.flatMap(({ model }, at) => (model === undefined ? [] : [['nics', at, 'model']])),
+]
+
+/** A key for whose device machine layout 1 has no place. */
+export const keyOfLayoutTwo = (spec: Written): string | undefined =>
+  spec.arch === 'arm64' && spec.runtime === undefined
+    ? 'arch'
+    : hardwareKeys(spec)
+        .map((path) => String(path.at(-1)))
+        .find((key) => key !== 'uuid')
+
+type Refuse = (path: Path, message: string) => void
+
+/** Checks that involve more than one key. */
+export function checkHardware(spec: Written, refuse: Refuse): void {
+  if (spec.runtime !== undefined) {
+    for (const path of hardwareKeys(spec)) refuse(path, `only a VM has this key, not runtime ${spec.runtime}`)
+    return
+  }
+  const key = keyOfLayoutTwo(spec)
+  if (spec.machine === 1 && key !== undefined) refuse(['machine'], `${key} needs machine layout 2`)
+  if (spec.secureBoot === true && spec.firmware !== 'uefi') refuse(['secureBoot'], 'needs firmware uefi')
+  for (const [at, { bus, media }] of spec.disks.entries())
+    if (media === 'cdrom' && bus !== undefined) refuse(['disks', at, 'bus'], 'a cdrom has no choice of bus')
+  if (spec.arch === 'arm64') checkArm64(spec, refuse)
+}
+
+const ARM64_MODELS = /^(host|max|qemu64|a64fx|(cortex|neoverse)-\w+)$/
+
+function checkArm64(
+  { cpuModel = 'host', disks, firmware, nics, os, secureBoot }: Written,
+  refuse: Refuse,
+): void {
+  if (firmware !== 'uefi') refuse(['firmware'], 'an arm64 guest boots with uefi')
+  if (os !== undefined) refuse(['os'], 'windows is for x86-64 guests only')
+  // Without SMM the guest's kernel could replace the keys.
+  if (secureBoot === true) refuse(['secureBoot'], 'is for x86-64 guests only')
+  if (!ARM64_MODELS.test(cpuModel))
+    refuse(['cpuModel'], `an arm64 guest has host, max or a model such as cortex-a72, not ${cpuModel}`)
+  for (const [at, { bus }] of disks.entries())
+    if (bus === 'sata')
+      refuse(['disks', at, 'bus'], 'the firmware of an arm64 guest knows virtio and scsi only')
+  for (const [at, { model }] of nics.entries())
+    if (model === 'e1000e') refuse(['nics', at, 'model'], 'an arm64 guest has virtio cards only')
+}
