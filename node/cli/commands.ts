@@ -43,6 +43,7 @@ import { NETWORK_ACCESS_COMMANDS } from './commands/network-access.ts'
 import { NETWORK_COMMANDS } from './commands/network.ts'
 import { FLEET_SITE_COMMANDS } from './commands/fleet-sites.ts'
 import { PROJECT_COMMANDS } from './commands/project.ts'
+import { RUN } from './commands/run.ts'
 
 const ROWS: readonly Command[] = [
   INIT,
@@ -62,6 +63,7 @@ const ROWS: readonly Command[] = [
   ...PEER_COMMANDS,
   PEER_LABEL,
   ...RAFT_COMMANDS,
+  RUN,
   ...VM_COMMANDS,
   ...VM_POWER_COMMANDS,
   ...VM_MACHINE_COMMANDS,
@@ -112,7 +114,7 @@ export const NOUNS: Readonly<Record<string, string>> = {
   site: 'List and remove sites: groups of peers that share a LAN',
   raft: 'Manage the Raft groups of the mesh and its sites',
   'raft snapshot': 'Back up and restore a Raft group',
-  vm: 'Manage virtual machines',
+  vm: 'Manage virtual machines and containers',
   'vm replica': 'Look after the replicas that this peer holds',
   'vm snapshot': 'Save the state of a VM under a name, and go back to it',
   backup: 'Restore, check and prune backups in a folder or a bucket',

@@ -14,7 +14,7 @@ export async function untilRunning(session: Session, id: string, name: string, e
   const { io } = session
   let said = ''
   for (;;) {
-    const { host, hostState, site, slow, state, why } = await look(session, id, name, endMs)
+    const { host, hostState, site, slow, state, wanted, why } = await look(session, id, name, endMs)
     if (isHostSilent(hostState))
       throw new GodwitError({
         code: 'DEFERRED',
@@ -23,6 +23,9 @@ export async function untilRunning(session: Session, id: string, name: string, e
         wanted: 'running',
       })
     if (state === 'running') return
+    // The command of a container may be over between two looks.
+    if (state === 'stopped' && wanted === 'stopped')
+      return session.note(`${name} has stopped again: godwit vm logs ${name}`)
     if (state === 'failed') throw new GodwitError({ code: 'HYPERVISOR', vm: name, why })
     const now = slow === true ? `${state} slowly` : state
     if (now !== said && (why !== '' || (state !== 'stopped' && state !== 'unknown')))

@@ -16,10 +16,14 @@ import type { GuestConsole, GuestHealth, GuestPort } from './guest-port.ts'
 import type { Guests, Machine, MachineEvent, MachineUsage } from './guests.ts'
 import type { Pairing } from './pairing.ts'
 import { QEMU, driverOf } from '../vm/runtimes.ts'
+import type { Abilities } from '../../protocols/telemetry/messages.ts'
 
 /** A record, a grant or an offer. */
 type Stored = { readonly spec: string }
 type NameIn = (spec: VmSpec) => string | undefined
+
+/** Every sample of the host carries it. */
+const LACKS_LENGTH_MAX = 200
 
 export class Drivers {
   readonly all: readonly Driver[]
@@ -74,6 +78,16 @@ export class Drivers {
   missingFor(stored: Stored): string[] {
     const name = this.#nameOf(stored)
     return this.#byName.has(name) ? [] : [`driver ${name}`]
+  }
+
+  /** What the host publishes for placement. */
+  abilities(): Abilities | undefined {
+    const runtimes = [...this.#byName].flatMap(([name, driver]) => {
+      const lacks = driver.lacks?.()?.slice(0, LACKS_LENGTH_MAX)
+      return driver === this.main ? [] : { name, ...(lacks && { lacks }) }
+    })
+    const main = this.main.abilities?.()
+    return main && { ...main, ...(runtimes.length > 0 && { runtimes }) }
   }
 
   readonly capture: Capture = (vm, done, moment) => {

@@ -8,6 +8,7 @@ import { CLOUD_CONFIG } from '../vm/cloud-config.ts'
 import { quoted } from '../vm/secret-filling.ts'
 import { userDataFor } from '../vm/user-data-format.ts'
 import { hasPlaceholder, NOT_IN_SHELL, PLACEHOLDER } from './placeholders.ts'
+import { isEnvFile, filledLines } from '../vm/env-file.ts'
 
 type Filler = { readonly fill: (text: string) => string; readonly refuse: (why: string) => string }
 
@@ -18,6 +19,10 @@ const TAGGED: Readonly<Record<string, RegExp>> = {
 }
 
 export function filledUserData(written: string, filler: Filler): string {
+  if (isEnvFile(written)) {
+    const filled = filledLines(written, filler.fill)
+    return 'why' in filled ? filler.refuse(filled.why) : filled.text
+  }
   const read = userDataFor(written)
   if ('why' in read) return filler.refuse(read.why)
   if (CLOUD_CONFIG.test(read.text)) return filledYaml(read.text, filler)

@@ -29,6 +29,8 @@ import { marksOf, type VmMarks } from '../vm/vm-marks.ts'
 import { DISK_ALARMS } from '../history/disk-trend.ts'
 import { fleetReports } from '../state/site-fleets.ts'
 import { inProject, projectOf } from '../state/projects.ts'
+import { runOf } from '../vm/runtimes.ts'
+import { specOf } from '../vm/stored-spec.ts'
 
 /** `life` is later for each start of this peer, as far as its wall clock is right. */
 export type Header = Pick<Sample, 'life' | 'sequence' | 'wallMs'>
@@ -54,7 +56,7 @@ export function ownSample(
 ): Sample {
   const grants = vms.grants()
   const measured = host.sample()
-  const abilities = drivers.main.abilities?.()
+  const abilities = drivers.abilities()
   const usedBy = new Map(usage.map((each) => [each.vm, each]))
   return {
     author: identity.peer,
@@ -231,6 +233,7 @@ export function ownDigest(
           name: vm.name,
           host: vm.host,
           ...inProject(projectOf(vm)),
+          ...runOf(specOf(vm)),
           hostName: nameOfHost(agreement, vm.host),
           epoch: printEpoch(vm.epoch),
           wanted: vm.wanted,

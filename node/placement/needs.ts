@@ -12,10 +12,22 @@ import { BASE_MODEL, CPU_LEVELS } from '../vm/cpu-levels.ts'
 import type { VmSpec } from '../vm/spec.ts'
 import { keysOfNewer, specOf, unsupportedIn } from '../vm/stored-spec.ts'
 import { firstDefined } from '../base/collections.ts'
+import { driverOf, QEMU, sharesKernel } from '../vm/runtimes.ts'
 
 type Need = (spec: VmSpec, has: Abilities, mesh: MeshState | undefined) => Words | undefined
 
+const runtimeNeeded: Need = (spec, { arch, runtimes = [] }) => {
+  const name = driverOf(spec)
+  if (name === QEMU) return undefined
+  const found = runtimes.find((each) => each.name === name)
+  if (found === undefined) return `has no runtime ${name}`
+  if (found.lacks !== undefined) return `cannot use runtime ${name}: ${found.lacks}`
+  const wanted = spec.arch === 'arm64' ? 'aarch64' : 'x86_64'
+  return sharesKernel(spec) && arch !== wanted ? `is ${arch}, and the container is for ${wanted}` : undefined
+}
+
 const NEEDS: readonly Need[] = [
+  runtimeNeeded,
   ({ machine = 1 }, { machines }) =>
     machines.includes(machine) ? undefined : { say: 'no-layout', layout: machine },
   ({ firmware }, { uefi }) => (firmware === 'uefi' && !uefi ? { say: 'no-uefi' } : undefined),
@@ -54,7 +66,8 @@ export function whyNoNetwork(
 }
 
 /** What `NEEDS` reads of a spec. VMs that are alike in this are compared with the hosts once. */
-export const needsOf = ({ cpuModel, firmware, machine, nics }: VmSpec): unknown => [
+export const needsOf = ({ arch, cpuModel, firmware, isolation, machine, nics, runtime }: VmSpec): unknown => [
+  [runtime, isolation, arch],
   machine,
   firmware,
   cpuModel,

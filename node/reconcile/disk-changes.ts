@@ -7,9 +7,9 @@
  * the next start, and the guest starts without it: a full store never stops a guest.
  */
 import { describeFailure } from '../../protocols/errors.ts'
-import { type Done, ok } from '../../protocols/outcome.ts'
+import { type Done, ok, type Outcome } from '../../protocols/outcome.ts'
 import type { Grant } from '../../storage/records.ts'
-import { changesFor, type DiskChange, diskIn, GAP, leavingSlots } from '../vm/disk-slots.ts'
+import { changesFor, type DiskChange, diskIn, GAP, getsImage, leavingSlots } from '../vm/disk-slots.ts'
 import { specOf } from '../vm/stored-spec.ts'
 import type { Disks } from '../drivers/disks.ts'
 import type { Drivers } from '../drivers/drivers.ts'
@@ -49,7 +49,7 @@ export function changeDisks(grant: Grant, ports: DiskChangePorts, done: Done<voi
     (fetched) => {
       if (!fetched.ok) return done(fetched)
       if (leaving.length === 0) return change(changes)
-      saveDisks(grant, leaving, ports, (isSaved) =>
+      saveDisks(grant, leaving, getsImage(state, spec), ports, (isSaved) =>
         change(isSaved ? changes : changes.filter(({ slot }) => !leaving.includes(slot))),
       )
     },
@@ -75,8 +75,7 @@ export function renewDisks(
     (next) => disks.change(vm, changes, next, id),
   ]
   const saved: Done<string> = (outcome) => {
-    if (outcome.ok) events.record('vm-saved', { vm, name, description, snapshot: outcome.value })
-    else events.record('vm-not-saved', { vm, name, description, why: describeFailure(outcome.failure) })
+    tellSaved(events, { vm, name, description }, outcome)
     inOrder(
       steps,
       (step, next: Done<void>) => step(next),
@@ -99,24 +98,33 @@ export function renewDisks(
 function saveDisks(
   grant: Grant,
   leaving: readonly number[],
+  isUpdate: boolean,
   { deps, drivers, events }: DiskChangePorts,
   done: (isSaved: boolean) => void,
 ): void {
   const { name, vm } = grant
   const disks = leaving.join(', ')
+  const description = isUpdate ? 'before its new image' : `before the removal of disk ${disks}`
+  // A snapshot with a disk that was removed stays until an operator deletes it.
+  const expiry = isUpdate && leaving.length === 1 && { keepMs: UPDATE_SNAPSHOT_MS }
   const saved: Done<string> = (outcome) => {
-    if (outcome.ok) events.record('vm-disk-removed', { vm, name, disks, snapshot: outcome.value })
+    if (isUpdate) tellSaved(events, { vm, name, description }, outcome)
+    else if (outcome.ok) events.record('vm-disk-removed', { vm, name, disks, snapshot: outcome.value })
     else events.record('vm-disk-kept', { vm, name, disks, why: describeFailure(outcome.failure) })
     done(outcome.ok)
   }
   drivers.capture(vm, (captured) =>
     captured.ok
-      ? deps.keepSnapshot(
-          grant,
-          captured.value,
-          { description: `before the removal of disk ${disks}` },
-          saved,
-        )
+      ? deps.keepSnapshot(grant, captured.value, { description, ...expiry }, saved)
       : saved(captured),
   )
+}
+
+function tellSaved(
+  events: Events,
+  of: Pick<Grant, 'name' | 'vm'> & { description: string },
+  outcome: Outcome<string>,
+): void {
+  if (outcome.ok) events.record('vm-saved', { ...of, snapshot: outcome.value })
+  else events.record('vm-not-saved', { ...of, why: describeFailure(outcome.failure) })
 }

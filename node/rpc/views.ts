@@ -190,6 +190,8 @@ export const vmView = z.object({
   name: z.string(),
   site: z.string(),
   project: z.string().optional().describe('default when absent'),
+  runtime: z.string().optional().describe('container, or the name of a driver program; qemu when absent'),
+  isolation: z.string().optional().describe('vm for a container that runs as a small VM'),
   host: z.string().describe('name of its peer'),
   hostId: z.string(),
   epoch: z.string().describe('epoch of its grant, E.s'),

@@ -16,6 +16,7 @@ import {
   PLACEMENT,
   PLANS,
   POINTS,
+  RUNTIMES,
 } from '../../protocols/features.ts'
 import { imageId, name, peerId, siteId, ulid, vmId } from '../../protocols/ids.ts'
 import {
@@ -85,6 +86,7 @@ export const imageName: Shape<string> = (value, at, level = Infinity) =>
   level < IMAGE_VERSIONS ? name(value, at) : anyImageName(value, at)
 
 export const imageVersion = {
+  container: since(RUNTIMES, optional(record({ arch: text(16) }))),
   image: imageId,
   bytes: integer(0, IMAGE_BYTES_MAX),
   dataBytes: integer(0, IMAGE_BYTES_MAX),

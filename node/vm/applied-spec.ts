@@ -19,7 +19,7 @@ const KEYS = unplaced
   .keyof().options
 const DEFAULTS = unplaced.partial({ name: true, disks: true }).parse({})
 /** The site chooses them for a file that does not. */
-const CHOSEN: readonly Key[] = ['machine', 'cpuModel']
+const CHOSEN: readonly Key[] = ['arch', 'machine', 'cpuModel']
 
 /** An empty list or map is as good as none. */
 const short = (value: unknown): string =>

@@ -18,6 +18,7 @@ import {
   type SpecDisk,
 } from './disk-slots.ts'
 import type { VmSpec } from './spec.ts'
+import { IMAGE_SLOT, isContainer } from './runtimes.ts'
 
 export type DiskFacts = {
   /** The spec as `vm show` has it, in which renamed images have their new names. */
@@ -26,6 +27,8 @@ export type DiskFacts = {
   readonly recorded: DiskState
   /** The disks on its host, if that has answered. */
   readonly present: DiskState | undefined
+  /** Without it a container that keeps the name of its image keeps its version. */
+  readonly newestImage?: boolean | undefined
   /** @throws GodwitError NOT_FOUND */
   readonly image: (name: string) => DiskImage
 }
@@ -42,6 +45,7 @@ export function changeDisks(before: VmSpec, after: VmSpec, facts: DiskFacts): Vm
     const slot = isByPosition ? own[index]?.slot : disk.slot
     if (slot === undefined) return added(disk, free.shift(), facts)
     const old = diskIn(before, slot) ?? refuse(`${before.name} has no disk ${slot}: a new disk names no slot`)
+    if (isContainer(before) && slot === IMAGE_SLOT) return withImage(old, disk, facts)
     return { ...kept(old, disk, facts), ...(disk.bus && { bus: disk.bus }) }
   })
   const isGone = ({ slot }: SlottedDisk): boolean => disks.every((disk) => disk.slot !== slot)
@@ -79,6 +83,19 @@ function added(
   const { sizeMiB = Math.ceil(source.bytes / MIB) } = disk
   if (sizeMiB * MIB < source.bytes) refuse(`${sizeMiB} MiB is less than image ${disk.image} holds`)
   return { ...disk, sizeMiB, slot, source }
+}
+
+/** The first disk of a container. */
+function withImage(old: SlottedDisk, { image = '' }: SpecDisk, facts: DiskFacts): SlottedDisk {
+  const isSameName = image === old.image || image === diskIn(facts.shown, old.slot)?.image
+  if (isSameName && facts.newestImage !== true) return old
+  const source = facts.image(image)
+  if (source.image === (old.source ?? facts.recorded[old.slot])?.image) return old
+  if (facts.shown.container?.system === true)
+    refuse(
+      'a system container keeps its data among its files, so it cannot get another image: update it from inside',
+    )
+  return { ...old, image, source }
 }
 
 function kept(old: SlottedDisk, disk: SpecDisk, facts: DiskFacts): SlottedDisk {

@@ -17,6 +17,12 @@ export type Changes = Readonly<Record<string, unknown>>
 /** cloud-init reads its user data at the first boot alone. */
 const KEPT = ['version', 'cloudInit']
 
+/** Its disks are made for these. */
+const FIXED = ['runtime', 'arch'] as const
+
+const unchangeable = (key: string): Outcome<never> =>
+  failed({ code: 'USAGE', why: `${key} of an existing VM cannot be changed: create another VM` })
+
 /** Keys that only Godwit reads: their new values count at once. The others describe the guest's machine, which is made at each start. */
 const AT_ONCE: ReadonlySet<string> = new Set([
   'name',
@@ -37,8 +43,7 @@ const AT_ONCE: ReadonlySet<string> = new Set([
 /** Fails with USAGE, which names the key. Changed disks are as they were written: changed-disks.ts completes them. */
 export function changeSpec(spec: VmSpec, changes: Changes): Outcome<VmSpec> {
   const kept = KEPT.find((key) => Object.hasOwn(changes, key))
-  if (kept !== undefined)
-    return failed({ code: 'USAGE', why: `${kept} of an existing VM cannot be changed: create another VM` })
+  if (kept !== undefined) return unchangeable(kept)
   if (Object.hasOwn(changes, 'removedDisks'))
     return failed({ code: 'USAGE', why: 'removedDisks follows from disks, and cannot be set' })
   const before = { ...spec } as Record<string, unknown>
@@ -58,6 +63,8 @@ export function changeSpec(spec: VmSpec, changes: Changes): Outcome<VmSpec> {
   })
   if (parsed.ok) {
     const { machine, ...rest } = parsed.value
+    const fixed = FIXED.find((key) => rest[key] !== spec[key])
+    if (fixed !== undefined) return unchangeable(fixed)
     // Without the key the VM can move to a site of an older version again.
     if (isEmpty(rest.placement)) delete rest.placement
     // A spec of a new VM may name a level without a layout; here that is layout 1.

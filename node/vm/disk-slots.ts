@@ -9,6 +9,7 @@
  *   a disk            a gap, or nothing     the disk is made, blank or from its `source`
  *   a disk            a smaller one         it grows
  *   a disc            another image         it is made from its `source`
+ *   a container       another image         a snapshot is made; it gets the image, and a blank disk for its changes
  *   nothing           a disk                a snapshot is made, and the disk becomes a gap
  *
  * Invariant: a slot is given to a new disk only when it is known to be a gap, or was never used (changed-disks.ts).
@@ -17,6 +18,7 @@ import type { DiskImage, DiskState } from '../../protocols/disk-state.ts'
 import type { ImageId } from '../../protocols/ids.ts'
 import { BLANK } from '../../storage/images/blank.ts'
 import type { VmSpec } from './spec.ts'
+import { CHANGES_SLOT, IMAGE_SLOT, isContainer } from './runtimes.ts'
 
 export const MIB = 1024 ** 2
 
@@ -61,7 +63,10 @@ export const sourcesIn = ({ disks }: Pick<VmSpec, 'disks'>): DiskState =>
 
 /** Without what only the VM's hosts need. Another VM can be created from it. */
 export function withoutDiskHistory<S extends WithDisks>({ removedDisks: _removed, ...spec }: S): S {
-  return { ...spec, disks: plainly(slotted(spec).map(({ source: _source, ...disk }) => disk)) } as S
+  return {
+    ...spec,
+    disks: plainly(slotted(spec).map(({ mountable: _mark, source: _source, ...disk }) => disk)),
+  } as S
 }
 
 /** The table above. New slots follow each other from the end of the state. */
@@ -72,7 +77,8 @@ export function changesFor(state: DiskState, spec: VmSpec): DiskChange[] {
     if (wanted === undefined) return present !== undefined && isGap(present) ? [] : [{ slot, ...GAP }]
     const { image, bytes: least } = wanted.source ?? GAP
     const bytes = Math.max(least, (wanted.sizeMiB ?? 0) * MIB)
-    if (present === undefined || isOtherDisc(wanted, present)) return [{ slot, image, bytes }]
+    const isRenewed = slot <= CHANGES_SLOT && getsImage(state, spec)
+    if (present === undefined || isOtherDisc(wanted, present) || isRenewed) return [{ slot, image, bytes }]
     if (isGap(present))
       return bytes === present.bytes && image === present.image ? [] : [{ slot, image, bytes }]
     return bytes > present.bytes ? [{ slot, bytes }] : []
@@ -82,12 +88,18 @@ export function changesFor(state: DiskState, spec: VmSpec): DiskChange[] {
 const isOtherDisc = ({ media, source }: SpecDisk, present: DiskImage): boolean =>
   media === 'cdrom' && source !== undefined && source.image !== present.image
 
+/** Whether a container is to get another image than that of the state. */
+export function getsImage(state: DiskState, spec: VmSpec): boolean {
+  const wanted = isContainer(spec) ? diskIn(spec, IMAGE_SLOT)?.source : undefined
+  return wanted !== undefined && wanted.image !== state[IMAGE_SLOT]?.image
+}
+
 /** The slots whose data is lost when the state is brought to the spec. A guest cannot write to a disc. */
 export const leavingSlots = (state: DiskState, spec: VmSpec): number[] =>
   [...state.keys()].filter(
     (slot) =>
       !isGap(state[slot]) &&
-      diskIn(spec, slot) === undefined &&
+      (diskIn(spec, slot) === undefined || (slot === CHANGES_SLOT && getsImage(state, spec))) &&
       spec.removedDisks?.find((disk) => disk.slot === slot)?.media !== 'cdrom',
   )
 
@@ -99,7 +111,8 @@ export function describing(state: DiskState, spec: VmSpec): VmSpec {
     if (isGap(present)) return []
     const sizeMiB = Math.floor(present.bytes / MIB)
     const disk = known.find((each) => each.slot === slot) ?? { slot, image: present.image }
-    if (isOtherDisc(disk, present)) return [{ ...disk, image: present.image, source: present }]
+    if (isOtherDisc(disk, present) || (slot === IMAGE_SLOT && getsImage(state, spec)))
+      return [{ ...disk, image: present.image, source: present }]
     if ((disk.sizeMiB ?? 0) <= sizeMiB) return [disk]
     const { sizeMiB: _, ...unsized } = disk
     return [sizeMiB > 0 ? { ...disk, sizeMiB } : unsized]

@@ -15,7 +15,7 @@ export const CONTAINER = 'container'
 export const IMAGE_SLOT = 0
 export const CHANGES_SLOT = 1
 
-type Run = Pick<VmSpec, 'isolation' | 'runtime'>
+export type Run = Pick<VmSpec, 'isolation' | 'runtime'>
 
 export const isContainer = ({ runtime }: Run): boolean => runtime === CONTAINER
 
@@ -28,3 +28,9 @@ export const sharesKernel = (spec: Run): boolean => driverOf(spec) === CONTAINER
 
 /** Whether a program of the operator runs it. Godwit has none of its disks. */
 export const isOfProgram = ({ runtime = QEMU }: Run): boolean => runtime !== QEMU && runtime !== CONTAINER
+
+/** For lists. A VM has neither key. */
+export const runOf = ({ isolation, runtime }: Run): { runtime?: string; isolation?: string } => ({
+  ...(runtime && { runtime }),
+  ...(isolation && { isolation }),
+})

@@ -1,13 +1,25 @@
 /**
- * Puts the values of secrets into a cloud-config. A scalar with a reference is written again in double quotes, so a value stays one value
+ * Puts the values of secrets into user data. A scalar with a reference is written again in double quotes, so a value stays one value
  * whatever it holds. All else stays to the byte: YAML that is read and written again may mean something else, such as `permissions: 0644`.
  */
 import { parseDocument, visit } from 'yaml'
 import type { SecretValues } from './envelope.ts'
 import { replaceSecrets } from './sealed-user-data.ts'
+import { isEnvFile, filledLines } from './env-file.ts'
 
 /** No reason quotes a value. */
 export function fillSecrets(written: string, values: SecretValues): { text: string } | { why: string } {
+  const missing = new Set<string>()
+  const filled = (isEnvFile(written) ? filledLines : filledScalars)(written, (text) =>
+    replaceSecrets(text, (name) => {
+      if (!values.has(name)) missing.add(name)
+      return values.get(name) ?? ''
+    }),
+  )
+  return missing.size > 0 ? { why: `no value is given for the secret ${[...missing].join(', ')}` } : filled
+}
+
+function filledScalars(written: string, fill: (text: string) => string): { text: string } | { why: string } {
   if (!/^\s*#cloud-config[ \t]*[\r\n]/i.test(written))
     return {
       why: 'secrets go only into a #cloud-config, since a script would run their values: use write_files',
@@ -26,21 +38,16 @@ export function fillSecrets(written: string, values: SecretValues): { text: stri
     return {
       why: `line ${error.linePos?.[0].line} of the user data is not YAML; within brackets a reference needs quotes`,
     }
-  const missing = new Set<string>()
   let [text, from] = ['', 0]
   visit(document, {
     Scalar(_, { range, source: scalar = '' }) {
-      const filled = replaceSecrets(scalar, (name) => {
-        if (!values.has(name)) missing.add(name)
-        return values.get(name) ?? ''
-      })
+      const filled = fill(scalar)
       if (filled === scalar || !range) return
       // A block includes the end of its last line.
       text += source.slice(from, range[0]) + quoted(filled) + (source[range[1] - 1] === '\n' ? '\n' : '')
       from = range[1]
     },
   })
-  if (missing.size > 0) return { why: `no value is given for the secret ${[...missing].join(', ')}` }
   return { text: text + source.slice(from) }
 }
 

@@ -13,6 +13,8 @@ import { isYamlMap } from './meta-data.ts'
 import { SPEC_ALIASES } from './spec-size.ts'
 import { type NewSpec, newSpec } from './spec.ts'
 import { userDataFor } from './user-data-format.ts'
+import { envFileFault } from './env-file.ts'
+import { isContainer } from './runtimes.ts'
 
 /** Only for text that people write: a spec that a program sends may hold any text for cloud-init. */
 export const writtenSpec = newSpec.transform((spec, context): NewSpec => {
@@ -25,6 +27,10 @@ export const writtenSpec = newSpec.transform((spec, context): NewSpec => {
   for (const key of ['metaData', 'networkConfig'] as const)
     if ((cloudInit[key] ?? '').trim() !== '' && !isYamlMap(cloudInit[key] ?? ''))
       return refuse(key, 'must be the text of a map in YAML')
+  if (isContainer(spec)) {
+    const why = envFileFault(cloudInit.userData)
+    return why === undefined ? spec : refuse('userData', why)
+  }
   const read = userDataFor(cloudInit.userData)
   if ('why' in read) return refuse('userData', read.why)
   const fault = cloudConfigFault(read.text)

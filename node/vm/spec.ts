@@ -36,6 +36,7 @@ import { RESERVED_TAGS } from '../../protocols/networks.ts'
 import { QEMU } from './runtimes.ts'
 import { container } from './spec-container.ts'
 import { checkHardware, withImpliedFirmware } from './hardware.ts'
+import { checkRuntime, withChangesDisk } from './container-spec.ts'
 
 export const vmName = plainName
 
@@ -106,6 +107,7 @@ export const storedSpec = z.strictObject({
   tpm: options.tpm.overwrite((isOn) => (isOn === true ? isOn : undefined)),
   secureBoot: options.secureBoot.overwrite((isOn) => (isOn === true ? isOn : undefined)),
   uuid: options.uuid.overwrite((uuid) => uuid?.toLowerCase()),
+  isolation: options.isolation.overwrite((kind) => (kind === 'process' ? undefined : kind)),
   container: container.optional().describe('what a container runs'),
   disks: z.array(disk).min(1).max(DISKS_MAX).describe('disks, the first is booted from'),
   removedDisks: z
@@ -185,10 +187,14 @@ export const vmSpec = withSizeAlias('memory', storedSpec.superRefine(crossChecks
 export type VmSpec = z.infer<typeof vmSpec>
 
 export const unplaced = storedSpec.extend({ cpuModel: cpuModel.optional() })
-type Written = z.infer<typeof unplaced>
+export type Written = z.infer<typeof unplaced>
 
 /** Reads the spec of a new VM. Without `machine` or `cpuModel` it gets what the hosts of its site have (new-machine.ts). */
-export const newSpec = withSizeAlias('memory', unplaced.superRefine(crossChecks), withImpliedFirmware)
+export const newSpec = withSizeAlias(
+  'memory',
+  unplaced.overwrite(withChangesDisk).superRefine(crossChecks),
+  withImpliedFirmware,
+)
 
 export type NewSpec = z.infer<typeof newSpec>
 
@@ -199,6 +205,7 @@ type Refuse = (path: (string | number)[], message: string) => void
 
 /** Checks that involve more than one key. The operator sees the first refusal. */
 function crossCheck(spec: Written, refuse: Refuse): void {
+  checkRuntime(spec, refuse)
   for (const [index, each] of spec.disks.entries())
     checkDisk(each, (path, message) => refuse(['disks', index, ...path], message))
   const slots = spec.disks.map(({ slot }) => slot)

@@ -71,6 +71,8 @@ const abilities = record({
   arch: optional(text(16)),
   /** `lacks`: `root`, or packages. `lans`: its IPv4 addresses with their prefixes. Absent in versions without networks. */
   networks: optional(record({ lacks: looseList(text(32), 16), lans: looseList(text(18), HOST_LANS_MAX) })),
+  /** Its drivers besides QEMU. `lacks`: why one can start nothing now. */
+  runtimes: optional(looseList(record({ name: text(32), lacks: optional(text(800)) }), 32)),
 })
 
 /** The first of a host's routers that fails. */
@@ -232,6 +234,8 @@ const digestedVm = record({
   host: peerId,
   hostName: name,
   project: optional(clipped(63)),
+  runtime: optional(clipped(32)),
+  isolation: optional(clipped(32)),
   epoch: text(64),
   wanted: known('running', 'stopped'),
   state: vmState,

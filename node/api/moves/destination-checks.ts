@@ -88,12 +88,12 @@ export const DESTINATION_CHECKS = {
     const { agreement, config, ports, vms } = context
     const { peer: self } = config.identity
     const spec = specOf(params)
-    const { abilities, transfer } = ports.drivers.namedIn(params)
+    const { transfer } = ports.drivers.namedIn(params)
     const platform = transfer?.platform()
     const [missing] = ports.drivers.missingFor(params)
     const why =
       (missing === undefined ? undefined : ({ say: 'no-key', key: missing } as const)) ??
-      whyUnableHere(params.spec, abilities?.(), agreement.mesh.state) ??
+      whyUnableHere(params.spec, ports.drivers.abilities(), agreement.mesh.state) ??
       whyNoCpu(spec, platform) ??
       whyPortTaken({ id: params.vm, spec: params.spec }, self, placedVms(agreement.site.state)) ??
       // The VM's own QEMU listens on its ports while it waits for the guest's memory.

@@ -9,6 +9,8 @@ import { choose, findPoints, viewing } from './catalog.ts'
 import { captureSoon, describePoint, runJob } from './point-jobs.ts'
 import { compareEpochs } from '../../../protocols/epoch.ts'
 import { join, SHARED_MOMENT } from './shared-moment.ts'
+import { limitOf } from '../../vm/runtime-limits.ts'
+import { specOf } from '../../vm/stored-spec.ts'
 
 /** Names of snapshots that are being made, with the id of their VM. */
 const reserved = new WeakMap<Context['points'], Set<string>>()
@@ -32,6 +34,8 @@ export const SNAPSHOTS = {
           const why = `${vm.name} has ${SNAPSHOTS_MAX} snapshots, and no VM has more`
           return done(failed({ code: 'USAGE', why, next: `godwit vm snapshot list ${vm.name}` }))
         }
+        const noMemory = memory && limitOf(specOf(vm), 'saved memory')
+        if (noMemory) return done(failed({ code: 'USAGE', why: noMemory, next: 'the same without --memory' }))
         if (memory && !context.vms.runs(vm.id)) {
           const state = context.vms.hasGuest(vm.id) ? 'paused' : 'stopped'
           return done(failed({ code: 'ILLEGAL_STATE', vm: vm.name, state, wanted: 'saved with its memory' }))

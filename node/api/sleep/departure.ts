@@ -160,7 +160,7 @@ export class Departure {
     const { agreement, observation, ports } = context
     const why = refusalOf(context) ?? dutyOf(context)
     if (why !== undefined) return this.#refuse(why)
-    const abilities = ports.drivers.main.abilities?.()
+    const abilities = ports.drivers.abilities()
     const sleeper = {
       ...(card && { card }),
       wakers: wakers.slice(0, WAKERS_MAX),

@@ -28,7 +28,7 @@ import { changeDisks, type DiskFacts } from '../../vm/changed-disks.ts'
 import { digestOf } from '../../vm/spec-digest.ts'
 import type { VmSpec } from '../../vm/spec.ts'
 import { whyNotAutomatic } from './automatic-failover.ts'
-import { imageNamed } from './creation.ts'
+import { imageNamed, originsIn } from './creation.ts'
 import { shownSpec } from './show.ts'
 import { checkNewRules } from '../placement/rule-checks.ts'
 import { completeAddresses, whyNoAddresses } from '../networks/addresses.ts'
@@ -36,6 +36,7 @@ import type { Failure } from '../../../protocols/errors.ts'
 import { whyLocked } from '../../fleets/orders.ts'
 import type { Ticket } from '../../state/queue.ts'
 import { withDevicesOf } from '../../vm/hardware.ts'
+import { withMarks } from '../../vm/mountable.ts'
 
 /** VMs whose new spec is not committed yet. A second change would start from the old spec, and undo the first. */
 const changing = new WeakMap<Agreement, Set<VmId>>()
@@ -131,6 +132,7 @@ function nextSpec(
   const written = must(changeSpec(before, params.changes))
   const facts: DiskFacts = {
     shown,
+    newestImage: params.newestImage,
     recorded: vm.disks,
     present: disks?.spec === vm.spec ? disks.state : undefined,
     image(name) {
@@ -143,7 +145,7 @@ function nextSpec(
     Object.hasOwn(params.changes, 'disks') ? changeDisks(before, written, facts) : written,
   )
   // Read again, which gives its keys the order of a stored one.
-  const spec = changed === written ? written : specOf({ spec: writeSpec(changed) })
+  const spec = specOf({ spec: writeSpec(must(withMarks(changed, { ...originsIn(images), before }))) })
   if ((spec.machine ?? 1) === 1 && spec.disks.some(({ slot }) => slot !== undefined))
     refuse({
       code: 'USAGE',

@@ -38,6 +38,7 @@ import { FLEETS } from '../../../protocols/features.ts'
 import { splitSealed } from '../../vm/sealed-user-data.ts'
 import type { Ticket } from '../../state/queue.ts'
 import { withVolumeSize } from '../../vm/volume-disks.ts'
+import { type Origins, withImageArch, withMarks } from '../../vm/mountable.ts'
 
 type Order = {
   /** Chosen beforehand, so that a second attempt makes no second VM. */
@@ -103,7 +104,9 @@ export function createNew(
 ): void {
   const { state } = context.agreement.site
   const rule = extendsRule && { protect: { ...siteRule(state.protect), ...written.protect } }
-  const spec = withoutDiskHistory({ ...written, ...rule, disks: written.disks.map(withVolumeSize) })
+  const plain = withoutDiskHistory({ ...written, ...rule, disks: written.disks.map(withVolumeSize) })
+  const origins = originsIn(state.images, foreign)
+  const spec = must(withMarks(withImageArch(plain, origins), origins))
   const required = host === undefined ? {} : { required: hostOfSite(context, host) }
   const disks = checkedDisks(context, spec, foreign)
   const place = { site: context.config.identity.site, hosts: state.hosts }
@@ -212,6 +215,13 @@ const NO_IMAGE = { image: BLANK.image, name: 'blank', bytes: BLANK.bytes, dataBy
 export const imageNamed = (images: Readonly<Record<string, SiteImage>>, name: string): SiteImage =>
   (Object.hasOwn(images, name) ? images[name] : Object.values(images).find(({ image }) => image === name)) ??
   refuse({ code: 'NOT_FOUND', what: 'image', name })
+
+export const originsIn = (
+  images: Readonly<Record<string, SiteImage>>,
+  foreign: readonly SiteImage[] = [],
+): Origins => ({
+  containerIn: (image) => (foreign.find(({ name }) => name === image) ?? imageNamed(images, image)).container,
+})
 
 /** The images of its disks, by slot. @throws GodwitError when this site cannot create a VM from the spec. */
 export function checkedDisks(

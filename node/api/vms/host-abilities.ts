@@ -49,7 +49,7 @@ export const latestLayout = ({ agreement }: Context): 2 | 3 =>
 
 export const HOST_ABILITIES = {
   'host.abilities'(context, { done }) {
-    const abilities = context.ports.drivers.main.abilities?.()
+    const abilities = context.ports.drivers.abilities()
     done(ok({ ...(abilities && { abilities }), latest: latestLayout(context) }))
   },
 } satisfies Handlers

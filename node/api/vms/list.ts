@@ -20,6 +20,8 @@ import { nameOfPeer, uniqueNameOf } from '../lookup.ts'
 import type { ReportedVm, VmView } from '../../rpc/views.ts'
 import { createdAt } from '../../observation/vm-facts.ts'
 import { inProject, projectOf } from '../../state/projects.ts'
+import { runOf } from '../../vm/runtimes.ts'
+import { specOf } from '../../vm/stored-spec.ts'
 
 type Reported = Pick<ReportedVm, 'state' | 'why' | keyof VmMarks | 'cpuSeconds' | 'memoryBytes'>
 type Host = {
@@ -55,6 +57,7 @@ export function showArriving(context: Context, { isHere, move, site }: ArrivingV
     id: move.vm,
     name: move.name,
     ...inProject(projectOf(move)),
+    ...runOf(specOf(move)),
     site: mesh.state.sites[site]?.name ?? site,
     host: nameOfPeer(context, hostId),
     hostId,
@@ -121,6 +124,7 @@ export function vmViewer(context: Context): (vm: SiteVm) => VmView {
       id: vm.id,
       name: vm.name,
       ...inProject(projectOf(vm)),
+      ...runOf(specOf(vm)),
       site: config.identity.siteName,
       host: host.name,
       hostId: vm.host,

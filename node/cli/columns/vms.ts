@@ -58,6 +58,14 @@ const vm = view<VmView>(
     },
     { key: 'health', wide: true, isSparse: true, value: (v) => v.health?.state ?? null },
     project,
+    {
+      key: 'runtime',
+      wide: true,
+      isSparse: true,
+      usual: 'qemu',
+      value: (v) => v.runtime ?? 'qemu',
+      text: ({ isolation, runtime = 'qemu' }) => (isolation === 'vm' ? `${runtime}/vm` : runtime),
+    },
   ],
 )
 

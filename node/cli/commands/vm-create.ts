@@ -32,6 +32,7 @@ import type { Answer } from '../../rpc/operations.ts'
 import { tellChoice } from '../choice-text.ts'
 import { humanBytes } from '../human.ts'
 import { BUS_FLAG, withBuses } from './vm-disk-flags.ts'
+import type { Nic } from './nic-flag.ts'
 
 export const vmCreate: Command = {
   name: 'vm create',
@@ -139,15 +140,14 @@ export const vmCreate: Command = {
     ['vm create -f web.yaml --dry-run', 'show on which host it would be placed'],
   ],
   timeout: '10m',
-  run: create,
+  run: async (session) => create(session, await specOf(session)),
 }
 
 /** One answer of the leader over a slow link. */
 const AGREE_MS = 30_000
 
-async function create(session: Session): Promise<number> {
+export async function create(session: Session, spec: object): Promise<number> {
   const startIt = session.values['start'] !== false
-  const spec = await specOf(session)
   const dryRun = session.has('dryRun')
   let begun = 0
   const extendsRule = (session.text('rpo') !== undefined && (await mayBeAway(session))) || undefined
@@ -335,22 +335,29 @@ async function fromFlags(session: Session): Promise<object> {
   const userData = await userDataOf(session)
   const nics = withForwards(nicsOf(session) ?? [], session.list('forward'))
   return {
+    ...(await commonKeys(session, nics)),
     name,
     machine: await machineOf(session),
-    memory: session.text('memory'),
-    cpus: cpusOf(session),
     cpuModel: session.text('cpuModel'),
     firmware: session.text('firmware'),
-    failover: session.text('failover'),
-    protect: session.text('rpo') === undefined ? undefined : await synchronousRule(session),
-    ...optionsOf(session),
     cloudInit: userData === undefined ? undefined : { userData },
-    autostart: session.values['autostart'] === false ? false : undefined,
     disks: withBuses<object>(session, [
       ...images.map((image, at) => ({ image, size: sizes[at] })),
       ...blank.map((size) => ({ size })),
       ...discs.map((image) => ({ image, media: 'cdrom' })),
     ]),
+  }
+}
+
+/** From the flags that `run` has too. */
+export async function commonKeys(session: Session, nics: readonly Nic[]): Promise<object> {
+  return {
+    memory: session.text('memory'),
+    cpus: cpusOf(session),
+    failover: session.text('failover'),
+    protect: session.text('rpo') === undefined ? undefined : await synchronousRule(session),
+    ...optionsOf(session),
+    autostart: session.values['autostart'] === false ? false : undefined,
     nics,
     health: healthOf(session, { nics, hasChecks: false }) ?? undefined,
     ...namesOf(session, undefined),

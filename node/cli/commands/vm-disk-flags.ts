@@ -4,6 +4,7 @@ import type { VmSpec } from '../../vm/spec.ts'
 import type { OptionRow } from '../command.ts'
 import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
+import { CHANGES_SLOT, IMAGE_SLOT, isContainer } from '../../vm/runtimes.ts'
 import { BUSES } from '../../vm/hardware.ts'
 
 /** `vm create` has it too. */
@@ -15,6 +16,11 @@ export const BUS_FLAG: OptionRow = {
 
 export const DISK_FLAGS: readonly OptionRow[] = [
   BUS_FLAG,
+  {
+    flags: '--image <image>',
+    summary: 'new image of a container, or the newest version of its own; its volumes stay',
+    complete: 'image',
+  },
   {
     flags: '--disk-size <[disk=]size>',
     summary: 'grow a disk: 40GiB for the first, 1=40GiB for disk 1, +10GiB by that much',
@@ -41,7 +47,9 @@ export const DISK_FLAGS: readonly OptionRow[] = [
 type Disk = Partial<VmSpec['disks'][number]> & { readonly size?: string }
 
 export const changesDisks = (session: Session): boolean =>
-  ['bus', 'diskSize', 'addDisk', 'removeDisk', 'cdrom'].some((flag) => session.values[flag] !== undefined)
+  ['bus', 'image', 'diskSize', 'addDisk', 'removeDisk', 'cdrom'].some(
+    (flag) => session.values[flag] !== undefined,
+  )
 
 /** A disk of a shown spec that names no slot has that of its position. */
 export const withSlots = ({ disks }: VmSpec): VmSpec['disks'] =>
@@ -53,11 +61,11 @@ export async function disksOf(session: Session, { diskSizesMiB, spec }: Answer<'
     own.find(({ slot }) => String(slot) === text)?.slot ??
     usage(`${flag}: ${spec.name} has no disk ${text}; it has ${own.map(described).join(', ')}`)
   const removed = session.list('removeDisk').map((text) => slotOf('--remove-disk', text))
+  const first = isContainer(spec) ? CHANGES_SLOT : own.find(({ media }) => media !== 'cdrom')?.slot
   const sizes = new Map<number | undefined, string>()
   for (const text of session.list('diskSize')) {
     const [, disk, size = ''] = /^(?:([^=]*)=)?(.*)$/s.exec(text) ?? []
-    const slot =
-      disk === undefined ? own.find(({ media }) => media !== 'cdrom')?.slot : slotOf('--disk-size', disk)
+    const slot = disk === undefined ? first : slotOf('--disk-size', disk)
     if (slot === undefined) return usage(`--disk-size: ${spec.name} has only discs`)
     if (sizes.has(slot) || removed.includes(slot)) usage(`disk ${slot} is named twice`)
     const at = own.findIndex((each) => each.slot === slot)
@@ -69,7 +77,9 @@ export async function disksOf(session: Session, { diskSizesMiB, spec }: Answer<'
   )
   if (kept.length === 0) usage(`${spec.name} has to keep one of its disks`)
   const drive = kept.find(({ media }) => media === 'cdrom')
+  const image = newImageOf(session, spec)
   const changed = kept.map((disk): Disk => {
+    if (image !== undefined && disk.slot === IMAGE_SLOT) return { ...disk, image }
     const size = sizes.get(disk.slot)
     if (size !== undefined) return { ...disk, sizeMiB: undefined, size }
     return disk === drive && disc !== undefined ? { ...disk, image: disc } : disk
@@ -106,6 +116,13 @@ export function withBuses<D extends object>(
     const bus = buses.get(numbers[at]) ?? (isMeant ? buses.get(undefined) : undefined)
     return bus === undefined ? disk : { ...disk, bus }
   })
+}
+
+function newImageOf(session: Session, spec: VmSpec): string | undefined {
+  const image = session.text('image')
+  if (image !== undefined && !isContainer(spec))
+    usage(`--image is for containers: the disks of ${spec.name} keep their data`, '--add-disk IMAGE')
+  return image
 }
 
 const IS_SIZE = /^[\d.]+ ?([kmgt]i?b?)?$/i

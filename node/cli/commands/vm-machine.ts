@@ -26,6 +26,7 @@ import { HEALTH_FLAGS, healthFlagOf, healthOf } from './vm-health-flags.ts'
 import type { Nic } from './nic-flag.ts'
 import { placementOf, RULE_FLAGS } from './vm-rule-flags.ts'
 import { enqueueChanges, lastSeen, QUEUE_FLAGS, queueFor } from '../queue.ts'
+import { CONTAINER_FLAGS, containerOf } from './container-flags.ts'
 
 const { cpuModel, cpus, forward, machine, memory, nic } = MACHINE_FLAGS
 /** Takes away what a VM has: `--nic none`. */
@@ -47,6 +48,8 @@ export const VM_MACHINE_COMMANDS: readonly Command[] = [
       { ...nic, summary: `${nic.summary}; replaces all cards, and \`none\` removes them` },
       { ...forward, summary: `${forward.summary}; replaces all forwards, and \`none\` removes them` },
       ...DISK_FLAGS,
+      ...CONTAINER_FLAGS,
+      { flags: '--unset-env <name>', summary: 'variable that a container loses', repeat: true },
       ...OPTION_FLAGS,
       ...HEALTH_FLAGS,
       ...RULE_FLAGS,
@@ -118,6 +121,7 @@ async function set(session: Session): Promise<number> {
       // As a merge patch: null removes a label.
       labels: session.list('label').length === 0 ? undefined : labelsOf(session, true),
       nics,
+      container: containerOf(session),
       ...namesOf(session, null),
       placement: placementOf(session),
       health: await healthFor(session, read, nics),
@@ -130,7 +134,12 @@ async function set(session: Session): Promise<number> {
   const isBound = changesDisks(session) || waiting !== undefined
   const bound = isBound &&
     basis && { ifDigest: (await import('../../vm/spec-digest.ts')).digestOf(basis.spec) }
-  const params = { name, changes, ...bound }
+  const params = {
+    name,
+    changes,
+    ...bound,
+    ...(session.text('image') !== undefined && { newestImage: true }),
+  }
   return waiting === undefined ? sendChanges(session, params) : enqueueChanges(session, waiting, params)
 }
 
@@ -161,6 +170,8 @@ export async function sendChanges(
     session.note(
       `with machine layout 1 or 2 cloud-init sets up cards at the first boot alone: then change them inside ${name} as well`,
     )
+  if (atNextStart.includes('disks') && session.text('image') !== undefined)
+    session.note('what it has written outside its volumes then stays only in a snapshot')
   session.warn(answered.value.warnings)
   const { waitsFor } = shownWithSites(answered.value)
   if (waitsFor !== undefined && !dryRun)

@@ -15,6 +15,10 @@ const abilities = z.object({
     .object({ lacks: z.array(z.string()), lans: z.array(z.string()) })
     .optional()
     .describe('what the host lacks for networks (root, or packages), and its IPv4 subnets'),
+  runtimes: z
+    .array(z.object({ name: z.string(), lacks: z.string().optional() }))
+    .optional()
+    .describe('its runtimes besides QEMU, and why one can start nothing now'),
 })
 
 const keys = z.array(z.string())
@@ -26,6 +30,10 @@ export const VM_MACHINE = {
         .record(z.string().max(64), z.unknown())
         .describe('merge patch (RFC 7396) for the spec: null removes a key'),
       dryRun: flag,
+      newestImage: z
+        .literal(true)
+        .optional()
+        .describe('a container gets the newest version of its image, also under the same name'),
       ifPluggable: z
         .literal(true)
         .optional()

@@ -1,0 +1,80 @@
+/** `run`: `vm create` with the flags of a container. */
+import { CONTAINER } from '../../vm/runtimes.ts'
+import type { Command } from '../command.ts'
+import { usage } from '../failures.ts'
+import type { Session } from '../session.ts'
+import { readBytes, textOf } from '../text-input.ts'
+import { CONTAINER_FLAGS, containerOf } from './container-flags.ts'
+import { commonKeys, create, vmCreate } from './vm-create.ts'
+import { nicsOf, withForwards } from './vm-flags.ts'
+import { volumeOf } from './volume-flag.ts'
+
+/** Flags of `vm create` that mean nothing for a container, or something else. */
+const OF_VMS =
+  /--(no-)?(file|template|param|image|disk|disk-size|cdrom|runtime|boot|watchdog|cpu-model|machine|firmware|user-data|raw-user-data|ssh-key|bus|os|tpm|secure-boot|uuid)( |$)/
+
+export const RUN: Command = {
+  name: 'run',
+  summary: 'Create a container from an image, and start it',
+  about:
+    'It is listed with the VMs, and the vm commands work on it. Without --nic it gets a card of kind user; `--nic none` gives it none. ' +
+    'Keep data in volumes: another image discards all other changes.',
+  arguments: [
+    { name: 'name', summary: 'name of the container, unique among the VMs of its site' },
+    { name: 'command', summary: "instead of the image's command", rest: true, optional: true },
+  ],
+  options: [
+    { flags: '--image <image>', summary: 'its image, from godwit image import', complete: 'image' },
+    ...CONTAINER_FLAGS,
+    {
+      flags: '--env-file <file>',
+      summary: 'lines of NAME=value, which only its host keeps: for passwords',
+      repeat: true,
+      file: 'read',
+    },
+    { flags: '--disk-size <size>', summary: 'room for what it writes outside its volumes: 10GiB' },
+    ...(vmCreate.options ?? []).filter(({ flags }) => !OF_VMS.test(flags)),
+  ],
+  examples: [
+    ['run web --image nginx --forward 8080:80', 'at port 8080 of its host'],
+    ['run web --image nginx --isolation vm', 'as a small VM, which moves live'],
+    [
+      'run db --image postgres --env-file db.env --volume data:/var/lib/postgresql --nic shop',
+      'on a network, with a volume',
+    ],
+    ['run tool --image debian -- sleep infinity', 'with another command'],
+  ],
+  timeout: '10m',
+  run: async (session) => create(session, await specOf(session)),
+}
+
+async function specOf(session: Session): Promise<object> {
+  const name = session.word('name')
+  const image =
+    session.text('image') ??
+    usage('--image is missing: the name comes first', 'godwit run NAME --image IMAGE')
+  if (image.includes('://'))
+    usage('--image takes an image of the mesh', `godwit image import ${name} ${image}`)
+  const size = session.text('diskSize')
+  const cards = session.list('nic').join() === 'none' ? [] : (nicsOf(session) ?? [{ kind: 'user' } as const])
+  return {
+    ...(await commonKeys(session, withForwards(cards, session.list('forward')))),
+    name,
+    runtime: CONTAINER,
+    container: containerOf(session, session.names),
+    cloudInit: await privateVariables(session),
+    disks: [{ image }, ...(size === undefined ? [] : [{ size }]), ...session.list('volume').map(volumeOf)],
+  }
+}
+
+async function privateVariables(session: Session): Promise<{ userData: string } | undefined> {
+  const files = session.list('envFile')
+  if (files.length === 0) return undefined
+  const { envFileFault } = await import('../../vm/env-file.ts')
+  const texts = files.map((file) => {
+    const text = textOf(readBytes(session.io, file), file)
+    const fault = envFileFault(text)
+    return fault === undefined ? text : usage(`${file}: ${fault}`)
+  })
+  return { userData: texts.join('\n') }
+}

@@ -1,0 +1,71 @@
+/** The defaults of a container's spec, and its checks that involve more than one key (spec.ts). Pure. */
+import { type SlottedDisk, slotted } from './disk-slots.ts'
+import { isSynchronous } from './protection.ts'
+import { limitOf } from './runtime-limits.ts'
+import { CHANGES_SLOT, IMAGE_SLOT, isContainer, sharesKernel } from './runtimes.ts'
+import type { Written } from './spec.ts'
+
+type Refuse = (path: (string | number)[], message: string) => void
+
+/** Room for logs, caches and a few packages. It takes only what is written, but placement counts all of it. */
+const CHANGES_MIB = 2_048
+
+/** Keys for a guest with firmware and a system of its own. */
+const OF_VMS = ['boot', 'watchdog'] as const
+
+/** The runtime mounts these by itself. */
+const RESERVED = /^\/((proc|sys|dev)(\/|$)|$)/
+
+/** Adds the disk for its changes, which an operator writes only to give it a size. */
+export function withChangesDisk(spec: Written): Written {
+  const second = spec.disks[CHANGES_SLOT]
+  const isMissing = second === undefined || (second.mount ?? second.volume) !== undefined
+  return isContainer(spec) && isMissing && spec.disks.every(({ slot }) => slot === undefined)
+    ? { ...spec, disks: spec.disks.toSpliced(CHANGES_SLOT, 0, { sizeMiB: CHANGES_MIB }) }
+    : spec
+}
+
+export function checkRuntime(spec: Written, refuse: Refuse): void {
+  const noCopy = limitOf(spec, 'synchronous copy')
+  if (noCopy && spec.failover === 'automatic') refuse(['failover'], noCopy)
+  if (noCopy && isSynchronous(spec.protect ?? {})) refuse(['protect', 'rpo'], noCopy)
+  if (isContainer(spec)) return checkContainer(spec, refuse)
+  for (const key of ['container', 'isolation'] as const)
+    if (spec[key] !== undefined) refuse([key], 'only a container has it: add `runtime: container`')
+  for (const [index, disk] of spec.disks.entries())
+    for (const key of ['mount', 'readOnly'] as const)
+      if (disk[key] !== undefined) refuse(['disks', index, key], 'a VM mounts its disks by itself')
+}
+
+function checkContainer(spec: Written, refuse: Refuse): void {
+  for (const key of OF_VMS) if (spec[key]) refuse([key], 'only a VM has it, and this is a container')
+  if (sharesKernel(spec) && spec.firmware !== 'bios') refuse(['firmware'], 'a container has no firmware')
+  if (spec.cloudInit?.networkConfig !== undefined)
+    refuse(['cloudInit', 'networkConfig'], 'a container gets its addresses from `nics`')
+  const disks = slotted(spec)
+  if (disks[0]?.slot !== IMAGE_SLOT || disks[1]?.slot !== CHANGES_SLOT)
+    refuse(['disks'], 'a container keeps disk 0, its image, and disk 1, its changes')
+  for (const [index, disk] of disks.entries()) {
+    const why = whyNotDisk(disk, disks.slice(0, index))
+    if (why !== undefined) refuse(['disks', index], why)
+  }
+}
+
+function whyNotDisk(
+  { image, media, mount, readOnly, sizeMiB, slot, volume }: SlottedDisk,
+  earlier: readonly SlottedDisk[],
+): string | undefined {
+  if (media === 'cdrom') return 'a container has no disc drive'
+  if (slot === IMAGE_SLOT)
+    return image === undefined || (mount ?? volume ?? sizeMiB) !== undefined
+      ? 'the first disk of a container has only `image`; the second, for its changes, may have a size'
+      : undefined
+  if (slot === CHANGES_SLOT)
+    return (image ?? mount ?? volume ?? readOnly) === undefined
+      ? undefined
+      : 'the second disk of a container takes its changes, and has only a size'
+  if (mount === undefined)
+    return `say where the container sees it: \`mount: /PATH\`, or --volume ${volume ?? 'NAME'}:/PATH`
+  if (RESERVED.test(mount)) return `nothing can be mounted at ${mount}`
+  return earlier.some((other) => other.mount === mount) ? `another disk is at ${mount} already` : undefined
+}

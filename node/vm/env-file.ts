@@ -1,0 +1,35 @@
+/** The user data of a container: lines of `NAME=value`, as `docker run --env-file` reads them. A value is all that follows the `=`. */
+
+const ASSIGNMENT = /^\s*(?:export\s+)?([^=\s#\p{Cc}]+)=([^\0]*)$/u
+const SKIPPED = /^\s*(#|$)/
+
+const linesOf = (text: string): string[] => text.split(/\r\n?|\n/)
+
+export const variablesIn = (text: string): [name: string, value: string][] =>
+  linesOf(text).flatMap((line) => {
+    const [, name, value = ''] = ASSIGNMENT.exec(line) ?? []
+    return name === undefined ? [] : [[name, value]]
+  })
+
+/** It quotes no line, which may hold a password. */
+export function envFileFault(text: string): string | undefined {
+  if (/^\s*#(!|cloud-)/.test(text)) return 'a container has no cloud-init: write lines of NAME=value'
+  const at = linesOf(text).findIndex((line) => !SKIPPED.test(line) && !ASSIGNMENT.test(line))
+  return at < 0 ? undefined : `line ${at + 1} is not NAME=value`
+}
+
+/** No format that a VM takes looks like this. */
+export const isEnvFile = (text: string): boolean =>
+  envFileFault(text) === undefined && variablesIn(text).length > 0
+
+/** Fills the placeholders of each line. A value with a line break would set other variables. */
+export function filledLines(
+  text: string,
+  fill: (line: string) => string,
+): { text: string } | { why: string } {
+  const lines = linesOf(text).map((line) => fill(line))
+  const at = lines.findIndex((line) => /[\r\n\0]/.test(line))
+  return at < 0
+    ? { text: lines.join('\n') }
+    : { why: `the value for line ${at + 1} has a line break, which a list of variables cannot hold` }
+}

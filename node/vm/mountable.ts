@@ -1,0 +1,82 @@
+/**
+ * Which disks a host may mount. Pure.
+ *
+ * A crafted file system can take over the kernel that mounts it. So the site marks a disk as `mountable` when it enters the spec of a
+ * container on the host's kernel, if it is blank or an image that a peer has converted. Moves and recovery points carry the spec, and
+ * with it the marks.
+ *
+ * Invariant: a disk loses its mark before a guest with a kernel of its own can write to it, and never gets it back.
+ */
+import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
+import { diskIn, type SlottedDisk, slotted } from './disk-slots.ts'
+import { IMAGE_SLOT, isContainer, sharesKernel } from './runtimes.ts'
+import type { NewSpec } from './spec.ts'
+
+export type Origins = {
+  /** Of a VM that exists. */
+  readonly before?: NewSpec
+  /** What the converter has noted in the catalog; undefined for the image of a disk. */
+  containerIn(image: string): { readonly arch: string } | undefined
+}
+
+/** Replaces the marks that the spec has. Fails with USAGE for a disk that its runtime cannot take. */
+export function withMarks<S extends NewSpec>(spec: S, origins: Origins): Outcome<S> {
+  const all = slotted(spec)
+  const why = all.map((disk) => whyNotImage(spec, disk, origins)).find(Boolean)
+  if (why !== undefined) return failed({ code: 'USAGE', ...why })
+  const foreign = sharesKernel(spec) ? all.find((disk) => !isOwn(disk, origins)) : undefined
+  if (foreign !== undefined)
+    return failed({
+      code: 'USAGE',
+      why: `${foreign.volume === undefined ? `disk ${foreign.slot}` : `volume ${foreign.volume}`} was imported, or a VM has held it: a host does not mount what another kernel has written`,
+      next: 'the same with --isolation vm',
+    })
+  const disks = spec.disks.map(({ mountable: _mark, ...disk }) =>
+    sharesKernel(spec) ? { ...disk, mountable: true as const } : disk,
+  )
+  return ok({ ...spec, disks })
+}
+
+/** The same disk in the spec of before. */
+function earlier({ image, slot, source, volume }: SlottedDisk, { before }: Origins): SlottedDisk | undefined {
+  const old = before && diskIn(before, slot)
+  return old?.image === image && old?.source?.image === source?.image && old?.volume === volume
+    ? old
+    : undefined
+}
+
+function isOwn(disk: SlottedDisk, origins: Origins): boolean {
+  const old = earlier(disk, origins)
+  if (old !== undefined) return old.mountable === true
+  return disk.slot === IMAGE_SLOT || disk.image === undefined
+}
+
+function whyNotImage(
+  spec: NewSpec,
+  disk: SlottedDisk,
+  origins: Origins,
+): { why: string; next: string } | undefined {
+  const { image, slot } = disk
+  if (image === undefined || slot !== IMAGE_SLOT || earlier(disk, origins) !== undefined) return undefined
+  const [found, { arch = 'x86-64', name }] = [origins.containerIn(image), spec]
+  if (!isContainer(spec))
+    return (
+      found && { why: `${image} is the image of a container`, next: `godwit run ${name} --image ${image}` }
+    )
+  if (found === undefined)
+    return {
+      why: `${image} is the image of a disk, not of a container`,
+      next: `godwit vm create ${name} --image ${image}`,
+    }
+  return found.arch === arch
+    ? undefined
+    : { why: `image ${image} is for ${found.arch}, and ${name} for ${arch}`, next: 'godwit image list' }
+}
+
+/** A new container that names no architecture has that of its image. */
+export function withImageArch<S extends NewSpec>(spec: S, origins: Origins): S {
+  const image = isContainer(spec) && spec.arch === undefined ? spec.disks[0]?.image : undefined
+  return image !== undefined && origins.containerIn(image)?.arch === 'arm64'
+    ? { ...spec, arch: 'arm64' }
+    : spec
+}
