@@ -2,7 +2,7 @@
 import { join } from 'node:path'
 import test from 'ava'
 import type { Guest } from '../../node/drivers/qemu/guest.ts'
-import { changeRecord, machineFolder, readRecord } from '../../node/drivers/qemu/machine-folder.ts'
+import { changeRecord, machineFolder, readRecord } from '../../node/drivers/common/machine-folder.ts'
 import { statusOf } from '../../node/drivers/qemu/run-state.ts'
 import { serveMemory } from '../../node/drivers/qemu/transfer/memory-socket.ts'
 import type { Sent } from '../../node/drivers/guest-transfer.ts'

@@ -2,7 +2,7 @@
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import test from 'ava'
-import { poll } from '../../node/drivers/qemu/waits.ts'
+import { poll } from '../../node/drivers/common/waits.ts'
 import type { PointView } from '../../node/rpc/operations/points.ts'
 import { counted, createGuest, finished, importGuest, newest, printed } from '../e2e/guests.ts'
 import { Mesh, must, type Peer, until } from '../e2e/support.ts'

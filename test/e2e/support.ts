@@ -12,13 +12,13 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { connectControl } from '../../node/control/client.ts'
 import type { ErrorEnvelope } from '../../node/control/envelope.ts'
 import type { Method } from '../../node/rpc/operations.ts'
-import { removeGroup } from '../../node/drivers/qemu/control-group.ts'
+import { removeGroup } from '../../node/drivers/common/control-group.ts'
 import {
   machineFolder,
   type Processes,
   readProcesses,
   readRecord,
-} from '../../node/drivers/qemu/machine-folder.ts'
+} from '../../node/drivers/common/machine-folder.ts'
 import { textOf } from '../../node/base/files.ts'
 import { isAlive, signalProcess } from '../../node/base/processes.ts'
 import { VERSION } from '../../node/base/version.ts'

@@ -27,7 +27,7 @@ export const BREAKPOINTS: Pick<Bug, 'id' | 'edits'> = {
         `if (typeof to === 'string') atStep.connected?.(to, execute)\nreturn {\n execute,`,
       ],
     ],
-    'node/drivers/qemu/machine-folder.ts': [
+    'node/drivers/common/machine-folder.ts': [
       [
         `const $changed = $folder.file('machine.json.new')`,
         `atStep('change record')\nconst $changed = $folder.file('machine.json.new')`,

@@ -32,10 +32,10 @@ import { materialise } from '../../../storage/files/export.ts'
 import { placesOf } from '../../../storage/files/frame-places.ts'
 import type { ManifestStore } from '../../../storage/images/chunk-store.ts'
 import { dataBytesOf, type Manifest } from '../../../storage/images/manifest.ts'
-import { allocatedBytes, freeBytes, manifestOf } from './host-files.ts'
-import { baseSocket } from './machine-folder.ts'
-import { isListening } from './sockets.ts'
-import { idle, poll } from './waits.ts'
+import { allocatedBytes, freeBytes, manifestOf } from '../common/host-files.ts'
+import { baseSocket } from '../common/machine-folder.ts'
+import { isListening } from '../common/sockets.ts'
+import { idle, poll } from '../common/waits.ts'
 
 /** Data that is written before the guest starts: less than half a second. */
 const AT_ONCE_BYTES = 32 * 1024 ** 2

@@ -6,7 +6,7 @@ import { readdir, rename, rm } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import { GodwitError } from '../../../protocols/errors.ts'
 import { syncFolder } from '../../../storage/files/durable.ts'
-import { lastErrorLine, qemuImg } from './tools.ts'
+import { lastErrorLine, qemuImg } from '../common/tools.ts'
 
 const NEXT = /^(disk\d+\.qcow2)\.next-(.+)$/
 

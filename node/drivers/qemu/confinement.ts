@@ -26,11 +26,11 @@ import {
 } from 'node:fs/promises'
 import { basename, dirname, join, resolve } from 'node:path'
 import { forwardsOf } from '../../vm/forwards.ts'
-import { type Confinement, type MachineFolder, socketFolder } from './machine-folder.ts'
+import { type Confinement, type MachineFolder, socketFolder } from '../common/machine-folder.ts'
 import type { MachinePaths, QemuMachine, ServedDisk } from './machine.ts'
 import { backingOf } from './overlay-header.ts'
 import { programViews, type Shown, shown, viewSteps } from './private-view.ts'
-import { lastErrorLine, programsOf, runTool } from './tools.ts'
+import { lastErrorLine, programsOf, runTool } from '../common/tools.ts'
 
 const SCRIPT = join(import.meta.dirname, 'confine.sh')
 /** Ids that neither distributions nor systemd's containers use. The first is the group of all guests, which may read bases. */

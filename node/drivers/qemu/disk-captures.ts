@@ -10,9 +10,9 @@ import { describeFailure, failureOf, GodwitError } from '../../../protocols/erro
 import type { ImageId, VmId } from '../../../protocols/ids.ts'
 import { PARTIAL } from '../../../storage/files/durable.ts'
 import { type ImportOptions, ingestRanges, type Stores } from '../../../storage/files/ingest.ts'
-import { wrongState } from './failures.ts'
-import { manifestOf } from './host-files.ts'
-import { within } from './waits.ts'
+import { wrongState } from '../common/failures.ts'
+import { manifestOf } from '../common/host-files.ts'
+import { within } from '../common/waits.ts'
 import { ALLOCATION, markZeros } from './zeros.ts'
 import { STAGES } from '../moment.ts'
 import type { Turn } from './capture-turns.ts'
@@ -29,7 +29,7 @@ import {
   storedDisk,
 } from './frozen-disks.ts'
 import { openOverlay, type Overlay } from './overlays.ts'
-import { qemuImg } from './tools.ts'
+import { qemuImg } from '../common/tools.ts'
 import type { Read } from '../../../storage/images/image-reader.ts'
 
 /** Between two reads the store writes some MiB, or the manifest of the image, on a disk that guests may keep busy. */

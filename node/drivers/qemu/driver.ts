@@ -16,7 +16,7 @@ import { addressToward } from './pairing/copy-address.ts'
 import { GodwitError } from '../../../protocols/errors.ts'
 import { openFences } from './pairing/fence.ts'
 import { openLinks } from './pairing/links.ts'
-import { answer } from './waits.ts'
+import { answer } from '../common/waits.ts'
 import { plug } from './hot-plug.ts'
 
 type Options = HypervisorOptions & {

@@ -8,7 +8,7 @@ import { ADDRESS_BITS_MAX, type Engine, type Platform } from '../../../protocols
 import { MACHINE_TYPE } from './command-line.ts'
 import type { Accelerator } from './machine.ts'
 import { connectQmp, type Qmp } from './qmp.ts'
-import { spawnTool } from './tools.ts'
+import { spawnTool } from '../common/tools.ts'
 
 /** QEMU answers in 0.2 s on an idle host. */
 const PLATFORM_MS = 30_000

@@ -23,7 +23,7 @@ import type { ImageId } from '../../../protocols/ids.ts'
 import type { NbdExport } from '../../../storage/nbd/client.ts'
 import { startNbdServer } from './nbd-server.ts'
 import { createScratch } from './overlays.ts'
-import { waitFor } from './waits.ts'
+import { waitFor } from '../common/waits.ts'
 import { ALLOCATION } from './zeros.ts'
 import type { Extents } from '../../../storage/images/image-reader.ts'
 import {

@@ -16,12 +16,12 @@ import type {
   Wire,
 } from '../guest-port.ts'
 import type { GuestAgent } from './guest-agent.ts'
-import { connectServer } from './guest-server.ts'
-import { hasEarlierLog, readLog, writeEarlierLog } from './guest-log.ts'
+import { connectServer } from '../common/guest-server.ts'
+import { hasEarlierLog, readLog, writeEarlierLog } from '../common/guest-log.ts'
 import type { QemuHypervisor } from './hypervisor.ts'
-import { type MachineFolder, readRecord } from './machine-folder.ts'
-import { connectTo } from './sockets.ts'
-import { answer, idle } from './waits.ts'
+import { type MachineFolder, readRecord } from '../common/machine-folder.ts'
+import { connectTo } from '../common/sockets.ts'
+import { answer, idle } from '../common/waits.ts'
 
 /** Between looks at the log of a guest without a console socket. */
 const WATCH_MS = 200

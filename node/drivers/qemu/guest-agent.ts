@@ -9,9 +9,9 @@
 import { randomInt } from 'node:crypto'
 import { connect, type Socket } from 'node:net'
 import { GodwitError } from '../../../protocols/errors.ts'
-import { qemuFailure } from './failures.ts'
-import { readLines } from './sockets.ts'
-import { idle, turns } from './waits.ts'
+import { qemuFailure } from '../common/failures.ts'
+import { readLines } from '../common/sockets.ts'
+import { idle, turns } from '../common/waits.ts'
 
 /** The agent cuts what a command prints at 16 MiB; twice that in base64, for output and errors. */
 const LINE_BYTES_MAX = 48 * 1024 * 1024

@@ -5,9 +5,9 @@ import { GodwitError } from '../../../protocols/errors.ts'
 import { GUEST_DIAL_MS } from '../../../protocols/limits.ts'
 import type { GuestPath, GuestVm } from '../guest-port.ts'
 import type { Guest } from './guest.ts'
-import { mayBeGuest, ownAddresses, REASONS } from './guest-server.ts'
+import { mayBeGuest, ownAddresses, REASONS } from '../common/guest-server.ts'
 import type { QemuHypervisor } from './hypervisor.ts'
-import { idle, turns } from './waits.ts'
+import { idle, turns } from '../common/waits.ts'
 
 /** Forwards on this loopback address are this file's, so one that a killed peer has left is known. */
 const LOOPBACK = '127.47.10.1'

@@ -4,11 +4,11 @@ import type { Engine } from '../../../protocols/move/messages.ts'
 import { isAlive, signalProcess } from '../../base/processes.ts'
 import { sealSockets } from './confinement.ts'
 import { engineOf } from './engine.ts'
-import { qemuFailure } from './failures.ts'
-import { type MachineFolder, type MachineRecord, type Processes, readExit } from './machine-folder.ts'
+import { qemuFailure } from '../common/failures.ts'
+import { type MachineFolder, type MachineRecord, type Processes, readExit } from '../common/machine-folder.ts'
 import { type FenceState, readFence, UNFENCED } from './pairing/fence-files.ts'
 import { connectQmp, type Qmp } from './qmp.ts'
-import { idle, poll, POLL_MS, turns, waitFor } from './waits.ts'
+import { idle, poll, POLL_MS, turns, waitFor } from '../common/waits.ts'
 
 /** How often the guest's process is checked. Usually its QMP connection closes first, which triggers a check at once. */
 const CHECK_MS = 1_000

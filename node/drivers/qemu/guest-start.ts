@@ -21,17 +21,18 @@ import type { Taps } from '../../network/taps.ts'
 import { writeSpec } from '../../vm/stored-spec.ts'
 import { withoutUserData } from '../../vm/withheld-user-data.ts'
 import { uuidOf } from './command-line.ts'
-import { makeGroup, removeGroup } from './control-group.ts'
-import { qemuFailure, staleEpoch, wrongState } from './failures.ts'
+import { makeGroup, removeGroup } from '../common/control-group.ts'
+import { qemuFailure, staleEpoch, wrongState } from '../common/failures.ts'
 import { Guest } from './guest.ts'
 import type { StartTerms } from './host-qemu.ts'
-import { startFailure, startKeeper } from './keeper.ts'
+import { startFailure, startKeeper } from '../common/keeper.ts'
 import { launchOf, PROGRAM } from './launch.ts'
-import { closeRecord, newestEpoch, revokePermit, writeRecord, type MachineFolder } from './machine-folder.ts'
+import { closeRecord, newestEpoch, revokePermit, writeRecord, type MachineFolder } from '../common/machine-folder.ts'
 import { createMachineFiles } from './machine-files.ts'
 import { findProcess } from '../../base/processes.ts'
+import { explained } from './start-messages.ts'
 import type { QemuMachine } from './machine.ts'
-import { identityOf, toolMissing } from './tools.ts'
+import { identityOf, toolMissing } from '../common/tools.ts'
 
 /** QEMU opens its QMP socket before it initialises devices. */
 export const READY_MS = 15_000
@@ -95,7 +96,7 @@ export async function startGuest(machine: QemuMachine, options: StartOptions): P
       return await guest.link.find().then(() => guest)
     guest.close()
     await guest.process.kill()
-    throw await startFailure(folder, name, `QEMU did not answer within ${READY_MS / 1_000} s`)
+    throw await startFailure(folder, name, `QEMU did not answer within ${READY_MS / 1_000} s`, explained)
   } catch (error) {
     if (await revokePermit(folder, LOCK_SECONDS)) await closeRecord(folder)
     void removeGroup(cgroup)

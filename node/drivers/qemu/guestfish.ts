@@ -1,8 +1,8 @@
 /** The shell of libguestfs, as a process that takes one command after the other. It ends at the first that fails, unless that begins with `-`. */
 import { randomUUID } from 'node:crypto'
 import { GodwitError } from '../../../protocols/errors.ts'
-import { programsOf, spawnTool } from './tools.ts'
-import { turns, within } from './waits.ts'
+import { programsOf, spawnTool } from '../common/tools.ts'
+import { turns, within } from '../common/waits.ts'
 
 const GUESTFISH = { tool: 'guestfish', package: 'guestfish' } as const
 

@@ -19,12 +19,12 @@ import { describeFailure, failureOf } from '../../../protocols/errors.ts'
 import { toPromise } from '../../../storage/images/answer-promise.ts'
 import type { Stage, Taken } from '../moment.ts'
 import type { Turn } from './capture-turns.ts'
-import { qemuFailure, wrongState } from './failures.ts'
+import { qemuFailure, wrongState } from '../common/failures.ts'
 import type { GuestAgent } from './guest-agent.ts'
 import { continueCpus, isMarked, markPath, type Order, thaw } from './hold-marks.ts'
 import type { Qmp } from './qmp.ts'
 import { statusOf } from './run-state.ts'
-import { unlessAborted, within } from './waits.ts'
+import { unlessAborted, within } from '../common/waits.ts'
 
 /** For the other VMs, at each stage after `ready`. Linux reports a task that waits for a frozen file system after 120 s. */
 const MEET_MS = 20_000

@@ -10,8 +10,8 @@ import { PROBING } from '../guests.ts'
 import { platformOf } from './engine.ts'
 import type { Accelerator } from './machine.ts'
 import { probe, type Probed } from './probe.ts'
-import { identityOf } from './tools.ts'
-import { idle } from './waits.ts'
+import { identityOf } from '../common/tools.ts'
+import { idle } from '../common/waits.ts'
 
 /** The pause between two probes doubles from `min` to `max`. */
 const PROBE_PAUSE_MS = { min: 5_000, max: 600_000 }

@@ -32,12 +32,12 @@ import {
   PROBING,
 } from '../guests.ts'
 import type { Taps } from '../../network/taps.ts'
-import { removeGroup } from './control-group.ts'
+import { removeGroup } from '../common/control-group.ts'
 import { withReachableBits } from './engine.ts'
-import { qemuFailure, wrongState } from './failures.ts'
+import { qemuFailure, wrongState } from '../common/failures.ts'
 import type { RunningGuest } from './frozen-disks.ts'
 import { Guest } from './guest.ts'
-import { wasTerminated } from './keeper.ts'
+import { wasTerminated } from '../common/keeper.ts'
 import { LOCK_SECONDS, READY_MS, refuseForeignGuest, startGuest } from './guest-start.ts'
 import {
   closeRecord,
@@ -49,13 +49,13 @@ import {
   revokePermit,
   type MachineFolder,
   type MachineRecord,
-} from './machine-folder.ts'
+} from '../common/machine-folder.ts'
 import type { Stores } from '../../../storage/files/ingest.ts'
 import { expectedMemory, resumeGuest } from './saved-memory.ts'
 import { HostQemu } from './host-qemu.ts'
 import { trafficOf } from './guest-traffic.ts'
 import type { Accelerator, DiskFile, QemuMachine } from './machine.ts'
-import { answer, POLL_MS, waitFor, withDone } from './waits.ts'
+import { answer, POLL_MS, waitFor, withDone } from '../common/waits.ts'
 import { isAlive, usageOf } from '../../base/processes.ts'
 
 /** A running guest answers at once. One whose QEMU hangs must not delay the others. */

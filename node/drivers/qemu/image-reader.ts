@@ -20,7 +20,7 @@ import { connectNbd, type NbdExport } from '../../../storage/nbd/client.ts'
 import { STATE_ZERO } from '../../../storage/nbd/wire.ts'
 import { ALLOCATION } from './zeros.ts'
 import { openExport } from './nbd-export.ts'
-import { runTool } from './tools.ts'
+import { runTool } from '../common/tools.ts'
 
 /** @param scratch Folder for the sockets of qemu-nbd. The caller creates it, and clears it after a crash. */
 export function qemuImageReader(scratch: string): ImageReader {

@@ -6,7 +6,7 @@ import { exists, PARTIAL } from '../../../storage/files/durable.ts'
 import { checkBridges } from '../../network/bridges.ts'
 import { cloudInitSeed } from './cloud-init.ts'
 import { installedFirmware, VARIABLES_FILE } from './firmware.ts'
-import type { MachineFolder } from './machine-folder.ts'
+import type { MachineFolder } from '../common/machine-folder.ts'
 import type { MachinePaths, QemuMachine } from './machine.ts'
 
 /** @throws GodwitError TOOL_MISSING when the spec asks for UEFI and the host has no firmware; HYPERVISOR for a bridge. */

@@ -7,8 +7,8 @@ import { join } from 'node:path'
 import type { GodwitError } from '../../../protocols/errors.ts'
 import { PARTIAL } from '../../../storage/files/durable.ts'
 import { connectNbd, type NbdExport } from '../../../storage/nbd/client.ts'
-import { spawnTool, toolMissing } from './tools.ts'
-import { idle, waitFor } from './waits.ts'
+import { spawnTool, toolMissing } from '../common/tools.ts'
+import { idle, waitFor } from '../common/waits.ts'
 
 /** qemu-nbd listens before it opens the image, and answers after. */
 const OPEN_MS = 15_000

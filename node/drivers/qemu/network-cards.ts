@@ -1,9 +1,9 @@
 /** Gives QEMU the taps of its cards on networks. QEMU itself stays in the host's namespace, for its other cards and its copies. */
 import { join } from 'node:path'
 import { namespaceDescriptor, tapDescriptor, type Taps } from '../../network/taps.ts'
-import { qemuFailure } from './failures.ts'
+import { qemuFailure } from '../common/failures.ts'
 import type { QemuMachine } from './machine.ts'
-import { programsOf } from './tools.ts'
+import { programsOf } from '../common/tools.ts'
 
 /** The number of the system call, by Node's name of the architecture. */
 const SETNS: Readonly<Record<string, number>> = { x64: 308, arm64: 268 }

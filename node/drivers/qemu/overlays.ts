@@ -8,7 +8,7 @@ import type { ImageId } from '../../../protocols/ids.ts'
 import { PARTIAL, syncFolder as syncFile } from '../../../storage/files/durable.ts'
 import type { NbdExport } from '../../../storage/nbd/client.ts'
 import { type ExportOptions, openExport } from './nbd-export.ts'
-import { lastErrorLine, qemuImg } from './tools.ts'
+import { lastErrorLine, qemuImg } from '../common/tools.ts'
 
 const SECTOR_BYTES = 512
 

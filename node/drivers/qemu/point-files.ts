@@ -15,7 +15,7 @@ import type { Stores } from '../../../storage/files/ingest.ts'
 import { type ImageContent, openContent } from '../../../storage/files/image-content.ts'
 import type { FileEntry, FilesOrder, ReadFiles } from '../point-files.ts'
 import { Guestfish, quoted } from './guestfish.ts'
-import { answer } from './waits.ts'
+import { answer } from '../common/waits.ts'
 
 /** Each runs a VM with MEMORY_MIB, beside the guests of this host. */
 const AT_ONCE_MAX = 2

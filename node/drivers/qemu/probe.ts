@@ -11,9 +11,9 @@ import { z } from 'zod'
 import { failureOf } from '../../../protocols/errors.ts'
 import { writeWhole } from '../../../storage/files/durable.ts'
 import { MACHINE_TYPE, QEMU_MIN } from './command-line.ts'
-import { readJson } from './host-files.ts'
+import { readJson } from '../common/host-files.ts'
 import type { Accelerator } from './machine.ts'
-import { lastErrorLine, runTool, spawnTool } from './tools.ts'
+import { lastErrorLine, runTool, spawnTool } from '../common/tools.ts'
 
 export type Probed = {
   readonly accelerator: Accelerator | 'none'

@@ -6,9 +6,9 @@
 import { connect } from 'node:net'
 import type { Duplex } from 'node:stream'
 import { z } from 'zod'
-import { qemuFailure } from './failures.ts'
-import { readLines } from './sockets.ts'
-import { within } from './waits.ts'
+import { qemuFailure } from '../common/failures.ts'
+import { readLines } from '../common/sockets.ts'
+import { within } from '../common/waits.ts'
 
 /** The longest answer is a list of block nodes with their bitmaps: some KiB for each of DISKS_MAX disks. */
 const LINE_BYTES_MAX = 4 * 1024 * 1024

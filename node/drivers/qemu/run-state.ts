@@ -6,8 +6,8 @@ import { dirname } from 'node:path'
 import { z } from 'zod'
 import type { Machine, PauseReason } from '../guests.ts'
 import { nodesOf } from './dirty-bitmaps.ts'
-import { freeBytes } from './host-files.ts'
-import type { MachineRecord } from './machine-folder.ts'
+import { freeBytes } from '../common/host-files.ts'
+import type { MachineRecord } from '../common/machine-folder.ts'
 import type { Qmp } from './qmp.ts'
 
 /** Without an answer in this time the guest keeps the state that is known. */

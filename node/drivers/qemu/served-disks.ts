@@ -11,10 +11,10 @@ import { serveBase } from './base-server.ts'
 import { lendBase } from './confinement.ts'
 import { nodesOf } from './dirty-bitmaps.ts'
 import { diskNode } from './layouts/parts.ts'
-import { baseSocket, type MachineRecord } from './machine-folder.ts'
+import { baseSocket, type MachineRecord } from '../common/machine-folder.ts'
 import type { QemuMachine, ServedDisk } from './machine.ts'
 import type { Qmp } from './qmp.ts'
-import { isListening } from './sockets.ts'
+import { isListening } from '../common/sockets.ts'
 
 export const servedAmong = (disks: QemuMachine['disks']): ServedDisk[] =>
   disks.flatMap(({ served }, index) => (served === undefined ? [] : [{ index, ...served }]))

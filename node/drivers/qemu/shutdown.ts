@@ -7,7 +7,7 @@ import { z } from 'zod'
 import type { GuestAgent } from './guest-agent.ts'
 import { isAlive, type ProcessId } from '../../base/processes.ts'
 import type { Qmp } from './qmp.ts'
-import { POLL_MS } from './waits.ts'
+import { POLL_MS } from '../common/waits.ts'
 
 /** A guest ignores its power button until its ACPI driver runs, so the button is pressed again: soon at first, then less often. */
 const PRESS_MS = { min: 250, max: 2_000 }

@@ -21,9 +21,9 @@ import type { Stores } from '../../../storage/files/ingest.ts'
 import { differenceOf } from '../../../storage/files/image-difference.ts'
 import { dataBytesOf, type Manifest } from '../../../storage/images/manifest.ts'
 import { writeChunks } from './chunk-writes.ts'
-import { freeBytes, manifestOf } from './host-files.ts'
+import { freeBytes, manifestOf } from '../common/host-files.ts'
 import { createOverlay, overlayBytes } from './overlays.ts'
-import { turns } from './waits.ts'
+import { turns } from '../common/waits.ts'
 
 /**
  * The most that is written before the destination reports a round: minutes on a slow disk, while a source withdraws a move without

@@ -5,7 +5,7 @@
 import { statSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { poll } from '../../../node/drivers/qemu/waits.ts'
+import { poll } from '../../../node/drivers/common/waits.ts'
 import type { Method } from '../../../node/rpc/operations.ts'
 import { createGuest, finished, printed } from '../../e2e/guests.ts'
 import { Mesh, names, type Peer } from '../../e2e/support.ts'

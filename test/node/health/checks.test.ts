@@ -2,7 +2,7 @@
 import { once } from 'node:events'
 import { type AddressInfo, createServer } from 'node:net'
 import test from 'ava'
-import { connectServer } from '../../../node/drivers/qemu/guest-server.ts'
+import { connectServer } from '../../../node/drivers/common/guest-server.ts'
 import { isCheck, nameOfCheck } from '../../../node/vm/check-text.ts'
 import { copiedSpec } from '../../../node/vm/copied-spec.ts'
 import { levelOfSpec } from '../../../node/vm/spec-levels.ts'

@@ -6,7 +6,7 @@ import { resolve } from 'node:path'
 import { GodwitError } from '../../../../protocols/errors.ts'
 import { hasSnapshots } from '../overlay-header.ts'
 import type { Qmp } from '../qmp.ts'
-import { lastErrorLine, runTool } from '../tools.ts'
+import { lastErrorLine, runTool } from '../../common/tools.ts'
 import { type Exported, NO_HOLES } from './copy-daemon.ts'
 
 const NAME = 'whole'

@@ -2,7 +2,7 @@
 import { constants } from 'node:fs'
 import { open, readFile } from 'node:fs/promises'
 import { isAlive, isStopped } from '../../../base/processes.ts'
-import type { MachineFolder, Processes } from '../machine-folder.ts'
+import type { MachineFolder, Processes } from '../../common/machine-folder.ts'
 
 export type FenceState = {
   /** False for a keeper that an earlier version has started. */

@@ -19,7 +19,7 @@ import type { CopyAddress } from '../../pairing.ts'
 import { type DiskNode, nodesOf } from '../dirty-bitmaps.ts'
 import { filterOf } from '../frozen-disks.ts'
 import type { Qmp } from '../qmp.ts'
-import { waitFor } from '../waits.ts'
+import { waitFor } from '../../common/waits.ts'
 import { KEY_USER, keyFileIn, writeKey } from './copy-address.ts'
 
 /** An empty node that exists while the CPUs are stopped for the link. Unlike a file it needs no room on a disk. */

@@ -11,10 +11,10 @@
 import { describeFailure, type Failure, failureOf, GodwitError } from '../../../../protocols/errors.ts'
 import type { CopyAddress, Link } from '../../pairing.ts'
 import { nodesOf } from '../dirty-bitmaps.ts'
-import { qemuFailure, wrongState } from '../failures.ts'
+import { qemuFailure, wrongState } from '../../common/failures.ts'
 import type { Qmp, QmpEvent } from '../qmp.ts'
 import { RUNNING, type RunState, statusOf } from '../run-state.ts'
-import { idle, turns, unlessAborted } from '../waits.ts'
+import { idle, turns, unlessAborted } from '../../common/waits.ts'
 import { exportName } from './copy-address.ts'
 import { EARLIER } from './fence-files.ts'
 import {

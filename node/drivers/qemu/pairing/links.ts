@@ -1,9 +1,9 @@
 /** `Links` for QEMU, without the fence (fence.ts). Each guest has its own link (link.ts). */
 import type { VmId } from '../../../../protocols/ids.ts'
 import type { CopyAddress, Links } from '../../pairing.ts'
-import { wrongState } from '../failures.ts'
+import { wrongState } from '../../common/failures.ts'
 import type { QemuHypervisor } from '../hypervisor.ts'
-import { withDone } from '../waits.ts'
+import { withDone } from '../../common/waits.ts'
 import type { Fences } from './fence.ts'
 import type { GuestLink } from './link.ts'
 

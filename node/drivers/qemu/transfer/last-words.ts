@@ -2,13 +2,13 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { constants } from 'node:os'
 import { failureOf, type GodwitError } from '../../../../protocols/errors.ts'
-import { qemuFailure, WHY_CHARS_MAX } from '../failures.ts'
+import { qemuFailure, WHY_CHARS_MAX } from '../../common/failures.ts'
 import type { Guest } from '../guest.ts'
-import { messages } from '../keeper.ts'
-import { readExit } from '../machine-folder.ts'
+import { messages } from '../../common/keeper.ts'
+import { readExit } from '../../common/machine-folder.ts'
 import type { Qmp } from '../qmp.ts'
 import { LINE_PREFIX } from '../start-messages.ts'
-import { idle } from '../waits.ts'
+import { idle } from '../../common/waits.ts'
 
 export type Side = 'source' | 'destination'
 

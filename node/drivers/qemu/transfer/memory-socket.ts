@@ -4,8 +4,8 @@ import { rm } from 'node:fs/promises'
 import { createServer } from 'node:net'
 import { setImmediate } from 'node:timers/promises'
 import { free } from '../../../../protocols/buffers.ts'
-import { qemuFailure } from '../failures.ts'
-import { connectTo } from '../sockets.ts'
+import { qemuFailure } from '../../common/failures.ts'
+import { connectTo } from '../../common/sockets.ts'
 
 export type OutgoingMemory = {
   /** Resolves when QEMU has closed its end, and every piece was taken. Rejects with the first error of `take`. */

@@ -10,7 +10,7 @@
 import { z } from 'zod'
 import type { Qmp } from '../qmp.ts'
 import { statusOf } from '../run-state.ts'
-import { waitFor } from '../waits.ts'
+import { waitFor } from '../../common/waits.ts'
 
 /** QEMU first finishes a write to its socket, then takes the disks back. */
 const CANCEL_MS = 30_000

@@ -1,5 +1,5 @@
 import test from 'ava'
-import { ownGroups } from '../../../../node/drivers/qemu/control-group.ts'
+import { ownGroups } from '../../../../node/drivers/common/control-group.ts'
 import { statFields } from '../../../../node/base/processes.ts'
 
 const unified = '30 1 0:26 / /sys/fs/cgroup rw,nosuid - cgroup2 cgroup2 rw,nsdelegate\n'

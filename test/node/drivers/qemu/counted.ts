@@ -1,7 +1,7 @@
 /** Reads what the test guest has written. */
 import assert from 'node:assert/strict'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { readLog } from '../../../../node/drivers/qemu/guest-log.ts'
+import { readLog } from '../../../../node/drivers/common/guest-log.ts'
 import type { QemuHypervisor } from '../../../../node/drivers/qemu/hypervisor.ts'
 import { heartbeats, type Heartbeat } from '../../../guest/guest.ts'
 

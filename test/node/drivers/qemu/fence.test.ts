@@ -6,7 +6,7 @@ import { isAlive, isStopped, signalProcess } from '../../../../node/base/process
 import type { Machine, MachineEvent } from '../../../../node/drivers/guests.ts'
 import { openHypervisor } from '../../../../node/drivers/qemu/hypervisor.ts'
 import { openFences } from '../../../../node/drivers/qemu/pairing/fence.ts'
-import { poll } from '../../../../node/drivers/qemu/waits.ts'
+import { poll } from '../../../../node/drivers/common/waits.ts'
 import { toPromise } from '../../../../storage/images/answer-promise.ts'
 import { buildGuestImage } from '../../../guest/guest.ts'
 import { folderOf } from '../../../storage/folder.ts'

@@ -3,8 +3,8 @@ import { appendFileSync, mkdirSync, mkdtempSync, renameSync, rmSync, writeFileSy
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
-import { readLog, writeEarlierLog } from '../../../../node/drivers/qemu/guest-log.ts'
-import { machineFolder, type MachineFolder } from '../../../../node/drivers/qemu/machine-folder.ts'
+import { readLog, writeEarlierLog } from '../../../../node/drivers/common/guest-log.ts'
+import { machineFolder, type MachineFolder } from '../../../../node/drivers/common/machine-folder.ts'
 import { vmNumber } from './machines.ts'
 
 function folders(t: ExecutionContext, count: number): MachineFolder[] {

@@ -1,6 +1,6 @@
 /** To which addresses of a guest `--check tcp:PORT` connects. */
 import test from 'ava'
-import { mayBeGuest } from '../../../../node/drivers/qemu/guest-server.ts'
+import { mayBeGuest } from '../../../../node/drivers/common/guest-server.ts'
 
 const OWN = ['172.17.0.1', '2001:db8::1']
 

@@ -2,12 +2,12 @@ import { spawn } from 'node:child_process'
 import { readFile, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import test from 'ava'
-import { readTail } from '../../../../node/drivers/qemu/machine-folder.ts'
+import { readTail } from '../../../../node/drivers/common/machine-folder.ts'
 import { realUntil } from '../../../contracts/until.ts'
 import { folderOf } from '../../../storage/folder.ts'
 
 const MIB = 1024 * 1024
-const KEEPER = join(import.meta.dirname, '../../../../node/drivers/qemu/keeper.sh')
+const KEEPER = join(import.meta.dirname, '../../../../node/drivers/common/keeper.sh')
 
 test('a long log is truncated, and its newest lines can still be read', async (t) => {
   const folder = await folderOf(t)

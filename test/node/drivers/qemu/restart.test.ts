@@ -4,13 +4,13 @@ import { readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import test, { type ExecutionContext } from 'ava'
 import type { Machine, MachineEvent } from '../../../../node/drivers/guests.ts'
-import { startKeeper } from '../../../../node/drivers/qemu/keeper.ts'
+import { startKeeper } from '../../../../node/drivers/common/keeper.ts'
 import {
   machineFolder,
   readExit,
   readProcesses,
   writeRecord,
-} from '../../../../node/drivers/qemu/machine-folder.ts'
+} from '../../../../node/drivers/common/machine-folder.ts'
 import { openHypervisor, type QemuHypervisor } from '../../../../node/drivers/qemu/hypervisor.ts'
 import { isAlive } from '../../../../node/base/processes.ts'
 import { firstEpoch } from '../../../../protocols/epoch.ts'

@@ -7,7 +7,7 @@ import { openGuestTransfer } from '../../../../node/drivers/qemu/guest-transfer.
 import { openHypervisor, type QemuHypervisor } from '../../../../node/drivers/qemu/hypervisor.ts'
 import type { DiskFile, QemuMachine } from '../../../../node/drivers/qemu/machine.ts'
 import type { Machine } from '../../../../node/drivers/guests.ts'
-import { answer } from '../../../../node/drivers/qemu/waits.ts'
+import { answer } from '../../../../node/drivers/common/waits.ts'
 import type { Outcome } from '../../../../protocols/outcome.ts'
 import type { OpenedPair, TransferHost } from '../../../contracts/guest-transfer.ts'
 import { outcomeOf, realUntil } from '../../../contracts/until.ts'

@@ -1,4 +1,4 @@
-/** Runs the command-line tools that the QEMU driver needs, each with a timeout and bounded output. */
+/** Runs the command-line tools that the drivers need, each with a timeout and bounded output. */
 import { execFile, spawn, type SpawnOptionsWithoutStdio } from 'node:child_process'
 import { existsSync, statSync } from 'node:fs'
 import { delimiter, isAbsolute, join } from 'node:path'

@@ -1,4 +1,4 @@
-/** The failures that many parts of the QEMU driver report. `vm` is the name of the guest, where it is known. */
+/** The failures that many parts of the drivers report. `vm` is the name of the guest, where it is known. */
 import { type Epoch, printEpoch } from '../../../protocols/epoch.ts'
 import { GodwitError } from '../../../protocols/errors.ts'
 

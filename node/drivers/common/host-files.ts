@@ -1,4 +1,4 @@
-/** What the QEMU driver reads of files and stores of its host. */
+/** What a driver reads of files and stores of its host. */
 import { open, readFile, stat, statfs } from 'node:fs/promises'
 import type { z } from 'zod'
 import type { ImageId } from '../../../protocols/ids.ts'

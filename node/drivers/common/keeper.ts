@@ -9,7 +9,6 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import type { GodwitError } from '../../../protocols/errors.ts'
 import { qemuFailure, wrongState } from './failures.ts'
 import { LOCK_HELD, type MachineFolder, type Processes, readProcesses, readTail } from './machine-folder.ts'
-import { explained } from './start-messages.ts'
 import { POLL_MS } from './waits.ts'
 
 const KEEPER = join(import.meta.dirname, 'keeper.sh')
@@ -77,11 +76,12 @@ export async function startKeeper(options: KeeperOptions): Promise<Keeper> {
   }
 }
 
-/** Why a guest did not start: the last line that QEMU or the keeper logged, or `otherwise` when they logged nothing. */
+/** Why a guest did not start: the last line that its program or the keeper logged, or `otherwise` when they logged nothing. */
 export async function startFailure(
   folder: MachineFolder,
   vm: string,
   otherwise: string,
+  explained: (line: string, vm: string, log: readonly string[]) => string = (line) => line,
 ): Promise<GodwitError> {
   const lines = await messages(folder)
   const lastLine = lines.findLast((line) => !line.includes('warning:')) ?? ''

@@ -1,4 +1,4 @@
-/** How the QEMU driver waits: for its own promises, and for processes that send no event. */
+/** How a driver waits: for its own promises, and for processes that send no event. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { failureOf, GodwitError } from '../../../protocols/errors.ts'
 import { failed, ok, type Done } from '../../../protocols/outcome.ts'
