@@ -42,6 +42,7 @@ const TOOLS = [
     ? [
         ['ssh', 'openssh-client'],
         ['psql', 'postgresql-client'],
+        ['swtpm', 'swtpm'],
         ['tcpdump', 'tcpdump'],
         ['iperf3', 'iperf3'],
       ]

@@ -316,9 +316,11 @@ export const FORWARDS_MAX = 32
 /** As many as resolvers read. */
 export const NAME_SERVERS_MAX = 3
 export const SPEC_BYTES_MAX = 32 * 1024
-/** OVMF has 528 KiB. In base64 they fit into a frame, even if they cannot be compressed. */
-export const UEFI_VARIABLES_BYTES_MAX = 720 * 1024
-assert((UEFI_VARIABLES_BYTES_MAX * 4) / 3 < FRAME_BYTES_MAX)
+/** The firmware for arm64 uses this much, of which a third is always blank. OVMF has 528 KiB. */
+export const UEFI_VARIABLES_BYTES_MAX = 768 * 1024
+/** The memory of swtpm holds about 173 KiB. In base64 it fits into a frame with OVMF's variables, even if those cannot be compressed. */
+export const TPM_STATE_BYTES_MAX = 192 * 1024
+assert(((528 * 1024 + TPM_STATE_BYTES_MAX) * 4) / 3 < FRAME_BYTES_MAX)
 /** The same as on EC2. */
 export const USER_DATA_LENGTH_MAX = 16_384
 /** Of one secret: a private key with its certificates. Sealed, it takes two thirds of the user data. */

@@ -31,6 +31,7 @@ export type Lan = { readonly hosts: Map<string, SimPairing>; reaches(a: string, 
 type Held = Omit<Copy, 'atMs'> & {
   atMs: number
   whole: Disk[]
+  variables?: Uint8Array
   /** What takes writes while it is open. It is `whole` once it is settled. */
   open: { readonly session: string; readonly disks: Disk[] } | undefined
 }
@@ -265,8 +266,14 @@ export class SimPairing {
         }),
       close: (vm, done) =>
         later(done, () => ok(void Object.assign(this.#copies.get(vm) ?? {}, { open: undefined }))),
-      promote: (vm, variables, done) =>
-        held(vm, done, ({ id, whole }) => {
+      keepVariables: (vm, id, variables, done) =>
+        held(vm, done, (copy) =>
+          copy.id === id
+            ? ok(void (copy.variables = variables))
+            : failed({ code: 'NOT_FOUND', what: 'synchronous copy', name: id }),
+        ),
+      promote: (vm, ofPoint, done) =>
+        held(vm, done, ({ id, variables = ofPoint, whole }) => {
           if (this.#host.disks.has(vm)) return failed(illegal(vm, 'taken over'))
           this.promoted.add(id)
           this.#host.disks.adopt(vm, whole, id, variables)

@@ -14,12 +14,13 @@ import { deniedBridges } from '../network/bridges.ts'
 import { reasonsForRoot } from '../drivers/qemu/launch.ts'
 import { probe, whyTooOld } from '../drivers/qemu/probe.ts'
 import { hasGuestfish } from '../drivers/qemu/guestfish.ts'
-import { COPY_TOOLS, missingTools, runTool } from '../drivers/common/tools.ts'
+import { COPY_TOOLS, GUEST_TOOLS, missingTools, runTool } from '../drivers/common/tools.ts'
 import { takes } from '../vm/forwards.ts'
 import type { Session } from './session.ts'
 import { within } from '../control/deadline.ts'
 import { networkFacts } from './doctor-networks.ts'
 import { unlessOlder } from './failures.ts'
+import { mainArch, mainProgram } from '../drivers/qemu/architectures.ts'
 
 const TOOL_MS = 5_000
 /** Name servers that do not answer are asked several times by the system. */
@@ -32,7 +33,7 @@ const MEMORY_TYPES = new Set([0x01021994, 0x858458f6])
 export async function factsOf(session: Session, config: Config): Promise<Facts> {
   const { dataDir } = config
   const known = await askPeer(session)
-  const missing = missingTools()
+  const missing = missingTools([mainProgram(), ...GUEST_TOOLS])
   const [accelerator, qemu, isClockSynchronised, names] = await Promise.all([
     acceleratorOf(config, known?.status),
     missing.length > 0 ? '' : qemuVersion(),
@@ -40,7 +41,7 @@ export async function factsOf(session: Session, config: Config): Promise<Facts> 
     resolveNames(config, known?.peers ?? []),
   ])
   const host = procFacts({ folder: existing(dataDir) })
-  const { bridges: found, uefi } = hostAbilities(undefined)
+  const { bridges: found, hardware = [], uefi } = hostAbilities(undefined)
   const denied = await deniedBridges([...new Set([...found, ...config.bridges])])
   const canTry = process.getuid?.() === 0 && missing.length === 0 && accelerator.name !== 'none'
   return {
@@ -50,7 +51,9 @@ export async function factsOf(session: Session, config: Config): Promise<Facts> 
     missingForCopies: missingTools(COPY_TOOLS),
     qemu,
     tooOld: whyTooOld(qemu),
-    uefi,
+    uefi: mainArch() === 'arm64' ? hardware.includes('arm64-uefi') : uefi,
+    isArm64: mainArch() === 'arm64',
+    lacksTpm: !hardware.includes('tpm'),
     hasGuestfish: hasGuestfish(),
     accelerator,
     whyRoot: canTry
@@ -101,7 +104,7 @@ async function acceleratorOf(config: Config, status: StatusView | undefined): Pr
 }
 
 async function qemuVersion(): Promise<string> {
-  const { stdout } = await runTool('qemu-system-x86_64', ['--version'], TOOL_MS)
+  const { stdout } = await runTool(mainProgram(), ['--version'], TOOL_MS)
   return (stdout.split('\n')[0] ?? '').replace(/^QEMU emulator version/, 'QEMU')
 }
 

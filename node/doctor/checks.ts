@@ -28,6 +28,8 @@ export type Facts = {
   /** Why that QEMU is too old. */
   readonly tooOld?: string | undefined
   readonly uefi: boolean
+  readonly isArm64?: boolean
+  readonly lacksTpm?: boolean
   readonly hasGuestfish: boolean
   /** `why`: the reason against KVM; empty for KVM, and for `none` by configuration. */
   readonly accelerator: { readonly name: string; readonly why: string; readonly isWitness?: boolean }
@@ -137,7 +139,17 @@ export const CHECKS: readonly Check[] = [
   {
     name: 'qemu',
     looksAt: 'whether the programs that run VMs are installed, and new enough',
-    judge({ accelerator, hasGuestfish, missingForCopies, missingTools, qemu, tooOld, uefi }) {
+    judge({
+      accelerator,
+      hasGuestfish,
+      isArm64,
+      lacksTpm,
+      missingForCopies,
+      missingTools,
+      qemu,
+      tooOld,
+      uefi,
+    }) {
       if (accelerator.isWitness === true) return [skipped('a witness needs no QEMU')]
       const fault = accelerator.name === 'none' && accelerator.why === '' ? warning : problem
       const packages = [...new Set(missingTools.map((each) => each.package))]
@@ -148,11 +160,19 @@ export const CHECKS: readonly Check[] = [
       }
       if (tooOld !== undefined)
         return [fault(tooOld, 'upgrade this host: Debian 12, Ubuntu 24.04 and Proxmox VE 8 have such a QEMU')]
-      // No warning: most hosts never need it.
+      // No warning: most hosts never need them.
+      const tpm = lacksTpm === true ? '; VMs with a TPM need the package swtpm' : ''
       const files = hasGuestfish ? '' : '; `godwit vm files` needs the package guestfish'
       return [
-        ok(qemu + files),
-        ...(uefi ? [] : [warning('no firmware for VMs with UEFI', 'apt-get install ovmf')]),
+        ok(qemu + files + tpm),
+        ...(uefi
+          ? []
+          : [
+              warning(
+                'no firmware for VMs with UEFI',
+                `apt-get install ${isArm64 === true ? 'qemu-efi-aarch64' : 'ovmf'}`,
+              ),
+            ]),
         ...missingForCopies.map((each) =>
           warning(`synchronous copies need ${each.tool}`, `apt-get install ${each.package}`),
         ),

@@ -45,7 +45,7 @@ export type Disks<Handle = unknown> = {
   madeFrom(vm: VmId): readonly ImageId[] | undefined
   /** Images whose manifests the driver needs for the VM's disks, also for staged ones. They may be others than `madeFrom`. */
   neededImages(vm: VmId): readonly ImageId[]
-  /** The UEFI variables of a stopped VM, compressed; undefined when it has none. They stay with its disks. */
+  /** The UEFI variables and the TPM of a VM (node/vm/firmware-state.ts); undefined when it has none. They stay with its disks. */
   variables(vm: VmId, done: Done<Uint8Array | undefined>): void
   /** Turns the disks of a stopped VM into a kept copy named after `label`. A later `prepare` creates new disks. */
   archive(vm: VmId, label: string, details: KeptCopyDetails, done: Done<void>): void

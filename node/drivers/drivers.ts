@@ -220,6 +220,7 @@ const NO_PAIRING: Pairing = {
     create: lackingCopy,
     open: lackingCopy,
     settle: lackingCopy,
+    keepVariables: lackingCopy,
     close: lackingCopy,
     promote: lackingCopy,
     capture: lackingCopy,

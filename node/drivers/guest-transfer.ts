@@ -17,6 +17,7 @@ import type { ImageId, PeerId, VmId } from '../../protocols/ids.ts'
 import type { Engine, Platform, MoveOptions } from '../../protocols/move/messages.ts'
 import type { Done } from '../../protocols/outcome.ts'
 import type { MachineConfig } from './guests.ts'
+import type { Arch } from '../vm/hardware.ts'
 
 /**
  * `m` names one attempt. `images`: what the disks at the destination have; the rest of their content crosses with the
@@ -62,7 +63,7 @@ export type GuestTransfer<Handle = unknown> = {
    */
   engine(vm: VmId): Engine | undefined
   /** What a guest that starts here can have. Undefined when this host runs none, or does not know yet. */
-  platform(): Platform | undefined
+  platform(arch?: Arch): Platform | undefined
   /** What it takes to send the memory of a running guest once, by a sample of its pages. */
   estimateMemory(vm: VmId, order: EstimateOrder, done: Done<MemoryEstimate>): void
   /**

@@ -85,6 +85,8 @@ export type Copies = {
   open(vm: VmId, to: PeerId, done: Done<CopyAddress>): void
   /** The copy has caught up. STALE unless that is its open session. */
   settle(vm: VmId, session: string, done: Done<void>): void
+  /** Keeps newer `variables` than those of its point, synced. `promote` prefers them. NOT_FOUND unless the copy has this id. */
+  keepVariables(vm: VmId, id: string, variables: Uint8Array, done: Done<void>): void
   /** After this the copy takes no write. Done at once when it is not open. */
   close(vm: VmId, done: Done<void>): void
   /**

@@ -128,8 +128,8 @@ export class Inbound {
     if (spec) vms.moving.announce(vm, spec)
     if (message.kind !== 'seed' || message.engine === undefined) return
     // A source of an earlier version does not say what CPU the guest has.
-    const cpuModel = spec ? specOf({ spec }).cpuModel : undefined
-    this.destination.whyCold = whyCold(message.engine, drivers.of(vm).transfer?.platform(), cpuModel)
+    const { arch, cpuModel } = spec ? specOf({ spec }) : {}
+    this.destination.whyCold = whyCold(message.engine, drivers.of(vm).transfer?.platform(arch), cpuModel)
   }
 
   /** Why this host cannot run the VM. Asked before the first byte and before the take: afterwards the guest would be off here. */
@@ -391,9 +391,10 @@ export class Inbound {
     })
   }
 
-  /** Copies what the guest has stored in its firmware, such as its boot entry. After a failure the next tick asks again. */
+  /** Copies what the guest has stored in its firmware and its TPM, such as its boot entry. After a failure the next tick asks again. */
   #fetchVariables({ vm, spec }: Offer, done: Done<void>): void {
-    if (specOf({ spec }).firmware !== 'uefi') return done(ok(undefined))
+    const { firmware, tpm } = specOf({ spec })
+    if (firmware !== 'uefi' && tpm !== true) return done(ok(undefined))
     this.#deps.rpc.call(this.#source, 'vm.variables', { name: vm }, (outcome) => {
       if (outcome.ok && outcome.value.variables !== '')
         this.#variables = Buffer.from(outcome.value.variables, 'base64')

@@ -37,11 +37,23 @@ const DEPENDS = [
   'libgcc-s1',
   'libstdc++6 (>= 8)',
   // Proxmox's QEMU conflicts with both of Debian's packages, and has their programs.
-  'qemu-system-x86 (>= 1:7.2) | pve-qemu-kvm (>= 7.2)',
   'qemu-utils | pve-qemu-kvm',
 ]
-/** UEFI firmware, and packed images. */
-const RECOMMENDS = ['bzip2', 'ethtool', 'ovmf', 'xz-utils', 'zstd']
+/** QEMU and UEFI firmware for the host's own architecture. The last choice keeps apt from removing the QEMU of guests that an arm64 host emulates. */
+const GUESTS: Readonly<Record<Arch, { depends: string; recommends: string; suggests: string }>> = {
+  x64: {
+    depends: 'qemu-system-x86 (>= 1:7.2) | pve-qemu-kvm (>= 7.2)',
+    recommends: 'ovmf',
+    suggests: 'qemu-efi-aarch64, qemu-system-arm',
+  },
+  arm64: {
+    depends: 'qemu-system-arm (>= 1:7.2) | pve-qemu-kvm (>= 7.2) | qemu-system-x86 (>= 1:7.2)',
+    recommends: 'qemu-efi-aarch64, qemu-system-arm',
+    suggests: 'ovmf',
+  },
+}
+/** Packed images. */
+const RECOMMENDS = ['bzip2', 'ethtool', 'xz-utils', 'zstd']
 
 /**
  * @param packing Options of dpkg-deb: xz takes two minutes of CPU, and a fifth less room than zstd.
@@ -132,9 +144,9 @@ Version: ${version}
 Architecture: ${DEBIAN_ARCH[arch]}
 Maintainer: Godwit <godwit@localhost>
 Installed-Size: ${installedKiB}
-Depends: ${DEPENDS.join(', ')}
-Recommends: ${RECOMMENDS.join(', ')}
-Suggests: dnsmasq-base, guestfish, nftables, wireguard-go, wireguard-tools
+Depends: ${DEPENDS.join(', ')}, ${GUESTS[arch].depends}
+Recommends: ${RECOMMENDS.join(', ')}, ${GUESTS[arch].recommends}
+Suggests: dnsmasq-base, guestfish, nftables, swtpm, wireguard-go, wireguard-tools, ${GUESTS[arch].suggests}
 Section: admin
 Priority: optional
 Description: ${about().description}

@@ -57,7 +57,9 @@ export type HostPorts = Shared & {
 }
 
 export type StandbyPorts = Shared & {
-  readonly copies: Copies
+  readonly copies: Omit<Copies, 'keepVariables'>
+  /** As tpm-follower.ts does. */
+  followTpms?(): void
   /** Downloads a point's images from the VM's host, and keeps them until `release`. */
   fetch(point: Point, from: PeerId, done: Done<void>): { release(): void }
   /** Stores the point's user data for its VM. `done` with its UEFI variables. */

@@ -198,6 +198,7 @@ export class Standby {
     this.#ledSinceMs = site.heardLeader() === '' ? Infinity : Math.min(this.#ledSinceMs, clock.nowMs())
     if (!this.#ports.isReady()) return
     this.#new.endAbandoned()
+    this.#ports.followTpms?.()
     const due = copies.all().flatMap(({ vm }) => {
       const sight = this.#look(vm)
       const isGone = this.#ports.isGone(vm)

@@ -32,6 +32,8 @@ import { specOf } from '../vm/stored-spec.ts'
 import type { Images } from './images.ts'
 import { placedBy } from '../pairing/paired-vm.ts'
 import { whyResting } from '../state/sleep.ts'
+import { tpmFollower } from '../pairing/tpm-follower.ts'
+import { withSiteArchs } from '../placement/architectures.ts'
 
 type Dependencies = {
   readonly self: PeerId
@@ -87,6 +89,7 @@ export function pairsOf(ports: Ports, deps: Dependencies): Pairs {
     ...shared,
     isReady,
     copies: { ...copies, remove },
+    followTpms: tpmFollower({ ...shared, copies, rpc: deps.rpc }),
     ...forStandby(ports, deps),
   })
   return { host, standby, copies }
@@ -129,13 +132,12 @@ function forHost(ports: Ports, deps: Dependencies): Pick<HostPorts, OfHost> {
     seed: (vm, done) => points.capturer.capture(vm, { cause: 'pair', keepMs: SEED_KEEP_MS }, done),
     choose(vm, wish, except) {
       const record = agreement.site.state.vms[vm]
-      const hosts = hostsOf(logsOf(agreement), vm)
-        .filter(({ id }) => !except.includes(id))
-        .map((host) => {
-          const why = whyAway(host.id) ?? ''
-          const published = { abilities: deps.observation().sample(host.id)?.sample.abilities }
-          return { ...host, published, available: why === '', why }
-        })
+      const all = hostsOf(logsOf(agreement), vm).map((host) => {
+        const why = whyAway(host.id) ?? ''
+        const published = { abilities: deps.observation().sample(host.id)?.sample.abilities }
+        return { ...host, published, available: why === '', why }
+      })
+      const hosts = withSiteArchs(all).filter(({ id }) => !except.includes(id))
       return record === undefined ? { why: 'its site does not know it' } : placeCopy(record, hosts, wish)
     },
     whyRuledOut(vm, standby) {

@@ -10,6 +10,7 @@ import { CAPACITY } from '../state/capacity.ts'
 import { whyUnable } from './needs.ts'
 import type { Host, PlaceRequest } from './request.ts'
 import { rulesOf, whyTied, whyUnmet } from './rules.ts'
+import { whyNotEmulated } from './architectures.ts'
 
 export type * from './request.ts'
 
@@ -28,6 +29,7 @@ export const FILTERS: readonly Filter[] = [
     refuse: ({ available, why }) => (available ? undefined : why || { say: 'out-of-sight' }),
   },
   { name: 'hypervisor', refuse: CAPACITY.hypervisor },
+  { name: 'architecture', refuse: whyNotEmulated },
   {
     name: 'machine',
     refuse: ({ logs, published }, { spec }) =>

@@ -26,11 +26,39 @@ const runtimeNeeded: Need = (spec, { arch, runtimes = [] }) => {
   return sharesKernel(spec) && arch !== wanted ? `is ${arch}, and the container is for ${wanted}` : undefined
 }
 
+/** What hosts publish as `hardware`: which guests of QEMU need it, and its package. */
+const HARDWARE: readonly (readonly [
+  name: string,
+  isNeeded: (spec: VmSpec) => boolean,
+  what: string,
+  from: string,
+])[] = [
+  ['x86-64', ({ arch }) => arch !== 'arm64', 'QEMU for x86-64 guests', 'qemu-system-x86'],
+  ['arm64', ({ arch }) => arch === 'arm64', 'QEMU for arm64 guests', 'qemu-system-arm'],
+  [
+    'arm64-uefi',
+    ({ arch, firmware }) => arch === 'arm64' && firmware === 'uefi',
+    'firmware for arm64 guests',
+    'qemu-efi-aarch64',
+  ],
+  ['secure-boot', ({ secureBoot }) => secureBoot === true, 'firmware with Secure Boot', 'ovmf'],
+  ['tpm', ({ tpm }) => tpm === true, 'TPM for guests', 'swtpm'],
+]
+
+const hardwareNeeded: Need = (spec, { hardware = ['x86-64'] }) =>
+  firstDefined(driverOf(spec) === QEMU ? HARDWARE : [], ([name, isNeeded, what, from]) =>
+    isNeeded(spec) && !hardware.includes(name)
+      ? `has no ${what}: install the package ${from} there`
+      : undefined,
+  )
+
 const NEEDS: readonly Need[] = [
   runtimeNeeded,
+  hardwareNeeded,
   ({ machine = 1 }, { machines }) =>
     machines.includes(machine) ? undefined : { say: 'no-layout', layout: machine },
-  ({ firmware }, { uefi }) => (firmware === 'uefi' && !uefi ? { say: 'no-uefi' } : undefined),
+  ({ arch, firmware, secureBoot }, { uefi }) =>
+    firmware === 'uefi' && (arch ?? secureBoot) === undefined && !uefi ? { say: 'no-uefi' } : undefined,
   ({ cpuModel, machine = 1 }, { v2 }) =>
     machine > 1 && cpuModel === BASE_MODEL && !v2 ? { say: 'no-v2' } : undefined,
   ({ cpuModel }, { cpuLevels = [] }) =>
@@ -66,16 +94,27 @@ export function whyNoNetwork(
 }
 
 /** What `NEEDS` reads of a spec. VMs that are alike in this are compared with the hosts once. */
-export const needsOf = ({ arch, cpuModel, firmware, isolation, machine, nics, runtime }: VmSpec): unknown => [
+export const needsOf = ({
+  arch,
+  cpuModel,
+  firmware,
+  isolation,
+  machine,
+  nics,
+  runtime,
+  secureBoot,
+  tpm,
+}: VmSpec): unknown => [
   [runtime, isolation, arch],
   machine,
-  firmware,
+  [firmware, secureBoot, tpm],
   cpuModel,
   nics.map(({ bridge, network, vlan }) => [bridge, vlan !== undefined, network]),
 ]
 
 /** A site takes these keys only once all of its hosts know them (node/vm/spec-levels.ts). */
-const GATED = /^(protect|health|watchdog|placement|project|tags|services|nics\[\d+\]\.(network|rateMbit))$/
+const GATED =
+  /^(protect|health|watchdog|placement|project|tags|services|os|uuid|disks\[\d+\]\.bus|nics\[\d+\]\.(model|network|rateMbit))$/
 
 /**
  * Why a host cannot run the VM; undefined when it can.

@@ -7,6 +7,7 @@ import { BASE_MODEL, CPU_LEVELS, DEFAULT_LEVEL, LEVELS_SINCE_LAYOUT } from '../v
 import type { Host } from './filters.ts'
 import type { NewSpec, VmSpec } from '../vm/spec.ts'
 import { keyOfLayoutTwo } from '../vm/hardware.ts'
+import { driverOf, QEMU } from '../vm/runtimes.ts'
 
 type Layout = NonNullable<VmSpec['machine']>
 
@@ -16,7 +17,9 @@ export function withMachine({ machine, ...spec }: NewSpec, hosts: readonly Host[
   const layout = machine ?? (Math.max(layoutNeededBy(spec), commonLayout(all, latest)) as Layout)
   const hasLevel =
     layout >= LEVELS_SINCE_LAYOUT && all.every((has) => has?.cpuLevels?.includes(DEFAULT_LEVEL))
-  const cpuModel = spec.cpuModel ?? (hasLevel ? DEFAULT_LEVEL : BASE_MODEL)
+  const cpuModel =
+    spec.cpuModel ??
+    (spec.arch === 'arm64' && driverOf(spec) === QEMU ? 'host' : hasLevel ? DEFAULT_LEVEL : BASE_MODEL)
   // Layout 1 is stored as no key, which older versions can read.
   return layout === 1 ? { ...spec, cpuModel } : { ...spec, cpuModel, machine: layout }
 }

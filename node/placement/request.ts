@@ -18,6 +18,8 @@ export type PlaceRequest = Demand & {
   readonly following?: readonly VmId[]
   /** Its source has checked `together` by site, because only that knows which members follow. */
   readonly isMove?: boolean
+  /** The command has named the host. */
+  readonly isHostNamed?: boolean
   /** A failover has found no host that keeps every rule. */
   readonly isLastResort?: boolean
 }
@@ -33,6 +35,8 @@ export type Host = HostLoad & {
   readonly published?: {
     readonly abilities: Abilities | undefined
     readonly isDiskFull?: boolean
+    /** Of all hosts of its site, as `uname -m` prints them. */
+    readonly siteArchs?: ReadonlySet<string>
     /** To a site, by its name. */
     readonly rttMs?: (site: string) => number | undefined
   }

@@ -193,9 +193,9 @@ export const PEER_QUESTIONS = {
     answer: z.unknown(),
     askers: 'site',
   },
-  /** The destination of a move gives them to the disks that it makes. Empty when the VM has none. */
+  /** The destination of a move gives them to the disks that it makes. Empty when the VM has none, or if their SHA-256 is `unless`. */
   'vm.variables': {
-    params: z.strictObject({ name: z.string().regex(VM_ID) }),
+    params: z.strictObject({ name: z.string().regex(VM_ID), unless: z.hash('sha256').optional() }),
     answer: z.object({ variables: z.string() }),
     askers: 'destination',
   },

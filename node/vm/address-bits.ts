@@ -17,8 +17,8 @@ const GIB_BITS = 30
 const MODELS_OF_32_BITS = /^(486|pentium\d?|athlon|coreduo|n270|kvm32|qemu32)(-v\d+)?$/
 
 /** Undefined where QEMU chooses. */
-export function addressBitsOf({ cpuModel, machine = 1, memoryMiB }: VmSpec): number | undefined {
-  if (machine < 3 || MODELS_OF_32_BITS.test(cpuModel)) return undefined
+export function addressBitsOf({ arch, cpuModel, machine = 1, memoryMiB }: VmSpec): number | undefined {
+  if (machine < 3 || arch === 'arm64' || MODELS_OF_32_BITS.test(cpuModel)) return undefined
   const topGiB = Math.ceil((memoryMiB / 1024 + LOW_GIB) / WINDOW_GIB) * WINDOW_GIB + WINDOW_GIB
   return GIB_BITS + Math.ceil(Math.log2(topGiB < RESERVED_GIB.from ? topGiB : RESERVED_GIB.until + topGiB))
 }

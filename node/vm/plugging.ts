@@ -4,6 +4,7 @@ import type { DiskState } from '../../protocols/disk-state.ts'
 import { areSameCards, changedKeys } from './changed-spec.ts'
 import { changesFor, type DiskChange, diskIn, slotted } from './disk-slots.ts'
 import type { VmSpec } from './spec.ts'
+import { busOf, modelOf } from './hardware.ts'
 
 /** Ports that a machine of layout 2 or later has in any case. */
 export const PORTS_MIN = { cards: 2, disks: 2 }
@@ -56,6 +57,16 @@ function diskPlugs(running: VmSpec, next: VmSpec, state: DiskState): Omit<Plugs,
   const added = wanted.filter(({ slot }) => diskIn(running, slot) === undefined)
   if (added.some(({ media }) => media === 'cdrom'))
     return { why: 'a disc drive cannot be plugged in, only its disc changed' }
+  const changes = changesFor(state, next).filter(({ slot }) => diskIn(next, slot) !== undefined)
+  for (const disk of wanted.filter(({ media }) => media !== 'cdrom')) {
+    const [bus, before] = [busOf(next, disk), diskIn(running, disk.slot)]
+    if ([before ?? disk, disk].some((each) => busOf(running, each) !== bus))
+      return { why: `the bus of disk ${disk.slot} is fixed when its machine starts` }
+    if (bus === 'sata' && (before === undefined || changes.some(({ slot }) => slot === disk.slot)))
+      return {
+        why: `disk ${disk.slot} is on SATA, where a guest finds a new disk or size only when it starts`,
+      }
+  }
   const portless = added.find(({ slot }) => slot >= Math.max(PORTS_MIN.disks, state.length))
   if (portless !== undefined) return { why: `its machine has no free port for disk ${portless.slot}` }
   // The order gives each disc its drive.
@@ -65,7 +76,7 @@ function diskPlugs(running: VmSpec, next: VmSpec, state: DiskState): Omit<Plugs,
   const { removedDisks: _, ...rest } = running
   return {
     spec: { ...rest, disks: next.disks, ...(next.removedDisks && { removedDisks: next.removedDisks }) },
-    changes: changesFor(state, next).filter(({ slot }) => diskIn(next, slot) !== undefined),
+    changes,
     slots: [...discs, ...added].map(({ slot }) => slot),
   }
 }
@@ -76,6 +87,8 @@ function whyNoCards(running: VmSpec, { nics }: VmSpec): string | undefined {
     return 'its network cards can only be added to, not changed or removed'
   if ((running.machine ?? 1) === 1 || nics.length > PORTS_MIN.cards)
     return 'its machine has no free port for another network card'
+  if (nics.slice(count).some((card) => modelOf(running, card) !== 'virtio'))
+    return 'an e1000e card cannot be plugged in'
   const tapped = nics.slice(count).find(({ kind }) => kind !== 'user')
   return tapped && `its QEMU gets cards on ${tapped.kind}s only when it starts`
 }

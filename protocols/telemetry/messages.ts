@@ -69,6 +69,8 @@ const abilities = record({
   vlans: looseList(text(15), HOST_BRIDGES_MAX),
   /** Of the host, as `uname -m` prints it. Absent in versions without rules of placement. */
   arch: optional(text(16)),
+  /** Architectures of guests, `arm64-uefi`, `secure-boot` and `tpm`. Absent in versions that have only `x86-64`. */
+  hardware: optional(looseList(text(32), 16)),
   /** `lacks`: `root`, or packages. `lans`: its IPv4 addresses with their prefixes. Absent in versions without networks. */
   networks: optional(record({ lacks: looseList(text(32), 16), lans: looseList(text(18), HOST_LANS_MAX) })),
   /** Its drivers besides QEMU. `lacks`: why one can start nothing now. */

@@ -137,7 +137,7 @@ export class Driver {
     }
   }
 
-  copies(life: Life): Copies {
+  copies(life: Life): Omit<Copies, 'keepVariables'> {
     const machine = this.#machine
     const change = <T>(done: Done<T>, run: (copy: Held) => Outcome<T>): void =>
       this.#later(life, done, () => (this.copy === undefined ? refused('no copy') : run(this.copy)))

@@ -4,12 +4,11 @@
  */
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
-import { existsSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
 import test, { type ExecutionContext } from 'ava'
 import type { SendOrder, Sent } from '../../node/drivers/guest-transfer.ts'
 import type { Machine } from '../../node/drivers/guests.ts'
-import { FIRMWARE } from '../../node/drivers/qemu/firmware.ts'
+import { installedFirmware } from '../../node/drivers/qemu/firmware.ts'
 import { nextPlacement } from '../../protocols/epoch.ts'
 import type { Done, Outcome } from '../../protocols/outcome.ts'
 import { until } from '../e2e/support.ts'
@@ -330,7 +329,7 @@ const MACHINES = {
 }
 
 /** Of the package ovmf. */
-const hasFirmware = FIRMWARE.some(({ code }) => existsSync(code))
+const hasFirmware = installedFirmware() !== undefined
 for (const [name, spec] of Object.entries(MACHINES))
   (hasFirmware || !('firmware' in spec) ? test.serial : test.serial.skip)(
     `a machine ${name} moves`,

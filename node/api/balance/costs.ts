@@ -30,7 +30,7 @@ export const MOVE_COSTS = {
     const guests = placed
       .filter(({ host }) => host === config.identity.peer)
       .map((record) => {
-        const [vm, { cpuModel, memoryMiB }] = [record.id, specOf(record)]
+        const [vm, { arch, cpuModel, memoryMiB }] = [record.id, specOf(record)]
         const { diskWrittenBytes: writtenBytes = 0, memoryBytes = Infinity } =
           loadHistory.counters().get(vm) ?? {}
         if (!hasMemory(vms.moving.stateOf(vm))) return { vm, writtenBytes, memoryBytes: 0, whyCold: '' }
@@ -38,7 +38,7 @@ export const MOVE_COSTS = {
         const engine = transfer?.engine(vm)
         // What a host like this one would say. The move itself asks its destination.
         const why = engine
-          ? whyCold(engine, transfer?.platform(), cpuModel)
+          ? whyCold(engine, transfer?.platform(arch), cpuModel)
           : 'its host cannot send a running guest'
         return { vm, writtenBytes, memoryBytes: Math.min(memoryBytes, memoryMiB * 1024 ** 2), whyCold: why }
       })

@@ -33,7 +33,7 @@ export function withCpuCompared<T extends Answered>(context: Context, vm: Vm, an
   try {
     const there = platformShape(answer.platform, 'platform')
     const spec = specOf(vm)
-    const why = whyNoCpu(spec, there, transfer?.platform())
+    const why = whyNoCpu(spec, there, transfer?.platform(spec.arch))
     if (why !== undefined)
       return failed(refusedMove(vm.name, { host: nameOfPeer(context, answer.host), why }))
     return ok(engine === undefined ? answer : { ...answer, whyCold: whyCold(engine, there, spec.cpuModel) })

@@ -57,7 +57,7 @@ export const DESTINATION_CHECKS = {
         if (why !== undefined) return call.done(failed(refusedMove(name, { host: siteName, why })))
         const reachable = reachableHosts(context, learnt, vm)
         const hosts = withFreePorts(context, reachable, { id: vm, spec })
-        const request = { ...requestOf(call.params), id: vm, isMove: true }
+        const request = { ...requestOf(call.params), id: vm, isMove: true, isHostNamed: host !== null }
         const answer = (terms: Terms): void => {
           const given: Circumstances = {
             ...terms,
@@ -89,7 +89,7 @@ export const DESTINATION_CHECKS = {
     const { peer: self } = config.identity
     const spec = specOf(params)
     const { transfer } = ports.drivers.namedIn(params)
-    const platform = transfer?.platform()
+    const platform = transfer?.platform(spec.arch)
     const [missing] = ports.drivers.missingFor(params)
     const why =
       (missing === undefined ? undefined : ({ say: 'no-key', key: missing } as const)) ??

@@ -64,9 +64,13 @@ function moving({ moves }: Context, vm: VmId, name: string) {
   return m === undefined ? undefined : ({ code: 'BUSY', vm: name, by: `move ${m}` } as const)
 }
 
-function whyNotLoaded({ ports }: Context, { engine, id, memory, snapshot = id, vm }: Point, name: string) {
+function whyNotLoaded(
+  { ports }: Context,
+  { engine, id, memory, snapshot = id, spec, vm }: Point,
+  name: string,
+) {
   if (memory === undefined || engine === undefined) return undefined
-  const why = whyNotResumed(engine, ports.drivers.of(vm).transfer?.platform())
+  const why = whyNotResumed(engine, ports.drivers.of(vm).transfer?.platform(specOf({ spec }).arch))
   const next = `godwit vm snapshot restore ${name} ${snapshot} --no-memory`
   return why === ''
     ? undefined

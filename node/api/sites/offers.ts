@@ -15,6 +15,7 @@ import type { Context, Handlers } from '../context.ts'
 import { connectedOf } from '../lookup.ts'
 import { reachableHosts } from '../vms/reachable-hosts.ts'
 import { askSite, type Site } from './ask-site.ts'
+import { type Emulable, whyForeign } from '../../placement/architectures.ts'
 
 /** Sites without an offer that an answer names, and the length of each reason. */
 const REFUSALS = { countMax: 16, lengthMax: 300 }
@@ -23,7 +24,7 @@ const ROUNDS_MS = 8_000
 
 type Request<T> = {
   readonly id?: VmId
-  readonly spec: Pick<NewSpec, 'memoryMiB' | 'placement'>
+  readonly spec: Pick<NewSpec, 'memoryMiB'> & Emulable
   readonly isMetered: (site: string) => boolean
   /** Has the site choose a host, without a change. */
   readonly probe: (site: Site, done: Done<T & { readonly host: string }>) => void
@@ -34,10 +35,13 @@ export type Offered<T> = Omit<Offer, 'seconds'> & { readonly found: T }
 
 export function collectOffers<T>(
   context: Context,
-  { id: vm, isMetered, probe, spec: { memoryMiB, placement: rules } }: Request<T>,
+  { id: vm, isMetered, probe, spec }: Request<T>,
   done: (offers: Offered<T>[], refusals: Refusal[]) => void,
 ): void {
   const { agreement, config, observation, ports } = context
+  const { memoryMiB, placement: rules } = spec
+  /** Of hosts that would emulate the guest. They count only where every site would. */
+  const foreign: Offered<T>[] = []
   const { prefer, require } = rulesOf({ rules })
   const [refused, unasked]: [Refusal[], Refusal[]] = [[], []]
   const candidates = Object.values(agreement.mesh.state.sites).flatMap(({ id, name }) => {
@@ -59,9 +63,15 @@ export function collectOffers<T>(
     }
     probe(site, (found) => {
       if (!found.ok) return refuse(found.failure)
-      askSite(context, site, ['site.offer', { host: found.value.host, vm, rules }], (terms) =>
-        terms.ok ? offered([{ ...terms.value, site: site.name, found: found.value }]) : refuse(terms.failure),
-      )
+      askSite(context, site, ['site.offer', { host: found.value.host, vm, rules }], (terms) => {
+        if (!terms.ok) return refuse(terms.failure)
+        const offer = { ...terms.value, site: site.name, found: found.value }
+        const why = whyForeign(spec, offer.arch)
+        if (why === undefined) return offered([offer])
+        foreign.push(offer)
+        refused.push({ site: site.name, why: `${offer.host} ${why}` })
+        offered([])
+      })
     })
   }
   const rounds = shortlist(candidates, memoryMiB)
@@ -69,6 +79,8 @@ export function collectOffers<T>(
   const next = (offers: Offered<T>[]): void => {
     const round = offers.length === 0 && ports.clock.nowMs() < endMs ? rounds.shift() : undefined
     if (round !== undefined) return all(round, ask, (answers) => next(answers.flat()))
+    if (offers.length === 0 && foreign.length > 0 && foreign.length === refused.length + unasked.length)
+      return done(foreign, [])
     const others = rounds.flat().map((site) => ({
       site: site.name,
       why: `not asked: ${site.isMetered ? 'the line is metered' : 'other sites came first'}`,
@@ -107,6 +119,7 @@ export const OFFERS = {
     done(
       ok({
         host: host.name,
+        arch: host.published?.abilities?.arch,
         capacity: { cpus, memoryMiB, diskBytes },
         held: host.committed,
         points: pointsAt(host, { id: vm ?? '', rules }).reduce((sum, { points }) => sum + points, 0),

@@ -143,6 +143,7 @@ function create(context: Context, order: Order, done: CallOf<'vm.create'>['done'
       ...requestOf({ name: spec.name, spec: text, disks: sized }),
       id: replaces ?? vm,
       following,
+      isHostNamed: order.required !== undefined,
     }
     const given = {
       preferred: preferred === undefined ? [] : [preferred],

@@ -9,6 +9,7 @@ import type { Context } from '../context.ts'
 import { rttMsOf } from '../placement/round-trips.ts'
 import { whyResting, abilitiesAsleep } from '../../state/sleep.ts'
 import { DISK_ALARMS } from '../../history/disk-trend.ts'
+import { withSiteArchs } from '../../placement/architectures.ts'
 
 /** Those that this peer cannot reach are marked as unavailable. `vm`: as for `hostsOf`. */
 export const reachableHosts = (
@@ -37,16 +38,18 @@ const asSeen = (
   hosts: readonly Host[],
   learnt?: ReadonlyMap<PeerId, Abilities | undefined>,
 ): Host[] =>
-  hosts.map((host) => {
-    const why = unavailable(context, host.id)
-    const sample = context.observation.sample(host.id)?.sample
-    const isDiskFull =
-      sample !== undefined && sample.diskTotalBytes > 0 && sample.diskFreeBytes < DISK_ALARMS.fullBytes
-    const abilities =
-      sample?.abilities ?? learnt?.get(host.id) ?? abilitiesAsleep(context.agreement.site.state, host.id)
-    const rttMs = (site: string): number | undefined => rttMsOf(context, host.id, site)
-    return { ...host, published: { abilities, isDiskFull, rttMs }, available: why === '', why }
-  })
+  withSiteArchs(
+    hosts.map((host) => {
+      const why = unavailable(context, host.id)
+      const sample = context.observation.sample(host.id)?.sample
+      const isDiskFull =
+        sample !== undefined && sample.diskTotalBytes > 0 && sample.diskFreeBytes < DISK_ALARMS.fullBytes
+      const abilities =
+        sample?.abilities ?? learnt?.get(host.id) ?? abilitiesAsleep(context.agreement.site.state, host.id)
+      const rttMs = (site: string): number | undefined => rttMsOf(context, host.id, site)
+      return { ...host, published: { abilities, isDiskFull, rttMs }, available: why === '', why }
+    }),
+  )
 
 /** Marks the hosts on which another VM has a port that this one forwards: it would not start there. */
 export const withFreePorts = (

@@ -1,4 +1,5 @@
-/** What only the host of a VM has: its cloud-init user data (node/vm/withheld-user-data.ts explains why), and its UEFI variables. */
+/** What only the host of a VM has: its cloud-init user data (node/vm/withheld-user-data.ts explains why), its UEFI variables and its TPM. */
+import { hash } from 'node:crypto'
 import { type Done, failed, ok } from '../../../protocols/outcome.ts'
 import type { SiteVm } from '../../state/site.ts'
 import { specOf } from '../../vm/stored-spec.ts'
@@ -10,9 +11,11 @@ export const USER_DATA = {
   'vm.user-data': (context, call) => atHost(context, call, (vm) => readUserData(context, vm, call.done)),
   'user-data.keep': ({ ports }, { params, done }) => ports.userData.put(params.name, params.userData, done),
   'vm.variables': ({ ports }, { params, done }) =>
-    ports.drivers.disks.variables(params.name, (outcome) =>
-      done(outcome.ok ? ok({ variables: Buffer.from(outcome.value ?? []).toString('base64') }) : outcome),
-    ),
+    ports.drivers.disks.variables(params.name, (outcome) => {
+      if (!outcome.ok) return done(outcome)
+      const variables = Buffer.from(outcome.value ?? [])
+      done(ok({ variables: hash('sha256', variables) === params.unless ? '' : variables.toString('base64') }))
+    }),
 } satisfies Handlers
 
 function readUserData({ ports }: Context, vm: SiteVm, done: Done<{ userData: string }>): void {

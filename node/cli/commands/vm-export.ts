@@ -4,12 +4,12 @@
  *   vm.yaml              its spec with the user data; `image` of each disk names a file of the folder. Written last
  *   disk0.qcow2 …        by slot, or .raw; a disc is an .iso
  *   uefi-variables.fd    if it has any
+ *   tpm.state            if it has a TPM
  */
 import { lstat, mkdir, readdir, readFile, rm, rmdir, stat, writeFile } from 'node:fs/promises'
 import { basename, dirname, extname, join, resolve } from 'node:path'
-import { zstdCompressSync, zstdDecompressSync } from 'node:zlib'
 import { GodwitError } from '../../../protocols/errors.ts'
-import { NAME_LENGTH_MAX, UEFI_VARIABLES_BYTES_MAX } from '../../../protocols/limits.ts'
+import { NAME_LENGTH_MAX, TPM_STATE_BYTES_MAX, UEFI_VARIABLES_BYTES_MAX } from '../../../protocols/limits.ts'
 import { must } from '../../../protocols/outcome.ts'
 import { fileFailure, PARTIAL, writeWhole } from '../../../storage/files/durable.ts'
 import { EXPORT_FORMATS } from '../../../storage/images/image-reader.ts'
@@ -29,6 +29,7 @@ import { CHOICE_OPTIONS, choiceOf } from './vm-restore.ts'
 
 const SPEC_FILE = 'vm.yaml'
 const VARIABLES_FILE = 'uefi-variables.fd'
+const TPM_FILE = 'tpm.state'
 /** The files hold all secrets of the guest. */
 const PRIVATE = { file: 0o600, folder: 0o700 }
 
@@ -37,7 +38,7 @@ export const VM_EXPORT_COMMANDS: readonly Command[] = [
     name: 'vm export',
     summary: 'Write the disks and the spec of a VM to a folder',
     about:
-      'All disks are of one moment, and the guest runs on. The folder also gets the user data and the UEFI variables. It has to be new or empty.',
+      'All disks are of one moment, and the guest runs on. The folder also gets the user data, the UEFI variables and the state of the TPM. It has to be new or empty.',
     arguments: [VM, { name: 'folder', summary: 'folder to write', file: 'written' }],
     options: [
       {
@@ -141,11 +142,13 @@ async function writeFiles(
     disks.push({ image, ...rest })
   }
   if (contents.variables !== '') {
-    const path = place(VARIABLES_FILE)
-    const variables = zstdDecompressSync(Buffer.from(contents.variables, 'base64'), {
-      maxOutputLength: UEFI_VARIABLES_BYTES_MAX,
-    })
-    await onFile(path, () => writeFile(path, variables, { mode: PRIVATE.file, flush: true }))
+    const { unpackState } = await import('../../vm/firmware-state.ts')
+    const { tpm, uefi } = unpackState(Buffer.from(contents.variables, 'base64'))
+    for (const [name, bytes] of Object.entries({ [VARIABLES_FILE]: uefi, [TPM_FILE]: tpm })) {
+      if (bytes.length === 0) continue
+      const path = place(name)
+      await onFile(path, () => writeFile(path, bytes, { mode: PRIVATE.file, flush: true }))
+    }
   }
   const { stringify } = await import('yaml')
   // A spec without a layout asks for the newest.
@@ -161,7 +164,7 @@ async function importVm(session: Session): Promise<number> {
   const typed = resolve(session.io.cwd, session.word('folder'))
   const folder = basename(typed) === SPEC_FILE ? dirname(typed) : typed
   const spec = await specIn(session, folder)
-  const variables = spec.firmware === 'uefi' ? await variablesIn(folder) : undefined
+  const variables = await variablesIn(folder, spec)
   const start = session.values['start'] !== false
   // All that can be refused is, before hours of reading.
   const files = await Promise.all(spec.disks.map(({ image }) => diskFile(folder, image)))
@@ -229,19 +232,42 @@ async function diskFile(folder: string, image: string | undefined): Promise<stri
   return file
 }
 
-async function variablesIn(folder: string): Promise<string | undefined> {
-  const file = join(folder, VARIABLES_FILE)
-  const found = await lstat(file).catch(() => undefined)
-  if (found === undefined) return undefined
-  const bytes =
-    found.isFile() && found.size <= UEFI_VARIABLES_BYTES_MAX
-      ? await onFile(file, () => readFile(file))
-      : undefined
-  // The signature of a firmware volume, whose header also has its length.
-  if (bytes?.toString('latin1', 40, 44) !== '_FVH' || bytes.readBigUInt64LE(32) > bytes.length)
-    return usage(`${file} is not a whole file of UEFI variables; without it the guest gets new ones`)
-  return zstdCompressSync(bytes).toString('base64')
+async function variablesIn(folder: string, spec: NewSpec): Promise<string | undefined> {
+  const read = async (
+    name: string,
+    what: string,
+    bytesMax: number,
+    isWhole: (bytes: Buffer) => boolean,
+  ): Promise<Buffer> => {
+    const file = join(folder, name)
+    const found = await lstat(file).catch(() => undefined)
+    if (found === undefined) return Buffer.alloc(0)
+    const bytes = found.isFile() && found.size <= bytesMax && (await onFile(file, () => readFile(file)))
+    return bytes && isWhole(bytes)
+      ? bytes
+      : usage(`${file} is not a whole file of ${what}; without it the guest gets new ones`)
+  }
+  const { packState } = await import('../../vm/firmware-state.ts')
+  return packState({
+    uefi:
+      spec.firmware === 'uefi'
+        ? await read(VARIABLES_FILE, 'UEFI variables', UEFI_VARIABLES_BYTES_MAX, isWholeFlash)
+        : Buffer.alloc(0),
+    tpm:
+      spec.tpm === true
+        ? await read(TPM_FILE, "a TPM's keys", TPM_STATE_BYTES_MAX, isWholeTpm)
+        : Buffer.alloc(0),
+  })?.toString('base64')
 }
+
+/** The signature of a firmware volume, whose header also has its length. That of arm64 is blank until its firmware has run. */
+const isWholeFlash = (bytes: Buffer): boolean =>
+  bytes.toString('latin1', 40, 44) === '_FVH'
+    ? bytes.readBigUInt64LE(32) <= bytes.length
+    : bytes.equals(Buffer.alloc(UEFI_VARIABLES_BYTES_MAX))
+
+/** The header of swtpm ends with the length of the file. */
+const isWholeTpm = (bytes: Buffer): boolean => bytes.length > 10 && bytes.readUInt32BE(6) === bytes.length
 
 /** @returns The job, or the exit status after Ctrl-C, which cancels it. */
 async function runJob(

@@ -7,6 +7,8 @@ import { GodwitError } from '../../../protocols/errors.ts'
 /** Each tool with the Debian package that contains it. */
 const PACKAGES = {
   'qemu-system-x86_64': 'qemu-system-x86',
+  'qemu-system-aarch64': 'qemu-system-arm',
+  swtpm: 'swtpm',
   'qemu-img': 'qemu-utils',
   'qemu-nbd': 'qemu-utils',
   'qemu-storage-daemon': 'qemu-system-common',
@@ -33,9 +35,11 @@ export function identityOf(tool: Tool): string | undefined {
 
 /** Only synchronous copies need these. */
 export const COPY_TOOLS: readonly Tool[] = ['qemu-storage-daemon', 'perl']
-const GUEST_TOOLS = (Object.keys(PACKAGES) as Tool[]).filter((tool) => !COPY_TOOLS.includes(tool))
+export const TPM_TOOLS: readonly Tool[] = ['swtpm', 'perl']
+/** Every guest needs these, and the QEMU of its architecture. */
+export const GUEST_TOOLS: readonly Tool[] = ['qemu-img', 'qemu-nbd', 'setpriv', 'flock', 'unshare']
 
-export const missingTools = (among: readonly Tool[] = GUEST_TOOLS): { tool: Tool; package: string }[] =>
+export const missingTools = (among: readonly Tool[]): { tool: Tool; package: string }[] =>
   among.filter((tool) => identityOf(tool) === undefined).map((tool) => ({ tool, package: PACKAGES[tool] }))
 
 export const toolMissing = (tool: Tool): GodwitError =>

@@ -1,4 +1,5 @@
 /** What QEMU's guests can have on this host: firmware, CPU features, bridges. Placement depends on these, so each sample reads them again. */
+import { machine } from 'node:os'
 import { HOST_BRIDGES_MAX } from '../../../protocols/limits.ts'
 import type { Abilities } from '../../../protocols/telemetry/messages.ts'
 import { textOf } from '../../base/files.ts'
@@ -6,7 +7,8 @@ import { filtersVlans, hostBridges } from '../../network/bridges.ts'
 import { networkAbilities } from '../../network/linux/needs.ts'
 import { installedFirmware } from './firmware.ts'
 import { levelsWith } from '../../vm/cpu-levels.ts'
-import { archNamed } from '../../vm/clauses.ts'
+import { installedArchs } from './architectures.ts'
+import { missingTools, TPM_TOOLS } from '../common/tools.ts'
 
 /** By what Linux says of the CPU, until QEMU has answered. */
 function levelsOfHost(): string[] {
@@ -15,6 +17,14 @@ function levelsOfHost(): string[] {
   if (flags.length === 0) return levelsWith((feature) => !feature.startsWith('avx512'))
   return levelsWith((feature) => flags.includes(feature.replace(/[.-]/, '_')))
 }
+
+/** By the names in node/placement/needs.ts. */
+const hardwareOfHost = (): string[] => [
+  ...installedArchs(),
+  ...(installedFirmware({ arch: 'arm64' }) ? ['arm64-uefi'] : []),
+  ...(installedFirmware({ secureBoot: true }) ? ['secure-boot'] : []),
+  ...(missingTools(TPM_TOOLS).length === 0 ? ['tpm'] : []),
+]
 
 /** @param features Those that guests can have. Emulation has others than the host's CPU, and KVM may have fewer. */
 export function hostAbilities(features: readonly string[] | undefined): Abilities {
@@ -28,7 +38,8 @@ export function hostAbilities(features: readonly string[] | undefined): Abilitie
     cpuLevels,
     bridges,
     vlans: bridges.filter(filtersVlans),
-    arch: archNamed(process.arch),
+    arch: machine(),
+    hardware: hardwareOfHost(),
     networks: networkAbilities(),
   }
 }

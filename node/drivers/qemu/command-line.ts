@@ -9,14 +9,17 @@
 import { createHash } from 'node:crypto'
 import type { VmId } from '../../../protocols/ids.ts'
 import { layoutOne } from './layouts/one.ts'
-import { escaped } from './layouts/parts.ts'
+import { escaped, INPUT_USB } from './layouts/parts.ts'
 import { layoutThree } from './layouts/three.ts'
 import { layoutTwo } from './layouts/two.ts'
 import type { Accelerator, MachinePaths, QemuMachine } from './machine.ts'
+import { SYSTEMS } from './architectures.ts'
+import { tpmDevice } from './tpm.ts'
+import { BASE_MODEL } from '../../vm/cpu-levels.ts'
+import { type Arch, archOf } from '../../vm/hardware.ts'
 
-/** The oldest QEMU that has the machine type. */
+/** The oldest QEMU that has the machine types. */
 export const QEMU_MIN = '7.2'
-export const MACHINE_TYPE = 'pc-q35-7.2'
 
 const LAYOUTS = { 1: layoutOne, 2: layoutTwo, 3: layoutThree }
 
@@ -26,20 +29,30 @@ const LAYOUTS = { 1: layoutOne, 2: layoutTwo, 3: layoutThree }
  */
 const WATCHDOG = ['-device', 'i6300esb,id=watchdog,bus=pcie.0,addr=1e', '-action', 'watchdog=pause']
 
-/** @returns The arguments of qemu-system-x86_64. */
+/** Windows has no driver for the pointer of the layouts. */
+const TABLET = ['-device', INPUT_USB, '-device', 'usb-tablet,id=tablet,bus=input-usb.0']
+
+/** Features of Hyper-V that KVM has on every CPU, so that they hinder no move. With them Windows idles, and does not take a slow host for a hung CPU. */
+const HYPER_V =
+  'hv-relaxed,hv-vapic,hv-spinlocks=0x1fff,hv-vpindex,hv-runtime,hv-time,hv-synic,hv-stimer,hv-ipi'
+
+/** Only the firmware may write its variables. Otherwise the guest's kernel could replace the keys. */
+const SECURE_FLASH = ['-machine', 'smm=on', '-global', 'driver=cfi.pflash01,property=secure,value=on']
+
+/** @returns The arguments of the program for its architecture (architectures.ts). */
 export function commandLine(machine: QemuMachine, paths: MachinePaths, accelerator: Accelerator): string[] {
   const { spec, vm } = machine
   const layout = LAYOUTS[spec.machine ?? 1]
   const options: string[][] = [
     ['-name', `guest=${escaped(spec.name)}`],
     ['-uuid', uuidOf(vm)],
-    ['-machine', [`type=${MACHINE_TYPE}`, `accel=${accelerator}`, ...firmwareOf(paths)].join(',')],
-    ['-cpu', layout.cpu(spec)],
+    ['-machine', [machineOf(archOf(spec), accelerator), ...firmwareOf(paths)].join(',')],
+    ['-cpu', cpuOf(spec, accelerator)],
     ['-smp', `cpus=${spec.cpus}`],
     ['-m', `size=${spec.memoryMiB}M`],
     ['-nodefaults', '-no-user-config'],
     ['-display', 'none'],
-    ['-rtc', 'base=utc'],
+    ['-rtc', spec.os === 'windows' ? 'base=localtime,driftfix=slew' : 'base=utc'],
     ['-sandbox', sandbox(machine, paths)],
     ['-pidfile', paths.pidFile],
     ['-chardev', `socket,id=qmp0,path=${escaped(paths.qmp)},server=on,wait=off`],
@@ -48,8 +61,27 @@ export function commandLine(machine: QemuMachine, paths: MachinePaths, accelerat
     ['-serial', 'chardev:serial0'],
     layout.devices(machine, paths),
     spec.watchdog === true ? WATCHDOG : [],
+    spec.os === 'windows' ? TABLET : [],
+    spec.secureBoot === true ? SECURE_FLASH : [],
+    spec.tpm === true ? tpmDevice(archOf(spec)) : [],
+    // It replaces that of -uuid for the guest. Two VMs may have the same, so guest-start.ts goes by the other.
+    spec.uuid === undefined ? [] : ['-smbios', `type=1,uuid=${spec.uuid}`],
   ]
   return options.flat()
+}
+
+/** KVM gives an arm64 guest the interrupt controller of its host. */
+export const machineOf = (arch: Arch, accelerator: Accelerator): string =>
+  `type=${SYSTEMS[arch].machine},accel=${accelerator}` +
+  (arch === 'arm64' ? `,gic-version=${accelerator === 'kvm' ? 'host' : 3}` : '')
+
+/** KVM has no portable model for arm64. The emulator's `max` is slow, and changes with its version. */
+export const arm64Cpu = (accelerator: Accelerator): string => (accelerator === 'kvm' ? 'host' : 'cortex-a72')
+
+function cpuOf(spec: QemuMachine['spec'], accelerator: Accelerator): string {
+  const { arch, cpuModel, machine = 1, os } = spec
+  if (arch === 'arm64') return [BASE_MODEL, 'host'].includes(cpuModel) ? arm64Cpu(accelerator) : cpuModel
+  return LAYOUTS[machine].cpu(spec) + (os === 'windows' && accelerator === 'kvm' ? `,${HYPER_V}` : '')
 }
 
 /** Everything goes into the log, whether or not a client is connected. The keeper truncates the log while QEMU appends to it. */

@@ -5,7 +5,8 @@
  *   sockets   QEMU makes its sockets here. It is sticky, so QEMU cannot replace those that root owns
  *   lent      beside the first disk; has hard links to the files that the peer lends to QEMU. QEMU may only read the folder
  *
- * Invariant: QEMU can change no folder in which the keeper or the peer open files, so it cannot redirect them by a symbolic link.
+ * Invariant: QEMU can change no folder in which the keeper or the peer open files, so it cannot redirect them by a symbolic link. The one
+ * exception is the folder of its TPM, in which the peer follows no link (firmware-files.ts).
  */
 import { createHash } from 'node:crypto'
 import { existsSync } from 'node:fs'
@@ -18,6 +19,7 @@ import {
   lstat,
   mkdir,
   mkdtempDisposable,
+  readdir,
   readFile,
   realpath,
   rm,
@@ -178,6 +180,7 @@ async function giveFiles(start: Start, { folder, program, devices }: Terms): Pro
   const own = present([...logs, ...others, ...machine.disks.map(({ path }) => path)])
   for (const path of own) await giveTo(path, user, user, 0o600)
   const views = [
+    ...(await tpmViews(paths, user)),
     shown('folder', sockets),
     shown('folder', confinement.lent),
     ...[...own, ...(paths.firmware === undefined ? [] : [paths.firmware.code])].map((path) =>
@@ -225,6 +228,7 @@ async function withoutLinks({ machine, paths }: Start): Promise<Start> {
       serialLog: await realPlace(paths.serialLog),
       pidFile: await realPlace(paths.pidFile),
       ...(cloudInit !== undefined && { cloudInit: await realPlace(cloudInit) }),
+      ...(paths.tpm !== undefined && { tpm: await realPlace(paths.tpm) }),
       ...(firmware && { firmware: { ...firmware, variables: await realPlace(firmware.variables) } }),
     },
   }
@@ -247,6 +251,13 @@ async function giveTo(path: string, user: number, group: number, mode: number): 
   // Some network file systems accept a change of owner, and ignore it.
   if ((await stat(path)).gid !== group)
     throw Object.assign(new Error(`${path} keeps its owner`), { code: 'ENOTSUP' })
+}
+
+async function tpmViews({ tpm }: MachinePaths, user: number): Promise<Shown[]> {
+  if (tpm === undefined) return []
+  await giveTo(tpm, user, user, 0o700)
+  for (const name of await readdir(tpm)) await lchown(join(tpm, name), user, user)
+  return [shown('folder', tpm)]
 }
 
 /** A base that is served changes its socket, and gets its file later. Then QEMU sees the lent folder in place of that of the bases. */

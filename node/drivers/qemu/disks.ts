@@ -3,7 +3,7 @@
  * each image (base-files.ts). Disks of VMs that are moving here are made by staged-disks.ts.
  *
  *   bases/<image>.raw          deleted with the last overlay that is based on it
- *   vms/<vm>/disk<n>.qcow2     the disks of a VM, with disks.json, and uefi-variables.fd if its firmware is UEFI
+ *   vms/<vm>/disk<n>.qcow2     the disks of a VM, with disks.json, its UEFI variables and its TPM (firmware-files.ts)
  *   kept/<vm>.<label>/         a kept copy, with the same files
  *   copies/<vm>.<n>/           a synchronous copy of a VM of another host, with the same files (pairing/copies.ts)
  *
@@ -13,14 +13,13 @@
  * contains PARTIAL, then renamed.
  */
 import { randomUUID } from 'node:crypto'
-import { mkdir, readdir, readFile, rename, rm, stat } from 'node:fs/promises'
+import { mkdir, readdir, rename, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
-import { zstdCompressSync, zstdDecompressSync } from 'node:zlib'
 import { z } from 'zod'
 import { type DiskState, imagesOf } from '../../../protocols/disk-state.ts'
 import { GodwitError } from '../../../protocols/errors.ts'
 import type { ImageId, VmId } from '../../../protocols/ids.ts'
-import { DISK_RESERVE_SHARE, DISKS_MAX, UEFI_VARIABLES_BYTES_MAX } from '../../../protocols/limits.ts'
+import { DISK_RESERVE_SHARE, DISKS_MAX } from '../../../protocols/limits.ts'
 import type { Done } from '../../../protocols/outcome.ts'
 import { PARTIAL, syncFolder, writeWhole } from '../../../storage/files/durable.ts'
 import type { FileChunkStore } from '../../../storage/files/chunk-store.ts'
@@ -32,7 +31,7 @@ import { BaseFiles } from './base-files.ts'
 import { CaptureTurns, type Turn } from './capture-turns.ts'
 import { captureDisks } from './disk-captures.ts'
 import { wrongState } from '../common/failures.ts'
-import { VARIABLES_FILE } from './firmware.ts'
+import { putVariables, variablesIn } from './firmware-files.ts'
 import type { RunningGuest } from './frozen-disks.ts'
 import { allocatedBytes, manifestOf, readJson } from '../common/host-files.ts'
 import type { DiskFile } from './machine.ts'
@@ -596,19 +595,4 @@ async function refuseInUse(
 async function checkHeaders(folder: string, disks: DiskList): Promise<void> {
   for (const [index, { image }] of disks.entries())
     await checkBacking(diskPath(folder, index), backingName(image))
-}
-
-async function variablesIn(folder: string): Promise<Uint8Array | undefined> {
-  try {
-    return zstdCompressSync(await readFile(join(folder, VARIABLES_FILE)))
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined
-    throw error
-  }
-}
-
-async function putVariables(folder: string, compressed: Uint8Array | undefined): Promise<void> {
-  if (compressed === undefined) return
-  const bytes = zstdDecompressSync(compressed, { maxOutputLength: UEFI_VARIABLES_BYTES_MAX })
-  await writeWhole(join(folder, VARIABLES_FILE), (file) => file.writeFile(bytes))
 }

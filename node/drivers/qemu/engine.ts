@@ -5,10 +5,13 @@
 import { Duplex } from 'node:stream'
 import { z } from 'zod'
 import { ADDRESS_BITS_MAX, type Engine, type Platform } from '../../../protocols/move/messages.ts'
-import { MACHINE_TYPE } from './command-line.ts'
+import { arm64Cpu, machineOf } from './command-line.ts'
 import type { Accelerator } from './machine.ts'
 import { connectQmp, type Qmp } from './qmp.ts'
-import { spawnTool } from '../common/tools.ts'
+import { runTool, spawnTool } from '../common/tools.ts'
+import { archOfMachine, SYSTEMS } from './architectures.ts'
+import { textOf } from '../../base/files.ts'
+import type { Arch } from '../../vm/hardware.ts'
 
 /** QEMU answers in 0.2 s on an idle host. */
 const PLATFORM_MS = 30_000
@@ -27,23 +30,28 @@ const modelsSchema = z.array(
 export async function engineOf(qmp: Qmp, timeoutMs: number): Promise<Required<Engine>> {
   const ask = async <T>(schema: z.ZodType<T>, command: string, args = {}): Promise<T> =>
     schema.parse(await qmp.execute(command, args, timeoutMs))
-  const [{ qemu }, kvm, [{ 'qom-path': cpu }], { model: most }] = await Promise.all([
+  const read = (path: string, property: string) => ask(z.unknown(), 'qom-get', { path, property })
+  const [{ qemu }, kvm, [{ 'qom-path': cpu }], type] = await Promise.all([
     ask(versionSchema, 'query-version'),
     ask(z.object({ enabled: z.boolean() }), 'query-kvm'),
     ask(cpusSchema, 'query-cpus-fast'),
-    ask(expansionSchema, 'query-cpu-model-expansion', { type: 'static', model: { name: 'max' } }),
+    read('/machine', 'type'),
   ])
-  const read = (path: string, property: string) => ask(z.unknown(), 'qom-get', { path, property })
+  const driver = kvm.enabled ? 'kvm' : 'tcg'
+  const machine = String(type).replace(/-machine$/, '')
+  const engine = { driver, version: `${qemu.major}.${qemu.minor}.${qemu.micro}`, machine }
+  if (archOfMachine(machine) === 'arm64') return { ...engine, cpu: cpuOfArm64(driver) }
+  const { model: most } = await ask(expansionSchema, 'query-cpu-model-expansion', {
+    type: 'static',
+    model: { name: 'max' },
+  })
   // `max` has all features that depend on the host. Others, such as topoext, QEMU gives on every host.
   const possible = Object.keys(most.props).filter((name) => most.props[name] === true)
-  const [machine, model, vendor, bits, ...has] = await Promise.all([
-    read('/machine', 'type'),
-    ...['type', 'vendor', 'phys-bits', ...possible].map((property) => read(cpu, property)),
-  ])
+  const [model, vendor, bits, ...has] = await Promise.all(
+    ['type', 'vendor', 'phys-bits', ...possible].map((property) => read(cpu, property)),
+  )
   return {
-    driver: kvm.enabled ? 'kvm' : 'tcg',
-    version: `${qemu.major}.${qemu.minor}.${qemu.micro}`,
-    machine: String(machine).replace(/-machine$/, ''),
+    ...engine,
     cpu: {
       model: String(model).replace(/-x86_64-cpu$/, ''),
       vendor: String(vendor),
@@ -54,12 +62,13 @@ export async function engineOf(qmp: Qmp, timeoutMs: number): Promise<Required<En
 }
 
 /** Builds a machine with the best CPU of this host, which never runs. */
-export async function platformOf(accelerator: Accelerator): Promise<Platform> {
+export async function platformOf(accelerator: Accelerator, arch: Arch = 'x86-64'): Promise<Platform> {
+  if (arch === 'arm64') return platformOfArm64(accelerator)
   const options = [
-    ['-machine', `${MACHINE_TYPE},accel=${accelerator}`, '-cpu', 'max', '-m', '16M'],
+    ['-machine', machineOf(arch, accelerator), '-cpu', 'max', '-m', '16M'],
     ['-S', '-nodefaults', '-no-user-config', '-display', 'none', '-qmp', 'stdio'],
   ]
-  const { child } = spawnTool('qemu-system-x86_64', options.flat(), { timeout: PLATFORM_MS })
+  const { child } = spawnTool(SYSTEMS[arch].program, options.flat(), { timeout: PLATFORM_MS })
   try {
     const qmp = await connectQmp(
       Duplex.from({ readable: child.stdout, writable: child.stdin }),
@@ -81,6 +90,26 @@ export async function platformOf(accelerator: Accelerator): Promise<Platform> {
     }
   } finally {
     child.kill('SIGKILL')
+  }
+}
+
+/** KVM gives a guest the very cores of its host, so their kind stands for the vendor: a running guest moves only between equal ones. */
+function cpuOfArm64(accelerator: Accelerator): Platform['cpu'] {
+  const midr =
+    accelerator === 'kvm' ? textOf('/sys/devices/system/cpu/cpu0/regs/identification/midr_el1') : ''
+  return { model: arm64Cpu(accelerator), vendor: `Arm ${midr}`.trim(), addressBits: 0, features: [] }
+}
+
+async function platformOfArm64(driver: Accelerator): Promise<Platform> {
+  const { machine, program } = SYSTEMS.arm64
+  const { stdout } = await runTool(program, ['--version'], PLATFORM_MS)
+  const version = z.string().parse(/\d+\.\d+\.\d+/.exec(stdout)?.[0])
+  return {
+    driver,
+    version,
+    machines: [machine],
+    cpu: cpuOfArm64(driver),
+    ...(driver === 'kvm' && { models: { host: [], max: [] } }),
   }
 }
 

@@ -1,14 +1,30 @@
 /** UEFI firmware on this host. */
 import { existsSync } from 'node:fs'
+import type { VmSpec } from '../../vm/spec.ts'
 
 /** The variables of one VM, beside its disks. */
 export const VARIABLES_FILE = 'uefi-variables.fd'
 
-/** UEFI firmware and the template of its variables, as Debian and Ubuntu install them, newest layout first. */
-export const FIRMWARE = [
-  { code: '/usr/share/OVMF/OVMF_CODE_4M.fd', variables: '/usr/share/OVMF/OVMF_VARS_4M.fd' },
-  { code: '/usr/share/OVMF/OVMF_CODE.fd', variables: '/usr/share/OVMF/OVMF_VARS.fd' },
-]
+/** `variables`: their template. */
+type Firmware = { readonly code: string; readonly variables: string }
 
-export const installedFirmware = (): (typeof FIRMWARE)[number] | undefined =>
-  FIRMWARE.find(({ code, variables }) => existsSync(code) && existsSync(variables))
+const inFolder = (folder: string, code: string, variables: string): Firmware => ({
+  code: `/usr/share/${folder}/${code}.fd`,
+  variables: `/usr/share/${folder}/${variables}.fd`,
+})
+
+/** As Debian and Ubuntu install it, newest layout first. Proxmox has a folder of its own. */
+const KINDS = {
+  plain: [inFolder('OVMF', 'OVMF_CODE_4M', 'OVMF_VARS_4M'), inFolder('OVMF', 'OVMF_CODE', 'OVMF_VARS')],
+  secure: ['OVMF', 'pve-edk2-firmware'].map((folder) =>
+    inFolder(folder, 'OVMF_CODE_4M.secboot', 'OVMF_VARS_4M.ms'),
+  ),
+  arm64: [inFolder('AAVMF', 'AAVMF_CODE', 'AAVMF_VARS')],
+}
+
+export const installedFirmware = ({ arch, secureBoot }: Pick<VmSpec, 'arch' | 'secureBoot'> = {}):
+  | Firmware
+  | undefined =>
+  KINDS[arch === 'arm64' ? arch : secureBoot === true ? 'secure' : 'plain'].find(
+    ({ code, variables }) => existsSync(code) && existsSync(variables),
+  )

@@ -6,7 +6,7 @@
  *   no keeper or guest of the VM is left from an earlier start                 ILLEGAL_STATE
  *   no QEMU process runs the VM from another data folder                       HYPERVISOR, with the process id
  *   no higher epoch of the VM was started on this host                         STALE
- *   the host has UEFI firmware, if the spec asks for it (machine-files.ts)     TOOL_MISSING
+ *   the host has the firmware and TPM of the spec (machine-files.ts)           TOOL_MISSING
  *   the routers of its networks are ready (network-cards.ts)                   HYPERVISOR, with the reason
  *   the guest's files are given to its user (launch.ts)                        IO
  *   the keeper starts QEMU, and QEMU answers within READY_MS                   HYPERVISOR, with QEMU's last message
@@ -26,13 +26,21 @@ import { qemuFailure, staleEpoch, wrongState } from '../common/failures.ts'
 import { Guest } from './guest.ts'
 import type { StartTerms } from './host-qemu.ts'
 import { startFailure, startKeeper } from '../common/keeper.ts'
-import { launchOf, PROGRAM } from './launch.ts'
-import { closeRecord, newestEpoch, revokePermit, writeRecord, type MachineFolder } from '../common/machine-folder.ts'
+import { launchOf } from './launch.ts'
+import {
+  closeRecord,
+  newestEpoch,
+  revokePermit,
+  writeRecord,
+  type MachineFolder,
+} from '../common/machine-folder.ts'
 import { createMachineFiles } from './machine-files.ts'
 import { findProcess } from '../../base/processes.ts'
 import { explained } from './start-messages.ts'
 import type { QemuMachine } from './machine.ts'
 import { identityOf, toolMissing } from '../common/tools.ts'
+import { SYSTEMS } from './architectures.ts'
+import { archOf } from '../../vm/hardware.ts'
 
 /** QEMU opens its QMP socket before it initialises devices. */
 export const READY_MS = 15_000
@@ -55,8 +63,9 @@ export async function startGuest(machine: QemuMachine, options: StartOptions): P
   const { folder, host, onChange, onLack, arrival: m } = options
   const { vm, name, epoch } = machine
   const { accelerator, hasDiskThread, why } = host
-  if (accelerator === 'none')
-    throw identityOf(PROGRAM) === undefined ? toolMissing(PROGRAM) : qemuFailure(name, why)
+  const qemu = SYSTEMS[archOf(machine.spec)].program
+  if (identityOf(qemu) === undefined) throw toolMissing(qemu)
+  if (accelerator === 'none') throw qemuFailure(name, why)
   await mkdir(folder.path, { recursive: true, mode: 0o700 })
   if (!(await revokePermit(folder, LOCK_SECONDS))) throw wrongState(name, 'running', 'started')
   // A guest that comes with its memory may run on this machine, under another peer: it runs here once that one has let it go.
@@ -89,7 +98,7 @@ export async function startGuest(machine: QemuMachine, options: StartOptions): P
   await writeRecord(folder, record, token)
   try {
     const waits = arrival === undefined ? [] : ['-S', '-incoming', 'defer']
-    const [program = PROGRAM, ...args] = [...command, ...waits]
+    const [program = qemu, ...args] = [...command, ...waits]
     const { processes, ended } = await startKeeper({ folder, name, token, cgroup, program, args })
     const guest = new Guest({ folder, record, processes, onChange })
     if (await Promise.race([guest.process.isReady(READY_MS), ended.then(() => false)]))
@@ -108,8 +117,8 @@ export async function startGuest(machine: QemuMachine, options: StartOptions): P
  * The lock is in the data folder. If that was copied or restored from a backup, a guest that the original folder
  * started is not covered by the lock.
  */
-export async function refuseForeignGuest({ vm, name }: QemuMachine): Promise<void> {
-  const pid = await findProcess(PROGRAM, ['-uuid', uuidOf(vm)])
+export async function refuseForeignGuest({ vm, name, spec }: QemuMachine): Promise<void> {
+  const pid = await findProcess(SYSTEMS[archOf(spec)].program, ['-uuid', uuidOf(vm)])
   if (pid === undefined) return
   const why = `process ${pid} of this host runs it already, started from another data folder: end that process first`
   throw qemuFailure(name, why)

@@ -14,6 +14,7 @@ import { receiveGuest } from './transfer/incoming.ts'
 import { endOf } from './transfer/last-words.ts'
 import { sampleMemory } from './transfer/memory-sample.ts'
 import { sendGuest } from './transfer/outgoing.ts'
+import { archOfMachine } from './architectures.ts'
 
 export function openGuestTransfer(
   hypervisor: QemuHypervisor,
@@ -21,12 +22,13 @@ export function openGuestTransfer(
 ): GuestTransfer<DiskFile> {
   return {
     engine: (vm) => hypervisor.engineOf(vm),
-    platform: () => hypervisor.host.platform(),
+    platform: (arch) => hypervisor.host.platform(arch),
     estimateMemory(vm, { to: peer, images, memoryBytes }, done) {
       const estimateMemory = async (): Promise<MemoryEstimate> => {
         const access = await (await hypervisor.guestOf(vm))?.access()
         if (access === undefined) throw wrongState(vm, 'stopped', 'moved')
-        const { pages, speed } = await sampleMemory(access.qmp, memoryBytes)
+        const arch = archOfMachine(hypervisor.engineOf(vm)?.machine)
+        const { pages, speed } = await sampleMemory(access.qmp, memoryBytes, arch)
         return { ...(await migrationStreams.estimateMemory({ vm, peer, images }, pages)), speed }
       }
       answer(estimateMemory(), done)

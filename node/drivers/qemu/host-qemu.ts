@@ -12,6 +12,8 @@ import type { Accelerator } from './machine.ts'
 import { probe, type Probed } from './probe.ts'
 import { identityOf } from '../common/tools.ts'
 import { idle } from '../common/waits.ts'
+import { installedArchs, mainArch, SYSTEMS } from './architectures.ts'
+import type { Arch } from '../../vm/hardware.ts'
 
 /** The pause between two probes doubles from `min` to `max`. */
 const PROBE_PAUSE_MS = { min: 5_000, max: 600_000 }
@@ -42,8 +44,8 @@ type Reading = {
   readonly done: Promise<void>
   result?: Platform | 'failed'
 }
-/** The newest reading of the platform. It belongs to the process, as the installed QEMU does. */
-let reading: Reading | undefined
+/** The newest reading of each platform. It belongs to the process, as the installed QEMU does. */
+const readings: Partial<Record<Arch, Reading>> = {}
 
 export class HostQemu {
   readonly #options: HostQemuOptions
@@ -71,25 +73,31 @@ export class HostQemu {
   }
 
   /** Undefined without an accelerator, and until QEMU has answered. */
-  platform(): Platform | undefined {
-    const result = this.#read()?.result
+  platform(arch: Arch = 'x86-64'): Platform | undefined {
+    const result = this.#read(arch)?.result
     return result === 'failed' ? undefined : result
   }
 
   /** Settles when accelerator and platform are known, or after OPENING_MS. */
   async opened(): Promise<void> {
-    const known = Promise.resolve(this.#probing).then(() => this.#read()?.done)
+    const known = Promise.resolve(this.#probing).then(() =>
+      Promise.all(installedArchs().map(async (arch) => this.#read(arch)?.done)),
+    )
     await Promise.race([known, idle(OPENING_MS)])
   }
 
   /** @param isArriving The guest runs already, and was promised the accelerator that this host has now. */
-  async forStart(isArriving: boolean): Promise<StartTerms> {
+  async forStart(isArriving: boolean, arch: Arch = 'x86-64'): Promise<StartTerms> {
     await this.#probing
     const isWorthIt = this.accelerator === 'none' || (!isArriving && this.#misses < STARTS_WAIT_FOR)
     if (this.isAutomatic && this.accelerator !== 'kvm' && isWorthIt) await this.#probe()
-    await this.#read()?.done
-    const hasDiskThread = Number.parseInt(this.platform()?.version ?? '', 10) >= DISK_THREAD_SINCE
-    return { accelerator: 'none', why: 'its peer is stopping', ...this.#probed, hasDiskThread }
+    await this.#read(arch)?.done
+    const hasDiskThread = Number.parseInt(this.platform(arch)?.version ?? '', 10) >= DISK_THREAD_SINCE
+    return {
+      accelerator: this.#acceleratorOf(arch),
+      why: this.#probed?.why ?? 'its peer is stopping',
+      hasDiskThread,
+    }
   }
 
   async close(): Promise<void> {
@@ -121,18 +129,23 @@ export class HostQemu {
   }
 
   /** Begins another reading when the accelerator has changed, or QEMU was upgraded. */
-  #read(): Reading | undefined {
-    const { accelerator } = this
-    if (accelerator === PROBING || accelerator === 'none') return undefined
-    const of = `${accelerator} ${identityOf('qemu-system-x86_64')}`
+  #read(arch: Arch): Reading | undefined {
+    const [accelerator, program] = [this.#acceleratorOf(arch), identityOf(SYSTEMS[arch].program)]
+    if (accelerator === 'none' || program === undefined) return undefined
+    const [of, reading] = [`${accelerator} ${program}`, readings[arch]]
     const isDue = reading?.result === 'failed' && performance.now() - reading.atMs > ASK_AGAIN_MS
-    if (reading?.of !== of || isDue) reading = beginReading(accelerator, of)
-    return reading
+    if (reading?.of !== of || isDue) readings[arch] = beginReading(accelerator, arch, of)
+    return readings[arch]
+  }
+
+  #acceleratorOf(arch: Arch): Probed['accelerator'] {
+    const { accelerator = 'none' } = this.#probed ?? {}
+    return accelerator === 'kvm' && arch !== mainArch() ? 'tcg' : accelerator
   }
 }
 
-function beginReading(accelerator: Accelerator, of: string): Reading {
-  const done = platformOf(accelerator).then(
+function beginReading(accelerator: Accelerator, arch: Arch, of: string): Reading {
+  const done = platformOf(accelerator, arch).then(
     (platform) => void (begun.result = platform),
     // A start has the same failure, and reports it.
     () => void (begun.result = 'failed'),

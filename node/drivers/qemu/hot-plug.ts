@@ -42,7 +42,9 @@ export async function plug(guest: Guest, disks: QemuDisks, plugs: Plugs): Promis
     for (const slot of plugs.slots) {
       const drive = driveOf(plugs, slot)
       if (drive !== undefined) await insertDisc(qmp, drive, slot)
-      else if (!has(`virtio-disk${slot}`)) await addDisk(qmp, slot)
+      else if (has(`virtio-disk${slot}`)) continue
+      else if (diskIn(plugs.spec, slot)?.bus === 'scsi') await addScsiDisk(qmp, slot, has(`scsi${slot}`))
+      else await addDisk(qmp, slot)
     }
     for (const index of plugs.cards) if (!has(`nic${index}`)) await addCard(qmp, vm, plugs, index)
     return await guest.noteSpec(writeSpec(plugs.spec))
@@ -104,19 +106,30 @@ async function insertDisc(qmp: Qmp, id: string, slot: number): Promise<void> {
   await qmp.execute('blockdev-close-tray', { id })
 }
 
-/** As layouts/two.ts has it. It gets its place in the boot order at the next start. */
+/** As layouts/buses.ts has it. It gets its place in the boot order at the next start. */
+const diskOptions = (slot: number): object => ({
+  id: `virtio-disk${slot}`,
+  serial: `disk${slot}`,
+  drive: `disk${slot}`,
+  werror: 'stop',
+  rerror: 'stop',
+})
+
 async function addDisk(qmp: Qmp, slot: number): Promise<void> {
   const [thread] = threads.parse(await qmp.execute('query-iothreads'))
   await qmp.execute('device_add', {
     driver: 'virtio-blk-pci',
-    id: `virtio-disk${slot}`,
     bus: `disk-port${slot}`,
-    serial: `disk${slot}`,
-    drive: `disk${slot}`,
-    werror: 'stop',
-    rerror: 'stop',
+    ...diskOptions(slot),
     ...(thread && { iothread: thread.id }),
   })
+}
+
+async function addScsiDisk(qmp: Qmp, slot: number, hasController: boolean): Promise<void> {
+  const id = `scsi${slot}`
+  if (!hasController)
+    await qmp.execute('device_add', { driver: 'virtio-scsi-pci', id, bus: `disk-port${slot}` })
+  await qmp.execute('device_add', { driver: 'scsi-hd', bus: `${id}.0`, ...diskOptions(slot) })
 }
 
 async function addCard(qmp: Qmp, vm: VmId, { spec }: Plugs, index: number): Promise<void> {

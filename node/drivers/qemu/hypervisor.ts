@@ -57,6 +57,7 @@ import { trafficOf } from './guest-traffic.ts'
 import type { Accelerator, DiskFile, QemuMachine } from './machine.ts'
 import { answer, POLL_MS, waitFor, withDone } from '../common/waits.ts'
 import { isAlive, usageOf } from '../../base/processes.ts'
+import { archOfMachine, mainArch } from './architectures.ts'
 
 /** A running guest answers at once. One whose QEMU hangs must not delay the others. */
 const ADOPT_MS = 3_000
@@ -126,7 +127,10 @@ export class QemuHypervisor implements Guests<DiskFile> {
 
   get lacksKvm(): boolean {
     const { accelerator, isAutomatic } = this.host
-    const isEmulated = (vm: VmId): boolean => this.engineOf(vm)?.driver === 'tcg'
+    const isEmulated = (vm: VmId): boolean => {
+      const engine = this.engineOf(vm)
+      return engine?.driver === 'tcg' && archOfMachine(engine.machine) === mainArch()
+    }
     return (
       isAutomatic &&
       accelerator !== PROBING &&
@@ -220,7 +224,7 @@ export class QemuHypervisor implements Guests<DiskFile> {
     await this.#endWaiting(machine.vm)
     const guest = await startGuest(machine, {
       folder: this.folderOf(machine.vm),
-      host: await this.host.forStart(arrival !== undefined),
+      host: await this.host.forStart(arrival !== undefined, machine.spec.arch),
       onChange: this.#changed,
       onLack: (what, why) => this.#noteLack(what, why),
       arrival,
@@ -232,9 +236,10 @@ export class QemuHypervisor implements Guests<DiskFile> {
 
   /** As in the port GuestTransfer. */
   engineOf(vm: VmId): Engine | undefined {
-    const [guest, host] = [this.#running.get(vm), this.host.platform()]
+    const guest = this.#running.get(vm)
+    const engine = guest?.process.engine
+    const host = this.host.platform(engine ? archOfMachine(engine.machine) : mainArch())
     if (guest === undefined) return host && { driver: host.driver, version: host.version }
-    const { engine } = guest.process
     return engine && withReachableBits(engine, host)
   }
 

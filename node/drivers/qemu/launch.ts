@@ -1,7 +1,7 @@
 /**
  * How this host runs a guest's QEMU. The guest sees none of it, so each host takes what it can:
  *
- *   taps.pl ──▶ network-taps.pl ──▶ confine.sh ──▶ QEMU      one process, which becomes each of these programs in turn
+ *   taps.pl ──▶ network-taps.pl ──▶ confine.sh ──▶ tpm.ts ──▶ QEMU      one process, which becomes each of these programs in turn
  *
  *   bridges are joined before QEMU starts   with Perl; otherwise QEMU's sandbox must let it run its helper, as root
  *   a user of its own (confinement.ts)      under a peer of root that may make mount namespaces
@@ -19,8 +19,10 @@ import type { MachineFolder, MachineRecord } from '../common/machine-folder.ts'
 import type { Accelerator, MachinePaths, QemuMachine } from './machine.ts'
 import { servedAmong } from './served-disks.ts'
 import { programsOf } from '../common/tools.ts'
+import { mainProgram, SYSTEMS } from './architectures.ts'
+import { tpmStarter } from './tpm.ts'
+import { archOf } from '../../vm/hardware.ts'
 
-export const PROGRAM = 'qemu-system-x86_64'
 const VHOST = '/dev/vhost-net'
 /** The number of the system call, by Node's name of the architecture. */
 const RECVMSG: Readonly<Record<string, number>> = { x64: 47, arm64: 212 }
@@ -45,6 +47,7 @@ type Host = {
 
 export async function launchOf(config: QemuMachine, { folder, accelerator, ...host }: Host): Promise<Launch> {
   const { spec } = config
+  const { program } = SYSTEMS[archOf(spec)]
   const cards = spec.nics.flatMap(({ bridge, vlan = '' }, index) =>
     bridge === undefined ? [] : [String(tapDescriptor(index)), bridge, String(vlan)],
   )
@@ -67,13 +70,14 @@ export async function launchOf(config: QemuMachine, { folder, accelerator, ...ho
     ? {}
     : joiner === undefined
       ? { whyRoot: NO_PERL }
-      : await confine(start, { folder, program: PROGRAM, devices })
+      : await confine(start, { folder, program, devices })
   const { machine, paths } = confined ?? start
   const command = [
     ...(joiner ?? []),
     ...networks,
     ...(confined?.launcher ?? []),
-    PROGRAM,
+    ...(paths.tpm === undefined ? [] : tpmStarter(paths.tpm)),
+    program,
     ...commandLine(machine, paths, accelerator),
   ]
   const served = servedAmong(confined?.disks ?? disks)
@@ -91,7 +95,7 @@ export const whyRootOf = ({ confinement, whyRoot }: MachineRecord): string | und
 /** Why a peer of root would leave QEMU root on this host: tried as a start does, in a temporary folder in `dataDir`. */
 export async function reasonsForRoot(dataDir: string, hasBridges: boolean): Promise<string[]> {
   const lacksPerl = hasBridges && joinerOf([]) === undefined
-  return [...(await tryConfinement(dataDir, PROGRAM)), ...(lacksPerl ? [NO_PERL] : [])]
+  return [...(await tryConfinement(dataDir, mainProgram())), ...(lacksPerl ? [NO_PERL] : [])]
 }
 
 /** Undefined when this host cannot run it. */

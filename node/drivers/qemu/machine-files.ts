@@ -1,20 +1,24 @@
-/** Creates the files that QEMU opens besides a guest's disks: the cloud-init seed and the UEFI firmware. */
-import { copyFile, rename, writeFile } from 'node:fs/promises'
+/** Creates the files that QEMU opens besides a guest's disks: the cloud-init seed, the UEFI firmware and the folder of the TPM. */
+import { mkdir, realpath, stat, truncate, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { GodwitError } from '../../../protocols/errors.ts'
-import { exists, PARTIAL } from '../../../storage/files/durable.ts'
+import { exists, writeWhole } from '../../../storage/files/durable.ts'
 import { checkBridges } from '../../network/bridges.ts'
 import { cloudInitSeed } from './cloud-init.ts'
 import { installedFirmware, VARIABLES_FILE } from './firmware.ts'
 import type { MachineFolder } from '../common/machine-folder.ts'
 import type { MachinePaths, QemuMachine } from './machine.ts'
+import { qemuFailure } from '../common/failures.ts'
+import { readFlash, TPM_FOLDER } from './firmware-files.ts'
+import { missingTools, toolMissing, TPM_TOOLS } from '../common/tools.ts'
 
-/** @throws GodwitError TOOL_MISSING when the spec asks for UEFI and the host has no firmware; HYPERVISOR for a bridge. */
+/** @throws GodwitError TOOL_MISSING when the spec asks for firmware or a TPM that the host lacks; HYPERVISOR for a bridge. */
 export async function createMachineFiles(
   folder: MachineFolder,
   { vm, spec, disks }: QemuMachine,
 ): Promise<MachinePaths> {
   await checkBridges(spec)
+  const home = disks[0] === undefined ? folder.path : dirname(disks[0].path)
   const seed = cloudInitSeed(vm, spec)
   if (seed !== undefined) await writeFile(folder.file('cidata.iso'), seed, { mode: 0o600 })
   return {
@@ -25,7 +29,8 @@ export async function createMachineFiles(
     serialLog: folder.serialLog,
     pidFile: folder.file('pid'),
     ...(seed === undefined ? {} : { cloudInit: folder.file('cidata.iso') }),
-    ...(spec.firmware === 'uefi' ? { firmware: await createFirmware(folder, disks) } : {}),
+    ...(spec.firmware === 'uefi' ? { firmware: await createFirmware(folder, home, spec) } : {}),
+    ...(spec.tpm === true && { tpm: await createTpm(home) }),
   }
 }
 
@@ -35,16 +40,38 @@ export async function createMachineFiles(
  */
 async function createFirmware(
   folder: MachineFolder,
-  [disk]: QemuMachine['disks'],
+  home: string,
+  spec: QemuMachine['spec'],
 ): Promise<{ code: string; variables: string }> {
-  const earlier = folder.file(VARIABLES_FILE)
-  const variables = disk === undefined ? earlier : join(dirname(disk.path), VARIABLES_FILE)
-  const installed = installedFirmware()
+  const [earlier, variables] = [folder.file(VARIABLES_FILE), join(home, VARIABLES_FILE)]
+  const [installed, isArm] = [installedFirmware(spec), spec.arch === 'arm64']
   if (installed === undefined)
-    throw new GodwitError({ code: 'TOOL_MISSING', tool: 'OVMF, the UEFI firmware', package: 'ovmf' })
-  if (!(await exists(variables))) {
-    await copyFile((await exists(earlier)) ? earlier : installed.variables, `${variables}${PARTIAL}`)
-    await rename(`${variables}${PARTIAL}`, variables)
-  }
+    throw new GodwitError({
+      code: 'TOOL_MISSING',
+      tool: `${isArm ? 'AAVMF' : 'OVMF'}, the UEFI firmware`,
+      package: isArm ? 'qemu-efi-aarch64' : 'ovmf',
+    })
+  const template = await realpath(installed.variables)
+  const source = (await exists(variables)) ? variables : (await exists(earlier)) ? earlier : template
+  const before = await readFlash(source)
+  const { withoutSecureBoot, withSecureBoot } = await import('./secure-boot.ts')
+  const flash =
+    spec.secureBoot === true ? withSecureBoot(before, await readFlash(template)) : withoutSecureBoot(before)
+  if (flash === undefined)
+    throw qemuFailure(
+      spec.name,
+      `its UEFI variables cannot take the keys of Secure Boot; without ${source} it gets new ones`,
+    )
+  if (source !== variables || flash !== before) await writeWhole(variables, (file) => file.writeFile(flash))
+  if (isArm) await truncate(variables, (await stat(template)).size)
   return { code: installed.code, variables }
+}
+
+/** swtpm makes a new TPM in an empty folder. */
+async function createTpm(home: string): Promise<string> {
+  const [missing] = missingTools(TPM_TOOLS)
+  if (missing !== undefined) throw toolMissing(missing.tool)
+  const folder = join(home, TPM_FOLDER)
+  await mkdir(folder, { recursive: true, mode: 0o700 })
+  return folder
 }

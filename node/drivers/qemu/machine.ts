@@ -32,6 +32,8 @@ export type MachinePaths = {
   readonly cloudInit?: string
   /** UEFI code and the guest's own copy of the variables, when the spec asks for uefi. */
   readonly firmware?: { readonly code: string; readonly variables: string }
+  /** The folder with the state of its TPM, when the spec asks for one. */
+  readonly tpm?: string
   /** Whether this host's QEMU can serve the disks from a thread of their own. The guest sees no difference. */
   readonly hasDiskThread?: boolean
   /** Set when QEMU inherits the devices of its cards on bridges (taps.pl) and networks. */

@@ -10,10 +10,11 @@ import { join } from 'node:path'
 import { z } from 'zod'
 import { failureOf } from '../../../protocols/errors.ts'
 import { writeWhole } from '../../../storage/files/durable.ts'
-import { MACHINE_TYPE, QEMU_MIN } from './command-line.ts'
+import { arm64Cpu, machineOf, QEMU_MIN } from './command-line.ts'
 import { readJson } from '../common/host-files.ts'
 import type { Accelerator } from './machine.ts'
 import { lastErrorLine, runTool, spawnTool } from '../common/tools.ts'
+import { mainArch, mainProgram } from './architectures.ts'
 
 export type Probed = {
   readonly accelerator: Accelerator | 'none'
@@ -39,8 +40,8 @@ const cacheSchema = z.object({ boot: z.string(), version: z.string(), driver: z.
 export async function probe(cache: string, signal?: AbortSignal): Promise<Probed> {
   let version: string
   try {
-    const result = await runTool('qemu-system-x86_64', ['--version'], VERSION_MS)
-    if (result.code !== 0) return { accelerator: 'none', why: lastErrorLine('qemu-system-x86_64', result) }
+    const result = await runTool(mainProgram(), ['--version'], VERSION_MS)
+    if (result.code !== 0) return { accelerator: 'none', why: lastErrorLine(mainProgram(), result) }
     version = result.stdout.split('\n')[0] ?? ''
   } catch (error) {
     return { accelerator: 'none', why: (error as Error).message }
@@ -70,7 +71,7 @@ async function tryAccelerators(signal: AbortSignal | undefined): Promise<Probed>
   try {
     await using folder = await mkdtempDisposable(join(tmpdir(), 'godwit-probe-'))
     const disk = join(folder.path, 'disk.raw')
-    await writeFile(disk, probeDisk())
+    await writeFile(disk, mainArch() === 'arm64' ? ARM64_FIRMWARE : probeDisk())
     const tcg = await bootTime('tcg', disk, TCG_MS, signal)
     if ('why' in tcg) return { accelerator: 'none', why: tcg.why }
     try {
@@ -100,6 +101,14 @@ function probeDisk(): Uint8Array {
   return disk
 }
 
+/** Does the same with the serial port of the machine `virt`. */
+const ARM64_FIRMWARE = Uint32Array.of(
+  0xd2a1_2000, // mov x0, 0x9000000
+  0x5280_0421, // mov w1, '!'
+  0xb900_0001, // str w1, [x0]
+  0x1400_0000, // b to itself
+)
+
 /** How long a guest took to write its byte, or why it did not. */
 async function bootTime(
   accelerator: Accelerator,
@@ -107,14 +116,17 @@ async function bootTime(
   limitMs: number,
   signal: AbortSignal | undefined,
 ): Promise<{ ms: number } | { why: string }> {
+  const arch = mainArch()
   const options = [
-    ['-machine', `${MACHINE_TYPE},accel=${accelerator}`, '-cpu', 'qemu64', '-m', '16M'],
+    ['-machine', machineOf(arch, accelerator), '-m', '16M'],
     ['-nodefaults', '-no-user-config', '-display', 'none'],
-    ['-drive', `file=${disk},format=raw,if=virtio`],
+    arch === 'arm64'
+      ? ['-cpu', arm64Cpu(accelerator), '-bios', disk]
+      : ['-cpu', 'qemu64', '-drive', `file=${disk},format=raw,if=virtio`],
     ['-chardev', 'stdio,id=serial0,signal=off', '-serial', 'chardev:serial0'],
   ]
   const began = performance.now()
-  const { child, stderr } = spawnTool('qemu-system-x86_64', options.flat(), { timeout: limitMs, signal })
+  const { child, stderr } = spawnTool(mainProgram(), options.flat(), { timeout: limitMs, signal })
   let booted: { ms: number } | undefined
   child.stdout.on('data', (data: Buffer) => {
     if (!data.includes('!')) return

@@ -4,7 +4,7 @@ import { listFeatures } from '../../vm/cpu-levels.ts'
 import { QEMU_MIN } from './command-line.ts'
 
 /** A line of QEMU may begin with the names of the VM and of its program. */
-export const LINE_PREFIX = /^(?:\S+: )?qemu-system-x86_64: /
+export const LINE_PREFIX = /^(?:\S+: )?qemu-system-\w+: /
 
 type Explain = (found: readonly string[], vm: string, log: readonly string[]) => string
 
@@ -21,6 +21,11 @@ const ROWS: readonly (readonly [RegExp, Explain])[] = [
     /cannot set up guest memory .*Cannot allocate memory/,
     (_, vm) =>
       `its host has too little free memory; \`godwit vm set ${vm} --memory SIZE\` changes what it gets`,
+  ],
+  [
+    /tpm-emulator/,
+    (_, __, log) =>
+      `its TPM does not start: ${log.find((line) => /swtpm|libtpms/.test(line)) ?? 'swtpm has ended'}`,
   ],
   // QEMU follows its message with this advice.
   [/unsupported machine type|Use -machine help/, () => `its host needs QEMU ${QEMU_MIN} or later`],

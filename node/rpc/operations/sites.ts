@@ -111,6 +111,7 @@ export const SITE_QUESTIONS = {
       host: z.string().max(64),
       capacity: size,
       held: size,
+      arch: z.string().max(16).optional(),
       points: z.number(),
       price: z.object({ unit: z.string().max(32), mean: z.number() }).optional(),
     }),

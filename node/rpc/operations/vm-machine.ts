@@ -11,6 +11,10 @@ const abilities = z.object({
   bridges: z.array(z.string()),
   vlans: z.array(z.string()).describe('bridges that keep VLANs apart'),
   arch: z.string().optional().describe('of the host: x86_64 or aarch64'),
+  hardware: z
+    .array(z.string())
+    .optional()
+    .describe('what guests can have of x86-64, arm64, arm64-uefi, secure-boot and tpm'),
   networks: z
     .object({ lacks: z.array(z.string()), lans: z.array(z.string()) })
     .optional()

@@ -14,6 +14,8 @@ const SERVED_SECONDS = { 'open-timeout': 10, 'reconnect-delay': 365 * 24 * 3_600
 /** A request that fails pauses the guest, and is repeated when it goes on. A synchronous copy needs that. The guest sees no difference. */
 export const ON_ERROR = 'werror=stop,rerror=stop'
 
+export const INPUT_USB = 'qemu-xhci,id=input-usb,bus=pcie.0,addr=d'
+
 /** QEMU ends a value at a comma; a doubled comma stands for one. */
 export const escaped = (value: string): string => value.replaceAll(',', ',,')
 

@@ -26,7 +26,7 @@ export const layoutThree = {
   devices(machine: QemuMachine, paths: MachinePaths): string[] {
     const hasThread = paths.hasDiskThread === true
     return [
-      ['-global', 'ICH9-LPC.disable_s3=1'],
+      machine.spec.arch === 'arm64' ? [] : ['-global', 'ICH9-LPC.disable_s3=1'],
       hasThread ? ['-object', `iothread,id=${DISK_THREAD}`] : [],
       layoutTwo.devices(machine, paths, hasThread ? `,iothread=${DISK_THREAD}` : ''),
     ].flat()

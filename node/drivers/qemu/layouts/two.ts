@@ -7,6 +7,7 @@
  *   00:03    port of disk 0 to 7               00:07     balloon: free memory goes back to the host
  *   00:04    port of disk 8 to 15              00:08     random numbers
  *   00:1f.2  disc drives (built into q35)      00:09     pointer of the screen
+ *   00:0d    USB for a tablet or keyboard      others    buses.ts
  *
  * The firmware and the guest spend about 40 ms on each port under TCG, so only those exist that are used, and a few more into
  * which a disk or card can be plugged while the guest runs. Guests name cards by the number of their bus, which counts the ports
@@ -14,10 +15,11 @@
  */
 import { DISKS_MAX, NICS_MAX } from '../../../../protocols/limits.ts'
 import { macOf } from '../../../network/mac.ts'
-import { cardOptions, cidataBlock, diskBlock, escaped, firmwareBlocks, netdev, ON_ERROR } from './parts.ts'
+import { cidataBlock, diskBlock, escaped, firmwareBlocks, INPUT_USB, netdev } from './parts.ts'
 import type { MachinePaths, QemuMachine } from '../machine.ts'
 import { slotted } from '../../../vm/disk-slots.ts'
 import { PORTS_MIN } from '../../../vm/plugging.ts'
+import { cardDevice, controllers, discDevice, diskDevice, seedDevice } from './buses.ts'
 
 /** What x86-64-v2 has beyond `qemu64`: RHEL 9 and others need it, and hosts have had it since 2009. */
 const V2 = 'qemu64,+ssse3,+sse4.1,+sse4.2,+popcnt,+cx16,+lahf-lm'
@@ -34,38 +36,45 @@ export const layoutTwo = {
   devices(machine: QemuMachine, paths: MachinePaths, diskOptions = ''): string[] {
     const { spec, vm } = machine
     const boots = bootOrder(spec)
-    const slots = slotted(spec).map(({ slot }) => slot)
+    const disks = slotted(spec)
     const drives = machine.disks.flatMap((disk, index) => {
-      const position = slots.indexOf(index)
+      const position = disks.findIndex(({ slot }) => slot === index)
+      const own = disks[position]
       // A gap has a node, so that captures and moves find each disk under its number.
-      if (position < 0) return diskBlock(disk, index)
-      const boot = `drive=disk${index},bootindex=${boots.indexOf(position)}`
-      const isDisc = spec.disks[position]?.media === 'cdrom'
-      const drive = discsBefore(spec, position)
-      const device = isDisc
-        ? `ide-cd,id=cd${drive},bus=ide.${drive},${boot}`
-        : `virtio-blk-pci,id=virtio-disk${index},bus=disk-port${index},serial=disk${index},${boot},${ON_ERROR}${diskOptions}`
-      return [...diskBlock(disk, index), '-device', device]
+      if (own === undefined) return diskBlock(disk, index)
+      const drive = `drive=disk${index},bootindex=${boots.indexOf(position)}`
+      const device =
+        own.media === 'cdrom'
+          ? discDevice(spec, discsBefore(spec, position), drive)
+          : diskDevice(spec, own, drive, diskOptions)
+      return [...diskBlock(disk, index), ...device]
     })
     const cards = spec.nics.flatMap((nic, index) => {
-      const mac = nic.mac ?? macOf(vm, index)
-      const device = `virtio-net-pci,id=nic${index},bus=nic-port${index},netdev=net${index},mac=${mac},romfile=${cardOptions(nic)}`
+      const device = cardDevice(spec, nic, index, nic.mac ?? macOf(vm, index))
       return [...netdev(nic, index, paths, spec.machine), '-device', device]
     })
     return [
       ...ports(machine, paths),
-      ...builtIn(paths).flat(),
+      ...builtIn(spec, paths).flat(),
+      ...controllers(spec, paths),
       ...firmwareBlocks(paths),
       ...drives,
-      ...seed(paths),
+      ...seed(spec, paths),
       ...cards,
     ]
   },
 }
 
+/** VGA does not work under KVM there, and the machine has no keyboard of its own. Its firmware knows one on USB only. */
+const ARM64_SCREEN = [
+  'virtio-gpu-pci,id=screen,bus=pcie.0,addr=1',
+  INPUT_USB,
+  'usb-kbd,id=keyboard,bus=input-usb.0',
+].flatMap((device) => ['-device', device])
+
 /** What every machine has. */
-const builtIn = ({ agent, screen }: MachinePaths): string[][] => [
-  ['-device', 'VGA,id=screen,bus=pcie.0,addr=1'],
+const builtIn = ({ arch }: Spec, { agent, screen }: MachinePaths): string[][] => [
+  arch === 'arm64' ? ARM64_SCREEN : ['-device', 'VGA,id=screen,bus=pcie.0,addr=1'],
   ['-vnc', `unix:${escaped(screen)}`],
   ['-chardev', `socket,id=agent0,path=${escaped(agent)},server=on,wait=off`],
   ['-device', 'virtio-serial-pci,id=serials,bus=pcie.0,addr=6'],
@@ -93,10 +102,8 @@ function ports({ disks, spec }: QemuMachine, { cloudInit }: MachinePaths): strin
   ].flat()
 }
 
-const seed = ({ cloudInit }: MachinePaths): string[] =>
-  cloudInit === undefined
-    ? []
-    : [...cidataBlock(cloudInit), '-device', 'virtio-blk-pci,id=virtio-cidata,bus=seed-port,drive=cidata']
+const seed = (spec: Spec, { cloudInit }: MachinePaths): string[] =>
+  cloudInit === undefined ? [] : [...cidataBlock(cloudInit), '-device', seedDevice(spec)]
 
 type Spec = QemuMachine['spec']
 

@@ -27,6 +27,7 @@ import { type MachineFolder, machineFolder } from '../../common/machine-folder.t
 import { turnsByKey, withDone } from '../../common/waits.ts'
 import { endDaemon, type Exported, isServing, startDaemon, withDaemon } from './copy-daemon.ts'
 import { applySnapshots, deleteServedSnapshots, deleteSnapshots, takeSnapshots } from './copy-snapshots.ts'
+import { unpackState } from '../../../vm/firmware-state.ts'
 
 const RECORD = 'copy.json'
 
@@ -40,6 +41,8 @@ const recordSchema = z.object({
   atMs: z.number(),
   /** The newest one. It is open while the daemon runs. */
   session: z.string().optional(),
+  /** In base64, if they are newer than those of the point. */
+  variables: z.string().optional(),
 })
 
 type CopyRecord = z.infer<typeof recordSchema>
@@ -74,6 +77,9 @@ export async function openCopies(options: Options): Promise<(addressFor: Address
     ),
     open: withDone((vm: VmId, to: PeerId) => inTurn(vm, async () => files.open(vm, await addressFor(to)))),
     settle: withDone((vm: VmId, session: string) => inTurn(vm, () => files.settle(vm, session))),
+    keepVariables: withDone((vm: VmId, id: string, variables: Uint8Array) =>
+      inTurn(vm, () => files.keepVariables(vm, id, variables)),
+    ),
     close: withDone((vm: VmId) => inTurn(vm, () => files.close(vm))),
     promote: withDone((vm: VmId, variables: Uint8Array | undefined) =>
       inTurn(vm, () => files.promote(vm, variables)),
@@ -194,13 +200,22 @@ class CopyFiles {
     await withDaemon(daemon, vm, (qmp) => deleteServedSnapshots(qmp, this.#exported(held))).catch(() => {})
   }
 
+  async keepVariables(vm: VmId, id: string, variables: Uint8Array): Promise<void> {
+    if (this.needed(vm).record.id !== id)
+      throw new GodwitError({ code: 'NOT_FOUND', what: 'synchronous copy', name: id })
+    // Damaged ones would fail the takeover.
+    unpackState(variables)
+    await this.#change(vm, { variables: Buffer.from(variables).toString('base64') })
+  }
+
   close(vm: VmId): Promise<void> {
     return endDaemon(this.#daemonOf(vm), this.held.get(vm)?.record.point.name ?? vm)
   }
 
-  async promote(vm: VmId, variables: Uint8Array | undefined): Promise<void> {
+  async promote(vm: VmId, ofPoint: Uint8Array | undefined): Promise<void> {
     const held = this.needed(vm)
     const { name, record } = held
+    const variables = record.variables === undefined ? ofPoint : Buffer.from(record.variables, 'base64')
     if (this.#options.disks.has(vm))
       throw wrongState(record.point.name, 'on this host with disks of its own', 'taken over')
     await this.close(vm)

@@ -53,7 +53,7 @@ export const whyFailed = (error: string): string =>
 const deviceOf = (slot: number): string => `/machine/peripheral/virtio-disk${slot}`
 
 export const slotOfDevice = (qdev: string | undefined): number[] =>
-  /\/virtio-disk(\d+)\b/
+  /\bvirtio-disk(\d+)\b/
     .exec(qdev ?? '')
     ?.slice(1)
     .map(Number) ?? []

@@ -7,6 +7,7 @@ import { z } from 'zod'
 import { BLOCK_BYTES } from '../../../../storage/images/fingerprint.ts'
 import type { HostSpeed } from '../../guest-transfer.ts'
 import type { Qmp } from '../qmp.ts'
+import type { Arch } from '../../../vm/hardware.ts'
 
 /** For a Debian server the prediction is then off by some 5 %. */
 const SAMPLE_PAGES = 2_048
@@ -19,6 +20,8 @@ const REFERENCE = { sampleMs: 2_000, freeCpus: 1.65 }
 const FIRST_ADDRESS = 1024 ** 2
 /** A machine of type q35 with at least `from` bytes has `low` of them below 4 GiB, and the rest above. */
 const SPLIT = { from: 0xb000_0000, low: 0x8000_0000, high: 2 ** 32 }
+/** One of type virt has all of them from here on. */
+const VIRT_ADDRESS = 1024 ** 3
 /** Spreads the pages evenly without a rhythm that data could have as well. */
 const GOLDEN = (Math.sqrt(5) - 1) / 2
 const WORD_BYTES = 8
@@ -27,11 +30,12 @@ const WORD_BYTES = 8
 export async function sampleMemory(
   qmp: Qmp,
   memoryBytes: number,
+  arch?: Arch,
 ): Promise<{ pages: Uint8Array; speed: HostSpeed }> {
   const before = { ms: performance.now(), idleMs: idleMs() }
   const pages = Buffer.alloc(SAMPLE_PAGES * BLOCK_BYTES)
   for (let index = 0; index < SAMPLE_PAGES; index++) {
-    const line = `xp /${BLOCK_BYTES / WORD_BYTES}gx 0x${addressOf(index, memoryBytes).toString(16)}`
+    const line = `xp /${BLOCK_BYTES / WORD_BYTES}gx 0x${addressOf(index, memoryBytes, arch).toString(16)}`
     const text = z.string().parse(await qmp.execute('human-monitor-command', { 'command-line': line }))
     pages.write(text.replaceAll(/^[^:]*:|\s|0x/gm, ''), index * BLOCK_BYTES, BLOCK_BYTES, 'hex')
   }
@@ -44,9 +48,10 @@ export async function sampleMemory(
 
 const idleMs = (): number => cpus().reduce((sum, { times }) => sum + times.idle, 0)
 
-export function addressOf(index: number, memoryBytes: number): number {
+export function addressOf(index: number, memoryBytes: number, arch?: Arch): number {
   const place = (index + ((index * GOLDEN) % 1)) / SAMPLE_PAGES
   const offset =
     FIRST_ADDRESS + Math.floor((place * (memoryBytes - FIRST_ADDRESS)) / BLOCK_BYTES) * BLOCK_BYTES
+  if (arch === 'arm64') return VIRT_ADDRESS + offset
   return memoryBytes >= SPLIT.from && offset >= SPLIT.low ? offset - SPLIT.low + SPLIT.high : offset
 }

@@ -9,7 +9,7 @@ import type { CapturedDisk } from '../../../../node/drivers/disks.ts'
 import type { Machine } from '../../../../node/drivers/guests.ts'
 import { captureDisks } from '../../../../node/drivers/qemu/disk-captures.ts'
 import { openDisks, type QemuDisks } from '../../../../node/drivers/qemu/disks.ts'
-import { FIRMWARE } from '../../../../node/drivers/qemu/firmware.ts'
+import { installedFirmware } from '../../../../node/drivers/qemu/firmware.ts'
 import { qemuImageReader } from '../../../../node/drivers/qemu/image-reader.ts'
 import { openHypervisor } from '../../../../node/drivers/qemu/hypervisor.ts'
 import type { DiskFile } from '../../../../node/drivers/qemu/machine.ts'
@@ -217,7 +217,7 @@ test('a guest starts before its base is written, and survives the process that w
   t.deepEqual((await readdir(bases)).length, 2, 'the file, and a socket that nobody serves')
 })
 
-const withFirmware = FIRMWARE.some(({ code }) => existsSync(code)) ? test : test.skip
+const withFirmware = installedFirmware() !== undefined ? test : test.skip
 
 withFirmware('the UEFI variables of a guest are kept with its disks, not with its machine', async (t) => {
   const folder = await folderOf(t)

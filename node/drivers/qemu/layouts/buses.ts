@@ -1,0 +1,72 @@
+/**
+ * The devices of disks, discs and cards from layout 2 on, by bus and model. Each exists only where a spec needs it:
+ *
+ *   the port of a disk   virtio-blk, or a virtio-scsi controller with that one disk
+ *   00:0a to 00:0c       SATA controllers: six slots each, and the cloud-init seed after the last slot
+ *   00:0a on arm64       a virtio-scsi controller with the disc drives
+ *   00:10 to 00:17       e1000e cards, which need I/O ports that the ports of cards lack
+ */
+import { DISKS_MAX } from '../../../../protocols/limits.ts'
+import { type SlottedDisk, slotted } from '../../../vm/disk-slots.ts'
+import { busOf, modelOf } from '../../../vm/hardware.ts'
+import type { VmSpec } from '../../../vm/spec.ts'
+import type { MachinePaths } from '../machine.ts'
+import { cardOptions, ON_ERROR } from './parts.ts'
+
+const SATA_PORTS = 6
+const FIRST_SLOT = { controllers: 0x0a, cards: 0x10 }
+
+const atRoot = (slot: number): string => `bus=pcie.0,addr=${slot.toString(16)}`
+const controllerOf = (slot: number): number => Math.floor(slot / SATA_PORTS)
+const sataPort = (slot: number): string => `bus=sata${controllerOf(slot)}.${slot % SATA_PORTS}`
+const isOnSata = (spec: VmSpec, disk: VmSpec['disks'][number]): boolean =>
+  disk.media !== 'cdrom' && busOf(spec, disk) === 'sata'
+
+/** Such a guest may have no virtio driver, and cloudbase-init looks for a disc. */
+const hasSataSeed = (spec: VmSpec): boolean =>
+  spec.os === 'windows' || spec.disks.some((disk) => isOnSata(spec, disk))
+
+/** Those that several drives share. */
+export function controllers(spec: VmSpec, { cloudInit }: MachinePaths): string[] {
+  if (spec.arch === 'arm64')
+    return spec.disks.some(({ media }) => media === 'cdrom')
+      ? ['-device', `virtio-scsi-pci,id=discs,${atRoot(FIRST_SLOT.controllers)}`]
+      : []
+  const slots = slotted(spec).flatMap((disk) => (isOnSata(spec, disk) ? disk.slot : []))
+  if (cloudInit !== undefined && hasSataSeed(spec)) slots.push(DISKS_MAX)
+  return [...new Set(slots.map(controllerOf))].flatMap((at) => [
+    '-device',
+    `ich9-ahci,id=sata${at},${atRoot(FIRST_SLOT.controllers + at)}`,
+  ])
+}
+
+/** It has the same id on every bus, by which pairing/link-nodes.ts finds it. */
+export function diskDevice(spec: VmSpec, disk: SlottedDisk, drive: string, virtioOptions: string): string[] {
+  const { slot } = disk
+  const [id, rest] = [`id=virtio-disk${slot}`, `serial=disk${slot},${drive},${ON_ERROR}`]
+  const devices = {
+    virtio: [`virtio-blk-pci,${id},bus=disk-port${slot},${rest}${virtioOptions}`],
+    scsi: [`virtio-scsi-pci,id=scsi${slot},bus=disk-port${slot}`, `scsi-hd,${id},bus=scsi${slot}.0,${rest}`],
+    sata: [`ide-hd,${id},${sataPort(slot)},${rest}`],
+  }
+  return devices[busOf(spec, disk)].flatMap((device) => ['-device', device])
+}
+
+export const discDevice = ({ arch }: VmSpec, at: number, drive: string): string[] => [
+  '-device',
+  arch === 'arm64'
+    ? `scsi-cd,id=cd${at},bus=discs.0,scsi-id=${at},${drive}`
+    : `ide-cd,id=cd${at},bus=ide.${at},${drive}`,
+]
+
+export const seedDevice = (spec: VmSpec): string =>
+  hasSataSeed(spec)
+    ? `ide-cd,id=sata-cidata,${sataPort(DISKS_MAX)},drive=cidata`
+    : 'virtio-blk-pci,id=virtio-cidata,bus=seed-port,drive=cidata'
+
+export function cardDevice(spec: VmSpec, nic: VmSpec['nics'][number], index: number, mac: string): string {
+  const rest = `netdev=net${index},mac=${mac},romfile=`
+  return modelOf(spec, nic) === 'e1000e'
+    ? `e1000e,id=nic${index},${atRoot(FIRST_SLOT.cards + index)},${rest}`
+    : `virtio-net-pci,id=nic${index},bus=nic-port${index},${rest}${cardOptions(nic)}`
+}

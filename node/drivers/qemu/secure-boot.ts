@@ -1,0 +1,89 @@
+/**
+ * Turns Secure Boot on and off in a guest's UEFI variables, and keeps its boot entries. Pure. Firmware checks signatures exactly while it has
+ * a platform key (PK), whichever build it is.
+ *
+ *   the spec   the variables   what happens
+ *   on         no mark or PK   they get the mark, and the keys of the template that they lack
+ *   off        the mark        they lose the mark and PK
+ *
+ * So keys that a guest has enrolled by itself, and its updates of the list of revoked programs, stay.
+ */
+
+const MARK = 'GodwitSecureBoot'
+const KEYS = ['PK', 'KEK', 'db', 'dbx']
+/** Of EDK2's menu. */
+const SWITCHES = ['SecureBootEnable', 'CustomMode']
+
+/** EDK2's store of authenticated variables follows the header of a firmware volume. */
+const STORE = { at: 72, sizeAt: 88, first: 100, guid: '782cf3aa7b949a43a1802e144ec37792' }
+const HEADER = { bytes: 60, magic: 0x55aa, state: 2, attributes: 4, nameBytes: 36, dataBytes: 40, vendor: 44 }
+/** The second counts until its successor is complete. */
+const STATE = { added: 0x3f, beingReplaced: 0x3e }
+/** Non-volatile, and hidden from the operating system. */
+const MARK_ATTRIBUTES = 3
+const ERASED = 0xff
+
+type Variable = { readonly name: string; readonly bytes: Buffer }
+
+/** @returns `flash` itself where nothing changes; undefined when it is not of the template's kind, or has no room for the keys. */
+export function withSecureBoot(flash: Buffer, template: Buffer): Buffer | undefined {
+  const own = variablesOf(flash)
+  if (own === undefined || flash.length !== template.length) return undefined
+  const has = (name: string): boolean => own.some((each) => each.name === name)
+  if (has(MARK) && has('PK')) return flash
+  const added = (variablesOf(template) ?? []).filter(
+    ({ name }) => SWITCHES.includes(name) || (KEYS.includes(name) && !has(name)),
+  )
+  return holding(flash, [...own.filter(({ name }) => ![MARK, ...SWITCHES].includes(name)), ...added, mark()])
+}
+
+export function withoutSecureBoot(flash: Buffer): Buffer {
+  const own = variablesOf(flash) ?? []
+  const kept = own.filter(({ name }) => name !== MARK && name !== 'PK')
+  return (own.some(({ name }) => name === MARK) ? holding(flash, kept) : undefined) ?? flash
+}
+
+const endOf = (flash: Buffer): number => Math.min(flash.length, STORE.at + flash.readUInt32LE(STORE.sizeAt))
+const aligned = (bytes: number): number => Math.ceil(bytes / 4) * 4
+
+/** The guest may have written anything. */
+function variablesOf(flash: Buffer): Variable[] | undefined {
+  if (flash.length < STORE.first || flash.toString('hex', STORE.at, STORE.sizeAt) !== STORE.guid)
+    return undefined
+  const variables: Variable[] = []
+  let rest = flash.subarray(STORE.first, endOf(flash))
+  while (rest.length >= HEADER.bytes && rest.readUInt16LE() === HEADER.magic) {
+    const nameEnd = HEADER.bytes + rest.readUInt32LE(HEADER.nameBytes)
+    const length = aligned(nameEnd + rest.readUInt32LE(HEADER.dataBytes))
+    if (length > rest.length) break
+    if (Object.values(STATE).includes(rest.readUInt8(HEADER.state)))
+      variables.push({
+        name: rest.toString('utf16le', HEADER.bytes, nameEnd - 2),
+        bytes: rest.subarray(0, length),
+      })
+    rest = rest.subarray(length)
+  }
+  return variables
+}
+
+function holding(flash: Buffer, variables: readonly Variable[]): Buffer | undefined {
+  const all = Buffer.concat(variables.map(({ bytes }) => bytes))
+  if (STORE.first + all.length > endOf(flash)) return undefined
+  const changed = Buffer.from(flash).fill(ERASED, STORE.first, endOf(flash))
+  all.copy(changed, STORE.first)
+  return changed
+}
+
+function mark(): Variable {
+  const name = Buffer.from(`${MARK}\0`, 'utf16le')
+  const bytes = Buffer.alloc(aligned(HEADER.bytes + name.length + 1))
+  bytes.writeUInt16LE(HEADER.magic)
+  bytes.writeUInt8(STATE.added, HEADER.state)
+  bytes.writeUInt32LE(MARK_ATTRIBUTES, HEADER.attributes)
+  bytes.writeUInt32LE(name.length, HEADER.nameBytes)
+  bytes.writeUInt32LE(1, HEADER.dataBytes)
+  // Its 16 letters serve as the GUID.
+  bytes.write(MARK, HEADER.vendor)
+  name.copy(bytes, HEADER.bytes)
+  return { name: MARK, bytes }
+}

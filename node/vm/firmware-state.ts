@@ -1,0 +1,41 @@
+/**
+ * What a guest keeps outside its disks, as the one value that moves, points and copies carry as its `variables`:
+ *
+ *   a zstd frame        the UEFI variables; empty if it has none
+ *   a skippable frame   only with a TPM: its state, and the length of that again. zstd passes over it, so every version reads the first
+ */
+import { zstdCompressSync, zstdDecompressSync } from 'node:zlib'
+import { TPM_STATE_BYTES_MAX, UEFI_VARIABLES_BYTES_MAX } from '../../protocols/limits.ts'
+
+/** A part that the guest lacks is empty. */
+export type FirmwareState = { readonly uefi: Buffer; readonly tpm: Buffer }
+
+const SKIPPABLE = 0x184d_2a50
+const WORD = 4
+
+export function packState({ tpm, uefi }: FirmwareState): Buffer | undefined {
+  if (tpm.length === 0) return uefi.length === 0 ? undefined : zstdCompressSync(uefi)
+  return Buffer.concat([zstdCompressSync(uefi), headerOf(tpm.length), tpm, word(tpm.length)])
+}
+
+/** @throws Error when it is damaged or too large. */
+export function unpackState(packed: Uint8Array): FirmwareState {
+  const bytes = Buffer.from(packed)
+  const uefi = zstdDecompressSync(bytes, { maxOutputLength: UEFI_VARIABLES_BYTES_MAX })
+  const end = bytes.length - WORD
+  const length = end < 0 ? Infinity : bytes.readUInt32LE(end)
+  const start = end - length
+  const hasTpm =
+    length <= TPM_STATE_BYTES_MAX &&
+    start > 2 * WORD &&
+    headerOf(length).equals(bytes.subarray(start - 2 * WORD, start))
+  return { uefi, tpm: bytes.subarray(hasTpm ? start : end, end) }
+}
+
+const headerOf = (length: number): Buffer => Buffer.concat([word(SKIPPABLE), word(length + WORD)])
+
+function word(value: number): Buffer {
+  const bytes = Buffer.alloc(WORD)
+  bytes.writeUInt32LE(value)
+  return bytes
+}
