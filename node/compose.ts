@@ -197,6 +197,7 @@ export class Node {
       secrets: guests.secrets,
       moves: guests.moves,
       points: guests.points,
+      volumes: guests.volumes,
       pairs: guests.pairs,
       health: guests.health,
       routing,

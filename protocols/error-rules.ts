@@ -125,6 +125,43 @@ const LISTED_BY: Readonly<Record<string, string | undefined>> = {
 const listOf = (what: string): string | undefined =>
   Object.hasOwn(LISTED_BY, what) ? LISTED_BY[what] : `godwit ${what} list`
 
+const volumeCause = ({
+  by,
+  cause,
+  volume,
+}: Record<'by' | 'cause' | 'volume', string>): string[] | undefined =>
+  ({
+    attaching: [
+      `becomes a disk of ${by} at its next start, and cannot leave the site before`,
+      `godwit vm restart ${by}`,
+    ],
+    changed: ['has changed meanwhile', 'the same command again'],
+    dropped: [
+      `would be gone from ${by}, with its data`,
+      `godwit vm set ${by} --remove-volume ${volume}, and stop or restart ${by}`,
+    ],
+    foreign: ['was imported, or a VM has held it, so no host mounts it', '--isolation vm'],
+    full: ['is one more than a site may have', 'godwit volume list --filter state=free'],
+    held: [`is attached to ${by}`, `godwit vm set ${by} --remove-volume ${volume}`],
+    kept: [
+      `has its data on ${by} alone`,
+      `godwit peer drain ${by} hands it to another host of the site, if there is one; godwit volume list`,
+    ],
+    leaving: [
+      `is free once ${by} has stopped or restarted, and its host has stored it`,
+      `godwit volume show ${volume}`,
+    ],
+    lost: [
+      'is on a host that is gone',
+      `bring that host back, or give it up: godwit volume delete ${volume}`,
+    ],
+    project: [`belongs to project ${by}`, 'another name for the volume'],
+    taken: [
+      'has the name of another volume at the destination',
+      `godwit volume list --filter name=${volume}`,
+    ],
+  })[cause]
+
 export const RULES: { readonly [C in Code]: Rule<C> } = {
   FRAME_INVALID: { retry: false, exit: 1, say: (f) => `invalid message: ${f.at} is not ${f.expected}` },
   FRAME_TOO_LARGE: {
@@ -540,6 +577,12 @@ export const RULES: { readonly [C in Code]: Rule<C> } = {
     say: (f) => `${f.peer} still has VMs: ${f.vms.slice(0, 8).join(', ')}`,
     next: (f) =>
       `godwit vm move VM --to PEER; godwit peer remove ${f.peer} --force leaves them on it, also when it is lost for good`,
+  },
+  VOLUME_REFUSED: {
+    retry: false,
+    exit: 4,
+    say: (f) => `volume ${f.volume} ${volumeCause(f)?.[0] ?? f.cause}`,
+    next: (f) => volumeCause(f)?.[1],
   },
   VOTES_HELD: {
     retry: true,

@@ -123,6 +123,24 @@ export type Failure =
   /** `by` is empty if the log does not name the remover; `at` is ISO 8601; `site`: the former site of this peer. */
   | { code: 'REMOVED'; by: string; at: string; site: string }
   | { code: 'PEER_IN_USE'; peer: string; vms: string[] }
+  /** `by`: its holder, project or host. */
+  | {
+      code: 'VOLUME_REFUSED'
+      volume: string
+      by: string
+      cause:
+        | 'attaching'
+        | 'changed'
+        | 'dropped'
+        | 'foreign'
+        | 'full'
+        | 'held'
+        | 'kept'
+        | 'leaving'
+        | 'lost'
+        | 'project'
+        | 'taken'
+    }
   | { code: 'VOTES_HELD'; peer: string; groups: string[]; why: string }
   | { code: 'SLEEP_REFUSED'; peer: string; why: string }
   | { code: 'SLEEP_BUSY'; peer: string }

@@ -276,7 +276,8 @@ export const FEATURES: readonly Feature[] = [
   {
     level: RUNTIMES,
     name: 'containers, volumes and devices',
-    gates: 'keys of specs for runtimes, volumes, devices and other hardware; `container` of images',
+    gates:
+      'keys of specs for runtimes, volumes, devices and other hardware; `container` of images; `volumes` of sites, with their commands',
     until: 'all VMs are x86-64 guests of QEMU with virtio devices',
   },
 ]

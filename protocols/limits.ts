@@ -277,6 +277,8 @@ export const SITE_PEERS_MAX = 256
 /** Versions of godwit that a site's digest names. */
 export const DIGEST_VERSIONS_MAX = 8
 export const SITE_VMS_MAX = 4_096
+/** Free volumes at which a site makes no new ones. */
+export const VOLUMES_MAX = 4_096
 /** VMs that a site's digest names. */
 export const DIGEST_VMS_MAX = 200
 /** Older versions of an image that its name keeps. */
@@ -310,6 +312,8 @@ export const WEIGHT_MAX = 1_000
 /** VMs of a mesh with `apart` or `together` by site. Every peer keeps about 150 bytes for each. */
 export const TIED_VMS_MAX = 16_384
 export const DISKS_MAX = 16
+/** Volumes in a site's state: no deletion of a VM is refused for their number. */
+export const VOLUME_RECORDS_MAX = VOLUMES_MAX + SITE_VMS_MAX * DISKS_MAX
 export const NICS_MAX = 8
 /** Ports of the host that lead to one card of a guest. */
 export const FORWARDS_MAX = 32

@@ -296,6 +296,9 @@ export const COMMANDS: Partial<Record<Method, Command>> = {
   'project.delete': { weight: 0, type: always({ name: 'retail' }) },
   'vm.seal': { weight: 0, type: about({}) },
   'signature.present': { weight: 0, type: always({}) },
+  // The scenario `volumes` types these.
+  'volume.create': { weight: 0, type: always({ name: 'data' }) },
+  'volume.delete': { weight: 0, type: always({ name: 'data' }) },
   // The scenario `sleep` types these.
   'peer.sleep': { weight: 0, type: always({ name: 'self' }) },
   'peer.wake': { weight: 0, type: always({ name: 'self' }) },

@@ -69,6 +69,7 @@ export const KEYSPACE = {
     prefix: 'cards/',
     what: 'on a host with routers: the networks, and the cards that all hosts have announced',
   },
+  volume: { prefix: 'volume/', what: 'free volumes whose images this host keeps' },
   pin: { prefix: 'pin/', what: 'images that an operator has pinned on this peer' },
   publication: { prefix: 'publication/', what: 'images published for BitTorrent clients, by info hash' },
   held: { prefix: 'held/', what: 'how much of each image this peer has, as last counted' },

@@ -29,6 +29,7 @@ const ROOMS = [
   ['routing'],
   ['images', 'problems', 'doctor'],
   ['moving', 'points', 'pairing', 'health'],
+  ['volumes'],
   ['ports.ts'],
   ['api'],
   ['cli', 'status', 'control', 'parts', 'packaging'],

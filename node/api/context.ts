@@ -30,6 +30,7 @@ import type { Jobs } from '../jobs/jobs.ts'
 import type { Rpc } from '../rpc/rpc.ts'
 import type { SharedAnswers } from './shared-answers.ts'
 import type { CallOf, Params, RequestName } from '../rpc/operations.ts'
+import type { VolumeKeeper } from '../volumes/keeper.ts'
 import type { Points } from '../points/points.ts'
 import type { Pairs } from '../pairing/pairs.ts'
 import type { HealthWatcher } from '../health/watcher.ts'
@@ -78,6 +79,7 @@ export type Context = {
   readonly secrets: HostSecrets
   readonly moves: Moves
   readonly points: Points
+  readonly volumes: VolumeKeeper
   readonly pairs: Pairs
   readonly health: HealthWatcher
   readonly routing: Routing

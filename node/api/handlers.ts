@@ -100,6 +100,7 @@ import { USAGE } from './projects/usage.ts'
 import { VM_SECRETS } from './vms/secrets.ts'
 import { QUEUE_ORDERS } from './queue/orders.ts'
 import { LAST_SEEN } from './queue/last-seen.ts'
+import { VOLUME_HANDLERS } from './volumes/volumes.ts'
 
 export const HANDLERS: Required<Handlers> = {
   ...BACKUP_CREATION,
@@ -146,6 +147,7 @@ export const HANDLERS: Required<Handlers> = {
   ...OPERATORS,
   ...SIGNER_HANDLERS,
   ...PROJECT_HANDLERS,
+  ...VOLUME_HANDLERS,
   ...TUNNEL_HANDLERS,
   ...FLEET_HOST_WORK,
   ...FLEET_ORDERS,

@@ -12,6 +12,7 @@ import { showVms } from './vms/list.ts'
 import { ok } from '../../protocols/outcome.ts'
 import type { Breach } from '../placement/breaches.ts'
 import { findBreaches } from './placement/rule-checks.ts'
+import { showRecord } from './volumes/views.ts'
 
 export const STATUS = {
   status: (context, { done }) =>
@@ -39,6 +40,9 @@ const knownTo = (context: Context, status: Known['status'], breaches: readonly B
   fleets: showFleets(context),
   recovered: recoveredVms(context),
   breaches,
+  lostVolumes: (context.agreement.site.state.volumes ?? [])
+    .map((each) => showRecord(context, each))
+    .filter(({ state }) => state === 'lost'),
   signers: showSigners(context),
   hasUnpublishedSigners: context.border.isClosed && context.agreement.mesh.lacks(FLEETS) !== undefined,
   ...knownAdvice(context),

@@ -44,6 +44,7 @@ import { NETWORK_COMMANDS } from './commands/network.ts'
 import { FLEET_SITE_COMMANDS } from './commands/fleet-sites.ts'
 import { PROJECT_COMMANDS } from './commands/project.ts'
 import { RUN } from './commands/run.ts'
+import { VOLUME_COMMANDS } from './commands/volume.ts'
 
 const ROWS: readonly Command[] = [
   INIT,
@@ -85,6 +86,7 @@ const ROWS: readonly Command[] = [
   ...ROLLOUT_COMMANDS,
   ...FLEET_SITE_COMMANDS,
   ...FILE_COMMANDS,
+  ...VOLUME_COMMANDS,
   ...NETWORK_COMMANDS,
   ...NETWORK_ACCESS_COMMANDS,
   ...JOB_COMMANDS,
@@ -121,6 +123,7 @@ export const NOUNS: Readonly<Record<string, string>> = {
   image: 'Manage disk images',
   policy: 'Say when a site moves VMs and puts hosts to sleep by itself',
   fleet: 'Roll out the same VM to many sites',
+  volume: 'Manage disks that outlive their VMs and containers',
   network: 'Connect VMs across sites, and open ways in',
   'network rule': 'Allow and deny connections on a network',
   job: 'Follow and cancel long tasks',

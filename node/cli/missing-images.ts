@@ -7,6 +7,7 @@ import { agreed, isAtTerminal } from './confirmation.ts'
 import { humanBytes } from './human.ts'
 import { follow, summary } from './job-wait.ts'
 import type { Session } from './session.ts'
+import { onceStored } from './volume-wait.ts'
 
 type Spec = { readonly disks?: readonly { readonly image?: string }[] }
 
@@ -25,7 +26,7 @@ export async function withImages<T extends object>(
   const pulled = new Set<string>()
   for (let wanted: Spec = spec; ;) {
     try {
-      return await create(wanted)
+      return await onceStored(session, () => create(wanted))
     } catch (error) {
       const failure = failureOf(error)
       if (failure.code !== 'NOT_FOUND' || failure.what !== 'image' || pulled.has(failure.name)) throw error

@@ -27,6 +27,8 @@ export type Disks<Handle = unknown> = {
   renewalOf(vm: VmId): string | undefined
   /** The size of each disk, and the image that was its content when it was made or replaced. Undefined when it has no disks here. */
   stateOf(vm: VmId): DiskState | undefined
+  /** About how much of a disk has been written, also while its guest runs. */
+  readonly usedBytes?: (vm: VmId, slot: number, done: Done<number>) => void
   /** The id of the restore for which the VM's disks were made (protocols/points.ts). */
   originOf(vm: VmId): string | undefined
   /**

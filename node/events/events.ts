@@ -471,6 +471,24 @@ export const EVENTS = {
     'project',
     ({ project, quota }) => `project ${project} has this quota at each site: ${quota}`,
   ),
+  'volume-created': row<{ volume: string }>(
+    'info',
+    'volume',
+    'volume',
+    ({ volume }) => `volume ${volume} was created`,
+  ),
+  'volume-deleted': row<{ volume: string }>(
+    'info',
+    'volume',
+    'volume',
+    ({ volume }) => `volume ${volume} was deleted`,
+  ),
+  'volume-stuck': row<Why & { volume: string }>(
+    'warn',
+    'volume',
+    'volume',
+    ({ volume, why }) => `volume ${volume} stays as it is, and this host tries again: ${why}`,
+  ),
   'project-deleted': row<{ project: string }>(
     'info',
     'project',

@@ -15,6 +15,8 @@ export function harmToDisks(before: Disks, after: Disks): Mistake | undefined {
     const refuse = (key: string, why: string): Mistake => ({ path: ['vm', 'disks', slot, key], why })
     if ((disk.media ?? 'disk') !== (old.media ?? 'disk'))
       return refuse('media', 'cannot be changed: a new disk goes to the end of the list')
+    if (disk.volume !== old.volume)
+      return refuse('volume', 'cannot be changed: a new volume goes to the end of the list')
     if (before.replace.includes(slot) && after.replace.includes(slot)) continue
     const kept = "a disk that has been without `replace: true` holds the sites' data"
     if (after.replace.includes(slot))

@@ -129,7 +129,9 @@ export function mergedDisks(
     if (disk.media === 'cdrom') return disk.image === was.image && disk.image !== wanted.image ? wanted : disk
     const sizeMiB = Math.max(disk.sizeMiB ?? 0, wanted.sizeMiB ?? 0)
     const isNew = replace.includes(disk.slot) && disk.image !== wanted.image
-    return { ...(isNew ? wanted : disk), ...(sizeMiB > 0 && { sizeMiB }) }
+    const isAsFiles = disk.volume === was.volume && disk.mount === was.mount && disk.readOnly === was.readOnly
+    const use = isAsFiles && wanted.mount !== undefined && { mount: wanted.mount, readOnly: wanted.readOnly }
+    return { ...(isNew ? wanted : disk), ...use, ...(sizeMiB > 0 && { sizeMiB }) }
   })
   // One that the base has was removed at the site.
   return [...present, ...slotted(next).filter(({ slot }) => !diskIn(own, slot) && !diskIn(base, slot))]

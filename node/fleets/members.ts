@@ -27,6 +27,7 @@ import {
   systemsIn,
 } from './local-changes.ts'
 import type { Terms } from './revision.ts'
+import { attached, type VolumeFacts, withOwnVolumes } from '../vm/volume-disks.ts'
 
 /** `dropped` is for the journal. */
 export type Entry = { head?: Head; member?: Member; change?: VmChange; dropped?: readonly LocalChange[] }
@@ -49,6 +50,10 @@ export const targetOf = ({ target }: Head): Target | undefined =>
 
 export const nameOf = (fleet: string, index: number): string =>
   index === 0 ? fleet : `${fleet}-${index + 1}`
+
+/** Volumes are numbered like the VMs, because each has one holder. */
+export const disksOf = ({ disks }: Terms['spec'], index: number): VmSpec['disks'] =>
+  index === 0 ? disks : withOwnVolumes(disks, String(index + 1))
 
 /** The VMs that the fleet has now. */
 export const placedIn = ({ vms }: Pick<SiteState, 'vms'>, { members }: SiteFleet): Placed[] =>
@@ -136,9 +141,10 @@ export function updated(
   target: Target,
   id: string,
   disks: DiskState,
+  volume?: VolumeFacts['volume'],
 ): Outcome<Entry & { change: VmChange }> {
   const { member, vm } = placed
-  const [own, next] = [specOf(vm), specFrom(target, member.index, baseOf(member))]
+  const [own, next] = [specOf(vm), specFrom(target, member.index, baseOf(member), volume)]
   const outcome = merged(member, own, next, target.replace, target.locked)
   if (!outcome.ok) return outcome
   const { base, dropped, noted, spec } = outcome.value
@@ -263,10 +269,16 @@ export function reset(placed: Placed): Outcome<Entry> {
 }
 
 /** @param like Gives the layout and the CPU, where the files name none. */
-function specFrom({ images, spec }: Terms, index: number, like?: VmSpec): VmSpec {
-  const disks = spec.disks.map((disk) => {
+function specFrom(
+  { images, spec }: Terms,
+  index: number,
+  like?: VmSpec,
+  volume: VolumeFacts['volume'] = () => undefined,
+): VmSpec {
+  const disks = disksOf(spec, index).map((disk) => {
     const found = images.find(({ image }) => image === disk.image)
-    return found === undefined ? disk : { ...disk, source: { image: found.image, bytes: found.bytes } }
+    const source = found && { image: found.image, bytes: found.bytes }
+    return attached({ ...disk, ...(source && { source }) }, { image: () => source ?? GAP, volume })
   })
   const { cpuModel = like?.cpuModel ?? BASE_MODEL, machine = like?.machine, ...rest } = spec
   // Layout 1 is stored as no key.

@@ -124,6 +124,9 @@ function completed(keys: FleetKeys, cells: Values, refuse: Refuse): Rendered {
     const why = whyUnreachable(check, vm.nics)
     if (why !== undefined) refuse(['update', 'checks', at], why)
   }
+  for (const [at, { replace, volume }] of vm.disks.entries())
+    if (replace === true && volume !== undefined)
+      refuse(['vm', 'disks', at, 'replace'], 'a volume keeps its data')
   for (const [at, card] of vm.nics.entries())
     for (const key of ['address', 'address6', 'mac'] as const)
       if (count.max > 1 && card[key] !== undefined)

@@ -35,6 +35,7 @@ import {
   unchanged,
   updated,
 } from './members.ts'
+import { recordNamed } from '../state/volumes.ts'
 
 /** What the checks of a VM have said in its present edition. Time in which its host did not answer counts for neither. */
 export type Trial = {
@@ -215,8 +216,10 @@ function updating(scene: Scene, target: Target, placed: Placed): Progress {
   if (wait !== undefined) return wait
   if (vm.move !== undefined) return { state: 'waiting', why: `${vm.name} is being moved` }
   const point = facts.pointOf(vm)
-  return unlessBlocked(updated(placed, target, facts.newId(), point ?? []), (entry) =>
-    point === undefined ? { kind: 'point', vm, spec: entry.change.spec ?? vm.spec } : commit(entry),
+  return unlessBlocked(
+    updated(placed, target, facts.newId(), point ?? [], (name) => recordNamed(scene.site, name)),
+    (entry) =>
+      point === undefined ? { kind: 'point', vm, spec: entry.change.spec ?? vm.spec } : commit(entry),
   )
 }
 

@@ -6,6 +6,7 @@
  *   kept    a kept copy of a VM that has moved away: what its driver needs, and the state of its disks
  *   point   a recovery point that this peer holds
  *   fleet   a revision of a fleet, and its images
+ *   volume  a free volume that this host keeps
  *   pin     an operator has pinned the image
  *   use     a job reads or downloads the image, or it is published
  *
@@ -30,9 +31,9 @@ export type RetentionFacts = {
   peerName(peer: PeerId): string
 }
 
-/** `name`: of the fleet or the VM, or the VM's id where this host has no name for it. */
+/** `name`: of the fleet, the volume or the VM, or the VM's id where this host has no name for it. */
 export type Owner =
-  | { readonly kind: 'vm' | 'move' | 'kept' | 'point' | 'fleet'; readonly name: string }
+  | { readonly kind: 'vm' | 'move' | 'kept' | 'point' | 'fleet' | 'volume'; readonly name: string }
   | { readonly kind: 'pin' | 'use'; readonly name?: undefined }
 
 /** `images`: undefined while the owner does not know them yet, and may need any. */
@@ -86,6 +87,7 @@ const WORDS = {
   kept: 'kept copy of',
   point: 'recovery point of',
   fleet: 'fleet',
+  volume: 'volume',
   pin: 'pin',
   use: 'in use',
 } as const

@@ -180,8 +180,9 @@ export class Retention {
   readonly #facts: RetentionFacts = {
     references: () => this.references(),
     mustSurvive: () => {
-      const { images, vms } = this.#sources().agreement.site.state
-      return mustSurvive(allVersions(images), Object.values(vms), this.#ports.disks.keptCopies())
+      const { images, vms, volumes = [] } = this.#sources().agreement.site.state
+      const named = [...allVersions(images), ...volumes.flatMap(({ content }) => content ?? [])]
+      return mustSurvive(named, Object.values(vms), this.#ports.disks.keptCopies())
     },
     whyUnknown: () => this.#whyUnknown(),
     otherPeers: () => this.#otherPeers(),

@@ -33,6 +33,7 @@ const REFUSALS: ReadonlySet<Failure['code']> = new Set([
   'NOT_FOUND',
   'OVER_QUOTA',
   'RATE_LIMITED',
+  'VOLUME_REFUSED',
 ])
 /** The log answers a take with one of these when the move is over. */
 const ENDED: ReadonlySet<Failure['code']> = new Set(['MOVE_CANCELLED', 'NOT_GRANTED', 'NOT_FOUND'])

@@ -46,6 +46,7 @@ import { imagesIn } from '../points/holdings.ts'
 import { HealthWatcher } from '../health/watcher.ts'
 import type { HandOver } from '../routing/hand-over.ts'
 import { HostSecrets } from '../reconcile/host-secrets.ts'
+import { VolumeKeeper } from '../volumes/keeper.ts'
 
 type Dependencies = {
   readonly border: Pick<Border, 'disowns' | 'isClosed'>
@@ -73,6 +74,7 @@ export class Guests {
   readonly moves: Moves
   readonly points: Points
   readonly pairs: Pairs
+  readonly volumes: VolumeKeeper
   readonly health: HealthWatcher
   readonly presentation: GrantPresentation
   readonly #userData: UserDataDependencies
@@ -142,6 +144,20 @@ export class Guests {
       endedUnder: (vm) => demands.endedUnder(vm),
       changed: () => demands.changed(),
     })
+    this.volumes = new VolumeKeeper({
+      ...ports,
+      self,
+      agreement,
+      vms,
+      holdings: this.points.holdings,
+      pull: images.pull,
+      use: (image) => images.retention.use(image),
+      discard: (unused) => images.retention.discard(unused),
+      reaches: (peer) => deps.observation().liveness.reaches(peer),
+      hasTakenCopy: (vm) => vms.grants().some((grant) => grant.vm === vm && demands.hasTakenCopy(grant)),
+      isUnconfirmed: (vm) => demands.whyUnconfirmed(vm) !== undefined,
+      caughtUp: (done) => caughtUp({ agreement, rpc, ports }, 'site', done),
+    })
     this.health = new HealthWatcher({
       ...ports,
       guests: ports.guestAccess.guests,
@@ -200,6 +216,7 @@ export class Guests {
       ...this.pairs.copies.all().map(({ neededImages, point }): Reference => {
         return { kind: 'point', name: point.name, images: [...imagesIn(point), ...neededImages] }
       }),
+      ...this.volumes.references(),
       ...this.moves.images().map((move): Reference => ({ kind: 'move', ...move })),
       ...this.vms
         .promises()
@@ -220,6 +237,8 @@ export class Guests {
     this.pairs.host.update()
     this.health.update()
     this.presentation.update()
+    if (this.vms.isStarted && (this.#deps.mismatch ?? this.unconfirmedGrants.whyCatchingUp()) === undefined)
+      this.volumes.update()
   }
 
   /** Moves that a crash interrupted go on from the logs, which a replaced peer has to catch up with first. */

@@ -35,6 +35,7 @@ export type Known = {
   readonly hasUnpublishedSigners?: boolean
   /** Of this site. */
   readonly breaches?: readonly Breach[]
+  readonly lostVolumes?: readonly Lost[]
   /** Of this site's leader; and the steps that the leader of any site advises. */
   readonly advice?: Pick<Advice, 'fault' | 'notices'> | undefined
   readonly recommended?: readonly Recommended[]
@@ -46,6 +47,7 @@ export type Known = {
 
 type Recommended = Recommendation & { readonly name: string }
 type Place = { readonly site: string; readonly name: string }
+type Lost = Place & { readonly why: string }
 type Level = ProblemView['level']
 type Cases<C> = readonly [C, ...C[]]
 type Row<C> = {
@@ -536,6 +538,15 @@ const rows = {
       `${sentence(vm.unprotected?.why ?? '', known)} Guests and earlier points are not affected.`,
     on: ([{ host, site }]) => ({ site, name: host }),
     ...PRUNE,
+  }),
+  'lost-volume': row<Lost>({
+    level: 'act',
+    of: ({ lostVolumes = [] }) => lostVolumes,
+    title: (all) => `${all.length === 1 ? 'Volume' : 'Volumes'} ${namesOf(all)} cannot be attached`,
+    text: ([{ name, why }]) =>
+      `For ${name}, ${why}. It is free again when that host returns; godwit volume delete gives it up.`,
+    next: ([volume]) => ['godwit', 'volume', 'show', placeOf(volume)],
+    does: () => 'see which host has it',
   }),
   'broken-rule': row<Breach>({
     level: 'act',

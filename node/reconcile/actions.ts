@@ -57,7 +57,7 @@ export const ACTIONS: { readonly [K in Exclude<Operation['kind'], 'none'>]: Acti
   'power-off': (local, ports, done) => {
     const renewal = ports.renewalOf(local)
     const ended: Done<void> = (outcome) =>
-      outcome.ok || !renewal ? done(outcome) : ACTIONS.kill(local, ports, done)
+      outcome.ok || !(renewal || local.grant?.deleting) ? done(outcome) : ACTIONS.kill(local, ports, done)
     powerOff(local, ports.guests, ended, renewal?.graceMs)
   },
 

@@ -4,12 +4,12 @@
  *   download the images of new disks ─▶ if a disk is to go: make a snapshot ─▶ change the disks
  *
  * Invariant: a disk goes only after a snapshot has all that the guest wrote to it. If none can be made, the disk stays on the host until
- * the next start, and the guest starts without it: a full store never stops a guest.
+ * the next start, and the guest starts without it: a full store never stops a guest. So does a volume that is not stored yet.
  */
 import { describeFailure } from '../../protocols/errors.ts'
 import { type Done, ok, type Outcome } from '../../protocols/outcome.ts'
 import type { Grant } from '../../storage/records.ts'
-import { changesFor, type DiskChange, diskIn, GAP, getsImage, leavingSlots } from '../vm/disk-slots.ts'
+import { changesFor, type DiskChange, diskIn, GAP, getsImage, isGap, leavingSlots } from '../vm/disk-slots.ts'
 import { specOf } from '../vm/stored-spec.ts'
 import type { Disks } from '../drivers/disks.ts'
 import type { Drivers } from '../drivers/drivers.ts'
@@ -34,9 +34,11 @@ export function changeDisks(grant: Grant, ports: DiskChangePorts, done: Done<voi
   const { deps, disks, steps } = ports
   const { vm } = grant
   const [state, spec] = [disks.stateOf(vm), specOf(grant)]
-  const changes = state === undefined ? [] : changesFor(state, spec)
+  const stays = (slot: number): boolean =>
+    !isGap(state?.[slot]) && spec.removedDisks?.find((disk) => disk.slot === slot)?.volume !== undefined
+  const changes = state === undefined ? [] : changesFor(state, spec).filter(({ slot }) => !stays(slot))
   if (state === undefined || changes.length === 0) return done(ok(undefined))
-  const leaving = leavingSlots(state, spec)
+  const leaving = leavingSlots(state, spec).filter((slot) => !stays(slot))
   const images = changes.flatMap(({ image, slot }) => {
     const source = diskIn(spec, slot)?.source
     return image === undefined ? [] : [source ?? GAP]

@@ -17,6 +17,8 @@ export type Wanted = {
   /** The highest epoch in any replicated record, and whether that record names this host. */
   readonly agreed: { readonly epoch: Epoch; readonly here: boolean } | undefined
   readonly deleting: boolean
+  /** They outlive it, so its disks stay until they are stored (node/volumes/keeper.ts). */
+  readonly hasVolumes?: boolean
   /** A move controls the guest: from its stop until the VM is offered, or the move is cancelled. */
   readonly moving: boolean
   /** What is to become of a machine that holds a guest's memory: its move is undecided, it runs here, or it is of no use. */
@@ -92,7 +94,18 @@ const RULES: readonly Rule[] = [
   { when: (w, a) => isUnderOlderGrant(w, a) && !w.moving, does: 'kill', why: 'it runs under an older grant' },
   { when: (w) => w.held === 'void', does: 'kill', why: 'its memory is older than its grant' },
 
+  {
+    when: (w, a) => w.deleting && w.hasVolumes === true && a.machine?.state === 'running' && !w.kill,
+    does: 'power-off',
+    why: 'it is being deleted',
+  },
   { when: (w, a) => w.deleting && isAlive(a), does: 'kill', why: 'it is being deleted' },
+  {
+    when: (w) => w.deleting && w.hasVolumes === true && isPlacedElsewhere(w),
+    does: 'archive-and-release',
+    why: lacksRight,
+  },
+  { when: (w) => w.deleting && w.hasVolumes === true, does: 'none', why: 'its volumes are being stored' },
   { when: (w) => w.deleting, does: 'remove', why: 'it is being deleted' },
   { when: (w) => w.moving, does: 'none', why: 'it is being moved' },
 

@@ -278,7 +278,7 @@ export class Vms {
     const isLeaving =
       this.#deps.isHandedOver(vm) || promisedTo(local) !== undefined || machine?.state === 'held'
     const { kind, why } = this.#plan(local)
-    const planned = kind === 'none' || local.failure !== undefined ? undefined : why
+    const planned = !local.isRead && (kind === 'none' || local.failure !== undefined) ? undefined : why
     const busy = this.#deps.blocked() ?? this.#busyWith(local) ?? (isLeaving ? 'its move' : planned)
     if (busy !== undefined) return done(failed({ code: 'BUSY', vm: grant?.name ?? vm, by: busy }))
     local.isRead = machine === undefined

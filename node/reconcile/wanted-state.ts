@@ -18,6 +18,7 @@ import type { Wanted } from './plan.ts'
 import { isSameRecord, newGrant } from '../vm/record.ts'
 import type { VmMarks } from '../vm/vm-marks.ts'
 import type { Origin } from '../../protocols/points.ts'
+import { volumesOf } from '../state/volumes.ts'
 
 /** With an `id` it is made once. Without `keepMs` it stays. */
 export type SnapshotTerms = { readonly description: string; readonly id?: string; readonly keepMs?: number }
@@ -122,6 +123,7 @@ export function wantedOf(local: LocalVm, deps: Dependencies, nowMs: number): Wan
     promised: local.promise?.epoch,
     agreed,
     deleting: local.grant?.deleting ?? false,
+    hasVolumes: local.grant !== undefined && volumesOf(local.grant).length > 0,
     moving: deps.isMoving(local.vm),
     held: heldFor(local, deps, agreed),
     whyUnconfirmed: deps.whyUnconfirmed(local.vm),

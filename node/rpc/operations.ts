@@ -38,6 +38,7 @@ import { PROJECT_OPERATIONS } from './operations/projects.ts'
 import { FLEET_SITE_OPERATIONS } from './operations/fleet-sites.ts'
 import { SECRET_OPERATIONS } from './operations/secrets.ts'
 import { QUEUE_OPERATIONS } from './operations/queue.ts'
+import { VOLUME_OPERATIONS } from './operations/volumes.ts'
 
 export type { Operation }
 
@@ -47,6 +48,7 @@ const rows = {
   ...OPERATORS,
   ...SIGNERS,
   ...PROJECT_OPERATIONS,
+  ...VOLUME_OPERATIONS,
   ...VMS,
   ...VM_POWER,
   ...VM_MACHINE,

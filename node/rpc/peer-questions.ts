@@ -34,6 +34,7 @@ import { PROJECT_QUESTIONS } from './operations/projects.ts'
 import { FLEET_SITE_QUESTIONS } from './operations/fleet-sites.ts'
 import { SECRET_QUESTIONS } from './operations/secrets.ts'
 import { QUEUE_QUESTIONS } from './operations/queue.ts'
+import { VOLUME_QUESTIONS } from './operations/volumes.ts'
 
 const forwardedDigests = z.object({
   digests: z
@@ -81,6 +82,7 @@ export const foundImage = z.object({
 export const PEER_QUESTIONS = {
   ...POINT_QUESTIONS,
   ...PROJECT_QUESTIONS,
+  ...VOLUME_QUESTIONS,
   ...REPLICA_QUESTIONS,
   ...SECRET_QUESTIONS,
   ...QUEUE_QUESTIONS,
@@ -335,7 +337,11 @@ export const PEER_QUESTIONS = {
     answer: z.object({ votes: z.array(z.string()), sole: z.array(z.string()).optional() }),
     askers: 'mesh',
   },
-  'peer.lives': { params: peer, answer: z.object({ vms: z.array(z.string()) }), askers: 'mesh' },
+  'peer.lives': {
+    params: peer,
+    answer: z.object({ vms: z.array(z.string()), volumes: z.array(z.string()).optional() }),
+    askers: 'mesh',
+  },
 } as const satisfies Record<string, PeerQuestion>
 
 /** The answer of another peer, if it is one to that question. That to an operation passes as it is. */

@@ -699,6 +699,7 @@ export const removalView = z.object({
   peer: z.string(),
   peerId: z.string(),
   orphans: z.array(z.string()).describe('VMs that stay on it, or are moving to it'),
+  volumes: z.array(z.string()).optional().describe('free volumes whose data stays on it'),
   leaderless: z
     .array(z.string())
     .describe('groups that lose their quorum, until they are recovered on another peer'),

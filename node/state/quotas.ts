@@ -1,13 +1,15 @@
 /**
  * Whether a project may grow at a site, as the site's state machine checks it. Frozen like capacity.ts.
  *
- * A quota counts the sizes in specs, of stopped VMs too, so a start is never refused. Nor is a failover or a recovery: the VM exists.
+ * A quota counts the sizes in specs, of stopped VMs and free volumes too, so a start is never refused. Nor is a failover or a recovery: the VM exists.
  */
 import type { Failure } from '../../protocols/errors.ts'
 import { FLEETS } from '../../protocols/features.ts'
 import { projectNamed, projectOf, RESOURCES, type Resources } from './projects.ts'
 import type { SiteState } from './site.ts'
 import { agreedSpec } from './vm-spec.ts'
+import { freeVolumes, volumeIn, volumesOf } from './volumes.ts'
+import type { VolumeRecord } from './volume-record.ts'
 
 type Sized = {
   readonly spec: string
@@ -16,7 +18,7 @@ type Sized = {
   /** Of a VM that is on its way here, in place of `disks`. */
   readonly diskMiB?: number | undefined
 }
-type Site = Pick<SiteState, 'projects' | 'vms'> & {
+type Site = Pick<SiteState, 'projects' | 'vms' | 'volumes'> & {
   readonly reservations: Record<string, Sized & { readonly lapsed?: boolean }>
 }
 
@@ -33,6 +35,10 @@ export function overQuota(
   const members = membersOf(state, project)
   const [had, wants] = [totalOf([members.get(next.id) ?? []].flat()), sizeOf(next)]
   const total = totalOf([...members.values()])
+  for (const { name, sizeMiB } of freeVolumesOf(state, project)) {
+    total.diskMiB += sizeMiB
+    if (volumeIn(next, name)) had.diskMiB += sizeMiB
+  }
   for (const resource of RESOURCES) {
     const [more, used] = [wants[resource] - had[resource], total[resource]]
     if (more <= 0) continue
@@ -52,6 +58,9 @@ export function membersOf({ reservations, vms }: Site, project: string): Map<str
   )
 }
 
+export const freeVolumesOf = (state: Site, project: string): VolumeRecord[] =>
+  freeVolumes(state).filter((each) => each.project === project)
+
 export function totalOf(vms: readonly Sized[]): Resources {
   const total = { cpus: 0, memoryMiB: 0, diskMiB: 0 }
   for (const size of vms.map(sizeOf)) for (const resource of RESOURCES) total[resource] += size[resource]
@@ -64,11 +73,12 @@ type Disk = { sizeMiB?: number; slot?: unknown; source?: { bytes?: unknown } | n
 /** A disk without a size is as large as its image. */
 export function sizeOf(vm: Sized): Resources {
   const { cpus, disks, memoryMiB } = agreedSpec(vm)
+  const leavingMiB = volumesOf(vm).reduce((sum, { isRemoved, sizeMiB }) => sum + (isRemoved ? sizeMiB : 0), 0)
   const diskMiB = disks.reduce((sum, { sizeMiB, slot, source }: Disk, index) => {
     const bytes = source?.bytes ?? vm.disks?.[typeof slot === 'number' ? slot : index]?.bytes
     return sum + (sizeMiB ?? (typeof bytes === 'number' && bytes > 0 ? Math.ceil(bytes / 1024 ** 2) : 0))
   }, 0)
-  return { cpus, memoryMiB, diskMiB: Math.max(diskMiB, vm.diskMiB ?? 0) }
+  return { cpus, memoryMiB, diskMiB: Math.max(diskMiB + leavingMiB, vm.diskMiB ?? 0) }
 }
 
 /** What a reservation needs besides the spec. A log without projects may have older peers, which would refuse the field. */

@@ -19,26 +19,32 @@ import { SLEEP_COMMANDS } from './site-commands/sleep.ts'
 import { ADDRESS_COMMANDS } from './site-commands/addresses.ts'
 import { PROJECT_COPY } from './site-commands/projects.ts'
 import { FLEET_ENTRIES } from './site-commands/fleets.ts'
+import { bringingVolumes, VOLUME_COMMANDS } from './site-commands/volumes.ts'
 
 const rows = {
   ...HOSTS,
   ...IMAGES,
   ...VMS,
-  'vm-create': queueable(VMS['vm-create']),
+  'vm-create': queueable(bringingVolumes(VMS['vm-create'], 'point')),
   'vm-want': queueable(VMS['vm-want']),
   'vm-spec': queueable(VMS['vm-spec']),
   'vm-delete': queueable(VMS['vm-delete']),
   ...QUEUE_VERDICTS,
   ...MOVES,
   ...ARRIVALS,
+  'vm-adopt': bringingVolumes(ARRIVALS['vm-adopt'], 'host'),
+  'present-grant': bringingVolumes(ARRIVALS['present-grant'], 'host'),
   ...PAIR_COMMANDS,
   ...PLAN_COMMANDS,
   ...POINT_COMMANDS,
+  'vm-restore': bringingVolumes(POINT_COMMANDS['vm-restore'], 'point'),
+  'vm-failover': bringingVolumes(POINT_COMMANDS['vm-failover'], 'point'),
   ...PROJECT_COPY,
   ...SLEEP_COMMANDS,
   ...POLICY_COMMANDS,
   ...ADDRESS_COMMANDS,
   ...FLEET_ENTRIES,
+  ...VOLUME_COMMANDS,
 }
 
 export type SiteCommand = CommandOf<typeof rows>

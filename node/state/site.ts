@@ -30,6 +30,7 @@ import {
   SITE_VMS_MAX,
   STATE_BYTES_MAX,
   TOMBSTONES_MAX,
+  VOLUME_RECORDS_MAX,
 } from '../../protocols/limits.ts'
 import {
   boolean,
@@ -60,6 +61,7 @@ import { sleepRecord } from './sleep.ts'
 import { pool } from './networks.ts'
 import { projects } from './projects.ts'
 import { siteFleets } from './site-fleets.ts'
+import { volumeRecord } from './volume-record.ts'
 
 /** A time by the group's agreed clock (protocols/raft/envelope.ts). */
 export const agreedMs = integer(0, 2 ** 52)
@@ -195,6 +197,7 @@ const stateShape = record({
   projects: since(FLEETS, optional(projects)),
   pool: since(NETWORKS, optional(pool)),
   fleets: since(FLEETS, optional(siteFleets)),
+  volumes: since(RUNTIMES, optional(list(volumeRecord, VOLUME_RECORDS_MAX))),
 })
 
 export type SiteVm = Of<typeof vmShape>

@@ -6,7 +6,7 @@
  *   the file has it                        drift      the VM's value stays
  *   neither has it                         conflict   the VM's value stays, and so does the record
  */
-import { slotted } from './disk-slots.ts'
+import { slotted, type SlottedDisk, type SpecDisk } from './disk-slots.ts'
 import { digestOf } from './spec-digest.ts'
 import { type NewSpec, unplaced, type VmSpec } from './spec.ts'
 
@@ -65,22 +65,36 @@ export function compareSpecs(
   return { keys, applied }
 }
 
+/** What a file has for each disk of the VM: for a volume by its name, for others by their order. */
+function paired(live: VmSpec, { disks }: NewSpec): (readonly [SlottedDisk, SpecDisk | undefined])[] {
+  const plain = disks.filter(({ volume }) => volume === undefined)
+  return slotted(live).map((own) => [
+    own,
+    own.volume === undefined ? plain.shift() : disks.find(({ volume }) => volume === own.volume),
+  ])
+}
+
 /** A disk may have the size of its image written out, and an image of another site has lost the site in its name. */
-const hasDisks = (live: VmSpec, { disks }: NewSpec): boolean =>
-  disks.length === live.disks.length &&
-  slotted(live).every(({ bus, image, media = 'disk', sizeMiB, slot }, at) => {
-    const disk = { bus, sizeMiB, slot, media: 'disk', ...disks[at] }
+const hasDisks = (live: VmSpec, file: NewSpec): boolean =>
+  file.disks.length === live.disks.length &&
+  paired(live, file).every(([own, written]) => {
+    const { bus, image, media = 'disk', mount, readOnly = false, sizeMiB = 0, slot, volume } = own
+    const disk = { bus, sizeMiB, slot, media: 'disk', readOnly: false, ...written }
+    if (!written || disk.bus !== bus || disk.mount !== mount || disk.readOnly !== readOnly) return false
+    // It may have existed, with other content and a larger size.
+    if (volume !== undefined) return (disk.sizeMiB ?? 0) <= sizeMiB
     return (
       disk.sizeMiB === sizeMiB &&
       disk.slot === slot &&
-      disk.bus === bus &&
       disk.media === media &&
       disk.image?.split('/').at(-1) === image?.split('/').at(-1)
     )
   })
 
 /** Whether `vm set` would remove a disk (changed-disks.ts). */
-export const leavesOutDisk = (live: VmSpec, { disks }: NewSpec): boolean =>
-  disks.every(({ slot }) => slot === undefined)
-    ? disks.length < live.disks.length
-    : slotted(live).some(({ slot }) => disks.every((disk) => disk.slot !== slot))
+export const leavesOutDisk = (live: VmSpec, file: NewSpec): boolean =>
+  paired(live, file).some(([own, written]) =>
+    own.volume !== undefined || file.disks.every(({ slot }) => slot === undefined)
+      ? written === undefined
+      : file.disks.every(({ slot }) => slot !== own.slot),
+  )

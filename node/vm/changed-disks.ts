@@ -2,9 +2,9 @@
  * Turns the list of disks that an operator has written for an existing VM into that of its next spec (disk-slots.ts). Pure.
  *
  * A disk with a slot is the VM's disk in that slot, and one without is new. A list that names no slot goes by position, and may not be
- * shorter than the VM's: it would not tell which disk is to go.
+ * shorter than the VM's: it would not tell which disk is to go. A volume goes by its name, wherever it stands.
  */
-import type { DiskImage, DiskState } from '../../protocols/disk-state.ts'
+import type { DiskState } from '../../protocols/disk-state.ts'
 import { GodwitError } from '../../protocols/errors.ts'
 import { DISKS_MAX } from '../../protocols/limits.ts'
 import {
@@ -19,8 +19,9 @@ import {
 } from './disk-slots.ts'
 import type { VmSpec } from './spec.ts'
 import { IMAGE_SLOT, isContainer } from './runtimes.ts'
+import { attached, type VolumeFacts } from './volume-disks.ts'
 
-export type DiskFacts = {
+export type DiskFacts = VolumeFacts & {
   /** The spec as `vm show` has it, in which renamed images have their new names. */
   readonly shown: VmSpec
   /** The state in the VM's record. */
@@ -29,8 +30,6 @@ export type DiskFacts = {
   readonly present: DiskState | undefined
   /** Without it a container that keeps the name of its image keeps its version. */
   readonly newestImage?: boolean | undefined
-  /** @throws GodwitError NOT_FOUND */
-  readonly image: (name: string) => DiskImage
 }
 
 /** @param after With the disks as they were written. @throws GodwitError USAGE; NOT_FOUND for an image */
@@ -38,15 +37,16 @@ export function changeDisks(before: VmSpec, after: VmSpec, facts: DiskFacts): Vm
   const own = slotted(before)
   const former = slotted({ disks: before.removedDisks ?? [] })
   const isByPosition = after.disks.every(({ slot }) => slot === undefined)
-  if (isByPosition && after.disks.length < own.length)
+  const places = own.filter(isPlain).map(({ slot }) => slot)
+  if (isByPosition && after.disks.filter(isPlain).length < places.length)
     refuse('say which disks stay by their `slot`, or use --remove-disk')
   const free = freeSlots(own, former, facts)
-  const disks = after.disks.map((disk, index) => {
-    const slot = isByPosition ? own[index]?.slot : disk.slot
+  const disks = after.disks.map((disk) => {
+    const slot = isPlain(disk) ? (isByPosition ? places.shift() : disk.slot) : slotOfVolume(own, disk)
     if (slot === undefined) return added(disk, free.shift(), facts)
     const old = diskIn(before, slot) ?? refuse(`${before.name} has no disk ${slot}: a new disk names no slot`)
     if (isContainer(before) && slot === IMAGE_SLOT) return withImage(old, disk, facts)
-    return { ...kept(old, disk, facts), ...(disk.bus && { bus: disk.bus }) }
+    return { ...withUse(kept(old, disk, facts), disk, facts), ...(disk.bus && { bus: disk.bus }) }
   })
   const isGone = ({ slot }: SlottedDisk): boolean => disks.every((disk) => disk.slot !== slot)
   const removedDisks = [...former, ...own].filter(isGone)
@@ -57,18 +57,25 @@ export function changeDisks(before: VmSpec, after: VmSpec, facts: DiskFacts): Vm
   return { ...rest, disks: hasSlots ? disks : plainly(disks) }
 }
 
+const isPlain = ({ volume }: SpecDisk): boolean => volume === undefined
+
+/** In the slot of an ordinary disk it makes a volume of that. In the slot of another volume it is new, and that one leaves. */
+const slotOfVolume = (own: readonly SlottedDisk[], { slot, volume }: SpecDisk): number | undefined =>
+  (own.find((old) => old.volume === volume) ?? own.find((old) => isPlain(old) && old.slot === slot))?.slot
+
 /** The lowest first. One that a removed disk had is free once the host has let that disk go. */
 function freeSlots(own: SlottedDisk[], former: SlottedDisk[], { present, recorded }: DiskFacts): number[] {
   const used = Math.max(slotCount([...own, ...former]), recorded.length)
   return Array.from({ length: DISKS_MAX }, (_, slot) => slot).filter(
     (slot) =>
       own.every((disk) => disk.slot !== slot) &&
+      former.every((disk) => disk.slot !== slot || isPlain(disk)) &&
       (present === undefined ? slot >= used : isGap(present[slot])),
   )
 }
 
 function added(
-  { source: _source, ...disk }: SpecDisk,
+  { source: _source, ...written }: SpecDisk,
   slot: number | undefined,
   facts: DiskFacts,
 ): SlottedDisk {
@@ -76,6 +83,7 @@ function added(
     return refuse(
       `all ${DISKS_MAX} slots for disks are taken; that of a removed disk is free after the next start`,
     )
+  const disk = attached(written, facts)
   if (disk.image === undefined) return { ...disk, slot }
   const source = facts.image(disk.image)
   if (disk.media === 'cdrom') return { ...disk, slot, source }
@@ -102,7 +110,8 @@ function kept(old: SlottedDisk, disk: SpecDisk, facts: DiskFacts): SlottedDisk {
   const { slot } = old
   const instead = 'remove it and add another'
   if ((disk.media ?? 'disk') !== (old.media ?? 'disk')) refuse(`disk ${slot} keeps its media: ${instead}`)
-  const isSameImage = disk.image === old.image || disk.image === diskIn(facts.shown, slot)?.image
+  const isSameImage =
+    !isPlain(old) || disk.image === old.image || disk.image === diskIn(facts.shown, slot)?.image
   if (old.media === 'cdrom') return isSameImage ? old : added(disk, slot, facts)
   if (!isSameImage) refuse(`disk ${slot} keeps its data, so it cannot get another image: ${instead}`)
   const { sizeMiB = old.sizeMiB } = disk
@@ -113,6 +122,18 @@ function kept(old: SlottedDisk, disk: SpecDisk, facts: DiskFacts): SlottedDisk {
       `disk ${slot} has ${Math.ceil(bytes / MIB)} MiB and cannot shrink to ${sizeMiB} MiB: that would cut off the end of its file systems`,
     )
   return { ...old, sizeMiB }
+}
+
+/** Its mount as it is written now, and the name that makes it a volume. */
+function withUse(old: SlottedDisk, { mount, readOnly, volume }: SpecDisk, facts: DiskFacts): SlottedDisk {
+  const { mount: _mount, readOnly: _readOnly, ...rest } = old
+  const disk = { ...rest, ...(mount && { mount }), ...(readOnly && { readOnly }) }
+  if (volume === old.volume) return disk
+  if (volume === undefined) return refuse(`disk ${old.slot} stays volume ${old.volume}`)
+  if (facts.volume(volume)) refuse(`disk ${old.slot} cannot become volume ${volume}, which exists`)
+  // It was a volume before, and is made: its source would pass for that of a free one.
+  if (disk.image === undefined) delete disk.source
+  return { ...disk, volume, sizeMiB: disk.sizeMiB ?? Math.ceil(sizeOf(old, facts) / MIB) }
 }
 
 /** A size that only waits for the next start can be taken back, if the host tells what the disk has. */

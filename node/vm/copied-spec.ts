@@ -1,11 +1,13 @@
 /** The spec of a VM that is made from a point of another one, and may run beside it. */
 import type { VmSpec } from './spec.ts'
 import { whyUnreachable } from './health.ts'
+import { withOwnVolumes } from './volume-disks.ts'
 
 /**
  * A copy loses what only one VM can have: its UUID, MAC and IP addresses, forwarded ports, and the meta data with its instance id. So cloud-init sets
  * it up as a new machine. It carries no service, whose clients would get its old data.
  * An isolated one is there to be looked at: without cards and without cloud-init, which could change its data.
+ * The volumes of a copy have its name appended. An isolated one has ordinary disks instead, and leaves nothing behind.
  */
 export function copiedSpec(
   { cloudInit, health, protect, ...spec }: VmSpec,
@@ -13,6 +15,8 @@ export function copiedSpec(
   isIsolated: boolean,
 ): VmSpec {
   delete spec.services
+  spec.disks = withOwnVolumes(spec.disks, isIsolated ? undefined : name)
+  if (spec.removedDisks) spec.removedDisks = withOwnVolumes(spec.removedDisks, undefined)
   delete spec.uuid
   if (isIsolated) {
     // It serves nobody, so it is no member of a group. Its data may be only where those of the VM may be.

@@ -3,7 +3,7 @@
  *
  * A crafted file system can take over the kernel that mounts it. So the site marks a disk as `mountable` when it enters the spec of a
  * container on the host's kernel, if it is blank or an image that a peer has converted. Moves and recovery points carry the spec, and
- * with it the marks.
+ * with it the marks. A free volume keeps the mark of the disk that it was.
  *
  * Invariant: a disk loses its mark before a guest with a kernel of its own can write to it, and never gets it back.
  */
@@ -11,10 +11,12 @@ import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
 import { diskIn, type SlottedDisk, slotted } from './disk-slots.ts'
 import { IMAGE_SLOT, isContainer, sharesKernel } from './runtimes.ts'
 import type { NewSpec } from './spec.ts'
+import type { VolumeFacts } from './volume-disks.ts'
 
 export type Origins = {
   /** Of a VM that exists. */
   readonly before?: NewSpec
+  readonly volume?: VolumeFacts['volume']
   /** What the converter has noted in the catalog; undefined for the image of a disk. */
   containerIn(image: string): { readonly arch: string } | undefined
 }
@@ -34,20 +36,24 @@ export function withMarks<S extends NewSpec>(spec: S, origins: Origins): Outcome
   const disks = spec.disks.map(({ mountable: _mark, ...disk }) =>
     sharesKernel(spec) ? { ...disk, mountable: true as const } : disk,
   )
-  return ok({ ...spec, disks })
+  // A restore can attach a removed disk again.
+  const removedDisks = sharesKernel(spec)
+    ? undefined
+    : spec.removedDisks?.map(({ mountable: _mark, ...disk }) => disk)
+  return ok({ ...spec, disks, ...(removedDisks && { removedDisks }) })
 }
 
 /** The same disk in the spec of before. */
-function earlier({ image, slot, source, volume }: SlottedDisk, { before }: Origins): SlottedDisk | undefined {
+function earlier({ image, slot, source }: SlottedDisk, { before }: Origins): SlottedDisk | undefined {
   const old = before && diskIn(before, slot)
-  return old?.image === image && old?.source?.image === source?.image && old?.volume === volume
-    ? old
-    : undefined
+  return old?.image === image && old?.source?.image === source?.image ? old : undefined
 }
 
 function isOwn(disk: SlottedDisk, origins: Origins): boolean {
   const old = earlier(disk, origins)
   if (old !== undefined) return old.mountable === true
+  const free = disk.volume === undefined ? undefined : origins.volume?.(disk.volume)
+  if (free !== undefined) return free.isMountable
   return disk.slot === IMAGE_SLOT || disk.image === undefined
 }
 

@@ -140,6 +140,7 @@ type Refuse = (path: (string | number)[], message: string) => void
 
 /** Checks of a disk that involve more than one key. */
 export function checkDisk({ image, sizeMiB, media, volume }: z.infer<typeof disk>, refuse: Refuse): void {
+  if (media === 'cdrom' && volume !== undefined) refuse(['volume'], 'a cdrom is no volume')
   if (media === 'cdrom' && image === undefined) refuse(['image'], 'a cdrom needs an image')
   if (media === 'cdrom' && sizeMiB !== undefined) refuse(['sizeMiB'], 'a cdrom is as large as its image')
   if (image === undefined && sizeMiB === undefined && volume === undefined)

@@ -17,7 +17,10 @@ const KEYS: readonly (readonly [level: number, isUsed: (spec: NewSpec) => boolea
   [FLEETS, ({ project }) => project !== undefined],
   [FLEETS, ({ applied }) => applied !== undefined],
   [RUNTIMES, ({ arch, runtime }) => (arch ?? runtime) !== undefined],
-  [RUNTIMES, ({ disks }) => disks.some(({ volume }) => volume !== undefined)],
+  [
+    RUNTIMES,
+    ({ disks, removedDisks = [] }) => [...disks, ...removedDisks].some(({ volume }) => volume !== undefined),
+  ],
   [RUNTIMES, (spec) => hardwareKeys(spec).length > 0],
   [PLACEMENT, ({ placement }) => placement !== undefined],
   [

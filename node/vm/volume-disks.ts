@@ -1,8 +1,52 @@
-/** The disks of a spec that are volumes. Pure. */
-import type { SpecDisk } from './disk-slots.ts'
+/** The disks of a spec that are volumes (node/state/volumes.ts). Pure. */
+import type { DiskImage } from '../../protocols/disk-state.ts'
+import { NAME_LENGTH_MAX } from '../../protocols/limits.ts'
+import { MIB, slotted, type SlottedDisk, type SpecDisk } from './disk-slots.ts'
+import { digestOf } from './spec-digest.ts'
+import type { VmSpec } from './spec.ts'
 
 /** Placement counts all of it, and a volume can grow but not shrink. */
-const DEFAULT_VOLUME_MIB = 1_024
+export const DEFAULT_VOLUME_MIB = 1_024
 
-export const withVolumeSize = (disk: SpecDisk): SpecDisk =>
-  disk.volume === undefined || disk.image !== undefined ? disk : { sizeMiB: DEFAULT_VOLUME_MIB, ...disk }
+export type FreeVolume = {
+  readonly sizeMiB: number
+  readonly isMountable: boolean
+  readonly content?: DiskImage | undefined
+}
+
+export type VolumeFacts = {
+  readonly volume: (name: string) => FreeVolume | undefined
+  /** @throws GodwitError NOT_FOUND */
+  readonly image: (name: string) => DiskImage
+}
+
+/** A disk that is new to its VM. A volume that exists brings its data, and at least its size: `image` only says how a new one starts. */
+export function attached<D extends SpecDisk>(disk: D, facts: VolumeFacts): D {
+  if (disk.volume === undefined) return disk
+  const free = facts.volume(disk.volume)
+  if (free === undefined) {
+    const usual =
+      disk.image === undefined ? DEFAULT_VOLUME_MIB : Math.ceil(facts.image(disk.image).bytes / MIB)
+    return { ...disk, sizeMiB: disk.sizeMiB ?? usual }
+  }
+  const { image: _image, source: _source, ...rest } = disk
+  const sizeMiB = Math.max(disk.sizeMiB ?? 0, free.sizeMiB)
+  return { ...rest, sizeMiB, ...(free.content && { source: free.content }) } as D
+}
+
+/** Also one that is detached, and not yet stored. */
+export const volumeDisk = ({ disks, removedDisks = [] }: VmSpec, name: string): SlottedDisk | undefined =>
+  [...slotted({ disks }), ...slotted({ disks: removedDisks })].find(({ volume }) => volume === name)
+
+/** For another VM of the same site. Without a suffix they become ordinary disks. */
+export const withOwnVolumes = <D extends SpecDisk>(disks: readonly D[], suffix: string | undefined): D[] =>
+  disks.map((disk) => {
+    const { volume, ...rest } = disk
+    if (volume === undefined || suffix === undefined) return rest as D
+    const name = `${volume}-${suffix}`
+    const isLong = name.length > NAME_LENGTH_MAX
+    return {
+      ...disk,
+      volume: isLong ? name.slice(0, NAME_LENGTH_MAX - 8) + digestOf([name]).slice(0, 8) : name,
+    }
+  })

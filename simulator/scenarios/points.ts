@@ -81,25 +81,26 @@ const COMMANDS: readonly Command[] = [
 ]
 
 /** @returns What repairs it. */
-const FAULTS: Readonly<Record<string, (cluster: Cluster, host: SimHost, dice: Random) => () => void>> = {
-  'peer killed'(_, host) {
-    host.kill()
-    return () => host.start()
-  },
-  'host without power'(_, host) {
-    host.cutPower()
-    return () => host.start()
-  },
-  'site cut off'({ network }, { terms }) {
-    network.cutSite(terms.site)
-    return () => network.heal(terms.site)
-  },
-  'clock jumped'(_, { peer }, dice) {
-    const ms = dice.pick(JUMPS_MS)
-    peer?.life.jump(ms)
-    return () => peer?.life.jump(-ms)
-  },
-}
+export const FAULTS: Readonly<Record<string, (cluster: Cluster, host: SimHost, dice: Random) => () => void>> =
+  {
+    'peer killed'(_, host) {
+      host.kill()
+      return () => host.start()
+    },
+    'host without power'(_, host) {
+      host.cutPower()
+      return () => host.start()
+    },
+    'site cut off'({ network }, { terms }) {
+      network.cutSite(terms.site)
+      return () => network.heal(terms.site)
+    },
+    'clock jumped'(_, { peer }, dice) {
+      const ms = dice.pick(JUMPS_MS)
+      peer?.life.jump(ms)
+      return () => peer?.life.jump(-ms)
+    },
+  }
 
 export const points: Scenario = {
   name: 'points',

@@ -53,7 +53,9 @@ export const ABILITIES = {
 }
 
 /** Forms a mesh, and runs the world until `play` has ended. @throws Violation */
-export async function simulated<T>(play: (stage: Stage) => Promise<T>): Promise<T> {
+export async function simulated<T>(
+  play: (stage: Stage & { readonly cluster: Cluster }) => Promise<T>,
+): Promise<T> {
   const stage = new SimStage()
   const run = { isOver: false }
   const played = stage

@@ -34,6 +34,7 @@ export const TRAITS: Readonly<Record<string, Trait>> = {
   UEFI: { slots: ['firmware'], spec: () => ({ firmware: 'uefi', memoryMiB: 128 }) },
   'a CD': { spec: () => ({ disks: [{ image: 'disc', media: 'cdrom' }] }) },
   'several disks': { spec: () => ({ disks: [{ image: 'data' }, { sizeMiB: 2 }] }) },
+  'a volume': { spec: (n) => ({ disks: [{ image: 'data', volume: `v${n}` }] }) },
   'two CPUs and a watchdog': { spec: () => ({ cpus: 2, watchdog: true }) },
   'user data': { spec: (n) => ({ cloudInit: { userData: `#cloud-config\npassword: wörd-${n}\n` } }) },
   'rules of placement': {

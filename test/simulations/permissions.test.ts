@@ -91,6 +91,8 @@ const FROM_ANYWHERE: Questions = {
   'network.entrance': [{ network: ULID }, 'NOT_FOUND'],
   'network.probe-source': [PROBE, 'NOT_FOUND'],
   'network.probe-target': [PROBE, 'NOT_FOUND'],
+  'volume.page': [{ after: '' }, 'ok'],
+  'volume.use': [{ names: [] }, 'FORBIDDEN'],
   'project.here': [{ name: 'retail' }, 'ok'],
   'usage.read': [{ sinceMs: 0, untilMs: 1 }, 'ok'],
   'network.users': [{ name: 'shop' }, 'ok'],

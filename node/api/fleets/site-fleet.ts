@@ -8,7 +8,7 @@ import { SOURCES_MAX } from '../../../protocols/limits.ts'
 import { type Done, failed, ok } from '../../../protocols/outcome.ts'
 import { backoffMs, Tasks } from '../../base/tasks.ts'
 import { wallTimeIn } from '../../config/wall-time.ts'
-import { nameOf, placedIn, type Target, targetOf } from '../../fleets/members.ts'
+import { disksOf, nameOf, placedIn, type Target, targetOf } from '../../fleets/members.ts'
 import { type Facts, type Step, stepsOf } from '../../fleets/site-steps.ts'
 import { answering } from '../../rpc/call.ts'
 import {
@@ -226,7 +226,7 @@ export class FleetAtSite {
     }
     const { index, isSpare, vm } = step.member
     const params = {
-      spec: { ...target.spec, name: nameOf(fleet.name, index) },
+      spec: { ...target.spec, name: nameOf(fleet.name, index), disks: disksOf(target.spec, index) },
       start: !isSpare,
       dryRun: false,
     }

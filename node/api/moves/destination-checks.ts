@@ -33,6 +33,7 @@ import { withCurrentDrain } from '../sites/drained.ts'
 import { sleeperFor } from '../sleep/placement.ts'
 import type { Circumstances } from '../../placement/groups.ts'
 import { overQuota } from '../../state/quotas.ts'
+import { whyNotBrought } from '../../state/volumes.ts'
 
 /** Hosts in one answer. */
 const REASONS_MAX = 64
@@ -51,7 +52,8 @@ export const DESTINATION_CHECKS = {
         if (pinned !== undefined) return call.done(failed(pinned))
         const off = context.agreement.site.lacks(levelOfSpec(specOf(call.params)))
         if (off !== undefined) return call.done(failed(off))
-        const over = groupOverQuota(context.agreement.site, call.params)
+        const over =
+          whyNotBrought(state, vm, call.params) ?? groupOverQuota(context.agreement.site, call.params)
         if (over !== undefined) return call.done(failed(over))
         const why = whyNotHere(state, call.params)
         if (why !== undefined) return call.done(failed(refusedMove(name, { host: siteName, why })))

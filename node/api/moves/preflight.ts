@@ -29,6 +29,7 @@ import { connectedOf } from '../lookup.ts'
 import { followersOf } from '../placement/group-moves.ts'
 import type { ChoiceView } from '../../rpc/choice-view.ts'
 import { withDiskSize } from '../../state/quotas.ts'
+import { whyNotTakenAlong } from '../../state/volumes.ts'
 
 /** With the host's answer, once there is one. */
 export type Target = Partial<Answer<'move.check-host'>> & {
@@ -88,6 +89,8 @@ function checkHost(
   const { id, name, spec, running, epoch, disks, host: from } = vm
   const there = connectedOf(context, to.site)
   const isOwnSite = to.site === config.identity.site
+  const open = isOwnSite ? undefined : whyNotTakenAlong(context.agreement.site.state, vm)
+  if (open !== undefined) return answer(failed(open))
   const peer = isOwnSite ? config.identity.peer : (there.find((each) => each === to.host) ?? there[0])
   if (peer === undefined) {
     return answer(failed({ code: 'MOVE_REFUSED', vm: name, why: SITE_UNREACHABLE, next: 'godwit peer list' }))

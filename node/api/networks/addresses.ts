@@ -21,7 +21,13 @@ const ARRIVAL_MS = 1_000
 /** Another peer of the site may choose the same address at the same moment. */
 const ATTEMPTS_MAX = 5
 /** After these no log has the VM. After any other failure its addresses stay taken. */
-const REFUSALS: ReadonlySet<Failure['code']> = new Set(['NAME_TAKEN', 'NO_HOST', 'NOT_FOUND', 'BUSY'])
+const REFUSALS: ReadonlySet<Failure['code']> = new Set([
+  'NAME_TAKEN',
+  'NO_HOST',
+  'NOT_FOUND',
+  'BUSY',
+  'VOLUME_REFUSED',
+])
 
 /** The addresses that each peer is proposing. */
 const proposed = new WeakMap<object, Set<string>>()

@@ -20,6 +20,7 @@ import { showPeer } from '../show.ts'
 import { startMoves } from '../jobs/plans.ts'
 import type { Answer, Asked, Params } from '../../rpc/operations.ts'
 import type { PeerView, RemovalView } from '../../rpc/views.ts'
+import { refusal, volumesOn } from '../../state/volumes.ts'
 
 /** For new voters to catch up, maybe by a snapshot over a slow link, and to be voted in. */
 const HAND_OFF_MS = 60_000
@@ -39,8 +40,8 @@ export const DRAIN_AND_REMOVE = {
       if (target?.ok === false) return done(target)
       if (target?.value.host === peer.value.id)
         return done(failed({ code: 'USAGE', why: `--to ${moveTo}: the VMs are to leave ${peer.value.name}` }))
-      const holding = (vms: string[]): void =>
-        done(ok({ ...showPeer(context, peer.value.id), holds: vms.slice(0, NAMED_MAX) }))
+      const holding = (vms: string[], volumes: string[]): void =>
+        done(ok({ ...showPeer(context, peer.value.id), holds: vms.slice(0, NAMED_MAX), ...keeping(volumes) }))
       if (dryRun) return findVmsOf(context, peer.value, holding)
       drain(context, peer.value, !undo, (drained) => {
         if (!drained.ok || undo) return done(drained)
@@ -57,13 +58,17 @@ export const DRAIN_AND_REMOVE = {
     withCurrent(context, ['mesh'], () => {
       const peer = peerNamed(context, params.name)
       if (!peer.ok) return done(peer)
-      findVmsOf(context, peer.value, (vms) => remove(context, peer.value, vms, params, done))
+      findVmsOf(context, peer.value, (vms, volumes) =>
+        remove(context, peer.value, vms, volumes, params, done),
+      )
     })
   },
 
   /** Between peers: the VMs of a peer, which only its site knows. */
   'peer.lives'(context, { params: { name }, done }) {
-    withCurrent(context, ['site'], () => done(ok({ vms: vmsOn(context, name) })))
+    withCurrent(context, ['site'], () =>
+      done(ok({ vms: vmsOn(context, name), ...keeping(volumesOn(context.agreement.site.state, name)) })),
+    )
   },
 
   /** Between peers: the votes of a peer, which only its site knows. */
@@ -81,6 +86,9 @@ function moveVmsAway(context: Context, peer: PeerView, to: string, done: Done<An
     })
   })
 }
+
+const keeping = (volumes: readonly string[]): { volumes?: string[] } =>
+  volumes.length === 0 ? {} : { volumes: volumes.slice(0, NAMED_MAX) }
 
 const peerNamed = (context: Context, typed: string): Outcome<FoundPeer> =>
   findPeer(context, typed === 'self' ? context.config.identity.peer : typed)
@@ -112,19 +120,27 @@ const vmsMovingTo = ({ agreement }: Context, peer: PeerId): string[] =>
 
 /**
  * Names of all VMs on a peer or on their way to it: from the site's log if it is this site's, else from a peer of that site, else from the
- * site's last digest.
+ * site's last digest. `volumes`: the free ones that it keeps.
  */
-function findVmsOf(context: Context, peer: FoundPeer, answer: (vms: string[]) => void): void {
+function findVmsOf(
+  context: Context,
+  peer: FoundPeer,
+  answer: (vms: string[], volumes: string[]) => void,
+): void {
   const { config, observation } = context
-  const done = (vms: string[]): void =>
-    answer([...new Set([...vms, ...vmsMovingTo(context, peer.id)])].toSorted())
+  const done = (vms: string[], volumes: string[] = []): void =>
+    answer([...new Set([...vms, ...vmsMovingTo(context, peer.id)])].toSorted(), volumes)
   if (peer.siteId === config.identity.site)
-    return withCurrent(context, ['site'], () => done(vmsOn(context, peer.id)))
+    return withCurrent(context, ['site'], () =>
+      done(vmsOn(context, peer.id), volumesOn(context.agreement.site.state, peer.id)),
+    )
   const published = (): string[] =>
     (observation.digest(peer.siteId)?.digest.vms ?? [])
       .filter(({ host }) => host === peer.id)
       .map(({ name }) => name)
-  askSiteOf(context, peer, 'peer.lives', (outcome) => done(outcome.ok ? outcome.value.vms : published()))
+  askSiteOf(context, peer, 'peer.lives', (outcome) =>
+    outcome.ok ? done(outcome.value.vms, outcome.value.volumes) : done(published()),
+  )
 }
 
 /** Groups in which a peer votes, as far as connected peers know, without those in which no other peer could vote. */
@@ -205,6 +221,7 @@ function remove(
   context: Context,
   peer: FoundPeer,
   vms: readonly string[],
+  volumes: readonly string[],
   { force, dryRun }: Params<'peer.remove'>,
   done: Done<RemovalView>,
 ): void {
@@ -212,8 +229,17 @@ function remove(
   const inUse = (names: readonly string[]): Outcome<never> =>
     failed({ code: 'PEER_IN_USE', peer: uniqueNameOf(context, peer.id), vms: names.slice(0, NAMED_MAX) })
   if (vms.length > 0 && !force) return done(inUse(vms))
+  const kept = (volume: string): Outcome<never> =>
+    failed(refusal(volume, 'kept', uniqueNameOf(context, peer.id)))
+  if (volumes[0] !== undefined && !force) return done(kept(volumes[0]))
   const orphans = vms.slice(0, NAMED_MAX)
-  const view = { ...namingPeers(context, { peer: peer.id }), peerId: peer.id, orphans, leaderless: [] }
+  const view = {
+    ...namingPeers(context, { peer: peer.id }),
+    peerId: peer.id,
+    orphans,
+    leaderless: [],
+    ...keeping(volumes),
+  }
   if (force)
     return findGroups(context, peer, 'sole', (leaderless) => {
       if (dryRun) done(ok({ ...view, leaderless }))
@@ -228,7 +254,8 @@ function remove(
     drain(context, peer, true, (drained) => {
       if (!drained.ok) return done(drained)
       // From here on the peer gets no more VMs.
-      findVmsOf(context, peer, (left) => {
+      findVmsOf(context, peer, (left, [volume]) => {
+        if (volume !== undefined) return end(kept(volume))
         if (left.length === 0) return endAdmission(context, peer, { orphans: 0, idle: true }, view, end)
         end(inUse(left))
       })

@@ -11,7 +11,7 @@ import { ownedBy } from '../../state/mesh-commands/projects.ts'
 import { applyMesh, type MeshCommand } from '../../state/mesh-machine.ts'
 import type { MeshState } from '../../state/mesh.ts'
 import { type Project, projectNamed, projectsOf, RESOURCES } from '../../state/projects.ts'
-import { membersOf, totalOf } from '../../state/quotas.ts'
+import { freeVolumesOf, membersOf, totalOf } from '../../state/quotas.ts'
 import type { Context, Handlers } from '../context.ts'
 import { refuse } from '../forwarding.ts'
 import { withCurrent } from '../raft-handlers.ts'
@@ -54,7 +54,9 @@ export const PROJECT_HANDLERS = {
     const command = { kind: 'project-delete', name } as const
     ifAccepted(context, command, done, () =>
       withSites(context, showProject(agreement.mesh.state, name), false, (detail) => {
-        const users = detail.sites.slice(0, NAMED_MAX).map(({ site }) => `VMs at ${site}`)
+        const users = detail.sites
+          .slice(0, NAMED_MAX)
+          .map(({ site, vms }) => `${vms > 0 ? 'VMs' : 'volumes'} at ${site}`)
         const silent = force ? [] : detail.silent.slice(0, NAMED_MAX)
         if (users.length + silent.length > 0)
           return done(failed({ code: 'PROJECT_IN_USE', project: name, users, silent }))
@@ -75,7 +77,9 @@ export const PROJECT_HANDLERS = {
     }
     const answer = (): void => {
       const members = [...membersOf(agreement.site.state, name).values()]
-      done(ok({ vms: members.length, used: totalOf(members), quota: quota() }))
+      const used = totalOf(members)
+      for (const { sizeMiB } of freeVolumesOf(agreement.site.state, name)) used.diskMiB += sizeMiB
+      done(ok({ vms: members.length, used, quota: quota() }))
     }
     if (awaited === undefined) withCurrent(context, ['site'], answer)
     else until(ports.clock, COPY_MS, () => isDeepStrictEqual(quota(), awaited), answer)
@@ -127,7 +131,9 @@ function withSites(
   askEachSite(context, question, waits ? { timeoutMs: COPY_MS + 2_000 } : {}, (answers, silent) =>
     done({
       ...shown,
-      sites: answers.flatMap(({ answer, site }) => (answer.vms > 0 ? { site, ...answer } : [])),
+      sites: answers.flatMap(({ answer, site }) =>
+        answer.vms + answer.used.diskMiB > 0 ? { site, ...answer } : [],
+      ),
       silent,
       behind: answers.flatMap(({ answer, site }) => (isDeepStrictEqual(answer.quota, quota) ? [] : site)),
     }),

@@ -18,11 +18,13 @@ import {
   hasSite,
   hasVm,
   inTurn,
+  ownerOf,
   plain,
   type Request,
   without,
 } from './request.ts'
 import * as vm from './vm-checks.ts'
+import { findSite } from '../sites/ask-site.ts'
 
 type Rule = {
   /** For the docs. */
@@ -43,6 +45,7 @@ const rules =
 
 const anyone = rules('anything; a list shows only what is in it')
 const ofVm = rules("the VM's project and site")
+const ofVolume = rules("the volume's project and site")
 const ofProject = rules('the project of the network or fleet')
 const ofSiteFleet = rules("the fleet's project, and the site")
 const atAllSites = rules('the project of the network or fleet, at all sites')
@@ -77,6 +80,20 @@ const siteRule: Check<Params<'site.protect'>> = (request, pass) => {
 const adoption: Check<Params<'fleet.order'>> = (request, pass) =>
   inTurn(request, request.params.order === 'adopt' ? [mesh.allProjects] : [], pass)
 
+const newVolume = plain<Params<'volume.create'>>((request) => {
+  const { context, params } = request
+  demand(request, { project: ownerOf(params), site: findSite(context, params.site).name })
+})
+
+const volume: Check<Params<'volume.show'>> = (request, pass) => {
+  const { name, site } = request.params
+  const look = request.after(({ project, site }: Answer<'volume.show'>) => {
+    demand(request, { project, site })
+    pass()
+  })
+  request.context.rpc.callLocal('volume.show', { name, site }, look)
+}
+
 export const RULES: readonly Rule[] = [
   // `guest.connect` needs a ticket, and the request for that is checked.
   anyone(['operator.places', 'host.abilities', 'guest.connect'], []),
@@ -87,6 +104,10 @@ export const RULES: readonly Rule[] = [
   anyone(['site.list'], [], (request, all) => all.filter(({ name }) => hasSite(request, { site: name }))),
   anyone(['peer.list'], [], cut.those(hasSite)),
   anyone(['vm.list'], [], cut.those(hasVm)),
+  anyone(['volume.list'], [], (request, all) => ({
+    volumes: all.volumes.filter((each) => hasVm(request, each)),
+    silent: all.silent.filter((site) => hasSite(request, { site })),
+  })),
   anyone(['network.list'], [], cut.those(hasProject)),
   anyone(['fleet.list'], [], cut.those(hasProject)),
   anyone(['fleet.sites'], [], ({ context, rights }, all) =>
@@ -133,6 +154,9 @@ export const RULES: readonly Rule[] = [
   ofVm(['queue.add'], [queued]),
   ofVm(['job.show'], [], vm.ownJob),
   ofVm(['job.cancel'], [without('force'), vm.job]),
+
+  ofVolume(['volume.create'], [newVolume]),
+  ofVolume(['volume.show', 'volume.delete'], [volume]),
 
   ofProject(['network.rule.list'], [mesh.network]),
   ofSiteFleet(['fleet.site'], [mesh.fleet, mesh.site]),

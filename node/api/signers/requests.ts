@@ -44,6 +44,7 @@ export const HARMLESS: Readonly<Record<string, readonly RequestName[]>> = {
     'peer.lives',
     'capacity.read',
     'project.here',
+    'volume.page',
     'usage.read',
     'network.overlaps',
     'network.users',

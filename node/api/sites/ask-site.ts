@@ -25,7 +25,7 @@ const PEERS_ASKED = 2
 /** A dial over a slow link, and a read from the site's leader. */
 const ANSWER_MS = 4_000
 /** Most of them need a dial first. */
-const SITES_AT_ONCE = 32
+export const SITES_AT_ONCE = 32
 
 /** Without a name, this peer's site. @throws GodwitError NOT_FOUND */
 export const findSite = ({ agreement, config: { identity } }: Context, name = identity.siteName): Site =>

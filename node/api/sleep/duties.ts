@@ -10,6 +10,7 @@ import { connectedOf } from '../lookup.ts'
 import { votesOf } from '../raft-handlers.ts'
 import { siteOfGroup } from '../../state/mesh.ts'
 import { awakePeers } from './site-needs.ts'
+import { volumesOn } from '../../state/volumes.ts'
 
 type Duty = (context: Context, self: PeerId) => string | undefined
 
@@ -37,6 +38,7 @@ const DUTIES: readonly Duty[] = [
     any('it is still needed for', [
       ...new Set([...vmsNeeding(agreement.site.state, self), ...vms.grants().map(({ name }) => name)]),
     ]),
+  ({ agreement }, self) => any('no other host has taken over volume', volumesOn(agreement.site.state, self)),
   ({ jobs }) =>
     any(
       'it is busy with',

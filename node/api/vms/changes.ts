@@ -28,7 +28,7 @@ import { changeDisks, type DiskFacts } from '../../vm/changed-disks.ts'
 import { digestOf } from '../../vm/spec-digest.ts'
 import type { VmSpec } from '../../vm/spec.ts'
 import { whyNotAutomatic } from './automatic-failover.ts'
-import { imageNamed, originsIn } from './creation.ts'
+import { freeVolumeIn, imageNamed, originsIn } from './creation.ts'
 import { shownSpec } from './show.ts'
 import { checkNewRules } from '../placement/rule-checks.ts'
 import { completeAddresses, whyNoAddresses } from '../networks/addresses.ts'
@@ -37,6 +37,7 @@ import { whyLocked } from '../../fleets/orders.ts'
 import type { Ticket } from '../../state/queue.ts'
 import { withDevicesOf } from '../../vm/hardware.ts'
 import { withMarks } from '../../vm/mountable.ts'
+import { whyNotHeld } from '../../state/volumes.ts'
 
 /** VMs whose new spec is not committed yet. A second change would start from the old spec, and undo the first. */
 const changing = new WeakMap<Agreement, Set<VmId>>()
@@ -116,12 +117,12 @@ function learnDisks({ rpc }: Context, vm: SiteVm | undefined, done: (disks: Lear
 
 /** @throws GodwitError when the changes are refused. */
 function nextSpec(
-  { agreement }: Context,
+  context: Context,
   vm: SiteVm,
   { disks }: Learnt,
   params: CallOf<'vm.set'>['params'],
 ): VmSpec {
-  const { images } = agreement.site.state
+  const [{ images }, volume] = [context.agreement.site.state, freeVolumeIn(context)]
   const [before, shown] = [specOf(vm), shownSpec(images, vm)]
   if (params.ifDigest !== undefined && params.ifDigest !== digestOf(shown))
     refuse({
@@ -134,6 +135,7 @@ function nextSpec(
     shown,
     newestImage: params.newestImage,
     recorded: vm.disks,
+    volume,
     present: disks?.spec === vm.spec ? disks.state : undefined,
     image(name) {
       const { image, bytes } = imageNamed(images, name)
@@ -145,7 +147,7 @@ function nextSpec(
     Object.hasOwn(params.changes, 'disks') ? changeDisks(before, written, facts) : written,
   )
   // Read again, which gives its keys the order of a stored one.
-  const spec = specOf({ spec: writeSpec(must(withMarks(changed, { ...originsIn(images), before }))) })
+  const spec = specOf({ spec: writeSpec(must(withMarks(changed, { ...originsIn(images), before, volume }))) })
   if ((spec.machine ?? 1) === 1 && spec.disks.some(({ slot }) => slot !== undefined))
     refuse({
       code: 'USAGE',
@@ -231,6 +233,7 @@ export function siteRefuses(
   const place = { site: config.identity.site, host: vm.host, hosts: site.state.hosts }
   return (
     site.lacks(levelOfSpec(spec)) ??
+    whyNotHeld(site.state, vm.id, { spec: text }) ??
     overQuota(site.state, { ...vm, spec: text }, site.level) ??
     whyNoReplicas(mesh.state, place, spec.protect, before.protect) ??
     whyNotAutomatic(site.state, spec, before)

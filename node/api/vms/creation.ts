@@ -11,7 +11,7 @@ import type { Placement } from '../../placement/place.ts'
 import { choose, forgetChoice } from '../placement/choice.ts'
 import { refusesRules } from '../placement/rule-checks.ts'
 import { tiedAt } from '../../placement/groups.ts'
-import { homeOf } from '../../state/mesh.ts'
+import { homeOf, isRemoved } from '../../state/mesh.ts'
 import { whyNoReplicas } from '../../points/replica-targets.ts'
 import { levelOfSpec } from '../../vm/spec-levels.ts'
 import { termsFor } from '../balance/terms.ts'
@@ -37,8 +37,9 @@ import { withAddresses, whyNoAddresses } from '../networks/addresses.ts'
 import { FLEETS } from '../../../protocols/features.ts'
 import { splitSealed } from '../../vm/sealed-user-data.ts'
 import type { Ticket } from '../../state/queue.ts'
-import { withVolumeSize } from '../../vm/volume-disks.ts'
+import { attached, type VolumeFacts } from '../../vm/volume-disks.ts'
 import { type Origins, withImageArch, withMarks } from '../../vm/mountable.ts'
+import { recordNamed, refusal, whyNotHeld } from '../../state/volumes.ts'
 
 type Order = {
   /** Chosen beforehand, so that a second attempt makes no second VM. */
@@ -104,17 +105,28 @@ export function createNew(
 ): void {
   const { state } = context.agreement.site
   const rule = extendsRule && { protect: { ...siteRule(state.protect), ...written.protect } }
-  const plain = withoutDiskHistory({ ...written, ...rule, disks: written.disks.map(withVolumeSize) })
-  const origins = originsIn(state.images, foreign)
+  const bare = withoutDiskHistory({ ...written, ...rule })
+  const volume = freeVolumeIn(context)
+  const image = (name: string): SiteImage =>
+    foreign.find((each) => each.name === name) ?? imageNamed(state.images, name)
+  const plain = { ...bare, disks: bare.disks.map((disk) => attached(disk, { image, volume })) }
+  const origins = { ...originsIn(state.images, foreign), volume }
   const spec = must(withMarks(withImageArch(plain, origins), origins))
   const required = host === undefined ? {} : { required: hostOfSite(context, host) }
   const disks = checkedDisks(context, spec, foreign)
   const place = { site: context.config.identity.site, hosts: state.hosts }
   const refused =
-    whyNoReplicas(context.agreement.mesh.state, place, spec.protect) ?? whyNotAutomatic(state, spec)
+    whyNotHeld(state, id ?? '', { spec: JSON.stringify(spec) }) ??
+    whyNoReplicas(context.agreement.mesh.state, place, spec.protect) ??
+    whyNotAutomatic(state, spec)
   if (refused !== undefined) refuse(refused)
   const complete = (hosts: readonly Host[]): VmSpec => withMachine(spec, hosts, latestLayout(context))
-  create(context, { id, dryRun, queued, start, ...required, spec: complete, disks }, done)
+  const preferred = spec.disks.map((disk) => recordNamed(state, disk.volume ?? '')?.host).find(Boolean)
+  create(
+    context,
+    { id, dryRun, queued, start, ...(preferred && { preferred }), ...required, spec: complete, disks },
+    done,
+  )
 }
 
 function create(context: Context, order: Order, done: CallOf<'vm.create'>['done']): void {
@@ -217,6 +229,14 @@ export const imageNamed = (images: Readonly<Record<string, SiteImage>>, name: st
   (Object.hasOwn(images, name) ? images[name] : Object.values(images).find(({ image }) => image === name)) ??
   refuse({ code: 'NOT_FOUND', what: 'image', name })
 
+/** The function throws a GodwitError for one that went with its host. */
+export const freeVolumeIn =
+  ({ agreement: { mesh, site } }: Context): VolumeFacts['volume'] =>
+  (name) => {
+    const free = recordNamed(site.state, name)
+    return free?.host !== undefined && isRemoved(mesh.state, free.host) ? refuse(refusal(name, 'lost')) : free
+  }
+
 export const originsIn = (
   images: Readonly<Record<string, SiteImage>>,
   foreign: readonly SiteImage[] = [],
@@ -240,7 +260,9 @@ export function checkedDisks(
     })
   }
   const disks = Array.from({ length: slotCount(slotted(spec)) }, (_, slot) => {
-    const image = diskIn(spec, slot)?.image
+    const { image, source, volume = '' } = diskIn(spec, slot) ?? {}
+    const free = source && recordNamed(agreement.site.state, volume)
+    if (free) return { ...source, name: volume, dataBytes: free.dataBytes }
     return image === undefined
       ? NO_IMAGE
       : (foreign.find(({ name }) => name === image) ?? imageNamed(images, image))

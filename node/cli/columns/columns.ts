@@ -17,6 +17,7 @@ import { PLACEMENT_RULES } from './placement.ts'
 import { NETWORKS } from './networks.ts'
 import { FLEET_SITES } from './fleet-sites.ts'
 import { PROJECTS } from './projects.ts'
+import { VOLUMES } from './volumes.ts'
 
 /** By the `kind` of an envelope. */
 const VIEWS: Readonly<Record<string, View>> = {
@@ -30,6 +31,7 @@ const VIEWS: Readonly<Record<string, View>> = {
   ...OPERATORS,
   ...FLEET_SITES,
   ...PROJECTS,
+  ...VOLUMES,
   ...NETWORKS,
   ...ROLLOUTS,
   ...GROUPS,

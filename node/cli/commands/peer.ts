@@ -215,12 +215,19 @@ async function moveVmsAway(
 async function confirmEmpty(session: Session, { id, name, site }: PeerView): Promise<number> {
   const peer = `${site}/${name}`
   const endMs = session.io.nowMs() + LEFT_MS
+  let awaited = ''
   for (;;) {
     const answer = await session.get('peer.drain', { name: id, dryRun: true })
     // An older peer sends neither.
-    const { holds = [], reported = true } = answer as Partial<typeof answer>
-    if (holds.length === 0 && reported) return 0
-    if (session.io.nowMs() >= endMs)
+    const { holds = [], reported = true, volumes: [volume] = [] } = answer as Partial<typeof answer>
+    if (holds.length === 0 && reported) {
+      if (volume === undefined) return 0
+      const peers = await session.get('peer.list')
+      const hasHeir = peers.some((each) => each.site === site && each.state === 'alive' && !each.draining)
+      if (!hasHeir || answer.state !== 'alive' || session.io.nowMs() >= endMs + session.timeoutOr(MOVE_MS))
+        throw new GodwitError({ code: 'VOLUME_REFUSED', volume, cause: 'kept', by: peer })
+      if (volume !== awaited) session.note(`another host takes over volume ${(awaited = volume)}`)
+    } else if (session.io.nowMs() >= endMs)
       throw new GodwitError(
         holds.length > 0
           ? { code: 'PEER_IN_USE', peer, vms: holds }
@@ -241,7 +248,7 @@ async function remove(session: Session, name: string): Promise<number> {
   }
   const question = own ? 'Take this peer out of its mesh?' : `Remove peer ${name} from the mesh?`
   if (!(await confirmed(session, command, question))) return 1
-  const { leaderless, orphans, peer } = shownWithSites(
+  const { leaderless, orphans, peer, volumes } = shownWithSites(
     await session.print('peer-removal', 'peer.remove', params),
   )
   if (orphans.length > 0) {
@@ -251,6 +258,7 @@ async function remove(session: Session, name: string): Promise<number> {
         `to give them up, if ${peer} is gone for good: godwit vm delete ${orphans.join(' ')} --force`,
       )
   }
+  if (volumes) session.note(`warning: these volumes exist only on ${peer}: ${volumes.join(', ')}`)
   for (const group of leaderless)
     session.note(
       `warning: group ${group} has no quorum now. On one of its other peers: godwit raft recover --group ${group}`,

@@ -33,6 +33,7 @@ import { tellChoice } from '../choice-text.ts'
 import { humanBytes } from '../human.ts'
 import { BUS_FLAG, withBuses } from './vm-disk-flags.ts'
 import type { Nic } from './nic-flag.ts'
+import { VOLUME_FLAG, volumeOf } from './volume-flag.ts'
 
 export const vmCreate: Command = {
   name: 'vm create',
@@ -77,6 +78,7 @@ export const vmCreate: Command = {
       repeat: true,
       complete: 'image',
     },
+    VOLUME_FLAG,
     BUS_FLAG,
     ...OPTION_FLAGS,
     MACHINE_FLAGS.memory,
@@ -247,6 +249,7 @@ const SPEC_FLAGS = [
   'disk',
   'cdrom',
   'bus',
+  'volume',
   'memory',
   'cpus',
   'nic',
@@ -327,7 +330,7 @@ async function synchronousRule(session: Session): Promise<object> {
 async function fromFlags(session: Session): Promise<object> {
   const name = session.words['name'] ?? usage('a VM needs a name, or --file', 'godwit vm create --help')
   const [images, blank, discs] = [session.list('image'), session.list('disk'), session.list('cdrom')]
-  if (images.length + blank.length === 0)
+  if (images.length + blank.length + session.list('volume').length === 0)
     usage('--image is missing: a VM needs a disk, or --disk 20GiB for a blank one', 'godwit image list')
   const sizes = session.list('diskSize')
   if (sizes.length > images.length)
@@ -344,6 +347,7 @@ async function fromFlags(session: Session): Promise<object> {
     disks: withBuses<object>(session, [
       ...images.map((image, at) => ({ image, size: sizes[at] })),
       ...blank.map((size) => ({ size })),
+      ...session.list('volume').map(volumeOf),
       ...discs.map((image) => ({ image, media: 'cdrom' })),
     ]),
   }

@@ -6,6 +6,7 @@ import { usage } from '../failures.ts'
 import type { Session } from '../session.ts'
 import { CHANGES_SLOT, IMAGE_SLOT, isContainer } from '../../vm/runtimes.ts'
 import { BUSES } from '../../vm/hardware.ts'
+import { VOLUME_FLAG, volumeOf } from './volume-flag.ts'
 
 /** `vm create` has it too. */
 export const BUS_FLAG: OptionRow = {
@@ -23,7 +24,8 @@ export const DISK_FLAGS: readonly OptionRow[] = [
   },
   {
     flags: '--disk-size <[disk=]size>',
-    summary: 'grow a disk: 40GiB for the first, 1=40GiB for disk 1, +10GiB by that much',
+    summary:
+      'grow a disk: 40GiB for the first, 1=40GiB for disk 1, data=40GiB for a volume, +10GiB by that much',
     repeat: true,
   },
   {
@@ -37,6 +39,8 @@ export const DISK_FLAGS: readonly OptionRow[] = [
     summary: 'number of a disk to remove; a snapshot is made before it goes',
     repeat: true,
   },
+  VOLUME_FLAG,
+  { flags: '--remove-volume <name>', summary: 'detach a volume, which keeps its data', repeat: true },
   {
     flags: '--cdrom <image>',
     summary: 'disc in its first drive, which is added if it has none; `none` removes all drives',
@@ -47,7 +51,7 @@ export const DISK_FLAGS: readonly OptionRow[] = [
 type Disk = Partial<VmSpec['disks'][number]> & { readonly size?: string }
 
 export const changesDisks = (session: Session): boolean =>
-  ['bus', 'image', 'diskSize', 'addDisk', 'removeDisk', 'cdrom'].some(
+  ['bus', 'image', 'diskSize', 'addDisk', 'removeDisk', 'cdrom', 'volume', 'removeVolume'].some(
     (flag) => session.values[flag] !== undefined,
   )
 
@@ -58,10 +62,15 @@ export const withSlots = ({ disks }: VmSpec): VmSpec['disks'] =>
 export async function disksOf(session: Session, { diskSizesMiB, spec }: Answer<'vm.show'>): Promise<Disk[]> {
   const own = withSlots(spec)
   const slotOf = (flag: string, text: string): number =>
-    own.find(({ slot }) => String(slot) === text)?.slot ??
+    (own.find(({ slot }) => String(slot) === text) ?? own.find(({ volume }) => volume === text))?.slot ??
     usage(`${flag}: ${spec.name} has no disk ${text}; it has ${own.map(described).join(', ')}`)
   const removed = session.list('removeDisk').map((text) => slotOf('--remove-disk', text))
   const first = isContainer(spec) ? CHANGES_SLOT : own.find(({ media }) => media !== 'cdrom')?.slot
+  for (const name of session.list('removeVolume'))
+    removed.push(
+      own.find(({ volume }) => volume === name)?.slot ??
+        usage(`--remove-volume: ${spec.name} has no volume ${name}`),
+    )
   const sizes = new Map<number | undefined, string>()
   for (const text of session.list('diskSize')) {
     const [, disk, size = ''] = /^(?:([^=]*)=)?(.*)$/s.exec(text) ?? []
@@ -89,7 +98,19 @@ export async function disksOf(session: Session, { diskSizesMiB, spec }: Answer<'
     .map((text) => (IS_SIZE.test(text) ? { size: withUnit('--add-disk', text) } : { image: text }))
   const isNewDrive = disc !== undefined && disc !== 'none' && drive === undefined
   const drives = isNewDrive ? [{ image: disc, media: 'cdrom' } as const] : []
-  return withBuses<Disk>(session, [...changed, ...added, ...drives])
+  return withBuses<Disk>(session, [...withVolumes(session, changed), ...added, ...drives])
+}
+
+/** A volume that is attached already gets the new mount. */
+function withVolumes(session: Session, disks: readonly Disk[]): Disk[] {
+  const all = [...disks]
+  for (const given of session.list('volume').map(volumeOf)) {
+    if (session.list('removeVolume').includes(given.volume)) usage(`volume ${given.volume} is named twice`)
+    const at = disks.findIndex(({ volume }) => volume === given.volume)
+    if (at < 0) all.push(given)
+    else all[at] = { ...disks[at], readOnly: undefined, ...given }
+  }
+  return all
 }
 
 /** Where disks are added to a VM, a bus without a number is for those alone: the guest may not boot from another. */
@@ -128,7 +149,7 @@ function newImageOf(session: Session, spec: VmSpec): string | undefined {
 const IS_SIZE = /^[\d.]+ ?([kmgt]i?b?)?$/i
 
 /** A spec reads a number alone as MiB, and nobody who types `--add-disk 20` means that. */
-const withUnit = (flag: string, size: string): string =>
+export const withUnit = (flag: string, size: string): string =>
   /\d$/.test(size) ? usage(`${flag} ${size}: write a unit, as in ${size}GiB`) : size
 
 async function grown(sizeMiB: number | undefined, by: string): Promise<string> {
@@ -141,5 +162,5 @@ async function grown(sizeMiB: number | undefined, by: string): Promise<string> {
   return `${sizeMiB + moreMiB}MiB`
 }
 
-const described = ({ image = 'blank', media, slot }: Disk): string =>
-  `${slot} (${image}${media === 'cdrom' ? ', a disc' : ''})`
+const described = ({ image = 'blank', media, slot, volume }: Disk): string =>
+  `${slot} (${volume ?? image}${media === 'cdrom' ? ', a disc' : ''})`

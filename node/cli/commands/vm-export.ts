@@ -172,6 +172,10 @@ async function importVm(session: Session): Promise<number> {
   const { site } = await session.get('status')
   if ((await session.get('vm.list')).some((vm) => vm.name === spec.name && vm.site === site))
     throw new GodwitError({ code: 'NAME_TAKEN', what: 'vm', name: spec.name })
+  // One that exists would be attached in place of the file.
+  for (const name of spec.disks.flatMap(({ volume }) => volume ?? []))
+    if ((await session.get('volume.list', { site })).volumes.some((each) => each.name === name))
+      throw new GodwitError({ code: 'NAME_TAKEN', what: 'volume', name })
   const disks = []
   for (const [index, disk] of spec.disks.entries()) {
     const [file, image] = [

@@ -48,7 +48,7 @@ export const VM_COMMANDS: readonly Command[] = [
     aliases: ['rm'],
     summary: 'Delete VMs and their disks',
     about:
-      'Waits until the host of the VM has deleted it. While the host is unreachable, the VM keeps its name, and is deleted when the ' +
+      'Its volumes stay. Waits until the host of the VM has deleted it. While the host is unreachable, the VM keeps its name, and is deleted when the ' +
       'host is back: the exit status is 5 then.',
     arguments: [VMS],
     options: [

@@ -36,7 +36,7 @@ import type { RunningGuest } from './frozen-disks.ts'
 import { allocatedBytes, manifestOf, readJson } from '../common/host-files.ts'
 import type { DiskFile } from './machine.ts'
 import { checkBacking } from './overlay-header.ts'
-import { backingName, createOverlay, overlayBytes } from './overlays.ts'
+import { backingName, createOverlay, overlayBytes, usedBytes } from './overlays.ts'
 import { type Disk, StagedDisks } from './staged-disks.ts'
 import { qemuImg } from '../common/tools.ts'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -183,6 +183,11 @@ export async function openDisks(options: DisksOptions): Promise<QemuDisks> {
       ),
     variables: (vm, done) => answer(variablesIn(join(options.folder, 'vms', vm)), done),
     archive: (vm, label, details, done) => change(done, () => files.archive(vm, label, details)),
+    usedBytes: (vm, slot, done) =>
+      answer(
+        usedBytes(diskPath(join(options.folder, 'vms', vm), slot), files.vms.get(vm)?.[slot]?.bytes ?? 0),
+        done,
+      ),
     keptCopies: () => files.keptCopies(),
     captureKept: (name, done) => answer(files.captureKept(name), done),
     keptCopyBytes: (name, done) => answer(files.keptCopyBytes(name), done),

@@ -46,6 +46,15 @@ export async function createScratch(path: string, bytes: number): Promise<void> 
   empty.set(bytes, zstdCompressSync(await readFile(path)))
 }
 
+/** Of an overlay and its base together. It takes no lock, and misses what a guest has not flushed. */
+export async function usedBytes(path: string, bytes: number): Promise<number> {
+  const result = await qemuImg('measure', '-U', '-f', 'qcow2', '-O', 'qcow2', '--output=json', path)
+  if (result.code !== 0) throw new GodwitError({ code: 'IO', path, why: lastErrorLine('qemu-img', result) })
+  const sizes = JSON.parse(result.stdout) as Record<'fully-allocated' | 'required', number>
+  // Both include the tables of a full disk.
+  return Math.max(0, bytes - (sizes['fully-allocated'] - sizes.required))
+}
+
 export type Overlay = {
   readonly path: string
   readonly bytes: number

@@ -80,6 +80,10 @@ export const MESH = {
         .optional()
         .describe('that moves its VMs; absent if it has none, or its site keeps no plans'),
       holds: z.array(z.string()).optional().describe('of a dry run: VMs on the peer, or moving to it'),
+      volumes: z
+        .array(z.string())
+        .optional()
+        .describe('of a dry run: free volumes whose data is on the peer'),
     }),
     kind: 'peer',
     changes: true,

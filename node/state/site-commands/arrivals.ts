@@ -15,6 +15,7 @@ import { deletedUnder, reservationFields, type SiteState } from '../site.ts'
 import { disks, specText as spec, wanted } from '../vm-spec.ts'
 import { full, nameTaken } from './checks.ts'
 import { brokenAtHost } from '../ties.ts'
+import { whyNotBrought } from '../volumes.ts'
 
 export const ARRIVALS = {
   /** Keeps a name and room for a VM that moves to this site. A newer move of the VM replaces the reservation of an older one. */
@@ -30,6 +31,7 @@ export const ARRIVALS = {
       const refused =
         nameTaken(others, vm, reservation.name) ??
         full(others) ??
+        whyNotBrought(state, vm, reservation) ??
         overQuota(state, { ...reservation, id: vm }, level) ??
         noRoom(others, host, reservation) ??
         brokenAtHost(others, host, { ...reservation, id: vm }, 'joins', level)

@@ -15,6 +15,7 @@ import { specText, wanted } from '../vm-spec.ts'
 import { busy, noVm } from './checks.ts'
 import { overQuota } from '../quotas.ts'
 import type { Failure } from '../../../protocols/errors.ts'
+import { whyNotHeld } from '../volumes.ts'
 
 /** `seen`: what the leader has read. The VM has this `renewal` afterwards, or none. */
 const vmChange = record({
@@ -69,7 +70,7 @@ function changeVm(
   if (spec !== undefined) {
     const missing = missingDependency(state, { spec }, vm)
     if (missing !== undefined) return noVm(missing)
-    const refused = whyNoFit(state, { ...vm, spec }, level)
+    const refused = whyNotHeld(state, id, { spec }) ?? whyNoFit(state, { ...vm, spec }, level)
     if (refused !== undefined) return failed(refused)
     vm.spec = spec
   }

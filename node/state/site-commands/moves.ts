@@ -32,6 +32,7 @@ import type { SiteVm } from '../site.ts'
 import { disks, specText, wanted } from '../vm-spec.ts'
 import { beingDeleted, busy, hasEpoch, noVm, staleEpoch } from './checks.ts'
 import { brokenAtHost } from '../ties.ts'
+import { whyNotHeld, whyNotTakenAlong } from '../volumes.ts'
 
 export const MOVES = {
   /** `epoch` and `wanted` as they were when the move started: refused if either has changed since. */
@@ -65,7 +66,10 @@ export const MOVES = {
       if (host === vm.host) return refuse({ say: 'there-already' })
       // Inside the site the move itself takes up the room; another site's group has reserved it.
       const refused =
-        state.hosts[host] && (noRoom(state, host, vm) ?? brokenAtHost(state, host, vm, 'leads', level))
+        whyNotHeld(state, vm.id, { spec: spec ?? vm.spec }) ??
+        (state.hosts[host]
+          ? (noRoom(state, host, vm) ?? brokenAtHost(state, host, vm, 'leads', level))
+          : whyNotTakenAlong(state, vm))
       if (refused !== undefined) return failed(refused)
       vm.move = { m, to, host, ...(spec !== undefined && { spec }) }
       if (command.named === true)

@@ -13,6 +13,7 @@ import { generationOf } from '../recovery.ts'
 import { disks, protectionText, specText as spec } from '../vm-spec.ts'
 import { beingDeleted, busy, hasEpoch, noVm, staleEpoch } from './checks.ts'
 import { brokenAtHost } from '../ties.ts'
+import { whyNotKept } from '../volumes.ts'
 
 export const POINT_COMMANDS = {
   /** The VM gets other disks on its host. The new epoch ends its guest, and the new origin makes its disks stale. */
@@ -28,6 +29,7 @@ export const POINT_COMMANDS = {
       if (vm.move !== undefined) return busy(vm)
       if (!hasEpoch(vm, command.epoch)) return staleEpoch(vm, command.epoch)
       const refused =
+        whyNotKept(vm, command) ??
         overQuota(state, { ...vm, ...command }, level) ??
         noRoom({ ...state, vms }, vm.host, { ...command, name: vm.name })
       if (refused !== undefined) return failed(refused)

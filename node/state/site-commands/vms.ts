@@ -29,6 +29,7 @@ import { origin } from '../../../protocols/points.ts'
 import { brokenAtHost } from '../ties.ts'
 import { release } from '../networks.ts'
 import { overQuota } from '../quotas.ts'
+import { loseVolumes, whyNotHeld } from '../volumes.ts'
 
 export const VMS = {
   /** The proposer has chosen the host; only its capacity and the VM's ties are checked here. */
@@ -61,6 +62,7 @@ export const VMS = {
       const refused =
         nameTaken(state, id, vm.name) ??
         full(state) ??
+        (vm.origin ? undefined : whyNotHeld(state, id, vm)) ??
         (isFork ? undefined : overQuota(state, { id, ...vm }, level)) ??
         noRoom(state, vm.host, vm) ??
         brokenAtHost(state, vm.host, { id, ...vm }, 'joins', level)
@@ -131,6 +133,7 @@ export const VMS = {
       const others = { ...state, vms }
       const refused =
         nameTaken(others, id, next.name) ??
+        whyNotHeld(state, id, next) ??
         overQuota(state, { ...vm, ...next }, level) ??
         noRoom(others, vm.host, { ...next, disks: vm.disks })
       if (refused !== undefined) return failed(refused)
@@ -183,6 +186,7 @@ export const VMS = {
       if (vm === undefined) return ok(undefined)
       if (!vm.deleting || !hasEpoch(vm, command.epoch)) return staleEpoch(vm, command.epoch)
       for (const held of vm.addresses ?? []) release(state.pool, held)
+      loseVolumes(state, vm)
       bury(state, { vm: vm.id, epoch: vm.epoch })
       return ok(undefined)
     },
@@ -196,6 +200,7 @@ export const VMS = {
 function deleteLost(state: SiteState, vm: SiteVm): Outcome<Epoch> {
   if (vm.move !== undefined && state.hosts[vm.move.host] === undefined) return busy(vm)
   const last = nextPlacement(vm.epoch, generationOf(state))
+  loseVolumes(state, vm)
   bury(state, { vm: vm.id, epoch: last, name: vm.name })
   return ok(last)
 }

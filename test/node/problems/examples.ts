@@ -81,6 +81,10 @@ export const EXAMPLES: Readonly<Record<string, Known>> = {
   'stuck-vm': known(vmWith({ state: 'paused', why: 'disk full' })),
   'unsynced-copy': copy('out-of-sync', 'the disk of heron is full'),
   'paused-protection': known(vmWith({ unprotected: { kind: 'paused', why: 'the disk of /srv is full' } })),
+  'lost-volume': {
+    ...known({}),
+    lostVolumes: [{ name: 'data', site: 'harbour', why: 'its host was removed' }],
+  },
   'broken-rule': {
     ...known({}),
     breaches: [{ name: 'web', why: 'quay does not meet "disk = ssd": it has disk=hdd' }],

@@ -1,0 +1,109 @@
+/** The volumes of this site as operators see them: what its log has, and what the hosts of their holders tell. */
+import type { PeerId } from '../../../protocols/ids.ts'
+import { all } from '../../base/tasks.ts'
+import type { Answer } from '../../rpc/operations.ts'
+import type { VolumeView } from '../../rpc/operations/volumes.ts'
+import { isRemoved } from '../../state/mesh.ts'
+import type { SiteState } from '../../state/site.ts'
+import type { VolumeRecord } from '../../state/volume-record.ts'
+import { holderOf, isLeaving, recordFrom, recordNamed, volumeIn, volumesOf } from '../../state/volumes.ts'
+import { diskIn, MIB } from '../../vm/disk-slots.ts'
+import { specOf } from '../../vm/stored-spec.ts'
+import { volumeDisk } from '../../vm/volume-disks.ts'
+import type { Context } from '../context.ts'
+import { refuse } from '../forwarding.ts'
+import { nameOfPeer } from '../lookup.ts'
+import { isHostLost } from '../vms/list.ts'
+
+/** An operator waits. Without the answer the bytes in use are unknown. */
+const USE_MS = 3_000
+
+export const namesIn = ({ vms, volumes = [] }: SiteState): string[] =>
+  [
+    ...new Set([
+      ...volumes.map(({ name }) => name),
+      ...Object.values(vms)
+        .flatMap(volumesOf)
+        .map(({ volume }) => volume),
+    ]),
+  ].sort()
+
+export function showRecord(context: Context, record: VolumeRecord): VolumeView {
+  const { dataBytes, host, isMountable, lostWith, name, project, sizeMiB } = record
+  const isGone = host !== undefined && isRemoved(context.agreement.mesh.state, host)
+  const silence = host !== undefined && isHostLost(context, host) ? 'its host does not answer' : ''
+  return {
+    name,
+    site: context.config.identity.siteName,
+    project,
+    state: lostWith || isGone ? 'lost' : 'free',
+    sizeBytes: sizeMiB * MIB,
+    usedBytes: lostWith ? null : dataBytes,
+    holder: null,
+    mount: null,
+    readOnly: false,
+    slot: null,
+    host: host === undefined ? null : nameOfPeer(context, host),
+    mountable: isMountable,
+    why: isGone ? 'its host was removed' : lostWith ? 'its holder was deleted without its host' : silence,
+  }
+}
+
+/** @throws GodwitError NOT_FOUND */
+export function showVolume(context: Context, name: string): VolumeView {
+  const { state } = context.agreement.site
+  const [vm, record] = [holderOf(state, name), recordNamed(state, name)]
+  const held = volumeIn(vm, name)
+  if (!vm || !held) return showRecord(context, record ?? refuse({ code: 'NOT_FOUND', what: 'volume', name }))
+  const { mount = null, readOnly = false, slot = null } = volumeDisk(specOf(vm), name) ?? {}
+  return {
+    ...showRecord(context, { ...recordFrom(vm, held), host: record?.host ?? vm.host }),
+    state: isLeaving(vm, name) ? 'detaching' : record ? 'attaching' : 'attached',
+    usedBytes: record?.dataBytes ?? null,
+    holder: vm.name,
+    mount,
+    readOnly,
+    slot,
+  }
+}
+
+export function withUse(context: Context, views: VolumeView[], done: (views: VolumeView[]) => void): void {
+  const byHost = Map.groupBy(views, ({ name }) => holderOf(context.agreement.site.state, name)?.host)
+  const ask = ([host, own]: [PeerId | undefined, VolumeView[]], asked: () => void): void => {
+    if (host === undefined || isHostLost(context, host)) return asked()
+    context.rpc.call(
+      host,
+      'volume.use',
+      { names: own.map(({ name }) => name) },
+      (told) => {
+        for (const [at, view] of own.entries()) {
+          const use = told.ok ? told.value[at] : undefined
+          view.usedBytes ??= use?.usedBytes ?? null
+          view.why ||= use?.why ?? ''
+          if (view.state === 'detaching' && use?.isInUse === false) view.state = 'storing'
+        }
+        asked()
+      },
+      { timeoutMs: USE_MS },
+    )
+  }
+  all([...byHost], ask, () => done(views))
+}
+
+/** At the host of its holder. */
+export function useOf(
+  { agreement, ports, volumes }: Context,
+  name: string,
+  done: (use: Answer<'volume.use'>[number]) => void,
+): void {
+  const vm = holderOf(agreement.site.state, name)
+  const slot = vm && volumeDisk(specOf(vm), name)?.slot
+  const why = (volumes.whyStuck(name) ?? '').slice(0, 300)
+  if (vm === undefined || slot === undefined) return done({ usedBytes: null, why, isInUse: false })
+  const isInUse = !vm.deleting && volumes.isInUse(vm.id, slot)
+  const waits = isInUse && !diskIn(specOf(vm), slot) ? `${vm.name} has it until it stops or restarts` : ''
+  const answer = (usedBytes: number | null): void => done({ usedBytes, why: why || waits, isInUse })
+  const { disks } = ports.drivers.of(vm.id)
+  if (disks.usedBytes === undefined) answer(null)
+  else disks.usedBytes(vm.id, slot, (read) => answer(read.ok ? read.value : null))
+}

@@ -1,0 +1,108 @@
+/** Commands for volumes. `--volume` attaches one (volume-flag.ts). */
+import type { Command } from '../command.ts'
+import { confirmed, DRY_RUN, YES } from '../confirmation.ts'
+import { usage } from '../failures.ts'
+import { withImages } from '../missing-images.ts'
+import type { Session } from '../session.ts'
+import { withUnit } from './vm-disk-flags.ts'
+
+const VOLUME = { name: 'volume', summary: 'name of the volume; site/name for another site' } as const
+const PARTIAL = 7
+
+export const VOLUME_COMMANDS: readonly Command[] = [
+  {
+    name: 'volume create',
+    summary: 'Create a volume: a disk that outlives the VM or container that holds it',
+    about:
+      'Attach it with --volume of run, vm create or vm set. One from an image attaches only to VMs, and to containers with --isolation vm.',
+    arguments: [VOLUME],
+    options: [
+      { flags: '--size <size>', summary: 'its size: 20GiB; without it 1GiB, or that of its image' },
+      { flags: '--image <image>', summary: 'image of a disk that it starts from', complete: 'image' },
+      { flags: '--project <name>', summary: 'project whose VMs may hold it', complete: 'project' },
+      DRY_RUN,
+    ],
+    examples: [
+      ['volume create data --size 20GiB', 'a blank one'],
+      ['volume create old --image debian-12', 'with the content of an image'],
+    ],
+    timeout: '30s',
+    run: create,
+  },
+  {
+    name: 'volume list',
+    aliases: ['ls'],
+    summary: 'List the volumes, with their holders and how much of each is used',
+    about: 'Asks every site. If one does not answer, it is named and the exit status is 7.',
+    options: [{ flags: '--site <name>', summary: 'only this site', complete: 'site' }],
+    examples: [
+      ['volume list', 'of all sites'],
+      ['volume list --filter state=free', 'those without a holder'],
+    ],
+    lists: true,
+    timeout: '2m',
+    async run(session) {
+      if (session.has('watch')) usage('--watch: this list asks every site, so it is printed once')
+      const answered = await session.ask('volume.list', { site: session.text('site') })
+      const { silent, volumes } = answered.value
+      const warnings = silent.length === 0 ? [] : [`these sites did not answer: ${silent.join(', ')}`]
+      await session.show('volume', { ...answered, value: volumes, warnings })
+      return silent.length === 0 ? 0 : PARTIAL
+    },
+  },
+  {
+    name: 'volume show',
+    summary: 'Show a volume',
+    arguments: [VOLUME],
+    examples: [['volume show data', 'its size, use, holder and host']],
+    timeout: '30s',
+    method: 'volume.show',
+    kind: 'volume',
+    params: ({ volume = '' }) => placeOf(volume),
+  },
+  {
+    name: 'volume delete',
+    aliases: ['rm'],
+    summary: 'Delete a volume that is not attached, and its data',
+    about: 'Snapshots, replicas and backups of its earlier holders keep what they have of it.',
+    arguments: [VOLUME],
+    options: [YES, DRY_RUN],
+    examples: [['volume delete data --yes', 'without a question']],
+    timeout: '30s',
+    async run(session) {
+      const [typed, dryRun] = [session.word('volume'), session.has('dryRun')]
+      if (
+        !dryRun &&
+        !(await confirmed(session, `volume delete ${typed}`, `Delete volume ${typed} and its data?`))
+      )
+        return 1
+      await session.print('volume', 'volume.delete', { ...placeOf(typed), dryRun })
+      session.note(`volume ${typed} ${dryRun ? 'would be' : 'was'} deleted`)
+      return 0
+    },
+  },
+]
+
+function placeOf(typed: string): { name: string; site?: string } {
+  const slash = typed.indexOf('/')
+  return { name: typed.slice(slash + 1), ...(slash >= 0 && { site: typed.slice(0, slash) }) }
+}
+
+async function create(session: Session): Promise<number> {
+  const { parseSize } = await import('../../vm/spec-size.ts')
+  const [size, dryRun] = [session.text('size'), session.has('dryRun')]
+  const sizeMiB =
+    size === undefined
+      ? size
+      : (parseSize(withUnit('--size', size)) ?? usage(`--size ${size}: write a size such as 20GiB`))
+  const params = { ...placeOf(session.word('volume')), sizeMiB, project: session.text('project'), dryRun }
+  const start = { disks: [{ image: session.text('image') }] }
+  const ask = (from: object) =>
+    session.ask('volume.create', { ...params, ...(from as typeof start).disks[0] })
+  // A download would bring the image to this site only.
+  const answered = await (params.site === undefined ? withImages(session, start, ask) : ask(start))
+  if (typeof answered === 'number') return answered
+  await session.show('volume', answered)
+  if (dryRun) session.note(`volume ${params.name} would be created`)
+  return 0
+}

@@ -1,0 +1,29 @@
+/** A volume that has just left its holder is free once that host has stored it. A command that attaches it waits for that. */
+import { failureOf } from '../../protocols/errors.ts'
+import type { Session } from './session.ts'
+
+const AGAIN_MS = 500
+
+export async function onceStored<T>(session: Session, attempt: () => Promise<T>): Promise<T> {
+  const endMs = session.io.nowMs() + session.timeoutMs
+  for (;;) {
+    try {
+      return await attempt()
+    } catch (error) {
+      const failure = failureOf(error)
+      if (failure.code !== 'VOLUME_REFUSED' || failure.cause !== 'leaving') throw error
+      if (session.io.nowMs() >= endMs || !(await isStoring(session, failure))) throw error
+      await session.io.sleep(AGAIN_MS)
+    }
+  }
+}
+
+/** The refusal may be of another site. */
+async function isStoring(session: Session, { by, volume }: { by: string; volume: string }): Promise<boolean> {
+  const site = await session.get('vm.show', { name: by }).then(
+    ({ vm }) => vm.site,
+    () => session.text('site'),
+  )
+  const view = await session.get('volume.show', { name: volume, site }).catch(() => undefined)
+  return view?.why === '' && view.state !== 'detaching'
+}

@@ -1,0 +1,150 @@
+/** Commands about volumes (../volumes.ts), and the names of volumes that come with the disks of a VM. */
+import { epoch } from '../../../protocols/epoch.ts'
+import { RUNTIMES } from '../../../protocols/features.ts'
+import { imageId, name, peerId, vmId } from '../../../protocols/ids.ts'
+import { SPEC_BYTES_MAX } from '../../../protocols/limits.ts'
+import { failed, ok, type Outcome } from '../../../protocols/outcome.ts'
+import { optional } from '../../../protocols/shape.ts'
+import { type AnyRow, type At, siteRow } from '../commands.ts'
+import { inProject } from '../projects.ts'
+import { HOST, itself, OPERATOR } from '../proposers.ts'
+import { overQuota } from '../quotas.ts'
+import type { SiteState } from '../site.ts'
+import { volumeRecord } from '../volume-record.ts'
+import {
+  type HeldVolume,
+  holderOf,
+  isLeaving,
+  isTaken,
+  otherName,
+  recordFrom,
+  recordNamed,
+  refusal,
+  renamedIn,
+  setRecord,
+  volumeIn,
+  volumesOf,
+  whyNoMore,
+} from '../volumes.ts'
+import { busy, hasEpoch } from './checks.ts'
+
+export const VOLUME_COMMANDS = {
+  'volume-create': siteRow({ volume: volumeRecord })({
+    level: RUNTIMES,
+    by: OPERATOR,
+    uncommitted: 'applied',
+    apply(state, { volume }, { level }) {
+      const { name, project, sizeMiB } = volume
+      if (isTaken(state, name)) return failed({ code: 'NAME_TAKEN', what: 'volume', name })
+      const spec = JSON.stringify({ cpus: 0, memoryMiB: 0, disks: [{ sizeMiB }], ...inProject(project) })
+      const refused = whyNoMore(state, name) ?? overQuota(state, { id: '', name, spec }, level)
+      return refused ? failed(refused) : ok(void setRecord(state, name, volume))
+    },
+  }),
+
+  /** One that is leaving becomes an ordinary disk, so that a host without room to store it can still delete its holder. */
+  'volume-delete': siteRow({ name })({
+    level: RUNTIMES,
+    by: OPERATOR,
+    uncommitted: 'dropped',
+    apply(state, { name }) {
+      const vm = holderOf(state, name)
+      if (!vm && !recordNamed(state, name)) return failed({ code: 'NOT_FOUND', what: 'volume', name })
+      if (vm && !isLeaving(vm, name)) return failed(refusal(name, 'held', vm.name))
+      if (vm?.move) return busy(vm)
+      if (vm) vm.spec = renamedIn(vm, name, undefined)
+      return ok(void setRecord(state, name, undefined))
+    },
+  }),
+
+  /** The host has made the disk from this image. */
+  'volume-attached': siteRow({ name, vm: vmId, epoch, image: optional(imageId) })({
+    level: RUNTIMES,
+    by: HOST,
+    uncommitted: 'dropped',
+    apply(state, { name, ...command }) {
+      const vm = state.vms[command.vm]
+      const isSame =
+        vm && hasEpoch(vm, command.epoch) && recordNamed(state, name)?.content?.image === command.image
+      return isSame && volumeIn(vm, name) ? ok(void setRecord(state, name, undefined)) : changed(name)
+    },
+  }),
+
+  /** The host has stored what the guest left. Without `stored` the disk was never made, and the volume is as before. */
+  'volume-release': siteRow({ name, vm: vmId, epoch, host: peerId, stored: optional(volumeRecord) })({
+    level: RUNTIMES,
+    by: itself('host'),
+    // The host may have deleted the disk since.
+    uncommitted: 'applied',
+    apply(state, { host, name, stored, ...command }) {
+      const [vm, known] = [state.vms[command.vm], recordNamed(state, name)]
+      const data = stored?.content && { content: stored.content, dataBytes: stored.dataBytes, host }
+      if (known?.lostWith?.vm === command.vm && known.host === host) {
+        const { host: _host, lostWith: _lost, ...found } = known
+        return ok(void setRecord(state, name, { ...found, ...data }))
+      }
+      const disk = volumeIn(vm, name)
+      if (!disk || vm?.host !== host || !hasEpoch(vm, command.epoch) || !isLeaving(vm, name))
+        return changed(name)
+      if (vm.move !== undefined) return busy(vm)
+      if (data || !known) setRecord(state, name, { ...recordFrom(vm, disk), ...data })
+      vm.spec = renamedIn(vm, name, undefined)
+      return ok(undefined)
+    },
+  }),
+
+  /** The host has fetched the image, and keeps it in place of `from`. */
+  'volume-keep': siteRow({ name, image: imageId, host: peerId, from: optional(peerId) })({
+    level: RUNTIMES,
+    by: itself('host'),
+    uncommitted: 'applied',
+    apply(state, { from, host, image, name }) {
+      const known = recordNamed(state, name)
+      if (known?.content?.image !== image || known.host !== from) return changed(name)
+      return ok(void setRecord(state, name, { ...known, host }))
+    },
+  }),
+
+  /** After a recovery: a volume that the host keeps, and this log has lost. */
+  'volume-present': siteRow({ volume: volumeRecord, host: peerId })({
+    level: RUNTIMES,
+    by: itself('host'),
+    uncommitted: 'applied',
+    apply(state, { host, volume }) {
+      const isUsed = (each: string): boolean => isTaken(state, each)
+      const name = isUsed(volume.name) ? otherName(volume.name, 'found', isUsed) : volume.name
+      const refused = whyNoMore(state, name)
+      return refused ? failed(refused) : ok(void setRecord(state, name, { ...volume, name, host }))
+    },
+  }),
+}
+
+const changed = (volume: string): Outcome<never> => failed(refusal(volume, 'changed'))
+
+type Bringing = { vm: string; spec: string; name?: string; origin?: unknown }
+
+/**
+ * The same row of a command whose VM brings the data of its disks. A restore, a failover or a recovery must not fail for a name, nor
+ * touch another volume, so each whose name is taken gets that of its holder appended.
+ *
+ * @param from `point`: only with an origin. `host`: the disks are the VM's newest, and may have been made from a record of this log.
+ */
+export const bringingVolumes = <Row extends AnyRow<SiteState>>(row: Row, from: 'host' | 'point'): Row => ({
+  ...row,
+  apply(state: SiteState, command: Bringing, at: At) {
+    const next = { ...command }
+    const isOwn = ({ source, volume }: HeldVolume): boolean => {
+      if (command.origin !== undefined) return false
+      const [holder, image] = [holderOf(state, volume), recordNamed(state, volume)?.content?.image]
+      return from === 'point' || (holder ? holder.id === command.vm : !!image && image === source?.image)
+    }
+    for (const disk of at.level < RUNTIMES ? [] : volumesOf(command)) {
+      if (isOwn(disk) || !isTaken(state, disk.volume, command.vm)) continue
+      const isUsed = (each: string): boolean => isTaken(state, each, command.vm) || !!volumeIn(next, each)
+      const holder = command.name ?? state.vms[command.vm]?.name ?? ''
+      const spec = renamedIn(next, disk.volume, otherName(disk.volume, holder, isUsed))
+      next.spec = Buffer.byteLength(spec) > SPEC_BYTES_MAX ? renamedIn(next, disk.volume, undefined) : spec
+    }
+    return row.apply(state, next as never, at)
+  },
+})

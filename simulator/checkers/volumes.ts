@@ -1,0 +1,67 @@
+/** Guests stamp their volumes. Each has to find the stamp that was written last, by whichever holder, and no two have the same volume. */
+import { slotted } from '../../node/vm/disk-slots.ts'
+import { specOf } from '../../node/vm/stored-spec.ts'
+import type { Cluster } from '../cluster.ts'
+import type { Disk } from '../disks.ts'
+import { COUNTER_CHUNK } from '../guest.ts'
+import { Violation } from '../scenario.ts'
+
+/** The volumes of guests that run. */
+export function openVolumes({ hosts }: Cluster): { name: string; vm: string; disk: Disk }[] {
+  return hosts.flatMap(({ disks, hypervisor, node }) =>
+    hypervisor.runningGuests().flatMap(({ vm }) => {
+      const spec = node?.context.vms.startedSpec(vm)
+      return (spec === undefined ? [] : slotted(specOf({ spec }))).flatMap(({ slot, volume: name }) => {
+        const disk = disks.shelf.vms.get(vm)?.[slot]
+        return name === undefined || disk === undefined ? [] : { name, vm, disk }
+      })
+    }),
+  )
+}
+
+const STAMP_BYTES = 32
+
+/** Empty for a blank disk. */
+export const stampOn = ({ counter, written }: Disk): string =>
+  Buffer.from((written.get(COUNTER_CHUNK) ?? counter)?.subarray(0, STAMP_BYTES) ?? [])
+    .toString()
+    .trim()
+
+export function stamp({ base, written }: Disk, text: string): void {
+  const chunk = Buffer.alloc(base.chunkBytes)
+  chunk.write(text.padEnd(STAMP_BYTES))
+  written.set(COUNTER_CHUNK, chunk)
+}
+
+export class VolumeStamps {
+  /** Names that an operator has asked to delete. */
+  readonly deleted = new Set<string>()
+  /** By the number in the stamp, because each site has its own names. */
+  readonly #all: { name: string; count: number; vm: string }[] = []
+  #open = new Set<number>()
+
+  /** @returns Whether a volume has got another holder. */
+  write(cluster: Cluster): boolean {
+    let isHandedOn = false
+    this.#open = new Set()
+    for (const { disk, name, vm } of openVolumes(cluster)) {
+      const [id = this.#all.length, count = 0] = stampOn(disk).match(/\d+/g)?.map(Number) ?? []
+      const known = this.#all[id] ?? { count, vm }
+      if (this.#open.has(id)) throw new Violation('volumes', `two guests have volume ${name}`)
+      if (known.count !== count)
+        throw new Violation('volumes', `${name} has gone back from ${known.count} to ${count}`)
+      isHandedOn ||= known.vm !== vm
+      this.#open.add(id)
+      this.#all[id] = { name, vm, count: count + 1 }
+      stamp(disk, `${id} ${count + 1}`)
+    }
+    return isHandedOn
+  }
+
+  /** Once every volume has been given to a guest. */
+  end(): void {
+    const lost = this.#all.find(({ name }, id) => !this.#open.has(id) && !this.deleted.has(name))
+    if (lost !== undefined)
+      throw new Violation('volumes', `the data of ${lost.name}, last held by ${lost.vm}, is gone`)
+  }
+}
