@@ -16,7 +16,7 @@ export const volumeRecord = record({
   dataBytes: integer(0, IMAGE_BYTES_MAX),
   /** The host that has its data. Absent until one has fetched the image from which it was created. */
   host: optional(peerId),
-  /** Its holder, which was deleted without its host. */
+  /** Its holder, which was deleted or failed over without its host. */
   lostWith: optional(record({ vm: vmId, epoch })),
 })
 export type VolumeRecord = Of<typeof volumeRecord>

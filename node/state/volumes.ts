@@ -7,10 +7,10 @@
  *   attaching   yes      in `disks`                          the holder's host has made the disk: `volume-attached`
  *   attached    no       in `disks`                          the disk is removed, or the VM deleted
  *   leaving     either   in `removedDisks`, or is deleting   no guest has it, and the host has stored it: `volume-release`
- *   lost        yes      no                                  the host of a VM that was deleted by force returns: `volume-release`
+ *   lost        yes      no                                  the host from which its VM was taken by force returns: `volume-release`
  *
  * Invariants: at most one VM of a site has a name, and a record of that name is the same volume. A host deletes no disk that has a
- * volume's name. Only `volume-release`, `volume-delete` and a failover to an earlier point take a name out of a spec.
+ * volume's name. A name leaves the site only with its holder, or by `volume-delete`.
  */
 import type { Failure } from '../../protocols/errors.ts'
 import { NAME_LENGTH_MAX, VOLUMES_MAX } from '../../protocols/limits.ts'
@@ -176,9 +176,10 @@ export const recordFrom = (vm: Stored, { mountable, sizeMiB, volume }: HeldVolum
   dataBytes: 0,
 })
 
-/** The VM goes without a release. The names stay taken, so that no later holder starts on a blank disk unawares. */
-export function loseVolumes(state: Site, vm: SiteVm): void {
+/** The VM goes without a release, or goes on from a point that lacks some. The names stay taken, so that no later holder starts on a blank disk unawares. */
+export function loseVolumes(state: Site, vm: SiteVm, next?: Stored): void {
   const lost = { host: vm.host, lostWith: { vm: vm.id, epoch: vm.epoch } }
   for (const disk of volumesOf(vm))
-    if (!recordNamed(state, disk.volume)) setRecord(state, disk.volume, { ...recordFrom(vm, disk), ...lost })
+    if (!recordNamed(state, disk.volume) && !volumeIn(next, disk.volume))
+      setRecord(state, disk.volume, { ...recordFrom(vm, disk), ...lost })
 }

@@ -47,6 +47,7 @@ const IDLE_PEER: Uses = {
   'storage{,/files,/hypercore,/images,/level}': 'the data folder',
   'storage/backup/{backups,on-demand}.ts': 'the port, without its adapter',
   'node/{agreement,data-folder,parts,peers,placement,raft,state,state/*}': 'its part in the groups',
+  'node/volumes': 'any host may be handed the volumes of one that drains',
   'node/placement/*': 'any peer may lead its site, and its status tries the loss of each host',
   'node/sleep/{host-switch,needs}.ts': 'any peer may have to wake another; Wake-on-LAN is loaded then',
   'node/{events,history,observation,problems}': 'what it measures and reports',

@@ -92,7 +92,9 @@ const FROM_ANYWHERE: Questions = {
   'network.probe-source': [PROBE, 'NOT_FOUND'],
   'network.probe-target': [PROBE, 'NOT_FOUND'],
   'volume.page': [{ after: '' }, 'ok'],
-  'volume.use': [{ names: [] }, 'FORBIDDEN'],
+  'volume.show': [{ name: 'data' }, 'NOT_FOUND'],
+  'volume.create': [{ name: 'data', dryRun: true }, 'ok'],
+  'volume.delete': [{ name: 'data' }, 'NOT_FOUND'],
   'project.here': [{ name: 'retail' }, 'ok'],
   'usage.read': [{ sinceMs: 0, untilMs: 1 }, 'ok'],
   'network.users': [{ name: 'shop' }, 'ok'],
@@ -126,6 +128,7 @@ const FROM_ANYWHERE: Questions = {
   'peer.lives': [{ name: aa2 }, 'ok'],
 }
 const FROM_THE_SITE: Questions = {
+  'volume.use': [{ names: [] }, 'ok'],
   'balance.costs': [{}, 'ok'],
   'vm.user-data': [{ name: web }, 'NOT_FOUND'],
   'secrets.share': [{ envelope: 'a', host: 'a' }, 'ok'],

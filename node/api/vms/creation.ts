@@ -39,7 +39,7 @@ import { splitSealed } from '../../vm/sealed-user-data.ts'
 import type { Ticket } from '../../state/queue.ts'
 import { attached, type VolumeFacts } from '../../vm/volume-disks.ts'
 import { type Origins, withImageArch, withMarks } from '../../vm/mountable.ts'
-import { recordNamed, refusal, whyNotHeld } from '../../state/volumes.ts'
+import { isTaken, recordNamed, refusal, whyNotHeld } from '../../state/volumes.ts'
 
 type Order = {
   /** Chosen beforehand, so that a second attempt makes no second VM. */
@@ -61,7 +61,11 @@ type Order = {
 export const VM_CREATION = {
   'vm.create'(context, call) {
     const away = call.hops === 0 ? siteAsked(context, call.params) : undefined
-    if (away !== undefined) return createAway(context, away, call)
+    // At another site the name would mean a new volume.
+    const isBound =
+      away === 'auto' &&
+      call.params.spec.disks.some(({ volume = '' }) => isTaken(context.agreement.site.state, volume))
+    if (away !== undefined && !isBound) return createAway(context, away, call)
     // An older leader does not know the option.
     const { site: _, ...params } = call.params
     committedAtLeader(context, { ...call, params }, () => createNew(context, params, [], call.done))

@@ -45,7 +45,7 @@ export function showRecord(context: Context, record: VolumeRecord): VolumeView {
     slot: null,
     host: host === undefined ? null : nameOfPeer(context, host),
     mountable: isMountable,
-    why: isGone ? 'its host was removed' : lostWith ? 'its holder was deleted without its host' : silence,
+    why: isGone ? 'its host was removed' : lostWith ? 'its holder was taken from its host by force' : silence,
   }
 }
 

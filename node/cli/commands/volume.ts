@@ -5,6 +5,7 @@ import { usage } from '../failures.ts'
 import { withImages } from '../missing-images.ts'
 import type { Session } from '../session.ts'
 import { withUnit } from './vm-disk-flags.ts'
+import { watch } from '../watch.ts'
 
 const VOLUME = { name: 'volume', summary: 'name of the volume; site/name for another site' } as const
 const PARTIAL = 7
@@ -42,12 +43,16 @@ export const VOLUME_COMMANDS: readonly Command[] = [
     lists: true,
     timeout: '2m',
     async run(session) {
-      if (session.has('watch')) usage('--watch: this list asks every site, so it is printed once')
-      const answered = await session.ask('volume.list', { site: session.text('site') })
-      const { silent, volumes } = answered.value
-      const warnings = silent.length === 0 ? [] : [`these sites did not answer: ${silent.join(', ')}`]
-      await session.show('volume', { ...answered, value: volumes, warnings })
-      return silent.length === 0 ? 0 : PARTIAL
+      const read = async () => {
+        const answered = await session.ask('volume.list', { site: session.text('site') })
+        const { silent, volumes } = answered.value
+        const warnings = silent.length === 0 ? [] : [`these sites did not answer: ${silent.join(', ')}`]
+        return { ...answered, value: volumes, warnings }
+      }
+      if (session.has('watch')) return watch(session, read, 'volume')
+      const listed = await read()
+      await session.show('volume', listed)
+      return listed.warnings.length === 0 ? 0 : PARTIAL
     },
   },
   {

@@ -34,7 +34,7 @@ const volumeView = z.object({
 export type VolumeView = z.infer<typeof volumeView>
 
 const site = typedName.optional()
-const one = z.strictObject({ name: plainName, site })
+const one = z.strictObject({ name: typedName, site })
 const shown = { answer: volumeView, kind: 'volume', askers: 'mesh' } as const
 
 export const VOLUME_OPERATIONS = {
@@ -51,6 +51,7 @@ export const VOLUME_OPERATIONS = {
   'volume.create': {
     ...shown,
     params: one.extend({
+      name: plainName,
       sizeMiB: z
         .int()
         .min(1)

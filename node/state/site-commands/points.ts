@@ -13,7 +13,7 @@ import { generationOf } from '../recovery.ts'
 import { disks, protectionText, specText as spec } from '../vm-spec.ts'
 import { beingDeleted, busy, hasEpoch, noVm, staleEpoch } from './checks.ts'
 import { brokenAtHost } from '../ties.ts'
-import { whyNotKept } from '../volumes.ts'
+import { loseVolumes, whyNotKept } from '../volumes.ts'
 
 export const POINT_COMMANDS = {
   /** The VM gets other disks on its host. The new epoch ends its guest, and the new origin makes its disks stale. */
@@ -63,6 +63,7 @@ export const POINT_COMMANDS = {
       if (refused !== undefined) return failed(refused)
       if (vm.move !== undefined) vm.ended = { m: vm.move.m, how: 'cancelled', why: '', unsafe: true }
       delete vm.move
+      loseVolumes(state, vm, command)
       vm.host = command.host
       vm.epoch = nextPlacement(vm.epoch, generationOf(state))
       vm.origin = command.origin

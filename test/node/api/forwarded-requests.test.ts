@@ -75,6 +75,7 @@ const EXCEPT: Readonly<Record<string, object>> = {
   'vm.rehearse': { window: { from: 60, until: 120 } },
   'vm.create-here': { spec: SPEC },
   'project.create': { name: 'retail' },
+  'volume.create': { name: 'data' },
   'project.set': { name: 'retail' },
   'network.create': { name: 'shop' },
   'network.overlaps': { subnet: '10.77.0.0/16' },

@@ -141,6 +141,16 @@ test.serial('a role allows what is in its scope, and nothing else', (t) => {
   for (const row of refused) t.is(codeOf(ask(...row)), 'NOT_ALLOWED', JSON.stringify(row))
 })
 
+test.serial('volumes of another project or site are closed', (t) => {
+  must(ask(ADMIN, 'volume.create', { name: 'books', site: 'aa' }))
+  for (const rights of [RETAIL, SITE]) {
+    t.deepEqual(must(ask(rights, 'volume.list')).volumes, [])
+    for (const method of ['volume.create', 'volume.show', 'volume.delete'] as const)
+      t.is(codeOf(ask(rights, method, { name: 'books', site: 'aa' })), 'NOT_ALLOWED')
+  }
+  must(ask(ADMIN, 'volume.delete', { name: 'books', site: 'aa' }))
+})
+
 test.serial('an admin gives and changes roles within its scope', (t) => {
   const { token } = must(ask(BOSS, 'token.create-operator', { rights: SHOP }))
   const { id: tokenId, secret } = must(decodeToken(token.replace('gwop1.', 'gw1.')))

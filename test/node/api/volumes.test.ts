@@ -205,7 +205,7 @@ long(
 
 long(
   'each VM of a fleet has its own volumes, which outlast updates',
-  played(async ({ has, stage, typed, write }, t) => {
+  played(async ({ has, stage, typed, write }) => {
     const fleet = (disks: string): string =>
       `fleet: till\nsites: [harbour]\ncount: 2\nupdate: {checks: [selftest], bake: 1s}\nvm: {disks: [{image: guest, replace: true}, ${disks}]}\n`
     const rolledOut = async (disks: string, count: number): Promise<void> => {
@@ -224,6 +224,26 @@ long(
     has('two', 'data-2')
     has('three', 'logs')
     has('', 'logs-2')
-    t.log(await typed('fleet status till'), await typed('volume list -o wide'))
+  }),
+)
+
+long(
+  'a volume that a failover leaves behind is lost until its host returns',
+  played(async ({ create, has, listed, stage, typed, write }) => {
+    await create('web', 'harbour-3')
+    await typed('vm protect web --replica harbour-1 --rpo 1h')
+    await stage.linger()
+    await typed('vm set web --volume logs')
+    await typed('vm restart web')
+    write('one', 'logs')
+    stage.cluster.host('harbour-3').cutPower()
+    await stage.until('the failover', () =>
+      typed('vm failover web --to harbour-1 --force --yes').then(Boolean, () => false),
+    )
+    await listed('data attached web harbour-1', 'logs lost - harbour-3')
+    await stage.start('harbour-3')
+    await listed('data attached web harbour-1', 'logs free - harbour-3')
+    await typed('vm create db --image guest --volume logs --site auto')
+    has('one', 'logs')
   }),
 )

@@ -536,6 +536,26 @@ const REPLIES: Replies = {
   'peer.remove': { peer: 'heron', peerId: farPeer.id, orphans: ['web', 'db'], leaderless: [] },
   'token.create-operator': { token: 'gwop1.SECRET', id: tokenView.id, expiresAt: tokenView.expiresAt },
   'signer.list': [{ site: 'harbour', fingerprint: 'SHA256:abc', key: 'ssh-ed25519 AAAA', missingOn: [] }],
+  'volume.list': {
+    silent: [],
+    volumes: [
+      {
+        name: 'data',
+        site: 'harbour',
+        project: 'default',
+        state: 'attached',
+        sizeBytes: 2 ** 30,
+        usedBytes: 2 ** 20,
+        holder: 'web',
+        mount: '/srv',
+        readOnly: false,
+        slot: 2,
+        host: 'crane',
+        mountable: true,
+        why: '',
+      },
+    ],
+  },
   'project.list': [
     {
       name: 'default',
