@@ -19,6 +19,18 @@ export const UNPACKED_RATIO_MAX = 4_096
 export const UNPACKED_BYTES_FREE = 1024 ** 3
 /** Packed data packs again only where it stands for gigabytes of zeros. So much of it from a sixteenth of that is refused before it is unpacked. */
 export const REPACKED_BYTES_MAX = 4 * 1024 ** 2
+/** The files in all layers of a container's image, with their holes. Its conversion needs twice as much room. */
+export const CONTAINER_BYTES_MAX = 64 * 1024 ** 3
+/** Entries in all of its layers; mkfs.erofs keeps them in memory. */
+export const CONTAINER_FILES_MAX = 1_000_000
+/** Twice what Docker can run. */
+export const CONTAINER_LAYERS_MAX = 256
+/** With the data folder before it, a path stays below the 4,096 bytes that Linux takes. */
+export const CONTAINER_PATH_BYTES_MAX = 1_024
+/** For one program of a conversion: the largest image at 8 Mbit/s. */
+export const CONTAINER_TOOL_MS = 24 * 3_600_000
+/** A registry that is a cache may fetch a layer before it sends any of it. */
+export const REGISTRY_SILENT_MS = 120_000
 /** A manifest on disk takes up to 2 GiB; in memory, 32 KiB of its tree and 6 bytes per chunk during a download. */
 export const IMAGE_CHUNKS_MAX = IMAGE_BYTES_MAX / CHUNK_BYTES
 /** A file of the chunk store: a terabyte is 4,096 files. */

@@ -9,7 +9,7 @@ import type { SourceTerms } from '../../storage/files/image-source.ts'
 import { verifyImage } from '../../storage/files/export.ts'
 import { exportImage } from '../../storage/files/image-stream.ts'
 import type { PieceHashes } from '../../migration/gateway/piece-hashes.ts'
-import { importImage, type Stores, type ImportOptions } from '../../storage/files/ingest.ts'
+import { importImage, type Ingested, type Stores, type ImportOptions } from '../../storage/files/ingest.ts'
 import { answer, toPromise } from '../../storage/images/answer-promise.ts'
 import type { BlockLists } from '../../storage/images/block-lists.ts'
 import type { ExportFormat, ImageFormat, ImageReader } from '../../storage/images/image-reader.ts'
@@ -17,16 +17,8 @@ import type { Manifest } from '../../storage/images/manifest.ts'
 
 type OnProgress = (doneBytes: number, totalBytes: number) => void
 
-type ImportTerms = Pick<SourceTerms, 'checksum' | 'file' | 'label'>
-export type Imported = {
-  readonly manifest: Manifest
-  /** Size without zeros. */
-  readonly dataBytes: number
-  /** The part of it that this peer did not have. */
-  readonly newBytes: number
-  /** To tell the operator. */
-  readonly notes?: readonly string[]
-}
+type ImportTerms = Pick<SourceTerms, 'checksum' | 'container' | 'file' | 'label' | 'onPulled'>
+export type Imported = Ingested
 
 /** Each call ends once, and its progress never decreases. */
 export type ImageFiles = {

@@ -46,6 +46,7 @@ import {
   since,
   text,
 } from '../../protocols/shape.ts'
+import { containerImage } from '../../storage/images/container-settings.ts'
 import { COPIES } from '../../protocols/roles/copies.ts'
 import { withVmRecord } from '../../protocols/vm-record.ts'
 import { named } from './move-offers.ts'
@@ -88,10 +89,11 @@ export const imageName: Shape<string> = (value, at, level = Infinity) =>
   level < IMAGE_VERSIONS ? name(value, at) : anyImageName(value, at)
 
 export const imageVersion = {
-  container: since(RUNTIMES, optional(record({ arch: text(16) }))),
   image: imageId,
   bytes: integer(0, IMAGE_BYTES_MAX),
   dataBytes: integer(0, IMAGE_BYTES_MAX),
+  /** A peer has made its file system, from the image of a container or a root file system. No caller can set it. */
+  container: since(RUNTIMES, optional(containerImage)),
 }
 
 const moveShape = record({

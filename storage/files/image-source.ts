@@ -5,12 +5,14 @@
  *              ├─ tar: the disk in it ──────────────▶ the same, from its place in the archive
  *   stream ────┼─ packed, or a sparse file in a tar ▶ a stream, and again from the start
  *              ├─ raw ──────────────────────────────▶ stored as it arrives (stream-import.ts)
+ *              ├─ a container, also of a registry ──▶ converted (containers/convert.ts), then as a file
  *              └─ any other format ─────────────────▶ a temporary copy, then as a file
  *
  * A device is claimed until the import ends: Linux refuses O_EXCL for a device that is mounted, used as swap, or part of
  * a volume or an array, and refuses those uses while it is claimed. QEMU's own lock tells whether a guest uses it.
  */
 import { constants, type FileHandle, open, stat, statfs } from 'node:fs/promises'
+import { Readable } from 'node:stream'
 import { GodwitError } from '../../protocols/errors.ts'
 import {
   IMAGE_BYTES_MAX,
@@ -31,15 +33,19 @@ import {
   tooLarge,
 } from '../images/file-kinds.ts'
 import type { Extent, ImageFormat, ImageReader, ImageSource } from '../images/image-reader.ts'
+import { holdsContainer, isSquashfs } from '../images/container-archives.ts'
+import type { ContainerImage } from '../images/container-settings.ts'
+import { isRegistry } from '../images/container-source.ts'
+import type { ConversionTerms } from './containers/convert.ts'
 import { ByteStream, type Parts } from './byte-stream.ts'
 import { checksumOf } from './checksum.ts'
 import { leastUnpackedBytes, type PackedFile, RATIO_MAX } from './packed-size.ts'
 import { openPipe } from './pipe-source.ts'
 import { copyToScratch } from './scratch-copy.ts'
-import { contentOf, FileInput, type Member, membersOf } from './tar.ts'
+import { contentOf, entriesOf, FileInput, type Member, membersOf } from './tar.ts'
 import { unpack } from './unpacker.ts'
 
-export type SourceTerms = {
+export type SourceTerms = ConversionTerms & {
   /** `raw` takes any bytes. */
   readonly format: ImageFormat | 'auto'
   /** Names the source in errors, when it is not the path. */
@@ -48,13 +54,14 @@ export type SourceTerms = {
   readonly checksum?: string
   /** Which file of an archive with several disks. */
   readonly file?: string
-  readonly signal?: AbortSignal
 }
 
 export type Claimed = {
   readonly source: ImageSource | { readonly kind: 'stream'; readonly stream: ByteStream }
   /** For a stream: bytes of the source that were read, of all. 0 when the size is not known. */
   readonly progress?: () => { readonly doneBytes: number; readonly totalBytes: number }
+  /** Set if the source is a container that this peer has converted. */
+  readonly container?: ContainerImage | undefined
   /** To tell the operator. */
   readonly notes: readonly string[]
   /** @throws GodwitError when what was read is not what the source has: it changed, or its end is damaged. */
@@ -71,10 +78,11 @@ export async function claim(
   reader: Pick<ImageReader, 'scratch'> = {},
 ): Promise<Claimed> {
   const { format, label = path } = terms
-  if (/^nbd[+:]/.test(path))
+  if (/^nbd[+:]/.test(path) && terms.container === undefined)
     return { source: exportOf(path, format), notes: [], confirm: NOTHING, release: NOTHING }
   const opening = new Opening(label, terms, reader.scratch)
   return opening.run(async () => {
+    if (isRegistry(path)) return opening.converted(path)
     const pipe = await openPipe(path, label, terms, opening.closers)
     if (pipe !== undefined) {
       opening.progress = pipe.progress
@@ -83,7 +91,7 @@ export async function claim(
     }
     // Before it is opened: opening a pipe would wait for its writer.
     const found = await stat(path)
-    if (found.isBlockDevice()) return claimDevice(path, format, opening)
+    if (found.isBlockDevice() && terms.container === undefined) return claimDevice(path, format, opening)
     if (!found.isFile())
       throw invalid(
         label,
@@ -104,6 +112,7 @@ class Opening {
   readonly #label: string
   readonly #terms: SourceTerms
   readonly #scratch: string | undefined
+  #container: ContainerImage | undefined
   /** The first that was found, from the outside. */
   #outer: Packing | undefined
   /** The packed file is too short to stand for more than an image may have. */
@@ -123,6 +132,7 @@ class Opening {
       const source = await find()
       return {
         source,
+        container: this.#container,
         notes: this.notes,
         ...(this.progress !== undefined && source.kind === 'stream' && { progress: this.progress }),
         confirm: async () => {
@@ -158,8 +168,11 @@ class Opening {
     const last = await readAt(file, part.start + Math.max(0, part.length - SECTOR_BYTES), SECTOR_BYTES)
     const fault = this.#terms.format === 'auto' ? dmgFault(last) : undefined
     if (fault !== undefined) throw this.#refused({ kind: 'refused', why: fault })
-    if (kind.kind === 'disk') return this.#disk(file, path, part, kind.format, last)
-    if (kind.kind === 'tar') {
+    const isContainer = await this.#isContainer(kind, (bytes) =>
+      readAt(file, part.start, Math.min(bytes, part.length)),
+    )
+    if (kind.kind === 'disk' && !isContainer) return this.#disk(file, path, part, kind.format, last)
+    if (kind.kind === 'tar' && !isContainer) {
       const members = membersOf(new FileInput(file), this.#label)
       const member = await this.#chosen(members, async ({ start }) => readAt(file, start, HEAD_BYTES))
       if (member.map === undefined) {
@@ -204,6 +217,7 @@ class Opening {
 
   async stream(stream: ByteStream, depth: number): Promise<Claimed['source']> {
     const kind = inspect(this.#terms.format, await stream.peek(HEAD_BYTES))
+    if (await this.#isContainer(kind, (bytes) => stream.peek(bytes))) return this.converted(stream)
     if (kind.kind === 'refused') throw this.#refused(kind)
     if (kind.kind === 'packed') {
       if (this.#outer !== undefined) await this.#checkRepacked(stream, this.#outer)
@@ -226,10 +240,42 @@ class Opening {
     const copy = await copyToScratch(this.#scratch, stream, this.#terms.signal)
     this.closers.push(copy.close)
     // Nothing else is read of the stream.
-    for (const check of this.checks.splice(0).toReversed()) await check()
+    await this.#confirmNow()
     const file = await open(copy.path, 'r')
     this.closers.push(() => file.close())
     return this.#inFile(file, copy.path, { start: 0, length: (await file.stat()).size }, depth)
+  }
+
+  async #confirmNow(): Promise<void> {
+    for (const check of this.checks.splice(0).toReversed()) await check()
+  }
+
+  /** A squashfs can also be the disk of a VM, so the operator has to say. */
+  async #isContainer(kind: FileKind, head: (bytes: number) => Promise<Buffer>): Promise<boolean> {
+    const { container, file = '', format } = this.#terms
+    if (format !== 'auto' || kind.kind === 'packed') return false
+    if (kind.kind === 'tar')
+      return (
+        container !== undefined ||
+        (file === '' && holdsContainer(await firstEntries(await head(GLANCE_BYTES))))
+      )
+    const isSquashed = isSquashfs(await head(SECTOR_BYTES))
+    if (container !== undefined && !isSquashed)
+      throw this.#invalid('it is neither a tar archive nor a squashfs, so it holds no container')
+    if (container === undefined && isSquashed)
+      this.notes.push('this squashfs is stored as a disk; for a container, write rootfs: before its path')
+    return container !== undefined
+  }
+
+  async converted(from: ByteStream | string): Promise<ImageSource> {
+    if (this.#scratch === undefined) throw this.#invalid('a container cannot be converted here')
+    const { convert } = await import('./containers/convert.ts')
+    const source = typeof from === 'string' ? from : { stream: from, confirm: () => this.#confirmNow() }
+    const { close, container, notes, path } = await convert(this.#scratch, source, this.#terms)
+    this.closers.push(close)
+    this.notes.push(...notes)
+    this.#container = container
+    return { kind: 'file', path, format: 'raw' }
   }
 
   async #checkPacked(by: Packing, packed: PackedFile): Promise<void> {
@@ -298,7 +344,7 @@ class Opening {
     if (first === undefined)
       throw this.#invalid(
         file === ''
-          ? 'it is an archive without a disk image in it'
+          ? 'it is an archive without a disk image in it; for a root file system, write rootfs: before its path'
           : `it is an archive without a file named ${file}`,
       )
     if (second !== undefined) throw this.#unchosen(disks)
@@ -352,6 +398,20 @@ function isDisk({ name, bytes }: Member, head: Buffer): boolean {
   return kind.kind === 'disk' && kind.format !== 'raw'
     ? true
     : (kind.kind === 'disk' || kind.kind === 'packed') && DISK_NAME.test(name)
+}
+
+/** So much of an archive decides whether it holds a container: a stream cannot be read twice. */
+const GLANCE_BYTES = 2 * 1024 ** 2
+
+async function firstEntries(head: Buffer): Promise<{ name: string; isDisk: boolean }[]> {
+  const found = []
+  try {
+    for await (const entry of entriesOf(new ByteStream(Readable.from([head])), ''))
+      found.push({ name: entry.name, isDisk: isDisk(entry, head.subarray(entry.start)) })
+  } catch {
+    // The head may end in a header. Damage is reported when the archive is read.
+  }
+  return found
 }
 
 const isNamed = ({ name }: Member, wanted: string): boolean => name === wanted || name.endsWith(`/${wanted}`)

@@ -13,6 +13,7 @@ import { toPromise } from '../images/answer-promise.ts'
 import type { ManifestDraft } from '../images/chunk-store.ts'
 import { ChunkSet } from '../images/chunk-set.ts'
 import type { Hold } from '../images/chunks-in-use.ts'
+import type { ContainerImage } from '../images/container-settings.ts'
 import { withFile } from '../images/file-kinds.ts'
 import type { ChangedExtents, Content, Extent, Extents, ImageReader, Read } from '../images/image-reader.ts'
 import {
@@ -39,6 +40,8 @@ export type Ingested = {
   readonly dataBytes: number
   /** The part of it that the store did not have. */
   readonly newBytes: number
+  /** Set if this peer has converted it from a container. */
+  readonly container?: ContainerImage
   /** To tell the operator. */
   readonly notes?: readonly string[]
 }
@@ -71,10 +74,10 @@ export async function importImage(
   try {
     const { signal } = options
     const claimed = await claim(path, { ...image, ...(signal !== undefined && { signal }) }, reader)
-    const { source, notes } = claimed
+    const { container, source, notes } = claimed
     const confirmed = { ...options, confirm: claimed.confirm }
     const told = (ingested: Ingested): Outcome<Ingested> =>
-      ok({ ...ingested, notes: [...notes, ...(ingested.notes ?? [])] })
+      ok({ ...ingested, ...(container && { container }), notes: [...notes, ...(ingested.notes ?? [])] })
     try {
       if (source.kind === 'stream') {
         const given = { ...claimed, stream: source.stream, chunkBytes, isPlain: image.format === 'raw' }

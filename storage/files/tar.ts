@@ -5,7 +5,14 @@
 import type { FileHandle } from 'node:fs/promises'
 import { GodwitError } from '../../protocols/errors.ts'
 import type { Extent } from '../images/image-reader.ts'
-import { BLOCK_BYTES, parseAttributes, parseHeader, parseMap, parseMapBlock } from '../images/tar-header.ts'
+import {
+  BLOCK_BYTES,
+  parseAttributes,
+  parseHeader,
+  parseMap,
+  parseMapBlock,
+  type TarHeader,
+} from '../images/tar-header.ts'
 import type { Parts } from './byte-stream.ts'
 
 export type TarInput = {
@@ -33,14 +40,23 @@ const TOO_MANY = `has a sparse file of more than ${EXTENTS_MAX} pieces`
 
 /** Before it asks for the next member, the caller may read the bytes of the current one from `input`. */
 export async function* membersOf(input: TarInput, path: string): AsyncGenerator<Member> {
+  for await (const entry of entriesOf(input, path)) if ('07S'.includes(entry.type)) yield entry
+}
+
+/** As `membersOf`, with folders, links and devices. */
+export async function* entriesOf(
+  input: TarInput,
+  path: string,
+): AsyncGenerator<Member & TarHeader, { hasEnd: boolean }> {
   const damaged = (why: string): GodwitError =>
     new GodwitError({ code: 'IMAGE_INVALID', path, why: `its tar archive ${why}` })
   let attributes = new Map<string, string>()
-  let longName = ''
+  let [longName, longLink] = ['', '']
   for (;;) {
     const block = await input.read(BLOCK_BYTES)
     // An archive ends with blocks of zeros, which some programs leave out.
-    if (block.length === 0 || (block.length === BLOCK_BYTES && block.every((byte) => byte === 0))) return
+    if (block.length === 0 || (block.length === BLOCK_BYTES && block.every((byte) => byte === 0)))
+      return { hasEnd: block.length > 0 }
     const header = block.length === BLOCK_BYTES ? parseHeader(block) : undefined
     if (header === undefined) throw damaged('is damaged or cut short')
     const bytes = Number(attributes.get('size') ?? header.bytes)
@@ -51,6 +67,7 @@ export async function* membersOf(input: TarInput, path: string): AsyncGenerator<
       const content = (await input.read(padded)).subarray(0, bytes)
       if (header.type === 'x') attributes = parseAttributes(content)
       if (header.type === 'L') longName = content.toString('utf8').replace(/\0.*$/s, '')
+      if (header.type === 'K') longLink = content.toString('utf8').replace(/\0.*$/s, '')
       continue
     }
     const name = attributes.get('GNU.sparse.name') ?? attributes.get('path') ?? (longName || header.name)
@@ -73,14 +90,15 @@ export async function* membersOf(input: TarInput, path: string): AsyncGenerator<
         bytes: Number(attributes.get('GNU.sparse.size')),
         map: parseMap(attributes.get('GNU.sparse.map') ?? ''),
       }
+    else if (attributes.has('GNU.sparse.size')) throw damaged('has a sparse file of the obsolete format 0.0')
     if (!isSize(found.bytes) || !fits(found)) throw damaged('has a sparse file whose map is damaged')
     const start = input.position
     // GNU's own map lies between the header and the bytes, and is not part of their size.
     const next = header.sparse === undefined ? end : start + padded
-    if (header.type === '0' || header.type === '7' || header.type === 'S') yield { name, start, ...found }
+    yield { ...header, name, link: attributes.get('linkpath') ?? (longLink || header.link), start, ...found }
     await input.skip(next - input.position)
     attributes = new Map()
-    longName = ''
+    longName = longLink = ''
   }
 }
 

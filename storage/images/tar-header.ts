@@ -13,6 +13,10 @@ export const BLOCK_BYTES = 512
 export type TarHeader = {
   readonly type: string
   readonly name: string
+  /** The target of a link. */
+  readonly link: string
+  /** `MAJOR:MINOR` */
+  readonly device: string
   /** Bytes in the archive after the header, without padding. */
   readonly bytes: number
   /** Set for a sparse file of GNU's own format. */
@@ -26,7 +30,7 @@ export type TarHeader = {
 /** Undefined for a block that is no header: its checksum is wrong. */
 export function parseHeader(block: Buffer): TarHeader | undefined {
   let sum = 0
-  for (const [at, byte] of block.entries()) sum += at >= 148 && at < 156 ? 0x20 : byte
+  for (let at = 0; at < block.length; at++) sum += at >= 148 && at < 156 ? 0x20 : (block[at] ?? 0)
   if (numberAt(block, 148, 8) !== sum) return undefined
   const type = String.fromCharCode(block[156] ?? 0)
   const isPosix = block.toString('latin1', 257, 263) === 'ustar\0'
@@ -35,6 +39,8 @@ export function parseHeader(block: Buffer): TarHeader | undefined {
   return {
     type: type === '\0' ? '0' : type,
     name: prefix === '' ? name : `${prefix}/${name}`,
+    link: textAt(block, 157, 100),
+    device: `${numberAt(block, 329, 8)}:${numberAt(block, 337, 8)}`,
     bytes: numberAt(block, 124, 12),
     ...(type === 'S' && {
       sparse: {

@@ -16,7 +16,7 @@ export const serverImage = (): Promise<string> => built('debian-server', 'qcow2'
 /** Boots in seconds with 128 MiB (small-linux.sh). */
 export const smallImage = (...extras: 'database'[]): Promise<string> => built('small-linux', 'raw', extras)
 
-async function built(name: string, format: string, args: readonly string[] = []): Promise<string> {
+export async function built(name: string, format: string, args: readonly string[] = []): Promise<string> {
   const recipe = join(import.meta.dirname, `${name}.sh`)
   const hash = createHash('sha256').update(args.join())
   for (const file of [recipe, ...globSync(join(import.meta.dirname, name, '*')).toSorted()])

@@ -49,11 +49,19 @@ function startImport(context: Context, params: Params<'image.import'>): string {
         else cleanUp(context, path, failure, end)
       })
     space.release()
-    const { manifest, dataBytes, newBytes, notes = [] } = outcome.value
+    const { container, manifest, dataBytes, newBytes, notes = [] } = outcome.value
     const { image, bytes } = manifest
     jobs.progress(job, { phase: 'naming', logicalBytes: bytes, dedupBytes: newBytes })
     agreement.proposeSite(
-      { kind: 'image-name', name, image, bytes, dataBytes, ...(replace && { replaces: true }) },
+      {
+        kind: 'image-name',
+        name,
+        image,
+        bytes,
+        dataBytes,
+        ...(container && { container }),
+        ...(replace && { replaces: true }),
+      },
       (named) => {
         if (!named.ok) return jobs.end(job, named.failure)
         ports.directory.provide(image)
@@ -82,7 +90,8 @@ function startImport(context: Context, params: Params<'image.import'>): string {
   return job
 }
 
-const termsOf = ({ path, checksum, file }: Params<'image.import'>) => ({
+const termsOf = ({ path, checksum, container, file }: Params<'image.import'>) => ({
+  container,
   ...(checksum !== '' && { checksum }),
   ...(file !== '' && { file }),
   label: shownPath(path),

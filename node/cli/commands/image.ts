@@ -51,6 +51,10 @@ export const IMAGE_COMMANDS: readonly Command[] = [
       { flags: '--peer <address:port>', summary: 'a BitTorrent client that has the image', repeat: true },
       { flags: '--dht', summary: 'search the public DHT for BitTorrent clients' },
       { flags: '--checksum <sum>', summary: 'published SHA-256 or SHA-512 of the file' },
+      {
+        flags: '--arch <arch>',
+        summary: 'of a container: x86-64 or arm64; that of the peer if the image has both',
+      },
       bwlimitFlag('limit the download: 40Mbit, 5MB'),
       DETACH,
     ],
@@ -128,8 +132,9 @@ export const IMAGE_COMMANDS: readonly Command[] = [
 ]
 
 async function importImage(session: Session): Promise<number> {
-  const typed = session.word('path')
+  const { container, typed } = await (await import('./image-container.ts')).sourceOf(session)
   const params = {
+    ...(container && { container }),
     name: session.word('name'),
     format: session.text('format') ?? 'auto',
     replace: session.has('replace'),
@@ -186,4 +191,4 @@ function checksumOf(session: Session): string {
 
 /** The peer runs in another folder, so a relative path is resolved here. */
 const located = (cwd: string, typed: string): string =>
-  /^(nbd\+unix:|magnet:|https?:\/\/)/i.test(typed) ? typed : resolve(cwd, typed)
+  /^(nbd\+unix:|magnet:|(https?|docker):\/\/)/i.test(typed) ? typed : resolve(cwd, typed)

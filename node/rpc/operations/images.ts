@@ -1,9 +1,13 @@
 /** Operations on images (operations.ts). */
 import { z } from 'zod'
 import { NAME_LENGTH_MAX, TORRENT_PEERS_NAMED_MAX, TRACKERS_MAX } from '../../../protocols/limits.ts'
+import { CONTAINER_ARCHS } from '../../../storage/images/container-settings.ts'
 import { EXPORT_FORMATS, IMAGE_FORMATS } from '../../../storage/images/image-reader.ts'
 import { imageView, keptView, locationView, pinView, planView, pruneItem } from '../views.ts'
 import { bwlimit, flag, imageById, listOf, named, type Rows, sources, startsJob, typedName } from './row.ts'
+
+/** Some registries take a whole key file as a password. */
+const secret = z.string().max(16_384)
 
 export const IMAGES = {
   'image.list': { ...listOf('image', imageView), path: '/v1/images' },
@@ -17,7 +21,11 @@ export const IMAGES = {
   },
   'image.import': {
     params: named.extend({
-      path: z.string().min(1).max(8_192).describe('a file, a device, an NBD export, a magnet link or a URL'),
+      path: z
+        .string()
+        .min(1)
+        .max(8_192)
+        .describe('a file, a device, an NBD export, a magnet link, a URL or docker://…'),
       format: z
         .enum(['auto', ...IMAGE_FORMATS])
         .default('auto')
@@ -31,6 +39,18 @@ export const IMAGES = {
         .regex(/^(|sha256:[0-9a-fA-F]{64}|sha512:[0-9a-fA-F]{128})$/, 'must be sha256:HEX or sha512:HEX')
         .default(''),
       bwlimit,
+      container: z
+        .strictObject({
+          arch: z.enum(CONTAINER_ARCHS).optional(),
+          tag: z.string().max(512).optional().describe('which image of an archive that has several'),
+          login: z
+            .strictObject({ user: z.string().max(1_024), password: secret, identityToken: secret.optional() })
+            .optional(),
+          insecure: z.boolean().optional().describe('allows plain HTTP, and any certificate'),
+          ca: z.string().max(32_768).optional().describe("certificates of the registry's CA, as PEM"),
+        })
+        .optional()
+        .describe('the source must be a container, which this peer converts'),
     }),
     ...startsJob,
     reaches: 'files',

@@ -1,0 +1,105 @@
+/** The first process of a container, from its image's settings and its spec, by Docker's rules. Both isolations use it. Pure. */
+import { failed, ok, type Outcome } from '../../protocols/outcome.ts'
+import { type ContainerSettings, idOf } from '../../storage/images/container-settings.ts'
+import { variablesIn } from './env-file.ts'
+import type { VmSpec } from './spec.ts'
+
+export type ContainerProcess = {
+  readonly argv: readonly string[]
+  /** `NAME=value`, each name once. It has the user data, so it is secret. */
+  readonly env: readonly string[]
+  /** `groups`: the supplementary ones, with `gid`. */
+  readonly user: { readonly uid: number; readonly gid: number; readonly groups: readonly number[] }
+  /** The image may lack it. */
+  readonly workdir: string
+  readonly system: boolean
+  /** Its number, which is the same on both architectures. */
+  readonly stopSignal: number
+}
+
+const PATH = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin'
+
+/** Variables of the user data replace those of the spec, and these the image's. Fails with USAGE. */
+export function processOf(
+  settings: ContainerSettings,
+  { container = {}, name }: Pick<VmSpec, 'container' | 'name'>,
+  userData = '',
+): Outcome<ContainerProcess> {
+  const system = container.system ?? settings.system
+  // The command of an application's image is not an init.
+  const own = system && !settings.system ? { ...settings, ...AS_SYSTEM } : settings
+  const command = container.command ?? (container.entrypoint === undefined ? own.command : [])
+  const entrypoint = container.entrypoint ?? own.entrypoint
+  const argv = [...(entrypoint.join('') === '' ? [] : entrypoint), ...command]
+  if (argv.length === 0) return refuse(`the image of ${name} has no command: set container.command`)
+  const account = accountOf(settings, container.user ?? own.user)
+  if (!account.ok) return account
+  const { home, ...user } = account.value
+  const env = new Map([
+    ['PATH', PATH],
+    ['HOME', home],
+    // By this an init knows that the hardware is not its own.
+    system ? ['container', 'godwit'] : ['HOSTNAME', name],
+    ...settings.env.filter((line) => line.indexOf('=') > 0).map(variableOf),
+    ...Object.entries(container.env ?? {}),
+    ...variablesIn(userData),
+  ])
+  return ok({
+    argv,
+    env: [...env].map(([key, value]) => `${key}=${value}`),
+    user,
+    workdir: container.workdir ?? own.workdir.replace(/^\/?/, '/'),
+    system,
+    stopSignal:
+      (settings.system && !system ? undefined : signalOf(own.stopSignal)) ??
+      (system ? SYSTEMD_HALT : SIGTERM),
+  })
+}
+
+const AS_SYSTEM = { entrypoint: [], command: ['/sbin/init'], user: '' }
+
+function variableOf(line: string): [string, string] {
+  const at = line.indexOf('=')
+  return [line.slice(0, at), line.slice(at + 1)]
+}
+
+/** A number needs no entry in the image. A group that is named replaces all of the user's. */
+function accountOf(
+  { groups, users }: ContainerSettings,
+  typed: string,
+): Outcome<ContainerProcess['user'] & { home: string }> {
+  const [user = '', group = ''] = typed.split(':')
+  const number = user === '' ? 0 : idOf(user)
+  const known = users.find(({ name, uid }) => (number === undefined ? name === user : uid === number))
+  const uid = known?.uid ?? number
+  if (uid === undefined) return refuse(`the image has no user ${user}: set container.user`)
+  const gid =
+    group === '' ? (known?.gid ?? 0) : (idOf(group) ?? groups.find(({ name }) => name === group)?.gid)
+  if (gid === undefined) return refuse(`the image has no group ${group}: set container.user`)
+  const others =
+    group === '' && known !== undefined ? groups.filter(({ members }) => members.includes(known.name)) : []
+  return ok({
+    uid,
+    gid,
+    groups: [...new Set([gid, ...others.map((each) => each.gid)])],
+    home: known?.home || '/',
+  })
+}
+
+/** From 1 on. */
+const SIGNALS =
+  'HUP INT QUIT ILL TRAP ABRT BUS FPE KILL USR1 SEGV USR2 PIPE ALRM TERM STKFLT CHLD CONT STOP TSTP TTIN TTOU URG XCPU XFSZ VTALRM PROF WINCH IO PWR SYS'
+const [SIGTERM, SIGRTMIN, SIGRTMAX] = [15, 34, 64]
+const SYSTEMD_HALT = SIGRTMIN + 3
+
+function signalOf(text: string): number | undefined {
+  const name = text.toUpperCase().replace(/^SIG/, '')
+  const [, end, offset = 0] = /^RT(MIN|MAX)([+-]\d+)?$/.exec(name) ?? []
+  const number =
+    end === undefined
+      ? (idOf(name) ?? SIGNALS.split(' ').indexOf(name) + 1)
+      : (end === 'MIN' ? SIGRTMIN : SIGRTMAX) + Number(offset)
+  return number >= 1 && number <= SIGRTMAX ? number : undefined
+}
+
+const refuse = (why: string): Outcome<never> => failed({ code: 'USAGE', why })

@@ -1,0 +1,130 @@
+/**
+ * Converts a container into the file of its image (container-settings.ts):
+ *
+ *   registry ── skopeo ──┬─ layers ── checked ── umoci ──┬─ tree ── mkfs.erofs ── settings
+ *   archive ── checked ──┴─ root file system ── tar ─────┘
+ *
+ * Invariant: the same files and settings give the same bytes, whenever they are converted.
+ */
+import { appendFile, lstat, lutimes, opendir, stat, truncate, unlink } from 'node:fs/promises'
+import {
+  type ContainerImage,
+  type ContainerSettings,
+  encodeSettings,
+  SETTINGS_BYTES,
+} from '../../images/container-settings.ts'
+import type { ContainerTerms } from '../../images/container-source.ts'
+import { refusal } from '../../images/oci.ts'
+import { type Archive, unpackArchive } from './archive.ts'
+import { OWN_ARCH } from './layers.ts'
+import { pull } from './registry.ts'
+import { accountsIn } from './tree.ts'
+import { Workspace } from './workspace.ts'
+
+export type ConversionTerms = {
+  readonly container?: ContainerTerms | undefined
+  readonly signal?: AbortSignal
+  /** Bytes from a registry. Once they are equal the conversion has begun; of an archive both are 0. */
+  readonly onPulled?: (doneBytes: number, totalBytes: number) => void
+}
+
+type Converted = {
+  readonly path: string
+  readonly container: ContainerImage
+  readonly notes: readonly string[]
+  /** Deletes the file. */
+  readonly close: () => Promise<void>
+}
+
+const MIB = 1024 ** 2
+/**
+ * Each file begins at a block, where the swarm finds it again in another version. Attributes are not shared: their table would be in the
+ * order of this host's folders.
+ */
+const EROFS = ['--quiet', '-U00000000-0000-0000-0000-000000000001', '-Enoinline_data', `-x${2 ** 31 - 1}`]
+/** The time of the file system: the year 2100, because later times of files are cut to it. */
+const SOURCE_DATE_EPOCH = '4102444800'
+
+/** Leaves nothing when it fails. @param source An archive, or `docker://…` */
+export async function convert(
+  scratch: string,
+  source: Archive | string,
+  { container: terms = {}, onPulled = () => {}, signal }: ConversionTerms,
+): Promise<Converted> {
+  const work = await Workspace.open(scratch, signal)
+  try {
+    const { mtimeMs: begunMs } = await stat(work.path())
+    if (typeof source !== 'string') onPulled(0, 0)
+    const { digest, root, run } = await (typeof source === 'string'
+      ? pull(work, source, terms, onPulled)
+      : unpackArchive(work, source, terms))
+    const settings = encoded({ godwitContainer: 1, ...run, ...(await accountsIn(work.path(root))) })
+    await settle(Buffer.from(work.path(root)), begunMs, work.signal)
+    await work.run(['find', root, '-exec', 'perl', '-e', SORT_ATTRIBUTES, '{}', '+'])
+    await work.run(['mkfs.erofs', ...EROFS, 'image', root], { env: { SOURCE_DATE_EPOCH } })
+    await work.remove(root)
+    const path = work.path('image')
+    await truncate(path, Math.ceil(((await stat(path)).size + SETTINGS_BYTES) / MIB) * MIB - SETTINGS_BYTES)
+    await appendFile(path, settings)
+    const { arch, command, entrypoint, system } = run
+    const notes = [
+      ...(arch === (terms.arch ?? OWN_ARCH) ? [] : [`it is for ${arch} only`]),
+      ...(command.length + entrypoint.length > 0
+        ? []
+        : ['it has no command of its own: give its containers one']),
+    ]
+    return { path, container: { arch, digest, ...(system && { system }) }, notes, close: () => work.close() }
+  } catch (error) {
+    await work.close()
+    throw error
+  }
+}
+
+/** Of thousands of accounts only root and the image's own user are kept. The others can be named by their numbers. */
+function encoded(settings: ContainerSettings): Buffer {
+  const [user, group] = settings.user.split(':')
+  const users = settings.users.filter(({ name, uid }) => uid === 0 || name === user || String(uid) === user)
+  const groups = settings.groups
+    .map((each) => ({
+      ...each,
+      members: each.members.filter((member) => users.some(({ name }) => name === member)),
+    }))
+    .filter(({ members, name }) => name === group || members.length > 0)
+  const bytes = encodeSettings(settings) ?? encodeSettings({ ...settings, users, groups })
+  if (bytes === undefined) throw refusal(`its command and variables have more than ${SETTINGS_BYTES} bytes`)
+  return bytes
+}
+
+/** Deletes devices, which the runtime provides. Folders that have the time of this conversion get the time 0. */
+async function settle(folder: Buffer, begunMs: number, signal: AbortSignal): Promise<void> {
+  signal.throwIfAborted()
+  const { mtimeMs } = await lstat(folder)
+  // A name need not be UTF-8.
+  for await (const entry of await opendir(folder, { encoding: 'latin1' })) {
+    const path = Buffer.concat([folder, Buffer.from(`/${entry.name}`, 'latin1')])
+    if (entry.isDirectory()) await settle(path, begunMs, signal)
+    else if (entry.isCharacterDevice() || entry.isBlockDevice()) await unlink(path)
+  }
+  // Builders round to whole seconds, also upwards.
+  const isOwn = mtimeMs >= begunMs && mtimeMs <= Date.now() + 1 && mtimeMs % 1_000 !== 0
+  const time = new Date(isOwn ? 0 : mtimeMs)
+  await lutimes(folder, time, time)
+}
+
+/**
+ * umoci sets a file's extended attributes in a random order, which EROFS would keep. Those that steer an overlay are dropped. Node has no
+ * calls for them.
+ */
+const SORT_ATTRIBUTES = String.raw`
+  my ($set, $get, $list, $remove) = (${OWN_ARCH === 'arm64' ? '6, 9, 12, 15' : '189, 192, 195, 198'});
+  my $room = "\0" x 65536;
+  sub call { my $result = syscall(shift, @_); $result >= 0 or die "$_[0]: $!\n"; $result }
+  for my $file (@ARGV) {
+    my ($bytes, %values) = syscall($list, $file, $room, 65536);
+    next if $bytes <= 0;
+    for my $name (grep { $_ ne 'security.selinux' } split /\0/, substr($room, 0, $bytes)) {
+      $values{$name} = substr($room, 0, call($get, $file, $name, $room, 65536));
+      call($remove, $file, $name);
+    }
+    call($set, $file, "$_", $values{$_}, length $values{$_}, 0) for grep { !/^(trusted|user)\.overlay\./ } sort keys %values;
+  }`

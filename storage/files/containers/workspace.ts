@@ -1,0 +1,166 @@
+/**
+ * The folder of one conversion, and the programs that work in it. Only root can enter it, because it gets setuid files of strangers.
+ * The programs end with the peer, whose next start deletes the folder.
+ */
+import { spawn } from 'node:child_process'
+import { chmod, mkdtemp, statfs } from 'node:fs/promises'
+import { join, resolve } from 'node:path'
+import { GodwitError } from '../../../protocols/errors.ts'
+import { CONTAINER_TOOL_MS, DISK_RESERVE_SHARE } from '../../../protocols/limits.ts'
+import { printable } from '../../images/container-archives.ts'
+import { DOCUMENT_BYTES_MAX, refusal } from '../../images/oci.ts'
+import type { Parts } from '../byte-stream.ts'
+
+/** Debian's package of each. */
+const TOOLS = {
+  skopeo: 'skopeo',
+  umoci: 'umoci',
+  'mkfs.erofs': 'erofs-utils',
+  sqfs2tar: 'squashfs-tools-ng',
+  tar: 'tar',
+  find: 'findutils',
+  rm: 'coreutils',
+} as const
+type Words = readonly [keyof typeof TOOLS, ...string[]]
+
+export type ToolTerms = {
+  readonly env?: NodeJS.ProcessEnv
+  /** The program finds this open file at PASSED_FILE. */
+  readonly fd?: number
+  readonly isUnprivileged?: boolean
+  readonly signal?: AbortSignal
+  /** Makes the error of the program's last words. */
+  readonly failure?: (said: string) => GodwitError
+}
+
+export const PASSED_FILE = '/proc/self/fd/3'
+const AS_NOBODY = ['--reuid=65534', '--regid=65534', '--clear-groups', '--no-new-privs']
+const NOT_FOUND = 127
+const STDERR_MAX = 4_000
+const SPACE_CHECK_MS = 250
+
+export class Workspace {
+  /** Cancelled, or the disk is nearly full. */
+  readonly signal: AbortSignal
+  readonly #folder: string
+  readonly #abort = new AbortController()
+  readonly #timer: NodeJS.Timeout
+  readonly #running = new Set<Promise<unknown>>()
+
+  private constructor(folder: string, signal: AbortSignal | undefined) {
+    this.#folder = folder
+    this.signal = AbortSignal.any([this.#abort.signal, ...(signal === undefined ? [] : [signal])])
+    this.#timer = setInterval(
+      () => void this.needs(0).catch((error: unknown) => this.#abort.abort(error)),
+      SPACE_CHECK_MS,
+    )
+  }
+
+  static async open(scratch: string, signal: AbortSignal | undefined): Promise<Workspace> {
+    if (process.getuid?.() !== 0)
+      throw refusal('the files of a container have many owners, so only a peer that runs as root converts it')
+    const folder = await mkdtemp(resolve(scratch, 'container-'))
+    // Without an inherited setgid bit.
+    await chmod(folder, 0o700)
+    return new Workspace(folder, signal)
+  }
+
+  path(...names: string[]): string {
+    return join(this.#folder, ...names)
+  }
+
+  /** @throws GodwitError DISK_FULL before the disk is full: guests write to it as well. */
+  async needs(bytes: number): Promise<void> {
+    const { bavail, blocks, bsize, ffree, files } = await statfs(this.#folder)
+    if (bavail - bytes / bsize < blocks * DISK_RESERVE_SHARE || ffree < files * DISK_RESERVE_SHARE)
+      throw this.#full()
+  }
+
+  /** Resolves with the program's output. */
+  async run(words: Words, terms?: ToolTerms): Promise<Buffer> {
+    const parts: Uint8Array[] = []
+    let bytes = 0
+    for await (const part of this.output(words, terms)) {
+      bytes += part.length
+      if (bytes > DOCUMENT_BYTES_MAX) throw refusal(`${words[0]} wrote more than ${DOCUMENT_BYTES_MAX} bytes`)
+      parts.push(part)
+    }
+    return Buffer.concat(parts)
+  }
+
+  async *output(
+    words: Words,
+    { env, failure, fd, isUnprivileged = false, signal = this.signal }: ToolTerms = {},
+  ): Parts {
+    signal.throwIfAborted()
+    const [tool] = words
+    // The umask decides the mode of folders that an archive does not list.
+    const line = [
+      ...(isUnprivileged ? AS_NOBODY : []),
+      '--pdeathsig',
+      'KILL',
+      'sh',
+      '-c',
+      'umask 022; exec "$@"',
+      'sh',
+      ...words,
+    ]
+    const child = spawn('setpriv', line, {
+      cwd: isUnprivileged ? '/' : this.#folder,
+      env: { PATH: `${process.env['PATH']}:/usr/sbin`, HOME: this.#folder, TMPDIR: this.#folder, ...env },
+      stdio: ['ignore', 'pipe', 'pipe', fd ?? 'ignore'],
+      timeout: CONTAINER_TOOL_MS,
+      killSignal: 'SIGKILL',
+      signal,
+    })
+    let stderr = ''
+    child.stderr?.on('data', (data: Buffer) => (stderr = `${stderr}${data.toString()}`.slice(-STDERR_MAX)))
+    child.on('error', ({ message }) => {
+      stderr = message
+      child.stdout?.destroy()
+    })
+    const ended = new Promise<number | null>((done) => child.on('close', done))
+    this.#running.add(ended)
+    try {
+      yield* child.stdout as Parts
+    } catch {
+      // Its status has the reason.
+    }
+    const status = await ended
+    signal.throwIfAborted()
+    if (status === 0) return
+    if (status === NOT_FOUND) throw new GodwitError({ code: 'TOOL_MISSING', tool, package: TOOLS[tool] })
+    if (/no space left|disk quota exceeded/i.test(stderr)) throw this.#full()
+    const said = lastWords(stderr) || `it ended with ${child.signalCode ?? status}`
+    throw failure?.(said) ?? refusal(`${tool}: ${said}`)
+  }
+
+  /** By a program: a tree may have a million files. */
+  async remove(...names: string[]): Promise<void> {
+    await this.run(['rm', '-rf', '--', ...names], { signal: new AbortController().signal })
+  }
+
+  async close(): Promise<void> {
+    clearInterval(this.#timer)
+    this.#abort.abort()
+    await Promise.all(this.#running)
+    await this.remove(this.#folder)
+  }
+
+  #full(): GodwitError {
+    return new GodwitError({ code: 'DISK_FULL', path: this.path('..') })
+  }
+}
+
+function lastWords(stderr: string): string {
+  const line =
+    stderr.split('\n').findLast((each) => each.trim() !== '' && !each.startsWith('tar: Exiting')) ?? ''
+  const message = /msg="(.*)"/.exec(line)?.[1]?.replaceAll(/\\+"/g, '"') ?? line
+  return printable(
+    message
+      .replace(/^(tar:|\W+)/, '')
+      .trim()
+      .slice(-400),
+    400,
+  )
+}

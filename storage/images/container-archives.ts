@@ -1,0 +1,136 @@
+/**
+ * Which tar archives hold a container, and what may be in them. Pure.
+ *
+ * umoci and tar keep every file inside their folder by themselves, but they do so by changing or skipping it. These rules refuse such an
+ * archive before either runs.
+ */
+import { CONTAINER_BYTES_MAX, CONTAINER_FILES_MAX, CONTAINER_PATH_BYTES_MAX } from '../../protocols/limits.ts'
+import type { TarHeader } from './tar-header.ts'
+
+export const stepsOf = (path: string): string[] =>
+  path.split('/').filter((step) => step !== '' && step !== '.')
+
+const OF_AN_IMAGE = /^(oci-layout|blobs\/sha256|[0-9a-f]{64}(\.tar|\.json)?|sha256:[0-9a-f]{64}|rootfs)(\/|$)/
+const OF_A_SYSTEM = /^(s?bin|boot|dev|etc|lib|lib64|proc|run|sys|usr|var)(\/|$)/
+/** Boot code and firmware have names like those of disks. */
+const NOT_A_DISK = /^(boot|etc|lib|rootfs|usr)\//
+
+/** @param first The first entries of an archive */
+export function holdsContainer(
+  first: readonly { readonly name: string; readonly isDisk: boolean }[],
+): boolean {
+  const entries = first.map(({ isDisk, name }) => ({ isDisk, path: stepsOf(name).join('/') }))
+  return (
+    entries.some(({ path }) => OF_AN_IMAGE.test(path) || OF_A_SYSTEM.test(path)) &&
+    !entries.some(({ isDisk, path }) => isDisk && !NOT_A_DISK.test(path))
+  )
+}
+
+export const isSquashfs = (head: Buffer): boolean => head.toString('latin1', 0, 4) === 'hsqs'
+
+const [HARD_LINK, SYMLINK, CHARACTER_DEVICE, BLOCK_DEVICE] = '1234'
+const WITH_CONTENT = '07S'
+const WITHOUT_CONTENT = '123456'
+/** null, zero, full, random, urandom; terminals; tun and fuse; the mark of a deleted file in an overlay. */
+const USUAL_DEVICE = /^(1:[35789]|4:\d+|5:[012]|10:(200|229)|0:0)$/
+/** As in Linux. */
+export const LINKS_FOLLOWED_MAX = 40
+/** Symbolic links are kept in memory. */
+const LINK_TEXT_MAX = 32 * 1024 ** 2
+
+export const TOO_LARGE = `it has more than ${CONTAINER_BYTES_MAX / 1024 ** 3} GiB, the limit for the image of a container`
+
+/** Checks the entries of an archive, or of all layers of an image, in their order. */
+export class EntryCheck {
+  /** Of all files, with their holes. */
+  bytes = 0
+  #count = 0
+  /** 0 in an archive that is no layer. */
+  #layer = 0
+  readonly #links = new Map<string, { readonly target: string; readonly layer: number }>()
+  #linkText = 0
+
+  beginLayer(): void {
+    this.#layer++
+  }
+
+  /** Why the archive is refused. */
+  fault(entry: TarHeader): string | undefined {
+    this.bytes += entry.bytes
+    if (this.bytes > CONTAINER_BYTES_MAX) return `with ${quoted(entry.name)} ${TOO_LARGE}`
+    if (++this.#count > CONTAINER_FILES_MAX) return `it has more than ${CONTAINER_FILES_MAX} files`
+    if (this.#linkText > LINK_TEXT_MAX) return `its symbolic links have more than ${LINK_TEXT_MAX} characters`
+    const why = typeFault(entry) ?? this.#placeFault(entry)
+    return why && `${quoted(entry.name)} ${why}`
+  }
+
+  #placeFault({ link, name, type }: TarHeader): string | undefined {
+    if (Math.max(name.length, link.length) > CONTAINER_PATH_BYTES_MAX) return TOO_LONG
+    const steps = this.#placeOf(name)
+    if (steps === undefined) return 'leaves the archive'
+    const path = steps.join('/')
+    if (Buffer.byteLength(path) > CONTAINER_PATH_BYTES_MAX) return TOO_LONG
+    if (path === '' && type !== '5') return 'replaces the root folder'
+    const leaves = `is a link to ${quoted(link)}, which leaves the archive`
+    let target = type === SYMLINK ? link : undefined
+    if (type === HARD_LINK) {
+      const other = this.#placeOf(link)
+      if (other === undefined) return leaves
+      target = this.#links.get(other.join('/'))?.target
+    }
+    this.#links.delete(this.#layer > 0 ? path.replace(/(^|\/)\.wh\.(?=[^/]*$)/, '$1') : path)
+    if (target === undefined) return undefined
+    // An absolute link is followed inside the container only.
+    if (!target.startsWith('/') && climbsOut(steps.length - 1, target)) return leaves
+    this.#links.set(path, { target, layer: this.#layer })
+    this.#linkText += path.length + target.length
+    return undefined
+  }
+
+  /** Where a name leads, through the links among its folders. Undefined: out of the tree. */
+  #placeOf(name: string): string[] | undefined {
+    const rest = stepsOf(name)
+    // Some builders of images begin each name with a slash, and all runtimes drop it.
+    if (rest.includes('..') || rest.includes('.wh...') || (name.startsWith('/') && this.#layer === 0))
+      return undefined
+    const place: string[] = []
+    let followed = 0
+    for (let step = rest.shift(); step !== undefined; step = rest.shift()) {
+      if (step === '..') {
+        if (place.pop() === undefined) return undefined
+        continue
+      }
+      place.push(step)
+      const link = rest.length > 0 ? this.#links.get(place.join('/')) : undefined
+      if (link === undefined) continue
+      const isAbsolute = link.target.startsWith('/')
+      // A layer may write to /var/run of its base. No archive of a folder writes through a link of its own.
+      if (++followed > LINKS_FOLLOWED_MAX || (isAbsolute && link.layer === this.#layer)) return undefined
+      place.length = isAbsolute ? 0 : place.length - 1
+      rest.unshift(...stepsOf(link.target))
+      if (place.length + rest.length > CONTAINER_PATH_BYTES_MAX / 2) return undefined
+    }
+    return place
+  }
+}
+
+const TOO_LONG = `has a path of more than ${CONTAINER_PATH_BYTES_MAX} bytes`
+
+function typeFault({ bytes, device, type }: TarHeader): string | undefined {
+  if (WITH_CONTENT.includes(type)) return undefined
+  // Programs differ in where the next header is when such an entry has a size.
+  if (!WITHOUT_CONTENT.includes(type) || bytes > 0) return 'is no file, folder or link'
+  const isRefused = type === BLOCK_DEVICE || (type === CHARACTER_DEVICE && !USUAL_DEVICE.test(device))
+  return isRefused ? `is a device (${device}) that a container may not have` : undefined
+}
+
+function climbsOut(folders: number, target: string): boolean {
+  let depth = folders
+  return stepsOf(target).some((step) => (depth += step === '..' ? -1 : 1) < 0)
+}
+
+/** Text of an archive or a registry, fit for a terminal. */
+export const printable = (text: string, lengthMax = 100): string =>
+  text.slice(0, lengthMax).replaceAll(/\p{C}/gu, '?')
+
+const quoted = (name: string): string => `"${printable(name)}"`
