@@ -20,6 +20,8 @@ import { filledUserData, filledYaml, scriptOfCommand } from './cloud-init.ts'
 import { hasPlaceholder, namesIn, PLACEHOLDER } from './placeholders.ts'
 import type { FleetImage, Revision, SiteRow, Terms } from './revision.ts'
 import { columnKey, type FleetKeys, fleetKeys, msOf, outcomeOf } from './template.ts'
+import { withKernel } from '../vm/kernel-disc.ts'
+import { DISKS_MAX } from '../../protocols/limits.ts'
 
 type Values = SiteRow['values']
 type Refuse = (path: Path, why: string) => void
@@ -131,7 +133,8 @@ function completed(keys: FleetKeys, cells: Values, refuse: Refuse): Rendered {
     for (const key of ['address', 'address6', 'mac'] as const)
       if (count.max > 1 && card[key] !== undefined)
         refuse(['vm', 'nics', at, key], `${count.max} VMs cannot share it: leave it out, or set count to 1`)
-  return { ...keys, spec: spec.value, timeZone }
+  // The disks of a template go by position, and a later revision may add some.
+  return { ...keys, spec: withKernel(spec.value, { slot: DISKS_MAX - 1 }), timeZone }
 }
 
 type Scope = {

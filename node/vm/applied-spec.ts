@@ -9,6 +9,7 @@
 import { slotted, type SlottedDisk, type SpecDisk } from './disk-slots.ts'
 import { digestOf } from './spec-digest.ts'
 import { type NewSpec, unplaced, type VmSpec } from './spec.ts'
+import { keepingKernel } from './kernel-disc.ts'
 
 type Key = keyof NewSpec
 type Applied = Record<string, string>
@@ -51,7 +52,7 @@ export function compareSpecs(
   const applied = appliedOf(file, site)
   const keys = KEYS.flatMap((key): Differing[] => {
     const [present, wanted] = [short(live[key]), short(file[key])]
-    if (key === 'disks' ? hasDisks(live, file) : present === wanted) return []
+    if (key === 'disks' ? hasDisks(live, keepingKernel(live, file)) : present === wanted) return []
     if (CHOSEN.includes(key) && file[key] === undefined) return []
     const before = live.applied?.[key] ?? (CHOSEN.includes(key) ? present : short(DEFAULTS[key]))
     // Disks only grow and are added, so a change undoes nothing, and there is nothing to overwrite.

@@ -30,6 +30,7 @@ export type DiskFacts = VolumeFacts & {
   readonly present: DiskState | undefined
   /** Without it a container that keeps the name of its image keeps its version. */
   readonly newestImage?: boolean | undefined
+  readonly newestKernel?: boolean | undefined
 }
 
 /** @param after With the disks as they were written. @throws GodwitError USAGE; NOT_FOUND for an image */
@@ -112,7 +113,12 @@ function kept(old: SlottedDisk, disk: SpecDisk, facts: DiskFacts): SlottedDisk {
   if ((disk.media ?? 'disk') !== (old.media ?? 'disk')) refuse(`disk ${slot} keeps its media: ${instead}`)
   const isSameImage =
     !isPlain(old) || disk.image === old.image || disk.image === diskIn(facts.shown, slot)?.image
-  if (old.media === 'cdrom') return isSameImage ? old : added(disk, slot, facts)
+  if (old.media === 'cdrom') {
+    const isSame = facts.newestKernel
+      ? facts.image(disk.image ?? '').image === (old.source ?? facts.recorded[slot])?.image
+      : isSameImage
+    return isSame ? old : added(disk, slot, facts)
+  }
   if (!isSameImage) refuse(`disk ${slot} keeps its data, so it cannot get another image: ${instead}`)
   const { sizeMiB = old.sizeMiB } = disk
   if (sizeMiB === undefined || sizeMiB === old.sizeMiB) return old

@@ -2,13 +2,17 @@
 import { type SlottedDisk, slotted } from './disk-slots.ts'
 import { isSynchronous } from './protection.ts'
 import { limitOf } from './runtime-limits.ts'
-import { CHANGES_SLOT, IMAGE_SLOT, isContainer, sharesKernel } from './runtimes.ts'
+import { CHANGES_SLOT, IMAGE_SLOT, isContainer, isSmallVm } from './runtimes.ts'
 import type { Written } from './spec.ts'
+import { isDisc } from './kernel-disc.ts'
 
 type Refuse = (path: (string | number)[], message: string) => void
 
 /** Room for logs, caches and a few packages. It takes only what is written, but placement counts all of it. */
 const CHANGES_MIB = 2_048
+
+/** Holds the kernel, and the initrd twice while it is unpacked. */
+const SMALL_VM_MIB_MIN = 192
 
 /** Keys for a guest with firmware and a system of its own. */
 const OF_VMS = ['boot', 'watchdog'] as const
@@ -19,7 +23,7 @@ const RESERVED = /^\/((proc|sys|dev)(\/|$)|$)/
 /** Adds the disk for its changes, which an operator writes only to give it a size. */
 export function withChangesDisk(spec: Written): Written {
   const second = spec.disks[CHANGES_SLOT]
-  const isMissing = second === undefined || (second.mount ?? second.volume) !== undefined
+  const isMissing = second === undefined || isDisc(second) || (second.mount ?? second.volume) !== undefined
   return isContainer(spec) && isMissing && spec.disks.every(({ slot }) => slot === undefined)
     ? { ...spec, disks: spec.disks.toSpliced(CHANGES_SLOT, 0, { sizeMiB: CHANGES_MIB }) }
     : spec
@@ -39,7 +43,9 @@ export function checkRuntime(spec: Written, refuse: Refuse): void {
 
 function checkContainer(spec: Written, refuse: Refuse): void {
   for (const key of OF_VMS) if (spec[key]) refuse([key], 'only a VM has it, and this is a container')
-  if (sharesKernel(spec) && spec.firmware !== 'bios') refuse(['firmware'], 'a container has no firmware')
+  if (spec.firmware !== 'bios') refuse(['firmware'], 'a container has no firmware')
+  if (isSmallVm(spec) && spec.memoryMiB < SMALL_VM_MIB_MIN)
+    refuse(['memoryMiB'], `with \`isolation: vm\` its kernel needs ${SMALL_VM_MIB_MIN} MiB or more to boot`)
   if (spec.cloudInit?.networkConfig !== undefined)
     refuse(['cloudInit', 'networkConfig'], 'a container gets its addresses from `nics`')
   const disks = slotted(spec)
@@ -55,7 +61,10 @@ function whyNotDisk(
   { image, media, mount, readOnly, sizeMiB, slot, volume }: SlottedDisk,
   earlier: readonly SlottedDisk[],
 ): string | undefined {
-  if (media === 'cdrom') return 'a container has no disc drive'
+  if (media === 'cdrom')
+    return slot <= CHANGES_SLOT || mount !== undefined || earlier.some(isDisc)
+      ? 'the only disc of a container is its kernel, after its other disks'
+      : undefined
   if (slot === IMAGE_SLOT)
     return image === undefined || (mount ?? volume ?? sizeMiB) !== undefined
       ? 'the first disk of a container has only `image`; the second, for its changes, may have a size'

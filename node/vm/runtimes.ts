@@ -5,6 +5,7 @@
  *
  *   slot 0    its image, which is only read: EROFS, followed by the image's settings
  *   slot 1    its changes: ext4 with `files/` and `work/` of an overlay
+ *   a disc    with `isolation: vm`, its kernel (kernel-disc.ts)
  *   others    ext4, each at its `mount`
  */
 import type { VmSpec } from './spec.ts'
@@ -22,6 +23,8 @@ export const isContainer = ({ runtime }: Run): boolean => runtime === CONTAINER
 /** The name of its driver (node/drivers/drivers.ts). A container with `isolation: vm` is a guest of QEMU. */
 export const driverOf = ({ isolation, runtime = QEMU }: Run): string =>
   runtime === CONTAINER && isolation === 'vm' ? QEMU : runtime
+
+export const isSmallVm = (spec: Run): boolean => isContainer(spec) && driverOf(spec) === QEMU
 
 /** Whether the host's own kernel runs it, and mounts its disks. */
 export const sharesKernel = (spec: Run): boolean => driverOf(spec) === CONTAINER

@@ -130,6 +130,13 @@ export class Sites {
     await this.#images.get(site)
   }
 
+  /** Gives the site of a host the kernel of small VMs. The command runs outside the lab, where it reaches Debian's packages. */
+  async makeKernel(host: string): Promise<void> {
+    must(
+      await this.mesh.godwit({ ...this.peer(host), prefix: [] }, ['image', 'kernel'], { limitMs: SLOW_MS }),
+    )
+  }
+
   /** Creates a small Linux guest at the site of a host, and waits until it has booted. @returns The id of its VM. */
   async createGuest(host: string, name: string, flags = ''): Promise<string> {
     await this.importImage(host)

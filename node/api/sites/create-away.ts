@@ -17,6 +17,7 @@ import { type FoundImage, searchImage } from '../images/search.ts'
 import { findPeer } from '../lookup.ts'
 import { askSite, findSite, type Site } from './ask-site.ts'
 import { choiceOf, collectOffers, noSiteFor } from './offers.ts'
+import { withKernel } from '../../vm/kernel-disc.ts'
 
 /** A dial, user data over a slow link, and a commit there. */
 const CREATE_MS = 10_000
@@ -47,7 +48,7 @@ export function createAway(
   { params, done }: CallOf<'vm.create'>,
 ): void {
   const { site: _, ...terms } = params
-  const names = [...new Set(terms.spec.disks.flatMap(({ image }) => image ?? []))]
+  const names = [...new Set(withKernel(terms.spec).disks.flatMap(({ image }) => image ?? []))]
   const search = (name: string, found: Done<FoundImage>): void => searchImage(context, name, found)
   all(names, search, (found) => {
     // An id that no catalog has comes without its size.

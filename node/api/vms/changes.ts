@@ -38,6 +38,7 @@ import type { Ticket } from '../../state/queue.ts'
 import { withDevicesOf } from '../../vm/hardware.ts'
 import { withMarks } from '../../vm/mountable.ts'
 import { whyNotHeld } from '../../state/volumes.ts'
+import { keepingKernel, withKernel } from '../../vm/kernel-disc.ts'
 
 /** VMs whose new spec is not committed yet. A second change would start from the old spec, and undo the first. */
 const changing = new WeakMap<Agreement, Set<VmId>>()
@@ -130,10 +131,11 @@ function nextSpec(
       why: `the spec of ${vm.name} has changed since it was read, so nothing was changed`,
       next: `godwit vm show ${vm.name}`,
     })
-  const written = must(changeSpec(before, params.changes))
+  const written = withKernel(keepingKernel(before, must(changeSpec(before, params.changes))))
   const facts: DiskFacts = {
     shown,
     newestImage: params.newestImage,
+    newestKernel: params.newestKernel,
     recorded: vm.disks,
     volume,
     present: disks?.spec === vm.spec ? disks.state : undefined,
@@ -144,7 +146,9 @@ function nextSpec(
   }
   const changed = withDevicesOf(
     before,
-    Object.hasOwn(params.changes, 'disks') ? changeDisks(before, written, facts) : written,
+    Object.hasOwn(params.changes, 'disks') || written.disks.length > before.disks.length
+      ? changeDisks(before, written, facts)
+      : written,
   )
   // Read again, which gives its keys the order of a stored one.
   const spec = specOf({ spec: writeSpec(must(withMarks(changed, { ...originsIn(images), before, volume }))) })

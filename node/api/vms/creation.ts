@@ -40,6 +40,7 @@ import type { Ticket } from '../../state/queue.ts'
 import { attached, type VolumeFacts } from '../../vm/volume-disks.ts'
 import { type Origins, withImageArch, withMarks } from '../../vm/mountable.ts'
 import { isTaken, recordNamed, refusal, whyNotHeld } from '../../state/volumes.ts'
+import { kernelAdvice, withKernel } from '../../vm/kernel-disc.ts'
 
 type Order = {
   /** Chosen beforehand, so that a second attempt makes no second VM. */
@@ -115,7 +116,7 @@ export function createNew(
     foreign.find((each) => each.name === name) ?? imageNamed(state.images, name)
   const plain = { ...bare, disks: bare.disks.map((disk) => attached(disk, { image, volume })) }
   const origins = { ...originsIn(state.images, foreign), volume }
-  const spec = must(withMarks(withImageArch(plain, origins), origins))
+  const spec = must(withMarks(withKernel(withImageArch(plain, origins)), origins))
   const required = host === undefined ? {} : { required: hostOfSite(context, host) }
   const disks = checkedDisks(context, spec, foreign)
   const place = { site: context.config.identity.site, hosts: state.hosts }
@@ -231,7 +232,7 @@ const NO_IMAGE = { image: BLANK.image, name: 'blank', bytes: BLANK.bytes, dataBy
 /** @throws GodwitError NOT_FOUND */
 export const imageNamed = (images: Readonly<Record<string, SiteImage>>, name: string): SiteImage =>
   (Object.hasOwn(images, name) ? images[name] : Object.values(images).find(({ image }) => image === name)) ??
-  refuse({ code: 'NOT_FOUND', what: 'image', name })
+  refuse({ code: 'NOT_FOUND', what: 'image', name, ...kernelAdvice(name) })
 
 /** The function throws a GodwitError for one that went with its host. */
 export const freeVolumeIn =

@@ -15,6 +15,7 @@ import { IMAGE_LOCATIONS, IMAGE_PULL } from './image-pull.ts'
 import { IMAGE_PUBLISH } from './image-torrent.ts'
 import { DETACH, JOB_TIMEOUT, type Needs, start } from './job.ts'
 import { IMAGE } from './arguments.ts'
+import { IMAGE_KERNEL } from './image-kernel.ts'
 
 export const IMAGE_COMMANDS: readonly Command[] = [
   {
@@ -73,6 +74,7 @@ export const IMAGE_COMMANDS: readonly Command[] = [
     timeout: JOB_TIMEOUT,
     run: importImage,
   },
+  IMAGE_KERNEL,
   IMAGE_PULL,
   IMAGE_LOCATIONS,
   ...IMAGE_PUBLISH,

@@ -43,7 +43,8 @@ export const DISK_FLAGS: readonly OptionRow[] = [
   { flags: '--remove-volume <name>', summary: 'detach a volume, which keeps its data', repeat: true },
   {
     flags: '--cdrom <image>',
-    summary: 'disc in its first drive, which is added if it has none; `none` removes all drives',
+    summary:
+      'disc in its first drive, which is added if it has none; `none` removes all drives. Of a container: its kernel',
     complete: 'image',
   },
 ]

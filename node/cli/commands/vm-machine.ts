@@ -139,6 +139,7 @@ async function set(session: Session): Promise<number> {
     changes,
     ...bound,
     ...(session.text('image') !== undefined && { newestImage: true }),
+    ...(session.text('cdrom') !== undefined && basis?.spec.isolation === 'vm' && { newestKernel: true }),
   }
   return waiting === undefined ? sendChanges(session, params) : enqueueChanges(session, waiting, params)
 }

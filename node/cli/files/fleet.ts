@@ -28,6 +28,7 @@ import {
   type World,
 } from './kind.ts'
 import { signed } from '../signing-key.ts'
+import { kernelAdvice } from '../../vm/kernel-disc.ts'
 
 type Site = Row & Pick<SiteRow, 'values'> & { readonly name: string; readonly rendered: Rendered }
 type Written = {
@@ -223,7 +224,8 @@ async function findImage(
     const { code } = failureOf(error)
     if (code === 'AMBIGUOUS') return refuse((error as Error).message)
     if (code !== 'NOT_FOUND' && !isAway(error)) throw error
-    return earlier ?? refuse(`no site ${isAway(error) ? 'that answers ' : ''}has the image ${name}`)
+    const why = `no site ${isAway(error) ? 'that answers ' : ''}has the image ${name}`
+    return earlier ?? refuse([why, kernelAdvice(name).check ?? []].flat().join('; this makes it: '))
   }
 }
 

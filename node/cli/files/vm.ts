@@ -34,6 +34,7 @@ import {
   unfinished,
   type World,
 } from './kind.ts'
+import { keepingKernel } from '../../vm/kernel-disc.ts'
 
 const keys = z.strictObject({
   vm: vmName.optional().describe('its name; a spec for `vm create -f` has it under `name`'),
@@ -224,7 +225,7 @@ async function update(
   const notes = await compareCloudInit(world, written, shown)
   const { applied, keys: differing } = compareSpecs(live, spec, site, session.has('overwrite'))
   const taken = differing.filter(({ kind }) => kind === 'change').map(({ key }) => key)
-  if (taken.includes('disks') && leavesOutDisk(live, spec))
+  if (taken.includes('disks') && leavesOutDisk(live, keepingKernel(live, spec)))
     mistake(
       source,
       ['disks'],

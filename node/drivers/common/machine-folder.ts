@@ -6,7 +6,7 @@
  *   permit, process, exit, lock, keeper.log, serial.log      written by the keeper or for it: see keeper.sh
  *   keeper, fence, watcher                                   the same
  *   snapshot-frozen, snapshot-stopped, resume.json           see hold-marks.ts and saved-memory.ts
- *   cidata.iso                                               opened by QEMU besides the disks: see machine-files.ts
+ *   cidata.iso, kernel, initrd                               opened by QEMU besides the disks: see machine-files.ts
  *   qmp.sock, console.sock, screen.sock, agent.sock,         created by QEMU, and memory.sock at the source of a live move by
  *   nbd.sock, memory.sock                                    the peer; in a folder with a shorter path where this one is too
  *                                                            long for a socket
@@ -168,8 +168,8 @@ export const syncRecord = (folder: MachineFolder, record: MachineRecord): Promis
 
 /** Records that the guest has ended. One that was never woken here leaves no epoch. */
 export async function closeRecord(folder: MachineFolder): Promise<void> {
-  // It has the values of secrets, and each start makes it again.
-  await unlink(folder.file('cidata.iso')).catch(() => {})
+  // Seed and initrd have the values of secrets, and each start makes them again.
+  for (const name of ['cidata.iso', 'initrd', 'kernel']) await unlink(folder.file(name)).catch(() => {})
   const record = folder.file('machine.json')
   const { arrival, confinement, qmp } = (await readRecord(folder)) ?? {}
   // In a copy of the data folder the record names folders of the original, where a guest may run.

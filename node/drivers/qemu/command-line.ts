@@ -66,6 +66,7 @@ export function commandLine(machine: QemuMachine, paths: MachinePaths, accelerat
     spec.tpm === true ? tpmDevice(archOf(spec)) : [],
     // It replaces that of -uuid for the guest. Two VMs may have the same, so guest-start.ts goes by the other.
     spec.uuid === undefined ? [] : ['-smbios', `type=1,uuid=${spec.uuid}`],
+    directBoot(paths),
   ]
   return options.flat()
 }
@@ -83,6 +84,9 @@ function cpuOf(spec: QemuMachine['spec'], accelerator: Accelerator): string {
   if (arch === 'arm64') return [BASE_MODEL, 'host'].includes(cpuModel) ? arm64Cpu(accelerator) : cpuModel
   return LAYOUTS[machine].cpu(spec) + (os === 'windows' && accelerator === 'kvm' ? `,${HYPER_V}` : '')
 }
+
+const directBoot = ({ linux }: MachinePaths): string[] =>
+  linux === undefined ? [] : ['-kernel', linux.kernel, '-initrd', linux.initrd, '-append', linux.options]
 
 /** Everything goes into the log, whether or not a client is connected. The keeper truncates the log while QEMU appends to it. */
 const serialPort = ({ console, serialLog }: MachinePaths): string =>

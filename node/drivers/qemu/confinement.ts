@@ -176,7 +176,12 @@ async function giveFiles(start: Start, { folder, program, devices }: Terms): Pro
 
   const logs = [paths.serialLog, paths.pidFile]
   for (const path of logs) await appendFile(path, '', { mode: 0o600 })
-  const others = [paths.cloudInit, paths.firmware?.variables].filter((path) => path !== undefined)
+  const others = [
+    paths.cloudInit,
+    paths.linux?.kernel,
+    paths.linux?.initrd,
+    paths.firmware?.variables,
+  ].filter((path) => path !== undefined)
   const own = present([...logs, ...others, ...machine.disks.map(({ path }) => path)])
   for (const path of own) await giveTo(path, user, user, 0o600)
   const views = [
@@ -220,7 +225,7 @@ async function withoutLinks({ machine, paths }: Start): Promise<Start> {
       }),
     })),
   )
-  const { cloudInit, firmware } = paths
+  const { cloudInit, firmware, linux } = paths
   return {
     machine: { ...machine, disks },
     paths: {
@@ -229,6 +234,9 @@ async function withoutLinks({ machine, paths }: Start): Promise<Start> {
       pidFile: await realPlace(paths.pidFile),
       ...(cloudInit !== undefined && { cloudInit: await realPlace(cloudInit) }),
       ...(paths.tpm !== undefined && { tpm: await realPlace(paths.tpm) }),
+      ...(linux && {
+        linux: { ...linux, kernel: await realPlace(linux.kernel), initrd: await realPlace(linux.initrd) },
+      }),
       ...(firmware && { firmware: { ...firmware, variables: await realPlace(firmware.variables) } }),
     },
   }

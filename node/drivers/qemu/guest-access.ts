@@ -22,6 +22,7 @@ import type { QemuHypervisor } from './hypervisor.ts'
 import { type MachineFolder, readRecord } from '../common/machine-folder.ts'
 import { connectTo } from '../common/sockets.ts'
 import { answer, idle } from '../common/waits.ts'
+import { hasContainer, inContainer } from './small-vm/guest-terms.ts'
 
 /** Between looks at the log of a guest without a console socket. */
 const WATCH_MS = 200
@@ -52,7 +53,10 @@ export function openGuestAccess(hypervisor: QemuHypervisor): GuestPort {
       ),
     run(vm, command, done) {
       const stopping = new AbortController()
-      answer(runCommand(agentOf(vm), command, stopping.signal), done)
+      const ran = readRecord(folderOf(vm.id)).then((record) =>
+        runCommand(agentOf(vm), hasContainer(record) ? inContainer(command) : command, stopping.signal),
+      )
+      answer(ran, done)
       return () => stopping.abort()
     },
     addresses: (vm, macs, done) => answer(addressesOf(agentOf(vm), macs), done),

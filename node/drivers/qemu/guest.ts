@@ -36,6 +36,7 @@ import { turns } from '../common/waits.ts'
 import { announce } from './transfer/announcement.ts'
 import { restoreBitmaps } from './transfer/changed-blocks.ts'
 import { cancelMigration } from './transfer/migration.ts'
+import { hasContainer } from './small-vm/guest-terms.ts'
 
 /** How often it is tried whether a guest with a full disk can go on. */
 const FULL_DISK_MS = 3_000
@@ -502,6 +503,7 @@ export class Guest {
     const isDown = await shutDown(graceMs, {
       process: this.processes.guest,
       agent: this.agent,
+      hasButton: !hasContainer(this.record),
       qmp: () => this.#qmp,
       wakeUp: async () => (this.#state.paused === 'asleep' ? this.resume() : undefined),
     })

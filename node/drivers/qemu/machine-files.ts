@@ -11,15 +11,16 @@ import type { MachinePaths, QemuMachine } from './machine.ts'
 import { qemuFailure } from '../common/failures.ts'
 import { readFlash, TPM_FOLDER } from './firmware-files.ts'
 import { missingTools, toolMissing, TPM_TOOLS } from '../common/tools.ts'
+import { isSmallVm } from '../../vm/runtimes.ts'
 
 /** @throws GodwitError TOOL_MISSING when the spec asks for firmware or a TPM that the host lacks; HYPERVISOR for a bridge. */
-export async function createMachineFiles(
-  folder: MachineFolder,
-  { vm, spec, disks }: QemuMachine,
-): Promise<MachinePaths> {
+export async function createMachineFiles(folder: MachineFolder, machine: QemuMachine): Promise<MachinePaths> {
+  const { vm, spec, disks } = machine
   await checkBridges(spec)
   const home = disks[0] === undefined ? folder.path : dirname(disks[0].path)
-  const seed = cloudInitSeed(vm, spec)
+  const linux =
+    isSmallVm(spec) && (await (await import('./small-vm/boot-files.ts')).createBootFiles(folder, machine))
+  const seed = linux ? undefined : cloudInitSeed(vm, spec)
   if (seed !== undefined) await writeFile(folder.file('cidata.iso'), seed, { mode: 0o600 })
   return {
     qmp: folder.qmp,
@@ -28,6 +29,7 @@ export async function createMachineFiles(
     agent: folder.socket('agent'),
     serialLog: folder.serialLog,
     pidFile: folder.file('pid'),
+    ...(linux && { linux }),
     ...(seed === undefined ? {} : { cloudInit: folder.file('cidata.iso') }),
     ...(spec.firmware === 'uefi' ? { firmware: await createFirmware(folder, home, spec) } : {}),
     ...(spec.tpm === true && { tpm: await createTpm(home) }),

@@ -30,6 +30,8 @@ export type MachinePaths = {
   readonly pidFile: string
   /** NoCloud seed, when the spec asks for one. */
   readonly cloudInit?: string
+  /** What a container boots, and the kernel's command line (small-vm/). */
+  readonly linux?: Readonly<Record<'kernel' | 'initrd' | 'options', string>>
   /** UEFI code and the guest's own copy of the variables, when the spec asks for uefi. */
   readonly firmware?: { readonly code: string; readonly variables: string }
   /** The folder with the state of its TPM, when the spec asks for one. */

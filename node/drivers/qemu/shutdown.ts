@@ -17,13 +17,18 @@ const AGENT_MS = 10_000
 type Asked = {
   readonly process: ProcessId
   readonly agent: Pick<GuestAgent, 'execute'>
+  /** False: an agent that has failed is asked again. */
+  readonly hasButton?: boolean
   readonly qmp: () => Pick<Qmp, 'execute'> | undefined
   /** Wakes the guest if it is asleep. */
   readonly wakeUp: () => Promise<void>
 }
 
 /** @returns Whether the guest's process has ended within `graceMs`. */
-export async function shutDown(graceMs: number, { process, agent, qmp, wakeUp }: Asked): Promise<boolean> {
+export async function shutDown(
+  graceMs: number,
+  { process, agent, hasButton = true, qmp, wakeUp }: Asked,
+): Promise<boolean> {
   const deadline = performance.now() + graceMs
   let askAt = -Infinity
   let waitMs = PRESS_MS.min
@@ -33,7 +38,10 @@ export async function shutDown(graceMs: number, { process, agent, qmp, wakeUp }:
     if (hasAskedAgent || !(await hasAgent(qmp()))) return void (await qmp()?.execute('system_powerdown'))
     hasAskedAgent = true
     askAt = performance.now() + Math.min(AGENT_MS, graceMs / 2)
-    void agent.execute('guest-shutdown', { mode: 'powerdown' }).catch(() => (askAt = -Infinity))
+    void agent.execute('guest-shutdown', { mode: 'powerdown' }).catch(() => {
+      askAt = -Infinity
+      hasAskedAgent = hasButton
+    })
   }
   while (await isAlive(process)) {
     const now = performance.now()

@@ -38,6 +38,7 @@ export const VM_MACHINE = {
         .literal(true)
         .optional()
         .describe('a container gets the newest version of its image, also under the same name'),
+      newestKernel: z.literal(true).optional().describe('the same for its kernel'),
       ifPluggable: z
         .literal(true)
         .optional()

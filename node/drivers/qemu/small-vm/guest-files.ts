@@ -1,0 +1,107 @@
+/** What the host tells a container's small VM: the files in /container/ of its initrd, which init.sh and crun read. Pure. */
+import type { ContainerProcess } from '../../../vm/container-process.ts'
+import { slotted } from '../../../vm/disk-slots.ts'
+import type { VmSpec } from '../../../vm/spec.ts'
+
+/** Docker's, without MKNOD: a device file would lead to the disks. */
+const CAPABILITIES =
+  'AUDIT_WRITE CHOWN DAC_OVERRIDE FOWNER FSETID KILL NET_BIND_SERVICE NET_RAW SETFCAP SETGID SETPCAP SETUID SYS_CHROOT'
+const OF_SYSTEMS =
+  'DAC_READ_SEARCH IPC_LOCK IPC_OWNER LEASE LINUX_IMMUTABLE NET_ADMIN SYS_ADMIN SYS_BOOT SYS_NICE SYS_PTRACE SYS_RESOURCE SYS_TTY_CONFIG'
+/** The kernel's own limit of 4,096 is too low for servers. */
+const OPEN_FILES = 524_288
+
+/** @param blank Slots of the disks that have only zeros. */
+export const guestFiles = (
+  spec: VmSpec,
+  process: ContainerProcess,
+  blank: readonly number[],
+): Record<string, string> => ({
+  'config.json': JSON.stringify(configOf(spec, process)),
+  settings: settingsOf(spec, process, blank),
+  hostname: `${spec.name}\n`,
+  hosts: `127.0.0.1 localhost\n::1 localhost\n127.0.1.1 ${spec.name}\n`,
+  'resolv.conf': '',
+})
+
+/** Outer ones first. */
+const mountsOf = (spec: VmSpec): { slot: number; path: string; mode: string }[] =>
+  slotted(spec)
+    .flatMap(({ mount: path, readOnly, slot }) =>
+      path === undefined ? [] : { slot, path, mode: readOnly ? 'ro' : 'rw' },
+    )
+    .toSorted((a, b) => a.path.length - b.path.length)
+
+const quoted = (word: string | number): string => `'${String(word).replaceAll("'", `'\\''`)}'`
+const call = (name: string, ...words: (string | number)[]): string => [name, ...words.map(quoted)].join(' ')
+
+function settingsOf(
+  spec: VmSpec,
+  { stopSignal, system }: ContainerProcess,
+  blank: readonly number[],
+): string {
+  const cards = spec.nics.flatMap(({ address, address6, gateway = '', gateway6 = '', nameServers }, at) => [
+    call('card', at, (address ?? address6) === undefined ? 'dhcp' : ''),
+    ...(address === undefined ? [] : [call('address', at, address, gateway)]),
+    ...(address6 === undefined ? [] : [call('address', at, address6, gateway6)]),
+    ...(nameServers === undefined ? [] : [call('names', at, '', ...nameServers)]),
+  ])
+  const volumes = mountsOf(spec).map(({ mode, path, slot }) => call('volume', slot, path, mode))
+  const values = {
+    hostname: spec.name,
+    system: system ? 'yes' : '',
+    signal: stopSignal,
+    blank: blank.join(' '),
+  }
+  return [
+    ...Object.entries(values).map(([name, value]) => `${name}=${quoted(value)}`),
+    ...Object.entries({ cards, volumes }).flatMap(([name, calls]) => [`${name}() { :`, ...calls, '}']),
+  ].join('\n')
+}
+
+/** The VM isolates and limits it, so it has no user namespace and no seccomp, and the VM's network. */
+function configOf(spec: VmSpec, { argv, env, system, user, workdir }: ContainerProcess): object {
+  const bounding = (system ? `${CAPABILITIES} ${OF_SYSTEMS}` : CAPABILITIES)
+    .split(' ')
+    .map((name) => `CAP_${name}`)
+  const mount = (destination: string, type: string, options: string, source = type): object => ({
+    destination,
+    type,
+    source,
+    options: options.split(','),
+  })
+  const etc = (name: string): object => mount(`/etc/${name}`, 'bind', 'bind', `/container/${name}`)
+  return {
+    ociVersion: '1.0.2',
+    hostname: spec.name,
+    root: { path: 'root' },
+    process: {
+      args: argv,
+      env,
+      cwd: workdir,
+      user: { uid: user.uid, gid: user.gid, additionalGids: user.groups },
+      capabilities: { bounding, effective: bounding, permitted: bounding },
+      rlimits: [{ type: 'RLIMIT_NOFILE', soft: OPEN_FILES, hard: OPEN_FILES }],
+    },
+    mounts: [
+      mount('/proc', 'proc', 'nosuid,nodev,noexec'),
+      mount('/dev', 'tmpfs', 'nosuid,mode=755'),
+      mount('/dev/pts', 'devpts', 'nosuid,noexec,newinstance,ptmxmode=0666,mode=0620,gid=5'),
+      mount('/dev/shm', 'tmpfs', 'nosuid,nodev,mode=1777'),
+      mount('/dev/mqueue', 'mqueue', 'nosuid,nodev,noexec'),
+      mount('/sys', 'sysfs', 'nosuid,nodev,noexec,ro'),
+      mount('/sys/fs/cgroup', 'cgroup', system ? 'rw' : 'ro'),
+      ...(system
+        ? [
+            mount('/run', 'tmpfs', 'nosuid,nodev,mode=755'),
+            mount('/dev/console', 'bind', 'bind', '/container/console'),
+          ]
+        : []),
+      ...mountsOf(spec).map(({ mode, path, slot }) =>
+        mount(path, 'bind', `bind,${mode}`, `/container/disk${slot}`),
+      ),
+      ...(system ? ['hostname', 'resolv.conf'] : ['hostname', 'hosts', 'resolv.conf']).map(etc),
+    ],
+    linux: { namespaces: ['pid', 'mount', 'ipc', 'uts', 'cgroup'].map((type) => ({ type })) },
+  }
+}
